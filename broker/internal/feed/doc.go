@@ -11,6 +11,7 @@
 //
 // A consumer joins each broker once (Manager.Join) and is then a candidate for every partition that the broker leads. The group of a
 // partition calls its owner, and only that opens a stream there. Consumers of older releases have a stream to every partition instead.
+// When another consumer is to take over, the active one goes on until that stream is open, then finishes and releases the partition.
 //
 // Invariants:
 //

@@ -13,5 +13,7 @@
 // Bounds: maxSeats clients, maxSessions sessions, maxLogins tokens that are tried at once; of an answer pageSize topics or
 // subscriptions, maxClients connections, maxRecords records.
 //
-// The sources of the pages are in web/src, what is served in static. `make console` builds one from the other.
+// The sources of the pages are in web/src, what is served in static. `make console` builds one from the other. The built files are
+// in the repository, so that `go build` needs no Node.js; `make console-check` builds them again from the lock file and compares. Pages poll
+// the JSON API, which works through any proxy.
 package console
