@@ -2,6 +2,7 @@ package queue
 
 import (
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -96,4 +97,55 @@ func TestPagesAreBoundedAsUnpacked(t *testing.T) {
 		require.Len(t, r.kept, 1)
 		require.True(t, r.kept[0] == p)
 	}
+}
+
+// TestRetentionPassesAParcel on its way to a worker: the messages that are left were not tried, and must not lose their only attempt.
+func TestRetentionPassesAParcel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.publish(0, text("", "old"))
+		c.publish(0, text("", "young"))
+		w := c.worker(2, &wire.Policy{MaxAttempts: 1})
+		time.Sleep(time.Second)
+		c.partitions[0].SetStart(1)
+		c.m.queue(protocol.TopicPartition{Topic: topic}, "work").pages.forget() // as after more was read
+		got := w.next(1)
+		require.Equal(t, []string{"young"}, values(got))
+		require.EqualValues(t, 1, got[0].attempt)
+	})
+}
+
+// TestAParcelThatCannotBeRead costs no attempt either, and is not tried again at once.
+func TestAParcelThatCannotBeRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var p failingReads
+		c := newCluster(t, 1, func(cfg *Config) {
+			cfg.Partition = func(protocol.TopicPartition) (Partition, bool) { return &p, p.Partition != nil }
+			cfg.Start = func(Partition, wire.From) (protocol.Offset, error) { return 0, nil }
+		})
+		p.Partition = c.partitions[0]
+		c.publish(0, text("", "a"))
+		w := c.worker(1, &wire.Policy{MaxAttempts: 1})
+		time.Sleep(time.Second)
+		p.fail.Store(true)
+		c.m.queue(protocol.TopicPartition{Topic: topic}, "work").pages.forget()
+		w.none(time.Second)
+		p.fail.Store(false)
+		w.none(time.Second)
+		time.Sleep(defaultLease)
+		require.EqualValues(t, 1, w.next(1)[0].attempt)
+	})
+}
+
+// failingReads is a partition whose log cannot be read for a while, as while it is repaired.
+type failingReads struct {
+	Partition
+	fail atomic.Bool
+}
+
+func (p *failingReads) Read(from protocol.Offset, maxBytes int, dst []byte) ([]byte, error) {
+	if p.fail.Load() {
+		return dst, protocol.Errorf(protocol.CodeUnavailable, "the log cannot be read")
+	}
+	return p.Partition.Read(from, maxBytes, dst)
 }

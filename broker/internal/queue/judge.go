@@ -208,14 +208,18 @@ func (q *queue) release(i *item, now, due int64) {
 	q.arrive(i, now)
 }
 
-// takeBack gives messages to others that a worker did not read in time.
-func (p *parcel) takeBack() {
+// takeBack gives messages to others that were not sent to their worker, so that the attempt does not count. With later they wait for the
+// length of a lease first.
+func (p *parcel) takeBack(later bool) {
 	q := p.q
 	q.do(func() {
-		now := q.m.wall()
+		now, due := q.m.wall(), int64(0)
+		if later {
+			due = now + q.leaseOf(nil)
+		}
 		for _, o := range p.offsets {
 			if i := q.items[o]; i != nil && i.place == held && i.lease == p.lease {
-				q.release(i, now, 0)
+				q.release(i, now, due)
 			}
 		}
 	})

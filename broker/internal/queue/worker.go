@@ -93,13 +93,18 @@ func (w *Worker) Fill(dst []byte) ([]byte, error) {
 			break
 		}
 		if p.q.m.now() > p.stale {
-			p.takeBack()
+			p.takeBack(false)
 			w.s.wants(w, len(p.offsets))
 			continue
 		}
 		with, err := p.append(dst, w.builder)
-		if err != nil { // the messages stay leased, and go out again when that ends
-			p.q.m.cfg.Log.Warn("messages could not be read for a worker", "partition", p.q.tp, "subscription", p.q.s.key.name, "error", err)
+		if err != nil {
+			start, _ := p.q.p.Bounds()
+			removed := p.offsets[0] < start // what retention has left can be read at once
+			if !removed {
+				p.q.m.cfg.Log.Warn("messages could not be read for a worker", "partition", p.q.tp, "subscription", p.q.s.key.name, "error", err)
+			}
+			p.takeBack(!removed)
 			w.s.wants(w, len(p.offsets))
 			continue
 		}
