@@ -14,11 +14,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/meta"
+	"github.com/trunkline/trunkline/broker/internal/partition"
 	"github.com/trunkline/trunkline/broker/internal/pki"
 	"github.com/trunkline/trunkline/broker/internal/raftnet"
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
 	"github.com/trunkline/trunkline/internal/ports"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -265,6 +267,36 @@ func TestRealStartOfManyPartitions(t *testing.T) {
 	b = c.openAlone()
 	c.eventually("ready", b.c.Ready)
 	t.Logf("opened and started again in %v", time.Since(begun))
+}
+
+// An altered segment size counts for replicas that run.
+func TestRealSegmentSizeIsAltered(t *testing.T) {
+	c := newRealCluster(t)
+	c.addrs = map[protocol.BrokerID]string{1: c.addrs[1]}
+	b := c.openAlone()
+	defer c.down()
+	ctx, cancel := context.WithTimeout(t.Context(), soon)
+	defer cancel()
+	require.NoError(t, b.meta.RegisterBroker(ctx, meta.Broker{ID: 1, RaftAddr: c.addrs[1], DirID: meta.DirID{1}}))
+	topic, err := b.meta.CreateTopic(ctx, wire.CreateTopic{Name: "a", Partitions: 1, Replicas: 1})
+	require.NoError(t, err)
+	c.eventually("leading", func() bool { c.campaign(topic); return c.led(topic) })
+	_, err = b.meta.AlterTopic(ctx, wire.AlterTopic{Name: "a", SegmentBytes: new(uint64(meta.MinSegmentBytes))})
+	require.NoError(t, err)
+	c.eventually("altered", func() bool { return strings.Contains(c.log.String(), "configuration changed") })
+
+	p := b.c.All()[0]
+	for n := range protocol.Sequence(3) {
+		records := batch.NewBuilder(batch.None)
+		require.NoError(t, records.Add(batch.Record{Value: make([]byte, meta.MinSegmentBytes)}))
+		raw, err := records.Build(nil, 5, 0, n)
+		require.NoError(t, err)
+		require.NoError(t, p.Append(ctx, raw, func(partition.Ack) {}))
+	}
+	c.eventually("appended", func() bool { _, next := p.FSM().Bounds(); return next == 3 })
+	segments, err := filepath.Glob(filepath.Join(b.dir, "partitions/*/data/log.*/*.log"))
+	require.NoError(t, err)
+	require.Len(t, segments, 3)
 }
 
 // openAlone starts a cluster of one broker.

@@ -140,9 +140,7 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 	r.place(s)
 	machineConfig.Fetch = h.fetch.of(s.tp, func() []protocol.BrokerID { return r.placed.Load().others(h.cfg.Self) })
 	machineConfig.Gentle, machineConfig.Sending = func() *rate.Limiter { return h.gentle(r.placed.Load()) }, &h.sending
-	if s.config.SegmentBytes != 0 {
-		machineConfig.Seglog.SegmentBytes = int64(s.config.SegmentBytes)
-	}
+	machineConfig.Seglog.Resized = func() int64 { return int64(r.placed.Load().config.SegmentBytes) }
 	if machineConfig.Log == nil {
 		machineConfig.Log = h.cfg.Log
 	}

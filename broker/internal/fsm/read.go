@@ -175,6 +175,17 @@ func (m *Machine) RetentionPoint(upMs int64, maxAgeMs, maxBytes uint64) protocol
 	return 0
 }
 
+// SealOld seals the newest segment if it begins with records older than maxAgeMs; see seglog.Log.SealOld. Each replica does that by
+// itself: where segments end is no part of the state. A failure is final for the log, and so for the next Update or Sync that uses it.
+func (m *Machine) SealOld(upMs int64, maxAgeMs uint64) (sealed bool, err error) {
+	if l := m.log.Load(); l != nil {
+		if sealed, err := l.SealOld(upMs, maxAgeMs); !errors.Is(err, seglog.ErrClosed) {
+			return sealed, err
+		}
+	}
+	return false, nil
+}
+
 // Date says what time it is, for the age of segments; see seglog.Log.Date.
 func (m *Machine) Date(nowMs, upMs int64, arrived bool, again protocol.Offset) {
 	if l := m.log.Load(); l != nil {

@@ -68,6 +68,24 @@ func (p *Partition) SetRetention(maxAgeMs, maxBytes uint64) {
 	p.upkeep.maxBytes.Store(maxBytes)
 }
 
+// seal closes a newest segment that holds records beyond the retention: in a quiet partition it would never fill. Followers do it too, or
+// they could not delete the file. A record is thus kept for at most twice the retention.
+//
+// The start can then reach the end of the log. Releases that do not know state.VersionQueued count the size of such a log too low once it
+// grows again, and retention by size would take fresh records. So nothing is sealed while one of them may still run here.
+func (p *Partition) seal() {
+	if p.cfg.Version() < state.VersionQueued {
+		return
+	}
+	sealed, err := p.fsm.SealOld(p.age().Milliseconds(), p.upkeep.maxAgeMs.Load())
+	if err != nil {
+		p.log.Error("sealing a segment for retention failed", "err", err)
+	}
+	if sealed {
+		p.upkeep.dropped = 0 // the leader may have moved the start past it already
+	}
+}
+
 // retain proposes a new start if this replica leads and whole segments are beyond the retention.
 func (p *Partition) retain() {
 	maxAge, maxBytes := p.upkeep.maxAgeMs.Load(), p.upkeep.maxBytes.Load()

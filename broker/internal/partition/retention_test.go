@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -103,5 +104,83 @@ func TestRetentionAfterAStart(t *testing.T) {
 		time.Sleep(3*day + time.Hour)
 		start, next := r.m.Bounds()
 		require.Equal(t, next-1, start, "old, but for the newest segment")
+	})
+}
+
+// quiet runs a test on a leader at a version that looks at its retention every minute.
+func quiet(t *testing.T, v state.Version, f func(*testing.T, *rig, *acks)) {
+	within(t, nil, func(c *Config) {
+		c.RetentionEvery, c.UpkeepEvery = time.Minute, 10*time.Second
+		c.Version = func() state.Version { return v }
+	}, func(t *testing.T, r *rig, a *acks) {
+		r.raft.elect()
+		time.Sleep(time.Minute)
+		f(t, r, a)
+	})
+}
+
+// stored returns the bytes in the segment files.
+func (r *rig) stored(t *testing.T) (sum int64) {
+	entries, err := r.fs.ReadDir("p/log.00000001")
+	require.NoError(t, err)
+	for _, e := range entries {
+		info, err := e.Info()
+		require.NoError(t, err)
+		sum += info.Size()
+	}
+	return sum
+}
+
+// Records of a segment that never fills go too, and the partition goes on behind them.
+func TestRetentionOfAQuietPartition(t *testing.T) {
+	quiet(t, state.VersionQueued, func(t *testing.T, r *rig, a *acks) {
+		r.SetRetention(uint64(time.Hour.Milliseconds()), 0)
+		for n := range 2 {
+			r.send(t, a, 5, n)
+			time.Sleep(59 * time.Minute)
+			start, _ := r.m.Bounds()
+			require.EqualValues(t, n, start, "young")
+			time.Sleep(5 * time.Minute)
+			start, _ = r.m.Bounds()
+			require.EqualValues(t, n+1, start, "old")
+			require.Zero(t, r.stored(t))
+		}
+		require.Equal(t, []string{"5/0:0", "5/1:1"}, a.got())
+	})
+}
+
+// Records that keep coming, too few to fill a segment, stay for their retention and at most twice as long.
+func TestRetentionOfATrickle(t *testing.T) {
+	quiet(t, state.VersionQueued, func(t *testing.T, r *rig, a *acks) {
+		r.SetRetention(uint64(time.Hour.Milliseconds()), 0)
+		for n := range 20 {
+			r.send(t, a, 5, n)
+			time.Sleep(25 * time.Minute)
+			start, next := r.m.Bounds()
+			require.GreaterOrEqual(t, int(next-start), min(n+1, 2))
+			require.LessOrEqual(t, int(next-start), 4)
+		}
+	})
+}
+
+// A replica may seal its segment after the leader has moved the start past it.
+func TestASegmentThatIsSealedLateIsDeleted(t *testing.T) {
+	quiet(t, state.VersionQueued, func(t *testing.T, r *rig, a *acks) {
+		r.SetRetention(uint64(time.Hour.Milliseconds()), 0)
+		r.send(t, a, 5, 0)
+		_, err := r.Do(t.Context(), state.SetStart(1))
+		require.NoError(t, err)
+		time.Sleep(65 * time.Minute)
+		require.Zero(t, r.stored(t))
+	})
+}
+
+func TestOlderReleasesKeepTheNewestSegment(t *testing.T) {
+	quiet(t, state.VersionUsed, func(t *testing.T, r *rig, a *acks) {
+		r.SetRetention(uint64(time.Minute.Milliseconds()), 0)
+		r.send(t, a, 5, 0)
+		time.Sleep(time.Hour)
+		start, _ := r.m.Bounds()
+		require.Zero(t, start)
 	})
 }

@@ -70,6 +70,7 @@ func (p *Partition) turn() {
 	if !p.upkeep.dates.open || p.age()-p.upkeep.retained >= p.cfg.RetentionEvery {
 		p.upkeep.retained = p.age()
 		p.date()
+		p.seal()
 		p.retain()
 	}
 	p.drop()

@@ -46,8 +46,8 @@
 // Not damage: bytes behind the last valid batch of the last segment when Open keeps All, and everything at and above
 // keepBelow.
 //
-// Concurrency: Append, SetStart, DropBelow, Sync and Close are for one goroutine at a time (a mutex makes sure), and so is
-// Mend, beside them; all other methods are for any number, at any time, also while Close runs. Readers never wait for a disk write: mu is
+// Concurrency: Append, SealOld, SetStart, DropBelow, Sync and Close are for one goroutine at a time (a mutex makes sure), and so
+// is Mend, beside them; all other methods are for any number, at any time, also while Close runs. Readers never wait for a disk write: mu is
 // held only for memory.
 //
 // Bounds: an idle log takes less than 8 KiB of memory, plus about 150 bytes for each segment; what its tail holds is

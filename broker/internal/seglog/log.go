@@ -28,7 +28,7 @@ type Log struct {
 	life   sync.RWMutex
 	closed bool
 
-	// writer serialises Append, SetStart, DropBelow, Sync and Close. It guards the following.
+	// writer serialises Append, SealOld, SetStart, DropBelow, Sync and Close. It guards the following.
 	writer    sync.Mutex
 	failed    error // the first failed write or sync; final
 	unsynced  bool  // something was written since the last Sync
@@ -141,7 +141,7 @@ func (l *Log) append(b []byte, h *batch.Header, time int64) error {
 		return fmt.Errorf("seglog: append of %d bytes at offset %d, but the header says %d bytes and the log ends at %d",
 			len(b), h.BaseOffset, h.Length, l.Next())
 	}
-	if a := l.active(); a.size > 0 && a.size+int64(len(b)) > l.opts.SegmentBytes || a.goesBack(time) {
+	if a := l.active(); a.size > 0 && a.size+int64(len(b)) > l.opts.segmentBytes() || a.goesBack(time) {
 		if err := l.roll(); err != nil {
 			return l.fail("begin segment", err)
 		}
@@ -195,6 +195,9 @@ func (l *Log) publish(b []byte, h *batch.Header, time int64) {
 	if l.lastIndex < 0 || a.size-l.lastIndex >= l.opts.IndexEveryBytes || unstamped {
 		l.pending = append(l.pending, entry{offset: h.BaseOffset, time: time, pos: uint32(a.size)})
 		l.lastIndex = a.size
+	}
+	if a.next <= l.Start() { // it holds readable records again, so all of it counts again
+		l.bytes.Add(a.size)
 	}
 	a.size += int64(len(b))
 	a.next, a.lastTime = h.Next(), time

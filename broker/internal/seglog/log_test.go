@@ -472,3 +472,29 @@ func TestEntryBytes(t *testing.T) {
 		b[i] ^= 0x10
 	}
 }
+
+// The leader's segments may end elsewhere, so that the start passes all of an active one. Counted too low after that, the log would lose
+// fresh records to its limit of bytes.
+func TestBytesAfterTheStartReachedTheEnd(t *testing.T) {
+	l := create(t, newDir(t), 0, Options{SegmentBytes: 3600})
+	defer l.Close()
+	size := len(add(t, l, 1, 2000, 1))
+	require.NoError(t, l.SetStart(l.Next()))
+	require.Zero(t, l.Bytes())
+	size += len(add(t, l, 1, 1000, 2)) + len(add(t, l, 1, 1000, 3))
+	require.Equal(t, l.Start(), l.RetentionPoint(0, 0, 1<<30))
+	require.EqualValues(t, size, l.Bytes())
+}
+
+func TestResized(t *testing.T) {
+	var size int64
+	l := create(t, newDir(t), 0, Options{SegmentBytes: 1 << 20, Resized: func() int64 { return size }})
+	defer l.Close()
+	for _, step := range []struct{ size, segments int64 }{{0, 1}, {1500, 4}, {0, 4}} {
+		size = step.size
+		for range 3 {
+			add(t, l, 1, 1000, 1)
+		}
+		require.Len(t, l.segments, int(step.segments))
+	}
+}

@@ -168,6 +168,24 @@ func (m *machine) setStart(t *rapid.T) {
 	m.start = max(m.start, o)
 }
 
+// sealOld is what retention does to a segment that does not fill.
+func (m *machine) sealOld(t *rapid.T) {
+	now := m.time + 2
+	m.log.Date(now, now, false, All)
+	if _, err := m.log.SealOld(now, 1); err != nil {
+		t.Fatal(err)
+	}
+	if p := m.log.RetentionPoint(now, 1, 0); p != m.next() {
+		t.Fatalf("all is old up to %d, the retention point is %d", m.next(), p)
+	}
+	if rapid.Bool().Draw(t, "retain") {
+		m.start = m.next()
+		if err := m.log.SetStart(m.start); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 func (m *machine) offsetForTime(t *rapid.T) {
 	ms := rapid.Int64Range(0, m.time+1).Draw(t, "time")
 	want := m.next()
@@ -204,11 +222,11 @@ func (m *machine) crash(t *rapid.T) {
 	m.reopen(t, rapid.Bool().Draw(t, "all"))
 }
 
-// crashInside cuts the power in the middle of an append, a checkpoint or an Open.
+// crashInside cuts the power in the middle of an append, a checkpoint, an Open or a sealing.
 func (m *machine) crashInside(t *rapid.T) {
 	m.capture = capture{countdown: rapid.IntRange(1, 20).Draw(t, "operations"), seed: rapid.Uint64().Draw(t, "seed")}
 	before := slices.Clone(m.batches)
-	switch rapid.IntRange(0, 2).Draw(t, "action") {
+	switch rapid.IntRange(0, 3).Draw(t, "action") {
 	case 0:
 		for range 4 {
 			m.append(t)
@@ -217,6 +235,8 @@ func (m *machine) crashInside(t *rapid.T) {
 		m.checkpoint(t)
 	case 2:
 		m.restart(t)
+	case 3:
+		m.sealOld(t)
 	}
 	if m.capture.fs == nil {
 		return
@@ -331,6 +351,9 @@ func (m *machine) check(t *rapid.T) {
 	if m.log.Bytes() < least {
 		t.Fatalf("Bytes is %d, %d can be read", m.log.Bytes(), least)
 	}
+	if p := m.log.RetentionPoint(m.time, 0, 1<<40); p != m.start {
+		t.Fatalf("retention point %d of a log that is far below its limit, and starts at %d", p, m.start)
+	}
 	if p := m.log.RetentionPoint(m.time, 0, uint64(least)); p < m.start || p > m.next() {
 		t.Fatalf("retention point %d is outside of the log", p)
 	}
@@ -364,6 +387,7 @@ func TestModel(t *testing.T) {
 			"read":          m.read,
 			"readView":      m.readView,
 			"setStart":      m.setStart,
+			"sealOld":       m.sealOld,
 			"offsetForTime": m.offsetForTime,
 			"checkpoint":    m.checkpoint,
 			"crash":         m.crash,

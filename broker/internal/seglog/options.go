@@ -37,6 +37,8 @@ type Options struct {
 	// SegmentBytes is the size above which a new segment begins; default 64 MiB, at most 1 GiB. A segment is
 	// longer only when a single batch is.
 	SegmentBytes int64
+	// Resized, when not nil, is asked at each append and must not block. What it returns counts in place of SegmentBytes, unless it is 0.
+	Resized func() int64
 	// IndexEveryBytes is the distance between index entries; default 4 KiB.
 	IndexEveryBytes int64
 	// TailCacheBytes bounds the newest batches this log keeps in memory; default 1 MiB, negative for none. Batches
@@ -51,6 +53,16 @@ type Options struct {
 }
 
 const maxSegmentBytes = 1 << 30
+
+// segmentBytes returns the size above which a new segment begins now.
+func (o *Options) segmentBytes() int64 {
+	if o.Resized != nil {
+		if n := o.Resized(); n > 0 {
+			return min(n, maxSegmentBytes)
+		}
+	}
+	return o.SegmentBytes
+}
 
 // withDefaults returns o with zero fields replaced.
 func (o Options) withDefaults() (Options, error) {

@@ -92,9 +92,29 @@ func (l *Log) deleteFiles(base protocol.Offset) error {
 	return l.fs.SyncDir(l.dir)
 }
 
+// SealOld seals the active segment if its first batch is older than maxAgeMs, so that RetentionPoint can pass a segment that never
+// fills. upMs is the monotonic clock of Date. Sealing syncs.
+func (l *Log) SealOld(upMs int64, maxAgeMs uint64) (sealed bool, err error) {
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	l.mu.RLock()
+	due := l.active().beginsTooOld(upMs, maxAgeMs)
+	l.mu.RUnlock()
+	if !due {
+		return false, nil
+	}
+	if err := l.usable(); err != nil {
+		return false, err
+	}
+	if err := l.roll(); err != nil {
+		return false, l.fail("seal segment", err)
+	}
+	return true, nil
+}
+
 // RetentionPoint returns where Start should be: behind the sealed segments, oldest first, whose last batch is older
 // than maxAgeMs, or without which the log still has maxBytes. A limit of 0 does not count. The active segment
-// stays. upMs is the monotonic clock of Date, which must have looked at a segment before its age counts.
+// stays: see SealOld. upMs is the monotonic clock of Date, which must have looked at a segment before its age counts.
 func (l *Log) RetentionPoint(upMs int64, maxAgeMs, maxBytes uint64) protocol.Offset {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

@@ -92,6 +92,11 @@ func (s *segment) tooOld(upMs int64, maxAgeMs uint64) bool {
 	return maxAgeMs > 0 && maxAgeMs <= math.MaxInt64 && s.dated() && s.dating.born < upMs-int64(maxAgeMs)
 }
 
+// beginsTooOld is tooOld of the first batch. Wrong clocks can make it true too early, so it may seal a segment but never drop one.
+func (s *segment) beginsTooOld(upMs int64, maxAgeMs uint64) bool {
+	return s.size > 0 && s.tooOld(upMs+max(0, s.lastTime-s.firstTime), maxAgeMs)
+}
+
 // AppendTime returns when the batch that contains an offset was appended, Unix ms, by its stamp. It reads only headers.
 func (l *Log) AppendTime(o protocol.Offset) (int64, error) {
 	l.life.RLock()
