@@ -142,299 +142,132 @@ type ConnectedClient struct {
 	CutOff      string // while access control is off: why that would end the connection, or one of these streams; "": it would not
 }
 
-func (m *Identity) encode(e *mpack.Encoder) {
-	e.Array(6)
-	e.String(m.Name)
-	e.String(m.Owner)
-	e.Bool(m.Suspended)
-	writeList(e, m.Credentials, (*Credential).encode)
-	writeList(e, m.Rules, (*Rule).encode)
-	m.Quota.encode(e)
-}
-
-func (m *Identity) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Name = f.String()
-	m.Owner = f.String()
-	m.Suspended = f.Bool()
-	m.Credentials = mpack.List(&f, unlimited, func(d *mpack.Decoder, m *Credential) { m.decode(d) })
-	m.Rules = mpack.List(&f, unlimited, readRule)
-	if f.Next() {
-		m.Quota.decode(d)
-	}
-	f.End()
+func (m *Identity) fields(c *mpack.Codec) {
+	c.String(&m.Name)
+	c.String(&m.Owner)
+	c.Bool(&m.Suspended)
+	mpack.Slice(c, &m.Credentials, unlimited, nested)
+	mpack.Slice(c, &m.Rules, unlimited, nested)
+	c.Message(m.Quota.fields)
 }
 
 // Append appends the encoded identity to dst, as the cluster keeps it.
-func (m *Identity) Append(dst []byte) []byte {
-	e := mpack.Acquire(dst)
-	m.encode(e)
-	return e.Release()
-}
+func (m *Identity) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
 // Decode replaces m by the identity in b.
 func (m *Identity) Decode(b []byte) error {
 	*m = Identity{}
-	return decode("Identity", b, m.decode)
+	return decode("Identity", b, m.fields)
 }
 
-func (m *Credential) encode(e *mpack.Encoder) {
-	e.Array(6)
-	e.String(m.Name)
-	e.Uint(uint64(m.Proof))
-	e.Bytes(m.Hash)
-	e.String(m.Match)
-	e.Uint(m.CreatedMillis)
-	e.Uint(m.ExpiresMillis)
+func (m *Credential) fields(c *mpack.Codec) {
+	c.String(&m.Name)
+	mpack.Uint(c, &m.Proof)
+	c.Bytes(&m.Hash)
+	c.String(&m.Match)
+	mpack.Uint(c, &m.CreatedMillis)
+	mpack.Uint(c, &m.ExpiresMillis)
 }
 
-func (m *Credential) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Name = f.String()
-	m.Proof = protocol.Proof(f.Uint8())
-	m.Hash = f.Bytes()
-	m.Match = f.String()
-	m.CreatedMillis = f.Uint64()
-	m.ExpiresMillis = f.Uint64()
-	f.End()
+func (m *Rule) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Role)
+	c.String(&m.Topics)
+	c.String(&m.Subscription)
 }
 
-func (m *Rule) encode(e *mpack.Encoder) {
-	e.Array(3)
-	e.Uint(uint64(m.Role))
-	e.String(m.Topics)
-	e.String(m.Subscription)
+func (m *Quota) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.BytesPerSecond)
+	mpack.Uint(c, &m.RecordsPerSecond)
+	mpack.Uint(c, &m.Connections)
+	mpack.Uint(c, &m.Partitions)
+	mpack.Uint(c, &m.StoredBytes)
 }
 
-func readRule(d *mpack.Decoder, m *Rule) {
-	f := d.Fields()
-	m.Role = protocol.Role(f.Uint8())
-	m.Topics = f.String()
-	m.Subscription = f.String()
-	f.End()
+func (m *QuotaChange) fields(c *mpack.Codec) {
+	mpack.Optional(c, &m.BytesPerSecond, mpack.Uint)
+	mpack.Optional(c, &m.RecordsPerSecond, mpack.Uint)
+	mpack.Optional(c, &m.Connections, mpack.Uint)
+	mpack.Optional(c, &m.Partitions, mpack.Uint)
+	mpack.Optional(c, &m.StoredBytes, mpack.Uint)
 }
 
-func (m *Quota) encode(e *mpack.Encoder) {
-	e.Array(5)
-	e.Uint(m.BytesPerSecond)
-	e.Uint(m.RecordsPerSecond)
-	e.Uint(uint64(m.Connections))
-	e.Uint(uint64(m.Partitions))
-	e.Uint(m.StoredBytes)
+func (m *Access) fields(c *mpack.Codec) {
+	c.String(&m.Identity)
+	c.String(&m.After)
 }
 
-func (m *Quota) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.BytesPerSecond = f.Uint64()
-	m.RecordsPerSecond = f.Uint64()
-	m.Connections = f.Uint32()
-	m.Partitions = f.Uint32()
-	m.StoredBytes = f.Uint64()
-	f.End()
-}
-
-func (m *QuotaChange) encode(e *mpack.Encoder) {
-	e.Array(5)
-	mpack.OptUint(e, m.BytesPerSecond)
-	mpack.OptUint(e, m.RecordsPerSecond)
-	mpack.OptUint(e, m.Connections)
-	mpack.OptUint(e, m.Partitions)
-	mpack.OptUint(e, m.StoredBytes)
-}
-
-func (m *QuotaChange) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.BytesPerSecond = f.OptUint64()
-	m.RecordsPerSecond = f.OptUint64()
-	m.Connections = f.OptUint32()
-	m.Partitions = f.OptUint32()
-	m.StoredBytes = f.OptUint64()
-	f.End()
-}
-
-func (m *Access) encode(e *mpack.Encoder) {
-	e.Array(2)
-	e.String(m.Identity)
-	e.String(m.After)
-}
-
-func (m *Access) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Identity = f.String()
-	m.After = f.String()
-	f.End()
-}
-
-func (m *AccessList) encode(e *mpack.Encoder) {
-	e.Array(3)
-	e.Bool(m.On)
-	writeList(e, m.Identities, (*Identity).encode)
-	e.Bool(m.More)
-}
-
-func (m *AccessList) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.On = f.Bool()
-	m.Identities = mpack.List(&f, unlimited, func(d *mpack.Decoder, m *Identity) { m.decode(d) })
-	m.More = f.Bool()
-	f.End()
+func (m *AccessList) fields(c *mpack.Codec) {
+	c.Bool(&m.On)
+	mpack.Slice(c, &m.Identities, unlimited, nested)
+	c.Bool(&m.More)
 }
 
 // The switches of ChangeAccess are numbers on the wire: 0 nothing, 1 off, 2 on.
-func writeSwitch(e *mpack.Encoder, on *bool) {
+func onOff(c *mpack.Codec, on **bool) {
+	var n uint8
 	switch {
-	case on == nil:
-		e.Uint(0)
-	case *on:
-		e.Uint(2)
+	case *on == nil:
+	case **on:
+		n = 2
 	default:
-		e.Uint(1)
+		n = 1
+	}
+	mpack.Uint(c, &n)
+	if c.Reading() && n != 0 {
+		*on = new(n == 2)
 	}
 }
 
-func readSwitch(f *mpack.Fields) *bool {
-	n := f.Uint8()
-	if n == 0 {
-		return nil
-	}
-	on := n == 2
-	return &on
+func (m *ChangeAccess) fields(c *mpack.Codec) {
+	c.String(&m.Identity)
+	c.Bool(&m.Create)
+	c.Bool(&m.Delete)
+	onOff(c, &m.Suspend)
+	mpack.Optional(c, &m.Quota, nested)
+	mpack.Slice(c, &m.Add, unlimited, nested)
+	mpack.Slice(c, &m.Drop, unlimited, (*mpack.Codec).String)
+	mpack.Slice(c, &m.Grant, unlimited, nested)
+	mpack.Slice(c, &m.Revoke, unlimited, nested)
+	onOff(c, &m.Switch)
+	c.Bool(&m.DryRun)
 }
 
-func (m *ChangeAccess) encode(e *mpack.Encoder) {
-	e.Array(11)
-	e.String(m.Identity)
-	e.Bool(m.Create)
-	e.Bool(m.Delete)
-	writeSwitch(e, m.Suspend)
-	if m.Quota == nil {
-		e.Nil()
-	} else {
-		m.Quota.encode(e)
-	}
-	writeList(e, m.Add, (*Credential).encode)
-	writeStrings(e, m.Drop)
-	writeList(e, m.Grant, (*Rule).encode)
-	writeList(e, m.Revoke, (*Rule).encode)
-	writeSwitch(e, m.Switch)
-	e.Bool(m.DryRun)
+func (m *AccessChanged) fields(c *mpack.Codec) {
+	c.Bool(&m.On)
+	c.Message(m.Identity.fields)
 }
 
-func (m *ChangeAccess) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Identity = f.String()
-	m.Create = f.Bool()
-	m.Delete = f.Bool()
-	m.Suspend = readSwitch(&f)
-	if f.Next() && !d.Nil() {
-		m.Quota = new(QuotaChange)
-		m.Quota.decode(d)
-	}
-	m.Add = mpack.List(&f, unlimited, func(d *mpack.Decoder, m *Credential) { m.decode(d) })
-	m.Drop = mpack.List(&f, unlimited, readString)
-	m.Grant = mpack.List(&f, unlimited, readRule)
-	m.Revoke = mpack.List(&f, unlimited, readRule)
-	m.Switch = readSwitch(&f)
-	m.DryRun = f.Bool()
-	f.End()
+func (m *ExplainAccess) fields(c *mpack.Codec) {
+	c.String(&m.Identity)
+	mpack.Uint(c, &m.Role)
+	c.String(&m.Topic)
+	c.String(&m.Subscription)
 }
 
-func (m *AccessChanged) encode(e *mpack.Encoder) {
-	e.Array(2)
-	e.Bool(m.On)
-	m.Identity.encode(e)
+func (m *AccessExplained) fields(c *mpack.Codec) {
+	c.String(&m.Identity)
+	c.Bool(&m.Allowed)
+	c.String(&m.Reason)
+	c.Bool(&m.On)
 }
 
-func (m *AccessChanged) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.On = f.Bool()
-	if f.Next() {
-		m.Identity.decode(d)
-	}
-	f.End()
+func (m *ListClients) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.After)
 }
 
-func (m *ExplainAccess) encode(e *mpack.Encoder) {
-	e.Array(4)
-	e.String(m.Identity)
-	e.Uint(uint64(m.Role))
-	e.String(m.Topic)
-	e.String(m.Subscription)
+func (m *Clients) fields(c *mpack.Codec) {
+	mpack.Slice(c, &m.Clients, unlimited, nested)
+	c.Bool(&m.More)
 }
 
-func (m *ExplainAccess) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Identity = f.String()
-	m.Role = protocol.Role(f.Uint8())
-	m.Topic = f.String()
-	m.Subscription = f.String()
-	f.End()
-}
-
-func (m *AccessExplained) encode(e *mpack.Encoder) {
-	e.Array(4)
-	e.String(m.Identity)
-	e.Bool(m.Allowed)
-	e.String(m.Reason)
-	e.Bool(m.On)
-}
-
-func (m *AccessExplained) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Identity = f.String()
-	m.Allowed = f.Bool()
-	m.Reason = f.String()
-	m.On = f.Bool()
-	f.End()
-}
-
-func (m *ListClients) encode(e *mpack.Encoder) {
-	e.Array(1)
-	e.Uint(m.After)
-}
-
-func (m *ListClients) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.After = f.Uint64()
-	f.End()
-}
-
-func (m *Clients) encode(e *mpack.Encoder) {
-	e.Array(2)
-	writeList(e, m.Clients, (*ConnectedClient).encode)
-	e.Bool(m.More)
-}
-
-func (m *Clients) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Clients = mpack.List(&f, unlimited, func(d *mpack.Decoder, m *ConnectedClient) { m.decode(d) })
-	m.More = f.Bool()
-	f.End()
-}
-
-func (m *ConnectedClient) encode(e *mpack.Encoder) {
-	e.Array(9)
-	e.Uint(m.Number)
-	e.String(m.Name)
-	e.String(m.Identity)
-	e.String(m.Credential)
-	e.String(m.Address)
-	e.Uint(m.SinceMillis)
-	e.Uint(uint64(m.Producing))
-	e.Uint(uint64(m.Consuming))
-	e.String(m.CutOff)
-}
-
-func (m *ConnectedClient) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Number = f.Uint64()
-	m.Name = f.String()
-	m.Identity = f.String()
-	m.Credential = f.String()
-	m.Address = f.String()
-	m.SinceMillis = f.Uint64()
-	m.Producing = f.Uint32()
-	m.Consuming = f.Uint32()
-	m.CutOff = f.String()
-	f.End()
+func (m *ConnectedClient) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Number)
+	c.String(&m.Name)
+	c.String(&m.Identity)
+	c.String(&m.Credential)
+	c.String(&m.Address)
+	mpack.Uint(c, &m.SinceMillis)
+	mpack.Uint(c, &m.Producing)
+	mpack.Uint(c, &m.Consuming)
+	c.String(&m.CutOff)
 }

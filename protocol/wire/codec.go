@@ -21,12 +21,42 @@ const (
 	MaxLeaders = (protocol.MaxControlBytes - 16) / 33
 )
 
-// decode runs a message's decoder and makes its failure an error for the peer.
-func decode(name string, b []byte, f func(*mpack.Decoder)) error {
-	if err := mpack.Decode(b, f); err != nil {
+// body is a message.
+type body interface {
+	// fields shows the fields to a codec, in the order in which they travel.
+	fields(*mpack.Codec)
+}
+
+// encode appends a message to dst. It takes the method and not a body, which would escape to the heap.
+func encode(dst []byte, fields func(*mpack.Codec)) []byte {
+	e := mpack.Acquire(dst)
+	e.Message(fields)
+	return e.Release()
+}
+
+// decode reads a message that is all of b.
+func decode(name string, b []byte, fields func(*mpack.Codec)) error {
+	return invalid(name, mpack.Decode(b, func(d *mpack.Decoder) { d.Message(fields) }))
+}
+
+// invalid makes the failure of a decoder an error for the peer.
+func invalid(name string, err error) error {
+	if err != nil {
 		return protocol.Errorf(protocol.CodeInvalidRequest, "decode %s: %v", name, err)
 	}
 	return nil
+}
+
+// nested is a message in a list, or one that may be nil.
+func nested[P body](c *mpack.Codec, m P) { c.Message(m.fields) }
+
+// text is a field for people, of which at most n bytes are written.
+func text(c *mpack.Codec, s *string, n int) {
+	if !c.Reading() {
+		short := cut(*s, n)
+		s = &short
+	}
+	c.String(s)
 }
 
 // cut returns at most the first n bytes of s, whole characters.
@@ -38,17 +68,4 @@ func cut(s string, n int) string {
 		n--
 	}
 	return s[:n]
-}
-
-func encodeStrings(e *mpack.Encoder, list []string) {
-	e.Array(len(list))
-	for _, s := range list {
-		e.String(s)
-	}
-}
-
-func readString(d *mpack.Decoder, s *string) { *s = d.String() }
-
-func readBroker(d *mpack.Decoder, id *protocol.BrokerID) {
-	*id = protocol.BrokerID(d.Uint(math.MaxUint64))
 }

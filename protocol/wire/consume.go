@@ -1,325 +1,171 @@
 package wire
 
-import (
-	"github.com/trunkline/trunkline/protocol"
-	"github.com/trunkline/trunkline/protocol/internal/mpack"
-)
+import "github.com/trunkline/trunkline/protocol/internal/mpack"
 
-func (m *From) encode(e *mpack.Encoder) {
-	e.Array(2)
-	e.Uint(uint64(m.Kind))
-	e.Uint(m.Value)
-}
-
-func (m *From) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Kind = FromKind(f.Uint8())
-	m.Value = f.Uint64()
-	f.End()
+func (m *From) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Kind)
+	mpack.Uint(c, &m.Value)
 }
 
 // Append appends the encoded message to dst.
-func (m *ConsumeOpen) Append(dst []byte) []byte {
-	e := mpack.Acquire(dst)
-	m.encode(e)
-	return e.Release()
-}
+func (m *ConsumeOpen) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
 // Decode replaces m by the message in b.
 func (m *ConsumeOpen) Decode(b []byte) error {
 	*m = ConsumeOpen{}
-	return decode("ConsumeOpen", b, m.decode)
+	return decode("ConsumeOpen", b, m.fields)
 }
 
-func (m *ConsumeOpen) encode(e *mpack.Encoder) {
-	e.Array(10)
-	e.Uint(uint64(m.Topic))
-	e.Uint(uint64(m.Partition))
-	e.String(m.Subscription)
-	e.String(m.Consumer)
-	m.From.encode(e)
-	e.Uint(uint64(m.CreditBytes))
-	e.Uint(uint64(m.GraceMillis))
-	e.Bool(m.AnyReplica)
-	e.Bool(m.StopAtEnd)
-	e.Bool(m.Joined)
-}
-
-func (m *ConsumeOpen) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Topic = protocol.TopicID(f.Uint64())
-	m.Partition = protocol.Partition(f.Uint32())
-	m.Subscription = f.String()
-	m.Consumer = f.String()
-	if f.Next() {
-		m.From.decode(d)
-	}
-	m.CreditBytes = f.Uint32()
-	m.GraceMillis = f.Uint32()
-	m.AnyReplica = f.Bool()
-	m.StopAtEnd = f.Bool()
-	m.Joined = f.Bool()
-	f.End()
+func (m *ConsumeOpen) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Topic)
+	mpack.Uint(c, &m.Partition)
+	c.String(&m.Subscription)
+	c.String(&m.Consumer)
+	c.Message(m.From.fields)
+	mpack.Uint(c, &m.CreditBytes)
+	mpack.Uint(c, &m.GraceMillis)
+	c.Bool(&m.AnyReplica)
+	c.Bool(&m.StopAtEnd)
+	c.Bool(&m.Joined)
 }
 
 // Append appends the encoded message to dst.
-func (m *ConsumeOpenOK) Append(dst []byte) []byte {
-	e := mpack.Acquire(dst)
-	m.encode(e)
-	return e.Release()
-}
+func (m *ConsumeOpenOK) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
 // Decode replaces m by the message in b.
 func (m *ConsumeOpenOK) Decode(b []byte) error {
 	*m = ConsumeOpenOK{}
-	return decode("ConsumeOpenOK", b, m.decode)
+	return decode("ConsumeOpenOK", b, m.fields)
 }
 
-func (m *ConsumeOpenOK) encode(e *mpack.Encoder) {
-	e.Array(5)
-	e.Uint(uint64(m.Epoch))
-	e.Uint(uint64(m.Start))
-	e.Uint(uint64(m.From))
-	e.Uint(uint64(m.Next))
-	e.Bool(m.Extends)
-}
-
-func (m *ConsumeOpenOK) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Epoch = protocol.Epoch(f.Uint64())
-	m.Start = protocol.Offset(f.Uint64())
-	m.From = protocol.Offset(f.Uint64())
-	m.Next = protocol.Offset(f.Uint64())
-	m.Extends = f.Bool()
-	f.End()
+func (m *ConsumeOpenOK) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Epoch)
+	mpack.Uint(c, &m.Start)
+	mpack.Uint(c, &m.From)
+	mpack.Uint(c, &m.Next)
+	c.Bool(&m.Extends)
 }
 
 // Append appends the encoded message to dst.
-func (m *Activate) Append(dst []byte) []byte {
-	e := mpack.Acquire(dst)
-	m.encode(e)
-	return e.Release()
-}
+func (m *Activate) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
 // Decode replaces m by the message in b.
 func (m *Activate) Decode(b []byte) error {
 	*m = Activate{}
-	return decode("Activate", b, m.decode)
+	return decode("Activate", b, m.fields)
 }
 
-func (m *Activate) encode(e *mpack.Encoder) {
-	e.Array(2)
-	e.Uint(uint64(m.Activation))
-	e.Uint(uint64(m.From))
-}
-
-func (m *Activate) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Activation = protocol.Activation(f.Uint64())
-	m.From = protocol.Offset(f.Uint64())
-	f.End()
+func (m *Activate) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Activation)
+	mpack.Uint(c, &m.From)
 }
 
 // Append appends the encoded message to dst.
-func (m *Credit) Append(dst []byte) []byte {
-	e := mpack.Acquire(dst)
-	m.encode(e)
-	return e.Release()
-}
+func (m *Credit) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
 // Decode replaces m by the message in b.
 func (m *Credit) Decode(b []byte) error {
 	*m = Credit{}
-	return decode("Credit", b, m.decode)
+	return decode("Credit", b, m.fields)
 }
 
-func (m *Credit) encode(e *mpack.Encoder) {
-	e.Array(1)
-	e.Uint(uint64(m.Bytes))
-}
-
-func (m *Credit) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Bytes = f.Uint32()
-	f.End()
+func (m *Credit) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Bytes)
 }
 
 // Append appends the encoded message to dst.
-func (m *Ack) Append(dst []byte) []byte {
-	e := mpack.Acquire(dst)
-	m.encode(e)
-	return e.Release()
-}
+func (m *Ack) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
 // Decode replaces m by the message in b.
 func (m *Ack) Decode(b []byte) error {
 	*m = Ack{}
-	return decode("Ack", b, m.decode)
+	return decode("Ack", b, m.fields)
 }
 
-func (m *Ack) encode(e *mpack.Encoder) {
-	e.Array(3)
-	e.Uint(uint64(m.Activation))
-	e.Uint(uint64(m.Offset))
-	e.Bool(m.Commit)
-}
-
-func (m *Ack) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Activation = protocol.Activation(f.Uint64())
-	m.Offset = protocol.Offset(f.Uint64())
-	m.Commit = f.Bool()
-	f.End()
+func (m *Ack) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Activation)
+	mpack.Uint(c, &m.Offset)
+	c.Bool(&m.Commit)
 }
 
 // Append appends the encoded message to dst.
-func (m *AckOK) Append(dst []byte) []byte {
-	e := mpack.Acquire(dst)
-	m.encode(e)
-	return e.Release()
-}
+func (m *AckOK) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
 // Decode replaces m by the message in b.
 func (m *AckOK) Decode(b []byte) error {
 	*m = AckOK{}
-	return decode("AckOK", b, m.decode)
+	return decode("AckOK", b, m.fields)
 }
 
-func (m *AckOK) encode(e *mpack.Encoder) {
-	e.Array(2)
-	e.Uint(uint64(m.Activation))
-	e.Uint(uint64(m.Offset))
-}
-
-func (m *AckOK) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Activation = protocol.Activation(f.Uint64())
-	m.Offset = protocol.Offset(f.Uint64())
-	f.End()
+func (m *AckOK) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Activation)
+	mpack.Uint(c, &m.Offset)
 }
 
 // Append appends the encoded message to dst.
-func (m *Revoke) Append(dst []byte) []byte {
-	e := mpack.Acquire(dst)
-	m.encode(e)
-	return e.Release()
-}
+func (m *Revoke) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
 // Decode replaces m by the message in b.
 func (m *Revoke) Decode(b []byte) error {
 	*m = Revoke{}
-	return decode("Revoke", b, m.decode)
+	return decode("Revoke", b, m.fields)
 }
 
-func (m *Revoke) encode(e *mpack.Encoder) {
-	e.Array(2)
-	e.Uint(uint64(m.Activation))
-	e.Uint(uint64(m.GraceMillis))
-}
-
-func (m *Revoke) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Activation = protocol.Activation(f.Uint64())
-	m.GraceMillis = f.Uint32()
-	f.End()
+func (m *Revoke) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Activation)
+	mpack.Uint(c, &m.GraceMillis)
 }
 
 // Append appends the encoded message to dst.
-func (m *Extend) Append(dst []byte) []byte {
-	e := mpack.Acquire(dst)
-	m.encode(e)
-	return e.Release()
-}
+func (m *Extend) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
 // Decode replaces m by the message in b.
 func (m *Extend) Decode(b []byte) error {
 	*m = Extend{}
-	return decode("Extend", b, m.decode)
+	return decode("Extend", b, m.fields)
 }
 
-func (m *Extend) encode(e *mpack.Encoder) {
-	e.Array(2)
-	e.Uint(uint64(m.Activation))
-	e.Uint(uint64(m.GraceMillis))
-}
-
-func (m *Extend) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Activation = protocol.Activation(f.Uint64())
-	m.GraceMillis = f.Uint32()
-	f.End()
+func (m *Extend) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Activation)
+	mpack.Uint(c, &m.GraceMillis)
 }
 
 // Append appends the encoded message to dst.
-func (m *Release) Append(dst []byte) []byte {
-	e := mpack.Acquire(dst)
-	m.encode(e)
-	return e.Release()
-}
+func (m *Release) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
 // Decode replaces m by the message in b.
 func (m *Release) Decode(b []byte) error {
 	*m = Release{}
-	return decode("Release", b, m.decode)
+	return decode("Release", b, m.fields)
 }
 
-func (m *Release) encode(e *mpack.Encoder) {
-	e.Array(1)
-	e.Uint(uint64(m.Activation))
-}
-
-func (m *Release) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Activation = protocol.Activation(f.Uint64())
-	f.End()
+func (m *Release) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Activation)
 }
 
 // Append appends the encoded message to dst.
-func (m *Deactivated) Append(dst []byte) []byte {
-	e := mpack.Acquire(dst)
-	m.encode(e)
-	return e.Release()
-}
+func (m *Deactivated) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
 // Decode replaces m by the message in b.
 func (m *Deactivated) Decode(b []byte) error {
 	*m = Deactivated{}
-	return decode("Deactivated", b, m.decode)
+	return decode("Deactivated", b, m.fields)
 }
 
-func (m *Deactivated) encode(e *mpack.Encoder) {
-	e.Array(1)
-	e.Uint(uint64(m.Activation))
-}
-
-func (m *Deactivated) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Activation = protocol.Activation(f.Uint64())
-	f.End()
+func (m *Deactivated) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Activation)
 }
 
 // Append appends the encoded message to dst.
-func (m *Gap) Append(dst []byte) []byte {
-	e := mpack.Acquire(dst)
-	m.encode(e)
-	return e.Release()
-}
+func (m *Gap) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
 // Decode replaces m by the message in b.
 func (m *Gap) Decode(b []byte) error {
 	*m = Gap{}
-	return decode("Gap", b, m.decode)
+	return decode("Gap", b, m.fields)
 }
 
-func (m *Gap) encode(e *mpack.Encoder) {
-	e.Array(2)
-	e.Uint(uint64(m.From))
-	e.Uint(uint64(m.To))
-}
-
-func (m *Gap) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.From = protocol.Offset(f.Uint64())
-	m.To = protocol.Offset(f.Uint64())
-	f.End()
+func (m *Gap) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.From)
+	mpack.Uint(c, &m.To)
 }

@@ -39,10 +39,10 @@ func TestAckWithoutCommit(t *testing.T) {
 // TestSubscriptionsOfBefore: who does not know the question about followed partitions does not answer it.
 func TestSubscriptionsOfBefore(t *testing.T) {
 	var asked SubscriptionsRequest
-	require.NoError(t, decode("SubscriptionsRequest", []byte{0x91, 7}, asked.decode))
+	require.NoError(t, decode("SubscriptionsRequest", []byte{0x91, 7}, asked.fields))
 	require.Equal(t, SubscriptionsRequest{Topic: 7}, asked)
 	var got Subscriptions
-	require.NoError(t, decode("Subscriptions", []byte{0x92, 7, 0x90}, got.decode))
+	require.NoError(t, decode("Subscriptions", []byte{0x92, 7, 0x90}, got.fields))
 	require.False(t, got.Followed)
 }
 
@@ -65,7 +65,7 @@ func TestGoldenDeliver(t *testing.T) {
 func TestClusterStatusOfBefore(t *testing.T) {
 	var got ClusterStatus
 	old := []byte{0x9a, 7, 0xa1, 'c', 0xa1, 'v', 9, 10, 2, 3, 1, 0xc3, 0x90}
-	require.NoError(t, decode("ClusterStatus", old, got.decode))
+	require.NoError(t, decode("ClusterStatus", old, got.fields))
 	require.Equal(t, ClusterStatus{
 		Broker: 7, Cluster: "c", Version: "v", UptimeMillis: 9, MetadataVersion: 10, MetadataLeader: 2, Replicas: 3, Leading: 1, Draining: true,
 		Peers: got.Peers,

@@ -131,276 +131,109 @@ type PlannedStep struct {
 	Reason    string
 }
 
-func (m *ClusterStatus) encode(e *mpack.Encoder) {
-	e.Array(41)
-	e.Uint(uint64(m.Broker))
-	e.String(m.Cluster)
-	e.String(m.Version)
-	e.Uint(m.UptimeMillis)
-	e.Uint(m.MetadataVersion)
-	e.Uint(uint64(m.MetadataLeader))
-	e.Uint(uint64(m.Replicas))
-	e.Uint(uint64(m.Leading))
-	e.Bool(m.Draining)
-	writeList(e, m.Peers, (*PeerView).encode)
-	e.String(m.NotReady)
-	e.Uint(uint64(m.Missing))
-	e.Uint(m.DiskFree)
-	e.Uint(m.DiskTotal)
-	e.Uint(m.DiskReserve)
-	e.Uint(m.RepairAfterMillis)
-	writeBrokers(e, m.MetadataVoters)
-	writeList(e, m.Behind, (*AilingPartition).encode)
-	e.Uint(uint64(m.BehindTotal))
-	e.Uint(uint64(m.LastStraw))
-	writeList(e, m.Leaderless, (*AilingPartition).encode)
-	e.Uint(uint64(m.LeaderlessTotal))
-	writeStrings(e, m.Damaged)
-	e.Uint(uint64(m.DamagedTotal))
-	e.Uint(uint64(m.Level))
-	e.Uint(uint64(m.Lowest))
-	e.Uint(uint64(m.Highest))
-	e.Uint(m.ClockAheadMillis)
-	e.Uint(m.ClockBehindMillis)
-	e.Uint(m.ClocksApartMillis)
-	e.Uint(uint64(m.Clients))
-	e.Uint(uint64(m.MaxClients))
-	e.Uint(uint64(m.Mistrusted))
-	e.Uint(uint64(m.WrongTokens))
-	e.Uint(m.CertificateEnds)
-	writeList(e, m.Held, (*HeldSubscription).encode)
-	e.Uint(uint64(m.HeldTotal))
-	e.Bool(m.Open)
-	writeBrokers(e, m.Unnamed)
-	writeList(e, m.Expiring, (*ExpiringCertificate).encode)
-	if m.Traffic == nil {
-		e.Nil()
-	} else {
-		m.Traffic.encode(e)
-	}
+func (m *ClusterStatus) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Broker)
+	c.String(&m.Cluster)
+	c.String(&m.Version)
+	mpack.Uint(c, &m.UptimeMillis)
+	mpack.Uint(c, &m.MetadataVersion)
+	mpack.Uint(c, &m.MetadataLeader)
+	mpack.Uint(c, &m.Replicas)
+	mpack.Uint(c, &m.Leading)
+	c.Bool(&m.Draining)
+	mpack.Slice(c, &m.Peers, unlimited, nested)
+	c.String(&m.NotReady)
+	mpack.Uint(c, &m.Missing)
+	mpack.Uint(c, &m.DiskFree)
+	mpack.Uint(c, &m.DiskTotal)
+	mpack.Uint(c, &m.DiskReserve)
+	mpack.Uint(c, &m.RepairAfterMillis)
+	mpack.Slice(c, &m.MetadataVoters, unlimited, mpack.Uint)
+	mpack.Slice(c, &m.Behind, unlimited, nested)
+	mpack.Uint(c, &m.BehindTotal)
+	mpack.Uint(c, &m.LastStraw)
+	mpack.Slice(c, &m.Leaderless, unlimited, nested)
+	mpack.Uint(c, &m.LeaderlessTotal)
+	mpack.Slice(c, &m.Damaged, unlimited, (*mpack.Codec).String)
+	mpack.Uint(c, &m.DamagedTotal)
+	mpack.Uint(c, &m.Level)
+	mpack.Uint(c, &m.Lowest)
+	mpack.Uint(c, &m.Highest)
+	mpack.Uint(c, &m.ClockAheadMillis)
+	mpack.Uint(c, &m.ClockBehindMillis)
+	mpack.Uint(c, &m.ClocksApartMillis)
+	mpack.Uint(c, &m.Clients)
+	mpack.Uint(c, &m.MaxClients)
+	mpack.Uint(c, &m.Mistrusted)
+	mpack.Uint(c, &m.WrongTokens)
+	mpack.Uint(c, &m.CertificateEnds)
+	mpack.Slice(c, &m.Held, unlimited, nested)
+	mpack.Uint(c, &m.HeldTotal)
+	c.Bool(&m.Open)
+	mpack.Slice(c, &m.Unnamed, unlimited, mpack.Uint)
+	mpack.Slice(c, &m.Expiring, unlimited, nested)
+	mpack.Optional(c, &m.Traffic, nested)
 }
 
-func (m *ClusterStatus) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Broker = protocol.BrokerID(f.Uint64())
-	m.Cluster = f.String()
-	m.Version = f.String()
-	m.UptimeMillis = f.Uint64()
-	m.MetadataVersion = f.Uint64()
-	m.MetadataLeader = protocol.BrokerID(f.Uint64())
-	m.Replicas = f.Uint32()
-	m.Leading = f.Uint32()
-	m.Draining = f.Bool()
-	m.Peers = mpack.List(&f, unlimited, func(d *mpack.Decoder, m *PeerView) { m.decode(d) })
-	m.NotReady = f.String()
-	m.Missing = f.Uint32()
-	m.DiskFree = f.Uint64()
-	m.DiskTotal = f.Uint64()
-	m.DiskReserve = f.Uint64()
-	m.RepairAfterMillis = f.Uint64()
-	m.MetadataVoters = mpack.List(&f, unlimited, readBroker)
-	m.Behind = mpack.List(&f, unlimited, func(d *mpack.Decoder, m *AilingPartition) { m.decode(d) })
-	m.BehindTotal = f.Uint32()
-	m.LastStraw = f.Uint32()
-	m.Leaderless = mpack.List(&f, unlimited, func(d *mpack.Decoder, m *AilingPartition) { m.decode(d) })
-	m.LeaderlessTotal = f.Uint32()
-	m.Damaged = mpack.List(&f, unlimited, readString)
-	m.DamagedTotal = f.Uint32()
-	m.Level = protocol.Level(f.Uint8())
-	m.Lowest = protocol.Level(f.Uint8())
-	m.Highest = protocol.Level(f.Uint8())
-	m.ClockAheadMillis = f.Uint64()
-	m.ClockBehindMillis = f.Uint64()
-	m.ClocksApartMillis = f.Uint64()
-	m.Clients = f.Uint32()
-	m.MaxClients = f.Uint32()
-	m.Mistrusted = f.Uint32()
-	m.WrongTokens = f.Uint32()
-	m.CertificateEnds = f.Uint64()
-	m.Held = mpack.List(&f, unlimited, func(d *mpack.Decoder, m *HeldSubscription) { m.decode(d) })
-	m.HeldTotal = f.Uint32()
-	m.Open = f.Bool()
-	m.Unnamed = mpack.List(&f, unlimited, readBroker)
-	m.Expiring = mpack.List(&f, unlimited, func(d *mpack.Decoder, m *ExpiringCertificate) { m.decode(d) })
-	if f.Next() && !d.Nil() {
-		m.Traffic = new(Traffic)
-		m.Traffic.decode(d)
-	}
-	f.End()
+func (m *ExpiringCertificate) fields(c *mpack.Codec) {
+	c.String(&m.Role)
+	c.String(&m.Name)
+	mpack.Uint(c, &m.Ends)
 }
 
-func (m *ExpiringCertificate) encode(e *mpack.Encoder) {
-	e.Array(3)
-	e.String(m.Role)
-	e.String(m.Name)
-	e.Uint(m.Ends)
+func (m *HeldSubscription) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Topic)
+	mpack.Uint(c, &m.Partition)
+	c.String(&m.Subscription)
+	mpack.Uint(c, &m.Cursor)
+	mpack.Uint(c, &m.Records)
+	mpack.Uint(c, &m.HeldMillis)
+	c.String(&m.Consumer)
+	c.String(&m.Why)
 }
 
-func (m *ExpiringCertificate) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Role = f.String()
-	m.Name = f.String()
-	m.Ends = f.Uint64()
-	f.End()
+func (m *AilingPartition) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Topic)
+	mpack.Uint(c, &m.Partition)
+	mpack.Slice(c, &m.Brokers, unlimited, mpack.Uint)
 }
 
-func (m *HeldSubscription) encode(e *mpack.Encoder) {
-	e.Array(8)
-	e.Uint(uint64(m.Topic))
-	e.Uint(uint64(m.Partition))
-	e.String(m.Subscription)
-	e.Uint(uint64(m.Cursor))
-	e.Uint(m.Records)
-	e.Uint(m.HeldMillis)
-	e.String(m.Consumer)
-	e.String(m.Why)
+func (m *RaiseLevel) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Level)
 }
 
-func (m *HeldSubscription) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Topic = protocol.TopicID(f.Uint64())
-	m.Partition = protocol.Partition(f.Uint32())
-	m.Subscription = f.String()
-	m.Cursor = protocol.Offset(f.Uint64())
-	m.Records = f.Uint64()
-	m.HeldMillis = f.Uint64()
-	m.Consumer = f.String()
-	m.Why = f.String()
-	f.End()
+func (m *RaiseLevelOK) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Level)
 }
 
-func (m *AilingPartition) encode(e *mpack.Encoder) {
-	e.Array(3)
-	e.Uint(uint64(m.Topic))
-	e.Uint(uint64(m.Partition))
-	writeBrokers(e, m.Brokers)
+func (*ClusterPlanRequest) fields(*mpack.Codec) {}
+
+func (m *ClusterPlan) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Broker)
+	mpack.Uint(c, &m.MetadataVersion)
+	mpack.Uint(c, &m.MetadataLeader)
+	mpack.Slice(c, &m.Moves, unlimited, nested)
+	mpack.Slice(c, &m.Next, unlimited, nested)
+	mpack.Uint(c, &m.LeftOut)
+	mpack.Slice(c, &m.Notes, unlimited, (*mpack.Codec).String)
 }
 
-func (m *AilingPartition) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Topic = protocol.TopicID(f.Uint64())
-	m.Partition = protocol.Partition(f.Uint32())
-	m.Brokers = mpack.List(&f, unlimited, readBroker)
-	f.End()
+func (m *MoveProgress) fields(c *mpack.Codec) {
+	c.Message(m.Move.fields)
+	c.Bool(&m.Leads)
+	c.String(&m.Step)
+	mpack.Uint(c, &m.SinceMillis)
+	mpack.Uint(c, &m.Last)
+	mpack.Uint(c, &m.Match)
+	mpack.Uint(c, &m.Bytes)
 }
 
-func (m *RaiseLevel) encode(e *mpack.Encoder) {
-	e.Array(1)
-	e.Uint(uint64(m.Level))
-}
-
-func (m *RaiseLevel) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Level = protocol.Level(f.Uint8())
-	f.End()
-}
-
-func (m *RaiseLevelOK) encode(e *mpack.Encoder) {
-	e.Array(1)
-	e.Uint(uint64(m.Level))
-}
-
-func (m *RaiseLevelOK) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Level = protocol.Level(f.Uint8())
-	f.End()
-}
-
-func (*ClusterPlanRequest) encode(e *mpack.Encoder) { e.Array(0) }
-
-func (*ClusterPlanRequest) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	f.End()
-}
-
-func (m *ClusterPlan) encode(e *mpack.Encoder) {
-	e.Array(7)
-	e.Uint(uint64(m.Broker))
-	e.Uint(m.MetadataVersion)
-	e.Uint(uint64(m.MetadataLeader))
-	writeList(e, m.Moves, (*MoveProgress).encode)
-	writeList(e, m.Next, (*PlannedStep).encode)
-	e.Uint(uint64(m.LeftOut))
-	writeStrings(e, m.Notes)
-}
-
-func (m *ClusterPlan) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Broker = protocol.BrokerID(f.Uint64())
-	m.MetadataVersion = f.Uint64()
-	m.MetadataLeader = protocol.BrokerID(f.Uint64())
-	m.Moves = mpack.List(&f, unlimited, func(d *mpack.Decoder, m *MoveProgress) { m.decode(d) })
-	m.Next = mpack.List(&f, unlimited, func(d *mpack.Decoder, m *PlannedStep) { m.decode(d) })
-	m.LeftOut = f.Uint32()
-	m.Notes = mpack.List(&f, unlimited, readString)
-	f.End()
-}
-
-func (m *MoveProgress) encode(e *mpack.Encoder) {
-	e.Array(7)
-	m.Move.encode(e)
-	e.Bool(m.Leads)
-	e.String(m.Step)
-	e.Uint(m.SinceMillis)
-	e.Uint(m.Last)
-	e.Uint(m.Match)
-	e.Uint(m.Bytes)
-}
-
-func (m *MoveProgress) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	if f.Next() {
-		m.Move.decode(d)
-	}
-	m.Leads = f.Bool()
-	m.Step = f.String()
-	m.SinceMillis = f.Uint64()
-	m.Last = f.Uint64()
-	m.Match = f.Uint64()
-	m.Bytes = f.Uint64()
-	f.End()
-}
-
-func (m *PlannedStep) encode(e *mpack.Encoder) {
-	e.Array(7)
-	e.String(m.Action)
-	e.String(m.Topic)
-	e.Uint(uint64(m.Partition))
-	e.Uint(uint64(m.Add))
-	e.Uint(uint64(m.Remove))
-	e.Uint(uint64(m.Broker))
-	e.String(m.Reason)
-}
-
-func (m *PlannedStep) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Action = f.String()
-	m.Topic = f.String()
-	m.Partition = protocol.Partition(f.Uint32())
-	m.Add = protocol.BrokerID(f.Uint64())
-	m.Remove = protocol.BrokerID(f.Uint64())
-	m.Broker = protocol.BrokerID(f.Uint64())
-	m.Reason = f.String()
-	f.End()
-}
-
-func writeList[T any](e *mpack.Encoder, list []T, encode func(*T, *mpack.Encoder)) {
-	e.Array(len(list))
-	for i := range list {
-		encode(&list[i], e)
-	}
-}
-
-func writeBrokers(e *mpack.Encoder, list []protocol.BrokerID) {
-	e.Array(len(list))
-	for _, b := range list {
-		e.Uint(uint64(b))
-	}
-}
-
-func writeStrings(e *mpack.Encoder, list []string) {
-	e.Array(len(list))
-	for _, s := range list {
-		e.String(s)
-	}
+func (m *PlannedStep) fields(c *mpack.Codec) {
+	c.String(&m.Action)
+	c.String(&m.Topic)
+	mpack.Uint(c, &m.Partition)
+	mpack.Uint(c, &m.Add)
+	mpack.Uint(c, &m.Remove)
+	mpack.Uint(c, &m.Broker)
+	c.String(&m.Reason)
 }

@@ -28,45 +28,19 @@ type ParkedKey struct {
 	LeftMillis uint64 // until they are ready by themselves, at least 1; 0: not before somebody wakes the key
 }
 
-func (m *ListParked) encode(e *mpack.Encoder) {
-	e.Array(4)
-	e.Uint(uint64(m.Topic))
-	e.Uint(uint64(m.Partition))
-	e.String(m.Subscription)
-	e.String(m.After)
+func (m *ListParked) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Topic)
+	mpack.Uint(c, &m.Partition)
+	c.String(&m.Subscription)
+	c.String(&m.After)
 }
 
-func (m *ListParked) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Topic = protocol.TopicID(f.Uint64())
-	m.Partition = protocol.Partition(f.Uint32())
-	m.Subscription = f.String()
-	m.After = f.String()
-	f.End()
+func (m *ParkedKeys) fields(c *mpack.Codec) {
+	mpack.Slice(c, &m.Keys, unlimited, nested)
+	c.Bool(&m.More)
 }
 
-func (m *ParkedKeys) encode(e *mpack.Encoder) {
-	e.Array(2)
-	writeList(e, m.Keys, (*ParkedKey).encode)
-	e.Bool(m.More)
-}
-
-func (m *ParkedKeys) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Keys = mpack.List(&f, unlimited, func(d *mpack.Decoder, m *ParkedKey) { m.decode(d) })
-	m.More = f.Bool()
-	f.End()
-}
-
-func (m *ParkedKey) encode(e *mpack.Encoder) {
-	e.Array(2)
-	e.String(m.Key)
-	e.Uint(m.LeftMillis)
-}
-
-func (m *ParkedKey) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Key = f.String()
-	m.LeftMillis = f.Uint64()
-	f.End()
+func (m *ParkedKey) fields(c *mpack.Codec) {
+	c.String(&m.Key)
+	mpack.Uint(c, &m.LeftMillis)
 }

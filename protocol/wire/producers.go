@@ -32,61 +32,24 @@ type DeleteProducer struct {
 // DeleteProducerOK says that the name is free.
 type DeleteProducerOK struct{}
 
-func (m *ListProducers) encode(e *mpack.Encoder) {
-	e.Array(1)
-	e.String(m.After)
+func (m *ListProducers) fields(c *mpack.Codec) {
+	c.String(&m.After)
 }
 
-func (m *ListProducers) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.After = f.String()
-	f.End()
+func (m *Producers) fields(c *mpack.Codec) {
+	mpack.Slice(c, &m.Producers, unlimited, nested)
+	c.Bool(&m.More)
 }
 
-func (m *Producers) encode(e *mpack.Encoder) {
-	e.Array(2)
-	writeList(e, m.Producers, (*NamedProducer).encode)
-	e.Bool(m.More)
+func (m *NamedProducer) fields(c *mpack.Codec) {
+	c.String(&m.Name)
+	mpack.Uint(c, &m.Producer)
+	mpack.Uint(c, &m.Epoch)
+	mpack.Uint(c, &m.OpenedMillis)
 }
 
-func (m *Producers) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Producers = mpack.List(&f, unlimited, func(d *mpack.Decoder, m *NamedProducer) { m.decode(d) })
-	m.More = f.Bool()
-	f.End()
+func (m *DeleteProducer) fields(c *mpack.Codec) {
+	c.String(&m.Name)
 }
 
-func (m *NamedProducer) encode(e *mpack.Encoder) {
-	e.Array(4)
-	e.String(m.Name)
-	e.Uint(uint64(m.Producer))
-	e.Uint(uint64(m.Epoch))
-	e.Uint(m.OpenedMillis)
-}
-
-func (m *NamedProducer) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Name = f.String()
-	m.Producer = protocol.ProducerID(f.Uint64())
-	m.Epoch = protocol.ProducerEpoch(f.Uint32())
-	m.OpenedMillis = f.Uint64()
-	f.End()
-}
-
-func (m *DeleteProducer) encode(e *mpack.Encoder) {
-	e.Array(1)
-	e.String(m.Name)
-}
-
-func (m *DeleteProducer) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Name = f.String()
-	f.End()
-}
-
-func (*DeleteProducerOK) encode(e *mpack.Encoder) { e.Array(0) }
-
-func (*DeleteProducerOK) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	f.End()
-}
+func (*DeleteProducerOK) fields(*mpack.Codec) {}

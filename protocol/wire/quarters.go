@@ -26,53 +26,23 @@ type Quarter struct {
 	Takeovers      uint64 // partitions that others had to take over from a leader
 }
 
-func (*ListQuarters) encode(e *mpack.Encoder) { e.Array(0) }
+func (*ListQuarters) fields(*mpack.Codec) {}
 
-func (*ListQuarters) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	f.End()
+func (m *Quarters) fields(c *mpack.Codec) {
+	mpack.Slice(c, &m.Quarters, unlimited, nested)
 }
 
-func (m *Quarters) encode(e *mpack.Encoder) {
-	e.Array(1)
-	writeList(e, m.Quarters, (*Quarter).encode)
-}
-
-func (m *Quarters) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Quarters = mpack.List(&f, unlimited, func(d *mpack.Decoder, m *Quarter) { m.decode(d) })
-	f.End()
-}
-
-func (m *Quarter) encode(e *mpack.Encoder) {
-	e.Array(12)
-	e.Uint(m.Start)
-	e.Uint(uint64(m.Seconds))
-	e.Bool(m.Suspect)
-	e.Uint(m.Published)
-	e.Uint(m.PublishedBytes)
-	e.Uint(m.Refused)
-	e.Uint(m.Slow)
-	e.Uint(m.Delivered)
-	e.Uint(m.Redelivered)
-	e.Uint(m.Failed)
-	e.Uint(m.Lag)
-	e.Uint(m.Takeovers)
-}
-
-func (m *Quarter) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Start = f.Uint64()
-	m.Seconds = f.Uint32()
-	m.Suspect = f.Bool()
-	m.Published = f.Uint64()
-	m.PublishedBytes = f.Uint64()
-	m.Refused = f.Uint64()
-	m.Slow = f.Uint64()
-	m.Delivered = f.Uint64()
-	m.Redelivered = f.Uint64()
-	m.Failed = f.Uint64()
-	m.Lag = f.Uint64()
-	m.Takeovers = f.Uint64()
-	f.End()
+func (m *Quarter) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Start)
+	mpack.Uint(c, &m.Seconds)
+	c.Bool(&m.Suspect)
+	mpack.Uint(c, &m.Published)
+	mpack.Uint(c, &m.PublishedBytes)
+	mpack.Uint(c, &m.Refused)
+	mpack.Uint(c, &m.Slow)
+	mpack.Uint(c, &m.Delivered)
+	mpack.Uint(c, &m.Redelivered)
+	mpack.Uint(c, &m.Failed)
+	mpack.Uint(c, &m.Lag)
+	mpack.Uint(c, &m.Takeovers)
 }

@@ -39,72 +39,30 @@ type AlteredCursor struct {
 	Again     uint64 // Exclusive: messages above To that were final and are delivered again
 }
 
-func (m *AlterSubscription) encode(e *mpack.Encoder) {
-	e.Array(4)
-	e.Uint(uint64(m.Topic))
-	e.String(m.Subscription)
-	writeList(e, m.Cursors, (*AlterCursor).encode)
-	e.Bool(m.DryRun)
+func (m *AlterSubscription) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Topic)
+	c.String(&m.Subscription)
+	mpack.Slice(c, &m.Cursors, protocol.MaxPartitions, nested)
+	c.Bool(&m.DryRun)
 }
 
-func (m *AlterSubscription) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Topic = protocol.TopicID(f.Uint64())
-	m.Subscription = f.String()
-	m.Cursors = mpack.List(&f, protocol.MaxPartitions, func(d *mpack.Decoder, m *AlterCursor) { m.decode(d) })
-	m.DryRun = f.Bool()
-	f.End()
+func (m *AlterCursor) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Partition)
+	c.Bool(&m.Delete)
+	c.Message(m.To.fields)
+	c.Bool(&m.Exclusive)
 }
 
-func (m *AlterCursor) encode(e *mpack.Encoder) {
-	e.Array(4)
-	e.Uint(uint64(m.Partition))
-	e.Bool(m.Delete)
-	m.To.encode(e)
-	e.Bool(m.Exclusive)
+func (m *AlteredSubscription) fields(c *mpack.Codec) {
+	mpack.Slice(c, &m.Cursors, protocol.MaxPartitions, nested)
 }
 
-func (m *AlterCursor) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Partition = protocol.Partition(f.Uint32())
-	m.Delete = f.Bool()
-	if f.Next() {
-		m.To.decode(d)
-	}
-	m.Exclusive = f.Bool()
-	f.End()
-}
-
-func (m *AlteredSubscription) encode(e *mpack.Encoder) {
-	e.Array(1)
-	writeList(e, m.Cursors, (*AlteredCursor).encode)
-}
-
-func (m *AlteredSubscription) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Cursors = mpack.List(&f, protocol.MaxPartitions, func(d *mpack.Decoder, m *AlteredCursor) { m.decode(d) })
-	f.End()
-}
-
-func (m *AlteredCursor) encode(e *mpack.Encoder) {
-	e.Array(7)
-	e.Uint(uint64(m.Partition))
-	e.Bool(m.Existed)
-	e.Uint(uint64(m.From))
-	e.Uint(uint64(m.To))
-	e.Uint(uint64(m.Code))
-	e.String(m.Message)
-	e.Uint(m.Again)
-}
-
-func (m *AlteredCursor) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Partition = protocol.Partition(f.Uint32())
-	m.Existed = f.Bool()
-	m.From = protocol.Offset(f.Uint64())
-	m.To = protocol.Offset(f.Uint64())
-	m.Code = protocol.Code(f.Uint16())
-	m.Message = f.String()
-	m.Again = f.Uint64()
-	f.End()
+func (m *AlteredCursor) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Partition)
+	c.Bool(&m.Existed)
+	mpack.Uint(c, &m.From)
+	mpack.Uint(c, &m.To)
+	mpack.Uint(c, &m.Code)
+	c.String(&m.Message)
+	mpack.Uint(c, &m.Again)
 }

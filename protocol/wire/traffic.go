@@ -16,32 +16,14 @@ type Latency struct {
 	Batches    uint64
 }
 
-func (m *Traffic) encode(e *mpack.Encoder) {
-	e.Array(4)
-	e.Uint(m.Published)
-	e.Uint(m.PublishedBytes)
-	e.Uint(m.Delivered)
-	writeList(e, m.Latency, (*Latency).encode)
+func (m *Traffic) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Published)
+	mpack.Uint(c, &m.PublishedBytes)
+	mpack.Uint(c, &m.Delivered)
+	mpack.Slice(c, &m.Latency, unlimited, nested)
 }
 
-func (m *Traffic) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Published = f.Uint64()
-	m.PublishedBytes = f.Uint64()
-	m.Delivered = f.Uint64()
-	m.Latency = mpack.List(&f, unlimited, func(d *mpack.Decoder, m *Latency) { m.decode(d) })
-	f.End()
-}
-
-func (m *Latency) encode(e *mpack.Encoder) {
-	e.Array(2)
-	e.Uint(m.UpToMicros)
-	e.Uint(m.Batches)
-}
-
-func (m *Latency) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.UpToMicros = f.Uint64()
-	m.Batches = f.Uint64()
-	f.End()
+func (m *Latency) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.UpToMicros)
+	mpack.Uint(c, &m.Batches)
 }

@@ -121,251 +121,130 @@ type WakeKeysOK struct {
 }
 
 // Append appends the encoded message to dst.
-func (m *WorkOpen) Append(dst []byte) []byte {
-	e := mpack.Acquire(dst)
-	e.Array(9)
-	e.Uint(uint64(m.Topic))
-	e.String(m.Subscription)
-	e.String(m.Worker)
-	e.Uint(uint64(m.Broker))
-	m.From.encode(e)
-	e.Uint(uint64(m.Want))
-	if m.Policy == nil {
-		e.Nil()
-	} else {
-		m.Policy.encode(e)
-	}
-	e.Uint(m.Instance)
-	e.Bool(m.Again)
-	return e.Release()
-}
+func (m *WorkOpen) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
 // Decode replaces m by the message in b.
 func (m *WorkOpen) Decode(b []byte) error {
 	*m = WorkOpen{}
-	return decode("WorkOpen", b, func(d *mpack.Decoder) {
-		f := d.Fields()
-		m.Topic = protocol.TopicID(f.Uint64())
-		m.Subscription = f.String()
-		m.Worker = f.String()
-		m.Broker = protocol.BrokerID(f.Uint64())
-		if f.Next() {
-			m.From.decode(d)
-		}
-		m.Want = f.Uint32()
-		if f.Next() && !d.Nil() {
-			m.Policy = new(Policy)
-			m.Policy.decode(d)
-		}
-		m.Instance = f.Uint64()
-		m.Again = f.Bool()
-		f.End()
-	})
+	return decode("WorkOpen", b, m.fields)
+}
+
+func (m *WorkOpen) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Topic)
+	c.String(&m.Subscription)
+	c.String(&m.Worker)
+	mpack.Uint(c, &m.Broker)
+	c.Message(m.From.fields)
+	mpack.Uint(c, &m.Want)
+	mpack.Optional(c, &m.Policy, nested)
+	mpack.Uint(c, &m.Instance)
+	c.Bool(&m.Again)
 }
 
 // Append appends the encoded message to dst.
-func (m *Policy) Append(dst []byte) []byte {
-	e := mpack.Acquire(dst)
-	m.encode(e)
-	return e.Release()
-}
+func (m *Policy) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
 // Decode replaces m by the message in b.
 func (m *Policy) Decode(b []byte) error {
 	*m = Policy{}
-	return decode("Policy", b, m.decode)
+	return decode("Policy", b, m.fields)
 }
 
-func (m *Policy) encode(e *mpack.Encoder) {
-	e.Array(6)
-	e.Uint(uint64(m.LeaseMillis))
-	e.Bool(m.Ordered)
-	e.Uint(uint64(m.MaxAttempts))
-	e.Uint(uint64(m.MinDelayMillis))
-	e.Uint(uint64(m.MaxDelayMillis))
-	e.String(m.DeadLetterTo)
-}
-
-func (m *Policy) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.LeaseMillis = f.Uint32()
-	m.Ordered = f.Bool()
-	m.MaxAttempts = f.Uint32()
-	m.MinDelayMillis = f.Uint32()
-	m.MaxDelayMillis = f.Uint32()
-	m.DeadLetterTo = f.String()
-	f.End()
+func (m *Policy) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.LeaseMillis)
+	c.Bool(&m.Ordered)
+	mpack.Uint(c, &m.MaxAttempts)
+	mpack.Uint(c, &m.MinDelayMillis)
+	mpack.Uint(c, &m.MaxDelayMillis)
+	c.String(&m.DeadLetterTo)
 }
 
 // Append appends the encoded message to dst.
-func (m *WorkOpenOK) Append(dst []byte) []byte {
-	e := mpack.Acquire(dst)
-	e.Array(1)
-	e.Uint(uint64(m.LeaseMillis))
-	return e.Release()
-}
+func (m *WorkOpenOK) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
 // Decode replaces m by the message in b.
 func (m *WorkOpenOK) Decode(b []byte) error {
 	*m = WorkOpenOK{}
-	return decode("WorkOpenOK", b, func(d *mpack.Decoder) {
-		f := d.Fields()
-		m.LeaseMillis = f.Uint32()
-		f.End()
-	})
+	return decode("WorkOpenOK", b, m.fields)
+}
+
+func (m *WorkOpenOK) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.LeaseMillis)
 }
 
 // Append appends the encoded message to dst.
-func (m *Jobs) Append(dst []byte) []byte {
-	e := mpack.Acquire(dst)
-	e.Array(5)
-	e.Uint(uint64(m.Partition))
-	e.Uint(uint64(m.Lease))
-	e.Array(len(m.Offsets))
-	for _, o := range m.Offsets {
-		e.Uint(uint64(o))
-	}
-	e.Array(len(m.Attempts))
-	for _, n := range m.Attempts {
-		e.Uint(uint64(n))
-	}
-	e.Bytes(m.Batch)
-	return e.Release()
-}
+func (m *Jobs) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
 // Decode replaces m by the message in b. Batch shares its memory.
 func (m *Jobs) Decode(b []byte) error {
 	*m = Jobs{}
-	return decode("Jobs", b, func(d *mpack.Decoder) {
-		f := d.Fields()
-		m.Partition = protocol.Partition(f.Uint32())
-		m.Lease = protocol.Lease(f.Uint64())
-		m.Offsets = mpack.List(&f, maxJobs, func(d *mpack.Decoder, o *protocol.Offset) { *o = protocol.Offset(d.Uint(1<<64 - 1)) })
-		m.Attempts = mpack.List(&f, maxJobs, func(d *mpack.Decoder, n *uint32) { *n = uint32(d.Uint(1<<32 - 1)) })
-		m.Batch = f.View()
-		f.End()
-	})
+	return decode("Jobs", b, m.fields)
+}
+
+func (m *Jobs) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Partition)
+	mpack.Uint(c, &m.Lease)
+	mpack.Slice(c, &m.Offsets, maxJobs, mpack.Uint)
+	mpack.Slice(c, &m.Attempts, maxJobs, mpack.Uint)
+	c.View(&m.Batch)
 }
 
 // Append appends the encoded message to dst.
-func (m *Settle) Append(dst []byte) []byte {
-	e := mpack.Acquire(dst)
-	e.Array(4)
-	e.Uint(uint64(m.Want))
-	writeList(e, m.Items, (*Settlement).encode)
-	encodePartitions(e, m.Named)
-	e.Bool(m.Commit)
-	return e.Release()
-}
+func (m *Settle) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
 // Decode replaces m by the message in b.
 func (m *Settle) Decode(b []byte) error {
 	*m = Settle{}
-	return decode("Settle", b, func(d *mpack.Decoder) {
-		f := d.Fields()
-		m.Want = f.Uint32()
-		m.Items = mpack.List(&f, maxJobs, func(d *mpack.Decoder, m *Settlement) { m.decode(d) })
-		m.Named = mpack.List(&f, protocol.MaxPartitions, readPartition)
-		m.Commit = f.Bool()
-		f.End()
-	})
+	return decode("Settle", b, m.fields)
 }
 
-func (m *Settlement) encode(e *mpack.Encoder) {
-	e.Array(7)
-	e.Uint(uint64(m.Partition))
-	e.Uint(uint64(m.From))
-	e.Uint(uint64(m.Count))
-	e.Uint(uint64(m.Lease))
-	e.Uint(uint64(m.Verdict))
-	e.Uint(m.Millis)
-	e.String(m.Text)
+func (m *Settle) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Want)
+	mpack.Slice(c, &m.Items, maxJobs, nested)
+	mpack.Slice(c, &m.Named, protocol.MaxPartitions, mpack.Uint)
+	c.Bool(&m.Commit)
 }
 
-func (m *Settlement) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Partition = protocol.Partition(f.Uint32())
-	m.From = protocol.Offset(f.Uint64())
-	m.Count = f.Uint32()
-	m.Lease = protocol.Lease(f.Uint64())
-	m.Verdict = Verdict(f.Uint8())
-	m.Millis = f.Uint64()
-	m.Text = f.String()
-	f.End()
+func (m *Settlement) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Partition)
+	mpack.Uint(c, &m.From)
+	mpack.Uint(c, &m.Count)
+	mpack.Uint(c, &m.Lease)
+	mpack.Uint(c, &m.Verdict)
+	mpack.Uint(c, &m.Millis)
+	c.String(&m.Text)
 }
 
 // Append appends the encoded message to dst.
-func (m *Settled) Append(dst []byte) []byte {
-	e := mpack.Acquire(dst)
-	e.Array(2)
-	e.Uint(uint64(m.Frames))
-	writeList(e, m.Stale, (*StaleJobs).encode)
-	return e.Release()
-}
+func (m *Settled) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
 // Decode replaces m by the message in b.
 func (m *Settled) Decode(b []byte) error {
 	*m = Settled{}
-	return decode("Settled", b, func(d *mpack.Decoder) {
-		f := d.Fields()
-		m.Frames = f.Uint32()
-		m.Stale = mpack.List(&f, maxJobs, func(d *mpack.Decoder, m *StaleJobs) { m.decode(d) })
-		f.End()
-	})
+	return decode("Settled", b, m.fields)
 }
 
-func (m *StaleJobs) encode(e *mpack.Encoder) {
-	e.Array(5)
-	e.Uint(uint64(m.Partition))
-	e.Uint(uint64(m.From))
-	e.Uint(uint64(m.Count))
-	e.Uint(uint64(m.Lease))
-	e.Uint(uint64(m.Code))
+func (m *Settled) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Frames)
+	mpack.Slice(c, &m.Stale, maxJobs, nested)
 }
 
-func (m *StaleJobs) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Partition = protocol.Partition(f.Uint32())
-	m.From = protocol.Offset(f.Uint64())
-	m.Count = f.Uint32()
-	m.Lease = protocol.Lease(f.Uint64())
-	m.Code = protocol.Code(f.Uint16())
-	f.End()
+func (m *StaleJobs) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Partition)
+	mpack.Uint(c, &m.From)
+	mpack.Uint(c, &m.Count)
+	mpack.Uint(c, &m.Lease)
+	mpack.Uint(c, &m.Code)
 }
 
-func (m *WakeKeys) encode(e *mpack.Encoder) {
-	e.Array(3)
-	e.Uint(uint64(m.Topic))
-	e.String(m.Subscription)
-	encodeStrings(e, m.Keys)
+func (m *WakeKeys) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Topic)
+	c.String(&m.Subscription)
+	mpack.Slice(c, &m.Keys, maxJobs, (*mpack.Codec).String)
 }
 
-func (m *WakeKeys) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Topic = protocol.TopicID(f.Uint64())
-	m.Subscription = f.String()
-	m.Keys = mpack.List(&f, maxJobs, readString)
-	f.End()
-}
-
-func encodePartitions(e *mpack.Encoder, all []protocol.Partition) {
-	e.Array(len(all))
-	for _, p := range all {
-		e.Uint(uint64(p))
-	}
-}
-
-func (m *WakeKeysOK) encode(e *mpack.Encoder) {
-	e.Array(3)
-	e.Uint(uint64(m.Woken))
-	encodePartitions(e, m.Partitions)
-	e.Bool(m.Shared)
-}
-
-func (m *WakeKeysOK) decode(d *mpack.Decoder) {
-	f := d.Fields()
-	m.Woken = f.Uint32()
-	m.Partitions = mpack.List(&f, protocol.MaxPartitions, readPartition)
-	m.Shared = f.Bool()
-	f.End()
+func (m *WakeKeysOK) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Woken)
+	mpack.Slice(c, &m.Partitions, protocol.MaxPartitions, mpack.Uint)
+	c.Bool(&m.Shared)
 }

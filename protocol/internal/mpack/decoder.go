@@ -37,6 +37,7 @@ type Decoder struct {
 	mp     *msgpack.Decoder
 	budget int
 	err    error
+	codec  Codec // of Message: here it needs no allocation
 }
 
 // NewDecoder returns a Decoder of nothing; Reset gives it an input.
@@ -309,15 +310,6 @@ func (f *Fields) End() {
 // Uint64 reads the next field.
 func (f *Fields) Uint64() uint64 { return f.uint(math.MaxUint64) }
 
-// Uint32 reads the next field.
-func (f *Fields) Uint32() uint32 { return uint32(f.uint(math.MaxUint32)) }
-
-// Uint16 reads the next field.
-func (f *Fields) Uint16() uint16 { return uint16(f.uint(math.MaxUint16)) }
-
-// Uint8 reads the next field.
-func (f *Fields) Uint8() uint8 { return uint8(f.uint(math.MaxUint8)) }
-
 func (f *Fields) uint(limit uint64) uint64 {
 	if !f.Next() {
 		return 0
@@ -358,20 +350,6 @@ func (f *Fields) View() []byte {
 		return nil
 	}
 	return f.d.View()
-}
-
-// OptUint64 reads the next field, nil when it is nil or not there.
-func (f *Fields) OptUint64() *uint64 { return opt[uint64](f, math.MaxUint64) }
-
-// OptUint32 reads the next field, nil when it is nil or not there.
-func (f *Fields) OptUint32() *uint32 { return opt[uint32](f, math.MaxUint32) }
-
-func opt[T ~uint32 | ~uint64](f *Fields, limit uint64) *T {
-	if !f.Next() || f.d.Nil() {
-		return nil
-	}
-	v := T(f.d.Uint(limit))
-	return &v
 }
 
 // List reads the next field as an array of at most limit elements, each by one call of read. The slice is

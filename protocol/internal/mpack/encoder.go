@@ -8,8 +8,9 @@ import (
 
 // Encoder appends msgpack values to a byte slice. Integers take their shortest form.
 type Encoder struct {
-	out sink
-	mp  *msgpack.Encoder
+	out   sink
+	mp    *msgpack.Encoder
+	codec Codec // of Message: here it needs no allocation
 }
 
 // sink is the writer under the library's encoder. It cannot fail, so no error of the library's
@@ -31,6 +32,7 @@ func NewEncoder() *Encoder {
 	e := new(Encoder)
 	e.mp = msgpack.NewEncoder(&e.out)
 	e.mp.UseCompactInts(true)
+	e.codec.e = e
 	return e
 }
 
@@ -77,12 +79,3 @@ func (e *Encoder) String(v string) { _ = e.mp.EncodeString(v) }
 
 // Bytes appends a byte string, or nil when v is nil.
 func (e *Encoder) Bytes(v []byte) { _ = e.mp.EncodeBytes(v) }
-
-// OptUint appends an unsigned integer, or nil when v is nil.
-func OptUint[T ~uint32 | ~uint64](e *Encoder, v *T) {
-	if v == nil {
-		e.Nil()
-		return
-	}
-	e.Uint(uint64(*v))
-}

@@ -63,22 +63,19 @@ func TestNumbersOutOfRange(t *testing.T) {
 	cases := []struct {
 		name string
 		in   string
-		read func(*Fields)
+		read func(*Codec)
 	}{
-		{"negative fixnum as unsigned", "\x91\xff", func(f *Fields) { f.Uint64() }},
-		{"negative int64 as unsigned", "\x91\xd3\x80\x00\x00\x00\x00\x00\x00\x00", func(f *Fields) { f.Uint64() }},
-		{"uint64 above int64 as signed", "\x91\xcf\x80\x00\x00\x00\x00\x00\x00\x00", func(f *Fields) { f.Int() }},
-		{"256 as uint8", "\x91\xcd\x01\x00", func(f *Fields) { f.Uint8() }},
-		{"65536 as uint16", "\x91\xce\x00\x01\x00\x00", func(f *Fields) { f.Uint16() }},
-		{"1<<32 as uint32", "\x91\xcf\x00\x00\x00\x01\x00\x00\x00\x00", func(f *Fields) { f.Uint32() }},
-		{"1<<32 as optional uint32", "\x91\xcf\x00\x00\x00\x01\x00\x00\x00\x00", func(f *Fields) { f.OptUint32() }},
+		{"negative fixnum as unsigned", "\x91\xff", func(c *Codec) { Uint(c, new(uint64)) }},
+		{"negative int64 as unsigned", "\x91\xd3\x80\x00\x00\x00\x00\x00\x00\x00", func(c *Codec) { Uint(c, new(uint64)) }},
+		{"uint64 above int64 as signed", "\x91\xcf\x80\x00\x00\x00\x00\x00\x00\x00", func(c *Codec) { c.f.Int() }},
+		{"256 as uint8", "\x91\xcd\x01\x00", func(c *Codec) { Uint(c, new(uint8)) }},
+		{"65536 as uint16", "\x91\xce\x00\x01\x00\x00", func(c *Codec) { Uint(c, new(uint16)) }},
+		{"1<<32 as uint32", "\x91\xcf\x00\x00\x00\x01\x00\x00\x00\x00", func(c *Codec) { Uint(c, new(uint32)) }},
+		{"1<<32 as optional uint32", "\x91\xcf\x00\x00\x00\x01\x00\x00\x00\x00", func(c *Codec) { Optional(c, new(*uint32), Uint) }},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
-			err := Decode([]byte(c.in), func(d *Decoder) {
-				f := d.Fields()
-				c.read(&f)
-			})
+			err := Decode([]byte(c.in), func(d *Decoder) { d.Message(c.read) })
 			require.ErrorIs(t, err, ErrRange)
 		})
 	}
@@ -90,19 +87,16 @@ func TestNumbersOutOfRange(t *testing.T) {
 }
 
 func TestWrongTypes(t *testing.T) {
-	reads := map[string]func(*Fields){
-		"uint": func(f *Fields) { f.Uint64() }, "int": func(f *Fields) { f.Int() },
-		"bool": func(f *Fields) { f.Bool() }, "string": func(f *Fields) { _ = f.String() },
-		"bytes": func(f *Fields) { f.Bytes() }, "opt": func(f *Fields) { f.OptUint64() },
-		"list": func(f *Fields) { List(f, 9, func(d *Decoder, s *string) { *s = d.String() }) },
+	reads := map[string]func(*Codec){
+		"uint": func(c *Codec) { Uint(c, new(uint64)) }, "int": func(c *Codec) { c.f.Int() },
+		"bool": func(c *Codec) { c.Bool(new(bool)) }, "string": func(c *Codec) { c.String(new(string)) },
+		"bytes": func(c *Codec) { c.Bytes(new([]byte)) }, "opt": func(c *Codec) { Optional(c, new(*uint64), Uint) },
+		"list": func(c *Codec) { Slice(c, new([]string), 9, (*Codec).String) },
 	}
 	for name, read := range reads {
 		t.Run(name, func(t *testing.T) {
 			for _, in := range []string{"\x91\xca\x00\x00\x00\x00", "\x91\x81\x01\x02", "\x91\xc1", "\x91\xd4\x01\x02"} {
-				require.Error(t, Decode([]byte(in), func(d *Decoder) {
-					f := d.Fields()
-					read(&f)
-				}), "%x", in)
+				require.Error(t, Decode([]byte(in), func(d *Decoder) { d.Message(read) }), "%x", in)
 			}
 		})
 	}
@@ -202,15 +196,15 @@ func FuzzDecoder(f *testing.F) {
 	f.Fuzz(func(t *testing.T, in []byte) {
 		whole := Decode(in, (*Decoder).Skip)
 		parts := Decode(in, func(d *Decoder) {
-			f := d.Fields()
-			f.Uint64()
-			f.Int()
-			_ = f.String()
-			f.Bytes()
-			f.Bool()
-			f.OptUint64()
-			List(&f, 16, func(d *Decoder, s *string) { *s = d.String() })
-			f.End()
+			d.Message(func(c *Codec) {
+				Uint(c, new(uint64))
+				c.f.Int()
+				c.String(new(string))
+				c.Bytes(new([]byte))
+				c.Bool(new(bool))
+				Optional(c, new(*uint64), Uint)
+				Slice(c, new([]string), 16, (*Codec).String)
+			})
 		})
 		if parts == nil && whole != nil {
 			t.Fatalf("read field by field, but not as a whole: %v", whole)
