@@ -1,6 +1,10 @@
 package mpack
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/vmihailenco/msgpack/v5/msgpcode"
+)
 
 // Codec is shown the fields of one message in their order, and writes them or reads them. So a message lists its fields
 // once, and what it writes cannot differ from what it reads. While writing, a Codec changes no field.
@@ -21,15 +25,15 @@ func (c *Codec) write() *Encoder {
 
 // Message appends an array of what fields shows to the Codec.
 func (e *Encoder) Message(fields func(*Codec)) {
-	const fixArray, array16 = 0x90, 0xdc // heads of msgpack: of up to 15 values, and with a count behind it
 	c := &e.codec
 	outer, head := c.written, len(e.out.buf)
-	c.written, e.out.buf = 0, append(e.out.buf, fixArray)
+	c.written = 0
+	e.out.buf = append(e.out.buf, msgpcode.FixedArrayLow) // the count is not known yet
 	fields(c)
 	if n := c.written; n < 16 {
 		e.out.buf[head] |= byte(n)
 	} else {
-		e.out.buf = slices.Replace(e.out.buf, head, head+1, array16, byte(n>>8), byte(n))
+		e.out.buf = slices.Replace(e.out.buf, head, head+1, msgpcode.Array16, byte(n>>8), byte(n))
 	}
 	c.written = outer
 }

@@ -117,6 +117,10 @@ func (d *Decoder) Uint(limit uint64) uint64 {
 	if !ok {
 		return 0
 	}
+	if v, size := d.unsigned(c); size > 0 && v <= limit {
+		d.advance(size)
+		return v
+	}
 	// The library would turn a negative number into a huge one.
 	if c >= msgpcode.NegFixedNumLow || (c >= msgpcode.Int8 && c <= msgpcode.Int64) {
 		v := d.Int()
@@ -135,6 +139,25 @@ func (d *Decoder) Uint(limit uint64) uint64 {
 		return 0
 	}
 	return v
+}
+
+// unsigned returns the number that is next, beginning with c, and its size; 0 unless it has one of the forms that Encoder.Uint writes
+// and is whole. Most fields are such, and are spared the calls through the library's reader.
+func (d *Decoder) unsigned(c byte) (v uint64, size int) {
+	if c <= msgpcode.PosFixedNumHigh {
+		return uint64(c), 1
+	}
+	if c < msgpcode.Uint8 || c > msgpcode.Uint64 {
+		return 0, 0
+	}
+	digits, n := d.in[d.pos()+1:], 1<<(c-msgpcode.Uint8)
+	if n > len(digits) {
+		return 0, 0
+	}
+	for _, b := range digits[:n] {
+		v = v<<8 | uint64(b)
+	}
+	return v, 1 + n
 }
 
 // Int reads a signed integer. nil is 0.

@@ -1,9 +1,12 @@
 package mpack
 
 import (
+	"encoding/binary"
+	"math"
 	"sync"
 
 	"github.com/vmihailenco/msgpack/v5"
+	"github.com/vmihailenco/msgpack/v5/msgpcode"
 )
 
 // Encoder appends msgpack values to a byte slice. Integers take their shortest form.
@@ -65,8 +68,21 @@ func (e *Encoder) Array(n int) { _ = e.mp.EncodeArrayLen(n) }
 // Nil appends nil.
 func (e *Encoder) Nil() { _ = e.mp.EncodeNil() }
 
-// Uint appends an unsigned integer.
-func (e *Encoder) Uint(v uint64) { _ = e.mp.EncodeUint(v) }
+// Uint appends an unsigned integer. Most fields are such, so it spares them the calls through the library's writer.
+func (e *Encoder) Uint(v uint64) {
+	switch b := e.out.buf; {
+	case v <= math.MaxInt8:
+		e.out.buf = append(b, byte(v))
+	case v <= math.MaxUint8:
+		e.out.buf = append(b, msgpcode.Uint8, byte(v))
+	case v <= math.MaxUint16:
+		e.out.buf = binary.BigEndian.AppendUint16(append(b, msgpcode.Uint16), uint16(v))
+	case v <= math.MaxUint32:
+		e.out.buf = binary.BigEndian.AppendUint32(append(b, msgpcode.Uint32), uint32(v))
+	default:
+		e.out.buf = binary.BigEndian.AppendUint64(append(b, msgpcode.Uint64), v)
+	}
+}
 
 // Int appends a signed integer.
 func (e *Encoder) Int(v int64) { _ = e.mp.EncodeInt(v) }
