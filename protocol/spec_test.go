@@ -16,13 +16,15 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// These tests compare SPEC.md with the code, row by row.
+// These tests compare SPEC.md and ADMIN.md with the code, row by row.
 
 func spec(t *testing.T) string {
 	t.Helper()
 	b, err := os.ReadFile("SPEC.md")
 	require.NoError(t, err)
-	return string(b)
+	admin, err := os.ReadFile("ADMIN.md")
+	require.NoError(t, err)
+	return string(b) + string(admin)
 }
 
 // table returns the cells of the first table behind mark, without its head.
