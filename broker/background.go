@@ -110,11 +110,19 @@ func (b *Broker) followBrokers() {
 	}
 }
 
-// standAside hands leaderships to active brokers while this one is not active, as often as elections or moves bring new ones.
+// standAside hands leaderships to others while this broker is not active or short of disk, as often as elections or moves bring new ones.
 func (b *Broker) standAside() {
-	for ; b.ctx.Err() == nil; pause(b.ctx, asideEvery) {
+	for {
 		if self, known := b.meta.Image().Broker(b.cfg.Broker); known && self.State != meta.Active {
-			b.relieve("the broker is " + self.State.String())
+			b.relieve(b.ctx, "the broker is "+self.State.String())
+		} else if b.short.Load() {
+			b.relieve(b.ctx, "the disk is nearly full")
+		}
+		select {
+		case <-b.ctx.Done():
+			return
+		case <-b.wentShort:
+		case <-time.After(asideEvery):
 		}
 	}
 }

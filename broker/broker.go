@@ -83,6 +83,7 @@ type Broker struct {
 	wg          sync.WaitGroup
 	draining    atomic.Bool
 	short       atomic.Bool   // of disk space
+	wentShort   chan struct{} // wakes standAside
 	starved     atomic.Bool   // of processors
 	busy        atomic.Bool   // it waited for them in the last second
 	formed      atomic.Bool   // registered in the metadata since this start
@@ -115,7 +116,10 @@ func Open(ctx context.Context, cfg Config) (*Broker, error) {
 		return nil, err
 	}
 	self, _ := cfg.Self() // Validate checked it
-	b := &Broker{cfg: cfg, self: self, levels: cfg.levels, started: time.Now(), fatal: make(chan error, 1), strangers: make(chan raftnet.PeerHello, 1), metrics: cfg.Registerer}
+	b := &Broker{
+		cfg: cfg, self: self, levels: cfg.levels, started: time.Now(), metrics: cfg.Registerer,
+		fatal: make(chan error, 1), strangers: make(chan raftnet.PeerHello, 1), wentShort: make(chan struct{}, 1),
+	}
 	if b.metrics == nil {
 		b.metrics = prometheus.NewRegistry()
 		b.metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))

@@ -12,7 +12,7 @@ import (
 
 const (
 	diskCheck   = time.Second
-	relieveTime = 2 * time.Second // bound of one round of handing leaderships over
+	relieveTime = 2 * time.Second // for handing leaderships over before a broker ends with a full disk
 	// maxFloor bounds the floor, bytes.
 	maxFloor = 128 << 20
 )
@@ -63,7 +63,9 @@ func (b *Broker) watchDisk() {
 		}
 		gauge.Set(float64(free))
 		if err := b.roomToRun(free); err != nil {
-			b.relieve("the disk is nearly full")
+			last, cancel := context.WithTimeout(b.ctx, relieveTime)
+			b.relieve(last, "the disk is full")
+			cancel()
 			b.fail(err)
 			return
 		}
@@ -74,15 +76,16 @@ func (b *Broker) watchDisk() {
 		b.short.Store(low)
 		b.controller.SetDiskReserve(low)
 		if low {
-			b.relieve("the disk is nearly full")
+			select { // a round of hand-overs may take long, and the disk must be watched meanwhile
+			case b.wentShort <- struct{}{}:
+			default:
+			}
 		}
 	}
 }
 
 // relieve hands leaderships to brokers that are active and have room on their disks, once around.
-func (b *Broker) relieve(why string) {
-	ctx, cancel := context.WithTimeout(b.ctx, relieveTime)
-	defer cancel()
+func (b *Broker) relieve(ctx context.Context, why string) {
 	if err := b.controller.Relieve(ctx); err != nil && b.ctx.Err() == nil {
 		b.log.Warn("leaderships stay here, trying again", "why", why, "error", err)
 	}

@@ -36,6 +36,7 @@ type Controller struct {
 	ready    atomic.Bool   // see Ready
 	missing  atomic.Int64  // replicas placed here that do not run
 	metaMark atomic.Uint64 // as replica.mark, of the metadata shard
+	patience atomic.Int64  // of the next Relieve, nanoseconds; 0: the last one did not fail
 	fatal    sync.Once
 	pending  announcements
 

@@ -739,6 +739,23 @@ func TestControllerRelieves(t *testing.T) {
 	})
 }
 
+// Where brokers are far from each other no hand-over fits into the first round. The partitions would refuse publishes for ever.
+func TestRelieveOverLongRoundTrips(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.meta.catchUp()
+		r.meta.register(3)
+		shard := r.meta.create("a", 1, 3).Partitions[0].Shard
+		r.host.handOverTakes = 3 * 400 * time.Millisecond
+		r.start(r.config())
+		r.host.lead(shard, 1, 1)
+		require.Error(t, r.c.Relieve(t.Context()))
+		require.NoError(t, r.c.Relieve(t.Context()))
+		require.NotEqual(t, protocol.BrokerID(1), r.host.leaders[shard].Leader)
+		r.c.Close()
+	})
+}
+
 func TestSuccessors(t *testing.T) {
 	r := newRig(t)
 	c, err := newController(r.config())

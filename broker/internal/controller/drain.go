@@ -17,8 +17,10 @@ import (
 const (
 	// drainPause is the pause between two rounds of transfers, and how often the metadata shard's leader is looked at.
 	drainPause = 25 * time.Millisecond
-	// handOverTime is what the heirs of one partition get together to take it, at first: Drain gives more the longer it lasts.
+	// handOverTime is what the heirs of one partition get together to take it, at first. A hand-over takes three round trips, so
+	// Drain gives more the longer it lasts, and Relieve four times as much after each round that failed, up to handOverMax.
 	handOverTime = time.Second
+	handOverMax  = 16 * time.Second
 	// maxLeft bounds the partitions that the error of Drain names; the others are counted.
 	maxLeft = 20
 )
@@ -80,7 +82,14 @@ func names(replicas []*replica) string {
 // broker whose disk is nearly full refuses publishes, so it calls this for as long as that lasts: an election may make it a
 // leader again. What nobody else can lead stays here, and so does the metadata shard, which a reserve is kept for.
 func (c *Controller) Relieve(ctx context.Context) error {
-	return c.handOverAll(ctx, c.cfg.Roomy, handOverTime)
+	patience := max(handOverTime, time.Duration(c.patience.Swap(0)))
+	ctx, cancel := context.WithTimeout(ctx, 2*patience) // the reason may pass
+	defer cancel()
+	err := c.handOverAll(ctx, c.cfg.Roomy, patience)
+	if err != nil {
+		c.patience.Store(int64(min(4*patience, handOverMax)))
+	}
+	return err
 }
 
 // handOverAll hands every leadership to a broker that is fit, transferParallel at a time. The heirs of each have patience to take it.

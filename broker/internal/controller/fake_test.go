@@ -133,6 +133,8 @@ func (f *fakeMeta) delete(name string) {
 
 // fakeHost has the Raft logs of one broker, which survive a restart, and runs replicas that do nothing.
 type fakeHost struct {
+	handOverTakes time.Duration // set before the start
+
 	rig *rig
 	fs  storefs.FS
 
@@ -398,7 +400,7 @@ func (r *fakeReplica) transfer(ctx context.Context, to protocol.BrokerID, silent
 	r.tried, r.silent = append(r.tried, to), silent
 	term, refused, lags := uint64(r.epoch), slices.Contains(r.refuses, to), r.lags == to
 	r.mu.Unlock()
-	if lags {
+	if end, ok := ctx.Deadline(); lags || ok && time.Until(end) < r.host.handOverTakes {
 		<-ctx.Done()
 		return ctx.Err()
 	}
