@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -31,6 +32,13 @@ func (l *laggard) removed(g client.Gap) {
 	defer l.mu.Unlock()
 	l.move(g.Partition, g.From, g.To)
 	l.lost += g.To - g.From
+}
+
+// keepsUp reports whether retention has not overtaken it yet.
+func (l *laggard) keepsUp() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.lost == 0
 }
 
 // move takes what must follow on what came before.
@@ -109,6 +117,7 @@ func TestRetentionOvertakesConsumers(t *testing.T) {
 	ctx := deadline(t, 90*time.Second)
 	var followers errgroup.Group
 	var all []*laggard
+	var begun time.Time
 	publish := map[string]func(){}
 	for topic, spec := range specs {
 		_, err := e.client.Admin().CreateTopic(ctx, topic, spec)
@@ -116,13 +125,18 @@ func TestRetentionOvertakesConsumers(t *testing.T) {
 		p, err := e.client.Producer(ctx, topic, client.WithCompression(client.NoCompression))
 		require.NoError(t, err)
 		ends := make(chan map[protocol.Partition]protocol.Offset, 2)
-		for _, l := range e.laggards(t, topic) {
+		slow := e.laggards(t, topic)
+		for _, l := range slow {
 			all = append(all, l)
 			followers.Go(func() error { return l.follow(ctx, ends) })
 		}
-		publish[topic] = func() { publishFor(ctx, t, p, partitions, 8*time.Second, ends) }
+		more := func() bool {
+			return time.Since(begun) < 8*time.Second || ctx.Err() == nil && slices.ContainsFunc(slow, (*laggard).keepsUp)
+		}
+		publish[topic] = func() { publishWhile(ctx, t, p, partitions, more, ends) }
 	}
 	var publishers sync.WaitGroup
+	begun = time.Now()
 	for _, run := range publish {
 		publishers.Go(run)
 	}
@@ -142,12 +156,12 @@ func TestRetentionOvertakesConsumers(t *testing.T) {
 	}
 }
 
-// publishFor publishes for a time, and tells both consumers where the partitions end.
-func publishFor(ctx context.Context, t *testing.T, p *client.Producer, partitions int, d time.Duration, ends chan<- map[protocol.Partition]protocol.Offset) {
+// publishWhile publishes ten records for each that a laggard takes, however late a busy machine wakes both, and tells both consumers where the partitions end.
+func publishWhile(ctx context.Context, t *testing.T, p *client.Producer, partitions int, more func() bool, ends chan<- map[protocol.Partition]protocol.Offset) {
 	var mu sync.Mutex
 	until := map[protocol.Partition]protocol.Offset{}
 	value := make([]byte, 1000)
-	for begun, i := time.Now(), 0; time.Since(begun) < d; i++ {
+	for i := 0; more(); i++ {
 		err := p.Send(ctx, client.Record{Value: value, Partition: client.OnPartition(i % partitions)}, func(r client.Receipt, err error) {
 			if err != nil {
 				t.Errorf("publish: %v", err)
@@ -161,7 +175,9 @@ func publishFor(ctx context.Context, t *testing.T, p *client.Producer, partition
 			t.Errorf("publish: %v", err)
 			break
 		}
-		time.Sleep(time.Millisecond)
+		if i%10 == 0 {
+			time.Sleep(10 * time.Millisecond)
+		}
 	}
 	if err := p.Flush(ctx); err != nil {
 		t.Errorf("flush: %v", err)
