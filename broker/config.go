@@ -125,6 +125,7 @@ type RaftConfig struct {
 	Tick         time.Duration `yaml:"tick" doc:"Raft clock; elections time out after 5 ticks, only a backstop for liveness"`
 	SilentAfter  time.Duration `yaml:"silent_after" doc:"a broker that a majority has not heard for this long loses its leaderships"`
 	CompactBytes Bytes         `yaml:"compact_bytes" doc:"Raft log bytes of one partition between compactions"`
+	CompactAfter time.Duration `yaml:"compact_after" doc:"Raft log that is older goes, unless a replica was away meanwhile"`
 	SnapshotRate Bytes         `yaml:"snapshot_rate" doc:"bytes per second sent to new replicas and to those that lag"`
 }
 
@@ -223,6 +224,7 @@ func (c *Config) setNumbers() {
 	c.Raft.Tick = cmp.Or(c.Raft.Tick, 500*time.Millisecond)
 	c.Raft.SilentAfter = cmp.Or(c.Raft.SilentAfter, 400*time.Millisecond)
 	c.Raft.CompactBytes = cmp.Or(c.Raft.CompactBytes, 64<<20)
+	c.Raft.CompactAfter = cmp.Or(c.Raft.CompactAfter, 10*time.Minute)
 	c.Raft.SnapshotRate = cmp.Or(c.Raft.SnapshotRate, 64<<20)
 	c.Topics.SegmentBytes = cmp.Or(c.Topics.SegmentBytes, 64<<20)
 	c.Topics.RetainEvery = cmp.Or(c.Topics.RetainEvery, 30*time.Second)
@@ -304,6 +306,7 @@ func (c Config) Validate() error {
 	check(c.Raft.SilentAfter >= 100*time.Millisecond && c.Raft.SilentAfter < 5*c.Raft.Tick, "raft.silent_after",
 		"%v must be at least 100ms and below 5 ticks (%v), the election timeout it comes before", c.Raft.SilentAfter, 5*c.Raft.Tick)
 	check(c.Raft.CompactBytes >= 1<<20, "raft.compact_bytes", "%v is below 1MiB", c.Raft.CompactBytes)
+	check(c.Raft.CompactAfter >= time.Second, "raft.compact_after", "%v is below 1s", c.Raft.CompactAfter)
 	check(c.Raft.SnapshotRate >= 1<<20, "raft.snapshot_rate", "%v is below 1MiB a second", c.Raft.SnapshotRate)
 	check(c.Topics.SegmentBytes >= l.MaxBatch, "topics.segment_bytes", "%v is below limits.max_batch (%v): a batch never crosses a segment", c.Topics.SegmentBytes, l.MaxBatch)
 	check(c.Topics.RetainEvery >= 100*time.Millisecond, "topics.retain_every", "%v is below 100ms", c.Topics.RetainEvery)

@@ -149,6 +149,7 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 	partitionConfig := h.cfg.Partition
 	partitionConfig.TP, partitionConfig.Topic, partitionConfig.Shard = s.tp, s.topic, s.shard
 	partitionConfig.Self = h.cfg.Self
+	partitionConfig.AllPresent = func() bool { return h.allPresent(r.placed.Load()) }
 	partitionConfig.Node, partitionConfig.FSM, partitionConfig.OnLeading = h.node, machine, onLeading
 	if partitionConfig.Log == nil {
 		partitionConfig.Log = h.cfg.Log
@@ -178,6 +179,13 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 		machine.ReplaysTo(to)
 	}
 	return r, nil
+}
+
+// allPresent reports whether the brokers of all replicas are alive, and no replica moves.
+func (h *raftHost) allPresent(s *spec) bool {
+	return !s.moves && !slices.ContainsFunc(s.replicas, func(r raftnode.Replica) bool {
+		return r.Broker != h.cfg.Self && !h.cfg.Alive(r.Broker)
+	})
 }
 
 // gentle returns the limit for snapshots of a partition while a move copies it that takes a replica from nobody, or from a broker that is alive.

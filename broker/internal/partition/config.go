@@ -47,6 +47,10 @@ type Config struct {
 	// comes first; about half of it is kept. Defaults 64 MiB and 20 000.
 	CompactBytes   uint64
 	CompactEntries uint64
+	// CompactAfter is how long the Raft log is kept at most while AllPresent says that no replica of the partition is away or being made.
+	// Defaults: 10 min, and always.
+	CompactAfter time.Duration
+	AllPresent   func() bool
 	// UpkeepEvery is how often retention and compaction are looked at. Default 2 s.
 	UpkeepEvery time.Duration
 
@@ -78,12 +82,16 @@ func (c Config) withDefaults() Config {
 	c.RetentionEvery = cmp.Or(c.RetentionEvery, time.Minute)
 	c.CompactBytes = cmp.Or(c.CompactBytes, 64<<20)
 	c.CompactEntries = cmp.Or(c.CompactEntries, 20_000)
+	c.CompactAfter = cmp.Or(c.CompactAfter, 10*time.Minute)
 	c.UpkeepEvery = cmp.Or(c.UpkeepEvery, 2*time.Second)
 	if c.Now == nil {
 		c.Now = time.Now
 	}
 	if c.TimeKnown == nil {
 		c.TimeKnown = func() bool { return true }
+	}
+	if c.AllPresent == nil {
+		c.AllPresent = func() bool { return true }
 	}
 	if c.Version == nil {
 		c.Version = func() state.Version { return state.VersionFirst }

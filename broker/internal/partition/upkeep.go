@@ -20,6 +20,8 @@ const (
 	// maxHeld times CompactBytes, or the size of the partition if that is more, bounds how far a log may grow while a
 	// snapshot is streamed.
 	maxHeld = 8
+	// minAged is how many bytes of Raft log are worth the fsyncs of a compaction by age.
+	minAged = 64 << 10
 )
 
 // upkeep is the background work of a replica: retention while it leads, compaction of its Raft log always. It has no
@@ -33,11 +35,18 @@ type upkeep struct {
 	// Owned by the turn. base is what had been applied at the last compaction, carried the bytes before base that may
 	// still be in the Raft log.
 	baseIndex, baseBytes, carried uint64
+	mark                          mark // counts while it is above base
 
 	opened   bool            // base was taken
 	dropped  protocol.Offset // below which segments were dropped
 	retained time.Duration   // Partition.age of the last retention
 	dates    dates
+}
+
+// mark is what had been applied at a moment since which no replica was away.
+type mark struct {
+	index, bytes uint64
+	at           time.Duration // Partition.age
 }
 
 // start is called with Partition.mu held, as is stop.
@@ -97,7 +106,7 @@ func (p *Partition) drop() {
 	p.upkeep.dropped = start
 }
 
-// compact drops the older part of the Raft log once enough was applied.
+// compact drops the older part of the Raft log once enough was applied, or once it is old.
 func (p *Partition) compact() {
 	u := &p.upkeep
 	if errors.Is(p.fsm.Ready(), fsm.ErrClosed) {
@@ -112,6 +121,9 @@ func (p *Partition) compact() {
 	}
 	grown := u.carried + bytes - u.baseBytes
 	keepFrom, due := compactionPoint(u.baseIndex, index, grown, p.cfg.CompactEntries, p.cfg.CompactBytes)
+	if !due && p.aged(index, bytes) {
+		keepFrom, due, index, bytes = u.mark.index, true, u.mark.index, u.mark.bytes
+	}
 	if !due || p.held(keepFrom, grown) {
 		return
 	}
@@ -123,6 +135,21 @@ func (p *Partition) compact() {
 		return
 	}
 	u.baseIndex, u.baseBytes, u.carried = index, bytes, 0
+}
+
+// aged reports whether every replica has had CompactAfter to fetch the log up to the mark. By size alone each of a thousand quiet
+// partitions would keep hours of log: gigabytes that a broker reads at its start. While a replica is away the log is worth that, since
+// without it the replica has to be sent the whole partition.
+func (p *Partition) aged(index, bytes uint64) bool {
+	u := &p.upkeep
+	switch {
+	case bytes-u.baseBytes < minAged || !p.cfg.AllPresent():
+		u.mark = mark{}
+		return false
+	case u.mark.index <= u.baseIndex:
+		u.mark = mark{index, bytes, p.age()}
+	}
+	return p.age()-u.mark.at >= p.cfg.CompactAfter
 }
 
 // held reports whether the Raft log is to be kept for a replica that is being brought up: streaming a large partition

@@ -2,6 +2,7 @@ package partition
 
 import (
 	"io"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -59,6 +60,43 @@ func TestCompaction(t *testing.T) {
 		time.Sleep(time.Minute)
 		compacted, _, _ = r.raft.seen()
 		require.Len(t, compacted, 1, "nothing was applied since")
+	})
+}
+
+// A quiet partition does not keep its Raft log until that is large, but for a replica that is away.
+func TestCompactionByAge(t *testing.T) {
+	var away atomic.Bool
+	change := func(c *Config) {
+		c.UpkeepEvery, c.CompactAfter, c.AllPresent = time.Second, time.Minute, func() bool { return !away.Load() }
+	}
+	within(t, nil, change, func(t *testing.T, r *rig, a *acks) {
+		sent := 0
+		write := func(bytes uint64) (applied uint64) {
+			for until := r.m.AppliedBytes() + bytes; r.m.AppliedBytes() < until; sent++ {
+				r.send(t, a, 5, sent)
+				time.Sleep(2 * roundTrip)
+			}
+			return r.m.Applied()
+		}
+		after := func(d time.Duration) []uint64 {
+			time.Sleep(d)
+			compacted, _, _ := r.raft.seen()
+			return compacted
+		}
+		r.raft.elect()
+		time.Sleep(2 * time.Second)
+		write(minAged / 2)
+		require.Empty(t, after(5*time.Minute), "too little")
+		write(minAged / 2)
+		require.Empty(t, after(30*time.Second), "too young")
+		old := write(minAged)
+		away.Store(true)
+		require.Empty(t, after(5*time.Minute), "the replica will ask for it")
+		away.Store(false)
+		require.Empty(t, after(30*time.Second), "it has had no time to")
+		write(1000)
+		require.Equal(t, []uint64{old}, after(35*time.Second), "what is younger stays")
+		require.Len(t, after(5*time.Minute), 1)
 	})
 }
 
