@@ -7,5 +7,6 @@
 // were kept: idle processor time, memory, restart and publish pause.
 //
 // RunSizes compares what a topic costs among few and among many: creating it, leaving it alone, and restarting its broker.
+// RunDay squeezes a day of quiet traffic into an hour and looks for what grows.
 // Grow measures what a restart and a new broker move.
 package scale

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strconv"
 	"time"
 
@@ -94,15 +96,21 @@ func RunSizes(ctx context.Context, opts SizesOptions) (*Sizes, error) {
 	}
 	if n := len(res.Sizes); n > 1 {
 		res.Growth = res.Sizes[n-1].growth(res.Sizes[0])
-		for what, times := range res.Growth {
-			if times > opts.MaxGrowth {
-				res.Missed = append(res.Missed, fmt.Sprintf("%s of a topic: %.1f times as much with %d topics as with %d",
-					what, times, opts.Topics[n-1], opts.Topics[0]))
-			}
-		}
+		res.Missed = above(res.Growth, opts.MaxGrowth, fmt.Sprintf("for each of %d topics as for each of %d", opts.Topics[n-1], opts.Topics[0]))
 	}
 	res.Seconds = time.Since(began).Seconds()
 	return res, nil
+}
+
+// above returns a sentence for each figure that grew by more than the limit.
+func above(growth map[string]float64, limit float64, compared string) []string {
+	missed := []string{}
+	for _, what := range slices.Sorted(maps.Keys(growth)) {
+		if growth[what] > limit {
+			missed = append(missed, fmt.Sprintf("%s: %.1f times as much %s", what, growth[what], compared))
+		}
+	}
+	return missed
 }
 
 func measureSize(ctx context.Context, opts SizesOptions, topics int) (s *Size, err error) {

@@ -80,34 +80,44 @@ func (r *run) idle(ctx context.Context, res *Result) error {
 	return nil
 }
 
-// restart kills all brokers at once, starts them again and measures until every partition has acknowledged a record.
-func (r *run) restart(ctx context.Context, res *Result) error {
+// restartAll kills all brokers at once and starts them again. It returns when they were ready, and when every partition had acknowledged
+// a record.
+func (r *run) restartAll(ctx context.Context) (ready, serving time.Duration, err error) {
 	ctx, cancel := context.WithTimeout(ctx, restartLimit)
 	defer cancel()
 	brokers := r.Cluster.Brokers()
 	for _, b := range brokers {
 		if err := r.Cluster.Kill(ctx, b.ID); err != nil {
-			return err
+			return 0, 0, err
 		}
 	}
 	began := time.Now()
 	for _, b := range brokers {
 		if err := r.Cluster.Spawn(b.ID); err != nil {
-			return err
+			return 0, 0, err
 		}
 	}
 	for _, b := range brokers {
 		if err := r.Cluster.WaitReady(ctx, b.ID); err != nil {
-			return err
+			return 0, 0, err
 		}
 	}
-	res.ReadySeconds = time.Since(began).Seconds()
+	ready = time.Since(began)
 	if err := r.numbers.Extend(ctx, r.Client); err != nil {
-		return fmt.Errorf("publish after the restart: %w", err)
+		return 0, 0, fmt.Errorf("publish after the restart: %w", err)
 	}
-	took := time.Since(began)
-	res.RestartSeconds = took.Seconds()
-	r.Say("all brokers killed and started: ready after %.2fs, all partitions serve after %.2fs", res.ReadySeconds, res.RestartSeconds)
+	serving = time.Since(began)
+	r.Say("all brokers killed and started: ready after %.2fs, all partitions serve after %.2fs", ready.Seconds(), serving.Seconds())
+	return ready, serving, nil
+}
+
+// restart measures restartAll.
+func (r *run) restart(ctx context.Context, res *Result) error {
+	ready, took, err := r.restartAll(ctx)
+	if err != nil {
+		return err
+	}
+	res.ReadySeconds, res.RestartSeconds = ready.Seconds(), took.Seconds()
 	if took > r.opts.MaxRestart {
 		r.miss(res, "all partitions served %v after the restart, later than %v", took.Round(10*time.Millisecond), r.opts.MaxRestart)
 	}

@@ -15,11 +15,14 @@ import (
 func scaleCommand() *cobra.Command {
 	o := scale.Options{}.WithDefaults()
 	sizes := scale.SizesOptions{}.WithDefaults()
+	day := scale.DayOptions{Every: scale.DayOptions{}.WithDefaults().Every}
 	cmd := &cobra.Command{
 		Use:   "scale",
 		Short: "Measure what hundreds of partitions cost while idle, and the pause of a kill among them",
 		Example: `  trunkbench scale
-  trunkbench scale --partitions 1000 --kills 1 --max-idle-cpu 13.3`,
+  trunkbench scale --partitions 1000 --kills 1 --max-idle-cpu 13.3
+  trunkbench scale --topics 200,2000
+  trunkbench scale --day 1h`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if o.Binary == "" {
@@ -30,6 +33,20 @@ func scaleCommand() *cobra.Command {
 				o.Binary = filepath.Join(filepath.Dir(self), "trunklined")
 			}
 			o.Progress = cmd.ErrOrStderr()
+			if day.Time != 0 {
+				day.Binary, day.MaxGrowth, day.Config, day.Keep, day.Progress = o.Binary, sizes.MaxGrowth, o.Config, o.Keep, o.Progress
+				if cmd.Flags().Changed("brokers") {
+					day.Brokers = o.Brokers
+				}
+				if cmd.Flags().Changed("partitions") {
+					day.Partitions = o.Partitions
+				}
+				res, err := scale.RunDay(cmd.Context(), day)
+				if err != nil {
+					return err
+				}
+				return tell(cmd, res, res.Missed)
+			}
 			if len(sizes.Topics) > 0 {
 				sizes.Binary, sizes.Idle, sizes.Config, sizes.Keep, sizes.Progress = o.Binary, o.Idle, o.Config, o.Keep, o.Progress
 				if cmd.Flags().Changed("brokers") {
@@ -62,9 +79,12 @@ func scaleCommand() *cobra.Command {
 	f.Float64Var(&o.MaxMemory, "max-memory", o.MaxMemory, "fail above so many MiB of resident memory a replica")
 	f.DurationVar(&o.MaxRestart, "max-restart", o.MaxRestart, "fail if all brokers, killed and started, serve every partition later")
 	f.IntSliceVar(&sizes.Topics, "topics", nil, "compare these numbers of topics, like 200,2000, each on a new cluster of one broker (--brokers): creation, idle cost, restart")
-	f.Float64Var(&sizes.MaxGrowth, "max-growth", sizes.MaxGrowth, "with --topics: fail if a topic costs so many times more among the most than among the fewest")
+	f.DurationVar(&day.Time, "day", 0, "squeeze a day of quiet traffic into this time, on 1000 partitions (--partitions) of one broker (--brokers): memory, commits and start must stay level")
+	f.DurationVar(&day.Every, "every", day.Every, "with --day: time of the day between two records of a partition")
+	f.Float64Var(&sizes.MaxGrowth, "max-growth", sizes.MaxGrowth, "with --topics or --day: fail if a figure grows by more than this factor")
 	f.StringToStringVar(&o.Config, "set", nil, "more keys of the brokers' configuration, like raft.tick=200ms")
 	f.BoolVar(&o.Keep, "keep", false, "keep the brokers' logs and data")
+	cmd.MarkFlagsMutuallyExclusive("topics", "day")
 	return cmd
 }
 

@@ -1,0 +1,194 @@
+package scale
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/trunkline/trunkline/bench/chaos/payload"
+	"github.com/trunkline/trunkline/bench/testbed"
+	"github.com/trunkline/trunkline/bench/vitals"
+	"github.com/trunkline/trunkline/client"
+)
+
+const (
+	day           = 24 * time.Hour
+	dayParts      = 8
+	dayRecord     = 100              // bytes
+	looks         = 30               // at the metrics, in each part
+	compactAfter  = 10 * time.Minute // the default of raft.compact_after, which is squeezed like the day
+	journalBytes  = "trunkline_journal_live_bytes"
+	residentBytes = "process_resident_memory_bytes"
+)
+
+// DayOptions say what RunDay does. Zero fields take the defaults of WithDefaults.
+type DayOptions struct {
+	Binary     string // path of trunklined
+	Brokers    int    // each holds a replica of every partition
+	Partitions int
+	Every      time.Duration     // between two records of a partition, in the day's own time
+	Time       time.Duration     // that the day is squeezed into; it takes longer where the machine is too slow
+	MaxGrowth  float64           // limit: how much more a figure may be in the evening than in the morning
+	Keep       bool              // keep the cluster's directory
+	Config     map[string]string // more keys of every broker's configuration
+	Progress   io.Writer         // lines for people
+}
+
+// WithDefaults fills in what is zero.
+func (o DayOptions) WithDefaults() DayOptions {
+	o.Brokers = cmp.Or(o.Brokers, 1)
+	o.Partitions = cmp.Or(o.Partitions, 1000)
+	o.Every = cmp.Or(o.Every, 5*time.Second)
+	o.Time = cmp.Or(o.Time, time.Hour)
+	o.MaxGrowth = cmp.Or(o.MaxGrowth, 1.5)
+	if o.Progress == nil {
+		o.Progress = io.Discard
+	}
+	return o
+}
+
+// squeeze returns how long a time of the day takes in the run.
+func (o DayOptions) squeeze(d time.Duration) time.Duration {
+	return time.Duration(float64(d) * float64(o.Time) / float64(day))
+}
+
+// Hours is what was measured in one part of the day, of the first broker. A beat is one record to every partition, until all are
+// acknowledged: a pause of commits shows as a long beat.
+type Hours struct {
+	Until      int     `json:"until_hour"`
+	RSSMiB     float64 `json:"rss_mib"`     // median
+	JournalMiB float64 `json:"journal_mib"` // median of what is needed of the Raft logs
+	BeatP50    float64 `json:"beat_p50_ms"`
+	BeatP99    float64 `json:"beat_p99_ms"`
+	BeatMax    float64 `json:"beat_max_ms"`
+}
+
+// Day is what RunDay measured.
+type Day struct {
+	Partitions int                `json:"partitions"`
+	Records    int                `json:"records"` // of all partitions, each a Raft entry of its own
+	Hours      []Hours            `json:"hours"`
+	Starts     []float64          `json:"start_seconds"` // after SIGKILL until all partitions serve: after the first part, and after the last
+	Growth     map[string]float64 `json:"growth"`        // the evening divided by the morning
+	Missed     []string           `json:"missed"`
+	Seconds    float64            `json:"seconds"`
+}
+
+// RunDay publishes a day's quiet traffic, record by record, and looks whether memory, Raft logs, commits and the time that a start takes
+// stay level. The brokers run from the end of the first part to the end of the day, so that a leak has time to show. An error means that
+// it could not be carried out, or that a record was lost.
+func RunDay(ctx context.Context, opts DayOptions) (d *Day, err error) {
+	opts = opts.WithDefaults()
+	if opts.Every < 0 || opts.Every > day/dayParts || opts.Time < 0 {
+		return nil, fmt.Errorf("a day needs a time above 0, and a record at least every %v", day/dayParts)
+	}
+	config := map[string]string{"raft.compact_after": max(time.Second, opts.squeeze(compactAfter)).String()}
+	maps.Copy(config, opts.Config)
+	r, err := start(ctx, Options{
+		Binary: opts.Binary, Brokers: opts.Brokers, Partitions: opts.Partitions, Replicas: opts.Brokers, Config: config, Progress: opts.Progress,
+	})
+	defer func() { err = errors.Join(err, r.Close(opts.Keep || err != nil)) }()
+	if err != nil {
+		return nil, err
+	}
+	if err := r.create(ctx, &Result{}); err != nil {
+		return nil, err
+	}
+	r.numbers.Size = dayRecord
+	d = &Day{Partitions: opts.Partitions}
+	for part := 1; part <= dayParts; part++ {
+		if err := r.passHours(ctx, opts, d); err != nil {
+			return nil, err
+		}
+		if part == 1 || part == dayParts {
+			_, took, err := r.restartAll(ctx)
+			if err != nil {
+				return nil, err
+			}
+			d.Starts = append(d.Starts, took.Seconds())
+		}
+	}
+	if err := r.numbers.Read(ctx, r.Client); err != nil {
+		return nil, err
+	}
+	d.Records, d.Growth, d.Seconds = r.numbers.Records*opts.Partitions, d.growth(), r.Seconds()
+	r.Say("%d records were read back", d.Records)
+	d.Missed = above(d.Growth, opts.MaxGrowth, "in the evening as in the morning")
+	return d, nil
+}
+
+// growth compares the last part of the day with the second: in the first the caches fill.
+func (d *Day) growth() map[string]float64 {
+	morning, evening := d.Hours[1], d.Hours[len(d.Hours)-1]
+	return map[string]float64{
+		"rss_mib":       evening.RSSMiB / morning.RSSMiB,
+		"journal_mib":   evening.JournalMiB / morning.JournalMiB,
+		"beat_p99_ms":   evening.BeatP99 / morning.BeatP99,
+		"start_seconds": d.Starts[1] / d.Starts[0],
+	}
+}
+
+// passHours publishes the next part of the day.
+func (r *run) passHours(ctx context.Context, opts DayOptions, d *Day) (err error) {
+	p, err := r.Client.Producer(ctx, topic, client.WithCompression(client.NoCompression))
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, p.Close(ctx)) }()
+	var beats, rss, journal []float64
+	began, count := time.Now(), int(day/dayParts/opts.Every)
+	for n := range count {
+		if err := testbed.Sleep(ctx, time.Until(began.Add(opts.squeeze(time.Duration(n)*opts.Every)))); err != nil {
+			return err
+		}
+		took, err := r.beat(ctx, p)
+		if err != nil {
+			return err
+		}
+		beats = append(beats, took.Seconds()*1000)
+		if n%(count/looks+1) == 0 {
+			m, err := vitals.Metrics(ctx, r.Cluster.Brokers()[0], residentBytes, journalBytes)
+			if err != nil {
+				return err
+			}
+			rss, journal = append(rss, m[residentBytes]/(1<<20)), append(journal, m[journalBytes]/(1<<20))
+		}
+	}
+	h := Hours{
+		Until: (len(d.Hours) + 1) * 24 / dayParts, RSSMiB: quantile(rss, 0.5), JournalMiB: quantile(journal, 0.5),
+		BeatP50: quantile(beats, 0.5), BeatP99: quantile(beats, 0.99), BeatMax: quantile(beats, 1),
+	}
+	d.Hours = append(d.Hours, h)
+	r.Say("until hour %2d: %.0f MiB of memory, %.0f MiB of Raft logs; a beat takes %.0f ms (p50), %.0f (p99), %.0f (max)",
+		h.Until, h.RSSMiB, h.JournalMiB, h.BeatP50, h.BeatP99, h.BeatMax)
+	return nil
+}
+
+// beat sends the next record of every partition and waits for all answers, so that no two records share a batch.
+func (r *run) beat(ctx context.Context, p *client.Producer) (time.Duration, error) {
+	began, t := time.Now(), &r.numbers
+	answers := make(chan error, t.Partitions)
+	answer := func(_ client.Receipt, err error) { answers <- err }
+	for part := range t.Partitions {
+		record := client.Record{Value: payload.Sized(t.ID(part, t.Records), t.Size), Partition: client.OnPartition(part)}
+		if err := p.Send(ctx, record, answer); err != nil {
+			return 0, err
+		}
+	}
+	for range t.Partitions {
+		if err := <-answers; err != nil { // the client answers every record, at the latest when its time is over
+			return 0, err
+		}
+	}
+	t.Records++
+	return time.Since(began), nil
+}
+
+func quantile(values []float64, q float64) float64 {
+	return slices.Sorted(slices.Values(values))[int(q*float64(len(values)-1))]
+}
