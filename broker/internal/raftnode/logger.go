@@ -24,9 +24,11 @@ func routeLogs(log *slog.Logger) {
 	})
 }
 
-// refusals are the lines about a snapshot that was not sent because MaxStreams are, or because the connection is lost, which has a
-// line of its own. A broker that was away for long has them several times a second.
-var refusals = map[string]bool{"failed to connect to %s": true, "job count is rate limited %d": true}
+// chatter are lines whose cause has a line of its own. Two are about a snapshot that was not sent because MaxStreams are, or because the
+// connection is lost: a broker that was away for long has them several times a second. One comes for every replica when the process was held up.
+var chatter = map[string]bool{
+	"failed to connect to %s": true, "job count is rate limited %d": true, "%s had %d LocalTick msgs in one batch": true,
+}
 
 // raftLog passes the lines of one Dragonboat package on to slog. Dragonboat is chatty: every step of an election of
 // every shard is a warning, so levels are lowered by one, and in package raft by two.
@@ -57,7 +59,7 @@ func (l raftLog) Panicf(format string, args ...any) {
 }
 
 func (l raftLog) print(level slog.Level, format string, args []any) {
-	if refusals[format] {
+	if chatter[format] {
 		level = slog.LevelDebug
 	}
 	log := routed.Load()
