@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -43,15 +44,24 @@ func (m *met) brokers() (list []protocol.BrokerID) {
 	return list
 }
 
+// publishMuch publishes heavy traffic and returns its value. It is one record: many small ones are none where a busy machine spreads them out.
+func publishMuch(t *testing.T, p *client.Producer, partition int) string {
+	t.Helper()
+	much := make([]byte, 300<<10)
+	_, err := p.Publish(within(t), client.Record{Value: much, Partition: client.OnPartition(partition)})
+	require.NoError(t, err)
+	return string(much)
+}
+
 // TestOneConnectionIsEnough for little traffic with all brokers, also after the one broker has died. Who has much to say to a leader gets a connection
 // to it and goes on there.
 func TestOneConnectionIsEnough(t *testing.T) {
-	const partitions, little, much = 6, 2, 400
+	const partitions, little = 6, 2
 	fc := start(t, fakebroker.Config{Relays: true})
 	fc.CreateTopic("t", partitions)
 	var m met
 	c := connect(t, fc, client.WithHooks(&m))
-	p, err := c.Producer(within(t), "t")
+	p, err := c.Producer(within(t), "t", client.WithCompression(client.NoCompression))
 	require.NoError(t, err)
 	for n := range partitions {
 		publish(t, p, n, 0, little)
@@ -68,14 +78,14 @@ func TestOneConnectionIsEnough(t *testing.T) {
 	require.Len(t, next, 1)
 	require.NotEqual(t, home, next)
 
-	for i := range much {
-		publish(t, p, i%partitions, 2*little+i/partitions, 1)
+	for n := range partitions {
+		publishMuch(t, p, n)
 	}
 	waitFor(t, func() bool { return len(m.brokers()) == 2 })
 	s, err := c.Subscribe(within(t), "t", "s")
 	require.NoError(t, err)
 	got := make(map[protocol.Partition]protocol.Offset)
-	for _, msg := range receive(t, s, partitions*2*little+much) {
+	for _, msg := range receive(t, s, partitions*(2*little+1)) {
 		require.Equal(t, got[msg.Partition], msg.Offset, "partition %d", msg.Partition)
 		got[msg.Partition]++
 	}
@@ -149,25 +159,23 @@ func TestALeavingBrokerServesWhoHasNoOther(t *testing.T) {
 
 // TestTheLeaderOfTodayIsDialled: traffic that goes over another broker leads to a connection to who leads now, not to who led when it began.
 func TestTheLeaderOfTodayIsDialled(t *testing.T) {
-	const much = 100
 	fc := start(t, fakebroker.Config{Relays: true, Lagging: true})
 	fc.CreateTopic("t", 2) // led by 1 and 2
 	var m met
 	c, err := client.Connect(within(t), fc.Addrs()[:1], client.WithTLSConfig(fc.TLS()), client.WithHooks(&m))
 	require.NoError(t, err)
 	defer func() { require.NoError(t, c.Close(context.Background())) }()
-	p, err := c.Producer(within(t), "t")
+	p, err := c.Producer(within(t), "t", client.WithCompression(client.NoCompression))
 	require.NoError(t, err)
 	publish(t, p, 1, 0, 1)
 	fc.Move("t", 1, 3, false)
 	publish(t, p, 1, 1, 1)
 	waitFor(t, func() bool { b, _ := c.Leader("t", 1); return b == 3 })
-	for i := range much {
-		publish(t, p, 1, 2+i, 1)
-	}
+	much := publishMuch(t, p, 1)
 	waitFor(t, func() bool { return connectedTo(c, 3) })
 	require.False(t, connectedTo(c, 2))
-	require.Equal(t, sequence(2+much), values(fc, "t", 1))
+	publish(t, p, 1, 2, 1)
+	require.Equal(t, slices.Insert(sequence(3), 2, much), values(fc, "t", 1))
 }
 
 // TestARestartIsSeenBesideSilence: a broker that comes back is found at once, though the others do not answer at all.
