@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/bench/chaos"
+	"github.com/trunkline/trunkline/bench/chaos/fault"
 )
 
 // TestChaos is the short form of `make chaos`.
@@ -28,7 +29,7 @@ func TestChaos(t *testing.T) {
 				Producers: 2, InFlight: 2, Slack: 4, // how long things take under full load is for `make chaos` to judge
 				Dir: t.TempDir(), Progress: t.Output(),
 			})
-			var unavailable *chaos.UnavailableError
+			var unavailable *fault.UnavailableError
 			if errors.As(err, &unavailable) {
 				t.Skip(err)
 			}

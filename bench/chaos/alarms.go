@@ -1,29 +1,26 @@
 package chaos
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"time"
 
+	"github.com/trunkline/trunkline/bench/chaos/fault"
+	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/client"
 )
 
 const (
 	alarmTopic = "alarms"
-	// alarmWithin is how long a broker may be away without an alarm: docs/monitoring.md promises about 10 s.
-	alarmWithin = 15 * time.Second
 	// clearLimit is how long alarms may stand after the faults: restarts count for ten minutes, and an alarm that came back often stays for five more.
 	clearLimit = 16 * time.Minute
 	clearPoll  = 2 * time.Second
 )
-
-// longEnough is how long faults last whose alarm is demanded.
-var longEnough = Span{alarmWithin, alarmWithin + 2*time.Second}
 
 // ownAlarms are true of the harness's own cluster: topics with one replica, an even number of brokers, no tokens.
 var ownAlarms = []string{"cluster/fragile_topics", "cluster/metadata_even_voters", "cluster/open_to_all"}
@@ -103,7 +100,7 @@ func (f *Injected) ended() time.Time { return f.at.Add(duration(f.Lasted)) }
 
 // alarming reports whether the fault must raise an alarm. Without a majority nobody is left to raise one.
 func (f *Injected) alarming() bool {
-	return (f.Fault == "kill" || f.Fault == "stop") && len(f.Victims) == 1 && f.Beside == "" && f.Hold >= alarmWithin
+	return (f.Fault == "kill" || f.Fault == "stop") && len(f.Victims) == 1 && f.Beside == "" && f.Hold >= fault.AlarmWithin
 }
 
 // judgeAlarms compares alarms with faults. What other faults than alarming ones raise is not known, so stray alarms count only in runs without those.
@@ -174,7 +171,7 @@ func (a *AlarmResult) cover(number int, f *Injected, alarms []*raising) {
 func (f *Injected) causes(a *raising) bool {
 	switch a.id {
 	case unreachableAlarm(f.Victims[0]):
-		return a.raised.After(f.at) && a.raised.Before(f.ended().Add(alarmWithin))
+		return a.raised.After(f.at) && a.raised.Before(f.ended().Add(fault.AlarmWithin))
 	case fmt.Sprintf("broker/%d/broker_restarts", f.Victims[0]):
 		return f.Fault == "kill" && a.raised.After(f.at)
 	}
@@ -186,7 +183,7 @@ func (r *run) awaitAlarmTopic(ctx context.Context) error {
 	if !r.opts.Alarms {
 		return nil
 	}
-	return await(ctx, func() error {
+	return fault.Await(ctx, func() error {
 		_, err := r.readAlarms(ctx)
 		return err
 	})
@@ -226,23 +223,14 @@ func (r *run) checkAlarms(ctx context.Context) error {
 func (r *run) readAlarms(ctx context.Context) (events []alarmEvent, err error) {
 	ctx, cancel := context.WithTimeout(ctx, readLimit)
 	defer cancel()
-	rd, err := r.admin.Reader(ctx, alarmTopic, client.StartAt(client.Earliest()), client.StopAtEnd())
-	if err != nil {
+	var malformed error
+	err = payload.ReadAll(ctx, r.admin, alarmTopic, func(m *client.Message) {
+		var e alarmEvent
+		malformed = cmp.Or(malformed, json.Unmarshal(m.Value, &e))
+		events = append(events, e)
+	})
+	if err = cmp.Or(malformed, err); err != nil {
 		return nil, fmt.Errorf("alarms: %w", err)
 	}
-	defer func() { _ = rd.Close(ctx) }() // nothing was written through it
-	for {
-		m, err := rd.Receive(ctx)
-		if errors.Is(err, io.EOF) {
-			return events, nil
-		}
-		var e alarmEvent
-		if err == nil {
-			err = json.Unmarshal(m.Value, &e)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("alarms: %w", err)
-		}
-		events = append(events, e)
-	}
+	return events, nil
 }

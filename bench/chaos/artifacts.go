@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/bench/verify/history"
@@ -32,22 +33,14 @@ const (
 	alertEach = 100 * time.Millisecond
 )
 
-// historian is a fault that records operations.
-type historian interface {
-	History() []history.Op
-}
-
 // published keeps the outcome of a publish.
 func (l *load) published(lane uint32, seq uint64, part int32, asked, now time.Time, r client.Receipt, err error) {
 	o := history.Op{
-		Worker: int(lane), Kind: history.Publish, Partition: part, Producer: lane, Seq: seq, Class: history.OK, Offset: int64(r.Offset),
+		Worker: int(lane), Kind: history.Publish, Partition: part, Producer: lane, Seq: seq, Class: payload.Class(err), Offset: int64(r.Offset),
 		Dup: r.Duplicate, Invoke: asked.Sub(l.begun).Nanoseconds(), Return: now.Sub(l.begun).Nanoseconds(),
 	}
 	if err != nil {
-		o.Offset, o.Class = history.NoOffset, history.Unknown
-		if outcomeOf(err) == verify.NotAppended {
-			o.Class = history.Fail
-		}
+		o.Offset = history.NoOffset
 	}
 	l.keep(o)
 }
@@ -84,22 +77,16 @@ func (l *load) broken() bool {
 			return true
 		}
 	}
-	return t.Duplicated+t.Reordered+t.Phantom > 0 || len(l.notes()) > 0
+	return t.Duplicated+t.Reordered+t.Phantom > 0 || len(l.Violations()) > 0
 }
 
 // leave writes what a failing run leaves of its operations.
 func (r *run) leave() error {
 	ops, forgotten := r.load.ring.Ops()
-	topics := []history.Op{}
-	for _, f := range r.faults {
-		if h, ok := f.(historian); ok {
-			topics = append(topics, h.History()...)
-		}
-	}
 	head := history.Header{Seed: r.opts.Seed, Forgotten: forgotten}
 	return errors.Join(
 		r.file(historyFile, func(w io.Writer) error { return history.Write(w, head, ops) }),
-		r.file(topicsFile, func(w io.Writer) error { return history.Write(w, history.Header{Seed: r.opts.Seed}, topics) }),
+		r.file(topicsFile, func(w io.Writer) error { return history.Write(w, history.Header{Seed: r.opts.Seed}, r.stage.History) }),
 		r.file(violationFile, func(w io.Writer) error { return explain(w, r.res.Violations, ops) }),
 		r.file(replayFile, func(w io.Writer) error {
 			_, err := fmt.Fprintf(w, "#!/bin/sh\nexec %s \"$@\"\n", r.res.Replay)

@@ -51,9 +51,8 @@ func TestFailingRunLeavesWhatAPersonNeeds(t *testing.T) {
 	after, _ := l.ring.Ops()
 	require.Len(t, after, len(kept), "what led to it is not forgotten")
 
-	f := newChurning(1)
-	f.ops = []history.Op{{Kind: history.Create, Key: "a", ID: 7, Class: history.OK, Offset: history.NoOffset}}
-	r := &run{dir: t.TempDir(), load: l, faults: map[string]Fault{"churn": f, "kill": kill{}}, res: &Result{Replay: "echo the same again"}}
+	r := &run{dir: t.TempDir(), load: l, res: &Result{Replay: "echo the same again"}}
+	r.stage.History = []history.Op{{Kind: history.Create, Key: "a", ID: 7, Class: history.OK, Offset: history.NoOffset}}
 	r.opts.Seed = 7
 	r.res.violation("two records at one place")
 	require.NoError(t, r.leave())

@@ -2,11 +2,10 @@ package chaos
 
 import (
 	"context"
-	"fmt"
 	"path/filepath"
 	"time"
 
-	"github.com/trunkline/trunkline/bench/chaos/payload"
+	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/observe"
 	"github.com/trunkline/trunkline/bench/testbed"
@@ -17,15 +16,8 @@ import (
 func (r *run) bringUp(ctx context.Context) error {
 	dir := filepath.Join(r.dir, "cluster")
 	spec := cluster.Spec{Dir: dir, Brokers: r.opts.Brokers, Binary: r.opts.Binary, Config: r.opts.brokerConfig(), Tied: true}
-	for _, f := range r.faults {
-		if err := f.Setup(ctx, dir, r.opts.Brokers); err != nil {
-			return err
-		}
-		if s, ok := f.(shaper); ok {
-			if err := s.Shape(&spec); err != nil {
-				return err
-			}
-		}
+	if err := r.stage.Setup(ctx, &spec); err != nil {
+		return err
 	}
 	up, cancel := context.WithTimeout(ctx, upLimit)
 	defer cancel()
@@ -39,15 +31,12 @@ func (r *run) bringUp(ctx context.Context) error {
 	if err := r.awaitAlarmTopic(up); err != nil {
 		return err
 	}
-	if err := r.gear.idle.begin(up, r.admin, &r.opts, r.cluster.Brokers()); err != nil {
+	if err := r.idle.begin(up, r.admin, &r.opts, r.cluster.Brokers()); err != nil {
 		return err
 	}
 	wanted := client.TopicSpec{Partitions: r.opts.Partitions, Replicas: r.opts.Replicas}
 	wanted.RetentionBytes = keepBytes
-	if _, err := r.admin.Admin().CreateTopic(up, topic, wanted); err != nil {
-		return err
-	}
-	if err := r.awaitTopic(up); err != nil {
+	if err := fault.CreateTopic(up, r.admin.Admin(), topic, wanted); err != nil {
 		return err
 	}
 	if r.load, err = startLoad(ctx, r.connect, &r.opts, r.health); err != nil {
@@ -60,7 +49,7 @@ func (r *run) bringUp(ctx context.Context) error {
 	if r.commits, err = startCommits(ctx, committing, &r.opts, r.health, r.load.positions); err != nil {
 		return err
 	}
-	r.watch = observe.Start(ctx, observe.Config{Brokers: r.adminAddresses, Acked: r.totalAcked, Delivered: r.load.totalDelivered})
+	r.watch = observe.Start(ctx, observe.Config{Brokers: r.adminAddresses, Acked: r.load.acked.Total, Delivered: r.load.totalDelivered})
 	return r.warm(ctx)
 }
 
@@ -85,22 +74,6 @@ func (r *run) warm(ctx context.Context) error {
 		return r.slowDown(ctx)
 	}
 	return nil
-}
-
-// awaitTopic waits until every broker knows the topic: each client of the load begins at another one.
-func (r *run) awaitTopic(ctx context.Context) error {
-	for {
-		d, err := r.describe(ctx)
-		if err == nil {
-			err = payload.AllAnswer(d)
-		}
-		if err == nil {
-			return nil
-		}
-		if testbed.Sleep(ctx, recoverPoll) != nil {
-			return fmt.Errorf("topic %s: %w", topic, err)
-		}
-	}
 }
 
 func (r *run) connect(ctx context.Context) (*client.Client, error) {

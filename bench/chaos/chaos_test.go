@@ -2,12 +2,13 @@ package chaos
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/time/rate"
 
+	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/observe"
 	"github.com/trunkline/trunkline/bench/verify"
 )
@@ -21,15 +22,15 @@ func TestPlanFollowsFromTheSeed(t *testing.T) {
 	again := 0
 	for i, e := range plan {
 		seen[e.Row]++
-		row := rowOf(e.Row)
+		row := RowOf(e.Row)
 		if e.Again {
 			again++
 			require.False(t, row.Steady)
 			require.Equal(t, plan[i-1].Victims, e.Victims, "the same brokers, while they come back")
 			continue
 		}
-		require.Equal(t, row.Target == Anyone || row.Target == Everyone, len(e.Victims) > 0)
-		if hold := row.Hold; hold != (Span{}) {
+		require.Equal(t, row.Target == fault.Anyone || row.Target == fault.Everyone, len(e.Victims) > 0)
+		if hold := row.Hold; hold != (fault.Span{}) {
 			require.GreaterOrEqual(t, e.Hold, hold.Low)
 			require.LessOrEqual(t, e.Hold, hold.High)
 		}
@@ -41,7 +42,7 @@ func TestPlanFollowsFromTheSeed(t *testing.T) {
 
 func TestEverythingIsWhatCanBeMixed(t *testing.T) {
 	o := Options{Rows: []string{"everything"}}.WithDefaults()
-	require.NoError(t, o.validate())
+	require.NoError(t, o.Validate())
 	require.True(t, o.Pairs)
 	require.Contains(t, o.Replay(), "--pairs")
 	for _, name := range []string{"leader", "powercut-all", "group-storm", "churn", "client-loss-20", "slow-fsync"} {
@@ -57,9 +58,9 @@ func TestEverythingIsWhatCanBeMixed(t *testing.T) {
 		}
 		pairs[e.Beside] = true
 		require.False(t, e.Again)
-		require.NotEqual(t, Nobody, e.Target)
-		require.False(t, isFronted(e.Fault), "proxies have one setting at a time")
-		require.Equal(t, Nobody, rowOf(e.Beside).Target)
+		require.NotEqual(t, fault.Nobody, e.Target)
+		require.False(t, RowOf(e.Row).Has(fault.Proxies), "proxies have one setting at a time")
+		require.Equal(t, fault.Nobody, RowOf(e.Beside).Target)
 	}
 	require.Greater(t, len(pairs), 4)
 }
@@ -95,8 +96,10 @@ func TestMemoryThatGrowsIsFound(t *testing.T) {
 }
 
 func TestRowsAreWhole(t *testing.T) {
+	require.Equal(t, order, rowNames()[:len(order)])
 	for _, r := range Rows {
-		require.Contains(t, makers, r.Fault, r.Name)
+		require.NotNil(t, r.Fault.New, r.Name)
+		require.Equal(t, r.Doc, RowOf(r.Name).Doc, "two rows are named %s", r.Name)
 		require.NotEmpty(t, r.Doc, r.Name)
 		require.NotEmpty(t, r.Matrix, r.Name)
 		require.LessOrEqual(t, r.Hold.High, injectLimit/2, r.Name)
@@ -174,53 +177,33 @@ panic: no
 	require.Contains(t, h.Findings().Examples[0], "panic: no")
 }
 
-// mountIn mounts a small disk whose image lies in images.
-func mountIn(t *testing.T, images string) *disk {
-	t.Helper()
-	d, err := makeDisk(t.Context(), filepath.Join(images, "broker-1.img"), t.TempDir(), 16<<20)
-	require.NoError(t, err)
-	require.NoError(t, d.mount(t.Context()))
-	t.Cleanup(func() {
-		if isMounted(t, d.dir) {
-			require.NoError(t, d.unmount())
-		}
-	})
-	return d
+// TestPaceOfRows: the slowest row counts, and most go as fast as they can.
+func TestPaceOfRows(t *testing.T) {
+	require.Equal(t, rate.Inf, paceOf([]string{"none", "leader"}))
+	require.Equal(t, rate.Limit(fault.FivePace), paceOf([]string{"none", "ring"}))
 }
 
-func isMounted(t *testing.T, dir string) bool {
-	t.Helper()
-	mounts, err := loopMounts()
-	require.NoError(t, err)
-	for _, m := range mounts {
-		if m.dir == dir {
-			return true
-		}
+func TestRowsThatChangeMembersRunBesideThoseThatPrepareNothing(t *testing.T) {
+	for _, name := range []string{"powercut", "far-leader", "silent", "bridge", "partkill", "diskfull-stop", "diskfreeze"} {
+		o := Options{Rows: []string{"grow-shrink", name}}.WithDefaults()
+		require.ErrorContains(t, o.Validate(), "rows grow-shrink change which brokers there are and rows "+name+" prepare something for each before")
 	}
-	return false
+	o := Options{Rows: []string{"members"}}.WithDefaults()
+	require.NoError(t, o.Validate())
+	for _, name := range []string{"grow-shrink-kill", "two-more", "replace", "roll", "leader", "sigkill-all", "oom", "failed-fsync", "churn", "named-producer"} {
+		require.Contains(t, o.Rows, name)
+	}
+	require.NotContains(t, o.Rows, "lost-broker")
+	all := Options{Rows: []string{"everything"}}.WithDefaults()
+	require.NotContains(t, all.Rows, "replace")
+	require.Contains(t, all.Rows, "roll")
 }
 
-func TestReclaimUnmountsOnlyWhatDeadRunsLeft(t *testing.T) {
-	requirePowerCuts(t)
-	parent := t.TempDir()
-	foreign := mountIn(t, t.TempDir())
-	livingDir, lock, err := claim(parent)
-	require.NoError(t, err)
-	defer lock.Close()
-	living := mountIn(t, livingDir)
-	deadDir, lock, err := claim(parent)
-	require.NoError(t, err)
-	require.NoError(t, lock.Close())
-	dead := mountIn(t, deadDir)
-
-	done, err := reclaim()
-	require.NoError(t, err)
-	require.Contains(t, done, dead.dir)
-	require.False(t, isMounted(t, dead.dir))
-	require.True(t, isMounted(t, living.dir))
-	require.True(t, isMounted(t, foreign.dir))
-	require.FileExists(t, dead.image, "data are not for us to remove")
-	out, err := exec.CommandContext(t.Context(), "losetup", "-j", dead.image).Output()
-	require.NoError(t, err)
-	require.Empty(t, string(out), "the loop device is released")
+func TestVictimsAreThoseThatThereAre(t *testing.T) {
+	require.Equal(t, []int{7}, atPlaces([]int{3}, []int{2, 5, 7}))
+	require.Equal(t, []int{2, 5, 7}, atPlaces([]int{1, 2, 3}, []int{2, 5, 7}))
+	require.Equal(t, []int{2}, atPlaces([]int{3}, []int{2, 5}), "there are fewer")
+	require.Empty(t, atPlaces(nil, []int{2, 5}), "nobody is hit")
+	require.Equal(t, 5, next([]int{2, 5, 7}, 2))
+	require.Equal(t, 2, next([]int{2, 5, 7}, 7))
 }

@@ -2,12 +2,12 @@ package chaos
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/bench/pause"
 	"github.com/trunkline/trunkline/bench/testbed"
@@ -48,14 +48,14 @@ type commits struct {
 	stopSubs  context.CancelFunc
 	producing sync.WaitGroup
 	consuming sync.WaitGroup
-	tally
+	fault.Tally
 }
 
 // startCommits makes the topic and begins. It is ended by close, also if startCommits failed.
 func startCommits(ctx context.Context, c *client.Client, o *Options, h *health, p *positions) (*commits, error) {
 	m := &commits{
 		begun: h.begun, live: h.live, part: int32(o.Partitions), ledger: verify.NewLedger(1, committers), pauses: pause.New(),
-		taken: make([]atomic.Int64, committers), alone: newOneSided(committers), client: c, tally: newTally(commitTopic),
+		taken: make([]atomic.Int64, committers), alone: newOneSided(committers), client: c, Tally: fault.Tally{Name: commitTopic},
 	}
 	producing, stop := context.WithCancel(ctx)
 	consuming, stopSubs := context.WithCancel(ctx)
@@ -114,12 +114,10 @@ func (m *commits) answered(seq uint64, asked time.Time, r client.Receipt, err er
 	m.pauses.Answered(0, now)
 	m.alone.answered(now)
 	m.live.Answered(m.part, asked.Sub(m.begun), now.Sub(m.begun))
+	payload.Answered(m.ledger, verify.ID{Seq: seq}, r, err)
 	if err != nil {
-		m.ledger.Answered(0, seq, outcomeOf(err), -1, -1)
-		m.violation("record %d: %v", seq, err)
-		return
+		m.Violation("record %d: %v", seq, err)
 	}
-	m.ledger.Answered(0, seq, verify.Acked, int32(r.Partition), int64(r.Offset))
 }
 
 // awaitCommitters waits while each of them has much before it; false if ctx ended.
@@ -147,46 +145,37 @@ func (m *commits) awaitCommitters(ctx context.Context, sent int64) bool {
 
 // consume commits each record before it takes the next one, until the end.
 func (m *commits) consume(ctx context.Context, s int, sub *client.Subscription) {
-	for msg, err := range sub.Messages(ctx) {
-		if err == nil {
-			m.take(s, msg)
-			err = sub.Ack(msg)
-			m.books[s].acknowledged(msg)
-		}
+	err := payload.Consume(ctx, sub, func(msg *client.Message) error {
+		m.take(s, msg)
+		err := sub.Ack(msg)
+		m.books[s].acknowledged(msg)
 		if err == nil && !m.settling.Load() {
 			err = sub.Commit(ctx)
 		}
 		if err == nil {
 			m.committed(s)
 		}
-		if ctx.Err() != nil {
-			return
-		}
-		if err != nil && !errors.Is(err, client.ErrPartitionLost) {
-			m.violation("%s ended: %v", m.books[s].name, err)
-			return
-		}
+		return err
+	})
+	if err != nil {
+		m.Violation("%s ended: %v", m.books[s].name, err)
 	}
 }
 
 // committed counts the commits at which publishes had waited for too long.
 func (m *commits) committed(s int) {
 	alone := m.alone.committed(s, time.Now())
-	m.most("alone_ms", alone.Milliseconds())
+	m.Most("alone_ms", alone.Milliseconds())
 	if alone > oneSidedLimit {
-		m.count("one_sided", 1)
+		m.Count("one_sided", 1)
 	}
 }
 
 func (m *commits) take(s int, msg *client.Message) {
-	id, ok := payload.Decode(msg.Value)
-	if !ok {
-		m.ledger.Foreign(fmt.Sprintf("%s offset %d: damaged", m.books[s].name, msg.Offset))
-		return
+	if id, ok := payload.Delivered(m.ledger, s, m.books[s].name, msg); ok {
+		m.books[s].delivered(msg)
+		m.taken[s].Store(max(m.taken[s].Load(), int64(id.Seq)+1))
 	}
-	m.books[s].delivered(msg)
-	m.ledger.Delivered(s, verify.Arrival{Producer: id.Producer, Seq: id.Seq, Partition: int32(msg.Partition), Offset: int64(msg.Offset)})
-	m.taken[s].Store(max(m.taken[s].Load(), int64(id.Seq)+1))
 }
 
 // settle ends publishing, waits until every committer has everything, and judges.
@@ -196,29 +185,29 @@ func (m *commits) settle(ctx context.Context) {
 	limited, cancel := context.WithTimeout(ctx, settleLimit)
 	defer cancel()
 	if err := m.producer.Close(limited); err != nil && ctx.Err() == nil {
-		m.violation("not every publish is answered: %v", err)
+		m.Violation("not every publish is answered: %v", err)
 	}
 	m.settling.Store(true)
-	awaitMissing(ctx, m.ledger, committers)
+	fault.AwaitMissing(ctx, m.ledger, committers)
 	t := m.ledger.Tally()
 	for _, e := range t.Examples {
-		m.violation("%s", e)
+		m.Violation("%s", e)
 	}
 	lost := 0
 	for _, b := range m.books {
 		lost += b.lostTurns()
 		for _, e := range b.turns.Findings().Examples {
-			m.violation("%s: %s", b.name, e)
+			m.Violation("%s: %s", b.name, e)
 		}
 	}
 	if t.Redelivered > 0 && lost == 0 {
-		m.violation("%d records were delivered again to committers that had lost no partition", t.Redelivered)
+		m.Violation("%d records were delivered again to committers that had lost no partition", t.Redelivered)
 	}
 	if t.Acked == 0 {
-		m.violation("nothing was acknowledged")
+		m.Violation("nothing was acknowledged")
 	}
-	m.count("acked", t.Acked)
-	m.count("turns_lost", int64(lost))
+	m.Count("acked", t.Acked)
+	m.Count("turns_lost", int64(lost))
 }
 
 // close ends everything.

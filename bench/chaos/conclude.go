@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
+	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/observe"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
@@ -24,20 +26,13 @@ func (r *run) conclude() error {
 	r.res.Counts = r.counts()
 	maps.Copy(r.res.Counts, r.res.Observed.Totals)
 	r.res.count(r.load.ledger.Tally(), r.load.trail.Report(), r.drained)
-	for _, n := range r.load.notes() {
-		r.res.violation("%s", n)
-	}
+	r.res.Violations = append(r.res.Violations, r.load.Violations()...)
 	r.res.RealTime = r.load.realTime.Findings()
 	for _, e := range r.res.RealTime.Examples {
 		r.res.violation("real time: %s", e)
 	}
-	for _, f := range r.faults {
-		if j, ok := f.(judge); ok {
-			r.res.Violations = append(r.res.Violations, j.Violations()...)
-		}
-	}
-	r.res.Violations = append(r.res.Violations, r.commits.Violations()...)
-	logs, err := leftLogs(r.cluster.Dir())
+	r.res.Violations = slices.Concat(r.res.Violations, r.stage.Violations(), r.commits.Violations())
+	logs, err := fault.LeftLogs(r.cluster.Dir())
 	if err != nil {
 		return err
 	}
@@ -65,15 +60,9 @@ func (r *run) conclude() error {
 
 // counts returns what the faults and the load have counted.
 func (r *run) counts() map[string]int64 {
-	all := map[string]int64{"lost_turns": int64(r.load.lostTurns())}
+	all := r.stage.Counts()
+	all["lost_turns"] = int64(r.load.lostTurns())
 	maps.Copy(all, r.commits.Counts())
-	for _, f := range r.faults {
-		if c, ok := f.(counter); ok {
-			for name, n := range c.Counts() {
-				all[name] += n
-			}
-		}
-	}
 	return all
 }
 

@@ -17,9 +17,9 @@
 //
 // # Where a new scenario goes
 //
-// A file of faults begins with what they harm: process_, disk_, network_, clients_ or members_ (the cluster changes). A scenario is a line of
-// Rows (matrix.go); a fault that does not exist yet also needs a Fault and its name in makers (rows.go). The other files are the run itself:
-// its schedule, its load and its checks.
+// This package is the run: its schedule, its load and its checks. Scenarios are in a package for each thing that is harmed: process, disk,
+// network, clients and membership. A new one is a line of Rows in that package's rows.go; a fault that does not exist yet is a file beside it, with
+// a fault.Kind. Package fault is all that a scenario knows of the run. Package peers runs some of the scenarios on other systems.
 //
 // # Topics beside the load
 //
@@ -34,7 +34,7 @@
 //	nothing else is delivered; what was delivered from a place never changes
 //	every publish is answered in the end; the clients live through all faults and are never told of an error
 //	a consumer's turn begins where the one before was committed, and passes nothing over; what is committed never goes back
-//	a message of a shared subscription has one worker at a time and ends in one way, which its dead letter and receipt tell once: see workBooks, workEnd
+//	a message of a shared subscription has one worker at a time and ends in one way, which its dead letter and receipt tell once: see package clients
 //	each replica holds exactly what was delivered, from the start that retention has given it to the end
 //	brokers end only by the fault, say that they are ready after it, catch up, and every partition acknowledges again
 //	no replica goes back, and who leads later has what who led before had shown
@@ -60,33 +60,8 @@
 // # Alarms
 //
 // With Options.Alarms the brokers raise alarms, and their topic is read after the drain. None is raised while it stands, and none stands in the
-// end, which can take clearLimit. A broker that is killed or stopped for alarmWithin has its alarm when the fault ends, raised at most once, with
+// end, which can take clearLimit. A broker that is killed or stopped for fault.AlarmWithin has its alarm when the fault ends, raised at most once, with
 // consequences under it. If all faults are like that, there are no other alarms, but for the victims' restarts.
-//
-// # Power cuts
-//
-// Each broker has a disk of its own: an ext4 image, mounted with a long commit interval. A cut is SIGSTOP, EXT4_IOC_SHUTDOWN
-// without a log flush, SIGKILL, unmount; then the image is mounted again and the broker started. What was not synced and what
-// the kernel had not begun to write back is lost, which a self-test shows before each run and a canary file at each cut. Not
-// lost is what was written to the device and not flushed: an image has no write cache of its own. A broker that forgot to sync
-// is found, a file system that forgot to flush is not.
-//
-// # Brokers that join and leave
-//
-// Some faults are no harm but what an operator does (operation): the cluster changes while the load goes on, and no broker is a
-// victim, so that all must go on all the while.
-//
-//	grow-shrink  join -> even -> decommission -> retired -> its process ends by itself -> removed -> even; two-more: with two;
-//	             decommission-kill: all others are killed at once when one was retired
-//	lost-broker  join -> even -> cargo -> SIGKILL -> the others make its replicas anew -> cargo read back -> it leaves -> removed -> even
-//	replace      SIGKILL, wiped -> refused -> another one joins -> the lost one leaves -> retired -> refused for ever -> removed -> even
-//	roll         each: drained -> leads nothing -> SIGTERM -> start -> caught up -> active; drain: without the restart
-//	transfers    each second: the next one is made active, the one before is drained
-//
-// Even means that no replica moves and brokers have the same number of them, but for one. What takes longer than its bound is a
-// violation: moveLimit for one replica, changeLimit for a join or a leave, remakeLimit for a repair, drainLimit, exitLimit. A replica that is new in the metadata
-// must hold what its partition held arrivalLag before (arrivals); one that comes back to a broker is another replica, and may begin
-// lower (health). Which brokers there are is asked of the cluster wherever it matters; brokers that left are there by their logs.
 //
 // # Part load
 //
@@ -95,48 +70,18 @@
 // rest in which as many brokers are there and nothing changes: on one machine more brokers alone make publishes slower. It is reported and
 // has no limit here; package members puts it beside what is asked.
 //
-// # Faults of clients
-//
-// Clients that are killed are processes (package worker) with a topic of their own, beside the load; what they say they did and
-// were told is judged by books of the fault's own, and what those find is a violation like any other.
-//
-// # Other systems
-//
-// RunSystem runs the rows of SystemRows on any system that a driver knows (package driver), Trunkline or a peer, so that they stand
-// beside each other: the same schedule, kill and cutPower as in Run, verify.Ledger and pause.Meter. What it needs of a system is
-// driver.System, and of the driver that it puts a node's data where driver.Options.Data says.
-//
-//	open, create -> warm-up at a fixed rate, open loop -> faults -> every publish answered -> read all from the first on -> judge
-//	                                                      each: healthy time, leader as the system tells it, hit, away, prove,
-//	                                                            start until healthy, until every partition acknowledges
-//
-// Nothing is consumed before the end: a message that was delivered before the power went would say nothing about what the system
-// still holds. Acknowledged and not read back is lost, read twice without the system's saying so is repeated. A pause is ended by an
-// acknowledgement, not by an error. A system is judged by what its driver's About promises, and everything is reported. Run demands
-// more of Trunkline than this: its own replicas read back, their files compared, consumers that live through all of it.
-//
-// A node that does not become healthy within startLimit, or a partition that acknowledges nothing recoverLimit later, ends the faults
-// and is in SystemResult.Broken; what is there is read back all the same. Messages under way: producers x systemInFlight.
-//
-// # Slowness
-//
-// Some faults harm nobody and must only not slow others down (measured). Each has steady traffic of its own: message k is due at a
-// fixed time, and how long it took counts from then, whoever was late (gauge). It goes without the harm, beside it, and in one row
-// without it again, and the two are compared; of both the p99 is the median of the 99th percentiles of each second. The run's load goes slowly meanwhile, and attackers
-// are processes that yield the processors (backseat): beside somebody who takes all of the machine everything is slow, whatever brokers do.
-//
 // # Failure, interruption and bounds
 //
 //	a promise is broken            the run ends after the fault; Result.Violations; schedule, result, logs and data stay, the newest
 //	                               operations before the first violation (history.jsonl, topics.jsonl: package verify/history), the
 //	                               violation among its neighbours (first_violation.txt) and the command for the same (replay.sh)
 //	a broker does not come back    the same
-//	something cannot be carried out Run fails with an error, everything stays; *UnavailableError where the machine lacks the means
+//	something cannot be carried out Run fails with an error, everything stays; *fault.UnavailableError where the machine lacks the means
 //	the context ends, a panic here brokers are killed, everything is unmounted; data stay
 //	this process is killed         its brokers die with it; the next run unmounts what it left, which it knows by the directory's name
 //	                               and a lock that nobody holds, and touches no other mount
 //
-// Every wait has a limit (recoverLimit, settleLimit, drainPatient, readLimit, injectLimit). Memory: what verify.Ledger and
+// Every wait has a limit (fault.RecoverLimit, settleLimit, fault.DrainPatience, readLimit, injectLimit). Memory: what verify.Ledger and
 // verify.Trail say, about 10 bytes a message, and keptOps operations. Disk: about 16 MiB of records a partition and broker, the Raft logs, and at most
 // Options.ImageMB for each image. A run belongs to one goroutine; load, progress, what is asked of the brokers meanwhile
 // and the victims of one fault have their own.

@@ -5,14 +5,15 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
+	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/observe"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/client"
-	"github.com/trunkline/trunkline/protocol"
 )
 
 const (
@@ -39,9 +40,13 @@ const together = "all brokers together"
 // be open as a file later, and pools may have filled. What grows for longer than that is found by levelOf.
 func hygieneBounds(o *Options) verify.HygieneBounds {
 	segments := int64(o.Partitions) * (keepBytes/segmentBytes + 1)
+	var excuses []string
+	for _, name := range those(o.Rows, func(r *fault.Row) bool { return r.Fault.Excuses != "" }) {
+		excuses = append(excuses, RowOf(name).Fault.Excuses)
+	}
 	var expect *regexp.Regexp
-	if o.flipsSegments() {
-		expect = regexp.MustCompile(`segment damaged|is damaged at byte`)
+	if len(excuses) > 0 {
+		expect = regexp.MustCompile(strings.Join(excuses, "|"))
 	}
 	return verify.HygieneBounds{
 		Expect: expect,
@@ -58,15 +63,9 @@ type health struct {
 	live     *verify.Liveness
 	hygiene  *verify.Hygiene
 	progress *verify.Progress
-	down     map[int]bool   // hit by a fault and not known to be whole again
-	placed   map[place]life // where replicas were seen; follow's
-	stalled  bool           // by a fault during which publishing may stand still
-}
-
-// place is where a replica is, or was.
-type place struct {
-	broker protocol.BrokerID
-	part   protocol.Partition
+	down     map[int]bool         // hit by a fault and not known to be whole again
+	placed   map[fault.Place]life // where replicas were seen; follow's
+	stalled  bool                 // by a fault during which publishing may stand still
 }
 
 // life counts the replicas that a place has had: one that came back is another one.
@@ -78,7 +77,7 @@ type life struct {
 func newHealth(o *Options, begun time.Time) *health {
 	slack := func(d time.Duration) time.Duration { return time.Duration(float64(d) * o.Slack) }
 	return &health{
-		begun: begun, brokers: o.Brokers, down: map[int]bool{}, placed: map[place]life{}, hygiene: verify.NewHygiene(hygieneBounds(o)), progress: verify.NewProgress(),
+		begun: begun, brokers: o.Brokers, down: map[int]bool{}, placed: map[fault.Place]life{}, hygiene: verify.NewHygiene(hygieneBounds(o)), progress: verify.NewProgress(),
 		live: verify.NewLiveness(o.Partitions+1, verify.LivenessBounds{
 			Settle: slack(settleTime), Window: livelyWindow, Least: 1, Oldest: slack(longestWait),
 		}),
@@ -98,7 +97,7 @@ func (h *health) injected(e Event) {
 	for _, id := range e.Victims {
 		h.down[id] = true
 	}
-	h.stalled = h.stalled || rowOf(e.Row).Stalls || e.Beside != ""
+	h.stalled = h.stalled || RowOf(e.Row).Stalls || e.Beside != ""
 	h.goOn()
 }
 
@@ -111,7 +110,7 @@ func (h *health) goOn() {
 
 // recovering notes that a fault was taken back; its victims may still start.
 func (h *health) recovering(e Event) {
-	if rowOf(e.Row).Stalls {
+	if RowOf(e.Row).Stalls {
 		h.stalled = false
 	}
 	h.goOn()
@@ -180,7 +179,7 @@ func (h *health) states(d *client.TopicDescription, before, after []cluster.Brok
 			if s.Err != nil || at < 0 || before[at].PID == 0 || !slices.Contains(after, before[at]) {
 				continue
 			}
-			number := h.placed[place{s.Broker, p.Partition}].number
+			number := h.placed[fault.Place{Broker: s.Broker, Partition: p.Partition}].number
 			h.progress.Observe(verify.Observation{
 				Broker: int32(s.Broker), Partition: int32(p.Partition), Life: number<<pidBits | uint64(before[at].PID),
 				Epoch: uint64(s.Epoch), Applied: s.Applied, Start: int64(s.Start), Next: int64(s.Next),
@@ -193,14 +192,14 @@ func (h *health) states(d *client.TopicDescription, before, after []cluster.Brok
 func (h *health) moved(d *client.TopicDescription) {
 	for _, p := range d.Partitions {
 		for _, b := range p.Replicas {
-			at := place{b, p.Partition}
+			at := fault.Place{Broker: b, Partition: p.Partition}
 			if was, known := h.placed[at]; !known || was.gone {
 				h.placed[at] = life{number: was.number + 1}
 			}
 		}
 	}
 	for at, l := range h.placed {
-		l.gone = !slices.Contains(d.Partitions[at.part].Replicas, at.broker)
+		l.gone = !slices.Contains(d.Partitions[at.Partition].Replicas, at.Broker)
 		h.placed[at] = l
 	}
 }

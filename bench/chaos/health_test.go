@@ -152,3 +152,42 @@ func TestReplicaThatGoesBackIsFound(t *testing.T) {
 		})
 	}
 }
+
+func TestReplicaThatComesBackIsAnotherOne(t *testing.T) {
+	holding := func(next ...protocol.Offset) *client.TopicDescription { // by broker from 1 on; 0: it has no replica
+		var p client.PartitionDescription
+		for i, n := range next {
+			if b := protocol.BrokerID(i + 1); n > 0 {
+				p.Replicas, p.States = append(p.Replicas, b), append(p.States, client.ReplicaState{Broker: b, Next: n, Epoch: 1, Applied: uint64(n)})
+			}
+		}
+		return &client.TopicDescription{Partitions: []client.PartitionDescription{p}}
+	}
+	both := []cluster.Broker{{ID: 1, PID: 7}, {ID: 2, PID: 8}}
+	h, _ := aged(t, 0)
+	h.states(holding(10, 10), both, both)
+	h.states(holding(0, 10), both, both)
+	h.states(holding(3, 10), both, both[:1])
+	require.Empty(t, broken(h, "progress"), "broker 1 has a new replica, and broker 2 left meanwhile")
+	h.states(holding(2), both, both)
+	require.Contains(t, broken(h, "progress"), "next offset went back from 3 to 2")
+}
+
+// TestMemoryIsComparedBetweenTheSameNumberOfBrokers: while there is one more it takes more.
+func TestMemoryIsComparedBetweenTheSameNumberOfBrokers(t *testing.T) {
+	var line []observe.Sample
+	for i := range 1200 {
+		s := observe.Sample{At: float64(i) / 4, Brokers: []observe.State{{Answers: true, RSS: 300 << 20}, {Answers: true, RSS: 300 << 20}}}
+		if i > 600 { // broker 1 was replaced, and sometimes both are there
+			s.Brokers[0].Answers = i%2 == 0
+			s.Brokers = append(s.Brokers, observe.State{Answers: true, RSS: 300 << 20})
+			if !s.Brokers[0].Answers {
+				s.Brokers[0].RSS = 0
+			}
+		}
+		line = append(line, s)
+	}
+	level := levelOf(line, 2)
+	require.True(t, level.OK(), "%+v", level)
+	require.EqualValues(t, 1, level.Checked)
+}

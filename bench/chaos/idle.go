@@ -2,12 +2,11 @@ package chaos
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/client"
@@ -38,16 +37,16 @@ type idle struct {
 // begin fills the idle topics before anything else is in the cluster.
 func (i *idle) begin(ctx context.Context, admin *client.Client, o *Options, brokers []cluster.Broker) error {
 	i.admin = admin
-	if !o.losesDisks() {
-		moved := payload.Topic{Name: movedTopic, Partitions: movedPartitions, Replicas: 1, Records: idleRecords, Size: idleSize}
-		if err := i.addMoved(ctx, moved, brokers); err != nil {
+	if len(having(o.Rows, fault.LosesDisk)) == 0 {
+		if err := i.AddMoved(ctx, movedTopic, movedPartitions, 1, brokers); err != nil {
 			return err
 		}
 	}
-	return i.add(ctx, payload.Topic{Name: idleTopic, Partitions: idlePartitions, Replicas: o.Replicas, Records: idleRecords, Size: idleSize})
+	return i.add(ctx, idleTopic, idlePartitions, o.Replicas)
 }
 
-func (i *idle) add(ctx context.Context, s payload.Topic) error {
+func (i *idle) add(ctx context.Context, name string, partitions, replicas int) error {
+	s := payload.Topic{Name: name, Partitions: partitions, Replicas: replicas, Records: idleRecords, Size: idleSize}
 	if err := s.Fill(ctx, i.admin); err != nil {
 		return fmt.Errorf("topic %s: %w", s.Name, err)
 	}
@@ -55,58 +54,53 @@ func (i *idle) add(ctx context.Context, s payload.Topic) error {
 	return nil
 }
 
-// remove deletes a topic, and forgets it.
-func (i *idle) remove(ctx context.Context, name string) error {
+// Remove deletes a topic, and forgets it.
+func (i *idle) Remove(ctx context.Context, name string) error {
 	i.topics = slices.DeleteFunc(i.topics, func(s *payload.Topic) bool { return s.Name == name })
 	return i.admin.Admin().DeleteTopic(ctx, name)
 }
 
-// addMoved makes a topic without the last broker and waits until that one has got its share of the replicas. For those partitions the last
+// AddMoved makes a topic without the last broker and waits until that one has got its share of the replicas. For those partitions the last
 // thing in the Raft log is the removal of a replica.
-func (i *idle) addMoved(ctx context.Context, s payload.Topic, brokers []cluster.Broker) error {
+func (i *idle) AddMoved(ctx context.Context, name string, partitions, replicas int, brokers []cluster.Broker) error {
 	last := protocol.BrokerID(brokers[len(brokers)-1].ID)
 	if err := i.admin.Admin().SetBrokerState(ctx, last, protocol.BrokerDrained); err != nil {
 		return err
 	}
-	if err := i.add(ctx, s); err != nil {
+	if err := i.add(ctx, name, partitions, replicas); err != nil {
 		return err
 	}
 	if err := i.admin.Admin().SetBrokerState(ctx, last, protocol.BrokerActive); err != nil {
 		return err
 	}
-	return await(ctx, func() error {
-		if err := settled(ctx, i.admin.Admin(), brokers); err != nil {
+	return fault.Await(ctx, func() error {
+		if err := fault.Settled(ctx, i.admin.Admin(), brokers); err != nil {
 			return err
 		}
-		d, err := i.admin.Admin().DescribeTopic(ctx, s.Name)
+		d, err := i.admin.Admin().DescribeTopic(ctx, name)
 		if err == nil && !slices.ContainsFunc(d.Partitions, func(p client.PartitionDescription) bool { return slices.Contains(p.Replicas, last) }) {
-			err = fmt.Errorf("no replica of topic %s moved to broker %d", s.Name, last)
+			err = fmt.Errorf("no replica of topic %s moved to broker %d", name, last)
 		}
 		return err
 	})
 }
 
-// read reads topics back from their leaders. An error names each partition that does not answer, or not with what was stored.
-func (i *idle) read(ctx context.Context, wanted func(*payload.Topic) bool) error {
-	errs := make([]error, len(i.topics))
-	var all sync.WaitGroup
-	for n, s := range i.topics {
-		if wanted(s) {
-			all.Go(func() { errs[n] = s.Read(ctx, i.admin) })
+// read reads back from their leaders the topics that have at least so many replicas. An error names each partition that does not answer, or
+// not with what was stored.
+func (i *idle) read(ctx context.Context, replicas int) error {
+	return fault.Each(i.topics, func(s *payload.Topic) error {
+		if s.Replicas < replicas {
+			return nil
 		}
-	}
-	all.Wait()
-	return errors.Join(errs...)
+		return s.Read(ctx, i.admin)
+	})
 }
 
-func everyTopic(*payload.Topic) bool { return true }
-
-// leads waits until every partition of the wanted topics leads and has given back what it holds, and returns how long that took since its
-// brokers were ready.
-func (i *idle) leads(ctx context.Context, ready time.Time, wanted func(*payload.Topic) bool) (time.Duration, error) {
+// Leads waits until the topics that have at least so many replicas have given back what they hold, for idleLimit from ready on.
+func (i *idle) Leads(ctx context.Context, ready time.Time, replicas int) (time.Duration, error) {
 	ctx, cancel := context.WithDeadline(ctx, ready.Add(idleLimit))
 	defer cancel()
-	if err := i.read(ctx, wanted); err != nil {
+	if err := i.read(ctx, replicas); err != nil {
 		return 0, fmt.Errorf("idle partitions, %v after their brokers were ready: %w", time.Since(ready).Round(time.Millisecond), err)
 	}
 	return time.Since(ready), nil
@@ -123,11 +117,11 @@ func (i *idle) end(ctx context.Context) (records int, err error) {
 		}
 		records += s.Partitions * s.Records
 	}
-	if err := i.read(ctx, everyTopic); err != nil {
+	if err := i.read(ctx, 1); err != nil {
 		return 0, err
 	}
 	for _, s := range i.topics {
-		if err := await(ctx, func() error { return s.Equal(ctx, i.admin) }); err != nil {
+		if err := fault.Await(ctx, func() error { return s.Equal(ctx, i.admin) }); err != nil {
 			return 0, err
 		}
 	}

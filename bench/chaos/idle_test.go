@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/testbed"
@@ -27,7 +28,7 @@ func TestTopicsBesideTheLoad(t *testing.T) {
 	conf := map[string]string{"moves.calm_after": "100ms"}
 	c, err := cluster.Up(ctx, cluster.Spec{Dir: filepath.Join(dir, "cluster"), Brokers: 3, Binary: filepath.Join(bin, "trunklined"), Config: conf, Tied: true})
 	require.NoError(t, err)
-	defer func() { require.NoError(t, killAll(context.WithoutCancel(ctx), c, everyone(3))) }()
+	defer func() { require.NoError(t, fault.KillAll(context.WithoutCancel(ctx), c, fault.FirstIDs(3))) }()
 	admin, err := testbed.Connect(ctx, c.Context(), "test")
 	require.NoError(t, err)
 	defer func() { require.NoError(t, admin.Close(context.WithoutCancel(ctx))) }()
@@ -36,15 +37,9 @@ func TestTopicsBesideTheLoad(t *testing.T) {
 	require.NoError(t, i.begin(ctx, admin, (&Options{Brokers: 3, Replicas: 3}), c.Brokers()))
 	t.Run("moved", func(t *testing.T) { findLeaderless(ctx, t, c, i) })
 	t.Run("idle", func(t *testing.T) { findLost(ctx, t, i) })
-	t.Run("slow-link", func(t *testing.T) {
-		s := newSlowLink(&Options{Slack: 0.004}, nil).(*slowLink)
-		require.Error(t, s.catchUp(ctx, admin, &payload.Topic{Name: idleTopic, Partitions: idlePartitions, Records: 100}, []int{1}))
-		require.Len(t, s.Violations(), 1)
-		require.Regexp(t, `broker \[1\] does not catch up: topic idle, partition 0: broker \d holds \d+ records of 100`, s.Violations()[0])
-	})
 	t.Run("commits", func(t *testing.T) { findInCommits(ctx, t, c) })
 	t.Run("last record", func(t *testing.T) {
-		require.NoError(t, freeze(ctx, c, 3))
+		require.NoError(t, fault.Freeze(ctx, c, 3))
 		short, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 		defer cancel()
 		require.Regexp(t, fmt.Sprintf(`partition \d, record %d: `, i.topics[0].Records), i.topics[0].Extend(short, admin))
@@ -55,13 +50,13 @@ func TestTopicsBesideTheLoad(t *testing.T) {
 // findLeaderless stops the broker to which idle partitions have moved: those and no others are named.
 func findLeaderless(ctx context.Context, t *testing.T, c *cluster.Cluster, i *idle) {
 	t.Helper()
-	_, err := i.leads(ctx, time.Now(), everyTopic)
+	_, err := i.Leads(ctx, time.Now(), 1)
 	require.NoError(t, err)
 	const last = 3
 	d, err := i.admin.Admin().DescribeTopic(ctx, movedTopic)
 	require.NoError(t, err)
-	require.NoError(t, freeze(ctx, c, last))
-	_, err = i.leads(ctx, time.Now().Add(2*time.Second-idleLimit), everyTopic)
+	require.NoError(t, fault.Freeze(ctx, c, last))
+	_, err = i.Leads(ctx, time.Now().Add(2*time.Second-idleLimit), 1)
 	require.ErrorContains(t, err, "topic "+movedTopic)
 	require.NotContains(t, err.Error(), "topic "+idleTopic+":", "two of three replicas live")
 	moved := 0
@@ -76,7 +71,7 @@ func findLeaderless(ctx context.Context, t *testing.T, c *cluster.Cluster, i *id
 	}
 	require.Positive(t, moved)
 	require.NoError(t, c.Resume(last))
-	_, err = i.leads(ctx, time.Now(), everyTopic)
+	_, err = i.Leads(ctx, time.Now(), 1)
 	require.NoError(t, err)
 }
 
@@ -113,7 +108,7 @@ func findLost(ctx context.Context, t *testing.T, i *idle) {
 		}
 		require.NoError(t, p.Close(ctx))
 		s.Records = 5
-		_, err = i.leads(ctx, time.Now(), everyTopic)
+		_, err = i.Leads(ctx, time.Now(), 1)
 		require.ErrorContains(t, err, "topic "+s.Name+": "+lost.told)
 		require.NotContains(t, err.Error(), "\n", "once, and nothing else")
 	}
@@ -130,7 +125,7 @@ func findInCommits(ctx context.Context, t *testing.T, c *cluster.Cluster) {
 	m, err := startCommits(ctx, own, &o, newHealth(&o, time.Now()), newPositions(time.Now()))
 	defer func() { require.NoError(t, m.close(context.WithoutCancel(ctx))) }()
 	require.NoError(t, err)
-	require.NoError(t, await(ctx, func() error {
+	require.NoError(t, fault.Await(ctx, func() error {
 		if n := m.taken[0].Load(); n < 10 {
 			return fmt.Errorf("%d records are committed", n)
 		}
@@ -141,7 +136,7 @@ func findInCommits(ctx context.Context, t *testing.T, c *cluster.Cluster) {
 	require.NoError(t, err)
 	leader := int(topic.Partitions[0].Leader) // any broker: new partitions avoid those that are starved
 	begun := time.Now()
-	require.NoError(t, freeze(ctx, c, leader))
+	require.NoError(t, fault.Freeze(ctx, c, leader))
 	require.NoError(t, testbed.Sleep(ctx, silence))
 	require.NoError(t, c.Resume(leader))
 	p, err := own.Producer(ctx, commitTopic)

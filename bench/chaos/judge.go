@@ -1,25 +1,21 @@
 package chaos
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"time"
 
+	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/payload"
-	"github.com/trunkline/trunkline/bench/testbed"
-	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/protocol"
 )
 
 const (
-	settleLimit  = 60 * time.Second // until every publish is answered and every replica holds the same
-	drainPatient = 20 * time.Second // without any delivery while something is missing
-	drainPoll    = 20 * time.Millisecond
-	readLimit    = 3 * time.Minute // for one broker's replicas
+	settleLimit = 60 * time.Second // until every publish is answered and every replica holds the same
+	readLimit   = 3 * time.Minute  // for one broker's replicas
 )
 
 // drain stops publishing on the healed cluster and waits until all is answered, delivered and on every replica.
@@ -29,41 +25,12 @@ func (r *run) drain(ctx context.Context) error {
 	if err := r.load.settle(settling); err != nil {
 		return fmt.Errorf("not every publish is answered %v after the last fault: %w", settleLimit, err)
 	}
-	r.awaitDelivery(ctx)
+	fault.AwaitMissing(ctx, r.load.ledger, r.opts.Subscriptions) // what is missing then is lost
 	r.commits.settle(ctx)
-	settling, cancel = context.WithTimeout(ctx, settleLimit)
-	defer cancel()
-	for {
-		err := r.unequal(settling)
-		if err == nil {
-			return nil
-		}
-		if testbed.Sleep(settling, drainPoll) != nil {
-			return fmt.Errorf("replicas do not become equal within %v: %w", settleLimit, err)
-		}
+	if err := fault.Within(ctx, settleLimit, r.unequal); err != nil {
+		return fmt.Errorf("replicas do not become equal: %w", err)
 	}
-}
-
-// awaitDelivery waits until everything acknowledged is delivered. What is missing when nothing comes any more is lost.
-func (r *run) awaitDelivery(ctx context.Context) {
-	awaitMissing(ctx, r.load.ledger, r.opts.Subscriptions)
-}
-
-// awaitMissing waits until everything acknowledged has come to so many subscriptions, or nothing comes any more, and returns how much is missing.
-func awaitMissing(ctx context.Context, l *verify.Ledger, subscriptions int) int64 {
-	missing := func() (n int64) {
-		for s := range subscriptions {
-			n += l.Missing(s)
-		}
-		return n
-	}
-	last, since := missing(), time.Now()
-	for last > 0 && time.Since(since) < drainPatient && testbed.Sleep(ctx, drainPoll) == nil {
-		if now := missing(); now != last {
-			last, since = now, time.Now()
-		}
-	}
-	return last
+	return nil
 }
 
 // unequal returns an error until every replica holds exactly what was delivered.
@@ -113,25 +80,17 @@ func (r *run) readReplica(ctx context.Context, b protocol.BrokerID) (int, error)
 	if len(placed) == 0 {
 		return 0, nil // a reader of no partition reads all
 	}
-	rd, err := r.admin.Reader(ctx, topic, client.StartAt(client.Earliest()), client.FromReplica(b), client.ReadPartitions(placed...), client.StopAtEnd())
-	if err != nil {
-		return 0, err
-	}
-	defer func() { _ = rd.Close(ctx) }() // nothing was written through it
 	reading := r.load.trail.Replica(fmt.Sprintf("broker %d", b))
-	for {
-		m, err := rd.Receive(ctx)
-		if errors.Is(err, io.EOF) {
-			break
+	var damaged error
+	err = payload.ReadAll(ctx, r.admin, topic, func(m *client.Message) {
+		if id, ok := payload.Decode(m.Value); ok {
+			reading.Record(int32(m.Partition), uint64(m.Offset), id)
+		} else if damaged == nil {
+			damaged = fmt.Errorf("partition %d offset %d: damaged", m.Partition, m.Offset)
 		}
-		if err != nil {
-			return 0, err
-		}
-		id, ok := payload.Decode(m.Value)
-		if !ok {
-			return 0, fmt.Errorf("partition %d offset %d: damaged", m.Partition, m.Offset)
-		}
-		reading.Record(int32(m.Partition), uint64(m.Offset), id)
+	}, client.FromReplica(b), client.ReadPartitions(placed...))
+	if err = cmp.Or(damaged, err); err != nil {
+		return 0, err
 	}
 	if d, err = r.describe(ctx); err != nil {
 		return 0, err
@@ -177,16 +136,13 @@ func (r *run) compare(ctx context.Context) error {
 	for _, t := range topics {
 		want[t.Replicas] += len(t.Partitions)
 	}
-	var ids []int
-	for _, b := range r.cluster.Brokers() {
-		ids = append(ids, b.ID)
-	}
-	if err := each(ids, func(id int) error { return r.cluster.Stop(ctx, id) }); err != nil {
+	ids := fault.IDs(r.cluster.Brokers())
+	if err := fault.Each(ids, func(id int) error { return r.cluster.Stop(ctx, id) }); err != nil {
 		return err
 	}
 	var data []string
 	for _, id := range ids {
-		data = append(data, brokerData(r.cluster.Dir(), id))
+		data = append(data, fault.Data(r.cluster.Dir(), id))
 	}
 	if r.res.Compared, err = compareReplicas(data, want); err != nil {
 		return err

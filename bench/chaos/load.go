@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/bench/pause"
 	"github.com/trunkline/trunkline/bench/testbed"
@@ -19,7 +20,7 @@ import (
 )
 
 const (
-	topic = "chaos"
+	topic = fault.Topic
 	// backlog is how many messages of a partition may wait for the slowest subscription; then its lanes wait. It keeps
 	// consumers far from the records that retention removes.
 	backlog     = 4000
@@ -50,9 +51,9 @@ type load struct {
 	grown      *delays
 	changing   *delays
 	lately     *delays
-	begun      time.Time        // from which live counts
-	acked      []atomic.Int64   // by partition
-	delivered  [][]atomic.Int64 // by subscription and partition
+	begun      time.Time // from which live counts
+	acked      Counts
+	delivered  []Counts // by subscription and partition
 
 	books     []*books // by subscription
 	positions *positions
@@ -67,11 +68,8 @@ type load struct {
 	lanes     sync.WaitGroup
 	consumers sync.WaitGroup
 
-	mu      sync.Mutex
-	trouble []string // guarded by mu; what no client may ever see, at most maxTrouble
+	fault.Tally // what no client may ever see
 }
-
-const maxTrouble = 20
 
 // newLoad returns a load that has not begun.
 func newLoad(o *Options, h *health) *load {
@@ -87,15 +85,15 @@ func newLoad(o *Options, h *health) *load {
 		changing:   newDelays(),
 		lately:     newDelays(),
 		realTime:   verify.NewRealTime(o.Partitions),
-		acked:      make([]atomic.Int64, o.Partitions),
-		delivered:  make([][]atomic.Int64, o.Subscriptions),
+		acked:      make(Counts, o.Partitions),
+		delivered:  make([]Counts, o.Subscriptions),
 		live:       h.live,
 		begun:      h.begun,
 		positions:  newPositions(h.begun),
 		ring:       history.NewRing(o.Partitions, keptOps/o.Partitions),
 	}
 	for s := range o.Subscriptions {
-		l.delivered[s] = make([]atomic.Int64, o.Partitions)
+		l.delivered[s] = make(Counts, o.Partitions)
 		l.books = append(l.books, newBooks(fmt.Sprintf("s%d", s), o.Partitions))
 	}
 	return l
@@ -116,7 +114,7 @@ func startLoad(ctx context.Context, connect func(context.Context) (*client.Clien
 			return l, err
 		}
 		sub, err := c.Subscribe(open, topic, l.books[s].name, client.StartAt(client.Earliest()),
-			client.OnGap(func(g client.Gap) { l.note("subscription %d: %+v was removed before it was delivered", s, g) }),
+			client.OnGap(func(g client.Gap) { l.Violation("subscription %d: %+v was removed before it was delivered", s, g) }),
 			client.OnRebalance(l.books[s].rebalanced))
 		if err != nil {
 			return l, err
@@ -218,40 +216,25 @@ func (l *load) answered(lane uint32, seq uint64, part int32, asked time.Time, fl
 	l.pauses.Answered(part, now)
 	l.published(lane, seq, part, asked, now, r, err)
 	l.live.Answered(part, asked.Sub(l.begun), now.Sub(l.begun))
-	if err == nil {
-		l.ledger.Answered(lane, seq, verify.Acked, int32(r.Partition), int64(r.Offset))
-		l.realTime.Acked(part, floor, int64(r.Offset))
-		l.acked[part].Add(1)
+	payload.Answered(l.ledger, verify.ID{Producer: lane, Seq: seq}, r, err)
+	if err != nil {
+		l.Violation("producer %d message %d: %v", lane, seq, err)
 		return
 	}
-	l.ledger.Answered(lane, seq, outcomeOf(err), -1, -1)
-	l.note("producer %d message %d: %v", lane, seq, err)
-}
-
-// outcomeOf returns what is known of a publish that failed.
-func outcomeOf(err error) verify.Outcome {
-	var perr *client.PublishError
-	if errors.As(err, &perr) && perr.Outcome == client.NotAppended {
-		return verify.NotAppended
-	}
-	return verify.Unknown
+	l.realTime.Acked(part, floor, int64(r.Offset))
+	l.acked[part].Add(1)
 }
 
 // consume receives and acknowledges everything.
 func (l *load) consume(ctx context.Context, s int, sub *client.Subscription) {
-	for m, err := range sub.Messages(ctx) {
-		if err == nil {
-			l.take(s, m)
-			err = sub.Ack(m)
-			l.books[s].acknowledged(m)
-		}
-		if ctx.Err() != nil {
-			return
-		}
-		if err != nil && !errors.Is(err, client.ErrPartitionLost) {
-			l.note("subscription %d ended: %v", s, err)
-			return
-		}
+	err := payload.Consume(ctx, sub, func(m *client.Message) error {
+		l.take(s, m)
+		err := sub.Ack(m)
+		l.books[s].acknowledged(m)
+		return err
+	})
+	if err != nil {
+		l.Violation("subscription %d ended: %v", s, err)
 	}
 }
 
@@ -269,21 +252,10 @@ func (l *load) take(s int, m *client.Message) {
 	l.delivered[s][part].Add(1)
 }
 
-// counts returns how many messages were acknowledged, by partition.
-func (l *load) counts() []int64 {
-	out := make([]int64, l.partitions)
-	for p := range out {
-		out[p] = l.acked[p].Load()
-	}
-	return out
-}
-
 // totalDelivered returns how many messages were delivered, over all subscriptions.
 func (l *load) totalDelivered() (n int64) {
-	for s := range l.delivered {
-		for p := range l.delivered[s] {
-			n += l.delivered[s][p].Load()
-		}
+	for _, counts := range l.delivered {
+		n += counts.Total()
 	}
 	return n
 }
@@ -308,38 +280,13 @@ func (l *load) turns() (sum verify.Findings) {
 	return sum
 }
 
-func (l *load) note(format string, args ...any) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(l.trouble) < maxTrouble {
-		l.trouble = append(l.trouble, fmt.Sprintf(format, args...))
-	}
-}
-
-func (l *load) notes() []string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return append([]string(nil), l.trouble...)
-}
-
 // settle stops publishing and waits until every message is answered, at most until ctx ends.
 func (l *load) settle(ctx context.Context) error {
 	l.stopLanes()
 	l.lanes.Wait()
-	err := closeAll(ctx, l.producers)
+	err := fault.Each(l.producers, func(p *client.Producer) error { return p.Close(ctx) })
 	l.producers = nil
 	return err
-}
-
-// closeAll closes producers side by side: each waits until all that it published is answered.
-func closeAll(ctx context.Context, producers []*client.Producer) error {
-	errs := make([]error, len(producers))
-	var all sync.WaitGroup
-	for i, p := range producers {
-		all.Go(func() { errs[i] = p.Close(ctx) })
-	}
-	all.Wait()
-	return errors.Join(errs...)
 }
 
 // close ends everything, also a load that has not settled: its lanes may wait for room that only the end of their client makes.

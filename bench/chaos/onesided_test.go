@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/bench/chaos/fault"
 )
 
 func TestPartitionThatServesConsumersAloneIsFound(t *testing.T) {
@@ -31,7 +33,7 @@ func TestPartitionThatServesConsumersAloneIsFound(t *testing.T) {
 }
 
 func TestCommitsWhilePublishesWaitForLongAreCounted(t *testing.T) {
-	m := &commits{alone: newOneSided(1), tally: newTally(commitTopic)}
+	m := &commits{alone: newOneSided(1), Tally: fault.Tally{Name: commitTopic}}
 	for _, waited := range []time.Duration{oneSidedLimit / 2, 2 * oneSidedLimit} {
 		m.alone.sent(time.Now().Add(-waited))
 		for range oneSidedCommits {

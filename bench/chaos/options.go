@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/cluster"
 )
 
@@ -54,9 +56,6 @@ const (
 	minImageMB    = 256
 	maxCargoMB    = 64 << 10
 )
-
-// diskReserve is what the brokers' limits.disk_reserve is set to, bytes.
-const diskReserve = 256 << 20
 
 // WithDefaults fills in what is zero.
 func (o Options) WithDefaults() Options {
@@ -107,9 +106,10 @@ func Each(o Options) []Options {
 	return all
 }
 
-func (o *Options) validate() error {
+// Validate returns an error if options that have their defaults make no sense.
+func (o *Options) Validate() error {
 	for _, name := range o.Rows {
-		if !slices.ContainsFunc(Rows, func(r Row) bool { return r.Name == name }) {
+		if RowOf(name) == nil {
 			return fmt.Errorf("there is no row %q: choose of %s", name, strings.Join(rowNames(), ", "))
 		}
 	}
@@ -122,13 +122,14 @@ func (o *Options) validate() error {
 	if o.Rate < 0 || o.Rate > 0 && o.Load == 0 {
 		return fmt.Errorf("--load-rate %g bounds what --load says: it needs one, and is not negative", o.Rate)
 	}
-	if o.Replicas < o.Brokers && !hitNobody(o.Rows) {
+	hitting := those(o.Rows, func(r *fault.Row) bool { return r.Target != fault.Nobody || r.Has(fault.Members) })
+	if o.Replicas < o.Brokers && len(hitting) > 0 {
 		return fmt.Errorf("--replicas %d of %d brokers: rows that hit brokers need a replica on each", o.Replicas, o.Brokers)
 	}
 	if o.Load > 0 && paceOf(o.Rows) != rate.Inf {
 		return fmt.Errorf("rows %s have a pace of their own: leave --load out", strings.Join(o.Rows, ", "))
 	}
-	for _, err := range []error{
+	return cmp.Or(
 		within("count", o.Count, 1, maxCount),
 		within("brokers", o.Brokers, neededBrokers(o.Rows), cluster.MaxBrokers),
 		within("replicas", o.Replicas, 3, o.Brokers),
@@ -138,12 +139,7 @@ func (o *Options) validate() error {
 		within("in-flight", o.InFlight, 1, maxInFlight),
 		within("image-mb", o.ImageMB, minImageMB, 1<<20),
 		within("cargo-mb", o.CargoMB, 1, maxCargoMB),
-	} {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	)
 }
 
 func within(flag string, value, low, high int) error {
@@ -153,21 +149,6 @@ func within(flag string, value, low, high int) error {
 	return nil
 }
 
-// hitNobody reports whether all rows leave the brokers alone.
-func hitNobody(rows []string) bool {
-	return !slices.ContainsFunc(rows, func(name string) bool { return rowOf(name).Target != Nobody || changesMembers(rowOf(name).Fault) })
-}
-
-// flipsSegments reports whether stored records are damaged on purpose.
-func (o *Options) flipsSegments() bool {
-	return slices.ContainsFunc(o.Rows, func(name string) bool { return rowOf(name).Fault == "segmentflip" })
-}
-
-// losesDisks reports whether a disk is lost for good, and with it each partition that has no replica elsewhere.
-func (o *Options) losesDisks() bool {
-	return slices.ContainsFunc(o.Rows, func(name string) bool { return name == lostRow || rowOf(name).Fault == "replace" })
-}
-
 // brokerConfig makes everything happen often: segments are small, the Raft log is compacted and records are removed every few
 // seconds, so that faults meet all of it.
 func (o *Options) brokerConfig() map[string]string {
@@ -175,24 +156,16 @@ func (o *Options) brokerConfig() map[string]string {
 		"topics.segment_bytes": fmt.Sprint(segmentBytes),
 		"topics.retain_every":  "2s",
 		"raft.compact_bytes":   "8MiB",
-		"limits.disk_reserve":  fmt.Sprint(diskReserve),
+		"limits.disk_reserve":  fmt.Sprint(fault.DiskReserve),
 		"moves.calm_after":     "1s",
 	}
-	if o.flipsSegments() {
-		conf["topics.scrub_every"], conf["topics.scrub_rate"] = scrubEvery, scrubRate
-	}
-	if slices.Contains(o.Rows, "slow-link") {
-		conf["raft.compact_bytes"] = slowLinkCompact
-	}
-	if slices.Contains(o.Rows, lostRow) {
-		conf["moves.repair_after"] = repairAfter.String()
+	for _, name := range o.Rows {
+		maps.Copy(conf, RowOf(name).Fault.Config)
 	}
 	if o.Alarms {
 		conf["alarms.topic"] = alarmTopic
 	}
-	for key, value := range o.Config {
-		conf[key] = value
-	}
+	maps.Copy(conf, o.Config)
 	return conf
 }
 

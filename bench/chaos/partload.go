@@ -23,7 +23,7 @@ type PartLoad struct {
 	FlatOut  float64 `json:"flat_out"`  // messages a second
 	Rate     float64 `json:"rate"`      // messages a second that were asked for
 	Quiet    Delays  `json:"quiet_ms"`  // before the first fault
-	Grown    Delays  `json:"grown_ms"`  // the same of more brokers, while a fault let them rest; see rests
+	Grown    Delays  `json:"grown_ms"`  // the same of more brokers, while a fault let them rest; see fault.Stage.Rest
 	Changing Delays  `json:"faults_ms"` // while faults were in force, until the brokers were back, without the rests
 }
 
@@ -57,11 +57,6 @@ func (p *PartLoad) print(w io.Writer) {
 	}
 }
 
-// rests is a fault that has a state in which as many brokers as it ever has are there and nothing changes: it calls rest then.
-type rests interface {
-	restBy(rest func(context.Context) error)
-}
-
 // rest measures what publishing is like while nothing changes, if the load is a part of what brokers take.
 func (r *run) rest(ctx context.Context) error {
 	if r.res.PartLoad == nil {
@@ -69,14 +64,19 @@ func (r *run) rest(ctx context.Context) error {
 	}
 	r.load.changing.on.Store(false)
 	defer r.load.changing.on.Store(true)
+	err := r.load.grown.calmly(ctx)
+	r.say("load: grown, quiet p99 %.2f ms", r.load.grown.get().P99)
+	return err
+}
+
+// calmly lets things settle, and takes the delays of quietFor.
+func (d *delays) calmly(ctx context.Context) error {
 	if err := testbed.Sleep(ctx, partSettle); err != nil {
 		return err
 	}
-	r.load.grown.on.Store(true)
-	err := testbed.Sleep(ctx, quietFor)
-	r.load.grown.on.Store(false)
-	r.say("load: grown, quiet p99 %.2f ms", r.load.grown.get().P99)
-	return err
+	d.on.Store(true)
+	defer d.on.Store(false)
+	return testbed.Sleep(ctx, quietFor)
 }
 
 // slowDown measures the load's rate, lets it go at Options.Load of it, and measures what publishing is like then.
@@ -84,11 +84,11 @@ func (r *run) slowDown(ctx context.Context) error {
 	if err := testbed.Sleep(ctx, flatOut); err != nil {
 		return err
 	}
-	begun, before := time.Now(), r.totalAcked()
+	begun, before := time.Now(), r.load.acked.Total()
 	if err := testbed.Sleep(ctx, flatOut); err != nil {
 		return err
 	}
-	part := &PartLoad{FlatOut: float64(r.totalAcked()-before) / time.Since(begun).Seconds()}
+	part := &PartLoad{FlatOut: float64(r.load.acked.Total()-before) / time.Since(begun).Seconds()}
 	if part.FlatOut == 0 {
 		return fmt.Errorf("nothing was acknowledged in %v: there is no part of that", flatOut)
 	}
@@ -98,12 +98,7 @@ func (r *run) slowDown(ctx context.Context) error {
 	}
 	r.res.PartLoad = part
 	r.load.goAt(part.Rate)
-	if err := testbed.Sleep(ctx, partSettle); err != nil {
-		return err
-	}
-	r.load.quiet.on.Store(true)
-	err := testbed.Sleep(ctx, quietFor)
-	r.load.quiet.on.Store(false)
+	err := r.load.quiet.calmly(ctx)
 	r.say("load: %.0f messages a second of %.0f; quiet p99 %.2f ms", part.Rate, part.FlatOut, r.load.quiet.get().P99)
 	return err
 }

@@ -96,34 +96,35 @@ func TestPausesAreOfStepsAndPartitions(t *testing.T) {
 	l.pauses.Sent(0, at(990))
 	l.pauses.Answered(0, at(1010))
 	r := &run{load: l, opts: Options{Partitions: 2}}
-	require.Equal(t, []float64{20, 40, 20, 0}, r.stepPauses(&rolling{begun: []time.Time{begun, at(1000)}}, at(2000)))
-	require.Nil(t, r.stepPauses(kill{}, at(2000)))
+	require.Nil(t, r.stepPauses(at(2000)))
+	r.stage.Steps = []time.Time{begun, at(1000)}
+	require.Equal(t, []float64{20, 40, 20, 0}, r.stepPauses(at(2000)))
 }
 
 func TestLoadIsAPartAndRepeated(t *testing.T) {
 	o := Options{Rows: []string{"roll"}, Load: 0.5}.WithDefaults()
-	require.NoError(t, o.validate())
+	require.NoError(t, o.Validate())
 	require.Contains(t, o.Replay(), "--load 0.5")
 	o.Load = 1.5
-	require.ErrorContains(t, o.validate(), "--load 1.5 is outside 0 to 1")
+	require.ErrorContains(t, o.Validate(), "--load 1.5 is outside 0 to 1")
 	o = Options{Rows: []string{"overload"}, Load: 0.5}.WithDefaults()
-	require.ErrorContains(t, o.validate(), "pace of their own")
+	require.ErrorContains(t, o.Validate(), "pace of their own")
 	o = Options{Rows: []string{"roll"}, Rate: 100}.WithDefaults()
-	require.ErrorContains(t, o.validate(), "it needs one")
+	require.ErrorContains(t, o.Validate(), "it needs one")
 	o.Load = 0.5
-	require.NoError(t, o.validate())
+	require.NoError(t, o.Validate())
 	require.Contains(t, o.Replay(), "--load 0.5 --load-rate 100")
 }
 
 // TestFewerReplicasThanBrokers: where brokers are hit each has a replica, as what is expected of rows says.
 func TestFewerReplicasThanBrokers(t *testing.T) {
 	o := Options{Rows: []string{"none"}, Brokers: 5, Replicas: 3}.WithDefaults()
-	require.NoError(t, o.validate())
+	require.NoError(t, o.Validate())
 	require.Contains(t, o.Replay(), "--brokers 5 --replicas 3")
 	o.Rows = []string{"none", "sigkill"}
-	require.ErrorContains(t, o.validate(), "--replicas 3 of 5 brokers")
+	require.ErrorContains(t, o.Validate(), "--replicas 3 of 5 brokers")
 	o = Options{Rows: []string{"two-more"}, Brokers: 4, Replicas: 3}.WithDefaults()
-	require.ErrorContains(t, o.validate(), "need a replica on each")
+	require.ErrorContains(t, o.Validate(), "need a replica on each")
 	o = Options{Rows: []string{"none"}, Replicas: 4}.WithDefaults()
-	require.ErrorContains(t, o.validate(), "--replicas 4 is outside 3 to 3")
+	require.ErrorContains(t, o.Validate(), "--replicas 4 is outside 3 to 3")
 }

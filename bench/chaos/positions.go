@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/bench/verify/history"
@@ -77,7 +78,7 @@ func (p *positions) judge(ops []history.Op) {
 		p.found.Examples = append(p.found.Examples, "committed positions: not decided in time: "+u)
 	}
 	p.found.Broken += int64(len(r.Broken) + len(r.Undecided))
-	p.found.Examples = p.found.Examples[:min(len(p.found.Examples), maxTrouble)]
+	p.found.Examples = p.found.Examples[:min(len(p.found.Examples), fault.MaxViolations)]
 }
 
 // findings returns what was found of what has been judged.

@@ -33,6 +33,9 @@ type Injected struct {
 	at time.Time
 }
 
+// Back reports whether the brokers came back before the next fault.
+func (f Injected) Back() bool { return f.Restart > 0 }
+
 // Result is the verdict.
 type Result struct {
 	Seed     uint64     `json:"seed"`
@@ -146,18 +149,23 @@ func (r *Result) check(all map[string]verify.Findings, whole bool) {
 // summarise computes the percentiles over the faults that the brokers came back from, and judges each row. Pauses may be slack
 // times as long as rows allow.
 func (r *Result) summarise(slack float64) {
-	var pauses, restarts, catchUps, idles []time.Duration
 	for _, f := range r.Faults {
 		r.Brokers += len(f.Victims)
-		if f.Restart > 0 {
-			pauses = append(pauses, duration(f.Pause))
-			restarts = append(restarts, duration(f.Restart))
-			catchUps = append(catchUps, duration(f.CatchUp))
-			idles = append(idles, duration(f.Idle))
-		}
 	}
-	r.Pause, r.Restart, r.CatchUp, r.Idle = pause.Of(pauses), pause.Of(restarts), pause.Of(catchUps), pause.Of(idles)
+	r.Pause, r.Restart, r.CatchUp, r.Idle = Times(slices.DeleteFunc(slices.Clone(r.Faults), func(f Injected) bool { return !f.Back() }))
 	r.judgeRows(slack)
+}
+
+// Times returns the percentiles of what faults have cost.
+func Times(faults []Injected) (paused, restart, catchUp, idle pause.Stats) {
+	var pauses, restarts, catchUps, idles []time.Duration
+	for _, f := range faults {
+		pauses = append(pauses, duration(f.Pause))
+		restarts = append(restarts, duration(f.Restart))
+		catchUps = append(catchUps, duration(f.CatchUp))
+		idles = append(idles, duration(f.Idle))
+	}
+	return pause.Of(pauses), pause.Of(restarts), pause.Of(catchUps), pause.Of(idles)
 }
 
 func millis(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
@@ -170,7 +178,7 @@ func (r *Result) Print(w io.Writer) error {
 	fmt.Fprintln(t, "#\tat\tfault\tacked before\tpublish pause\trestart\tcatch-up\tidle lead")
 	for i, f := range r.Faults {
 		back := "cut again\t\t\t"
-		if f.Restart > 0 {
+		if f.Back() {
 			back = fmt.Sprintf("%.0f ms\t%.0f ms\t%.0f ms\t%.0f ms", f.Pause, f.Restart, f.CatchUp, f.Idle)
 		}
 		fmt.Fprintf(t, "%d\t%.1f s\t%s of %s\t%d\t%s\n", i+1, f.At, f.name(), f.whom(), f.Acked, back)

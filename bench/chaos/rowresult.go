@@ -2,11 +2,11 @@ package chaos
 
 import (
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/pause"
 )
 
@@ -18,7 +18,7 @@ type RowResult struct {
 	Faults int              `json:"faults"`
 	Pause  pause.Stats      `json:"pause_ms"`
 	Limit  pause.Stats      `json:"limit_ms"` // 0: none
-	Must   []Evidence       `json:"must"`
+	Must   []fault.Evidence `json:"must"`
 	Seen   map[string]int64 `json:"seen"` // of the counters in Must
 	Broken []string         `json:"broken"`
 	Slow   []string         `json:"slow"` // limits of pauses that were not kept
@@ -40,7 +40,7 @@ func (r *Result) judgeRows(slack float64) {
 		}
 	}
 	for _, name := range names {
-		row := r.judgeRow(rowOf(name), len(names) > 1, slack)
+		row := r.judgeRow(RowOf(name), len(names) > 1, slack)
 		for _, b := range slices.Concat(row.Slow, row.Broken) {
 			r.violation("row %s: %s", name, b)
 		}
@@ -50,7 +50,7 @@ func (r *Result) judgeRows(slack float64) {
 
 // judgeRow judges the pauses of a row's faults, apart from those that came beside another one, and its evidence. In a run that mixes
 // rows, what must not happen is not judged, as it may be an after-effect of another row's fault, nor what not every fault shows.
-func (r *Result) judgeRow(row *Row, mixed bool, slack float64) RowResult {
+func (r *Result) judgeRow(row *fault.Row, mixed bool, slack float64) RowResult {
 	out := RowResult{Name: row.Name, Matrix: row.Matrix, Doc: row.Doc, Seen: map[string]int64{}}
 	var pauses []time.Duration
 	for _, f := range r.Faults {
@@ -58,7 +58,7 @@ func (r *Result) judgeRow(row *Row, mixed bool, slack float64) RowResult {
 			continue
 		}
 		out.Faults++
-		if f.Restart > 0 && f.Beside == "" {
+		if f.Back() && f.Beside == "" {
 			pauses = append(pauses, duration(f.Pause))
 		}
 	}
@@ -87,7 +87,7 @@ func (r *Result) judgeRow(row *Row, mixed bool, slack float64) RowResult {
 			m.Most = -1
 		}
 		out.Must = append(out.Must, m)
-		least := int64(math.Ceil(m.PerFault * float64(out.Faults)))
+		least := m.Least(out.Faults)
 		n := r.byRow[row.Name][m.Counter]
 		out.Seen[m.Counter] = n
 		if n < least {

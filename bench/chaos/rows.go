@@ -1,163 +1,71 @@
 package chaos
 
 import (
-	"math/rand/v2"
-	"time"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
 
 	"golang.org/x/time/rate"
+
+	"github.com/trunkline/trunkline/bench/chaos/clients"
+	"github.com/trunkline/trunkline/bench/chaos/disk"
+	"github.com/trunkline/trunkline/bench/chaos/fault"
+	"github.com/trunkline/trunkline/bench/chaos/membership"
+	"github.com/trunkline/trunkline/bench/chaos/network"
+	"github.com/trunkline/trunkline/bench/chaos/process"
+	"github.com/trunkline/trunkline/bench/netlab"
 )
 
-// Target says whom a fault hits.
-type Target string
+// order is that of the rows in the help and in Words. Schedules are drawn by it, so that a seed means another one if it changes. A row that
+// is not named here comes last.
+var order = []string{
+	"none", "leader", "sigkill", "sigkill-rush", "sigkill-all", "powercut", "powercut-all", "stop-leader", "stop-short", "long-kill",
+	"long-stop", "silent", "raft-delay", "far-leader", "raft-rate", "raft-cut", "raft-link-delay", "raft-link-stall", "client-loss-1",
+	"client-loss-5", "client-loss-20", "nat-port", "nat-address", "diskfull-follower", "diskfull-leader", "diskfull-stop", "failed-fsync",
+	"short-write", "diskfreeze", "slow-fsync", "segmentflip-follower", "segmentflip-leader", "journalflip", "lag", "panic-leader",
+	"panic-follower", "clock", "clock-retention", "slow-link", "partition-leader", "deaf-leader", "mute-leader", "half-deaf", "bridge",
+	"ring", "clients-cut", "partkill", "throttle", "oom", "roll", "drain", "grow-shrink", "grow-shrink-kill", "decommission-kill",
+	"move-kill", "move-powercut", "two-more", "two-more-kill", "lost-broker", "replace", "transfers", "group-storm", "work-storm", "churn",
+	"named-producer", "never-read", "overload", "handshakes",
+}
 
-// The targets. Whom they mean is found out when the fault is made: Leader and Follower are those of a partition that the schedule names,
-// and for Anyone it names a place among the brokers that there are then, which is a broker's ID unless brokers join and leave.
-const (
-	Anyone   Target = "anyone"
-	Leader   Target = "leader"
-	Follower Target = "follower"
-	Everyone Target = "everyone"
-	Nobody   Target = "nobody" // the fault harms clients or the way to them
+// Rows are the scenarios that can be run.
+var Rows = slices.SortedStableFunc(
+	slices.Values(slices.Concat(process.Rows, disk.Rows, network.Rows, clients.Rows, membership.Rows)),
+	func(a, b fault.Row) int { return rank(a) - rank(b) },
 )
 
-// Row is a line of the fault matrix: which fault, whom it hits, when, and what must be seen of it.
-type Row struct {
-	Name     string
-	Matrix   string // the kind of fault, as a number that results of all runs share; Dn: a promise of failover
-	Fault    string // a key of makers
-	Target   Target
-	Brokers  int           // at least so many; 0: 3
-	Wait     Span          // healthy time before it; zero: usualWait
-	Hold     Span          // time that it lasts; zero: usualHold
-	Steady   bool          // never again on the same brokers while they come back
-	Patience time.Duration // for all of one fault; 0: injectLimit
-	Rush     bool          // nobody waits until the brokers of the fault before are back
-	Stalls   bool          // publishing may stand still while it lasts, however few brokers it hits
-	Limit    Limit         // of publish pauses
-	Pace     int           // messages a second of the load, at most; 0: as fast as answers come
-	Must     []Evidence
-	Doc      string
+func rank(r fault.Row) int {
+	if at := slices.Index(order, r.Name); at >= 0 {
+		return at
+	}
+	return len(order)
 }
 
-// Span is a range of times, low <= t < high.
-type Span struct{ Low, High time.Duration }
-
-// draw returns a time of the span.
-func (s Span) draw(random *rand.Rand) time.Duration {
-	return (s.Low + time.Duration(random.Int64N(int64(s.High-s.Low)))).Round(time.Millisecond)
+// RowOf returns a row by name, nil if there is none.
+func RowOf(name string) *fault.Row {
+	if at := slices.IndexFunc(Rows, func(r fault.Row) bool { return r.Name == name }); at >= 0 {
+		return &Rows[at]
+	}
+	return nil
 }
 
-// Limit bounds the publish pauses of a row's faults; 0 is no bound. P50 and P99 count from 20 and 100 faults on.
-type Limit struct{ P50, P99, Max time.Duration }
-
-// Evidence says what must have happened, or must not: for each fault at least PerFault of a counter on average, and at most Most in
-// all; Most < 0 is no bound. Counters are those of the faults' Counts and of the observer.
-type Evidence struct {
-	Counter  string
-	PerFault float64
-	Most     int64
+// those returns the names of the rows that exist and are wanted, in their order.
+func those(rows []string, wanted func(*fault.Row) bool) []string {
+	return slices.DeleteFunc(slices.Clone(rows), func(name string) bool { return RowOf(name) == nil || !wanted(RowOf(name)) })
 }
 
-var (
-	usualWait = Span{300 * time.Millisecond, 1500 * time.Millisecond}
-	usualHold = Span{0, 800 * time.Millisecond}
-)
-
-// gear is what faults of a run share: one rack of disks, one network, one set of fronts, and the idle topics. But for those it is made for the
-// brokers that there are at first; a broker that joins has none.
-type gear struct {
-	rack    *rack
-	network *network
-	fronts  *fronts
-	idle    *idle
-}
-
-func (*rack) prepares()    {}
-func (*network) prepares() {}
-func (*fronts) prepares()  {}
-func (*fronts) proxied()   {}
-
-// maker makes a fault.
-type maker func(*Options, gear) Fault
-
-// makers make the faults by name.
-var makers = func() map[string]maker {
-	all := map[string]maker{
-		"none":     func(*Options, gear) Fault { return none{} },
-		"kill":     func(*Options, gear) Fault { return kill{} },
-		"stop":     func(*Options, gear) Fault { return &stop{} },
-		"powercut": func(_ *Options, g gear) Fault { return &powerCut{rack: g.rack} },
-		"diskfull": func(o *Options, g gear) Fault {
-			return newDiskFull(o, g.rack, "diskfull", diskReserve*3/4)
-		},
-		"diskfloor": func(o *Options, g gear) Fault {
-			return newDiskFull(o, g.rack, "diskfloor", diskReserve/5)
-		},
-		"diskfreeze":       func(_ *Options, g gear) Fault { return &diskFreeze{rack: g.rack} },
-		"journalflip":      func(*Options, gear) Fault { return &journalFlip{} },
-		"segmentflip":      func(*Options, gear) Fault { return &segmentFlip{} },
-		"throttle":         func(*Options, gear) Fault { return newThrottle() },
-		"oom":              func(*Options, gear) Fault { return newOOM() },
-		"churn":            func(o *Options, _ gear) Fault { return newChurning(o.Seed) },
-		"group":            func(o *Options, _ gear) Fault { return newGroup(o.Seed) },
-		"never-read":       func(*Options, gear) Fault { return newNeverRead() },
-		"overload":         func(*Options, gear) Fault { return newOverload() },
-		"handshakes":       func(o *Options, _ gear) Fault { return newHandshakes(o.Seed) },
-		"grow-shrink":      func(o *Options, _ gear) Fault { return newGrowShrink("grow_shrink", o.Seed, 1, Span{}) },
-		"grow-shrink-kill": func(o *Options, _ gear) Fault { return newGrowShrink("grow_shrink_kill", o.Seed, 1, betweenKills) },
-		"two-more":         func(o *Options, _ gear) Fault { return newGrowShrink("two_more", o.Seed, 2, Span{}) },
-		"two-more-kill":    func(o *Options, _ gear) Fault { return newGrowShrink("two_more_kill", o.Seed, 2, everyTen) },
-		"lost-broker":      func(o *Options, _ gear) Fault { return newLosing(o) },
-		"replace":          func(o *Options, _ gear) Fault { return newReplacing(o.Seed) },
-		"roll":             func(o *Options, _ gear) Fault { return newRolling(o.Seed) },
-		"transfers":        func(*Options, gear) Fault { return newTransfers() },
-		"named":            func(o *Options, _ gear) Fault { return newNamed(o.Seed) },
-		"partkill": func(_ *Options, g gear) Fault {
-			return &partKill{network: g.network, power: &powerCut{rack: g.rack}}
-		},
-	}
-	for name, ways := range map[string]topology{
-		"partition": partition, "deaf": deaf, "mute": mute, "half-deaf": halfDeaf, "bridge": bridge, "ring": ring, "clients-cut": clientsCut,
-	} {
-		all[name] = func(_ *Options, g gear) Fault { return &cut{network: g.network, ways: ways} }
-	}
-	for name, make := range map[string]func(*Options) Fault{
-		"failed-fsync": newFailedFsync, "short-write": newShortWrite, "slow-fsync": newSlowFsync, "clock": newClock,
-		"panic-leader": newPanicLeader, "panic-follower": newPanicFollower,
-	} {
-		all[name] = func(o *Options, _ gear) Fault { return make(o) }
-	}
-	all["drain"] = func(o *Options, g gear) Fault { return newDraining(o, g.fronts) }
-	all["decommission-kill"] = func(o *Options, g gear) Fault { return newDecommissionKill(g, o.Seed) }
-	all["move-kill"] = func(o *Options, g gear) Fault { return newMoveOutage("move_kill", kill{}, g, o.Seed) }
-	all["move-powercut"] = func(o *Options, g gear) Fault {
-		return movePowerCut{newMoveOutage("move_powercut", &powerCut{rack: g.rack}, g, o.Seed)}
-	}
-	all["clock-retention"] = func(o *Options, _ gear) Fault { return newClockStep(o) }
-	all["work"] = func(o *Options, g gear) Fault { return newWork(o.Seed, g.fronts) }
-	all["slow-link"] = func(o *Options, g gear) Fault { return newSlowLink(o, g.fronts) }
-	all["far-kill"] = func(_ *Options, g gear) Fault { return newFarKill(g.fronts) }
-	for name := range networkFaults(nil) {
-		all[name] = func(_ *Options, g gear) Fault { return networkFaults(g.fronts)[name] }
-	}
-	return all
-}()
-
-// rowOf returns a row by name; the name is known to exist.
-func rowOf(name string) *Row {
-	for i := range Rows {
-		if Rows[i].Name == name {
-			return &Rows[i]
-		}
-	}
-	panic("chaos: no row " + name)
+// having returns the rows whose faults have any of some traits.
+func having(rows []string, t fault.Trait) []string {
+	return those(rows, func(r *fault.Row) bool { return r.Has(t) })
 }
 
 // paceOf is the slowest pace that one of the rows asks for.
 func paceOf(rows []string) rate.Limit {
 	slowest := rate.Inf
 	for _, name := range rows {
-		if p := rowOf(name).Pace; p > 0 {
+		if p := RowOf(name).Pace; p > 0 {
 			slowest = min(slowest, rate.Limit(p))
 		}
 	}
@@ -172,5 +80,57 @@ func rowNames() []string {
 	return names
 }
 
-// none is the fault that is none: the figures of a run without harm.
-type none struct{ harmless }
+// Words are names of many rows at once, for --row.
+var Words = []struct{ Name, Doc string }{
+	{"all", "every scenario; with --each, as not all of them can run beside each other"},
+	{"everything", "all scenarios that can share brokers, disks, proxies and full load, mixed, in part two at a time; memory must stay level"},
+	{"members", "the same with brokers that join and leave: all scenarios that change members, apart from the lost one's payload.Topic records, and all that need nothing prepared for a broker, mixed"},
+}
+
+// expand replaces a word by its rows; pairs says whether faults of it are made two at a time.
+func expand(rows []string) (names []string, pairs bool) {
+	switch {
+	case slices.Equal(rows, []string{"all"}):
+		return rowNames(), false
+	case slices.Equal(rows, []string{"everything"}):
+		return mixable(func(r *fault.Row) bool { return !r.Has(fault.Namespaces | fault.Members) }), true
+	case slices.Equal(rows, []string{"members"}):
+		return mixable(func(r *fault.Row) bool { return !r.Has(fault.Prepared) && r.Name != "lost-broker" }), false
+	}
+	return rows, false
+}
+
+// mixable returns the rows that can follow each other in any order at full load on three brokers, of those that are wanted.
+func mixable(wanted func(*fault.Row) bool) []string {
+	return those(rowNames(), func(r *fault.Row) bool { return !r.Rush && r.Pace == 0 && r.Brokers == 0 && wanted(r) })
+}
+
+// conflict returns an error if rows cannot run beside each other: proxies listen where hosts in namespaces of their own do not reach,
+// and what is prepared for the brokers that there are at first is not there for those that join.
+func conflict(rows []string) error {
+	joined, prepared := having(rows, fault.Members), having(rows, fault.Prepared)
+	networked, proxied := having(rows, fault.Namespaces), having(rows, fault.Proxies)
+	if len(joined) > 0 && len(prepared) > 0 {
+		return fmt.Errorf("rows %s change which brokers there are and rows %s prepare something for each before: they cannot run beside each other, use --each",
+			strings.Join(joined, ", "), strings.Join(prepared, ", "))
+	}
+	if len(proxied) == 0 || len(networked) == 0 {
+		return nil
+	}
+	return fmt.Errorf("rows %s need network namespaces and rows %s need proxies: they cannot run beside each other, use --each",
+		strings.Join(networked, ", "), strings.Join(proxied, ", "))
+}
+
+// Isolate makes this program run in a network namespace of its own if one of the rows needs that, see netlab.Isolate. Run may be
+// called where inside is true.
+func Isolate(rows []string) (code int, inside bool, err error) {
+	if len(having(rows, fault.Namespaces)) == 0 {
+		return 0, true, nil
+	}
+	code, inside, err = netlab.Isolate()
+	var reason *netlab.UnavailableError
+	if errors.As(err, &reason) {
+		return 0, true, nil // Run says it
+	}
+	return code, inside, err
+}

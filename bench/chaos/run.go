@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/bench/chaos/disk"
+	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/observe"
 	"github.com/trunkline/trunkline/bench/testbed"
@@ -34,8 +36,9 @@ const (
 type run struct {
 	opts    Options
 	events  []Event
-	faults  map[string]Fault // by name; those that the schedule uses
-	gear    gear
+	faults  map[string]fault.Fault // by name; those that the schedule uses
+	stage   fault.Stage
+	idle    idle
 	dir     string
 	lock    *os.File
 	cluster *cluster.Cluster
@@ -53,19 +56,15 @@ type run struct {
 }
 
 // Run makes a schedule from the seed, prints it and runs it. An error means that it could not be carried out, an
-// *UnavailableError that it cannot be on this machine; whether the promises held is in the Result. Unless all went well, what
+// *fault.UnavailableError that it cannot be on this machine; whether the promises held is in the Result. Unless all went well, what
 // is needed to look into it stays in a directory that is told to opts.Progress.
 func Run(ctx context.Context, opts Options) (res *Result, err error) {
 	opts = opts.WithDefaults()
-	if err := opts.validate(); err != nil {
+	if err := opts.Validate(); err != nil {
 		return nil, err
 	}
-	r := &run{opts: opts, faults: map[string]Fault{}, start: time.Now()}
-	r.events = Plan(opts.Rows, opts.Count, opts.Brokers, opts.Partitions, opts.Pairs, opts.Seed)
-	r.gear = gear{rack: &rack{images: opts.Images, size: int64(opts.ImageMB) << 20}, network: &network{}, fronts: &fronts{seed: opts.Seed}, idle: &idle{}}
-	r.health = newHealth(&r.opts, r.start)
-	r.res = &Result{Seed: opts.Seed, Replay: opts.Replay()}
-	if err := r.available(); err != nil {
+	r, err := newRun(opts)
+	if err != nil {
 		return nil, err
 	}
 	r.say("%s", r.res.Replay)
@@ -75,14 +74,14 @@ func Run(ctx context.Context, opts Options) (res *Result, err error) {
 	if n := len(r.events) - sayEvents; n > 0 {
 		r.say("and %d more: see schedule.json", n)
 	}
-	left, err := reclaim()
+	left, err := disk.Reclaim()
 	for _, dir := range left {
 		r.say("unmounted %s, which a run left that was ended by force", dir)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if r.dir, r.lock, err = claim(opts.Dir); err != nil {
+	if r.dir, r.lock, err = disk.Claim(opts.Dir); err != nil {
 		return nil, err
 	}
 	finished := false
@@ -99,23 +98,25 @@ func (r *run) say(format string, args ...any) {
 	fmt.Fprintf(r.opts.Progress, "%6.1fs  %s\n", time.Since(r.start).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// available makes the faults that the schedule uses.
-func (r *run) available() error {
-	for _, name := range r.opts.Rows {
-		fault := rowOf(name).Fault
-		if r.faults[fault] != nil {
-			continue
-		}
-		f := makers[fault](&r.opts, r.gear)
-		if err := f.Available(); err != nil {
-			return err
-		}
-		if f, ok := f.(rests); ok {
-			f.restBy(r.rest)
-		}
-		r.faults[fault] = f
+// newRun draws the schedule and makes the faults that it may use.
+func newRun(o Options) (*run, error) {
+	r := &run{opts: o, faults: map[string]fault.Fault{}, start: time.Now(), res: &Result{Seed: o.Seed, Replay: o.Replay()}}
+	r.events = Plan(o.Rows, o.Count, o.Brokers, o.Partitions, o.Pairs, o.Seed)
+	r.health = newHealth(&r.opts, r.start)
+	r.stage = fault.Stage{
+		Binary: o.Binary, Images: o.Images, Seed: o.Seed, Slack: o.Slack, Brokers: o.Brokers, Replicas: o.Replicas, CargoMB: o.CargoMB, ImageMB: o.ImageMB,
+		Idle: &r.idle, Rest: r.rest, Say: r.say,
 	}
-	return nil
+	for _, name := range o.Rows {
+		if kind := RowOf(name).Fault; r.faults[kind.Name] == nil {
+			f, err := r.stage.Make(kind)
+			if err != nil {
+				return nil, err
+			}
+			r.faults[kind.Name] = f
+		}
+	}
+	return r, nil
 }
 
 // phases runs set-up, warm-up, faults, drain and checks.
@@ -147,21 +148,11 @@ func (r *run) phases(ctx context.Context) error {
 	if err == nil && r.res.OK() {
 		err = r.check(ctx)
 	}
-	if err != nil && ctx.Err() == nil && r.broken() {
+	if err != nil && ctx.Err() == nil && (!r.res.OK() || len(r.stage.Violations()) > 0) {
 		r.res.violation("and then: %v", err)
 		err = nil
 	}
 	return errors.Join(err, r.conclude())
-}
-
-// broken reports whether the run or one of its faults has found a broken promise.
-func (r *run) broken() bool {
-	for _, f := range r.faults {
-		if j, ok := f.(judge); ok && len(j.Violations()) > 0 {
-			return true
-		}
-	}
-	return !r.res.OK()
 }
 
 // calm lets the load go on after the faults, and judges the brokers as a system.
@@ -216,7 +207,7 @@ func (r *run) injectAll(ctx context.Context) error {
 			return fmt.Errorf("fault %d, %v: %w", i+1, e, err)
 		}
 		r.seen()
-		f := Injected{Event: e, at: time.Now(), At: time.Since(begin).Seconds(), Acked: r.totalAcked() - acked}
+		f := Injected{Event: e, at: time.Now(), At: time.Since(begin).Seconds(), Acked: r.load.acked.Total() - acked}
 		acked += f.Acked
 		var err error
 		if ended, err = r.inject(ctx, e); err != nil {
@@ -230,10 +221,10 @@ func (r *run) injectAll(ctx context.Context) error {
 }
 
 // allRun reports whether no broker ended by itself.
-func (r *run) allRun(fault int) bool {
+func (r *run) allRun(before int) bool {
 	gone := r.health.exits(r.cluster.Brokers(), func(b cluster.Broker) string { return "see " + r.cluster.Log(b.ID) })
 	for _, id := range gone {
-		r.res.violation("before fault %d: broker %d ended by itself", fault, id)
+		r.res.violation("before fault %d: broker %d ended by itself", before, id)
 	}
 	return len(gone) == 0
 }
@@ -244,33 +235,26 @@ func (r *run) aim(ctx context.Context, e *Event) error {
 		e.Victims = r.res.Faults[len(r.res.Faults)-1].Victims
 		return nil
 	}
-	var there []int
-	for _, b := range r.cluster.Brokers() {
-		there = append(there, b.ID)
-	}
-	if e.Target != Leader && e.Target != Follower {
+	there := fault.IDs(r.cluster.Brokers())
+	if e.Target != fault.Leader && e.Target != fault.Follower {
 		e.Victims = atPlaces(e.Victims, there)
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, aimLimit)
-	defer cancel()
-	for {
+	return fault.Within(ctx, aimLimit, func(ctx context.Context) error {
 		d, err := r.describe(ctx)
-		if err == nil && d.Partitions[e.Partition].Leader == 0 {
-			err = fmt.Errorf("partition %d has no leader", e.Partition)
-		}
-		if err == nil {
-			victim := int(d.Partitions[e.Partition].Leader)
-			if e.Target == Follower {
-				victim = next(there, victim)
-			}
-			e.Victims = []int{victim}
-			return nil
-		}
-		if testbed.Sleep(ctx, recoverPoll) != nil {
+		if err != nil {
 			return err
 		}
-	}
+		victim := int(d.Partitions[e.Partition].Leader)
+		if victim == 0 {
+			return fmt.Errorf("partition %d has no leader", e.Partition)
+		}
+		if e.Target == fault.Follower {
+			victim = next(there, victim)
+		}
+		e.Victims = []int{victim}
+		return nil
+	})
 }
 
 // atPlaces returns the brokers at places, from 1 on, of those that there are.
@@ -307,30 +291,31 @@ func (r *run) recovered(ctx context.Context, f *Injected, started time.Time) boo
 
 // inject takes the victims out, proves it and starts them again. It returns when they were started.
 func (r *run) inject(ctx context.Context, e Event) (time.Time, error) {
-	fault, around := r.faults[e.Fault], Fault(none{})
+	harm, around := r.faults[e.Fault], fault.Fault(fault.None{})
 	if e.Beside != "" {
-		around = r.faults[rowOf(e.Beside).Fault]
+		around = r.faults[RowOf(e.Beside).Fault.Name]
 	}
-	limited, cancel := context.WithTimeout(ctx, cmp.Or(rowOf(e.Row).Patience, injectLimit))
+	limited, cancel := context.WithTimeout(ctx, cmp.Or(RowOf(e.Row).Patience, injectLimit))
 	defer cancel()
+	r.stage.Steps = nil
 	r.load.changing.on.Store(true)
 	r.health.harmed()
 	if err := around.Inject(limited, r.cluster, nil); err != nil {
 		return time.Time{}, err
 	}
-	if err := fault.Inject(limited, r.cluster, e.Victims); err != nil {
+	if err := harm.Inject(limited, r.cluster, e.Victims); err != nil {
 		return time.Time{}, err
 	}
 	r.health.injected(e)
 	if err := testbed.Sleep(ctx, e.Hold); err != nil {
 		return time.Time{}, err
 	}
-	if err := fault.Prove(limited, r.cluster, e.Victims); err != nil {
+	if err := harm.Prove(limited, r.cluster, e.Victims); err != nil {
 		return time.Time{}, err
 	}
 	r.health.harmed()
 	ended := time.Now()
-	err := fault.Recover(limited, r.cluster, e.Victims)
+	err := harm.Recover(limited, r.cluster, e.Victims)
 	if err == nil && e.Beside != "" {
 		err = r.takeBack(limited, around, e.Victims)
 	}
@@ -339,21 +324,14 @@ func (r *run) inject(ctx context.Context, e Event) (time.Time, error) {
 }
 
 // takeBack ends a fault beside which another one came, when its victims say that they are ready.
-func (r *run) takeBack(ctx context.Context, around Fault, victims []int) error {
-	if err := each(victims, func(id int) error { return r.cluster.WaitReady(ctx, id) }); err != nil {
+func (r *run) takeBack(ctx context.Context, around fault.Fault, victims []int) error {
+	if err := fault.Ready(ctx, r.cluster, victims); err != nil {
 		return err
 	}
 	if err := around.Prove(ctx, r.cluster, nil); err != nil {
 		return err
 	}
 	return around.Recover(ctx, r.cluster, nil)
-}
-
-func (r *run) totalAcked() (n int64) {
-	for _, c := range r.load.counts() {
-		n += c
-	}
-	return n
 }
 
 // check drains and compares everything with everything.
@@ -365,7 +343,7 @@ func (r *run) check(ctx context.Context) error {
 		r.res.violation("%v", err)
 	}
 	r.drained = true
-	records, err := r.gear.idle.end(ctx)
+	records, err := r.idle.end(ctx)
 	if err != nil {
 		if ctx.Err() != nil {
 			return err
@@ -407,21 +385,11 @@ func (r *run) cleanUp(ctx context.Context, keep bool) error {
 			}
 		}
 	}
-	for _, f := range r.faults {
-		errs = append(errs, f.Cleanup(keep))
-	}
-	errs = append(errs, r.gear.rack.cleanUp(keep))
 	if keep {
 		r.say("schedule, result, logs and data are in %s; the same again: %s", r.dir, r.res.Replay)
-		for _, f := range r.faults {
-			for _, line := range f.Evidence() {
-				r.say("%s", line)
-			}
-		}
-		for _, line := range r.gear.rack.evidence() {
-			r.say("%s", line)
-		}
-	} else if errors.Join(errs...) == nil { // nothing of ours is mounted below
+	}
+	errs = append(errs, r.stage.Cleanup(keep))
+	if !keep && errors.Join(errs...) == nil { // nothing of ours is mounted below
 		errs = append(errs, os.RemoveAll(r.dir))
 	}
 	return errors.Join(append(errs, r.lock.Close())...)

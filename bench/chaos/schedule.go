@@ -1,17 +1,20 @@
 package chaos
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"strings"
 	"time"
+
+	"github.com/trunkline/trunkline/bench/chaos/fault"
 )
 
 // Event is one fault of a schedule.
 type Event struct {
 	Row       string        `json:"row"`
 	Fault     string        `json:"fault"`
-	Target    Target        `json:"target"`
+	Target    fault.Target  `json:"target"`
 	Victims   []int         `json:"victims"`          // known once it was made; before, see Target
 	Beside    string        `json:"beside,omitempty"` // a row whose fault is in force from before it until after it
 	Partition int           `json:"partition"`        // whose leader or follower
@@ -28,38 +31,37 @@ const (
 	besideOneIn        = 3 // of those that can be, with pairs
 )
 
+var (
+	usualWait = fault.Millis(300, 1500)
+	usualHold = fault.Millis(0, 800)
+)
+
 // Plan draws a schedule. It depends on nothing but its arguments. With pairs a third of the faults that hit brokers come while one of
 // the network is in force.
 func Plan(rows []string, count, brokers, partitions int, pairs bool, seed uint64) []Event {
 	var around []string
 	if pairs {
-		around = besides(rows)
+		around = those(rows, func(r *fault.Row) bool { return r.Backdrop })
 	}
 	random := rand.New(rand.NewPCG(seed, uint64(count)))
-	between := func(s, usual Span) time.Duration {
-		if s == (Span{}) {
-			s = usual
-		}
-		return s.draw(random)
-	}
 	var events []Event
 	for i := range count {
-		if i > 0 && random.IntN(againOneIn) == 0 && !rowOf(events[i-1].Row).Steady {
+		if i > 0 && random.IntN(againOneIn) == 0 && !RowOf(events[i-1].Row).Steady {
 			e := events[i-1]
 			e.Again, e.Rush, e.Beside = true, false, ""
-			e.Wait, e.Hold = between(Span{minAgain, maxAgain}, Span{}), between(Span{}, usualHold)
+			e.Wait, e.Hold = fault.Span{Low: minAgain, High: maxAgain}.Draw(random), usualHold.Draw(random)
 			events = append(events, e)
 			continue
 		}
-		row := rowOf(rows[random.IntN(len(rows))])
-		e := Event{Row: row.Name, Fault: row.Fault, Target: row.Target, Partition: random.IntN(partitions), Rush: row.Rush && i > 0}
+		row := RowOf(rows[random.IntN(len(rows))])
+		e := Event{Row: row.Name, Fault: row.Fault.Name, Target: row.Target, Partition: random.IntN(partitions), Rush: row.Rush && i > 0}
 		switch one := 1 + random.IntN(brokers); row.Target {
-		case Anyone:
+		case fault.Anyone:
 			e.Victims = []int{one}
-		case Everyone:
-			e.Victims = everyone(brokers)
+		case fault.Everyone:
+			e.Victims = fault.FirstIDs(brokers)
 		}
-		e.Wait, e.Hold = between(row.Wait, usualWait), between(row.Hold, usualHold)
+		e.Wait, e.Hold = cmp.Or(row.Wait, usualWait).Draw(random), cmp.Or(row.Hold, usualHold).Draw(random)
 		if len(around) > 0 && besideOne(row) && random.IntN(besideOneIn) == 0 {
 			e.Beside = around[random.IntN(len(around))]
 		}
@@ -68,12 +70,9 @@ func Plan(rows []string, count, brokers, partitions int, pairs bool, seed uint64
 	return events
 }
 
-func everyone(n int) []int {
-	ids := make([]int, n)
-	for i := range ids {
-		ids[i] = i + 1
-	}
-	return ids
+// besideOne reports whether a row's fault may come and go while a backdrop is in force.
+func besideOne(r *fault.Row) bool {
+	return r.Target != fault.Nobody && !r.Rush && !r.Has(fault.Proxies|fault.Namespaces)
 }
 
 // String is a line for people.
@@ -101,7 +100,7 @@ func (e Event) whom() string {
 	switch {
 	case len(e.Victims) > 0:
 		return brokerList(e.Victims)
-	case e.Target == Nobody:
+	case e.Target == fault.Nobody:
 		return "no broker"
 	}
 	return fmt.Sprintf("partition %d's %s", e.Partition, e.Target)

@@ -42,10 +42,7 @@ func Get(ctx context.Context, admin string) (Report, error) {
 	if err == nil {
 		err = json.Unmarshal(body, &r)
 	}
-	if err != nil {
-		return r, err
-	}
-	return r, nil
+	return r, err
 }
 
 func request(ctx context.Context, method, admin, body string) ([]byte, error) {

@@ -28,8 +28,7 @@ const (
 // link is one raw connection.
 type link struct {
 	*quic.Conn
-	tr     *quic.Transport
-	socket *net.UDPConn
+	socket *socket
 	wg     sync.WaitGroup // of keepAlive
 }
 
@@ -46,13 +45,13 @@ func dialWindow(ctx context.Context, addr, alpn string, window uint64) (*link, e
 	if err != nil {
 		return nil, err
 	}
-	socket, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	socket, err := listen()
 	if err != nil {
 		return nil, err
 	}
-	l := &link{tr: &quic.Transport{Conn: socket}, socket: socket}
+	l := &link{socket: socket}
 	conf := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{alpn}, MinVersion: tls.VersionTLS13}
-	l.Conn, err = l.tr.Dial(ctx, to, conf, &quic.Config{
+	l.Conn, err = socket.tr.Dial(ctx, to, conf, &quic.Config{
 		HandshakeIdleTimeout: dialLimit, MaxIdleTimeout: 5 * time.Second, InitialStreamReceiveWindow: window,
 		MaxStreamReceiveWindow: 1 << 20, MaxConnectionReceiveWindow: 8 << 20,
 	})
@@ -65,8 +64,7 @@ func dialWindow(ctx context.Context, addr, alpn string, window uint64) (*link, e
 
 // vanish ends the connection without a word.
 func (l *link) vanish() {
-	_ = l.tr.Close()     // the broker shall not hear of it
-	_ = l.socket.Close() // as above
+	l.socket.close()
 	l.wg.Wait()
 }
 

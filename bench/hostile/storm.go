@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -113,7 +112,7 @@ type socket struct {
 func listen() (*socket, error) {
 	s, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
-		return nil, fmt.Errorf("storm: %w", err)
+		return nil, err
 	}
 	return &socket{&quic.Transport{Conn: s}, s}, nil
 }

@@ -77,20 +77,13 @@ func (r *run) fire(ctx context.Context, t *trial.Trial) error {
 }
 
 func (r *run) sayProgress(ctx context.Context, t *trial.Trial) {
-	tick := time.NewTicker(sayEvery)
-	defer tick.Stop()
 	last := int64(0)
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	every(ctx, sayEvery, func() {
 		now := r.tally.frames.Load()
 		r.Say("%9d frames (%6.0f/s), %7d streams, %5d connections; checked: %d sent, %d acked, %d delivered; rss max %s MiB",
 			now, float64(now-last)/sayEvery.Seconds(), r.tally.streams.Load(), r.tally.connections.Load(), t.Sent(), t.Acked(), t.Received(), r.watch)
 		last = now
-	}
+	})
 }
 
 // readTarget reads the topic that got the hostile records with the SDK: it may fail, with an error and in bounded time.

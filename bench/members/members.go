@@ -17,6 +17,7 @@
 package members
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -54,18 +55,10 @@ func (o Options) WithDefaults() Options {
 	if len(o.Scenarios) == 0 {
 		o.Scenarios = Scenarios
 	}
-	if o.Seed == 0 {
-		o.Seed = 1
-	}
-	if o.Rounds == 0 {
-		o.Rounds = 10
-	}
-	if o.Load == 0 {
-		o.Load = 0.5
-	}
-	if o.CargoMB == 0 {
-		o.CargoMB = 2048
-	}
+	o.Seed = cmp.Or(o.Seed, 1)
+	o.Rounds = cmp.Or(o.Rounds, 10)
+	o.Load = cmp.Or(o.Load, 0.5)
+	o.CargoMB = cmp.Or(o.CargoMB, 2048)
 	o.Many = o.Many.WithDefaults()
 	if o.Progress == nil {
 		o.Progress = io.Discard

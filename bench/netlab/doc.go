@@ -1,5 +1,5 @@
 // Package netlab is a laboratory network on one machine: every host has a network namespace of its own, and what passes between
-// two of them can be lost or slowed down.
+// two of them can be lost.
 //
 //	namespace of the harness (Hub)                  namespace of host 1
 //	  harness, clients --- br0 10.77.0.254            lo, eth0 10.77.0.1
@@ -18,11 +18,11 @@
 // ARP always passes. Links carry no super-packets (gso_max_segs 1), so that a rule judges each packet as a wire would.
 //
 // A share of packets is drawn by the kernel (numgen random), which takes no seed: which packets are lost differs from run to
-// run. Delay, reordering and corruption need netem or a proxy and are not done here.
+// run. Delay, narrow rates, reordering and corruption need netem or a proxy and are not done here.
 //
 // # States, failure and bounds
 //
-//	process --Isolate--> in a namespace of its own --New--> laboratory --Impair, Throttle, in any number--> --Close--> nothing left
+//	process --Isolate--> in a namespace of its own --New--> laboratory --Impair, in any number--> --Close--> nothing left
 //
 //	no root, a tool is missing        *UnavailableError, with what to install
 //	New fails half-way                what was made is removed again

@@ -176,6 +176,7 @@ func (im *Impairment) Heal(ctx context.Context) error {
 	return im.undo(ctx)
 }
 
+// undo is Heal with Lab.mu held.
 func (im *Impairment) undo(ctx context.Context) error {
 	if im.healed {
 		return nil

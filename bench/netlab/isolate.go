@@ -21,7 +21,7 @@ const killedBySignal = 128
 
 // tools are what the laboratory is made with, and the Debian package of each.
 var tools = []struct{ name, from string }{
-	{"ip", "iproute2"}, {"tc", "iproute2"}, {"nsenter", "util-linux"}, {"nft", "nftables"},
+	{"ip", "iproute2"}, {"nsenter", "util-linux"}, {"nft", "nftables"},
 }
 
 // UnavailableError says why there can be no laboratory on this machine.

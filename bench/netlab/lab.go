@@ -31,15 +31,10 @@ const (
 type Lab struct {
 	hosts []*os.File // the namespaces of hosts 1 to n
 
-	mu      sync.Mutex      // held while something is changed or counted
-	last    int             // guarded by mu; of the tables' numbers
-	hurting map[undoer]bool // guarded by mu; what is not undone
-	closed  bool            // guarded by mu
-}
-
-// undoer is what changes the network for a time.
-type undoer interface {
-	undo(ctx context.Context) error // with Lab.mu held; the second time it does nothing
+	mu      sync.Mutex           // held while something is changed or counted
+	last    int                  // guarded by mu; of the tables' numbers
+	hurting map[*Impairment]bool // guarded by mu; those that are not healed
+	closed  bool                 // guarded by mu
 }
 
 // New makes a laboratory of hosts 1 to n. The process must be isolated, and can have one at a time.
@@ -53,7 +48,7 @@ func New(ctx context.Context, n int) (*Lab, error) {
 	if _, err := net.InterfaceByName(bridge); err == nil {
 		return nil, fmt.Errorf("this process has a laboratory (link %s exists): close it first", bridge)
 	}
-	l := &Lab{hurting: map[undoer]bool{}}
+	l := &Lab{hurting: map[*Impairment]bool{}}
 	if err := l.build(ctx, n); err != nil {
 		return nil, errors.Join(err, l.Close(context.WithoutCancel(ctx)))
 	}
@@ -128,8 +123,8 @@ func (l *Lab) Close(ctx context.Context) error {
 	}
 	l.closed = true
 	var errs []error
-	for u := range l.hurting {
-		errs = append(errs, u.undo(ctx))
+	for im := range l.hurting {
+		errs = append(errs, im.undo(ctx))
 	}
 	links, err := run(ctx, "", "ip", "-brief", "link")
 	errs = append(errs, err)

@@ -123,13 +123,11 @@ func (w *wire) send(from, to, n int) (arrived int) {
 func (w *wire) dropped() (sum int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for u := range w.hurting {
-		if im, ok := u.(*Impairment); ok {
-			counts, err := im.count(w.t.Context())
-			require.NoError(w.t, err)
-			for _, n := range counts {
-				sum += n
-			}
+	for im := range w.hurting {
+		counts, err := im.count(w.t.Context())
+		require.NoError(w.t, err)
+		for _, n := range counts {
+			sum += n
 		}
 	}
 	return sum
@@ -276,29 +274,6 @@ func TestSegmentsAreJudgedOneByOne(t *testing.T) {
 	require.Greater(t, dropped[0], int64(10), "1 MiB is about 720 packets, of which 36 are lost")
 }
 
-func TestThrottleSlowsDown(t *testing.T) {
-	l := newLab(t, 1)
-	const size = 512 << 10
-	timed := func() time.Duration {
-		start := time.Now()
-		require.Equal(t, size, transfer(t, l, size))
-		return time.Since(start)
-	}
-	free := timed()
-	throttle, err := l.Throttle(t.Context(), 1, 10_000_000)
-	require.NoError(t, err)
-	slow := timed()
-	t.Logf("%d bytes: %v, throttled %v", size, free, slow)
-	// 512 KiB at 10 Mbit/s take 420 ms, less the burst.
-	require.Greater(t, slow, 350*time.Millisecond)
-	delayed, err := throttle.Delayed(t.Context())
-	require.NoError(t, err)
-	require.Positive(t, delayed)
-	require.NoError(t, throttle.Lift(t.Context()))
-	require.NoError(t, throttle.Lift(t.Context()))
-	require.Less(t, timed(), slow)
-}
-
 // transfer sends size bytes from host 1 to the Hub over TCP and returns how many arrive.
 func transfer(t *testing.T, l *Lab, size int) int {
 	t.Helper()
@@ -342,15 +317,11 @@ func TestWhatMakesNoSense(t *testing.T) {
 		_, err := l.Impair(t.Context(), w)
 		require.ErrorContains(t, err, want)
 	}
-	_, err := l.Throttle(t.Context(), Hub, 1_000_000)
-	require.ErrorContains(t, err, "no host 0")
-	_, err = l.Throttle(t.Context(), 1, 1)
-	require.ErrorContains(t, err, "bits a second")
 	for _, n := range []int{0, MaxHosts + 1} {
-		_, err = New(t.Context(), n)
+		_, err := New(t.Context(), n)
 		require.ErrorContains(t, err, "1 to 32 hosts")
 	}
-	_, err = New(t.Context(), 1)
+	_, err := New(t.Context(), 1)
 	require.ErrorContains(t, err, bridge, "one laboratory at a time")
 	_, err = net.InterfaceByName(bridge)
 	require.NoError(t, err, "and the one that there is stays")
@@ -365,8 +336,6 @@ func TestCloseLeavesNothing(t *testing.T) {
 		l, err := New(t.Context(), MaxHosts)
 		require.NoError(t, err)
 		im, err := l.Impair(t.Context(), Both([]int{1}, []int{MaxHosts})...)
-		require.NoError(t, err)
-		_, err = l.Throttle(t.Context(), 1, 1_000_000)
 		require.NoError(t, err)
 		require.NoError(t, l.Close(t.Context()))
 		require.NoError(t, l.Close(t.Context()))

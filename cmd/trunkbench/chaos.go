@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/bench/chaos"
+	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/report"
 )
 
@@ -66,7 +67,7 @@ need root, nft and tc (Debian: nftables, iproute2): the run and each broker get 
 				runs = chaos.Each(o)
 			}
 			results, err := runChaos(cmd, runs)
-			return errors.Join(err, leavePages(cmd, pages, results), verdict(results))
+			return errors.Join(err, leavePages(cmd, pages, results), verdict("a promise was broken", results))
 		},
 	}
 	chaosFlags(cmd, &o)
@@ -112,7 +113,7 @@ func runChaos(cmd *cobra.Command, runs []chaos.Options) ([]*chaos.Result, error)
 	var failed []error
 	for _, o := range runs {
 		res, err := chaos.Run(cmd.Context(), o)
-		var unavailable *chaos.UnavailableError
+		var unavailable *fault.UnavailableError
 		if errors.As(err, &unavailable) && len(runs) > 1 {
 			fmt.Fprintf(cmd.ErrOrStderr(), "NOT RUN: %s: %v\n", strings.Join(o.Rows, ","), err)
 			continue
@@ -141,22 +142,15 @@ func leavePages(cmd *cobra.Command, dir string, results []*chaos.Result) error {
 	if dir == "" {
 		return nil
 	}
-	var runs []*report.Run
-	for _, res := range results {
-		run, err := report.Of(res)
-		if err != nil {
-			return err
-		}
-		runs = append(runs, run)
-	}
-	index, err := report.Leave(dir, runs)
+	index, err := report.Leave(dir, results)
 	if err == nil {
 		fmt.Fprintln(cmd.ErrOrStderr(), "report:", index)
 	}
 	return err
 }
 
-func verdict(results []*chaos.Result) error {
+// verdict returns an error that says what happened, and in how many runs, unless all went well.
+func verdict[R interface{ OK() bool }](what string, results []R) error {
 	broken := 0
 	for _, res := range results {
 		if !res.OK() {
@@ -164,7 +158,7 @@ func verdict(results []*chaos.Result) error {
 		}
 	}
 	if broken > 0 {
-		return fmt.Errorf("a promise was broken in %d of %d runs: see above", broken, len(results))
+		return fmt.Errorf("%s in %d of %d runs: see above", what, broken, len(results))
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/bench/chaos"
+	"github.com/trunkline/trunkline/bench/chaos/peers"
 	"github.com/trunkline/trunkline/bench/drivers"
 )
 
@@ -22,7 +23,7 @@ type besides struct {
 }
 
 func besidesHelp() string {
-	return `With --system the scenarios ` + strings.Join(chaos.SystemRows(), ", ") + ` run on Trunkline and its peers interleaved, each with what
+	return `With --system the scenarios ` + strings.Join(peers.Rows(), ", ") + ` run on Trunkline and its peers interleaved, each with what
 its driver sets (see ` + "`trunkbench drivers`" + `): the same schedule, the same faults, a fixed rate in an open loop, and everything that was
 acknowledged read back at the end. --count, --every, --seed, --partitions, --producers, --dir, --images and --image-mb mean the same there.`
 }
@@ -46,11 +47,11 @@ func (b *besides) run(cmd *cobra.Command, o *chaos.Options) error {
 		}
 		systems = append(systems, found...)
 	}
-	one := chaos.SystemOptions{
-		Count: o.Count, WarmUp: b.warmUp, Every: o.Every, Seed: o.Seed, Rate: b.rate, Partitions: o.Partitions, Producers: o.Producers,
+	one := peers.Options{WarmUp: b.warmUp, Rate: b.rate, Options: chaos.Options{
+		Count: o.Count, Every: o.Every, Seed: o.Seed, Partitions: o.Partitions, Producers: o.Producers,
 		Dir: o.Dir, Images: o.Images, ImageMB: o.ImageMB, Progress: o.Progress,
-	}
-	var results []*chaos.SystemResult
+	}}
+	var results []*peers.Result
 	var failed []error
 	for range b.rounds {
 		for _, one.Row = range o.Rows {
@@ -71,28 +72,16 @@ func (b *besides) run(cmd *cobra.Command, o *chaos.Options) error {
 		}
 		one.Seed++
 	}
-	return errors.Join(append(failed, chaos.PrintSystems(cmd.ErrOrStderr(), results), systemsVerdict(results))...)
+	broken := verdict("what a system promises was broken, or a run did not come to its end,", results)
+	return errors.Join(append(failed, peers.PrintTable(cmd.ErrOrStderr(), results), broken)...)
 }
 
 // runSystem runs one row on one system and prints what it found. A result may come with an error.
-func runSystem(cmd *cobra.Command, o chaos.SystemOptions) (*chaos.SystemResult, error) {
-	res, err := chaos.RunSystem(cmd.Context(), o)
+func runSystem(cmd *cobra.Command, o peers.Options) (*peers.Result, error) {
+	res, err := peers.Run(cmd.Context(), o)
 	if res == nil {
 		return nil, err
 	}
 	res.Print(cmd.ErrOrStderr())
 	return res, errors.Join(err, json.NewEncoder(cmd.OutOrStdout()).Encode(res))
-}
-
-func systemsVerdict(results []*chaos.SystemResult) error {
-	broken := 0
-	for _, res := range results {
-		if !res.OK() {
-			broken++
-		}
-	}
-	if broken > 0 {
-		return fmt.Errorf("what a system promises was broken, or a run did not come to its end, in %d of %d runs: see above", broken, len(results))
-	}
-	return nil
 }

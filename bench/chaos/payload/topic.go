@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"sync"
 
 	"github.com/trunkline/trunkline/bench/verify"
@@ -70,28 +69,20 @@ func (t *Topic) ID(part, n int) verify.ID { return verify.ID{Producer: uint32(pa
 // Read reads everything back from the leaders. An error names each partition that has lost or changed a record, or did not give all of it
 // before ctx ended.
 func (t *Topic) Read(ctx context.Context, c *client.Client) error {
-	rd, err := c.Reader(ctx, t.Name, client.StartAt(client.Earliest()), client.StopAtEnd())
-	if err != nil {
-		return fmt.Errorf("topic %s: %w", t.Name, err)
-	}
 	given := make([]int, t.Partitions)
 	wrong := make([]error, t.Partitions) // the first of each partition: what follows a lost record is at another place as well
-	m, err := rd.Receive(ctx)
-	for ; err == nil; m, err = rd.Receive(ctx) {
+	err := ReadAll(ctx, c, t.Name, func(m *client.Message) {
 		if wrong[m.Partition] == nil {
 			wrong[m.Partition] = t.judge(m, given[m.Partition])
 		}
 		given[m.Partition]++
-	}
-	if errors.Is(err, io.EOF) {
-		err = nil
-	}
+	})
 	for part, n := range given {
 		if wrong[part] == nil && n < t.Records {
 			wrong[part] = fmt.Errorf("partition %d gave %d of %d acknowledged records", part, n, t.Records)
 		}
 	}
-	if err = errors.Join(append(wrong, err, rd.Close(ctx))...); err != nil {
+	if err = errors.Join(append(wrong, err)...); err != nil {
 		return fmt.Errorf("topic %s: %w", t.Name, err)
 	}
 	return nil

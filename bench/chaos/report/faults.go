@@ -1,7 +1,6 @@
 package report
 
 import (
-	"cmp"
 	"strconv"
 
 	"gonum.org/v1/plot"
@@ -63,13 +62,13 @@ func (l lanes) Plot(c draw.Canvas, p *plot.Plot) {
 			victims = []int{0}
 		}
 		look := l.looks[f.Row]
-		from, harmed, over := x(f.At), x(min(f.harmed(), p.X.Max)), x(min(f.over(), p.X.Max))
+		from, let, back := x(f.At), x(min(harmed(f), p.X.Max)), x(min(over(f), p.X.Max))
 		for _, v := range victims {
 			mid := y(l.y(v))
-			drawing.Fill(c, drawing.Lighter(look.Color, 1), from, mid-6, max(over, from+1.5), mid+6)
-			drawing.Fill(c, look.Color, from, mid-6, max(harmed, from+1.5), mid+6)
+			drawing.Fill(c, drawing.Lighter(look.Color, 1), from, mid-6, max(back, from+1.5), mid+6)
+			drawing.Fill(c, look.Color, from, mid-6, max(let, from+1.5), mid+6)
 			number := itoa(i + 1)
-			at := max(over, harmed, from+1.5) + 2
+			at := max(back, let, from+1.5) + 2
 			next := c.Max.X
 			if i+1 < len(l.run.Faults) {
 				next = x(l.run.Faults[i+1].At)
@@ -127,5 +126,3 @@ func (m marks) Plot(c draw.Canvas, p *plot.Plot) {
 }
 
 func itoa(n int) string { return strconv.Itoa(n) }
-
-func cmpFloat(a, b float64) int { return cmp.Compare(a, b) }

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/trunkline/trunkline/bench/chaos"
 	"github.com/trunkline/trunkline/bench/observe"
 	"github.com/trunkline/trunkline/bench/pause"
 	"github.com/trunkline/trunkline/bench/report/drawing"
@@ -59,12 +60,13 @@ func Matrix(w io.Writer, runs []Entry) error {
 }
 
 // Leave writes a page of each run and the overview into dir, which it makes if need be, and returns the overview's path.
-func Leave(dir string, runs []*Run) (string, error) {
+func Leave(dir string, results []*chaos.Result) (string, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", fmt.Errorf("chaos report: %w", err)
 	}
 	var entries []Entry
-	for i, r := range runs {
+	for i, res := range results {
+		r := (*Run)(res)
 		slug := drawing.Slug(r.name())
 		name := fmt.Sprintf("%d-%s-seed-%d.html", i+1, slug[:min(len(slug), maxName)], r.Seed)
 		if err := write(filepath.Join(dir, name), func(w io.Writer) error { return HTML(w, r) }); err != nil {
@@ -128,7 +130,7 @@ type page struct {
 }
 
 type rowView struct {
-	Row
+	chaos.RowResult
 	Pauses   [3]pauseView
 	Evidence []evidenceView
 }
@@ -157,8 +159,8 @@ type countView struct {
 
 func pageOf(r *Run) page {
 	p := page{Run: r, Name: r.name(), Promises: r.promises(), Few: len(r.Faults) <= few}
-	for _, row := range r.rows() {
-		p.Rows = append(p.Rows, viewOf(row, row.counts(r)))
+	for _, row := range r.Rows {
+		p.Rows = append(p.Rows, viewOf(row))
 	}
 	p.Times = []timesView{{"publish pause", r.Pause}, {"from the start of the processes until ready", r.Restart}, {"from then until caught up", r.CatchUp}}
 	if r.Idle.Max > 0 {
@@ -175,8 +177,8 @@ func pageOf(r *Run) page {
 	return p
 }
 
-func viewOf(row Row, counts map[string]int64) rowView {
-	v := rowView{Row: row}
+func viewOf(row chaos.RowResult) rowView {
+	v := rowView{RowResult: row}
 	for i, is := range [3][2]float64{{row.Pause.P50, row.Limit.P50}, {row.Pause.P99, row.Limit.P99}, {row.Pause.Max, row.Limit.Max}} {
 		v.Pauses[i] = pauseView{Is: milliseconds(is[0]), Over: is[1] > 0 && is[0] > is[1]}
 		if is[1] > 0 {
@@ -184,11 +186,11 @@ func viewOf(row Row, counts map[string]int64) rowView {
 		}
 	}
 	for _, e := range row.Must {
-		wanted := "at least " + count(e.least(row.Faults))
+		wanted := "at least " + count(e.Least(row.Faults))
 		if e.Most >= 0 {
 			wanted += ", at most " + count(e.Most)
 		}
-		v.Evidence = append(v.Evidence, evidenceView{e.Counter, counts[e.Counter], wanted, e.held(counts, row.Faults)})
+		v.Evidence = append(v.Evidence, evidenceView{e.Counter, row.Seen[e.Counter], wanted, held(row, e)})
 	}
 	return v
 }
@@ -206,7 +208,7 @@ func docOf(name string) string {
 // name is that of the rows that were mixed.
 func (r *Run) name() string {
 	var names []string
-	for _, row := range r.rows() {
+	for _, row := range r.Rows {
 		names = append(names, row.Name)
 	}
 	if len(names) == 0 {
@@ -214,6 +216,3 @@ func (r *Run) name() string {
 	}
 	return strings.Join(names, ", ")
 }
-
-// Back reports whether the brokers came back before the next fault.
-func (f *Fault) Back() bool { return f.Restart > 0 || f.CatchUp > 0 }

@@ -2,7 +2,9 @@ package report
 
 import (
 	"fmt"
-	"math"
+
+	"github.com/trunkline/trunkline/bench/chaos"
+	"github.com/trunkline/trunkline/bench/chaos/fault"
 )
 
 // promise is one that a run checks. Numbers are those of the invariants in the fault harness's documents.
@@ -39,18 +41,18 @@ func (r *Run) promises() []promise {
 	all := []promise{
 		{"I1", "what was acknowledged is delivered, and is on every replica", end(r.Acked, "acknowledged"), r.Lost},
 		{"I2", "nothing is delivered that was not sent", some(r.Got, "delivered"), r.Phantom},
-		{"I3 I6", "a place in the log has one value, and no place is empty", end(r.ReadBack, "read back from replicas"), r.Diverged},
+		{"I3 I6", "a place in the log has one value, and no place is empty", end(int64(r.ReadBack), "read back from replicas"), int64(r.Diverged)},
 		{"I4", "messages of a producer come in its order", some(r.Got, "delivered"), r.Reordered},
 		{"I5", "nothing is in the log twice", some(r.Got, "delivered"), r.Duplicated},
 		{"I7", "what was acknowledged by a consumer comes again only if it lost its turn", fmt.Sprintf(
-			"%s again, in %s lost turns", count(r.Redelivered), count(r.LostTurns)), again},
+			"%s again, in %s lost turns", count(r.Redelivered), count(int64(r.LostTurns))), again},
 		{"I8", "a publish that begins after an acknowledgement stands behind it", some(r.RealTime.Checked, "acknowledged places"), r.RealTime.Broken},
 		{"I10", "the files of all replicas are equal", end(r.Compared.Bytes, fmt.Sprintf("bytes of %d partitions", r.Compared.Partitions)), int64(len(r.Compared.Differ))},
 		{"I13", "every publish is answered", end(r.Sent, "sent"), r.Unanswered},
 		r.recovered(), r.evidence(),
 	}
 	if r.IdleRead > 0 {
-		all = append(all, promise{"I1", "idle partitions lead, take a record and give back all that they hold", end(r.IdleRead, "read from their leaders"), 0})
+		all = append(all, promise{"I1", "idle partitions lead, take a record and give back all that they hold", end(int64(r.IdleRead), "read from their leaders"), 0})
 	}
 	for _, c := range systemChecks {
 		if f, ok := r.Checks[c.name]; ok {
@@ -93,7 +95,7 @@ func (r *Run) evidence() promise {
 	for _, row := range r.Rows {
 		for _, e := range row.Must {
 			n++
-			if !e.held(row.counts(r), row.Faults) {
+			if !held(row, e) {
 				p.Broken++
 			}
 		}
@@ -102,12 +104,9 @@ func (r *Run) evidence() promise {
 	return p
 }
 
-// least is how often it must have been seen after so many faults.
-func (e Evidence) least(faults int) int64 { return int64(math.Ceil(e.PerFault * float64(faults))) }
-
-func (e Evidence) held(counts map[string]int64, faults int) bool {
-	n := counts[e.Counter]
-	return n >= e.least(faults) && (e.Most < 0 || n <= e.Most)
+func held(row chaos.RowResult, e fault.Evidence) bool {
+	n := row.Seen[e.Counter]
+	return n >= e.Least(row.Faults) && (e.Most < 0 || n <= e.Most)
 }
 
 func some(n int64, of string) string {

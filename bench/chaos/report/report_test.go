@@ -2,7 +2,6 @@ package report
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -14,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/bench/chaos"
+	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/observe"
 	"github.com/trunkline/trunkline/bench/pause"
 	"github.com/trunkline/trunkline/bench/verify"
@@ -23,20 +23,21 @@ import (
 func sample(n int) *Run {
 	r := &Run{
 		Seed: 77, Replay: "trunkbench chaos --row leader --seed 77", Seconds: 4 * float64(n), Sent: 1_000_000, Acked: 1_000_000,
-		Got: 2_000_000, ReadBack: 3_000_000, RealTime: verify.Findings{Checked: 1_000_000}, Compared: Compared{Partitions: 8, Bytes: 123_456_789}, Hit: n,
+		Got: 2_000_000, ReadBack: 3_000_000, RealTime: verify.Findings{Checked: 1_000_000}, Brokers: n,
 		Counts:  map[string]int64{"takeovers": int64(3 * n), "stopped": 1},
 		Pause:   pause.Stats{P50: 71, P99: 312, Max: 333},
 		Restart: pause.Stats{P50: 1111, P99: 2222, Max: 2223},
-		Log:     []LogLine{{"WARN", "peer N is down", 17}},
-		Rows: []Row{{
+		Log:     []chaos.LogLine{{Level: "WARN", Message: "peer N is down", Count: 17}},
+		Rows: []chaos.RowResult{{
 			Name: "leader", Matrix: "1", Doc: "SIGKILL the leader", Faults: n, Pause: pause.Stats{P50: 71, P99: 312, Max: 333},
-			Limit: pause.Stats{P50: 150, P99: 400, Max: 700}, Must: []Evidence{{"takeovers", 1, -1}},
+			Limit: pause.Stats{P50: 150, P99: 400, Max: 700}, Must: []fault.Evidence{fault.Some("takeovers")}, Seen: map[string]int64{"takeovers": int64(3 * n)},
 		}},
 	}
+	r.Compared.Partitions, r.Compared.Bytes = 8, 123_456_789
 	for i := range n {
-		r.Faults = append(r.Faults, Fault{
-			Row: "leader", Fault: "kill", Target: "leader", Victims: []int{1 + i%3}, Wait: time.Second, Hold: 500 * time.Millisecond,
-			At: 4 * float64(i), Lasted: 510, Acked: 33_333, Pause: 70 + float64(i), Restart: 1100, CatchUp: 300,
+		r.Faults = append(r.Faults, chaos.Injected{
+			Event: chaos.Event{Row: "leader", Fault: "kill", Target: "leader", Victims: []int{1 + i%3}, Wait: time.Second, Hold: 500 * time.Millisecond},
+			At:    4 * float64(i), Lasted: 510, Acked: 33_333, Pause: 70 + float64(i), Restart: 1100, CatchUp: 300,
 		})
 		r.Observed.Pauses = append(r.Observed.Pauses, observe.Pause{At: 4*float64(i) + 2, Took: 44, Partition: 3})
 	}
@@ -94,7 +95,7 @@ func TestPageShowsWhatCheckersFound(t *testing.T) {
 
 func TestBrokenPromisesAreSeen(t *testing.T) {
 	r := sample(2)
-	r.Lost, r.Counts["takeovers"] = 7, 1
+	r.Lost, r.Rows[0].Seen["takeovers"] = 7, 1
 	r.Rows[0].Pause.Max, r.Rows[0].Slow = 900, []string{"publish pause max 900 ms, allowed are 700"}
 	r.Violations = []string{"producer 3 message 12 is lost"}
 	r.Faults[1].Restart, r.Faults[1].CatchUp = 0, 0
@@ -110,7 +111,7 @@ func TestBrokenPromisesAreSeen(t *testing.T) {
 // TestRunThatBrokeOff shows nothing as kept that was not looked at.
 func TestRunThatBrokeOff(t *testing.T) {
 	r := sample(1)
-	r.Compared, r.ReadBack, r.Violations = Compared{}, 0, []string{"broker 2 ended by itself"}
+	r.Compared.Partitions, r.ReadBack, r.Violations = 0, 0, []string{"broker 2 ended by itself"}
 	require.Equal(t, 4, strings.Count(html(t, r), "not checked"), "I1, I3, I10, I13")
 
 	for _, p := range (&Run{}).promises() {
@@ -154,10 +155,10 @@ func TestTextOfOthersIsEscaped(t *testing.T) {
 }
 
 func TestPagesOfAMatrix(t *testing.T) {
-	good, bad, empty := sample(3), sample(2), &Run{Seed: 5}
+	good, bad := sample(3), sample(2)
 	bad.Violations, bad.Rows[0].Name = []string{"7 messages are lost"}, "powercut"
 	dir := filepath.Join(t.TempDir(), "new", "dir")
-	index, err := Leave(dir, []*Run{good, bad, empty})
+	index, err := Leave(dir, []*chaos.Result{(*chaos.Result)(good), (*chaos.Result)(bad), {Seed: 5}})
 	require.NoError(t, err)
 	text, err := os.ReadFile(index)
 	require.NoError(t, err)
@@ -181,24 +182,7 @@ func TestLongRunIsASmallPage(t *testing.T) {
 	require.NotContains(t, page, "<details open", "a long table is folded")
 }
 
-// TestReportKnowsAllOfAResult finds what was added to a result and is in no page.
-func TestReportKnowsAllOfAResult(t *testing.T) {
-	text, err := json.Marshal(chaos.Result{Faults: []chaos.Injected{{}}, Rows: []chaos.RowResult{{Must: []chaos.Evidence{{}}}}, Log: []chaos.LogLine{{}}})
-	require.NoError(t, err)
-	d := json.NewDecoder(bytes.NewReader(text))
-	d.DisallowUnknownFields()
-	require.NoError(t, d.Decode(&Run{}))
-
-	path := filepath.Join(t.TempDir(), "result.json")
-	require.NoError(t, os.WriteFile(path, text, 0o600))
-	r, err := Read(path)
-	require.NoError(t, err)
-	require.Len(t, r.Faults, 1)
-	_, err = Read(path + "x")
-	require.ErrorIs(t, err, os.ErrNotExist)
-	require.NoError(t, os.WriteFile(path, []byte(`{"seed":"x"}`), 0o600))
-	_, err = Read(path)
-	require.ErrorContains(t, err, "result.json: chaos report: this is no result")
+func TestThousandsStandApart(t *testing.T) {
 	for n, want := range map[int64]string{0: "0", 999: "999", 1000: "1 000", -1_234_567: "-1 234 567"} {
 		require.Equal(t, want, count(n), fmt.Sprint(n))
 	}

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"image/color"
 	"slices"
 
@@ -30,7 +31,7 @@ func overTime(r *Run) (drawing.Drawing, bool) {
 		Note: "Boxes: a broker was harmed, then came back (light). Numbers are those of the table of faults. Grey: the same times in the other panels.",
 	}
 	rows := rowLooks(r)
-	for _, row := range r.rows() {
+	for _, row := range r.Rows {
 		d.AddKey(drawing.Key{Label: row.Name, Look: rows[row.Name], Shape: drawing.Box})
 	}
 	all := []panel{faultPanel(r, rows), ratePanel(r), pausePanel(r, rows)}
@@ -70,7 +71,7 @@ type panel struct {
 // rowLooks gives each row a colour, from the end of the hues: brokers take theirs from the beginning.
 func rowLooks(r *Run) map[string]drawing.Look {
 	looks := map[string]drawing.Look{}
-	for i, row := range r.rows() {
+	for i, row := range r.Rows {
 		looks[row.Name] = drawing.Look{Color: drawing.Hues[len(drawing.Hues)-1-i%len(drawing.Hues)]}
 	}
 	return looks
@@ -96,9 +97,9 @@ func brokers(r *Run) int {
 func spans(r *Run) drawing.Spans {
 	var all drawing.Spans
 	for _, f := range r.Faults {
-		all = append(all, drawing.Span{From: f.At, To: f.over()})
+		all = append(all, drawing.Span{From: f.At, To: over(f)})
 	}
-	slices.SortFunc(all, func(a, b drawing.Span) int { return cmpFloat(a.From, b.From) })
+	slices.SortFunc(all, func(a, b drawing.Span) int { return cmp.Compare(a.From, b.From) })
 	return all
 }
 
@@ -109,7 +110,7 @@ func alignTimes(r *Run, panels []*plot.Plot) {
 		first, last = min(first, s.At), max(last, s.At)
 	}
 	for _, f := range r.Faults {
-		last = max(last, f.over())
+		last = max(last, over(f))
 	}
 	seconds, _ := drawing.FromZero(last, 10, drawing.ShortCount)
 	for i, p := range panels {

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -110,12 +109,7 @@ var errFlush = errors.New("it is time to acknowledge")
 
 func (c *consumer) got(m *client.Message) held {
 	r := Report{What: Got, Partition: int32(m.Partition), Offset: int64(m.Offset)}
-	if id, ok := payload.Decode(m.Value); ok {
-		r.Lane, r.Seq = id.Producer, id.Seq
-	} else {
-		r.Text = "damaged"
-	}
-	c.say(r)
+	c.say(r.about(m.Value))
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	t := c.turns[m.Partition]

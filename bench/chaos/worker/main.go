@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/testbed"
-	"github.com/trunkline/trunkline/client"
 )
 
 // ReportsFD is the file descriptor of the pipe that Main is given.
@@ -62,7 +61,7 @@ var errLeave = errors.New("the task is over")
 func (p *process) work(ctx context.Context) error {
 	open, cancel := context.WithTimeout(ctx, openLimit)
 	defer cancel()
-	c, err := p.connect(open)
+	c, err := testbed.Connect(open, p.task.Context, fmt.Sprintf("trunkline-chaos-client-%d", p.task.Number))
 	if err != nil {
 		return err
 	}
@@ -81,10 +80,6 @@ func (p *process) work(ctx context.Context) error {
 	leave, cancelLeave := context.WithTimeout(context.WithoutCancel(ctx), leaveLimit)
 	defer cancelLeave()
 	return errors.Join(err, c.Close(leave))
-}
-
-func (p *process) connect(ctx context.Context) (*client.Client, error) {
-	return testbed.Connect(ctx, p.task.Context, fmt.Sprintf("trunkline-chaos-client-%d", p.task.Number))
 }
 
 // say reports. A client that cannot report cannot be judged: it ends.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/payload"
+	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/protocol"
@@ -67,10 +68,7 @@ func (p *publisher) due(ctx context.Context, begin time.Time, n uint64, lanes in
 	if p.task.Rate > 0 {
 		at := begin.Add(time.Duration(float64(n) * float64(lanes) / float64(p.task.Rate) * float64(time.Second)))
 		if wait := time.Until(at); wait > 0 {
-			select {
-			case <-time.After(max(wait, paceTick)):
-			case <-ctx.Done():
-			}
+			return testbed.Sleep(ctx, max(wait, paceTick)) == nil
 		}
 	}
 	return ctx.Err() == nil
@@ -83,7 +81,7 @@ func (p *publisher) send(ctx context.Context, part int32, seq uint64, done func(
 		p.answered(part, seq, rc, err)
 		done()
 	}
-	r := client.Record{Value: payload.Encode(verify.ID{Producer: p.task.Lane + uint32(part), Seq: seq}), Partition: client.OnPartition(int(part))}
+	r := client.Record{Value: payload.Encode(verify.ID{Producer: uint32(part), Seq: seq}), Partition: client.OnPartition(int(part))}
 	p.task.Wishes.of(&r, seq, time.Now())
 	// A message that was begun is never given up: what becomes of it must be known in the end.
 	if err := p.producer.Send(context.WithoutCancel(ctx), r, answered); err != nil {
@@ -95,17 +93,9 @@ func (p *publisher) answered(part int32, seq uint64, rc client.Receipt, err erro
 	r := Report{What: Acked, Partition: part, Seq: seq, Offset: int64(rc.Offset), Duplicate: rc.Duplicate}
 	if err != nil {
 		r = Report{What: Unknown, Partition: part, Seq: seq, Fenced: errors.Is(err, client.ErrFenced), Text: err.Error()}
-		if outcome(err) == client.NotAppended {
+		if payload.Outcome(err) == verify.NotAppended {
 			r.What = Refused
 		}
 	}
 	p.say(r)
-}
-
-func outcome(err error) client.Outcome {
-	var perr *client.PublishError
-	if errors.As(err, &perr) {
-		return perr.Outcome
-	}
-	return client.Unknown
 }

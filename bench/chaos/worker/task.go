@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/bench/hostile"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/protocol"
@@ -19,14 +20,13 @@ type Task struct {
 	Siege *hostile.Siege `json:"siege,omitempty"` // the topic is not used
 }
 
-// Publish is the task of a producer. Message n of a partition is payload.Encode of {Lane + partition, n}, and n is its place in the
+// Publish is the task of a producer. Message n of a partition is payload.Encode of {partition, n}, and n is its place in the
 // producer's sequence: a named producer goes on where the partition says that its predecessor got to.
 type Publish struct {
 	Name     string `json:"name,omitempty"` // of the producer; "": anonymous
-	Lane     uint32 `json:"lane"`
-	Rate     int    `json:"rate"`      // messages a second over all partitions, at most; 0: as fast as InFlight allows
-	InFlight int    `json:"in_flight"` // messages of one partition without an answer, at most; then it waits
-	Wishes   Wishes `json:"wishes"`    // what the messages want of workers
+	Rate     int    `json:"rate"`           // messages a second over all partitions, at most; 0: as fast as InFlight allows
+	InFlight int    `json:"in_flight"`      // messages of one partition without an answer, at most; then it waits
+	Wishes   Wishes `json:"wishes"`         // what the messages want of workers
 }
 
 // Consume is the task of one consumer of a subscription. It acknowledges a batch of messages at a time, out of order within it.
@@ -91,6 +91,15 @@ type Report struct {
 	Verdict    Verdict                `json:"v,omitempty"`
 	At         int64                  `json:"u,omitempty"` // Unix ms
 	Since      int64                  `json:"b,omitempty"` // Unix ms: the message was handed to the process later than that; 0: not known
+}
+
+// about adds whose message a value is, or that it is damaged.
+func (r Report) about(value []byte) Report {
+	id, ok := payload.Decode(value)
+	if r.Lane, r.Seq = id.Producer, id.Seq; !ok {
+		r.Text = "damaged"
+	}
+	return r
 }
 
 // Verdict is what a worker says of an attempt.

@@ -102,12 +102,7 @@ func (h *hand) handed(j *client.Job) {
 	if h.task.Batch == 1 {
 		r.Since = h.calls[h.nth%recalled]
 	}
-	if id, ok := payload.Decode(j.Value); ok {
-		r.Lane, r.Seq = id.Producer, id.Seq
-	} else {
-		r.Text = "damaged"
-	}
-	h.say(r)
+	h.say(r.about(j.Value))
 }
 
 // attempt works on a message and says how that ended. Some are never any good, some are refused at once; with most it is a matter of luck.

@@ -1,0 +1,267 @@
+package clients
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/trunkline/trunkline/bench/chaos/fault"
+	"github.com/trunkline/trunkline/bench/chaos/network"
+	"github.com/trunkline/trunkline/bench/chaos/payload"
+	"github.com/trunkline/trunkline/bench/chaos/worker"
+	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/bench/testbed"
+	"github.com/trunkline/trunkline/client"
+)
+
+const (
+	workPartitions = 6
+	workRate       = 120 // messages a second
+	workWindow     = 64  // of one partition without an answer
+	workKeys       = 40  // different ones in each partition
+	workLease      = 3 * time.Second
+	workAttempts   = 5
+
+	minTeams, maxTeams = 2, 4 // processes with workers
+	workersEach        = 6
+	workPause          = time.Second // between two events, at least, and as much again at most
+	wakeEach           = 300 * time.Millisecond
+	workPatience       = 30 * time.Second // in which a message must end while there are any
+)
+
+// work has workers share a subscription, and every few seconds one of their processes is killed, stands still for longer than a lease, leaves or joins.
+// Meanwhile the leaders of the topic are killed, stand still and are cut off in turns (workOutages). Every other injection asks for order by key.
+//
+// Counts, each behind "work_": kills, stops, leaves, joins, killed_at_work (processes whose workers had messages), leader_kills, leader_stops,
+// leader_cuts, messages, handed, retried, ack, nack, reject, park, too_late, in_order, dead_letters, receipts, acked, broken.
+type work struct {
+	*clients
+	fronts   *network.Fronts // which cut brokers off
+	random   *rand.Rand
+	books    *workBooks
+	ordered  bool
+	producer *worker.Client
+	teams    []*worker.Client // of the storm's goroutine, while it runs
+}
+
+// newWork returns the fault. What it does follows from the seed, when depends on the machine.
+func newWork(s *fault.Stage) fault.Fault {
+	return &work{clients: newClients(s, "work", workPartitions), fronts: network.FrontsOf(s), random: rand.New(rand.NewPCG(s.Seed, 39))}
+}
+
+func (w *work) deadLetters() string { return w.topic + "-dead" }
+func (w *work) receipts() string    { return w.topic + "-receipts" }
+
+// Inject starts a producer, workers and the storm.
+func (w *work) Inject(ctx context.Context, cl *cluster.Cluster, _ []int) error {
+	acting, err := w.begin(ctx, cl, func(r worker.Report) { w.told(r, w.books.take) })
+	if err != nil {
+		return err
+	}
+	w.ordered = w.injected%2 == 1
+	w.books = newWorkBooks(workLease, w.Tally)
+	for _, t := range []string{w.deadLetters(), w.receipts()} {
+		if _, err := w.Admin().CreateTopic(ctx, t, client.TopicSpec{Partitions: 2, Replicas: len(cl.Brokers())}); err != nil {
+			return err
+		}
+	}
+	w.teams = nil
+	for len(w.teams) < maxTeams-1 {
+		if err := w.join(); err != nil {
+			return err
+		}
+	}
+	if w.producer, err = w.start(worker.Task{Publish: &worker.Publish{Rate: workRate, InFlight: workWindow, Wishes: worker.Wishes{Keys: workKeys, Receipts: w.receipts()}}}); err != nil {
+		return err
+	}
+	if err := fault.Await(ctx, w.underWay); err != nil {
+		return err
+	}
+	outages := &workOutages{clients: w.clients, fronts: w.fronts, random: rand.New(rand.NewPCG(w.random.Uint64(), 1))}
+	w.Go(func() { w.storm(acting) })
+	w.Go(func() { outages.run(acting) })
+	w.Go(func() { w.wakeUp(acting) })
+	return nil
+}
+
+// underWay returns an error until some work was done.
+func (w *work) underWay() error {
+	if w.lately("handed") < maxTeams*workersEach {
+		return errors.New("the workers have not been handed messages yet")
+	}
+	return nil
+}
+
+// join starts a process with workers.
+func (w *work) join() error {
+	c, err := w.start(worker.Task{Work: &worker.Work{
+		Subscription: "work", Workers: workersEach, Batch: []int{1, 4, 8}[w.random.IntN(3)],
+		Policy: client.JobPolicy{
+			Lease: workLease, Ordered: w.ordered, MaxAttempts: workAttempts, MinDelay: 50 * time.Millisecond, MaxDelay: time.Second,
+			DeadLetterTopic: w.deadLetters(),
+		},
+	}})
+	if err == nil {
+		w.teams = append(w.teams, c)
+	}
+	return err
+}
+
+// storm harms processes with workers until ctx ends.
+func (w *work) storm(ctx context.Context) {
+	for testbed.Sleep(ctx, workPause+rand.N(workPause)) == nil {
+		at := w.random.IntN(len(w.teams))
+		team := w.teams[at]
+		var err error
+		switch n := w.random.IntN(6); {
+		case n == 0 && len(w.teams) < maxTeams:
+			w.Count("joins", 1)
+			err = w.join()
+		case n == 1 && len(w.teams) > minTeams:
+			w.Count("leaves", 1)
+			w.teams = slices.Delete(w.teams, at, at+1)
+			err = leaveInTime(ctx, team)
+		case n <= 3:
+			w.Count("stops", 1)
+			err = w.standStill(ctx, team)
+		default:
+			w.Count("kills", 1)
+			w.teams = slices.Delete(w.teams, at, at+1)
+			err = errors.Join(team.Kill(), w.join())
+		}
+		_ = w.Blame(ctx, err) // the storm goes on
+	}
+}
+
+// standStill stops a process for up to one and a half leases.
+func (w *work) standStill(ctx context.Context, team *worker.Client) error {
+	if err := team.Signal(syscall.SIGSTOP); err != nil {
+		return err
+	}
+	w.books.stands(team.Number(), true)
+	_ = testbed.Sleep(ctx, rand.N(workLease*3/2)) // it goes on also when ctx ends
+	err := team.Signal(syscall.SIGCONT)
+	w.books.stands(team.Number(), false)
+	return err
+}
+
+// wakeUp wakes each key that was parked, once, until ctx ends.
+func (w *work) wakeUp(ctx context.Context) {
+	for testbed.Sleep(ctx, wakeEach) == nil {
+		w.wake(ctx)
+	}
+}
+
+func (w *work) wake(ctx context.Context) {
+	if keys := w.books.toWake(); len(keys) > 0 {
+		waking, cancel := context.WithTimeout(context.WithoutCancel(ctx), fault.RecoverLimit)
+		defer cancel()
+		if err := w.Client.Wake(waking, w.topic, "work", keys...); err != nil {
+			w.Violation("%v", err)
+		}
+	}
+}
+
+// Prove waits until workers were killed, and leaders harmed in each way.
+func (w *work) Prove(ctx context.Context, _ *cluster.Cluster, _ []int) error {
+	return fault.Await(ctx, func() error {
+		n := w.Counted()
+		for _, harm := range []string{"kills", "leader_kills", "leader_stops", "leader_cuts"} {
+			if n[harm] < int64(w.injected) && n["broken"] == 0 {
+				return fmt.Errorf("work: %d %s in %d injections", n[harm], harm, w.injected)
+			}
+		}
+		return nil
+	})
+}
+
+// Recover ends the storm, waits until every message has ended, and judges.
+func (w *work) Recover(ctx context.Context, _ *cluster.Cluster, _ []int) error {
+	w.Still()
+	err := w.producer.Leave(ctx)
+	done := w.drain(ctx)
+	for _, team := range w.teams {
+		err = errors.Join(err, leaveInTime(ctx, team))
+	}
+	if done != nil {
+		w.Violation("%v", done)
+	} else {
+		err = errors.Join(err, w.judge(ctx))
+	}
+	for _, t := range []string{w.deadLetters(), w.receipts()} {
+		err = errors.Join(err, w.Admin().DeleteTopic(ctx, t))
+	}
+	return errors.Join(err, w.finish(ctx))
+}
+
+// drain waits until every message has ended. An error says which one has not, when nothing happens any more.
+func (w *work) drain(ctx context.Context) error {
+	for least, since := uint64(math.MaxUint64), time.Now(); ; {
+		w.wake(ctx)
+		left, err := w.left(ctx)
+		switch {
+		case err == nil:
+			return nil
+		case left > 0 && left < least:
+			least, since = left, time.Now()
+		case time.Since(since) > workPatience || ctx.Err() != nil:
+			return err
+		}
+		_ = testbed.Sleep(ctx, wakeEach)
+	}
+}
+
+// left returns how many messages are behind the first one that has not ended, of all partitions, and an error unless all have ended.
+func (w *work) left(ctx context.Context) (n uint64, err error) {
+	d, err := w.describe(ctx)
+	if err != nil {
+		return 0, err
+	}
+	states, err := w.Admin().Subscriptions(ctx, w.topic)
+	if err != nil {
+		return 0, err
+	}
+	if len(states) != w.partitions {
+		return 0, fmt.Errorf("%d of %d partitions say how far the subscription is", len(states), w.partitions)
+	}
+	for _, s := range states {
+		if next := d.Partitions[s.Partition].Next; s.Cursor < next {
+			at := spot{int32(s.Partition), int64(s.Cursor)}
+			n += uint64(next - s.Cursor)
+			err = fmt.Errorf("%v has not ended, and %d messages are there from it on: %s", at, next-s.Cursor, w.books.history(at))
+		}
+	}
+	return n, err
+}
+
+// judge reads what there is and compares it with what the clients were told.
+func (w *work) judge(ctx context.Context) error {
+	log, err := everythingOf(ctx, w.Client, w.topic)
+	if err != nil {
+		return err
+	}
+	for _, m := range log { // there was no subscription that got all of it in order
+		payload.Delivered(w.ledger, 0, "work", m)
+	}
+	end := &workEnd{log: log, attempts: workAttempts, ordered: w.ordered}
+	for topic, letters := range map[string]*map[spot][]letter{w.deadLetters(): &end.dead, w.receipts(): &end.receipts} {
+		all, err := everythingOf(ctx, w.Client, topic)
+		if err == nil {
+			*letters, err = lettersOf(all)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	w.Count("messages", int64(len(log)))
+	w.Count("dead_letters", int64(len(end.dead)))
+	w.Count("receipts", int64(len(end.receipts)))
+	w.books.end(end)
+	w.settle(ctx)
+	return nil
+}

@@ -1,0 +1,57 @@
+// Package disk harms what brokers have stored: it cuts the power, fills and freezes disks, and changes bits.
+//
+// # Power cuts
+//
+// Each broker has a disk of its own: an ext4 image, mounted with a long commit interval. A cut is SIGSTOP, EXT4_IOC_SHUTDOWN
+// without a log flush, SIGKILL, unmount; then the image is mounted again and the broker started. What was not synced and what
+// the kernel had not begun to write back is lost, which a self-test shows before each run and a canary file at each cut. Not
+// lost is what was written to the device and not flushed: an image has no write cache of its own. A broker that forgot to sync
+// is found, a file system that forgot to flush is not.
+package disk
+
+import (
+	"time"
+
+	"github.com/trunkline/trunkline/bench/chaos/fault"
+)
+
+// Rows are the scenarios of this package.
+var Rows = []fault.Row{
+	{Name: "powercut", Matrix: "5", Fault: PowerCut, Target: fault.Anyone, Doc: "take the power from a broker and its disk"},
+	{Name: "powercut-all", Matrix: "6", Fault: PowerCut, Target: fault.Everyone, Doc: "take the power from all brokers and disks at once"},
+	{
+		Name: "diskfull-follower", Matrix: "17", Fault: fullToReserve, Target: fault.Follower, Steady: true, Hold: fault.Seconds(4, 6),
+		Limit: fault.SilentLimit, Must: []fault.Evidence{fault.Some("short_of_disk")},
+		Doc: "a follower's disk is full up to its reserve",
+	},
+	{
+		Name: "diskfull-leader", Matrix: "17", Fault: fullToReserve, Target: fault.Leader, Steady: true, Hold: fault.Seconds(4, 6),
+		Limit: fault.SilentLimit, Must: []fault.Evidence{fault.Some("short_of_disk")},
+		Doc: "a leader's disk is full up to its reserve: it hands its leaderships over",
+	},
+	{
+		Name: "diskfull-stop", Matrix: "17", Fault: fullToFloor, Target: fault.Anyone, Steady: true, Hold: fault.Seconds(3, 5),
+		Limit: fault.SilentLimit, Must: []fault.Evidence{fault.Some("disk_full_stops")},
+		Doc: "a broker's disk is full but for a few MiB: it stops before a write fails, says why, and comes back when there is room",
+	},
+	{
+		Name: "diskfreeze", Matrix: "20", Fault: freezeKind, Target: fault.Leader, Steady: true, Hold: fault.Seconds(4, 8),
+		Limit: fault.Limit{Max: 3 * time.Second}, Must: []fault.Evidence{fault.Some("frozen_writes")},
+		Doc: "fsfreeze of the leader's disk: writes hang",
+	},
+	{
+		Name: "segmentflip-follower", Matrix: "22", Fault: segmentFlipKind, Target: fault.Follower, Steady: true, Wait: fault.AWhile,
+		Must: []fault.Evidence{fault.Some("segments_put_right"), fault.Never("takeovers")},
+		Doc:  "a bit in sealed segments of a follower changes while it runs: it must find and repair it from the others",
+	},
+	{
+		Name: "segmentflip-leader", Matrix: "22", Fault: segmentFlipKind, Target: fault.Leader, Steady: true, Wait: fault.AWhile,
+		Must: []fault.Evidence{fault.Some("segments_put_right"), fault.Never("takeovers")},
+		Doc:  "the same of a leader, which goes on leading",
+	},
+	{
+		Name: "journalflip", Matrix: "24", Fault: journalFlipKind, Target: fault.Anyone, Steady: true,
+		Must: []fault.Evidence{fault.Some("refused_starts")},
+		Doc:  "a byte in the middle of a broker's Raft log changes while it is down: it must refuse to start and say where",
+	},
+}
