@@ -71,7 +71,7 @@ use it while the other brokers may come back: start them instead.`,
 				started := time.Now()
 				m, err := archive.Export(cmd.Context(), c, args[0], out, o)
 				if err != nil {
-					return err
+					return whyLate(cmd.Context(), c.Admin(), err)
 				}
 				return errors.Join(printManifest(cmd.OutOrStdout(), "exported", m), printAge(cmd.ErrOrStderr(), m, started))
 			})

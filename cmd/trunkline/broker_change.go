@@ -11,7 +11,6 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/cmd/internal/health"
-	"github.com/trunkline/trunkline/cmd/internal/phrase"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -136,29 +135,28 @@ func lookDrained(ctx context.Context, a clusterAdmin, id protocol.BrokerID) (lef
 		return "", "", err
 	}
 	left, stay := facts.Draining(id)
-	const proviso = "can be stopped, if `trunkline cluster health` finds no replica elsewhere that lacks records"
-	if pausing := facts.WillPause(stay); pausing != "" {
-		return left, "drained: it leads nothing that others can lead, and " + proviso + "; " + pausing, nil
+	done = "drained: it leads nothing"
+	if len(stay) > 0 {
+		done += " that others can lead,"
 	}
-	if lost := facts.Outvoted(id); len(lost) > 0 {
-		return left, fmt.Sprintf("drained: it leads nothing, but if it is stopped now, %s will pause, since too few of their other replicas answer: %s",
-			phrase.Plural(len(lost), "partition"), facts.Names(lost)), nil
+	if pausing := facts.WillPause(id); pausing != "" {
+		return left, done + " but " + pausing, nil
 	}
-	return left, "drained: it leads nothing and " + proviso, nil
+	return left, done + " and can be stopped, if `trunkline cluster health` finds no replica elsewhere that lacks records", nil
 }
 
 // lookRetired says what keeps a broker that leaves. That it is gone is the word of the metadata, not of the list, which is that of a broker
 // that may lag: what is done to the broker then cannot be undone.
 func lookRetired(ctx context.Context, a clusterAdmin, id protocol.BrokerID) (left, done string, err error) {
-	brokers, err := a.ClusterStatus(ctx)
+	facts, err := health.Read(ctx, a)
 	if err != nil {
 		return "", "", err
 	}
-	if b := health.Find(brokers, id); b != nil {
+	if b := health.Find(facts.Brokers, id); b != nil {
 		if b.State != protocol.BrokerLeaving {
 			return "", "", errStays
 		}
-		return health.Leaving(b), "", nil
+		return facts.Leaving(b), "", nil
 	}
 	err = a.SetBrokerState(ctx, id, protocol.BrokerLeaving)
 	switch {
@@ -206,8 +204,10 @@ func mayReplace(ctx context.Context, a clusterAdmin, id, heir protocol.BrokerID)
 		return fmt.Errorf("--with %d: a broker cannot replace itself: an ID whose data are lost is never used again", heir)
 	case b == nil:
 		return fmt.Errorf("--with %d: there is no such broker yet: start it with an empty data_dir and `join`, then ask again", heir)
-	case b.Err != nil || b.State != protocol.BrokerActive:
-		return fmt.Errorf("--with %d: it is %s and answers: %t; it must be active and answer", heir, b.State, b.Err == nil)
+	case b.Err != nil:
+		return fmt.Errorf("--with %d: it does not answer (%w): start it, then ask again", heir, b.Err)
+	case b.State != protocol.BrokerActive:
+		return fmt.Errorf("--with %d: it is %s, and must be active: `trunkline broker undrain %[1]d`", heir, b.State)
 	}
 	return nil
 }

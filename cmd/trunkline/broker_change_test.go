@@ -19,7 +19,6 @@ import (
 // lagging is a cluster whose list of brokers is not what its metadata say.
 type lagging struct {
 	*health.Facts
-	clusterAdmin
 	err   error // of a change: the word of the metadata
 	asked []protocol.BrokerState
 }
@@ -27,6 +26,9 @@ type lagging struct {
 func (l *lagging) ClusterStatus(context.Context) ([]client.BrokerStatus, error) {
 	return l.Brokers, nil
 }
+
+func (l *lagging) ListTopics(context.Context) ([]client.Topic, error) { return l.Topics, nil }
+func (l *lagging) Moves(context.Context) ([]client.Move, error)       { return nil, nil }
 
 func (l *lagging) SetBrokerState(_ context.Context, _ protocol.BrokerID, s protocol.BrokerState) error {
 	l.asked = append(l.asked, s)
@@ -57,10 +59,13 @@ func TestABrokerIsRetiredByTheWordOfTheMetadata(t *testing.T) {
 }
 
 func TestWhatKeepsABrokerThatLeaves(t *testing.T) {
-	gone := client.Broker{State: protocol.BrokerLeaving}
-	require.Equal(t, "2 replicas to be moved away", health.Leaving(&client.BrokerStatus{Broker: gone, Replicas: 2}))
-	require.Contains(t, health.Leaving(&client.BrokerStatus{Err: errors.New("no connection")}), "re-replicated")
-	require.Contains(t, health.Leaving(&client.BrokerStatus{Broker: gone}), "about to be retired")
+	c, gone := healthtest.Whole(), client.Broker{State: protocol.BrokerLeaving}
+	require.Equal(t, "2 replicas to be moved away", c.Leaving(&client.BrokerStatus{Broker: gone, Replicas: 2}))
+	require.Contains(t, c.Leaving(&client.BrokerStatus{Broker: gone}), "about to be retired")
+	healthtest.Die(c, 3, time.Second)
+	require.Contains(t, c.Leaving(&c.Brokers[2]), "4 of its 4 replicas cannot be re-replicated")
+	healthtest.Join(c, 4)
+	require.Contains(t, c.Leaving(&c.Brokers[2]), "its replicas are re-replicated")
 }
 
 // TestASilentBrokerIsNotDrained: one that gets no processor is drained because it does not answer, and leads all the same.
@@ -94,12 +99,18 @@ func TestWhatNobodyElseCanLeadStays(t *testing.T) {
 	left, stay := c.Draining(2)
 	require.Empty(t, left)
 	require.Equal(t, []protocol.TopicPartition{{Topic: 1, Partition: 3}}, stay)
-	require.Equal(t, "1 partition will pause while it is down, since no other active broker has a replica: calls/3", c.WillPause(stay))
+	require.Equal(t, "1 partition will pause while it is down, since the other replicas that answer are no majority: calls/3", c.WillPause(2))
 
 	b.Leading, c.Brokers[0].State, c.Brokers[2].State = 2, protocol.BrokerDrained, protocol.BrokerLeaving
 	left, stay = c.Draining(2)
 	require.Empty(t, left)
 	require.Len(t, stay, 2)
+	require.Contains(t, c.WillPause(2), "1 partition will pause", "drained brokers take calls/1 over when its leader is gone")
+
+	c.Brokers[0].State = protocol.BrokerActive
+	healthtest.Die(c, 1, time.Minute)
+	left, _ = c.Draining(2)
+	require.Empty(t, left, "a broker that is dead takes nothing over")
 }
 
 // TestWhoWaitsForABrokerToLeaveIsToldThatItStays, at once and not after an hour, and who mistypes an ID where the right ones are.
@@ -133,7 +144,7 @@ func TestDrainEndsWhenNothingIsLed(t *testing.T) {
 	out.Reset()
 	f.Brokers[1].Leading, f.Topics[0].Partitions[1].Replicas = 1, []protocol.BrokerID{2}
 	require.NoError(t, brokerChange{to: protocol.BrokerDrained, look: lookDrained}.run(t.Context(), &out, f, 2, time.Minute))
-	require.Contains(t, out.String(), "1 partition will pause while it is down, since no other active broker has a replica: calls/1")
+	require.Contains(t, out.String(), "1 partition will pause while it is down, since the other replicas that answer are no majority: calls/1")
 
 	f.Brokers[1].Err = errors.New("deadline exceeded")
 	err := brokerChange{to: protocol.BrokerDrained, look: lookDrained}.run(t.Context(), &out, f, 2, time.Millisecond)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -74,6 +75,9 @@ func (f *rollFlags) roller(a clusterAdmin, out io.Writer) (*roller, error) {
 		r.skip[protocol.BrokerID(id)] = true
 	}
 	if f.local == "" {
+		if strings.TrimSpace(f.command) == "" {
+			return nil, errors.New("--restart-cmd is empty: it must restart a broker, like 'ssh {host} systemctl restart trunklined'")
+		}
 		r.what = func(b client.BrokerStatus) string { return expand(f.command, b.Broker) }
 		r.restart = func(ctx context.Context, b client.BrokerStatus) error {
 			return runCommand(ctx, expand(f.command, b.Broker), f.commandIn, out)
@@ -107,6 +111,11 @@ func (r *roller) roll(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if len(r.done) == 0 {
+			if err := r.checkSkipped(facts); err != nil {
+				return err
+			}
+		}
 		b, ok := r.next(facts)
 		if !ok {
 			r.say("all brokers are restarted, and run %s", facts.Releases())
@@ -117,6 +126,16 @@ func (r *roller) roll(ctx context.Context) error {
 		}
 		r.done = append(r.done, b.ID)
 	}
+}
+
+// checkSkipped refuses to leave out a broker that is not there: the one that was meant would be restarted.
+func (r *roller) checkSkipped(facts *health.Facts) error {
+	for _, id := range slices.Sorted(maps.Keys(r.skip)) {
+		if health.Find(facts.Brokers, id) == nil {
+			return fmt.Errorf("--skip %d: there is no such broker; `trunkline broker list` shows all that there are", id)
+		}
+	}
+	return nil
 }
 
 // look asks the cluster; a call that fails is repeated for a while, since the broker that was asked may be the one that restarts.
@@ -253,6 +272,9 @@ func (r *roller) say(format string, args ...any) {
 func (r *roller) rehearse(ctx context.Context) error {
 	facts, err := r.look(ctx)
 	if err != nil {
+		return err
+	}
+	if err := r.checkSkipped(facts); err != nil {
 		return err
 	}
 	blocked := false

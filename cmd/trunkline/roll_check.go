@@ -16,12 +16,12 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// drained waits until a broker leads nothing, or only what may pause, and names that.
+// drained waits until a broker leads nothing that others can lead, and nothing stops with it but what may pause. It names that.
 func (r *roller) drained(ctx context.Context, id protocol.BrokerID) error {
 	pausing := ""
 	err := r.until(ctx, r.wait, id, func(facts *health.Facts) string {
-		left, stay := facts.Draining(id)
-		pausing = facts.WillPause(stay)
+		left, _ := facts.Draining(id)
+		pausing = facts.WillPause(id)
 		if left == "" && !r.pauses {
 			return pausing
 		}

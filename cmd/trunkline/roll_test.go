@@ -119,7 +119,9 @@ func TestRollRefuses(t *testing.T) {
 			f.Brokers[0].LeaderlessTotal, f.Brokers[0].Leaderless = 1, []client.AilingPartition{{Topic: 1}}
 		},
 		"stopping broker 2 makes 1 partition": func(f *fakeCluster) { f.Topics[0].Partitions[3].Replicas = []protocol.BrokerID{1, 2} },
-		"makes 1 partition with fewer":        func(f *fakeCluster) { f.Brokers[0].MetadataVoters = []protocol.BrokerID{1, 2} },
+		"makes 1 partition with fewer": func(f *fakeCluster) {
+			f.Brokers[0].MetadataVersion, f.Brokers[0].MetadataVoters = 10, []protocol.BrokerID{1, 2}
+		},
 		"the metadata has no leader": func(f *fakeCluster) {
 			for i := range f.Brokers {
 				f.Brokers[i].MetadataLeader = 0
@@ -147,15 +149,27 @@ func TestRollMayAcceptPauses(t *testing.T) {
 	f.Topics[0].Partitions[3].Replicas = []protocol.BrokerID{1}
 	r.pauses = true
 	require.NoError(t, r.roll(t.Context()))
-	require.Contains(t, out.String(), "broker 1: 1 partition will pause while it is down, since no other active broker has a replica: calls/3")
+	require.Contains(t, out.String(), "broker 1: 1 partition will pause while it is down, since the other replicas that answer are no majority: calls/3")
 	require.NotContains(t, out.String(), "broker 2: 1 partition will pause")
 }
 
-// TestRollDoesNotPauseUnasked: somebody drained the other brokers meanwhile.
+// TestRollRefusesSlips before it touches anything: an ID that was mistyped, and a variable of the shell that was not set.
+func TestRollRefusesSlips(t *testing.T) {
+	f, r, _ := newRoll(t)
+	r.skip[22] = true
+	require.ErrorContains(t, r.roll(t.Context()), "--skip 22: there is no such broker")
+	require.ErrorContains(t, r.rehearse(t.Context()), "--skip 22: there is no such broker")
+	require.Empty(t, f.log)
+	_, err := new(rollFlags).roller(f, r.out)
+	require.ErrorContains(t, err, "--restart-cmd is empty")
+}
+
+// TestRollDoesNotPauseUnasked: another broker died meanwhile.
 func TestRollDoesNotPauseUnasked(t *testing.T) {
 	f, r, _ := newRoll(t)
-	f.Brokers[0].State, f.Brokers[2].State, f.Brokers[1].State = protocol.BrokerDrained, protocol.BrokerDrained, protocol.BrokerDrained
-	require.ErrorContains(t, r.drained(t.Context(), 2), "1 partition will pause")
+	f.Brokers[1].State = protocol.BrokerDrained
+	healthtest.Die(f.Facts, 3, time.Second)
+	require.ErrorContains(t, r.drained(t.Context(), 2), "5 partitions will pause")
 	r.pauses = true
 	require.NoError(t, r.drained(t.Context(), 2))
 }

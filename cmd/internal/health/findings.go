@@ -1,6 +1,8 @@
 package health
 
 import (
+	"crypto/tls"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -77,7 +79,7 @@ func (c *Facts) silentBrokers() []Finding {
 				"have not heard from it for %v.", b.ID, b.Listen, o.missing, o.asked, long), c.repair(b, o.since)))
 		case b.Err != nil:
 			found = append(found, ofBroker(b.ID, Warning, "broker_no_answer", fmt.Sprintf("Broker %d (%s) does not answer this client (%v), but %d of %d other brokers hear from it.",
-				b.ID, b.Listen, b.Err, o.asked-o.missing, o.asked), "Look at the network between this machine and its listen address."))
+				b.ID, b.Listen, b.Err, o.asked-o.missing, o.asked), toReach(b.Err)))
 		case 2*o.missing > o.asked:
 			found = append(found, ofBroker(b.ID, Critical, "broker_cut_off", fmt.Sprintf("Broker %d answers this client, but %d of %d other brokers have not heard from it for %v.",
 				b.ID, o.missing, o.asked, long), "Look at the network between the brokers, raft_listen, and its certificate."))
@@ -94,39 +96,61 @@ func (c *Facts) silentBrokers() []Finding {
 	return found
 }
 
+// toReach says what to do about a broker that serves, and gives this client an error.
+func toReach(err error) string {
+	var mistrusted *tls.CertificateVerificationError
+	switch {
+	case errors.As(err, &mistrusted):
+		return "Its certificate does not fit this client's CA file or its address: put back the one before, or give all clients and brokers its CA " +
+			"(docs/security.md#certificates)."
+	case errors.Is(err, protocol.ErrUnauthorized):
+		return "It does not take this client's token or certificate: auth.* and tls.* must say the same on all brokers."
+	}
+	return "Look at the network between this machine and its listen address."
+}
+
 // repair says what is done about a broker that is dead.
 func (c *Facts) repair(b client.BrokerStatus, dead time.Duration) string {
 	after := time.Duration(0)
 	for _, other := range c.answering() {
 		after = max(after, other.RepairAfter)
 	}
-	held, able := 0, 0
-	for _, t := range c.Topics {
-		for _, p := range t.Partitions {
-			if slices.Contains(p.Replicas, b.ID) {
-				held++
-				if c.repairable(p, b.ID) {
-					able++
-				}
-			}
-		}
-	}
+	held, able := c.replicasOn(b.ID)
 	rest := ""
 	if lost := held - able; lost > 0 {
 		rest = fmt.Sprintf(" %d of its %s cannot be re-replicated: there is no active broker to take them, or too few replicas are left. Bring it back, or add a broker.",
 			lost, phrase.Plural(held, "replica"))
 	}
 	switch {
+	case held == 0 && b.State == protocol.BrokerLeaving:
+		return "It has no replicas, and is being decommissioned."
 	case held == 0:
 		return "It has no replicas. Start it again, or decommission it."
 	case able == 0:
 		return "Start it again." + rest
+	case b.State == protocol.BrokerLeaving: // which does not wait for moves.repair_after
+		return fmt.Sprintf("It is being decommissioned: its %s are being re-replicated to other brokers.", phrase.Plural(able, "replica")) + rest
 	case dead >= after:
 		return fmt.Sprintf("Its %s are being re-replicated to other brokers (`trunkline cluster plan` shows the progress, or what blocks it). "+
 			"Start it again, or decommission it.", phrase.Plural(able, "replica")) + rest
 	}
 	return fmt.Sprintf("Start it again. If it stays down, its %s will be re-replicated to other brokers in %v (moves.repair_after is %v).",
 		phrase.Plural(able, "replica"), (after-dead).Round(time.Second), after) + rest
+}
+
+// replicasOn counts the replicas of a broker that is dead, and those of them that can be made anew elsewhere.
+func (c *Facts) replicasOn(dead protocol.BrokerID) (held, able int) {
+	for _, t := range c.Topics {
+		for _, p := range t.Partitions {
+			if slices.Contains(p.Replicas, dead) {
+				held++
+				if c.repairable(p, dead) {
+					able++
+				}
+			}
+		}
+	}
+	return held, able
 }
 
 // repairable reports whether a partition can get a replica in place of that on a dead broker: a majority of its replicas must be there to
@@ -149,7 +173,10 @@ func (c *Facts) unready() []Finding {
 		if b.NotReady == "" {
 			continue
 		}
-		text := fmt.Sprintf("Broker %d does not serve: %s.", b.ID, b.NotReady)
+		text := fmt.Sprintf("Broker %d does not serve: %s", b.ID, b.NotReady)
+		if !strings.HasSuffix(text, "?") {
+			text += "."
+		}
 		if b.Missing > 0 {
 			text += fmt.Sprintf(" Not running there: %s.", phrase.Plural(b.Missing, "replica"))
 		}
@@ -158,23 +185,34 @@ func (c *Facts) unready() []Finding {
 	return found
 }
 
+// voters returns who votes on the metadata, in order, by the word of the broker that knows most. Only founders know of one that never came.
+func (c *Facts) voters() []protocol.BrokerID {
+	var voters []protocol.BrokerID
+	newest := uint64(0)
+	for _, b := range c.answering() {
+		if b.MetadataVersion > newest || b.MetadataVersion == newest && len(b.MetadataVoters) > len(voters) {
+			newest, voters = b.MetadataVersion, b.MetadataVoters
+		}
+	}
+	return slices.Sorted(slices.Values(voters))
+}
+
+// quorate reports whether most of these brokers are there.
+func (c *Facts) quorate(ids []protocol.BrokerID) bool {
+	return len(ids)-len(slices.DeleteFunc(slices.Clone(ids), c.present)) > len(ids)/2
+}
+
 // metadata finds what is wrong with the shard of the metadata.
 func (c *Facts) metadata() []Finding {
 	var found []Finding
-	var voters []protocol.BrokerID
-	newest, leader := uint64(0), false
-	for _, b := range c.answering() {
-		if b.MetadataVersion >= newest {
-			newest, voters = b.MetadataVersion, b.MetadataVoters
-		}
-		leader = leader || b.MetadataLeader != 0
-	}
+	voters := c.voters()
 	if len(voters) == 0 {
 		return nil
 	}
 	dead := slices.DeleteFunc(slices.Clone(voters), c.present)
+	leader := c.MetadataLeader() != 0 && c.quorate(voters) // who is left believes in a leader for some seconds
 	if !leader {
-		found = append(found, ofCluster(Critical, "metadata_leaderless", fmt.Sprintf("The cluster's metadata has no leader: records flow, but topics, "+
+		found = append(found, ofCluster(Critical, "metadata_leaderless", fmt.Sprintf("The cluster's metadata has no leader: partitions that have one go on, but topics, "+
 			"brokers and replicas cannot be changed. %s", whoIsSilent(dead)),
 			fmt.Sprintf("A majority of its voters, which are %s, must run and hear each other.", phrase.Brokers(voters))).owedTo(dead))
 	}
@@ -212,13 +250,12 @@ func (c *Facts) stopped() []Finding {
 	missing, seen := map[protocol.BrokerID]bool{}, map[protocol.TopicPartition]bool{}
 	for _, t := range c.Topics {
 		for _, p := range t.Partitions {
-			silent := slices.DeleteFunc(slices.Clone(p.Replicas), c.present)
-			if len(p.Replicas)-len(silent) > len(p.Replicas)/2 {
+			if c.quorate(p.Replicas) {
 				continue
 			}
 			tp := protocol.TopicPartition{Topic: t.ID, Partition: p.Partition}
 			lost, seen[tp] = append(lost, tp), true
-			for _, b := range silent {
+			for _, b := range slices.DeleteFunc(slices.Clone(p.Replicas), c.present) {
 				missing[b] = true
 			}
 		}
@@ -236,7 +273,7 @@ func (c *Facts) stopped() []Finding {
 		absent := slices.Sorted(maps.Keys(missing))
 		found = append(found, ofCluster(Critical, "partitions_stopped", fmt.Sprintf("%s without a quorum, which accept no publishes: %s. Most of their replicas are on "+
 			"brokers that do not answer.", phrase.Plural(len(lost), "partition"), c.Names(lost)), fmt.Sprintf("Bring back %s. Nothing that was acknowledged is lost as long as "+
-			"their data is there.", phrase.Brokers(absent))).owedTo(absent))
+			"their data is there. If it is gone for good: docs/backup.md#a-majority-is-gone-for-good.", phrase.Brokers(absent))).owedTo(absent))
 	}
 	if len(leaderless) > 0 {
 		found = append(found, ofCluster(Critical, "partitions_leaderless", fmt.Sprintf("%s without a leader, although most of their brokers answer: %s.",
@@ -264,22 +301,42 @@ func (c *Facts) absentFrom(partitions []protocol.TopicPartition) []protocol.Brok
 	return slices.Sorted(maps.Keys(absent))
 }
 
-// behind finds partitions with replicas that lack records, as their leaders say.
+// outOfQuorum returns the partitions, and the metadata as one, most of whose replicas are not there.
+func (c *Facts) outOfQuorum() map[protocol.TopicPartition]bool {
+	voters := c.voters()
+	out := map[protocol.TopicPartition]bool{{}: len(voters) > 0 && !c.quorate(voters)}
+	for _, t := range c.Topics {
+		for _, p := range t.Partitions {
+			if !c.quorate(p.Replicas) {
+				out[protocol.TopicPartition{Topic: t.ID, Partition: p.Partition}] = true
+			}
+		}
+	}
+	return out
+}
+
+// behind finds partitions with replicas that lack records, as their leaders say. One that has lost its majority is led for some seconds more,
+// and is worse off than that.
 func (c *Facts) behind() []Finding {
 	total, straw := 0, 0
 	var named []protocol.TopicPartition
-	on := map[protocol.BrokerID]bool{}
+	on, lost := map[protocol.BrokerID]bool{}, c.outOfQuorum()
 	for _, b := range c.answering() {
 		total += b.BehindTotal
 		straw += b.LastStraw
 		for _, p := range b.Behind {
-			named = append(named, protocol.TopicPartition{Topic: p.Topic, Partition: p.Partition})
+			tp := protocol.TopicPartition{Topic: p.Topic, Partition: p.Partition}
+			if lost[tp] {
+				total, straw = total-1, straw-1
+				continue
+			}
+			named = append(named, tp)
 			for _, broker := range p.Brokers {
 				on[broker] = true
 			}
 		}
 	}
-	if total == 0 {
+	if len(named) == 0 {
 		return nil
 	}
 	lagging := slices.Sorted(maps.Keys(on))

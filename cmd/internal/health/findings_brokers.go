@@ -70,9 +70,9 @@ func (c *Facts) states() []Finding {
 				fmt.Sprintf("When its maintenance is over: `trunkline broker undrain %d`.", b.ID)))
 		case b.State == protocol.BrokerLeaving && c.stuck(&b):
 			found = append(found, ofBroker(b.ID, Warning, "broker_leaving", fmt.Sprintf("The decommissioning of broker %d makes no progress: %s, and nothing moves.", b.ID,
-				Leaving(&b)), fmt.Sprintf("`trunkline cluster plan` says what blocks it; `trunkline broker undrain %d` cancels it.", b.ID)))
+				c.Leaving(&b)), fmt.Sprintf("`trunkline cluster plan` says what blocks it; `trunkline broker undrain %d` cancels it.", b.ID)))
 		case b.State == protocol.BrokerLeaving:
-			found = append(found, ofBroker(b.ID, Info, "broker_leaving", fmt.Sprintf("Broker %d is being decommissioned: %s.", b.ID, Leaving(&b)),
+			found = append(found, ofBroker(b.ID, Info, "broker_leaving", fmt.Sprintf("Broker %d is being decommissioned: %s.", b.ID, c.Leaving(&b)),
 				"`trunkline cluster plan` shows the progress, or what blocks it."))
 		}
 	}
@@ -89,7 +89,14 @@ func (c *Facts) undrained(id protocol.BrokerID) int {
 
 // stuck reports whether a broker that leaves has replicas and none of them is on its way.
 func (c *Facts) stuck(b *client.BrokerStatus) bool {
-	return b.State == protocol.BrokerLeaving && b.Err == nil && b.Replicas > 0 && c.Moving == 0
+	if b.State != protocol.BrokerLeaving || c.Moving > 0 {
+		return false
+	}
+	if b.Err != nil {
+		held, able := c.replicasOn(b.ID)
+		return held > 0 && able == 0
+	}
+	return b.Replicas > 0
 }
 
 // level says that an upgrade was not ended: all brokers understand more than is used.

@@ -2,7 +2,9 @@ package health_test
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
+	"fmt"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -104,6 +106,18 @@ func TestFindings(t *testing.T) {
 			"its 4 replicas will be re-replicated to other brokers in 9m19s (moves.repair_after is 10m0s)"},
 		{"dead for long", func(c *health.Facts) { healthtest.Join(c, 4); healthtest.Die(c, 3, time.Hour) }, "broker_dead", health.Warning, "Its 4 replicas are being re-replicated"},
 		{"out of reach", func(c *health.Facts) { c.Brokers[2].Err = errors.New("refused") }, "broker_no_answer", health.Warning, "2 of 2 other brokers hear from it"},
+		{"of another CA", func(c *health.Facts) {
+			c.Brokers[2].Err = fmt.Errorf("dial: %w", &tls.CertificateVerificationError{Err: errors.New("unknown authority")})
+		}, "broker_no_answer", health.Warning, "Its certificate does not fit"},
+		{"with other tokens", func(c *health.Facts) { c.Brokers[2].Err = protocol.Errorf(protocol.CodeUnauthorized, "no") }, "broker_no_answer", health.Warning,
+			"It does not take this client's token"},
+		{"dead, leaving", func(c *health.Facts) {
+			healthtest.Join(c, 4)
+			healthtest.Die(c, 3, time.Second)
+			c.Brokers[2].State = protocol.BrokerLeaving
+		}, "broker_dead", health.Warning, "It is being decommissioned: its 4 replicas are being re-replicated"},
+		{"dead, leaving, stuck", func(c *health.Facts) { healthtest.Die(c, 3, time.Second); c.Brokers[2].State = protocol.BrokerLeaving }, "broker_leaving", health.Warning,
+			"makes no progress: does not answer; 4 of its 4 replicas cannot be re-replicated before a broker is added"},
 		{"cut off", func(c *health.Facts) {
 			c.Brokers[0].Peers[1].State, c.Brokers[1].Peers[1].State = "dead", "dead"
 		}, "broker_cut_off", health.Critical, "Broker 3 answers this client, but 2 of 2 other brokers have not heard from it"},
@@ -240,6 +254,21 @@ func TestStoppedIsNotSaidOfWhatOnlyWeDoNotReach(t *testing.T) {
 	for _, f := range c.Diagnose() {
 		require.NotEqual(t, health.Critical, f.Severity, f.Text)
 	}
+}
+
+// TestWhatIsLostIsNotSaidToBeAtRisk: the last broker believes for some seconds that it leads.
+func TestWhatIsLostIsNotSaidToBeAtRisk(t *testing.T) {
+	c := healthtest.Whole()
+	healthtest.Die(c, 2, time.Second)
+	healthtest.Die(c, 3, time.Second)
+	gone := []protocol.BrokerID{2, 3}
+	b := &c.Brokers[0]
+	b.Behind, b.BehindTotal, b.LastStraw = []client.AilingPartition{{Brokers: gone}, {Topic: 1, Brokers: gone}}, 2, 2
+	var codes []string
+	for _, f := range c.Diagnose() {
+		codes = append(codes, f.Code)
+	}
+	require.Equal(t, []string{"metadata_leaderless", "partitions_stopped", "broker_dead", "broker_dead"}, codes)
 }
 
 // TestAPauseIsNoFinding: a broker that answers here and was not heard by the others for a moment.

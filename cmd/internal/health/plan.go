@@ -88,13 +88,8 @@ func (c *Facts) homeless() string {
 
 // left warns of what happens if the broker is stopped afterwards.
 func (c *Facts) left(id protocol.BrokerID) []string {
-	var out []string
-	if pausing := c.WillPause(c.Heirless(id)); pausing != "" {
-		out = append(out, "Careful: "+pausing+".")
+	if pausing := c.WillPause(id); pausing != "" {
+		return []string{"Careful: " + pausing + "."}
 	}
-	if lost := c.Outvoted(id); len(lost) > 0 {
-		out = append(out, fmt.Sprintf("Careful: if it is stopped now, %s will pause, since too few of their other replicas answer: %s.",
-			phrase.Plural(len(lost), "partition"), c.Names(lost)))
-	}
-	return out
+	return nil
 }

@@ -21,7 +21,7 @@ func TestConsequences(t *testing.T) {
 	healthtest.Join(c, 4)
 	require.Contains(t, says(3, protocol.BrokerLeaving), "4 replicas of broker 3 are copied")
 	healthtest.Die(c, 2, 0)
-	require.Contains(t, says(1, protocol.BrokerDrained), "Careful: if it is stopped now, 5 partitions will pause")
+	require.Contains(t, says(1, protocol.BrokerDrained), "Careful: 5 partitions will pause")
 	require.Equal(t, protocol.BrokerActive, c.Brokers[0].State, "nothing was changed")
 	require.Empty(t, c.Consequences(9, protocol.BrokerDrained))
 }

@@ -18,7 +18,7 @@ func (c *Facts) InTheWay(id protocol.BrokerID, pauses bool) string {
 		case b.Err != nil && b.State == protocol.BrokerDrained:
 			return fmt.Sprintf("broker %d is drained and does not answer; if it does not run, start it: %v", b.ID, b.Err)
 		case b.Err != nil:
-			return fmt.Sprintf("broker %d does not answer: %v", b.ID, b.Err)
+			return fmt.Sprintf("broker %d does not answer; if it does not run, start it or decommission it: %v", b.ID, b.Err)
 		case b.NotReady != "":
 			return fmt.Sprintf("broker %d does not serve: %s", b.ID, b.NotReady)
 		case b.State != protocol.BrokerActive && b.ID != id:
@@ -48,19 +48,9 @@ func (c *Facts) InTheWay(id protocol.BrokerID, pauses bool) string {
 	return ""
 }
 
-// wouldStop names the partitions that cannot do without a broker, and the metadata if it cannot.
+// wouldStop names the partitions that cannot do without a broker, and the metadata if it cannot, while all brokers answer.
 func (c *Facts) wouldStop(id protocol.BrokerID) string {
-	var stop []protocol.TopicPartition
-	if voters := c.Brokers[0].MetadataVoters; slices.Contains(voters, id) && len(voters) <= 2 {
-		stop = append(stop, protocol.TopicPartition{})
-	}
-	for _, t := range c.Topics {
-		for _, p := range t.Partitions {
-			if slices.Contains(p.Replicas, id) && len(p.Replicas) <= 2 {
-				stop = append(stop, protocol.TopicPartition{Topic: t.ID, Partition: p.Partition})
-			}
-		}
-	}
+	stop := c.Outvoted(id)
 	if len(stop) == 0 {
 		return ""
 	}
@@ -87,14 +77,15 @@ func (c *Facts) Draining(id protocol.BrokerID) (left string, stay []protocol.Top
 	return "", stay
 }
 
-// Heirless returns the partitions led by a broker of which no other active broker has a replica: only such a one takes leaderships over.
+// Heirless returns the partitions led by a broker of which no other active broker that is there has a replica: only such a one is handed
+// leaderships. Whether they stop with the broker is for Outvoted to say: a drained one leads too, when the leader is gone.
 func (c *Facts) Heirless(id protocol.BrokerID) []protocol.TopicPartition {
 	var stay []protocol.TopicPartition
 	for _, t := range c.Topics {
 		for _, p := range t.Partitions {
 			heir := slices.ContainsFunc(p.Replicas, func(r protocol.BrokerID) bool {
 				b := Find(c.Brokers, r)
-				return r != id && b != nil && b.State == protocol.BrokerActive
+				return r != id && b != nil && b.State == protocol.BrokerActive && c.present(r)
 			})
 			if p.Leader == id && !heir {
 				stay = append(stay, protocol.TopicPartition{Topic: t.ID, Partition: p.Partition})
@@ -116,7 +107,7 @@ func (c *Facts) Outvoted(id protocol.BrokerID) []protocol.TopicPartition {
 		return slices.Contains(replicas, id) && others <= len(replicas)/2
 	}
 	var out []protocol.TopicPartition
-	if b := Find(c.Brokers, id); b != nil && lost(b.MetadataVoters) {
+	if lost(c.voters()) {
 		out = append(out, protocol.TopicPartition{})
 	}
 	for _, t := range c.Topics {
@@ -129,12 +120,13 @@ func (c *Facts) Outvoted(id protocol.BrokerID) []protocol.TopicPartition {
 	return out
 }
 
-// WillPause says that partitions stop with the broker that leads them, "" if there are none.
-func (c *Facts) WillPause(stay []protocol.TopicPartition) string {
-	if len(stay) == 0 {
+// WillPause says which partitions stop with a broker, "" if none does.
+func (c *Facts) WillPause(id protocol.BrokerID) string {
+	lost := c.Outvoted(id)
+	if len(lost) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s will pause while it is down, since no other active broker has a replica: %s", phrase.Plural(len(stay), "partition"), c.Names(stay))
+	return fmt.Sprintf("%s will pause while it is down, since the other replicas that answer are no majority: %s", phrase.Plural(len(lost), "partition"), c.Names(lost))
 }
 
 // restartSoon is within which a restart has ended the old process, unless the command does something else.
@@ -160,8 +152,10 @@ func (c *Facts) NotBack(id protocol.BrokerID, since time.Duration) string {
 }
 
 // Leaving says what keeps a broker of the list that leaves.
-func Leaving(b *client.BrokerStatus) string {
-	switch {
+func (c *Facts) Leaving(b *client.BrokerStatus) string {
+	switch held, able := c.replicasOn(b.ID); {
+	case b.Err != nil && able < held:
+		return fmt.Sprintf("does not answer; %d of its %s cannot be re-replicated before a broker is added or comes back", held-able, phrase.Plural(held, "replica"))
 	case b.Err != nil:
 		return "does not answer; its replicas are re-replicated to other brokers"
 	case b.Replicas > 0:
