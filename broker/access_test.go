@@ -117,11 +117,41 @@ func TestAccessControlIsNotForgotten(t *testing.T) {
 	p.await("both are back", p.ready)
 	_, err := p.knock(1, nil)
 	require.ErrorIs(t, err, protocol.ErrUnavailable)
+	p.await("the log says whom they wait for", func() bool { return p.log.count("missing=[3]") > 0 })
 	begin(3)
 	p.await("access control is on", func() bool { return p.any().meta.Image().Access.On })
 	_, err = p.knock(1, nil)
 	require.ErrorIs(t, err, protocol.ErrUnauthorized)
 	p.await("the local operator is known", func() bool { _, err := p.knock(2, p.localTokenOf(1)); return err == nil })
+}
+
+// TestWhileAFounderIsMissing the status counts it among the voters, and the cluster stays at a level at which the local token is worth nothing.
+func TestWhileAFounderIsMissing(t *testing.T) {
+	p := newPartyOf(t, 0, nil)
+	defer p.closeAll()
+	tokens := filepath.Join(p.dir, "tokens")
+	require.NoError(t, os.WriteFile(tokens, []byte("secret"), 0o600))
+	for id := range protocol.BrokerID(3) {
+		p.members = append(p.members, Member{ID: id + 1, Listen: free(t), Raft: free(t), Admin: free(t)})
+	}
+	begin := func(id protocol.BrokerID) *Broker {
+		cfg := p.founder(id)
+		cfg.Auth.TokensFile = tokens
+		return p.open(cfg)
+	}
+	first := begin(1)
+	begin(2)
+	p.await("both are registered", p.ready)
+	require.ElementsMatch(t, []protocol.BrokerID{1, 2, 3}, first.status().MetadataVoters)
+	require.ErrorContains(t, first.CheckLocalToken(), "cluster finalize")
+
+	begin(3)
+	p.await("all are registered", p.ready)
+	p.await("the level is raised", func() bool { _, err := first.raiseLevel(t.Context(), meta.LevelGoverned); return err == nil })
+	p.await("the token counts", func() bool { return first.CheckLocalToken() == nil })
+	_, err := p.knock(1, p.localTokenOf(1))
+	require.NoError(t, err)
+	require.ElementsMatch(t, []protocol.BrokerID{1, 2, 3}, first.status().MetadataVoters)
 }
 
 // TestAFounderOfBefore: one whose release knows no access control holds it up, and it comes when that one is upgraded. Nobody could ask for it.

@@ -175,6 +175,7 @@ func (b *Broker) openDir(context.Context) error {
 		}
 	}
 	b.warnOfShortMembers()
+	b.warnOfOwnCluster()
 	return nil
 }
 

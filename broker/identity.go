@@ -137,14 +137,18 @@ func (d *dataDir) loadIdentity(cfg Config) error {
 		return fmt.Errorf("%s is damaged (%w): restore it from a backup, or replace this broker: start one with an empty data_dir, `join` and an ID that was never used, then "+
 			"`trunkline broker replace %d --with NEW_ID`", path, err, cfg.Broker)
 	}
+	unused := ""
+	if !d.id.formed() { // the mistake may be that of the first start
+		unused = "; if both are, delete data_dir, which was in no cluster yet"
+	}
 	switch {
 	case d.id.Version < identityFirst || d.id.Version > identityStated:
 		return fmt.Errorf("%s has layout version %d and this trunklined knows %d to %d: run the version that wrote it",
 			path, d.id.Version, identityFirst, identityStated)
 	case d.id.Cluster != cfg.Cluster:
-		return fmt.Errorf("data_dir %s belongs to cluster %q, the configuration says %q: set data_dir or cluster right", d.path, d.id.Cluster, cfg.Cluster)
+		return fmt.Errorf("data_dir %s belongs to cluster %q, the configuration says %q: set data_dir or cluster right%s", d.path, d.id.Cluster, cfg.Cluster, unused)
 	case d.id.Broker != cfg.Broker:
-		return fmt.Errorf("data_dir %s belongs to broker %d, the configuration says %d: set data_dir or broker right", d.path, d.id.Broker, cfg.Broker)
+		return fmt.Errorf("data_dir %s belongs to broker %d, the configuration says %d: set data_dir or broker right%s", d.path, d.id.Broker, cfg.Broker, unused)
 	case d.id.formed():
 		return d.id.checkLevel(path, cfg.levels)
 	case !slices.Equal(d.id.Founders, founders(cfg)):

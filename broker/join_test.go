@@ -380,3 +380,23 @@ func TestALostDiskFoundsNoSecondCluster(t *testing.T) {
 	delete(p.brokers, 3)
 	p.closeAll()
 }
+
+// TestASlipAtTheFirstStartIsNamed when the configuration is right at last: the data directory remembers it.
+func TestASlipAtTheFirstStartIsNamed(t *testing.T) {
+	p := newParty(t, 1)
+	defer p.closeAll()
+	mistyped := p.joiner(2)
+	mistyped.Cluster = "trunklime"
+	require.Error(t, p.refused(mistyped))
+	require.ErrorContains(t, p.refused(p.joiner(2)), "delete data_dir, which was in no cluster yet")
+
+	const alone = "stays a cluster of its own"
+	right := p.joiner(3)
+	forgetful := right
+	forgetful.Join = nil
+	p.await("it has founded a cluster", p.open(forgetful).known.formed)
+	p.close(3)
+	require.Zero(t, p.log.count(alone))
+	p.open(right)
+	require.Equal(t, 1, p.log.count(alone))
+}

@@ -78,10 +78,15 @@ func (b *Broker) finaliseFounded() {
 		defer cancel()
 		ctx = limited
 	}
-	for held := false; ctx.Err() == nil; pause(ctx, foundedLook) {
+	for held, awaited := false, false; ctx.Err() == nil; pause(ctx, foundedLook) {
 		im, governs := b.meta.Image(), b.toGovern.Load()
 		if im.Level >= meta.LevelGoverned || im.Level > meta.LevelFirst && !governs {
 			return
+		}
+		if absent := slices.DeleteFunc(b.absentFounders(im), b.detector.Alive); governs && !awaited && len(absent) > 0 {
+			awaited = true
+			b.log.Warn("nobody is let in before access control is on, which takes all founders once: start them, or correct members on all and "+
+				"begin again with empty data directories", "missing", absent)
 		}
 		words, silent := b.words(im)
 		if !registered(im, b.dir.id.Founders) || len(silent) > 0 { // a detector takes a moment
@@ -117,6 +122,18 @@ func registered(im *meta.Image, founders []protocol.BrokerID) bool {
 	return !slices.ContainsFunc(founders, func(id protocol.BrokerID) bool {
 		_, known := im.Broker(id)
 		return !known
+	})
+}
+
+// absentFounders returns the founders that have never registered. They vote from the beginning, but the metadata names them only then. It
+// returns none before this broker has registered: until then the image may be an old one.
+func (b *Broker) absentFounders(im *meta.Image) []protocol.BrokerID {
+	if !b.formed.Load() {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(b.dir.id.Founders), func(id protocol.BrokerID) bool {
+		_, known := im.Broker(id)
+		return known || im.Retired(id)
 	})
 }
 

@@ -32,7 +32,7 @@ func (b *Broker) status() wire.ClusterStatus {
 	im := b.meta.Image()
 	s := wire.ClusterStatus{
 		Broker: b.cfg.Broker, Cluster: b.cfg.Cluster, Version: Version, UptimeMillis: millis(time.Since(b.started)),
-		MetadataVersion: im.Version, MetadataLeader: b.meta.Leader(), MetadataVoters: im.Meta.Brokers(),
+		MetadataVersion: im.Version, MetadataLeader: b.meta.Leader(), MetadataVoters: append(im.Meta.Brokers(), b.absentFounders(im)...),
 		Replicas: uint32(replicas), Leading: uint32(leading), Draining: b.draining.Load(),
 		Level: im.Level, Lowest: b.levels.Lowest, Highest: b.levels.Highest,
 		DiskReserve: uint64(b.cfg.Limits.DiskReserve), RepairAfterMillis: millis(b.cfg.Moves.RepairAfter),

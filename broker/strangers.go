@@ -103,3 +103,13 @@ func (b *Broker) warnOfShortMembers() {
 	b.log.Warn("members names this broker alone: if data_dir is ever lost, it will found a second, empty cluster. Set join to the Raft addresses of others",
 		"join", others)
 }
+
+// warnOfOwnCluster tells a broker that once started alone, and is given others now, that it stays alone. It is not refused: the others may
+// have left.
+func (b *Broker) warnOfOwnCluster() {
+	id := &b.dir.id
+	if id.formed() && len(id.Founders) == 1 && len(id.Peers) == 1 && (len(b.cfg.Join) > 0 || len(b.cfg.Members) > 1) {
+		b.log.Warn("this broker stays a cluster of its own, which it founded at its first start: members and join count only then. To make it one of "+
+			"those brokers, stop it and delete data_dir, with all its topics", "data_dir", b.cfg.DataDir)
+	}
+}

@@ -20,6 +20,9 @@ func watchAlarms(ctx context.Context, cfg broker.Config, b *broker.Broker) (wait
 		Cluster: cfg.Cluster, Webhook: alarm.Webhook{URL: cfg.Alarms.Webhook, HeaderFile: cfg.Alarms.WebhookHeaderFile},
 		Topic: cfg.Alarms.Topic, Turn: b.LeadsMetadata, Log: b.Logger(), Registerer: b.Registerer(),
 		Connect: func(ctx context.Context) (*client.Client, error) {
+			if err := b.CheckLocalToken(); err != nil && cfg.Alarms.Context == "" {
+				return nil, fmt.Errorf("%w; alarms.context may name a context file with another token", err)
+			}
 			where, err := client.LoadContext(cmp.Or(cfg.Alarms.Context, filepath.Join(cfg.DataDir, "context.json")))
 			if err != nil {
 				return nil, err
