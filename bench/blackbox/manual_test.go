@@ -67,6 +67,16 @@ func (o *operator) open(t *testing.T, name string) *page {
 	return p
 }
 
+// openFrom opens a page at the first step that holds a text.
+func (o *operator) openFrom(t *testing.T, name, holds string) *page {
+	t.Helper()
+	p := o.open(t, name)
+	at := slices.IndexFunc(p.left, func(s step) bool { return strings.Contains(s.text, holds) })
+	require.GreaterOrEqual(t, at, 0, "%s.md does not say %q", name, holds)
+	p.left = p.left[at:]
+	return p
+}
+
 // commands splits a script where the shell finds a command complete.
 func (o *operator) commands(t *testing.T, script string) (steps []step) {
 	t.Helper()
@@ -131,6 +141,21 @@ func (p *page) refused(t *testing.T, holds, says string) {
 func (p *page) end(t *testing.T) {
 	t.Helper()
 	require.Empty(t, p.left, "%s.md: nobody runs this", p.name)
+}
+
+// must runs a command that a page describes in words only.
+func (o *operator) must(t *testing.T, command string) {
+	t.Helper()
+	out, code := o.run(t, command)
+	require.Zero(t, code, "%s\n%s", command, out)
+}
+
+// wrong makes a mistake, which must be refused with a text that names the way on.
+func (o *operator) wrong(t *testing.T, command, wayOn string) {
+	t.Helper()
+	out, code := o.run(t, command)
+	require.NotZero(t, code, "%s\n%s", command, out)
+	require.Contains(t, out, wayOn, command)
 }
 
 // here puts the stand-ins into a text.

@@ -98,14 +98,6 @@ func (s *site) places(t *testing.T) []string {
 	}
 }
 
-// wrong makes a mistake, which must be refused with a text that names the way on.
-func (s *site) wrong(t *testing.T, command, wayOn string) {
-	t.Helper()
-	out, code := s.operator.run(t, command)
-	require.NotZero(t, code, "%s\n%s", command, out)
-	require.Contains(t, out, wayOn, command)
-}
-
 // settled waits until the cluster is healthy and leaderships have returned: until then a partition may have no leader for a moment.
 func (s *site) settled(t *testing.T) {
 	t.Helper()
@@ -189,10 +181,28 @@ func (s *site) exchangeCertificates(t *testing.T) {
 	p.through(t, "-revoke billing.pem")
 	p.through(t, "-gencrl")
 	p.operator = s.operator
-	for _, step := range []string{"create", "add-token", "grant", "grant", "explain", "on", "clients", "quota", "add-claim"} {
-		p.skip(t, "access "+step, "it would turn away the clients of this test, which have no identity")
-	}
-	p.skip(t, `"token_file"`, "TestClientCertificates and TestATokenIsReplaced have such contexts")
+	s.controlAccess(t, p, next.dir)
+}
+
+// controlAccess does the rest of security.md, with the client's certificate in a directory. Access control stays on: the clients that run all
+// the time have the operator's token.
+func (s *site) controlAccess(t *testing.T, p *page, certificates string) {
+	p.through(t, "publish invoices")
+	p.refused(t, "access explain", "no: ")
+	on := p.take(t, "access on").text
+	s.wrong(t, on, "--yes")
+	s.must(t, on+" --yes")
+	p.through(t, "clients --unknown")
+	s.must(t, "trunkline access create acme.admin; trunkline access create night-shift; trunkline topic create invoices")
+	p.through(t, "access add-claim")
+
+	b := s.Brokers()
+	context := strings.NewReplacer("b1.example:7400", b[0].Listen, "b2.example:7400", b[1].Listen, `"token"`, `"billing.token"`,
+		`"client`, `"`+filepath.Join(certificates, "billing")).Replace(p.take(t, `"token_file"`).text)
+	require.NoError(t, os.WriteFile(filepath.Join(s.dir, "billing.json"), []byte(context), 0o600))
+	s.must(t, "echo one | trunkline --context billing.json pub invoices")
+	s.wrong(t, "echo one | trunkline --context billing.json pub calls", "may not publish calls")
+	s.sent.progress(t, 50)
 	p.through(t, "cluster health")
 	p.end(t)
 }
@@ -246,8 +256,7 @@ func (s *site) changeMembers(t *testing.T, p *page) {
 	eventually(t, 30*time.Second, func() error { return s.holds(t, "calls", 4, 1) })
 	s.sent.progress(t, 50)
 
-	out, code := s.operator.run(t, p.take(t, "decommission 2").text+" --wait 0")
-	require.Zero(t, code, out)
+	s.must(t, p.take(t, "decommission 2").text+" --wait 0")
 	p.through(t, "undrain 2")
 	s.settled(t)
 

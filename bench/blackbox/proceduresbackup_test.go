@@ -3,13 +3,16 @@
 package blackbox
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -42,17 +45,96 @@ func (s *site) salvage(t *testing.T, p *page) {
 	for _, id := range []int{1, 3} {
 		require.NoError(t, s.Kill(deadline(t, 10*time.Second), id))
 	}
+	s.awaitNoLeader(t)
 	p.context = filepath.Join(s.dir, "data4", "context.json")
 	p.through(t, "topic verify DIR")
 
 	fresh := up(t, 3, nil)
 	p.context = fresh.Context()
 	p.through(t, "cluster restore FILE")
-	out, code := p.run(t, p.take(t, "topic import --cursors FILE").text+" DIR")
-	require.Zero(t, code, out)
+	p.must(t, p.take(t, "topic import --cursors FILE").text+" DIR")
 	p.end(t)
 	requireBeginnings(t, want, recordsOf(t, fresh, "calls"), acked)
 	requireSubscription(t, fresh)
+}
+
+// TestProceduresWithinTheCluster goes the other way of backup.md: two of five brokers are lost, and with them the majority of a partition, but
+// the metadata has a leader. Records flow all the time on a topic with five replicas.
+func TestProceduresWithinTheCluster(t *testing.T) {
+	m := &mix{env: up(t, 5, map[string]string{"moves.calm_after": "500ms", "moves.repair_after": "2s"})}
+	m.createTopic(t, "calls", procedurePartitions, 3)
+	m.createTopic(t, "sturdy", 1, 5)
+	calls, read := m.startStream(t, "calls", procedurePartitions, 5*time.Millisecond), m.follow(t, "calls")
+	sturdy, readSturdy := m.startStream(t, "sturdy", 1, 20*time.Millisecond), m.follow(t, "sturdy")
+	calls.progress(t, 50)
+	read.requireAll(t, len(calls.finish(t)[0]))
+	m.awaitReplicas(t, "all have everything, so that nothing is lost", func(p *client.PartitionDescription, r client.ReplicaState) bool {
+		return r.Err == nil && r.Next == p.Next
+	})
+	want := recordsOf(t, m.env, "calls")
+
+	o := &operator{dir: t.TempDir(), tools: binaries, context: m.Context(), standIns: []string{"NAME", "calls", "DIR", "salvaged", "FILE", "last"}}
+	p := o.openFrom(t, "backup", "cluster backup --out FILE")
+	p.through(t, "cluster backup")
+	d, err := m.client.Admin().DescribeTopic(deadline(t, soon), "calls")
+	require.NoError(t, err)
+	lost := d.Partitions[0].Replicas[:2]
+	for _, id := range lost {
+		require.NoError(t, m.Kill(deadline(t, soon), int(id)))
+	}
+	o.wrong(t, "trunkline cluster health", "backup.md#a-majority-is-gone-for-good")
+	m.awaitNoLeader(t)
+	p.through(t, "topic verify DIR")
+	o.must(t, "trunkline topic import DIR --topic look")
+	require.Equal(t, want, recordsOf(t, m.env, "look"))
+	o.must(t, "trunkline topic delete calls")
+	p.skip(t, "cluster restore", "the metadata has a leader")
+	o.must(t, p.take(t, "topic import --cursors FILE").text+" DIR")
+	p.end(t)
+
+	o.wrong(t, fmt.Sprint("trunkline broker decommission ", lost[0]), "Add brokers")
+	for range lost {
+		_, err := m.Join(deadline(t, time.Minute))
+		require.NoError(t, err)
+	}
+	for _, id := range lost {
+		o.must(t, fmt.Sprint("trunkline broker decommission ", id))
+		require.NoError(t, m.Remove(int(id)))
+	}
+	require.Equal(t, want, recordsOf(t, m.env, "calls"))
+	requireSubscription(t, m.env)
+	sturdy.progress(t, 10)
+	h := sturdy.finish(t)
+	m.requireKept(t, "sturdy", h)
+	readSturdy.requireAll(t, len(h[0]))
+}
+
+// awaitNoLeader waits for what step 3 of backup.md describes: who has lost its majority leads for some seconds more.
+func (e *env) awaitNoLeader(t *testing.T) {
+	t.Helper()
+	e.awaitReplicas(t, "nobody leads without a majority", func(p *client.PartitionDescription, r client.ReplicaState) bool {
+		answering := slices.DeleteFunc(slices.Clone(p.States), func(r client.ReplicaState) bool { return r.Err != nil })
+		return !r.Leading || len(answering) > len(p.Replicas)/2
+	})
+}
+
+// awaitReplicas waits until something is true of each replica of calls.
+func (e *env) awaitReplicas(t *testing.T, what string, is func(*client.PartitionDescription, client.ReplicaState) bool) {
+	t.Helper()
+	eventually(t, time.Minute, func() error {
+		d, err := e.client.Admin().DescribeTopic(deadline(t, soon), "calls")
+		if err != nil {
+			return err
+		}
+		for _, p := range d.Partitions {
+			for _, r := range p.States {
+				if !is(&p, r) {
+					return fmt.Errorf("%s: partition %d: %+v", what, p.Partition, r)
+				}
+			}
+		}
+		return nil
+	})
 }
 
 // requireBeginnings requires that a copy has the first records of each partition, and at least so many.
