@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/trunkline/trunkline/broker/internal/storefs"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -103,10 +104,10 @@ func createCA(caFile, keyFile string, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	if err := writeFile(keyFile, keyPEM, 0o600); err != nil {
+	if err := storefs.ReplaceFile(keyFile, keyPEM, 0o600); err != nil {
 		return err
 	}
-	return writeFile(caFile, encodeCertificate(der), 0o644)
+	return storefs.ReplaceFile(caFile, encodeCertificate(der), 0o644)
 }
 
 // Issue makes or renews dir/name.pem (certificate and key in one file), signed by the authority in dir. A
@@ -147,7 +148,7 @@ func issue(dir, name string, hosts []string, usage Usage, now time.Time) (Files,
 	if err != nil {
 		return Files{}, fmt.Errorf("pki: issue %s: %w", name, err)
 	}
-	if err := writeFile(file, data, 0o600); err != nil {
+	if err := storefs.ReplaceFile(file, data, 0o600); err != nil {
 		return Files{}, fmt.Errorf("pki: issue %s: %w", name, err)
 	}
 	return files, nil
@@ -247,35 +248,6 @@ func lockDir(dir string) (unlock func(), err error) {
 		}
 	}
 	return func() { _ = f.Close() }, nil
-}
-
-// writeFile replaces path at once and durably. The directory's lock is held, so the temporary name is ours.
-func writeFile(path string, data []byte, mode os.FileMode) error {
-	tmp := path + ".tmp"
-	f, err := os.OpenFile(tmp, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, mode)
-	if err != nil {
-		return err
-	}
-	if _, err := f.Write(data); err != nil {
-		_ = f.Close()
-		return err
-	}
-	if err := f.Sync(); err != nil {
-		_ = f.Close()
-		return err
-	}
-	if err := f.Close(); err != nil {
-		return err
-	}
-	if err := os.Rename(tmp, path); err != nil {
-		return err
-	}
-	d, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	defer func() { _ = d.Close() }()
-	return d.Sync()
 }
 
 func readCertificate(file string) (*x509.Certificate, error) {

@@ -15,6 +15,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+// withCA returns a new directory with a development CA.
+func withCA(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	_, err := EnsureCA(dir)
+	require.NoError(t, err)
+	return dir
+}
+
 // helperEnv makes the test binary act as one more process that starts on the directory it names.
 const helperEnv = "TRUNKLINE_PKI_HELPER_DIR"
 
@@ -125,9 +134,7 @@ func TestIssueKeepsAGoodCertificateAndReplacesOthers(t *testing.T) {
 }
 
 func TestCheckBroker(t *testing.T) {
-	dir := t.TempDir()
-	_, err := EnsureCA(dir)
-	require.NoError(t, err)
+	dir := withCA(t)
 	f, err := Issue(dir, BrokerName(7), nil, Peer)
 	require.NoError(t, err)
 	require.NoError(t, CheckBroker(leafOf(t, f), 7, true))
@@ -139,9 +146,7 @@ func TestCheckBroker(t *testing.T) {
 }
 
 func TestSourceFollowsChangedFilesAndKeepsGoodOnes(t *testing.T) {
-	dir := t.TempDir()
-	_, err := EnsureCA(dir)
-	require.NoError(t, err)
+	dir := withCA(t)
 	f, err := Issue(dir, "b", []string{"localhost"}, Peer)
 	require.NoError(t, err)
 	s, err := NewSource(SourceConfig{Files: f})
@@ -177,9 +182,7 @@ func TestSourceFollowsChangedFilesAndKeepsGoodOnes(t *testing.T) {
 
 // TestFilesWithAByteOrderMark: Windows editors put one before the first certificate.
 func TestFilesWithAByteOrderMark(t *testing.T) {
-	dir := t.TempDir()
-	_, err := EnsureCA(dir)
-	require.NoError(t, err)
+	dir := withCA(t)
 	f, err := Issue(dir, "b", []string{"localhost"}, Peer)
 	require.NoError(t, err)
 	for _, file := range []string{f.CA, f.Cert} {
@@ -191,12 +194,9 @@ func TestFilesWithAByteOrderMark(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// Certificates that were made while a clock was a month ahead are good when it is right again; those of a later year are made anew.
 // TestSourceTakesFilesThatBecameUsable although they look the same: the new owner of a file, say, shows neither in its size nor its time.
 func TestSourceTakesFilesThatBecameUsable(t *testing.T) {
-	dir := t.TempDir()
-	_, err := EnsureCA(dir)
-	require.NoError(t, err)
+	dir := withCA(t)
 	f, err := Issue(dir, "b", []string{"localhost"}, Peer)
 	require.NoError(t, err)
 	s, err := NewSource(SourceConfig{Files: f})
@@ -220,6 +220,7 @@ func TestSourceTakesFilesThatBecameUsable(t *testing.T) {
 	require.Eventually(t, func() bool { return serial().Cmp(old) != 0 }, 10*time.Second, time.Millisecond)
 }
 
+// Certificates that were made while a clock was a month ahead are good when it is right again; those of a later year are made anew.
 func TestCertificatesOfAClockThatWasAhead(t *testing.T) {
 	now := time.Now()
 	for _, ahead := range []time.Duration{30 * 24 * time.Hour, 2 * leafLife} {
@@ -286,9 +287,7 @@ func TestSourceRenews(t *testing.T) {
 
 // What is valid is judged by the time that the source follows, not by the wall clock.
 func TestSourceFollowsATime(t *testing.T) {
-	dir := t.TempDir()
-	_, err := EnsureCA(dir)
-	require.NoError(t, err)
+	dir := withCA(t)
 	f, err := Issue(dir, "b", nil, Peer)
 	require.NoError(t, err)
 	renewed := 0
@@ -358,9 +357,7 @@ func handshake(t *testing.T, server, client *Source, name string) error {
 }
 
 func TestPublicConfig(t *testing.T) {
-	dir := t.TempDir()
-	_, err := EnsureCA(dir)
-	require.NoError(t, err)
+	dir := withCA(t)
 	f, err := Issue(dir, "quic", []string{"localhost"}, Server)
 	require.NoError(t, err)
 	s, err := NewSource(SourceConfig{Files: f})

@@ -42,8 +42,7 @@ func (s *Source) verify(shown []*x509.Certificate, usage x509.ExtKeyUsage, name 
 
 // Expired returns the certificate whose end is why a handshake failed here, nil if there was another reason.
 func Expired(err error) *x509.Certificate {
-	var invalid x509.CertificateInvalidError
-	if errors.As(err, &invalid) && invalid.Reason == x509.Expired && invalid.Cert != nil && time.Now().After(invalid.Cert.NotAfter) {
+	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired && invalid.Cert != nil && time.Now().After(invalid.Cert.NotAfter) {
 		return invalid.Cert
 	}
 	return nil

@@ -59,9 +59,7 @@ func TestBrokersOutliveTheirAuthority(t *testing.T) {
 
 // TestSourceKeepsACertificateThatOthersTake when its files are changed for one that they would refuse.
 func TestSourceKeepsACertificateThatOthersTake(t *testing.T) {
-	dir := t.TempDir()
-	_, err := EnsureCA(dir)
-	require.NoError(t, err)
+	dir := withCA(t)
 	f, err := Issue(dir, BrokerName(1), nil, Peer)
 	require.NoError(t, err)
 	s, err := NewSource(SourceConfig{Files: f, Broker: 1})

@@ -1,8 +1,12 @@
 package storefs
 
 import (
+	"errors"
 	"io/fs"
 	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
 )
 
 // Modes of what OS creates: readable by the owner's group, nobody else; records are private.
@@ -69,4 +73,40 @@ func lengthen(f *os.File, size int64) error {
 		return err
 	}
 	return f.Truncate(size)
+}
+
+// TotalBytes returns the size of the file system that holds dir.
+func TotalBytes(dir string) (uint64, error) {
+	st, err := statfs(dir)
+	return st.Blocks * uint64(st.Bsize), err
+}
+
+// FreeBytes returns how many bytes an ordinary user may still write to the file system that holds dir.
+func FreeBytes(dir string) (uint64, error) {
+	st, err := statfs(dir)
+	return uint64(st.Bavail) * uint64(st.Bsize), err //nolint:unconvert // it is signed on FreeBSD
+}
+
+func statfs(dir string) (st unix.Statfs_t, err error) {
+	if err := unix.Statfs(dir, &st); err != nil {
+		return unix.Statfs_t{}, &os.PathError{Op: "statfs", Path: dir, Err: err}
+	}
+	return st, nil
+}
+
+// ReplaceFile is WriteFileAtomic for a file that needs a mode of its own, as secrets do. Only one may write the path at a time.
+func ReplaceFile(path string, data []byte, mode fs.FileMode) error {
+	tmp := path + ".tmp"
+	f, err := os.OpenFile(tmp, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, mode)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(data)
+	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	if err := os.Rename(tmp, path); err != nil {
+		return err
+	}
+	return OS.SyncDir(filepath.Dir(path))
 }

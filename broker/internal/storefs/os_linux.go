@@ -53,21 +53,3 @@ func reserve(f *os.File, size int64) error {
 	}
 	return lengthen(f, size)
 }
-
-// TotalBytes returns the size of the file system that holds dir.
-func TotalBytes(dir string) (uint64, error) {
-	var st unix.Statfs_t
-	if err := unix.Statfs(dir, &st); err != nil {
-		return 0, &os.PathError{Op: "statfs", Path: dir, Err: err}
-	}
-	return st.Blocks * uint64(st.Bsize), nil
-}
-
-// FreeBytes returns how many bytes an ordinary user may still write to the file system that holds dir.
-func FreeBytes(dir string) (uint64, error) {
-	var st unix.Statfs_t
-	if err := unix.Statfs(dir, &st); err != nil {
-		return 0, &os.PathError{Op: "statfs", Path: dir, Err: err}
-	}
-	return st.Bavail * uint64(st.Bsize), nil
-}
