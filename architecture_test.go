@@ -30,13 +30,13 @@ var allowed = []struct {
 	{"client/internal/fakebroker", []string{"protocol", "client", "internal/ports", "internal/state"}}, // tests only
 	{"client", []string{"protocol", "client", "internal/textfile"}},
 	{"internal/state", []string{"protocol"}},
-	{"broker", []string{"protocol", "broker", "internal/state", "internal/textfile", "internal/bytesize"}},
-	{"bench/cluster", []string{"internal/ports"}}, // the operator's tool has it in it
-	{"bench", []string{"protocol", "client", "bench", "internal/ports"}},
+	{"broker", []string{"protocol", "broker", "internal/state", "internal/textfile", "internal/bytesize", "internal/wait"}},
+	{"bench/cluster", []string{"internal/ports", "internal/wait"}}, // the operator's tool has it in it
+	{"bench", []string{"protocol", "client", "bench", "internal/ports", "internal/wait"}},
 	// Whoever installs the operator's tool gets neither a broker nor benchmarks with it.
-	{"cmd/trunkline", []string{"protocol", "client", "bench/cluster", "cmd/internal", "internal/textfile", "internal/bytesize"}},
+	{"cmd/trunkline", []string{"protocol", "client", "bench/cluster", "cmd/internal", "internal/textfile", "internal/bytesize", "internal/wait"}},
 	{"cmd/internal/program", nil},
-	{"cmd/internal", []string{"protocol", "client", "cmd/internal", "internal/textfile"}},
+	{"cmd/internal", []string{"protocol", "client", "cmd/internal", "internal/textfile", "internal/wait"}},
 	{"cmd", []string{"protocol", "client", "broker", "bench", "cmd", "internal/textfile"}},
 }
 

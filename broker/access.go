@@ -17,6 +17,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/oidc"
 	"github.com/trunkline/trunkline/internal/textfile"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -99,7 +100,7 @@ func (b *Broker) govern() {
 		if im := b.meta.Image(); im.Level >= meta.LevelGoverned {
 			if err := b.governOnce(im, hash[:]); err != nil {
 				b.log.Info("identities are not written yet", "error", err)
-				if !pause(b.ctx, governTry) {
+				if !wait.For(b.ctx, governTry) {
 					return
 				}
 				continue
@@ -170,7 +171,7 @@ func (b *Broker) verifier() (access.Verifier, error) {
 
 // watchProvider keeps the keys of the identity provider up to date.
 func (b *Broker) watchProvider() {
-	for failing := false; b.provider != nil && pause(b.ctx, keysEvery); {
+	for failing := false; b.provider != nil && wait.For(b.ctx, keysEvery); {
 		err := b.provider.Refresh(b.ctx)
 		if err != nil && !failing && b.ctx.Err() == nil {
 			b.log.Warn("the identity provider does not answer; its known keys stay in use", "error", err)
@@ -187,7 +188,7 @@ func (b *Broker) watchTokens() {
 	}
 	last := b.tokens
 	var complained string
-	for pause(b.ctx, tokensEvery) {
+	for wait.For(b.ctx, tokensEvery) {
 		text, err := os.ReadFile(path)
 		if err == nil && string(text) == string(last) {
 			complained = ""

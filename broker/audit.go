@@ -14,6 +14,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/pki"
 	"github.com/trunkline/trunkline/broker/internal/session"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -142,7 +143,7 @@ func (a *audit) run() {
 		if err := a.append(ctx, due, id, epoch); err != nil && ctx.Err() == nil {
 			a.lost.Add(float64(len(due)))
 			a.b.log.Warn("events are in the log alone", "topic", a.b.cfg.Auth.AuditTopic, "events", len(due), "error", err)
-			pause(ctx, auditPause)
+			wait.For(ctx, auditPause)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/liveness"
 	"github.com/trunkline/trunkline/broker/internal/meta"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -66,7 +67,7 @@ func (b *Broker) register() {
 			return
 		}
 		b.log.Info("not registered yet", "error", err)
-		pause(b.ctx, registerPause)
+		wait.For(b.ctx, registerPause)
 	}
 }
 
@@ -190,16 +191,4 @@ func (b *Broker) deadFor(id protocol.BrokerID) time.Duration {
 		return time.Nanosecond
 	}
 	return max(min(time.Since(v.Since), time.Since(v.Missed)), time.Nanosecond)
-}
-
-// pause waits for d. It reports false when ctx ended.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return ctx.Err() == nil
-	}
 }

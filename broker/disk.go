@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trunkline/trunkline/broker/internal/storefs"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 const (
@@ -55,7 +56,7 @@ func (b *Broker) watchDisk() {
 	b.reg.MustRegister(gauge)
 	low := false
 	reserve := uint64(b.cfg.Limits.DiskReserve)
-	for ; b.ctx.Err() == nil; pause(b.ctx, diskCheck) {
+	for ; b.ctx.Err() == nil; wait.For(b.ctx, diskCheck) {
 		free, err := storefs.FreeBytes(b.cfg.DataDir)
 		if err != nil {
 			b.log.Warn("free disk is not known", "error", err)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/pki"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -33,7 +34,7 @@ func (b *Broker) followRevocations() {
 	if b.certs.revoked == nil && b.certs.clients == nil {
 		return
 	}
-	for seen := 0; pause(b.ctx, revokedLook); {
+	for seen := 0; wait.For(b.ctx, revokedLook); {
 		if version := b.certs.revoked.Version() + b.certs.clients.Version(); version != seen {
 			seen = version
 			b.listener.Recheck()
@@ -59,7 +60,7 @@ func (b *Broker) watchCertificates() {
 		}
 		b.warnOfUnnamed()
 		b.expiring.warn(append(b.expiries(), b.shown.expiries()...), b.certs.source.Now())
-		if !pause(b.ctx, look) {
+		if !wait.For(b.ctx, look) {
 			return
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/raftnet"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -53,14 +54,13 @@ func (b *Broker) join(ctx context.Context) error {
 				_, err = b.known.learn(answer.Version, answer.Level, answer.Brokers)
 				return errors.Join(err, b.separate(answer.Certificates))
 			}
-			var refused *protocol.Error
-			if errors.As(err, &refused) && !refused.Code.Retryable() {
+			if refused, ok := errors.AsType[*protocol.Error](err); ok && !refused.Code.Retryable() {
 				return fmt.Errorf("join: %s refuses this broker: %w", addr, err)
 			}
 			b.log.Info("not joined yet", "asked", addr, "error", err)
 			last = err
 		}
-		if !pause(ctx, joinPause) {
+		if !wait.For(ctx, joinPause) {
 			return fmt.Errorf("join: nobody at %v answered as a broker of cluster %q: %w", b.cfg.Join, b.cfg.Cluster, last)
 		}
 	}
@@ -73,8 +73,7 @@ func (b *Broker) joinRequest() ([]byte, error) {
 func (b *Broker) askToJoin(ctx context.Context, addr string, request []byte) (*joinAnswer, error) {
 	text, _, err := b.net.Join(ctx, addr, request)
 	if err != nil {
-		var reject *raftnet.Reject
-		if errors.As(err, &reject) && !reject.Code.Retryable() {
+		if reject, ok := errors.AsType[*raftnet.Reject](err); ok && !reject.Code.Retryable() {
 			return nil, protocol.Errorf(protocol.CodeInvalidConfig, "%s", reject.Reason)
 		}
 		return nil, err
@@ -94,8 +93,7 @@ func (b *Broker) onJoin(ctx context.Context, from raftnet.PeerHello, request []b
 	answer := joinAnswer{}
 	if err := b.admitBroker(ctx, from, request); err != nil {
 		answer.Code, answer.Message = protocol.CodeInternal, err.Error()
-		var coded *protocol.Error
-		if errors.As(err, &coded) {
+		if coded, ok := errors.AsType[*protocol.Error](err); ok {
 			answer.Code, answer.Message = coded.Code, coded.Message
 		}
 	} else {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -78,7 +79,7 @@ func (b *Broker) finaliseFounded() {
 		defer cancel()
 		ctx = limited
 	}
-	for held, awaited := false, false; ctx.Err() == nil; pause(ctx, foundedLook) {
+	for held, awaited := false, false; ctx.Err() == nil; wait.For(ctx, foundedLook) {
 		im, governs := b.meta.Image(), b.toGovern.Load()
 		if im.Level >= meta.LevelGoverned || im.Level > meta.LevelFirst && !governs {
 			return

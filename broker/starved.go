@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 const (
@@ -61,7 +63,7 @@ func (b *Broker) diskStalls() bool {
 func oversleep(ctx context.Context) float64 {
 	began, naps := time.Now(), time.Duration(0)
 	for time.Since(began) < napWindow {
-		if !pause(ctx, nap) {
+		if !wait.For(ctx, nap) {
 			return 0
 		}
 		naps += nap

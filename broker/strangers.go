@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/raftnet"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // A broker whose disk was lost, and whose configuration names no other broker any more, founds a cluster of its own at its next start. To
@@ -75,7 +76,7 @@ func (b *Broker) watchStrangers() {
 				b.log.Error("there are two clusters of this name, and both have topics: stop one of them", "error", err)
 			}
 		}
-		if !pause(b.ctx, askStrangersEvery) {
+		if !wait.For(b.ctx, askStrangersEvery) {
 			return
 		}
 	}

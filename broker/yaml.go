@@ -100,8 +100,7 @@ func (r *yamlReader) read(key string, n *yaml.Node, out reflect.Value) {
 			return
 		}
 		err := n.Decode(out.Addr().Interface())
-		var mismatch *yaml.TypeError
-		if errors.As(err, &mismatch) {
+		if _, ok := errors.AsType[*yaml.TypeError](err); ok {
 			r.wrong(key, n, "%s is not %s", shown(n), wanted(out))
 		} else if err != nil {
 			r.wrong(key, n, "%v", err)

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -124,10 +126,7 @@ func (c *Client) Close(ctx context.Context) error {
 		c.closed = make(chan struct{})
 		defer close(c.closed)
 	}
-	var open []closer
-	for o := range c.open {
-		open = append(open, o)
-	}
+	open := slices.Collect(maps.Keys(c.open))
 	c.mu.Unlock()
 	errs := make([]error, len(open))
 	var wg sync.WaitGroup

@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -43,9 +44,7 @@ type tb interface {
 
 func start(t tb, cfg fakebroker.Config) *fakebroker.Cluster {
 	t.Helper()
-	if cfg.Nodes == 0 {
-		cfg.Nodes = 3
-	}
+	cfg.Nodes = cmp.Or(cfg.Nodes, 3)
 	c, err := fakebroker.New(cfg)
 	require.NoError(t, err)
 	t.Cleanup(c.Close)

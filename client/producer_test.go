@@ -596,8 +596,7 @@ func TestCloseFails(t *testing.T) {
 	publish(t, p, 0, 0, 1)
 	var outcomes []client.Outcome
 	note := func(_ client.Receipt, err error) {
-		var pe *client.PublishError
-		if errors.As(err, &pe) && errors.Is(err, client.ErrClosed) {
+		if pe, ok := errors.AsType[*client.PublishError](err); ok && errors.Is(err, client.ErrClosed) {
 			outcomes = append(outcomes, pe.Outcome)
 		}
 	}

@@ -96,14 +96,18 @@ func (x *tally) requireOnce(t testing.TB) {
 	}
 }
 
-// TestWorkersShareMessages: each message goes to one worker, and none comes again once it is done.
-func TestWorkersShareMessages(t *testing.T) {
+func TestWorkersShareMessages(t *testing.T) { requireShared(t, 4, client.WithConcurrency(3)) }
+
+func TestHundredsOfWorkers(t *testing.T) { requireShared(t, 200, client.WithPrefetch(0)) }
+
+// requireShared: each message goes to one worker, and none comes again once it is done.
+func requireShared(t *testing.T, workers int, opt client.WorkerOption) {
 	fc, c := works(t, fakebroker.Config{}, 3, 200)
 	got := newTally(600)
 	ctx, stop := context.WithCancel(within(t))
 	ended := make(chan error)
-	for range 4 {
-		w := worker(t, c, client.WithConcurrency(3))
+	for range workers {
+		w := worker(t, c, opt)
 		go func() {
 			ended <- w.Run(ctx, func(_ context.Context, j *client.Job) error {
 				got.add(j)
@@ -113,7 +117,7 @@ func TestWorkersShareMessages(t *testing.T) {
 	}
 	got.wait(t)
 	stop()
-	for range 4 {
+	for range workers {
 		require.NoError(t, <-ended)
 	}
 	got.requireOnce(t)
@@ -380,32 +384,6 @@ func TestPoliciesThatCannotWork(t *testing.T) {
 	} {
 		_, err := c.Worker(within(t), "jobs", "dispatch", client.WithPolicy(p))
 		require.ErrorContains(t, err, want)
-	}
-}
-
-// TestHundredsOfWorkers share what comes.
-func TestHundredsOfWorkers(t *testing.T) {
-	fc, c := works(t, fakebroker.Config{}, 3, 200)
-	got := newTally(600)
-	ctx, stop := context.WithCancel(within(t))
-	ended := make(chan error)
-	for range 200 {
-		w := worker(t, c, client.WithPrefetch(0))
-		go func() {
-			ended <- w.Run(ctx, func(_ context.Context, j *client.Job) error {
-				got.add(j)
-				return nil
-			})
-		}()
-	}
-	got.wait(t)
-	stop()
-	for range 200 {
-		require.NoError(t, <-ended)
-	}
-	got.requireOnce(t)
-	for p := range protocol.Partition(3) {
-		requireDone(t, fc, p, 200)
 	}
 }
 

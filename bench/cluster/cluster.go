@@ -9,6 +9,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // MaxBrokers bounds a local cluster.
@@ -300,13 +302,9 @@ func (c *Cluster) end(ctx context.Context, id int, sig syscall.Signal, limit tim
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
 	for alive(b.PID, b.StartTime) {
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, 2*time.Millisecond) {
 			return fmt.Errorf("broker %d (pid %d) still runs after %v: %w", id, b.PID, sig, ctx.Err())
-		case <-tick.C:
 		}
 	}
 	return nil

@@ -19,10 +19,8 @@ func (c *Cluster) ended(cmd *exec.Cmd) {
 // Exit returns how the process pid of broker id ended. It is known only of processes that this Cluster started, a moment after
 // they are gone, and until the broker's next one ends.
 func (c *Cluster) Exit(id, pid int) (*os.ProcessState, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	state := c.exits[c.brokerDir(id)]
-	if state == nil || state.Pid() != pid {
+	state, err := c.LastExit(id)
+	if err != nil || state.Pid() != pid {
 		return nil, fmt.Errorf("how broker %d (pid %d) ended is not known", id, pid)
 	}
 	return state, nil

@@ -17,6 +17,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // ErrEndedAtOnce says that a broker's process was gone before it could be looked at.
@@ -134,8 +136,6 @@ func (c *Cluster) WaitReady(ctx context.Context, id int) error {
 	if err != nil {
 		return err
 	}
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
 	for {
 		last := ready(ctx, b.Admin)
 		if last == nil {
@@ -144,10 +144,8 @@ func (c *Cluster) WaitReady(ctx context.Context, id int) error {
 		if now, err := c.Broker(id); err == nil && now.PID == 0 {
 			return fmt.Errorf("broker %d ended while starting: %s", id, c.lastLine(id))
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, 20*time.Millisecond) {
 			return fmt.Errorf("broker %d is not ready (%w): %w; last log line: %s", id, last, ctx.Err(), c.lastLine(id))
-		case <-tick.C:
 		}
 	}
 }

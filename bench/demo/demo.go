@@ -13,6 +13,7 @@ import (
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/trial"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // Options say what to do. Zero fields take the defaults of WithDefaults.
@@ -153,10 +154,8 @@ func (r *run) injectFaults(ctx context.Context, t *trial.Trial) ([]trial.Kill, e
 			k.Pause.Round(100*time.Microsecond))
 	}
 	for {
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, trial.Settle) {
 			return kills, ctx.Err()
-		case <-time.After(trial.Settle):
 		}
 		if t.Sent() >= len(r.input.lines) {
 			return kills, nil

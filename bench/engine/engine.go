@@ -11,6 +11,7 @@ import (
 	"github.com/trunkline/trunkline/bench/results"
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/bench/workload"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // Options say how to run a workload.
@@ -253,10 +254,5 @@ func (r *run) finish(ctx context.Context, ph *publishing) error {
 
 // sleepUntil sleeps until a time of the run, or until ctx ends.
 func (r *run) sleepUntil(ctx context.Context, t time.Duration) {
-	timer := time.NewTimer(t - r.now())
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-	case <-timer.C:
-	}
+	wait.For(ctx, t-r.now())
 }

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -161,9 +162,7 @@ type fakeProducer struct {
 
 func (f *fake) Producer(_ context.Context, o driver.ProducerOptions) (driver.Producer, error) {
 	most := o.MaxInFlight
-	if most == 0 {
-		most = 1000
-	}
+	most = cmp.Or(most, 1000)
 	p := &fakeProducer{f: f, t: f.topic(o.Topic), queue: make(chan *driver.Message, most)}
 	p.wg.Go(func() {
 		for m := range p.queue {

@@ -8,10 +8,12 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 const (
@@ -81,8 +83,8 @@ func (b *Bed) Close(keep bool) error {
 	return errors.Join(append(errs, os.RemoveAll(b.dir))...)
 }
 
-// Connect connects to the cluster of a context file.
-func Connect(ctx context.Context, contextFile, name string) (*client.Client, error) {
+// Connect connects to the cluster of a context file. More options come after those of the file.
+func Connect(ctx context.Context, contextFile, name string, more ...client.Option) (*client.Client, error) {
 	cf, err := client.LoadContext(contextFile)
 	if err != nil {
 		return nil, err
@@ -91,17 +93,11 @@ func Connect(ctx context.Context, contextFile, name string) (*client.Client, err
 	if err != nil {
 		return nil, err
 	}
-	return client.Connect(ctx, cf.Brokers, append(opts, client.WithName(name))...)
+	return client.Connect(ctx, cf.Brokers, slices.Concat(opts, []client.Option{client.WithName(name)}, more)...)
 }
 
 // Sleep waits for d, or returns the error of ctx when that ends first.
 func Sleep(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-timer.C:
-		return nil
-	}
+	wait.For(ctx, d)
+	return ctx.Err()
 }

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -53,9 +54,7 @@ func Import(ctx context.Context, c *client.Client, dir string, o ImportOptions) 
 			return nil, fmt.Errorf("import: nothing was written: %w", err)
 		}
 	}
-	if o.Topic == "" {
-		o.Topic = m.Topic.Name
-	}
+	o.Topic = cmp.Or(o.Topic, m.Topic.Name)
 	result, err := imports(ctx, c, m, dir, o)
 	if err != nil {
 		return nil, fmt.Errorf("import %s into topic %q: %w", dir, o.Topic, err)

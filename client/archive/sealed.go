@@ -122,8 +122,7 @@ func readBounded(path, format string, v any, most int) error {
 // damagedJSON says where JSON ends to be JSON.
 func damagedJSON(path string, err error) error {
 	d := &DamageError{File: path, Err: err}
-	var syntax *json.SyntaxError
-	if errors.As(err, &syntax) {
+	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
 		d.Byte = max(0, syntax.Offset-1)
 	}
 	return d

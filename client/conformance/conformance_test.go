@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -115,9 +116,7 @@ func play(t *testing.T, how string, o options) (int, string) {
 	t.Setenv(subject, how)
 	t.Setenv("QUIC_GO_DISABLE_RECEIVE_BUFFER_WARNING", "true")
 	o.parallel = 8
-	if o.patience == 0 {
-		o.patience = patience
-	}
+	o.patience = cmp.Or(o.patience, patience)
 	var out strings.Builder
 	failed, err := run(t.Context(), &out, o, []string{os.Args[0]})
 	require.NoError(t, err)

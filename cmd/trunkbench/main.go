@@ -2,6 +2,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -51,9 +52,7 @@ func demoCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if o.Binary == "" {
-				o.Binary = filepath.Join(filepath.Dir(self), "trunklined")
-			}
+			o.Binary = cmp.Or(o.Binary, filepath.Join(filepath.Dir(self), "trunklined"))
 			o.Progress = cmd.ErrOrStderr()
 			res, err := demo.Run(cmd.Context(), o)
 			if err != nil {

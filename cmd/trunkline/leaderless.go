@@ -11,6 +11,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -59,8 +60,8 @@ func unled(p client.PartitionDescription) string {
 // watchLeaders writes a line for each partition whose records do not come because nobody leads it, until ctx ends.
 func watchLeaders(ctx context.Context, a *client.Admin, topic string, complaints io.Writer) {
 	said := map[protocol.Partition]string{}
-	for wait := lookAfter; ; wait = lookEvery {
-		if !sleep(ctx, wait) {
+	for pause := lookAfter; ; pause = lookEvery {
+		if !wait.For(ctx, pause) {
 			return
 		}
 		first, err := leaderless(ctx, a, topic)
@@ -68,7 +69,7 @@ func watchLeaders(ctx context.Context, a *client.Admin, topic string, complaints
 			clear(said)
 			continue
 		}
-		if !sleep(ctx, confirmAfter) {
+		if !wait.For(ctx, confirmAfter) {
 			return
 		}
 		still, err := leaderless(ctx, a, topic)
@@ -81,15 +82,6 @@ func watchLeaders(ctx context.Context, a *client.Admin, topic string, complaints
 			}
 		}
 		said = still
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
 	}
 }
 

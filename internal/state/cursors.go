@@ -2,6 +2,7 @@ package state
 
 import (
 	"encoding/binary"
+	"maps"
 	"slices"
 
 	"github.com/trunkline/trunkline/protocol"
@@ -52,12 +53,7 @@ func newCursorTable(limit int) cursorTable {
 
 // names returns the names of all subscriptions in order.
 func (t *cursorTable) names() []string {
-	names := make([]string, 0, len(t.byName))
-	for n := range t.byName {
-		names = append(names, n)
-	}
-	slices.Sort(names)
-	return names
+	return slices.Sorted(maps.Keys(t.byName))
 }
 
 // Cursor returns the cursor of a subscription.

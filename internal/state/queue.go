@@ -118,9 +118,6 @@ func (q *Queue) Ended() (n uint64) {
 	return n
 }
 
-// Scattered returns in how many pieces the final messages above Floor lie.
-func (q *Queue) Scattered() int { return len(q.final) }
-
 // Reason returns why a message was rejected, in the words of the worker.
 func (q *Queue) Reason(o protocol.Offset) string { return q.reasons[o] }
 

@@ -1,6 +1,7 @@
 package inproc
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -72,15 +73,9 @@ func newCluster(t *testing.T, seed uint64, opts options) *cluster {
 		seed = n
 	}
 	t.Logf("again: TRUNKLINE_SEED=%d go test -run '%s$' ./broker/internal/inproc", seed, t.Name())
-	if opts.segmentBytes == 0 {
-		opts.segmentBytes = 32 << 10
-	}
-	if opts.tick == 0 {
-		opts.tick = tick
-	}
-	if opts.compactEntries == 0 {
-		opts.compactEntries = 1 << 40
-	}
+	opts.segmentBytes = cmp.Or(opts.segmentBytes, 32<<10)
+	opts.tick = cmp.Or(opts.tick, tick)
+	opts.compactEntries = cmp.Or(opts.compactEntries, 1<<40)
 	c := &cluster{
 		t: t, seed: seed, random: rand.New(rand.NewPCG(seed, 1)), opts: opts, net: newNetwork(brokers, seed),
 		clocks: map[protocol.BrokerID]*clock{}, lives: map[protocol.BrokerID]*life{}, onChunk: func(*life, pb.Chunk) {},

@@ -3,7 +3,9 @@ package inproc
 import (
 	"context"
 	"errors"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -97,11 +99,7 @@ func (n *network) set(w weather, links ...direction) {
 }
 
 func (n *network) all() []direction {
-	var out []direction
-	for d := range n.links {
-		out = append(out, d)
-	}
-	return out
+	return slices.Collect(maps.Keys(n.links))
 }
 
 // into and outOf are the links to and from a broker.

@@ -1,6 +1,7 @@
 package liveness
 
 import (
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -268,12 +269,7 @@ func (p *planner) way(c *claim) (most time.Duration) {
 
 // act goes through the claims in the order of shards.
 func (p *planner) act(now time.Time) (next time.Time) {
-	ids := make([]uint64, 0, len(p.claims))
-	for id := range p.claims {
-		ids = append(ids, id)
-	}
-	slices.Sort(ids)
-	for _, id := range ids {
+	for _, id := range slices.Sorted(maps.Keys(p.claims)) {
 		c := p.claims[id]
 		leader, term, ok := p.shards.Leader(id)
 		if done, by := p.settled(c, leader, term, ok); done {

@@ -1,7 +1,9 @@
 package liveness
 
 import (
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -32,10 +34,7 @@ func (j *fakeJudge) roundTrip(protocol.BrokerID) time.Duration { return j.far }
 func (j *fakeJudge) HearsMajority([]protocol.BrokerID) bool    { return !j.minority }
 func (j *fakeJudge) candidate(b protocol.BrokerID) bool        { return !j.weak[b] && j.bad[b] == "" }
 func (j *fakeJudge) troubled() (out []protocol.BrokerID) {
-	for b := range j.bad {
-		out = append(out, b)
-	}
-	return out
+	return slices.Collect(maps.Keys(j.bad))
 }
 
 // fakeShards is the Raft of one broker.

@@ -47,7 +47,7 @@ func TestNewPartitionsAvoidLostBrokers(t *testing.T) {
 	calls, err := s.CreateTopic(t.Context(), wire.CreateTopic{Name: "calls", Partitions: 8, Replicas: 3})
 	require.NoError(t, err)
 	require.Zero(t, on(calls, 4, 5))
-	calls, err = s.AlterTopic(t.Context(), wire.AlterTopic{Name: "calls", Partitions: ptr(uint32(12))})
+	calls, err = s.AlterTopic(t.Context(), wire.AlterTopic{Name: "calls", Partitions: new(uint32(12))})
 	require.NoError(t, err)
 	require.Zero(t, on(calls, 4, 5))
 

@@ -25,8 +25,8 @@ func sampleCommands() []*command {
 		{create: &wire.CreateTopic{Name: "orders", Partitions: 8, Replicas: 3, RequestID: 1 << 60,
 			Config: wire.TopicConfig{RetentionMillis: 1000, RetentionBytes: 1 << 40, SegmentBytes: 1 << 20}}},
 		{remove: &removeTopic{request: 7, DeleteTopic: wire.DeleteTopic{Name: "orders", ID: 9}}},
-		{alter: &alterTopic{request: 8, AlterTopic: wire.AlterTopic{Name: "orders", Partitions: ptr(uint32(16)),
-			RetentionBytes: ptr(uint64(0)), Replicas: ptr(uint32(3))}}},
+		{alter: &alterTopic{request: 8, AlterTopic: wire.AlterTopic{Name: "orders", Partitions: new(uint32(16)),
+			RetentionBytes: new(uint64(0)), Replicas: new(uint32(3))}}},
 		{producer: &initProducer{nonce: 5, name: "billing"}},
 		{broker: zoned},
 		{state: &setState{request: 9, broker: 3, from: Active, to: Drained}},
@@ -38,7 +38,7 @@ func sampleCommands() []*command {
 		{step: &moveStep{kind: kindUndoneMove, id: 7}},
 		{prefer: &preferLeader{request: 11, tp: protocol.TopicPartition{Topic: 2, Partition: 1}, broker: 3}},
 		{create: &wire.CreateTopic{Name: "a", Partitions: 1, Replicas: 3}, avoid: []protocol.BrokerID{4, 300}},
-		{alter: &alterTopic{request: 8, AlterTopic: wire.AlterTopic{Name: "a", Partitions: ptr(uint32(2))}}, avoid: []protocol.BrokerID{4}},
+		{alter: &alterTopic{request: 8, AlterTopic: wire.AlterTopic{Name: "a", Partitions: new(uint32(2))}}, avoid: []protocol.BrokerID{4}},
 		{identity: &setIdentity{request: 12, name: "billing", revision: 40, encoded: []byte{0x91, 0xa1, 'b'}}},
 		{access: &switchAccess{on: true}},
 		{access: &switchAccess{on: true, founding: true}},
@@ -301,4 +301,21 @@ func TestADeletedIdentityIsACommand(t *testing.T) {
 	got, err := decodeCommand((&command{identity: &setIdentity{request: 1, name: "gone", revision: 2}}).encode())
 	require.NoError(t, err)
 	require.Empty(t, got.identity.encoded)
+}
+
+// throughGolden requires that the snapshot of a state is a file, and returns what is loaded from that. A missing file is written.
+func throughGolden(t *testing.T, name string, s *state) *state {
+	t.Helper()
+	var now bytes.Buffer
+	require.NoError(t, saveSnapshot(&now, s, nil))
+	golden, err := os.ReadFile(name)
+	if errors.Is(err, os.ErrNotExist) {
+		require.NoError(t, os.WriteFile(name, now.Bytes(), 0o644))
+		t.Fatalf("%s was missing; it is written now", name)
+	}
+	require.NoError(t, err)
+	require.Equal(t, golden, now.Bytes())
+	got, err := loadSnapshot(bytes.NewReader(golden), nil)
+	require.NoError(t, err)
+	return got
 }

@@ -3,8 +3,6 @@ package meta
 import (
 	"bytes"
 	"encoding/hex"
-	"errors"
-	"os"
 	"testing"
 
 	"github.com/lni/dragonboat/v4/statemachine"
@@ -129,19 +127,8 @@ func statedState(t *testing.T) *state {
 
 // The file is made by removing it and running the test, as that of TestSnapshotGolden.
 func TestStatedSnapshotGolden(t *testing.T) {
-	const name = "testdata/snapshot.v3"
 	s := statedState(t)
-	var now bytes.Buffer
-	require.NoError(t, saveSnapshot(&now, s, nil))
-	golden, err := os.ReadFile(name)
-	if errors.Is(err, os.ErrNotExist) {
-		require.NoError(t, os.WriteFile(name, now.Bytes(), 0o644))
-		t.Fatalf("%s was missing; it is written now", name)
-	}
-	require.NoError(t, err)
-	require.Equal(t, golden, now.Bytes())
-	got, err := loadSnapshot(bytes.NewReader(golden), nil)
-	require.NoError(t, err)
+	got := throughGolden(t, "testdata/snapshot.v3", s)
 	require.Equal(t, s, got)
 }
 

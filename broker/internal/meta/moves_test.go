@@ -148,7 +148,7 @@ func drawMembership(t *rapid.T, s *state, request uint64) *command {
 		if rapid.IntRange(0, 3).Draw(t, "delete") == 0 {
 			return &command{remove: &removeTopic{request, wire.DeleteTopic{Name: "a"}}}
 		}
-		return &command{alter: &alterTopic{request, wire.AlterTopic{Name: "a", Replicas: ptr(rapid.Uint32Range(1, 4).Draw(t, "replicas"))}}}
+		return &command{alter: &alterTopic{request, wire.AlterTopic{Name: "a", Replicas: new(rapid.Uint32Range(1, 4).Draw(t, "replicas"))}}}
 	case 3:
 		to := rapid.SampledFrom([]BrokerState{Active, Active, Drained, Leaving, Leaving}).Draw(t, "to")
 		if to == Leaving && rapid.Bool().Draw(t, "idle") {
@@ -342,16 +342,16 @@ func TestAlterReplicas(t *testing.T) {
 		a.Name = "orders"
 		return s.apply(&command{alter: &alterTopic{AlterTopic: a}})
 	}
-	require.Equal(t, protocol.CodeTooManyReplicas, alter(wire.AlterTopic{Replicas: ptr(uint32(5))}).code)
-	require.Contains(t, alter(wire.AlterTopic{Replicas: ptr(uint32(0))}).message, "replicas is 0")
-	require.Zero(t, alter(wire.AlterTopic{Replicas: ptr(uint32(2)), Partitions: ptr(uint32(3))}).code)
+	require.Equal(t, protocol.CodeTooManyReplicas, alter(wire.AlterTopic{Replicas: new(uint32(5))}).code)
+	require.Contains(t, alter(wire.AlterTopic{Replicas: new(uint32(0))}).message, "replicas is 0")
+	require.Zero(t, alter(wire.AlterTopic{Replicas: new(uint32(2)), Partitions: new(uint32(3))}).code)
 	topic, _ := s.image.TopicNamed("orders")
 	require.Equal(t, 2, topic.Replicas)
 	require.Len(t, topic.Partitions[0].Replicas, 3, "what there is follows by moves")
 	require.Len(t, topic.Partitions[2].Replicas, 2)
 	require.EqualValues(t, 2, topic.Info().Replicas)
 	require.Zero(t, s.apply(&command{state: &setState{broker: 4, to: Drained}}).code)
-	require.Equal(t, protocol.CodeTooManyReplicas, alter(wire.AlterTopic{Replicas: ptr(uint32(4))}).code)
+	require.Equal(t, protocol.CodeTooManyReplicas, alter(wire.AlterTopic{Replicas: new(uint32(4))}).code)
 	require.Contains(t, s.apply(create("x", 1, 4, 9)).message, "make drained ones active")
 }
 

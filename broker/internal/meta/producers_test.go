@@ -3,9 +3,7 @@ package meta
 import (
 	"bytes"
 	"encoding/hex"
-	"errors"
 	"fmt"
-	"os"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -32,22 +30,11 @@ func TestProducerGolden(t *testing.T) {
 
 // TestOpenedSnapshotGolden: the file is made by removing it and running the test, as that of TestSnapshotGolden.
 func TestOpenedSnapshotGolden(t *testing.T) {
-	const name = "testdata/snapshot.v4"
 	s := statedState(t)
 	require.Zero(t, s.apply(&command{producer: &initProducer{name: "before"}}).code)
 	require.Zero(t, s.apply(raise(LevelOpened, word(1, 1, 4), word(2, 1, 4))).code)
 	require.Zero(t, s.apply(opened("billing", 1000, 0)).code)
-	var now bytes.Buffer
-	require.NoError(t, saveSnapshot(&now, s, nil))
-	golden, err := os.ReadFile(name)
-	if errors.Is(err, os.ErrNotExist) {
-		require.NoError(t, os.WriteFile(name, now.Bytes(), 0o644))
-		t.Fatalf("%s was missing; it is written now", name)
-	}
-	require.NoError(t, err)
-	require.Equal(t, golden, now.Bytes())
-	got, err := loadSnapshot(bytes.NewReader(golden), nil)
-	require.NoError(t, err)
+	got := throughGolden(t, "testdata/snapshot.v4", s)
 	require.Equal(t, s.producers, got.producers)
 	require.EqualValues(t, 1000, got.producers["before"].opened, "it was dated by the first one opened after")
 }

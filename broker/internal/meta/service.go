@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -170,7 +171,7 @@ func (s *Service) Sync(ctx context.Context) error {
 				return nil
 			}
 		}
-		if !sleep(ctx, pause) {
+		if !wait.For(ctx, pause) {
 			return protocol.Errorf(protocol.CodeUnavailable, "wait for current metadata: %v", errors.Join(ctx.Err(), err))
 		}
 	}
@@ -232,7 +233,7 @@ func (s *Service) propose(ctx context.Context, cmd []byte) (result, error) {
 		if !errors.Is(err, ErrNotProposed) {
 			maybe = true
 		}
-		if !sleep(ctx, pause) {
+		if !wait.For(ctx, pause) {
 			return result{}, s.gaveUp(maybe, last)
 		}
 		s.metrics.retries.Inc()
@@ -275,17 +276,5 @@ func (s *Service) visible(ctx context.Context, version uint64) error {
 		case <-ctx.Done():
 			return protocol.Errorf(protocol.CodeTimeout, "the metadata change is committed, but not visible on this broker yet")
 		}
-	}
-}
-
-// sleep waits for about d, at random so that brokers do not retry in step. It reports false when ctx ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d/2 + rand.N(d))
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
 	}
 }

@@ -150,7 +150,7 @@ func TestServiceOverALossyShard(t *testing.T) {
 				require.True(t, ok)
 				require.Same(t, topic, got)
 
-				altered, err := s.AlterTopic(ctx, wire.AlterTopic{Name: name, Partitions: ptr(uint32(5))})
+				altered, err := s.AlterTopic(ctx, wire.AlterTopic{Name: name, Partitions: new(uint32(5))})
 				require.NoError(t, err)
 				require.Len(t, altered.Partitions, 5)
 				if i%3 == 0 {
@@ -351,7 +351,7 @@ func TestServiceRefusals(t *testing.T) {
 		shard.leader = 0
 		_, err = s.CreateTopic(ctx, wire.CreateTopic{Name: "..", Partitions: 1, Replicas: 1})
 		require.ErrorIs(t, err, protocol.Errorf(protocol.CodeInvalidName, ""))
-		_, err = s.AlterTopic(ctx, wire.AlterTopic{Name: "a", RetentionMillis: ptr(uint64(1) << 62)})
+		_, err = s.AlterTopic(ctx, wire.AlterTopic{Name: "a", RetentionMillis: new(uint64(1) << 62)})
 		require.ErrorIs(t, err, protocol.Errorf(protocol.CodeInvalidConfig, ""))
 		_, err = s.DeleteTopic(ctx, wire.DeleteTopic{})
 		require.Error(t, err)
@@ -422,7 +422,7 @@ func TestView(t *testing.T) {
 		require.NoError(t, err)
 		_, err = v.CreateTopic(ctx, wire.CreateTopic{Name: "a", Partitions: 1, Replicas: 3})
 		require.NoError(t, err)
-		grown, err := v.AlterTopic(ctx, wire.AlterTopic{Name: "b", Partitions: ptr(uint32(4))})
+		grown, err := v.AlterTopic(ctx, wire.AlterTopic{Name: "b", Partitions: new(uint32(4))})
 		require.NoError(t, err)
 		require.Len(t, grown.Partitions, 4)
 		require.Equal(t, info.Partitions, grown.Partitions[:3])

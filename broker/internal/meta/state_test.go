@@ -12,8 +12,6 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-func ptr[T any](v T) *T { return &v }
-
 func testBroker(id int) *Broker {
 	b := &Broker{
 		ID: protocol.BrokerID(id), Listen: fmt.Sprintf("h%d:7400", id), Admin: fmt.Sprintf("h%d:7402", id),
@@ -173,10 +171,10 @@ func drawCommand(t *rapid.T, request uint64) *command {
 	case 2:
 		a := &alterTopic{request: request, AlterTopic: wire.AlterTopic{Name: name}}
 		if rapid.Bool().Draw(t, "grow") {
-			a.Partitions = ptr(rapid.Uint32Range(1, 12).Draw(t, "partitions"))
+			a.Partitions = new(rapid.Uint32Range(1, 12).Draw(t, "partitions"))
 		}
 		if rapid.Bool().Draw(t, "retain") {
-			a.RetentionMillis = ptr(rapid.Uint64Range(0, 5).Draw(t, "retention"))
+			a.RetentionMillis = new(rapid.Uint64Range(0, 5).Draw(t, "retention"))
 		}
 		return &command{alter: a}
 	}
@@ -308,10 +306,10 @@ func TestRefusals(t *testing.T) {
 		{"partitions", create("x", 5000, 1, 6), protocol.CodeInvalidConfig, "1 to 4096"},
 		{"name", create("a/b", 1, 1, 7), protocol.CodeInvalidName, "a name has"},
 		{"request id", create("other", 1, 1, 1), protocol.CodeInvalidRequest, "another request"},
-		{"fewer", &command{alter: &alterTopic{8, wire.AlterTopic{Name: "orders", Partitions: ptr(uint32(2))}}},
+		{"fewer", &command{alter: &alterTopic{8, wire.AlterTopic{Name: "orders", Partitions: new(uint32(2))}}},
 			protocol.CodeInvalidConfig, "cannot have fewer"},
 		{"alter unknown", &command{alter: &alterTopic{9, wire.AlterTopic{Name: "x"}}}, protocol.CodeTopicNotFound, `"x"`},
-		{"segment", &command{alter: &alterTopic{10, wire.AlterTopic{Name: "orders", SegmentBytes: ptr(uint64(1))}}},
+		{"segment", &command{alter: &alterTopic{10, wire.AlterTopic{Name: "orders", SegmentBytes: new(uint64(1))}}},
 			protocol.CodeInvalidConfig, "segment size"},
 		{"delete unknown", &command{remove: &removeTopic{11, wire.DeleteTopic{Name: "x"}}}, protocol.CodeTopicNotFound, `"x"`},
 		{"delete other id", &command{remove: &removeTopic{12, wire.DeleteTopic{Name: "x", ID: 1}}},
@@ -375,7 +373,7 @@ func TestBounds(t *testing.T) {
 	require.Equal(t, protocol.CodeLimitExceeded, r.code)
 	rest := uint32(MaxTotalPartitions - s.image.Partitions)
 	require.Zero(t, s.apply(create("rest", rest, 1, 2)).code)
-	grow := &alterTopic{3, wire.AlterTopic{Name: "rest", Partitions: ptr(rest + 1)}}
+	grow := &alterTopic{3, wire.AlterTopic{Name: "rest", Partitions: new(rest + 1)}}
 	require.Equal(t, protocol.CodeLimitExceeded, s.apply(&command{alter: grow}).code)
 
 	s.image = newImage().withBroker(Broker{ID: 1, State: Active})
@@ -411,7 +409,7 @@ func TestImageChanges(t *testing.T) {
 	}
 	old := s.image
 	s.apply(&command{remove: &removeTopic{10, wire.DeleteTopic{Name: "t1"}}})
-	s.apply(&command{alter: &alterTopic{11, wire.AlterTopic{Name: "t2", RetentionMillis: ptr(uint64(5))}}})
+	s.apply(&command{alter: &alterTopic{11, wire.AlterTopic{Name: "t2", RetentionMillis: new(uint64(5))}}})
 	s.apply(create("t9", 1, 1, 12))
 	var put, gone []string
 	s.image.Changes(old, func(t *Topic) { put = append(put, t.Name) }, func(t *Topic) { gone = append(gone, t.Name) })

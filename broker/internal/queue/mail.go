@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -302,9 +303,7 @@ func (q *queue) delayMail(ctx context.Context, topic string, err error) {
 	q.mailed(err)
 	q.m.metrics.letters.WithLabelValues("delayed").Inc()
 	q.m.cfg.Log.Warn("dead letters or receipts wait", "partition", q.tp, "subscription", q.s.key.name, "error", err)
-	select {
-	case <-time.After(mailPause):
-	case <-ctx.Done():
+	if !wait.For(ctx, mailPause) {
 		return
 	}
 	q.do(func() {

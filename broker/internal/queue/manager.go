@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -315,9 +318,7 @@ func (m *Manager) reopen(tp protocol.TopicPartition, name string) {
 				return
 			}
 			m.cfg.Log.Debug("a shared subscription is not on a partition yet", "partition", tp, "subscription", name, "error", err)
-			select {
-			case <-time.After(reopenPause):
-			case <-m.ctx.Done():
+			if !wait.For(m.ctx, reopenPause) {
 				return
 			}
 		}
@@ -328,10 +329,7 @@ func (m *Manager) reopen(tp protocol.TopicPartition, name string) {
 func (m *Manager) Close() {
 	m.mu.Lock()
 	m.closed = true
-	all := make([]*subscription, 0, len(m.subscriptions))
-	for _, s := range m.subscriptions {
-		all = append(all, s)
-	}
+	all := slices.Collect(maps.Values(m.subscriptions))
 	m.mu.Unlock()
 	m.cancel()
 	for _, s := range all {

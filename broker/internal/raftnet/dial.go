@@ -183,8 +183,7 @@ func (n *Network) unknown(b protocol.BrokerID) *Reject {
 // of the results is set, except that a *Reject may come with the hello of who refused.
 func (n *Network) Probe(ctx context.Context, addr string) (PeerHello, *Reject, error) {
 	d, err := n.dial(ctx, addr, 0, kindProbe, 0)
-	var r *Reject
-	if errors.As(err, &r) {
+	if r, ok := errors.AsType[*Reject](err); ok {
 		return d.hello, r, nil
 	}
 	if err != nil {

@@ -183,8 +183,7 @@ func (l *link) say(what string, err error) {
 	if err != nil {
 		text = err.Error()
 	}
-	var op *net.OpError
-	if errors.As(err, &op) && op.Err != nil {
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Err != nil {
 		text = op.Op + ": " + op.Err.Error() // without the local port, which differs each time
 	}
 	addr := l.p.address()

@@ -1,6 +1,7 @@
 package fakebroker
 
 import (
+	"cmp"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -118,18 +119,10 @@ type topic struct {
 
 // New starts the nodes.
 func New(cfg Config) (*Cluster, error) {
-	if cfg.Heartbeat == 0 {
-		cfg.Heartbeat = 500 * time.Millisecond
-	}
-	if cfg.MaxRecordBytes == 0 {
-		cfg.MaxRecordBytes = protocol.DefaultMaxRecordBytes
-	}
-	if cfg.MaxBatchBytes == 0 {
-		cfg.MaxBatchBytes = protocol.DefaultMaxBatchBytes
-	}
-	if cfg.MaxStreams == 0 {
-		cfg.MaxStreams = 4096
-	}
+	cfg.Heartbeat = cmp.Or(cfg.Heartbeat, 500*time.Millisecond)
+	cfg.MaxRecordBytes = cmp.Or(cfg.MaxRecordBytes, protocol.DefaultMaxRecordBytes)
+	cfg.MaxBatchBytes = cmp.Or(cfg.MaxBatchBytes, protocol.DefaultMaxBatchBytes)
+	cfg.MaxStreams = cmp.Or(cfg.MaxStreams, 4096)
 	c := &Cluster{
 		cfg: cfg, nodes: make(map[protocol.BrokerID]*node), topics: make(map[string]*topic),
 		producers: make(map[string]*wire.InitProducerOK), requests: make(map[uint64]string), states: make(map[protocol.BrokerID]protocol.BrokerState),

@@ -79,8 +79,7 @@ func Open(ctx context.Context, c *client.Client, topic string) (*View, error) {
 func (v *View) read(ctx context.Context, r *client.Reader) error {
 	for {
 		m, err := r.Receive(ctx)
-		var unreadable *client.UnreadableError
-		if errors.As(err, &unreadable) {
+		if _, ok := errors.AsType[*client.UnreadableError](err); ok {
 			continue
 		}
 		if err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/cmd/internal/health"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -83,7 +84,7 @@ func (w *Watcher) show(count map[string]int) {
 // Run watches whenever it is this process's turn, until ctx ends.
 func (w *Watcher) Run(ctx context.Context) {
 	said := ""
-	for wait(ctx, turnEvery) {
+	for wait.For(ctx, turnEvery) {
 		if !w.cfg.Turn() {
 			continue
 		}
@@ -96,18 +97,7 @@ func (w *Watcher) Run(ctx context.Context) {
 			said = text
 			w.cfg.Log.Warn("alarms are not kept up to date; trying again", "topic", w.cfg.Topic, "error", err)
 		}
-		wait(ctx, tryAgain)
-	}
-}
-
-func wait(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
+		wait.For(ctx, tryAgain)
 	}
 }
 
@@ -134,7 +124,7 @@ func (w *Watcher) watch(ctx context.Context, begun func()) (err error) {
 		if j.busy(now()) {
 			pause = lookBusy
 		}
-		if !wait(ctx, pause) {
+		if !wait.For(ctx, pause) {
 			return nil
 		}
 	}
@@ -187,7 +177,7 @@ func founded(ctx context.Context, a health.Admin) (*health.Facts, error) {
 		if err != nil || sturdy(facts) == health.Sturdy || !slices.ContainsFunc(facts.Diagnose(), missing) || time.Now().After(end) {
 			return facts, err
 		}
-		if !wait(ctx, lookBusy) {
+		if !wait.For(ctx, lookBusy) {
 			return nil, ctx.Err()
 		}
 	}

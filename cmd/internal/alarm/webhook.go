@@ -17,6 +17,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/textfile"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -58,7 +59,7 @@ func (s *sender) run(ctx context.Context, c *client.Client, topic string, from p
 		if err := s.follow(ctx, c, topic, from); err != nil && ctx.Err() == nil {
 			s.log.Warn("the webhook gets no alarms; trying again", "error", err)
 		}
-		wait(ctx, tryAgain)
+		wait.For(ctx, tryAgain)
 	}
 }
 
@@ -135,7 +136,7 @@ func (s *sender) handle(ctx context.Context, e Event) bool {
 		if ctx.Err() == nil {
 			s.log.Warn("the webhook does not take an alarm; trying again", "alarm", e.Alarm.ID, "pause", pause, "error", err)
 		}
-		if !wait(ctx, pause) {
+		if !wait.For(ctx, pause) {
 			return false
 		}
 	}
