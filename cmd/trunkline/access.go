@@ -74,21 +74,19 @@ func aboutIdentity(ctx context.Context, contextFile, name string, do func(contex
 func accessCreate(contextFile *string) *cobra.Command {
 	return &cobra.Command{
 		Use: "create IDENTITY", Short: "Create an identity, which may do nothing yet", Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
-				id, err := a.CreateIdentity(ctx, args[0])
-				if err != nil {
-					return err
-				}
-				if _, err = fmt.Fprintf(cmd.OutOrStdout(), "created %s\n", id.Name); err != nil {
-					return err
-				}
-				if id.Name != protocol.Anonymous && id.Name != protocol.Receipts {
-					_, err = fmt.Fprintf(cmd.ErrOrStderr(), "next: trunkline access add-token %s >%[1]s.token\n", id.Name)
-				}
+		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
+			id, err := a.CreateIdentity(ctx, args[0])
+			if err != nil {
 				return err
-			})
-		},
+			}
+			if _, err = fmt.Fprintf(cmd.OutOrStdout(), "created %s\n", id.Name); err != nil {
+				return err
+			}
+			if id.Name != protocol.Anonymous && id.Name != protocol.Receipts {
+				_, err = fmt.Fprintf(cmd.ErrOrStderr(), "next: trunkline access add-token %s >%[1]s.token\n", id.Name)
+			}
+			return err
+		}),
 	}
 }
 
@@ -205,35 +203,30 @@ func newIdentityRow(id client.Identity) identityRow {
 }
 
 func accessList(contextFile *string) *cobra.Command {
-	var asJSON bool
-	cmd := &cobra.Command{
+	return withJSON(&cobra.Command{
 		Use: "list", Short: "List identities and what they may do", Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
-				access, err := a.Access(ctx)
-				if err != nil {
-					return err
-				}
-				if asJSON {
-					rows := make([]identityRow, 0, len(access.Identities))
-					for _, id := range access.Identities {
-						rows = append(rows, newIdentityRow(id))
-					}
-					return printJSON(cmd.OutOrStdout(), map[string]any{"access_control": access.On, "identities": rows})
-				}
-				now := time.Now()
-				err = table(cmd.OutOrStdout(), "IDENTITY\tCREDENTIALS\tMAY", access.Identities, func(id client.Identity) string {
-					return fmt.Sprintf("%s\t%s\t%s", id.Name, standing(id, now), rights(id.Rules))
-				})
-				if !access.On && err == nil {
-					_, err = fmt.Fprintln(cmd.ErrOrStderr(), "access control is off: whoever is let in may do everything")
-				}
+		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
+			access, err := a.Access(ctx)
+			if err != nil {
 				return err
+			}
+			if wantsJSON(cmd) {
+				rows := make([]identityRow, 0, len(access.Identities))
+				for _, id := range access.Identities {
+					rows = append(rows, newIdentityRow(id))
+				}
+				return printJSON(cmd.OutOrStdout(), map[string]any{"access_control": access.On, "identities": rows})
+			}
+			now := time.Now()
+			err = table(cmd.OutOrStdout(), "IDENTITY\tCREDENTIALS\tMAY", access.Identities, func(id client.Identity) string {
+				return fmt.Sprintf("%s\t%s\t%s", id.Name, standing(id, now), rights(id.Rules))
 			})
-		},
-	}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	return cmd
+			if !access.On && err == nil {
+				_, err = fmt.Fprintln(cmd.ErrOrStderr(), "access control is off: whoever is let in may do everything")
+			}
+			return err
+		}),
+	})
 }
 
 // standing says by how many credentials an identity is let in.
@@ -289,8 +282,7 @@ func quoted(pattern string) string {
 }
 
 func accessShow(contextFile *string) *cobra.Command {
-	var asJSON bool
-	cmd := &cobra.Command{
+	return withJSON(&cobra.Command{
 		Use: "show IDENTITY", Short: "Show an identity with its credentials, rules and quota", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return aboutIdentity(cmd.Context(), *contextFile, args[0], func(ctx context.Context, a *client.Admin) error {
@@ -298,15 +290,13 @@ func accessShow(contextFile *string) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if asJSON {
+				if wantsJSON(cmd) {
 					return printJSON(cmd.OutOrStdout(), newIdentityRow(*id))
 				}
 				return printIdentity(cmd.OutOrStdout(), id)
 			})
 		},
-	}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	return cmd
+	})
 }
 
 func printIdentity(w io.Writer, id *client.Identity) error {

@@ -201,36 +201,30 @@ type clientRow struct {
 }
 
 func accessClients(contextFile *string) *cobra.Command {
-	var asJSON, unknown bool
+	var unknown bool
 	cmd := &cobra.Command{
 		Use: "clients", Short: "List the clients that are connected, and who they are", Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
-				brokers, err := a.ConnectedClients(ctx)
-				if err != nil {
-					return err
+		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
+			brokers, err := a.ConnectedClients(ctx)
+			if err != nil {
+				return err
+			}
+			rows := []clientRow{}
+			for _, b := range brokers {
+				if b.Err != nil {
+					err = errors.Join(err, fmt.Errorf("broker %d does not tell its clients: %w", b.Broker, b.Err))
 				}
-				rows := []clientRow{}
-				for _, b := range brokers {
-					if b.Err != nil {
-						err = errors.Join(err, fmt.Errorf("broker %d does not tell its clients: %w", b.Broker, b.Err))
-					}
-					for _, c := range b.Clients {
-						if c.Identity == "" || !unknown {
-							rows = append(rows, clientRow{uint64(b.Broker), c.Name, c.Identity, c.Credential, c.Address, c.Connected.Milliseconds(), c.Producing, c.Consuming})
-						}
+				for _, c := range b.Clients {
+					if c.Identity == "" || !unknown {
+						rows = append(rows, clientRow{uint64(b.Broker), c.Name, c.Identity, c.Credential, c.Address, c.Connected.Milliseconds(), c.Producing, c.Consuming})
 					}
 				}
-				if asJSON {
-					return errors.Join(printJSON(cmd.OutOrStdout(), rows), err)
-				}
-				return errors.Join(table(cmd.OutOrStdout(), "CLIENT\tIDENTITY\tCREDENTIAL\tADDRESS\tBROKER\tSINCE\tPUBLISHES\tCONSUMES", rows, clientRow.line), err)
-			})
-		},
+			}
+			return errors.Join(list(cmd, "CLIENT\tIDENTITY\tCREDENTIAL\tADDRESS\tBROKER\tSINCE\tPUBLISHES\tCONSUMES", rows, clientRow.line), err)
+		}),
 	}
 	cmd.Flags().BoolVar(&unknown, "unknown", false, "only those that have shown nothing by which the cluster knows them")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	return cmd
+	return withJSON(cmd)
 }
 
 func (r clientRow) line() string {

@@ -150,8 +150,7 @@ func printAge(w io.Writer, m *archive.Manifest, started time.Time) error {
 
 // noExport says what a directory should be that is no export.
 func noExport(err error) error {
-	var missing *fs.PathError
-	if errors.As(err, &missing) && filepath.Base(missing.Path) == "manifest.json" && errors.Is(err, fs.ErrNotExist) {
+	if missing, ok := errors.AsType[*fs.PathError](err); ok && filepath.Base(missing.Path) == "manifest.json" && errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w; give a directory that `trunkline topic export NAME --out DIR` has filled", err)
 	}
 	return err

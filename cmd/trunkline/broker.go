@@ -48,31 +48,23 @@ func (r memberRow) line() string {
 }
 
 func brokerList(contextFile *string) *cobra.Command {
-	var asJSON bool
-	cmd := &cobra.Command{
+	return withJSON(&cobra.Command{
 		Use: "list", Short: "List the brokers of the cluster with their states", Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
-				brokers, err := a.ClusterStatus(ctx)
-				if err != nil {
-					return err
-				}
-				rows := make([]memberRow, 0, len(brokers))
-				for _, b := range brokers {
-					rows = append(rows, memberRow{
-						ID: uint64(b.ID), Listen: b.Listen, Zone: b.Zone, State: b.State.String(), Alive: b.Err == nil,
-						Leads: b.Leading, Replicas: b.Replicas, Version: b.Version,
-					})
-				}
-				if asJSON {
-					return printJSON(cmd.OutOrStdout(), rows)
-				}
-				return table(cmd.OutOrStdout(), "BROKER\tLISTEN\tZONE\tSTATE\tANSWERS\tLEADS\tREPLICAS\tVERSION", rows, memberRow.line)
-			})
-		},
-	}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	return cmd
+		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
+			brokers, err := a.ClusterStatus(ctx)
+			if err != nil {
+				return err
+			}
+			rows := make([]memberRow, 0, len(brokers))
+			for _, b := range brokers {
+				rows = append(rows, memberRow{
+					ID: uint64(b.ID), Listen: b.Listen, Zone: b.Zone, State: b.State.String(), Alive: b.Err == nil,
+					Leads: b.Leading, Replicas: b.Replicas, Version: b.Version,
+				})
+			}
+			return list(cmd, "BROKER\tLISTEN\tZONE\tSTATE\tANSWERS\tLEADS\tREPLICAS\tVERSION", rows, memberRow.line)
+		}),
+	})
 }
 
 type moveRow struct {
@@ -85,34 +77,26 @@ type moveRow struct {
 }
 
 func brokerMoves(contextFile *string) *cobra.Command {
-	var asJSON bool
-	cmd := &cobra.Command{
+	return withJSON(&cobra.Command{
 		Use: "moves", Short: "List the moves of replicas that are under way; `cluster plan` says how far they are", Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
-				moves, err := a.Moves(ctx)
-				if err != nil {
-					return err
-				}
-				names, err := topicNames(ctx, a)
-				if err != nil {
-					return err
-				}
-				rows := make([]moveRow, 0, len(moves))
-				for _, m := range moves {
-					rows = append(rows, moveRow{m.ID, names[m.Topic], uint32(m.Partition), uint64(m.Add), uint64(m.Remove), m.Undo})
-				}
-				if asJSON {
-					return printJSON(cmd.OutOrStdout(), rows)
-				}
-				return table(cmd.OutOrStdout(), "MOVE\tTOPIC\tPARTITION\tTO\tFROM\tUNDONE", rows, func(r moveRow) string {
-					return fmt.Sprintf("%d\t%s\t%d\t%s\t%s\t%t", r.ID, r.Topic, r.Partition, orNone(r.Add), orNone(r.Remove), r.Undo)
-				})
+		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
+			moves, err := a.Moves(ctx)
+			if err != nil {
+				return err
+			}
+			names, err := topicNames(ctx, a)
+			if err != nil {
+				return err
+			}
+			rows := make([]moveRow, 0, len(moves))
+			for _, m := range moves {
+				rows = append(rows, moveRow{m.ID, names[m.Topic], uint32(m.Partition), uint64(m.Add), uint64(m.Remove), m.Undo})
+			}
+			return list(cmd, "MOVE\tTOPIC\tPARTITION\tTO\tFROM\tUNDONE", rows, func(r moveRow) string {
+				return fmt.Sprintf("%d\t%s\t%d\t%s\t%s\t%t", r.ID, r.Topic, r.Partition, orNone(r.Add), orNone(r.Remove), r.Undo)
 			})
-		},
-	}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	return cmd
+		}),
+	})
 }
 
 func orNone(broker uint64) string {

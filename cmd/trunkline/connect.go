@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/cmd/internal/health"
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
@@ -90,6 +92,13 @@ func withAdmin(ctx context.Context, file string, do func(context.Context, *clien
 	defer cancel()
 	defer func() { err = errors.Join(err, c.Close(ctx)) }()
 	return whyLate(ctx, c.Admin(), do(ctx, c.Admin()))
+}
+
+// administer makes a command of one bounded administrative call.
+func administer(contextFile *string, run func(context.Context, *client.Admin, *cobra.Command, []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error { return run(ctx, a, cmd, args) })
+	}
 }
 
 // whyLate adds to the error of a call that took too long who did not answer: a cluster that lost the majority of its metadata's voters lists

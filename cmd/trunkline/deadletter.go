@@ -117,7 +117,6 @@ type deadLetterRow struct {
 
 func deadLetterList(contextFile *string) *cobra.Command {
 	var filter deadLetterFilter
-	var asJSON bool
 	cmd := &cobra.Command{
 		Use: "list TOPIC", Short: "Count the dead letters of a topic that were not sent back, by where they came from and why", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -134,13 +133,12 @@ func deadLetterList(contextFile *string) *cobra.Command {
 					return err
 				}
 				filter.noteMiss(cmd.ErrOrStderr(), args[0])
-				return errors.Join(printDeadLetters(cmd.OutOrStdout(), counts, asJSON), err)
+				return errors.Join(printDeadLetters(cmd.OutOrStdout(), counts, wantsJSON(cmd)), err)
 			})
 		},
 	}
 	filter.flags(cmd)
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	return cmd
+	return withJSON(cmd)
 }
 
 func printDeadLetters(w io.Writer, counts map[deadLetterRow]int, asJSON bool) error {

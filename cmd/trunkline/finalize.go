@@ -33,7 +33,7 @@ func printLevels(w io.Writer, r health.Levels) error {
 var errHeldBack = errors.New("nothing was changed: upgrade the brokers that hold it back, start what is down or decommission it, and run this again")
 
 func clusterFinalize(contextFile *string) *cobra.Command {
-	var dryRun, asJSON bool
+	var dryRun bool
 	cmd := &cobra.Command{
 		Use: "finalize", Short: "End an upgrade: enable what the new release brings", Args: cobra.NoArgs,
 		Long: `End an upgrade: raise the level of the cluster to the highest that all brokers understand.
@@ -46,27 +46,24 @@ The exit code is 0 if the cluster is at the highest level that any of its broker
 and 1 otherwise.`,
 		Example: `  trunkline cluster finalize --dry-run   # what holds the cluster back
   trunkline cluster finalize`,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
-				r, err := finalize(ctx, a, dryRun)
-				if err != nil {
-					return err
-				}
-				if asJSON {
-					err = printJSON(cmd.OutOrStdout(), r)
-				} else if err = printLevels(cmd.OutOrStdout(), r); err == nil {
-					_, err = fmt.Fprint(cmd.OutOrStdout(), r.NotRolled(release))
-				}
-				if err == nil && !dryRun && r.Level < r.Newest || err == nil && dryRun && r.Shared < r.Newest || err == nil && r.Silent {
-					return errHeldBack
-				}
+		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
+			r, err := finalize(ctx, a, dryRun)
+			if err != nil {
 				return err
-			})
-		},
+			}
+			if wantsJSON(cmd) {
+				err = printJSON(cmd.OutOrStdout(), r)
+			} else if err = printLevels(cmd.OutOrStdout(), r); err == nil {
+				_, err = fmt.Fprint(cmd.OutOrStdout(), r.NotRolled(release))
+			}
+			if err == nil && !dryRun && r.Level < r.Newest || err == nil && dryRun && r.Shared < r.Newest || err == nil && r.Silent {
+				return errHeldBack
+			}
+			return err
+		}),
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "change nothing: say who understands what, and what holds the cluster back")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	return cmd
+	return withJSON(cmd)
 }
 
 // levelAdmin is the part of client.Admin that finalize uses.

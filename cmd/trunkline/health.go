@@ -14,8 +14,7 @@ import (
 )
 
 func clusterHealth(contextFile *string) *cobra.Command {
-	var asJSON bool
-	cmd := &cobra.Command{
+	return withJSON(&cobra.Command{
 		Use: "health", Short: "Show problems of the cluster and what to do about them", Args: cobra.NoArgs,
 		Long: `Show problems of the cluster and what to do about them.
 
@@ -31,7 +30,7 @@ The exit code is 0 if there is none, 2 for warnings, 3 if something does not wor
 				for _, f := range found {
 					worst = max(worst, f.Severity)
 				}
-				if asJSON {
+				if wantsJSON(cmd) {
 					return printHealthJSON(cmd.OutOrStdout(), worst, found)
 				}
 				return printHealth(cmd.OutOrStdout(), facts, worst, found)
@@ -41,9 +40,7 @@ The exit code is 0 if there is none, 2 for warnings, 3 if something does not wor
 			}
 			return err
 		},
-	}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	return cmd
+	})
 }
 
 func printHealthJSON(w io.Writer, worst health.Severity, found []health.Finding) error {

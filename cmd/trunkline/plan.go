@@ -54,29 +54,24 @@ type planReport struct {
 }
 
 func clusterPlan(contextFile *string) *cobra.Command {
-	var asJSON bool
-	cmd := &cobra.Command{
+	return withJSON(&cobra.Command{
 		Use: "plan", Short: "Show the moves of replicas that are under way, what comes next, and why other things wait", Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
-				plan, err := a.ClusterPlan(ctx)
-				if err != nil {
-					return err
-				}
-				names, err := topicNames(ctx, a)
-				if err != nil {
-					return err
-				}
-				r := newPlanReport(plan, names)
-				if asJSON {
-					return printJSON(cmd.OutOrStdout(), r)
-				}
-				return r.print(cmd.OutOrStdout())
-			})
-		},
-	}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	return cmd
+		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
+			plan, err := a.ClusterPlan(ctx)
+			if err != nil {
+				return err
+			}
+			names, err := topicNames(ctx, a)
+			if err != nil {
+				return err
+			}
+			r := newPlanReport(plan, names)
+			if wantsJSON(cmd) {
+				return printJSON(cmd.OutOrStdout(), r)
+			}
+			return r.print(cmd.OutOrStdout())
+		}),
+	})
 }
 
 // topicNames returns the name of each topic, and of what stands for the cluster's metadata.

@@ -5,7 +5,29 @@ import (
 	"io"
 	"strings"
 	"text/tabwriter"
+
+	"github.com/spf13/cobra"
 )
+
+// withJSON gives a command the flag --json.
+func withJSON(cmd *cobra.Command) *cobra.Command {
+	cmd.Flags().Bool("json", false, "print JSON")
+	return cmd
+}
+
+// wantsJSON reports whether --json was given.
+func wantsJSON(cmd *cobra.Command) bool {
+	on, _ := cmd.Flags().GetBool("json") // a command without the flag prints for people
+	return on
+}
+
+// list prints rows as a table, or as JSON.
+func list[T any](cmd *cobra.Command, head string, rows []T, format func(T) string) error {
+	if wantsJSON(cmd) {
+		return printJSON(cmd.OutOrStdout(), rows)
+	}
+	return table(cmd.OutOrStdout(), head, rows, format)
+}
 
 // table prints rows under a tab-separated head.
 func table[T any](w io.Writer, head string, rows []T, format func(T) string) error {

@@ -37,34 +37,27 @@ type producerRow struct {
 }
 
 func producerList(contextFile *string) *cobra.Command {
-	var asJSON bool
 	var idle days
 	cmd := &cobra.Command{
 		Use: "list", Short: "List the names of producers that the cluster knows", Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
-				all, err := a.Producers(ctx)
-				if err != nil {
-					return err
+		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
+			all, err := a.Producers(ctx)
+			if err != nil {
+				return err
+			}
+			rows := []producerRow{}
+			for _, p := range all {
+				if p.Opened >= time.Duration(idle) {
+					rows = append(rows, producerRow{Name: p.Name, Epoch: uint64(p.Epoch), OpenedMS: p.Opened.Milliseconds()})
 				}
-				rows := []producerRow{}
-				for _, p := range all {
-					if p.Opened >= time.Duration(idle) {
-						rows = append(rows, producerRow{Name: p.Name, Epoch: uint64(p.Epoch), OpenedMS: p.Opened.Milliseconds()})
-					}
-				}
-				if asJSON {
-					return printJSON(cmd.OutOrStdout(), rows)
-				}
-				return table(cmd.OutOrStdout(), "PRODUCER\tEPOCH\tOPENED", rows, func(r producerRow) string {
-					return fmt.Sprintf("%s\t%d\t%s", r.Name, r.Epoch, waited(1, r.OpenedMS))
-				})
+			}
+			return list(cmd, "PRODUCER\tEPOCH\tOPENED", rows, func(r producerRow) string {
+				return fmt.Sprintf("%s\t%d\t%s", r.Name, r.Epoch, waited(1, r.OpenedMS))
 			})
-		},
+		}),
 	}
 	cmd.Flags().Var(&idle, "idle", "only those that were not opened for so long, like 30d")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	return cmd
+	return withJSON(cmd)
 }
 
 func producerDelete(contextFile *string) *cobra.Command {
@@ -73,20 +66,18 @@ func producerDelete(contextFile *string) *cobra.Command {
 		Long: `Forget names of producers that are not in use.
 
 Whoever opens such a name again is a new producer, which does not stop an older process of that name.`,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
-				var failed error
-				for _, name := range args {
-					if err := a.DeleteProducer(ctx, name); err != nil {
-						failed = errors.Join(failed, listedBy("trunkline producer list", err))
-						continue
-					}
-					if _, err := fmt.Fprintf(cmd.OutOrStdout(), "deleted producer %s\n", name); err != nil {
-						return err
-					}
+		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
+			var failed error
+			for _, name := range args {
+				if err := a.DeleteProducer(ctx, name); err != nil {
+					failed = errors.Join(failed, listedBy("trunkline producer list", err))
+					continue
 				}
-				return failed
-			})
-		},
+				if _, err := fmt.Fprintf(cmd.OutOrStdout(), "deleted producer %s\n", name); err != nil {
+					return err
+				}
+			}
+			return failed
+		}),
 	}
 }

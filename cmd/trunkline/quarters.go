@@ -10,8 +10,7 @@ import (
 )
 
 func clusterQuarters(contextFile *string) *cobra.Command {
-	var asJSON bool
-	cmd := &cobra.Command{
+	return withJSON(&cobra.Command{
 		Use: "quarters", Short: "Show what happened in each quarter of an hour of the last day", Args: cobra.NoArgs,
 		Long: `Show what happened in each quarter of an hour of the last day, the newest last. It is not over yet.
 
@@ -23,21 +22,17 @@ REFUSED               batches, requests and connections, but not for a change of
 REDELIVERED, FAILED   messages of shared subscriptions: given back for another attempt; expired, rejected or out of attempts
 LAG                   records that subscriptions had not acknowledged, at the most
 TAKEOVERS             partitions that others had to take over from a leader`,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
-				quarters, err := a.Quarters(ctx)
-				if err != nil {
-					return err
-				}
-				if asJSON {
-					return printJSON(cmd.OutOrStdout(), map[string]any{"quarters": quarters})
-				}
-				return table(cmd.OutOrStdout(), "FROM\t\tPUBLISHED\tDELIVERED\tSLOW\tREFUSED\tREDELIVERED\tFAILED\tLAG\tTAKEOVERS", quarters, quarterLine)
-			})
-		},
-	}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	return cmd
+		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
+			quarters, err := a.Quarters(ctx)
+			if err != nil {
+				return err
+			}
+			if wantsJSON(cmd) {
+				return printJSON(cmd.OutOrStdout(), map[string]any{"quarters": quarters})
+			}
+			return table(cmd.OutOrStdout(), "FROM\t\tPUBLISHED\tDELIVERED\tSLOW\tREFUSED\tREDELIVERED\tFAILED\tLAG\tTAKEOVERS", quarters, quarterLine)
+		}),
+	})
 }
 
 func quarterLine(r client.Quarter) string {

@@ -39,7 +39,6 @@ type brokerRow struct {
 }
 
 func clusterCommand(contextFile *string) *cobra.Command {
-	var asJSON bool
 	cmd := &cobra.Command{
 		Use: "cluster", Short: "Check, restart, upgrade and back up the cluster",
 		Example: `  trunkline cluster status --json
@@ -51,27 +50,24 @@ func clusterCommand(contextFile *string) *cobra.Command {
 	}
 	status := &cobra.Command{
 		Use: "status", Short: "Show every broker and its view of the others", Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
-				brokers, err := a.ClusterStatus(ctx)
-				if err != nil {
-					return err
-				}
-				rows := make([]brokerRow, 0, len(brokers))
-				for _, b := range brokers {
-					rows = append(rows, newBrokerRow(b))
-				}
-				if asJSON {
-					return printJSON(cmd.OutOrStdout(), map[string]any{"brokers": rows})
-				}
-				return table(cmd.OutOrStdout(), "BROKER\tLISTEN\tSTATE\tLEADS\tREPLICAS\tCLIENTS\tMETADATA\tBELIEVES", rows, func(r brokerRow) string {
-					return fmt.Sprintf("%d\t%s\t%s\t%d\t%d\t%s\tv%d, leader %s\t%s", r.ID, r.Listen, r.state(), r.Leading, r.Replicas, r.clients(), r.MetadataVersion, orNone(r.MetadataLeader), r.beliefs())
-				})
+		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
+			brokers, err := a.ClusterStatus(ctx)
+			if err != nil {
+				return err
+			}
+			rows := make([]brokerRow, 0, len(brokers))
+			for _, b := range brokers {
+				rows = append(rows, newBrokerRow(b))
+			}
+			if wantsJSON(cmd) {
+				return printJSON(cmd.OutOrStdout(), map[string]any{"brokers": rows})
+			}
+			return table(cmd.OutOrStdout(), "BROKER\tLISTEN\tSTATE\tLEADS\tREPLICAS\tCLIENTS\tMETADATA\tBELIEVES", rows, func(r brokerRow) string {
+				return fmt.Sprintf("%d\t%s\t%s\t%d\t%d\t%s\tv%d, leader %s\t%s", r.ID, r.Listen, r.state(), r.Leading, r.Replicas, r.clients(), r.MetadataVersion, orNone(r.MetadataLeader), r.beliefs())
 			})
-		},
+		}),
 	}
-	status.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	cmd.AddCommand(status, clusterHealth(contextFile), clusterQuarters(contextFile), clusterPlan(contextFile), clusterRoll(contextFile), clusterFinalize(contextFile), clusterBackup(contextFile), clusterRestore(contextFile))
+	cmd.AddCommand(withJSON(status), clusterHealth(contextFile), clusterQuarters(contextFile), clusterPlan(contextFile), clusterRoll(contextFile), clusterFinalize(contextFile), clusterBackup(contextFile), clusterRestore(contextFile))
 	return cmd
 }
 

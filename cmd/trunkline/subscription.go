@@ -74,39 +74,31 @@ func waited(records uint64, ms int64) string {
 }
 
 func subscriptionList(contextFile *string) *cobra.Command {
-	var asJSON bool
-	cmd := &cobra.Command{
+	return withJSON(&cobra.Command{
 		Use: "list [TOPIC]", Short: "List the subscriptions of a topic, or of all, and how far they are behind", Args: cobra.MaximumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
-				topics, all := args, len(args) == 0
-				if all {
-					var err error
-					if topics, err = listTopics(ctx, a); err != nil {
-						return err
-					}
+		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
+			topics, all := args, len(args) == 0
+			if all {
+				var err error
+				if topics, err = listTopics(ctx, a); err != nil {
+					return err
 				}
-				rows, missing := subscriptionRows(topics, func(topic string) ([]client.SubscriptionLag, error) {
-					lags, err := a.Lag(ctx, topic)
-					if all && errors.Is(err, client.ErrTopicNotFound) {
-						err = nil // it was deleted meanwhile
-					}
-					return lags, err
-				})
-				if len(rows) == 0 && missing != nil {
-					return missing
+			}
+			rows, missing := subscriptionRows(topics, func(topic string) ([]client.SubscriptionLag, error) {
+				lags, err := a.Lag(ctx, topic)
+				if all && errors.Is(err, client.ErrTopicNotFound) {
+					err = nil // it was deleted meanwhile
 				}
-				if asJSON {
-					return errors.Join(printJSON(cmd.OutOrStdout(), rows), missing)
-				}
-				return errors.Join(table(cmd.OutOrStdout(), "TOPIC\t"+subscriptionHead, rows, func(r subscriptionRow) string {
-					return r.Topic + "\t" + r.cells()
-				}), missing)
+				return lags, err
 			})
-		},
-	}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	return cmd
+			if len(rows) == 0 && missing != nil {
+				return missing
+			}
+			return errors.Join(list(cmd, "TOPIC\t"+subscriptionHead, rows, func(r subscriptionRow) string {
+				return r.Topic + "\t" + r.cells()
+			}), missing)
+		}),
+	})
 }
 
 // subscriptionRows asks for several topics at once, since those without a leader take their time, and returns with an error what is known.
@@ -167,27 +159,22 @@ func printCursors(w io.Writer, l *client.SubscriptionLag) error {
 }
 
 func subscriptionDescribe(contextFile *string) *cobra.Command {
-	var asJSON bool
-	cmd := &cobra.Command{
+	return withJSON(&cobra.Command{
 		Use: "describe TOPIC SUBSCRIPTION", Short: "Show a subscription's cursor on each partition", Args: cobra.ExactArgs(2),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
-				lag, missing := findSubscription(ctx, a, args[0], args[1])
-				if lag == nil {
-					return missing
-				}
-				if asJSON {
-					return errors.Join(printJSON(cmd.OutOrStdout(), struct {
-						subscriptionRow
-						Partitions []cursorRow `json:"partitions"`
-					}{newSubscriptionRow(args[0], *lag), cursorRows(lag)}), missing)
-				}
-				return errors.Join(printCursors(cmd.OutOrStdout(), lag), missing)
-			})
-		},
-	}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	return cmd
+		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
+			lag, missing := findSubscription(ctx, a, args[0], args[1])
+			if lag == nil {
+				return missing
+			}
+			if wantsJSON(cmd) {
+				return errors.Join(printJSON(cmd.OutOrStdout(), struct {
+					subscriptionRow
+					Partitions []cursorRow `json:"partitions"`
+				}{newSubscriptionRow(args[0], *lag), cursorRows(lag)}), missing)
+			}
+			return errors.Join(printCursors(cmd.OutOrStdout(), lag), missing)
+		}),
+	})
 }
 
 // findSubscription returns one subscription of a topic. With an error it may lack partitions, or be nil.

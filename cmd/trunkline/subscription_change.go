@@ -26,7 +26,6 @@ type seekFlags struct {
 
 func subscriptionSeek(contextFile *string) *cobra.Command {
 	var flags seekFlags
-	var asJSON bool
 	cmd := &cobra.Command{
 		Use: "seek TOPIC SUBSCRIPTION", Short: "Move a subscription to another place, while it has no consumers", Args: cobra.ExactArgs(2),
 		Example: `  trunkline subscription seek calls billing --to-earliest --dry-run
@@ -43,7 +42,7 @@ func subscriptionSeek(contextFile *string) *cobra.Command {
 				if err != nil && len(moves) == 0 {
 					return listedBy("trunkline subscription list "+args[0], err)
 				}
-				if asJSON {
+				if wantsJSON(cmd) {
 					return errors.Join(printJSON(cmd.OutOrStdout(), cursorMoveRows(moves)), err)
 				}
 				return errors.Join(printMoves(cmd.OutOrStdout(), moves, seek.DryRun), err)
@@ -58,11 +57,10 @@ func subscriptionSeek(contextFile *string) *cobra.Command {
 	f.Int64Var(&flags.shift, "shift", 0, "so many records on, or back if negative")
 	f.UintSliceVar(&flags.partitions, "partitions", nil, "only these, like 0,3 (default all)")
 	f.BoolVar(&flags.dryRun, "dry-run", false, "only show what would change")
-	f.BoolVar(&asJSON, "json", false, "print JSON")
 	targets := []string{"to-earliest", "to-latest", "to-offset", "to-time", "shift"}
 	cmd.MarkFlagsMutuallyExclusive(targets...)
 	cmd.MarkFlagsOneRequired(targets...)
-	return cmd
+	return withJSON(cmd)
 }
 
 func (f *seekFlags) parse(now time.Time, given func(flag string) bool) (client.Seek, error) {
@@ -98,15 +96,13 @@ func subscriptionDelete(contextFile *string) *cobra.Command {
 		Long: `Delete a subscription that has no consumers.
 
 Its name is free on all partitions. Whoever uses it again begins a new subscription.`,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
-				if _, err := a.DeleteSubscription(ctx, args[0], args[1]); err != nil {
-					return listedBy("trunkline subscription list "+args[0], err)
-				}
-				_, err := fmt.Fprintf(cmd.OutOrStdout(), "deleted subscription %s of %s\n", args[1], args[0])
-				return err
-			})
-		},
+		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
+			if _, err := a.DeleteSubscription(ctx, args[0], args[1]); err != nil {
+				return listedBy("trunkline subscription list "+args[0], err)
+			}
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "deleted subscription %s of %s\n", args[1], args[0])
+			return err
+		}),
 	}
 }
 

@@ -60,15 +60,13 @@ func subscriptionUnshare(contextFile *string) *cobra.Command {
 
 They begin at the first message that is not done, and get those above it again that are: AGAIN counts them. How often messages were tried, their
 delays and the parked keys are forgotten. The other way round needs no command: the first worker makes a subscription shared.`,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
-				moves, err := a.UnshareSubscription(ctx, args[0], args[1], dryRun)
-				if err != nil && len(moves) == 0 {
-					return listedBy("trunkline subscription list "+args[0], err)
-				}
-				return errors.Join(printUnshared(cmd.OutOrStdout(), moves, dryRun), err)
-			})
-		},
+		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
+			moves, err := a.UnshareSubscription(ctx, args[0], args[1], dryRun)
+			if err != nil && len(moves) == 0 {
+				return listedBy("trunkline subscription list "+args[0], err)
+			}
+			return errors.Join(printUnshared(cmd.OutOrStdout(), moves, dryRun), err)
+		}),
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show what would change")
 	return cmd
@@ -135,35 +133,27 @@ func newParkedRow(k client.ParkedKey) parkedRow {
 }
 
 func subscriptionParked(contextFile *string) *cobra.Command {
-	var asJSON bool
-	cmd := &cobra.Command{
+	return withJSON(&cobra.Command{
 		Use: "parked TOPIC SUBSCRIPTION", Short: "List the parked keys of a shared subscription", Args: cobra.ExactArgs(2),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
-				keys, err := a.ParkedKeys(ctx, args[0], args[1])
-				if err != nil {
-					return listedBy("trunkline subscription list "+args[0], err)
-				}
-				rows := make([]parkedRow, 0, len(keys))
-				for _, k := range keys {
-					rows = append(rows, newParkedRow(k))
-				}
-				slices.SortFunc(rows, func(a, b parkedRow) int {
-					return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.Partition, b.Partition))
-				})
-				if asJSON {
-					return printJSON(cmd.OutOrStdout(), rows)
-				}
-				return table(cmd.OutOrStdout(), "KEY\tPARTITION\tFOR", rows, func(r parkedRow) string {
-					left := "until it is woken"
-					if r.LeftMS > 0 {
-						left = (time.Duration(r.LeftMS) * time.Millisecond).Round(time.Second).String()
-					}
-					return fmt.Sprintf("%s\t%d\t%s", printable(r.Key), r.Partition, left)
-				})
+		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
+			keys, err := a.ParkedKeys(ctx, args[0], args[1])
+			if err != nil {
+				return listedBy("trunkline subscription list "+args[0], err)
+			}
+			rows := make([]parkedRow, 0, len(keys))
+			for _, k := range keys {
+				rows = append(rows, newParkedRow(k))
+			}
+			slices.SortFunc(rows, func(a, b parkedRow) int {
+				return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.Partition, b.Partition))
 			})
-		},
-	}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	return cmd
+			return list(cmd, "KEY\tPARTITION\tFOR", rows, func(r parkedRow) string {
+				left := "until it is woken"
+				if r.LeftMS > 0 {
+					left = (time.Duration(r.LeftMS) * time.Millisecond).Round(time.Second).String()
+				}
+				return fmt.Sprintf("%s\t%d\t%s", printable(r.Key), r.Partition, left)
+			})
+		}),
+	})
 }

@@ -182,43 +182,33 @@ func altered(t *client.Topic) string {
 func topicDelete(contextFile *string) *cobra.Command {
 	return &cobra.Command{
 		Use: "delete NAME", Short: "Delete a topic and its data", Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
-				if err := a.DeleteTopic(ctx, args[0]); err != nil {
-					return err
-				}
-				_, err := fmt.Fprintf(cmd.OutOrStdout(), "deleted %s\n", args[0])
+		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
+			if err := a.DeleteTopic(ctx, args[0]); err != nil {
 				return err
-			})
-		},
+			}
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "deleted %s\n", args[0])
+			return err
+		}),
 	}
 }
 
 func topicList(contextFile *string) *cobra.Command {
-	var asJSON bool
-	cmd := &cobra.Command{
+	return withJSON(&cobra.Command{
 		Use: "list", Short: "List topics", Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
-				topics, err := a.ListTopics(ctx)
-				if err != nil {
-					return err
-				}
-				rows := make([]topicRow, 0, len(topics))
-				for _, t := range topics {
-					rows = append(rows, newTopicRow(t))
-				}
-				if asJSON {
-					return printJSON(cmd.OutOrStdout(), rows)
-				}
-				return table(cmd.OutOrStdout(), "TOPIC\tPARTITIONS\tREPLICAS\tRETENTION\tRETENTION BYTES", rows, func(r topicRow) string {
-					return fmt.Sprintf("%s\t%d\t%d\t%s\t%d", r.Name, r.Partitions, r.Replicas, r.Retention, r.RetentionBytes)
-				})
+		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
+			topics, err := a.ListTopics(ctx)
+			if err != nil {
+				return err
+			}
+			rows := make([]topicRow, 0, len(topics))
+			for _, t := range topics {
+				rows = append(rows, newTopicRow(t))
+			}
+			return list(cmd, "TOPIC\tPARTITIONS\tREPLICAS\tRETENTION\tRETENTION BYTES", rows, func(r topicRow) string {
+				return fmt.Sprintf("%s\t%d\t%d\t%s\t%d", r.Name, r.Partitions, r.Replicas, r.Retention, r.RetentionBytes)
 			})
-		},
-	}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	return cmd
+		}),
+	})
 }
 
 type topicRow struct {
@@ -258,54 +248,49 @@ type partitionRow struct {
 }
 
 func topicDescribe(contextFile *string) *cobra.Command {
-	var asJSON bool
-	cmd := &cobra.Command{
+	return withJSON(&cobra.Command{
 		Use: "describe NAME", Short: "Show leaders, replicas, offsets and subscriptions of a topic", Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) (err error) {
-				t, err := a.DescribeTopic(ctx, args[0])
-				if err != nil {
-					return err
+		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) (err error) {
+			t, err := a.DescribeTopic(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			rows := make([]partitionRow, 0, len(t.Partitions))
+			for _, p := range t.Partitions {
+				rows = append(rows, newPartitionRow(p))
+			}
+			missing := map[protocol.Partition]string{}
+			for _, p := range t.Partitions {
+				if why := unled(p); why != "" {
+					missing[p.Partition] = why
 				}
-				rows := make([]partitionRow, 0, len(t.Partitions))
-				for _, p := range t.Partitions {
-					rows = append(rows, newPartitionRow(p))
+			}
+			lags, err := a.Lag(ctx, args[0])
+			if len(missing) == 0 && err != nil {
+				return err
+			}
+			subscriptions := make([]subscriptionRow, 0, len(lags))
+			for _, l := range lags {
+				subscriptions = append(subscriptions, newSubscriptionRow(t.Name, l))
+			}
+			if len(missing) > 0 {
+				defer func() {
+					err = errors.Join(err, fmt.Errorf("offsets are unknown or incomplete: %s", sentences(missing)))
+				}()
+			}
+			if wantsJSON(cmd) {
+				return printJSON(cmd.OutOrStdout(), map[string]any{"id": t.ID, "name": t.Name, "retention": t.Config.Retention.String(),
+					"retention_bytes": t.Config.RetentionBytes, "partitions": rows, "subscriptions": subscriptions})
+			}
+			err = table(cmd.OutOrStdout(), "PARTITION\tLEADER\tEPOCH\tREPLICAS\tSTART\tNEXT\tBYTES", rows, func(r partitionRow) string {
+				if !r.known() {
+					return fmt.Sprintf("%d\t-\t%d\t%v\t?\t?\t?", r.Partition, r.Epoch, r.Replicas)
 				}
-				missing := map[protocol.Partition]string{}
-				for _, p := range t.Partitions {
-					if why := unled(p); why != "" {
-						missing[p.Partition] = why
-					}
-				}
-				lags, err := a.Lag(ctx, args[0])
-				if len(missing) == 0 && err != nil {
-					return err
-				}
-				subscriptions := make([]subscriptionRow, 0, len(lags))
-				for _, l := range lags {
-					subscriptions = append(subscriptions, newSubscriptionRow(t.Name, l))
-				}
-				if len(missing) > 0 {
-					defer func() {
-						err = errors.Join(err, fmt.Errorf("offsets are unknown or incomplete: %s", sentences(missing)))
-					}()
-				}
-				if asJSON {
-					return printJSON(cmd.OutOrStdout(), map[string]any{"id": t.ID, "name": t.Name, "retention": t.Config.Retention.String(),
-						"retention_bytes": t.Config.RetentionBytes, "partitions": rows, "subscriptions": subscriptions})
-				}
-				err = table(cmd.OutOrStdout(), "PARTITION\tLEADER\tEPOCH\tREPLICAS\tSTART\tNEXT\tBYTES", rows, func(r partitionRow) string {
-					if !r.known() {
-						return fmt.Sprintf("%d\t-\t%d\t%v\t?\t?\t?", r.Partition, r.Epoch, r.Replicas)
-					}
-					return fmt.Sprintf("%d\t%s\t%d\t%v\t%d\t%d\t%d", r.Partition, orNone(r.Leader), r.Epoch, r.Replicas, r.Start, r.Next, r.Bytes)
-				})
-				return errors.Join(err, printBehind(cmd.OutOrStdout(), subscriptions))
+				return fmt.Sprintf("%d\t%s\t%d\t%v\t%d\t%d\t%d", r.Partition, orNone(r.Leader), r.Epoch, r.Replicas, r.Start, r.Next, r.Bytes)
 			})
-		},
-	}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	return cmd
+			return errors.Join(err, printBehind(cmd.OutOrStdout(), subscriptions))
+		}),
+	})
 }
 
 // known reports whether any replica said what it holds.
