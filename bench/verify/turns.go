@@ -5,10 +5,10 @@ import "sync"
 // Turns checks what one subscription delivers from each partition, over all of its consumers. A turn is one activation of one
 // consumer on one partition; turns are numbered, and a later one has a greater number.
 //
-//	Began(turn, from) ─► Delivered(from) Delivered(from+1) ... ─► Ended
-//	                      └─► Committed(next) ...                   └─► Committed(next)
+//	Began(turn, from) ─► Delivered(from) Delivered(from+1) ...
+//	                      └─► Committed(next) ...
 //
-//	dense      within a turn each offset is one more than the one before, apart from what retention took (Removed)
+//	dense      within a turn each offset is one more than the one before
 //	resumed    a turn begins at most one behind the highest offset that was delivered: nothing is skipped
 //	kept       a turn begins at or above everything that earlier turns committed: nothing acknowledged comes again
 //	fenced     a turn commits nothing above the beginning of a later one: its acknowledgement came too late
@@ -22,9 +22,8 @@ import "sync"
 // Cost: constant. Memory: at most maxOpenTurns and maxTurnStarts entries a partition. Methods may be called from any goroutine;
 // those of one turn in the order of its events.
 type Turns struct {
-	mu          sync.Mutex
-	partitions  []turnsOf // guarded by mu
-	redelivered int64     // guarded by mu
+	mu         sync.Mutex
+	partitions []turnsOf // guarded by mu
 	findings
 }
 
@@ -38,7 +37,7 @@ const (
 
 // turnsOf is what is known of one partition.
 type turnsOf struct {
-	high   int64       // one behind the highest offset that was delivered, or that retention took
+	high   int64       // one behind the highest offset that was delivered
 	open   []openTurn  // ascending numbers
 	starts []turnStart // ascending numbers
 }
@@ -109,9 +108,6 @@ func (t *Turns) Delivered(partition int32, turn uint64, offset int64) {
 	if offset != o.next {
 		t.note("partition %d turn %d: offset %d was delivered, %d was expected", partition, turn, offset, o.next)
 	}
-	if offset < p.high {
-		t.redelivered++
-	}
 	o.next = offset + 1
 	p.high = max(p.high, o.next)
 }
@@ -135,37 +131,6 @@ func (t *Turns) Committed(partition int32, turn uint64, next int64) {
 			break
 		}
 	}
-}
-
-// Removed notes that a turn was told that retention took the offsets from to to-1 before they were delivered.
-func (t *Turns) Removed(partition int32, turn uint64, from, to int64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	p := &t.partitions[partition]
-	if o := p.find(turn); o != nil && o.next == from {
-		o.next = to
-		p.high = max(p.high, to)
-	}
-}
-
-// Ended notes that a turn hands out nothing more. It may still commit.
-func (t *Turns) Ended(partition int32, turn uint64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	p := &t.partitions[partition]
-	for i := range p.open {
-		if p.open[i].number == turn {
-			p.open = append(p.open[:i], p.open[i+1:]...)
-			return
-		}
-	}
-}
-
-// Redelivered returns how many deliveries were of offsets that had been delivered before.
-func (t *Turns) Redelivered() int64 {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.redelivered
 }
 
 func (p *turnsOf) find(turn uint64) *openTurn {

@@ -13,7 +13,6 @@ func sound(t *Turns) {
 	t.Began(0, 1, 0)
 	deliver(t, 1, 0, 10)
 	t.Committed(0, 1, 6)
-	t.Ended(0, 1)
 	t.Began(0, 2, 6)
 	deliver(t, 2, 6, 12)
 }
@@ -28,24 +27,20 @@ func TestTurnsFindWhatIsPlanted(t *testing.T) {
 	for name, c := range map[string]struct {
 		run     func(t *Turns)
 		broken  int64
-		again   int64
 		because string
 	}{
-		"nothing":                                           {sound, 0, 4, ""},
-		"a message is left out":                             {func(t *Turns) { sound(t); t.Delivered(0, 2, 13) }, 1, 4, "12 was expected"},
-		"a message comes twice in a turn":                   {func(t *Turns) { sound(t); t.Delivered(0, 2, 11) }, 1, 5, "12 was expected"},
-		"a turn skips messages":                             {func(t *Turns) { sound(t); t.Began(0, 3, 14) }, 1, 4, "skips 2"},
-		"a turn skips messages and says nothing":            {func(t *Turns) { sound(t); t.Delivered(0, 3, 13) }, 1, 4, "skips 1"},
-		"what was committed comes again":                    {func(t *Turns) { sound(t); t.Committed(0, 2, 12); t.Began(0, 3, 11) }, 1, 4, "had committed up to 12"},
-		"what an older turn committed comes again":          {func(t *Turns) { sound(t); t.Began(0, 3, 6); t.Began(0, 4, 5) }, 1, 4, "turn 1 had committed up to 6"},
-		"a late commit of an ended turn":                    {func(t *Turns) { sound(t); t.Committed(0, 1, 7) }, 1, 4, "turn 2 had begun at 6"},
-		"a late confirmation of what was committed in time": {func(t *Turns) { sound(t); t.Committed(0, 1, 6) }, 0, 4, ""},
-		"a commit beyond what was delivered":                {func(t *Turns) { sound(t); t.Committed(0, 2, 13) }, 1, 4, "delivered was up to 12"},
-		"turns in the wrong order":                          {func(t *Turns) { sound(t); t.Began(0, 1, 6) }, 1, 4, "begins after turn 2"},
-		"retention, told":                                   {func(t *Turns) { sound(t); t.Removed(0, 2, 12, 20); t.Delivered(0, 2, 20) }, 0, 4, ""},
-		"retention, told of less":                           {func(t *Turns) { sound(t); t.Removed(0, 2, 12, 19); t.Delivered(0, 2, 20) }, 1, 4, "19 was expected"},
-		"retention, told of elsewhere":                      {func(t *Turns) { sound(t); t.Removed(0, 2, 13, 20); t.Delivered(0, 2, 20) }, 1, 4, "12 was expected"},
-		"the first turn begins behind what is gone":         {func(t *Turns) { t.Began(1, 1, 500); t.Delivered(1, 1, 500) }, 0, 0, ""},
+		"nothing":                                           {sound, 0, ""},
+		"a message is left out":                             {func(t *Turns) { sound(t); t.Delivered(0, 2, 13) }, 1, "12 was expected"},
+		"a message comes twice in a turn":                   {func(t *Turns) { sound(t); t.Delivered(0, 2, 11) }, 1, "12 was expected"},
+		"a turn skips messages":                             {func(t *Turns) { sound(t); t.Began(0, 3, 14) }, 1, "skips 2"},
+		"a turn skips messages and says nothing":            {func(t *Turns) { sound(t); t.Delivered(0, 3, 13) }, 1, "skips 1"},
+		"what was committed comes again":                    {func(t *Turns) { sound(t); t.Committed(0, 2, 12); t.Began(0, 3, 11) }, 1, "had committed up to 12"},
+		"what an older turn committed comes again":          {func(t *Turns) { sound(t); t.Began(0, 3, 6); t.Began(0, 4, 5) }, 1, "turn 1 had committed up to 6"},
+		"a late commit of an ended turn":                    {func(t *Turns) { sound(t); t.Committed(0, 1, 7) }, 1, "turn 2 had begun at 6"},
+		"a late confirmation of what was committed in time": {func(t *Turns) { sound(t); t.Committed(0, 1, 6) }, 0, ""},
+		"a commit beyond what was delivered":                {func(t *Turns) { sound(t); t.Committed(0, 2, 13) }, 1, "delivered was up to 12"},
+		"turns in the wrong order":                          {func(t *Turns) { sound(t); t.Began(0, 1, 6) }, 1, "begins after turn 2"},
+		"the first turn begins behind what is gone":         {func(t *Turns) { t.Began(1, 1, 500); t.Delivered(1, 1, 500) }, 0, ""},
 		"the old consumer has not heard": {func(t *Turns) {
 			t.Began(0, 1, 0)
 			deliver(t, 1, 0, 3)
@@ -53,22 +48,20 @@ func TestTurnsFindWhatIsPlanted(t *testing.T) {
 			deliver(t, 2, 0, 2)
 			deliver(t, 1, 3, 5)
 			deliver(t, 2, 2, 8)
-		}, 0, 5, ""},
-		"and then it has": {func(t *Turns) { sound(t); t.Delivered(0, 1, 3) }, 0, 4, ""},
+		}, 0, ""},
 		"a commit of long ago": {func(t *Turns) {
 			sound(t)
 			for turn := uint64(3); turn < 3*maxTurnStarts; turn++ {
 				t.Began(0, turn, 6)
 			}
 			t.Began(0, 3*maxTurnStarts, 5)
-		}, 1, 4, "committed up to 6"},
+		}, 1, "committed up to 6"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			turns := NewTurns(2)
 			c.run(turns)
 			f := turns.Findings()
 			require.Equal(t, c.broken, f.Broken, "%v", f.Examples)
-			require.Equal(t, c.again, turns.Redelivered())
 			require.Positive(t, f.Checked)
 			if c.broken > 0 {
 				require.Contains(t, f.Examples[0], c.because)

@@ -1,7 +1,9 @@
 package verify
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 )
 
@@ -93,7 +95,7 @@ func checkReplica(r *Report, h History, name string, rep Replica) {
 	for p := range h {
 		seen[p] = make([]uint8, len(h[p]))
 	}
-	for _, part := range partitions(rep) {
+	for _, part := range slices.Sorted(maps.Keys(rep)) {
 		last := map[uint32]uint64{}
 		for i, e := range rep[part] {
 			if i > 0 && e.Offset != rep[part][i-1].Offset+1 {
@@ -135,15 +137,7 @@ func checkAcked(r *Report, h History, name string, rep Replica) {
 }
 
 func at(log []Entry, offset uint64) (Entry, bool) {
-	i, ok := slices.BinarySearchFunc(log, offset, func(e Entry, o uint64) int {
-		switch {
-		case e.Offset < o:
-			return -1
-		case e.Offset > o:
-			return 1
-		}
-		return 0
-	})
+	i, ok := slices.BinarySearchFunc(log, offset, func(e Entry, o uint64) int { return cmp.Compare(e.Offset, o) })
 	if !ok {
 		return Entry{}, false
 	}
@@ -151,7 +145,7 @@ func at(log []Entry, offset uint64) (Entry, bool) {
 }
 
 func checkSame(r *Report, aName, bName string, a, b Replica) {
-	for _, part := range partitions(a) {
+	for _, part := range slices.Sorted(maps.Keys(a)) {
 		if len(a[part]) != len(b[part]) {
 			r.note(&r.Diverged, "partition %d: %s holds %d records, %s %d", part, aName, len(a[part]), bName, len(b[part]))
 			continue
@@ -165,20 +159,11 @@ func checkSame(r *Report, aName, bName string, a, b Replica) {
 	}
 }
 
-func partitions(rep Replica) []int32 {
-	parts := make([]int32, 0, len(rep))
-	for p := range rep {
-		parts = append(parts, p)
-	}
-	slices.Sort(parts)
-	return parts
-}
-
 // Delivery checks one subscription as its consumers saw it: Delivered[partition] in the order of arrival. next[partition] is the
 // end of that partition's log when the consumers stopped: everything below must have been delivered.
 func Delivery(delivered map[int32][]Entry, next map[int32]uint64) *Report {
 	r := &Report{}
-	for _, part := range partitions(delivered) {
+	for _, part := range slices.Sorted(maps.Keys(delivered)) {
 		want := uint64(0)
 		for _, e := range delivered[part] {
 			switch {

@@ -40,9 +40,6 @@ func Find(ops []Op) *Violation {
 	return nil
 }
 
-// Around returns an operation among its neighbours, for one that a checker has named.
-func Around(ops []Op, what string, i int) *Violation { return show(ops, "", what, i, i) }
-
 type (
 	place struct {
 		partition int32

@@ -67,13 +67,13 @@ func TestFindFindsWhatIsPlanted(t *testing.T) {
 	}
 }
 
-func TestAroundShowsNeighboursOfThePartition(t *testing.T) {
+func TestViolationShowsNeighboursOfThePartition(t *testing.T) {
 	ops := line(100)
 	for i := range ops {
 		ops[i].Partition = int32(i / 2 % 2)
 	}
 	for i, at := range map[int]int{0: 0, 100: neighbours / 2, 198: neighbours - 1} {
-		v := Around(ops, "lost", i)
+		v := show(ops, "I1", "lost", i, i)
 		require.Len(t, v.Ops, neighbours+1)
 		require.Equal(t, at, v.At, "operation %d", i)
 		require.Equal(t, ops[i], v.Ops[v.At])
@@ -81,7 +81,7 @@ func TestAroundShowsNeighboursOfThePartition(t *testing.T) {
 			require.Equal(t, ops[i].Partition, o.Partition)
 		}
 	}
-	require.Len(t, Around(ops[:4], "lost", 1).Ops, 2, "there are no more")
+	require.Len(t, show(ops[:4], "I1", "lost", 1, 1).Ops, 2, "there are no more")
 }
 
 // TestFindOfRandomHistories publishes with several producers side by side, and then acknowledges one record elsewhere.

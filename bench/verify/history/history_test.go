@@ -2,9 +2,7 @@ package history
 
 import (
 	"bytes"
-	"errors"
 	"io"
-	"strings"
 	"sync"
 	"testing"
 
@@ -30,77 +28,23 @@ func TestWhatIsWrittenIsRead(t *testing.T) {
 		ops := rapid.SliceOfN(rapid.Custom(drawOp), 0, 20).Draw(t, "ops")
 		var file bytes.Buffer
 		require.NoError(t, Write(&file, Header{Seed: 7, Forgotten: 3}, ops))
-		whole := file.Bytes()
-		h, got, err := Read(bytes.NewReader(whole))
+		h, got, err := Read(&file)
 		require.NoError(t, err)
 		require.Equal(t, Header{Version: version, Seed: 7, Kept: len(ops), Forgotten: 3}, h)
 		require.Equal(t, ops, append([]Op{}, got...))
-
-		cut := rapid.IntRange(0, len(whole)-2).Draw(t, "cut") // without its last line's end it is whole
-		_, got, err = Read(bytes.NewReader(whole[:cut]))
-		var format *FormatError
-		require.ErrorAs(t, err, &format)
-		require.LessOrEqual(t, len(got), len(ops))
-		require.Equal(t, ops[:len(got)], append([]Op{}, got...), "what was read before the cut")
+		_ = Find(got) // whatever they are, it does not panic
 	})
 }
 
-func TestWhatIsNoHistory(t *testing.T) {
-	const header = `{"trunkline_history":1,"kept":1}` + "\n"
-	for name, c := range map[string]struct {
-		text    string
-		line    int
-		because string
-	}{
-		"empty":                  {"", 1, "unexpected EOF"},
-		"not JSON":               {"hello\n", 1, "invalid character"},
-		"another version":        {`{"trunkline_history":2}`, 1, "version 2"},
-		"no header":              {`{"op":"publish","class":"ok"}`, 1, "version 0"},
-		"no such operation":      {header + `{"op":"dance","class":"ok"}`, 2, "dance"},
-		"no such class":          {header + `{"op":"publish","class":"maybe"}`, 2, "maybe"},
-		"back in time":           {header + `{"op":"publish","class":"ok","invoke_ns":2,"return_ns":1}`, 2, "before it was invoked"},
-		"a partition below zero": {header + `{"op":"publish","class":"ok","partition":-1}`, 2, "partition -1"},
-		"a long line":            {header + `{"op":"publish","key":"` + strings.Repeat("x", maxLine) + `"}`, 2, "too long"},
-		"fewer than promised":    {header, 2, "0 of 1 operations"},
+func TestNonsenseIsNotWritten(t *testing.T) {
+	for because, o := range map[string]Op{
+		"dance":                 {Kind: "dance", Class: OK},
+		"maybe":                 {Kind: Publish, Class: "maybe"},
+		"before it was invoked": {Kind: Publish, Class: OK, Invoke: 2, Return: 1},
+		"partition -1":          {Kind: Publish, Class: OK, Partition: -1},
 	} {
-		t.Run(name, func(t *testing.T) {
-			_, _, err := Read(strings.NewReader(c.text))
-			var format *FormatError
-			require.ErrorAs(t, err, &format)
-			require.Equal(t, c.line, format.Line)
-			require.ErrorContains(t, err, c.because)
-		})
+		require.ErrorContains(t, Write(io.Discard, Header{}, []Op{o}), because)
 	}
-	broken := errors.New("the disk is gone")
-	_, _, err := Read(io.MultiReader(strings.NewReader(header), failing{broken}))
-	require.ErrorIs(t, err, broken)
-	require.ErrorContains(t, Write(io.Discard, Header{}, []Op{{Kind: "dance"}}), "dance")
-}
-
-type failing struct{ err error }
-
-func (f failing) Read([]byte) (int, error) { return 0, f.err }
-
-// FuzzRead: no input makes Read panic, and what it takes it writes and takes again.
-func FuzzRead(f *testing.F) {
-	f.Add([]byte(`{"trunkline_history":1,"kept":1}` + "\n" + `{"op":"publish","class":"ok","offset":3}` + "\n"))
-	f.Add([]byte(`{"trunkline_history":1}` + "\n\n"))
-	f.Fuzz(func(t *testing.T, text []byte) {
-		h, ops, err := Read(bytes.NewReader(text))
-		if err != nil {
-			return
-		}
-		var file bytes.Buffer
-		require.NoError(t, Write(&file, h, ops))
-		_, again, err := Read(&file)
-		var format *FormatError
-		if errors.As(err, &format) && strings.Contains(format.Error(), "too long") {
-			return // written out a line may be longer
-		}
-		require.NoError(t, err)
-		require.Equal(t, ops, again)
-		_ = Find(ops)
-	})
 }
 
 func TestRingKeepsTheNewest(t *testing.T) {

@@ -3,6 +3,7 @@ package linear
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -94,12 +95,7 @@ func operation(i int, op history.Op) porcupine.Operation {
 
 func search(model porcupine.Model, byKey map[string][]porcupine.Operation, o Options) (Result, error) {
 	var r Result
-	keys := make([]string, 0, len(byKey))
-	for key := range byKey {
-		keys = append(keys, key)
-	}
-	slices.Sort(keys)
-	for _, key := range keys {
+	for _, key := range slices.Sorted(maps.Keys(byKey)) {
 		ops := byKey[key]
 		if len(ops) > maxOps {
 			return r, &TooLongError{Key: key, Ops: len(ops)}
