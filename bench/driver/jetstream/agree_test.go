@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/bench/driver/drivertest"
 	"github.com/trunkline/trunkline/bench/driver/jetstream"
 )
 
@@ -51,7 +52,7 @@ func TestAgreesWithNatsBench(t *testing.T) {
 func agree(t *testing.T, profile string, batch int) {
 	sys := open(t, profile)
 	topic := driver.Topic{Name: "agree", Partitions: 1, Replicas: 3, Payload: agreeSize}
-	require.NoError(t, sys.CreateTopic(within(t, 20*time.Second), topic))
+	require.NoError(t, sys.CreateTopic(drivertest.Within(t, 20*time.Second), topic))
 	count := int(agreeSeconds * warm(t, sys, batch))
 	var ours, theirs []float64
 	for range agreeRounds {
@@ -80,7 +81,7 @@ type publisher struct {
 
 func newPublisher(t *testing.T, sys driver.System, bound int) *publisher {
 	t.Helper()
-	p, err := sys.Producer(within(t, 10*time.Second), driver.ProducerOptions{Topic: "agree", MaxInFlight: bound})
+	p, err := sys.Producer(drivertest.Within(t, 10*time.Second), driver.ProducerOptions{Topic: "agree", MaxInFlight: bound})
 	require.NoError(t, err)
 	return &publisher{Producer: p, payload: make([]byte, agreeSize)}
 }
@@ -102,7 +103,7 @@ func (p *publisher) done(_ *driver.Message, a driver.Ack) {
 
 func (p *publisher) end(t *testing.T) {
 	t.Helper()
-	require.NoError(t, p.Close(within(t, 10*time.Second)))
+	require.NoError(t, p.Close(drivertest.Within(t, 10*time.Second)))
 	require.Zero(t, p.failed.Load())
 }
 
@@ -154,7 +155,7 @@ func natsBench(t *testing.T, sys driver.System, batch, count int) float64 {
 		args = append(args, "sync")
 	}
 	args = append(args, "agree.0", "--stream", "agree-0", "--size", strconv.Itoa(agreeSize), "--msgs", strconv.Itoa(count), "--no-progress")
-	out, err := exec.CommandContext(within(t, time.Minute), filepath.Join(driver.PeersDir(), "nats"), args...).CombinedOutput()
+	out, err := exec.CommandContext(drivertest.Within(t, time.Minute), filepath.Join(driver.PeersDir(), "nats"), args...).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	found := benchRate.FindSubmatch(out)
 	require.NotNil(t, found, "%s", out)

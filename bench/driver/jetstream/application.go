@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 var (
@@ -146,9 +147,7 @@ func (a *application) Publish(ctx context.Context, partition int32, id string, p
 		if !transient(err) || errors.Is(err, nats.ErrConnectionClosed) {
 			return driver.Ack{Err: classify(err), Partition: partition, Offset: driver.NoOffset}
 		}
-		select {
-		case <-time.After(firstPause):
-		case <-ctx.Done():
+		if !wait.For(ctx, firstPause) {
 			return driver.Ack{Err: fmt.Errorf("publish: %w", err), Partition: partition, Offset: driver.NoOffset}
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/bench/driver/drivertest"
 	"github.com/trunkline/trunkline/bench/driver/jetstream"
 )
 
@@ -17,7 +18,7 @@ func TestApplicationPublishesOverTLS(t *testing.T) {
 	if err := (jetstream.Driver{}).Installed(); err != nil {
 		t.Skip(err)
 	}
-	ctx, dir := within(t, 30*time.Second), t.TempDir()
+	ctx, dir := drivertest.Within(t, 30*time.Second), t.TempDir()
 	sys, err := jetstream.Driver{}.Open(ctx, driver.Options{Nodes: 1, Dir: dir, TLS: true})
 	require.NoError(t, err)
 	host := sys.(driver.Host)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/trunkline/trunkline/bench/driver"
 	"github.com/trunkline/trunkline/bench/driver/nodes"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // config is the configuration file of one server. A single server is not a cluster.
@@ -83,7 +84,7 @@ func (s *system) boot(ctx context.Context, opts driver.Options) error {
 	if err := s.admit(); err != nil {
 		return errors.Join(err, s.clear())
 	}
-	if s.nodes, err = nodes.Up(ctx, specs); err != nil {
+	if s.Set, err = nodes.Up(ctx, specs); err != nil {
 		return errors.Join(err, s.clear())
 	}
 	if err := united(ctx, sites); err != nil {
@@ -163,10 +164,8 @@ func united(ctx context.Context, sites []site) error {
 				return nil
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, 50*time.Millisecond) {
 			return fmt.Errorf("the JetStream meta group is not complete: %w", ctx.Err())
-		case <-time.After(50 * time.Millisecond):
 		}
 	}
 	return nil

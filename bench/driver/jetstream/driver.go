@@ -1,6 +1,7 @@
 package jetstream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,9 +60,7 @@ func (Driver) Workers() bool { return true }
 
 // Open starts a cluster, or connects to the one at opts.Addrs (host:port, one for each server).
 func (Driver) Open(ctx context.Context, opts driver.Options) (driver.System, error) {
-	if opts.Profile == "" {
-		opts.Profile = fsyncAlways
-	}
+	opts.Profile = cmp.Or(opts.Profile, fsyncAlways)
 	if opts.Profile != fsyncAlways && opts.Profile != asShipped {
 		return nil, fmt.Errorf("jetstream has no profile %q: there are %s and %s", opts.Profile, fsyncAlways, asShipped)
 	}
@@ -82,10 +81,11 @@ func (Driver) Open(ctx context.Context, opts driver.Options) (driver.System, err
 
 // system is one cluster.
 type system struct {
+	*nodes.Set // nil: not ours
+
 	profile string
 	dir     string
 	servers []server
-	nodes   *nodes.Nodes // nil: not ours
 	version string
 	admin   *nats.Conn
 	js      jetstream.JetStream // on admin
@@ -133,46 +133,11 @@ func (s *system) Close(context.Context) error {
 	if s.admin != nil {
 		s.admin.Close()
 	}
-	if s.nodes == nil {
+	if s.Set == nil {
 		return nil
 	}
-	if err := s.nodes.Down(); err != nil {
+	if err := s.Down(); err != nil {
 		return err
 	}
 	return s.clear()
-}
-
-// Nodes returns the servers that Open started.
-func (s *system) Nodes() []driver.Node {
-	if s.nodes == nil {
-		return nil
-	}
-	return s.nodes.List()
-}
-
-func (s *system) Kill(ctx context.Context, node int) error {
-	return s.ours(func() error { return s.nodes.Kill(ctx, node) })
-}
-
-func (s *system) Stop(ctx context.Context, node int) error {
-	return s.ours(func() error { return s.nodes.Stop(ctx, node) })
-}
-
-func (s *system) Start(ctx context.Context, node int) error {
-	return s.ours(func() error { return s.nodes.Start(ctx, node) })
-}
-
-func (s *system) Pause(_ context.Context, node int) error {
-	return s.ours(func() error { return s.nodes.Pause(node) })
-}
-
-func (s *system) Resume(_ context.Context, node int) error {
-	return s.ours(func() error { return s.nodes.Resume(node) })
-}
-
-func (s *system) ours(do func() error) error {
-	if s.nodes == nil {
-		return driver.ErrNotOurs
-	}
-	return do()
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // Pauses of the mender: short enough that a new leader does not wait for it, long enough not to burden an election.
@@ -37,9 +38,7 @@ func (p *producer) mend() {
 		if time.Since(last) > calm {
 			pause = firstPause
 		}
-		select {
-		case <-time.After(pause):
-		case <-p.life.Done():
+		if !wait.For(p.life, pause) {
 			return
 		}
 		p.lookUp()

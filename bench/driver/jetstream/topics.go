@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 const (
@@ -76,10 +77,8 @@ func (s *system) await(ctx context.Context, stream string, replicas int) error {
 		if err == nil && (len(s.servers) == 1 || settled(info.Cluster, replicas)) {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, 50*time.Millisecond) {
 			return fmt.Errorf("stream %s is not ready: %w", stream, errors.Join(ctx.Err(), err))
-		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }
@@ -175,10 +174,8 @@ func persist(ctx context.Context, request func(ctx context.Context) error) error
 		if !busy && !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, nats.ErrNoResponders) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, 100*time.Millisecond) {
 			return err
-		case <-time.After(100 * time.Millisecond):
 		}
 	}
 }

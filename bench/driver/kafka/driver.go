@@ -14,10 +14,14 @@ import (
 
 	"github.com/trunkline/trunkline/bench/driver"
 	"github.com/trunkline/trunkline/bench/driver/nodes"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // patience bounds the start of a cluster: three JVMs on a small machine take 10 to 20 s.
 const patience = 90 * time.Second
+
+// askEvery is the pause between two questions whether the brokers are ready for something.
+const askEvery = 50 * time.Millisecond
 
 // Driver is the driver of Apache Kafka. The zero value is ready.
 type Driver struct{}
@@ -92,7 +96,7 @@ func (s *system) boot(ctx context.Context, opts driver.Options) error {
 		s.addrs = append(s.addrs, n.addr())
 	}
 	s.servers = c.settings()
-	if s.nodes, err = nodes.Up(ctx, c.specs()); err != nil {
+	if s.Set, err = nodes.Up(ctx, c.specs()); err != nil {
 		return errors.Join(fmt.Errorf("start kafka: %w", err), os.RemoveAll(s.dir))
 	}
 	return nil
@@ -106,10 +110,10 @@ func (s *system) connect(ctx context.Context) error {
 		return fmt.Errorf("kafka client: %w", err)
 	}
 	s.admin = admin
-	if s.nodes == nil {
+	if s.Set == nil {
 		return s.readVersion(ctx)
 	}
-	return errors.Join(s.readVersion(ctx), until(ctx, func() error {
+	return errors.Join(s.readVersion(ctx), wait.Until(ctx, askEvery, func() error {
 		meta, err := askMetadata(ctx, s.admin, nil)
 		if err != nil {
 			return err
@@ -119,21 +123,4 @@ func (s *system) connect(ctx context.Context) error {
 		}
 		return nil
 	}))
-}
-
-// until asks every 50 ms until the answer is nil or ctx ends.
-func until(ctx context.Context, ask func() error) error {
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		last := ask()
-		if last == nil {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("%w: %w", last, ctx.Err())
-		case <-tick.C:
-		}
-	}
 }

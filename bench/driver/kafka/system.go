@@ -19,16 +19,18 @@ import (
 
 	"github.com/trunkline/trunkline/bench/driver"
 	"github.com/trunkline/trunkline/bench/driver/nodes"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // system is one cluster.
 type system struct {
+	*nodes.Set // nil: not ours
+
 	profile profile
 	tls     *tls.Config // of clients; nil: nothing is encrypted
 	dir     string
 	addrs   []string
 	servers []driver.Setting // of own nodes
-	nodes   *nodes.Nodes     // nil: not ours
 	version string
 	admin   *kgo.Client
 }
@@ -36,7 +38,7 @@ type system struct {
 // readVersion takes the version from the first node's log, where the server says it; a cluster of others does not tell, but
 // the requests that it knows do.
 func (s *system) readVersion(ctx context.Context) error {
-	if s.nodes == nil {
+	if s.Set == nil {
 		brokers, err := kadm.NewClient(s.admin).ApiVersions(ctx)
 		if err != nil {
 			return fmt.Errorf("ask kafka at %s for its version: %w", strings.Join(s.addrs, ","), err)
@@ -46,7 +48,7 @@ func (s *system) readVersion(ctx context.Context) error {
 		}
 		return nil
 	}
-	text, err := os.ReadFile(s.nodes.List()[0].Log)
+	text, err := os.ReadFile(s.Nodes()[0].Log)
 	if err != nil {
 		return fmt.Errorf("read kafka's version: %w", err)
 	}
@@ -72,7 +74,7 @@ func (s *system) About() driver.About {
 		a.Ack = "Every in-sync replica, at least a majority (min.insync.replicas), has appended the batch with the message to its log " +
 			"and fsynced it."
 	}
-	if s.nodes != nil {
+	if s.Set != nil {
 		a.Config = append(a.Config, s.servers...)
 		a.Config = append(a.Config, driver.Setting{
 			Key: "JVM", Value: strings.Join(jvm, " "), Why: "those of the distribution's kafka-server-start.sh",
@@ -95,14 +97,6 @@ func moduleVersion(path string) string {
 		}
 	}
 	return "of unknown version"
-}
-
-// Nodes returns the own processes.
-func (s *system) Nodes() []driver.Node {
-	if s.nodes == nil {
-		return nil
-	}
-	return s.nodes.List()
 }
 
 // topicSettings are those of each topic.
@@ -130,7 +124,7 @@ func (s *system) CreateTopic(ctx context.Context, t driver.Topic) error {
 	if err != nil {
 		return fmt.Errorf("create topic %s: %w", t.Name, err)
 	}
-	if err := until(ctx, func() error { return s.known(ctx, t) }); err != nil {
+	if err := wait.Until(ctx, askEvery, func() error { return s.known(ctx, t) }); err != nil {
 		return fmt.Errorf("create topic %s: %w", t.Name, err)
 	}
 	return nil
@@ -205,45 +199,13 @@ func (s *system) DeleteTopic(ctx context.Context, name string) error {
 	return nil
 }
 
-// Kill ends a node with SIGKILL.
-func (s *system) Kill(ctx context.Context, node int) error {
-	return s.fault(func() error { return s.nodes.Kill(ctx, node) })
-}
-
-// Stop asks a node to end: it hands its partitions over first.
-func (s *system) Stop(ctx context.Context, node int) error {
-	return s.fault(func() error { return s.nodes.Stop(ctx, node) })
-}
-
-// Pause stops a node where it is.
-func (s *system) Pause(_ context.Context, node int) error {
-	return s.fault(func() error { return s.nodes.Pause(node) })
-}
-
-// Resume lets a paused node go on.
-func (s *system) Resume(_ context.Context, node int) error {
-	return s.fault(func() error { return s.nodes.Resume(node) })
-}
-
-// Start starts a node and waits until it is in sync again.
-func (s *system) Start(ctx context.Context, node int) error {
-	return s.fault(func() error { return s.nodes.Start(ctx, node) })
-}
-
-func (s *system) fault(make func() error) error {
-	if s.nodes == nil {
-		return driver.ErrNotOurs
-	}
-	return make()
-}
-
 // Close ends the client, the nodes and what they stored.
 func (s *system) Close(context.Context) error {
 	if s.admin != nil {
 		s.admin.Close()
 	}
-	if s.nodes == nil {
+	if s.Set == nil {
 		return nil
 	}
-	return errors.Join(s.nodes.Down(), os.RemoveAll(s.dir))
+	return errors.Join(s.Down(), os.RemoveAll(s.dir))
 }

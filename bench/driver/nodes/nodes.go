@@ -20,6 +20,7 @@ import (
 
 	"github.com/trunkline/trunkline/bench/driver"
 	"github.com/trunkline/trunkline/internal/ports"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // Spec says how to run one node.
@@ -33,8 +34,9 @@ type Spec struct {
 	Healthy func(ctx context.Context) error
 }
 
-// Nodes is a set of processes.
-type Nodes struct {
+// Set is a set of processes. A nil one stands for a cluster that others started: it has no nodes, and faults are driver.ErrNotOurs. So
+// a driver that embeds it has those methods of driver.System.
+type Set struct {
 	mu    sync.Mutex
 	specs []Spec
 	procs []*process // by ID-1; nil: never started
@@ -58,23 +60,26 @@ func (p *process) running() bool {
 }
 
 // Up starts all nodes side by side and waits until all are healthy. If that fails they are gone again.
-func Up(ctx context.Context, specs []Spec) (*Nodes, error) {
-	n := &Nodes{specs: specs, procs: make([]*process, len(specs))}
+func Up(ctx context.Context, specs []Spec) (*Set, error) {
+	n := &Set{specs: specs, procs: make([]*process, len(specs))}
 	for _, s := range specs {
 		if err := n.spawn(s); err != nil {
 			return nil, errors.Join(err, n.Down())
 		}
 	}
 	for _, s := range specs {
-		if err := n.wait(ctx, s); err != nil {
+		if err := n.await(ctx, s); err != nil {
 			return nil, errors.Join(err, n.Down())
 		}
 	}
 	return n, nil
 }
 
-// List returns all nodes in the order of their IDs.
-func (n *Nodes) List() []driver.Node {
+// Nodes returns all nodes in the order of their IDs.
+func (n *Set) Nodes() []driver.Node {
+	if n == nil {
+		return nil
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	out := make([]driver.Node, len(n.specs))
@@ -88,7 +93,7 @@ func (n *Nodes) List() []driver.Node {
 }
 
 // Start starts a node that does not run and waits until it is healthy.
-func (n *Nodes) Start(ctx context.Context, id int) error {
+func (n *Set) Start(ctx context.Context, id int) error {
 	s, p, err := n.node(id)
 	if err != nil {
 		return err
@@ -99,25 +104,25 @@ func (n *Nodes) Start(ctx context.Context, id int) error {
 	if err := n.spawn(s); err != nil {
 		return err
 	}
-	return n.wait(ctx, s)
+	return n.await(ctx, s)
 }
 
 // Kill ends a node with SIGKILL and waits until it is gone.
-func (n *Nodes) Kill(ctx context.Context, id int) error { return n.end(ctx, id, syscall.SIGKILL) }
+func (n *Set) Kill(ctx context.Context, id int) error { return n.end(ctx, id, syscall.SIGKILL) }
 
 // Stop asks a node to end with SIGTERM and waits until it is gone.
-func (n *Nodes) Stop(ctx context.Context, id int) error { return n.end(ctx, id, syscall.SIGTERM) }
+func (n *Set) Stop(ctx context.Context, id int) error { return n.end(ctx, id, syscall.SIGTERM) }
 
 // Pause stops a node where it is.
-func (n *Nodes) Pause(id int) error { return n.signal(id, syscall.SIGSTOP) }
+func (n *Set) Pause(_ context.Context, id int) error { return n.signal(id, syscall.SIGSTOP) }
 
 // Resume lets a paused node go on.
-func (n *Nodes) Resume(id int) error { return n.signal(id, syscall.SIGCONT) }
+func (n *Set) Resume(_ context.Context, id int) error { return n.signal(id, syscall.SIGCONT) }
 
 // Down kills whatever runs and waits at most 10 s for each to be gone.
-func (n *Nodes) Down() error {
+func (n *Set) Down() error {
 	var errs []error
-	for _, node := range n.List() {
+	for _, node := range n.Nodes() {
 		if node.PID == 0 {
 			continue
 		}
@@ -128,7 +133,10 @@ func (n *Nodes) Down() error {
 	return errors.Join(errs...)
 }
 
-func (n *Nodes) node(id int) (Spec, *process, error) {
+func (n *Set) node(id int) (Spec, *process, error) {
+	if n == nil {
+		return Spec{}, nil, driver.ErrNotOurs
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for i, s := range n.specs {
@@ -139,7 +147,7 @@ func (n *Nodes) node(id int) (Spec, *process, error) {
 	return Spec{}, nil, fmt.Errorf("there is no node %d: this cluster has 1 to %d", id, len(n.specs))
 }
 
-func (n *Nodes) signal(id int, sig syscall.Signal) error {
+func (n *Set) signal(id int, sig syscall.Signal) error {
 	_, p, err := n.node(id)
 	if err != nil {
 		return err
@@ -153,7 +161,7 @@ func (n *Nodes) signal(id int, sig syscall.Signal) error {
 	return nil
 }
 
-func (n *Nodes) end(ctx context.Context, id int, sig syscall.Signal) error {
+func (n *Set) end(ctx context.Context, id int, sig syscall.Signal) error {
 	if err := n.signal(id, sig); err != nil {
 		return err
 	}
@@ -168,7 +176,7 @@ func (n *Nodes) end(ctx context.Context, id int, sig syscall.Signal) error {
 
 // spawn starts the process of a node. The goroutine that forks stays on its thread until the process is gone: the kernel
 // sends the death signal when that thread ends, not when the bench does.
-func (n *Nodes) spawn(s Spec) error {
+func (n *Set) spawn(s Spec) error {
 	if err := os.MkdirAll(s.Dir, 0o700); err != nil {
 		return fmt.Errorf("node %d: %w", s.ID, err)
 	}
@@ -201,10 +209,8 @@ func (n *Nodes) spawn(s Spec) error {
 	return nil
 }
 
-// wait waits until a node is healthy.
-func (n *Nodes) wait(ctx context.Context, s Spec) error {
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
+// await waits until a node is healthy.
+func (n *Set) await(ctx context.Context, s Spec) error {
 	for {
 		last := s.Healthy(ctx)
 		if last == nil {
@@ -213,10 +219,8 @@ func (n *Nodes) wait(ctx context.Context, s Spec) error {
 		if _, p, _ := n.node(s.ID); !p.running() {
 			return fmt.Errorf("node %d ended while starting; the end of %s: %s", s.ID, logFile(s), lastLines(logFile(s)))
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, 50*time.Millisecond) {
 			return fmt.Errorf("node %d is not healthy (%w): %w; the end of %s: %s", s.ID, last, ctx.Err(), logFile(s), lastLines(logFile(s)))
-		case <-tick.C:
 		}
 	}
 }

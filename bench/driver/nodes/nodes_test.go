@@ -45,23 +45,23 @@ func TestLifeOfANode(t *testing.T) {
 	defer cancel()
 	n, err := nodes.Up(ctx, []nodes.Spec{server(t, 1), server(t, 2)})
 	require.NoError(t, err)
-	first := n.List()[0]
+	first := n.Nodes()[0]
 	require.NotZero(t, first.PID)
 	require.ErrorContains(t, n.Start(ctx, 1), "runs already")
 	require.ErrorContains(t, n.Kill(ctx, 3), "there is no node 3")
 
-	require.NoError(t, n.Pause(1))
+	require.NoError(t, n.Pause(t.Context(), 1))
 	require.Eventually(t, func() bool { return state(first.PID) == "T" }, 5*time.Second, time.Millisecond)
-	require.NoError(t, n.Resume(1))
+	require.NoError(t, n.Resume(t.Context(), 1))
 	require.NoError(t, n.Kill(ctx, 1))
 	require.Empty(t, state(first.PID))
-	require.Zero(t, n.List()[0].PID)
-	require.ErrorContains(t, n.Pause(1), "does not run")
+	require.Zero(t, n.Nodes()[0].PID)
+	require.ErrorContains(t, n.Pause(t.Context(), 1), "does not run")
 
 	require.NoError(t, n.Start(ctx, 1))
-	require.NotEqual(t, first.PID, n.List()[0].PID)
+	require.NotEqual(t, first.PID, n.Nodes()[0].PID)
 	require.NoError(t, n.Stop(ctx, 2))
-	group := n.List()[0].PID
+	group := n.Nodes()[0].PID
 	require.NoError(t, n.Down())
 	require.NoError(t, n.Down())
 	require.Eventually(t, func() bool { return !groupLives(group) }, 5*time.Second, 10*time.Millisecond, "the child outlived its parent")

@@ -1,6 +1,7 @@
 package planted
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,9 +58,7 @@ func (d Driver) Open(_ context.Context, opts driver.Options) (driver.System, err
 	if len(opts.Addrs) > 0 {
 		return nil, errors.New("planted runs inside the bench only: leave out the addresses")
 	}
-	if opts.Profile == "" {
-		opts.Profile = sound
-	}
+	opts.Profile = cmp.Or(opts.Profile, sound)
 	for _, p := range d.Profiles() {
 		if p.Name == opts.Profile {
 			return newSystem(opts), nil

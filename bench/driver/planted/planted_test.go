@@ -2,9 +2,7 @@ package planted
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
-	"hash/crc32"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -13,7 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/bench/driver/drivertest"
 	"github.com/trunkline/trunkline/bench/verify"
 )
 
@@ -29,8 +29,7 @@ type rig struct {
 
 func newRig(t *testing.T, profile string, producers int, topic driver.Topic) *rig {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-	t.Cleanup(cancel)
+	ctx := drivertest.Within(t, 20*time.Second)
 	s, err := Driver{}.Open(ctx, driver.Options{Profile: profile, Nodes: 3})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Close(ctx)) })
@@ -42,13 +41,12 @@ func newRig(t *testing.T, profile string, producers int, topic driver.Topic) *ri
 func (r *rig) consume(number int, name string) driver.Consumer {
 	r.t.Helper()
 	c, err := r.Consumer(r.ctx, driver.ConsumerOptions{Topic: "t", Subscription: name, Deliver: func(d *driver.Delivery) {
-		if crc32.ChecksumIEEE(d.Payload[:12]) != binary.BigEndian.Uint32(d.Payload[12:]) {
+		id, ok := payload.Decode(d.Payload)
+		if !ok {
 			r.ledger.Foreign("damaged")
 			return
 		}
-		r.ledger.Delivered(number, verify.Arrival{
-			Producer: binary.BigEndian.Uint32(d.Payload), Seq: binary.BigEndian.Uint64(d.Payload[4:]), Partition: d.Partition, Offset: d.Offset,
-		})
+		r.ledger.Delivered(number, verify.Arrival{Producer: id.Producer, Seq: id.Seq, Partition: d.Partition, Offset: d.Offset})
 	}})
 	require.NoError(r.t, err)
 	return c
@@ -63,8 +61,7 @@ func (r *rig) publish(opts driver.ProducerOptions, n int) {
 	}
 	for seq := range uint64(n) {
 		m := &driver.Message{Partition: driver.AnyPartition, Producer: uint32(opts.ID), Seq: seq, Done: r.answered}
-		m.Payload = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32(nil, m.Producer), seq)
-		m.Payload = binary.BigEndian.AppendUint32(m.Payload, crc32.ChecksumIEEE(m.Payload))
+		m.Payload = payload.Sized(verify.ID{Producer: m.Producer, Seq: seq}, 16)
 		r.ledger.Sent(m.Producer, seq)
 		p.Send(r.ctx, m)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 var (
@@ -222,12 +223,7 @@ func (p *partition) stall() {
 	if since < time.Second || left <= 0 {
 		return
 	}
-	t := time.NewTimer(left)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-p.topic.ctx.Done():
-	}
+	wait.For(p.topic.ctx, left)
 }
 
 // poke wakes whoever waits for a channel with room for one.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/trunkline/trunkline/bench/driver"
 	"github.com/trunkline/trunkline/bench/driver/nodes"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // config is rabbitmq.conf of one node.
@@ -84,7 +85,7 @@ func (s *system) boot(ctx context.Context, opts driver.Options) error {
 			Healthy: func(ctx context.Context) error { return s.healthy(ctx, b, len(sites)/2+1) },
 		})
 	}
-	if s.nodes, err = nodes.Up(ctx, specs); err != nil {
+	if s.Set, err = nodes.Up(ctx, specs); err != nil {
 		return err
 	}
 	return s.together(ctx)
@@ -117,7 +118,7 @@ func (s *system) plan(opts driver.Options) ([]site, error) {
 }
 
 // bootNames starts the cluster's own epmd in the foreground. Left alone, the first node would start one that outlives it.
-func bootNames(ctx context.Context, script, dir string, port int) (*nodes.Nodes, error) {
+func bootNames(ctx context.Context, script, dir string, port int) (*nodes.Set, error) {
 	program, err := epmd(script)
 	if err != nil {
 		return nil, err
@@ -200,19 +201,15 @@ func (s *system) healthy(ctx context.Context, b broker, atLeast int) error {
 
 // together waits until every node sees all of them run: two that started at once might each have begun a cluster.
 func (s *system) together(ctx context.Context) error {
-	for {
+	err := wait.Until(ctx, 200*time.Millisecond, func() error {
 		var errs []error
 		for _, b := range s.brokers {
 			errs = append(errs, s.healthy(ctx, b, len(s.brokers)))
 		}
-		err := errors.Join(errs...)
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("the nodes did not find each other (%w): %w", ctx.Err(), err)
-		case <-time.After(200 * time.Millisecond):
-		}
+		return errors.Join(errs...)
+	})
+	if err != nil {
+		return fmt.Errorf("the nodes did not find each other: %w", err)
 	}
+	return nil
 }

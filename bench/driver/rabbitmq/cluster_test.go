@@ -2,12 +2,10 @@ package rabbitmq_test
 
 import (
 	"context"
-	"encoding/binary"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -16,35 +14,20 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/bench/driver/drivertest"
 	"github.com/trunkline/trunkline/bench/driver/rabbitmq"
+	"github.com/trunkline/trunkline/bench/verify"
 )
-
-// seen is what one subscription got: how often each message came, by its number.
-type seen struct {
-	mu    sync.Mutex
-	times map[uint64]int
-}
-
-func (s *seen) deliver(d *driver.Delivery) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.times[binary.BigEndian.Uint64(d.Payload)]++
-}
-
-func (s *seen) count() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.times)
-}
 
 // bed is a cluster with a topic, a producer, and a consumer on each of two subscriptions.
 type bed struct {
-	t     *testing.T
-	sys   driver.System
-	out   driver.Producer
-	subs  map[string]*seen
-	acked int
+	t    *testing.T
+	sys  driver.System
+	out  driver.Producer
+	subs []*drivertest.Inbox
+	sent drivertest.Sender
 }
 
 func lay(ctx context.Context, t *testing.T, dir string) *bed {
@@ -57,17 +40,14 @@ func lay(ctx context.Context, t *testing.T, dir string) *bed {
 	}
 	sys, err := rabbitmq.Driver{}.Open(ctx, driver.Options{Nodes: 3, Dir: dir})
 	require.NoError(t, err)
-	b := &bed{t: t, sys: sys, subs: make(map[string]*seen)}
+	b := &bed{t: t, sys: sys, sent: drivertest.Sender{Shape: drivertest.InTurn(3)}}
 	topic := driver.Topic{Name: "orders", Partitions: 3, Replicas: 3, Subscriptions: []string{"bills", "stock"}}
 	require.NoError(t, sys.CreateTopic(ctx, topic))
 	require.Error(t, sys.CreateTopic(ctx, topic), "the name is taken")
 	for _, name := range topic.Subscriptions {
-		got := &seen{times: make(map[uint64]int)}
-		b.subs[name] = got
-		_, err := sys.Consumer(ctx, driver.ConsumerOptions{
-			Topic: topic.Name, Subscription: name, Deliver: got.deliver, Failed: func(err error) { t.Error(err) },
-		})
-		require.NoError(t, err)
+		box := &drivertest.Inbox{}
+		box.Join(t, ctx, sys, driver.ConsumerOptions{Topic: topic.Name, Subscription: name})
+		b.subs = append(b.subs, box)
 	}
 	b.out, err = sys.Producer(ctx, driver.ProducerOptions{Topic: topic.Name, Retry: true})
 	require.NoError(t, err)
@@ -77,20 +57,9 @@ func lay(ctx context.Context, t *testing.T, dir string) *bed {
 // publish sends n more messages and waits until all are acknowledged and both subscriptions have them.
 func (b *bed) publish(ctx context.Context, n int) {
 	b.t.Helper()
-	answers := make(chan error, n)
-	for range n {
-		payload := binary.BigEndian.AppendUint64(nil, uint64(b.acked))
-		b.out.Send(ctx, &driver.Message{
-			Partition: int32(b.acked % 3), Payload: payload,
-			Done: func(_ *driver.Message, a driver.Ack) { answers <- a.Err },
-		})
-		b.acked++
-	}
-	for range n {
-		require.NoError(b.t, <-answers)
-	}
-	for name, got := range b.subs {
-		require.Eventually(b.t, func() bool { return got.count() == b.acked }, 20*time.Second, 20*time.Millisecond, "%s has not got all", name)
+	acked := b.sent.Publish(b.t, ctx, b.out, n)
+	for _, box := range b.subs {
+		box.Await(b.t, len(acked))
 	}
 }
 
@@ -112,9 +81,7 @@ func TestAClusterThatLosesItsLeaders(t *testing.T) {
 	assert.ElementsMatch(t, []int{1, 2, 3}, leaders, "leaders are spread")
 	b.publish(ctx, 1000)
 	for _, got := range b.subs {
-		for number, times := range got.times {
-			require.Equal(t, 1, times, "message %d without any failure", number)
-		}
+		require.Zero(t, got.Await(t, 1000).Again, "without any failure")
 	}
 
 	b.killInFlight(ctx, leaders[0])
@@ -129,7 +96,7 @@ func TestAClusterThatLosesItsLeaders(t *testing.T) {
 	require.NoError(t, b.sys.Pause(ctx, leaders[0]))
 	require.NoError(t, b.sys.Resume(ctx, leaders[0]))
 	require.NoError(t, b.out.Close(ctx))
-	b.out.Send(ctx, &driver.Message{Done: func(_ *driver.Message, a driver.Ack) { assert.ErrorIs(t, a.Err, driver.ErrNotAppended) }})
+	drivertest.RequireRefuses(t, b.out)
 	b.byAddress(ctx)
 	require.NoError(t, b.sys.DeleteTopic(ctx, "orders"))
 	about := b.sys.About()
@@ -146,9 +113,8 @@ func (b *bed) killInFlight(ctx context.Context, leader int) {
 	const n = 300
 	answers := make(chan error, 2*n)
 	for i := range n {
-		payload := binary.BigEndian.AppendUint64(nil, 0) // a number that is taken
 		plain.Send(ctx, &driver.Message{
-			Partition: driver.AnyPartition, Payload: payload,
+			Partition: driver.AnyPartition, Payload: payload.Sized(verify.ID{}, 0), // a number that is taken
 			Done: func(_ *driver.Message, a driver.Ack) { answers <- a.Err },
 		})
 		if i == n/2 {

@@ -10,6 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 const (
@@ -61,10 +62,7 @@ func (c *consumer) run(ctx context.Context, p int) {
 			c.fail.Do(func() { c.failed(p, err) })
 			return
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(backoff(n)):
-		}
+		wait.For(ctx, backoff(n))
 	}
 }
 

@@ -1,6 +1,7 @@
 package rabbitmq
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -81,9 +82,7 @@ func (Driver) Workers() bool { return true }
 // Open starts a cluster, or connects to the one at opts.Addrs: host:port with the user guest, or amqp:// URLs, one for each
 // broker. Leaders are known only where the management plugin answers at its usual port 15672.
 func (Driver) Open(ctx context.Context, opts driver.Options) (driver.System, error) {
-	if opts.Profile == "" {
-		opts.Profile = asShipped
-	}
+	opts.Profile = cmp.Or(opts.Profile, asShipped)
 	if opts.Profile != asShipped && opts.Profile != moreCredit {
 		return nil, fmt.Errorf("rabbitmq has no profile %q: there are %s and %s", opts.Profile, asShipped, moreCredit)
 	}
@@ -98,11 +97,12 @@ func (Driver) Open(ctx context.Context, opts driver.Options) (driver.System, err
 
 // system is one cluster.
 type system struct {
+	*nodes.Set // nil: not ours
+
 	profile string
 	dir     string
 	brokers []broker
-	names   *nodes.Nodes // epmd, which tells Erlang nodes their ports; nil: not ours
-	nodes   *nodes.Nodes // nil: not ours
+	names   *nodes.Set // epmd, which tells Erlang nodes their ports; nil: not ours
 	version string
 	api     *api
 	speaker atomic.Uint32 // the broker that is asked about leaders, modulo their number
@@ -153,7 +153,7 @@ func (s *system) About() driver.About {
 
 func (s *system) settings() []driver.Setting {
 	var out []driver.Setting
-	if s.nodes != nil {
+	if s.Set != nil {
 		out = append(out, serverSettings(s.profile)...)
 	}
 	return append(out,

@@ -9,11 +9,11 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 var (
@@ -49,10 +49,7 @@ func (l *lane) run() {
 		if worked {
 			n = -1 // to the leader again
 		}
-		select {
-		case <-l.p.ctx.Done():
-		case <-time.After(backoff(n)):
-		}
+		wait.For(l.p.ctx, backoff(n))
 	}
 	l.settle(errClosed)
 }

@@ -4,64 +4,23 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
-
-	"github.com/trunkline/trunkline/bench/driver"
+	"slices"
 )
-
-func (s *system) Nodes() []driver.Node {
-	if s.nodes == nil {
-		return nil
-	}
-	return s.nodes.List()
-}
-
-func (s *system) Kill(ctx context.Context, node int) error {
-	if s.nodes == nil {
-		return driver.ErrNotOurs
-	}
-	return s.nodes.Kill(ctx, node)
-}
-
-func (s *system) Stop(ctx context.Context, node int) error {
-	if s.nodes == nil {
-		return driver.ErrNotOurs
-	}
-	return s.nodes.Stop(ctx, node)
-}
-
-func (s *system) Pause(_ context.Context, node int) error {
-	if s.nodes == nil {
-		return driver.ErrNotOurs
-	}
-	return s.nodes.Pause(node)
-}
-
-func (s *system) Resume(_ context.Context, node int) error {
-	if s.nodes == nil {
-		return driver.ErrNotOurs
-	}
-	return s.nodes.Resume(node)
-}
-
-func (s *system) Start(ctx context.Context, node int) error {
-	if s.nodes == nil {
-		return driver.ErrNotOurs
-	}
-	return s.nodes.Start(ctx, node)
-}
 
 // Close ends the clients first, for they would only try to reconnect.
 func (s *system) Close(ctx context.Context) error {
+	s.mu.Lock()
+	open := slices.Collect(maps.Keys(s.clients))
+	s.mu.Unlock()
 	var errs []error
-	for _, c := range s.openClients() {
+	for _, c := range open {
 		errs = append(errs, c.Close(ctx))
 	}
 	s.api.close()
-	if s.nodes != nil {
-		errs = append(errs, s.nodes.Down())
-	}
+	errs = append(errs, s.Down())
 	if s.names != nil {
 		errs = append(errs, s.names.Down(), s.tidy())
 	}
@@ -79,16 +38,6 @@ func (s *system) tidy() error {
 		errs = append(errs, os.RemoveAll(filepath.Join(s.dir, e.Name())))
 	}
 	return errors.Join(errs...)
-}
-
-func (s *system) openClients() []closer {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	var out []closer
-	for c := range s.clients {
-		out = append(out, c)
-	}
-	return out
 }
 
 func (s *system) opened(c closer) {

@@ -12,6 +12,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // topic is one that this system created.
@@ -214,10 +215,8 @@ func (s *system) led(ctx context.Context, t *topic) error {
 		return nil
 	}
 	for slices.Contains(s.leaders(ctx, t, 0), 0) {
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, 50*time.Millisecond) {
 			return fmt.Errorf("topic %s: no leader for some partitions: %w", t.Name, ctx.Err())
-		case <-time.After(50 * time.Millisecond):
 		}
 	}
 	return nil
@@ -238,8 +237,7 @@ const leadersAge = 500 * time.Millisecond
 
 // code returns the AMQP code of an error, or 0.
 func code(err error) int {
-	var answer *amqp.Error
-	if errors.As(err, &answer) {
+	if answer, ok := errors.AsType[*amqp.Error](err); ok {
 		return answer.Code
 	}
 	return 0

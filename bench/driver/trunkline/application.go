@@ -3,7 +3,6 @@ package trunkline
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -97,15 +96,7 @@ func (a *application) Prepare(ctx context.Context, topic string) (err error) {
 
 // Publish needs no id: the producer numbers its records.
 func (a *application) Publish(ctx context.Context, partition int32, _ string, payload []byte) driver.Ack {
-	r, err := a.producer.Publish(ctx, client.Record{Value: payload, Partition: client.OnPartition(int(partition))})
-	var perr *client.PublishError
-	switch {
-	case err == nil:
-		return driver.Ack{Partition: int32(r.Partition), Offset: int64(r.Offset)}
-	case errors.As(err, &perr) && perr.Outcome == client.NotAppended:
-		return failed(fmt.Errorf("%w: %w", driver.ErrNotAppended, err))
-	}
-	return failed(err)
+	return ack(a.producer.Publish(ctx, client.Record{Value: payload, Partition: client.OnPartition(int(partition))}))
 }
 
 // Close flushes and closes the client.

@@ -7,12 +7,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/bench/driver/drivertest"
 )
 
 func TestApplicationPublishes(t *testing.T) {
 	sys := open(t)
 	host := sys.(driver.Host)
-	ctx := deadline(t, 30*time.Second)
+	ctx := drivertest.Within(t, 30*time.Second)
 	require.NoError(t, sys.CreateTopic(ctx, driver.Topic{Name: "fleet", Partitions: 2, Replicas: 3}))
 
 	var wires driver.Wires

@@ -67,15 +67,18 @@ func (p *producer) Send(ctx context.Context, m *driver.Message) {
 // answer passes the SDK's answer on.
 func (p *producer) answer(m *driver.Message, r client.Receipt, err error) {
 	<-p.window
-	var perr *client.PublishError
-	switch {
-	case err == nil:
-		m.Done(m, driver.Ack{Partition: int32(r.Partition), Offset: int64(r.Offset)})
-	case errors.As(err, &perr) && perr.Outcome == client.NotAppended:
-		m.Done(m, failed(fmt.Errorf("%w: %w", driver.ErrNotAppended, err)))
-	default:
-		m.Done(m, failed(err))
+	m.Done(m, ack(r, err))
+}
+
+// ack is the SDK's answer in the words of a driver.
+func ack(r client.Receipt, err error) driver.Ack {
+	if err == nil {
+		return driver.Ack{Partition: int32(r.Partition), Offset: int64(r.Offset)}
 	}
+	if perr, ok := errors.AsType[*client.PublishError](err); ok && perr.Outcome == client.NotAppended {
+		err = fmt.Errorf("%w: %w", driver.ErrNotAppended, err)
+	}
+	return failed(err)
 }
 
 func failed(err error) driver.Ack {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/trunkline/trunkline/bench/driver"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -17,17 +18,13 @@ func (s *system) CreateTopic(ctx context.Context, t driver.Topic) error {
 	if _, err := s.admin.Admin().CreateTopic(ctx, t.Name, spec); err != nil {
 		return fmt.Errorf("create topic %s: %w", t.Name, err)
 	}
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
 	for p := 0; p < t.Partitions; {
 		if leader, _ := s.admin.Leader(t.Name, protocol.Partition(p)); leader != 0 {
 			p++
 			continue
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, 5*time.Millisecond) {
 			return fmt.Errorf("create topic %s: partition %d has no leader: %w", t.Name, p, ctx.Err())
-		case <-tick.C:
 		}
 	}
 	return nil
