@@ -13,6 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/bench/chaos/payload"
+	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/archive"
 	"github.com/trunkline/trunkline/protocol"
@@ -28,7 +30,7 @@ func TestExportAndImport(t *testing.T) {
 	p, err := e.client.Producer(ctx, "calls", client.WithCompression(client.NoCompression))
 	require.NoError(t, err)
 	send := func(ctx context.Context, n int) error {
-		value := append(numbered(n), make([]byte, 200)...)
+		value := payload.Sized(verify.ID{Seq: uint64(n)}, 208)
 		return p.Send(ctx, client.Record{Key: fmt.Appendf(nil, "k%d", n%7), Value: value, Partition: client.OnPartition(n % partitions)}, nil)
 	}
 	for n := range before {
@@ -111,14 +113,10 @@ func killedOften(t *testing.T, e *env, wrote string, args ...string) (kills int)
 
 // recordsOf is what a topic holds now, as text.
 func recordsOf(t *testing.T, e *env, topic string) map[protocol.Partition][]string {
-	r, err := e.client.Reader(deadline(t, 20*time.Second), topic, client.StopAtEnd())
-	require.NoError(t, err)
 	got := map[protocol.Partition][]string{}
-	for m, err := range r.Messages(deadline(t, 20*time.Second)) {
-		require.NoError(t, err)
-		got[m.Partition] = append(got[m.Partition], fmt.Sprintf("%s %d %d", m.Key, number(m.Value[:8]), m.Timestamp.UnixMilli()))
-	}
-	require.NoError(t, r.Close(deadline(t, 5*time.Second)))
+	require.NoError(t, payload.ReadAll(deadline(t, 20*time.Second), e.client, topic, func(m *client.Message) {
+		got[m.Partition] = append(got[m.Partition], fmt.Sprintf("%s %d %d", m.Key, number(m.Value), m.Timestamp.UnixMilli()))
+	}))
 	return got
 }
 

@@ -1,9 +1,7 @@
 package blackbox
 
 import (
-	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/failpoints"
 	"github.com/trunkline/trunkline/client"
@@ -86,18 +85,9 @@ func (e *env) awaitHealth(t *testing.T, sentence string, says bool) {
 // requireFresh reads a topic to its end; all of it was appended within the last minutes.
 func (e *env) requireFresh(t *testing.T, topic string) {
 	t.Helper()
-	ctx := deadline(t, 20*time.Second)
-	r, err := e.client.Reader(ctx, topic, client.StopAtEnd())
-	require.NoError(t, err)
-	for {
-		m, err := r.Receive(ctx)
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		require.NoError(t, err)
+	require.NoError(t, payload.ReadAll(deadline(t, 20*time.Second), e.client, topic, func(m *client.Message) {
 		require.WithinDuration(t, time.Now(), m.AppendTime, 5*time.Minute)
-	}
-	require.NoError(t, r.Close(ctx))
+	}))
 }
 
 // buildFaults returns the broker whose failpoints can be set.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/binary"
 	"fmt"
 	"io"
 	"net/http"
@@ -16,7 +15,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/bench/testbed"
+	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/commands"
 	"github.com/trunkline/trunkline/protocol"
@@ -90,11 +92,7 @@ func showLogs(t testing.TB, c *cluster.Cluster) {
 // connect opens one more client that ends with the test. Its options come after those of the cluster's context file.
 func (e *env) connect(t testing.TB, more ...client.Option) *client.Client {
 	t.Helper()
-	cf, err := client.LoadContext(e.Context())
-	require.NoError(t, err)
-	opts, err := cf.Options()
-	require.NoError(t, err)
-	c, err := client.Connect(deadline(t, 20*time.Second), cf.Brokers, append(append(opts, client.WithName(t.Name())), more...)...)
+	c, err := testbed.Connect(deadline(t, 20*time.Second), e.Context(), t.Name(), more...)
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
@@ -163,9 +161,16 @@ func getOK(url string) error {
 }
 
 // numbered makes the value of record n.
-func numbered(n int) []byte { return binary.BigEndian.AppendUint64(nil, uint64(n)) }
+func numbered(n int) []byte { return payload.Sized(verify.ID{Seq: uint64(n)}, 0) }
 
-func number(value []byte) int { return int(binary.BigEndian.Uint64(value)) }
+// number returns whose value it is, -1 if it is damaged.
+func number(value []byte) int {
+	id, ok := payload.Decode(value)
+	if !ok {
+		return -1
+	}
+	return int(id.Seq)
+}
 
 // cli runs the trunkline command and returns its output.
 func (e *env) cli(t *testing.T, stdin string, args ...string) (stdout, stderr string, err error) {

@@ -20,6 +20,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/archive"
 	"github.com/trunkline/trunkline/protocol"
@@ -296,18 +297,13 @@ func (s *holder) batches(t *testing.T, topic string, p protocol.Partition, b pro
 // records also looks whether what was published is there.
 func (s *holder) records(t *testing.T, topic string, p protocol.Partition) (lines []string) {
 	t.Helper()
-	ctx := deadline(t, 30*time.Second)
-	r, err := s.client.Reader(ctx, topic, client.ReadPartitions(p), client.StopAtEnd())
-	require.NoError(t, err)
-	defer r.Close(ctx)
-	for m, err := range r.Messages(ctx) {
-		require.NoError(t, err)
+	require.NoError(t, payload.ReadAll(deadline(t, 30*time.Second), s.client, topic, func(m *client.Message) {
 		if values, ok := s.values[topic]; ok {
 			require.Equal(t, values[p][len(lines)], string(m.Value), "%s/%d, record %d", topic, p, len(lines))
 		}
 		lines = append(lines, fmt.Sprintf("%d %d %d %s %s %d %d %d %x", m.Offset, m.Epoch, m.Timestamp.UnixMilli(), m.Key, m.Headers,
 			m.ProducerID, m.ProducerEpoch, m.Sequence, sha256.Sum256(m.Value)))
-	}
+	}, client.ReadPartitions(p)))
 	if values, ok := s.values[topic]; ok {
 		require.Len(t, lines, len(values[p]), "%s/%d", topic, p)
 	}

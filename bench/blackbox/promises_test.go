@@ -2,9 +2,7 @@ package blackbox
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"sync"
 	"testing"
@@ -12,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/protocol"
@@ -120,41 +119,23 @@ func (s *stream) finish(t *testing.T) verify.History {
 func (e *env) replicas(t *testing.T, topic string) (names []string, all []verify.Replica) {
 	t.Helper()
 	eventually(t, 30*time.Second, func() error {
-		d, err := e.client.Admin().DescribeTopic(deadline(t, 5*time.Second), topic)
-		if err != nil {
-			return err
-		}
-		for _, p := range d.Partitions {
-			for _, s := range p.States {
-				if s.Err != nil || s.Next != p.Next {
-					return fmt.Errorf("partition %d on broker %d: %d of %d (%w)", p.Partition, s.Broker, s.Next, p.Next, s.Err)
-				}
-			}
-		}
-		return nil
+		_, err := testbed.Ends(deadline(t, 5*time.Second), e.client, topic)
+		return err
 	})
 	for _, b := range e.Brokers() {
 		names = append(names, fmt.Sprint("broker ", b.ID))
-		all = append(all, e.readReplica(t, topic, protocol.BrokerID(b.ID)))
+		all = append(all, e.readReplica(t, topic, b.ID))
 	}
 	return names, all
 }
 
-func (e *env) readReplica(t *testing.T, topic string, b protocol.BrokerID) verify.Replica {
+func (e *env) readReplica(t *testing.T, topic string, broker int) verify.Replica {
 	t.Helper()
-	ctx := deadline(t, time.Minute)
-	r, err := e.client.Reader(ctx, topic, client.StartAt(client.Earliest()), client.FromReplica(b), client.StopAtEnd())
+	rep, err := testbed.ReadReplica(deadline(t, time.Minute), e.client, topic, broker, func(m *client.Message) (verify.Entry, error) {
+		return verify.Entry{Offset: uint64(m.Offset), ID: verify.ID{Seq: uint64(number(m.Value))}}, nil
+	})
 	require.NoError(t, err)
-	defer r.Close(ctx)
-	rep := verify.Replica{}
-	for {
-		m, err := r.Receive(ctx)
-		if errors.Is(err, io.EOF) {
-			return rep
-		}
-		require.NoError(t, err)
-		rep[int32(m.Partition)] = append(rep[int32(m.Partition)], verify.Entry{Offset: uint64(m.Offset), ID: verify.ID{Seq: uint64(number(m.Value))}})
-	}
+	return rep
 }
 
 func (e *env) requireKept(t *testing.T, topic string, h verify.History) {
@@ -252,7 +233,7 @@ func TestNewerNamedProducerFencesTheOlder(t *testing.T) {
 		_, err := fresh.Publish(ctx, client.Record{Value: numbered(n)})
 		require.NoError(t, err)
 	}
-	for i, entry := range e.readReplica(t, "t", protocol.BrokerID(e.leader(t, "t", 0)))[0] {
+	for i, entry := range e.readReplica(t, "t", e.leader(t, "t", 0))[0] {
 		require.Equal(t, verify.Entry{Offset: uint64(i), ID: verify.ID{Seq: uint64(i)}}, entry)
 	}
 }

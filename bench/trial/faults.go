@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // Times around a fault.
@@ -16,7 +18,7 @@ const (
 	watch        = time.Second             // pauses that begin within this time of a fault belong to it
 	recoverLimit = 60 * time.Second        // bound on a victim's return
 	caughtUp     = 2000                    // records a replica may lag before the next fault
-	backOrder    = 200                     // time between polls, ms
+	askEvery     = 200 * time.Millisecond
 	describeIn   = 10 * time.Second
 )
 
@@ -99,31 +101,20 @@ func (t *Trial) strike(ctx context.Context) (Kill, error) {
 func (t *Trial) awaitRecovery(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, recoverLimit)
 	defer cancel()
-	for {
-		lag := t.lag(ctx)
-		if lag == nil {
-			return nil
-		}
-		if err := testbed.Sleep(ctx, backOrder*time.Millisecond); err != nil {
-			return fmt.Errorf("%w: %w", err, lag)
-		}
-	}
+	return wait.Until(ctx, askEvery, func() error { return t.lag(ctx) })
 }
 
 // lag returns nil when all replicas are close behind their leaders, otherwise what is missing.
 func (t *Trial) lag(ctx context.Context) error {
 	d, err := t.describe(ctx)
+	if err == nil {
+		err = payload.AllAnswer(d)
+	}
 	if err != nil {
 		return err
 	}
 	for _, p := range d.Partitions {
-		if p.Leader == 0 {
-			return fmt.Errorf("partition %d has no leader", p.Partition)
-		}
 		for _, s := range p.States {
-			if s.Err != nil {
-				return fmt.Errorf("broker %d does not answer: %w", s.Broker, s.Err)
-			}
 			if s.Next+caughtUp < p.Next {
 				return fmt.Errorf("partition %d: broker %d has %d of %d records", p.Partition, s.Broker, s.Next, p.Next)
 			}

@@ -4,13 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/trunkline/trunkline/bench/pause"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
-	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -58,7 +57,7 @@ func (t *Trial) Judge(ctx context.Context, kills []Kill) (*Verdict, error) {
 	var names []string
 	var replicas []verify.Replica
 	for _, b := range t.cluster.Brokers() {
-		rep, n, err := t.readReplica(ctx, protocol.BrokerID(b.ID))
+		rep, n, err := t.readReplica(ctx, b.ID)
 		if err != nil {
 			return nil, fmt.Errorf("read back from broker %d: %w", b.ID, err)
 		}
@@ -102,33 +101,17 @@ func (t *Trial) verdict(kills []Kill, stored, delivered *verify.Report) *Verdict
 }
 
 // awaitQuiet waits until all replicas hold the same and returns the ends of the partitions.
-func (t *Trial) awaitQuiet(ctx context.Context) (map[int32]uint64, error) {
+func (t *Trial) awaitQuiet(ctx context.Context) (ends map[int32]uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, recoverLimit)
 	defer cancel()
-	for {
-		ends, err := t.ends(ctx)
-		if err == nil {
-			return ends, nil
-		}
-		if serr := testbed.Sleep(ctx, backOrder*time.Millisecond); serr != nil {
-			return nil, fmt.Errorf("replicas do not become equal: %w: %w", serr, err)
-		}
-	}
-}
-
-func (t *Trial) ends(ctx context.Context) (map[int32]uint64, error) {
-	d, err := t.describe(ctx)
+	err = wait.Until(ctx, askEvery, func() (err error) {
+		ctx, cancel := context.WithTimeout(ctx, describeIn)
+		defer cancel()
+		ends, err = testbed.Ends(ctx, t.client, t.opts.Topic)
+		return err
+	})
 	if err != nil {
-		return nil, err
-	}
-	ends := map[int32]uint64{}
-	for _, p := range d.Partitions {
-		ends[int32(p.Partition)] = uint64(p.Next)
-		for _, s := range p.States {
-			if s.Err != nil || s.Next != p.Next {
-				return nil, fmt.Errorf("partition %d: broker %d holds %d of %d (%w)", p.Partition, s.Broker, s.Next, p.Next, s.Err)
-			}
-		}
+		return nil, fmt.Errorf("replicas do not become equal: %w", err)
 	}
 	return ends, nil
 }
@@ -145,29 +128,13 @@ func (t *Trial) awaitDelivery(ctx context.Context, ends map[int32]uint64) {
 	}
 }
 
-func (t *Trial) readReplica(ctx context.Context, b protocol.BrokerID) (verify.Replica, int, error) {
+func (t *Trial) readReplica(ctx context.Context, broker int) (verify.Replica, int, error) {
 	ctx, cancel := context.WithTimeout(ctx, readBack)
 	defer cancel()
-	rd, err := t.client.Reader(ctx, t.opts.Topic, client.StartAt(client.Earliest()), client.FromReplica(b), client.StopAtEnd())
-	if err != nil {
-		return nil, 0, err
+	rep, err := testbed.ReadReplica(ctx, t.client, t.opts.Topic, broker, entry)
+	n := 0
+	for _, entries := range rep {
+		n += len(entries)
 	}
-	defer func() { _ = rd.Close(ctx) }() // nothing was written through it
-	rep, n := verify.Replica{}, 0
-	for {
-		m, err := rd.Receive(ctx)
-		if errors.Is(err, io.EOF) {
-			return rep, n, nil
-		}
-		if err != nil {
-			return nil, n, err
-		}
-		e, err := entry(m)
-		if err != nil {
-			return nil, n, err
-		}
-		part := int32(m.Partition)
-		rep[part] = append(rep[part], e)
-		n++
-	}
+	return rep, n, err
 }

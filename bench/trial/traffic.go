@@ -95,8 +95,7 @@ func (p *publisher) answered(n int, part int32, rc client.Receipt, err error) {
 		return
 	}
 	s.Outcome = verify.Unknown
-	var perr *client.PublishError
-	if errors.As(err, &perr) && perr.Outcome == client.NotAppended {
+	if perr, ok := errors.AsType[*client.PublishError](err); ok && perr.Outcome == client.NotAppended {
 		s.Outcome = verify.NotAppended
 	}
 	p.failed++
