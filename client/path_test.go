@@ -178,6 +178,22 @@ func TestTheLeaderOfTodayIsDialled(t *testing.T) {
 	require.Equal(t, slices.Insert(sequence(3), 2, much), values(fc, "t", 1))
 }
 
+// TestABrokerThatIsCutOffIsLeft: it answers its clients, but neither leads nor knows who does. They do not wait for their second connection.
+func TestABrokerThatIsCutOffIsLeft(t *testing.T) {
+	fc := start(t, fakebroker.Config{Relays: true, Lagging: true})
+	fc.CreateTopic("t", 1) // led by 1
+	c, err := client.Connect(within(t), fc.Addrs()[:1], client.WithTLSConfig(fc.TLS()))
+	require.NoError(t, err)
+	defer func() { require.NoError(t, c.Close(context.Background())) }()
+	p, err := c.Producer(within(t), "t")
+	require.NoError(t, err)
+	publish(t, p, 0, 0, 1)
+	fc.CutOff(1)
+	fc.Move("t", 0, 2, false)
+	publish(t, p, 0, 1, 1)
+	require.Equal(t, sequence(2), values(fc, "t", 0))
+}
+
 // TestARestartIsSeenBesideSilence: a broker that comes back is found at once, though the others do not answer at all.
 func TestARestartIsSeenBesideSilence(t *testing.T) {
 	fc := start(t, fakebroker.Config{Relays: true})

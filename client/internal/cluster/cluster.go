@@ -204,7 +204,8 @@ func (c *Cluster) runRefresh() {
 		}
 		ctx, cancel := context.WithTimeout(c.ctx, refreshEvery)
 		if list, _ := c.connected(); len(list) > 0 {
-			_ = c.RefreshAll(ctx) // the next round tries again
+			answers, _ := c.askAll(ctx, c.question(nil)) // the next round tries again
+			c.escape(answers)
 		}
 		cancel()
 		if wait(c.ctx, pause) != nil {

@@ -1,5 +1,12 @@
 package cluster
 
+import (
+	"math/rand/v2"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
 // Stuck says that somebody waits for news of a leader until free is called: the brokers are asked for it, in case it got lost.
 func (c *Cluster) Stuck() (free func()) {
 	if c.stuck.Add(1) == 1 {
@@ -13,4 +20,24 @@ func (c *Cluster) Misled() (free func()) {
 	free = c.Stuck()
 	signal(c.lost)
 	return free
+}
+
+// escape has one more broker dialled if none of those that answered hears a majority. They may be cut off from the others: then they neither
+// learn who leads now nor relay to it, and the connection that stands by may be a minute away.
+func (c *Cluster) escape(answers []*wire.Metadata) {
+	var unheard []protocol.BrokerID
+	for _, m := range answers {
+		unheard = unheard[:0]
+		for _, b := range m.Brokers {
+			if !b.Alive {
+				unheard = append(unheard, b.ID)
+			}
+		}
+		if 2*len(unheard) < len(m.Brokers) {
+			return
+		}
+	}
+	if len(unheard) > 0 {
+		_, _, _ = c.Conn(unheard[rand.N(len(unheard))]) // it is dialled from now on
+	}
 }

@@ -242,6 +242,13 @@ func (c *Cluster) Blank(id protocol.BrokerID, blank bool) {
 	n.push(c.news)
 }
 
+// CutOff separates a node from the others, not from its clients: it leads and relays nothing, and knows of no leader.
+func (c *Cluster) CutOff(id protocol.BrokerID) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.nodes[id].cutOff = true
+}
+
 // DropConns breaks all connections of a node, which goes on.
 func (c *Cluster) DropConns(id protocol.BrokerID) { c.node(id).dropConns() }
 

@@ -58,14 +58,19 @@ func (c *Cluster) image(n *node) *wire.Metadata {
 	ids := slices.Sorted(maps.Keys(c.nodes))
 	for _, id := range ids {
 		m.Brokers = append(m.Brokers, wire.BrokerInfo{
-			ID: id, Listen: c.nodes[id].addr, Alive: !c.nodes[id].stopped.Load(), Zone: fmt.Sprintf("zone-%d", id),
+			ID: id, Listen: c.nodes[id].addr, Alive: id == n.id || !n.cutOff && !c.nodes[id].stopped.Load(), Zone: fmt.Sprintf("zone-%d", id),
 			State: cmp.Or(c.states[id], protocol.BrokerActive),
 		})
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.topics)) {
-		if c.sees(name) {
-			m.Topics = append(m.Topics, *c.info(c.topics[name], ids))
+		if !c.sees(name) {
+			continue
 		}
+		info := c.info(c.topics[name], ids)
+		for i := 0; n.cutOff && i < len(info.Partitions); i++ {
+			info.Partitions[i].Leader, info.Partitions[i].Epoch = 0, 0
+		}
+		m.Topics = append(m.Topics, *info)
 	}
 	return m
 }

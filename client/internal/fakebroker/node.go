@@ -27,6 +27,7 @@ type node struct {
 	stopped atomic.Bool
 	resets  quic.StatelessResetKey
 	blank   bool // it knows nothing of the cluster; guarded by Cluster.mu
+	cutOff  bool // from the other nodes, not from clients; guarded by Cluster.mu
 	// replayed is where its replicas end for readers that do not ask for the leader, 0: where the log does; guarded by Cluster.mu
 	replayed protocol.Offset
 

@@ -31,7 +31,7 @@ func (s *session) led(tp protocol.TopicPartition) (*part, error) {
 // reaches reports whether streams for a node may be opened here. Called with Cluster.mu held.
 func (s *session) reaches(id protocol.BrokerID) bool {
 	n := s.n.c.nodes[id]
-	return id == s.n.id || s.relays.Load() && n != nil && n.up() && !n.older()
+	return id == s.n.id || s.relays.Load() && !s.n.cutOff && n != nil && n.up() && !n.older()
 }
 
 // produce serves a produce stream.
