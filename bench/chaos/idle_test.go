@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -137,14 +138,21 @@ func findInCommits(ctx context.Context, t *testing.T, c *cluster.Cluster) {
 	leader := int(topic.Partitions[0].Leader) // any broker: new partitions avoid those that are starved
 	begun := time.Now()
 	require.NoError(t, fault.Freeze(ctx, c, leader))
-	require.NoError(t, testbed.Sleep(ctx, silence))
+	m.taken[0].Add(commitsAhead) // or the producer might wait for the committers, and nothing for the broker
+	require.NoError(t, fault.Await(ctx, func() error {
+		if m.ledger.Tally().Unanswered == 0 {
+			return errors.New("no publish waits")
+		}
+		return nil
+	}))
+	require.NoError(t, testbed.Sleep(ctx, 2*silence)) // the last answers may still be on their way
 	require.NoError(t, c.Resume(leader))
 	p, err := own.Producer(ctx, commitTopic)
 	require.NoError(t, err)
 	_, err = p.Publish(ctx, client.Record{Value: []byte("foreign")})
 	require.NoError(t, err)
+	m.settle(ctx) // a pause counts when it has ended
 	require.GreaterOrEqual(t, m.pauses.Longest([]int32{0}, begun, time.Now()), silence)
-	m.settle(ctx)
 	require.NotEmpty(t, m.Violations())
 	require.Contains(t, m.Violations()[0], "committer-")
 	require.Positive(t, m.Counts()["commits_acked"])

@@ -84,7 +84,7 @@ func rowNames() []string {
 var Words = []struct{ Name, Doc string }{
 	{"all", "every scenario; with --each, as not all of them can run beside each other"},
 	{"everything", "all scenarios that can share brokers, disks, proxies and full load, mixed, in part two at a time; memory must stay level"},
-	{"members", "the same with brokers that join and leave: all scenarios that change members, apart from the lost one's payload.Topic records, and all that need nothing prepared for a broker, mixed"},
+	{"members", "the same with brokers that join and leave: all scenarios that change members, apart from lost-broker, and all that need nothing prepared for a broker, mixed"},
 }
 
 // expand replaces a word by its rows; pairs says whether faults of it are made two at a time.

@@ -37,7 +37,7 @@ Fault scenarios, for --row:
 ` + rows.String() + `
 
 Power cuts need root and loop devices: each broker's data lies on an ext4 image that is mounted for the run. Faults of the network
-need root, nft and tc (Debian: nftables, iproute2): the run and each broker get network namespaces of their own.
+need root, nft and ip (Debian: nftables, iproute2): the run and each broker get network namespaces of their own.
 
 ` + besidesHelp(),
 		Example: `  trunkbench chaos --row sigkill --count 50 --seed 7
