@@ -16,8 +16,17 @@ func Read(path string) ([]byte, error) {
 	return UTF8(text), err
 }
 
-// UTF8 converts text that begins with a byte-order mark, and removes the mark. Other text stays as it is.
+// UTF8 converts text that begins with a byte-order mark, and removes all marks: files that were joined have one before each part, which would
+// hide a certificate or spoil a token. What is no text stays as it is.
 func UTF8(text []byte) []byte {
+	if text = convert(text); utf8.Valid(text) {
+		return bytes.ReplaceAll(text, []byte("\ufeff"), nil)
+	}
+	return text
+}
+
+// convert goes by the mark at the beginning, and removes that.
+func convert(text []byte) []byte {
 	var order binary.ByteOrder
 	switch {
 	case bytes.HasPrefix(text, []byte("\xef\xbb\xbf")):
