@@ -3,6 +3,7 @@ package pki
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
@@ -195,7 +196,27 @@ func (s *Source) load() (loaded, error) {
 		}
 	}
 	cas, err := readAuthorities(s.cfg.CA)
-	return loaded{&cert, cas}, err
+	if err != nil {
+		return loaded{}, err
+	}
+	next := loaded{&cert, cas}
+	if s.files != nil && !s.files.value.foreign(s.Now()) && next.foreign(s.Now()) {
+		return loaded{}, fmt.Errorf("pki: no CA in %s has signed the certificate in %s: all brokers and clients need both CAs until all certificates are new",
+			s.cfg.CA, s.cfg.Cert)
+	}
+	return next, nil
+}
+
+// foreign reports whether none of the CAs has signed the certificate. The other brokers have the same CAs, and would refuse it.
+func (l loaded) foreign(now time.Time) bool {
+	opts := x509.VerifyOptions{Roots: l.cas.pool, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}, CurrentTime: now}
+	for _, der := range l.cert.Certificate[1:] {
+		if cert, err := x509.ParseCertificate(der); err == nil {
+			opts.Intermediates.AddCert(cert)
+		}
+	}
+	_, err := l.cert.Leaf.Verify(opts)
+	return errors.As(err, new(x509.UnknownAuthorityError))
 }
 
 // good returns why others would refuse this broker with a certificate.

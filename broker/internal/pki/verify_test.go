@@ -86,3 +86,20 @@ func TestSourceKeepsACertificateThatOthersTake(t *testing.T) {
 	require.NoError(t, err)
 	require.NotEqual(t, first, s.Leaf().SerialNumber)
 }
+
+// TestACertificateWaitsForItsAuthority: the rounds that replace a CA were done in the wrong order.
+func TestACertificateWaitsForItsAuthority(t *testing.T) {
+	s, next := sourceAt(t, t.TempDir(), BrokerName(1), time.Now(), time.Now), sourceAt(t, t.TempDir(), BrokerName(1), time.Now(), time.Now)
+	first := s.Leaf().SerialNumber
+	put := func(to, from string) {
+		text, err := os.ReadFile(from)
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(to+".new", text, 0o600))
+		require.NoError(t, os.Rename(to+".new", to))
+	}
+	put(s.cfg.Key, next.cfg.Key)
+	put(s.cfg.Cert, next.cfg.Cert)
+	require.Equal(t, first, s.Leaf().SerialNumber)
+	put(s.cfg.CA, next.cfg.CA)
+	require.Equal(t, next.Leaf().SerialNumber, s.Leaf().SerialNumber)
+}
