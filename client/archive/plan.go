@@ -114,12 +114,14 @@ func (m *Manifest) asked(o ExportOptions) error {
 // leader a salvage takes the replica that has the highest end, and none as long as one that is starting might have a higher one.
 func extent(d *client.PartitionDescription, salvage bool) (Partition, error) {
 	p := Partition{Partition: d.Partition, File: fileName(d.Partition)}
-	led := false
+	led, silent := false, 0
 	var best, starting *client.ReplicaState
 	for i := range d.States {
 		s := &d.States[i]
 		if errors.Is(s.Err, client.ErrReplicaNotReady) {
 			starting = s
+		} else if s.Err != nil {
+			silent++
 		}
 		if s.Err != nil {
 			continue
@@ -133,7 +135,7 @@ func extent(d *client.PartitionDescription, salvage bool) (Partition, error) {
 		p.End = max(p.End, s.Next)
 	}
 	switch {
-	case led:
+	case led && (!salvage || 2*silent < len(d.States)): // who has lost its majority leads for some seconds more, but not until all is read
 		return p, nil
 	case salvage && starting != nil:
 		return p, protocol.Errorf(protocol.CodeUnavailable, "partition %d: the replica on broker %d is not ready and may have the "+

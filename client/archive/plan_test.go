@@ -33,4 +33,7 @@ func TestSalvageTakesWhatIsReady(t *testing.T) {
 	p, err = salvage(leading, starting, silent)
 	require.NoError(t, err, "a leader has all of it")
 	require.Equal(t, Partition{File: fileName(0), Start: 5, End: 90}, p)
+	p, err = salvage(leading, silent, silent)
+	require.NoError(t, err)
+	require.NotNil(t, p.Salvaged, "it is about to step down")
 }
