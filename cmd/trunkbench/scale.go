@@ -33,30 +33,12 @@ func scaleCommand() *cobra.Command {
 				o.Binary = filepath.Join(filepath.Dir(self), "trunklined")
 			}
 			o.Progress = cmd.ErrOrStderr()
-			if day.Time != 0 {
-				day.Binary, day.MaxGrowth, day.Config, day.Keep, day.Progress = o.Binary, sizes.MaxGrowth, o.Config, o.Keep, o.Progress
-				if cmd.Flags().Changed("brokers") {
-					day.Brokers = o.Brokers
-				}
-				if cmd.Flags().Changed("partitions") {
-					day.Partitions = o.Partitions
-				}
-				res, err := scale.RunDay(cmd.Context(), day)
-				if err != nil {
-					return err
-				}
-				return tell(cmd, res, res.Missed)
-			}
-			if len(sizes.Topics) > 0 {
-				sizes.Binary, sizes.Idle, sizes.Config, sizes.Keep, sizes.Progress = o.Binary, o.Idle, o.Config, o.Keep, o.Progress
-				if cmd.Flags().Changed("brokers") {
-					sizes.Brokers = o.Brokers
-				}
-				res, err := scale.RunSizes(cmd.Context(), sizes)
-				if err != nil {
-					return err
-				}
-				return tell(cmd, res, res.Missed)
+			switch {
+			case day.Time != 0:
+				day.MaxGrowth = sizes.MaxGrowth
+				return runDay(cmd, o, day)
+			case len(sizes.Topics) > 0:
+				return runSizes(cmd, o, sizes)
 			}
 			res, err := scale.Run(cmd.Context(), o)
 			if err != nil {
@@ -86,6 +68,35 @@ func scaleCommand() *cobra.Command {
 	f.BoolVar(&o.Keep, "keep", false, "keep the brokers' logs and data")
 	cmd.MarkFlagsMutuallyExclusive("topics", "day")
 	return cmd
+}
+
+// runDay runs --day, which has its own defaults of brokers and partitions.
+func runDay(cmd *cobra.Command, o scale.Options, day scale.DayOptions) error {
+	day.Binary, day.Config, day.Keep, day.Progress = o.Binary, o.Config, o.Keep, o.Progress
+	if cmd.Flags().Changed("brokers") {
+		day.Brokers = o.Brokers
+	}
+	if cmd.Flags().Changed("partitions") {
+		day.Partitions = o.Partitions
+	}
+	res, err := scale.RunDay(cmd.Context(), day)
+	if err != nil {
+		return err
+	}
+	return tell(cmd, res, res.Missed)
+}
+
+// runSizes runs --topics, which has its own default of brokers.
+func runSizes(cmd *cobra.Command, o scale.Options, sizes scale.SizesOptions) error {
+	sizes.Binary, sizes.Idle, sizes.Config, sizes.Keep, sizes.Progress = o.Binary, o.Idle, o.Config, o.Keep, o.Progress
+	if cmd.Flags().Changed("brokers") {
+		sizes.Brokers = o.Brokers
+	}
+	res, err := scale.RunSizes(cmd.Context(), sizes)
+	if err != nil {
+		return err
+	}
+	return tell(cmd, res, res.Missed)
 }
 
 // tell prints a result and fails if a limit was missed.

@@ -1,0 +1,16 @@
+package scale
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// TestTheEveningIsComparedWithTheMorning: the first hours, in which caches fill, say nothing.
+func TestTheEveningIsComparedWithTheMorning(t *testing.T) {
+	d := Day{
+		Hours:  []Hours{{RSSMiB: 100, JournalMiB: 10, BeatP99: 5}, {RSSMiB: 300, JournalMiB: 80, BeatP99: 100}, {RSSMiB: 330, JournalMiB: 400, BeatP99: 90}},
+		Starts: []float64{4, 12},
+	}
+	require.Equal(t, []string{"journal_mib: 5.0 times as much now", "start_seconds: 3.0 times as much now"}, above(d.growth(), 1.5, "now"))
+}
