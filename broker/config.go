@@ -35,21 +35,21 @@ const MaxMembers = 7
 // Config is everything a broker can be told. The zero value of a field means its default, which
 // WithDefaults fills in, unless Load read it. Keys of the YAML file are the yaml tags; see Load for environment and flags.
 type Config struct {
-	Cluster string            `yaml:"cluster" doc:"name of the cluster; brokers of another name are refused"`
+	Cluster string            `yaml:"cluster" doc:"cluster name; brokers with a different cluster name are refused"`
 	Broker  protocol.BrokerID `yaml:"broker" doc:"ID of this broker, unique in the cluster, at least 1"`
-	DataDir string            `yaml:"data_dir" doc:"directory of everything this broker stores"`
+	DataDir string            `yaml:"data_dir" doc:"directory for all of this broker's data"`
 	Members []Member          `yaml:"members" doc:"the brokers that form the cluster at its first start"`
 
-	Join []string `yaml:"join" doc:"Raft addresses of brokers of a running cluster that this one joins at its first start; members then names this broker alone"`
+	Join []string `yaml:"join" doc:"Raft addresses of a running cluster to join at first start; members then lists only this broker"`
 	Zone string   `yaml:"zone" doc:"rack or zone of this broker; replicas of a partition are spread over zones"`
 
 	Listen      string `yaml:"listen" doc:"UDP address to bind for clients; default: this member's listen"`
 	RaftListen  string `yaml:"raft_listen" doc:"TCP address to bind for brokers; default: this member's raft"`
 	AdminListen string `yaml:"admin_listen" doc:"TCP address to bind for admin HTTP; default: this member's admin"`
 
-	AdminTLS      bool `yaml:"admin_tls" doc:"the admin port speaks HTTPS, with this broker's certificate"`
+	AdminTLS      bool `yaml:"admin_tls" doc:"serve HTTPS on the admin port, with this broker's certificate"`
 	AdminLogin    bool `yaml:"admin_login" doc:"/metrics and /debug/pprof need a token whose identity may observe or administer the cluster"`
-	AdminProfiles bool `yaml:"admin_profiles" doc:"/debug/pprof is also served to other machines, for identities that may administer the cluster"`
+	AdminProfiles bool `yaml:"admin_profiles" doc:"also serve /debug/pprof to other machines, for identities that may administer the cluster"`
 
 	TLS    TLSConfig    `yaml:"tls"`
 	Auth   AuthConfig   `yaml:"auth"`
@@ -84,34 +84,34 @@ type TLSConfig struct {
 	DevDir   string `yaml:"dev_dir" doc:"directory of the development CA, shared by local brokers; default: DATA_DIR/pki"`
 	CA       string `yaml:"ca" doc:"PEM file of the CA that signed the certificates of all brokers"`
 	Cert     string `yaml:"cert" doc:"PEM file of this broker's certificate (server and client usage)"`
-	Key      string `yaml:"key" doc:"PEM file of its key"`
-	ClientCA string `yaml:"client_ca" doc:"PEM file; if set, clients must present a certificate of this CA"`
+	Key      string `yaml:"key" doc:"PEM file of the certificate's private key"`
+	ClientCA string `yaml:"client_ca" doc:"PEM file; if set, clients must present a certificate signed by this CA"`
 	CRL      string `yaml:"crl" doc:"PEM or DER file of revocation lists; certificates of clients and brokers in them are refused"`
 }
 
 // AuthConfig says who may connect.
 type AuthConfig struct {
-	TokensFile    string `yaml:"tokens_file" doc:"file with one token per line; who has one may do everything, and if set, clients must send one or another that the cluster knows"`
-	AccessControl bool   `yaml:"access_control" doc:"a new cluster begins with access control on; later 'trunkline access on' and 'off' decide"`
-	Anonymous     bool   `yaml:"anonymous" doc:"it is meant that clients on other machines may do everything without saying who they are"`
-	OIDCIssuer    string `yaml:"oidc_issuer" doc:"URL of the identity provider whose tokens clients may show"`
-	OIDCAudience  string `yaml:"oidc_audience" doc:"whom the provider's tokens must be for"`
-	OIDCCA        string `yaml:"oidc_ca" doc:"PEM file of the CA of the provider's certificate; default: those of the system"`
-	AuditTopic    string `yaml:"audit_topic" doc:"topic that gets what clients change and are refused, beside the log; it is created if missing"`
+	TokensFile    string `yaml:"tokens_file" doc:"file with one token per line; each grants full access; if set, clients must send one of these or another token that the cluster knows"`
+	AccessControl bool   `yaml:"access_control" doc:"start a new cluster with access control on; change it later with 'trunkline access on' or 'off'"`
+	Anonymous     bool   `yaml:"anonymous" doc:"confirm that unauthenticated clients on other machines are meant to have full access"`
+	OIDCIssuer    string `yaml:"oidc_issuer" doc:"URL of the identity provider whose tokens clients may present"`
+	OIDCAudience  string `yaml:"oidc_audience" doc:"required audience of the provider's tokens"`
+	OIDCCA        string `yaml:"oidc_ca" doc:"PEM file of the CA of the provider's certificate; default: the system's CAs"`
+	AuditTopic    string `yaml:"audit_topic" doc:"topic for audit events (changes and denied requests), in addition to the log; created if missing"`
 }
 
 // LimitsConfig bounds what clients may ask for.
 type LimitsConfig struct {
 	MaxRecord        Bytes         `yaml:"max_record" doc:"largest record"`
-	MaxBatch         Bytes         `yaml:"max_batch" doc:"largest record batch"`
-	MaxConnections   int           `yaml:"max_connections" doc:"client connections of this broker"`
-	ForgetProducers  time.Duration `yaml:"forget_producers" doc:"a producer's name that was not opened for so long may make room for a new one; 0: never"`
-	HandshakeRate    int           `yaml:"handshake_rate" doc:"handshakes per second of new clients; 0: as many as the processors can do"`
-	MaxStreams       int           `yaml:"max_streams" doc:"concurrent streams of one connection"`
-	ConnInFlight     Bytes         `yaml:"connection_in_flight" doc:"unacknowledged publish bytes of one connection"`
-	PartitionPending Bytes         `yaml:"partition_pending" doc:"publish bytes waiting in one partition"`
-	TailCache        Bytes         `yaml:"tail_cache" doc:"memory for the newest records of all partitions together"`
-	DiskReserve      Bytes         `yaml:"disk_reserve" doc:"publishes are refused when less disk is free"`
+	MaxBatch         Bytes         `yaml:"max_batch" doc:"maximum size of a record batch"`
+	MaxConnections   int           `yaml:"max_connections" doc:"maximum client connections to this broker"`
+	ForgetProducers  time.Duration `yaml:"forget_producers" doc:"a producer name unused for this long may be evicted to make room for a new one; 0: never"`
+	HandshakeRate    int           `yaml:"handshake_rate" doc:"maximum handshakes per second for new clients; 0: no limit"`
+	MaxStreams       int           `yaml:"max_streams" doc:"maximum concurrent streams per connection"`
+	ConnInFlight     Bytes         `yaml:"connection_in_flight" doc:"maximum unacknowledged publish bytes per connection"`
+	PartitionPending Bytes         `yaml:"partition_pending" doc:"maximum pending publish bytes per partition"`
+	TailCache        Bytes         `yaml:"tail_cache" doc:"cache size for the newest records, shared by all partitions"`
+	DiskReserve      Bytes         `yaml:"disk_reserve" doc:"publishes are refused when free disk space falls below this"`
 }
 
 // LogConfig shapes the log on standard error.
@@ -123,7 +123,7 @@ type LogConfig struct {
 // RaftConfig tunes replication. The defaults suit a local network.
 type RaftConfig struct {
 	Tick         time.Duration `yaml:"tick" doc:"Raft clock; elections time out after 5 ticks, only a backstop for liveness"`
-	SilentAfter  time.Duration `yaml:"silent_after" doc:"a broker that a majority has not heard for this long loses its leaderships"`
+	SilentAfter  time.Duration `yaml:"silent_after" doc:"a broker that a majority has not heard from for this long loses its leaderships"`
 	CompactBytes Bytes         `yaml:"compact_bytes" doc:"Raft log bytes of one partition between compactions"`
 	CompactAfter time.Duration `yaml:"compact_after" doc:"Raft log that is older goes, unless a replica was away meanwhile"`
 	SnapshotRate Bytes         `yaml:"snapshot_rate" doc:"bytes per second sent to new replicas and to those that lag"`
@@ -133,28 +133,28 @@ type RaftConfig struct {
 type TopicsConfig struct {
 	SegmentBytes        Bytes         `yaml:"segment_bytes" doc:"size of a log segment file"`
 	RetainEvery         time.Duration `yaml:"retain_every" doc:"how often leaders apply retention"`
-	ForgetSubscriptions time.Duration `yaml:"forget_subscriptions" doc:"subscriptions that were not used for so long are deleted; 0: never"`
+	ForgetSubscriptions time.Duration `yaml:"forget_subscriptions" doc:"subscriptions unused for this long are deleted; 0: never"`
 	ScrubEvery          time.Duration `yaml:"scrub_every" doc:"how often all sealed segments are read and checked for damage"`
-	ScrubRate           Bytes         `yaml:"scrub_rate" doc:"bytes per second read for that"`
+	ScrubRate           Bytes         `yaml:"scrub_rate" doc:"bytes per second read while scrubbing"`
 }
 
 // MovesConfig bounds how replicas are moved. The broker that leads the metadata decides, so all should have the same.
 type MovesConfig struct {
-	Concurrent  int           `yaml:"concurrent" doc:"moves under way in the whole cluster"`
-	PerBroker   int           `yaml:"per_broker" doc:"moves under way into one broker, and out of one"`
+	Concurrent  int           `yaml:"concurrent" doc:"maximum concurrent replica moves in the cluster"`
+	PerBroker   int           `yaml:"per_broker" doc:"maximum concurrent replica moves into, and out of, one broker"`
 	Rate        Bytes         `yaml:"rate" doc:"bytes per second that a broker sends for rebalancing"`
 	RepairAfter time.Duration `yaml:"repair_after" doc:"the replicas of a broker that is dead for this long are re-created on others"`
-	KeepLeaders bool          `yaml:"keep_leaders" doc:"leaderships stay where they went, instead of returning to their preferred brokers"`
-	CalmAfter   time.Duration `yaml:"calm_after" doc:"nothing is rebalanced before all brokers have been alive for this long"`
+	KeepLeaders bool          `yaml:"keep_leaders" doc:"do not move leaderships back to their preferred brokers"`
+	CalmAfter   time.Duration `yaml:"calm_after" doc:"rebalancing waits until all brokers have been alive for this long"`
 }
 
 // AlarmsConfig says where alarms go. The broker that leads the metadata watches the cluster, so all should have the same.
 type AlarmsConfig struct {
-	Topic   string `yaml:"topic" doc:"topic that gets the alarms of the cluster; it is created if missing; empty: there are no alarms"`
-	Context string `yaml:"context" doc:"context file by which the broker watches the cluster; default: context.json in data_dir"`
+	Topic   string `yaml:"topic" doc:"topic for the cluster's alarms, created if missing; empty: alarms are off"`
+	Context string `yaml:"context" doc:"context file that the broker uses to monitor the cluster; default: context.json in data_dir"`
 
-	Webhook           string `yaml:"webhook" doc:"URL to which each event of an alarm is posted, as Alertmanager does it"`
-	WebhookHeaderFile string `yaml:"webhook_header_file" doc:"file with a header for it, as 'Authorization: Bearer SECRET'"`
+	Webhook           string `yaml:"webhook" doc:"URL to which alarm events are posted, in Alertmanager's webhook format"`
+	WebhookHeaderFile string `yaml:"webhook_header_file" doc:"file with an HTTP header for the webhook, like 'Authorization: Bearer SECRET'"`
 }
 
 // checkWebhook refuses what can never be reached.
@@ -164,10 +164,10 @@ func (a *AlarmsConfig) checkWebhook() error {
 	}
 	u, err := url.Parse(a.Webhook)
 	if err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https" {
-		return keyErrorf("alarms.webhook", "%q is no http:// or https:// URL", a.Webhook)
+		return keyErrorf("alarms.webhook", "%q is not an http:// or https:// URL", a.Webhook)
 	}
 	if strings.HasSuffix(u.Host, ":") { // a variable was empty: port 80 is somebody else's
-		return keyErrorf("alarms.webhook", "%q has a colon and no port behind it", a.Webhook)
+		return keyErrorf("alarms.webhook", "%q has no port after the colon", a.Webhook)
 	}
 	if a.Topic == "" {
 		return keyErrorf("alarms.webhook", "needs alarms.topic, without which there are no alarms")
@@ -282,13 +282,13 @@ func (c Config) Validate() error {
 	t := c.TLS
 	own := t.CA != "" || t.Cert != "" || t.Key != ""
 	check(!own || (t.CA != "" && t.Cert != "" && t.Key != ""), "tls", "ca, cert and key belong together: set all three or none")
-	check(!own || t.DevDir == "", "tls.dev_dir", "contradicts tls.ca: development certificates are not made when own ones are configured")
+	check(!own || t.DevDir == "", "tls.dev_dir", "contradicts tls.ca: development certificates are not generated when you configure your own")
 	l := c.Limits
 	check(l.MaxRecord > 0 && l.MaxRecord <= l.MaxBatch, "limits.max_record", "%v must be above 0 and at most limits.max_batch (%v)", l.MaxRecord, l.MaxBatch)
 	check(l.MaxBatch <= protocol.MaxBatchBytesLimit, "limits.max_batch", "%v is above the protocol's %v", l.MaxBatch, Bytes(protocol.MaxBatchBytesLimit))
 	check(l.MaxConnections > 0, "limits.max_connections", "must be above 0")
 	check(l.ForgetProducers == 0 || l.ForgetProducers >= time.Hour, "limits.forget_producers", "%v is below 1h; 0s is never", l.ForgetProducers)
-	check(l.HandshakeRate >= 0, "limits.handshake_rate", "must not be negative; 0 is as many as the processors can do")
+	check(l.HandshakeRate >= 0, "limits.handshake_rate", "must not be negative; 0 means no limit")
 	check(l.MaxStreams > 1, "limits.max_streams", "must be above 1: the control stream counts")
 	check(l.ConnInFlight >= l.MaxBatch, "limits.connection_in_flight", "%v must be at least limits.max_batch (%v)", l.ConnInFlight, l.MaxBatch)
 	check(l.PartitionPending >= l.MaxBatch, "limits.partition_pending", "%v must be at least limits.max_batch (%v)", l.PartitionPending, l.MaxBatch)
@@ -304,7 +304,7 @@ func (c Config) Validate() error {
 	check(c.Log.Format == "text" || c.Log.Format == "json", "log.format", "%q is neither text nor json", c.Log.Format)
 	check(c.Raft.Tick >= 10*time.Millisecond && c.Raft.Tick <= time.Second, "raft.tick", "%v is outside 10ms to 1s", c.Raft.Tick)
 	check(c.Raft.SilentAfter >= 100*time.Millisecond && c.Raft.SilentAfter < 5*c.Raft.Tick, "raft.silent_after",
-		"%v must be at least 100ms and below 5 ticks (%v), the election timeout it comes before", c.Raft.SilentAfter, 5*c.Raft.Tick)
+		"%v must be at least 100ms and below 5 ticks (%v), the election timeout", c.Raft.SilentAfter, 5*c.Raft.Tick)
 	check(c.Raft.CompactBytes >= 1<<20, "raft.compact_bytes", "%v is below 1MiB", c.Raft.CompactBytes)
 	check(c.Raft.CompactAfter >= time.Second, "raft.compact_after", "%v is below 1s", c.Raft.CompactAfter)
 	check(c.Raft.SnapshotRate >= 1<<20, "raft.snapshot_rate", "%v is below 1MiB a second", c.Raft.SnapshotRate)
@@ -347,7 +347,7 @@ func (c Config) validateMembers() []error {
 			errs = append(errs, keyErrorf(key+".id", "must be at least 1"))
 		}
 		if slices.Contains(ids, m.ID) {
-			errs = append(errs, keyErrorf(key+".id", "%d is there twice", m.ID))
+			errs = append(errs, keyErrorf(key+".id", "%d is listed twice", m.ID))
 		}
 		ids = append(ids, m.ID)
 		for _, a := range []struct{ name, net, addr string }{{"listen", "udp", m.Listen}, {"raft", "tcp", m.Raft}, {"admin", "tcp", m.Admin}} {

@@ -91,7 +91,7 @@ func TestWhatIsEmptySaysNothing(t *testing.T) {
 	require.Equal(t, "tokens", c.Auth.TokensFile)
 	require.Equal(t, "/var/lib/t", c.DataDir)
 	_, err = Load(file, nil, map[string]string{"auth.tokens_file": ""})
-	require.ErrorContains(t, err, `auth.tokens_file: --auth-tokens-file is empty, and would take back "tokens"`)
+	require.ErrorContains(t, err, `auth.tokens_file: --auth-tokens-file is empty, and would override "tokens"`)
 }
 
 // TestServicesOfKubernetes: containers get variables for each service of their namespace.
@@ -196,7 +196,7 @@ func TestMistakesNameTheKeyAndTheReason(t *testing.T) {
 		"no connections":          {file: "limits: {max_connections: 0}", want: []string{"limits.max_connections", "above 0"}},
 		"broker 0":                {file: "broker: 0", want: []string{"broker: must be at least 1"}},
 		"webhook without alarms":  {file: "alarms: {webhook: \"https://a/b\"}", want: []string{"alarms.webhook", "needs alarms.topic"}},
-		"webhook without scheme":  {file: "alarms: {topic: a, webhook: a/b}", want: []string{"alarms.webhook", "no http://"}},
+		"webhook without scheme":  {file: "alarms: {topic: a, webhook: a/b}", want: []string{"alarms.webhook", "not an http://"}},
 		"webhook without a port":  {file: "alarms: {topic: a, webhook: \"http://b:/c\"}", want: []string{"alarms.webhook", "no port"}},
 		"alarms into no topic":    {file: "alarms: {topic: a b}", want: []string{"alarms.topic", "not a name"}},
 		"bad cluster name":        {file: "cluster: a b", want: []string{"cluster", "not a name"}},

@@ -8,10 +8,12 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"gopkg.in/yaml.v3"
 
 	"github.com/trunkline/trunkline/broker/internal/failpoint"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 // EnvPrefix starts every environment variable that sets a key: data_dir is TRUNKLINE_DATA_DIR and log.level is
@@ -37,6 +39,29 @@ func (k Key) Flag() string { return strings.NewReplacer(".", "-", "_", "-").Repl
 // Env returns the key's environment variable.
 func (k Key) Env() string {
 	return EnvPrefix + strings.ToUpper(strings.NewReplacer(".", "_").Replace(k.Name))
+}
+
+// Type names the kind of value that the key takes, for help texts: "duration".
+func (k Key) Type() string {
+	name := "string"
+	walkKeys(reflect.ValueOf(&Config{}).Elem(), "", func(other Key, field reflect.Value) {
+		if other.Name != k.Name {
+			return
+		}
+		switch field.Interface().(type) {
+		case bool:
+			name = "true|false"
+		case time.Duration:
+			name = "duration"
+		case Bytes:
+			name = "size"
+		case int, protocol.BrokerID:
+			name = "int"
+		case []string, []Member:
+			name = "yaml-list"
+		}
+	})
+	return name
 }
 
 // Keys lists every leaf in the order of the struct.
@@ -144,7 +169,7 @@ func (c *Config) setFromFlags(flags map[string]string) error {
 		switch {
 		case err != nil || !given:
 		case text == "" && field.Kind() == reflect.String && !field.IsZero():
-			err = keyErrorf(k.Name, "--%s is empty, and would take back %q: leave the flag out", k.Flag(), field.Interface())
+			err = keyErrorf(k.Name, "--%s is empty, and would override %q: leave the flag out", k.Flag(), field.Interface())
 		default:
 			err = c.Set(k.Name, text)
 		}

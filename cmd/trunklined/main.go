@@ -53,7 +53,7 @@ Keys are set by a YAML file, then by environment variables (log.level is TRUNKLI
 flags (--log-level). SIGTERM drains: clients are told where to go, leaderships are handed over, then it exits.
 
 The exit code is 0 after SIGTERM, 78 if the configuration cannot be used or the broker was decommissioned, so that starting it
-again is of no use, and 1 after anything else. A service manager that speaks sd_notify(3) is told when the broker serves, why it
+again will not help, and 1 after anything else. A service manager that speaks sd_notify(3) is told when the broker serves, why it
 does not, and that it is alive.`,
 		Example: `  trunklined
   trunklined --config /etc/trunkline/trunkline.yaml
@@ -88,6 +88,7 @@ does not, and that it is alive.`,
 	cmd.Flags().BoolVar(&printConfig, "print-config", false, "print the effective configuration and exit")
 	for _, k := range broker.Keys() {
 		values[k.Name] = cmd.Flags().String(k.Flag(), "", k.Doc)
+		program.ShowType(cmd.Flags().Lookup(k.Flag()), k.Type())
 	}
 	cmd.AddCommand(program.ManualCommand("8"))
 	program.Finish(cmd)

@@ -27,3 +27,12 @@ func TestExitCodes(t *testing.T) {
 	require.Equal(t, exitForGood, exitCode(errors.Join(&broker.KeyError{Key: "auth", Reason: "open to all"}, nil)))
 	require.Equal(t, 1, exitCode(errors.New("data_dir: input/output error")))
 }
+
+func TestHelpShowsWhatEachKeyTakes(t *testing.T) {
+	help := command().UsageString()
+	for _, flag := range []string{
+		"--admin-tls true|false", "--broker int", "--data-dir string", "--join yaml-list", "--limits-max-batch size", "--raft-tick duration",
+	} {
+		require.Contains(t, help, flag+" ")
+	}
+}

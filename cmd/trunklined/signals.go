@@ -20,7 +20,7 @@ func outlive() {
 	signal.Notify(hangups, syscall.SIGHUP)
 	go func() {
 		for range hangups {
-			fmt.Fprintln(broker.Stderr, "trunklined: SIGHUP changes nothing: renewed certificates are taken without it, other settings need a restart")
+			fmt.Fprintln(broker.Stderr, "trunklined: SIGHUP changes nothing: renewed certificates are reloaded automatically, other settings need a restart")
 		}
 	}()
 }

@@ -32,10 +32,31 @@ func once(flags *pflag.FlagSet) *pflag.FlagSet {
 		if strings.Contains(flag.Usage, "(default") {
 			flag.Value, flag.DefValue = unsaid{flag.Value}, ""
 		}
+		if name := flag.Annotations[typeAnnotation]; len(name) > 0 {
+			flag.Value = retyped{flag.Value, name[0]}
+		}
 		shown.AddFlag(&flag)
 	})
 	return shown
 }
+
+const typeAnnotation = "type"
+
+// ShowType makes help show name as the type of a flag whose text the program parses itself.
+func ShowType(f *pflag.Flag, name string) {
+	if f.Annotations == nil {
+		f.Annotations = map[string][]string{}
+	}
+	f.Annotations[typeAnnotation] = []string{name}
+}
+
+// retyped is a flag's value of which help shows another type.
+type retyped struct {
+	pflag.Value
+	name string
+}
+
+func (r retyped) Type() string { return r.name }
 
 // unsaid is a flag's value of which help shows only the type.
 type unsaid struct{ pflag.Value }
