@@ -38,8 +38,8 @@ func (c *Config) checkOpen() error {
 	if !c.open() || c.Auth.AccessControl || c.Auth.Anonymous {
 		return nil
 	}
-	return keyErrorf("auth", "a new cluster that listens on %s would let everybody who reaches it do everything. Set auth.access_control: true to begin "+
-		"with access control (docs/security.md), or auth.tokens_file, or tls.client_ca; or auth.anonymous: true if this is meant", c.Listen)
+	return keyErrorf("auth", "a new cluster that listens on %s would give full access to anyone who can reach it. Set auth.access_control: true to start "+
+		"with access control (docs/security.md), or auth.tokens_file, or tls.client_ca; or auth.anonymous: true if this is intended", c.Listen)
 }
 
 // open reports whether clients on other machines may come in without showing anything, unless access control is on. That auth.access_control is set
@@ -60,7 +60,7 @@ func loopback(addr string) bool {
 // warnOfOpen says at each start of a cluster that runs already what a new one would be refused for.
 func (b *Broker) warnOfOpen() {
 	if b.openToAll() {
-		b.log.Warn("everybody who reaches this broker may do everything: run `trunkline access on` (docs/security.md), or say that it is meant by "+
+		b.log.Warn("everybody who reaches this broker may do everything: run `trunkline access on` (docs/security.md), or confirm that this is intended with "+
 			"auth.anonymous: true", "listen", b.cfg.Listen)
 	}
 }
@@ -91,7 +91,7 @@ func (b *Broker) ensureLocalToken() ([]byte, error) {
 func (b *Broker) govern() {
 	token, err := b.ensureLocalToken()
 	if err != nil {
-		b.log.Error("there will be no local operator", "error", err)
+		b.log.Error("cannot set up the local operator token", "error", err)
 		return
 	}
 	hash := sha256.Sum256(token)
@@ -99,7 +99,7 @@ func (b *Broker) govern() {
 		changed := b.meta.Changed()
 		if im := b.meta.Image(); im.Level >= meta.LevelGoverned {
 			if err := b.governOnce(im, hash[:]); err != nil {
-				b.log.Info("identities are not written yet", "error", err)
+				b.log.Info("initial identities not stored yet", "error", err)
 				if !wait.For(b.ctx, governTry) {
 					return
 				}
@@ -199,10 +199,10 @@ func (b *Broker) watchTokens() {
 		case err == nil:
 			last, complained = text, ""
 			b.server.SetTokens(tokens)
-			b.log.Info("tokens are read again", "file", path, "tokens", len(tokens))
+			b.log.Info("tokens file reloaded", "file", path, "tokens", len(tokens))
 		case err.Error() != complained:
 			complained = err.Error()
-			b.log.Warn("the tokens stay as they are: their file cannot be used", "error", err)
+			b.log.Warn("cannot reload the tokens file; keeping the current tokens", "error", err)
 		}
 	}
 }

@@ -142,7 +142,7 @@ func (a *audit) run() {
 		}
 		if err := a.append(ctx, due, id, epoch); err != nil && ctx.Err() == nil {
 			a.lost.Add(float64(len(due)))
-			a.b.log.Warn("events are in the log alone", "topic", a.b.cfg.Auth.AuditTopic, "events", len(due), "error", err)
+			a.b.log.Warn("cannot publish audit events; they are only in the log", "topic", a.b.cfg.Auth.AuditTopic, "events", len(due), "error", err)
 			wait.For(ctx, auditPause)
 		}
 	}

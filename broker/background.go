@@ -97,7 +97,7 @@ func (b *Broker) followBrokers() {
 			peers := b.peers()
 			b.detector.SetPeers(slices.Collect(maps.Keys(peers))) // first: what the network tells of strangers is not taken in
 			if err := b.net.SetPeers(peers); err != nil {
-				b.log.Error("the addresses of the brokers are not usable, the ones before them stay", "error", err)
+				b.log.Error("invalid broker addresses; keeping the previous ones", "error", err)
 			}
 		}
 		select {

@@ -281,7 +281,7 @@ func (b *Broker) Drain(ctx context.Context) error {
 	err := b.controller.Drain(ctx)
 	b.linger(ctx)
 	if sole := b.controller.Sole(); sole != "" {
-		b.log.Warn("partitions stop with this broker: no other one is there to lead them", "partitions", sole)
+		b.log.Warn("partitions become unavailable: no other broker can lead them", "partitions", sole)
 	}
 	return err
 }

@@ -59,7 +59,7 @@ func (b *Broker) watchDisk() {
 	for ; b.ctx.Err() == nil; wait.For(b.ctx, diskCheck) {
 		free, err := storefs.FreeBytes(b.cfg.DataDir)
 		if err != nil {
-			b.log.Warn("free disk is not known", "error", err)
+			b.log.Warn("cannot determine free disk space", "error", err)
 			continue
 		}
 		gauge.Set(float64(free))
@@ -88,6 +88,6 @@ func (b *Broker) watchDisk() {
 // relieve hands leaderships to brokers that are active and have room on their disks, once around.
 func (b *Broker) relieve(ctx context.Context, why string) {
 	if err := b.controller.Relieve(ctx); err != nil && b.ctx.Err() == nil {
-		b.log.Warn("leaderships stay here, trying again", "why", why, "error", err)
+		b.log.Warn("leadership transfer failed; retrying", "why", why, "error", err)
 	}
 }

@@ -56,7 +56,7 @@ func (b *Broker) watchCertificates() {
 				b.fail(err)
 				return
 			}
-			b.log.Info("the certificate of every broker names it: others are refused from now on")
+			b.log.Info("all broker certificates carry a broker ID; certificates without one are refused from now on")
 		}
 		b.warnOfUnnamed()
 		b.expiring.warn(append(b.expiries(), b.shown.expiries()...), b.certs.source.Now())
@@ -181,7 +181,7 @@ var endings = map[string][2]string{
 	pki.RoleClientCA: {"the CA of the clients' certificates expires soon", "the CA of the clients' certificates has expired: these clients cannot connect any more"},
 	pki.RoleClient:   {"certificates of clients expire soon", "certificates of clients have expired: their next connections will be refused"},
 	pki.RoleCredential: {
-		"a credential by which clients are let in expires soon: add another one to the identity, and give it to them", "a credential of clients has expired",
+		"a client credential expires soon: add a new one to the identity and give it to the clients", "a credential of clients has expired",
 	},
 }
 

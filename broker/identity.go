@@ -147,9 +147,9 @@ func (d *dataDir) loadIdentity(cfg Config) error {
 		return fmt.Errorf("%s has layout version %d and this trunklined knows %d to %d: run the version that wrote it",
 			path, d.id.Version, identityFirst, identityStated)
 	case d.id.Cluster != cfg.Cluster:
-		return fmt.Errorf("data_dir %s belongs to cluster %q, the configuration says %q: set data_dir or cluster right%s", d.path, d.id.Cluster, cfg.Cluster, unused)
+		return fmt.Errorf("data_dir %s belongs to cluster %q, the configuration says %q: correct data_dir or cluster%s", d.path, d.id.Cluster, cfg.Cluster, unused)
 	case d.id.Broker != cfg.Broker:
-		return fmt.Errorf("data_dir %s belongs to broker %d, the configuration says %d: set data_dir or broker right%s", d.path, d.id.Broker, cfg.Broker, unused)
+		return fmt.Errorf("data_dir %s belongs to broker %d, the configuration says %d: correct data_dir or broker%s", d.path, d.id.Broker, cfg.Broker, unused)
 	case d.id.formed():
 		return d.id.checkLevel(path, cfg.levels)
 	case !slices.Equal(d.id.Founders, founders(cfg)):
@@ -163,7 +163,7 @@ func (d *dataDir) loadIdentity(cfg Config) error {
 func (d *dataDir) createIdentity(cfg Config) error {
 	for _, name := range []string{"raft", "partitions"} {
 		if _, err := os.Stat(d.file(name)); err == nil {
-			return fmt.Errorf("data_dir %s holds %s/ but no identity.json: it is not a whole Trunkline data directory; restore identity.json or choose an empty data_dir", d.path, name)
+			return fmt.Errorf("data_dir %s holds %s/ but no identity.json: it is not a complete Trunkline data directory; restore identity.json or choose an empty data_dir", d.path, name)
 		}
 	}
 	d.id = identity{Cluster: cfg.Cluster, Broker: cfg.Broker, Founders: founders(cfg)}

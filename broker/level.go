@@ -100,7 +100,7 @@ func (b *Broker) finaliseFounded() {
 				return
 			}
 			if !held {
-				b.log.Warn("nobody is let in before access control is on, and a founder's release does not know it: upgrade all brokers", "level", level)
+				b.log.Warn("clients are refused until access control is on, and a founder's release does not support it: upgrade all brokers", "level", level)
 			}
 			held = true
 			continue

@@ -42,9 +42,9 @@ func (b *Broker) watchProcessors() {
 		}
 		b.starved.Store(h.starved)
 		if h.starved {
-			b.log.Warn("this broker gets too little of the processors, others take its leaderships over", "overslept", lost)
+			b.log.Warn("this broker is starved of CPU; other brokers take over its leaderships", "overslept", lost)
 		} else {
-			b.log.Info("this broker gets processors again", "overslept", lost)
+			b.log.Info("this broker is no longer starved of CPU", "overslept", lost)
 		}
 	}
 }

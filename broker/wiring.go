@@ -141,7 +141,7 @@ func (b *Broker) rejected(by protocol.BrokerID, r raftnet.Reject) error {
 // onRejected ends this broker, unless it is the other one that belongs elsewhere.
 func (b *Broker) onRejected(by protocol.BrokerID, r raftnet.Reject) {
 	if r.Code == raftnet.RejectForeignCluster && b.known.formed() {
-		b.log.Error("a broker of another cluster lives where one of this was", "broker", uint64(by), "reason", r.Reason)
+		b.log.Error("a broker's address now belongs to another cluster", "broker", uint64(by), "reason", r.Reason)
 		return
 	}
 	b.fail(b.rejected(by, r))

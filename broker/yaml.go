@@ -194,5 +194,5 @@ func wanted(v reflect.Value) string {
 	case Bytes:
 		return "a size like 64MiB"
 	}
-	return "a whole number that this key can have"
+	return "a whole number in this key's range"
 }

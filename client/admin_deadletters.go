@@ -211,7 +211,7 @@ func (r *resending) review(states []SubscriptionState) {
 				"%d of partition %d were not looked at, since %d before them stay: send those back first", p.left, s.Partition, kept))
 		case s.Queue.Held > kept && slices.ContainsFunc(s.Consumers, func(name string) bool { return name != r.worker }):
 			r.missed = fmt.Errorf("trunkline: dead letters of %q: %w", r.topic, protocol.Errorf(protocol.CodeInUse,
-				"somebody else is going through them, and holds some: try again when that has ended"))
+				"another client is processing them and holds some: try again when it has finished"))
 		case s.Queue.Held > kept || s.Queue.Waiting+s.Queue.Delayed > 0:
 			continue
 		}

@@ -111,7 +111,7 @@ func (a *Admin) subscriptions(ctx context.Context, on []protocol.BrokerID, r *wi
 		case ans.resp.Subscriptions == nil:
 			ans.err = errNoAnswer
 		case ans.resp.Subscriptions.Followed != r.Followed:
-			ans.err = protocol.Errorf(protocol.CodeUnsupported, "broker %d tells only of the partitions that it leads", b)
+			ans.err = protocol.Errorf(protocol.CodeUnsupported, "broker %d reports only the partitions that it leads", b)
 		}
 		if ans.err != nil {
 			failed = ans.err

@@ -121,7 +121,7 @@ func (c *credential[T]) current(log *slog.Logger) T {
 		c.said = ""
 	case err.Error() != c.said:
 		c.said = err.Error()
-		log.Warn("changed credentials are not usable, going on with those of before", "error", err)
+		log.Warn("changed credentials are not usable; keeping the previous ones", "error", err)
 	}
 	return c.value
 }
@@ -147,7 +147,7 @@ func parseToken(texts [][]byte) ([]byte, error) {
 	case len(token) == 0:
 		return nil, errors.New("it is empty")
 	case lines > 1: // as in auth.tokens_file, whose lines are tokens
-		return nil, fmt.Errorf("it has %d lines, and a token is one", lines)
+		return nil, fmt.Errorf("it has %d lines, but a token is a single line", lines)
 	}
 	return token, nil
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // errJobLate ends the context of a handler that takes too long.
-var errJobLate = fmt.Errorf("trunkline: no more time for the message, see WithJobTimeout: %w", context.DeadlineExceeded)
+var errJobLate = fmt.Errorf("trunkline: the message timed out, see WithJobTimeout: %w", context.DeadlineExceeded)
 
 // Run hands messages to handle until ctx ends, and then returns nil. WithConcurrency says how many at once.
 //
@@ -81,7 +81,7 @@ func (w *Worker) attempt(working context.Context, j *Job, handle func(context.Co
 	err := handle(within, j)
 	handled(err)
 	if err != nil {
-		w.c.log.Info("an attempt at a message failed", "topic", w.topic, "subscription", w.subscription, "partition", j.Partition, "offset", j.Offset,
+		w.c.log.Info("processing a message failed", "topic", w.topic, "subscription", w.subscription, "partition", j.Partition, "offset", j.Offset,
 			"attempt", j.Attempt, "error", err)
 	}
 	_ = w.rule(j, err) // what ends the worker, Receive tells

@@ -159,7 +159,7 @@ func errTooOld(err error) error {
 // session is one work stream.
 func (l *workLink) session(ctx context.Context, cn *conn.Conn, _ cluster.Leader) (progress bool, err error) {
 	if !cn.Speaks(protocol.FeatureQueues) {
-		return false, cluster.Stop(errTooOld(protocol.Errorf(protocol.CodeUnsupported, "broker %d does not know them", cn.Broker())))
+		return false, cluster.Stop(errTooOld(protocol.Errorf(protocol.CodeUnsupported, "broker %d does not support them", cn.Broker())))
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -40,7 +40,7 @@ func ParseRole(name string) (Role, error) {
 			return r, nil
 		}
 	}
-	return 0, fmt.Errorf("%q is no role: there are %s", name, strings.Join(roleNames[RolePublish:], ", "))
+	return 0, fmt.Errorf("%q is not a role: the roles are %s", name, strings.Join(roleNames[RolePublish:], ", "))
 }
 
 // Proof is by what a client shows who it is.

@@ -62,7 +62,7 @@ func writeBounded(path, format string, v any, most int) error {
 	}
 	text = append(text, '\n')
 	if len(text) > most {
-		return fmt.Errorf("%w: %s would have %d bytes, and %d is the most that is read again; nothing was written", ErrTooLarge, path, len(text), most)
+		return fmt.Errorf("%w: %s would have %d bytes, and at most %d can be read back; nothing was written", ErrTooLarge, path, len(text), most)
 	}
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
 		return fmt.Errorf("%s is a directory: name a file in it", path)

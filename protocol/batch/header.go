@@ -131,7 +131,7 @@ func (h *Header) check(b []byte) error {
 	case h.Compression > S2:
 		return protocol.Errorf(protocol.CodeUnsupported, "batch with %s", h.Compression)
 	case int64(h.Length) < int64(smallest):
-		return corrupt("batch length %d is below the least, %d", h.Length, smallest)
+		return corrupt("batch length %d is below the minimum, %d", h.Length, smallest)
 	case h.Length > protocol.MaxBatchBytesLimit:
 		return protocol.Errorf(protocol.CodeBatchTooLarge, "batch of %d bytes, at most %d are allowed",
 			h.Length, protocol.MaxBatchBytesLimit)

@@ -175,7 +175,7 @@ func TestCredentials(t *testing.T) {
 	_, err = b.as("three")
 	require.ErrorIs(t, err, protocol.ErrUnauthorized)
 	_, err = b.as("")
-	require.ErrorContains(t, err, "must say who it is")
+	require.ErrorContains(t, err, "must authenticate")
 	require.NoError(t, b.change(root, wire.ChangeAccess{Identity: protocol.Anonymous, Create: true, Grant: grant(protocol.RoleConsume, "news")}))
 	caller, err = b.as("")
 	require.NoError(t, err)

@@ -41,7 +41,7 @@ func (t *Table) Change(by *Caller, c *wire.ChangeAccess, now uint64) (*wire.Iden
 	case known:
 		next = old.Identity
 	case len(t.records) >= MaxIdentities:
-		return nil, protocol.Errorf(protocol.CodeLimitExceeded, "there are %d identities already, the most that a cluster has", len(t.records))
+		return nil, protocol.Errorf(protocol.CodeLimitExceeded, "there are %d identities already, the maximum for a cluster", len(t.records))
 	case !by.Rights.All():
 		next.Owner = by.Account
 	}
@@ -58,7 +58,7 @@ func (t *Table) Change(by *Caller, c *wire.ChangeAccess, now uint64) (*wire.Iden
 	}
 	if size := len(next.Append(nil)); size > MaxEncoded {
 		return nil, protocol.Errorf(protocol.CodeLimitExceeded, "%s would take %d bytes with all its rules and credentials, at most %d are allowed: "+
-			"name topics by their beginning", c.Identity, size, MaxEncoded)
+			"use topic prefixes", c.Identity, size, MaxEncoded)
 	}
 	return &next, nil
 }
@@ -68,7 +68,7 @@ func checkChange(by *Caller, c *wire.ChangeAccess, old *Record) error {
 	known := old != nil
 	switch {
 	case !protocol.ValidName(c.Identity):
-		return protocol.Errorf(protocol.CodeInvalidName, "%.64q is no name of an identity: 1 to %d letters, digits, '.', '_' and '-'", c.Identity,
+		return protocol.Errorf(protocol.CodeInvalidName, "%.64q is not a valid identity name: 1 to %d letters, digits, '.', '_' and '-'", c.Identity,
 			protocol.MaxNameBytes)
 	case !by.Rights.manages(c.Identity):
 		return protocol.Errorf(protocol.CodeForbidden, "%s may not change the identity %s: that needs administer, or manage on all topics that begin "+
@@ -141,7 +141,7 @@ func changeRules(rules []wire.Rule, c *wire.ChangeAccess) ([]wire.Rule, error) {
 		}
 	}
 	if len(rules) > MaxRules {
-		return nil, protocol.Errorf(protocol.CodeLimitExceeded, "%s would have %d rules, at most %d are allowed: name topics by their beginning",
+		return nil, protocol.Errorf(protocol.CodeLimitExceeded, "%s would have %d rules, at most %d are allowed: use topic prefixes",
 			c.Identity, len(rules), MaxRules)
 	}
 	return rules, nil
@@ -156,11 +156,11 @@ func checkRule(r wire.Rule) error {
 	case r.Role.OnCluster():
 		return nil
 	case !protocol.ValidPattern(r.Topics):
-		return protocol.Errorf(protocol.CodeInvalidName, "%.64q names no topics: a name, or the beginning of names with a star", r.Topics)
+		return protocol.Errorf(protocol.CodeInvalidName, "%.64q is not a topic pattern: use a name, or a prefix followed by *", r.Topics)
 	case r.Subscription != "" && r.Role != protocol.RoleConsume:
-		return protocol.Errorf(protocol.CodeInvalidRequest, "only consume is for subscriptions")
+		return protocol.Errorf(protocol.CodeInvalidRequest, "only the role consume takes subscriptions")
 	case r.Subscription != "" && !protocol.ValidPattern(r.Subscription):
-		return protocol.Errorf(protocol.CodeInvalidName, "%.64q names no subscriptions: a name, or the beginning of names with a star", r.Subscription)
+		return protocol.Errorf(protocol.CodeInvalidName, "%.64q is not a subscription pattern: use a name, or a prefix followed by *", r.Subscription)
 	}
 	return nil
 }
@@ -200,7 +200,7 @@ func same(have, add wire.Credential) bool {
 
 func (t *Table) checkCredential(identity string, c wire.Credential) error {
 	if !protocol.ValidName(c.Name) {
-		return protocol.Errorf(protocol.CodeInvalidName, "%.64q is no name of a credential", c.Name)
+		return protocol.Errorf(protocol.CodeInvalidName, "%.64q is not a valid credential name", c.Name)
 	}
 	var other holder
 	var taken bool
@@ -215,7 +215,7 @@ func (t *Table) checkCredential(identity string, c wire.Credential) error {
 		other, taken = t.tokens[[sha256.Size]byte(c.Hash)]
 	case protocol.ProofCertificate, protocol.ProofClaim:
 		if c.Match == "" || len(c.Match) > MaxMatch || !utf8.ValidString(c.Match) || strings.ContainsFunc(c.Match, func(r rune) bool { return r < ' ' }) {
-			return protocol.Errorf(protocol.CodeInvalidRequest, "what a %s must say is text of 1 to %d bytes", c.Proof, MaxMatch)
+			return protocol.Errorf(protocol.CodeInvalidRequest, "the value of a %s must be text of 1 to %d bytes", c.Proof, MaxMatch)
 		}
 		other, taken = t.matches[match{c.Proof, c.Match}]
 	default:

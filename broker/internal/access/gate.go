@@ -160,7 +160,7 @@ func (g *Gate) Admit(p Proof) (*Caller, error) {
 	if len(p.names) > 0 {
 		return nil, protocol.Errorf(protocol.CodeUnauthorized, "no identity has a certificate with the name %s", strings.Join(p.names, " or "))
 	}
-	return nil, protocol.Errorf(protocol.CodeUnauthorized, "the client must say who it is, by a token or a certificate")
+	return nil, protocol.Errorf(protocol.CodeUnauthorized, "the client must authenticate with a token or a certificate")
 }
 
 // isOne compares with all sums, so that the time does not tell how near one was.

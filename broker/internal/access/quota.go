@@ -161,7 +161,7 @@ func (m *Meter) Grow(ctx context.Context) (grown func(), err error) {
 	case m.growing <- struct{}{}:
 		return func() { <-m.growing }, nil
 	case <-ctx.Done():
-		return nil, protocol.Errorf(protocol.CodeOverloaded, "other topics of the same account were being created all the time")
+		return nil, protocol.Errorf(protocol.CodeOverloaded, "too many concurrent topic creations for this account")
 	}
 }
 

@@ -56,7 +56,7 @@ func (t *Table) Room(who *Caller, stock Stock, old *wire.TopicInfo, partitions i
 	wider, wasUnbounded := after.Partitions > before.Partitions, old != nil && old.Config.RetentionBytes == 0
 	switch {
 	case q.StoredBytes > 0 && config.RetentionBytes == 0 && (wider || !wasUnbounded):
-		return protocol.Errorf(protocol.CodeLimitExceeded, "%s has a quota of stored bytes, so that the topic needs a bound: set its retention bytes", who.Account)
+		return protocol.Errorf(protocol.CodeLimitExceeded, "%s has a quota of stored bytes, so the topic needs a size limit: set its retention bytes", who.Account)
 	case q.Partitions > 0 && wider && all.Partitions > uint64(q.Partitions):
 		return protocol.Errorf(protocol.CodeLimitExceeded, "the topics of %s would have %d partitions, its quota is %d", who.Account, all.Partitions, q.Partitions)
 	case q.StoredBytes > 0 && after.Bytes > before.Bytes && (wider || !wasUnbounded) && all.Bytes > float64(q.StoredBytes):

@@ -144,7 +144,7 @@ func (t *Table) Explain(name string, role protocol.Role, topic, subscription str
 	}
 	reason := fmt.Sprintf("%s may %s", name, nearest(t.because(r, role, topic, subscription), topic))
 	if !t.On {
-		reason += "; access control is off, so that everybody may do everything now"
+		reason += "; access control is off, so everybody may do everything now"
 	}
 	return true, reason
 }

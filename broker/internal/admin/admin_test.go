@@ -45,7 +45,7 @@ func TestEndpoints(t *testing.T) {
 			_, bounded := ctx.Deadline()
 			require.True(t, bounded)
 			if behind.Load() {
-				return errors.New("1 of 3 replicas lack something")
+				return errors.New("1 of 3 replicas are behind")
 			}
 			return nil
 		},

@@ -132,7 +132,7 @@ func (c *Controller) Close() {
 	for _, r := range c.running() {
 		g.Go(func() error {
 			if err := r.stop(); err != nil {
-				c.log.Warn("replica did not stop in order", "partition", r.spec().tp.String(), "err", err)
+				c.log.Warn("replica shutdown failed", "partition", r.spec().tp.String(), "err", err)
 			}
 			c.remove(r)
 			return nil

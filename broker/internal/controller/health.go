@@ -180,5 +180,5 @@ func (c *Controller) CaughtUp(ctx context.Context) error {
 	if len(errs) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%d of %d replicas lack something or have no leader, for instance %w", len(errs), len(running), errs[0])
+	return fmt.Errorf("%d of %d replicas are behind or have no leader, for example %w", len(errs), len(running), errs[0])
 }

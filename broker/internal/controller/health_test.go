@@ -103,6 +103,6 @@ func TestCaughtUp(t *testing.T) {
 		r.host.mu.Lock()
 		r.host.fail[topic.Partitions[1].Shard] = errors.New("no leader")
 		r.host.mu.Unlock()
-		require.EqualError(t, r.c.CaughtUp(ctx), `1 of 3 replicas lack something or have no leader, for instance topic "a" partition 1: no leader`)
+		require.EqualError(t, r.c.CaughtUp(ctx), `1 of 3 replicas are behind or have no leader, for example topic "a" partition 1: no leader`)
 	})
 }

@@ -336,7 +336,7 @@ func (r *reconciler) eraseJob(ctx context.Context, s *slot) outcome {
 	if s.replica != nil {
 		c.remove(s.replica)
 		if err := s.replica.stop(); err != nil {
-			c.log.Warn("replica did not stop in order", "shard", s.shard, "err", err)
+			c.log.Warn("replica shutdown failed", "shard", s.shard, "err", err)
 		}
 	}
 	if err := c.host.removeData(ctx, s.shard); err != nil {
@@ -344,7 +344,7 @@ func (r *reconciler) eraseJob(ctx context.Context, s *slot) outcome {
 	}
 	if s.replica != nil {
 		if err := s.replica.closeState(); err != nil {
-			c.log.Warn("replica did not close in order", "shard", s.shard, "err", err)
+			c.log.Warn("closing a replica failed", "shard", s.shard, "err", err)
 		}
 	}
 	return outcome{err: c.dirs.erase(s.shard)}

@@ -175,7 +175,7 @@ func TestEndsOfCalls(t *testing.T) {
 		defer cancel()
 		err := c.brokers[1].Append(ctx, tps[0], sealed(t, letters, 1, 0, 1))
 		require.ErrorIs(t, err, context.DeadlineExceeded)
-		require.ErrorContains(t, err, "nobody is known to lead")
+		require.ErrorContains(t, err, "no known leader")
 		var answer *protocol.Error
 		require.NotErrorAs(t, err, &answer)
 

@@ -113,7 +113,7 @@ func (c *Courier) try(ctx context.Context, e *errand) error {
 	defer c.moves.After(e.asked, func() { time.AfterFunc(lastWords, cancel) })()
 	switch e.asked.Leader {
 	case 0:
-		return protocol.Errorf(protocol.CodeUnavailable, "nobody is known to lead")
+		return protocol.Errorf(protocol.CodeUnavailable, "no known leader")
 	case c.cfg.Self:
 		p, ok := c.cfg.Partitions.Partition(e.to)
 		if !ok {

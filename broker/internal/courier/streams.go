@@ -73,7 +73,7 @@ func (s *streams) open(ctx context.Context, leader protocol.BrokerID, at route) 
 	}
 	var ok wire.ProduceOpenOK
 	if h, _ := frame.ParseHeader(first); h.Kind != protocol.KindProduceOpenOK {
-		err = fmt.Errorf("broker %d answers an opening with a %s frame", leader, h.Kind)
+		err = fmt.Errorf("broker %d answered an open request with a %s frame", leader, h.Kind)
 	} else {
 		err = ok.Decode(first[frame.HeaderSize:])
 	}

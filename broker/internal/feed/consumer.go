@@ -217,7 +217,7 @@ func (c *Consumer) tell(s wire.Share) {
 	c.share.Positioned = append(c.share.Positioned, s.Positioned...)
 	if max(len(c.share.Partitions), len(c.share.Positioned)) > protocol.MaxPartitions {
 		c.share = wire.Share{}
-		c.err = protocol.Errorf(protocol.CodeOverloaded, "the member does not read what its share is")
+		c.err = protocol.Errorf(protocol.CodeOverloaded, "the member does not read its assignments")
 	}
 	c.mu.Unlock()
 	c.signal()

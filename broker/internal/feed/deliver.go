@@ -92,7 +92,7 @@ func checkBatches(b []byte, from, until protocol.Offset) (protocol.Offset, int, 
 			return 0, 0, protocol.Errorf(protocol.CodeCorruptLog, "batch at offset %d of the log: %v", at, err)
 		}
 		if h.BaseOffset > at || h.Next() <= at || size > 0 && h.BaseOffset != at {
-			return 0, 0, protocol.Errorf(protocol.CodeCorruptLog, "the log gave records [%d, %d) for offset %d",
+			return 0, 0, protocol.Errorf(protocol.CodeCorruptLog, "the log returned records [%d, %d) for offset %d",
 				h.BaseOffset, h.Next(), at)
 		}
 		if h.BaseOffset >= until {
@@ -101,7 +101,7 @@ func checkBatches(b []byte, from, until protocol.Offset) (protocol.Offset, int, 
 		at, size = h.Next(), size+int(h.Length)
 	}
 	if size == 0 {
-		return 0, 0, protocol.Errorf(protocol.CodeInternal, "the log gave nothing at offset %d", from)
+		return 0, 0, protocol.Errorf(protocol.CodeInternal, "the log returned nothing at offset %d", from)
 	}
 	return at, size, nil
 }

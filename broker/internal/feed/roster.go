@@ -48,7 +48,7 @@ func (r *roster) add(c *Consumer, again bool, most int) error {
 	case old != nil:
 		old.End(errTakenOver(c.name))
 	case len(r.joined) >= most:
-		return protocol.Errorf(protocol.CodeLimitExceeded, "the subscription has %d consumers already, the most it may have", len(r.joined))
+		return protocol.Errorf(protocol.CodeLimitExceeded, "the subscription has %d consumers already, the maximum", len(r.joined))
 	default:
 		i, _ := slices.BinarySearch(r.names, c.name)
 		r.names = slices.Insert(slices.Clone(r.names), i, c.name)

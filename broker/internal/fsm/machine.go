@@ -32,7 +32,7 @@ var (
 	errUnreadable = protocol.Errorf(protocol.CodeUnavailable, "the log cannot be read")
 	ErrClosed     = protocol.Errorf(protocol.CodeUnavailable, "the partition's replica is not open here")
 	ErrReplaying  = protocol.Errorf(protocol.CodeUnavailable,
-		"the partition's replica has just started and has not applied again what it knew to be committed")
+		"the partition's replica has just started and has not replayed its committed entries yet")
 )
 
 // Config says what a Machine works on.

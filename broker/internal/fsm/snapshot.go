@@ -179,7 +179,7 @@ func (m *Machine) RecoverFromSnapshot(r io.Reader, stopc <-chan struct{}) error 
 	old := m.install(st, generation, log)
 	m.cfg.Metrics.installed.Inc()
 	if err := errors.Join(old.Close(), m.removeLogsExcept(generation)); err != nil {
-		m.cfg.Log.Warn("old log not removed, the next start does it", "error", err) // nobody reads it
+		m.cfg.Log.Warn("old log not removed; it will be removed at the next start", "error", err) // nobody reads it
 	}
 	m.cfg.Log.Info("partition recovered from a snapshot", "applied", st.Applied, "start", st.Start, "next", st.Next,
 		"generation", generation, "bytes", log.Bytes(), "took", time.Since(began))

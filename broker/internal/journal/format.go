@@ -236,7 +236,7 @@ func parseRecordHeader(b []byte) (recordHeader, error) {
 		return h, fmt.Errorf("a state has %d bytes", h.length)
 	case h.typ == recordEntries || h.typ == recordRelocated:
 		if h.count == 0 || h.index == 0 || h.index+uint64(h.count) < h.index {
-			return h, fmt.Errorf("%d entries from %d on are no log", h.count, h.index)
+			return h, fmt.Errorf("%d entries from %d on are not a valid log", h.count, h.index)
 		}
 		if int64(h.count)*entryHeaderBytes > int64(h.length) {
 			return h, fmt.Errorf("%d entries in %d bytes", h.count, h.length)

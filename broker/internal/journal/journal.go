@@ -42,7 +42,7 @@ var _ raftio.ILogDB = (*Journal)(nil)
 func (j *Journal) fail(op string, err error) error {
 	err = fmt.Errorf("journal: %s: %w", op, err)
 	if j.failed.CompareAndSwap(nil, &err) {
-		j.log.Error("the Raft journal cannot be written any more", "error", err)
+		j.log.Error("the Raft journal is no longer writable", "error", err)
 	}
 	return *j.failed.Load()
 }

@@ -90,7 +90,7 @@ func (b *batch) addEntries(node nodeID, entries []pb.Entry, last uint64) error {
 	size := entriesSize(entries)
 	first, end := entries[0].Index, entries[len(entries)-1].Index
 	if size > maxBodyBytes || first == 0 || end-first != uint64(len(entries)-1) {
-		return fmt.Errorf("journal: shard %d replica %d: %d entries from %d to %d with %d bytes are no part of a log",
+		return fmt.Errorf("journal: shard %d replica %d: %d entries from %d to %d with %d bytes are not a valid part of a log",
 			node.shard, node.replica, len(entries), first, end, size)
 	}
 	rec := b.add(recordEntries, node)

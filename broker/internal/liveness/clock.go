@@ -102,7 +102,7 @@ func (c Clocks) log(log *slog.Logger) {
 	case c.Apart != 0:
 		log.Warn("the wall clocks of the brokers differ, and no majority agrees on the time", "apart", c.Apart)
 	case c.Ahead != 0:
-		log.Warn("the wall clock of this broker is wrong, it goes by the clocks of the others", "ahead", c.Ahead)
+		log.Warn("the wall clock of this broker is wrong; using the time of the other brokers", "ahead", c.Ahead)
 	default:
 		log.Info("the wall clock of this broker agrees with those of the others")
 	}

@@ -261,10 +261,10 @@ func (c condition) news(now condition) (all []string) {
 		was, is     bool
 		begun, over string
 	}{
-		{c.stalled, now.stalled, "it says that its disk stalls", "its disk works again"},
-		{c.short, now.short, "it says that its disk is nearly full", "it has room on its disk again"},
-		{c.starved, now.starved, "it says that it gets too little of the processors", "it gets processors again"},
-		{c.stops, now.stops, "it says that it stops", "it goes on"},
+		{c.stalled, now.stalled, "it reports a stalled disk", "its disk works again"},
+		{c.short, now.short, "it reports a nearly full disk", "it has room on its disk again"},
+		{c.starved, now.starved, "it reports CPU starvation", "it is no longer starved of CPU"},
+		{c.stops, now.stops, "it reports that it is stopping", "it goes on"},
 	} {
 		switch {
 		case x.is && !x.was:

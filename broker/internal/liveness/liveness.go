@@ -248,7 +248,7 @@ func (d *Detector) notify(ev event) {
 	}
 	if ev.pause > 0 {
 		d.met.pauses.Inc()
-		d.cfg.Log.Warn("this broker did not run for a while, silence is counted anew", "late", ev.pause)
+		d.cfg.Log.Warn("process was paused; failure timers reset", "late", ev.pause)
 		return
 	}
 	v := ev.view

@@ -43,7 +43,7 @@ func (s *state) setIdentity(r *setIdentity) result {
 	}
 	if len(r.encoded) > 0 {
 		if len(records) >= access.MaxIdentities+MaxBrokers {
-			return refuse(protocol.Errorf(protocol.CodeLimitExceeded, "there are %d identities already, the most that a cluster has", len(records)))
+			return refuse(protocol.Errorf(protocol.CodeLimitExceeded, "there are %d identities already, the maximum for a cluster", len(records)))
 		}
 		records = slices.Insert(records, i, access.NewRecord(r.name, next.Version, r.encoded))
 	}

@@ -73,7 +73,7 @@ func (s *state) mayRegister(b *Broker, old Broker, known bool) *protocol.Error {
 				"`trunkline broker replace %d --with NEW_ID`", b.ID, old.DirID, b.DirID, b.ID)
 	}
 	if !known && len(s.image.brokers) >= MaxBrokers {
-		return protocol.Errorf(protocol.CodeLimitExceeded, "the cluster has %d brokers, which is the most", MaxBrokers)
+		return protocol.Errorf(protocol.CodeLimitExceeded, "the cluster has %d brokers, the maximum", MaxBrokers)
 	}
 	for _, o := range s.image.brokers {
 		if o.ID != b.ID && o.DirID == b.DirID {
@@ -112,11 +112,11 @@ func (s *state) mayBecome(b *Broker, r *setState) *protocol.Error {
 		return protocol.Errorf(protocol.CodeInvalidRequest, "broker %d is %s, not %s: nothing was changed", b.ID, b.State, r.from)
 	case b.State == Leaving && losing:
 		return protocol.Errorf(protocol.CodeInvalidRequest,
-			"broker %d cannot stay: its replica of the metadata was or is being removed, which is for good. Let it leave; its machine may "+
+			"broker %d cannot stay: its replica of the metadata was or is being removed, which cannot be undone. Let it leave; its machine may "+
 				"join again with an empty data_dir under an ID that was never used", b.ID)
 	case b.State == Leaving && r.to == Drained:
 		return protocol.Errorf(protocol.CodeInvalidRequest,
-			"broker %d is leaving: make it active first, which ends that, and then drain it", b.ID)
+			"broker %d is leaving: make it active first, which cancels that, and then drain it", b.ID)
 	case r.to == Leaving:
 		return s.mayLeave(b.ID)
 	}
@@ -171,7 +171,7 @@ func (s *state) mayRetire(b *Broker) *protocol.Error {
 	}
 	if len(s.image.retired) >= MaxRetired {
 		return protocol.Errorf(protocol.CodeLimitExceeded,
-			"broker %d cannot be retired: %d brokers were, which is the most: make it active or let it stay as it is",
+			"broker %d cannot be retired: %d brokers are retired, the maximum: make it active or leave it as it is",
 			b.ID, MaxRetired)
 	}
 	return nil

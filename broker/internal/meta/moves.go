@@ -71,7 +71,7 @@ func (s *state) mayMove(r *MoveSpec, p *Partition) *protocol.Error {
 			"%s is on brokers %v by now, not on %v: decide again", placeName(r.TP), now, r.Brokers)
 	}
 	if len(s.image.moves) >= MaxMoves {
-		return protocol.Errorf(protocol.CodeLimitExceeded, "%d moves are under way, which is the most: wait for some", MaxMoves)
+		return protocol.Errorf(protocol.CodeLimitExceeded, "%d moves are under way, the maximum: wait for some to finish", MaxMoves)
 	}
 	if r.Add != 0 {
 		if err := s.mayAdd(r, p); err != nil {

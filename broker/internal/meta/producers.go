@@ -46,7 +46,7 @@ func (s *state) initProducer(r *initProducer) result {
 			s.forgetOpenedBefore(r.forget)
 		}
 		if len(s.producers) >= MaxNamedProducers {
-			return refuse(protocol.Errorf(protocol.CodeLimitExceeded, "the cluster knows %d producer names, which is the most it can: "+
+			return refuse(protocol.Errorf(protocol.CodeLimitExceeded, "the cluster knows %d producer names, the maximum: "+
 				"use a known name or none, or delete some with `trunkline producer delete`", MaxNamedProducers))
 		}
 		p = &producer{id: protocol.NamedProducerBit | protocol.ProducerID(s.nextProducer)}
@@ -62,7 +62,7 @@ func (s *state) initProducer(r *initProducer) result {
 	case p.owner == "":
 		p.owner = r.owner
 	case r.owner != "" && r.owner != p.owner:
-		return refuse(protocol.Errorf(protocol.CodeForbidden, "producer %q belongs to another identity, which this would end: use another name", r.name))
+		return refuse(protocol.Errorf(protocol.CodeForbidden, "producer %q belongs to another identity, and opening it would fence that producer: use another name", r.name))
 	}
 	p.opened = max(p.opened, r.now)
 	if r.nonce != 0 {
@@ -72,7 +72,7 @@ func (s *state) initProducer(r *initProducer) result {
 	}
 	if p.epoch == 1<<32-1 {
 		return refuse(protocol.Errorf(protocol.CodeLimitExceeded,
-			"producer %q was opened %d times, which is the most: use another name", r.name, p.epoch))
+			"producer %q was opened %d times, the maximum: use another name", r.name, p.epoch))
 	}
 	p.epoch++
 	copy(p.nonces[1:], p.nonces[:rememberedNonces-1])

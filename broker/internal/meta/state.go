@@ -98,7 +98,7 @@ func (s *state) once(request uint64, kind commandKind, name string, run func() r
 	if a, ok := s.answers.get(request); ok {
 		if a.kind != kind || a.name != name {
 			return refuse(protocol.Errorf(protocol.CodeInvalidRequest,
-				"request id %d was used for another request (%q): draw a random one for each request", request, a.name))
+				"request id %d was used for another request (%q): use a random one for each request", request, a.name))
 		}
 		return a.result
 	}

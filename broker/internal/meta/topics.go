@@ -20,7 +20,7 @@ func (s *state) createTopic(r *wire.CreateTopic, avoid []protocol.BrokerID) resu
 	}
 	if len(s.image.byID) >= MaxTopics {
 		return refuse(protocol.Errorf(protocol.CodeLimitExceeded,
-			"the cluster has %d topics, which is the most it can have: delete some", MaxTopics))
+			"the cluster has %d topics, the maximum: delete some", MaxTopics))
 	}
 	if err := s.roomFor(int(r.Partitions)); err != nil {
 		return refuse(err)

@@ -26,12 +26,12 @@ func (m *Mover) learners(ctx context.Context, im *meta.Image) error {
 		if voter || learner || gone {
 			continue
 		}
-		m.cfg.Log.Info("broker gets the metadata", "member", id)
+		m.cfg.Log.Info("adding broker to the metadata shard", "member", id)
 		return m.cfg.Raft.AddLearner(ctx, raftnode.MetaShard, raftnode.Replica{Broker: b.ID, ReplicaID: id}, is.ConfigChangeID)
 	}
 	for id, b := range is.Learners {
 		if im.Retired(b) {
-			m.cfg.Log.Info("broker is retired from the metadata", "member", id)
+			m.cfg.Log.Info("removing broker from the metadata shard", "member", id)
 			return m.cfg.Raft.RemoveReplica(ctx, raftnode.MetaShard, id, is.ConfigChangeID)
 		}
 	}

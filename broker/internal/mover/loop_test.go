@@ -390,7 +390,7 @@ func TestJobsThatHangEnd(t *testing.T) {
 		require.Zero(t, testutil.ToFloat64(m.metrics.failures))
 		in(time.Millisecond)
 		require.EqualValues(t, 1, testutil.ToFloat64(m.metrics.failures))
-		require.Contains(t, log.String(), "tried again")
+		require.Contains(t, log.String(), "membership change failed; retrying")
 	})
 }
 

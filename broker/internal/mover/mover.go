@@ -173,7 +173,7 @@ func (m *Mover) begin(ctx context.Context, shard uint64, job func(context.Contex
 		failed := err != nil && ctx.Err() == nil && !passing(err)
 		if failed {
 			m.metrics.failures.Inc()
-			m.cfg.Log.Warn("membership change did not succeed and is tried again", "shard", shard, "err", err)
+			m.cfg.Log.Warn("membership change failed; retrying", "shard", shard, "err", err)
 		}
 		m.mu.Lock()
 		defer m.mu.Unlock()
@@ -201,7 +201,7 @@ func (m *Mover) move(ctx context.Context, mv meta.Moving, self uint64) error {
 		caughtUp: func(replica uint64) bool { return m.caughtUp(mv, replica) },
 	})
 	if _, learns := is.Learners[mv.Add.ReplicaID]; learns && !mv.Undo && mv.Shard != raftnode.MetaShard && m.stuck(mv) {
-		s = step{do: giveUp, why: fmt.Sprintf("the replica on broker %d has got nothing for %v", mv.Add.Broker, m.cfg.Patience)}
+		s = step{do: giveUp, why: fmt.Sprintf("the replica on broker %d has received nothing for %v", mv.Add.Broker, m.cfg.Patience)}
 	}
 	m.notes.step(mv.ID, s.String())
 	if mv.Shard != raftnode.MetaShard && mv.Add.Broker != 0 && (s.do == add || s.do == wait) {

@@ -137,7 +137,7 @@ func (s *signature) VerifySignature(ctx context.Context, jwt string) (payload []
 		return nil, s.away
 	}
 	if s.by, payload = s.keys.current().signer(token); s.by == "" {
-		return nil, errors.New("none of the provider's keys has signed it")
+		return nil, errors.New("it is not signed by any of the provider's keys")
 	}
 	return payload, nil
 }

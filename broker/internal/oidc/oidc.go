@@ -66,7 +66,7 @@ func New(cfg Config) (*Verifier, error) {
 		return nil, fmt.Errorf("%q is not the https URL of an identity provider", cfg.Issuer)
 	}
 	if cfg.Audience == "" {
-		return nil, errors.New("it must be known whom the tokens are for: without an audience, tokens for any other service would be good here")
+		return nil, errors.New("an audience is required: without one, tokens for any other service would be accepted")
 	}
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{MinVersion: tls.VersionTLS12}, IdleConnTimeout: time.Minute}
 	if cfg.CA != "" {
@@ -99,7 +99,7 @@ type sparing struct {
 
 func (s *sparing) RoundTrip(r *http.Request) (*http.Response, error) {
 	if !s.rate.Allow() {
-		return nil, errors.New("the provider was asked often enough just now")
+		return nil, errors.New("requests to the provider are rate limited")
 	}
 	return s.next.RoundTrip(r)
 }

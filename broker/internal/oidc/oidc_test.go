@@ -156,7 +156,7 @@ func TestAKeyIsWithdrawn(t *testing.T) {
 	require.Equal(t, 1, withdrawn)
 	require.False(t, v.Trusts(first))
 	_, _, _, err = v.Verify(t.Context(), stolen)
-	require.ErrorContains(t, err, "none of the provider's keys")
+	require.ErrorContains(t, err, "not signed by any of the provider's keys")
 
 	p.Close()
 	require.Error(t, v.Refresh(t.Context()))

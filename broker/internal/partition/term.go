@@ -209,7 +209,7 @@ func (p *Partition) expire(t *term) {
 // fail answers all operations in the queue, in order: why to those that were never proposed, to the others that their
 // outcome is unknown. It returns how many there were. No proposal of the term is being waited for.
 func (p *Partition) fail(t *term, why *protocol.Error) int {
-	unknown := protocol.Errorf(protocol.CodeOutcomeUnknown, "%s; the operation was on its way", why.Error())
+	unknown := protocol.Errorf(protocol.CodeOutcomeUnknown, "%s; the operation was in flight", why.Error())
 	unknown.Leader, unknown.Epoch = why.Leader, why.Epoch
 	n := 0
 	for {

@@ -54,7 +54,7 @@ func (p *Partition) beginTransfer(to protocol.BrokerID) (*term, error) {
 		return nil, protocol.Errorf(protocol.CodeOverloaded, "partition %s is changing its leader already", p.cfg.TP)
 	}
 	if v := p.term.vain[to]; p.age() < v.until {
-		return nil, protocol.Errorf(protocol.CodeOverloaded, "partition %s is not handed to broker %d for another %v: operations waited for it in vain",
+		return nil, protocol.Errorf(protocol.CodeOverloaded, "partition %s is not handed to broker %d for another %v: operations were held up by a failed transfer",
 			p.cfg.TP, to, v.until-p.age())
 	}
 	p.transferring = true

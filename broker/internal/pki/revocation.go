@@ -91,7 +91,7 @@ func readRevocations(file string, cas []string, log *slog.Logger) ([]revocationL
 		l, err := parseRevocations(der, issuers)
 		switch {
 		case errors.Is(err, errForeignList): // left over from a CA that was replaced
-			log.Warn("a revocation list says nothing: its CA is not trusted here", "file", file, "err", err)
+			log.Warn("revocation list ignored: its CA is not trusted here", "file", file, "err", err)
 			foreign = err
 		case errors.Is(err, errForged):
 			doubtful[string(l.issuer)] = err
@@ -103,7 +103,7 @@ func readRevocations(file string, cas []string, log *slog.Logger) ([]revocationL
 	}
 	for _, l := range lists { // its CA was replaced by one of the same name, as the manual has it
 		if err := doubtful[string(l.issuer)]; err != nil {
-			log.Warn("a revocation list says nothing: another one of its CA counts", "file", file, "err", err)
+			log.Warn("revocation list ignored: using another list of the same CA", "file", file, "err", err)
 			delete(doubtful, string(l.issuer))
 		}
 	}
@@ -120,7 +120,7 @@ func readRevocations(file string, cas []string, log *slog.Logger) ([]revocationL
 }
 
 var (
-	errForeignList = errors.New("is signed by no CA that this broker trusts")
+	errForeignList = errors.New("is not signed by a CA that this broker trusts")
 	errForged      = errors.New("is not signed by its CA")
 )
 

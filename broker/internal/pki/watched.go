@@ -63,7 +63,7 @@ func (w *watched[T]) latest() (T, int) {
 	}
 	if err != nil {
 		if changed := stamps != nil && !same; changed || w.failed != err.Error() {
-			w.log.Warn("changed certificate files are not usable, going on with the loaded ones", "err", err)
+			w.log.Warn("changed certificate files are not usable; keeping the loaded ones", "err", err)
 		}
 		w.tried, w.failed = time.Now(), err.Error()
 		return w.value, w.version

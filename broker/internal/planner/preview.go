@@ -40,11 +40,11 @@ func foresee(im *meta.Image, f Facts, l Limits) Preview {
 	now := decide(im, f, wide)
 	v := Preview{Actions: now.actions}
 	if dead := awaited(im, f, l); dead != 0 {
-		v.note("Nothing is moved for balance while broker %d is silent.", dead)
+		v.note("Rebalancing is paused while broker %d is silent.", dead)
 	} else if f.Calm < l.CalmAfter {
 		f.Calm = l.CalmAfter
 		if v.Actions = decide(im, f, wide).actions; len(v.Actions) > len(now.actions) {
-			v.note("What is for balance waits until all brokers have been alive for %v.", l.CalmAfter)
+			v.note("Rebalancing waits until all brokers have been alive for %v.", l.CalmAfter)
 		}
 	}
 	for _, b := range im.Brokers() {
@@ -67,10 +67,10 @@ func (v *Preview) explain(p *plan, b meta.Broker) {
 			"without one, or fewer than a majority of their voters answer. Add a broker, or bring back those that are silent.", b.ID, stuck, held)
 	case b.State == meta.Leaving || dead == 0:
 	case dead < p.limits.RepairAfter:
-		v.note("Broker %d has been silent for %v. Unless it comes back, its %d replicas are made anew on others in %v.",
+		v.note("Broker %d has been silent for %v. Unless it comes back, its %d replicas will be re-replicated to other brokers in %v.",
 			b.ID, dead.Round(time.Second), held, (p.limits.RepairAfter - dead).Round(time.Second))
 	case stuck > 0:
-		v.note("Broker %d is taken for dead, but %d of its %d replicas cannot be made anew: no other active broker that answers and has room is "+
+		v.note("Broker %d is considered dead, but %d of its %d replicas cannot be re-replicated: no other active broker that answers and has room is "+
 			"without one, or fewer than a majority of their voters answer. Bring it back, or add a broker.", b.ID, stuck, held)
 	}
 }

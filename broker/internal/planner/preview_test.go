@@ -59,8 +59,8 @@ func TestPreviewExplainsWhatWaits(t *testing.T) {
 	v := s.preview(0)
 	require.Empty(t, v.Actions)
 	notes := strings.Join(v.Notes, "\n")
-	require.Contains(t, notes, "Nothing is moved for balance while broker 2 is silent.")
-	require.Contains(t, notes, "Broker 2 has been silent for 20s. Unless it comes back, its 3 replicas are made anew on others in 40s.")
+	require.Contains(t, notes, "Rebalancing is paused while broker 2 is silent.")
+	require.Contains(t, notes, "Broker 2 has been silent for 20s. Unless it comes back, its 3 replicas will be re-replicated to other brokers in 40s.")
 
 	s.dead[2] = time.Hour
 	v = s.preview(0)
@@ -69,7 +69,7 @@ func TestPreviewExplainsWhatWaits(t *testing.T) {
 
 	s.dead[3] = time.Hour
 	notes = strings.Join(s.preview(0).Notes, "\n")
-	require.Contains(t, notes, "Broker 3 is taken for dead, but 3 of its 3 replicas cannot be made anew")
+	require.Contains(t, notes, "Broker 3 is considered dead, but 3 of its 3 replicas cannot be re-replicated")
 }
 
 func TestPreviewAwaitsNobodyWhoIsGivenUp(t *testing.T) {

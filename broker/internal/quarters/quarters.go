@@ -69,7 +69,7 @@ func Open(cfg Config) *Book {
 		err = fmt.Errorf("version %d", f.Version)
 	}
 	if err != nil {
-		cfg.Log.Warn("what was counted in the last day cannot be read, and begins anew", "file", cfg.Path, "error", err)
+		cfg.Log.Warn("cannot read the last day's statistics; starting empty", "file", cfg.Path, "error", err)
 		return b
 	}
 	b.all = f.Quarters
@@ -175,6 +175,6 @@ func (b *Book) save() {
 		err = storefs.WriteFileAtomic(b.cfg.FS, b.cfg.Path, text)
 	}
 	if err != nil {
-		b.cfg.Log.Warn("what was counted in the last day is in memory alone", "file", b.cfg.Path, "error", err)
+		b.cfg.Log.Warn("cannot save the last day's statistics; keeping them in memory only", "file", b.cfg.Path, "error", err)
 	}
 }

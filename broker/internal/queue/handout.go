@@ -130,7 +130,7 @@ func (q *queue) scan() {
 
 // unreadable ends the messages of a batch that nobody can read: they must not hold up others. Their dead letters tell only where they are.
 func (q *queue) unreadable(p *page, from protocol.Offset) {
-	q.m.cfg.Log.Error("messages that cannot be read are passed over", "partition", q.tp, "subscription", q.s.key.name, "from", from,
+	q.m.cfg.Log.Error("skipping unreadable messages", "partition", q.tp, "subscription", q.s.key.name, "from", from,
 		"to", p.header.Next()-1)
 	for o := from; o < p.header.Next(); o++ {
 		if q.st.Final(o) {

@@ -52,7 +52,7 @@ func (q *queue) squeeze(by sender, f *state.Flight, o protocol.Offset, whole bat
 			continue
 		}
 		if n > 0 && f.Letters != state.Forward {
-			q.m.cfg.Log.Warn("a dead letter or receipt goes without parts of its message: it would be too large", "partition", q.tp, "offset", o,
+			q.m.cfg.Log.Warn("dead letter or receipt too large; sending it without parts of its message", "partition", q.tp, "offset", o,
 				"subscription", q.s.key.name)
 		}
 		return raw, nil

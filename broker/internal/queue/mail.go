@@ -244,7 +244,7 @@ func (q *queue) resume(ctx context.Context, by sender, f state.Flight, of []endi
 		return
 	}
 	if err == nil && n < len(of) {
-		err = protocol.Errorf(protocol.CodeBatchTooLarge, "letters that the leader before has begun to send do not fit this broker's limits.max_batch")
+		err = protocol.Errorf(protocol.CodeBatchTooLarge, "dead letters or receipts that the previous leader began to send exceed this broker's limits.max_batch")
 	}
 	if err != nil {
 		q.delayMail(ctx, "", err)
@@ -302,7 +302,7 @@ func (q *queue) delayMail(ctx context.Context, topic string, err error) {
 	}
 	q.mailed(err)
 	q.m.metrics.letters.WithLabelValues("delayed").Inc()
-	q.m.cfg.Log.Warn("dead letters or receipts wait", "partition", q.tp, "subscription", q.s.key.name, "error", err)
+	q.m.cfg.Log.Warn("dead letters or receipts are delayed", "partition", q.tp, "subscription", q.s.key.name, "error", err)
 	if !wait.For(ctx, mailPause) {
 		return
 	}

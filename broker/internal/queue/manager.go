@@ -115,7 +115,7 @@ func (m *Manager) Open(ctx context.Context, o *wire.WorkOpen) (*Worker, wire.Wor
 	}
 	if p := o.Policy; p != nil && p.DeadLetterTo != "" && (p.DeadLetterTo == m.cfg.TopicName(o.Topic) || !protocol.ValidName(p.DeadLetterTo)) {
 		return nil, wire.WorkOpenOK{}, protocol.Errorf(protocol.CodeInvalidRequest, "dead letters of subscription %s cannot go to %.64q: that must be "+
-			"another topic, or they would die again and again", o.Subscription, p.DeadLetterTo)
+			"another topic, or they would loop", o.Subscription, p.DeadLetterTo)
 	}
 	if m.cfg.Allowed != nil {
 		if err := m.cfg.Allowed(); err != nil {
@@ -167,7 +167,7 @@ func (m *Manager) join(k key, w *Worker) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.workers) >= m.cfg.MaxWorkers {
-		return protocol.Errorf(protocol.CodeLimitExceeded, "the subscription has %d workers here already, the most it may have", len(s.workers))
+		return protocol.Errorf(protocol.CodeLimitExceeded, "the subscription has %d workers here already, the maximum", len(s.workers))
 	}
 	w.s = s
 	s.workers = append(s.workers, w)
@@ -187,7 +187,7 @@ func (m *Manager) open(ctx context.Context, tp protocol.TopicPartition, o *wire.
 	}
 	if m.cfg.Consumers != nil {
 		if names := m.cfg.Consumers(tp, o.Subscription); len(names) > 0 {
-			return protocol.Errorf(protocol.CodeInUse, "subscription %s has consumers that read it alone: stop them, or use another name: %s",
+			return protocol.Errorf(protocol.CodeInUse, "subscription %s has exclusive consumers: stop them, or use another name: %s",
 				o.Subscription, names[0])
 		}
 	}

@@ -332,7 +332,7 @@ func (q *queue) begin() bool {
 	q.turn = turn{st: st, items: make(map[protocol.Offset]*item, open), keys: map[string]*hands{}, read: st.Floor, number: number}
 	if len(st.Policy) > 0 {
 		if err := q.policy.Decode(st.Policy); err != nil {
-			q.m.cfg.Log.Error("the policy of a shared subscription cannot be read, the defaults count", "partition", q.tp,
+			q.m.cfg.Log.Error("the policy of a shared subscription cannot be read; using the defaults", "partition", q.tp,
 				"subscription", q.s.key.name, "error", err)
 		}
 	}
@@ -365,7 +365,7 @@ func (q *queue) propose() bool {
 		return true
 	}
 	if q.missed > 0 {
-		q.m.cfg.Log.Error("a shared subscription begins anew: the leader had a wrong view of its messages", "partition", q.tp,
+		q.m.cfg.Log.Error("reloading a shared subscription: the leader's view of its messages was wrong", "partition", q.tp,
 			"subscription", q.s.key.name, "messages", q.missed)
 		return false
 	}
@@ -414,7 +414,7 @@ var errFull error = &protocol.Error{Code: protocol.CodeLimitExceeded}
 
 // rest has nothing handed out for a while.
 func (q *queue) rest(why error) {
-	q.m.cfg.Log.Warn("a shared subscription hands nothing out for a moment", "partition", q.tp, "subscription", q.s.key.name, "error", why)
+	q.m.cfg.Log.Warn("delivery of a shared subscription is paused briefly", "partition", q.tp, "subscription", q.s.key.name, "error", why)
 	q.mu.Lock()
 	q.paused = time.Now().Add(fullPause)
 	q.mu.Unlock()

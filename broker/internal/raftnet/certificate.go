@@ -38,7 +38,7 @@ func (n *Network) Recheck() {
 			continue
 		}
 		if err := n.cfg.TLS.CheckBroker(id.cert, id.broker); err != nil {
-			n.log.warn("connection closed over its certificate", "peer", uint64(id.broker), "err", err.Error())
+			n.log.warn("connection closed: certificate rejected", "peer", uint64(id.broker), "err", err.Error())
 			_ = conn.Close()
 		}
 	}

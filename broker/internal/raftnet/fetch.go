@@ -80,7 +80,7 @@ func exchange(ctx context.Context, conn net.Conn, ask byte, request []byte, want
 // answer serves one fetch.
 func (n *Network) answer(conn *tls.Conn, p *peer, request []byte) error {
 	if n.cfg.OnFetch == nil {
-		return errors.New("this broker answers no fetch")
+		return errors.New("this broker does not serve fetches")
 	}
 	answer := n.cfg.OnFetch(p.id, request)
 	if len(answer) > MaxFetchBytes {

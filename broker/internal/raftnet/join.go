@@ -48,7 +48,7 @@ func (n *Network) join(ctx context.Context, addr string, request []byte) ([]byte
 // admitJoin serves one join, of a peer or of a stranger that passed all checks but that one.
 func (n *Network) admitJoin(raw *steadyConn, conn *tls.Conn, h, answer hello) {
 	if n.cfg.OnJoin == nil {
-		n.refuse(conn, answer, &Reject{RejectOther, "this broker lets nobody join"}, h)
+		n.refuse(conn, answer, &Reject{RejectOther, "this broker does not accept joins"}, h)
 		return
 	}
 	select {

@@ -87,7 +87,7 @@ func (l *link) run(ctx context.Context) {
 
 var (
 	errStale  = errors.New("answer of an earlier incarnation")
-	errNotMet = errors.New("the broker was not met yet")
+	errNotMet = errors.New("no handshake with the broker yet")
 )
 
 func (l *link) connected() {

@@ -191,7 +191,7 @@ func (p *peer) mayRelay() error {
 	case p.boot == [16]byte{}:
 		return errNotMet
 	case !p.relays:
-		return &Reject{RejectVersion, "its release knows no relays"}
+		return &Reject{RejectVersion, "its release does not support relaying"}
 	}
 	return nil
 }

@@ -140,7 +140,7 @@ func (c *connection) Close() { c.notices.close() }
 func (c *connection) SendMessageBatch(batch pb.MessageBatch) error {
 	p := c.n.peer(c.to)
 	if p == nil {
-		c.n.log.warnOnce(Target(c.to), "messages to a broker that is no peer are dropped", "peer", uint64(c.to))
+		c.n.log.warnOnce(Target(c.to), "dropping messages to an unknown broker", "peer", uint64(c.to))
 		c.dropped(nil, batch)
 		return nil
 	}

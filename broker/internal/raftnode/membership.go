@@ -61,7 +61,7 @@ func brokersOf(targets map[uint64]string) (map[uint64]protocol.BrokerID, error) 
 	for replica, target := range targets {
 		broker, ok := raftnet.ParseTarget(target)
 		if !ok {
-			return nil, fmt.Errorf("replica %d is on %q, which is no broker", replica, target)
+			return nil, fmt.Errorf("replica %d is on %q, which is not a broker", replica, target)
 		}
 		out[replica] = broker
 	}

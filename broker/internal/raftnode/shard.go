@@ -163,7 +163,7 @@ func (n *Node) origin(r Start) (members map[uint64]string, join, known bool, err
 		members[m.ReplicaID] = raftnet.Target(m.Broker)
 	}
 	if members[r.Replica] == "" {
-		return nil, false, false, fmt.Errorf("it is no founder: %w", ErrUnknown)
+		return nil, false, false, fmt.Errorf("it is not an initial member: %w", ErrUnknown)
 	}
 	return members, false, false, nil
 }

@@ -123,7 +123,7 @@ func (r *Relay) run(l *link) {
 		l.err, l.until = fmt.Errorf("relay: connect to broker %d: %w", l.to, err), time.Now().Add(redialAfter)
 		if errors.Is(err, ErrUnsupported) {
 			l.until = time.Now().Add(unsupportedFor)
-			r.cfg.Log.Info("broker relays nothing; its release is older", "peer", uint64(l.to))
+			r.cfg.Log.Info("broker does not support relaying; its release is older", "peer", uint64(l.to))
 		}
 	}
 	close(l.done)

@@ -48,7 +48,7 @@ const (
 )
 
 // ErrUnsupported is returned by Config.Dial for a broker whose release knows no relays.
-var ErrUnsupported = errors.New("relay: the broker knows no relays")
+var ErrUnsupported = errors.New("relay: the broker does not support relaying")
 
 // Config says how brokers reach each other.
 type Config struct {
@@ -148,7 +148,7 @@ func (r *Relay) guard(mux *yamux.Session, other protocol.BrokerID) {
 			dead = -lookEvery
 		}
 	}
-	r.cfg.Log.Info("relay connection given up: the broker is not alive", "peer", uint64(other))
+	r.cfg.Log.Info("relay connection closed: the broker is not alive", "peer", uint64(other))
 }
 
 func (r *Relay) muxConfig() *yamux.Config {

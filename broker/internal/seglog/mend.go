@@ -32,7 +32,7 @@ type MismatchError struct {
 
 // Error implements error.
 func (e *MismatchError) Error() string {
-	return fmt.Sprintf("seglog: %s cannot be mended at byte %d: %s", e.File, e.Position, e.Reason)
+	return fmt.Sprintf("seglog: %s cannot be repaired at byte %d: %s", e.File, e.Position, e.Reason)
 }
 
 // SealedEnd returns where the sealed segments end: the first offset of the active one.

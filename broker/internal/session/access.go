@@ -88,7 +88,7 @@ func (c *conn) recheck() {
 	}
 	who, err := c.srv.gate.Admit(c.proof)
 	if err != nil { // not as the client is told at its next hello: it may have another credential by now, and nothing is lost then
-		c.stopPolitely(protocol.Errorf(protocol.CodeClosing, "the client must say who it is again: %s", backend.AsError(err).Message))
+		c.stopPolitely(protocol.Errorf(protocol.CodeClosing, "the client must authenticate again: %s", backend.AsError(err).Message))
 		return
 	}
 	c.who.Store(who) // before the look at what is open: streams are noted before they look at this

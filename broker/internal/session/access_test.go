@@ -246,7 +246,7 @@ func TestQuotaOfTopics(t *testing.T) {
 		return w.request(c, &wire.Request{CreateTopic: &wire.CreateTopic{Name: name, Partitions: partitions, RequestID: uint64(50 + len(name)),
 			Config: wire.TopicConfig{RetentionBytes: retention}}}).Error
 	}
-	require.Contains(t, create("acme.a", 3, 0).Message, "needs a bound")
+	require.Contains(t, create("acme.a", 3, 0).Message, "needs a size limit")
 	require.Nil(t, create("acme.a", 3, 200))
 	require.Contains(t, create("acme.bb", 3, 10).Message, "would have 6 partitions, its quota is 5")
 	require.Contains(t, create("acme.bb", 2, 201).Message, "could store 1002 bytes")

@@ -116,7 +116,7 @@ func (c *conn) maySee(req *wire.Request, id protocol.TopicID) error {
 // mayProduceAs refuses the ID of a producer that is somebody else's, which the client would end.
 func (c *conn) mayProduceAs(id protocol.ProducerID) error {
 	if id.Internal() && !c.relayed {
-		return protocol.Errorf(protocol.CodeForbidden, "producer %s is one of the brokers themselves, which this would end", id)
+		return protocol.Errorf(protocol.CodeForbidden, "producer %s is reserved for the brokers; using it would fence their producer", id)
 	}
 	owner := c.who.Load().Owner()
 	if owner == "" || !id.Named() || id.Internal() {

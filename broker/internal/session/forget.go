@@ -42,8 +42,8 @@ func (s *Server) ForgetSubscription(ctx context.Context, tp protocol.TopicPartit
 	r, err := p.Do(ctx, state.CursorForget(subscription, since.UnixMilli()))
 	switch {
 	case err != nil:
-		s.cfg.Log.Debug("subscription not forgotten", "partition", tp, "subscription", subscription, "err", err)
+		s.cfg.Log.Debug("deleting an unused subscription failed", "partition", tp, "subscription", subscription, "err", err)
 	case r.A == 1:
-		s.cfg.Log.Info("subscription forgotten: nobody has used it for long", "partition", tp, "subscription", subscription, "since", since)
+		s.cfg.Log.Info("unused subscription deleted", "partition", tp, "subscription", subscription, "since", since)
 	}
 }

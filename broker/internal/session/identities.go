@@ -75,14 +75,14 @@ func (c *conn) changeAccess(ctx context.Context, r *wire.ChangeAccess) (*wire.Ac
 // switchAccess refuses to lock out the one who asks.
 func (c *conn) switchAccess(ctx context.Context, r *wire.ChangeAccess) (*wire.AccessChanged, error) {
 	if r.Switch == nil {
-		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "a change of nothing")
+		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "the change is empty")
 	}
 	if err := c.onCluster(protocol.RoleAdminister); err != nil {
 		return nil, err
 	}
 	who := c.who.Load()
 	if may, why := c.srv.book.Table().Explain(who.Identity, protocol.RoleAdminister, "", ""); *r.Switch && !may || who.Identity == access.Anybody {
-		return nil, protocol.Errorf(protocol.CodeForbidden, "this would lock you out, since you are %s (%s): come as somebody who may administer the "+
+		return nil, protocol.Errorf(protocol.CodeForbidden, "this would lock you out, since you are %s (%s): connect as an identity that may administer the "+
 			"cluster, for example with the context.json that each broker leaves in its data directory", who.Identity, why)
 	}
 	if !r.DryRun {
@@ -101,7 +101,7 @@ func (c *conn) explain(r *wire.ExplainAccess) (*wire.AccessExplained, error) {
 	case !r.Role.Known():
 		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "%s is not known", r.Role)
 	case r.Role.OnCluster() != (r.Topic == ""):
-		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "publish, consume and manage are asked for with a topic, observe and administer without")
+		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "publish, consume and manage need a topic; observe and administer take none")
 	case name != who.Identity && !who.Rights.Knows(name):
 		return nil, protocol.Errorf(protocol.CodeForbidden, "%s may not ask what others may do", who.Identity)
 	}

@@ -76,9 +76,9 @@ func TestTopicsMayShrinkAboveTheQuota(t *testing.T) {
 	require.Nil(t, alter(wire.AlterTopic{Name: "t", RetentionBytes: new(uint64(4000))}), "it had no bound")
 	require.Nil(t, alter(wire.AlterTopic{Name: "t", RetentionMillis: new(uint64(1))}))
 	for why, r := range map[string]wire.AlterTopic{
-		"could store":   {Name: "big", RetentionBytes: new(uint64(5001))},
-		"needs a bound": {Name: "big", RetentionBytes: new(uint64(0))},
-		"7 partitions":  {Name: "big", Partitions: new(uint32(3))},
+		"could store":        {Name: "big", RetentionBytes: new(uint64(5001))},
+		"needs a size limit": {Name: "big", RetentionBytes: new(uint64(0))},
+		"7 partitions":       {Name: "big", Partitions: new(uint32(3))},
 	} {
 		require.ErrorContains(t, alter(r).Err(), why)
 	}

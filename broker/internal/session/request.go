@@ -25,7 +25,7 @@ func (c *conn) request(st *stream, body []byte) error {
 		defer func() { <-c.requests }()
 	case <-ctx.Done():
 		return c.respond(st, failed(protocol.Errorf(protocol.CodeOverloaded,
-			"%d requests of this connection were being served, or their responses not taken, all the time", cap(c.requests))))
+			"this connection stayed at its limit of %d requests in progress or with unread responses", cap(c.requests))))
 	}
 	return c.respond(st, c.answer(ctx, &req))
 }

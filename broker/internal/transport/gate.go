@@ -20,7 +20,7 @@ import (
 var (
 	errFull   = errors.New("too many connections")
 	errFullIP = errors.New("too many connections from this address")
-	errFast   = errors.New("too many handshakes wait")
+	errFast   = errors.New("too many pending handshakes")
 	errRest   = errors.New("the rest of what was refused")
 )
 
@@ -207,7 +207,7 @@ func (g *gate) mistrusted(from net.Addr, whose string, why error) {
 			g.log.Warn("the certificate of a client has expired: it cannot connect", "certificate", pki.NameOf(cert), "expired", cert.NotAfter, "remote", from)
 			return
 		}
-		g.log.Warn("a client cannot connect over a certificate; trunkline_transport_mistrusted_handshakes_total counts them", "of", whose, "err", why, "remote", from)
+		g.log.Warn("a client handshake failed because of a certificate; trunkline_transport_mistrusted_handshakes_total counts them", "of", whose, "err", why, "remote", from)
 	})
 }
 

@@ -201,5 +201,5 @@ func (c *Cluster) logFailed(addr string, err error) {
 		c.cfg.Log.Debug("dial failed", "addr", addr, "error", err)
 		return
 	}
-	c.cfg.Log.Warn("a broker cannot be used: certificates, token or releases do not fit; trying on", "addr", addr, "error", err)
+	c.cfg.Log.Warn("a broker cannot be used: certificate, token or release mismatch; still retrying", "addr", addr, "error", err)
 }

@@ -189,7 +189,7 @@ func (c *Cluster) Silent(cn *conn.Conn, silent bool) {
 	if p == nil || p.conn != cn {
 		return
 	}
-	news := "broker speaks again"
+	news := "broker responds again"
 	if silent {
 		news = "broker is silent"
 	}
