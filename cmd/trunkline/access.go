@@ -19,7 +19,7 @@ import (
 func accessCommand(contextFile *string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "access",
-		Short: "Say who may do what: identities, their credentials, rights and quotas",
+		Short: "Manage access control: identities, their credentials, rights and quotas",
 		Example: `  trunkline access create billing
   trunkline access add-token billing >billing.token
   trunkline access grant billing consume 'calls.*' --subscription billing
@@ -67,13 +67,13 @@ func aboutIdentity(ctx context.Context, contextFile, name string, do func(contex
 		if name == protocol.Anonymous || name == protocol.Receipts { // which the manual speaks of as if they were there
 			return fmt.Errorf("there is no identity %s yet; `trunkline access create %[1]s` makes it", name)
 		}
-		return fmt.Errorf("there is no identity %s%s", name, meantOr(name, names, "`trunkline access list` shows all that there are"))
+		return fmt.Errorf("there is no identity %s%s", name, meantOr(name, names, "`trunkline access list` lists them"))
 	})
 }
 
 func accessCreate(contextFile *string) *cobra.Command {
 	return &cobra.Command{
-		Use: "create IDENTITY", Short: "Create an identity, which may do nothing yet", Args: cobra.ExactArgs(1),
+		Use: "create IDENTITY", Short: "Create an identity, initially without rights", Args: cobra.ExactArgs(1),
 		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
 			id, err := a.CreateIdentity(ctx, args[0])
 			if err != nil {
@@ -96,7 +96,7 @@ func accessDelete(contextFile *string) *cobra.Command {
 }
 
 func accessSuspend(contextFile *string) *cobra.Command {
-	cmd := changeCommand(contextFile, "suspend IDENTITY", "Let an identity in nowhere until it is resumed; it keeps what it has", "%s is suspended\n", suspend(true))
+	cmd := changeCommand(contextFile, "suspend IDENTITY", "Suspend an identity until it is resumed; it keeps its credentials and rules", "%s is suspended\n", suspend(true))
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := run(cmd, args); err != nil {
@@ -124,12 +124,12 @@ func noteOwned(w io.Writer, all []client.Identity, owner string) error {
 	if len(owned) == 0 {
 		return nil
 	}
-	_, err := fmt.Fprintf(w, "those that belong to it are let in still: %s\n", strings.Join(owned, ", "))
+	_, err := fmt.Fprintf(w, "identities that belong to it are not suspended: %s\n", strings.Join(owned, ", "))
 	return err
 }
 
 func accessResume(contextFile *string) *cobra.Command {
-	return changeCommand(contextFile, "resume IDENTITY", "Let a suspended identity in again", "%s is let in again\n", suspend(false))
+	return changeCommand(contextFile, "resume IDENTITY", "Resume a suspended identity", "%s is resumed\n", suspend(false))
 }
 
 func suspend(suspended bool) func(context.Context, *client.Admin, string) error {
@@ -222,7 +222,7 @@ func accessList(contextFile *string) *cobra.Command {
 				return fmt.Sprintf("%s\t%s\t%s", id.Name, standing(id, now), rights(id.Rules))
 			})
 			if !access.On && err == nil {
-				_, err = fmt.Fprintln(cmd.ErrOrStderr(), "access control is off: whoever is let in may do everything")
+				_, err = fmt.Fprintln(cmd.ErrOrStderr(), "access control is off: every connected client may do everything")
 			}
 			return err
 		}),

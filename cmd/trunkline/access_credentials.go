@@ -24,8 +24,8 @@ type credentialFlags struct {
 }
 
 func (f *credentialFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.as, "as", "", "name of the credential, which lists and the audit show (default: its kind and a number)")
-	cmd.Flags().Var(&f.expires, "expires", "after how long it is not accepted any more, like 90d (default: never)")
+	cmd.Flags().StringVar(&f.as, "as", "", "name of the credential, shown in lists and audit events (default: its kind and a number)")
+	cmd.Flags().Var(&f.expires, "expires", "time until the credential expires, like 90d (default: never)")
 }
 
 // ends returns when a credential that is added now is over; zero: never.
@@ -34,7 +34,7 @@ func (f *credentialFlags) ends(cmd *cobra.Command) (time.Time, error) {
 	case !cmd.Flags().Changed("expires"):
 		return time.Time{}, nil
 	case f.expires <= 0:
-		return time.Time{}, fmt.Errorf("--expires %v is over at once", &f.expires)
+		return time.Time{}, fmt.Errorf("--expires %v would expire immediately", &f.expires)
 	}
 	return time.Now().Add(time.Duration(f.expires)), nil
 }
@@ -69,7 +69,7 @@ func accessAddToken(contextFile *string) *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
 		Use: "add-token IDENTITY", Short: "Give an identity a token, and print it", Args: cobra.ExactArgs(1),
-		Long: `Give an identity a token, and print it. It is shown this once: the cluster keeps only its hash.
+		Long: `Give an identity a token, and print it. It is shown only once: the cluster keeps only its hash.
 
 With --from-file the identity gets a token that applications have already, and nothing is printed.`,
 		Example: `  trunkline access add-token billing --expires 90d >billing.token
@@ -91,7 +91,7 @@ With --from-file the identity gets a token that applications have already, and n
 		},
 	}
 	flags.add(cmd)
-	cmd.Flags().StringVar(&file, "from-file", "", "take the token in this file, a token_file of clients, in place of a new one")
+	cmd.Flags().StringVar(&file, "from-file", "", "use the token in this file (a client's token_file) instead of a new one")
 	return cmd
 }
 
@@ -137,16 +137,16 @@ func addToken(ctx context.Context, cmd *cobra.Command, a *client.Admin, identity
 
 func accessAddCertificate(contextFile *string) *cobra.Command {
 	return matchCommand(contextFile, protocol.ProofCertificate, &cobra.Command{
-		Use: "add-certificate IDENTITY", Short: "Let an identity in by client certificates with a name",
+		Use: "add-certificate IDENTITY", Short: "Authenticate an identity by a name in its client certificates",
 		Example: "  trunkline access add-certificate billing --name billing.apps.example",
 	}, "name", "a URI, DNS name, e-mail address or the common name of the certificate, which a CA of tls.client_ca must have signed")
 }
 
 func accessAddClaim(contextFile *string) *cobra.Command {
 	return matchCommand(contextFile, protocol.ProofClaim, &cobra.Command{
-		Use: "add-claim IDENTITY", Short: "Let an identity in by tokens of your identity provider with a claim",
+		Use: "add-claim IDENTITY", Short: "Authenticate an identity by a claim in your identity provider's tokens",
 		Example: "  trunkline access add-claim billing --claim sub=billing",
-	}, "claim", "what the token must say, like sub=billing")
+	}, "claim", "claim that the token must have, like sub=billing")
 }
 
 // labelled finds a name as openssl prints it or takes it: CN = billing, /O=Acme/CN=billing, DNS:billing.example.
@@ -198,13 +198,13 @@ func matchCommand(contextFile *string, proof protocol.Proof, cmd *cobra.Command,
 
 func accessDrop(contextFile *string) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "drop-credential IDENTITY CREDENTIAL", Short: "Take a credential from an identity, and end the connections that it let in", Args: cobra.ExactArgs(2),
+		Use: "drop-credential IDENTITY CREDENTIAL", Short: "Remove a credential from an identity and close the connections that use it", Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return aboutIdentity(cmd.Context(), *contextFile, args[0], func(ctx context.Context, a *client.Admin) error {
 				_, err := a.ChangeIdentity(ctx, args[0], client.IdentityChange{Drop: []string{args[1]}})
 				if errors.Is(err, client.ErrNotFound) {
 					if names, unknown := credentialsOf(args[0])(ctx, a); unknown == nil {
-						return fmt.Errorf("%s has no credential %s%s", args[0], args[1], meantOr(args[1], names, "`trunkline access show "+args[0]+"` shows those that it has"))
+						return fmt.Errorf("%s has no credential %s%s", args[0], args[1], meantOr(args[1], names, "`trunkline access show "+args[0]+"` lists them"))
 					}
 				}
 				if err == nil {

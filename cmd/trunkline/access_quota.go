@@ -22,7 +22,7 @@ func accessQuota(contextFile *string) *cobra.Command {
 		Use: "quota IDENTITY", Short: "Limit an identity and those that belong to it, or show its limits", Args: cobra.ExactArgs(1),
 		Long: `Limit an identity and those that belong to it. Limits that are not given stay as they are; 0 is no limit. Without any, show them.
 
-Who publishes or consumes too fast is slowed down, and loses nothing. With a limit on stored bytes each topic needs --retention-bytes, and
+A client that publishes or consumes too fast is throttled, and loses nothing. With a limit on stored bytes each topic needs --retention-bytes, and
 their sum must fit, with a segment more for each partition. Topics and connections beyond the limit are refused; a program has one
 to each broker that it uses.`,
 		Example: "  trunkline access quota acme.admin --bytes 10MiB --records 5000 --connections 200 --partitions 64 --stored 100GiB",
@@ -58,7 +58,7 @@ to each broker that it uses.`,
 	cmd.Flags().Uint64Var(&records, "records", 0, "records per second that are published on each broker")
 	cmd.Flags().Uint32Var(&connections, "connections", 0, "connections to each broker")
 	cmd.Flags().Uint32Var(&partitions, "partitions", 0, "partitions of all topics that it manages")
-	cmd.Flags().StringVar(&stored, "stored", "0", "bytes, like 100GiB, to which retention lets all topics that it manages grow, on each replica")
+	cmd.Flags().StringVar(&stored, "stored", "0", "total retention size of all topics that it manages, per replica, like 100GiB")
 	return cmd
 }
 

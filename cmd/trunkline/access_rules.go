@@ -25,9 +25,9 @@ const rolesText = `The roles are:
   observe                                 see everything but records
   administer                              do everything
 
-TOPICS and NAMES are a name, or the beginning of names with a star behind it, in quotes.
+TOPICS and NAMES are a name, or a prefix followed by *, in quotes.
 
-A worker also needs publish on its dead-letter topic, and on topics that it forwards or replies to. Who makes requests needs consume on the topic replies.
+A worker also needs publish on its dead-letter topic, and on topics that it forwards or replies to. A client that makes requests needs consume on the topic replies.
 Receipts go only to topics to which the identity receipts may publish.`
 
 // ruleCommand is a command with the arguments of a rule.
@@ -46,7 +46,7 @@ func ruleCommand(contextFile *string, use, short string, run func(*cobra.Command
 			return run(cmd, args[0], rule)
 		},
 	}
-	cmd.Flags().StringVar(&subscription, "subscription", "", "with consume: only these subscriptions, a name or the beginning of names with a star (default: all)")
+	cmd.Flags().StringVar(&subscription, "subscription", "", "with consume: only these subscriptions, a name or a prefix followed by * (default: all)")
 	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		switch len(args) {
 		case 0:
@@ -73,9 +73,9 @@ func parseRule(command string, args []string) (client.Rule, error) {
 	case err != nil:
 		return client.Rule{}, fmt.Errorf("%w%s", err, didYouMean(args[1], roles))
 	case len(args) > 3 && files(args[2:]):
-		return client.Rule{}, fmt.Errorf("the shell has made the names of %d files here of a star: write it in quotes, like 'calls.*'", len(args)-2)
+		return client.Rule{}, fmt.Errorf("the shell expanded a * into %d file names: write it in quotes, like 'calls.*'", len(args)-2)
 	case len(args) > 3:
-		text := fmt.Sprintf("%s takes one name of topics, or the beginning of names with a star in quotes, like 'calls.*'; not %d", command, len(args)-2)
+		text := fmt.Sprintf("%s takes one topic name, or a quoted prefix followed by *, like 'calls.*'; not %d", command, len(args)-2)
 		if role == protocol.RoleConsume {
 			text += ". A subscription is named by --subscription"
 		}
@@ -85,9 +85,9 @@ func parseRule(command string, args []string) (client.Rule, error) {
 	case role.OnCluster():
 		return client.Rule{Role: role}, nil
 	case len(args) < 3 || args[2] == "":
-		return client.Rule{}, fmt.Errorf("%s what? Name a topic, the beginning of names with a star in quotes, like 'calls.*', or '*' for all", role)
+		return client.Rule{}, fmt.Errorf("%s what? Name a topic, a quoted prefix followed by *, like 'calls.*', or '*' for all", role)
 	case !protocol.ValidPattern(args[2]):
-		return client.Rule{}, fmt.Errorf("%q names no topics: give one name, or the beginning of names with a star at the end, like 'calls.*'", args[2])
+		return client.Rule{}, fmt.Errorf("%q is not a topic pattern: give one name, or a prefix followed by *, like 'calls.*'", args[2])
 	}
 	return client.Rule{Role: role, Topics: args[2]}, nil
 }
@@ -119,8 +119,8 @@ func checkTopics(ctx context.Context, cmd *cobra.Command, a *client.Admin, patte
 		return err
 	}
 	if files([]string{pattern}) {
-		return fmt.Errorf("%s is a file here, and no topic: if you wrote a star, the shell has replaced it, so write it in quotes, like 'calls.*'. "+
-			"If you mean a topic that is to come, create it first", pattern)
+		return fmt.Errorf("%s is a file here, not a topic: if you wrote a star, the shell has replaced it, so write it in quotes, like 'calls.*'. "+
+			"If you mean a topic that does not exist yet, create it first", pattern)
 	}
 	text := "no topic is named " + pattern + " yet"
 	if strings.HasSuffix(pattern, "*") {
@@ -134,7 +134,7 @@ func checkTopics(ctx context.Context, cmd *cobra.Command, a *client.Admin, patte
 }
 
 func accessGrant(contextFile *string) *cobra.Command {
-	return ruleCommand(contextFile, "grant", "Let an identity do something", func(cmd *cobra.Command, identity string, rule client.Rule) error {
+	return ruleCommand(contextFile, "grant", "Grant a role to an identity", func(cmd *cobra.Command, identity string, rule client.Rule) error {
 		return aboutIdentity(cmd.Context(), *contextFile, identity, func(ctx context.Context, a *client.Admin) error {
 			if err := checkTopics(ctx, cmd, a, rule.Topics); err != nil {
 				return err
@@ -149,7 +149,7 @@ func accessGrant(contextFile *string) *cobra.Command {
 }
 
 func accessRevoke(contextFile *string) *cobra.Command {
-	return ruleCommand(contextFile, "revoke", "Take back what was granted", func(cmd *cobra.Command, identity string, rule client.Rule) error {
+	return ruleCommand(contextFile, "revoke", "Revoke a role from an identity", func(cmd *cobra.Command, identity string, rule client.Rule) error {
 		return aboutIdentity(cmd.Context(), *contextFile, identity, func(ctx context.Context, a *client.Admin) error {
 			id, err := a.ChangeIdentity(ctx, identity, client.IdentityChange{Revoke: []client.Rule{rule}})
 			if errors.Is(err, client.ErrNotFound) {
@@ -200,7 +200,7 @@ func noSuchRule(ctx context.Context, a *client.Admin, identity string, rule clie
 }
 
 func accessExplain(contextFile *string) *cobra.Command {
-	cmd := ruleCommand(contextFile, "explain", "Say whether an identity may do something, and why", func(cmd *cobra.Command, identity string, rule client.Rule) error {
+	cmd := ruleCommand(contextFile, "explain", "Show whether an identity may do something, and why", func(cmd *cobra.Command, identity string, rule client.Rule) error {
 		if strings.Contains(rule.Topics+rule.Subscription, "*") {
 			return errors.New("ask about one topic and one subscription, without a star")
 		}
@@ -222,7 +222,7 @@ func accessExplain(contextFile *string) *cobra.Command {
 			case allowed:
 				text = "yes: " + answer.Reason
 			case !answer.On:
-				text += "; access control is off, so that it may all the same"
+				text += "; access control is off, so it is allowed anyway"
 			}
 			_, err = fmt.Fprintln(cmd.OutOrStdout(), text)
 			return err
@@ -233,6 +233,6 @@ func accessExplain(contextFile *string) *cobra.Command {
 		return err
 	})
 	cmd.Use = "explain IDENTITY ROLE [TOPIC]"
-	cmd.Long = "Say whether an identity may do something, and why.\n\nThe exit code is 0 for yes and 1 for no."
+	cmd.Long = "Show whether an identity may do something, and why.\n\nThe exit code is 0 for yes and 1 for no."
 	return cmd
 }

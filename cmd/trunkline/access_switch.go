@@ -23,10 +23,10 @@ import (
 func accessOn(contextFile *string) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "on", Short: "Turn access control on, after a look at who would be cut off", Args: cobra.NoArgs,
-		Long: `Turn access control on: from then on clients must say who they are, and may do what they have rules for, and nothing else.
+		Use: "on", Short: "Turn access control on, after showing which clients would be cut off", Args: cobra.NoArgs,
+		Long: `Turn access control on: from then on clients must authenticate, and may do only what their rules allow.
 
-It shows first which of the clients that are connected now would be cut off, and asks.`,
+It shows first which of the clients that are connected now would be cut off, and asks for confirmation.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return switchAccess(cmd, *contextFile, true, yes, func(ctx context.Context, a *client.Admin) error {
 				if err := printCutOff(ctx, cmd.OutOrStdout(), a); err != nil {
@@ -43,7 +43,7 @@ It shows first which of the clients that are connected now would be cut off, and
 func accessOff(contextFile *string) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "off", Short: "Turn access control off: whoever is let in may do everything", Args: cobra.NoArgs,
+		Use: "off", Short: "Turn access control off: every connected client may do everything", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return switchAccess(cmd, *contextFile, false, yes, func(context.Context, *client.Admin) error {
 				_, err := fmt.Fprintln(cmd.OutOrStdout(), "Without access control every client that the brokers let in may do everything, also delete topics.\n"+
@@ -131,7 +131,7 @@ func printCutOff(ctx context.Context, w io.Writer, a *client.Admin) error {
 	var cut []client.ConnectedClient
 	for _, b := range brokers {
 		if b.Err != nil {
-			fmt.Fprintf(&text, "Broker %d does not tell its clients: %v\n", b.Broker, b.Err)
+			fmt.Fprintf(&text, "Broker %d did not list its clients: %v\n", b.Broker, b.Err)
 		}
 		total += len(b.Clients)
 		cut = append(cut, b.Clients...)
@@ -212,7 +212,7 @@ func accessClients(contextFile *string) *cobra.Command {
 			rows := []clientRow{}
 			for _, b := range brokers {
 				if b.Err != nil {
-					err = errors.Join(err, fmt.Errorf("broker %d does not tell its clients: %w", b.Broker, b.Err))
+					err = errors.Join(err, fmt.Errorf("broker %d did not list its clients: %w", b.Broker, b.Err))
 				}
 				for _, c := range b.Clients {
 					if c.Identity == "" || !unknown {
@@ -223,7 +223,7 @@ func accessClients(contextFile *string) *cobra.Command {
 			return errors.Join(list(cmd, "CLIENT\tIDENTITY\tCREDENTIAL\tADDRESS\tBROKER\tSINCE\tPUBLISHES\tCONSUMES", rows, clientRow.line), err)
 		}),
 	}
-	cmd.Flags().BoolVar(&unknown, "unknown", false, "only those that have shown nothing by which the cluster knows them")
+	cmd.Flags().BoolVar(&unknown, "unknown", false, "only clients without a credential that the cluster knows")
 	return withJSON(cmd)
 }
 

@@ -91,7 +91,7 @@ func TestAccessOfAnApplication(t *testing.T) {
 	require.Contains(t, notes, "it still may, by other rules")
 	says(t, "access delete billing")
 	_, _, err = command(t, "", "access", "show", "billing")
-	require.ErrorContains(t, err, "there is no identity billing; `trunkline access list` shows all that there are")
+	require.ErrorContains(t, err, "there is no identity billing; `trunkline access list` lists them")
 }
 
 // TestMistakesOfAccessAreNamed: a rule that means something else than its author would be found out by nobody.
@@ -109,16 +109,16 @@ func TestMistakesOfAccessAreNamed(t *testing.T) {
 		"access grant billing consume":                             "consume what? Name a topic",
 		"access grant publish billing invoices":                    "the identity comes before the role: trunkline access grant billing publish invoices",
 		"access grant billing 'calls.*' consume":                   "the role comes before the topics: trunkline access grant billing consume 'calls.*'",
-		"access grant billing consume calls.csv notes.txt":         "the shell has made the names of 2 files here of a star",
-		"access grant billing consume calls.csv":                   "calls.csv is a file here, and no topic",
-		"access grant billing consume calls.eu calls.us":           "takes one name of topics",
+		"access grant billing consume calls.csv notes.txt":         "the shell expanded a * into 2 file names",
+		"access grant billing consume calls.csv":                   "calls.csv is a file here, not a topic",
+		"access grant billing consume calls.eu calls.us":           "takes one topic name",
 		"access grant billing observe invoices":                    "observe is on the whole cluster: it takes no topics",
 		"access grant billing publish invoices --subscription x":   "--subscription is for the role consume",
 		"access revoke billing consume 'calls.*'":                  "billing has no rule consume 'calls.*'; it has: consume 'calls.*' --subscription billing",
 		"access revoke billing publish invoices":                   "billing has no rule publish invoices; it has: consume",
 		"access explain billing consume 'calls.*'":                 "ask about one topic",
-		"access drop-credential billing token-1":                   "billing has no credential token-1; `trunkline access show billing` shows those that it has",
-		"access add-token billing --expires 0d":                    "is over at once",
+		"access drop-credential billing token-1":                   "billing has no credential token-1; `trunkline access show billing` lists them",
+		"access add-token billing --expires 0d":                    "would expire immediately",
 		"access add-token billing --from-file invoices":            "invoices is empty",
 		"access add-certificate billing --name /O=Acme/CN=billing": `takes the name alone: --name "billing"`,
 		"access add-certificate billing --name CN=billing,O=Acme":  `takes the name alone: --name "billing"`,
@@ -126,7 +126,7 @@ func TestMistakesOfAccessAreNamed(t *testing.T) {
 		"access add-claim billing --claim noc":                     "write NAME=VALUE",
 		"access add-token billing --from-file=":                    "the name of the file is empty",
 		"access grant billing consume invoices billing":            "A subscription is named by --subscription",
-		"access grant billing consume calls.eu,calls.us":           "names no topics: give one name",
+		"access grant billing consume calls.eu,calls.us":           "is not a topic pattern: give one name",
 		"access grant receipts publish invoices":                   "`trunkline access create receipts` makes it",
 		"access on":                                                "no answer came; --yes does not ask",
 		"access add-certificate billing":                           "--name is missing",
@@ -185,7 +185,7 @@ func TestATenantIsMoreThanItsAdministrator(t *testing.T) {
 	require.NoError(t, noteOwned(&out, all, "acme.app"))
 	require.Empty(t, out.String())
 	require.NoError(t, noteOwned(&out, all, "acme.admin"))
-	require.Equal(t, "those that belong to it are let in still: acme.app\n", out.String())
+	require.Equal(t, "identities that belong to it are not suspended: acme.app\n", out.String())
 }
 
 // TestNamesOfCertificatesThatLookLabelled are taken.

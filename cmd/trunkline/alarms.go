@@ -35,9 +35,9 @@ func alarmsCommand(contextFile *string) *cobra.Command {
 	}
 	cmd.PersistentFlags().StringVar(&f.topic, "alarms-topic", alarm.DefaultTopic, "alarms.topic of the brokers")
 	cmd.AddCommand(alarmsList(f), alarmsHistory(f),
-		alarmsAct(f, alarm.Acknowledged, "ack", "Say that somebody looks after alarms"),
-		alarmsAct(f, alarm.Shelved, "shelve", "Keep alarms from bothering anybody for a time"),
-		alarmsAct(f, alarm.Unshelved, "unshelve", "Let shelved alarms bother people again"))
+		alarmsAct(f, alarm.Acknowledged, "ack", "Acknowledge alarms: somebody is handling them"),
+		alarmsAct(f, alarm.Shelved, "shelve", "Silence alarms for a time"),
+		alarmsAct(f, alarm.Unshelved, "unshelve", "Stop silencing shelved alarms"))
 	return cmd
 }
 
@@ -59,7 +59,7 @@ func (f *alarmFlags) with(ctx context.Context, do func(context.Context, *client.
 
 func alarmsList(f *alarmFlags) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "list", Short: "Show the alarms that stand, the worst first", Args: cobra.NoArgs,
+		Use: "list", Short: "Show active alarms, most severe first", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return f.with(cmd.Context(), func(ctx context.Context, c *client.Client, v *alarm.View) error {
 				var standing []alarm.Alarm
@@ -97,7 +97,7 @@ func printAlarms(w io.Writer, standing []alarm.Alarm) error {
 			fmt.Fprintf(&text, "  - %s\n", c.Text)
 		}
 		if a.Returns > 0 {
-			fmt.Fprintf(&text, "  It comes and goes: it has returned %s.\n", phrase.Plural(a.Returns, "time"))
+			fmt.Fprintf(&text, "  Flapping: it has returned %s.\n", phrase.Plural(a.Returns, "time"))
 		}
 		if m := a.Acknowledged; m != nil {
 			fmt.Fprintf(&text, "  acknowledged by %s\n", said(m))
@@ -120,7 +120,7 @@ func said(m *alarm.Mark) string {
 func alarmsHistory(f *alarmFlags) *cobra.Command {
 	var limit int
 	cmd := &cobra.Command{
-		Use: "history", Short: "Show what became of alarms, the newest first", Args: cobra.NoArgs,
+		Use: "history", Short: "Show alarm events, newest first", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if limit < 1 || limit > alarm.MaxHistory {
 				return fmt.Errorf("--limit %d: 1 to %d; `trunkline read %s` shows every event", limit, alarm.MaxHistory, f.topic)
@@ -143,7 +143,7 @@ func alarmsHistory(f *alarmFlags) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().IntVar(&limit, "limit", 50, "events at most")
+	cmd.Flags().IntVar(&limit, "limit", 50, "maximum number of events")
 	cmd.Flags().BoolVar(&f.json, "json", false, "print JSON")
 	return cmd
 }

@@ -37,8 +37,8 @@ func topicExport(contextFile *string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "export NAME --out DIR",
 		Short: "Copy the records of a topic into a directory",
-		Long: `export copies of each partition the batches from the oldest record to the end that it has now, exactly as they are stored, and
-the positions of all subscriptions. Interrupted, it goes on when it is run again with the same directory. The export is complete
+		Long: `export copies each partition's batches, from the oldest record to the current end, exactly as they are stored, and
+the positions of all subscriptions. If interrupted, it resumes when it is run again with the same directory. The export is complete
 when the directory holds manifest.json. An end given with --until that lies within a batch takes the whole batch.
 
 --salvage is for partitions whose majority is gone for good, so that they have no leader: they are copied from the replica that has
@@ -175,8 +175,8 @@ func topicImport(contextFile *string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "import DIR",
 		Short: "Write the records of an export into a topic",
-		Long: `import checks the whole export, creates the topic in the shape that it had if there is none, and writes every record to the
-partition that it was in, in order and once: an import that is interrupted goes on when it is run again, and one that is complete
+		Long: `import checks the whole export, creates the topic with its original settings if it does not exist, and writes every record to the
+partition that it was in, in order and once: an interrupted import resumes when it is run again, and one that is complete
 does nothing. Offsets, append times and producers are new; keys, values, headers and timestamps are kept.`,
 		Example: `  trunkline topic import /backup/calls
   trunkline topic import /backup/calls --topic calls-restored --subscriptions
@@ -204,9 +204,9 @@ does nothing. Offsets, append times and producers are new; keys, values, headers
 	}
 	cmd.Flags().StringVar(&o.Topic, "topic", "", "topic to write to (default: the name it had)")
 	cmd.Flags().IntVar(&o.Replicas, "replicas", 0, "replicas of a topic that is created (default: as many as it had)")
-	cmd.Flags().BoolVar(&o.Subscriptions, "subscriptions", false, "create the subscriptions, behind the records that they had acknowledged; needs a topic without other records")
+	cmd.Flags().BoolVar(&o.Subscriptions, "subscriptions", false, "create the subscriptions, positioned after the records that they had acknowledged; needs a topic without other records")
 	cmd.Flags().StringVar(&o.Cursors, "cursors", "", "as --subscriptions, and take positions that the export lacks from this file of 'trunkline cluster backup'")
-	cmd.Flags().StringVar(&compression, "compression", "auto", "of the batches that are written: auto, none, zstd or s2")
+	cmd.Flags().StringVar(&compression, "compression", "auto", "compression of the written batches: auto, none, zstd or s2")
 	cmd.Flags().StringVar(&throttle, "throttle", "0", "bytes per second, like 20MiB (0: no limit)")
 	return cmd
 }

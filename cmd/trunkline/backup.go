@@ -50,7 +50,7 @@ func clusterRestore(contextFile *string) *cobra.Command {
 		Use:   "restore FILE",
 		Short: "Create the topics of a backup, empty",
 		Long: `restore creates the topics that the cluster does not have. It refuses, before it creates anything, a backup with a topic that the
-cluster has in another shape. Interrupted, it goes on when it is run again.`,
+cluster has with different settings. If interrupted, it resumes when it is run again.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withClient(cmd.Context(), *contextFile, func(c *client.Client) error {

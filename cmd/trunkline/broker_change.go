@@ -124,7 +124,7 @@ func brokerDrain(contextFile *string) *cobra.Command {
 
 func brokerUndrain(contextFile *string) *cobra.Command {
 	return brokerChange{
-		use: "undrain ID", short: "Make a drained broker, or one that leaves, active again", to: protocol.BrokerActive,
+		use: "undrain ID", short: "Make a drained or leaving broker active again", to: protocol.BrokerActive,
 	}.command(contextFile)
 }
 

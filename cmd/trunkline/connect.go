@@ -77,7 +77,7 @@ func (d *dialTeller) OnDialFailed(_ string, err error) {
 // listedBy adds to the error of a call for something that is not there which command lists what is.
 func listedBy(command string, err error) error {
 	if errors.Is(err, client.ErrNotFound) {
-		return fmt.Errorf("%w; `%s` shows all that there are", err, command)
+		return fmt.Errorf("%w; `%s` lists them", err, command)
 	}
 	return err
 }
@@ -124,7 +124,7 @@ func whyLate(ctx context.Context, a clusterAdmin, err error) error {
 		causes = append(causes, "no answer from "+phrase.Brokers(silent))
 	}
 	if (&health.Facts{Brokers: brokers}).MetadataLeader() == 0 {
-		causes = append(causes, "the cluster's metadata has no leader, so that a change may still be made later")
+		causes = append(causes, "the cluster's metadata has no leader, so a change may still be made later")
 	}
 	if len(causes) == 0 {
 		return err

@@ -28,7 +28,7 @@ func TestATimeoutNamesWhoIsSilent(t *testing.T) {
 	cancel()
 	err := whyLate(ended, f, late)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
-	require.ErrorContains(t, err, "no answer from brokers 2, 3, and the cluster's metadata has no leader, so that a change may still be made later; see `trunkline cluster health`")
+	require.ErrorContains(t, err, "no answer from brokers 2, 3, and the cluster's metadata has no leader, so a change may still be made later; see `trunkline cluster health`")
 	require.NoError(t, whyLate(ended, f, nil))
 	other := errors.New("topic_exists")
 	require.Equal(t, other, whyLate(ended, f, other))

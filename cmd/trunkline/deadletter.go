@@ -66,7 +66,7 @@ func hasDeadLetters(ctx context.Context, c *client.Client, topic string) (err er
 	if n == 0 {
 		return nil
 	}
-	return fmt.Errorf("the records of %s are no dead letters: name the topic that the workers' policy names as DeadLetterTopic", topic)
+	return fmt.Errorf("the records of %s are not dead letters: name the topic that the workers' policy names as DeadLetterTopic", topic)
 }
 
 // deadLetterFilter says which dead letters are meant; empty fields do not matter.
@@ -86,7 +86,7 @@ func (f *deadLetterFilter) flags(cmd *cobra.Command) {
 		return nil
 	}
 	cmd.Flags().StringVar(&f.reason, "reason", "", "only those whose reason has this text")
-	cmd.Flags().Var(&f.since, "since", "only those that came so long ago or later, like 2h or 7d (0s: all)")
+	cmd.Flags().Var(&f.since, "since", "only those newer than this, like 2h or 7d (0s: all)")
 }
 
 // has reports whether a dead letter is meant, and counts it.

@@ -27,7 +27,7 @@ func TestDeadLettersAreOnlyLookedForWhereTheyAre(t *testing.T) {
 		require.NoError(t, err)
 	}
 	_, _, err := command(t, "", "dead-letter", "list", "calls")
-	require.ErrorContains(t, err, "the records of calls are no dead letters")
+	require.ErrorContains(t, err, "the records of calls are not dead letters")
 	all, err := c.Admin().Lag(t.Context(), "calls")
 	require.NoError(t, err)
 	require.Empty(t, all)

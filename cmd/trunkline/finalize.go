@@ -35,8 +35,8 @@ var errHeldBack = errors.New("nothing was changed: upgrade the brokers that hold
 func clusterFinalize(contextFile *string) *cobra.Command {
 	var dryRun bool
 	cmd := &cobra.Command{
-		Use: "finalize", Short: "End an upgrade: enable what the new release brings", Args: cobra.NoArgs,
-		Long: `End an upgrade: raise the level of the cluster to the highest that all brokers understand.
+		Use: "finalize", Short: "Finish an upgrade: enable the new release's features", Args: cobra.NoArgs,
+		Long: `Finish an upgrade: raise the level of the cluster to the highest that all brokers understand.
 
 A new release writes and sends what the one before understands until this is run; until then every broker can be put back
 to the release before. Afterwards there is no way back, and brokers of the release before are refused. Every broker must
@@ -62,7 +62,7 @@ and 1 otherwise.`,
 			return err
 		}),
 	}
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "change nothing: say who understands what, and what holds the cluster back")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "change nothing: show each broker's levels, and what holds the cluster back")
 	return withJSON(cmd)
 }
 

@@ -78,7 +78,7 @@ func watchLeaders(ctx context.Context, a *client.Admin, topic string, complaints
 		}
 		for p, why := range still {
 			if first[p] != "" && said[p] == "" {
-				_, _ = fmt.Fprintf(complaints, "%s: its records do not come yet\n", why)
+				_, _ = fmt.Fprintf(complaints, "%s: its records are not available yet\n", why)
 			}
 		}
 		said = still

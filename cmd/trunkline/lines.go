@@ -25,7 +25,7 @@ func sendLines(ctx, sending context.Context, p *client.Producer, f pubFlags, in 
 		return err
 	}
 	if kind := packed(text); kind != "" {
-		return fmt.Errorf("the input is %s, and its lines are no records: unpack it first; nothing was sent", kind)
+		return fmt.Errorf("the input is %s, not lines of text: unpack it first; nothing was sent", kind)
 	}
 	if f.keyField > 0 {
 		if err := f.checkSeparator(atHand(text), res); err != nil {
@@ -95,7 +95,7 @@ func (f pubFlags) readJSON(text []byte, _ int, _ *pubResult) (client.Record, err
 
 // goOn says how to publish what follows a line that cannot be sent.
 func goOn(line int) string {
-	return fmt.Sprintf("nothing from it on was sent: `tail -n +%d FILE` gives the lines behind it", line+1)
+	return fmt.Sprintf("nothing from it on was sent: `tail -n +%d FILE` gives the lines after it", line+1)
 }
 
 // lineReader reads lines as editors of any system end them.

@@ -47,7 +47,7 @@ func complain(w io.Writer, err error) {
 	text := phrase.Error(err)
 	switch {
 	case errors.Is(err, client.ErrTopicNotFound):
-		text += "; `trunkline topic list` shows those that there are"
+		text += "; `trunkline topic list` lists the topics"
 	case errors.Is(err, client.ErrUnauthorized):
 		text += "; " + howToGetIn(text)
 	case strings.Contains(text, "tls: certificate required"):

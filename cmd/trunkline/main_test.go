@@ -35,9 +35,9 @@ func TestErrorsNameTheNextStep(t *testing.T) {
 	_, err := b.Connect(t).Admin().CreateTopic(t.Context(), "calls", client.TopicSpec{Partitions: 2, Replicas: 1})
 	require.NoError(t, err)
 	for args, want := range map[string]string{
-		"topic describe call":               "trunkline: describe topic \"call\": topic_not_found: no topic \"call\"; `trunkline topic list` shows those that there are\n",
-		"subscription delete calls billing": "`trunkline subscription list calls` shows all that there are\n",
-		"producer delete gateway":           "`trunkline producer list` shows all that there are\n",
+		"topic describe call":               "trunkline: describe topic \"call\": topic_not_found: no topic \"call\"; `trunkline topic list` lists the topics\n",
+		"subscription delete calls billing": "`trunkline subscription list calls` lists them\n",
+		"producer delete gateway":           "`trunkline producer list` lists them\n",
 		"topic verify " + t.TempDir():       "; give a directory that `trunkline topic export NAME --out DIR` has filled\n",
 		"sub calls":                         "--subscription is missing: name of the subscription; usage: trunkline sub TOPIC --subscription NAME [flags]\n",
 	} {

@@ -55,7 +55,7 @@ type planReport struct {
 
 func clusterPlan(contextFile *string) *cobra.Command {
 	return withJSON(&cobra.Command{
-		Use: "plan", Short: "Show the moves of replicas that are under way, what comes next, and why other things wait", Args: cobra.NoArgs,
+		Use: "plan", Short: "Show replica moves in progress, planned moves, and what blocks the rest", Args: cobra.NoArgs,
 		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
 			plan, err := a.ClusterPlan(ctx)
 			if err != nil {
@@ -160,7 +160,7 @@ func (r movingRow) line() string {
 		since, step = (time.Duration(r.SinceMS) * time.Millisecond).Round(time.Second).String(), r.Step
 	}
 	if r.Undo {
-		step = "is taken back: " + step
+		step = "is cancelled: " + step
 	}
 	return fmt.Sprintf("%d\t%s\t%s\t%s\t%s\t%s\t%s\t%s", r.ID, phrase.Place(r.Topic, r.Partition), orNone(r.Add), orNone(r.Remove), entries, bytes, since, step)
 }

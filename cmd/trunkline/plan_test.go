@@ -44,8 +44,8 @@ Next: in this order, a few at a time (moves.concurrent, moves.per_broker):
   calls/1 moves from broker 2 to broker 4, because broker 2 leaves
   calls/2 gets a replica on broker 4, because r
   (metadata) loses its replica on broker 4, because r
-  the move of calls/4 to broker 4 is taken back, because r
-  the removal of calls/4 from broker 2 is taken back, because r
+  the move of calls/4 to broker 4 is cancelled, because r
+  the removal of calls/4 from broker 2 is cancelled, because r
   calls/0 is led by broker 1, because r
   broker 2 is retired, because it has left
   and at least 5 more

@@ -116,7 +116,7 @@ func probe(ctx context.Context, c *http.Client, url string) (string, error) {
 	defer resp.Body.Close()
 	text, err := io.ReadAll(io.LimitReader(resp.Body, probeText))
 	if err != nil {
-		return "", fmt.Errorf("the broker's answer broke off: %w", err)
+		return "", fmt.Errorf("the broker's answer was cut short: %w", err)
 	}
 	answer := strings.TrimSpace(string(text))
 	if resp.StatusCode != http.StatusOK {

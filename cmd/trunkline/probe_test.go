@@ -17,7 +17,7 @@ func TestProbe(t *testing.T) {
 		case "/readyz":
 			_, _ = w.Write([]byte("ok\ndamaged: t/0\n"))
 		case "/readyz?caught-up":
-			http.Error(w, "1 of 3 replicas lack something", http.StatusServiceUnavailable)
+			http.Error(w, "1 of 3 replicas are behind", http.StatusServiceUnavailable)
 		}
 	}))
 	defer broker.Close()
@@ -36,7 +36,7 @@ func TestProbe(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "ok\ndamaged: t/0\n", out)
 	_, err = run("--caught-up")
-	require.ErrorContains(t, err, "1 of 3 replicas lack something")
+	require.ErrorContains(t, err, "1 of 3 replicas are behind")
 	broker.Close()
 	_, err = run()
 	require.ErrorContains(t, err, "does not answer")

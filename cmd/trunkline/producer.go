@@ -56,7 +56,7 @@ func producerList(contextFile *string) *cobra.Command {
 			})
 		}),
 	}
-	cmd.Flags().Var(&idle, "idle", "only those that were not opened for so long, like 30d")
+	cmd.Flags().Var(&idle, "idle", "only those not opened for this long, like 30d")
 	return withJSON(cmd)
 }
 

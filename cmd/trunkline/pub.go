@@ -39,8 +39,8 @@ func pubCommand(contextFile *string) *cobra.Command {
 		Long: `pub publishes each line of standard input as one record and waits until all are acknowledged: fsynced on a majority.
 It exits with 0 only if every line was. The last line on standard error is JSON: published, acked, failed, seconds.
 
-With --format json the lines are what sub and read write in that format. Keys, values and headers of any bytes, timestamps, and what was said
-to workers are published as they were.`,
+With --format json the lines are what sub and read write in that format. Keys, values and headers of any bytes, timestamps, and the attributes
+for workers are published unchanged.`,
 		Example: `  seq 1 1000 | trunkline pub calls
   trunkline pub calls --key-field 2 --field-sep , < calls.csv
   trunkline pub calls --producer exchange-7 < calls.csv  # fences an older one
@@ -65,7 +65,7 @@ to workers are published as they were.`,
 	cmd.Flags().StringVar(&f.compression, "compression", "auto", "auto, none, zstd or s2")
 	cmd.Flags().DurationVar(&f.timeout, "timeout", time.Minute, "give up when records wait and none is acknowledged for this long (0: never)")
 	cmd.Flags().Var(&f.deliverIn, "deliver-in", "workers get each record this long after it was published, like 10m or 2d (0s: at once)")
-	cmd.Flags().Var(&f.expiresIn, "expires-in", "workers do not get a record later than this after it was published (0s: they always may)")
+	cmd.Flags().Var(&f.expiresIn, "expires-in", "records expire for workers this long after they were published (0s: never)")
 	cmd.Flags().Uint8Var(&f.priority, "priority", attr.DefaultPriority, "workers get urgent records first: 0 (most urgent) to 31")
 	cmd.Flags().StringVar(&f.receiptTo, "receipt-to", "", "topic that gets a record when workers are done with one, saying how it ended")
 	return cmd
@@ -111,7 +111,7 @@ func (f pubFlags) checkFormat(given func(flag string) bool) error {
 	case "json":
 		for _, flag := range []string{"key-field", "field-sep", "keep-cr", "deliver-in", "expires-in", "priority", "receipt-to"} {
 			if given(flag) {
-				return fmt.Errorf("--%s does not go with --format json, where each line says that itself", flag)
+				return fmt.Errorf("--%s cannot be used with --format json, where each line sets it", flag)
 			}
 		}
 		return nil

@@ -11,17 +11,20 @@ import (
 
 func clusterQuarters(contextFile *string) *cobra.Command {
 	return withJSON(&cobra.Command{
-		Use: "quarters", Short: "Show what happened in each quarter of an hour of the last day", Args: cobra.NoArgs,
-		Long: `Show what happened in each quarter of an hour of the last day, the newest last. It is not over yet.
+		Use: "quarters", Short: "Show the last day's activity in 15-minute intervals", Args: cobra.NoArgs,
+		Long: `Show the last day's activity in 15-minute intervals. The last interval is still in progress.
 
-A star marks quarters in which a broker did not run all the time, or its clock was set: something may be missing.
+A star marks intervals in which a broker was down or its clock was changed: their counts may be incomplete.
 
-PUBLISHED, DELIVERED  records
-SLOW                  batches that were acknowledged after more than a second
-REFUSED               batches, requests and connections, but not for a change of leaders
-REDELIVERED, FAILED   messages of shared subscriptions: given back for another attempt; expired, rejected or out of attempts
-LAG                   records that subscriptions had not acknowledged, at the most
-TAKEOVERS             partitions that others had to take over from a leader`,
+Columns:
+  PUBLISHED    records published
+  DELIVERED    records delivered
+  SLOW         batches acknowledged after more than a second
+  REFUSED      batches, requests and connections, except for leader changes
+  REDELIVERED  messages of shared subscriptions returned for another attempt
+  FAILED       such messages that expired, were rejected or ran out of attempts
+  LAG          peak number of records that subscriptions had not acknowledged
+  TAKEOVERS    partitions taken over from a failed leader`,
 		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
 			quarters, err := a.Quarters(ctx)
 			if err != nil {

@@ -124,7 +124,7 @@ func readRecord(line []byte) (client.Record, error) {
 
 func (r *messageRow) record() (client.Record, error) {
 	if r.Value == nil && r.RawValue == nil && !r.NoValue {
-		return client.Record{}, errors.New(`there is no value; if that is meant, say "no_value":true`)
+		return client.Record{}, errors.New(`there is no value; if that is intended, set "no_value":true`)
 	}
 	key, err := exact("key", r.Key, r.RawKey)
 	value, err2 := exact("value", r.Value, r.RawValue)

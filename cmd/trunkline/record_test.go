@@ -126,7 +126,7 @@ func TestRecordsThatPeopleWrite(t *testing.T) {
 		`{"value":{"to":"+41"}}`:     `value cannot be a JSON object`,
 		`[{"value":"a"}]`:            `a record cannot be a JSON array`,
 		`{"value":"a"}{"value":"b"}`: `something follows the record`,
-		`{"key":"+41"}`:              `there is no value; if that is meant, say "no_value":true`,
+		`{"key":"+41"}`:              `there is no value; if that is intended, set "no_value":true`,
 		`{"value":"changed","value_base64":"/w=="}`:                                 `value and value_base64 differ`,
 		`{"value_base64":"ring!"}`:                                                  `illegal base64`,
 		`{"value":"a","timestamp":"today"}`:                                         `"today" is neither a time like "2026-03-01T08:00:00Z" nor Unix milliseconds`,

@@ -32,7 +32,7 @@ func clusterRoll(contextFile *string) *cobra.Command {
 	var f rollFlags
 	cmd := &cobra.Command{
 		Use: "roll", Short: "Restart the brokers one by one without a pause for clients", Args: cobra.NoArgs,
-		Long: `Restart the brokers one by one: for an upgrade, a new configuration, or the machines below.
+		Long: `Restart the brokers one by one: for an upgrade, a new configuration, or maintenance of their machines.
 
 For each broker, the leader of the metadata last: wait until all others serve and all replicas have caught up,
 drain it, run the command that restarts it, wait until its new process serves and has caught up, undrain it. It stops

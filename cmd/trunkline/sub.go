@@ -49,7 +49,7 @@ func subCommand(contextFile *string) *cobra.Command {
 		Use:   "sub TOPIC --subscription NAME",
 		Short: "Receive the records of a durable subscription",
 		Long: `sub joins a durable subscription and writes its records to standard output. A record is acknowledged after it was
-written out. Several sub of one subscription share the partitions. --from counts only while the subscription is new.
+written out. Several sub processes on one subscription share its partitions. --from applies only to a new subscription.
 
 ` + inJSON,
 		Example: `  trunkline sub calls --subscription billing --from earliest
@@ -85,8 +85,8 @@ func readCommand(contextFile *string) *cobra.Command {
 	}
 	f.add(cmd)
 	complete(cmd, contextFile, listTopics)
-	cmd.Flags().Uint64Var(&f.replica, "replica", 0, "read from this broker's replicas, led there or not")
-	cmd.Flags().BoolVar(&f.stopAtEnd, "stop-at-end", false, "exit at the end that there was at the start")
+	cmd.Flags().Uint64Var(&f.replica, "replica", 0, "read from this broker's replicas, whether or not they are leaders")
+	cmd.Flags().BoolVar(&f.stopAtEnd, "stop-at-end", false, "exit after the last record that existed at the start")
 	return cmd
 }
 
@@ -284,6 +284,6 @@ type limitTeller struct {
 // OnRetry implements client.HookRetry.
 func (l *limitTeller) OnRetry(e client.RetryEvent) {
 	if errors.Is(e.Err, protocol.ErrOverloaded) {
-		l.once.Do(func() { _, _ = fmt.Fprintf(l.to, "records of some partitions do not come: %v\n", e.Err) })
+		l.once.Do(func() { _, _ = fmt.Fprintf(l.to, "some partitions deliver no records: %v\n", e.Err) })
 	}
 }

@@ -186,7 +186,7 @@ func findSubscription(ctx context.Context, a *client.Admin, topic, name string) 
 	if err != nil {
 		return nil, err
 	}
-	return nil, fmt.Errorf("topic %s has no subscription %q: `trunkline subscription list %s` shows those that it has", topic, name, topic)
+	return nil, fmt.Errorf("topic %s has no subscription %q: `trunkline subscription list %s` lists them", topic, name, topic)
 }
 
 // completeSubscription proposes topics, and then the subscriptions of the one chosen.

@@ -27,7 +27,7 @@ type seekFlags struct {
 func subscriptionSeek(contextFile *string) *cobra.Command {
 	var flags seekFlags
 	cmd := &cobra.Command{
-		Use: "seek TOPIC SUBSCRIPTION", Short: "Move a subscription to another place, while it has no consumers", Args: cobra.ExactArgs(2),
+		Use: "seek TOPIC SUBSCRIPTION", Short: "Move a subscription to another position, while it has no consumers", Args: cobra.ExactArgs(2),
 		Example: `  trunkline subscription seek calls billing --to-earliest --dry-run
   trunkline subscription seek calls billing --to-time 2026-03-01T08:00:00Z
   trunkline subscription seek calls billing --to-time 90m            # what was published in the last 90 minutes
@@ -54,7 +54,7 @@ func subscriptionSeek(contextFile *string) *cobra.Command {
 	f.BoolVar(&flags.latest, "to-latest", false, "to the end: only what is published from now on")
 	f.Uint64Var(&flags.offset, "to-offset", 0, "to this offset on each partition")
 	f.StringVar(&flags.time, "to-time", "", "to what was published since a time, like 2026-03-01T08:00:00Z or '2026-03-01 08:00' (local), or in the last 90m or 7d")
-	f.Int64Var(&flags.shift, "shift", 0, "so many records on, or back if negative")
+	f.Int64Var(&flags.shift, "shift", 0, "move forward by this many records, or back if negative")
 	f.UintSliceVar(&flags.partitions, "partitions", nil, "only these, like 0,3 (default all)")
 	f.BoolVar(&flags.dryRun, "dry-run", false, "only show what would change")
 	targets := []string{"to-earliest", "to-latest", "to-offset", "to-time", "shift"}
@@ -85,7 +85,7 @@ func (f *seekFlags) parse(now time.Time, given func(flag string) bool) (client.S
 		}
 		seek.To = client.AtTime(t)
 	case f.shift == 0:
-		return seek, errors.New("nothing says where to go")
+		return seek, errors.New("no target position given")
 	}
 	return seek, nil
 }
@@ -132,7 +132,7 @@ func printMoves(w io.Writer, moves []client.CursorMove, dryRun bool) error {
 		return fmt.Sprintf("%d\t%d\t%d\t%s", r.Partition, *r.From, r.To, distance(*r.From, r.To))
 	})
 	if dryRun && err == nil {
-		_, err = fmt.Fprintln(w, "nothing was changed: this is what it would be")
+		_, err = fmt.Fprintln(w, "nothing was changed: this is a dry run")
 	}
 	return err
 }

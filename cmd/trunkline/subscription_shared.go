@@ -58,7 +58,7 @@ func subscriptionUnshare(contextFile *string) *cobra.Command {
 		Use: "unshare TOPIC SUBSCRIPTION", Short: "Give a shared subscription back to consumers, while it has no workers", Args: cobra.ExactArgs(2),
 		Long: `Give a shared subscription back to consumers, while it has no workers.
 
-They begin at the first message that is not done, and get those above it again that are: AGAIN counts them. How often messages were tried, their
+Consumers start at the first unfinished message, and receive finished messages after it again: AGAIN counts them. How often messages were tried, their
 delays and the parked keys are forgotten. The other way round needs no command: the first worker makes a subscription shared.`,
 		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
 			moves, err := a.UnshareSubscription(ctx, args[0], args[1], dryRun)
@@ -77,7 +77,7 @@ func printUnshared(w io.Writer, moves []client.CursorMove, dryRun bool) error {
 		return fmt.Sprintf("%d\t%d\t%d", m.Partition, m.To, m.Again)
 	})
 	if dryRun && err == nil {
-		_, err = fmt.Fprintln(w, "nothing was changed: this is what it would be")
+		_, err = fmt.Fprintln(w, "nothing was changed: this is a dry run")
 	}
 	return err
 }

@@ -33,8 +33,8 @@ func TestSeekTimes(t *testing.T) {
 // TestSeekSaysWhereTo refuses what would skip records by a slip.
 func TestSeekSaysWhereTo(t *testing.T) {
 	for _, tc := range [][]string{
-		{"--to-time=2999-01-01T00:00:00Z", "in the future"}, {"--to-time=", "neither a time"}, {"--to-latest=false", "nothing says where"},
-		{"--shift=0", "nothing says where"}, {"--to-time=2h", "no cluster"}, {"--shift=-1", "no cluster"}, {"--to-offset=0", "no cluster"},
+		{"--to-time=2999-01-01T00:00:00Z", "in the future"}, {"--to-time=", "neither a time"}, {"--to-latest=false", "no target position"},
+		{"--shift=0", "no target position"}, {"--to-time=2h", "no cluster"}, {"--shift=-1", "no cluster"}, {"--to-offset=0", "no cluster"},
 	} {
 		cmd := subscriptionSeek(new(string))
 		cmd.SetArgs([]string{"calls", "billing", tc[0]})
@@ -74,7 +74,7 @@ func TestMovesAreShown(t *testing.T) {
 0          10    4   -6
 1          4     10  +6
 2          -     7   -
-nothing was changed: this is what it would be
+nothing was changed: this is a dry run
 `, out.String())
 }
 

@@ -30,7 +30,7 @@ func (s Severity) String() string {
 // MarshalText implements encoding.TextMarshaler.
 func (s Severity) MarshalText() ([]byte, error) {
 	if s < Warning || s > Critical {
-		return nil, fmt.Errorf("%d is no severity", int(s))
+		return nil, fmt.Errorf("%d is not a severity", int(s))
 	}
 	return []byte(s.String()), nil
 }
@@ -39,7 +39,7 @@ func (s Severity) MarshalText() ([]byte, error) {
 func (s *Severity) UnmarshalText(text []byte) error {
 	i := slices.Index(Severities, string(text))
 	if i < 0 {
-		return fmt.Errorf("%q is no severity", text)
+		return fmt.Errorf("%q is not a severity", text)
 	}
 	*s = Critical - Severity(i)
 	return nil

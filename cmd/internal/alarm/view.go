@@ -24,7 +24,7 @@ const Unwatched = "Nobody watches the cluster now, since its metadata has no lea
 // off explains why there is no topic.
 func off(topic string, err error) error {
 	if errors.Is(err, client.ErrTopicNotFound) {
-		return protocol.Errorf(protocol.CodeTopicNotFound, "there is no topic %s, so that alarms are off: set alarms.topic on all brokers", topic)
+		return protocol.Errorf(protocol.CodeTopicNotFound, "there is no topic %s, so alarms are off: set alarms.topic on all brokers", topic)
 	}
 	return fmt.Errorf("alarms: %w", err)
 }
@@ -56,7 +56,7 @@ func Open(ctx context.Context, c *client.Client, topic string) (*View, error) {
 		return nil, fmt.Errorf("alarms: %w", err)
 	}
 	if v.foreign && !v.ours { // somebody uses it for something else
-		return nil, fmt.Errorf("the topic %s has other records in it, so that alarms are off: delete it, or set alarms.topic to another name on all brokers", topic)
+		return nil, fmt.Errorf("the topic %s has other records in it, so alarms are off: delete it, or set alarms.topic to another name on all brokers", topic)
 	}
 	from := client.Earliest()
 	if v.next > 0 {

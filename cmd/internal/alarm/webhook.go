@@ -57,7 +57,7 @@ func (s *sender) run(ctx context.Context, c *client.Client, topic string, from p
 	defer s.web.CloseIdleConnections()
 	for ctx.Err() == nil {
 		if err := s.follow(ctx, c, topic, from); err != nil && ctx.Err() == nil {
-			s.log.Warn("the webhook gets no alarms; trying again", "error", err)
+			s.log.Warn("alarms are not reaching the webhook; retrying", "error", err)
 		}
 		wait.For(ctx, tryAgain)
 	}
@@ -134,7 +134,7 @@ func (s *sender) handle(ctx context.Context, e Event) bool {
 			return true
 		}
 		if ctx.Err() == nil {
-			s.log.Warn("the webhook does not take an alarm; trying again", "alarm", e.Alarm.ID, "pause", pause, "error", err)
+			s.log.Warn("the webhook did not accept an alarm; retrying", "alarm", e.Alarm.ID, "pause", pause, "error", err)
 		}
 		if !wait.For(ctx, pause) {
 			return false

@@ -103,7 +103,7 @@ func (o *outsider) Error() string { return o.text }
 var (
 	errLogin   = &outsider{http.StatusUnauthorized, protocol.CodeUnauthorized.String(), "log in with a token of this cluster"}
 	errForeign = &outsider{http.StatusForbidden, "forbidden", "a change needs the header " + headerOfChanges + ", or Authorization"}
-	errOpen    = &outsider{http.StatusForbidden, "open_cluster", "This cluster asks nobody who they are, so that everybody who reaches this page could " +
+	errOpen    = &outsider{http.StatusForbidden, "open_cluster", "This cluster does not authenticate clients, so everybody who reaches this page could " +
 		"do everything. The console stays closed to other machines until access control is on: run `trunkline access on` on a broker's machine, with " +
 		"--context set to the context.json in its data directory. Until then, log in with the operator-token that is in the same directory, or run " +
 		"`trunkline console` on your own machine."}

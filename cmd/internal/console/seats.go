@@ -137,7 +137,7 @@ func (s *seats) fill(st *seat, token string) {
 }
 
 // errRefused is client.ErrUnauthorized for errors that say it in words alone.
-var errRefused = protocol.Errorf(protocol.CodeUnauthorized, "the cluster does not take this token")
+var errRefused = protocol.Errorf(protocol.CodeUnauthorized, "the cluster does not accept this token")
 
 // OnDialFailed implements client.HookDialFailed. A client goes on trying, since its token may be replaced; this one's never is.
 func (st *seat) OnDialFailed(_ string, err error) {

@@ -218,14 +218,14 @@ func (c *Facts) metadata() []Finding {
 	}
 	for _, id := range voters {
 		if Find(c.Brokers, id) == nil {
-			found = append(found, ofBroker(id, Warning, "founder_missing", fmt.Sprintf("Broker %d is a founder of the cluster and has never been there.", id),
+			found = append(found, ofBroker(id, Warning, "founder_missing", fmt.Sprintf("Broker %d is a founder of the cluster and has never connected.", id),
 				"Start it. If it runs, its address in `members` may be wrong: its log says whom it does not reach."))
 		}
 	}
 	switch {
 	case len(voters) == 1 && len(c.Brokers) > 2:
 		found = append(found, ofCluster(Warning, "metadata_single_voter", fmt.Sprintf("The cluster's metadata is on broker %d alone: "+
-			"if that is lost, topics, brokers and replicas can never be changed again.", voters[0]), "Found clusters with at least three brokers."))
+			"if that is lost, topics, brokers and replicas can never be changed again.", voters[0]), "Create clusters with at least three brokers."))
 	case len(voters)%2 == 0:
 		found = append(found, ofCluster(Info, "metadata_even_voters", fmt.Sprintf("The cluster's metadata has %d voters: it tolerates no more failures "+
 			"than with %d.", len(voters), len(voters)-1), ""))

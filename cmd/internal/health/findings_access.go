@@ -19,5 +19,5 @@ func (c *Facts) open() []Finding {
 		return nil
 	}
 	return []Finding{ofCluster(Warning, "open_to_all", fmt.Sprintf("Everybody who reaches %s may do everything, also delete topics.", phrase.Brokers(open)),
-		"Turn access control on: docs/security.md, \"Who may do what\". If this is meant, set auth.anonymous: true on all brokers.")}
+		"Turn access control on: docs/security.md, \"Who may do what\". If this is intended, set auth.anonymous: true on all brokers.")}
 }

@@ -143,7 +143,7 @@ var endings = []struct {
 		"Add its successor to the file of tls.client_ca, then give the clients new certificates."},
 	{"client", "client_certificate", "The certificates of clients expire within 30 days", "The certificates of clients have expired; they stay connected, but cannot connect again", Warning,
 		"Give them new ones: clients read changed files by themselves."},
-	{"credential", "credential", "Tokens that clients use end within 30 days", "Tokens that clients use have ended, and nobody gets in with them any more", Warning,
+	{"credential", "credential", "Tokens that clients use expire within 30 days", "Tokens that clients use have expired and are no longer accepted", Warning,
 		"Add others with `trunkline access add-token`, and put them into the clients' token files."},
 }
 

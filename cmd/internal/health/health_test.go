@@ -164,7 +164,7 @@ func TestFindings(t *testing.T) {
 		{"a founder never came", func(c *health.Facts) {
 			c.Brokers[0].MetadataVersion, c.Brokers[0].MetadataVoters = 10, []protocol.BrokerID{1, 2, 9}
 		},
-			"founder_missing", health.Warning, "Broker 9 is a founder of the cluster and has never been there."},
+			"founder_missing", health.Warning, "Broker 9 is a founder of the cluster and has never connected."},
 		{"even voters", func(c *health.Facts) {
 			c.Brokers[0].MetadataVersion, c.Brokers[0].MetadataVoters = 10, []protocol.BrokerID{1, 2}
 		},
@@ -214,7 +214,7 @@ func TestFindings(t *testing.T) {
 		}, "client_certificate_ended", health.Warning, `cannot connect again: 1970-01-01 "billing\x1b".`},
 		{"a token ends", func(c *health.Facts) {
 			c.Brokers[0].Expiring = []client.ExpiringCertificate{{Role: "credential", Name: "billing/one", Ends: time.Now().Add(time.Hour)}}
-		}, "credential_ends", health.Warning, "Tokens that clients use end within 30 days: " + time.Now().Add(time.Hour).UTC().Format(time.DateOnly) + ` "billing/one".`},
+		}, "credential_ends", health.Warning, "Tokens that clients use expire within 30 days: " + time.Now().Add(time.Hour).UTC().Format(time.DateOnly) + ` "billing/one".`},
 		{"unnamed", func(c *health.Facts) {
 			c.Brokers[0].Unnamed, c.Brokers[1].Unnamed = []protocol.BrokerID{2}, []protocol.BrokerID{1, 2}
 		}, "certificates_unnamed", health.Warning,

@@ -18,9 +18,9 @@ func Step(s client.PlannedStep) string {
 	case s.Action == "prefer":
 		return fmt.Sprintf("%s is led by broker %d", at, s.Broker)
 	case s.Action == "undo" && s.Add == 0:
-		return fmt.Sprintf("the removal of %s from broker %d is taken back", at, s.Remove)
+		return fmt.Sprintf("the removal of %s from broker %d is cancelled", at, s.Remove)
 	case s.Action == "undo":
-		return fmt.Sprintf("the move of %s to broker %d is taken back", at, s.Add)
+		return fmt.Sprintf("the move of %s to broker %d is cancelled", at, s.Add)
 	case s.Remove == 0:
 		return fmt.Sprintf("%s gets a replica on broker %d", at, s.Add)
 	case s.Add == 0:
@@ -60,7 +60,7 @@ func (c *Facts) Consequences(id protocol.BrokerID, to protocol.BrokerState) []st
 		}
 		return append([]string{
 			fmt.Sprintf("%s of broker %d are copied to other brokers, a few at a time, and removed here.", phrase.Plural(replicas, "replica"), id),
-			"Then the broker is retired for good: its ID can never be used again. Until then this can be taken back.",
+			"Then the broker is retired for good: its ID can never be used again. Until then this can be cancelled.",
 		}, after.left(id)...)
 	}
 	stay := after.Heirless(id)
