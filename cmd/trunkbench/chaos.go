@@ -67,14 +67,14 @@ need root, nft and ip (Debian: nftables, iproute2): the run and each broker get 
 				runs = chaos.Each(o)
 			}
 			results, err := runChaos(cmd, runs)
-			return errors.Join(err, leavePages(cmd, pages, results), verdict("a promise was broken", results))
+			return errors.Join(err, leavePages(cmd, pages, results), verdict("a guarantee was violated", results))
 		},
 	}
 	chaosFlags(cmd, &o)
 	others.flags(cmd)
 	f := cmd.Flags()
 	f.StringVar(&pages, "html", "", "write the run's page and an overview into this directory")
-	f.BoolVar(&each, "each", false, "a run of its own for each scenario, one after the other, instead of a mix")
+	f.BoolVar(&each, "each", false, "run each scenario separately instead of mixing them")
 	return cmd
 }
 
@@ -83,27 +83,27 @@ func chaosFlags(cmd *cobra.Command, o *chaos.Options) {
 	f := cmd.Flags()
 	f.StringVar(&o.Binary, "trunklined", "", "path of the daemon (default: beside this program)")
 	f.StringSliceVar(&o.Rows, "row", o.Rows, "fault scenarios; several are mixed by the seed")
-	f.BoolVar(&o.Pairs, "pairs", false, "some faults of brokers come while one of the network is in force")
-	f.BoolVar(&o.Alarms, "alarms", false, "turn the brokers' alarms on and check them: none missed, none doubled, none standing in the end")
-	f.Float64Var(&o.Load, "load", 0, "the load goes at this part of the rate that it reaches, like 0.5, and how long publishes take is compared with before the faults")
-	f.Float64Var(&o.Rate, "load-rate", 0, "with --load: so many messages a second at most (default: no bound)")
-	f.IntVar(&o.CargoMB, "cargo-mb", o.CargoMB, "MiB of stored records that row lost-broker lays in first")
+	f.BoolVar(&o.Pairs, "pairs", false, "inject some broker faults during network faults")
+	f.BoolVar(&o.Alarms, "alarms", false, "turn the brokers' alarms on and check them: none missed, none doubled, none active at the end")
+	f.Float64Var(&o.Load, "load", 0, "run at this fraction of the saturation rate, like 0.5, and compare publish latency with that before the faults")
+	f.Float64Var(&o.Rate, "load-rate", 0, "with --load: maximum messages a second (default: no limit)")
+	f.IntVar(&o.CargoMB, "cargo-mb", o.CargoMB, "MiB of records that the lost-broker scenario preloads")
 	f.IntVar(&o.Count, "count", o.Count, "faults, at most")
-	f.DurationVar(&o.Time, "time", 0, "no fault begins later (default: --count alone decides)")
-	f.DurationVar(&o.Every, "every", 0, "from the beginning of one fault to that of the next (default: the schedule's times)")
-	f.Float64Var(&o.Slack, "slack", 1, "publish pauses may be so many times as long as scenarios allow")
-	f.Uint64Var(&o.Seed, "seed", o.Seed, "the schedule follows from it")
+	f.DurationVar(&o.Time, "time", 0, "start no fault after this long (default: --count alone decides)")
+	f.DurationVar(&o.Every, "every", 0, "interval between the starts of faults (default: the schedule's times)")
+	f.Float64Var(&o.Slack, "slack", 1, "multiply the publish pauses that scenarios allow by this factor")
+	f.Uint64Var(&o.Seed, "seed", o.Seed, "random seed of the fault schedule")
 	f.IntVar(&o.Brokers, "brokers", 0, "brokers (default: as many as the scenarios need, at least 3)")
 	f.IntVar(&o.Replicas, "replicas", 0, "replicas of each partition (default: one on every broker); fewer only with scenarios that hit no broker")
 	f.IntVar(&o.Partitions, "partitions", o.Partitions, "partitions of the topic")
 	f.IntVar(&o.Producers, "producers", o.Producers, "producers, each on every partition")
-	f.IntVar(&o.Subscriptions, "subscriptions", o.Subscriptions, "subscriptions, each of everything")
-	f.IntVar(&o.InFlight, "in-flight", o.InFlight, "messages of each producer and partition that wait for an answer, at most")
+	f.IntVar(&o.Subscriptions, "subscriptions", o.Subscriptions, "subscriptions, each reading all records")
+	f.IntVar(&o.InFlight, "in-flight", o.InFlight, "maximum unacknowledged messages per producer and partition")
 	f.StringVar(&o.Dir, "dir", o.Dir, "where the run makes its directory")
 	f.StringVar(&o.Images, "images", "", "where the brokers' disks are made, for power cuts (default: --dir)")
 	f.IntVar(&o.ImageMB, "image-mb", o.ImageMB, "size of a broker's disk in MiB")
-	f.StringToStringVar(&o.Config, "set", nil, "more keys of the brokers' configuration, like raft.tick=200ms")
-	f.BoolVar(&o.Keep, "keep", false, "keep logs and data also if all went well")
+	f.StringToStringVar(&o.Config, "set", nil, "additional broker configuration keys, like raft.tick=200ms")
+	f.BoolVar(&o.Keep, "keep", false, "keep logs and data even if the run passes")
 }
 
 // runChaos runs one after the other and prints each result, also as a line of JSON. What this machine cannot do is said and left out

@@ -33,7 +33,7 @@ func (b *besides) flags(cmd *cobra.Command) {
 	f.StringSliceVar(&b.systems, "system", nil, "run on these, each DRIVER, DRIVER:PROFILE or DRIVER:* (see trunkbench drivers), instead of Trunkline's own harness")
 	f.IntVar(&b.rate, "rate", 1000, "with --system: messages a second")
 	f.DurationVar(&b.warmUp, "warm-up", time.Second, "with --system: time under load before the first fault")
-	f.IntVar(&b.rounds, "rounds", 1, "with --system: how often all of it is done, each time with the next seed")
+	f.IntVar(&b.rounds, "rounds", 1, "with --system: number of rounds, each with the next seed")
 }
 
 // run runs the rows on the systems in turns: a row on every system, then the next row, and all of it again with the next seed, so
@@ -72,7 +72,7 @@ func (b *besides) run(cmd *cobra.Command, o *chaos.Options) error {
 		}
 		one.Seed++
 	}
-	broken := verdict("what a system promises was broken, or a run did not come to its end,", results)
+	broken := verdict("a system violated its guarantees, or a run did not finish,", results)
 	return errors.Join(append(failed, peers.PrintTable(cmd.ErrOrStderr(), results), broken)...)
 }
 

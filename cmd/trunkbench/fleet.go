@@ -50,23 +50,23 @@ func fleetCommand() *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.StringSliceVar(&systems, "drivers", systems, "systems in turns, as DRIVER or DRIVER:PROFILE: trunkline, jetstream (over TLS; `make peer-nats` installs it)")
-	f.StringSliceVar(&o.Scenarios, "scenario", o.Scenarios, "what happens, of "+strings.Join(fleet.Names(), ", "))
+	f.StringSliceVar(&systems, "drivers", systems, "systems to interleave, as DRIVER or DRIVER:PROFILE: trunkline, jetstream (over TLS; 'make peer-nats' installs it)")
+	f.StringSliceVar(&o.Scenarios, "scenario", o.Scenarios, "scenarios to run, from "+strings.Join(fleet.Names(), ", "))
 	f.IntVar(&o.Clients, "clients", o.Clients, "clients")
 	f.IntVar(&o.Processes, "processes", 0, "client processes (default: one for each 1000 clients)")
-	f.IntVar(&o.Rounds, "rounds", o.Rounds, "how often each system does the same, in turns; the table shows medians")
+	f.IntVar(&o.Rounds, "rounds", o.Rounds, "number of interleaved rounds per system; the table shows medians")
 	f.IntVar(&o.Nodes, "brokers", o.Nodes, "brokers")
 	f.IntVar(&o.Partitions, "partitions", o.Partitions, "partitions of the topic")
 	f.IntVar(&o.Bytes, "bytes", o.Bytes, "size of a message")
-	f.DurationVar(&o.Deadline, "deadline", o.Deadline, "a client that is not connected after so long has not come, and the run goes on")
-	f.DurationVar(&o.Every, "every", o.Every, "between two publishes of a client")
-	f.DurationVar(&o.Patience, "patience", o.Patience, "a publish that is not acknowledged after so long has failed")
-	f.DurationVar(&o.Warmup, "warmup", o.Warmup, "time of publishing before anything is measured")
+	f.DurationVar(&o.Deadline, "deadline", o.Deadline, "connect timeout; the run continues without clients that miss it")
+	f.DurationVar(&o.Every, "every", o.Every, "interval between a client's publishes")
+	f.DurationVar(&o.Patience, "patience", o.Patience, "a publish that is not acknowledged within this time counts as failed")
+	f.DurationVar(&o.Warmup, "warmup", o.Warmup, "warm-up time before measuring")
 	f.DurationVar(&o.Quiet, "quiet", o.Quiet, "how long publishing is measured before clients connect all at once, or before a fault")
 	f.DurationVar(&o.Duration, "duration", o.Duration, "how long publishing, or idling, is measured, after the fault if there is one")
 	f.DurationVar(&o.Hang, "hang", o.Hang, "how long a broker hangs")
 	f.StringVar(&o.Binary, "trunklined", "", "path of the daemon (default: beside this program)")
-	f.StringToStringVar(&o.Config, "set", nil, "more keys of the brokers' configuration, like limits.handshake_rate=5000")
+	f.StringToStringVar(&o.Config, "set", nil, "additional broker configuration keys, like limits.handshake_rate=5000")
 	f.StringVar(&o.Dir, "dir", "", "where the clusters keep their data while they run (default: the system's temporary directory)")
 	f.StringVar(&out, "out", "trunkbench-out", "directory for fleet.json, fleet.html and plots/; files of these names are replaced")
 	return cmd
@@ -76,7 +76,7 @@ func fleetHelp() string {
 	var b strings.Builder
 	b.WriteString(`Measure what a cluster does for thousands of clients from several processes.
 
-The command starts the cluster itself, anew for each scenario. A client is what an application makes: the library's defaults and
+The command starts the cluster itself, a new one for each scenario. Each client is set up as in an application: the library's defaults and
 a list of all brokers. Clients and brokers share this machine, so the processor time of both is printed.
 
 Scenarios:
@@ -84,7 +84,7 @@ Scenarios:
 	for _, s := range fleet.Scenarios {
 		fmt.Fprintf(&b, "  %-9s %s\n", s.Name, s.Doc)
 	}
-	b.WriteString("\nThe exit code is not 0 when a promise was broken; slowness is only said.")
+	b.WriteString("\nThe exit code is not 0 when a guarantee was violated; missed performance targets are only reported.")
 	return b.String()
 }
 
@@ -118,7 +118,7 @@ func brokenFleet(res *fleet.Result) error {
 	var errs []error
 	for _, r := range res.Runs {
 		if !r.OK() {
-			errs = append(errs, fmt.Errorf("%s on %s, round %d, broke a promise: %s", r.Scenario, r.System, r.Round, strings.Join(r.Checked.Examples, "; ")))
+			errs = append(errs, fmt.Errorf("%s on %s, round %d, violated a guarantee: %s", r.Scenario, r.System, r.Round, strings.Join(r.Checked.Examples, "; ")))
 		}
 	}
 	return errors.Join(errs...)

@@ -19,7 +19,7 @@ func hostileCommand() *cobra.Command {
 		Short: "Throw random and mutated frames at a cluster, and prove that it goes on serving",
 		Example: `  trunkbench hostile
   trunkbench hostile --frames 100000 --seed 7
-  trunkbench hostile --seed 7 --shot 41       # that shot of that attack alone`,
+  trunkbench hostile --seed 7 --shot 41       # replay only that shot`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if o.Binary == "" {
@@ -46,7 +46,7 @@ func hostileCommand() *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&o.Binary, "trunklined", "", "path of the daemon (default: beside this program)")
 	f.Int64Var(&o.Frames, "frames", o.Frames, "frames to throw")
-	f.Uint64Var(&o.Seed, "seed", o.Seed, "what is thrown follows from it")
+	f.Uint64Var(&o.Seed, "seed", o.Seed, "random seed of the frames")
 	f.Uint64Var(&o.Shot, "shot", 0, "fire only this shot, counted from 1 (default: all)")
 	f.IntVar(&o.Lanes, "lanes", o.Lanes, "shots at a time")
 	f.IntVar(&o.Brokers, "brokers", o.Brokers, "brokers")

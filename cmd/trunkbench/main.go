@@ -62,7 +62,7 @@ func demoCommand() *cobra.Command {
 				return err
 			}
 			if !res.OK() {
-				return errors.New("a promise was broken: see above")
+				return errors.New("a guarantee was violated: see above")
 			}
 			return nil
 		},
@@ -79,7 +79,7 @@ func demoCommand() *cobra.Command {
 	f.IntVar(&o.Kills, "kills", o.Kills, "leaders to kill")
 	f.IntVar(&o.Rate, "rate", o.Rate, "records a second")
 	f.BoolVar(&o.Hang, "hang", false, "stop leaders with SIGSTOP instead of killing them")
-	f.DurationVar(&o.Hold, "hold", o.Hold, "how long a victim stays away")
+	f.DurationVar(&o.Hold, "hold", o.Hold, "how long a killed or stopped broker stays down")
 	f.BoolVar(&o.Keep, "keep", false, "keep the brokers' logs and data")
 	return cmd
 }

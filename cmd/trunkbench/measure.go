@@ -33,7 +33,7 @@ type measuring struct {
 
 func (m *measuring) flags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.IntVar(&m.rounds, "rounds", m.rounds, "how often each system does the same, in turns")
+	f.IntVar(&m.rounds, "rounds", m.rounds, "number of interleaved rounds per system")
 	f.DurationVar(&m.duration, "duration", 0, "measured time of each workload without faults (default: its own)")
 	f.DurationVar(&m.warmup, "warmup", -1, "time before measuring (default: the workload's own)")
 	f.StringVar(&m.out, "out", "trunkbench-out", "directory for results.json, report.html and plots/; files of these names are replaced")
@@ -57,8 +57,8 @@ func runCommand() *cobra.Command {
 		},
 	}
 	m.flags(cmd)
-	cmd.Flags().StringVar(&system, "driver", "trunkline", "system as DRIVER or DRIVER:PROFILE (see `trunkbench drivers`)")
-	cmd.Flags().StringSliceVar(&m.workloads, "workload", []string{"publish-256b-4p"}, "names (see `trunkbench workloads`) or files")
+	cmd.Flags().StringVar(&system, "driver", "trunkline", "system as DRIVER or DRIVER:PROFILE (see 'trunkbench drivers')")
+	cmd.Flags().StringSliceVar(&m.workloads, "workload", []string{"publish-256b-4p"}, "names (see 'trunkbench workloads') or files")
 	cmd.Flags().StringSliceVar(&m.addrs, "addrs", nil, "measure a running cluster at these addresses")
 	return cmd
 }
@@ -67,7 +67,7 @@ func compareCommand() *cobra.Command {
 	m := measuring{rounds: 3}
 	cmd := &cobra.Command{
 		Use:   "compare",
-		Short: "Run the same workloads on several systems in turns, and print each figure's median, spread and ratio",
+		Short: "Run the same workloads on several systems, interleaved, and print each figure's median, spread and ratio",
 		Example: `  trunkbench compare --drivers trunkline,jetstream --workload publish-256b-4p,sync-1p
   trunkbench compare --drivers 'trunkline,jetstream:*,kafka:*,rabbitmq' --workload rate-10k --rounds 5`,
 		Args: cobra.NoArgs,
@@ -75,7 +75,7 @@ func compareCommand() *cobra.Command {
 	}
 	m.flags(cmd)
 	cmd.Flags().StringSliceVar(&m.systems, "drivers", []string{"trunkline", "jetstream"}, "systems as DRIVER, DRIVER:PROFILE or DRIVER:*")
-	cmd.Flags().StringSliceVar(&m.workloads, "workload", []string{"publish-256b-4p"}, "names (see `trunkbench workloads`) or files")
+	cmd.Flags().StringSliceVar(&m.workloads, "workload", []string{"publish-256b-4p"}, "names (see 'trunkbench workloads') or files")
 	return cmd
 }
 
@@ -84,7 +84,7 @@ func failoverCommand() *cobra.Command {
 	kills, hang := 10, false
 	cmd := &cobra.Command{
 		Use:   "failover",
-		Short: "Kill the node that leads most, again and again, and print how long publishing and delivery paused",
+		Short: "Repeatedly kill the node that leads the most partitions, and print how long publishing and delivery paused",
 		Example: `  trunkbench failover --kills 20
   trunkbench failover --drivers trunkline,jetstream,rabbitmq --kills 10
   trunkbench failover --hang        # nodes are stopped (SIGSTOP), not killed`,

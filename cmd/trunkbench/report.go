@@ -21,7 +21,7 @@ func reportCommand() *cobra.Command {
 		Short: "Print stored results as a table, and make the HTML report, the plots, or the figures in docs/benchmarks.md from them",
 		Long: `Print stored results as a table, and make the HTML report, the plots, or the figures in docs/benchmarks.md from them.
 
-Ratios count within one file, where systems took turns. Figures of several files stand side by side and are marked: they were
+Ratios are valid within one file, where systems were interleaved. Figures of several files stand side by side and are marked: they were
 taken at different times.`,
 		Example: `  trunkbench report trunkbench-out/results.json --html report.html --plots plots
   trunkbench report before.json after.json

@@ -18,7 +18,7 @@ func scaleCommand() *cobra.Command {
 	day := scale.DayOptions{Every: scale.DayOptions{}.WithDefaults().Every}
 	cmd := &cobra.Command{
 		Use:   "scale",
-		Short: "Measure what hundreds of partitions cost while idle, and the pause of a kill among them",
+		Short: "Measure what hundreds of partitions cost while idle, and the pause when a broker is killed",
 		Example: `  trunkbench scale
   trunkbench scale --partitions 1000 --kills 1 --max-idle-cpu 13.3
   trunkbench scale --topics 200,2000
@@ -55,16 +55,16 @@ func scaleCommand() *cobra.Command {
 	f.DurationVar(&o.Idle, "idle", o.Idle, "how long idle brokers are measured")
 	f.IntVar(&o.Kills, "kills", o.Kills, "leaders to kill")
 	f.IntVar(&o.Rate, "rate", o.Rate, "records a second during the kills, over all partitions")
-	f.DurationVar(&o.Hold, "hold", o.Hold, "how long a victim stays away")
-	f.Float64Var(&o.MaxIdleCPU, "max-idle-cpu", o.MaxIdleCPU, "fail above so many percent of one core per idle broker")
+	f.DurationVar(&o.Hold, "hold", o.Hold, "how long a killed or stopped broker stays down")
+	f.Float64Var(&o.MaxIdleCPU, "max-idle-cpu", o.MaxIdleCPU, "fail above this percentage of one core per idle broker")
 	f.DurationVar(&o.MaxPause, "max-pause", o.MaxPause, "fail if a kill pauses publishing for longer")
-	f.Float64Var(&o.MaxMemory, "max-memory", o.MaxMemory, "fail above so many MiB of resident memory a replica")
-	f.DurationVar(&o.MaxRestart, "max-restart", o.MaxRestart, "fail if all brokers, killed and started, serve every partition later")
+	f.Float64Var(&o.MaxMemory, "max-memory", o.MaxMemory, "fail above this many MiB of resident memory per replica")
+	f.DurationVar(&o.MaxRestart, "max-restart", o.MaxRestart, "fail if serving every partition takes longer after all brokers are killed and restarted")
 	f.IntSliceVar(&sizes.Topics, "topics", nil, "compare these numbers of topics, like 200,2000, each on a new cluster of one broker (--brokers): creation, idle cost, restart")
 	f.DurationVar(&day.Time, "day", 0, "squeeze a day of quiet traffic into this time, on 1000 partitions (--partitions) of one broker (--brokers): memory, commits and start must stay level")
 	f.DurationVar(&day.Every, "every", day.Every, "with --day: time of the day between two records of a partition")
 	f.Float64Var(&sizes.MaxGrowth, "max-growth", sizes.MaxGrowth, "with --topics or --day: fail if a figure grows by more than this factor")
-	f.StringToStringVar(&o.Config, "set", nil, "more keys of the brokers' configuration, like raft.tick=200ms")
+	f.StringToStringVar(&o.Config, "set", nil, "additional broker configuration keys, like raft.tick=200ms")
 	f.BoolVar(&o.Keep, "keep", false, "keep the brokers' logs and data")
 	cmd.MarkFlagsMutuallyExclusive("topics", "day")
 	return cmd
