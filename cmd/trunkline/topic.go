@@ -43,7 +43,7 @@ type topicFlags struct {
 func (f *topicFlags) add(cmd *cobra.Command) {
 	cmd.Flags().Var(&f.retention, "retention", "remove segments whose records are all older than this, like 12h or 7d (0: keep)")
 	cmd.Flags().StringVar(&f.retentionBytes, "retention-bytes", "0", "remove the oldest segments of a partition above this size (0: keep)")
-	cmd.Flags().StringVar(&f.segmentBytes, "segment-bytes", "0", "size of a segment file; retention never removes the newest one; a change applies at a broker's next start (0: the broker's default)")
+	cmd.Flags().StringVar(&f.segmentBytes, "segment-bytes", "0", "size of a segment file; retention removes whole segments (0: the broker's default)")
 }
 
 func (f *topicFlags) parse() (client.TopicConfig, error) {
