@@ -39,6 +39,10 @@ output "configurations" {
     error_message = "settings.raft.tick (${local.texts.tick}) is outside 10ms to 1s."
   }
   precondition {
+    condition     = local.amounts.compact_after >= 1000
+    error_message = "settings.raft.compact_after (${local.texts.compact_after}) must be at least 1s."
+  }
+  precondition {
     condition     = local.amounts.silent_after >= 100 && local.amounts.silent_after < 5 * local.amounts.tick
     error_message = "settings.raft.silent_after (${local.texts.silent_after}) must be at least 100ms and below five ticks of ${local.texts.tick}, the election timeout it comes before."
   }

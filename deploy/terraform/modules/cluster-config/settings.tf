@@ -21,6 +21,7 @@ variable "settings" {
       tick          = optional(string)
       silent_after  = optional(string)
       compact_bytes = optional(string)
+      compact_after = optional(string)
       snapshot_rate = optional(string)
     }), {})
     topics = optional(object({
@@ -56,9 +57,9 @@ variable "settings" {
   validation {
     condition = alltrue([for v in [
       var.settings.raft.tick, var.settings.raft.silent_after, var.settings.topics.retain_every, var.settings.topics.scrub_every, var.settings.limits.forget_producers, var.settings.topics.forget_subscriptions,
-      var.settings.moves.repair_after, var.settings.moves.calm_after,
+      var.settings.raft.compact_after, var.settings.moves.repair_after, var.settings.moves.calm_after,
     ] : can(regex("^[0-9]+(ms|s|m|h)$", coalesce(v, "1s")))])
-    error_message = "settings: raft.tick, raft.silent_after, limits.forget_producers, topics.forget_subscriptions, topics.retain_every, topics.scrub_every, moves.repair_after and moves.calm_after are durations: a whole number with ms, s, m or h, for instance 400ms."
+    error_message = "settings: raft.tick, raft.silent_after, raft.compact_after, limits.forget_producers, topics.forget_subscriptions, topics.retain_every, topics.scrub_every, moves.repair_after and moves.calm_after are durations: a whole number with ms, s, m or h, for instance 400ms."
   }
   validation {
     condition     = contains(["debug", "info", "warn", "error"], coalesce(var.settings.log.level, "info"))
@@ -98,6 +99,7 @@ locals {
     connection_in_flight = coalesce(var.settings.limits.connection_in_flight, "32MiB")
     partition_pending    = coalesce(var.settings.limits.partition_pending, "8MiB")
     compact_bytes        = coalesce(var.settings.raft.compact_bytes, "64MiB")
+    compact_after        = coalesce(var.settings.raft.compact_after, "10m")
     snapshot_rate        = coalesce(var.settings.raft.snapshot_rate, "64MiB")
     segment_bytes        = coalesce(var.settings.topics.segment_bytes, "64MiB")
     scrub_rate           = coalesce(var.settings.topics.scrub_rate, "16MiB")
