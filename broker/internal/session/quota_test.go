@@ -84,7 +84,7 @@ func TestTopicsMayShrinkAboveTheQuota(t *testing.T) {
 	}
 }
 
-// TestSegmentsCountAsStored: retention never removes the newest one, whatever its size.
+// TestSegmentsCountAsStored: retention by size never removes the newest one, however large it is.
 func TestSegmentsCountAsStored(t *testing.T) {
 	w := newWorld(t, func(c *Config) { c.SegmentBytes = 100 })
 	w.limit(wire.Quota{StoredBytes: 1000})
