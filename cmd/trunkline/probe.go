@@ -74,33 +74,38 @@ func askAdmin(ctx context.Context, admin, path, contextFile string) (string, err
 			return answer, err
 		}
 	}
-	c, err := trusting(address, contextFile)
+	config, err := trust(address, contextFile)
 	if err != nil {
 		return "", err
 	}
-	return probe(ctx, c, "https://"+address+path)
+	return probe(ctx, &http.Client{Transport: &http.Transport{TLSClientConfig: config}}, "https://"+address+path)
 }
 
-// trusting returns a client for a broker with admin_tls. It trusts the CA of the context file and, without one, whoever listens on this machine:
-// only root could stand in for the broker there, and nothing is told.
-func trusting(address, contextFile string) (*http.Client, error) {
+// trust says which certificate a broker with admin_tls must show: one that a client with the context file would accept. Whoever listens on
+// this machine may show any: a broker's certificate seldom names loopback, and the probe sends no secret.
+func trust(address, contextFile string) (*tls.Config, error) {
 	secure := &tls.Config{MinVersion: tls.VersionTLS13}
-	host, _, _ := net.SplitHostPort(address)
-	if ip := net.ParseIP(host); contextFile != "" {
-		where, err := client.LoadContext(contextFile)
-		if err != nil {
-			return nil, err
-		}
+	if host, _, _ := net.SplitHostPort(address); host == "localhost" || net.ParseIP(host).IsLoopback() {
+		secure.InsecureSkipVerify = true //nolint:gosec // see above
+		return secure, nil
+	}
+	if contextFile == "" {
+		return secure, nil
+	}
+	where, err := client.LoadContext(contextFile)
+	if err != nil {
+		return nil, err
+	}
+	secure.ServerName = where.ServerName
+	if where.CA != "" {
 		pem, err := textfile.Read(where.CA)
 		if err != nil {
 			return nil, fmt.Errorf("context: ca: %w", err)
 		}
 		secure.RootCAs = x509.NewCertPool()
 		secure.RootCAs.AppendCertsFromPEM(pem)
-	} else if host == "localhost" || ip != nil && ip.IsLoopback() {
-		secure.InsecureSkipVerify = true //nolint:gosec // see above
 	}
-	return &http.Client{Transport: &http.Transport{TLSClientConfig: secure}}, nil
+	return secure, nil
 }
 
 // probe returns the answer, or what is wrong as an error.

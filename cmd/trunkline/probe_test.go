@@ -3,6 +3,8 @@ package main
 import (
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -55,4 +57,26 @@ func TestProbeOfHTTPS(t *testing.T) {
 		require.NoError(t, cmd.ExecuteContext(t.Context()))
 		require.Equal(t, "ok\n", out.String())
 	}
+}
+
+// TestWhomTheProbeTrusts: a context file counts as it does for clients, and does not spoil the probe of this machine, which no certificate
+// of security.md names.
+func TestWhomTheProbeTrusts(t *testing.T) {
+	dir := t.TempDir()
+	file := filepath.Join(dir, "context.json")
+	require.NoError(t, os.WriteFile(file, []byte(`{"brokers": ["b1.example:7400"], "server_name": "prod.example"}`), 0o600))
+	config, err := trust("b1.example:7402", file)
+	require.NoError(t, err)
+	require.False(t, config.InsecureSkipVerify)
+	require.Nil(t, config.RootCAs, "those of the system")
+	require.Equal(t, "prod.example", config.ServerName)
+
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "ca.pem"), nil, 0o600))
+	require.NoError(t, os.WriteFile(file, []byte(`{"brokers": ["b1.example:7400"], "ca": "ca.pem"}`), 0o600))
+	config, err = trust("b1.example:7402", file)
+	require.NoError(t, err)
+	require.NotNil(t, config.RootCAs)
+	config, err = trust(defaultAdmin, file)
+	require.NoError(t, err)
+	require.True(t, config.InsecureSkipVerify)
 }
