@@ -215,7 +215,7 @@ func accessClients(contextFile *string) *cobra.Command {
 					err = errors.Join(err, fmt.Errorf("broker %d did not list its clients: %w", b.Broker, b.Err))
 				}
 				for _, c := range b.Clients {
-					if c.Identity == "" || !unknown {
+					if !unknown || c.Identity == "" || c.Identity == protocol.Anonymous {
 						rows = append(rows, clientRow{uint64(b.Broker), c.Name, c.Identity, c.Credential, c.Address, c.Connected.Milliseconds(), c.Producing, c.Consuming})
 					}
 				}
@@ -223,7 +223,7 @@ func accessClients(contextFile *string) *cobra.Command {
 			return errors.Join(list(cmd, "CLIENT\tIDENTITY\tCREDENTIAL\tADDRESS\tBROKER\tSINCE\tPUBLISHES\tCONSUMES", rows, clientRow.line), err)
 		}),
 	}
-	cmd.Flags().BoolVar(&unknown, "unknown", false, "only clients without a credential that the cluster knows")
+	cmd.Flags().BoolVar(&unknown, "unknown", false, "only clients without a credential that the cluster knows, also those let in as anonymous")
 	return withJSON(cmd)
 }
 
