@@ -7,23 +7,26 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/payload"
+	"github.com/trunkline/trunkline/bench/pause"
+	"github.com/trunkline/trunkline/bench/results"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/vitals"
 	"github.com/trunkline/trunkline/client"
 )
 
 const (
-	day           = 24 * time.Hour
-	dayParts      = 8
-	dayRecord     = 100              // bytes
-	looks         = 30               // at the metrics, in each part
-	compactAfter  = 10 * time.Minute // the default of raft.compact_after, which is squeezed like the day
-	journalBytes  = "trunkline_journal_live_bytes"
-	residentBytes = "process_resident_memory_bytes"
+	day             = 24 * time.Hour
+	dayParts        = 8
+	morningPart     = 2                // what the last part is compared with: in the first the caches fill, and no Raft log is compacted yet
+	dayRecord       = 100              // bytes
+	looks           = 30               // at the metrics, in each part
+	compactAfter    = 10 * time.Minute // the default of raft.compact_after, which is squeezed like the day
+	checkpointEvery = 3 * time.Minute  // Dragonboat syncs a state machine at least that often, which cannot be squeezed
+	journalBytes    = "trunkline_journal_live_bytes"
+	residentBytes   = "process_resident_memory_bytes"
 )
 
 // DayOptions say what RunDay does. Zero fields take the defaults of WithDefaults.
@@ -68,19 +71,25 @@ type Hours struct {
 	BeatMax    float64 `json:"beat_max_ms"`
 }
 
+// Start is how long brokers took from their start until all partitions served.
+type Start struct {
+	Stopped float64 `json:"after_sigterm_seconds"` // with nothing to replay
+	Killed  float64 `json:"after_sigkill_seconds"` // with as much to replay as a real day leaves at most
+}
+
 // Day is what RunDay measured.
 type Day struct {
 	Partitions int                `json:"partitions"`
 	Records    int                `json:"records"` // of all partitions, each a Raft entry of its own
 	Hours      []Hours            `json:"hours"`
-	Starts     []float64          `json:"start_seconds"` // after SIGKILL until all partitions serve: after the first part, and after the last
-	Growth     map[string]float64 `json:"growth"`        // the evening divided by the morning
+	Starts     []Start            `json:"starts"` // in the morning and in the evening
+	Growth     map[string]float64 `json:"growth"` // the evening divided by the morning
 	Missed     []string           `json:"missed"`
 	Seconds    float64            `json:"seconds"`
 }
 
 // RunDay publishes a day's quiet traffic, record by record, and looks whether memory, Raft logs, commits and the time that a start takes
-// stay level. The brokers run from the end of the first part to the end of the day, so that a leak has time to show. An error means that
+// stay level. The brokers run from the end of the morning to the end of the day, so that a leak has time to show. An error means that
 // it could not be carried out, or that a record was lost.
 func RunDay(ctx context.Context, opts DayOptions) (d *Day, err error) {
 	opts = opts.WithDefaults()
@@ -105,12 +114,12 @@ func RunDay(ctx context.Context, opts DayOptions) (d *Day, err error) {
 		if err := r.passHours(ctx, opts, d); err != nil {
 			return nil, err
 		}
-		if part == 1 || part == dayParts {
-			_, took, err := r.restartAll(ctx)
+		if part == morningPart || part == dayParts {
+			took, err := r.timeStarts(ctx, opts)
 			if err != nil {
 				return nil, err
 			}
-			d.Starts = append(d.Starts, took.Seconds())
+			d.Starts = append(d.Starts, took)
 		}
 	}
 	if err := r.numbers.Read(ctx, r.Client); err != nil {
@@ -122,15 +131,32 @@ func RunDay(ctx context.Context, opts DayOptions) (d *Day, err error) {
 	return d, nil
 }
 
-// growth compares the last part of the day with the second: in the first the caches fill.
+// growth compares the evening with the morning.
 func (d *Day) growth() map[string]float64 {
-	morning, evening := d.Hours[1], d.Hours[len(d.Hours)-1]
+	morning, evening := d.Hours[morningPart-1], d.Hours[len(d.Hours)-1]
 	return map[string]float64{
-		"rss_mib":       evening.RSSMiB / morning.RSSMiB,
-		"journal_mib":   evening.JournalMiB / morning.JournalMiB,
-		"beat_p99_ms":   evening.BeatP99 / morning.BeatP99,
-		"start_seconds": d.Starts[1] / d.Starts[0],
+		"rss_mib":             evening.RSSMiB / morning.RSSMiB,
+		"journal_mib":         evening.JournalMiB / morning.JournalMiB,
+		"beat_p99_ms":         evening.BeatP99 / morning.BeatP99,
+		"start_after_sigterm": d.Starts[1].Stopped / d.Starts[0].Stopped,
+		"start_after_sigkill": d.Starts[1].Killed / d.Starts[0].Killed,
 	}
+}
+
+// timeStarts restarts the brokers twice. A start replays what came after the last checkpoint, and when that was is chance. So the first
+// restart is an orderly one, which writes checkpoints, and SIGKILL follows the same traffic at any time of the day.
+func (r *run) timeStarts(ctx context.Context, opts DayOptions) (Start, error) {
+	_, stopped, err := r.restartAll(ctx, "stopped", r.Cluster.Stop)
+	if err != nil {
+		return Start{}, err
+	}
+	for range checkpointEvery / opts.Every {
+		if err := r.numbers.Extend(ctx, r.Client); err != nil {
+			return Start{}, err
+		}
+	}
+	_, killed, err := r.restartAll(ctx, "killed", r.Cluster.Kill)
+	return Start{Stopped: stopped.Seconds(), Killed: killed.Seconds()}, err
 }
 
 // passHours publishes the next part of the day.
@@ -140,7 +166,8 @@ func (r *run) passHours(ctx context.Context, opts DayOptions, d *Day) (err error
 		return err
 	}
 	defer func() { err = errors.Join(err, p.Close(ctx)) }()
-	var beats, rss, journal []float64
+	var beats []time.Duration
+	var rss, journal []float64
 	began, count := time.Now(), int(day/dayParts/opts.Every)
 	for n := range count {
 		if err := testbed.Sleep(ctx, time.Until(began.Add(opts.squeeze(time.Duration(n)*opts.Every)))); err != nil {
@@ -150,7 +177,7 @@ func (r *run) passHours(ctx context.Context, opts DayOptions, d *Day) (err error
 		if err != nil {
 			return err
 		}
-		beats = append(beats, took.Seconds()*1000)
+		beats = append(beats, took)
 		if n%(count/looks+1) == 0 {
 			m, err := vitals.Metrics(ctx, r.Cluster.Brokers()[0], residentBytes, journalBytes)
 			if err != nil {
@@ -159,9 +186,10 @@ func (r *run) passHours(ctx context.Context, opts DayOptions, d *Day) (err error
 			rss, journal = append(rss, m[residentBytes]/(1<<20)), append(journal, m[journalBytes]/(1<<20))
 		}
 	}
+	beat := pause.Of(beats)
 	h := Hours{
-		Until: (len(d.Hours) + 1) * 24 / dayParts, RSSMiB: quantile(rss, 0.5), JournalMiB: quantile(journal, 0.5),
-		BeatP50: quantile(beats, 0.5), BeatP99: quantile(beats, 0.99), BeatMax: quantile(beats, 1),
+		Until: (len(d.Hours) + 1) * 24 / dayParts, RSSMiB: results.Median(rss), JournalMiB: results.Median(journal),
+		BeatP50: beat.P50, BeatP99: beat.P99, BeatMax: beat.Max,
 	}
 	d.Hours = append(d.Hours, h)
 	r.Say("until hour %2d: %.0f MiB of memory, %.0f MiB of Raft logs; a beat takes %.0f ms (p50), %.0f (p99), %.0f (max)",
@@ -187,8 +215,4 @@ func (r *run) beat(ctx context.Context, p *client.Producer) (time.Duration, erro
 	}
 	t.Records++
 	return time.Since(began), nil
-}
-
-func quantile(values []float64, q float64) float64 {
-	return slices.Sorted(slices.Values(values))[int(q*float64(len(values)-1))]
 }

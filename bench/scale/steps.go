@@ -80,14 +80,14 @@ func (r *run) idle(ctx context.Context, res *Result) error {
 	return nil
 }
 
-// restartAll kills all brokers at once and starts them again. It returns when they were ready, and when every partition had acknowledged
-// a record.
-func (r *run) restartAll(ctx context.Context) (ready, serving time.Duration, err error) {
+// restartAll ends all brokers, by Kill or Stop of the cluster, and starts them again. It returns when they were ready, and when every
+// partition had acknowledged a record.
+func (r *run) restartAll(ctx context.Context, how string, end func(context.Context, int) error) (ready, serving time.Duration, err error) {
 	ctx, cancel := context.WithTimeout(ctx, restartLimit)
 	defer cancel()
 	brokers := r.Cluster.Brokers()
 	for _, b := range brokers {
-		if err := r.Cluster.Kill(ctx, b.ID); err != nil {
+		if err := end(ctx, b.ID); err != nil {
 			return 0, 0, err
 		}
 	}
@@ -107,13 +107,13 @@ func (r *run) restartAll(ctx context.Context) (ready, serving time.Duration, err
 		return 0, 0, fmt.Errorf("publish after the restart: %w", err)
 	}
 	serving = time.Since(began)
-	r.Say("all brokers killed and started: ready after %.2fs, all partitions serve after %.2fs", ready.Seconds(), serving.Seconds())
+	r.Say("all brokers %s and started: ready after %.2fs, all partitions serve after %.2fs", how, ready.Seconds(), serving.Seconds())
 	return ready, serving, nil
 }
 
 // restart measures restartAll.
 func (r *run) restart(ctx context.Context, res *Result) error {
-	ready, took, err := r.restartAll(ctx)
+	ready, took, err := r.restartAll(ctx, "killed", r.Cluster.Kill)
 	if err != nil {
 		return err
 	}
