@@ -5,7 +5,6 @@ package blackbox
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -14,13 +13,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/bench/testbed"
+	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/internal/ports"
 )
 
-const (
-	procedurePartitions = 3
-	adminPort           = "TestConsole of cmd/trunklined has such an admin port"
-)
+const procedurePartitions = 3
 
 // site is a cluster that is operated by the manual, and the clients that publish and consume all the time.
 type site struct {
@@ -30,43 +28,46 @@ type site struct {
 	read *follower
 }
 
-// TestProcedures does what the pages for operators say, each from the top to the bottom, to a cluster that begins with the release before.
-// Records flow all the time; none is lost, repeated or out of order. Between the steps it makes mistakes, which are refused with a way on.
+// TestProcedures does what the pages for operators say. Records flow all the time; none is lost, repeated or out of order. Between the steps
+// it makes mistakes, which are refused with a way on. In the end every block of the manual was run, or is in notRun.
 func TestProcedures(t *testing.T) {
-	s := newSite(t)
+	procedures := []struct {
+		name string
+		run  func(*testing.T, ledger)
+	}{{"upgraded", operateUpgraded}, {"salvaged", salvageWithin}, {"founded", operateFounded}, {"local", operateLocal}}
+	done, passed := ledger{}, 0
+	for _, p := range procedures {
+		t.Run(p.name, func(t *testing.T) {
+			p.run(t, done)
+			passed++
+		})
+	}
+	if passed == len(procedures) { // not after a failure, or with -run
+		done.requireAll(t)
+	}
+}
+
+// operateUpgraded goes through the pages, each from the top to the bottom, with a cluster that begins with the release before.
+func operateUpgraded(t *testing.T, done ledger) {
+	s := newSite(t, done)
 	s.install(t)
 	s.upgrade(t)
 	s.exchangeCertificates(t)
 	s.monitor(t)
 	s.operateBrokers(t)
 	recovery := s.backUp(t)
-
-	h := s.sent.finish(t)
-	s.requireKept(t, "calls", h)
-	s.read.requireAll(t, len(h[0]))
+	s.requireFlowed(t, "calls")
 	s.salvage(t, recovery)
 }
 
 // newSite makes the certificates as security.md says, and starts three brokers of the release before with them.
-func newSite(t *testing.T) *site {
+func newSite(t *testing.T, done ledger) *site {
 	t.Helper()
 	before, _ := previous(t)
-	dir := t.TempDir()
-	o := &operator{dir: dir, tools: filepath.Join(dir, "tools")}
-	require.NoError(t, os.Symlink(before, filepath.Join(dir, "installed")))
-	require.NoError(t, os.Mkdir(o.tools, 0o700))
-	for _, program := range []string{"trunkline", "trunklined"} {
-		require.NoError(t, os.Symlink(filepath.Join(dir, "installed", program), filepath.Join(o.tools, program)))
-	}
-	for _, program := range []string{"sh", "ln", "openssl"} {
-		path, err := exec.LookPath(program)
-		require.NoError(t, err)
-		require.NoError(t, os.Symlink(path, filepath.Join(o.tools, program)))
-	}
+	o := newOperator(t, done, before)
+	dir := o.dir
 	o.standIns = []string{"for id in 1 2 3;", "for id in 1 2 3 4;", "DNS:b$id.example", "IP:127.0.0.1"}
-	p := o.open(t, "security")
-	p.skip(t, "admin_tls", adminPort)
-	p.through(t, "for id in")
+	o.openFrom(t, "security", "openssl req -x509").through(t, "for id in")
 
 	spec := cluster.Spec{Brokers: 3, Binary: filepath.Join(dir, "installed", "trunklined"), Config: map[string]string{
 		"cluster": "prod", "moves.calm_after": "500ms", "tls.dev_dir": "", "tls.ca": filepath.Join(dir, "ca.pem"),
@@ -76,13 +77,37 @@ func newSite(t *testing.T) *site {
 			"TRUNKLINE_TLS_CERT=" + filepath.Join(dir, fmt.Sprintf("b%d.pem", id)), "TRUNKLINE_TLS_KEY=" + filepath.Join(dir, fmt.Sprintf("b%d-key.pem", id)),
 		}})
 	}
-	s := &site{operator: o, mix: &mix{env: upAs(t, spec), before: before, now: binaries}}
+	s := o.flow(t, upAs(t, spec), "calls")
 	o.context = s.Context()
 	o.standIns = append(o.standIns, s.places(t)...)
-	s.createTopic(t, "calls", procedurePartitions, 3)
-	s.sent = s.startStream(t, "calls", procedurePartitions, 2*time.Millisecond)
-	s.read = s.follow(t, "calls")
 	return s
+}
+
+// flow creates a topic, which the client of e publishes to and consumes from now on.
+func (o *operator) flow(t *testing.T, e *env, topic string) *site {
+	t.Helper()
+	s := &site{operator: o, mix: &mix{env: e}}
+	s.createTopic(t, topic, procedurePartitions, 3)
+	s.sent = s.startStream(t, topic, procedurePartitions, 2*time.Millisecond)
+	s.read = s.follow(t, topic)
+	return s
+}
+
+// requireFlowed ends the publishing, and requires that each replica has every record once and in order, and that the consumer got all.
+func (s *site) requireFlowed(t *testing.T, topic string) {
+	t.Helper()
+	h := s.sent.finish(t)
+	eventually(t, time.Minute, func() error {
+		_, err := testbed.Ends(deadline(t, soon), s.client, topic)
+		return err
+	})
+	d, err := s.client.Admin().DescribeTopic(deadline(t, soon), topic)
+	require.NoError(t, err)
+	for _, id := range d.Partitions[0].Replicas { // three brokers have all partitions
+		r := verify.Replicas(h, []string{fmt.Sprint("broker ", id)}, []verify.Replica{s.readReplica(t, topic, int(id))})
+		require.True(t, r.OK() && r.Acked > 0, "%+v", r)
+	}
+	s.read.requireAll(t, len(h[0]))
 }
 
 // places are the stand-ins for addresses, paths and what acts on other machines.
@@ -111,15 +136,8 @@ func (s *site) settled(t *testing.T) {
 }
 
 func (s *site) install(t *testing.T) {
-	const packaged = "make deploy-packages does it on machines with systemd"
 	p := s.open(t, "install")
-	p.skip(t, "apt-get install", packaged)
-	p.skip(t, "systemctl enable", packaged)
-	p.skip(t, "cluster health", packaged)
 	p.through(t, "cluster health")
-	for _, command := range []string{"make image", "up --wait", "cp b1:", "echo", "cluster health"} {
-		p.skip(t, command, "needs Docker")
-	}
 	p.skip(t, "decommission N", "brokers.md")
 	p.end(t)
 }
@@ -143,7 +161,7 @@ func (s *site) upgrade(t *testing.T) {
 // all others, and a new client comes.
 func (s *site) exchangeCertificates(t *testing.T) {
 	p := s.open(t, "security")
-	p.skip(t, "admin_tls", adminPort)
+	p.skipBlock(t, "admin_tls")
 	next := *s.operator
 	next.dir = t.TempDir()
 	p.operator = &next
@@ -189,17 +207,15 @@ func (s *site) exchangeCertificates(t *testing.T) {
 func (s *site) controlAccess(t *testing.T, p *page, certificates string) {
 	p.through(t, "publish invoices")
 	p.refused(t, "access explain", "no: ")
-	on := p.take(t, "access on").text
-	s.wrong(t, on, "--yes")
-	s.must(t, on+" --yes")
-	p.through(t, "clients --unknown")
+	p.confirmed(t, "access on")
+	p.skipBlock(t, "create anonymous")
 	s.must(t, "trunkline access create acme.admin; trunkline access create night-shift; trunkline topic create invoices")
 	p.through(t, "access add-claim")
 
 	b := s.Brokers()
 	context := strings.NewReplacer("b1.example:7400", b[0].Listen, "b2.example:7400", b[1].Listen, `"token"`, `"billing.token"`,
 		`"client`, `"`+filepath.Join(certificates, "billing")).Replace(p.take(t, `"token_file"`).text)
-	require.NoError(t, os.WriteFile(filepath.Join(s.dir, "billing.json"), []byte(context), 0o600))
+	s.write(t, "billing.json", context)
 	s.must(t, "echo one | trunkline --context billing.json pub invoices")
 	s.wrong(t, "echo one | trunkline --context billing.json pub calls", "may not publish calls")
 	s.sent.progress(t, 50)
@@ -211,20 +227,16 @@ func (s *site) monitor(t *testing.T) {
 	p := s.open(t, "monitoring")
 	p.through(t, "broker probe")
 	p.refused(t, "alarms list", "alarms are off: set alarms.topic")
-	for _, step := range []string{"alarms ack", "alarms shelve", "alarms history", `"firing"`} {
-		p.skip(t, step, "TestADeadBrokerIsOneAlarm and TestWebhook raise some")
+	for _, block := range []string{"alarms ack", `"firing"`, "scrape_configs", "scheme: https"} {
+		p.skipBlock(t, block)
 	}
-	p.skip(t, "scrape_configs", "it is for Prometheus")
 	require.Contains(t, p.through(t, "cluster quarters"), "PUBLISHED")
-	p.skip(t, "tracing.New", "the tests of client/tracing do it")
 	p.through(t, "cluster health")
 	p.end(t)
 }
 
 func (s *site) operateBrokers(t *testing.T) {
-	p := s.open(t, "brokers")
-	p.skip(t, "local up", "this cluster runs")
-	p.skip(t, "local join", "a convenience of local clusters")
+	p := s.openFrom(t, "brokers", "broker list") // operateLocal does what stands before
 	p.through(t, "cluster plan")
 	p.through(t, "cluster roll --dry-run")
 	require.Contains(t, p.through(t, "cluster roll"), "all brokers are restarted")
@@ -277,16 +289,6 @@ func (s *site) startJoining(t *testing.T, config string) {
 	config = strings.NewReplacer("b1.example:7401", b[0].Raft, "b2.example:7401", b[1].Raft, "b4.example:7400", at[0].String(), "b4.example:7401", at[1].String(),
 		"b4.example:7402", at[2].String(), "/var/lib/trunkline", filepath.Join(s.dir, "data4"), "broker.pem", "b4.pem", "broker-key.pem", "b4-key.pem").Replace(config)
 	require.NotContains(t, config, "example")
-	file := filepath.Join(s.dir, "b4.yaml")
-	require.NoError(t, os.WriteFile(file, []byte(config), 0o600))
-	cmd := exec.CommandContext(t.Context(), filepath.Join(s.dir, "installed", "trunklined"), "--config", file)
-	log := new(strings.Builder)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = s.dir, log, log
-	require.NoError(t, cmd.Start())
-	t.Cleanup(func() {
-		_ = cmd.Wait() // killed with the context of the test
-		if t.Failed() {
-			t.Logf("broker 4:\n%s", log)
-		}
-	})
+	s.write(t, "b4.yaml", config)
+	s.begin(t, "trunklined --config b4.yaml")
 }

@@ -31,8 +31,9 @@ func (s *site) backUp(t *testing.T) *page {
 	p.through(t, "topic import")
 	requireBeginnings(t, recordsOf(t, s.env, "calls"), recordsOf(t, spare, "calls"), acked)
 	requireSubscription(t, spare)
-	p.skip(t, "pipefail", "needs bash")
-	p.skip(t, "| jq", "the tests of cmd/trunkline copy a topic by such a pipe")
+	p.must(t, "trunkline topic create copy; echo '+41-44 ring' | trunkline pub calls --key-field 1")
+	p.must(t, p.take(t, "pipefail").text+"\n"+p.take(t, "| jq").text)
+	require.Equal(t, "+41-44 ring\n", p.must(t, "trunkline read copy --stop-at-end"))
 	o.context = s.Context()
 	return p
 }
@@ -58,9 +59,9 @@ func (s *site) salvage(t *testing.T, p *page) {
 	requireSubscription(t, fresh)
 }
 
-// TestProceduresWithinTheCluster goes the other way of backup.md: two of five brokers are lost, and with them the majority of a partition, but
+// salvageWithin goes the other way of backup.md: two of five brokers are lost, and with them the majority of a partition, but
 // the metadata has a leader. Records flow all the time on a topic with five replicas.
-func TestProceduresWithinTheCluster(t *testing.T) {
+func salvageWithin(t *testing.T, done ledger) {
 	m := &mix{env: up(t, 5, map[string]string{"moves.calm_after": "500ms", "moves.repair_after": "2s"})}
 	m.createTopic(t, "calls", procedurePartitions, 3)
 	m.createTopic(t, "sturdy", 1, 5)
@@ -73,7 +74,8 @@ func TestProceduresWithinTheCluster(t *testing.T) {
 	})
 	want := recordsOf(t, m.env, "calls")
 
-	o := &operator{dir: t.TempDir(), tools: binaries, context: m.Context(), standIns: []string{"NAME", "calls", "DIR", "salvaged", "FILE", "last"}}
+	o := newOperator(t, done, binaries)
+	o.context, o.standIns = m.Context(), []string{"NAME", "calls", "DIR", "salvaged", "FILE", "last"}
 	p := o.openFrom(t, "backup", "cluster backup --out FILE")
 	p.through(t, "cluster backup")
 	d, err := m.client.Admin().DescribeTopic(deadline(t, soon), "calls")

@@ -1,0 +1,58 @@
+//go:build mix
+
+package blackbox
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// exception names a block of a page by a text that it holds; "" names all of them.
+type exception struct{ page, holds, why string }
+
+// notRun are the blocks of the manual that TestProcedures does not run.
+var notRun = []exception{
+	{"README", "make build", "CI does it"},
+	{"README", "make test", "CI does it"},
+	{"install", "apt-get install", "make deploy-packages does it, on machines with systemd"},
+	{"install", "systemctl enable --now", "the same"},
+	{"install", "docker compose", "needs a Docker engine; deploy/packages checks the files only"},
+	{"architecture", "", "drawings"},
+	{"benchmarks", "", "measurements, which need an idle machine"},
+}
+
+func (e exception) covers(s step) bool {
+	return s.page == e.page && s.block != "" && strings.Contains(s.block, e.holds)
+}
+
+func excepted(s step) bool {
+	return slices.ContainsFunc(notRun, func(e exception) bool { return e.covers(s) })
+}
+
+// ledger has the steps that were carried out.
+type ledger map[step]bool
+
+// requireAll requires that every step in a block of the manual was carried out or is in notRun, and that notRun names nothing else.
+func (l ledger) requireAll(t *testing.T) {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(root(t), "docs", "*.md"))
+	require.NoError(t, err)
+	steps := stepsOf(t, "README")
+	for _, file := range files {
+		steps = append(steps, stepsOf(t, strings.TrimSuffix(filepath.Base(file), ".md"))...)
+	}
+	for _, s := range steps {
+		if s.block != "" && !l[s] && !excepted(s) {
+			t.Errorf("%s.md: nobody runs this; add it to a procedure, or with a reason to notRun:\n%s", s.page, s.text)
+		}
+	}
+	for _, e := range notRun {
+		if !slices.ContainsFunc(steps, e.covers) {
+			t.Errorf("%s.md has no block with %q any more: remove it from notRun (%s)", e.page, e.holds, e.why)
+		}
+	}
+}
