@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"container/heap"
 	"context"
 	"sync"
 	"time"
@@ -10,50 +9,20 @@ import (
 // delayed is a datagram that is not due yet.
 type delayed struct {
 	due  time.Time
-	seq  uint64 // of those due at the same time the first comes first
 	data []byte
 	of   *client
 	way  Direction
-	// loose: it keeps no place between the others. A copy is so too: it has the time of the first and a later number.
-	loose bool
 }
 
-// done takes note that it was sent or dropped.
-func (d *delayed) done() {
-	if !d.loose {
-		d.of.lanes[d.way].gone()
-	}
-}
-
-// dueHeap is ordered by due, then seq.
-type dueHeap []delayed
-
-func (h dueHeap) Len() int { return len(h) }
-func (h dueHeap) Less(i, j int) bool {
-	if h[i].due.Equal(h[j].due) {
-		return h[i].seq < h[j].seq
-	}
-	return h[i].due.Before(h[j].due)
-}
-func (h dueHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
-func (h *dueHeap) Push(x any)   { *h = append(*h, x.(delayed)) }
-func (h *dueHeap) Pop() any {
-	last := len(*h) - 1
-	d := (*h)[last]
-	(*h)[last] = delayed{}
-	*h = (*h)[:last]
-	return d
-}
-
-// delayQueue holds datagrams until they are due. Any goroutine puts, the one that runs it sends.
+// delayQueue holds datagrams until they are due. All wait equally long, so they leave in the order in which they came.
+// Any goroutine puts, the one that runs it sends.
 type delayQueue struct {
 	limit int           // bytes
-	wake  chan struct{} // something is due earlier than known
+	wake  chan struct{} // the queue is not empty any more
 
 	mu    sync.Mutex
-	heap  dueHeap // guarded by mu like all below
+	held  []delayed // guarded by mu like all below
 	bytes int
-	seq   uint64
 }
 
 func newDelayQueue(limit int) *delayQueue {
@@ -67,11 +36,9 @@ func (q *delayQueue) put(d delayed) bool {
 	if q.bytes+len(d.data) > q.limit {
 		return false
 	}
-	q.seq++
-	d.seq = q.seq
 	q.bytes += len(d.data)
-	heap.Push(&q.heap, d)
-	if q.heap[0].seq == d.seq {
+	q.held = append(q.held, d)
+	if len(q.held) == 1 {
 		select {
 		case q.wake <- struct{}{}:
 		default:
@@ -84,13 +51,13 @@ func (q *delayQueue) put(d delayed) bool {
 func (q *delayQueue) take(now time.Time) (d delayed, wait time.Duration, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.heap) == 0 {
+	if len(q.held) == 0 {
 		return delayed{}, time.Hour, false
 	}
-	if wait := q.heap[0].due.Sub(now); wait > 0 {
+	if wait := q.held[0].due.Sub(now); wait > 0 {
 		return delayed{}, wait, false
 	}
-	d = heap.Pop(&q.heap).(delayed)
+	d, q.held = q.held[0], q.held[1:]
 	q.bytes -= len(d.data)
 	return d, 0, true
 }

@@ -8,11 +8,11 @@
 //
 //	clients --front socket--> fate --> [delayed] --back socket of the client--> target, and back the same way
 //
-// Each datagram is lost, damaged, doubled, delayed or overtaken by those behind it as a seeded source decides: the fate of the
+// Each datagram is lost, damaged, doubled or overtaken by those behind it as a seeded source decides: the fate of the
 // n-th datagram of the k-th client in one direction follows from the seed, k, n and the settings at that time, and from nothing else.
 // Each client address has a socket towards the target, as behind a NAT. Rebind gives every client another port, or another
 // address, in the middle of its connection; what the target still sends to the old one is lost, as it is behind a NAT.
-// Without Reorder the order stays, also with jitter.
+// Without Reorder the order stays.
 //
 // # TCP
 //

@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // TCPConfig describes a TCP. Listen and Target are required.
@@ -185,10 +187,7 @@ func (t *TCP) accept(listener net.Listener) {
 			return
 		}
 		if err != nil { // out of descriptors: others may be freed
-			select {
-			case <-t.ctx.Done():
-			case <-time.After(lookAgain):
-			}
+			wait.For(t.ctx, lookAgain)
 			continue
 		}
 		l := &link{t: t, client: conn.(*net.TCPConn), gone: make(chan struct{})}

@@ -88,7 +88,7 @@ func NewUDP(cfg UDPConfig) (*UDP, error) {
 		clients: map[netip.AddrPort]*client{}, host: listen.IP.String(), own: newCounts("clients", "evicted", "rebound", "refused"),
 	}
 	for d := range u.ways {
-		u.ways[d] = newCounts("forwarded", "lost", "blackholed", "duplicated", "reordered", "corrupted", "delayed", "overflowed", "unsent")
+		u.ways[d] = newCounts("forwarded", "lost", "blackholed", "duplicated", "reordered", "corrupted", "overflowed", "unsent")
 	}
 	u.settings.Store(&UDPSettings{})
 	ctx, end := context.WithCancel(context.Background())
@@ -248,7 +248,7 @@ func (s *UDPSettings) road(d Direction) *Road {
 
 // decide appends what goes on now to out, which uses datagram's memory, and queues what goes later.
 func (u *UDP) decide(c *client, d Direction, r *Road, now time.Time, datagram []byte, out []ipv4.Message) []ipv4.Message {
-	f := c.lanes[d].next(r, now)
+	f := c.lanes[d].next(r)
 	switch {
 	case r.Blackhole:
 		u.ways[d].add("blackholed", 1)
@@ -266,21 +266,16 @@ func (u *UDP) decide(c *client, d Direction, r *Road, now time.Time, datagram []
 		copies = 2
 		u.ways[d].add("duplicated", 1)
 	}
-	switch {
-	case f.late:
+	if f.late {
 		u.ways[d].add("reordered", 1)
-	case f.wait:
-		u.ways[d].add("delayed", 1)
 	}
-	for i := range copies {
-		if !f.wait {
+	for range copies {
+		if !f.late {
 			out = append(out, u.message(c, d, datagram))
 			continue
 		}
-		one := delayed{due: f.due, data: bytes.Clone(datagram), of: c, way: d, loose: f.late || i > 0}
-		if !u.queue.put(one) {
+		if !u.queue.put(delayed{due: now.Add(Behind), data: bytes.Clone(datagram), of: c, way: d}) {
 			u.ways[d].add("overflowed", 1)
-			one.done()
 		}
 	}
 	return out
@@ -290,7 +285,6 @@ func (u *UDP) decide(c *client, d Direction, r *Road, now time.Time, datagram []
 func (u *UDP) release(one delayed) {
 	out := [1]ipv4.Message{u.message(one.of, one.way, one.data)}
 	u.flush(one.of, one.way, out[:])
-	one.done()
 }
 
 // message wraps a datagram. A socket towards the target is connected and takes no address.

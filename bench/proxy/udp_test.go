@@ -148,48 +148,20 @@ func TestUDPCorrupts(t *testing.T) {
 	require.Equal(t, counts["to_client_corrupted"], damaged)
 }
 
-func TestUDPDelaysInOrder(t *testing.T) {
-	target, _ := echoUDP(t)
-	u := newUDP(t, UDPConfig{Target: target})
-	u.Set(UDPSettings{ToTarget: Road{Delay: 60 * time.Millisecond, Jitter: 30 * time.Millisecond}})
-	c := dialUDP(t, u.Addr())
-	began := time.Now()
-	for i := range 200 {
-		_, err := c.Write(numbered(i))
-		require.NoError(t, err)
-	}
-	buf := make([]byte, packetBytes)
-	_, err := c.Read(buf)
-	require.NoError(t, err)
-	require.GreaterOrEqual(t, time.Since(began), 30*time.Millisecond)
-	require.Zero(t, number(buf))
-	u.Set(UDPSettings{}) // those that come now must not overtake those that wait
-	for i := range 100 {
-		_, err := c.Write(numbered(200 + i))
-		require.NoError(t, err)
-	}
-	got := answers(t, u, c, 300, 1)
-	require.Len(t, got, 299)
-	for i, b := range got {
-		require.Equal(t, i+1, number(b))
-	}
-}
-
-func TestUDPQueueIsBounded(t *testing.T) {
-	target, _ := echoUDP(t)
-	u := newUDP(t, UDPConfig{Target: target, QueueBytes: 1000})
-	u.Set(UDPSettings{ToTarget: Road{Delay: time.Second}}) // longer than it takes to send them
-	c := dialUDP(t, u.Addr())
+func TestDelayQueueIsBoundedAndKeepsTheOrder(t *testing.T) {
+	q, due := newDelayQueue(1000), time.Unix(1, 0)
 	for i := range 50 {
-		_, err := c.Write(numbered(i))
-		require.NoError(t, err)
+		require.Equal(t, i < 10, q.put(delayed{due: due, data: numbered(i)}))
 	}
-	require.Len(t, answers(t, u, c, 50, 0), 10)
-	require.EqualValues(t, 40, u.Counts()["to_target_overflowed"])
-	u.Set(UDPSettings{})
-	_, err := c.Write(numbered(1))
-	require.NoError(t, err)
-	require.Equal(t, 1, number(answer(t, c)), "what was dropped does not block the others")
+	_, wait, ok := q.take(due.Add(-Behind))
+	require.False(t, ok)
+	require.Equal(t, Behind, wait)
+	for i := range 10 {
+		d, _, ok := q.take(due)
+		require.True(t, ok)
+		require.Equal(t, i, number(d.data))
+	}
+	require.True(t, q.put(delayed{due: due, data: numbered(1)}), "what has left makes room")
 }
 
 func TestUDPBlackholesOneDirection(t *testing.T) {
@@ -240,11 +212,11 @@ func TestUDPForgetsTheIdlestClient(t *testing.T) {
 }
 
 func TestFateFollowsFromTheSeed(t *testing.T) {
-	road := Road{Loss: 0.1, Duplicate: 0.1, Reorder: 0.1, Corrupt: 0.1, Delay: time.Second, Jitter: time.Second}
+	road := Road{Loss: 0.1, Duplicate: 0.1, Reorder: 0.1, Corrupt: 0.1}
 	fates := func(seed, client uint64) (all []fate) {
-		l, now := newLane(seed, client, ToClient), time.Unix(0, 0)
+		l := newLane(seed, client, ToClient)
 		for range 100 {
-			all = append(all, l.next(&road, now))
+			all = append(all, l.next(&road))
 		}
 		return all
 	}
