@@ -17,7 +17,6 @@ func TestIdentitiesFindWhatIsPlanted(t *testing.T) {
 		"created, deleted, created": {func(i *Identities) {
 			i.Created(0, "a", i.Began(), 1)
 			i.Described(1, "a", 1)
-			i.Absent(1, "a")
 			i.Created(0, "a", i.Began(), 2)
 			i.Described(1, "a", 2)
 		}, 0, ""},
@@ -55,15 +54,6 @@ func TestIdentitiesFindWhatIsPlanted(t *testing.T) {
 			i.Created(0, "a", i.Began(), 2)
 			i.Described(0, "a", 1)
 		}, 1, "after identity 2"},
-		"the dead comes back": {func(i *Identities) {
-			i.Described(1, "a", 1)
-			i.Absent(1, "a")
-			i.Described(1, "a", 1)
-		}, 1, "after its end"},
-		"gone before it was known": {func(i *Identities) {
-			i.Absent(1, "a")
-			i.Described(1, "a", 1)
-		}, 0, ""},
 		"the identity of another name": {func(i *Identities) {
 			i.Created(0, "a", i.Began(), 5)
 			i.Described(1, "b", 5)

@@ -16,7 +16,7 @@ import (
 // which the system must go on during the fault call neither.
 //
 // A request that waited for longer than Bounds.Oldest counts if so much of that time was healthy. One that is never answered is
-// told by Waiting at the end of the run.
+// not seen here: the run fails when its load does not settle.
 //
 // Cost: constant for an answer, apart from the windows that it closes, which are judged once each. Memory: 8 bytes a partition and
 // window that is not judged yet, at most maxWindows of them; 16 bytes for each healthy time. Methods may be called from any
@@ -74,7 +74,7 @@ func (l *Liveness) Harmed(at time.Duration) {
 func (l *Liveness) Answered(partition int32, asked, answered time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.waited(partition, asked, answered, "waited")
+	l.waited(partition, asked, answered)
 	l.count(partition, int64(answered/l.bounds.Window), 1)
 }
 
@@ -104,13 +104,6 @@ func (l *Liveness) count(partition int32, window int64, n int) {
 	l.answers[partition] = counts
 }
 
-// Waiting judges a request that has no answer at the end of the run.
-func (l *Liveness) Waiting(partition int32, asked, end time.Duration) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.waited(partition, asked, end, "is not answered, and has waited")
-}
-
 // End judges all windows that ended before the end of the run. Nothing may be answered after it.
 func (l *Liveness) End(at time.Duration) {
 	l.mu.Lock()
@@ -121,7 +114,7 @@ func (l *Liveness) End(at time.Duration) {
 }
 
 // waited judges a request's time. l.mu is held.
-func (l *Liveness) waited(partition int32, asked, until time.Duration, what string) {
+func (l *Liveness) waited(partition int32, asked, until time.Duration) {
 	l.checked.Add(1)
 	if until-asked <= l.bounds.Oldest {
 		return
@@ -135,7 +128,7 @@ func (l *Liveness) waited(partition int32, asked, until time.Duration, what stri
 			return // and those before it too
 		}
 		if long := min(h.end, until) - max(h.begin, asked); long > l.bounds.Oldest {
-			l.note("partition %d: a request of %v %s until %v, %v of it in healthy times; allowed are %v", partition, asked, what, until, long,
+			l.note("partition %d: a request of %v waited until %v, %v of it in healthy times; allowed are %v", partition, asked, until, long,
 				l.bounds.Oldest)
 			return
 		}

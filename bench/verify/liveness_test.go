@@ -88,12 +88,6 @@ func TestLivenessFindsWhatIsPlanted(t *testing.T) {
 			l.Harmed(12 * second)
 			l.Answered(0, 2*second, 13*second)
 		}, 1, "6s of it"},
-		"a request is never answered": {func(l *Liveness) {
-			l.Healthy(0)
-			answers(l, 0, 0, 20*second)
-			l.Waiting(0, 10*second, 20*second)
-			l.End(20 * second)
-		}, 1, "is not answered, and has waited until 20s"},
 		"a fault that comes before it has settled": {func(l *Liveness) {
 			l.Healthy(0)
 			l.Harmed(second)
