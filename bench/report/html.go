@@ -22,11 +22,7 @@ func HTML(w io.Writer, files []*results.File) error {
 	if err != nil {
 		return fmt.Errorf("report: %w", err)
 	}
-	t, err := drawing.Page(pageText, nil)
-	if err != nil {
-		return fmt.Errorf("report: %w", err)
-	}
-	if err := t.Execute(w, page); err != nil {
+	if err := drawing.Page(w, pageText, nil, page); err != nil {
 		return fmt.Errorf("report: %w", err)
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 	"github.com/trunkline/trunkline/bench/drivers"
 	"github.com/trunkline/trunkline/bench/engine"
 	"github.com/trunkline/trunkline/bench/report"
+	"github.com/trunkline/trunkline/bench/report/drawing"
 	"github.com/trunkline/trunkline/bench/results"
 	"github.com/trunkline/trunkline/bench/rounds"
 	"github.com/trunkline/trunkline/bench/workload"
@@ -204,7 +205,7 @@ func commandLine(cmd *cobra.Command) string {
 // leaveReport writes the page and the plots, those of them that are wanted, and says where they are.
 func leaveReport(w io.Writer, page, plots string, files []*results.File) error {
 	if page != "" {
-		if err := writePage(page, files); err != nil {
+		if err := drawing.Save(page, func(w io.Writer) error { return report.HTML(w, files) }); err != nil {
 			return err
 		}
 		fmt.Fprintf(w, "\nreport:  %s\n", page)
@@ -217,17 +218,6 @@ func leaveReport(w io.Writer, page, plots string, files []*results.File) error {
 		fmt.Fprintf(w, "plots:   %d in %s\n", len(paths), plots)
 	}
 	return err
-}
-
-func writePage(path string, files []*results.File) error {
-	f, err := os.Create(path)
-	if err != nil {
-		return fmt.Errorf("report: %w", err)
-	}
-	if err := errors.Join(report.HTML(f, files), f.Close()); err != nil {
-		return fmt.Errorf("report: %w", err)
-	}
-	return nil
 }
 
 // live shows how it goes, a line a second.

@@ -2,7 +2,6 @@ package report
 
 import (
 	_ "embed"
-	"errors"
 	"fmt"
 	"html/template"
 	"io"
@@ -69,33 +68,22 @@ func Leave(dir string, results []*chaos.Result) (string, error) {
 		r := (*Run)(res)
 		slug := drawing.Slug(r.name())
 		name := fmt.Sprintf("%d-%s-seed-%d.html", i+1, slug[:min(len(slug), maxName)], r.Seed)
-		if err := write(filepath.Join(dir, name), func(w io.Writer) error { return HTML(w, r) }); err != nil {
+		if err := drawing.Save(filepath.Join(dir, name), func(w io.Writer) error { return HTML(w, r) }); err != nil {
 			return "", err
 		}
 		entries = append(entries, Entry{r, name})
 	}
 	index := filepath.Join(dir, "index.html")
-	return index, write(index, func(w io.Writer) error { return Matrix(w, entries) })
-}
-
-func write(path string, content func(io.Writer) error) error {
-	f, err := os.Create(path)
-	if err != nil {
-		return fmt.Errorf("chaos report: %w", err)
-	}
-	return errors.Join(content(f), f.Close())
+	return index, drawing.Save(index, func(w io.Writer) error { return Matrix(w, entries) })
 }
 
 func execute(w io.Writer, text string, data any) error {
-	t, err := drawing.Page(text, template.FuncMap{
+	err := drawing.Page(w, text, template.FuncMap{
 		"count": func(n any) string { return count(number(n)) },
 		"ms":    milliseconds,
 		"mib":   func(bytes int64) string { return fmt.Sprintf("%.0f", float64(bytes)/(1<<20)) },
 		"inc":   func(i int) int { return i + 1 },
-	})
-	if err == nil {
-		err = t.Execute(w, data)
-	}
+	}, data)
 	if err != nil {
 		return fmt.Errorf("chaos report: %w", err)
 	}

@@ -4,7 +4,6 @@ package report
 
 import (
 	_ "embed"
-	"errors"
 	"fmt"
 	"html/template"
 	"io"
@@ -41,13 +40,10 @@ func HTML(w io.Writer, r *fleet.Result) error {
 		}
 		p.Sections = append(p.Sections, section{Table: t, Broken: broken(r, t.Scenario), Figures: figures})
 	}
-	t, err := drawing.Page(pageText, template.FuncMap{"color": func(system string) template.CSS {
+	color := func(system string) template.CSS {
 		return template.CSS(drawing.Hex(look(r, system).Color)) //nolint:gosec // six hexadecimal digits
-	}})
-	if err == nil {
-		err = t.Execute(w, p)
 	}
-	if err != nil {
+	if err := drawing.Page(w, pageText, template.FuncMap{"color": color}, p); err != nil {
 		return fmt.Errorf("fleet report: %w", err)
 	}
 	return nil
@@ -66,29 +62,17 @@ func broken(r *fleet.Result, scenario string) []string {
 
 // Leave writes fleet.html and the plots, below plots/, into dir, and returns the paths.
 func Leave(dir string, r *fleet.Result) ([]string, error) {
-	if err := os.MkdirAll(filepath.Join(dir, "plots"), 0o755); err != nil {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, fmt.Errorf("fleet report: %w", err)
 	}
-	paths := []string{filepath.Join(dir, "fleet.html")}
-	f, err := os.Create(paths[0])
-	if err != nil {
-		return nil, fmt.Errorf("fleet report: %w", err)
-	}
-	if err := errors.Join(HTML(f, r), f.Close()); err != nil {
+	page := filepath.Join(dir, "fleet.html")
+	if err := drawing.Save(page, func(w io.Writer) error { return HTML(w, r) }); err != nil {
 		return nil, err
 	}
+	var all []drawing.Drawing
 	for _, t := range r.Tables() {
-		for _, d := range plots(r, t) {
-			data, err := d.PNG()
-			if err != nil {
-				return paths, fmt.Errorf("plot %s: %w", d.Slug, err)
-			}
-			path := filepath.Join(dir, "plots", d.Slug+".png")
-			if err := os.WriteFile(path, data, 0o644); err != nil { //nolint:gosec // a report for everybody
-				return paths, fmt.Errorf("fleet report: %w", err)
-			}
-			paths = append(paths, path)
-		}
+		all = append(all, plots(r, t)...)
 	}
-	return paths, nil
+	paths, err := drawing.PNGs(filepath.Join(dir, "plots"), all)
+	return append([]string{page}, paths...), err
 }
