@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -44,18 +45,18 @@ const perProcess = 1000
 
 // WithDefaults fills in what is zero.
 func (o Options) WithDefaults() Options {
-	setDefault(&o.Rounds, 1)
-	setDefault(&o.Clients, 400)
-	setDefault(&o.Nodes, 3)
-	setDefault(&o.Deadline, 90*time.Second)
-	setDefault(&o.Warmup, 3*time.Second)
-	setDefault(&o.Quiet, 4*time.Second)
-	setDefault(&o.Duration, 15*time.Second)
-	setDefault(&o.Hang, 5*time.Second)
-	setDefault(&o.Every, time.Second)
-	setDefault(&o.Patience, 30*time.Second)
-	setDefault(&o.Bytes, 100)
-	setDefault(&o.Partitions, 12)
+	o.Rounds = cmp.Or(o.Rounds, 1)
+	o.Clients = cmp.Or(o.Clients, 400)
+	o.Nodes = cmp.Or(o.Nodes, 3)
+	o.Deadline = cmp.Or(o.Deadline, 90*time.Second)
+	o.Warmup = cmp.Or(o.Warmup, 3*time.Second)
+	o.Quiet = cmp.Or(o.Quiet, 4*time.Second)
+	o.Duration = cmp.Or(o.Duration, 15*time.Second)
+	o.Hang = cmp.Or(o.Hang, 5*time.Second)
+	o.Every = cmp.Or(o.Every, time.Second)
+	o.Patience = cmp.Or(o.Patience, 30*time.Second)
+	o.Bytes = cmp.Or(o.Bytes, 100)
+	o.Partitions = cmp.Or(o.Partitions, 12)
 	if len(o.Scenarios) == 0 {
 		o.Scenarios = []string{"connect"}
 	}
@@ -66,13 +67,6 @@ func (o Options) WithDefaults() Options {
 		o.Say = func(string, ...any) {}
 	}
 	return o
-}
-
-func setDefault[T comparable](field *T, value T) {
-	var zero T
-	if *field == zero {
-		*field = value
-	}
 }
 
 // Check says what is wrong with options whose zero fields shall not take defaults, Processes excepted.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/trunkline/trunkline/bench/driver"
 	"github.com/trunkline/trunkline/bench/drivers"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 const (
@@ -180,10 +181,4 @@ func (p *process) leave() error {
 }
 
 // sleepUntil reports whether ctx did not end before.
-func sleepUntil(ctx context.Context, at time.Time) bool {
-	select {
-	case <-time.After(time.Until(at)):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
-}
+func sleepUntil(ctx context.Context, at time.Time) bool { return wait.For(ctx, time.Until(at)) }

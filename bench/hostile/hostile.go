@@ -157,10 +157,8 @@ func leaders(ctx context.Context, c *client.Client, topic string) (protocol.Topi
 		if len(led[0]) == 0 {
 			return d.ID, led, nil
 		}
-		select {
-		case <-ctx.Done():
+		if testbed.Sleep(ctx, 50*time.Millisecond) != nil {
 			return 0, nil, fmt.Errorf("partitions %v of %s have no leader: %w", led[0], topic, ctx.Err())
-		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }

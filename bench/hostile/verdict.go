@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"time"
 
+	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/trial"
 	"github.com/trunkline/trunkline/bench/vitals"
@@ -78,7 +78,7 @@ func (r *run) fire(ctx context.Context, t *trial.Trial) error {
 
 func (r *run) sayProgress(ctx context.Context, t *trial.Trial) {
 	last := int64(0)
-	every(ctx, sayEvery, func() {
+	testbed.Every(ctx, sayEvery, func() {
 		now := r.tally.frames.Load()
 		r.Say("%9d frames (%6.0f/s), %7d streams, %5d connections; checked: %d sent, %d acked, %d delivered; rss max %s MiB",
 			now, float64(now-last)/sayEvery.Seconds(), r.tally.streams.Load(), r.tally.connections.Load(), t.Sent(), t.Acked(), t.Received(), r.watch)
@@ -90,19 +90,11 @@ func (r *run) sayProgress(ctx context.Context, t *trial.Trial) {
 func (r *run) readTarget(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, poisonTime)
 	defer cancel()
-	rd, err := r.Client.Reader(ctx, targetName, client.StartAt(client.Earliest()), client.StopAtEnd())
-	if err != nil {
-		return err.Error()
+	n := 0
+	if err := payload.ReadAll(ctx, r.Client, targetName, func(*client.Message) { n++ }); err != nil {
+		return fmt.Sprintf("%d records, then: %v", n, err)
 	}
-	defer func() { _ = rd.Close(ctx) }() // nothing was written through it
-	for n := 0; ; n++ {
-		if _, err := rd.Receive(ctx); err != nil {
-			if errors.Is(err, io.EOF) {
-				return fmt.Sprintf("%d records", n)
-			}
-			return fmt.Sprintf("%d records, then: %v", n, err)
-		}
-	}
+	return fmt.Sprintf("%d records", n)
 }
 
 // rest waits until the brokers have forgotten the attack.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/vitals"
 )
 
@@ -39,22 +40,9 @@ func startWatch(ctx context.Context, c *cluster.Cluster) (*watch, error) {
 		}
 	}
 	ctx, w.cancel = context.WithCancel(ctx)
-	w.wg.Go(func() { every(ctx, lookRSS, w.lookRSS) })
-	w.wg.Go(func() { every(ctx, lookGoroutines, func() { w.lookGoroutines(ctx) }) })
+	w.wg.Go(func() { testbed.Every(ctx, lookRSS, w.lookRSS) })
+	w.wg.Go(func() { testbed.Every(ctx, lookGoroutines, func() { w.lookGoroutines(ctx) }) })
 	return w, nil
-}
-
-func every(ctx context.Context, d time.Duration, look func()) {
-	tick := time.NewTicker(d)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			look()
-		}
-	}
 }
 
 // lookRSS notes new maxima. A broker that ended is found later.

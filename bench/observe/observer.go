@@ -56,7 +56,7 @@ func Start(ctx context.Context, cfg Config) *Observer {
 		cfg: cfg, begun: time.Now(), cancel: cancel, totals: map[string]int64{},
 		// No proxy, one connection a broker, which is kept.
 		client: &http.Client{Transport: &http.Transport{MaxConnsPerHost: 1, MaxIdleConnsPerHost: 1}, Timeout: patience},
-		line:   timeline{every: Interval, stride: 1},
+		line:   timeline{stride: 1},
 	}
 	o.follow(ctx)
 	o.wg.Go(func() {

@@ -90,7 +90,12 @@ const scrapeLimit = 2 * time.Second
 // Scrape reads metrics of a broker by name, each summed over its labels; of a histogram, how many observations it has. One that the
 // broker does not have is not in the answer.
 func Scrape(ctx context.Context, admin string, names ...string) (map[string]float64, error) {
-	ctx, cancel := context.WithTimeout(ctx, scrapeLimit)
+	return ScrapeWithin(ctx, scrapeLimit, admin, names...)
+}
+
+// ScrapeWithin is Scrape with a time limit of its own.
+func ScrapeWithin(ctx context.Context, limit time.Duration, admin string, names ...string) (map[string]float64, error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	values := map[string]float64{}
 	take := func(name, _ string, value float64) {

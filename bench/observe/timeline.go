@@ -1,7 +1,5 @@
 package observe
 
-import "time"
-
 // maxSamples bounds a timeline.
 const maxSamples = 4000
 
@@ -39,7 +37,6 @@ type State struct {
 
 // timeline holds samples of equal length, longer ones when it is full.
 type timeline struct {
-	every   time.Duration
 	stride  int // of the calls of add, so many make one sample
 	pending int // calls since the last sample
 	open    Sample

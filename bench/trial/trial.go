@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/client"
 )
 
@@ -67,17 +68,10 @@ func (t *Trial) Failure() error { return t.sub.failure() }
 
 // Progress says once a second how it goes, until ctx ends.
 func (t *Trial) Progress(ctx context.Context) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
 	var sent, acked, got int
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	testbed.Every(ctx, time.Second, func() {
 		s, a, g := t.Sent(), t.Acked(), t.Received()
 		t.opts.Say("published %7d (%5d/s)   acked %7d (%5d/s)   delivered %7d (%5d/s)   waiting %d", s, s-sent, a, a-acked, g, g-got, s-a)
 		sent, acked, got = s, a, g
-	}
+	})
 }

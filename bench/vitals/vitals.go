@@ -9,13 +9,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/bench/observe"
 )
 
 // Signs are what one broker costs at one time.
@@ -57,33 +56,14 @@ func CPU(b cluster.Broker) (time.Duration, error) {
 	return st.cpu, nil
 }
 
-// Metrics returns metrics without labels by name.
+// Metrics returns metrics by name. It is an error if one is missing.
 func Metrics(ctx context.Context, b cluster.Broker, names ...string) (map[string]float64, error) {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+b.Admin+"/metrics", nil)
+	found, err := observe.ScrapeWithin(ctx, 10*time.Second, b.Admin, names...)
 	if err != nil {
-		return nil, err
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return nil, fmt.Errorf("broker %d: metrics: %w", b.ID, err)
-	}
-	defer resp.Body.Close()
-	found := map[string]float64{}
-	lines := bufio.NewScanner(resp.Body)
-	lines.Buffer(nil, 1<<20)
-	for lines.Scan() {
-		for _, name := range names {
-			if rest, ok := strings.CutPrefix(lines.Text(), name+" "); ok {
-				if found[name], err = strconv.ParseFloat(rest, 64); err != nil {
-					return nil, fmt.Errorf("broker %d: metric %s: %w", b.ID, name, err)
-				}
-			}
-		}
+		return nil, fmt.Errorf("broker %d: %w", b.ID, err)
 	}
 	if len(found) != len(names) {
-		return nil, fmt.Errorf("broker %d: metrics: found %v of %v (%w)", b.ID, found, names, lines.Err())
+		return nil, fmt.Errorf("broker %d: metrics: found %v of %v", b.ID, found, names)
 	}
 	return found, nil
 }

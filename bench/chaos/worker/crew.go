@@ -140,16 +140,6 @@ func (cl *Client) Number() int { return cl.number }
 // PID is that of the process.
 func (cl *Client) PID() int { return cl.cmd.Process.Pid }
 
-// Alive reports whether its Gone has not been taken yet.
-func (cl *Client) Alive() bool {
-	select {
-	case <-cl.gone:
-		return false
-	default:
-		return true
-	}
-}
-
 // Kill ends the client with SIGKILL and waits until all that it wrote has been taken. It may be gone already.
 func (cl *Client) Kill() error {
 	if err := cl.Signal(syscall.SIGKILL); err != nil && !errors.Is(err, os.ErrProcessDone) {

@@ -110,7 +110,6 @@ func TestAClientThatCannotDoItsTaskSaysSo(t *testing.T) {
 	cl, err := c.Start(Task{Context: "/nowhere", Topic: "t", Consume: &Consume{}})
 	require.NoError(t, err)
 	<-cl.gone
-	require.False(t, cl.Alive())
 	require.NoError(t, cl.Kill(), "it is gone already")
 	mu.Lock()
 	defer mu.Unlock()
