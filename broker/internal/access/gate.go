@@ -84,9 +84,6 @@ type Caller struct {
 	Expires    time.Time // when the credential ends, however often the client shows something new; zero: never
 }
 
-// Named reports whether the cluster knows who the client is.
-func (c *Caller) Named() bool { return !internal(c.Identity) }
-
 // Relayed is the proof of a client that another broker relays, and has let in as identity.
 func Relayed(identity string) Proof { return Proof{said: identity} }
 

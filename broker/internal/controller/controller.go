@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -210,11 +211,7 @@ func (c *Controller) SetDiskReserve(low bool) {
 func (c *Controller) running() []*replica {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	out := make([]*replica, 0, len(c.byShard))
-	for _, r := range c.byShard {
-		out = append(out, r)
-	}
-	return out
+	return slices.Collect(maps.Values(c.byShard))
 }
 
 func (c *Controller) add(r *replica) {

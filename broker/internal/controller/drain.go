@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -38,9 +39,7 @@ func (c *Controller) Drain(ctx context.Context) error {
 		if len(left) == 0 {
 			return nil
 		}
-		select {
-		case <-time.After(drainPause):
-		case <-ctx.Done():
+		if !wait.For(ctx, drainPause) {
 			return fmt.Errorf("drain: %s: %w", strings.Join(left, ", "), errors.Join(ctx.Err(), err))
 		}
 	}

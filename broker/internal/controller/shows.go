@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -46,9 +47,7 @@ func awaitShown(ctx context.Context, ask FetchFrom, on protocol.BrokerID, tp pro
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !wait.For(ctx, pause) {
 			return fmt.Errorf("broker %d does not show record %d of %s: %w", on, last, tp, err)
 		}
 	}

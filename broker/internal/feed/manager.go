@@ -251,11 +251,7 @@ func (m *Manager) View(tp protocol.TopicPartition, subscription string) (active 
 func (m *Manager) all() []*group {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	all := make([]*group, 0, len(m.groups))
-	for _, g := range m.groups {
-		all = append(all, g)
-	}
-	return all
+	return slices.Collect(maps.Values(m.groups))
 }
 
 // Close ends all members' streams and waits for the groups' goroutines.

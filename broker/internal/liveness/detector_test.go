@@ -99,18 +99,18 @@ func TestThreeDetectorsFollowASilenceAndADeath(t *testing.T) {
 		h.off(1, true)
 		time.Sleep(600 * time.Millisecond)
 		synctest.Wait()
-		require.True(t, ds[1].Deposed(1, all) && ds[2].Deposed(1, all))
-		require.False(t, ds[0].Deposed(2, all), "1 alone is no majority")
+		require.True(t, deposes(ds[1], 1, all) && deposes(ds[2], 1, all))
+		require.False(t, deposes(ds[0], 2, all), "1 alone is no majority")
 		require.False(t, ds[0].HearsMajority(all))
 		h.off(1, false)
 		time.Sleep(200 * time.Millisecond)
 		synctest.Wait()
-		require.False(t, ds[1].Deposed(1, all))
+		require.False(t, deposes(ds[1], 1, all))
 
 		ds[0].Close()
 		ds[1].PeerDown(1, bootOf(1, 1), "refused")
 		synctest.Wait()
-		require.True(t, ds[1].Deposed(1, all))
+		require.True(t, deposes(ds[1], 1, all))
 		require.False(t, ds[1].Alive(1))
 		v := ds[1].Views()
 		require.Len(t, v, 2)
@@ -236,12 +236,12 @@ func TestAStalledDiskTravels(t *testing.T) {
 		require.False(t, ds[1].Roomy(1))
 		require.False(t, ds[0].Roomy(1))
 		require.True(t, ds[1].Roomy(3))
-		require.False(t, ds[1].Deposed(1, ids(1, 2, 3)))
+		require.False(t, deposes(ds[1], 1, ids(1, 2, 3)))
 		stalled.Store(true)
 		time.Sleep(110 * time.Millisecond)
 		synctest.Wait()
 		require.True(t, ds[1].Views()[0].StalledDisk)
-		require.True(t, ds[1].Deposed(1, ids(1, 2, 3)))
+		require.True(t, deposes(ds[1], 1, ids(1, 2, 3)))
 		for _, d := range ds {
 			d.Close()
 		}
@@ -419,4 +419,9 @@ func peersIn(t *testing.T, reg *prometheus.Registry) int {
 		}
 	}
 	return len(peers)
+}
+
+func deposes(d *Detector, leader protocol.BrokerID, replicas []protocol.BrokerID) bool {
+	_, ok := d.deposed(leader, replicas)
+	return ok
 }

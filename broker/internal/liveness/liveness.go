@@ -404,14 +404,9 @@ func (d *Detector) Stopping(b protocol.BrokerID) bool {
 	return d.core.stopping(b)
 }
 
-// Deposed reports whether leadership may be taken from leader in a shard with these replicas (brokers, leader
+// deposed reports whether leadership may be taken from leader in a shard with these replicas (brokers, leader
 // included), for one of the causes of the package comment. It is false for Self and for a leader that is not watched. A
 // replica that is not watched is one that is not heard and says nothing.
-func (d *Detector) Deposed(leader protocol.BrokerID, replicas []protocol.BrokerID) bool {
-	_, ok := d.deposed(leader, replicas)
-	return ok
-}
-
 func (d *Detector) deposed(leader protocol.BrokerID, replicas []protocol.BrokerID) (cause string, ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

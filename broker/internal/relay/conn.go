@@ -66,7 +66,6 @@ func (c *Conn) Close(protocol.Code, string) error {
 type inbound struct {
 	r    *Relay
 	from protocol.BrokerID
-	mux  *yamux.Session
 	ctx  context.Context // ends with the connection
 
 	mu      sync.Mutex
@@ -82,7 +81,7 @@ func (r *Relay) Serve(from protocol.BrokerID, conn net.Conn) {
 		return
 	}
 	ctx, cancel := context.WithCancel(r.ctx)
-	in := &inbound{r: r, from: from, mux: mux, ctx: ctx, clients: map[uint64]*Conn{}}
+	in := &inbound{r: r, from: from, ctx: ctx, clients: map[uint64]*Conn{}}
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel() // ends the clients, too

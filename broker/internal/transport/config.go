@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -54,25 +55,18 @@ type Config struct {
 	Registerer prometheus.Registerer // nil: none
 }
 
-func setDefault[T comparable](field *T, value T) {
-	var zero T
-	if *field == zero {
-		*field = value
-	}
-}
-
 // withDefaults returns c with every unset field set.
 func (c Config) withDefaults() Config {
-	setDefault(&c.MaxConnections, 10_000)
-	setDefault(&c.MaxPerIP, c.MaxConnections)
-	setDefault(&c.MaxStreams, 4096)
-	setDefault(&c.Processors, runtime.NumCPU())
-	setDefault(&c.StreamWindow, 1<<20)
-	setDefault(&c.ConnWindow, 64<<20)
-	setDefault(&c.ConnWindowNow, min(16<<20, c.ConnWindow))
-	setDefault(&c.GrowBudget, 1<<30)
-	setDefault(&c.IdleTimeout, time.Minute)
-	setDefault(&c.HandshakeTimeout, 3*time.Second)
+	c.MaxConnections = cmp.Or(c.MaxConnections, 10_000)
+	c.MaxPerIP = cmp.Or(c.MaxPerIP, c.MaxConnections)
+	c.MaxStreams = cmp.Or(c.MaxStreams, 4096)
+	c.Processors = cmp.Or(c.Processors, runtime.NumCPU())
+	c.StreamWindow = cmp.Or(c.StreamWindow, 1<<20)
+	c.ConnWindow = cmp.Or(c.ConnWindow, 64<<20)
+	c.ConnWindowNow = cmp.Or(c.ConnWindowNow, min(16<<20, c.ConnWindow))
+	c.GrowBudget = cmp.Or(c.GrowBudget, 1<<30)
+	c.IdleTimeout = cmp.Or(c.IdleTimeout, time.Minute)
+	c.HandshakeTimeout = cmp.Or(c.HandshakeTimeout, 3*time.Second)
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}

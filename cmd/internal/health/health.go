@@ -10,6 +10,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -90,9 +91,7 @@ func Settled(ctx context.Context, a Admin) (*Facts, error) {
 		if err != nil || !facts.passing() || time.Now().After(end) {
 			return facts, err
 		}
-		select {
-		case <-time.After(lookEvery):
-		case <-ctx.Done():
+		if !wait.For(ctx, lookEvery) {
 			return facts, nil
 		}
 	}
