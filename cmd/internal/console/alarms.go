@@ -101,7 +101,7 @@ func (c *Console) changeAlarm(ctx context.Context, s *seat, r *http.Request) (an
 	}
 	kind, known := alarmActions[form.Action]
 	if !known {
-		return nil, badRequestf("action: %q is none of acknowledge, shelve, unshelve", form.Action)
+		return nil, badRequestf("action: %q is not acknowledge, shelve or unshelve", form.Action)
 	}
 	v, err := c.alarms(ctx, s)
 	if err != nil {

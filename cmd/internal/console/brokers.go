@@ -32,18 +32,18 @@ func (f brokerForm) check(broker string, brokers []client.BrokerStatus) (protoco
 	case err != nil || id == 0:
 		return 0, 0, badRequestf("%q is not a broker ID", broker)
 	case !known:
-		return 0, 0, badRequestf("state: %q is none of active, drained, leaving", f.State)
+		return 0, 0, badRequestf("state: %q is not active, drained or leaving", f.State)
 	case health.Find(brokers, id) == nil:
 		return 0, 0, protocol.Errorf(protocol.CodeNotFound, "there is no broker %d", id)
 	case f.With == 0:
 	case to != protocol.BrokerLeaving:
-		return 0, 0, badRequestf("with: only a broker that is leaving is replaced")
+		return 0, 0, badRequestf("with: only a leaving broker can be replaced")
 	case f.With == id:
 		return 0, 0, badRequestf("a broker cannot replace itself: an ID whose data are lost is never used again")
 	case heir == nil:
 		return 0, 0, badRequestf("there is no broker %d yet: start it with an empty `data_dir` and `join`", f.With)
 	case heir.Err != nil || heir.State != protocol.BrokerActive:
-		return 0, 0, badRequestf("broker %d must be active and answer to replace another", f.With)
+		return 0, 0, badRequestf("broker %d must be active and responding to replace another", f.With)
 	}
 	return id, to, nil
 }
@@ -68,7 +68,7 @@ func previewBroker(ctx context.Context, s *seat, r *http.Request) (any, error) {
 	}
 	out := preview{facts.Consequences(id, to)}
 	if with != 0 {
-		out.Sentences = append(out.Sentences, fmt.Sprintf("Broker %d is active and answers. Replicas go where they balance the cluster best, not to it alone.", with))
+		out.Sentences = append(out.Sentences, fmt.Sprintf("Broker %d is active and responding. Replicas are placed to balance the cluster, so some may go to other brokers.", with))
 	}
 	return out, nil
 }
@@ -148,21 +148,21 @@ func newMoveRow(m client.MoveProgress, topic string, brokers []client.Broker) mo
 // whyItMoves tells from the state of the cluster why a move is under way: the planner's own reason is not kept once it has begun.
 func whyItMoves(m client.Move, brokers []client.Broker) string {
 	if m.Undo {
-		return "it cannot be finished, or is not wanted any more"
+		return "it cannot be finished, or is no longer needed"
 	}
 	for _, b := range brokers {
 		switch {
 		case b.ID == m.Remove && b.State == protocol.BrokerLeaving:
 			return fmt.Sprintf("broker %d is leaving", b.ID)
 		case b.ID == m.Remove && !b.Alive:
-			return fmt.Sprintf("broker %d does not answer", b.ID)
+			return fmt.Sprintf("broker %d is not responding", b.ID)
 		}
 	}
 	switch {
 	case m.Remove == 0:
-		return "it has fewer replicas than are wanted"
+		return "it has too few replicas"
 	case m.Add == 0:
-		return "it has more replicas than are wanted"
+		return "it has too many replicas"
 	}
 	return "that spreads replicas better over brokers and zones"
 }

@@ -119,7 +119,7 @@ func narrow(all []*strand, list string) (some []*strand, _ error) {
 		if placed {
 			at, err := strconv.ParseUint(offset, 10, 64)
 			if err != nil {
-				return nil, badRequestf("resume: give the text of `next` as it is")
+				return nil, badRequestf("resume: pass the value of `next` unchanged")
 			}
 			all[p].at, all[p].placed = protocol.Offset(at), true
 		}

@@ -70,7 +70,7 @@ func (s *seat) clients(ctx context.Context) (*clientList, error) {
 	out := &clientList{Errors: []string{}}
 	for _, b := range brokers {
 		if b.Err != nil {
-			out.Errors = append(out.Errors, "The clients of "+phrase.Brokers([]protocol.BrokerID{b.Broker})+" are missing: it does not answer.")
+			out.Errors = append(out.Errors, "The clients of "+phrase.Brokers([]protocol.BrokerID{b.Broker})+" are not shown: it is not responding.")
 		}
 		for _, c := range b.Clients {
 			out.Clients = append(out.Clients, clientRow{b.Broker, c.Name, c.Identity, c.Credential, c.Address, c.Connected.Milliseconds(), c.Producing, c.Consuming})

@@ -281,7 +281,7 @@ func TestWhoReplacesABroker(t *testing.T) {
 		{Broker: active(1)}, {Broker: active(2)}, {Broker: active(3), Err: protocol.ErrUnavailable},
 		{Broker: client.Broker{ID: 4, State: protocol.BrokerDrained}},
 	}
-	for with, want := range map[protocol.BrokerID]string{1: "itself", 3: "must be active and answer", 4: "must be active and answer", 5: "no broker 5 yet"} {
+	for with, want := range map[protocol.BrokerID]string{1: "itself", 3: "must be active and responding", 4: "must be active and responding", 5: "no broker 5 yet"} {
 		_, _, err := brokerForm{"leaving", with}.check("1", brokers)
 		require.ErrorContains(t, err, want)
 	}

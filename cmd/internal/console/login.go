@@ -103,8 +103,8 @@ func (o *outsider) Error() string { return o.text }
 var (
 	errLogin   = &outsider{http.StatusUnauthorized, protocol.CodeUnauthorized.String(), "log in with a token of this cluster"}
 	errForeign = &outsider{http.StatusForbidden, "forbidden", "a change needs the header " + headerOfChanges + ", or Authorization"}
-	errOpen    = &outsider{http.StatusForbidden, "open_cluster", "This cluster does not authenticate clients, so everybody who reaches this page could " +
-		"do everything. The console stays closed to other machines until access control is on: run `trunkline access on` on a broker's machine, with " +
+	errOpen    = &outsider{http.StatusForbidden, "open_cluster", "This cluster does not authenticate clients, so anyone who can reach this page would " +
+		"have full access. The console stays closed to other machines until access control is on: run `trunkline access on` on a broker's machine, with " +
 		"--context set to the context.json in its data directory. Until then, log in with the operator-token that is in the same directory, or run " +
 		"`trunkline console` on your own machine."}
 )
@@ -243,7 +243,7 @@ func (c *Console) login(w http.ResponseWriter, r *http.Request) {
 	}
 	s, err := c.seat(r, form.Token)
 	if isUnauthorized(err) {
-		err = &outsider{http.StatusUnauthorized, protocol.CodeUnauthorized.String(), "this is not a token of this cluster, or not any more"}
+		err = &outsider{http.StatusUnauthorized, protocol.CodeUnauthorized.String(), "this token is unknown to the cluster, expired or revoked"}
 	}
 	if err != nil {
 		refuse(w, err)

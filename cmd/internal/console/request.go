@@ -26,7 +26,7 @@ func read(r *http.Request, into any) error {
 		return badRequestf("the body: %w", err)
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return badRequestf("the body: something follows the JSON object")
+		return badRequestf("the body has extra data after the JSON object")
 	}
 	return nil
 }

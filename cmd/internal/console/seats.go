@@ -59,7 +59,7 @@ type seats struct {
 	ending sync.WaitGroup
 }
 
-var errCrowded = &outsider{http.StatusTooManyRequests, "overloaded", "too many people use this console or try to log in: try again in a moment"}
+var errCrowded = &outsider{http.StatusTooManyRequests, "overloaded", "too many console sessions or login attempts: try again in a moment"}
 
 // enter returns the seat of a token, which the caller must leave.
 func (s *seats) enter(ctx context.Context, token string) (*seat, error) {

@@ -48,7 +48,7 @@ type lagRow struct {
 // queueRow counts the messages of a shared subscription.
 type queueRow struct {
 	Waiting    uint64 `json:"waiting"`
-	Leased     uint64 `json:"leased"` // workers have them
+	Leased     uint64 `json:"leased"` // held by workers
 	Delayed    uint64 `json:"delayed"`
 	Letters    uint64 `json:"unsent_letters"` // dead letters and receipts
 	ParkedKeys int    `json:"parked_keys"`

@@ -200,7 +200,7 @@ func alterTopic(ctx context.Context, s *seat, r *http.Request) (any, error) {
 		return nil, err
 	}
 	if f.Name != "" {
-		return nil, badRequestf("a topic cannot be given another name")
+		return nil, badRequestf("a topic cannot be renamed")
 	}
 	t, err := s.client.Admin().AlterTopic(ctx, r.PathValue("topic"), client.TopicChange{
 		Partitions: f.Partitions, Replicas: f.Replicas, Retention: (*time.Duration)(f.RetentionMS),

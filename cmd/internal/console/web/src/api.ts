@@ -108,13 +108,13 @@ export async function ask<T>(method: string, path: string, body?: unknown, signa
     text = await answer.text()
   } catch (e) {
     if (signal?.aborted) throw e
-    throw new Problem(0, "unreachable", "The broker that serves this page does not answer.")
+    throw new Problem(0, "unreachable", "The broker that serves this page is not responding.")
   }
   let out: unknown
   try {
     out = JSON.parse(text)
   } catch { // as from a proxy
-    throw new Problem(answer.ok ? 0 : answer.status, "internal", `The answer is not JSON (HTTP ${answer.status}).`)
+    throw new Problem(answer.ok ? 0 : answer.status, "internal", `The response is not JSON (HTTP ${answer.status}).`)
   }
   if (answer.ok) return out as T
   const { code, error } = out as { error: string; code: string }

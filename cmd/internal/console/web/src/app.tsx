@@ -37,12 +37,12 @@ function Shell({ first, leave }: { first: Identity; leave: () => void }) {
   useEffect(() => { document.title = `${title} · ${data?.cluster || "Trunkline"}` }, [title, data?.cluster])
   return (
     <Who.Provider value={who}>
-      <a class="skip" href="#page">Skip to the page</a>
+      <a class="skip" href="#page">Skip to content</a>
       <nav aria-label="Pages">
         <div class="brand">
           <img src="/icon.svg" alt="" width="22" height="22" />
           <strong>{data?.cluster || "Trunkline"}</strong>
-          {problem ? <Badge tone="bad">no answer</Badge> : data && <Badge tone={tones[data.status]}>{data.status}</Badge>}
+          {problem ? <Badge tone="bad">not responding</Badge> : data && <Badge tone={tones[data.status]}>{data.status}</Badge>}
         </div>
         <ul>
           {places.filter((p) => who.observes || !p.observers).map(({ to, name }) => (
@@ -52,14 +52,14 @@ function Shell({ first, leave }: { first: Identity; leave: () => void }) {
           ))}
         </ul>
         <div class="who">
-          {who.identity && <span title="Who you are to the cluster">{who.identity}</span>}
+          {who.identity && <span title="Your identity">{who.identity}</span>}
           {!who.guest && <button class="plain" onClick={leave}>Log out</button>}
         </div>
       </nav>
       <main id="page" tabIndex={-1} class={problem ? "stale" : ""}>
         {problem && (
           <p class="trouble outage" role="alert">
-            {problem.message}{data && ` What you see is from ${new Date(data.time).toLocaleTimeString()}.`}
+            {problem.message}{data && ` Showing data from ${new Date(data.time).toLocaleTimeString()}.`}
             {data && problem.status === 0 && <Elsewhere brokers={data.brokers} />}
           </p>
         )}

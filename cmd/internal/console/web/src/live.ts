@@ -37,7 +37,7 @@ export function useLive<T>(path: string | undefined, pause = every): Live<T> {
       busy = true
       next = performance.now() + pause
       window.clearTimeout(timer)
-      timer = window.setTimeout(() => fail(new Problem(0, "late", "The cluster is slow to answer: this page is out of date.")), late)
+      timer = window.setTimeout(() => fail(new Problem(0, "late", "The cluster is responding slowly: this page is out of date.")), late)
       try {
         setState({ of, data: await get<T>(path, over.signal) })
       } catch (e) {

@@ -31,10 +31,10 @@ export function Login({ problem, enter }: { problem: Problem; enter: () => Promi
         <h1><img src="/icon.svg" alt="" width="28" height="28" /> Trunkline</h1>
         {problem.code === "open_cluster" && <p class="trouble"><Prose text={problem.message} /></p>}
         {!known && <Trouble problem={problem} />}
-        {known && <Field label="Token" type="password" value={token} autofocus required hint="A token of this cluster. Each broker has one that may do everything, in the file operator-token of its data directory."
+        {known && <Field label="Token" type="password" value={token} autofocus required hint="An access token for this cluster. The file operator-token in each broker's data directory holds one with full access."
           onInput={(e) => setToken(e.currentTarget.value)} />}
         <Trouble problem={wrong} />
-        {known ? <button class="main" disabled={busy}>{busy ? "Looking …" : "Log in"}</button> : <p class="todo">Trying again …</p>}
+        {known ? <button class="main" disabled={busy}>{busy ? "Logging in …" : "Log in"}</button> : <p class="todo">Retrying …</p>}
       </form>
     </main>
   )

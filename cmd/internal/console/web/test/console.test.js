@@ -62,18 +62,18 @@ async function confirm(action, on = page) {
 
 step("the overview has all brokers, rates and latency, and the last day", async () => {
   await page.goto("/")
-  for (const id of [1, 2, 3]) await broker(id).getByText("serves").waitFor()
+  for (const id of [1, 2, 3]) await broker(id).getByText("serving").waitFor()
   const pub = start("trunkline", "pub", "texts", "--key-field", "1")
   const flow = setInterval(() => pub.stdin.write("+41 hello\n"), 50)
   try {
-    await page.getByRole("region", { name: "Records a second" }).getByText(/^Published[1-9]/).waitFor()
+    await page.getByRole("region", { name: "Records per second" }).getByText(/^Published[1-9]/).waitFor()
     await page.getByRole("region", { name: "Publish latency" }).getByText(/^Median[\d.]+ m?s/).waitFor()
   } finally {
     clearInterval(flow)
     pub.stdin.end()
   }
-  await page.getByText("Each quarter of an hour").click()
-  await page.getByRole("table", { name: "Quarters" }).getByRole("row").nth(1).waitFor()
+  await page.getByText("15-minute intervals").click()
+  await page.getByRole("table", { name: "Intervals" }).getByRole("row").nth(1).waitFor()
 })
 
 step("a topic is created, changed, found and deleted", async () => {
@@ -85,9 +85,9 @@ step("a topic is created, changed, found and deleted", async () => {
   await page.getByLabel("Name").fill("invoices")
   await page.getByLabel("Partitions").fill("2")
   await confirm("Create")
-  for (const [hours, shown] of [["48", "2 d"], ["", "for ever"]]) {
+  for (const [hours, shown] of [["48", "2 d"], ["", "unlimited"]]) {
     await button("Change").click()
-    await page.getByLabel("Keep for, in hours").fill(hours)
+    await page.getByLabel("Retention (hours)").fill(hours)
     await confirm("Change")
     await page.locator(".figures").getByText(shown).waitFor()
   }
@@ -105,7 +105,7 @@ step("a topic is created, changed, found and deleted", async () => {
 step("messages are published and browsed by key, offset and time, and stay text", async () => {
   await page.goto("/topics/calls")
   await page.getByText(html).waitFor()
-  await button("Publish one").click()
+  await button("Publish message").click()
   await dialog().getByLabel("Key").fill("paris")
   await page.getByLabel("Value").fill('{"id":12345678901234567891}')
   await page.getByLabel("Headers").fill("via: <b>gateway</b>")
@@ -130,7 +130,7 @@ step("messages are published and browsed by key, offset and time, and stay text"
   await page.getByRole("button", { name: /paris.*"id"/ }).waitFor()
   await page.getByLabel("Time", { exact: true }).fill("2999-01-01T00:00")
   await button("Show").click()
-  await page.getByText("None of 0 messages has that key").waitFor()
+  await page.getByText("No message with that key among 0 scanned").waitFor()
 })
 
 step("a work queue shows its workers and leads to its dead letters", async () => {
@@ -156,7 +156,7 @@ step("a broker is drained once it is known what that does", async () => {
   await broker(2).getByText("drained").waitFor()
   await button("Make active broker 2").click()
   await confirm("Make active")
-  await broker(2).getByText("serves").waitFor()
+  await broker(2).getByText("serving").waitFor()
 })
 
 step("every page says within two seconds what the cluster knows, while a broker is killed and comes back", async (t) => {
@@ -177,7 +177,7 @@ step("every page says within two seconds what the cluster knows, while a broker 
 
   await local("kill 3")
   await knows("cluster status", three("dead"))
-  await then(["overview", third, /no answer/], ["clients", "main", /clients of broker 3 are missing/], ["partitions", "tbody", /(3 down.*){3}/])
+  await then(["overview", third, /not responding/], ["clients", "main", /clients of broker 3 are not shown/], ["partitions", "tbody", /(3 down.*){3}/])
   await knows("topic describe calls", ({ partitions }) => partitions.every((p) => p.leader === 1 || p.leader === 2))
   await then(["partitions", "tbody", /^(?!.*(broker 3|none))0 broker/], ["topics", "tbody", /calls 3 under-replicated/])
   await knows("cluster health", (health) => JSON.stringify(health).includes('"broker_dead"'))
@@ -205,7 +205,7 @@ step("every page says within two seconds what the cluster knows, while a broker 
   await local("start 3")
   await knows("cluster status", three("alive"))
   await knows("topic describe calls", ({ partitions }) => partitions.every((p) => p.leader && p.states.every((s) => !s.error)))
-  await then(["overview", third, /serves/], ["clients", "main", /^Clients \d+ connections/], ["partitions", "tbody", /^0 broker(?!.*down)/], ["topics", "tbody", /calls 3 3 /])
+  await then(["overview", third, /serving/], ["clients", "main", /^Clients \d+ connections/], ["partitions", "tbody", /^0 broker(?!.*down)/], ["topics", "tbody", /calls 3 3 /])
   await knows("alarms list", ({ alarms }) => !alarms.some((a) => a.id === dead))
   await then(["alarms", alarm, /^$/], ["alarms", '[aria-label="History"]', /cleared \w+ broker\/3\/broker_unreachable/])
   t.diagnostic(`true after so many ms: ${times.join(", ")}`)
@@ -246,9 +246,9 @@ step("the keyboard reaches pages, search and dialogs, and nothing is wider than 
 
 step("a page whose own broker is gone says so, and goes on when it is back", async () => {
   await page.goto("/")
-  await broker(2).getByText("serves").waitFor()
+  await broker(2).getByText("serving").waitFor()
   await local("kill 1")
-  await says(page, ".outage", /serves this page does not answer/)
+  await says(page, ".outage", /serves this page is not responding/)
   await page.locator(".outage").getByRole("link", { name: "broker 2" }).waitFor()
   await local("start 1")
   await page.locator(".outage").waitFor({ state: "detached" })
@@ -256,7 +256,7 @@ step("a page whose own broker is gone says so, and goes on when it is back", asy
 
 step("a broker is replaced by one that has joined", async () => {
   await local("join")
-  await broker(4).getByText("serves").waitFor()
+  await broker(4).getByText("serving").waitFor()
   await button("Replace broker 3").click()
   assert.ok(await button("Replace", dialog()).isDisabled(), "before it is known what that does")
   await page.getByLabel("With").selectOption("4")
@@ -284,7 +284,7 @@ step("rights are granted and revoked, and who logs in has theirs", async () => {
   await confirm("Done")
   await page.getByRole("textbox", { name: "Identity" }).fill("billing")
   await page.getByRole("textbox", { name: "Topic" }).fill("calls")
-  await button("Ask").click()
+  await button("Check").click()
   await page.getByRole("status").getByText("no", { exact: true }).waitFor()
 
   await trunkline("access on --yes")

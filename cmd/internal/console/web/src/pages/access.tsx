@@ -21,7 +21,7 @@ export function AccessPage() {
   const rules = ({ name, rules }: Holder) => (
     <ul class="plain">
       {rules.map((rule) => <li key={ruleText(rule)}><Prose text={ruleText(rule)} /> {button("Revoke", `Revoke ${rule.role} ${rule.topics} from ${name}`, { what: "revoke", name, rule }, "plain")}</li>)}
-      {rules.length === 0 && <li class="todo">nothing</li>}
+      {rules.length === 0 && <li class="todo">none</li>}
     </ul>
   )
   const credentials = ({ name, credentials }: Holder) => (
@@ -46,11 +46,11 @@ export function AccessPage() {
     <>
       <h1>Access</h1>
       <Trouble problem={problem} />
-      {data && !data.on && <p class="notice"><Prose text="Access control is off: the rules below do not count, and whoever is let in may do everything. `trunkline access on` shows who would be cut off, and turns it on." /></p>}
+      {data && !data.on && <p class="notice"><Prose text="Access control is off: these rules are not enforced, and every connected client has full access. `trunkline access on` lists the clients that would be disconnected, then turns it on." /></p>}
       <Section title="Identities" aside={<><Search label="Find an identity" listing={listing} />{button("New identity", "New identity", { what: "create" }, "main")}</>}>
-        <Table label="Identities" rows={found && paged(found, listing.from)} id={(i) => i.name} empty={listing.search ? "None has that in its name." : "There is none that you may know of."} columns={[
-          { name: "Identity", of: (i) => <><strong>{i.name}</strong> {i.suspended && <Badge tone="bad">suspended</Badge>}{builtIn(i.name) && <Badge tone="quiet">built in</Badge>}{i.owner && <small> of {i.owner}</small>}</> },
-          { name: "May", wide: true, of: rules },
+        <Table label="Identities" rows={found && paged(found, listing.from)} id={(i) => i.name} empty={listing.search ? "No matching identities." : "No identities are visible to you."} columns={[
+          { name: "Identity", of: (i) => <><strong>{i.name}</strong> {i.suspended && <Badge tone="bad">suspended</Badge>}{builtIn(i.name) && <Badge tone="quiet">built in</Badge>}{i.owner && <small> owned by {i.owner}</small>}</> },
+          { name: "Rights", wide: true, of: rules },
           { name: "Credentials", wide: true, of: credentials },
           { name: "", of: actions },
         ]} />
@@ -69,17 +69,17 @@ function Explain() {
   const { verdict, problem } = answer?.to === form ? answer : { verdict: undefined, problem: undefined }
   const whole = onCluster(form.role)
   return (
-    <Section title="Who may do what?">
+    <Section title="Check access">
       <form class="bar" onSubmit={(e) => {
         e.preventDefault()
         get<Verdict>(`access/explain${query({ ...form, topic: whole ? "" : form.topic, subscription: form.role === "consume" ? form.subscription : "" })}`)
           .then((verdict) => setAnswer({ to: form, verdict }), (problem: Problem) => setAnswer({ to: form, problem }))
       }}>
-        <label>May <input placeholder="identity, or myself" aria-label="Identity" value={form.identity} onInput={set("identity")} /></label>
+        <label>May <input placeholder="identity (default: you)" aria-label="Identity" value={form.identity} onInput={set("identity")} /></label>
         <select aria-label="Role" value={form.role} onChange={set("role")}>{Object.keys(roles).map((r) => <option key={r}>{r}</option>)}</select>
         {!whole && <input placeholder="topic" aria-label="Topic" required value={form.topic} onInput={set("topic")} />}
         {form.role === "consume" && <input placeholder="subscription" aria-label="Subscription" value={form.subscription} onInput={set("subscription")} />}
-        <button class="main">Ask</button>
+        <button class="main">Check</button>
       </form>
       <Trouble problem={problem} />
       {verdict && <p class="calm" role="status"><Badge tone={verdict.allowed ? "good" : "bad"}>{verdict.allowed ? "yes" : "no"}</Badge> {verdict.reason}</p>}

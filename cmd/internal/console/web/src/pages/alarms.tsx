@@ -30,17 +30,17 @@ export function AlarmsPage({ live, watched }: { live: Live<{ alarms: Alarm[] }>;
     <>
       <h1>Alarms</h1>
       {problem?.status === 404 ? <p class="notice"><Prose text={problem.message} /></p> : <Trouble problem={problem} />}
-      {!watched && <p class="notice" role="alert">Nobody watches the cluster now, since its metadata has no leader: the overview shows what is wrong.</p>}
+      {!watched && <p class="notice" role="alert">Alarms are not being updated because the cluster metadata has no leader. The overview shows current problems.</p>}
       {data && (
         <Section title={plural(open(data.alarms).length, "alarm")}>
-          {open(data.alarms).length === 0 && <p class="calm">Nothing needs you.</p>}
+          {open(data.alarms).length === 0 && <p class="calm">No alarms need attention.</p>}
           {list(open(data.alarms))}
         </Section>
       )}
       {shelved.length > 0 && <Section title="Shelved">{list(shelved)}</Section>}
       {history.data && (
         <Section title="History">
-          <Table label="History" rows={history.data.events} id={(e) => e.time + e.event + e.alarm.id} empty="Nothing has happened yet." columns={[
+          <Table label="History" rows={history.data.events} id={(e) => e.time + e.event + e.alarm.id} empty="No alarm events yet." columns={[
             { name: "Time", of: (e) => <time dateTime={e.time}>{when(e.time)}</time> },
             { name: "Event", of: (e) => e.event },
             { name: "Severity", minor: true, of: (e) => <Badge tone={alarmTones[e.alarm.severity]}>{e.alarm.severity}</Badge> },
@@ -65,8 +65,8 @@ function Row({ alarm: a, choose, done }: { alarm: Alarm; choose: (action: Action
         {a.to_do && <p class="todo"><Prose text={a.to_do} /></p>}
         {a.consequences && <ul class="says">{a.consequences.map((c) => <li key={c.resource + c.type} data-consequence={c.type}><Prose text={c.text} /></li>)}</ul>}
         <p class="todo">
-          <span title={when(a.raised)}>For {age(a.raised)}</span>
-          {a.returns ? `, and has come back ${plural(a.returns, "time")}` : ""}
+          <span title={when(a.raised)}>Active for {age(a.raised)}</span>
+          {a.returns ? `, raised again ${plural(a.returns, "time")}` : ""}
           {a.acknowledged && `. Acknowledged by ${a.acknowledged.by}${a.acknowledged.comment ? `: ${a.acknowledged.comment}` : ""}`}
           {a.shelved && `. Shelved until ${when(a.shelved.until)} by ${a.shelved.by}${a.shelved.comment ? `: ${a.shelved.comment}` : ""}`}
         </p>
@@ -91,8 +91,8 @@ function Act({ alarm, action, close, done }: { alarm: Alarm; action: Action; clo
       await ask("POST", "alarms", { alarm: alarm.id, action, comment, for_ms: shelve ? Math.round(Number(hours) * hour) : 0 })
       done()
     }}>
-      <p class="todo">{shelve ? "It bothers nobody for a time, also if it is cleared and raised again." : "Others see that you look after it."}</p>
-      {shelve && <Field label="For how many hours" type="number" min={0.1} step="any" value={hours} required onInput={(e) => setHours(e.currentTarget.value)} />}
+      <p class="todo">{shelve ? "The alarm is silenced for this period, even if it clears and is raised again." : "Others will see that you are handling this alarm."}</p>
+      {shelve && <Field label="Duration (hours)" type="number" min={0.1} step="any" value={hours} required onInput={(e) => setHours(e.currentTarget.value)} />}
       <Field label="Comment" value={comment} maxLength={300} onInput={(e) => setComment(e.currentTarget.value)} />
     </Dialog>
   )

@@ -22,9 +22,9 @@ export function Brokers({ brokers, changed }: { brokers: Broker[]; changed: () =
     { name: "Leads", number: true, of: told((b) => count(b.leads)) },
     { name: "Replicas", number: true, of: told((b) => count(b.replicas)) },
     { name: "Records/s", number: true, of: told((b) => rate(b.records_in_s)) },
-    { name: "p99", hint: "of publish latency", number: true, minor: true, of: told((b) => latency(b.publish_p99_ms)) },
+    { name: "p99", hint: "99th percentile of publish latency", number: true, minor: true, of: told((b) => latency(b.publish_p99_ms)) },
     { name: "Disk free", number: true, of: disk },
-    { name: "Up for", minor: true, number: true, of: told((b) => span(b.uptime_ms)) },
+    { name: "Uptime", minor: true, number: true, of: told((b) => span(b.uptime_ms)) },
   ]
   if (useWho().administers) {
     columns.push({ name: "", of: (b) => (
@@ -38,7 +38,7 @@ export function Brokers({ brokers, changed }: { brokers: Broker[]; changed: () =
   const releases = [...new Set(brokers.map((b) => b.version).filter(Boolean))].join(", ")
   return (
     <Section title="Brokers" aside={releases && <small>release {releases}</small>}>
-      <Table label="Brokers" rows={brokers} id={(b) => b.id} empty="There is no broker." columns={columns} />
+      <Table label="Brokers" rows={brokers} id={(b) => b.id} empty="No brokers." columns={columns} />
       {chosen && <Confirm {...chosen} brokers={brokers} close={() => setChosen(undefined)} done={changed} />}
     </Section>
   )
@@ -46,8 +46,8 @@ export function Brokers({ brokers, changed }: { brokers: Broker[]; changed: () =
 
 function state(b: Broker) {
   const wanted = b.state !== "active" && <Badge tone="warn">{b.state}</Badge>
-  if (!b.answers) return <><Badge tone="bad">no answer</Badge> {wanted}</>
-  return wanted || (b.error ? <span title={b.error}><Badge tone="warn">not ready</Badge></span> : <Badge tone="good">serves</Badge>)
+  if (!b.answers) return <><Badge tone="bad">not responding</Badge> {wanted}</>
+  return wanted || (b.error ? <span title={b.error}><Badge tone="warn">not ready</Badge></span> : <Badge tone="good">serving</Badge>)
 }
 
 function disk(b: Broker) {
@@ -82,7 +82,7 @@ function Confirm({ id, change, brokers, close, done }: { id: number; change: Cha
         <label class="field">
           <span>With</span>
           <select required value={heir ?? ""} onChange={(e) => setPicked(Number(e.currentTarget.value) || undefined)}>
-            <option value="">the new broker …</option>
+            <option value="">Select the new broker …</option>
             {heirs.map((b) => <option key={b.id} value={b.id}>broker {b.id}, up for {span(b.uptime_ms)}</option>)}
           </select>
           <small><Prose text="Start it first, with a new ID, an empty `data_dir` and `join`. It appears here when it has joined." /></small>
@@ -90,7 +90,7 @@ function Confirm({ id, change, brokers, close, done }: { id: number; change: Cha
       )}
       <Trouble problem={problem} />
       {says && <ul class="says">{says.map((s) => <li key={s} class={s.startsWith("Careful") ? "warn" : ""}><Prose text={s} /></li>)}</ul>}
-      {!says && !problem && !lacking && <p class="empty">Looking at what that would do …</p>}
+      {!says && !problem && !lacking && <p class="empty">Checking the impact …</p>}
     </Dialog>
   )
 }

@@ -7,14 +7,14 @@ import { Search, Section, Table, Trouble } from "../ui"
 export function ClientsPage() {
   const listing = useListing()
   const { data, problem } = useLive<Clients>(`clients${query({ search: listing.search })}`)
-  const none = listing.search && "None has that in its name."
+  const none = listing.search && "No matches."
   return (
     <>
       <h1>Clients</h1>
       <Trouble problem={problem} />
       {data?.errors.map((e) => <p key={e} class="notice">{e}</p>)}
       <Section title={data ? plural(data.total, "connection") : "Connections"} aside={<Search label="Find a client" listing={listing} />}>
-        <Table label="Connections" rows={data?.clients} id={(c) => `${c.broker} ${c.address} ${c.name}`} empty={none || "Nobody is connected."} columns={[
+        <Table label="Connections" rows={data?.clients} id={(c) => `${c.broker} ${c.address} ${c.name}`} empty={none || "No clients are connected."} columns={[
           { name: "Client", of: (c) => <strong>{c.name || "(no name)"}</strong> },
           { name: "Identity", of: (c) => c.identity ? <span title={c.credential}>{c.identity}</span> : <span class="todo">none</span> },
           { name: "Address", of: (c) => c.address },
@@ -26,7 +26,7 @@ export function ClientsPage() {
         {data && <More total={data.total} shown={data.clients.length} />}
       </Section>
       <Section title="Named producers">
-        <Table label="Named producers" rows={data?.producers} id={(p) => p.name} empty={none || "There is none."} columns={[
+        <Table label="Named producers" rows={data?.producers} id={(p) => p.name} empty={none || "No named producers."} columns={[
           { name: "Name", of: (p) => p.name },
           { name: "Opened", number: true, of: (p) => (p.opened_ms ? `${span(p.opened_ms)} ago` : "–") },
         ]} />

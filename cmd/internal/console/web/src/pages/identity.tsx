@@ -4,11 +4,11 @@ import { Dialog, Field, NameField, Prose, useForm } from "../ui"
 
 // roles says what each lets an identity do.
 export const roles: Record<string, string> = {
-  publish: "Append to these topics.",
+  publish: "Publish to these topics.",
   consume: "Read these topics, and use, move and delete these subscriptions.",
-  manage: "Publish and consume; create, change and delete these topics; and let others do so.",
-  observe: "See everything but records.",
-  administer: "Do everything.",
+  manage: "Publish and consume; create, change and delete these topics; and grant these rights to others.",
+  observe: "Read everything except records.",
+  administer: "Full access.",
 }
 
 export const onCluster = (role: string) => role === "observe" || role === "administer"
@@ -36,22 +36,22 @@ export function Change({ doing, ...step }: { doing: Doing } & Step) {
   const confirm = (title: string, action: string, says: string, method: string, body?: unknown) => (
     <Dialog title={title} action={action} danger={doing.what !== "resume"} close={step.close} run={() => ask(method, path(name), body).then(() => step.then())}>
       <p><Prose text={says} /></p>
-      {name === who.identity && <p class="notice">That is you: you may lose your own access.</p>}
+      {name === who.identity && <p class="notice">This is your own identity: you may lose access.</p>}
     </Dialog>
   )
   switch (doing.what) {
     case "grant": return <Grant name={name} {...step} />
     case "token": return <AddToken name={name} taken={doing.taken} {...step} />
     case "show": return (
-      <Dialog title={`The new token of ${name}`} action="Done" close={step.close}>
+      <Dialog title={`New token for ${name}`} action="Done" close={step.close}>
         <Field label="Token" readOnly value={doing.token} onFocus={(e) => e.currentTarget.select()} hint="Copy it now. The cluster keeps only its hash, and cannot show it again." />
       </Dialog>
     )
-    case "revoke": return confirm(`Revoke from ${name}?`, "Revoke", `The rule ${ruleText(doing.rule)} ends within a second, on open connections too.`, "PATCH", { revoke: [doing.rule] })
-    case "drop": return confirm(`Drop ${doing.credential} of ${name}?`, "Drop", "Clients that have shown it are cut off within a second.", "PATCH", { drop_credentials: [doing.credential] })
-    case "suspend": return confirm(`Suspend ${name}?`, "Suspend", "Its clients are cut off within a second. Its rules and credentials stay.", "PATCH", { suspended: true })
-    case "resume": return confirm(`Resume ${name}?`, "Resume", "Its clients are let in again.", "PATCH", { suspended: false })
-    case "delete": return confirm(`Delete ${name}?`, "Delete", "Its clients are cut off, and its rules and credentials are gone for good.", "DELETE")
+    case "revoke": return confirm(`Revoke from ${name}?`, "Revoke", `The rule ${ruleText(doing.rule)} is revoked within a second, including on open connections.`, "PATCH", { revoke: [doing.rule] })
+    case "drop": return confirm(`Drop ${doing.credential} of ${name}?`, "Drop", "Clients that use this credential are disconnected within a second.", "PATCH", { drop_credentials: [doing.credential] })
+    case "suspend": return confirm(`Suspend ${name}?`, "Suspend", "Its clients are disconnected within a second. Its rules and credentials are kept.", "PATCH", { suspended: true })
+    case "resume": return confirm(`Resume ${name}?`, "Resume", "Its clients can connect again.", "PATCH", { suspended: false })
+    case "delete": return confirm(`Delete ${name}?`, "Delete", "Its clients are disconnected, and its rules and credentials are permanently deleted.", "DELETE")
   }
 }
 
@@ -60,7 +60,7 @@ function Create({ close, then }: Step) {
   return (
     <Dialog title="New identity" action="Create" close={close} run={() => ask("POST", "identities", form).then(() => then())}>
       <NameField label="Name" value={form.name} onInput={set("name")} />
-      <p class="todo">It may do nothing until you grant it something, and needs a token to connect.</p>
+      <p class="todo">A new identity has no rights until you grant them, and needs a token to connect.</p>
     </Dialog>
   )
 }
@@ -68,7 +68,7 @@ function Create({ close, then }: Step) {
 function Grant({ name, close, then }: { name: string } & Step) {
   const [form, set] = useForm({ role: "publish", topics: "", subscription: "" })
   const rule: Rule = { role: form.role, topics: onCluster(form.role) ? "" : form.topics, subscription: form.role === "consume" ? form.subscription : "" }
-  const names = { pattern: "[A-Za-z0-9._\\-]*\\*?", title: "A name, or the beginning of names with a star" }
+  const names = { pattern: "[A-Za-z0-9._\\-]*\\*?", title: "A name, or a prefix followed by *" }
   return (
     <Dialog title={`Grant to ${name}`} action="Grant" close={close} run={() => ask("PATCH", path(name), { grant: [rule] }).then(() => then())}>
       <label class="field">
@@ -92,8 +92,8 @@ function AddToken({ name, taken, close, then }: { name: string; taken: string[] 
       const { token } = await ask<{ token: string }>("POST", `${path(name)}/tokens`, { name: form.name, for_ms: Number(form.days) * day })
       then({ what: "show", name, token })
     }}>
-      <NameField label="Name of the token" value={form.name} onInput={set("name")} />
-      <Field label="Expires after, in days" type="number" min={1} max={36500} value={form.days} onInput={set("days")} placeholder="never" />
+      <NameField label="Token name" value={form.name} onInput={set("name")} />
+      <Field label="Expires after (days)" type="number" min={1} max={36500} value={form.days} onInput={set("days")} placeholder="never" />
     </Dialog>
   )
 }

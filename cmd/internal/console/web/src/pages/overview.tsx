@@ -24,7 +24,7 @@ export function OverviewPage({ live }: { live: Live<Overview> }) {
         </dl>
       </header>
       <Section title="Health">
-        {data.findings.length === 0 && <p class="calm">Nothing is wrong.</p>}
+        {data.findings.length === 0 && <p class="calm">No problems found.</p>}
         <ul class="findings">
           {data.findings.map((f, i) => (
             <li key={i} class={tones[f.severity]} data-code={f.code}>
@@ -49,15 +49,15 @@ function Moving() {
   const { data, problem } = useLive<Moves>("moves")
   const more = data ? data.next.length + data.left_out - steps : 0
   return (
-    <Section title="Moves of replicas">
+    <Section title="Replica moves">
       <Trouble problem={problem} />
-      {data && data.moves.length + data.next.length + data.notes.length === 0 && <p class="calm">Nothing moves, and nothing has to.</p>}
+      {data && data.moves.length + data.next.length + data.notes.length === 0 && <p class="calm">No moves are in progress or planned.</p>}
       {data && data.moves.length > 0 && (
         <Table label="Moves" rows={data.moves} id={(m) => m.id} empty="" columns={[
-          { name: "Under way", of: (m) => <>{m.text}, <span class="why">because {m.reason}</span></> },
-          { name: "Step", of: (m) => m.step || "its leader does not answer" },
+          { name: "In progress", of: (m) => <>{m.text}, <span class="why">because {m.reason}</span></> },
+          { name: "Step", of: (m) => m.step || "leader is not responding" },
           { name: "Copied", of: (m) => <Meter part={m.bytes_copied} of={m.bytes} tone="info" label={`${bytes(m.bytes_copied)} of ${bytes(m.bytes)}`} /> },
-          { name: "For", number: true, of: (m) => span(m.since_ms) },
+          { name: "Elapsed", number: true, of: (m) => span(m.since_ms) },
         ]} />
       )}
       {data && data.next.length > 0 && (

@@ -13,13 +13,13 @@ export function Quarters() {
   const quarters = data?.quarters ?? []
   const busiest = Math.max(...quarters.map((q) => q.published), 0)
   return (
-    <Section title="Last 24 hours" aside={busiest > 0 && <small>at most {count(busiest)} records published in a quarter of an hour</small>}>
+    <Section title="Last 24 hours" aside={busiest > 0 && <small>peak: {count(busiest)} records published in 15 minutes</small>}>
       <Trouble problem={problem} />
       {quarters.length > 0 && <div class="plot"><Bars quarters={quarters} /><p class="axis"><small>24 h ago</small><small>12 h ago</small><small>now</small></p></div>}
       <details>
-        <summary>Each quarter of an hour</summary>
-        <Table label="Quarters" rows={[...quarters].reverse()} id={(q) => q.start} empty="Nothing was counted yet." columns={[
-          { name: "From", of: (q) => <>{clock(q)}{q.suspect && <small title="A broker did not run all the time, or its clock was set"> incomplete</small>}</> },
+        <summary>15-minute intervals</summary>
+        <Table label="Intervals" rows={[...quarters].reverse()} id={(q) => q.start} empty="No data yet." columns={[
+          { name: "From", of: (q) => <>{clock(q)}{q.suspect && <small title="A broker was down for part of this interval, or its clock was changed"> incomplete</small>}</> },
           { name: "Published", number: true, of: (q) => count(q.published) },
           { name: "Delivered", number: true, of: (q) => count(q.delivered) },
           { name: "Slow", number: true, minor: true, of: (q) => count(q.slow) },
@@ -40,7 +40,7 @@ function Bars({ quarters }: { quarters: Quarter[] }) {
   const top = Math.max(...quarters.map((q) => q.published), 1)
   const newest = Date.parse(quarters[quarters.length - 1]!.start)
   return (
-    <svg class="bars" viewBox={`0 0 ${most} 31`} preserveAspectRatio="none" role="img" aria-label="Records published in each quarter of an hour of the last day">
+    <svg class="bars" viewBox={`0 0 ${most} 31`} preserveAspectRatio="none" role="img" aria-label="Records published per 15 minutes over the last 24 hours">
       {quarters.map((q) => {
         const height = Math.max(0.5, (30 * q.published) / top)
         const at = most - 1 - (newest - Date.parse(q.start)) / 900_000

@@ -50,7 +50,7 @@ function Whole({ m }: { m: Message }) {
       <div class="tabs" role="group" aria-label="Show as">
         {forms.map((f) => <button key={f} class="small" aria-pressed={f === form} onClick={() => setChosen(f)}>{f}</button>)}
         {!m.cut && <button class="small" onClick={save}>Download</button>}
-        <small>{bytes(m.bytes)}{(m.cut || all.length > most) && ", of which this is the beginning"} · producer {m.producer}, sequence {m.sequence}</small>
+        <small>{bytes(m.bytes)}{(m.cut || all.length > most) && ", truncated"} · producer {m.producer}, sequence {m.sequence}</small>
       </div>
       <dl class="headers">
         {(m.key || m.key_base64) && <div><dt>key</dt><dd>{line(m.key, m.key_base64).slice(0, 2000)}</dd></div>}

@@ -1,6 +1,6 @@
 import { useEffect, useRef, useState } from "preact/hooks"
 import { ask, get, query, type Message, type Messages, type Problem, type TopicView } from "../api"
-import { count, plural } from "../format"
+import { count } from "../format"
 import { Dialog, Field, Section, Trouble, useForm } from "../ui"
 import { Row } from "./record"
 
@@ -44,7 +44,7 @@ export function Records({ topic }: { topic: TopicView }) {
     <Section title="Messages" aside={
       <>
         {newest && <label class="check"><input type="checkbox" checked={follow} onChange={(e) => setFollow(e.currentTarget.checked)} /> Follow</label>}
-        <button onClick={() => setPublishing(true)}>Publish one</button>
+        <button onClick={() => setPublishing(true)}>Publish message</button>
       </>
     }>
       <form class="bar" onSubmit={submit}>
@@ -56,23 +56,23 @@ export function Records({ topic }: { topic: TopicView }) {
         <label>Partition <select value={form.partition} onChange={set("partition")}>
           <option value="">all</option>{topic.partition_list.map((p) => <option key={p.partition}>{p.partition}</option>)}
         </select></label>
-        <input placeholder="Key, exactly" aria-label="Key" value={form.key} onInput={set("key")} />
+        <input placeholder="Exact key" aria-label="Key" value={form.key} onInput={set("key")} />
         <button class="main">Show</button>
-        <small role="status">{busy === "first" ? "Looking …" : sent}</small>
+        <small role="status">{busy === "first" ? "Loading …" : sent}</small>
       </form>
       <Trouble problem={problem} />
-      {found && found.leaderless.length > 0 && <p class="notice">Messages are missing here, since there is no leader for partition {found.leaderless.slice(0, 20).join(", ")}.</p>}
-      {found?.records.length === 0 && <p class="empty">{sought.key ? `None of ${plural(found.looked, "message")}${found.next && " so far"} has that key.` : "There is no such message."}</p>}
+      {found && found.leaderless.length > 0 && <p class="notice">Some messages are not shown: no leader for partition {found.leaderless.slice(0, 20).join(", ")}.</p>}
+      {found?.records.length === 0 && <p class="empty">{sought.key ? `No message with that key among ${count(found.looked)} scanned${found.next && " so far"}.` : "No messages found."}</p>}
       {found && found.records.length > 0 && (
         <ol class="messages">
-          <li class="row head" aria-hidden="true"><span>Partition/offset</span><span>Appended, local time</span><span>Key</span><span>Value</span></li>
+          <li class="row head" aria-hidden="true"><span>Partition/offset</span><span>Appended (local time)</span><span>Key</span><span>Value</span></li>
           {found.records.map((m) => <Row key={place(m)} m={m} path={path} opened={() => setFollow(false)} />)}
         </ol>
       )}
       {found?.next && (
         <p class="pager">
-          <button class="small" onClick={() => { setFollow(false); void look("more") }}>{busy === "more" ? "Looking …" : sought.from === "end" ? "Show older" : "Show newer"}</button>
-          {sought.key && `${count(found.looked)} looked at`}
+          <button class="small" onClick={() => { setFollow(false); void look("more") }}>{busy === "more" ? "Loading …" : sought.from === "end" ? "Show older" : "Show newer"}</button>
+          {sought.key && `${count(found.looked)} scanned`}
         </p>
       )}
       {publishing && <Publish path={path} partitions={topic.partitions} close={() => setPublishing(false)} done={(at) => {
@@ -124,12 +124,12 @@ function Publish({ path, partitions, close, done }: { path: string; partitions: 
     <Dialog title="Publish a message" action="Publish" close={close} run={async () => {
       const headers = form.headers.split("\n").filter((line) => line.trim()).map((line) => {
         const [, name, value] = /^\s*([^:\s][^:]*?)\s*: ?(.*)$/.exec(line) ?? []
-        if (name === undefined) throw new Error(`"${line}" is no header: write name: value`)
+        if (name === undefined) throw new Error(`"${line}" is not a valid header: use name: value`)
         return { name, value }
       })
       done(await ask("POST", path, { value: form.value, key: form.key || undefined, partition: form.partition ? Number(form.partition) : undefined, headers }))
     }}>
-      <p class="todo">Every subscription of the topic gets it, as any other message.</p>
+      <p class="todo">Every subscription of the topic receives it, like any other message.</p>
       <div class="pair">
         <Field label="Key" value={form.key} onInput={set("key")} placeholder="none" />
         <Field label="Partition" type="number" min={0} max={partitions - 1} value={form.partition} onInput={set("partition")} placeholder="by key" />

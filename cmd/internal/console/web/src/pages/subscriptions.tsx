@@ -13,7 +13,7 @@ export function SubscriptionsPage() {
       <h1>Subscriptions</h1>
       <Trouble problem={problem} />
       <Section title={data ? plural(data.total, "subscription") : "Subscriptions"} aside={<Search label="Find a subscription or topic" listing={listing} />}>
-        <List data={data} topics empty={listing.search ? "No subscription or topic has that in its name." : "Nobody has subscribed."} />
+        <List data={data} topics empty={listing.search ? "No matching subscriptions or topics." : "No subscriptions."} />
         {data && <Pager total={data.total} {...listing} />}
       </Section>
     </>
@@ -29,7 +29,7 @@ export function TopicSubscriptions({ topic, chosen }: { topic: string; chosen: s
     <>
       <Trouble problem={problem} />
       <Section title={data ? plural(data.total, "subscription") : "Subscriptions"}>
-        <List data={data} empty="Nobody has subscribed." />
+        <List data={data} empty="No subscriptions." />
         {data && <Pager total={data.total} from={from} move={move} />}
       </Section>
       {one && (
@@ -40,7 +40,7 @@ export function TopicSubscriptions({ topic, chosen }: { topic: string; chosen: s
             { name: "Cursor", hint: "every message below this offset is done", number: true, of: (p) => count(p.cursor) },
             { name: "Lag", number: true, of: (p) => count(p.lag) },
             { name: "Oldest", number: true, of: (p) => (p.oldest_ms ? span(p.oldest_ms) : "–") },
-            ...(one.shared ? [] : [{ name: "Consumer", of: (p: { consumer: string }) => p.consumer || <span class="todo">nobody</span> }]),
+            ...(one.shared ? [] : [{ name: "Consumer", of: (p: { consumer: string }) => p.consumer || <span class="todo">none</span> }]),
           ]} />
         </Section>
       )}
@@ -49,7 +49,7 @@ export function TopicSubscriptions({ topic, chosen }: { topic: string; chosen: s
 }
 
 const more = (s: Subscription, q: Queue) => `Workers: ${s.consumers.join(", ") || "none"}. Parked keys: ${count(q.parked_keys)}. ` +
-  `Most attempts of an open message: ${count(q.most_attempts)}. Dead letters and receipts still to be sent: ${count(q.unsent_letters)}.`
+  `Highest attempt count of an open message: ${count(q.most_attempts)}. Dead letters and receipts still to be sent: ${count(q.unsent_letters)}.`
 
 function List({ data, topics, empty }: { data: Subscriptions | undefined; topics?: boolean; empty: string }) {
   const queued = (name: string, hint: string, of: (q: Queue) => number): Column<Subscription> => ({ name, hint, number: true, of: (s) => s.queue && short(of(s.queue)) })
@@ -60,9 +60,9 @@ function List({ data, topics, empty }: { data: Subscriptions | undefined; topics
     { name: "Oldest", hint: "age of the first message that is not done", number: true, of: (s) => (s.oldest_ms ? span(s.oldest_ms) : "–") },
     { name: "Done/s", number: true, of: (s) => rate(s.done_in_s) },
     ...(data?.subscriptions.some((s) => s.shared) ? [
-      queued("Waiting", "not handed out yet", (q) => q.waiting),
-      queued("Leased", "workers have them", (q) => q.leased),
-      queued("Delayed", "wait for another attempt", (q) => q.delayed),
+      queued("Waiting", "not yet delivered", (q) => q.waiting),
+      queued("Leased", "held by workers", (q) => q.leased),
+      queued("Delayed", "waiting for a retry", (q) => q.delayed),
       { name: "Dead letters", hint: "records in its dead-letter topic", number: true, of: deadLetters },
     ] : []),
     { name: "Consumers", of: consumers },
@@ -73,7 +73,7 @@ function List({ data, topics, empty }: { data: Subscriptions | undefined; topics
     <>
       {incomplete.length > 0 && (
         <p class="notice">
-          Figures are old or incomplete, since a leader is missing or slow: {incomplete.slice(0, 3).join(", ")}{incomplete.length > 3 && ` and ${plural(incomplete.length - 3, "more topic")}`}.
+          Figures are stale or incomplete because a leader is missing or slow: {incomplete.slice(0, 3).join(", ")}{incomplete.length > 3 && ` and ${plural(incomplete.length - 3, "more topic")}`}.
         </p>
       )}
       <Table label="Subscriptions" rows={pending && !data?.total ? undefined : data?.subscriptions} id={(s) => `${s.topic}/${s.subscription}`} columns={columns} empty={empty} />
@@ -84,11 +84,11 @@ function List({ data, topics, empty }: { data: Subscriptions | undefined; topics
 
 function deadLetters(s: Subscription) {
   if (!s.shared) return null
-  if (!s.dead_letter_topic) return <span class="todo" title="It has no dead-letter topic: what is rejected is dropped">–</span>
+  if (!s.dead_letter_topic) return <span class="todo" title="No dead-letter topic: rejected messages are dropped">–</span>
   return <span title={`In the topic ${s.dead_letter_topic}`}><Link to={topicPath(s.dead_letter_topic)}>{s.dead_letters === null ? "?" : short(s.dead_letters)}</Link></span>
 }
 
 function consumers(s: Subscription) {
-  if (s.consumers.length === 0) return s.lag > 0 ? <Badge tone="warn">nobody</Badge> : <span class="todo">nobody</span>
+  if (s.consumers.length === 0) return s.lag > 0 ? <Badge tone="warn">none</Badge> : <span class="todo">none</span>
   return <span title={s.consumers.join(", ")}>{s.consumers.slice(0, 2).join(", ")}{s.consumers.length > 2 && ` and ${s.consumers.length - 2} more`}</span>
 }

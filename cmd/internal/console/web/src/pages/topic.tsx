@@ -71,7 +71,7 @@ function replicas(p: Partition) {
     <span class="replicas">
       {p.replicas.map((r) => (
         <span key={r.broker} class={r.error ? "bad" : r.behind > 1000 ? "warn" : r.broker === p.leader ? "leader" : ""}
-          title={r.error ?? (r.behind ? `lacks ${count(r.behind)} records` : r.broker === p.leader ? "leads" : "has everything")}>
+          title={r.error ?? (r.behind ? `${count(r.behind)} records behind` : r.broker === p.leader ? "leader" : "in sync")}>
           {r.broker}{r.error ? " down" : r.behind > 1000 && " behind"}
         </span>
       ))}
@@ -86,7 +86,7 @@ function Delete({ name, close }: { name: string; close: () => void }) {
       await ask("DELETE", `topics/${encodeURIComponent(name)}`)
       go("/topics")
     }}>
-      <p>All its records and subscriptions are gone then. Nothing brings them back.</p>
+      <p>All its records and subscriptions will be deleted. This cannot be undone.</p>
       <Field label="Type its name to confirm" value={typed} onInput={(e) => setTyped(e.currentTarget.value)} required />
     </Dialog>
   )

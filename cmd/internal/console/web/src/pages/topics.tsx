@@ -17,7 +17,7 @@ export function TopicsPage() {
       <Section title={data ? plural(data.total, "topic") : "Topics"} aside={
         <><Search label="Find a topic" listing={listing} /><button class="main" onClick={() => setCreating(true)}>New topic</button></>
       }>
-        <Table label="Topics" rows={data?.topics} id={(t) => t.name} empty={listing.search ? "No topic has that in its name." : "There is no topic."} columns={[
+        <Table label="Topics" rows={data?.topics} id={(t) => t.name} empty={listing.search ? "No matching topics." : "No topics."} columns={[
           { name: "Topic", of: (t) => <><Link to={topicPath(t.name)}>{t.name}</Link> <TopicState topic={t} /></> },
           { name: "Partitions", number: true, of: told((t) => count(t.partitions)) },
           { name: "Replicas", number: true, minor: true, of: told((t) => count(t.replicas)) },
@@ -35,12 +35,12 @@ export function TopicsPage() {
 
 // TopicState says what is wrong with a topic, if anything is.
 export function TopicState({ topic: t }: { topic: Topic }) {
-  if (t.error) return <span title={t.error}><Badge tone="bad">no answer</Badge></span>
+  if (t.error) return <span title={t.error}><Badge tone="bad">not responding</Badge></span>
   if (t.leaderless) return <Badge tone="bad">{plural(t.leaderless, "partition")} without a leader</Badge>
   return t.degraded ? <Badge tone="warn">{count(t.degraded)} under-replicated</Badge> : null
 }
 
-export const kept = (t: Topic) => [t.retention_ms && span(t.retention_ms), t.retention_bytes && bytes(t.retention_bytes)].filter(Boolean).join(", ") || "for ever"
+export const kept = (t: Topic) => [t.retention_ms && span(t.retention_ms), t.retention_bytes && bytes(t.retention_bytes)].filter(Boolean).join(", ") || "unlimited"
 
 const hour = 3600_000
 const mebibyte = 2 ** 20
@@ -66,15 +66,15 @@ export function TopicForm({ topic, close, done }: { topic?: Topic; close: () => 
       {!topic && <NameField label="Name" value={form.name} onInput={set("name")} />}
       <div class="pair">
         <Field label="Partitions" type="number" min={topic?.partitions ?? 1} max={4096} value={form.partitions} onInput={set("partitions")} required
-          hint="Can grow later, but not shrink." />
+          hint="Can be increased later, but not decreased." />
         <Field label="Replicas" type="number" min={1} max={7} value={form.replicas} onInput={set("replicas")} placeholder="3, or one for each broker" required={!!topic} />
       </div>
       <div class="pair">
-        <Field label="Keep for, in hours" type="number" min={0} step="any" value={form.hours} onInput={set("hours")} placeholder="for ever" />
-        <Field label="Keep of each partition, in MiB" type="number" min={0} step="any" value={form.size} onInput={set("size")} placeholder="everything" />
+        <Field label="Retention (hours)" type="number" min={0} step="any" value={form.hours} onInput={set("hours")} placeholder="unlimited" />
+        <Field label="Retention per partition (MiB)" type="number" min={0} step="any" value={form.size} onInput={set("size")} placeholder="unlimited" />
       </div>
       {topic && Number(form.partitions) > topic.partitions && <p class="notice">Keys move to other partitions: their new records may be read before their old ones.</p>}
-      {topic && (shrinks("hours") || shrinks("size")) && <p class="notice">Records beyond the new limit are removed for good, also those that nobody has read.</p>}
+      {topic && (shrinks("hours") || shrinks("size")) && <p class="notice">Records beyond the new limit are permanently deleted, even if they are unread.</p>}
     </Dialog>
   )
 }

@@ -24,9 +24,9 @@ type Series = { name: string; of: (o: Overview) => number | null }
 export function Traffic({ now }: { now: Overview }) {
   return (
     <div class="charts">
-      <Chart title="Records a second" now={now} print={rate} aside={now.bytes_in_s === null ? "" : `${bytes(now.bytes_in_s)}/s published`}
+      <Chart title="Records per second" now={now} print={rate} aside={now.bytes_in_s === null ? "" : `${bytes(now.bytes_in_s)}/s published`}
         series={[{ name: "Published", of: (o) => o.records_in_s }, { name: "Delivered", of: (o) => o.records_out_s }]} />
-      <Chart title="Publish latency" now={now} print={latency} aside="in the broker, with replication"
+      <Chart title="Publish latency" now={now} print={latency} aside="measured in the broker, including replication"
         series={[{ name: "Median", of: (o) => o.publish_p50_ms }, { name: "99th percentile", of: (o) => o.publish_p99_ms }]} />
     </div>
   )
