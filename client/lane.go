@@ -43,6 +43,7 @@ type lane struct {
 	queue     []*ticket // callers that wait for them, first come first served
 	watches   map[<-chan struct{}]*watch
 	results   []*outbox.Item // to be handed out
+	handed    []*outbox.Item // empty; takes turns with results
 	handing   bool           // somebody does
 	flushes   []flush
 	overdue   *time.Timer             // of the delivery timeout, nil without one
@@ -51,6 +52,9 @@ type lane struct {
 	build *batch.Builder // of the writer's goroutine, as is pack
 	pack  packer
 }
+
+// keptResults is for how many results a lane keeps room: those of a full batch of small records.
+const keptResults = 4096
 
 // batchSize is up to which size batches suit the client's quota; 0: any.
 type batchSize struct{ bytes, records uint32 }
@@ -78,13 +82,17 @@ type flush struct {
 	done  chan struct{}
 }
 
-// call is what a lane knows of one record's caller; it is the item's Tag.
+// call is a record on its way and what a lane knows of its caller; it is the item's Tag.
 type call struct {
+	item   outbox.Item
 	record *Record              // for hooks; nil without
 	done   func(Receipt, error) // of Send, may be nil
 	told   func(Receipt, error) // what hooks want to be called with, in Send; nil without
 	ready  chan struct{}        // of Publish: closed with the result
 }
+
+// calls are empty ones for Send. Only that of a committed record comes back: a cancelled one may still be in a queue or a batch.
+var calls = sync.Pool{New: func() any { return new(call) }}
 
 func newLane(p *Producer, partition protocol.Partition) *lane {
 	l := &lane{
@@ -241,7 +249,7 @@ func (l *lane) settled(it *outbox.Item) {
 	if c.ready != nil {
 		close(c.ready)
 	}
-	if c.done != nil || c.told != nil || l.p.c.hooks.record != nil || c.ready == nil && it.Result.Err != nil {
+	if c.ready == nil || l.p.c.hooks.record != nil {
 		l.results = append(l.results, it)
 	}
 }
@@ -257,12 +265,16 @@ func (l *lane) deliver() {
 	l.handing = true
 	for len(l.results) > 0 {
 		results := l.results
-		l.results = nil
+		l.results, l.handed = l.handed, nil
 		l.mu.Unlock()
 		for _, it := range results {
 			l.hand(it)
 		}
+		clear(results)
 		l.mu.Lock()
+		if cap(results) <= keptResults {
+			l.handed = results[:0]
+		}
 	}
 	l.handing = false
 	low := l.box.Low()
@@ -293,6 +305,10 @@ func (l *lane) hand(it *outbox.Item) {
 		c.done(receipt, err)
 	case c.ready == nil && err != nil:
 		l.p.failed(l.partition, err)
+	}
+	if c.ready == nil && err == nil {
+		*c = call{}
+		calls.Put(c)
 	}
 }
 

@@ -237,18 +237,18 @@ func (p *Producer) Publish(ctx context.Context, r Record) (Receipt, error) {
 }
 
 func (p *Producer) publish(ctx context.Context, r Record) (Receipt, error) {
-	ready := make(chan struct{})
-	l, q, err := p.enqueue(ctx, r, call{ready: ready})
+	c := &call{ready: make(chan struct{})}
+	l, err := p.enqueue(ctx, r, c)
 	if err != nil {
 		return Receipt{}, err
 	}
 	select {
-	case <-ready:
+	case <-c.ready:
 	case <-ctx.Done():
-		l.cancel(&q.item, over(ctx))
-		<-ready // by cancel, or by a result that was faster
+		l.cancel(&c.item, over(ctx))
+		<-c.ready // by cancel, or by a result that was faster
 	}
-	return l.receipt(&q.item)
+	return l.receipt(&c.item)
 }
 
 // Send queues a record and returns; at the buffer bound it waits for room until ctx ends. If it returns
@@ -259,8 +259,9 @@ func (p *Producer) publish(ctx context.Context, r Record) (Receipt, error) {
 // does its result come at that moment, whatever those before it wait for. done is called from the
 // producer's goroutines: it must not block, which includes Publish, Flush, Close, and Send at the bound.
 func (p *Producer) Send(ctx context.Context, r Record, done func(Receipt, error)) error {
-	c := call{done: done, told: p.c.hooks.publishing(ctx, p.topic, &r, true)}
-	_, _, err := p.enqueue(ctx, r, c)
+	c := calls.Get().(*call)
+	c.done, c.told = done, p.c.hooks.publishing(ctx, p.topic, &r, true)
+	_, err := p.enqueue(ctx, r, c)
 	if err != nil {
 		p.c.hooks.failed(p.topic, err)
 		if c.told != nil {
@@ -270,22 +271,16 @@ func (p *Producer) Send(ctx context.Context, r Record, done func(Receipt, error)
 	return err
 }
 
-// queued is a record on its way, in one piece of memory.
-type queued struct {
-	item outbox.Item
-	call call
-}
-
 // enqueue gives a record to its lane. Only hooks and partitioners of the user's own see the record by
-// address, as copies, so that it need not be on the heap otherwise.
-func (p *Producer) enqueue(ctx context.Context, r Record, c call) (*lane, *queued, error) {
+// address, as copies, so that it need not be on the heap otherwise. Once it has succeeded, a call of Send is the lane's.
+func (p *Producer) enqueue(ctx context.Context, r Record, c *call) (*lane, error) {
 	if p.c.hooks.record != nil {
 		c.record = new(r)
 		p.c.hooks.recordSend(ctx, p.topic, c.record)
 		r = *c.record
 	}
 	if err := p.barred(ctx); err != nil {
-		return nil, nil, p.refuse(&c, 0, err)
+		return nil, p.refuse(c, 0, err)
 	}
 	lanes := *p.lanes.Load()
 	if r.Partition != nil && int64(*r.Partition) >= int64(len(lanes)) {
@@ -294,36 +289,36 @@ func (p *Producer) enqueue(ctx context.Context, r Record, c call) (*lane, *queue
 	}
 	n, err := p.choose(r, len(lanes))
 	if err != nil {
-		return nil, nil, p.refuse(&c, n, err)
+		return nil, p.refuse(c, n, err)
 	}
 	encoded, err := encodable(&r)
 	if err != nil {
-		return nil, nil, p.refuse(&c, n, err)
+		return nil, p.refuse(c, n, err)
 	}
-	q := &queued{item: outbox.Item{Record: encoded}, call: c}
-	q.item.Tag, q.item.Size = &q.call, batch.EncodedSize(&q.item.Record)
-	if err := p.admit(ctx, &q.item); err != nil {
-		return nil, nil, p.refuse(&c, n, err)
+	it := &c.item
+	it.Record, it.Size, it.Tag = encoded, batch.EncodedSize(&encoded), c
+	if err := p.admit(ctx, it); err != nil {
+		return nil, p.refuse(c, n, err)
 	}
-	l, err := p.reserve(ctx, lanes, n, q.item.Size, p.anywhere(&r))
+	l, err := p.reserve(ctx, lanes, n, it.Size, p.anywhere(&r))
 	if err != nil {
-		return nil, nil, p.told(&c, err)
+		return nil, p.told(c, err)
 	}
 	if !l.running.Load() {
 		p.mu.Lock()
 		ok := p.start(l)
 		p.mu.Unlock()
 		if !ok {
-			return nil, nil, p.refuse(&c, n, ErrClosed)
+			return nil, p.refuse(c, n, ErrClosed)
 		}
 	}
 	if c.ready == nil {
-		q.item.Cancel = ctx.Done()
+		it.Cancel = ctx.Done()
 	}
-	if err := l.add(ctx, &q.item); err != nil {
-		return nil, nil, p.told(&c, err)
+	if err := l.add(ctx, it); err != nil {
+		return nil, p.told(c, err)
 	}
-	return l, q, nil
+	return l, nil
 }
 
 // refuse is the error of a record that was not queued.
