@@ -30,6 +30,7 @@ type lane struct {
 
 	mu        sync.Mutex // guards the following
 	box       *outbox.Box
+	writing   *outbox.Batch // whose frame QUIC may still read
 	id        protocol.ProducerID
 	epoch     protocol.ProducerEpoch
 	wasOpened bool

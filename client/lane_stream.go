@@ -209,6 +209,7 @@ func (l *lane) acknowledge(ack *wire.ProduceAck) error {
 	})
 	l.suits = batchSize{ack.BatchBytes, ack.BatchRecords}
 	l.armOverdue()
+	written := b != l.writing // an answer does not prove it
 	l.mu.Unlock()
 	if err != nil {
 		return err
@@ -217,6 +218,9 @@ func (l *lane) acknowledge(ack *wire.ProduceAck) error {
 		Topic: l.p.topic, Partition: l.partition, Records: len(b.Items), Bytes: len(b.Frame), Unpacked: unpacked(b.Frame),
 		Attempts: b.Attempts, Duplicate: ack.Duplicate, Latency: time.Since(b.Sealed),
 	})
+	if written {
+		freeFrame(b.Frame)
+	}
 	return nil
 }
 
@@ -294,7 +298,7 @@ func (l *lane) inFlight(out []byte) []byte {
 func (l *lane) gather(buf *[]byte) (out []byte, again time.Duration, waiting bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	again = time.Hour
+	again, l.writing = time.Hour, nil
 	out = (*buf)[:0]
 	for {
 		if b := l.box.PeekUnsent(); b != nil {
@@ -303,6 +307,7 @@ func (l *lane) gather(buf *[]byte) (out []byte, again time.Duration, waiting boo
 			}
 			l.box.Unsent()
 			if len(b.Frame) >= gatherBytes/2 && len(out) == 0 {
+				l.writing = b
 				return b.Frame, again, true
 			}
 			out = append(out, b.Frame...)
@@ -367,24 +372,22 @@ func (l *lane) seal() {
 func (l *lane) encode(
 	items []*outbox.Item, id protocol.ProducerID, epoch protocol.ProducerEpoch, base protocol.Sequence,
 ) ([]byte, error) {
-	l.build.Reset()
+	size := batch.HeaderSize
+	for _, it := range items {
+		size += it.Size
+	}
+	kind := l.pack.choose(size)
+	l.build.Pack(kind)
+	l.build.Begin(frame.Begin(newFrame(frame.HeaderSize+size), protocol.KindProduce))
 	for _, it := range items {
 		if err := l.build.Add(it.Record); err != nil {
 			return nil, fmt.Errorf("encode: %w", err)
 		}
 	}
-	size := l.build.Size()
-	kind := l.pack.choose(size)
-	l.build.Pack(kind)
-	room := frame.HeaderSize + size
-	if kind != batch.None {
-		room = frame.HeaderSize + batch.HeaderSize
-	}
-	dst := make([]byte, 0, room)
-	dst, err := l.build.Build(frame.Begin(dst, protocol.KindProduce), id, epoch, base)
+	dst, err := l.build.End(id, epoch, base)
 	if err != nil {
 		return nil, fmt.Errorf("encode: %w", err)
 	}
 	l.pack.packed(kind, size, len(dst)-frame.HeaderSize)
-	return frame.End(dst, 0), nil
+	return fitFrame(frame.End(dst, 0)), nil
 }

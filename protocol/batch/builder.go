@@ -30,7 +30,8 @@ type HeaderField struct {
 type Builder struct {
 	compression Compression
 	enc         *mpack.Encoder
-	payload     []byte
+	buf         []byte
+	start       int // of the records in buf; 0 but between Begin and End
 	count       int
 	first       int64 // timestamp of the first record
 	latest      int64 // greatest timestamp
@@ -59,9 +60,9 @@ func (b *Builder) Add(r Record) error {
 	if b.count == protocol.MaxBatchRecords || b.Size()+size > protocol.MaxBatchBytesLimit {
 		return protocol.Errorf(protocol.CodeBatchTooLarge, "batch is full with %d records and %d bytes", b.count, b.Size())
 	}
-	b.enc.SetOutput(b.payload)
+	b.enc.SetOutput(b.buf)
 	appendRecord(b.enc, &r)
-	b.payload = b.enc.Output()
+	b.buf = b.enc.Output()
 	if b.count == 0 {
 		b.first, b.latest = r.Timestamp, r.Timestamp
 	}
@@ -91,7 +92,7 @@ func appendRecord(e *mpack.Encoder, r *Record) {
 func (b *Builder) Len() int { return b.count }
 
 // Size returns the size of the batch if it were built without compression.
-func (b *Builder) Size() int { return HeaderSize + len(b.payload) }
+func (b *Builder) Size() int { return HeaderSize + len(b.payload()) }
 
 // Build appends the batch to dst. Its stamp is zero until a broker writes it. A payload that compression
 // would not make smaller is stored as it is.
@@ -99,11 +100,64 @@ func (b *Builder) Build(
 	dst []byte, producer protocol.ProducerID, epoch protocol.ProducerEpoch, base protocol.Sequence,
 ) ([]byte, error) {
 	if b.count == 0 {
-		return dst, protocol.Errorf(protocol.CodeInvalidRequest, "batch without records")
+		return dst, errEmpty()
 	}
 	start := len(dst)
-	dst, used := b.appendPayload(append(dst, make([]byte, HeaderSize)...))
-	h, be := dst[start:], binary.BigEndian
+	dst, used := b.appendPacked(append(dst, make([]byte, HeaderSize)...))
+	if used == None {
+		dst = append(dst, b.payload()...)
+	}
+	b.putHeader(dst[start:], used, producer, epoch, base)
+	return dst, nil
+}
+
+// Begin forgets the records, and has the next ones encoded right where they belong in a batch that is appended to dst. That
+// saves the copy that Build makes. End follows.
+func (b *Builder) Begin(dst []byte) {
+	b.buf = append(dst, make([]byte, HeaderSize)...)
+	b.start, b.count = len(b.buf), 0
+}
+
+// End returns what Build would have made of the dst that Begin was given. The Builder is empty then, and keeps nothing of dst.
+func (b *Builder) End(producer protocol.ProducerID, epoch protocol.ProducerEpoch, base protocol.Sequence) ([]byte, error) {
+	defer func() {
+		b.buf, b.start, b.count = nil, 0, 0
+		b.enc.SetOutput(nil)
+	}()
+	start := b.start - HeaderSize
+	if b.count == 0 {
+		return b.buf[:start], errEmpty()
+	}
+	dst, used := b.appendPacked(b.buf[:b.start])
+	if used == None {
+		dst = b.buf
+	}
+	b.putHeader(dst[start:], used, producer, epoch, base)
+	return dst, nil
+}
+
+func errEmpty() error { return protocol.Errorf(protocol.CodeInvalidRequest, "batch without records") }
+
+// payload returns the encoded records.
+func (b *Builder) payload() []byte { return b.buf[b.start:] }
+
+// appendPacked appends the packed payload, for which it may overwrite the records. If that would not be smaller it does nothing and returns None.
+func (b *Builder) appendPacked(dst []byte) ([]byte, Compression) {
+	if b.compression == None {
+		return dst, None
+	}
+	room := scratches.Get().(*[]byte)
+	defer scratches.Put(room)
+	payload := b.payload()
+	if *room = pack(*room, b.compression, payload); sizePrefix+len(*room) >= len(payload) {
+		return dst, None
+	}
+	return append(binary.BigEndian.AppendUint32(dst, uint32(len(payload))), *room...), b.compression
+}
+
+// putHeader fills in the header of the batch h, which is all zeros.
+func (b *Builder) putHeader(h []byte, used Compression, producer protocol.ProducerID, epoch protocol.ProducerEpoch, base protocol.Sequence) {
+	be := binary.BigEndian
 	be.PutUint32(h[posLength:], uint32(len(h)))
 	h[posVersion] = version
 	h[posAttributes] = byte(used)
@@ -115,26 +169,11 @@ func (b *Builder) Build(
 	be.PutUint64(h[posMaxTime:], uint64(b.latest))
 	be.PutUint32(h[posBodyCRC:], crc32.Checksum(h[posProducer:], castagnoli))
 	Stamp(h, 0, 0, 0)
-	return dst, nil
-}
-
-// appendPayload appends the payload after the header and returns the compression it really has.
-func (b *Builder) appendPayload(dst []byte) ([]byte, Compression) {
-	if b.compression != None {
-		start := len(dst)
-		dst = binary.BigEndian.AppendUint32(dst, uint32(len(b.payload)))
-		dst = pack(dst, b.compression, b.payload)
-		if len(dst)-start < len(b.payload) {
-			return dst, b.compression
-		}
-		dst = dst[:start]
-	}
-	return append(dst, b.payload...), None
 }
 
 // Reset forgets the records and keeps the buffer.
 func (b *Builder) Reset() {
-	b.payload, b.count = b.payload[:0], 0
+	b.buf, b.count = b.buf[:b.start], 0
 }
 
 // EncodedSize returns by how much adding r makes Size grow.

@@ -48,20 +48,17 @@ func newZstdDecoder() *zstd.Decoder {
 	return r
 }
 
-// pack appends the packed form of src to dst.
-func pack(dst []byte, c Compression, src []byte) []byte {
+// pack returns the packed form of src, in room if that is large enough.
+func pack(room []byte, c Compression, src []byte) []byte {
 	switch c {
 	case Zstd:
 		w := zstdEncoders.Get().(*zstd.Encoder)
 		defer zstdEncoders.Put(w)
-		return w.EncodeAll(src, dst)
+		return w.EncodeAll(src, room[:0])
 	case S2:
-		room := scratches.Get().(*[]byte)
-		defer scratches.Put(room)
-		*room = s2.Encode((*room)[:cap(*room)], src)
-		return append(dst, *room...) // as long as what is packed: batches are kept until they are acknowledged
+		return s2.Encode(room[:cap(room)], src)
 	}
-	return append(dst, src...)
+	return append(room[:0], src...)
 }
 
 // unpack unpacks src, which must yield exactly size bytes, into buf if it has room.
