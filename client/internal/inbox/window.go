@@ -49,6 +49,9 @@ func (w *Window) Ack(o protocol.Offset) bool {
 	switch {
 	case !ok:
 		return false
+	case len(w.unacked) == 1: // who acknowledges each record before the next needs no new memory
+		w.unacked = w.unacked[:0]
+		return true
 	case i == 0:
 		w.unacked = w.unacked[1:]
 		return true
