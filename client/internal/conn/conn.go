@@ -248,10 +248,13 @@ func (s *Stream) response() (*wire.Response, error) {
 
 // streamErr replaces the end of the connection by its reason. Err knows then of the end too: streams hear of it a moment earlier.
 func (c *Conn) streamErr(err error) error {
+	if err == nil { // looking at an error allocates
+		return nil
+	}
 	if isEnd(err) {
 		<-c.done
 	}
-	if err != nil && c.qc.Context().Err() != nil {
+	if c.qc.Context().Err() != nil {
 		c.mu.Lock()
 		cause := c.cause
 		c.mu.Unlock()
