@@ -38,6 +38,7 @@ type Conn struct {
 	topics             subscription
 	watched, consuming atomic.Int64  // who waits for answers, and for records
 	roused             chan struct{} // holds one: somebody does, after nobody did
+	awake              atomic.Bool   // it was roused in this pause between pings: to do so again would change nothing
 
 	mu        sync.Mutex // guards the following
 	onRefused func()     // ends the attempt while dialling, then hint

@@ -50,7 +50,7 @@ func (c *Conn) Watch() (end func()) { return c.expect(&c.watched) }
 func (c *Conn) Consume() (end func()) { return c.expect(&c.consuming) }
 
 func (c *Conn) expect(n *atomic.Int64) (end func()) {
-	if n.Add(1) == 1 {
+	if n.Add(1) == 1 && !c.awake.Swap(true) {
 		select {
 		case c.roused <- struct{}{}:
 		default:
@@ -194,6 +194,7 @@ func (c *Conn) writeControl() {
 				after(every)
 			}
 		case <-ticker.C:
+			c.awake.Store(false) // before those who wait are counted
 			late := time.Since(due) > heldUp
 			heard, net := c.heard.Load(), c.qc.ConnectionStats()
 			pause, asks := beat.next(heard+uint64(net.LatestRTT), c.watched.Load() > 0, c.consuming.Load() > 0)
