@@ -38,6 +38,7 @@ func sending(tb testing.TB, size int) func() {
 	require.NoError(tb, err)
 	l := (*p.lanes.Load())[0]
 	l.running.Store(true)
+	var s line
 	r, answered := Record{Value: make([]byte, size)}, protocol.Sequence(0)
 	done := func(_ Receipt, err error) {
 		if err == nil {
@@ -55,7 +56,7 @@ func sending(tb testing.TB, size int) func() {
 		l.seal()
 		l.box.Unsent()
 		l.mu.Unlock()
-		if err := l.acknowledge(&ack); err != nil {
+		if err := l.acknowledge(&s, &ack); err != nil {
 			tb.Fatal(err)
 		}
 		l.deliver()

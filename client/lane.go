@@ -30,7 +30,6 @@ type lane struct {
 
 	mu        sync.Mutex // guards the following
 	box       *outbox.Box
-	writing   *outbox.Batch // whose frame QUIC may still read
 	id        protocol.ProducerID
 	epoch     protocol.ProducerEpoch
 	wasOpened bool
@@ -196,8 +195,8 @@ func (l *lane) add(ctx context.Context, it *outbox.Item) error {
 	if it.Cancel != nil {
 		l.watch(ctx, it.Cancel)
 	}
-	// A writer that already lingers is only disturbed when there is something for it to do now.
-	poke := l.box.Pending() == 1 || index < l.urgent || l.box.PendingBytes() >= l.p.cfg.batchBytes
+	// A writer that already lingers is only disturbed when there is something for it to do now. One that may not send is woken by an answer.
+	poke := !l.full() && (l.box.Pending() == 1 || index < l.urgent || l.box.PendingBytes() >= l.p.cfg.batchBytes)
 	l.mu.Unlock()
 	if poke {
 		l.poke()

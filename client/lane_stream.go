@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/trunkline/trunkline/client/internal/cluster"
@@ -34,6 +33,31 @@ var (
 	errAckTimeout  = errors.New("the leader did not answer a batch in time")
 )
 
+// line is a produce stream that was accepted.
+type line struct {
+	cn       *conn.Conn
+	st       *conn.Stream
+	used     func(bytes int) // tells the cluster what was written
+	answered bool            // a batch was; of the reader's goroutine
+
+	// Guarded by lane.mu.
+	idle    bool          // the writer has found nothing to write
+	writing *outbox.Batch // whose frame QUIC may still read
+	moved   time.Time     // when a write ended or an answer came
+	unwatch func()        // nil while the broker owes nothing
+}
+
+// watch has the broker watched while it owes answers.
+func (s *line) watch(owes bool) {
+	switch {
+	case owes && s.unwatch == nil:
+		s.unwatch = s.cn.Watch()
+	case !owes && s.unwatch != nil:
+		s.unwatch()
+		s.unwatch = nil
+	}
+}
+
 // session is one produce stream: it opens it, sends what is in flight again and then what comes.
 func (l *lane) session(ctx context.Context, cn *conn.Conn, leader cluster.Leader) (bool, error) {
 	defer l.deliver() // of what a refusal settled
@@ -56,15 +80,16 @@ func (l *lane) session(ctx context.Context, cn *conn.Conn, leader cluster.Leader
 		}
 		return false, l.refused(err, refusedStream)
 	}
-	var acked atomic.Uint64
+	s := &line{cn: cn, st: st, used: func(bytes int) { l.p.c.cluster.Used(cn, l.tp, leader, 1, bytes) }}
+	defer s.watch(false)
 	var wg sync.WaitGroup
-	wg.Go(func() { cancel(l.readAcks(st, &acked)) })
-	if err := l.send(ctx, cn, leader, st, &acked); err != nil {
+	wg.Go(func() { cancel(l.readAcks(s)) })
+	if err := l.send(ctx, s); err != nil {
 		cancel(err)
 	}
 	st.Abort()
 	wg.Wait()
-	return acked.Load() > 0, context.Cause(ctx)
+	return s.answered, context.Cause(ctx)
 }
 
 // attach lets expire end the session that begins. A lane that was given up between two sessions has no other.
@@ -173,10 +198,10 @@ func (l *lane) startOver(definite bool, err error) error {
 }
 
 // readAcks settles batches as the leader answers them.
-func (l *lane) readAcks(st *conn.Stream, acked *atomic.Uint64) error {
+func (l *lane) readAcks(s *line) error {
 	var ack wire.ProduceAck
 	for {
-		kind, body, err := st.Next()
+		kind, body, err := s.st.Next()
 		if err != nil {
 			return err
 		}
@@ -186,17 +211,16 @@ func (l *lane) readAcks(st *conn.Stream, acked *atomic.Uint64) error {
 		if err := ack.Decode(body); err != nil {
 			return err
 		}
-		if err := l.acknowledge(&ack); err != nil {
+		if err := l.acknowledge(s, &ack); err != nil {
 			return err
 		}
-		acked.Add(1)
+		s.answered = true
 		l.deliver()
-		l.poke()
 	}
 }
 
 // acknowledge takes one answer.
-func (l *lane) acknowledge(ack *wire.ProduceAck) error {
+func (l *lane) acknowledge(s *line, ack *wire.ProduceAck) error {
 	l.mu.Lock()
 	if ack.Code != 0 {
 		l.mu.Unlock()
@@ -204,19 +228,27 @@ func (l *lane) acknowledge(ack *wire.ProduceAck) error {
 			Code: ack.Code, Message: ack.Message, Leader: ack.Leader, Epoch: ack.Epoch,
 		}, refusedBatch)
 	}
+	wasFull := l.full()
 	b, err := l.box.Ack(ack.BaseSequence, ack.Count, outbox.Result{
 		Offset: ack.BaseOffset, Epoch: ack.Epoch, Duplicate: ack.Duplicate,
 	})
 	l.suits = batchSize{ack.BatchBytes, ack.BatchRecords}
 	l.armOverdue()
-	written := b != l.writing // an answer does not prove it
+	now := time.Now()
+	s.moved = now
+	s.watch(l.box.InFlight() > 0)
+	written := b != s.writing // an answer does not prove it
+	poke := l.box.Pending() > 0 && (wasFull || l.box.InFlight() == 0)
 	l.mu.Unlock()
 	if err != nil {
 		return err
 	}
+	if poke {
+		l.poke()
+	}
 	l.p.c.hooks.batch(BatchEvent{
 		Topic: l.p.topic, Partition: l.partition, Records: len(b.Items), Bytes: len(b.Frame), Unpacked: unpacked(b.Frame),
-		Attempts: b.Attempts, Duplicate: ack.Duplicate, Latency: time.Since(b.Sealed),
+		Attempts: b.Attempts, Duplicate: ack.Duplicate, Latency: now.Sub(b.Sealed),
 	})
 	if written {
 		freeFrame(b.Frame)
@@ -225,32 +257,23 @@ func (l *lane) acknowledge(ack *wire.ProduceAck) error {
 }
 
 // send writes batches until the session ends.
-func (l *lane) send(ctx context.Context, cn *conn.Conn, leader cluster.Leader, st *conn.Stream, acked *atomic.Uint64) error {
+func (l *lane) send(ctx context.Context, s *line) error {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
-	var owed vigil
-	defer owed.set(cn, false)
 	var buf []byte
-	seen, since := acked.Load(), time.Now()
 	for ctx.Err() == nil { // a batch that is gathered counts as sent
-		out, lingers, waiting := l.gather(&buf)
+		out, again := l.gather(s, &buf)
 		if len(out) > 0 {
-			if err := st.Write(out); err != nil {
+			if err := s.st.Write(out); err != nil {
 				return unread(ctx, err)
 			}
-			l.p.c.cluster.Used(cn, l.tp, leader, 1, len(out))
-			since = time.Now()
+			s.used(len(out))
 			continue
 		}
-		if n := acked.Load(); n != seen || !waiting {
-			seen, since = n, time.Now()
-		}
-		owed.set(cn, waiting)
-		left := time.Until(since.Add(ackTimeout))
-		if left <= 0 {
+		if again <= 0 {
 			return errAckTimeout
 		}
-		timer.Reset(min(left, lingers))
+		timer.Reset(again)
 		select {
 		case <-l.wake:
 		case <-timer.C:
@@ -258,19 +281,6 @@ func (l *lane) send(ctx context.Context, cn *conn.Conn, leader cluster.Leader, s
 		}
 	}
 	return context.Cause(ctx)
-}
-
-// vigil has a broker watched while it owes answers.
-type vigil struct{ end func() }
-
-func (w *vigil) set(cn *conn.Conn, on bool) {
-	switch {
-	case on && w.end == nil:
-		w.end = cn.Watch()
-	case !on && w.end != nil:
-		w.end()
-		w.end = nil
-	}
 }
 
 // unread returns why a broker read no more, when a write has failed for that. It says so before, but the reader, which ends ctx with it, may
@@ -293,38 +303,52 @@ func (l *lane) inFlight(out []byte) []byte {
 	return out
 }
 
-// gather returns the next bytes to write: one large batch as it is, or several small ones copied to buf.
-// Without any it says when to look again, and whether answers are owed.
-func (l *lane) gather(buf *[]byte) (out []byte, again time.Duration, waiting bool) {
+// gather returns the next bytes to write. Without any it says when to look again, within ackTimeout; not after now: an answer is overdue.
+func (l *lane) gather(s *line, buf *[]byte) (out []byte, again time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	again, l.writing = time.Hour, nil
-	out = (*buf)[:0]
+	if !s.idle {
+		s.moved = time.Now()
+	}
+	s.idle, s.writing = false, nil
+	out, again = l.due(s, buf)
+	s.idle = len(out) == 0
+	s.watch(l.box.InFlight() > 0)
+	if l.box.InFlight() == 0 {
+		return out, min(again, ackTimeout)
+	}
+	return out, min(again, time.Until(s.moved.Add(ackTimeout)))
+}
+
+// due returns one large batch as it is, or several small ones copied to buf, and how long what is left lingers. Called with mu held.
+func (l *lane) due(s *line, buf *[]byte) ([]byte, time.Duration) {
+	out := (*buf)[:0]
 	for {
 		if b := l.box.PeekUnsent(); b != nil {
 			if len(out) > 0 && len(out)+len(b.Frame) > gatherBytes {
-				break
+				return out, time.Hour
 			}
 			l.box.Unsent()
 			if len(b.Frame) >= gatherBytes/2 && len(out) == 0 {
-				l.writing = b
-				return b.Frame, again, true
+				s.writing = b
+				return b.Frame, time.Hour
 			}
 			out = append(out, b.Frame...)
 			*buf = out
 			continue
 		}
-		if l.dead != nil || l.box.InFlight() >= l.p.cfg.maxInFlight {
-			break
+		if l.dead != nil || l.full() {
+			return out, time.Hour
 		}
 		if wait := l.lingers(); wait > 0 {
-			again = wait
-			break
+			return out, wait
 		}
 		l.seal()
 	}
-	return out, again, l.box.InFlight() > 0
 }
+
+// full reports whether no more batches may be in flight. Called with mu held.
+func (l *lane) full() bool { return l.box.InFlight() >= l.p.cfg.maxInFlight }
 
 // lingers returns how long the pending items shall wait for more. Called with mu held.
 func (l *lane) lingers() time.Duration {
