@@ -3,14 +3,12 @@
 package client
 
 import (
-	"context"
 	"fmt"
 	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/client/internal/fakebroker"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -18,18 +16,6 @@ import (
 
 // round is how many records go into a batch in these tests.
 const round = 200
-
-// unwired returns a client whose topic "t" has one partition. The tests play the part of its streams, so that the library alone is measured.
-func unwired(tb testing.TB) *Client {
-	fc, err := fakebroker.New(fakebroker.Config{Nodes: 1})
-	require.NoError(tb, err)
-	tb.Cleanup(fc.Close)
-	fc.CreateTopic("t", 1)
-	c, err := Connect(tb.Context(), fc.Addrs(), WithTLSConfig(fc.TLS()))
-	require.NoError(tb, err)
-	tb.Cleanup(func() { require.NoError(tb, c.Close(context.Background())) })
-	return c
-}
 
 // sending returns what sends a round of records, seals them and hands out their results.
 func sending(tb testing.TB, size int) func() {

@@ -47,9 +47,10 @@ type lane struct {
 	handing   bool           // somebody does
 	flushes   []flush
 	overdue   *time.Timer             // of the delivery timeout, nil without one
+	line      *line                   // of the session, once it is accepted and while the identity is its own
 	renew     context.CancelCauseFunc // ends the session, if there is one
 
-	build *batch.Builder // of the writer's goroutine, as is pack
+	build *batch.Builder // of the writer's goroutine, and guarded by mu while that is idle; so is pack
 	pack  packer
 }
 
@@ -194,6 +195,13 @@ func (l *lane) add(ctx context.Context, it *outbox.Item) error {
 	}
 	if it.Cancel != nil {
 		l.watch(ctx, it.Cancel)
+	}
+	if index < l.urgent {
+		if s, bytes := l.sendLone(); s != nil {
+			l.mu.Unlock()
+			s.used(bytes)
+			return nil
+		}
 	}
 	// A writer that already lingers is only disturbed when there is something for it to do now. One that may not send is woken by an answer.
 	poke := !l.full() && (l.box.Pending() == 1 || index < l.urgent || l.box.PendingBytes() >= l.p.cfg.batchBytes)
@@ -396,6 +404,7 @@ var errDeliveryTimeout = errors.New("delivery timeout")
 // lane goes on under a new identity and a named one ends. Called with mu held.
 func (l *lane) giveUp(definite bool, err error) error {
 	l.box.FailSealed(definite, err)
+	l.line = nil
 	if l.epoch != 0 || l.id.Named() {
 		l.dead = fmt.Errorf("%w: %w", ErrPoisoned, err)
 		l.box.FailAll(definite, l.dead)

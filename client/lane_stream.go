@@ -33,31 +33,6 @@ var (
 	errAckTimeout  = errors.New("the leader did not answer a batch in time")
 )
 
-// line is a produce stream that was accepted.
-type line struct {
-	cn       *conn.Conn
-	st       *conn.Stream
-	used     func(bytes int) // tells the cluster what was written
-	answered bool            // a batch was; of the reader's goroutine
-
-	// Guarded by lane.mu.
-	idle    bool          // the writer has found nothing to write
-	writing *outbox.Batch // whose frame QUIC may still read
-	moved   time.Time     // when a write ended or an answer came
-	unwatch func()        // nil while the broker owes nothing
-}
-
-// watch has the broker watched while it owes answers.
-func (s *line) watch(owes bool) {
-	switch {
-	case owes && s.unwatch == nil:
-		s.unwatch = s.cn.Watch()
-	case !owes && s.unwatch != nil:
-		s.unwatch()
-		s.unwatch = nil
-	}
-}
-
 // session is one produce stream: it opens it, sends what is in flight again and then what comes.
 func (l *lane) session(ctx context.Context, cn *conn.Conn, leader cluster.Leader) (bool, error) {
 	defer l.deliver() // of what a refusal settled
@@ -80,8 +55,12 @@ func (l *lane) session(ctx context.Context, cn *conn.Conn, leader cluster.Leader
 		}
 		return false, l.refused(err, refusedStream)
 	}
-	s := &line{cn: cn, st: st, used: func(bytes int) { l.p.c.cluster.Used(cn, l.tp, leader, 1, bytes) }}
-	defer s.watch(false)
+	s := &line{over: ctx.Err, cn: cn, st: st, used: func(bytes int) { l.p.c.cluster.Used(cn, l.tp, leader, 1, bytes) }}
+	l.setLine(s)
+	defer func() {
+		l.setLine(nil)
+		s.watch(false)
+	}()
 	var wg sync.WaitGroup
 	wg.Go(func() { cancel(l.readAcks(s)) })
 	if err := l.send(ctx, s); err != nil {

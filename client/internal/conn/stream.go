@@ -21,6 +21,9 @@ func (s *Stream) Write(b []byte) error {
 	return s.conn.streamErr(err)
 }
 
+// TryWrite is Write if that needs no wait, and reports whether it was. Otherwise nothing is sent, and Write will tell of an error.
+func (s *Stream) TryWrite(b []byte) bool { return s.qs.TryWriteAll(b) == nil }
+
 // WriteFrame sends one message.
 func (s *Stream) WriteFrame(kind protocol.Kind, m interface{ Append([]byte) []byte }) error {
 	return s.Write(wire.AppendFrame(nil, kind, m))
