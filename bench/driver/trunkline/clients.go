@@ -22,7 +22,14 @@ const pipelined = 10_000
 type producer struct {
 	client   *client.Client
 	producer *client.Producer
-	window   chan struct{} // one entry a message without an answer
+	free     chan *slot // its capacity bounds the messages without an answer
+	slots    int        // that were made; of the goroutine that sends
+}
+
+// slot is the place of one message without an answer.
+type slot struct {
+	m    *driver.Message
+	done func(client.Receipt, error) // passes the SDK's answer on
 }
 
 // Producer opens a producer with a client of its own.
@@ -32,7 +39,7 @@ func (s *system) Producer(ctx context.Context, opts driver.ProducerOptions) (dri
 		return nil, err
 	}
 	inFlight := cmp.Or(opts.MaxInFlight, pipelined)
-	p := &producer{client: c, window: make(chan struct{}, inFlight)}
+	p := &producer{client: c, free: make(chan *slot, inFlight)}
 	var settings []client.ProducerOption
 	if inFlight <= batchesInFlight {
 		settings = append(settings, client.WithLinger(0))
@@ -48,26 +55,48 @@ func (s *system) Producer(ctx context.Context, opts driver.ProducerOptions) (dri
 
 // Send publishes a message.
 func (p *producer) Send(ctx context.Context, m *driver.Message) {
-	select {
-	case p.window <- struct{}{}:
-	case <-ctx.Done():
+	s := p.slot(ctx)
+	if s == nil {
 		m.Done(m, failed(fmt.Errorf("%w: %w", driver.ErrNotAppended, context.Cause(ctx))))
 		return
 	}
+	s.m = m
 	rec := client.Record{Key: m.Key, Value: m.Payload}
 	if m.Partition != driver.AnyPartition {
 		rec.Partition = client.OnPartition(int(m.Partition))
 	}
-	err := p.producer.Send(ctx, rec, func(r client.Receipt, err error) { p.answer(m, r, err) })
-	if err != nil {
-		p.answer(m, client.Receipt{}, err)
+	if err := p.producer.Send(ctx, rec, s.done); err != nil {
+		s.done(client.Receipt{}, err)
 	}
 }
 
-// answer passes the SDK's answer on.
-func (p *producer) answer(m *driver.Message, r client.Receipt, err error) {
-	<-p.window
-	m.Done(m, ack(r, err))
+// slot waits for room in the window; nil if ctx ended first.
+func (p *producer) slot(ctx context.Context) *slot {
+	select {
+	case s := <-p.free: // much cheaper than the choice below
+		return s
+	default:
+	}
+	if p.slots < cap(p.free) {
+		p.slots++
+		return p.newSlot()
+	}
+	select {
+	case s := <-p.free:
+		return s
+	case <-ctx.Done():
+		return nil
+	}
+}
+
+func (p *producer) newSlot() *slot {
+	s := new(slot)
+	s.done = func(r client.Receipt, err error) {
+		m := s.m
+		p.free <- s
+		m.Done(m, ack(r, err))
+	}
+	return s
 }
 
 // ack is the SDK's answer in the words of a driver.
