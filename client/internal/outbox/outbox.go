@@ -3,6 +3,7 @@ package outbox
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/protocol"
@@ -151,24 +152,36 @@ func (b *Box) Take(maxBytes, maxRecords int) []*Item {
 	if !b.known || b.taken != nil {
 		panic("outbox: Take without a known sequence or twice")
 	}
-	size := 0
-	for len(b.queue) > 0 && len(b.taken) < maxRecords {
-		it := b.queue[0]
+	end, count := b.fit(maxBytes, maxRecords)
+	b.taken = slices.Grow(b.taken, count)
+	for _, it := range b.queue[:end] {
 		if it.state == pending {
-			if len(b.taken) > 0 && size+it.Size > maxBytes {
-				break
-			}
 			it.state = sealed
-			size += it.Size
 			b.bytes -= it.Size
 			b.taken = append(b.taken, it)
-		} else {
-			b.dead--
 		}
-		b.queue[0] = nil
-		b.queue = b.queue[1:]
+	}
+	b.dead -= end - count
+	clear(b.queue[:end])
+	if end == len(b.queue) {
+		b.queue = b.queue[:0] // its memory is for those that come next
+	} else {
+		b.queue = b.queue[end:]
 	}
 	return b.taken
+}
+
+// fit returns up to where the queue goes into one batch, and how many items are pending there.
+func (b *Box) fit(maxBytes, maxRecords int) (end, count int) {
+	for size := 0; end < len(b.queue) && count < maxRecords; end++ {
+		if it := b.queue[end]; it.state == pending {
+			if size += it.Size; count > 0 && size > maxBytes {
+				break
+			}
+			count++
+		}
+	}
+	return end, count
 }
 
 // Push makes the taken items a batch in flight with the encoded frame.
