@@ -121,7 +121,9 @@ func (p *producer) follow(ctx context.Context, pl *plan) error {
 			free = intended
 		}
 		p.send(intended, max(intended, free), driver.AnyPartition)
-		free = p.run.now()
+		if pl.rate > 0 { // reading the clock is a good part of what a message costs
+			free = p.run.now()
+		}
 	}
 	return nil
 }
