@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
 	"github.com/trunkline/trunkline/broker/internal/fsm"
@@ -14,7 +15,7 @@ import (
 
 // scrubber reads all sealed segments of this broker, again and again, to find damage before a consumer does; machines
 // repair what it finds. The first pass begins a tenth of Config.ScrubEvery after the start, each other one ScrubEvery after
-// the one before it began, or when that has ended; it reads Config.ScrubRate at most. One goroutine; memory for one segment's buffer.
+// the one before it began, or when that has ended; it reads Config.ScrubRate at most. Memory: a buffer for each of scrubbing replicas.
 type scrubber struct {
 	c     *Controller
 	limit *rate.Limiter
@@ -24,8 +25,12 @@ type scrubber struct {
 	progress prometheus.Gauge
 }
 
-// scrubBurst is what is read without a pause.
-const scrubBurst = 1 << 20
+const (
+	// scrubBurst is what is read without a pause.
+	scrubBurst = 1 << 20
+	// scrubbing is how many replicas are scrubbed at once. One that is damaged waits for its repair, which takes round trips; the others go on.
+	scrubbing = 4
+)
 
 func newScrubber(c *Controller) *scrubber {
 	name := func(n string) string { return "trunkline_scrub_" + n }
@@ -65,26 +70,35 @@ func (s *scrubber) run(ctx context.Context) {
 // pass scrubs what runs here now.
 func (s *scrubber) pass(ctx context.Context) {
 	all := s.c.All()
-	for i, p := range all {
-		s.progress.Set(float64(i) / float64(len(all)))
-		err := p.FSM().Scrub(ctx, func(bytes int) error {
-			s.bytes.Add(float64(bytes))
-			for ; bytes > 0; bytes -= scrubBurst {
-				if err := s.limit.WaitN(ctx, min(bytes, scrubBurst)); err != nil {
-					return fmt.Errorf("scrub: %w", err)
-				}
-			}
-			return nil
+	s.progress.Set(0)
+	var g errgroup.Group
+	g.SetLimit(scrubbing)
+	for _, p := range all {
+		g.Go(func() error {
+			s.scrub(ctx, p.FSM())
+			s.progress.Add(1 / float64(len(all)))
+			return ctx.Err()
 		})
-		switch {
-		case ctx.Err() != nil:
-			return
-		case err != nil && !errors.Is(err, fsm.ErrClosed):
-			s.c.log.Warn("scrub of a replica ended early", "err", err)
-		}
 	}
-	s.progress.Set(1)
-	s.passes.Inc()
+	if g.Wait() == nil {
+		s.progress.Set(1)
+		s.passes.Inc()
+	}
+}
+
+func (s *scrubber) scrub(ctx context.Context, m *fsm.Machine) {
+	err := m.Scrub(ctx, func(bytes int) error {
+		s.bytes.Add(float64(bytes))
+		for ; bytes > 0; bytes -= scrubBurst {
+			if err := s.limit.WaitN(ctx, min(bytes, scrubBurst)); err != nil {
+				return fmt.Errorf("scrub: %w", err)
+			}
+		}
+		return nil
+	})
+	if err != nil && ctx.Err() == nil && !errors.Is(err, fsm.ErrClosed) {
+		s.c.log.Warn("scrub of a replica ended early", "err", err)
+	}
 }
 
 // Damage returns what is damaged on this broker and not repaired yet.
