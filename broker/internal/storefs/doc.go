@@ -9,7 +9,7 @@
 // What is durable, on a real disk and in Mem alike:
 //
 //	Inv1  the bytes of a file, and its length, once its Sync or Datasync returned without error;
-//	Inv2  the names in a directory (created, renamed, removed) once SyncDir of that directory did;
+//	Inv2  the names in a directory (created, linked, renamed, removed) once SyncDir of that directory did;
 //	Inv3  everything else may be there after a crash, in whole or in part, in any order.
 //
 // A rename is atomic: after a crash the new name shows the old file or the new one, never a mixture.

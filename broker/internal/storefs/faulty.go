@@ -11,6 +11,7 @@ const (
 	OpMkdir     Op = "mkdir"
 	OpRemove    Op = "remove"
 	OpRename    Op = "rename"
+	OpLink      Op = "link"
 	OpReadDir   Op = "readdir"
 	OpStat      Op = "stat"
 	OpSyncDir   Op = "syncdir"
@@ -87,6 +88,13 @@ func (f *faultyFS) Rename(oldName, newName string) error {
 		return err
 	}
 	return f.base.Rename(oldName, newName)
+}
+
+func (f *faultyFS) Link(oldName, newName string) error {
+	if err := f.hook(OpLink, newName); err != nil {
+		return err
+	}
+	return f.base.Link(oldName, newName)
 }
 
 func (f *faultyFS) ReadDir(dir string) ([]fs.DirEntry, error) {

@@ -25,6 +25,8 @@ type FS interface {
 	RemoveAll(name string) error
 	// Rename replaces newName, when it exists, in one step.
 	Rename(oldName, newName string) error
+	// Link gives a file another name, in the same file system. Its bytes stay until the last name is removed.
+	Link(oldName, newName string) error
 	// ReadDir lists dir, sorted by name.
 	ReadDir(dir string) ([]fs.DirEntry, error)
 	Stat(name string) (fs.FileInfo, error)
@@ -55,6 +57,12 @@ type File interface {
 	// DropCache asks the kernel to forget what it holds of n bytes from off on and has written back, so that the next
 	// read of them comes from the disk. It promises nothing.
 	DropCache(off, n int64) error
+}
+
+// Extent is a range of a file.
+type Extent struct {
+	Name           string
+	Offset, Length int64
 }
 
 // ReadFile returns all of name, and an error when it is longer than limit bytes.

@@ -145,6 +145,22 @@ func (m *Mem) Rename(oldName, newName string) error {
 	return nil
 }
 
+// Link implements FS.
+func (m *Mem) Link(oldName, newName string) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	oldName, newName = path.Clean(filepath.ToSlash(oldName)), path.Clean(filepath.ToSlash(newName))
+	n := m.names[oldName]
+	switch {
+	case n == nil || m.names[path.Dir(newName)] == nil:
+		return memError("link", oldName, fs.ErrNotExist)
+	case m.names[newName] != nil:
+		return memError("link", newName, fs.ErrExist)
+	}
+	m.names[newName] = n
+	return nil
+}
+
 // ReadDir implements FS.
 func (m *Mem) ReadDir(dir string) ([]fs.DirEntry, error) {
 	m.mu.Lock()

@@ -35,6 +35,7 @@ func (osFS) MkdirAll(dir string) error                 { return os.MkdirAll(dir,
 func (osFS) Remove(name string) error                  { return os.Remove(name) }
 func (osFS) RemoveAll(name string) error               { return os.RemoveAll(name) }
 func (osFS) Rename(oldName, newName string) error      { return os.Rename(oldName, newName) }
+func (osFS) Link(oldName, newName string) error        { return os.Link(oldName, newName) }
 func (osFS) ReadDir(dir string) ([]fs.DirEntry, error) { return os.ReadDir(dir) }
 func (osFS) Stat(name string) (fs.FileInfo, error)     { return os.Stat(name) }
 
