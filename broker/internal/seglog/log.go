@@ -28,13 +28,14 @@ type Log struct {
 	life   sync.RWMutex
 	closed bool
 
-	// writer serialises Append, SealOld, SetStart, DropBelow, Sync and Close. It guards the following.
+	// writer serialises Append, Link, SealOld, SetStart, DropBelow, Sync and Close. It guards the following.
 	writer    sync.Mutex
 	failed    error // the first failed write or sync; final
 	unsynced  bool  // something was written since the last Sync
 	newNames  bool  // a file was created since the last sync of the directory
 	written   int64 // bytes of the active segment that writeback was started for
 	lastIndex int64 // position of the active segment's newest index entry, -1 for none
+	linking   linking
 	scratch   []byte
 
 	// mu guards the following, and the fields of segments. It is never held during I/O, except to close a file. The
@@ -134,25 +135,27 @@ func (l *Log) Append(b []byte, h batch.Header) error {
 
 // append is Append of a batch that is found by time. writer is held.
 func (l *Log) append(b []byte, h *batch.Header, time int64) error {
-	if err := l.usable(); err != nil {
+	if err := l.makeRoom(h, int64(len(b)), time); err != nil {
 		return err
-	}
-	if h.BaseOffset != l.Next() || int64(h.Length) != int64(len(b)) {
-		return fmt.Errorf("seglog: append of %d bytes at offset %d, but the header says %d bytes and the log ends at %d",
-			len(b), h.BaseOffset, h.Length, l.Next())
-	}
-	if a := l.active(); a.size > 0 && a.size+int64(len(b)) > l.opts.segmentBytes() || a.goesBack(time) {
-		if err := l.roll(); err != nil {
-			return l.fail("begin segment", err)
-		}
 	}
 	if err := l.write(b); err != nil {
 		return l.fail("append", err)
 	}
-	l.publish(b, h, time)
-	if len(l.pending) >= maxPendingEntries {
-		if err := l.flushIndex(false); err != nil {
-			return l.fail("write index", err)
+	return l.publish(l.tail.stage(b), h, time)
+}
+
+// makeRoom makes the active segment the one that takes the next batch, which has so many bytes. writer is held.
+func (l *Log) makeRoom(h *batch.Header, size, time int64) error {
+	if err := l.usable(); err != nil {
+		return err
+	}
+	if h.BaseOffset != l.Next() || int64(h.Length) != size {
+		return fmt.Errorf("seglog: append of %d bytes at offset %d, but the header says %d bytes and the log ends at %d",
+			size, h.BaseOffset, h.Length, l.Next())
+	}
+	if a := l.active(); a.size > 0 && a.size+size > l.opts.segmentBytes() || a.goesBack(time) {
+		if err := l.roll(); err != nil {
+			return l.fail("begin segment", err)
 		}
 	}
 	return nil
@@ -180,9 +183,19 @@ func (l *Log) write(b []byte) error {
 	return nil
 }
 
-// publish shows the batch that was just written to readers.
-func (l *Log) publish(b []byte, h *batch.Header, time int64) {
-	staged := l.tail.stage(b)
+// publish ends an append. staged is the batch's place in the tail, nil for none. writer is held.
+func (l *Log) publish(staged *chunk, h *batch.Header, time int64) error {
+	l.show(staged, h, time)
+	if len(l.pending) >= maxPendingEntries {
+		if err := l.flushIndex(false); err != nil {
+			return l.fail("write index", err)
+		}
+	}
+	return nil
+}
+
+// show shows the batch that was just written to readers.
+func (l *Log) show(staged *chunk, h *batch.Header, time int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	a := l.active()
@@ -199,10 +212,10 @@ func (l *Log) publish(b []byte, h *batch.Header, time int64) {
 	if a.next <= l.Start() { // it holds readable records again, so all of it counts again
 		l.bytes.Add(a.size)
 	}
-	a.size += int64(len(b))
+	a.size += int64(h.Length)
 	a.next, a.lastTime = h.Next(), time
-	l.tail.publish(staged, h, len(b))
-	l.bytes.Add(int64(len(b)))
+	l.tail.publish(staged, h, int(h.Length))
+	l.bytes.Add(int64(h.Length))
 	l.next.Store(uint64(h.Next()))
 }
 
@@ -226,13 +239,16 @@ func (l *Log) flushIndex(sync bool) error {
 	return nil
 }
 
-// syncActive makes the active segment durable: data, index and names.
+// syncActive makes the active segment durable: data, refs, index and names.
 func (l *Log) syncActive() error {
 	if err := l.flushIndex(true); err != nil {
 		return err
 	}
 	f, err := l.open(l.active(), true)
 	if err != nil {
+		return err
+	}
+	if err := l.saveRefs(f); err != nil {
 		return err
 	}
 	failpoint.Hit("beforeSegSync")
@@ -257,7 +273,7 @@ func (l *Log) roll() error {
 		return err
 	}
 	s := &segment{base: l.Next(), next: l.Next()}
-	f, err := l.fs.Create(fileName(l.dir, s.base, logSuffix))
+	f, err := openSegment(l.fs, l.dir, s.base, os.O_RDWR|os.O_CREATE|os.O_TRUNC, allRefs)
 	if err != nil {
 		return err
 	}
@@ -266,7 +282,7 @@ func (l *Log) roll() error {
 	}
 	s.file = f
 	l.openFiles.Add(1)
-	l.written, l.lastIndex = 0, -1
+	l.written, l.lastIndex, l.linking = 0, -1, linking{}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.segments = append(l.segments, s)

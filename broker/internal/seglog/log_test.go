@@ -342,11 +342,11 @@ func TestReadErrorsAreReported(t *testing.T) {
 // TestOpenFilesAreBounded checks the bound of the package doc, and that an unused log has none open.
 func TestOpenFilesAreBounded(t *testing.T) {
 	var files int
-	f := storefs.Faulty(newDir(t), func(op storefs.Op, _ string) error {
-		switch op {
-		case storefs.OpOpen:
+	f := storefs.Faulty(newDir(t), func(op storefs.Op, name string) error {
+		switch {
+		case op == storefs.OpOpen && filepath.Ext(name) != refSuffix: // there is none
 			files++
-		case storefs.OpClose:
+		case op == storefs.OpClose:
 			files--
 		}
 		return nil

@@ -51,7 +51,7 @@ func (l *Log) Verify(from protocol.Offset, pace func(bytes int) error) (protocol
 		return 0, err
 	}
 	defer t.seg.pins.Add(-1)
-	f, err := l.fs.Open(fileName(l.dir, t.seg.base, logSuffix))
+	f, err := l.openApart(&t, os.O_RDONLY)
 	if err != nil {
 		return t.next, l.openError(&t, err)
 	}
@@ -72,7 +72,30 @@ func (l *Log) Verify(from protocol.Offset, pace func(bytes int) error) (protocol
 	if err == nil && (p.next != t.next || p.pos != s.end) {
 		err = s.damage(p.pos, "its batches end here at offset %d, the segment of %d bytes should end at %d", p.next, s.end, t.next)
 	}
+	if err != nil && l.isClosed() {
+		err = ErrClosed // then its linked files may be gone
+	}
 	return t.next, err
+}
+
+// openApart opens a pinned segment anew, for somebody who needs to see what the disk has. The refs of the active one are not all there yet.
+func (l *Log) openApart(t *target, flag int) (*segmentFile, error) {
+	f, err := openSegment(l.fs, l.dir, t.seg.base, flag, allRefs)
+	if err != nil || !t.active {
+		return f, err
+	}
+	t.seg.fileMu.Lock()
+	defer t.seg.fileMu.Unlock()
+	if t.seg.file != nil {
+		f.refs.Store(t.seg.file.refs.Load())
+	}
+	return f, nil
+}
+
+func (l *Log) isClosed() bool {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return l.closed
 }
 
 // pacedFile asks before each read.
@@ -119,10 +142,8 @@ func (l *Log) firstReadable(f storefs.File, t *target) (progress, error) {
 
 // openError says why a pinned segment could not be opened.
 func (l *Log) openError(t *target, err error) error {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
 	switch {
-	case l.closed:
+	case l.isClosed():
 		return ErrClosed // then its files may be gone
 	case errors.Is(err, fs.ErrNotExist):
 		return &CorruptionError{fileName(l.dir, t.seg.base, logSuffix), 0, "the file is missing"}
@@ -141,7 +162,7 @@ func (l *Log) Mend(from protocol.Offset, fetch Fetch) (Mended, error) {
 		return Mended{}, err
 	}
 	defer t.seg.pins.Add(-1)
-	f, err := l.fs.OpenFile(fileName(l.dir, t.seg.base, logSuffix), os.O_RDWR|os.O_CREATE)
+	f, err := l.openApart(&t, os.O_RDWR|os.O_CREATE)
 	if err != nil {
 		return Mended{}, l.openError(&t, err)
 	}
@@ -194,11 +215,11 @@ func (m *mender) mend() error {
 			return err
 		}
 	}
-	if m.t.active || m.at.pos == size || m.at.pos > size {
+	if m.t.active || m.at.pos == size {
 		return nil
 	}
 	m.changed = true
-	return m.f.Truncate(m.at.pos) // what lies behind the last batch never was of this log
+	return m.f.Truncate(m.at.pos) // what lies behind the last batch never was of this log, and a linked one is a hole
 }
 
 // replace goes on over another replica's batches and writes those that are damaged here.

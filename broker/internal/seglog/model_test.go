@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -132,7 +133,9 @@ func (m *machine) append(t *rapid.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := m.log.Append(raw, h); err != nil {
+	if source := rapid.IntRange(-2, 2).Draw(t, "source"); source >= 0 {
+		link(t, m.log, m.fs, source, raw)
+	} else if err := m.log.Append(raw, h); err != nil {
 		t.Fatal(err)
 	}
 	m.batches = append(m.batches, modelBatch{h.BaseOffset, h.Next(), m.time, raw})
@@ -306,10 +309,11 @@ func (m *machine) ruinIndex(t *rapid.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(files.indexes) == 0 {
+	indexes := slices.DeleteFunc(files.companions, func(c companion) bool { return !strings.HasSuffix(c.name, indexSuffix) })
+	if len(indexes) == 0 {
 		t.Skip("no index yet")
 	}
-	name := fileName(testDir, rapid.SampledFrom(files.indexes).Draw(t, "index"), indexSuffix)
+	name := fileName(testDir, rapid.SampledFrom(indexes).Draw(t, "index").base, indexSuffix)
 	if rapid.IntRange(0, 3).Draw(t, "remove") == 0 {
 		if err := m.fs.Remove(name); err != nil {
 			t.Fatal(err)

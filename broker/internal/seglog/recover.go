@@ -1,9 +1,11 @@
 package seglog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/trunkline/trunkline/broker/internal/storefs"
@@ -12,8 +14,26 @@ import (
 
 // files is what a log's directory holds.
 type files struct {
-	segments []foundSegment    // by base
-	indexes  []protocol.Offset // by base
+	segments   []foundSegment // by base
+	companions []companion
+}
+
+// companion is a file that is of use only beside its segment's .log file: an index, refs or a linked file.
+type companion struct {
+	name  string
+	base  protocol.Offset
+	links uint32 // a linked file's number plus 1
+}
+
+func parseCompanion(name string) (companion, bool) {
+	if base, link, ok := parseLinkName(name); ok {
+		return companion{name, base, link + 1}, true
+	}
+	base, ok := parseFileName(name, indexSuffix)
+	if !ok {
+		base, ok = parseFileName(name, refSuffix)
+	}
+	return companion{name: name, base: base}, ok
 }
 
 type foundSegment struct {
@@ -29,8 +49,8 @@ func listFiles(fs storefs.FS, dir string) (files, error) {
 	}
 	var found files
 	for _, e := range entries { // sorted by name, so by offset
-		if base, ok := parseFileName(e.Name(), indexSuffix); ok {
-			found.indexes = append(found.indexes, base)
+		if c, ok := parseCompanion(e.Name()); ok {
+			found.companions = append(found.companions, c)
 		}
 		base, ok := parseFileName(e.Name(), logSuffix)
 		if !ok {
@@ -83,7 +103,8 @@ func Open(fs storefs.FS, dir string, keepBelow protocol.Offset, opts Options) (*
 	if err != nil {
 		return nil, err
 	}
-	if err := r.remove(cut, found.indexes, kept); err != nil {
+	l.adopt(&last)
+	if err := r.remove(cut, l.claim(found.companions)); err != nil {
 		return nil, fmt.Errorf("seglog: open: %w", err)
 	}
 	if err := r.cut(&last); err != nil {
@@ -94,7 +115,7 @@ func Open(fs storefs.FS, dir string, keepBelow protocol.Offset, opts Options) (*
 			return nil, fmt.Errorf("seglog: open: %w", err)
 		}
 	}
-	l.adopt(&last)
+	l.lastIndex, l.flushed, l.pending = last.ix.last, last.keepEntries, last.ix.entries
 	return l, nil
 }
 
@@ -130,11 +151,23 @@ func splitAt(segments []foundSegment, dir string, keepBelow protocol.Offset) (ke
 // adopt makes the recovered last segment the active one.
 func (l *Log) adopt(last *lastSegment) {
 	l.segments = append(l.segments, last.seg)
-	l.lastIndex, l.flushed, l.pending = last.ix.last, last.keepEntries, last.ix.entries
-	l.written, l.newNames = last.seg.size, true
+	l.written, l.newNames, l.linking.saved = last.seg.size, true, last.refBytes
 	l.start.Store(uint64(l.segments[0].base))
 	l.next.Store(uint64(last.seg.next))
 	l.countBytes()
+}
+
+// claim tells the sealed segments of their linked files, and returns the companions that no segment needs.
+func (l *Log) claim(companions []companion) (orphans []string) {
+	for _, c := range companions {
+		i, ok := slices.BinarySearchFunc(l.segments, c.base, func(s *segment, base protocol.Offset) int { return cmp.Compare(s.base, base) })
+		if !ok || l.segments[i] == l.active() && c.links > l.active().links {
+			orphans = append(orphans, filepath.Join(l.dir, c.name))
+			continue
+		}
+		l.segments[i].links = max(l.segments[i].links, c.links)
+	}
+	return orphans
 }
 
 // recovery opens the segments of one directory. It reads only, until remove and cut.
@@ -148,10 +181,13 @@ type recovery struct {
 // Damage returns what Open found damaged in sealed segments, at most one place in each.
 func (l *Log) Damage() []*CorruptionError { return l.damage }
 
+// endRefs is how many refs the batches behind a segment's last index entry have at most, unless Options.IndexEveryBytes was raised.
+const endRefs = 64
+
 // sealed checks that the segment is whole and ends where the next one begins. With a *CorruptionError it returns what it
 // was, as well as that can be known.
 func (r *recovery) sealed(s foundSegment, next protocol.Offset) (*segment, error) {
-	f, err := r.fs.Open(fileName(r.dir, s.base, logSuffix))
+	f, err := openSegment(r.fs, r.dir, s.base, os.O_RDONLY, endRefs)
 	if err != nil {
 		return nil, fmt.Errorf("seglog: open: %w", err)
 	}
@@ -168,7 +204,10 @@ func (r *recovery) sealed(s foundSegment, next protocol.Offset) (*segment, error
 		return &segment{base: s.base, next: p.next, size: s.size, firstTime: r.firstTime(s.base), lastTime: p.time}, nil
 	}
 	// The index does not fit, or the segment is damaged: only all of it can tell.
-	ix = indexBuilder{every: r.every, last: -1}
+	if err := f.load(allRefs); err != nil {
+		return nil, err
+	}
+	sc.filled, ix = 0, indexBuilder{every: r.every, last: -1}
 	p, err = sc.scan(progress{next: s.base}, All, true, &ix)
 	if err == nil && !whole(p) {
 		err = sc.damage(p.pos, "segment ends at offset %d, the next one begins at %d", p.next, next)
@@ -213,12 +252,13 @@ type lastSegment struct {
 	found       foundSegment
 	keepEntries int64        // entries in the .idx file that stay
 	ix          indexBuilder // those that come behind them
+	refBytes    int64        // of the .ref file that stay
 }
 
 // last finds out how much of the last segment stays.
 func (r *recovery) last(s foundSegment, keepBelow protocol.Offset) (lastSegment, error) {
 	out := lastSegment{found: s}
-	f, err := r.fs.Open(fileName(r.dir, s.base, logSuffix))
+	f, err := openSegment(r.fs, r.dir, s.base, os.O_RDONLY, allRefs)
 	if err != nil {
 		return out, fmt.Errorf("seglog: open: %w", err)
 	}
@@ -245,7 +285,11 @@ func (r *recovery) last(s foundSegment, keepBelow protocol.Offset) (lastSegment,
 	case len(out.ix.entries) > 0:
 		out.seg.firstTime = out.ix.entries[0].time
 	}
-	return out, nil
+	refs, refBytes, err := readRefs(r.fs, fileName(r.dir, s.base, refSuffix), allRefs, p.pos)
+	if out.refBytes = refBytes; len(refs) > 0 {
+		out.seg.links = refs[len(refs)-1].link + 1
+	}
+	return out, err
 }
 
 // upTo scans the last segment to keepBelow, which it must reach, beginning as far up as its index allows.
@@ -271,8 +315,8 @@ func (r *recovery) upTo(sc *scanner, base, keepBelow protocol.Offset, out *lastS
 	return p, err
 }
 
-// remove deletes the segments in cut, the last first, and indexes that belong to no segment in kept.
-func (r *recovery) remove(cut []foundSegment, indexes []protocol.Offset, kept []foundSegment) error {
+// remove deletes the segments in cut, the last first, and then the orphans.
+func (r *recovery) remove(cut []foundSegment, orphans []string) error {
 	for _, s := range slices.Backward(cut) {
 		if err := r.fs.Remove(fileName(r.dir, s.base, logSuffix)); err != nil {
 			return err
@@ -281,29 +325,27 @@ func (r *recovery) remove(cut []foundSegment, indexes []protocol.Offset, kept []
 			return err
 		}
 	}
-	removed := false
-	for _, base := range indexes {
-		if slices.ContainsFunc(kept, func(s foundSegment) bool { return s.base == base }) {
-			continue
-		}
-		if err := r.fs.Remove(fileName(r.dir, base, indexSuffix)); err != nil {
+	for _, name := range orphans {
+		if err := r.fs.Remove(name); err != nil {
 			return err
 		}
-		removed = true
 	}
-	if !removed {
+	if len(orphans) == 0 {
 		return nil
 	}
 	return r.fs.SyncDir(r.dir)
 }
 
-// cut shortens the last segment and its index to what stays. The segment's end is durable before anything is
+// cut shortens the last segment, its refs and its index to what stays. The segment's end is durable before anything is
 // appended to it: else old batches could come back behind new ones.
 func (r *recovery) cut(last *lastSegment) error {
 	if last.seg.size < last.found.size {
 		if err := r.truncate(fileName(r.dir, last.seg.base, logSuffix), last.seg.size, true); err != nil {
 			return err
 		}
+	}
+	if err := r.truncate(fileName(r.dir, last.seg.base, refSuffix), last.refBytes, true); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
 	}
 	name := fileName(r.dir, last.seg.base, indexSuffix)
 	if last.keepEntries > 0 {

@@ -57,7 +57,7 @@ func (l *Log) DropBelow(o protocol.Offset) error {
 		if s == nil {
 			return nil
 		}
-		if err := l.deleteFiles(s.base); err != nil {
+		if err := l.deleteFiles(s); err != nil {
 			return l.fail("drop segment", err)
 		}
 	}
@@ -82,9 +82,13 @@ func (l *Log) detachBelow(o protocol.Offset) *segment {
 
 // deleteFiles removes a segment for good before it returns, so that after a crash no later segment can be gone while
 // this one is back.
-func (l *Log) deleteFiles(base protocol.Offset) error {
-	for _, suffix := range []string{logSuffix, indexSuffix} {
-		err := l.fs.Remove(fileName(l.dir, base, suffix))
+func (l *Log) deleteFiles(s *segment) error {
+	names := []string{fileName(l.dir, s.base, logSuffix), fileName(l.dir, s.base, indexSuffix), fileName(l.dir, s.base, refSuffix)}
+	for link := range s.links {
+		names = append(names, linkName(l.dir, s.base, link))
+	}
+	for _, name := range names {
+		err := l.fs.Remove(name)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}

@@ -10,13 +10,14 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/trunkline/trunkline/broker/internal/storefs"
 	"github.com/trunkline/trunkline/protocol"
 )
 
 const (
 	logSuffix   = ".log"
 	indexSuffix = ".idx"
+	refSuffix   = ".ref"
+	linkSuffix  = ".bulk"
 	nameDigits  = 20
 )
 
@@ -34,19 +35,34 @@ type segment struct {
 	firstTime int64  // append time of the first batch, 0 if not known; guarded by Log.mu
 	dating    dating // guarded by Log.mu
 
+	links uint32 // its linked files have numbers below this; guarded by Log.writer
+
 	// pins counts reads in progress. It grows only under Log.mu (read-locked), so under the write lock a 0 stays 0:
 	// then the file may be closed or deleted.
 	pins atomic.Int32
 	used atomic.Uint64 // Log.clock at the last read
 
 	fileMu sync.Mutex
-	file   storefs.File // nil until used; guarded by fileMu; the pointed-to file is valid while pinned
+	file   *segmentFile // nil until used; guarded by fileMu; the pointed-to file is valid while pinned
 
 	indexMu sync.RWMutex // searching the .idx file, against rewriting it
 }
 
 func fileName(dir string, base protocol.Offset, suffix string) string {
 	return filepath.Join(dir, fmt.Sprintf("%0*d%s", nameDigits, base, suffix))
+}
+
+func linkName(dir string, base protocol.Offset, link uint32) string {
+	return fileName(dir, base, "."+strconv.FormatUint(uint64(link), 10)+linkSuffix)
+}
+
+// parseLinkName returns the base offset and the number in the name of a linked file.
+func parseLinkName(name string) (base protocol.Offset, link uint32, ok bool) {
+	rest, linked := strings.CutSuffix(name, linkSuffix)
+	digits, number, _ := strings.Cut(rest, ".")
+	base, ok = parseFileName(digits, "")
+	n, err := strconv.ParseUint(number, 10, 31)
+	return base, uint32(n), linked && ok && err == nil
 }
 
 // parseFileName returns the base offset in a file's name, false for files that are not ours.
@@ -60,7 +76,7 @@ func parseFileName(name, suffix string) (protocol.Offset, bool) {
 }
 
 // open returns the segment's file. The segment is pinned, or active and used by the writer.
-func (l *Log) open(s *segment, active bool) (storefs.File, error) {
+func (l *Log) open(s *segment, active bool) (*segmentFile, error) {
 	s.fileMu.Lock()
 	defer s.fileMu.Unlock()
 	if s.file != nil {
@@ -70,7 +86,7 @@ func (l *Log) open(s *segment, active bool) (storefs.File, error) {
 	if active {
 		flag = os.O_RDWR // readers and the writer share it
 	}
-	f, err := l.fs.OpenFile(fileName(l.dir, s.base, logSuffix), flag)
+	f, err := openSegment(l.fs, l.dir, s.base, flag, allRefs)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, &CorruptionError{fileName(l.dir, s.base, logSuffix), 0, "the file is missing"}
 	}

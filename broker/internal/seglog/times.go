@@ -35,10 +35,15 @@ func (s *segment) latest() int64 {
 func (l *Log) AppendAt(b []byte, h batch.Header, leaderMs int64) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
+	return l.append(b, &h, foundBy(&h, leaderMs))
+}
+
+// foundBy returns the time by which the log finds a batch.
+func foundBy(h *batch.Header, leaderMs int64) int64 {
 	if leaderMs < h.AppendTime-maxAhead {
-		return l.append(b, &h, leaderMs)
+		return leaderMs
 	}
-	return l.append(b, &h, h.AppendTime)
+	return h.AppendTime
 }
 
 // goesBack reports whether a time needs a segment of its own: inside of one they are sorted.

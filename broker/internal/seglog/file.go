@@ -1,0 +1,171 @@
+package seglog
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"sync/atomic"
+
+	"github.com/trunkline/trunkline/broker/internal/storefs"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// segmentFile is the bytes of a segment as if all were in its .log file: ReadAt, WriteAt and DropCache go to the linked files where
+// that has holes. So nothing that scans, searches or mends a segment needs to know of links.
+type segmentFile struct {
+	storefs.File // the .log file
+	fs           storefs.FS
+	dir          string
+	base         protocol.Offset
+
+	// refs is sorted and never nil. The log's writer appends to it; what a reader has loaded never changes.
+	refs atomic.Pointer[[]ref]
+}
+
+// openSegment opens a segment's file with at most so many of the newest refs that are on the disk.
+func openSegment(fsys storefs.FS, dir string, base protocol.Offset, flag int, newest int64) (*segmentFile, error) {
+	raw, err := fsys.OpenFile(fileName(dir, base, logSuffix), flag)
+	if err != nil {
+		return nil, err
+	}
+	f := &segmentFile{File: raw, fs: fsys, dir: dir, base: base}
+	if err := f.load(newest); err != nil {
+		return nil, errorAfterClose(err, raw)
+	}
+	return f, nil
+}
+
+func (f *segmentFile) load(newest int64) error {
+	refs, _, err := readRefs(f.fs, fileName(f.dir, f.base, refSuffix), newest, maxFileBytes)
+	f.refs.Store(&refs)
+	return err
+}
+
+// add takes the ref of a batch at the segment's end.
+func (f *segmentFile) add(r ref) {
+	refs := append(*f.refs.Load(), r)
+	f.refs.Store(&refs)
+}
+
+// part is a piece of a segment that lies in one place.
+type part struct {
+	b   []byte
+	pos int64 // in the segment
+	ref *ref  // nil: in the .log file
+}
+
+// skip is how much of the ref's batch lies before the part.
+func (p *part) skip() int64 { return p.pos - int64(p.ref.pos) }
+
+// firstPart returns the beginning of b, which is at pos, as far as it lies in one place. refs are those that end above pos.
+func firstPart(b []byte, pos int64, refs []ref) part {
+	switch {
+	case len(refs) == 0:
+		return part{b: b, pos: pos}
+	case int64(refs[0].pos) > pos:
+		return part{b: b[:min(int64(len(b)), int64(refs[0].pos)-pos)], pos: pos}
+	}
+	return part{b: b[:min(int64(len(b)), refs[0].end()-pos)], pos: pos, ref: &refs[0]}
+}
+
+// ReadAt implements io.ReaderAt.
+func (f *segmentFile) ReadAt(b []byte, pos int64) (n int, err error) {
+	var linked linkedFile
+	defer linked.close()
+	for refs := refsFrom(*f.refs.Load(), pos); n < len(b); {
+		p := firstPart(b[n:], pos+int64(n), refs)
+		if p.ref == nil {
+			if got, err := f.File.ReadAt(p.b, p.pos); got < len(p.b) {
+				return n + got, err
+			}
+		} else {
+			if err := linked.read(f, &p); err != nil {
+				return n, err
+			}
+			refs = refs[1:]
+		}
+		n += len(p.b)
+	}
+	return n, nil
+}
+
+// linkedFile is the linked file that one read has open. None stays open between reads: a segment may have hundreds.
+type linkedFile struct {
+	f    storefs.File
+	link uint32
+}
+
+// read reads a part that has a ref. What is missing reads as zeros, like a hole: so exactly the batches that are lost are damaged.
+func (l *linkedFile) read(of *segmentFile, p *part) error {
+	n, err := 0, error(nil)
+	if l.f == nil || l.link != p.ref.link {
+		l.close()
+		l.link = p.ref.link
+		l.f, err = of.fs.Open(linkName(of.dir, of.base, l.link))
+	}
+	if err == nil {
+		n, err = l.f.ReadAt(p.b, p.ref.offset+p.skip())
+	}
+	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	clear(p.b[n:])
+	copy(p.b, p.ref.stamp[min(p.skip(), stampSize):])
+	return nil
+}
+
+func (l *linkedFile) close() {
+	if l.f != nil {
+		_ = l.f.Close() // it was only read
+		l.f = nil
+	}
+}
+
+// WriteAt implements io.WriterAt. Only Mend writes where there are refs; that is durable at once, but for the name of a linked file
+// that was missing.
+func (f *segmentFile) WriteAt(b []byte, pos int64) (n int, err error) {
+	for refs := refsFrom(*f.refs.Load(), pos); n < len(b); {
+		p := firstPart(b[n:], pos+int64(n), refs)
+		if p.ref == nil {
+			_, err = f.File.WriteAt(p.b, p.pos)
+		} else {
+			err, refs = f.writeLinked(&p), refs[1:]
+		}
+		if err != nil {
+			return n, err
+		}
+		n += len(p.b)
+	}
+	return n, nil
+}
+
+// writeLinked writes a part that has a ref, without the stamp: the file's other owner needs its bytes as they were.
+func (f *segmentFile) writeLinked(p *part) error {
+	linked, err := f.fs.OpenFile(linkName(f.dir, f.base, p.ref.link), os.O_RDWR|os.O_CREATE)
+	if err != nil {
+		return err
+	}
+	stamped := min(max(0, stampSize-p.skip()), int64(len(p.b)))
+	if _, err = linked.WriteAt(p.b[stamped:], p.ref.offset+p.skip()+stamped); err == nil {
+		err = linked.Datasync()
+	}
+	return errors.Join(err, linked.Close())
+}
+
+// DropCache implements storefs.File. Of the linked files it drops all that the segment has.
+func (f *segmentFile) DropCache(pos, n int64) error {
+	errs := []error{f.File.DropCache(pos, n)}
+	for refs := *f.refs.Load(); len(refs) > 0; {
+		first, last := refs[0], refs[0]
+		for ; len(refs) > 0 && refs[0].link == first.link; refs = refs[1:] {
+			last = refs[0]
+		}
+		linked, err := f.fs.Open(linkName(f.dir, f.base, first.link))
+		if err == nil {
+			err = errors.Join(linked.DropCache(first.offset, last.offset+int64(last.length)-first.offset), linked.Close())
+		}
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
