@@ -19,7 +19,8 @@ var points = []string{
 	"afterProposeBeforeCommit", // a proposal that Raft has, and whose result nobody waits for yet
 	"midSnapshotSend",          // a piece of a snapshot stream after the state
 	"afterRenameBeforeDirSync", // an atomic file, new under its name, which is not durable yet
-	"beforeJournalSync",        // a round of the Raft log, written and not synced; on every replica, like all that follow
+	"afterBulkBeforeRound",     // large commands, durable in bulk files that no round names yet; on every replica, like all that follow
+	"beforeJournalSync",        // a round of the Raft log, written and not synced
 	"beforeApply",              // some committed entries
 	"afterApplyBeforeAck",      // the same, applied
 	"beforeSegWrite",           // a batch, before it is written to its segment
@@ -34,8 +35,8 @@ var points = []string{
 	"afterPlanStep",  // the same, accepted
 
 	// of the file system: an operation on a path (storefs.Op)
-	"fs.open", "fs.mkdir", "fs.remove", "fs.rename", "fs.readdir", "fs.stat", "fs.syncdir", "fs.read", "fs.write", "fs.truncate",
-	"fs.sync", "fs.datasync", "fs.reserve", "fs.writeback", "fs.close",
+	"fs.open", "fs.mkdir", "fs.remove", "fs.rename", "fs.link", "fs.readdir", "fs.stat", "fs.syncdir", "fs.read", "fs.write",
+	"fs.truncate", "fs.sync", "fs.datasync", "fs.reserve", "fs.writeback", "fs.close",
 
 	clockPoint, // a look at the wall clock
 

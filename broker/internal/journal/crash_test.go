@@ -176,6 +176,9 @@ func (c *crasher) appendTo(shard uint64, m *modelReplica) pb.Update {
 	m.state.Term++
 	m.state.Vote = uint64(c.r.IntN(3))
 	list := entries(first, first+uint64(c.r.IntN(4)), m.state.Term, []int{0, 10, 600, 9000}[c.r.IntN(4)])
+	if len(list) > 2 && c.r.IntN(2) == 0 {
+		list[1].Cmd = []byte("a short one between")
+	}
 	m.log = append(m.log[:first-1:first-1], list...)
 	m.state.Commit += uint64(c.r.IntN(int(first - m.state.Commit)))
 	m.durable = m.state.Commit
@@ -183,7 +186,7 @@ func (c *crasher) appendTo(shard uint64, m *modelReplica) pb.Update {
 }
 
 // TestCrashes runs random calls, cuts the power at random operations inside of them, those of the goroutines in the
-// background included, and checks that what a call left is all of it or nothing, for each replica.
+// background included, and checks that what a call left is all of it or nothing, for each replica. Odd seeds have bulk files.
 func TestCrashes(t *testing.T) {
 	for seed := range *crashSeeds {
 		if *crashSeed != 0 {
@@ -191,7 +194,8 @@ func TestCrashes(t *testing.T) {
 		}
 		c := &crasher{t: t, mem: newMem(t), seed: seed, r: rand.New(rand.NewPCG(seed, 11))}
 		fs := storefs.Faulty(c.mem, c.hook)
-		j := open(t, fs)
+		opts := []Options{small(fs), withBulk(fs)}[seed%2]
+		j := openWith(t, opts)
 		now := model{}
 		for range 150 {
 			c.mu.Lock()
@@ -205,7 +209,8 @@ func TestCrashes(t *testing.T) {
 			again := c.r.IntN(40) == 0
 			c.mu.Unlock()
 			if again {
-				j = reopen(t, j, fs)
+				require.NoError(t, j.Close())
+				j = openWith(t, opts)
 			}
 		}
 		for shard := range now {

@@ -10,12 +10,16 @@
 //	SaveRaftState --> [ plan | encode in the arena | pwrite | fdatasync | index ] --> returns
 //	                      mu is held throughout; index.mu only for memory
 //
+// Large commands are not in the round. They go to a bulk file of their replica first, which takes a sync of its own, and the round
+// says where they are. The state machine keeps that file by a hard link (Locate), so its records are written once.
+//
 // # Files
 //
 //	DIR/journal.meta                   workers, journal id; written last at the first start, never changed
 //	DIR/wal-W/0000000000000007.wal     files in the order of their ids; only the newest is written
 //	DIR/wal-W/spare-0000000000000005   full ones that are not needed, to be used again under a new id
 //	DIR/wal-W/new-0000000000000008     one that is being prepared
+//	DIR/wal-W/0000000300000012.bulk    commands of one replica and nothing else; those of each round begin on a block
 //
 // All numbers are big-endian. A file is a header block and rounds. Each round begins on a block of 4096 bytes and is
 // filled up with zeros: a sector that was acknowledged is never written again.
@@ -39,7 +43,8 @@
 //	                                    round
 //
 // Bodies: a state is term, vote and commit, u64 each; entries are entryHeaderBytes and the command, each (entry.go);
-// snapshot and bootstrap are Dragonboat's protobuf; compacted and removed have none.
+// snapshot and bootstrap are Dragonboat's protobuf; compacted and removed have none. A record with flagBulk has one entry, and in
+// place of its command u64 bulk file, u64 offset, u32 length and u32 CRC32C.
 //
 // # Recovery
 //
@@ -87,6 +92,9 @@
 //	      committed: then it is synced.
 //	Inv10 Entries that are copied forward share a record with their neighbours, up to joinedBytes, so that the extents of
 //	      a log that grows by single entries are few. Where a WAL has many, short ones are copied just for that.
+//	Inv11 A round is written after the commands that it refers to are durable, and their file's name. So whether a round
+//	      counts is decided by its own bytes, and a command that it misses is damage. A bulk file is written in one epoch only.
+//	Inv12 A bulk file loses its name when none of its entries is live, and durable rounds say so.
 //
 // Raft itself finds out again what was committed. But Dragonboat takes a shard's members from its newest snapshot and the
 // committed entries behind it. A replica that forgets that a removal was committed waits for the vote of a replica whose data
@@ -97,16 +105,20 @@
 //	a round            the updates of one call, as many as fit into a file; one above that gets a larger file
 //	files              total <= 2 x live + 2 x FileBytes, and spares; a reclaiming goroutine copies forward behind it
 //	waiting            a writer waits only for the disk: filling a file with zeros gives way to it
-//	memory             CacheBytes a WAL, each newest snapshot and bootstrap, and 56 bytes for each extent
+//	memory             CacheBytes a WAL, each newest snapshot and bootstrap, 64 bytes for each extent, and 140 more for
+//	                   one in a bulk file
+//	bulk files         what is live, and less than FileBytes/bulkFiles a replica; one is open for each replica that fills one
 //	extents            of short records: joinAbove a WAL, or 5/4 x joinRun a replica if that is more
 //	in memory only     what RemoveEntriesTo named, until the replica's next round
-//	goroutines         two a WAL: one prepares files, one reclaims them
+//	goroutines         two a WAL: one prepares files, one reclaims them; maxSpilling during a save
 //
 // # What fails, and what then
 //
 //	write, sync, disk full while a file is prepared   final: Inv6; Dragonboat stops the process
 //	the same, and the next process reads the bytes    it rewrites and syncs them first
 //	crash during a round                              the round is not there; it was not acknowledged
+//	crash between bulk file and round                 bytes that no round names; they go with their file
+//	damage of a bulk file above a replica's snapshot  Open refuses with a *CorruptionError; below it Raft reads nothing
 //	crash during reclaiming                           the old file is there still, or a durable round does not need it
 //	damage where Inv1, Inv2 or Inv4 see it            Open refuses with a *CorruptionError
 //	a replica's log, state and snapshot do not fit    ReadRaftState of that replica fails, the others go on

@@ -11,18 +11,42 @@ type extent struct {
 	file        *file
 	offset      int64 // of the body in file
 	length, crc uint32
-	count       uint32 // entries in the body
-	at          uint64 // as record.at
+	count       uint32     // entries in the body
+	at          uint64     // as record.at
+	bulk        *reference // nil: the commands are in the body
 }
 
 func (rec *record) extent() extent {
 	return extent{
 		first: rec.index, last: rec.index + uint64(rec.count) - 1,
-		file: rec.file, offset: rec.offset, length: rec.length, crc: rec.crc, count: rec.count, at: rec.at,
+		file: rec.file, offset: rec.offset, length: rec.length, crc: rec.crc, count: rec.count, at: rec.at, bulk: rec.bulk,
 	}
 }
 
 func (e *extent) cost() int64 { return recordHeaderBytes + int64(e.length) }
+
+// keep counts the extent as live in its files, with a sign of -1 no longer.
+func (e *extent) keep(sign int64) {
+	e.file.live += sign * e.cost()
+	if e.bulk != nil {
+		e.bulk.file.live += sign * int64(e.bulk.length)
+	}
+}
+
+// pin keeps the extent's files while it is read.
+func (e *extent) pin() {
+	e.file.pins.Add(1)
+	if e.bulk != nil {
+		e.bulk.file.pins.Add(1)
+	}
+}
+
+func (e *extent) unpin() {
+	e.file.unpin()
+	if e.bulk != nil {
+		e.bulk.file.pins.Add(-1)
+	}
+}
 
 // extents is a log: a queue of extents, of which those from head on count. In live use they are dense,
 //
@@ -60,7 +84,7 @@ func (x *extents) push(e extent) {
 		clear(x.list[n:]) // they point to files
 		x.list, x.head = x.list[:n], 0
 	}
-	e.file.live += e.cost()
+	e.keep(1)
 	x.list = append(x.list, e)
 }
 
@@ -72,7 +96,7 @@ func (x *extents) truncate(index uint64) {
 			e.last = min(e.last, index-1)
 			return
 		}
-		e.file.live -= e.cost()
+		e.keep(-1)
 		*e = extent{}
 		x.list = x.list[:len(x.list)-1]
 	}
@@ -83,7 +107,7 @@ func (x *extents) truncate(index uint64) {
 func (x *extents) dropTo(index uint64) {
 	for x.len() > 0 && x.list[x.head].last <= index {
 		e := &x.list[x.head]
-		e.file.live -= e.cost()
+		e.keep(-1)
 		*e = extent{}
 		x.head++
 	}
@@ -114,10 +138,10 @@ func (x *extents) overlay(run []extent) {
 		i++
 	}
 	for k := i; k < j; k++ {
-		all[k].file.live -= all[k].cost()
+		all[k].keep(-1)
 	}
 	for k := range run {
-		run[k].file.live += run[k].cost()
+		run[k].keep(1)
 	}
 	x.list = slices.Replace(x.list, x.head+i, x.head+j, run...)
 	x.shrink()

@@ -40,7 +40,8 @@ const (
 const (
 	flagReset     uint8 = 1 << iota // entries, snapshot: the log that was known is void
 	flagInstalled                   // snapshot: came from another replica; entries above its index are void
-	flagsKnown    = flagReset | flagInstalled
+	flagBulk                        // entries, relocated: one entry, whose command is in a bulk file
+	flagsKnown    = flagReset | flagInstalled | flagBulk
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -234,6 +235,8 @@ func parseRecordHeader(b []byte) (recordHeader, error) {
 		return h, fmt.Errorf("a record has type %d and flags %d, which this program does not know", h.typ, h.flags)
 	case h.typ == recordState && h.length != stateBytes:
 		return h, fmt.Errorf("a state has %d bytes", h.length)
+	case h.flags&flagBulk != 0 && (h.count != 1 || h.length != entryHeaderBytes+referenceBytes):
+		return h, fmt.Errorf("a reference to a bulk file has %d entries in %d bytes", h.count, h.length)
 	case h.typ == recordEntries || h.typ == recordRelocated:
 		if h.count == 0 || h.index == 0 || h.index+uint64(h.count) < h.index {
 			return h, fmt.Errorf("%d entries from %d on are not a valid log", h.count, h.index)

@@ -19,6 +19,13 @@ func small(fs storefs.FS) Options {
 	return Options{FS: fs, FileBytes: minFileBytes, CacheBytes: minCacheBytes}
 }
 
+// withBulk is small with bulk files for commands of 500 bytes or more, where a save has 2000 bytes of them.
+func withBulk(fs storefs.FS) Options {
+	o := small(fs)
+	o.Bulky, o.BulkBytes = func(_ uint64, e *pb.Entry) bool { return len(e.Cmd) >= 500 }, 2000
+	return o
+}
+
 func newMem(t testing.TB) *storefs.Mem {
 	m := storefs.NewMem()
 	require.NoError(t, m.MkdirAll("/data"))

@@ -12,6 +12,7 @@ import (
 type index struct {
 	mu       sync.RWMutex
 	replicas map[nodeID]*replica
+	bulk     map[uint64]*bulkFile // by id
 	arena    arena
 }
 
@@ -45,7 +46,8 @@ type record struct {
 	entries []pb.Entry
 	state   pb.State
 	body    []byte
-	change  uint64 // entries: the last membership change, 0: none
+	change  uint64     // entries: the last membership change, 0: none
+	bulk    *reference // with flagBulk
 
 	file   *file
 	offset int64  // of the body in file

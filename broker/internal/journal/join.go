@@ -67,7 +67,7 @@ func (w *wal) shortRuns(node nodeID) (work []item) {
 	all = all[:max(0, len(all)-w.j.opts.joinRun/4)]
 	for begin := 0; begin < len(all); {
 		end := begin
-		for end < len(all) && all[end].length <= shortBytes {
+		for end < len(all) && all[end].length <= shortBytes && all[end].bulk == nil {
 			end++
 		}
 		if end-begin >= w.j.opts.joinRun {

@@ -118,7 +118,7 @@ func (w *wal) save(updates []pb.Update) (n int, err error) {
 			if _, again := w.seen[node]; again || w.j.wal(node.shard) != w {
 				return nil
 			}
-			if err := b.addUpdate(&w.index, u); err != nil {
+			if err := b.addUpdate(w, u); err != nil {
 				return err
 			}
 			b.close()

@@ -23,7 +23,7 @@ func newMetrics(reg prometheus.Registerer, j *Journal) *metrics {
 	counter := func(name, help string) prometheus.Counter {
 		return prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 	}
-	gauge := func(name, help string, of func(*file) float64) prometheus.Collector {
+	gauge := func(name, help string, of func(live int64) float64) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return j.sum(of) })
 	}
 	return &metrics{
@@ -39,19 +39,22 @@ func newMetrics(reg prometheus.Registerer, j *Journal) *metrics {
 		cacheReads: counter("trunkline_journal_cache_reads_total", "Reads of entries that memory answered."),
 		fileReads:  counter("trunkline_journal_file_reads_total", "Reads of entries that went to a file."),
 		files: gauge("trunkline_journal_files", "Files of the Raft journal that hold records.",
-			func(*file) float64 { return 1 }),
+			func(int64) float64 { return 1 }),
 		live: gauge("trunkline_journal_live_bytes", "Bytes of the Raft journal that are needed.",
-			func(f *file) float64 { return float64(f.live) }),
+			func(live int64) float64 { return float64(live) }),
 	}
 }
 
 // sum adds up over the files of all WALs.
-func (j *Journal) sum(of func(*file) float64) float64 {
+func (j *Journal) sum(of func(live int64) float64) float64 {
 	total := 0.0
 	for _, w := range j.wals {
 		w.index.mu.RLock()
 		for _, f := range w.files {
-			total += of(f)
+			total += of(f.live)
+		}
+		for _, f := range w.index.bulk {
+			total += of(f.live)
 		}
 		w.index.mu.RUnlock()
 	}

@@ -95,7 +95,8 @@ func (j *Journal) openWALs(workers int, found bool) error {
 	for i := range workers {
 		w := &wal{
 			j: j, worker: uint32(i), dir: filepath.Join(j.dir, fmt.Sprintf("wal-%d", i)), fs: j.opts.FS,
-			index: index{replicas: map[nodeID]*replica{}}, seen: map[nodeID]struct{}{},
+			index: index{replicas: map[nodeID]*replica{}, bulk: map[uint64]*bulkFile{}},
+			seen:  map[nodeID]struct{}{}, filling: map[nodeID]*bulkFile{},
 			next: make(chan *file, 1), want: make(chan chan struct{}, 1), clean: make(chan struct{}, 1),
 		}
 		j.wals[i] = w

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 
+	pb "github.com/lni/dragonboat/v4/raftpb"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trunkline/trunkline/broker/internal/storefs"
@@ -38,6 +39,11 @@ type Options struct {
 	// CacheBytes is how much of its newest rounds each WAL keeps in memory; default 8 MiB, a multiple of 4096, at least
 	// 64 KiB. A round above half of it is not kept.
 	CacheBytes int
+	// Bulky reports whether an entry's command is of use to its state machine where it lies: see Locate. nil: none is.
+	Bulky func(shard uint64, e *pb.Entry) bool
+	// BulkBytes is how much of such commands one save must have for a replica, so that they go to its bulk file.
+	BulkBytes int64
+
 	Log        *slog.Logger
 	Registerer prometheus.Registerer // nil: no metrics
 

@@ -123,7 +123,10 @@ func (ix *index) pin(found []extent, node nodeID, q *query) []extent {
 		if e.first >= q.next && e.last-e.first == uint64(e.count-1) {
 			bytes += uint64(e.length)
 		}
-		e.file.pins.Add(1)
+		if e.bulk != nil {
+			bytes += uint64(e.bulk.length)
+		}
+		e.pin()
 		found = append(found, e)
 	}
 	return found
@@ -131,7 +134,7 @@ func (ix *index) pin(found []extent, node nodeID, q *query) []extent {
 
 func unpin(found []extent) {
 	for i := range found {
-		found[i].file.unpin()
+		found[i].unpin()
 	}
 }
 
@@ -146,6 +149,9 @@ type query struct {
 
 // read takes what is wanted of one extent, from memory if its round is still there.
 func (q *query) read(e *extent) (done bool, err error) {
+	if e.bulk != nil {
+		return q.readBulk(e.bulk)
+	}
 	if e.at != 0 {
 		q.w.index.mu.RLock()
 		body, ok := q.w.index.arena.at(e.at-1, e.length)
@@ -173,6 +179,19 @@ func (q *query) readFile(e *extent) (done bool, err error) {
 		buffers.Put(buf)
 	}
 	return done, err
+}
+
+func (q *query) readBulk(ref *reference) (done bool, err error) {
+	q.w.j.metrics.fileReads.Inc()
+	entry := ref.entry
+	entry.Cmd = make([]byte, ref.length)
+	if err := ref.load(q.w.fs, entry.Cmd); err != nil {
+		return false, err
+	}
+	q.next = entry.Index + 1
+	q.entries = append(q.entries, entry)
+	q.size += uint64(entry.SizeUpperLimit())
+	return q.size > q.maxSize || q.next >= q.high, nil
 }
 
 // buffers are for bodies that are read from files; larger ones are not kept.

@@ -30,7 +30,10 @@ func (w *wal) cleanUp() {
 			return
 		case <-w.clean:
 		}
-		err := w.reclaimAll()
+		err := w.dropBulk()
+		if err == nil {
+			err = w.reclaimAll()
+		}
 		if err == nil {
 			err = w.joinAll()
 		}
@@ -238,9 +241,9 @@ func (r *replica) collectEntries(b *batch, it *item, body []byte) error {
 		return &CorruptionError{File: e.file.path, Offset: e.offset, Reason: err.Error()}
 	}
 	count := uint32(e.last - low + 1)
-	if n := len(b.records); n > 0 {
+	if n := len(b.records); n > 0 && e.bulk == nil {
 		rec := &b.records[n-1]
-		continued := rec.typ == recordRelocated && rec.node == r.node && rec.index+uint64(rec.count) == low
+		continued := rec.typ == recordRelocated && rec.bulk == nil && rec.node == r.node && rec.index+uint64(rec.count) == low
 		if continued && len(rec.body)+len(part) <= joinedBytes {
 			rec.count += count
 			rec.putBody(append(rec.body, part...))
@@ -249,6 +252,9 @@ func (r *replica) collectEntries(b *batch, it *item, body []byte) error {
 	}
 	rec := b.add(recordRelocated, r.node)
 	rec.index, rec.count = low, count
+	if e.bulk != nil {
+		rec.flags, rec.bulk = flagBulk, e.bulk
+	}
 	rec.putBody(slices.Clip(part))
 	return nil
 }

@@ -20,6 +20,7 @@ type recovery struct {
 	epoch    uint64 // newest
 	lastID   uint64 // highest that any file has or had
 	unused   []*file
+	bulk     []uint64 // ids of the bulk files that are there
 	buf      []byte
 
 	unpromised []unpromised // the newest rounds
@@ -68,6 +69,9 @@ func (r *recovery) list() error {
 				return fmt.Errorf("journal: open: %w", err)
 			}
 			continue
+		}
+		if id, ok := parseBulkName(e.Name()); ok {
+			r.bulk = append(r.bulk, id)
 		}
 		id, spare, ok := parseFileName(e.Name())
 		if !ok {
@@ -292,6 +296,7 @@ func (r *recovery) replayFile(f *found, limit uint64) error {
 		if !ok || h.seq != r.expected {
 			return nil
 		}
+		r.w.resolve(records)
 		r.w.index.putAll(records)
 		r.oldest = h.oldest
 		r.note(f, &h)
@@ -331,6 +336,9 @@ func (r *recovery) adopt() error {
 			rep.damage = &CorruptionError{File: r.w.dir, Reason: fmt.Sprintf("shard %d replica %d: %v",
 				rep.node.shard, rep.node.replica, err)}
 		}
+	}
+	if err := r.adoptBulk(); err != nil {
+		return r.wrap(err)
 	}
 	r.w.files = nil
 	for i := range r.files {

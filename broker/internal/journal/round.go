@@ -10,14 +10,16 @@ import (
 // batch is what one call has to write: groups of records, each of which must be in one round.
 type batch struct {
 	records []record
-	groups  []int // ends of the groups in records
-	sync    bool  // whether the call may not return before it is durable
+	groups  []int   // ends of the groups in records
+	spills  []spill // commands that go to bulk files before the records are written
+	sync    bool    // whether the call may not return before it is durable
 }
 
 // reset empties the batch, so that it keeps nothing of the call alive. It is empty between calls.
 func (b *batch) reset() {
 	clear(b.records)
-	b.records, b.groups, b.sync = b.records[:0], b.groups[:0], false
+	clear(b.spills)
+	b.records, b.groups, b.spills, b.sync = b.records[:0], b.groups[:0], b.spills[:0], false
 }
 
 func (b *batch) add(typ recordType, node nodeID) *record {
@@ -38,9 +40,9 @@ func (b *batch) close() {
 
 // addUpdate adds what of u is new. An empty state says nothing. A commit alone is written and not synced, unless it may be that
 // of a membership change: Inv9. The index is locked.
-func (b *batch) addUpdate(ix *index, u *pb.Update) error {
+func (b *batch) addUpdate(w *wal, u *pb.Update) error {
 	node := nodeID{u.ShardID, u.ReplicaID}
-	r := ix.replicas[node]
+	r := w.index.replicas[node]
 	var known pb.State
 	var snapshotAt, change uint64
 	if r != nil {
@@ -79,11 +81,11 @@ func (b *batch) addUpdate(ix *index, u *pb.Update) error {
 			return err
 		}
 	}
-	return b.addEntries(node, u.EntriesToSave, last)
+	return b.addEntries(w, node, u.EntriesToSave, last)
 }
 
 // addEntries adds entries to a log that ends at last.
-func (b *batch) addEntries(node nodeID, entries []pb.Entry, last uint64) error {
+func (b *batch) addEntries(w *wal, node nodeID, entries []pb.Entry, last uint64) error {
 	if len(entries) == 0 {
 		return nil
 	}
@@ -93,17 +95,28 @@ func (b *batch) addEntries(node nodeID, entries []pb.Entry, last uint64) error {
 		return fmt.Errorf("journal: shard %d replica %d: %d entries from %d to %d with %d bytes are not a valid part of a log",
 			node.shard, node.replica, len(entries), first, end, size)
 	}
+	begin := len(b.records)
+	if !b.addSpilled(w, node, entries) {
+		b.addRun(node, entries)
+	}
+	if last != 0 && first > last+1 {
+		b.records[begin].flags |= flagReset
+	}
+	return nil
+}
+
+// addRun adds one record with the entries, if there are any.
+func (b *batch) addRun(node nodeID, entries []pb.Entry) {
+	if len(entries) == 0 {
+		return
+	}
 	rec := b.add(recordEntries, node)
-	rec.index, rec.count, rec.length, rec.entries = first, uint32(len(entries)), uint32(size), entries
+	rec.index, rec.count, rec.length, rec.entries = entries[0].Index, uint32(len(entries)), uint32(entriesSize(entries)), entries
 	for i := range entries {
 		if entries[i].Type == pb.ConfigChangeEntry {
 			rec.change = entries[i].Index
 		}
 	}
-	if last != 0 && first > last+1 {
-		rec.flags = flagReset
-	}
-	return nil
 }
 
 // maxBodyBytes bounds a body, so that the payload's length fits into its field.

@@ -118,6 +118,9 @@ func (rec *record) decode(body []byte) (err error) {
 	switch rec.typ {
 	case recordEntries, recordRelocated:
 		rec.change, err = checkEntries(body, rec.index, rec.count)
+		if err == nil && rec.flags&flagBulk != 0 {
+			rec.bulk, err = parseReference(body, rec.index)
+		}
 		return err
 	case recordState:
 		rec.state = parseState(body)

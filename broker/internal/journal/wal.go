@@ -25,15 +25,17 @@ type wal struct {
 	// mu is held by whoever writes, during I/O too. It guards the following.
 	mu      sync.Mutex
 	batch   batch
-	seen    map[nodeID]struct{} // replicas of the save that is planned
-	files   []*file             // with rounds, by id; the last one is written; changed under index.mu too
-	off     int64               // where the next round goes in it
-	seq     uint64              // of the newest round
-	durable uint64              // newest round that is known to be durable
-	oldest  uint64              // file with which recovery has to begin
-	noted   uint64              // durable, as the newest round says it
-	hurry   chan struct{}       // of the file after the current one; nil: not asked for yet
-	scratch []byte              // of the last round that did not fit into the arena
+	seen    map[nodeID]struct{}  // replicas of the save that is planned
+	files   []*file              // with rounds, by id; the last one is written; changed under index.mu too
+	off     int64                // where the next round goes in it
+	seq     uint64               // of the newest round
+	durable uint64               // newest round that is known to be durable
+	oldest  uint64               // file with which recovery has to begin
+	noted   uint64               // durable, as the newest round says it
+	hurry   chan struct{}        // of the file after the current one; nil: not asked for yet
+	scratch []byte               // of the last round that did not fit into the arena
+	filling map[nodeID]*bulkFile // to which each replica's next large commands go
+	bulks   uint32               // bulk files of this epoch
 
 	next  chan *file         // the file after the current one, when it is ready
 	want  chan chan struct{} // asks for it; who closes what was sent waits for it
@@ -50,6 +52,9 @@ func (w *wal) current() *file { return w.files[len(w.files)-1] }
 // commit writes w.batch, makes it durable if that is due and puts it into the index. mu is held.
 func (w *wal) commit() error {
 	b := &w.batch
+	if err := w.spill(b.spills); err != nil {
+		return err
+	}
 	begin, end, payload := 0, 0, int64(0)
 	for _, next := range b.groups {
 		more := payloadSize(b.records[end:next])
@@ -211,6 +216,9 @@ func (w *wal) finish() error {
 	defer w.index.mu.Unlock()
 	for _, f := range w.files {
 		f.retire()
+	}
+	for _, f := range w.filling {
+		w.seal(f)
 	}
 	mem := w.index.arena.mem
 	w.index.arena = arena{}

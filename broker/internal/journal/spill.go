@@ -1,0 +1,138 @@
+package journal
+
+import (
+	"os"
+	"slices"
+
+	pb "github.com/lni/dragonboat/v4/raftpb"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/trunkline/trunkline/broker/internal/failpoint"
+)
+
+const (
+	// bulkFiles is how many bulk files hold as much as one file of rounds. Who links one keeps all of it, so they are smaller.
+	bulkFiles = 4
+	// maxSpilling bounds the bulk files that are written at once. Each takes a thread; the disk serves their syncs together.
+	maxSpilling = 16
+)
+
+// spill is what one save writes to one bulk file.
+type spill struct {
+	file     *bulkFile
+	offset   int64
+	commands [][]byte // one behind the other
+}
+
+// addSpilled adds entries so that their large commands go to the replica's bulk file. It reports false, and adds nothing, if those
+// are not worth a sync of their own. The index is locked.
+func (b *batch) addSpilled(w *wal, node nodeID, entries []pb.Entry) bool {
+	opts := &w.j.opts
+	if opts.Bulky == nil || entriesSize(entries) < opts.BulkBytes {
+		return false
+	}
+	var bulky []int
+	size := int64(0)
+	for i := range entries {
+		if e := &entries[i]; e.Type != pb.ConfigChangeEntry && len(e.Cmd) > 0 && opts.Bulky(node.shard, e) {
+			bulky, size = append(bulky, i), size+int64(len(e.Cmd))
+		}
+	}
+	if size == 0 || size < opts.BulkBytes {
+		return false
+	}
+	f := w.bulkFor(node)
+	s, next := spill{file: f, offset: f.end}, 0
+	for _, i := range bulky {
+		b.addRun(node, entries[next:i])
+		b.addReference(node, entries[i], f)
+		s.commands, next = append(s.commands, entries[i].Cmd), i+1
+	}
+	b.addRun(node, entries[next:])
+	f.end = padded(f.end) // a sector that was acknowledged is never written again
+	b.spills = append(b.spills, s)
+	return true
+}
+
+// addReference adds the record of an entry whose command goes to the end of f.
+func (b *batch) addReference(node nodeID, e pb.Entry, f *bulkFile) {
+	ref := &reference{entry: e, id: f.id, file: f, offset: f.end, length: uint32(len(e.Cmd)), crc: checksum(e.Cmd)}
+	ref.entry.Cmd = nil
+	f.end += int64(ref.length)
+	rec := b.add(recordEntries, node)
+	rec.flags, rec.index, rec.count, rec.bulk = flagBulk, e.Index, 1, ref
+	rec.putBody(ref.body())
+}
+
+// bulkFor returns the file for a replica's next large commands. One ends when it is full, and at each compaction: so commands that
+// share a file are of about the same age, also in a partition that is seldom busy. mu is held, and the index locked.
+func (w *wal) bulkFor(node nodeID) *bulkFile {
+	compactedTo := uint64(0)
+	if r := w.index.replicas[node]; r != nil {
+		compactedTo = r.compactedTo
+	}
+	if f := w.filling[node]; f != nil {
+		if f.end < w.j.opts.FileBytes/bulkFiles && f.compactedTo == compactedTo {
+			return f
+		}
+		w.seal(f)
+	}
+	w.bulks++
+	id := w.epoch<<32 | uint64(w.bulks)
+	f := &bulkFile{id: id, path: bulkName(w.dir, id), node: node, compactedTo: compactedTo}
+	w.filling[node], w.index.bulk[id] = f, f
+	return f
+}
+
+// seal ends the filling of f, if that goes on. All that was written to it is durable, or has failed the journal. mu is held.
+func (w *wal) seal(f *bulkFile) {
+	if w.filling[f.node] != f {
+		return
+	}
+	delete(w.filling, f.node)
+	if f.f != nil {
+		_ = f.f.Close()
+	}
+}
+
+// spill makes the commands durable, and the names of their files: Inv11. mu is held.
+func (w *wal) spill(spills []spill) error {
+	if len(spills) == 0 {
+		return nil
+	}
+	created := slices.ContainsFunc(spills, func(s spill) bool { return s.file.f == nil })
+	defer w.j.metrics.syncing()()
+	var g errgroup.Group
+	g.SetLimit(maxSpilling)
+	for i := range spills {
+		g.Go(func() error { return w.writeBulk(&spills[i]) })
+	}
+	err := g.Wait()
+	if err == nil && created {
+		err = w.fs.SyncDir(w.dir)
+	}
+	if err != nil {
+		return w.j.fail("write a bulk file", err)
+	}
+	failpoint.Hit("afterBulkBeforeRound")
+	return nil
+}
+
+func (w *wal) writeBulk(s *spill) error {
+	if s.file.f == nil {
+		f, err := w.fs.OpenFile(s.file.path, os.O_RDWR|os.O_CREATE|os.O_EXCL)
+		if err != nil {
+			return err
+		}
+		s.file.f = f
+	}
+	at := s.offset
+	for _, cmd := range s.commands {
+		if _, err := s.file.f.WriteAt(cmd, at); err != nil {
+			return err
+		}
+		at += int64(len(cmd))
+	}
+	w.j.metrics.wrote(padded(at) - s.offset)
+	return s.file.f.Datasync()
+}
