@@ -124,6 +124,7 @@ type LogConfig struct {
 type RaftConfig struct {
 	Tick         time.Duration `yaml:"tick" doc:"Raft clock; elections time out after 5 ticks, only a backstop for liveness"`
 	SilentAfter  time.Duration `yaml:"silent_after" doc:"a broker that a majority has not heard from for this long loses its leaderships"`
+	BulkBytes    Bytes         `yaml:"bulk_bytes" doc:"large batches of one partition that come at once are written once, not twice, from this size on"`
 	CompactBytes Bytes         `yaml:"compact_bytes" doc:"Raft log bytes of one partition between compactions"`
 	CompactAfter time.Duration `yaml:"compact_after" doc:"Raft log that is older goes, unless a replica was away meanwhile"`
 	SnapshotRate Bytes         `yaml:"snapshot_rate" doc:"bytes per second sent to new replicas and to those that lag"`
@@ -223,6 +224,7 @@ func (c *Config) setNumbers() {
 	c.Limits.DiskReserve = cmp.Or(c.Limits.DiskReserve, 512<<20)
 	c.Raft.Tick = cmp.Or(c.Raft.Tick, 500*time.Millisecond)
 	c.Raft.SilentAfter = cmp.Or(c.Raft.SilentAfter, 400*time.Millisecond)
+	c.Raft.BulkBytes = cmp.Or(c.Raft.BulkBytes, 128<<10)
 	c.Raft.CompactBytes = cmp.Or(c.Raft.CompactBytes, 64<<20)
 	c.Raft.CompactAfter = cmp.Or(c.Raft.CompactAfter, 10*time.Minute)
 	c.Raft.SnapshotRate = cmp.Or(c.Raft.SnapshotRate, 64<<20)
@@ -305,6 +307,7 @@ func (c Config) Validate() error {
 	check(c.Raft.Tick >= 10*time.Millisecond && c.Raft.Tick <= time.Second, "raft.tick", "%v is outside 10ms to 1s", c.Raft.Tick)
 	check(c.Raft.SilentAfter >= 100*time.Millisecond && c.Raft.SilentAfter < 5*c.Raft.Tick, "raft.silent_after",
 		"%v must be at least 100ms and below 5 ticks (%v), the election timeout", c.Raft.SilentAfter, 5*c.Raft.Tick)
+	check(c.Raft.BulkBytes >= 1<<10, "raft.bulk_bytes", "%v is below 1KiB", c.Raft.BulkBytes)
 	check(c.Raft.CompactBytes >= 1<<20, "raft.compact_bytes", "%v is below 1MiB", c.Raft.CompactBytes)
 	check(c.Raft.CompactAfter >= time.Second, "raft.compact_after", "%v is below 1s", c.Raft.CompactAfter)
 	check(c.Raft.SnapshotRate >= 1<<20, "raft.snapshot_rate", "%v is below 1MiB a second", c.Raft.SnapshotRate)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/fsm"
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/internal/wait"
@@ -161,6 +162,11 @@ func (b *Broker) sharesSubscriptions() error {
 		return protocol.Errorf(protocol.CodeUnavailable, "broker %d is writing the cluster's level to its disk", b.cfg.Broker)
 	}
 	return nil
+}
+
+// bulky reports whether a partition's command may be written once. Its batches may be 32 times smaller than what is worth a sync.
+func (b *Broker) bulky(cmd []byte) bool {
+	return b.links.Load() && fsm.Bulky(cmd, int(b.cfg.Raft.BulkBytes/32))
 }
 
 // commandVersion is the newest version of partitions' commands that every broker knows in a cluster at a level.

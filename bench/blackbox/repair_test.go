@@ -20,7 +20,12 @@ import (
 // TestRotIsRepaired flips a bit in a sealed segment of each broker in turn: the scrub of one that nobody reads, and a read
 // of the leader's, find it and have it repaired by the others.
 func TestRotIsRepaired(t *testing.T) {
-	e := up(t, 3, map[string]string{"topics.segment_bytes": "4MiB", "topics.scrub_every": "2s"})
+	t.Run("in the segment's own file", func(t *testing.T) { rotIsRepaired(t, "1GiB", ".log") })
+	t.Run("in a file that it shares with the journal", func(t *testing.T) { rotIsRepaired(t, "128KiB", ".0.bulk") })
+}
+
+func rotIsRepaired(t *testing.T, bulkBytes, suffix string) {
+	e := up(t, 3, map[string]string{"topics.segment_bytes": "4MiB", "topics.scrub_every": "2s", "raft.bulk_bytes": bulkBytes})
 	e.createTopic(t, "t", 1, 3)
 	p, err := e.client.Producer(deadline(t, 20*time.Second), "t", client.WithCompression(client.NoCompression))
 	require.NoError(t, err)
@@ -29,27 +34,29 @@ func TestRotIsRepaired(t *testing.T) {
 		_, err := p.Publish(deadline(t, 20*time.Second), client.Record{Value: append(numbered(n), bytes.Repeat([]byte{byte(n)}, 256<<10)...)})
 		require.NoError(t, err)
 	}
+	segmentsOf := func(broker string) []string {
+		segments, err := filepath.Glob(filepath.Join(e.Dir(), "broker-"+broker, "data/partitions/*/data/log.*/*.log"))
+		require.NoError(t, err)
+		return segments
+	}
+	eventually(t, 20*time.Second, func() error { return atLeast(len(segmentsOf("*")), 9) }) // a follower may lag
 	for _, b := range e.Brokers() {
-		var segments []string
-		eventually(t, 20*time.Second, func() error { // a follower may lag
-			segments, err = filepath.Glob(filepath.Join(e.Dir(), fmt.Sprintf("broker-%d/data/partitions/*/data/log.*/*.log", b.ID)))
-			require.NoError(t, err)
-			return atLeast(len(segments), 2)
-		})
+		segments := segmentsOf(fmt.Sprint(b.ID))
 		slices.Sort(segments)
-		before, err := os.ReadFile(segments[0])
+		harmed := strings.TrimSuffix(segments[0], ".log") + suffix
+		before, err := os.ReadFile(harmed)
 		require.NoError(t, err)
-		f, err := os.OpenFile(segments[0], os.O_RDWR, 0)
+		f, err := os.OpenFile(harmed, os.O_RDWR, 0)
 		require.NoError(t, err)
-		at := int64(len(before) / 2)
+		const at = 100_000
 		_, err = f.WriteAt([]byte{before[at] ^ 1}, at)
 		require.NoError(t, err)
 		require.NoError(t, f.Close())
 		eventually(t, 20*time.Second, func() error {
-			now, err := os.ReadFile(segments[0])
+			now, err := os.ReadFile(harmed)
 			require.NoError(t, err)
-			if !bytes.Equal(before, now) {
-				return fmt.Errorf("%s is not repaired", segments[0])
+			if !bytes.HasPrefix(now, before) {
+				return fmt.Errorf("%s is not repaired", harmed)
 			}
 			if text := metricsOf(t, b.Admin); !strings.Contains(text, "trunkline_fsm_segments_repaired_total 1\n") ||
 				!strings.Contains(text, "trunkline_fsm_damaged_segments 0\n") {

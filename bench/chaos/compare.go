@@ -1,16 +1,13 @@
 package chaos
 
 import (
-	"bufio"
 	"bytes"
-	"errors"
 	"fmt"
-	"io"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 
+	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
@@ -66,7 +63,6 @@ func compareShard(dirs []string) (int64, error) {
 		if err != nil {
 			return 0, err
 		}
-		defer func() { _ = l.close() }() // it was only read
 		logs[i] = l
 		start = max(start, l.start)
 	}
@@ -104,8 +100,8 @@ type logReader struct {
 	current []byte // nil at the end
 
 	paths []string // not read yet
-	file  *os.File
-	r     *bufio.Reader
+	path  string   // of the segment that is being read
+	rest  []byte   // of it
 }
 
 // openLog opens the newest generation of a replica and reads its first batch.
@@ -123,54 +119,30 @@ func openLog(dir string) (*logReader, error) {
 	}
 	slices.Sort(l.paths)
 	if err := l.next(); err != nil {
-		return nil, errors.Join(err, l.close())
+		return nil, err
 	}
 	l.start = l.header.BaseOffset
 	return l, nil
 }
 
 // next reads one batch and checks its checksums. A segment that does not end with a whole batch is an error.
-func (l *logReader) next() error {
-	for {
-		if l.file == nil {
-			if len(l.paths) == 0 {
-				l.current = nil
-				return nil
-			}
-			f, err := os.Open(l.paths[0])
-			if err != nil {
-				return err
-			}
-			l.paths, l.file, l.r = l.paths[1:], f, bufio.NewReaderSize(f, 1<<18)
+func (l *logReader) next() (err error) {
+	for len(l.rest) == 0 {
+		if len(l.paths) == 0 {
+			l.current = nil
+			return nil
 		}
-		head, err := l.r.Peek(batch.HeaderSize)
-		if errors.Is(err, io.EOF) && len(head) == 0 {
-			if err := l.close(); err != nil {
-				return err
-			}
-			continue
+		l.path, l.paths = l.paths[0], l.paths[1:]
+		if l.rest, err = fault.ReadSegment(l.path); err != nil {
+			return err
 		}
-		if err != nil {
-			return fmt.Errorf("%s: %d bytes at its end: %w", l.file.Name(), len(head), err)
-		}
-		return l.read(head)
 	}
-}
-
-func (l *logReader) read(head []byte) error {
-	h, err := batch.ParseHeader(head)
-	if err == nil && h.Length > maxBatch {
-		err = fmt.Errorf("a batch of %d bytes", h.Length)
+	left := len(l.rest)
+	if l.current, l.rest, err = batch.Split(l.rest); err == nil {
+		l.header, err = batch.Check(l.current, maxBatch)
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %w", l.file.Name(), err)
-	}
-	l.header, l.current = h, make([]byte, h.Length)
-	if _, err := io.ReadFull(l.r, l.current); err != nil {
-		return fmt.Errorf("%s: batch at offset %d: %w", l.file.Name(), h.BaseOffset, err)
-	}
-	if _, err := batch.Check(l.current, maxBatch); err != nil {
-		return fmt.Errorf("%s: batch at offset %d: %w", l.file.Name(), h.BaseOffset, err)
+		return fmt.Errorf("%s: %d bytes before its end: %w", l.path, left, err)
 	}
 	return nil
 }
@@ -183,13 +155,4 @@ func (l *logReader) skip(to protocol.Offset) error {
 		}
 	}
 	return nil
-}
-
-func (l *logReader) close() error {
-	if l.file == nil {
-		return nil
-	}
-	err := l.file.Close()
-	l.file = nil
-	return err
 }

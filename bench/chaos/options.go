@@ -149,13 +149,14 @@ func within(flag string, value, low, high int) error {
 	return nil
 }
 
-// brokerConfig makes everything happen often: segments are small, the Raft log is compacted and records are removed every few
-// seconds, so that faults meet all of it.
+// brokerConfig makes everything happen often: segments are small and partly linked, the Raft log is compacted and records are removed
+// every few seconds, so that faults meet all of it.
 func (o *Options) brokerConfig() map[string]string {
 	conf := map[string]string{
 		"topics.segment_bytes": fmt.Sprint(segmentBytes),
 		"topics.retain_every":  "2s",
 		"raft.compact_bytes":   "8MiB",
+		"raft.bulk_bytes":      "4KiB",
 		"limits.disk_reserve":  fmt.Sprint(fault.DiskReserve),
 		"moves.calm_after":     "1s",
 	}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
@@ -27,7 +28,7 @@ const (
 	damagedMetric  = "trunkline_fsm_damaged_segments"
 )
 
-// segmentFlip changes one bit in the middle of the newest sealed segment of each partition of a broker that runs, and demands
+// segmentFlip changes one bit of the newest sealed segment of each partition of a broker that runs, and demands
 // that the broker finds it by itself and has the old bytes again.
 type segmentFlip struct {
 	fault.None // there is nothing to recover
@@ -79,22 +80,44 @@ func (f *segmentFlip) harm(ctx context.Context, c *cluster.Cluster, id int) erro
 	return nil
 }
 
-// flip changes the middle of a segment; one that retention just took is no loss.
-func (f *segmentFlip) flip(path string) error {
-	text, err := os.ReadFile(path)
+// flip changes a segment; one that retention just took is no loss.
+func (f *segmentFlip) flip(segment string) error {
+	bit, ok, err := aim(segment)
+	if ok {
+		if bit.was, err = byteAt(bit.path, bit.at); err == nil {
+			err = flip(bit.path, bit.at)
+		}
+	}
+	if ok && err == nil {
+		f.flipped = append(f.flipped, bit)
+		f.Count("segments_flipped", 1)
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+	return err
+}
+
+// aim returns the first place from the middle of a segment on that nothing else needs. A linked file that has another name may be
+// part of the Raft log, whose damage is not repaired: see journalFlip.
+func aim(segment string) (bit flippedBit, ok bool, err error) {
+	info, err := os.Stat(segment)
 	if err != nil {
-		return fmt.Errorf("segment: %w", err)
+		return bit, false, err
 	}
-	at := int64(len(text) / 2)
-	if err := flip(path, at); err != nil {
-		return err
+	links, err := fault.Links(segment)
+	at := info.Size() / 2
+	for _, l := range links {
+		if at < l.Pos || at >= l.Pos+l.Length {
+			continue
+		}
+		var linked syscall.Stat_t
+		if syscall.Stat(l.Path, &linked) == nil && linked.Nlink == 1 {
+			return flippedBit{path: l.Path, at: l.Offset + l.Length - 1}, true, nil
+		}
+		at = l.Pos + l.Length
 	}
-	f.flipped = append(f.flipped, flippedBit{path, at, text[at]})
-	f.Count("segments_flipped", 1)
-	return nil
+	return flippedBit{path: segment, at: at}, err == nil && at < info.Size(), err
 }
 
 // newestSealed returns, of each partition that has one, the segment before the one that grows.

@@ -43,14 +43,16 @@ func strikeKind(name string, blows ...blow) fault.Kind {
 }
 
 var (
-	// failedFsync makes one fsync fail, of the Raft log and of a segment in turns.
+	// failedFsync makes one fsync fail: of the Raft log, of a segment and of a bulk file in turns.
 	failedFsync = strikeKind("failed-fsync",
 		blow{point: "fs.datasync", rule: "error:EIO,count=1,match=/wal-"},
-		blow{point: "fs.sync", rule: "error:EIO,count=1,match=.log"})
-	// shortWrite makes a write to a segment fail after half of its bytes, with EIO and ENOSPC in turns.
+		blow{point: "fs.sync", rule: "error:EIO,count=1,match=.log"},
+		blow{point: "fs.datasync", rule: "error:EIO,count=1,match=.bulk"})
+	// shortWrite makes a write to a segment or bulk file fail after half of its bytes, with EIO and ENOSPC in turns.
 	shortWrite = strikeKind("short-write",
 		blow{point: "fs.write", rule: "error:EIO,count=1,match=.log"},
-		blow{point: "fs.write", rule: "error:ENOSPC,count=1,match=.log"})
+		blow{point: "fs.write", rule: "error:ENOSPC,count=1,match=.log"},
+		blow{point: "fs.write", rule: "error:ENOSPC,count=1,match=.bulk"})
 	// panicFollower and panicLeader panic at each point that a follower or a leader passes, in turns.
 	panicFollower = strikeKind("panic-follower", panics(replicaPoints...)...)
 	panicLeader   = strikeKind("panic-leader", leaderBlows()...)
@@ -59,6 +61,7 @@ var (
 // replicaPoints are passed by every replica.
 var replicaPoints = []string{
 	"beforeJournalSync", "beforeApply", "afterApplyBeforeAck", "beforeSegWrite", "beforeSegSync", "beforeRoll", "afterRenameBeforeDirSync",
+	"afterBulkBeforeRound",
 }
 
 func leaderBlows() []blow {

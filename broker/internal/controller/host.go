@@ -13,6 +13,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/partition"
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
+	"github.com/trunkline/trunkline/broker/internal/storefs"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -141,6 +142,8 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 	machineConfig.Fetch = h.fetch.of(s.tp, func() []protocol.BrokerID { return r.placed.Load().others(h.cfg.Self) })
 	machineConfig.Gentle, machineConfig.Sending = func() *rate.Limiter { return h.gentle(r.placed.Load()) }, &h.sending
 	machineConfig.Seglog.Resized = func() int64 { return int64(r.placed.Load().config.SegmentBytes) }
+	shard, replica := s.shard, s.replica
+	machineConfig.Locate = func(index uint64) (storefs.Extent, bool) { return h.node.Locate(shard, replica, index) }
 	if machineConfig.Log == nil {
 		machineConfig.Log = h.cfg.Log
 	}

@@ -9,6 +9,7 @@ import (
 	sm "github.com/lni/dragonboat/v4/statemachine"
 
 	"github.com/trunkline/trunkline/broker/internal/seglog"
+	"github.com/trunkline/trunkline/broker/internal/storefs"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -17,12 +18,13 @@ import (
 // maxScratchBytes is the largest stamping buffer that is kept for the next Update.
 const maxScratchBytes = 4 << 20
 
-// linkedBytes is how much of a command the chain hash has: an epoch-begin whole, and the head of others.
-const linkedBytes = 34
+// chainedBytes is how much of a command the chain hash has: an epoch-begin whole, and the head of others.
+const chainedBytes = 34
 
 // scratch is memory for one running Update. Few apply workers serve many partitions, so it is shared by all machines.
 type scratch struct {
-	batch []byte // the batch that is being stamped: entry bytes are read-only, Raft still holds them
+	batch []byte                 // the batch that is being stamped: entry bytes are read-only, Raft still holds them
+	head  [batch.HeaderSize]byte // the same of a batch that is linked
 	word  [8]byte
 }
 
@@ -60,7 +62,7 @@ func (a *applier) apply(e *sm.Entry) error {
 			return err
 		}
 	default:
-		if e.Result, err = a.ops(&c); err != nil {
+		if e.Result, err = a.ops(&c, a.locate(e)); err != nil {
 			return err
 		}
 	}
@@ -77,7 +79,7 @@ func (a *applier) beginLink(e *sm.Entry) {
 	a.m.chain.Reset()
 	a.m.chain.Write(a.st.Hash[:])
 	a.word(e.Index)
-	a.m.chain.Write(e.Cmd[:min(len(e.Cmd), linkedBytes)])
+	a.m.chain.Write(e.Cmd[:min(len(e.Cmd), chainedBytes)])
 }
 
 func (a *applier) endLink(e *sm.Entry) {
@@ -91,17 +93,19 @@ func (a *applier) word(v uint64) {
 	a.m.chain.Write(a.scratch.word[:])
 }
 
-// ops applies the operations of a command.
-func (a *applier) ops(c *state.Command) (sm.Result, error) {
+// ops applies the operations of a command, which lies at disk unless that has no name.
+func (a *applier) ops(c *state.Command, disk storefs.Extent) (sm.Result, error) {
 	a.st.BeginOps(c)
 	data, start := make([]byte, 0, c.Ops*state.ResultSize), a.st.Start
+	disk.Offset, disk.Length = disk.Offset+state.CommandHeaderSize, 0
 	for o, head, ok := c.Next(); ok; o, head, ok = c.Next() {
-		r, linked, err := a.op(o, c.TimeMs)
+		disk.Offset, disk.Length = disk.Offset+disk.Length+int64(len(head)), int64(len(o.Payload()))
+		r, chained, err := a.op(o, c.TimeMs, disk)
 		if err != nil {
 			return sm.Result{}, err
 		}
 		a.m.chain.Write(head)
-		a.m.chain.Write(linked[:min(len(linked), batch.HeaderSize)])
+		a.m.chain.Write(chained[:min(len(chained), batch.HeaderSize)])
 		data = r.AppendTo(data)
 		if a.st.Start != start {
 			start = a.st.Start
@@ -113,8 +117,8 @@ func (a *applier) ops(c *state.Command) (sm.Result, error) {
 	return sm.Result{Value: state.ValueOK, Data: data}, nil
 }
 
-// op applies one operation. linked is what the chain hash has of it, valid until the next call.
-func (a *applier) op(o state.Op, leaderMs int64) (r state.Result, linked []byte, err error) {
+// op applies one operation, whose payload lies at disk. chained is what the chain hash has of it, valid until the next call.
+func (a *applier) op(o state.Op, leaderMs int64, disk storefs.Extent) (r state.Result, chained []byte, err error) {
 	b := o.Payload()
 	if !o.IsAppend() {
 		return a.st.Apply(o), b, nil
@@ -128,6 +132,9 @@ func (a *applier) op(o state.Op, leaderMs int64) (r state.Result, linked []byte,
 	r, ok := a.st.Append(&h, leaderMs)
 	if !ok {
 		return r, b, nil
+	}
+	if header, ok, err := a.link(b, &h, leaderMs, disk); ok || err != nil {
+		return r, header, err
 	}
 	stamped := append(a.scratch.batch[:0], b...)
 	if cap(stamped) <= maxScratchBytes {

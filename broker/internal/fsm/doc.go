@@ -1,7 +1,7 @@
 // Package fsm is the state machine of one partition: what every replica computes from the committed Raft commands.
 //
 // What a command means, and its bytes, are in package state. This package has the disk and the other replicas: it puts the records
-// into the log (package seglog), keeps the checkpoint that survives a restart, and sends and takes the stream that brings up a
+// into the log (package seglog), by a link where the Raft log has them in a file that can be shared, keeps the checkpoint that survives a restart, and sends and takes the stream that brings up a
 // replica that lags. It never reads a clock, never fsyncs while it applies commands and never keeps bytes of an entry it was
 // given. It is the only writer of its directory:
 //

@@ -53,6 +53,9 @@ type replica struct {
 	mem    *storefs.Mem
 	m      *Machine
 	synced uint64 // applied index that must survive a crash
+
+	links   bool // two of three commands are on the disk before they are applied
+	located map[uint64]storefs.Extent
 }
 
 func newReplica(t fataler, mem *storefs.Mem) *replica {
@@ -65,7 +68,9 @@ func newReplica(t fataler, mem *storefs.Mem) *replica {
 // open opens a new machine on r.mem, which must be exactly at the Raft index want.
 func (r *replica) open(want uint64) {
 	r.t.Helper()
-	r.m = New(testConfig(r.mem))
+	cfg := testConfig(r.mem)
+	cfg.Locate = func(index uint64) (storefs.Extent, bool) { at, ok := r.located[index]; return at, ok }
+	r.m = New(cfg)
 	applied, err := r.m.Open(nil)
 	if err != nil {
 		r.t.Fatalf("Open: %v", err)
@@ -91,6 +96,29 @@ func (r *replica) sync() {
 	r.synced = r.m.Applied()
 }
 
+// store puts commands into a file as the journal does, if the replica links. Its name goes when they are applied.
+func (r *replica) store(entries []logged) (remove func()) {
+	if !r.links {
+		return func() {}
+	}
+	bulkFiles++
+	name, file := fmt.Sprintf("/bulk-%d", bulkFiles), []byte{}
+	r.located = map[uint64]storefs.Extent{}
+	for _, e := range entries {
+		if e.index%3 != 0 {
+			r.located[e.index] = storefs.Extent{Name: name, Offset: int64(len(file) + 1), Length: int64(len(e.cmd))}
+			file = append(append(file, 0), e.cmd...)
+		}
+	}
+	if err := storefs.WriteFileAtomic(r.mem, name, file); err != nil {
+		r.t.Fatalf("storing commands: %v", err)
+	}
+	return func() { r.located, _ = nil, r.mem.Remove(name) }
+}
+
+// bulkFiles counts the files of store: the journal never uses a name twice.
+var bulkFiles int
+
 // apply applies entries in one Update and checks that their bytes are neither changed nor kept.
 func (r *replica) apply(entries ...logged) []sm.Entry {
 	r.t.Helper()
@@ -98,6 +126,7 @@ func (r *replica) apply(entries ...logged) []sm.Entry {
 	for i, e := range entries {
 		in[i] = sm.Entry{Index: e.index, Cmd: bytes.Clone(e.cmd)}
 	}
+	defer r.store(entries)()
 	out, err := r.m.Update(in)
 	if err != nil {
 		r.t.Fatalf("Update: %v", err)

@@ -51,6 +51,8 @@ type Config struct {
 	// MaxProducers and MaxSubscriptions bound the tables; 0 means the default. All replicas of a partition must have
 	// the same values: at the bound they decide what is forgotten or refused.
 	MaxProducers, MaxSubscriptions int
+	// Locate returns where the command of an entry lies on the disk, durably, if the log may link it there: see Bulky. Optional.
+	Locate func(index uint64) (storefs.Extent, bool)
 	// Fetch repairs damaged segments; nil: there is no other replica.
 	Fetch   Fetch
 	Metrics *Metrics     // nil: nobody counts
@@ -72,6 +74,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Gentle == nil {
 		c.Gentle = func() *rate.Limiter { return nil }
+	}
+	if c.Locate == nil {
+		c.Locate = func(uint64) (storefs.Extent, bool) { return storefs.Extent{}, false }
 	}
 	if c.Sending == nil {
 		c.Sending = new(atomic.Int32)

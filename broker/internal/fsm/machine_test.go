@@ -621,3 +621,14 @@ func TestOperatingSystemFiles(t *testing.T) {
 	closeReplica(t, r)
 	closeReplica(t, source)
 }
+
+func TestBulky(t *testing.T) {
+	large, small := state.Append(make([]byte, 5000)), state.Append(make([]byte, 300))
+	command := func(ops ...state.Op) []byte { return state.NewOps(1, 1, ops...).Bytes() }
+	require.True(t, Bulky(command(large), 4096))
+	require.True(t, Bulky(command(large, large, large, large, large, small), 4096))
+	require.False(t, Bulky(command(large, small), 4096), "small batches, on average")
+	require.False(t, Bulky(command(), 4096))
+	require.False(t, Bulky(state.EpochBegin(1, 1, 1, 1), 1))
+	require.False(t, Bulky(make([]byte, 5000), 4096), "no command")
+}

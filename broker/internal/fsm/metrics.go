@@ -4,8 +4,9 @@ import "github.com/prometheus/client_golang/prometheus"
 
 // Metrics counts for all partitions of a broker; there is nothing per partition.
 type Metrics struct {
-	sent      prometheus.Counter
-	installed prometheus.Counter
+	sent        prometheus.Counter
+	installed   prometheus.Counter
+	linkedBytes prometheus.Counter
 
 	found, repaired, repairFailures, mendedBytes prometheus.Counter
 	damaged                                      prometheus.Gauge
@@ -19,6 +20,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 	m := &Metrics{
 		sent:           counter("snapshots_sent", "Partitions streamed whole to a replica that lagged."),
 		installed:      counter("snapshots_installed", "Partitions replaced by a snapshot that was received."),
+		linkedBytes:    counter("linked_bytes", "Bytes of records that were written once: segments have them where the Raft log wrote them."),
 		found:          counter("segments_damaged", "Segments of which damage was found, by a read, a scrub or a start."),
 		repaired:       counter("segments_repaired", "Damaged segments that were repaired from another replica."),
 		repairFailures: counter("repair_failures", "Tries to repair a damaged segment that failed."),
@@ -28,7 +30,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		}),
 	}
 	if reg != nil {
-		reg.MustRegister(m.sent, m.installed, m.found, m.repaired, m.repairFailures, m.mendedBytes, m.damaged)
+		reg.MustRegister(m.sent, m.installed, m.linkedBytes, m.found, m.repaired, m.repairFailures, m.mendedBytes, m.damaged)
 	}
 	return m
 }

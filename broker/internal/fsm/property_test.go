@@ -41,6 +41,7 @@ func TestPartitionProperty(t *testing.T) {
 			main: newReplica(t, storefs.NewMem()), lagging: newReplica(t, storefs.NewMem()),
 			model: newModel(4, 3), named: rapid.IntRange(0, 5).Draw(t, "named producers"),
 		}
+		p.main.links, p.lagging.links = rapid.Bool().Draw(t, "main links"), rapid.Bool().Draw(t, "lagging links")
 		p.claim(t, 1, 1, 1)
 		t.Repeat(map[string]func(*rapid.T){
 			"ops":       p.ops,
@@ -312,6 +313,7 @@ func (p *partitionTest) swap(t *rapid.T) {
 func TestHostileCommands(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := newReplica(t, storefs.NewMem()), newReplica(t, storefs.NewMem())
+		b.links = true
 		index := uint64(0)
 		seeds := [][]byte{state.EpochBegin(1, 1, 1, 1), story()[1].cmd, state.NewOps(0, 0).Bytes()}
 		for range rapid.IntRange(1, 30).Draw(t, "commands") {

@@ -71,6 +71,7 @@
 //	                                                                     Needs a version and a level
 //	partition checkpoint, snapshot, 1 to 4    the length must fit        refused as damage: needs a level
 //	segment, index                            the batches' own           a damaged batch
+//	references of a segment, bulk files       none                       damage: written from LevelLinked on
 //	journal, journal.meta, 1                                             the broker does not start: needs a level, to go back
 //	identity.json, 2 or 3                     skipped, then lost         the broker does not start: needs a level
 //	a partition's identity, 1                                            the broker does not start

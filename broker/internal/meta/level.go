@@ -26,11 +26,13 @@ const (
 	LevelQueued protocol.Level = 5
 	// LevelGoverned keeps identities, and who owns each producer's name: snapshots of version 5, kindSetIdentity, kindSwitchAccess.
 	LevelGoverned protocol.Level = 6
+	// LevelLinked lets brokers write large batches once: bulk files in the journal, and segments that link them.
+	LevelLinked protocol.Level = 7
 )
 
 // Understood is the range of levels that this software understands. Raising Lowest lets go of what only levels below it need, and
 // makes this software refuse clusters that were not finalised before the upgrade.
-func Understood() protocol.Levels { return protocol.Levels{Lowest: LevelFirst, Highest: LevelGoverned} }
+func Understood() protocol.Levels { return protocol.Levels{Lowest: LevelFirst, Highest: LevelLinked} }
 
 // errNewerLevel stops the replica like a command of a newer version: what comes next may not be readable.
 var errNewerLevel = errors.New("the cluster was finalised at a level that this release does not understand: install the release that " +

@@ -83,6 +83,10 @@ type Config struct {
 	ProposalTimeout time.Duration
 	// CompactWorkers bounds concurrent Compact calls at work. Default 2.
 	CompactWorkers int
+	// Bulky tells the commands of partitions that the journal may keep in bulk files, if one save has BulkBytes of them for a replica:
+	// see Locate. Optional.
+	Bulky     func(cmd []byte) bool
+	BulkBytes int64
 	// LogDB makes the Raft log storage. Default: the journal. It is frozen in Dir by the first start.
 	LogDB config.LogDBFactory
 
@@ -110,7 +114,7 @@ func (c Config) withDefaults() Config {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
 	if c.LogDB == nil {
-		c.LogDB = journal.Factory{Options: journal.Options{Log: c.Log, Registerer: c.Registerer}}
+		c.LogDB = journal.Factory{Options: journal.Options{Bulky: bulky(c.Bulky), BulkBytes: c.BulkBytes, Log: c.Log, Registerer: c.Registerer}}
 	}
 	return c
 }

@@ -35,6 +35,10 @@ output "configurations" {
     error_message = "settings: raft.compact_bytes (${local.texts.compact_bytes}), raft.snapshot_rate (${local.texts.snapshot_rate}), topics.scrub_rate (${local.texts.scrub_rate}) and moves.rate (${local.texts.move_rate}) must be at least 1MiB."
   }
   precondition {
+    condition     = local.amounts.bulk_bytes >= 1024
+    error_message = "settings.raft.bulk_bytes (${local.texts.bulk_bytes}) must be at least 1KiB."
+  }
+  precondition {
     condition     = local.amounts.tick >= 10 && local.amounts.tick <= 1000
     error_message = "settings.raft.tick (${local.texts.tick}) is outside 10ms to 1s."
   }

@@ -20,6 +20,7 @@ variable "settings" {
     raft = optional(object({
       tick          = optional(string)
       silent_after  = optional(string)
+      bulk_bytes    = optional(string)
       compact_bytes = optional(string)
       compact_after = optional(string)
       snapshot_rate = optional(string)
@@ -50,9 +51,9 @@ variable "settings" {
       "limits.tail_cache"           = var.settings.limits.tail_cache, "limits.disk_reserve" = var.settings.limits.disk_reserve,
       "raft.compact_bytes"          = var.settings.raft.compact_bytes, "raft.snapshot_rate" = var.settings.raft.snapshot_rate,
       "topics.segment_bytes"        = var.settings.topics.segment_bytes, "topics.scrub_rate" = var.settings.topics.scrub_rate,
-      "moves.rate"                  = var.settings.moves.rate,
+      "moves.rate"                  = var.settings.moves.rate, "raft.bulk_bytes" = var.settings.raft.bulk_bytes,
     } : can(regex("^[1-9][0-9]*(B|kB|KiB|MB|MiB|GB|GiB|TB|TiB)$", coalesce(v, "1B")))])
-    error_message = "settings: a size is a whole number above 0 with its unit, for instance 64MiB: ${join(", ", [for k, v in merge(var.settings.limits, { compact_bytes = var.settings.raft.compact_bytes, snapshot_rate = var.settings.raft.snapshot_rate, segment_bytes = var.settings.topics.segment_bytes, scrub_rate = var.settings.topics.scrub_rate, rate = var.settings.moves.rate }) : "${k} = \"${v}\"" if v != null && !startswith(k, "max_conn") && !startswith(k, "max_str") && !can(regex("^[1-9][0-9]*(B|kB|KiB|MB|MiB|GB|GiB|TB|TiB)$", v))])}."
+    error_message = "settings: a size is a whole number above 0 with its unit, for instance 64MiB: ${join(", ", [for k, v in merge(var.settings.limits, { bulk_bytes = var.settings.raft.bulk_bytes, compact_bytes = var.settings.raft.compact_bytes, snapshot_rate = var.settings.raft.snapshot_rate, segment_bytes = var.settings.topics.segment_bytes, scrub_rate = var.settings.topics.scrub_rate, rate = var.settings.moves.rate }) : "${k} = \"${v}\"" if v != null && !startswith(k, "max_conn") && !startswith(k, "max_str") && !can(regex("^[1-9][0-9]*(B|kB|KiB|MB|MiB|GB|GiB|TB|TiB)$", v))])}."
   }
   validation {
     condition = alltrue([for v in [
@@ -98,6 +99,7 @@ locals {
     max_batch            = coalesce(var.settings.limits.max_batch, "4MiB")
     connection_in_flight = coalesce(var.settings.limits.connection_in_flight, "32MiB")
     partition_pending    = coalesce(var.settings.limits.partition_pending, "8MiB")
+    bulk_bytes           = coalesce(var.settings.raft.bulk_bytes, "128KiB")
     compact_bytes        = coalesce(var.settings.raft.compact_bytes, "64MiB")
     compact_after        = coalesce(var.settings.raft.compact_after, "10m")
     snapshot_rate        = coalesce(var.settings.raft.snapshot_rate, "64MiB")

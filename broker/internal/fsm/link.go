@@ -1,0 +1,47 @@
+package fsm
+
+import (
+	sm "github.com/lni/dragonboat/v4/statemachine"
+
+	"github.com/trunkline/trunkline/broker/internal/storefs"
+	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+// Bulky reports whether a command is worth keeping where the Raft log writes it: it has batchBytes of batches for each of its
+// operations. Each linked batch costs a reference and a read of its own, and whatever else the command holds stays on the disk with it.
+func Bulky(cmd []byte, batchBytes int) bool {
+	c, err := state.Parse(cmd)
+	if err != nil || c.BeginsEpoch() {
+		return false
+	}
+	appended := 0
+	for o, _, ok := c.Next(); ok; o, _, ok = c.Next() {
+		if o.IsAppend() {
+			appended += len(o.Payload())
+		}
+	}
+	return appended >= c.Ops*batchBytes && appended >= len(cmd)/2
+}
+
+// locate returns where an entry's command lies on the disk; without a name if it is not to be linked. An entry is applied only after it
+// was saved here, so that what the Raft log has at its index is this entry.
+func (a *applier) locate(e *sm.Entry) storefs.Extent {
+	if disk, ok := a.m.cfg.Locate(e.Index); ok && disk.Length == int64(len(e.Cmd)) {
+		return disk
+	}
+	return storefs.Extent{}
+}
+
+// link appends the batch b without writing it, if it lies at disk and the log can link that. It returns the stamped header.
+func (a *applier) link(b []byte, h *batch.Header, leaderMs int64, disk storefs.Extent) (header []byte, ok bool, err error) {
+	if disk.Name == "" {
+		return nil, false, nil
+	}
+	header = a.scratch.head[:copy(a.scratch.head[:], b)]
+	batch.Stamp(header, h.BaseOffset, h.Epoch, h.AppendTime)
+	if ok, err = a.log.Link(header, *h, leaderMs, disk); ok {
+		a.m.cfg.Metrics.linkedBytes.Add(float64(len(b)))
+	}
+	return header, ok, err
+}
