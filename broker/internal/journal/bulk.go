@@ -129,6 +129,37 @@ func (j *Journal) Locate(shard, replicaID, index uint64) (storefs.Extent, bool) 
 	return storefs.Extent{Name: ref.file.path, Offset: ref.offset, Length: int64(ref.length)}, true
 }
 
+// stragglers lists the applied entries of which each alone keeps a bulk file with more in it. Compaction leaves the newest entry, so
+// a replica that has gone quiet would keep its last file for ever: Inv13.
+func (w *wal) stragglers() (work []item) {
+	w.index.mu.RLock()
+	defer w.index.mu.RUnlock()
+	for node, r := range w.index.replicas {
+		if r.log.len() == 0 {
+			continue
+		}
+		e := r.log.all()[0]
+		if ref := e.bulk; ref != nil && e.last <= r.snapshotAt && ref.offset > 0 && ref.file.live == int64(ref.length) {
+			it := entriesItem(node, e)
+			it.inline, it.bytes = true, it.bytes+int64(ref.length)
+			work = append(work, it)
+		}
+	}
+	return work
+}
+
+// inline returns the body of a record that has the command itself, nil if that cannot be read: below a snapshot that is no reason to stop.
+func (ref *reference) inline(fsys storefs.FS) []byte {
+	e := ref.entry
+	e.Cmd = make([]byte, ref.length)
+	if ref.load(fsys, e.Cmd) != nil {
+		return nil
+	}
+	body := make([]byte, entryHeaderBytes+len(e.Cmd))
+	putEntries(body, []pb.Entry{e})
+	return body
+}
+
 // dropBulk removes the bulk files in which nothing is live. A removal need not be durable: the next Open repeats it.
 func (w *wal) dropBulk() error {
 	dead, err := w.forgetBulk()

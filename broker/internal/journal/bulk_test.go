@@ -158,3 +158,38 @@ func TestDamagedBulkFile(t *testing.T) {
 		})
 	}
 }
+
+// quiet leaves a replica as one is that has gone quiet after a burst: compacted but for its newest entry.
+func quiet(t *testing.T, j *Journal, harm func(storefs.Extent)) []pb.Entry {
+	log := entries(1, 4, 1, 3000)
+	save(t, j, update(1, log))
+	at, _ := j.Locate(1, 1, 4)
+	harm(at)
+	require.NoError(t, j.SaveSnapshots([]pb.Update{{ShardID: 1, ReplicaID: 1, Snapshot: pb.Snapshot{Index: 4, Term: 1}}}))
+	require.NoError(t, j.RemoveEntriesTo(1, 1, 3))
+	return log[3:]
+}
+
+func TestAQuietReplicaKeepsNoBulkFile(t *testing.T) {
+	fs := newMem(t)
+	j := openWith(t, withBulk(fs))
+	log := quiet(t, j, func(storefs.Extent) {})
+	awaitBulkFiles(t, fs, 0)
+	wantLog(t, j, 1, log)
+	require.NoError(t, fs.SyncDir(testDir+"/wal-0"))
+	wantLog(t, open(t, fs.CrashClone(nil)), 1, log)
+
+	log = append(log, entries(5, 5, 1, 3000)...)
+	save(t, j, update(1, log[1:]))
+	wantLog(t, reopen(t, j, fs), 1, log)
+}
+
+func TestADamagedStragglerStopsNothing(t *testing.T) {
+	fs := newMem(t)
+	j := openWith(t, withBulk(fs))
+	quiet(t, j, func(at storefs.Extent) { require.NoError(t, fs.Remove(at.Name)) })
+	save(t, j, update(2, entries(1, 1, 1, 3000)))
+	require.NoError(t, j.RemoveNodeData(2, 1))
+	awaitBulkFiles(t, fs, 0) // the cleaner has been there, and goes on
+	save(t, j, update(1, entries(5, 5, 1, 10)))
+}

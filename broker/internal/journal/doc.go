@@ -95,6 +95,7 @@
 //	Inv11 A round is written after the commands that it refers to are durable, and their file's name. So whether a round
 //	      counts is decided by its own bytes, and a command that it misses is damage. A bulk file is written in one epoch only.
 //	Inv12 A bulk file loses its name when none of its entries is live, and durable rounds say so.
+//	Inv13 An entry below the snapshot that is the last live one of a bulk file is copied forward with its command.
 //
 // Raft itself finds out again what was committed. But Dragonboat takes a shard's members from its newest snapshot and the
 // committed entries behind it. A replica that forgets that a removal was committed waits for the vote of a replica whose data

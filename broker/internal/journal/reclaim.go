@@ -30,7 +30,10 @@ func (w *wal) cleanUp() {
 			return
 		case <-w.clean:
 		}
-		err := w.dropBulk()
+		err := w.copyForward(w.stragglers())
+		if err == nil {
+			err = w.dropBulk()
+		}
 		if err == nil {
 			err = w.reclaimAll()
 		}
@@ -117,6 +120,7 @@ type item struct {
 	typ    recordType
 	file   *file  // where it is
 	extent extent // of relocated
+	inline bool   // its command comes out of its bulk file
 	bytes  int64
 }
 
@@ -162,7 +166,9 @@ func chunk(work []item) int {
 func (w *wal) relocate(work []item) error {
 	bodies := make([][]byte, len(work))
 	for i := range work {
-		if work[i].typ == recordRelocated {
+		if work[i].inline {
+			bodies[i] = work[i].extent.bulk.inline(w.fs)
+		} else if work[i].typ == recordRelocated {
 			body, err := work[i].extent.load(make([]byte, work[i].extent.length))
 			if err != nil {
 				return err
@@ -231,7 +237,7 @@ func (w *wal) collect(b *batch, work []item, bodies [][]byte) error {
 func (r *replica) collectEntries(b *batch, it *item, body []byte) error {
 	all := r.log.all()
 	i := r.log.find(it.extent.first)
-	if i == len(all) || all[i].file != it.extent.file || all[i].offset != it.extent.offset {
+	if body == nil || i == len(all) || all[i].file != it.extent.file || all[i].offset != it.extent.offset {
 		return nil
 	}
 	e := &all[i]
@@ -252,7 +258,7 @@ func (r *replica) collectEntries(b *batch, it *item, body []byte) error {
 	}
 	rec := b.add(recordRelocated, r.node)
 	rec.index, rec.count = low, count
-	if e.bulk != nil {
+	if e.bulk != nil && !it.inline {
 		rec.flags, rec.bulk = flagBulk, e.bulk
 	}
 	rec.putBody(slices.Clip(part))
