@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"sync/atomic"
+	"syscall"
 
 	"github.com/trunkline/trunkline/broker/internal/storefs"
 	"github.com/trunkline/trunkline/protocol"
@@ -36,9 +37,13 @@ func openSegment(fsys storefs.FS, dir string, base protocol.Offset, flag int, ne
 	return f, nil
 }
 
+// load reads the refs. Those that the disk cannot read are lost like damaged ones: Inv10.
 func (f *segmentFile) load(newest int64) error {
 	refs, _, err := readRefs(f.fs, fileName(f.dir, f.base, refSuffix), newest, maxFileBytes)
 	f.refs.Store(&refs)
+	if errors.Is(err, syscall.EIO) {
+		return nil
+	}
 	return err
 }
 

@@ -3,7 +3,9 @@ package seglog
 import (
 	"bytes"
 	"fmt"
+	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -171,4 +173,129 @@ func TestMendLinkedBatches(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A linked file that was missing at Open is made again by Mend.
+func TestAMendedLinkGoesWithItsSegment(t *testing.T) {
+	fs := newDir(t)
+	l := create(t, fs, 0, tenBatches)
+	mixed(t, l, fs)
+	good := open(t, fs.Clone(), l.Next(), tenBatches)
+	require.NoError(t, l.Close())
+	require.NoError(t, fs.Remove(linkName(testDir, 0, 1)))
+
+	l = open(t, fs, good.Next(), tenBatches)
+	_, err := l.Mend(0, fetchFrom(good))
+	require.NoError(t, err)
+	require.Contains(t, names(t, fs), filepath.Base(linkName(testDir, 0, 1)))
+	require.NoError(t, l.SetStart(l.SealedEnd()))
+	require.NoError(t, l.DropBelow(All))
+	require.NotContains(t, names(t, fs), filepath.Base(linkName(testDir, 0, 1)))
+}
+
+func TestAPowerCutInDropBelowIsNoDamage(t *testing.T) {
+	mem, r := newDir(t), rand.New(rand.NewPCG(1, 2))
+	var left []*storefs.Mem
+	dropping := false
+	l := create(t, storefs.Faulty(mem, func(storefs.Op, string) error {
+		for i := 0; dropping && i < 8; i++ {
+			left = append(left, mem.CrashClone(r))
+		}
+		return nil
+	}), 0, tenBatches)
+	mixed(t, l, mem)
+	require.NoError(t, l.SetStart(l.SealedEnd()))
+	dropping = true
+	require.NoError(t, l.DropBelow(All))
+	require.NotEmpty(t, left)
+	for _, fs := range left {
+		require.Empty(t, open(t, fs, l.Next(), tenBatches).Damage())
+	}
+}
+
+// unreadable fails each read of a file while bad is set.
+func unreadable(fs storefs.FS, file string, bad *bool) storefs.FS {
+	return storefs.Faulty(fs, func(op storefs.Op, name string) error {
+		if *bad && op == storefs.OpRead && name == file {
+			return &os.PathError{Op: "read", Path: name, Err: syscall.EIO}
+		}
+		return nil
+	})
+}
+
+func TestUnreadableRefsAreMended(t *testing.T) {
+	for name, c := range map[string]struct{ atOpen, atMend bool }{
+		"from the start": {true, true}, "later": {false, true}, "for one read": {false, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			mem, bad := newDir(t), c.atOpen
+			good := create(t, mem, 0, tenBatches)
+			all := mixed(t, good, mem)
+			fs := unreadable(mem.Clone(), fileName(testDir, 0, refSuffix), &bad)
+			l := open(t, fs, good.Next(), tenBatches)
+
+			bad = true
+			var damage *CorruptionError
+			_, err := l.Read(2, 1, nil)
+			require.ErrorAs(t, err, &damage)
+			_, err = l.Verify(0, unpaced)
+			require.ErrorAs(t, err, &damage)
+
+			bad = c.atMend
+			_, err = l.Mend(0, fetchFrom(good))
+			require.NoError(t, err)
+			require.Equal(t, all, readAll(t, l, 0, 2500))
+			require.NoError(t, l.Close())
+			require.Empty(t, open(t, fs, good.Next(), tenBatches).Damage())
+		})
+	}
+}
+
+// Open cuts the refs and links that it does not find in the last segment, so it must not go on without having read them.
+func TestUnreadableRefsOfTheLastSegmentCutNothing(t *testing.T) {
+	mem, bad := newDir(t), true
+	l := create(t, mem, 0, noCache)
+	all := slices.Concat(mixed(t, l, mem), add(t, l, 1, 5000, 50), add(t, l, 1, 5000, 50))
+	require.NoError(t, l.Sync())
+	require.NoError(t, l.Close())
+	_, err := Open(unreadable(mem, fileName(testDir, 0, refSuffix), &bad), testDir, l.Next(), noCache)
+	require.ErrorIs(t, err, syscall.EIO)
+	require.Equal(t, all, readAll(t, open(t, mem, l.Next(), noCache), 0, 2500))
+}
+
+// cachedFS shows one file as it is in cache, until that is dropped.
+type cachedFS struct {
+	storefs.FS
+	name  string
+	cache storefs.FS // nil: dropped
+}
+
+func (c *cachedFS) Open(name string) (storefs.File, error) {
+	if name != c.name || c.cache == nil {
+		return c.FS.Open(name)
+	}
+	f, err := c.cache.Open(name)
+	return cachedFile{f, c}, err
+}
+
+type cachedFile struct {
+	storefs.File
+	of *cachedFS
+}
+
+func (f cachedFile) DropCache(int64, int64) error {
+	f.of.cache = nil
+	return nil
+}
+
+func TestVerifyReadsTheRefsOffTheDisk(t *testing.T) {
+	mem := newDir(t)
+	fs := &cachedFS{FS: mem, name: fileName(testDir, 0, refSuffix)}
+	l := create(t, fs, 0, tenBatches)
+	mixed(t, l, mem)
+	fs.cache = mem.Clone()
+	alter(t, mem, fs.name, func(b []byte) []byte { b[9] ^= 1; return b })
+	var damage *CorruptionError
+	_, err := l.Verify(0, unpaced)
+	require.ErrorAs(t, err, &damage)
 }

@@ -51,6 +51,7 @@ func (l *Log) Verify(from protocol.Offset, pace func(bytes int) error) (protocol
 		return 0, err
 	}
 	defer t.seg.pins.Add(-1)
+	dropRefs(l.fs, fileName(l.dir, t.seg.base, refSuffix))
 	f, err := l.openApart(&t, os.O_RDONLY)
 	if err != nil {
 		return t.next, l.openError(&t, err)
@@ -171,7 +172,19 @@ func (l *Log) Mend(from protocol.Offset, fetch Fetch) (Mended, error) {
 	if m.changed {
 		err = errors.Join(err, m.settle())
 	}
+	if err == nil && !t.active {
+		t.seg.readBy(f.refs.Load())
+	}
 	return m.done, errors.Join(err, f.Close())
+}
+
+// readBy gives the readers of a sealed segment the refs with which it was found good: they may have read others.
+func (s *segment) readBy(refs *[]ref) {
+	s.fileMu.Lock()
+	defer s.fileMu.Unlock()
+	if s.file != nil {
+		s.file.refs.Store(refs)
+	}
 }
 
 // mender is one Mend.

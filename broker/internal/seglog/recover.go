@@ -193,6 +193,7 @@ func (r *recovery) sealed(s foundSegment, next protocol.Offset) (*segment, error
 	}
 	defer f.Close()
 	sc := scanner{f: f, dir: r.dir, base: s.base, end: s.size, buf: r.buf}
+	links := linksOf(*f.refs.Load()) // also those that are missing: Mend makes them again
 	whole := func(p progress) bool { return p.pos == s.size && p.next == next && p.pos > 0 }
 
 	ix := indexBuilder{every: r.every, last: -1}
@@ -201,7 +202,7 @@ func (r *recovery) sealed(s foundSegment, next protocol.Offset) (*segment, error
 		p, err = sc.scan(p, next, false, &ix)
 	}
 	if err == nil && whole(p) {
-		return &segment{base: s.base, next: p.next, size: s.size, firstTime: r.firstTime(s.base), lastTime: p.time}, nil
+		return &segment{base: s.base, next: p.next, size: s.size, firstTime: r.firstTime(s.base), lastTime: p.time, links: links}, nil
 	}
 	// The index does not fit, or the segment is damaged: only all of it can tell.
 	if err := f.load(allRefs); err != nil {
@@ -214,12 +215,12 @@ func (r *recovery) sealed(s foundSegment, next protocol.Offset) (*segment, error
 	}
 	if err != nil {
 		last := max(p.time, r.firstTime(next))
-		return &segment{base: s.base, next: next, size: s.size, firstTime: last, lastTime: last}, err
+		return &segment{base: s.base, next: next, size: s.size, firstTime: last, lastTime: last, links: links}, err
 	}
 	if _, err := writeIndex(r.fs, fileName(r.dir, s.base, indexSuffix), 0, ix.entries, nil, true); err != nil {
 		return nil, fmt.Errorf("seglog: write index: %w", err)
 	}
-	return &segment{base: s.base, next: p.next, size: s.size, firstTime: ix.entries[0].time, lastTime: p.time}, nil
+	return &segment{base: s.base, next: p.next, size: s.size, firstTime: ix.entries[0].time, lastTime: p.time, links: links}, nil
 }
 
 // firstTime returns the append time of the first batch of a segment, 0 when its index does not tell.
@@ -286,9 +287,7 @@ func (r *recovery) last(s foundSegment, keepBelow protocol.Offset) (lastSegment,
 		out.seg.firstTime = out.ix.entries[0].time
 	}
 	refs, refBytes, err := readRefs(r.fs, fileName(r.dir, s.base, refSuffix), allRefs, p.pos)
-	if out.refBytes = refBytes; len(refs) > 0 {
-		out.seg.links = refs[len(refs)-1].link + 1
-	}
+	out.refBytes, out.seg.links = refBytes, linksOf(refs)
 	return out, err
 }
 

@@ -103,6 +103,22 @@ func writeRefs(fsys storefs.FS, name string, at int64, refs []ref) error {
 	return errors.Join(err, f.Close())
 }
 
+// dropRefs asks that the next read of a file of refs comes from the disk. It promises nothing.
+func dropRefs(fsys storefs.FS, name string) {
+	if f, err := fsys.Open(name); err == nil {
+		_ = f.DropCache(0, allRefs*refSize)
+		_ = f.Close()
+	}
+}
+
+// linksOf returns how many linked files the refs of a segment name, given its newest ones.
+func linksOf(refs []ref) uint32 {
+	if len(refs) == 0 {
+		return 0
+	}
+	return refs[len(refs)-1].link + 1
+}
+
 // refsFrom returns those of the sorted refs that end above pos.
 func refsFrom(refs []ref, pos int64) []ref {
 	return refs[sort.Search(len(refs), func(i int) bool { return refs[i].end() > pos }):]

@@ -81,19 +81,30 @@ func (l *Log) detachBelow(o protocol.Offset) *segment {
 }
 
 // deleteFiles removes a segment for good before it returns, so that after a crash no later segment can be gone while
-// this one is back.
+// this one is back. Its links go after that: back without them, it would be damaged. Open removes those that a crash leaves.
 func (l *Log) deleteFiles(s *segment) error {
-	names := []string{fileName(l.dir, s.base, logSuffix), fileName(l.dir, s.base, indexSuffix), fileName(l.dir, s.base, refSuffix)}
+	if err := l.remove(fileName(l.dir, s.base, logSuffix), fileName(l.dir, s.base, indexSuffix)); err != nil {
+		return err
+	}
+	if err := l.fs.SyncDir(l.dir); err != nil {
+		return err
+	}
+	names := []string{fileName(l.dir, s.base, refSuffix)}
 	for link := range s.links {
 		names = append(names, linkName(l.dir, s.base, link))
 	}
+	return l.remove(names...)
+}
+
+// remove removes those of the files that are there.
+func (l *Log) remove(names ...string) error {
 	for _, name := range names {
 		err := l.fs.Remove(name)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
-	return l.fs.SyncDir(l.dir)
+	return nil
 }
 
 // SealOld seals the active segment if its first batch is older than maxAgeMs, so that RetentionPoint can pass a segment that never
