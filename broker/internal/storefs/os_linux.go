@@ -3,6 +3,7 @@ package storefs
 import (
 	"errors"
 	"os"
+	"runtime"
 
 	"golang.org/x/sys/unix"
 )
@@ -29,10 +30,14 @@ func dropCache(f *os.File, off, n int64) error {
 // datasync is fdatasync. A signal does not interrupt it halfway: it is then begun again, which is no retry of a
 // failed one.
 func datasync(f *os.File) error {
+	defer runtime.KeepAlive(f)
 	for {
-		err := unix.Fdatasync(int(f.Fd()))
-		if err == nil || !errors.Is(err, unix.EINTR) {
-			return os.NewSyscallError("fdatasync", err)
+		switch errno := blockingSyscall(unix.SYS_FDATASYNC, f.Fd()); errno {
+		case 0:
+			return nil
+		case unix.EINTR:
+		default:
+			return os.NewSyscallError("fdatasync", errno)
 		}
 	}
 }
