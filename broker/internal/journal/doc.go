@@ -119,7 +119,7 @@
 //	the same, and the next process reads the bytes    it rewrites and syncs them first
 //	crash during a round                              the round is not there; it was not acknowledged
 //	crash between bulk file and round                 bytes that no round names; they go with their file
-//	damage of a bulk file above a replica's snapshot  Open refuses with a *CorruptionError; below it Raft reads nothing
+//	damage of a bulk file above a replica's snapshot  Open refuses with a *CorruptionError; below it only a leader reads
 //	crash during reclaiming                           the old file is there still, or a durable round does not need it
 //	damage where Inv1, Inv2 or Inv4 see it            Open refuses with a *CorruptionError
 //	a replica's log, state and snapshot do not fit    ReadRaftState of that replica fails, the others go on

@@ -22,6 +22,8 @@ type segmentFile struct {
 
 	// refs is sorted and never nil. The log's writer appends to it; what a reader has loaded never changes.
 	refs atomic.Pointer[[]ref]
+
+	mended map[uint32]storefs.File // linked files that were written to, by number; only Mend does that, with a segmentFile of its own
 }
 
 // openSegment opens a segment's file with at most so many of the newest refs that are on the disk.
@@ -30,7 +32,7 @@ func openSegment(fsys storefs.FS, dir string, base protocol.Offset, flag int, ne
 	if err != nil {
 		return nil, err
 	}
-	f := &segmentFile{File: raw, fs: fsys, dir: dir, base: base}
+	f := &segmentFile{File: raw, fs: fsys, dir: dir, base: base, mended: map[uint32]storefs.File{}}
 	if err := f.load(newest); err != nil {
 		return nil, errorAfterClose(err, raw)
 	}
@@ -127,8 +129,7 @@ func (l *linkedFile) close() {
 	}
 }
 
-// WriteAt implements io.WriterAt. Only Mend writes where there are refs; that is durable at once, but for the name of a linked file
-// that was missing.
+// WriteAt implements io.WriterAt.
 func (f *segmentFile) WriteAt(b []byte, pos int64) (n int, err error) {
 	for refs := refsFrom(*f.refs.Load(), pos); n < len(b); {
 		p := firstPart(b[n:], pos+int64(n), refs)
@@ -147,15 +148,31 @@ func (f *segmentFile) WriteAt(b []byte, pos int64) (n int, err error) {
 
 // writeLinked writes a part that has a ref, without the stamp: the file's other owner needs its bytes as they were.
 func (f *segmentFile) writeLinked(p *part) error {
-	linked, err := f.fs.OpenFile(linkName(f.dir, f.base, p.ref.link), os.O_RDWR|os.O_CREATE)
-	if err != nil {
-		return err
+	if f.mended[p.ref.link] == nil {
+		linked, err := f.fs.OpenFile(linkName(f.dir, f.base, p.ref.link), os.O_RDWR|os.O_CREATE)
+		if err != nil {
+			return err
+		}
+		f.mended[p.ref.link] = linked
 	}
 	stamped := min(max(0, stampSize-p.skip()), int64(len(p.b)))
-	if _, err = linked.WriteAt(p.b[stamped:], p.ref.offset+p.skip()+stamped); err == nil {
-		err = linked.Datasync()
+	_, err := f.mended[p.ref.link].WriteAt(p.b[stamped:], p.ref.offset+p.skip()+stamped)
+	return err
+}
+
+// Sync implements storefs.File.
+func (f *segmentFile) Sync() error { return f.each(storefs.File.Sync) }
+
+// Close implements io.Closer.
+func (f *segmentFile) Close() error { return f.each(storefs.File.Close) }
+
+// each does something to the .log file and to the linked files that were written to.
+func (f *segmentFile) each(do func(storefs.File) error) error {
+	err := do(f.File)
+	for _, linked := range f.mended {
+		err = errors.Join(err, do(linked))
 	}
-	return errors.Join(err, linked.Close())
+	return err
 }
 
 // DropCache implements storefs.File. Of the linked files it drops all that the segment has.
