@@ -26,10 +26,12 @@ const (
 
 const (
 	frameHeader = 5
-	// keepBuffer is the largest buffer that is kept for the next frame.
-	keepBuffer = 1 << 20
+	// keepBuffer is the largest buffer that a connection keeps for its next frame.
+	keepBuffer = 64 << 10
+	// pooledBits is enough for the frames of a saturated link: several partitions, with up to four proposals of 1 MiB each.
+	pooledBits = 23
 	// readStep bounds what is allocated ahead of the bytes that have come.
-	readStep = 1 << 20
+	readStep = 1 << pooledBits
 )
 
 func putHeader(b []byte, typ byte, length int) {
@@ -51,6 +53,10 @@ func newFrameReader(r io.Reader, limit int) *frameReader {
 
 // next returns the next frame. The payload is valid until the following call.
 func (f *frameReader) next() (typ byte, payload []byte, err error) {
+	if cap(f.buf) > keepBuffer {
+		putBuffer(f.buf)
+		f.buf = nil
+	}
 	if _, err := io.ReadFull(f.r, f.head[:]); err != nil {
 		return 0, nil, err
 	}
@@ -58,8 +64,8 @@ func (f *frameReader) next() (typ byte, payload []byte, err error) {
 	if n > f.limit {
 		return 0, nil, fmt.Errorf("frame of %d bytes, limit %d", n, f.limit)
 	}
-	if cap(f.buf) > keepBuffer {
-		f.buf = nil
+	if n > cap(f.buf) {
+		f.buf = getBuffer(min(n, readStep))
 	}
 	f.buf = f.buf[:0]
 	for len(f.buf) < n {
@@ -74,8 +80,8 @@ func (f *frameReader) next() (typ byte, payload []byte, err error) {
 	return f.head[4], f.buf, nil
 }
 
-// buffers recycles the frames that wait in queues, by size: buffers[i] holds those of capacity 1<<i.
-var buffers [21]sync.Pool
+// buffers recycles the frames that are read or wait in queues, by size: buffers[i] holds those of capacity 1<<i.
+var buffers [pooledBits + 1]sync.Pool
 
 func getBuffer(n int) []byte {
 	class := bits.Len(uint(max(n, 256) - 1))
