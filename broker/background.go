@@ -93,7 +93,7 @@ func (b *Broker) followBrokers() {
 			return
 		}
 		b.commands.Store(uint32(commandVersion(im.Level)))
-		b.links.Store(im.Level >= meta.LevelLinked)
+		b.linked.Store(im.Level >= meta.LevelLinked)
 		if news || moved {
 			peers := b.peers()
 			b.detector.SetPeers(slices.Collect(maps.Keys(peers))) // first: what the network tells of strangers is not taken in

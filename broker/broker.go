@@ -90,7 +90,7 @@ type Broker struct {
 	tokens      []byte        // text of auth.tokens_file, from before it was read for the first time
 	toGovern    atomic.Bool   // access control is to be on from the beginning, and is not yet
 	finalising  atomic.Bool   // finaliseFounded is to run, or runs
-	links       atomic.Bool   // the cluster's level allows bulk files
+	linked      atomic.Bool   // the cluster has meta.LevelLinked
 	commands    atomic.Uint32 // commandVersion of the cluster's level; 0: not known yet
 	refused     refusals
 	pulse       pulse
@@ -206,7 +206,7 @@ func (b *Broker) age() time.Duration { return time.Since(b.started) }
 func (b *Broker) openRaft(context.Context) error {
 	node, err := raftnode.Open(raftnode.Config{
 		ClusterID: clusterID(b.cfg.Cluster), Self: b.cfg.Broker, Dir: b.dir.file("raft"), Net: b.net,
-		Tick: b.cfg.Raft.Tick, Bulky: b.bulky, BulkBytes: int64(b.cfg.Raft.BulkBytes), Log: b.log, Registerer: b.reg,
+		Tick: b.cfg.Raft.Tick, Bulky: b.bulky, BulkBytes: int64(b.cfg.Raft.BulkBytes), Packs: b.linked.Load, Log: b.log, Registerer: b.reg,
 	})
 	if err != nil {
 		return fmt.Errorf("raft: %w", err)

@@ -166,7 +166,7 @@ func (b *Broker) sharesSubscriptions() error {
 
 // bulky reports whether a partition's command may be written once. Its batches may be 32 times smaller than what is worth a sync.
 func (b *Broker) bulky(cmd []byte) bool {
-	return b.links.Load() && fsm.Bulky(cmd, int(b.cfg.Raft.BulkBytes/32))
+	return b.linked.Load() && fsm.Bulky(cmd, int(b.cfg.Raft.BulkBytes/32))
 }
 
 // commandVersion is the newest version of partitions' commands that every broker knows in a cluster at a level.

@@ -12,7 +12,7 @@ type arena struct {
 	head, tail uint64
 }
 
-// take returns n bytes in one piece, a multiple of blockBytes, and their position; what is evicted is gone at once.
+// take returns n bytes in one piece, and their position; what is evicted is gone at once.
 // A piece above half of the arena is refused.
 func (a *arena) take(n int64) ([]byte, uint64, bool) {
 	size := uint64(len(a.mem))

@@ -186,7 +186,7 @@ func (c *crasher) appendTo(shard uint64, m *modelReplica) pb.Update {
 }
 
 // TestCrashes runs random calls, cuts the power at random operations inside of them, those of the goroutines in the
-// background included, and checks that what a call left is all of it or nothing, for each replica. Odd seeds have bulk files.
+// background included, and checks that what a call left is all of it or nothing, for each replica. Odd seeds have bulk files and shared blocks.
 func TestCrashes(t *testing.T) {
 	for seed := range *crashSeeds {
 		if *crashSeed != 0 {

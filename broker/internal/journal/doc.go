@@ -21,8 +21,9 @@
 //	DIR/wal-W/new-0000000000000008     one that is being prepared
 //	DIR/wal-W/0000000300000012.bulk    commands of one replica and nothing else; those of each round begin on a block
 //
-// All numbers are big-endian. A file is a header block and rounds. Each round begins on a block of 4096 bytes and is
-// filled up with zeros: a sector that was acknowledged is never written again.
+// All numbers are big-endian. A file is a header block and rounds. A round is filled up with zeros to the end of a block of
+// 4096 bytes, and the next one begins there: a sector that was acknowledged is never written again. Only behind a round that is not
+// synced, as that of a commit index alone, the next one may begin in the same block, on a multiple of 512 (Options.Packs).
 //
 //	+-----------------------------+   +------------------------------+   +------------------------------+
 //	|  0 u64 magic                |   |  0 u32 magic                 |   |  0 u8  type | u8 flags | 0 0 |

@@ -11,6 +11,7 @@ import (
 // Sizes and numbers on disk; see the drawings in the package's document. Never renumber.
 const (
 	blockBytes        = 4096
+	packBytes         = 512 // rounds that share a block begin on a multiple of this
 	fileHeaderBytes   = 80
 	roundHeaderBytes  = 64
 	recordHeaderBytes = 40
@@ -146,8 +147,10 @@ func (h *roundHeader) checksum(b []byte) uint32 {
 	return crc32.Update(sum, castagnoli, b[roundHeaderBytes:end])
 }
 
-// size is what the round takes of a file.
-func (h *roundHeader) size() int64 { return padded(roundHeaderBytes + int64(h.payload)) }
+// size is what the round takes of a file at least.
+func (h *roundHeader) size() int64 {
+	return (roundHeaderBytes + int64(h.payload) + packBytes - 1) &^ (packBytes - 1)
+}
 
 // headersSize is what must be there to check the header.
 func (h *roundHeader) headersSize() int64 {

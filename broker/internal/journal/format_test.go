@@ -27,7 +27,7 @@ func TestHeadersRoundTrip(t *testing.T) {
 	records := []record{{recordHeader: recordHeader{typ: recordState, node: nodeID{1, 2}}}}
 	records[0].putState(pb.State{Term: 1, Vote: 2, Commit: 3})
 	h := roundHeader{file: 1, epoch: 2, seq: 3, durable: 2, oldest: 1, payload: uint32(payloadSize(records)), records: 1}
-	b = make([]byte, h.size())
+	b = make([]byte, padded(h.size()))
 	encode(b, &h, records, 4096, 1)
 	round, ok := parseRoundHeader(b, int64(len(b)))
 	require.True(t, ok && round.valid(b))
@@ -139,7 +139,7 @@ func TestFormatIsFrozen(t *testing.T) {
 	h := roundHeader{
 		file: 1, epoch: 2, seq: 9, durable: 8, oldest: 1, payload: uint32(payloadSize(b.records)), records: uint32(len(b.records)),
 	}
-	round := make([]byte, h.size())
+	round := make([]byte, padded(h.size()))
 	encode(round, &h, b.records, blockBytes, 0)
 	header := fileHeader{journal: journalID{1, 2}, worker: 3, first: true, id: 1, epoch: 2, start: 9}
 	m := meta{workers: 4, id: journalID{1, 2}}

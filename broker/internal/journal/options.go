@@ -43,6 +43,8 @@ type Options struct {
 	Bulky func(shard uint64, e *pb.Entry) bool
 	// BulkBytes is how much of such commands one save must have for a replica, so that they go to its bulk file.
 	BulkBytes int64
+	// Packs reports whether a round may share a block with those before it that are not synced yet. nil: never.
+	Packs func() bool
 
 	Log        *slog.Logger
 	Registerer prometheus.Registerer // nil: no metrics
@@ -66,6 +68,9 @@ func (o Options) withDefaults() (Options, error) {
 	}
 	if o.CacheBytes == 0 {
 		o.CacheBytes = 8 << 20
+	}
+	if o.Packs == nil {
+		o.Packs = func() bool { return false }
 	}
 	if o.joinAbove == 0 {
 		o.joinAbove, o.joinRun = joinAbove, joinRun

@@ -294,7 +294,11 @@ func (r *recovery) replayFile(f *found, limit uint64) error {
 			return r.wrap(err)
 		}
 		if !ok || h.seq != r.expected {
-			return nil
+			if f.end == padded(f.end) {
+				return nil
+			}
+			f.end = padded(f.end) // no further round shares this block
+			continue
 		}
 		r.w.resolve(records)
 		r.w.index.putAll(records)
@@ -307,14 +311,14 @@ func (r *recovery) replayFile(f *found, limit uint64) error {
 	return nil
 }
 
-// promised returns the highest round that a round behind f's end says is durable, and where that one is. Rounds begin at
-// whole blocks, so none is overlooked.
+// promised returns the highest round that a round behind f's end says is durable, and where that one is. It looks wherever
+// one can begin.
 func (r *recovery) promised(f *found) (highest uint64, at int64, err error) {
 	s, err := newScanner(f.file, r.buf)
 	if err != nil {
 		return 0, 0, fmt.Errorf("journal: open: %w", err)
 	}
-	for off := f.end; off < s.size; off += blockBytes {
+	for off := f.end; off < s.size; off += packBytes {
 		h, ok, err := s.header(off, f.header.epoch)
 		if err != nil {
 			return 0, 0, r.wrap(err)

@@ -152,7 +152,7 @@ func payloadSize(records []record) int64 {
 	return size
 }
 
-// encode writes the round to b, which has h.size bytes, and notes in the records where their bodies are: offset is
+// encode writes the round to b, which has h.size bytes or more, and notes in the records where their bodies are: offset is
 // that of the round in its file, at 1 + that in the arena, or 0.
 func encode(b []byte, h *roundHeader, records []record, offset int64, at uint64) {
 	pos := roundHeaderBytes + len(records)*recordHeaderBytes

@@ -90,13 +90,13 @@ func (w *wal) write(records []record, cache bool) error {
 		epoch: w.epoch, seq: w.seq + 1, durable: w.durable, oldest: w.oldest,
 		payload: uint32(payloadSize(records)), records: uint32(len(records)),
 	}
-	size := h.size()
-	if err := w.room(size); err != nil {
+	if err := w.room(h.size()); err != nil {
 		return err
 	}
 	f := w.current()
 	h.file = f.id
-	b, at := w.memory(size, cache)
+	end := padded(w.off + h.size())
+	b, at := w.memory(end-w.off, cache)
 	for i := range records {
 		records[i].file = f
 	}
@@ -105,8 +105,10 @@ func (w *wal) write(records []record, cache bool) error {
 		return w.j.fail("write", err)
 	}
 	w.seq, w.noted = h.seq, h.durable
-	w.off += size
-	w.j.metrics.wrote(size)
+	w.j.metrics.wrote(end - padded(w.off))
+	if w.off += h.size(); !w.j.opts.Packs() {
+		w.off = end
+	}
 	w.ask()
 	return nil
 }
@@ -203,7 +205,7 @@ func (w *wal) sync() error {
 	if err != nil {
 		return w.j.fail("sync", err)
 	}
-	w.durable = w.seq
+	w.durable, w.off = w.seq, padded(w.off) // a block that was acknowledged is never written again
 	return nil
 }
 

@@ -87,6 +87,8 @@ type Config struct {
 	// see Locate. Optional.
 	Bulky     func(cmd []byte) bool
 	BulkBytes int64
+	// Packs is journal.Options.Packs.
+	Packs func() bool
 	// LogDB makes the Raft log storage. Default: the journal. It is frozen in Dir by the first start.
 	LogDB config.LogDBFactory
 
@@ -114,7 +116,9 @@ func (c Config) withDefaults() Config {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
 	if c.LogDB == nil {
-		c.LogDB = journal.Factory{Options: journal.Options{Bulky: bulky(c.Bulky), BulkBytes: c.BulkBytes, Log: c.Log, Registerer: c.Registerer}}
+		c.LogDB = journal.Factory{Options: journal.Options{
+			Bulky: bulky(c.Bulky), BulkBytes: c.BulkBytes, Packs: c.Packs, Log: c.Log, Registerer: c.Registerer,
+		}}
 	}
 	return c
 }
