@@ -57,8 +57,13 @@ func get(t *testing.T, b *Broker, path string) (int, string) {
 // publish appends one record to the first partition of a topic, on the road behind the sessions.
 func publish(t *testing.T, b *Broker, topic *meta.Topic, seq protocol.Sequence) partition.Ack {
 	t.Helper()
+	return publishValue(t, b, topic, seq, fmt.Appendf(nil, "record %d", seq))
+}
+
+func publishValue(t *testing.T, b *Broker, topic *meta.Topic, seq protocol.Sequence, value []byte) partition.Ack {
+	t.Helper()
 	builder := batch.NewBuilder(batch.None)
-	builder.Add(batch.Record{Value: fmt.Appendf(nil, "record %d", seq)})
+	builder.Add(batch.Record{Value: value})
 	raw, err := builder.Build(nil, 5, 1, seq)
 	require.NoError(t, err)
 	tp := protocol.TopicPartition{Topic: topic.ID}

@@ -1,16 +1,20 @@
 package broker
 
 import (
+	"bytes"
 	"errors"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/raftnet"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // of makes a broker say that it understands other levels than this software does.
@@ -76,6 +80,43 @@ func TestLevelOfAMixedCluster(t *testing.T) {
 	require.ErrorContains(t, err, "broker 4 runs a release that understands level 1")
 	p.open(p.founder(2))
 	p.closeAll()
+}
+
+// TestWrittenOnceFromItsLevelOn: the release before could not read it.
+func TestWrittenOnceFromItsLevelOn(t *testing.T) {
+	cfg := alone(t.TempDir())
+	linked := func() []string {
+		names, err := filepath.Glob(filepath.Join(cfg.DataDir, "partitions/*/data/log.*/*.bulk"))
+		require.NoError(t, err)
+		return names
+	}
+	value := func(n int) []byte { return bytes.Repeat([]byte{byte(n)}, 200<<10) }
+	b := open(t, of(cfg, meta.LevelFirst, meta.LevelGoverned))
+	require.Eventually(t, func() bool { return !b.finalising.Load() }, time.Minute, time.Millisecond)
+	topic, err := b.meta.CreateTopic(t.Context(), wire.CreateTopic{Name: "calls", Partitions: 1, Replicas: 1})
+	require.NoError(t, err)
+	publishValue(t, b, topic, 0, value(0))
+	require.NoError(t, b.Close())
+
+	b = open(t, cfg)
+	publishValue(t, b, topic, 1, value(1))
+	require.Empty(t, linked())
+	_, err = b.raiseLevel(t.Context(), meta.LevelLinked)
+	require.NoError(t, err)
+	require.Eventually(t, b.linked.Load, time.Minute, time.Millisecond)
+	publishValue(t, b, topic, 2, value(2))
+	require.Len(t, linked(), 1)
+	require.NoError(t, b.Close())
+
+	b = open(t, cfg)
+	publishValue(t, b, topic, 3, value(3))
+	p, _ := b.controller.Get(protocol.TopicPartition{Topic: topic.ID})
+	for n := range 4 {
+		raw, err := p.FSM().Read(protocol.Offset(n), 1, nil)
+		require.NoError(t, err)
+		require.True(t, bytes.Contains(raw, value(n)), "record %d", n)
+	}
+	require.NoError(t, b.Close())
 }
 
 // TestNewClusterHasTheHighestLevel: there is no release to go back to.
