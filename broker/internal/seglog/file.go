@@ -23,7 +23,7 @@ type segmentFile struct {
 	// refs is sorted and never nil. The log's writer appends to it; what a reader has loaded never changes.
 	refs atomic.Pointer[[]ref]
 
-	mended map[uint32]storefs.File // linked files that were written to, by number; only Mend does that, with a segmentFile of its own
+	mended linkedFile // the one that was written to last; only Mend does that, in order and with a segmentFile of its own
 }
 
 // openSegment opens a segment's file with at most so many of the newest refs that are on the disk.
@@ -32,7 +32,7 @@ func openSegment(fsys storefs.FS, dir string, base protocol.Offset, flag int, ne
 	if err != nil {
 		return nil, err
 	}
-	f := &segmentFile{File: raw, fs: fsys, dir: dir, base: base, mended: map[uint32]storefs.File{}}
+	f := &segmentFile{File: raw, fs: fsys, dir: dir, base: base}
 	if err := f.load(newest); err != nil {
 		return nil, errorAfterClose(err, raw)
 	}
@@ -97,7 +97,7 @@ func (f *segmentFile) ReadAt(b []byte, pos int64) (n int, err error) {
 	return n, nil
 }
 
-// linkedFile is the linked file that one read has open. None stays open between reads: a segment may have hundreds.
+// linkedFile is the linked file that one read, or one Mend, has open. None stays open between reads: a segment may have hundreds.
 type linkedFile struct {
 	f    storefs.File
 	link uint32
@@ -148,32 +148,36 @@ func (f *segmentFile) WriteAt(b []byte, pos int64) (n int, err error) {
 
 // writeLinked writes a part that has a ref, without the stamp: the file's other owner needs its bytes as they were.
 func (f *segmentFile) writeLinked(p *part) error {
-	if f.mended[p.ref.link] == nil {
+	if f.mended.f == nil || f.mended.link != p.ref.link {
+		if err := f.leaveMended(); err != nil {
+			return err
+		}
 		linked, err := f.fs.OpenFile(linkName(f.dir, f.base, p.ref.link), os.O_RDWR|os.O_CREATE)
 		if err != nil {
 			return err
 		}
-		f.mended[p.ref.link] = linked
+		f.mended = linkedFile{linked, p.ref.link}
 	}
 	stamped := min(max(0, stampSize-p.skip()), int64(len(p.b)))
-	_, err := f.mended[p.ref.link].WriteAt(p.b[stamped:], p.ref.offset+p.skip()+stamped)
+	_, err := f.mended.f.WriteAt(p.b[stamped:], p.ref.offset+p.skip()+stamped)
 	return err
+}
+
+// leaveMended syncs and closes the linked file that was written to last, if there is one.
+func (f *segmentFile) leaveMended() error {
+	linked := f.mended.f
+	if linked == nil {
+		return nil
+	}
+	f.mended.f = nil
+	return errors.Join(linked.Sync(), linked.Close())
 }
 
 // Sync implements storefs.File.
-func (f *segmentFile) Sync() error { return f.each(storefs.File.Sync) }
+func (f *segmentFile) Sync() error { return errors.Join(f.File.Sync(), f.leaveMended()) }
 
 // Close implements io.Closer.
-func (f *segmentFile) Close() error { return f.each(storefs.File.Close) }
-
-// each does something to the .log file and to the linked files that were written to.
-func (f *segmentFile) each(do func(storefs.File) error) error {
-	err := do(f.File)
-	for _, linked := range f.mended {
-		err = errors.Join(err, do(linked))
-	}
-	return err
-}
+func (f *segmentFile) Close() error { return errors.Join(f.leaveMended(), f.File.Close()) }
 
 // DropCache implements storefs.File. Of the linked files it drops all that the segment has.
 func (f *segmentFile) DropCache(pos, n int64) error {

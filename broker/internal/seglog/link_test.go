@@ -299,3 +299,42 @@ func TestVerifyReadsTheRefsOffTheDisk(t *testing.T) {
 	_, err := l.Verify(0, unpaced)
 	require.ErrorAs(t, err, &damage)
 }
+
+// A segment may have hundreds of linked files, and all replicas of a broker may be mended at once.
+func TestMendKeepsOneLinkedFileOpenAndSyncsEachOnce(t *testing.T) {
+	const links = 8
+	mem := newDir(t)
+	good := create(t, mem, 0, noCache)
+	for i := range 3 * links {
+		link(t, good, mem, i/3, buildBatch(t, good.Next(), 2, 1000, int64(i)))
+	}
+	require.NoError(t, good.Sync())
+	fs, opened, most, syncs := mem.Clone(), 0, 0, 0
+	l := open(t, storefs.Faulty(fs, func(op storefs.Op, name string) error {
+		if !strings.HasSuffix(name, linkSuffix) {
+			return nil
+		}
+		switch op {
+		case storefs.OpOpen:
+			opened++
+			most = max(most, opened)
+		case storefs.OpClose:
+			opened--
+		case storefs.OpSync, storefs.OpDatasync:
+			syncs++
+		}
+		return nil
+	}), good.Next(), noCache)
+	for n := range uint32(links) {
+		alter(t, fs, linkName(testDir, 0, n), func([]byte) []byte { return nil })
+	}
+
+	most, syncs = 0, 0
+	mended, err := l.Mend(0, fetchFrom(good))
+	require.NoError(t, err)
+	require.Equal(t, 3*links, mended.Batches)
+	require.LessOrEqual(t, most, 2, "one is written, one is read")
+	require.Zero(t, opened)
+	require.Equal(t, links, syncs)
+	require.Equal(t, readAll(t, good, 0, 2500), readAll(t, open(t, fs.CrashClone(nil), good.Next(), noCache), 0, 2500))
+}
