@@ -55,11 +55,15 @@ type Batch struct {
 // End returns the sequence after the batch.
 func (b *Batch) End() protocol.Sequence { return b.Base + protocol.Sequence(len(b.Items)) }
 
+// keptItems is for how many items an empty queue keeps room: those of a full batch of small records.
+const keptItems = 4096
+
 // Box is the queue.
 type Box struct {
 	done    func(*Item)
 	added   uint64  // items so far; the index of the next
 	queue   []*Item // pending and cancelled items in order
+	room    int     // for how many its memory is, with what lies before its front
 	dead    int     // of which are cancelled
 	bytes   int     // of which are pending
 	taken   []*Item // between Take and Push
@@ -81,6 +85,7 @@ func (b *Box) Add(it *Item) uint64 {
 	b.waiting++
 	b.bytes += it.Size
 	b.queue = append(b.queue, it)
+	b.room = max(b.room, cap(b.queue))
 	return it.index
 }
 
@@ -163,10 +168,13 @@ func (b *Box) Take(maxBytes, maxRecords int) []*Item {
 	}
 	b.dead -= end - count
 	clear(b.queue[:end])
-	if end == len(b.queue) {
-		b.queue = b.queue[:0] // its memory is for those that come next
-	} else {
+	switch {
+	case end < len(b.queue):
 		b.queue = b.queue[end:]
+	case b.room > keptItems:
+		b.queue, b.room = nil, 0
+	default:
+		b.queue = b.queue[:0] // its memory is for those that come next
 	}
 	return b.taken
 }

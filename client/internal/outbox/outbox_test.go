@@ -2,8 +2,10 @@ package outbox
 
 import (
 	"errors"
+	"runtime"
 	"testing"
 	"time"
+	"weak"
 
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
@@ -267,4 +269,21 @@ func TestCancelledCostNothing(t *testing.T) {
 	require.Equal(t, 1, b.Pending())
 	require.Equal(t, 1, b.PendingBytes())
 	require.Equal(t, uint64(0), b.Low())
+}
+
+// A producer has a box for each partition, and each may have stood still once.
+func TestTheQueueOfABacklogIsNotKept(t *testing.T) {
+	b := New(true, func(*Item) {})
+	for range 100_050 {
+		b.Add(&Item{Size: 1})
+	}
+	memory := weak.Make(&b.queue[0])
+	for b.Pending() > 0 {
+		b.Take(100, 100)
+		b.Drop(errTest)
+	}
+	b.Add(&Item{Size: 1})
+	runtime.GC()
+	require.True(t, memory.Value() == nil, "the queue's memory is kept")
+	runtime.KeepAlive(b)
 }
