@@ -44,9 +44,6 @@ type fetched struct {
 // noEnd is where a feed ends that goes on.
 const noEnd = protocol.Offset(math.MaxUint64)
 
-// messagesAtOnce is how many messages of one batch are allocated together. Who keeps one of them keeps all, as it does their batch.
-const messagesAtOnce = 16
-
 // feed is a consumer's way from one partition. Everything below mode is guarded by consumer.mu.
 type feed struct {
 	s         *consumer
@@ -72,7 +69,6 @@ type feed struct {
 	complete  bool            // nothing more will be fetched, up to end
 	buf       []fetched
 	it        *batch.Iterator // of the batch being handed out
-	blank     []Message       // for its next records
 	itIndex   uint32
 	itBytes   int
 	unpacking bool
@@ -182,7 +178,7 @@ func (f *feed) pop() (*Message, popped) {
 		}
 		if !ok {
 			f.freed += f.itBytes
-			f.it, f.blank = nil, nil
+			f.it = nil
 			f.returnCredit()
 			return nil, gotBatchEnd
 		}
@@ -271,19 +267,15 @@ func (f *feed) returnCredit() {
 	}
 }
 
-// message builds what the application gets.
+// message builds what the application gets. Each has memory of its own: else one that is kept would keep others, and their batch.
 func (f *feed) message(h *batch.Header, index uint32, r *batch.Record) *Message {
-	if len(f.blank) == 0 {
-		f.blank = make([]Message, min(h.Count-index, messagesAtOnce))
+	return &Message{
+		Record: received(r),
+		Topic:  f.s.topic, Partition: f.partition, Offset: h.BaseOffset + protocol.Offset(index),
+		Epoch: h.Epoch, AppendTime: time.UnixMilli(h.AppendTime),
+		ProducerID: h.Producer, ProducerEpoch: h.ProducerEpoch,
+		Sequence: h.BaseSequence + protocol.Sequence(index), turn: f.turn,
 	}
-	m := &f.blank[0]
-	f.blank = f.blank[1:]
-	m.Record = received(r)
-	m.Topic, m.Partition, m.Offset = f.s.topic, f.partition, h.BaseOffset+protocol.Offset(index)
-	m.Epoch, m.AppendTime = h.Epoch, time.UnixMilli(h.AppendTime)
-	m.ProducerID, m.ProducerEpoch, m.Sequence = h.Producer, h.ProducerEpoch, h.BaseSequence+protocol.Sequence(index)
-	m.turn = f.turn
-	return m
 }
 
 // drop forgets what was fetched and frees its credit. Called with mu held.
@@ -295,5 +287,5 @@ func (f *feed) drop() {
 	if f.it != nil {
 		f.freed += f.itBytes
 	}
-	f.buf, f.it, f.blank = nil, nil, nil
+	f.buf, f.it = nil, nil
 }
