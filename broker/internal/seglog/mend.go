@@ -56,7 +56,7 @@ func (l *Log) Verify(from protocol.Offset, pace func(bytes int) error) (protocol
 	if err != nil {
 		return t.next, l.openError(&t, err)
 	}
-	defer f.Close()
+	defer func() { _ = f.Close() }() // it is only read
 	// What the page cache holds may be better than the disk; and it is for readers, not for what nobody asked for.
 	_ = f.DropCache(0, t.size) // only a hint
 	defer func() { _ = f.DropCache(0, t.size) }()

@@ -191,7 +191,7 @@ func (r *recovery) sealed(s foundSegment, next protocol.Offset) (*segment, error
 	if err != nil {
 		return nil, fmt.Errorf("seglog: open: %w", err)
 	}
-	defer f.Close()
+	defer func() { _ = f.Close() }() // it is only read
 	sc := scanner{f: f, dir: r.dir, base: s.base, end: s.size, buf: r.buf}
 	links := linksOf(*f.refs.Load()) // also those that are missing: Mend makes them again
 	whole := func(p progress) bool { return p.pos == s.size && p.next == next && p.pos > 0 }
@@ -263,7 +263,7 @@ func (r *recovery) last(s foundSegment, keepBelow protocol.Offset) (lastSegment,
 	if err != nil {
 		return out, fmt.Errorf("seglog: open: %w", err)
 	}
-	defer f.Close()
+	defer func() { _ = f.Close() }() // it is only read
 	sc := scanner{f: f, dir: r.dir, base: s.base, end: s.size, buf: r.buf}
 	var p progress
 	if keepBelow == All {
