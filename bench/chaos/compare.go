@@ -137,12 +137,12 @@ func (l *logReader) next() (err error) {
 			return err
 		}
 	}
-	left := len(l.rest)
+	want := l.header.Next()
 	if l.current, l.rest, err = batch.Split(l.rest); err == nil {
 		l.header, err = batch.Check(l.current, maxBatch)
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %d bytes before its end: %w", l.path, left, err)
+		return fmt.Errorf("%s: batch at offset %d: %w", l.path, want, err)
 	}
 	return nil
 }

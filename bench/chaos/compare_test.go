@@ -63,10 +63,10 @@ func TestReplicasAreComparedByteForByte(t *testing.T) {
 	require.Equal(t, comparison{Partitions: 1, Bytes: size}, c, "from the highest start on")
 
 	for name, other := range map[string]string{
-		"offset 7 on":          replica(t, 0, 10, altered),
-		"offset 8 on":          replica(t, 0, 8, batches),
-		"offset 9: unexpected": replica(t, 0, 10, torn),
-		"batch at offset 5":    replica(t, 0, 10, damaged),
+		"offset 7 on":       replica(t, 0, 10, altered),
+		"offset 8 on":       replica(t, 0, 8, batches),
+		"batch at offset 9": replica(t, 0, 10, torn),
+		"batch at offset 5": replica(t, 0, 10, damaged),
 	} {
 		c, err := compareReplicas([]string{same, other}, map[int]int{2: 1})
 		require.NoError(t, err)

@@ -9,6 +9,6 @@ import (
 )
 
 func TestPanicsReachEveryPoint(t *testing.T) {
-	require.Len(t, panicLeader.New(&fault.Stage{}).(*strike).blows, 14)
+	require.Len(t, panicLeader.New(&fault.Stage{}).(*strike).blows, 15)
 	require.Len(t, panicFollower.New(&fault.Stage{}).(*strike).blows, len(replicaPoints))
 }
