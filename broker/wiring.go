@@ -70,6 +70,7 @@ func (b *Broker) openNetwork(ctx context.Context) error {
 		OnFetch:                func(from protocol.BrokerID, request []byte) []byte { return b.controller.AnswerFetch(from, request) },
 		OnPeerLost:             func(id protocol.BrokerID, boot [16]byte) { b.detector.PeerLost(id, boot) },
 		HoldFrom:               raftnode.FirstPartitionShard, // the metadata is read on every broker
+		QueueBytes:             int(ofMemory(16, raftnet.DefaultQueueBytes)),
 		SnapshotBytesPerSecond: int(b.cfg.Raft.SnapshotRate), Log: b.log, Registerer: b.reg,
 	})
 	if err != nil {
