@@ -73,6 +73,9 @@ type Proof struct {
 	bad    error             // why its token of the identity provider is none
 }
 
+// HasToken reports whether the client has shown a token, good or not.
+func (p Proof) HasToken() bool { return p.shown }
+
 // Caller is a client that was let in.
 type Caller struct {
 	Identity   string

@@ -195,6 +195,9 @@ func TestWhoWouldBeCutOff(t *testing.T) {
 		return &wire.Identity{Name: protocol.Anonymous, Rules: []wire.Rule{{Role: protocol.RolePublish, Topics: "*"}}}, nil
 	}))
 	require.Empty(t, w.request(c, &wire.Request{ListClients: &wire.ListClients{}}).ListClients.Clients[2].CutOff)
+
+	publish("a typo") // is not anonymous
+	require.Equal(t, "its token is not valid here", w.request(c, &wire.Request{ListClients: &wire.ListClients{}}).ListClients.Clients[3].CutOff)
 }
 
 // TestAWorkerNeedsItsDeadLetterTopic for as long as it works: it must not be found out when the next leader refuses it.

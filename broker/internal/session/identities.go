@@ -153,7 +153,10 @@ func (c *conn) cutOff(t *access.Table) (why string) {
 		name = protocol.Anonymous
 	}
 	rights := t.Rights(name)
-	if rights == nil {
+	switch {
+	case name == protocol.Anonymous && c.proof.HasToken():
+		return "its token is not valid here"
+	case rights == nil:
 		return "no identity"
 	}
 	c.usesMu.Lock()
