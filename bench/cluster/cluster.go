@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"sync"
 	"syscall"
 	"time"
@@ -111,6 +112,9 @@ func Up(ctx context.Context, spec Spec) (*Cluster, error) {
 func prepare(spec Spec) (*Cluster, error) {
 	if spec.Brokers < 1 || spec.Brokers > MaxBrokers {
 		return nil, fmt.Errorf("a local cluster has 1 to %d brokers, not %d", MaxBrokers, spec.Brokers)
+	}
+	if on, _ := strconv.ParseBool(spec.Config["admin_tls"]); on {
+		return nil, errors.New("a local cluster cannot have admin_tls: its brokers are watched over plain HTTP on loopback")
 	}
 	dir, err := filepath.Abs(spec.Dir)
 	if err != nil {
