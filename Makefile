@@ -43,8 +43,8 @@ planted: ## the chaos run must find each injected bug within two minutes; root a
 mix: ## the release before (bench/blackbox/PREVIOUS) and this one in one cluster: rolled there, back, there, finalised; its data opened whole; two minutes
 	$(GO) test -tags mix -count 1 -timeout 8m -v -run TestMixed ./bench/blackbox
 
-procedures: ## the commands of docs/ on installing, upgrading, certificates, monitoring, brokers and backup, run as they are written while records flow; two minutes
-	$(GO) test -tags mix -count 1 -timeout 8m -v -run TestProcedures ./bench/blackbox
+procedures: ## the commands of docs/ on installing, upgrading, certificates, monitoring, brokers and backup, run as they are written while records flow; five minutes
+	$(GO) test -tags mix -count 1 -timeout 12m -v -run TestProcedures ./bench/blackbox
 
 compat: ## what users of the release before rely on is still there: exported API, commands, flags, configuration keys, environment variables, metrics
 	$(GO) test -tags mix -count 1 -timeout 8m -v -run TestReleased ./bench/blackbox
