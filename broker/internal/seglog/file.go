@@ -2,9 +2,11 @@ package seglog
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"sync/atomic"
 	"syscall"
 
@@ -95,6 +97,22 @@ func (f *segmentFile) ReadAt(b []byte, pos int64) (n int, err error) {
 		n += len(p.b)
 	}
 	return n, nil
+}
+
+// whereIs ends a sentence on damage at pos with the file to look at, if that may be another than the .log file.
+func (f *segmentFile) whereIs(pos int64) string {
+	if refs := refsFrom(*f.refs.Load(), pos); len(refs) > 0 && int64(refs[0].pos) <= pos {
+		name := linkName(f.dir, f.base, refs[0].link)
+		if _, err := f.fs.Stat(name); errors.Is(err, fs.ErrNotExist) {
+			return fmt.Sprintf("; the batch was in %s, which is missing", filepath.Base(name))
+		}
+		return fmt.Sprintf("; the batch is at byte %d of %s", refs[0].offset, filepath.Base(name))
+	}
+	var head [stampSize]byte
+	if _, err := f.fs.Stat(linkName(f.dir, f.base, 0)); err == nil && readFull(f.File, head[:], pos) == nil && head == [stampSize]byte{} {
+		return fmt.Sprintf("; the batch may be a linked one: is %s missing or damaged?", fileName("", f.base, refSuffix))
+	}
+	return ""
 }
 
 // linkedFile is the linked file that one read, or one Mend, has open. None stays open between reads: a segment may have hundreds.

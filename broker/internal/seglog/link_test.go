@@ -130,14 +130,15 @@ func TestMendLinkedBatches(t *testing.T) {
 		file    string
 		change  func([]byte) []byte // nil: it is removed
 		batches int
+		says    string
 	}{
-		"a bit of a linked file": {linked, flip(1500), 1},
-		"a linked file is short": {linked, cut(4000), 2},
-		"a linked file is gone":  {linked, nil, 5},
-		"a bit of a ref":         {refs, flip(refSize + 9), 1},
-		"the refs are short":     {refs, cut(6*refSize + 3), 2},
-		"the refs are gone":      {refs, nil, 8},
-		"the .log file is short": {fileName(testDir, 0, logSuffix), cut(3000), 8},
+		"a bit of a linked file": {linked, flip(1500), 1, "at byte 1102 of 00000000000000000000.0.bulk"},
+		"a linked file is short": {linked, cut(4000), 2, ".0.bulk"},
+		"a linked file is gone":  {linked, nil, 5, ".0.bulk, which is missing"},
+		"a bit of a ref":         {refs, flip(refSize + 9), 1, ".ref missing or damaged"},
+		"the refs are short":     {refs, cut(6*refSize + 3), 2, ".ref"},
+		"the refs are gone":      {refs, nil, 8, ".ref"},
+		"the .log file is short": {fileName(testDir, 0, logSuffix), cut(3000), 8, "are left"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fs := newDir(t)
@@ -158,6 +159,7 @@ func TestMendLinkedBatches(t *testing.T) {
 			var damage *CorruptionError
 			_, err = l.Verify(0, unpaced)
 			require.ErrorAs(t, err, &damage)
+			require.Contains(t, damage.Reason, c.says)
 			mended, err := l.Mend(0, func(from protocol.Offset, n int) ([]byte, error) { return other.Read(from, n, nil) })
 			require.NoError(t, err)
 			require.Equal(t, c.batches, mended.Batches)

@@ -101,7 +101,7 @@ func (l *Log) isClosed() bool {
 
 // pacedFile asks before each read.
 type pacedFile struct {
-	storefs.File
+	*segmentFile
 	pace func(bytes int) error
 }
 
@@ -109,7 +109,7 @@ func (f pacedFile) ReadAt(b []byte, off int64) (int, error) {
 	if err := f.pace(len(b)); err != nil {
 		return 0, err
 	}
-	return f.File.ReadAt(b, off)
+	return f.segmentFile.ReadAt(b, off)
 }
 
 // pin returns the segment that holds o; the caller takes the pin back.

@@ -27,7 +27,11 @@ type scanner struct {
 
 // damage returns the error for what is wrong at pos.
 func (s *scanner) damage(pos int64, format string, args ...any) error {
-	return &CorruptionError{File: fileName(s.dir, s.base, logSuffix), Position: pos, Reason: fmt.Sprintf(format, args...)}
+	reason := fmt.Sprintf(format, args...)
+	if f, ok := s.f.(interface{ whereIs(pos int64) string }); ok {
+		reason += f.whereIs(pos)
+	}
+	return &CorruptionError{File: fileName(s.dir, s.base, logSuffix), Position: pos, Reason: reason}
 }
 
 // at returns n bytes at pos; they are valid until the next call. pos+n is at most end.
