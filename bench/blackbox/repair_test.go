@@ -2,6 +2,7 @@ package blackbox
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -80,4 +81,36 @@ func metricsOf(t *testing.T, admin string) string {
 	text, err := io.ReadAll(resp.Body)
 	require.NoError(t, err)
 	return string(text)
+}
+
+// TestDamageThatIsNotRepairedEndsInASentence, which names the file and the way on, and not in a panic.
+func TestDamageThatIsNotRepairedEndsInASentence(t *testing.T) {
+	e := up(t, 1, nil)
+	e.createTopic(t, "t", 1, 1)
+	p, err := e.client.Producer(deadline(t, 20*time.Second), "t", client.WithCompression(client.NoCompression))
+	require.NoError(t, err)
+	var linked []string
+	eventually(t, 20*time.Second, func() error { // a new cluster takes a moment to get its level
+		_, err := p.Publish(deadline(t, 20*time.Second), client.Record{Value: make([]byte, 256<<10)})
+		require.NoError(t, err)
+		linked, _ = filepath.Glob(filepath.Join(e.Dir(), "broker-1/data/partitions/*/data/log.*/*.bulk"))
+		return atLeast(len(linked), 1)
+	})
+	require.NoError(t, e.Stop(deadline(t, 30*time.Second), 1))
+	require.NoError(t, os.Rename(linked[0], linked[0]+".away"))
+	_ = e.Start(deadline(t, 20*time.Second), 1) // it may be ready for a moment
+	eventually(t, 20*time.Second, func() error {
+		if b, err := e.Broker(1); err != nil || b.PID != 0 {
+			return errors.Join(errors.New("the broker runs"), err)
+		}
+		return nil
+	})
+	log, err := os.ReadFile(e.Log(1))
+	require.NoError(t, err)
+	require.NotContains(t, string(log), "goroutine ")
+	require.Contains(t, string(log), filepath.Base(linked[0])+", which is missing; this is not repaired: put back")
+
+	require.NoError(t, os.Rename(linked[0]+".away", linked[0]))
+	require.NoError(t, e.Start(deadline(t, 20*time.Second), 1))
+	require.NoError(t, e.WaitReady(deadline(t, 20*time.Second), 1))
 }

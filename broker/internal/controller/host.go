@@ -2,6 +2,7 @@ package controller
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -13,6 +14,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/partition"
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
+	"github.com/trunkline/trunkline/broker/internal/seglog"
 	"github.com/trunkline/trunkline/broker/internal/storefs"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -144,6 +146,12 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 	machineConfig.Seglog.Resized = func() int64 { return int64(r.placed.Load().config.SegmentBytes) }
 	shard, replica := s.shard, s.replica
 	machineConfig.Locate = func(index uint64) (storefs.Extent, bool) { return h.node.Locate(shard, replica, index) }
+	machineConfig.OnUnopened = func(err error) {
+		if _, damaged := errors.AsType[*seglog.CorruptionError](err); damaged {
+			err = fmt.Errorf("%w; this is not repaired: put back what was removed, or keep the directory and replace this broker", err)
+		}
+		h.cfg.OnFatal(err)
+	}
 	if machineConfig.Log == nil {
 		machineConfig.Log = h.cfg.Log
 	}

@@ -57,6 +57,9 @@ func (f *fetcher) of(tp protocol.TopicPartition, others func() []protocol.Broker
 // corrupt_log; else there is hope, and it has none.
 func (f *fetcher) fetch(ctx context.Context, tp protocol.TopicPartition, others []protocol.BrokerID,
 	from protocol.Offset, maxBytes int) ([]byte, error) {
+	if len(others) == 0 {
+		return nil, protocol.Errorf(protocol.CodeCorruptLog, "%s has no other replica to repair it from", tp)
+	}
 	var errs []error
 	damaged := 0
 	for _, to := range others {

@@ -26,6 +26,6 @@
 //
 // Bounds: those of package state, and one stamping buffer per goroutine that applies, of the size of its greatest batch; of repairs
 // see healer. Damage that Open
-// finds in the checkpoint or the last segment is a *seglog.CorruptionError with file and position; Dragonboat stops the
-// process on it, which is right.
+// finds in the checkpoint or the last segment is a *seglog.CorruptionError with file and position; the broker must not go on
+// (Config.OnUnopened).
 package fsm

@@ -89,6 +89,7 @@ func (h *healer) report(log *seglog.Log, found *seglog.CorruptionError) *wound {
 	w = &wound{log: log, segment: segment, found: found, tried: make(chan struct{})}
 	h.wounds[segment] = w
 	h.m.cfg.Metrics.found.Inc()
+	h.m.damages.Add(1)
 	if !known {
 		h.m.cfg.Metrics.damaged.Inc()
 	}
@@ -282,6 +283,9 @@ func (m *Machine) Scrub(ctx context.Context, pace func(bytes int) error) error {
 	}
 	return nil
 }
+
+// Damages counts the segments that were found damaged, repaired or not.
+func (m *Machine) Damages() uint64 { return m.damages.Load() }
 
 // Damage returns what is damaged and why it is not repaired yet, by offset.
 func (m *Machine) Damage() []error {

@@ -40,8 +40,14 @@ func (a *applier) link(b []byte, h *batch.Header, leaderMs int64, disk storefs.E
 	}
 	header = a.scratch.head[:copy(a.scratch.head[:], b)]
 	batch.Stamp(header, h.BaseOffset, h.Epoch, h.AppendTime)
-	if ok, err = a.log.Link(header, *h, leaderMs, disk); ok {
+	switch ok, err = a.log.Link(header, *h, leaderMs, disk); {
+	case ok:
 		a.m.cfg.Metrics.linkedBytes.Add(float64(len(b)))
+	case err == nil:
+		a.m.cfg.Metrics.unlinkable.Do(func() {
+			a.m.cfg.Log.Warn("large batches are written twice, since a hard link failed: keep all of data_dir on one file system that has them",
+				"from", disk.Name, "to", a.m.cfg.Dir)
+		})
 	}
 	return header, ok, err
 }

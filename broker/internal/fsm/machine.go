@@ -53,6 +53,9 @@ type Config struct {
 	MaxProducers, MaxSubscriptions int
 	// Locate returns where the command of an entry lies on the disk, durably, if the log may link it there: see Bulky. Optional.
 	Locate func(index uint64) (storefs.Extent, bool)
+	// OnUnopened is told why Open failed, and has the machine stopped; Open waits for that. nil: Open returns the error, at which
+	// Dragonboat panics.
+	OnUnopened func(error)
 	// Fetch repairs damaged segments; nil: there is no other replica.
 	Fetch   Fetch
 	Metrics *Metrics     // nil: nobody counts
@@ -122,6 +125,8 @@ type Machine struct {
 	replaysTo atomic.Uint64          // see ReplaysTo
 	last      atomic.Pointer[extent] // of the log that Close closed
 
+	damages atomic.Uint64 // see Damages
+
 	streams streams
 	heal    healer
 }
@@ -154,6 +159,16 @@ func (m *Machine) Open(stopc <-chan struct{}) (uint64, error) {
 		return 0, sm.ErrOpenStopped
 	default:
 	}
+	applied, err := m.open()
+	if err != nil && m.cfg.OnUnopened != nil {
+		m.cfg.OnUnopened(err)
+		<-stopc
+		return 0, sm.ErrOpenStopped
+	}
+	return applied, err
+}
+
+func (m *Machine) open() (uint64, error) {
 	m.serial.Lock()
 	defer m.serial.Unlock()
 	if m.closed || m.log.Load() != nil {

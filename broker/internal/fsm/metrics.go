@@ -1,12 +1,17 @@
 package fsm
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"sync"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
 
 // Metrics counts for all partitions of a broker; there is nothing per partition.
 type Metrics struct {
 	sent        prometheus.Counter
 	installed   prometheus.Counter
 	linkedBytes prometheus.Counter
+	unlinkable  sync.Once // the log says it once for all partitions
 
 	found, repaired, repairFailures, mendedBytes prometheus.Counter
 	damaged                                      prometheus.Gauge

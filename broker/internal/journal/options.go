@@ -24,7 +24,7 @@ type CorruptionError struct {
 // Error implements error.
 func (e *CorruptionError) Error() string {
 	return fmt.Sprintf("journal: %s is damaged at byte %d: %s; what this broker voted and acknowledged may be lost, so "+
-		"it must not go on: leave it stopped, the others serve with one replica less; look at the disk, and start it "+
+		"it must not go on: leave it stopped, other replicas serve meanwhile if there are any; look at the disk, and start it "+
 		"again only if the directory can be brought back as it was when the broker last ran",
 		e.File, e.Offset, e.Reason)
 }
