@@ -35,9 +35,11 @@ type upkeep struct {
 	// Owned by the turn. base is what had been applied at the last compaction, carried the bytes before base that may
 	// still be in the Raft log.
 	baseIndex, baseBytes, carried uint64
-	mark                          mark // counts while it is above base
+	inherited                     uint64 // the size of the segments then, in place of the Raft log's that a restart left
+	mark                          mark   // counts while it is above base
 
 	opened   bool            // base was taken
+	damages  uint64          // fsm.Machine.Damages at the last snapshot for them
 	dropped  protocol.Offset // below which segments were dropped
 	retained time.Duration   // Partition.age of the last retention
 	dates    dates
@@ -84,6 +86,7 @@ func (p *Partition) turn() {
 	}
 	p.drop()
 	p.compact()
+	p.passDamage()
 
 	p.mu.Lock()
 	if !p.closed {
@@ -117,6 +120,7 @@ func (p *Partition) compact() {
 		// What a restart left in the Raft log is not counted by anybody: take it for half of what may be there, so that
 		// restarts do not put the first compaction off for ever.
 		u.opened, u.baseBytes, u.carried = true, bytes, p.cfg.CompactBytes/2
+		u.inherited = uint64(p.fsm.LogBytes())
 		u.baseIndex = index - min(index, p.cfg.CompactEntries/2)
 	}
 	grown := u.carried + bytes - u.baseBytes
@@ -134,7 +138,19 @@ func (p *Partition) compact() {
 		}
 		return
 	}
-	u.baseIndex, u.baseBytes, u.carried = index, bytes, 0
+	u.baseIndex, u.baseBytes, u.carried, u.inherited = index, bytes, 0, 0
+}
+
+// passDamage takes a snapshot after a segment was found damaged, and drops no log. The Raft log may share the damaged file, and a repair
+// mends only the records in it: the broker would not start again while it has to replay from there.
+func (p *Partition) passDamage() {
+	damages := p.fsm.Damages()
+	if damages == p.upkeep.damages {
+		return
+	}
+	if err := p.cfg.Node.Compact(p.ctx, p.cfg.Shard, 1); err == nil || errors.Is(err, raftnode.ErrNothingToCompact) {
+		p.upkeep.damages = damages
+	}
 }
 
 // aged reports whether every replica has had CompactAfter to fetch the log up to the mark. By size alone each of a thousand quiet
@@ -143,7 +159,7 @@ func (p *Partition) compact() {
 func (p *Partition) aged(index, bytes uint64) bool {
 	u := &p.upkeep
 	switch {
-	case bytes-u.baseBytes < minAged || !p.cfg.AllPresent():
+	case u.inherited+bytes-u.baseBytes < minAged || !p.cfg.AllPresent():
 		u.mark = mark{}
 		return false
 	case u.mark.index <= u.baseIndex:

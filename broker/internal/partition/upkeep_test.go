@@ -2,6 +2,7 @@ package partition
 
 import (
 	"io"
+	"os"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -215,5 +216,52 @@ func TestRetention(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		start, _ := r.m.Bounds()
 		require.Equal(t, r.m.RetentionPoint(time.Now().UnixMilli(), 1000, 1), start)
+	})
+}
+
+// restart puts another Partition in the rig's place, on the same machine.
+func (r *rig) restart(t *testing.T, cfg Config) {
+	r.Partition.Close()
+	p, err := New(cfg)
+	require.NoError(t, err)
+	r.Partition = p
+}
+
+// A partition that has been quiet since the broker started does not keep the Raft log from before for ever.
+func TestWhatWasThereIsCompactedByAge(t *testing.T) {
+	var cfg Config
+	change := func(c *Config) {
+		c.UpkeepEvery, c.CompactAfter = time.Second, time.Minute
+		cfg = *c
+	}
+	within(t, nil, change, func(t *testing.T, r *rig, a *acks) {
+		r.raft.elect()
+		for n := 0; r.m.LogBytes() < minAged; n++ {
+			r.send(t, a, 5, n)
+			time.Sleep(2 * roundTrip)
+		}
+		r.restart(t, cfg)
+		time.Sleep(10 * time.Minute)
+		compacted, _, _ := r.raft.seen()
+		require.Equal(t, []uint64{r.m.Applied()}, compacted)
+	})
+}
+
+// The Raft log may share a file with a damaged segment.
+func TestDamageIsPassedByASnapshot(t *testing.T) {
+	within(t, nil, func(c *Config) { c.UpkeepEvery = time.Second }, func(t *testing.T, r *rig, a *acks) {
+		r.raft.elect()
+		for n := 0; r.m.LogBytes() < 10<<10; n++ {
+			r.send(t, a, 5, n)
+			time.Sleep(2 * roundTrip)
+		}
+		f, err := r.fs.OpenFile("p/log.00000001/00000000000000000000.log", os.O_RDWR)
+		require.NoError(t, err)
+		_, err = f.WriteAt([]byte("damage"), 50)
+		require.NoError(t, err)
+		require.NoError(t, r.m.Scrub(t.Context(), func(int) error { return nil }))
+		time.Sleep(time.Minute)
+		compacted, _, _ := r.raft.seen()
+		require.Equal(t, []uint64{1}, compacted, "once, and followers keep what they need")
 	})
 }
