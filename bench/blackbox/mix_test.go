@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -255,14 +254,4 @@ func (m *mix) requireUnderstood(t *testing.T) {
 		require.NoError(t, err)
 		require.NotRegexp(t, "unexpected frame|malformed|announcements refused|panic", string(log), "broker %d", b.ID)
 	}
-}
-
-// counters sums up the samples whose name, with the labels that are given, begins so.
-func counters(metrics, name string) (sum float64) {
-	for _, hit := range regexp.MustCompile(`(?m)^`+regexp.QuoteMeta(name)+`(?:\{[^}]*\})? (\S+)$`).FindAllStringSubmatch(metrics, -1) {
-		var v float64
-		_, _ = fmt.Sscan(hit[1], &v)
-		sum += v
-	}
-	return sum
 }

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -113,4 +114,14 @@ func TestDamageThatIsNotRepairedEndsInASentence(t *testing.T) {
 	require.NoError(t, os.Rename(linked[0]+".away", linked[0]))
 	require.NoError(t, e.Start(deadline(t, 20*time.Second), 1))
 	require.NoError(t, e.WaitReady(deadline(t, 20*time.Second), 1))
+}
+
+// counters sums up the samples whose name, with the labels that are given, begins so.
+func counters(metrics, name string) (sum float64) {
+	for _, hit := range regexp.MustCompile(`(?m)^`+regexp.QuoteMeta(name)+`(?:\{[^}]*\})? (\S+)$`).FindAllStringSubmatch(metrics, -1) {
+		var v float64
+		_, _ = fmt.Sscan(hit[1], &v)
+		sum += v
+	}
+	return sum
 }

@@ -31,12 +31,13 @@ type ackRing struct {
 }
 
 type ackEntry struct {
-	base  protocol.Sequence
-	count uint32
-	size  int
-	at    time.Time // when it was pushed
-	ready bool      // refused before it got to the partition
-	ack   backend.Ack
+	base     protocol.Sequence
+	count    uint32
+	unpacked uint32 // size without compression
+	size     int
+	at       time.Time // when it was pushed
+	ready    bool      // refused before it got to the partition
+	ack      backend.Ack
 }
 
 func newAckRing() *ackRing { return &ackRing{wake: make(chan struct{}, 1)} }
@@ -64,11 +65,11 @@ func (r *ackRing) room() (free bool, drained <-chan struct{}) {
 }
 
 // push adds a batch that is about to be appended. There must be room.
-func (r *ackRing) push(h *batch.Header, now time.Time) {
+func (r *ackRing) push(h *batch.Header, unpacked uint32, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.entries[r.tail%uint64(len(r.entries))] = ackEntry{
-		base: h.BaseSequence, count: h.Count, size: int(h.Length), at: now,
+		base: h.BaseSequence, count: h.Count, unpacked: unpacked, size: int(h.Length), at: now,
 	}
 	r.tail++
 }

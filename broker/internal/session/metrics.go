@@ -11,6 +11,7 @@ type metrics struct {
 	connections prometheus.Gauge
 	streams     *prometheus.GaugeVec
 	inBytes     prometheus.Counter
+	inUnpacked  prometheus.Counter
 	inRecords   prometheus.Counter
 	inBatches   prometheus.Counter
 	duplicates  prometheus.Counter
@@ -33,6 +34,7 @@ func newMetrics(reg prometheus.Registerer, inFlight *backend.Budget) *metrics {
 			Name: "trunkline_session_streams", Help: "Streams being served, by kind.",
 		}, []string{"kind"}),
 		inBytes:    counter("published_bytes", "Bytes of record batches committed, duplicates included."),
+		inUnpacked: counter("published_uncompressed_bytes", "Bytes that these batches would have had without compression."),
 		inRecords:  counter("published_records", "Records committed, duplicates included."),
 		inBatches:  counter("published_batches", "Record batches committed, duplicates included."),
 		duplicates: counter("duplicate_batches", "Record batches that were in the log already."),
@@ -54,7 +56,7 @@ func newMetrics(reg prometheus.Registerer, inFlight *backend.Budget) *metrics {
 		panics: counter("panics", "Panics that ended a connection."),
 	}
 	if reg != nil {
-		reg.MustRegister(m.connections, m.streams, m.inBytes, m.inRecords, m.inBatches, m.duplicates, m.publish,
+		reg.MustRegister(m.connections, m.streams, m.inBytes, m.inUnpacked, m.inRecords, m.inBatches, m.duplicates, m.publish,
 			m.requests, m.errors, m.lost, m.panics,
 			prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 				Name: "trunkline_session_in_flight_bytes", Help: "Bytes of publishes being read or not yet answered.",
@@ -72,6 +74,7 @@ func (m *metrics) published(e *ackEntry, seconds float64) {
 		return
 	}
 	m.inBytes.Add(float64(e.size))
+	m.inUnpacked.Add(float64(e.unpacked))
 	m.inRecords.Add(float64(e.count))
 	m.inBatches.Inc()
 	if e.ack.Duplicate {

@@ -135,7 +135,7 @@ func (ps *produceStream) append(b []byte) bool {
 		return false
 	}
 	failpoint.Hit("beforeDispatch")
-	ps.ring.push(&h, time.Now())
+	ps.ring.push(&h, batch.HeaderSize+uint32(h.Unpacked(b)), time.Now())
 	if err = ps.p.Append(ps.ctx, b, ps.done); err == nil {
 		ps.c.paced(ps.ctx, (*access.Meter).Published, int(h.Length), int(h.Count))
 		return true
