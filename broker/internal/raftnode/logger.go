@@ -25,9 +25,10 @@ func routeLogs(log *slog.Logger) {
 }
 
 // chatter are lines whose cause has a line of its own. Two are about a snapshot that was not sent because MaxStreams are, or because the
-// connection is lost: a broker that was away for long has them several times a second. One comes for every replica when the process was held up.
+// connection is lost: a broker that was away for long has them several times a second. Two come for every replica when the process was held up.
 var chatter = map[string]bool{
 	"failed to connect to %s": true, "job count is rate limited %d": true, "%s had %d LocalTick msgs in one batch": true,
+	"dropped an incoming message": true,
 }
 
 // raftLog passes the lines of one Dragonboat package on to slog. Dragonboat is chatty: every step of an election of
