@@ -9,7 +9,9 @@ import (
 )
 
 const (
-	// smallBuffer is what an idle Reader holds: some hundred acks are read with one call.
+	// firstBuffer is what a Reader holds until a read has filled it: most connections carry nothing but pings.
+	firstBuffer = 256
+	// smallBuffer is what an idle Reader holds after that: some hundred acks are read with one call.
 	smallBuffer = 4 << 10
 	// eagerBytes is how much of a claimed length is allocated before its bytes arrive.
 	eagerBytes = 256 << 10
@@ -144,6 +146,9 @@ func (r *Reader) fill(n int) error {
 func (r *Reader) makeRoom(n int) {
 	have := r.w - r.r
 	want := max(smallBuffer, min(n, max(eagerBytes, 4*have)))
+	if n <= firstBuffer && (r.buf == nil || r.w < len(r.buf)) {
+		want = firstBuffer
+	}
 	if len(r.buf) >= want {
 		copy(r.buf, r.buf[r.r:r.w])
 	} else {
