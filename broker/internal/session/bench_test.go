@@ -130,7 +130,7 @@ func BenchmarkMetadataChange(b *testing.B) {
 			defer h.close()
 			clients := make([]*control, 10_000)
 			for i := range clients {
-				clients[i] = &control{wake: make(chan struct{}, 1)}
+				clients[i] = &control{c: &conn{srv: new(Server)}, writing: true}
 				topic := fmt.Sprintf("calls.region-%04d", 1+i%1999)
 				if i < users {
 					topic = "t"

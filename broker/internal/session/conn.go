@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,6 +31,8 @@ const (
 
 // conn is one client connection.
 type conn struct {
+	heartbeat
+
 	srv       *Server
 	tc        transport.Conn
 	number    uint64                        // on this broker
@@ -54,9 +55,6 @@ type conn struct {
 	delivery  *backend.Budget         // of batches being delivered
 	requests  chan struct{}           // holds one element per request until its response is taken
 	control   atomic.Pointer[control] // nil until the hello was accepted, and of a relayed client
-	heard     atomic.Bool             // a frame came since the last look
-	consuming atomic.Int64            // consume streams
-	consumes  chan struct{}           // holds one: there is one, after there was none
 	polite    atomic.Bool             // streams have something to say before the end
 	wg        sync.WaitGroup
 
@@ -71,7 +69,6 @@ func newConn(s *Server, tc transport.Conn) *conn {
 		inFlight: backend.NewBudget(s.cfg.Limits.InFlightBytes),
 		delivery: backend.NewBudget(s.cfg.Limits.DeliverBytes),
 		requests: make(chan struct{}, s.cfg.Limits.MaxRequests),
-		consumes: make(chan struct{}, 1),
 	}
 	_, c.relayed = tc.(*relay.Conn)
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
@@ -83,9 +80,9 @@ func (c *conn) serve() {
 	unlink := context.AfterFunc(c.tc.Context(), func() { c.stop(errGone) })
 	defer unlink()
 	if c.hello() {
-		c.srv.count(c, 1)
+		c.srv.enter(c)
 		c.run()
-		c.srv.count(c, -1)
+		c.srv.leave(c)
 	}
 	c.stop(errGone)
 	c.finish()
@@ -152,9 +149,7 @@ func (c *conn) hello() bool {
 func (c *conn) run() {
 	c.srv.cfg.Log.Debug("client connected", "remote", c.tc.RemoteAddr(), "client", c.client)
 	if ctl := c.control.Load(); ctl != nil {
-		c.spawn("heartbeat", c.watchHeartbeat)
 		c.spawn("control-read", ctl.read)
-		c.spawn("control-write", ctl.write)
 	}
 	for {
 		ts, err := c.tc.AcceptStream(c.ctx)
@@ -168,6 +163,9 @@ func (c *conn) run() {
 
 // finish ends the connection after its streams' last words.
 func (c *conn) finish() {
+	if ctl := c.control.Load(); ctl != nil {
+		ctl.end()
+	}
 	quiet := make(chan struct{})
 	go func() { // ends with the streams, which hangUp ends at the latest
 		c.wg.Wait()
@@ -227,67 +225,6 @@ func (c *conn) guard(what string) {
 	c.srv.cfg.Log.Error("panic while serving a client", "in", what, "remote", c.tc.RemoteAddr(),
 		"client", c.client, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 	c.stop(protocol.Errorf(protocol.CodeInternal, "the broker failed on this connection"))
-}
-
-const (
-	// lookouts is how many times silence must be seen before a connection is given up. Looks are counted, not
-	// time: when this process was stopped or starved, what the client sent meanwhile is heard before it is blamed.
-	lookouts = 6
-	// slowLookouts is the same for frames, while packets come: on a narrow link a ping that is lost or waits behind others takes its time.
-	slowLookouts = 6 * lookouts
-	// restLost is how long a client that consumes nothing may be silent if it speaks protocol.FeatureRest.
-	restLost = 3 * protocol.RestMillis * time.Millisecond
-)
-
-// watchHeartbeat ends the connection when nothing was heard for long.
-func (c *conn) watchHeartbeat() {
-	lost := c.patience()
-	look := time.NewTicker(lost / lookouts)
-	defer look.Stop()
-	packets := c.tc.Received()
-	for silent, frameless := 0, 0; silent < lookouts && frameless < slowLookouts; {
-		select {
-		case <-c.ctx.Done():
-			return
-		case <-c.consumes: // its pings come more often from now on
-			silent, frameless = 0, 0
-		case <-look.C:
-			silent++
-			frameless++
-		}
-		if now := c.patience(); now != lost {
-			lost = now
-			look.Reset(lost / lookouts)
-		}
-		if n := c.tc.Received(); n != packets {
-			packets, silent = n, 0
-		}
-		if c.heard.Swap(false) {
-			silent, frameless = 0, 0
-		}
-	}
-	c.srv.metrics.lost.Inc()
-	c.stop(protocol.Errorf(protocol.CodeHeartbeatLost, "nothing heard for %v", lost))
-	c.srv.cfg.Log.Info("client lost", "remote", c.tc.RemoteAddr(), "client", c.client)
-}
-
-// patience is how long the client may be silent.
-func (c *conn) patience() time.Duration {
-	if c.consuming.Load() == 0 && slices.Contains(c.features, protocol.FeatureRest) {
-		return max(restLost, c.srv.cfg.Limits.HeartbeatLost)
-	}
-	return c.srv.cfg.Limits.HeartbeatLost
-}
-
-// consumer counts a consume stream until the returned function is called: who consumes must not be dead for long.
-func (c *conn) consumer() (left func()) {
-	if c.consuming.Add(1) == 1 {
-		select {
-		case c.consumes <- struct{}{}:
-		default:
-		}
-	}
-	return func() { c.consuming.Add(-1) }
 }
 
 // serveStream serves one stream other than the control stream.
@@ -369,6 +306,9 @@ func (c *conn) dispatch(st *stream, kind protocol.Kind, body []byte) error {
 		return c.work(st, body)
 	case protocol.KindRequest:
 		defer c.counted("request")()
+		if ctl := c.control.Load(); ctl != nil {
+			ctl.attend()
+		}
 		return c.request(st, body)
 	default:
 		return protocol.Errorf(protocol.CodeUnexpectedFrame, "a stream cannot begin with a %s frame", kind)

@@ -31,7 +31,6 @@ const (
 type control struct {
 	c    *conn
 	st   *stream
-	wake chan struct{}                         // capacity 1
 	view func() (sees func(topic string) bool) // which topics the client sees now, nil: all; nil itself: always all
 
 	topics []*topicNews // that the client named, by name; guarded by imageHub.mu
@@ -40,6 +39,9 @@ type control struct {
 	pending []byte     // frames to send
 	news    [][]byte   // frames of the image hub, shared
 	begin   bool       // the client is to be told everything, and then news
+	inRound bool       // it waits for its turn in rounds
+	writing bool       // write runs, or has said the last
+	ending  bool       // the connection is
 }
 
 // admit reads the hello on the connection's first stream and answers it.
@@ -93,7 +95,7 @@ func (c *conn) admit(st *stream, by time.Time) *protocol.Error {
 		st.end(protocol.CodeClosing)
 		st.Release()
 	} else {
-		c.control.Store(&control{c: c, st: st, wake: make(chan struct{}, 1), view: c.view})
+		c.control.Store(&control{c: c, st: st, view: c.view})
 	}
 	c.recheck() // what changed since it was let in was told to those only who were connected
 	return nil
@@ -144,38 +146,50 @@ func (s *control) sees(topic string) bool {
 // send queues a frame or drops it at the bound.
 func (s *control) send(k protocol.Kind, m interface{ Append([]byte) []byte }) {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	if len(s.pending) < maxPendingControl {
 		s.pending = wire.AppendFrame(s.pending, k, m)
 	}
-	s.mu.Unlock()
-	s.signal()
+	s.flush()
 }
 
 // tell queues a frame of the image hub. It does not keep up with who does not read.
 func (s *control) tell(frame []byte) {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	if len(s.news) < maxNews {
 		s.news = append(s.news, frame)
 	} else {
 		s.news, s.begin = nil, true
 	}
-	s.mu.Unlock()
-	s.signal()
+	s.announce()
 }
 
 // beginAgain has the client told everything that it subscribed to.
 func (s *control) beginAgain() {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.news, s.begin = nil, true
-	s.mu.Unlock()
-	s.signal()
+	s.announce()
 }
 
-func (s *control) signal() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
+// flush sees to it that what is queued is written, and reports whether there is anything. The writer runs only that long, since most
+// connections are idle. Called with mu held.
+func (s *control) flush() bool {
+	queued := len(s.pending) > 0 || len(s.news) > 0 || s.begin
+	if (queued || s.ending) && !s.writing {
+		s.writing = true
+		s.c.spawn("control-write", s.write)
 	}
+	return queued
+}
+
+// end has the last written. No writer is started after it has returned.
+func (s *control) end() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ending = true
+	s.flush()
 }
 
 // read serves the client's frames. The end of the control stream is the client's goodbye.
@@ -222,6 +236,7 @@ func (s *control) take(k protocol.Kind, body []byte) error {
 			}
 		}
 		s.c.srv.images.subscribe(s, &m)
+		s.attend()
 	}
 	return nil
 }
@@ -229,20 +244,21 @@ func (s *control) take(k protocol.Kind, body []byte) error {
 // write sends what is queued. At the end it says why, unless nobody is there to hear it.
 func (s *control) write() {
 	for {
-		frames := s.queued()
-		if len(frames) > 0 {
-			if s.writeAll(frames) != nil {
-				s.c.stop(errGone)
-				return
-			}
-			continue
-		}
-		select {
-		case <-s.wake:
-		case <-s.c.ctx.Done():
-			s.goodbye()
+		if s.writeAll(s.queued()) != nil {
+			s.c.stop(errGone)
 			return
 		}
+		s.mu.Lock()
+		more, ending := s.flush(), s.ending
+		s.writing = more || ending
+		s.mu.Unlock()
+		if more {
+			continue
+		}
+		if ending {
+			s.goodbye()
+		}
+		return
 	}
 }
 

@@ -5,8 +5,8 @@
 // decides what is in a log (package partition) or who consumes (package feed), and it knows QUIC only as
 // transport.Conn and transport.Stream.
 //
-// Every connection has one goroutine that accepts streams, one that watches heartbeats, one for each
-// stream, and a second one for each produce, consume and control stream that writes. They all end with
+// Every connection has one goroutine that accepts streams, one for each stream, and a second one that
+// writes for each produce and consume stream, and for the control stream while it has something. They all end with
 // the connection; Close waits for them. A panic in one of them ends its connection and nothing else.
 //
 // Invariants:
@@ -22,7 +22,7 @@
 //     have small caps, and those that have no place on their stream are refused by their headers.
 //  6. When a stream's handler has returned both directions of the stream are over, whoever gave up what
 //     first, so that its place in the connection's bound of streams is free.
-//  7. A stream is relayed to another broker only while nothing was answered on it, and never a second time.
+//  7. A stream is relayed to another broker only while nothing on it waits for an answer, and never by two in a row.
 //
 // Bounds (Limits): silence within a first frame or a body (who is slow may go on: what is given up comes
 // again from its start), in-flight bytes of a connection and of the server (reading waits; within a body for

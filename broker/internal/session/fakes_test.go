@@ -329,11 +329,14 @@ type world struct {
 	srv        *Server
 	meta       *fakeMeta
 	leaders    *fakeLeaders
+	mu         sync.Mutex // for changes of partitions while streams are served
 	partitions map[protocol.TopicPartition]*fakePartition
 	dial       func() *transporttest.Client
 }
 
 func (w *world) Partition(tp protocol.TopicPartition) (backend.Partition, bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	p, ok := w.partitions[tp]
 	return p, ok
 }

@@ -197,7 +197,7 @@ func TestBrokersAreToldAsChanges(t *testing.T) {
 // TestWhoReadsSlowlyBeginsAgain: no more than maxNews frames are kept for a client, and then the newest of everything.
 func TestWhoReadsSlowlyBeginsAgain(t *testing.T) {
 	w := newWorld(t, nil)
-	s := &control{c: &conn{srv: w.srv}, wake: make(chan struct{}, 1)}
+	s := &control{c: &conn{srv: w.srv}, writing: true}
 	h := w.srv.images
 	h.subscribe(s, &wire.MetadataSubscribe{Changes: true, Named: true, Topics: []string{"t"}})
 	defer h.unsubscribe(s)

@@ -50,7 +50,7 @@ func (c *conn) produce(st *stream, body []byte) error {
 	}
 	ok := wire.ProduceOpenOK{Epoch: epoch, NextSequence: next}
 	ok.BatchBytes, ok.BatchRecords = access.BatchSize(ps.c.who.Load().Quota)
-	if err := st.writeFrame(protocol.KindProduceOpenOK, &ok); err != nil {
+	if err := st.accept(wire.AppendFrame(nil, protocol.KindProduceOpenOK, &ok)); err != nil {
 		return err
 	}
 	ps.run()

@@ -2,11 +2,8 @@ package session
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
-	"io"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/relay"
@@ -26,10 +23,6 @@ const (
 	// relayRetryMin and relayRetryMax are between attempts while no newer leader is known.
 	relayRetryMin = 10 * time.Millisecond
 	relayRetryMax = 200 * time.Millisecond
-	// lastWords is how long a leader that was replaced may still answer what it had, before the client is sent to the new one.
-	lastWords = 20 * time.Millisecond
-	// relayChunk is what one direction of a relayed stream holds while something passes.
-	relayChunk = 32 << 10
 )
 
 // useRelay lets streams of an admitted client go to other brokers, if it named the feature. Who comes from another broker is not relayed
@@ -83,6 +76,15 @@ func (c *conn) onLeader(st *stream, kind protocol.Kind, body []byte, serve func(
 		}
 		return serve(st, body)
 	}
+	for {
+		if err := c.route(st, kind, body, here); !errors.Is(err, errFollow) {
+			return err
+		}
+	}
+}
+
+// route serves a stream here or on one other broker.
+func (c *conn) route(st *stream, kind protocol.Kind, body []byte, here func() error) error {
 	refused := here()
 	if c.away == nil || !elsewhere(refused) {
 		return refused
@@ -179,124 +181,4 @@ func epochOf(first []byte) protocol.Epoch {
 	var ok wire.ProduceOpenOK
 	_ = ok.Decode(first[frame.HeaderSize:]) // a message without it has epoch 0, which any leader ends
 	return ok.Epoch
-}
-
-// pipe carries an open stream to and from another broker until it ends. If that is lost, or no longer leads as led says, the client is told
-// so, and that what was not answered is unknown.
-func (c *conn) pipe(st *stream, up *relay.Stream, first []byte, led wire.Leader) error {
-	defer up.Release()
-	giveUp := func() { up.Reset(protocol.CodeClosing) }
-	defer context.AfterFunc(c.ctx, giveUp)()
-	defer context.AfterFunc(st.Context(), giveUp)() // the client reads no more, or all was said
-	defer c.srv.moves.After(led, func() { time.AfterFunc(lastWords, giveUp) })()
-	sent := make(chan struct{})
-	c.spawn("relay-up", func() {
-		defer close(sent)
-		err := carry(st, new(frames), func(b []byte) error {
-			c.heard.Store(true)
-			_, err := up.Write(b)
-			return err
-		})
-		if errors.Is(err, io.EOF) {
-			_ = up.Close() // fails only if the stream is over, which the other direction tells
-			return
-		}
-		giveUp()
-	})
-	var at frames
-	err := st.write(first)
-	if err == nil {
-		err = carry(up, &at, st.write)
-	}
-	c.endRelayed(st, err, &at)
-	giveUp()
-	st.cutReading()
-	<-sent
-	return nil
-}
-
-// endRelayed ends a stream towards the client as the leader did, or says that the leader is lost.
-func (c *conn) endRelayed(st *stream, err error, at *frames) {
-	if errors.Is(err, io.EOF) && at.between() {
-		st.end(protocol.CodeClosing)
-		return
-	}
-	lost := protocol.Errorf(protocol.CodeOutcomeUnknown, "the leader of the partition is lost; open the stream again")
-	if c.ctx.Err() != nil {
-		lost = c.why()
-	}
-	c.srv.metrics.refused(lost.Code)
-	if at.between() {
-		st.fail(lost)
-		return
-	}
-	st.Reset(lost.Code) // an Error frame would be taken for a part of the one that was cut off
-	st.StopReading(lost.Code)
-}
-
-var chunks = sync.Pool{New: func() any { b := make([]byte, relayChunk); return &b }}
-
-// carry copies from src until its end, and returns what ended it; at follows the frames. It holds a buffer only while a frame passes, for
-// there may be thousands of idle streams.
-func carry(src io.Reader, at *frames, write func([]byte) error) error {
-	var head [frame.HeaderSize]byte
-	for {
-		n, err := src.Read(head[:])
-		if n > 0 {
-			buf := chunks.Get().(*[]byte)
-			copy(*buf, head[:n])
-			err = at.carry(src, *buf, n, err, write)
-			chunks.Put(buf)
-		}
-		if err != nil {
-			return err
-		}
-	}
-}
-
-// frames follows the boundaries of frames in a stream of bytes.
-type frames struct {
-	head [frame.HeaderSize]byte
-	have int // bytes of head
-	body int // bytes of the frame's body that are still to come
-}
-
-func (f *frames) between() bool { return f.have == 0 && f.body == 0 }
-
-// pass takes in that b went by. Whether the frames are allowed is for their reader to judge.
-func (f *frames) pass(b []byte) {
-	for len(b) > 0 {
-		if f.body > 0 {
-			n := min(f.body, len(b))
-			f.body -= n
-			b = b[n:]
-			continue
-		}
-		n := copy(f.head[f.have:], b)
-		f.have += n
-		b = b[n:]
-		if f.have == len(f.head) {
-			f.have, f.body = 0, int(binary.BigEndian.Uint32(f.head[:]))
-		}
-	}
-}
-
-// carry copies from the n bytes in buf on, which came with err, until no frame is begun.
-func (f *frames) carry(src io.Reader, buf []byte, n int, err error, write func([]byte) error) error {
-	f.pass(buf[:n])
-	for {
-		if err == nil && !f.between() { // the rest is about to come
-			var more int
-			more, err = src.Read(buf[n:])
-			f.pass(buf[n : n+more])
-			n += more
-		}
-		if failed := write(buf[:n]); failed != nil {
-			return failed
-		}
-		if err != nil || f.between() {
-			return err
-		}
-		n = 0
-	}
 }

@@ -225,6 +225,8 @@ func TestRelayedStreamsFollowTheLeader(t *testing.T) {
 	require.Zero(t, l.wantAck().Code, "the same leader goes on in a new epoch")
 	defer p.led.Hold()()
 	l.batch(7, 1, 1, 10)
+	require.Eventually(t, func() bool { return p.far.srv.inFlight.InUse() > 0 }, patience, time.Millisecond)
+	held := p.far.srv.inFlight.InUse()
 	p.near.leaders.observe(wire.Leader{Topic: 1, Partition: 3, Leader: 4, Epoch: 10})
 	l.wantError(protocol.CodeOutcomeUnknown)
 
@@ -232,6 +234,8 @@ func TestRelayedStreamsFollowTheLeader(t *testing.T) {
 	var ok wire.ProduceOpenOK
 	l.want(protocol.KindProduceOpenOK, &ok)
 	require.EqualValues(t, 2, p.dials.Load())
+	l.batch(7, 1, 1, 10)
+	require.Eventually(t, func() bool { return p.far.srv.inFlight.InUse() > held }, patience, time.Millisecond)
 	p.cut()
 	l.wantError(protocol.CodeOutcomeUnknown)
 
@@ -240,6 +244,54 @@ func TestRelayedStreamsFollowTheLeader(t *testing.T) {
 	time.Sleep(50 * time.Millisecond) // the election is not over
 	p.near.leaders.observe(wire.Leader{Topic: 1, Partition: 3, Leader: 2, Epoch: 12})
 	l.want(protocol.KindProduceOpenOK, &ok)
+}
+
+// TestIdleProducersNoticeNoChangeOfLeader: their next batch goes to whoever leads then, another broker or this one.
+func TestIdleProducersNoticeNoChangeOfLeader(t *testing.T) {
+	p := newPair(t, nil)
+	c := p.connect()
+	l, leaving, refused, deaf := p.near.produce(c, tp3, 7), p.near.produce(c, tp3, 8), p.near.produce(c, tp3, 9), p.near.produce(c, tp3, 10)
+	parked := func() {
+		require.Eventually(t, func() bool { return p.near.srv.moves.Waiting() == 0 && len(p.far.srv.all()) == 0 }, patience, time.Millisecond)
+	}
+	next := protocol.Sequence(0)
+	publish := func(size int) {
+		for range 2 {
+			l.batch(7, next, 1, size)
+			next++
+		}
+		for base := next - 2; base < next; base++ {
+			a := l.wantAck()
+			require.Zero(t, a.Code, a.Message)
+			require.Equal(t, base, a.BaseSequence)
+		}
+	}
+	publish(10)
+	for _, size := range []int{10, 3 * relayChunk} {
+		p.cut()
+		parked()
+		publish(size)
+	}
+	p.cut()
+	parked()
+	require.NoError(t, leaving.Close())
+	leaving.wantEnd()
+	deaf.CancelRead(0)
+	<-deaf.Context().Done()
+
+	p.near.mu.Lock()
+	p.near.partitions[tp3] = p.led
+	p.near.mu.Unlock()
+	dials := p.dials.Load()
+	publish(10)
+	require.Equal(t, dials, p.dials.Load())
+
+	p.err = relay.ErrUnsupported
+	p.near.mu.Lock()
+	delete(p.near.partitions, tp3)
+	p.near.mu.Unlock()
+	refused.batch(9, 0, 1, 10)
+	refused.wantError(protocol.CodeNotLeader)
 }
 
 // TestDeposedLeaderWaits for the news of its successor: meanwhile its own table says that it leads itself.

@@ -29,18 +29,20 @@ type Server struct {
 	metrics  *metrics
 	inFlight *backend.Budget // publishes of all connections
 	images   *imageHub
+	rounds   *rounds
 	moves    *backend.Moves
 
-	followers sync.WaitGroup     // the goroutines that follow leaders
+	followers sync.WaitGroup     // the goroutines that serve all connections
 	unfollow  context.CancelFunc // ends them
 	draining  atomic.Bool
+	crowded   atomic.Bool
 	operators atomic.Pointer[[][sha256.Size]byte] // of tokens that may do everything
 	wg        sync.WaitGroup                      // connections
 
 	mu     sync.Mutex
 	closed chan struct{}      // closed by Close; guarded by mu for closing
 	conns  map[*conn]struct{} // guarded by mu
-	live   int                // of conns, those whose hello was accepted; guarded by mu
+	live   map[*conn]struct{} // of conns, those whose hello was accepted here; guarded by mu
 
 	numbers atomic.Uint64 // of connections
 }
@@ -56,6 +58,8 @@ func NewServer(cfg Config) (*Server, error) {
 		inFlight: backend.NewBudget(cfg.Limits.ServerInFlightBytes),
 		closed:   make(chan struct{}),
 		conns:    make(map[*conn]struct{}),
+		live:     make(map[*conn]struct{}),
+		rounds:   newRounds(),
 	}
 	s.book = access.NewBook(cfg.Meta.Access)
 	s.operators.Store(sums(cfg.Tokens))
@@ -81,6 +85,8 @@ func NewServer(cfg Config) (*Server, error) {
 	}
 	s.followers.Go(func() { s.followLeaders(ctx) })
 	s.followers.Go(func() { s.followAccess(ctx) })
+	s.followers.Go(func() { s.watchHeartbeats(ctx) })
+	s.followers.Go(func() { s.rounds.run(ctx) })
 	return s, nil
 }
 
@@ -167,7 +173,7 @@ func (s *Server) Drain(grace time.Duration) {
 func (s *Server) Connections() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.live
+	return len(s.live)
 }
 
 func (s *Server) all() []*conn {
@@ -180,16 +186,29 @@ func (s *Server) all() []*conn {
 	return all
 }
 
-// count notes that the hello of c was accepted (1) or its connection ended (-1). A relayed client is counted by the broker that it is
-// connected to.
-func (s *Server) count(c *conn, delta int) {
+// enter notes that the hello of c was accepted. A relayed client is counted and watched by the broker that it is connected to.
+func (s *Server) enter(c *conn) {
 	if c.relayed {
 		return
 	}
 	s.mu.Lock()
-	s.live += delta
-	s.metrics.connections.Set(float64(s.live))
-	s.mu.Unlock()
+	defer s.mu.Unlock()
+	s.live[c] = struct{}{}
+	s.counted()
+}
+
+// leave takes back an enter.
+func (s *Server) leave(c *conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.live, c)
+	s.counted()
+}
+
+// counted publishes how many are connected. Called with mu held.
+func (s *Server) counted() {
+	s.metrics.connections.Set(float64(len(s.live)))
+	s.crowded.Store(len(s.live) > crowd)
 }
 
 // Usage calls f for each account that is connected, or was and has a rate, with what it uses here.

@@ -78,9 +78,10 @@ func (c *busyConn) Received() uint64 { return c.received.Load() }
 // TestPacketsAreASignOfLife: on a narrow link pings wait behind what else is sent, and those that are lost come late.
 func TestPacketsAreASignOfLife(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		srv := &Server{cfg: Config{Limits: Limits{}.withDefaults(), Log: slog.New(slog.DiscardHandler)}}
+		srv := &Server{cfg: Config{Limits: Limits{}.withDefaults(), Log: slog.New(slog.DiscardHandler)}, live: map[*conn]struct{}{}}
 		srv.metrics = newMetrics(prometheus.NewRegistry(), new(backend.Budget))
 		lost := srv.cfg.Limits.HeartbeatLost
+		var features []string
 		lives := func(packets, pings time.Duration) time.Duration {
 			tc := &busyConn{}
 			c := letIn(newConn(srv, tc))
@@ -96,7 +97,10 @@ func TestPacketsAreASignOfLife(t *testing.T) {
 					}
 				}
 			}()
-			c.watchHeartbeat()
+			c.features = features
+			srv.enter(c)
+			defer srv.leave(c)
+			srv.watchHeartbeats(c.ctx)
 			took := time.Since(began)
 			require.Equal(t, protocol.CodeHeartbeatLost, c.why().Code)
 			time.Sleep(lost) // the other goroutine ends
@@ -106,5 +110,7 @@ func TestPacketsAreASignOfLife(t *testing.T) {
 		require.InDelta(t, 4*lost, lives(3*lost, 0), float64(lost/lookouts))
 		require.InDelta(t, slowLookouts/lookouts*lost, lives(time.Hour, 0), float64(lost/lookouts), "a client must ping")
 		require.InDelta(t, 21*lost, lives(20*lost, 20*lost), float64(lost/lookouts))
+		features = []string{protocol.FeatureRest}
+		require.InDelta(t, restLost, lives(0, 0), float64(restLost/lookouts), "it rests")
 	})
 }

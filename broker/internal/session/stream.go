@@ -25,11 +25,34 @@ type stream struct {
 	writeTimeout time.Duration // 0: none
 	metrics      *metrics
 	head         [frame.HeaderSize]byte // owned by the reader
+	unread       []byte                 // taken from the peer and put back; owned by the reader
+	accepted     bool                   // its opening was answered; owned by its handler
 
 	written atomic.Bool // writing is over: closed or reset
 
 	mu  sync.Mutex
 	cut bool // reading is over for good; guarded by mu
+}
+
+// Read reads what was put back, and then from the peer.
+func (s *stream) Read(b []byte) (int, error) {
+	if len(s.unread) == 0 {
+		return s.Stream.Read(b)
+	}
+	n := copy(b, s.unread)
+	if s.unread = s.unread[n:]; len(s.unread) == 0 {
+		s.unread = nil
+	}
+	return n, nil
+}
+
+// accept writes the answer to the opening, unless the stream has had one from an earlier leader.
+func (s *stream) accept(answer []byte) error {
+	if s.accepted {
+		return nil
+	}
+	s.accepted = true
+	return s.write(answer)
 }
 
 // Close sends what was written and then the end.
