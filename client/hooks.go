@@ -26,7 +26,8 @@ type HookDialFailed interface {
 	OnDialFailed(addr string, err error)
 }
 
-// HookLeaderChange is told when the client learns of a newer leader. It hears of the topics that it uses.
+// HookLeaderChange is told when the client learns of a newer leader. It hears of the topics that it uses. Where a broker has
+// more than 100 clients, those that only publish hear of it up to 20 seconds later: their records do not wait for that.
 type HookLeaderChange interface {
 	OnLeaderChange(tp protocol.TopicPartition, leader protocol.BrokerID, epoch protocol.Epoch)
 }

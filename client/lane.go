@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -36,6 +37,7 @@ type lane struct {
 	dead      error     // why nothing is accepted any more
 	why       error     // why nothing moves at the moment
 	whySince  time.Time // since when there is a reason
+	used      time.Time // when the last stream that was accepted had traffic last; zero once hold has seen it
 	oldest    time.Time // when the oldest pending item came
 	urgent    uint64    // items below this index do not linger
 	suits     batchSize // what the leader asks for
@@ -118,6 +120,7 @@ func (l *lane) run(ctx context.Context) {
 	err := l.p.c.cluster.Run(ctx, cluster.Follow{
 		Partition: l.tp,
 		May:       &wire.ExplainAccess{Role: protocol.RolePublish, Topic: l.p.topic},
+		Hold:      l.hold,
 		OnWait:    l.setWhy,
 		OnRetry: func(attempt int, err error) {
 			l.setWhy(err)
@@ -127,6 +130,34 @@ func (l *lane) run(ctx context.Context) {
 		},
 	}, l.session)
 	l.kill(l.p.failure(l, err))
+}
+
+// minHold and maxHold bound how long a lane without records goes without a stream.
+const (
+	minHold = 2 * time.Second
+	maxHold = time.Minute
+)
+
+// hold waits, after a stream has ended, for the next record or for about as long as the lane has had none. A broker's death ends the streams of a
+// whole fleet at once, and those who have something to publish come first. The others follow so as to know whether their partitions move.
+func (l *lane) hold(ctx context.Context) {
+	l.mu.Lock()
+	idle := min(max(time.Since(l.used), minHold), maxHold)
+	hurry := l.used.IsZero() || l.box.Pending() > 0 || l.box.InFlight() > 0 // the last attempt has failed, or somebody waits
+	if l.used = (time.Time{}); !hurry {
+		l.why = nil
+	}
+	l.mu.Unlock()
+	if hurry {
+		return
+	}
+	over := time.NewTimer(idle/2 + rand.N(idle/2+1))
+	defer over.Stop()
+	select {
+	case <-l.wake:
+	case <-over.C:
+	case <-ctx.Done():
+	}
 }
 
 func (l *lane) isOpened() bool {

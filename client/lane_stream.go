@@ -57,10 +57,7 @@ func (l *lane) session(ctx context.Context, cn *conn.Conn, leader cluster.Leader
 	}
 	s := &line{over: ctx.Err, cn: cn, st: st, used: func(bytes int) { l.p.c.cluster.Used(cn, l.tp, leader, 1, bytes) }}
 	l.setLine(s)
-	defer func() {
-		l.setLine(nil)
-		s.watch(false)
-	}()
+	defer l.endLine(s)
 	var wg sync.WaitGroup
 	wg.Go(func() { cancel(l.readAcks(s)) })
 	if err := l.send(ctx, s); err != nil {

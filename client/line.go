@@ -42,6 +42,14 @@ func (l *lane) setLine(s *line) {
 	l.mu.Unlock()
 }
 
+// endLine takes back setLine.
+func (l *lane) endLine(s *line) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.line, l.used = nil, s.moved
+	s.watch(false)
+}
+
 // sendLone sends a small record that is all the lane has, and spares it the way through the writer's goroutine. It returns the line and what
 // it has written there; nil: the record is left to the writer. Called with mu held.
 func (l *lane) sendLone() (*line, int) {

@@ -74,9 +74,8 @@ func TestOneConnectionIsEnough(t *testing.T) {
 	for n := range partitions {
 		publish(t, p, n, little, little)
 	}
-	next := m.brokers()
-	require.Len(t, next, 1)
-	require.NotEqual(t, home, next)
+	waitFor(t, func() bool { return !slices.Contains(m.brokers(), home[0]) })
+	require.Len(t, m.brokers(), 1)
 
 	for n := range partitions {
 		publishMuch(t, p, n)

@@ -127,7 +127,7 @@ func TestASessionMayStopWhileItsLeaderMoves(t *testing.T) {
 	c.apply(image(1, 1, 1, 1))
 	c.peers[1] = &peer{id: 1, conn: new(conn.Conn)}
 	sessions := 0
-	err := c.Run(t.Context(), Follow{Partition: first}, func(ctx context.Context, _ *conn.Conn, _ Leader) (bool, error) {
+	err := c.Run(t.Context(), Follow{Partition: first, Broker: 1}, func(ctx context.Context, _ *conn.Conn, _ Leader) (bool, error) {
 		if sessions++; sessions > 1 {
 			return false, Stop(errors.New("called again"))
 		}

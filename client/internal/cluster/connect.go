@@ -36,6 +36,9 @@ type trial struct {
 // race makes attempts, in order and few at a time, and keeps the first connection. head is how long each is alone. heard is called when any of them has heard something. While
 // none has, those that failed are made again beside the silent ones: a broker that comes back does not have to wait for a path that leads nowhere.
 func (c *Cluster) race(ctx context.Context, head time.Duration, left []attempt, heard func()) (*conn.Conn, error) {
+	if len(left) == 1 {
+		return left[0](ctx, heard)
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	results := make(chan *trial, len(left))
@@ -137,7 +140,10 @@ func (c *Cluster) connect(
 func (c *Cluster) dial(ctx context.Context, addr string, patience time.Duration, heard func()) (*conn.Conn, error) {
 	began := time.Now()
 	cn, err := c.connect(ctx, addr, heard, func(ctx context.Context, at netip.AddrPort, heard func()) (*conn.Conn, error) {
-		return conn.Dial(ctx, conn.Target{Addr: addr, At: at, Patience: patience, Heard: heard}, &c.cfg.Conn)
+		c.mu.Lock()
+		topics := c.subscribed
+		c.mu.Unlock()
+		return conn.Dial(ctx, conn.Target{Addr: addr, At: at, Patience: patience, Topics: topics, Heard: heard}, &c.cfg.Conn)
 	})
 	if err == nil {
 		if err = c.welcome(cn); err != nil {

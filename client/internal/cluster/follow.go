@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"time"
 
 	"github.com/trunkline/trunkline/client/internal/conn"
@@ -46,6 +47,8 @@ type Follow struct {
 	Stay bool
 	// May is what the sessions need a right to: if the topic is not there any more, that may have been taken away. nil: it was deleted.
 	May *wire.ExplainAccess
+	// Hold, if set, is called after each session, and holds the next one back for as long as that would have nothing to do.
+	Hold func(ctx context.Context)
 	// OnRetry is told of each failed session and of its attempt since the last progress.
 	OnRetry func(attempt int, err error)
 	// OnWait is told why nothing can be tried at the moment; for error texts.
@@ -91,7 +94,10 @@ func (c *Cluster) Run(ctx context.Context, f Follow, session Session) error {
 	var b backoff
 	denied, defects := 0, 0
 	var broken *conn.Conn // met the last defect
-	for {
+	for first := true; ; first = false {
+		if !first && f.Hold != nil {
+			f.Hold(ctx)
+		}
 		cn, l, changed, err := c.await(ctx, &f)
 		if err != nil {
 			return err
@@ -216,6 +222,7 @@ func (c *Cluster) session(
 // watch ends the context of a session with a broker when that is not the right one any more, or when there is a better way to it. One that is
 // relayed goes on when the leader moves: the relay ends it.
 func (c *Cluster) watch(ctx context.Context, cancel context.CancelCauseFunc, f *Follow, cn *conn.Conn, to protocol.BrokerID) {
+	var leisure <-chan time.Time
 	for {
 		l, changed := c.Leader(f.Partition)
 		relayed := cn.Broker() != to
@@ -224,11 +231,19 @@ func (c *Cluster) watch(ctx context.Context, cancel context.CancelCauseFunc, f *
 		}
 		image, _ := c.Image()
 		better, other := c.better(f, l.Broker, cn)
-		if better || (!relayed && l.Broker != to) || !image.Has(f.Partition) {
+		if better == atOnce || (!relayed && l.Broker != to) || !image.Has(f.Partition) {
 			cancel(ErrMoved)
 			return
 		}
+		if better == stay {
+			leisure = nil
+		} else if leisure == nil {
+			leisure = time.After(rand.N(maxLeisure))
+		}
 		select {
+		case <-leisure:
+			cancel(ErrMoved)
+			return
 		case <-changed:
 		case <-other:
 		case <-cn.Done():

@@ -75,3 +75,32 @@ func TestAReplacedTokenIsShown(t *testing.T) {
 	})
 	require.Equal(t, io.EOF, err)
 }
+
+// TestOnlyWhoIsHeavyHurriesToTheLeader: a fleet whose clients all moved when a broker is back would stop itself.
+func TestOnlyWhoIsHeavyHurriesToTheLeader(t *testing.T) {
+	fc, err := fakebroker.New(fakebroker.Config{Nodes: 2, Relays: true})
+	require.NoError(t, err)
+	defer fc.Close()
+	c, err := Open(t.Context(), Config{Seeds: fc.Addrs(), Log: slog.New(slog.DiscardHandler), Conn: conn.Config{TLS: fc.TLS()}})
+	require.NoError(t, err)
+	defer c.Close()
+	relay, err := c.WaitConn(t.Context(), 1)
+	require.NoError(t, err)
+	_, err = c.WaitConn(t.Context(), 2)
+	require.NoError(t, err)
+	urgeOf := func(f Follow) urge {
+		u, _ := c.better(&f, 2, relay)
+		return u
+	}
+	require.Equal(t, stay, urgeOf(Follow{Stay: true}))
+	require.Equal(t, atOnce, urgeOf(Follow{Broker: 2}))
+	light, changed := c.better(&Follow{}, 2, relay)
+	require.Equal(t, atLeisure, light)
+	c.Used(relay, first, Leader{Broker: 2}, 1, heavyBytes+1)
+	select {
+	case <-changed:
+	default:
+		t.Fatal("the session is not woken")
+	}
+	require.Equal(t, atOnce, urgeOf(Follow{}))
+}

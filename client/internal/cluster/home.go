@@ -44,9 +44,13 @@ func (c *Cluster) runHome() {
 		if live == 0 && c.hush(changed) {
 			continue
 		}
+		awaitTurn(c.ctx)
 		ctx, found := context.WithCancel(c.ctx)
 		c.wg.Go(func() { c.awaitHome(ctx); found() })
-		shown := c.cfg.Conn.Shown()
+		var shown uint64
+		if refused > 0 { // to ask reads files
+			shown = c.cfg.Conn.Shown()
+		}
 		cn, err := c.race(ctx, c.brokerHead, c.anybody(), func() {})
 		if err == nil {
 			c.adopt(cn)

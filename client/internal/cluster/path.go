@@ -16,8 +16,9 @@ import (
 //	client ───────────────────────────────▶ leader     a connection to it, where there is one
 //	client ──▶ any broker that relays ─────▶ leader     else: it follows changes of the leader by itself
 //
-// So one connection is enough. Who has much to say gets one to the leader, and moves to it when it is up. A consumer, which must not be moved
-// in the middle of a turn, begins there if it can (Follow.Stay).
+// So one connection is enough. Who has much to say gets one to the leader, and moves to it when it is up. Who has little moves to one that is there
+// anyway, at leisure: all of a fleet learn at once that a broker is back. A consumer, which must not be moved in the middle of a turn, begins on
+// the leader if it can (Follow.Stay).
 
 const (
 	// heavyFrames and heavyBytes are from where on, in a second of relayed traffic with one leader, a connection to it is worth its price.
@@ -30,6 +31,8 @@ type meter struct {
 	since         time.Time
 	frames, bytes int
 }
+
+func (m meter) heavy() bool { return m.frames > heavyFrames || m.bytes > heavyBytes }
 
 // Used notes traffic of a session that began with l. If it is relayed it may have gone on with a newer leader, or have begun with one that was
 // not known here.
@@ -45,12 +48,15 @@ func (c *Cluster) Used(cn *conn.Conn, tp protocol.TopicPartition, l Leader, fram
 	if now := time.Now(); now.Sub(m.since) > time.Second {
 		m = meter{since: now}
 	}
+	was := m.heavy()
 	m.frames += frames
 	m.bytes += bytes
-	heavy := m.frames > heavyFrames || m.bytes > heavyBytes
 	c.meters[l.Broker] = m
+	if m.heavy() && !was && c.direct(l.Broker) != nil {
+		c.liveMoved()
+	}
 	c.mu.Unlock()
-	if heavy {
+	if m.heavy() {
 		_, _, _ = c.Conn(l.Broker) // it is dialled from now on
 	}
 }
@@ -121,9 +127,10 @@ func (c *Cluster) direct(to protocol.BrokerID) *conn.Conn {
 
 // relay returns a connection to a broker that relays, a calm one or another one, if there is one. Called with mu held.
 func (c *Cluster) relay(calm bool) (best *conn.Conn) {
+	var lot uint32
 	for _, p := range c.peers {
-		if p.conn != nil && p.calm() == calm && p.conn.Speaks(protocol.FeatureRelay) && (best == nil || p.conn.Broker() < best.Broker()) {
-			best = p.conn
+		if p.conn != nil && p.calm() == calm && p.conn.Speaks(protocol.FeatureRelay) && (best == nil || p.lot < lot) {
+			best, lot = p.conn, p.lot
 		}
 	}
 	return best
@@ -142,15 +149,29 @@ func (c *Cluster) unrelayed(f *Follow, cn *conn.Conn, l Leader, err error) <-cha
 	return changed
 }
 
-// better reports whether a session with a broker that goes over cn should go another way, and returns a channel for the next change.
-func (c *Cluster) better(f *Follow, to protocol.BrokerID, cn *conn.Conn) (bool, <-chan struct{}) {
+// urge is how soon a session should go another way.
+type urge int
+
+const (
+	stay urge = iota
+	atLeisure
+	atOnce
+)
+
+// better says whether a session with a broker that goes over cn should go another way, and returns a channel for the next change.
+func (c *Cluster) better(f *Follow, to protocol.BrokerID, cn *conn.Conn) (urge, <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if cn.Broker() != to && c.direct(to) != nil && !f.Stay {
-		return true, nil
-	}
+	shorter := cn.Broker() != to && c.direct(to) != nil && !f.Stay
 	own := c.peers[cn.Broker()]
-	return f.Replica == 0 && own != nil && own.conn == cn && !own.lives() && cn.Speaks(protocol.FeatureRelay) && c.relay(true) != nil, c.liveChanged
+	ends := own != nil && own.conn == cn && !own.lives()
+	switch {
+	case shorter && (ends || f.Broker != 0 || c.meters[to].heavy()), ends && f.Replica == 0 && cn.Speaks(protocol.FeatureRelay) && c.relay(true) != nil:
+		return atOnce, nil
+	case shorter:
+		return atLeisure, c.liveChanged
+	}
+	return stay, c.liveChanged
 }
 
 // GoAway implements conn.Events. The broker hands its leaderships over, which is pushed by itself. Its clients go elsewhere at moments that chance
@@ -174,6 +195,17 @@ func (c *Cluster) leave(cn *conn.Conn) {
 	if p := c.peers[cn.Broker()]; p != nil && p.conn == cn && !p.leaving {
 		p.leaving = true
 		c.liveMoved()
+	}
+}
+
+// Late implements conn.Events. The other brokers are asked whether that one is dead, and who leads now.
+func (c *Cluster) Late(cn *conn.Conn) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, p := range c.peers {
+		if p.lives() && p.conn != cn {
+			p.conn.AskForNews()
+		}
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 // peer is a broker the client wants to be connected to. Guarded by Cluster.mu, but for the channels' contents.
 type peer struct {
 	id      protocol.BrokerID
+	lot     uint32 // the lowest relays: the clients of a fleet choose different brokers, and each stays with its own
 	addr    string // from the image
 	seed    string // where a seed of the client reached it
 	last    string // that of the last connection, tried first
@@ -131,7 +132,7 @@ func (c *Cluster) want(id protocol.BrokerID) (*peer, error) {
 func (c *Cluster) startPeer(id protocol.BrokerID, addr, seed string, first *conn.Conn) *peer {
 	ctx, cancel := context.WithCancel(c.ctx)
 	p := &peer{
-		id: id, addr: addr, seed: seed, changed: make(chan struct{}), cancel: cancel,
+		id: id, lot: rand.Uint32(), addr: addr, seed: seed, changed: make(chan struct{}), cancel: cancel,
 		needed: make(chan struct{}, 1), found: make(chan *conn.Conn, 1), callOff: func() {},
 	}
 	c.peers[id] = p
@@ -154,7 +155,9 @@ func (c *Cluster) tend() {
 	}
 	for id, p := range c.peers {
 		if info, ok := c.image.broker(id); ok {
-			p.addr = info.Listen
+			if p.addr = info.Listen; p.conn != nil {
+				p.conn.Doubt(!info.Alive)
+			}
 			continue
 		}
 		if p.seed != "" || p.conn != nil {
@@ -368,6 +371,7 @@ func (c *Cluster) dialPeer(ctx context.Context, p *peer) (*conn.Conn, error) {
 			return cn, err
 		}
 	}
+	awaitTurn(ctx)
 	cn, err := c.race(ctx, c.brokerHead, tries, func() {})
 	c.mu.Lock()
 	defer c.mu.Unlock()

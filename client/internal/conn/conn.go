@@ -32,16 +32,17 @@ type Conn struct {
 	ok      wire.HelloOK
 	done    <-chan struct{}
 
-	heard              atomic.Uint64 // bytes read from the control stream
-	suspect            chan struct{} // a packet was refused
-	pongs              chan []byte   // payloads to answer
-	topics             subscription
-	watched, consuming atomic.Int64  // who waits for answers, and for records
-	roused             chan struct{} // holds one: somebody does, after nobody did
-	awake              atomic.Bool   // it was roused in this pause between pings: to do so again would change nothing
+	heard              atomic.Uint64                          // bytes read from the control stream
+	pongs              chan []byte                            // payloads to answer
+	topics             atomic.Pointer[wire.MetadataSubscribe] // what the broker is to tell of the metadata
+	watched, consuming atomic.Int64                           // who waits for answers, and for records
+	awake              atomic.Bool                            // it was roused in this pause between pings: to do so again would change nothing
+	doubted            atomic.Bool                            // other brokers take this one for dead
+	nudges             atomic.Uint32                          // that writeControl has not seen
+	nudged             chan struct{}                          // holds one: there are some
 
 	mu        sync.Mutex // guards the following
-	onRefused func()     // ends the attempt while dialling, then hint
+	onRefused func()     // ends the attempt while dialling, then it nudges
 	cause     error      // why this side closed it; first one wins
 
 	closeOnce sync.Once
@@ -117,14 +118,6 @@ func (c *Conn) release() {
 			_ = c.sock.UDPConn.Close()
 		}
 	})
-}
-
-// hint notes that a packet was refused.
-func (c *Conn) hint() {
-	select {
-	case c.suspect <- struct{}{}:
-	default:
-	}
 }
 
 // readControl reads the control stream until it ends.

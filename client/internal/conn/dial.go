@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"runtime"
 	"time"
 
 	"github.com/quic-go/quic-go"
@@ -48,6 +47,8 @@ type Events interface {
 	GoAway(c *Conn, g *wire.GoAway)
 	// Silent tells that nothing is heard of the broker any more, or that something is again. A connection of which nobody hears for long ends.
 	Silent(c *Conn, silent bool)
+	// Late tells that packets to the broker have stayed unacknowledged for a pause between pings: other brokers may know why.
+	Late(c *Conn)
 }
 
 // Config says who the client is.
@@ -103,17 +104,18 @@ func Permanent(err error) bool {
 
 // Target is where to connect.
 type Target struct {
-	Addr     string         // host and port, as they were given
-	At       netip.AddrPort // one of their addresses
-	Patience time.Duration  // how long to wait for the first packet; 0: turnPatience
-	Heard    func()         // called whenever packets have come, until connected; it must not block, and may be nil
+	Addr     string                  // host and port, as they were given
+	At       netip.AddrPort          // one of their addresses
+	Patience time.Duration           // how long to wait for the first packet; 0: turnPatience
+	Topics   *wire.MetadataSubscribe // what the broker is to tell of at first; nil: everything
+	Heard    func()                  // called whenever packets have come, until connected; it must not block, and may be nil
 }
 
 // turnPatience is how long a broker may leave an attempt without another packet: while it has a client wait for its turn it says so every two
 // seconds.
 const turnPatience = 6 * time.Second
 
-// Dial connects to a broker, says hello and, if the broker knows no other way, subscribes to the metadata of the whole cluster. Nothing is read
+// Dial connects to a broker, says hello and subscribes to metadata; a broker without protocol.FeatureMetadataChanges tells all of it. Nothing is read
 // or watched until Start. A refused packet ends the attempt at once. One that is answered is not given up while the broker goes on: begun anew, it would only cost both sides the work again.
 func Dial(ctx context.Context, to Target, cfg *Config) (*Conn, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -122,8 +124,8 @@ func Dial(ctx context.Context, to Target, cfg *Config) (*Conn, error) {
 	if ip := to.At.String(); ip != to.Addr {
 		where = fmt.Sprintf("%s (%s)", to.Addr, ip)
 	}
-	c := &Conn{cfg: cfg, addr: to.Addr, at: to.At, suspect: make(chan struct{}, 1), pongs: make(chan []byte, 4), roused: make(chan struct{}, 1)}
-	c.topics.changed = make(chan struct{}, 1)
+	c := &Conn{cfg: cfg, addr: to.Addr, at: to.At, pongs: make(chan []byte, 4), nudged: make(chan struct{}, 1)}
+	c.topics.Store(cmp.Or(to.Topics, new(wire.MetadataSubscribe)))
 	c.onRefused = func() { cancel(ErrRefused) }
 	var err error
 	if c.sock, err = openSocket(ctx, c.at, c.refused, to.Heard); err != nil {
@@ -149,7 +151,7 @@ func Dial(ctx context.Context, to Target, cfg *Config) (*Conn, error) {
 	}
 	c.sock.connected.Store(true)
 	c.mu.Lock()
-	c.onRefused = c.hint
+	c.onRefused = func() { c.nudge(portRefused) }
 	c.mu.Unlock()
 	return c, nil
 }
@@ -169,10 +171,6 @@ func (c *Conn) Start(ev Events) {
 	c.wg.Go(c.writeControl)
 }
 
-// hellos has an element for each attempt of this process that makes its first packet, which takes half a millisecond of a processor for its
-// keys. Those of a thousand clients that begin at once would keep all of them from reading the answers.
-var hellos = make(chan struct{}, runtime.GOMAXPROCS(0))
-
 // dial makes the QUIC connection.
 func (c *Conn) dial(ctx context.Context, cfg *Config) error {
 	t := cfg.TLS.Clone()
@@ -189,14 +187,7 @@ func (c *Conn) dial(ctx context.Context, cfg *Config) error {
 	if cfg.Known != nil {
 		q.TokenStore = cfg.Known.at(c.at.String())
 	}
-	select {
-	case hellos <- struct{}{}:
-		c.sock.onFirst = func() { <-hellos }
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 	var err error
-	defer c.sock.wrote() // it may have failed before
 	c.qc, err = c.tr.Dial(ctx, c.sock.RemoteAddr(), t, q)
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -226,7 +217,7 @@ func quicConfig() *quic.Config {
 	}
 }
 
-// hello opens the control stream and introduces the client.
+// hello opens the control stream and introduces the client. The subscription goes with that, which saves a round trip.
 func (c *Conn) hello(ctx context.Context, cfg *Config) error {
 	qs, err := c.qc.OpenStreamSync(ctx)
 	if err != nil {
@@ -240,7 +231,8 @@ func (c *Conn) hello(ctx context.Context, cfg *Config) error {
 		ClientName: cfg.Name, ClientVersion: cfg.Version,
 		MinVersion: protocol.MinVersion, MaxVersion: protocol.MaxVersion, Features: protocol.Features(), Token: cfg.Token,
 	}
-	if err := c.control.WriteFrame(protocol.KindHello, hello); err != nil {
+	first := wire.AppendFrame(wire.AppendFrame(nil, protocol.KindHello, hello), protocol.KindMetadataSubscribe, c.topics.Load())
+	if err := c.control.Write(first); err != nil {
 		return c.reason(ctx, err)
 	}
 	body, err := c.control.Expect(protocol.KindHelloOK)
@@ -253,10 +245,7 @@ func (c *Conn) hello(ctx context.Context, cfg *Config) error {
 	if c.ok.Version < protocol.MinVersion || c.ok.Version > protocol.MaxVersion {
 		return protocol.Errorf(protocol.CodeUnsupported, "broker chose version %d", c.ok.Version)
 	}
-	if c.Speaks(protocol.FeatureMetadataChanges) {
-		return nil // Subscribe says what to
-	}
-	return c.control.WriteFrame(protocol.KindMetadataSubscribe, &wire.MetadataSubscribe{})
+	return nil
 }
 
 // reason prefers the context's end over what it caused, and what the broker said on closing over both.

@@ -1,17 +1,13 @@
 package conn
 
 import (
-	"encoding/binary"
-	"errors"
 	"io"
-	"os"
 	"sync/atomic"
 	"time"
 
 	"github.com/quic-go/quic-go"
 
 	"github.com/trunkline/trunkline/protocol"
-	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 const (
@@ -51,10 +47,7 @@ func (c *Conn) Consume() (end func()) { return c.expect(&c.consuming) }
 
 func (c *Conn) expect(n *atomic.Int64) (end func()) {
 	if n.Add(1) == 1 && !c.awake.Swap(true) {
-		select {
-		case c.roused <- struct{}{}:
-		default:
-		}
+		c.nudge(roused)
 	}
 	return func() { n.Add(-1) }
 }
@@ -82,6 +75,7 @@ type silence struct {
 	signs int           // since the latter did, or since it was pinged if that was later
 	calm  bool          // it has acknowledged a packet since it was pinged last
 	owes  bool          // it was pinged since the last word
+	known bool          // it is silent by other evidence, until its next sign of life
 	since time.Time     // when the broker was found to be silent; zero while it is not
 }
 
@@ -120,22 +114,27 @@ func (s *silence) judge(now time.Time, late bool, heard uint64, net quic.Connect
 	return lives
 }
 
+// hear takes in signs of life.
+func (s *silence) hear(heard uint64, net quic.ConnectionStats) {
+	if heard != s.heard {
+		s.heard, s.words, s.owes, s.known = heard, 0, false, false
+	}
+	if net.LatestRTT != s.trip {
+		s.trip, s.calm, s.known = net.LatestRTT, true, false
+	}
+}
+
 // over reports whether the broker is silent.
 func (s *silence) over(heard uint64, net quic.ConnectionStats, every time.Duration) bool {
 	s.words++
 	s.signs++
-	if heard != s.heard {
-		s.heard, s.words, s.owes = heard, 0, false
-	}
-	if net.LatestRTT != s.trip {
-		s.trip, s.calm = net.LatestRTT, true
-	}
+	s.hear(heard, net)
 	if s.calm {
 		s.signs = 0
 	}
 	patience := slowTrips * (net.SmoothedRTT + 4*net.MeanDeviation)
 	dead := s.signs > silentPings && time.Duration(s.signs)*every > patience
-	return s.words > silentPings && (dead || time.Duration(s.words)*every > slowAnswer)
+	return s.known || s.words > silentPings && (dead || time.Duration(s.words)*every > slowAnswer)
 }
 
 // pingEvery is a little below what the broker asked for, since its clock started later than ours.
@@ -145,70 +144,6 @@ func (c *Conn) pingEvery() time.Duration {
 		every = min(every, time.Duration(ms)*time.Millisecond)
 	}
 	return max(every*3/4, 10*time.Millisecond)
-}
-
-// writeControl sends pings and pongs and ends the connection when the broker is silent.
-func (c *Conn) writeControl() {
-	every := c.pingEvery()
-	ticker := time.NewTicker(every)
-	defer ticker.Stop()
-	due := time.Now().Add(every)
-	after := func(pause time.Duration) {
-		ticker.Reset(pause)
-		due = time.Now().Add(pause)
-	}
-	var (
-		seq      uint64
-		quiet    = silence{heard: c.heard.Load()}
-		deadline <-chan time.Time // set while a refused packet waits for proof of life
-		proof    uint64
-		beat     = pace{every: every, free: c.Speaks(protocol.FeatureRest)}
-	)
-	ping := func() error {
-		seq++
-		var p [protocol.MinPingBytes]byte
-		binary.BigEndian.PutUint64(p[:], seq)
-		return c.send(protocol.KindPing, p[:], every)
-	}
-	for {
-		var err error
-		select {
-		case <-c.done:
-			return
-		case p := <-c.pongs:
-			err = c.send(protocol.KindPong, p, every)
-		case <-c.topics.changed:
-			err = c.write(wire.AppendFrame(nil, protocol.KindMetadataSubscribe, c.topics.wanted.Load()), every)
-		case <-c.suspect:
-			if deadline == nil {
-				deadline, proof = time.After(refusedDeadline), c.heard.Load()
-				err = ping()
-			}
-		case <-deadline:
-			deadline = nil
-			if c.heard.Load() == proof {
-				err = ErrRefused
-			}
-		case <-c.roused:
-			if beat.rouse(c.consuming.Load() > 0) {
-				after(every)
-			}
-		case <-ticker.C:
-			c.awake.Store(false) // before those who wait are counted
-			late := time.Since(due) > heldUp
-			heard, net := c.heard.Load(), c.qc.ConnectionStats()
-			pause, asks := beat.next(heard+uint64(net.LatestRTT), c.watched.Load() > 0, c.consuming.Load() > 0)
-			after(pause)
-			if asks && c.listen(&quiet, quiet.judge(time.Now(), late, heard, net, every), beat.free && c.consuming.Load() == 0) {
-				err = ping()
-				quiet.pinged()
-			}
-		}
-		if err != nil {
-			c.fail(protocol.CodeHeartbeatLost, err)
-			return
-		}
-	}
 }
 
 // listen acts on what is thought of the broker, and reports whether it is to be pinged. While it is silent it is pinged half as often: all these pings
@@ -275,21 +210,4 @@ func (p *pace) rouse(consumes bool) bool {
 	was := p.rests || consumes && p.pause > p.every
 	p.rests, p.pause, p.asked = false, 0, false
 	return was
-}
-
-// send writes a ping or pong. Like write it blocks only while QUIC may not send, and as long as the broker acknowledges packets.
-func (c *Conn) send(kind protocol.Kind, payload []byte, every time.Duration) error {
-	return c.write(wire.AppendFrame(nil, kind, &wire.Ping{Payload: payload}), every)
-}
-
-func (c *Conn) write(b []byte, every time.Duration) error {
-	for {
-		before := c.qc.ConnectionStats().LatestRTT
-		_ = c.control.qs.SetWriteDeadline(time.Now().Add(silentPings * every))
-		n, err := c.control.qs.Write(b)
-		if err == nil || !errors.Is(err, os.ErrDeadlineExceeded) || c.qc.ConnectionStats().LatestRTT == before {
-			return c.streamErr(err)
-		}
-		b = b[n:]
-	}
 }

@@ -28,7 +28,6 @@ type socket struct {
 	sent      chan struct{} // closed after the first packet went out
 	began     atomic.Bool   // it did
 	connected atomic.Bool   // the attempt is over
-	onFirst   func()        // called then
 }
 
 // openSocket connects a socket to an address.
@@ -86,7 +85,6 @@ func (s *socket) watchSilence(ctx context.Context, end context.CancelCauseFunc, 
 func (s *socket) wrote() {
 	if !s.began.Load() && s.began.CompareAndSwap(false, true) {
 		close(s.sent)
-		s.onFirst()
 	}
 }
 

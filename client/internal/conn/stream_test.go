@@ -18,6 +18,7 @@ func (deaf) Metadata(*Conn, *wire.Metadata)      {}
 func (deaf) Changes(*Conn, *wire.MetadataChange) {}
 func (deaf) Leaders(*Conn, []wire.Leader)        {}
 func (deaf) GoAway(*Conn, *wire.GoAway)          {}
+func (deaf) Late(*Conn)                          {}
 func (deaf) Silent(*Conn, bool)                  {}
 
 // TestAnswerThatIsThereBeforeTheRequestEnds: a broker answers a request as soon as it has it, and reads no more. If that counted as a

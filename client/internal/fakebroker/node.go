@@ -325,6 +325,9 @@ func (s *session) control(ctx context.Context, st *quic.Stream, r *frame.Reader,
 			if err := sub.Decode(body); err != nil {
 				return err
 			}
+			if !slices.Contains(ok.Features, protocol.FeatureMetadataChanges) { // the first release does not look at it
+				sub = wire.MetadataSubscribe{}
+			}
 			s.n.c.mu.Lock()
 			s.sub = sub
 			s.n.mu.Lock()

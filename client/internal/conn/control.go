@@ -1,0 +1,188 @@
+package conn
+
+import (
+	"encoding/binary"
+	"errors"
+	"os"
+	"time"
+
+	"github.com/quic-go/quic-go"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// What writeControl is nudged for; a bit each.
+const (
+	roused      uint32 = 1 << iota // somebody waits for the broker, after nobody did
+	otherTopics                    // the subscription has changed
+	portRefused                    // a packet was refused
+	wantsNews                      // AskForNews
+	nowDoubted                     // Doubt
+)
+
+func (c *Conn) nudge(why uint32) {
+	c.nudges.Or(why)
+	select {
+	case c.nudged <- struct{}{}:
+	default:
+	}
+}
+
+// AskForNews has the broker tell what it holds back from a client that rests. It does not block.
+func (c *Conn) AskForNews() { c.nudge(wantsNews) }
+
+// Doubt says whether other brokers take this one for dead. Such a one is silent as soon as it is late: neither is evidence enough alone. It does
+// not block.
+func (c *Conn) Doubt(dead bool) {
+	if c.doubted.Swap(dead) != dead && dead {
+		c.nudge(nowDoubted)
+	}
+}
+
+// probes is how many packets QUIC sends when an acknowledgement is overdue (RFC 9002, 6.2.4). Fewer in a pause may be mere acknowledgements.
+const probes = 2
+
+// writer is the writing side of the control stream.
+type writer struct {
+	*Conn
+	every  time.Duration
+	beat   pace
+	quiet  silence
+	timer  *time.Timer
+	due    time.Time        // of timer
+	sent   uint64           // packets, at the last look
+	late   bool             // the last look found packets unacknowledged
+	pings  uint64           // so far
+	pinged time.Time        // when last
+	closed <-chan time.Time // set while a refused packet waits for proof of life
+	proof  uint64           // what had been heard then
+}
+
+// writeControl sends pings and pongs and ends the connection when the broker is silent.
+func (c *Conn) writeControl() {
+	every := c.pingEvery()
+	w := writer{
+		Conn: c, every: every, beat: pace{every: every, free: c.Speaks(protocol.FeatureRest)}, quiet: silence{heard: c.heard.Load()},
+		timer: time.NewTimer(every), due: time.Now().Add(every),
+	}
+	defer w.timer.Stop()
+	for {
+		var err error
+		select {
+		case <-c.done:
+			return
+		case p := <-c.pongs:
+			err = c.send(protocol.KindPong, p, every)
+		case <-c.nudged:
+			err = w.heed(c.nudges.Swap(0))
+		case <-w.closed:
+			if w.closed = nil; c.heard.Load() == w.proof {
+				err = ErrRefused
+			}
+		case <-w.timer.C:
+			err = w.look()
+		}
+		if err != nil {
+			c.fail(protocol.CodeHeartbeatLost, err)
+			return
+		}
+	}
+}
+
+// after has the next look taken after a pause.
+func (w *writer) after(pause time.Duration) {
+	w.timer.Reset(pause)
+	w.due = time.Now().Add(pause)
+}
+
+// heed does what the connection was nudged for.
+func (w *writer) heed(nudges uint32) error {
+	if nudges&roused != 0 && w.beat.rouse(w.consuming.Load() > 0) {
+		w.after(w.every)
+	}
+	if nudges&otherTopics != 0 {
+		if err := w.write(wire.AppendFrame(nil, protocol.KindMetadataSubscribe, w.topics.Load()), w.every); err != nil {
+			return err
+		}
+	}
+	if nudges&nowDoubted != 0 && w.late && signs(w.heard.Load(), w.qc.ConnectionStats()) == w.beat.signs {
+		w.accuse()
+	}
+	if nudges&portRefused != 0 && w.closed == nil {
+		w.closed, w.proof = time.After(refusedDeadline), w.heard.Load()
+		w.accuse()
+		return w.ping()
+	}
+	if nudges&wantsNews != 0 && time.Since(w.pinged) > w.every/2 {
+		return w.ping()
+	}
+	return nil
+}
+
+// signs is a number that changes with each sign of life.
+func signs(heard uint64, net quic.ConnectionStats) uint64 { return heard + uint64(net.LatestRTT) }
+
+// look is taken after each pause.
+func (w *writer) look() error {
+	w.awake.Store(false) // before those who wait are counted
+	held := time.Since(w.due) > heldUp
+	heard, net := w.heard.Load(), w.qc.ConnectionStats()
+	w.late = !held && signs(heard, net) == w.beat.signs && net.PacketsSent >= w.sent+probes
+	w.sent = net.PacketsSent
+	consumes := w.consuming.Load() > 0
+	silent := !w.quiet.since.IsZero() // then it is looked at like a consumer's broker, to know when it speaks again
+	pause, asks := w.beat.next(signs(heard, net), w.watched.Load() > 0, consumes || silent)
+	w.after(pause)
+	if !asks {
+		return nil
+	}
+	v := w.quiet.judge(time.Now(), held, heard, net, w.every)
+	if v == lives && w.late {
+		if w.events.Late(w.Conn); w.doubted.Load() {
+			w.accuse()
+		}
+	}
+	if !w.listen(&w.quiet, v, w.beat.free && !consumes) {
+		return nil
+	}
+	w.quiet.pinged()
+	return w.ping()
+}
+
+// accuse takes the broker for silent until its next sign of life, if sessions can go another way meanwhile.
+func (w *writer) accuse() {
+	if !w.Speaks(protocol.FeatureRelay) || !w.quiet.since.IsZero() {
+		return
+	}
+	w.quiet.hear(w.heard.Load(), w.qc.ConnectionStats())
+	w.quiet.known, w.quiet.since = true, time.Now()
+	w.beat.rouse(true)
+	w.after(w.every)
+	w.events.Silent(w.Conn, true)
+}
+
+func (w *writer) ping() error {
+	w.pings++
+	w.pinged = time.Now()
+	var p [protocol.MinPingBytes]byte
+	binary.BigEndian.PutUint64(p[:], w.pings)
+	return w.send(protocol.KindPing, p[:], w.every)
+}
+
+// send writes a ping or pong. Like write it blocks only while QUIC may not send, and as long as the broker acknowledges packets.
+func (c *Conn) send(kind protocol.Kind, payload []byte, every time.Duration) error {
+	return c.write(wire.AppendFrame(nil, kind, &wire.Ping{Payload: payload}), every)
+}
+
+func (c *Conn) write(b []byte, every time.Duration) error {
+	for {
+		before := c.qc.ConnectionStats().LatestRTT
+		_ = c.control.qs.SetWriteDeadline(time.Now().Add(silentPings * every))
+		n, err := c.control.qs.Write(b)
+		if err == nil || !errors.Is(err, os.ErrDeadlineExceeded) || c.qc.ConnectionStats().LatestRTT == before {
+			return c.streamErr(err)
+		}
+		b = b[n:]
+	}
+}
