@@ -306,9 +306,7 @@ func (c *conn) dispatch(st *stream, kind protocol.Kind, body []byte) error {
 		return c.work(st, body)
 	case protocol.KindRequest:
 		defer c.counted("request")()
-		if ctl := c.control.Load(); ctl != nil {
-			ctl.attend()
-		}
+		c.attend()
 		return c.request(st, body)
 	default:
 		return protocol.Errorf(protocol.CodeUnexpectedFrame, "a stream cannot begin with a %s frame", kind)

@@ -88,9 +88,10 @@ func (c *conn) giveUp() {
 	c.srv.cfg.Log.Info("client lost", "remote", c.tc.RemoteAddr(), "client", c.client)
 }
 
-// consumer counts a consume stream until the returned function is called: who consumes must not be dead for long.
-func (h *heartbeat) consumer() (left func()) {
-	h.heard.Store(true) // its pings come more often from now on
-	h.consuming.Add(1)
-	return func() { h.consuming.Add(-1) }
+// consumer counts a consume stream until the returned function is called: who consumes must not be dead for long, nor miss news.
+func (c *conn) consumer() (left func()) {
+	c.heard.Store(true) // its pings come more often from now on
+	c.consuming.Add(1)
+	c.attend()
+	return func() { c.consuming.Add(-1) }
 }

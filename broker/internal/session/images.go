@@ -141,6 +141,7 @@ func (h *imageHub) update() {
 		}
 		h.tellAll(frame, nil)
 	}
+	var urgent []*topicNews
 	changedTopics(old.Topics, next.Topics, func(name string, info *wire.TopicInfo) {
 		t, named := h.topics[name]
 		switch {
@@ -154,15 +155,35 @@ func (h *imageHub) update() {
 		frame := h.frame(t)
 		t.tell(frame)
 		h.tellAll(frame, t)
+		if !alike(findTopic(old.Topics, name), info) {
+			urgent = append(urgent, t)
+		}
 	})
 	for s, changes := range h.all {
 		if !changes {
 			s.beginAgain()
 		}
 	}
+	h.hurry(urgent)
 	h.mu.Unlock()
 	if next.Version != old.Version {
 		h.changed()
+	}
+}
+
+// hurry lets nobody wait for a round who was told of these topics. No relay makes up for that news: without it a client gives keys to the wrong
+// partitions, or opens a topic that was deleted in place of the one that has its name. Called with mu held.
+func (h *imageHub) hurry(topics []*topicNews) {
+	if len(topics) == 0 {
+		return
+	}
+	for _, t := range topics {
+		for s := range t.by {
+			s.attend()
+		}
+	}
+	for s := range h.all {
+		s.attend()
 	}
 }
 

@@ -66,7 +66,14 @@ func (r *rounds) run(ctx context.Context) {
 	}
 }
 
-// attend has the client told what waits for it: it has asked for something.
+// attend has the client told what waits for it, if it is connected to this broker.
+func (c *conn) attend() {
+	if ctl := c.control.Load(); ctl != nil {
+		ctl.attend()
+	}
+}
+
+// attend has what is queued sent out of turn.
 func (s *control) attend() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -136,9 +136,14 @@ func changedTopics(old, next []wire.TopicInfo, f func(name string, t *wire.Topic
 	}
 }
 
+// alike compares topics without where their partitions are. nil is like no other.
+func alike(a, b *wire.TopicInfo) bool {
+	return a != nil && b != nil && a.ID == b.ID && a.Config == b.Config && a.Replicas == b.Replicas && len(a.Partitions) == len(b.Partitions)
+}
+
 // sameTopic compares topics without their leaders.
 func sameTopic(a, b *wire.TopicInfo) bool {
-	if a.ID != b.ID || a.Config != b.Config || a.Replicas != b.Replicas || len(a.Partitions) != len(b.Partitions) {
+	if !alike(a, b) {
 		return false
 	}
 	return len(a.Partitions) == 0 || &a.Partitions[0] == &b.Partitions[0] || // what did not change is shared
