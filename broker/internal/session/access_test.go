@@ -309,7 +309,7 @@ func TestRightsOnATopicThatIsToCome(t *testing.T) {
 	p := newPair(t, nil)
 	w := p.near
 	w.govern(everyRole())
-	w.partitions[protocol.TopicPartition{Topic: 2}] = newFakePartition(t)
+	w.host(protocol.TopicPartition{Topic: 2}, newFakePartition(t))
 	c := w.dial()
 	w.lane(c).greet("stranger", protocol.FeatureRelay)
 	streams := map[protocol.Kind]message{

@@ -343,6 +343,15 @@ func (w *world) Partition(tp protocol.TopicPartition) (backend.Partition, bool) 
 
 var tp0, tp1 = protocol.TopicPartition{Topic: 1}, protocol.TopicPartition{Topic: 1, Partition: 1}
 
+// host gives a running broker a partition, or takes it away: nil.
+func (w *world) host(tp protocol.TopicPartition, p *fakePartition) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.partitions[tp] = p; p == nil {
+		delete(w.partitions, tp)
+	}
+}
+
 // newWorld serves topic 1, of which partitions 0 to 2 are here and 3 is elsewhere.
 func newWorld(t *testing.T, change func(*Config)) *world {
 	return newWorldBehind(t, transport.Config{}, change)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/relay"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -64,7 +65,26 @@ func (c *conn) pipe(st *stream, up *relay.Stream, first []byte, led wire.Leader)
 	c.endRelayed(st, err, &at)
 	giveUp()
 	st.cutReading()
-	<-ended
+	<-ended //nolint:errcheck // the client has been told why the stream ends
+	return nil
+}
+
+// refuseBatch ends a stream that was not let follow its leader by an ack of the batch for which it did. That has reached no partition, and an
+// Error frame would leave it unknown. It returns why if there is no batch to answer.
+func (c *conn) refuseBatch(st *stream, why *protocol.Error) error {
+	var head [frame.HeaderSize + batch.HeaderSize]byte
+	if _, err := st.readFull(head[:], c.srv.cfg.Limits.BodyTimeout); err != nil {
+		return why
+	}
+	h, err := batch.ParseHeader(head[frame.HeaderSize:])
+	if err != nil {
+		return why
+	}
+	c.srv.metrics.refused(why.Code)
+	ack := wire.ProduceAck{BaseSequence: h.BaseSequence, Count: h.Count, Code: why.Code, Message: clip(why.Message, maxAckMessage)}
+	if st.writeFrame(protocol.KindProduceAck, &ack) == nil {
+		st.end(protocol.CodeClosing)
+	}
 	return nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/relay"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
@@ -60,7 +61,7 @@ type opening struct {
 }
 
 // onLeader serves a stream here if this broker leads its partition, and else relays it to the leader, if the client wants that. serve
-// returns an error only while nothing was answered.
+// returns an error only while it has answered nothing.
 func (c *conn) onLeader(st *stream, kind protocol.Kind, body []byte, serve func(*stream, []byte) error) error {
 	var done func() // nil until this broker knows the topic and has looked at the client's rights
 	defer func() {
@@ -77,7 +78,11 @@ func (c *conn) onLeader(st *stream, kind protocol.Kind, body []byte, serve func(
 		return serve(st, body)
 	}
 	for {
-		if err := c.route(st, kind, body, here); !errors.Is(err, errFollow) {
+		err := c.route(st, kind, body, here)
+		if st.accepted && errors.Is(err, protocol.ErrProducerFenced) {
+			return c.refuseBatch(st, backend.AsError(err))
+		}
+		if !errors.Is(err, errFollow) {
 			return err
 		}
 	}

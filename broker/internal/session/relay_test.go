@@ -60,7 +60,7 @@ func newPair(t *testing.T, change func(*Config)) *pair {
 		}
 	})
 	p.led = newFakePartition(t)
-	p.far.partitions[tp3] = p.led
+	p.far.host(tp3, p.led)
 	p.near.leaders.observe(wire.Leader{Topic: 1, Partition: 3, Leader: 2, Epoch: p.led.Epoch()})
 	served := make(chan struct{})
 	go func() {
@@ -162,7 +162,7 @@ func TestLeaderJudgesRelayedClients(t *testing.T) {
 	p.openProduce(p.connect()).wantError(protocol.CodeUnauthorized)
 
 	p = newPair(t, nil)
-	delete(p.far.partitions, tp3)
+	p.far.host(tp3, nil)
 	p.far.leaders.observe(wire.Leader{Topic: 1, Partition: 3, Leader: 1, Epoch: 10})
 	begun := time.Now()
 	p.openProduce(p.connect()).wantError(protocol.CodeNotLeader)
@@ -184,7 +184,7 @@ func TestLeaderChangesWhileABusyOneIsWaitedFor(t *testing.T) {
 	p.led.busy = relayWait + time.Second
 	next := newFakePartition(t)
 	next.Lose()
-	p.near.partitions[tp3] = next
+	p.near.host(tp3, next)
 	l := p.openProduce(p.connect())
 	time.Sleep(relayWait + 50*time.Millisecond)
 	next.Lead()
@@ -279,19 +279,37 @@ func TestIdleProducersNoticeNoChangeOfLeader(t *testing.T) {
 	deaf.CancelRead(0)
 	<-deaf.Context().Done()
 
-	p.near.mu.Lock()
-	p.near.partitions[tp3] = p.led
-	p.near.mu.Unlock()
+	p.near.host(tp3, p.led)
 	dials := p.dials.Load()
 	publish(10)
 	require.Equal(t, dials, p.dials.Load())
 
 	p.err = relay.ErrUnsupported
-	p.near.mu.Lock()
-	delete(p.near.partitions, tp3)
-	p.near.mu.Unlock()
+	p.near.host(tp3, nil)
 	refused.batch(9, 0, 1, 10)
 	refused.wantError(protocol.CodeNotLeader)
+}
+
+// TestFencedWhileIdle: the next batch is known not to be in the log, as it would be with the same leader. After an Error frame it would be unknown.
+func TestFencedWhileIdle(t *testing.T) {
+	p := newPair(t, nil)
+	c := p.connect()
+	open := func(epoch protocol.ProducerEpoch) *lane {
+		l := p.near.lane(c)
+		l.send(protocol.KindProduceOpen, &wire.ProduceOpen{Topic: 1, Partition: 3, Producer: 7, ProducerEpoch: epoch})
+		l.want(protocol.KindProduceOpenOK, new(wire.ProduceOpenOK))
+		return l
+	}
+	l := open(1)
+	p.cut()
+	require.Eventually(t, func() bool { return p.near.srv.moves.Waiting() == 0 }, patience, time.Millisecond)
+	open(2)
+	l.batch(7, 5, 3, 10)
+	a := l.wantAck()
+	require.Equal(t, protocol.CodeProducerFenced, a.Code)
+	require.Equal(t, protocol.Sequence(5), a.BaseSequence)
+	require.EqualValues(t, 3, a.Count)
+	l.wantEnd()
 }
 
 // TestDeposedLeaderWaits for the news of its successor: meanwhile its own table says that it leads itself.
@@ -299,7 +317,7 @@ func TestDeposedLeaderWaits(t *testing.T) {
 	p := newPair(t, nil)
 	deposed := newFakePartition(t)
 	deposed.Lose()
-	p.near.partitions[tp3] = deposed
+	p.near.host(tp3, deposed)
 	p.near.leaders.observe(wire.Leader{Topic: 1, Partition: 3, Leader: 1, Epoch: 11})
 	l := p.openProduce(p.connect())
 	time.Sleep(100 * time.Millisecond)
