@@ -6,6 +6,8 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -74,4 +76,17 @@ func TestStreamsAreWaitedFor(t *testing.T) {
 	second, err := cn.OpenStream(t.Context())
 	require.NoError(t, err)
 	second.Abort()
+}
+
+// TestARefusalIsHeardThoughTheSubscriptionIsLong: the broker reads no more while that is still being written.
+func TestARefusalIsHeardThoughTheSubscriptionIsLong(t *testing.T) {
+	fc, err := fakebroker.New(fakebroker.Config{Nodes: 1})
+	require.NoError(t, err)
+	t.Cleanup(fc.Close)
+	fc.Admit("secret")
+	topics := &wire.MetadataSubscribe{Changes: true, Named: true, Topics: slices.Repeat([]string{strings.Repeat("t", 100)}, 600)}
+	for range 5 {
+		_, err = conn.Dial(t.Context(), conn.Target{Addr: fc.Addrs()[0], At: netip.MustParseAddrPort(fc.Addrs()[0]), Topics: topics}, &conn.Config{TLS: fc.TLS()})
+		require.ErrorIs(t, err, protocol.ErrUnauthorized)
+	}
 }

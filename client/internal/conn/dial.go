@@ -223,20 +223,17 @@ func (c *Conn) hello(ctx context.Context, cfg *Config) error {
 	if err != nil {
 		return err
 	}
-	stop := context.AfterFunc(ctx, func() { qs.CancelRead(0) })
-	defer stop()
 	qs.SetPriority(0, false)
 	c.control = &Stream{qs: qs, conn: c, Reader: frame.NewReader(heard{qs, &c.heard})}
+	defer context.AfterFunc(ctx, c.control.Abort)()
 	hello := &wire.Hello{
 		ClientName: cfg.Name, ClientVersion: cfg.Version,
 		MinVersion: protocol.MinVersion, MaxVersion: protocol.MaxVersion, Features: protocol.Features(), Token: cfg.Token,
 	}
 	first := wire.AppendFrame(wire.AppendFrame(nil, protocol.KindHello, hello), protocol.KindMetadataSubscribe, c.topics.Load())
-	if err := c.control.Write(first); err != nil {
-		return c.reason(ctx, err)
-	}
-	body, err := c.control.Expect(protocol.KindHelloOK)
-	if err != nil {
+	unsent := c.control.Write(first)
+	body, err := c.control.Expect(protocol.KindHelloOK) // a refusal tells more than that nobody read on
+	if err = cmp.Or(err, unsent); err != nil {
 		return c.reason(ctx, err)
 	}
 	if err := c.ok.Decode(body); err != nil {
