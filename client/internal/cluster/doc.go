@@ -18,7 +18,8 @@
 //  5. Sessions leave a broker that is about to stop, or silent, only where there is another way: nobody relays to brokers
 //     of the first release, and there may be no other broker. The connection to a silent one is kept for a while.
 //  6. News of the topics in use is pushed by every connected broker, so that one that dies or is cut off from
-//     the others holds nothing back; while a partition is stuck they are asked as well.
+//     the others holds nothing back; while a partition is stuck they are asked as well. One with many clients takes
+//     its time with news of leaders unless it is pinged, so who waits for such news pings it.
 //
 // A host name is dialled at all its addresses, one after the other with a head start; see connect.
 //

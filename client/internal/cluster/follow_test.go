@@ -78,16 +78,8 @@ func TestAReplacedTokenIsShown(t *testing.T) {
 
 // TestOnlyWhoIsHeavyHurriesToTheLeader: a fleet whose clients all moved when a broker is back would stop itself.
 func TestOnlyWhoIsHeavyHurriesToTheLeader(t *testing.T) {
-	fc, err := fakebroker.New(fakebroker.Config{Nodes: 2, Relays: true})
-	require.NoError(t, err)
-	defer fc.Close()
-	c, err := Open(t.Context(), Config{Seeds: fc.Addrs(), Log: slog.New(slog.DiscardHandler), Conn: conn.Config{TLS: fc.TLS()}})
-	require.NoError(t, err)
-	defer c.Close()
-	relay, err := c.WaitConn(t.Context(), 1)
-	require.NoError(t, err)
-	_, err = c.WaitConn(t.Context(), 2)
-	require.NoError(t, err)
+	_, c, _ := twoRelays(t)
+	relay, _, _ := c.Conn(1)
 	urgeOf := func(f Follow) urge {
 		u, _ := c.better(&f, 2, relay)
 		return u
@@ -103,4 +95,55 @@ func TestOnlyWhoIsHeavyHurriesToTheLeader(t *testing.T) {
 		t.Fatal("the session is not woken")
 	}
 	require.Equal(t, atOnce, urgeOf(Follow{}))
+}
+
+// twoRelays connects to both brokers of a cluster. pinged holds one when the first was.
+func twoRelays(t *testing.T) (fc *fakebroker.Cluster, c *Cluster, pinged chan struct{}) {
+	t.Helper()
+	pinged = make(chan struct{}, 1)
+	fc, err := fakebroker.New(fakebroker.Config{Nodes: 2, Relays: true, Rests: true, Pinged: func(id protocol.BrokerID) {
+		if id == 1 {
+			signal(pinged)
+		}
+	}})
+	require.NoError(t, err)
+	t.Cleanup(fc.Close)
+	c, err = Open(t.Context(), Config{Seeds: fc.Addrs(), Log: slog.New(slog.DiscardHandler), Conn: conn.Config{TLS: fc.TLS()}})
+	require.NoError(t, err)
+	t.Cleanup(c.Close)
+	for id := range protocol.BrokerID(2) {
+		_, err = c.WaitConn(t.Context(), id+1)
+		require.NoError(t, err)
+	}
+	return fc, c, pinged
+}
+
+func awaitPing(t *testing.T, pinged <-chan struct{}) {
+	t.Helper()
+	select {
+	case <-pinged:
+	case <-time.After(10 * time.Second): // less than a rest
+		t.Fatal("the broker is not asked for news")
+	}
+}
+
+// TestAConsumerDoesNotReturnToASilentLeader, which it would leave again at once, over and over: it asks for news of another one, and is relayed
+// if none comes.
+func TestAConsumerDoesNotReturnToASilentLeader(t *testing.T) {
+	_, c, pinged := twoRelays(t)
+	leader, _, _ := c.Conn(2)
+	c.Silent(leader, true)
+	cn, _, err := c.path(t.Context(), &Follow{Stay: true}, 2, nil)
+	require.NoError(t, err)
+	require.Equal(t, protocol.BrokerID(1), cn.Broker())
+	awaitPing(t, pinged)
+}
+
+// TestWhoMissesABrokerAsksForNews: another one may lead in its place, and a broker with many clients would take its time to say so.
+func TestWhoMissesABrokerAsksForNews(t *testing.T) {
+	fc, c, pinged := twoRelays(t)
+	fc.Kill(2)
+	_, err := c.DoOn(t.Context(), 2, c.question(nil))
+	require.Error(t, err)
+	awaitPing(t, pinged)
 }

@@ -90,14 +90,17 @@ func (c *Cluster) path(ctx context.Context, f *Follow, to protocol.BrokerID, mov
 // directSoon is how long a session that is not to be moved waits for a connection to its leader.
 const directSoon = time.Second
 
-// soon returns the connection to a broker that is being dialled, or, when that fails or takes long, the one to a relay. It returns neither when
-// moved is closed: the broker is not wanted any more.
+// soon returns the connection to a broker that is being dialled, or is silent or leaving now, or, when that fails or takes long, the one to a
+// relay. It returns neither when moved is closed: the broker is not wanted any more.
 func (c *Cluster) soon(ctx context.Context, to protocol.BrokerID, relay *conn.Conn, moved <-chan struct{}) (*conn.Conn, <-chan struct{}, error) {
 	late := time.NewTimer(directSoon)
 	defer late.Stop()
+	relay.AskForNews()
+	defer relay.Consume()() // news of another leader comes with the answers to pings
 	for {
 		cn, changed, err := c.Conn(to)
-		if cn != nil {
+		ends, other := c.ends(cn)
+		if cn != nil && !ends {
 			return cn, nil, nil
 		}
 		if err != nil && !errors.As(err, new(*hungUp)) {
@@ -105,6 +108,7 @@ func (c *Cluster) soon(ctx context.Context, to protocol.BrokerID, relay *conn.Co
 		}
 		select {
 		case <-changed:
+		case <-other:
 		case <-moved:
 			return nil, moved, nil
 		case <-late.C:
@@ -115,6 +119,19 @@ func (c *Cluster) soon(ctx context.Context, to protocol.BrokerID, relay *conn.Co
 			return relay, nil, nil
 		}
 	}
+}
+
+// ends reports whether sessions are to leave a connection, and returns a channel for the next change.
+func (c *Cluster) ends(cn *conn.Conn) (bool, <-chan struct{}) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return cn != nil && c.fades(cn), c.liveChanged
+}
+
+// fades reports whether the broker of a connection is silent or leaving. Called with mu held.
+func (c *Cluster) fades(cn *conn.Conn) bool {
+	p := c.peers[cn.Broker()]
+	return p != nil && p.conn == cn && !p.lives()
 }
 
 // direct returns the connection to a broker if it is up, unless it is not calm and others relay to the broker. Called with mu held.
@@ -163,8 +180,7 @@ func (c *Cluster) better(f *Follow, to protocol.BrokerID, cn *conn.Conn) (urge, 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	shorter := cn.Broker() != to && c.direct(to) != nil && !f.Stay
-	own := c.peers[cn.Broker()]
-	ends := own != nil && own.conn == cn && !own.lives()
+	ends := c.fades(cn)
 	switch {
 	case shorter && (ends || f.Broker != 0 || c.meters[to].heavy()), ends && f.Replica == 0 && cn.Speaks(protocol.FeatureRelay) && c.relay(true) != nil:
 		return atOnce, nil
@@ -199,11 +215,14 @@ func (c *Cluster) leave(cn *conn.Conn) {
 }
 
 // Late implements conn.Events. The other brokers are asked whether that one is dead, and who leads now.
-func (c *Cluster) Late(cn *conn.Conn) {
+func (c *Cluster) Late(cn *conn.Conn) { c.missed(cn.Broker()) }
+
+// missed has the other brokers tell what they hold back: it may be news of this one.
+func (c *Cluster) missed(id protocol.BrokerID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, p := range c.peers {
-		if p.lives() && p.conn != cn {
+		if p.lives() && p.id != id {
 			p.conn.AskForNews()
 		}
 	}

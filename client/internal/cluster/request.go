@@ -171,6 +171,7 @@ func (c *Cluster) DoOn(
 	for {
 		cn, err := c.WaitConn(ctx, id)
 		if err != nil {
+			c.missed(id)
 			return nil, fmt.Errorf("broker %d: %w", id, err)
 		}
 		resp, err := cn.Request(ctx, req)

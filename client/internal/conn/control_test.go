@@ -36,7 +36,7 @@ func (m *moods) await(t *testing.T, silent bool) {
 // watched connects to a broker that relays.
 func watched(t *testing.T) (*fakebroker.Cluster, *conn.Conn, *moods) {
 	t.Helper()
-	fc, err := fakebroker.New(fakebroker.Config{Nodes: 1, Relays: true})
+	fc, err := fakebroker.New(fakebroker.Config{Nodes: 1, Relays: true, Rests: true})
 	require.NoError(t, err)
 	t.Cleanup(fc.Close)
 	addr := fc.Addrs()[0]

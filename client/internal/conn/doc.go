@@ -9,13 +9,14 @@
 //
 //  1. A Conn that Dial returned has been welcomed by the broker, and metadata is subscribed.
 //  2. A Conn that was started tells when the broker is silent: after two unanswered pings, or slowAnswer while packets are acknowledged, as
-//     those of a busy narrow link are. It ends by itself after a stateless reset, when the port refuses packets and then a ping, and when the
+//     those of a busy narrow link are. Of one that relays it tells sooner: when its port refuses a packet, or when it is late and
+//     others take it for dead (Doubt). It ends by itself after a stateless reset, when the port refuses packets and then a ping, and when the
 //     broker has been silent for silentFor, or at once if the broker does not relay: then nothing can go another way before.
 //  3. Close leaves no goroutine and no socket.
 //
 // Every connection has a UDP socket of its own, connected to the broker: only then does the kernel tell
 // us that nobody listens there (ICMP port unreachable), which is how the death of a process is noticed
-// at once. The message is not authenticated, so by itself it only triggers a ping with a short deadline.
+// at once. The message is not authenticated, so by itself it ends nothing: the broker counts as silent, and gets a ping with a short deadline.
 //
 // Bounds: two goroutines per connection beside those of quic-go; a control frame of at most
 // protocol.MaxMetadataBytes; pongs owed to the broker 4, further ones are not answered; opening a

@@ -59,6 +59,8 @@ type Config struct {
 	Older []protocol.BrokerID
 	// Relays makes the nodes serve every partition whose leader is up, for clients that name protocol.FeatureRelay.
 	Relays bool
+	// Rests lets clients ping seldom (protocol.FeatureRest). Not with HeartbeatLost.
+	Rests bool
 	// MaxConsumers bounds those that have joined; 0: no bound.
 	MaxConsumers int
 	// MaxGrace caps what a consumer may take to release without asking for more; 0: no cap.
@@ -85,6 +87,8 @@ type Config struct {
 	Refused func(*protocol.Error)
 	// Subscribed is told of every client that asked a node for its images. May be nil.
 	Subscribed func(id protocol.BrokerID)
+	// Pinged is told of every ping that a node read. May be nil.
+	Pinged func(id protocol.BrokerID)
 }
 
 // Cluster is a set of nodes and what they share.

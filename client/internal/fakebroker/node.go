@@ -119,6 +119,9 @@ func (n *node) features(named []string) []string {
 	if n.c.cfg.Relays {
 		speaks = append(speaks, protocol.FeatureRelay)
 	}
+	if n.c.cfg.Rests {
+		speaks = append(speaks, protocol.FeatureRest)
+	}
 	return slices.DeleteFunc(speaks, func(f string) bool { return !slices.Contains(named, f) })
 }
 
@@ -268,6 +271,13 @@ func (s *session) silent() {
 	_ = s.qc.CloseWithError(quic.ApplicationErrorCode(protocol.CodeHeartbeatLost), "silent")
 }
 
+func (s *session) pong(ping []byte) {
+	s.out <- frame.Append(nil, protocol.KindPong, ping)
+	if f := s.n.c.cfg.Pinged; f != nil {
+		f(s.n.id)
+	}
+}
+
 // errBreak resets a stream instead of ending it.
 var errBreak = errors.New("break the stream")
 
@@ -319,7 +329,7 @@ func (s *session) control(ctx context.Context, st *quic.Stream, r *frame.Reader,
 		silence.Reset(cmp.Or(s.n.c.cfg.HeartbeatLost, math.MaxInt64))
 		switch kind {
 		case protocol.KindPing:
-			s.out <- frame.Append(nil, protocol.KindPong, body)
+			s.pong(body)
 		case protocol.KindMetadataSubscribe:
 			var sub wire.MetadataSubscribe
 			if err := sub.Decode(body); err != nil {
