@@ -226,7 +226,7 @@ func (c *Client) Brokers() []Broker {
 }
 
 // Leader returns the leader of a partition as the client knows it; zero if it does not. Of a topic that the client does not use it asks a broker,
-// for at most a second.
+// for at most a second. Like Brokers it may lag, see HookLeaderChange.
 func (c *Client) Leader(topic string, p protocol.Partition) (protocol.BrokerID, protocol.Epoch) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
