@@ -24,7 +24,7 @@ const (
 	dayRecord       = 100              // bytes
 	looks           = 30               // at the metrics, in each part
 	compactAfter    = 10 * time.Minute // the default of raft.compact_after, which is squeezed like the day
-	checkpointEvery = 3 * time.Minute  // Dragonboat syncs a state machine at least that often, which cannot be squeezed
+	checkpointEvery = 3 * time.Minute  // a replica writes a checkpoint that often, which cannot be squeezed
 	journalBytes    = "trunkline_journal_live_bytes"
 	residentBytes   = "process_resident_memory_bytes"
 )

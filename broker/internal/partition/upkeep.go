@@ -20,12 +20,15 @@ const (
 	// maxHeld times CompactBytes, or the size of the partition if that is more, bounds how far a log may grow while a
 	// snapshot is streamed.
 	maxHeld = 8
+	// checkpointEvery bounds how much a start after a crash has to replay. Each replica has a moment of its own in it: a checkpoint
+	// takes several fsyncs, and those of a thousand at once would hold up every commit.
+	checkpointEvery = 3 * time.Minute
 	// minAged is how many bytes of Raft log are worth the fsyncs of a compaction by age.
 	minAged = 64 << 10
 )
 
-// upkeep is the background work of a replica: retention while it leads, compaction of its Raft log always. It has no
-// goroutine between its turns, only a timer.
+// upkeep is the background work of a replica: retention while it leads, checkpoints and compaction of its Raft log always.
+// It has no goroutine between its turns, only a timer.
 type upkeep struct {
 	maxAgeMs atomic.Uint64 // retention, 0: no limit
 	maxBytes atomic.Uint64
@@ -41,6 +44,7 @@ type upkeep struct {
 	opened   bool            // base was taken
 	damages  uint64          // fsm.Machine.Damages at the last snapshot for them
 	dropped  protocol.Offset // below which segments were dropped
+	due      time.Duration   // Partition.age of the next checkpoint
 	retained time.Duration   // Partition.age of the last retention
 	dates    dates
 }
@@ -53,6 +57,7 @@ type mark struct {
 
 // start is called with Partition.mu held, as is stop.
 func (u *upkeep) start(p *Partition) {
+	u.due = rand.N(checkpointEvery)
 	u.timer = time.AfterFunc(u.interval(p), p.turn)
 }
 
@@ -84,7 +89,7 @@ func (p *Partition) turn() {
 		p.seal()
 		p.retain()
 	}
-	p.drop()
+	p.checkpoint()
 	p.compact()
 	p.passDamage()
 
@@ -95,18 +100,21 @@ func (p *Partition) turn() {
 	p.mu.Unlock()
 }
 
-// drop has the segments below the start deleted. The state machine does that whenever it syncs, but Dragonboat asks it to
-// every three minutes, and not at all on an idle shard of one replica.
-func (p *Partition) drop() {
+// checkpoint has the state machine sync when that is due, or when there are segments below the start: it deletes them then.
+func (p *Partition) checkpoint() {
+	u := &p.upkeep
 	start, _ := p.fsm.Bounds()
-	if start <= p.upkeep.dropped {
+	if start <= u.dropped && p.age() < u.due {
 		return
 	}
-	if err := p.fsm.Sync(); err != nil { // not open yet, or failed: then the state machine has said so
-		p.log.Debug("sync after retention failed", "start", start, "err", err)
+	if err := p.fsm.Sync(); err != nil { // not open yet, or failed: then the state machine has said so, and fails its next command
+		p.log.Debug("checkpoint failed", "start", start, "err", err)
 		return
 	}
-	p.upkeep.dropped = start
+	u.dropped = start
+	for u.due <= p.age() {
+		u.due += checkpointEvery
+	}
 }
 
 // compact drops the older part of the Raft log once enough was applied, or once it is old.

@@ -1,6 +1,8 @@
 package partition
 
 import (
+	"bytes"
+	"errors"
 	"io"
 	"os"
 	"sync/atomic"
@@ -264,4 +266,36 @@ func TestDamageIsPassedByASnapshot(t *testing.T) {
 		compacted, _, _ := r.raft.seen()
 		require.Equal(t, []uint64{1}, compacted, "once, and followers keep what they need")
 	})
+}
+
+// TestCheckpoints: a replica writes one in each period in which it applied something, at a moment of its own.
+func TestCheckpoints(t *testing.T) {
+	moments := map[time.Duration]bool{}
+	for range 8 {
+		within(t, nil, func(c *Config) { c.UpkeepEvery = time.Second }, func(t *testing.T, r *rig, a *acks) {
+			checkpoint := func() []byte {
+				f, err := r.fs.Open("p/checkpoint")
+				if errors.Is(err, os.ErrNotExist) {
+					return nil
+				}
+				require.NoError(t, err)
+				defer func() { require.NoError(t, f.Close()) }()
+				b := make([]byte, 4096)
+				n, _ := f.ReadAt(b, 0)
+				return b[:n]
+			}
+			r.raft.elect()
+			for n := range 2 {
+				r.send(t, a, 5, n)
+				time.Sleep(2 * roundTrip)
+				waited := time.Duration(0)
+				for before := checkpoint(); bytes.Equal(before, checkpoint()); waited += time.Second {
+					require.Less(t, waited, checkpointEvery+3*time.Second)
+					time.Sleep(time.Second)
+				}
+			}
+			moments[r.age().Round(10*time.Second)] = true
+		})
+	}
+	require.Greater(t, len(moments), 1)
 }

@@ -1,7 +1,9 @@
 package raftnode
 
 import (
+	"errors"
 	"fmt"
+	"math"
 	"time"
 	_ "unsafe" // for go:linkname
 )
@@ -26,10 +28,13 @@ import (
 // of its own, which is free after the call. So a backlog of 512 commands, applied once, would be kept for minutes by each worker, with
 // the logs in memory that its tasks are parts of, since the few commands of normal load overwrite only the beginning.
 //
-// The last variable is an interval, not a queue: every 200 ms each step and apply worker goes through all of its replicas,
+// nodeReloadInterval is no queue: every 200 ms each step and apply worker goes through all of its replicas,
 // asked or not, more often than Raft's clock has them do it. Whatever is to be done is signalled as well, with one hole: a
 // worker that hears that a replica is ready before it hears that there is one drops the signal. So the backstop stays, and
 // reloadInterval bounds how late such a replica starts.
+//
+// Dragonboat's periodic sync of state machines is switched off, and package partition has its own. It means to spread them, but an
+// unsigned difference makes each due at the first tick: all replicas of a broker would sync at the same moment, in the apply workers.
 //
 //go:linkname receiveQueueLen github.com/lni/dragonboat/v4.receiveQueueLen
 var receiveQueueLen uint64
@@ -61,6 +66,9 @@ var maxConnectionCount uint64
 //go:linkname nodeReloadInterval github.com/lni/dragonboat/v4.nodeReloadInterval
 var nodeReloadInterval time.Duration
 
+//go:linkname syncTaskInterval github.com/lni/dragonboat/v4.syncTaskInterval
+var syncTaskInterval uint64
+
 // reloadInterval is how often workers look at all of their replicas without being asked.
 const reloadInterval = time.Second
 
@@ -83,4 +91,8 @@ func init() {
 		panic(fmt.Errorf("raftnode: Dragonboat's workers reload every %v: this version keeps it elsewhere", nodeReloadInterval))
 	}
 	nodeReloadInterval = reloadInterval
+	if syncTaskInterval == 0 {
+		panic(errors.New("raftnode: Dragonboat's state machines have no sync interval: this version keeps it elsewhere"))
+	}
+	syncTaskInterval = math.MaxUint64
 }
