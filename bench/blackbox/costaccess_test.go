@@ -50,6 +50,9 @@ func BenchmarkTenantAtItsQuota(b *testing.B) {
 	}
 }
 
+// tenantRounds are many, since a p99 of two seconds varies by half.
+const tenantRounds = 40
+
 func besideATenant(b *testing.B, tenantQuota uint64) {
 	e := up(b, 3, nil)
 	tenant := func(name string, quota uint64) []byte {
@@ -63,18 +66,33 @@ func besideATenant(b *testing.B, tenantQuota uint64) {
 	p := costProducer(b, e.connect(b, client.WithToken(calm)), "calm.calls")
 	p99 := func() float64 { return quantile(latencies(b, p, 600, time.Second/300), 0.99) }
 
-	var bytesPerSecond []float64
-	paired(b, "ms", 16, p99, func() float64 {
-		read, stop := e.flood(b, greedy, "greedy.calls")
-		defer stop()
-		time.Sleep(1500 * time.Millisecond) // its buffers are full, and what a quota lets through at once is used up
-		before, began := read.Load(), time.Now()
-		ms := p99()
-		bytesPerSecond = append(bytesPerSecond, float64(read.Load()-before)/time.Since(began).Seconds())
-		return ms
-	})
-	b.ReportMetric(quantile(bytesPerSecond, 0.5)/(1<<10), "greedy-KiB/s")
+	// The other tenant runs all the time, and is silenced by its quota. Killed, it would leave the brokers with seconds of its batches.
+	read, stop := e.flood(b, greedy, "greedy.calls")
+	defer stop()
+	time.Sleep(3 * time.Second) // its buffers are full, and what a quota lets through at once is used up
+	var now uint64
+	var passed int64
+	var lasted time.Duration
+	under := func(quota uint64) func() float64 {
+		return func() float64 {
+			if quota != now {
+				now = quota
+				_, err := e.client.Admin().ChangeIdentity(deadline(b, soon), "greedy.admin", client.IdentityChange{Quota: &client.QuotaChange{BytesPerSecond: &quota}})
+				require.NoError(b, err)
+				time.Sleep(quotaHolds)
+			}
+			if before, began := read.Load(), time.Now(); quota == tenantQuota {
+				defer func() { passed, lasted = passed+read.Load()-before, lasted+time.Since(began) }()
+			}
+			return p99()
+		}
+	}
+	paired(b, "ms", tenantRounds, under(1), under(tenantQuota))
+	b.ReportMetric(float64(passed)/lasted.Seconds()/(1<<10), "greedy-KiB/s")
 }
+
+// quotaHolds is how long streams take to notice another quota.
+const quotaHolds = time.Second
 
 // flood has `trunkline pub` publish all that the brokers take, until it is stopped. In this process its garbage would delay the other tenant.
 func (e *env) flood(b *testing.B, token []byte, topic string) (input *endlessLines, stop func()) {
