@@ -94,6 +94,13 @@ func (c *Cluster) race(ctx context.Context, head time.Duration, left []attempt, 
 	return nil, failed
 }
 
+// raceInTurn is a race between brokers when it is this client's turn. Which to try is asked then.
+func (c *Cluster) raceInTurn(ctx context.Context, tries func() []attempt) (*conn.Conn, error) {
+	heard, over := connecting.await(ctx)
+	defer over()
+	return c.race(ctx, c.brokerHead, tries(), heard)
+}
+
 // trials are those under way.
 type trials map[*trial]struct{}
 

@@ -44,14 +44,13 @@ func (c *Cluster) runHome() {
 		if live == 0 && c.hush(changed) {
 			continue
 		}
-		awaitTurn(c.ctx)
 		ctx, found := context.WithCancel(c.ctx)
 		c.wg.Go(func() { c.awaitHome(ctx); found() })
 		var shown uint64
 		if refused > 0 { // to ask reads files
 			shown = c.cfg.Conn.Shown()
 		}
-		cn, err := c.race(ctx, c.brokerHead, c.anybody(), func() {})
+		cn, err := c.raceInTurn(ctx, c.anybody)
 		if err == nil {
 			c.adopt(cn)
 		}

@@ -371,8 +371,7 @@ func (c *Cluster) dialPeer(ctx context.Context, p *peer) (*conn.Conn, error) {
 			return cn, err
 		}
 	}
-	awaitTurn(ctx)
-	cn, err := c.race(ctx, c.brokerHead, tries, func() {})
+	cn, err := c.raceInTurn(ctx, func() []attempt { return tries })
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err == nil {

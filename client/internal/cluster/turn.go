@@ -3,28 +3,74 @@ package cluster
 import (
 	"context"
 	"runtime"
+	"sync"
+	"sync/atomic"
 	"time"
 )
 
-// nap is the least time between two turns.
-const nap = time.Millisecond
+const (
+	// nap is the least time between two turns.
+	nap = time.Millisecond
+	// queuedPerProcessor bounds the clients of a process that brokers have answered and not yet let in.
+	queuedPerProcessor = 16
+)
 
-// turns has an element for each client of this process that has just begun to connect.
-var turns = make(chan struct{}, runtime.GOMAXPROCS(0))
+// connecting are the clients of this process that want a connection.
+var connecting = newTurns(runtime.GOMAXPROCS(0))
 
-// awaitTurn returns when a client may begin to connect, which is at once unless many of this process want to.
+// turns lets clients begin to connect one after the other.
 //
 // Begun together, the handshakes of a thousand clients would each take as long as all of them: QUIC would repeat their packets, other brokers would
-// be tried beside, and all would hold their memory at once. So the next ones begin when the process has done what was to do for those before. A
-// turn never waits for the network: a broker that is far or dead holds nobody up.
-func awaitTurn(ctx context.Context) {
+// be tried beside, and all would hold their memory at once. So the next ones begin when the process has done what was to do for those before, and
+// while few wait in the queues of brokers. A broker that does not answer holds nobody up.
+type turns struct {
+	begun  chan struct{} // an element for each client that has just begun
+	queued atomic.Int64  // clients that were answered less than busyStart ago, and are not connected
+	most   int64
+	fewer  chan struct{} // wakes those that wait for queued to fall
+}
+
+func newTurns(processors int) *turns {
+	return &turns{begun: make(chan struct{}, processors), fewer: make(chan struct{}, processors), most: queuedPerProcessor * int64(processors)}
+}
+
+// await returns when a client may begin, which is at once unless many want to, or when ctx has ended. heard is to be called when a broker
+// has answered, over when the attempts have ended.
+func (t *turns) await(ctx context.Context) (heard, over func()) {
 	select {
-	case turns <- struct{}{}:
+	case t.begun <- struct{}{}:
+		time.AfterFunc(nap, t.next)
 	case <-ctx.Done():
-		return
 	}
-	time.AfterFunc(nap, func() {
-		runtime.Gosched()
-		<-turns
-	})
+	var first sync.Once
+	leave := func() {}
+	heard = func() {
+		first.Do(func() {
+			t.queued.Add(1)
+			late := time.AfterFunc(busyStart, t.dequeue)
+			leave = func() {
+				if late.Stop() {
+					t.dequeue()
+				}
+			}
+		})
+	}
+	return heard, func() {
+		first.Do(func() {}) // what is heard from now on does not count
+		leave()
+	}
+}
+
+func (t *turns) dequeue() {
+	t.queued.Add(-1)
+	signal(t.fewer)
+}
+
+// next ends a turn.
+func (t *turns) next() {
+	for t.queued.Load() >= t.most {
+		<-t.fewer
+	}
+	runtime.Gosched()
+	<-t.begun
 }
