@@ -10,7 +10,7 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// imageDelay is how long changes of the metadata are collected before clients are told. Leader changes do not wait.
+// imageDelay is how long changes of the metadata are collected before clients are told. Leader changes do not wait for it.
 const imageDelay = 20 * time.Millisecond
 
 // maxNamed bounds the topics that a client may name. Who names more is told of all.
