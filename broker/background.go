@@ -28,6 +28,9 @@ func (b *Broker) background() {
 	b.wg.Go(b.register)
 	b.wg.Go(b.followBrokers)
 	b.wg.Go(b.watchStrangers)
+	if b.gathering.Load() {
+		b.wg.Go(b.awaitFounders)
+	}
 	if b.finalising.Load() {
 		b.wg.Go(b.finaliseFounded)
 	}

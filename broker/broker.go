@@ -90,6 +90,7 @@ type Broker struct {
 	tokens      []byte        // text of auth.tokens_file, from before it was read for the first time
 	toGovern    atomic.Bool   // access control is to be on from the beginning, and is not yet
 	finalising  atomic.Bool   // finaliseFounded is to run, or runs
+	gathering   atomic.Bool   // awaitFounders is to run, or runs
 	linked      atomic.Bool   // the cluster has meta.LevelLinked
 	commands    atomic.Uint32 // commandVersion of the cluster's level; 0: not known yet
 	refused     refusals
@@ -170,6 +171,7 @@ func (b *Broker) openDir(context.Context) error {
 	}
 	b.toGovern.Store(dir.id.ToGovern)
 	b.finalising.Store(b.founds || dir.id.ToGovern)
+	b.gathering.Store(b.founds)
 	if b.founds {
 		if err := b.cfg.checkOpen(); err != nil {
 			return err
@@ -234,6 +236,9 @@ func (b *Broker) Ready() error {
 		return fmt.Errorf("the metadata shard has no leader: is a majority of the members up, and do they reach this broker at %s?", b.self.Raft)
 	case !b.formed.Load():
 		return errors.New("not registered in the cluster's metadata yet")
+	}
+	if err := b.gathered(); err != nil {
+		return err
 	}
 	if !b.controller.Ready() {
 		return errors.New("replicas of this broker are starting")

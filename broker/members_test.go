@@ -75,14 +75,19 @@ func newPartyOf(t *testing.T, n int, change func(Config) Config) *party {
 			t.Log(p.log.text.String())
 		}
 	})
-	for id := 1; id <= n; id++ {
-		p.members = append(p.members, Member{ID: protocol.BrokerID(id), Listen: free(t), Raft: free(t), Admin: free(t)})
-	}
+	p.found(n)
 	for _, m := range p.members {
 		p.open(change(p.founder(m.ID)))
 	}
 	p.await("ready", p.ready)
 	return p
+}
+
+// found names n founders, and starts none.
+func (p *party) found(n int) {
+	for id := 1; id <= n; id++ {
+		p.members = append(p.members, Member{ID: protocol.BrokerID(id), Listen: free(p.t), Raft: free(p.t), Admin: free(p.t)})
+	}
 }
 
 // free returns an address that nobody else uses as long as the test runs.

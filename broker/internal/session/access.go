@@ -23,6 +23,11 @@ type use struct {
 
 // identify finds out who the client is and lets it in.
 func (c *conn) identify(h *wire.Hello) *protocol.Error {
+	if open := c.srv.cfg.Open; open != nil && !c.relayed {
+		if err := open(); err != nil {
+			return protocol.Errorf(protocol.CodeUnavailable, "%v", err)
+		}
+	}
 	if r, ok := c.tc.(*relay.Conn); ok && r.Identity() != "" {
 		c.proof = access.Relayed(r.Identity())
 	} else {

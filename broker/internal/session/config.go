@@ -26,6 +26,8 @@ type Config struct {
 	Tokens  [][]byte // they may do everything; with one, a client must send a token also while access control is off
 	// Verifier checks tokens of an identity provider; nil: there is none.
 	Verifier access.Verifier
+	// Open returns why no client is let in yet, or nil; nil: they are from the start.
+	Open func() error
 	// Unsure reports whether access control may be on although the metadata does not say so yet: nobody is let in then. nil: never.
 	Unsure func() bool
 	// Audit is told of each change that a client makes to the cluster, and of what it was refused; nil: nobody is. It must not block.

@@ -66,6 +66,12 @@ func (h *imageHub) refresh() {
 	}
 }
 
+func (h *imageHub) hasBroker(id protocol.BrokerID) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.ContainsFunc(h.now.Brokers, func(b wire.BrokerInfo) bool { return b.ID == id })
+}
+
 func (h *imageHub) close() {
 	h.stopOnce.Do(func() { close(h.stop) })
 	<-h.done

@@ -161,6 +161,9 @@ func sums(tokens [][]byte) *[][sha256.Size]byte {
 // back.
 func (s *Server) Refresh() { s.images.refresh() }
 
+// TellsOf reports whether a client that connects now is told of a broker. That follows the metadata by a moment.
+func (s *Server) TellsOf(id protocol.BrokerID) bool { return s.images.hasBroker(id) }
+
 // Drain tells all clients that this broker leaves after grace and refuses new ones.
 func (s *Server) Drain(grace time.Duration) {
 	s.draining.Store(true)

@@ -1,0 +1,60 @@
+package broker
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/client"
+)
+
+// brokersSeen connects to a broker and returns how many brokers the client knows at that moment.
+func brokersSeen(ctx context.Context, b *Broker) (int, error) {
+	ctx, cancel := context.WithTimeout(ctx, soon)
+	defer cancel()
+	c, err := client.Connect(ctx, []string{b.Addr()}, client.WithCA(b.CAFile()))
+	if err != nil {
+		return 0, err
+	}
+	defer c.Close(ctx)
+	return len(c.Brokers()), nil
+}
+
+func twoOfThree(t *testing.T) *party {
+	p := newParty(t, 0)
+	p.found(3)
+	p.open(p.founder(1))
+	p.open(p.founder(2))
+	p.await("a majority", func() bool { return p.brokers[1].formed.Load() && p.brokers[2].formed.Load() })
+	return p
+}
+
+func TestTheFirstClientSeesAllFounders(t *testing.T) {
+	t.Parallel()
+	p := twoOfThree(t)
+	first := p.brokers[1]
+	p.await("the third is missed", func() bool { return first.server.TellsOf(1) && first.server.TellsOf(2) })
+	require.ErrorContains(t, first.gathered(), "waits for brokers [3]")
+	require.Error(t, first.Ready())
+
+	seen := make(chan int, 1)
+	go func() {
+		n, _ := brokersSeen(t.Context(), first) // 0 after an error
+		seen <- n
+	}()
+	time.Sleep(200 * time.Millisecond) // the client is there before the third founder
+	p.open(p.founder(3))
+	require.Equal(t, 3, <-seen)
+	p.await("ready", p.ready)
+}
+
+func TestAMajorityOfTheFoundersServesInTheEnd(t *testing.T) {
+	t.Parallel()
+	p := twoOfThree(t)
+	n, err := brokersSeen(t.Context(), p.brokers[1])
+	require.NoError(t, err)
+	require.Equal(t, 2, n)
+	p.await("ready", p.ready)
+}
