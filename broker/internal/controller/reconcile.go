@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,19 +59,20 @@ type reconciler struct {
 	current bool // image was known to hold everything committed before some moment after Start
 	slots   map[uint64]*slot
 
-	dirty   []*slot            // to be looked at, each once
-	missing map[*slot]struct{} // placed here and not running
-	failing map[*slot]struct{} // the last job failed
-	queues  [3][]*slot         // by action: slots waiting for a job, in order
-	working [3]int             // by action: jobs at work
-	done    chan outcome
-	latched bool // all replicas have been started once
+	dirty    []*slot            // to be looked at, each once
+	missing  map[*slot]struct{} // placed here and not running
+	unwanted map[*slot]struct{} // not placed here
+	failing  map[*slot]struct{} // the last job failed
+	queues   [3][]*slot         // by action: slots waiting for a job, in order
+	working  [3]int             // by action: jobs at work
+	done     chan outcome
+	latched  bool // all replicas have been started once
 }
 
 func newReconciler(c *Controller, found map[uint64]onDisk, stored map[uint64]uint64) *reconciler {
 	r := &reconciler{
 		c: c, image: &meta.Image{}, slots: make(map[uint64]*slot), done: make(chan outcome),
-		missing: make(map[*slot]struct{}), failing: make(map[*slot]struct{}),
+		missing: make(map[*slot]struct{}), unwanted: make(map[*slot]struct{}), failing: make(map[*slot]struct{}),
 	}
 	for shard, f := range found {
 		s := r.slot(shard)
@@ -87,6 +89,7 @@ func (r *reconciler) slot(shard uint64) *slot {
 	if !ok {
 		s = &slot{shard: shard}
 		r.slots[shard] = s
+		r.unwanted[s] = struct{}{}
 	}
 	return s
 }
@@ -142,6 +145,7 @@ func (r *reconciler) touch(s *slot) {
 		r.dirty = append(r.dirty, s)
 	}
 	mark(r.missing, s, s.spec != nil && s.replica == nil)
+	mark(r.unwanted, s, s.spec == nil)
 	mark(r.failing, s, s.failing)
 }
 
@@ -161,15 +165,8 @@ func (r *reconciler) touchAll() {
 
 // touchUnwanted has the slots looked at that the metadata wants nothing of, in order of their shards.
 func (r *reconciler) touchUnwanted() {
-	var unwanted []uint64
-	for shard, s := range r.slots {
-		if s.spec == nil {
-			unwanted = append(unwanted, shard)
-		}
-	}
-	slices.Sort(unwanted)
-	for _, shard := range unwanted {
-		r.touch(r.slots[shard])
+	for _, s := range slices.SortedFunc(maps.Keys(r.unwanted), func(a, b *slot) int { return cmp.Compare(a.shard, b.shard) }) {
+		r.touch(s)
 	}
 }
 
@@ -233,6 +230,7 @@ func (r *reconciler) consider(ctx context.Context) {
 		r.enqueue(s)
 		if s.spec == nil && s.replica == nil && s.stored == 0 && !s.dir && !s.marked && !s.busy && !s.queued {
 			delete(r.slots, s.shard)
+			delete(r.unwanted, s)
 		}
 	}
 	r.dirty = r.dirty[:0]
