@@ -171,6 +171,7 @@ func (n *Node) dispatch() {
 func (n *Node) members() {
 	removed, changed := n.inbox.takeMembers()
 	for _, r := range removed {
+		n.wg.Go(func() { n.retire(r) })
 		if s, ok := n.shard(r.ShardID); ok && s.self == r.ReplicaID && s.onRemoved != nil {
 			s.onRemoved()
 		}

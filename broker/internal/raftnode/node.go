@@ -168,7 +168,7 @@ type Node struct {
 	learners atomic.Int64 // shards whose replica here is a learner
 
 	stop    chan struct{}
-	wg      sync.WaitGroup // dispatch and campaign goroutines
+	wg      sync.WaitGroup // dispatch, campaign and retire goroutines
 	closing sync.Once
 }
 
@@ -222,7 +222,7 @@ func Open(cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, fmt.Errorf("raftnode: open %s: %w", cfg.Dir, err)
 	}
-	if err := n.breakers.watch(nh); err != nil {
+	if err := errors.Join(n.breakers.watch(nh), restMonitor(nh)); err != nil {
 		nh.Close()
 		return nil, fmt.Errorf("raftnode: open %s: %w", cfg.Dir, err)
 	}
