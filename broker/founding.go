@@ -39,8 +39,13 @@ func (b *Broker) gathered() error {
 	if !b.gathering.Load() {
 		return nil
 	}
-	if missing := b.untoldFounders(); len(missing) > 0 {
+	switch missing := b.untoldFounders(); {
+	case len(missing) == 0:
+		return nil
+	case !b.formed.Load(): // those that run are missing too, and no time ends that
+		return fmt.Errorf("this broker is in no cluster yet: bring up a majority of its founders %v, their /readyz says what they wait for",
+			b.dir.id.Founders)
+	default:
 		return fmt.Errorf("the cluster is being founded and waits for brokers %v", missing)
 	}
-	return nil
 }

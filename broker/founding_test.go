@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 // brokersSeen connects to a broker and returns how many brokers the client knows at that moment.
@@ -57,4 +58,15 @@ func TestAMajorityOfTheFoundersServesInTheEnd(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, 2, n)
 	p.await("ready", p.ready)
+}
+
+// TestAFounderAloneAsksForAMajority: to wait is of no use there, and it is not for itself that it waits.
+func TestAFounderAloneAsksForAMajority(t *testing.T) {
+	t.Parallel()
+	p := newParty(t, 0)
+	p.found(3)
+	p.open(p.founder(1))
+	_, err := p.knock(1, nil)
+	require.ErrorIs(t, err, protocol.ErrUnavailable)
+	require.ErrorContains(t, err, "bring up a majority of its founders [1 2 3]")
 }
