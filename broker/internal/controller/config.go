@@ -56,7 +56,7 @@ type Config struct {
 	ScrubRate    int           // bytes a second that a scrub reads at most. Default 16 MiB.
 	MoveRate     int           // bytes a second of snapshots sent for moves that repair nothing, of all partitions together. Default 16 MiB.
 	RefreshEvery time.Duration // between repeated announcements. Default 1 s.
-	// OnFatal is called once when the broker must not go on, with a message for its operator. Optional.
+	// OnFatal is called when the broker must not go on, with a message for its operator; replicas may call it again. Optional.
 	OnFatal func(error)
 
 	FS         storefs.FS            // default storefs.OS

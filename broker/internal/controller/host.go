@@ -159,7 +159,7 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 
 	partitionConfig := h.cfg.Partition
 	partitionConfig.TP, partitionConfig.Topic, partitionConfig.Shard = s.tp, s.topic, s.shard
-	partitionConfig.Self = h.cfg.Self
+	partitionConfig.Self, partitionConfig.OnFailed = h.cfg.Self, h.cfg.OnFatal
 	partitionConfig.AllPresent = func() bool { return h.allPresent(r.placed.Load()) }
 	partitionConfig.Node, partitionConfig.FSM, partitionConfig.OnLeading = h.node, machine, onLeading
 	if partitionConfig.Log == nil {

@@ -68,6 +68,8 @@ type Config struct {
 	// must not block.
 	OnLeading   func(protocol.Epoch)
 	OnFollowing func()
+	// OnFailed is told that a checkpoint has failed, which is final for the state machine. It may be told again, and must not block.
+	OnFailed func(error)
 
 	Log     *slog.Logger
 	Metrics *Metrics // shared by all partitions; nil: none
@@ -101,6 +103,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.OnFollowing == nil {
 		c.OnFollowing = func() {}
+	}
+	if c.OnFailed == nil {
+		c.OnFailed = func(error) {}
 	}
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)

@@ -107,8 +107,10 @@ func (p *Partition) checkpoint() {
 	if start <= u.dropped && p.age() < u.due {
 		return
 	}
-	if err := p.fsm.Sync(); err != nil { // not open yet, or failed: then the state machine has said so, and fails its next command
-		p.log.Debug("checkpoint failed", "start", start, "err", err)
+	if err := p.fsm.Sync(); err != nil {
+		if !errors.Is(err, fsm.ErrClosed) { // else it is not open yet, or no more
+			p.cfg.OnFailed(err)
+		}
 		return
 	}
 	u.dropped = start

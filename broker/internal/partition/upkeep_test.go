@@ -268,6 +268,25 @@ func TestDamageIsPassedByASnapshot(t *testing.T) {
 	})
 }
 
+// TestAFailedCheckpointIsTold at once: the next command of a quiet partition may be the one with which it takes over from a dead leader.
+func TestAFailedCheckpointIsTold(t *testing.T) {
+	var failed atomic.Pointer[error]
+	change := func(c *Config) { c.UpkeepEvery, c.OnFailed = time.Second, func(err error) { failed.Store(&err) } }
+	within(t, nil, change, func(t *testing.T, r *rig, _ *acks) {
+		require.NoError(t, r.fs.RemoveAll("p"))
+		r.raft.elect()
+		time.Sleep(checkpointEvery + 3*time.Second)
+		require.NotNil(t, failed.Load())
+		require.ErrorContains(t, *failed.Load(), "the file is missing")
+	})
+	failed.Store(nil)
+	within(t, nil, change, func(t *testing.T, r *rig, _ *acks) {
+		require.NoError(t, r.m.Close())
+		time.Sleep(checkpointEvery + 3*time.Second)
+		require.Nil(t, failed.Load(), "Raft closes the machine of a replica that was removed")
+	})
+}
+
 // TestCheckpoints: a replica writes one in each period in which it applied something, at a moment of its own.
 func TestCheckpoints(t *testing.T) {
 	moments := map[time.Duration]bool{}
