@@ -18,6 +18,7 @@ type Node interface {
 	Propose(shard uint64, cmd []byte) (*raftnode.Proposal, error)
 	Transfer(ctx context.Context, shard uint64, to protocol.BrokerID, h raftnode.Handover) error
 	Compact(ctx context.Context, shard, keepFrom uint64) error
+	SinceSnapshot(shard, upTo uint64) (entries, bytes uint64)
 }
 
 // Config describes one replica. The zero value of an optional field is its default.

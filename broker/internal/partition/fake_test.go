@@ -71,9 +71,10 @@ type fakeRaft struct {
 	gate      chan struct{} // not nil: nothing is applied until it is closed
 	transfers []protocol.BrokerID
 	compacted []uint64
-	busy      int           // proposals outstanding when Transfer was called
-	stuck     bool          // Transfer fails
-	hesitates time.Duration // until the target of a transfer takes the leadership, or does not
+	since     struct{ entries, bytes uint64 } // applied after the last Compact
+	busy      int                             // proposals outstanding when Transfer was called
+	stuck     bool                            // Transfer fails
+	hesitates time.Duration                   // until the target of a transfer takes the leadership, or does not
 }
 
 type item struct {
@@ -269,7 +270,14 @@ func (f *fakeRaft) Compact(ctx context.Context, shard, keepFrom uint64) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.compacted = append(f.compacted, keepFrom)
+	f.since.entries, f.since.bytes = 0, 0
 	return nil
+}
+
+func (f *fakeRaft) SinceSnapshot(_, _ uint64) (entries, bytes uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.since.entries, f.since.bytes
 }
 
 func (f *fakeRaft) run(ctx context.Context) {
@@ -363,6 +371,10 @@ func (f *fakeRaft) apply(cmd []byte) raftnode.Result {
 	f.applying.Lock()
 	defer f.applying.Unlock()
 	f.index++
+	f.mu.Lock()
+	f.since.entries++
+	f.since.bytes += uint64(len(cmd))
+	f.mu.Unlock()
 	out, err := f.m.Update([]sm.Entry{{Index: f.index, Cmd: cmd}})
 	require.NoError(f.t, err)
 	return raftnode.Result{Outcome: raftnode.Committed, Value: out[0].Result.Value, Data: out[0].Result.Data}

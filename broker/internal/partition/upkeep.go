@@ -127,11 +127,12 @@ func (p *Partition) compact() {
 	}
 	index, bytes := p.fsm.Applied(), p.fsm.AppliedBytes()
 	if !u.opened {
-		// What a restart left in the Raft log is not counted by anybody: take it for half of what may be there, so that
-		// restarts do not put the first compaction off for ever.
-		u.opened, u.baseBytes, u.carried = true, bytes, p.cfg.CompactBytes/2
+		// What was applied before the start counts, or restarts would put compaction off for ever. The log tells only what is above its
+		// snapshot, and not each snapshot drops entries: take it for half of what may be there at least.
+		entries, left := p.cfg.Node.SinceSnapshot(p.cfg.Shard, index)
+		u.opened, u.baseBytes, u.carried = true, bytes, max(left, p.cfg.CompactBytes/2)
 		u.inherited = uint64(p.fsm.LogBytes())
-		u.baseIndex = index - min(index, p.cfg.CompactEntries/2)
+		u.baseIndex = index - min(index, max(entries, p.cfg.CompactEntries/2))
 	}
 	grown := u.carried + bytes - u.baseBytes
 	keepFrom, due := compactionPoint(u.baseIndex, index, grown, p.cfg.CompactEntries, p.cfg.CompactBytes)

@@ -249,6 +249,31 @@ func TestWhatWasThereIsCompactedByAge(t *testing.T) {
 	})
 }
 
+// TestRestartsDoNotPutCompactionOff: no life of the replica is long enough to reach a bound, or an age.
+func TestRestartsDoNotPutCompactionOff(t *testing.T) {
+	for name, bound := range map[string]func(*Config){
+		"entries": func(c *Config) { c.CompactEntries = 40 },
+		"bytes":   func(c *Config) { c.CompactBytes = 8000 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			var cfg Config
+			change := func(c *Config) { c.UpkeepEvery = time.Second; bound(c); cfg = *c }
+			within(t, nil, change, func(t *testing.T, r *rig, _ *acks) {
+				for range 20 {
+					r.restart(t, cfg)
+					time.Sleep(15 * time.Second)
+					for range 5 {
+						r.raft.apply(make([]byte, 200))
+					}
+					time.Sleep(15 * time.Second)
+				}
+				compacted, _, _ := r.raft.seen()
+				require.Len(t, compacted, 2, "of 100 entries, as without restarts")
+			})
+		})
+	}
+}
+
 // The Raft log may share a file with a damaged segment.
 func TestDamageIsPassedByASnapshot(t *testing.T) {
 	within(t, nil, func(c *Config) { c.UpkeepEvery = time.Second }, func(t *testing.T, r *rig, a *acks) {

@@ -10,6 +10,8 @@ import (
 	"github.com/lni/dragonboat/v4"
 	"github.com/lni/dragonboat/v4/raftio"
 	pb "github.com/lni/dragonboat/v4/raftpb"
+
+	"github.com/trunkline/trunkline/broker/internal/journal"
 )
 
 const (
@@ -199,6 +201,17 @@ func (n *Node) ForgetBeginning(ctx context.Context, id uint64) error {
 		return nil
 	}
 	return err
+}
+
+// SinceSnapshot returns how many entries up to an index the log of a shard's local replica has above its snapshot, and about their bytes. Only the
+// journal tells.
+func (n *Node) SinceSnapshot(id, upTo uint64) (entries, bytes uint64) {
+	s, runs := n.shard(id)
+	j, ok := n.logs.ILogDB.(*journal.Journal)
+	if !runs || !ok {
+		return 0, 0
+	}
+	return j.SinceSnapshot(id, s.self, upTo)
 }
 
 // firstIndex returns the index of the first entry in the log of a shard's local replica.

@@ -227,6 +227,25 @@ func (c *cluster) compact(b *testBroker) {
 	}, soon, 5*time.Millisecond)
 }
 
+// TestSinceSnapshot: what was applied since the last compaction is known after a restart.
+func TestSinceSnapshot(t *testing.T) {
+	c := newClusterOf(t, t.TempDir(), 1, 1)
+	b := c.start(1)
+	c.compact(c.write(1, 20))
+	base, baseBytes := b.machine.Applied(), b.machine.AppliedBytes()
+	c.write(2, 10)
+	index, written := b.machine.Applied(), b.machine.AppliedBytes()-baseBytes
+	c.kill(1)
+	b = c.start(1)
+	c.write(3, 10)
+	entries, bytes := b.node.SinceSnapshot(testShard, index)
+	require.Equal(t, index-base, entries)
+	require.GreaterOrEqual(t, bytes, written)
+	require.Less(t, bytes, 2*written)
+	entries, bytes = b.node.SinceSnapshot(testShard, base)
+	require.Zero(t, entries+bytes)
+}
+
 // TestRestartsOfAJoinedReplica: at every start it is what its log says, whatever of that is in a snapshot.
 func TestRestartsOfAJoinedReplica(t *testing.T) {
 	for name, at := range map[string]struct {
