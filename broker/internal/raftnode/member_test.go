@@ -12,6 +12,7 @@ import (
 	sm "github.com/lni/dragonboat/v4/statemachine"
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/broker/internal/fsm"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -392,6 +393,34 @@ func TestRemovedReplicaIsTold(t *testing.T) {
 	}, victim.machine), ErrRemoved)
 	c.grow(victim, joined(victim.id, 1))
 	c.same(c.write(2, 5), victim)
+}
+
+// TestRemovedReplicaIsStopped, without Dragonboat's monitor, and again after a restart. Only a leader is sure to hear of its removal.
+func TestRemovedReplicaIsStopped(t *testing.T) {
+	c := newCluster(t)
+	start := func(id protocol.BrokerID) *testBroker {
+		b := c.open(id)
+		time.Sleep(50 * time.Millisecond) // the monitor does watch a replica that is there before its first look
+		return c.run(b, uint64(id))
+	}
+	for id := protocol.BrokerID(1); id <= 3; id++ {
+		start(id)
+	}
+	b := c.write(1, 5)
+	stops := func() {
+		t.Helper()
+		require.Eventually(t, func() bool { return len(b.removed) == 1 }, soon, time.Millisecond, "its owner is told")
+		require.Eventually(t, func() bool { return errors.Is(b.machine.Ready(), fsm.ErrClosed) }, soon, time.Millisecond)
+		_, runs := b.node.LastIndex(testShard)
+		require.False(t, runs)
+	}
+	_, err := b.node.nh.RequestDeleteReplica(testShard, uint64(b.id), c.membership(b).ConfigChangeID, soon)
+	require.NoError(t, err)
+	stops()
+	c.kill(b.id)
+	b = start(b.id)
+	stops()
+	c.erase(b, uint64(b.id))
 }
 
 // TestProgressOfALearner: its answers are counted while it is no voter.
