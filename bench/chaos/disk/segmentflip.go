@@ -28,8 +28,8 @@ const (
 	damagedMetric  = "trunkline_fsm_damaged_segments"
 )
 
-// segmentFlip changes one bit of the newest sealed segment of each partition of a broker that runs, and demands
-// that the broker finds it by itself and has the old bytes again.
+// segmentFlip changes one bit of a sealed segment of each partition of a broker that runs, and demands that the broker finds it by itself and has
+// the old bytes again.
 type segmentFlip struct {
 	fault.None // there is nothing to recover
 	*fault.Tally
@@ -55,50 +55,58 @@ var segmentFlipKind = fault.Kind{
 func (f *segmentFlip) Inject(ctx context.Context, c *cluster.Cluster, victims []int) error {
 	f.flipped, f.before = nil, map[int]float64{}
 	for _, id := range victims {
-		if err := f.harm(ctx, c, id); err != nil {
+		values, err := fault.Metrics(ctx, c, []int{id}, repairedMetric)
+		if err != nil {
+			return err
+		}
+		f.before[id] = values[repairedMetric]
+		if err := f.harm(c, id); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (f *segmentFlip) harm(ctx context.Context, c *cluster.Cluster, id int) error {
-	values, err := fault.Metrics(ctx, c, []int{id}, repairedMetric)
+// harm changes the newest segment of each partition that has a place for it.
+func (f *segmentFlip) harm(c *cluster.Cluster, id int) error {
+	partitions, err := sealedSegments(fault.Data(c.Dir(), id))
 	if err != nil {
 		return err
 	}
-	f.before[id] = values[repairedMetric]
-	paths, err := newestSealed(fault.Data(c.Dir(), id))
-	if err != nil {
-		return err
-	}
-	for _, path := range paths {
-		if err := f.flip(path); err != nil {
-			return err
+	for _, segments := range partitions {
+		for _, segment := range slices.Backward(segments) {
+			done, err := f.flip(segment)
+			if err != nil {
+				return err
+			}
+			if done {
+				break
+			}
 		}
 	}
 	return nil
 }
 
-// flip changes a segment; one that retention just took is no loss.
-func (f *segmentFlip) flip(segment string) error {
+// flip changes a segment, and reports whether it could; one that retention just took is no loss.
+func (f *segmentFlip) flip(segment string) (bool, error) {
 	bit, ok, err := aim(segment)
 	if ok {
 		if bit.was, err = byteAt(bit.path, bit.at); err == nil {
 			err = flip(bit.path, bit.at)
 		}
 	}
-	if ok && err == nil {
-		f.flipped = append(f.flipped, bit)
-		f.Count("segments_flipped", 1)
-	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+		return false, nil
 	}
-	return err
+	if !ok || err != nil {
+		return false, err
+	}
+	f.flipped = append(f.flipped, bit)
+	f.Count("segments_flipped", 1)
+	return true, nil
 }
 
-// aim returns the first place from the middle of a segment on that nothing else needs. A linked file that has another name may be
+// aim returns the first place from the middle of a segment on that nothing else needs. A linked file that has a name elsewhere may be
 // part of the Raft log, whose damage is not repaired: see journalFlip.
 func aim(segment string) (bit flippedBit, ok bool, err error) {
 	info, err := os.Stat(segment)
@@ -111,8 +119,7 @@ func aim(segment string) (bit flippedBit, ok bool, err error) {
 		if at < l.Pos || at >= l.Pos+l.Length {
 			continue
 		}
-		var linked syscall.Stat_t
-		if syscall.Stat(l.Path, &linked) == nil && linked.Nlink == 1 {
+		if onlyHere(l.Path) {
 			return flippedBit{path: l.Path, at: l.Offset + l.Length - 1}, true, nil
 		}
 		at = l.Pos + l.Length
@@ -120,20 +127,35 @@ func aim(segment string) (bit flippedBit, ok bool, err error) {
 	return flippedBit{path: segment, at: at}, err == nil && at < info.Size(), err
 }
 
-// newestSealed returns, of each partition that has one, the segment before the one that grows.
-func newestSealed(data string) ([]string, error) {
+// onlyHere reports whether all names of a file are in its directory.
+func onlyHere(path string) bool {
+	var file, other syscall.Stat_t
+	entries, err := os.ReadDir(filepath.Dir(path))
+	if err != nil || syscall.Stat(path, &file) != nil {
+		return false
+	}
+	for _, e := range entries {
+		if syscall.Stat(filepath.Join(filepath.Dir(path), e.Name()), &other) == nil && other.Ino == file.Ino {
+			file.Nlink--
+		}
+	}
+	return file.Nlink == 0
+}
+
+// sealedSegments returns, of each partition that has some, the segments before the one that grows.
+func sealedSegments(data string) ([][]string, error) {
 	logs, err := filepath.Glob(filepath.Join(data, "partitions/*/data/log.*"))
 	if err != nil {
 		return nil, err
 	}
-	var sealed []string
+	var sealed [][]string
 	for _, dir := range logs {
 		segments, err := filepath.Glob(filepath.Join(dir, "*.log"))
 		if err != nil {
 			return nil, err
 		}
 		if slices.Sort(segments); len(segments) > 1 {
-			sealed = append(sealed, segments[len(segments)-2])
+			sealed = append(sealed, segments[:len(segments)-1])
 		}
 	}
 	if len(sealed) == 0 {
@@ -143,17 +165,22 @@ func newestSealed(data string) ([]string, error) {
 }
 
 // Prove waits until every bit is as it was, or its segment was removed as old, and the brokers say the same. It looks at all of them all
-// the time: under full load a segment is removed seconds after it was put right.
+// the time: under full load a segment is removed seconds after it was put right. If there was no place for a bit, or retention took all before
+// the scrub came, nothing is proved yet and others are changed.
 func (f *segmentFlip) Prove(ctx context.Context, c *cluster.Cluster, victims []int) error {
-	wrong := f.flipped
 	return fault.Within(ctx, repairLimit, func(ctx context.Context) (err error) {
-		if wrong, err = f.look(wrong); err != nil {
+		if f.flipped, err = f.look(f.flipped); err != nil {
 			return fault.Final(err)
 		}
-		if len(wrong) > 0 {
-			return fmt.Errorf("byte %d of %s was changed and is not repaired", wrong[0].at, wrong[0].path)
+		if len(f.flipped) > 0 {
+			return fmt.Errorf("byte %d of %s was changed and is not repaired", f.flipped[0].at, f.flipped[0].path)
 		}
-		return fault.Each(victims, func(id int) error { return f.saysRepaired(ctx, c, id) })
+		for _, id := range victims {
+			if err := f.saysRepaired(ctx, c, id); err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 }
 
@@ -176,11 +203,20 @@ func (f *segmentFlip) look(bits []flippedBit) (wrong []flippedBit, err error) {
 
 func (f *segmentFlip) saysRepaired(ctx context.Context, c *cluster.Cluster, id int) error {
 	values, err := fault.Metrics(ctx, c, []int{id}, repairedMetric, damagedMetric)
-	if err == nil && (values[repairedMetric] <= f.before[id] || values[damagedMetric] != 0) {
-		return fmt.Errorf("broker %d says that %.0f segments were repaired, %.0f before, and that %.0f are damaged",
-			id, values[repairedMetric], f.before[id], values[damagedMetric])
+	if err != nil {
+		return fault.Final(err)
 	}
-	return fault.Final(err)
+	repaired, damaged := values[repairedMetric] > f.before[id], values[damagedMetric] > 0
+	if repaired && !damaged {
+		return nil
+	}
+	if !damaged {
+		if err := f.harm(c, id); err != nil {
+			return fault.Final(err)
+		}
+	}
+	return fmt.Errorf("broker %d says that %.0f segments were repaired, %.0f before, and that %.0f are damaged",
+		id, values[repairedMetric], f.before[id], values[damagedMetric])
 }
 
 func byteAt(path string, at int64) (byte, error) {

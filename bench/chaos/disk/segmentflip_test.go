@@ -18,7 +18,9 @@ func TestRepairsAreCountedAsTheyCome(t *testing.T) {
 	for _, name := range []string{"slow", "quick", "old"} {
 		path := filepath.Join(dir, name)
 		require.NoError(t, os.WriteFile(path, []byte("records"), 0o600))
-		require.NoError(t, f.flip(path))
+		done, err := f.flip(path)
+		require.NoError(t, err)
+		require.True(t, done)
 		paths = append(paths, path)
 	}
 	repair := func(path string) { require.NoError(t, os.WriteFile(path, []byte("records"), 0o600)) }
