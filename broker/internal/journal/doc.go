@@ -19,6 +19,7 @@
 //	DIR/wal-W/0000000000000007.wal     files in the order of their ids; only the newest is written
 //	DIR/wal-W/spare-0000000000000005   full ones that are not needed, to be used again under a new id
 //	DIR/wal-W/new-0000000000000008     one that is being prepared
+//	DIR/wal-W/newest-0000000000000007  empty; it names the newest file
 //	DIR/wal-W/0000000300000012.bulk    commands of one replica and nothing else; those of each round begin on a block
 //
 // All numbers are big-endian. A file is a header block and rounds. A round is filled up with zeros to the end of a block of
@@ -60,6 +61,8 @@
 //	Inv4  A file gets its name after its header and its size are durable, and loses it after nothing in it is needed: a
 //	      file with a bad header or shorter than it was, or a missing one that the newest round's "oldest" still names,
 //	      is damage.
+//	Inv14 There is a file whose id is that of the mark, or higher if a release without marks ran since; and the ids of the
+//	      newest epoch have no hole. Anything else is damage.
 //
 // In an old epoch anything missing is damage. In the newest one, rounds are read until one is not valid; say s is the
 // first that is missing. If some round behind it, in this file or a later one of the epoch, has durable >= s, then s
@@ -122,7 +125,7 @@
 //	crash between bulk file and round                 bytes that no round names; they go with their file
 //	damage of a bulk file above a replica's snapshot  Open refuses with a *CorruptionError; below it only a leader reads
 //	crash during reclaiming                           the old file is there still, or a durable round does not need it
-//	damage where Inv1, Inv2 or Inv4 see it            Open refuses with a *CorruptionError
+//	damage where Inv1, Inv2, Inv4 or Inv14 see it     Open refuses with a *CorruptionError
 //	a replica's log, state and snapshot do not fit    ReadRaftState of that replica fails, the others go on
 //	damage of entries, seen when they are read        IterateEntries fails with a *CorruptionError
 package journal

@@ -167,6 +167,10 @@ func (w *wal) makeNext(stop, hurry <-chan struct{}) (*file, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := w.mark(h.id); err != nil {
+		f.close()
+		return nil, err
+	}
 	w.made++
 	w.lastID++
 	return f, nil

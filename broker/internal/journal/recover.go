@@ -52,6 +52,9 @@ func (r *recovery) run(isJournal bool) error {
 	if err := r.replay(); err != nil {
 		return err
 	}
+	if err := r.checkNewest(); err != nil {
+		return err
+	}
 	return r.adopt()
 }
 
@@ -69,6 +72,11 @@ func (r *recovery) list() error {
 				return fmt.Errorf("journal: open: %w", err)
 			}
 			continue
+		}
+		if id, ok := parseMarkName(e.Name()); ok {
+			if err := r.noteMark(id); err != nil {
+				return fmt.Errorf("journal: open: %w", err)
+			}
 		}
 		if id, ok := parseBulkName(e.Name()); ok {
 			r.bulk = append(r.bulk, id)

@@ -131,21 +131,49 @@ func TestDamageInAnOlderEpoch(t *testing.T) {
 	refused(t, c, path, blockBytes, "round 1 is missing")
 }
 
+// TestMissingFiles: the loss of any one file is noticed, also of the newest, and of the one before a file that was only prepared.
 func TestMissingFiles(t *testing.T) {
 	fs := newMem(t)
 	j := open(t, fs)
 	for i := range uint64(40) {
 		save(t, j, update(1, entries(i+1, i+1, 1, 8000)))
+		if i < 30 {
+			continue
+		}
+		require.NoError(t, j.Close())
+		require.NoError(t, fs.SyncDir(filepath.Join(testDir, "wal-0")))
+		paths := walFiles(t, fs)
+		require.Greater(t, len(paths), 5)
+		for _, path := range paths {
+			c := fs.CrashClone(nil)
+			require.NoError(t, c.Remove(path))
+			_, err := Open(testDir, 1, small(c))
+			var damage *CorruptionError
+			require.True(t, errors.As(err, &damage), "without %s of %v: %v", path, paths, err)
+		}
+		j = open(t, fs)
+	}
+}
+
+// TestAJournalWithoutItsMark: a release before writes none, and leaves one that is there as it is.
+func TestAJournalWithoutItsMark(t *testing.T) {
+	fs := newMem(t)
+	j := open(t, fs)
+	for i := range uint64(20) {
+		save(t, j, update(1, entries(i+1, i+1, 1, 8000)))
 	}
 	require.NoError(t, j.Close())
-	paths := walFiles(t, fs)
-	require.Greater(t, len(paths), 5)
-	for i := range len(paths) - 2 { // the last one may have been prepared only
-		c := fs.CrashClone(nil)
-		require.NoError(t, c.Remove(paths[i]))
-		_, err := Open(testDir, 1, small(c))
-		var damage *CorruptionError
-		require.True(t, errors.As(err, &damage), "without %s: %v", paths[i], err)
+	w := j.wals[0]
+	require.NoError(t, fs.SyncDir(w.dir))
+	none, old := fs.CrashClone(nil), fs.CrashClone(nil)
+	require.NoError(t, none.Remove(markName(w.dir, w.marked)))
+	require.NoError(t, old.Rename(markName(w.dir, w.marked), markName(w.dir, 1)))
+	for _, c := range []storefs.FS{none, old} {
+		k := open(t, c)
+		require.Len(t, read(t, k, 1, 1, 100), 20)
+		require.NoError(t, k.Close())
+		_, err := c.Stat(markName(w.dir, k.wals[0].lastID))
+		require.NoError(t, err)
 	}
 }
 

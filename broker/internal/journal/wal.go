@@ -43,6 +43,7 @@ type wal struct {
 
 	made   int    // files of this epoch; owned by the preparing goroutine
 	lastID uint64 // of the newest file; owned by it too
+	marked uint64 // id that the mark on the disk names, 0: there is none; owned by it too
 	spares spares
 }
 
