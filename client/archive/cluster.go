@@ -15,8 +15,9 @@ import (
 type ClusterBackup struct {
 	Cluster string        `json:"cluster"`
 	Taken   time.Time     `json:"taken"`
-	Topics  []TopicBackup `json:"topics"`  // by name
-	Brokers []Broker      `json:"brokers"` // for people: they are not restored
+	Topics  []TopicBackup `json:"topics"`           // by name
+	Brokers []Broker      `json:"brokers"`          // for people: they are not restored
+	Access  *AccessBackup `json:"access,omitempty"` // nil: the cluster had no identities, and access control was off
 }
 
 // TopicBackup is a topic and where its subscriptions were: Import restores cursors, with the records, and takes from here what an export lacks.
@@ -68,6 +69,9 @@ func takeBackup(ctx context.Context, c *client.Client) (*ClusterBackup, error) {
 		}
 		b.Topics = append(b.Topics, t)
 	}
+	if b.Access, err = takeAccess(ctx, a); err != nil {
+		return nil, err
+	}
 	for _, x := range c.Brokers() {
 		b.Brokers = append(b.Brokers, Broker{ID: x.ID, Listen: x.Listen, Zone: x.Zone, State: x.State.String()})
 	}
@@ -78,6 +82,9 @@ func takeBackup(ctx context.Context, c *client.Client) (*ClusterBackup, error) {
 type Restored struct {
 	Created []string // topics
 	Present []string // topics that were there in the same shape
+
+	Backup *AccessBackup   // what the backup has of access control; nil: nothing
+	Access *RestoredAccess // nil without RestoreOptions.Access, or if there is nothing
 }
 
 // RestoreCluster creates the topics of a backup that the cluster does not have, empty. Before it creates the first one it refuses,
@@ -89,6 +96,9 @@ func RestoreCluster(ctx context.Context, c *client.Client, file string) (*Restor
 // RestoreOptions say what is to be different from the backup.
 type RestoreOptions struct {
 	Replicas int // of every topic, for a cluster with fewer brokers; 0: as they were
+	// Access creates the identities that the cluster does not have, with their rules, quotas, certificates and claims. It is a choice because
+	// those that were deleted since the backup get their rights back.
+	Access bool
 }
 
 // RestoreClusterWith is RestoreCluster with options.
@@ -101,6 +111,9 @@ func RestoreClusterWith(ctx context.Context, c *client.Client, file string, o Re
 			b.Topics[i].Replicas = cmp.Or(o.Replicas, b.Topics[i].Replicas)
 		}
 		r, err = b.restore(ctx, c.Admin())
+	}
+	if err == nil && o.Access && b.Access != nil {
+		r.Access, err = b.Access.restore(ctx, c.Admin())
 	}
 	if err != nil {
 		return r, fmt.Errorf("restore the cluster from %s: %w", file, err)
@@ -122,7 +135,7 @@ func (b *ClusterBackup) restore(ctx context.Context, a *client.Admin) (*Restored
 			return nil, fmt.Errorf("%w: %s has %v, wanted are %v", ErrShape, t.Name, &have, &t.Shape)
 		}
 	}
-	r := &Restored{}
+	r := &Restored{Backup: b.Access}
 	for _, t := range b.Topics {
 		_, created, err := ensureTopic(ctx, a, t.Shape, t.same)
 		switch {

@@ -36,6 +36,7 @@ type Imported struct {
 	Records uint64 // in the export and now in the topic
 	Before  uint64 // of those: put there by an earlier run
 	Cursors int    // that were created
+	Others  uint64 // records that the topic has got from elsewhere, as far as its leaders tell
 }
 
 // patience is how long a record waits for room before the import looks whether it is to end.
@@ -83,10 +84,26 @@ func imports(ctx context.Context, c *client.Client, m *Manifest, dir string, o I
 	if result.Before, err = copyIn(ctx, c, m, dir, t.ID, o); err != nil {
 		return nil, err
 	}
+	if !created {
+		result.Others = others(ctx, c.Admin(), o.Topic, result.Records)
+	}
 	if o.Subscriptions || o.Cursors != "" {
 		result.Cursors, err = placeCursors(ctx, c, m, o.Topic)
 	}
 	return result, err
+}
+
+// others returns how many records a topic has got beside so many. The import is done, so a leader that does not answer is no error.
+func others(ctx context.Context, a *client.Admin, topic string, imported uint64) uint64 {
+	d, err := a.DescribeTopic(ctx, topic)
+	if err != nil {
+		return 0
+	}
+	all := uint64(0)
+	for i := range d.Partitions {
+		all += uint64(d.Partitions[i].Next)
+	}
+	return all - min(all, imported)
 }
 
 // ensureTopic returns the topic, or creates it. If there is one already, fits decides whether it will do.

@@ -198,6 +198,10 @@ does nothing. Offsets, append times and producers are new; keys, values, headers
 				}
 				_, err = fmt.Fprintf(cmd.OutOrStdout(), "imported into %s: %d records, %d of them by an earlier run; %d cursors placed\n",
 					r.Topic, r.Records, r.Before, r.Cursors)
+				if err == nil && r.Others > 0 {
+					_, err = fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s has %d other records too. If they are from another export of the same topic, "+
+						"they are there twice now: delete the topic and import one export\n", r.Topic, r.Others)
+				}
 				return err
 			})
 		},

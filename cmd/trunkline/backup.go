@@ -14,9 +14,9 @@ func clusterBackup(contextFile *string) *cobra.Command {
 	var out string
 	cmd := &cobra.Command{
 		Use:   "backup --out FILE",
-		Short: "Write the topics, their settings, the brokers and the cursors to a file",
+		Short: "Write the topics, their settings, the brokers, the cursors and the access rights to a file",
 		Long: `backup writes what clients can see of the cluster's metadata. It holds no records: those are exported topic by topic. It does not
-hold the identities of named producers, which no client can list.`,
+hold tokens or the identities of named producers, which no client can list.`,
 		Example: "  trunkline cluster backup --out /backup/cluster.json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -44,6 +44,33 @@ const notRestored = `not restored:
   brokers and placement   the cluster places the replicas on the brokers that it has
 `
 
+func restoredAccess(r *archive.Restored) string {
+	if r.Access == nil {
+		return ""
+	}
+	return fmt.Sprintf("created %d identities %v, %d were there %v\n", len(r.Access.Created), r.Access.Created, len(r.Access.Present), r.Access.Present)
+}
+
+// notRestoredAccess continues notRestored.
+func notRestoredAccess(r *archive.Restored) (text string) {
+	if r.Backup == nil {
+		return ""
+	}
+	if r.Access == nil && len(r.Backup.Identities) > 0 {
+		text += fmt.Sprintf("  identities and rights   the backup has %d: run this again with --access\n", len(r.Backup.Identities))
+	}
+	if r.Access != nil && len(r.Access.Tokens) > 0 {
+		text += fmt.Sprintf("  tokens                  trunkline access add-token NAME --from-file FILE, for each of %v\n", r.Access.Tokens)
+	}
+	if r.Access != nil && len(r.Access.Owned) > 0 {
+		text += fmt.Sprintf("  identities of tenants   each tenant creates its own again, as the backup lists them: %v\n", r.Access.Owned)
+	}
+	if r.Backup.On {
+		text += "  access control          it was on: trunkline access on, unless this cluster was founded with it\n"
+	}
+	return text
+}
+
 func clusterRestore(contextFile *string) *cobra.Command {
 	var o archive.RestoreOptions
 	cmd := &cobra.Command{
@@ -58,12 +85,13 @@ cluster has with different settings. If interrupted, it resumes when it is run a
 				if err != nil {
 					return err
 				}
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "created %d topics %v, %d were there %v\n%s",
-					len(r.Created), r.Created, len(r.Present), r.Present, notRestored)
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "created %d topics %v, %d were there %v\n%s%s%s",
+					len(r.Created), r.Created, len(r.Present), r.Present, restoredAccess(r), notRestored, notRestoredAccess(r))
 				return err
 			})
 		},
 	}
 	cmd.Flags().IntVar(&o.Replicas, "replicas", 0, "replicas of every topic, for a cluster with fewer brokers (0: as they were)")
+	cmd.Flags().BoolVar(&o.Access, "access", false, "also create the identities that the cluster does not have, with rules and quotas; tokens must be added again")
 	return cmd
 }

@@ -1,0 +1,149 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// AccessBackup is who may do what, as far as the client that took the backup may know it.
+type AccessBackup struct {
+	On         bool             `json:"on"`         // access control was on
+	Identities []IdentityBackup `json:"identities"` // by name
+}
+
+// IdentityBackup is a client.Identity in a backup.
+type IdentityBackup struct {
+	Name        string             `json:"name"`
+	Owner       string             `json:"owner,omitempty"`
+	Suspended   bool               `json:"suspended,omitempty"`
+	Credentials []CredentialBackup `json:"credentials,omitempty"`
+	Rules       []RuleBackup       `json:"rules,omitempty"`
+	Quota       QuotaBackup        `json:"quota,omitzero"`
+}
+
+// CredentialBackup is a client.Credential in a backup. Of a token there is only its name: no client is told more.
+type CredentialBackup struct {
+	Name    string         `json:"name"`
+	Proof   protocol.Proof `json:"proof"`
+	Match   string         `json:"match,omitempty"`
+	Created time.Time      `json:"created"`
+	Expires time.Time      `json:"expires,omitzero"`
+}
+
+// RuleBackup is a client.Rule in a backup.
+type RuleBackup struct {
+	Role         protocol.Role `json:"role"`
+	Topics       string        `json:"topics,omitempty"`
+	Subscription string        `json:"subscription,omitempty"`
+}
+
+// QuotaBackup is a client.Quota in a backup.
+type QuotaBackup struct {
+	BytesPerSecond   uint64 `json:"bytes_per_second,omitempty"`
+	RecordsPerSecond uint64 `json:"records_per_second,omitempty"`
+	Connections      uint32 `json:"connections,omitempty"`
+	Partitions       uint32 `json:"partitions,omitempty"`
+	StoredBytes      uint64 `json:"stored_bytes,omitempty"`
+}
+
+// RestoredAccess says what became of the identities of a backup, by name.
+type RestoredAccess struct {
+	Created []string
+	Present []string // the cluster has them, and they stay as they are
+	Tokens  []string // of those two, the ones that had a token and have none now
+	Owned   []string // not created: only their tenants can make identities that share a tenant's quota
+}
+
+// takeAccess returns nil of a cluster that has no access control to speak of. The identities of the cluster itself are left out.
+func takeAccess(ctx context.Context, a *client.Admin) (*AccessBackup, error) {
+	now, err := a.Access(ctx)
+	if errors.Is(err, client.ErrUnsupported) {
+		return nil, nil //nolint:nilnil // the brokers are of a release before
+	}
+	if err != nil {
+		return nil, err
+	}
+	b := &AccessBackup{On: now.On}
+	for _, id := range now.Identities {
+		if strings.HasPrefix(id.Name, "$") {
+			continue
+		}
+		one := IdentityBackup{Name: id.Name, Owner: id.Owner, Suspended: id.Suspended, Quota: QuotaBackup(id.Quota)}
+		for _, c := range id.Credentials {
+			one.Credentials = append(one.Credentials, CredentialBackup(c))
+		}
+		for _, r := range id.Rules {
+			one.Rules = append(one.Rules, RuleBackup(r))
+		}
+		b.Identities = append(b.Identities, one)
+	}
+	if !b.On && len(b.Identities) == 0 {
+		return nil, nil //nolint:nilnil // it was never used
+	}
+	return b, nil
+}
+
+func (b *AccessBackup) restore(ctx context.Context, a *client.Admin) (*RestoredAccess, error) {
+	r := &RestoredAccess{}
+	for i := range b.Identities {
+		id := &b.Identities[i]
+		if err := id.restore(ctx, a, r); err != nil {
+			return r, fmt.Errorf("identity %s: %w", id.Name, err)
+		}
+	}
+	return r, nil
+}
+
+// restore takes two steps. An identity that is blank is one that an interrupted run left after the first.
+func (b *IdentityBackup) restore(ctx context.Context, a *client.Admin, r *RestoredAccess) error {
+	now, err := a.Identity(ctx, b.Name)
+	missing := errors.Is(err, client.ErrNotFound)
+	if missing && b.Owner != "" {
+		r.Owned = append(r.Owned, b.Name)
+		return nil
+	}
+	if missing {
+		now, err = a.CreateIdentity(ctx, b.Name)
+	}
+	if err != nil {
+		return err
+	}
+	if len(now.Rules)+len(now.Credentials) > 0 || now.Suspended || now.Quota != (client.Quota{}) || b.Owner != "" {
+		r.Present = append(r.Present, b.Name)
+	} else {
+		if _, err := a.ChangeIdentity(ctx, b.Name, b.change()); err != nil {
+			return err
+		}
+		r.Created = append(r.Created, b.Name)
+	}
+	had := slices.ContainsFunc(b.Credentials, func(c CredentialBackup) bool { return c.Proof == protocol.ProofToken })
+	if had && !slices.ContainsFunc(now.Credentials, func(c client.Credential) bool { return c.Proof == protocol.ProofToken }) {
+		r.Tokens = append(r.Tokens, b.Name)
+	}
+	return nil
+}
+
+// change makes b of a blank identity, but for its tokens and the credentials that have expired.
+func (b *IdentityBackup) change() client.IdentityChange {
+	q := b.Quota
+	c := client.IdentityChange{Suspended: &b.Suspended, Quota: &client.QuotaChange{
+		BytesPerSecond: &q.BytesPerSecond, RecordsPerSecond: &q.RecordsPerSecond,
+		Connections: &q.Connections, Partitions: &q.Partitions, StoredBytes: &q.StoredBytes,
+	}}
+	for _, one := range b.Credentials {
+		if one.Proof != protocol.ProofToken && (one.Expires.IsZero() || time.Until(one.Expires) > 0) {
+			c.Add = append(c.Add, client.Credential(one))
+		}
+	}
+	for _, rule := range b.Rules {
+		c.Grant = append(c.Grant, client.Rule(rule))
+	}
+	return c
+}

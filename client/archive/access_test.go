@@ -1,0 +1,74 @@
+package archive
+
+import (
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+func TestRightsAreRestoredOnRequest(t *testing.T) {
+	ctx, c := within(t), connect(t, cluster(t))
+	rules := []client.Rule{{Role: protocol.RoleConsume, Topics: "calls.*", Subscription: "billing"}}
+	for _, name := range []string{"billing", "edited", "interrupted"} {
+		_, err := c.Admin().CreateIdentity(ctx, name)
+		require.NoError(t, err)
+		_, err = c.Admin().ChangeIdentity(ctx, name, client.IdentityChange{
+			Grant: rules, Quota: &client.QuotaChange{Partitions: new(uint32(7))}, Suspended: new(true),
+			Add: []client.Credential{{Name: "cert", Proof: protocol.ProofCertificate, Match: name + ".example.org"}},
+		})
+		require.NoError(t, err)
+	}
+	_, err := c.Admin().AddToken(ctx, "billing", client.TokenSpec{Name: "token"})
+	require.NoError(t, err)
+	file := filepath.Join(t.TempDir(), "backup.json")
+	_, err = BackupCluster(ctx, c, file)
+	require.NoError(t, err)
+
+	fresh := connect(t, cluster(t))
+	r, err := RestoreCluster(ctx, fresh, file)
+	require.NoError(t, err)
+	require.Len(t, r.Backup.Identities, 3)
+	_, err = fresh.Admin().Identity(ctx, "billing")
+	require.ErrorIs(t, err, client.ErrNotFound)
+
+	for _, name := range []string{"edited", "interrupted"} {
+		_, err = fresh.Admin().CreateIdentity(ctx, name)
+		require.NoError(t, err)
+	}
+	edited, err := fresh.Admin().ChangeIdentity(ctx, "edited", client.IdentityChange{Suspended: new(true)})
+	require.NoError(t, err)
+	r, err = RestoreClusterWith(ctx, fresh, file, RestoreOptions{Access: true})
+	require.NoError(t, err)
+	require.Equal(t, &RestoredAccess{Created: []string{"billing", "interrupted"}, Present: []string{"edited"}, Tokens: []string{"billing"}}, r.Access)
+	for _, name := range r.Access.Created {
+		got, err := fresh.Admin().Identity(ctx, name)
+		require.NoError(t, err)
+		require.Equal(t, rules, got.Rules)
+		require.Equal(t, client.Quota{Partitions: 7}, got.Quota)
+		require.True(t, got.Suspended)
+		require.Len(t, got.Credentials, 1)
+		require.Equal(t, name+".example.org", got.Credentials[0].Match)
+	}
+	got, err := fresh.Admin().Identity(ctx, "edited")
+	require.NoError(t, err)
+	require.Equal(t, edited, got)
+}
+
+func TestAnImportCountsTheRecordsOfOthers(t *testing.T) {
+	ctx, c := within(t), connect(t, cluster(t))
+	_, err := c.Admin().CreateTopic(ctx, "calls", client.TopicSpec{Partitions: 2})
+	require.NoError(t, err)
+	fill(t, c, "calls", 2, 10)
+	for i := range uint64(2) {
+		dir := filepath.Join(t.TempDir(), "export")
+		_, err := Export(ctx, c, "calls", dir, ExportOptions{})
+		require.NoError(t, err)
+		r, err := Import(ctx, c, dir, ImportOptions{Topic: "copy"})
+		require.NoError(t, err)
+		require.Equal(t, i*r.Records, r.Others)
+	}
+}
