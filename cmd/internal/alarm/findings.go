@@ -30,7 +30,7 @@ var selfReported = []string{"disk_space", "certificate_expiry", "damaged", "cloc
 
 // major are warnings after which the next fault may stop something, or that stop some clients.
 var major = []string{
-	"broker_dead", "broker_no_answer", "broker_starved", "broker_not_ready", "broker_restarts", "under_replicated", "too_few_replicas",
+	"broker_dead", "broker_no_answer", "broker_starved", "broker_not_ready", "broker_restarts", "link_down", "under_replicated", "too_few_replicas",
 	"founder_missing", "metadata_last_straw", "metadata_single_voter", "disk_filling", "damaged", "many_clients", "open_to_all",
 }
 

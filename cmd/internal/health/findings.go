@@ -82,7 +82,7 @@ func (c *Facts) silentBrokers() []Finding {
 				b.ID, b.Listen, b.Err, o.asked-o.missing, o.asked), toReach(b.Err)))
 		case 2*o.missing > o.asked:
 			found = append(found, ofBroker(b.ID, Critical, "broker_cut_off", fmt.Sprintf("Broker %d answers this client, but %d of %d other brokers have not heard from it for %v.",
-				b.ID, o.missing, o.asked, long), "Look at the network between the brokers, raft_listen, and its certificate."))
+				b.ID, o.missing, o.asked, long), "Look at the network between the brokers, raft_listen, and its certificate. If they refuse it, as after a lost data_dir, their logs say so."))
 		}
 		if o.stalled > 0 && 2*o.stalled > o.asked {
 			found = append(found, ofBroker(b.ID, Critical, "disk_hangs", fmt.Sprintf("Broker %d reports that writes to its Raft log hang.", b.ID),
@@ -91,6 +91,25 @@ func (c *Facts) silentBrokers() []Finding {
 		if o.starved > 0 && 2*o.starved > o.asked {
 			found = append(found, ofBroker(b.ID, Warning, "broker_starved", fmt.Sprintf("Broker %d reports that it gets too little CPU time; other brokers have taken over its partitions.", b.ID),
 				"Check what else runs on its machine, its cgroup limits and, on a virtual machine, steal time."))
+		}
+	}
+	return found
+}
+
+// cutLinks finds brokers that answer and are heard by most, but not by all.
+func (c *Facts) cutLinks() []Finding {
+	var found []Finding
+	for _, b := range c.answering() {
+		var unheard []protocol.BrokerID
+		for _, p := range b.Peers {
+			other, o := Find(c.Brokers, p.Broker), c.opinionOf(p.Broker)
+			if long, missing := missing(p); missing && long >= missedAfter && other != nil && other.Err == nil && 2*o.missing <= o.asked {
+				unheard = append(unheard, p.Broker)
+			}
+		}
+		if o := c.opinionOf(b.ID); len(unheard) > 0 && 2*o.missing <= o.asked {
+			found = append(found, ofBroker(b.ID, Warning, "link_down", fmt.Sprintf("Broker %d does not hear from %s, although others do.", b.ID, phrase.Brokers(unheard)),
+				"Look at the network between them, and whether each has the CA of the other's certificate: their logs say why they do not connect."))
 		}
 	}
 	return found
@@ -258,6 +277,11 @@ func (c *Facts) stopped() []Finding {
 			for _, b := range slices.DeleteFunc(slices.Clone(p.Replicas), c.present) {
 				missing[b] = true
 			}
+		}
+	}
+	for _, b := range c.answering() {
+		for _, p := range b.Behind { // it leads these, whatever a replica says that does not hear it
+			seen[protocol.TopicPartition{Topic: p.Topic, Partition: p.Partition}] = true
 		}
 	}
 	for _, b := range c.answering() {

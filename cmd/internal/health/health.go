@@ -125,7 +125,7 @@ type Admin interface {
 func (c *Facts) Diagnose() []Finding {
 	var found []Finding
 	for _, look := range []func(*Facts) []Finding{
-		(*Facts).silentBrokers, (*Facts).unready, (*Facts).metadata, (*Facts).stopped, (*Facts).behind, (*Facts).held,
+		(*Facts).silentBrokers, (*Facts).cutLinks, (*Facts).unready, (*Facts).metadata, (*Facts).stopped, (*Facts).behind, (*Facts).held,
 		(*Facts).tooFewReplicas, (*Facts).fragile, (*Facts).crashes, (*Facts).credentials,
 		(*Facts).disks, (*Facts).clients, (*Facts).damage, (*Facts).states, (*Facts).versions,
 		(*Facts).level, (*Facts).clocks, (*Facts).balance, (*Facts).open,

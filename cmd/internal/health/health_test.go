@@ -271,6 +271,19 @@ func TestWhatIsLostIsNotSaidToBeAtRisk(t *testing.T) {
 	require.Equal(t, []string{"metadata_leaderless", "partitions_stopped", "broker_dead", "broker_dead"}, codes)
 }
 
+func TestALinkThatIsDownStopsNoPartition(t *testing.T) {
+	c := healthtest.Whole()
+	c.Brokers[0].Peers[1] = client.PeerStatus{Broker: 3, State: "suspect", Silent: 9 * time.Second}
+	c.Brokers[2].Peers[0] = client.PeerStatus{Broker: 1, State: "suspect", Silent: 9 * time.Second}
+	ailing := []client.AilingPartition{{Topic: c.Topics[0].ID, Partition: 2, Brokers: []protocol.BrokerID{3}}}
+	c.Brokers[0].Behind, c.Brokers[0].BehindTotal, c.Brokers[2].Leaderless = ailing, 1, ailing
+	var codes []string
+	for _, f := range c.Diagnose() {
+		codes = append(codes, f.Code)
+	}
+	require.Equal(t, []string{"link_down", "link_down", "under_replicated"}, codes)
+}
+
 // TestAPauseIsNoFinding: a broker that answers here and was not heard by the others for a moment.
 func TestAPauseIsNoFinding(t *testing.T) {
 	c := healthtest.Whole()
