@@ -122,6 +122,13 @@ func TestWhoWaitsForABrokerToLeaveIsToldThatItStays(t *testing.T) {
 	require.ErrorContains(t, leave.run(t.Context(), io.Discard, a, 9, time.Minute), "`trunkline broker list`")
 }
 
+// TestWhoRetiresItsOwnContextStopsWaiting: the token in a broker's data_dir ends with the broker.
+func TestWhoRetiresItsOwnContextStopsWaiting(t *testing.T) {
+	a := &lagging{Facts: &health.Facts{}, err: protocol.Errorf(protocol.CodeUnauthorized, "unknown token")}
+	err := brokerChange{look: lookRetired}.watch(t.Context(), io.Discard, a, 1, time.Hour)
+	require.ErrorContains(t, err, "`trunkline broker list` with another one")
+}
+
 // TestDrainSaysWhatStopsWithTheBroker: while another one is down, or with two replicas, the others are no majority.
 func TestDrainSaysWhatStopsWithTheBroker(t *testing.T) {
 	c := healthtest.Whole()

@@ -83,7 +83,12 @@ func listedBy(command string, err error) error {
 }
 
 // withAdmin runs one bounded administrative call.
-func withAdmin(ctx context.Context, file string, do func(context.Context, *client.Admin) error) (err error) {
+func withAdmin(ctx context.Context, file string, do func(context.Context, *client.Admin) error) error {
+	return withBoundedClient(ctx, file, func(ctx context.Context, c *client.Client) error { return do(ctx, c.Admin()) })
+}
+
+// withBoundedClient is withAdmin for who needs the client itself.
+func withBoundedClient(ctx context.Context, file string, do func(context.Context, *client.Client) error) (err error) {
 	c, err := connect(ctx, file)
 	if err != nil {
 		return err
@@ -91,7 +96,7 @@ func withAdmin(ctx context.Context, file string, do func(context.Context, *clien
 	ctx, cancel := context.WithTimeout(ctx, callLimit)
 	defer cancel()
 	defer func() { err = errors.Join(err, c.Close(ctx)) }()
-	return whyLate(ctx, c.Admin(), do(ctx, c.Admin()))
+	return whyLate(ctx, c.Admin(), do(ctx, c))
 }
 
 // administer makes a command of one bounded administrative call.

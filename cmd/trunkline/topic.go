@@ -71,20 +71,23 @@ func topicCreate(contextFile *string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
-				if !cmd.Flags().Changed("replicas") {
-					if replicas, err = usualReplicas(ctx, a); err != nil {
-						return err
-					}
+			return withBoundedClient(cmd.Context(), *contextFile, func(ctx context.Context, c *client.Client) error {
+				chosen := cmd.Flags().Changed("replicas")
+				if !chosen {
+					replicas = usualReplicas(c.Brokers())
 				}
 				if partitions < 1 || replicas < 1 {
 					return fmt.Errorf("a topic needs at least 1 partition and 1 replica, not %d and %d", partitions, replicas)
 				}
-				t, err := a.CreateTopic(ctx, args[0], client.TopicSpec{Partitions: partitions, Replicas: replicas, TopicConfig: config})
+				t, err := c.Admin().CreateTopic(ctx, args[0], client.TopicSpec{Partitions: partitions, Replicas: replicas, TopicConfig: config})
 				if err != nil {
 					return err
 				}
 				_, err = fmt.Fprintf(cmd.OutOrStdout(), "created %s: %s, %s of each\n", t.Name, phrase.Plural(len(t.Partitions), "partition"), phrase.Plural(replicas, "replica"))
+				if err == nil && !chosen && replicas == 2 {
+					_, err = fmt.Fprintf(cmd.ErrOrStderr(), "warning: only 2 brokers are active, so %s stops with either. Once there are 3: "+
+						"trunkline topic alter %[1]s --replicas 3\n", t.Name)
+				}
 				return err
 			})
 		},
@@ -97,18 +100,14 @@ func topicCreate(contextFile *string) *cobra.Command {
 
 // usualReplicas is how many replicas a partition gets when nobody says it: with three the topic goes on without one broker, and loses nothing
 // with its disk.
-func usualReplicas(ctx context.Context, a *client.Admin) (int, error) {
-	brokers, err := a.ClusterStatus(ctx)
-	if errors.Is(err, client.ErrForbidden) { // who may create topics need not see how brokers are
-		err = nil
-	}
+func usualReplicas(brokers []client.Broker) int {
 	active := 0
 	for _, b := range brokers {
 		if b.State == protocol.BrokerActive {
 			active++
 		}
 	}
-	return min(max(active, 1), health.Sturdy), err
+	return min(max(active, 1), health.Sturdy)
 }
 
 func topicAlter(contextFile *string) *cobra.Command {
