@@ -100,9 +100,7 @@ func TestAccessControlFromTheBeginning(t *testing.T) {
 // TestAccessControlIsNotForgotten: founders that are restarted before the last one has come let nobody in, and access control comes with that one.
 func TestAccessControlIsNotForgotten(t *testing.T) {
 	p := newPartyOf(t, 0, nil)
-	for id := range protocol.BrokerID(3) {
-		p.members = append(p.members, Member{ID: id + 1, Listen: free(t), Raft: free(t), Admin: free(t)})
-	}
+	p.found(3)
 	begin := func(id protocol.BrokerID) {
 		cfg := p.founder(id)
 		cfg.Auth.AccessControl = true
@@ -110,11 +108,12 @@ func TestAccessControlIsNotForgotten(t *testing.T) {
 	}
 	begin(1)
 	begin(2)
-	p.await("both are registered", p.ready)
+	registered := func() bool { return p.brokers[1].formed.Load() && p.brokers[2].formed.Load() }
+	p.await("both are registered", registered)
 	p.close(1, 2)
 	begin(1)
 	begin(2)
-	p.await("both are back", p.ready)
+	p.await("both are back", registered)
 	_, err := p.knock(1, nil)
 	require.ErrorIs(t, err, protocol.ErrUnavailable)
 	p.await("the log says whom they wait for", func() bool { return p.log.count("missing=[3]") > 0 })

@@ -298,6 +298,7 @@ func (c Config) Validate() error {
 	check(l.DiskReserve > 0, "limits.disk_reserve", "must be above 0: a full disk stops every partition of the broker")
 	check(c.Auth.AuditTopic == "" || protocol.ValidName(c.Auth.AuditTopic), "auth.audit_topic", "%q is not a name (letters, digits, '.', '_', '-')", c.Auth.AuditTopic)
 	check(c.Alarms.Topic == "" || protocol.ValidName(c.Alarms.Topic), "alarms.topic", "%q is not a name (letters, digits, '.', '_', '-')", c.Alarms.Topic)
+	check(c.Alarms.Topic == "" || c.Alarms.Topic != c.Auth.AuditTopic, "alarms.topic", "%q is auth.audit_topic too: each needs a topic of its own", c.Alarms.Topic)
 	if err := c.Alarms.checkWebhook(); err != nil {
 		errs = append(errs, err)
 	}

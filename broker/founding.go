@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -31,20 +32,39 @@ func (b *Broker) awaitFounders() {
 
 // untoldFounders returns the founders that a client would not be told of now.
 func (b *Broker) untoldFounders() []protocol.BrokerID {
-	return slices.DeleteFunc(slices.Clone(b.dir.id.Founders), b.server.TellsOf)
+	im := b.meta.Image()
+	return slices.DeleteFunc(slices.Clone(b.dir.id.Founders), func(id protocol.BrokerID) bool { return b.server.TellsOf(id) || im.Retired(id) })
 }
 
-// gathered returns nil when awaitFounders is over, and before that whom it waits for.
+// foundersToCheck is what a broker that founds a cluster with others has them compare with their own. Raft takes the first members on trust: with
+// different ones, brokers would count different majorities.
+func (b *Broker) foundersToCheck() string {
+	if !b.founds || len(b.dir.id.Founders) == 1 {
+		return ""
+	}
+	return foundersText(b.dir.id.Founders)
+}
+
+func foundersText(ids []protocol.BrokerID) string {
+	return fmt.Sprint(slices.Sorted(slices.Values(ids)))
+}
+
+// gathered returns nil once a new cluster lets clients in, and before that what it waits for. Access control takes all founders, however long.
 func (b *Broker) gathered() error {
-	if !b.gathering.Load() {
+	governs := b.toGovern.Load() && !b.meta.Image().Access.On
+	if !governs && !b.gathering.Load() {
 		return nil
 	}
 	switch missing := b.untoldFounders(); {
+	case len(missing) == 0 && governs:
+		return errors.New("the cluster is being founded, and access control is not on yet")
 	case len(missing) == 0:
 		return nil
 	case !b.formed.Load(): // those that run are missing too, and no time ends that
 		return fmt.Errorf("this broker is in no cluster yet: bring up a majority of its founders %v, their /readyz says what they wait for",
 			b.dir.id.Founders)
+	case governs:
+		return fmt.Errorf("the cluster is being founded with access control, which takes all founders once: start brokers %v", missing)
 	default:
 		return fmt.Errorf("the cluster is being founded and waits for brokers %v", missing)
 	}

@@ -70,3 +70,40 @@ func TestAFounderAloneAsksForAMajority(t *testing.T) {
 	require.ErrorIs(t, err, protocol.ErrUnavailable)
 	require.ErrorContains(t, err, "bring up a majority of its founders [1 2 3]")
 }
+
+func TestAClusterThatLetsNobodyInIsNotReady(t *testing.T) {
+	t.Parallel()
+	p := newParty(t, 0)
+	p.found(3)
+	start := func(id protocol.BrokerID) *Broker {
+		cfg := p.founder(id)
+		cfg.Auth.AccessControl = true
+		return p.open(cfg)
+	}
+	first := start(1)
+	start(2)
+	p.await("it has waited for the third", func() bool { return !first.gathering.Load() })
+	require.ErrorContains(t, first.Ready(), "start brokers [3]")
+	start(3)
+	p.await("ready", p.ready)
+	require.True(t, first.meta.Image().Access.On)
+}
+
+// TestFoundersAgreeOnWhoTheyAre, whether the one with the slip comes first or last, and whether it names too few or too many.
+func TestFoundersAgreeOnWhoTheyAre(t *testing.T) {
+	t.Parallel()
+	for _, named := range []int{2, 4} {
+		for _, slipFirst := range []bool{true, false} {
+			p := newParty(t, 0)
+			p.found(4)
+			first, second := p.founder(1), p.founder(2)
+			first.Members, second.Members = p.members[:3], p.members[:named]
+			if slipFirst {
+				first, second = second, first
+			}
+			p.open(first)
+			require.ErrorContains(t, p.refused(second), "members differ")
+			p.closeAll()
+		}
+	}
+}

@@ -147,9 +147,9 @@ func (d *dataDir) loadIdentity(cfg Config) error {
 		return fmt.Errorf("%s has layout version %d and this trunklined knows %d to %d: run the version that wrote it",
 			path, d.id.Version, identityFirst, identityStated)
 	case d.id.Cluster != cfg.Cluster:
-		return fmt.Errorf("data_dir %s belongs to cluster %q, the configuration says %q: correct data_dir or cluster%s", d.path, d.id.Cluster, cfg.Cluster, unused)
+		return keyErrorf("data_dir", "%s belongs to cluster %q, the configuration says %q: correct data_dir or cluster%s", d.path, d.id.Cluster, cfg.Cluster, unused)
 	case d.id.Broker != cfg.Broker:
-		return fmt.Errorf("data_dir %s belongs to broker %d, the configuration says %d: correct data_dir or broker%s", d.path, d.id.Broker, cfg.Broker, unused)
+		return keyErrorf("data_dir", "%s belongs to broker %d, the configuration says %d: correct data_dir or broker%s", d.path, d.id.Broker, cfg.Broker, unused)
 	case d.id.formed():
 		return d.id.checkLevel(path, cfg.levels)
 	case !slices.Equal(d.id.Founders, founders(cfg)):

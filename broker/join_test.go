@@ -373,7 +373,10 @@ func TestALostDiskFoundsNoSecondCluster(t *testing.T) {
 	require.ErrorContains(t, p.refused(short), "broker replace 3 --with")
 
 	p.closeAll() // now nobody can tell it at its start
+	short.Alarms.Topic = "alarms"
 	second := p.open(short)
+	p.await("it serves", p.ready)
+	p.topic("alarms", 1, 1) // which it makes by itself
 	require.Positive(t, p.log.count("this broker founds a cluster of its own"))
 	p.open(p.founder(1))
 	require.ErrorContains(t, ended(t, second), "with another data directory")

@@ -57,7 +57,7 @@ func (r *registry) check(h raftnet.PeerHello) *raftnet.Reject {
 		return &raftnet.Reject{Code: raftnet.RejectRetired, Reason: fmt.Sprintf("broker ID %d was retired: its data_dir can be deleted. "+
 			"To add this machine again, join with an empty data_dir under an ID that was never used", h.Broker)}
 	case !ok:
-		return nil
+		return r.checkFounders(h)
 	case known.Dir == dirID(h.DirID):
 		r.hear(h.Broker, h.Addr, known.Raft)
 		return nil
@@ -65,6 +65,17 @@ func (r *registry) check(h raftnet.PeerHello) *raftnet.Reject {
 	return &raftnet.Reject{Code: raftnet.RejectWipedDirectory, Reason: fmt.Sprintf("the cluster knows this broker with another data directory: "+
 		"its records and votes were in it. Put the old data_dir back. If it is lost, join with an empty data_dir under an ID that was never "+
 		"used, then run `trunkline broker replace %d --with NEW_ID`", h.Broker)}
+}
+
+// checkFounders refuses a broker that wants to found this cluster with other founders than it has.
+func (r *registry) checkFounders(h raftnet.PeerHello) *raftnet.Reject {
+	ours := foundersText(r.dir.id.Founders)
+	if h.Founders == "" || len(r.dir.id.Founders) == 0 || h.Founders == ours {
+		return nil
+	}
+	return &raftnet.Reject{Code: raftnet.RejectOther, Reason: fmt.Sprintf("members differ: broker %d has the founders %s, broker %d has %s. They must be "+
+		"the same on all: correct the wrong ones, and delete the data_dir that was made with them. To add a broker to a cluster that runs, delete its "+
+		"data_dir and set join", h.Broker, h.Founders, r.dir.id.Broker, ours)}
 }
 
 // checkLevels refuses a broker that does not understand what is written now, or nothing of what this one does. That a peer understands

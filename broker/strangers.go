@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/raftnet"
 	"github.com/trunkline/trunkline/internal/wait"
 )
@@ -58,7 +59,7 @@ func (b *Broker) askStranger(h raftnet.PeerHello) error {
 	return b.rejected(h.Broker, *reject)
 }
 
-// watchStrangers goes on with that while the broker runs: the network may have been cut at the start. A broker that has topics is not stopped,
+// watchStrangers goes on with that while the broker runs: the network may have been cut at the start. A broker that has topics of users is not stopped,
 // since nobody can tell which of the two clusters is the one that counts.
 func (b *Broker) watchStrangers() {
 	for {
@@ -69,7 +70,7 @@ func (b *Broker) watchStrangers() {
 			err := b.askStranger(h)
 			switch {
 			case err == nil:
-			case len(b.meta.Image().Topics()) == 0:
+			case !slices.ContainsFunc(b.meta.Image().Topics(), b.ofUsers):
 				b.fail(err)
 				return
 			default:
@@ -80,6 +81,11 @@ func (b *Broker) watchStrangers() {
 			return
 		}
 	}
+}
+
+// ofUsers reports whether a topic is none of those that a cluster makes by itself.
+func (b *Broker) ofUsers(t *meta.Topic) bool {
+	return t.Name != b.cfg.Alarms.Topic && t.Name != b.cfg.Auth.AuditTopic
 }
 
 // warnOfShortMembers says in time what would happen if this broker lost its disk: its configuration would found a cluster.

@@ -64,7 +64,7 @@ func (b *Broker) openNetwork(ctx context.Context) error {
 	})
 	n, err := raftnet.New(raftnet.Config{
 		ClusterID: clusterID(b.cfg.Cluster), Self: b.cfg.Broker, BootID: b.boot, DirID: b.dir.id.DirID, Levels: b.levels,
-		Listen: b.cfg.RaftListen, Addr: advertised(b.self.Raft), Peers: b.peers(), TLS: b.certs.source,
+		Founders: b.foundersToCheck(), Listen: b.cfg.RaftListen, Addr: advertised(b.self.Raft), Peers: b.peers(), TLS: b.certs.source,
 		CheckPeer: b.known.check, OnRejected: b.onRejected, OnPeerDown: b.onPeerDown, OnPeerUp: b.onPeerUp,
 		OnJoin: b.onJoin, OnRelay: b.relay.Serve, OnStranger: b.onStranger,
 		OnFetch:                func(from protocol.BrokerID, request []byte) []byte { return b.controller.AnswerFetch(from, request) },
@@ -135,6 +135,9 @@ func (b *Broker) probePeers(ctx context.Context) error {
 func (b *Broker) rejected(by protocol.BrokerID, r raftnet.Reject) error {
 	if r.Code == raftnet.RejectRetired {
 		return fmt.Errorf("broker %d refuses this broker (data_dir %s), which %w: %s", by, b.cfg.DataDir, ErrDecommissioned, r.Reason)
+	}
+	if r.Code == raftnet.RejectUnknownBroker && b.founds {
+		r.Reason += ": if the cluster was founded without this broker, delete its data_dir and set join"
 	}
 	return fmt.Errorf("broker %d refuses this broker (ID %d, data_dir %s): %s", by, b.cfg.Broker, b.cfg.DataDir, r.Reason)
 }

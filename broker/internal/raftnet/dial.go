@@ -110,7 +110,11 @@ func (n *Network) shake(
 	if err := conn.Handshake(); err != nil {
 		return PeerHello{}, fmt.Errorf("TLS handshake: %w", err)
 	}
-	if err := writeHello(conn, hello{kind: k, lane: l, meant: meant, PeerHello: n.me()}); err != nil {
+	me := n.me()
+	if k == kindProbe {
+		me.Founders = n.cfg.Founders
+	}
+	if err := writeHello(conn, hello{kind: k, lane: l, meant: meant, PeerHello: me}); err != nil {
 		return PeerHello{}, err
 	}
 	h, err := readHello(conn)

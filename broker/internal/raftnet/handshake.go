@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -45,6 +46,8 @@ const (
 	maxHello     = helloFixed + maxAddr + maxReason
 	// wordRelay stands for the reason where nothing is refused, and says that the sender knows kindRelay. Older releases do not read it there.
 	wordRelay = "relay"
+	// wordFounders stands there in a probe, before PeerHello.Founders.
+	wordFounders = "founders "
 )
 
 // hello is the one message of the handshake. The dialer sends it first; the listener answers with its own, whose
@@ -64,7 +67,11 @@ var errBadHello = errors.New("malformed handshake")
 func (h *hello) append(dst []byte) []byte {
 	addr := h.Addr[:min(len(h.Addr), maxAddr)]
 	reason := h.reason[:min(len(h.reason), maxReason)]
-	if h.code == 0 && h.Relays {
+	switch {
+	case h.code != 0:
+	case h.Founders != "":
+		reason = wordFounders + h.Founders
+	case h.Relays:
 		reason = wordRelay
 	}
 	dst = binary.BigEndian.AppendUint16(dst, uint16(helloFixed+len(addr)+len(reason)))
@@ -108,6 +115,9 @@ func parseHello(b []byte) (hello, error) {
 	h.Addr = string(b[helloFixed : helloFixed+n])
 	h.reason = string(b[helloFixed+n:])
 	h.Relays = h.code == 0 && h.reason == wordRelay
+	if founders, ok := strings.CutPrefix(h.reason, wordFounders); ok && h.code == 0 {
+		h.Founders = founders
+	}
 	return h, nil
 }
 

@@ -11,7 +11,7 @@ import (
 // restMonitor keeps Dragonboat's node monitor from hearing of replicas. Each time one starts or stops it would select anew on a channel of every
 // replica, which among 2000 costs more than the start itself. All it does is stop a replica that has applied its own removal: see retire.
 //
-// To be called before any shard starts. The monitor reads the channel without a lock, and sleeps for good whether it gets the old one or none.
+// To be called before any shard starts. The monitor reads the channel without a lock, and nothing is sent on either the old one or none.
 //
 //go:norace
 func restMonitor(nh *dragonboat.NodeHost) error {
