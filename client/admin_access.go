@@ -68,6 +68,7 @@ type QuotaChange struct {
 
 // IdentityChange changes an identity. Fields that are nil or empty leave it as it is.
 type IdentityChange struct {
+	Create    bool // the identity is made with this change; if there is one of its name, the error is ErrInUse
 	Suspended *bool
 	Quota     *QuotaChange
 	Add       []Credential // certificates and claims; tokens are added by AddToken
@@ -176,7 +177,7 @@ func (a *Admin) DeleteIdentity(ctx context.Context, name string) error {
 // ChangeIdentity changes an identity and returns it. Either everything is changed or, with an error, nothing. It takes effect within a second,
 // also on open connections.
 func (a *Admin) ChangeIdentity(ctx context.Context, name string, change IdentityChange) (*Identity, error) {
-	req := &wire.ChangeAccess{Identity: name, Suspend: change.Suspended, Drop: change.Drop}
+	req := &wire.ChangeAccess{Identity: name, Create: change.Create, Suspend: change.Suspended, Drop: change.Drop}
 	if change.Quota != nil {
 		req.Quota = new(wire.QuotaChange(*change.Quota))
 	}

@@ -57,7 +57,8 @@ type QuotaBackup struct {
 type RestoredAccess struct {
 	Created []string
 	Present []string // the cluster has them, and they stay as they are
-	Tokens  []string // of those two, the ones that had a token and have none now
+	Fewer   []string // of those, the ones that lack a rule of the backup
+	Tokens  []string // of all these, the ones that had a token and have none now
 	Owned   []string // not created: only their tenants can make identities that share a tenant's quota
 }
 
@@ -101,27 +102,25 @@ func (b *AccessBackup) restore(ctx context.Context, a *client.Admin) (*RestoredA
 	return r, nil
 }
 
-// restore takes two steps. An identity that is blank is one that an interrupted run left after the first.
+// restore leaves an identity that is there as it is, whatever it lacks: that may have been revoked.
 func (b *IdentityBackup) restore(ctx context.Context, a *client.Admin, r *RestoredAccess) error {
 	now, err := a.Identity(ctx, b.Name)
-	missing := errors.Is(err, client.ErrNotFound)
-	if missing && b.Owner != "" {
+	switch missing := errors.Is(err, client.ErrNotFound); {
+	case missing && b.Owner != "":
 		r.Owned = append(r.Owned, b.Name)
 		return nil
-	}
-	if missing {
-		now, err = a.CreateIdentity(ctx, b.Name)
-	}
-	if err != nil {
-		return err
-	}
-	if len(now.Rules)+len(now.Credentials) > 0 || now.Suspended || now.Quota != (client.Quota{}) || b.Owner != "" {
-		r.Present = append(r.Present, b.Name)
-	} else {
-		if _, err := a.ChangeIdentity(ctx, b.Name, b.change()); err != nil {
+	case missing:
+		if now, err = a.ChangeIdentity(ctx, b.Name, b.change()); err != nil {
 			return err
 		}
 		r.Created = append(r.Created, b.Name)
+	case err != nil:
+		return err
+	default:
+		r.Present = append(r.Present, b.Name)
+		if slices.ContainsFunc(b.Rules, func(rule RuleBackup) bool { return !slices.Contains(now.Rules, client.Rule(rule)) }) {
+			r.Fewer = append(r.Fewer, b.Name)
+		}
 	}
 	had := slices.ContainsFunc(b.Credentials, func(c CredentialBackup) bool { return c.Proof == protocol.ProofToken })
 	if had && !slices.ContainsFunc(now.Credentials, func(c client.Credential) bool { return c.Proof == protocol.ProofToken }) {
@@ -130,10 +129,10 @@ func (b *IdentityBackup) restore(ctx context.Context, a *client.Admin, r *Restor
 	return nil
 }
 
-// change makes b of a blank identity, but for its tokens and the credentials that have expired.
+// change creates b, but for its tokens and the credentials that have expired.
 func (b *IdentityBackup) change() client.IdentityChange {
 	q := b.Quota
-	c := client.IdentityChange{Suspended: &b.Suspended, Quota: &client.QuotaChange{
+	c := client.IdentityChange{Create: true, Suspended: &b.Suspended, Quota: &client.QuotaChange{
 		BytesPerSecond: &q.BytesPerSecond, RecordsPerSecond: &q.RecordsPerSecond,
 		Connections: &q.Connections, Partitions: &q.Partitions, StoredBytes: &q.StoredBytes,
 	}}

@@ -13,7 +13,7 @@ import (
 func TestRightsAreRestoredOnRequest(t *testing.T) {
 	ctx, c := within(t), connect(t, cluster(t))
 	rules := []client.Rule{{Role: protocol.RoleConsume, Topics: "calls.*", Subscription: "billing"}}
-	for _, name := range []string{"billing", "edited", "interrupted"} {
+	for _, name := range []string{"billing", "edited", "mediation"} {
 		_, err := c.Admin().CreateIdentity(ctx, name)
 		require.NoError(t, err)
 		_, err = c.Admin().ChangeIdentity(ctx, name, client.IdentityChange{
@@ -35,15 +35,11 @@ func TestRightsAreRestoredOnRequest(t *testing.T) {
 	_, err = fresh.Admin().Identity(ctx, "billing")
 	require.ErrorIs(t, err, client.ErrNotFound)
 
-	for _, name := range []string{"edited", "interrupted"} {
-		_, err = fresh.Admin().CreateIdentity(ctx, name)
-		require.NoError(t, err)
-	}
-	edited, err := fresh.Admin().ChangeIdentity(ctx, "edited", client.IdentityChange{Suspended: new(true)})
+	edited, err := fresh.Admin().CreateIdentity(ctx, "edited") // as if all was revoked
 	require.NoError(t, err)
 	r, err = RestoreClusterWith(ctx, fresh, file, RestoreOptions{Access: true})
 	require.NoError(t, err)
-	require.Equal(t, &RestoredAccess{Created: []string{"billing", "interrupted"}, Present: []string{"edited"}, Tokens: []string{"billing"}}, r.Access)
+	require.Equal(t, &RestoredAccess{Created: []string{"billing", "mediation"}, Present: []string{"edited"}, Fewer: []string{"edited"}, Tokens: []string{"billing"}}, r.Access)
 	for _, name := range r.Access.Created {
 		got, err := fresh.Admin().Identity(ctx, name)
 		require.NoError(t, err)
@@ -71,4 +67,11 @@ func TestAnImportCountsTheRecordsOfOthers(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, i*r.Records, r.Others)
 	}
+	before := content(t, c, "copy")
+	dir := filepath.Join(t.TempDir(), "export")
+	_, err = Export(ctx, c, "calls", dir, ExportOptions{})
+	require.NoError(t, err)
+	_, err = Import(ctx, c, dir, ImportOptions{Topic: "copy", Subscriptions: true})
+	require.ErrorContains(t, err, "nothing was written")
+	require.Equal(t, before, content(t, c, "copy"))
 }

@@ -81,11 +81,8 @@ func imports(ctx context.Context, c *client.Client, m *Manifest, dir string, o I
 		}
 	}
 	result := &Imported{Topic: o.Topic, Created: created, Records: m.Records()}
-	if result.Before, err = copyIn(ctx, c, m, dir, t.ID, o); err != nil {
+	if err := copyIn(ctx, c, m, dir, t.ID, o, result); err != nil {
 		return nil, err
-	}
-	if !created {
-		result.Others = others(ctx, c.Admin(), o.Topic, result.Records)
 	}
 	if o.Subscriptions || o.Cursors != "" {
 		result.Cursors, err = placeCursors(ctx, c, m, o.Topic)
@@ -93,7 +90,7 @@ func imports(ctx context.Context, c *client.Client, m *Manifest, dir string, o I
 	return result, err
 }
 
-// others returns how many records a topic has got beside so many. The import is done, so a leader that does not answer is no error.
+// others returns how many records a topic has got beside so many. A leader that does not answer is no error: the import waits for it.
 func others(ctx context.Context, a *client.Admin, topic string, imported uint64) uint64 {
 	d, err := a.DescribeTopic(ctx, topic)
 	if err != nil {
@@ -134,12 +131,12 @@ func findTopic(ctx context.Context, a *client.Admin, name string) (*client.Topic
 	return nil, nil
 }
 
-// copyIn writes what is missing of all partitions. before is how many records an earlier run wrote.
-func copyIn(ctx context.Context, c *client.Client, m *Manifest, dir string, topic protocol.TopicID, o ImportOptions) (before uint64, err error) {
+// copyIn writes what is missing of all partitions. It notes in r what the topic had before.
+func copyIn(ctx context.Context, c *client.Client, m *Manifest, dir string, topic protocol.TopicID, o ImportOptions, r *Imported) error {
 	p, err := c.Producer(ctx, o.Topic, client.WithProducerName(fmt.Sprintf("import-%s-%d", m.ID, topic)),
 		client.WithCompression(o.Compression), client.WithMaxBlock(patience))
 	if err != nil {
-		return 0, err
+		return err
 	}
 	defer func() {
 		ended, cancel := context.WithCancel(context.Background())
@@ -150,7 +147,14 @@ func copyIn(ctx context.Context, c *client.Client, m *Manifest, dir string, topi
 	done := make([]uint64, len(m.Partitions))
 	for i, part := range m.Partitions {
 		done[i] = uint64(p.NextSequence(part.Partition))
-		before += done[i]
+		r.Before += done[i]
+	}
+	if !r.Created {
+		r.Others = others(ctx, c.Admin(), o.Topic, r.Before)
+	}
+	if r.Others > 0 && r.Before == 0 && (o.Subscriptions || o.Cursors != "") {
+		return protocol.Errorf(protocol.CodeInvalidRequest, "nothing was written: the topic has %d other records, so that cursors would not fit. If they "+
+			"are of another export of the same topic, they would be there twice: import into a new topic", r.Others)
 	}
 	group, copying := errgroup.WithContext(ctx)
 	group.SetLimit(parallel)
@@ -167,12 +171,12 @@ func copyIn(ctx context.Context, c *client.Client, m *Manifest, dir string, topi
 		})
 	}
 	if err := group.Wait(); err != nil {
-		return 0, err
+		return err
 	}
 	if err := p.Flush(ctx); err != nil {
-		return 0, err
+		return err
 	}
-	return before, in.check(m)
+	return in.check(m)
 }
 
 // importer publishes the records of partitions' files; its methods may run for several at a time.

@@ -59,11 +59,14 @@ func notRestoredAccess(r *archive.Restored) (text string) {
 	if r.Access == nil && len(r.Backup.Identities) > 0 {
 		text += fmt.Sprintf("  identities and rights   the backup has %d: run this again with --access\n", len(r.Backup.Identities))
 	}
+	if r.Access != nil && len(r.Access.Fewer) > 0 {
+		text += fmt.Sprintf("  rules                   these were there, with fewer rules than in the backup: %v\n", r.Access.Fewer)
+	}
 	if r.Access != nil && len(r.Access.Tokens) > 0 {
 		text += fmt.Sprintf("  tokens                  trunkline access add-token NAME --from-file FILE, for each of %v\n", r.Access.Tokens)
 	}
 	if r.Access != nil && len(r.Access.Owned) > 0 {
-		text += fmt.Sprintf("  identities of tenants   each tenant creates its own again, as the backup lists them: %v\n", r.Access.Owned)
+		text += fmt.Sprintf("  identities of tenants   each tenant creates its own again, and an administrator adds certificates and claims: %v\n", r.Access.Owned)
 	}
 	if r.Backup.On {
 		text += "  access control          it was on: trunkline access on, unless this cluster was founded with it\n"

@@ -90,7 +90,7 @@ func (c brokerChange) watch(ctx context.Context, out io.Writer, a clusterAdmin, 
 			return fmt.Errorf("broker %d: %w", id, err)
 		case errors.Is(err, protocol.ErrUnauthorized):
 			return fmt.Errorf("broker %d: this client is not let in any more. The context of a broker's data_dir ends when that broker is retired: "+
-				"`trunkline broker list` with another one shows whether it is: %w", id, err)
+				"`trunkline broker list` with another one shows whether it is", id)
 		case err != nil && ctx.Err() == nil:
 			left = err.Error()
 		case err == nil && left == "":
