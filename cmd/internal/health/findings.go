@@ -280,14 +280,9 @@ func (c *Facts) stopped() []Finding {
 		}
 	}
 	for _, b := range c.answering() {
-		for _, p := range b.Behind { // it leads these, whatever a replica says that does not hear it
-			seen[protocol.TopicPartition{Topic: p.Topic, Partition: p.Partition}] = true
-		}
-	}
-	for _, b := range c.answering() {
 		for _, p := range b.Leaderless {
 			tp := protocol.TopicPartition{Topic: p.Topic, Partition: p.Partition}
-			if !seen[tp] {
+			if !seen[tp] && !c.led(tp) {
 				leaderless, seen[tp] = append(leaderless, tp), true
 			}
 		}
@@ -305,6 +300,28 @@ func (c *Facts) stopped() []Finding {
 			owedTo(c.absentFrom(leaderless)))
 	}
 	return found
+}
+
+// led reports whether a partition has a leader although a replica knows none: those that know none are no majority, and another one knows one.
+func (c *Facts) led(tp protocol.TopicPartition) bool {
+	i := slices.IndexFunc(c.Topics, func(t client.Topic) bool { return t.ID == tp.Topic })
+	if i < 0 || int(tp.Partition) >= len(c.Topics[i].Partitions) {
+		return false
+	}
+	replicas := c.Topics[i].Partitions[tp.Partition].Replicas
+	knowing, missing := 0, 0
+	for _, id := range replicas {
+		switch b := Find(c.Brokers, id); {
+		case b == nil || b.Err != nil:
+		case b.Missing > 0 || b.LeaderlessTotal > len(b.Leaderless) || slices.ContainsFunc(b.Leaderless, func(p client.AilingPartition) bool {
+			return p.Topic == tp.Topic && p.Partition == tp.Partition
+		}):
+			missing++
+		default:
+			knowing++
+		}
+	}
+	return knowing > 0 && 2*missing < len(replicas)
 }
 
 // absentFrom returns the brokers with replicas of some partitions that are not there.
@@ -369,7 +386,7 @@ func (c *Facts) behind() []Finding {
 	if straw > 0 {
 		text += fmt.Sprintf(" %d of them lose quorum if another replica fails.", straw)
 	}
-	return []Finding{ofCluster(Warning, "under_replicated", text, "Do not stop any other broker now. Replicas on running brokers catch up by themselves.").owedTo(lagging)}
+	return []Finding{ofCluster(Warning, "under_replicated", text, "Do not stop any other broker now. Replicas on brokers that run and hear the leader catch up by themselves.").owedTo(lagging)}
 }
 
 // tooFewReplicas finds topics whose partitions have fewer replicas than wanted.
