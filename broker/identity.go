@@ -153,10 +153,17 @@ func (d *dataDir) loadIdentity(cfg Config) error {
 	case d.id.formed():
 		return d.id.checkLevel(path, cfg.levels)
 	case !slices.Equal(d.id.Founders, founders(cfg)):
-		return fmt.Errorf("members, join: data_dir %s was made to found a cluster of %v (none: to join one), the configuration says %v; "+
-			"put it back, or, if the cluster was never ready, delete data_dir on all its founders", d.path, d.id.Founders, founders(cfg))
+		return fmt.Errorf("members, join: data_dir %s was made to %s, the configuration says to %s. If that is right, delete this data_dir, which was "+
+			"in no cluster yet; if not, put the configuration back", d.path, purpose(d.id.Founders), purpose(founders(cfg)))
 	}
 	return nil
+}
+
+func purpose(founders []protocol.BrokerID) string {
+	if len(founders) == 0 {
+		return "join a cluster"
+	}
+	return fmt.Sprintf("found a cluster of %v", founders)
 }
 
 // createIdentity marks a directory that has no marker. One that holds data all the same is refused.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -146,8 +147,9 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 	machineConfig.Seglog.Resized = func() int64 { return int64(r.placed.Load().config.SegmentBytes) }
 	shard, replica := s.shard, s.replica
 	machineConfig.Locate = func(index uint64) (storefs.Extent, bool) { return h.node.Locate(shard, replica, index) }
+	machineConfig.Floor = func() (uint64, error) { return h.node.Floor(shard, replica) }
 	machineConfig.OnUnopened = func(err error) {
-		if _, damaged := errors.AsType[*seglog.CorruptionError](err); damaged {
+		if _, damaged := errors.AsType[*seglog.CorruptionError](err); damaged || errors.Is(err, fs.ErrNotExist) {
 			err = fmt.Errorf("%w; this is not repaired: put back what was removed, or keep the directory and replace this broker", err)
 		}
 		h.cfg.OnFatal(err)

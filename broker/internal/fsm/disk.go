@@ -38,6 +38,9 @@ func (m *Machine) load() (st state.State, generation uint64, log *seglog.Log, er
 	}
 	raw, err := storefs.ReadFile(fsys, path, state.MaxCheckpointBytes)
 	if errors.Is(err, fs.ErrNotExist) {
+		if err = m.checkFloor(0, "it is missing"); err != nil {
+			return st, 0, nil, err
+		}
 		log, err = m.createLog(1, 0)
 		if err == nil {
 			err = m.removeLogsExcept(1)
@@ -50,6 +53,9 @@ func (m *Machine) load() (st state.State, generation uint64, log *seglog.Log, er
 	if generation, err = st.DecodeCheckpoint(raw, state.CheckpointMagic, m.cfg.Partition); err != nil {
 		return st, 0, nil, corruption(path, err)
 	}
+	if err = m.checkFloor(st.Applied, fmt.Sprintf("it is an old one, of entry %d", st.Applied)); err != nil {
+		return st, 0, nil, err
+	}
 	// The process before may have ended between the checkpoint's renaming and its sync. The older checkpoint needs what goes now.
 	if err = fsys.SyncDir(m.cfg.Dir); err != nil {
 		return st, 0, nil, err
@@ -59,6 +65,15 @@ func (m *Machine) load() (st state.State, generation uint64, log *seglog.Log, er
 	}
 	log, err = m.openLog(generation, &st)
 	return st, generation, log, err
+}
+
+// checkFloor comes before records are dropped that no checkpoint vouches for: where Raft cannot replay them, they may be the only copy.
+func (m *Machine) checkFloor(applied uint64, what string) error {
+	floor, err := m.cfg.Floor()
+	if err == nil && applied < floor {
+		return &seglog.CorruptionError{File: m.checkpointPath(), Reason: fmt.Sprintf("%s, and the Raft log goes on only behind entry %d", what, floor)}
+	}
+	return err
 }
 
 // openLog opens the log that a checkpoint vouches for: exactly the offsets up to st.Next. What lies above was not

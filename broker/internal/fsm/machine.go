@@ -53,6 +53,8 @@ type Config struct {
 	MaxProducers, MaxSubscriptions int
 	// Locate returns where the command of an entry lies on the disk, durably, if the log may link it there: see Bulky. Optional.
 	Locate func(index uint64) (storefs.Extent, bool)
+	// Floor returns up to which entry Raft cannot replay; Open refuses a checkpoint below it. nil: Raft has them all.
+	Floor func() (uint64, error)
 	// OnUnopened is told why Open failed, and has the machine stopped; Open waits for that. nil: Open returns the error, at which
 	// Dragonboat panics.
 	OnUnopened func(error)
@@ -80,6 +82,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Locate == nil {
 		c.Locate = func(uint64) (storefs.Extent, bool) { return storefs.Extent{}, false }
+	}
+	if c.Floor == nil {
+		c.Floor = func() (uint64, error) { return 0, nil }
 	}
 	if c.Sending == nil {
 		c.Sending = new(atomic.Int32)

@@ -508,6 +508,15 @@ func TestOpenRefusesDamage(t *testing.T) {
 	require.Equal(t, path, corrupt.File)
 	write(good)
 
+	floor := func(index uint64) func(*Config) {
+		return func(c *Config) { c.Floor = func() (uint64, error) { return index, nil } }
+	}
+	require.ErrorContains(t, open(floor(r.m.st.Applied+1)), "it is an old one")
+	require.NoError(t, r.mem.Remove(path))
+	require.ErrorContains(t, open(floor(1)), "it is missing")
+	write(good)
+	require.NoError(t, open(floor(r.m.st.Applied)), "nothing was deleted")
+
 	err = open(func(c *Config) { c.Partition.Partition++ })
 	require.ErrorContains(t, err, "belongs to partition 5/2, not 5/3")
 

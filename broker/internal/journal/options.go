@@ -25,7 +25,7 @@ type CorruptionError struct {
 func (e *CorruptionError) Error() string {
 	return fmt.Sprintf("journal: %s is damaged at byte %d: %s; what this broker voted and acknowledged may be lost, so "+
 		"it must not go on: leave it stopped, other replicas serve meanwhile if there are any; look at the disk, and start it "+
-		"again only if the directory can be brought back as it was when the broker last ran",
+		"again only if the directory can be brought back as it was when the broker last ran; else replace the broker",
 		e.File, e.Offset, e.Reason)
 }
 

@@ -49,10 +49,10 @@ func (r *recovery) run(isJournal bool) error {
 	if err := r.checkHeaders(); err != nil {
 		return err
 	}
-	if err := r.replay(); err != nil {
+	if err := r.checkNewest(); err != nil {
 		return err
 	}
-	if err := r.checkNewest(); err != nil {
+	if err := r.replay(); err != nil {
 		return err
 	}
 	return r.adopt()

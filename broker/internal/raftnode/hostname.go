@@ -106,8 +106,8 @@ const snapshotParts = 512
 // makeSnapshotDir makes the directory of a replica's snapshots. Dragonboat notes there that the replica was removed, and notes nothing
 // if it is missing.
 func makeSnapshotDir(dir string, deployment, shard, replica uint64) error {
-	part := filepath.Join(dir, hostDir, fmt.Sprintf("%020d", deployment), fmt.Sprintf("snapshot-part-%d", shard%snapshotParts))
-	own := filepath.Join(part, fmt.Sprintf("snapshot-%d-%d", shard, replica))
+	own := snapshotDir(dir, deployment, shard, replica)
+	part := filepath.Dir(own)
 	if _, err := os.Stat(own); err == nil {
 		return nil
 	}
@@ -115,4 +115,10 @@ func makeSnapshotDir(dir string, deployment, shard, replica uint64) error {
 		return err
 	}
 	return errors.Join(syncDir(part), syncDir(filepath.Dir(part)))
+}
+
+// snapshotDir is where Dragonboat keeps the snapshots of a replica.
+func snapshotDir(dir string, deployment, shard, replica uint64) string {
+	return filepath.Join(dir, hostDir, fmt.Sprintf("%020d", deployment), fmt.Sprintf("snapshot-part-%d", shard%snapshotParts),
+		fmt.Sprintf("snapshot-%d-%d", shard, replica))
 }

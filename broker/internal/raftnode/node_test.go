@@ -105,6 +105,27 @@ func (c *cluster) lag(leader *testBroker) {
 	raw, err := one.machine.Read(first, 1<<20, nil)
 	require.NoError(t, err)
 	require.NotEmpty(t, raw)
+	c.floors(leader, one)
+}
+
+// floors looks at what cannot be replayed to a replica that has compacted, and to one that got a snapshot.
+func (c *cluster) floors(compacted, streamed *testBroker) {
+	t, self := c.t, uint64(streamed.id)
+	for _, b := range []*testBroker{compacted, streamed} {
+		require.Eventually(t, func() bool {
+			floor, err := b.node.Floor(testShard, uint64(b.id))
+			return err == nil && floor > 0 && floor <= b.machine.Applied()
+		}, soon, time.Millisecond)
+	}
+	ss, err := streamed.node.logs.GetSnapshot(testShard, self)
+	require.NoError(t, err)
+	file := streamed.node.snapshotFile(testShard, self, ss.Index)
+	require.NoError(t, os.Truncate(file, shrunkBytes+1))
+	floor, err := streamed.node.Floor(testShard, self)
+	require.NoError(t, err)
+	require.Zero(t, floor, "a snapshot that is whole can be given again")
+	require.NoError(t, os.Remove(file))
+	require.ErrorContains(t, streamed.node.checkSnapshot(testShard, self), "its snapshot is missing")
 }
 
 // remove stops the shard on broker 1 and deletes its log.

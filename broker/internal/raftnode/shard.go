@@ -148,7 +148,7 @@ func (n *Node) origin(r Start) (members map[uint64]string, join, known bool, err
 	info, err := n.logs.GetBootstrapInfo(r.Shard, r.Replica)
 	switch {
 	case err == nil:
-		return nil, info.Join, true, nil
+		return nil, info.Join, true, n.checkSnapshot(r.Shard, r.Replica)
 	case !errors.Is(err, raftio.ErrNoBootstrapInfo):
 		return nil, false, false, err
 	}
