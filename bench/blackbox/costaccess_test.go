@@ -1,6 +1,7 @@
 package blackbox
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -43,52 +44,95 @@ func BenchmarkAccessControl(b *testing.B) {
 }
 
 // BenchmarkTenantAtItsQuota compares the p99 of a tenant that publishes 300 records a second, alone and beside one that publishes all it can
-// and may publish about four times as much, or forty times.
+// and may publish about four times as much, or forty times. The latter takes a good part of a small machine wherever it goes, so it is also
+// compared with the same tenant on a cluster of its own.
 func BenchmarkTenantAtItsQuota(b *testing.B) {
 	for _, kib := range []uint64{100, 1024} {
-		b.Run(fmt.Sprint(kib, "KiB"), func(b *testing.B) { besideATenant(b, kib<<10) })
+		b.Run(fmt.Sprint(kib, "KiB"), func(b *testing.B) {
+			e, p99 := calmTenant(b)
+			g := e.greedyTenant(b)
+			paired(b, "ms", tenantRounds, g.beside(1, p99), g.beside(kib<<10, p99))
+			g.report()
+		})
 	}
+	b.Run("apart", func(b *testing.B) {
+		e, p99 := calmTenant(b)
+		here, there := e.greedyTenant(b), up(b, 3, nil).greedyTenant(b)
+		instead := func(g, other *greedy) func() float64 {
+			return func() float64 {
+				other.limit(1)
+				return g.beside(1<<20, p99)()
+			}
+		}
+		paired(b, "ms", tenantRounds, instead(there, here), instead(here, there))
+		here.report()
+	})
 }
 
 // tenantRounds are many, since a p99 of two seconds varies by half.
 const tenantRounds = 40
 
-func besideATenant(b *testing.B, tenantQuota uint64) {
-	e := up(b, 3, nil)
-	tenant := func(name string, quota uint64) []byte {
-		e.costTopic(b, name+".calls")
-		return e.identity(b, name+".admin", client.IdentityChange{
-			Grant: []client.Rule{{Role: protocol.RoleManage, Topics: name + ".*"}}, Quota: &client.QuotaChange{BytesPerSecond: &quota},
-		})
-	}
-	calm, greedy := tenant("calm", 0), tenant("greedy", tenantQuota)
+func (e *env) tenant(b *testing.B, name string, quota uint64) (token []byte) {
+	e.costTopic(b, name+".calls")
+	token = e.identity(b, name+".admin", client.IdentityChange{
+		Grant: []client.Rule{{Role: protocol.RoleManage, Topics: name + ".*"}}, Quota: &client.QuotaChange{BytesPerSecond: &quota},
+	})
 	require.NoError(b, e.client.Admin().SwitchAccess(deadline(b, soon), true, false))
-	p := costProducer(b, e.connect(b, client.WithToken(calm)), "calm.calls")
-	p99 := func() float64 { return quantile(latencies(b, p, 600, time.Second/300), 0.99) }
+	return token
+}
 
-	// The other tenant runs all the time, and is silenced by its quota. Killed, it would leave the brokers with seconds of its batches.
-	read, stop := e.flood(b, greedy, "greedy.calls")
-	defer stop()
+// calmTenant starts a cluster with the tenant that is measured.
+func calmTenant(b *testing.B) (e *env, p99 func() float64) {
+	e = up(b, 3, nil)
+	p := costProducer(b, e.connect(b, client.WithToken(e.tenant(b, "calm", 0))), "calm.calls")
+	return e, func() float64 { return quantile(latencies(b, p, 600, time.Second/300), 0.99) }
+}
+
+// greedy is a tenant that runs all the time, and is silenced by its quota. Killed, it would leave the brokers with seconds of its batches.
+type greedy struct {
+	b      *testing.B
+	e      *env
+	read   *endlessLines
+	quota  uint64
+	passed int64 // bytes, while it was not silenced
+	lasted time.Duration
+}
+
+func (e *env) greedyTenant(b *testing.B) *greedy {
+	g := &greedy{b: b, e: e, quota: 100 << 10}
+	read, stop := e.flood(b, e.tenant(b, "greedy", g.quota), "greedy.calls")
+	g.read = read
+	b.Cleanup(stop)
 	time.Sleep(3 * time.Second) // its buffers are full, and what a quota lets through at once is used up
-	var now uint64
-	var passed int64
-	var lasted time.Duration
-	under := func(quota uint64) func() float64 {
-		return func() float64 {
-			if quota != now {
-				now = quota
-				_, err := e.client.Admin().ChangeIdentity(deadline(b, soon), "greedy.admin", client.IdentityChange{Quota: &client.QuotaChange{BytesPerSecond: &quota}})
-				require.NoError(b, err)
-				time.Sleep(quotaHolds)
-			}
-			if before, began := read.Load(), time.Now(); quota == tenantQuota {
-				defer func() { passed, lasted = passed+read.Load()-before, lasted+time.Since(began) }()
-			}
-			return p99()
-		}
+	return g
+}
+
+// limit sets the quota, and reports whether it was another.
+func (g *greedy) limit(quota uint64) bool {
+	if quota == g.quota {
+		return false
 	}
-	paired(b, "ms", tenantRounds, under(1), under(tenantQuota))
-	b.ReportMetric(float64(passed)/lasted.Seconds()/(1<<10), "greedy-KiB/s")
+	g.quota = quota
+	_, err := g.e.client.Admin().ChangeIdentity(deadline(g.b, soon), "greedy.admin", client.IdentityChange{Quota: &client.QuotaChange{BytesPerSecond: &quota}})
+	require.NoError(g.b, err)
+	return true
+}
+
+// beside returns a function that measures while the tenant has a quota; 1 silences it.
+func (g *greedy) beside(quota uint64, measure func() float64) func() float64 {
+	return func() float64 {
+		if g.limit(quota) {
+			time.Sleep(quotaHolds)
+		}
+		if before, began := g.read.Load(), time.Now(); quota > 1 {
+			defer func() { g.passed, g.lasted = g.passed+g.read.Load()-before, g.lasted+time.Since(began) }()
+		}
+		return measure()
+	}
+}
+
+func (g *greedy) report() {
+	g.b.ReportMetric(float64(g.passed)/g.lasted.Seconds()/(1<<10), "greedy-KiB/s")
 }
 
 // quotaHolds is how long streams take to notice another quota.
@@ -104,7 +148,7 @@ func (e *env) flood(b *testing.B, token []byte, topic string) (input *endlessLin
 	text, err := json.Marshal(where)
 	require.NoError(b, errors.Join(err, os.WriteFile(where.TokenFile, token, 0o600), os.WriteFile(filepath.Join(dir, "context.json"), text, 0o600)))
 	input = new(endlessLines)
-	pub := exec.CommandContext(b.Context(), filepath.Join(binaries, "trunkline"), "--context", filepath.Join(dir, "context.json"), "pub", topic,
+	pub := exec.CommandContext(context.WithoutCancel(b.Context()), filepath.Join(binaries, "trunkline"), "--context", filepath.Join(dir, "context.json"), "pub", topic,
 		"--compression", "none", "--key-field", "1")
 	pub.Stdin = input
 	require.NoError(b, pub.Start())

@@ -353,3 +353,11 @@ func TestNobodyLeavesTheirQuota(t *testing.T) {
 	require.NoError(t, b.change(tenant, wire.ChangeAccess{Identity: "acme.app", Add: token, Grant: manage}))
 	require.ErrorContains(t, b.change(root, wire.ChangeAccess{Identity: "acme.app", Quota: limit}), "shares the quota of acme.admin", "it would have no effect")
 }
+
+func TestBatchesOfAQuotaAreFewAndNotLarge(t *testing.T) {
+	for rate, want := range map[uint64]uint32{0: 0, 1: 1, 100 << 10: 20 << 10, 1 << 20: plainBatch, 40 << 20: 1 << 20} {
+		bytes, records := BatchSize(&wire.Quota{BytesPerSecond: rate, RecordsPerSecond: 1000})
+		require.Equal(t, want, bytes, "of %d a second", rate)
+		require.EqualValues(t, 200, records)
+	}
+}

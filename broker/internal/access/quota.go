@@ -14,19 +14,24 @@ import (
 // burst is how much an account may use at once after it was quiet: what its rate gives in that time.
 const burst = time.Second
 
-// batchesPerSecond is in how many batches a rate should come. A publisher that is held back fills its batches, and a full one may be hours
-// of its quota. Many small ones would hold up other clients: each costs an fsync on every replica.
-const batchesPerSecond = 5
+// A publisher that is held back fills its batches, and a full one may be hours of its quota. Many small ones would hold up other clients, since each
+// costs an fsync on every replica; so would large ones, which take a file and an fsync of their own.
+const (
+	fewBatches  = 5  // a second
+	manyBatches = 40 // a second, rather than larger ones than plainBatch
+	plainBatch  = 96 << 10
+)
 
 // BatchSize returns up to how many bytes and records a batch suits a quota; 0: any.
 func BatchSize(q *wire.Quota) (bytes, records uint32) {
-	share := func(rate uint64) uint32 {
+	share := func(rate, batches uint64) uint32 {
 		if rate == 0 {
 			return 0
 		}
-		return uint32(min(max(rate/batchesPerSecond, 1), math.MaxUint32))
+		return uint32(min(max(rate/batches, 1), math.MaxUint32))
 	}
-	return share(q.BytesPerSecond), share(q.RecordsPerSecond)
+	bytes = min(share(q.BytesPerSecond, fewBatches), max(plainBatch, share(q.BytesPerSecond, manyBatches)))
+	return bytes, share(q.RecordsPerSecond, fewBatches)
 }
 
 // Meters count what accounts use on this broker. The zero value is ready.
