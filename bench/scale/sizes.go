@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/trunkline/trunkline/bench/results"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/vitals"
 	"github.com/trunkline/trunkline/client"
@@ -21,6 +22,7 @@ type SizesOptions struct {
 	Binary    string            // path of trunklined
 	Brokers   int               // each holds a replica of every topic
 	Topics    []int             // of one partition each: a cluster of its own for each number, smallest first
+	Rounds    int               // how often each is measured
 	Idle      time.Duration     // how long idle brokers are measured
 	MaxGrowth float64           // limit: how much more a topic may cost among the most topics than among the fewest
 	Keep      bool              // keep the clusters' directories
@@ -31,6 +33,7 @@ type SizesOptions struct {
 // WithDefaults fills in what is zero.
 func (o SizesOptions) WithDefaults() SizesOptions {
 	o.Brokers = cmp.Or(o.Brokers, 1)
+	o.Rounds = max(cmp.Or(o.Rounds, 3), 1)
 	o.Idle = cmp.Or(o.Idle, 10*time.Second)
 	o.MaxGrowth = cmp.Or(o.MaxGrowth, 1.5)
 	if o.Progress == nil {
@@ -82,17 +85,17 @@ type Sizes struct {
 // OK reports whether every limit was kept.
 func (s *Sizes) OK() bool { return len(s.Missed) == 0 }
 
-// RunSizes measures clusters with different numbers of topics, one after the other. An error means that it could not be carried out.
+// RunSizes measures clusters with different numbers of topics in turns, and reports medians. An error means that it could not be carried out.
 func RunSizes(ctx context.Context, opts SizesOptions) (*Sizes, error) {
 	opts = opts.WithDefaults()
 	began := time.Now()
+	rounds, err := measureSizes(ctx, opts)
+	if err != nil {
+		return nil, err
+	}
 	res := &Sizes{Brokers: opts.Brokers, Missed: []string{}}
-	for _, topics := range opts.Topics {
-		s, err := measureSize(ctx, opts, topics)
-		if err != nil {
-			return nil, fmt.Errorf("%d topics: %w", topics, err)
-		}
-		res.Sizes = append(res.Sizes, *s)
+	for _, of := range rounds {
+		res.Sizes = append(res.Sizes, median(of))
 	}
 	if n := len(res.Sizes); n > 1 {
 		res.Growth = res.Sizes[n-1].growth(res.Sizes[0])
@@ -113,23 +116,65 @@ func above(growth map[string]float64, limit float64, compared string) []string {
 	return missed
 }
 
-func measureSize(ctx context.Context, opts SizesOptions, topics int) (s *Size, err error) {
-	ctx, cancel := context.WithTimeout(ctx, sizeLimit)
-	defer cancel()
-	r, err := start(ctx, Options{
-		Binary: opts.Binary, Brokers: opts.Brokers, Replicas: opts.Brokers, Idle: opts.Idle, Config: opts.Config, Keep: opts.Keep, Progress: opts.Progress,
-	})
-	defer func() { err = errors.Join(err, r.Close(r.opts.Keep)) }()
-	if err != nil {
-		return nil, err
-	}
-	s = &Size{Topics: topics}
-	for _, step := range []func(context.Context, *Size) error{r.createAll, r.rest, r.restartOne} {
-		if err := step(ctx, s); err != nil {
-			return nil, err
+// measureSizes returns the rounds of each number of topics. No directory goes before all are measured: ext4 without a journal looks at each inode
+// that was just freed whenever it makes a file.
+func measureSizes(ctx context.Context, opts SizesOptions) (rounds [][]Size, err error) {
+	var runs []*run
+	defer func() {
+		for _, r := range runs {
+			err = errors.Join(err, r.Close(opts.Keep))
+		}
+	}()
+	rounds = make([][]Size, len(opts.Topics))
+	for range opts.Rounds {
+		for i, topics := range opts.Topics {
+			r, err := start(ctx, Options{
+				Binary: opts.Binary, Brokers: opts.Brokers, Replicas: opts.Brokers, Idle: opts.Idle, Config: opts.Config, Progress: opts.Progress,
+			})
+			runs = append(runs, r)
+			s := Size{Topics: topics}
+			if err == nil {
+				err = r.measure(ctx, &s)
+			}
+			if err != nil {
+				return nil, fmt.Errorf("%d topics: %w", topics, err)
+			}
+			rounds[i] = append(rounds[i], s)
 		}
 	}
-	return s, nil
+	return rounds, nil
+}
+
+// median returns that of each figure by itself.
+func median(rounds []Size) Size {
+	figures := func(s *Size) []*float64 {
+		return []*float64{&s.CreateSeconds, &s.CreateCPU, &s.IdleCPUPercent, &s.ReplicaMiB, &s.StopSeconds, &s.RestartSeconds, &s.RestartCPU}
+	}
+	out := rounds[0]
+	for i, figure := range figures(&out) {
+		var values []float64
+		for _, s := range rounds {
+			values = append(values, *figures(&s)[i])
+		}
+		*figure = results.Median(values)
+	}
+	return out
+}
+
+// measure fills in s, and ends the brokers.
+func (r *run) measure(ctx context.Context, s *Size) error {
+	ctx, cancel := context.WithTimeout(ctx, sizeLimit)
+	defer cancel()
+	for _, step := range []func(context.Context, *Size) error{r.createAll, r.rest, r.restartOne} {
+		if err := step(ctx, s); err != nil {
+			return err
+		}
+	}
+	err := r.Client.Close(ctx)
+	for _, b := range r.Cluster.Brokers() {
+		err = errors.Join(err, r.Cluster.Kill(ctx, b.ID))
+	}
+	return err
 }
 
 // createAll creates the topics one after the other and waits until all have leaders.

@@ -14,3 +14,9 @@ func TestGrowthIsOfOneTopic(t *testing.T) {
 		"create_seconds": 1, "create_cpu_seconds": 3, "idle_cpu_percent": 0.5, "restart_seconds": 2, "restart_cpu_seconds": 1,
 	}, large.growth(small))
 }
+
+func TestEachFigureHasItsOwnMedian(t *testing.T) {
+	require.Equal(t, Size{Topics: 200, CreateCPU: 2, RestartCPU: 5}, median([]Size{
+		{Topics: 200, CreateCPU: 9, RestartCPU: 5}, {Topics: 200, CreateCPU: 2, RestartCPU: 6}, {Topics: 200, CreateCPU: 1, RestartCPU: 4},
+	}))
+}

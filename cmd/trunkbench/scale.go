@@ -61,6 +61,7 @@ func scaleCommand() *cobra.Command {
 	f.Float64Var(&o.MaxMemory, "max-memory", o.MaxMemory, "fail above this many MiB of resident memory per replica")
 	f.DurationVar(&o.MaxRestart, "max-restart", o.MaxRestart, "fail if serving every partition takes longer after all brokers are killed and restarted")
 	f.IntSliceVar(&sizes.Topics, "topics", nil, "compare these numbers of topics, like 200,2000, each on a new cluster of one broker (--brokers): creation, idle cost, restart")
+	f.IntVar(&sizes.Rounds, "rounds", sizes.Rounds, "with --topics: how often each number is measured; medians count")
 	f.DurationVar(&day.Time, "day", 0, "squeeze a day of quiet traffic into this time, on 1000 partitions (--partitions) of one broker (--brokers): memory, commits and start must stay level")
 	f.DurationVar(&day.Every, "every", day.Every, "with --day: time of the day between two records of a partition")
 	f.Float64Var(&sizes.MaxGrowth, "max-growth", sizes.MaxGrowth, "with --topics or --day: fail if a figure grows by more than this factor")
