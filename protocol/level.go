@@ -10,6 +10,9 @@ type Level uint8
 // FirstLevel is what every broker understands that states none.
 const FirstLevel Level = 1
 
+// AccessLevel is the first level at which a cluster can have identities and access control.
+const AccessLevel Level = 6
+
 // Levels is the range of levels that a broker understands. The zero value is what a broker means that states none: FirstLevel alone.
 type Levels struct {
 	Lowest, Highest Level

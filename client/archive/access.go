@@ -65,9 +65,6 @@ type RestoredAccess struct {
 // takeAccess returns nil of a cluster that has no access control to speak of. The identities of the cluster itself are left out.
 func takeAccess(ctx context.Context, a *client.Admin) (*AccessBackup, error) {
 	now, err := a.Access(ctx)
-	if errors.Is(err, client.ErrUnsupported) {
-		return nil, nil //nolint:nilnil // the brokers are of a release before
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,8 @@ import (
 
 func TestRightsAreRestoredOnRequest(t *testing.T) {
 	ctx, c := within(t), connect(t, cluster(t))
+	_, err := c.Admin().RaiseLevel(ctx, protocol.AccessLevel)
+	require.NoError(t, err)
 	rules := []client.Rule{{Role: protocol.RoleConsume, Topics: "calls.*", Subscription: "billing"}}
 	for _, name := range []string{"billing", "edited", "mediation"} {
 		_, err := c.Admin().CreateIdentity(ctx, name)
@@ -22,7 +24,7 @@ func TestRightsAreRestoredOnRequest(t *testing.T) {
 		})
 		require.NoError(t, err)
 	}
-	_, err := c.Admin().AddToken(ctx, "billing", client.TokenSpec{Name: "token"})
+	_, err = c.Admin().AddToken(ctx, "billing", client.TokenSpec{Name: "token"})
 	require.NoError(t, err)
 	file := filepath.Join(t.TempDir(), "backup.json")
 	_, err = BackupCluster(ctx, c, file)

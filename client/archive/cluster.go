@@ -49,11 +49,11 @@ func BackupCluster(ctx context.Context, c *client.Client, file string) (*Cluster
 
 func takeBackup(ctx context.Context, c *client.Client) (*ClusterBackup, error) {
 	a := c.Admin()
-	b := &ClusterBackup{Taken: time.Now().UTC().Truncate(time.Second)}
-	var err error
-	if b.Cluster, err = clusterName(ctx, a); err != nil {
+	name, level, err := clusterOf(ctx, a)
+	if err != nil {
 		return nil, err
 	}
+	b := &ClusterBackup{Cluster: name, Taken: time.Now().UTC().Truncate(time.Second)}
 	topics, err := a.ListTopics(ctx)
 	if err != nil {
 		return nil, err
@@ -69,8 +69,10 @@ func takeBackup(ctx context.Context, c *client.Client) (*ClusterBackup, error) {
 		}
 		b.Topics = append(b.Topics, t)
 	}
-	if b.Access, err = takeAccess(ctx, a); err != nil {
-		return nil, err
+	if level >= protocol.AccessLevel { // below it brokers may not know the question
+		if b.Access, err = takeAccess(ctx, a); err != nil {
+			return nil, err
+		}
 	}
 	for _, x := range c.Brokers() {
 		b.Brokers = append(b.Brokers, Broker{ID: x.ID, Listen: x.Listen, Zone: x.Zone, State: x.State.String()})

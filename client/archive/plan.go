@@ -152,14 +152,23 @@ func extent(d *client.PartitionDescription, salvage bool) (Partition, error) {
 
 // clusterName asks the brokers for the name of their cluster.
 func clusterName(ctx context.Context, a *client.Admin) (string, error) {
+	name, _, err := clusterOf(ctx, a)
+	return name, err
+}
+
+// clusterOf returns the name of the cluster, and the highest level that a broker knows it to have.
+func clusterOf(ctx context.Context, a *client.Admin) (name string, level protocol.Level, err error) {
 	brokers, err := a.ClusterStatus(ctx)
 	if err != nil {
-		return "", err
+		return "", 0, err
 	}
 	for _, b := range brokers {
 		if b.Err == nil {
-			return b.Cluster, nil
+			name, level = b.Cluster, max(level, b.Level)
 		}
 	}
-	return "", protocol.Errorf(protocol.CodeUnavailable, "no broker answers")
+	if level == 0 {
+		return "", 0, protocol.Errorf(protocol.CodeUnavailable, "no broker answers")
+	}
+	return name, level, nil
 }

@@ -25,7 +25,7 @@ const (
 	// LevelQueued lets workers share subscriptions: commands of version 4, checkpoints and snapshots of version 4.
 	LevelQueued protocol.Level = 5
 	// LevelGoverned keeps identities, and who owns each producer's name: snapshots of version 5, kindSetIdentity, kindSwitchAccess.
-	LevelGoverned protocol.Level = 6
+	LevelGoverned = protocol.AccessLevel
 	// LevelLinked lets brokers write large batches once: bulk files in the journal, and segments that link them. Rounds of the
 	// journal may share a block.
 	LevelLinked protocol.Level = 7
