@@ -14,6 +14,7 @@ import (
 	"github.com/trunkline/trunkline/cmd/internal/health"
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
 	"github.com/trunkline/trunkline/internal/bytesize"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -250,7 +251,7 @@ func topicDescribe(contextFile *string) *cobra.Command {
 	return withJSON(&cobra.Command{
 		Use: "describe NAME", Short: "Show leaders, replicas, offsets and subscriptions of a topic", Args: cobra.ExactArgs(1),
 		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) (err error) {
-			t, err := a.DescribeTopic(ctx, args[0])
+			t, err := describeOnceLed(ctx, a.DescribeTopic, args[0])
 			if err != nil {
 				return err
 			}
@@ -290,6 +291,22 @@ func topicDescribe(contextFile *string) *cobra.Command {
 			return errors.Join(err, printBehind(cmd.OutOrStdout(), subscriptions))
 		}),
 	})
+}
+
+// firstElection is how long describe waits for partitions that have never had a leader.
+const firstElection = 5 * time.Second
+
+// describeOnceLed gives a topic that was just created the moment that its first elections take: that is no fault to report.
+func describeOnceLed(ctx context.Context, describe func(context.Context, string) (*client.TopicDescription, error), name string) (*client.TopicDescription, error) {
+	unborn := func(p client.PartitionDescription) bool {
+		return p.Epoch == 0 && !slices.ContainsFunc(p.States, func(s client.ReplicaState) bool { return s.Epoch > 0 })
+	}
+	for end := time.Now().Add(firstElection); ; {
+		t, err := describe(ctx, name)
+		if err != nil || !slices.ContainsFunc(t.Partitions, unborn) || time.Now().After(end) || !wait.For(ctx, 50*time.Millisecond) {
+			return t, err
+		}
+	}
 }
 
 // known reports whether any replica said what it holds.
