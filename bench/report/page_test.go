@@ -13,6 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+// downloadBurst is how many downloads Chromium lets a page start within a second. It drops further ones without a word.
+const downloadBurst = 10
+
 // unreadable finds, in every plot of the page, texts that lie over each other or reach out of the plot, and texts below its button.
 const unreadable = `(() => {
   const bad = [];
@@ -66,10 +69,13 @@ func inABrowser(t *testing.T, page string) {
 	require.NotEmpty(t, names)
 	var img image.Image
 	for i, name := range names {
+		if i > 0 && i%downloadBurst == 0 {
+			time.Sleep(time.Second)
+		}
 		b.eval(fmt.Sprintf(`document.querySelectorAll("figure button")[%d].click()`, i), nil)
 		path := filepath.Join(downloads, name+".png")
 		// The file is there before all of it is.
-		require.Eventually(t, func() bool { img = decode(path); return img != nil }, 10*time.Second, 10*time.Millisecond, path)
+		require.Eventually(t, func() bool { img = decode(path); return img != nil }, 10*time.Second, 10*time.Millisecond, "download %d: %s", i+1, path)
 		require.Greater(t, img.Bounds().Dx(), 900, path)
 		require.Greater(t, colours(img), 50, "%s is blank", path)
 	}
