@@ -31,7 +31,8 @@ func TestCourierAppendsOnce(t *testing.T) {
 		leader, _ = p.brokers[1].meta.Leaders().Leader(tp)
 		return leader != 0
 	})
-	from, heir := p.brokers[leader%3+1].courier, p.brokers[(leader+1)%3+1].courier
+	last := p.brokers[(leader+1)%3+1]
+	from, heir := p.brokers[leader%3+1].courier, last.courier
 	id := protocol.InternalProducer("queue/1/0/billing")
 	_, err = from.Open(ctx, tp, id, 1)
 	require.NoError(t, err)
@@ -57,7 +58,8 @@ func TestCourierAppendsOnce(t *testing.T) {
 		})
 	}
 
-	_, err = p.any().meta.DeleteTopic(ctx, wire.DeleteTopic{Name: "letters", ID: tp.Topic})
+	// Only the broker that answers a deletion is sure to know of it by then.
+	_, err = last.meta.DeleteTopic(ctx, wire.DeleteTopic{Name: "letters", ID: tp.Topic})
 	require.NoError(t, err)
 	require.ErrorIs(t, heir.Append(ctx, tp, letter(t, id, 2, 3)), protocol.ErrTopicNotFound)
 }
