@@ -20,7 +20,7 @@ NATS     := github.com/nats-io/nats-server/v2@v2.15.2
 LDFLAGS  := -X github.com/trunkline/trunkline/broker.Version=$(VERSION) -X main.release=$(VERSION)
 
 .DEFAULT_GOAL := help
-.PHONY: help build tool-everywhere faults planted mix procedures compat conformance steps demo hostile scale fleet members chaos chaos-smoke chaos-power chaos-peers bench bench-peers costs stages bench-readme peers peer-nats peer-kafka peer-rabbitmq test race lint fuzz ci clean
+.PHONY: help build tool-everywhere faults planted mix procedures compat conformance steps demo hostile scale fleet members chaos chaos-smoke chaos-power chaos-peers bench bench-peers costs floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq test race lint fuzz ci clean
 
 help: ## list these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -103,6 +103,9 @@ bench-peers: build ## every installed system and every workload, a long run; `ma
 
 costs: build ## what access control, a tenant at its quota, console and tracing, and open messages cost real brokers, about 15 minutes (COSTS=name)
 	BUILT_COMMANDS=$(abspath $(BIN)) $(GO) test -run '^$$' -bench '$(or $(COSTS),.)' -benchtime 1x -timeout 30m ./bench/blackbox
+
+floor: ## what 2000 connections cost with quic-go alone, in time and memory
+	$(GO) test -run '^$$' -bench Floor -benchtime 1x ./broker/internal/transport
 
 stages: ## what each stage of the publish path costs by itself, about a minute
 	$(GO) test -run '^$$' -bench . -benchtime 500ms $(STAGES)

@@ -23,7 +23,13 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	if os.Getenv(floorEnv) == "" {
+		goleak.VerifyTestMain(m)
+	} else if err := dialFloor(os.Args[1], os.Args[2]); err != nil {
+		panic(err)
+	}
+}
 
 // echo serves every stream of every connection by sending back what it reads.
 func echo(t *testing.T, l *transport.Listener) {
