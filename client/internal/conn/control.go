@@ -133,6 +133,9 @@ func (w *writer) look() error {
 	consumes := w.consuming.Load() > 0
 	silent := !w.quiet.since.IsZero() // then it is looked at like a consumer's broker, to know when it speaks again
 	pause, asks := w.beat.next(signs(heard, net), w.watched.Load() > 0, consumes || silent)
+	if w.beat.rests {
+		pause = onGrid(time.Now(), pause)
+	}
 	w.after(pause)
 	if !asks {
 		return nil

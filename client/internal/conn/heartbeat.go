@@ -31,6 +31,15 @@ const (
 // restEvery is the time between two pings while the client consumes nothing and waits for no answer.
 const restEvery = protocol.RestMillis * time.Millisecond * 3 / 4
 
+// restGrid is to what a rest is cut, by the wall clock. So the pings of a fleet come in small groups, and a broker wakes once for each: waking
+// costs it several times as much as an answer.
+const restGrid = 125 * time.Millisecond
+
+// onGrid shortens a rest that begins now.
+func onGrid(now time.Time, rest time.Duration) time.Duration {
+	return now.Add(rest).Truncate(restGrid).Sub(now)
+}
+
 // stretched is how many times as long as usual a pause between pings may become while a broker lives that owes an answer: it may be slow because
 // thousands wait for it, each with its pings.
 const stretched = 3

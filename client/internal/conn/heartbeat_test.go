@@ -92,6 +92,19 @@ func TestSilenceIsForgiven(t *testing.T) {
 	require.InDelta(t, silentFor, now.Sub(since), float64(2*every))
 }
 
+// TestRestsEndTogether, and none is longer for it.
+func TestRestsEndTogether(t *testing.T) {
+	ends := map[time.Time]bool{}
+	for ms := range time.Duration(1000) {
+		now := time.Unix(1_800_000_000, 0).Add(ms * time.Millisecond)
+		rest := onGrid(now, restEvery)
+		require.LessOrEqual(t, rest, restEvery)
+		require.Greater(t, rest, restEvery-restGrid)
+		ends[now.Add(rest)] = true
+	}
+	require.Len(t, ends, int(time.Second/restGrid))
+}
+
 // TestPace: who waits for nobody pings seldom, after an answer; who waits does so less and less often while the broker lives; a consumer always as
 // the broker asks.
 func TestPace(t *testing.T) {
