@@ -51,6 +51,7 @@ func openCertificates(cfg Config, self Member, log *slog.Logger) (*certificates,
 	if c.clients != nil {
 		c.quic = c.clients.Require(c.quic)
 	}
+	c.quic = source.Resumable(c.quic)
 	return c, nil
 }
 

@@ -24,13 +24,22 @@ type credentials struct {
 	ca    credential[*x509.CertPool]
 	pair  credential[*tls.Certificate]
 	token credential[[]byte]
+
+	// tickets are of sessions that were begun with ca and pair as they are now: a resumed one shows no certificates. It is nil with a TLS
+	// configuration of the program's, whose callbacks would be passed over as well.
+	tickets tls.ClientSessionCache
 }
+
+// keptTickets is for how many brokers a client keeps a session ticket.
+const keptTickets = 8
 
 // newCredentials reads all files once, so that mistakes show when the client connects.
 func newCredentials(cfg *config) (*credentials, error) {
 	c := &credentials{base: &tls.Config{}, log: cfg.log}
 	if cfg.tls != nil {
 		c.base = cfg.tls.Clone()
+	} else {
+		c.tickets = tls.NewLRUClientSessionCache(keptTickets)
 	}
 	c.base.MinVersion = tls.VersionTLS13
 	if cfg.serverName != "" {
@@ -56,9 +65,16 @@ func (c *credentials) current() (*tls.Config, []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	t := c.base.Clone()
+	before := c.ca.replaced + c.pair.replaced
 	t.RootCAs = c.ca.current(c.log)
 	if pair := c.pair.current(c.log); pair != nil {
 		t.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return pair, nil }
+	}
+	if c.tickets != nil {
+		if c.ca.replaced+c.pair.replaced != before {
+			c.tickets = tls.NewLRUClientSessionCache(keptTickets)
+		}
+		t.ClientSessionCache = c.tickets
 	}
 	return t, c.token.current(c.log)
 }

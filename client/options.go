@@ -44,6 +44,7 @@ func WithClientCertificate(certFile, keyFile string) Option {
 }
 
 // WithTLSConfig sets the TLS configuration; it is cloned. WithCA, WithClientCertificate and WithServerName change the clone.
+// Sessions are then resumed only if it has a ClientSessionCache.
 func WithTLSConfig(t *tls.Config) Option { return func(c *config) { c.tls = t } }
 
 // WithServerName is the name expected in every broker's certificate, in place of the host dialled.

@@ -46,8 +46,9 @@ type Source struct {
 
 // loaded is what the files of a Source hold.
 type loaded struct {
-	cert *tls.Certificate
-	cas  authorities
+	cert       *tls.Certificate
+	cas        authorities
+	ticketKeys [][32]byte
 }
 
 // NewSource loads the files once, so that mistakes show at start. A certificate that has expired is none: the broker could not be repaired by
@@ -199,7 +200,10 @@ func (s *Source) load() (loaded, error) {
 	if err != nil {
 		return loaded{}, err
 	}
-	next := loaded{&cert, cas}
+	next := loaded{cert: &cert, cas: cas}
+	if next.ticketKeys, err = ticketKeys(&cert); err != nil {
+		return loaded{}, err
+	}
 	if s.files != nil && !s.files.value.foreign(s.Now()) && next.foreign(s.Now()) {
 		return loaded{}, fmt.Errorf("pki: no CA in %s has signed the certificate in %s: all brokers and clients need both CAs until all certificates are new",
 			s.cfg.CA, s.cfg.Cert)

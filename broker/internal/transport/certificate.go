@@ -22,8 +22,7 @@ type certified struct {
 
 // admit reports whether a client may stay. It is remembered before it is checked: a certificate that is refused from now on is found here or
 // by recheck.
-func (o *certified) admit(c *quic.Conn) bool {
-	chains := c.ConnectionState().TLS.VerifiedChains
+func (o *certified) admit(c *quic.Conn, chains [][]*x509.Certificate) bool {
 	if len(chains) == 0 {
 		return true
 	}

@@ -51,6 +51,7 @@ type gate struct {
 	onMistrust func()
 	onRefused  func(net.Addr, error)
 	retries    prometheus.Counter
+	resumed    prometheus.Counter
 	log        *slog.Logger
 	often      rate.Sometimes // bounds what is logged of refusals
 	mistrust   rate.Sometimes // likewise of certificates
@@ -85,13 +86,17 @@ func newGate(cfg Config) *gate {
 			Name: "trunkline_transport_retries_total",
 			Help: "Handshakes that had to prove their address first.",
 		}),
+		resumed: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "trunkline_transport_resumed_handshakes_total",
+			Help: "Handshakes that resumed a TLS session.",
+		}),
 		open: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "trunkline_transport_connections",
 			Help: "QUIC connections, handshakes included.",
 		}),
 	}
 	if cfg.Registerer != nil {
-		cfg.Registerer.MustRegister(g.refused, g.broke, g.retries, g.open)
+		cfg.Registerer.MustRegister(g.refused, g.broke, g.retries, g.resumed, g.open)
 	}
 	return g
 }

@@ -112,7 +112,11 @@ func (l *Listener) finish(c *quic.Conn, silence time.Duration) {
 			return
 		}
 	}
-	if !l.certified.admit(c) {
+	state := c.ConnectionState().TLS
+	if state.DidResume {
+		l.gate.resumed.Inc()
+	}
+	if !l.certified.admit(c, state.VerifiedChains) {
 		return
 	}
 	select {
@@ -154,7 +158,6 @@ func serverTLS(c *tls.Config) *tls.Config {
 	c = c.Clone()
 	c.NextProtos = []string{protocol.ALPN}
 	c.MinVersion = tls.VersionTLS13
-	c.SessionTicketsDisabled = true // no client keeps them, and each costs a packet and its encryption
 	if perClient := c.GetConfigForClient; perClient != nil {
 		c.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			cc, err := perClient(hello)

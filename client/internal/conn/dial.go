@@ -172,7 +172,7 @@ func (c *Conn) Start(ev Events) {
 }
 
 // dial makes the QUIC connection.
-func (c *Conn) dial(ctx context.Context, cfg *Config) error {
+func (c *Conn) dial(ctx context.Context, cfg *Config) (err error) {
 	t := cfg.TLS.Clone()
 	t.NextProtos = []string{protocol.ALPN}
 	if t.ServerName == "" {
@@ -182,12 +182,16 @@ func (c *Conn) dial(ctx context.Context, cfg *Config) error {
 		}
 		t.ServerName = host
 	}
+	if t.ClientSessionCache != nil {
+		own := tickets{t.ClientSessionCache, t.ServerName + " " + c.at.String()}
+		t.ClientSessionCache = own
+		defer func() { own.after(err) }()
+	}
 	c.tr = &quic.Transport{Conn: c.sock}
 	q := quicConfig()
 	if cfg.Known != nil {
 		q.TokenStore = cfg.Known.at(c.at.String())
 	}
-	var err error
 	c.qc, err = c.tr.Dial(ctx, c.sock.RemoteAddr(), t, q)
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)

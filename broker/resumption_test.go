@@ -1,0 +1,120 @@
+package broker
+
+import (
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/broker/internal/pki"
+	"github.com/trunkline/trunkline/client"
+)
+
+const resumedMetric = "trunkline_transport_resumed_handshakes_total"
+
+// withRSA issues the certificate in a file again, for an RSA key.
+func (i issuer) withRSA(file string) string {
+	i.t.Helper()
+	ca, err := tls.LoadX509KeyPair(i.ca, filepath.Join(i.dir, "ca-key.pem"))
+	require.NoError(i.t, err)
+	old, err := tls.LoadX509KeyPair(file, file)
+	require.NoError(i.t, err)
+	key, err := rsa.GenerateKey(rand.Reader, 2048)
+	require.NoError(i.t, err)
+	der, err := x509.CreateCertificate(rand.Reader, old.Leaf, ca.Leaf, key.Public(), ca.PrivateKey)
+	require.NoError(i.t, err)
+	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
+	text = append(text, pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)})...)
+	require.NoError(i.t, os.WriteFile(file, text, 0o600))
+	return file
+}
+
+// failedDials tells of a client's attempts that came to nothing.
+type failedDials chan struct{}
+
+func (f failedDials) OnDialFailed(string, error) {
+	select {
+	case f <- struct{}{}:
+	default:
+	}
+}
+
+// TestAClientResumesItsSession with a broker that was restarted, unless either of them has another certificate by then.
+func TestAClientResumesItsSession(t *testing.T) {
+	ca := newIssuer(t)
+	own := ca.issue("billing", pki.Client, time.Now())
+	p := newPartyOf(t, 1, func(cfg Config) Config {
+		cfg.TLS = ca.broker(ca.withRSA(ca.issue(pki.BrokerName(1), pki.Peer, time.Now())))
+		cfg.TLS.ClientCA = ca.ca
+		return cfg
+	})
+	cfg := p.founder(1)
+	cfg.TLS = p.any().cfg.TLS
+	failed := make(failedDials)
+	c, err := client.Connect(t.Context(), []string{p.any().Addr()}, client.WithCA(ca.ca), client.WithClientCertificate(own, own), client.WithHooks(failed))
+	require.NoError(t, err)
+	defer c.Close(t.Context())
+	// expect restarts the broker, and says as whom the client comes back, and whether with its ticket.
+	expect := func(name string, resumed bool, meanwhile func()) {
+		t.Helper()
+		p.close(1)
+		meanwhile()
+		<-failed // which does not cost it the ticket
+		b := p.open(cfg)
+		p.await("the client is back", func() bool {
+			_, err := c.Admin().ListTopics(t.Context())
+			return err == nil
+		})
+		require.Equal(t, name, pki.NameOf(b.listener.Certificates()[0]))
+		require.Equal(t, resumed, counted(t, b, resumedMetric) > 0)
+	}
+	expect("billing", true, func() {})
+	expect("rating", false, func() { require.NoError(t, os.Rename(ca.issue("rating", pki.Client, time.Now()), own)) })
+	expect("rating", true, func() {})
+	expect("rating", false, func() { ca.withRSA(cfg.TLS.Cert) })
+	expect("rating", false, func() {
+		require.NoError(t, os.Remove(cfg.TLS.Cert))
+		ca.issue(pki.BrokerName(1), pki.Peer, time.Now())
+	})
+	expect("rating", false, func() {}) // an elliptic curve
+}
+
+// TestATicketDoesNotOutliveItsCertificate: a resumed session shows none, and is refused all the same once that was revoked.
+func TestATicketDoesNotOutliveItsCertificate(t *testing.T) {
+	ca := newIssuer(t)
+	list := filepath.Join(t.TempDir(), "revoked.crl")
+	ca.revoke(list)
+	cfg := alone(t.TempDir())
+	cfg.TLS = ca.broker(ca.withRSA(ca.issue(pki.BrokerName(1), pki.Peer, time.Now())))
+	cfg.TLS.ClientCA, cfg.TLS.CRL = ca.ca, list
+	b := open(t, cfg)
+	billing := ca.client("billing", ca)
+	billing.ClientSessionCache = tls.NewLRUClientSessionCache(1)
+	require.True(t, admits(b, billing))
+	require.True(t, admits(b, billing))
+	require.EqualValues(t, 1, counted(t, b, resumedMetric))
+	ca.revoke(list, billing.Certificates[0])
+	require.False(t, admits(b, billing))
+	require.EqualValues(t, 2, counted(t, b, resumedMetric))
+}
+
+// counted returns the value of a counter without labels.
+func counted(t *testing.T, b *Broker, name string) float64 {
+	t.Helper()
+	families, err := b.metrics.Gather()
+	require.NoError(t, err)
+	for _, f := range families {
+		if f.GetName() == name {
+			return f.GetMetric()[0].GetCounter().GetValue()
+		}
+	}
+	t.Fatalf("no metric %s", name)
+	return 0
+}

@@ -1,0 +1,26 @@
+package conn
+
+import "crypto/tls"
+
+// tickets is the part of a session cache for one address. TLS goes by the name in a certificate, which may be that of all brokers.
+type tickets struct {
+	cache tls.ClientSessionCache
+	key   string
+}
+
+// Get implements tls.ClientSessionCache.
+func (t tickets) Get(string) (*tls.ClientSessionState, bool) { return t.cache.Get(t.key) }
+
+// Put implements tls.ClientSessionCache. TLS drops a ticket whenever a handshake fails, but attempts at a broker that is down must not use it up.
+func (t tickets) Put(_ string, s *tls.ClientSessionState) {
+	if s != nil {
+		t.cache.Put(t.key, s)
+	}
+}
+
+// after drops the ticket if it may be why a handshake was refused.
+func (t tickets) after(err error) {
+	if Permanent(err) {
+		t.cache.Put(t.key, nil)
+	}
+}
