@@ -63,7 +63,7 @@ type writer struct {
 func (c *Conn) writeControl() {
 	every := c.pingEvery()
 	w := writer{
-		Conn: c, every: every, beat: pace{every: every, free: c.Speaks(protocol.FeatureRest)}, quiet: silence{heard: c.heard.Load()},
+		Conn: c, every: every, beat: pace{free: c.Speaks(protocol.FeatureRest)}, quiet: silence{heard: c.heard.Load()},
 		timer: time.NewTimer(every), due: time.Now().Add(every),
 	}
 	defer w.timer.Stop()
@@ -98,7 +98,7 @@ func (w *writer) after(pause time.Duration) {
 
 // heed does what the connection was nudged for.
 func (w *writer) heed(nudges uint32) error {
-	if nudges&roused != 0 && w.beat.rouse(w.consuming.Load() > 0) {
+	if nudges&roused != 0 && w.beat.rouse() {
 		w.after(w.every)
 	}
 	if nudges&otherTopics != 0 {
@@ -132,11 +132,12 @@ func (w *writer) look() error {
 	w.sent = net.PacketsSent
 	consumes := w.consuming.Load() > 0
 	silent := !w.quiet.since.IsZero() // then it is looked at like a consumer's broker, to know when it speaks again
-	pause, asks := w.beat.next(signs(heard, net), w.watched.Load() > 0, consumes || silent)
+	asks := w.beat.next(sight{signs: signs(heard, net), late: w.late, watched: w.watched.Load() > 0, consumes: consumes || silent})
 	if w.beat.rests {
-		pause = onGrid(time.Now(), pause)
+		w.after(onGrid(time.Now(), restEvery))
+	} else {
+		w.after(w.every)
 	}
-	w.after(pause)
 	if !asks {
 		return nil
 	}
@@ -160,7 +161,7 @@ func (w *writer) accuse() {
 	}
 	w.quiet.hear(w.heard.Load(), w.qc.ConnectionStats())
 	w.quiet.known, w.quiet.since = true, time.Now()
-	w.beat.rouse(true)
+	w.beat.rouse()
 	w.after(w.every)
 	w.events.Silent(w.Conn, true)
 }

@@ -40,9 +40,8 @@ func onGrid(now time.Time, rest time.Duration) time.Duration {
 	return now.Add(rest).Truncate(restGrid).Sub(now)
 }
 
-// stretched is how many times as long as usual a pause between pings may become while a broker lives that owes an answer: it may be slow because
-// thousands wait for it, each with its pings.
-const stretched = 3
+// maxPatience is how many looks, some six seconds, may pass without a ping while a broker that was slow before owes an answer.
+const maxPatience = 15
 
 // patientPings is how many pauses a ping without an answer stands for another one while nobody consumes. QUIC repeats it until it has arrived, and
 // thousands of clients whose broker is slow would keep it busy with their pings alone.
@@ -179,44 +178,63 @@ func (c *Conn) listen(s *silence, v verdict, patient bool) (ping bool) {
 }
 
 // pace says when pings are due.
+//
+// A broker that has acknowledged everything and owes an answer is slow or hangs, and only a ping tells which. But a ping costs as much as a small
+// publish: a fleet that pinged whenever it waits would keep a slow broker slow for good. So each ping that finds the broker alive doubles the
+// patience with it, and each prompt answer takes a little away. Packets that stay unacknowledged need no patience.
 type pace struct {
-	every time.Duration // while there is a consumer, or an answer to a ping is missing
-	free  bool          // the broker allows longer pauses to others (protocol.FeatureRest)
-	rests bool          // nobody waits for the broker, and it has answered
-	pause time.Duration // after a sign of life of a broker that owes an answer
-	signs uint64        // of life, at the last look
-	asked bool          // a ping was due since the last sign
-	flows bool          // signs come without being asked for, as when much is published
+	free     bool   // the broker allows long pauses to who consumes nothing (protocol.FeatureRest)
+	rests    bool   // nobody waits for the broker, and it has answered
+	signs    uint64 // of life, at the last look
+	quiet    int    // looks since the last sign
+	patience int    // how many of those pass without a ping, at most maxPatience
+	asked    bool   // a ping was due since the last sign
+	watched  bool   // at the last look
 }
 
-// next is called when a pause is over. It returns the next one, and whether a ping is due before it. signs is any number that changes with an
-// answer. Who has just given a sign of life is not asked for another one.
-func (p *pace) next(signs uint64, watched, consumes bool) (pause time.Duration, due bool) {
-	answered := signs != p.signs
-	p.signs = signs
+// sight is what a look at a connection finds.
+type sight struct {
+	signs    uint64 // any number that changes with a sign of life
+	late     bool   // packets have stayed unacknowledged
+	watched  bool   // the broker owes an answer
+	consumes bool
+}
+
+// next takes a look and reports whether a ping is due.
+func (p *pace) next(s sight) (due bool) {
 	rested := p.rests
-	p.rests = p.free && answered && !watched && !consumes && !rested
-	if p.rests {
-		return restEvery, false
+	if s.signs != p.signs {
+		p.heard(s.watched)
+		p.signs = s.signs
+	} else {
+		p.quiet++
 	}
-	if p.free && answered && watched && !consumes {
-		if p.flows { // it is missed as soon as it stops
-			return p.every, false
-		}
-		p.flows, p.asked, p.pause = !p.asked, false, min(p.pause+p.every, stretched*p.every)
-		return p.pause, false
+	p.watched = s.watched
+	p.asked = p.asked || s.late || rested || s.watched && p.quiet > p.patience
+	if !p.free || s.consumes {
+		p.rests, p.patience, p.asked = false, 0, true
+		return true
 	}
-	if p.asked {
-		p.pause = 0
-	}
-	p.asked, p.flows = true, false
-	return p.every, true
+	p.rests = !s.watched && !p.asked
+	return p.asked
 }
 
-// rouse ends a rest because somebody waits for the broker, and for a consumer any long pause: the broker hears it often from now on, or gives it
-// up. It reports whether there was one.
-func (p *pace) rouse(consumes bool) bool {
-	was := p.rests || consumes && p.pause > p.every
-	p.rests, p.pause, p.asked = false, 0, false
+// heard takes in a sign of life.
+func (p *pace) heard(watched bool) {
+	switch {
+	case p.asked && p.watched:
+		p.patience = min(2*p.patience+1, maxPatience)
+	case p.quiet == 0 && (p.watched || !watched): // signs flow, or all was answered before anybody looked
+		p.patience = max(p.patience-1, 0)
+	}
+	p.quiet, p.asked = 0, false
+}
+
+// rouse ends a rest because somebody waits for the broker, and reports whether there was one.
+func (p *pace) rouse() bool {
+	was := p.rests
+	if was {
+		p.rests, p.quiet = false, 0
+	}
 	return was
 }

@@ -105,40 +105,76 @@ func TestRestsEndTogether(t *testing.T) {
 	require.Len(t, ends, int(time.Second/restGrid))
 }
 
-// TestPace: who waits for nobody pings seldom, after an answer; who waits does so less and less often while the broker lives; a consumer always as
-// the broker asks.
-func TestPace(t *testing.T) {
-	const every = time.Second
-	p := pace{every: every, free: true}
-	signs := uint64(0)
-	look := func(answered, watched, consumes bool, pause time.Duration, due bool) {
-		t.Helper()
-		if answered {
-			signs++
+// looker takes looks at a connection.
+type looker struct {
+	pace
+	signs uint64
+}
+
+// look reports whether a ping is due.
+func (l *looker) look(answered bool, s sight) bool {
+	if answered {
+		l.signs++
+	}
+	s.signs = l.signs
+	return l.next(s)
+}
+
+// publish plays a request that is acknowledged at once and answered after some looks, by a broker that answers pings. It returns how many it got.
+func (l *looker) publish(looks int) (pings int) {
+	l.rouse()
+	answered := true
+	for range looks {
+		if answered = l.look(answered, sight{watched: true}); answered {
+			pings++
 		}
-		gotPause, gotDue := p.next(signs, watched, consumes)
-		require.Equal(t, pause, gotPause)
-		require.Equal(t, due, gotDue)
 	}
-	look(false, false, false, every, true)
-	look(true, false, false, restEvery, false)
-	look(false, false, false, every, true)
-	look(true, false, false, restEvery, false)
-	require.True(t, p.rouse(false))
-	look(false, true, false, every, true)
-	for n := range 5 {
-		look(true, true, false, time.Duration(min(n+1, stretched))*every, false)
-		look(false, true, false, every, true)
+	if l.look(answered, sight{}) {
+		pings++
 	}
-	require.True(t, p.rouse(true), "the long pause is not for consumers")
-	look(false, true, false, every, true)
-	look(false, true, false, every, true)
-	look(true, true, false, every, false)
-	require.False(t, p.rouse(true))
-	look(true, true, true, every, true)
-	look(true, false, true, every, true)
-	p.free = false
-	look(true, false, false, every, true)
+	return pings
+}
+
+// TestPace: who waits for nobody pings once after each rest; a consumer, or the client of an older broker, at each look.
+func TestPace(t *testing.T) {
+	l := looker{pace: pace{free: true}}
+	require.False(t, l.look(true, sight{}))
+	require.True(t, l.rests)
+	for range 3 {
+		require.True(t, l.look(false, sight{}), "the rest is over, and the next one begins with an answer")
+		require.False(t, l.rests)
+	}
+	require.False(t, l.look(true, sight{}))
+	require.True(t, l.rouse())
+	require.False(t, l.rouse())
+	require.True(t, l.look(true, sight{consumes: true}))
+	require.True(t, l.look(true, sight{consumes: true, watched: true}))
+	l.free = false
+	require.True(t, l.look(true, sight{}))
+}
+
+// TestASlowBrokerIsSparedPings, but not for longer than it is slow, nor when it stops acknowledging packets.
+func TestASlowBrokerIsSparedPings(t *testing.T) {
+	for _, looks := range []int{2, 3, 8, maxPatience} {
+		l := looker{pace: pace{free: true}}
+		require.Positive(t, l.publish(looks), "it may hang")
+		pings := 0
+		for range 100 {
+			pings += l.publish(looks)
+		}
+		require.LessOrEqual(t, pings, 3, "an answer takes %d looks", looks)
+
+		hung := l
+		hung.rouse()
+		require.True(t, hung.look(false, sight{watched: true, late: true}))
+		require.True(t, hung.look(false, sight{watched: true}), "until it answers")
+
+		require.GreaterOrEqual(t, l.publish(10*maxPatience), 8, "it may hang all the same")
+		for range maxPatience {
+			require.Zero(t, l.publish(0))
+		}
+		require.Equal(t, 1, l.publish(2), "it has been prompt since")
+	}
 }
 
 // TestSilenceIsFoundSoon: how long after its last packet a broker is found to be silent, whatever its clients were doing then.
@@ -166,7 +202,7 @@ func silentAfter(t *testing.T, every, hangs, from time.Duration, flows, consumes
 	t.Helper()
 	var c Conn
 	heard, trip, pinged := uint64(1), time.Duration(1), false
-	s, p := silence{heard: heard}, pace{every: every, free: true}
+	s, p := silence{heard: heard}, pace{free: true}
 	for last, now := from, from+every; now < hangs+time.Minute; {
 		if last < hangs && (flows || pinged) {
 			trip++
@@ -174,7 +210,7 @@ func silentAfter(t *testing.T, every, hangs, from time.Duration, flows, consumes
 		if last < hangs && pinged {
 			heard++
 		}
-		pause, asks := p.next(heard+uint64(trip), true, consumes)
+		asks := p.next(sight{signs: heard + uint64(trip), watched: true, consumes: consumes})
 		pinged = false
 		if asks {
 			v := s.judge(time.Unix(0, int64(now)), false, heard, quic.ConnectionStats{LatestRTT: trip}, every)
@@ -185,7 +221,7 @@ func silentAfter(t *testing.T, every, hangs, from time.Duration, flows, consumes
 				s.pinged()
 			}
 		}
-		last, now = now, now+pause
+		last, now = now, now+every
 	}
 	t.Fatal("nobody noticed")
 	return 0
