@@ -174,12 +174,17 @@ func (w *writer) ping() error {
 	return w.send(protocol.KindPing, p[:], w.every)
 }
 
-// send writes a ping or pong. Like write it blocks only while QUIC may not send, and as long as the broker acknowledges packets.
+// send writes a ping or pong.
 func (c *Conn) send(kind protocol.Kind, payload []byte, every time.Duration) error {
 	return c.write(wire.AppendFrame(nil, kind, &wire.Ping{Payload: payload}), every)
 }
 
+// write blocks only while the broker reads no more, and as long as it acknowledges packets. What QUIC can queue has no deadline, which a process that
+// is held up would miss.
 func (c *Conn) write(b []byte, every time.Duration) error {
+	if c.control.TryWrite(b) {
+		return nil
+	}
 	for {
 		before := c.qc.ConnectionStats().LatestRTT
 		_ = c.control.qs.SetWriteDeadline(time.Now().Add(silentPings * every))
