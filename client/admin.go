@@ -216,7 +216,7 @@ type HeldSubscription struct {
 // PeerStatus is what one broker believes about another.
 type PeerStatus struct {
 	Broker      protocol.BrokerID
-	State       string // alive, suspect, dead, unknown
+	State       string // alive, suspect, dead, unknown; or rival: of a second cluster of this name
 	Since       time.Duration
 	Silent      time.Duration
 	StalledDisk bool // it said that its journal hangs
