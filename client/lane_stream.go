@@ -18,8 +18,9 @@ import (
 )
 
 const (
-	// openTimeout is how long a leader may take to accept a stream before it is tried again, once QUIC has sent what goes with that.
-	openTimeout = 5 * time.Second
+	// openTimeout is how long a leader may take to accept a stream before it is tried again, once QUIC has sent what goes with that. It is a
+	// backstop: a broker that cannot accept says so sooner, and one that hangs is found by pings. A slow one would only get the work again.
+	openTimeout = 30 * time.Second
 	// ackTimeout is how long it may leave batches without an answer, once QUIC has sent them all.
 	ackTimeout = 30 * time.Second
 	// lastWord is how long it may take to read why the broker reads no more.

@@ -65,3 +65,21 @@ func TestACrowdedMachineIsLeftAlone(t *testing.T) {
 	require.EqualValues(t, 2, l.made.Load())
 	require.Zero(t, l.ended.Load())
 }
+
+// TestASlowBrokerGetsNoMoreWork: a stream that it takes seconds to accept is opened once, and pings become rare meanwhile.
+func TestASlowBrokerGetsNoMoreWork(t *testing.T) {
+	var opened, pinged atomic.Int64
+	fc := start(t, fakebroker.Config{
+		Nodes: 1, Relays: true, Rests: true, Pinged: func(protocol.BrokerID) { pinged.Add(1) },
+		Opening: func() {
+			opened.Add(1)
+			time.Sleep(6 * time.Second)
+		},
+	})
+	fc.CreateTopic("t", 1)
+	p, err := connect(t, fc).Producer(within(t), "t")
+	require.NoError(t, err)
+	publish(t, p, 0, 0, 1)
+	require.EqualValues(t, 1, opened.Load())
+	require.LessOrEqual(t, pinged.Load(), int64(8), "of 16 pauses")
+}

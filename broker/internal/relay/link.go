@@ -111,7 +111,7 @@ func (r *Relay) closeIdle(l *link) {
 
 // run dials and then guards the connection until its end.
 func (r *Relay) run(l *link) {
-	ctx, cancel := context.WithTimeout(r.ctx, greetTimeout)
+	ctx, cancel := context.WithTimeout(r.ctx, dialTimeout)
 	conn, err := r.cfg.Dial(ctx, l.to)
 	cancel()
 	if err == nil {

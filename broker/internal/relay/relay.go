@@ -31,10 +31,11 @@ const (
 // Times.
 const (
 	// linkIdle is how long a connection without clients is kept, clientIdle a client without streams.
-	linkIdle   = 30 * time.Second
-	clientIdle = 5 * time.Second
-	// greetTimeout bounds connecting, and greeting a client.
-	greetTimeout = 3 * time.Second
+	linkIdle    = 30 * time.Second
+	clientIdle  = 5 * time.Second
+	dialTimeout = 3 * time.Second
+	// greetTimeout is a backstop for greeting a client. Nobody waits that long for a broker that is lost, and a slow one would be greeted again.
+	greetTimeout = 30 * time.Second
 	// A broker that could not be reached is dialled again after redialAfter, one that knows no relays after unsupportedFor.
 	redialAfter    = 50 * time.Millisecond
 	unsupportedFor = time.Minute

@@ -37,10 +37,11 @@ func patience(addrs int) time.Duration {
 }
 
 // refreshEvery is how often images are asked for while a partition is stuck; refreshPause is the first
-// pause after that, which doubles for as long as it stays so.
+// pause after that, which doubles up to refreshPauseMax for as long as it stays so: the questions of a fleet may be what keeps brokers busy.
 const (
-	refreshEvery = time.Second
-	refreshPause = 200 * time.Millisecond
+	refreshEvery    = time.Second
+	refreshPause    = 200 * time.Millisecond
+	refreshPauseMax = 8 * time.Second
 )
 
 // Hooks are called as things happen; nil ones are skipped. They must not block.
@@ -202,7 +203,7 @@ func (c *Cluster) runRefresh() {
 		if wait(c.ctx, rand.N(refreshEvery), c.lost) != nil || c.stuck.Load() == 0 { // thousands of clients may be stuck by the same event
 			continue
 		}
-		ctx, cancel := context.WithTimeout(c.ctx, refreshEvery)
+		ctx, cancel := context.WithTimeout(c.ctx, attemptTimeout)
 		if list, _ := c.connected(); len(list) > 0 {
 			answers, _ := c.askAll(ctx, c.question(nil)) // the next round tries again
 			c.escape(answers)
@@ -211,7 +212,7 @@ func (c *Cluster) runRefresh() {
 		if wait(c.ctx, pause) != nil {
 			return
 		}
-		pause = min(2*pause, 2*refreshEvery)
+		pause = min(2*pause, refreshPauseMax)
 	}
 }
 

@@ -51,6 +51,8 @@ type Config struct {
 	Nodes int
 	// Produce is asked about every batch that a leader reads. Called without locks. May be nil.
 	Produce func(tp protocol.TopicPartition, h batch.Header) Fault
+	// Opening is told of every produce stream before it is answered. Called without locks. May be nil.
+	Opening func()
 	// Lagging makes NotLeader answers come without a hint.
 	Lagging bool
 	// EndOvertaken ends a stream that retention passes with offset_out_of_range, as older brokers may do, instead of a gap.

@@ -42,6 +42,9 @@ func (s *session) produce(ctx context.Context, st *quic.Stream, r *frame.Reader,
 	}
 	tp := protocol.TopicPartition{Topic: open.Topic, Partition: open.Partition}
 	c := s.n.c
+	if c.cfg.Opening != nil {
+		c.cfg.Opening()
+	}
 	c.mu.Lock()
 	p, err := s.led(tp)
 	if err != nil {
