@@ -1,9 +1,7 @@
 package raftnode
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 )
@@ -24,15 +22,6 @@ func (n *Node) Floor(shard, replica uint64) (uint64, error) {
 		return 0, err
 	}
 	return ss.OnDiskIndex, nil
-}
-
-// checkSnapshot refuses a replica whose log begins with a snapshot that is gone.
-func (n *Node) checkSnapshot(shard, replica uint64) error {
-	_, err := n.Floor(shard, replica)
-	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("its snapshot is missing (%w); this is not repaired: put back what was removed, or keep the directory and replace this broker", err)
-	}
-	return err
 }
 
 func (n *Node) snapshotFile(shard, replica, index uint64) string {

@@ -1,7 +1,6 @@
 package raftnode
 
 import (
-	"crypto/md5"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -18,8 +17,7 @@ import (
 const (
 	hostDir  = "host"
 	flagFile = "dragonboat.ds"
-	// flagSumBytes is the length of the checksum at the head of the flag file: the last 8 bytes of the MD5 of the rest.
-	flagSumBytes = 8
+	idFile   = "NODEHOST.ID" // another flag file
 )
 
 // pinHostname prepares dir for a NodeHost whatever the host's name is now.
@@ -45,16 +43,13 @@ func pinHostname(dir string) error {
 
 // renameHost sets the host name in a flag file, if there is one.
 func renameHost(file, name string) error {
-	b, err := os.ReadFile(file)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
+	b, err := readFlagFile(file)
+	if b == nil {
 		return err
 	}
 	var status pb.RaftDataStatus
-	if len(b) < flagSumBytes || status.Unmarshal(b[flagSumBytes:]) != nil {
-		return fmt.Errorf("%s: damaged", file)
+	if err := status.Unmarshal(b); err != nil {
+		return fmt.Errorf("%s: %w", file, err)
 	}
 	if status.Hostname == name {
 		return nil
@@ -64,8 +59,7 @@ func renameHost(file, name string) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", file, err)
 	}
-	sum := md5.Sum(body)
-	return replaceFile(file, append(sum[len(sum)-flagSumBytes:], body...))
+	return replaceFile(file, append(flagSum(body), body...))
 }
 
 // replaceFile replaces a file in one step that survives a crash.

@@ -195,6 +195,9 @@ func Open(cfg Config) (*Node, error) {
 	if err := pinHostname(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("raftnode: open %s: %w", cfg.Dir, err)
 	}
+	if _, err := readFlagFile(filepath.Join(cfg.Dir, idFile)); err != nil {
+		return nil, fmt.Errorf("raftnode: open %s: %w", cfg.Dir, err)
+	}
 	if err := refuseTan(cfg); err != nil {
 		return nil, fmt.Errorf("raftnode: open %s: %w", cfg.Dir, err)
 	}
