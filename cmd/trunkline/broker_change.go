@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -42,6 +43,9 @@ func (c brokerChange) command(contextFile *string) *cobra.Command {
 				return err
 			}
 			return withClient(cmd.Context(), *contextFile, func(cl *client.Client) error {
+				if c.to == protocol.BrokerLeaving && wait != 0 && hasContextOf(cmd.Context(), cl.Admin(), id) {
+					c.look = lookOwnRetired
+				}
 				return c.run(cmd.Context(), cmd.OutOrStdout(), cl.Admin(), id, wait)
 			})
 		},
@@ -89,8 +93,8 @@ func (c brokerChange) watch(ctx context.Context, out io.Writer, a clusterAdmin, 
 		case errors.Is(err, errStays):
 			return fmt.Errorf("broker %d: %w", id, err)
 		case errors.Is(err, protocol.ErrUnauthorized):
-			return fmt.Errorf("broker %d: this client is not let in any more. The context of a broker's data_dir ends when that broker is retired: "+
-				"`trunkline broker list` with another one shows whether it is", id)
+			return fmt.Errorf("broker %d: this client is not let in any more, and the work continues: "+
+				"`trunkline broker list` with another context shows how far it is", id)
 		case err != nil && ctx.Err() == nil:
 			left = err.Error()
 		case err == nil && left == "":
@@ -148,6 +152,9 @@ func lookDrained(ctx context.Context, a clusterAdmin, id protocol.BrokerID) (lef
 	return left, done + " and can be stopped, if `trunkline cluster health` finds no replica elsewhere that lacks records", nil
 }
 
+// retired is what is said of a broker that has left.
+const retired = "retired: its process can be stopped and its data_dir deleted; its ID is never used again"
+
 // lookRetired says what keeps a broker that leaves. That it is gone is the word of the metadata, not of the list, which is that of a broker
 // that may lag: what is done to the broker then cannot be undone.
 func lookRetired(ctx context.Context, a clusterAdmin, id protocol.BrokerID) (left, done string, err error) {
@@ -164,11 +171,48 @@ func lookRetired(ctx context.Context, a clusterAdmin, id protocol.BrokerID) (lef
 	err = a.SetBrokerState(ctx, id, protocol.BrokerLeaving)
 	switch {
 	case errors.Is(err, client.ErrNotFound):
-		return "", "retired: its process can be stopped and its data_dir deleted; its ID is never used again", nil
+		return "", retired, nil
 	case err != nil:
 		return "", "", err
 	}
 	return "the brokers that answer do not know of it yet", "", nil
+}
+
+// hasContextOf reports whether the client is known to be let in by the token in a broker's data_dir.
+func hasContextOf(ctx context.Context, a *client.Admin, id protocol.BrokerID) bool {
+	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	defer cancel()
+	brokers, err := a.ClusterStatus(ctx)
+	if err != nil || !slices.ContainsFunc(brokers, func(b client.BrokerStatus) bool { return b.Level >= protocol.AccessLevel }) {
+		return false // below that level brokers may not know the question
+	}
+	self, err := a.ExplainAccess(ctx, "", client.Rule{Role: protocol.RoleAdminister})
+	return err == nil && self.Identity == fmt.Sprintf("$broker-%d", id)
+}
+
+// lookOwnRetired is lookRetired for a client with the context of the broker that leaves. The metadata drop that identity in the step that retires
+// the broker, and nobody else can: so their word is that the other brokers refuse the client. If the broker itself does too, it is the client's
+// token or certificate that was replaced.
+func lookOwnRetired(ctx context.Context, a clusterAdmin, id protocol.BrokerID) (left, done string, err error) {
+	brokers, err := a.ClusterStatus(ctx)
+	if err != nil {
+		return "", "", err
+	}
+	refused, doubtful := false, false
+	for _, b := range brokers {
+		refuses := errors.Is(b.Err, protocol.ErrUnauthorized)
+		refused = refused || refuses
+		doubtful = doubtful || b.ID == id && refuses || b.ID != id && b.Err == nil
+	}
+	if refused && !doubtful {
+		return "", retired + ". This context was its own and has ended with it", nil
+	}
+	if !refused {
+		if left, done, err = lookRetired(ctx, a, id); !errors.Is(err, protocol.ErrUnauthorized) {
+			return left, done, err
+		}
+	}
+	return "brokers refuse this client; whether that is because it is retired is not known yet", "", nil
 }
 
 func brokerDecommission(contextFile *string) *cobra.Command {

@@ -122,11 +122,38 @@ func TestWhoWaitsForABrokerToLeaveIsToldThatItStays(t *testing.T) {
 	require.ErrorContains(t, leave.run(t.Context(), io.Discard, a, 9, time.Minute), "`trunkline broker list`")
 }
 
-// TestWhoRetiresItsOwnContextStopsWaiting: the token in a broker's data_dir ends with the broker.
-func TestWhoRetiresItsOwnContextStopsWaiting(t *testing.T) {
+func TestWhoIsNotLetInAnyMoreStopsWaiting(t *testing.T) {
 	a := &lagging{Facts: &health.Facts{}, err: protocol.Errorf(protocol.CodeUnauthorized, "unknown token")}
 	err := brokerChange{look: lookRetired}.watch(t.Context(), io.Discard, a, 1, time.Hour)
-	require.ErrorContains(t, err, "`trunkline broker list` with another one")
+	require.ErrorContains(t, err, "`trunkline broker list` with another context")
+}
+
+// TestTheEndOfItsOwnContextSaysThatABrokerIsRetired: the token in a broker's data_dir ends with the broker. No other refusal says so.
+func TestTheEndOfItsOwnContextSaysThatABrokerIsRetired(t *testing.T) {
+	refuses, silent := protocol.Errorf(protocol.CodeUnauthorized, "unknown token"), context.DeadlineExceeded
+	for name, c := range map[string]struct {
+		answers [3]error // of brokers 1, which leaves, to 3
+		retired bool
+	}{
+		"it has ended":              {[3]error{silent, refuses, refuses}, true},
+		"it has not heard of it":    {[3]error{nil, refuses, refuses}, true},
+		"another one is down":       {[3]error{silent, silent, refuses}, true},
+		"all answer":                {[3]error{}, false},
+		"nobody answers":            {[3]error{silent, silent, silent}, false},
+		"another one takes it":      {[3]error{silent, nil, refuses}, false},
+		"its token was replaced":    {[3]error{refuses, refuses, refuses}, false},
+		"it alone refuses a client": {[3]error{refuses, silent, silent}, false},
+	} {
+		a := &lagging{Facts: healthtest.Whole()}
+		a.Brokers[0].State = protocol.BrokerLeaving
+		for i, err := range c.answers {
+			a.Brokers[i].Err = err
+		}
+		left, done, err := lookOwnRetired(t.Context(), a, 1)
+		require.NoError(t, err, name)
+		require.Equal(t, c.retired, left == "", name)
+		require.Equal(t, c.retired, done != "", name)
+	}
 }
 
 // TestDrainSaysWhatStopsWithTheBroker: while another one is down, or with two replicas, the others are no majority.
