@@ -40,6 +40,16 @@ func TestMessagesTravelOnTwoLanes(t *testing.T) {
 	require.NoError(t, bs[0].conn(t, Target(9)).SendMessageBatch(batch), "an unknown broker is no error")
 }
 
+// TestABrokerIsNoStrangerToItself: what a replica answers itself is no loss, neither for the log nor for the dashboards.
+func TestABrokerIsNoStrangerToItself(t *testing.T) {
+	c := newCluster(t, 1)
+	cfg := c.config(1, 1)
+	b := c.start(cfg)
+	require.NoError(t, b.conn(t, Target(1)).SendMessageBatch(batchOf(pb.Message{Type: pb.NoOP, ShardID: 7, From: 1, To: 1, Term: 2})))
+	require.Zero(t, series(t, cfg.Registerer, noPeer))
+	require.Empty(t, b.messages)
+}
+
 func TestWhatWouldMakeDragonboatPanicIsRemoved(t *testing.T) {
 	c := newCluster(t, 2)
 	bs := c.startAll()

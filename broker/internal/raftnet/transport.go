@@ -138,6 +138,9 @@ func (c *connection) Close() { c.notices.close() }
 // SendMessageBatch queues the batch, heartbeats, votes and answers apart from entries; commit notices may be held back
 // for a moment. It never blocks and never fails (Inv1).
 func (c *connection) SendMessageBatch(batch pb.MessageBatch) error {
+	if c.to == c.n.cfg.Self { // a shard's only replica is told to stand for election in its own name, and answers if that comes late
+		return nil
+	}
 	p := c.n.peer(c.to)
 	if p == nil {
 		c.n.log.warnOnce(Target(c.to), "dropping messages to an unknown broker", "peer", uint64(c.to))
