@@ -27,6 +27,7 @@ type ImportOptions struct {
 	BytesPerSecond int                // of batches as the export holds them, all partitions together; 0: no bound
 	Subscriptions  bool               // create the subscriptions, behind the records that they had acknowledged
 	Cursors        string             // file of BackupCluster that has cursors which the export lacks; "": none
+	Warnings       io.Writer          // gets a line before records are written into a topic that has others; nil: nobody is told
 }
 
 // Imported says what an import did.
@@ -155,6 +156,10 @@ func copyIn(ctx context.Context, c *client.Client, m *Manifest, dir string, topi
 	if r.Others > 0 && r.Before == 0 && (o.Subscriptions || o.Cursors != "") {
 		return protocol.Errorf(protocol.CodeInvalidRequest, "nothing was written: the topic has %d other records, so that cursors would not fit. If they "+
 			"are of another export of the same topic, they would be there twice: import into a new topic", r.Others)
+	}
+	if r.Others > 0 && r.Before < r.Records && o.Warnings != nil {
+		_, _ = fmt.Fprintf(o.Warnings, "warning: %s has %d other records already, and this import adds to them. If they are from another export of "+
+			"the same topic, they will be there twice: import into a new topic instead\n", o.Topic, r.Others) // a lost warning stops no import
 	}
 	group, copying := errgroup.WithContext(ctx)
 	group.SetLimit(parallel)

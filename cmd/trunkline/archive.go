@@ -191,6 +191,7 @@ does nothing. Offsets, append times and producers are new; keys, values, headers
 			if o.BytesPerSecond, err = parseThrottle(throttle); err != nil {
 				return err
 			}
+			o.Warnings = cmd.ErrOrStderr()
 			return withClient(cmd.Context(), *contextFile, func(c *client.Client) error {
 				r, err := archive.Import(cmd.Context(), c, args[0], o)
 				if err != nil {
