@@ -98,6 +98,7 @@ type Broker struct {
 	planMu      sync.Mutex // one preview at a time
 	lives       lives
 	strangers   chan raftnet.PeerHello // one that dialled this broker and is not known here; capacity 1
+	rival       atomic.Uint64          // ID of such a one whose cluster has this one's name and knows this broker; 0: none
 	mistrusted  tally                  // handshakes of clients that ended over a certificate
 	wrongTokens tally                  // clients without a good token
 	fatal       chan error             // first reason why this broker must not go on; capacity 1

@@ -5,9 +5,11 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
@@ -15,6 +17,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/pki"
 	"github.com/trunkline/trunkline/broker/internal/raftnet"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // ended runs a broker until it stops by itself, and returns why.
@@ -382,6 +385,34 @@ func TestALostDiskFoundsNoSecondCluster(t *testing.T) {
 	require.ErrorContains(t, ended(t, second), "with another data directory")
 	delete(p.brokers, 3)
 	p.closeAll()
+}
+
+// TestASecondClusterWithTopicsSaysSo in its status and metrics, for as long as the first one runs.
+func TestASecondClusterWithTopicsSaysSo(t *testing.T) {
+	p := newParty(t, 2)
+	p.await("settled", p.settled)
+	p.closeAll()
+	defer p.closeAll()
+	short := p.founder(2)
+	short.Members, short.DataDir = p.members[1:], short.DataDir+"-new"
+	second := p.open(short)
+	p.await("it serves", p.ready)
+	p.topic("calls", 1, 1)
+	metric := func(value string) error {
+		return testutil.GatherAndCompare(second.metrics, strings.NewReader("# HELP trunkline_two_clusters 1 while another cluster of this name runs, to which "+
+			"this broker belonged with another data directory.\n# TYPE trunkline_two_clusters gauge\ntrunkline_two_clusters "+value+"\n"), "trunkline_two_clusters")
+	}
+	require.Empty(t, second.status().Peers)
+	require.NoError(t, metric("0"))
+
+	first := raftnet.PeerHello{Broker: 1, Addr: p.open(p.founder(1)).self.Raft}
+	p.await("it is told", func() bool { return len(second.status().Peers) > 0 })
+	require.Equal(t, []wire.PeerView{{Broker: 1, State: wire.PeerRival}}, second.status().Peers)
+	require.NoError(t, metric("1"))
+	require.NoError(t, second.Ready(), "it goes on")
+
+	p.close(1)
+	p.await("it is over", func() bool { return !second.isRival(first) && len(second.status().Peers) == 0 && metric("0") == nil })
 }
 
 // TestASlipAtTheFirstStartIsNamed when the configuration is right at last: the data directory remembers it.

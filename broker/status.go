@@ -63,6 +63,7 @@ func (b *Broker) status() wire.ClusterStatus {
 		}
 		s.Peers = append(s.Peers, p)
 	}
+	b.fillRival(&s)
 	return s
 }
 

@@ -8,6 +8,8 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/raftnet"
 	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // A broker whose disk was lost, and whose configuration names no other broker any more, founds a cluster of its own at its next start. To
@@ -59,27 +61,48 @@ func (b *Broker) askStranger(h raftnet.PeerHello) error {
 	return b.rejected(h.Broker, *reject)
 }
 
-// watchStrangers goes on with that while the broker runs: the network may have been cut at the start. A broker that has topics of users is not stopped,
-// since nobody can tell which of the two clusters is the one that counts.
+// watchStrangers goes on with that while the broker runs: the network may have been cut at the start.
 func (b *Broker) watchStrangers() {
 	for {
+		var h raftnet.PeerHello
 		select {
 		case <-b.ctx.Done():
 			return
-		case h := <-b.strangers:
-			err := b.askStranger(h)
-			switch {
-			case err == nil:
-			case !slices.ContainsFunc(b.meta.Image().Topics(), b.ofUsers):
-				b.fail(err)
+		case h = <-b.strangers:
+		}
+		for b.isRival(h) { // it is asked again, for it stops calling when its cluster has replaced this broker
+			if !wait.For(b.ctx, askStrangersEvery) {
 				return
-			default:
-				b.log.Error("there are two clusters of this name, and both have topics: stop one of them", "error", err)
 			}
 		}
 		if !wait.For(b.ctx, askStrangersEvery) {
 			return
 		}
+	}
+}
+
+// isRival asks a stranger, and notes whether it is of another cluster that this broker belonged to. That ends this broker unless it has topics
+// of users: then nobody can tell which of the two clusters is the one that counts.
+func (b *Broker) isRival(h raftnet.PeerHello) bool {
+	err := b.askStranger(h)
+	switch {
+	case err == nil:
+	case !slices.ContainsFunc(b.meta.Image().Topics(), b.ofUsers):
+		b.fail(err)
+	default:
+		b.rival.Store(uint64(h.Broker))
+		b.log.Error("there are two clusters of this name, and both have topics: stop one of them", "error", err)
+		return true
+	}
+	b.rival.Store(0)
+	return false
+}
+
+// fillRival adds the broker of the other cluster to those that a status has. Not if this cluster has its ID too: it would count as missing.
+func (b *Broker) fillRival(s *wire.ClusterStatus) {
+	id := protocol.BrokerID(b.rival.Load())
+	if id != 0 && !slices.ContainsFunc(s.Peers, func(p wire.PeerView) bool { return p.Broker == id }) {
+		s.Peers = append(s.Peers, wire.PeerView{Broker: id, State: wire.PeerRival})
 	}
 }
 

@@ -79,6 +79,9 @@ func (b *Broker) openNetwork(ctx context.Context) error {
 	b.net = n
 	b.closing("raft network", n.Close)
 	b.closing("relay", b.relay.Close)
+	b.reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "trunkline_two_clusters", Help: "1 while another cluster of this name runs, to which this broker belonged with another data directory.",
+	}, func() float64 { return truth(b.rival.Load() != 0) }))
 	reachable := !portZero(b.self.Raft) // at an address that others may know from before
 	if !reachable {
 		b.self.Raft = n.Addr()

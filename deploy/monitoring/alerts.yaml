@@ -47,6 +47,13 @@ groups:
         annotations:
           summary: No broker of {{ $labels.job }} watches the cluster, so no alarm is raised or cleared.
           action: Run "trunkline cluster health". If the metadata has a leader, look for "alarms are not kept up to date" in its log.
+      - alert: TrunklineTwoClusters
+        expr: trunkline_two_clusters > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} lost its data and founded a second cluster {{ $labels.job }}: clients may reach either."
+          action: Run "trunkline cluster health" with the context.json in the data directory of that broker.
       - alert: TrunklineBrokerNotScraped
         expr: trunkline:brokers_unseen > 0
         for: 10m

@@ -232,3 +232,13 @@ tests:
         eval_time: 45m
         exp_samples:
           - {labels: '{alertname="TrunklineAlarmsNotRaised"}', value: 1}
+  - name: 'c has founded a second cluster'
+    interval: 1m
+    input_series:
+      - {series: 'trunkline_two_clusters{job="prod", instance="a"}', values: '0x60'}
+      - {series: 'trunkline_two_clusters{job="prod", instance="c"}', values: '0x10 1x49'}
+    promql_expr_test:
+      - expr: sum by (alertname, instance, peer) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TrunklineTwoClusters", instance="c"}', value: 1}

@@ -401,10 +401,13 @@ type PartitionStates struct {
 	Partitions []PartitionState
 }
 
+// PeerRival is the State of a broker of another cluster of the same name, to which the one that tells belonged with another data directory.
+const PeerRival = "rival"
+
 // PeerView is what one broker believes about another.
 type PeerView struct {
 	Broker       protocol.BrokerID
-	State        string // "alive", "suspect", "dead", "unknown"
+	State        string // "alive", "suspect", "dead", "unknown", or PeerRival
 	SinceMillis  uint64 // how long it has been in that state
 	SilentMillis uint64 // since it was last heard
 	StalledDisk  bool   // it said that its journal hangs

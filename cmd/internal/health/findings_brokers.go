@@ -10,7 +10,24 @@ import (
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
+
+// rivals finds brokers that lost their data and founded this cluster, while the one that they belonged to runs on.
+func (c *Facts) rivals() []Finding {
+	var found []Finding
+	for _, b := range c.answering() {
+		for _, p := range b.Peers {
+			if p.State == wire.PeerRival {
+				found = append(found, ofBroker(b.ID, Critical, "two_clusters", fmt.Sprintf("There are two clusters of this name: broker %d of the other one "+
+					"knows broker %d with another data directory. Clients may reach either.", p.Broker, b.ID),
+					fmt.Sprintf("Stop one of them. If the other one counts, export the topics of this one, stop broker %d, and replace it there: "+
+						"docs/brokers.md, \"When a broker dies\".", b.ID)))
+			}
+		}
+	}
+	return found
+}
 
 // disks finds brokers that have little room: below the reserve they take no publishes.
 func (c *Facts) disks() []Finding {

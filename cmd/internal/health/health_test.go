@@ -85,6 +85,9 @@ func TestFindings(t *testing.T) {
 		{"dead", func(c *health.Facts) { healthtest.Die(c, 3, 41*time.Second) }, "broker_dead", health.Warning,
 			"Broker 3 (h:1) does not answer, and 2 of 2 other brokers have not heard from it for 41s."},
 		{"open", func(c *health.Facts) { c.Brokers[0].Open, c.Brokers[2].Open = true, true }, "open_to_all", health.Warning, "Everybody who reaches brokers 1, 3 may do everything"},
+		{"two clusters", func(c *health.Facts) {
+			c.Brokers[2].Peers = append(c.Brokers[2].Peers, client.PeerStatus{Broker: 7, State: "rival"})
+		}, "two_clusters", health.Critical, "broker 7 of the other one knows broker 3 with another data directory"},
 		{"held up", func(c *health.Facts) {
 			c.Brokers[0].HeldTotal = 7
 			c.Brokers[0].Held = []client.HeldSubscription{{Topic: 1, Partition: 2, Subscription: "billing", Cursor: 41, Records: 9, For: 2 * time.Minute, Consumer: "a"}}
