@@ -37,6 +37,8 @@ type CredentialBackup struct {
 	Expires time.Time      `json:"expires,omitzero"`
 }
 
+func (c CredentialBackup) expired() bool { return !c.Expires.IsZero() && time.Until(c.Expires) <= 0 }
+
 // RuleBackup is a client.Rule in a backup.
 type RuleBackup struct {
 	Role         protocol.Role `json:"role"`
@@ -58,7 +60,8 @@ type RestoredAccess struct {
 	Created []string
 	Present []string // the cluster has them, and they stay as they are
 	Fewer   []string // of those, the ones that lack a rule of the backup
-	Tokens  []string // of all these, the ones that had a token and have none now
+	Tokens  []string // of all these, the ones that had a token which would still be valid, and have none now
+	Taken   []string // of those created, the ones without a certificate or claim of the backup, since another identity has it now
 	Owned   []string // not created: only their tenants can make identities that share a tenant's quota
 }
 
@@ -88,11 +91,27 @@ func takeAccess(ctx context.Context, a *client.Admin) (*AccessBackup, error) {
 	return b, nil
 }
 
+// proof is a name in certificates, or a claim: only one identity can have it.
+type proof struct {
+	kind  protocol.Proof
+	match string
+}
+
 func (b *AccessBackup) restore(ctx context.Context, a *client.Admin) (*RestoredAccess, error) {
 	r := &RestoredAccess{}
+	before, err := a.Access(ctx)
+	if err != nil {
+		return r, err
+	}
+	taken := map[proof]bool{}
+	for _, id := range before.Identities {
+		for _, c := range id.Credentials {
+			taken[proof{c.Proof, c.Match}] = true
+		}
+	}
 	for i := range b.Identities {
 		id := &b.Identities[i]
-		if err := id.restore(ctx, a, r); err != nil {
+		if err := id.restore(ctx, a, taken, r); err != nil {
 			return r, fmt.Errorf("identity %s: %w", id.Name, err)
 		}
 	}
@@ -100,17 +119,23 @@ func (b *AccessBackup) restore(ctx context.Context, a *client.Admin) (*RestoredA
 }
 
 // restore leaves an identity that is there as it is, whatever it lacks: that may have been revoked.
-func (b *IdentityBackup) restore(ctx context.Context, a *client.Admin, r *RestoredAccess) error {
+func (b *IdentityBackup) restore(ctx context.Context, a *client.Admin, taken map[proof]bool, r *RestoredAccess) error {
 	now, err := a.Identity(ctx, b.Name)
 	switch missing := errors.Is(err, client.ErrNotFound); {
 	case missing && b.Owner != "":
 		r.Owned = append(r.Owned, b.Name)
 		return nil
 	case missing:
-		if now, err = a.ChangeIdentity(ctx, b.Name, b.change()); err != nil {
+		change := b.change()
+		wanted := len(change.Add)
+		change.Add = slices.DeleteFunc(change.Add, func(c client.Credential) bool { return taken[proof{c.Proof, c.Match}] })
+		if now, err = a.ChangeIdentity(ctx, b.Name, change); err != nil {
 			return err
 		}
 		r.Created = append(r.Created, b.Name)
+		if len(change.Add) < wanted {
+			r.Taken = append(r.Taken, b.Name)
+		}
 	case err != nil:
 		return err
 	default:
@@ -119,7 +144,7 @@ func (b *IdentityBackup) restore(ctx context.Context, a *client.Admin, r *Restor
 			r.Fewer = append(r.Fewer, b.Name)
 		}
 	}
-	had := slices.ContainsFunc(b.Credentials, func(c CredentialBackup) bool { return c.Proof == protocol.ProofToken })
+	had := slices.ContainsFunc(b.Credentials, func(c CredentialBackup) bool { return c.Proof == protocol.ProofToken && !c.expired() })
 	if had && !slices.ContainsFunc(now.Credentials, func(c client.Credential) bool { return c.Proof == protocol.ProofToken }) {
 		r.Tokens = append(r.Tokens, b.Name)
 	}
@@ -134,7 +159,7 @@ func (b *IdentityBackup) change() client.IdentityChange {
 		Connections: &q.Connections, Partitions: &q.Partitions, StoredBytes: &q.StoredBytes,
 	}}
 	for _, one := range b.Credentials {
-		if one.Proof != protocol.ProofToken && (one.Expires.IsZero() || time.Until(one.Expires) > 0) {
+		if one.Proof != protocol.ProofToken && !one.expired() {
 			c.Add = append(c.Add, client.Credential(one))
 		}
 	}

@@ -3,6 +3,7 @@ package archive
 import (
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -54,6 +55,27 @@ func TestRightsAreRestoredOnRequest(t *testing.T) {
 	got, err := fresh.Admin().Identity(ctx, "edited")
 	require.NoError(t, err)
 	require.Equal(t, edited, got)
+}
+
+// TestWhatChangedSinceTheBackupStays: a certificate that went to another identity stops no restore, and nobody is asked to add a token again
+// that has expired, for it would be valid for ever then.
+func TestWhatChangedSinceTheBackupStays(t *testing.T) {
+	ctx, a := within(t), connect(t, cluster(t)).Admin()
+	moved := CredentialBackup{Name: "moved", Proof: protocol.ProofCertificate, Match: "billing.example.org"}
+	_, err := a.ChangeIdentity(ctx, "invoices", client.IdentityChange{Create: true, Add: []client.Credential{client.Credential(moved)}})
+	require.NoError(t, err)
+	b := &AccessBackup{Identities: []IdentityBackup{
+		{Name: "billing", Credentials: []CredentialBackup{moved, {Name: "kept", Proof: protocol.ProofClaim, Match: "sub=billing"}}},
+		{Name: "gone", Credentials: []CredentialBackup{{Name: "token", Proof: protocol.ProofToken, Expires: time.Now().Add(-time.Hour)}}},
+		{Name: "valid", Credentials: []CredentialBackup{{Name: "token", Proof: protocol.ProofToken, Expires: time.Now().Add(time.Hour)}}},
+	}}
+	r, err := b.restore(ctx, a)
+	require.NoError(t, err)
+	require.Equal(t, &RestoredAccess{Created: []string{"billing", "gone", "valid"}, Taken: []string{"billing"}, Tokens: []string{"valid"}}, r)
+	got, err := a.Identity(ctx, "billing")
+	require.NoError(t, err)
+	require.Len(t, got.Credentials, 1)
+	require.Equal(t, "kept", got.Credentials[0].Name)
 }
 
 func TestAnImportCountsTheRecordsOfOthers(t *testing.T) {

@@ -65,6 +65,9 @@ func notRestoredAccess(r *archive.Restored) (text string) {
 	if r.Access != nil && len(r.Access.Tokens) > 0 {
 		text += fmt.Sprintf("  tokens                  trunkline access add-token NAME --from-file FILE, for each of %v\n", r.Access.Tokens)
 	}
+	if r.Access != nil && len(r.Access.Taken) > 0 {
+		text += fmt.Sprintf("  certificates, claims    other identities have some now that these had: %v\n", r.Access.Taken)
+	}
 	if r.Access != nil && len(r.Access.Owned) > 0 {
 		text += fmt.Sprintf("  identities of tenants   each tenant creates its own again, and an administrator adds certificates and claims: %v\n", r.Access.Owned)
 	}
