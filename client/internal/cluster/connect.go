@@ -28,19 +28,20 @@ type attempt func(ctx context.Context, heard func()) (*conn.Conn, error)
 // trial is one time of making an attempt.
 type trial struct {
 	attempt
-	heard atomic.Bool
-	conn  *conn.Conn
-	err   error
+	repeated bool // it has failed before in this race
+	heard    atomic.Bool
+	conn     *conn.Conn
+	err      error
 }
 
 // race makes attempts, in order and few at a time, and keeps the first connection. head is how long each is alone. heard is called when any of them has heard something. While
 // none has, those that failed are made again beside the silent ones: a broker that comes back does not have to wait for a path that leads nowhere.
+// It is lost when each has failed once and none is answered: names may have other addresses by then, and the caller other attempts.
 func (c *Cluster) race(ctx context.Context, head time.Duration, left []attempt, heard func()) (*conn.Conn, error) {
 	if len(left) == 1 {
 		return left[0](ctx, heard)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
 	results := make(chan *trial, len(left))
 	answers := make(chan struct{}, 1)
 	next := time.NewTimer(0)
@@ -48,7 +49,12 @@ func (c *Cluster) race(ctx context.Context, head time.Duration, left []attempt, 
 	failed := ErrNoBroker // nothing is left to be tried
 	var again []attempt
 	var b backoff
-	for trying := make(trials); len(trying) > 0 || len(left) > 0; {
+	trying := make(trials)
+	defer func() {
+		cancel(conn.ErrReplaced)
+		dismiss(results, len(trying))
+	}()
+	for untried := len(left); untried > 0 || trying.undecided(); {
 		select {
 		case <-next.C:
 			if len(left) == 0 && !trying.answered() {
@@ -57,8 +63,8 @@ func (c *Cluster) race(ctx context.Context, head time.Duration, left []attempt, 
 			if len(left) == 0 {
 				continue
 			}
-			t := &trial{attempt: left[0]}
-			left = left[1:]
+			t := &trial{attempt: left[0], repeated: untried == 0}
+			left, untried = left[1:], max(untried-1, 0)
 			trying[t] = struct{}{}
 			go func() {
 				t.conn, t.err = t.attempt(ctx, func() {
@@ -74,8 +80,6 @@ func (c *Cluster) race(ctx context.Context, head time.Duration, left []attempt, 
 		case t := <-results:
 			delete(trying, t)
 			if t.err == nil {
-				cancel(conn.ErrReplaced)
-				dismiss(results, len(trying))
 				return t.conn, nil
 			}
 			if errors.Is(failed, ErrNoBroker) || conn.Permanent(failed) {
@@ -112,6 +116,16 @@ func (all trials) answered() bool {
 		}
 	}
 	return false
+}
+
+// undecided reports whether any of them is made for the first time, or has heard something.
+func (all trials) undecided() bool {
+	for t := range all {
+		if !t.repeated {
+			return true
+		}
+	}
+	return all.answered()
 }
 
 // dismiss closes the connections of n attempts that nobody waits for any more. They end at once.

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/netip"
@@ -136,5 +137,22 @@ func TestABusyBrokerIsNotGivenUp(t *testing.T) {
 		require.NoError(t, err)
 		require.True(t, told)
 		require.Equal(t, []time.Duration{0, headStart, 3 * headStart, 3*headStart + busyStart}, tried)
+	})
+}
+
+// TestANameIsAskedForAgain when none of its addresses answers: the brokers may have others now. Each of several silent ones fails while
+// others are being tried.
+func TestANameIsAskedForAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		c := &Cluster{ctx: ctx, head: headStart}
+		c.names.ask = func(context.Context, string) ([]netip.AddrPort, error) { return []netip.AddrPort{v6, v4, v6, v4}, nil }
+		began := time.Now()
+		_, err := c.connect(ctx, broker, func() {}, func(ctx context.Context, _ netip.AddrPort, _ func()) (*conn.Conn, error) {
+			return nil, cmp.Or(wait(ctx, lonePatience), errNoAnswer)
+		})
+		require.Equal(t, (1+2+4)*headStart+lonePatience, time.Since(began))
+		require.ErrorIs(t, err, errNoAnswer)
 	})
 }
