@@ -120,8 +120,8 @@ func (c *Cluster) awaitHome(ctx context.Context) {
 	}
 }
 
-// anybody returns an attempt for each address where a broker may be that is not connected, or silent. Chance gives their order: a fleet of clients spreads
-// over all. Those come last that the cluster believes dead, or where the last attempt or connection has failed.
+// anybody returns an attempt for each address where a broker may be that is not connected, silent or leaving. Chance gives their order: a fleet of
+// clients spreads over all. Those come last that the cluster believes dead, or where the last attempt or connection has failed.
 func (c *Cluster) anybody() []attempt {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -129,9 +129,9 @@ func (c *Cluster) anybody() []attempt {
 	failed := make(map[string]bool)
 	if c.image != nil {
 		for _, b := range c.image.Brokers {
-			if p := c.peers[b.ID]; p == nil || p.conn == nil || p.silent {
+			if p := c.peers[b.ID]; p == nil || !p.lives() {
 				addrs = append(addrs, b.Listen)
-				failed[b.Listen] = !b.Alive || p != nil && (p.lastErr != nil || p.silent)
+				failed[b.Listen] = !b.Alive || p != nil && (p.lastErr != nil || p.silent || p.leaving)
 			}
 		}
 	}
@@ -145,6 +145,9 @@ func (c *Cluster) anybody() []attempt {
 	tries := make([]attempt, len(addrs))
 	for i, addr := range addrs {
 		tries[i] = func(ctx context.Context, heard func()) (*conn.Conn, error) {
+			if c.leavesAt(addr) { // it takes nobody now, but may be back before the others are given up
+				return nil, ErrNoBroker
+			}
 			c.seedTried(addr)
 			cn, err := c.dial(ctx, addr, patience(len(addrs)), heard)
 			if err != nil && ctx.Err() == nil {
@@ -171,6 +174,13 @@ func (c *Cluster) reached(seed string) bool {
 		}
 	}
 	return false
+}
+
+// leavesAt reports whether the broker that has this address is leaving, and still there.
+func (c *Cluster) leavesAt(addr string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.count(func(p *peer) bool { return p.addr == addr && p.leaving && !p.silent }) > 0
 }
 
 // adopt gives a connection to its peer.
