@@ -121,7 +121,8 @@ func (c *Cluster) awaitHome(ctx context.Context) {
 }
 
 // anybody returns an attempt for each address where a broker may be that is not connected, silent or leaving. Chance gives their order: a fleet of
-// clients spreads over all. Those come last that the cluster believes dead, or where the last attempt or connection has failed.
+// clients spreads over all. Those come last that the cluster believes dead, or where the last attempt or connection has failed. A lone seed
+// that is no broker's own address comes first: it may be a balancer, and all that the client can reach.
 func (c *Cluster) anybody() []attempt {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -138,10 +139,16 @@ func (c *Cluster) anybody() []attempt {
 	for _, s := range c.cfg.Seeds {
 		if !slices.Contains(addrs, s) && !c.reached(s) {
 			addrs = append(addrs, s)
+			failed[s] = c.count(func(p *peer) bool { return p.seed == s && p.conn != nil }) > 0
 		}
 	}
 	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
 	slices.SortStableFunc(addrs, func(a, b string) int { return cmp.Compare(last(failed[a]), last(failed[b])) })
+	if len(c.cfg.Seeds) == 1 && !c.image.lists(c.cfg.Seeds[0]) {
+		if i := slices.Index(addrs, c.cfg.Seeds[0]); i > 0 {
+			addrs = slices.Insert(slices.Delete(addrs, i, i+1), 0, c.cfg.Seeds[0])
+		}
+	}
 	tries := make([]attempt, len(addrs))
 	for i, addr := range addrs {
 		tries[i] = func(ctx context.Context, heard func()) (*conn.Conn, error) {
@@ -166,10 +173,11 @@ func last(failed bool) int {
 	return 0
 }
 
-// reached reports whether there is a connection to the broker that was found at a seed. Called with mu held.
+// reached reports whether the broker that was found at a seed is connected, stays and speaks. Else the seed may lead to another one now. Called
+// with mu held.
 func (c *Cluster) reached(seed string) bool {
 	for _, p := range c.peers {
-		if p.conn != nil && (p.seed == seed || p.addr == seed) {
+		if p.lives() && (p.seed == seed || p.addr == seed) {
 			return true
 		}
 	}

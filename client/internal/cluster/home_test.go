@@ -2,6 +2,11 @@ package cluster
 
 import (
 	"log/slog"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -10,6 +15,7 @@ import (
 	"github.com/trunkline/trunkline/client/internal/conn"
 	"github.com/trunkline/trunkline/client/internal/fakebroker"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // unaided is less than what passes until a silent connection or attempt is given up, or a connection is made that nobody needs.
@@ -26,6 +32,69 @@ func openAt(t *testing.T, fc *fakebroker.Cluster, seed string) *Cluster {
 	c, err := Open(t.Context(), Config{Seeds: []string{seed}, Conn: conn.Config{TLS: fc.TLS()}, Log: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	t.Cleanup(c.Close)
+	return c
+}
+
+func loopback(t *testing.T) *net.UDPConn {
+	s, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = s.Close() })
+	return s
+}
+
+// balancer passes the packets of each client on to the address that it had when the first one came.
+type balancer struct {
+	front *net.UDPConn
+	to    atomic.Pointer[string]
+}
+
+func (b *balancer) run() {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	backs := make(map[netip.AddrPort]net.Conn)
+	for buf := make([]byte, 64<<10); ; {
+		n, from, err := b.front.ReadFromUDPAddrPort(buf)
+		if err != nil {
+			return
+		}
+		if backs[from] == nil {
+			back, err := net.Dial("udp", *b.to.Load())
+			if err != nil {
+				return
+			}
+			defer func() { _ = back.Close() }()
+			backs[from] = back
+			wg.Go(func() { b.answer(back, from) })
+		}
+		_, _ = backs[from].Write(buf[:n])
+	}
+}
+
+func (b *balancer) answer(back net.Conn, to netip.AddrPort) {
+	for buf := make([]byte, 64<<10); ; {
+		n, err := back.Read(buf)
+		if err != nil {
+			return
+		}
+		_, _ = b.front.WriteToUDPAddrPort(buf[:n], to)
+	}
+}
+
+// balanced returns a client that gets no answer at the brokers' own addresses. A balancer has led it to broker 1, and leads to broker 2 now.
+func balanced(t *testing.T, fc *fakebroker.Cluster) *Cluster {
+	var wg sync.WaitGroup
+	t.Cleanup(wg.Wait)
+	b := &balancer{front: loopback(t)}
+	b.to.Store(&fc.Addrs()[0])
+	wg.Go(b.run)
+	c := openAt(t, fc, b.front.LocalAddr().String())
+	b.to.Store(&fc.Addrs()[1])
+	image, _ := c.Image()
+	hidden := slices.Clone(image.Brokers)
+	for i := range hidden {
+		hidden[i].Listen = loopback(t).LocalAddr().String()
+	}
+	c.apply(&wire.Metadata{Version: 1 << 40, Named: true, Brokers: hidden})
 	return c
 }
 
@@ -50,4 +119,20 @@ func TestTheOnlyBrokerInReachIsRestarted(t *testing.T) {
 	awaitConnected(t, c, 1, false)
 	require.NoError(t, fc.Restart(1))
 	awaitConnected(t, c, 1, true)
+}
+
+// TestABalancerIsAskedAgain when the broker to which it has led leaves or hangs, and before the many that do not answer.
+func TestABalancerIsAskedAgain(t *testing.T) {
+	for name, fail := range map[string]func(*fakebroker.Cluster){
+		"leaves": func(fc *fakebroker.Cluster) { fc.Leave(1, 0) },
+		"hangs":  func(fc *fakebroker.Cluster) { fc.Stop(1) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			fc := relays(t, 7)
+			c := balanced(t, fc)
+			fail(fc)
+			awaitConnected(t, c, 2, true)
+		})
+	}
 }

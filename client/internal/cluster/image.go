@@ -48,6 +48,11 @@ func (i *Image) broker(id protocol.BrokerID) (*wire.BrokerInfo, bool) {
 	return nil, false
 }
 
+// lists reports whether an address is a broker's own. The image may be nil.
+func (i *Image) lists(addr string) bool {
+	return i != nil && slices.ContainsFunc(i.Brokers, func(b wire.BrokerInfo) bool { return b.Listen == addr })
+}
+
 // Leader is who leads a partition. Broker 0 means not known.
 type Leader struct {
 	Broker protocol.BrokerID

@@ -11,7 +11,6 @@ import (
 
 	"github.com/trunkline/trunkline/client/internal/conn"
 	"github.com/trunkline/trunkline/protocol"
-	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // peer is a broker the client wants to be connected to. Guarded by Cluster.mu, but for the channels' contents.
@@ -413,7 +412,7 @@ func (c *Cluster) leads(seed string) bool {
 			return true
 		}
 	}
-	return c.image != nil && slices.ContainsFunc(c.image.Brokers, func(b wire.BrokerInfo) bool { return b.Listen == seed })
+	return c.image.lists(seed)
 }
 
 // setConn publishes a connection, or that there is none, and why.
