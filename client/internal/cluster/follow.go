@@ -134,8 +134,8 @@ func (c *Cluster) Run(ctx context.Context, f Follow, session Session) error {
 		}
 		c.learn(f.Partition, err)
 		var dialled <-chan struct{}
-		if !progress && (time.Since(began) < promptly || b.attempts >= relayAttempts) {
-			dialled = c.unrelayed(&f, cn, l, err)
+		if !progress {
+			dialled = c.unrelayed(&f, cn, l, err, time.Since(began) < promptly || b.attempts >= relayAttempts)
 		}
 		delay := b.next()
 		if f.OnRetry != nil {

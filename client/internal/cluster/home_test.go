@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"context"
+	"io"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -135,4 +137,41 @@ func TestABalancerIsAskedAgain(t *testing.T) {
 			awaitConnected(t, c, 2, true)
 		})
 	}
+}
+
+// produces runs a session on the first partition of "t" until a produce stream is accepted.
+func produces(t *testing.T, c *Cluster) error {
+	ctx, cancel := context.WithTimeout(t.Context(), unaided)
+	defer cancel()
+	topic, err := c.Topic(ctx, "t")
+	require.NoError(t, err)
+	return c.Run(ctx, Follow{Partition: protocol.TopicPartition{Topic: topic.ID}}, func(ctx context.Context, cn *conn.Conn, _ Leader) (bool, error) {
+		st, err := cn.OpenStream(ctx)
+		if err != nil {
+			return false, err
+		}
+		defer st.Abort()
+		_ = st.WriteFrame(protocol.KindProduceOpen, &wire.ProduceOpen{Topic: topic.ID, Producer: 7}) // else reading fails too
+		if _, err := st.Expect(protocol.KindProduceOpenOK); err != nil {
+			return false, err
+		}
+		return true, Stop(io.EOF)
+	})
+}
+
+// TestAnotherBrokerRelays where one cannot, and the leader is out of the client's reach.
+func TestAnotherBrokerRelays(t *testing.T) {
+	fc := relays(t, 3)
+	fc.CreateTopic("t", 1)
+	fc.Move("t", 0, 3, true)
+	c := balanced(t, fc)
+	cn, err := c.dial(t.Context(), c.cfg.Seeds[0], 0, func() {})
+	require.NoError(t, err)
+	c.adopt(cn)
+	awaitConnected(t, c, 2, true)
+	c.mu.Lock()
+	chosen := c.relay(true).Broker()
+	c.mu.Unlock()
+	fc.CutOff(chosen)
+	require.Equal(t, io.EOF, produces(t, c))
 }

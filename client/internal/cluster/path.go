@@ -144,7 +144,7 @@ func (c *Cluster) direct(to protocol.BrokerID) *conn.Conn {
 
 // relay returns a connection to a broker that relays, a calm one or another one, if there is one. Called with mu held.
 func (c *Cluster) relay(calm bool) (best *conn.Conn) {
-	var lot uint32
+	var lot uint64
 	for _, p := range c.peers {
 		if p.conn != nil && p.calm() == calm && p.conn.Speaks(protocol.FeatureRelay) && (best == nil || p.lot < lot) {
 			best, lot = p.conn, p.lot
@@ -153,17 +153,34 @@ func (c *Cluster) relay(calm bool) (best *conn.Conn) {
 	return best
 }
 
-// unrelayed has a broker dialled to which another one did not relay: it may be of a release to which nobody does, or cut off from the other one.
-// It returns a channel for the outcome, nil if there is nothing to wait for.
-func (c *Cluster) unrelayed(f *Follow, cn *conn.Conn, l Leader, err error) <-chan struct{} {
+// unrelayed looks for another way to a broker to which one did not relay: it may be of a release to which nobody does, or the two are cut off from
+// each other. Others relay from now on, and with dial it is dialled. It returns a channel for the outcome, nil if there is nothing to wait for.
+func (c *Cluster) unrelayed(f *Follow, cn *conn.Conn, l Leader, err error, dial bool) <-chan struct{} {
 	if cn.Broker() == l.Broker || !(errors.Is(err, protocol.ErrNotLeader) || errors.Is(err, protocol.ErrUnavailable)) {
 		return nil
 	}
 	if f.Broker == 0 && c.Newer(f.Partition, l) != l {
 		return nil
 	}
+	c.passOver(cn)
+	if !dial {
+		return nil
+	}
 	_, changed, _ := c.Conn(l.Broker)
 	return changed
+}
+
+// passOver makes the broker of a connection the last one to be asked to relay.
+func (c *Cluster) passOver(cn *conn.Conn) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if p := c.peers[cn.Broker()]; p != nil {
+		for _, other := range c.peers {
+			if other != p {
+				p.lot = max(p.lot, other.lot+1)
+			}
+		}
+	}
 }
 
 // urge is how soon a session should go another way.

@@ -16,7 +16,7 @@ import (
 // peer is a broker the client wants to be connected to. Guarded by Cluster.mu, but for the channels' contents.
 type peer struct {
 	id      protocol.BrokerID
-	lot     uint32 // the lowest relays: the clients of a fleet choose different brokers, and each stays with its own
+	lot     uint64 // the lowest relays: the clients of a fleet choose different brokers, and each stays with its own while that can
 	addr    string // from the image
 	seed    string // where a seed of the client reached it
 	last    string // that of the last connection, tried first
@@ -131,7 +131,7 @@ func (c *Cluster) want(id protocol.BrokerID) (*peer, error) {
 func (c *Cluster) startPeer(id protocol.BrokerID, addr, seed string, first *conn.Conn) *peer {
 	ctx, cancel := context.WithCancel(c.ctx)
 	p := &peer{
-		id: id, lot: rand.Uint32(), addr: addr, seed: seed, changed: make(chan struct{}), cancel: cancel,
+		id: id, lot: uint64(rand.Uint32()), addr: addr, seed: seed, changed: make(chan struct{}), cancel: cancel,
 		needed: make(chan struct{}, 1), found: make(chan *conn.Conn, 1), callOff: func() {},
 	}
 	c.peers[id] = p
