@@ -11,7 +11,7 @@ import (
 // are called from the client's own goroutines and must not block or call the client.
 type Hook any
 
-// HookConnect is told of every connection that was made.
+// HookConnect is told of every connection that was made and is used.
 type HookConnect interface {
 	OnConnect(broker protocol.BrokerID, addr string, took time.Duration)
 }

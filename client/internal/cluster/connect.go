@@ -181,13 +181,9 @@ func (c *Cluster) dial(ctx context.Context, addr string, patience time.Duration,
 		}
 		return nil, err
 	}
-	took := time.Since(began)
-	c.took.Store(int64(took))
+	cn.Took = time.Since(began)
+	c.took.Store(int64(cn.Took))
 	c.dialled(nil)
-	c.cfg.Log.Info("connected", "broker", cn.Broker(), "addr", addr)
-	if c.cfg.Hooks.Connected != nil {
-		c.cfg.Hooks.Connected(cn.Broker(), addr, took)
-	}
 	return cn, nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/client/internal/conn"
@@ -174,4 +175,25 @@ func TestAnotherBrokerRelays(t *testing.T) {
 	c.mu.Unlock()
 	fc.CutOff(chosen)
 	require.Equal(t, io.EOF, produces(t, c))
+}
+
+// TestEveryConnectionThatIsToldOfEnds: hooks count connections by the two. One that is made for nothing is no news.
+func TestEveryConnectionThatIsToldOfEnds(t *testing.T) {
+	fc := relays(t, 1)
+	var up atomic.Int32
+	c, err := Open(t.Context(), Config{Seeds: fc.Addrs(), Conn: conn.Config{TLS: fc.TLS()}, Log: slog.New(slog.DiscardHandler), Hooks: Hooks{
+		Connected: func(_ protocol.BrokerID, _ string, took time.Duration) {
+			assert.Positive(t, took)
+			up.Add(1)
+		},
+		Disconnected: func(protocol.BrokerID, string, error) { up.Add(-1) },
+	}})
+	require.NoError(t, err)
+	defer c.Close()
+	require.EqualValues(t, 1, up.Load())
+	second, err := c.dial(t.Context(), fc.Addrs()[0], 0, func() {})
+	require.NoError(t, err)
+	c.adopt(second)
+	c.Close()
+	require.Zero(t, up.Load())
 }

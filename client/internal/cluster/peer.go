@@ -238,8 +238,7 @@ func (c *Cluster) runPeer(ctx context.Context, p *peer, cn *conn.Conn) {
 			return
 		}
 		began := time.Now()
-		c.setConn(p, cn, nil)
-		cn.Start(c)
+		c.start(p, cn)
 		var next *conn.Conn
 		select {
 		case <-cn.Done():
@@ -444,6 +443,16 @@ func (c *Cluster) liveMoved() {
 type hungUp struct{ error }
 
 func (e *hungUp) Unwrap() error { return e.error }
+
+// start puts a connection to use. Only such a one is told of: ended tells of no other.
+func (c *Cluster) start(p *peer, cn *conn.Conn) {
+	c.cfg.Log.Info("connected", "broker", p.id, "addr", cn.Addr())
+	if c.cfg.Hooks.Connected != nil {
+		c.cfg.Hooks.Connected(p.id, cn.Addr(), cn.Took)
+	}
+	c.setConn(p, cn, nil)
+	cn.Start(c)
+}
 
 // ended tells that a connection is over. As long as nothing is known of the cluster it is a reason for that.
 func (c *Cluster) ended(p *peer, cn *conn.Conn) {

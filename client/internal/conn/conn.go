@@ -20,6 +20,8 @@ import (
 
 // Conn is a connection to one broker.
 type Conn struct {
+	Took time.Duration // to make it, from the question for its name on; set by who did, before Start
+
 	cfg     *Config
 	token   []byte         // that was shown
 	addr    string         // as it was given
