@@ -197,3 +197,13 @@ func TestEveryConnectionThatIsToldOfEnds(t *testing.T) {
 	c.Close()
 	require.Zero(t, up.Load())
 }
+
+// TestABalancerLeadsAwayFromABrokerThatIsCutOff, which answers its clients, but neither leads nor knows who does.
+func TestABalancerLeadsAwayFromABrokerThatIsCutOff(t *testing.T) {
+	fc := relays(t, 3)
+	fc.CreateTopic("t", 1) // led by 1
+	c := balanced(t, fc)
+	fc.CutOff(1)
+	fc.Move("t", 0, 3, false)
+	require.Equal(t, io.EOF, produces(t, c))
+}

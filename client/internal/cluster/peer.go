@@ -32,6 +32,9 @@ type peer struct {
 	found   chan *conn.Conn // holds one that was made while another broker was looked for
 	callOff func()          // ends the attempt that is under way
 	over    bool            // the loop has ended
+
+	reseeds  int       // how often its seed was dialled for another broker
+	reseedAt time.Time // not again before
 }
 
 // lives reports whether there is a connection that will be there for a while.

@@ -1,8 +1,11 @@
 package cluster
 
 import (
+	"context"
 	"math/rand/v2"
+	"time"
 
+	"github.com/trunkline/trunkline/client/internal/conn"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -39,5 +42,29 @@ func (c *Cluster) escape(answers []*wire.Metadata) {
 	}
 	if len(unheard) > 0 {
 		_, _, _ = c.Conn(unheard[rand.N(len(unheard))]) // it is dialled from now on
+		c.reseed()
+	}
+}
+
+// reseed dials the seeds again that have led to a connected broker and are not its own address: a balancer may lead to another one by now, and be
+// all that the client can reach. The pauses grow, for a whole fleet does so while a majority is down.
+func (c *Cluster) reseed() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, p := range c.peers {
+		seed := p.seed
+		if p.conn == nil || p.conn.Addr() != seed || c.image.lists(seed) || time.Now().Before(p.reseedAt) {
+			continue
+		}
+		p.reseedAt = time.Now().Add(min(crowdPauseMax, crowdPause<<min(p.reseeds, 8)))
+		p.reseeds++
+		again := func(ctx context.Context, heard func()) (*conn.Conn, error) {
+			return c.dial(ctx, seed, lonePatience, heard)
+		}
+		c.wg.Go(func() {
+			if cn, err := c.raceInTurn(c.ctx, func() []attempt { return []attempt{again} }); err == nil {
+				c.adopt(cn)
+			}
+		})
 	}
 }
