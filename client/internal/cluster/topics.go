@@ -171,11 +171,15 @@ func (c *Cluster) question(names []string) *wire.Request {
 // Called with mu held.
 func (c *Cluster) learnTopics(m *wire.MetadataChange, all bool) (news bool) {
 	told := func(name string, info *wire.TopicInfo) {
-		if t, ok := c.topics[name]; ok && m.Version > t.asOf {
-			t.info, t.asOf, news = info, m.Version, true
+		t, ok := c.topics[name]
+		if !ok || m.Version <= t.asOf {
+			return
+		}
+		if t.asOf = m.Version; !sameTopic(t.info, info) {
+			t.info, news = info, true
 		}
 	}
-	listed := make(map[string]struct{}, len(c.topics))
+	listed := make(map[string]struct{})
 	for i := range m.Topics {
 		info := m.Topics[i] // a copy, which does not keep the others in memory
 		told(info.Name, &info)
@@ -184,10 +188,22 @@ func (c *Cluster) learnTopics(m *wire.MetadataChange, all bool) (news bool) {
 	for _, name := range m.GoneTopics {
 		told(name, nil)
 	}
+	if !all {
+		return news
+	}
 	for name := range c.topics {
-		if _, ok := listed[name]; all && !ok {
+		if _, ok := listed[name]; !ok {
 			told(name, nil)
 		}
 	}
 	return news
+}
+
+// sameTopic compares topics, which may be nil, without their leaders.
+func sameTopic(a, b *wire.TopicInfo) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return a.ID == b.ID && a.Config == b.Config && a.Replicas == b.Replicas &&
+		slices.EqualFunc(a.Partitions, b.Partitions, func(p, q wire.PartitionInfo) bool { return slices.Equal(p.Replicas, q.Replicas) })
 }

@@ -84,3 +84,34 @@ func TestBrokersAreToldWhatIsInUse(t *testing.T) {
 	most := subscriptionTo(make([]string, maxNamesBytes/3))
 	require.Less(t, len(most.Append(nil)), protocol.MaxControlBytes)
 }
+
+// TestWhatIsKnownIsNoNews: a broker tells a new connection of each topic in use by itself, with the version of today. An image for each, made of
+// all of them, would take the square of their number.
+func TestWhatIsKnownIsNoNews(t *testing.T) {
+	c := offline()
+	tell := func(version uint64, change func(*wire.TopicInfo)) (renewed bool) {
+		info := topic(1, "t", 1)
+		info.Partitions[0] = wire.PartitionInfo{Replicas: []protocol.BrokerID{1, 2}, Leader: 1, Epoch: protocol.Epoch(version)}
+		change(&info)
+		before, _ := c.Image()
+		c.takeOver(&wire.MetadataChange{Version: version, Topics: []wire.TopicInfo{info}}, nil)
+		after, _ := c.Image()
+		return after != before
+	}
+	same := func(*wire.TopicInfo) {}
+	require.True(t, tell(1, same))
+	require.False(t, tell(3, same))
+	l, _ := c.Leader(first)
+	require.Equal(t, Leader{1, 3}, l)
+	require.False(t, tell(2, func(t *wire.TopicInfo) { t.ID = 2 }), "it is older than the last word")
+	for i, change := range []func(*wire.TopicInfo){
+		func(t *wire.TopicInfo) { t.ID = 2 },
+		func(t *wire.TopicInfo) { t.Config.RetentionMillis = 5 },
+		func(t *wire.TopicInfo) { t.Replicas = 3 },
+		func(t *wire.TopicInfo) { t.Partitions[0].Replicas[1] = 3 },
+		func(t *wire.TopicInfo) { t.Partitions = append(t.Partitions, wire.PartitionInfo{Partition: 1}) },
+	} {
+		require.True(t, tell(uint64(4+2*i), change), "change %d", i)
+		require.True(t, tell(uint64(5+2*i), same), "change %d", i)
+	}
+}
