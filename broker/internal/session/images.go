@@ -265,11 +265,7 @@ func (h *imageHub) subscribe(s *control, m *wire.MetadataSubscribe) {
 // follow has a client told of the topics with these names, which are in order, from now on. more: it has been told of others before. Called
 // with mu held.
 func (h *imageHub) follow(s *control, names []string, more bool) {
-	for _, t := range s.topics {
-		if _, still := slices.BinarySearch(names, t.name); !still {
-			h.leave(t, s)
-		}
-	}
+	before := s.topics
 	s.topics = make([]*topicNews, len(names))
 	for i, name := range names {
 		t, known := h.topics[name]
@@ -288,6 +284,11 @@ func (h *imageHub) follow(s *control, names []string, more bool) {
 		t.by[s] = struct{}{}
 		if more {
 			s.tell(h.frame(t))
+		}
+	}
+	for _, t := range before {
+		if i, named := slices.BinarySearch(names, t.name); !named || s.topics[i] != t {
+			h.leave(t, s)
 		}
 	}
 }

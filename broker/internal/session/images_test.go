@@ -242,3 +242,22 @@ func TestMetadataOfSomeTopics(t *testing.T) {
 	require.EqualValues(t, 9, m.Topics[0].Partitions[3].Epoch)
 	require.Equal(t, []string{"no"}, m.Missing)
 }
+
+// TestASubscriptionBeforeTheReview: a client may name its topics anew between the loss of a right and the review of what it sees.
+func TestASubscriptionBeforeTheReview(t *testing.T) {
+	w := newWorld(t, nil)
+	var blind atomic.Bool
+	s := &control{c: &conn{srv: w.srv}, writing: true, view: func() func(string) bool {
+		return func(string) bool { return !blind.Load() }
+	}}
+	h := w.srv.images
+	h.subscribe(s, &wire.MetadataSubscribe{Changes: true, Named: true, Topics: []string{"t"}})
+	blind.Store(true)
+	h.subscribe(s, &wire.MetadataSubscribe{Changes: true, Named: true, Topics: []string{"t", "u"}})
+	h.review(s)
+	s.queued()
+	h.lead([]wire.Leader{{Topic: 1, Leader: 1, Epoch: 20}})
+	require.Empty(t, s.queued(), "it does not see the topic")
+	h.unsubscribe(s)
+	require.Empty(t, h.topics, "nothing is kept for who is gone")
+}
