@@ -23,7 +23,12 @@ type membership struct {
 	led    []protocol.Partition // that the broker leads; guarded by consumer.mu
 	plain  bool                 // the broker knows no memberships; guarded by consumer.mu
 	again  bool                 // it has accepted this one before; of run's goroutine
+	ousted int                  // how many streams in a row a newer one of its name has ended; likewise
 }
+
+// rivalAfter is how often in a row a membership is taken over until that is blamed on another consumer: a Join that this one has given up may
+// come late through a relay.
+const rivalAfter = 3
 
 // subscribe begins to join brokers and returns the feeds of the partitions that there are.
 func (s *consumer) subscribe(partitions int) []*feed {
@@ -110,6 +115,7 @@ func (m *membership) run(ctx context.Context) {
 // session is one membership stream.
 func (m *membership) session(ctx context.Context, cn *conn.Conn, _ cluster.Leader) (progress bool, err error) {
 	s := m.s
+	defer func() { m.ended(err) }()
 	s.mu.Lock()
 	m.plain = !cn.Speaks(protocol.FeatureShares)
 	m.cover()
@@ -134,11 +140,7 @@ func (m *membership) session(ctx context.Context, cn *conn.Conn, _ cluster.Leade
 		switch {
 		case err != nil && s.staying.Err() != nil:
 			return progress, cluster.Stop(errLeft)
-		case errors.Is(err, protocol.ErrStaleActivation): // a broker of a release that ends neither of the two
-			s.rivalTold.Do(func() {
-				s.c.log.Warn("two consumers with the same name take the partitions from each other", "topic", s.topic, "subscription", s.name,
-					"consumer", s.cfg.consumer)
-			})
+		case errors.Is(err, protocol.ErrStaleActivation):
 			return progress, cluster.Retry(err)
 		case err != nil:
 			return progress, err
@@ -150,6 +152,22 @@ func (m *membership) session(ctx context.Context, cn *conn.Conn, _ cluster.Leade
 		s.shared(&share)
 		progress, m.again = true, true
 	}
+}
+
+// ended warns of a rival, where a broker is of a release that ends neither of the two.
+func (m *membership) ended(err error) {
+	if !errors.Is(err, protocol.ErrStaleActivation) {
+		m.ousted = 0
+		return
+	}
+	if m.ousted++; m.ousted < rivalAfter {
+		return
+	}
+	s := m.s
+	s.rivalTold.Do(func() {
+		s.c.log.Warn("two consumers with the same name take the partitions from each other", "topic", s.topic, "subscription", s.name,
+			"consumer", s.cfg.consumer)
+	})
 }
 
 func (m *membership) request(cn *conn.Conn) *wire.Join {

@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"fmt"
+	"log/slog"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -134,4 +135,25 @@ func TestStreamsUsedUp(t *testing.T) {
 	require.ErrorIs(t, err, protocol.ErrOverloaded)
 	require.ErrorContains(t, err, "limits.max_streams")
 	require.Equal(t, 3, fc.Consuming("t", "s"))
+}
+
+// TestALateJoinIsNoRival: one that a consumer has given up may come late through a relay, and ends its newer membership. A rival does so again and
+// again.
+func TestALateJoinIsNoRival(t *testing.T) {
+	const warning = "two consumers with the same name"
+	fc := start(t, fakebroker.Config{Nodes: 1})
+	fc.CreateTopic("t", 1)
+	log, why := &lines{}, make(retries, 1000)
+	_, err := connect(t, fc, client.WithHooks(why), client.WithLogger(slog.New(slog.NewTextHandler(log, nil)))).Subscribe(within(t), "t", "s")
+	require.NoError(t, err)
+	takeOver := func() {
+		waitFor(t, func() bool { return fc.TakeOver() == 1 })
+		require.ErrorIs(t, <-why, protocol.ErrStaleActivation)
+	}
+	takeOver()
+	require.False(t, log.has(warning))
+	for range 4 {
+		takeOver()
+	}
+	require.True(t, log.has(warning))
 }

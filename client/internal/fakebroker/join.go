@@ -98,6 +98,20 @@ func (c *Cluster) known(o *wire.Join) (s wire.Share) {
 	return s
 }
 
+// TakeOver ends the memberships that there are as a newer stream of their consumers' names would, and returns how many.
+func (c *Cluster) TakeOver() (n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, j := range c.joined {
+		if j.over == nil {
+			j.over = protocol.Errorf(protocol.CodeStaleActivation, "taken over")
+			j.share(wire.Share{})
+			n++
+		}
+	}
+	return n
+}
+
 // belong serves a membership stream.
 func (s *session) belong(ctx context.Context, st *quic.Stream, r *frame.Reader, body []byte) error {
 	j := &joined{kick: make(chan struct{}, 1)}
