@@ -226,7 +226,7 @@ func (c *Client) Brokers() []Broker {
 }
 
 // Leader returns the leader of a partition as the client knows it; zero if it does not. Of a topic that the client does not use it asks a broker,
-// for at most a second. Like Brokers it may lag, see HookLeaderChange.
+// for at most a second. Like Brokers it may lag, see HookLeaderChange; a call has the brokers tell what they hold back, for the next one.
 func (c *Client) Leader(topic string, p protocol.Partition) (protocol.BrokerID, protocol.Epoch) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
@@ -238,6 +238,7 @@ func (c *Client) Leader(topic string, p protocol.Partition) (protocol.BrokerID, 
 	if int64(p) >= int64(len(t.Partitions)) {
 		return 0, 0
 	}
+	c.cluster.AskForNews()
 	l, _ := c.cluster.Leader(protocol.TopicPartition{Topic: t.ID, Partition: p})
 	return l.Broker, l.Epoch
 }

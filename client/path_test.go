@@ -285,3 +285,18 @@ func TestANewLeaderIsNotKeptWaiting(t *testing.T) {
 	require.NoError(t, err)
 	require.Less(t, time.Since(began), 800*time.Millisecond)
 }
+
+// TestWhoAsksForALeaderHasItsBrokerAsked: one with many clients holds such news back from who rests, until its next ping.
+func TestWhoAsksForALeaderHasItsBrokerAsked(t *testing.T) {
+	var pings atomic.Int32
+	fc := start(t, fakebroker.Config{Nodes: 1, Relays: true, Rests: true, Pinged: func(protocol.BrokerID) { pings.Add(1) }})
+	fc.CreateTopic("t", 1)
+	c := connect(t, fc)
+	_, err := c.Producer(within(t), "t")
+	require.NoError(t, err)
+	enough := pings.Load() + 4 // more than come by themselves
+	waitFor(t, func() bool {
+		c.Leader("t", 0)
+		return pings.Load() >= enough
+	})
+}

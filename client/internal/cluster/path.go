@@ -234,6 +234,9 @@ func (c *Cluster) leave(cn *conn.Conn) {
 // Late implements conn.Events. The other brokers are asked whether that one is dead, and who leads now.
 func (c *Cluster) Late(cn *conn.Conn) { c.missed(cn.Broker()) }
 
+// AskForNews has the brokers tell what they hold back. It does not block, and costs a few pings a second at most.
+func (c *Cluster) AskForNews() { c.missed(0) }
+
 // missed has the other brokers tell what they hold back: it may be news of this one.
 func (c *Cluster) missed(id protocol.BrokerID) {
 	c.mu.Lock()
