@@ -8,7 +8,8 @@
 // Invariants:
 //
 //  1. What is known of a topic, or of the brokers, is replaced only by what has a higher version; a leader
-//     only by one of a higher epoch. So it does not matter which broker a piece of news came from, or when.
+//     only by one of a higher epoch. So it does not matter which broker a piece of news came from, or when. Who is alive
+//     is each broker's own belief: a change of that counts whatever its version.
 //  2. Nobody waits for a connection without also hearing of a change of leader: a dead broker holds up
 //     nothing that has moved away from it.
 //  3. A connection that was made once is made again for ever, with jittered backoff, at leisure unless somebody

@@ -137,6 +137,8 @@ func (c *Cluster) takeOver(m *wire.MetadataChange, image *wire.Metadata) {
 		} else {
 			next.Brokers = changed(next.Brokers, m)
 		}
+	} else if image == nil && len(m.Brokers) > 0 {
+		news, next.Brokers = true, believed(next.Brokers, m)
 	}
 	if c.learnTopics(m, image != nil && !image.Named) || news {
 		c.renew(next)
@@ -179,6 +181,17 @@ func changed(brokers []wire.BrokerInfo, m *wire.MetadataChange) []wire.BrokerInf
 	next = append(next, m.Brokers...)
 	slices.SortFunc(next, func(a, b wire.BrokerInfo) int { return cmp.Compare(a.ID, b.ID) })
 	return next
+}
+
+// believed returns the brokers with nothing of an older change but who is alive: that is its sender's belief of now, and is told once.
+func believed(brokers []wire.BrokerInfo, m *wire.MetadataChange) []wire.BrokerInfo {
+	next := Image{Brokers: slices.Clone(brokers)}
+	for _, told := range m.Brokers {
+		if b, ok := next.broker(told.ID); ok {
+			b.Alive = told.Alive
+		}
+	}
+	return next.Brokers
 }
 
 // observeAll takes over the leaders of a topic and returns the new ones. Called with mu held.

@@ -115,3 +115,16 @@ func TestWhatIsKnownIsNoNews(t *testing.T) {
 		require.True(t, tell(uint64(5+2*i), same), "change %d", i)
 	}
 }
+
+// TestWhoIsAliveHasNoVersion: a broker that was cut off takes back that the others are dead before it has caught up with them, and never again.
+func TestWhoIsAliveHasNoVersion(t *testing.T) {
+	c := offline()
+	c.apply(&wire.Metadata{Version: 5, Named: true, Brokers: []wire.BrokerInfo{{ID: 1}, {ID: 2}}})
+	c.takeOver(&wire.MetadataChange{Version: 9, Brokers: []wire.BrokerInfo{{ID: 1, Alive: true}}}, nil)
+	before, _ := c.Image()
+	c.takeOver(&wire.MetadataChange{Version: 5, Brokers: []wire.BrokerInfo{{ID: 2, Listen: "as it was", Alive: true}, {ID: 3, Alive: true}}}, nil)
+	i, _ := c.Image()
+	require.Equal(t, []wire.BrokerInfo{{ID: 1, Alive: true}, {ID: 2, Alive: true}}, i.Brokers)
+	require.EqualValues(t, 9, i.Version)
+	require.False(t, before.Brokers[1].Alive, "an image never changes")
+}
