@@ -53,6 +53,7 @@ func (c *Cluster) runHome() {
 		cn, err := c.raceInTurn(ctx, c.anybody)
 		if err == nil {
 			c.adopt(cn)
+			c.awaitUse(cn)
 		}
 		found()
 		if !isUnauthorized(err) {
@@ -115,6 +116,25 @@ func (c *Cluster) awaitHome(ctx context.Context) {
 		case <-changed:
 		case <-newer:
 		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// awaitUse waits until a connection that was adopted is its peer's, or has ended. Until then it looks as if there were none.
+func (c *Cluster) awaitUse(cn *conn.Conn) {
+	for {
+		c.mu.Lock()
+		used, changed := c.count(func(p *peer) bool { return p.conn == cn }) > 0, c.liveChanged
+		c.mu.Unlock()
+		if used {
+			return
+		}
+		select {
+		case <-changed:
+		case <-cn.Done():
+			return
+		case <-c.ctx.Done():
 			return
 		}
 	}

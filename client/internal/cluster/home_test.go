@@ -207,3 +207,17 @@ func TestABalancerLeadsAwayFromABrokerThatIsCutOff(t *testing.T) {
 	fc.Move("t", 0, 3, false)
 	require.Equal(t, io.EOF, produces(t, c))
 }
+
+// TestOneThatWasFoundIsEnough, however long a busy process takes to put it to use.
+func TestOneThatWasFoundIsEnough(t *testing.T) {
+	var dials atomic.Int32
+	fc, err := fakebroker.New(fakebroker.Config{Nodes: 1, Relays: true, Dialled: func(bool) { dials.Add(1) }})
+	require.NoError(t, err)
+	defer fc.Close()
+	c, err := Open(t.Context(), Config{Seeds: fc.Addrs(), Conn: conn.Config{TLS: fc.TLS()}, Log: slog.New(slog.DiscardHandler), Hooks: Hooks{
+		Connected: func(protocol.BrokerID, string, time.Duration) { time.Sleep(20 * firstDelay) },
+	}})
+	require.NoError(t, err)
+	defer c.Close()
+	require.EqualValues(t, 1, dials.Load())
+}
