@@ -13,7 +13,7 @@ var features = []string{FeatureMetadataChanges, FeatureRelay, FeatureShares, Fea
 // (wire.MetadataSubscribe, wire.MetadataRequest).
 const FeatureMetadataChanges = "metadata-changes"
 
-// FeatureRelay lets a broker pass produce and consume streams on to the leader of their partition.
+// FeatureRelay lets a broker pass produce and consume streams on to the leader of their partition, and requests to another broker (wire.Forward).
 const FeatureRelay = "relay"
 
 // FeatureRest lets a client ping every RestMillis instead of HeartbeatMillis while it consumes nothing.

@@ -47,6 +47,7 @@ const (
 
 	KindRequest  Kind = 96 // client, first and only frame of a request stream
 	KindResponse Kind = 97
+	KindForward  Kind = 98 // client, in place of a request: one for another broker (FeatureRelay)
 )
 
 // MaxBody returns the largest body in bytes a frame of this kind may have, or 0 for a kind that does
@@ -65,6 +66,8 @@ func (k Kind) MaxBody() int {
 		KindConsumeOpen, KindConsumeOpenOK, KindRequest, KindMetadataSubscribe, KindJoin, KindShare,
 		KindWorkOpen, KindWorkOpenOK, KindSettle, KindSettled:
 		return MaxControlBytes
+	case KindForward:
+		return MaxControlBytes + MaxSmallBytes
 	case KindLeaderChange:
 		return MaxControlBytes
 	case KindPing, KindPong:
@@ -92,6 +95,6 @@ var kindNames = map[Kind]string{
 	KindConsumeOpenOK: "consume-open-ok", KindActivate: "activate", KindDeliver: "deliver",
 	KindCredit: "credit", KindAck: "ack", KindAckOK: "ack-ok", KindRevoke: "revoke",
 	KindRelease: "release", KindDeactivated: "deactivated", KindGap: "gap", KindRequest: "request",
-	KindResponse: "response", KindJoin: "join", KindShare: "share", KindExtend: "extend",
+	KindResponse: "response", KindForward: "forward", KindJoin: "join", KindShare: "share", KindExtend: "extend",
 	KindWorkOpen: "work-open", KindWorkOpenOK: "work-open-ok", KindJobs: "jobs", KindSettle: "settle", KindSettled: "settled",
 }

@@ -60,6 +60,7 @@ func bodies() []sample {
 		{"Jobs", protocol.KindJobs, new(Jobs)},
 		{"Settle", protocol.KindSettle, new(Settle)},
 		{"Settled", protocol.KindSettled, new(Settled)},
+		{"Forward", protocol.KindForward, new(Forward)},
 	}
 }
 

@@ -172,7 +172,7 @@ func answer(ctx context.Context, st *Stream) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("relay: %w", err)
 	}
-	if h.Length > protocol.MaxControlBytes {
+	if h.Length > protocol.MaxControlBytes && h.Kind != protocol.KindResponse {
 		return nil, fmt.Errorf("relay: a stream began with a %s frame of %d bytes", h.Kind, h.Length)
 	}
 	b = append(b, make([]byte, h.Length)...)

@@ -252,7 +252,7 @@ func (c *conn) opening(st *stream, by time.Time) (protocol.Kind, []byte, error) 
 	}
 	switch h.Kind {
 	case protocol.KindHello, protocol.KindProduceOpen, protocol.KindConsumeOpen, protocol.KindJoin,
-		protocol.KindWorkOpen, protocol.KindRequest:
+		protocol.KindWorkOpen, protocol.KindRequest, protocol.KindForward:
 	default:
 		return 0, nil, protocol.Errorf(protocol.CodeUnexpectedFrame, "a stream cannot begin with a %s frame", h.Kind)
 	}
@@ -308,6 +308,10 @@ func (c *conn) dispatch(st *stream, kind protocol.Kind, body []byte) error {
 		defer c.counted("request")()
 		c.attend()
 		return c.request(st, body)
+	case protocol.KindForward:
+		defer c.counted("request")()
+		c.attend()
+		return c.forward(st, body)
 	default:
 		return protocol.Errorf(protocol.CodeUnexpectedFrame, "a stream cannot begin with a %s frame", kind)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/trunkline/trunkline/broker/internal/relay"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -39,21 +40,30 @@ func (c *conn) join(st *stream, body []byte) error {
 
 // openAt relays a stream to the broker that it is for.
 func (c *conn) openAt(to protocol.BrokerID, st *stream, kind protocol.Kind, body []byte) error {
-	self := c.srv.cfg.Self
-	if c.away == nil {
-		return protocol.Errorf(protocol.CodeUnavailable, "this is broker %d, not %d", self, to)
-	}
 	ctx, cancel := c.awaited(st, leaderWait)
 	defer cancel()
+	up, first, err := c.reach(ctx, to, kind, body)
+	if err != nil {
+		return err
+	}
+	return c.pipe(st, up, first, forAll)
+}
+
+// reach begins a stream on another broker, and returns it with the frame that was answered.
+func (c *conn) reach(ctx context.Context, to protocol.BrokerID, kind protocol.Kind, body []byte) (*relay.Stream, []byte, error) {
+	self := c.srv.cfg.Self
+	if c.away == nil {
+		return nil, nil, protocol.Errorf(protocol.CodeUnavailable, "this is broker %d, not %d", self, to)
+	}
 	up, first, err := c.away.Open(ctx, to, frame.Append(nil, kind, body))
 	var pe *protocol.Error
 	switch {
 	case errors.As(err, &pe):
-		return pe
+		return nil, nil, pe
 	case err != nil:
-		return protocol.Errorf(protocol.CodeUnavailable, "broker %d does not reach broker %d: %v", self, to, err)
+		return nil, nil, protocol.Errorf(protocol.CodeUnavailable, "broker %d does not reach broker %d: %v", self, to, err)
 	}
-	return c.pipe(st, up, first, forAll)
+	return up, first, nil
 }
 
 // followLeaders tells the feeds of partitions that this broker begins to lead.

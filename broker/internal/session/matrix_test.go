@@ -136,7 +136,7 @@ func TestTheMatrixNamesEverything(t *testing.T) {
 		require.False(t, reflect.ValueOf(d.request).FieldByName(field).IsNil(), "%s asks for something else", name)
 	}
 
-	named := []protocol.Kind{protocol.KindRequest}
+	named := []protocol.Kind{protocol.KindRequest, protocol.KindForward}
 	for _, o := range openers(tp0, 1) {
 		named = append(named, o.kind)
 	}
@@ -151,7 +151,7 @@ func TestTheMatrixNamesEverything(t *testing.T) {
 	}
 }
 
-// TestWhoMayAskForWhat asks for everything as everybody. Requests are never relayed.
+// TestWhoMayAskForWhat asks for everything as everybody.
 func TestWhoMayAskForWhat(t *testing.T) {
 	var audit auditLog
 	w := newWorld(t, func(c *Config) { c.Audit = audit.note })
@@ -162,6 +162,34 @@ func TestWhoMayAskForWhat(t *testing.T) {
 			e := w.request(c, &d.request).Error
 			require.Equal(t, !slices.Contains(d.by, who), refused(e), "%s asks for %s: %v", who, name, e)
 			audit.requireRefusal(t, refused(e), who, name)
+		}
+	}
+}
+
+// TestWhoMayAskAnotherBrokerForWhat: that one decides, whatever the broker that forwards believes.
+func TestWhoMayAskAnotherBrokerForWhat(t *testing.T) {
+	for _, named := range []bool{true, false} {
+		var audit auditLog
+		p := newPair(t, func(c *Config) { c.Audit = audit.note })
+		p.named.Store(named)
+		outdated := everyRole()
+		for who := range outdated {
+			outdated[who] = everyRole()["administer"]
+		}
+		p.near.govern(outdated)
+		p.far.govern(everyRole())
+		for _, who := range everybody {
+			c := p.near.dial()
+			p.near.lane(c).greet(who, protocol.FeatureRelay)
+			for name, d := range demands() {
+				l := p.near.lane(c)
+				l.send(protocol.KindForward, &wire.Forward{Broker: 2, Request: d.request.Append(nil)})
+				var resp wire.Response
+				l.want(protocol.KindResponse, &resp)
+				l.half()
+				require.Equal(t, !slices.Contains(d.by, who), refused(resp.Error), "%s asks for %s: %v", who, name, resp.Error)
+				audit.requireRefusal(t, refused(resp.Error), who, name)
+			}
 		}
 	}
 }

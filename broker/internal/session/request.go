@@ -20,14 +20,23 @@ func (c *conn) request(st *stream, body []byte) error {
 	}
 	ctx, cancel := c.awaited(st, c.srv.cfg.Limits.RequestTimeout)
 	defer cancel()
-	select { // held until the response is taken: it is in memory as long
-	case c.requests <- struct{}{}:
-		defer func() { <-c.requests }()
-	case <-ctx.Done():
-		return c.respond(st, failed(protocol.Errorf(protocol.CodeOverloaded,
-			"this connection stayed at its limit of %d requests in progress or with unread responses", cap(c.requests))))
+	done, err := c.takeRequest(ctx)
+	if err != nil {
+		return c.respond(st, failed(err))
 	}
+	defer done()
 	return c.respond(st, c.answer(ctx, &req))
+}
+
+// takeRequest waits for a place among the requests of the connection. It is held until the response is taken, which is in memory as long.
+func (c *conn) takeRequest(ctx context.Context) (done func(), err error) {
+	select {
+	case c.requests <- struct{}{}:
+		return func() { <-c.requests }, nil
+	case <-ctx.Done():
+		return nil, protocol.Errorf(protocol.CodeOverloaded,
+			"this connection stayed at its limit of %d requests in progress or with unread responses", cap(c.requests))
+	}
 }
 
 // respond writes the response and the end of the stream.

@@ -59,6 +59,9 @@ func (c *Cluster) Used(cn *conn.Conn, tp protocol.TopicPartition, l Leader, fram
 	if m.heavy() {
 		_, _, _ = c.Conn(l.Broker) // it is dialled from now on
 	}
+	if m.heavy() && !was { // whose answers flow does not ping, and may go on believing in a former leader
+		cn.AskForNews()
+	}
 }
 
 // path returns the connection for a session with a broker: to the broker itself or, unless it is for that one alone, to one that relays. Without

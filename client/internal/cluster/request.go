@@ -164,10 +164,17 @@ func (c *Cluster) changedBy(req *wire.Request) *wire.Request {
 }
 
 // DoOn asks one broker. A question whose connection ends, as when another one replaces it, is asked again; one that changes something must not be
-// sent this way.
+// sent this way. Another broker forwards it if this one is out of reach, but for the question how it is: who asks that is to find out.
 func (c *Cluster) DoOn(
 	ctx context.Context, id protocol.BrokerID, req *wire.Request,
 ) (*wire.Response, error) {
+	if req.ClusterStatus == nil && c.outOfReach(ctx, id) {
+		if resp := c.forward(ctx, id, req); resp != nil && resp.Error != nil {
+			return nil, fmt.Errorf("broker %d: %w", id, resp.Error.Err())
+		} else if resp != nil {
+			return resp, nil
+		}
+	}
 	for {
 		cn, err := c.WaitConn(ctx, id)
 		if err != nil {
@@ -183,6 +190,31 @@ func (c *Cluster) DoOn(
 		}
 		_ = wait(ctx, firstDelay) // for its successor to be looked for
 	}
+}
+
+// reachSoon is how long a request waits for a connection to its broker before another one is asked to forward it.
+const reachSoon = 250 * time.Millisecond
+
+// outOfReach has a broker dialled, and reports whether that does not succeed soon. One that refuses the client would do so by any way.
+func (c *Cluster) outOfReach(ctx context.Context, id protocol.BrokerID) bool {
+	cn, changed, err := c.Conn(id)
+	if cn == nil && err == nil {
+		_ = wait(ctx, reachSoon, changed)
+		cn, _, err = c.Conn(id)
+	}
+	return cn == nil && !conn.Permanent(err)
+}
+
+// forward returns the response of a broker that another one has asked, nil if there is none.
+func (c *Cluster) forward(ctx context.Context, to protocol.BrokerID, req *wire.Request) *wire.Response {
+	c.mu.Lock()
+	relay := c.relay(true)
+	c.mu.Unlock()
+	if relay == nil {
+		return nil
+	}
+	resp, _ := relay.Forward(ctx, to, req) // why the broker itself cannot be reached says more
+	return resp
 }
 
 // Refresh asks one broker, the given one or else any, about some topics, or those in use if none is named.

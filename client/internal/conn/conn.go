@@ -205,6 +205,20 @@ func (c *Conn) OpenStream(ctx context.Context) (*Stream, error) {
 
 // Request sends one request on a stream of its own and waits for the response.
 func (c *Conn) Request(ctx context.Context, req *wire.Request) (*wire.Response, error) {
+	resp, err := c.exchange(ctx, wire.AppendFrame(nil, protocol.KindRequest, req))
+	if err == nil && resp.Error != nil {
+		return nil, resp.Error.Err()
+	}
+	return resp, err
+}
+
+// Forward has another broker answer a request. A refusal of that one is in the response; an error says that there is no answer.
+func (c *Conn) Forward(ctx context.Context, to protocol.BrokerID, req *wire.Request) (*wire.Response, error) {
+	return c.exchange(ctx, wire.AppendFrame(nil, protocol.KindForward, &wire.Forward{Broker: to, Request: req.Append(nil)}))
+}
+
+// exchange sends a frame on a stream of its own and waits for the response.
+func (c *Conn) exchange(ctx context.Context, question []byte) (*wire.Response, error) {
 	s, err := c.OpenStream(ctx)
 	if err != nil {
 		return nil, err
@@ -213,17 +227,13 @@ func (c *Conn) Request(ctx context.Context, req *wire.Request) (*wire.Response, 
 	defer c.Watch()()
 	stop := context.AfterFunc(ctx, s.Abort)
 	defer stop()
-	resp, err := s.request(req)
+	// If it fails because the broker reads no more, the broker has said why. Else reading fails too.
+	_ = s.Write(question)
+	resp, err := s.response()
 	if err != nil && ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
 	return resp, err
-}
-
-func (s *Stream) request(req *wire.Request) (*wire.Response, error) {
-	// If it fails because the broker reads no more, the broker has said why. Else reading fails too.
-	_ = s.WriteFrame(protocol.KindRequest, req)
-	return s.response()
 }
 
 func (s *Stream) response() (*wire.Response, error) {
@@ -235,9 +245,6 @@ func (s *Stream) response() (*wire.Response, error) {
 	var resp wire.Response
 	if err := resp.Decode(body); err != nil {
 		return nil, err
-	}
-	if resp.Error != nil {
-		return nil, resp.Error.Err()
 	}
 	return &resp, nil
 }
