@@ -142,7 +142,8 @@ func (c *Cluster) awaitUse(cn *conn.Conn) {
 
 // anybody returns an attempt for each address where a broker may be that is not connected, silent or leaving. Chance gives their order: a fleet of
 // clients spreads over all. Those come last that the cluster believes dead, or where the last attempt or connection has failed. A lone seed
-// that is no broker's own address comes first: it may be a balancer, and all that the client can reach.
+// that is no broker's own address comes first: it may be a balancer, and all that the client can reach. That may lead to a dead broker, and
+// the next time to another one: so it is tried twice more after the second address.
 func (c *Cluster) anybody() []attempt {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -167,6 +168,9 @@ func (c *Cluster) anybody() []attempt {
 	if len(c.cfg.Seeds) == 1 && !c.image.lists(c.cfg.Seeds[0]) {
 		if i := slices.Index(addrs, c.cfg.Seeds[0]); i > 0 {
 			addrs = slices.Insert(slices.Delete(addrs, i, i+1), 0, c.cfg.Seeds[0])
+		}
+		if len(addrs) > 1 && addrs[0] == c.cfg.Seeds[0] {
+			addrs = slices.Insert(addrs, 2, addrs[0], addrs[0])
 		}
 	}
 	tries := make([]attempt, len(addrs))

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"log/slog"
@@ -49,6 +50,7 @@ func loopback(t *testing.T) *net.UDPConn {
 type balancer struct {
 	front *net.UDPConn
 	to    atomic.Pointer[string]
+	once  atomic.Pointer[string] // in place of to, for the next client
 }
 
 func (b *balancer) run() {
@@ -61,7 +63,7 @@ func (b *balancer) run() {
 			return
 		}
 		if backs[from] == nil {
-			back, err := net.Dial("udp", *b.to.Load())
+			back, err := net.Dial("udp", *cmp.Or(b.once.Swap(nil), b.to.Load()))
 			if err != nil {
 				return
 			}
@@ -84,7 +86,7 @@ func (b *balancer) answer(back net.Conn, to netip.AddrPort) {
 }
 
 // balanced returns a client that gets no answer at the brokers' own addresses. A balancer has led it to broker 1, and leads to broker 2 now.
-func balanced(t *testing.T, fc *fakebroker.Cluster) *Cluster {
+func balanced(t *testing.T, fc *fakebroker.Cluster) (*Cluster, *balancer) {
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)
 	b := &balancer{front: loopback(t)}
@@ -98,7 +100,7 @@ func balanced(t *testing.T, fc *fakebroker.Cluster) *Cluster {
 		hidden[i].Listen = loopback(t).LocalAddr().String()
 	}
 	c.apply(&wire.Metadata{Version: 1 << 40, Named: true, Brokers: hidden})
-	return c
+	return c, b
 }
 
 func awaitConnected(t *testing.T, c *Cluster, id protocol.BrokerID, is bool) {
@@ -133,11 +135,21 @@ func TestABalancerIsAskedAgain(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			fc := relays(t, 7)
-			c := balanced(t, fc)
+			c, _ := balanced(t, fc)
 			fail(fc)
 			awaitConnected(t, c, 2, true)
 		})
 	}
+}
+
+// TestABalancerThatLeadsToTheDeadIsAskedAgain long before that attempt is given up.
+func TestABalancerThatLeadsToTheDeadIsAskedAgain(t *testing.T) {
+	fc := relays(t, 3)
+	c, b := balanced(t, fc)
+	b.once.Store(&fc.Addrs()[0])
+	fc.Stop(1)
+	awaitConnected(t, c, 2, true)
+	require.Nil(t, b.once.Load())
 }
 
 // produces runs a session on the first partition of "t" until a produce stream is accepted.
@@ -165,7 +177,7 @@ func TestAnotherBrokerRelays(t *testing.T) {
 	fc := relays(t, 3)
 	fc.CreateTopic("t", 1)
 	fc.Move("t", 0, 3, true)
-	c := balanced(t, fc)
+	c, _ := balanced(t, fc)
 	cn, err := c.dial(t.Context(), c.cfg.Seeds[0], 0, func() {})
 	require.NoError(t, err)
 	c.adopt(cn)
@@ -202,7 +214,7 @@ func TestEveryConnectionThatIsToldOfEnds(t *testing.T) {
 func TestABalancerLeadsAwayFromABrokerThatIsCutOff(t *testing.T) {
 	fc := relays(t, 3)
 	fc.CreateTopic("t", 1) // led by 1
-	c := balanced(t, fc)
+	c, _ := balanced(t, fc)
 	fc.CutOff(1)
 	fc.Move("t", 0, 3, false)
 	require.Equal(t, io.EOF, produces(t, c))
