@@ -101,7 +101,7 @@ bench: build peer-nats ## Trunkline and JetStream interleaved, at most 6 minutes
 bench-peers: build ## every installed system and every workload, a long run; `make peers` first (BENCH_FLAGS, BENCH_PEERS, BENCH_ALL)
 	$(BIN)/trunkbench compare --drivers '$(BENCH_PEERS)' --workload $(BENCH_ALL) --out $(OUT) $(BENCH_FLAGS)
 
-costs: build ## what access control, a tenant at its quota, console and tracing, and open messages cost real brokers, about 15 minutes (COSTS=name)
+costs: build ## what access control, quotas, console and tracing, open messages, relays and many consumers cost real brokers, about 15 minutes (COSTS=name)
 	BUILT_COMMANDS=$(abspath $(BIN)) $(GO) test -run '^$$' -bench '$(or $(COSTS),.)' -benchtime 1x -timeout 30m ./bench/blackbox
 
 floor: ## what 2000 connections cost with quic-go alone, in time and memory
