@@ -175,6 +175,9 @@ func (c *Cluster) await(ctx context.Context, f *Follow) (*conn.Conn, Leader, <-c
 				err = errors.New("connecting")
 			}
 			why.Message = fmt.Sprintf("broker %d leads partition %s: %v", l.Broker, f.Partition, err)
+			if f.Replica != 0 || f.Broker != 0 {
+				why.Message = fmt.Sprintf("broker %d: %v", l.Broker, err)
+			}
 		}
 		if f.OnWait != nil {
 			f.OnWait(why)
