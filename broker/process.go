@@ -92,6 +92,9 @@ func machineMemory(root fs.FS) int64 {
 	return math.MaxInt64
 }
 
+// consumersPerProcessor is how many may ping at the usual pace: that takes some 5 % of it.
+const consumersPerProcessor = 64
+
 // What a broker with enough memory holds at once.
 const (
 	serverInFlight Bytes = 256 << 20 // publishes of all connections

@@ -315,7 +315,7 @@ func (b *Broker) openSession(ctx context.Context) error {
 		Limits: session.Limits{
 			MaxRecordBytes: int(l.MaxRecord), MaxBatchBytes: int(l.MaxBatch),
 			InFlightBytes: int(ofMemory(16, l.ConnInFlight)), ServerInFlightBytes: int(ofMemory(16, serverInFlight)),
-			DeliverBytes: int(ofMemory(16, connDelivery)),
+			DeliverBytes: int(ofMemory(16, connDelivery)), HeartbeatCrowd: consumersPerProcessor * processors,
 		},
 		OnWrongToken: func() { b.wrongTokens.add(b.age()) }, Open: b.gathered, Unsure: b.unsure, Verifier: verifier, Audit: b.audit.note,
 		Feed: feed.Config{}, Queue: queue.Config{Allowed: b.sharesSubscriptions, Courier: b.courier}, Log: b.log, Registerer: b.reg,

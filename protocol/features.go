@@ -7,7 +7,7 @@ const FeatureShares = "shares"
 
 // features are the optional parts of the protocol that this release speaks; SPEC.md has the table. Whoever adds one tests that peers
 // without it go on working.
-var features = []string{FeatureMetadataChanges, FeatureRelay, FeatureShares, FeatureRest, FeatureHandover, FeatureQueues}
+var features = []string{FeatureMetadataChanges, FeatureRelay, FeatureShares, FeatureRest, FeatureHandover, FeatureQueues, FeatureHeartbeat}
 
 // FeatureMetadataChanges lets a client name the topics that it uses: it is told of these alone, and after a first answer of changes alone
 // (wire.MetadataSubscribe, wire.MetadataRequest).
@@ -18,6 +18,9 @@ const FeatureRelay = "relay"
 
 // FeatureRest lets a client ping every RestMillis instead of HeartbeatMillis while it consumes nothing.
 const FeatureRest = "rest"
+
+// FeatureHeartbeat lets a broker with many consumers ask them for fewer pings (wire.Heartbeat).
+const FeatureHeartbeat = "heartbeat"
 
 // FeatureHandover lets a consumer ask for more time to release a partition, and tells it when another process takes over its name.
 const FeatureHandover = "handover"

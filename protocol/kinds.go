@@ -19,6 +19,7 @@ const (
 	KindLeaderChange      Kind = 8  // broker, at once, between images
 	KindGoAway            Kind = 9  // broker, before it leaves
 	KindMetadataChange    Kind = 10 // broker, instead of further images (FeatureMetadataChanges)
+	KindHeartbeat         Kind = 11 // broker, before a pong (FeatureHeartbeat)
 
 	KindProduceOpen   Kind = 32 // client, first frame of a produce stream
 	KindProduceOpenOK Kind = 33
@@ -73,7 +74,7 @@ func (k Kind) MaxBody() int {
 	case KindPing, KindPong:
 		return MaxPingBytes
 	case KindProduceAck, KindActivate, KindCredit, KindAck, KindAckOK, KindRevoke, KindRelease,
-		KindDeactivated, KindGap, KindExtend:
+		KindDeactivated, KindGap, KindExtend, KindHeartbeat:
 		return MaxSmallBytes
 	}
 	return 0
@@ -95,6 +96,6 @@ var kindNames = map[Kind]string{
 	KindConsumeOpenOK: "consume-open-ok", KindActivate: "activate", KindDeliver: "deliver",
 	KindCredit: "credit", KindAck: "ack", KindAckOK: "ack-ok", KindRevoke: "revoke",
 	KindRelease: "release", KindDeactivated: "deactivated", KindGap: "gap", KindRequest: "request",
-	KindResponse: "response", KindForward: "forward", KindJoin: "join", KindShare: "share", KindExtend: "extend",
+	KindResponse: "response", KindForward: "forward", KindHeartbeat: "heartbeat", KindJoin: "join", KindShare: "share", KindExtend: "extend",
 	KindWorkOpen: "work-open", KindWorkOpenOK: "work-open-ok", KindJobs: "jobs", KindSettle: "settle", KindSettled: "settled",
 }

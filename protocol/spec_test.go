@@ -92,7 +92,7 @@ func messages() []reflect.Type {
 		wire.GoAway{}, wire.ProduceOpen{}, wire.ProduceOpenOK{}, wire.ProduceAck{}, wire.ConsumeOpen{},
 		wire.ConsumeOpenOK{}, wire.Activate{}, wire.Credit{}, wire.Ack{}, wire.AckOK{}, wire.Revoke{}, wire.Extend{}, wire.Release{},
 		wire.Deactivated{}, wire.Gap{}, wire.Join{}, wire.Share{}, wire.WorkOpen{}, wire.WorkOpenOK{}, wire.Jobs{}, wire.Settle{}, wire.Settled{},
-		wire.Error{}, wire.Request{}, wire.Response{}, wire.Forward{},
+		wire.Error{}, wire.Request{}, wire.Response{}, wire.Forward{}, wire.Heartbeat{},
 	}
 	var all []reflect.Type
 	seen := map[reflect.Type]bool{}

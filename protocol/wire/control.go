@@ -99,3 +99,17 @@ func (m *Error) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Leader)
 	mpack.Uint(c, &m.Epoch)
 }
+
+// Append appends the encoded message to dst.
+func (m *Heartbeat) Append(dst []byte) []byte { return encode(dst, m.fields) }
+
+// Decode replaces m by the message in b.
+func (m *Heartbeat) Decode(b []byte) error {
+	*m = Heartbeat{}
+	return decode("Heartbeat", b, m.fields)
+}
+
+func (m *Heartbeat) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.HeartbeatMillis)
+	mpack.Uint(c, &m.HeartbeatLostMillis)
+}

@@ -105,6 +105,12 @@ type LeaderChange struct {
 	Leaders []Leader
 }
 
+// Heartbeat replaces the times of the same names in HelloOK.
+type Heartbeat struct {
+	HeartbeatMillis     uint32
+	HeartbeatLostMillis uint32
+}
+
 // GoAway tells clients that the broker will leave after GraceMillis.
 type GoAway struct {
 	Reason      string

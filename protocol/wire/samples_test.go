@@ -61,6 +61,7 @@ func bodies() []sample {
 		{"Settle", protocol.KindSettle, new(Settle)},
 		{"Settled", protocol.KindSettled, new(Settled)},
 		{"Forward", protocol.KindForward, new(Forward)},
+		{"Heartbeat", protocol.KindHeartbeat, new(Heartbeat)},
 	}
 }
 

@@ -79,6 +79,8 @@ type Limits struct {
 
 	Heartbeat     time.Duration // clients ping at least this often, default 500 ms
 	HeartbeatLost time.Duration // silence that ends a connection, default 1.5 s
+	// HeartbeatCrowd is for how many consumers both hold. With n times as many they are n times as long, so that their pings cost the same. Default 128.
+	HeartbeatCrowd int
 
 	HelloTimeout   time.Duration // from the handshake to the hello, default 10 s
 	OpenTimeout    time.Duration // for the first frame of a stream, default 5 s
@@ -96,6 +98,7 @@ func (l Limits) withDefaults() Limits {
 	l.MaxRequests = cmp.Or(l.MaxRequests, 16)
 	l.Heartbeat = cmp.Or(l.Heartbeat, 500*time.Millisecond)
 	l.HeartbeatLost = cmp.Or(l.HeartbeatLost, 1500*time.Millisecond)
+	l.HeartbeatCrowd = cmp.Or(l.HeartbeatCrowd, 128)
 	l.HelloTimeout = cmp.Or(l.HelloTimeout, 10*time.Second)
 	l.OpenTimeout = cmp.Or(l.OpenTimeout, 5*time.Second)
 	l.BodyTimeout = cmp.Or(l.BodyTimeout, 10*time.Second)

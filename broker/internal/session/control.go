@@ -226,6 +226,7 @@ func (s *control) take(k protocol.Kind, body []byte) error {
 		if err := p.Decode(body); err != nil {
 			return err
 		}
+		s.pace()
 		s.send(protocol.KindPong, &p)
 	case protocol.KindPong:
 	case protocol.KindMetadataSubscribe:

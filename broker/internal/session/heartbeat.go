@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 const (
@@ -17,12 +18,15 @@ const (
 	slowLookouts = 6 * lookouts
 	// restLost is how long a client that consumes nothing may be silent if it speaks protocol.FeatureRest.
 	restLost = 3 * protocol.RestMillis * time.Millisecond
+	// maxStretch is how many times as long as usual heartbeats become at most: three pauses must stay below QUIC's idle timeout.
+	maxStretch = 30
 )
 
 // heartbeat is what has been heard of a client.
 type heartbeat struct {
 	heard     atomic.Bool  // a frame came since the last look
 	consuming atomic.Int64 // consume streams
+	stretched atomic.Int64 // by how many usual pauses the client was told to lengthen its own
 
 	// Of watchHeartbeats alone.
 	packets           uint64 // at the last look
@@ -53,15 +57,15 @@ func (s *Server) silent(resting bool) (lost []*conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c := range s.live {
-		if (resting || !c.rests()) && c.look(c.tc.Received()) {
+		if (resting || !c.rests()) && c.look(c.tc.Received(), c.stretch()) {
 			lost = append(lost, c)
 		}
 	}
 	return lost
 }
 
-// look takes how many packets have come so far, and reports whether this look is the one at which the silence has lasted too long.
-func (h *heartbeat) look(packets uint64) bool {
+// look takes how many packets have come so far, and reports whether the silence has lasted too long, stretch times as long as usual.
+func (h *heartbeat) look(packets uint64, stretch int) bool {
 	h.silent++
 	h.frameless++
 	if packets != h.packets {
@@ -70,7 +74,35 @@ func (h *heartbeat) look(packets uint64) bool {
 	if h.heard.Swap(false) {
 		h.silent, h.frameless = 0, 0
 	}
-	return h.silent == lookouts || h.frameless == slowLookouts
+	lost := h.silent >= stretch*lookouts || h.frameless >= stretch*slowLookouts
+	if lost { // it is given up once
+		h.silent, h.frameless = 0, 0
+	}
+	return lost
+}
+
+// stretch is how many times as long as usual the client may be silent.
+func (c *conn) stretch() int {
+	if c.rests() {
+		return 1
+	}
+	return 1 + int(c.stretched.Load())
+}
+
+// pace tells a client that has pinged how often it is to, if that has changed.
+//
+// A consumer pings all the time, so that its partitions go to others soon after it has vanished. A few hundred that are idle would take a processor.
+func (s *control) pace() {
+	if !slices.Contains(s.c.features, protocol.FeatureHeartbeat) {
+		return
+	}
+	limits := &s.c.srv.cfg.Limits
+	more := min(max(s.c.srv.consumers.Load()-1, 0)/int64(limits.HeartbeatCrowd), maxStretch-1)
+	if s.c.stretched.Swap(more) != more {
+		s.send(protocol.KindHeartbeat, &wire.Heartbeat{
+			HeartbeatMillis: uint32((1 + more) * limits.Heartbeat.Milliseconds()), HeartbeatLostMillis: uint32((1 + more) * limits.HeartbeatLost.Milliseconds()),
+		})
+	}
 }
 
 // rests reports whether the client may ping seldom.
@@ -79,7 +111,7 @@ func (c *conn) rests() bool {
 }
 
 func (c *conn) giveUp() {
-	lost := c.srv.cfg.Limits.HeartbeatLost
+	lost := time.Duration(c.stretch()) * c.srv.cfg.Limits.HeartbeatLost
 	if c.rests() {
 		lost = max(lost, restLost)
 	}
@@ -91,7 +123,14 @@ func (c *conn) giveUp() {
 // consumer counts a consume stream until the returned function is called: who consumes must not be dead for long, nor miss news.
 func (c *conn) consumer() (left func()) {
 	c.heard.Store(true) // its pings come more often from now on
-	c.consuming.Add(1)
+	if c.consuming.Add(1) == 1 && !c.relayed {
+		c.srv.consumers.Add(1)
+	}
 	c.attend()
-	return func() { c.consuming.Add(-1) }
+	return func() {
+		c.heard.Store(true) // a silence that was allowed to it counts no more
+		if c.consuming.Add(-1) == 0 && !c.relayed {
+			c.srv.consumers.Add(-1)
+		}
+	}
 }

@@ -36,6 +36,7 @@ type Server struct {
 	unfollow  context.CancelFunc // ends them
 	draining  atomic.Bool
 	crowded   atomic.Bool
+	consumers atomic.Int64                        // connections that must ping often
 	operators atomic.Pointer[[][sha256.Size]byte] // of tokens that may do everything
 	wg        sync.WaitGroup                      // connections
 

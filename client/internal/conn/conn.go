@@ -35,6 +35,7 @@ type Conn struct {
 	done    <-chan struct{}
 
 	heard              atomic.Uint64                          // bytes read from the control stream
+	heartbeat          atomic.Uint32                          // milliseconds, if the broker has asked for others than in its hello
 	pongs              chan []byte                            // payloads to answer
 	topics             atomic.Pointer[wire.MetadataSubscribe] // what the broker is to tell of the metadata
 	watched, consuming atomic.Int64                           // who waits for answers, and for records
@@ -164,6 +165,12 @@ func (c *Conn) handle(kind protocol.Kind, body []byte) error {
 			return err
 		}
 		c.events.GoAway(c, &m)
+	case protocol.KindHeartbeat:
+		var m wire.Heartbeat
+		if err := m.Decode(body); err != nil {
+			return err
+		}
+		c.heartbeat.Store(m.HeartbeatMillis)
 	case protocol.KindPing:
 		var m wire.Ping
 		if err := m.Decode(body); err != nil {

@@ -131,8 +131,8 @@ func (w *writer) look() error {
 	w.late = !held && signs(heard, net) == w.beat.signs && net.PacketsSent >= w.sent+probes
 	w.sent = net.PacketsSent
 	consumes := w.consuming.Load() > 0
-	silent := !w.quiet.since.IsZero() // then it is looked at like a consumer's broker, to know when it speaks again
-	asks := w.beat.next(sight{signs: signs(heard, net), late: w.late, watched: w.watched.Load() > 0, consumes: consumes || silent})
+	silent := !w.quiet.since.IsZero() // then it is pinged, to know when it speaks again
+	asks := w.beat.next(sight{signs: signs(heard, net), late: w.late || silent, watched: w.watched.Load() > 0, consumes: consumes, beat: w.pingLooks()})
 	if w.beat.rests {
 		w.after(onGrid(time.Now(), restEvery))
 	} else {

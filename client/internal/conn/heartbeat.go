@@ -1,6 +1,7 @@
 package conn
 
 import (
+	"cmp"
 	"io"
 	"sync/atomic"
 	"time"
@@ -11,7 +12,7 @@ import (
 )
 
 const (
-	// maxPingEvery is the longest time between two pings; a broker may ask for more.
+	// maxPingEvery is the longest time between two looks at a broker, each of which may ping it; a broker may ask for more.
 	maxPingEvery = 500 * time.Millisecond
 	// silentPings is how many pings in a row may pass without a word of the broker. Pings are counted,
 	// not time: a process that was stopped does not blame the broker for it.
@@ -154,6 +155,11 @@ func (c *Conn) pingEvery() time.Duration {
 	return max(every*3/4, 10*time.Millisecond)
 }
 
+// pingLooks is how many looks a consumer may let pass for each ping.
+func (c *Conn) pingLooks() int {
+	return int(time.Duration(cmp.Or(c.heartbeat.Load(), c.ok.HeartbeatMillis)) * time.Millisecond / maxPingEvery)
+}
+
 // listen acts on what is thought of the broker, and reports whether it is to be pinged. While it is silent it is pinged half as often: all these pings
 // must find room in QUIC's buffer. A patient client lets one that was not answered stand for the next ones.
 func (c *Conn) listen(s *silence, v verdict, patient bool) (ping bool) {
@@ -184,6 +190,7 @@ func (c *Conn) listen(s *silence, v verdict, patient bool) (ping bool) {
 // patience with it, and each prompt answer takes a little away. Packets that stay unacknowledged need no patience.
 type pace struct {
 	free     bool   // the broker allows long pauses to who consumes nothing (protocol.FeatureRest)
+	since    int    // looks since a ping was due
 	rests    bool   // nobody waits for the broker, and it has answered
 	signs    uint64 // of life, at the last look
 	quiet    int    // looks since the last sign
@@ -198,6 +205,7 @@ type sight struct {
 	late     bool   // packets have stayed unacknowledged
 	watched  bool   // the broker owes an answer
 	consumes bool
+	beat     int // looks from one ping of a consumer to the next; 0 is 1
 }
 
 // next takes a look and reports whether a ping is due.
@@ -211,11 +219,14 @@ func (p *pace) next(s sight) (due bool) {
 	}
 	p.watched = s.watched
 	p.asked = p.asked || s.late || rested || s.watched && p.quiet > p.patience
-	if !p.free || s.consumes {
-		p.rests, p.patience, p.asked = false, 0, true
-		return true
+	beats := !p.free || s.consumes
+	if p.since++; beats && p.since >= s.beat {
+		p.patience, p.asked = 0, true
 	}
-	p.rests = !s.watched && !p.asked
+	if p.asked {
+		p.since = 0
+	}
+	p.rests = !beats && !s.watched && !p.asked
 	return p.asked
 }
 

@@ -153,6 +153,19 @@ func TestPace(t *testing.T) {
 	require.True(t, l.look(true, sight{}))
 }
 
+// TestAConsumerPingsAsItIsAsked, and at each look while it misses something.
+func TestAConsumerPingsAsItIsAsked(t *testing.T) {
+	l := looker{pace: pace{free: true}}
+	consumes := sight{consumes: true, beat: 4}
+	for n := 1; n <= 12; n++ {
+		require.Equal(t, n%4 == 0, l.look(n%4 == 1, consumes), "look %d", n)
+		require.False(t, l.rests)
+	}
+	require.True(t, l.look(false, consumes), "the last one was not answered")
+	require.False(t, l.look(true, consumes))
+	require.True(t, l.look(false, sight{consumes: true, beat: 4, late: true}))
+}
+
 // TestASlowBrokerIsSparedPings, but not for longer than it is slow, nor when it stops acknowledging packets.
 func TestASlowBrokerIsSparedPings(t *testing.T) {
 	for _, looks := range []int{2, 3, 8, maxPatience} {
