@@ -37,17 +37,17 @@ type consumer struct {
 
 	mu      sync.Mutex // guards the following, and the feeds
 	feeds   map[protocol.Partition]*feed
-	first   int           // of a subscription: partitions that there were when it began
-	why     error         // why a broker could not be joined, for error texts
-	ready   []*feed       // that have something to hand out, in turn
-	err     error         // ends Receive
-	errs    []error       // for Receive to tell, one each
-	closing bool          // nothing is handed out any more
-	leaving bool          // streams are to end in good order
-	changed chan struct{} // closed and replaced when commits, turns or streams move on
-	events  []func()      // callbacks to be made, in order
-	telling bool          // somebody makes them
-	closed  chan struct{} // not nil once Close has begun; closed when it is done
+	members map[protocol.BrokerID]*membership // of a subscription, with each leader; nil until they are known
+	first   int                               // of a subscription: partitions that there were when it began
+	ready   []*feed                           // that have something to hand out, in turn
+	err     error                             // ends Receive
+	errs    []error                           // for Receive to tell, one each
+	closing bool                              // nothing is handed out any more
+	leaving bool                              // streams are to end in good order
+	changed chan struct{}                     // closed and replaced when commits, turns or streams move on
+	events  []func()                          // callbacks to be made, in order
+	telling bool                              // somebody makes them
+	closed  chan struct{}                     // not nil once Close has begun; closed when it is done
 }
 
 func newConsumer(c *Client, topic string, id protocol.TopicID, name string, cfg consumeConfig) *consumer {
@@ -110,7 +110,7 @@ func (s *consumer) awaitOpened(ctx context.Context, feeds []*feed) error {
 		case <-ctx.Done():
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			if why := cmp.Or(f.why, s.why); why != nil {
+			if why := cmp.Or(f.why, s.unjoined()); why != nil {
 				return fmt.Errorf("open partition %d: %w (%w)", f.partition, over(ctx), why)
 			}
 			return fmt.Errorf("open partition %d: %w", f.partition, over(ctx))

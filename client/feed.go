@@ -102,7 +102,7 @@ func (f *feed) rest() bool {
 	defer f.s.tellSoon()
 	f.s.mu.Lock()
 	defer f.s.mu.Unlock()
-	f.running = f.wanted && !f.s.closing
+	f.running, f.why = f.wanted && !f.s.closing, nil
 	return f.running
 }
 

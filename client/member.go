@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/trunkline/trunkline/client/internal/cluster"
 	"github.com/trunkline/trunkline/client/internal/conn"
@@ -22,6 +24,7 @@ type membership struct {
 	cancel context.CancelFunc
 	led    []protocol.Partition // that the broker leads; guarded by consumer.mu
 	plain  bool                 // the broker knows no memberships; guarded by consumer.mu
+	why    error                // why the broker is not joined at the moment; guarded by consumer.mu
 	again  bool                 // it has accepted this one before; of run's goroutine
 	ousted int                  // how many streams in a row a newer one of its name has ended; likewise
 }
@@ -47,37 +50,49 @@ func (s *consumer) subscribe(partitions int) []*feed {
 
 // follow keeps the consumer joined to every broker that leads a partition of the topic.
 func (s *consumer) follow() {
-	members := make(map[protocol.BrokerID]*membership)
-	err := s.c.followLeaders(s.ctx, s.topic, s.topicID, s.stalled, func(led map[protocol.BrokerID][]protocol.Partition) { s.join(members, led) })
+	err := s.c.followLeaders(s.ctx, s.topic, s.topicID, s.stalled, s.join)
 	if err != nil {
 		s.fail(err)
 	}
 }
 
 // join begins and ends memberships, so that there is one with each leader.
-func (s *consumer) join(members map[protocol.BrokerID]*membership, led map[protocol.BrokerID][]protocol.Partition) {
+func (s *consumer) join(led map[protocol.BrokerID][]protocol.Partition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closing {
 		return
 	}
-	for b, m := range members {
+	if s.members == nil {
+		s.members = make(map[protocol.BrokerID]*membership)
+	}
+	for b, m := range s.members {
 		if len(led[b]) == 0 {
 			m.cancel()
-			delete(members, b)
+			delete(s.members, b)
 		}
 	}
 	for b, partitions := range led {
-		m := members[b]
+		m := s.members[b]
 		if m == nil {
 			ctx, cancel := context.WithCancel(s.ctx)
 			m = &membership{s: s, broker: b, cancel: cancel}
-			members[b] = m
+			s.members[b] = m
 			s.wg.Go(func() { m.run(ctx) })
 		}
 		m.led = partitions
 		m.cover()
 	}
+}
+
+// unjoined returns why a broker that leads partitions is not joined, nil if nothing has failed. Called with mu held.
+func (s *consumer) unjoined() error {
+	for _, b := range slices.Sorted(maps.Keys(s.members)) {
+		if why := s.members[b].why; why != nil {
+			return why
+		}
+	}
+	return nil
 }
 
 // cover opens all partitions of a broker that knows no memberships. Called with mu held.
@@ -94,7 +109,7 @@ func (m *membership) run(ctx context.Context) {
 	s := m.s
 	note := func(err error) {
 		s.mu.Lock()
-		s.why = err
+		m.why = err
 		s.mu.Unlock()
 	}
 	err := s.c.cluster.Run(ctx, cluster.Follow{
@@ -118,6 +133,9 @@ func (m *membership) session(ctx context.Context, cn *conn.Conn, _ cluster.Leade
 	defer func() { m.ended(err) }()
 	s.mu.Lock()
 	m.plain = !cn.Speaks(protocol.FeatureShares)
+	if m.plain {
+		m.why = nil
+	}
 	m.cover()
 	s.mu.Unlock()
 	if m.plain {
@@ -149,7 +167,7 @@ func (m *membership) session(ctx context.Context, cn *conn.Conn, _ cluster.Leade
 		if err := share.Decode(body); err != nil {
 			return progress, err
 		}
-		s.shared(&share)
+		m.shared(&share)
 		progress, m.again = true, true
 	}
 }
@@ -179,14 +197,16 @@ func (m *membership) request(cn *conn.Conn) *wire.Join {
 	return r
 }
 
-// shared opens the partitions of the consumer's share.
-func (s *consumer) shared(m *wire.Share) {
+// shared notes that the broker has accepted the consumer, and opens the partitions of its share.
+func (m *membership) shared(share *wire.Share) {
+	s := m.s
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, p := range m.Partitions {
+	m.why = nil
+	for _, p := range share.Partitions {
 		s.feed(p).want()
 	}
-	for _, p := range m.Positioned {
+	for _, p := range share.Positioned {
 		s.feed(p).fixed()
 	}
 }

@@ -157,3 +157,35 @@ func TestALateJoinIsNoRival(t *testing.T) {
 	}
 	require.True(t, log.has(warning))
 }
+
+// TestErrorsPassWithTheirCause: Stats tells of a broker that is away, and no more when it is back.
+func TestErrorsPassWithTheirCause(t *testing.T) {
+	fc := start(t, fakebroker.Config{Nodes: 1})
+	fc.CreateTopic("t", 1)
+	s, err := connect(t, fc).Subscribe(within(t), "t", "s")
+	require.NoError(t, err)
+	failing := func(want bool) func() bool {
+		return func() bool {
+			st := s.Stats()
+			return len(st.Partitions) == 1 && (st.Err != nil) == want && (st.Partitions[0].Err != nil) == want
+		}
+	}
+	waitFor(t, failing(false))
+	fc.Kill(1)
+	waitFor(t, failing(true))
+	require.NoError(t, fc.Restart(1))
+	waitFor(t, failing(false))
+}
+
+// TestABrokerThatLeadsNothingIsNotMissed: who could not join it has no need to any more.
+func TestABrokerThatLeadsNothingIsNotMissed(t *testing.T) {
+	fc := start(t, fakebroker.Config{})
+	fc.CreateTopic("t", 3)
+	s, err := connect(t, fc).Subscribe(within(t), "t", "s")
+	require.NoError(t, err)
+	waitFor(t, func() bool { return len(s.Assigned()) == 3 })
+	fc.Kill(2)
+	waitFor(t, func() bool { return s.Stats().Err != nil })
+	fc.FailOver(2)
+	waitFor(t, func() bool { return s.Stats().Err == nil })
+}

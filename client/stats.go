@@ -12,7 +12,7 @@ import (
 // SubscriptionStats is where a subscription's consumer stands.
 type SubscriptionStats struct {
 	Partitions []PartitionStats // those that it has, in order
-	Err        error            // why it could not join a broker; nil: it has
+	Err        error            // why it cannot join a broker at the moment; nil: it has
 }
 
 // PartitionStats is where a consumer stands on one partition.
@@ -30,7 +30,7 @@ type PartitionStats struct {
 func (s *Subscription) Stats() SubscriptionStats {
 	s.s.mu.Lock()
 	defer s.s.mu.Unlock()
-	out := SubscriptionStats{Err: s.s.why}
+	out := SubscriptionStats{Err: s.s.unjoined()}
 	for _, f := range s.s.feeds {
 		if f.turn != nil {
 			out.Partitions = append(out.Partitions, f.stats())
