@@ -94,8 +94,12 @@ func validate(addrs []string, cfg *config) error {
 		return errors.New("no broker address given")
 	}
 	for _, a := range addrs {
-		if _, port, err := net.SplitHostPort(a); err != nil || port == "" {
+		_, port, err := net.SplitHostPort(a)
+		if err != nil || port == "" {
 			return fmt.Errorf("broker address %q is not host:port", a)
+		}
+		if n, err := net.DefaultResolver.LookupPort(context.Background(), "udp", port); err != nil || n == 0 { // asks no network
+			return fmt.Errorf("the port of broker address %q is neither 1 to 65535 nor the name of a service", a)
 		}
 	}
 	if cfg.warmSet && cfg.warm < 2 {

@@ -41,6 +41,10 @@ func TestConnectErrors(t *testing.T) {
 	}{
 		"none":       {nil, nil, "no broker address"},
 		"no port":    {[]string{"localhost"}, nil, "not host:port"},
+		"high port":  {[]string{"127.0.0.1:90000"}, nil, "neither 1 to 65535 nor"},
+		"port 0":     {[]string{"127.0.0.1:0"}, nil, "neither 1 to 65535 nor"},
+		"no service": {[]string{"127.0.0.1:abc"}, nil, "neither 1 to 65535 nor"},
+		"a service":  {[]string{"127.0.0.1:domain"}, []client.Option{client.WithWarmConnections(1)}, "at least 2"}, // passes, and is not dialled
 		"no file":    {fc.Addrs(), []client.Option{client.WithCA("/nowhere.pem")}, "/nowhere.pem"},
 		"no pem":     {fc.Addrs(), []client.Option{client.WithCA(empty)}, "no PEM"},
 		"no cert":    {fc.Addrs(), []client.Option{client.WithCA(ca), client.WithClientCertificate("/none.pem", "/none.pem")}, "client certificate: open /none.pem"},
