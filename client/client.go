@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/trunkline/trunkline/client/internal/cluster"
@@ -34,6 +35,8 @@ type Client struct {
 	moved   news // of any leader
 	log     *slog.Logger
 	replies mailbox
+
+	limitTold atomic.Pointer[time.Time] // when it last warned of a limit
 
 	mu   sync.Mutex        // guards the following
 	open map[closer]string // with their topics
@@ -195,7 +198,7 @@ func (c *Client) closedOr(err error) error {
 
 func (c *Client) retried(e RetryEvent) {
 	level := slog.LevelDebug
-	if e.Attempt == 1 && errors.Is(e.Err, protocol.ErrOverloaded) { // a limit is no passing failure: somebody has to do something
+	if e.Attempt == 1 && errors.Is(e.Err, protocol.ErrOverloaded) && c.limitDue() { // a limit is no passing failure: somebody has to do something
 		level = slog.LevelWarn
 	}
 	c.log.Log(context.Background(), level, "stream failed", "what", e.What, "topic", e.Topic, "partition", e.Partition,
@@ -203,6 +206,15 @@ func (c *Client) retried(e RetryEvent) {
 	for _, h := range c.hooks.retry {
 		h.OnRetry(e)
 	}
+}
+
+// limitEvery is how often a client warns of limits at most: one that is used up fails the streams of many partitions together.
+const limitEvery = time.Minute
+
+// limitDue reports whether to warn of a limit now.
+func (c *Client) limitDue() bool {
+	now, last := time.Now(), c.limitTold.Load()
+	return (last == nil || now.Sub(*last) >= limitEvery) && c.limitTold.CompareAndSwap(last, &now)
 }
 
 // Broker is one broker as the client knows it.

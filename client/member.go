@@ -24,6 +24,7 @@ type membership struct {
 	cancel context.CancelFunc
 	led    []protocol.Partition // that the broker leads; guarded by consumer.mu
 	plain  bool                 // the broker knows no memberships; guarded by consumer.mu
+	joined bool                 // the broker has accepted the stream that is open; guarded by consumer.mu
 	why    error                // why the broker is not joined at the moment; guarded by consumer.mu
 	again  bool                 // it has accepted this one before; of run's goroutine
 	ousted int                  // how many streams in a row a newer one of its name has ended; likewise
@@ -134,7 +135,7 @@ func (m *membership) session(ctx context.Context, cn *conn.Conn, _ cluster.Leade
 	s.mu.Lock()
 	m.plain = !cn.Speaks(protocol.FeatureShares)
 	if m.plain {
-		m.why = nil
+		m.joined, m.why = true, nil
 	}
 	m.cover()
 	s.mu.Unlock()
@@ -172,8 +173,12 @@ func (m *membership) session(ctx context.Context, cn *conn.Conn, _ cluster.Leade
 	}
 }
 
-// ended warns of a rival, where a broker is of a release that ends neither of the two.
+// ended notes that the stream is gone. It warns of a rival, where a broker is of a release that ends neither of the two.
 func (m *membership) ended(err error) {
+	s := m.s
+	s.mu.Lock()
+	m.joined = false
+	s.mu.Unlock()
 	if !errors.Is(err, protocol.ErrStaleActivation) {
 		m.ousted = 0
 		return
@@ -181,7 +186,6 @@ func (m *membership) ended(err error) {
 	if m.ousted++; m.ousted < rivalAfter {
 		return
 	}
-	s := m.s
 	s.rivalTold.Do(func() {
 		s.c.log.Warn("two consumers with the same name take the partitions from each other", "topic", s.topic, "subscription", s.name,
 			"consumer", s.cfg.consumer)
@@ -202,7 +206,7 @@ func (m *membership) shared(share *wire.Share) {
 	s := m.s
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	m.why = nil
+	m.joined, m.why = true, nil
 	for _, p := range share.Partitions {
 		s.feed(p).want()
 	}

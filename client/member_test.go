@@ -3,6 +3,7 @@ package client_test
 import (
 	"fmt"
 	"log/slog"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -129,11 +130,19 @@ func TestStreamsUsedUp(t *testing.T) {
 	fc := start(t, fakebroker.Config{Nodes: 1, MaxStreams: 5}) // the control stream, the membership and three partitions
 	fc.CreateTopic("t", 6)
 	why := make(retries, 1000)
-	_, err := connect(t, fc, client.WithHooks(why)).Subscribe(within(t), "t", "s")
+	log := &lines{}
+	s, err := connect(t, fc, client.WithHooks(why), client.WithLogger(slog.New(slog.NewTextHandler(log, nil)))).Subscribe(within(t), "t", "s")
 	require.NoError(t, err)
-	err = <-why
-	require.ErrorIs(t, err, protocol.ErrOverloaded)
-	require.ErrorContains(t, err, "limits.max_streams")
+	for range 3 {
+		err = <-why
+		require.ErrorIs(t, err, protocol.ErrOverloaded)
+		require.ErrorContains(t, err, "limits.max_streams")
+	}
+	waitFor(t, func() bool { return len(s.Unopened()) == 3 })
+	log.mu.Lock()
+	said := log.text.String()
+	log.mu.Unlock()
+	require.Equal(t, 1, strings.Count(said, "limits.max_streams"), said)
 	require.Equal(t, 3, fc.Consuming("t", "s"))
 }
 
@@ -185,7 +194,7 @@ func TestABrokerThatLeadsNothingIsNotMissed(t *testing.T) {
 	require.NoError(t, err)
 	waitFor(t, func() bool { return len(s.Assigned()) == 3 })
 	fc.Kill(2)
-	waitFor(t, func() bool { return s.Stats().Err != nil })
+	waitFor(t, func() bool { return s.Stats().Err != nil && len(s.Unopened()) == 1 })
 	fc.FailOver(2)
-	waitFor(t, func() bool { return s.Stats().Err == nil })
+	waitFor(t, func() bool { return s.Stats().Err == nil && len(s.Unopened()) == 0 })
 }

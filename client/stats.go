@@ -49,6 +49,33 @@ func (f *feed) stats() PartitionStats {
 	}
 }
 
+// Unopened returns the partitions whose records cannot come at the moment, for want of a stream: those of the consumer's share, and those of a broker
+// that has not told it its share. Each has the reason, or nil while no attempt has failed. They are tried again and again. It asks no broker.
+func (s *Subscription) Unopened() map[protocol.Partition]error { return s.s.unopened() }
+
+// Unopened returns the partitions whose records cannot come at the moment, for want of a stream. Each has the reason, or nil while no attempt has
+// failed. They are tried again and again. It asks no broker.
+func (r *Reader) Unopened() map[protocol.Partition]error { return r.s.unopened() }
+
+func (s *consumer) unopened() map[protocol.Partition]error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	found := make(map[protocol.Partition]error)
+	for p, f := range s.feeds {
+		if f.running && !f.streaming && !f.complete || s.subscribes() && s.members == nil {
+			found[p] = f.why
+		}
+	}
+	for _, m := range s.members {
+		for _, p := range m.led {
+			if f := s.feeds[p]; !m.joined && (f == nil || !f.running) {
+				found[p] = m.why
+			}
+		}
+	}
+	return found
+}
+
 // stallCheck is how often a subscription looks for records that are held up, and so how long they are before somebody is told, at least.
 const stallCheck = 10 * time.Second
 

@@ -37,9 +37,7 @@ func connect(ctx context.Context, file string, more ...client.Option) (*client.C
 	}
 	ctx, cancel := context.WithTimeout(ctx, callLimit)
 	defer cancel()
-	// Warnings are what somebody has to do something about, as a CA or token that was changed; a command that runs on would only stand still.
-	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	opts = append(opts, client.WithName("trunkline-cli"), client.WithLogger(log))
+	opts = append(opts, client.WithName("trunkline-cli"), client.WithLogger(slog.New(warnings())))
 	tries := &dialTeller{to: forPeople(os.Stderr), since: time.Now()}
 	c, err := client.Connect(ctx, cf.Brokers, append(append(opts, client.WithHooks(tries)), more...)...)
 	tries.over.Store(true)
@@ -47,6 +45,11 @@ func connect(ctx context.Context, file string, more ...client.Option) (*client.C
 		return nil, fmt.Errorf("connect to %v: %w", cf.Brokers, refusal(err))
 	}
 	return c, nil
+}
+
+// warnings writes what somebody has to do something about, as a CA or token that was changed; a command that runs on would only stand still.
+func warnings() slog.Handler {
+	return slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})
 }
 
 // refusal returns why a broker did not let the client in, if that is what happened: all say the same, and others that are down do not matter.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -33,7 +32,7 @@ type subFlags struct {
 func (f *subFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.from, "from", "earliest", "where to start: earliest, latest, an offset, a time like 2026-03-01T08:00:00Z, or how long ago, like 2h")
 	cmd.Flags().IntVar(&f.count, "count", 0, "exit after this many records (0: no limit)")
-	cmd.Flags().DurationVar(&f.idleExit, "idle-exit", 0, "exit after this long without a record (0: never)")
+	cmd.Flags().DurationVar(&f.idleExit, "idle-exit", 0, "exit after this long without a record (0: never); with an error if partitions cannot be read")
 	cmd.Flags().StringVar(&f.format, "format", "value", "value (one line each) or json, with all that 'trunkline pub --format json' needs to publish the same again")
 }
 
@@ -123,7 +122,7 @@ func subscribe(ctx context.Context, contextFile, topic string, f subFlags, out, 
 	if err = errors.Join(err, f.check()); err != nil {
 		return err
 	}
-	c, err := connect(ctx, contextFile, client.WithHooks(&limitTeller{to: complaints}))
+	c, err := connect(ctx, contextFile, tellLimits(complaints)...)
 	if err != nil {
 		return err
 	}
@@ -149,7 +148,7 @@ func subscribe(ctx context.Context, contextFile, topic string, f subFlags, out, 
 	looking, stop := context.WithCancel(ctx)
 	defer stop()
 	go watchLeaders(looking, c.Admin(), topic, complaints)
-	return f.idle(ctx, c, topic, copyOut(ctx, sub.Receive, sub.Ack, f, out))
+	return f.idle(ctx, c, topic, sub.Unopened, copyOut(ctx, sub.Receive, sub.Ack, sub.Unopened, f, out))
 }
 
 func read(ctx context.Context, contextFile, topic string, f subFlags, out, complaints io.Writer) (err error) {
@@ -157,7 +156,7 @@ func read(ctx context.Context, contextFile, topic string, f subFlags, out, compl
 	if err = errors.Join(err, f.check()); err != nil {
 		return err
 	}
-	c, err := connect(ctx, contextFile, client.WithHooks(&limitTeller{to: complaints}))
+	c, err := connect(ctx, contextFile, tellLimits(complaints)...)
 	if err != nil {
 		return err
 	}
@@ -178,20 +177,26 @@ func read(ctx context.Context, contextFile, topic string, f subFlags, out, compl
 	looking, stop := context.WithCancel(ctx)
 	defer stop()
 	go watchLeaders(looking, c.Admin(), topic, complaints)
-	return f.idle(ctx, c, topic, copyOut(ctx, r.Receive, func(...*client.Message) error { return nil }, f, out))
+	return f.idle(ctx, c, topic, r.Unopened, copyOut(ctx, r.Receive, func(...*client.Message) error { return nil }, r.Unopened, f, out))
 }
 
-// idle decides what it means if no record came for --idle-exit. Records of partitions without a leader are there, but cannot come.
-func (f subFlags) idle(ctx context.Context, c *client.Client, topic string, err error) error {
+// idle decides what it means if no record came for --idle-exit. Records of partitions without a leader or a stream are there, but cannot come.
+func (f subFlags) idle(ctx context.Context, c *client.Client, topic string, shut unopened, err error) error {
 	if !errors.Is(err, errIdle) {
 		return err
 	}
-	missing, err := leaderless(ctx, c.Admin(), topic)
+	why := shut.why()
+	var missing map[protocol.Partition]string
+	if !errors.Is(why, protocol.ErrOverloaded) { // asking takes streams too
+		missing, err = leaderless(ctx, c.Admin(), topic)
+	}
 	switch {
-	case err != nil:
-		return fmt.Errorf("no record came for %v, and whether all partitions have a leader is not known: %w", f.idleExit, err)
 	case len(missing) > 0:
 		return fmt.Errorf("no record came for %v, but there may be more: %s", f.idleExit, sentences(missing))
+	case why != nil:
+		return fmt.Errorf("no record came for %v, but there may be more: %w", f.idleExit, why)
+	case err != nil:
+		return fmt.Errorf("no record came for %v, and whether all partitions have a leader is not known: %w", f.idleExit, err)
 	case f.stopAtEnd:
 		return fmt.Errorf("no record came for %v, and the end was not reached", f.idleExit)
 	}
@@ -206,7 +211,9 @@ func tellGaps(to io.Writer) client.ConsumeOption {
 }
 
 // copyOut writes records until count, the end or the context says stop, or idle time, which is errIdle, and acknowledges what was written.
-func copyOut(ctx context.Context, receive func(context.Context) (*client.Message, error), ack func(...*client.Message) error, f subFlags, out io.Writer) error {
+func copyOut(
+	ctx context.Context, receive func(context.Context) (*client.Message, error), ack func(...*client.Message) error, shut unopened, f subFlags, out io.Writer,
+) error {
 	w := bufio.NewWriterSize(out, 64<<10)
 	var written []*client.Message
 	broken := false
@@ -227,6 +234,9 @@ func copyOut(ctx context.Context, receive func(context.Context) (*client.Message
 	}
 	for n := 0; f.count == 0 || n < f.count; n++ {
 		m, err := next(ctx, receive, f.idleExit, flush)
+		for errors.Is(err, errIdle) && shut.pending() {
+			m, err = next(ctx, receive, f.idleExit, flush)
+		}
 		switch {
 		case errors.Is(err, io.EOF), ctx.Err() != nil:
 			return flush()
@@ -273,17 +283,4 @@ func next(ctx context.Context, receive func(context.Context) (*client.Message, e
 		return nil, errIdle
 	}
 	return m, err
-}
-
-// limitTeller writes one line when partitions have to wait because a limit is used up: their records do not come.
-type limitTeller struct {
-	to   io.Writer
-	once sync.Once
-}
-
-// OnRetry implements client.HookRetry.
-func (l *limitTeller) OnRetry(e client.RetryEvent) {
-	if errors.Is(e.Err, protocol.ErrOverloaded) {
-		l.once.Do(func() { _, _ = fmt.Fprintf(l.to, "some partitions deliver no records: %v\n", e.Err) })
-	}
 }

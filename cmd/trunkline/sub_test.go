@@ -12,6 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/client/clienttest"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 // writes counts what is written at once.
@@ -24,6 +26,8 @@ func (w *writes) Write(p []byte) (int, error) {
 	w.n++
 	return w.Buffer.Write(p)
 }
+
+func allOpen() map[protocol.Partition]error { return nil }
 
 // TestWhatIsAtHandIsWrittenTogether, and acknowledged, before anybody waits for more.
 func TestWhatIsAtHandIsWrittenTogether(t *testing.T) {
@@ -44,7 +48,7 @@ func TestWhatIsAtHandIsWrittenTogether(t *testing.T) {
 			acked += len(m)
 			return nil
 		}
-		require.ErrorIs(t, copyOut(t.Context(), receive, ack, subFlags{idleExit: 2 * time.Second, format: "value"}, &out), errIdle)
+		require.ErrorIs(t, copyOut(t.Context(), receive, ack, allOpen, subFlags{idleExit: 2 * time.Second, format: "value"}, &out), errIdle)
 		require.Equal(t, each, acked)
 		require.Equal(t, 1, out.n)
 	})
@@ -75,9 +79,38 @@ func TestAFullDiskIsSaidOnce(t *testing.T) {
 		return nil, ctx.Err()
 	}
 	ack := func(...*client.Message) error { t.Error("acknowledged"); return nil }
-	require.EqualError(t, copyOut(t.Context(), receive, ack, subFlags{format: "value"}, out), full.Error())
+	require.EqualError(t, copyOut(t.Context(), receive, ack, allOpen, subFlags{format: "value"}, out), full.Error())
 }
 
 type writer func([]byte) (int, error)
 
 func (w writer) Write(p []byte) (int, error) { return w(p) }
+
+// TestPartitionsWithoutAStreamAreNoIdleness: a connection has fewer streams than a topic can have partitions. The cause is known only after
+// --idle-exit.
+func TestPartitionsWithoutAStreamAreNoIdleness(t *testing.T) {
+	for _, args := range [][]string{{"sub", "big", "--subscription", "s"}, {"read", "big"}} {
+		t.Run(args[0], func(t *testing.T) {
+			t.Parallel()
+			b := clienttest.New(t)
+			_, err := b.Connect(t).Admin().CreateTopic(t.Context(), "big", client.TopicSpec{Partitions: protocol.MaxPartitions})
+			require.NoError(t, err)
+			_, complaints, err := command(t, "", append(args, "--idle-exit", "100ms", "--context", b.ContextFile(t))...)
+			require.ErrorContains(t, err, "could not be opened")
+			require.ErrorContains(t, err, "limits.max_streams")
+			require.Equal(t, 1, strings.Count(complaints, "\n"), complaints)
+		})
+	}
+}
+
+// TestIdlenessIsNoError where all partitions are open.
+func TestIdlenessIsNoError(t *testing.T) {
+	b := clienttest.New(t)
+	t.Setenv("TRUNKLINE_CONTEXT", b.ContextFile(t))
+	_, err := b.Connect(t).Admin().CreateTopic(t.Context(), "calls", client.TopicSpec{Partitions: 4})
+	require.NoError(t, err)
+	for _, args := range []string{"sub calls --subscription s --idle-exit 1ms", "read calls --idle-exit 1ms"} {
+		_, _, err := command(t, "", strings.Fields(args)...)
+		require.NoError(t, err, args)
+	}
+}

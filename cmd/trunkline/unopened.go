@@ -1,0 +1,63 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/cmd/internal/phrase"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// unopened is the method Unopened of a subscription or a reader.
+type unopened func() map[protocol.Partition]error
+
+// why returns an error for the partitions that have no stream, with the reason of the first; nil if no attempt has failed.
+func (u unopened) why() error {
+	all := u()
+	for _, p := range slices.Sorted(maps.Keys(all)) {
+		if all[p] != nil {
+			return fmt.Errorf("%s could not be opened: %w", phrase.Plural(len(all), "partition"), all[p])
+		}
+	}
+	return nil
+}
+
+// pending reports whether partitions are being opened and none has failed: it is too early to say that they have no records, or why none come.
+func (u unopened) pending() bool { return len(u()) > 0 && u.why() == nil }
+
+// tellLimits has a client say once, and in plain words, that a limit is used up.
+func tellLimits(to io.Writer) []client.Option {
+	l := &limitTeller{Handler: warnings(), to: to}
+	return []client.Option{client.WithHooks(l), client.WithLogger(slog.New(l))}
+}
+
+// limitTeller writes one line when partitions have to wait because a limit is used up: their records do not come.
+type limitTeller struct {
+	slog.Handler
+	to   io.Writer
+	once sync.Once
+}
+
+// OnRetry implements client.HookRetry.
+func (l *limitTeller) OnRetry(e client.RetryEvent) {
+	if errors.Is(e.Err, protocol.ErrOverloaded) {
+		l.once.Do(func() { _, _ = fmt.Fprintf(l.to, "some partitions deliver no records: %v\n", e.Err) })
+	}
+}
+
+// Handle implements slog.Handler. It leaves out the library's warning of the same.
+func (l *limitTeller) Handle(ctx context.Context, r slog.Record) error {
+	for a := range r.Attrs {
+		if err, ok := a.Value.Any().(error); ok && errors.Is(err, protocol.ErrOverloaded) {
+			return nil
+		}
+	}
+	return l.Handler.Handle(ctx, r)
+}
