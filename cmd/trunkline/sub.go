@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -84,7 +85,7 @@ func readCommand(contextFile *string) *cobra.Command {
 	}
 	f.add(cmd)
 	complete(cmd, contextFile, listTopics)
-	cmd.Flags().Uint64Var(&f.replica, "replica", 0, "read from this broker's replicas, whether or not they are leaders")
+	cmd.Flags().Uint64Var(&f.replica, "replica", 0, "read from this broker's replicas, whether or not they are leaders; needs a connection to it")
 	cmd.Flags().BoolVar(&f.stopAtEnd, "stop-at-end", false, "exit after the last record that existed at the start")
 	return cmd
 }
@@ -174,10 +175,21 @@ func read(ctx context.Context, contextFile, topic string, f subFlags, out, compl
 		return errors.Join(err, c.Close(canceled()))
 	}
 	defer func() { err = errors.Join(err, r.Close(canceled()), c.Close(canceled())) }()
-	looking, stop := context.WithCancel(ctx)
+	reading, stop := context.WithCancel(ctx)
 	defer stop()
-	go watchLeaders(looking, c.Admin(), topic, complaints)
-	return f.idle(ctx, c, topic, r.Unopened, copyOut(ctx, r.Receive, func(...*client.Message) error { return nil }, r.Unopened, f, out))
+	go watchLeaders(reading, c.Admin(), topic, complaints)
+	var watch sync.WaitGroup
+	var unreached error
+	if f.replica != 0 {
+		watch.Go(func() {
+			unreached = watchReplica(reading, protocol.BrokerID(f.replica), c.Brokers, r.Unopened, complaints)
+			stop()
+		})
+	}
+	err = copyOut(reading, r.Receive, func(...*client.Message) error { return nil }, r.Unopened, f, out)
+	stop()
+	watch.Wait()
+	return errors.Join(unreached, f.idle(ctx, c, topic, r.Unopened, err))
 }
 
 // idle decides what it means if no record came for --idle-exit. Records of partitions without a leader or a stream are there, but cannot come.

@@ -114,3 +114,31 @@ func TestIdlenessIsNoError(t *testing.T) {
 		require.NoError(t, err, args)
 	}
 }
+
+// TestAReplicaThatCannotBeReachedIsGivenUp after the limit of other commands. One that is connected, or not needed any more, is not.
+func TestAReplicaThatCannotBeReachedIsGivenUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		shut := func() map[protocol.Partition]error { return map[protocol.Partition]error{0: errors.New("no route")} }
+		watch := func(connected bool, shut unopened) (string, error) {
+			ctx, cancel := context.WithTimeout(t.Context(), 2*callLimit)
+			defer cancel()
+			var said strings.Builder
+			brokers := func() []client.Broker {
+				return []client.Broker{{ID: 1, Connected: true}, {ID: 2, Connected: connected}}
+			}
+			err := watchReplica(ctx, 2, brokers, shut, &said)
+			return said.String(), err
+		}
+		began := time.Now()
+		said, err := watch(false, shut)
+		require.Equal(t, callLimit, time.Since(began))
+		require.Equal(t, "broker 2 does not answer yet, trying for 15s: 1 partition could not be opened: no route\n", said)
+		require.ErrorContains(t, err, "--replica 2: no connection")
+		require.ErrorContains(t, err, "no route")
+		for connected, shut := range map[bool]unopened{true: shut, false: allOpen} {
+			said, err = watch(connected, shut)
+			require.NoError(t, err)
+			require.Empty(t, said)
+		}
+	})
+}

@@ -9,9 +9,11 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -31,6 +33,25 @@ func (u unopened) why() error {
 
 // pending reports whether partitions are being opened and none has failed: it is too early to say that they have no records, or why none come.
 func (u unopened) pending() bool { return len(u()) > 0 && u.why() == nil }
+
+// watchReplica returns an error once a reader has waited callLimit for a connection to the one broker that it reads from, and writes a line
+// before that. It returns nil when ctx ends.
+func watchReplica(ctx context.Context, id protocol.BrokerID, brokers func() []client.Broker, shut unopened, complaints io.Writer) error {
+	reached, said := time.Now(), false
+	for wait.For(ctx, time.Second) {
+		why := shut.why()
+		switch {
+		case why == nil || slices.ContainsFunc(brokers(), func(b client.Broker) bool { return b.ID == id && b.Connected }):
+			reached, said = time.Now(), false
+		case time.Since(reached) >= callLimit:
+			return fmt.Errorf("--replica %d: no connection to this broker for %v, and no other can answer for it: %w", id, callLimit, why)
+		case time.Since(reached) >= dialPatience && !said:
+			said = true
+			_, _ = fmt.Fprintf(complaints, "broker %d does not answer yet, trying for %v: %v\n", id, callLimit, why)
+		}
+	}
+	return nil
+}
 
 // tellLimits has a client say once, and in plain words, that a limit is used up.
 func tellLimits(to io.Writer) []client.Option {
