@@ -3,10 +3,15 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
+	"maps"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/cmd/internal/phrase"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 func clusterQuarters(contextFile *string) *cobra.Command {
@@ -15,6 +20,7 @@ func clusterQuarters(contextFile *string) *cobra.Command {
 		Long: `Show the last day's activity in 15-minute intervals. The last interval is still in progress.
 
 A star marks intervals in which a broker was down or its clock was changed: their counts may be incomplete.
+Brokers that did not answer, or did not run for a whole interval, are named below the table.
 
 Columns:
   PUBLISHED    records published
@@ -33,9 +39,32 @@ Columns:
 			if wantsJSON(cmd) {
 				return printJSON(cmd.OutOrStdout(), map[string]any{"quarters": quarters})
 			}
-			return table(cmd.OutOrStdout(), "FROM\t\tPUBLISHED\tDELIVERED\tSLOW\tREFUSED\tREDELIVERED\tFAILED\tLAG\tTAKEOVERS", quarters, quarterLine)
+			return printQuarters(cmd.OutOrStdout(), quarters)
 		}),
 	})
+}
+
+// printQuarters writes the table, and below it whose counts it lacks.
+func printQuarters(w io.Writer, quarters []client.Quarter) error {
+	if err := table(w, "FROM\t\tPUBLISHED\tDELIVERED\tSLOW\tREFUSED\tREDELIVERED\tFAILED\tLAG\tTAKEOVERS", quarters, quarterLine); err != nil {
+		return err
+	}
+	lacking := map[protocol.BrokerID]int{}
+	for _, q := range quarters {
+		for _, id := range q.Missing {
+			lacking[id]++
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(lacking)) {
+		why := "did not run in " + phrase.Plural(lacking[id], "interval")
+		if lacking[id] == len(quarters) { // one that answers has counted in some
+			why = "did not answer: all counts lack its part"
+		}
+		if _, err := fmt.Fprintf(w, "* broker %d %s\n", id, why); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func quarterLine(r client.Quarter) string {

@@ -1,0 +1,23 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// TestQuartersNameWhoIsMissing: counts that are too low look like a quiet day.
+func TestQuartersNameWhoIsMissing(t *testing.T) {
+	below := func(quarters ...client.Quarter) []string {
+		var out strings.Builder
+		require.NoError(t, printQuarters(&out, quarters))
+		return strings.Split(strings.TrimSpace(out.String()), "\n")[1+len(quarters):]
+	}
+	require.Empty(t, below(client.Quarter{}))
+	require.Equal(t, []string{"* broker 2 did not run in 1 interval", "* broker 3 did not answer: all counts lack its part"},
+		below(client.Quarter{Missing: []protocol.BrokerID{2, 3}}, client.Quarter{Missing: []protocol.BrokerID{3}}))
+}
