@@ -93,3 +93,34 @@ func TestOptionsAreChecked(t *testing.T) {
 	o.Clients = 0
 	require.Error(t, o.Check(), "0 was asked for")
 }
+
+// TestWhatCannotRunIsRefusedAtOnce, by the name of what is wrong.
+func TestWhatCannotRunIsRefusedAtOnce(t *testing.T) {
+	for want, o := range map[string]Options{
+		"--hang is 1µs":                        {Hang: time.Microsecond},
+		"--every is -1s":                       {Every: -time.Second},
+		"4097 partitions":                      {Partitions: 4097},
+		"scenario kill needs --brokers 3 or m": {Scenarios: []string{"steady", "kill"}, Nodes: 2},
+		"scenario hang needs --brokers 2 or m": {Scenarios: []string{"hang"}, Nodes: 1},
+		"scenario roll needs --brokers 2 or m": {Scenarios: []string{"roll"}, Nodes: 1},
+	} {
+		o = o.WithDefaults()
+		require.ErrorContains(t, o.Check(), want)
+	}
+	o := Options{Scenarios: []string{"connect", "steady", "restart", "idle"}, Nodes: 1, Partitions: 4096}.WithDefaults()
+	require.NoError(t, o.Check())
+}
+
+// TestRarePublishesAreWarnedOf where they are what is measured.
+func TestRarePublishesAreWarnedOf(t *testing.T) {
+	for _, tc := range []struct {
+		scenario string
+		every    time.Duration
+		warnings int
+	}{{"kill", time.Minute, 1}, {"kill", time.Second, 0}, {"idle", time.Minute, 0}} {
+		n := 0
+		_, err := Run(t.Context(), Options{Scenarios: []string{tc.scenario}, Every: tc.every, Clients: 1, Dir: t.TempDir(), Say: func(string, ...any) { n++ }})
+		require.NoError(t, err)
+		require.Equal(t, tc.warnings, n, tc)
+	}
+}

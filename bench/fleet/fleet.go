@@ -22,17 +22,29 @@ const (
 type Scenario struct {
 	Name, Doc string
 	play      func(ctx context.Context, p *play) error
+	nodes     int  // that it needs, if more than one
+	publishes bool // each client, at the beat of Options.Every
 }
 
 // Scenarios are all of them.
 var Scenarios = []Scenario{
-	{"connect", "all clients connect at the same moment, beside the steady small traffic of one that is connected", storm},
-	{"steady", "connected clients publish, each at its own beat", live(nil)},
-	{"kill", "the same, and the broker that leads most partitions is killed (SIGKILL) and stays away", live(kill)},
-	{"hang", "the same, and it stands still for some seconds (SIGSTOP)", live(hang)},
-	{"restart", "the same, and all brokers are killed and started again", live(restart)},
-	{"roll", "the same, and the brokers are stopped (SIGTERM) and started one by one", live(roll)},
-	{"idle", "connected clients do nothing: memory and processor time of the brokers", rest},
+	{"connect", "all clients connect at the same moment, beside the steady small traffic of one that is connected", storm, 0, false},
+	{"steady", "connected clients publish, each at its own beat", live(nil), 0, true},
+	{"kill", "the same, and the broker that leads most partitions is killed (SIGKILL) and stays away", live(kill), 3, true},
+	{"hang", "the same, and it stands still for some seconds (SIGSTOP)", live(hang), 2, true},
+	{"restart", "the same, and all brokers are killed and started again", live(restart), 0, true},
+	{"roll", "the same, and the brokers are stopped (SIGTERM) and started one by one", live(roll), 2, true},
+	{"idle", "connected clients do nothing: memory and processor time of the brokers", rest, 0, false},
+}
+
+// scenario returns the one with a name.
+func scenario(name string) (Scenario, bool) {
+	for _, s := range Scenarios {
+		if s.Name == name {
+			return s, true
+		}
+	}
+	return Scenario{}, false
 }
 
 // Names returns those of the scenarios.
@@ -54,6 +66,7 @@ func Run(ctx context.Context, o Options) (*Result, error) {
 	if err := o.room(); err != nil {
 		return nil, err
 	}
+	o.warn()
 	base, err := os.MkdirTemp(o.Dir, "trunkbench-fleet-")
 	if err != nil {
 		return nil, err
@@ -117,12 +130,8 @@ func (o *Options) play(ctx context.Context, base string, sel drivers.Selection, 
 	}
 	defer func() { err = errors.Join(err, p.crew.dismiss(ctx)) }()
 	p.costs = newCosts(p.system, p.crew.pids())
-	for _, s := range Scenarios {
-		if s.Name == run.Scenario {
-			err = s.play(ctx, p)
-		}
-	}
-	return err
+	s, _ := scenario(run.Scenario) // Check has found it
+	return s.play(ctx, p)
 }
 
 // introduce notes what a system says of itself, once.

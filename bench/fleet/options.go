@@ -2,7 +2,6 @@ package fleet
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +10,7 @@ import (
 	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/driver"
 	"github.com/trunkline/trunkline/bench/drivers"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 // Options say what to do. Zero fields take the defaults of WithDefaults.
@@ -72,8 +72,12 @@ func (o Options) WithDefaults() Options {
 // Check says what is wrong with options whose zero fields shall not take defaults, Processes excepted.
 func (o *Options) Check() error {
 	for _, name := range o.Scenarios {
-		if !slices.ContainsFunc(Scenarios, func(s Scenario) bool { return s.Name == name }) {
+		s, ok := scenario(name)
+		if !ok {
 			return fmt.Errorf("there is no scenario %q: choose of %s", name, strings.Join(Names(), ", "))
+		}
+		if o.Nodes < s.nodes {
+			return fmt.Errorf("scenario %s needs --brokers %d or more: it takes one away", name, s.nodes)
 		}
 	}
 	for _, s := range o.Systems {
@@ -92,15 +96,35 @@ func (o *Options) Check() error {
 		{"client processes", o.Processes, 0, min(o.Clients, 100)},
 		{"rounds", o.Rounds, 1, 100},
 		{"brokers", o.Nodes, 1, cluster.MaxBrokers},
-		{"partitions", o.Partitions, 1, 10_000},
+		{"partitions", o.Partitions, 1, protocol.MaxPartitions},
 		{"bytes of a message", o.Bytes, 16, 16 << 10},
 	} {
 		if n.value < n.low || n.value > n.high {
 			return fmt.Errorf("%d %s are outside %d to %d", n.value, n.name, n.low, n.high)
 		}
 	}
-	if min(o.Deadline, o.Warmup, o.Quiet, o.Duration, o.Hang, o.Every, o.Patience) < time.Millisecond {
-		return errors.New("every duration must be at least 1ms")
+	for _, d := range []struct {
+		flag  string
+		value time.Duration
+	}{
+		{"deadline", o.Deadline}, {"warmup", o.Warmup}, {"quiet", o.Quiet}, {"duration", o.Duration},
+		{"hang", o.Hang}, {"every", o.Every}, {"patience", o.Patience},
+	} {
+		if d.value < time.Millisecond {
+			return fmt.Errorf("--%s is %v, and must be at least 1ms", d.flag, d.value)
+		}
 	}
 	return nil
+}
+
+// warn says what makes figures mean less than they seem to.
+func (o *Options) warn() {
+	publishes := func(name string) bool {
+		s, _ := scenario(name)
+		return s.publishes
+	}
+	if o.Every > o.Duration && slices.ContainsFunc(o.Scenarios, publishes) {
+		o.Say("warning: --every %v is longer than --duration %v: some clients publish nothing while it is measured, and count as silent after a fault; "+
+			"if none does, there are no publish figures", o.Every, o.Duration)
+	}
 }

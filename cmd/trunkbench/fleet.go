@@ -42,6 +42,9 @@ func fleetCommand() *cobra.Command {
 			if err := o.Check(); err != nil {
 				return err
 			}
+			if err := makeOut(out); err != nil {
+				return err
+			}
 			res, err := fleet.Run(cmd.Context(), o)
 			if res == nil || len(res.Runs) == 0 {
 				return err
@@ -93,9 +96,6 @@ func leaveFleet(cmd *cobra.Command, res *fleet.Result, out string) error {
 	w := cmd.OutOrStdout()
 	if err := res.Print(w); err != nil {
 		return err
-	}
-	if err := os.MkdirAll(out, 0o755); err != nil {
-		return fmt.Errorf("--out: %w", err)
 	}
 	text, err := json.MarshalIndent(res, "", " ")
 	if err != nil {

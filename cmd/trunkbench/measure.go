@@ -143,6 +143,9 @@ func (m *measuring) measure(cmd *cobra.Command, list ...*workload.Workload) erro
 			return err
 		}
 	}
+	if err := makeOut(m.out); err != nil {
+		return err
+	}
 	live := newLive(cmd.ErrOrStderr())
 	opts.Progress, opts.Say, opts.Ended = live.progress, live.say, live.ended
 	file, err := rounds.Run(cmd.Context(), opts)
@@ -150,6 +153,18 @@ func (m *measuring) measure(cmd *cobra.Command, list ...*workload.Workload) erro
 		return err
 	}
 	return errors.Join(err, m.leave(cmd.OutOrStdout(), file), broken(file))
+}
+
+// makeOut makes the directory for the results and tries to write there, before a run whose results would be lost.
+func makeOut(dir string) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return fmt.Errorf("--out: %w", err)
+	}
+	f, err := os.CreateTemp(dir, ".try-")
+	if err != nil {
+		return fmt.Errorf("--out: %w", err)
+	}
+	return errors.Join(f.Close(), os.Remove(f.Name()))
 }
 
 // override puts the flags in the place of the workload's own times, where there are any.
@@ -167,9 +182,6 @@ func (m *measuring) override(w *workload.Workload) error {
 func (m *measuring) leave(w io.Writer, file *results.File) error {
 	if err := results.Compare(file).Print(w); err != nil {
 		return err
-	}
-	if err := os.MkdirAll(m.out, 0o755); err != nil {
-		return fmt.Errorf("--out: %w", err)
 	}
 	if err := file.Write(filepath.Join(m.out, "results.json")); err != nil {
 		return err
