@@ -80,7 +80,13 @@ func TestASilentBrokerIsNotDrained(t *testing.T) {
 	b.State, b.Leading = protocol.BrokerDrained, 1
 	require.Equal(t, "it leads 1 partition", left(2))
 	b.Err = errors.New("deadline exceeded")
-	require.Equal(t, "it does not answer: deadline exceeded", left(2))
+	const hint = "; other brokers hear from it, but drain and roll need a connection from this machine to each broker, this one at h:1"
+	require.Equal(t, "it does not answer: deadline exceeded"+hint, left(2))
+	require.Equal(t, "broker 2 does not answer: deadline exceeded"+hint, c.InTheWay(1, false))
+	dead := healthtest.Whole()
+	healthtest.Die(dead, 2, time.Minute)
+	said, _ := dead.Draining(2)
+	require.Equal(t, "it does not answer: no connection", said)
 	b.Err, b.Leading = nil, 0
 	require.Empty(t, left(2))
 	require.Equal(t, "it is active", left(1))

@@ -31,12 +31,15 @@ type rollFlags struct {
 func clusterRoll(contextFile *string) *cobra.Command {
 	var f rollFlags
 	cmd := &cobra.Command{
-		Use: "roll", Short: "Restart the brokers one by one without a pause for clients", Args: cobra.NoArgs,
+		Use: "roll", Short: "Restart the brokers one by one while records flow", Args: cobra.NoArgs,
 		Long: `Restart the brokers one by one: for an upgrade, a new configuration, or maintenance of their machines.
 
 For each broker, the leader of the metadata last: wait until all others serve and all replicas have caught up,
 drain it, run the command that restarts it, wait until its new process serves and has caught up, undrain it. It stops
 at the first problem, leaves the broker as it is, and says how to continue.
+
+Clients see a short pause on a partition each time its leader changes. This machine needs a connection to each broker:
+one address for the whole cluster is not enough.
 
 In the command, {id}, {listen}, {admin} and {host} (of listen) stand for the broker's. It runs under sh -c, must be done
 within --command-timeout, and must return when the restart has begun, not before: a broker whose process is the old one

@@ -15,6 +15,8 @@ import (
 func (c *Facts) InTheWay(id protocol.BrokerID, pauses bool) string {
 	for _, b := range c.Brokers {
 		switch {
+		case b.Err != nil && c.outOfReach(b) != "":
+			return fmt.Sprintf("broker %d does not answer: %v%s", b.ID, b.Err, c.outOfReach(b))
 		case b.Err != nil && b.State == protocol.BrokerDrained:
 			return fmt.Sprintf("broker %d is drained and does not answer; if it does not run, start it: %v", b.ID, b.Err)
 		case b.Err != nil:
@@ -48,6 +50,14 @@ func (c *Facts) InTheWay(id protocol.BrokerID, pauses bool) string {
 	return ""
 }
 
+// outOfReach is what to add about a broker that does not answer this client while the others hear from it, "" if they do not.
+func (c *Facts) outOfReach(b client.BrokerStatus) string {
+	if o := c.opinionOf(b.ID); o.asked == 0 || 2*o.missing > o.asked {
+		return ""
+	}
+	return "; other brokers hear from it, but drain and roll need a connection from this machine to each broker, this one at " + b.Listen
+}
+
 // wouldStop names the partitions that cannot do without a broker, and the metadata if it cannot, while all brokers answer.
 func (c *Facts) wouldStop(id protocol.BrokerID) string {
 	stop := c.Outvoted(id)
@@ -66,7 +76,7 @@ func (c *Facts) Draining(id protocol.BrokerID) (left string, stay []protocol.Top
 	case b == nil:
 		return "it is not in the cluster any more", nil
 	case b.Err != nil:
-		return fmt.Sprintf("it does not answer: %v", b.Err), nil
+		return fmt.Sprintf("it does not answer: %v%s", b.Err, c.outOfReach(*b)), nil
 	case b.State != protocol.BrokerDrained:
 		return fmt.Sprintf("it is %s", b.State), nil
 	}
