@@ -98,7 +98,7 @@ func (c *conn) recheck() {
 	}
 	c.who.Store(who) // before the look at what is open: streams are noted before they look at this
 	if who.Identity != before.Identity || who.Account != before.Account {
-		c.stopPolitely(protocol.Errorf(protocol.CodeClosing, "the client is %s now", who.Identity))
+		c.stopPolitely(protocol.Errorf(protocol.CodeClosing, "%s; it only has to connect again", another(before, who)))
 		return
 	}
 	if u, ok := c.forbidden(who); ok {
@@ -111,6 +111,18 @@ func (c *conn) recheck() {
 		}
 	}
 	c.expire(who)
+}
+
+// another says how a client has become somebody else. Its connection cannot go on, even with the same rights: its meter, and the brokers to which its
+// streams are relayed, know it as who it was.
+func another(before, now *access.Caller) string {
+	switch before.Identity {
+	case now.Identity:
+		return fmt.Sprintf("%s counts against the quota of %s now", now.Identity, now.Account)
+	case access.Anybody:
+		return fmt.Sprintf("the broker let the client in before it knew its credential, as happens just after a start, and knows it as %s now", now.Identity)
+	}
+	return fmt.Sprintf("the client was let in as %s, and its credential is that of %s now", before.Identity, now.Identity)
 }
 
 // confirm looks at the client again as the whole cluster knows it: this broker may have been away while access control was turned on, or while

@@ -424,3 +424,27 @@ func TestASlowCheckUndoesNoRevocation(t *testing.T) {
 	revoked.Wait()
 	require.Eventually(t, func() bool { return !c.sees("t") }, patience, time.Millisecond)
 }
+
+// TestWhoBecomesAnotherIsToldWhy: while access control is off, a broker that starts lets clients in before it has applied the log with the identities.
+func TestWhoBecomesAnotherIsToldWhy(t *testing.T) {
+	sum := sha256.Sum256([]byte("shared"))
+	for want, before := range map[string]string{
+		"before it knew its credential, as happens just after a start, and knows it as $broker-3 now": "",
+		"was let in as $broker-1, and its credential is that of $broker-3 now":                        access.Local(1),
+	} {
+		w := newWorld(t, nil)
+		give := func(name string) {
+			require.NoError(t, w.meta.ChangeIdentity(t.Context(), name, func() (*wire.Identity, error) {
+				return &wire.Identity{Name: name, Credentials: []wire.Credential{{Name: "one", Proof: protocol.ProofToken, Hash: sum[:]}}}, nil
+			}))
+		}
+		if before != "" {
+			give(before)
+		}
+		w.as("shared")
+		c := w.srv.all()[0]
+		give(access.Local(3))
+		c.recheck()
+		require.ErrorContains(t, c.why(), want+"; it only has to connect again")
+	}
+}
