@@ -1,16 +1,22 @@
 package broker
 
 import (
+	"crypto"
+	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/rsa"
 	"crypto/tls"
 	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
 	"encoding/pem"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/pki"
@@ -103,6 +109,79 @@ func TestATicketDoesNotOutliveItsCertificate(t *testing.T) {
 	ca.revoke(list, billing.Certificates[0])
 	require.False(t, admits(b, billing))
 	require.EqualValues(t, 2, counted(t, b, resumedMetric))
+}
+
+// newRoot returns an issuer that may sign CAs.
+func newRoot(t *testing.T) issuer {
+	t.Helper()
+	i := newIssuer(t)
+	ca, err := tls.LoadX509KeyPair(i.ca, filepath.Join(i.dir, "ca-key.pem"))
+	require.NoError(t, err)
+	ca.Leaf.MaxPathLen, ca.Leaf.MaxPathLenZero = 1, false
+	der, err := x509.CreateCertificate(rand.Reader, ca.Leaf, ca.Leaf, ca.Leaf.PublicKey, ca.PrivateKey)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(i.ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600))
+	return i
+}
+
+// between returns the certificate of a CA between the issuer's and those of clients.
+func (i issuer) between(key crypto.Signer, padding int) *x509.Certificate {
+	i.t.Helper()
+	ca, err := tls.LoadX509KeyPair(i.ca, filepath.Join(i.dir, "ca-key.pem"))
+	require.NoError(i.t, err)
+	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
+		Subject: pkix.Name{CommonName: "between"}, NotBefore: ca.Leaf.NotBefore, NotAfter: ca.Leaf.NotAfter,
+		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
+		ExtraExtensions: []pkix.Extension{{Id: asn1.ObjectIdentifier{2, 999}, Value: make([]byte, padding)}},
+	}, ca.Leaf, key.Public(), ca.PrivateKey)
+	require.NoError(i.t, err)
+	cert, err := x509.ParseCertificate(der)
+	require.NoError(i.t, err)
+	return cert
+}
+
+// chained returns a file with the key of a client, its certificate, and that of its CA as each of the issuers has signed it.
+func chained(t *testing.T, padding int, issuers ...issuer) string {
+	t.Helper()
+	_, key, err := ed25519.GenerateKey(rand.Reader)
+	require.NoError(t, err)
+	var ca *x509.Certificate
+	var cas []byte
+	for _, i := range issuers {
+		ca = i.between(key, padding)
+		cas = append(cas, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca.Raw})...)
+	}
+	file := issuers[0].issue("billing", pki.Client, time.Now())
+	own, err := tls.LoadX509KeyPair(file, file)
+	require.NoError(t, err)
+	own.Leaf.SignatureAlgorithm = x509.PureEd25519
+	der, err := x509.CreateCertificate(rand.Reader, own.Leaf, ca, own.Leaf.PublicKey, key)
+	require.NoError(t, err)
+	private, err := x509.MarshalPKCS8PrivateKey(own.PrivateKey)
+	require.NoError(t, err)
+	text := slices.Concat(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), cas, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}))
+	require.NoError(t, os.WriteFile(file, text, 0o600))
+	return file
+}
+
+// TestALongChainGetsNoTicket: that would hold it twice, which is more than QUIC takes of a handshake.
+func TestALongChainGetsNoTicket(t *testing.T) {
+	ca := newRoot(t)
+	cfg := alone(t.TempDir())
+	cfg.TLS = ca.broker(ca.withRSA(ca.issue(pki.BrokerName(1), pki.Peer, time.Now())))
+	cfg.TLS.ClientCA = ca.ca
+	b := open(t, cfg)
+	for _, padding := range []int{0, 7000, 8000} {
+		file := chained(t, padding, ca)
+		pair, err := tls.LoadX509KeyPair(file, file)
+		require.NoError(t, err)
+		billing := ca.client("billing", ca)
+		billing.Certificates, billing.ClientSessionCache = []tls.Certificate{pair}, tls.NewLRUClientSessionCache(1)
+		for n := range 3 {
+			assert.True(t, admits(b, billing), "connection %d with %d bytes more", n, padding)
+		}
+	}
+	require.EqualValues(t, 2, counted(t, b, resumedMetric), "those of the short chain")
 }
 
 // counted returns the value of a counter without labels.

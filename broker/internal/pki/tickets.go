@@ -30,10 +30,26 @@ func (s *Source) Resumable(server *tls.Config) *tls.Config {
 		c = c.Clone()
 		if c.SessionTicketsDisabled = keys == nil; keys != nil {
 			c.SetSessionTicketKeys(keys)
+			c.WrapSession = shortTickets(c)
 		}
 		return c, nil
 	}
 	return resumable
+}
+
+// maxTicket is half of what QUIC takes of a handshake at once. A ticket holds the client's chain twice or more often, and one that exceeds the whole
+// ends the connection that it is sent on, or each that it is shown for.
+const maxTicket = 8 << 10
+
+// shortTickets seals tickets as c would. TLS must send one: in place of one that is too long it gets one that resumes nothing.
+func shortTickets(c *tls.Config) func(tls.ConnectionState, *tls.SessionState) ([]byte, error) {
+	return func(conn tls.ConnectionState, session *tls.SessionState) ([]byte, error) {
+		ticket, err := c.EncryptTicket(conn, session)
+		if len(ticket) > maxTicket {
+			return []byte{0}, nil
+		}
+		return ticket, err
+	}
 }
 
 // ticketKeys returns what seals the session tickets of a certificate, nil if it has none. It is derived from the private key: so tickets outlive
