@@ -184,6 +184,35 @@ func TestALongChainGetsNoTicket(t *testing.T) {
 	require.EqualValues(t, 2, counted(t, b, resumedMetric), "those of the short chain")
 }
 
+// TestARefusedSessionIsNotResumed: the CA of a client was signed by an old and a new root, and the old one is removed. A ticket names both.
+func TestARefusedSessionIsNotResumed(t *testing.T) {
+	old, next := newRoot(t), newRoot(t)
+	oldRoot, err := os.ReadFile(old.ca)
+	require.NoError(t, err)
+	nextRoot, err := os.ReadFile(next.ca)
+	require.NoError(t, err)
+	roots := filepath.Join(t.TempDir(), "clients.pem")
+	require.NoError(t, os.WriteFile(roots, slices.Concat(oldRoot, nextRoot), 0o600))
+	p := newPartyOf(t, 1, func(cfg Config) Config {
+		cfg.TLS = next.broker(next.withRSA(next.issue(pki.BrokerName(1), pki.Peer, time.Now())))
+		cfg.TLS.ClientCA = roots
+		return cfg
+	})
+	cfg := p.founder(1)
+	cfg.TLS = p.any().cfg.TLS
+	own := chained(t, 0, old, next)
+	c, err := client.Connect(t.Context(), []string{p.any().Addr()}, client.WithCA(next.ca), client.WithClientCertificate(own, own))
+	require.NoError(t, err)
+	defer c.Close(t.Context())
+	p.close(1)
+	require.NoError(t, os.WriteFile(roots, nextRoot, 0o600))
+	p.open(cfg)
+	p.await("the client is back", func() bool {
+		_, err := c.Admin().ListTopics(t.Context())
+		return err == nil
+	})
+}
+
 // counted returns the value of a counter without labels.
 func counted(t *testing.T, b *Broker, name string) float64 {
 	t.Helper()

@@ -26,6 +26,7 @@ type Conn struct {
 	token   []byte         // that was shown
 	addr    string         // as it was given
 	at      netip.AddrPort // the one of its addresses that was dialled
+	tickets tickets        // for that address; zero if none are kept
 	events  Events
 	sock    *socket
 	tr      *quic.Transport

@@ -142,11 +142,13 @@ func Dial(ctx context.Context, to Target, cfg *Config) (*Conn, error) {
 	cfg.Known.note(c.at, err)
 	if err != nil {
 		c.release()
+		c.tickets.after(err)
 		return nil, fmt.Errorf("dial %s: %w", where, err)
 	}
 	if err := c.hello(ctx, now); err != nil {
 		_ = c.qc.CloseWithError(quic.ApplicationErrorCode(protocol.CodeClosing), "hello failed")
 		c.release()
+		c.tickets.after(err)
 		return nil, fmt.Errorf("hello to %s: %w", where, err)
 	}
 	c.sock.connected.Store(true)
@@ -172,7 +174,7 @@ func (c *Conn) Start(ev Events) {
 }
 
 // dial makes the QUIC connection.
-func (c *Conn) dial(ctx context.Context, cfg *Config) (err error) {
+func (c *Conn) dial(ctx context.Context, cfg *Config) error {
 	t := cfg.TLS.Clone()
 	t.NextProtos = []string{protocol.ALPN}
 	if t.ServerName == "" {
@@ -183,15 +185,15 @@ func (c *Conn) dial(ctx context.Context, cfg *Config) (err error) {
 		t.ServerName = host
 	}
 	if t.ClientSessionCache != nil {
-		own := tickets{t.ClientSessionCache, t.ServerName + " " + c.at.String()}
-		t.ClientSessionCache = own
-		defer func() { own.after(err) }()
+		c.tickets = tickets{t.ClientSessionCache, t.ServerName + " " + c.at.String()}
+		t.ClientSessionCache = c.tickets
 	}
 	c.tr = &quic.Transport{Conn: c.sock}
 	q := quicConfig()
 	if cfg.Known != nil {
 		q.TokenStore = cfg.Known.at(c.at.String())
 	}
+	var err error
 	c.qc, err = c.tr.Dial(ctx, c.sock.RemoteAddr(), t, q)
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)

@@ -18,9 +18,10 @@ func (t tickets) Put(_ string, s *tls.ClientSessionState) {
 	}
 }
 
-// after drops the ticket if it may be why a handshake was refused.
+// after drops the ticket if it may be why the client was refused. A broker judges the certificates in it after the handshake, which
+// has brought a new ticket with the same ones.
 func (t tickets) after(err error) {
-	if Permanent(err) {
+	if t.cache != nil && Permanent(err) {
 		t.cache.Put(t.key, nil)
 	}
 }
