@@ -126,8 +126,14 @@ func signs(heard uint64, net quic.ConnectionStats) uint64 { return heard + uint6
 // look is taken after each pause.
 func (w *writer) look() error {
 	w.awake.Store(false) // before those who wait are counted
-	held := time.Since(w.due) > heldUp
-	heard, net := w.heard.Load(), w.qc.ConnectionStats()
+	if !w.see(time.Since(w.due) > heldUp, w.heard.Load(), w.qc.ConnectionStats()) {
+		return nil
+	}
+	return w.ping()
+}
+
+// see takes in what a look has found, and reports whether the broker is to be pinged.
+func (w *writer) see(held bool, heard uint64, net quic.ConnectionStats) (ping bool) {
 	w.late = !held && signs(heard, net) == w.beat.signs && net.PacketsSent >= w.sent+probes
 	w.sent = net.PacketsSent
 	consumes := w.consuming.Load() > 0
@@ -139,7 +145,10 @@ func (w *writer) look() error {
 		w.after(w.every)
 	}
 	if !asks {
-		return nil
+		if consumes {
+			w.quiet.paused()
+		}
+		return false
 	}
 	v := w.quiet.judge(time.Now(), held, heard, net, w.every)
 	if v == lives && w.late {
@@ -148,10 +157,10 @@ func (w *writer) look() error {
 		}
 	}
 	if !w.listen(&w.quiet, v, w.beat.free && !consumes) {
-		return nil
+		return false
 	}
 	w.quiet.pinged()
-	return w.ping()
+	return true
 }
 
 // accuse takes the broker for silent until its next sign of life, if sessions can go another way meanwhile.

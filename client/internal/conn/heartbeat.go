@@ -91,6 +91,13 @@ type silence struct {
 // pinged is called when a ping was sent: until then the broker may have had nothing to acknowledge.
 func (s *silence) pinged() { s.calm, s.owes = false, true }
 
+// paused is called for a pause that ends without a ping: it counts as long as the last one has no answer.
+func (s *silence) paused() {
+	if s.owes {
+		s.words++
+	}
+}
+
 // verdict is what is thought of a broker.
 type verdict int
 

@@ -6,6 +6,9 @@ import (
 
 	"github.com/quic-go/quic-go"
 	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // TestSlowIsNotSilent: how long it takes until a broker is given up that answers no pings.
@@ -164,6 +167,46 @@ func TestAConsumerPingsAsItIsAsked(t *testing.T) {
 	require.True(t, l.look(false, consumes), "the last one was not answered")
 	require.False(t, l.look(true, consumes))
 	require.True(t, l.look(false, sight{consumes: true, beat: 4, late: true}))
+}
+
+// suspicion is whether the broker was found to be silent.
+type suspicion struct {
+	Events
+	silent bool
+}
+
+func (s *suspicion) Silent(_ *Conn, silent bool) { s.silent = silent }
+
+// TestFewerPingsGiveABrokerNoMoreTime: one that acknowledges a consumer's pings and answers none is silent at the first that is due after slowAnswer.
+func TestFewerPingsGiveABrokerNoMoreTime(t *testing.T) {
+	for _, beat := range []time.Duration{1, 4, 30} {
+		var thinks suspicion
+		c := &Conn{events: &thinks, ok: wire.HelloOK{Features: protocol.Features()}}
+		c.heartbeat.Store(uint32(beat * maxPingEvery / time.Millisecond))
+		c.consuming.Store(1)
+		w := writer{Conn: c, every: c.pingEvery(), beat: pace{free: true}, timer: time.NewTimer(time.Hour)}
+		var heard uint64
+		var net quic.ConnectionStats
+		for range 300 {
+			if w.see(false, heard, net) {
+				net.LatestRTT++
+				heard++
+			}
+			require.False(t, thinks.silent, "it answers")
+		}
+		for !w.see(false, heard, net) {
+			require.False(t, thinks.silent, "it has answered")
+		}
+		var waited time.Duration
+		for pinged := true; !thinks.silent && waited < time.Hour; waited += w.every {
+			if pinged {
+				net.LatestRTT++
+			}
+			pinged = w.see(false, heard, net)
+		}
+		require.Greater(t, waited, slowAnswer)
+		require.LessOrEqual(t, waited, slowAnswer+beat*w.every, "a ping at each %d looks", beat)
+	}
 }
 
 // TestASlowBrokerIsSparedPings, but not for longer than it is slow, nor when it stops acknowledging packets.
