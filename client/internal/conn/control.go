@@ -145,9 +145,7 @@ func (w *writer) see(held bool, heard uint64, net quic.ConnectionStats) (ping bo
 		w.after(w.every)
 	}
 	if !asks {
-		if consumes {
-			w.quiet.paused()
-		}
+		w.quiet.paused()
 		return false
 	}
 	v := w.quiet.judge(time.Now(), held, heard, net, w.every)

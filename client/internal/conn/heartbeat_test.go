@@ -98,8 +98,8 @@ func TestSilenceIsForgiven(t *testing.T) {
 // TestRestsEndTogether, and none is longer for it.
 func TestRestsEndTogether(t *testing.T) {
 	ends := map[time.Time]bool{}
-	for ms := range time.Duration(1000) {
-		now := time.Unix(1_800_000_000, 0).Add(ms * time.Millisecond)
+	for ms := range 1000 {
+		now := time.Unix(1_800_000_000, 0).Add(time.Duration(ms) * time.Millisecond)
 		rest := onGrid(now, restEvery)
 		require.LessOrEqual(t, rest, restEvery)
 		require.Greater(t, rest, restEvery-restGrid)
@@ -179,10 +179,10 @@ func (s *suspicion) Silent(_ *Conn, silent bool) { s.silent = silent }
 
 // TestFewerPingsGiveABrokerNoMoreTime: one that acknowledges a consumer's pings and answers none is silent at the first that is due after slowAnswer.
 func TestFewerPingsGiveABrokerNoMoreTime(t *testing.T) {
-	for _, beat := range []time.Duration{1, 4, 30} {
+	for _, beat := range []int{1, 4, 30} {
 		var thinks suspicion
 		c := &Conn{events: &thinks, ok: wire.HelloOK{Features: protocol.Features()}}
-		c.heartbeat.Store(uint32(beat * maxPingEvery / time.Millisecond))
+		c.heartbeat.Store(uint32(beat * int(maxPingEvery.Milliseconds())))
 		c.consuming.Store(1)
 		w := writer{Conn: c, every: c.pingEvery(), beat: pace{free: true}, timer: time.NewTimer(time.Hour)}
 		var heard uint64
@@ -205,7 +205,7 @@ func TestFewerPingsGiveABrokerNoMoreTime(t *testing.T) {
 			pinged = w.see(false, heard, net)
 		}
 		require.Greater(t, waited, slowAnswer)
-		require.LessOrEqual(t, waited, slowAnswer+beat*w.every, "a ping at each %d looks", beat)
+		require.LessOrEqual(t, waited, slowAnswer+time.Duration(beat)*w.every, "a ping at each %d looks", beat)
 	}
 }
 
