@@ -209,7 +209,8 @@ func (c *Cluster) runRefresh() {
 			c.escape(answers)
 		}
 		cancel()
-		if wait(c.ctx, pause) != nil {
+		certain := min(pause, 2*refreshEvery) // the rest ends when a broker refuses
+		if wait(c.ctx, certain) != nil || wait(c.ctx, pause-certain, c.lost) != nil {
 			return
 		}
 		pause = min(2*pause, refreshPauseMax)
