@@ -97,11 +97,10 @@
 // leader when one dies. While there is a producer or consumer a second connection stands by. Consumers, and who has much to
 // send, get one to each leader by themselves if they can reach it (WithWarmConnections asks for more). No broker that is slow or gone holds up
 // partitions that others lead. Without news a client notices by a refused packet, a stateless reset or two unanswered
-// pings, in about a second. A broker that goes on
+// pings, in about a second; an idle consumer of a broker with hundreds of them takes longer. A broker that goes on
 // acknowledging packets is slow, not dead, and has 10 s; one that was slow before is pinged less, down to once in 6 s.
-// A process that was suspended reconnects and goes on by itself.
-// Retries begin at once and then back off with jitter up to 250 ms, in long outages 1 s; news of a leader
-// ends the delay.
+// A process that was suspended reconnects and goes on by itself. Retries begin at once and then
+// back off with jitter up to 250 ms, in long outages 1 s; news of a leader ends the delay.
 //
 // Errors of brokers are *protocol.Error with a stable code; ErrFenced, ErrTopicNotFound and the others of
 // this package work with errors.Is. Hooks observe connections, retries, batches, records and messages. Package tracing reports to OpenTelemetry.
