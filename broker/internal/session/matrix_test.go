@@ -166,18 +166,24 @@ func TestWhoMayAskForWhat(t *testing.T) {
 	}
 }
 
+// outdatedPair returns two brokers of which the near one takes everybody for an administrator.
+func outdatedPair(t *testing.T, audit *auditLog, named bool) *pair {
+	p := newPair(t, func(c *Config) { c.Audit = audit.note })
+	p.named.Store(named)
+	outdated := everyRole()
+	for who := range outdated {
+		outdated[who] = everyRole()["administer"]
+	}
+	p.near.govern(outdated)
+	p.far.govern(everyRole())
+	return p
+}
+
 // TestWhoMayAskAnotherBrokerForWhat: that one decides, whatever the broker that forwards believes.
 func TestWhoMayAskAnotherBrokerForWhat(t *testing.T) {
 	for _, named := range []bool{true, false} {
 		var audit auditLog
-		p := newPair(t, func(c *Config) { c.Audit = audit.note })
-		p.named.Store(named)
-		outdated := everyRole()
-		for who := range outdated {
-			outdated[who] = everyRole()["administer"]
-		}
-		p.near.govern(outdated)
-		p.far.govern(everyRole())
+		p := outdatedPair(t, &audit, named)
 		for _, who := range everybody {
 			c := p.near.dial()
 			p.near.lane(c).greet(who, protocol.FeatureRelay)
@@ -220,14 +226,7 @@ func TestWhoMayOpenWhat(t *testing.T) {
 func TestWhoMayOpenWhatOnAnotherBroker(t *testing.T) {
 	for _, named := range []bool{true, false} { // the leader is told the identity, or finds it by the token
 		var audit auditLog
-		p := newPair(t, func(c *Config) { c.Audit = audit.note })
-		p.named.Store(named)
-		outdated := everyRole()
-		for who := range outdated {
-			outdated[who] = everyRole()["administer"]
-		}
-		p.near.govern(outdated)
-		p.far.govern(everyRole())
+		p := outdatedPair(t, &audit, named)
 		p.near.openEverything(&audit, tp3, 2)
 	}
 }
