@@ -92,7 +92,7 @@ func machineMemory(root fs.FS) int64 {
 	return math.MaxInt64
 }
 
-// consumersPerProcessor is how many may ping at the usual pace: that takes some 5 % of it.
+// consumersPerProcessor is how many may ping at the usual pace: 170 pings a second.
 const consumersPerProcessor = 64
 
 // What a broker with enough memory holds at once.

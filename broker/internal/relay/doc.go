@@ -1,4 +1,4 @@
-// Package relay carries streams of clients from the broker that a client reached to the broker that leads.
+// Package relay carries streams of clients from the broker that a client reached to the broker that leads, or that a request is for.
 //
 // It owns the connections between brokers that are made for this, and who is at the other end of a stream. It knows neither
 // partitions nor frames behind the first one: package session opens a stream with Client.Open, copies its bytes, and serves the clients

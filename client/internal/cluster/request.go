@@ -164,7 +164,8 @@ func (c *Cluster) changedBy(req *wire.Request) *wire.Request {
 }
 
 // DoOn asks one broker. A question whose connection ends, as when another one replaces it, is asked again; one that changes something must not be
-// sent this way. Another broker forwards it if this one is out of reach, but for the question how it is: who asks that is to find out.
+// sent this way. Another broker forwards it if this one is out of reach. ClusterStatus is never forwarded: it is to show which brokers clients
+// cannot reach.
 func (c *Cluster) DoOn(
 	ctx context.Context, id protocol.BrokerID, req *wire.Request,
 ) (*wire.Response, error) {
