@@ -20,6 +20,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strconv"
+	"sync"
 	"syscall"
 )
 
@@ -142,6 +143,7 @@ func free(addr netip.AddrPort) bool {
 	// A process that starts holds copies of all open sockets until it runs its own program: the port would still be in use after
 	// it was closed here. On other systems the net package takes this lock itself.
 	if runtime.GOOS == "linux" {
+		tryPidfd()
 		syscall.ForkLock.RLock()
 		defer syscall.ForkLock.RUnlock()
 	}
@@ -155,3 +157,11 @@ func free(addr netip.AddrPort) bool {
 	}
 	return errors.Join(err, u.Close()) == nil
 }
+
+// tryPidfd has the os package find out now whether the kernel knows pidfd. It does so once, when it first needs to know, by
+// starting a process without syscall.ForkLock.
+var tryPidfd = sync.OnceFunc(func() {
+	if p, err := os.FindProcess(os.Getpid()); err == nil {
+		_ = p.Release()
+	}
+})

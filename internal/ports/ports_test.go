@@ -19,6 +19,9 @@ import (
 // helperEnv names the directory for which a process of this test reserves ports.
 const helperEnv = "PORTS_TEST_DIR"
 
+// firstEnv is set for a process of this test that has not started any other yet.
+const firstEnv = "PORTS_TEST_FIRST"
+
 func TestMain(m *testing.M) {
 	dir := os.Getenv(helperEnv)
 	if dir == "" {
@@ -146,7 +149,6 @@ func TestSpanIsOutsideTheKernelsRange(t *testing.T) {
 
 // TestReservedWhileProcessesStart: a process that is starting holds copies of all sockets that are open, for a moment.
 func TestReservedWhileProcessesStart(t *testing.T) {
-	t.Setenv("TMPDIR", t.TempDir())
 	starting, stop := context.WithCancel(t.Context())
 	var starters sync.WaitGroup
 	for range 8 {
@@ -169,4 +171,25 @@ func TestReservedWhileProcessesStart(t *testing.T) {
 			require.NoError(t, errors.Join(u.Close(), l.Close()))
 		}
 	}
+}
+
+// TestReservedWhileTheFirstProcessStarts: before the first one of a program, Go starts another to try the kernel out.
+func TestReservedWhileTheFirstProcessStarts(t *testing.T) {
+	if os.Getenv(firstEnv) == "" {
+		for range 40 {
+			cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
+			cmd.Env = append(os.Environ(), firstEnv+"=1")
+			out, err := cmd.CombinedOutput()
+			require.NoError(t, err, "%s", out)
+		}
+		return
+	}
+	addrs, err := Reserve(t.TempDir(), 1)
+	require.NoError(t, err)
+	started := make(chan error, 1)
+	go func() { started <- exec.CommandContext(t.Context(), "/bin/true").Run() }()
+	for len(started) == 0 {
+		require.True(t, free(addrs[0]), "a copy of the socket that tried the port still holds it")
+	}
+	require.NoError(t, <-started)
 }
