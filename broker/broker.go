@@ -209,7 +209,8 @@ func (b *Broker) age() time.Duration { return time.Since(b.started) }
 func (b *Broker) openRaft(context.Context) error {
 	node, err := raftnode.Open(raftnode.Config{
 		ClusterID: clusterID(b.cfg.Cluster), Self: b.cfg.Broker, Dir: b.dir.file("raft"), Net: b.net,
-		Tick: b.cfg.Raft.Tick, Bulky: b.bulky, BulkBytes: int64(b.cfg.Raft.BulkBytes), Packs: b.linked.Load, Log: b.log, Registerer: b.reg,
+		Tick: b.cfg.Raft.Tick, Bulky: b.bulky, BulkBytes: int64(b.cfg.Raft.BulkBytes), Packs: b.linked.Load, OnOutdated: b.onOutdated,
+		Log: b.log, Registerer: b.reg,
 	})
 	if err != nil {
 		return fmt.Errorf("raft: %w", err)

@@ -30,6 +30,7 @@ const (
 //	DATA_DIR/identity.json     this marker
 //	DATA_DIR/lock              flock: one process at a time
 //	DATA_DIR/operator-token    token of those who may read this directory: they may do everything
+//	DATA_DIR/outdated          there if the directory lost what was acknowledged; its text is for people
 //	DATA_DIR/quic.key          secrets of the QUIC endpoint, kept so that clients of a restarted broker learn of it at once
 //	DATA_DIR/quarters.json     what this broker counted in the last day
 //	DATA_DIR/raft/             Raft logs
@@ -120,6 +121,9 @@ func openDataDir(cfg Config) (*dataDir, error) {
 	}
 	d := &dataDir{path: cfg.DataDir, lock: lock}
 	if err := d.loadIdentity(cfg); err != nil {
+		return nil, errors.Join(err, lock.Close())
+	}
+	if err := d.refuseOutdated(cfg); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
 	return d, nil

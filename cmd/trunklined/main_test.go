@@ -25,6 +25,7 @@ func TestExitCodes(t *testing.T) {
 	}
 	require.Equal(t, exitForGood, exitCode(errors.Join(fmt.Errorf("broker 3 %w", broker.ErrDecommissioned), errors.New("close"))))
 	require.Equal(t, exitForGood, exitCode(errors.Join(&broker.KeyError{Key: "auth", Reason: "open to all"}, nil)))
+	require.Equal(t, exitForGood, exitCode(fmt.Errorf("data_dir %w", broker.ErrOutdated)))
 	require.Equal(t, 1, exitCode(errors.New("data_dir: input/output error")))
 }
 

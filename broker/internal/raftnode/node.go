@@ -89,6 +89,9 @@ type Config struct {
 	BulkBytes int64
 	// Packs is journal.Options.Packs.
 	Packs func() bool
+	// OnOutdated is called once if a replica turns out to have lost what it acknowledged. The node then hears no other any more, and is
+	// to be closed. Optional.
+	OnOutdated func(Outdated)
 	// LogDB makes the Raft log storage. Default: the journal. It is frozen in Dir by the first start.
 	LogDB config.LogDBFactory
 
@@ -166,6 +169,7 @@ type Node struct {
 	shards map[uint64]*shard // guarded by mu
 
 	learners atomic.Int64 // shards whose replica here is a learner
+	outdated atomic.Bool  // see Outdated
 
 	stop    chan struct{}
 	wg      sync.WaitGroup // dispatch, campaign and retire goroutines
@@ -181,6 +185,9 @@ type shard struct {
 	session   *client.Session
 	onLeader  func(Leadership)
 	onRemoved func()
+
+	log   atomic.Pointer[startedLog] // nil while the replica starts
+	whole atomic.Bool                // a leader has committed entries that came since the start, so none was lost
 }
 
 // Open starts a node. No shard runs before StartPartition or StartMeta.

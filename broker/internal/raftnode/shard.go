@@ -132,7 +132,9 @@ func (n *Node) launch(cfg config.Config, r Start, run func(map[uint64]string, bo
 		s.learner.Store(true)
 		n.learners.Add(1)
 	}
-	err = run(members, join, cfg)
+	if err = run(members, join, cfg); err == nil {
+		n.noteLog(s)
+	}
 	if errors.Is(err, dragonboat.ErrReplicaRemoved) {
 		err = ErrRemoved
 		if !known { // it was noted as started before it was refused

@@ -41,6 +41,9 @@ type tapFactory struct {
 func (f tapFactory) Create(cfg config.NodeHostConfig, h raftio.MessageHandler,
 	c raftio.ChunkHandler) raftio.ITransport {
 	handler := func(batch pb.MessageBatch) {
+		if !f.node.admit(&batch) {
+			return
+		}
 		f.node.hear(&batch)
 		f.node.ballots.received(&batch)
 		if f.node.tap.active.Load() > 0 {

@@ -9,7 +9,7 @@
 #   broker.sh restart DIR TRUNKLINED   both
 #   broker.sh erase DIR                remove DIR
 #
-# The supervisor starts the broker again unless it ends with code 0 (stopped) or 78 (decommissioned, or misconfigured), after
+# The supervisor starts the broker again unless it ends with code 0 (stopped) or 78 (a new start would not help), after
 # 1 s, then 2 s and so on up to 30 s; a broker that ran for a minute begins anew. Log lines are appended to DIR/log.
 set -eu
 umask 077
