@@ -53,11 +53,9 @@ func (c *Cluster) reseed() {
 	defer c.mu.Unlock()
 	for _, p := range c.peers {
 		seed := p.seed
-		if p.conn == nil || p.conn.Addr() != seed || c.image.lists(seed) || time.Now().Before(p.reseedAt) {
+		if p.conn == nil || p.conn.Addr() != seed || c.image.lists(seed) || !p.takeReseed(time.Now()) {
 			continue
 		}
-		p.reseedAt = time.Now().Add(min(crowdPauseMax, crowdPause<<min(p.reseeds, 8)))
-		p.reseeds++
 		again := func(ctx context.Context, heard func()) (*conn.Conn, error) {
 			return c.dial(ctx, seed, lonePatience, heard)
 		}
@@ -67,4 +65,18 @@ func (c *Cluster) reseed() {
 			}
 		})
 	}
+}
+
+// takeReseed reports whether the pause after the last reseed is over, and begins the next one. After a calm they are short again: what
+// happened a month ago says nothing of this fault. Called with mu held.
+func (p *peer) takeReseed(now time.Time) bool {
+	if now.Before(p.reseedAt) {
+		return false
+	}
+	if now.Sub(p.reseedAt) > 4*crowdPauseMax {
+		p.reseeds = 0
+	}
+	p.reseedAt = now.Add(min(crowdPauseMax, crowdPause<<min(p.reseeds, 8)))
+	p.reseeds++
+	return true
 }
