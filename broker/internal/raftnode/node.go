@@ -186,8 +186,8 @@ type shard struct {
 	onLeader  func(Leadership)
 	onRemoved func()
 
-	log   atomic.Pointer[startedLog] // nil while the replica starts
-	whole atomic.Bool                // a leader has committed entries that came since the start, so none was lost
+	log    atomic.Pointer[dragonboat.ReadonlyLogReader] // nil while the replica starts
+	agreed agreement
 }
 
 // Open starts a node. No shard runs before StartPartition or StartMeta.

@@ -1,7 +1,10 @@
 package raftnode
 
 import (
-	"github.com/lni/dragonboat/v4"
+	"context"
+	"sync"
+
+	"github.com/lni/dragonboat/v4/raftio"
 	pb "github.com/lni/dragonboat/v4/raftpb"
 )
 
@@ -18,17 +21,51 @@ type Outdated struct {
 	Acknowledged uint64 // at least up to this index
 }
 
-// startedLog is the log of a replica that runs.
-type startedLog struct {
-	reader dragonboat.ReadonlyLogReader
-	end    uint64 // its last index at the start
+// agreement says up to which index a replica's log is known to be that of the leader of a term, the newest that it is known of. It spares
+// heartbeats the lock of the log, which may be held while the disk is read. Safe for concurrent use.
+type agreement struct {
+	mu          sync.Mutex
+	term, index uint64 // guarded by mu
+}
+
+func (a *agreement) note(term, index uint64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if term > a.term || term == a.term && index > a.index {
+		a.term, a.index = term, index
+	}
+}
+
+// settles reports whether a heartbeat needs no look at the log: it commits what is agreed, or Raft drops it for its term.
+func (a *agreement) settles(m *pb.Message) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return m.Term < a.term || m.Term == a.term && m.Commit <= a.index
 }
 
 // noteLog lets heartbeats be checked against the log of a replica that was just started. It is called inside the gate.
 func (n *Node) noteLog(s *shard) {
-	if reader, err := n.nh.GetLogReader(s.id); err == nil { // else it has stopped already, being removed
-		_, end := reader.GetRange()
-		s.log.Store(&startedLog{reader: reader, end: end})
+	reader, err := n.nh.GetLogReader(s.id)
+	if err != nil { // it has stopped already, being removed
+		return
+	}
+	_, end := reader.GetRange()
+	if term, err := reader.Term(end); err == nil { // else a leader has replaced it this moment, or Raft stops at the damage
+		s.agreed.note(term, end)
+	}
+	s.log.Store(&reader)
+}
+
+// sent notes what the replicas here acknowledge in a batch, before a leader can know it.
+func (n *Node) sent(batch *pb.MessageBatch) {
+	for i := range batch.Requests {
+		m := &batch.Requests[i]
+		if m.Type != pb.ReplicateResp || m.Reject {
+			continue
+		}
+		if s, ok := n.shard(m.ShardID); ok && m.From == s.self {
+			s.agreed.note(m.Term, m.LogIndex)
+		}
 	}
 }
 
@@ -51,20 +88,45 @@ func (n *Node) admit(batch *pb.MessageBatch) bool {
 	return !n.outdated.Load()
 }
 
-// checkHeartbeat compares a heartbeat with the log. While the replica starts it takes the commit out, which the next one repeats.
-// The reader's lock may be held while the disk is read, so it is taken only until a leader has committed beyond the start.
+// checkHeartbeat compares a heartbeat with the log. It takes the commit out while the replica starts, and if the entries up to it may be
+// those of an earlier leader, which Raft would apply unseen. Then the log lacks this leader's first entry, which comes with the commit.
 func (s *shard) checkHeartbeat(m *pb.Message) (proof Outdated, lost bool) {
 	log := s.log.Load()
 	if log == nil {
 		m.Commit = 0
+	}
+	if m.Commit == 0 || m.To != s.self || s.agreed.settles(m) {
 		return Outdated{}, false
 	}
-	if m.To != s.self || m.Commit <= log.end || s.whole.Load() {
-		return Outdated{}, false
-	}
-	if _, has := log.reader.GetRange(); has < m.Commit {
+	if _, has := (*log).GetRange(); has < m.Commit {
 		return Outdated{Shard: s.id, Has: has, Acknowledged: m.Commit}, true
 	}
-	s.whole.Store(true)
+	m.Commit = 0
 	return Outdated{}, false
+}
+
+// notingTransport shows the node what is sent.
+type notingTransport struct {
+	raftio.ITransport
+	node *Node
+}
+
+// GetConnection implements raftio.ITransport.
+func (t notingTransport) GetConnection(ctx context.Context, target string) (raftio.IConnection, error) {
+	c, err := t.ITransport.GetConnection(ctx, target)
+	if err != nil {
+		return nil, err
+	}
+	return notingConnection{c, t.node}, nil
+}
+
+type notingConnection struct {
+	raftio.IConnection
+	node *Node
+}
+
+// SendMessageBatch implements raftio.IConnection.
+func (c notingConnection) SendMessageBatch(batch pb.MessageBatch) error {
+	c.node.sent(&batch)
+	return c.IConnection.SendMessageBatch(batch)
 }

@@ -62,7 +62,7 @@ func (f tapFactory) Create(cfg config.NodeHostConfig, h raftio.MessageHandler,
 		}
 	}
 	steadfast := steadfastTransport{f.TransportFactory.Create(cfg, handler, c), &f.node.breakers}
-	f.node.tap.transport = votingTransport{partsTransport{steadfast, f.node.parts}, f.node.ballots}
+	f.node.tap.transport = votingTransport{partsTransport{notingTransport{steadfast, f.node}, f.node.parts}, f.node.ballots}
 	return f.node.tap.transport
 }
 
