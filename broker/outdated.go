@@ -36,6 +36,7 @@ func (d *dataDir) refuseOutdated(cfg Config) error {
 
 func outdated(cfg Config) error {
 	return fmt.Errorf("data_dir %s %w: it is an old copy, files were removed from it, or its disk lost writes. With it, the cluster could lose "+
-		"records. Start a broker with an empty data_dir, `join` and an ID that was never used, then run `trunkline broker replace %d --with NEW_ID`",
+		"records. Start a broker with an empty data_dir, `join` and an ID that was never used, then run `trunkline broker replace %d --with NEW_ID`. "+
+		"That takes a majority of the brokers; without one, see `trunkline topic export --help` on --salvage",
 		cfg.DataDir, ErrOutdated, cfg.Broker)
 }

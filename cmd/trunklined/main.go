@@ -52,9 +52,9 @@ func command() *cobra.Command {
 Keys are set by a YAML file, then by environment variables (log.level is TRUNKLINE_LOG_LEVEL), then by
 flags (--log-level). SIGTERM drains: clients are told where to go, leaderships are handed over, then it exits.
 
-The exit code is 0 after SIGTERM, 78 if starting it again will not help (the configuration cannot be used, the data is
-outdated, or the broker was decommissioned), and 1 after anything else. A service manager that speaks sd_notify(3) is told when
-the broker serves, why it does not, and that it is alive.`,
+The exit code is 0 after SIGTERM, 78 if the configuration cannot be used, the data is outdated or the broker was
+decommissioned, so that starting it again will not help, and 1 after anything else. A service manager that speaks sd_notify(3)
+is told when the broker serves, why it does not, and that it is alive.`,
 		Example: `  trunklined
   trunklined --config /etc/trunkline/trunkline.yaml
   trunklined --config trunkline.yaml --log-format json --print-config`,

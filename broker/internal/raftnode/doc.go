@@ -83,7 +83,7 @@
 //	Inv4  A replica is bootstrapped at most once: StartPartition asks the log storage, not its caller.
 //	Inv5  Dragonboat's circuit breakers never trip: a snapshot stream that fails stops nothing else (breakers).
 //	Inv6  At most one replica of a shard is stored here, and none runs here again after RemoveData.
-//	Inv7  Once a leader has proved that a replica lost what it acknowledged, no message reaches Raft any more (Outdated).
+//	Inv7  Once a leader has proved that a replica lost what it acknowledged, no batch of messages reaches Raft any more (Outdated).
 //
 // Bounds: two goroutines of our own for the whole node, and one while a removed replica is stopped; per shard one small struct, and one for each replica that spoke
 // to it. At most MaxStreams snapshots are sent at a time. One change of members per shard is under way. Dragonboat itself takes about

@@ -12,7 +12,8 @@ import (
 // heartbeat that commits more than the log has proves that the node runs on an old copy of its directory, or that its disk lost what was
 // fsynced. Dragonboat would panic. The node stops hearing instead, since it may have forgotten votes and records of every shard.
 //
-// This finds most old copies, not all: a leader that was elected while the node was away knows of no acknowledgement.
+// This does not find every old copy: a leader that was elected while the node was away knows of no acknowledgement, and one that has
+// written meanwhile may refill the log before its next heartbeat, which mends that replica.
 
 // Outdated is the proof that a replica has lost entries which it had acknowledged.
 type Outdated struct {
