@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -79,6 +80,7 @@ func (f *fakeCluster) restart(_ context.Context, b client.BrokerStatus) error {
 	return nil
 }
 
+// newRoll returns a roller with little patience: a test in which a wait must succeed runs it under synctest.
 func newRoll(t *testing.T) (*fakeCluster, *roller, *bytes.Buffer) {
 	f := &fakeCluster{Facts: healthtest.Whole(), t: t}
 	for i := range f.Brokers {
@@ -92,13 +94,15 @@ func newRoll(t *testing.T) (*fakeCluster, *roller, *bytes.Buffer) {
 }
 
 func TestRollGoesOneByOneAndTheMetadataLeaderLast(t *testing.T) {
-	f, r, out := newRoll(t)
-	require.NoError(t, r.roll(t.Context()))
-	require.Equal(t, []string{
-		"2 drained", "2 restart", "2 active", "3 drained", "3 restart", "3 active", "1 drained", "1 restart", "1 active",
-	}, f.log)
-	require.Contains(t, out.String(), "all brokers are restarted")
-	require.Contains(t, out.String(), "broker 2: waiting: it leads")
+	synctest.Test(t, func(t *testing.T) {
+		f, r, out := newRoll(t)
+		require.NoError(t, r.roll(t.Context()))
+		require.Equal(t, []string{
+			"2 drained", "2 restart", "2 active", "3 drained", "3 restart", "3 active", "1 drained", "1 restart", "1 active",
+		}, f.log)
+		require.Contains(t, out.String(), "all brokers are restarted")
+		require.Contains(t, out.String(), "broker 2: waiting: it leads")
+	})
 }
 
 // TestRollRefuses: something is in the way before anything was touched.
@@ -145,12 +149,14 @@ func TestRollRefuses(t *testing.T) {
 
 // TestRollMayAcceptPauses: a partition with one replica keeps its leader until that is restarted.
 func TestRollMayAcceptPauses(t *testing.T) {
-	f, r, out := newRoll(t)
-	f.Topics[0].Partitions[3].Replicas = []protocol.BrokerID{1}
-	r.pauses = true
-	require.NoError(t, r.roll(t.Context()))
-	require.Contains(t, out.String(), "broker 1: 1 partition will pause while it is down, since the other replicas that answer are no majority: calls/3")
-	require.NotContains(t, out.String(), "broker 2: 1 partition will pause")
+	synctest.Test(t, func(t *testing.T) {
+		f, r, out := newRoll(t)
+		f.Topics[0].Partitions[3].Replicas = []protocol.BrokerID{1}
+		r.pauses = true
+		require.NoError(t, r.roll(t.Context()))
+		require.Contains(t, out.String(), "broker 1: 1 partition will pause while it is down, since the other replicas that answer are no majority: calls/3")
+		require.NotContains(t, out.String(), "broker 2: 1 partition will pause")
+	})
 }
 
 // TestRollRefusesSlips before it touches anything: an ID that was mistyped, and a variable of the shell that was not set.
@@ -166,49 +172,57 @@ func TestRollRefusesSlips(t *testing.T) {
 
 // TestRollDoesNotPauseUnasked: another broker died meanwhile.
 func TestRollDoesNotPauseUnasked(t *testing.T) {
-	f, r, _ := newRoll(t)
-	f.Brokers[1].State = protocol.BrokerDrained
-	healthtest.Die(f.Facts, 3, time.Second)
-	require.ErrorContains(t, r.drained(t.Context(), 2), "5 partitions will pause")
-	r.pauses = true
-	require.NoError(t, r.drained(t.Context(), 2))
+	synctest.Test(t, func(t *testing.T) {
+		f, r, _ := newRoll(t)
+		f.Brokers[1].State = protocol.BrokerDrained
+		healthtest.Die(f.Facts, 3, time.Second)
+		require.ErrorContains(t, r.drained(t.Context(), 2), "5 partitions will pause")
+		r.pauses = true
+		require.NoError(t, r.drained(t.Context(), 2))
+	})
 }
 
 // TestRollStopsAndGoesOn: at the first problem the broker stays as it is, and a roll that leaves the others out ends the work.
 func TestRollStopsAndGoesOn(t *testing.T) {
-	f, r, _ := newRoll(t)
-	r.restart = func(ctx context.Context, b client.BrokerStatus) error {
-		if b.ID == 3 {
-			return errors.New("unit not found")
+	synctest.Test(t, func(t *testing.T) {
+		f, r, _ := newRoll(t)
+		r.restart = func(ctx context.Context, b client.BrokerStatus) error {
+			if b.ID == 3 {
+				return errors.New("unit not found")
+			}
+			return f.restart(ctx, b)
 		}
-		return f.restart(ctx, b)
-	}
-	err := r.roll(t.Context())
-	require.ErrorContains(t, err, "the roll stopped at broker 3 (it is drained, and the command that restarts it did not succeed): unit not found")
-	require.ErrorContains(t, err, "with --skip 2;")
-	require.ErrorContains(t, err, "trunkline broker undrain 3")
-	require.Equal(t, protocol.BrokerDrained, f.broker(3).State)
+		err := r.roll(t.Context())
+		require.ErrorContains(t, err, "the roll stopped at broker 3 (it is drained, and the command that restarts it did not succeed): unit not found")
+		require.ErrorContains(t, err, "with --skip 2;")
+		require.ErrorContains(t, err, "trunkline broker undrain 3")
+		require.Equal(t, protocol.BrokerDrained, f.broker(3).State)
 
-	_, again, _ := newRoll(t)
-	again.admin, again.restart, again.skip = f, f.restart, map[protocol.BrokerID]bool{2: true}
-	f.log = nil
-	require.NoError(t, again.roll(t.Context()))
-	require.Equal(t, []string{"3 drained", "3 restart", "3 active", "1 drained", "1 restart", "1 active"}, f.log)
+		_, again, _ := newRoll(t)
+		again.admin, again.restart, again.skip = f, f.restart, map[protocol.BrokerID]bool{2: true}
+		f.log = nil
+		require.NoError(t, again.roll(t.Context()))
+		require.Equal(t, []string{"3 drained", "3 restart", "3 active", "1 drained", "1 restart", "1 active"}, f.log)
+	})
 }
 
 func TestRollWaitsForTheNewProcess(t *testing.T) {
-	f, r, _ := newRoll(t)
-	f.stays = true
-	require.ErrorContains(t, r.roll(t.Context()), "its process is the old one")
-	require.Equal(t, []string{"2 drained", "2 restart"}, f.log)
-	require.Contains(t, healthtest.Whole().NotBack(2, time.Minute), "check that the command restarts this broker")
+	synctest.Test(t, func(t *testing.T) {
+		f, r, _ := newRoll(t)
+		f.stays = true
+		require.ErrorContains(t, r.roll(t.Context()), "its process is the old one")
+		require.Equal(t, []string{"2 drained", "2 restart"}, f.log)
+		require.Contains(t, healthtest.Whole().NotBack(2, time.Minute), "check that the command restarts this broker")
+	})
 }
 
 func TestRollWaitsForWhatIsLacking(t *testing.T) {
-	f, r, _ := newRoll(t)
-	f.lags = true
-	require.ErrorContains(t, r.roll(t.Context()), "for example calls/0 on broker 2")
-	require.Equal(t, []string{"2 drained", "2 restart"}, f.log, "the others are not touched")
+	synctest.Test(t, func(t *testing.T) {
+		f, r, _ := newRoll(t)
+		f.lags = true
+		require.ErrorContains(t, r.roll(t.Context()), "for example calls/0 on broker 2")
+		require.Equal(t, []string{"2 drained", "2 restart"}, f.log, "the others are not touched")
+	})
 }
 
 func TestRollIsInterrupted(t *testing.T) {
