@@ -38,6 +38,10 @@ func TestQuartersOfABroker(t *testing.T) {
 			_, err = r.Receive(t.Context())
 			require.NoError(t, err)
 		}
+		require.Eventually(t, func() bool { // a batch is counted after its ack is on its way
+			status, err := c.Admin().ClusterStatus(t.Context())
+			return err == nil && status[0].Err == nil && status[0].Traffic.Published >= records
+		}, 20*time.Second, 10*time.Millisecond)
 		quarters, err := c.Admin().Quarters(t.Context())
 		require.NoError(t, err)
 		published, delivered := uint64(0), uint64(0)
