@@ -91,13 +91,27 @@ func TestTCPStallsOneDirectionOfOneDialler(t *testing.T) {
 		Target: echoTCP(t, "127.0.0.1:0").Addr().String(),
 		Who:    func(netip.AddrPort) int { return int(who.Add(1)) },
 	})
-	first := dialTCP(t, p.Addr())
-	echoed(t, first, 10)
-	second := dialTCP(t, p.Addr())
-	echoed(t, second, 10)
+	named := func() net.Conn {
+		c := dialTCP(t, p.Addr())
+		echoed(t, c, 10)
+		require.Eventually(t, func() bool { // bytes do not wait for Who
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			for l := range p.links {
+				if l.who.Load() == 0 {
+					return false
+				}
+			}
+			return true
+		}, 5*time.Second, time.Millisecond)
+		return c
+	}
+	first := named()
+	second := named()
 	require.NoError(t, p.Set(TCPSettings{From: map[int]Ways{1: {ToClient: Way{Stall: true}}}}))
 	_, err := first.Write([]byte("held"))
 	require.NoError(t, err)
+	require.Eventually(t, func() bool { return p.Counts()["to_client_stalled"] > 0 }, 5*time.Second, time.Millisecond)
 	require.NoError(t, first.SetReadDeadline(time.Now().Add(100*time.Millisecond)))
 	_, err = first.Read(make([]byte, 4))
 	require.ErrorIs(t, err, os.ErrDeadlineExceeded)
