@@ -3,6 +3,7 @@ package observe
 import (
 	"context"
 	"fmt"
+	"math"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -155,13 +156,23 @@ func TestBrokerThatHangsHoldsNobodyUp(t *testing.T) {
 	o := Start(t.Context(), Config{
 		Brokers: only(stopped.addr(), good.addr(), gone.addr()), Acked: func() int64 { return 1 }, Delivered: func() int64 { return 1 },
 	})
-	require.Eventually(t, func() bool { return len(o.Report(o.begun, nil).Timeline) >= 3 }, 10*time.Second, 10*time.Millisecond)
+	want := []State{{}, {Answers: true, RSS: 1000, Leads: 4}, {}}
+	require.Eventually(t, func() bool { // for longer than one answer is fresh: if polls took turns, patience would lie between two answers
+		since := math.Inf(1)
+		for _, s := range o.Report(o.begun, nil).Timeline {
+			since = min(since, s.At)
+			if !slices.Equal(want, s.Brokers) {
+				since = math.Inf(1)
+			} else if s.At-since > fresh.Seconds() {
+				return true
+			}
+		}
+		return false
+	}, 10*time.Second, 10*time.Millisecond)
 	begun := time.Now()
 	o.Close()
 	o.Close()
 	require.Less(t, time.Since(begun), patience, "it does not wait for the one that hangs")
-	last := o.Report(o.begun, nil).Timeline[2].Brokers
-	require.Equal(t, []State{{}, {Answers: true, RSS: 1000, Leads: 4}, {}}, last)
 	require.EqualValues(t, 3, o.Totals()["leader_losses"])
 }
 
