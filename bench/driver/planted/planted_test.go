@@ -81,19 +81,27 @@ func (r *rig) answered(m *driver.Message, a driver.Ack) {
 	r.ledger.Answered(m.Producer, m.Seq, o, a.Partition, a.Offset)
 }
 
-// settle waits until nothing has been delivered for 200 ms.
+// settle waits until every subscription has passed all that was answered.
 func (r *rig) settle() verify.Tally {
 	r.t.Helper()
-	for last := r.ledger.Tally(); r.ctx.Err() == nil; {
-		time.Sleep(200 * time.Millisecond)
-		before := last
-		last = r.ledger.Tally()
-		if last.Delivered == before.Delivered && last.Duplicated == before.Duplicated && last.Phantom == before.Phantom {
-			return last
+	s := r.System.(*system)
+	s.mu.Lock()
+	topic := s.topics["t"]
+	s.mu.Unlock()
+	require.Eventually(r.t, func() bool {
+		for _, sub := range topic.subscriptions {
+			for _, p := range topic.partitions {
+				p.log.mu.RLock()
+				end := p.log.published
+				p.log.mu.RUnlock()
+				if sub.cursors[p.id].next.Load() < end {
+					return false
+				}
+			}
 		}
-	}
-	r.t.Fatal("deliveries do not end")
-	return verify.Tally{}
+		return true
+	}, 20*time.Second, 5*time.Millisecond, "deliveries do not end")
+	return r.ledger.Tally()
 }
 
 // TestEachProfileBreaksOnePromise runs every profile under the ledger: two producers, two partitions, two subscriptions.
