@@ -21,7 +21,9 @@ func onPlanted(t *testing.T, profile string, w *workload.Workload) *results.Run 
 	defer func() { require.NoError(t, sys.Close(context.Background())) }()
 	r, err := newRun(t.Context(), sys, w, Options{Log: t.Logf})
 	require.NoError(t, err)
-	r.drainIn = patience{5 * time.Second, 200 * ms}
+	if profile == "loses" || profile == "damages" { // the others deliver everything, which ends the drain
+		r.drainIn = patience{5 * time.Second, 200 * ms}
+	}
 	got, err := r.do(t.Context())
 	require.NoError(t, err)
 	return got
