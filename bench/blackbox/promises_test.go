@@ -1,6 +1,7 @@
 package blackbox
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -242,7 +243,14 @@ func TestNewerNamedProducerFencesTheOlder(t *testing.T) {
 type holders struct {
 	mu     sync.Mutex
 	active map[protocol.Partition][]string // who believes to be active
-	worst  int                             // most at one time on one partition
+	turns  map[protocol.Partition][]turn
+}
+
+// turn is a consumer's time with a partition.
+type turn struct {
+	consumer   string
+	activation protocol.Activation
+	from       protocol.Offset
 }
 
 func (h *holders) event(consumer string) func(client.Rebalance) {
@@ -252,10 +260,31 @@ func (h *holders) event(consumer string) func(client.Rebalance) {
 		switch r.Kind {
 		case client.Assigned:
 			h.active[r.Partition] = append(h.active[r.Partition], consumer)
-			h.worst = max(h.worst, len(h.active[r.Partition]))
+			h.turns[r.Partition] = append(h.turns[r.Partition], turn{consumer, r.Activation, r.From})
 		case client.Released, client.Lost:
 			h.active[r.Partition] = slices.DeleteFunc(h.active[r.Partition], func(c string) bool { return c == consumer })
 		}
+	}
+}
+
+// requireTurns requires that each record went to the one consumer whose turn it was; takers has who got each offset. Activations order the
+// turns, and callbacks do not: a consumer may hear of its release after the next one has begun.
+func (h *holders) requireTurns(t *testing.T, takers map[protocol.Partition][]string) {
+	t.Helper()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for p, got := range takers {
+		turns := slices.SortedFunc(slices.Values(h.turns[p]), func(a, b turn) int { return cmp.Compare(a.activation, b.activation) })
+		want := make([]string, len(got))
+		for i, this := range turns {
+			if i > 0 {
+				require.Greater(t, this.activation, turns[i-1].activation, "partition %d: %v", p, turns)
+			}
+			for o := int(this.from); o < len(want); o++ {
+				want[o] = this.consumer
+			}
+		}
+		require.Equal(t, want, got, "partition %d: %v", p, turns)
 	}
 }
 
@@ -292,36 +321,42 @@ func TestConsumersShareAndHandOver(t *testing.T) {
 	e := up(t, 3, nil)
 	const partitions = 8
 	e.createTopic(t, "t", partitions, 3)
-	h := &holders{active: map[protocol.Partition][]string{}}
+	h := &holders{active: map[protocol.Partition][]string{}, turns: map[protocol.Partition][]turn{}}
 	var mu sync.Mutex
-	delivered := map[int32][]verify.Entry{}
-	var running sync.WaitGroup
-	join := func(name string) *client.Subscription {
+	delivered, takers := map[int32][]verify.Entry{}, map[protocol.Partition][]string{}
+	join := func(name string) (leave func()) {
 		sub, err := e.connect(t).Subscribe(deadline(t, 20*time.Second), "t", "s", client.WithConsumerName(name), client.OnRebalance(h.event(name)))
 		require.NoError(t, err)
+		ctx, stop := context.WithCancel(t.Context())
+		var running sync.WaitGroup
 		running.Go(func() {
-			for m, err := range sub.Messages(t.Context()) {
+			for m, err := range sub.Messages(ctx) {
 				if err != nil {
 					return
 				}
 				mu.Lock()
 				delivered[int32(m.Partition)] = append(delivered[int32(m.Partition)], verify.Entry{Offset: uint64(m.Offset)})
+				takers[m.Partition] = append(takers[m.Partition], name)
 				mu.Unlock()
 				_ = sub.Ack(m) // a partition that was lost meanwhile shows as a repeat below
 			}
 		})
-		return sub
+		return func() {
+			stop()
+			running.Wait() // a record that is acknowledged after Close comes again
+			require.NoError(t, sub.Close(deadline(t, 10*time.Second)))
+		}
 	}
 	s := e.startStream(t, "t", partitions, time.Millisecond)
-	a := join("a")
+	leaveA := join("a")
 	eventually(t, 15*time.Second, h.want(8))
-	b := join("b")
+	leaveB := join("b")
 	eventually(t, 15*time.Second, h.want(4, 4))
-	c := join("c")
+	leaveC := join("c")
 	eventually(t, 15*time.Second, h.want(2, 3, 3))
-	require.NoError(t, a.Close(deadline(t, 10*time.Second)))
+	leaveA()
 	eventually(t, 15*time.Second, h.want(4, 4))
-	require.NoError(t, c.Close(deadline(t, 10*time.Second)))
+	leaveC()
 	eventually(t, 15*time.Second, h.want(8))
 	hist := s.finish(t)
 	eventually(t, 20*time.Second, func() error {
@@ -333,15 +368,14 @@ func TestConsumersShareAndHandOver(t *testing.T) {
 		}
 		return atLeast(n, len(hist[0]))
 	})
-	require.NoError(t, b.Close(deadline(t, 10*time.Second)))
-	running.Wait()
-	require.Equal(t, 1, h.worst, "consumers active on one partition at a time")
+	leaveB()
 	next := map[int32]uint64{}
 	for i := range hist[0] {
 		next[int32(i%partitions)]++
 	}
 	r := verify.Delivery(delivered, next)
 	require.True(t, r.OK(), "%+v", r)
+	h.requireTurns(t, takers)
 }
 
 // TestLateAcknowledgementIsRefused: who lost a partition cannot move its cursor any more; the next consumer gets what was not
