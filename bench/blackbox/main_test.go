@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 
 	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/bench/observe"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/client"
@@ -106,6 +108,28 @@ func (e *env) createTopic(t testing.TB, name string, partitions, replicas int) {
 	t.Helper()
 	_, err := e.client.Admin().CreateTopic(deadline(t, 20*time.Second), name, client.TopicSpec{Partitions: partitions, Replicas: replicas})
 	require.NoError(t, err)
+	if e.Cluster != nil { // else the manual's commands have started the brokers
+		awaitMetadata(t, e.Cluster)
+	}
+}
+
+// awaitMetadata waits until every broker that runs has the changes that any of them has now. A new client asks only the one that it meets first.
+func awaitMetadata(t testing.TB, c *cluster.Cluster) {
+	t.Helper()
+	const metric = "trunkline_meta_version"
+	version := func(b cluster.Broker) int {
+		values, err := observe.ScrapeWithin(t.Context(), soon, b.Admin, metric)
+		require.NoError(t, err)
+		require.Contains(t, values, metric)
+		return int(values[metric])
+	}
+	running, newest := slices.DeleteFunc(c.Brokers(), func(b cluster.Broker) bool { return b.PID == 0 }), 0
+	for _, b := range running {
+		newest = max(newest, version(b))
+	}
+	for _, b := range running {
+		eventually(t, soon, func() error { return atLeast(version(b), newest) })
+	}
 }
 
 func (e *env) leader(t testing.TB, topic string, p protocol.Partition) int {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/ports"
 	"github.com/trunkline/trunkline/protocol"
@@ -45,7 +46,10 @@ func TestCommandLine(t *testing.T) {
 		require.NoError(t, err, "%v: %s", args, errs)
 		return out
 	}
+	c, err := cluster.Open(dir)
+	require.NoError(t, err)
 	tl("", "topic", "create", "calls", "--partitions", "4", "--replicas", "3", "--retention", "1h")
+	awaitMetadata(t, c)
 	_, errs, err = trunkline(t, []string{"--context", local.Context, "pub", "calls", "--key-field", "2", "--field-sep", ","}, "1,a\n2,b\n3,a\n")
 	require.NoError(t, err, errs)
 	lines := strings.Split(strings.TrimSpace(errs), "\n")
@@ -89,6 +93,9 @@ func TestCommandLine(t *testing.T) {
 	tl("", "topic", "alter", "calls", "--partitions", "6")
 	require.Contains(t, tl("", "topic", "list"), "calls")
 	tl("", "topic", "delete", "calls")
+	c, err = cluster.Open(dir) // other processes run now
+	require.NoError(t, err)
+	awaitMetadata(t, c)
 	require.NotContains(t, tl("", "topic", "list"), "calls")
 }
 
