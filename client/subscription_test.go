@@ -174,7 +174,7 @@ func TestHandover(t *testing.T) {
 	require.Zero(t, e2.count(client.Assigned), "the grace is not over")
 	require.NoError(t, s1.Ack(held[1]...)) // partition 1 goes to b
 	waitFor(t, func() bool { return e2.count(client.Assigned) == 1 })
-	require.Equal(t, 1, e1.count(client.Released))
+	waitFor(t, func() bool { return e1.count(client.Released) == 1 }) // the broker may hear of it before the callback
 	require.Equal(t, []protocol.Partition{0}, s1.Assigned())
 	require.Equal(t, []protocol.Partition{1}, s2.Assigned())
 	cursor, activation := fc.Cursor("t", 1, "s")
@@ -284,7 +284,7 @@ func TestMoreGrace(t *testing.T) {
 				return
 			}
 			waitFor(t, func() bool { return len(s2.Assigned()) == 1 })
-			require.Equal(t, 1, e.count(client.Released))
+			waitFor(t, func() bool { return e.count(client.Released) == 1 })
 			cursor, _ := fc.Cursor("t", 1, "s")
 			require.Equal(t, protocol.Offset(1), cursor)
 		})
