@@ -168,19 +168,20 @@ func TestAHandlerHearsThatItsPartitionIsLost(t *testing.T) {
 	s, err := c.Subscribe(within(t), "t", "s", client.WithConsumerName("a"), client.WithGrace(50*time.Millisecond))
 	require.NoError(t, err)
 	ctx, stop := context.WithCancel(within(t))
-	lost := make(chan error, 2)
+	begun, lost := make(chan struct{}, 2), make(chan error, 2)
 	done := make(chan error, 1)
 	go func() {
 		done <- s.Run(ctx, func(ctx context.Context, m *client.Message) error {
 			if m.Partition == 0 {
 				return nil
 			}
+			begun <- struct{}{}
 			<-ctx.Done()
 			lost <- context.Cause(ctx)
 			return ctx.Err()
 		})
 	}()
-	waitFor(t, func() bool { return len(s.Assigned()) == 2 })
+	waitFor(t, func() bool { return len(s.Assigned()) == 2 && len(begun) > 0 })
 	other, err := c.Subscribe(within(t), "t", "s", client.WithConsumerName("b"))
 	require.NoError(t, err)
 	require.ErrorIs(t, <-lost, client.ErrPartitionLost)
