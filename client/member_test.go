@@ -112,9 +112,10 @@ func TestTooManyConsumers(t *testing.T) {
 		require.NoError(t, err)
 		subs = append(subs, s)
 	}
-	for _, s := range subs {
-		waitFor(t, func() bool { return len(s.Assigned()) == 1 })
-	}
+	waitFor(t, func() bool { // at the same time: the first to join has one partition on its way to both, too
+		a, b := subs[0].Assigned(), subs[1].Assigned()
+		return len(a) == 1 && len(b) == 1 && a[0] != b[0]
+	})
 	third, err := c.Subscribe(within(t), "t", "s")
 	require.NoError(t, err)
 	_, err = third.Receive(within(t))
