@@ -267,11 +267,7 @@ func TestBufferBoundBlocks(t *testing.T) {
 		}
 		done <- err
 	}()
-	waitFor(t, func() bool {
-		before := sent.Load()
-		time.Sleep(20 * time.Millisecond) // long enough for another one, were there room
-		return sent.Load() == before && before > 0
-	})
+	waitFor(t, func() bool { return p.Blocked(0) == 1 })
 	require.Less(t, sent.Load(), int64(n))
 	short, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 	defer cancel()
