@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/quic-go/quic-go"
@@ -54,13 +55,15 @@ func (c *Cluster) Tokens(identity string, of ...string) []string {
 	})
 }
 
-// sendAway closes connections. Called with mu held.
+// sendAway closes connections, and returns when none of them serves any more. Called with mu held.
 func (c *Cluster) sendAway(code protocol.Code, why string, whom func(*session) bool) {
+	var closing sync.WaitGroup
+	defer closing.Wait()
 	for _, n := range c.nodes {
 		n.mu.Lock()
 		for s := range n.open {
 			if whom(s) {
-				go func() { _ = s.qc.CloseWithError(quic.ApplicationErrorCode(code), why) }()
+				closing.Go(func() { _ = s.qc.CloseWithError(quic.ApplicationErrorCode(code), why) })
 			}
 		}
 		n.mu.Unlock()
