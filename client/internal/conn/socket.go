@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"os"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -56,6 +57,9 @@ func (s *socket) knock() (refused bool) {
 	_ = s.SetReadDeadline(time.Now().Add(knockPatience))
 	_, err := s.UDPConn.Read(make([]byte, 1))
 	_ = s.SetReadDeadline(time.Time{})
+	if errors.Is(err, os.ErrDeadlineExceeded) { // a read that begins late has not asked the kernel at all; a write is told of the refusal too
+		_, _, err = s.UDPConn.WriteMsgUDP(nil, nil, nil)
+	}
 	return errors.Is(err, syscall.ECONNREFUSED)
 }
 
