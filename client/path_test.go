@@ -229,25 +229,6 @@ func TestABrokerThatKeepsNobodyIsLeftAlone(t *testing.T) {
 	waitFor(t, func() bool { return connectedTo(c, 1) })
 }
 
-// TestDeadBrokersAreTriedLast: a client that has to look for another broker does not begin with those of which it was told that they are dead.
-func TestDeadBrokersAreTriedLast(t *testing.T) {
-	const nodes = 8
-	fc := start(t, fakebroker.Config{Nodes: nodes, Relays: true})
-	c, err := client.Connect(within(t), fc.Addrs()[:1], client.WithTLSConfig(fc.TLS()))
-	require.NoError(t, err)
-	defer func() { require.NoError(t, c.Close(context.Background())) }()
-	for id := protocol.BrokerID(2); id < nodes; id++ {
-		fc.Stop(id)
-	}
-	fc.CreateTopic("t", 1) // which is told with the state of the brokers
-	waitFor(t, func() bool { return !c.Brokers()[1].Alive })
-	fc.Kill(1)
-	waitFor(t, func() bool { return !connectedTo(c, 1) })
-	began := time.Now()
-	waitFor(t, func() bool { return connectedTo(c, nodes) })
-	require.Less(t, time.Since(began), 240*time.Millisecond, "the next address is tried after 250 ms")
-}
-
 // TestAConsumerGoesBackToItsLeader: a broker that has ended a connection takes another one. Its consumers are not left to a relay for that.
 func TestAConsumerGoesBackToItsLeader(t *testing.T) {
 	fc := start(t, fakebroker.Config{Nodes: 2, Relays: true})

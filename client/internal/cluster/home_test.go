@@ -126,6 +126,29 @@ func TestTheOnlyBrokerInReachIsRestarted(t *testing.T) {
 	awaitConnected(t, c, 1, true)
 }
 
+// TestDeadBrokersAreTriedLast: a client that has to look for another broker does not begin with those of which it was told that they are dead.
+func TestDeadBrokersAreTriedLast(t *testing.T) {
+	const nodes protocol.BrokerID = 8
+	fc := relays(t, int(nodes))
+	c := openAt(t, fc, fc.Addrs()[0])
+	for id := protocol.BrokerID(2); id < nodes; id++ {
+		fc.Stop(id)
+	}
+	fc.CreateTopic("t", 1) // which is told with the state of the brokers
+	require.Eventually(t, func() bool {
+		image, _ := c.Image()
+		return !image.Brokers[1].Alive
+	}, unaided, time.Millisecond)
+	for range 3 { // chance has a part in the order
+		cn, err := c.anybody()[0](t.Context(), func() {})
+		require.NoError(t, err)
+		cn.Close(conn.ErrReplaced)
+		require.Equal(t, nodes, cn.Broker())
+	}
+	fc.Kill(1)
+	awaitConnected(t, c, nodes, true)
+}
+
 // TestABalancerIsAskedAgain when the broker to which it has led leaves or hangs, and before the many that do not answer.
 func TestABalancerIsAskedAgain(t *testing.T) {
 	for name, fail := range map[string]func(*fakebroker.Cluster){
