@@ -371,12 +371,14 @@ func TestNamedProducer(t *testing.T) {
 
 // TestNamedProducerNeedsAllLeaders: taking a name over is all or nothing within the deadline.
 func TestNamedProducerNeedsAllLeaders(t *testing.T) {
-	fc := start(t, fakebroker.Config{})
+	short, expire := context.WithCancelCause(within(t))
+	defer expire(nil)
+	fc := start(t, fakebroker.Config{Opening: func() { // it has its identity: the time is for the partitions
+		time.AfterFunc(300*time.Millisecond, func() { expire(context.DeadlineExceeded) })
+	}})
 	fc.CreateTopic("t", 3)
 	c := connect(t, fc)
 	fc.Kill(2)
-	short, cancel := context.WithTimeout(within(t), 300*time.Millisecond)
-	defer cancel()
 	_, err := c.Producer(short, "t", client.WithProducerName("x"))
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.ErrorContains(t, err, "open partition ") // the one without a leader, or one to which there was no connection in time
