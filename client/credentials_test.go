@@ -26,10 +26,12 @@ func (l *lines) Write(p []byte) (int, error) {
 	return l.text.Write(p)
 }
 
-func (l *lines) has(text string) bool {
+func (l *lines) has(text string) bool { return l.count(text) > 0 }
+
+func (l *lines) count(text string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return bytes.Contains(l.text.Bytes(), []byte(text))
+	return bytes.Count(l.text.Bytes(), []byte(text))
 }
 
 // TestAChangedCAIsFollowed: the broker comes back with a certificate of another authority. Until the client's file names that, the client

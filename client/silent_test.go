@@ -1,6 +1,8 @@
 package client_test
 
 import (
+	"log/slog"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -41,27 +43,33 @@ func TestASilentBrokerKeepsItsClients(t *testing.T) {
 	require.Zero(t, l.ended.Load())
 }
 
-// TestACrowdedMachineIsLeftAlone: when all brokers are silent at once, new connections to them would only be more to do.
+// TestACrowdedMachineIsLeftAlone: when all brokers of a client are silent at once, new connections would only be more to do.
 func TestACrowdedMachineIsLeftAlone(t *testing.T) {
 	fc := start(t, fakebroker.Config{Relays: true})
 	fc.CreateTopic("t", 3)
 	var l links
-	c := connect(t, fc, client.WithHooks(&l), client.WithWarmConnections(2))
+	log := &lines{}
+	c := connect(t, fc, client.WithHooks(&l), client.WithWarmConnections(2), client.WithLogger(slog.New(slog.NewTextHandler(log, nil))))
 	p, err := c.Producer(within(t), "t")
 	require.NoError(t, err)
 	publish(t, p, 0, 0, 1)
-	waitFor(t, func() bool { return l.made.Load() == 2 })
-	for id := protocol.BrokerID(1); id <= 3; id++ {
-		fc.Stop(id)
-	}
-	time.AfterFunc(2500*time.Millisecond, func() {
-		for id := protocol.BrokerID(1); id <= 3; id++ {
-			fc.Continue(id)
-		}
+	var met []client.Broker
+	waitFor(t, func() bool {
+		met = slices.DeleteFunc(c.Brokers(), func(b client.Broker) bool { return !b.Connected })
+		return len(met) == 2
 	})
-	for n := range 3 {
-		publish(t, p, n, 1, 1)
+	for _, b := range met { // the third would answer at once, were it asked
+		fc.Stop(b.ID)
 	}
+	require.NoError(t, p.Send(within(t), record(0, 1), nil))
+	waitFor(t, func() bool { return log.count("broker is silent") >= 2 })
+	for _, b := range met {
+		fc.Continue(b.ID)
+	}
+	for n := range 3 {
+		publish(t, p, n, 2, 1)
+	}
+	waitFor(t, func() bool { return log.has("broker responds again") })
 	require.EqualValues(t, 2, l.made.Load())
 	require.Zero(t, l.ended.Load())
 }
