@@ -79,7 +79,7 @@ type Config struct {
 	Dialled func(known bool)
 	// Old makes all nodes brokers of the first release, which knew no features.
 	Old bool
-	// DeliverAfter is how long after an activation a node begins to deliver.
+	// DeliverAfter is how long after an activation, and two pings of the client, a node begins to deliver; 0: at once.
 	DeliverAfter time.Duration
 	// HeartbeatLost is the silence after which a node gives a client up; 0: it does not.
 	HeartbeatLost time.Duration

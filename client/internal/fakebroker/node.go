@@ -193,6 +193,7 @@ type session struct {
 	name, token string // by its hello; guarded by Cluster.mu
 
 	relays atomic.Bool // by its hello
+	pings  atomic.Int64
 }
 
 func (n *node) serve(ctx context.Context, qc *quic.Conn) {
@@ -272,6 +273,7 @@ func (s *session) silent() {
 }
 
 func (s *session) pong(ping []byte) {
+	s.pings.Add(1)
 	s.out <- frame.Append(nil, protocol.KindPong, ping)
 	if f := s.n.c.cfg.Pinged; f != nil {
 		f(s.n.id)
