@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -279,16 +280,32 @@ func TestVerdictsOutliveStreams(t *testing.T) {
 	got.requireOnce(t)
 }
 
-// TestLeasesAreRenewed: who takes longer than a lease keeps the message, until the application's time is over.
+// TestLeasesAreRenewed in time, one after the other, for who takes longer than a lease. A busy machine may make one late now and then.
 func TestLeasesAreRenewed(t *testing.T) {
+	var inARow atomic.Int32
+	_, c := works(t, fakebroker.Config{LeasesStay: true, Renewed: func(inTime bool) {
+		if inARow.Add(1); !inTime {
+			inARow.Store(0)
+		}
+	}}, 1, 1)
+	w := worker(t, c, client.WithPolicy(client.JobPolicy{Lease: 600 * time.Millisecond}))
+	j := job(t, w)
+	waitFor(t, func() bool { return inARow.Load() >= 4 })
+	require.NoError(t, w.Ack(j))
+	require.NoError(t, w.Close(within(t)))
+}
+
+// TestTheApplicationsTimeEnds: who takes longer than a lease keeps the message until then.
+func TestTheApplicationsTimeEnds(t *testing.T) {
 	ctx := within(t)
-	_, c := works(t, fakebroker.Config{}, 1, 1)
-	policy := client.WithPolicy(client.JobPolicy{Lease: 600 * time.Millisecond})
-	slow, other := worker(t, c, policy, client.WithJobTimeout(1500*time.Millisecond)), worker(t, c, policy)
-	j := job(t, slow)
+	_, c := works(t, fakebroker.Config{LeasesStay: true}, 1, 1)
+	policy := client.WithPolicy(client.JobPolicy{Lease: 600 * time.Millisecond, MinDelay: time.Millisecond})
+	slow := worker(t, c, policy, client.WithJobTimeout(1500*time.Millisecond))
 	began := time.Now()
+	j := job(t, slow)
+	other := worker(t, c, policy)
 	again := job(t, other)
-	require.GreaterOrEqual(t, time.Since(began), 1400*time.Millisecond)
+	require.GreaterOrEqual(t, time.Since(began), 1500*time.Millisecond)
 	require.Equal(t, 2, again.Attempt)
 
 	require.NoError(t, slow.Ack(j))

@@ -81,6 +81,10 @@ type Config struct {
 	Old bool
 	// DeliverAfter is how long after an activation, and two pings of the client, a node begins to deliver; 0: at once.
 	DeliverAfter time.Duration
+	// LeasesStay makes leases end by verdicts only, not by time.
+	LeasesStay bool
+	// Renewed is told of every renewal of a lease, and whether it came before the end. It must not call the Cluster. May be nil.
+	Renewed func(inTime bool)
 	// HeartbeatLost is the silence after which a node gives a client up; 0: it does not.
 	HeartbeatLost time.Duration
 	// Unfinalized makes a cluster that has no shared subscriptions before its level is raised.

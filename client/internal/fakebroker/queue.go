@@ -130,7 +130,7 @@ func (q *queue) ready(now time.Time) (list []*message) {
 	}
 	for _, m := range slices.Clone(q.open) {
 		j, held := q.job(m)
-		if held && at(m.until) {
+		if held && !q.p.c.cfg.LeasesStay && at(m.until) {
 			m.by = nil
 			q.retry(m, now, 0, "")
 			if q.st.Final(m.offset) {
@@ -250,6 +250,9 @@ func (q *queue) judge(m *message, s *wire.Settlement, now time.Time) {
 	case wire.VerdictReject:
 		q.end(m, state.Rejected, s.Text)
 	case wire.VerdictExtend:
+		if f := q.p.c.cfg.Renewed; f != nil {
+			f(now.Before(m.until))
+		}
 		m.until = now.Add(q.lease())
 		if s.Millis != wire.NoMillis {
 			m.until = now.Add(time.Duration(s.Millis) * time.Millisecond)
