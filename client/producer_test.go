@@ -454,13 +454,16 @@ func TestForgottenInFlight(t *testing.T) {
 
 // TestDeliveryTimeout: the broker never takes the record with sequence 3. It is told by its sequence and not
 // by the time, since a last attempt may still be on its way when the producer gives up, and would be appended:
-// that is what Unknown means.
+// that is what Unknown means. The timeout is short for this record only, and once it was sent.
 func TestDeliveryTimeout(t *testing.T) {
 	for _, name := range []string{"", "named"} {
 		t.Run("name="+name, func(t *testing.T) {
+			var producer atomic.Pointer[client.Producer]
+			hurry := sync.OnceFunc(func() { producer.Load().SetDeliveryTimeout(300 * time.Millisecond) })
 			fc := start(t, fakebroker.Config{
 				Produce: func(_ protocol.TopicPartition, h batch.Header) (f fakebroker.Fault) {
 					if h.BaseSequence == 3 {
+						hurry()
 						f.Action = fakebroker.Swallow
 					}
 					return f
@@ -469,12 +472,14 @@ func TestDeliveryTimeout(t *testing.T) {
 			fc.CreateTopic("t", 1)
 			c := connect(t, fc)
 			ctx := within(t)
-			p, err := c.Producer(ctx, "t", client.WithDeliveryTimeout(300*time.Millisecond),
-				client.WithProducerName(name))
+			p, err := c.Producer(ctx, "t", client.WithDeliveryTimeout(time.Hour), client.WithProducerName(name))
 			require.NoError(t, err)
+			producer.Store(p)
 			publish(t, p, 0, 0, 3)
 			_, err = p.Publish(ctx, record(0, 99))
 			requireOutcome(t, err, client.Unknown)
+			require.ErrorContains(t, err, "delivery timeout")
+			p.SetDeliveryTimeout(time.Hour)
 			if name == "" { // the new identity counts from 0
 				publish(t, p, 0, 3, 3)
 				require.Equal(t, sequence(6), values(fc, "t", 0))
