@@ -67,16 +67,29 @@ func TestConnectDeadline(t *testing.T) {
 	defer func() { require.NoError(t, hole.Close()) }()
 	gone, err := ports.Reserve(t.TempDir(), 1)
 	require.NoError(t, err)
-	short, cancel := context.WithTimeout(within(t), 200*time.Millisecond)
-	defer cancel()
-	began := time.Now()
+	short, expire := context.WithCancelCause(within(t))
+	defer expire(nil)
+	var refusals atomic.Int32
+	expired := make(chan time.Time, 1)
+	refused := dialFailures(func(addr string) {
+		if addr == gone[0].String() && refusals.Add(1) == 2 { // the first has been noted by then
+			expired <- time.Now()
+			expire(context.DeadlineExceeded)
+		}
+	})
 	_, err = client.Connect(short, []string{gone[0].String(), hole.LocalAddr().String()},
-		client.WithTLSConfig(&tls.Config{MinVersion: tls.VersionTLS13}))
+		client.WithTLSConfig(&tls.Config{MinVersion: tls.VersionTLS13}), client.WithHooks(refused))
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.ErrorIs(t, err, client.ErrNoBroker)
 	require.ErrorContains(t, err, "nobody listens")
-	require.Less(t, time.Since(began), time.Second)
+	require.Len(t, expired, 1)
+	require.Less(t, time.Since(<-expired), time.Second)
 }
+
+// dialFailures is told where an attempt to connect has failed.
+type dialFailures func(addr string)
+
+func (f dialFailures) OnDialFailed(addr string, _ error) { f(addr) }
 
 // TestConnectWaits: a client that starts before its cluster finds it when it comes.
 func TestConnectWaits(t *testing.T) {

@@ -243,6 +243,20 @@ func TestABalancerLeadsAwayFromABrokerThatIsCutOff(t *testing.T) {
 	require.Equal(t, io.EOF, produces(t, c))
 }
 
+// hurried is a context that has little time left whenever it is asked.
+type hurried struct{ context.Context }
+
+func (hurried) Deadline() (time.Time, bool) { return time.Now().Add(200 * time.Millisecond), true }
+
+// TestEverySeedHasItsTurnBeforeTheDeadline, though the first ones may be silent.
+func TestEverySeedHasItsTurnBeforeTheDeadline(t *testing.T) {
+	fc := relays(t, 2)
+	c, err := Open(hurried{t.Context()}, Config{Seeds: fc.Addrs(), Conn: conn.Config{TLS: fc.TLS()}, Log: slog.New(slog.DiscardHandler)})
+	require.NoError(t, err)
+	defer c.Close()
+	require.LessOrEqual(t, c.brokerHead, 200*time.Millisecond/3)
+}
+
 // TestOneThatWasFoundIsEnough, however long a busy process takes to put it to use.
 func TestOneThatWasFoundIsEnough(t *testing.T) {
 	var dials atomic.Int32
