@@ -80,6 +80,13 @@ func (p *fakePartition) FailAppends(err *protocol.Error) {
 func (p *fakePartition) Stall() func() { return p.set(&p.stall) }
 func (p *fakePartition) Hold() func()  { return p.set(&p.hold) }
 
+// Settle waits until the answers that were begun are complete. A client may have its ack before the batch is counted and its memory given back.
+func (p *fakePartition) Settle() {
+	settled := make(chan struct{})
+	p.queue <- func() { close(settled) }
+	<-settled
+}
+
 func (p *fakePartition) Append(ctx context.Context, b []byte, done func(backend.Ack)) error {
 	p.mu.Lock()
 	stall, hold, refusal := p.stall, p.hold, p.refusal

@@ -40,6 +40,7 @@ func TestProduceAcksInOrder(t *testing.T) {
 	require.True(t, l.wantAck().Duplicate)
 	l.half()
 	l.wantEnd()
+	w.partitions[tp0].Settle()
 	require.EqualValues(t, rounds+1, testutil.ToFloat64(w.srv.metrics.inBatches))
 	require.EqualValues(t, 1, testutil.ToFloat64(w.srv.metrics.duplicates))
 	require.Zero(t, w.srv.inFlight.InUse())
@@ -290,6 +291,8 @@ func TestAnnouncedBatchesKeepNobodyOut(t *testing.T) {
 		require.NoError(t, err)
 		require.Zero(t, l.wantAck().Code)
 	}
+	w.partitions[tp0].Settle()
+	w.partitions[tp1].Settle()
 	require.Zero(t, own.InUse())
 	require.Zero(t, shared.InUse())
 }

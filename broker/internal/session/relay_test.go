@@ -223,6 +223,7 @@ func TestRelayedStreamsFollowTheLeader(t *testing.T) {
 	time.Sleep(2 * lastWords)
 	l.batch(7, 0, 1, 10)
 	require.Zero(t, l.wantAck().Code, "the same leader goes on in a new epoch")
+	p.led.Settle() // what is in flight from now on is the next batch
 	defer p.led.Hold()()
 	l.batch(7, 1, 1, 10)
 	require.Eventually(t, func() bool { return p.far.srv.inFlight.InUse() > 0 }, patience, time.Millisecond)
