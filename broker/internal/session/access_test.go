@@ -152,6 +152,7 @@ func TestFastPublishersAreSlowedDown(t *testing.T) {
 	require.Positive(t, used.Paused)
 	require.GreaterOrEqual(t, used.PublishedRecords, uint64(140), "the last batch is counted after it was handed over")
 
+	w.holdHangUps()
 	second := w.lane(w.dial())
 	second.send(protocol.KindHello, &wire.Hello{MinVersion: 1, MaxVersion: 1, Token: []byte("slow")})
 	second.wantError(protocol.CodeTooManyConns)
@@ -370,6 +371,7 @@ func TestABrokerThatWasAway(t *testing.T) {
 	w.meta.behind = func() { w.govern(everyRole()) }
 	create := &wire.Request{CreateTopic: &wire.CreateTopic{Name: "new", Partitions: 1, RequestID: 90}}
 	unknown, _ := w.connect()
+	w.holdHangUps()
 	require.Equal(t, protocol.CodeClosing, w.request(unknown, create).Error.Code)
 
 	w.meta.behind = func() { w.govern(map[string][]wire.Rule{"manage": everyRole()["consume"]}) }

@@ -42,9 +42,12 @@ func TestHello(t *testing.T) {
 			c := w.dial()
 			l := w.lane(c)
 			l.t = t
+			hangUp := w.holdHangUps()
+			defer hangUp()
 			l.send(protocol.KindHello, &x.hello)
 			if x.code != 0 {
 				l.wantError(x.code)
+				hangUp()
 				<-c.Context().Done()
 				code, _ := transporttest.CloseCode(context.Cause(c.Context()))
 				require.Equal(t, x.code, code)
@@ -65,8 +68,10 @@ func TestNothingIsServedBeforeTheHello(t *testing.T) {
 	w := newWorld(t, nil)
 	c := w.dial()
 	l := w.lane(c)
+	hangUp := w.holdHangUps()
 	l.send(protocol.KindRequest, &wire.Request{Metadata: &wire.MetadataRequest{}})
 	l.wantError(protocol.CodeUnexpectedFrame)
+	hangUp()
 	<-c.Context().Done()
 	require.Zero(t, w.srv.Connections())
 }
@@ -177,6 +182,7 @@ func TestDrainAndClose(t *testing.T) {
 	require.EqualValues(t, 3000, g.GraceMillis)
 	p.batch(7, 0, 1, 1)
 	require.Zero(t, p.wantAck().Code, "streams go on while draining")
+	hangUp := w.holdHangUps()
 	late := w.dial()
 	l := w.lane(late)
 	l.send(protocol.KindHello, &hello)
@@ -187,6 +193,7 @@ func TestDrainAndClose(t *testing.T) {
 	p.wantError(protocol.CodeShuttingDown)
 	sub.skipTo(protocol.KindError)
 	ctl.wantError(protocol.CodeShuttingDown)
+	hangUp()
 	<-closed
 	<-c.Context().Done()
 	code, _ := transporttest.CloseCode(context.Cause(c.Context()))

@@ -339,6 +339,7 @@ type world struct {
 	mu         sync.Mutex // for changes of partitions while streams are served
 	partitions map[protocol.TopicPartition]*fakePartition
 	dial       func() *transporttest.Client
+	hangUps    sync.RWMutex // see holdHangUps
 }
 
 func (w *world) Partition(tp protocol.TopicPartition) (backend.Partition, bool) {
@@ -410,7 +411,7 @@ func newWorldBehind(t *testing.T, listen transport.Config, change func(*Config))
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
-		require.NoError(t, srv.Serve(context.Background(), l))
+		require.NoError(t, srv.Serve(context.Background(), heldSource{l, &w.hangUps}))
 	}()
 	t.Cleanup(func() { srv.Close(); <-served })
 	w.dial = func() *transporttest.Client { return transporttest.Dial(t, l.Addr(), client) }
