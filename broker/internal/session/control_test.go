@@ -89,22 +89,26 @@ func TestOneStreamBeforeTheHello(t *testing.T) {
 	require.Equal(t, protocol.CodeUnexpectedFrame, code)
 }
 
-func TestSilentClientsAreDropped(t *testing.T) {
-	w := newWorld(t, func(c *Config) {
-		c.Limits.HelloTimeout = 200 * time.Millisecond
-		c.Limits.Heartbeat, c.Limits.HeartbeatLost = 100*time.Millisecond, 600*time.Millisecond
-	})
+func TestClientsWithoutAHelloAreDropped(t *testing.T) {
+	w := newWorld(t, func(c *Config) { c.Limits.HelloTimeout = 200 * time.Millisecond })
 	mute := w.dial()
 	<-mute.Context().Done()
 	code, _ := transporttest.CloseCode(context.Cause(mute.Context()))
 	require.Equal(t, protocol.CodeTimeout, code)
 
+	hangUp := w.holdHangUps()
 	half := w.dial()
 	l := w.lane(half)
 	_, err := l.Write([]byte{0, 0, 0})
 	require.NoError(t, err)
+	hangUp()
 	<-half.Context().Done()
+}
 
+func TestSilentClientsAreDropped(t *testing.T) {
+	w := newWorld(t, func(c *Config) {
+		c.Limits.Heartbeat, c.Limits.HeartbeatLost = 100*time.Millisecond, 600*time.Millisecond
+	})
 	quiet, _ := w.connect()
 	lively, ctl := w.connect()
 	began := time.Now()
@@ -116,7 +120,7 @@ func TestSilentClientsAreDropped(t *testing.T) {
 		}
 	}
 	require.Less(t, time.Since(began), patience)
-	code, _ = transporttest.CloseCode(context.Cause(quiet.Context()))
+	code, _ := transporttest.CloseCode(context.Cause(quiet.Context()))
 	require.Equal(t, protocol.CodeHeartbeatLost, code)
 	require.NoError(t, lively.Context().Err())
 }
