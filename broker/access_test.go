@@ -16,10 +16,10 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// knock connects to a broker with a token and returns the client, or why it is not let in.
+// knock connects to a broker with a token and returns the client, or why it is not let in. It rests: it need not ping while a test waits.
 func (p *party) knock(id protocol.BrokerID, token []byte) (*lineClient, error) {
 	c := p.dial(id)
-	hello := &wire.Hello{ClientName: "one", MinVersion: 1, MaxVersion: 1, Token: token, Features: []string{protocol.FeatureRelay}}
+	hello := &wire.Hello{ClientName: "one", MinVersion: 1, MaxVersion: 1, Token: token, Features: []string{protocol.FeatureRelay, protocol.FeatureRest}}
 	return c, ask(c.control, protocol.KindHello, hello, new(wire.HelloOK))
 }
 
