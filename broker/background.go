@@ -80,6 +80,7 @@ func (b *Broker) register() {
 func (b *Broker) followBrokers() {
 	moved := false
 	for {
+		last := b.ctx.Err() != nil // one more look at the end: a broker that was ready must not take its next start for its first
 		changed := b.meta.Changed()
 		im := b.meta.Image()
 		if im.Retired(b.cfg.Broker) {
@@ -95,6 +96,9 @@ func (b *Broker) followBrokers() {
 			b.fail(err)
 			return
 		}
+		if last {
+			return
+		}
 		b.commands.Store(uint32(commandVersion(im.Level)))
 		b.linked.Store(im.Level >= meta.LevelLinked)
 		if news || moved {
@@ -106,7 +110,6 @@ func (b *Broker) followBrokers() {
 		}
 		select {
 		case <-b.ctx.Done():
-			return
 		case <-changed:
 			moved = false
 		case <-b.known.moved:

@@ -247,6 +247,27 @@ func TestARetiredBrokerStops(t *testing.T) {
 	p.closeAll()
 }
 
+// TestABrokerThatStopsRemembersWhatItKnew, also if it was still busy writing down something older.
+func TestABrokerThatStopsRemembersWhatItKnew(t *testing.T) {
+	b := open(t, alone(t.TempDir()))
+	require.Eventually(t, func() bool { return !b.finalising.Load() }, soon, time.Millisecond)
+	func() {
+		b.known.mu.Lock() // as a slow write does
+		defer b.known.mu.Unlock()
+		for id := protocol.BrokerID(2); id <= 3; id++ {
+			require.NoError(t, b.meta.RegisterBroker(t.Context(), meta.Broker{
+				ID: id, Listen: free(t), Admin: free(t), RaftAddr: free(t), DirID: meta.DirID{byte(id)}, State: meta.Active, Levels: meta.Understood(),
+			}))
+		}
+		b.cancel()
+	}()
+	require.NoError(t, b.Close())
+	dir, err := openDataDir(b.cfg)
+	require.NoError(t, err)
+	require.NoError(t, dir.close())
+	require.Len(t, dir.id.Peers, 3)
+}
+
 func TestAnOldImageDoesNotShrinkTheBook(t *testing.T) {
 	cfg := alone(t.TempDir()).WithDefaults()
 	dir, err := openDataDir(cfg)
