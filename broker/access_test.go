@@ -43,6 +43,14 @@ func (p *party) localTokenOf(id protocol.BrokerID) []byte {
 	return bytes.TrimSpace(text)
 }
 
+// awaitIdentities waits until each broker has access control on and knows n identities: each judges by its own copy of the metadata.
+func (p *party) awaitIdentities(n int) {
+	p.t.Helper()
+	for _, b := range p.brokers {
+		p.await("all know the identities", func() bool { a := b.meta.Image().Access; return a.On && len(a.Records) == n })
+	}
+}
+
 // TestAccessControlFromTheBeginning: nobody comes in without a word of who they are, neither at the founding nor after a restart of all; who can
 // read a data directory has a way in everywhere; and rights hold where another broker leads.
 func TestAccessControlFromTheBeginning(t *testing.T) {
@@ -53,7 +61,7 @@ func TestAccessControlFromTheBeginning(t *testing.T) {
 	defer p.closeAll()
 	_, err := p.knock(1, nil)
 	require.Error(t, err)
-	p.await("access control is on", func() bool { return p.any().meta.Image().Access.On && len(p.any().meta.Image().Access.Records) == 3 })
+	p.awaitIdentities(3)
 	_, err = p.knock(1, nil)
 	require.ErrorIs(t, err, protocol.ErrUnauthorized)
 
