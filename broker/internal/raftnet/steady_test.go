@@ -2,6 +2,7 @@ package raftnet
 
 import (
 	"crypto/tls"
+	"errors"
 	"io"
 	"net"
 	"os"
@@ -27,32 +28,48 @@ func steadyPair(t *testing.T, limit time.Duration) (*steadyConn, *net.TCPConn) {
 	return s, far.(*net.TCPConn)
 }
 
+// sipped is a connection whose other end takes a little each time that this one waits, and answers when it has all. One that went by its own
+// clock would be silent indeed whenever the machine is busy.
+type sipped struct {
+	net.Conn
+	t                   *testing.T
+	far                 net.Conn
+	all, written, taken int64
+}
+
+func (c *sipped) sip() {
+	n, err := io.CopyN(io.Discard, c.far, min(128<<10, c.written-c.taken))
+	require.NoError(c.t, err)
+	c.taken += n
+}
+
+func (c *sipped) Write(b []byte) (int, error) {
+	n, err := c.Conn.Write(b)
+	if c.written += int64(n); err != nil {
+		c.sip()
+	}
+	return n, err
+}
+
+func (c *sipped) Read(b []byte) (int, error) {
+	if c.sip(); c.taken == c.all {
+		_, err := c.far.Write([]byte{1})
+		require.NoError(c.t, errors.Join(err, c.SetReadDeadline(time.Now().Add(soon))))
+	}
+	return c.Conn.Read(b)
+}
+
 // TestSlowIsNotSilent: a write that takes many times the limit ends well while the other end takes a little now and then, and so does
 // a read of an answer that only comes behind it.
 func TestSlowIsNotSilent(t *testing.T) {
-	const limit, bytes = 200 * time.Millisecond, 6 << 20
+	const limit, bytes = 100 * time.Millisecond, 6 << 20
 	s, far := steadyPair(t, limit)
-	go func() {
-		b := make([]byte, 64<<10)
-		for taken := 0; taken < bytes; {
-			n, err := far.Read(b)
-			if err != nil {
-				return
-			}
-			taken += n
-			time.Sleep(time.Duration(n) * time.Second / (4 << 20))
-		}
-		_, _ = far.Write([]byte{1})
-	}()
+	s.Conn = &sipped{Conn: s.Conn, t: t, far: far, all: bytes}
 	began := time.Now()
-	wrote := make(chan error, 1)
-	go func() {
-		_, err := s.Write(make([]byte, bytes))
-		wrote <- err
-	}()
-	_, err := io.ReadFull(s, make([]byte, 1))
+	_, err := s.Write(make([]byte, bytes))
 	require.NoError(t, err)
-	require.NoError(t, <-wrote)
+	_, err = io.ReadFull(s, make([]byte, 1))
+	require.NoError(t, err)
 	require.Greater(t, time.Since(began), 5*limit)
 }
 
