@@ -126,6 +126,7 @@ func TestACrowdOutlivesItsLeader(t *testing.T) {
 		return victim != 0
 	})
 	home := p.brokers[(victim+1)%3+1] // not the next to lead, as a rule
+	p.await("their broker knows the topic", func() bool { _, known := home.meta.Image().TopicNamed("calls"); return known })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*soon)
 	defer cancel()
 	c := newCrowd(ctx, t, home, "calls")
