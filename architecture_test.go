@@ -27,7 +27,7 @@ var allowed = []struct {
 	to   []string
 }{
 	{"protocol", []string{"protocol"}},
-	{"client/internal/fakebroker", []string{"protocol", "client", "internal/ports", "internal/state"}}, // tests only
+	{"client/internal/fakebroker", []string{"protocol", "client", "internal/ports", "internal/state", "internal/wait"}}, // tests only
 	{"client", []string{"protocol", "client", "internal/textfile"}},
 	{"internal/state", []string{"protocol"}},
 	{"broker", []string{"protocol", "broker", "internal/state", "internal/textfile", "internal/bytesize", "internal/wait"}},
