@@ -246,10 +246,10 @@ func TestImpairmentsAddUpAndHealAlone(t *testing.T) {
 func TestLossTakesItsShare(t *testing.T) {
 	w := newWire(t, 1)
 	require.Equal(t, 1, w.send(Hub, 1, 1))
-	for percent, bounds := range map[int][2]int{1: {3, 37}, 5: {66, 134}, 20: {337, 463}} {
+	for percent, bounds := range map[int][2]int{1: {35, 125}, 5: {302, 498}, 20: {1421, 1779}} {
 		im, err := w.Impair(t.Context(), Way{From: []int{Hub}, To: []int{1}, Proto: "udp", Percent: percent})
 		require.NoError(t, err)
-		const n = 2000
+		const n = 8000
 		lost := 0
 		for range n / 200 { // which a socket has room for
 			lost += 200 - w.send(Hub, 1, 200)
