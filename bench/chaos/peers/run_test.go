@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -53,30 +54,34 @@ func TestSystemsThatBreakTheirPromisesAreFound(t *testing.T) {
 		"damages":    func(r *Result) int64 { return r.Phantom },
 	} {
 		t.Run(profile, func(t *testing.T) {
-			t.Parallel()
-			rate := 4000
-			if profile == "reorders" {
-				rate = 20_000 // two messages of one producer must wait at the same time
-			}
-			res, err := Run(t.Context(), Options{
-				Driver: planted.Driver{}, Profile: profile, Rate: rate, Options: chaos.Options{Count: 1, Partitions: 3, Dir: t.TempDir()}, patience: 2 * time.Second,
-			})
-			require.NoError(t, err)
-			require.Len(t, res.Faults, 1)
-			f := res.Faults[0]
-			require.Len(t, f.Victims, 1)
-			// A pause begins with the first message that waits: a partition's come 0.75 ms apart, and more on a busy machine.
-			require.Greater(t, f.Pause, 0.9*millis(f.Hold)-5, "nobody takes over from an imaginary node")
-			require.Positive(t, res.Acked)
-			if profile == "sound" {
-				require.Empty(t, res.Broken, "%v", res.Examples)
-				return
-			}
-			require.Positive(t, found(res), "%+v", res)
-			require.NotEmpty(t, res.Broken)
-			require.NotEmpty(t, res.Examples)
+			synctest.Test(t, func(t *testing.T) { killALeader(t, profile, found) })
 		})
 	}
+}
+
+// killALeader runs in a bubble of synctest, where a busy machine shortens no pause.
+func killALeader(t *testing.T, profile string, found func(*Result) int64) {
+	rate := 4000
+	if profile == "reorders" {
+		rate = 20_000 // two messages of one producer must wait at the same time
+	}
+	res, err := Run(t.Context(), Options{
+		Driver: planted.Driver{}, Profile: profile, Rate: rate, Options: chaos.Options{Count: 1, Partitions: 3, Dir: t.TempDir()}, patience: 2 * time.Second,
+	})
+	require.NoError(t, err)
+	require.Len(t, res.Faults, 1)
+	f := res.Faults[0]
+	require.Len(t, f.Victims, 1)
+	// A pause begins with the first message that waits: a partition's come 0.75 ms apart.
+	require.Greater(t, f.Pause, 0.9*millis(f.Hold)-5, "nobody takes over from an imaginary node")
+	require.Positive(t, res.Acked)
+	if profile == "sound" {
+		require.Empty(t, res.Broken, "%v", res.Examples)
+		return
+	}
+	require.Positive(t, found(res), "%+v", res)
+	require.NotEmpty(t, res.Broken)
+	require.NotEmpty(t, res.Examples)
 }
 
 func TestLossAfterAPowerCutBreaksOnlyAPromiseThatWasGiven(t *testing.T) {
