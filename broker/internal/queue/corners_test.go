@@ -157,6 +157,7 @@ func testFullPartition(t *testing.T) {
 	c.publish(0, text("", "b"))
 	w.say(wire.VerdictAck, wire.NoMillis, "", jobs...)
 	require.Equal(t, protocol.CodeUnavailable, w.stale[0].Code)
+	synctest.Wait() // the worker is told first: until the queue has begun anew, it refuses verdicts
 	c.partitions[0].FailWith(func(string) error { return nil })
 	w.stale = nil
 	w.say(wire.VerdictAck, wire.NoMillis, "", jobs...)
