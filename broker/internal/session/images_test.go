@@ -261,3 +261,13 @@ func TestASubscriptionBeforeTheReview(t *testing.T) {
 	h.unsubscribe(s)
 	require.Empty(t, h.topics, "nothing is kept for who is gone")
 }
+
+// TestATopicOfAMomentAgoIsNotMissing: it was created on another broker, and a new client asks this one alone.
+func TestATopicOfAMomentAgoIsNotMissing(t *testing.T) {
+	w := newWorld(t, nil)
+	w.meta.behind = func() { w.meta.add(wire.TopicInfo{ID: 77, Name: "new"}) }
+	c, _ := w.connect()
+	m := w.request(c, &wire.Request{Metadata: &wire.MetadataRequest{Named: true, Topics: []string{"no", "new", "no"}}}).Metadata
+	require.NotNil(t, findTopic(m.Topics, "new"))
+	require.Equal(t, []string{"no"}, m.Missing)
+}

@@ -3,6 +3,7 @@ package session
 import (
 	"context"
 	"reflect"
+	"slices"
 	"time"
 	"unicode"
 
@@ -152,17 +153,33 @@ func (c *conn) handle(ctx context.Context, req *wire.Request) (_ *wire.Response,
 		resp.WakeKeys, err = c.srv.queues.Wake(ctx, req.WakeKeys)
 	case req.ChangeAccess != nil:
 		resp.ChangeAccess, err = c.changeAccess(ctx, req.ChangeAccess)
+	case req.Metadata != nil:
+		resp.Metadata = c.metadata(ctx, req.Metadata)
 	default:
 		err = c.handleRead(req, resp)
 	}
 	return resp, err
 }
 
+// missingWait bounds the wait for current metadata: without a leader of them a broker answers with what it has.
+const missingWait = time.Second
+
+// metadata says that a topic is missing only after a look at what the cluster knows: it may have been created on another broker a moment ago.
+func (c *conn) metadata(ctx context.Context, q *wire.MetadataRequest) *wire.Metadata {
+	q.Topics = slices.Compact(slices.Sorted(slices.Values(q.Topics)))
+	m := newestMetadata(&c.srv.cfg, q, c.view())
+	if len(m.Missing) == 0 {
+		return m
+	}
+	ctx, cancel := context.WithTimeout(ctx, missingWait)
+	defer cancel()
+	_ = c.srv.cfg.Meta.Sync(ctx)
+	return newestMetadata(&c.srv.cfg, q, c.view())
+}
+
 // handleRead serves a request that changes nothing.
 func (c *conn) handleRead(req *wire.Request, resp *wire.Response) (err error) {
 	switch {
-	case req.Metadata != nil:
-		resp.Metadata = newestMetadata(&c.srv.cfg, req.Metadata, c.view())
 	case req.PartitionState != nil:
 		resp.PartitionState, err = c.partitionStates(req.PartitionState.Topic)
 	case req.ClusterStatus != nil:
