@@ -26,6 +26,9 @@ const (
 // background starts what goes on beside serving; all of it ends with b.ctx.
 func (b *Broker) background() {
 	b.wg.Go(b.register)
+	if b.known.hasMoved(b.self.Raft) {
+		b.wg.Go(b.announceMove)
+	}
 	b.wg.Go(b.followBrokers)
 	b.wg.Go(b.watchStrangers)
 	if b.gathering.Load() {

@@ -134,3 +134,23 @@ func bookOf(im *meta.Image) map[protocol.BrokerID]peer {
 	}
 	return book
 }
+
+// announceMove has another broker register this one's new address, until it is registered. This one cannot do it itself if the metadata's
+// leader has moved too: each would look for the other at its old address for ever.
+func (b *Broker) announceMove() {
+	request, err := b.joinRequest()
+	for err == nil && wait.For(b.ctx, joinPause) && !b.formed.Load() {
+		for id, addr := range b.peers() {
+			if b.formed.Load() || !b.detector.Alive(id) {
+				continue
+			}
+			ctx, cancel := context.WithTimeout(b.ctx, registerTry)
+			_, failed := b.askToJoin(ctx, addr, request) // register says why, if this lasts
+			cancel()
+			if failed == nil {
+				b.log.Info("another broker has registered this one's new address", "by", uint64(id), "raft", b.self.Raft)
+				return
+			}
+		}
+	}
+}

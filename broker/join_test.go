@@ -16,6 +16,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/pki"
 	"github.com/trunkline/trunkline/broker/internal/raftnet"
+	"github.com/trunkline/trunkline/broker/internal/raftnode"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -178,6 +179,29 @@ func TestABrokerMoves(t *testing.T) {
 			require.Equal(t, p.members[id-1].Raft, m.RaftAddr)
 		}
 	}
+	p.closeAll()
+}
+
+// TestABrokerMovesAfterTheLeaderHas: neither knows where the other one is.
+func TestABrokerMovesAfterTheLeaderHas(t *testing.T) {
+	defer goleak.VerifyNone(t)
+	p := newParty(t, 3)
+	p.await("settled", p.settled)
+	move := func(id protocol.BrokerID) *Broker {
+		p.members[id-1].Raft = free(t)
+		cfg := p.config(id)
+		cfg.Members = []Member{p.members[id-1]}
+		return p.open(cfg)
+	}
+	p.close(1, 2)
+	two := move(2)
+	p.await("2 is registered", p.ready)
+	p.await("2 leads", func() bool {
+		_ = p.brokers[3].node.Transfer(t.Context(), raftnode.MetaShard, 2, raftnode.Handover{}) // refused unless 3 leads
+		return two.meta.Leader() == 2
+	})
+	move(1)
+	p.await("1 is back", p.settled)
 	p.closeAll()
 }
 

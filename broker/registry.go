@@ -202,3 +202,11 @@ func (r *registry) level() protocol.Level {
 	defer r.mu.Unlock()
 	return r.dir.id.Level
 }
+
+// hasMoved reports whether this broker is registered with another Raft address, as far as its data directory knows.
+func (r *registry) hasMoved(addr string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	self, registered := r.peers[r.dir.id.Broker]
+	return registered && self.Raft != addr
+}
