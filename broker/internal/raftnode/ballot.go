@@ -1,10 +1,8 @@
 package raftnode
 
 import (
-	"context"
 	"sync"
 
-	"github.com/lni/dragonboat/v4/raftio"
 	pb "github.com/lni/dragonboat/v4/raftpb"
 )
 
@@ -123,30 +121,4 @@ func (b *ballots) stands(shard, term uint64) bool {
 	defer b.mu.Unlock()
 	t := b.of[shard]
 	return t != nil && t.term == term && t.stands
-}
-
-// votingTransport shows ballots what is sent.
-type votingTransport struct {
-	raftio.ITransport
-	ballots *ballots
-}
-
-// GetConnection implements raftio.ITransport.
-func (t votingTransport) GetConnection(ctx context.Context, target string) (raftio.IConnection, error) {
-	c, err := t.ITransport.GetConnection(ctx, target)
-	if err != nil {
-		return nil, err
-	}
-	return votingConnection{c, t.ballots}, nil
-}
-
-type votingConnection struct {
-	raftio.IConnection
-	ballots *ballots
-}
-
-// SendMessageBatch implements raftio.IConnection.
-func (c votingConnection) SendMessageBatch(batch pb.MessageBatch) error {
-	c.ballots.sent(&batch)
-	return c.IConnection.SendMessageBatch(batch)
 }

@@ -1,10 +1,8 @@
 package raftnode
 
 import (
-	"context"
 	"sync"
 
-	"github.com/lni/dragonboat/v4/raftio"
 	pb "github.com/lni/dragonboat/v4/raftpb"
 )
 
@@ -104,30 +102,4 @@ func (s *shard) checkHeartbeat(m *pb.Message) (proof Outdated, lost bool) {
 	}
 	m.Commit = 0
 	return Outdated{}, false
-}
-
-// notingTransport shows the node what is sent.
-type notingTransport struct {
-	raftio.ITransport
-	node *Node
-}
-
-// GetConnection implements raftio.ITransport.
-func (t notingTransport) GetConnection(ctx context.Context, target string) (raftio.IConnection, error) {
-	c, err := t.ITransport.GetConnection(ctx, target)
-	if err != nil {
-		return nil, err
-	}
-	return notingConnection{c, t.node}, nil
-}
-
-type notingConnection struct {
-	raftio.IConnection
-	node *Node
-}
-
-// SendMessageBatch implements raftio.IConnection.
-func (c notingConnection) SendMessageBatch(batch pb.MessageBatch) error {
-	c.node.sent(&batch)
-	return c.IConnection.SendMessageBatch(batch)
 }

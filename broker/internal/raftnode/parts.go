@@ -1,11 +1,9 @@
 package raftnode
 
 import (
-	"context"
 	"sync"
 	"sync/atomic"
 
-	"github.com/lni/dragonboat/v4/raftio"
 	pb "github.com/lni/dragonboat/v4/raftpb"
 )
 
@@ -71,30 +69,4 @@ func (p *parts) due(batch *pb.MessageBatch) (answers []pb.Message) {
 	}
 	p.active.Store(int32(len(p.half)))
 	return answers
-}
-
-// partsTransport shows parts what is sent.
-type partsTransport struct {
-	raftio.ITransport
-	parts *parts
-}
-
-// GetConnection implements raftio.ITransport.
-func (t partsTransport) GetConnection(ctx context.Context, target string) (raftio.IConnection, error) {
-	c, err := t.ITransport.GetConnection(ctx, target)
-	if err != nil {
-		return nil, err
-	}
-	return partsConnection{c, t.parts}, nil
-}
-
-type partsConnection struct {
-	raftio.IConnection
-	parts *parts
-}
-
-// SendMessageBatch implements raftio.IConnection.
-func (c partsConnection) SendMessageBatch(batch pb.MessageBatch) error {
-	c.parts.sent(&batch)
-	return c.IConnection.SendMessageBatch(batch)
 }

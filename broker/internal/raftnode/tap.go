@@ -62,8 +62,36 @@ func (f tapFactory) Create(cfg config.NodeHostConfig, h raftio.MessageHandler,
 		}
 	}
 	steadfast := steadfastTransport{f.TransportFactory.Create(cfg, handler, c), &f.node.breakers}
-	f.node.tap.transport = votingTransport{partsTransport{notingTransport{steadfast, f.node}, f.node.parts}, f.node.ballots}
+	f.node.tap.transport = tappedTransport{steadfast, f.node}
 	return f.node.tap.transport
+}
+
+// tappedTransport shows what is sent to those who look at all messages.
+type tappedTransport struct {
+	raftio.ITransport
+	node *Node
+}
+
+// GetConnection implements raftio.ITransport.
+func (t tappedTransport) GetConnection(ctx context.Context, target string) (raftio.IConnection, error) {
+	c, err := t.ITransport.GetConnection(ctx, target)
+	if err != nil {
+		return nil, err
+	}
+	return tappedConnection{c, t.node}, nil
+}
+
+type tappedConnection struct {
+	raftio.IConnection
+	node *Node
+}
+
+// SendMessageBatch implements raftio.IConnection.
+func (c tappedConnection) SendMessageBatch(batch pb.MessageBatch) error {
+	c.node.ballots.sent(&batch)
+	c.node.parts.sent(&batch)
+	c.node.sent(&batch)
+	return c.IConnection.SendMessageBatch(batch)
 }
 
 func (t *tap) see(batch pb.MessageBatch) {
