@@ -40,7 +40,7 @@ faults: ## build bin/faults/trunklined, whose failpoints a test can set (tag fau
 planted: ## the chaos run must find each injected bug within two minutes; root and loop devices (SEED)
 	SEED=$(SEED) $(GO) test -tags faults -count 1 -timeout 20m -v -run TestPlanted ./bench/chaos
 
-mix: ## the release before (bench/blackbox/PREVIOUS) and this one in one cluster: rolled there, back, there, finalised; its data opened whole; two minutes
+mix: ## the release before (bench/blackbox/PREVIOUS) and this one in one cluster: rolled there, back, there, finalised; its data and those of bench/blackbox/OLDEST opened whole; two minutes
 	$(GO) test -tags mix -count 1 -timeout 8m -v -run TestMixed ./bench/blackbox
 
 procedures: ## the commands of docs/ on installing, upgrading, certificates, monitoring, brokers and backup, run as they are written while records flow; five minutes

@@ -18,17 +18,7 @@ import (
 
 // accepted holds the intended incompatible changes since the previous release: the finding as the test prints it, and the reason, for
 // instance that a default gave wrong results. An entry without a finding fails, so the next release starts with an empty list.
-var accepted = map[string]string{
-	"api ./protocol/wire.MetadataRequest: old is comparable, new is not":              noFields,
-	"api ./protocol/wire.MetadataSubscribe: old is comparable, new is not":            noFields,
-	"flag trunkline topic create --replicas: default 1 has become 0":                  "nobody who says nothing wants the only copy on one disk: it is 3 now, or as many as there are brokers",
-	"flag trunkline pub --compression: default \"none\" has become \"auto\"":          packs,
-	"flag trunkline topic import --compression: default \"none\" has become \"auto\"": packs,
-}
-
-const packs = "every release reads compressed batches, and those that do not get smaller stay as they are"
-
-const noFields = "it had no fields, so that all values were equal: nobody had a reason to compare two, or to use one as a key"
+var accepted = map[string]string{}
 
 // requireCompatible fails for every finding of a kind that is not accepted.
 func requireCompatible(t *testing.T, kind string, findings []string) {

@@ -5,5 +5,9 @@
 // for others.
 //
 // With each release, PREVIOUS gets its commit. `make compat` then finds what users would miss in the next one: flags, keys, metrics, API. Intended
-// changes go into the list accepted (compat_test.go), with a reason.
+// changes go into the list accepted (compat_test.go), with a reason. Each release is compared with its predecessor, so programs written against
+// an older release keep working except for the changes that were accepted in between.
+//
+// OLDEST holds the oldest release whose data directories and clients are supported. `make mix` upgrades a cluster of that release
+// directly to this one, and so crosses every level since then.
 package blackbox

@@ -46,16 +46,49 @@ type holder struct {
 // at once, so that nobody can help out with a snapshot. Each time all of it is the same on every replica, byte by byte and record by record,
 // and is gone on with.
 func TestMixedData(t *testing.T) {
+	t.Parallel()
 	before, _ := previous(t)
-	s := &holder{mix: upMixed(t, before), values: map[string]map[protocol.Partition][]string{}, acked: map[string]map[protocol.Partition]int{}}
-	s.createTopics(t)
-	s.add(t)
-	s.moveAway(t)
+	s := upHolder(t, before)
 	for _, dir := range []string{s.now, s.before, s.now} {
 		s.reopen(t, dir)
 		s.add(t)
 	}
 	s.requireUnderstood(t)
+}
+
+// TestMixedOldest opens the data of the oldest supported release with this one, and compares every replica before and after. It then
+// finalises the cluster, which crosses all levels since that release, and compares again after a restart in the newest formats. The
+// command line of the oldest release publishes and consumes at both levels, and its brokers are refused at the end.
+func TestMixedOldest(t *testing.T) {
+	t.Parallel()
+	before, _ := oldest(t)
+	s := upHolder(t, before)
+	s.createTopic(t, "cli", 1, 3)
+	s.exchange(t)
+	s.reopen(t, s.now)
+	s.add(t)
+	s.exchange(t)
+
+	l := s.levels(t)
+	require.Greater(t, l.Newest, l.Level, "finalising must raise the level of the oldest release")
+	eventually(t, 30*time.Second, func() error { return s.health(t, 2, "finalize_due") }) // topics with two replicas are a warning
+	shutOut := s.finalise(t)
+	s.add(t)
+	s.reopen(t, s.now)
+	s.exchange(t)
+	s.requireWorkers(t)
+	s.requireUnderstood(t)
+	shutOut(t)
+}
+
+// upHolder starts a cluster with the binaries in before, and stores something of everything in it.
+func upHolder(t *testing.T, before string) *holder {
+	t.Helper()
+	s := &holder{mix: upMixed(t, before), values: map[string]map[protocol.Partition][]string{}, acked: map[string]map[protocol.Partition]int{}}
+	s.createTopics(t)
+	s.add(t)
+	s.moveAway(t)
+	return s
 }
 
 // createTopics lets a fourth broker join first, so that it gets replicas.

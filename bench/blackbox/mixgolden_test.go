@@ -15,9 +15,16 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// TestMixedGolden reads the golden frames of the release before.
+// TestMixedGolden reads the golden frames of the previous and of the oldest release.
 func TestMixedGolden(t *testing.T) {
 	_, src := previous(t)
+	requireGolden(t, src)
+	_, src = oldest(t)
+	requireGolden(t, src)
+}
+
+func requireGolden(t *testing.T, src string) {
+	t.Helper()
 	vectors, err := filepath.Glob(filepath.Join(src, "protocol", "wire", "testdata", "*.bin"))
 	require.NoError(t, err)
 	require.NotEmpty(t, vectors)
@@ -46,6 +53,12 @@ func messageOf(k protocol.Kind) interface{ Decode([]byte) error } {
 		return new(wire.Ping)
 	case protocol.KindMetadataSubscribe:
 		return new(wire.MetadataSubscribe)
+	case protocol.KindMetadataChange:
+		return new(wire.MetadataChange)
+	case protocol.KindHeartbeat:
+		return new(wire.Heartbeat)
+	case protocol.KindForward:
+		return new(wire.Forward)
 	case protocol.KindMetadata:
 		return new(wire.Metadata)
 	case protocol.KindLeaderChange:
@@ -88,6 +101,28 @@ func consumeMessageOf(k protocol.Kind) interface{ Decode([]byte) error } {
 		return new(wire.Deactivated)
 	case protocol.KindGap:
 		return new(wire.Gap)
+	case protocol.KindJoin:
+		return new(wire.Join)
+	case protocol.KindShare:
+		return new(wire.Share)
+	case protocol.KindExtend:
+		return new(wire.Extend)
+	}
+	return workMessageOf(k)
+}
+
+func workMessageOf(k protocol.Kind) interface{ Decode([]byte) error } {
+	switch k {
+	case protocol.KindWorkOpen:
+		return new(wire.WorkOpen)
+	case protocol.KindWorkOpenOK:
+		return new(wire.WorkOpenOK)
+	case protocol.KindJobs:
+		return new(wire.Jobs)
+	case protocol.KindSettle:
+		return new(wire.Settle)
+	case protocol.KindSettled:
+		return new(wire.Settled)
 	}
 	return nil
 }

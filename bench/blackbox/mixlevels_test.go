@@ -115,5 +115,6 @@ func (m *mix) requireShutOut(t *testing.T, level int, unmarked []byte) {
 	m.run(t, 3, m.now)
 	require.NoError(t, m.Start(ctx, 3))
 	_, err = m.Join(deadline(t, 30*time.Second)) // of the cluster's own binary, which is of the release before
-	require.ErrorContains(t, err, fmt.Sprintf(refused, 4))
+	require.Error(t, err)
+	require.Regexp(t, fmt.Sprintf(`the cluster was finalised at level %d, and broker \d+ runs a release that understands`, level), err.Error())
 }

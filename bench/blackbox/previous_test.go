@@ -20,11 +20,26 @@ import (
 //go:embed PREVIOUS
 var previousCommit string
 
-// previous builds the commands of the release before and returns where they and its sources are. The sources come out of the
-// repository's history; the directory is kept in the user's cache for the next time.
+// oldestCommit is the oldest release whose data and clients are still supported. It does not move with each release.
+//
+//go:embed OLDEST
+var oldestCommit string
+
+// previous returns the directories of the previous release's binaries and sources.
 func previous(t *testing.T) (bin, src string) {
 	t.Helper()
-	commit := strings.TrimSpace(previousCommit)
+	return release(t, strings.TrimSpace(previousCommit))
+}
+
+// oldest returns the directories of the oldest supported release's binaries and sources.
+func oldest(t *testing.T) (bin, src string) {
+	t.Helper()
+	return release(t, strings.TrimSpace(oldestCommit))
+}
+
+// release builds the commands of a commit from the repository's history. The result stays in the user's cache for the next run.
+func release(t *testing.T, commit string) (bin, src string) {
+	t.Helper()
 	cache, err := os.UserCacheDir()
 	require.NoError(t, err)
 	dir := filepath.Join(cache, "trunkline-previous", commit)
@@ -41,7 +56,7 @@ func previous(t *testing.T) (bin, src string) {
 		"-o", filepath.Join(work, "bin")+"/", "./cmd/trunklined", "./cmd/trunkline", "./cmd/trunkbench")
 	build.Dir = filepath.Join(work, "src")
 	out, err := build.CombinedOutput()
-	require.NoError(t, err, "build the release before, %s: %s", commit, out)
+	require.NoError(t, err, "build release %s: %s", commit, out)
 	require.NoError(t, os.WriteFile(filepath.Join(work, "bin", "done"), nil, 0o600))
 	require.NoError(t, os.RemoveAll(dir)) // what a test that was killed left
 	require.NoError(t, os.Rename(work, dir))
@@ -63,7 +78,7 @@ func extract(t *testing.T, commit, to string) {
 	}
 	if _, err := git("cat-file", "-e", commit+"^{tree}"); err != nil {
 		_, err := git("fetch", "--quiet", "--depth=1", "origin", commit)
-		require.NoError(t, err, "This clone lacks the release before, %s (bench/blackbox/PREVIOUS): run `git fetch --unshallow`, or let CI check out "+
+		require.NoError(t, err, "This clone lacks release %s (bench/blackbox/PREVIOUS or OLDEST): run `git fetch --unshallow`, or let CI check out "+
 			"the whole history.", commit)
 	}
 	tar, err := git("archive", "--format=tar", commit)

@@ -10,21 +10,33 @@ zone: west
 listen: 0.0.0.0:8400
 raft_listen: 0.0.0.0:8401
 admin_listen: 0.0.0.0:8402
-tls: {ca: ca.pem, cert: broker.pem, key: broker-key.pem, client_ca: clients.pem}
-auth: {tokens_file: tokens}
+admin_tls: true
+admin_login: true
+admin_profiles: true
+tls: {ca: ca.pem, cert: broker.pem, key: broker-key.pem, client_ca: clients.pem, crl: revoked.pem}
+auth:
+  tokens_file: tokens
+  access_control: true
+  oidc_issuer: https://login.example
+  oidc_audience: trunkline
+  oidc_ca: login-ca.pem
+  audit_topic: audit
 limits:
   max_record: 2MiB
   max_batch: 5MiB
   max_connections: 20000
   handshake_rate: 70
+  forget_producers: 720h
   max_streams: 5000
   connection_in_flight: 33MiB
   partition_pending: 9MiB
   tail_cache: 65MiB
   disk_reserve: 513MiB
 log: {level: debug, format: json}
-raft: {tick: 600ms, silent_after: 500ms, compact_bytes: 65MiB, snapshot_rate: 65MiB}
-topics: {segment_bytes: 65MiB, retain_every: 31s, scrub_every: 25h, scrub_rate: 17MiB}
+raft: {tick: 600ms, silent_after: 500ms, bulk_bytes: 256KiB, compact_bytes: 65MiB, compact_after: 11m, snapshot_rate: 65MiB}
+topics: {segment_bytes: 65MiB, retain_every: 31s, forget_subscriptions: 720h, scrub_every: 25h, scrub_rate: 17MiB}
 moves: {concurrent: 9, per_broker: 3, rate: 17MiB, repair_after: 11m, keep_leaders: true, calm_after: 11s}
+alarms: {topic: alarms, context: alarms.json, webhook: "https://alarms.example/hook", webhook_header_file: header}
 ---
 tls: {dev_dir: pki}
+auth: {anonymous: true}
