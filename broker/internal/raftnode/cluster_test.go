@@ -57,6 +57,7 @@ type cluster struct {
 	brokers  map[protocol.BrokerID]*testBroker  // those that run
 	beats    int                                // Config.HeartbeatTicks
 	disks    map[protocol.BrokerID]*storefs.Mem // where journals and state machines are, if not on the real one; see cutPower
+	adjust   func(*Config)                      // changes the configuration of each node that is opened; optional
 }
 
 // testBroker is one broker in one life.
@@ -128,6 +129,9 @@ func (c *cluster) open(id protocol.BrokerID) *testBroker {
 	}
 	if c.disks != nil {
 		cfg.LogDB = journal.Factory{Options: journal.Options{FS: c.disk(id), FileBytes: 1 << 20}}
+	}
+	if c.adjust != nil {
+		c.adjust(&cfg)
 	}
 	node, err := Open(cfg)
 	require.NoError(t, err)

@@ -61,6 +61,22 @@
 // The broker of a replica is learned from the replica's own messages, see peers: the caller's picture of the members may be
 // behind Raft's own without a leader being unknown.
 //
+// # Commit barrier
+//
+// Dragonboat counts a leader's own entries towards the quorum when it appends them, before they are saved. Each step of its worker
+// does this, in order:
+//
+//	handle messages and proposals -> send Replicate messages -> save -> apply -> send all other messages
+//
+// With two or more voters that is safe. A commit needs a follower's acknowledgement, which answers a message of an earlier step, and
+// the leader has saved that step. A sole voter commits what it appends at once, so its Replicate messages would tell a learner
+// to apply entries that a crash can still take from the voter. commitBarrier holds those messages until the save returns. It compares
+// indexes and does not count voters, so it also covers the metadata shard and a shard that has just shrunk to one voter.
+//
+// No other path is ahead of the save. Dragonboat applies early (FastApply) only what earlier steps saved. Proposals and reads are
+// answered, and snapshots are taken, from what is applied. Heartbeats, snapshots and answers to ReadIndex leave after the save. A commit
+// that the removal of a voter causes during a save takes effect in the next step.
+//
 // # Campaign
 //
 // Campaign delivers the TimeoutNow message of a leadership transfer to the local replica; by Raft's own argument that
@@ -84,6 +100,8 @@
 //	Inv5  Dragonboat's circuit breakers never trip: a snapshot stream that fails stops nothing else (breakers).
 //	Inv6  At most one replica of a shard is stored here, and none runs here again after RemoveData.
 //	Inv7  Once a leader has proved that a replica lost what it acknowledged, no batch of messages reaches Raft any more (Outdated).
+//	Inv8  No replica applies an entry that a majority of the voters has not saved: no message carries a term or a commit index
+//	      that its sender has not saved (commitBarrier).
 //
 // Bounds: two goroutines of our own for the whole node, and one while a removed replica is stopped; per shard one small struct, and one for each replica that spoke
 // to it. At most MaxStreams snapshots are sent at a time. One change of members per shard is under way. Dragonboat itself takes about

@@ -188,6 +188,8 @@ type shard struct {
 
 	log    atomic.Pointer[dragonboat.ReadonlyLogReader] // nil while the replica starts
 	agreed agreement
+
+	barrier commitBarrier
 }
 
 // Open starts a node. No shard runs before StartPartition or StartMeta.
@@ -256,7 +258,7 @@ func (n *Node) hostConfig() config.NodeHostConfig {
 		MaxSendQueueSize:    queueBytesMax,
 		MaxReceiveQueueSize: queueBytesMax,
 		Expert: config.ExpertConfig{
-			LogDBFactory:     timedFactory{n.cfg.LogDB, n},
+			LogDBFactory:     barrierFactory{timedFactory{n.cfg.LogDB, n}, n},
 			TransportFactory: tapFactory{n.cfg.Net.Factory(), n},
 			LogDB:            logdb,
 			Engine: config.EngineConfig{

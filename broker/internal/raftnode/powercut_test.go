@@ -26,20 +26,27 @@ func (c *cluster) disk(id protocol.BrokerID) storefs.FS {
 // cutPower ends all brokers, and what they had not synced is lost.
 func (c *cluster) cutPower() {
 	c.t.Helper()
-	for id, disk := range c.disks {
-		journals, err := filepath.Glob(filepath.Join(c.dir, "raft*", "*", "*"))
-		require.NoError(c.t, err)
-		for _, dir := range journals { // Dragonboat made them on the real disk, and synced their names
-			for dir != filepath.Dir(dir) {
-				dir = filepath.Dir(dir)
-				_ = disk.SyncDir(dir) // those of other brokers are not there
-			}
-		}
-		c.disks[id] = disk.CrashClone(nil)
+	for id := range c.disks {
+		c.crashDisk(id)
 	}
 	for id := range c.addrs {
 		c.kill(id)
 	}
+}
+
+// crashDisk leaves a broker's next start only what is synced now.
+func (c *cluster) crashDisk(id protocol.BrokerID) {
+	c.t.Helper()
+	disk := c.disks[id]
+	journals, err := filepath.Glob(filepath.Join(c.dir, "raft*", "*", "*"))
+	require.NoError(c.t, err)
+	for _, dir := range journals { // Dragonboat made them on the real disk, and synced their names
+		for dir != filepath.Dir(dir) {
+			dir = filepath.Dir(dir)
+			_ = disk.SyncDir(dir) // those of other brokers are not there
+		}
+	}
+	c.disks[id] = disk.CrashClone(nil)
 }
 
 // TestMovedShardLeadsAfterAPowerCut: a replica was moved, its old one is erased, nothing was written since, and the power

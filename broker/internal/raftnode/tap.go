@@ -62,7 +62,7 @@ func (f tapFactory) Create(cfg config.NodeHostConfig, h raftio.MessageHandler,
 		}
 	}
 	steadfast := steadfastTransport{f.TransportFactory.Create(cfg, handler, c), &f.node.breakers}
-	f.node.tap.transport = tappedTransport{steadfast, f.node}
+	f.node.tap.transport = tappedTransport{barrierTransport{steadfast, f.node}, f.node}
 	return f.node.tap.transport
 }
 
