@@ -197,6 +197,7 @@ func TestRowsThatChangeMembersRunBesideThoseThatPrepareNothing(t *testing.T) {
 	all := Options{Rows: []string{"everything"}}.WithDefaults()
 	require.NotContains(t, all.Rows, "replace")
 	require.Contains(t, all.Rows, "roll")
+	require.Contains(t, all.Rows, "sole-voter-kill")
 }
 
 func TestVictimsAreThoseThatThereAre(t *testing.T) {

@@ -26,8 +26,8 @@ var order = []string{
 	"short-write", "diskfreeze", "slow-fsync", "segmentflip-follower", "segmentflip-leader", "journalflip", "lag", "panic-leader",
 	"panic-follower", "clock", "clock-retention", "slow-link", "partition-leader", "deaf-leader", "mute-leader", "half-deaf", "bridge",
 	"ring", "clients-cut", "partkill", "throttle", "oom", "roll", "drain", "grow-shrink", "grow-shrink-kill", "decommission-kill",
-	"move-kill", "move-powercut", "two-more", "two-more-kill", "lost-broker", "replace", "transfers", "group-storm", "work-storm", "churn",
-	"named-producer", "never-read", "overload", "handshakes",
+	"move-kill", "move-powercut", "sole-voter-kill", "two-more", "two-more-kill", "lost-broker", "replace", "transfers", "group-storm",
+	"work-storm", "churn", "named-producer", "never-read", "overload", "handshakes",
 }
 
 // Rows are the scenarios that can be run.

@@ -68,6 +68,11 @@ var Rows = []fault.Row{
 		Doc:  "the same with a power cut of all",
 	},
 	{
+		Name: "sole-voter-kill", Matrix: "27", Fault: soleVoterKind, Target: fault.Nobody, Steady: true, Patience: memberPatience, Limit: fault.StarvedLimit,
+		Must: []fault.Evidence{fault.Some("sole_voter_kill_kills_during_move"), fault.Some("sole_voter_kill_records"), fault.Never("sole_voter_kill_broken")},
+		Doc:  "SIGKILL of a broker while a one-replica partition that takes records moves or gains a replica: nothing is lost, and the replicas are equal",
+	},
+	{
 		Name: "two-more", Matrix: "27", Fault: growShrinkKind("two-more", growShrink{by: 2}), Target: fault.Nobody, Steady: true, Patience: memberPatience, Limit: fault.SilentLimit,
 		Must: []fault.Evidence{fault.AtLeast(2, "two_more_joined"), fault.AtLeast(2, "two_more_left"), fault.AtLeast(8, "two_more_moves"), fault.AtLeast(8, "two_more_newcomers"), fault.Never("two_more_broken")},
 		Doc:  "two brokers join and get their share of the replicas, then two are decommissioned, one after the other",

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
+	"time"
 
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/client"
@@ -40,13 +42,39 @@ func (t *Topic) Extend(ctx context.Context, c *client.Client) error {
 
 // Publish sends the records from <= n < to of each partition and waits for the answers. An error names the first that was not acknowledged.
 func (t *Topic) Publish(ctx context.Context, c *client.Client, from, to int) error {
+	return t.publishWhile(ctx, c, from, func(n int) bool { return n < to })
+}
+
+// Stream appends a record to each partition at every interval, without waiting for answers, until stop is closed. It then waits for
+// all answers. If it returns nil, Records counts the new records too.
+func (t *Topic) Stream(ctx context.Context, c *client.Client, interval time.Duration, stop <-chan struct{}) error {
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+	sent := t.Records
+	err := t.publishWhile(ctx, c, sent, func(n int) bool {
+		sent = n
+		select {
+		case <-tick.C:
+			return true
+		case <-stop:
+			return false
+		}
+	})
+	if err == nil {
+		t.Records = sent
+	}
+	return err
+}
+
+// publishWhile sends record n of each partition, beginning at from, as long as more(n) holds, and waits for the answers.
+func (t *Topic) publishWhile(ctx context.Context, c *client.Client, from int, more func(n int) bool) error {
 	p, err := c.Producer(ctx, t.Name, client.WithCompression(client.NoCompression))
 	if err != nil {
 		return err
 	}
 	var mu sync.Mutex
 	var failed error
-	for n := from; n < to && err == nil; n++ {
+	for n := from; err == nil && more(n); n++ {
 		for part := 0; part < t.Partitions && err == nil; part++ {
 			rec := client.Record{Value: Sized(t.ID(part, n), t.Size), Partition: client.OnPartition(part)}
 			err = p.Send(ctx, rec, func(_ client.Receipt, err error) {
@@ -86,6 +114,47 @@ func (t *Topic) Read(ctx context.Context, c *client.Client) error {
 		return fmt.Errorf("topic %s: %w", t.Name, err)
 	}
 	return nil
+}
+
+// ReadReplicas reads every replica by itself. An error names the first one that does not hold exactly the published records, or that
+// holds one under another leader epoch than the partition's first replica.
+func (t *Topic) ReadReplicas(ctx context.Context, c *client.Client) error {
+	d, err := c.Admin().DescribeTopic(ctx, t.Name)
+	if err != nil {
+		return fmt.Errorf("topic %s: %w", t.Name, err)
+	}
+	for _, p := range d.Partitions {
+		var first []protocol.Epoch
+		for i, b := range p.Replicas {
+			epochs, err := t.readReplica(ctx, c, p.Partition, b)
+			if i == 0 {
+				first = epochs
+			}
+			if err == nil && !slices.Equal(first, epochs) {
+				err = fmt.Errorf("the leader epochs of its records differ from those on broker %d", p.Replicas[0])
+			}
+			if err != nil {
+				return fmt.Errorf("topic %s, partition %d, replica on broker %d: %w", t.Name, p.Partition, b, err)
+			}
+		}
+	}
+	return nil
+}
+
+// readReplica checks the records of one replica and returns the leader epoch of each.
+func (t *Topic) readReplica(ctx context.Context, c *client.Client, p protocol.Partition, b protocol.BrokerID) ([]protocol.Epoch, error) {
+	var epochs []protocol.Epoch
+	var wrong error
+	err := ReadAll(ctx, c, t.Name, func(m *client.Message) {
+		if wrong == nil {
+			wrong = t.judge(m, len(epochs))
+		}
+		epochs = append(epochs, m.Epoch)
+	}, client.ReadPartitions(p), client.FromReplica(b))
+	if wrong == nil && len(epochs) < t.Records {
+		wrong = fmt.Errorf("it gave %d of %d acknowledged records", len(epochs), t.Records)
+	}
+	return epochs, errors.Join(wrong, err)
 }
 
 // judge returns an error unless a message is the nth record of its partition.

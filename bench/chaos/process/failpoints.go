@@ -37,7 +37,7 @@ type strike struct {
 
 func strikeKind(name string, blows ...blow) fault.Kind {
 	return fault.Kind{Name: name, New: func(s *fault.Stage) fault.Fault {
-		useTagged(s)
+		fault.UseFailpoints(s)
 		return &strike{Tally: s.Tally(""), name: name, blows: blows, within: s.Slow(fault.DieWithin)}
 	}}
 }
@@ -86,7 +86,7 @@ func (f *strike) Inject(ctx context.Context, c *cluster.Cluster, victims []int) 
 	f.turn++
 	f.before, f.deaths = map[int]int64{}, map[int]*death{}
 	for _, id := range victims {
-		n, err := acted(ctx, c, id, f.now.point)
+		n, err := fault.FailpointHits(ctx, c, id, f.now.point)
 		if err != nil {
 			return err
 		}
@@ -160,7 +160,7 @@ func (f *strike) Prove(ctx context.Context, c *cluster.Cluster, victims []int) e
 
 func (f *strike) Recover(ctx context.Context, c *cluster.Cluster, victims []int) error {
 	if f.now.lives {
-		return setPlan(ctx, c, victims, "")
+		return fault.SetFailpoints(ctx, c, victims, "")
 	}
 	return fault.Spawn(c, victims)
 }

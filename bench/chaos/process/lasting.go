@@ -27,7 +27,7 @@ var (
 
 func lastingKind(name, point string, plans ...string) fault.Kind {
 	return fault.Kind{Name: name, New: func(s *fault.Stage) fault.Fault {
-		useTagged(s)
+		fault.UseFailpoints(s)
 		return &lasting{Tally: s.Tally(""), name: name, plans: plans, point: point}
 	}}
 }
@@ -35,7 +35,7 @@ func lastingKind(name, point string, plans ...string) fault.Kind {
 func (f *lasting) Inject(ctx context.Context, c *cluster.Cluster, victims []int) error {
 	f.before = map[int]int64{}
 	for _, id := range victims {
-		n, err := acted(ctx, c, id, f.point)
+		n, err := fault.FailpointHits(ctx, c, id, f.point)
 		if err != nil {
 			return err
 		}
@@ -43,7 +43,7 @@ func (f *lasting) Inject(ctx context.Context, c *cluster.Cluster, victims []int)
 	}
 	plan := f.plans[f.turn%len(f.plans)]
 	f.turn++
-	return setPlan(ctx, c, victims, plan)
+	return fault.SetFailpoints(ctx, c, victims, plan)
 }
 
 // Prove shows that the point acted, and waits for that if the fault held for a moment only.
@@ -56,5 +56,5 @@ func (f *lasting) Prove(ctx context.Context, c *cluster.Cluster, victims []int) 
 }
 
 func (f *lasting) Recover(ctx context.Context, c *cluster.Cluster, victims []int) error {
-	return setPlan(ctx, c, victims, "")
+	return fault.SetFailpoints(ctx, c, victims, "")
 }
