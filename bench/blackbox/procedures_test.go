@@ -34,7 +34,8 @@ func TestProcedures(t *testing.T) {
 	procedures := []struct {
 		name string
 		run  func(*testing.T, ledger)
-	}{{"upgraded", operateUpgraded}, {"salvaged", salvageWithin}, {"founded", operateFounded}, {"local", operateLocal}}
+	}{{"upgraded", operateUpgraded}, {"salvaged", salvageWithin}, {"founded", operateFounded}, {"local", operateLocal},
+		{"only-copy", salvageOnlyCopy}}
 	done, passed := ledger{}, 0
 	for _, p := range procedures {
 		t.Run(p.name, func(t *testing.T) {

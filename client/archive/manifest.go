@@ -74,7 +74,7 @@ type Partition struct {
 	SHA256    string             `json:"sha256,omitempty"`
 	Chunks    int                `json:"chunks"`
 	Records   uint64             `json:"records"`
-	Gaps      []Gap              `json:"gaps,omitempty"` // between Start and End: removed by retention while the export ran
+	Gaps      []Gap              `json:"gaps,omitempty"` // between Start and End: removed by retention while the export ran, or see Salvage
 }
 
 // Salvage says that a partition had no leader, and from which replica it was copied instead. Records from the partition's end on
@@ -83,6 +83,11 @@ type Salvage struct {
 	Broker  protocol.BrokerID `json:"broker"`
 	Epoch   protocol.Epoch    `json:"epoch"`   // newest that the replica had applied
 	Applied uint64            `json:"applied"` // Raft index
+	// Directory is the partition directory that `trunklined salvage` read; the partition's gaps are then damage. It is empty if a running
+	// broker served the records.
+	Directory string `json:"directory,omitempty"`
+	// EndKnown says that the replica in Directory had no record from the partition's end on.
+	EndKnown bool `json:"end_known,omitempty"`
 }
 
 // Gap is a range of offsets without records.

@@ -124,7 +124,11 @@ func printManifest(w io.Writer, what string, m *archive.Manifest) error {
 		err = errors.Join(err, werr)
 	}
 	for _, p := range m.Partitions {
-		if s := p.Salvaged; s != nil {
+		if s := p.Salvaged; s != nil && s.Directory != "" {
+			_, werr := io.WriteString(w, p.Losses())
+			err = errors.Join(err, werr)
+			continue
+		} else if s != nil {
 			_, werr := fmt.Fprintf(w, "partition %d: salvaged from broker %d, which had applied index %d of epoch %d; records from offset %d on that were acknowledged are lost\n",
 				p.Partition, s.Broker, s.Applied, s.Epoch, p.End)
 			err = errors.Join(err, werr)

@@ -90,6 +90,7 @@ is told when the broker serves, why it does not, and that it is alive.`,
 		values[k.Name] = cmd.Flags().String(k.Flag(), "", k.Doc)
 		program.ShowType(cmd.Flags().Lookup(k.Flag()), k.Type())
 	}
+	cmd.AddCommand(salvageCommand())
 	cmd.AddCommand(program.ManualCommand("8"))
 	program.Finish(cmd)
 	return cmd

@@ -73,6 +73,7 @@ func TestPartitionProperty(t *testing.T) {
 		p.lagging.replay(p.log, []int{3})
 		p.lagging.check(p.model)
 		p.main.sameAs(p.lagging)
+		checkReplay(t, p.main.m, p.log)
 	})
 }
 

@@ -1,0 +1,219 @@
+package seglog
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"io/fs"
+	"iter"
+	"math"
+	"slices"
+
+	"github.com/trunkline/trunkline/broker/internal/storefs"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+// sectorBytes is how much one unreadable sector costs a salvage.
+const sectorBytes = 4096
+
+// Salvage reads what is intact of a log, whatever state its files are in. It only reads, needs no index, and holds one segment and its
+// linked files in memory.
+type Salvage struct {
+	fs    storefs.FS
+	dir   string
+	warn  func(error)
+	bases []protocol.Offset          // of the segments of which any file is left
+	links map[protocol.Offset]uint32 // how many linked files each has
+
+	last      batch.Header // the newest batch that was found
+	next      protocol.Offset
+	sequences map[protocol.ProducerID]protocol.Sequence // the next one of each producer
+}
+
+// NewSalvage lists the log in dir. warn is told of each file that exists but cannot be read in full.
+func NewSalvage(fsys storefs.FS, dir string, warn func(error)) *Salvage {
+	s := &Salvage{fs: fsys, dir: dir, warn: warn, links: map[protocol.Offset]uint32{}, sequences: map[protocol.ProducerID]protocol.Sequence{}}
+	entries, err := fsys.ReadDir(dir)
+	if err != nil {
+		warn(err)
+	}
+	for _, e := range entries { // sorted by name, so by offset
+		if base, link, ok := parseLinkName(e.Name()); ok {
+			s.links[base] = max(s.links[base], link+1)
+		}
+		if base, ok := parseFileName(e.Name()[:min(nameDigits, len(e.Name()))], ""); ok {
+			s.bases = append(s.bases, base)
+		}
+	}
+	s.bases = slices.Compact(s.bases)
+	return s
+}
+
+// Bounds returns the first offsets of the oldest and the newest segment, and false if there is no segment.
+func (s *Salvage) Bounds() (oldest, newest protocol.Offset, ok bool) {
+	if len(s.bases) == 0 {
+		return 0, 0, false
+	}
+	return s.bases[0], s.bases[len(s.bases)-1], true
+}
+
+// Batches yields every intact batch once, by rising offset. synced is where the owner's checkpoint says that the log ends, or 0.
+func (s *Salvage) Batches(synced protocol.Offset) iter.Seq2[batch.Header, []byte] {
+	return func(yield func(batch.Header, []byte) bool) {
+		for i, base := range s.bases {
+			end, limit := synced, protocol.Offset(math.MaxUint64)
+			if i+1 < len(s.bases) {
+				end, limit = s.bases[i+1], s.bases[i+1]
+			}
+			if !s.segment(base, end, limit, yield) {
+				return
+			}
+		}
+	}
+}
+
+// segment yields the batches of one segment, which is known to reach the offset end and not to pass limit.
+func (s *Salvage) segment(base, end, limit protocol.Offset, yield func(batch.Header, []byte) bool) bool {
+	data, unplaced := s.assemble(base)
+	s.next = max(s.next, base)
+	// A record may itself hold a batch, which the search behind a damaged header meets first. That one was stamped elsewhere or earlier.
+	follows := func(h *batch.Header) bool {
+		return h.BaseOffset >= s.next && h.BaseOffset < limit && h.Epoch >= s.last.Epoch && h.AppendTime >= s.last.AppendTime
+	}
+	for pos := 0; ; {
+		at, h, found := findBatch(data, pos, follows)
+		holeEnd := end
+		if found {
+			holeEnd = h.BaseOffset
+		}
+		// Only in front of a batch or a later segment is the size of the hole known: the last file may go on behind the checkpoint.
+		for _, b := range s.fill(unplaced, holeEnd, at-pos, found || end == limit) {
+			b.header.BaseOffset, b.header.Epoch, b.header.AppendTime = s.next, s.last.Epoch, s.last.AppendTime
+			batch.Stamp(b.bytes, b.header.BaseOffset, b.header.Epoch, b.header.AppendTime)
+			if s.note(&b.header); !yield(b.header, b.bytes) {
+				return false
+			}
+		}
+		if !found {
+			return true
+		}
+		pos = at + int(h.Length)
+		if s.note(&h); !yield(h, data[at:pos]) {
+			return false
+		}
+	}
+}
+
+func (s *Salvage) note(h *batch.Header) {
+	s.last, s.next, s.sequences[h.Producer] = *h, h.Next(), h.NextSequence()
+}
+
+// findBatch returns the first intact batch from pos on whose header is wanted, or len(data) and false.
+func findBatch(data []byte, pos int, wanted func(*batch.Header) bool) (int, batch.Header, bool) {
+	for ; pos+batch.HeaderSize < len(data); pos++ {
+		length := int64(binary.BigEndian.Uint32(data[pos:]))
+		if length <= batch.HeaderSize || length > min(protocol.MaxBatchBytesLimit, int64(len(data)-pos)) {
+			continue
+		}
+		h, err := batch.ParseHeader(data[pos:])
+		if err != nil || !wanted(&h) {
+			continue
+		}
+		if _, err := batch.Check(data[pos:pos+int(length)], protocol.MaxBatchBytesLimit); err == nil {
+			return pos, h, true
+		}
+		pos += int(length) - 1 // the header's checksum vouches for the length
+	}
+	return len(data), batch.Header{}, false
+}
+
+// unplacedBatch is an intact batch in a linked file that no ref names, so that its offset is not known.
+type unplacedBatch struct {
+	header batch.Header
+	bytes  []byte
+	// shared says that the file may begin with batches of a segment that retention has removed.
+	shared bool
+}
+
+// assemble returns the bytes of a segment with its linked batches in their holes, and the linked batches that have no ref, in the order of
+// the Raft log. What is lost reads as zeros.
+func (s *Salvage) assemble(base protocol.Offset) (data []byte, unplaced []unplacedBatch) {
+	data = s.read(fileName(s.dir, base, logSuffix))
+	refs := map[uint32][]ref{}
+	for b := range slices.Chunk(s.read(fileName(s.dir, base, refSuffix)), refSize) {
+		if len(b) < refSize {
+			break
+		}
+		if r, ok := parseRef(b); ok && r.end() <= maxFileBytes {
+			refs[r.link] = append(refs[r.link], r)
+			data = append(data, make([]byte, max(0, r.end()-int64(len(data))))...)
+		}
+	}
+	for link := range s.links[base] {
+		linked, named := s.read(linkName(s.dir, base, link)), map[int64]bool{}
+		for _, r := range refs[link] {
+			place := data[r.pos:r.end()]
+			copy(place, linked[min(r.offset, int64(len(linked))):])
+			copy(place, r.stamp[:])
+			named[r.offset] = true
+		}
+		for pos := 0; ; {
+			at, h, found := findBatch(linked, pos, func(*batch.Header) bool { return true })
+			if !found {
+				break
+			}
+			if pos = at + int(h.Length); !named[int64(at)] {
+				unplaced = append(unplaced, unplacedBatch{h, linked[at:pos], link == 0 && base == s.bases[0] && base > 0})
+			}
+		}
+	}
+	return data, unplaced
+}
+
+// fill returns the linked batches that belong into a hole of so many bytes, which reaches from the next offset to end. Linked files also
+// hold batches that were repeated or refused. So a batch counts only at its producer's next sequence, as in the state machine, and
+// nothing is returned unless the batches fit the hole exactly.
+func (s *Salvage) fill(unplaced []unplacedBatch, end protocol.Offset, bytes int, exact bool) (run []unplacedBatch) {
+	next, sequences := s.next, map[protocol.ProducerID]protocol.Sequence{}
+	for i := 0; i < len(unplaced) && next < end; i++ {
+		b := unplaced[i]
+		want := cmp.Or(sequences[b.header.Producer], s.sequences[b.header.Producer])
+		if b.header.BaseSequence < want || b.shared && want == 0 {
+			continue
+		}
+		if b.header.BaseSequence > want {
+			return nil
+		}
+		sequences[b.header.Producer] = b.header.NextSequence()
+		run, next, bytes = append(run, b), next+protocol.Offset(b.header.Count), bytes-len(b.bytes)
+	}
+	if next != end || exact && bytes != 0 {
+		return nil
+	}
+	return run
+}
+
+// read returns the bytes of a file, with zeros for the sectors that the disk cannot read, and nothing for a file that is missing.
+func (s *Salvage) read(name string) []byte {
+	f, err := s.fs.Open(name)
+	if err != nil {
+		if !errors.Is(err, fs.ErrNotExist) {
+			s.warn(err)
+		}
+		return nil
+	}
+	defer f.Close()
+	size, err := f.Size()
+	b := make([]byte, min(size, maxFileBytes))
+	if err == nil {
+		err = readFull(f, b, 0)
+	}
+	if err != nil {
+		s.warn(err)
+		for pos := 0; pos < len(b); pos += sectorBytes {
+			_, _ = f.ReadAt(b[pos:min(pos+sectorBytes, len(b))], int64(pos)) // the checksums decide what counts
+		}
+	}
+	return b
+}

@@ -1,0 +1,159 @@
+package salvage
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+	"path/filepath"
+
+	"github.com/trunkline/trunkline/broker/internal/fsm"
+	"github.com/trunkline/trunkline/broker/internal/raftnode"
+	"github.com/trunkline/trunkline/broker/internal/seglog"
+	"github.com/trunkline/trunkline/broker/internal/storefs"
+	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+// Replica is one copy of a partition.
+type Replica struct {
+	Dir       string
+	Partition protocol.Partition
+
+	warn          func(error)
+	log           *raftnode.OfflineLog // nil if there is none that fits
+	checkpoint    *state.State         // nil if checkpointErr says why
+	checkpointErr error
+}
+
+// Result says what a replica should have held. Offsets from Start to End that Read did not pass on are lost.
+type Result struct {
+	Start, End protocol.Offset
+	// EndKnown says that the Raft log was read to its end, so that the replica had no record from End on.
+	EndKnown bool
+	// Uncommitted is how many of the newest records the Raft log does not mark as committed. The mark is not synced, so after a power cut
+	// they may have been acknowledged all the same.
+	Uncommitted uint64
+	// Cursors has the position of each subscription. It is nil if neither the checkpoint nor the Raft log tells.
+	Cursors map[string]protocol.Offset
+	Epoch   protocol.Epoch // the newest that is known
+}
+
+// batches yields checked batches by rising offset.
+type batches = iter.Seq2[batch.Header, []byte]
+
+// Read passes add every intact batch once, by rising offset. It can be called once, and fails only if add does.
+func (r *Replica) Read(add func(*batch.Header, []byte) error) (Result, error) {
+	var res Result
+	st := r.checkpoint
+	if st != nil {
+		res.Start, res.End = st.Start, st.Next
+	}
+	whole := r.log != nil && r.log.Has(1)
+	if st == nil && !whole {
+		r.warn(fmt.Errorf("the checkpoint is not readable: %w", r.checkpointErr))
+	}
+	all := r.segments(&res, st == nil && !whole)
+	var fresh *state.State
+	if whole { // such a log also has the records that are damaged below the checkpoint
+		fresh = fsm.EmptyState()
+		all = merge(r.replay(fresh, &res), all)
+	}
+	if st != nil && r.log != nil {
+		all = merge(r.replay(st, &res), all)
+	}
+	for h, b := range all {
+		if h.Next() <= res.Start {
+			continue
+		}
+		if err := add(&h, b); err != nil {
+			return res, err
+		}
+		res.End = max(res.End, h.Next())
+	}
+	if st == nil {
+		st = fresh
+	}
+	if st != nil {
+		res.EndKnown = res.EndKnown && st.Next >= res.End // an old copy of the journal ends too early
+		res.Epoch, res.Cursors = st.Epoch, map[string]protocol.Offset{}
+		for name, c := range st.Cursors() {
+			res.Cursors[name] = c.Offset
+		}
+	}
+	return res, nil
+}
+
+// segments returns the batches in the segments of all generations. With setStart the oldest segment says where the partition starts.
+func (r *Replica) segments(res *Result, setStart bool) batches {
+	dirs, err := fsm.LogDirs(storefs.OS, filepath.Join(r.Dir, "data"))
+	if err != nil {
+		r.warn(err)
+	}
+	all, synced := func(func(batch.Header, []byte) bool) {}, res.End
+	for _, dir := range dirs {
+		log := seglog.NewSalvage(storefs.OS, dir, r.warn)
+		oldest, newest, ok := log.Bounds()
+		if ok && setStart {
+			res.Start, setStart = oldest, false
+		}
+		res.End, all = max(res.End, newest), merge(all, log.Batches(synced))
+	}
+	return all
+}
+
+// replay applies the Raft log to st, and yields what that appends.
+func (r *Replica) replay(st *state.State, res *Result) batches {
+	return func(yield func(batch.Header, []byte) bool) {
+		var refused error
+		var uncommitted uint64
+		err := r.log.Replay(st.Applied, func(cmd []byte, committed bool) bool {
+			var appended [][]byte
+			appended, refused = fsm.Replay(st, cmd)
+			for _, b := range appended {
+				h, _ := batch.ParseHeader(b) // Replay has checked it
+				if !committed {
+					uncommitted += uint64(h.Count)
+				}
+				if !yield(h, b) {
+					return false
+				}
+			}
+			return refused == nil
+		})
+		if err = errors.Join(err, refused); err != nil {
+			r.warn(fmt.Errorf("the Raft log of %s is not readable to its end: %w", r.Dir, err))
+		}
+		res.EndKnown, res.Uncommitted = res.EndKnown || err == nil, max(res.Uncommitted, uncommitted)
+	}
+}
+
+// merge yields the batches of both sources, and that of a where both have one.
+func merge(a, b batches) batches {
+	return func(yield func(batch.Header, []byte) bool) {
+		pull, stop := iter.Pull2(b)
+		defer stop()
+		var next protocol.Offset
+		emit := func(h batch.Header, bytes []byte) bool {
+			if h.BaseOffset < next {
+				return true
+			}
+			next = h.Next()
+			return yield(h, bytes)
+		}
+		hb, bb, more := pull()
+		for ha, ba := range a {
+			for ; more && hb.BaseOffset < ha.BaseOffset; hb, bb, more = pull() {
+				if !emit(hb, bb) {
+					return
+				}
+			}
+			if !emit(ha, ba) {
+				return
+			}
+		}
+		for more && emit(hb, bb) {
+			hb, bb, more = pull()
+		}
+	}
+}

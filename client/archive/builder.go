@@ -1,0 +1,106 @@
+package archive
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+// Builder writes an export from batches that do not come from a cluster, one partition at a time. After each partition the export is
+// complete and can be verified and imported.
+type Builder struct {
+	dir      string
+	Manifest *Manifest
+}
+
+// NewBuilder begins an export of a topic in dir. If dir holds a complete export of the same topic, the builder adds to that one and
+// keeps its shape; any other export there is ErrOtherExport or ErrIncomplete. An empty name of a cluster fits any.
+func NewBuilder(dir, cluster string, topic Shape) (*Builder, error) {
+	m, err := Verify(dir)
+	switch {
+	case errors.Is(err, fs.ErrNotExist) && !exists(filepath.Join(dir, manifestFile)):
+		m = &Manifest{ID: fmt.Sprintf("%016x", rand.Uint64()), Cluster: cluster, Topic: topic, Begun: time.Now().UTC().Truncate(time.Second)}
+	case err != nil:
+		return nil, err
+	case m.Topic.ID != topic.ID || topic.ID == 0 || cluster != "" && m.Cluster != "" && m.Cluster != cluster:
+		return nil, fmt.Errorf("%s: %w: of topic %q with ID %d in cluster %q", dir, ErrOtherExport, m.Topic.Name, m.Topic.ID, m.Cluster)
+	}
+	return &Builder{dir: dir, Manifest: m}, os.MkdirAll(dir, 0o700)
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
+// Has reports whether the export holds a partition.
+func (b *Builder) Has(p protocol.Partition) bool {
+	return slices.ContainsFunc(b.Manifest.Partitions, func(have Partition) bool { return have.Partition == p })
+}
+
+// Extent is what the source of a partition knows of it once all batches are read.
+type Extent struct {
+	Start, End protocol.Offset // offsets in between that no batch had become gaps
+	Cursors    map[string]protocol.Offset
+	Salvaged   *Salvage
+}
+
+// Add writes a partition that the export does not hold yet. read passes add the batches by rising offset. A partition beyond the
+// topic's shape widens the shape.
+func (b *Builder) Add(p protocol.Partition, read func(add func(*batch.Header, []byte) error) (Extent, error)) (*Partition, error) {
+	m, path := b.Manifest, filepath.Join(b.dir, fileName(p))
+	if b.Has(p) {
+		return nil, fmt.Errorf("%s: %w: it has partition %d already", b.dir, ErrOtherExport, p)
+	}
+	h, err := m.header(p)
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) { // an interrupted run may have read another source
+		return nil, err
+	}
+	w, err := openWriter(path, h, 0, false)
+	if err != nil {
+		return nil, err
+	}
+	e, err := read(w.add)
+	if err = errors.Join(err, w.close()); err != nil {
+		return nil, err
+	}
+	part := Partition{Partition: p, File: fileName(p), Start: e.Start, End: e.End, Salvaged: e.Salvaged}
+	if err := m.survey(b.dir, &part); err != nil {
+		return nil, err
+	}
+	m.Topic.Partitions = max(m.Topic.Partitions, int(p)+1)
+	m.Partitions = append(m.Partitions, part)
+	slices.SortFunc(m.Partitions, func(a, b Partition) int { return cmp.Compare(a.Partition, b.Partition) })
+	for name, offset := range e.Cursors {
+		m.Subscriptions = append(m.Subscriptions, Cursor{Subscription: name, Partition: p, Offset: offset})
+	}
+	slices.SortFunc(m.Subscriptions, func(a, b Cursor) int {
+		return cmp.Or(cmp.Compare(a.Subscription, b.Subscription), cmp.Compare(a.Partition, b.Partition))
+	})
+	return &part, writeSealed(filepath.Join(b.dir, manifestFile), topicFormat, m)
+}
+
+// Losses returns a line for each loss of a partition that was salvaged from a directory.
+func (p *Partition) Losses() string {
+	var text strings.Builder
+	for _, g := range p.Gaps {
+		fmt.Fprintf(&text, "partition %d: offsets %d to %d are missing\n", p.Partition, g.From, g.To-1)
+	}
+	if p.Salvaged != nil && !p.Salvaged.EndKnown {
+		fmt.Fprintf(&text, "partition %d: offsets from %d on, if there were any, are missing: the Raft log could not be replayed\n", p.Partition, p.End)
+	}
+	return text.String()
+}

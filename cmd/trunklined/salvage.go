@@ -1,0 +1,149 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/trunkline/trunkline/broker/salvage"
+	"github.com/trunkline/trunkline/client/archive"
+	"github.com/trunkline/trunkline/cmd/internal/phrase"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+// salvager copies the replicas in a directory into one export for each topic.
+type salvager struct {
+	out, topic string
+	partitions int
+	report     io.Writer
+}
+
+func salvageCommand() *cobra.Command {
+	var s salvager
+	cmd := &cobra.Command{
+		Use:   "salvage DIR --out DIR",
+		Short: "Copy the intact records of a damaged data directory into exports",
+		Long: `salvage reads the data directory of a stopped broker, or one partition directory, which may be quarantined or offline in a
+running broker. It changes nothing there. For each topic it writes an export to OUT/TOPIC, for 'trunkline topic import'. If that
+directory holds an export of the topic already, salvage adds the partitions that the export lacks.
+
+salvage copies every intact batch from the segments and the journal, skips damage, and prints which offsets are missing. The exit code
+is 0 if the exports were written, even if records are missing.`,
+		Example: `  trunklined salvage /var/lib/trunkline --out /backup/salvaged
+  trunklined salvage /var/lib/trunkline/partitions/17 --out /backup/salvaged`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			s.report = cmd.OutOrStdout()
+			return s.run(cmd.Context(), args[0])
+		},
+	}
+	cmd.Flags().StringVar(&s.out, "out", "", "directory for the exports, outside the data directory (required)")
+	cmd.Flags().StringVar(&s.topic, "topic", "", "only this topic (default: all)")
+	cmd.Flags().IntVar(&s.partitions, "partitions", 0, "partition count of topics whose metadata is lost (default: up to the highest partition found)")
+	if err := cmd.MarkFlagRequired("out"); err != nil {
+		panic(err) // the flag is defined above
+	}
+	return cmd
+}
+
+// say prints a line of the report. A report that cannot be printed must not stop a salvage: the manifest has the losses too.
+func (s *salvager) say(format string, args ...any) { _, _ = fmt.Fprintf(s.report, format, args...) }
+
+func (s *salvager) run(ctx context.Context, dir string) (err error) {
+	if s.partitions < 0 || s.partitions > protocol.MaxPartitions {
+		return fmt.Errorf("--partitions must be from 1 to %d", protocol.MaxPartitions)
+	}
+	source, err := salvage.Open(dir, func(err error) { s.say("warning: %v\n", err) })
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, source.Close()) }()
+	if within(s.out, source.Root) {
+		return fmt.Errorf("--out %s is inside %s, which must stay unchanged: choose another directory", s.out, source.Root)
+	}
+	var errs []error
+	for _, t := range source.Topics {
+		if s.topic == "" || s.topic == t.Name {
+			errs = append(errs, s.copyTopic(ctx, source, t))
+		}
+	}
+	if len(errs) == 0 {
+		return fmt.Errorf("%s holds no partition of %s", dir, cmp.Or(s.topic, "any topic"))
+	}
+	return errors.Join(errs...)
+}
+
+// within reports whether path, which need not exist, is root or lies below it.
+func within(path, root string) bool {
+	rootInfo, err := os.Stat(root)
+	path, absErr := filepath.Abs(path)
+	for ; err == nil && absErr == nil && path != filepath.Dir(path); path = filepath.Dir(path) {
+		if real, err := filepath.EvalSymlinks(path); err == nil {
+			path = real
+		}
+		if info, err := os.Stat(path); err == nil && os.SameFile(info, rootInfo) {
+			return true
+		}
+	}
+	return false
+}
+
+func (s *salvager) copyTopic(ctx context.Context, source *salvage.Source, t *salvage.Topic) error {
+	dir := filepath.Join(s.out, t.Name)
+	b, err := archive.NewBuilder(dir, source.Cluster, archive.Shape{
+		Name: t.Name, ID: t.ID, Partitions: cmp.Or(t.Partitions, s.partitions), Replicas: cmp.Or(t.Replication, 1),
+		Retention:      time.Duration(t.Config.RetentionMillis) * time.Millisecond,
+		RetentionBytes: t.Config.RetentionBytes, SegmentBytes: t.Config.SegmentBytes,
+	})
+	if err != nil {
+		return err
+	}
+	s.say("topic %s:\n", t.Name)
+	guessed := t.Partitions == 0 && len(b.Manifest.Partitions) == 0
+	for _, r := range t.Replicas {
+		if b.Has(r.Partition) {
+			s.say("partition %d: %s is skipped, because the export has this partition already\n", r.Partition, r.Dir)
+		} else if err := s.copyReplica(ctx, b, source.Broker, r); err != nil {
+			return fmt.Errorf("salvage %s: %w", r.Dir, err)
+		}
+	}
+	m := b.Manifest
+	if guessed {
+		s.say("warning: the settings of %s are lost, so the export says %s, 1 replica and no retention limit; see --partitions\n",
+			t.Name, phrase.Plural(m.Topic.Partitions, "partition"))
+	}
+	s.say("%s holds %s in %d of %s\n", dir, phrase.Plural(int(m.Records()), "record"), len(m.Partitions), phrase.Plural(m.Topic.Partitions, "partition"))
+	return nil
+}
+
+func (s *salvager) copyReplica(ctx context.Context, b *archive.Builder, broker protocol.BrokerID, r *salvage.Replica) error {
+	var res salvage.Result
+	p, err := b.Add(r.Partition, func(add func(*batch.Header, []byte) error) (e archive.Extent, err error) {
+		res, err = r.Read(func(h *batch.Header, bytes []byte) error { return cmp.Or(ctx.Err(), add(h, bytes)) })
+		from := &archive.Salvage{Broker: broker, Epoch: res.Epoch, Directory: r.Dir, EndKnown: res.EndKnown}
+		return archive.Extent{Start: res.Start, End: res.End, Cursors: res.Cursors, Salvaged: from}, err
+	})
+	if err != nil {
+		return err
+	}
+	s.say("partition %d: %s from offset %d on and %s, from %s\n%s", p.Partition, phrase.Plural(int(p.Records), "record"), p.Start,
+		phrase.Plural(len(res.Cursors), "cursor"), r.Dir, p.Losses())
+	if res.Cursors == nil {
+		s.say("partition %d: the cursors of subscriptions are missing\n", p.Partition)
+	}
+	if res.Cursors == nil && p.Start > 0 {
+		s.say("partition %d: offsets below %d are missing, unless retention had removed them\n", p.Partition, p.Start)
+	}
+	if res.Uncommitted > 0 {
+		s.say("partition %d: the copy ends with %s that may not have been acknowledged\n", p.Partition, phrase.Plural(int(res.Uncommitted), "record"))
+	}
+	return nil
+}
