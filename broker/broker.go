@@ -67,6 +67,7 @@ type Broker struct {
 	node       *raftnode.Node
 	meta       *meta.Service
 	controller *controller.Controller
+	comparer   *comparer
 	mover      *mover.Mover
 	planner    *planner.Planner
 	courier    *courier.Courier
@@ -133,7 +134,7 @@ func Open(ctx context.Context, cfg Config) (*Broker, error) {
 	_, _ = rand.Read(b.boot[:]) // never fails: crypto/rand
 	b.ctx, b.cancel = context.WithCancel(context.Background())
 	for _, step := range []func(context.Context) error{
-		b.openDir, b.checkDisk, b.openCertificates, b.openNetwork, b.join, b.openLiveness, b.openRaft, b.openMeta, b.openController,
+		b.openDir, b.checkDisk, b.openCertificates, b.openComparer, b.openNetwork, b.join, b.openLiveness, b.openRaft, b.openMeta, b.openController,
 		b.openListener, b.openSession, b.openAdmin,
 	} {
 		if err := step(ctx); err != nil {
@@ -210,7 +211,7 @@ func (b *Broker) openRaft(context.Context) error {
 	node, err := raftnode.Open(raftnode.Config{
 		ClusterID: clusterID(b.cfg.Cluster), Self: b.cfg.Broker, Dir: b.dir.file("raft"), Net: b.net,
 		Tick: b.cfg.Raft.Tick, Bulky: b.bulky, BulkBytes: int64(b.cfg.Raft.BulkBytes), Packs: b.linked.Load, OnOutdated: b.onOutdated,
-		Log: b.log, Registerer: b.reg,
+		Guard: b.comparer, Log: b.log, Registerer: b.reg,
 	})
 	if err != nil {
 		return fmt.Errorf("raft: %w", err)

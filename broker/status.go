@@ -54,6 +54,7 @@ func (b *Broker) status() wire.ClusterStatus {
 		s.Damaged = append(s.Damaged, err.Error())
 	}
 	b.fillHeld(&s)
+	b.fillReplicas(&s)
 	s.Open = b.openToAll()
 	for _, v := range b.detector.Views() {
 		p := wire.PeerView{Broker: v.Broker, State: v.State.String(), SinceMillis: millis(time.Since(v.Since)), StalledDisk: v.StalledDisk, Starved: v.Starved,

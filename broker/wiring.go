@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -20,6 +21,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/admin"
 	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/broker/internal/consistency"
 	"github.com/trunkline/trunkline/broker/internal/controller"
 	"github.com/trunkline/trunkline/broker/internal/courier"
 	"github.com/trunkline/trunkline/broker/internal/failpoint"
@@ -67,7 +69,7 @@ func (b *Broker) openNetwork(ctx context.Context) error {
 		Founders: b.foundersToCheck(), Listen: b.cfg.RaftListen, Addr: advertised(b.self.Raft), Peers: b.peers(), TLS: b.certs.source,
 		CheckPeer: b.known.check, OnRejected: b.onRejected, OnPeerDown: b.onPeerDown, OnPeerUp: b.onPeerUp,
 		OnJoin: b.onJoin, OnRelay: b.relay.Serve, OnStranger: b.onStranger,
-		OnFetch:                func(from protocol.BrokerID, request []byte) []byte { return b.controller.AnswerFetch(from, request) },
+		OnFetch:                b.onFetch,
 		OnPeerLost:             func(id protocol.BrokerID, boot [16]byte) { b.detector.PeerLost(id, boot) },
 		HoldFrom:               raftnode.FirstPartitionShard, // the metadata is read on every broker
 		QueueBytes:             int(ofMemory(16, raftnet.DefaultQueueBytes)),
@@ -93,6 +95,17 @@ func (b *Broker) openNetwork(ctx context.Context) error {
 		return b.awaitStrangers(ctx)
 	}
 	return b.probePeers(ctx)
+}
+
+// onFetch answers a request of another broker. The network accepts requests before the controller exists.
+func (b *Broker) onFetch(from protocol.BrokerID, request []byte) []byte {
+	switch {
+	case consistency.IsRequest(request):
+		return b.comparer.Answer(from, request)
+	case !b.comparer.started.Load():
+		return append(binary.BigEndian.AppendUint16(nil, uint16(protocol.CodeUnavailable)), "this broker is starting"...)
+	}
+	return b.controller.AnswerFetch(from, request)
 }
 
 // dialRelay connects to another broker for streams of clients.
@@ -163,6 +176,7 @@ func (b *Broker) onPeerUp(id protocol.BrokerID, boot [16]byte) {
 	b.lives.met(id, boot, b.age())
 	b.detector.PeerUp(id, boot)
 	b.relay.Started(id)
+	b.comparer.PeerUp(id)
 }
 
 // openLiveness makes the detector, and the metadata service before it: once Raft is started peers may announce leaders, which go
@@ -271,17 +285,22 @@ func (b *Broker) openController(context.Context) error {
 		},
 		FetchFrom: b.net.Fetch, ScrubEvery: b.cfg.Topics.ScrubEvery, ScrubRate: int(b.cfg.Topics.ScrubRate), MoveRate: int(b.cfg.Moves.Rate),
 		Broadcast: b.detector.Broadcast, Alive: b.detector.Alive, Heir: b.heir, Roomy: b.roomy, Steady: steady, Aside: b.aside,
+		Diverged: b.comparer.Diverged, Compare: b.comparer.confirm, OnLeader: b.comparer.Trigger,
 		OnFatal: b.fail, Log: b.log, Registerer: b.reg,
 	})
 	if err != nil {
 		return err
 	}
 	b.controller = c
+	b.comparer.started.Store(true)
 	b.closing("controller", func() error { c.Close(); return nil })
 	alive := func(id protocol.BrokerID) bool { return b.deadFor(id) == 0 }
-	b.mover = mover.New(mover.Config{Meta: b.meta, Raft: b.node, Shards: c, Alive: alive, Patience: b.cfg.Moves.RepairAfter, Log: b.log, Registerer: b.reg})
+	b.mover = mover.New(mover.Config{
+		Meta: b.meta, Raft: b.node, Shards: c, Alive: alive, Frozen: b.comparer.frozen, Patience: b.cfg.Moves.RepairAfter, Log: b.log, Registerer: b.reg,
+	})
 	b.planner = planner.New(planner.Config{
-		Meta: b.meta, Leads: func() bool { return b.meta.Leader() == b.cfg.Broker }, DeadFor: b.deadFor, Roomy: b.detector.Roomy, Starved: b.onlyStarved, Full: b.full,
+		Meta: b.meta, Leads: func() bool { return b.meta.Leader() == b.cfg.Broker && !b.comparer.Diverged(meta.Metadata) },
+		DeadFor: b.deadFor, Roomy: b.detector.Roomy, Starved: b.onlyStarved, Full: b.full,
 		Limits: b.cfg.Moves.limits(), Log: b.log, Registerer: b.reg,
 	})
 	b.takeover = liveness.NewTakeover(liveness.TakeoverConfig{Detector: b.detector, Shards: c, Log: b.log, Registerer: b.reg})
@@ -312,6 +331,7 @@ func (b *Broker) openSession(ctx context.Context) error {
 		Backend: parts,
 		Cluster: b.cfg.Cluster, Version: Version, Tokens: tokens, SegmentBytes: uint64(b.cfg.Topics.SegmentBytes),
 		Relay: b.relay, Alive: b.aliveOrSelf, Now: b.detector.Now, Status: b.status, Plan: b.plan, RaiseLevel: b.raiseLevel, Quarters: b.quarters.Quarters,
+		VerifyReplicas: b.verifyReplicas,
 		Limits: session.Limits{
 			MaxRecordBytes: int(l.MaxRecord), MaxBatchBytes: int(l.MaxBatch),
 			InFlightBytes: int(ofMemory(16, l.ConnInFlight)), ServerInFlightBytes: int(ofMemory(16, serverInFlight)),

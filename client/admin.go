@@ -191,6 +191,14 @@ type BrokerStatus struct {
 	Expiring []ExpiringCertificate
 
 	Traffic *Traffic // nil: its release does not tell
+
+	// Diverged are its replicas of partitions whose replicas differ: the first 100 of DivergedTotal.
+	Diverged      []DivergedReplica
+	DivergedTotal int
+	// Recovering are its replicas that are being re-created or are offline: the first 100 of RecoveringTotal, of which OfflineTotal
+	// are offline.
+	Recovering                    []RecoveringReplica
+	RecoveringTotal, OfflineTotal int
 }
 
 // ExpiringCertificate is a certificate that some connections to a broker need.

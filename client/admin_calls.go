@@ -171,7 +171,12 @@ func (a *Admin) ask(
 
 // askEach is ask with a request for each broker.
 func (a *Admin) askEach(ctx context.Context, requests map[protocol.BrokerID]*wire.Request) map[protocol.BrokerID]answer {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	return a.askWithin(ctx, askTimeout, requests)
+}
+
+// askWithin is askEach with another limit than askTimeout.
+func (a *Admin) askWithin(ctx context.Context, limit time.Duration, requests map[protocol.BrokerID]*wire.Request) map[protocol.BrokerID]answer {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	answers := make(map[protocol.BrokerID]answer, len(requests))
 	var mu sync.Mutex
@@ -377,6 +382,7 @@ func (s *BrokerStatus) fill(w *wire.ClusterStatus) {
 			For: time.Duration(h.HeldMillis) * time.Millisecond, Consumer: h.Consumer, Why: h.Why,
 		})
 	}
+	s.fillReplicas(w)
 	s.Unnamed, s.Traffic = w.Unnamed, trafficOf(w.Traffic)
 	for _, e := range w.Expiring {
 		s.Expiring = append(s.Expiring, ExpiringCertificate{Role: e.Role, Name: e.Name, Ends: time.Unix(int64(min(e.Ends, math.MaxInt64)), 0)})

@@ -43,6 +43,7 @@ func clusterCommand(contextFile *string) *cobra.Command {
 		Use: "cluster", Short: "Check, restart, upgrade and back up the cluster",
 		Example: `  trunkline cluster status --json
   trunkline cluster health      # exit code 0 healthy, 2 warnings, 3 critical
+  trunkline cluster verify      # compare all replicas now
   trunkline cluster quarters    # what happened in the last day
   trunkline cluster plan        # what moves, what comes next, and what waits
   trunkline cluster finalize    # after an upgrade: enable its features
@@ -67,7 +68,7 @@ func clusterCommand(contextFile *string) *cobra.Command {
 			})
 		}),
 	}
-	cmd.AddCommand(withJSON(status), clusterHealth(contextFile), clusterQuarters(contextFile), clusterPlan(contextFile), clusterRoll(contextFile), clusterFinalize(contextFile), clusterBackup(contextFile), clusterRestore(contextFile))
+	cmd.AddCommand(withJSON(status), clusterHealth(contextFile), clusterVerify(contextFile), clusterQuarters(contextFile), clusterPlan(contextFile), clusterRoll(contextFile), clusterFinalize(contextFile), clusterBackup(contextFile), clusterRestore(contextFile))
 	return cmd
 }
 

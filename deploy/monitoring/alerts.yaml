@@ -95,6 +95,12 @@ groups:
         annotations:
           summary: One sync in 100 takes {{ $value | humanizeDuration }} or longer on {{ $labels.instance }}.
           action: Look for what else uses the disk, or give the broker a faster one.
+      - alert: TrunklineReplicasDiffer
+        expr: trunkline_diverged_replicas > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} replicas on {{ $labels.instance }} belong to partitions whose replicas differ."
+          action: Do not remove or replace a broker. Run "trunkline cluster diff", and see docs/recovery.md, Replicas that differ.
       - alert: TrunklineDataDamaged
         expr: max_over_time(trunkline_fsm_damaged_segments[5m]) > 0
         for: 15m

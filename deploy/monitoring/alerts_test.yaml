@@ -242,3 +242,14 @@ tests:
         eval_time: 45m
         exp_samples:
           - {labels: '{alertname="TrunklineTwoClusters", instance="c"}', value: 1}
+  - name: 'replicas differ until the operator has chosen one'
+    interval: 1m
+    input_series:
+      - {series: 'trunkline_diverged_replicas{job="prod", instance="a"}', values: '0x10 2x20 0x28'}
+    promql_expr_test:
+      - expr: sum by (alertname, instance, peer) (ALERTS{alertstate="firing"})
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="TrunklineReplicasDiffer", instance="a"}', value: 1}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 45m

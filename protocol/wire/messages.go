@@ -289,6 +289,8 @@ type Request struct {
 	ExplainAccess     *ExplainAccess
 	ListClients       *ListClients
 	ListQuarters      *ListQuarters
+	VerifyReplicas    *VerifyReplicas
+	KeepReplica       *KeepReplica
 }
 
 // InitProducer opens a named producer: it fences the one that had the name before.
@@ -376,6 +378,8 @@ type Response struct {
 	ExplainAccess     *AccessExplained
 	ListClients       *Clients
 	ListQuarters      *Quarters
+	VerifyReplicas    *ReplicaReports
+	KeepReplica       *KeepReplicaOK
 }
 
 // InitProducerOK names the producer for produce streams.

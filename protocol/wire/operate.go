@@ -56,6 +56,12 @@ type ClusterStatus struct {
 	Expiring []ExpiringCertificate // that end within 30 days or have ended, besides its own; the first of them
 
 	Traffic *Traffic // nil: its release does not tell
+
+	Diverged        []DivergedReplica // replicas here of partitions whose replicas differ; the first of them
+	DivergedTotal   uint32
+	Recovering      []RecoveringReplica // replicas here that are being re-created or are offline; the first of them, offline ones first
+	RecoveringTotal uint32
+	OfflineTotal    uint32 // of RecoveringTotal
 }
 
 // ExpiringCertificate is a certificate that some connections need.
@@ -173,6 +179,11 @@ func (m *ClusterStatus) fields(c *mpack.Codec) {
 	mpack.Slice(c, &m.Unnamed, unlimited, mpack.Uint)
 	mpack.Slice(c, &m.Expiring, unlimited, nested)
 	mpack.Optional(c, &m.Traffic, nested)
+	mpack.Slice(c, &m.Diverged, unlimited, nested)
+	mpack.Uint(c, &m.DivergedTotal)
+	mpack.Slice(c, &m.Recovering, unlimited, nested)
+	mpack.Uint(c, &m.RecoveringTotal)
+	mpack.Uint(c, &m.OfflineTotal)
 }
 
 func (m *ExpiringCertificate) fields(c *mpack.Codec) {

@@ -32,6 +32,8 @@ const (
 	tagExplainAccess     = 20
 	tagListClients       = 21
 	tagListQuarters      = 22
+	tagVerifyReplicas    = 23
+	tagKeepReplica       = 24
 )
 
 // Append appends the encoded message to dst. The first field that is set counts; with none set the
@@ -85,6 +87,8 @@ func (m *Request) variants(u *union) {
 	variant(u, tagExplainAccess, &m.ExplainAccess)
 	variant(u, tagListClients, &m.ListClients)
 	variant(u, tagListQuarters, &m.ListQuarters)
+	variant(u, tagVerifyReplicas, &m.VerifyReplicas)
+	variant(u, tagKeepReplica, &m.KeepReplica)
 }
 
 func (m *Response) variants(u *union) {
@@ -111,6 +115,8 @@ func (m *Response) variants(u *union) {
 	variant(u, tagExplainAccess, &m.ExplainAccess)
 	variant(u, tagListClients, &m.ListClients)
 	variant(u, tagListQuarters, &m.ListQuarters)
+	variant(u, tagVerifyReplicas, &m.VerifyReplicas)
+	variant(u, tagKeepReplica, &m.KeepReplica)
 }
 
 // union looks for one field of a request or response: to write, the first that is set; to read, the one with its tag.

@@ -56,6 +56,12 @@ type Config struct {
 	ScrubRate    int           // bytes a second that a scrub reads at most. Default 16 MiB.
 	MoveRate     int           // bytes a second of snapshots sent for moves that repair nothing, of all partitions together. Default 16 MiB.
 	RefreshEvery time.Duration // between repeated announcements. Default 1 s.
+	// Diverged tells whose replicas differ, meta.Metadata included: they are neither repaired from each other nor erased. nil: none.
+	Diverged func(protocol.TopicPartition) bool
+	// Compare returns nil if the replica of a shard on another broker is not known to differ from the local one. nil: none does.
+	Compare func(ctx context.Context, shard uint64, with protocol.BrokerID) error
+	// OnLeader is called when a replica learns of a change of its leader. It must not block. Optional.
+	OnLeader func()
 	// OnFatal is called when the broker must not go on, with a message for its operator; replicas may call it again. Optional.
 	OnFatal func(error)
 
@@ -112,6 +118,15 @@ func (c Config) withDefaults() Config {
 	}
 	if c.MoveRate <= 0 {
 		c.MoveRate = DefaultMoveRate
+	}
+	if c.Diverged == nil {
+		c.Diverged = func(protocol.TopicPartition) bool { return false }
+	}
+	if c.Compare == nil {
+		c.Compare = func(context.Context, uint64, protocol.BrokerID) error { return nil }
+	}
+	if c.OnLeader == nil {
+		c.OnLeader = func() {}
 	}
 	if c.OnFatal == nil {
 		c.OnFatal = func(error) {}

@@ -70,8 +70,10 @@ func New(cfg Config) (*Controller, error) {
 	if cfg.Node == nil {
 		return nil, fmt.Errorf("controller: config: no node")
 	}
+	fetch := newFetcher(cfg.FetchFrom)
+	fetch.diverged = c.cfg.Diverged
 	c.host = &raftHost{
-		cfg: &c.cfg, node: cfg.Node, fetch: newFetcher(cfg.FetchFrom),
+		cfg: &c.cfg, node: cfg.Node, fetch: fetch,
 		moves: rate.NewLimiter(rate.Limit(c.cfg.MoveRate), max(fsm.ThrottlePiece, c.cfg.MoveRate/20)),
 	}
 	return c, nil

@@ -60,6 +60,7 @@ func (c *Controller) hear(r *replica, l raftnode.Leadership) {
 		}
 	}
 	r.lead.Store(&l)
+	c.cfg.OnLeader()
 }
 
 // failures are some in a row.

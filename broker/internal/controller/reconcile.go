@@ -254,6 +254,9 @@ func (r *reconciler) needs(s *slot) action {
 	case s.marked:
 		return erase
 	case r.abandoned(s):
+		if r.protected(s) {
+			return none
+		}
 		return erase
 	case s.spec == nil || s.broken || s.replica != nil:
 		return none

@@ -31,6 +31,8 @@ type FetchFrom func(ctx context.Context, to protocol.BrokerID, request []byte) (
 type fetcher struct {
 	ask   FetchFrom
 	slots chan struct{}
+	// diverged is Config.Diverged, or nil.
+	diverged func(protocol.TopicPartition) bool
 }
 
 func newFetcher(ask FetchFrom) *fetcher {
@@ -43,6 +45,9 @@ func (f *fetcher) of(tp protocol.TopicPartition, others func() []protocol.Broker
 		return nil
 	}
 	return func(ctx context.Context, from protocol.Offset, maxBytes int) ([]byte, error) {
+		if f.diverged != nil && f.diverged(tp) {
+			return nil, errDiverged(tp)
+		}
 		select {
 		case f.slots <- struct{}{}:
 			defer func() { <-f.slots }()
@@ -121,6 +126,9 @@ func (c *Controller) answerFetch(request []byte) ([]byte, error) {
 	be := binary.BigEndian
 	tp := protocol.TopicPartition{Topic: protocol.TopicID(be.Uint64(request)), Partition: protocol.Partition(be.Uint32(request[8:]))}
 	from, maxBytes := protocol.Offset(be.Uint64(request[12:])), be.Uint32(request[20:])
+	if c.cfg.Diverged(tp) {
+		return nil, errDiverged(tp)
+	}
 	p, ok := c.Get(tp)
 	if !ok {
 		return nil, protocol.Errorf(protocol.CodeUnavailable, "no replica of %s runs here", tp)

@@ -22,8 +22,15 @@ const (
 // Shows waits until the replica of a shard on another broker has shown, by reading it from its own log, the last record that the replica
 // here has when it is called. What a replica acknowledges to Raft is safe with it, but a snapshot is acknowledged as a whole and
 // applied later; until then the replica could not lead. Nobody has to show anything of a shard without records, of the metadata, or of
-// one that is not here. ctx bounds it.
+// one that is not here. The two replicas are then compared, so that one that differs never gets a vote. ctx bounds it.
 func (c *Controller) Shows(ctx context.Context, shard uint64, on protocol.BrokerID) error {
+	if err := c.showsLastRecord(ctx, shard, on); err != nil {
+		return err
+	}
+	return c.cfg.Compare(ctx, shard, on)
+}
+
+func (c *Controller) showsLastRecord(ctx context.Context, shard uint64, on protocol.BrokerID) error {
 	c.mu.RLock()
 	r := c.byShard[shard]
 	c.mu.RUnlock()

@@ -44,6 +44,7 @@ func (a *applier) apply(e *sm.Entry) error {
 	if e.Index <= a.st.Applied {
 		return fmt.Errorf("an entry at or below the applied index %d", a.st.Applied)
 	}
+	a.m.history.Advance(markOf(a.st), e.Index, recentMarks)
 	a.beginLink(e)
 	c, err := state.Parse(e.Cmd)
 	switch {
@@ -74,6 +75,7 @@ func (a *applier) apply(e *sm.Entry) error {
 // The chain hash: each entry adds a link SHA-256(previous link | index | first bytes of the command | per operation its
 // head and first bytes, for an appended batch its stamped header | value | data). A batch's header holds the CRC of its
 // body, so that the link stands for the whole batch and costs the same for a small one and a large one.
+// Brokers of different releases compare it, so its definition is frozen.
 
 func (a *applier) beginLink(e *sm.Entry) {
 	a.m.chain.Reset()

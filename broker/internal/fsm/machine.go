@@ -13,6 +13,7 @@ import (
 	sm "github.com/lni/dragonboat/v4/statemachine"
 	"golang.org/x/time/rate"
 
+	"github.com/trunkline/trunkline/broker/internal/consistency"
 	"github.com/trunkline/trunkline/broker/internal/failpoint"
 	"github.com/trunkline/trunkline/broker/internal/seglog"
 	"github.com/trunkline/trunkline/broker/internal/storefs"
@@ -108,6 +109,9 @@ type Machine struct {
 	// mu guards st. Update holds it for one slice of entries; everybody else only reads.
 	mu sync.RWMutex
 	st state.State
+	// history holds earlier chain hashes for comparison with other replicas; guarded by mu.
+	history consistency.History
+	digests digests
 
 	// log is nil before Open and after Close, and changes when a snapshot is received. Whoever finds it closed looks
 	// again (withLog).

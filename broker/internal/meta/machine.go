@@ -14,6 +14,8 @@ import (
 // Machine is the state machine of the metadata shard as Dragonboat drives it. A process has one; it is empty until
 // the shard's log has been replayed.
 type Machine struct {
+	marks marks
+
 	applying sync.Mutex // taken before mu, also while a snapshot is written: nobody else may wait for that disk
 	state    *state     // guarded by applying
 
@@ -59,10 +61,13 @@ func (m *Machine) publish() {
 
 // Update applies one command. It fails only for a command of another version, which stops the broker.
 func (m *Machine) Update(e statemachine.Entry) (statemachine.Result, error) {
+	m.marks.mu.Lock()
+	defer m.marks.mu.Unlock()
 	data, ok, err := m.Apply(e.Cmd)
 	if err != nil {
 		return statemachine.Result{}, fmt.Errorf("apply metadata entry %d: %w", e.Index, err)
 	}
+	m.marks.advance(e.Index, e.Cmd, m.Image().Version)
 	value := uint64(0)
 	if ok {
 		value = 1
@@ -118,6 +123,9 @@ func (m *Machine) RecoverFromSnapshot(r io.Reader, _ []statemachine.SnapshotFile
 	if err := st.checkLevel(); err != nil {
 		return err
 	}
+	m.marks.mu.Lock()
+	defer m.marks.mu.Unlock()
+	m.marks.reset()
 	m.applying.Lock()
 	defer m.applying.Unlock()
 	m.state = st

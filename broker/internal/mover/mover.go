@@ -69,13 +69,15 @@ type Shards interface {
 	Shows(ctx context.Context, shard uint64, on protocol.BrokerID) error
 }
 
-// Config describes a Mover. Every, Patience, Log and Registerer are optional.
+// Config describes a Mover. Frozen, Every, Patience, Log and Registerer are optional.
 type Config struct {
 	Meta   Meta
 	Raft   Raft
 	Shards Shards
 	Alive  func(protocol.BrokerID) bool // as liveness believes
-	Every  time.Duration                // between two looks; default 100 ms
+	// Frozen tells which partitions must keep their replicas, because those differ. Their moves wait.
+	Frozen func(protocol.TopicPartition) bool
+	Every  time.Duration // between two looks; default 100 ms
 	// Patience is how long a new replica may get nothing before its move is given up; default 10 min, at least 1 min.
 	Patience time.Duration
 	Log      *slog.Logger
@@ -191,6 +193,10 @@ func passing(err error) bool {
 
 // move does the next step of a move.
 func (m *Mover) move(ctx context.Context, mv meta.Moving, self uint64) error {
+	if m.cfg.Frozen != nil && m.cfg.Frozen(mv.TP) {
+		m.notes.step(mv.ID, "replicas differ: see `trunkline cluster health`")
+		return nil
+	}
 	is, err := m.cfg.Raft.Membership(ctx, mv.Shard)
 	if err != nil {
 		return fmt.Errorf("read the membership: %w", err)

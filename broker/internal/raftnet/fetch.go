@@ -14,8 +14,8 @@ import (
 const (
 	// MaxFetchBytes bounds the answer of a fetch: the largest batch and what is said about it.
 	MaxFetchBytes = protocol.MaxBatchBytesLimit + 4<<10
-	// maxFetchRequest bounds a request.
-	maxFetchRequest = 1 << 10
+	// maxFetchRequest bounds a request. The largest compares thousands of replicas; older releases accept 1 KiB.
+	maxFetchRequest = 1 << 20
 	// maxFetchesPerPeer bounds the inbound fetch connections of one peer; more are refused.
 	maxFetchesPerPeer = 8
 	// fetchTimeout is how long nothing may come of an answer: it is read from a disk and throttled together with snapshots.

@@ -92,6 +92,8 @@ type Config struct {
 	// OnOutdated is called once if a replica turns out to have lost what it acknowledged. The node then hears no other any more, and is
 	// to be closed. Optional.
 	OnOutdated func(Outdated)
+	// Guard is told of replicas whose committed logs differ, and decides about snapshots. Optional.
+	Guard Guard
 	// LogDB makes the Raft log storage. Default: the journal. It is frozen in Dir by the first start.
 	LogDB config.LogDBFactory
 
@@ -189,7 +191,9 @@ type shard struct {
 	log    atomic.Pointer[dragonboat.ReadonlyLogReader] // nil while the replica starts
 	agreed agreement
 
-	barrier commitBarrier
+	barrier   commitBarrier
+	offered   agreement // how far this replica has sent its log as the leader of a term
+	committed committed
 }
 
 // Open starts a node. No shard runs before StartPartition or StartMeta.

@@ -44,6 +44,7 @@ func (f tapFactory) Create(cfg config.NodeHostConfig, h raftio.MessageHandler,
 		if !f.node.admit(&batch) {
 			return
 		}
+		f.node.dropConflicts(&batch)
 		f.node.hear(&batch)
 		f.node.ballots.received(&batch)
 		if f.node.tap.active.Load() > 0 {
@@ -61,7 +62,7 @@ func (f tapFactory) Create(cfg config.NodeHostConfig, h raftio.MessageHandler,
 			}
 		}
 	}
-	steadfast := steadfastTransport{f.TransportFactory.Create(cfg, handler, c), &f.node.breakers}
+	steadfast := steadfastTransport{f.TransportFactory.Create(cfg, handler, f.node.guardChunks(c)), &f.node.breakers}
 	f.node.tap.transport = tappedTransport{barrierTransport{steadfast, f.node}, f.node}
 	return f.node.tap.transport
 }
@@ -91,6 +92,7 @@ func (c tappedConnection) SendMessageBatch(batch pb.MessageBatch) error {
 	c.node.ballots.sent(&batch)
 	c.node.parts.sent(&batch)
 	c.node.sent(&batch)
+	c.node.noteOffers(&batch)
 	return c.IConnection.SendMessageBatch(batch)
 }
 

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"fmt"
 	"reflect"
 	"strings"
@@ -126,6 +127,13 @@ func (c *conn) target(req *wire.Request) (text string, changes bool) {
 		return fmt.Sprintf("%s, %d keys", c.describeID(req.WakeKeys.Topic, req.WakeKeys.Subscription), len(req.WakeKeys.Keys)), true
 	case req.ChangeAccess != nil:
 		return describeChange(req.ChangeAccess), !req.ChangeAccess.DryRun
+	case req.VerifyReplicas != nil:
+		return describeTopic(cmp.Or(req.VerifyReplicas.Topic, "*"), ""), true
+	case req.KeepReplica != nil && req.KeepReplica.Topic == 0:
+		return fmt.Sprintf("metadata: keep broker %d", req.KeepReplica.Broker), true
+	case req.KeepReplica != nil:
+		r := req.KeepReplica
+		return fmt.Sprintf("%s, partition %d: keep broker %d", c.describeID(r.Topic, ""), r.Partition, r.Broker), true
 	case req.InitProducer != nil:
 		return "producer " + req.InitProducer.Name, false
 	case req.ListParked != nil:

@@ -38,6 +38,9 @@ type Config struct {
 	Plan   func() wire.ClusterPlan      // answers ClusterPlan requests; nil: they are not supported
 	// Quarters answers ListQuarters requests; nil: they are not supported.
 	Quarters func() []wire.Quarter
+	// VerifyReplicas and KeepReplica answer the requests of these names; nil: they are not supported.
+	VerifyReplicas func(ctx context.Context, topic string) (*wire.ReplicaReports, error)
+	KeepReplica    func(ctx context.Context, tp protocol.TopicPartition, keep protocol.BrokerID) error
 	// Relay takes streams to the leaders of their partitions; nil: clients must go there themselves.
 	Relay *relay.Relay
 	Now   func() time.Time // that the brokers agree on; nil: time.Now

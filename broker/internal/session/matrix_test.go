@@ -66,6 +66,8 @@ func demands() map[string]demand {
 		"ExplainAccess other":     {wire.Request{ExplainAccess: &wire.ExplainAccess{Identity: "somebody", Role: protocol.RoleObserve}}, watchers},
 		"ListClients":             {wire.Request{ListClients: &wire.ListClients{}}, watchers},
 		"ListQuarters":            {wire.Request{ListQuarters: &wire.ListQuarters{}}, watchers},
+		"VerifyReplicas":          {wire.Request{VerifyReplicas: &wire.VerifyReplicas{}}, onlyRoot},
+		"KeepReplica":             {wire.Request{KeepReplica: &wire.KeepReplica{Topic: 1, Broker: 2}}, onlyRoot},
 	}
 }
 

@@ -153,6 +153,12 @@ func (c *conn) handle(ctx context.Context, req *wire.Request) (_ *wire.Response,
 		resp.WakeKeys, err = c.srv.queues.Wake(ctx, req.WakeKeys)
 	case req.ChangeAccess != nil:
 		resp.ChangeAccess, err = c.changeAccess(ctx, req.ChangeAccess)
+	case req.VerifyReplicas != nil && c.srv.cfg.VerifyReplicas != nil:
+		resp.VerifyReplicas, err = c.srv.cfg.VerifyReplicas(ctx, req.VerifyReplicas.Topic)
+	case req.KeepReplica != nil && c.srv.cfg.KeepReplica != nil:
+		r := req.KeepReplica
+		resp.KeepReplica = &wire.KeepReplicaOK{}
+		err = c.srv.cfg.KeepReplica(ctx, protocol.TopicPartition{Topic: r.Topic, Partition: r.Partition}, r.Broker)
 	case req.Metadata != nil:
 		resp.Metadata = c.metadata(ctx, req.Metadata)
 	default:

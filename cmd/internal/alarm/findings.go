@@ -26,12 +26,12 @@ var types = map[string]string{
 var troubles = []string{unreachable, "disk_hangs", "broker_starved", "broker_not_ready"}
 
 // selfReported are the types that only their broker knows of, and that do not end with its process.
-var selfReported = []string{"disk_space", "certificate_expiry", "damaged", "clock_wrong"}
+var selfReported = []string{"disk_space", "certificate_expiry", "damaged", "replica_offline", "clock_wrong"}
 
 // major are warnings after which the next fault may stop something, or that stop some clients.
 var major = []string{
 	"broker_dead", "broker_no_answer", "broker_starved", "broker_not_ready", "broker_restarts", "link_down", "under_replicated", "too_few_replicas",
-	"founder_missing", "metadata_last_straw", "metadata_single_voter", "disk_filling", "damaged", "many_clients", "open_to_all",
+	"founder_missing", "metadata_last_straw", "metadata_single_voter", "disk_filling", "damaged", "replica_recovering", "many_clients", "open_to_all",
 }
 
 func severityOf(f *health.Finding) Severity {

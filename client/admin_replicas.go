@@ -1,0 +1,160 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// verifyTimeout bounds the wait for a broker that compares its replicas: it waits for its peers itself.
+const verifyTimeout = 12 * time.Second
+
+// DivergedReplica is a broker's replica of a partition whose replicas are known to differ.
+type DivergedReplica struct {
+	Topic     protocol.TopicID // 0: the cluster's metadata
+	Partition protocol.Partition
+	Brokers   []protocol.BrokerID // whose replicas differ from this one; none if only another broker has found a difference
+	Reason    string
+}
+
+// RecoveringReplica is a broker's replica whose files could not be trusted.
+type RecoveringReplica struct {
+	Topic     protocol.TopicID // 0: the cluster's metadata
+	Partition protocol.Partition
+	Offline   bool // it cannot be re-created from the other replicas
+	Reason    string
+}
+
+// Verification is the result of VerifyReplicas.
+type Verification struct {
+	Partitions []VerifiedPartition         // by topic ID and partition, so the metadata comes first
+	Silent     map[protocol.BrokerID]error // brokers that did not answer, or whose release cannot compare
+}
+
+// VerifiedPartition has the replicas of a partition on the brokers that answered.
+type VerifiedPartition struct {
+	Topic     protocol.TopicID // 0: the cluster's metadata
+	Partition protocol.Partition
+	Replicas  []VerifiedReplica // by broker
+}
+
+// VerifiedReplica is what a broker found out about its replica.
+type VerifiedReplica struct {
+	Broker      protocol.BrokerID
+	TopicName   string          // brokers whose metadata differs may have different topics under one ID
+	Ready       bool            // it runs and has replayed its log; otherwise the next three fields are 0
+	Applied     uint64          // Raft index
+	Start, Next protocol.Offset // for the metadata, Next is its version
+	Diverged    bool            // the broker has recorded that the replicas of the partition differ
+	Offline     string          // why it cannot be re-created from the other replicas; empty if it is not offline
+	Peers       []PeerComparison
+}
+
+// PeerComparison is the result of comparing a replica with the one on another broker.
+type PeerComparison struct {
+	Broker protocol.BrokerID
+	Result string // ReplicasEqual, ReplicasDiffer or ReplicasNotCompared
+	Reason string // empty if they are equal
+}
+
+// The results of a PeerComparison. Replicas are also equal if one is an earlier state of the other.
+const (
+	ReplicasEqual       = "equal"
+	ReplicasDiffer      = "different"
+	ReplicasNotCompared = "not_compared"
+)
+
+// VerifyReplicas has every broker compare its replicas of a topic with those of the other brokers. An empty name means all topics and
+// the metadata. It needs no leader of the metadata. It fails only if no broker answers.
+func (a *Admin) VerifyReplicas(ctx context.Context, topic string) (*Verification, error) {
+	requests := map[protocol.BrokerID]*wire.Request{}
+	for _, b := range a.brokers() {
+		requests[b] = &wire.Request{VerifyReplicas: &wire.VerifyReplicas{Topic: topic}}
+	}
+	answers := a.askWithin(ctx, verifyTimeout, requests)
+	out := &Verification{Silent: map[protocol.BrokerID]error{}}
+	replicas := map[protocol.TopicPartition][]VerifiedReplica{}
+	answered, last := false, errNoAnswer
+	for _, b := range slices.Sorted(maps.Keys(answers)) {
+		ans := answers[b]
+		if ans.err != nil || ans.resp.VerifyReplicas == nil {
+			if last = cmp.Or(ans.err, errNoAnswer); !errors.Is(last, ErrTopicNotFound) {
+				out.Silent[b] = last
+			}
+			continue
+		}
+		answered = true
+		for _, r := range ans.resp.VerifyReplicas.Replicas {
+			tp := protocol.TopicPartition{Topic: r.Topic, Partition: r.Partition}
+			replicas[tp] = append(replicas[tp], verifiedReplica(b, &r))
+		}
+	}
+	if !answered {
+		return nil, fmt.Errorf("trunkline: verify replicas: %w", a.c.closedOr(last))
+	}
+	for tp, all := range replicas {
+		out.Partitions = append(out.Partitions, VerifiedPartition{Topic: tp.Topic, Partition: tp.Partition, Replicas: all})
+	}
+	slices.SortFunc(out.Partitions, func(x, y VerifiedPartition) int {
+		return cmp.Or(cmp.Compare(x.Topic, y.Topic), cmp.Compare(x.Partition, y.Partition))
+	})
+	return out, nil
+}
+
+func verifiedReplica(b protocol.BrokerID, r *wire.ReplicaReport) VerifiedReplica {
+	out := VerifiedReplica{
+		Broker: b, TopicName: r.Name, Ready: r.Ready, Applied: r.Applied, Start: r.Start, Next: r.Next, Diverged: r.Diverged, Offline: r.Offline,
+	}
+	for _, p := range r.Peers {
+		out.Peers = append(out.Peers, PeerComparison(p))
+	}
+	return out
+}
+
+// KeepReplica tells the broker on that the replica of a partition on the broker keep is the one to survive. If they are not the
+// same broker, on discards its replica, including acknowledged records that only it has. Call it for each broker that has a replica,
+// and for keep last. The zero TopicPartition stands for the metadata.
+func (a *Admin) KeepReplica(ctx context.Context, on protocol.BrokerID, tp protocol.TopicPartition, keep protocol.BrokerID) error {
+	resp, err := a.c.cluster.DoOn(ctx, on, &wire.Request{KeepReplica: &wire.KeepReplica{Topic: tp.Topic, Partition: tp.Partition, Broker: keep}})
+	if err == nil && resp.KeepReplica == nil {
+		err = errNoAnswer
+	}
+	if err != nil {
+		return fmt.Errorf("trunkline: keep replica: %w", a.c.closedOr(err))
+	}
+	return nil
+}
+
+// BrokerTopics lists the topics in one broker's copy of the metadata, by name.
+func (a *Admin) BrokerTopics(ctx context.Context, broker protocol.BrokerID) ([]Topic, error) {
+	resp, err := a.c.cluster.DoOn(ctx, broker, &wire.Request{Metadata: &wire.MetadataRequest{}})
+	if err == nil && resp.Metadata == nil {
+		err = errNoAnswer
+	}
+	if err != nil {
+		return nil, fmt.Errorf("trunkline: list topics: %w", a.c.closedOr(err))
+	}
+	list := make([]Topic, 0, len(resp.Metadata.Topics))
+	for i := range resp.Metadata.Topics {
+		list = append(list, a.topic(&resp.Metadata.Topics[i]))
+	}
+	slices.SortFunc(list, func(x, y Topic) int { return cmp.Compare(x.Name, y.Name) })
+	return list, nil
+}
+
+func (s *BrokerStatus) fillReplicas(w *wire.ClusterStatus) {
+	s.DivergedTotal, s.RecoveringTotal, s.OfflineTotal = int(w.DivergedTotal), int(w.RecoveringTotal), int(w.OfflineTotal)
+	for _, d := range w.Diverged {
+		s.Diverged = append(s.Diverged, DivergedReplica(d))
+	}
+	for _, r := range w.Recovering {
+		s.Recovering = append(s.Recovering, RecoveringReplica(r))
+	}
+}
