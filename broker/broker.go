@@ -57,6 +57,7 @@ type Broker struct {
 	levels  protocol.Levels // that this broker understands
 	founds  bool            // a cluster, in this run
 
+	volumes    atomic.Pointer[[]string] // a path on each file system that the broker writes to
 	certs      *certificates
 	shown      shownCertificates
 	expiring   expiryLog
@@ -211,7 +212,7 @@ func (b *Broker) openRaft(context.Context) error {
 	node, err := raftnode.Open(raftnode.Config{
 		ClusterID: clusterID(b.cfg.Cluster), Self: b.cfg.Broker, Dir: b.dir.file("raft"), Net: b.net,
 		Tick: b.cfg.Raft.Tick, Bulky: b.bulky, BulkBytes: int64(b.cfg.Raft.BulkBytes), Packs: b.linked.Load, OnOutdated: b.onOutdated,
-		Guard: b.comparer, Log: b.log, Registerer: b.reg,
+		Guard: b.comparer, Room: b.roomForSnapshot, Log: b.log, Registerer: b.reg,
 	})
 	if err != nil {
 		return fmt.Errorf("raft: %w", err)

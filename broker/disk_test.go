@@ -5,13 +5,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/broker/internal/storefs"
 	"github.com/trunkline/trunkline/protocol"
 )
 
 func TestBrokerDoesNotStartOnAFullDisk(t *testing.T) {
 	b := &Broker{cfg: Config{DataDir: t.TempDir(), Broker: protocol.BrokerID(1)}.WithDefaults()}
-	require.NoError(t, b.roomToRun(128<<20))
-	err := b.roomToRun(128<<20 - 1)
+	require.NoError(t, requireFree(storefs.Volume{Free: 128 << 20}, b.floor()))
+	err := requireFree(storefs.Volume{Free: 128<<20 - 1}, b.floor())
 	var full *DiskFullError
 	require.ErrorAs(t, err, &full)
 	require.ErrorContains(t, err, "disk full")

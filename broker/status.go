@@ -6,7 +6,6 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/controller"
 	"github.com/trunkline/trunkline/broker/internal/meta"
-	"github.com/trunkline/trunkline/broker/internal/storefs"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -68,14 +67,10 @@ func (b *Broker) status() wire.ClusterStatus {
 	return s
 }
 
-// fillDisk leaves the figures zero if they are not known.
+// fillDisk reports the fullest volume. It leaves the figures zero if they are not known.
 func (b *Broker) fillDisk(s *wire.ClusterStatus) {
-	free, err := storefs.FreeBytes(b.cfg.DataDir)
-	if err != nil {
-		return // watchDisk says so in the log
-	}
-	if total, err := storefs.TotalBytes(b.cfg.DataDir); err == nil {
-		s.DiskFree, s.DiskTotal = free, total
+	if v, err := b.fullestVolume(); err == nil { // watchDisk logs the error
+		s.DiskFree, s.DiskTotal = v.Free, v.Total
 	}
 }
 

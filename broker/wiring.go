@@ -274,7 +274,7 @@ func (b *Broker) openController(context.Context) error {
 		Node: b.node, Founders: b.dir.id.Founders,
 		Machine: fsm.Config{
 			Seglog:                 seglog.Options{SegmentBytes: int64(b.cfg.Topics.SegmentBytes), Cache: seglog.NewCache(int64(ofMemory(8, b.cfg.Limits.TailCache)))},
-			SnapshotBytesPerSecond: int(b.cfg.Raft.SnapshotRate), Log: b.log, Metrics: fsm.NewMetrics(b.reg),
+			SnapshotBytesPerSecond: int(b.cfg.Raft.SnapshotRate), Room: b.roomForSnapshot, Log: b.log, Metrics: fsm.NewMetrics(b.reg),
 		},
 		Partition: partition.Config{
 			MaxPendingBytes: int(b.cfg.Limits.PartitionPending), RetentionEvery: b.cfg.Topics.RetainEvery,

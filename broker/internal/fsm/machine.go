@@ -49,6 +49,9 @@ type Config struct {
 	Gentle func() *rate.Limiter
 	// Sending counts the streams being sent, of all machines that have the same. Optional.
 	Sending *atomic.Int32
+	// Room is asked before this many more bytes of a received snapshot are written. If it returns an error, it must also have the
+	// machine stopped: RecoverFromSnapshot waits for that. Optional.
+	Room func(bytes uint64) error
 	// MaxProducers and MaxSubscriptions bound the tables; 0 means the default. All replicas of a partition must have
 	// the same values: at the bound they decide what is forgotten or refused.
 	MaxProducers, MaxSubscriptions int
@@ -86,6 +89,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Floor == nil {
 		c.Floor = func() (uint64, error) { return 0, nil }
+	}
+	if c.Room == nil {
+		c.Room = func(uint64) error { return nil }
 	}
 	if c.Sending == nil {
 		c.Sending = new(atomic.Int32)

@@ -364,6 +364,24 @@ type failingWriter struct{}
 
 func (failingWriter) Write([]byte) (int, error) { return 0, sm.ErrSnapshotStreaming }
 
+// A snapshot that does not fit leaves the replica as it was, and ends in a way at which Dragonboat does not panic.
+func TestRecoverWithoutRoom(t *testing.T) {
+	source, _ := tell(t, story())
+	r, log := tell(t, story()[:4])
+	refused, stop, ended := make(chan struct{}), make(chan struct{}), make(chan error)
+	r.m.cfg.Room = func(uint64) error { close(refused); return io.ErrShortWrite }
+	stream := source.snapshot()
+	go func() { ended <- r.m.RecoverFromSnapshot(bytes.NewReader(stream), stop) }()
+	<-refused
+	require.NoError(t, r.m.Sync(), "a checkpoint must not block the shutdown")
+	close(stop)
+	require.Equal(t, sm.ErrSnapshotStopped, <-ended)
+	_, hash := r.m.Hash()
+	require.Equal(t, log[3].hash, hash)
+	closeReplica(t, source)
+	closeReplica(t, r)
+}
+
 func TestRecoverStopped(t *testing.T) {
 	source, _ := tell(t, story())
 	r, log := tell(t, story()[:4])

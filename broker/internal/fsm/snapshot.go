@@ -158,6 +158,20 @@ func endOf(batches []byte) (protocol.Offset, error) {
 // RecoverFromSnapshot replaces state and log by those of the stream. The new log is built beside the old one and the
 // switch is the checkpoint's rename, so that a crash leaves the one or the other, whole.
 func (m *Machine) RecoverFromSnapshot(r io.Reader, stopc <-chan struct{}) error {
+	err := m.replace(r, stopc)
+	if errors.Is(err, errNoRoom) {
+		// Dragonboat panics at any other error, and after this one it applies entries unless it is stopping. The wait is outside of
+		// m.serial, which those who stop the replica need.
+		<-stopc
+		return sm.ErrSnapshotStopped
+	}
+	return err
+}
+
+// errNoRoom says that Config.Room has refused a received snapshot.
+var errNoRoom = errors.New("no room for the snapshot")
+
+func (m *Machine) replace(r io.Reader, stopc <-chan struct{}) error {
 	m.serial.Lock()
 	defer m.serial.Unlock()
 	if err := m.usable(); err != nil {
@@ -167,6 +181,9 @@ func (m *Machine) RecoverFromSnapshot(r io.Reader, stopc <-chan struct{}) error 
 	st, log, err := m.receive(r, generation, stopc)
 	if errors.Is(err, sm.ErrSnapshotStopped) {
 		return sm.ErrSnapshotStopped
+	}
+	if errors.Is(err, errNoRoom) {
+		return err
 	}
 	if err != nil {
 		return m.fail("receiving a snapshot of", err)
@@ -201,7 +218,7 @@ func (m *Machine) receive(r io.Reader, generation uint64, stopc <-chan struct{})
 			log = nil
 		}
 	}()
-	next := st.Start
+	next, granted := st.Start, int64(0) // Config.Room has allowed the stream up to granted
 	for {
 		select {
 		case <-stopc:
@@ -214,6 +231,12 @@ func (m *Machine) receive(r io.Reader, generation uint64, stopc <-chan struct{})
 		}
 		if b == nil {
 			break
+		}
+		if in.at > granted {
+			if m.cfg.Room(uint64(len(b))+snapshotChunk) != nil {
+				return st, log, errNoRoom
+			}
+			granted = in.at + snapshotChunk
 		}
 		if log == nil { // the first batch may begin below the start
 			next = min(h.BaseOffset, st.Start)

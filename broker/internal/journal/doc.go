@@ -119,7 +119,8 @@
 //
 // # What fails, and what then
 //
-//	write, sync, disk full while a file is prepared   final: Inv6; Dragonboat stops the process
+//	no room for the next file                         it gets firstBytes instead
+//	write, sync, no room even for that                final: Inv6; Dragonboat stops the process
 //	the same, and the next process reads the bytes    it rewrites and syncs them first
 //	crash during a round                              the round is not there; it was not acknowledged
 //	crash between bulk file and round                 bytes that no round names; they go with their file

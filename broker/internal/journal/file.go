@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -8,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/failpoint"
@@ -99,6 +101,13 @@ func newFile(
 	h.size = n.size
 	if spare == nil {
 		err = fill(f, size, stop, hurry)
+	}
+	if errors.Is(err, syscall.ENOSPC) && size > firstBytes {
+		// A full-sized file may need more than the broker's disk reserve. A small one lets it run until the reserve takes effect.
+		n.size, h.size = firstBytes, firstBytes
+		if err = f.Truncate(0); err == nil {
+			err = fill(f, firstBytes, stop, hurry)
+		}
 	}
 	if err == nil {
 		_, err = f.WriteAt(h.appendTo(nil), 0)

@@ -3,6 +3,7 @@ package journal
 import (
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -49,5 +50,24 @@ func TestNextFileIsUsedUnfilled(t *testing.T) {
 	require.Len(t, j.wals[0].files, 3)
 	require.Less(t, fills.Load(), int64((secondFile+thirdFile)/fillBytes))
 	require.NoError(t, j.Close())
+	wantLog(t, openWith(t, Options{FS: fs}), 1, log)
+}
+
+func TestNextFileIsSmallOnAFullDisk(t *testing.T) {
+	var reservations atomic.Int64
+	fs := storefs.Faulty(newMem(t), func(op storefs.Op, _ string) error {
+		if op == storefs.OpReserve && reservations.Add(1)%2 == 0 { // the first attempt at each file but the first
+			return syscall.ENOSPC
+		}
+		return nil
+	})
+	j := openWith(t, Options{FS: fs})
+	log := entries(1, 24, 1, 128<<10)
+	for i := range log {
+		save(t, j, update(1, log[i:i+1]))
+	}
+	require.Equal(t, firstBytes, j.wals[0].current().size)
+	require.NoError(t, j.Close())
+	reservations.Store(0)
 	wantLog(t, openWith(t, Options{FS: fs}), 1, log)
 }

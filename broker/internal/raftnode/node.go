@@ -87,6 +87,8 @@ type Config struct {
 	// see Locate. Optional.
 	Bulky     func(cmd []byte) bool
 	BulkBytes int64
+	// Room returns an error if the disk cannot take this many bytes of a snapshot that is being received. Optional.
+	Room func(bytes uint64) error
 	// Packs is journal.Options.Packs.
 	Packs func() bool
 	// OnOutdated is called once if a replica turns out to have lost what it acknowledged. The node then hears no other any more, and is
@@ -263,7 +265,7 @@ func (n *Node) hostConfig() config.NodeHostConfig {
 		MaxReceiveQueueSize: queueBytesMax,
 		Expert: config.ExpertConfig{
 			LogDBFactory:     barrierFactory{timedFactory{n.cfg.LogDB, n}, n},
-			TransportFactory: tapFactory{n.cfg.Net.Factory(), n},
+			TransportFactory: tapFactory{roomFactory{n.cfg.Net.Factory(), n.cfg.Room}, n},
 			LogDB:            logdb,
 			Engine: config.EngineConfig{
 				ExecShards: execShards, CommitShards: 1, ApplyShards: applyShards,

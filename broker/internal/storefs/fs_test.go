@@ -197,14 +197,6 @@ func TestReadFileLimit(t *testing.T) {
 	})
 }
 
-func TestFreeBytes(t *testing.T) {
-	n, err := FreeBytes(t.TempDir())
-	require.NoError(t, err)
-	require.NotZero(t, n)
-	_, err = FreeBytes("/no/such/directory")
-	require.ErrorIs(t, err, fs.ErrNotExist)
-}
-
 // TestFaults lets each operation fail once, in the middle of replacing and reading a file.
 func TestFaults(t *testing.T) {
 	boom := errors.New("boom")

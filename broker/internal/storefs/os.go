@@ -5,8 +5,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-
-	"golang.org/x/sys/unix"
 )
 
 // Modes of what OS creates: readable by the owner's group, nobody else; records are private.
@@ -74,25 +72,6 @@ func lengthen(f *os.File, size int64) error {
 		return err
 	}
 	return f.Truncate(size)
-}
-
-// TotalBytes returns the size of the file system that holds dir.
-func TotalBytes(dir string) (uint64, error) {
-	st, err := statfs(dir)
-	return st.Blocks * uint64(st.Bsize), err
-}
-
-// FreeBytes returns how many bytes an ordinary user may still write to the file system that holds dir.
-func FreeBytes(dir string) (uint64, error) {
-	st, err := statfs(dir)
-	return uint64(st.Bavail) * uint64(st.Bsize), err //nolint:unconvert // it is signed on FreeBSD
-}
-
-func statfs(dir string) (st unix.Statfs_t, err error) {
-	if err := unix.Statfs(dir, &st); err != nil {
-		return unix.Statfs_t{}, &os.PathError{Op: "statfs", Path: dir, Err: err}
-	}
-	return st, nil
 }
 
 // ReplaceFile is WriteFileAtomic for a file that needs a mode of its own, as secrets do. Only one may write the path at a time.

@@ -1,0 +1,64 @@
+package storefs
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// Volume is the space of a file system.
+type Volume struct {
+	Path        string // a file or directory on it
+	Free, Total uint64 // bytes; Free is what an ordinary user may still write
+}
+
+// Fullest returns the file system with the least free space among those that hold the paths.
+func Fullest(paths ...string) (fullest Volume, err error) {
+	for i, path := range paths {
+		var st unix.Statfs_t
+		if err := unix.Statfs(path, &st); err != nil {
+			return Volume{}, &os.PathError{Op: "statfs", Path: path, Err: err}
+		}
+		free := uint64(st.Bavail) * uint64(st.Bsize) //nolint:unconvert // it is signed on FreeBSD
+		if i == 0 || free < fullest.Free {
+			fullest = Volume{Path: path, Free: free, Total: st.Blocks * uint64(st.Bsize)}
+		}
+	}
+	return fullest, nil
+}
+
+// Volumes returns the roots that exist, and one path for each other file system that a mount or a symbolic link below them leads to.
+// It keeps every root because a project quota can give a directory less space than its device has. It skips what it cannot read, and
+// hidden names: file systems show their read-only snapshots under those, with no free space.
+func Volumes(roots ...string) (paths []string) {
+	devices, visited := map[uint64]bool{}, map[[2]uint64]bool{}
+	var visit func(path string, root bool)
+	visit = func(path string, root bool) {
+		var st unix.Stat_t
+		if unix.Stat(path, &st) != nil {
+			return
+		}
+		device := uint64(st.Dev) //nolint:unconvert // it is narrower on macOS
+		inode := [2]uint64{device, st.Ino}
+		if visited[inode] { // symbolic links can form a cycle
+			return
+		}
+		if root || !devices[device] {
+			paths = append(paths, path)
+		}
+		devices[device], visited[inode] = true, true
+		entries, _ := os.ReadDir(path)
+		for _, e := range entries {
+			if e.Type()&(fs.ModeDir|fs.ModeSymlink) != 0 && !strings.HasPrefix(e.Name(), ".") {
+				visit(filepath.Join(path, e.Name()), false)
+			}
+		}
+	}
+	for _, root := range roots {
+		visit(root, true)
+	}
+	return paths
+}
