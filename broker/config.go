@@ -125,7 +125,7 @@ type RaftConfig struct {
 	Tick         time.Duration `yaml:"tick" doc:"Raft clock; elections time out after 5 ticks, only a backstop for liveness"`
 	SilentAfter  time.Duration `yaml:"silent_after" doc:"a broker that a majority has not heard from for this long loses its leaderships"`
 	BulkBytes    Bytes         `yaml:"bulk_bytes" doc:"large batches of one partition that come at once are written once, not twice, from this size on"`
-	CompactBytes Bytes         `yaml:"compact_bytes" doc:"Raft log bytes of one partition between compactions"`
+	CompactBytes Bytes         `yaml:"compact_bytes" doc:"size at which the Raft log of one partition is compacted to half"`
 	CompactAfter time.Duration `yaml:"compact_after" doc:"Raft log that is older goes, unless a replica was away meanwhile"`
 	SnapshotRate Bytes         `yaml:"snapshot_rate" doc:"bytes per second sent to new replicas and to those that lag"`
 }
@@ -133,7 +133,7 @@ type RaftConfig struct {
 // TopicsConfig has the defaults of new topics, and how their records are kept.
 type TopicsConfig struct {
 	SegmentBytes        Bytes         `yaml:"segment_bytes" doc:"size of a log segment file"`
-	RetainEvery         time.Duration `yaml:"retain_every" doc:"how often leaders apply retention"`
+	RetainEvery         time.Duration `yaml:"retain_every" doc:"how often leaders apply retention by age"`
 	ForgetSubscriptions time.Duration `yaml:"forget_subscriptions" doc:"subscriptions unused for this long are deleted; 0: never"`
 	ScrubEvery          time.Duration `yaml:"scrub_every" doc:"how often all sealed segments are read and checked for damage"`
 	ScrubRate           Bytes         `yaml:"scrub_rate" doc:"bytes per second read while scrubbing"`

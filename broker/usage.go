@@ -1,9 +1,12 @@
 package broker
 
 import (
+	"cmp"
+
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/broker/internal/partition"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -77,6 +80,11 @@ func (u *usage) Collect(to chan<- prometheus.Metric) {
 	})
 	gauge(u.on, truth(u.broker.meta.Image().Access.On))
 	gauge(u.open, truth(u.broker.openToAll()))
+}
+
+// footprint is what one partition of a topic takes of a quota of stored bytes.
+func (b *Broker) footprint(c wire.TopicConfig) float64 {
+	return partition.Footprint(c.RetentionBytes, cmp.Or(c.SegmentBytes, uint64(b.cfg.Topics.SegmentBytes)), uint64(b.cfg.Raft.CompactBytes))
 }
 
 func truth(b bool) float64 {

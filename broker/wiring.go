@@ -329,7 +329,7 @@ func (b *Broker) openSession(ctx context.Context) error {
 	b.closing("courier", func() error { b.courier.Close(); return nil })
 	b.server, err = session.NewServer(session.Config{
 		Backend: parts,
-		Cluster: b.cfg.Cluster, Version: Version, Tokens: tokens, SegmentBytes: uint64(b.cfg.Topics.SegmentBytes),
+		Cluster: b.cfg.Cluster, Version: Version, Tokens: tokens, Footprint: b.footprint,
 		Relay: b.relay, Alive: b.aliveOrSelf, Now: b.detector.Now, Status: b.status, Plan: b.plan, RaiseLevel: b.raiseLevel, Quarters: b.quarters.Quarters,
 		VerifyReplicas: b.verifyReplicas,
 		Limits: session.Limits{

@@ -23,8 +23,8 @@ func accessQuota(contextFile *string) *cobra.Command {
 		Long: `Limit an identity and those that belong to it. Limits that are not given stay as they are; 0 is no limit. Without any, show them.
 
 A client that publishes or consumes too fast is throttled, and loses nothing. With a limit on stored bytes each topic needs --retention-bytes, and
-their sum must fit, with a segment more for each partition. Topics and connections beyond the limit are refused; a program has one
-to each broker that it uses.`,
+their sum must fit, with a segment more and the Raft log for each partition (see docs/limits.md). Topics and connections beyond the limit
+are refused; a program has one to each broker that it uses.`,
 		Example: "  trunkline access quota acme.admin --bytes 10MiB --records 5000 --connections 200 --partitions 64 --stored 100GiB",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			perSecond, err := bytesize.Parse(bytes)

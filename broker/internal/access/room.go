@@ -1,8 +1,6 @@
 package access
 
 import (
-	"cmp"
-
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -15,16 +13,16 @@ type Space struct {
 
 // Stock is the topics that there are.
 type Stock struct {
-	Topics       []wire.TopicInfo
-	SegmentBytes uint64 // of those that do not say
+	Topics []wire.TopicInfo
+	// Footprint returns the disk space to which one replica of a partition with retention bytes can grow.
+	Footprint func(wire.TopicConfig) float64
 }
 
-// space counts a segment more than retention leaves, since only whole segments are removed.
 func (s Stock) space(partitions int, c wire.TopicConfig) Space {
 	if c.RetentionBytes == 0 {
 		return Space{Partitions: uint64(partitions)}
 	}
-	return Space{uint64(partitions), float64(partitions) * (float64(c.RetentionBytes) + float64(cmp.Or(c.SegmentBytes, s.SegmentBytes)))}
+	return Space{uint64(partitions), float64(partitions) * s.Footprint(c)}
 }
 
 // Taken returns what the topics that an account manages take, also while it is suspended.
@@ -60,8 +58,9 @@ func (t *Table) Room(who *Caller, stock Stock, old *wire.TopicInfo, partitions i
 	case q.Partitions > 0 && wider && all.Partitions > uint64(q.Partitions):
 		return protocol.Errorf(protocol.CodeLimitExceeded, "the topics of %s would have %d partitions, its quota is %d", who.Account, all.Partitions, q.Partitions)
 	case q.StoredBytes > 0 && after.Bytes > before.Bytes && (wider || !wasUnbounded) && all.Bytes > float64(q.StoredBytes):
-		return protocol.Errorf(protocol.CodeLimitExceeded, "the topics of %s could store %.0f bytes on each replica, its quota is %d: lower their retention "+
-			"bytes or segment bytes, since each partition may hold a segment more than its retention", who.Account, all.Bytes, q.StoredBytes)
+		return protocol.Errorf(protocol.CodeLimitExceeded, "the topics of %s could store %.0f bytes on each replica, its quota is %d: use fewer partitions, "+
+			"or lower retention bytes or segment bytes; each partition of this topic counts as %.0f bytes, with an extra segment and its Raft log",
+			who.Account, all.Bytes, q.StoredBytes, stock.Footprint(config))
 	}
 	return nil
 }

@@ -142,6 +142,8 @@ type Machine struct {
 
 	damages atomic.Uint64 // see Damages
 
+	growth atomic.Pointer[growthAlarm] // see NotifyGrowth
+
 	streams streams
 	heal    healer
 }
@@ -306,7 +308,7 @@ func (m *Machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 	a := applier{m: m, st: &m.st, log: m.log.Load(), scratch: scratches.Get().(*scratch)}
 	defer scratches.Put(a.scratch)
 	failpoint.Hit("beforeApply")
-	before, bytes := m.st.Next, uint64(0)
+	start, before, bytes := m.st.Start, m.st.Next, uint64(0)
 	for i := range entries {
 		if err := a.apply(&entries[i]); err != nil {
 			return nil, m.fail("applying an entry to", fmt.Errorf("index %d: %w", entries[i].Index, err))
@@ -318,6 +320,7 @@ func (m *Machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 	if m.st.Next != before {
 		m.appended.notify()
 	}
+	m.checkGrowth(m.st.Start != start)
 	failpoint.Hit("afterApplyBeforeAck")
 	return entries, nil
 }

@@ -25,8 +25,17 @@ func (rec *record) extent() extent {
 
 func (e *extent) cost() int64 { return recordHeaderBytes + int64(e.length) }
 
-// keep counts the extent as live in its files, with a sign of -1 no longer.
-func (e *extent) keep(sign int64) {
+// diskBytes is cost with the command in a bulk file.
+func (e *extent) diskBytes() int64 {
+	if e.bulk != nil {
+		return e.cost() + int64(e.bulk.length)
+	}
+	return e.cost()
+}
+
+// keep counts the extent as live in the log and in its files, with a sign of -1 no longer.
+func (x *extents) keep(e *extent, sign int64) {
+	x.bytes += sign * e.diskBytes()
 	e.file.live += sign * e.cost()
 	if e.bulk != nil {
 		e.bulk.file.live += sign * int64(e.bulk.length)
@@ -55,8 +64,9 @@ func (e *extent) unpin() {
 // while recovery runs there may be holes where entries were relocated, until the relocated ones are found. Each
 // extent counts as live in its file. A body may be needed for some of its entries only; it counts whole.
 type extents struct {
-	list []extent
-	head int
+	list  []extent
+	head  int
+	bytes int64 // diskBytes of those that count
 }
 
 func (x *extents) all() []extent { return x.list[x.head:] }
@@ -84,7 +94,7 @@ func (x *extents) push(e extent) {
 		clear(x.list[n:]) // they point to files
 		x.list, x.head = x.list[:n], 0
 	}
-	e.keep(1)
+	x.keep(&e, 1)
 	x.list = append(x.list, e)
 }
 
@@ -96,7 +106,7 @@ func (x *extents) truncate(index uint64) {
 			e.last = min(e.last, index-1)
 			return
 		}
-		e.keep(-1)
+		x.keep(e, -1)
 		*e = extent{}
 		x.list = x.list[:len(x.list)-1]
 	}
@@ -107,7 +117,7 @@ func (x *extents) truncate(index uint64) {
 func (x *extents) dropTo(index uint64) {
 	for x.len() > 0 && x.list[x.head].last <= index {
 		e := &x.list[x.head]
-		e.keep(-1)
+		x.keep(e, -1)
 		*e = extent{}
 		x.head++
 	}
@@ -138,10 +148,10 @@ func (x *extents) overlay(run []extent) {
 		i++
 	}
 	for k := i; k < j; k++ {
-		all[k].keep(-1)
+		x.keep(&all[k], -1)
 	}
 	for k := range run {
-		run[k].keep(1)
+		x.keep(&run[k], 1)
 	}
 	x.list = slices.Replace(x.list, x.head+i, x.head+j, run...)
 	x.shrink()

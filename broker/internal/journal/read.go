@@ -246,25 +246,3 @@ func own(entries []pb.Entry, bytes int) {
 		e.Cmd = block[at:len(block):len(block)]
 	}
 }
-
-// SinceSnapshot returns how many entries a replica has above its snapshot and up to an index, and about their bytes: a record counts whole.
-func (j *Journal) SinceSnapshot(shard, replicaID, upTo uint64) (entries, bytes uint64) {
-	w := j.wal(shard)
-	w.index.mu.RLock()
-	defer w.index.mu.RUnlock()
-	r := w.index.replicas[nodeID{shard, replicaID}]
-	if r == nil || upTo <= r.snapshotAt {
-		return 0, 0
-	}
-	for _, e := range r.log.all()[r.log.find(r.snapshotAt+1):] {
-		if e.first > upTo {
-			break
-		}
-		entries += min(e.last, upTo) - max(e.first-1, r.snapshotAt)
-		bytes += uint64(e.length)
-		if e.bulk != nil {
-			bytes += uint64(e.bulk.length)
-		}
-	}
-	return entries, bytes
-}

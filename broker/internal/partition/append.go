@@ -27,7 +27,7 @@ type Ack struct {
 // much is pending; an error means that nothing was queued and done will not be called. done is called exactly once, in
 // the order in which batches were queued, and must not block nor call the partition's waiting methods.
 func (p *Partition) Append(ctx context.Context, b []byte, done func(Ack)) error {
-	weight := min(int64(len(b)+opOverhead), int64(p.cfg.MaxPendingBytes))
+	weight := p.weigh(len(b) + opOverhead)
 	if !p.space.TryAcquire(weight) {
 		if err := p.admit(); err != nil { // who is refused should not wait first
 			return err
@@ -37,7 +37,10 @@ func (p *Partition) Append(ctx context.Context, b []byte, done func(Ack)) error 
 			return overdue(ctx)
 		}
 	}
-	err := p.push(op{Op: state.Append(b), weight: weight, acked: done})
+	err := p.awaitUpkeep(ctx)
+	if err == nil {
+		err = p.push(op{Op: state.Append(b), weight: weight, acked: done})
+	}
 	if err != nil {
 		p.space.Release(weight)
 	}

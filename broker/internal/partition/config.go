@@ -18,7 +18,9 @@ type Node interface {
 	Propose(shard uint64, cmd []byte) (*raftnode.Proposal, error)
 	Transfer(ctx context.Context, shard uint64, to protocol.BrokerID, h raftnode.Handover) error
 	Compact(ctx context.Context, shard, keepFrom uint64) error
-	SinceSnapshot(shard, upTo uint64) (entries, bytes uint64)
+	LogSize(shard, upTo uint64) (entries, bytes uint64)
+	KeepFrom(shard, upTo, bytes uint64) uint64
+	SlowestMatch(shard uint64) uint64
 }
 
 // Config describes one replica. The zero value of an optional field is its default.
@@ -42,17 +44,17 @@ type Config struct {
 	// PendingTimeout is after how long an operation whose proposals keep failing is answered as failed. Default 10 s.
 	PendingTimeout time.Duration
 
-	// RetentionEvery is how often the leader looks for records to drop. Default 1 min. See SetRetention.
+	// RetentionEvery is how often the leader looks for records that are too old. Default 1 min. See SetRetention.
 	RetentionEvery time.Duration
-	// CompactBytes and CompactEntries are how much may be applied between two compactions of the Raft log, whichever
-	// comes first; about half of it is kept. Defaults 64 MiB and 20 000.
+	// CompactBytes and CompactEntries are the sizes at which the Raft log is compacted, whichever comes first; the newest half is kept.
+	// A small retention lowers the first: see logLimit. Defaults 64 MiB and 20 000.
 	CompactBytes   uint64
 	CompactEntries uint64
 	// CompactAfter is how long the Raft log is kept at most while AllPresent says that no replica of the partition is away or being made.
 	// Defaults: 10 min, and always.
 	CompactAfter time.Duration
 	AllPresent   func() bool
-	// UpkeepEvery is how often retention and compaction are looked at. Default 2 s.
+	// UpkeepEvery is how often retention and compaction are looked at if little is published. Default 2 s.
 	UpkeepEvery time.Duration
 
 	// Now is the time that the brokers agree on, for stamps and for the age of records; default time.Now. TimeKnown reports whether they

@@ -68,7 +68,8 @@
 //	Inv5  While nothing completes, no operation waits for an answer longer than about PendingTimeout + 2*ProposalTimeout;
 //	      after the loss of leadership or of the majority, none waits at all.
 //
-// Bounds: MaxPendingBytes of batches (Append waits), maxControls other operations (CodeOverloaded), MaxProposals
+// Bounds: Footprint on the disk and MaxPendingBytes of batches (Append waits for both),
+// maxControls other operations (CodeOverloaded), MaxProposals
 // proposals of MaxProposalBytes (one batch may exceed it). A follower has no goroutine, a leader two, and either one
 // more while its upkeep does something. An idle partition holds no buffers.
 package partition

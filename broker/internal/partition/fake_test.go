@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -71,10 +72,12 @@ type fakeRaft struct {
 	gate      chan struct{} // not nil: nothing is applied until it is closed
 	transfers []protocol.BrokerID
 	compacted []uint64
-	since     struct{ entries, bytes uint64 } // applied after the last Compact
-	busy      int                             // proposals outstanding when Transfer was called
-	stuck     bool                            // Transfer fails
-	hesitates time.Duration                   // until the target of a transfer takes the leadership, or does not
+	slowest   atomic.Uint64
+	sizes     []uint64      // of the applied entries that were not compacted
+	last      uint64        // index of the newest of them
+	busy      int           // proposals outstanding when Transfer was called
+	stuck     bool          // Transfer fails
+	hesitates time.Duration // until the target of a transfer takes the leadership, or does not
 }
 
 type item struct {
@@ -270,15 +273,30 @@ func (f *fakeRaft) Compact(ctx context.Context, shard, keepFrom uint64) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.compacted = append(f.compacted, keepFrom)
-	f.since.entries, f.since.bytes = 0, 0
+	f.sizes = f.sizes[max(0, len(f.sizes)-int(f.last+1-keepFrom)):]
 	return nil
 }
 
-func (f *fakeRaft) SinceSnapshot(_, _ uint64) (entries, bytes uint64) {
+func (f *fakeRaft) LogSize(_, _ uint64) (entries, bytes uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.since.entries, f.since.bytes
+	for _, size := range f.sizes {
+		bytes += size
+	}
+	return uint64(len(f.sizes)), bytes
 }
+
+func (f *fakeRaft) KeepFrom(_, upTo, bytes uint64) uint64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	from := f.last + 1
+	for i := len(f.sizes) - 1; i >= 0 && f.sizes[i] <= bytes; i-- {
+		from, bytes = from-1, bytes-f.sizes[i]
+	}
+	return min(from, upTo)
+}
+
+func (f *fakeRaft) SlowestMatch(uint64) uint64 { return f.slowest.Load() }
 
 func (f *fakeRaft) run(ctx context.Context) {
 	for {
@@ -372,8 +390,7 @@ func (f *fakeRaft) apply(cmd []byte) raftnode.Result {
 	defer f.applying.Unlock()
 	f.index++
 	f.mu.Lock()
-	f.since.entries++
-	f.since.bytes += uint64(len(cmd))
+	f.sizes, f.last = append(f.sizes, uint64(len(cmd))), f.index
 	f.mu.Unlock()
 	out, err := f.m.Update([]sm.Entry{{Index: f.index, Cmd: cmd}})
 	require.NoError(f.t, err)

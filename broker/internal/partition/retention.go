@@ -86,9 +86,9 @@ func (p *Partition) seal() {
 	}
 }
 
-// retain proposes a new start if this replica leads and whole segments are beyond the retention.
-func (p *Partition) retain() {
-	maxAge, maxBytes := p.upkeep.maxAgeMs.Load(), p.upkeep.maxBytes.Load()
+// retain proposes a new start if this replica leads and whole segments are beyond the size limit, or older than maxAge milliseconds.
+func (p *Partition) retain(maxAge uint64) {
+	maxBytes := p.upkeep.maxBytes.Load()
 	if _, _, leading := p.Leading(); !leading || maxAge == 0 && maxBytes == 0 {
 		return
 	}

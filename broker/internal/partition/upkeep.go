@@ -14,6 +14,9 @@ import (
 const (
 	// upkeepMoments is at how many moments of Config.UpkeepEvery partitions take their turns.
 	upkeepMoments = 4
+	// turnsPerLog is how many turns a replica takes while the limit of its Raft log is applied. By the timer alone, a fast producer
+	// would write many times that limit, or a small retention, between two turns.
+	turnsPerLog = 8
 	// streamGrace is how long the Raft log behind a snapshot that was streamed is kept: the replica has to write it to its
 	// disk before it asks for what follows.
 	streamGrace = 15 * time.Second
@@ -33,15 +36,12 @@ type upkeep struct {
 	maxAgeMs atomic.Uint64 // retention, 0: no limit
 	maxBytes atomic.Uint64
 
-	timer *time.Timer // guarded by Partition.mu
+	timer *time.Timer          // guarded by Partition.mu
+	last  atomic.Pointer[pass] // the turn that ended last
 
-	// Owned by the turn. base is what had been applied at the last compaction, carried the bytes before base that may
-	// still be in the Raft log.
-	baseIndex, baseBytes, carried uint64
-	inherited                     uint64 // the size of the segments then, in place of the Raft log's that a restart left
-	mark                          mark   // counts while it is above base
-
-	opened   bool            // base was taken
+	// Owned by the turn.
+	base     uint64          // what had been applied at the last compaction
+	mark     mark            // counts while it is above base
 	damages  uint64          // fsm.Machine.Damages at the last snapshot for them
 	dropped  protocol.Offset // below which segments were dropped
 	due      time.Duration   // Partition.age of the next checkpoint
@@ -51,14 +51,16 @@ type upkeep struct {
 
 // mark is what had been applied at a moment since which no replica was away.
 type mark struct {
-	index, bytes uint64
-	at           time.Duration // Partition.age
+	index uint64
+	at    time.Duration // Partition.age
 }
 
 // start is called with Partition.mu held, as is stop.
 func (u *upkeep) start(p *Partition) {
 	u.due = rand.N(checkpointEvery)
+	u.last.Store(&pass{p.fsm.AppliedBytes(), make(chan struct{})})
 	u.timer = time.AfterFunc(u.interval(p), p.turn)
+	p.fsm.NotifyGrowth(min(minLogLimit, p.cfg.CompactBytes)/turnsPerLog, p.hurry)
 }
 
 // stop lets a turn under way end by itself: it sees that the partition is closed.
@@ -83,14 +85,17 @@ func (p *Partition) turn() {
 	p.mu.Unlock()
 	defer p.wg.Done()
 
+	limit, begun := p.logLimit(), p.fsm.AppliedBytes()
 	if !p.upkeep.dates.open || p.age()-p.upkeep.retained >= p.cfg.RetentionEvery {
 		p.upkeep.retained = p.age()
 		p.date()
 		p.seal()
-		p.retain()
+		p.retain(p.upkeep.maxAgeMs.Load())
+	} else {
+		p.retain(0) // ages are not up to date
 	}
 	p.checkpoint()
-	p.compact()
+	p.compact(limit)
 	p.passDamage()
 
 	p.mu.Lock()
@@ -98,6 +103,21 @@ func (p *Partition) turn() {
 		p.upkeep.timer.Reset(p.upkeep.interval(p))
 	}
 	p.mu.Unlock()
+	close(p.upkeep.last.Swap(&pass{begun, make(chan struct{})}).superseded)
+	next := begun + max(1, limit/turnsPerLog)
+	p.fsm.NotifyGrowth(next, p.hurry)
+	if p.fsm.AppliedBytes() >= next {
+		p.hurry()
+	}
+}
+
+// hurry begins the next turn now, unless one is under way.
+func (p *Partition) hurry() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.upkeep.timer.Stop() {
+		p.upkeep.timer.Reset(0)
+	}
 }
 
 // checkpoint has the state machine sync when that is due, or when there are segments below the start: it deletes them then.
@@ -119,27 +139,24 @@ func (p *Partition) checkpoint() {
 	}
 }
 
-// compact drops the older part of the Raft log once enough was applied, or once it is old.
-func (p *Partition) compact() {
-	u := &p.upkeep
-	if errors.Is(p.fsm.Ready(), fsm.ErrClosed) {
-		return // all that was ever applied would count as new
+// compact drops the older half of the Raft log once it has reached limit bytes or CompactEntries, and the part that is old. It goes by
+// what the journal holds, so neither restarts nor entries of mixed sizes mislead it.
+func (p *Partition) compact(limit uint64) {
+	u, index := &p.upkeep, p.fsm.Applied()
+	if index == u.base || errors.Is(p.fsm.Ready(), fsm.ErrClosed) {
+		return // Dragonboat compacts only with a new snapshot, which needs a new entry
 	}
-	index, bytes := p.fsm.Applied(), p.fsm.AppliedBytes()
-	if !u.opened {
-		// What was applied before the start counts, or restarts would put compaction off for ever. The log tells only what is above its
-		// snapshot, and not each snapshot drops entries: take it for half of what may be there at least.
-		entries, left := p.cfg.Node.SinceSnapshot(p.cfg.Shard, index)
-		u.opened, u.baseBytes, u.carried = true, bytes, max(left, p.cfg.CompactBytes/2)
-		u.inherited = uint64(p.fsm.LogBytes())
-		u.baseIndex = index - min(index, max(entries, p.cfg.CompactEntries/2))
+	var keepFrom uint64
+	entries, bytes := p.cfg.Node.LogSize(p.cfg.Shard, index)
+	switch {
+	case bytes >= limit || entries >= p.cfg.CompactEntries:
+		keepFrom = max(p.cfg.Node.KeepFrom(p.cfg.Shard, index, limit/2), index-min(index, p.cfg.CompactEntries/2))
+	case p.aged(index, bytes):
+		keepFrom, index = u.mark.index, u.mark.index
+	default:
+		return
 	}
-	grown := u.carried + bytes - u.baseBytes
-	keepFrom, due := compactionPoint(u.baseIndex, index, grown, p.cfg.CompactEntries, p.cfg.CompactBytes)
-	if !due && p.aged(index, bytes) {
-		keepFrom, due, index, bytes = u.mark.index, true, u.mark.index, u.mark.bytes
-	}
-	if !due || p.held(keepFrom, grown) {
+	if p.held(keepFrom, bytes-min(bytes, limit/2)) {
 		return
 	}
 	err := p.cfg.Node.Compact(p.ctx, p.cfg.Shard, keepFrom)
@@ -149,7 +166,7 @@ func (p *Partition) compact() {
 		}
 		return
 	}
-	u.baseIndex, u.baseBytes, u.carried, u.inherited = index, bytes, 0, 0
+	u.base = index
 }
 
 // passDamage takes a snapshot after a segment was found damaged, and drops no log. The Raft log may share the damaged file, and a repair
@@ -170,11 +187,11 @@ func (p *Partition) passDamage() {
 func (p *Partition) aged(index, bytes uint64) bool {
 	u := &p.upkeep
 	switch {
-	case u.inherited+bytes-u.baseBytes < minAged || !p.cfg.AllPresent():
+	case bytes < minAged || !p.cfg.AllPresent():
 		u.mark = mark{}
 		return false
-	case u.mark.index <= u.baseIndex:
-		u.mark = mark{index, bytes, p.age()}
+	case u.mark.index <= u.base:
+		u.mark = mark{index, p.age()}
 	}
 	return p.age()-u.mark.at >= p.cfg.CompactAfter
 }
@@ -184,22 +201,8 @@ func (p *Partition) aged(index, bytes uint64) bool {
 // for as long as the load lasts. A log that has outgrown the partition is worth less than a new snapshot.
 func (p *Partition) held(keepFrom, grown uint64) bool {
 	streamed, ok := p.fsm.Streaming(streamGrace)
-	return ok && keepFrom > streamed+1 && grown < max(maxHeld*p.cfg.CompactBytes, uint64(p.fsm.LogBytes()))
-}
-
-// compactionPoint returns the first entry to keep, if bytes or entries applied since the entry base call for a
-// compaction: about the newest half of either limit, entries taken as equally long.
-func compactionPoint(base, index, bytes, maxEntries, maxBytes uint64) (keepFrom uint64, due bool) {
-	entries := index - base
-	if entries == 0 || entries < maxEntries && bytes < maxBytes {
-		return 0, false
+	if !ok || keepFrom-1 <= max(streamed, p.cfg.Node.SlowestMatch(p.cfg.Shard)) {
+		return false
 	}
-	keep := maxEntries / 2
-	if bytes > 0 { // bytes/entries is the mean length
-		keep = min(keep, uint64(float64(maxBytes/2)*float64(entries)/float64(bytes)))
-	}
-	if keep >= index {
-		return 0, false
-	}
-	return index - keep, true
+	return grown < max(maxHeld*p.cfg.CompactBytes, uint64(p.fsm.LogBytes()))
 }

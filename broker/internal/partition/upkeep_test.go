@@ -2,47 +2,90 @@ package partition
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
+	"math"
 	"os"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"pgregory.net/rapid"
 
 	"github.com/trunkline/trunkline/broker/internal/fsm"
 	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/protocol"
 )
 
-func TestCompactionPoint(t *testing.T) {
-	for _, c := range []struct {
-		name                                    string
-		base, index, bytes, maxEntries, maxByte uint64
-		keepFrom                                uint64
-		due                                     bool
-	}{
-		{"idle", 100, 100, 0, 1000, 1 << 20, 0, false},
-		{"little", 100, 200, 1000, 1000, 1 << 20, 0, false},
-		{"by entries", 0, 1000, 1000, 1000, 1 << 20, 500, true},
-		{"by bytes", 0, 100, 1 << 20, 1000, 1 << 20, 50, true},
-		{"far beyond", 1000, 1100, 4 << 20, 1000, 1 << 20, 1088, true},
-		{"one giant entry", 7, 8, 1 << 20, 1000, 1 << 20, 8, true},
-		{"nothing to drop", 0, 10, 1 << 30, 20, 1 << 32, 0, false},
-	} {
-		keepFrom, due := compactionPoint(c.base, c.index, c.bytes, c.maxEntries, c.maxByte)
-		require.Equal(t, c.due, due, c.name)
-		require.Equal(t, c.keepFrom, keepFrom, c.name)
-	}
-	rapid.Check(t, func(rt *rapid.T) {
-		base := rapid.Uint64Range(0, 1<<40).Draw(rt, "base")
-		index := base + rapid.Uint64Range(0, 1<<30).Draw(rt, "entries")
-		keepFrom, due := compactionPoint(base, index, rapid.Uint64Range(0, 1<<40).Draw(rt, "bytes"), 20_000, 64<<20)
-		if due && (keepFrom == 0 || keepFrom > index || index-keepFrom > 10_000) {
-			rt.Fatalf("keep from %d of %d", keepFrom, index)
+// The log stays within its limit while entries of very different sizes arrive faster than the timer fires, and across restarts.
+func TestLogLimitHoldsWithMixedSizes(t *testing.T) {
+	const limit, largest = 100_000, 20_000
+	var cfg Config
+	change := func(c *Config) { c.UpkeepEvery, c.CompactBytes = time.Hour, limit; cfg = *c }
+	within(t, nil, change, func(t *testing.T, r *rig, _ *acks) {
+		for range 5 {
+			for _, size := range append(slices.Repeat([]int{10}, 500), slices.Repeat([]int{largest}, 13)...) {
+				r.raft.apply(make([]byte, size))
+				synctest.Wait()
+				_, bytes := r.raft.LogSize(0, 0)
+				require.Less(t, bytes, uint64(limit+limit/turnsPerLog))
+			}
+			_, bytes := r.raft.LogSize(0, 0)
+			require.Greater(t, bytes, uint64(limit/2-largest), "followers need the newest half")
+			r.restart(t, cfg)
 		}
 	})
+}
+
+// slowCompactor is a Node whose compactions wait until release is closed.
+type slowCompactor struct {
+	Node
+	release chan struct{}
+}
+
+func (s slowCompactor) Compact(ctx context.Context, shard, keepFrom uint64) error {
+	<-s.release
+	return s.Node.Compact(ctx, shard, keepFrom)
+}
+
+func TestAppendsWaitForUpkeepOnlyWithASizeLimit(t *testing.T) {
+	release := func() {}
+	change := func(c *Config) {
+		slow := slowCompactor{c.Node, make(chan struct{})}
+		c.Node, release = slow, sync.OnceFunc(func() { close(slow.release) })
+	}
+	within(t, nil, change, func(t *testing.T, r *rig, _ *acks) {
+		defer release()
+		publish := func(seq protocol.Sequence) error {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			return r.Append(ctx, makeBatch(t, 5, seq, 1, 1), func(Ack) {})
+		}
+		r.raft.elect()
+		time.Sleep(10 * roundTrip)
+		r.SetRetention(0, 1)
+		r.raft.apply(make([]byte, r.logLimit()))
+		synctest.Wait()
+		require.Error(t, publish(0), "the compaction has not ended")
+		r.SetRetention(0, 0)
+		require.NoError(t, publish(0))
+		r.SetRetention(0, 1)
+		time.AfterFunc(time.Second/2, release)
+		require.NoError(t, publish(1))
+	})
+}
+
+func TestLogLimitFollowsTheTopicSize(t *testing.T) {
+	const mib = 1 << 20
+	require.EqualValues(t, 64*mib, logLimit(0, mib, 64*mib), "no size limit")
+	require.EqualValues(t, 64*mib, logLimit(math.MaxUint64, 64*mib, 64*mib))
+	require.EqualValues(t, 20*mib, logLimit(16*mib, 64*mib, 64*mib))
+	require.EqualValues(t, minLogLimit, logLimit(1, mib, 64*mib))
+	require.EqualValues(t, mib, logLimit(1, mib, mib), "the configured limit is never exceeded")
 }
 
 func TestCompaction(t *testing.T) {
@@ -52,7 +95,7 @@ func TestCompaction(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		compacted, _, _ := r.raft.seen()
 		require.Empty(t, compacted)
-		for n := range 30 { // about 200 bytes each; half of the bound is taken for there already
+		for n := range 60 { // about 200 bytes each
 			r.send(t, a, 5, n)
 			time.Sleep(2 * roundTrip)
 		}
@@ -176,6 +219,11 @@ func TestCompactionWaitsForSnapshotStreams(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		compacted, _, _ = r.raft.seen()
 		require.Len(t, compacted, 2, "the bound")
+
+		r.raft.slowest.Store(math.MaxUint64)
+		write(60+maxHeld*60, 90+maxHeld*60)
+		compacted, _, _ = r.raft.seen()
+		require.Len(t, compacted, 3, "every replica has caught up")
 	})
 }
 
@@ -268,7 +316,7 @@ func TestRestartsDoNotPutCompactionOff(t *testing.T) {
 					time.Sleep(15 * time.Second)
 				}
 				compacted, _, _ := r.raft.seen()
-				require.Len(t, compacted, 2, "of 100 entries, as without restarts")
+				require.Len(t, compacted, 4, "of 100 entries, as without restarts")
 			})
 		})
 	}

@@ -203,15 +203,24 @@ func (n *Node) ForgetBeginning(ctx context.Context, id uint64) error {
 	return err
 }
 
-// SinceSnapshot returns how many entries up to an index the log of a shard's local replica has above its snapshot, and about their bytes. Only the
-// journal tells.
-func (n *Node) SinceSnapshot(id, upTo uint64) (entries, bytes uint64) {
+// LogSize is journal.Journal.LogSize of a shard's local replica. Other log storages report nothing.
+func (n *Node) LogSize(id, upTo uint64) (entries, bytes uint64) {
 	s, runs := n.shard(id)
 	j, ok := n.logs.ILogDB.(*journal.Journal)
 	if !runs || !ok {
 		return 0, 0
 	}
-	return j.SinceSnapshot(id, s.self, upTo)
+	return j.LogSize(id, s.self, upTo)
+}
+
+// KeepFrom is journal.Journal.KeepFrom of a shard's local replica.
+func (n *Node) KeepFrom(id, upTo, bytes uint64) uint64 {
+	s, runs := n.shard(id)
+	j, ok := n.logs.ILogDB.(*journal.Journal)
+	if !runs || !ok {
+		return upTo
+	}
+	return j.KeepFrom(id, s.self, upTo, bytes)
 }
 
 // firstIndex returns the index of the first entry in the log of a shard's local replica.

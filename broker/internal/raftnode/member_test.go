@@ -228,23 +228,20 @@ func (c *cluster) compact(b *testBroker) {
 	}, soon, 5*time.Millisecond)
 }
 
-// TestSinceSnapshot: what was applied since the last compaction is known after a restart.
-func TestSinceSnapshot(t *testing.T) {
+// TestLogSize: the size of the log is known after a restart.
+func TestLogSize(t *testing.T) {
 	c := newClusterOf(t, t.TempDir(), 1, 1)
 	b := c.start(1)
-	c.compact(c.write(1, 20))
-	base, baseBytes := b.machine.Applied(), b.machine.AppliedBytes()
-	c.write(2, 10)
-	index, written := b.machine.Applied(), b.machine.AppliedBytes()-baseBytes
+	c.write(1, 20)
+	index, written := b.machine.Applied(), b.machine.AppliedBytes()
 	c.kill(1)
 	b = c.start(1)
-	c.write(3, 10)
-	entries, bytes := b.node.SinceSnapshot(testShard, index)
-	require.Equal(t, index-base, entries)
-	require.GreaterOrEqual(t, bytes, written)
-	require.Less(t, bytes, 2*written)
-	entries, bytes = b.node.SinceSnapshot(testShard, base)
-	require.Zero(t, entries+bytes)
+	c.write(2, 10)
+	entries, bytes := b.node.LogSize(testShard, index)
+	require.Equal(t, index, entries)
+	require.Greater(t, bytes, written)
+	require.EqualValues(t, 1, b.node.KeepFrom(testShard, index, bytes))
+	require.Greater(t, b.node.KeepFrom(testShard, index, bytes/2), uint64(1))
 }
 
 // TestRestartsOfAJoinedReplica: at every start it is what its log says, whatever of that is in a snapshot.
@@ -446,6 +443,8 @@ func TestProgressOfALearner(t *testing.T) {
 	match, ok := one.node.Match(testShard, 2)
 	require.True(t, ok)
 	require.GreaterOrEqual(t, match, want)
+	require.Equal(t, match, one.node.SlowestMatch(testShard))
+	require.Zero(t, two.node.SlowestMatch(testShard))
 	_, _, ok = two.node.Progress(testShard, r.ReplicaID)
 	require.False(t, ok, "it does not lead")
 	_, at, _ := one.node.Progress(testShard, r.ReplicaID)

@@ -185,6 +185,21 @@ func (n *Node) Match(id uint64, follower protocol.BrokerID) (index uint64, ok bo
 	return index, ok
 }
 
+// SlowestMatch returns the lowest Progress of the other replicas that a shard has had here, 0 if one has not answered in this term.
+func (n *Node) SlowestMatch(id uint64) uint64 {
+	s, ok := n.shard(id)
+	if !ok {
+		return 0
+	}
+	slowest := uint64(math.MaxUint64)
+	for replica := range s.peers.all() {
+		if match, _, _ := n.Progress(id, replica); replica != s.self {
+			slowest = min(slowest, match)
+		}
+	}
+	return slowest
+}
+
 // LastIndex returns the index of the last entry in the log of a shard's local replica. ok is false if it does not run here.
 func (n *Node) LastIndex(id uint64) (index uint64, ok bool) {
 	if !n.gate.enter() {

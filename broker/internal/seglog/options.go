@@ -54,6 +54,9 @@ type Options struct {
 
 const maxSegmentBytes = 1 << 30
 
+// SegmentBytes returns the size above which a new segment begins now.
+func (l *Log) SegmentBytes() int64 { return l.opts.segmentBytes() }
+
 // segmentBytes returns the size above which a new segment begins now.
 func (o *Options) segmentBytes() int64 {
 	if o.Resized != nil {

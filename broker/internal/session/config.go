@@ -50,8 +50,8 @@ type Config struct {
 	// OnWrongToken is called for each client without a good token; nil: nobody is. It must not block.
 	OnWrongToken func()
 
-	// SegmentBytes is the segment size of topics that set none, for quotas.
-	SegmentBytes uint64
+	// Footprint is access.Stock.Footprint, for quotas of stored bytes. nil: only retention bytes count.
+	Footprint func(wire.TopicConfig) float64
 
 	Limits Limits
 	Feed   feed.Config  // Partitions, Log and Registerer are set by NewServer
@@ -123,6 +123,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Now == nil {
 		c.Now = time.Now
+	}
+	if c.Footprint == nil {
+		c.Footprint = func(t wire.TopicConfig) float64 { return float64(t.RetentionBytes) }
 	}
 	if c.Alive == nil {
 		c.Alive = func(protocol.BrokerID) bool { return true }

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"testing"
 	"time"
@@ -84,9 +85,11 @@ func TestTopicsMayShrinkAboveTheQuota(t *testing.T) {
 	}
 }
 
-// TestSegmentsCountAsStored: retention by size never removes the newest one, however large it is.
-func TestSegmentsCountAsStored(t *testing.T) {
-	w := newWorld(t, func(c *Config) { c.SegmentBytes = 100 })
+// TestFootprintCountsAsStored: a partition takes more of the disk than its retention bytes.
+func TestFootprintCountsAsStored(t *testing.T) {
+	w := newWorld(t, func(c *Config) {
+		c.Footprint = func(t wire.TopicConfig) float64 { return float64(t.RetentionBytes + cmp.Or(t.SegmentBytes, 100)) }
+	})
 	w.limit(wire.Quota{StoredBytes: 1000})
 	c, _ := w.as("acme")
 	create := func(partitions uint32, segment uint64) *wire.Error {

@@ -232,7 +232,7 @@ func (s *Server) Quotas(f func(account string, q wire.Quota, taken access.Space)
 }
 
 func (s *Server) stock() access.Stock {
-	return access.Stock{Topics: s.cfg.Meta.Metadata().Topics, SegmentBytes: s.cfg.SegmentBytes}
+	return access.Stock{Topics: s.cfg.Meta.Metadata().Topics, Footprint: s.cfg.Footprint}
 }
 
 // Close ends all connections, each of its streams with CodeShuttingDown, and waits for their goroutines. It

@@ -1,0 +1,27 @@
+package fsm
+
+// growthAlarm is what NotifyGrowth was given.
+type growthAlarm struct {
+	appliedBytes uint64
+	notify       func()
+}
+
+// NotifyGrowth calls notify once, in a goroutine of its own, after an Update that takes AppliedBytes to appliedBytes or beyond, or that
+// moves the start. Either may leave files to delete. A later call replaces an earlier one.
+func (m *Machine) NotifyGrowth(appliedBytes uint64, notify func()) {
+	m.growth.Store(&growthAlarm{appliedBytes, notify})
+}
+
+func (m *Machine) checkGrowth(startMoved bool) {
+	if a := m.growth.Load(); a != nil && (startMoved || m.AppliedBytes() >= a.appliedBytes) && m.growth.CompareAndSwap(a, nil) {
+		go a.notify()
+	}
+}
+
+// SegmentBytes returns the size at which segments are closed now, 0 if the machine is not open.
+func (m *Machine) SegmentBytes() uint64 {
+	if l := m.log.Load(); l != nil {
+		return uint64(l.SegmentBytes())
+	}
+	return 0
+}
