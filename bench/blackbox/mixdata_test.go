@@ -49,10 +49,13 @@ func TestMixedData(t *testing.T) {
 	t.Parallel()
 	before, _ := previous(t)
 	s := upHolder(t, before)
+	jobs := s.newJobQueue(t)
 	for _, dir := range []string{s.now, s.before, s.now} {
+		jobs.advance(t)
 		s.reopen(t, dir)
 		s.add(t)
 	}
+	jobs.work(t, len(jobs.open))
 	s.requireUnderstood(t)
 }
 
