@@ -72,6 +72,7 @@ func TestMixedReleases(t *testing.T) {
 	eventually(t, 30*time.Second, func() error { return m.health(t, 0, "healthy") })
 
 	h := s.finish(t)
+	m.requireEqualReplicas(t)
 	m.requireKept(t, "t", h)
 	read.requireAll(t, len(h[0]))
 	m.requireUnderstood(t)
@@ -196,6 +197,16 @@ func (m *mix) tool(t *testing.T, dir, stdin string, args ...string) string {
 	return out.String()
 }
 
+// requireEqualReplicas asks that this release finds all hashes equal, although other releases computed parts of them.
+func (m *mix) requireEqualReplicas(t *testing.T) {
+	t.Helper()
+	eventually(t, 30*time.Second, func() error {
+		out, _, err := m.cli(t, "", "cluster", "verify")
+		require.Contains(t, out, " 0 different")
+		return err
+	})
+}
+
 // churn changes the metadata so often that who was away needs a snapshot of them.
 func (m *mix) churn(t *testing.T) {
 	t.Helper()
@@ -252,6 +263,6 @@ func (m *mix) requireUnderstood(t *testing.T) {
 		}
 		log, err := os.ReadFile(m.Log(b.ID))
 		require.NoError(t, err)
-		require.NotRegexp(t, "unexpected frame|malformed|announcements refused|panic", string(log), "broker %d", b.ID)
+		require.NotRegexp(t, "unexpected frame|malformed|announcements refused|panic|replicas differ", string(log), "broker %d", b.ID)
 	}
 }

@@ -237,6 +237,9 @@ func (s *holder) reopen(t *testing.T, dir string) {
 		require.NoError(t, s.WaitReady(deadline(t, 60*time.Second), b.ID))
 	}
 	s.settle(t)
+	if dir == s.now {
+		s.requireEqualReplicas(t)
+	}
 	got := s.holdings(t)
 	require.Equal(t, slices.Sorted(maps.Keys(want)), slices.Sorted(maps.Keys(got)))
 	for what, lines := range want {

@@ -44,6 +44,7 @@ type fake struct {
 	took    time.Duration                  // of a read of the membership
 	match   atomic.Uint64                  // of all followers; the log ends at 7
 	sending atomic.Bool
+	frozen  atomic.Bool
 	mute    atomic.Pointer[time.Time] // since when followers answer nothing, nil: they do
 }
 
@@ -243,7 +244,8 @@ func (f *fake) run(t *testing.T) (m *Mover, log *bytes.Buffer) {
 	log = &bytes.Buffer{}
 	m = New(Config{
 		Meta: f, Raft: f, Shards: f, Alive: func(protocol.BrokerID) bool { return true }, Registerer: prometheus.NewRegistry(),
-		Log: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn})),
+		Frozen: func(protocol.TopicPartition) bool { return f.frozen.Load() },
+		Log:    slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
@@ -284,6 +286,22 @@ func TestAMoveIsMade(t *testing.T) {
 		require.Equal(t, added.ReplicaID, f.self[first])
 		require.Empty(t, m.rounds.open, "what is over is forgotten")
 		require.Zero(t, testutil.ToFloat64(m.metrics.failures))
+	})
+}
+
+func TestAMoveWaitsWhileReplicasDiffer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake()
+		f.frozen.Store(true)
+		f.move(t, f.cluster(t, 1), 0, true)
+		m, _ := f.run(t)
+		in(time.Hour)
+		require.Empty(t, f.said())
+		progress, _ := m.Progress(f.Image().Moves()[0])
+		require.Contains(t, progress.Step, "replicas differ")
+		f.frozen.Store(false)
+		in(time.Second)
+		require.Empty(t, f.Image().Moves())
 	})
 }
 

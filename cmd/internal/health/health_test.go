@@ -311,3 +311,27 @@ func TestLongListsAreCut(t *testing.T) {
 	}
 	require.Equal(t, "calls/0, calls/1, calls/2, calls/3, calls/4 and 4 more", healthtest.Whole().Names(all))
 }
+
+func TestReplicasThatDifferAreOneCriticalFinding(t *testing.T) {
+	c := healthtest.Whole()
+	c.Brokers[0].Diverged = []client.DivergedReplica{{Topic: 1, Partition: 2, Reason: "hearsay"}}
+	c.Brokers[1].Diverged = []client.DivergedReplica{{Topic: 1, Partition: 2, Brokers: []protocol.BrokerID{3}, Reason: "why"}, {}}
+	found := c.Diagnose()
+	require.Len(t, found, 1)
+	require.Equal(t, health.Critical, found[0].Severity)
+	require.Contains(t, found[0].Text, "in (metadata), calls/2. Broker 2 compared calls/2 with broker 3: why.")
+	require.Contains(t, found[0].ToDo, "trunkline cluster keep")
+}
+
+func TestOfflineReplicasAreCriticalAndRecoveringOnesAWarning(t *testing.T) {
+	c := healthtest.Whole()
+	b := &c.Brokers[1]
+	b.Recovering = []client.RecoveringReplica{{Topic: 1, Offline: true, Reason: "it is the only copy"}, {Topic: 1, Partition: 3, Reason: "bad checksum"}}
+	b.RecoveringTotal, b.OfflineTotal = 2, 1
+	found := c.Diagnose()
+	require.Len(t, found, 2)
+	require.Equal(t, []health.Severity{health.Critical, health.Warning}, []health.Severity{found[0].Severity, found[1].Severity})
+	require.Contains(t, found[0].Text, "calls/0. The reason for the first: it is the only copy.")
+	require.Contains(t, found[0].ToDo, "docs/recovery.md")
+	require.Contains(t, found[1].Text, "calls/3. The reason for the first: bad checksum.")
+}
