@@ -26,6 +26,7 @@ type ExportOptions struct {
 	Until          map[protocol.Partition]protocol.Offset // partitions that are to end before what is there now
 	Pack           bool                                   // chunks with zstd
 	Salvage        bool                                   // partitions without a leader: what the best replica that answers has
+	Replica        protocol.BrokerID                      // only what this broker's replicas have, whoever leads; 0: what the leaders have
 	BytesPerSecond int                                    // of batches, all partitions together; 0: no bound
 }
 
@@ -93,6 +94,9 @@ func (m *Manifest) continues(topic string, o ExportOptions) error {
 	var have []protocol.Partition
 	for _, p := range m.Partitions {
 		have = append(have, p.Partition)
+		if p.Salvaged.selected() != o.Replica {
+			return fmt.Errorf("%w: it was not made from the same replica", ErrOtherExport)
+		}
 		if until, ok := o.Until[p.Partition]; ok && (until > p.End || until < p.Start) {
 			return fmt.Errorf("%w: partition %d has the offsets %d to %d", ErrOtherExport, p.Partition, p.Start, p.End)
 		}

@@ -83,11 +83,21 @@ type Salvage struct {
 	Broker  protocol.BrokerID `json:"broker"`
 	Epoch   protocol.Epoch    `json:"epoch"`   // newest that the replica had applied
 	Applied uint64            `json:"applied"` // Raft index
+	// Selected says that the replica was asked for (ExportOptions.Replica). The partition may have had a leader with other records.
+	Selected bool `json:"selected,omitempty"`
 	// Directory is the partition directory that `trunklined salvage` read; the partition's gaps are then damage. It is empty if a running
 	// broker served the records.
 	Directory string `json:"directory,omitempty"`
 	// EndKnown says that the replica in Directory had no record from the partition's end on.
 	EndKnown bool `json:"end_known,omitempty"`
+}
+
+// selected returns the broker whose replica was asked for, or 0. s may be nil.
+func (s *Salvage) selected() protocol.BrokerID {
+	if s == nil || !s.Selected {
+		return 0
+	}
+	return s.Broker
 }
 
 // Gap is a range of offsets without records.

@@ -51,7 +51,7 @@ func tryPlan(ctx context.Context, c *client.Client, topic string, o ExportOption
 	m := &Manifest{ID: fmt.Sprintf("%016x", rand.Uint64()), Begun: time.Now().UTC().Truncate(time.Second)}
 	a := c.Admin()
 	cursors, missing := a.Subscriptions(ctx, topic) // before the ends, so that none is ahead of the records
-	if missing != nil && (!o.Salvage || lasting(missing)) {
+	if missing != nil && (!o.Salvage && o.Replica == 0 || lasting(missing)) {
 		return nil, missing
 	}
 	t, err := a.DescribeTopic(ctx, topic)
@@ -69,7 +69,13 @@ func tryPlan(ctx context.Context, c *client.Client, topic string, o ExportOption
 		if len(o.Partitions) > 0 && !slices.Contains(o.Partitions, d.Partition) {
 			continue
 		}
+		if o.Replica != 0 && len(o.Partitions) == 0 && !slices.Contains(d.Replicas, o.Replica) {
+			continue
+		}
 		p, err := extent(d, o.Salvage)
+		if o.Replica != 0 {
+			p, err = replicaExtent(d, o.Replica)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -81,6 +87,9 @@ func tryPlan(ctx context.Context, c *client.Client, topic string, o ExportOption
 			p.End = until
 		}
 		m.Partitions = append(m.Partitions, p)
+	}
+	if o.Replica != 0 && len(m.Partitions) == 0 {
+		return nil, protocol.Errorf(protocol.CodeNotFound, "broker %d has no replica of such a partition", o.Replica)
 	}
 	if missing != nil || slices.ContainsFunc(m.Partitions, func(p Partition) bool { return p.Salvaged != nil }) {
 		if cursors, err = m.salvageCursors(ctx, a, t); err != nil {
@@ -148,6 +157,21 @@ func extent(d *client.PartitionDescription, salvage bool) (Partition, error) {
 		return p, protocol.Errorf(protocol.CodeUnavailable, "partition %d: no replica answers", d.Partition)
 	}
 	return p, protocol.Errorf(protocol.CodeUnavailable, "partition %d has no leader that answers", d.Partition)
+}
+
+// replicaExtent is what the replica on one broker holds now.
+func replicaExtent(d *client.PartitionDescription, broker protocol.BrokerID) (Partition, error) {
+	p := Partition{Partition: d.Partition, File: fileName(d.Partition)}
+	i := slices.IndexFunc(d.States, func(s client.ReplicaState) bool { return s.Broker == broker })
+	if i < 0 {
+		return p, protocol.Errorf(protocol.CodeNotFound, "partition %d has no replica on broker %d", d.Partition, broker)
+	}
+	s := &d.States[i]
+	if s.Err != nil {
+		return p, protocol.Errorf(protocol.CodeUnavailable, "partition %d: the replica on broker %d: %v", d.Partition, broker, s.Err)
+	}
+	p.Start, p.End, p.Salvaged = s.Start, s.Next, &Salvage{Broker: broker, Epoch: s.Epoch, Applied: s.Applied, Selected: true}
+	return p, nil
 }
 
 // clusterName asks the brokers for the name of their cluster.

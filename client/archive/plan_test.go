@@ -37,3 +37,21 @@ func TestSalvageTakesWhatIsReady(t *testing.T) {
 	require.NoError(t, err)
 	require.NotNil(t, p.Salvaged, "it is about to step down")
 }
+
+func TestAnExportOfOneReplicaIgnoresTheLeader(t *testing.T) {
+	d := &client.PartitionDescription{States: []client.ReplicaState{
+		{Broker: 1, Start: 5, Next: 90}, {Broker: 2, Leading: true, Next: 100}, {Broker: 3, Err: client.ErrReplicaNotReady},
+	}}
+	p, err := replicaExtent(d, 1)
+	require.NoError(t, err)
+	require.Equal(t, Partition{File: fileName(0), Start: 5, End: 90, Salvaged: &Salvage{Broker: 1, Selected: true}}, p)
+	_, err = replicaExtent(d, 3)
+	require.False(t, err == nil || lasting(err), "a replica that is starting is asked again: %v", err)
+	_, err = replicaExtent(d, 4)
+	require.True(t, lasting(err))
+
+	m := &Manifest{Partitions: []Partition{p}}
+	require.NoError(t, m.continues("", ExportOptions{Replica: 1}))
+	require.ErrorIs(t, m.continues("", ExportOptions{Replica: 2}), ErrOtherExport, "the other side needs its own directory")
+	require.ErrorIs(t, m.continues("", ExportOptions{}), ErrOtherExport)
+}

@@ -34,6 +34,7 @@ func topicExport(contextFile *string) *cobra.Command {
 	var out, until, throttle string
 	var partitions []uint
 	var pack, salvage bool
+	var replica uint64
 	cmd := &cobra.Command{
 		Use:   "export NAME --out DIR",
 		Short: "Copy the records of a topic into a directory",
@@ -48,7 +49,7 @@ use it while the other brokers may come back: start them instead.`,
   trunkline topic export calls --out /backup/x --partitions 0,3 --throttle 20MiB`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			o := archive.ExportOptions{Pack: pack, Salvage: salvage}
+			o := archive.ExportOptions{Pack: pack, Salvage: salvage, Replica: protocol.BrokerID(replica)}
 			var err error
 			if o.Until, err = parseUntil(until); err != nil {
 				return err
@@ -63,7 +64,7 @@ use it while the other brokers may come back: start them instead.`,
 				o.Partitions = append(o.Partitions, protocol.Partition(p))
 			}
 			return withClient(cmd.Context(), *contextFile, func(c *client.Client) error {
-				if !salvage {
+				if !salvage && replica == 0 {
 					looking, stop := context.WithCancel(cmd.Context())
 					defer stop()
 					go watchLeaders(looking, c.Admin(), args[0], cmd.ErrOrStderr())
@@ -82,6 +83,8 @@ use it while the other brokers may come back: start them instead.`,
 	cmd.Flags().StringVar(&until, "until", "now", "where to end: now, or offsets like 0=1200,3=800 for those partitions")
 	cmd.Flags().BoolVar(&pack, "compress", false, "compress with zstd")
 	cmd.Flags().BoolVar(&salvage, "salvage", false, "copy partitions without a leader from the best replica that is left; records may be lost")
+	cmd.Flags().Uint64Var(&replica, "replica", 0, "copy the replicas on this broker, to save one side of replicas that differ")
+	cmd.MarkFlagsMutuallyExclusive("salvage", "replica")
 	cmd.Flags().StringVar(&throttle, "throttle", "0", "bytes per second, like 20MiB (0: no limit)")
 	if err := cmd.MarkFlagRequired("out"); err != nil {
 		panic(err) // the flag is defined above
@@ -128,6 +131,9 @@ func printManifest(w io.Writer, what string, m *archive.Manifest) error {
 			_, werr := io.WriteString(w, p.Losses())
 			err = errors.Join(err, werr)
 			continue
+		} else if s != nil && s.Selected {
+			_, werr := fmt.Fprintf(w, "partition %d: the copy on broker %d, which ends at offset %d\n", p.Partition, s.Broker, p.End)
+			err = errors.Join(err, werr)
 		} else if s != nil {
 			_, werr := fmt.Fprintf(w, "partition %d: salvaged from broker %d, which had applied index %d of epoch %d; records from offset %d on that were acknowledged are lost\n",
 				p.Partition, s.Broker, s.Applied, s.Epoch, p.End)
