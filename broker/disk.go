@@ -98,7 +98,8 @@ func (b *Broker) watchDisk() {
 	})
 	b.reg.MustRegister(gauge)
 	found := time.Now()
-	for pause := maxDiskCheck; b.ctx.Err() == nil; wait.For(b.ctx, pause) {
+	var pause time.Duration
+	for ; b.ctx.Err() == nil; wait.For(b.ctx, pause) {
 		if time.Since(found) >= findVolumesEvery {
 			b.findVolumes()
 			found = time.Now()
