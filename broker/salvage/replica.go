@@ -31,7 +31,7 @@ type Result struct {
 	Start, End protocol.Offset
 	// EndKnown says that the Raft log was read to its end, so that the replica had no record from End on.
 	EndKnown bool
-	// Uncommitted is how many of the newest records the Raft log does not mark as committed. The mark is not synced, so after a power cut
+	// Uncommitted is how many of the newest records no Raft log marks as committed. The mark is not synced, so after a power cut
 	// they may have been acknowledged all the same.
 	Uncommitted uint64
 	// Cursors has the position of each subscription. It is nil if neither the checkpoint nor the Raft log tells.
@@ -53,7 +53,7 @@ func (r *Replica) Read(add func(*batch.Header, []byte) error) (Result, error) {
 	if st == nil && !whole {
 		r.warn(fmt.Errorf("the checkpoint is not readable: %w", r.checkpointErr))
 	}
-	all := r.segments(&res, st == nil && !whole)
+	all, logs := r.segments(&res, st == nil && !whole)
 	var fresh *state.State
 	if whole { // such a log also has the records that are damaged below the checkpoint
 		fresh = fsm.EmptyState()
@@ -62,7 +62,7 @@ func (r *Replica) Read(add func(*batch.Header, []byte) error) (Result, error) {
 	if st != nil && r.log != nil {
 		all = merge(r.replay(st, &res), all)
 	}
-	for h, b := range all {
+	for h, b := range withTails(all, logs, &res) {
 		if h.Next() <= res.Start {
 			continue
 		}
@@ -85,12 +85,13 @@ func (r *Replica) Read(add func(*batch.Header, []byte) error) (Result, error) {
 }
 
 // segments returns the batches in the segments of all generations. With setStart the oldest segment says where the partition starts.
-func (r *Replica) segments(res *Result, setStart bool) batches {
+func (r *Replica) segments(res *Result, setStart bool) (all batches, logs []*seglog.Salvage) {
 	dirs, err := fsm.LogDirs(storefs.OS, filepath.Join(r.Dir, "data"))
 	if err != nil {
 		r.warn(err)
 	}
-	all, synced := func(func(batch.Header, []byte) bool) {}, res.End
+	all = func(func(batch.Header, []byte) bool) {}
+	synced := res.End
 	for _, dir := range dirs {
 		log := seglog.NewSalvage(storefs.OS, dir, r.warn)
 		oldest, newest, ok := log.Bounds()
@@ -98,8 +99,27 @@ func (r *Replica) segments(res *Result, setStart bool) batches {
 			res.Start, setStart = oldest, false
 		}
 		res.End, all = max(res.End, newest), merge(all, log.Batches(synced))
+		logs = append(logs, log)
 	}
-	return all
+	return all, logs
+}
+
+// withTails yields all, and then the linked batches that a crash has left behind the segments, unless the Raft log was replayed to its end.
+func withTails(all batches, logs []*seglog.Salvage, res *Result) batches {
+	return func(yield func(batch.Header, []byte) bool) {
+		for h, b := range all {
+			if !yield(h, b) {
+				return
+			}
+		}
+		for i := 0; i < len(logs) && !res.EndKnown; i++ {
+			for h, b := range logs[i].Tail(res.End) {
+				if res.Uncommitted += uint64(h.Count); !yield(h, b) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // replay applies the Raft log to st, and yields what that appends.

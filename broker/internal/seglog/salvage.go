@@ -26,7 +26,8 @@ type Salvage struct {
 	bases []protocol.Offset          // of the segments of which any file is left
 	links map[protocol.Offset]uint32 // how many linked files each has
 
-	last      batch.Header // the newest batch that was found
+	unplaced  []unplacedBatch // of the segment that was read last
+	last      batch.Header    // the newest batch that was found
 	next      protocol.Offset
 	sequences map[protocol.ProducerID]protocol.Sequence // the next one of each producer
 }
@@ -73,9 +74,11 @@ func (s *Salvage) Batches(synced protocol.Offset) iter.Seq2[batch.Header, []byte
 	}
 }
 
-// segment yields the batches of one segment, which is known to reach the offset end and not to pass limit.
+// segment yields the batches of one segment, which is known to reach the offset end and not to pass limit. Batches without a ref go into a
+// hole only if they fit it exactly.
 func (s *Salvage) segment(base, end, limit protocol.Offset, yield func(batch.Header, []byte) bool) bool {
-	data, unplaced := s.assemble(base)
+	var data []byte
+	data, s.unplaced = s.assemble(base)
 	s.next = max(s.next, base)
 	// A record may itself hold a batch, which the search behind a damaged header meets first. That one was stamped elsewhere or earlier.
 	follows := func(h *batch.Header) bool {
@@ -88,12 +91,9 @@ func (s *Salvage) segment(base, end, limit protocol.Offset, yield func(batch.Hea
 			holeEnd = h.BaseOffset
 		}
 		// Only in front of a batch or a later segment is the size of the hole known: the last file may go on behind the checkpoint.
-		for _, b := range s.fill(unplaced, holeEnd, at-pos, found || end == limit) {
-			b.header.BaseOffset, b.header.Epoch, b.header.AppendTime = s.next, s.last.Epoch, s.last.AppendTime
-			batch.Stamp(b.bytes, b.header.BaseOffset, b.header.Epoch, b.header.AppendTime)
-			if s.note(&b.header); !yield(b.header, b.bytes) {
-				return false
-			}
+		run, next, bytes := s.continuation(holeEnd)
+		if next == holeEnd && (bytes == at-pos || !found && end != limit) && !s.place(run, yield) {
+			return false
 		}
 		if !found {
 			return true
@@ -171,27 +171,47 @@ func (s *Salvage) assemble(base protocol.Offset) (data []byte, unplaced []unplac
 	return data, unplaced
 }
 
-// fill returns the linked batches that belong into a hole of so many bytes, which reaches from the next offset to end. Linked files also
-// hold batches that were repeated or refused. So a batch counts only at its producer's next sequence, as in the state machine, and
-// nothing is returned unless the batches fit the hole exactly.
-func (s *Salvage) fill(unplaced []unplacedBatch, end protocol.Offset, bytes int, exact bool) (run []unplacedBatch) {
-	next, sequences := s.next, map[protocol.ProducerID]protocol.Sequence{}
-	for i := 0; i < len(unplaced) && next < end; i++ {
-		b := unplaced[i]
+// continuation returns the unplaced batches that continue the log until the offset end, where they end, and their size. Linked files also
+// hold batches that were repeated or refused, so a batch counts only at its producer's next sequence, as in the state machine.
+func (s *Salvage) continuation(end protocol.Offset) (run []unplacedBatch, next protocol.Offset, bytes int) {
+	sequences := map[protocol.ProducerID]protocol.Sequence{}
+	next = s.next
+	for i := 0; i < len(s.unplaced) && next < end; i++ {
+		b := s.unplaced[i]
 		want := cmp.Or(sequences[b.header.Producer], s.sequences[b.header.Producer])
 		if b.header.BaseSequence < want || b.shared && want == 0 {
 			continue
 		}
 		if b.header.BaseSequence > want {
-			return nil
+			break
 		}
 		sequences[b.header.Producer] = b.header.NextSequence()
-		run, next, bytes = append(run, b), next+protocol.Offset(b.header.Count), bytes-len(b.bytes)
+		run, next, bytes = append(run, b), next+protocol.Offset(b.header.Count), bytes+len(b.bytes)
 	}
-	if next != end || exact && bytes != 0 {
-		return nil
+	return run, next, bytes
+}
+
+// place stamps batches with the next offsets, and yields them.
+func (s *Salvage) place(run []unplacedBatch, yield func(batch.Header, []byte) bool) bool {
+	for _, b := range run {
+		b.header.BaseOffset, b.header.Epoch, b.header.AppendTime = s.next, s.last.Epoch, s.last.AppendTime
+		batch.Stamp(b.bytes, b.header.BaseOffset, b.header.Epoch, b.header.AppendTime)
+		if s.note(&b.header); !yield(b.header, b.bytes) {
+			return false
+		}
 	}
-	return run
+	return true
+}
+
+// Tail yields the linked batches behind the last one of Batches, if that ended at the offset end. A crash leaves such batches, because refs
+// are written only by Sync. Nothing proves that they were committed, so the Raft log is the better source where it can be replayed.
+func (s *Salvage) Tail(end protocol.Offset) iter.Seq2[batch.Header, []byte] {
+	return func(yield func(batch.Header, []byte) bool) {
+		if s.next == end {
+			run, _, _ := s.continuation(math.MaxUint64)
+			s.place(run, yield)
+		}
+	}
 }
 
 // read returns the bytes of a file, with zeros for the sectors that the disk cannot read, and nothing for a file that is missing.

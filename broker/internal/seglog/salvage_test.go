@@ -2,6 +2,8 @@ package seglog
 
 import (
 	"bytes"
+	"maps"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -94,6 +96,23 @@ func TestSalvageDoesNotGuessOffsets(t *testing.T) {
 	require.NoError(t, l.Close())
 	require.NoError(t, fsys.Remove(fileName(testDir, 4, refSuffix)))
 	require.Equal(t, []int{0, 1, 2, 3}, salvaged(t, fsys, all, 8))
+}
+
+// TestSalvageFindsLinksBehindTheLastSync: a killed broker has written neither the refs of its newest links nor the hole that they leave.
+func TestSalvageFindsLinksBehindTheLastSync(t *testing.T) {
+	fsys := newDir(t)
+	l := create(t, fsys, 0, Options{})
+	defer l.Close()
+	add(t, l, 2, 10, 0)
+	linked := buildBatch(t, 2, 3, 1000, 0)
+	link(t, l, fsys, 0, linked)
+	store(t, fsys, 0, linked) // the producer has sent it again
+	s := NewSalvage(fsys.Clone(), testDir, func(error) {})
+	for h := range s.Batches(0) {
+		require.Zero(t, h.BaseOffset)
+	}
+	require.Empty(t, maps.Collect(s.Tail(7)), "the log is known to go on elsewhere")
+	require.Equal(t, [][]byte{linked}, slices.Collect(maps.Values(maps.Collect(s.Tail(2)))))
 }
 
 func TestSalvageIgnoresABatchInsideARecord(t *testing.T) {
