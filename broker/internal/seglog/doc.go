@@ -54,6 +54,7 @@
 //	Inv9  Mend writes only checked batches of another replica, each to where its own bytes are damaged.
 //	Inv10 Refs are written by Sync, and Open cuts them with the segment. A ref or linked file that is lost reads as zeros: it is
 //	      damage of exactly its batches.
+//	Inv11 Inspect changes nothing, and Open never deletes a file with records below keepBelow because another file is missing.
 //
 // A sealed segment is good or damaged. Damage is found by Open (the end of each segment), by a read (what it returns), or
 // by Verify (all). It harms nobody who reads elsewhere. Mend makes it good in place: a replica's batches have the same

@@ -340,3 +340,34 @@ func TestMendKeepsOneLinkedFileOpenAndSyncsEachOnce(t *testing.T) {
 	require.Equal(t, links, syncs)
 	require.Equal(t, readAll(t, good, 0, 2500), readAll(t, open(t, fs.CrashClone(nil), good.Next(), noCache), 0, 2500))
 }
+
+// A segment file or a file of refs that is put back after a start finds its linked files.
+func TestOpenDeletesNoLinkBecauseAnotherFileIsMissing(t *testing.T) {
+	mem := newDir(t)
+	l := create(t, mem, 0, Options{SegmentBytes: 11_500, TailCacheBytes: -1, IndexEveryBytes: 1})
+	mixed(t, l, mem)
+	for range 2 { // the index lets Open begin behind the linked batches
+		add(t, l, 1, 100, 30)
+	}
+	middle, last, next := l.segments[1].base, l.active().base, l.Next()
+	require.Less(t, middle, last)
+	require.Positive(t, l.active().links)
+	require.NoError(t, l.Sync())
+	require.NoError(t, l.Close())
+
+	for _, missing := range []string{fileName(l.dir, middle, logSuffix), fileName(l.dir, last, refSuffix)} {
+		fs := mem.CrashClone(nil)
+		require.NoError(t, fs.Remove(missing))
+		before := names(t, fs)
+		if opened, err := Open(fs, l.dir, next, tenBatches); err == nil {
+			require.NotEmpty(t, opened.Damage(), missing)
+			require.Subset(t, names(t, fs), before, missing)
+			require.NoError(t, opened.SetStart(last))
+			require.NoError(t, opened.DropBelow(last))
+			require.NotContains(t, names(t, fs), filepath.Base(linkName(l.dir, middle, 0)), "retention deletes them")
+			require.NoError(t, opened.Close())
+		} else {
+			require.Equal(t, before, names(t, fs), missing)
+		}
+	}
+}

@@ -65,15 +65,33 @@ func listFiles(fs storefs.FS, dir string) (files, error) {
 	return found, nil
 }
 
-// Open opens the log in dir and repairs what a crash left: everything at and above keepBelow is cut. keepBelow is
-// the end of the log in the owner's checkpoint: everything below it was synced, so if it is damaged or missing in the
-// last segment or in front of the first one, that is a *CorruptionError, found before any batch is changed. With All,
-// where nothing is known to have been synced, the last segment is kept up to its first invalid batch, and synced. What is damaged or
-// missing between is told by Damage, for Mend: the rest of the log can be read.
-//
-// What costs time is bounded: of each segment only the batches behind its last index entry are looked at (with All,
-// all of the last segment). Damage in the middle of a segment is found when it is read, or by Verify.
+// Open is Inspect followed by Inspection.Open.
 func Open(fs storefs.FS, dir string, keepBelow protocol.Offset, opts Options) (*Log, error) {
+	in, err := Inspect(fs, dir, keepBelow, opts)
+	if err != nil {
+		return nil, err
+	}
+	return in.Open()
+}
+
+// Inspection is a log directory that was validated and has not been changed. It holds no open file.
+type Inspection struct {
+	r       recovery
+	log     *Log
+	last    lastSegment
+	cut     []foundSegment // segments above keepBelow
+	orphans []string
+	rewrite bool // nothing is known to have been synced
+}
+
+// Inspect validates the log in dir without changing it. keepBelow is the end of the log in the owner's checkpoint: everything
+// below it was synced, so if it is damaged or missing in the last segment or in front of the first one, that is a *CorruptionError.
+// With All, where nothing is known to have been synced, the last segment counts up to its first invalid batch. Damage in
+// sealed segments is reported by Damage, for Mend: the rest of the log can be read.
+//
+// Of each segment, Inspect reads only the batches behind its last index entry (with All, the whole last segment). Damage in
+// the middle of a segment is found when it is read, or by Verify.
+func Inspect(fs storefs.FS, dir string, keepBelow protocol.Offset, opts Options) (*Inspection, error) {
 	opts, err := opts.withDefaults()
 	if err != nil {
 		return nil, err
@@ -86,10 +104,13 @@ func Open(fs storefs.FS, dir string, keepBelow protocol.Offset, opts Options) (*
 	if err != nil {
 		return nil, err
 	}
-	r := recovery{fs: fs, dir: dir, every: opts.IndexEveryBytes, buf: make([]byte, recoveryBufferBytes)}
 	l := newLog(fs, dir, opts)
+	in := &Inspection{
+		r:   recovery{fs: fs, dir: dir, every: opts.IndexEveryBytes, buf: make([]byte, recoveryBufferBytes)},
+		log: l, cut: cut, rewrite: keepBelow == All,
+	}
 	for i, s := range kept[:len(kept)-1] {
-		seg, err := r.sealed(s, kept[i+1].base)
+		seg, err := in.r.sealed(s, kept[i+1].base)
 		var damage *CorruptionError
 		switch {
 		case errors.As(err, &damage): // Mend can put it right, and what lies in other places is readable
@@ -99,24 +120,83 @@ func Open(fs storefs.FS, dir string, keepBelow protocol.Offset, opts Options) (*
 		}
 		l.segments = append(l.segments, seg)
 	}
-	last, err := r.last(kept[len(kept)-1], keepBelow)
-	if err != nil {
+	if in.last, err = in.r.last(kept[len(kept)-1], keepBelow); err != nil {
 		return nil, err
 	}
-	l.adopt(&last)
-	if err := r.remove(cut, l.claim(found.companions)); err != nil {
-		return nil, fmt.Errorf("seglog: open: %w", err)
-	}
-	if err := r.cut(&last); err != nil {
-		return nil, fmt.Errorf("seglog: open: %w", err)
-	}
-	if keepBelow == All {
-		if err := r.rewrite(last.seg); err != nil {
-			return nil, fmt.Errorf("seglog: open: %w", err)
+	l.adopt(&in.last)
+	var unlinks bool
+	if in.orphans, unlinks = l.claim(found.companions); unlinks {
+		// Linked files without refs are left by a crash, but also by the loss of the .ref file. Only a scan tells the two apart.
+		if err := in.r.scanAll(in.last.seg, false); err != nil {
+			return nil, err
 		}
+	}
+	return in, nil
+}
+
+// Bounds returns the first offset of the oldest segment and the offset at which the log will end.
+func (in *Inspection) Bounds() (start, next protocol.Offset) { return in.log.Start(), in.log.Next() }
+
+// TailBytes returns how many bytes of batches lie above keepBelow, which Open cuts off. Linked batches at the very end may not be counted.
+func (in *Inspection) TailBytes() int64 {
+	return in.last.found.size - in.last.seg.size + totalSize(in.cut)
+}
+
+// Verify returns the first damage that Inspect found in a sealed segment. If there is none, it reads and checks whole segments,
+// the newest first, for as long as they fit into the budget of bytes, which it reduces.
+func (in *Inspection) Verify(budget *int64) error {
+	if len(in.log.damage) > 0 {
+		return in.log.damage[0]
+	}
+	for _, s := range slices.Backward(in.log.segments) {
+		if s.size > *budget {
+			break
+		}
+		*budget -= s.size
+		if err := in.r.scanAll(s, true); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Open removes what a crash left, that is everything at and above keepBelow, rebuilds missing indexes, and returns the log.
+// It may be called once.
+func (in *Inspection) Open() (*Log, error) {
+	r, l, last := &in.r, in.log, &in.last
+	for _, ix := range r.rebuilt {
+		if _, err := writeIndex(r.fs, fileName(r.dir, ix.base, indexSuffix), 0, ix.entries, nil, true); err != nil {
+			return nil, fmt.Errorf("seglog: write index: %w", err)
+		}
+	}
+	err := r.remove(in.cut, in.orphans)
+	if err == nil {
+		err = r.cut(last)
+	}
+	if err == nil && in.rewrite {
+		err = r.rewrite(last.seg)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("seglog: open: %w", err)
 	}
 	l.lastIndex, l.flushed, l.pending = last.ix.last, last.keepEntries, last.ix.entries
 	return l, nil
+}
+
+// SegmentBytes returns the total size of the segment files in dir, which need not exist.
+func SegmentBytes(fs storefs.FS, dir string) (int64, error) {
+	found, err := listFiles(fs, dir)
+	if errors.Is(err, os.ErrNotExist) {
+		return 0, nil
+	}
+	return totalSize(found.segments), err
+}
+
+func totalSize(segments []foundSegment) (bytes int64) {
+	for _, s := range segments {
+		bytes += s.size
+	}
+	return bytes
 }
 
 // recoveryBufferBytes is what recovery reads at once; larger batches make it grow for the moment.
@@ -157,25 +237,52 @@ func (l *Log) adopt(last *lastSegment) {
 	l.countBytes()
 }
 
-// claim tells the sealed segments of their linked files, and returns the companions that no segment needs.
-func (l *Log) claim(companions []companion) (orphans []string) {
+// claim tells the segments of their linked files, and returns the companions that retention or a crash left behind. unlinks
+// reports that linked files of the active segment are among them. The companions of a segment that is missing between two
+// others may hold the only copy of its records, so they stay until retention passes them.
+func (l *Log) claim(companions []companion) (orphans []string, unlinks bool) {
 	for _, c := range companions {
+		name := filepath.Join(l.dir, c.name)
 		i, ok := slices.BinarySearchFunc(l.segments, c.base, func(s *segment, base protocol.Offset) int { return cmp.Compare(s.base, base) })
-		if !ok || l.segments[i] == l.active() && c.links > l.active().links {
-			orphans = append(orphans, filepath.Join(l.dir, c.name))
-			continue
+		switch {
+		case !ok && (i == 0 || i == len(l.segments)):
+			orphans = append(orphans, name)
+		case !ok:
+			l.segments[i-1].strays = append(l.segments[i-1].strays, name)
+		case l.segments[i] == l.active() && c.links > l.active().links:
+			orphans, unlinks = append(orphans, name), true
+		default:
+			l.segments[i].links = max(l.segments[i].links, c.links)
 		}
-		l.segments[i].links = max(l.segments[i].links, c.links)
 	}
-	return orphans
+	return orphans, unlinks
 }
 
-// recovery opens the segments of one directory. It reads only, until remove and cut.
+// recovery opens the segments of one directory. It only reads, except in remove, cut and rewrite.
 type recovery struct {
-	fs    storefs.FS
-	dir   string
-	every int64
-	buf   []byte
+	fs      storefs.FS
+	dir     string
+	every   int64
+	buf     []byte
+	rebuilt []rebuiltIndex
+}
+
+// rebuiltIndex replaces the missing or wrong index of a sealed segment.
+type rebuiltIndex struct {
+	base protocol.Offset
+	indexBuilder
+}
+
+// scanAll checks every batch of a segment: its header, and with bodies all of it.
+func (r *recovery) scanAll(s *segment, bodies bool) error {
+	f, err := openSegment(r.fs, r.dir, s.base, os.O_RDONLY, allRefs)
+	if err != nil {
+		return fmt.Errorf("seglog: open: %w", err)
+	}
+	defer func() { _ = f.Close() }() // it is only read
+	sc := scanner{f: f, dir: r.dir, base: s.base, end: s.size, buf: r.buf}
+	_, err = sc.scan(progress{next: s.base}, s.next, bodies, nil)
+	return err
 }
 
 // Damage returns what Open found damaged in sealed segments, at most one place in each.
@@ -217,9 +324,7 @@ func (r *recovery) sealed(s foundSegment, next protocol.Offset) (*segment, error
 		last := max(p.time, r.firstTime(next))
 		return &segment{base: s.base, next: next, size: s.size, firstTime: last, lastTime: last, links: links}, err
 	}
-	if _, err := writeIndex(r.fs, fileName(r.dir, s.base, indexSuffix), 0, ix.entries, nil, true); err != nil {
-		return nil, fmt.Errorf("seglog: write index: %w", err)
-	}
+	r.rebuilt = append(r.rebuilt, rebuiltIndex{s.base, ix})
 	return &segment{base: s.base, next: p.next, size: s.size, firstTime: ix.entries[0].time, lastTime: p.time, links: links}, nil
 }
 

@@ -89,7 +89,7 @@ func (l *Log) deleteFiles(s *segment) error {
 	if err := l.fs.SyncDir(l.dir); err != nil {
 		return err
 	}
-	names := []string{fileName(l.dir, s.base, refSuffix)}
+	names := append(s.strays, fileName(l.dir, s.base, refSuffix))
 	for link := range s.links {
 		names = append(names, linkName(l.dir, s.base, link))
 	}

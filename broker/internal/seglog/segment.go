@@ -36,6 +36,8 @@ type segment struct {
 	dating    dating // guarded by Log.mu
 
 	links uint32 // its linked files have numbers below this; guarded by Log.writer
+	// strays are the companions of missing segments behind this one. They are deleted with it.
+	strays []string
 
 	// pins counts reads in progress. It grows only under Log.mu (read-locked), so under the write lock a 0 stays 0:
 	// then the file may be closed or deleted.
