@@ -230,7 +230,12 @@ func (r *recovery) adoptBulk() error {
 				continue
 			}
 			buf = slices.Grow(buf[:0], int(e.bulk.length))[:e.bulk.length]
-			if err := e.bulk.load(r.w.fs, buf); err != nil {
+			err := e.bulk.load(r.w.fs, buf)
+			if IsDamage(err) { // a bulk file belongs to one replica
+				rep.damage = err
+				break
+			}
+			if err != nil {
 				return err
 			}
 		}

@@ -147,7 +147,10 @@ func TestDamagedBulkFile(t *testing.T) {
 			var damage *CorruptionError
 			_, _, err = j.IterateEntries(nil, 0, 1, 1, 1, 4, 0)
 			require.ErrorAs(t, err, &damage)
-			_, err = Open(testDir, 1, small(fs.Clone()))
+			loaded, err := Load(testDir, 1, small(fs.Clone()))
+			require.NoError(t, err, "the damage is that of one replica")
+			_, err = loaded.ReadRaftState(1, 1, 0)
+			require.NoError(t, loaded.Close())
 			require.ErrorAs(t, err, &damage)
 			require.Equal(t, at.Name, damage.File)
 			require.Contains(t, damage.Reason, name)

@@ -124,9 +124,9 @@
 //	the same, and the next process reads the bytes    it rewrites and syncs them first
 //	crash during a round                              the round is not there; it was not acknowledged
 //	crash between bulk file and round                 bytes that no round names; they go with their file
-//	damage of a bulk file above a replica's snapshot  Open refuses with a *CorruptionError; below it only a leader reads
+//	damage of a bulk file above a replica's snapshot  ReadRaftState of that replica fails; below it only a leader reads
 //	crash during reclaiming                           the old file is there still, or a durable round does not need it
-//	damage where Inv1, Inv2, Inv4 or Inv14 see it     Open refuses with a *CorruptionError
+//	damage where Inv1, Inv2, Inv4 or Inv14 see it     Load refuses with a *CorruptionError
 //	a replica's log, state and snapshot do not fit    ReadRaftState of that replica fails, the others go on
-//	damage of entries, seen when they are read        IterateEntries fails with a *CorruptionError
+//	damage of entries, seen when they are read        IterateEntries fails with a *CorruptionError; reclaiming calls Options.OnDamage
 package journal

@@ -25,6 +25,9 @@ type Journal struct {
 	wals    []*wal // of worker i+1, shards with shardID % len(wals) == i
 	metrics *metrics
 
+	loaded []*recovery // of each WAL, from Load until Start
+	exists bool        // Load found a journal
+
 	maxPayload int64 // of a round that several updates share
 
 	closed atomic.Bool
@@ -74,6 +77,10 @@ func (j *Journal) BinaryFormat() uint32 { return raftio.PlainLogDBBinVersion }
 func (j *Journal) Close() error {
 	j.closing.Do(func() {
 		j.closed.Store(true)
+		if j.loaded != nil {
+			j.abandon()
+			return
+		}
 		close(j.stopCleaning)
 		j.cleaners.Wait()
 		errs := make([]error, len(j.wals))

@@ -36,13 +36,11 @@ func (w *wal) mark(id uint64) error {
 }
 
 // noteMark takes in a mark; they come in the order of their ids. A crash in the middle of a renaming may have left two.
-func (r *recovery) noteMark(id uint64) error {
-	before := r.w.marked
-	r.w.marked, r.lastID = id, max(r.lastID, id)
-	if before == 0 {
-		return nil
+func (r *recovery) noteMark(id uint64) {
+	if r.w.marked != 0 {
+		r.leftover = append(r.leftover, markName(r.w.dir, r.w.marked))
 	}
-	return r.w.fs.Remove(markName(r.w.dir, before))
+	r.w.marked, r.lastID = id, max(r.lastID, id)
 }
 
 // checkNewest looks for files that are missing at the end of the log, where no later round speaks of them.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"github.com/lni/dragonboat/v4/config"
@@ -25,9 +26,21 @@ func (f Factory) Create(cfg config.NodeHostConfig, _ config.LogDBCallback, dirs,
 	return Open(filepath.Join(dirs[0], "journal"), int(cfg.Expert.Engine.ExecShards), f.Options)
 }
 
-// Open opens the journal in dir, or begins one there. workers is how many WALs there are and must stay the same. Only
-// one process may have it open.
+// Open is Load followed by Start.
 func Open(dir string, workers int, opts Options) (*Journal, error) {
+	j, err := Load(dir, workers, opts)
+	if err != nil {
+		return nil, err
+	}
+	if err := j.Start(); err != nil {
+		return nil, err
+	}
+	return j, nil
+}
+
+// Load reads and validates the journal in dir, which need not exist, and changes nothing on the disk. The journal can be read
+// at once, and written after Start. workers is how many WALs there are and must stay the same. Only one process may have it open.
+func Load(dir string, workers int, opts Options) (*Journal, error) {
 	opts, err := opts.withDefaults()
 	if err != nil {
 		return nil, err
@@ -45,24 +58,43 @@ func Open(dir string, workers int, opts Options) (*Journal, error) {
 	}
 	if !found {
 		m = newMeta(workers)
-	} else if err := opts.FS.SyncDir(filepath.Dir(dir)); err != nil { // begin may not have come so far
-		return nil, fmt.Errorf("journal: open: %w", err)
 	}
 	j := &Journal{
 		dir: dir, opts: opts, log: opts.Log, id: m.id, maxPayload: opts.FileBytes - blockBytes - roundHeaderBytes,
-		stopCleaning: make(chan struct{}), stopPreparing: make(chan struct{}),
+		stopCleaning: make(chan struct{}), stopPreparing: make(chan struct{}), exists: found,
 	}
 	j.metrics = newMetrics(opts.Registerer, j)
-	if err := j.openWALs(workers, found); err != nil {
-		j.abandon()
-		return nil, err
-	}
-	if !found {
-		if err := j.begin(m); err != nil {
-			j.abandon()
-			return nil, err
+	for i := range workers {
+		w := &wal{
+			j: j, worker: uint32(i), dir: filepath.Join(j.dir, fmt.Sprintf("wal-%d", i)), fs: j.opts.FS,
+			index: index{replicas: map[nodeID]*replica{}, bulk: map[uint64]*bulkFile{}},
+			seen:  map[nodeID]struct{}{}, filling: map[nodeID]*bulkFile{},
+			next: make(chan *file, 1), want: make(chan chan struct{}, 1), clean: make(chan struct{}, 1),
 		}
+		j.wals, j.loaded = append(j.wals, w), append(j.loaded, &recovery{w: w})
 	}
+	if err := j.eachLoaded(func(r *recovery) error { return r.run(found) }); err != nil {
+		return nil, errors.Join(err, j.Close())
+	}
+	return j, nil
+}
+
+// Start makes a loaded journal writable: it removes what a crash left and begins a new epoch. After an error the journal is closed.
+func (j *Journal) Start() error {
+	var err error
+	if j.exists {
+		err = j.opts.FS.SyncDir(filepath.Dir(j.dir)) // begin may not have come so far
+	}
+	if err == nil {
+		err = j.eachLoaded((*recovery).start)
+	}
+	if err == nil && !j.exists {
+		err = j.begin(meta{workers: uint32(len(j.wals)), id: j.id})
+	}
+	if err != nil {
+		return errors.Join(fmt.Errorf("journal: open: %w", err), j.Close())
+	}
+	j.loaded = nil
 	for _, w := range j.wals {
 		j.preparers.Add(1)
 		go w.prepare()
@@ -71,7 +103,7 @@ func Open(dir string, workers int, opts Options) (*Journal, error) {
 		w.tidy()
 	}
 	j.metrics.register()
-	return j, nil
+	return nil
 }
 
 // begin makes the directory a journal.
@@ -87,58 +119,53 @@ func (j *Journal) begin(m meta) error {
 	return nil
 }
 
-// openWALs recovers all WALs, each by itself.
-func (j *Journal) openWALs(workers int, found bool) error {
-	errs := make([]error, workers)
-	j.wals = make([]*wal, workers)
+// eachLoaded does a step of the recovery of all WALs, side by side.
+func (j *Journal) eachLoaded(step func(*recovery) error) error {
+	errs := make([]error, len(j.loaded))
 	var wg sync.WaitGroup
-	for i := range workers {
-		w := &wal{
-			j: j, worker: uint32(i), dir: filepath.Join(j.dir, fmt.Sprintf("wal-%d", i)), fs: j.opts.FS,
-			index: index{replicas: map[nodeID]*replica{}, bulk: map[uint64]*bulkFile{}},
-			seen:  map[nodeID]struct{}{}, filling: map[nodeID]*bulkFile{},
-			next: make(chan *file, 1), want: make(chan chan struct{}, 1), clean: make(chan struct{}, 1),
-		}
-		j.wals[i] = w
-		wg.Go(func() { errs[i] = w.open(found) })
+	for i, r := range j.loaded {
+		wg.Go(func() { errs[i] = step(r) })
 	}
 	wg.Wait()
 	return errors.Join(errs...)
 }
 
-// abandon closes what was opened before opening failed.
+// abandon closes a journal that was not started.
 func (j *Journal) abandon() {
-	for _, w := range j.wals {
-		for _, f := range w.files {
+	for _, r := range j.loaded {
+		for _, f := range slices.Concat(r.w.files, r.unused) {
 			f.close()
 		}
-		if mem := w.index.arena.mem; mem != nil {
+		if mem := r.w.index.arena.mem; mem != nil {
 			_ = freeMemory(mem)
 		}
 	}
 }
 
-// open recovers the WAL and begins its next epoch with a new file: after a cut, nothing is ever appended to a file in
-// which rounds may be left behind the cut.
-func (w *wal) open(found bool) (err error) {
+// start begins the WAL's next epoch with a new file: after a cut, nothing is ever appended to a file in which rounds may be
+// left behind the cut.
+func (r *recovery) start() (err error) {
+	w := r.w
 	if err := w.fs.MkdirAll(w.dir); err != nil {
-		return fmt.Errorf("journal: open: %w", err)
+		return err
 	}
 	if err := w.fs.SyncDir(w.j.dir); err != nil {
-		return fmt.Errorf("journal: open: %w", err)
+		return err
 	}
 	if w.index.arena.mem, err = newMemory(w.j.opts.CacheBytes); err != nil {
-		return fmt.Errorf("journal: open: %w", err)
+		return err
 	}
-	r := recovery{w: w}
-	if err := r.run(found); err != nil {
+	if err := r.removeLeftovers(); err != nil {
+		return err
+	}
+	if err := r.renew(); err != nil {
 		return err
 	}
 	w.epoch, w.start, w.lastID = r.epoch+1, r.expected, r.lastID
 	w.seq, w.durable, w.noted = r.expected-1, r.expected-1, r.expected-1
 	f, err := w.makeNext(nil, nil)
 	if err != nil {
-		return fmt.Errorf("journal: open: %w", err)
+		return err
 	}
 	w.files = append(w.files, f)
 	w.off = blockBytes

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"syscall"
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
 	"github.com/prometheus/client_golang/prometheus"
@@ -23,10 +24,13 @@ type CorruptionError struct {
 
 // Error implements error.
 func (e *CorruptionError) Error() string {
-	return fmt.Sprintf("journal: %s is damaged at byte %d: %s; what this broker voted and acknowledged may be lost, so "+
-		"it must not go on: leave it stopped, other replicas serve meanwhile if there are any; look at the disk, and start it "+
-		"again only if the directory can be brought back as it was when the broker last ran; else replace the broker",
-		e.File, e.Offset, e.Reason)
+	return fmt.Sprintf("journal: %s is damaged at byte %d: %s", e.File, e.Offset, e.Reason)
+}
+
+// IsDamage reports whether an error says that stored bytes are wrong, missing or unreadable.
+func IsDamage(err error) bool {
+	_, corrupt := errors.AsType[*CorruptionError](err)
+	return corrupt || errors.Is(err, syscall.EIO)
 }
 
 // Options tunes a Journal. The zero value of a field means its default.
@@ -45,6 +49,9 @@ type Options struct {
 	BulkBytes int64
 	// Packs reports whether a round may share a block with those before it that are not synced yet. nil: never.
 	Packs func() bool
+	// OnDamage is told of a replica whose entries cannot be copied forward. Their file stays until the replica is removed or
+	// has compacted them. It must not block. Optional.
+	OnDamage func(shard uint64, err error)
 
 	Log        *slog.Logger
 	Registerer prometheus.Registerer // nil: no metrics
@@ -71,6 +78,9 @@ func (o Options) withDefaults() (Options, error) {
 	}
 	if o.Packs == nil {
 		o.Packs = func() bool { return false }
+	}
+	if o.OnDamage == nil {
+		o.OnDamage = func(uint64, error) {}
 	}
 	if o.joinAbove == 0 {
 		o.joinAbove, o.joinRun = joinAbove, joinRun

@@ -13,6 +13,9 @@ const reclaimBytes = 512 << 10
 // manyFiles is how many files there may be while they are small: each start of a broker leaves one.
 const manyFiles = 8
 
+// errUnreadable ends one pass of reclaiming at the damaged entries of a replica. The other replicas are not affected.
+var errUnreadable = errors.New("journal: entries to be copied forward are damaged")
+
 // tidy has the cleaning goroutine look.
 func (w *wal) tidy() {
 	select {
@@ -40,7 +43,7 @@ func (w *wal) cleanUp() {
 		if err == nil {
 			err = w.joinAll()
 		}
-		if err != nil {
+		if err != nil && !errors.Is(err, errUnreadable) {
 			if !errors.Is(err, ErrClosed) {
 				_ = w.j.fail("reclaim a file", err)
 			}
@@ -170,6 +173,10 @@ func (w *wal) relocate(work []item) error {
 			bodies[i] = work[i].extent.bulk.inline(w.fs)
 		} else if work[i].typ == recordRelocated {
 			body, err := work[i].extent.load(make([]byte, work[i].extent.length))
+			if IsDamage(err) {
+				w.j.opts.OnDamage(work[i].node.shard, err)
+				return errUnreadable
+			}
 			if err != nil {
 				return err
 			}

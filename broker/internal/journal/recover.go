@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// recovery reads a WAL and fills its index. It changes no byte on the disk; the epoch that begins afterwards does.
+// recovery reads a WAL and fills its index. run changes nothing on the disk; start does.
 type recovery struct {
 	w        *wal
 	files    []found
@@ -20,6 +20,8 @@ type recovery struct {
 	epoch    uint64 // newest
 	lastID   uint64 // highest that any file has or had
 	unused   []*file
+	spares   []*file
+	leftover []string // unfinished files and old marks
 	bulk     []uint64 // ids of the bulk files that are there
 	buf      []byte
 
@@ -58,25 +60,20 @@ func (r *recovery) run(isJournal bool) error {
 	return r.adopt()
 }
 
-// list opens the files and notes the spare ones.
+// list opens the files and notes the other ones.
 func (r *recovery) list() error {
 	entries, err := r.w.fs.ReadDir(r.w.dir)
-	if err != nil {
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("journal: open: %w", err)
 	}
-	var spares []*file
 	for _, e := range entries {
 		path := filepath.Join(r.w.dir, e.Name())
 		if strings.HasPrefix(e.Name(), newPrefix) {
-			if err := r.w.fs.Remove(path); err != nil {
-				return fmt.Errorf("journal: open: %w", err)
-			}
+			r.leftover = append(r.leftover, path)
 			continue
 		}
 		if id, ok := parseMarkName(e.Name()); ok {
-			if err := r.noteMark(id); err != nil {
-				return fmt.Errorf("journal: open: %w", err)
-			}
+			r.noteMark(id)
 		}
 		if id, ok := parseBulkName(e.Name()); ok {
 			r.bulk = append(r.bulk, id)
@@ -87,20 +84,30 @@ func (r *recovery) list() error {
 		}
 		r.lastID = max(r.lastID, id)
 		if f := (&file{id: id, path: path}); spare {
-			spares = append(spares, f)
+			r.spares = append(r.spares, f)
 		} else if err := r.add(f); err != nil {
 			return err
 		}
 	}
 	slices.SortFunc(r.files, func(a, b found) int { return cmp.Compare(a.id, b.id) })
+	return nil
+}
+
+// removeLeftovers deletes what a crash left, and keeps the spare files that can be used again.
+func (r *recovery) removeLeftovers() error {
+	for _, path := range r.leftover {
+		if err := r.w.fs.Remove(path); err != nil {
+			return err
+		}
+	}
 	// A process that was killed may have left names that a power cut takes back. A file must not be used again while one of
 	// them can be that of a file with rounds.
 	if err := r.w.fs.SyncDir(r.w.dir); err != nil {
-		return fmt.Errorf("journal: open: %w", err)
+		return err
 	}
-	for _, f := range spares {
+	for _, f := range r.spares {
 		if err := r.addSpare(f); err != nil {
-			return fmt.Errorf("journal: open: %w", err)
+			return err
 		}
 	}
 	return nil
@@ -338,8 +345,7 @@ func (r *recovery) promised(f *found) (highest uint64, at int64, err error) {
 	return highest, at, nil
 }
 
-// adopt ends the logs, and makes durable what was read but not promised: from now on it counts. Files without rounds are not
-// needed any more once the next epoch has begun.
+// adopt ends the logs and checks each. Files without rounds are not needed any more once the next epoch has begun.
 func (r *recovery) adopt() error {
 	for _, rep := range r.w.index.replicas {
 		rep.log.close()
@@ -361,7 +367,7 @@ func (r *recovery) adopt() error {
 		}
 		r.w.files = append(r.w.files, f.file)
 	}
-	return r.renew()
+	return nil
 }
 
 // discard makes the files without rounds spare ones, the newest first: at no time is a file there whose epoch's first
@@ -369,7 +375,7 @@ func (r *recovery) adopt() error {
 func (r *recovery) discard() error {
 	for _, f := range slices.Backward(r.unused) {
 		if err := r.w.dispose(f); err != nil {
-			return fmt.Errorf("journal: open: %w", err)
+			return err
 		}
 	}
 	return nil

@@ -1,9 +1,6 @@
 package journal
 
-import (
-	"errors"
-	"fmt"
-)
+import "errors"
 
 // unpromised is a round that none behind it says is durable.
 type unpromised struct {
@@ -34,7 +31,7 @@ func (r *recovery) renew() error {
 			err = u.file.f.Datasync()
 		}
 		if err != nil {
-			return fmt.Errorf("journal: open: %w", err)
+			return err
 		}
 	}
 	return nil
