@@ -153,20 +153,20 @@ func (b *Broker) unsure() bool {
 	return !b.meta.Image().Access.On && (b.toGovern.Load() || b.known.governed() || len(b.cfg.Join) > 0 && !b.known.formed())
 }
 
-// verifier returns what checks tokens of the identity provider, nil if there is none.
-func (b *Broker) verifier() (access.Verifier, error) {
+// openProvider makes the verifier for tokens of the identity provider, if there is one.
+func (b *Broker) openProvider() error {
 	a := b.cfg.Auth
 	if a.OIDCIssuer == "" {
-		return nil, nil //nolint:nilnil // there is none
+		return nil
 	}
 	v, err := oidc.New(oidc.Config{
 		Issuer: a.OIDCIssuer, Audience: a.OIDCAudience, CA: whole(a.OIDCCA), Now: b.detector.Now, OnWithdrawn: func() { b.server.Recheck() },
 	})
 	if err != nil {
-		return nil, keyErrorf("auth.oidc_issuer", "%v", err)
+		return keyErrorf("auth.oidc_issuer", "%v", err)
 	}
 	b.provider = v
-	return v, nil
+	return nil
 }
 
 // watchProvider keeps the keys of the identity provider up to date.

@@ -39,6 +39,7 @@ func (b *Broker) background() {
 	}
 	b.wg.Go(b.standAside)
 	b.wg.Go(func() { b.comparer.Run(b.ctx) })
+	b.wg.Go(func() { b.recovery.Run(b.ctx) })
 	b.wg.Go(func() { b.mover.Run(b.ctx) })
 	b.wg.Go(func() { b.planner.Run(b.ctx) })
 	b.wg.Go(func() { b.backlog.Run(b.ctx) })

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -28,6 +29,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/quarters"
 	"github.com/trunkline/trunkline/broker/internal/raftnet"
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
+	"github.com/trunkline/trunkline/broker/internal/recovery"
 	"github.com/trunkline/trunkline/broker/internal/relay"
 	"github.com/trunkline/trunkline/broker/internal/session"
 	"github.com/trunkline/trunkline/broker/internal/transport"
@@ -42,6 +44,10 @@ const DrainLimit = 8 * time.Second
 
 // ErrDecommissioned is in the error of Open and Run of a broker whose ID was taken out of the cluster: there is no way back.
 var ErrDecommissioned = errors.New("was decommissioned")
+
+// ErrRestart is in the error of Run when the broker has closed in order to replace its copy of the metadata or its journal. Open it again
+// with the same configuration, as trunklined does.
+var ErrRestart = errors.New("the broker restarts")
 
 // Broker is one running broker.
 type Broker struct {
@@ -65,6 +71,9 @@ type Broker struct {
 	relay      *relay.Relay
 	detector   *liveness.Detector
 	takeover   *liveness.Takeover
+	storage    *raftnode.Storage // nil: the journal is damaged
+	damage     error             // of the journal or of the metadata, found by loadStorage
+	recovery   *recovery.Manager
 	node       *raftnode.Node
 	meta       *meta.Service
 	controller *controller.Controller
@@ -79,6 +88,7 @@ type Broker struct {
 	provider   *oidc.Verifier // nil: there is no identity provider
 	quarters   *quarters.Book
 	admin      *admin.Server
+	adminPort  net.Listener
 
 	ctx         context.Context // of background work; ends with Close
 	cancel      context.CancelFunc
@@ -89,6 +99,7 @@ type Broker struct {
 	starved     atomic.Bool   // of processors
 	busy        atomic.Bool   // it waited for them in the last second
 	formed      atomic.Bool   // registered in the metadata since this start
+	accepted    [][]byte      // the tokens of auth.tokens_file at the start
 	tokens      []byte        // text of auth.tokens_file, from before it was read for the first time
 	toGovern    atomic.Bool   // access control is to be on from the beginning, and is not yet
 	finalising  atomic.Bool   // finaliseFounded is to run, or runs
@@ -135,8 +146,9 @@ func Open(ctx context.Context, cfg Config) (*Broker, error) {
 	_, _ = rand.Read(b.boot[:]) // never fails: crypto/rand
 	b.ctx, b.cancel = context.WithCancel(context.Background())
 	for _, step := range []func(context.Context) error{
-		b.openDir, b.checkDisk, b.openCertificates, b.openComparer, b.openNetwork, b.join, b.openLiveness, b.openRaft, b.openMeta, b.openController,
-		b.openListener, b.openSession, b.openAdmin,
+		// What can refuse the start comes before openRaft, which is the first step to change stored data.
+		b.openDir, b.checkDisk, b.loadStorage, b.openCertificates, b.openComparer, b.openNetwork, b.join, b.openLiveness, b.readCredentials,
+		b.bindAdmin, b.replaceDamaged, b.openListener, b.openRaft, b.openMeta, b.openController, b.openSession, b.openAdmin,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, b.Close())
@@ -206,21 +218,6 @@ func (b *Broker) openCertificates(context.Context) error {
 
 // age is the time since the start.
 func (b *Broker) age() time.Duration { return time.Since(b.started) }
-
-// openRaft starts Dragonboat on the network.
-func (b *Broker) openRaft(context.Context) error {
-	node, err := raftnode.Open(raftnode.Config{
-		ClusterID: clusterID(b.cfg.Cluster), Self: b.cfg.Broker, Dir: b.dir.file("raft"), Net: b.net,
-		Tick: b.cfg.Raft.Tick, Bulky: b.bulky, BulkBytes: int64(b.cfg.Raft.BulkBytes), Packs: b.linked.Load, OnOutdated: b.onOutdated,
-		Guard: b.comparer, Room: b.roomForSnapshot, Log: b.log, Registerer: b.reg,
-	})
-	if err != nil {
-		return fmt.Errorf("raft: %w", err)
-	}
-	b.node = node
-	b.closing("raft", node.Close)
-	return nil
-}
 
 // Addr returns where clients reach this broker.
 func (b *Broker) Addr() string { return b.self.Listen }

@@ -137,6 +137,7 @@ type TopicsConfig struct {
 	ForgetSubscriptions time.Duration `yaml:"forget_subscriptions" doc:"subscriptions unused for this long are deleted; 0: never"`
 	ScrubEvery          time.Duration `yaml:"scrub_every" doc:"how often all sealed segments are read and checked for damage"`
 	ScrubRate           Bytes         `yaml:"scrub_rate" doc:"bytes per second read while scrubbing"`
+	SkipDamaged         bool          `yaml:"skip_damaged" doc:"start even if the only copy of a partition is damaged; that partition may stay offline"`
 }
 
 // MovesConfig bounds how replicas are moved. The broker that leads the metadata decides, so all should have the same.

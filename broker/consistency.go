@@ -117,6 +117,9 @@ func (c *comparer) MaySend(shard uint64) bool {
 // MayInstall implements raftnode.Guard. A broker that returns may be offered a snapshot before the first round, while it has the
 // only copy of acknowledged records.
 func (c *comparer) MayInstall(shard uint64, from protocol.BrokerID) bool {
+	if last, ok := c.b.node.LastIndex(shard); ok && last == 0 { // a new or re-created replica has nothing to lose
+		return true
+	}
 	err := c.confirm(c.b.ctx, shard, from)
 	if err != nil && c.b.ctx.Err() == nil {
 		c.b.log.Warn("snapshot refused", "shard", shard, "peer", uint64(from), "error", err)

@@ -3,7 +3,6 @@ package broker
 import (
 	"crypto/rand"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/fnv"
@@ -30,10 +29,10 @@ const (
 //	DATA_DIR/identity.json     this marker
 //	DATA_DIR/lock              flock: one process at a time
 //	DATA_DIR/operator-token    token of those who may read this directory: they may do everything
-//	DATA_DIR/outdated          there if the directory lost what was acknowledged; its text is for people
+//	DATA_DIR/outdated          there while replicas are fenced; of package recovery
 //	DATA_DIR/quic.key          secrets of the QUIC endpoint, kept so that clients of a restarted broker learn of it at once
 //	DATA_DIR/quarters.json     what this broker counted in the last day
-//	DATA_DIR/raft/             Raft logs
+//	DATA_DIR/raft/             Raft logs, and a copy of this marker
 //	DATA_DIR/partitions/SHARD/ state machines: segments and checkpoint
 //	DATA_DIR/pki/              development certificates, unless tls.* says otherwise
 type identity struct {
@@ -105,6 +104,8 @@ type dataDir struct {
 	path string
 	id   identity
 	lock *os.File
+	// restored is what was wrong with identity.json, if the identity was read from the copy.
+	restored error
 }
 
 // openDataDir creates or opens cfg.DataDir, locks it and checks that it belongs to this broker.
@@ -123,22 +124,17 @@ func openDataDir(cfg Config) (*dataDir, error) {
 	if err := d.loadIdentity(cfg); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
-	if err := d.refuseOutdated(cfg); err != nil {
-		return nil, errors.Join(err, lock.Close())
-	}
 	return d, nil
 }
 
 func (d *dataDir) loadIdentity(cfg Config) error {
-	path := d.file("identity.json")
-	text, err := os.ReadFile(path)
-	if errors.Is(err, os.ErrNotExist) {
+	path := d.file(identityFile)
+	switch err := d.readIdentity(); {
+	case errors.Is(err, os.ErrNotExist):
 		return d.createIdentity(cfg)
-	}
-	if err != nil {
+	case errors.Is(err, os.ErrPermission):
 		return fmt.Errorf("data_dir: %w", err)
-	}
-	if err := json.Unmarshal(text, &d.id); err != nil {
+	case err != nil:
 		return fmt.Errorf("%s is damaged (%w): restore it from a backup, or replace this broker: start one with an empty data_dir, `join` and an ID that was never used, then "+
 			"`trunkline broker replace %d --with NEW_ID`", path, err, cfg.Broker)
 	}
@@ -204,11 +200,7 @@ func (d *dataDir) saveIdentity() error {
 	if d.id.Level >= meta.LevelStated {
 		d.id.Version = identityStated
 	}
-	text, err := json.MarshalIndent(d.id, "", "  ")
-	if err != nil {
-		return fmt.Errorf("identity: %w", err)
-	}
-	return writeFileDurably(d.file("identity.json"), append(text, '\n'))
+	return d.writeIdentity()
 }
 
 // quicSecret returns 64 bytes kept in the directory: stateless reset key and token key.

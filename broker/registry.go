@@ -189,6 +189,21 @@ func (r *registry) govern(version uint64, on, decided bool) error {
 	return r.dir.saveIdentity()
 }
 
+// save writes the identity, and so repairs a file of it that is missing or damaged.
+func (r *registry) save() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.dir.saveIdentity()
+}
+
+// rewind forgets at which versions of the metadata the brokers and access control were learned, because that history is being replaced.
+func (r *registry) rewind() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.dir.id.PeersVersion, r.dir.id.GovernedVersion = 0, 1 // the empty metadata must not switch access control off
+	return r.dir.saveIdentity()
+}
+
 // governed reports whether access control was on when this broker heard of it last.
 func (r *registry) governed() bool {
 	r.mu.Lock()

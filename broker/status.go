@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/controller"
@@ -21,6 +22,9 @@ const maxDamages = 100
 func (b *Broker) CaughtUp(ctx context.Context) error {
 	if err := b.Ready(); err != nil {
 		return err
+	}
+	if waiting := b.recovering(); len(waiting) > 0 {
+		return fmt.Errorf("%d replicas are damaged or outdated and have not recovered yet, for example because %s", len(waiting), waiting[0].Reason)
 	}
 	return b.controller.CaughtUp(ctx)
 }

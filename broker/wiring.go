@@ -19,6 +19,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/admin"
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/consistency"
@@ -36,6 +37,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/queue"
 	"github.com/trunkline/trunkline/broker/internal/raftnet"
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
+	"github.com/trunkline/trunkline/broker/internal/recovery"
 	"github.com/trunkline/trunkline/broker/internal/relay"
 	"github.com/trunkline/trunkline/broker/internal/seglog"
 	"github.com/trunkline/trunkline/broker/internal/session"
@@ -104,6 +106,9 @@ func (b *Broker) onFetch(from protocol.BrokerID, request []byte) []byte {
 		return b.comparer.Answer(from, request)
 	case !b.comparer.started.Load():
 		return append(binary.BigEndian.AppendUint16(nil, uint16(protocol.CodeUnavailable)), "this broker is starting"...)
+	}
+	if answer, ok := b.recovery.Answer(b.ctx, from, request); ok {
+		return answer
 	}
 	return b.controller.AnswerFetch(from, request)
 }
@@ -286,12 +291,13 @@ func (b *Broker) openController(context.Context) error {
 		FetchFrom: b.net.Fetch, ScrubEvery: b.cfg.Topics.ScrubEvery, ScrubRate: int(b.cfg.Topics.ScrubRate), MoveRate: int(b.cfg.Moves.Rate),
 		Broadcast: b.detector.Broadcast, Alive: b.detector.Alive, Heir: b.heir, Roomy: b.roomy, Steady: steady, Aside: b.aside,
 		Diverged: b.comparer.Diverged, Compare: b.comparer.confirm, OnLeader: b.comparer.Trigger,
-		OnFatal: b.fail, Log: b.log, Registerer: b.reg,
+		OnFatal: b.fail, OnFault: b.recovery.Wake, Log: b.log, Registerer: b.reg,
 	})
 	if err != nil {
 		return err
 	}
 	b.controller = c
+	b.recovery.Attach(recovery.Parts{Node: b.node, Meta: b.meta, Controller: c})
 	b.comparer.started.Store(true)
 	b.closing("controller", func() error { c.Close(); return nil })
 	alive := func(id protocol.BrokerID) bool { return b.deadFor(id) == 0 }
@@ -307,29 +313,33 @@ func (b *Broker) openController(context.Context) error {
 	return nil
 }
 
-func (b *Broker) openSession(ctx context.Context) error {
+// readCredentials reads the files that say which clients are let in.
+func (b *Broker) readCredentials(context.Context) (err error) {
 	b.tokens, _ = os.ReadFile(whole(b.cfg.Auth.TokensFile)) // before the tokens: what changes meanwhile is found by watchTokens
-	tokens, err := readTokens(whole(b.cfg.Auth.TokensFile))
-	if err != nil {
+	if b.accepted, err = readTokens(whole(b.cfg.Auth.TokensFile)); err != nil {
 		return err
 	}
+	return b.openProvider()
+}
+
+func (b *Broker) openSession(ctx context.Context) (err error) {
 	l := b.cfg.Limits
 	parts := backend.Backend{
 		Self: b.cfg.Broker, Meta: backend.FromMeta(b.meta), Leaders: backend.FromLeaders(b.meta.Leaders()),
 		Partitions: backend.FromReplicas(b.controller.Get),
 	}
-	verifier, err := b.verifier()
-	if err != nil {
-		return err
+	var verifier access.Verifier
+	if b.provider != nil {
+		verifier = b.provider
 	}
 	b.quarters = quarters.Open(quarters.Config{Totals: b.totals, FS: storefs.OS, Path: filepath.Join(b.cfg.DataDir, "quarters.json"), Log: b.log})
 	b.courier = courier.New(courier.Config{
-		Backend: parts, Relay: b.relay, Tokens: tokens, Version: Version, MaxBatchBytes: int(l.MaxBatch), Log: b.log,
+		Backend: parts, Relay: b.relay, Tokens: b.accepted, Version: Version, MaxBatchBytes: int(l.MaxBatch), Log: b.log,
 	})
 	b.closing("courier", func() error { b.courier.Close(); return nil })
 	b.server, err = session.NewServer(session.Config{
 		Backend: parts,
-		Cluster: b.cfg.Cluster, Version: Version, Tokens: tokens, Footprint: b.footprint,
+		Cluster: b.cfg.Cluster, Version: Version, Tokens: b.accepted, Footprint: b.footprint,
 		Relay: b.relay, Alive: b.aliveOrSelf, Now: b.detector.Now, Status: b.status, Plan: b.plan, RaiseLevel: b.raiseLevel, Quarters: b.quarters.Quarters,
 		VerifyReplicas: b.verifyReplicas,
 		Limits: session.Limits{
@@ -390,21 +400,27 @@ func (b *Broker) openListener(context.Context) error {
 	return nil
 }
 
+// bindAdmin binds the admin port, which openAdmin serves.
+func (b *Broker) bindAdmin(ctx context.Context) (err error) {
+	if b.adminPort, err = new(net.ListenConfig).Listen(ctx, "tcp", b.cfg.AdminListen); err != nil {
+		return fmt.Errorf("admin_listen: %w", err)
+	}
+	b.closing("admin port", func() error { _ = b.adminPort.Close(); return nil }) // the server may have closed it
+	return nil
+}
+
 func (b *Broker) openAdmin(context.Context) error {
 	b.pulse.parts = b.vitalParts()
 	var secure *tls.Config
 	if b.cfg.AdminTLS {
 		secure = b.certs.source.Public("h2", "http/1.1")
 	}
-	s, err := admin.Start(admin.Config{
+	s := admin.Start(b.adminPort, admin.Config{
 		TLS: secure, Console: b.cfg.Console, Login: b.cfg.AdminLogin, Profiles: b.cfg.AdminProfiles, Authorize: b.server.Authorize,
 		Governed: func() bool { return b.meta.Image().Access.On || b.unsure() },
-		Listen:   b.cfg.AdminListen, Alive: b.Alive, Ready: b.Ready, CaughtUp: b.CaughtUp, Damage: b.controller.Damage,
+		Alive:    b.Alive, Ready: b.Ready, CaughtUp: b.CaughtUp, Damage: b.controller.Damage,
 		Gatherer: b.metrics, Register: b.reg, Log: b.log,
 	})
-	if err != nil {
-		return err
-	}
 	b.admin = s
 	b.closing("admin", s.Close)
 	if portZero(b.self.Admin) {

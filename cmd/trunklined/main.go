@@ -81,7 +81,11 @@ is told when the broker serves, why it does not, and that it is alive.`,
 				_, err = cmd.OutOrStdout().Write(text)
 				return err
 			}
-			return run(cmd.Context(), cfg)
+			for {
+				if err := run(cmd.Context(), cfg); !errors.Is(err, broker.ErrRestart) {
+					return err
+				}
+			}
 		},
 	}
 	cmd.Flags().StringVar(&file, "config", "", "YAML file")

@@ -107,7 +107,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} segments on {{ $labels.instance }} are damaged and are not repaired from other replicas."
-          action: Run "trunkline cluster health", and see docs/errors.md, Damaged data.
+          action: Run "trunkline cluster health", and see docs/recovery.md, Damaged files.
       - alert: TrunklineDiskLies
         expr: increase(trunkline_fsm_segments_damaged_total[1d]) > 0 unless on (job, instance) ALERTS{alertname="TrunklineDataDamaged"}
         labels: {severity: warning}

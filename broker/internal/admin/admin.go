@@ -34,7 +34,6 @@ import (
 
 // Config says what to serve.
 type Config struct {
-	Listen   string                      // TCP address
 	TLS      *tls.Config                 // nil: plain HTTP
 	Console  http.Handler                // what is served where nothing else is; may be nil
 	Alive    func(context.Context) error // nil when alive, otherwise what is not; ends with the context
@@ -83,12 +82,8 @@ type Server struct {
 	done chan struct{}
 }
 
-// Start binds the address and serves until Close.
-func Start(cfg Config) (*Server, error) {
-	ln, err := net.Listen("tcp", cfg.Listen) //nolint:noctx // a bind does not block
-	if err != nil {
-		return nil, fmt.Errorf("admin_listen: %w", err)
-	}
+// Start serves on a listener until Close, which closes it.
+func Start(ln net.Listener, cfg Config) *Server {
 	if cfg.TLS != nil {
 		ln = tls.NewListener(ln, cfg.TLS)
 	}
@@ -106,7 +101,7 @@ func Start(cfg Config) (*Server, error) {
 			cfg.Log.Error("admin server stopped", "error", err)
 		}
 	}()
-	return s, nil
+	return s
 }
 
 func handler(cfg Config) http.Handler {

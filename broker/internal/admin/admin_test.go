@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"sync/atomic"
@@ -25,8 +26,9 @@ func TestEndpoints(t *testing.T) {
 	behind.Store(true)
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(prometheus.NewGauge(prometheus.GaugeOpts{Name: "trunkline_test_value", Help: "x"}))
-	s, err := Start(Config{
-		Listen: "127.0.0.1:0", Gatherer: reg, Register: reg, Log: slog.Default(),
+	ln, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	s := Start(ln, Config{
+		Gatherer: reg, Register: reg, Log: slog.Default(),
 		Alive: func(ctx context.Context) error {
 			_, bounded := ctx.Deadline()
 			require.True(t, bounded)

@@ -64,6 +64,8 @@ type Config struct {
 	OnLeader func()
 	// OnFatal is called when the broker must not go on, with a message for its operator; replicas may call it again. Optional.
 	OnFatal func(error)
+	// OnFault is called when Faults has a new entry. It must not block. Optional.
+	OnFault func()
 
 	FS         storefs.FS            // default storefs.OS
 	Log        *slog.Logger          // nil: none
@@ -130,6 +132,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.OnFatal == nil {
 		c.OnFatal = func(error) {}
+	}
+	if c.OnFault == nil {
+		c.OnFault = func() {}
 	}
 	if c.FS == nil {
 		c.FS = storefs.OS

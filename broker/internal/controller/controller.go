@@ -32,6 +32,7 @@ type Controller struct {
 	mu      sync.RWMutex
 	byTP    map[protocol.TopicPartition]*replica // running; guarded by mu
 	byShard map[uint64]*replica                  // the same; guarded by mu
+	faults  map[uint64]Fault                     // by shard; guarded by mu
 	diskLow bool                                 // guarded by mu
 
 	ready    atomic.Bool   // see Ready
@@ -40,6 +41,9 @@ type Controller struct {
 	patience atomic.Int64  // of the next Relieve, nanoseconds; 0: the last one did not fail
 	fatal    sync.Once
 	pending  announcements
+
+	requests chan func(*reconciler) // run by the reconcile goroutine
+	stopped  chan struct{}          // closed by Close
 
 	lifeMu sync.Mutex         // keeps Start and Close apart
 	cancel context.CancelFunc // guarded by lifeMu; nil before Start
@@ -73,7 +77,7 @@ func New(cfg Config) (*Controller, error) {
 	fetch := newFetcher(cfg.FetchFrom)
 	fetch.diverged = c.cfg.Diverged
 	c.host = &raftHost{
-		cfg: &c.cfg, node: cfg.Node, fetch: fetch,
+		cfg: &c.cfg, node: cfg.Node, fetch: fetch, suspend: c.Suspend,
 		moves: rate.NewLimiter(rate.Limit(c.cfg.MoveRate), max(fsm.ThrottlePiece, c.cfg.MoveRate/20)),
 	}
 	return c, nil
@@ -90,6 +94,7 @@ func newController(cfg Config) (*Controller, error) {
 		dirs:    directory{fs: cfg.FS, root: cfg.Dir, self: cfg.Self, id: cfg.DirID},
 		byTP:    make(map[protocol.TopicPartition]*replica),
 		byShard: make(map[uint64]*replica),
+		faults:  make(map[uint64]Fault), requests: make(chan func(*reconciler)), stopped: make(chan struct{}),
 	}
 	c.pending.init()
 	c.scrub = newScrubber(c)
@@ -124,6 +129,9 @@ func (c *Controller) Start(ctx context.Context) error {
 func (c *Controller) Close() {
 	c.lifeMu.Lock()
 	defer c.lifeMu.Unlock()
+	if !c.closed {
+		close(c.stopped)
+	}
 	c.closed = true
 	if c.cancel != nil {
 		c.cancel()
@@ -167,7 +175,7 @@ func (c *Controller) All() []*partition.Partition {
 }
 
 // Ready reports whether all replicas that the metadata placed here were started, once it was known to be current.
-// Later it is false only while a replica fails to start.
+// Later it is false only while a replica fails to start. Replicas among Faults do not count: the broker serves the others.
 func (c *Controller) Ready() bool { return c.ready.Load() }
 
 // Counts returns how many replicas run here and how many of them serve as leaders.

@@ -371,6 +371,7 @@ func TestControllerRemovesLeftovers(t *testing.T) {
 	})
 }
 
+// A replica whose directory is broken stays stopped while the others run, until it is re-created.
 func TestControllerRefusesBrokenDirectories(t *testing.T) {
 	identity := func(c *Controller, s *spec) string { return c.dirs.path(s.shard) + "/identity" }
 	cases := map[string]struct {
@@ -403,18 +404,57 @@ func TestControllerRefusesBrokenDirectories(t *testing.T) {
 				r.c.Close()
 				require.NoError(t, c.damage(r, s))
 				r.start(r.config())
-				r.mu.Lock()
-				defer r.mu.Unlock()
-				var broken *BrokenError
-				require.ErrorAs(t, r.fatal, &broken)
-				require.ErrorContains(t, r.fatal, c.text)
-				require.ErrorContains(t, r.fatal, "never used")
-				require.False(t, r.c.Ready())
+				faults := r.c.Faults()
+				require.Len(t, faults, 1)
+				require.Equal(t, s.tp, faults[0].TP)
+				require.ErrorContains(t, faults[0].Err, c.text)
+				require.True(t, r.c.Ready())
 				require.Equal(t, []uint64{r.placed()[1]}, r.running(), "the others run")
+
+				quarantine := r.c.dirs.root + "/quarantine/old"
+				require.NoError(t, r.c.Recreate(t.Context(), shard, quarantine))
+				synctest.Wait()
+				require.Empty(t, r.c.Faults())
+				require.Equal(t, r.placed(), r.running())
+				_, err := r.mem.Stat(quarantine)
+				require.Equal(t, name == "directory wiped", err != nil, "the files are kept")
 				r.c.Close()
 			})
 		})
 	}
+}
+
+// A suspended replica starts again by itself after a passing error, and only when it is resumed after damage.
+func TestSuspend(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.meta.catchUp()
+		r.meta.register(1)
+		r.meta.create("a", 1, 1)
+		r.start(r.config())
+		shard := r.placed()[0]
+
+		r.c.Suspend(shard, errors.New("too many open files"))
+		synctest.Wait()
+		require.Empty(t, r.running())
+		require.Empty(t, r.c.Faults())
+		time.Sleep(retryMax)
+		require.Equal(t, r.placed(), r.running())
+
+		r.c.Suspend(shard, raftnode.ErrDamaged)
+		time.Sleep(2 * retryMax)
+		require.Empty(t, r.running())
+		require.Len(t, r.c.Faults(), 1)
+		require.NoError(t, r.c.Resume(t.Context(), shard))
+		synctest.Wait()
+		require.Equal(t, r.placed(), r.running())
+
+		r.c.Suspend(shard, raftnode.ErrDamaged)
+		r.meta.delete("a")
+		synctest.Wait()
+		require.Empty(t, r.c.Faults(), "deleting the topic ends the fault")
+		r.c.Close()
+	})
 }
 
 // Over any history of topics, power cuts, failing disks and restarts on old metadata, nothing deleted comes back,

@@ -10,8 +10,10 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"github.com/trunkline/trunkline/broker/internal/meta"
+	"github.com/trunkline/trunkline/broker/internal/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/storefs"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -25,17 +27,20 @@ const (
 )
 
 // BrokenError says that a replica's directory is not what the replica wrote. Going on would make it forget records
-// that it has acknowledged, so the broker must stop.
+// that it has acknowledged, so the replica must not run.
 type BrokenError struct {
 	Dir    string
 	Reason string
+	cause  error
 }
 
 // Error implements error.
 func (e *BrokenError) Error() string {
-	return fmt.Sprintf("partition directory %s: %s. Bring back the directory as it was, or, when it is lost, start this "+
-		"broker with an empty data directory under a broker id that was never used", e.Dir, e.Reason)
+	return fmt.Sprintf("partition directory %s: %s", e.Dir, e.Reason)
 }
+
+// Unwrap returns raftnode.ErrLogBehind if the Raft log of the replica is gone.
+func (e *BrokenError) Unwrap() error { return e.cause }
 
 // identity is what the identity file says.
 type identity struct {
@@ -79,8 +84,13 @@ func (d *directory) scan() (map[uint64]onDisk, error) {
 			return nil, err
 		}
 	}
+	return d.list()
+}
+
+// list returns what is in the directory, which need not exist.
+func (d *directory) list() (map[uint64]onDisk, error) {
 	entries, err := d.fs.ReadDir(d.root)
-	if err != nil {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	found := make(map[uint64]onDisk)
@@ -104,11 +114,10 @@ func (d *directory) scan() (map[uint64]onDisk, error) {
 // create makes the directory of a replica that was never started. What an earlier attempt left is used again, as long
 // as it holds no data.
 func (d *directory) create(s *spec) error {
-	data := d.data(s.shard)
-	if entries, err := d.fs.ReadDir(data); err == nil && len(entries) > 0 {
-		return &BrokenError{Dir: d.path(s.shard), Reason: "it holds data, but its Raft log is gone"}
+	if err := d.checkEmpty(s.shard); err != nil {
+		return err
 	}
-	if err := d.fs.MkdirAll(data); err != nil {
+	if err := d.fs.MkdirAll(d.data(s.shard)); err != nil {
 		return err
 	}
 	if err := d.write(filepath.Join(d.path(s.shard), identityFile), d.identity(s)); err != nil {
@@ -118,6 +127,28 @@ func (d *directory) create(s *spec) error {
 		return err
 	}
 	return d.fs.SyncDir(d.root)
+}
+
+// checkEmpty makes sure that a replica without a Raft log has no data either.
+func (d *directory) checkEmpty(shard uint64) error {
+	if entries, err := d.fs.ReadDir(d.data(shard)); err == nil && len(entries) > 0 {
+		return &BrokenError{Dir: d.path(shard), Reason: "it holds data, but its Raft log is gone", cause: raftnode.ErrLogBehind}
+	}
+	return nil
+}
+
+// readIdentity reads the identity file of a replica that has a Raft log.
+func (d *directory) readIdentity(shard uint64) (identity, error) {
+	id, err := d.read(filepath.Join(d.path(shard), identityFile))
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return id, &BrokenError{Dir: d.path(shard), Reason: "it was wiped or moved away, but the Raft log of the replica is still there"}
+	case errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, fs.ErrPermission):
+		return id, err // the file may be intact
+	case err != nil:
+		return id, &BrokenError{Dir: d.path(shard), Reason: fmt.Sprintf("its identity file cannot be read: %v", err)}
+	}
+	return id, nil
 }
 
 func (d *directory) identity(s *spec) identity {
@@ -132,15 +163,15 @@ func (d *directory) check(s *spec) error {
 	broken := func(format string, args ...any) error {
 		return &BrokenError{Dir: d.path(s.shard), Reason: fmt.Sprintf(format, args...)}
 	}
-	got, err := d.read(filepath.Join(d.path(s.shard), identityFile))
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return broken("it was wiped or moved away, but the Raft log of the replica is still there")
-	case err != nil:
-		return broken("its identity file cannot be read: %v", err)
+	got, err := d.readIdentity(s.shard)
+	if err != nil {
+		return err
 	}
 	want := d.identity(s)
-	got.Name = want.Name // it does not change, and does not matter
+	if got.Name != want.Name && s.voters > 1 { // copies of the metadata that differ give the same IDs to different topics
+		return broken("it belongs to topic %q, not to %q", got.Name, want.Name)
+	}
+	got.Name = want.Name
 	if got != want {
 		return broken("it belongs to broker %d (data directory %s), topic %d partition %d, shard %d, replica %d; "+
 			"expected broker %d (data directory %s), topic %d partition %d, shard %d, replica %d",
@@ -151,6 +182,17 @@ func (d *directory) check(s *spec) error {
 		return broken("its data is gone: %v", err)
 	}
 	return nil
+}
+
+// move durably renames the directory of a shard, if it exists.
+func (d *directory) move(shard uint64, to string) error {
+	if err := d.fs.MkdirAll(filepath.Dir(to)); err != nil {
+		return err
+	}
+	if err := d.fs.Rename(d.path(shard), to); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return errors.Join(d.fs.SyncDir(filepath.Dir(to)), d.fs.SyncDir(d.root))
 }
 
 // condemn marks a shard for removal.

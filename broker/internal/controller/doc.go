@@ -7,6 +7,7 @@
 //	<dir>/<shard>/identity   which partition the directory belongs to (JSON); written before anything else
 //	<dir>/<shard>/data/      of package fsm
 //	<dir>/<shard>.deleted    its partition was deleted and the removal must be finished
+//	<dir>/quarantine/        directories of replicas that were re-created; of package recovery
 //
 // Goroutines: reconcile owns the slots and decides; at most Parallel start jobs and removeParallel removal jobs work for
 // it; announce broadcasts leaderships at once and repeats them every RefreshEvery; scrub looks for damage; prefer gives
@@ -24,7 +25,8 @@
 //	      place here, or not under the ID of the replica whose log is here. Neither shards nor replica IDs are ever assigned
 //	      twice, so this holds for ever.
 //	Inv4  a removal leaves its mark before it touches anything and takes the mark away last: it is finished after a crash.
-//	Inv5  a replica is never started on a directory that is not the one it wrote (BrokenError).
+//	Inv5  a replica is never started on a directory that is not the one it wrote (BrokenError). A replica whose files cannot be
+//	      trusted stays stopped and unchanged (Faults) until Recreate or Resume is called, or its partition is deleted.
 //
 // Bounds: one slot per local shard. A start that fails is tried again after retryMin, doubled up to retryMax.
 // At most maxFetches requests of repairs are under way; more wait. Snapshots sent for moves that repair nothing take Config.MoveRate together.

@@ -413,6 +413,12 @@ func (r *fakeReplica) transfer(ctx context.Context, to protocol.BrokerID, silent
 
 func (r *fakeReplica) closeState() error { return nil }
 
+func (r *fakeReplica) stateClosed() <-chan struct{} {
+	closed := make(chan struct{})
+	close(closed)
+	return closed
+}
+
 func (r *fakeReplica) stop() error {
 	r.host.mu.Lock()
 	defer r.host.mu.Unlock()

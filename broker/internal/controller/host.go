@@ -2,9 +2,7 @@ package controller
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -15,7 +13,6 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/partition"
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
-	"github.com/trunkline/trunkline/broker/internal/seglog"
 	"github.com/trunkline/trunkline/broker/internal/storefs"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -123,6 +120,8 @@ type running interface {
 	// closeState closes the state machine of a replica whose Raft data are gone. Raft closes it too, but in its own time: the last
 	// state would be written where the directory was.
 	closeState() error
+	// stateClosed is closed once Raft has closed the state machine of a replica that was stopped.
+	stateClosed() <-chan struct{}
 }
 
 // raftHost runs real replicas.
@@ -130,6 +129,7 @@ type raftHost struct {
 	cfg     *Config
 	node    *raftnode.Node
 	fetch   *fetcher
+	suspend func(shard uint64, cause error)
 	moves   *rate.Limiter // of the bytes that moves copy which repair nothing
 	sending atomic.Int32  // snapshots
 }
@@ -138,6 +138,10 @@ var _ host = (*raftHost)(nil)
 
 func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership),
 	onLeading func(protocol.Epoch)) (running, error) {
+	fenced, sole := h.node.Fenced(s.shard), slices.Equal(s.brokers(), []protocol.BrokerID{h.cfg.Self})
+	if fenced && sole {
+		return nil, ErrOutdatedCopy
+	}
 	machineConfig := h.cfg.Machine
 	machineConfig.FS, machineConfig.Dir, machineConfig.Partition = h.cfg.FS, dir, s.tp
 	r := &raftReplica{node: h.node}
@@ -147,12 +151,13 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 	machineConfig.Seglog.Resized = func() int64 { return int64(r.placed.Load().config.SegmentBytes) }
 	shard, replica := s.shard, s.replica
 	machineConfig.Locate = func(index uint64) (storefs.Extent, bool) { return h.node.Locate(shard, replica, index) }
-	machineConfig.Floor = func() (uint64, error) { return h.node.Floor(shard, replica) }
+	machineConfig.RaftLog, machineConfig.OnlyCopy = h.node.Log(shard, replica), sole
 	machineConfig.OnUnopened = func(err error) {
-		if _, damaged := errors.AsType[*seglog.CorruptionError](err); damaged || errors.Is(err, fs.ErrNotExist) {
-			err = fmt.Errorf("%w; this is not repaired: put back what was removed, or keep the directory and replace this broker", err)
+		if isFault(err) {
+			h.suspend(shard, err)
+		} else {
+			h.cfg.OnFatal(err)
 		}
-		h.cfg.OnFatal(err)
 	}
 	if machineConfig.Log == nil {
 		machineConfig.Log = h.cfg.Log
@@ -189,6 +194,9 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 		return nil, err
 	}
 	if to, ok := h.node.ReplaysTo(s.shard); ok { // else it has stopped again, and the machine is closed
+		if fenced {
+			to = max(to, 1) // until its snapshot has come, a re-created replica would look like an empty partition
+		}
 		machine.ReplaysTo(to)
 	}
 	return r, nil
@@ -293,6 +301,8 @@ func (r *raftReplica) transfer(ctx context.Context, to protocol.BrokerID, silent
 }
 
 func (r *raftReplica) closeState() error { return r.p.FSM().Close() }
+
+func (r *raftReplica) stateClosed() <-chan struct{} { return r.p.FSM().Closed() }
 
 func (r *raftReplica) stop() error {
 	r.p.Close()

@@ -3,7 +3,6 @@ package controller
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -23,7 +22,6 @@ type slot struct {
 	stored  uint64   // replica ID of the Raft log on disk, 0: none
 	dir     bool     // a directory is on disk
 	marked  bool     // removal was begun
-	broken  bool     // never try again
 	failing bool     // the last job failed
 	waiting bool     // for due
 	busy    bool
@@ -33,6 +31,10 @@ type slot struct {
 	placed  *spec            // that replica has
 	due     time.Time        // not before, after a failure
 	pause   time.Duration    // of the last failure
+
+	fault     error       // why the replica must not run; nil: it may
+	published bool        // the slot is among Controller.Faults
+	recreate  *recreation // nil: none is asked for
 }
 
 // action is what a slot needs.
@@ -42,6 +44,9 @@ const (
 	none action = iota
 	start
 	erase
+	suspend
+	quarantine
+	actions // how many there are
 )
 
 // outcome is how a job ended.
@@ -63,8 +68,9 @@ type reconciler struct {
 	missing  map[*slot]struct{} // placed here and not running
 	unwanted map[*slot]struct{} // not placed here
 	failing  map[*slot]struct{} // the last job failed
-	queues   [3][]*slot         // by action: slots waiting for a job, in order
-	working  [3]int             // by action: jobs at work
+	faulty   map[*slot]struct{} // missing for a fault
+	queues   [actions][]*slot   // by action: slots waiting for a job, in order
+	working  [actions]int       // by action: jobs at work
 	done     chan outcome
 	latched  bool // all replicas have been started once
 }
@@ -73,6 +79,7 @@ func newReconciler(c *Controller, found map[uint64]onDisk, stored map[uint64]uin
 	r := &reconciler{
 		c: c, image: &meta.Image{}, slots: make(map[uint64]*slot), done: make(chan outcome),
 		missing: make(map[*slot]struct{}), unwanted: make(map[*slot]struct{}), failing: make(map[*slot]struct{}),
+		faulty: make(map[*slot]struct{}),
 	}
 	for shard, f := range found {
 		s := r.slot(shard)
@@ -110,6 +117,8 @@ func (r *reconciler) run(ctx context.Context) {
 			r.synced(ctx, err)
 		case o := <-r.done:
 			r.settle(o)
+		case change := <-r.c.requests:
+			change(r)
 		case <-retry:
 			r.wake(time.Now())
 		case <-ctx.Done():
@@ -133,7 +142,7 @@ func (r *reconciler) synced(ctx context.Context, err error) {
 }
 
 func (r *reconciler) finish() {
-	for r.working[start]+r.working[erase] > 0 {
+	for r.working != [actions]int{} {
 		r.settle(<-r.done)
 	}
 }
@@ -147,6 +156,8 @@ func (r *reconciler) touch(s *slot) {
 	mark(r.missing, s, s.spec != nil && s.replica == nil)
 	mark(r.unwanted, s, s.spec == nil)
 	mark(r.failing, s, s.failing)
+	mark(r.faulty, s, s.spec != nil && s.replica == nil && s.fault != nil)
+	r.publishFault(s)
 }
 
 func mark(set map[*slot]struct{}, s *slot, in bool) {
@@ -228,14 +239,18 @@ func (r *reconciler) consider(ctx context.Context) {
 		s.dirty = false
 		r.configure(s)
 		r.enqueue(s)
-		if s.spec == nil && s.replica == nil && s.stored == 0 && !s.dir && !s.marked && !s.busy && !s.queued {
+		if s.spec == nil && s.replica == nil && s.stored == 0 && !s.dir && !s.marked && !s.busy && !s.queued && s.recreate == nil {
 			delete(r.slots, s.shard)
 			delete(r.unwanted, s)
 		}
 	}
 	r.dirty = r.dirty[:0]
-	r.pump(ctx, start, r.c.cfg.Parallel) // may find that its slots must be erased now
-	r.pump(ctx, erase, removeParallel)
+	for again := true; again; { // a slot may turn out to need another action, whose queue was already served
+		again = r.pump(ctx, start, r.c.cfg.Parallel)
+		for _, a := range []action{suspend, quarantine, erase} {
+			again = r.pump(ctx, a, removeParallel) || again
+		}
+	}
 	r.judge()
 }
 
@@ -258,7 +273,11 @@ func (r *reconciler) needs(s *slot) action {
 			return none
 		}
 		return erase
-	case s.spec == nil || s.broken || s.replica != nil:
+	case s.replica != nil && (s.fault != nil || s.recreate != nil):
+		return suspend
+	case s.recreate != nil:
+		return quarantine
+	case s.spec == nil || s.fault != nil || s.replica != nil:
 		return none
 	case s.stored == s.spec.replica || s.stored == 0 && r.current:
 		return start
@@ -280,21 +299,22 @@ func (r *reconciler) abandoned(s *slot) bool {
 	return s.stored != 0 && s.stored < s.spec.replica
 }
 
-func (r *reconciler) pump(ctx context.Context, a action, bound int) {
+// pump starts queued jobs of one action up to a bound, and reports whether it moved a slot to another queue.
+func (r *reconciler) pump(ctx context.Context, a action, bound int) (moved bool) {
 	for r.working[a] < bound && len(r.queues[a]) > 0 {
 		s := r.queues[a][0]
 		r.queues[a] = r.queues[a][1:]
 		s.queued = false
 		if r.needs(s) != a { // it changed while it waited
 			r.enqueue(s)
+			moved = true
 			continue
 		}
 		s.busy = true
 		r.working[a]++
-		job := r.startJob
-		if a == erase {
-			job = r.eraseJob
-		}
+		job := [actions]func(context.Context, *slot) outcome{
+			start: r.startJob, erase: r.eraseJob, suspend: r.suspendJob, quarantine: r.quarantineJob,
+		}[a]
 		// The job works on a copy: the slot belongs to this goroutine, and the outcome comes back to it.
 		view := *s
 		r.c.done.Go(func() {
@@ -303,6 +323,7 @@ func (r *reconciler) pump(ctx context.Context, a action, bound int) {
 			r.done <- o
 		})
 	}
+	return moved
 }
 
 // startJob starts a replica.
@@ -357,17 +378,25 @@ func (r *reconciler) settle(o outcome) {
 	defer r.touch(s)
 	s.busy = false
 	r.working[o.did]--
-	s.failing = o.err != nil
-	s.replica = o.replica
+	s.failing, s.replica = false, o.replica
+	if o.did == quarantine {
+		s.recreate.done <- o.err
+		s.recreate = nil
+	}
 	if o.err != nil {
 		r.failed(s, o)
 		return
 	}
 	s.pause = 0
-	if o.did == erase {
+	switch o.did {
+	case suspend:
+		return
+	case erase:
 		r.c.metrics.removed.Inc()
 		r.c.log.Info("replica removed", "shard", s.shard)
-		s.stored, s.dir, s.marked = 0, false, false
+		fallthrough
+	case quarantine:
+		s.stored, s.dir, s.marked, s.fault = 0, false, false, nil
 		return
 	}
 	started := o.replica.spec()
@@ -381,21 +410,24 @@ func (r *reconciler) failed(s *slot, o outcome) {
 	} else {
 		s.dir = true // perhaps
 	}
-	var broken *BrokenError
-	if errors.As(o.err, &broken) {
-		s.broken = true
-		r.c.log.Error("replica cannot be started", "shard", s.shard, "err", o.err)
-		r.c.stopOn(o.err)
+	switch {
+	case o.did == quarantine: // the replica has lost some of its files; the caller tries again
+		s.fault = cmp.Or(s.fault, o.err)
 		return
+	case o.did == start && isFault(o.err):
+		s.fault = o.err
+		return
+	case o.did == suspend && isFault(o.err):
+		return
+	case o.did == suspend:
+		s.fault = nil
 	}
+	s.failing = true
 	s.pause = min(max(2*s.pause, retryMin), retryMax)
 	s.due, s.waiting = time.Now().Add(s.pause), true
 	r.c.metrics.failures.Inc()
-	what := "start"
-	if o.did == erase {
-		what = "removal"
-	}
-	r.c.log.Error("replica "+what+" failed", "shard", s.shard, "retry_in", s.pause, "err", o.err)
+	what := [actions]string{start: "replica start failed", erase: "replica removal failed", suspend: "replica failed"}
+	r.c.log.Error(what[o.did], "shard", s.shard, "retry_in", s.pause, "err", o.err)
 }
 
 // retry returns a channel that fires when the next failed slot is due, nil when there is none.
@@ -424,7 +456,7 @@ func (r *reconciler) wake(now time.Time) {
 
 // judge publishes whether the broker is ready.
 func (r *reconciler) judge() {
-	r.latched = r.latched || r.current && len(r.missing) == 0
+	r.latched = r.latched || r.current && len(r.missing) == len(r.faulty)
 	fails := false // to start; a removal that fails keeps nobody from being served
 	for s := range r.failing {
 		_, missing := r.missing[s]

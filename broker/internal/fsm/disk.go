@@ -25,72 +25,135 @@ func (m *Machine) logDir(generation uint64) string {
 	return filepath.Join(m.cfg.Dir, fmt.Sprintf("%s%08d", logPrefix, generation))
 }
 
-// load reads the checkpoint and opens its log. Without a checkpoint nothing of the directory is trusted: nothing that
-// was ever promised can be in it, because promises are kept by checkpoint and Raft log.
-func (m *Machine) load() (st state.State, generation uint64, log *seglog.Log, err error) {
-	st = m.newState()
-	fsys, path := m.cfg.FS, m.checkpointPath()
-	if err = fsys.MkdirAll(m.cfg.Dir); err != nil {
-		return st, 0, nil, err
-	}
-	if err = fsys.SyncDir(filepath.Dir(m.cfg.Dir)); err != nil {
-		return st, 0, nil, err
-	}
-	raw, err := storefs.ReadFile(fsys, path, state.MaxCheckpointBytes)
-	if errors.Is(err, fs.ErrNotExist) {
-		if err = m.checkFloor(0, "it is missing"); err != nil {
-			return st, 0, nil, err
-		}
-		log, err = m.createLog(1, 0)
-		if err == nil {
-			err = m.removeLogsExcept(1)
-		}
-		return st, 1, log, err
-	}
-	if err != nil {
-		return st, 0, nil, err
-	}
-	if generation, err = st.DecodeCheckpoint(raw, state.CheckpointMagic, m.cfg.Partition); err != nil {
-		return st, 0, nil, corruption(path, err)
-	}
-	if err = m.checkFloor(st.Applied, fmt.Sprintf("it is an old one, of entry %d", st.Applied)); err != nil {
-		return st, 0, nil, err
-	}
-	// The process before may have ended between the checkpoint's renaming and its sync. The older checkpoint needs what goes now.
-	if err = fsys.SyncDir(m.cfg.Dir); err != nil {
-		return st, 0, nil, err
-	}
-	if err = m.removeLogsExcept(generation); err != nil {
-		return st, 0, nil, err
-	}
-	log, err = m.openLog(generation, &st)
-	return st, generation, log, err
+// RaftLog is the Raft log of a replica, against which its directory is validated.
+type RaftLog interface {
+	// Covers returns an error unless the log can continue a state machine that has applied the entries up to an index.
+	Covers(applied uint64) error
+	// Replay calls visit with each command above an index. It reports false if a snapshot will replace the state instead.
+	Replay(after uint64, visit func(cmd []byte)) (bool, error)
 }
 
-// checkFloor comes before records are dropped that no checkpoint vouches for: where Raft cannot replay them, they may be the only copy.
-func (m *Machine) checkFloor(applied uint64, what string) error {
-	floor, err := m.cfg.Floor()
-	if err == nil && applied < floor {
-		return &seglog.CorruptionError{File: m.checkpointPath(), Reason: fmt.Sprintf("%s, and the Raft log goes on only behind entry %d", what, floor)}
+// inspection is a machine's directory that was validated and has not been changed.
+type inspection struct {
+	st         state.State
+	generation uint64
+	log        *seglog.Inspection // nil: there is no checkpoint
+}
+
+// Check validates a directory as Open does, and changes nothing. It is meant for the only copy of a partition: it also fails for
+// damage that Open leaves to a repair, and it reads segments whole within a budget of bytes, which it reduces.
+func Check(cfg Config, budget *int64) error {
+	m := &Machine{cfg: cfg.withDefaults()}
+	in, err := m.inspect()
+	if err != nil || in.log == nil {
+		return err
+	}
+	return in.log.Verify(budget)
+}
+
+// inspect reads the checkpoint and validates the log against it, and both against the Raft log. Without a checkpoint nothing
+// in the directory is trusted, and the Raft log must have every entry.
+func (m *Machine) inspect() (inspection, error) {
+	in := inspection{st: m.newState(), generation: 1}
+	path := m.checkpointPath()
+	raw, err := storefs.ReadFile(m.cfg.FS, path, state.MaxCheckpointBytes)
+	if errors.Is(err, fs.ErrNotExist) {
+		tail, err := seglog.SegmentBytes(m.cfg.FS, m.logDir(in.generation))
+		if err != nil {
+			return in, err
+		}
+		return in, m.checkRaftLog(0, tail, "it is missing")
+	}
+	if err != nil {
+		return in, err
+	}
+	if in.generation, err = in.st.DecodeCheckpoint(raw, state.CheckpointMagic, m.cfg.Partition); err != nil {
+		return in, corruption(path, err)
+	}
+	dir := m.logDir(in.generation)
+	in.log, err = seglog.Inspect(m.cfg.FS, dir, in.st.Next, m.cfg.Seglog)
+	if errors.Is(err, fs.ErrNotExist) {
+		return in, &seglog.CorruptionError{File: dir, Reason: "it is missing"}
+	}
+	if err != nil {
+		return in, err
+	}
+	if start, next := in.log.Bounds(); start > in.st.Start || next != in.st.Next {
+		return in, &seglog.CorruptionError{File: dir, Reason: fmt.Sprintf("holds offsets [%d, %d), the checkpoint says [%d, %d)",
+			start, next, in.st.Start, in.st.Next)}
+	}
+	return in, m.checkRaftLog(in.st.Applied, in.log.TailBytes(), fmt.Sprintf("it is of entry %d", in.st.Applied))
+}
+
+// checkRaftLog makes sure that Raft can continue from the checkpoint. Open cuts off the tail bytes above the checkpoint. If no
+// other replica has them, the Raft log must hold at least as many bytes of batches to replay.
+func (m *Machine) checkRaftLog(applied uint64, tail int64, checkpoint string) error {
+	if m.cfg.RaftLog == nil {
+		return nil
+	}
+	if err := m.cfg.RaftLog.Covers(applied); err != nil {
+		return fmt.Errorf("checkpoint %s: %s, and %w", m.checkpointPath(), checkpoint, err)
+	}
+	if !m.cfg.OnlyCopy || tail == 0 {
+		return nil
+	}
+	var replayed int64
+	replays, err := m.cfg.RaftLog.Replay(applied, func(cmd []byte) {
+		if c, err := state.Parse(cmd); err == nil && !c.BeginsEpoch() {
+			replayed += int64(batchBytes(&c))
+		}
+	})
+	if err == nil && replays && replayed < tail {
+		return &seglog.CorruptionError{File: m.cfg.Dir, Reason: fmt.Sprintf(
+			"the segments hold %d bytes above the checkpoint, the Raft log only %d: the Raft log has lost its newest entries", tail, replayed)}
 	}
 	return err
 }
 
-// openLog opens the log that a checkpoint vouches for: exactly the offsets up to st.Next. What lies above was not
-// vouched for; Raft replays it.
-func (m *Machine) openLog(generation uint64, st *state.State) (*seglog.Log, error) {
-	dir := m.logDir(generation)
-	log, err := seglog.Open(m.cfg.FS, dir, st.Next, m.cfg.Seglog)
+// load validates the directory and only then changes it (Inv7): it cuts off what the checkpoint does not vouch for, which Raft
+// replays, and deletes other generations and the segments below the start.
+func (m *Machine) load() (st state.State, generation uint64, log *seglog.Log, err error) {
+	in, err := m.inspect()
+	if err != nil {
+		return in.st, 0, nil, err
+	}
+	if in.log == nil {
+		log, err = m.createFirstLog(in.generation)
+	} else {
+		log, err = m.openLog(&in)
+	}
+	if err != nil {
+		return in.st, 0, nil, err
+	}
+	if err := m.removeLogsExcept(in.generation); err != nil {
+		return in.st, 0, nil, errors.Join(err, log.Close())
+	}
+	return in.st, in.generation, log, nil
+}
+
+// createFirstLog makes the directory and the empty log of a machine that has no checkpoint.
+func (m *Machine) createFirstLog(generation uint64) (*seglog.Log, error) {
+	if err := m.cfg.FS.MkdirAll(m.cfg.Dir); err != nil {
+		return nil, err
+	}
+	if err := m.cfg.FS.SyncDir(filepath.Dir(m.cfg.Dir)); err != nil {
+		return nil, err
+	}
+	return m.createLog(generation, 0)
+}
+
+// openLog opens the log that a checkpoint vouches for: exactly the offsets from its start to its end.
+func (m *Machine) openLog(in *inspection) (*seglog.Log, error) {
+	// The process before may have ended between the checkpoint's renaming and its sync. The older checkpoint needs what goes now.
+	if err := m.cfg.FS.SyncDir(m.cfg.Dir); err != nil {
+		return nil, err
+	}
+	log, err := in.log.Open()
 	if err != nil {
 		return nil, err
 	}
-	err = log.SetStart(st.Start)
-	if err == nil && (log.Start() != st.Start || log.Next() != st.Next) {
-		err = &seglog.CorruptionError{File: dir, Reason: fmt.Sprintf("holds offsets [%d, %d), the checkpoint says [%d, %d)",
-			log.Start(), log.Next(), st.Start, st.Next)}
-	}
-	if err == nil {
-		err = log.DropBelow(st.Start)
+	if err = log.SetStart(in.st.Start); err == nil {
+		err = log.DropBelow(in.st.Start)
 	}
 	if err != nil {
 		_ = log.Close() // the first error counts

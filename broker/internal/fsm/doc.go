@@ -20,12 +20,13 @@
 //	      progress still needs it.
 //
 //	Inv6  No damaged batch leaves the machine. What is damaged is repaired from another replica or refused (healer).
+//	Inv7  Open validates the whole directory before it changes anything in it.
 //
 // Dragonboat calls Open, Update, Sync, PrepareSnapshot, RecoverFromSnapshot and Close one at a time and SaveSnapshot
 // beside them. Every other method may be called from any goroutine at any time, also before Open and after Close.
 //
 // Bounds: those of package state, and one stamping buffer per goroutine that applies, of the size of its greatest batch; of repairs
 // see healer. Damage that Open
-// finds in the checkpoint or the last segment is a *seglog.CorruptionError with file and position; the broker must not go on
+// finds in the checkpoint or the last segment is a *seglog.CorruptionError with file and position; the replica must not run
 // (Config.OnUnopened).
 package fsm

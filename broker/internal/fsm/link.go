@@ -8,20 +8,25 @@ import (
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
-// Bulky reports whether a command is worth keeping where the Raft log writes it: it has batchBytes of batches for each of its
+// Bulky reports whether a command is worth keeping where the Raft log writes it: it has bytesPerOp of batches for each of its
 // operations. Each linked batch costs a reference and a read of its own, and whatever else the command holds stays on the disk with it.
-func Bulky(cmd []byte, batchBytes int) bool {
+func Bulky(cmd []byte, bytesPerOp int) bool {
 	c, err := state.Parse(cmd)
 	if err != nil || c.BeginsEpoch() {
 		return false
 	}
-	appended := 0
+	appended := batchBytes(&c)
+	return appended >= c.Ops*bytesPerOp && appended >= len(cmd)/2
+}
+
+// batchBytes consumes the operations of a command and returns the size of its batches.
+func batchBytes(c *state.Command) (bytes int) {
 	for o, _, ok := c.Next(); ok; o, _, ok = c.Next() {
 		if o.IsAppend() {
-			appended += len(o.Payload())
+			bytes += len(o.Payload())
 		}
 	}
-	return appended >= c.Ops*batchBytes && appended >= len(cmd)/2
+	return bytes
 }
 
 // locate returns where an entry's command lies on the disk; without a name if it is not to be linked. An entry is applied only after it

@@ -57,8 +57,10 @@ type Config struct {
 	MaxProducers, MaxSubscriptions int
 	// Locate returns where the command of an entry lies on the disk, durably, if the log may link it there: see Bulky. Optional.
 	Locate func(index uint64) (storefs.Extent, bool)
-	// Floor returns up to which entry Raft cannot replay; Open refuses a checkpoint below it. nil: Raft has them all.
-	Floor func() (uint64, error)
+	// RaftLog is what Open validates the directory against. nil: Raft has every entry.
+	RaftLog RaftLog
+	// OnlyCopy says that no other replica has the records, so Open must not cut off any that Raft cannot replay.
+	OnlyCopy bool
 	// OnUnopened is told why Open failed, and has the machine stopped; Open waits for that. nil: Open returns the error, at which
 	// Dragonboat panics.
 	OnUnopened func(error)
@@ -86,9 +88,6 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Locate == nil {
 		c.Locate = func(uint64) (storefs.Extent, bool) { return storefs.Extent{}, false }
-	}
-	if c.Floor == nil {
-		c.Floor = func() (uint64, error) { return 0, nil }
 	}
 	if c.Room == nil {
 		c.Room = func(uint64) error { return nil }
@@ -140,6 +139,8 @@ type Machine struct {
 	replaysTo atomic.Uint64          // see ReplaysTo
 	last      atomic.Pointer[extent] // of the log that Close closed
 
+	done chan struct{} // see Closed
+
 	damages atomic.Uint64 // see Damages
 
 	growth atomic.Pointer[growthAlarm] // see NotifyGrowth
@@ -157,7 +158,7 @@ type extent struct{ start, next protocol.Offset }
 
 // New returns a machine that has not touched the disk yet.
 func New(cfg Config) *Machine {
-	m := &Machine{cfg: cfg.withDefaults(), chain: sha256.New()}
+	m := &Machine{cfg: cfg.withDefaults(), chain: sha256.New(), done: make(chan struct{})}
 	m.st = m.newState()
 	m.heal.init(m)
 	m.leader.Store(&leadership{})
@@ -292,8 +293,12 @@ func (m *Machine) Close() error {
 		err = log.Close()
 	}
 	m.appended.close()
+	close(m.done)
 	return err
 }
+
+// Closed returns a channel that is closed once Close has ended: the machine no longer writes to its directory.
+func (m *Machine) Closed() <-chan struct{} { return m.done }
 
 // Update applies committed entries in order and sets their results. It never fsyncs and keeps no byte of them. Its error
 // is final: Dragonboat stops the process.

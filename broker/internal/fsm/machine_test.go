@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"sync"
@@ -527,9 +528,9 @@ func TestOpenRefusesDamage(t *testing.T) {
 	write(good)
 
 	floor := func(index uint64) func(*Config) {
-		return func(c *Config) { c.Floor = func() (uint64, error) { return index, nil } }
+		return func(c *Config) { c.RaftLog = fakeRaftLog{floor: index} }
 	}
-	require.ErrorContains(t, open(floor(r.m.st.Applied+1)), "it is an old one")
+	require.ErrorContains(t, open(floor(r.m.st.Applied+1)), fmt.Sprintf("it is of entry %d, and the Raft log begins later", r.m.st.Applied))
 	require.NoError(t, r.mem.Remove(path))
 	require.ErrorContains(t, open(floor(1)), "it is missing")
 	write(good)

@@ -4,6 +4,7 @@ package fsm
 
 import (
 	"github.com/trunkline/trunkline/broker/internal/failpoint"
+	"github.com/trunkline/trunkline/broker/internal/seglog"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
@@ -28,7 +29,7 @@ func (a *applier) plantedReuse() error {
 		return err
 	}
 	a.st.Next = max(h.BaseOffset, a.st.Start)
-	if a.log, err = a.m.openLog(a.m.generation, a.st); err != nil {
+	if a.log, err = seglog.Open(a.m.cfg.FS, a.m.logDir(a.m.generation), a.st.Next, a.m.cfg.Seglog); err != nil {
 		return err
 	}
 	a.m.log.Store(a.log)

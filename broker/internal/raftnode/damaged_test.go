@@ -47,7 +47,7 @@ func TestDamagedLogIsRefused(t *testing.T) {
 	for range 2 {
 		err := c.openAgain(one)
 		require.ErrorContains(t, err, "is damaged at byte 8192")
-		require.ErrorContains(t, err, "leave it stopped")
+		require.True(t, IsDamage(err))
 	}
 }
 
@@ -100,7 +100,7 @@ func TestDamagedSnapshotIsRefused(t *testing.T) {
 	index, err := one.node.nh.SyncRequestSnapshot(c.context(), MetaShard, dragonboat.DefaultSnapshotOption)
 	require.NoError(t, err)
 	c.kill(1)
-	file := one.node.snapshotFile(MetaShard, 1, index)
+	file := one.node.Log(MetaShard, 1).snapshotFile(index)
 	whole, err := os.ReadFile(file)
 	require.NoError(t, err)
 	flipped := func(at int) []byte {
@@ -119,21 +119,21 @@ func TestDamagedSnapshotIsRefused(t *testing.T) {
 	} {
 		require.NoError(t, os.WriteFile(file, b, 0o600))
 		err := machine.start(c, one)
-		require.ErrorContains(t, err, "its snapshot is damaged ("+file, what)
-		require.ErrorContains(t, err, "replace this broker", what)
+		require.ErrorContains(t, err, file+" is damaged", what)
+		require.True(t, IsDamage(err), what)
 	}
 	require.NoError(t, os.WriteFile(file, whole, 0o600))
 
 	flag := filepath.Join(filepath.Dir(file), snapshotFlagFile)
 	require.NoError(t, os.WriteFile(flag, []byte("no flag file"), 0o600))
-	require.ErrorContains(t, machine.start(c, one), "a file of Raft is damaged ("+flag)
+	require.ErrorContains(t, machine.start(c, one), flag+" is damaged")
 	unfinished := filepath.Dir(file) + "-2.receiving" // where a crash may leave half of one
 	require.NoError(t, os.Mkdir(unfinished, 0o750))
 	require.NoError(t, os.Rename(flag, filepath.Join(unfinished, snapshotFlagFile)))
 	machine.lead(c, one)
 }
 
-func TestDamagedFlagFilesAreNamed(t *testing.T) {
+func TestDamagedFlagFilesAreReplaced(t *testing.T) {
 	c := newCluster(t)
 	one := c.open(1)
 	c.kill(1)
@@ -143,8 +143,10 @@ func TestDamagedFlagFilesAreNamed(t *testing.T) {
 		require.NoError(t, err)
 		for _, b := range [][]byte{nil, whole[:len(whole)-1], slices.Concat([]byte{^whole[0]}, whole[1:])} {
 			require.NoError(t, os.WriteFile(file, b, 0o600))
-			require.ErrorContains(t, c.openAgain(one), "a file of Raft is damaged ("+file)
+			require.NoError(t, c.openAgain(one))
+			body, err := readFlagFile(file)
+			require.NoError(t, err)
+			require.NotEmpty(t, body)
 		}
-		require.NoError(t, os.WriteFile(file, whole, 0o600))
 	}
 }

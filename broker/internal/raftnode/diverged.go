@@ -97,7 +97,7 @@ func (n *Node) checkEntries(s *shard, m *pb.Message) (index uint64, reason strin
 		return 0, "" // this spares an ordinary failover a read from the disk
 	}
 	own, err := (*s.log.Load()).Term(index)
-	if err != nil || own == 0 || own == theirs {
+	if err != nil || own == 0 || own == theirs || s.failed.Load() { // a failed replica reads placeholders
 		return 0, ""
 	}
 	if ss, err := n.logs.GetSnapshot(s.id, s.self); err != nil || index < ss.Index {

@@ -87,7 +87,7 @@
 //
 // A replica that refuses a vote which only it can win is made to stand by ballots, with the same message, once the candidate
 // agrees that there is no leader; Petition asks all others that (petitions). A replica that starts asks who leads, and the leader answers
-// with a heartbeat before Raft would send one (Node.greet).
+// with a heartbeat before Raft would send one (Node.Greet).
 //
 // Transfer is made of the same message, see there.
 //
@@ -98,10 +98,11 @@
 //	Inv3  At most Config.CompactWorkers snapshots requested here run at a time, so that their fsyncs do not add up.
 //	Inv4  A replica is bootstrapped at most once: StartPartition asks the log storage, not its caller.
 //	Inv5  Dragonboat's circuit breakers never trip: a snapshot stream that fails stops nothing else (breakers).
-//	Inv6  At most one replica of a shard is stored here, and none runs here again after RemoveData.
-//	Inv7  Once a leader has proved that a replica lost what it acknowledged, no batch of messages reaches Raft any more (Outdated).
+//	Inv6  At most one replica of a shard is stored here, and after RemoveData it runs here again only behind a Fence.
+//	Inv7  Once a leader has proved that a replica lost what it acknowledged, every replica is fenced (Outdated).
 //	Inv8  No replica applies an entry that a majority of the voters has not saved: no message carries a term or a commit index
 //	      that its sender has not saved (commitBarrier).
+//	Inv9  A replica whose log cannot be read is stopped, and from the failed read on it sends and applies nothing (failShard).
 //
 // Bounds: two goroutines of our own for the whole node, and one while a removed replica is stopped; per shard one small struct, and one for each replica that spoke
 // to it. At most MaxStreams snapshots are sent at a time. One change of members per shard is under way. Dragonboat itself takes about

@@ -22,8 +22,8 @@ import (
 // The heartbeat is one that the leader's Raft may send at any time: it tells of a term that this replica was elected in, and of no commit.
 // Either message may be lost, late or repeated: then the next heartbeat of Raft does it.
 
-// greet asks the other replicas of a shard, as far as they are known, for their leader. It must not be called inside the gate.
-func (n *Node) greet(id uint64) {
+// Greet asks the other replicas of a shard, as far as they are known, for their leader. It must not be called inside the gate.
+func (n *Node) Greet(id uint64) {
 	if s, ok := n.shard(id); ok {
 		n.ask(s, func(protocol.BrokerID) bool { return true })
 	}

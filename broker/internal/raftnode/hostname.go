@@ -111,8 +111,13 @@ func makeSnapshotDir(dir string, deployment, shard, replica uint64) error {
 	return errors.Join(syncDir(part), syncDir(filepath.Dir(part)))
 }
 
+// deploymentDir is where Dragonboat keeps the journal and the snapshots.
+func deploymentDir(dir string, deployment uint64) string {
+	return filepath.Join(dir, hostDir, fmt.Sprintf("%020d", deployment))
+}
+
 // snapshotDir is where Dragonboat keeps the snapshots of a replica.
 func snapshotDir(dir string, deployment, shard, replica uint64) string {
-	return filepath.Join(dir, hostDir, fmt.Sprintf("%020d", deployment), fmt.Sprintf("snapshot-part-%d", shard%snapshotParts),
+	return filepath.Join(deploymentDir(dir, deployment), fmt.Sprintf("snapshot-part-%d", shard%snapshotParts),
 		fmt.Sprintf("snapshot-%d-%d", shard, replica))
 }

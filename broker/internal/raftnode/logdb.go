@@ -24,7 +24,7 @@ func (f timedFactory) Create(cfg config.NodeHostConfig, cb config.LogDBCallback,
 	if err != nil {
 		return nil, err
 	}
-	f.node.logs = &timedLogDB{ILogDB: db, saves: f.node.saves, metrics: f.node.metrics}
+	f.node.logs = &timedLogDB{ILogDB: db, saves: f.node.saves, metrics: f.node.metrics, fail: f.node.failShard}
 	if f.node.logs.stored, err = newStored(db); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
@@ -37,6 +37,7 @@ type timedLogDB struct {
 	saves   *saveTimes
 	metrics *metrics
 	stored  *stored
+	fail    func(shard uint64, err error) // see IterateEntries
 }
 
 // SaveBootstrapInfo is called when a replica is started for the first time.

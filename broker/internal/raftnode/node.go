@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -16,7 +15,6 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/trunkline/trunkline/broker/internal/journal"
 	"github.com/trunkline/trunkline/broker/internal/raftnet"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -91,12 +89,18 @@ type Config struct {
 	Room func(bytes uint64) error
 	// Packs is journal.Options.Packs.
 	Packs func() bool
-	// OnOutdated is called once if a replica turns out to have lost what it acknowledged. The node then hears no other any more, and is
-	// to be closed. Optional.
+	// OnOutdated is called when a replica turns out to have lost what it acknowledged. All replicas are isolated by then (Fences.SetAll).
+	// Optional.
 	OnOutdated func(Outdated)
 	// Guard is told of replicas whose committed logs differ, and decides about snapshots. Optional.
 	Guard Guard
-	// LogDB makes the Raft log storage. Default: the journal. It is frozen in Dir by the first start.
+	// OnFailed is called after the node has stopped a replica whose log cannot be read. Optional.
+	OnFailed func(shard uint64, err error)
+	// Fences restricts replicas that have lost data. Optional.
+	Fences *Fences
+	// Storage is the result of Load with this configuration. The node takes it over. Default: Open loads it.
+	Storage *Storage
+	// LogDB makes the Raft log storage. Default: the journal of Storage. It is frozen in Dir by the first start.
 	LogDB config.LogDBFactory
 
 	Log        *slog.Logger
@@ -122,10 +126,8 @@ func (c Config) withDefaults() Config {
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
-	if c.LogDB == nil {
-		c.LogDB = journal.Factory{Options: journal.Options{
-			Bulky: bulky(c.Bulky), BulkBytes: c.BulkBytes, Packs: c.Packs, Log: c.Log, Registerer: c.Registerer,
-		}}
+	if c.Fences == nil {
+		c.Fences = &Fences{}
 	}
 	return c
 }
@@ -173,7 +175,7 @@ type Node struct {
 	shards map[uint64]*shard // guarded by mu
 
 	learners atomic.Int64 // shards whose replica here is a learner
-	outdated atomic.Bool  // see Outdated
+	muted    muted
 
 	stop    chan struct{}
 	wg      sync.WaitGroup // dispatch, campaign and retire goroutines
@@ -196,6 +198,9 @@ type shard struct {
 	barrier   commitBarrier
 	offered   agreement // how far this replica has sent its log as the leader of a term
 	committed committed
+
+	failed  atomic.Bool   // its log cannot be read
+	stopped chan struct{} // closed once Dragonboat has stopped it
 }
 
 // Open starts a node. No shard runs before StartPartition or StartMeta.
@@ -204,17 +209,30 @@ func Open(cfg Config) (*Node, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	if err := os.MkdirAll(cfg.Dir, 0o755); err != nil {
-		return nil, fmt.Errorf("raftnode: open: %w", err)
+	storage := cfg.Storage
+	if storage == nil && cfg.LogDB == nil {
+		var err error
+		if storage, err = Load(cfg); err != nil {
+			return nil, fmt.Errorf("raftnode: open %s: %w", cfg.Dir, err)
+		}
+	}
+	n, err := openNode(cfg, storage)
+	if err != nil {
+		if storage != nil {
+			_ = storage.Close() // the first error counts
+		}
+		return nil, fmt.Errorf("raftnode: open %s: %w", cfg.Dir, err)
+	}
+	return n, nil
+}
+
+// openNode starts a node on a loaded storage, or on cfg.LogDB if that is nil.
+func openNode(cfg Config, storage *Storage) (*Node, error) {
+	if err := removeDamagedFlagFiles(cfg.Dir, cfg.Log); err != nil {
+		return nil, err
 	}
 	if err := pinHostname(cfg.Dir); err != nil {
-		return nil, fmt.Errorf("raftnode: open %s: %w", cfg.Dir, err)
-	}
-	if _, err := readFlagFile(filepath.Join(cfg.Dir, idFile)); err != nil {
-		return nil, fmt.Errorf("raftnode: open %s: %w", cfg.Dir, err)
-	}
-	if err := refuseTan(cfg); err != nil {
-		return nil, fmt.Errorf("raftnode: open %s: %w", cfg.Dir, err)
+		return nil, err
 	}
 	routeLogs(cfg.Log)
 	n := &Node{
@@ -236,13 +254,18 @@ func Open(cfg Config) (*Node, error) {
 	if r, ok := cfg.Net.(reacher); ok {
 		r.OnReached(n.meet)
 	}
-	nh, err := openNodeHost(n.hostConfig())
+	logs := cfg.LogDB
+	if storage != nil {
+		storage.node.Store(n)
+		logs = loadedFactory{storage.journal}
+	}
+	nh, err := openNodeHost(n.hostConfig(logs))
 	if err != nil {
-		return nil, fmt.Errorf("raftnode: open %s: %w", cfg.Dir, err)
+		return nil, err
 	}
 	if err := errors.Join(n.breakers.watch(nh), restMonitor(nh)); err != nil {
 		nh.Close()
-		return nil, fmt.Errorf("raftnode: open %s: %w", cfg.Dir, err)
+		return nil, err
 	}
 	n.nh = nh
 	n.metrics.watch(n)
@@ -252,7 +275,7 @@ func Open(cfg Config) (*Node, error) {
 	return n, nil
 }
 
-func (n *Node) hostConfig() config.NodeHostConfig {
+func (n *Node) hostConfig(logs config.LogDBFactory) config.NodeHostConfig {
 	logdb := config.GetTinyMemLogDBConfig()
 	return config.NodeHostConfig{
 		DeploymentID:        n.cfg.ClusterID,
@@ -264,7 +287,7 @@ func (n *Node) hostConfig() config.NodeHostConfig {
 		MaxSendQueueSize:    queueBytesMax,
 		MaxReceiveQueueSize: queueBytesMax,
 		Expert: config.ExpertConfig{
-			LogDBFactory:     barrierFactory{timedFactory{n.cfg.LogDB, n}, n},
+			LogDBFactory:     barrierFactory{timedFactory{logs, n}, n},
 			TransportFactory: tapFactory{roomFactory{n.cfg.Net.Factory(), n.cfg.Room}, n},
 			LogDB:            logdb,
 			Engine: config.EngineConfig{
@@ -279,7 +302,7 @@ func (n *Node) hostConfig() config.NodeHostConfig {
 // brokers used before the journal. Dragonboat itself would only say that the type is another one.
 func refuseTan(cfg Config) error {
 	found, err := filepath.Glob(filepath.Join(cfg.Dir, hostDir, "*", "tandb"))
-	if err != nil || len(found) == 0 || cfg.LogDB.Name() != journal.Name {
+	if err != nil || len(found) == 0 {
 		return err
 	}
 	return fmt.Errorf("the Raft logs in %s were written by an older version (storage tan), and this version cannot read "+

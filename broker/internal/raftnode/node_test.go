@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"context"
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -113,21 +114,21 @@ func (c *cluster) floors(compacted, streamed *testBroker) {
 	t, self := c.t, uint64(streamed.id)
 	for _, b := range []*testBroker{compacted, streamed} {
 		require.Eventually(t, func() bool {
-			floor, err := b.node.Floor(testShard, uint64(b.id))
-			return err == nil && floor > 0 && floor <= b.machine.Applied()
+			log := b.node.Log(testShard, uint64(b.id))
+			return errors.Is(log.Covers(0), ErrDamaged) && log.Covers(b.machine.Applied()) == nil
 		}, soon, time.Millisecond)
 	}
 	ss, err := streamed.node.logs.GetSnapshot(testShard, self)
 	require.NoError(t, err)
-	file := streamed.node.snapshotFile(testShard, self, ss.Index)
-	require.NoError(t, streamed.node.checkSnapshot(testShard, self))
+	log := streamed.node.Log(testShard, self)
+	file := log.snapshotFile(ss.Index)
+	require.NoError(t, log.Check())
+	require.ErrorIs(t, log.Covers(1<<40), ErrLogBehind)
 	require.NoError(t, os.Truncate(file, shrunkBytes+1))
-	require.ErrorContains(t, streamed.node.checkSnapshot(testShard, self), "its snapshot is damaged")
-	floor, err := streamed.node.Floor(testShard, self)
-	require.NoError(t, err)
-	require.Zero(t, floor, "a snapshot that is whole can be given again")
+	require.ErrorContains(t, log.Check(), file+" is damaged")
+	require.NoError(t, log.Covers(0), "a snapshot that is whole can be given again")
 	require.NoError(t, os.Remove(file))
-	require.ErrorContains(t, streamed.node.checkSnapshot(testShard, self), "its snapshot is missing")
+	require.ErrorContains(t, log.Check(), file+" is missing")
 }
 
 // remove stops the shard on broker 1 and deletes its log.
@@ -249,10 +250,6 @@ func TestHostnameChanges(t *testing.T) {
 	b = c.open(1)
 	require.Equal(t, []Stored{{testShard, 1}}, b.node.Stored())
 	c.kill(1)
-
-	require.NoError(t, os.WriteFile(filepath.Join(dir, flagFile), []byte("short"), 0o644))
-	_, err = Open(Config{ClusterID: 1, Self: 1, Dir: dir, Net: b.net})
-	require.ErrorContains(t, err, "damaged")
 }
 
 func TestConfigIsChecked(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 // A leader's heartbeat commits no more than its follower has acknowledged, and a follower acknowledges only what is in its log. So a
 // heartbeat that commits more than the log has proves that the node runs on an old copy of its directory, or that its disk lost what was
-// fsynced. Dragonboat would panic. The node stops hearing instead, since it may have forgotten votes and records of every shard.
+// fsynced. Dragonboat would panic. The node isolates all replicas instead, since it may have forgotten votes and records of every shard.
 //
 // This does not find every old copy: a leader that was elected while the node was away knows of no acknowledgement, and one that has
 // written meanwhile may refill the log before its next heartbeat, which mends that replica.
@@ -68,8 +68,9 @@ func (n *Node) sent(batch *pb.MessageBatch) {
 	}
 }
 
-// admit reports whether Raft may see a batch: not from the first proof on that the node is outdated.
+// admit removes the messages for fenced replicas from a batch, and reports whether Raft may see the rest: not if that proves the node outdated.
 func (n *Node) admit(batch *pb.MessageBatch) bool {
+	n.cfg.Fences.filterIncoming(batch)
 	for i := range batch.Requests {
 		m := &batch.Requests[i]
 		if m.Type != pb.Heartbeat {
@@ -80,11 +81,15 @@ func (n *Node) admit(batch *pb.MessageBatch) bool {
 			m.Commit = 0 // it may start before Raft gets this
 			continue
 		}
-		if proof, lost := s.checkHeartbeat(m); lost && !n.outdated.Swap(true) && n.cfg.OnOutdated != nil {
-			n.cfg.OnOutdated(proof)
+		if proof, lost := s.checkHeartbeat(m); lost {
+			n.cfg.Fences.SetAll(true)
+			if n.cfg.OnOutdated != nil {
+				n.cfg.OnOutdated(proof)
+			}
+			return false
 		}
 	}
-	return !n.outdated.Load()
+	return len(batch.Requests) > 0
 }
 
 // checkHeartbeat compares a heartbeat with the log. It takes the commit out while the replica starts, and if the entries up to it may be

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"time"
 
@@ -58,9 +59,10 @@ type Start struct {
 func (n *Node) StartPartition(r Start, sm statemachine.IOnDiskStateMachine) error {
 	cfg := n.shardConfig(r)
 	cfg.CompactionOverhead = partitionKeepEntries
-	create := func(uint64, uint64) statemachine.IOnDiskStateMachine { return sm }
-	return n.start(cfg, r, func(members map[uint64]string, join bool, cfg config.Config) error {
-		return n.nh.StartOnDiskReplica(members, join, create, cfg)
+	return n.start(cfg, r, func(s *shard, members map[uint64]string, join bool, cfg config.Config) error {
+		return n.nh.StartOnDiskReplica(members, join, func(uint64, uint64) statemachine.IOnDiskStateMachine {
+			return guardedPartition{sm, func() bool { return n.skips(s) }}
+		}, cfg)
 	})
 }
 
@@ -70,8 +72,10 @@ func (n *Node) StartMeta(r Start, create statemachine.CreateStateMachineFunc) er
 	cfg := n.shardConfig(r)
 	cfg.SnapshotEntries = metaSnapshotEntries
 	cfg.CompactionOverhead = metaKeepEntries
-	return n.start(cfg, r, func(members map[uint64]string, join bool, cfg config.Config) error {
-		return n.nh.StartReplica(members, join, create, cfg)
+	return n.start(cfg, r, func(s *shard, members map[uint64]string, join bool, cfg config.Config) error {
+		return n.nh.StartReplica(members, join, func(shard, replica uint64) statemachine.IStateMachine {
+			return guardedMeta{create(shard, replica), func() bool { return n.skips(s) }}
+		}, cfg)
 	})
 }
 
@@ -87,24 +91,27 @@ func (n *Node) shardConfig(r Start) config.Config {
 	}
 }
 
+// runFunc has Dragonboat start a replica.
+type runFunc func(s *shard, members map[uint64]string, join bool, cfg config.Config) error
+
 // start launches a shard and looks for its leader.
-func (n *Node) start(cfg config.Config, r Start, run func(map[uint64]string, bool, config.Config) error) error {
+func (n *Node) start(cfg config.Config, r Start, run runFunc) error {
 	if err := n.launch(cfg, r, run); err != nil {
 		return err
 	}
-	n.greet(r.Shard)
+	n.Greet(r.Shard)
 	return nil
 }
 
 // launch registers the shard before it runs, so that no event is missed.
-func (n *Node) launch(cfg config.Config, r Start, run func(map[uint64]string, bool, config.Config) error) (err error) {
+func (n *Node) launch(cfg config.Config, r Start, run runFunc) (err error) {
 	if !n.gate.enter() {
 		return ErrStopped
 	}
 	defer n.gate.leave()
 	s := &shard{
 		id: r.Shard, self: r.Replica, peers: newPeers(r.Replicas), session: n.nh.GetNoOPSession(r.Shard),
-		onLeader: r.OnLeader, onRemoved: r.OnRemoved,
+		onLeader: r.OnLeader, onRemoved: r.OnRemoved, stopped: make(chan struct{}),
 	}
 	if on := s.peers.broker(s.self); on != 0 && on != n.cfg.Self {
 		return fmt.Errorf("raftnode: start shard %d: replica %d is on broker %d: %w", s.id, s.self, on, ErrUnknown)
@@ -132,7 +139,8 @@ func (n *Node) launch(cfg config.Config, r Start, run func(map[uint64]string, bo
 		s.learner.Store(true)
 		n.learners.Add(1)
 	}
-	if err = run(members, join, cfg); err == nil {
+	n.muted.shards.Delete(s.id)
+	if err = run(s, members, join, cfg); err == nil {
 		n.noteLog(s)
 	}
 	if errors.Is(err, dragonboat.ErrReplicaRemoved) {
@@ -150,12 +158,17 @@ func (n *Node) origin(r Start) (members map[uint64]string, join, known bool, err
 	info, err := n.logs.GetBootstrapInfo(r.Shard, r.Replica)
 	switch {
 	case err == nil:
-		return nil, info.Join, true, n.checkSnapshot(r.Shard, r.Replica)
+		return nil, info.Join, true, n.Log(r.Shard, r.Replica).Check()
 	case !errors.Is(err, raftio.ErrNoBootstrapInfo):
 		return nil, false, false, err
 	}
 	if other, ok := n.logs.stored.replica(r.Shard); ok {
 		return nil, false, false, &OtherReplicaError{Shard: r.Shard, Wanted: r.Replica, Stored: other}
+	}
+	if n.Fenced(r.Shard) {
+		// A fenced replica may begin again under its ID, so the mark of RemoveData goes. It joins even if it was a founder: as the
+		// only founder, it would elect itself.
+		return nil, true, false, os.RemoveAll(snapshotDir(n.cfg.Dir, n.cfg.ClusterID, r.Shard, r.Replica))
 	}
 	if r.Join {
 		return nil, true, false, nil
@@ -180,7 +193,8 @@ func (n *Node) register(s *shard) bool {
 	return true
 }
 
-func (n *Node) unregister(id uint64) {
+// unregister forgets a shard and returns it, or nil if it was not registered.
+func (n *Node) unregister(id uint64) *shard {
 	n.mu.Lock()
 	s := n.shards[id]
 	delete(n.shards, id)
@@ -192,6 +206,7 @@ func (n *Node) unregister(id uint64) {
 	n.campaigns.end(id)
 	n.ballots.forget(id)
 	n.petitions.forget(id)
+	return s
 }
 
 // Stop stops the local replica of a shard. Open proposals end as Unknown. The state machine is closed soon after, by
@@ -201,10 +216,11 @@ func (n *Node) Stop(id uint64) error {
 		return ErrStopped
 	}
 	defer n.gate.leave()
-	if _, ok := n.shard(id); !ok {
+	s := n.unregister(id)
+	if s == nil {
 		return fmt.Errorf("raftnode: stop shard %d: %w", id, ErrStopped)
 	}
-	n.unregister(id)
+	defer close(s.stopped)
 	if err := n.nh.StopShard(id); err != nil && !errors.Is(err, dragonboat.ErrShardNotFound) {
 		return fmt.Errorf("raftnode: stop shard %d: %w", id, err)
 	}
@@ -212,7 +228,7 @@ func (n *Node) Stop(id uint64) error {
 }
 
 // RemoveData deletes the Raft log and snapshots of a replica that no longer runs here, after its state machine was
-// closed. It can never run here again under that ID, even if nothing of it was stored. The state machine's own files are not
+// closed. It can run here again under that ID only behind a Fence, even if nothing of it was stored. The state machine's own files are not
 // touched. It is idempotent, also across a crash.
 func (n *Node) RemoveData(ctx context.Context, id, replica uint64) error {
 	if !n.gate.enter() {

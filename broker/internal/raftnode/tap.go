@@ -62,7 +62,7 @@ func (f tapFactory) Create(cfg config.NodeHostConfig, h raftio.MessageHandler,
 			}
 		}
 	}
-	steadfast := steadfastTransport{f.TransportFactory.Create(cfg, handler, f.node.guardChunks(c)), &f.node.breakers}
+	steadfast := steadfastTransport{f.TransportFactory.Create(cfg, handler, f.node.fenceChunks(f.node.guardChunks(c))), &f.node.breakers}
 	f.node.tap.transport = tappedTransport{barrierTransport{steadfast, f.node}, f.node}
 	return f.node.tap.transport
 }
@@ -89,6 +89,11 @@ type tappedConnection struct {
 
 // SendMessageBatch implements raftio.IConnection.
 func (c tappedConnection) SendMessageBatch(batch pb.MessageBatch) error {
+	c.node.muted.filter(&batch)
+	c.node.cfg.Fences.filterOutgoing(&batch)
+	if len(batch.Requests) == 0 {
+		return nil
+	}
 	c.node.ballots.sent(&batch)
 	c.node.parts.sent(&batch)
 	c.node.sent(&batch)

@@ -9,6 +9,7 @@ import (
 	"hash/crc32"
 	"io"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -30,23 +31,13 @@ const (
 	// snapshotFlagFile lies beside a snapshot until the log has taken it over.
 	snapshotFlagFile = "dragonboat.snapshot.message"
 	flagSumBytes     = 8
-
-	notRepaired = "this is not repaired: put the file back as it was, or keep the directory and replace this broker"
 )
 
-// checkSnapshot refuses a replica whose log begins with a snapshot that is gone or damaged. It reads all of it; that of a partition is
-// empty unless the broker ended while it was installed.
-func (n *Node) checkSnapshot(shard, replica uint64) error {
-	if err := checkSnapshotFlags(snapshotDir(n.cfg.Dir, n.cfg.ClusterID, shard, replica)); err != nil {
-		return err
-	}
-	ss, err := n.logs.GetSnapshot(shard, replica)
-	if err != nil || ss.Index == 0 || ss.Dummy { // the file of a dummy is never read
-		return err
-	}
-	f, err := os.Open(n.snapshotFile(shard, replica, ss.Index))
+// checkSnapshotFile reads a whole snapshot. That of a partition is empty unless the broker ended while it was installed.
+func checkSnapshotFile(file string) error {
+	f, err := os.Open(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("its snapshot is missing (%w); this is not repaired: put back what was removed, or keep the directory and replace this broker", err)
+		return fmt.Errorf("the snapshot %s is missing, so the replica is %w", file, ErrDamaged)
 	}
 	if err != nil {
 		return err
@@ -57,7 +48,7 @@ func (n *Node) checkSnapshot(shard, replica uint64) error {
 		return err
 	}
 	if err := verifySnapshot(f, info.Size()); err != nil {
-		return fmt.Errorf("its snapshot is damaged (%s: %w); %s", f.Name(), err, notRepaired)
+		return fmt.Errorf("the snapshot %s is %w: %w", file, ErrDamaged, err)
 	}
 	return nil
 }
@@ -132,9 +123,26 @@ func readFlagFile(file string) ([]byte, error) {
 	case err != nil:
 		return nil, err
 	case len(b) < flagSumBytes || !bytes.Equal(b[:flagSumBytes], flagSum(b[flagSumBytes:])):
-		return nil, fmt.Errorf("a file of Raft is damaged (%s); %s", file, notRepaired)
+		return nil, fmt.Errorf("the file %s is %w", file, ErrDamaged)
 	}
 	return b[flagSumBytes:], nil
+}
+
+// removeDamagedFlagFiles removes those of the NodeHost's own flag files that are damaged. They hold nothing that the broker does not
+// know, and Dragonboat writes them again.
+func removeDamagedFlagFiles(dir string, log *slog.Logger) error {
+	for _, name := range []string{flagFile, idFile} {
+		file := filepath.Join(dir, name)
+		_, err := readFlagFile(file)
+		if errors.Is(err, ErrDamaged) {
+			log.Warn("replacing a damaged file of Raft", "file", file)
+			err = os.Remove(file)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func flagSum(body []byte) []byte {

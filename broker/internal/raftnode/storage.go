@@ -1,0 +1,198 @@
+package raftnode
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+
+	"github.com/lni/dragonboat/v4/config"
+	"github.com/lni/dragonboat/v4/raftio"
+	pb "github.com/lni/dragonboat/v4/raftpb"
+
+	"github.com/trunkline/trunkline/broker/internal/journal"
+)
+
+// Errors that say that stored data cannot be trusted; see IsDamage.
+var (
+	// ErrDamaged marks a file of Raft that is missing or damaged, or that does not fit the state machine.
+	ErrDamaged = errors.New("damaged")
+	// ErrLogBehind says that a state machine has applied entries that its Raft log does not have. The journal is older than the
+	// partitions, so every replica of the node may have forgotten votes and acknowledgements.
+	ErrLogBehind = errors.New("the Raft log is older")
+)
+
+// IsDamage reports whether an error of this package is caused by stored data, so that trying again does not help.
+func IsDamage(err error) bool {
+	return errors.Is(err, ErrDamaged) || errors.Is(err, ErrLogBehind) || journal.IsDamage(err)
+}
+
+// Storage is the directory of a node, validated and not yet changed. Config.Storage hands it to Open.
+type Storage struct {
+	cfg     Config
+	journal *journal.Journal
+	node    atomic.Pointer[Node] // set by Open
+}
+
+// Load reads and validates the journal in cfg.Dir, which need not exist. It changes nothing on the disk, and does not use cfg.Net.
+func Load(cfg Config) (*Storage, error) {
+	cfg = cfg.withDefaults()
+	if err := refuseTan(cfg); err != nil {
+		return nil, err
+	}
+	s := &Storage{cfg: cfg}
+	var err error
+	s.journal, err = journal.Load(filepath.Join(deploymentDir(cfg.Dir, cfg.ClusterID), "journal"), execShards, journal.Options{
+		Bulky: bulky(cfg.Bulky), BulkBytes: cfg.BulkBytes, Packs: cfg.Packs, Log: cfg.Log, Registerer: cfg.Registerer,
+		OnDamage: func(shard uint64, err error) { s.node.Load().failShard(shard, err) },
+	})
+	if err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// Close releases the storage. It is idempotent, and closing the node that was opened with it does the same.
+func (s *Storage) Close() error { return s.journal.Close() }
+
+// Logs returns the log of each stored replica, by shard.
+func (s *Storage) Logs() (map[uint64]ReplicaLog, error) {
+	infos, err := s.journal.ListNodeInfo()
+	logs := make(map[uint64]ReplicaLog, len(infos))
+	for _, i := range infos {
+		logs[i.ShardID] = replicaLog(&s.cfg, s.journal, i.ShardID, i.ReplicaID)
+	}
+	return logs, err
+}
+
+// loadedFactory gives Dragonboat the journal that was loaded before.
+type loadedFactory struct{ *journal.Journal }
+
+// Create implements config.LogDBFactory.
+func (f loadedFactory) Create(config.NodeHostConfig, config.LogDBCallback, []string, []string) (raftio.ILogDB, error) {
+	return f.Journal, f.Start()
+}
+
+// MoveAll moves everything that a node has stored in dir into the existing directory to, so that the next Open begins empty.
+func MoveAll(dir, to string) error { return moveInto(filepath.Join(dir, hostDir), to) }
+
+// moveInto durably moves a file or directory, if it exists, into another directory.
+func moveInto(path, dir string) error {
+	err := os.Rename(path, filepath.Join(dir, filepath.Base(path)))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(syncDir(dir), syncDir(filepath.Dir(path)))
+}
+
+// ReplicaLog is what Raft has stored of one replica: its entries, its state and its snapshot. It implements fsm.RaftLog.
+type ReplicaLog struct {
+	Stored
+	db        raftio.ILogDB
+	snapshots string // directory
+}
+
+func replicaLog(cfg *Config, db raftio.ILogDB, shard, replica uint64) ReplicaLog {
+	return ReplicaLog{Stored: Stored{shard, replica}, db: db, snapshots: snapshotDir(cfg.Dir, cfg.ClusterID, shard, replica)}
+}
+
+// Log returns the log of a replica, which need not be stored yet.
+func (n *Node) Log(shard, replica uint64) ReplicaLog {
+	return replicaLog(&n.cfg, n.logs.ILogDB, shard, replica)
+}
+
+// Check returns the damage at which Dragonboat would panic when it starts the replica.
+func (l ReplicaLog) Check() error {
+	if err := checkSnapshotFlags(l.snapshots); err != nil {
+		return err
+	}
+	ss, _, err := l.bounds()
+	if err != nil || ss.Index == 0 || ss.Dummy { // the file of a dummy is never read
+		return err
+	}
+	return checkSnapshotFile(l.snapshotFile(ss.Index))
+}
+
+// MoveSnapshots moves the snapshots of a replica that does not run into the existing directory to.
+func (l ReplicaLog) MoveSnapshots(to string) error { return moveInto(l.snapshots, to) }
+
+// bounds returns the newest snapshot and the index of the last entry.
+func (l ReplicaLog) bounds() (ss pb.Snapshot, last uint64, err error) {
+	if ss, err = l.db.GetSnapshot(l.Shard, l.Replica); err != nil {
+		return ss, 0, err
+	}
+	state, err := l.db.ReadRaftState(l.Shard, l.Replica, ss.Index)
+	if errors.Is(err, raftio.ErrNoSavedLog) {
+		err = nil
+	}
+	return ss, ss.Index + state.EntryCount, err
+}
+
+// shrunkBytes bounds the file of a snapshot that Dragonboat has emptied, which it does once the state machine holds it durably: a header of 1024
+// bytes, no sessions, and checksums. Dragonboat itself takes one for full that has 8 bytes more.
+const shrunkBytes = 1024 + 16 + 20 + 7
+
+// floor returns the entry that the state machine of a partition must have applied by itself, because Raft cannot give it again.
+func (l ReplicaLog) floor(ss *pb.Snapshot) (uint64, error) {
+	if ss.Index == 0 || ss.Dummy {
+		return ss.OnDiskIndex, nil
+	}
+	info, err := os.Stat(l.snapshotFile(ss.Index))
+	if err != nil || info.Size() > shrunkBytes {
+		return 0, err
+	}
+	return ss.OnDiskIndex, nil
+}
+
+// Covers returns an error unless the log can continue the state machine of a partition that has applied the entries up to an index.
+func (l ReplicaLog) Covers(applied uint64) error {
+	ss, last, err := l.bounds()
+	if err != nil {
+		return err
+	}
+	floor, err := l.floor(&ss)
+	switch {
+	case err != nil:
+		return err
+	case applied < floor:
+		return fmt.Errorf("the Raft log continues only after entry %d, so the replica is %w", floor, ErrDamaged)
+	case applied > last:
+		return fmt.Errorf("%w: it ends at entry %d", ErrLogBehind, last)
+	}
+	return nil
+}
+
+// replayBytes bounds what Replay reads at once.
+const replayBytes = 4 << 20
+
+// Replay calls visit with each command above an index. It reports false if a snapshot will replace the state machine's state instead.
+func (l ReplicaLog) Replay(after uint64, visit func(cmd []byte)) (bool, error) {
+	ss, last, err := l.bounds()
+	if err != nil || ss.OnDiskIndex > after {
+		return false, err
+	}
+	for next := max(after, ss.Index) + 1; next <= last; {
+		entries, _, err := l.db.IterateEntries(nil, 0, l.Shard, l.Replica, next, last+1, replayBytes)
+		if err != nil || len(entries) == 0 {
+			return true, err
+		}
+		for e := range slices.Values(entries) {
+			if e.Type == pb.EncodedEntry && e.Cmd[0] == plainCommand {
+				visit(e.Cmd[commandAt:])
+			}
+		}
+		next += uint64(len(entries))
+	}
+	return true, nil
+}
+
+func (l ReplicaLog) snapshotFile(index uint64) string {
+	name := fmt.Sprintf("snapshot-%016X", index)
+	return filepath.Join(l.snapshots, name, name+".gbsnap")
+}

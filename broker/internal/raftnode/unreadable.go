@@ -1,0 +1,137 @@
+package raftnode
+
+import (
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	pb "github.com/lni/dragonboat/v4/raftpb"
+	"github.com/lni/dragonboat/v4/statemachine"
+)
+
+// Dragonboat cannot handle an entry that it cannot read: a leader takes the error for compaction and sends a snapshot that it may
+// not have, and every other reader panics. So the node stops that replica, and until it has stopped, Dragonboat gets placeholders.
+// A placeholder never leaves the node and never reaches a state machine (Inv9).
+
+// placeholderKey marks a placeholder. Keys of proposals are random.
+const placeholderKey = math.MaxUint64
+
+// failShard stops the local replica of a shard because its log cannot be read, and then calls Config.OnFailed. It does not block.
+func (n *Node) failShard(id uint64, err error) {
+	s, ok := n.shard(id)
+	if !ok || s.failed.Swap(true) {
+		return
+	}
+	n.muted.add(id)
+	go func() {
+		if n.Stop(id) == nil && n.cfg.OnFailed != nil { // otherwise the caller or Close has stopped it
+			n.cfg.OnFailed(id, err)
+		}
+	}()
+}
+
+// IterateEntries implements raftio.ILogDB.
+func (t *timedLogDB) IterateEntries(entries []pb.Entry, size, shard, replica, low, high, maxSize uint64) ([]pb.Entry, uint64, error) {
+	read, readSize, err := t.ILogDB.IterateEntries(entries, size, shard, replica, low, high, maxSize)
+	if err == nil {
+		return read, readSize, nil
+	}
+	t.fail(shard, err)
+	var term uint64 // of the placeholders in this run of unreadable entries
+	for index := low; index < high && (index == low || size <= maxSize); index++ {
+		e, ok := t.entry(shard, replica, index)
+		if ok {
+			term = 0
+		} else {
+			if term == 0 {
+				term = t.termAfter(shard, replica, index)
+			}
+			e = pb.Entry{Index: index, Term: term, Key: placeholderKey, ClientID: 1, Cmd: []byte{0}}
+		}
+		entries, size = append(entries, e), size+uint64(e.SizeUpperLimit())
+	}
+	return entries, size, nil
+}
+
+func (t *timedLogDB) entry(shard, replica, index uint64) (pb.Entry, bool) {
+	read, _, err := t.ILogDB.IterateEntries(nil, 0, shard, replica, index, index+1, math.MaxUint64)
+	if err != nil || len(read) == 0 {
+		return pb.Entry{}, false
+	}
+	return read[0], true
+}
+
+// termAfter returns the term of the first readable entry above an index, or the replica's term. Dragonboat panics if terms fall.
+func (t *timedLogDB) termAfter(shard, replica, index uint64) uint64 {
+	state, _ := t.ReadRaftState(shard, replica, index) // without a state there are no entries
+	for i := range state.EntryCount {
+		if e, ok := t.entry(shard, replica, index+1+i); ok {
+			return e.Term
+		}
+	}
+	return max(state.State.Term, firstTerm)
+}
+
+// muted holds the shards whose replica has failed and was not started again. Dragonboat may still send what it made of placeholders.
+type muted struct {
+	ever   atomic.Bool
+	shards sync.Map // of struct{}, by shard
+}
+
+func (m *muted) add(shard uint64) {
+	m.shards.Store(shard, struct{}{})
+	m.ever.Store(true)
+}
+
+// filter removes the messages of failed replicas from an outgoing batch.
+func (m *muted) filter(batch *pb.MessageBatch) {
+	if !m.ever.Load() {
+		return
+	}
+	keepMessages(batch, func(msg *pb.Message) bool {
+		_, failed := m.shards.Load(msg.ShardID)
+		return !failed && !slices.ContainsFunc(msg.Entries, func(e pb.Entry) bool { return e.Key == placeholderKey })
+	})
+}
+
+// skips reports whether the replica has failed, so that its state machine must get no entry. In that case it first waits until the
+// replica has stopped, so that no proposer takes the missing result for an answer.
+func (n *Node) skips(s *shard) bool {
+	if !s.failed.Load() {
+		return false
+	}
+	select {
+	case <-s.stopped:
+	case <-n.stop:
+	}
+	return true
+}
+
+// guardedPartition and guardedMeta keep entries from the state machine of a replica that has failed.
+type (
+	guardedPartition struct {
+		statemachine.IOnDiskStateMachine
+		skips func() bool
+	}
+	guardedMeta struct {
+		statemachine.IStateMachine
+		skips func() bool
+	}
+)
+
+// Update implements statemachine.IOnDiskStateMachine.
+func (g guardedPartition) Update(entries []statemachine.Entry) ([]statemachine.Entry, error) {
+	if g.skips() {
+		return entries, nil
+	}
+	return g.IOnDiskStateMachine.Update(entries)
+}
+
+// Update implements statemachine.IStateMachine.
+func (g guardedMeta) Update(e statemachine.Entry) (statemachine.Result, error) {
+	if g.skips() {
+		return statemachine.Result{}, nil
+	}
+	return g.IStateMachine.Update(e)
+}

@@ -1,0 +1,152 @@
+package recovery
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/meta"
+	"github.com/trunkline/trunkline/broker/internal/raftnode"
+	"github.com/trunkline/trunkline/broker/internal/storefs"
+	"github.com/trunkline/trunkline/internal/wait"
+)
+
+// Each of the two directories has a quarantine of its own, since they may be different file systems.
+const (
+	partitionsDir = "partitions"
+	raftDir       = "raft"
+	quarantineDir = "quarantine"
+
+	timeLayout      = "20060102T150405.000Z"
+	discardedSuffix = ".discarded"
+
+	// keepFor is how long damaged files stay for inspection, unless the disk is short.
+	keepFor    = 7 * 24 * time.Hour
+	cleanEvery = 5 * time.Second
+
+	// majorityTimeout is how long a broker whose journal or metadata is damaged waits for the others before it refuses to start.
+	majorityTimeout = 20 * time.Second
+)
+
+func (m *Manager) quarantinePath(parent string, shard uint64, discarded bool) string {
+	name := fmt.Sprintf("%s-%d", time.Now().UTC().Format(timeLayout), shard)
+	if discarded {
+		name += discardedSuffix
+	}
+	return filepath.Join(m.cfg.DataDir, parent, quarantineDir, name)
+}
+
+// moveRaftFiles has move put files of Raft into a new quarantine directory.
+func (m *Manager) moveRaftFiles(shard uint64, discarded bool, move func(to string) error) error {
+	to := m.quarantinePath(raftDir, shard, discarded)
+	if err := os.MkdirAll(to, 0o750); err != nil {
+		return err
+	}
+	for _, dir := range []string{filepath.Dir(to), filepath.Dir(filepath.Dir(to))} {
+		if err := storefs.OS.SyncDir(dir); err != nil {
+			return err
+		}
+	}
+	m.quarantined.Inc()
+	m.cfg.Log.Warn("files of Raft go into quarantine, and are re-created from the other brokers", "quarantine", to)
+	return move(to)
+}
+
+// awaitPlaced waits until the other brokers have a majority for the metadata, and returns what it places on this one.
+func (m *Manager) awaitPlaced(ctx context.Context, damage error) (list []placed, err error) {
+	m.cfg.Log.Error("the data directory is damaged: asking the other brokers whether they can restore it", "error", damage)
+	ctx, cancel := context.WithTimeout(ctx, majorityTimeout)
+	defer cancel()
+	var last error
+	if wait.Until(ctx, maxPause/2, func() error { list, last = m.askPlaced(ctx); return last }) != nil {
+		return nil, fmt.Errorf("%w; nothing was changed: start this broker again when the others run, and it is restored from them. For now, %w", damage, last)
+	}
+	return list, nil
+}
+
+// ReplaceJournal fences every replica and moves the damaged journal into quarantine, before the node is opened. It changes nothing
+// and fails unless the other brokers have a majority for the metadata. Unless onlyCopies is set, it also fails if a partition has no other
+// replica: the journal may hold the only copy of its newest records.
+func (m *Manager) ReplaceJournal(ctx context.Context, damage error, onlyCopies bool) error {
+	list, err := m.awaitPlaced(ctx, damage)
+	if err != nil {
+		return err
+	}
+	var topics []string
+	for _, p := range list {
+		if p.Only != "" && !slices.Contains(topics, p.Only) {
+			topics = append(topics, p.Only)
+		}
+	}
+	if len(topics) > 0 && !onlyCopies {
+		return fmt.Errorf("%w; nothing was changed, because this broker has the only copy of partitions of the topics %q: put the file back, or "+
+			"set topics.skip_damaged to restore the other replicas and leave these offline for a salvage (docs/recovery.md)", damage, topics)
+	}
+	if err := m.fenceListed(list, "the journal of the broker was damaged"); err != nil {
+		return err
+	}
+	return m.moveRaftFiles(0, false, func(to string) error { return raftnode.MoveAll(filepath.Join(m.cfg.DataDir, raftDir), to) })
+}
+
+// ReplaceMetadata fences the damaged replica of the metadata and marks it for ResetMetadata, before the node is opened. It changes
+// nothing and fails unless the other brokers have a majority.
+func (m *Manager) ReplaceMetadata(ctx context.Context, damage error) error {
+	m.mu.Lock()
+	r := m.replica(raftnode.MetaShard, meta.Metadata, "")
+	resets := r.Reset
+	m.mu.Unlock()
+	if resets { // the damage is that of a reset that was interrupted
+		return nil
+	}
+	if _, err := m.awaitPlaced(ctx, damage); err != nil {
+		return err
+	}
+	return m.fence(r, func(k *mark) { k.Reason, k.Reset = damage.Error(), true })
+}
+
+// ResetMetadata removes the local replica of the metadata if it is marked for that. It is called before that replica starts. If an
+// operator has discarded the copy, onDiscard is called first.
+func (m *Manager) ResetMetadata(ctx context.Context, node *raftnode.Node, onDiscard func() error) error {
+	m.mu.Lock()
+	r := m.replicas[raftnode.MetaShard]
+	m.mu.Unlock()
+	if r == nil || !r.Reset {
+		return nil
+	}
+	if r.Source != 0 {
+		if err := onDiscard(); err != nil {
+			return err
+		}
+	}
+	self := uint64(m.cfg.Self)
+	if err := m.moveRaftFiles(raftnode.MetaShard, r.Source != 0, node.Log(raftnode.MetaShard, self).MoveSnapshots); err != nil {
+		return err
+	}
+	if err := node.RemoveData(ctx, raftnode.MetaShard, self); err != nil {
+		return err
+	}
+	return m.fence(r, func(k *mark) { k.Reset = false })
+}
+
+// cleanQuarantine deletes damaged copies after keepFor. While the disk is short it deletes them at once, the oldest first and one
+// in each directory at a time: the others had a healthy majority, and the new copies need the space.
+func (m *Manager) cleanQuarantine(now time.Time) {
+	for _, parent := range []string{partitionsDir, raftDir} {
+		dir, short := filepath.Join(m.cfg.DataDir, parent, quarantineDir), m.cfg.DiskShort()
+		entries, _ := os.ReadDir(dir) // usually there is none
+		for _, e := range entries {
+			stamp, _, _ := strings.Cut(e.Name(), "-")
+			moved, err := time.Parse(timeLayout, stamp)
+			if err != nil || strings.HasSuffix(e.Name(), discardedSuffix) || !short && now.Sub(moved) < keepFor {
+				continue
+			}
+			path := filepath.Join(dir, e.Name())
+			m.cfg.Log.Info("deleting a damaged copy from quarantine", "path", path, "disk_short", short, "error", os.RemoveAll(path))
+			short = false
+		}
+	}
+}
