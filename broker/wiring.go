@@ -341,7 +341,7 @@ func (b *Broker) openSession(ctx context.Context) (err error) {
 		Backend: parts,
 		Cluster: b.cfg.Cluster, Version: Version, Tokens: b.accepted, Footprint: b.footprint,
 		Relay: b.relay, Alive: b.aliveOrSelf, Now: b.detector.Now, Status: b.status, Plan: b.plan, RaiseLevel: b.raiseLevel, Quarters: b.quarters.Quarters,
-		VerifyReplicas: b.verifyReplicas,
+		VerifyReplicas: b.verifyReplicas, KeepReplica: b.keepReplica,
 		Limits: session.Limits{
 			MaxRecordBytes: int(l.MaxRecord), MaxBatchBytes: int(l.MaxBatch),
 			InFlightBytes: int(ofMemory(16, l.ConnInFlight)), ServerInFlightBytes: int(ofMemory(16, serverInFlight)),

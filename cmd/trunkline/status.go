@@ -68,7 +68,8 @@ func clusterCommand(contextFile *string) *cobra.Command {
 			})
 		}),
 	}
-	cmd.AddCommand(withJSON(status), clusterHealth(contextFile), clusterVerify(contextFile), clusterQuarters(contextFile), clusterPlan(contextFile), clusterRoll(contextFile), clusterFinalize(contextFile), clusterBackup(contextFile), clusterRestore(contextFile))
+	cmd.AddCommand(withJSON(status), clusterHealth(contextFile), clusterVerify(contextFile), clusterDiff(contextFile), clusterKeep(contextFile),
+		clusterQuarters(contextFile), clusterPlan(contextFile), clusterRoll(contextFile), clusterFinalize(contextFile), clusterBackup(contextFile), clusterRestore(contextFile))
 	return cmd
 }
 

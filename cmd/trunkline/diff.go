@@ -1,0 +1,317 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/cmd/internal/phrase"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// selection says which partitions a command is about. The zero value means all that differ or have an offline replica.
+type selection struct {
+	topic      string
+	partitions []uint
+	metadata   bool
+}
+
+func (s *selection) addFlags(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&s.topic, "topic", "", "only this topic")
+	cmd.Flags().UintSliceVar(&s.partitions, "partitions", nil, "only these partitions of --topic")
+	cmd.Flags().BoolVar(&s.metadata, "metadata", false, "only the metadata of the cluster")
+	cmd.MarkFlagsMutuallyExclusive("topic", "metadata")
+}
+
+// conflicts compares all replicas, and returns the selected partitions that need an operator's decision. It asks for all topics,
+// because brokers whose metadata differs may not all know a topic by its name.
+func (s *selection) conflicts(ctx context.Context, a replicaAdmin) ([]client.VerifiedPartition, error) {
+	if s.topic == "" && len(s.partitions) > 0 {
+		return nil, errors.New("--partitions needs --topic")
+	}
+	v, err := a.VerifyReplicas(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	selected := slices.DeleteFunc(v.Partitions, func(p client.VerifiedPartition) bool {
+		named := slices.ContainsFunc(p.Replicas, func(r client.VerifiedReplica) bool { return r.TopicName == s.topic })
+		return s.metadata && p.Topic != 0 || s.topic != "" && !named || len(s.partitions) > 0 && !slices.Contains(s.partitions, uint(p.Partition))
+	})
+	if len(selected) == 0 {
+		return nil, protocol.Errorf(protocol.CodeTopicNotFound, "no broker that answers has such a partition of topic %q", s.topic)
+	}
+	return slices.DeleteFunc(selected, func(p client.VerifiedPartition) bool {
+		result, _ := verdictOf(&p)
+		return result != client.ReplicasDiffer && !slices.ContainsFunc(p.Replicas, func(r client.VerifiedReplica) bool { return r.Offline != "" })
+	}), nil
+}
+
+// partitionDiff describes the copies of one partition in relation to that of one broker, the reference.
+type partitionDiff struct {
+	Topic     string              `json:"topic"`
+	Partition uint32              `json:"partition"`
+	Reference protocol.BrokerID   `json:"reference"`
+	Copies    []copyDiff          `json:"copies"`
+	Silent    []protocol.BrokerID `json:"silent_brokers,omitempty"` // that have a replica too
+}
+
+type copyDiff struct {
+	Broker     protocol.BrokerID   `json:"broker"`
+	Start      protocol.Offset     `json:"start"`
+	End        protocol.Offset     `json:"end"` // for the metadata, its version
+	AgreesWith []protocol.BrokerID `json:"agrees_with"`
+	// FirstDifference is the first offset of this copy at which the reference has another record or none.
+	FirstDifference *protocol.Offset `json:"first_difference,omitempty"`
+	// Topics are all topics in a copy of the metadata, and OwnTopics the names of those that the reference lacks.
+	Topics    []topicShape `json:"topics,omitempty"`
+	OwnTopics []string     `json:"own_topics,omitempty"`
+	Problem   string       `json:"problem,omitempty"` // why the copy was not looked at
+}
+
+type topicShape struct {
+	ID             protocol.TopicID `json:"id"`
+	Name           string           `json:"name"`
+	Partitions     int              `json:"partitions"`
+	Replicas       int              `json:"replicas"`
+	RetentionMS    int64            `json:"retention_ms"`
+	RetentionBytes uint64           `json:"retention_bytes"`
+}
+
+func clusterDiff(contextFile *string) *cobra.Command {
+	var s selection
+	var reference uint64
+	cmd := &cobra.Command{
+		Use: "diff", Short: "Show where the copies of diverged partitions differ", Args: cobra.NoArgs,
+		Long: `Show where the copies differ, for each partition whose replicas differ or that has an offline replica. Each copy is
+compared with that of one broker, so the last column says what "trunkline cluster keep" would discard in favour of that broker.
+For the metadata, --json lists the topics of each copy.`,
+		Example: `  trunkline cluster diff
+  trunkline cluster diff --topic calls --broker 2`,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return withClient(cmd.Context(), *contextFile, func(c *client.Client) error {
+				conflicts, err := s.conflicts(cmd.Context(), c.Admin())
+				if err != nil {
+					return err
+				}
+				diffs := diffAll(cmd.Context(), c, conflicts, protocol.BrokerID(reference))
+				if wantsJSON(cmd) {
+					return printJSON(cmd.OutOrStdout(), diffs)
+				}
+				return printDiffs(cmd.OutOrStdout(), diffs)
+			})
+		},
+	}
+	s.addFlags(cmd)
+	cmd.Flags().Uint64Var(&reference, "broker", 0, "compare with the copies of this broker (default: the lowest ID)")
+	return withJSON(cmd)
+}
+
+// replicaOn returns the replica of a partition on a broker, or nil.
+func replicaOn(p *client.VerifiedPartition, b protocol.BrokerID) *client.VerifiedReplica {
+	if i := slices.IndexFunc(p.Replicas, func(r client.VerifiedReplica) bool { return r.Broker == b }); i >= 0 {
+		return &p.Replicas[i]
+	}
+	return nil
+}
+
+func diffAll(ctx context.Context, c *client.Client, conflicts []client.VerifiedPartition, reference protocol.BrokerID) []partitionDiff {
+	diffs := make([]partitionDiff, len(conflicts))
+	for i := range conflicts {
+		p := &conflicts[i]
+		ref := cmp.Or(replicaOn(p, reference), &p.Replicas[0])
+		d := partitionDiff{Topic: topicOf(p), Partition: uint32(p.Partition), Reference: ref.Broker}
+		for _, peer := range ref.Peers {
+			if replicaOn(p, peer.Broker) == nil {
+				d.Silent = append(d.Silent, peer.Broker)
+			}
+		}
+		slices.Sort(d.Silent)
+		for j := range p.Replicas {
+			d.Copies = append(d.Copies, diffCopy(ctx, c, p, &p.Replicas[j], ref))
+		}
+		diffs[i] = d
+	}
+	return diffs
+}
+
+func diffCopy(ctx context.Context, c *client.Client, p *client.VerifiedPartition, r, ref *client.VerifiedReplica) copyDiff {
+	d := copyDiff{Broker: r.Broker, Start: r.Start, End: r.Next, AgreesWith: []protocol.BrokerID{}}
+	for _, other := range p.Replicas {
+		if agree(p, r.Broker, other.Broker) {
+			d.AgreesWith = append(d.AgreesWith, other.Broker)
+		}
+	}
+	var err error
+	switch {
+	case !r.Ready:
+		d.Problem = "it is not running: " + cmp.Or(r.Offline, "it may be starting")
+	case p.Topic == 0:
+		d.Topics, d.OwnTopics, err = diffTopics(ctx, c.Admin(), r.Broker, ref.Broker)
+	case r == ref:
+	case !ref.Ready:
+		d.Problem = fmt.Sprintf("the copy on broker %d is not running", ref.Broker)
+	case r.TopicName != ref.TopicName:
+		d.Problem = fmt.Sprintf("it belongs to topic %s", r.TopicName)
+	default:
+		first := min(r.Next, ref.Next)
+		if !slices.Contains(d.AgreesWith, ref.Broker) {
+			pair := copyPair{c: c, p: p, name: r.TopicName, brokers: [2]protocol.BrokerID{r.Broker, ref.Broker}}
+			first, err = firstDifference(ctx, pair.compare, max(r.Start, ref.Start), first)
+		}
+		if first = max(first, r.Start); err == nil && first < r.Next {
+			d.FirstDifference = &first
+		}
+	}
+	if err != nil {
+		d.Problem = phrase.Error(err)
+	}
+	return d
+}
+
+// diffTopics returns the topics in a broker's metadata, and the names of those that the reference lacks or has in another shape.
+func diffTopics(ctx context.Context, a *client.Admin, broker, reference protocol.BrokerID) (all []topicShape, own []string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	defer cancel()
+	var sides [2][]topicShape
+	for i, b := range []protocol.BrokerID{broker, reference} {
+		topics, err := a.BrokerTopics(ctx, b)
+		if err != nil {
+			return nil, nil, err
+		}
+		for _, t := range topics {
+			sides[i] = append(sides[i], topicShape{t.ID, t.Name, len(t.Partitions), t.Replicas, t.Config.Retention.Milliseconds(), t.Config.RetentionBytes})
+		}
+	}
+	for _, t := range sides[0] {
+		if !slices.Contains(sides[1], t) {
+			own = append(own, t.Name)
+		}
+	}
+	return sides[0], own, nil
+}
+
+// rangeComparer returns the first offset in [from, to) at which two copies differ, or to.
+type rangeComparer func(ctx context.Context, from, to protocol.Offset) (protocol.Offset, error)
+
+// firstDifference is compare, with a binary search if the copies differ at their end. Copies that are equal there are read in full:
+// a diverged replica may have taken the same later batches at the same offsets.
+func firstDifference(ctx context.Context, compare rangeComparer, from, to protocol.Offset) (protocol.Offset, error) {
+	if from >= to {
+		return to, nil
+	}
+	switch at, err := compare(ctx, to-1, to); {
+	case err != nil:
+		return 0, err
+	case at == to:
+		return compare(ctx, from, to)
+	}
+	for to--; from < to; {
+		mid := from + (to-from)/2
+		switch at, err := compare(ctx, mid, mid+1); {
+		case err != nil:
+			return 0, err
+		case at == mid:
+			to = mid
+		default:
+			from = mid + 1
+		}
+	}
+	return to, nil
+}
+
+// copyPair reads two copies of a partition.
+type copyPair struct {
+	c       *client.Client
+	p       *client.VerifiedPartition
+	name    string
+	brokers [2]protocol.BrokerID
+}
+
+// compare is a rangeComparer.
+func (cp *copyPair) compare(ctx context.Context, from, to protocol.Offset) (protocol.Offset, error) {
+	var readers [2]*client.BatchReader
+	for i, b := range cp.brokers {
+		opening, cancel := context.WithTimeout(ctx, callLimit)
+		r, err := cp.c.BatchReader(opening, cp.name, client.ReadPartitions(cp.p.Partition), client.StartAt(client.AtOffset(from)), client.FromReplica(b))
+		cancel()
+		if err != nil {
+			return 0, err
+		}
+		defer func() { _ = r.Close(canceled()) }() // a reader has nothing to flush
+		readers[i] = r
+	}
+	for from < to {
+		reading, cancel := context.WithTimeout(ctx, callLimit)
+		x, errX := readers[0].Receive(reading)
+		y, errY := readers[1].Receive(reading)
+		cancel()
+		switch err := errors.Join(errX, errY); {
+		case err != nil:
+			return 0, err
+		case x.Topic != cp.p.Topic:
+			return 0, fmt.Errorf("the name %s belongs to another topic in the metadata that this client has", cp.name)
+		case !bytes.Equal(x.Bytes, y.Bytes):
+			return from, nil
+		}
+		from = x.Header.Next()
+	}
+	return to, nil
+}
+
+func printDiffs(w io.Writer, diffs []partitionDiff) error {
+	text := &strings.Builder{}
+	if len(diffs) == 0 {
+		text.WriteString("No replicas differ, and none is offline.\n")
+	}
+	for _, d := range diffs {
+		extent := "START\tEND"
+		if d.Topic == phrase.Metadata {
+			extent = "TOPICS\tVERSION"
+		}
+		fmt.Fprintf(text, "%s\n", phrase.Place(d.Topic, d.Partition))
+		head := fmt.Sprintf("BROKER\t%s\tAGREES WITH\tWHAT BROKER %d LACKS", extent, d.Reference)
+		if err := table(text, head, d.Copies, func(c copyDiff) string {
+			agrees, first := "-", uint64(c.Start)
+			if len(c.AgreesWith) > 0 {
+				agrees = phrase.Brokers(c.AgreesWith)
+			}
+			if d.Topic == phrase.Metadata {
+				first = uint64(len(c.Topics))
+			}
+			return fmt.Sprintf("%d\t%d\t%d\t%s\t%s", c.Broker, first, c.End, agrees, d.own(&c))
+		}); err != nil {
+			return err
+		}
+		if len(d.Silent) > 0 {
+			fmt.Fprintf(text, "No answer from %s, which may have records that no other has.\n", phrase.Brokers(d.Silent))
+		}
+		text.WriteString("\n")
+	}
+	_, err := io.WriteString(w, text.String())
+	return err
+}
+
+// own says what a copy has that the reference lacks.
+func (d *partitionDiff) own(c *copyDiff) string {
+	switch {
+	case c.Problem != "":
+		return "unknown, because " + c.Problem
+	case c.FirstDifference != nil:
+		return fmt.Sprintf("offsets %d to %d (%s)", *c.FirstDifference, c.End-1, phrase.Plural(int(c.End-*c.FirstDifference), "record"))
+	case c.Broker == d.Reference || slices.Contains(c.AgreesWith, d.Reference):
+		return "-"
+	case len(c.OwnTopics) > 0:
+		return "these topics or their settings: " + strings.Join(c.OwnTopics, ", ")
+	case d.Topic == phrase.Metadata:
+		return "no topic; perhaps brokers, identities or producer names"
+	}
+	return "no record; perhaps positions of subscriptions"
+}

@@ -1,0 +1,93 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+func TestFirstDifference(t *testing.T) {
+	for pattern, want := range map[string]protocol.Offset{"": 0, "x": 0, "=": 1, "====xxx": 4, "xxxx": 0, "======x": 6, "=====": 5, "=xx=====": 1} {
+		got, err := firstDifference(t.Context(), func(_ context.Context, from, to protocol.Offset) (protocol.Offset, error) {
+			for ; from < to && pattern[from] == '='; from++ {
+			}
+			return from, nil
+		}, 0, protocol.Offset(len(pattern)))
+		require.NoError(t, err)
+		require.Equal(t, want, got, pattern)
+	}
+}
+
+// verified makes a partition of which broker i+1 has the copy named by sides[i]. A broker with the side '?' does not answer.
+func verified(topic protocol.TopicID, sides string) client.VerifiedPartition {
+	p := client.VerifiedPartition{Topic: topic}
+	for i, own := range sides {
+		r := client.VerifiedReplica{Broker: protocol.BrokerID(i + 1), TopicName: fmt.Sprint("t", uint64(topic)), Ready: true}
+		for j, other := range sides {
+			peer := client.PeerComparison{Broker: protocol.BrokerID(j + 1), Result: client.ReplicasDiffer}
+			switch other {
+			case own:
+				peer.Result = client.ReplicasEqual
+			case '?':
+				peer.Result, peer.Reason = client.ReplicasNotCompared, "no answer"
+			}
+			if i != j {
+				r.Peers = append(r.Peers, peer)
+			}
+		}
+		if own != '?' {
+			p.Replicas = append(p.Replicas, r)
+		}
+	}
+	return p
+}
+
+func TestVerifySaysWhatWasNotCompared(t *testing.T) {
+	r := newVerifyReport(&client.Verification{
+		Partitions: []client.VerifiedPartition{verified(0, "aaa"), verified(1, "aa?"), verified(2, "ab?"), verified(3, "a")},
+		Silent:     map[protocol.BrokerID]error{3: protocol.Errorf(protocol.CodeUnsupported, "tag 23 is not known")},
+	})
+	require.Equal(t, []int{1, 1, 1, 1}, []int{r.Equal, r.NotCompared, r.Different, r.Single})
+	require.Equal(t, verifyRow{"t1", 0, client.ReplicasNotCompared, "brokers 1 and 3: no answer"}, r.Partitions[0])
+	require.Contains(t, r.Silent[3], "its release")
+}
+
+// keepRecorder is a cluster whose metadata is equal again when it is verified.
+type keepRecorder struct {
+	told    []string
+	refuses protocol.BrokerID
+}
+
+func (k *keepRecorder) VerifyReplicas(context.Context, string) (*client.Verification, error) {
+	k.told = append(k.told, "verify")
+	return &client.Verification{Partitions: []client.VerifiedPartition{verified(0, "aaa"), verified(1, "abb"), verified(3, "abb")}}, nil
+}
+
+func (k *keepRecorder) KeepReplica(_ context.Context, on protocol.BrokerID, tp protocol.TopicPartition, _ protocol.BrokerID) error {
+	if on == k.refuses {
+		return errors.New("refused")
+	}
+	k.told = append(k.told, fmt.Sprintf("%d on %d", tp.Topic, on))
+	return nil
+}
+
+func TestKeepTellsTheKeeperLastAndTheMetadataFirst(t *testing.T) {
+	a := &keepRecorder{}
+	k := keeper{a: a, out: io.Discard, broker: 1}
+	chosen, skipped := k.choose([]client.VerifiedPartition{verified(0, "abb"), verified(1, "abb"), verified(2, "abb"), verified(4, "?ab")})
+	require.ErrorContains(t, skipped, "t4/0 is unchanged")
+	require.NoError(t, k.keepAll(t.Context(), chosen))
+	require.Equal(t, []string{"0 on 2", "0 on 3", "0 on 1", "verify", "1 on 2", "1 on 3", "1 on 1"}, a.told,
+		"the kept metadata has no topic 2, and nobody has confirmed topic 3")
+
+	a.told, a.refuses = nil, 3
+	require.ErrorContains(t, k.keepAll(t.Context(), chosen[1:2]), "run this command again")
+	require.Equal(t, []string{"1 on 2"}, a.told)
+}

@@ -1,0 +1,162 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/cmd/internal/phrase"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// metadataLimit bounds the wait for brokers that restart to take the chosen metadata.
+const metadataLimit = 2 * time.Minute
+
+func clusterKeep(contextFile *string) *cobra.Command {
+	var s selection
+	var broker uint64
+	var yes bool
+	cmd := &cobra.Command{
+		Use: "keep --broker ID", Short: "Resolve replicas that differ by choosing the copy to keep", Args: cobra.NoArgs,
+		Long: `Keep the copy on one broker, for partitions whose replicas differ or that have an offline replica. Every other broker moves its
+copy into quarantine and re-creates it from that one. Acknowledged records that only the other copies have are no longer served:
+save them first with "trunkline topic export --replica", and stop the publishers.
+
+Brokers that discard their metadata restart. The command shows what it would discard and asks before it changes anything. If
+it is interrupted, run it again with the same broker.`,
+		Example: `  trunkline cluster keep --broker 1 --topic calls --partitions 0
+  trunkline cluster keep --broker 1 --metadata
+  trunkline cluster keep --broker 1 --all --yes`,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return withClient(cmd.Context(), *contextFile, func(c *client.Client) error {
+				k := keeper{a: c.Admin(), out: cmd.OutOrStdout(), broker: protocol.BrokerID(broker)}
+				conflicts, err := s.conflicts(cmd.Context(), k.a)
+				if err != nil {
+					return err
+				}
+				chosen, skipped := k.choose(conflicts)
+				if len(chosen) == 0 && skipped != nil {
+					return skipped
+				}
+				if err := printDiffs(k.out, diffAll(cmd.Context(), c, chosen, k.broker)); err != nil || len(chosen) == 0 {
+					return err
+				}
+				if !yes {
+					if err := confirm(cmd, fmt.Sprintf("Discard all of these copies except those on broker %d?", broker)); err != nil {
+						return err
+					}
+				}
+				return errors.Join(k.keepAll(cmd.Context(), chosen), skipped)
+			})
+		},
+	}
+	s.addFlags(cmd)
+	cmd.Flags().Uint64Var(&broker, "broker", 0, "broker whose copy is kept (required)")
+	cmd.Flags().Bool("all", false, "the metadata and all partitions that differ or have an offline replica")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.MarkFlagsOneRequired("topic", "metadata", "all")
+	cmd.MarkFlagsMutuallyExclusive("topic", "metadata", "all")
+	if err := cmd.MarkFlagRequired("broker"); err != nil {
+		panic(err) // the flag is defined above
+	}
+	return cmd
+}
+
+// replicaAdmin is the part of client.Admin that a keeper uses.
+type replicaAdmin interface {
+	VerifyReplicas(ctx context.Context, topic string) (*client.Verification, error)
+	KeepReplica(ctx context.Context, on protocol.BrokerID, tp protocol.TopicPartition, keep protocol.BrokerID) error
+}
+
+// keeper resolves partitions in favour of one broker.
+type keeper struct {
+	a      replicaAdmin
+	out    io.Writer
+	broker protocol.BrokerID
+}
+
+// choose returns the partitions of which the broker has a copy, and an error that names the others.
+func (k *keeper) choose(conflicts []client.VerifiedPartition) (chosen []client.VerifiedPartition, skipped error) {
+	for _, p := range conflicts {
+		if replicaOn(&p, k.broker) != nil {
+			chosen = append(chosen, p)
+			continue
+		}
+		skipped = errors.Join(skipped, fmt.Errorf("%s is unchanged, because broker %d has no copy of it or does not answer", placeOf(&p), k.broker))
+	}
+	return chosen, skipped
+}
+
+func placeOf(p *client.VerifiedPartition) string {
+	return phrase.Place(topicOf(p), uint32(p.Partition))
+}
+
+// keepAll resolves the metadata first, and waits for it: it says which partitions exist and where their replicas are.
+func (k *keeper) keepAll(ctx context.Context, chosen []client.VerifiedPartition) error {
+	if chosen[0].Topic == 0 {
+		if err := k.keep(ctx, &chosen[0]); err != nil {
+			return err
+		}
+		now, err := k.awaitMetadata(ctx, &chosen[0])
+		if err != nil {
+			return err
+		}
+		chosen = slices.DeleteFunc(now, func(p client.VerifiedPartition) bool {
+			return !slices.ContainsFunc(chosen[1:], func(c client.VerifiedPartition) bool { return c.Topic == p.Topic && c.Partition == p.Partition })
+		})
+	}
+	var errs []error
+	for i := range chosen {
+		errs = append(errs, k.keep(ctx, &chosen[i]))
+	}
+	return errors.Join(errs...)
+}
+
+// keep tells the chosen broker last. Until then it sends no snapshot, so no copy is overwritten before it is in quarantine.
+func (k *keeper) keep(ctx context.Context, p *client.VerifiedPartition) error {
+	var order []protocol.BrokerID
+	for _, r := range p.Replicas {
+		if r.Broker != k.broker {
+			order = append(order, r.Broker)
+		}
+	}
+	for _, on := range append(order, k.broker) {
+		call, cancel := context.WithTimeout(ctx, callLimit)
+		err := k.a.KeepReplica(call, on, protocol.TopicPartition{Topic: p.Topic, Partition: p.Partition}, k.broker)
+		cancel()
+		if err != nil {
+			return fmt.Errorf("%s is not resolved, so run this command again: %w", placeOf(p), err)
+		}
+	}
+	_, err := fmt.Fprintf(k.out, "%s: the copy on broker %d is kept\n", placeOf(p), k.broker)
+	return err
+}
+
+// awaitMetadata waits until the brokers that discarded their metadata have caught up, and returns the partitions as they are then.
+func (k *keeper) awaitMetadata(ctx context.Context, was *client.VerifiedPartition) (now []client.VerifiedPartition, err error) {
+	ctx, cancel := context.WithTimeout(ctx, metadataLimit)
+	defer cancel()
+	version := replicaOn(was, k.broker).Next
+	err = wait.Until(ctx, time.Second, func() error {
+		v, err := k.a.VerifyReplicas(ctx, "")
+		if err != nil {
+			return err
+		}
+		now = v.Partitions
+		for _, old := range was.Replicas {
+			r := replicaOn(&now[0], old.Broker)
+			if r == nil || r.Next < version || r.Broker != k.broker && !agree(&now[0], r.Broker, k.broker) {
+				return fmt.Errorf("broker %d does not have the chosen metadata yet; see `trunkline cluster health`", old.Broker)
+			}
+		}
+		return nil
+	})
+	return now, err
+}
