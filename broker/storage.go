@@ -56,7 +56,7 @@ func (b *Broker) loadStorage(context.Context) (err error) {
 }
 
 // checkOnlyCopies refuses the damaged data directory of a broker that is alone.
-func (b *Broker) checkOnlyCopies(logs map[uint64]raftnode.ReplicaLog) error {
+func (b *Broker) checkOnlyCopies(logs map[uint64]*raftnode.ReplicaLog) error {
 	const advice = "nothing was changed, and there is no other copy: put back what was removed or damaged, or see `trunklined salvage --help`"
 	switch {
 	case b.damage != nil:
@@ -81,7 +81,7 @@ func (b *Broker) hasRun() bool {
 }
 
 // loadJournal reads the journal, and returns the log of each replica in it.
-func (b *Broker) loadJournal() (logs map[uint64]raftnode.ReplicaLog, err error) {
+func (b *Broker) loadJournal() (logs map[uint64]*raftnode.ReplicaLog, err error) {
 	if b.storage, err = raftnode.Load(b.raftConfig()); err != nil {
 		return nil, err
 	}

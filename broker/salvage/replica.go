@@ -21,7 +21,7 @@ type Replica struct {
 	Partition protocol.Partition
 
 	warn          func(error)
-	log           *raftnode.OfflineLog // nil if there is none that fits
+	log           *raftnode.ReplicaLog // nil if there is none that fits
 	checkpoint    *state.State         // nil if checkpointErr says why
 	checkpointErr error
 }
@@ -127,7 +127,7 @@ func (r *Replica) replay(st *state.State, res *Result) batches {
 	return func(yield func(batch.Header, []byte) bool) {
 		var refused error
 		var uncommitted uint64
-		err := r.log.Replay(st.Applied, func(cmd []byte, committed bool) bool {
+		err := r.log.Commands(st.Applied, func(cmd []byte, committed bool) bool {
 			var appended [][]byte
 			appended, refused = fsm.Replay(st, cmd)
 			for _, b := range appended {

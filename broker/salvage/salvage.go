@@ -32,9 +32,10 @@ type Source struct {
 	Broker  protocol.BrokerID // 0 if unknown
 	Topics  []*Topic
 
-	warn  func(error)
-	logs  *raftnode.OfflineLogs // nil if the journal is not readable
-	image *meta.Image
+	warn    func(error)
+	storage *raftnode.Storage               // nil if the journal is not readable
+	logs    map[uint64]*raftnode.ReplicaLog // of storage, by shard
+	image   *meta.Image
 }
 
 // Topic is a topic of which the source has replicas.
@@ -94,10 +95,10 @@ func Open(path string, warn func(error)) (*Source, error) {
 
 // Close releases the files.
 func (s *Source) Close() error {
-	if s.logs == nil {
+	if s.storage == nil {
 		return nil
 	}
-	return s.logs.Close()
+	return s.storage.Close()
 }
 
 func hasLog(dir string) bool {
@@ -134,22 +135,25 @@ func readJSON(path string, v any) error {
 func (s *Source) openRaft() {
 	var err error
 	for range 3 { // a running broker may write to the journal while it is read, which looks like damage
-		if s.logs, err = raftnode.OpenOffline(filepath.Join(s.Root, "raft")); err == nil || !inUse(s.Root) {
+		if s.storage, err = raftnode.LoadOffline(filepath.Join(s.Root, "raft")); err == nil || !inUse(s.Root) {
 			break
 		}
+	}
+	if err == nil {
+		s.logs, err = s.storage.Logs()
 	}
 	if err != nil {
 		s.warn(fmt.Errorf("the journal is not readable, so only segments are copied: %w", err))
 		return
 	}
 	machine := meta.NewMachine()
-	if err := replayMetadata(s.logs.Shards[raftnode.MetaShard], machine); err != nil {
+	if err := replayMetadata(s.logs[raftnode.MetaShard], machine); err != nil {
 		s.warn(fmt.Errorf("the metadata is not readable to its end: %w", err))
 	}
 	s.image = machine.Image()
 }
 
-func replayMetadata(log *raftnode.OfflineLog, machine *meta.Machine) error {
+func replayMetadata(log *raftnode.ReplicaLog, machine *meta.Machine) error {
 	if log == nil {
 		return errors.New("the journal does not have it")
 	}
@@ -164,7 +168,7 @@ func replayMetadata(log *raftnode.OfflineLog, machine *meta.Machine) error {
 		}
 	}
 	var refused error
-	err := log.Replay(after, func(cmd []byte, _ bool) bool {
+	err := log.Commands(after, func(cmd []byte, _ bool) bool {
 		_, _, refused = machine.Apply(cmd)
 		return refused == nil
 	})
@@ -184,10 +188,8 @@ func (s *Source) partitionDirs() (dirs []string) {
 			shards[shard] = true
 		}
 	}
-	if s.logs != nil {
-		for shard := range s.logs.Shards {
-			shards[shard] = true
-		}
+	for shard := range s.logs {
+		shards[shard] = true
 	}
 	for _, shard := range slices.Sorted(maps.Keys(shards)) {
 		if name := strconv.FormatUint(shard, 10); shard >= raftnode.FirstPartitionShard && !holdsAny(root, name+".deleted") {
@@ -213,8 +215,8 @@ func (s *Source) add(dir string) {
 	}
 	var placed protocol.TopicPartition
 	// The Raft log belongs to the directory in its regular place. A quarantined copy may have another history.
-	if shard, err := strconv.ParseUint(filepath.Base(dir), 10, 64); err == nil && s.logs != nil && filepath.Dir(dir) == filepath.Join(s.Root, "partitions") {
-		r.log, placed = s.logs.Shards[shard], s.partitionOf(shard)
+	if shard, err := strconv.ParseUint(filepath.Base(dir), 10, 64); err == nil && filepath.Dir(dir) == filepath.Join(s.Root, "partitions") {
+		r.log, placed = s.logs[shard], s.partitionOf(shard)
 	}
 	var tp protocol.TopicPartition
 	var err error

@@ -153,7 +153,7 @@ const verifyBytes = 512 << 20
 
 // Check validates the files of all replicas against their Raft logs, and changes nothing. It is for a broker that has the only copy of
 // each. Of cfg it uses Self, Dir, DirID, Machine and FS.
-func Check(cfg Config, logs map[uint64]raftnode.ReplicaLog) error {
+func Check(cfg Config, logs map[uint64]*raftnode.ReplicaLog) error {
 	cfg = cfg.withDefaults()
 	dirs := directory{fs: cfg.FS, root: cfg.Dir, self: cfg.Self, id: cfg.DirID}
 	found, err := dirs.list()
@@ -182,7 +182,7 @@ func Check(cfg Config, logs map[uint64]raftnode.ReplicaLog) error {
 	return nil
 }
 
-func checkReplica(cfg *Config, dirs *directory, log raftnode.ReplicaLog, budget *int64) error {
+func checkReplica(cfg *Config, dirs *directory, log *raftnode.ReplicaLog, budget *int64) error {
 	id, err := dirs.readIdentity(log.Shard)
 	if err != nil {
 		return err

@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync/atomic"
 
 	"github.com/lni/dragonboat/v4/config"
@@ -59,9 +58,9 @@ func Load(cfg Config) (*Storage, error) {
 func (s *Storage) Close() error { return s.journal.Close() }
 
 // Logs returns the log of each stored replica, by shard.
-func (s *Storage) Logs() (map[uint64]ReplicaLog, error) {
+func (s *Storage) Logs() (map[uint64]*ReplicaLog, error) {
 	infos, err := s.journal.ListNodeInfo()
-	logs := make(map[uint64]ReplicaLog, len(infos))
+	logs := make(map[uint64]*ReplicaLog, len(infos))
 	for _, i := range infos {
 		logs[i.ShardID] = replicaLog(&s.cfg, s.journal, i.ShardID, i.ReplicaID)
 	}
@@ -98,17 +97,17 @@ type ReplicaLog struct {
 	snapshots string // directory
 }
 
-func replicaLog(cfg *Config, db raftio.ILogDB, shard, replica uint64) ReplicaLog {
-	return ReplicaLog{Stored: Stored{shard, replica}, db: db, snapshots: snapshotDir(cfg.Dir, cfg.ClusterID, shard, replica)}
+func replicaLog(cfg *Config, db raftio.ILogDB, shard, replica uint64) *ReplicaLog {
+	return &ReplicaLog{Stored: Stored{shard, replica}, db: db, snapshots: snapshotDir(cfg.Dir, cfg.ClusterID, shard, replica)}
 }
 
 // Log returns the log of a replica, which need not be stored yet.
-func (n *Node) Log(shard, replica uint64) ReplicaLog {
+func (n *Node) Log(shard, replica uint64) *ReplicaLog {
 	return replicaLog(&n.cfg, n.logs.ILogDB, shard, replica)
 }
 
 // Check returns the damage at which Dragonboat would panic when it starts the replica.
-func (l ReplicaLog) Check() error {
+func (l *ReplicaLog) Check() error {
 	if err := checkSnapshotFlags(l.snapshots); err != nil {
 		return err
 	}
@@ -120,10 +119,10 @@ func (l ReplicaLog) Check() error {
 }
 
 // MoveSnapshots moves the snapshots of a replica that does not run into the existing directory to.
-func (l ReplicaLog) MoveSnapshots(to string) error { return moveInto(l.snapshots, to) }
+func (l *ReplicaLog) MoveSnapshots(to string) error { return moveInto(l.snapshots, to) }
 
 // bounds returns the newest snapshot and the index of the last entry.
-func (l ReplicaLog) bounds() (ss pb.Snapshot, last uint64, err error) {
+func (l *ReplicaLog) bounds() (ss pb.Snapshot, last uint64, err error) {
 	if ss, err = l.db.GetSnapshot(l.Shard, l.Replica); err != nil {
 		return ss, 0, err
 	}
@@ -139,7 +138,7 @@ func (l ReplicaLog) bounds() (ss pb.Snapshot, last uint64, err error) {
 const shrunkBytes = 1024 + 16 + 20 + 7
 
 // floor returns the entry that the state machine of a partition must have applied by itself, because Raft cannot give it again.
-func (l ReplicaLog) floor(ss *pb.Snapshot) (uint64, error) {
+func (l *ReplicaLog) floor(ss *pb.Snapshot) (uint64, error) {
 	if ss.Index == 0 || ss.Dummy {
 		return ss.OnDiskIndex, nil
 	}
@@ -151,7 +150,7 @@ func (l ReplicaLog) floor(ss *pb.Snapshot) (uint64, error) {
 }
 
 // Covers returns an error unless the log can continue the state machine of a partition that has applied the entries up to an index.
-func (l ReplicaLog) Covers(applied uint64) error {
+func (l *ReplicaLog) Covers(applied uint64) error {
 	ss, last, err := l.bounds()
 	if err != nil {
 		return err
@@ -168,31 +167,52 @@ func (l ReplicaLog) Covers(applied uint64) error {
 	return nil
 }
 
-// replayBytes bounds what Replay reads at once.
+// replayBytes bounds what Commands reads at once.
 const replayBytes = 4 << 20
 
 // Replay calls visit with each command above an index. It reports false if a snapshot will replace the state machine's state instead.
-func (l ReplicaLog) Replay(after uint64, visit func(cmd []byte)) (bool, error) {
+func (l *ReplicaLog) Replay(after uint64, visit func(cmd []byte)) (bool, error) {
 	ss, last, err := l.bounds()
 	if err != nil || ss.OnDiskIndex > after {
 		return false, err
 	}
-	for next := max(after, ss.Index) + 1; next <= last; {
-		entries, _, err := l.db.IterateEntries(nil, 0, l.Shard, l.Replica, next, last+1, replayBytes)
-		if err != nil || len(entries) == 0 {
-			return true, err
-		}
-		for e := range slices.Values(entries) {
-			if e.Type == pb.EncodedEntry && e.Cmd[0] == plainCommand {
-				visit(e.Cmd[commandAt:])
-			}
-		}
-		next += uint64(len(entries))
+	if after >= last {
+		return true, nil
 	}
-	return true, nil
+	return true, l.Commands(max(after, ss.Index), func(cmd []byte, _ bool) bool { visit(cmd); return true })
 }
 
-func (l ReplicaLog) snapshotFile(index uint64) string {
+// Commands calls visit with each command above an index, until visit returns false, and says whether the log knows the command to be
+// committed. It fails unless the log continues from that index to its end.
+func (l *ReplicaLog) Commands(after uint64, visit func(cmd []byte, committed bool) bool) error {
+	ss, last, err := l.bounds()
+	if err != nil {
+		return err
+	}
+	if after > last {
+		return fmt.Errorf("%w: it ends at entry %d, but entry %d was applied", ErrLogBehind, last, after)
+	}
+	saved, _ := l.db.ReadRaftState(l.Shard, l.Replica, ss.Index) // without a state there are no entries
+	for after < last {
+		entries, _, err := l.db.IterateEntries(nil, 0, l.Shard, l.Replica, after+1, last+1, replayBytes)
+		if err != nil {
+			return err
+		}
+		if len(entries) == 0 {
+			return fmt.Errorf("the Raft log no longer has entry %d", after+1)
+		}
+		for _, e := range entries {
+			after = e.Index
+			isCommand := e.Type == pb.EncodedEntry && len(e.Cmd) > commandAt && e.Cmd[0] == plainCommand
+			if isCommand && !visit(e.Cmd[commandAt:], e.Index <= saved.State.Commit) {
+				return nil
+			}
+		}
+	}
+	return nil
+}
+
+func (l *ReplicaLog) snapshotFile(index uint64) string {
 	name := fmt.Sprintf("snapshot-%016X", index)
 	return filepath.Join(l.snapshots, name, name+".gbsnap")
 }
