@@ -85,6 +85,9 @@ func (b *Broker) roomForSnapshot(bytes uint64) error {
 		return nil //nolint:nilerr // watchDisk logs it, and the write may well succeed
 	}
 	if err = requireFree(v, max(b.floor(), headroom)+bytes); err != nil {
+		if b.recovery.FreeSpace() {
+			return b.roomForSnapshot(bytes)
+		}
 		b.fail(fmt.Errorf("receiving a snapshot, which needs room for two more copies of its partition: %w", err))
 	}
 	return err

@@ -152,6 +152,21 @@ func TestAGrownClusterIsRestored(t *testing.T) {
 	p.publish(1)
 }
 
+// Files that vanish under a running replica cost that replica, at the first write that misses them.
+func TestDamageWhileRunning(t *testing.T) {
+	t.Parallel()
+	p := newParty(t, 3)
+	p.topic("calls", 2, 3)
+	p.publish(2)
+	p.await("settled", p.settled)
+	_, placed := p.partition("calls")
+	require.NoError(t, os.RemoveAll(filepath.Join(p.config(3).DataDir, filepath.Dir(checkpointOf(placed)))))
+	_ = p.brokers[3].node.Compact(t.Context(), placed.Shard, 2) // it writes a checkpoint
+	p.publish(1)
+	p.await("recovered", func() bool { return p.log.count("replica has recovered") == 1 && p.recovered() })
+	require.Empty(t, p.brokers[3].fatal)
+}
+
 // An outdated broker keeps its files, and votes again only after it has caught up.
 func TestAnOldCopyOfTheDataCatchesUp(t *testing.T) {
 	t.Parallel()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"slices"
 
@@ -32,7 +33,7 @@ var errClosed = errors.New("controller: closed")
 func isFault(err error) bool {
 	_, broken := errors.AsType[*BrokenError](err)
 	_, corrupt := errors.AsType[*seglog.CorruptionError](err)
-	return broken || corrupt || raftnode.IsDamage(err) || errors.Is(err, ErrSuspended)
+	return broken || corrupt || raftnode.IsDamage(err) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrSuspended)
 }
 
 // Faults returns the replicas that are stopped for a fault, in no order.

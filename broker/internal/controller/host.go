@@ -152,13 +152,14 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 	shard, replica := s.shard, s.replica
 	machineConfig.Locate = func(index uint64) (storefs.Extent, bool) { return h.node.Locate(shard, replica, index) }
 	machineConfig.RaftLog, machineConfig.OnlyCopy = h.node.Log(shard, replica), sole
-	machineConfig.OnUnopened = func(err error) {
+	failed := func(err error) {
 		if isFault(err) {
 			h.suspend(shard, err)
 		} else {
 			h.cfg.OnFatal(err)
 		}
 	}
+	machineConfig.OnUnopened = failed
 	if machineConfig.Log == nil {
 		machineConfig.Log = h.cfg.Log
 	}
@@ -166,7 +167,7 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 
 	partitionConfig := h.cfg.Partition
 	partitionConfig.TP, partitionConfig.Topic, partitionConfig.Shard = s.tp, s.topic, s.shard
-	partitionConfig.Self, partitionConfig.OnFailed = h.cfg.Self, h.cfg.OnFatal
+	partitionConfig.Self, partitionConfig.OnFailed = h.cfg.Self, failed
 	partitionConfig.AllPresent = func() bool { return h.allPresent(r.placed.Load()) }
 	partitionConfig.Node, partitionConfig.FSM, partitionConfig.OnLeading = h.node, machine, onLeading
 	if partitionConfig.Log == nil {
@@ -183,7 +184,7 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 		first = s.replicas
 	}
 	err = h.node.StartPartition(raftnode.Start{
-		Shard: s.shard, Replica: s.replica, Replicas: first, Join: s.joins(),
+		Shard: s.shard, Replica: s.replica, Replicas: first, Join: s.joins(), Damaged: isFault,
 		OnLeader: func(l raftnode.Leadership) {
 			onLeader(l)
 			p.Leadership(l)

@@ -94,7 +94,7 @@ type Config struct {
 	OnOutdated func(Outdated)
 	// Guard is told of replicas whose committed logs differ, and decides about snapshots. Optional.
 	Guard Guard
-	// OnFailed is called after the node has stopped a replica whose log cannot be read. Optional.
+	// OnFailed is called after the node has stopped a replica whose log cannot be read or whose state machine is damaged. Optional.
 	OnFailed func(shard uint64, err error)
 	// Fences restricts replicas that have lost data. Optional.
 	Fences *Fences

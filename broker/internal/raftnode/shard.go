@@ -52,6 +52,9 @@ type Start struct {
 	// no interest. It must not block. The replica does nothing any more, but Stop and RemoveData are still to be called. A
 	// replica that was down or cut off when it was removed may never hear of it.
 	OnRemoved func()
+	// Damaged reports whether an error of a partition's state machine concerns only its own files. The replica then fails alone
+	// (Config.OnFailed); any other error ends the process. Optional.
+	Damaged func(error) bool
 }
 
 // StartPartition starts the local replica of a partition's shard. The state machine belongs to the shard until it is
@@ -61,7 +64,7 @@ func (n *Node) StartPartition(r Start, sm statemachine.IOnDiskStateMachine) erro
 	cfg.CompactionOverhead = partitionKeepEntries
 	return n.start(cfg, r, func(s *shard, members map[uint64]string, join bool, cfg config.Config) error {
 		return n.nh.StartOnDiskReplica(members, join, func(uint64, uint64) statemachine.IOnDiskStateMachine {
-			return guardedPartition{sm, func() bool { return n.skips(s) }}
+			return guardedPartition{sm, n, s, r.Damaged}
 		}, cfg)
 	})
 }

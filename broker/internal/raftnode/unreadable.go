@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"io"
 	"math"
 	"slices"
 	"sync"
@@ -19,14 +20,22 @@ const placeholderKey = math.MaxUint64
 
 // failShard stops the local replica of a shard because its log cannot be read, and then calls Config.OnFailed. It does not block.
 func (n *Node) failShard(id uint64, err error) {
-	s, ok := n.shard(id)
-	if !ok || s.failed.Swap(true) {
+	if s, ok := n.shard(id); ok {
+		n.fail(s, err)
+	}
+}
+
+func (n *Node) fail(s *shard, err error) {
+	if s.failed.Swap(true) {
 		return
 	}
-	n.muted.add(id)
+	if running, _ := n.shard(s.id); running != s { // it is being stopped already
+		return
+	}
+	n.muted.add(s.id)
 	go func() {
-		if n.Stop(id) == nil && n.cfg.OnFailed != nil { // otherwise the caller or Close has stopped it
-			n.cfg.OnFailed(id, err)
+		if n.Stop(s.id) == nil && n.cfg.OnFailed != nil { // otherwise the caller or Close has stopped it
+			n.cfg.OnFailed(s.id, err)
 		}
 	}()
 }
@@ -108,24 +117,56 @@ func (n *Node) skips(s *shard) bool {
 	return true
 }
 
-// guardedPartition and guardedMeta keep entries from the state machine of a replica that has failed.
-type (
-	guardedPartition struct {
-		statemachine.IOnDiskStateMachine
-		skips func() bool
+// guardedPartition keeps entries from the state machine of a replica that has failed. It also makes the replica fail when the state machine
+// finds its own files damaged, at which Dragonboat would panic.
+type guardedPartition struct {
+	statemachine.IOnDiskStateMachine
+	node    *Node
+	shard   *shard
+	damaged func(error) bool // Start.Damaged
+}
+
+// fails reports whether the replica has failed, now with this error or earlier, and in that case waits until it has stopped.
+func (g guardedPartition) fails(err error) bool {
+	if err != nil && g.damaged != nil && g.damaged(err) {
+		g.node.fail(g.shard, err)
 	}
-	guardedMeta struct {
-		statemachine.IStateMachine
-		skips func() bool
-	}
-)
+	return g.node.skips(g.shard)
+}
 
 // Update implements statemachine.IOnDiskStateMachine.
 func (g guardedPartition) Update(entries []statemachine.Entry) ([]statemachine.Entry, error) {
-	if g.skips() {
+	if g.fails(nil) {
 		return entries, nil
 	}
-	return g.IOnDiskStateMachine.Update(entries)
+	results, err := g.IOnDiskStateMachine.Update(entries)
+	if err != nil && g.fails(err) {
+		return entries, nil
+	}
+	return results, err
+}
+
+// Sync implements statemachine.IOnDiskStateMachine.
+func (g guardedPartition) Sync() error {
+	if err := g.IOnDiskStateMachine.Sync(); err != nil && !g.fails(err) {
+		return err
+	}
+	return nil
+}
+
+// RecoverFromSnapshot implements statemachine.IOnDiskStateMachine.
+func (g guardedPartition) RecoverFromSnapshot(r io.Reader, stop <-chan struct{}) error {
+	err := g.IOnDiskStateMachine.RecoverFromSnapshot(r, stop)
+	if err != nil && g.fails(err) {
+		return statemachine.ErrSnapshotStopped
+	}
+	return err
+}
+
+// guardedMeta keeps entries from the state machine of the metadata once its replica has failed.
+type guardedMeta struct {
+	statemachine.IStateMachine
+	skips func() bool
 }
 
 // Update implements statemachine.IStateMachine.

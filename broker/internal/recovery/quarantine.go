@@ -132,21 +132,39 @@ func (m *Manager) ResetMetadata(ctx context.Context, node *raftnode.Node, onDisc
 	return m.fence(r, func(k *mark) { k.Reset = false })
 }
 
-// cleanQuarantine deletes damaged copies after keepFor. While the disk is short it deletes them at once, the oldest first and one
-// in each directory at a time: the others had a healthy majority, and the new copies need the space.
+// cleanQuarantine deletes damaged copies after keepFor, and one at a time while the disk is short.
 func (m *Manager) cleanQuarantine(now time.Time) {
+	for m.deleteOldest(now.Add(-keepFor)) {
+	}
+	if m.cfg.DiskShort() {
+		m.FreeSpace()
+	}
+}
+
+// FreeSpace deletes the oldest damaged copy in each quarantine, and reports whether there was one. The others had a healthy majority
+// when it was moved there, and the new copy may need the space.
+func (m *Manager) FreeSpace() bool { return m.deleteOldest(time.Now()) }
+
+// deleteOldest deletes the oldest damaged copy in each quarantine, if it was moved there before a time, and reports whether it deleted one.
+func (m *Manager) deleteOldest(before time.Time) (deleted bool) {
 	for _, parent := range []string{partitionsDir, raftDir} {
-		dir, short := filepath.Join(m.cfg.DataDir, parent, quarantineDir), m.cfg.DiskShort()
+		dir := filepath.Join(m.cfg.DataDir, parent, quarantineDir)
 		entries, _ := os.ReadDir(dir) // usually there is none
 		for _, e := range entries {
 			stamp, _, _ := strings.Cut(e.Name(), "-")
 			moved, err := time.Parse(timeLayout, stamp)
-			if err != nil || strings.HasSuffix(e.Name(), discardedSuffix) || !short && now.Sub(moved) < keepFor {
+			if err != nil || strings.HasSuffix(e.Name(), discardedSuffix) || moved.After(before) {
 				continue
 			}
 			path := filepath.Join(dir, e.Name())
-			m.cfg.Log.Info("deleting a damaged copy from quarantine", "path", path, "disk_short", short, "error", os.RemoveAll(path))
-			short = false
+			if err := os.RemoveAll(path); err != nil {
+				m.cfg.Log.Warn("a damaged copy was not deleted from quarantine", "path", path, "error", err)
+				continue
+			}
+			m.cfg.Log.Info("a damaged copy was deleted from quarantine", "path", path)
+			deleted = true
+			break
 		}
 	}
+	return deleted
 }
