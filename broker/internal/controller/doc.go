@@ -23,7 +23,7 @@
 //	      deleted since and replicas that have moved away, and those must not come back empty.
 //	Inv3  data is removed only for a shard that was assigned once (below Image.NextShard) and that an image known to be current does not
 //	      place here, or not under the ID of the replica whose log is here. Neither shards nor replica IDs are ever assigned
-//	      twice, so this holds for ever.
+//	      twice, so this holds for ever. The removal waits while the replicas of the partition or of the metadata differ (Config.Diverged).
 //	Inv4  a removal leaves its mark before it touches anything and takes the mark away last: it is finished after a crash.
 //	Inv5  a replica is never started on a directory that is not the one it wrote (BrokenError). A replica whose files cannot be
 //	      trusted stays stopped and unchanged (Faults) until Recreate or Resume is called, or its partition is deleted.
