@@ -20,7 +20,7 @@ NATS     := github.com/nats-io/nats-server/v2@v2.15.2
 LDFLAGS  := -X github.com/trunkline/trunkline/broker.Version=$(VERSION) -X main.release=$(VERSION)
 
 .DEFAULT_GOAL := help
-.PHONY: help build tool-everywhere faults planted mix procedures compat conformance steps demo hostile scale fleet members chaos chaos-smoke chaos-power chaos-peers bench bench-peers costs floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq test race lint fuzz ci clean
+.PHONY: help build tool-everywhere faults planted mix procedures sweep compat conformance steps demo hostile scale fleet members chaos chaos-smoke chaos-power chaos-peers bench bench-peers costs floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq test race lint fuzz ci clean
 
 help: ## list these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -45,6 +45,9 @@ mix: ## the release before (bench/blackbox/PREVIOUS) and this one in one cluster
 
 procedures: ## the commands of docs/ on installing, upgrading, certificates, monitoring, brokers and backup, run as they are written while records flow; five minutes
 	$(GO) test -tags mix -count 1 -timeout 12m -v -run TestProcedures ./bench/blackbox
+
+sweep: ## damage every kind of file in a data directory in every way: three brokers heal, one serves all or refuses unchanged (SEED, CASE=3-killed/checkpoint)
+	SWEEP=all SEED=$(SEED) $(GO) test -count 1 -timeout 3h -parallel 4 -v -run 'TestSweep/$(CASE)' ./bench/blackbox
 
 compat: ## what users of the release before rely on is still there: exported API, commands, flags, configuration keys, environment variables, metrics
 	$(GO) test -tags mix -count 1 -timeout 8m -v -run TestReleased ./bench/blackbox

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/client"
@@ -62,7 +63,7 @@ func placeCursor(t *testing.T, c *client.Client, topic string, partitions int, o
 }
 
 func (e *env) dataDir(broker int) string {
-	return filepath.Join(e.Dir(), fmt.Sprint("broker-", broker), "data")
+	return fault.Data(e.Dir(), broker)
 }
 
 // copyTree replaces to by a copy of from that keeps hard links and holes.
