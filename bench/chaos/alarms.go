@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	alarmTopic = "alarms"
+	alarmTopic = fault.AlarmTopic
 	// clearLimit is how long alarms may stand after the faults: restarts count for ten minutes, and an alarm that came back often stays for five more.
 	clearLimit = 16 * time.Minute
 	clearPoll  = 2 * time.Second

@@ -45,12 +45,14 @@ func TestEverythingIsWhatCanBeMixed(t *testing.T) {
 	require.NoError(t, o.Validate())
 	require.True(t, o.Pairs)
 	require.Contains(t, o.Replay(), "--pairs")
-	for _, name := range []string{"leader", "powercut-all", "group-storm", "churn", "client-loss-20", "slow-fsync"} {
+	for _, name := range []string{"leader", "powercut-all", "group-storm", "churn", "client-loss-20", "slow-fsync", "journalflip", "bulkflip", "restore-one"} {
 		require.Contains(t, o.Rows, name)
 	}
 	require.NotContains(t, o.Rows, "partition-leader")
 	require.NotContains(t, o.Rows, "sigkill-rush")
 	require.NotContains(t, o.Rows, "never-read")
+	require.NotContains(t, o.Rows, "restore-two")
+	require.ErrorContains(t, conflict([]string{"leader", "restore-two"}), "use --each")
 	pairs := map[string]bool{}
 	for _, e := range Plan(o.Rows, 2000, 3, 8, true, 7) {
 		if e.Beside == "" {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
@@ -25,13 +24,6 @@ func (r *run) conclude() error {
 	r.res.Observed.Totals = observe.Since(r.res.Observed.Totals, r.before)
 	r.res.Counts = r.counts()
 	maps.Copy(r.res.Counts, r.res.Observed.Totals)
-	r.res.count(r.load.ledger.Tally(), r.load.trail.Report(), r.drained)
-	r.res.Violations = append(r.res.Violations, r.load.Violations()...)
-	r.res.RealTime = r.load.realTime.Findings()
-	for _, e := range r.res.RealTime.Examples {
-		r.res.violation("real time: %s", e)
-	}
-	r.res.Violations = slices.Concat(r.res.Violations, r.stage.Violations(), r.commits.Violations())
 	logs, err := fault.LeftLogs(r.cluster.Dir())
 	if err != nil {
 		return err
@@ -41,9 +33,13 @@ func (r *run) conclude() error {
 	}
 	lines, err := readLogs(logs, r.health.hygiene)
 	r.res.Log = lines
-	r.load.positions.end()
-	r.res.check(r.health.findings(), r.drained)
-	r.res.check(map[string]verify.Findings{"turns": r.load.turns(), "positions": r.load.positions.findings()}, r.drained)
+	r.res.Violations = append(r.res.Violations, r.stage.Violations()...)
+	if r.keepsRecords() {
+		r.judgePromises()
+	} else {
+		r.res.Acked = r.load.ledger.Tally().Acked
+		r.res.check(map[string]verify.Findings{"hygiene": r.health.hygiene.Findings()}, true)
+	}
 	if level := levelOf(r.res.Observed.Timeline, r.opts.Brokers); level.Checked > 0 {
 		r.res.check(map[string]verify.Findings{"memory": level}, false)
 	}
@@ -56,6 +52,20 @@ func (r *run) conclude() error {
 		err = errors.Join(err, r.leave())
 	}
 	return errors.Join(err, writeJSON(r.dir, "result.json", r.res))
+}
+
+// judgePromises takes over what the checkers of the load and of the brokers have found.
+func (r *run) judgePromises() {
+	r.res.count(r.load.ledger.Tally(), r.load.trail.Report(), r.drained)
+	r.res.Violations = append(r.res.Violations, r.load.Violations()...)
+	r.res.RealTime = r.load.realTime.Findings()
+	for _, e := range r.res.RealTime.Examples {
+		r.res.violation("real time: %s", e)
+	}
+	r.res.Violations = append(r.res.Violations, r.commits.Violations()...)
+	r.load.positions.end()
+	r.res.check(r.health.findings(), r.drained)
+	r.res.check(map[string]verify.Findings{"turns": r.load.turns(), "positions": r.load.positions.findings()}, r.drained)
 }
 
 // counts returns what the faults and the load have counted.

@@ -44,7 +44,9 @@
 //	seen for levelSpan behind the first fifth of the time, it does not grow: see levelOf
 //	a leader that hands over does not go on committing for consumers while publishes wait: see oneSided
 //	idle partitions lead within idleLimit after each fault, and give back everything; at the end they take one record more
-//	no log speaks of a panic or of damage that the fault does not explain
+//	no log speaks of a panic, of damage that the fault does not explain, or of replicas that differ: that would be a false alarm
+//
+// A fault that loses records by design (fault.LosesRecords) runs alone and once. Its run checks only the logs and what the fault proves.
 //
 // A checker that has judged nothing in a whole run is a violation too, since it shows nothing.
 //

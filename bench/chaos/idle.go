@@ -32,17 +32,31 @@ const (
 type idle struct {
 	admin  *client.Client
 	topics []*payload.Topic
+	moves  bool // the run has movedTopic, except during faults that need a second copy of every partition
 }
 
 // begin fills the idle topics before anything else is in the cluster.
 func (i *idle) begin(ctx context.Context, admin *client.Client, o *Options, brokers []cluster.Broker) error {
 	i.admin = admin
-	if len(having(o.Rows, fault.LosesDisk)) == 0 {
-		if err := i.AddMoved(ctx, movedTopic, movedPartitions, 1, brokers); err != nil {
-			return err
-		}
+	i.moves = len(having(o.Rows, fault.LosesDisk)) == 0 && len(having(o.Rows, fault.NeedsCopies)) < len(o.Rows)
+	if err := i.keepOnlyCopies(ctx, true, brokers); err != nil {
+		return err
 	}
 	return i.add(ctx, idleTopic, idlePartitions, o.Replicas)
+}
+
+// keepOnlyCopies makes or deletes movedTopic, whose partitions have one replica. A broker refuses to replace a damaged journal that holds
+// an only copy.
+func (i *idle) keepOnlyCopies(ctx context.Context, wanted bool, brokers []cluster.Broker) error {
+	ctx, cancel := context.WithTimeout(ctx, fault.RecoverLimit)
+	defer cancel()
+	switch there := slices.ContainsFunc(i.topics, func(s *payload.Topic) bool { return s.Name == movedTopic }); {
+	case there && !wanted:
+		return i.Remove(ctx, movedTopic)
+	case !there && wanted && i.moves:
+		return i.AddMoved(ctx, movedTopic, movedPartitions, 1, brokers)
+	}
+	return nil
 }
 
 func (i *idle) add(ctx context.Context, name string, partitions, replicas int) error {

@@ -19,7 +19,7 @@ const (
 )
 
 // awaitRecovery waits until the victims say that they are ready, every replica holds what its partition held then, every partition of the
-// load has acknowledged something since, and every idle one has given back what it holds.
+// load has acknowledged something since, every idle one has given back what it holds, and every replica votes.
 func (r *run) awaitRecovery(ctx context.Context, f *Injected, started time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, fault.RecoverLimit)
 	defer cancel()
@@ -37,6 +37,9 @@ func (r *run) awaitRecovery(ctx context.Context, f *Injected, started time.Time)
 	})
 	err := r.awaitLoad(ctx, ready)
 	now := time.Now()
+	if err == nil {
+		err = fault.Await(ctx, func() error { return fault.AllVote(ctx, r.cluster, fault.IDs(r.cluster.Brokers())) })
+	}
 	reading.Wait()
 	if err = errors.Join(err, idleErr); err != nil {
 		return err

@@ -11,6 +11,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/observe"
 	"github.com/trunkline/trunkline/bench/pause"
 	"github.com/trunkline/trunkline/bench/verify"
@@ -210,12 +211,15 @@ func (r *Result) Print(w io.Writer) error {
 	if r.LostTurns > 0 {
 		fmt.Fprintf(w, "%d turns of consumers were lost; %d messages whose acknowledgement was not committed were delivered again\n", r.LostTurns, r.Redelivered)
 	}
-	fmt.Fprintf(w, "lost %d, duplicated %d, reordered %d, phantom %d, diverged %d: ", r.Lost, r.Duplicated, r.Reordered, r.Phantom, r.Diverged)
+	counts := fmt.Sprintf("lost %d, duplicated %d, reordered %d, phantom %d, diverged %d", r.Lost, r.Duplicated, r.Reordered, r.Phantom, r.Diverged)
 	verdict := "every promise held"
+	if len(r.Faults) > 0 && RowOf(r.Faults[0].Row).Has(fault.LosesRecords) {
+		counts, verdict = "records were lost by design and not counted", "the cluster reported it"
+	}
 	if !r.OK() {
 		verdict = "FAILED"
 	}
-	fmt.Fprintln(w, verdict)
+	fmt.Fprintf(w, "%s: %s\n", counts, verdict)
 	for _, v := range r.Violations {
 		fmt.Fprintln(w, "VIOLATION:", v)
 	}

@@ -102,12 +102,17 @@ func expand(rows []string) (names []string, pairs bool) {
 
 // mixable returns the rows that can follow each other in any order at full load on three brokers, of those that are wanted.
 func mixable(wanted func(*fault.Row) bool) []string {
-	return those(rowNames(), func(r *fault.Row) bool { return !r.Rush && r.Pace == 0 && r.Brokers == 0 && wanted(r) })
+	return those(rowNames(), func(r *fault.Row) bool {
+		return !r.Rush && r.Pace == 0 && r.Brokers == 0 && !r.Has(fault.LosesRecords) && wanted(r)
+	})
 }
 
 // conflict returns an error if rows cannot run beside each other: proxies listen where hosts in namespaces of their own do not reach,
 // and what is prepared for the brokers that there are at first is not there for those that join.
 func conflict(rows []string) error {
+	if losing := having(rows, fault.LosesRecords); len(losing) > 0 && len(rows) > 1 {
+		return fmt.Errorf("row %s loses records by design: it cannot run beside others, use --each", losing[0])
+	}
 	joined, prepared := having(rows, fault.Members), having(rows, fault.Prepared)
 	networked, proxied := having(rows, fault.Namespaces), having(rows, fault.Proxies)
 	if len(joined) > 0 && len(prepared) > 0 {

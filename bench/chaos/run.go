@@ -138,14 +138,14 @@ func (r *run) phases(ctx context.Context) error {
 	})
 	watchers.Go(func() { r.health.follow(beside, r.cluster.Brokers, r.describe) })
 	err := r.injectAll(ctx)
-	if err == nil && r.res.OK() {
+	if err == nil && r.res.OK() && r.keepsRecords() {
 		err = r.calm(ctx)
 	}
 	r.health.end()
 	stop()
 	watchers.Wait()
 	r.watch.Close() // what follows is no part of the picture
-	if err == nil && r.res.OK() {
+	if err == nil && r.res.OK() && r.keepsRecords() {
 		err = r.check(ctx)
 	}
 	if err != nil && ctx.Err() == nil && (!r.res.OK() || len(r.stage.Violations()) > 0) {
@@ -154,6 +154,9 @@ func (r *run) phases(ctx context.Context) error {
 	}
 	return errors.Join(err, r.conclude())
 }
+
+// keepsRecords reports whether the promises to clients hold in this run.
+func (r *run) keepsRecords() bool { return len(having(r.opts.Rows, fault.LosesRecords)) == 0 }
 
 // calm lets the load go on after the faults, and judges the brokers as a system.
 func (r *run) calm(ctx context.Context) error {
@@ -192,6 +195,9 @@ func (r *run) injectAll(ctx context.Context) error {
 			}
 		}
 		if !e.Again && !e.Rush {
+			if err := r.idle.keepOnlyCopies(ctx, !RowOf(e.Row).Has(fault.NeedsCopies), r.cluster.Brokers()); err != nil {
+				return fmt.Errorf("before fault %d, %v: %w", i+1, e, err)
+			}
 			from = time.Now()
 		}
 		if r.opts.Every > 0 && last >= 0 {
@@ -215,6 +221,10 @@ func (r *run) injectAll(ctx context.Context) error {
 		}
 		f.Lasted = millis(ended.Sub(f.at))
 		r.res.Faults = append(r.res.Faults, f)
+		if !r.keepsRecords() {
+			r.allRun(i + 2)
+			return nil
+		}
 	}
 	r.recovered(ctx, &r.res.Faults[len(r.res.Faults)-1], ended)
 	return ctx.Err()

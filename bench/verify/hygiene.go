@@ -33,8 +33,11 @@ type HygieneBounds struct {
 	Expect *regexp.Regexp // of them, those that the row's fault explains; nil: none
 }
 
+// DivergenceLogged is what a broker logs when it has found that replicas differ.
+const DivergenceLogged = `msg="replicas differ`
+
 // DefaultAlarm matches what no log may say without a fault that explains it.
-var DefaultAlarm = regexp.MustCompile(`(?i)panic|fatal error|DATA RACE|corrupt|segment damaged`)
+var DefaultAlarm = regexp.MustCompile(`(?i)panic|fatal error|DATA RACE|corrupt|segment damaged|` + DivergenceLogged)
 
 // NewHygiene returns a checker that has seen nothing.
 func NewHygiene(b HygieneBounds) *Hygiene {

@@ -2,51 +2,13 @@ package disk
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
-
-	"github.com/trunkline/trunkline/bench/chaos/fault"
-	"github.com/trunkline/trunkline/bench/cluster"
 )
-
-// journalFlip changes one byte in the middle of a broker's Raft log while the broker is down, starts it, and demands that it
-// refuses, naming file and offset. Then the byte is put back: nothing was lost, so it must start.
-type journalFlip struct {
-	fault.Kill
-	*fault.Tally
-}
-
-var journalFlipKind = fault.Kind{Name: "journalflip", New: func(s *fault.Stage) fault.Fault { return &journalFlip{Tally: s.Tally("")} }}
-
-// refusal is how the broker names the place.
-var refusal = regexp.MustCompile(`\.wal is damaged at byte \d+`)
-
-func (f *journalFlip) Prove(ctx context.Context, c *cluster.Cluster, victims []int) error {
-	for _, id := range victims {
-		path, at, err := middleOfJournal(fault.Data(c.Dir(), id))
-		if err != nil {
-			return err
-		}
-		if err := flip(path, at); err != nil {
-			return err
-		}
-		said, err := fault.RefusedStart(ctx, c, id)
-		if err := errors.Join(err, flip(path, at)); err != nil {
-			return err
-		}
-		if !refusal.MatchString(said) {
-			return fmt.Errorf("broker %d refused a damaged Raft log (%s, byte %d) without saying where: %s", id, path, at, said)
-		}
-		f.Count("refused_starts", 1)
-	}
-	return nil
-}
 
 // Layout of a file of the Raft log, from package journal: rounds begin on blocks, with a magic and the file's id.
 const (
@@ -61,6 +23,9 @@ const (
 func middleOfJournal(data string) (string, int64, error) {
 	var files []string
 	err := filepath.WalkDir(data, func(path string, d fs.DirEntry, err error) error {
+		if err == nil && d.Name() == "quarantine" {
+			return fs.SkipDir
+		}
 		if err == nil && filepath.Ext(path) == ".wal" {
 			files = append(files, path)
 		}

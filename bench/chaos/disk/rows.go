@@ -1,4 +1,4 @@
-// Package disk harms what brokers have stored: it cuts the power, fills and freezes disks, and changes bits.
+// Package disk harms what brokers have stored: it cuts the power, fills and freezes disks, changes bits, and restores old snapshots.
 //
 // # Power cuts
 //
@@ -50,8 +50,28 @@ var Rows = []fault.Row{
 		Doc:  "the same of a leader, which goes on leading",
 	},
 	{
-		Name: "journalflip", Matrix: "24", Fault: journalFlipKind, Target: fault.Anyone, Steady: true,
-		Must: []fault.Evidence{fault.Some("refused_starts")},
-		Doc:  "a byte in the middle of a broker's Raft log changes while it is down: it must refuse to start and say where",
+		Name: "journalflip", Matrix: "24", Fault: journalFlipKind, Target: fault.Anyone, Steady: true, Must: []fault.Evidence{fault.Some("damage_found")},
+		Doc: "a bit in the middle of a broker's journal changes while it is down: it must quarantine the journal and restore all its replicas",
+	},
+	{
+		Name: "checkpointflip", Matrix: "23", Fault: checkpointFlipKind, Target: fault.Anyone, Steady: true, Must: []fault.Evidence{fault.Some("damage_found")},
+		Doc: "a bit in the checkpoint of one replica changes while its broker is down: the broker must restore that replica and no other",
+	},
+	{
+		Name: "tailflip", Matrix: "23", Fault: tailFlipKind, Target: fault.Anyone, Steady: true, Must: []fault.Evidence{fault.Some("damage_found")},
+		Doc: "the same with the last segment",
+	},
+	{
+		Name: "bulkflip", Matrix: "23", Fault: bulkFlipKind, Target: fault.Anyone, Steady: true, Must: []fault.Evidence{fault.Some("damage_found")},
+		Doc: "the same with the newest bulk file, which the segment shares with the Raft log",
+	},
+	{
+		Name: "restore-one", Matrix: "29", Fault: restoreOneKind, Target: fault.Anyone, Steady: true, Must: []fault.Evidence{fault.Some("restore-one_restored")},
+		Doc: "a broker is restored from a snapshot of its machine and forgets what it acknowledged since: it must catch up by itself",
+	},
+	{
+		Name: "restore-two", Matrix: "29", Fault: restoreMajorityKind, Target: fault.Everyone, Steady: true, Stalls: true, Patience: 4 * time.Minute,
+		Must: []fault.Evidence{fault.Some("restore-two_offsets_reused"), fault.Some("restore-two_reported")},
+		Doc:  "all brokers but one are restored from snapshots and reuse acknowledged offsets: the cluster must raise an alarm; the run ends there",
 	},
 }

@@ -45,7 +45,7 @@ type flippedBit struct {
 }
 
 var segmentFlipKind = fault.Kind{
-	Name: "segmentflip", Excuses: `segment damaged|is damaged at byte`,
+	Name: "segmentflip", Excuses: damageLogged,
 	Config: map[string]string{"topics.scrub_every": scrubEvery, "topics.scrub_rate": scrubRate},
 	New: func(s *fault.Stage) fault.Fault {
 		return &segmentFlip{Tally: s.Zeroed("segments_flipped", "segments_put_right")}
@@ -107,7 +107,7 @@ func (f *segmentFlip) flip(segment string) (bool, error) {
 }
 
 // aim returns the first place from the middle of a segment on that nothing else needs. A linked file that has a name elsewhere may be
-// part of the Raft log, whose damage is not repaired: see journalFlip.
+// part of the Raft log, whose damage costs the whole replica: see bulkFlipKind.
 func aim(segment string) (bit flippedBit, ok bool, err error) {
 	info, err := os.Stat(segment)
 	if err != nil {

@@ -36,11 +36,13 @@ type Trait uint
 
 // The traits. What is prepared is there for the brokers that a cluster begins with; one that joins has none of it.
 const (
-	Disks      Trait = 1 << iota // each broker has a disk of its own
-	Namespaces                   // each broker has a network of its own
-	Proxies                      // stand before each broker
-	Members                      // brokers join and leave
-	LosesDisk                    // for good, and with it each partition that has no replica elsewhere
+	Disks        Trait = 1 << iota // each broker has a disk of its own
+	Namespaces                     // each broker has a network of its own
+	Proxies                        // stand before each broker
+	Members                        // brokers join and leave
+	LosesDisk                      // for good, and with it each partition that has no replica elsewhere
+	NeedsCopies                    // it hits all replicas of a broker, which can heal only if each has a copy elsewhere
+	LosesRecords                   // it loses acknowledged records by design, so it runs alone, once, and judges the outcome itself
 
 	Prepared = Disks | Namespaces | Proxies
 )

@@ -141,6 +141,14 @@ func (t *Topic) ReadReplicas(ctx context.Context, c *client.Client) error {
 	return nil
 }
 
+// ReadReplica returns an error unless one broker's replica of a partition holds exactly the published records.
+func (t *Topic) ReadReplica(ctx context.Context, c *client.Client, p protocol.Partition, broker int) error {
+	if _, err := t.readReplica(ctx, c, p, protocol.BrokerID(broker)); err != nil {
+		return fmt.Errorf("topic %s, partition %d, replica on broker %d: %w", t.Name, p, broker, err)
+	}
+	return nil
+}
+
 // readReplica checks the records of one replica and returns the leader epoch of each.
 func (t *Topic) readReplica(ctx context.Context, c *client.Client, p protocol.Partition, b protocol.BrokerID) ([]protocol.Epoch, error) {
 	var epochs []protocol.Epoch
