@@ -35,7 +35,7 @@ func TestProcedures(t *testing.T) {
 		name string
 		run  func(*testing.T, ledger)
 	}{{"upgraded", operateUpgraded}, {"salvaged", salvageWithin}, {"founded", operateFounded}, {"local", operateLocal},
-		{"only-copy", salvageOnlyCopy}}
+		{"only-copy", salvageOnlyCopy}, {"offline-partition", salvageOfflinePartition}}
 	done, passed := ledger{}, 0
 	for _, p := range procedures {
 		t.Run(p.name, func(t *testing.T) {

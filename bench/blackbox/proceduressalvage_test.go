@@ -50,6 +50,30 @@ func salvageOnlyCopy(t *testing.T, done ledger) {
 	requireSalvaged(t, fresh, want, filepath.Join(o.dir, "salvaged", "calls"), report)
 }
 
+// salvageOfflinePartition follows recovery.md in a cluster of three, in which the only replica of partition 1 is offline.
+func salvageOfflinePartition(t *testing.T, done ledger) {
+	e := up(t, 3, smallFiles)
+	want := fillForSalvage(t, e)
+	id := e.leader(t, "calls", 1)
+	dir := filepath.Join(e.dataDir(id), "partitions", "17")
+	require.NoError(t, e.Stop(deadline(t, soon), id))
+	damageOldestSegment(t, dir)
+	require.NoError(t, os.Remove(filepath.Join(dir, "identity")))
+	before := fingerprint(t, dir)
+	require.NoError(t, e.Start(deadline(t, soon), id))
+
+	o := newOperator(t, done, binaries)
+	o.context, o.standIns = e.Context(), []string{"/var/lib/trunkline", e.dataDir(id), "/backup", o.dir}
+	o.await(t, "trunkline cluster health", "offline")
+	p := o.openFrom(t, "recovery", "topic export calls --partitions")
+	report := p.through(t, "trunklined salvage") + p.through(t, "topic verify")
+	require.Equal(t, before, fingerprint(t, dir))
+	p.through(t, "topic import")
+	requireSalvaged(t, e, want, filepath.Join(o.dir, "salvaged", "calls"), report)
+	o.await(t, "trunkline cluster health", "0 critical, 1 warning") // of the single replica
+	eventually(t, soon, func() error { return atLeast(0, len(fingerprint(t, dir))) })
+}
+
 // salvageCursor is where the subscription of fillForSalvage is in each partition.
 const salvageCursor = 500
 
