@@ -13,8 +13,8 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/fsm"
 )
 
-// scrubber reads all sealed segments of this broker, again and again, to find damage before a consumer does; machines
-// repair what it finds. The first pass begins a tenth of Config.ScrubEvery after the start, each other one ScrubEvery after
+// scrubber reads all segments of this broker, again and again, to find damage before a consumer does; machines
+// repair what it finds. The first pass begins Config.ScrubFirst after the start, each other one ScrubEvery after
 // the one before it began, or when that has ended; it reads Config.ScrubRate at most. Memory: a buffer for each of scrubbing replicas.
 type scrubber struct {
 	c     *Controller
@@ -37,10 +37,10 @@ func newScrubber(c *Controller) *scrubber {
 	return &scrubber{
 		c: c, limit: rate.NewLimiter(rate.Limit(c.cfg.ScrubRate), scrubBurst),
 		passes: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: name("passes_total"), Help: "Times that all sealed segments of this broker were read and checked.",
+			Name: name("passes_total"), Help: "Times that all segments of this broker were read and checked.",
 		}),
 		bytes: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: name("bytes_total"), Help: "Bytes of sealed segments that were read and checked.",
+			Name: name("bytes_total"), Help: "Bytes of segments that were read and checked.",
 		}),
 		progress: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: name("progress_ratio"), Help: "How much of the present pass is done, 0 to 1, by replicas.",
@@ -54,7 +54,7 @@ func (s *scrubber) collectors() []prometheus.Collector {
 
 // run scrubs until ctx ends.
 func (s *scrubber) run(ctx context.Context) {
-	next := time.NewTimer(s.c.cfg.ScrubEvery / 10)
+	next := time.NewTimer(s.c.cfg.ScrubFirst)
 	defer next.Stop()
 	for {
 		select {

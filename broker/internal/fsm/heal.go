@@ -259,14 +259,14 @@ func (m *Machine) ReadOwn(from protocol.Offset, maxBytes int, dst []byte) ([]byt
 	return dst, err
 }
 
-// Scrub checks all sealed segments on the disk, and has repaired what it finds damaged, without waiting for more than
+// Scrub checks all segments on the disk, and has repaired what it finds damaged, without waiting for more than
 // healWait each. pace is asked before each read of so many bytes; its error ends Scrub, as the end of ctx does.
 func (m *Machine) Scrub(ctx context.Context, pace func(bytes int) error) error {
 	log := m.log.Load()
 	if log == nil {
 		return ErrClosed
 	}
-	for from := log.Start(); from < log.SealedEnd() && ctx.Err() == nil; {
+	for from, end := log.Start(), log.Next(); from < end && ctx.Err() == nil; {
 		next, err := log.Verify(from, pace)
 		var found *seglog.CorruptionError
 		switch {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"syscall"
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
 	"github.com/prometheus/client_golang/prometheus"
@@ -30,7 +29,7 @@ func (e *CorruptionError) Error() string {
 // IsDamage reports whether an error says that stored bytes are wrong, missing or unreadable.
 func IsDamage(err error) bool {
 	_, corrupt := errors.AsType[*CorruptionError](err)
-	return corrupt || errors.Is(err, syscall.EIO)
+	return corrupt || storefs.IsDamage(err)
 }
 
 // Options tunes a Journal. The zero value of a field means its default.

@@ -3,6 +3,7 @@ package journal
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 	"slices"
 )
@@ -304,10 +305,12 @@ func (w *wal) dispose(f *file) error {
 	var spare *file
 	if unread := f.retire(); unread && w.spares.wants(f.size, w.j.opts.FileBytes) {
 		spare = &file{id: f.id, path: filepath.Join(w.dir, fmt.Sprintf("%s%016x", sparePrefix, f.id)), size: f.size}
-		if err := w.fs.Rename(f.path, spare.path); err != nil {
+		if err := w.fs.Rename(f.path, spare.path); errors.Is(err, fs.ErrNotExist) {
+			spare = nil // somebody has deleted the file, and nothing in it is needed any more
+		} else if err != nil {
 			return err
 		}
-	} else if err := w.fs.Remove(f.path); err != nil {
+	} else if err := w.fs.Remove(f.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	if err := w.fs.SyncDir(w.dir); err != nil {

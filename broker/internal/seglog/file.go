@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"sync/atomic"
-	"syscall"
 
 	"github.com/trunkline/trunkline/broker/internal/storefs"
 	"github.com/trunkline/trunkline/protocol"
@@ -45,7 +44,7 @@ func openSegment(fsys storefs.FS, dir string, base protocol.Offset, flag int, ne
 func (f *segmentFile) load(newest int64) error {
 	refs, _, err := readRefs(f.fs, fileName(f.dir, f.base, refSuffix), newest, maxFileBytes)
 	f.refs.Store(&refs)
-	if errors.Is(err, syscall.EIO) {
+	if storefs.IsDamage(err) {
 		return nil
 	}
 	return err

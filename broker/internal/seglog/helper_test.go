@@ -110,3 +110,10 @@ func alter(t testing.TB, fs storefs.FS, name string, change func([]byte) []byte)
 	require.NoError(t, f.Sync())
 	require.NoError(t, f.Close())
 }
+
+// SealedEnd returns where the sealed segments end: the first offset of the active one.
+func (l *Log) SealedEnd() protocol.Offset {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return l.active().base
+}

@@ -1,6 +1,7 @@
 package seglog
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -255,6 +256,9 @@ func (l *Log) syncActive() error {
 	if err := f.Sync(); err != nil {
 		return err
 	}
+	if err := l.checkName(f); err != nil {
+		return err
+	}
 	l.written = l.active().size
 	if !l.newNames {
 		return nil
@@ -264,6 +268,21 @@ func (l *Log) syncActive() error {
 	}
 	l.newNames = false
 	return nil
+}
+
+// checkName makes sure that the active segment was not deleted or replaced. Writes to the open file would still succeed, and a checkpoint
+// would vouch for records that vanish when the file is closed.
+func (l *Log) checkName(f *segmentFile) error {
+	size, err := f.Size()
+	if err != nil {
+		return err
+	}
+	name := fileName(l.dir, l.active().base, logSuffix)
+	info, err := l.fs.Stat(name)
+	if errors.Is(err, os.ErrNotExist) || err == nil && info.Size() != size {
+		return &CorruptionError{File: name, Reason: "the file was deleted or replaced while it was written"}
+	}
+	return err
 }
 
 // roll seals the active segment and begins the next one: Inv3.

@@ -498,3 +498,14 @@ func TestResized(t *testing.T) {
 		require.Len(t, l.segments, int(step.segments))
 	}
 }
+
+// A checkpoint must not vouch for records in a file that has lost its name.
+func TestSyncFindsTheActiveSegmentDeleted(t *testing.T) {
+	mem := newDir(t)
+	l := create(t, mem, 0, Options{})
+	add(t, l, 1, 100, 1)
+	require.NoError(t, mem.Remove(fileName(l.dir, 0, logSuffix)))
+	add(t, l, 1, 100, 2)
+	var damage *CorruptionError
+	require.ErrorAs(t, l.Sync(), &damage)
+}

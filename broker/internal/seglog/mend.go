@@ -35,13 +35,6 @@ func (e *MismatchError) Error() string {
 	return fmt.Sprintf("seglog: %s cannot be repaired at byte %d: %s", e.File, e.Position, e.Reason)
 }
 
-// SealedEnd returns where the sealed segments end: the first offset of the active one.
-func (l *Log) SealedEnd() protocol.Offset {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	return l.active().base
-}
-
 // Verify reads the segment that holds from off the disk, checks all of it that is readable, and returns the first
 // offset behind it. pace is asked before each read of so many bytes and ends Verify with its error. Damage is a
 // *CorruptionError, with the offset behind the segment too.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"syscall"
 
 	"github.com/trunkline/trunkline/broker/internal/storefs"
 	"github.com/trunkline/trunkline/protocol"
@@ -126,7 +125,7 @@ func (s *scanner) readAt(b []byte, pos int64) error {
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		return s.damage(pos, "file ends early: %v", err)
 	}
-	if errors.Is(err, syscall.EIO) {
+	if storefs.IsDamage(err) {
 		return s.damage(pos, "the disk cannot read it: %v", err)
 	}
 	if err != nil {

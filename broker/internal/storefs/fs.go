@@ -6,6 +6,7 @@ import (
 	"io"
 	"io/fs"
 	"path/filepath"
+	"slices"
 
 	"github.com/trunkline/trunkline/broker/internal/failpoint"
 )
@@ -77,7 +78,7 @@ func ReadFile(fsys FS, name string, limit int64) ([]byte, error) {
 		return nil, err
 	}
 	if size > limit {
-		return nil, fmt.Errorf("storefs: %s has %d bytes, at most %d are expected", name, size, limit)
+		return nil, fmt.Errorf("storefs: %s has %d bytes, at most %d are expected: %w", name, size, limit, errTooLong)
 	}
 	b := make([]byte, size)
 	if n, err := f.ReadAt(b, 0); err != nil && (!errors.Is(err, io.EOF) || int64(n) < size) {
@@ -110,4 +111,11 @@ func WriteFileAtomic(fsys FS, name string, data []byte) error {
 	}
 	failpoint.Hit("afterRenameBeforeDirSync")
 	return fsys.SyncDir(filepath.Dir(name))
+}
+
+var errTooLong = errors.New("the file is damaged")
+
+// IsDamage reports whether the file system says that what it has stored is damaged, or ReadFile that a file is too long.
+func IsDamage(err error) bool {
+	return errors.Is(err, errTooLong) || slices.ContainsFunc(damageErrors, func(damage error) bool { return errors.Is(err, damage) })
 }

@@ -58,3 +58,6 @@ func reserve(f *os.File, size int64) error {
 	}
 	return lengthen(f, size)
 }
+
+// damageErrors are how Linux reports a bad sector, a damaged inode or directory, and a wrong checksum of the file system.
+var damageErrors = []error{unix.EIO, unix.EUCLEAN, unix.EBADMSG}

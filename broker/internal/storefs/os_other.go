@@ -2,7 +2,10 @@
 
 package storefs
 
-import "os"
+import (
+	"os"
+	"syscall"
+)
 
 // startWriteback has no counterpart outside Linux.
 func startWriteback(*os.File, int64, int64) error { return nil }
@@ -15,3 +18,5 @@ func datasync(f *os.File) error { return f.Sync() }
 
 // reserve has no counterpart outside Linux.
 func reserve(f *os.File, size int64) error { return lengthen(f, size) }
+
+var damageErrors = []error{syscall.EIO}

@@ -62,3 +62,9 @@ func Volumes(roots ...string) (paths []string) {
 	}
 	return paths
 }
+
+// OtherDevice reports whether two paths exist and are on different file systems.
+func OtherDevice(a, b string) bool {
+	var one, other unix.Stat_t
+	return unix.Stat(a, &one) == nil && unix.Stat(b, &other) == nil && one.Dev != other.Dev
+}
