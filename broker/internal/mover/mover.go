@@ -203,7 +203,11 @@ func (m *Mover) move(ctx context.Context, mv meta.Moving, self uint64) error {
 	}
 	s := next(is, mv.Move, facts{
 		self: self, alive: m.cfg.Alive, everywhere: mv.Shard == raftnode.MetaShard,
-		parts:    func() bool { return m.parts(mv, is.Voters[self], is) },
+		parts: func() bool { return m.parts(mv, is.Voters[self], is) },
+		lost: func(replica uint64) bool {
+			_, at, ok := m.cfg.Raft.Progress(mv.Shard, replica)
+			return !ok || time.Since(at) > lostAfter
+		},
 		caughtUp: func(replica uint64) bool { return m.caughtUp(mv, replica) },
 	})
 	if _, learns := is.Learners[mv.Add.ReplicaID]; learns && !mv.Undo && mv.Shard != raftnode.MetaShard && m.stuck(mv) {
@@ -300,6 +304,9 @@ func (m *Mover) stuck(mv meta.Moving) bool {
 	}
 	return idle >= m.cfg.Patience
 }
+
+// lostAfter is how long a voter may be silent and still count for a majority. Heartbeats ask it every second.
+const lostAfter = 3 * time.Second
 
 // caughtUp reports whether a replica that a move adds lives and has what this leader has.
 func (m *Mover) caughtUp(mv meta.Moving, replica uint64) bool {

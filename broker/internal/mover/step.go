@@ -58,6 +58,7 @@ type facts struct {
 	self     uint64                       // replica ID of the leader
 	alive    func(protocol.BrokerID) bool // as liveness believes; self is alive
 	caughtUp func(replica uint64) bool    // it lives, and acknowledged what the leader had a moment ago; nobody asks about self
+	lost     func(replica uint64) bool    // it has not acknowledged anything lately, as when it is being re-created; nil: none is
 	parts    func() bool                  // the leader's broker is about to hand its leaderships over
 	// everywhere: every broker keeps a learner of the shard, so that a move only makes voters of learners and cannot take a
 	// learner away. The metadata shard is such a one.
@@ -111,7 +112,7 @@ func oust(m raftnode.Membership, r meta.Replica, f facts) step {
 			continue
 		}
 		voters++
-		if id == f.self || f.alive(b) {
+		if id == f.self || f.alive(b) && (f.lost == nil || !f.lost(id)) {
 			alive++
 		}
 	}
