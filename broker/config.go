@@ -122,12 +122,13 @@ type LogConfig struct {
 
 // RaftConfig tunes replication. The defaults suit a local network.
 type RaftConfig struct {
-	Tick         time.Duration `yaml:"tick" doc:"Raft clock; elections time out after 5 ticks, only a backstop for liveness"`
-	SilentAfter  time.Duration `yaml:"silent_after" doc:"a broker that a majority has not heard from for this long loses its leaderships"`
-	BulkBytes    Bytes         `yaml:"bulk_bytes" doc:"large batches of one partition that come at once are written once, not twice, from this size on"`
-	CompactBytes Bytes         `yaml:"compact_bytes" doc:"size at which the Raft log of one partition is compacted to half"`
-	CompactAfter time.Duration `yaml:"compact_after" doc:"Raft log that is older goes, unless a replica was away meanwhile"`
-	SnapshotRate Bytes         `yaml:"snapshot_rate" doc:"bytes per second sent to new replicas and to those that lag"`
+	Tick         time.Duration     `yaml:"tick" doc:"Raft clock; elections time out after 5 ticks, only a backstop for liveness"`
+	SilentAfter  time.Duration     `yaml:"silent_after" doc:"a broker that a majority has not heard from for this long loses its leaderships"`
+	BulkBytes    Bytes             `yaml:"bulk_bytes" doc:"large batches of one partition that come at once are written once, not twice, from this size on"`
+	CompactBytes Bytes             `yaml:"compact_bytes" doc:"size at which the Raft log of one partition is compacted to half"`
+	CompactAfter time.Duration     `yaml:"compact_after" doc:"Raft log that is older goes, unless a replica was away meanwhile"`
+	SnapshotRate Bytes             `yaml:"snapshot_rate" doc:"bytes per second sent to new replicas and to those that lag"`
+	RestoreFrom  protocol.BrokerID `yaml:"restore_from" doc:"broker whose copies replace a damaged journal although the others have no majority; 0: none"`
 }
 
 // TopicsConfig has the defaults of new topics, and how their records are kept.
@@ -135,7 +136,7 @@ type TopicsConfig struct {
 	SegmentBytes        Bytes         `yaml:"segment_bytes" doc:"size of a log segment file"`
 	RetainEvery         time.Duration `yaml:"retain_every" doc:"how often leaders apply retention by age"`
 	ForgetSubscriptions time.Duration `yaml:"forget_subscriptions" doc:"subscriptions unused for this long are deleted; 0: never"`
-	ScrubEvery          time.Duration `yaml:"scrub_every" doc:"how often all sealed segments are read and checked for damage"`
+	ScrubEvery          time.Duration `yaml:"scrub_every" doc:"how often all segments are read and checked for damage"`
 	ScrubRate           Bytes         `yaml:"scrub_rate" doc:"bytes per second read while scrubbing"`
 	SkipDamaged         bool          `yaml:"skip_damaged" doc:"start even if the only copy of a partition is damaged; that partition may stay offline"`
 }

@@ -117,7 +117,7 @@ func (c *comparer) MaySend(shard uint64) bool {
 // MayInstall implements raftnode.Guard. A broker that returns may be offered a snapshot before the first round, while it has the
 // only copy of acknowledged records.
 func (c *comparer) MayInstall(shard uint64, from protocol.BrokerID) bool {
-	if last, ok := c.b.node.LastIndex(shard); ok && last == 0 { // a new or re-created replica has nothing to lose
+	if c.b.node.Empty(shard) { // a new or re-created replica has nothing to lose
 		return true
 	}
 	err := c.confirm(c.b.ctx, shard, from)

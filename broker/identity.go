@@ -53,6 +53,8 @@ type identity struct {
 	// Governed says that access control was on at GovernedVersion of the metadata: nobody is let in before that is here again.
 	Governed        bool   `json:"governed,omitempty"`
 	GovernedVersion uint64 `json:"governed_version,omitempty"`
+	// Mounts are the subdirectories that were file systems of their own at the last start.
+	Mounts []string `json:"mounts,omitempty"`
 	// Certificates only gets stricter. A release that does not know it drops it, and then the cluster is as it was before.
 	Certificates separation `json:"certificates,omitempty"`
 }
@@ -169,7 +171,8 @@ func purpose(founders []protocol.BrokerID) string {
 // createIdentity marks a directory that has no marker. One that holds data all the same is refused.
 func (d *dataDir) createIdentity(cfg Config) error {
 	for _, name := range []string{"raft", "partitions"} {
-		if _, err := os.Stat(d.file(name)); err == nil {
+		entries, _ := os.ReadDir(d.file(name)) // it may be a new volume
+		if slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.Name() != "lost+found" }) {
 			return fmt.Errorf("data_dir %s holds %s/ but no identity.json: it is not a complete Trunkline data directory; restore identity.json or choose an empty data_dir", d.path, name)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/recovery"
+	"github.com/trunkline/trunkline/broker/internal/storefs"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -39,6 +40,9 @@ func (b *Broker) loadStorage(context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := b.checkMounts(); err != nil {
+		return err
+	}
 	b.closing("storage", b.closeStorage)
 	logs, err := b.loadJournal()
 	if log, stored := logs[raftnode.MetaShard]; stored {
@@ -53,6 +57,22 @@ func (b *Broker) loadStorage(context.Context) (err error) {
 		return nil
 	}
 	return b.checkOnlyCopies(logs)
+}
+
+// checkMounts refuses an empty mount point, which would look like the loss of all replicas, and notes the mounts of this start.
+func (b *Broker) checkMounts() error {
+	var mounts []string
+	for _, name := range []string{"partitions", "raft"} {
+		path := b.dir.file(name)
+		if storefs.OtherDevice(b.cfg.DataDir, path) {
+			mounts = append(mounts, name)
+		} else if entries, err := os.ReadDir(path); err == nil && len(entries) == 0 && slices.Contains(b.dir.id.Mounts, name) {
+			return fmt.Errorf("%s was a volume of its own and is now an empty directory; nothing was changed: mount the volume, or remove the "+
+				"directory if the volume is lost", path)
+		}
+	}
+	b.dir.id.Mounts = mounts
+	return nil
 }
 
 // checkOnlyCopies refuses the damaged data directory of a broker that is alone.
@@ -104,7 +124,7 @@ func (b *Broker) replaceDamaged(ctx context.Context) error {
 	case b.storage != nil:
 		return b.recovery.ReplaceMetadata(ctx, b.damage)
 	}
-	if err := b.recovery.ReplaceJournal(ctx, b.damage, b.cfg.Topics.SkipDamaged); err != nil {
+	if err := b.recovery.ReplaceJournal(ctx, b.damage, b.cfg.Raft.RestoreFrom, b.cfg.Topics.SkipDamaged); err != nil {
 		return err
 	}
 	_, err := b.loadJournal()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/recovery"
@@ -124,6 +125,16 @@ func TestDamageIsRestoredFromTheOthers(t *testing.T) {
 		p.glob(3, c.quarantine)
 	}
 	p.provesItVotes(3)
+}
+
+func TestAnEmptyMountPointIsRefused(t *testing.T) {
+	cfg := Config{DataDir: t.TempDir()}
+	b := &Broker{cfg: cfg, dir: &dataDir{path: cfg.DataDir, id: identity{Mounts: []string{"partitions"}}}}
+	require.NoError(t, os.Mkdir(b.dir.file("partitions"), 0o700))
+	require.ErrorContains(t, b.checkMounts(), "mount the volume")
+	require.NoError(t, os.Remove(b.dir.file("partitions")))
+	require.NoError(t, b.checkMounts())
+	require.Empty(t, b.dir.id.Mounts)
 }
 
 // A replica that founded its shard alone must not elect itself when it begins again, and a learner of the metadata recovers like a voter.
@@ -284,19 +295,81 @@ func TestDamageWithoutAHealthyMajority(t *testing.T) {
 	p.publish(1)
 }
 
+// The chosen metadata assigns the IDs of the discarded topics again, and new topics must not inherit their records.
 func TestKeepTheMetadataOfOneBroker(t *testing.T) {
 	t.Parallel()
 	p := newParty(t, 3)
 	p.topic("calls", 2, 3)
 	p.publish(2)
-	for _, id := range []protocol.BrokerID{2, 3, 1} {
-		require.NoError(t, p.brokers[id].keepCopy(t.Context(), meta.Metadata, 1))
-	}
-	for _, id := range []protocol.BrokerID{2, 3} {
-		require.ErrorIs(t, ended(t, p.brokers[id]), ErrRestart)
+	p.await("settled", p.settled)
+	p.close(1)
+	p.await("broker 1 gets no new replicas", func() bool { return p.brokers[2].unfit(1) && p.brokers[3].unfit(1) })
+	p.topic("discarded", 1, 2)
+	p.topic("deleted", 1, 2)
+	p.publish(1)
+	discarded, _ := p.partition("discarded")
+	deleted, _ := p.partition("deleted")
+	_, err := p.any().meta.DeleteTopic(t.Context(), wire.DeleteTopic{Name: "deleted"})
+	require.NoError(t, err)
+	p.await("the topic is removed", func() bool { return p.log.count("replica removed") == 2 })
+	p.closeAll()
+
+	const discard = `{"replicas":[{"shard":1,"source":1,"reset":true}]}`
+	p.open(p.founder(1))
+	for _, id := range []protocol.BrokerID{2, 3} { // as keepCopy leaves it, without letting broker 1 catch up
+		require.NoError(t, os.WriteFile(filepath.Join(p.config(id).DataDir, "outdated"), []byte(discard), 0o600))
 		p.open(p.founder(id))
 	}
 	p.await("recovered", p.recovered)
+	p.glob(2, "partitions/quarantine/*.discarded/data/checkpoint")
+	delete(p.sent, discarded)
+	delete(p.sent, deleted)
+	p.topic("discarded", 1, 3)
+	p.topic("deleted", 1, 3)
+	p.publish(1) // at offset 0
+	p.await("settled", p.recovered)
+
+	for _, id := range []protocol.BrokerID{3, 1} {
+		require.NoError(t, p.brokers[id].keepCopy(t.Context(), meta.Metadata, 1))
+	}
+	require.ErrorIs(t, ended(t, p.brokers[3]), ErrRestart)
+	p.open(p.founder(3))
+	p.await("recovered", p.recovered)
+	p.provesItVotes(3)
+}
+
+// The other one of two brokers has every committed entry, also of the metadata.
+func TestOneOfTwoBrokersIsRestored(t *testing.T) {
+	t.Parallel()
+	p := newParty(t, 2)
+	p.topic("calls", 2, 2)
+	p.publish(2)
+	p.close(2)
+	p.corrupt(2, journalFiles)
+	p.open(p.founder(2))
+	p.await("recovered", p.recovered)
+	p.publish(1)
+}
+
+func TestTwoDamagedJournalsAreRestoredFromTheThird(t *testing.T) {
+	t.Parallel()
+	p := newParty(t, 3)
+	p.topic("calls", 2, 3)
+	p.publish(2)
+	p.await("settled", p.settled)
+	p.close(2, 3)
+	var opened [2]*Broker
+	var g errgroup.Group
+	for i := range opened {
+		cfg := p.founder(protocol.BrokerID(2 + i))
+		p.corrupt(cfg.Broker, journalFiles)
+		cfg.Raft.RestoreFrom, cfg.Registerer = 1, prometheus.NewRegistry()
+		g.Go(func() (err error) { opened[i], err = Open(t.Context(), cfg); return err })
+	}
+	require.NoError(t, g.Wait())
+	p.brokers[2], p.brokers[3] = opened[0], opened[1]
+	p.await("recovered", p.recovered)
+	p.glob(2, "raft/quarantine/*.discarded/host")
 	p.provesItVotes(3)
 }
 

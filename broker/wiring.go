@@ -274,6 +274,10 @@ func (b *Broker) openController(context.Context) error {
 	if b.cfg.Moves.KeepLeaders {
 		steady = nil
 	}
+	var scrubFirst time.Duration
+	if b.cfg.Topics.SkipDamaged { // the damage that would have refused the start must show in health
+		scrubFirst = steadyAfter
+	}
 	c, err := controller.New(controller.Config{
 		Self: b.cfg.Broker, Dir: b.dir.file("partitions"), DirID: meta.DirID(b.dir.id.DirID), Meta: b.meta, Leaders: b.meta.Leaders(),
 		Node: b.node, Founders: b.dir.id.Founders,
@@ -290,14 +294,14 @@ func (b *Broker) openController(context.Context) error {
 		},
 		FetchFrom: b.net.Fetch, ScrubEvery: b.cfg.Topics.ScrubEvery, ScrubRate: int(b.cfg.Topics.ScrubRate), MoveRate: int(b.cfg.Moves.Rate),
 		Broadcast: b.detector.Broadcast, Alive: b.detector.Alive, Heir: b.heir, Roomy: b.roomy, Steady: steady, Aside: b.aside,
-		Diverged: b.comparer.Diverged, Compare: b.comparer.confirm, OnLeader: b.comparer.Trigger,
+		ScrubFirst: scrubFirst, Diverged: b.comparer.Diverged, Compare: b.comparer.confirm, OnLeader: b.comparer.Trigger,
 		OnFatal: b.fail, OnFault: b.recovery.Wake, Log: b.log, Registerer: b.reg,
 	})
 	if err != nil {
 		return err
 	}
 	b.controller = c
-	b.recovery.Attach(recovery.Parts{Node: b.node, Meta: b.meta, Controller: c})
+	b.recovery.Attach(recovery.Parts{Node: b.node, Meta: b.meta, Controller: c, Replayed: func() bool { return b.comparer.replayed(b.meta.Machine()) }})
 	b.comparer.started.Store(true)
 	b.closing("controller", func() error { c.Close(); return nil })
 	alive := func(id protocol.BrokerID) bool { return b.deadFor(id) == 0 }

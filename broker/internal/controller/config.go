@@ -53,6 +53,7 @@ type Config struct {
 	Parallel     int           // replicas started at one time. Default 16.
 	FetchFrom    FetchFrom     // repairs damaged replicas; nil: they stay damaged
 	ScrubEvery   time.Duration // between the beginnings of two scrubs of all that is stored. Default 24 h.
+	ScrubFirst   time.Duration // from the start to the first scrub. Default a tenth of ScrubEvery.
 	ScrubRate    int           // bytes a second that a scrub reads at most. Default 16 MiB.
 	MoveRate     int           // bytes a second of snapshots sent for moves that repair nothing, of all partitions together. Default 16 MiB.
 	RefreshEvery time.Duration // between repeated announcements. Default 1 s.
@@ -114,6 +115,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.ScrubEvery <= 0 {
 		c.ScrubEvery = DefaultScrubEvery
+	}
+	if c.ScrubFirst <= 0 {
+		c.ScrubFirst = c.ScrubEvery / 10
 	}
 	if c.ScrubRate <= 0 {
 		c.ScrubRate = DefaultScrubRate

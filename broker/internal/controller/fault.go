@@ -11,6 +11,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/fsm"
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/seglog"
+	"github.com/trunkline/trunkline/broker/internal/storefs"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -29,11 +30,16 @@ var ErrOutdatedCopy = fmt.Errorf("%w: the data directory is outdated, and the re
 
 var errClosed = errors.New("controller: closed")
 
-// isFault reports whether an error keeps a replica from running until its files are replaced.
+// isFault reports whether an error at its start keeps a replica from running until its files are replaced.
 func isFault(err error) bool {
 	_, broken := errors.AsType[*BrokenError](err)
+	return broken || lostFiles(err) || raftnode.IsDamage(err) || errors.Is(err, ErrSuspended)
+}
+
+// lostFiles reports whether a state machine has found its files damaged or gone. A write that fails is not of this kind: it ends the broker.
+func lostFiles(err error) bool {
 	_, corrupt := errors.AsType[*seglog.CorruptionError](err)
-	return broken || corrupt || raftnode.IsDamage(err) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrSuspended)
+	return corrupt || errors.Is(err, fs.ErrNotExist)
 }
 
 // Faults returns the replicas that are stopped for a fault, in no order.
@@ -147,6 +153,30 @@ func (r *reconciler) quarantineJob(ctx context.Context, s *slot) outcome {
 		err = r.c.dirs.move(s.shard, s.recreate.to)
 	}
 	return outcome{err: err}
+}
+
+// Local is what the directory of a replica says of it. Its fields are zero if the identity file is unreadable.
+type Local struct {
+	TP      protocol.TopicPartition
+	Topic   string
+	Replica uint64
+}
+
+// ListLocal describes the directories of replicas in dir, by shard.
+func ListLocal(dir string) (map[uint64]Local, error) {
+	dirs := directory{fs: storefs.OS, root: dir}
+	found, err := dirs.list()
+	all := make(map[uint64]Local, len(found))
+	for shard := range found {
+		id, _ := dirs.readIdentity(shard)
+		all[shard] = Local{TP: protocol.TopicPartition{Topic: id.Topic, Partition: id.Partition}, Topic: id.Name, Replica: id.Replica}
+	}
+	return all, err
+}
+
+// MoveLocal is the part of Recreate that moves the directory of a replica, for use before the controller starts.
+func MoveLocal(dir string, shard uint64, to string) error {
+	return (&directory{fs: storefs.OS, root: dir}).move(shard, to)
 }
 
 // verifyBytes bounds what Check reads of segments beyond their ends, so that the start of a large broker stays quick.

@@ -152,14 +152,7 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 	shard, replica := s.shard, s.replica
 	machineConfig.Locate = func(index uint64) (storefs.Extent, bool) { return h.node.Locate(shard, replica, index) }
 	machineConfig.RaftLog, machineConfig.OnlyCopy = h.node.Log(shard, replica), sole
-	failed := func(err error) {
-		if isFault(err) {
-			h.suspend(shard, err)
-		} else {
-			h.cfg.OnFatal(err)
-		}
-	}
-	machineConfig.OnUnopened = failed
+	machineConfig.OnUnopened = h.onError(shard, isFault)
 	if machineConfig.Log == nil {
 		machineConfig.Log = h.cfg.Log
 	}
@@ -167,7 +160,7 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 
 	partitionConfig := h.cfg.Partition
 	partitionConfig.TP, partitionConfig.Topic, partitionConfig.Shard = s.tp, s.topic, s.shard
-	partitionConfig.Self, partitionConfig.OnFailed = h.cfg.Self, failed
+	partitionConfig.Self, partitionConfig.OnFailed = h.cfg.Self, h.onError(shard, lostFiles)
 	partitionConfig.AllPresent = func() bool { return h.allPresent(r.placed.Load()) }
 	partitionConfig.Node, partitionConfig.FSM, partitionConfig.OnLeading = h.node, machine, onLeading
 	if partitionConfig.Log == nil {
@@ -184,7 +177,7 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 		first = s.replicas
 	}
 	err = h.node.StartPartition(raftnode.Start{
-		Shard: s.shard, Replica: s.replica, Replicas: first, Join: s.joins(), Damaged: isFault,
+		Shard: s.shard, Replica: s.replica, Replicas: first, Join: s.joins(), Damaged: lostFiles,
 		OnLeader: func(l raftnode.Leadership) {
 			onLeader(l)
 			p.Leadership(l)
@@ -195,12 +188,23 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 		return nil, err
 	}
 	if to, ok := h.node.ReplaysTo(s.shard); ok { // else it has stopped again, and the machine is closed
-		if fenced {
+		if fenced && h.node.Empty(s.shard) {
 			to = max(to, 1) // until its snapshot has come, a re-created replica would look like an empty partition
 		}
 		machine.ReplaysTo(to)
 	}
 	return r, nil
+}
+
+// onError returns a function that suspends the replica of a shard if an error concerns only that replica, and otherwise ends the broker.
+func (h *raftHost) onError(shard uint64, own func(error) bool) func(error) {
+	return func(err error) {
+		if own(err) {
+			h.suspend(shard, err)
+		} else {
+			h.cfg.OnFatal(err)
+		}
+	}
 }
 
 // allPresent reports whether the brokers of all replicas are alive, and no replica moves.

@@ -149,6 +149,7 @@ func (n *Node) Compact(ctx context.Context, id, keepFrom uint64) error {
 		return ErrStopped
 	}
 	defer n.gate.leave()
+	n.restoreSnapshotDir(id)
 	keepFrom = max(keepFrom, 2)
 	// CompactionIndex is the last entry dropped; 0 would mean all of them.
 	opt := dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionIndex: keepFrom - 1}

@@ -3,10 +3,14 @@ package raftnode
 import (
 	"context"
 	"errors"
+	"maps"
+	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/lni/dragonboat/v4"
 	"github.com/lni/dragonboat/v4/raftio"
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
@@ -21,6 +25,8 @@ type Fence struct {
 	After     uint64            // the replica takes no part in terms up to this one
 	Leader    protocol.BrokerID // the only broker that it follows; 0: none
 	Candidate protocol.BrokerID // the only broker that it votes for; 0: none
+	// Complete says that the candidate has every committed entry, so the replica votes for it even if its own log is longer.
+	Complete bool
 }
 
 // admits reports whether the replica may receive a message from a broker.
@@ -91,6 +97,9 @@ func (f *Fences) filterIncoming(batch *pb.MessageBatch) {
 	from, _ := raftnet.ParseTarget(batch.SourceAddress) // 0 for the node's own messages, which begin elections
 	keepMessages(batch, func(m *pb.Message) bool {
 		fence, fenced := f.Get(m.ShardID)
+		if fence.Complete && (m.Type == pb.RequestVote || m.Type == pb.RequestPreVote) {
+			m.LogTerm = math.MaxUint64
+		}
 		return !fenced || fence.admits(m, from)
 	})
 }
@@ -106,7 +115,7 @@ func (f *Fences) filterOutgoing(batch *pb.MessageBatch) {
 	})
 }
 
-// keepMessages leaves the messages in a batch that keep accepts. It does not write to the slice, which belongs to Dragonboat.
+// keepMessages leaves the messages in a batch that keep accepts. It makes a new slice, because Dragonboat reuses its own.
 func keepMessages(batch *pb.MessageBatch, keep func(*pb.Message) bool) {
 	kept := make([]pb.Message, 0, len(batch.Requests))
 	for i := range batch.Requests {
@@ -125,6 +134,7 @@ func (n *Node) fenceChunks(next raftio.ChunkHandler) raftio.ChunkHandler {
 				return false
 			}
 		}
+		n.restoreSnapshotDir(c.ShardID)
 		return next(c)
 	}
 }
@@ -144,6 +154,46 @@ func (n *Node) Term(id uint64) (term uint64, ok bool) {
 	l, _ := n.Leader(id)
 	saved, _ := n.logs.ReadRaftState(id, s.self, 0) // Leader knows no term before the first event
 	return max(l.Term, saved.State.Term), true
+}
+
+// Votes reports whether the local replica of a shard runs and is a voter.
+func (n *Node) Votes(id uint64) bool {
+	s, ok := n.shard(id)
+	return ok && !s.learner.Load()
+}
+
+// Empty reports whether the local replica of a shard runs and has neither an entry nor a snapshot.
+func (n *Node) Empty(id uint64) bool {
+	last, ok := n.LastIndex(id)
+	return ok && last == 0
+}
+
+// Paired reports whether the only voters of a shard are the local replica and one on another broker, and the local log holds no later change of
+// the members. Every entry that was ever committed is then in the local log. It reads the log from the last change or snapshot on.
+func (n *Node) Paired(id uint64, other protocol.BrokerID) bool {
+	s, ok := n.shard(id)
+	if !ok || !n.gate.enter() {
+		return false
+	}
+	defer n.gate.leave()
+	infos := n.shardInfo()
+	i := slices.IndexFunc(infos, func(info dragonboat.ShardInfo) bool { return info.ShardID == id })
+	if i < 0 {
+		return false
+	}
+	voters, err := brokersOf(infos[i].Replicas)
+	if err != nil || len(voters) != 2 || voters[s.self] != n.cfg.Self || !slices.Contains(slices.Collect(maps.Values(voters)), other) {
+		return false
+	}
+	log, changed := n.Log(id, s.self), false
+	ss, _, err := log.bounds()
+	if err == nil {
+		err = log.entries(max(infos[i].ConfigChangeIndex, ss.Index), func(e *pb.Entry, _ bool) bool {
+			changed = e.Type == pb.ConfigChangeEntry
+			return !changed
+		})
+	}
+	return err == nil && !changed && ss.Membership.ConfigChangeId <= infos[i].ConfigChangeIndex
 }
 
 // Barrier returns once the local replica of a shard has applied everything that was committed before the call.

@@ -111,6 +111,14 @@ func makeSnapshotDir(dir string, deployment, shard, replica uint64) error {
 	return errors.Join(syncDir(part), syncDir(filepath.Dir(part)))
 }
 
+// restoreSnapshotDir makes the snapshot directory of a running replica again. It is empty until the first snapshot, so jobs that delete
+// empty directories remove it, and Dragonboat would panic.
+func (n *Node) restoreSnapshotDir(shard uint64) {
+	if s, ok := n.shard(shard); ok {
+		_ = makeSnapshotDir(n.cfg.Dir, n.cfg.ClusterID, shard, s.self) // Dragonboat meets the same error
+	}
+}
+
 // deploymentDir is where Dragonboat keeps the journal and the snapshots.
 func deploymentDir(dir string, deployment uint64) string {
 	return filepath.Join(dir, hostDir, fmt.Sprintf("%020d", deployment))

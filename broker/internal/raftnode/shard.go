@@ -77,7 +77,7 @@ func (n *Node) StartMeta(r Start, create statemachine.CreateStateMachineFunc) er
 	cfg.CompactionOverhead = metaKeepEntries
 	return n.start(cfg, r, func(s *shard, members map[uint64]string, join bool, cfg config.Config) error {
 		return n.nh.StartReplica(members, join, func(shard, replica uint64) statemachine.IStateMachine {
-			return guardedMeta{create(shard, replica), func() bool { return n.skips(s) }}
+			return guardedMeta{create(shard, replica), n, s}
 		}, cfg)
 	})
 }

@@ -78,6 +78,22 @@ func (f loadedFactory) Create(config.NodeHostConfig, config.LogDBCallback, []str
 // MoveAll moves everything that a node has stored in dir into the existing directory to, so that the next Open begins empty.
 func MoveAll(dir, to string) error { return moveInto(filepath.Join(dir, hostDir), to) }
 
+// ForgetRemovals lets replicas that were removed here start again under their IDs. It is for a broker whose metadata is replaced with
+// another history, which assigns the same shards again. No partition may run.
+func (n *Node) ForgetRemovals() error {
+	dirs, err := fs.Glob(os.DirFS(deploymentDir(n.cfg.Dir, n.cfg.ClusterID)), "snapshot-part-*/snapshot-*")
+	for _, dir := range dirs {
+		var shard, replica uint64
+		if _, scanErr := fmt.Sscanf(filepath.Base(dir), "snapshot-%d-%d", &shard, &replica); scanErr != nil {
+			continue
+		}
+		if stored, _ := n.logs.stored.replica(shard); stored != replica {
+			err = errors.Join(err, os.RemoveAll(snapshotDir(n.cfg.Dir, n.cfg.ClusterID, shard, replica)))
+		}
+	}
+	return err
+}
+
 // moveInto durably moves a file or directory, if it exists, into another directory.
 func moveInto(path, dir string) error {
 	err := os.Rename(path, filepath.Join(dir, filepath.Base(path)))
@@ -185,6 +201,14 @@ func (l *ReplicaLog) Replay(after uint64, visit func(cmd []byte)) (bool, error) 
 // Commands calls visit with each command above an index, until visit returns false, and says whether the log knows the command to be
 // committed. It fails unless the log continues from that index to its end.
 func (l *ReplicaLog) Commands(after uint64, visit func(cmd []byte, committed bool) bool) error {
+	return l.entries(after, func(e *pb.Entry, committed bool) bool {
+		isCommand := e.Type == pb.EncodedEntry && len(e.Cmd) > commandAt && e.Cmd[0] == plainCommand
+		return !isCommand || visit(e.Cmd[commandAt:], committed)
+	})
+}
+
+// entries is Commands for entries of any type.
+func (l *ReplicaLog) entries(after uint64, visit func(e *pb.Entry, committed bool) bool) error {
 	ss, last, err := l.bounds()
 	if err != nil {
 		return err
@@ -202,9 +226,7 @@ func (l *ReplicaLog) Commands(after uint64, visit func(cmd []byte, committed boo
 			return fmt.Errorf("the Raft log no longer has entry %d", after+1)
 		}
 		for _, e := range entries {
-			after = e.Index
-			isCommand := e.Type == pb.EncodedEntry && len(e.Cmd) > commandAt && e.Cmd[0] == plainCommand
-			if isCommand && !visit(e.Cmd[commandAt:], e.Index <= saved.State.Commit) {
+			if after = e.Index; !visit(&e, after <= saved.State.Commit) {
 				return nil
 			}
 		}

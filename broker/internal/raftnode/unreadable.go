@@ -166,13 +166,15 @@ func (g guardedPartition) RecoverFromSnapshot(r io.Reader, stop <-chan struct{})
 // guardedMeta keeps entries from the state machine of the metadata once its replica has failed.
 type guardedMeta struct {
 	statemachine.IStateMachine
-	skips func() bool
+	node  *Node
+	shard *shard
 }
 
 // Update implements statemachine.IStateMachine.
 func (g guardedMeta) Update(e statemachine.Entry) (statemachine.Result, error) {
-	if g.skips() {
+	if g.node.skips(g.shard) {
 		return statemachine.Result{}, nil
 	}
+	g.node.restoreSnapshotDir(MetaShard) // any entry may make Dragonboat take a snapshot
 	return g.IStateMachine.Update(e)
 }

@@ -24,14 +24,15 @@
 // earlier one, so the leader has every committed entry, and the replica's earlier votes and acknowledgements belong to terms that
 // are over. The election is also the proof that the others have a healthy majority: without it, no file is moved.
 //
-// A replica may have a source, which is the only replica that it votes for and follows. The source of one of two voters is the other,
+// A replica may have a source, which is the only replica that it votes for. The source of one of two voters is the other,
 // since every majority included it. An operator names a source with Keep, and accepts the loss of what only the other copies hold.
 //
 // Invariants:
 //
 //	Inv1  A replica loses no file before its fence is durable.
 //	Inv2  The files of a replica are moved only after step 2, or after its source has answered.
-//	Inv3  The only copy of a partition is never moved, and a copy that an operator discarded is never deleted.
+//	Inv3  The only copy of a partition is never moved, and what an operator has discarded is never deleted. Any other copy in
+//	      quarantine stays until its replica has recovered, or a majority of the other replicas has a leader.
 //
 // Bounds: raftnode.MaxStreams replicas are worked on at a time. Nothing runs while no replica needs it, except a look at the
 // quarantine directories every cleanEvery.

@@ -42,6 +42,8 @@ type Parts struct {
 	Node       *raftnode.Node
 	Meta       controller.Meta
 	Controller *controller.Controller
+	// Replayed reports whether the local metadata has applied everything that was committed before this start.
+	Replayed func() bool
 }
 
 // Manager recovers the replicas of one broker. Its methods may be called from any goroutine.
@@ -62,19 +64,21 @@ type Manager struct {
 // replica is one replica that is stopped for a fault or fenced.
 type replica struct {
 	// work is held for one attempt, and by Keep. It is taken before Manager.mu.
-	work  sync.Mutex
-	terms map[protocol.BrokerID]uint64 // the term that each other replica must exceed as a leader; guarded by work
-	moved time.Time                    // when its files last went into quarantine; guarded by work
+	work      sync.Mutex
+	terms     map[protocol.BrokerID]uint64 // the term that each other replica must exceed as a leader; guarded by work
+	incapable []protocol.BrokerID          // brokers of a release that cannot readmit it; guarded by work
+	moved     time.Time                    // when its files last went into quarantine; guarded by work
 
 	// Guarded by Manager.mu:
 	mark
-	fenced  bool          // the mark is in the file
-	fault   error         // why the replica is stopped; nil: it is not
-	stale   bool          // the replica has lost data since terms was filled
-	problem error         // why the last attempt could not reach step 4; nil: it did
-	since   time.Time     // when the problem began
-	due     time.Time     // of the next attempt
-	pause   time.Duration // before it
+	fenced     bool          // the mark is in the file
+	fault      error         // why the replica is stopped; nil: it is not
+	expendable bool          // a majority of the other replicas has elected a leader, so the copy in quarantine is not needed
+	stale      bool          // the replica has lost data since terms was filled
+	problem    error         // why the last attempt could not reach step 4; nil: it did
+	since      time.Time     // when the problem began
+	due        time.Time     // of the next attempt
+	pause      time.Duration // before it
 }
 
 // Open reads which replicas are fenced, and changes nothing.
@@ -127,10 +131,15 @@ func (m *Manager) Isolated() bool {
 // Outdated durably fences every replica, because the data directory lacks something that the broker had acknowledged.
 func (m *Manager) Outdated(proof string) error {
 	m.cfg.Log.Error("the data directory is outdated: its replicas stop voting until they have caught up", "proof", proof)
+	return m.isolate("the data directory is outdated: " + proof)
+}
+
+// isolate durably isolates every replica.
+func (m *Manager) isolate(reason string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	defer m.Wake()
-	m.isolateAll("the data directory is outdated: " + proof)
+	m.isolateAll(reason)
 	return m.save()
 }
 
@@ -231,11 +240,8 @@ func (m *Manager) Keep(ctx context.Context, tp protocol.TopicPartition, keep pro
 		}
 		shard = p.Shard
 	}
-	if keep != m.cfg.Self {
-		if s, err := m.ask(ctx, keep, request{Shard: shard, TP: tp}); err != nil || !s.Running {
-			return false, protocol.Errorf(protocol.CodeUnavailable, "nothing was discarded, because the replica on broker %d does not run (%v)",
-				keep, cmp.Or(err, errNotRunning))
-		}
+	if err := m.checkKept(ctx, request{Shard: shard, TP: tp}, keep); err != nil {
+		return false, err
 	}
 	m.mu.Lock()
 	r := m.replica(shard, tp, "")
@@ -249,11 +255,45 @@ func (m *Manager) Keep(ctx context.Context, tp protocol.TopicPartition, keep pro
 	return shard == raftnode.MetaShard, m.discard(ctx, r, keep)
 }
 
+// checkKept refuses a copy from which the others could not be re-created.
+func (m *Manager) checkKept(ctx context.Context, r request, keep protocol.BrokerID) error {
+	if keep == m.cfg.Self && !m.parts.Node.Empty(r.Shard) { // it may be suspended
+		return nil
+	}
+	s, err := answer{Running: true, Empty: true}, error(nil)
+	if keep != m.cfg.Self {
+		s, err = m.ask(ctx, keep, r)
+	}
+	switch {
+	case err != nil || !s.Running:
+		return protocol.Errorf(protocol.CodeUnavailable, "nothing was discarded, because the replica on broker %d does not run (%v)",
+			keep, cmp.Or(err, errNotRunning))
+	case s.Empty:
+		return protocol.Errorf(protocol.CodeInvalidRequest, "nothing was discarded, because the replica on broker %d is empty", keep)
+	case !s.Votes:
+		return protocol.Errorf(protocol.CodeInvalidRequest, "nothing was discarded, because the replica on broker %d has no vote and "+
+			"can never lead: export its side, and keep the copy of a voter", keep)
+	}
+	return nil
+}
+
 // keepOwn makes the local replica a full member as it is.
 func (m *Manager) keepOwn(ctx context.Context, r *replica) error {
+	m.mu.Lock()
+	all, fault := m.all, r.fault
+	m.mu.Unlock()
+	if fault != nil && !errors.Is(fault, controller.ErrSuspended) {
+		return protocol.Errorf(protocol.CodeInvalidRequest, "the copy on broker %d cannot run: %v. Put the file back and restart the broker, or "+
+			"salvage the partition (docs/recovery.md)", m.cfg.Self, fault)
+	}
+	if all != "" && r.Shard == raftnode.MetaShard { // the local metadata is now the one that says what is placed here
+		if err := m.fenceListed(placedOn(m.parts.Meta.Image(), m.cfg.Self), all, 0); err != nil {
+			return err
+		}
+	}
 	if !m.forget(r) {
 		return protocol.Errorf(protocol.CodeUnavailable, "the data directory of broker %d is outdated, and the metadata has no leader: "+
-			"first keep the metadata of an intact broker", m.cfg.Self)
+			"first keep a copy of the metadata", m.cfg.Self)
 	}
 	if err := m.flush(); err != nil || r.Shard == raftnode.MetaShard {
 		return err

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 // The tests of package broker cover the steps that need a cluster.
@@ -36,7 +37,7 @@ func TestFencesSurviveARestart(t *testing.T) {
 
 	m = open(t, dir)
 	require.True(t, fenced(m, 16) && fenced(m, 99))
-	require.NoError(t, m.fenceListed([]placed{{Shard: 16}}, "a test"))
+	require.NoError(t, m.fenceListed([]placed{{Shard: 16}}, "a test", 0))
 
 	m = open(t, dir)
 	require.True(t, fenced(m, 16) && fenced(m, raftnode.MetaShard))
@@ -79,6 +80,9 @@ func TestQuarantineIsCleaned(t *testing.T) {
 	cleaned()
 
 	create()
+	r := m.replica(16, protocol.TopicPartition{}, "")
+	require.False(t, m.FreeSpace(), "the replica may still need its directory and the journal")
+	r.expendable = true
 	require.True(t, m.FreeSpace())
 	require.False(t, m.FreeSpace())
 	cleaned()

@@ -3,16 +3,20 @@ package recovery
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/controller"
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/storefs"
 	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 // Each of the two directories has a quarantine of its own, since they may be different file systems.
@@ -57,39 +61,58 @@ func (m *Manager) moveRaftFiles(shard uint64, discarded bool, move func(to strin
 }
 
 // awaitPlaced waits until the other brokers have a majority for the metadata, and returns what it places on this one.
-func (m *Manager) awaitPlaced(ctx context.Context, damage error) (list []placed, err error) {
+func (m *Manager) awaitPlaced(ctx context.Context, damage error) (list answer, err error) {
 	m.cfg.Log.Error("the data directory is damaged: asking the other brokers whether they can restore it", "error", damage)
 	ctx, cancel := context.WithTimeout(ctx, majorityTimeout)
 	defer cancel()
 	var last error
 	if wait.Until(ctx, maxPause/2, func() error { list, last = m.askPlaced(ctx); return last }) != nil {
-		return nil, fmt.Errorf("%w; nothing was changed: start this broker again when the others run, and it is restored from them. For now, %w", damage, last)
+		return list, fmt.Errorf("%w; nothing was changed: start this broker again when the others run, and it is restored from them. If most "+
+			"brokers are damaged, see raft.restore_from in docs/recovery.md. For now, %w", damage, last)
 	}
 	return list, nil
 }
 
 // ReplaceJournal fences every replica and moves the damaged journal into quarantine, before the node is opened. It changes nothing
-// and fails unless the other brokers have a majority for the metadata. Unless onlyCopies is set, it also fails if a partition has no other
-// replica: the journal may hold the only copy of its newest records.
-func (m *Manager) ReplaceJournal(ctx context.Context, damage error, onlyCopies bool) error {
+// and fails unless the other brokers have a majority for the metadata, or source names a broker whose copies the operator has chosen.
+// Unless onlyCopies is set, it also fails if a partition has no other replica: the journal may hold the only copy of its newest records.
+func (m *Manager) ReplaceJournal(ctx context.Context, damage error, source protocol.BrokerID, onlyCopies bool) error {
 	list, err := m.awaitPlaced(ctx, damage)
+	chosen := err != nil && source != 0 && source != m.cfg.Self
+	if chosen {
+		if err = m.checkKept(ctx, request{Shard: raftnode.MetaShard}, source); err == nil {
+			list, err = m.ask(ctx, source, request{Chosen: true})
+		}
+	}
 	if err != nil {
 		return err
 	}
 	var topics []string
-	for _, p := range list {
-		if p.Only != "" && !slices.Contains(topics, p.Only) {
-			topics = append(topics, p.Only)
+	for _, p := range list.Placed {
+		if p.only(m.cfg.Self) && !slices.Contains(topics, p.Topic) {
+			topics = append(topics, p.Topic)
 		}
 	}
 	if len(topics) > 0 && !onlyCopies {
 		return fmt.Errorf("%w; nothing was changed, because this broker has the only copy of partitions of the topics %q: put the file back, or "+
 			"set topics.skip_damaged to restore the other replicas and leave these offline for a salvage (docs/recovery.md)", damage, topics)
 	}
-	if err := m.fenceListed(list, "the journal of the broker was damaged"); err != nil {
+	const reason = "the journal of the broker was damaged"
+	if chosen { // ResetMetadata continues from here
+		m.mu.Lock()
+		r := m.replica(raftnode.MetaShard, meta.Metadata, reason)
+		r.Source, r.Reset, r.fenced = source, true, true
+		m.mu.Unlock()
+	}
+	if list.Paired || chosen {
+		err = m.isolate(reason)
+	} else {
+		err = m.fenceListed(list.Placed, reason, 0)
+	}
+	if err != nil {
 		return err
 	}
-	return m.moveRaftFiles(0, false, func(to string) error { return raftnode.MoveAll(filepath.Join(m.cfg.DataDir, raftDir), to) })
+	return m.moveRaftFiles(0, chosen || len(topics) > 0, func(to string) error { return raftnode.MoveAll(filepath.Join(m.cfg.DataDir, raftDir), to) })
 }
 
 // ReplaceMetadata fences the damaged replica of the metadata and marks it for ResetMetadata, before the node is opened. It changes
@@ -101,6 +124,10 @@ func (m *Manager) ReplaceMetadata(ctx context.Context, damage error) error {
 	m.mu.Unlock()
 	if resets { // the damage is that of a reset that was interrupted
 		return nil
+	}
+	if m.cfg.Diverged(meta.Metadata) {
+		return fmt.Errorf("%w; nothing was changed, because this copy of the metadata differs from the others: put the file back, or "+
+			"delete diverged.json to give this copy up", damage)
 	}
 	if _, err := m.awaitPlaced(ctx, damage); err != nil {
 		return err
@@ -118,6 +145,9 @@ func (m *Manager) ResetMetadata(ctx context.Context, node *raftnode.Node, onDisc
 		return nil
 	}
 	if r.Source != 0 {
+		if err := m.discardForeign(ctx, node, r.Source); err != nil {
+			return fmt.Errorf("take the metadata of broker %d: %w", r.Source, err)
+		}
 		if err := onDiscard(); err != nil {
 			return err
 		}
@@ -132,6 +162,62 @@ func (m *Manager) ResetMetadata(ctx context.Context, node *raftnode.Node, onDisc
 	return m.fence(r, func(k *mark) { k.Reset = false })
 }
 
+// discardForeign moves the replicas into quarantine that only the discarded metadata knows: the chosen one gives the same IDs to other
+// topics. It also fences the replicas that the chosen metadata places here and that are missing.
+func (m *Manager) discardForeign(ctx context.Context, node *raftnode.Node, source protocol.BrokerID) error {
+	var chosen answer
+	asking, cancel := context.WithTimeout(ctx, majorityTimeout)
+	defer cancel()
+	if err := wait.Until(asking, maxPause/2, func() (err error) {
+		chosen, err = m.ask(asking, source, request{Chosen: true})
+		return err
+	}); err != nil {
+		return err
+	}
+	dir := filepath.Join(m.cfg.DataDir, partitionsDir)
+	foreign, err := controller.ListLocal(dir)
+	if err != nil {
+		return err
+	}
+	m.mu.Lock()
+	all := m.all != ""
+	m.mu.Unlock()
+	var fence []placed
+	own := map[uint64]bool{raftnode.MetaShard: true}
+	for _, p := range chosen.Placed {
+		if own[p.Shard] = foreign[p.Shard] == p.Local; own[p.Shard] {
+			delete(foreign, p.Shard)
+		}
+		if all || !own[p.Shard] {
+			fence = append(fence, p)
+		}
+	}
+	m.mu.Lock()
+	maps.DeleteFunc(m.replicas, func(shard uint64, _ *replica) bool {
+		if !own[shard] {
+			m.fences.Lift(shard)
+		}
+		return !own[shard]
+	})
+	m.mu.Unlock()
+	if err := m.fenceListed(fence, "an operator has discarded the metadata of this broker", source); err != nil {
+		return err
+	}
+	for shard := range foreign {
+		if err := controller.MoveLocal(dir, shard, m.quarantinePath(partitionsDir, shard, true)); err != nil {
+			return err
+		}
+	}
+	for _, s := range node.Stored() {
+		if !own[s.Shard] {
+			if err := node.RemoveData(ctx, s.Shard, s.Replica); err != nil {
+				return err
+			}
+		}
+	}
+	return node.ForgetRemovals()
+}
+
 // cleanQuarantine deletes damaged copies after keepFor, and one at a time while the disk is short.
 func (m *Manager) cleanQuarantine(now time.Time) {
 	for m.deleteOldest(now.Add(-keepFor)) {
@@ -141,8 +227,7 @@ func (m *Manager) cleanQuarantine(now time.Time) {
 	}
 }
 
-// FreeSpace deletes the oldest damaged copy in each quarantine, and reports whether there was one. The others had a healthy majority
-// when it was moved there, and the new copy may need the space.
+// FreeSpace deletes the oldest damaged copy in each quarantine, and reports whether there was one. The new copy may need the space.
 func (m *Manager) FreeSpace() bool { return m.deleteOldest(time.Now()) }
 
 // deleteOldest deletes the oldest damaged copy in each quarantine, if it was moved there before a time, and reports whether it deleted one.
@@ -151,9 +236,7 @@ func (m *Manager) deleteOldest(before time.Time) (deleted bool) {
 		dir := filepath.Join(m.cfg.DataDir, parent, quarantineDir)
 		entries, _ := os.ReadDir(dir) // usually there is none
 		for _, e := range entries {
-			stamp, _, _ := strings.Cut(e.Name(), "-")
-			moved, err := time.Parse(timeLayout, stamp)
-			if err != nil || strings.HasSuffix(e.Name(), discardedSuffix) || moved.After(before) {
+			if !m.deletable(e.Name(), before) {
 				continue
 			}
 			path := filepath.Join(dir, e.Name())
@@ -167,4 +250,26 @@ func (m *Manager) deleteOldest(before time.Time) (deleted bool) {
 		}
 	}
 	return deleted
+}
+
+// deletable reports whether an entry of a quarantine is a damaged copy that was moved there before a time and is not needed (Inv3).
+func (m *Manager) deletable(name string, before time.Time) bool {
+	stamp, digits, _ := strings.Cut(name, "-")
+	moved, err := time.Parse(timeLayout, stamp)
+	shard, suffixed := strconv.ParseUint(digits, 10, 64)
+	if err != nil || suffixed != nil || moved.After(before) {
+		return false
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if shard != 0 {
+		r := m.replicas[shard]
+		return r == nil || r.expendable
+	}
+	for _, r := range m.replicas { // a journal has entries of them all
+		if !r.expendable {
+			return false
+		}
+	}
+	return m.all == ""
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -37,6 +38,7 @@ var (
 	errNoLeader   = errors.New("the other replicas have no healthy majority")
 	errNotRunning = errors.New("it is stopped")
 	errDiverged   = errors.New("the replicas differ, so an operator must choose the copy to keep")
+	errIncapable  = errors.New("runs an earlier release, which cannot restore replicas: upgrade it")
 	errRepeated   = errors.New("its new copy was damaged too")
 )
 
@@ -89,11 +91,12 @@ func (m *Manager) round(ctx context.Context) bool {
 // adoptFaults takes over the replicas that the controller has stopped.
 func (m *Manager) adoptFaults() {
 	var proof error
+	alone := len(m.cfg.Peers()) == 0 // then nothing could ever lift the fences
 	m.mu.Lock()
 	faults := map[uint64]error{}
 	for _, f := range m.parts.Controller.Faults() {
 		faults[f.Shard] = f.Err
-		if m.all == "" && m.replicas[f.Shard] == nil && errors.Is(f.Err, raftnode.ErrLogBehind) {
+		if m.all == "" && m.replicas[f.Shard] == nil && errors.Is(f.Err, raftnode.ErrLogBehind) && !alone {
 			proof = f.Err
 		}
 		if r := m.replica(f.Shard, f.TP, ""); r.fault == nil {
@@ -115,13 +118,19 @@ func (m *Manager) adoptFaults() {
 // metadata may not know of replicas that this broker has had.
 func (m *Manager) listAll(ctx context.Context, reason string) {
 	for _, p := range placedOn(m.parts.Meta.Image(), m.cfg.Self) {
-		if _, runs := m.parts.Controller.Get(p.TP); runs && p.Only != "" {
+		if _, runs := m.parts.Controller.Get(p.TP); runs && p.only(m.cfg.Self) {
 			m.parts.Controller.Suspend(p.Shard, controller.ErrOutdatedCopy)
 		}
 	}
 	list, err := m.askPlaced(ctx)
-	if err == nil {
-		err = m.fenceListed(list, reason)
+	switch {
+	case err != nil:
+	case list.Paired: // the other voter needs this one before it can tell
+		m.mu.Lock()
+		m.replica(raftnode.MetaShard, meta.Metadata, reason).fenced = true
+		m.mu.Unlock()
+	default:
+		err = m.fenceListed(list.Placed, reason, 0)
 	}
 	if err != nil {
 		m.cfg.Log.Debug("the replicas of this broker stay isolated", "error", err)
@@ -129,13 +138,17 @@ func (m *Manager) listAll(ctx context.Context, reason string) {
 	}
 }
 
-// fenceListed durably isolates the metadata and the listed replicas, and lets all others run freely.
-func (m *Manager) fenceListed(list []placed, reason string) error {
+// fenceListed durably isolates the metadata and the listed replicas, and lets all others run freely. If source is not 0, that broker
+// becomes the source of the replicas of which it has a voter.
+func (m *Manager) fenceListed(list []placed, reason string, source protocol.BrokerID) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, p := range append(list, placed{Shard: raftnode.MetaShard}) {
 		r := m.replica(p.Shard, p.TP, "")
 		r.Reason, r.fenced, r.stale = cmp.Or(r.Reason, reason), true, true
+		if slices.Contains(p.Voters, source) {
+			r.Source = source
+		}
 		m.fences.Set(p.Shard, raftnode.Fence{})
 	}
 	m.all = ""
@@ -149,7 +162,7 @@ func (m *Manager) due() []*replica {
 	defer m.mu.Unlock()
 	now := time.Now()
 	due := slices.DeleteFunc(slices.Collect(maps.Values(m.replicas)), func(r *replica) bool {
-		return now.Before(r.due) || m.all != "" && r.Source == 0
+		return now.Before(r.due) || m.all != "" && r.Shard != raftnode.MetaShard
 	})
 	slices.SortFunc(due, func(a, b *replica) int { return cmp.Compare(a.Shard, b.Shard) })
 	return due
@@ -185,19 +198,22 @@ func (m *Manager) attempt(ctx context.Context, r *replica) error {
 		m.forget(r)
 		return nil
 	}
-	others, source, err := m.others(ctx, r, k)
-	if err != nil || len(others) == 0 {
+	g, err := m.group(ctx, r, k)
+	if err != nil || len(g.others) == 0 {
 		return err
 	}
 	if _, runs := m.parts.Node.Term(k.Shard); !runs && fault == nil {
 		return nil // it is starting
 	}
-	fence, err := m.survey(ctx, r, others, source)
+	fence, err := m.survey(ctx, r, g)
 	if fence.Leader == 0 && fence.Candidate == 0 {
 		return err
 	}
+	m.mu.Lock()
+	r.expendable = fence.Candidate == 0
+	m.mu.Unlock()
 	if fault != nil {
-		if err := m.replace(ctx, r); err != nil {
+		if err := m.replace(ctx, r, k.Source != 0); err != nil {
 			return err
 		}
 	}
@@ -208,44 +224,49 @@ func (m *Manager) attempt(ctx context.Context, r *replica) error {
 	return err
 }
 
-// others returns the brokers to ask about a replica, and its source if it has one. It returns none while the replica has to wait for
-// the metadata, and forgets a replica that is no longer placed here.
-func (m *Manager) others(ctx context.Context, r *replica, k mark) (others []protocol.BrokerID, source protocol.BrokerID, err error) {
+// group is the brokers that are asked about a replica.
+type group struct {
+	others []protocol.BrokerID
+	source protocol.BrokerID // 0: none
+	pair   bool              // the source is the other one of two voters
+	// unsure says that the voters are not known for certain. A broker that answers Paired is then the source.
+	unsure bool
+}
+
+// group returns no brokers while the replica has to wait for the metadata, and forgets a replica that is no longer placed here.
+func (m *Manager) group(ctx context.Context, r *replica, k mark) (group, error) {
 	if k.Shard == raftnode.MetaShard {
-		if k.Source != 0 {
-			return []protocol.BrokerID{k.Source}, k.Source, nil
-		}
-		return m.cfg.Peers(), 0, nil
+		return group{others: m.cfg.Peers(), source: k.Source, unsure: k.Source == 0}, nil
 	}
 	p, ok := m.placement(k)
 	if !ok || len(p.Replicas) <= 2 && k.Source == 0 { // these decisions must not rest on old metadata
 		ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 		defer cancel()
 		if m.parts.Node.Fenced(raftnode.MetaShard) {
-			return nil, 0, nil
+			return group{}, nil
 		}
 		if err := m.parts.Meta.Sync(ctx); err != nil {
-			return nil, 0, errNoLeader
+			return group{}, errNoLeader
 		}
 		p, ok = m.placement(k)
 	}
-	switch {
-	case !ok:
+	if !ok {
 		m.forget(r)
-		return nil, 0, nil
-	case k.Source != 0:
-		return []protocol.BrokerID{k.Source}, k.Source, nil
-	case onlyVoter(p, m.cfg.Self) && p.Move == nil:
-		return nil, 0, errOnlyCopy
+		return group{}, nil
 	}
-	others = slices.DeleteFunc(p.Brokers(), func(b protocol.BrokerID) bool { return b == m.cfg.Self })
-	if len(p.Replicas) == 2 && len(others) == 1 && p.Move == nil {
-		return others, others[0], nil
+	g := group{others: slices.DeleteFunc(p.Brokers(), func(b protocol.BrokerID) bool { return b == m.cfg.Self }), source: k.Source}
+	if k.Source == 0 && len(p.Replicas) == 2 && len(g.others) == 1 {
+		if g.unsure = p.Move != nil; !g.unsure {
+			g.source, g.pair = g.others[0], true
+		}
 	}
 	if p.Move != nil && p.Move.Add.Broker != 0 && p.Move.Add.Broker != m.cfg.Self {
-		others = append(others, p.Move.Add.Broker)
+		g.others = append(g.others, p.Move.Add.Broker)
 	}
-	return others, 0, nil
+	if len(g.others) == 0 {
+		return g, errOnlyCopy
+	}
+	return g, nil
 }
 
 // placement returns the partition of a mark, if the local metadata places a replica of it here.
@@ -259,13 +280,13 @@ func (m *Manager) placement(k mark) (*meta.Partition, bool) {
 }
 
 // survey does steps 1 and 2, and returns the fence that the answers allow. The error says why it names no leader.
-func (m *Manager) survey(ctx context.Context, r *replica, others []protocol.BrokerID, source protocol.BrokerID) (raftnode.Fence, error) {
+func (m *Manager) survey(ctx context.Context, r *replica, g group) (raftnode.Fence, error) {
 	var fence raftnode.Fence
 	if r.terms == nil {
 		r.terms = map[protocol.BrokerID]uint64{}
 	}
 	for range 2 { // a leader that answers for the first time is asked again
-		answers := m.askAll(ctx, r, others)
+		answers := m.askAll(ctx, r, g)
 		highest, leads := uint64(1), false
 		for _, a := range answers {
 			if a.Diverged || m.cfg.Diverged(r.TP) {
@@ -275,36 +296,46 @@ func (m *Manager) survey(ctx context.Context, r *replica, others []protocol.Brok
 		}
 		for b, a := range answers {
 			r.terms[b] = cmp.Or(r.terms[b], highest)
-			if b == source {
-				fence.After, fence.Candidate = r.terms[b], b
+			if b == g.source || a.Paired {
+				fence.After, fence.Candidate, fence.Complete = max(fence.After, r.terms[b]), b, g.pair || a.Paired
 			}
 			if a.Readmitted && a.Term >= highest {
-				fence.After, fence.Leader = a.Term-1, b
+				fence.After, fence.Leader = max(fence.After, a.Term-1), b
 			}
 		}
 		if fence.Leader != 0 {
 			return fence, nil
 		}
-		if !leads || source != 0 { // a source needs the vote of this replica before it is asked again
+		if !leads || fence.Candidate != 0 { // a source needs the vote of this replica before it is asked again
 			break
 		}
+	}
+	if len(r.incapable) > 0 {
+		return fence, fmt.Errorf("broker %d %w", r.incapable[0], errIncapable)
 	}
 	return fence, errNoLeader
 }
 
 // askAll returns the answers of those of the brokers whose replica runs and is not fenced.
-func (m *Manager) askAll(ctx context.Context, r *replica, brokers []protocol.BrokerID) map[protocol.BrokerID]answer {
+func (m *Manager) askAll(ctx context.Context, r *replica, g group) map[protocol.BrokerID]answer {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	answers := map[protocol.BrokerID]answer{}
-	for _, b := range brokers {
+	answers, known := map[protocol.BrokerID]answer{}, r.incapable
+	r.incapable = nil
+	for _, b := range g.others {
 		if !m.cfg.Alive(b) {
 			continue
 		}
 		wg.Go(func() {
-			if a, err := m.ask(ctx, b, request{Shard: r.Shard, TP: r.TP, After: r.terms[b]}); err == nil && a.Running && !a.Fenced {
-				mu.Lock()
-				defer mu.Unlock()
+			a, err := m.ask(ctx, b, request{Shard: r.Shard, TP: r.TP, After: r.terms[b], Pair: g.unsure, Incapable: known})
+			mu.Lock()
+			defer mu.Unlock()
+			switch {
+			case errors.Is(err, errIncapable) && len(r.incapable) < protocol.MaxReplicas: // a request is limited in size
+				r.incapable = append(r.incapable, b)
+			case err != nil || !a.Running || a.Fenced:
+			case a.Diverged && g.source != 0 && b != g.source: // an operator has yet to discard that copy
+			default:
 				answers[b] = a
 			}
 		})
@@ -314,14 +345,14 @@ func (m *Manager) askAll(ctx context.Context, r *replica, brokers []protocol.Bro
 }
 
 // replace does step 3 for a damaged replica.
-func (m *Manager) replace(ctx context.Context, r *replica) error {
+func (m *Manager) replace(ctx context.Context, r *replica, discarded bool) error {
 	if time.Since(r.moved) < recreateEvery {
 		return errRepeated
 	}
 	if err := m.fence(r, func(*mark) {}); err != nil {
 		return err
 	}
-	return m.recreate(ctx, r, false)
+	return m.recreate(ctx, r, discarded)
 }
 
 // recreate moves the files of a fenced replica into quarantine and lets it start empty.
