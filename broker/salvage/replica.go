@@ -1,6 +1,7 @@
 package salvage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"iter"
@@ -62,7 +63,8 @@ func (r *Replica) Read(add func(*batch.Header, []byte) error) (Result, error) {
 	if st != nil && r.log != nil {
 		all = merge(r.replay(st, &res), all)
 	}
-	for h, b := range withTails(all, logs, &res) {
+	st = cmp.Or(st, fresh)
+	for h, b := range withTails(all, logs, st, &res) {
 		if h.Next() <= res.Start {
 			continue
 		}
@@ -71,11 +73,7 @@ func (r *Replica) Read(add func(*batch.Header, []byte) error) (Result, error) {
 		}
 		res.End = max(res.End, h.Next())
 	}
-	if st == nil {
-		st = fresh
-	}
 	if st != nil {
-		res.EndKnown = res.EndKnown && st.Next >= res.End // an old copy of the journal ends too early
 		res.Epoch, res.Cursors = st.Epoch, map[string]protocol.Offset{}
 		for name, c := range st.Cursors() {
 			res.Cursors[name] = c.Offset
@@ -105,13 +103,14 @@ func (r *Replica) segments(res *Result, setStart bool) (all batches, logs []*seg
 }
 
 // withTails yields all, and then the linked batches that a crash has left behind the segments, unless the Raft log was replayed to its end.
-func withTails(all batches, logs []*seglog.Salvage, res *Result) batches {
+func withTails(all batches, logs []*seglog.Salvage, replayed *state.State, res *Result) batches {
 	return func(yield func(batch.Header, []byte) bool) {
 		for h, b := range all {
 			if !yield(h, b) {
 				return
 			}
 		}
+		res.EndKnown = res.EndKnown && replayed.Next >= res.End // an old copy of the journal ends before the segments do
 		for i := 0; i < len(logs) && !res.EndKnown; i++ {
 			for h, b := range logs[i].Tail(res.End) {
 				if res.Uncommitted += uint64(h.Count); !yield(h, b) {
