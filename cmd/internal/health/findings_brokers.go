@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -63,11 +64,31 @@ func (c *Facts) clients() []Finding {
 func (c *Facts) damage() []Finding {
 	var found []Finding
 	for _, b := range c.answering() {
-		if b.DamagedTotal > 0 {
-			found = append(found, ofBroker(b.ID, Warning, "damaged", fmt.Sprintf("Broker %d has %s in its logs that could not be repaired yet, for example %s.",
-				b.ID, phrase.Plural(b.DamagedTotal, "damaged place"), b.Damaged[0]),
-				"It is repaired as soon as another replica with good data answers. Check its disk."))
+		if b.DamagedTotal == 0 {
+			continue
 		}
+		example := ""
+		var only []protocol.TopicPartition
+		for _, place := range b.Damaged {
+			var tp protocol.TopicPartition
+			if _, err := fmt.Sscanf(place, "partition %d/%d:", &tp.Topic, &tp.Partition); err == nil {
+				_, what, _ := strings.Cut(place, ":")
+				place = c.Names([]protocol.TopicPartition{tp}) + ":" + what
+				if len(c.replicasOf(tp)) == 1 && !slices.Contains(only, tp) {
+					only = append(only, tp)
+				}
+			}
+			example = cmp.Or(example, place)
+		}
+		places := phrase.Plural(b.DamagedTotal, "damaged place")
+		if len(only) > 0 {
+			found = append(found, ofBroker(b.ID, Critical, "damaged", fmt.Sprintf("Broker %d has damaged records in the only copy of %s. Its logs have %s, for example %s.",
+				b.ID, c.Names(only), places, example), "No other replica can repair an only copy, and consumers stop at the damage. `trunklined salvage` copies "+
+				"the intact records (docs/recovery.md#salvage-the-only-copy). Check the broker's disk."))
+			continue
+		}
+		found = append(found, ofBroker(b.ID, Warning, "damaged", fmt.Sprintf("Broker %d has %s in its logs that could not be repaired yet, for example %s.",
+			b.ID, places, example), "It is repaired as soon as another replica with good data answers. Check its disk."))
 	}
 	return found
 }

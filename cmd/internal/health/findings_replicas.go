@@ -6,9 +6,13 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
 	"github.com/trunkline/trunkline/protocol"
 )
+
+// discarded is the reason that a broker gives for a replica after `cluster keep`.
+const discarded = "an operator has discarded this copy"
 
 // diverged finds partitions whose replicas differ. One broker's word is enough, because it reports only what was proved.
 func (c *Facts) diverged() []Finding {
@@ -59,13 +63,56 @@ func (c *Facts) recovering() []Finding {
 		if b.OfflineTotal > 0 {
 			found = append(found, ofBroker(b.ID, Critical, "replica_offline",
 				fmt.Sprintf("Broker %d has %s offline that cannot be re-created from other brokers%s", b.ID, phrase.Plural(b.OfflineTotal, "replica"), describe(true)),
-				"Nothing was deleted. Start the brokers that have the other replicas. If there are none, or they are lost, see docs/recovery.md."))
+				c.offlineAdvice(&b)))
 		}
 		if n := b.RecoveringTotal - b.OfflineTotal; n > 0 {
+			toDo := "This ends by itself. Do not stop other brokers until then"
+			if slices.ContainsFunc(b.Recovering, func(r client.RecoveringReplica) bool { return !r.Offline && !strings.HasPrefix(r.Reason, discarded) }) {
+				toDo += ", and check the disk of this one"
+			}
 			found = append(found, ofBroker(b.ID, Warning, "replica_recovering",
-				fmt.Sprintf("Broker %d is re-creating %s from other brokers%s", b.ID, phrase.Plural(n, "replica"), describe(false)),
-				"This ends by itself. Do not stop other brokers until then, and check the disk of this one."))
+				fmt.Sprintf("Broker %d is re-creating %s from other brokers%s", b.ID, phrase.Plural(n, "replica"), describe(false)), toDo+"."))
 		}
 	}
 	return found
+}
+
+// offlineAdvice says what to do about the offline replicas of a broker, which depends on where their other replicas are.
+func (c *Facts) offlineAdvice(b *client.BrokerStatus) string {
+	var down, only, running bool
+	for _, r := range b.Recovering {
+		switch replicas := c.replicasOf(protocol.TopicPartition{Topic: r.Topic, Partition: r.Partition}); {
+		case !r.Offline:
+		case len(replicas) == 1:
+			only = true
+		case slices.ContainsFunc(replicas, func(id protocol.BrokerID) bool { return !c.present(id) }):
+			down = true
+		default:
+			running = true
+		}
+	}
+	advice := "Nothing was deleted."
+	if down {
+		advice += " Start the brokers that have the other replicas."
+	}
+	if running {
+		advice += " Where the other brokers are running, `trunkline cluster diff` shows the copies, and `trunkline cluster keep` chooses an intact one."
+	}
+	if only {
+		advice += " Salvage an only copy that is damaged; `trunkline cluster keep` accepts one that is outdated."
+	}
+	return advice + " See docs/recovery.md."
+}
+
+// replicasOf returns the brokers that have a partition, or that vote on the metadata.
+func (c *Facts) replicasOf(tp protocol.TopicPartition) []protocol.BrokerID {
+	if tp.Topic == 0 {
+		return c.voters()
+	}
+	for _, t := range c.Topics {
+		if t.ID == tp.Topic && int(tp.Partition) < len(t.Partitions) {
+			return t.Partitions[tp.Partition].Replicas
+		}
+	}
+	return nil
 }

@@ -21,6 +21,8 @@ func (c *Facts) InTheWay(id protocol.BrokerID, pauses bool) string {
 			return fmt.Sprintf("broker %d is drained and does not answer; if it does not run, start it: %v", b.ID, b.Err)
 		case b.Err != nil:
 			return fmt.Sprintf("broker %d does not answer; if it does not run, start it or decommission it: %v", b.ID, b.Err)
+		case b.DivergedTotal > 0:
+			return fmt.Sprintf("broker %d has replicas that differ from others: resolve that first, see `trunkline cluster diff`", b.ID)
 		case b.NotReady != "":
 			return fmt.Sprintf("broker %d does not serve: %s", b.ID, b.NotReady)
 		case b.State != protocol.BrokerActive && b.ID != id:
