@@ -7,7 +7,10 @@ import (
 )
 
 // Admin holds the administrative calls of a Client. Every call retries on other brokers until ctx ends.
-type Admin struct{ c *Client }
+type Admin struct {
+	c    *Client
+	view protocol.BrokerID // see ViewOf
+}
 
 // TopicSpec describes a topic to create.
 type TopicSpec struct {

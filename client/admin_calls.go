@@ -239,12 +239,16 @@ func passes(err error) bool {
 // DescribeTopic asks every broker for its replicas of a topic. Brokers that do not answer within two
 // seconds are listed with the error.
 func (a *Admin) DescribeTopic(ctx context.Context, name string) (*TopicDescription, error) {
-	info, err := a.c.cluster.Topic(ctx, name)
+	info, err := a.c.topicIn(ctx, a.view, name)
 	if err != nil {
 		return nil, fmt.Errorf("trunkline: describe topic %q: %w", name, a.c.closedOr(err))
 	}
 	defer a.c.cluster.Release(name)
-	answers := a.ask(ctx, a.brokers(), &wire.Request{
+	asked := a.brokers()
+	if a.view != 0 {
+		asked = []protocol.BrokerID{a.view}
+	}
+	answers := a.ask(ctx, asked, &wire.Request{
 		PartitionState: &wire.PartitionStateRequest{Topic: info.ID},
 	})
 	if ctx.Err() != nil {

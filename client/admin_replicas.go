@@ -97,6 +97,11 @@ func (a *Admin) VerifyReplicas(ctx context.Context, topic string) (*Verification
 		}
 	}
 	if !answered {
+		for _, err := range out.Silent {
+			if errors.Is(err, &protocol.Error{Code: protocol.CodeUnsupported}) {
+				last = protocol.Errorf(protocol.CodeUnsupported, "the brokers run an earlier release that cannot compare replicas: upgrade them first")
+			}
+		}
 		return nil, fmt.Errorf("trunkline: verify replicas: %w", a.c.closedOr(last))
 	}
 	for tp, all := range replicas {
@@ -147,6 +152,30 @@ func (a *Admin) BrokerTopics(ctx context.Context, broker protocol.BrokerID) ([]T
 	}
 	slices.SortFunc(list, func(x, y Topic) int { return cmp.Compare(x.Name, y.Name) })
 	return list, nil
+}
+
+// ViewOf returns an Admin whose DescribeTopic and ReplicaSubscriptions look topics up in one broker's metadata, and whose DescribeTopic
+// asks only that broker. Where the metadata differs, a name or an ID may mean another topic on each side. Broker 0 means any broker.
+func (a *Admin) ViewOf(broker protocol.BrokerID) *Admin { return &Admin{c: a.c, view: broker} }
+
+// topicIn finds a topic in the metadata of one broker, or of any if view is 0. The caller releases the name unless it fails.
+func (c *Client) topicIn(ctx context.Context, view protocol.BrokerID, name string) (*wire.TopicInfo, error) {
+	if view == 0 {
+		return c.cluster.Topic(ctx, name)
+	}
+	if !c.knows(view) {
+		return nil, protocol.Errorf(protocol.CodeNotFound, "no broker %d in the cluster", view)
+	}
+	resp, err := c.cluster.DoOn(ctx, view, &wire.Request{Metadata: &wire.MetadataRequest{Named: true, Topics: []string{name}}})
+	if err != nil || resp.Metadata == nil {
+		return nil, cmp.Or(err, errNoAnswer)
+	}
+	i := slices.IndexFunc(resp.Metadata.Topics, func(t wire.TopicInfo) bool { return t.Name == name })
+	if i < 0 {
+		return nil, protocol.Errorf(protocol.CodeTopicNotFound, "broker %d has no topic %q", view, name)
+	}
+	c.cluster.Hold(name)
+	return &resp.Metadata.Topics[i], nil
 }
 
 func (s *BrokerStatus) fillReplicas(w *wire.ClusterStatus) {

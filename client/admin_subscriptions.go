@@ -14,7 +14,12 @@ import (
 // Subscriptions lists the cursors of a topic, by subscription and partition. It fails if a leader does
 // not answer within two seconds, since the list would not be whole.
 func (a *Admin) Subscriptions(ctx context.Context, topic string) ([]SubscriptionState, error) {
-	out, err := a.knownSubscriptions(ctx, topic)
+	return a.PartitionSubscriptions(ctx, topic, nil)
+}
+
+// PartitionSubscriptions is Subscriptions for some partitions, or for all if none is named. The others need no leader.
+func (a *Admin) PartitionSubscriptions(ctx context.Context, topic string, partitions []protocol.Partition) ([]SubscriptionState, error) {
+	out, err := a.knownSubscriptions(ctx, topic, partitions...)
 	if err != nil {
 		return nil, err
 	}
@@ -22,17 +27,22 @@ func (a *Admin) Subscriptions(ctx context.Context, topic string) ([]Subscription
 }
 
 // knownSubscriptions is Subscriptions that returns with an error what the leaders that answer have told.
-func (a *Admin) knownSubscriptions(ctx context.Context, topic string) ([]SubscriptionState, error) {
+func (a *Admin) knownSubscriptions(ctx context.Context, topic string, only ...protocol.Partition) ([]SubscriptionState, error) {
 	info, err := a.c.cluster.Topic(ctx, topic)
 	if err != nil {
 		return nil, fmt.Errorf("trunkline: subscriptions of %q: %w", topic, a.c.closedOr(err))
 	}
 	defer a.c.cluster.Release(topic)
+	if len(only) > 0 {
+		some := *info
+		some.Partitions = slices.DeleteFunc(slices.Clone(info.Partitions), func(p wire.PartitionInfo) bool { return !slices.Contains(only, p.Partition) })
+		info = &some
+	}
 	for until := time.Now().Add(askTimeout); ; {
 		moved := a.c.moved.next()
 		out, err := a.ledSubscriptions(ctx, info)
 		if err == nil {
-			return out, nil
+			return slices.DeleteFunc(out, func(s SubscriptionState) bool { return len(only) > 0 && !slices.Contains(only, s.Partition) }), nil
 		}
 		if left := time.Until(until); left > 0 && ctx.Err() == nil && passes(err) {
 			select { // a leader that has just gone, or come, is no reason to fail
@@ -70,26 +80,30 @@ func (a *Admin) ledSubscriptions(ctx context.Context, info *wire.TopicInfo) ([]S
 
 // unled returns a partition that none of the brokers leads: who led last and lost its followers is still known as the leader, and tells no cursors.
 func (a *Admin) unled(ctx context.Context, leaders []protocol.BrokerID, info *wire.TopicInfo) (protocol.Partition, bool) {
-	led := make([]bool, len(info.Partitions))
+	led := map[protocol.Partition]bool{}
 	for _, ans := range a.ask(ctx, leaders, &wire.Request{PartitionState: &wire.PartitionStateRequest{Topic: info.ID}}) {
 		if ans.err != nil || ans.resp.PartitionState == nil {
 			continue
 		}
 		for _, s := range ans.resp.PartitionState.Partitions {
-			if s.Leading && int(s.Partition) < len(led) {
+			if s.Leading {
 				led[s.Partition] = true
 			}
 		}
 	}
-	i := slices.Index(led, false)
-	return protocol.Partition(max(i, 0)), i >= 0
+	for _, p := range info.Partitions {
+		if !led[p.Partition] {
+			return p.Partition, true
+		}
+	}
+	return 0, false
 }
 
 // ReplicaSubscriptions lists the cursors of a topic that the replicas on one broker hold, by subscription and partition. They may be older than
 // those that [Admin.Subscriptions] tells, but are there for partitions without a leader, too. It fails with
 // [protocol.CodeUnsupported] if the broker runs a release that tells only of what it leads.
 func (a *Admin) ReplicaSubscriptions(ctx context.Context, topic string, on protocol.BrokerID) ([]SubscriptionState, error) {
-	info, err := a.c.cluster.Topic(ctx, topic)
+	info, err := a.c.topicIn(ctx, a.view, topic)
 	if err != nil {
 		return nil, fmt.Errorf("trunkline: subscriptions of %q: %w", topic, a.c.closedOr(err))
 	}

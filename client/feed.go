@@ -117,6 +117,7 @@ func (f *feed) run(ctx context.Context) (again bool) {
 	err := f.s.c.cluster.Run(ctx, cluster.Follow{
 		Partition: f.tp,
 		Replica:   f.s.cfg.replica,
+		Unlisted:  f.s.cfg.view != 0,
 		Stay:      true,
 		May:       &wire.ExplainAccess{Role: protocol.RoleConsume, Topic: f.s.topic, Subscription: f.s.name},
 		OnWait:    setWhy,

@@ -232,6 +232,7 @@ type consumeConfig struct {
 	unreadable func(*UnreadableError)
 	partitions []protocol.Partition
 	replica    protocol.BrokerID
+	view       protocol.BrokerID // whose metadata names the topic; 0: any broker
 	stopAtEnd  bool
 }
 
@@ -317,6 +318,12 @@ func ReadPartitions(p ...protocol.Partition) ReaderOption {
 // FromReplica reads from one broker's replicas even where it does not lead. They may lag.
 func FromReplica(b protocol.BrokerID) ReaderOption {
 	return readerOption(func(c *consumeConfig) { c.replica = b })
+}
+
+// FromViewOf is FromReplica, and also looks the topic up in that broker's metadata; see [Admin.ViewOf]. The broker must answer before
+// the reader opens.
+func FromViewOf(b protocol.BrokerID) ReaderOption {
+	return readerOption(func(c *consumeConfig) { c.replica, c.view = b, b })
 }
 
 // StopAtEnd ends the reader with io.EOF after the last record there was when it opened.

@@ -22,7 +22,7 @@ func (c *Client) Reader(ctx context.Context, topic string, opts ...ReaderOption)
 	if err := cfg.validateBounds(); err != nil {
 		return nil, fmt.Errorf("trunkline: reader: %w", err)
 	}
-	t, err := c.cluster.Topic(ctx, topic)
+	t, err := c.topicIn(ctx, cfg.view, topic)
 	if err != nil {
 		return nil, fmt.Errorf("trunkline: reader: %w", c.denied(ctx, err, protocol.RoleConsume, topic, ""))
 	}

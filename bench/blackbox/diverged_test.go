@@ -140,6 +140,15 @@ func TestTheMetadataOfTheMinorityIsKept(t *testing.T) {
 	}
 	require.NoError(t, json.Unmarshal([]byte(e.must(t, "", "cluster", "diff", "--metadata", "--json")), &diffs))
 	require.Equal(t, "[{[{calls} {lost}]} {[{calls} {new}]} {[{calls} {new}]}]", fmt.Sprint(diffs[0].Copies))
+	for _, side := range []struct{ topic, broker, other, want string }{{"lost", "1", "2", "10 records"}, {"new", "2", "1", "1 record"}} {
+		require.Contains(t, e.must(t, "", "topic", "export", side.topic, "--replica", side.broker, "--out", t.TempDir()), side.want)
+		_, errs, err := e.cli(t, "", "topic", "export", side.topic, "--replica", side.other, "--out", t.TempDir())
+		require.Error(t, err, "that broker has another topic under the ID")
+		require.Contains(t, errs, "has no topic")
+	}
+	_, errs, err := e.cli(t, "", "cluster", "diff", "--broker", "9")
+	require.Error(t, err)
+	require.Contains(t, errs, "no such broker")
 
 	e.must(t, "", "cluster", "keep", "--broker", "1", "--all", "--yes")
 	e.awaitExit(t, 0, "Healthy", "cluster", "health")

@@ -433,3 +433,19 @@ func TestClusterBackup(t *testing.T) {
 	_, err = RestoreCluster(within(t), fresh, file)
 	require.Error(t, err)
 }
+
+// TestOtherPartitionsNeedNoLeader: the healthy partitions are saved with their cursors while another one is offline.
+func TestOtherPartitionsNeedNoLeader(t *testing.T) {
+	fc := cluster(t)
+	fc.CreateTopic("t", 3)
+	c := connect(t, fc)
+	fill(t, c, "t", 3, 10)
+	s, err := c.Subscribe(within(t), "t", "s", client.StartAt(client.AtOffsets(map[protocol.Partition]protocol.Offset{0: 1, 1: 2, 2: 3})))
+	require.NoError(t, err)
+	require.NoError(t, s.Close(within(t)))
+	fc.CutOff(fc.Leader("t", 1))
+	m, err := Export(within(t), c, "t", t.TempDir(), ExportOptions{Partitions: []protocol.Partition{0, 2}})
+	require.NoError(t, err)
+	require.Equal(t, uint64(20), m.Records())
+	require.Equal(t, []Cursor{{Subscription: "s", Partition: 0, Offset: 1}, {Subscription: "s", Partition: 2, Offset: 3}}, m.Subscriptions)
+}

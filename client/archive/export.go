@@ -26,7 +26,7 @@ type ExportOptions struct {
 	Until          map[protocol.Partition]protocol.Offset // partitions that are to end before what is there now
 	Pack           bool                                   // chunks with zstd
 	Salvage        bool                                   // partitions without a leader: what the best replica that answers has
-	Replica        protocol.BrokerID                      // only what this broker's replicas have, whoever leads; 0: what the leaders have
+	Replica        protocol.BrokerID                      // only what this broker's metadata and replicas have; 0: what the leaders have
 	BytesPerSecond int                                    // of batches, all partitions together; 0: no bound
 }
 
@@ -159,7 +159,9 @@ func (e *exporter) partition(ctx context.Context, p *Partition) (err error) {
 // read copies a partition from start to its end.
 func (e *exporter) read(ctx context.Context, w *writer, p *Partition, start client.Start) (err error) {
 	opts := []client.ReaderOption{client.ReadPartitions(p.Partition), client.StartAt(start), client.StopAtEnd()}
-	if p.Salvaged != nil {
+	if b := p.Salvaged.selected(); b != 0 {
+		opts = append(opts, client.FromViewOf(b))
+	} else if p.Salvaged != nil {
 		opts = append(opts, client.FromReplica(p.Salvaged.Broker))
 	}
 	r, err := e.c.BatchReader(ctx, e.m.Topic.Name, opts...)
@@ -197,7 +199,7 @@ func (e *exporter) read(ctx context.Context, w *writer, p *Partition, start clie
 // shortened decides what it means that a partition ended below its planned end: retention removed the rest, or records that
 // were committed are gone.
 func (e *exporter) shortened(ctx context.Context, next protocol.Offset, p *Partition) error {
-	t, err := e.c.Admin().DescribeTopic(ctx, e.m.Topic.Name)
+	t, err := e.c.Admin().ViewOf(p.Salvaged.selected()).DescribeTopic(ctx, e.m.Topic.Name)
 	if err != nil {
 		return err
 	}

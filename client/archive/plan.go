@@ -28,15 +28,19 @@ func plan(ctx context.Context, c *client.Client, topic string, o ExportOptions) 
 func insist[T any](ctx context.Context, ask func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, planLimit)
 	defer cancel()
+	var reason error
 	for {
 		v, err := ask(ctx)
 		if err == nil || lasting(err) {
 			return v, err
 		}
+		if reason == nil || ctx.Err() == nil { // an attempt that was cut short says only that time ran out
+			reason = err
+		}
 		select {
 		case <-time.After(retryAfter):
 		case <-ctx.Done():
-			return v, fmt.Errorf("%w: %w", context.Cause(ctx), err)
+			return v, fmt.Errorf("%w: %w", context.Cause(ctx), reason)
 		}
 	}
 }
@@ -49,9 +53,13 @@ func lasting(err error) bool {
 
 func tryPlan(ctx context.Context, c *client.Client, topic string, o ExportOptions) (*Manifest, error) {
 	m := &Manifest{ID: fmt.Sprintf("%016x", rand.Uint64()), Begun: time.Now().UTC().Truncate(time.Second)}
-	a := c.Admin()
-	cursors, missing := a.Subscriptions(ctx, topic) // before the ends, so that none is ahead of the records
-	if missing != nil && (!o.Salvage && o.Replica == 0 || lasting(missing)) {
+	a := c.Admin().ViewOf(o.Replica)
+	var cursors []client.SubscriptionState
+	var missing error
+	if o.Replica == 0 {
+		cursors, missing = a.PartitionSubscriptions(ctx, topic, o.Partitions) // before the ends, so that none is ahead of the records
+	}
+	if missing != nil && (!o.Salvage || lasting(missing)) {
 		return nil, missing
 	}
 	t, err := a.DescribeTopic(ctx, topic)

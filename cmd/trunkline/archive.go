@@ -67,7 +67,7 @@ use it while the other brokers may come back: start them instead.`,
 				if !salvage && replica == 0 {
 					looking, stop := context.WithCancel(cmd.Context())
 					defer stop()
-					go watchLeaders(looking, c.Admin(), args[0], cmd.ErrOrStderr())
+					go watchLeaders(looking, c.Admin(), args[0], cmd.ErrOrStderr(), o.Partitions...)
 				}
 				started := time.Now()
 				m, err := archive.Export(cmd.Context(), c, args[0], out, o)
@@ -121,6 +121,10 @@ func parseThrottle(s string) (int, error) {
 func printManifest(w io.Writer, what string, m *archive.Manifest) error {
 	_, err := fmt.Fprintf(w, "%s %s: %s in %s, %d bytes, export %s\n",
 		what, m.Topic.Name, phrase.Plural(int(m.Records()), "record"), phrase.Plural(len(m.Partitions), "partition"), m.Bytes(), m.ID)
+	if len(m.Partitions) < m.Topic.Partitions {
+		_, werr := fmt.Fprintf(w, "The export has only %d of the topic's %d partitions.\n", len(m.Partitions), m.Topic.Partitions)
+		err = errors.Join(err, werr)
+	}
 	if m.CursorsLost {
 		_, werr := fmt.Fprintln(w, "positions of subscriptions are missing in it: a broker of an older release stood in for a leader. "+
 			"If you have a backup of the cluster, give it to `trunkline topic import` with --cursors")

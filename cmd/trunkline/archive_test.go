@@ -24,3 +24,11 @@ func TestAnOldExportIsNoNewBackup(t *testing.T) {
 		require.Equal(t, want == "", out.Len() == 0, out.String())
 	}
 }
+
+func TestAnExportSaysThatPartitionsAreMissing(t *testing.T) {
+	for have, partial := range map[int]bool{2: true, 3: false} {
+		var out strings.Builder
+		require.NoError(t, printManifest(&out, "good:", &archive.Manifest{Topic: archive.Shape{Partitions: 3}, Partitions: make([]archive.Partition, have)}))
+		require.Equal(t, partial, strings.Contains(out.String(), "of the topic's 3 partitions"), out.String())
+	}
+}

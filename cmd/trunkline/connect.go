@@ -126,6 +126,8 @@ func whyLate(ctx context.Context, a clusterAdmin, err error) error {
 	for _, b := range brokers {
 		if b.Err != nil {
 			silent = append(silent, b.ID)
+		} else if b.OfflineTotal > 0 {
+			causes = append(causes, fmt.Sprintf("broker %d has %s offline", b.ID, phrase.Plural(b.OfflineTotal, "replica")))
 		}
 	}
 	if len(silent) > 0 {

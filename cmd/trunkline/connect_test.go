@@ -19,6 +19,8 @@ func TestATimeoutNamesWhoIsSilent(t *testing.T) {
 	f, _, _ := newRoll(t)
 	late := fmt.Errorf("create topic: %w", context.DeadlineExceeded)
 	require.Equal(t, late, whyLate(t.Context(), f, late), "nothing is wrong with the cluster")
+	f.Brokers[0].OfflineTotal = 1
+	require.ErrorContains(t, whyLate(t.Context(), f, late), "broker 1 has 1 replica offline")
 	healthtest.Die(f.Facts, 2, time.Minute)
 	healthtest.Die(f.Facts, 3, time.Minute)
 	for i := range f.Brokers {

@@ -57,8 +57,9 @@ func unled(p client.PartitionDescription) string {
 	return fmt.Sprintf("partition %d has no leader, no answer from %s", p.Partition, phrase.Brokers(silent))
 }
 
-// watchLeaders writes a line for each partition whose records do not come because nobody leads it, until ctx ends.
-func watchLeaders(ctx context.Context, a *client.Admin, topic string, complaints io.Writer) {
+// watchLeaders writes a line for each partition whose records do not come because nobody leads it, until ctx ends. If only is not
+// empty, it ignores the other partitions.
+func watchLeaders(ctx context.Context, a *client.Admin, topic string, complaints io.Writer, only ...protocol.Partition) {
 	said := map[protocol.Partition]string{}
 	for pause := lookAfter; ; pause = lookEvery {
 		if !wait.For(ctx, pause) {
@@ -77,7 +78,7 @@ func watchLeaders(ctx context.Context, a *client.Admin, topic string, complaints
 			continue
 		}
 		for p, why := range still {
-			if first[p] != "" && said[p] == "" {
+			if first[p] != "" && said[p] == "" && (len(only) == 0 || slices.Contains(only, p)) {
 				_, _ = fmt.Fprintf(complaints, "%s: its records are not available yet\n", why)
 			}
 		}

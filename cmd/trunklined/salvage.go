@@ -121,6 +121,9 @@ func (s *salvager) copyTopic(ctx context.Context, source *salvage.Source, t *sal
 			t.Name, phrase.Plural(m.Topic.Partitions, "partition"))
 	}
 	s.say("%s holds %s in %d of %s\n", dir, phrase.Plural(int(m.Records()), "record"), len(m.Partitions), phrase.Plural(m.Topic.Partitions, "partition"))
+	if guessed || len(m.Partitions) < m.Topic.Partitions {
+		s.say("warning: other brokers may hold more partitions of %s. Save them before you delete the topic: docs/recovery.md\n", t.Name)
+	}
 	return nil
 }
 

@@ -42,6 +42,8 @@ type Follow struct {
 	Partition protocol.TopicPartition
 	Replica   protocol.BrokerID // stay with this broker, whoever leads
 	Broker    protocol.BrokerID // likewise, but another broker may relay the session to it
+	// Unlisted says that Partition is from the metadata of Replica, which may differ from the image.
+	Unlisted bool
 	// Stay is for sessions that should not be moved: a consumer's turn may end by it. They begin on the leader if it can be reached soon, and
 	// are relayed otherwise, for as long as that goes on.
 	Stay bool
@@ -54,6 +56,8 @@ type Follow struct {
 	// OnWait is told why nothing can be tried at the moment; for error texts.
 	OnWait func(reason error)
 }
+
+func (f *Follow) gone(image *Image) bool { return !f.Unlisted && !image.Has(f.Partition) }
 
 // stopError ends Follow.
 type stopError struct{ err error }
@@ -154,7 +158,7 @@ func (c *Cluster) Run(ctx context.Context, f Follow, session Session) error {
 func (c *Cluster) await(ctx context.Context, f *Follow) (*conn.Conn, Leader, <-chan struct{}, error) {
 	for {
 		l, changed := c.Leader(f.Partition)
-		if image, _ := c.Image(); !image.Has(f.Partition) { // one that is deleted after this look closes changed
+		if image, _ := c.Image(); f.gone(image) { // one that is deleted after this look closes changed
 			if err := c.Vanished(ctx, f.Partition, f.May); err != nil {
 				return nil, Leader{}, nil, err
 			}
@@ -234,7 +238,7 @@ func (c *Cluster) watch(ctx context.Context, cancel context.CancelCauseFunc, f *
 		}
 		image, _ := c.Image()
 		better, other := c.better(f, l.Broker, cn)
-		if better == atOnce || (!relayed && l.Broker != to) || !image.Has(f.Partition) {
+		if better == atOnce || (!relayed && l.Broker != to) || f.gone(image) {
 			cancel(ErrMoved)
 			return
 		}
