@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 
@@ -31,9 +32,9 @@ func (s *selection) addFlags(cmd *cobra.Command) {
 	cmd.MarkFlagsMutuallyExclusive("topic", "metadata")
 }
 
-// conflicts compares all replicas, and returns the selected partitions that need an operator's decision. It asks for all topics,
+// conflicts compares all replicas, and keeps the selected partitions that need an operator's decision. It asks for all topics,
 // because brokers whose metadata differs may not all know a topic by its name.
-func (s *selection) conflicts(ctx context.Context, a replicaAdmin) ([]client.VerifiedPartition, error) {
+func (s *selection) conflicts(ctx context.Context, a replicaAdmin) (*client.Verification, error) {
 	if s.topic == "" && len(s.partitions) > 0 {
 		return nil, errors.New("--partitions needs --topic")
 	}
@@ -48,11 +49,41 @@ func (s *selection) conflicts(ctx context.Context, a replicaAdmin) ([]client.Ver
 	if len(selected) == 0 {
 		return nil, protocol.Errorf(protocol.CodeTopicNotFound, "no broker that answers has such a partition of topic %q", s.topic)
 	}
-	return slices.DeleteFunc(selected, func(p client.VerifiedPartition) bool {
+	v.Partitions = slices.DeleteFunc(selected, func(p client.VerifiedPartition) bool {
 		result, _ := verdictOf(&p)
 		return result != client.ReplicasDiffer && !slices.ContainsFunc(p.Replicas, func(r client.VerifiedReplica) bool { return r.Offline != "" })
-	}), nil
+	})
+	return v, nil
 }
+
+// checkBroker refuses a --broker that the cluster does not have.
+func checkBroker(brokers []client.Broker, id uint64) error {
+	if !slices.ContainsFunc(brokers, func(b client.Broker) bool { return uint64(b.ID) == id }) {
+		return fmt.Errorf("--broker %d: there is no such broker; `trunkline broker list` shows all that there are", id)
+	}
+	return nil
+}
+
+// earlierRelease returns the brokers that run, but can neither compare nor discard replicas.
+func earlierRelease(v *client.Verification) []protocol.BrokerID {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(v.Silent)), func(b protocol.BrokerID) bool {
+		return !errors.Is(v.Silent[b], &protocol.Error{Code: protocol.CodeUnsupported})
+	})
+}
+
+// unreadable says why a copy can be neither read nor copied, or returns "".
+func unreadable(r *client.VerifiedReplica) string {
+	switch {
+	case !r.Ready:
+		return "is not running: " + cmp.Or(r.Offline, "it may be starting")
+	case r.Applied == 0:
+		return "is empty: it has not been re-created yet"
+	}
+	return ""
+}
+
+// endUnknown reports whether the files of a copy may hold more than its broker reports.
+func endUnknown(r client.VerifiedReplica) bool { return r.Offline != "" || unreadable(&r) != "" }
 
 // partitionDiff describes the copies of one partition in relation to that of one broker, the reference.
 type partitionDiff struct {
@@ -66,7 +97,8 @@ type partitionDiff struct {
 type copyDiff struct {
 	Broker     protocol.BrokerID   `json:"broker"`
 	Start      protocol.Offset     `json:"start"`
-	End        protocol.Offset     `json:"end"` // for the metadata, its version
+	End        *protocol.Offset    `json:"end"`                    // for the metadata, its version; nil: unknown
+	AtLeast    protocol.Offset     `json:"end_at_least,omitempty"` // how far the copy can be read
 	AgreesWith []protocol.BrokerID `json:"agrees_with"`
 	// FirstDifference is the first offset of this copy at which the reference has another record or none.
 	FirstDifference *protocol.Offset `json:"first_difference,omitempty"`
@@ -97,11 +129,17 @@ For the metadata, --json lists the topics of each copy.`,
   trunkline cluster diff --topic calls --broker 2`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return withClient(cmd.Context(), *contextFile, func(c *client.Client) error {
-				conflicts, err := s.conflicts(cmd.Context(), c.Admin())
+				if err := checkBroker(c.Brokers(), reference); err != nil && reference != 0 {
+					return err
+				}
+				v, err := s.conflicts(cmd.Context(), c.Admin())
 				if err != nil {
 					return err
 				}
-				diffs := diffAll(cmd.Context(), c, conflicts, protocol.BrokerID(reference))
+				if old := earlierRelease(v); len(old) > 0 {
+					_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "warning: the earlier release on %s cannot compare replicas\n", phrase.Brokers(old))
+				}
+				diffs := diffAll(cmd.Context(), c, v.Partitions, protocol.BrokerID(reference))
 				if wantsJSON(cmd) {
 					return printJSON(cmd.OutOrStdout(), diffs)
 				}
@@ -110,7 +148,7 @@ For the metadata, --json lists the topics of each copy.`,
 		},
 	}
 	s.addFlags(cmd)
-	cmd.Flags().Uint64Var(&reference, "broker", 0, "compare with the copies of this broker (default: the lowest ID)")
+	cmd.Flags().Uint64Var(&reference, "broker", 0, "compare with the copies of this broker (default: the lowest ID whose copy can be read)")
 	return withJSON(cmd)
 }
 
@@ -126,7 +164,8 @@ func diffAll(ctx context.Context, c *client.Client, conflicts []client.VerifiedP
 	diffs := make([]partitionDiff, len(conflicts))
 	for i := range conflicts {
 		p := &conflicts[i]
-		ref := cmp.Or(replicaOn(p, reference), &p.Replicas[0])
+		readable := slices.IndexFunc(p.Replicas, func(r client.VerifiedReplica) bool { return unreadable(&r) == "" })
+		ref := cmp.Or(replicaOn(p, reference), &p.Replicas[max(readable, 0)])
 		d := partitionDiff{Topic: topicOf(p), Partition: uint32(p.Partition), Reference: ref.Broker}
 		for _, peer := range ref.Peers {
 			if replicaOn(p, peer.Broker) == nil {
@@ -143,26 +182,29 @@ func diffAll(ctx context.Context, c *client.Client, conflicts []client.VerifiedP
 }
 
 func diffCopy(ctx context.Context, c *client.Client, p *client.VerifiedPartition, r, ref *client.VerifiedReplica) copyDiff {
-	d := copyDiff{Broker: r.Broker, Start: r.Start, End: r.Next, AgreesWith: []protocol.BrokerID{}}
+	d := copyDiff{Broker: r.Broker, Start: r.Start, AtLeast: r.Next, AgreesWith: []protocol.BrokerID{}}
+	if !endUnknown(*r) {
+		d.End = &r.Next
+	}
 	for _, other := range p.Replicas {
-		if agree(p, r.Broker, other.Broker) {
+		if d.End != nil && !endUnknown(other) && agree(p, r.Broker, other.Broker) {
 			d.AgreesWith = append(d.AgreesWith, other.Broker)
 		}
 	}
 	var err error
 	switch {
-	case !r.Ready:
-		d.Problem = "it is not running: " + cmp.Or(r.Offline, "it may be starting")
+	case unreadable(r) != "":
+		d.Problem = "it " + unreadable(r)
 	case p.Topic == 0:
 		d.Topics, d.OwnTopics, err = diffTopics(ctx, c.Admin(), r.Broker, ref.Broker)
 	case r == ref:
-	case !ref.Ready:
-		d.Problem = fmt.Sprintf("the copy on broker %d is not running", ref.Broker)
+	case unreadable(ref) != "":
+		d.Problem = fmt.Sprintf("the copy on broker %d %s", ref.Broker, unreadable(ref))
 	case r.TopicName != ref.TopicName:
 		d.Problem = fmt.Sprintf("it belongs to topic %s", r.TopicName)
 	default:
 		first := min(r.Next, ref.Next)
-		if !slices.Contains(d.AgreesWith, ref.Broker) {
+		if !agree(p, r.Broker, ref.Broker) {
 			pair := copyPair{c: c, p: p, name: r.TopicName, brokers: [2]protocol.BrokerID{r.Broker, ref.Broker}}
 			first, err = firstDifference(ctx, pair.compare, max(r.Start, ref.Start), first)
 		}
@@ -240,7 +282,7 @@ func (cp *copyPair) compare(ctx context.Context, from, to protocol.Offset) (prot
 	var readers [2]*client.BatchReader
 	for i, b := range cp.brokers {
 		opening, cancel := context.WithTimeout(ctx, callLimit)
-		r, err := cp.c.BatchReader(opening, cp.name, client.ReadPartitions(cp.p.Partition), client.StartAt(client.AtOffset(from)), client.FromReplica(b))
+		r, err := cp.c.BatchReader(opening, cp.name, client.ReadPartitions(cp.p.Partition), client.StartAt(client.AtOffset(from)), client.FromViewOf(b))
 		cancel()
 		if err != nil {
 			return 0, err
@@ -257,7 +299,7 @@ func (cp *copyPair) compare(ctx context.Context, from, to protocol.Offset) (prot
 		case err != nil:
 			return 0, err
 		case x.Topic != cp.p.Topic:
-			return 0, fmt.Errorf("the name %s belongs to another topic in the metadata that this client has", cp.name)
+			return 0, fmt.Errorf("the name %s belongs to another topic now", cp.name)
 		case !bytes.Equal(x.Bytes, y.Bytes):
 			return from, nil
 		}
@@ -286,7 +328,13 @@ func printDiffs(w io.Writer, diffs []partitionDiff) error {
 			if d.Topic == phrase.Metadata {
 				first = uint64(len(c.Topics))
 			}
-			return fmt.Sprintf("%d\t%d\t%d\t%s\t%s", c.Broker, first, c.End, agrees, d.own(&c))
+			extent := "unknown\tunknown"
+			if c.End != nil {
+				extent = fmt.Sprintf("%d\t%d", first, *c.End)
+			} else if c.AtLeast > 0 {
+				extent = fmt.Sprintf("%d\tunknown, at least %d", first, c.AtLeast)
+			}
+			return fmt.Sprintf("%d\t%s\t%s\t%s", c.Broker, extent, agrees, d.own(&c))
 		}); err != nil {
 			return err
 		}
@@ -305,7 +353,7 @@ func (d *partitionDiff) own(c *copyDiff) string {
 	case c.Problem != "":
 		return "unknown, because " + c.Problem
 	case c.FirstDifference != nil:
-		return fmt.Sprintf("offsets %d to %d (%s)", *c.FirstDifference, c.End-1, phrase.Plural(int(c.End-*c.FirstDifference), "record"))
+		return fmt.Sprintf("offsets %d to %d (%s)", *c.FirstDifference, c.AtLeast-1, phrase.Plural(int(c.AtLeast-*c.FirstDifference), "record"))
 	case c.Broker == d.Reference || slices.Contains(c.AgreesWith, d.Reference):
 		return "-"
 	case len(c.OwnTopics) > 0:

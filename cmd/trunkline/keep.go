@@ -36,6 +36,9 @@ it is interrupted, run it again with the same broker.`,
   trunkline cluster keep --broker 1 --all --yes`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return withClient(cmd.Context(), *contextFile, func(c *client.Client) error {
+				if err := checkBroker(c.Brokers(), broker); err != nil {
+					return err
+				}
 				k := keeper{a: c.Admin(), out: cmd.OutOrStdout(), broker: protocol.BrokerID(broker)}
 				conflicts, err := s.conflicts(cmd.Context(), k.a)
 				if err != nil {
@@ -46,6 +49,9 @@ it is interrupted, run it again with the same broker.`,
 					return skipped
 				}
 				if err := printDiffs(k.out, diffAll(cmd.Context(), c, chosen, k.broker)); err != nil || len(chosen) == 0 {
+					return err
+				}
+				if err := k.warn(chosen); err != nil {
 					return err
 				}
 				if !yes {
@@ -82,16 +88,55 @@ type keeper struct {
 	broker protocol.BrokerID
 }
 
-// choose returns the partitions of which the broker has a copy, and an error that names the others.
-func (k *keeper) choose(conflicts []client.VerifiedPartition) (chosen []client.VerifiedPartition, skipped error) {
-	for _, p := range conflicts {
-		if replicaOn(&p, k.broker) != nil {
+// choose returns the partitions whose copy on the broker can be kept, and an error that names the others. If the metadata is
+// refused, nothing is chosen: it says which partitions exist.
+func (k *keeper) choose(v *client.Verification) (chosen []client.VerifiedPartition, skipped error) {
+	old := earlierRelease(v)
+	for _, p := range v.Partitions {
+		switch why := k.refusal(&p, old); {
+		case why == "":
 			chosen = append(chosen, p)
-			continue
+		case p.Topic == 0:
+			return nil, fmt.Errorf("nothing was changed: the metadata cannot be resolved, because %s", why)
+		default:
+			skipped = errors.Join(skipped, fmt.Errorf("%s is unchanged, because %s", placeOf(&p), why))
 		}
-		skipped = errors.Join(skipped, fmt.Errorf("%s is unchanged, because broker %d has no copy of it or does not answer", placeOf(&p), k.broker))
 	}
 	return chosen, skipped
+}
+
+// refusal says why the broker's copy of a partition cannot be kept, or returns "".
+func (k *keeper) refusal(p *client.VerifiedPartition, old []protocol.BrokerID) string {
+	for _, r := range p.Replicas {
+		for _, peer := range r.Peers {
+			if slices.Contains(old, peer.Broker) {
+				return fmt.Sprintf("broker %d runs an earlier release that can neither compare nor discard its copy: upgrade broker %[1]d first", peer.Broker)
+			}
+		}
+	}
+	switch r := replicaOn(p, k.broker); {
+	case r == nil:
+		return fmt.Sprintf("broker %d has no copy of it or does not answer", k.broker)
+	case !r.Ready && r.Offline != "" && len(p.Replicas) == 1:
+		return "" // nothing is discarded, and only its broker knows whether a stopped copy is damaged or just outdated
+	case unreadable(r) != "":
+		return fmt.Sprintf("the copy on broker %d %s", k.broker, unreadable(r))
+	}
+	return ""
+}
+
+// warn names the copies to be discarded whose end is unknown.
+func (k *keeper) warn(chosen []client.VerifiedPartition) error {
+	var err error
+	for _, p := range chosen {
+		for _, r := range p.Replicas {
+			if p.Topic != 0 && r.Broker != k.broker && endUnknown(r) && err == nil {
+				_, err = fmt.Fprintf(k.out, "%s: the copy on broker %d may hold newer records. `trunklined salvage` can read them from its "+
+					".discarded directory in partitions/quarantine, which the broker never deletes.\n", placeOf(&p), r.Broker)
+			}
+		}
+	}
+	return err
 }
 
 func placeOf(p *client.VerifiedPartition) string {
@@ -100,6 +145,7 @@ func placeOf(p *client.VerifiedPartition) string {
 
 // keepAll resolves the metadata first, and waits for it: it says which partitions exist and where their replicas are.
 func (k *keeper) keepAll(ctx context.Context, chosen []client.VerifiedPartition) error {
+	var skipped error
 	if chosen[0].Topic == 0 {
 		if err := k.keep(ctx, &chosen[0]); err != nil {
 			return err
@@ -108,11 +154,12 @@ func (k *keeper) keepAll(ctx context.Context, chosen []client.VerifiedPartition)
 		if err != nil {
 			return err
 		}
-		chosen = slices.DeleteFunc(now, func(p client.VerifiedPartition) bool {
+		now.Partitions = slices.DeleteFunc(now.Partitions, func(p client.VerifiedPartition) bool {
 			return !slices.ContainsFunc(chosen[1:], func(c client.VerifiedPartition) bool { return c.Topic == p.Topic && c.Partition == p.Partition })
 		})
+		chosen, skipped = k.choose(now)
 	}
-	var errs []error
+	errs := []error{skipped}
 	for i := range chosen {
 		errs = append(errs, k.keep(ctx, &chosen[i]))
 	}
@@ -131,7 +178,9 @@ func (k *keeper) keep(ctx context.Context, p *client.VerifiedPartition) error {
 		call, cancel := context.WithTimeout(ctx, callLimit)
 		err := k.a.KeepReplica(call, on, protocol.TopicPartition{Topic: p.Topic, Partition: p.Partition}, k.broker)
 		cancel()
-		if err != nil {
+		if _, refused := errors.AsType[*protocol.Error](err); refused {
+			return fmt.Errorf("%s is not resolved: %w", placeOf(p), err)
+		} else if err != nil {
 			return fmt.Errorf("%s is not resolved, so run this command again: %w", placeOf(p), err)
 		}
 	}
@@ -140,7 +189,7 @@ func (k *keeper) keep(ctx context.Context, p *client.VerifiedPartition) error {
 }
 
 // awaitMetadata waits until the brokers that discarded their metadata have caught up, and returns the partitions as they are then.
-func (k *keeper) awaitMetadata(ctx context.Context, was *client.VerifiedPartition) (now []client.VerifiedPartition, err error) {
+func (k *keeper) awaitMetadata(ctx context.Context, was *client.VerifiedPartition) (now *client.Verification, err error) {
 	ctx, cancel := context.WithTimeout(ctx, metadataLimit)
 	defer cancel()
 	version := replicaOn(was, k.broker).Next
@@ -149,10 +198,10 @@ func (k *keeper) awaitMetadata(ctx context.Context, was *client.VerifiedPartitio
 		if err != nil {
 			return err
 		}
-		now = v.Partitions
+		now = v
 		for _, old := range was.Replicas {
-			r := replicaOn(&now[0], old.Broker)
-			if r == nil || r.Next < version || r.Broker != k.broker && !agree(&now[0], r.Broker, k.broker) {
+			r := replicaOn(&v.Partitions[0], old.Broker)
+			if r == nil || r.Next < version || r.Broker != k.broker && !agree(&v.Partitions[0], r.Broker, k.broker) {
 				return fmt.Errorf("broker %d does not have the chosen metadata yet; see `trunkline cluster health`", old.Broker)
 			}
 		}

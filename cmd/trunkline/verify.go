@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -70,9 +69,10 @@ The exit code is 0 if all replicas are equal, 2 if some could not be compared, 3
 func newVerifyReport(v *client.Verification) verifyReport {
 	r := verifyReport{Partitions: []verifyRow{}, Silent: map[protocol.BrokerID]string{}}
 	for b, err := range v.Silent {
-		if r.Silent[b] = phrase.Error(err); errors.Is(err, &protocol.Error{Code: protocol.CodeUnsupported}) {
-			r.Silent[b] = "its release does not compare replicas"
-		}
+		r.Silent[b] = phrase.Error(err)
+	}
+	for _, b := range earlierRelease(v) {
+		r.Silent[b] = "its release does not compare replicas"
 	}
 	for i := range v.Partitions {
 		p := &v.Partitions[i]
