@@ -14,6 +14,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/trunkline/trunkline/broker/internal/fsm"
+	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/partition"
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
 	"github.com/trunkline/trunkline/protocol"
@@ -33,6 +34,7 @@ type Controller struct {
 	byTP    map[protocol.TopicPartition]*replica // running; guarded by mu
 	byShard map[uint64]*replica                  // the same; guarded by mu
 	faults  map[uint64]Fault                     // by shard; guarded by mu
+	current bool                                 // the metadata has been current since the start; guarded by mu
 	diskLow bool                                 // guarded by mu
 
 	ready    atomic.Bool   // see Ready
@@ -195,6 +197,9 @@ func (c *Controller) Counts() (replicas, leading int) {
 func (c *Controller) UpdateQuorum(hears func(replicas []protocol.BrokerID) bool) {
 	type key [protocol.MaxReplicas]protocol.BrokerID
 	known := make(map[key]bool)
+	c.mu.RLock()
+	current := c.current
+	c.mu.RUnlock()
 	for _, r := range c.running() {
 		var k key
 		brokers := r.spec().brokers()
@@ -204,7 +209,9 @@ func (c *Controller) UpdateQuorum(hears func(replicas []protocol.BrokerID) bool)
 			answer = hears(brokers)
 			known[k] = answer
 		}
-		r.setQuorum(answer)
+		if current || len(brokers) > 1 {
+			r.setQuorum(answer)
+		}
 	}
 }
 
@@ -228,8 +235,24 @@ func (c *Controller) add(r *replica) {
 	c.mu.Lock()
 	c.byTP[r.spec().tp], c.byShard[r.spec().shard] = r, r
 	low := c.diskLow
+	if !c.current && r.spec().voters == 1 {
+		r.setQuorum(false) // see noteCurrent
+	}
 	c.mu.Unlock()
 	r.setDiskReserve(low)
+}
+
+// noteCurrent lets the only voters of partitions take records, now that the metadata confirms their placement. No other replica
+// could stop one that was restored from an old copy, although its partition may have moved away or grown since.
+func (c *Controller) noteCurrent(im *meta.Image) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.current = true
+	for _, r := range c.byShard {
+		if p, ok := im.Partition(r.spec().tp); ok && slices.Equal(p.Brokers(), []protocol.BrokerID{c.cfg.Self}) {
+			r.setQuorum(true)
+		}
+	}
 }
 
 func (c *Controller) remove(r *replica) {

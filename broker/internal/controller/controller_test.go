@@ -334,8 +334,11 @@ func TestControllerStartsFromOldMetadata(t *testing.T) {
 		r.restart(nil, before) // an image in which "gone" still exists
 		require.Equal(t, kept, r.running(), "only what has a log here is started")
 		require.False(t, r.c.Ready())
+		r.c.UpdateQuorum(func([]protocol.BrokerID) bool { return true })
+		require.False(t, r.host.replica(kept[0]).quorum, "an only voter takes no record before its placement is confirmed")
 		r.meta.catchUp()
 		synctest.Wait()
+		require.True(t, r.host.replica(kept[0]).quorum)
 		r.tidy()
 
 		r.restart(nil, 0)

@@ -137,6 +137,7 @@ func (r *reconciler) synced(ctx context.Context, err error) {
 	}
 	r.adopt(r.c.cfg.Meta.Image())
 	r.current = true
+	r.c.noteCurrent(r.image)
 	r.touchAll()
 	r.c.log.Info("metadata is current", "version", r.image.Version, "topics", len(r.image.Topics()))
 }
