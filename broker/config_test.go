@@ -246,7 +246,7 @@ func TestForeignDataDirectoryIsRefused(t *testing.T) {
 	_, err = openDataDir(other)
 	require.ErrorContains(t, err, "made to found a cluster of [1], the configuration says to found a cluster of [1 2]")
 
-	require.NoError(t, os.Mkdir(filepath.Join(c.DataDir, "raft"), 0o700))
+	require.NoError(t, os.MkdirAll(filepath.Join(c.DataDir, "raft", "host"), 0o700)) // an empty one may be a new volume
 	require.NoError(t, os.Remove(filepath.Join(c.DataDir, "identity.json")))
 	_, err = openDataDir(c)
 	require.ErrorContains(t, err, "no identity.json")
