@@ -121,7 +121,8 @@ func (m *mix) replace(t *testing.T, id int, dir string, end func(context.Context
 }
 
 // bulk publishes until the log's leader has compacted it twice: the first time may leave what was there before. What was published before
-// the leader first looked does not count for it, so it goes on publishing while it waits.
+// the leader first looked does not count for it, so it goes on publishing while it waits. A compaction keeps up to half of the 1 MiB, so
+// each round publishes more than that before it counts one.
 func (m *mix) bulk(t *testing.T) {
 	t.Helper()
 	ctx := deadline(t, time.Minute)
@@ -134,10 +135,16 @@ func (m *mix) bulk(t *testing.T) {
 		compactions := func() int {
 			return int(counters(metricsOf(t, leader.Admin), "trunkline_raft_compaction_seconds_count"))
 		}
-		before := compactions()
-		eventually(t, 30*time.Second, func() error {
+		publish := func() {
 			_, err := p.Publish(ctx, client.Record{Value: bytes.Repeat([]byte("x"), 128<<10)})
 			require.NoError(t, err)
+		}
+		for range 5 {
+			publish()
+		}
+		before := compactions()
+		eventually(t, 30*time.Second, func() error {
+			publish()
 			return atLeast(compactions(), before+1)
 		})
 	}
