@@ -99,7 +99,7 @@ func TestDamageThatIsNotRepairedEndsInASentence(t *testing.T) {
 	})
 	require.NoError(t, e.Stop(deadline(t, 30*time.Second), 1))
 	require.NoError(t, os.Rename(linked[0], linked[0]+".away"))
-	_ = e.Start(deadline(t, 20*time.Second), 1) // it may be ready for a moment
+	require.Error(t, e.Start(deadline(t, 20*time.Second), 1))
 	eventually(t, 20*time.Second, func() error {
 		if b, err := e.Broker(1); err != nil || b.PID != 0 {
 			return errors.Join(errors.New("the broker runs"), err)
@@ -109,7 +109,7 @@ func TestDamageThatIsNotRepairedEndsInASentence(t *testing.T) {
 	log, err := os.ReadFile(e.Log(1))
 	require.NoError(t, err)
 	require.NotContains(t, string(log), "goroutine ")
-	require.Contains(t, string(log), filepath.Base(linked[0])+", which is missing; this is not repaired: put back")
+	require.Contains(t, string(log), filepath.Base(linked[0])+", which is missing; nothing was changed, and there is no other copy: put back")
 
 	require.NoError(t, os.Rename(linked[0]+".away", linked[0]))
 	require.NoError(t, e.Start(deadline(t, 20*time.Second), 1))
