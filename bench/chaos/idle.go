@@ -38,7 +38,8 @@ type idle struct {
 // begin fills the idle topics before anything else is in the cluster.
 func (i *idle) begin(ctx context.Context, admin *client.Client, o *Options, brokers []cluster.Broker) error {
 	i.admin = admin
-	i.moves = len(having(o.Rows, fault.LosesDisk)) == 0 && len(having(o.Rows, fault.NeedsCopies)) < len(o.Rows)
+	neverThere := len(o.Rows) > 0 && len(having(o.Rows, fault.NeedsCopies)) == len(o.Rows)
+	i.moves = len(having(o.Rows, fault.LosesDisk)) == 0 && !neverThere
 	if err := i.keepOnlyCopies(ctx, true, brokers); err != nil {
 		return err
 	}
