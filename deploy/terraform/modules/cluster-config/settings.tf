@@ -24,6 +24,7 @@ variable "settings" {
       compact_bytes = optional(string)
       compact_after = optional(string)
       snapshot_rate = optional(string)
+      restore_from  = optional(number)
     }), {})
     topics = optional(object({
       segment_bytes        = optional(string)
@@ -31,6 +32,7 @@ variable "settings" {
       forget_subscriptions = optional(string)
       scrub_every          = optional(string)
       scrub_rate           = optional(string)
+      skip_damaged         = optional(bool)
     }), {})
     moves = optional(object({
       concurrent   = optional(number)
