@@ -10,7 +10,9 @@ func TestLogSizeCountsRealBytes(t *testing.T) {
 	const short, long = 10, 5000
 	const shortRecord, longRecord = recordHeaderBytes + entryHeaderBytes + short, recordHeaderBytes + entryHeaderBytes + referenceBytes + long
 	fs := newMem(t)
-	j := openWith(t, Options{FS: fs, Bulky: withBulk(fs).Bulky, BulkBytes: long})
+	// Files have the default size, so none is reclaimed: that would join records and save their headers.
+	opts := Options{FS: fs, Bulky: withBulk(fs).Bulky, BulkBytes: long}
+	j := openWith(t, opts)
 	want := func(upTo, wantEntries, wantBytes uint64) {
 		t.Helper()
 		entries, bytes := j.LogSize(1, 1, upTo)
@@ -29,6 +31,7 @@ func TestLogSizeCountsRealBytes(t *testing.T) {
 	save(t, j, update(1, entries(24, 24, 2, short))) // replaces a long one
 	require.NoError(t, j.RemoveEntriesTo(1, 1, 15))
 	want(24, 9, 6*shortRecord+3*longRecord)
-	j = reopen(t, j, fs)
+	require.NoError(t, j.Close())
+	j = openWith(t, opts)
 	want(24, 9, 6*shortRecord+3*longRecord)
 }
