@@ -101,7 +101,7 @@ func TestWrittenOnceFromItsLevelOn(t *testing.T) {
 	b = open(t, cfg)
 	publishValue(t, b, topic, 1, value(1))
 	require.Empty(t, linked())
-	_, err = b.raiseLevel(t.Context(), meta.LevelLinked)
+	_, err = b.raiseLevel(t.Context(), meta.Understood().Highest)
 	require.NoError(t, err)
 	require.Eventually(t, b.linked.Load, time.Minute, time.Millisecond)
 	publishValue(t, b, topic, 2, value(2))

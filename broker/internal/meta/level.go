@@ -29,11 +29,13 @@ const (
 	// LevelLinked lets brokers write large batches once: bulk files in the journal, and segments that link them. Rounds of the
 	// journal may share a block.
 	LevelLinked protocol.Level = 7
+	// LevelPolicies keeps the policies of subscriptions and the limits of tenants in the metadata.
+	LevelPolicies protocol.Level = 8
 )
 
 // Understood is the range of levels that this software understands. Raising Lowest lets go of what only levels below it need, and
 // makes this software refuse clusters that were not finalised before the upgrade.
-func Understood() protocol.Levels { return protocol.Levels{Lowest: LevelFirst, Highest: LevelLinked} }
+func Understood() protocol.Levels { return protocol.Levels{Lowest: LevelFirst, Highest: LevelPolicies} }
 
 // errNewerLevel stops the replica like a command of a newer version: what comes next may not be readable.
 var errNewerLevel = errors.New("the cluster was finalised at a level that this release does not understand: install the release that " +
