@@ -14,7 +14,7 @@ import (
 // TestWhatWasReceivedCanBePublishedAgain: whatever headers a publisher in any language wrote, a copy asks for the same.
 func TestWhatWasReceivedCanBePublishedAgain(t *testing.T) {
 	key := rapid.SampledFrom([]string{attr.DeliverAt, attr.ExpiresAt, attr.Priority, attr.ReceiptTo, attr.OriginTopic, "x"})
-	text := rapid.SampledFrom([]string{"", "0", "5", "16", "31", "40", "1700000000000", "1800000000000", "-1", "soon", "receipts", "a b"})
+	text := rapid.SampledFrom([]string{"", "0", "5", "16", "31", "40", "1700000000", "1700000000000", "1800000000000", "-1", "soon", "receipts", "a b"})
 	header := rapid.Custom(func(t *rapid.T) batch.HeaderField {
 		return batch.HeaderField{Key: key.Draw(t, "key"), Value: []byte(text.Draw(t, "text"))}
 	})
@@ -69,6 +69,9 @@ func TestAttributesThatMakeNoSenseAreRefused(t *testing.T) {
 		`topic for receipts "to whom?"`:   {ReceiptTo: "to whom?"},
 		"no worker would get the record":  {DeliverAt: now, ExpiresAt: now.Add(-time.Second)},
 		"expire at a time before 1970":    {ExpiresAt: time.Unix(0, 0)},
+		"looks like seconds":              {ExpiresAt: time.UnixMilli(now.Unix())},
+		"looks like microseconds":         {DeliverAt: time.Unix(now.UnixMilli(), 0)},
+		"looks like nanoseconds":          {ExpiresAt: time.UnixMilli(now.UnixNano())},
 		"cannot be delivered or expire a": {DeliverAt: time.Unix(-5, 0)},
 	} {
 		_, err := encodable(&r)

@@ -292,6 +292,9 @@ func (p *Producer) enqueue(ctx context.Context, r Record, c *call) (*lane, error
 		return nil, p.refuse(c, n, err)
 	}
 	encoded, err := encodable(&r)
+	if err == nil {
+		err = p.checkDelay(&r)
+	}
 	if err != nil {
 		return nil, p.refuse(c, n, err)
 	}
@@ -352,6 +355,25 @@ func (p *Producer) admit(ctx context.Context, it *outbox.Item) error {
 			n, protocol.MaxRecordHeaders)
 	}
 	return nil
+}
+
+// checkDelay refuses a record that retention may remove before it is due.
+func (p *Producer) checkDelay(r *Record) error {
+	delay := r.DeliverAfter
+	if delay == 0 && !r.DeliverAt.IsZero() {
+		delay = time.Until(r.DeliverAt)
+	}
+	if delay <= 0 {
+		return nil
+	}
+	image, _ := p.c.cluster.Image()
+	t, ok := image.TopicByID(p.topicID)
+	if !ok || t.Config.RetentionMillis == 0 || uint64(delay.Milliseconds()) < t.Config.RetentionMillis {
+		return nil
+	}
+	return protocol.Errorf(protocol.CodeInvalidRequest,
+		"the record is due in %v, but the topic's retention of %v may remove it before then: shorten the delay or raise the retention",
+		delay.Round(time.Second), time.Duration(t.Config.RetentionMillis)*time.Millisecond)
 }
 
 // anywhere reports whether nobody minds where a record goes.

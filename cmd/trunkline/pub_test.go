@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"strings"
 	"testing"
@@ -117,4 +118,24 @@ func TestPubRefusesWhatNoWorkerCouldGet(t *testing.T) {
 		_, err := f.options()
 		require.ErrorContains(t, err, want)
 	}
+}
+
+func TestADelayBeyondTheRetentionIsRefused(t *testing.T) {
+	b := clienttest.New(t)
+	t.Setenv("TRUNKLINE_CONTEXT", b.ContextFile(t))
+	c := b.Connect(t)
+	_, err := c.Admin().CreateTopic(t.Context(), "jobs", client.TopicSpec{Replicas: 1, TopicConfig: client.TopicConfig{Retention: time.Hour}})
+	require.NoError(t, err)
+	_, err = c.Publish(t.Context(), "jobs", client.Record{DeliverAfter: time.Hour})
+	require.ErrorContains(t, err, "due in 1h0m0s, but the topic's retention of 1h0m0s")
+
+	_, complaints, err := command(t, "a\n", "pub", "jobs", "--deliver-in", "2h")
+	require.Error(t, err)
+	require.Contains(t, complaints, "retention of 1h0m0s")
+	line := fmt.Sprintf(`{"value":"a","headers":{"trunkline-deliver-at":"%d"}}`, time.Now().Add(2*time.Hour).UnixMilli())
+	_, complaints, err = command(t, line, "pub", "jobs", "--format", "json")
+	require.Error(t, err)
+	require.Contains(t, complaints, "retention of 1h0m0s")
+	_, complaints, err = command(t, "a\n", "pub", "jobs", "--deliver-in", "59m")
+	require.NoError(t, err, complaints)
 }

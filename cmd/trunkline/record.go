@@ -16,6 +16,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
 )
 
 // messageRow is a message in JSON, as sub writes it and pub reads it again without a loss.
@@ -137,7 +138,33 @@ func (r *messageRow) record() (client.Record, error) {
 	if r.Priority != nil {
 		rec.Priority = client.AtPriority(*r.Priority)
 	}
-	return rec, errors.Join(err, err2, err3)
+	if err := errors.Join(err, err2, err3); err != nil || r.Producer != "" {
+		return rec, err // a line that names its producer is a copy of a stored record, and keeps even its mistakes
+	}
+	return rec, errors.Join(takeTime(&rec.DeliverAt, "deliver_at", attr.DeliverAt, headers), takeTime(&rec.ExpiresAt, "expires_at", attr.ExpiresAt, headers))
+}
+
+// takeTime checks the time of a field. If the field is not set, it takes the time from the equivalent header, which the SDK would not check.
+func takeTime(t *time.Time, field, header string, headers []client.Header) error {
+	for _, h := range slices.Backward(headers) {
+		if h.Key != header || !t.IsZero() {
+			continue
+		}
+		ms, err := strconv.ParseInt(string(h.Value), 10, 64)
+		if err != nil {
+			return fmt.Errorf("header %s: %q is not a time in Unix milliseconds", header, h.Value)
+		}
+		if ms == 0 {
+			return nil
+		}
+		*t, field = time.UnixMilli(ms), "header "+header
+	}
+	// This catches Unix seconds, and durations that were given in place of a time.
+	if !t.IsZero() && t.Before(time.Unix(1e8, 0)) {
+		return fmt.Errorf("%s is %s: give a time like \"2026-03-01T08:00:00Z\" or Unix milliseconds, not seconds or a duration",
+			field, t.UTC().Format(time.RFC3339))
+	}
+	return nil
 }
 
 // headers returns those of header_list or, where somebody gives only these, of headers and headers_base64.
@@ -208,6 +235,9 @@ func (m moment) MarshalJSON() ([]byte, error) {
 func (m *moment) UnmarshalJSON(text []byte) error {
 	if ms, err := strconv.ParseInt(string(text), 10, 64); err == nil {
 		m.Time = time.UnixMilli(ms)
+		if attr.OtherUnit(ms) == "seconds" { // MarshalJSON never writes such a number
+			return fmt.Errorf("the time %d is in 1970: it must be in Unix milliseconds, and looks like seconds", ms)
+		}
 		return nil
 	}
 	if err := m.Time.UnmarshalJSON(text); err != nil {

@@ -42,6 +42,7 @@ func oddRecords() []client.Record {
 		{Value: []byte("headers"), Headers: []client.Header{
 			{Key: "z", Value: []byte("first")}, {Key: "a", Value: []byte("\xff")}, {Key: "z", Value: []byte{}}, {Key: "z"}, {Key: "a", Value: []byte("text")},
 			{Key: "\xfc", Value: []byte("\x1b]0;title\x07")}, {Key: "", Value: []byte("nameless")}, {Key: "trunkline-priority", Value: []byte("urgent")},
+			{Key: "trunkline-expires-at", Value: []byte("1700000000")},
 		}},
 	}
 	for _, odd := range []string{
@@ -128,6 +129,11 @@ func TestRecordsThatPeopleWrite(t *testing.T) {
 		`{"value":"a"}{"value":"b"}`: `something follows the record`,
 		`{"key":"+41"}`:              `there is no value; if that is intended, set "no_value":true`,
 		`{"value":"changed","value_base64":"/w=="}`:                                 `value and value_base64 differ`,
+		`{"value":"a","timestamp":1700000000}`:                                      `looks like seconds`,
+		`{"value":"a","deliver_at":1700000000}`:                                     `looks like seconds`,
+		`{"value":"a","expires_at":3600}`:                                           `expires_at is 1970-01-01T00:00:03Z`,
+		`{"value":"a","headers":{"trunkline-expires-at":"1700000000"}}`:             `header trunkline-expires-at is 1970-01-20`,
+		`{"value":"a","headers":{"trunkline-deliver-at":"tomorrow"}}`:               `"tomorrow" is not a time in Unix milliseconds`,
 		`{"value_base64":"ring!"}`:                                                  `illegal base64`,
 		`{"value":"a","timestamp":"today"}`:                                         `"today" is neither a time like "2026-03-01T08:00:00Z" nor Unix milliseconds`,
 		"{\"value\":\"Gr\xfcezi\"}":                                                 `bytes that are not UTF-8`,

@@ -90,6 +90,10 @@ func (a Attributes) Check() error {
 	switch {
 	case a.DeliverAt < 0 || a.ExpiresAt < 0:
 		return protocol.Errorf(protocol.CodeInvalidRequest, "a record cannot be delivered or expire at a time before 1970")
+	case OtherUnit(a.DeliverAt) != "":
+		return unitError("delivery", a.DeliverAt)
+	case OtherUnit(a.ExpiresAt) != "":
+		return unitError("expiry", a.ExpiresAt)
 	case a.ExpiresAt != 0 && a.ExpiresAt <= a.DeliverAt:
 		return protocol.Errorf(protocol.CodeInvalidRequest, "no worker would get the record: it expires at %v and may be delivered from %v on",
 			time.UnixMilli(a.ExpiresAt).UTC(), time.UnixMilli(a.DeliverAt).UTC())
@@ -99,6 +103,26 @@ func (a Attributes) Check() error {
 		return protocol.Errorf(protocol.CodeInvalidName, "topic for receipts %q", a.ReceiptTo)
 	}
 	return nil
+}
+
+// OtherUnit returns the unit in which ms is a Unix time between 2001 and 2128, if that unit is not milliseconds, and "" otherwise. Read as
+// milliseconds, such a number is in early 1970 or more than 30 000 years away, which no publisher intends.
+func OtherUnit(ms int64) string {
+	const first, last = 1e9, 5e9 // in seconds
+	switch {
+	case ms >= first && ms < last:
+		return "seconds"
+	case ms >= first*1e6 && ms < last*1e6:
+		return "microseconds"
+	case ms >= first*1e9 && ms < last*1e9:
+		return "nanoseconds"
+	}
+	return ""
+}
+
+func unitError(what string, ms int64) error {
+	return protocol.Errorf(protocol.CodeInvalidRequest, "the %s time %d is in the year %d: it must be in Unix milliseconds, and looks like %s",
+		what, ms, time.UnixMilli(ms).UTC().Year(), OtherUnit(ms))
 }
 
 func number(text []byte, otherwise int64) int64 {
