@@ -34,8 +34,9 @@ func (b *Broker) outlook(tp protocol.TopicPartition, subscription string) (backl
 
 func (b *Broker) fillHeld(s *wire.ClusterStatus) {
 	held, total := b.backlog.Held()
-	s.HeldTotal = uint32(total)
-	for _, h := range held {
+	lost, losing := b.backlog.Lost()
+	s.HeldTotal = uint32(total + losing)
+	for _, h := range append(held, lost...) {
 		s.Held = append(s.Held, wire.HeldSubscription{
 			Topic: h.TP.Topic, Partition: h.TP.Partition, Subscription: h.Subscription, Cursor: h.Cursor, Records: h.Records,
 			HeldMillis: millis(h.For), Consumer: h.Consumer, Why: h.Why,

@@ -6,7 +6,9 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/controller"
+	"github.com/trunkline/trunkline/broker/internal/liveness"
 	"github.com/trunkline/trunkline/broker/internal/meta"
+	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -14,7 +16,8 @@ import (
 const maxDamages = 100
 
 // CaughtUp returns nil if the broker is Ready and every replica on it has, by the word of its partition's leader, everything that was
-// committed before the call: another broker may be restarted now as far as this one is concerned. It takes a round to the leaders, at the
+// committed before the call, and no broker that is down leaves one of them without a voter to spare: another broker may be restarted
+// now as far as this one is concerned. It takes a round to the leaders, at the
 // latest until ctx ends.
 //
 // Ready does not ask for that. It steers clients and supervisors: a broker that lags on a few partitions serves all others, and to take
@@ -26,8 +29,20 @@ func (b *Broker) CaughtUp(ctx context.Context) error {
 	if waiting := b.recovering(); len(waiting) > 0 {
 		return fmt.Errorf("%d replicas are damaged or outdated and have not recovered yet, for example because %s", len(waiting), waiting[0].Reason)
 	}
-	return b.controller.CaughtUp(ctx)
+	if err := b.controller.CaughtUp(ctx); err != nil {
+		return err
+	}
+	var down []protocol.BrokerID
+	for _, v := range b.detector.Views() {
+		if v.State != liveness.Alive {
+			down = append(down, v.Broker)
+		}
+	}
+	return b.controller.Redundant(down)
 }
+
+// HasMetadataLeader reports whether this broker knows a leader of the metadata.
+func (b *Broker) HasMetadataLeader() bool { return b.meta.Leader() != 0 }
 
 // status answers what this broker knows of itself and its partitions, and believes about the others.
 func (b *Broker) status() wire.ClusterStatus {

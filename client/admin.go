@@ -212,7 +212,8 @@ type ExpiringCertificate struct {
 }
 
 // HeldSubscription is a subscription that has had consumers and records for them on a partition for more than a minute, and has acknowledged
-// nothing there, or a shared one that has not got on for as long.
+// nothing there, or a shared one that has not got on for as long. If Why begins with protocol.RetentionLoss, it is a subscription of either
+// kind that has lost records below Cursor; up to 100 of these follow the others.
 type HeldSubscription struct {
 	Topic        protocol.TopicID
 	Partition    protocol.Partition

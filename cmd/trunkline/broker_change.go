@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -146,8 +147,8 @@ func lookDrained(ctx context.Context, a clusterAdmin, id protocol.BrokerID) (lef
 	if len(stay) > 0 {
 		done += " that others can lead,"
 	}
-	if pausing := facts.WillPause(id); pausing != "" {
-		return left, done + " but " + pausing, nil
+	if risks := slices.DeleteFunc([]string{facts.WillPause(id), facts.AlsoDrained(id)}, func(s string) bool { return s == "" }); len(risks) > 0 {
+		return left, done + " but " + strings.Join(risks, "; "), nil
 	}
 	return left, done + " and can be stopped, if `trunkline cluster health` finds no replica elsewhere that lacks records", nil
 }

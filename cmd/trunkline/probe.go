@@ -31,8 +31,8 @@ func brokerProbe(contextFile *string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "probe", Short: "Ask one broker, at its admin address, whether it is alive or serves", Args: cobra.NoArgs,
 		Long: `Ask one broker, at its admin address, whether it is alive; with --ready whether it serves; with --caught-up whether
-its replicas have everything too, so that another broker may be restarted. The exit code is 0 if so. Otherwise it is 1, and
-the reason is printed.`,
+its replicas have everything too, and no broker that they need is down. If all brokers say so, one may be restarted.
+The exit code is 0 if so. Otherwise it is 1, and the reason is printed.`,
 		Example: `  trunkline broker probe
   trunkline broker probe --ready --admin 10.0.0.7:7402`,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -15,7 +15,10 @@ groups:
         expr: max by (job) (trunkline_meta_brokers) - count by (job) (trunkline_meta_brokers) - trunkline:brokers_dead
 
       - alert: TrunklineClusterDown
-        expr: sum by (job) (up and on (job, instance) last_over_time(trunkline_meta_brokers[1d])) == 0
+        # With service discovery the targets vanish with the brokers, so "up" may be absent instead of 0.
+        expr: >-
+          max by (job) (last_over_time(trunkline_meta_brokers[1d]))
+          unless on (job) (up == 1 and on (job, instance) last_over_time(trunkline_meta_brokers[1d]))
         for: 1m
         labels: {severity: critical}
         annotations:

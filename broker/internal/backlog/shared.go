@@ -15,6 +15,8 @@ type Queue struct {
 	Ready   int    // messages that a worker could have now
 	Handed  uint64 // messages handed out under this leadership
 	Refused string // why dead letters or receipts cannot be sent; "": they can
+	Removed uint64 // messages that retention removed before they were final, under this leadership
+	Blocked string // which limit keeps messages from being handed out; "": none
 }
 
 // watchWorkers counts how long a shared subscription has not got on. That its oldest message waits says nothing: it may be delayed or parked,
@@ -26,6 +28,10 @@ func (w *Watcher) watchWorkers(k cursorKey, n, old *waiting, t state.Tally, elap
 	switch {
 	case q.Refused != "" && t.Letters > 0:
 		n.why = fmt.Sprintf("%d messages have ended, and their dead letters or receipts cannot be sent: %s", t.Letters, q.Refused)
+	case q.Blocked != "":
+		n.why, n.blocked = q.Blocked, true
+	case t.ParkedKeys >= nearlyFull:
+		n.why = fmt.Sprintf("%d keys are parked; at %d no more can be", t.ParkedKeys, state.MaxOpenJobs)
 	case open >= nearlyFull:
 		n.why = fmt.Sprintf("%d messages were tried and are not done; at %d no new ones are handed out", open, state.MaxOpenJobs)
 	case q.Ready > 0 && old != nil && old.handed == q.Handed:

@@ -80,6 +80,7 @@ type waiting struct {
 	consumer   string
 	handed     uint64 // of a shared subscription: Queue.Handed
 	why        string // it does not get on
+	blocked    bool   // it has reached a limit, which is reported without waiting for HeldAfter
 }
 
 // Watcher looks at all cursors now and then.
@@ -90,6 +91,7 @@ type Watcher struct {
 	mu      sync.Mutex // guards the following; what they point to does not change
 	looked  time.Time
 	waiting map[cursorKey]*waiting
+	losses  map[cursorKey]loss
 	totals  []total
 }
 
@@ -120,9 +122,9 @@ func (w *Watcher) Run(ctx context.Context) {
 // look goes over the cursors of all partitions that are led here. One goroutine calls it.
 func (w *Watcher) look(now time.Time) {
 	w.mu.Lock()
-	before, elapsed := w.waiting, now.Sub(w.looked)
+	before, lostBefore, elapsed := w.waiting, w.losses, now.Sub(w.looked)
 	w.mu.Unlock()
-	found, sums := make(map[cursorKey]*waiting), make(sums)
+	found, losses, sums := make(map[cursorKey]*waiting), make(map[cursorKey]loss), make(sums)
 	for _, p := range w.cfg.Led() {
 		start, next := p.Log.Bounds()
 		dates := Dates{Log: p.Log}
@@ -131,6 +133,9 @@ func (w *Watcher) look(now time.Time) {
 			n := &waiting{offset: max(c.Offset, start), activation: c.Activation}
 			old := before[key]
 			tally, shared := p.Log.Tally(name)
+			if l := w.watchRetention(key, lostBefore[key], c.Offset, start, now); l != (loss{}) {
+				losses[key] = l
+			}
 			if shared {
 				n.records = tally.Open()
 				sums.add(p.Topic, name, 0, 0).share(tally)
@@ -158,7 +163,7 @@ func (w *Watcher) look(now time.Time) {
 	totals := sums.worst(MaxSeries)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.looked, w.waiting, w.totals = now, found, totals
+	w.looked, w.waiting, w.losses, w.totals = now, found, losses, totals
 }
 
 // watchConsumer counts how long an exclusive subscription has been where it is although it had a consumer.
@@ -186,7 +191,7 @@ func (w *Watcher) Held() (worst []Held, total int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for k, c := range w.waiting {
-		if c.held >= HeldAfter {
+		if c.held >= HeldAfter || c.blocked {
 			worst = append(worst, Held{TP: k.tp, Subscription: k.subscription, Cursor: c.offset, Records: c.records, For: c.held, Consumer: c.consumer,
 				Why: c.why})
 		}

@@ -237,3 +237,25 @@ func TestSharedHeld(t *testing.T) {
 	require.Contains(t, worst[2].Why, "there is no topic dead")
 	require.Contains(t, x.w.totals, total{"calls", "delayed", 1, 0, &state.Tally{Delayed: 1}})
 }
+
+func TestLossesAndLimitsAreReported(t *testing.T) {
+	x := newWorld()
+	x.log.start = 50
+	x.log.cursors = map[string]state.Cursor{"dead": {Offset: 1}, "fine": {Offset: 50}, "work": {Offset: 50}}
+	x.log.queues = map[string]state.Tally{"work": {Waiting: 50}}
+	x.queues["work"] = Queue{Removed: 7, Blocked: "the window is full"}
+	lost := func() (names []string) {
+		all, _ := x.w.Lost()
+		for _, h := range all {
+			names = append(names, h.Subscription)
+		}
+		return names
+	}
+	x.look(0)
+	require.Equal(t, "work at 50, 50 records, 0s, ", x.held())
+	x.look(time.Minute)
+	require.Equal(t, []string{"dead", "work"}, lost())
+	x.look(lossMemory)
+	x.look(time.Minute)
+	require.Equal(t, []string{"dead"}, lost(), "its cursor is still below the start")
+}

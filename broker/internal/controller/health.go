@@ -182,3 +182,27 @@ func (c *Controller) CaughtUp(ctx context.Context) error {
 	}
 	return fmt.Errorf("%d of %d replicas are behind or have no leader, for example %w", len(errs), len(running), errs[0])
 }
+
+// Redundant returns nil unless brokers that are down leave the metadata, or a partition with a replica here, without a voter to spare.
+func (c *Controller) Redundant(down []protocol.BrokerID) error {
+	if err := spare(c.metaVoters(), down); err != nil {
+		return fmt.Errorf("the metadata %w", err)
+	}
+	for _, r := range c.running() {
+		s := r.spec()
+		if err := spare(s.brokers(), down); err != nil {
+			return fmt.Errorf("topic %q partition %d %w", s.topic, s.tp.Partition, err)
+		}
+	}
+	return nil
+}
+
+// spare returns an error if some voters are down and the rest are needed for a majority. Groups that are too small to ever have a spare voter
+// pass while all are up, or a cluster that has one could never be restarted.
+func spare(voters, down []protocol.BrokerID) error {
+	missing := slices.DeleteFunc(slices.Clone(voters), func(b protocol.BrokerID) bool { return !slices.Contains(down, b) })
+	if len(missing) == 0 || len(voters)-len(missing)-1 > len(voters)/2 {
+		return nil
+	}
+	return fmt.Errorf("has no majority if another broker stops: of its voters %v, %v do not answer", voters, missing)
+}

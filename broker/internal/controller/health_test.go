@@ -106,3 +106,12 @@ func TestCaughtUp(t *testing.T) {
 		require.EqualError(t, r.c.CaughtUp(ctx), `1 of 3 replicas are behind or have no leader, for example topic "a" partition 1: no leader`)
 	})
 }
+
+func TestSpare(t *testing.T) {
+	type ids = []protocol.BrokerID
+	require.NoError(t, spare(ids{1}, nil))
+	require.NoError(t, spare(ids{1, 2, 3}, ids{4}))
+	require.NoError(t, spare(ids{1, 2, 3, 4, 5}, ids{4}))
+	require.ErrorContains(t, spare(ids{1, 2, 3}, ids{3}), "no majority if another broker stops")
+	require.Error(t, spare(ids{1, 2, 3, 4, 5}, ids{4, 5}))
+}

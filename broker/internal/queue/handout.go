@@ -23,12 +23,11 @@ func (q *queue) retain() {
 	if start <= q.st.Floor {
 		return
 	}
-	lost := 0
+	floor, ended := q.st.Floor, q.st.Ended()
 	for o, i := range q.items {
 		if o < start {
 			q.free(i)
 			q.forget(i)
-			lost++
 		}
 	}
 	for o, c := range q.claims {
@@ -39,7 +38,8 @@ func (q *queue) retain() {
 	}
 	q.read = max(q.read, start)
 	q.change(state.Change{Kind: state.Skip, From: start})
-	q.m.metrics.ended.WithLabelValues("removed").Add(float64(lost))
+	// Everything that the floor has passed is lost unless it was final, whether or not it was in memory.
+	q.countRemoved(uint64(q.st.Floor-floor) - (ended - q.st.Ended()))
 }
 
 // learnTried takes in the messages that were handed out before. If order counts they are the first of their keys, even if there are older ones, which

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"fmt"
 	"sync"
 
 	"github.com/trunkline/trunkline/protocol"
@@ -11,6 +12,8 @@ type Outlook struct {
 	Ready   int    // messages that a worker could have now, of those looked at ahead
 	Handed  uint64 // messages handed out under this leadership
 	Refused string // why dead letters or receipts cannot be sent; "": they can, as far as is known
+	Removed uint64 // messages that retention removed before they were final, under this leadership
+	Blocked string // which limit keeps messages from being handed out; "": none
 }
 
 // outlook is what a queue shows of itself.
@@ -21,13 +24,36 @@ type outlook struct {
 
 // show tells what this turn has done.
 func (q *queue) show() {
+	blocked := q.blocked()
 	o := &q.outlook
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.now.Ready = q.shelf.count
+	o.now.Ready, o.now.Blocked = q.shelf.count, blocked
 	for i := range q.parcels {
 		o.now.Handed += uint64(len(q.parcels[i].p.offsets))
 	}
+}
+
+// blocked returns which limit keeps messages from being handed out, "" if none does.
+func (q *queue) blocked() string {
+	if q.rests {
+		return "the shared subscriptions of the partition together have reached the limit of open messages and parked keys"
+	}
+	if len(q.items) < maxItems || q.shelf.count+q.shelf.lone > 0 {
+		return ""
+	}
+	if _, next := q.p.Bounds(); next <= q.read {
+		return ""
+	}
+	return fmt.Sprintf("the look-ahead window of %d messages is full and none of them is ready, so later messages are not delivered even if they are due", maxItems)
+}
+
+// countRemoved counts messages that retention removed before they were final.
+func (q *queue) countRemoved(n uint64) {
+	q.m.metrics.ended.WithLabelValues("removed").Add(float64(n))
+	q.outlook.mu.Lock()
+	defer q.outlook.mu.Unlock()
+	q.outlook.now.Removed += n
 }
 
 // mailed notes whether letters could be sent.

@@ -47,7 +47,7 @@ func (s *Severity) UnmarshalText(text []byte) error {
 
 // Condition is something that is wrong with a resource.
 type Condition struct {
-	Resource string   `json:"resource"` // "cluster" or "broker/N"
+	Resource string   `json:"resource"` // "cluster", "broker/N" or "subscription/TOPIC/NAME"
 	Type     string   `json:"type"`
 	Severity Severity `json:"severity"`
 	Text     string   `json:"text"`

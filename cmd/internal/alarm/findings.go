@@ -32,6 +32,7 @@ var selfReported = []string{"disk_space", "certificate_expiry", "damaged", "repl
 var major = []string{
 	"broker_dead", "broker_no_answer", "broker_starved", "broker_not_ready", "broker_restarts", "link_down", "under_replicated", "too_few_replicas",
 	"founder_missing", "metadata_last_straw", "metadata_single_voter", "disk_filling", "damaged", "replica_recovering", "many_clients", "open_to_all",
+	"records_lost",
 }
 
 func severityOf(f *health.Finding) Severity {

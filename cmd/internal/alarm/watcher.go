@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -42,7 +43,9 @@ type Config struct {
 	// Connect opens a client that may administer the cluster.
 	Connect func(context.Context) (*client.Client, error)
 	// Turn reports whether it is this process that is to watch the cluster. Two at once do no harm.
-	Turn       func() bool
+	Turn func() bool
+	// Led reports whether this broker knows a leader of the metadata; nil: outages are not reported.
+	Led        func() bool
 	Webhook    Webhook
 	Log        *slog.Logger
 	Registerer prometheus.Registerer
@@ -83,6 +86,11 @@ func (w *Watcher) show(count map[string]int) {
 
 // Run watches whenever it is this process's turn, until ctx ends.
 func (w *Watcher) Run(ctx context.Context) {
+	if w.cfg.Led != nil {
+		var outages sync.WaitGroup
+		outages.Go(func() { w.reportOutages(ctx) })
+		defer outages.Wait()
+	}
 	said := ""
 	for wait.For(ctx, turnEvery) {
 		if !w.cfg.Turn() {

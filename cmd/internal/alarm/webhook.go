@@ -26,6 +26,8 @@ const (
 	webhookSubscription = "webhook"
 	// postLimit bounds one attempt; between attempts are pauses from postPause to maxPostPause.
 	postLimit, postPause, maxPostPause = 10 * time.Second, time.Second, 5 * time.Minute
+	// maxReason bounds the bytes of an answer that are logged.
+	maxReason = 512
 )
 
 // Webhook is where events are sent besides their topic.
@@ -35,7 +37,7 @@ type Webhook struct {
 	HeaderFile string
 }
 
-// sender posts each event of the topic, in order, until the receiver has taken it.
+// sender posts each event of the topic, in order, until the receiver has accepted or rejected it.
 type sender struct {
 	to      Webhook
 	cluster string
@@ -133,6 +135,10 @@ func (s *sender) handle(ctx context.Context, e Event) bool {
 		if err == nil {
 			return true
 		}
+		if errors.Is(err, errRejected) {
+			s.log.Error("the webhook rejected an alarm event; it is not sent again", "alarm", e.Alarm.ID, "event", e.Kind, "error", err)
+			return true
+		}
 		if ctx.Err() == nil {
 			s.log.Warn("the webhook did not accept an alarm; retrying", "alarm", e.Alarm.ID, "pause", pause, "error", err)
 		}
@@ -172,13 +178,27 @@ func (s *sender) post(ctx context.Context, text []byte) error {
 	if err != nil {
 		return err
 	}
-	_, _ = io.CopyN(io.Discard, resp.Body, 64<<10) // so that the connection can be used again
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxReason)) // the status decides
+	_, _ = io.CopyN(io.Discard, resp.Body, 64<<10)              // so that the connection can be used again
 	_ = resp.Body.Close()
-	if resp.StatusCode/100 != 2 {
-		return fmt.Errorf("it answers %s", resp.Status)
+	reason := strings.TrimSpace(string(body))
+	for _, secret := range []string{r.URL.EscapedPath(), r.URL.RawQuery} { // error pages often repeat the URL
+		if len(secret) > 1 {
+			reason = strings.ReplaceAll(reason, secret, "...")
+		}
 	}
-	return nil
+	switch code := resp.StatusCode; {
+	case code/100 == 2:
+		return nil
+	case code/100 == 5, code == http.StatusUnauthorized, code == http.StatusRequestTimeout, code == http.StatusTooManyRequests:
+		return fmt.Errorf("it answers %s: %q", resp.Status, reason)
+	}
+	return fmt.Errorf("%w with %s: %q", errRejected, resp.Status, reason)
 }
+
+// errRejected marks an answer that a retry would not change. Alertmanager retries a webhook only after 5xx, but it also repeats its
+// notifications. An event is sent once, so 401, 408 and 429, which say nothing about the event, are retried too.
+var errRejected = errors.New("rejected")
 
 // notification is the body of a request, as Alertmanager's webhooks have it (version 4), with one alert and the event besides.
 type notification struct {

@@ -115,3 +115,13 @@ func TestTheLogHasNoURL(t *testing.T) {
 	require.Error(t, err)
 	require.NotContains(t, err.Error(), "secret")
 }
+
+func TestARejectedEventIsNotRetried(t *testing.T) {
+	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		http.Error(w, "no route for "+r.URL.Path, http.StatusBadRequest)
+	}))
+	defer receiver.Close()
+	s := newSender(Webhook{URL: receiver.URL + "/secret"}, "prod", slog.New(slog.DiscardHandler))
+	require.EqualError(t, s.post(t.Context(), nil), `rejected with 400 Bad Request: "no route for ..."`)
+	require.True(t, s.handle(t.Context(), Event{Kind: Raised, Alarm: Alarm{ID: "a", Condition: Condition{Severity: Major}}}))
+}

@@ -12,51 +12,88 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// held finds subscriptions that do not get on.
+// maxSubscriptions bounds the subscriptions that get a finding, and so an alarm, of their own for each code. The others share one.
+const maxSubscriptions = 20
+
+// held finds subscriptions that make no progress or have lost records.
 func (c *Facts) held() []Finding {
-	total := 0
-	var exclusive, shared []client.HeldSubscription
+	unnamed := 0
+	var exclusive, shared, lost []client.HeldSubscription
 	for _, b := range c.answering() {
-		total += b.HeldTotal
+		unnamed += b.HeldTotal - len(b.Held)
 		for _, h := range b.Held {
-			if h.Why == "" {
+			switch {
+			case h.Why == "":
 				exclusive = append(exclusive, h)
-			} else {
+			case strings.HasPrefix(h.Why, protocol.RetentionLoss):
+				lost = append(lost, h)
+			default:
 				shared = append(shared, h)
 			}
 		}
 	}
-	unnamed := total - len(exclusive) - len(shared)
-	var found []Finding
-	if len(exclusive) > 0 {
-		found = append(found, ofCluster(Warning, "subscriptions_held", "Subscriptions have consumers and acknowledge nothing: "+
-			longest(exclusive, unnamed, func(h client.HeldSubscription) string {
+	found := slices.Concat(
+		c.perSubscription(exclusive, ofCluster(Warning, "subscriptions_held", "Subscriptions have consumers and acknowledge nothing: ",
+			"The record at that offset was not acknowledged, so the subscription would begin again with it: look at what the consumer does with it. "+
+				"To skip it, stop the consumers and run `trunkline subscription seek TOPIC SUBSCRIPTION --partitions N --shift 1`."),
+			func(h client.HeldSubscription) string {
 				return fmt.Sprintf("%s on %s at offset %d for %v, with %s waiting (%s)", h.Subscription, c.placeOf(h), h.Cursor,
 					h.For.Round(time.Second), phrase.Plural(int(h.Records), "record"), consumerOf(h))
 			}),
-			"The record at that offset was not acknowledged, so the subscription would begin again with it: look at what the consumer does with it. "+
-				"To skip it, stop the consumers and run `trunkline subscription seek TOPIC SUBSCRIPTION --partitions N --shift 1`."))
-		unnamed = 0
-	}
-	if len(shared) > 0 {
-		found = append(found, ofCluster(Warning, "shared_subscriptions_held", "Shared subscriptions make no progress: "+
-			longest(shared, unnamed, func(h client.HeldSubscription) string {
+		c.perSubscription(shared, ofCluster(Warning, "shared_subscriptions_held", "Shared subscriptions make no progress: ",
+			"`trunkline subscription describe TOPIC SUBSCRIPTION` shows what its messages wait for."),
+			func(h client.HeldSubscription) string {
 				return fmt.Sprintf("%s on %s for %v: %s", h.Subscription, c.placeOf(h), h.For.Round(time.Second), h.Why)
 			}),
-			"`trunkline subscription describe TOPIC SUBSCRIPTION` shows what its messages wait for."))
+		c.perSubscription(lost, ofCluster(Warning, "records_lost", "A subscription has lost records: ",
+			"Start or add consumers, or raise the topic's retention. Delete the subscription if nobody uses it."),
+			func(h client.HeldSubscription) string {
+				return fmt.Sprintf("%s on %s: %s", h.Subscription, c.placeOf(h), h.Why)
+			}))
+	if unnamed > 0 {
+		found = append(found, ofCluster(Warning, "subscriptions_unlisted", fmt.Sprintf("Subscriptions are stuck or have lost records in %s that the brokers "+
+			"do not list.", phrase.Plural(unnamed, "more case")), "`trunkline subscription list` shows how far each subscription is behind."))
+	}
+	return found
+}
+
+// perSubscription completes a copy of template for each subscription, so that a second one raises an alarm of its own. The oldest come first,
+// which keeps their alarms stable at the bound.
+func (c *Facts) perSubscription(all []client.HeldSubscription, template Finding, describe func(client.HeldSubscription) string) []Finding {
+	slices.SortStableFunc(all, func(a, b client.HeldSubscription) int { return cmp.Compare(b.For, a.For) })
+	topics := map[protocol.TopicID]string{}
+	for _, t := range c.Topics {
+		topics[t.ID] = t.Name
+	}
+	var order []string
+	groups := map[string][]client.HeldSubscription{}
+	for _, h := range all {
+		resource := "subscription/" + cmp.Or(topics[h.Topic], fmt.Sprint(h.Topic)) + "/" + h.Subscription
+		if groups[resource] == nil && len(order) >= maxSubscriptions {
+			resource = template.Resource
+		}
+		if groups[resource] == nil {
+			order = append(order, resource)
+		}
+		groups[resource] = append(groups[resource], h)
+	}
+	var found []Finding
+	for _, resource := range order {
+		f := template
+		f.Resource, f.Text = resource, f.Text+longest(groups[resource], describe)
+		found = append(found, f)
 	}
 	return found
 }
 
 // longest says of the subscriptions that were held up for longest what of says, and how many others there are.
-func longest(all []client.HeldSubscription, unnamed int, of func(client.HeldSubscription) string) string {
+func longest(all []client.HeldSubscription, of func(client.HeldSubscription) string) string {
 	const most = 5
-	slices.SortFunc(all, func(a, b client.HeldSubscription) int { return cmp.Compare(b.For, a.For) })
 	var words []string
 	for _, h := range all[:min(len(all), most)] {
 		words = append(words, of(h))
 	}
-	if left := len(all) - len(words) + unnamed; left > 0 {
+	if left := len(all) - len(words); left > 0 {
 		words = append(words, fmt.Sprintf("and %d more", left))
 	}
 	return strings.Join(words, "; ") + "."

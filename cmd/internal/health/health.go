@@ -36,7 +36,7 @@ type Finding struct {
 	Code     string   `json:"code"` // for programs; does not change
 	Text     string   `json:"text"`
 	ToDo     string   `json:"to_do,omitempty"`
-	Resource string   `json:"resource"` // what it is about: "cluster" or "broker/N"
+	Resource string   `json:"resource"` // what it is about: "cluster", "broker/N" or "subscription/TOPIC/NAME"
 	// OwedTo are the brokers whose trouble, if they have any, explains all of this.
 	OwedTo []protocol.BrokerID `json:"-"`
 }

@@ -89,10 +89,10 @@ func TestFindings(t *testing.T) {
 			c.Brokers[2].Peers = append(c.Brokers[2].Peers, client.PeerStatus{Broker: 7, State: "rival"})
 		}, "two_clusters", health.Critical, "broker 7 of the other one knows broker 3 with another data directory"},
 		{"held up", func(c *health.Facts) {
-			c.Brokers[0].HeldTotal = 7
+			c.Brokers[0].HeldTotal = 1
 			c.Brokers[0].Held = []client.HeldSubscription{{Topic: 1, Partition: 2, Subscription: "billing", Cursor: 41, Records: 9, For: 2 * time.Minute, Consumer: "a"}}
 		}, "subscriptions_held", health.Warning,
-			"Subscriptions have consumers and acknowledge nothing: billing on calls/2 at offset 41 for 2m0s, with 9 records waiting (consumer a); and 6 more."},
+			"Subscriptions have consumers and acknowledge nothing: billing on calls/2 at offset 41 for 2m0s, with 9 records waiting (consumer a)."},
 		{"shared, held up", func(c *health.Facts) {
 			c.Brokers[0].HeldTotal = 1
 			c.Brokers[0].Held = []client.HeldSubscription{{Topic: 1, Partition: 2, Subscription: "sms", For: time.Minute, Why: "there is no topic dead"}}

@@ -109,10 +109,30 @@ func (c *Facts) Heirless(id protocol.BrokerID) []protocol.TopicPartition {
 
 // Outvoted returns the partitions, and the metadata as one, whose other replicas that answer are no majority.
 func (c *Facts) Outvoted(id protocol.BrokerID) []protocol.TopicPartition {
+	return c.outvotedWith(id, nil)
+}
+
+// AlsoDrained warns if a broker must not be stopped together with the other drained ones, and returns "" otherwise.
+func (c *Facts) AlsoDrained(id protocol.BrokerID) string {
+	var others []protocol.BrokerID
+	for _, b := range c.answering() {
+		if b.ID != id && b.State == protocol.BrokerDrained {
+			others = append(others, b.ID)
+		}
+	}
+	lost := c.outvotedWith(id, others)
+	if len(lost) == len(c.Outvoted(id)) {
+		return ""
+	}
+	return fmt.Sprintf("with %s also drained, stop only one at a time: stopping them together costs the majority of %s", phrase.Brokers(others), c.Names(lost))
+}
+
+// outvotedWith is Outvoted if some other brokers are stopped too.
+func (c *Facts) outvotedWith(id protocol.BrokerID, stopped []protocol.BrokerID) []protocol.TopicPartition {
 	lost := func(replicas []protocol.BrokerID) bool {
 		others := 0
 		for _, r := range replicas {
-			if b := Find(c.Brokers, r); r != id && b != nil && b.Err == nil {
+			if b := Find(c.Brokers, r); r != id && b != nil && b.Err == nil && !slices.Contains(stopped, r) {
 				others++
 			}
 		}
