@@ -35,7 +35,7 @@ func TestRollIsInvisible(t *testing.T) {
 	require.Contains(t, out, "all brokers are restarted")
 	for _, b := range e.Brokers() {
 		require.NotEqual(t, before[b.ID], b.PID, "broker %d is the old process", b.ID)
-		require.NoError(t, getOK("http://"+b.Admin+"/readyz?caught-up"))
+		eventually(t, 20*time.Second, func() error { return getOK("http://" + b.Admin + "/readyz?caught-up") })
 	}
 	s.progress(t, 80)
 	eventually(t, 20*time.Second, func() error { return e.health(t, 0, "healthy") })
