@@ -15,7 +15,7 @@ import (
 
 const (
 	// resendSubscription is the shared subscription under which dead letters are sent back. It knows which ones were.
-	resendSubscription = "trunkline-resend"
+	resendSubscription = protocol.ResendSubscription
 	// resendAhead is how many dead letters are looked at at once, resendQuiet how long none may come before it is asked whether there are more.
 	resendAhead = 1000
 	resendQuiet = 500 * time.Millisecond
@@ -52,9 +52,16 @@ func deadLetter(m *Message) *DeadLetter {
 	return d
 }
 
+// isReceipt reports whether the record is a receipt that shares the topic. Earlier releases do not set attr.Kind.
+func (d *DeadLetter) isReceipt() bool {
+	marked := func(h Header) bool { return h.Key == attr.Kind && string(h.Value) == attr.KindReceipt }
+	return d.Outcome == "done" || d.Outcome == "expired" || slices.ContainsFunc(d.Headers, marked)
+}
+
 // ResendDeadLetters goes through the messages that a dead-letter topic has now and that were not sent back yet, and sends those for which choose returns
 // true back to the partition that they came from. Each is sent once, also if the program is killed and runs again. The others stay, as do those that
 // arrive meanwhile: a message that dies again waits for the next call. An error of choose ends it. It returns how many were sent.
+// A message gets its expiry, priority and receipt topic back. Receipts in the topic are skipped.
 //
 // If it could not look at all, the error says why: ErrInUse while another call holds some, ErrLimitExceeded when 100 000 of a partition stay.
 func (a *Admin) ResendDeadLetters(ctx context.Context, topic string, choose func(*DeadLetter) (bool, error)) (sent int, err error) {
@@ -81,6 +88,12 @@ func (a *Admin) ResendDeadLetters(ctx context.Context, topic string, choose func
 			return sent, errors.Join(err, r.missed, w.Commit(ctx))
 		}
 		d := deadLetter(&j.Message)
+		if d.isReceipt() { // acknowledged, so that it counts neither as a dead letter nor against resendMostKept
+			if err := w.Ack(j); err != nil {
+				return sent, err
+			}
+			continue
+		}
 		back, err := choose(d)
 		if err != nil {
 			r.keep(j)

@@ -50,3 +50,24 @@ func TestResendingSaysThatAnotherPassHoldsSome(t *testing.T) {
 	require.NoError(t, err)
 	require.ErrorIs(t, second, client.ErrInUse)
 }
+
+func TestResendingRestoresAttributesAndSkipsReceipts(t *testing.T) {
+	c, _ := withDeadLetters(t)
+	_, err := c.Publish(within(t), "jobs", client.Record{Value: value(0), Priority: client.AtPriority(1), ReceiptTo: "dead"})
+	require.NoError(t, err)
+	w, err := c.Worker(within(t), "jobs", "work", client.WithPolicy(client.JobPolicy{DeadLetterTopic: "dead"}))
+	require.NoError(t, err)
+	j, err := w.Receive(within(t))
+	require.NoError(t, err)
+	require.NoError(t, w.Reject("no", j))
+	require.NoError(t, w.Commit(within(t)))
+	sent, err := c.Admin().ResendDeadLetters(within(t), "dead", func(*client.DeadLetter) (bool, error) { return true, nil })
+	require.NoError(t, err)
+	require.Equal(t, 1, sent)
+	j, err = w.Receive(within(t))
+	require.NoError(t, err)
+	require.Equal(t, client.AtPriority(1), j.Priority)
+	require.Equal(t, "dead", j.ReceiptTo)
+	require.NoError(t, w.Ack(j))
+	require.NoError(t, w.Close(within(t)))
+}

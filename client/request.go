@@ -14,6 +14,8 @@ import (
 // Request publishes a record and returns the reply to it (see Reply). It waits until ctx ends: give it a deadline. After an error,
 // the request may have been handled nevertheless, unless that is a *PublishError with NotAppended. A reply that comes later is dropped.
 //
+// The deadline becomes the ExpiresAt of a record that sets no times itself, so workers are not handed a request that nobody waits for.
+//
 // Replies go to a topic of their own, DefaultReplyTopic or that of WithReplyTopic, which the first request of any client creates if it is
 // missing: that may take some seconds. From its first request on, a client reads one partition of it, and so the replies to all clients
 // that share the partition: each of 100 clients that have 32 partitions reads three times the replies that it gets.
@@ -21,6 +23,9 @@ func (c *Client) Request(ctx context.Context, topic string, r Record) (*Message,
 	in, err := c.replies.open(ctx, c)
 	if err != nil {
 		return nil, fmt.Errorf("trunkline: request to topic %q: %w", topic, err)
+	}
+	if deadline, ok := ctx.Deadline(); ok && r.ExpiresAt.IsZero() && r.DeliverAt.IsZero() && r.DeliverAfter == 0 {
+		r.ExpiresAt = deadline
 	}
 	id := rand.Text()
 	reply := in.expect(id)

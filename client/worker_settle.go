@@ -34,10 +34,19 @@ func (w *Worker) Reject(reason string, jobs ...*Job) error {
 	return w.settle(jobs, wire.VerdictReject, wire.NoMillis, short(reason))
 }
 
+// forwardRun is how many consecutive messages without a key are forwarded to the same partition.
+const forwardRun = 16
+
 // Forward ends messages as done and sends each on to another topic, once whatever fails: to the partition of its key. The subscription's broker does that, with
-// the message's headers and attributes.
+// the message's headers and attributes. Messages without a key are spread over the partitions.
 func (w *Worker) Forward(topic string, jobs ...*Job) error {
-	return w.forward(topic, func(j *Job, partitions int) int { return HashPartition(j.Key, partitions) }, jobs...)
+	return w.forward(topic, func(j *Job, partitions int) int {
+		if j.Key != nil {
+			return HashPartition(j.Key, partitions)
+		}
+		// Runs of neighbouring offsets stay together, because the broker writes one batch at a time.
+		return int((uint64(j.Partition) + uint64(j.Offset)/forwardRun) % uint64(partitions))
+	}, jobs...)
 }
 
 func (w *Worker) forward(topic string, partition func(j *Job, partitions int) int, jobs ...*Job) error {

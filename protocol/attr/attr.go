@@ -176,7 +176,7 @@ func Onward(headers []batch.HeaderField) []batch.HeaderField {
 	kept := make([]batch.HeaderField, 0, len(headers)+1)
 	for _, h := range headers {
 		switch h.Key {
-		case OriginTopic, OriginPartition, OriginOffset, Subscription, Outcome, Attempts, Reason:
+		case OriginTopic, OriginPartition, OriginOffset, Subscription, Outcome, Attempts, Reason, Kind, OriginExpiresAt, OriginPriority, OriginReceiptTo:
 		case Forwarded:
 			times = number(h.Value, times)
 		default:

@@ -328,6 +328,8 @@ func (q *queue) sweep() {
 // that dies may have thousands. So it goes out alone only the second time in a row, or for its last attempt.
 func (q *queue) lapse(i *item, now int64) {
 	i.alone, i.lapsed = i.lapsed || i.attempts+1 == q.policy.MaxAttempts, true
+	// A pass through dead letters holds all that it does not resend, so it would wait for ever for one that is handed out alone.
+	i.alone = i.alone && q.s.key.name != protocol.ResendSubscription
 	q.m.metrics.lapsed.Inc()
 	q.retry(i, now, 0, "its worker did not answer within the lease")
 }

@@ -96,9 +96,11 @@ func (q *queue) letter(kind state.Letters, e *ending) (r batch.Record, err error
 		r = p.records[e.offset-p.header.BaseOffset]
 	}
 	if kind == state.Forward {
-		r.Headers = attr.Onward(r.Headers)
+		topic, _ := target(e.reason)
+		r.Headers = attr.ForwardedTo(topic, r.Headers)
 		return r, nil
 	}
+	saved := attr.Saved(r.Headers)
 	if r.Headers = attr.Strip(r.Headers); kind == state.Receipt {
 		r.Headers, r.Value = nil, nil
 	}
@@ -113,6 +115,11 @@ func (q *queue) letter(kind state.Letters, e *ending) (r batch.Record, err error
 	add(attr.Attempts, strconv.FormatUint(uint64(e.Attempts), 10))
 	if e.reason != "" {
 		add(attr.Reason, e.reason)
+	}
+	if kind == state.Receipt {
+		add(attr.Kind, attr.KindReceipt)
+	} else {
+		r.Headers = append(r.Headers, saved...)
 	}
 	return r, nil
 }

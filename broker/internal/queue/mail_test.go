@@ -113,7 +113,7 @@ func TestLettersArriveOnce(t *testing.T) {
 	require.Eventually(t, done, 5*time.Second, time.Millisecond, "a message is final once its letters have arrived")
 	require.Equal(t, []map[string]string{
 		{"": "a", "mine": "1", attr.OriginTopic: "jobs", attr.OriginPartition: "0", attr.OriginOffset: "0", attr.Subscription: "work",
-			attr.Outcome: "rejected", attr.Attempts: "1", attr.Reason: "no such number"},
+			attr.Outcome: "rejected", attr.Attempts: "1", attr.Reason: "no such number", attr.OriginReceiptTo: "receipts"},
 		{"": "b", attr.OriginTopic: "jobs", attr.OriginPartition: "0", attr.OriginOffset: "1", attr.Subscription: "work",
 			attr.Outcome: "exhausted", attr.Attempts: "1", attr.Reason: "no answer"},
 	}, p.letters(t, "dead"))

@@ -316,16 +316,17 @@ func (q *queue) retry(m *message, now time.Time, after uint64, reason string) {
 func (q *queue) end(m *message, outcome state.Outcome, reason string) {
 	j, _ := q.job(m)
 	if q.policy.DeadLetterTo != "" && (outcome == state.Rejected || outcome == state.Exhausted) {
-		q.letter(q.policy.DeadLetterTo, m, m.record, j.Attempts, outcome, reason)
+		q.letter(q.policy.DeadLetterTo, m, m.record, j.Attempts, outcome, reason, attr.Saved(m.record.Headers)...)
 	}
 	if m.asked.ReceiptTo != "" {
-		q.letter(m.asked.ReceiptTo, m, batch.Record{Key: m.record.Key, Timestamp: m.record.Timestamp}, j.Attempts, outcome, reason)
+		q.letter(m.asked.ReceiptTo, m, batch.Record{Key: m.record.Key, Timestamp: m.record.Timestamp}, j.Attempts, outcome, reason,
+			batch.HeaderField{Key: attr.Kind, Value: []byte(attr.KindReceipt)})
 	}
 	q.take(state.Change{Kind: state.End, From: m.offset, Count: 1, Held: j.Lease, Outcome: outcome})
 }
 
 // letter appends a record that tells how a message ended.
-func (q *queue) letter(topic string, m *message, r batch.Record, attempts uint32, outcome state.Outcome, reason string) {
+func (q *queue) letter(topic string, m *message, r batch.Record, attempts uint32, outcome state.Outcome, reason string, more ...batch.HeaderField) {
 	c := q.p.c
 	t := c.topics[topic]
 	if t == nil {
@@ -347,6 +348,7 @@ func (q *queue) letter(topic string, m *message, r batch.Record, attempts uint32
 			r.Headers = append(r.Headers, batch.HeaderField{Key: h[0], Value: []byte(h[1])})
 		}
 	}
+	r.Headers = append(r.Headers, more...)
 	c.post(t, int(q.p.tp.Partition), r)
 }
 
@@ -356,7 +358,7 @@ func (q *queue) forward(m *message, to string) {
 	if t := q.p.c.topics[name]; t != nil {
 		partition, _ := strconv.ParseUint(number, 10, 31) // 0 if there is none
 		r := m.record
-		r.Headers = attr.Onward(r.Headers)
+		r.Headers = attr.ForwardedTo(name, r.Headers)
 		q.p.c.post(t, int(partition), r)
 	}
 	j, _ := q.job(m)

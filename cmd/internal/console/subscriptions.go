@@ -34,7 +34,7 @@ type subscriptionRow struct {
 	DonePerS     *float64  `json:"done_in_s"`            // acknowledged a second
 
 	DeadLetterTopic string  `json:"dead_letter_topic"`
-	DeadLetters     *uint64 `json:"dead_letters"` // records in that topic; null: there is none that can be seen
+	DeadLetters     *uint64 `json:"dead_letters"` // records in that topic that were not resent; null: there is none that can be seen
 }
 
 type lagRow struct {
@@ -120,11 +120,27 @@ func (s *seat) countLetters(ctx context.Context, rows []subscriptionRow, letters
 			missing[row.DeadLetterTopic] = true
 		}
 	}
+	var all sync.WaitGroup
 	for _, t := range s.topicRows(ctx, slices.Collect(maps.Keys(missing))) {
 		if letters[t.Name] = nil; t.Error == "" {
 			letters[t.Name] = &t.Records
+			all.Go(func() { t.Records -= min(t.Records, s.resent(ctx, &t)) })
 		}
 	}
+	all.Wait()
+}
+
+// resent counts the records of a dead-letter topic that were sent back; 0 if its leaders do not answer in time.
+func (s *seat) resent(ctx context.Context, t *topicRow) uint64 {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	lags, err := s.client.Admin().Lag(ctx, t.Name)
+	for _, l := range lags {
+		if err == nil && l.Subscription == protocol.ResendSubscription {
+			return t.Records - min(t.Records, l.Records)
+		}
+	}
+	return 0
 }
 
 // subscriptions returns those of a topic; of one that has lost leaders, with an error what the others tell.

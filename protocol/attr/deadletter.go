@@ -1,0 +1,52 @@
+package attr
+
+import (
+	"slices"
+
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+// A dead letter keeps the attributes of its message under these names, so that they do not apply in the dead-letter topic.
+const (
+	OriginExpiresAt = Prefix + "origin-expires-at"
+	OriginPriority  = Prefix + "origin-priority"
+	OriginReceiptTo = Prefix + "origin-receipt-to"
+)
+
+// Kind is a header that brokers set to KindReceipt on receipts. Nothing else distinguishes one from a dead letter without a value.
+const (
+	Kind        = Prefix + "kind"
+	KindReceipt = "receipt"
+)
+
+var (
+	savedAs    = map[string]string{ExpiresAt: OriginExpiresAt, Priority: OriginPriority, ReceiptTo: OriginReceiptTo}
+	restoredAs = map[string]string{OriginExpiresAt: ExpiresAt, OriginPriority: Priority, OriginReceiptTo: ReceiptTo}
+)
+
+// Saved returns the headers in which a dead letter keeps the attributes of its message. They belong after its OriginTopic.
+func Saved(headers []batch.HeaderField) []batch.HeaderField { return renamed(headers, savedAs) }
+
+// ForwardedTo is Onward for a known destination. A dead letter that returns to its origin gets the attributes of its message back.
+func ForwardedTo(topic string, headers []batch.HeaderField) []batch.HeaderField {
+	for i, h := range slices.Backward(headers) {
+		if h.Key != OriginTopic {
+			continue
+		}
+		if string(h.Value) == topic {
+			headers = slices.Concat(headers, renamed(headers[i:], restoredAs))
+		}
+		break
+	}
+	return Onward(headers)
+}
+
+// renamed returns the headers that have a new name, under that name.
+func renamed(headers []batch.HeaderField, names map[string]string) (out []batch.HeaderField) {
+	for _, h := range headers {
+		if name, ok := names[h.Key]; ok {
+			out = append(out, batch.HeaderField{Key: name, Value: h.Value})
+		}
+	}
+	return out
+}
