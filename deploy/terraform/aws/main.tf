@@ -67,6 +67,9 @@ module "config" {
     ]
   }
   data_devices = { for id, v in aws_ebs_volume.data : id => "/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_${replace(v.id, "-", "")}" }
+
+  # This module creates the volumes, encrypted and from no snapshot. Their unwritten blocks can read as random bytes.
+  blank_volumes = "zeros-or-random"
 }
 
 # Only looks whether they are there, at plan time.

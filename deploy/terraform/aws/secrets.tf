@@ -7,6 +7,13 @@ locals {
   # As a number of 48 bits.
   versions = { for id, path in local.pairs : id => parseint(substr(filesha256(path), 0, 12), 16) }
   tokens   = "${var.certificates}/token"
+
+  # A parameter of the standard tier holds 4096 bytes. length() counts characters, so sizes are taken from base64.
+  max_bytes    = 4096
+  config_bytes = { for id, text in module.config.configurations : id => floor(length(replace(base64encode(text), "=", "")) * 3 / 4) }
+  file_bytes = { for key, path in merge(local.pairs, { ca = module.certificates.ca, tokens = local.tokens }) :
+    key => floor(length(replace(filebase64(path), "=", "")) * 3 / 4)
+  }
 }
 
 resource "aws_ssm_parameter" "config" {
@@ -14,12 +21,26 @@ resource "aws_ssm_parameter" "config" {
   name     = "${local.path}/config/${each.key}"
   type     = "String"
   value    = each.value
+
+  lifecycle {
+    precondition {
+      condition     = local.config_bytes[each.key] <= local.max_bytes
+      error_message = "The configuration of broker ${each.key} has ${local.config_bytes[each.key]} bytes, and an SSM parameter holds ${local.max_bytes}. Use a shorter domain or fewer settings."
+    }
+  }
 }
 
 resource "aws_ssm_parameter" "ca" {
   name  = "${local.path}/ca"
   type  = "String"
   value = file(module.certificates.ca)
+
+  lifecycle {
+    precondition {
+      condition     = local.file_bytes.ca <= local.max_bytes
+      error_message = "${module.certificates.ca} has ${local.file_bytes.ca} bytes, and an SSM parameter holds ${local.max_bytes}. Keep only the authorities that are in use."
+    }
+  }
 }
 
 resource "aws_ssm_parameter" "pair" {
@@ -29,6 +50,13 @@ resource "aws_ssm_parameter" "pair" {
   key_id           = var.kms_key_arn
   value_wo         = file(each.value)
   value_wo_version = local.versions[each.key]
+
+  lifecycle {
+    precondition {
+      condition     = local.file_bytes[each.key] <= local.max_bytes
+      error_message = "${each.value} has ${local.file_bytes[each.key]} bytes, and an SSM parameter holds ${local.max_bytes}. Use an ECDSA key or a shorter chain."
+    }
+  }
 }
 
 resource "aws_ssm_parameter" "tokens" {
@@ -37,6 +65,13 @@ resource "aws_ssm_parameter" "tokens" {
   key_id           = var.kms_key_arn
   value_wo         = file(local.tokens)
   value_wo_version = parseint(substr(filesha256(local.tokens), 0, 12), 16)
+
+  lifecycle {
+    precondition {
+      condition     = local.file_bytes.tokens <= local.max_bytes
+      error_message = "${local.tokens} has ${local.file_bytes.tokens} bytes, and an SSM parameter holds ${local.max_bytes}. Give clients their tokens with `trunkline access add-token`."
+    }
+  }
 }
 
 # A role for each broker: it reads its own key and nobody else's.

@@ -19,6 +19,10 @@ variable "cluster" {
     condition     = can(regex("^[a-z][a-z0-9-]{0,29}$", var.cluster))
     error_message = "cluster = \"${var.cluster}\": write at most 30 small letters, digits and '-', the first one a letter; names of AWS are made of it."
   }
+  validation {
+    condition     = !can(regex("^(aws|ssm|sg-|sg$)", var.cluster))
+    error_message = "cluster = \"${var.cluster}\": AWS refuses parameter names that begin with aws or ssm, and security group names that begin with sg-."
+  }
 }
 
 variable "domain" {
@@ -62,6 +66,10 @@ variable "brokers" {
     condition     = length(var.brokers) == 1 || length(distinct([for b in var.brokers : b.zone if !b.retired])) >= min(3, length([for b in var.brokers : b if !b.retired]))
     error_message = "brokers: put them into at least three zones. In two, the loss of one of them can take a majority with it."
   }
+  validation {
+    condition     = alltrue([for ids in { for id, b in var.brokers : b.zone => id... if !b.retired } : length(ids) <= 7])
+    error_message = "brokers: a spread placement group holds at most seven machines in each zone."
+  }
 }
 
 variable "vpc" {
@@ -91,8 +99,8 @@ variable "new_vpc" {
     error_message = "Give either vpc, an existing one, or new_vpc."
   }
   validation {
-    condition     = var.new_vpc == null || can(cidrsubnet(try(var.new_vpc.cidr, ""), 4, 15))
-    error_message = "new_vpc.cidr must be an IPv4 block such as 10.20.0.0/16, which is divided by sixteen."
+    condition     = var.new_vpc == null || can(cidrnetmask(var.new_vpc.cidr)) && can(regex("/(1[6-9]|2[0-4])$", var.new_vpc.cidr))
+    error_message = "new_vpc.cidr must be an IPv4 block such as 10.20.0.0/16, from /16 to /24: it is divided by sixteen, and AWS allows blocks from /16 to /28."
   }
   validation {
     condition     = var.new_vpc == null || try(length(var.new_vpc.zones), 0) <= 15 && length(setsubtract([for b in var.brokers : b.zone], try(var.new_vpc.zones, []))) == 0
@@ -167,6 +175,14 @@ variable "volume" {
   validation {
     condition     = var.volume.iops >= 3000 && var.volume.iops <= 16000 && var.volume.throughput >= 125 && var.volume.throughput <= 1000
     error_message = "volume: gp3 has 3000 to 16000 IOPS and 125 to 1000 MB/s."
+  }
+  validation {
+    condition     = var.volume.throughput * 4 <= var.volume.iops
+    error_message = "volume: a throughput of ${var.volume.throughput} needs at least ${var.volume.throughput * 4} IOPS; gp3 allows 0.25 MiB/s for each."
+  }
+  validation {
+    condition     = var.volume.iops <= max(3000, var.volume.gib * 500)
+    error_message = "volume: ${var.volume.iops} IOPS need at least ${ceil(var.volume.iops / 500)} GiB; gp3 allows 500 for each."
   }
 }
 
@@ -292,5 +308,9 @@ variable "tags" {
   validation {
     condition     = length(setintersection(keys(var.tags), ["Project", "Cluster", "Name"])) == 0
     error_message = "tags: Project, Cluster and Name are set already."
+  }
+  validation {
+    condition     = alltrue([for key, value in var.tags : !startswith(lower(key), "aws:") && length(key) <= 128 && try(length(value), 0) <= 256])
+    error_message = "tags: AWS refuses keys that begin with aws: or have more than 128 characters, and values of more than 256."
   }
 }

@@ -24,7 +24,7 @@ func TestAWS(t *testing.T) {
 		t.Fatalf("build the double: %v\n%s", err, out)
 	}
 	for name, test := range map[string]func(*testing.T, *account){
-		"changes": awsChanges, "existing VPC": awsInAnExistingVPC, "refusals": awsRefusals,
+		"changes": awsChanges, "existing VPC": awsInAnExistingVPC, "refusals": awsRefusals, "parameter sizes": awsParameterSizes,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -141,6 +141,9 @@ func awsChanges(t *testing.T, a *account) {
 	}
 	a.keepsSecrets()
 	a.separatesBrokers()
+	if !strings.Contains(read(t, a.state), "BLANK='zeros-or-random'") {
+		t.Error("the machines are not told that their new volumes can read as random bytes")
+	}
 	if out, err := a.run(append([]string{"plan", "-detailed-exitcode"}, values...)...); err != nil {
 		t.Errorf("a second plan has changes: %v\n%s", err, out)
 	}
@@ -219,6 +222,12 @@ func awsRefusals(t *testing.T, a *account) {
 		{map[string]any{"new_vpc": nil}, "Give either vpc, an existing one, or new_vpc"},
 		{map[string]any{"new_vpc": map[string]any{"cidr": "10.20.0.0/30", "zones": []string{"eu-central-1a"}}}, "new_vpc.cidr must be an IPv4 block"},
 		{map[string]any{"volume": map[string]any{"gib": 1}}, "outside 10 to 16384"},
+		{map[string]any{"volume": map[string]any{"gib": 100, "throughput": 751}}, "needs at least 3004 IOPS"},
+		{map[string]any{"volume": map[string]any{"gib": 10, "iops": 5001}}, "need at least 11 GiB"},
+		{map[string]any{"cluster": "aws-prod"}, "begin with aws or ssm"},
+		{map[string]any{"cluster": "ssm"}, "begin with aws or ssm"},
+		{map[string]any{"tags": map[string]string{"AWS:team": "x"}}, "keys that begin with aws:"},
+		{map[string]any{"new_vpc": map[string]any{"cidr": "10.0.0.0/8", "zones": []string{"eu-central-1a"}}}, "from /16 to /24"},
 		{map[string]any{"package": map[string]any{"url": "https://packages.example/trunkline.rpm"}}, "sha256 is missing"},
 		{map[string]any{"settings": map[string]any{"raft": map[string]any{"tick": "5s"}}}, "outside 10ms to 1s"},
 	} {
@@ -226,5 +235,26 @@ func awsRefusals(t *testing.T, a *account) {
 		if said := strings.Join(strings.Fields(strings.ReplaceAll(out, "│", "")), " "); err == nil || !strings.Contains(said, c.says) {
 			t.Errorf("plan with %v: %v; it should say %q:\n%s", c.values, err, c.says, out)
 		}
+	}
+}
+
+// awsParameterSizes checks that the limit is in bytes, and that the refusal shows no secret.
+func awsParameterSizes(t *testing.T, a *account) {
+	a.certify(1, 2, 3)
+	full := "secret" + strings.Repeat("é", 2045)
+	write(t, filepath.Join(a.certs, "broker-1.pem"), full)
+	large := []string{"broker-2.pem", "ca.pem", "token"}
+	for _, name := range large {
+		write(t, filepath.Join(a.certs, name), full+"x")
+	}
+	out, err := a.run(append([]string{"plan"}, a.values(nil)...)...)
+	said := strings.Join(strings.Fields(out), " ")
+	for _, name := range large {
+		if err == nil || !strings.Contains(said, name+" has 4097 bytes") {
+			t.Errorf("%s is not refused: %v\n%s", name, err, out)
+		}
+	}
+	if _, errs, _ := strings.Cut(said, "Error:"); strings.Contains(errs, "broker-1.pem has") || strings.Contains(errs, "secreté") {
+		t.Errorf("a file of 4096 bytes is refused, or a secret is shown:\n%s", out)
 	}
 }

@@ -2,6 +2,7 @@ package check
 
 import (
 	"errors"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -106,6 +107,62 @@ func TestMachineFormats(t *testing.T) {
 	refused("a read error", volume, "Input/output error")
 	if out, err := run("format", filepath.Join(t.TempDir(), "none")); err == nil {
 		t.Errorf("a volume that is not there was formatted: %s", out)
+	}
+}
+
+// TestMachineFormatsEncryptedVolumes uses random bytes for the blocks that were never written.
+func TestMachineFormatsEncryptedVolumes(t *testing.T) {
+	noise := make([]byte, 10<<20)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(noise) // never fails
+	volume, run := filepath.Join(t.TempDir(), "volume"), machine(t, "BLANK=zeros-or-random\n", "")
+	refused := func(name string, run func(...string) (string, error), content string) {
+		t.Helper()
+		write(t, volume, content)
+		if out, err := run("format", volume); err == nil || !strings.Contains(out, "is not empty") || read(t, volume) != content {
+			t.Errorf("%s must stay as it is: %v\n%s", name, err, out)
+		}
+	}
+	formatted := func(name, content string) string {
+		t.Helper()
+		write(t, volume, content)
+		out, err := run("format", volume)
+		after := read(t, volume)
+		if err != nil || after[1080:1082] != "\x53\xef" {
+			t.Fatalf("%s has no ext4 superblock: %v\n%s", name, err, out)
+		}
+		return after
+	}
+	used := formatted("a new volume", string(noise))
+	if formatted("a volume in use", used) != used {
+		t.Error("a volume in use was formatted again")
+	}
+	refused("a file system whose first MiB was overwritten", run, string(noise[:1<<20])+used[1<<20:])
+	refused("one copy of a superblock", run, string(noise[:5<<20])+used[1024:2048]+string(noise[5<<20+1024:]))
+	refused("random bytes where new volumes are zeros", machine(t, "BLANK=zeros\n", ""), string(noise))
+
+	fakes := t.TempDir()
+	t.Setenv("PATH", fakes+":"+os.Getenv("PATH"))
+	script(t, fakes, "blkid", "echo DEVNAME=$4; echo PTTYPE=atari")
+	formatted("a new volume that blkid takes for an Atari disk", string(noise))
+	refused("data that blkid takes for an Atari disk", run, used)
+	script(t, fakes, "dd", "exit 1")
+	refused("a volume that cannot be read", run, string(noise))
+}
+
+// TestMachineLimitsFetches uses a source that prints a part of the file and then hangs.
+func TestMachineLimitsFetches(t *testing.T) {
+	dir := t.TempDir()
+	old, missing := filepath.Join(dir, "old"), filepath.Join(dir, "missing")
+	write(t, old, "old")
+	conf, hangs := "GROUP=$(id -gn)\nRENEW_SECONDS=0.1\nCREATE_SECONDS=0.1\n", " echo part; sleep 600\n"
+	if out, err := machine(t, conf, "0640 "+old+hangs)("fetch"); err != nil || read(t, old) != "old" || !strings.Contains(out, "did not finish") {
+		t.Errorf("a broker that has its files does not start with them: %v\n%s", err, out)
+	}
+	if out, err := machine(t, conf, "0640 "+missing+hangs+"0640 "+old+hangs)("fetch"); err == nil || !strings.Contains(out, "there is no "+missing) {
+		t.Errorf("a broker starts without a file that it needs: %v\n%s", err, out)
+	}
+	if left, err := os.ReadDir(dir); err != nil || len(left) != 1 {
+		t.Errorf("partial files remain: %v %v", left, err)
 	}
 }
 

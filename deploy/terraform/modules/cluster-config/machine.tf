@@ -51,6 +51,18 @@ variable "data_devices" {
   }
 }
 
+variable "blank_volumes" {
+  description = "What a new volume of data_devices reads as: \"zeros\", or \"zeros-or-random\" where the cloud encrypts it, as AWS does. Data that is encrypted without a header (plain dm-crypt) looks random too, so choose the latter only for volumes that were created for the brokers."
+  type        = string
+  default     = "zeros"
+  nullable    = false
+
+  validation {
+    condition     = contains(["zeros", "zeros-or-random"], var.blank_volumes)
+    error_message = "blank_volumes must be \"zeros\" or \"zeros-or-random\"."
+  }
+}
+
 locals {
   units = "/etc/systemd/system"
   tools = "/usr/local/lib/trunkline"
@@ -59,7 +71,7 @@ locals {
     {
       "${local.tools}/machine.sh" = file("${path.module}/machine.sh")
       "${local.tools}/machine.conf" = join("", [for k, v in {
-        DEVICE = lookup(var.data_devices, id, ""), PACKAGE = var.machine.package, SHA256 = var.machine.sha256, GROUP = "trunkline"
+        DEVICE = lookup(var.data_devices, id, ""), BLANK = var.blank_volumes, PACKAGE = var.machine.package, SHA256 = var.machine.sha256, GROUP = "trunkline"
       } : "${k}='${v}'\n"])
       "${local.tools}/files" = join("", [for f in var.machine.files : "${f.mode} ${f.path} ${replace(f.command, "{id}", id)}\n"])
       # With + it may write where the broker may not.
