@@ -63,9 +63,29 @@ func TestRetentionMakesRoom(t *testing.T) {
 		}
 		c.publish(0, text("", "next"))
 		w.none(time.Minute)
+		o, _ := c.m.Outlook(protocol.TopicPartition{Topic: topic}, "work")
+		require.Contains(t, o.Blocked, "look-ahead window")
 		c.partitions[0].SetStart(maxItems + 1)
 		time.Sleep(longest)
 		require.Equal(t, []string{"next"}, values(w.next(1)))
+	})
+}
+
+// TestRemovedMessagesAreCounted, also those that the leader has never read.
+func TestRemovedMessagesAreCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		for range 5 {
+			c.publish(0, slices.Repeat([]batch.Record{text("", "")}, window)...)
+		}
+		c.worker(0, nil)
+		synctest.Wait()
+		c.partitions[0].SetStart(4 * window)
+		tp := protocol.TopicPartition{Topic: topic}
+		signal(c.m.queue(tp, "work").wake)
+		synctest.Wait()
+		o, _ := c.m.Outlook(tp, "work")
+		require.EqualValues(t, 4*window, o.Removed)
 	})
 }
 

@@ -382,7 +382,7 @@ func (c *Facts) behind() []Finding {
 	}
 	lagging := slices.Sorted(maps.Keys(on))
 	text := fmt.Sprintf("%s under-replicated: replicas on %s are more than 1 s behind or do not answer: %s.",
-		phrase.Plural(total, "partition"), phrase.Brokers(lagging), c.Names(named))
+		phrase.Plural(total, "partition"), phrase.Brokers(lagging), c.namesOf(named, total))
 	if straw > 0 {
 		text += fmt.Sprintf(" %d of them lose quorum if another replica fails.", straw)
 	}
@@ -406,6 +406,6 @@ func (c *Facts) tooFewReplicas() []Finding {
 	if len(words) == 0 {
 		return nil
 	}
-	return []Finding{ofCluster(Warning, "too_few_replicas", "Partitions have fewer replicas than configured: "+strings.Join(words[:min(len(words), 5)], ", ")+".",
+	return []Finding{ofCluster(Warning, "too_few_replicas", "Partitions have fewer replicas than configured: "+some(words)+".",
 		"They are added as soon as brokers are available: `trunkline cluster plan`.")}
 }

@@ -34,3 +34,10 @@ func TestASecondDrainedBrokerIsNamed(t *testing.T) {
 	c.Brokers[0].State = protocol.BrokerDrained
 	require.Contains(t, c.AlsoDrained(2), "broker 1 also drained")
 }
+
+func TestNamedAndCountedPartitionsAddUp(t *testing.T) {
+	b := client.BrokerStatus{Behind: make([]client.AilingPartition, 100), BehindTotal: 250}
+	text := (&Facts{Brokers: []client.BrokerStatus{b}}).behind()[0].Text
+	require.Contains(t, text, "250 partitions")
+	require.Contains(t, text, "and 245 more")
+}

@@ -151,7 +151,10 @@ func (c *Facts) present(id protocol.BrokerID) bool {
 }
 
 // Names names partitions, the first five of them.
-func (c *Facts) Names(all []protocol.TopicPartition) string {
+func (c *Facts) Names(all []protocol.TopicPartition) string { return c.namesOf(all, len(all)) }
+
+// namesOf is Names for a list that has only some of total partitions.
+func (c *Facts) namesOf(all []protocol.TopicPartition, total int) string {
 	const most = 5
 	topics := map[protocol.TopicID]string{0: phrase.Metadata}
 	for _, t := range c.Topics {
@@ -162,7 +165,7 @@ func (c *Facts) Names(all []protocol.TopicPartition) string {
 		words = append(words, phrase.Place(topics[tp.Topic], uint32(tp.Partition)))
 	}
 	list := strings.Join(words, ", ")
-	if left := len(all) - most; left > 0 {
+	if left := total - len(words); left > 0 {
 		list += fmt.Sprintf(" and %d more", left)
 	}
 	return list

@@ -156,7 +156,7 @@ func TestFindings(t *testing.T) {
 		{"no leader", func(c *health.Facts) { c.Brokers[0].Leaderless, c.Brokers[1].Leaderless = ailing, ailing }, "partitions_leaderless", health.Critical,
 			"1 partition without a leader, although most of their brokers answer: calls/2."},
 		{"behind", func(c *health.Facts) { b := &c.Brokers[0]; b.Behind, b.BehindTotal, b.LastStraw = ailing, 7, 7 }, "under_replicated", health.Warning,
-			"7 partitions under-replicated: replicas on broker 3 are more than 1 s behind or do not answer: calls/2. 7 of them lose quorum if another"},
+			"7 partitions under-replicated: replicas on broker 3 are more than 1 s behind or do not answer: calls/2 and 6 more. 7 of them lose quorum if another"},
 		{"too few replicas", func(c *health.Facts) { c.Topics[0].Replicas = 5 }, "too_few_replicas", health.Warning, "4 of topic calls, configured for 5"},
 		{"no metadata leader", func(c *health.Facts) {
 			for i := range c.Brokers {
