@@ -12,10 +12,13 @@ type Admin struct {
 	view protocol.BrokerID // see ViewOf
 }
 
+// defaultReplicas is the fewest with which a partition survives the loss of a broker.
+const defaultReplicas = 3
+
 // TopicSpec describes a topic to create.
 type TopicSpec struct {
 	Partitions int // default 1
-	Replicas   int // default 1
+	Replicas   int // default 3, or as many as there are active brokers
 	TopicConfig
 }
 

@@ -101,7 +101,8 @@ func (f *readerFeed) delivered(_ wire.DeliverHeader, list []fetched) error {
 			return err
 		}
 		f.epoch = h.Epoch
-		if f.again(h) {
+		// A broker resolves a start time in the future to the end of the log, so earlier batches can still arrive.
+		if early := f.start.kind == startTime && h.AppendTime < int64(f.start.value); f.again(h) || early {
 			f.pos = h.Next()
 		}
 		f.keep(list[i])

@@ -69,7 +69,7 @@ func WithHooks(hooks ...Hook) Option {
 	return func(c *config) { c.hooks = append(c.hooks, hooks...) }
 }
 
-// WithLogger sets where the client logs. Default: nowhere.
+// WithLogger sets where the client logs. Default: nowhere, except that stalls (see WithMaxUnacked) go to slog.Default unless there is a HookStall.
 func WithLogger(l *slog.Logger) Option { return func(c *config) { c.log = l } }
 
 // WithWarmConnections sets to how many brokers the client stays connected even if it does not need them
@@ -194,7 +194,8 @@ func AtOffsets(each map[protocol.Partition]protocol.Offset) Start {
 	return Start{kind: startOffsets, each: maps.Clone(each)}
 }
 
-// AtTime starts with the first record appended at t or later.
+// AtTime starts with the first record appended at t or later. If t is in the future, a reader skips the records before it. The position of a
+// subscription is an offset, so it starts at the present end of the log.
 func AtTime(t time.Time) Start {
 	return Start{kind: startTime, value: uint64(max(0, t.UnixMilli()))}
 }
@@ -231,6 +232,7 @@ type consumeConfig struct {
 	gap        func(Gap)
 	unreadable func(*UnreadableError)
 	partitions []protocol.Partition
+	limited    bool // ReadPartitions was given
 	replica    protocol.BrokerID
 	view       protocol.BrokerID // whose metadata names the topic; 0: any broker
 	stopAtEnd  bool
@@ -310,9 +312,9 @@ func OnRebalance(f func(Rebalance)) SubscribeOption {
 	return subscribeOption(func(c *consumeConfig) { c.rebalance = f })
 }
 
-// ReadPartitions limits a reader to some partitions. Default: all there are when it opens.
+// ReadPartitions limits a reader to some partitions; an empty list is refused. Default: all there are when it opens.
 func ReadPartitions(p ...protocol.Partition) ReaderOption {
-	return readerOption(func(c *consumeConfig) { c.partitions = append(c.partitions, p...) })
+	return readerOption(func(c *consumeConfig) { c.partitions, c.limited = append(c.partitions, p...), true })
 }
 
 // FromReplica reads from one broker's replicas even where it does not lead. They may lag.

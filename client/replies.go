@@ -66,7 +66,7 @@ type replyReader struct {
 // openReplies returns when the position is fixed: what is published from then on is received, through reconnects and other leaders.
 func openReplies(ctx context.Context, c *Client, topic string) (*replyReader, error) {
 	t, err := c.Admin().EnsureTopic(ctx, topic, TopicSpec{
-		Partitions: replyPartitions, Replicas: min(3, c.activeBrokers()),
+		Partitions:  replyPartitions,
 		TopicConfig: TopicConfig{Retention: replyRetention, SegmentBytes: replySegment},
 	})
 	if errors.Is(err, ErrForbidden) {

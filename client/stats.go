@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -121,7 +122,11 @@ type look struct {
 }
 
 func (c *Client) stalled(e StallEvent) {
-	c.log.Warn("a record that is not acknowledged holds up a partition", "topic", e.Topic, "partition", e.Partition,
+	log := c.log
+	if log == discard && len(c.hooks.stall) == 0 {
+		log = slog.Default() // the program would otherwise hang without any sign
+	}
+	log.Warn("a record that is not acknowledged holds up a partition", "topic", e.Topic, "partition", e.Partition,
 		"subscription", e.Subscription, "offset", e.Oldest, "unacked", e.Unacked, "paused", e.Paused)
 	for _, h := range c.hooks.stall {
 		h.OnStall(e)

@@ -65,3 +65,18 @@ func TestARecordThatHoldsUpIsTold(t *testing.T) {
 	require.Equal(t, []PartitionStats{f.stats()}, (&Subscription{s}).Stats().Partitions)
 	s.cancel(nil)
 }
+
+func TestReaderSkipsRecordsBeforeItsStartTime(t *testing.T) {
+	cfg := defaultConsume()
+	cfg.start = Start{kind: startTime, value: 2000}
+	s := newConsumer(&Client{hooks: newHookList(nil), log: discard}, "t", 1, "", cfg)
+	defer s.cancel(nil)
+	f := s.feed(0)
+	list := make([]fetched, 2)
+	for i := range list {
+		h := &list[i].header
+		h.BaseOffset, h.Count, h.AppendTime = protocol.Offset(i), 1, int64(1999+i)
+	}
+	require.NoError(t, f.mode.delivered(wire.DeliverHeader{}, list))
+	require.Equal(t, list[1:], f.buf)
+}

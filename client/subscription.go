@@ -165,6 +165,9 @@ func (c *consumeConfig) validate(subscription string) error {
 }
 
 func (c *consumeConfig) validateBounds() error {
+	if c.limited && len(c.partitions) == 0 {
+		return errors.New("ReadPartitions was given no partitions; omit the option to read all")
+	}
 	if c.credit < 1 || c.credit > protocol.MaxDeliverBytes {
 		return fmt.Errorf("credit %d bytes, allowed are 1 to %d", c.credit, protocol.MaxDeliverBytes)
 	}

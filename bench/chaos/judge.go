@@ -78,7 +78,7 @@ func (r *run) readReplica(ctx context.Context, b protocol.BrokerID) (int, error)
 	}
 	placed := placedOn(d, b)
 	if len(placed) == 0 {
-		return 0, nil // a reader of no partition reads all
+		return 0, nil // a reader of no partitions is refused
 	}
 	reading := r.load.trail.Replica(fmt.Sprintf("broker %d", b))
 	var damaged error

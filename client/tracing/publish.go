@@ -3,6 +3,7 @@ package tracing
 import (
 	"context"
 
+	"go.opentelemetry.io/otel/baggage"
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/trunkline/trunkline/client"
@@ -15,9 +16,9 @@ func (h *Hook) OnPublish(ctx context.Context, e client.PublishEvent) ([]client.H
 		ctx, parent = extract(ctx, e.Headers)
 	}
 	switch {
-	case e.Queued && !parent.IsSampled(): // most of very many, perhaps: not even the context's bytes are for nothing
+	case e.Queued && !parent.IsValid() && baggage.FromContext(ctx).Len() == 0: // there is no context to pass on
 		return e.Headers, nil
-	case parent.IsValid() && !parent.IsSampled():
+	case (e.Queued || parent.IsValid()) && !parent.IsSampled():
 		return inject(ctx, e.Headers), nil
 	}
 	s := h.series(publish, e.Topic, "")

@@ -12,7 +12,7 @@
 // and baggage of the record, as W3C defines them.
 //
 //	publish TOPIC    Publish, Request and Reply: in the trace of their context, else in that of the record's headers, as of one that is
-//	                 passed on, else the first of a trace. Send, which is for many records, takes part in sampled traces only.
+//	                 passed on, else the first of a trace. Send, which is for many records, has spans in sampled traces only.
 //	process TOPIC    each call of a handler by Run, also for another attempt at the same message: a child of the publish
 //	receive TOPIC    a mark, without a duration, for each message that Receive, Fetch, Messages, Jobs and Request return: a child of
 //	                 the publish as well

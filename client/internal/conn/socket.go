@@ -78,7 +78,7 @@ func (s *socket) watchSilence(ctx context.Context, end context.CancelCauseFunc, 
 		}
 		now := s.reads.Load()
 		if now == before {
-			end(fmt.Errorf("no answer within %v", patience))
+			end(fmt.Errorf("no answer within %v over UDP", patience))
 			return
 		}
 		before = now

@@ -299,3 +299,12 @@ func TestAPIIsDocumented(t *testing.T) {
 		require.Regexp(t, "`"+words.Replace(pattern)+"[`?]", string(manual))
 	}
 }
+
+func TestSessionHoldsBehindSignOnProxy(t *testing.T) {
+	v := open(t, Config{Trusted: true})
+	v.header.Set("Authorization", "Bearer of-the-proxy")
+	require.Equal(t, 200, v.ask("POST", "/api/v1/session", `{"token":"secret"}`, nil))
+	require.Equal(t, 200, v.ask("GET", "/api/v1/topics", "", nil))
+	v.header.Del(headerOfChanges)
+	require.Equal(t, 403, v.ask("POST", "/api/v1/topics", `{"name":"calls"}`, nil), "the proxy's header is no defence against other sites")
+}

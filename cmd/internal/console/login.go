@@ -102,7 +102,7 @@ func (o *outsider) Error() string { return o.text }
 
 var (
 	errLogin   = &outsider{http.StatusUnauthorized, protocol.CodeUnauthorized.String(), "log in with a token of this cluster"}
-	errForeign = &outsider{http.StatusForbidden, "forbidden", "a change needs the header " + headerOfChanges + ", or Authorization"}
+	errForeign = &outsider{http.StatusForbidden, "forbidden", "a change needs the header " + headerOfChanges + ", or Authorization without a session"}
 	errOpen    = &outsider{http.StatusForbidden, "open_cluster", "This cluster does not authenticate clients, so anyone who can reach this page would " +
 		"have full access. The console stays closed to other machines until access control is on: run `trunkline access on` on a broker's machine, with " +
 		"--context set to the context.json in its data directory. Until then, log in with the operator-token that is in the same directory, or run " +
@@ -112,14 +112,19 @@ var (
 // admit finds out who sends a request and returns their seat, which the caller must leave.
 func (c *Console) admit(r *http.Request) (*seat, error) {
 	token, bearer := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
+	cookie, err := r.Cookie(cookieName(r))
+	if err == nil {
+		// A session comes first: a sign-on proxy adds an Authorization header of its own to every request.
+		if own, ok := c.sessions.token(cookie.Value); ok || !bearer {
+			token, bearer = own, false
+		}
+	}
 	if !bearer && changes(r) && r.Header.Get(headerOfChanges) == "" {
 		return nil, errForeign
 	}
-	cookie, err := r.Cookie(cookieName(r))
 	if bearer || err != nil {
 		return c.seat(r, strings.TrimSpace(token))
 	}
-	token, _ = c.sessions.token(cookie.Value)
 	s, err := c.seat(r, token)
 	if isUnauthorized(err) {
 		c.sessions.end(cookie.Value) // or a page that stays open would have the brokers refuse its token again and again

@@ -22,6 +22,8 @@ func read(r *http.Request, into any) error {
 		return badRequestf("the body is empty: it must be a JSON object")
 	case errors.As(err, &kind) && kind.Field != "":
 		return badRequestf("%s cannot be %s", kind.Field, kind.Value)
+	case errors.As(err, &kind):
+		return badRequestf("the body must be one JSON object, not a JSON %s", kind.Value)
 	case err != nil:
 		return badRequestf("the body: %w", err)
 	}

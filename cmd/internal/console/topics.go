@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"slices"
 	"sync"
 	"time"
 
@@ -13,9 +12,6 @@ import (
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
 	"github.com/trunkline/trunkline/protocol"
 )
-
-// usualReplicas are those of a new topic if nobody says it, where there are so many brokers.
-const usualReplicas = 3
 
 // topicList is a page of topics by name.
 type topicList struct {
@@ -182,10 +178,8 @@ func createTopic(ctx context.Context, s *seat, r *http.Request) (any, error) {
 	spec := client.TopicSpec{Partitions: *cmp.Or(f.Partitions, new(1))}
 	if f.Replicas != nil {
 		spec.Replicas = *f.Replicas
-	} else {
-		spec.Replicas = min(usualReplicas, max(1, len(slices.DeleteFunc(s.client.Brokers(), func(b client.Broker) bool { return b.State != protocol.BrokerActive }))))
 	}
-	if spec.Partitions < 1 || spec.Replicas < 1 {
+	if spec.Partitions < 1 || f.Replicas != nil && spec.Replicas < 1 {
 		return nil, badRequestf("a topic needs at least 1 partition and 1 replica")
 	}
 	spec.Retention = time.Duration(*cmp.Or(f.RetentionMS, new(millis)))
