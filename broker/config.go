@@ -51,6 +51,8 @@ type Config struct {
 	AdminLogin    bool `yaml:"admin_login" doc:"/metrics and /debug/pprof need a token whose identity may observe or administer the cluster"`
 	AdminProfiles bool `yaml:"admin_profiles" doc:"also serve /debug/pprof to other machines, for identities that may administer the cluster"`
 
+	AdminTrustedProxies string `yaml:"admin_trusted_proxies" doc:"address blocks, separated by commas, of proxies whose X-Forwarded-For the console believes"`
+
 	TLS    TLSConfig    `yaml:"tls"`
 	Auth   AuthConfig   `yaml:"auth"`
 	Limits LimitsConfig `yaml:"limits"`
@@ -267,6 +269,9 @@ func keyErrorf(key, format string, args ...any) error {
 
 // Validate reports everything that is wrong with a configuration that has its defaults.
 func (c Config) Validate() error {
+	if _, err := c.TrustedProxies(); err != nil {
+		return err
+	}
 	var errs []error
 	check := func(ok bool, key, format string, args ...any) {
 		if !ok {

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/cmd/internal/jsonrecord"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -83,7 +84,7 @@ func (f pubFlags) readLine(text []byte, line int, res *pubResult) (client.Record
 
 // readJSON returns the record that a line of JSON describes.
 func (f pubFlags) readJSON(text []byte, _ int, _ *pubResult) (client.Record, error) {
-	rec, err := readRecord(text)
+	rec, err := jsonrecord.Read(text)
 	switch {
 	case !f.samePlace:
 		rec.Partition = nil

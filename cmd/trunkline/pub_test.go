@@ -14,6 +14,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/clienttest"
+	"github.com/trunkline/trunkline/cmd/internal/jsonrecord"
 )
 
 // TestPubIsPatientWhileRecordsAreAcknowledged: on a narrow link the buffered records take longer than any of them may wait alone.
@@ -102,7 +103,7 @@ func TestPubSaysWhenWorkersGetRecords(t *testing.T) {
 	require.WithinDuration(t, before.Add(time.Minute), m.DeliverAt, 20*time.Second)
 	require.Equal(t, 59*time.Minute, m.ExpiresAt.Sub(m.DeliverAt))
 	var out strings.Builder
-	require.NoError(t, writeMessage(&out, m, "json"))
+	require.NoError(t, jsonrecord.Write(&out, m, "json"))
 	require.Contains(t, out.String(), `"deliver_at":"`+m.DeliverAt.UTC().Format(time.RFC3339Nano)+`","expires_at":"`)
 	require.Contains(t, out.String(), `"priority":0,"receipt_to":"receipts",`)
 }

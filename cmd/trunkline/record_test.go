@@ -11,6 +11,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/clienttest"
+	"github.com/trunkline/trunkline/cmd/internal/jsonrecord"
 )
 
 // command runs the program's command line, which is to end by itself.
@@ -106,7 +107,7 @@ func TestFieldsOfOldStay(t *testing.T) {
 	m := &client.Message{Record: client.Record{Key: []byte("k"), Value: []byte("<v>"), Timestamp: time.UnixMilli(1_700_000_000_120), Headers: []client.Header{
 		{Key: "a", Value: []byte("1")}, {Key: "b", Value: []byte("\xff")}, {Key: "a", Value: []byte("2")},
 	}}, Partition: 2, Offset: 7, Epoch: 1, ProducerID: 9, Sequence: 3}
-	require.NoError(t, writeMessage(&out, m, "json"))
+	require.NoError(t, jsonrecord.Write(&out, m, "json"))
 	require.Equal(t, `{"partition":2,"offset":7,"epoch":1,"key":"k","value":"\u003cv\u003e",`+
 		`"headers":{"a":"2","b":"\ufffd"},"headers_base64":{"b":"/w=="},`+
 		`"header_list":[{"key":"a","value":"1"},{"key":"b","value":"\ufffd","value_base64":"/w=="},{"key":"a","value":"2"}],`+
@@ -115,7 +116,7 @@ func TestFieldsOfOldStay(t *testing.T) {
 
 // TestRecordsThatPeopleWrite need only what matters, and nothing in them is passed over.
 func TestRecordsThatPeopleWrite(t *testing.T) {
-	got, err := readRecord([]byte(`{"value":"ring","headers":{"b":"2","a":"1"},"headers_base64":{"c":"/w=="},"timestamp":1700000000000}`))
+	got, err := jsonrecord.Read([]byte(`{"value":"ring","headers":{"b":"2","a":"1"},"headers_base64":{"c":"/w=="},"timestamp":1700000000000}`))
 	require.NoError(t, err)
 	require.Equal(t, client.Record{Value: []byte("ring"), Timestamp: time.UnixMilli(1_700_000_000_000),
 		Headers: []client.Header{{Key: "a", Value: []byte("1")}, {Key: "b", Value: []byte("2")}, {Key: "c", Value: []byte("\xff")}}}, got)
@@ -139,7 +140,7 @@ func TestRecordsThatPeopleWrite(t *testing.T) {
 		"{\"value\":\"Gr\xfcezi\"}":                                                 `bytes that are not UTF-8`,
 		`{"value":"a","headers":{"a":"2"},"header_list":[{"key":"a","value":"1"}]}`: `headers and header_list differ`,
 	} {
-		_, err := readRecord([]byte(line))
+		_, err := jsonrecord.Read([]byte(line))
 		require.ErrorContains(t, err, want, line)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/cmd/internal/jsonrecord"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -260,7 +261,7 @@ func copyOut(
 			}
 			return err
 		}
-		if err := writeMessage(w, m, f.format); err != nil {
+		if err := jsonrecord.Write(w, m, f.format); err != nil {
 			return err
 		}
 		if written = append(written, m); len(written) >= flushRecords {

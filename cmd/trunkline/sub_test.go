@@ -13,6 +13,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/clienttest"
+	"github.com/trunkline/trunkline/cmd/internal/jsonrecord"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -61,7 +62,7 @@ func TestJSONKeepsAllBytes(t *testing.T) {
 		"Grüezi":    `"value":"Grüezi","timestamp":`,
 	} {
 		var out bytes.Buffer
-		require.NoError(t, writeMessage(&out, &client.Message{Record: client.Record{Value: []byte(value)}}, "json"))
+		require.NoError(t, jsonrecord.Write(&out, &client.Message{Record: client.Record{Value: []byte(value)}}, "json"))
 		require.Contains(t, out.String(), want)
 	}
 }

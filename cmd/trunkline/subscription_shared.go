@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/cmd/internal/jsonrecord"
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
 )
 
@@ -129,7 +130,7 @@ type parkedRow struct {
 }
 
 func newParkedRow(k client.ParkedKey) parkedRow {
-	return parkedRow{Partition: int(k.Partition), Key: k.Key, RawKey: notText([]byte(k.Key)), LeftMS: k.Left.Milliseconds()}
+	return parkedRow{Partition: int(k.Partition), Key: k.Key, RawKey: jsonrecord.NotText([]byte(k.Key)), LeftMS: k.Left.Milliseconds()}
 }
 
 func subscriptionParked(contextFile *string) *cobra.Command {

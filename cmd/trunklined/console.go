@@ -3,9 +3,11 @@ package main
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net"
 	"path/filepath"
 	"sync/atomic"
+	"time"
 
 	"github.com/trunkline/trunkline/broker"
 	"github.com/trunkline/trunkline/client"
@@ -23,7 +25,16 @@ func newConsole(cfg broker.Config) *brokerConsole {
 	host, _, _ := net.SplitHostPort(cfg.AdminListen) // Validate checked it
 	ip := net.ParseIP(host)
 	c := &brokerConsole{}
+	proxies, _ := cfg.TrustedProxies() // Validate checked them
 	c.Console = console.New(console.Config{
+		TrustedProxies: proxies,
+		Audit: func(attrs ...any) {
+			if b := c.broker.Load(); b != nil { // like the broker's own audit lines, these ignore log.level
+				line := slog.NewRecord(time.Now(), slog.LevelInfo, "audit", 0)
+				line.Add(attrs...)
+				_ = b.Logger().Handler().Handle(context.Background(), line)
+			}
+		},
 		AlarmsTopic: cfg.Alarms.Topic,
 		Local:       host == "localhost" || ip != nil && ip.IsLoopback(),
 		Connect: func(ctx context.Context, token string, more ...client.Option) (*client.Client, error) {

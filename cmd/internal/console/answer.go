@@ -31,6 +31,9 @@ func (c *Console) serve(do call) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s, err := c.admit(r)
 		if err != nil {
+			if isUnauthorized(err) { // a wrong token, which is answered slowly
+				c.audit(r, nil, err)
+			}
 			refuse(w, err)
 			return
 		}
@@ -42,6 +45,7 @@ func (c *Console) serve(do call) http.Handler {
 		r.Body = http.MaxBytesReader(w, r.Body, maxBody)
 		out, err := do(ctx, s, r)
 		if changes(r) {
+			c.audit(r, s, err)
 			s.memory.outdate()
 		}
 		if err != nil && s.isRefused() {

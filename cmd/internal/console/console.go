@@ -5,6 +5,7 @@ import (
 	"embed"
 	"io/fs"
 	"net/http"
+	"net/netip"
 	"time"
 
 	"github.com/trunkline/trunkline/client"
@@ -21,6 +22,10 @@ type Config struct {
 	Trusted bool
 	// AlarmsTopic has the alarms; "": there are none.
 	AlarmsTopic string
+	// Audit gets the attributes of each change, login and wrong token, as slog takes them. It may be nil.
+	Audit func(attrs ...any)
+	// TrustedProxies are the peers whose X-Forwarded-For header is believed.
+	TrustedProxies []netip.Prefix
 }
 
 // Console is an http.Handler for everything below "/".

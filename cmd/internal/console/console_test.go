@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"os"
 	"strings"
 	"testing"
@@ -307,4 +308,30 @@ func TestSessionHoldsBehindSignOnProxy(t *testing.T) {
 	require.Equal(t, 200, v.ask("GET", "/api/v1/topics", "", nil))
 	v.header.Del(headerOfChanges)
 	require.Equal(t, 403, v.ask("POST", "/api/v1/topics", `{"name":"calls"}`, nil), "the proxy's header is no defence against other sites")
+}
+
+func TestAuditBelievesOnlyTrustedProxies(t *testing.T) {
+	for block, want := range map[string]string{"10.0.0.0/8": "127.0.0.1", "127.0.0.0/8": "192.0.2.7"} {
+		var line []any
+		v := open(t, Config{Trusted: true, TrustedProxies: []netip.Prefix{netip.MustParsePrefix(block)}, Audit: func(attrs ...any) { line = attrs }})
+		v.header.Set("Authorization", "Bearer secret")
+		v.header.Set("X-Forwarded-For", "192.0.2.66, 192.0.2.7, 127.0.0.9")
+		require.Equal(t, 200, v.ask("POST", "/api/v1/topics", `{"name":"calls"}`, nil))
+		require.Contains(t, line, want)
+	}
+}
+
+func TestPublishReadsRecordsAsPubDoes(t *testing.T) {
+	v := open(t, Config{Local: true})
+	require.Equal(t, 200, v.ask("POST", "/api/v1/topics", `{"name":"calls"}`, nil))
+	for body, want := range map[string]int{
+		`{"value":"x","headers":{"a":"b"}}`:                  200,
+		`{"value":"x","headers":[{"name":"a","value":"b"}]}`: 200,
+		`{"value":"x","value_base64":"eQ=="}`:                400,
+		`{"value":"x","deliver_at":1800000000}`:              400,
+		`{"key":"k"}`:                                        400,
+		`[{"value":"x"}]`:                                    400,
+	} {
+		require.Equal(t, want, v.ask("POST", "/api/v1/topics/calls/records", body, nil), body)
+	}
 }

@@ -247,6 +247,9 @@ func (c *Console) login(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s, err := c.seat(r, form.Token)
+	if err == nil || isUnauthorized(err) {
+		c.audit(r, s, err)
+	}
 	if isUnauthorized(err) {
 		err = &outsider{http.StatusUnauthorized, protocol.CodeUnauthorized.String(), "this token is unknown to the cluster, expired or revoked"}
 	}

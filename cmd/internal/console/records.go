@@ -3,11 +3,13 @@ package console
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"net/http"
 	"time"
 	"unicode/utf8"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/cmd/internal/jsonrecord"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -73,20 +75,13 @@ func (r *recordRow) text(b []byte, room int) (*string, []byte) {
 
 // publish appends one record.
 func publish(ctx context.Context, s *seat, r *http.Request) (any, error) {
-	var form struct {
-		Partition *protocol.Partition `json:"partition"`
-		Key       *string             `json:"key"`
-		RawKey    []byte              `json:"key_base64"`
-		Value     *string             `json:"value"`
-		RawValue  []byte              `json:"value_base64"`
-		Headers   []headerRow         `json:"headers"`
-	}
-	if err := read(r, &form); err != nil {
+	var body json.RawMessage
+	if err := read(r, &body); err != nil {
 		return nil, err
 	}
-	rec := client.Record{Partition: form.Partition, Key: either(form.Key, form.RawKey), Value: either(form.Value, form.RawValue)}
-	for _, h := range form.Headers {
-		rec.Headers = append(rec.Headers, client.Header{Key: h.Name, Value: either(h.Value, h.RawValue)})
+	rec, err := jsonrecord.Read(withHeaderList(body))
+	if err != nil {
+		return nil, badRequest{err}
 	}
 	receipt, err := s.client.Publish(ctx, r.PathValue("topic"), rec)
 	if err != nil {
@@ -98,9 +93,21 @@ func publish(ctx context.Context, s *seat, r *http.Request) (any, error) {
 	}{receipt.Partition, receipt.Offset}, nil
 }
 
-func either(text *string, raw []byte) []byte {
-	if text != nil {
-		return []byte(*text)
+// withHeaderList converts headers that are a list, as the console shows them, to header_list. It leaves any other body to the parser.
+func withHeaderList(body []byte) []byte {
+	var fields map[string]json.RawMessage
+	var list []map[string]json.RawMessage
+	if json.Unmarshal(body, &fields) != nil || json.Unmarshal(fields["headers"], &list) != nil || fields["header_list"] != nil {
+		return body
 	}
-	return raw
+	for _, h := range list {
+		if h["name"] != nil && h["key"] == nil {
+			h["key"] = h["name"]
+			delete(h, "name")
+		}
+	}
+	delete(fields, "headers")
+	fields["header_list"], _ = json.Marshal(list) // what was just decoded can be encoded
+	body, _ = json.Marshal(fields)
+	return body
 }

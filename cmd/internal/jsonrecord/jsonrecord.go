@@ -1,4 +1,4 @@
-package main
+package jsonrecord
 
 import (
 	"bytes"
@@ -49,13 +49,14 @@ type headerRow struct {
 	RawValue []byte  `json:"value_base64,omitempty"`
 }
 
-func writeMessage(w io.Writer, m *client.Message, format string) error {
+// Write writes a message as one line: its value if format is "value", otherwise JSON.
+func Write(w io.Writer, m *client.Message, format string) error {
 	if format == "value" {
 		_, err := fmt.Fprintf(w, "%s\n", m.Value)
 		return err
 	}
 	row := messageRow{Partition: &m.Partition, Offset: uint64(m.Offset), Epoch: uint64(m.Epoch),
-		Value: new(string(m.Value)), RawValue: notText(m.Value), NoValue: m.Value == nil, RawKey: notText(m.Key),
+		Value: new(string(m.Value)), RawValue: NotText(m.Value), NoValue: m.Value == nil, RawKey: NotText(m.Key),
 		Timestamp: moment{m.Timestamp}, DeliverAt: moment{m.DeliverAt}, ExpiresAt: moment{m.ExpiresAt}, ReceiptTo: m.ReceiptTo,
 		Producer: m.ProducerID.String(), Sequence: uint64(m.Sequence)}
 	if m.Priority != (client.Priority{}) {
@@ -74,7 +75,7 @@ func (r *messageRow) setHeaders(headers []client.Header) {
 	}
 	r.Headers, r.RawHeaders = map[string]string{}, map[string][]byte{}
 	for _, h := range headers {
-		row := headerRow{Key: &h.Key, RawKey: notText([]byte(h.Key)), RawValue: notText(h.Value)}
+		row := headerRow{Key: &h.Key, RawKey: NotText([]byte(h.Key)), RawValue: NotText(h.Value)}
 		if h.Value != nil {
 			row.Value = new(string(h.Value))
 		}
@@ -87,8 +88,8 @@ func (r *messageRow) setHeaders(headers []client.Header) {
 	}
 }
 
-// notText returns what JSON's strings would not keep, nil if they do.
-func notText(b []byte) []byte {
+// NotText returns what JSON's strings would not keep, nil if they do.
+func NotText(b []byte) []byte {
 	if utf8.Valid(b) {
 		return nil
 	}
@@ -101,9 +102,9 @@ func asText(raw string) string { return string([]rune(raw)) }
 // recordForm is said to whoever gives something else.
 const recordForm = "a record is one line with a JSON object, as `trunkline sub --format json` and `jq -c` write it"
 
-// readRecord reads what writeMessage wrote, or somebody else in that form. It refuses whatever would be lost: a field that it does not know
+// Read reads what Write wrote, or somebody else in that form. It refuses whatever would be lost: a field that it does not know
 // is a slip, or from a newer release.
-func readRecord(line []byte) (client.Record, error) {
+func Read(line []byte) (client.Record, error) {
 	if !utf8.Valid(line) {
 		return client.Record{}, errors.New("bytes that are not UTF-8 belong into value_base64, key_base64 or header_list; " + recordForm)
 	}
