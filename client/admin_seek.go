@@ -33,11 +33,12 @@ type CursorMove struct {
 	Existed   bool            // there was a cursor, at From
 	From      protocol.Offset // records below were acknowledged, or removed
 	To        protocol.Offset // where consumers begin now; 0 if the cursor was deleted
-	Again     uint64          // by UnshareSubscription: messages above To that were done and are delivered again
+	Again     uint64          // of a shared subscription: messages from To on that were done and are delivered again
 }
 
 // SeekSubscription moves a subscription: its consumers begin at another place. Places outside of a partition's log count as its nearer end.
 // A partition that the subscription has not begun yet gets a cursor, unless Shift is set. The moves are returned by partition.
+// A shared subscription that moves forward keeps finished messages finished. Any other seek delivers them again, and CursorMove.Again counts them.
 //
 // It is refused with ErrInUse, and nothing is moved, while the subscription has consumers: they would go on where they are. One that begins in
 // the same moment may still have that for some of the partitions; then, as when a leader cannot be reached until ctx ends, the moves that were

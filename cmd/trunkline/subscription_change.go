@@ -110,12 +110,13 @@ type cursorMoveRow struct {
 	Partition int     `json:"partition"`
 	From      *uint64 `json:"from"` // null: the partition had no cursor
 	To        uint64  `json:"to"`
+	Again     uint64  `json:"again,omitempty"` // finished messages of a shared subscription that are delivered again
 }
 
 func cursorMoveRows(moves []client.CursorMove) []cursorMoveRow {
 	rows := make([]cursorMoveRow, 0, len(moves))
 	for _, m := range moves {
-		r := cursorMoveRow{Partition: int(m.Partition), To: uint64(m.To)}
+		r := cursorMoveRow{Partition: int(m.Partition), To: uint64(m.To), Again: m.Again}
 		if m.Existed {
 			r.From = new(uint64(m.From))
 		}
@@ -131,6 +132,13 @@ func printMoves(w io.Writer, moves []client.CursorMove, dryRun bool) error {
 		}
 		return fmt.Sprintf("%d\t%d\t%d\t%s", r.Partition, *r.From, r.To, distance(*r.From, r.To))
 	})
+	var again uint64
+	for _, m := range moves {
+		again += m.Again
+	}
+	if again > 0 && err == nil {
+		_, err = fmt.Fprintf(w, "finished messages that this seek delivers again: %d\n", again)
+	}
 	if dryRun && err == nil {
 		_, err = fmt.Fprintln(w, "nothing was changed: this is a dry run")
 	}

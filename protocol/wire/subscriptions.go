@@ -36,7 +36,7 @@ type AlteredCursor struct {
 	To        protocol.Offset // where it is now, within the log; 0 if it was deleted
 	Code      protocol.Code   // 0: done
 	Message   string
-	Again     uint64 // Exclusive: messages above To that were final and are delivered again
+	Again     uint64 // of a shared subscription: messages from To on that were final and are delivered again
 }
 
 func (m *AlterSubscription) fields(c *mpack.Codec) {

@@ -24,20 +24,7 @@ func (q *queue) retain() {
 		return
 	}
 	floor, ended := q.st.Floor, q.st.Ended()
-	for o, i := range q.items {
-		if o < start {
-			q.free(i)
-			q.forget(i)
-		}
-	}
-	for o, c := range q.claims {
-		if o < start {
-			q.s.returned(c.by, 1)
-			delete(q.claims, o)
-		}
-	}
-	q.read = max(q.read, start)
-	q.change(state.Change{Kind: state.Skip, From: start})
+	q.skip(start)
 	// Everything that the floor has passed is lost unless it was final, whether or not it was in memory.
 	q.countRemoved(uint64(q.st.Floor-floor) - (ended - q.st.Ended()))
 }

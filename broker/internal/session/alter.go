@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/feed"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
@@ -69,7 +70,7 @@ func (c *conn) alterCursor(ctx context.Context, r *wire.AlterSubscription, chang
 	case epoch > 1 && p.LedFor() < returning:
 		return protocol.Errorf(protocol.CodeUnavailable, "the partition has a new leader, and consumers of the subscription may be on their way to it")
 	}
-	start, next := p.Bounds()
+	start, _ := p.Bounds()
 	cur, existed := p.Cursor(r.Subscription)
 	if done.Existed = existed; existed {
 		done.From = max(cur.Offset, start)
@@ -91,6 +92,13 @@ func (c *conn) alterCursor(ctx context.Context, r *wire.AlterSubscription, chang
 		done.Again = closed.B
 		return err
 	}
+	return c.seekCursor(ctx, p, r, change, done)
+}
+
+// seekCursor moves a cursor that the caller has reserved. A shared subscription that moves forward keeps the state of the messages after the new
+// position. Any other seek resets it, so that finished messages are delivered again.
+func (c *conn) seekCursor(ctx context.Context, p backend.Partition, r *wire.AlterSubscription, change *wire.AlterCursor, done *wire.AlteredCursor) (err error) {
+	start, next := p.Bounds()
 	to := min(protocol.Offset(change.To.Value), next)
 	if change.To.Kind != wire.FromOffset {
 		if to, err = feed.StartOf(p, change.To); err != nil {
@@ -98,11 +106,21 @@ func (c *conn) alterCursor(ctx context.Context, r *wire.AlterSubscription, chang
 		}
 	}
 	done.To = max(to, start)
-	if r.DryRun || existed && done.To == cur.Offset && tally.Final == 0 {
+	q, shared := p.Queue(r.Subscription)
+	if shared && done.To > done.From {
+		if done.To = q.NextOpen(done.To); !r.DryRun {
+			done.To, err = c.srv.queues.SkipTo(ctx, protocol.TopicPartition{Topic: r.Topic, Partition: change.Partition}, r.Subscription, done.To)
+		}
+		return err
+	}
+	if shared {
+		done.Again = uint64(done.From-done.To) + q.Tally(start, next).Final
+	}
+	if cur, existed := p.Cursor(r.Subscription); r.DryRun || existed && done.To == cur.Offset && done.Again == 0 {
 		return nil
 	}
 	ops := state.CursorSeek(r.Subscription, to)
-	if q, ok := p.Queue(r.Subscription); ok {
+	if shared {
 		ops = append(ops, state.QueueOpen(r.Subscription, to, q.Policy))
 	}
 	moved, err := p.DoTogether(ctx, ops...)
