@@ -8,7 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/client"
-	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -28,11 +27,6 @@ func used(t *testing.T) (*client.Client, func(protocol.Partition), func() []prot
 	_, err = c.Admin().DeleteSubscription(within(t), "t", "s")
 	require.ErrorIs(t, err, client.ErrInUse)
 	require.NoError(t, s.Close(within(t)))
-	ctx := within(t) // Close does not wait until every broker has seen the consumer leave
-	require.NoError(t, wait.Until(ctx, time.Millisecond, func() error {
-		_, err := c.Admin().SeekSubscription(ctx, "t", "s", client.Seek{DryRun: true})
-		return err
-	}))
 	at := func() (all []protocol.Offset) {
 		subs, err := c.Admin().Subscriptions(within(t), "t")
 		require.NoError(t, err)

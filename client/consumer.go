@@ -30,6 +30,7 @@ type consumer struct {
 
 	ctx     context.Context // ends with Close or a fatal error
 	cancel  context.CancelCauseFunc
+	joins   int             // membership streams that a broker may still count; guarded by mu
 	staying context.Context // ends when streams are to end in good order
 	depart  context.CancelFunc
 	wg      sync.WaitGroup
@@ -340,7 +341,7 @@ func (s *consumer) close(ctx context.Context, commit func(context.Context) error
 	return err
 }
 
-// leave asks the feeds to end their streams and waits for it.
+// leave ends the streams of the feeds and memberships, and waits until the brokers have ended them too.
 func (s *consumer) leave(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, closeGrace)
 	defer cancel()
@@ -357,6 +358,7 @@ func (s *consumer) leave(ctx context.Context) {
 		for _, f := range s.feeds {
 			open = open || f.streaming
 		}
+		open = open || s.joins > 0
 		changed := s.changed
 		s.mu.Unlock()
 		if !open {

@@ -150,6 +150,10 @@ func (m *membership) session(ctx context.Context, cn *conn.Conn, _ cluster.Leade
 	defer st.Abort()
 	defer cn.Consume()()
 	defer context.AfterFunc(ctx, st.Abort)()
+	if !s.beginJoin() {
+		return false, cluster.Stop(errLeft)
+	}
+	defer s.endJoin()
 	if err := st.WriteFrame(protocol.KindJoin, m.request(cn)); err != nil {
 		return false, unread(ctx, err)
 	}
@@ -171,6 +175,25 @@ func (m *membership) session(ctx context.Context, cn *conn.Conn, _ cluster.Leade
 		m.shared(&share)
 		progress, m.again = true, true
 	}
+}
+
+// beginJoin counts a membership stream that Close must wait for. It returns false if the consumer is leaving and must not join any more.
+func (s *consumer) beginJoin() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.leaving {
+		return false
+	}
+	s.joins++
+	return true
+}
+
+// endJoin records that a stream counted by beginJoin has ended.
+func (s *consumer) endJoin() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.joins--
+	s.move()
 }
 
 // ended notes that the stream is gone. It warns of a rival, where a broker is of a release that ends neither of the two.

@@ -52,6 +52,7 @@ type Worker struct {
 	resting  bool  // nothing is handed out any more
 	closing  bool  // and no verdicts are taken
 	leaving  bool  // streams are to end in good order
+	opens    int   // streams that await WorkOpenOK: the broker may count the worker already, so Close waits for them
 	closed   chan struct{}
 }
 
@@ -353,5 +354,5 @@ func (w *Worker) streams() bool {
 			return true
 		}
 	}
-	return false
+	return w.opens > 0
 }

@@ -207,10 +207,21 @@ func (l *workLink) begin(ctx context.Context, st *conn.Stream, cancel context.Ca
 	defer timeout.Stop()
 	w := l.w
 	w.mu.Lock()
+	if w.leaving {
+		w.mu.Unlock()
+		return errLeft
+	}
 	l.reset()
 	l.abandon = cancel
 	open := l.opening()
+	w.opens++
 	w.mu.Unlock()
+	defer func() {
+		w.mu.Lock()
+		w.opens--
+		w.mu.Unlock()
+		w.changed.tell()
+	}()
 	if err := st.WriteFrame(protocol.KindWorkOpen, open); err != nil {
 		return err
 	}
