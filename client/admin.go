@@ -112,6 +112,8 @@ type SubscriptionState struct {
 	Queue  *QueueState // nil: the subscription is exclusive
 	// DeadLetterTopic is that of a shared subscription's policy; empty: there is none, or the broker does not tell.
 	DeadLetterTopic string
+	// Policy is that of a shared subscription. It is nil if none was set, or if the broker's release does not report it.
+	Policy *JobPolicy
 }
 
 // QueueState counts the messages of a shared subscription on one partition, or on several.

@@ -135,7 +135,7 @@ func (a *Admin) subscriptions(ctx context.Context, on []protocol.BrokerID, r *wi
 			out = append(out, SubscriptionState{
 				Subscription: s.Subscription, Partition: s.Partition, Cursor: s.Cursor,
 				Activation: s.Activation, Active: s.Active, Consumers: s.Consumers, Oldest: time.Duration(s.OldestMillis) * time.Millisecond,
-				Queue: queueState(s.Queue), DeadLetterTopic: s.DeadLetterTo,
+				Queue: queueState(s.Queue), DeadLetterTopic: s.DeadLetterTo, Policy: jobPolicy(s.Policy),
 			})
 		}
 	}
@@ -152,5 +152,16 @@ func queueState(q *wire.QueueState) *QueueState {
 	return &QueueState{
 		Waiting: q.Waiting, Held: q.Held, Delayed: q.Delayed, Letters: q.Letters, Final: q.Final,
 		ParkedKeys: int(q.ParkedKeys), MostAttempts: int(q.MostAttempts),
+	}
+}
+
+func jobPolicy(p *wire.Policy) *JobPolicy {
+	if p == nil {
+		return nil
+	}
+	ms := func(n uint32) time.Duration { return time.Duration(n) * time.Millisecond }
+	return &JobPolicy{
+		Lease: ms(p.LeaseMillis), Ordered: p.Ordered, MaxAttempts: int(p.MaxAttempts),
+		MinDelay: ms(p.MinDelayMillis), MaxDelay: ms(p.MaxDelayMillis), DeadLetterTopic: p.DeadLetterTo,
 	}
 }

@@ -89,6 +89,7 @@ func WithReplyTopic(name string) Option { return func(c *config) { c.replyTopic 
 type ProducerOption func(*producerConfig)
 
 type producerConfig struct {
+	headroom        int // bytes that a record may have above the cluster's limit
 	name            string
 	linger          time.Duration
 	batchBytes      int
@@ -140,6 +141,10 @@ func WithBufferBytes(n int) ProducerOption { return func(c *producerConfig) { c.
 // has more to send than the cluster takes should set it: records that waited until their deadline are of no use to anybody, and
 // keep newer ones from being sent in time. Negative: they do not wait. Default 0: they wait until their context ends.
 func WithMaxBlock(d time.Duration) ProducerOption { return func(c *producerConfig) { c.maxBlock = d } }
+
+// WithHeaderRoom lets records exceed the cluster's record limit by 2 KiB, which brokers tolerate. It is for programs that copy or restore
+// records: a dead letter is larger than the original by the headers that the broker added.
+func WithHeaderRoom() ProducerOption { return func(c *producerConfig) { c.headroom = 2 << 10 } }
 
 // WithDeliveryTimeout bounds how long a record waits for its batch, after which it is NotAppended, and then how long the producer goes on trying
 // to get the batch acknowledged. After that the batch has the outcome Unknown and, since its place in the sequence is open, the partition goes on

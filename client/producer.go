@@ -346,7 +346,7 @@ func (p *Producer) admit(ctx context.Context, it *outbox.Item) error {
 		return over(ctx)
 	}
 	limits := p.c.cluster.Limits()
-	if limit := min(limits.MaxRecordBytes, limits.MaxBatchBytes-batch.HeaderSize); it.Size > limit {
+	if limit := min(limits.MaxRecordBytes+p.cfg.headroom, limits.MaxBatchBytes-batch.HeaderSize); it.Size > limit {
 		return protocol.Errorf(protocol.CodeRecordTooLarge,
 			"record of %d bytes, the cluster accepts %d", it.Size, limit)
 	}

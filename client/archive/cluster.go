@@ -65,7 +65,7 @@ func takeBackup(ctx context.Context, c *client.Client) (*ClusterBackup, error) {
 			return nil, err
 		}
 		for _, s := range subscriptions {
-			t.Subscriptions = append(t.Subscriptions, Cursor{Subscription: s.Subscription, Partition: s.Partition, Offset: s.Cursor})
+			t.Subscriptions = append(t.Subscriptions, cursorOf(s))
 		}
 		b.Topics = append(b.Topics, t)
 	}

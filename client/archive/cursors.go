@@ -101,7 +101,7 @@ func placeCursors(ctx context.Context, c *client.Client, m *Manifest, topic stri
 		}
 		placed += len(at) - there // what was there stays where it is
 	}
-	return placed, nil
+	return placed, restorePolicies(ctx, c, m, topic, have)
 }
 
 // alone refuses a topic in which the imported records do not have the offsets from 0 on.

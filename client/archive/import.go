@@ -135,7 +135,7 @@ func findTopic(ctx context.Context, a *client.Admin, name string) (*client.Topic
 // copyIn writes what is missing of all partitions. It notes in r what the topic had before.
 func copyIn(ctx context.Context, c *client.Client, m *Manifest, dir string, topic protocol.TopicID, o ImportOptions, r *Imported) error {
 	p, err := c.Producer(ctx, o.Topic, client.WithProducerName(fmt.Sprintf("import-%s-%d", m.ID, topic)),
-		client.WithCompression(o.Compression), client.WithMaxBlock(patience))
+		client.WithCompression(o.Compression), client.WithMaxBlock(patience), client.WithHeaderRoom())
 	if err != nil {
 		return err
 	}

@@ -111,6 +111,7 @@ type Cursor struct {
 	Subscription string             `json:"subscription"`
 	Partition    protocol.Partition `json:"partition"`
 	Offset       protocol.Offset    `json:"offset"`
+	Shared       *Policy            `json:"shared,omitempty"` // nil: the subscription is exclusive, or the export is of an older release
 }
 
 // Records is how many records the export holds.

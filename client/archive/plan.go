@@ -106,7 +106,7 @@ func tryPlan(ctx context.Context, c *client.Client, topic string, o ExportOption
 	}
 	for _, s := range cursors {
 		if slices.ContainsFunc(m.Partitions, func(p Partition) bool { return p.Partition == s.Partition }) {
-			m.Subscriptions = append(m.Subscriptions, Cursor{Subscription: s.Subscription, Partition: s.Partition, Offset: s.Cursor})
+			m.Subscriptions = append(m.Subscriptions, cursorOf(s))
 		}
 	}
 	return m, m.asked(o)

@@ -437,6 +437,7 @@ type SubscriptionState struct {
 	OldestMillis uint64
 	Queue        *QueueState // nil: the subscription is not shared
 	DeadLetterTo string      // topic of the shared subscription's policy; "": none, or it is not known
+	Policy       *Policy     // of a shared subscription; nil: none was set, or it is not known
 }
 
 // QueueState counts the messages of a shared subscription on one partition.

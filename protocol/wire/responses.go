@@ -50,6 +50,7 @@ func (m *SubscriptionState) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.OldestMillis)
 	mpack.Optional(c, &m.Queue, nested)
 	c.String(&m.DeadLetterTo)
+	mpack.Optional(c, &m.Policy, nested)
 }
 
 func (m *QueueState) fields(c *mpack.Codec) {

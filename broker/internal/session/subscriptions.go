@@ -65,6 +65,9 @@ func (c *conn) subscriptions(r *wire.SubscriptionsRequest) (*wire.Subscriptions,
 					ParkedKeys: uint32(t.ParkedKeys), MostAttempts: t.MostAttempts,
 				}
 				s.DeadLetterTo = c.srv.queues.DeadLetterTo(tp, name)
+				if policy := new(wire.Policy); cur.Policy != "" && policy.Decode([]byte(cur.Policy)) == nil {
+					s.Policy = policy
+				}
 			}
 			out.Subscriptions = append(out.Subscriptions, s)
 		}
