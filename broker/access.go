@@ -15,7 +15,6 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/meta"
-	"github.com/trunkline/trunkline/broker/internal/oidc"
 	"github.com/trunkline/trunkline/internal/textfile"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -27,8 +26,6 @@ const (
 	localToken = "operator-token"
 	// tokensEvery is how often auth.tokens_file is looked at.
 	tokensEvery = time.Second
-	// keysEvery is how often the identity provider is asked whether it has withdrawn a key.
-	keysEvery = time.Minute
 	// governTry is between attempts to write what this broker adds to the identities.
 	governTry = time.Second
 )
@@ -151,33 +148,6 @@ func hasToken(s *access.State, name string, hash []byte) bool {
 // this broker ran last, or is to be on from the beginning, or the broker joins a cluster of which it knows nothing yet.
 func (b *Broker) unsure() bool {
 	return !b.meta.Image().Access.On && (b.toGovern.Load() || b.known.governed() || len(b.cfg.Join) > 0 && !b.known.formed())
-}
-
-// openProvider makes the verifier for tokens of the identity provider, if there is one.
-func (b *Broker) openProvider() error {
-	a := b.cfg.Auth
-	if a.OIDCIssuer == "" {
-		return nil
-	}
-	v, err := oidc.New(oidc.Config{
-		Issuer: a.OIDCIssuer, Audience: a.OIDCAudience, CA: whole(a.OIDCCA), Now: b.detector.Now, OnWithdrawn: func() { b.server.Recheck() },
-	})
-	if err != nil {
-		return keyErrorf("auth.oidc_issuer", "%v", err)
-	}
-	b.provider = v
-	return nil
-}
-
-// watchProvider keeps the keys of the identity provider up to date.
-func (b *Broker) watchProvider() {
-	for failing := false; b.provider != nil && wait.For(b.ctx, keysEvery); {
-		err := b.provider.Refresh(b.ctx)
-		if err != nil && !failing && b.ctx.Err() == nil {
-			b.log.Warn("the identity provider does not answer; its known keys stay in use", "error", err)
-		}
-		failing = err != nil
-	}
 }
 
 // watchTokens reads auth.tokens_file again when it changes. A file that cannot be read leaves the tokens as they are.

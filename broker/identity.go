@@ -28,6 +28,7 @@ const (
 //
 //	DATA_DIR/identity.json     this marker
 //	DATA_DIR/lock              flock: one process at a time
+//	DATA_DIR/oidc-keys.json    public keys of the identity provider
 //	DATA_DIR/operator-token    token of those who may read this directory: they may do everything
 //	DATA_DIR/outdated          there while replicas are fenced; of package recovery
 //	DATA_DIR/quic.key          secrets of the QUIC endpoint, kept so that clients of a restarted broker learn of it at once

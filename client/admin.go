@@ -207,6 +207,10 @@ type BrokerStatus struct {
 	// are offline.
 	Recovering                    []RecoveringReplica
 	RecoveringTotal, OfflineTotal int
+
+	// ProviderError says why it could not fetch the identity provider's keys the last time. ProviderKeys counts those that it knows.
+	ProviderError string
+	ProviderKeys  int
 }
 
 // ExpiringCertificate is a certificate that some connections to a broker need.

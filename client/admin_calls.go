@@ -380,6 +380,7 @@ func (s *BrokerStatus) fill(w *wire.ClusterStatus) {
 		s.CertificateEnds = time.Unix(int64(min(w.CertificateEnds, math.MaxInt64)), 0)
 	}
 	s.HeldTotal, s.Open = int(w.HeldTotal), w.Open
+	s.ProviderError, s.ProviderKeys = w.ProviderError, int(w.ProviderKeys)
 	for _, h := range w.Held {
 		s.Held = append(s.Held, HeldSubscription{
 			Topic: h.Topic, Partition: h.Partition, Subscription: h.Subscription, Cursor: h.Cursor, Records: h.Records,

@@ -62,6 +62,9 @@ type ClusterStatus struct {
 	Recovering      []RecoveringReplica // replicas here that are being re-created or are offline; the first of them, offline ones first
 	RecoveringTotal uint32
 	OfflineTotal    uint32 // of RecoveringTotal
+
+	ProviderError string // why the last fetch of the identity provider's keys failed; "": it succeeded, or there is no provider
+	ProviderKeys  uint32 // signing keys of the identity provider that this broker knows
 }
 
 // ExpiringCertificate is a certificate that some connections need.
@@ -184,6 +187,8 @@ func (m *ClusterStatus) fields(c *mpack.Codec) {
 	mpack.Slice(c, &m.Recovering, unlimited, nested)
 	mpack.Uint(c, &m.RecoveringTotal)
 	mpack.Uint(c, &m.OfflineTotal)
+	c.String(&m.ProviderError)
+	mpack.Uint(c, &m.ProviderKeys)
 }
 
 func (m *ExpiringCertificate) fields(c *mpack.Codec) {

@@ -7,11 +7,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"sync/atomic"
 
+	"github.com/coreos/go-oidc/v3/oidc"
 	"github.com/go-jose/go-jose/v4"
 	"golang.org/x/sync/singleflight"
+	"golang.org/x/time/rate"
 )
 
 // maxKeysBytes bounds the provider's answer.
@@ -22,26 +25,40 @@ var algorithms = []jose.SignatureAlgorithm{
 	jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA,
 }
 
-// keySet holds the provider's keys. The library's own keeps a key until a token of an unknown one comes, and tells neither when a key is gone nor
-// whether a token failed because the provider is away.
+var errRateLimited = errors.New("requests to the provider are rate limited")
+
+// keySet holds the provider's keys. The library's own keeps a key until a token of an unknown one comes, and reports neither
+// that a key is gone nor that a token failed because the provider is down.
 type keySet struct {
-	url       string
-	client    *http.Client
-	withdrawn func()
+	cfg    *Config
+	client *http.Client
+	limit  *rate.Limiter // of the fetches that tokens cause
 
 	fetching singleflight.Group
-	known    atomic.Pointer[keys]
+	state    atomic.Pointer[keyState]
+	cached   keys // what the cache file holds; only a fetch uses it
 }
 
-// keys are public keys by their thumbprints.
+// keyState is the result of the last fetch. A failed fetch keeps the keys.
+type keyState struct {
+	keys keys
+	err  error
+}
+
+// keys are public keys by their IDs and thumbprints.
 type keys map[string]jose.JSONWebKey
 
-func (s *keySet) current() keys {
-	if known := s.known.Load(); known != nil {
-		return *known
+func newKeySet(cfg *Config, client *http.Client) *keySet {
+	s := &keySet{cfg: cfg, client: client, limit: rate.NewLimiter(1, fetchBurst)}
+	var err error
+	if s.cached, err = readCache(cfg.Cache, cfg.Issuer); err != nil {
+		cfg.Log.Warn("cannot read the saved keys of the identity provider; fetching them again", "file", cfg.Cache, "error", err)
 	}
-	return nil
+	s.state.Store(&keyState{keys: s.cached})
+	return s
 }
+
+func (s *keySet) current() keys { return s.state.Load().keys }
 
 // signer returns the thumbprint of the key that has signed a token, "" if none has, and the token's payload.
 func (k keys) signer(token *jose.JSONWebSignature) (string, []byte) {
@@ -57,34 +74,76 @@ func (k keys) signer(token *jose.JSONWebSignature) (string, []byte) {
 	return "", nil
 }
 
-// refresh asks the provider for its keys, once for all who wait. A failure leaves the known ones.
-func (s *keySet) refresh(ctx context.Context) error {
-	done := s.fetching.DoChan("", func() (any, error) {
-		next, err := s.fetch(context.WithoutCancel(ctx)) // the client has a time limit
-		if err != nil {
-			return nil, err
-		}
-		before := s.current()
-		s.known.Store(&next)
-		for thumbprint := range before {
-			if _, still := next[thumbprint]; !still {
-				s.withdrawn()
-				break
+// refresh fetches the keys once for all callers that wait. Only a limited fetch can be refused, so a flood of invalid tokens
+// does not delay the withdrawal of a key.
+func (s *keySet) refresh(ctx context.Context, limited bool) error {
+	for {
+		done := s.fetching.DoChan("", func() (any, error) {
+			if limited && !s.limit.Allow() {
+				return nil, errRateLimited
 			}
+			return nil, s.update(context.WithoutCancel(ctx)) // the HTTP client has a time limit
+		})
+		select {
+		case r := <-done:
+			if limited || !errors.Is(r.Err, errRateLimited) {
+				return r.Err
+			}
+		case <-ctx.Done():
+			return ctx.Err()
 		}
-		return nil, nil
-	})
-	select {
-	case r := <-done:
-		return r.Err
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }
 
-// fetch leaves out keys that this software does not understand (RFC 7517, 5).
+func (s *keySet) update(ctx context.Context) error {
+	before := s.current()
+	next, err := s.fetch(ctx)
+	if err != nil {
+		s.state.Store(&keyState{keys: before, err: err})
+		return err
+	}
+	s.state.Store(&keyState{keys: next})
+	for thumbprint := range before {
+		if _, still := next[thumbprint]; !still {
+			s.cfg.OnWithdrawn()
+			break
+		}
+	}
+	s.save(next)
+	return nil
+}
+
+// save writes the keys to the cache file if they have changed. After a failure the next fetch tries again.
+func (s *keySet) save(next keys) {
+	if s.cfg.Cache == "" || maps.EqualFunc(s.cached, next, func(_, _ jose.JSONWebKey) bool { return true }) {
+		return
+	}
+	if err := writeCache(s.cfg.Cache, s.cfg.Issuer, next); err != nil {
+		s.cfg.Log.Warn("cannot save the keys of the identity provider", "file", s.cfg.Cache, "error", err)
+		return
+	}
+	s.cached = next
+}
+
+// discover returns the URL of the keys. Every fetch asks for it, because a provider may move them.
+func (s *keySet) discover(ctx context.Context) (string, error) {
+	p, err := oidc.NewProvider(oidc.ClientContext(ctx, s.client), s.cfg.Issuer)
+	if err != nil {
+		return "", err
+	}
+	var document struct {
+		Keys string `json:"jwks_uri"`
+	}
+	err = p.Claims(&document)
+	return document.Keys, err
+}
+
 func (s *keySet) fetch(ctx context.Context) (keys, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.url, nil)
+	url, err := s.discover(ctx)
+	if err != nil {
+		return nil, err
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -95,14 +154,23 @@ func (s *keySet) fetch(ctx context.Context) (keys, error) {
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s: %s", s.url, resp.Status)
+		return nil, fmt.Errorf("%s: %s", url, resp.Status)
 	}
 	var set struct{ Keys []json.RawMessage }
 	if err := json.NewDecoder(io.LimitReader(resp.Body, maxKeysBytes)).Decode(&set); err != nil {
-		return nil, fmt.Errorf("%s: %w", s.url, err)
+		return nil, fmt.Errorf("%s: %w", url, err)
 	}
+	found := parseKeys(set.Keys)
+	if len(found) == 0 {
+		return nil, errors.New(url + " lists no signing key")
+	}
+	return found, nil
+}
+
+// parseKeys leaves out keys that this software does not understand (RFC 7517, 5).
+func parseKeys(texts []json.RawMessage) keys {
 	found := keys{}
-	for _, text := range set.Keys {
+	for _, text := range texts {
 		var key jose.JSONWebKey
 		if key.UnmarshalJSON(text) != nil || !key.IsPublic() || key.Use == "enc" {
 			continue
@@ -111,10 +179,7 @@ func (s *keySet) fetch(ctx context.Context) (keys, error) {
 			found[key.KeyID+" "+string(thumbprint)] = key // a provider may list one key under several IDs
 		}
 	}
-	if len(found) == 0 {
-		return nil, errors.New(s.url + " lists no signing key")
-	}
-	return found, nil
+	return found
 }
 
 // signature is the library's KeySet for one token, and keeps what the library would not pass on.
@@ -133,7 +198,7 @@ func (s *signature) VerifySignature(ctx context.Context, jwt string) (payload []
 	if s.by, payload = s.keys.current().signer(token); s.by != "" {
 		return payload, nil
 	}
-	if s.away = s.keys.refresh(ctx); s.away != nil {
+	if s.away = s.keys.refresh(ctx, true); s.away != nil {
 		return nil, s.away
 	}
 	if s.by, payload = s.keys.current().signer(token); s.by == "" {

@@ -1,28 +1,24 @@
 // Package oidc checks tokens of a company's identity provider (OpenID Connect).
 //
-// It owns the provider's keys: they are fetched when the first token comes, kept, and fetched again when a token was signed by one that is not
-// known, and at each Refresh. Whose a token is, and what that one may do, is package access's affair.
+// It owns the provider's keys. They are fetched at each Refresh and when a token is signed by an unknown key, and are saved in a
+// file. Known keys stay valid while the provider is down, also across a restart. Package access decides whose a token is.
 //
-// Bounds: one look-up of keys a second after the first few, whatever tokens strangers send; fetchLimit for each. While the provider cannot be
-// reached, tokens that were signed by keys that are known are good.
+// Bounds: after the first few, tokens cause one fetch a second. Each request ends within fetchLimit.
 package oidc
 
 import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/url"
-	"slices"
-	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/coreos/go-oidc/v3/oidc"
-	"golang.org/x/time/rate"
 
 	"github.com/trunkline/trunkline/internal/textfile"
 	"github.com/trunkline/trunkline/protocol"
@@ -31,10 +27,6 @@ import (
 const (
 	fetchLimit = 5 * time.Second
 	fetchBurst = 10
-	// askAgain is how long a provider that did not answer is left alone.
-	askAgain = time.Second
-	// maxClaims bounds what is taken of one token.
-	maxClaims = 1000
 )
 
 // Config says whose tokens are good.
@@ -42,7 +34,9 @@ type Config struct {
 	Issuer   string // URL of the provider, as its tokens say
 	Audience string // whom the tokens must be for
 	CA       string // PEM file of the CA of the provider's certificate; "": those of the system
+	Cache    string // file that keeps the keys across restarts; "": none
 	Now      func() time.Time
+	Log      *slog.Logger // nil: nothing is logged
 	// OnWithdrawn is called when the provider does not list a key any more; nil: nobody is.
 	OnWithdrawn func()
 }
@@ -50,13 +44,8 @@ type Config struct {
 // Verifier checks tokens. It may be used from any goroutine.
 type Verifier struct {
 	cfg    Config
-	client *http.Client
 	checks *oidc.Config
-	keys   atomic.Pointer[keySet] // nil until the provider has said where they are
-
-	mu     sync.Mutex // held while the provider is asked for the first time
-	failed error      // of the last attempt
-	tried  time.Time
+	keys   *keySet
 }
 
 // New returns a verifier, which asks the provider for nothing yet.
@@ -80,7 +69,9 @@ func New(cfg Config) (*Verifier, error) {
 		}
 		transport.TLSClientConfig.RootCAs = pool
 	}
-	client := &http.Client{Transport: &sparing{transport, rate.NewLimiter(1, fetchBurst)}, Timeout: fetchLimit}
+	if cfg.Log == nil {
+		cfg.Log = slog.New(slog.DiscardHandler)
+	}
 	if cfg.OnWithdrawn == nil {
 		cfg.OnWithdrawn = func() {}
 	}
@@ -88,115 +79,44 @@ func New(cfg Config) (*Verifier, error) {
 	for _, a := range algorithms {
 		checks.SupportedSigningAlgs = append(checks.SupportedSigningAlgs, string(a))
 	}
-	return &Verifier{cfg: cfg, client: client, checks: checks}, nil
+	return &Verifier{cfg: cfg, checks: checks, keys: newKeySet(&cfg, &http.Client{Transport: transport, Timeout: fetchLimit})}, nil
 }
 
-// sparing keeps strangers with made-up tokens from having the provider asked again and again.
-type sparing struct {
-	next http.RoundTripper
-	rate *rate.Limiter
-}
-
-func (s *sparing) RoundTrip(r *http.Request) (*http.Response, error) {
-	if !s.rate.Allow() {
-		return nil, errors.New("requests to the provider are rate limited")
-	}
-	return s.next.RoundTrip(r)
-}
-
-// Verify returns what a token says of its bearer, as NAME=VALUE, when it ends, and which key has signed it. If the provider must be asked and
+// Verify returns a token's claims as NAME=VALUE, when it expires, and which key has signed it. If the provider must be asked and
 // does not answer, which is no fault of the token, the error is CodeUnavailable.
 func (v *Verifier) Verify(ctx context.Context, token string) (claims []string, ends time.Time, key string, err error) {
-	keys, err := v.ready()
-	if err != nil {
-		return nil, time.Time{}, "", err
-	}
-	signed := &signature{keys: keys}
+	signed := &signature{keys: v.keys}
 	t, err := oidc.NewVerifier(v.cfg.Issuer, signed, v.checks).Verify(ctx, token)
 	if signed.away != nil {
-		err = v.unavailable(signed.away)
+		err = protocol.Errorf(protocol.CodeUnavailable, "ask the identity provider %s: %.300v", v.cfg.Issuer, signed.away)
+	}
+	var payload json.RawMessage
+	if err == nil {
+		err = t.Claims(&payload)
+	}
+	if err == nil {
+		claims, err = flatten(payload)
 	}
 	if err != nil {
 		return nil, time.Time{}, "", err
 	}
-	var all map[string]any
-	if err := t.Claims(&all); err != nil {
-		return nil, time.Time{}, "", err
-	}
-	return textual(all), t.Expiry, signed.by, nil
+	return claims, t.Expiry, signed.by, nil
 }
 
 // Trusts reports whether the provider still lists a key that Verify has returned.
 func (v *Verifier) Trusts(key string) bool {
-	_, listed := v.keys.Load().current()[key]
+	_, listed := v.keys.current()[key]
 	return listed
 }
 
-// Refresh fetches the keys again, once they were needed: without it a stolen key would count for as long as no token of another one comes.
-func (v *Verifier) Refresh(ctx context.Context) error {
-	if keys := v.keys.Load(); keys != nil {
-		return keys.refresh(ctx)
-	}
-	return nil
-}
+// Refresh fetches the keys. Without it, a withdrawn key would count until a token of an unknown key arrives.
+func (v *Verifier) Refresh(ctx context.Context) error { return v.keys.refresh(ctx, false) }
 
-func (v *Verifier) unavailable(why error) error {
-	return protocol.Errorf(protocol.CodeUnavailable, "ask the identity provider %s: %v", v.cfg.Issuer, why)
-}
-
-// ready asks the provider where its keys are, until it has answered once.
-func (v *Verifier) ready() (*keySet, error) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if keys := v.keys.Load(); keys != nil {
-		return keys, nil
+// Status returns how many keys are known, and why the last fetch failed, if it did.
+func (v *Verifier) Status() (keys int, err error) {
+	s := v.keys.state.Load()
+	if s.err != nil { // the library quotes whole error pages
+		err = fmt.Errorf("%s: %.300v", v.cfg.Issuer, s.err) //nolint:errorlint // the text is cut, not wrapped
 	}
-	if v.failed != nil && time.Since(v.tried) < askAgain { // for all who waited here
-		return nil, v.failed
-	}
-	var where struct {
-		Keys string `json:"jwks_uri"`
-	}
-	p, err := oidc.NewProvider(oidc.ClientContext(context.Background(), v.client), v.cfg.Issuer)
-	if err == nil {
-		err = p.Claims(&where)
-	}
-	if v.tried = time.Now(); err != nil {
-		v.failed = v.unavailable(err)
-		return nil, v.failed
-	}
-	keys := &keySet{url: where.Keys, client: v.client, withdrawn: v.cfg.OnWithdrawn}
-	v.keys.Store(keys)
-	return keys, nil
-}
-
-// textual returns the claims that are text, or lists of text, in order, the subject first.
-func textual(all map[string]any) []string {
-	var out []string
-	for name, value := range all {
-		switch value := value.(type) {
-		case string:
-			out = append(out, name+"="+value)
-		case []any:
-			for _, one := range value {
-				if s, ok := one.(string); ok {
-					out = append(out, name+"="+s)
-				}
-			}
-		}
-	}
-	slices.SortFunc(out, func(a, b string) int {
-		if subject := isSubject(b) - isSubject(a); subject != 0 {
-			return subject
-		}
-		return strings.Compare(a, b)
-	})
-	return out[:min(len(out), maxClaims)]
-}
-
-func isSubject(claim string) int {
-	if strings.HasPrefix(claim, "sub=") {
-		return 1
-	}
-	return 0
+	return len(s.keys), err
 }

@@ -76,14 +76,14 @@ func (p *provider) token(id string, key *ecdsa.PrivateKey, change map[string]any
 }
 
 func TestVerify(t *testing.T) {
-	p := newProvider(t)
+	p, began := newProvider(t), time.Now()
 	v, err := New(Config{Issuer: p.URL, Audience: "trunkline", Now: func() time.Time { return time.Unix(1500, 0) }})
 	require.NoError(t, err)
 	first := p.key("1")
 	claims, ends, _, err := v.Verify(t.Context(), p.token("1", first, nil))
 	require.NoError(t, err)
 	require.Equal(t, time.Unix(2000, 0), ends)
-	require.Equal(t, []string{"sub=alice", "aud=trunkline", "groups=night", "groups=ops", "iss=" + p.URL}, claims)
+	require.Equal(t, []string{"sub=alice", "aud=trunkline", "groups=night", "groups=ops", "iss=" + p.URL, "level=3"}, claims)
 
 	for why, change := range map[string]map[string]any{
 		"for somebody else": {"aud": "payroll"}, "over": {"exp": 1400}, "of another provider": {"iss": "https://elsewhere"},
@@ -104,7 +104,8 @@ func TestVerify(t *testing.T) {
 		_, _, _, err = v.Verify(t.Context(), p.token("1", stranger, nil))
 		require.Error(t, err)
 	}
-	require.LessOrEqual(t, p.asks, fetchBurst+5, "strangers cannot have the provider asked again and again")
+	require.LessOrEqual(t, p.asks, fetchBurst+1+int(time.Since(began).Seconds()), "invalid tokens cause one fetch a second")
+	require.NoError(t, v.Refresh(t.Context()), "they do not delay a withdrawal")
 
 	p.Close()
 	_, _, _, err = v.Verify(t.Context(), p.token("2", second, nil))
@@ -121,7 +122,7 @@ func TestMistakesInTheConfiguration(t *testing.T) {
 	}
 }
 
-// TestProviderAway: a provider that does not answer is left alone for a moment, and asked again.
+// TestProviderAway: a provider that does not answer is no fault of the token.
 func TestProviderAway(t *testing.T) {
 	p := newProvider(t)
 	key := p.key("1")
@@ -139,8 +140,6 @@ func TestAKeyIsWithdrawn(t *testing.T) {
 	p, withdrawn := newProvider(t), 0
 	v, err := New(Config{Issuer: p.URL, Audience: "trunkline", Now: func() time.Time { return time.Unix(1500, 0) }, OnWithdrawn: func() { withdrawn++ }})
 	require.NoError(t, err)
-	require.NoError(t, v.Refresh(t.Context()))
-	require.Zero(t, p.asks, "nobody has needed the keys yet")
 	stolen, good := p.token("1", p.key("1"), nil), p.token("2", p.key("2"), nil)
 	_, _, first, err := v.Verify(t.Context(), stolen)
 	require.NoError(t, err)

@@ -128,7 +128,7 @@ func (c *Facts) Diagnose() []Finding {
 		(*Facts).silentBrokers, (*Facts).cutLinks, (*Facts).unready, (*Facts).metadata, (*Facts).stopped, (*Facts).behind, (*Facts).held,
 		(*Facts).tooFewReplicas, (*Facts).fragile, (*Facts).crashes, (*Facts).credentials,
 		(*Facts).disks, (*Facts).clients, (*Facts).damage, (*Facts).states, (*Facts).versions,
-		(*Facts).level, (*Facts).clocks, (*Facts).balance, (*Facts).open, (*Facts).rivals, (*Facts).diverged, (*Facts).recovering,
+		(*Facts).level, (*Facts).clocks, (*Facts).balance, (*Facts).open, (*Facts).provider, (*Facts).rivals, (*Facts).diverged, (*Facts).recovering,
 	} {
 		found = append(found, look(c)...)
 	}
