@@ -65,14 +65,14 @@ func Connect(ctx context.Context, addrs []string, opts ...Option) (*Client, erro
 	if err := validate(addrs, &cfg); err != nil {
 		return nil, fmt.Errorf("trunkline: connect: %w", err)
 	}
-	creds, err := newCredentials(&cfg)
-	if err != nil {
-		return nil, fmt.Errorf("trunkline: connect: %w", err)
-	}
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, connectTimeout)
 		defer cancel()
+	}
+	creds, err := newCredentials(ctx, &cfg)
+	if err != nil {
+		return nil, fmt.Errorf("trunkline: connect: %w", err)
 	}
 	c := &Client{hooks: newHookList(cfg.hooks), log: cfg.log, open: make(map[closer]string), producers: make(map[string]*Producer)}
 	c.replies = mailbox{topic: cfg.replyTopic, lock: make(chan struct{}, 1)}

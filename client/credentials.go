@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
@@ -19,6 +20,8 @@ import (
 type credentials struct {
 	base *tls.Config
 	log  *slog.Logger
+	// tokens replaces the field token if the program has given a TokenFunc. It has its own lock.
+	tokens *tokenCache
 
 	mu    sync.Mutex // guards the following
 	ca    credential[*x509.CertPool]
@@ -33,8 +36,8 @@ type credentials struct {
 // keptTickets is for how many brokers a client keeps a session ticket.
 const keptTickets = 8
 
-// newCredentials reads all files once, so that mistakes show when the client connects.
-func newCredentials(cfg *config) (*credentials, error) {
+// newCredentials reads all files and gets the first token, so that mistakes show when the client connects.
+func newCredentials(ctx context.Context, cfg *config) (*credentials, error) {
 	c := &credentials{base: &tls.Config{}, log: cfg.log}
 	if cfg.tls != nil {
 		c.base = cfg.tls.Clone()
@@ -57,11 +60,24 @@ func newCredentials(cfg *config) (*credentials, error) {
 	_, caErr := c.ca.renew()
 	_, pairErr := c.pair.renew()
 	_, tokenErr := c.token.renew()
+	if cfg.tokenFunc != nil {
+		c.tokens = &tokenCache{fetch: cfg.tokenFunc, log: cfg.log}
+		tokenErr = c.tokens.first(ctx)
+	}
 	return c, errors.Join(caErr, pairErr, tokenErr)
 }
 
 // current returns what the next connection is made with.
-func (c *credentials) current() (*tls.Config, []byte) {
+func (c *credentials) current(ctx context.Context) (*tls.Config, []byte) {
+	t, token := c.read()
+	if c.tokens != nil {
+		token = c.tokens.current(ctx)
+	}
+	return t, token
+}
+
+// read returns what the files hold now.
+func (c *credentials) read() (*tls.Config, []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	t := c.base.Clone()
@@ -79,12 +95,15 @@ func (c *credentials) current() (*tls.Config, []byte) {
 	return t, c.token.current(c.log)
 }
 
-// replaced counts how often any of the files was.
-func (c *credentials) replaced() uint64 {
-	_, _ = c.current()
+// replaced counts how often any credential has changed. It is called only after the brokers have refused the current ones.
+func (c *credentials) replaced() (n uint64) {
+	if c.tokens != nil {
+		n = c.tokens.refused()
+	}
+	_, _ = c.read()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.ca.replaced + c.pair.replaced + c.token.replaced
+	return n + c.ca.replaced + c.pair.replaced + c.token.replaced
 }
 
 // credential is what files hold. While they are not usable, as in the middle of their replacement, the value of before stays.

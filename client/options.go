@@ -19,6 +19,7 @@ type config struct {
 	tls        *tls.Config
 	token      []byte
 	tokenFile  string
+	tokenFunc  TokenFunc
 	name       string
 	hooks      []Hook
 	log        *slog.Logger
@@ -52,13 +53,13 @@ func WithServerName(name string) Option { return func(c *config) { c.serverName 
 
 // WithToken sets the credential for clusters that ask for one.
 func WithToken(token []byte) Option {
-	return func(c *config) { c.token, c.tokenFile = token, "" }
+	return func(c *config) { c.token, c.tokenFile, c.tokenFunc = token, "", nil }
 }
 
 // WithTokenFile is WithToken for a token that is replaced while the program runs: the file is read for each connection. White space
 // around the token does not count.
 func WithTokenFile(file string) Option {
-	return func(c *config) { c.token, c.tokenFile = nil, file }
+	return func(c *config) { c.token, c.tokenFile, c.tokenFunc = nil, file, nil }
 }
 
 // WithName names the client in the brokers' logs. Default: the program's name.

@@ -123,7 +123,7 @@ func (c *Cluster) Run(ctx context.Context, f Follow, session Session) error {
 			continue
 		}
 		if isUnauthorized(err) { // the token was revoked, and may be replaced; or the leader takes no more the one that the broker that relays took
-			cn.Renew()
+			cn.Renew(ctx)
 			err = Retry(err)
 		}
 		if isUnknownTopic(err) && denied < unknownTopicAttempts {

@@ -52,7 +52,7 @@ func TestAReplacedTokenIsShown(t *testing.T) {
 	var token atomic.Pointer[string]
 	token.Store(new("old"))
 	c, err := Open(t.Context(), Config{Seeds: fc.Addrs(), Log: slog.New(slog.DiscardHandler), Conn: conn.Config{
-		Credentials: func() (*tls.Config, []byte) { return fc.TLS(), []byte(*token.Load()) },
+		Credentials: func(context.Context) (*tls.Config, []byte) { return fc.TLS(), []byte(*token.Load()) },
 	}})
 	require.NoError(t, err)
 	defer c.Close()

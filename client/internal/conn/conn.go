@@ -94,8 +94,12 @@ func (c *Conn) Close(cause error) {
 }
 
 // Renew ends the connection if the client has another token now than the one it showed, and reports whether it has.
-func (c *Conn) Renew() bool {
-	if c.cfg == nil || c.cfg.Credentials == nil || bytes.Equal(c.token, c.cfg.current().Token) {
+func (c *Conn) Renew(ctx context.Context) bool {
+	if c.cfg == nil || c.cfg.Credentials == nil {
+		return false
+	}
+	c.cfg.Shown() // reports the refusal, so that a token function is asked again
+	if bytes.Equal(c.token, c.cfg.current(ctx).Token) {
 		return false
 	}
 	c.fail(protocol.CodeClosing, ErrReplaced)

@@ -59,8 +59,8 @@ type Config struct {
 	Token   []byte
 	Known   *Known // nil: a stranger at every dial
 	// Credentials, if set, is asked before each dial for what counts in place of TLS and Token.
-	Credentials func() (*tls.Config, []byte)
-	// Replaced counts how often Credentials has had something new to return. May be nil.
+	Credentials func(context.Context) (*tls.Config, []byte)
+	// Replaced counts how often Credentials has had something new to return. It is called only after a refusal, and may be nil.
 	Replaced func() uint64
 }
 
@@ -73,12 +73,12 @@ func (c *Config) Shown() uint64 {
 }
 
 // current returns c with the credentials of now.
-func (c *Config) current() *Config {
+func (c *Config) current(ctx context.Context) *Config {
 	if c.Credentials == nil {
 		return c
 	}
 	now := *c
-	now.TLS, now.Token = c.Credentials()
+	now.TLS, now.Token = c.Credentials(ctx)
 	return &now
 }
 
@@ -135,7 +135,7 @@ func Dial(ctx context.Context, to Target, cfg *Config) (*Conn, error) {
 		c.release()
 		return nil, fmt.Errorf("dial %s: %w", where, ErrRefused)
 	}
-	now := cfg.current()
+	now := cfg.current(ctx)
 	c.token = now.Token
 	go c.sock.watchSilence(ctx, cancel, cmp.Or(to.Patience, turnPatience)) // ends with the attempt
 	err = c.dial(ctx, now)
