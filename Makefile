@@ -20,7 +20,7 @@ NATS     := github.com/nats-io/nats-server/v2@v2.15.2
 LDFLAGS  := -X github.com/trunkline/trunkline/broker.Version=$(VERSION) -X main.release=$(VERSION)
 
 .DEFAULT_GOAL := help
-.PHONY: help build tool-everywhere faults planted mix procedures sweep compat conformance steps demo hostile scale fleet members chaos chaos-smoke chaos-power chaos-peers bench bench-peers costs floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq test race lint fuzz ci clean
+.PHONY: help build tool-everywhere faults planted mix procedures sweep keycloak compat conformance steps demo hostile scale fleet members chaos chaos-smoke chaos-power chaos-peers bench bench-peers costs floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq test race lint fuzz ci clean
 
 help: ## list these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -48,6 +48,13 @@ procedures: ## the commands of docs/ on installing, upgrading, certificates, mon
 
 sweep: ## damage every kind of file in a data directory in every way: three brokers heal, one serves all or refuses unchanged (SEED, CASE=3-killed/checkpoint)
 	SWEEP=all SEED=$(SEED) $(GO) test -count 1 -timeout 3h -parallel 4 -v -run 'TestSweep/$(CASE)' ./bench/blackbox
+
+KEYCLOAK := 26.4.0
+
+keycloak: ## log in with the tokens of a real Keycloak, which comes from Maven Central; two minutes
+	@command -v java >/dev/null && command -v mvn >/dev/null || { apt-get update && apt-get install -y --no-install-recommends openjdk-17-jre-headless maven; }
+	@test -f $(PEERS)/keycloak-quarkus-dist-$(KEYCLOAK).tar.gz || mvn -q dependency:copy -Dartifact=org.keycloak:keycloak-quarkus-dist:$(KEYCLOAK):tar.gz -DoutputDirectory=$(abspath $(PEERS))
+	KEYCLOAK=$(abspath $(PEERS))/keycloak-quarkus-dist-$(KEYCLOAK).tar.gz $(GO) test -count 1 -timeout 15m -v -run TestKeycloak ./bench/blackbox
 
 compat: ## what users of the release before rely on is still there: exported API, commands, flags, configuration keys, environment variables, metrics
 	$(GO) test -tags mix -count 1 -timeout 8m -v -run TestReleased ./bench/blackbox
