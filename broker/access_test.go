@@ -65,6 +65,8 @@ func TestAccessControlFromTheBeginning(t *testing.T) {
 	_, err = p.knock(1, nil)
 	require.ErrorIs(t, err, protocol.ErrUnauthorized)
 
+	require.True(t, p.any().meta.Image().Access.Strict, "a new cluster starts in strict mode")
+
 	operator, err := p.knock(2, p.localTokenOf(1))
 	require.NoError(t, err)
 	p.topic("calls", 6, 1)

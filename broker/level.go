@@ -27,6 +27,13 @@ const (
 // Between the look and the command a broker may be started anew with an older release. It stops when it gets the command, and is
 // refused from then on, as it would be a moment later.
 func (b *Broker) raiseLevel(ctx context.Context, level protocol.Level) (protocol.Level, error) {
+	return b.raiseLevelWith(ctx, level, b.meta.RaiseLevel)
+}
+
+// raiseLevelWith is raiseLevel with the call that proposes the command.
+func (b *Broker) raiseLevelWith(ctx context.Context, level protocol.Level,
+	propose func(context.Context, protocol.Level, []meta.Word) (protocol.Level, error),
+) (protocol.Level, error) {
 	if err := b.meta.Sync(ctx); err != nil {
 		return 0, err
 	}
@@ -43,7 +50,7 @@ func (b *Broker) raiseLevel(ctx context.Context, level protocol.Level) (protocol
 		return im.Level, protocol.Errorf(protocol.CodeInvalidRequest, "the cluster stays at level %d: broker %d understands %s, and was "+
 			"asked for level %d", im.Level, b.cfg.Broker, b.levels, level)
 	}
-	got, err := b.meta.RaiseLevel(ctx, level, words)
+	got, err := propose(ctx, level, words)
 	if err != nil {
 		return im.Level, err
 	}
@@ -109,7 +116,7 @@ func (b *Broker) finaliseFounded() {
 		if b.meta.Leader() != b.cfg.Broker {
 			continue
 		}
-		_, err := b.raiseLevel(ctx, level)
+		_, err := b.raiseLevelWith(ctx, level, b.meta.FoundLevel)
 		var refused *protocol.Error
 		switch over := err == nil || errors.As(err, &refused) && !refused.Code.Retryable(); {
 		case !over:

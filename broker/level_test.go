@@ -106,6 +106,7 @@ func TestWrittenOnceFromItsLevelOn(t *testing.T) {
 	require.Eventually(t, b.linked.Load, time.Minute, time.Millisecond)
 	publishValue(t, b, topic, 2, value(2))
 	require.Len(t, linked(), 1)
+	require.False(t, b.meta.Image().Access.Strict, "finalising an upgraded cluster leaves strict mode off")
 	require.NoError(t, b.Close())
 
 	b = open(t, cfg)

@@ -192,7 +192,8 @@ type BrokerStatus struct {
 	Held      []HeldSubscription
 	HeldTotal int
 
-	Open bool // everybody who reaches it may do everything, and its configuration does not say that this is meant
+	Open      bool // everybody who reaches it may do everything, and its configuration does not say that this is meant
+	NotStrict bool // access control is on, and strict mode is off
 	// Unnamed are brokers whose certificates do not name them, as far as this one knows, while it accepts such certificates.
 	Unnamed []protocol.BrokerID
 	// Expiring are certificates, besides its own, that end within 30 days or have ended: the first 100.

@@ -20,6 +20,7 @@ import (
 type Access struct {
 	On         bool       // access control is on: what no rule allows is refused
 	Identities []Identity // by name; those that the client may know of
+	Strict     bool       // strict mode is on, see Admin.SetStrict
 }
 
 // Identity is somebody who uses the cluster, and what they may do once access control is on.
@@ -121,7 +122,7 @@ func (a *Admin) Access(ctx context.Context) (*Access, error) {
 		if err != nil {
 			return nil, fmt.Errorf("trunkline: list identities: %w", err)
 		}
-		out.On = page.On
+		out.On, out.Strict = page.On, page.Strict
 		for i := range page.Identities {
 			out.Identities = append(out.Identities, identityOf(&page.Identities[i]))
 		}
@@ -280,6 +281,22 @@ func (a *Admin) SwitchAccess(ctx context.Context, on, dryRun bool) error {
 	if err != nil {
 		what := map[bool]string{true: "on", false: "off"}[on]
 		return fmt.Errorf("trunkline: turn access control %s: %w", what, a.c.closedOr(err))
+	}
+	return nil
+}
+
+// SetStrict turns strict mode on or off. Strict mode enables the checks of access control that could break a cluster founded by an earlier
+// release; docs/security.md lists them. New clusters start with it. The error is ErrUnsupported until an upgraded cluster is finalised.
+func (a *Admin) SetStrict(ctx context.Context, on bool) error {
+	resp, _, err := a.c.cluster.Do(ctx, &wire.Request{ChangeAccess: &wire.ChangeAccess{Strict: &on}})
+	switch {
+	case errors.Is(err, &protocol.Error{Code: protocol.CodeInvalidRequest}): // an older broker skips the field and finds the request empty
+		err = protocol.Errorf(protocol.CodeUnsupported, "the broker's release has no strict mode: upgrade all brokers")
+	case err == nil && resp.ChangeAccess == nil:
+		err = errNoAnswer
+	}
+	if err != nil {
+		return fmt.Errorf("trunkline: set strict mode: %w", a.c.closedOr(err))
 	}
 	return nil
 }

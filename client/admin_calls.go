@@ -379,7 +379,7 @@ func (s *BrokerStatus) fill(w *wire.ClusterStatus) {
 	if w.CertificateEnds != 0 {
 		s.CertificateEnds = time.Unix(int64(min(w.CertificateEnds, math.MaxInt64)), 0)
 	}
-	s.HeldTotal, s.Open = int(w.HeldTotal), w.Open
+	s.HeldTotal, s.Open, s.NotStrict = int(w.HeldTotal), w.Open, w.NotStrict
 	s.ProviderError, s.ProviderKeys = w.ProviderError, int(w.ProviderKeys)
 	for _, h := range w.Held {
 		s.Held = append(s.Held, HeldSubscription{

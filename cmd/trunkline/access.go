@@ -27,7 +27,7 @@ func accessCommand(contextFile *string) *cobra.Command {
   trunkline access clients --unknown    # who would be cut off
   trunkline access on`,
 	}
-	cmd.AddCommand(accessCreate(contextFile), accessList(contextFile), accessOn(contextFile), accessOff(contextFile), accessClients(contextFile))
+	cmd.AddCommand(accessCreate(contextFile), accessList(contextFile), accessOn(contextFile), accessOff(contextFile), accessStrict(contextFile), accessClients(contextFile))
 	for _, of := range []func(*string) *cobra.Command{
 		accessShow, accessDelete, accessSuspend, accessResume, accessQuota, accessAddToken, accessAddCertificate, accessAddClaim, accessDrop,
 		accessGrant, accessRevoke, accessExplain,
@@ -215,7 +215,7 @@ func accessList(contextFile *string) *cobra.Command {
 				for _, id := range access.Identities {
 					rows = append(rows, newIdentityRow(id))
 				}
-				return printJSON(cmd.OutOrStdout(), map[string]any{"access_control": access.On, "identities": rows})
+				return printJSON(cmd.OutOrStdout(), map[string]any{"access_control": access.On, "strict": access.Strict, "identities": rows})
 			}
 			now := time.Now()
 			err = table(cmd.OutOrStdout(), "IDENTITY\tCREDENTIALS\tMAY", access.Identities, func(id client.Identity) string {

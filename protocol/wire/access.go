@@ -79,11 +79,12 @@ type AccessList struct {
 	On         bool // access control is on: who has no right is refused
 	Identities []Identity
 	More       bool // ask for those after the last one
+	Strict     bool // strict mode is on
 }
 
 // ChangeAccess changes one identity, or turns access control on or off.
 type ChangeAccess struct {
-	Identity string // "": only Switch counts
+	Identity string // "": only Switch or Strict counts
 	Create   bool   // there must be none of this name yet; else there must be one
 	Delete   bool
 	Suspend  *bool
@@ -94,6 +95,7 @@ type ChangeAccess struct {
 	Revoke   []Rule
 	Switch   *bool // access control on or off
 	DryRun   bool  // only say what would be
+	Strict   *bool // strict mode on or off
 }
 
 // AccessChanged answers ChangeAccess.
@@ -200,6 +202,7 @@ func (m *AccessList) fields(c *mpack.Codec) {
 	c.Bool(&m.On)
 	mpack.Slice(c, &m.Identities, unlimited, nested)
 	c.Bool(&m.More)
+	c.Bool(&m.Strict)
 }
 
 // The switches of ChangeAccess are numbers on the wire: 0 nothing, 1 off, 2 on.
@@ -230,6 +233,7 @@ func (m *ChangeAccess) fields(c *mpack.Codec) {
 	mpack.Slice(c, &m.Revoke, unlimited, nested)
 	onOff(c, &m.Switch)
 	c.Bool(&m.DryRun)
+	onOff(c, &m.Strict)
 }
 
 func (m *AccessChanged) fields(c *mpack.Codec) {

@@ -65,6 +65,8 @@ type ClusterStatus struct {
 
 	ProviderError string // why the last fetch of the identity provider's keys failed; "": it succeeded, or there is no provider
 	ProviderKeys  uint32 // signing keys of the identity provider that this broker knows
+
+	NotStrict bool // access control is on, and strict mode is off
 }
 
 // ExpiringCertificate is a certificate that some connections need.
@@ -189,6 +191,7 @@ func (m *ClusterStatus) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.OfflineTotal)
 	c.String(&m.ProviderError)
 	mpack.Uint(c, &m.ProviderKeys)
+	c.Bool(&m.NotStrict)
 }
 
 func (m *ExpiringCertificate) fields(c *mpack.Codec) {

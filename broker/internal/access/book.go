@@ -11,12 +11,15 @@ import (
 type State struct {
 	On      bool      // access control is on
 	Decided bool      // it was turned on or off at some time: what a founder was told to begin with is over
+	Strict  bool      // the defaults apply that could break a cluster founded by an earlier release; see Table.Strict
 	Records []*Record // by name
 }
 
 // With returns the state with other identities.
 func (s *State) With(records []*Record) *State {
-	return &State{On: s.On, Decided: s.Decided, Records: records}
+	next := *s
+	next.Records = records
+	return &next
 }
 
 // NewRecord returns the record of an identity as it was encoded. What this release cannot read has no rights.
@@ -59,9 +62,9 @@ func (b *Book) Table() *Table {
 	}
 	p := &page{of: s}
 	if before == nil {
-		p.table = NewTable(s.On, s.Records, nil)
+		p.table = NewTable(s, nil)
 	} else {
-		p.table = NewTable(s.On, s.Records, before.table)
+		p.table = NewTable(s, before.table)
 	}
 	b.open.Store(p)
 	return p.table

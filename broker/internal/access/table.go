@@ -21,7 +21,10 @@ type Record struct {
 
 // Table is all identities at one version of the metadata, ready for questions.
 type Table struct {
-	On      bool
+	On bool
+	// Strict enables the checks that could break a cluster founded by an earlier release. It is independent of On, and is never set
+	// below the level that introduced it.
+	Strict  bool
 	records []*Record // by name
 	rights  map[string]*Rights
 	tokens  map[[sha256.Size]byte]holder
@@ -40,10 +43,11 @@ type holder struct {
 	credential int
 }
 
-// NewTable returns the table of records, which are by name. What is the same in before is not made again.
-func NewTable(on bool, records []*Record, before *Table) *Table {
+// NewTable returns the table of a state. It reuses what is unchanged in before, which may be nil.
+func NewTable(s *State, before *Table) *Table {
+	records := s.Records
 	t := &Table{
-		On: on, records: records, rights: make(map[string]*Rights, len(records)),
+		On: s.On, Strict: s.Strict, records: records, rights: make(map[string]*Rights, len(records)),
 		tokens: make(map[[sha256.Size]byte]holder), matches: make(map[match]holder),
 	}
 	for _, r := range records {

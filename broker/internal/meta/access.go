@@ -23,6 +23,9 @@ type setIdentity struct {
 // switchAccess turns access control on or off. A founder's is void once that has been done.
 type switchAccess struct{ on, founding bool }
 
+// setStrict turns strict mode on or off; written from LevelPolicies on.
+type setStrict struct{ on bool }
+
 func (s *state) setIdentity(r *setIdentity) result {
 	im := s.image
 	i, found := im.findIdentity(r.name)
@@ -55,7 +58,17 @@ func (s *state) setIdentity(r *setIdentity) result {
 func (s *state) switchAccess(r *switchAccess) result {
 	if now := s.image.Access; (now.On != r.on || !now.Decided) && !(r.founding && now.Decided) {
 		next := s.image.next()
-		next.Access = &access.State{On: r.on, Decided: true, Records: now.Records}
+		next.Access = &access.State{On: r.on, Decided: true, Strict: now.Strict, Records: now.Records}
+		s.image = next
+	}
+	return s.done(0, 0)
+}
+
+func (s *state) setStrict(on bool) result {
+	if s.image.Access.Strict != on {
+		next, changed := s.image.next(), *s.image.Access
+		changed.Strict = on
+		next.Access = &changed
 		s.image = next
 	}
 	return s.done(0, 0)
@@ -121,6 +134,15 @@ func (s *Service) FoundAccess(ctx context.Context) error {
 	return err
 }
 
+// SetStrict turns strict mode on or off.
+func (s *Service) SetStrict(ctx context.Context, on bool) error {
+	if err := s.Require(LevelPolicies, "changes of strict mode"); err != nil {
+		return err
+	}
+	_, err := s.change(ctx, &command{strict: &setStrict{on: on}})
+	return err
+}
+
 // governed refuses what brokers of before LevelGoverned do not understand.
 func (s *Service) governed() error { return s.Require(LevelGoverned, "identities") }
 
@@ -139,6 +161,11 @@ func (e *encoder) governs(c *command) {
 		e.bytes(append([]byte{}, r.encoded...)) // not nil, which is no bytes at all: that is how an identity is deleted
 		return
 	}
+	if c.strict != nil {
+		e.head(kindSetStrict, 1)
+		e.bool(c.strict.on)
+		return
+	}
 	if !c.access.founding {
 		e.head(kindSwitchAccess, switchFields)
 		e.bool(c.access.on)
@@ -149,9 +176,17 @@ func (e *encoder) governs(c *command) {
 	e.bool(true)
 }
 
-// identities writes [on, [name, revision, encoded, ...], decided].
+// accessFieldsAt is how many fields access control has in a snapshot of a version.
+func accessFieldsAt(version byte) int {
+	if version >= snapshotPolicies {
+		return 4
+	}
+	return 3
+}
+
+// identities writes [on, [name, revision, encoded, ...], decided; from snapshotPolicies on: strict].
 func (w *snapshotWriter) identities(s *access.State) {
-	w.array(3)
+	w.array(accessFieldsAt(w.version))
 	w.bool(s.On)
 	w.array(3 * len(s.Records))
 	for _, r := range s.Records {
@@ -161,10 +196,13 @@ func (w *snapshotWriter) identities(s *access.State) {
 		w.piece(false)
 	}
 	w.bool(s.Decided)
+	if w.version >= snapshotPolicies {
+		w.bool(s.Strict)
+	}
 }
 
 func (d *snapshotReader) identities() *access.State {
-	extra := d.fields(3)
+	extra := d.fields(accessFieldsAt(d.version))
 	s := &access.State{On: d.bool()}
 	n := d.array(3 * (access.MaxIdentities + MaxBrokers))
 	for ; n >= 3 && d.err == nil; n -= 3 {
@@ -179,6 +217,9 @@ func (d *snapshotReader) identities() *access.State {
 		s.Records = append(s.Records, access.NewRecord(name, revision, encoded))
 	}
 	s.Decided = d.bool()
+	if d.version >= snapshotPolicies {
+		s.Strict = d.bool()
+	}
 	d.rest(extra)
 	return s
 }

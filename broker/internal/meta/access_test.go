@@ -106,3 +106,28 @@ func TestWhoMayPublishUnderAnID(t *testing.T) {
 	require.True(t, s.mayProduce(id, "eu"))
 	require.Empty(t, s.producerIDs)
 }
+
+// TestStrictMode checks that only a founding raise or the operator turns it on, and that other changes and snapshots keep it.
+func TestStrictMode(t *testing.T) {
+	for _, founding := range []bool{false, true} {
+		s := governedState()
+		apply := func(c *command) {
+			decoded, err := decodeCommand(c.encode())
+			require.NoError(t, err)
+			require.Zero(t, s.apply(decoded).code)
+		}
+		words := []Word{{1, Understood()}, {2, Understood()}, {3, Understood()}}
+		apply(&command{raise: &raiseLevel{level: LevelPolicies, words: words, strict: founding}})
+		require.Equal(t, founding, s.image.Access.Strict)
+
+		apply(&command{strict: &setStrict{on: !founding}})
+		apply(&command{raise: &raiseLevel{level: LevelPolicies, words: words, strict: founding}}) // a repeated command
+		apply(&command{access: &switchAccess{on: true}})
+		apply(identified(1, "a", 0))
+		var buf bytes.Buffer
+		require.NoError(t, saveSnapshot(&buf, s, nil))
+		loaded, err := loadSnapshot(&buf, nil)
+		require.NoError(t, err)
+		require.Equal(t, !founding, loaded.image.Access.Strict)
+	}
+}

@@ -31,12 +31,13 @@ const (
 	kindUndoMove       commandKind = 10 // move
 	kindUndoneMove     commandKind = 11 // move
 	kindPreferLeader   commandKind = 12 // request, topic, partition, broker
-	kindRaiseLevel     commandKind = 13 // level, [broker, lowest, highest, ...]; only if all brokers are known to understand the level
+	kindRaiseLevel     commandKind = 13 // level, [broker, lowest, highest, ...], [strict]; only if all brokers are known to understand the level
 	kindForgetProducer commandKind = 14 // request, name
 	kindSetIdentity    commandKind = 15 // request, name, revision that it was made for, identity as package wire encodes it
 	kindSwitchAccess   commandKind = 16 // on
+	kindSetStrict      commandKind = 17 // on
 
-	lastKind = kindSwitchAccess
+	lastKind = kindSetStrict
 )
 
 // Both stop the replica: skipping a command that other brokers understand would make the states differ.
@@ -64,6 +65,7 @@ type command struct {
 	raise    *raiseLevel
 	identity *setIdentity
 	access   *switchAccess
+	strict   *setStrict
 }
 
 type removeTopic struct {
@@ -112,7 +114,7 @@ func (c *command) encode() []byte {
 		e.str(c.forget.name)
 	case c.broker != nil:
 		e.register(c.broker)
-	case c.identity != nil || c.access != nil:
+	case c.identity != nil || c.access != nil || c.strict != nil:
 		e.governs(c)
 	default:
 		c.encodeMembership(e)
@@ -370,6 +372,10 @@ func (c *command) decodeMembership(d *decoder, kind commandKind, n int) int {
 		return 4
 	case kindRaiseLevel:
 		c.raise = d.raise()
+		if n > levelFields {
+			c.raise.strict = d.bool()
+			return levelFields + 1
+		}
 		return levelFields
 	case kindForgetProducer:
 		c.forget = &forgetProducer{request: d.uint(), name: d.str(protocol.MaxNameBytes)}
@@ -384,6 +390,9 @@ func (c *command) decodeMembership(d *decoder, kind commandKind, n int) int {
 			return switchFields + 1
 		}
 		return switchFields
+	case kindSetStrict:
+		c.strict = &setStrict{on: d.bool()}
+		return 1
 	}
 	d.fail("kind is not known")
 	return 0

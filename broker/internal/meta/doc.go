@@ -66,7 +66,7 @@
 //	Raft messages, snapshot chunks            protobuf: skipped          Dragonboat is pinned: an upgrade needs a look, and make mix
 //	metadata command, 2                       at the end: skipped;       the replica stops: needs a level
 //	                                          arrays: unreadable
-//	metadata snapshot, 2 to 5                 unreadable                 refused: needs a level
+//	metadata snapshot, 2 to 6                 unreadable                 refused: needs a level
 //	partition command, 1 to 4                 none                       version: the replica stops; operation: refused alike.
 //	                                                                     Needs a version and a level
 //	partition checkpoint, snapshot, 1 to 4    the length must fit        refused as damage: needs a level

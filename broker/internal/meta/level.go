@@ -30,6 +30,7 @@ const (
 	// journal may share a block.
 	LevelLinked protocol.Level = 7
 	// LevelPolicies keeps the policies of subscriptions and the limits of tenants in the metadata.
+	// It also keeps strict mode: snapshots of version 6, kindSetStrict.
 	LevelPolicies protocol.Level = 8
 )
 
@@ -60,6 +61,9 @@ type Word struct {
 type raiseLevel struct {
 	level protocol.Level
 	words []Word
+	// strict turns strict mode on in the same step, so that no client sees a new cluster at its level without it. It is written only
+	// with a level of LevelPolicies or above.
+	strict bool
 }
 
 // raiseLevel never lowers the level, and refuses one that some broker is not known to understand.
@@ -71,6 +75,9 @@ func (s *state) raiseLevel(r *raiseLevel) result {
 		return refuse(err)
 	}
 	s.image = s.image.withLevel(r)
+	if r.strict {
+		s.setStrict(true)
+	}
 	return s.done(uint64(r.level), 0)
 }
 
@@ -137,6 +144,12 @@ func (s *Service) RaiseLevel(ctx context.Context, level protocol.Level, words []
 	return protocol.Level(res.a), err
 }
 
+// FoundLevel is RaiseLevel for a cluster that is being founded, which starts in strict mode if the level has that.
+func (s *Service) FoundLevel(ctx context.Context, level protocol.Level, words []Word) (protocol.Level, error) {
+	res, err := s.change(ctx, &command{raise: &raiseLevel{level: level, words: words, strict: level >= LevelPolicies}})
+	return protocol.Level(res.a), err
+}
+
 // Require refuses a feature, named in the plural, until the cluster has the level that it needs. While that level is coming by itself the
 // refusal is one that clients try again after.
 func (s *Service) Require(level protocol.Level, features string) error {
@@ -157,12 +170,19 @@ func (s *Service) Require(level protocol.Level, features string) error {
 const levelFields = 2
 
 func (e *encoder) raise(r *raiseLevel) {
-	e.head(kindRaiseLevel, levelFields)
+	fields := levelFields
+	if r.strict {
+		fields++
+	}
+	e.head(kindRaiseLevel, fields)
 	e.uint(uint64(r.level))
 	e.array(3 * len(r.words))
 	for _, w := range r.words {
 		e.uint(uint64(w.Broker))
 		e.levels(w.Levels)
+	}
+	if r.strict {
+		e.bool(true)
 	}
 }
 

@@ -25,6 +25,7 @@ const (
 	snapshotStated   = 3 // has level and levels
 	snapshotOpened   = 4 // has when producers were opened
 	snapshotGoverned = 5 // has identities, and who owns producers
+	snapshotPolicies = 6 // from LevelPolicies on: has strict mode
 	snapshotHeader   = len(snapshotMagic) + 1
 )
 
@@ -112,8 +113,10 @@ func versionAt(level protocol.Level) byte {
 		return snapshotStated
 	case level < LevelGoverned:
 		return snapshotOpened
+	case level < LevelPolicies:
+		return snapshotGoverned
 	}
-	return snapshotGoverned
+	return snapshotPolicies
 }
 
 // more is added if the snapshot is of snapshotStated, 0 otherwise.

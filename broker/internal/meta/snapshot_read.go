@@ -50,9 +50,9 @@ func loadSnapshot(r io.Reader, stop <-chan struct{}) (*state, error) {
 		return nil, fmt.Errorf("read metadata snapshot: it begins with %q: not a metadata snapshot", head[:])
 	}
 	version := head[len(snapshotMagic)]
-	if version < snapshotFirst || version > snapshotGoverned {
+	if version < snapshotFirst || version > snapshotPolicies {
 		return nil, fmt.Errorf("read metadata snapshot: version %d, this broker reads %d to %d: start the broker version that "+
-			"wrote it, or begin with an empty data_dir", version, snapshotFirst, snapshotGoverned)
+			"wrote it, or begin with an empty data_dir", version, snapshotFirst, snapshotPolicies)
 	}
 	d := &snapshotReader{decoder: newDecoder(in), version: version, stop: stop}
 	s := d.state()

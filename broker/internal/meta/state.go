@@ -79,6 +79,8 @@ func (s *state) apply(c *command) result {
 		return s.once(c.identity.request, kindSetIdentity, c.identity.name, func() result { return s.setIdentity(c.identity) })
 	case c.access != nil:
 		return s.switchAccess(c.access)
+	case c.strict != nil:
+		return s.setStrict(c.strict.on)
 	case c.state != nil:
 		name := strconv.FormatUint(uint64(c.state.broker), 10)
 		return s.once(c.state.request, kindSetBrokerState, name, func() result { return s.setBrokerState(c.state) })

@@ -76,6 +76,9 @@ func (v *View) ChangeIdentity(ctx context.Context, name string, change func() (*
 	return v.service.ChangeIdentity(ctx, name, change)
 }
 
+// SetStrict is Service.SetStrict.
+func (v *View) SetStrict(ctx context.Context, on bool) error { return v.service.SetStrict(ctx, on) }
+
 // SwitchAccess is Service.SwitchAccess.
 func (v *View) SwitchAccess(ctx context.Context, on bool) error {
 	return v.service.SwitchAccess(ctx, on)

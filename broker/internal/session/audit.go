@@ -193,6 +193,9 @@ func describeCursors(all []wire.AlterCursor) string {
 
 // describeChange says all that a change of access does, without secrets.
 func describeChange(c *wire.ChangeAccess) string {
+	if c.Identity == "" && c.Strict != nil {
+		return fmt.Sprintf("strict mode on: %t", *c.Strict)
+	}
 	if c.Identity == "" && c.Switch != nil {
 		return fmt.Sprintf("access control on: %t", *c.Switch)
 	}

@@ -236,7 +236,7 @@ func (m *fakeMeta) ChangeIdentity(_ context.Context, name string, change func() 
 		records = append(records, access.NewRecord(name, m.meta.Version+1, next.Append(nil)))
 		slices.SortFunc(records, func(a, b *access.Record) int { return strings.Compare(a.Name, b.Name) })
 	}
-	m.access = &access.State{On: m.access.On, Records: records}
+	m.access = m.access.With(records)
 	m.edit(func(t []wire.TopicInfo) []wire.TopicInfo { return t })
 	return nil
 }
@@ -244,7 +244,15 @@ func (m *fakeMeta) ChangeIdentity(_ context.Context, name string, change func() 
 func (m *fakeMeta) SwitchAccess(_ context.Context, on bool) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.access = &access.State{On: on, Records: m.access.Records}
+	m.access = &access.State{On: on, Strict: m.access.Strict, Records: m.access.Records}
+	m.edit(func(t []wire.TopicInfo) []wire.TopicInfo { return t })
+	return nil
+}
+
+func (m *fakeMeta) SetStrict(_ context.Context, on bool) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.access = &access.State{On: m.access.On, Strict: on, Records: m.access.Records}
 	m.edit(func(t []wire.TopicInfo) []wire.TopicInfo { return t })
 	return nil
 }

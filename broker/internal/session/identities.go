@@ -21,7 +21,7 @@ const (
 // identities lists those that the client may know of: all, those that it may change, or itself.
 func (c *conn) identities(r *wire.Access) *wire.AccessList {
 	t, who := c.srv.book.Table(), c.who.Load()
-	out := &wire.AccessList{On: t.On}
+	out := &wire.AccessList{On: t.On, Strict: t.Strict}
 	size := 0
 	for _, rec := range t.After(r.After) {
 		if r.Identity != "" && rec.Name != r.Identity || !who.Rights.Knows(rec.Name) && rec.Name != who.Identity {
@@ -43,6 +43,9 @@ func (c *conn) identities(r *wire.Access) *wire.AccessList {
 
 // changeAccess changes an identity, or turns access control on or off.
 func (c *conn) changeAccess(ctx context.Context, r *wire.ChangeAccess) (*wire.AccessChanged, error) {
+	if r.Identity == "" && r.Strict != nil {
+		return c.setStrict(ctx, r)
+	}
 	if r.Identity == "" {
 		return c.switchAccess(ctx, r)
 	}
@@ -91,6 +94,22 @@ func (c *conn) switchAccess(ctx context.Context, r *wire.ChangeAccess) (*wire.Ac
 		}
 	}
 	return &wire.AccessChanged{On: *r.Switch}, nil
+}
+
+// setStrict turns strict mode on or off.
+func (c *conn) setStrict(ctx context.Context, r *wire.ChangeAccess) (*wire.AccessChanged, error) {
+	if r.Switch != nil {
+		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "change access control and strict mode in separate requests")
+	}
+	if err := c.onCluster(protocol.RoleAdminister); err != nil {
+		return nil, err
+	}
+	if !r.DryRun {
+		if err := c.srv.cfg.Meta.SetStrict(ctx, *r.Strict); err != nil {
+			return nil, err
+		}
+	}
+	return &wire.AccessChanged{On: c.srv.book.Table().On}, nil
 }
 
 // explain answers for the client itself, or for somebody whom it may know of.

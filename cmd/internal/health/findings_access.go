@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
 	"github.com/trunkline/trunkline/protocol"
@@ -20,4 +21,24 @@ func (c *Facts) open() []Finding {
 	}
 	return []Finding{ofCluster(Warning, "open_to_all", fmt.Sprintf("Everybody who reaches %s may do everything, also delete topics.", phrase.Brokers(open)),
 		"Turn access control on: docs/security.md, \"Who may do what\". If this is intended, set auth.anonymous: true on all brokers.")}
+}
+
+// StrictRefuses lists what strict mode refuses while access control is on.
+var StrictRefuses = []string{
+	"requests for /metrics without a login",
+	"tenants' identities that exceed or outlive their creator",
+	"dead letters and receipts that their originator may not publish",
+}
+
+// notStrict finds a cluster that has access control without strict mode. It is no warning, because an upgrade must not make a healthy
+// cluster unhealthy.
+func (c *Facts) notStrict() []Finding {
+	for _, b := range c.answering() {
+		if b.NotStrict {
+			return []Finding{ofCluster(Info, "access_not_strict",
+				"Access control is on, but strict mode is off. Strict mode would refuse: "+strings.Join(StrictRefuses, "; ")+".",
+				"Prepare as docs/security.md, \"Strict mode\", describes, finalise the upgrade, and run `trunkline access strict on`.")}
+		}
+	}
+	return nil
 }
