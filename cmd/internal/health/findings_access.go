@@ -25,8 +25,7 @@ func (c *Facts) open() []Finding {
 
 // StrictRefuses lists what strict mode refuses while access control is on.
 var StrictRefuses = []string{
-	"requests for /metrics without a login",
-	"tenants' identities that exceed or outlive their creator",
+	"records that clients publish to the audit topic",
 	"dead letters and receipts that their originator may not publish",
 }
 
@@ -37,7 +36,7 @@ func (c *Facts) notStrict() []Finding {
 		if b.NotStrict {
 			return []Finding{ofCluster(Info, "access_not_strict",
 				"Access control is on, but strict mode is off. Strict mode would refuse: "+strings.Join(StrictRefuses, "; ")+".",
-				"Prepare as docs/security.md, \"Strict mode\", describes, finalise the upgrade, and run `trunkline access strict on`.")}
+				"Finalise the upgrade, and run `trunkline access strict on`: docs/security.md, \"Strict mode\".")}
 		}
 	}
 	return nil

@@ -84,7 +84,7 @@ func TestFindings(t *testing.T) {
 	}{
 		{"dead", func(c *health.Facts) { healthtest.Die(c, 3, 41*time.Second) }, "broker_dead", health.Warning,
 			"Broker 3 (h:1) does not answer, and 2 of 2 other brokers have not heard from it for 41s."},
-		{"not strict", func(c *health.Facts) { c.Brokers[1].NotStrict = true }, "access_not_strict", health.Info, "/metrics without a login"},
+		{"not strict", func(c *health.Facts) { c.Brokers[1].NotStrict = true }, "access_not_strict", health.Info, "strict mode is off"},
 		{"open", func(c *health.Facts) { c.Brokers[0].Open, c.Brokers[2].Open = true, true }, "open_to_all", health.Warning, "Everybody who reaches brokers 1, 3 may do everything"},
 		{"provider down", func(c *health.Facts) { c.Brokers[0].ProviderError, c.Brokers[0].ProviderKeys = "refused", 2 }, "identity_provider_unusable",
 			health.Warning, `cannot be fetched by broker 1 ("refused"). Tokens signed by a known key`},
