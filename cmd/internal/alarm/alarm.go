@@ -63,6 +63,7 @@ type Alarm struct {
 	Condition
 	// Consequences are conditions that end with this one. The alarm is as severe as the worst of them.
 	Consequences []Condition `json:"consequences,omitempty"`
+	Affected     Affected    `json:"affected,omitzero"`
 	Raised       time.Time   `json:"raised"`
 	Cleared      time.Time   `json:"cleared,omitzero"`  // zero: it stands
 	Returns      int         `json:"returns,omitempty"` // how often in a row it came back soon after it was cleared
@@ -92,7 +93,7 @@ type Kind string
 // The kinds of events.
 const (
 	Raised       Kind = "raised"
-	Changed      Kind = "changed" // it is more or less severe
+	Changed      Kind = "changed" // it is more or less severe, or affects more
 	Cleared      Kind = "cleared"
 	Acknowledged Kind = "acknowledged"
 	Shelved      Kind = "shelved"

@@ -67,13 +67,14 @@ func (a *entry) apply(e *Event) bool {
 		a.Alarm = e.Alarm
 		a.Acknowledged, a.Shelved = nil, shelf
 	case Changed, Renewed:
-		if a.Stands() != e.Alarm.Stands() || e.Kind == Changed && a.Severity == e.Alarm.Severity {
+		worse := e.Alarm.worseThan(&a.Alarm)
+		if a.Stands() != e.Alarm.Stands() || e.Kind == Changed && a.Severity == e.Alarm.Severity && !worse {
 			return false
 		}
-		if e.Alarm.Severity > a.Severity {
+		if worse {
 			a.Acknowledged = nil // of something less bad
 		}
-		a.Condition, a.Consequences = e.Alarm.Condition, e.Alarm.Consequences
+		a.Condition, a.Consequences, a.Affected = e.Alarm.Condition, e.Alarm.Consequences, e.Alarm.Affected
 	case Cleared:
 		if !a.Stands() {
 			return false

@@ -51,6 +51,7 @@ func severityOf(f *health.Finding) Severity {
 type cause struct {
 	Condition
 	consequences []Condition
+	affected     []string
 	lingers      bool // it has just ended
 }
 
@@ -70,10 +71,11 @@ func causes(found []health.Finding, lingering []Condition) []*cause {
 	by := map[string]*cause{} // ID
 	owed := map[*cause][]protocol.BrokerID{}
 	for _, f := range found {
-		c := &cause{Condition: Condition{f.Resource, cmp.Or(types[f.Code], f.Code), severityOf(&f), f.Text, f.ToDo}}
+		c := &cause{Condition: Condition{f.Resource, cmp.Or(types[f.Code], f.Code), severityOf(&f), f.Text, f.ToDo}, affected: f.Affected}
 		if same := by[c.ID()]; same != nil { // two stages at once, as of several certificates
 			same.Severity = max(same.Severity, c.Severity)
 			same.Text, same.ToDo = same.Text+" "+c.Text, same.ToDo+" "+c.ToDo
+			same.affected = slices.Concat(same.affected, c.affected)
 			continue
 		}
 		by[c.ID()], owed[c] = c, f.OwedTo

@@ -23,7 +23,7 @@ const (
 type judge struct {
 	true   map[string]time.Time // conditions without an alarm: since when they are true
 	gone   map[string]time.Time // alarms: since when their conditions are not
-	worse  map[string]time.Time // alarms: since when they are more severe than was said
+	worse  map[string]time.Time // alarms: since when they are worse than was reported
 	milder map[string]time.Time // alarms: since when they are less severe
 	renew  time.Duration        // in place of renewAfter, for topics that keep less
 }
@@ -77,7 +77,7 @@ func (j *judge) raise(now time.Time, old *entry, c *cause) (Event, bool) {
 	if !lasts(j.true, id, now, patience) {
 		return Event{}, false
 	}
-	a := Alarm{ID: id, Condition: c.Condition, Consequences: c.consequences, Raised: now}
+	a := Alarm{ID: id, Condition: c.Condition, Consequences: c.consequences, Affected: newAffected(c.affected), Raised: now}
 	a.Severity = c.severity()
 	if old != nil {
 		a.Shelved = old.Shelved
@@ -91,16 +91,17 @@ func (j *judge) raise(now time.Time, old *entry, c *cause) (Event, bool) {
 // compare returns what is to be said of an alarm that stands and whose condition is there.
 func (j *judge) compare(now time.Time, b *Book, a *entry, c *cause) []Event {
 	next := a.Alarm
-	next.Condition, next.Consequences = c.Condition, c.consequences
+	next.Condition, next.Consequences, next.Affected = c.Condition, c.consequences, newAffected(c.affected)
 	next.Severity = c.severity()
-	if next.Severity <= a.Severity {
+	worse := next.worseThan(&a.Alarm)
+	if !worse {
 		delete(j.worse, a.ID)
 	}
 	if next.Severity >= a.Severity {
 		delete(j.milder, a.ID)
 	}
 	switch {
-	case next.Severity > a.Severity:
+	case worse:
 		if !lasts(j.worse, a.ID, now, settle) {
 			return nil
 		}
@@ -130,7 +131,7 @@ func lasts(since map[string]time.Time, id string, now time.Time, enough time.Dur
 }
 
 func same(a, b *Alarm) bool {
-	return a.Condition == b.Condition && slices.Equal(a.Consequences, b.Consequences)
+	return a.Condition == b.Condition && slices.Equal(a.Consequences, b.Consequences) && a.Affected.Total == b.Affected.Total
 }
 
 // fades reports whether retention may soon remove the last event that tells of an alarm.

@@ -292,12 +292,13 @@ func (c *Facts) stopped() []Finding {
 		absent := slices.Sorted(maps.Keys(missing))
 		found = append(found, ofCluster(Critical, "partitions_stopped", fmt.Sprintf("%s without a quorum, which accept no publishes: %s. Most of their replicas are on "+
 			"brokers that do not answer.", phrase.Plural(len(lost), "partition"), c.Names(lost)), fmt.Sprintf("Bring back %s. Nothing that was acknowledged is lost as long as "+
-			"their data is there. If it is gone for good: docs/backup.md#a-majority-is-gone-for-good.", phrase.Brokers(absent))).owedTo(absent))
+			"their data is there. If it is gone for good: docs/backup.md#a-majority-is-gone-for-good.", phrase.Brokers(absent))).
+			owedTo(absent).affecting(c.topicsOf(lost)))
 	}
 	if len(leaderless) > 0 {
 		found = append(found, ofCluster(Critical, "partitions_leaderless", fmt.Sprintf("%s without a leader, although most of their brokers answer: %s.",
 			phrase.Plural(len(leaderless), "partition"), c.Names(leaderless)), "That should end within seconds; if not, check the logs of these brokers.").
-			owedTo(c.absentFrom(leaderless)))
+			owedTo(c.absentFrom(leaderless)).affecting(c.topicsOf(leaderless)))
 	}
 	return found
 }
@@ -391,7 +392,7 @@ func (c *Facts) behind() []Finding {
 
 // tooFewReplicas finds topics whose partitions have fewer replicas than wanted.
 func (c *Facts) tooFewReplicas() []Finding {
-	var words []string
+	var words, topics []string
 	for _, t := range c.Topics {
 		n := 0
 		for _, p := range t.Partitions {
@@ -401,11 +402,12 @@ func (c *Facts) tooFewReplicas() []Finding {
 		}
 		if n > 0 {
 			words = append(words, fmt.Sprintf("%d of topic %s, configured for %d", n, t.Name, t.Replicas))
+			topics = append(topics, t.Name)
 		}
 	}
 	if len(words) == 0 {
 		return nil
 	}
 	return []Finding{ofCluster(Warning, "too_few_replicas", "Partitions have fewer replicas than configured: "+some(words)+".",
-		"They are added as soon as brokers are available: `trunkline cluster plan`.")}
+		"They are added as soon as brokers are available: `trunkline cluster plan`.").affecting(topics)}
 }

@@ -40,7 +40,7 @@ func (c *Facts) diverged() []Finding {
 		fmt.Sprintf("Replicas differ in%s %s.%s What clients read depends on which broker leads.", atLeast, c.Names(slices.Compact(all)), example),
 		"Do not remove or replace a broker: the minority may have the only copy of acknowledged records. `trunkline cluster diff` shows where the "+
 			"copies differ, `trunkline topic export NAME --replica N` saves each side, and `trunkline cluster keep --broker N` chooses one "+
-			"(docs/recovery.md#replicas-that-differ).")}
+			"(docs/recovery.md#replicas-that-differ).").affecting(c.topicsOf(all))}
 }
 
 // recovering finds replicas whose files could not be trusted.

@@ -51,7 +51,7 @@ func (c *Facts) fragile() []Finding {
 	case active < Sturdy:
 		return []Finding{ofCluster(Info, "fragile_topics", strings.Join(words, " "), "Three replicas need three brokers: `trunkline topic alter NAME --replicas 3` then.")}
 	}
-	return []Finding{ofCluster(Warning, "fragile_topics", strings.Join(words, " "), "`trunkline topic alter NAME --replicas 3`.")}
+	return []Finding{ofCluster(Warning, "fragile_topics", strings.Join(words, " "), "`trunkline topic alter NAME --replicas 3`.").affecting(slices.Concat(lost, stop))}
 }
 
 // some names the first five.
@@ -160,16 +160,15 @@ func (c *Facts) expiring() []Finding {
 		}
 	}
 	names := func(all []string) string {
-		slices.Sort(all)
-		return some(slices.Compact(all))
+		return some(slices.Compact(slices.Sorted(slices.Values(all))))
 	}
 	var found []Finding
 	for _, e := range endings {
 		if all := ended[e.role]; len(all) > 0 {
-			found = append(found, ofCluster(e.severity, e.code+"_ended", fmt.Sprintf("%s: %s.", e.over, names(all)), e.todo))
+			found = append(found, ofCluster(e.severity, e.code+"_ended", fmt.Sprintf("%s: %s.", e.over, names(all)), e.todo).affecting(all))
 		}
 		if all := ending[e.role]; len(all) > 0 {
-			found = append(found, ofCluster(Warning, e.code+"_ends", fmt.Sprintf("%s: %s.", e.soon, names(all)), e.todo))
+			found = append(found, ofCluster(Warning, e.code+"_ends", fmt.Sprintf("%s: %s.", e.soon, names(all)), e.todo).affecting(all))
 		}
 	}
 	return found

@@ -39,6 +39,8 @@ type Finding struct {
 	Resource string   `json:"resource"` // what it is about: "cluster", "broker/N" or "subscription/TOPIC/NAME"
 	// OwedTo are the brokers whose trouble, if they have any, explains all of this.
 	OwedTo []protocol.BrokerID `json:"-"`
+	// Affected names the topics or credentials that one finding covers together, so that its alarm can report a new one.
+	Affected []string `json:"-"`
 }
 
 func ofCluster(s Severity, code, text, toDo string) Finding {
@@ -55,6 +57,24 @@ func BrokerResource(id protocol.BrokerID) string { return fmt.Sprintf("broker/%d
 func (f Finding) owedTo(ids []protocol.BrokerID) Finding {
 	f.OwedTo = ids
 	return f
+}
+
+func (f Finding) affecting(names []string) Finding {
+	f.Affected = names
+	return f
+}
+
+// topicsOf returns the names of the topics to which partitions belong. The metadata has the name "".
+func (c *Facts) topicsOf(partitions []protocol.TopicPartition) []string {
+	byID := make(map[protocol.TopicID]string, len(c.Topics))
+	for _, t := range c.Topics {
+		byID[t.ID] = t.Name
+	}
+	names := make([]string, len(partitions))
+	for i, tp := range partitions {
+		names[i] = byID[tp.Topic]
+	}
+	return names
 }
 
 // Facts is what the findings are made of.
