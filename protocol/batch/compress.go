@@ -2,6 +2,7 @@ package batch
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/klauspost/compress/s2"
@@ -61,6 +62,22 @@ func pack(room []byte, c Compression, src []byte) []byte {
 	return append(room[:0], src...)
 }
 
+// limitWindow lowers the window that a zstd frame declares to the size of the largest batch, in a copy. A streaming encoder
+// declares its whole window even for one small record, and no match in a batch can reach further back than that size.
+func limitWindow(frame []byte) []byte {
+	const (
+		descriptorAt = 5              // follows the magic number and the header's flags (RFC 8878, 3.1.1.1)
+		largest      = (24 - 10) << 3 // encodes protocol.MaxBatchBytesLimit
+	)
+	var h zstd.Header
+	if h.Decode(frame) != nil || h.SingleSegment || h.WindowSize <= protocol.MaxBatchBytesLimit {
+		return frame
+	}
+	frame = slices.Clone(frame)
+	frame[descriptorAt] = largest
+	return frame
+}
+
 // unpack unpacks src, which must yield exactly size bytes, into buf if it has room.
 func unpack(buf []byte, c Compression, src []byte, size int) ([]byte, error) {
 	if cap(buf) < size {
@@ -72,7 +89,7 @@ func unpack(buf []byte, c Compression, src []byte, size int) ([]byte, error) {
 	case Zstd:
 		r := zstdDecoders.Get().(*zstd.Decoder)
 		defer zstdDecoders.Put(r)
-		out, err = r.DecodeAll(src, buf[:0:size])
+		out, err = r.DecodeAll(limitWindow(src), buf[:0:size])
 	case S2:
 		n, lenErr := s2.DecodedLen(src)
 		if lenErr == nil && n != size {
