@@ -73,6 +73,17 @@ func (a *audit) note(e *session.Event) {
 	}
 }
 
+// AuditHTTP adds a request to a handler of the admin port, such as the console, to the audit. The client through which the
+// handler acts has the broker's own address, so only this entry names the user's. err is nil if the request succeeded.
+func (b *Broker) AuditHTTP(identity, remote, request string, err error) {
+	e := &session.Event{Time: b.detector.Now(), Identity: identity, Remote: remote, Action: "http", Target: fmt.Sprintf("%.512s", request), Result: "ok"}
+	if err != nil {
+		failure := wire.ErrorFrom(err)
+		e.Result, e.Reason = failure.Code.String(), fmt.Sprintf("%.512s", failure.Message)
+	}
+	b.audit.note(e)
+}
+
 // refusedCertificate notes a client that did not get as far as its hello.
 func (a *audit) refusedCertificate(from net.Addr, why error) {
 	reason := why.Error()
@@ -99,7 +110,10 @@ func (a *audit) again(e *session.Event) bool {
 			clear(a.refused)
 		}
 	}
-	host, _, _ := net.SplitHostPort(e.Remote) // each connection has a port of its own
+	host, _, err := net.SplitHostPort(e.Remote) // each connection has a port of its own
+	if err != nil {
+		host = e.Remote
+	}
 	r := refusal{e.Identity, e.Client, host, e.Action, e.Target, e.Reason}
 	if at, known := a.refused[r]; known && now.Sub(at) < auditRepeat {
 		return true

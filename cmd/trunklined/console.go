@@ -3,11 +3,9 @@ package main
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"net"
 	"path/filepath"
 	"sync/atomic"
-	"time"
 
 	"github.com/trunkline/trunkline/broker"
 	"github.com/trunkline/trunkline/client"
@@ -28,11 +26,9 @@ func newConsole(cfg broker.Config) *brokerConsole {
 	proxies, _ := cfg.TrustedProxies() // Validate checked them
 	c.Console = console.New(console.Config{
 		TrustedProxies: proxies,
-		Audit: func(attrs ...any) {
-			if b := c.broker.Load(); b != nil { // like the broker's own audit lines, these ignore log.level
-				line := slog.NewRecord(time.Now(), slog.LevelInfo, "audit", 0)
-				line.Add(attrs...)
-				_ = b.Logger().Handler().Handle(context.Background(), line)
+		Audit: func(identity, remote, request string, err error) {
+			if b := c.broker.Load(); b != nil {
+				b.AuditHTTP(identity, remote, request, err)
 			}
 		},
 		AlarmsTopic: cfg.Alarms.Topic,

@@ -1,10 +1,13 @@
 package console
 
 import (
+	"errors"
 	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/trunkline/trunkline/protocol"
 )
 
 // audit reports a request that may change something, or that was refused. The brokers see only the console's own address.
@@ -12,16 +15,16 @@ func (c *Console) audit(r *http.Request, s *seat, err error) {
 	if c.cfg.Audit == nil {
 		return
 	}
-	attrs := []any{"event", "console_request", "method", r.Method, "path", r.URL.Path, "remote", remoteAddr(r, c.cfg.TrustedProxies)}
+	var identity string
 	if s != nil {
 		if who, err := s.who(r.Context()); err == nil {
-			attrs = append(attrs, "identity", who.Identity)
+			identity = who.Identity
 		}
 	}
-	if err != nil {
-		attrs = append(attrs, "error", err)
+	if errors.As(err, &badRequest{}) {
+		err = protocol.Errorf(protocol.CodeInvalidRequest, "%v", err)
 	}
-	c.cfg.Audit(attrs...)
+	c.cfg.Audit(identity, remoteAddr(r, c.cfg.TrustedProxies), r.Method+" "+r.URL.Path, err)
 }
 
 // remoteAddr returns the nearest address that is not a trusted proxy. Each proxy appends its peer to X-Forwarded-For, so the entries to

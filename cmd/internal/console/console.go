@@ -22,8 +22,8 @@ type Config struct {
 	Trusted bool
 	// AlarmsTopic has the alarms; "": there are none.
 	AlarmsTopic string
-	// Audit gets the attributes of each change, login and wrong token, as slog takes them. It may be nil.
-	Audit func(attrs ...any)
+	// Audit is called for each change, login and wrong token, with the user's address. It may be nil.
+	Audit func(identity, remote, request string, err error)
 	// TrustedProxies are the peers whose X-Forwarded-For header is believed.
 	TrustedProxies []netip.Prefix
 }

@@ -312,12 +312,12 @@ func TestSessionHoldsBehindSignOnProxy(t *testing.T) {
 
 func TestAuditBelievesOnlyTrustedProxies(t *testing.T) {
 	for block, want := range map[string]string{"10.0.0.0/8": "127.0.0.1", "127.0.0.0/8": "192.0.2.7"} {
-		var line []any
-		v := open(t, Config{Trusted: true, TrustedProxies: []netip.Prefix{netip.MustParsePrefix(block)}, Audit: func(attrs ...any) { line = attrs }})
+		var line string
+		v := open(t, Config{Trusted: true, TrustedProxies: []netip.Prefix{netip.MustParsePrefix(block)}, Audit: func(_, remote, _ string, _ error) { line = remote }})
 		v.header.Set("Authorization", "Bearer secret")
 		v.header.Set("X-Forwarded-For", "192.0.2.66, 192.0.2.7, 127.0.0.9")
 		require.Equal(t, 200, v.ask("POST", "/api/v1/topics", `{"name":"calls"}`, nil))
-		require.Contains(t, line, want)
+		require.Equal(t, want, line)
 	}
 }
 
