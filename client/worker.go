@@ -42,6 +42,8 @@ type Worker struct {
 	known    bool                        // a broker has accepted it
 	waiting  int                         // calls that wait for a job
 	looked   time.Time                   // when the application last looked for one
+	took     time.Time                   // when it last got one; zero if it has looked in vain since
+	watching bool                        // checkBusy is scheduled
 	idle     bool                        // it has not for long: none are kept for it
 	unopened map[protocol.Partition]bool // of the first: no leader has been told its start and policy yet
 	leases   map[leaseID]*lease
@@ -211,13 +213,14 @@ func (w *Worker) take() (*Job, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := time.Now()
-	w.looked, w.idle = now, false
+	w.looked, w.took, w.idle = now, time.Time{}, false
 	for w.err == nil && !w.resting && len(w.ready) > 0 {
 		j := w.pop(now)
 		if j == nil {
 			continue
 		}
 		j.held.state, j.held.by = taken, now.Add(w.cfg.timeout)
+		w.watchBusy(now)
 		if len(w.ready) > 0 {
 			w.signal()
 		}

@@ -10,10 +10,10 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// A lease is renewed when less than a third of it is left, which is looked for twelve times in its length. Half of it may be gone when a message comes.
+// A lease is renewed when less than half of it is left, which is looked for twelve times in its length. Half of it may be gone when a message comes.
 const (
 	leaseLooks = 12
-	leaseLeft  = 3
+	leaseLeft  = 2
 )
 
 // hold notes that the worker has messages under a lease. Called with mu held.
@@ -31,10 +31,29 @@ func (l *lease) drop(h *held) {
 	if h.late != nil {
 		h.late.Stop()
 	}
+	if h.expiry != nil {
+		h.expiry.Stop()
+	}
 	delete(l.jobs, h.offset)
 	if len(l.jobs) == 0 {
 		delete(l.w.leases, l.id)
 	}
+}
+
+// watchLease ends the context of a handler when its lease ends without a confirmed renewal, for example because no broker can be reached. The worker
+// keeps the message, and the broker decides whether the handler's verdict still counts. Called with mu held.
+func (w *Worker) watchLease(h *held) {
+	h.expiry = time.AfterFunc(time.Until(h.l.until), func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		switch left := time.Until(h.l.until); {
+		case h.state != taken:
+		case left > 0:
+			h.expiry.Reset(left)
+		default:
+			h.cancel(ErrJobLost)
+		}
+	})
 }
 
 // letGo gives back what other workers should have: messages for which the application's time is over, and, if it has asked for none for as long as a lease,

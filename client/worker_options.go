@@ -31,8 +31,8 @@ func (o workerOption) applyWorker(c *workerConfig) { o(c) }
 func (o consumeOption) applyWorker(c *workerConfig) { o(&c.consume) }
 
 // WithPrefetch sets how many messages of each broker wait in the process for the application, beside those that it has. More is faster, less is
-// fairer: they cannot go to another worker that has nothing to do. Default: as many as the application takes in half a second. If it takes none
-// for as long as a lease (JobPolicy.Lease), they go back.
+// fairer: they cannot go to another worker that has nothing to do. Default: as many as the application takes in half a second. With the default
+// or 0, they go back once the application has been busy for 100 ms; otherwise when it takes none for as long as a lease (JobPolicy.Lease).
 func WithPrefetch(messages int) WorkerOption {
 	return workerOption(func(c *workerConfig) { c.prefetch = messages })
 }

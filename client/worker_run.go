@@ -16,8 +16,8 @@ var errJobLate = fmt.Errorf("trunkline: the message timed out, see WithJobTimeou
 // Run hands messages to handle until ctx ends, and then returns nil. WithConcurrency says how many at once.
 //
 // A message is done when handle returns nil. If it returns an error there will be another attempt when the subscription's policy says; errors made by
-// Reject, RetryAfter and Park say otherwise. The handler's context ends when its time is over (see WithJobTimeout), or with ErrJobLost when the broker
-// tells that the lease has ended: another worker may have the message.
+// Reject, RetryAfter and Park say otherwise. The handler's context ends when its time is over (see WithJobTimeout), or with ErrJobLost when the lease
+// has ended or could not be renewed in time: another worker may have the message.
 //
 // When Run is told to stop, it gives back at once what was not begun, and finishes what is at work, for which it has 10 s (see WithStopTimeout). Then it
 // closes the worker.
@@ -75,6 +75,9 @@ func (w *Worker) attempt(working context.Context, j *Job, handle func(context.Co
 	j.held.cancel = cancel
 	if j.held.state == taken {
 		j.held.late = time.AfterFunc(w.cfg.timeout, func() { cancel(errJobLate) })
+		w.watchLease(j.held)
+	} else {
+		cancel(ErrJobLost)
 	}
 	w.mu.Unlock()
 	within, handled := w.c.hooks.handling(ctx, DeliveryEvent{w.subscription, &j.Message, j.Attempt})

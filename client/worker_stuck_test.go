@@ -67,3 +67,10 @@ func TestMessageExpiresInTheWorker(t *testing.T) {
 	require.NoError(t, w.Ack(j))
 	require.Eventually(t, func() bool { at, _ := fc.Cursor("jobs", 0, "dispatch"); return at == 3 }, patience, time.Millisecond)
 }
+
+// TestBusyWorkerReturnsItsPrefetch uses a lease that outlasts the test, so only the busy worker can free the other messages.
+func TestBusyWorkerReturnsItsPrefetch(t *testing.T) {
+	_, c := works(t, fakebroker.Config{}, 1, 2)
+	job(t, worker(t, c, client.WithPolicy(client.JobPolicy{Lease: time.Hour})))
+	require.Equal(t, 1, job(t, worker(t, c)).Attempt)
+}

@@ -13,6 +13,8 @@ const (
 	// worker that waits for them seems to be slow, and is given few. supplyLook is how long it is counted how fast they go.
 	supplyTime = 500 * time.Millisecond
 	supplyLook = 100 * time.Millisecond
+	// busyAfter is how long all handlers may be busy before prefetched messages go back to the brokers.
+	busyAfter = 100 * time.Millisecond
 	// lastChance is how long the application may get a message that has expired by this machine's clock when it comes. The broker's said that it has
 	// not, and would hand it out again and again.
 	lastChance = 20 * time.Millisecond
@@ -79,6 +81,30 @@ func (l *workLink) pop(now time.Time) {
 		l.since, l.popped = now, 0
 	}
 	l.ask()
+}
+
+// watchBusy notes that the application has taken a message. A prefetch that the user has chosen is kept. Called with mu held.
+func (w *Worker) watchBusy(now time.Time) {
+	if w.took = now; !w.watching && w.cfg.prefetch <= 0 {
+		w.watching = true
+		time.AfterFunc(busyAfter, w.checkBusy)
+	}
+}
+
+// checkBusy returns prefetched messages when all handlers are busy with slow jobs, so that idle workers get them. Until the application asks again,
+// the worker also returns what still arrives, which uses up the credit that the brokers have.
+func (w *Worker) checkBusy() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch left := busyAfter - time.Since(w.took); {
+	case w.took.IsZero() || w.waiting > 0 || w.resting || w.err != nil:
+		w.watching = false
+	case left > 0:
+		time.AfterFunc(left, w.checkBusy)
+	default:
+		w.watching, w.idle = false, true
+		w.unload()
+	}
 }
 
 // keep buffers messages for the application. Those that can be read are in jobs; damaged is why there are no more. Called with mu held.

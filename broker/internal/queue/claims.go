@@ -14,6 +14,7 @@ func (q *queue) remember() {
 		q.claims = map[protocol.Offset]claim{}
 	}
 	for o, i := range q.items {
+		q.endIsolation(i)
 		if i.place == held && i.by != nil {
 			q.claims[o] = claim{i.lease, i.by}
 		}

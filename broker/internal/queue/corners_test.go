@@ -198,10 +198,10 @@ func TestWakingCostsLittle(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// TestAloneAfterTheOthers: a message that is handed out alone finds a worker that asked for more before it was through with what it had.
-func TestAloneAfterTheOthers(t *testing.T) { synctest.Test(t, testAloneAfterTheOthers) }
+// TestSuspectBesideOthers checks that a suspect does not wait until a worker is empty.
+func TestSuspectBesideOthers(t *testing.T) { synctest.Test(t, testSuspectBesideOthers) }
 
-func testAloneAfterTheOthers(t *testing.T) {
+func testSuspectBesideOthers(t *testing.T) {
 	c := newCluster(t, 2)
 	p := &wire.Policy{LeaseMillis: 100, MaxAttempts: 2}
 	c.publish(0, text("", "a"))
@@ -212,8 +212,6 @@ func testAloneAfterTheOthers(t *testing.T) {
 	busy.say(wire.VerdictExtend, 10_000, "", b...)
 	busy.none(250 * time.Millisecond) // the other lease ends
 	busy.s.wants(busy.Worker, 1)
-	busy.none(50 * time.Millisecond)
-	busy.say(wire.VerdictAck, wire.NoMillis, "", b...)
 	require.Equal(t, []string{"a"}, values(busy.next(1)))
 }
 

@@ -72,12 +72,13 @@ func (q *queue) jobsFrom(from protocol.Offset) (all []protocol.Offset) {
 // scan reads on in the log until enough messages are ready.
 func (q *queue) scan() {
 	now := q.m.wall()
+	q.ring(now) // or a message that is read now could overtake an earlier one with the same due time
 	// At the bounds those that leave wake the queue. What was granted ahead is read all the same, to be handed out or taken back.
 	room := func() bool {
 		if len(q.items) >= maxItems {
 			return false
 		}
-		if q.shelf.count+q.shelf.lone < window {
+		if q.shelf.count < window {
 			return true
 		}
 		q.urgent = q.urgent || q.scout()
@@ -202,11 +203,14 @@ func (q *queue) handOut() {
 		i := q.shelf.nextAlone()
 		switch {
 		case i == nil:
+			q.s.clearSuspect(w)
 			q.s.unused(w, 1)
 		case i.expired(now):
+			q.s.clearSuspect(w)
 			q.s.unused(w, 1)
 			q.end(i, state.Expired, "")
 		default:
+			i.isolated = w
 			q.grant(w, []*item{i})
 		}
 	}
@@ -271,15 +275,17 @@ func (q *queue) grant(w *Worker, all []*item) {
 }
 
 func (p *parcel) add(i *item) {
+	i.parcel = p
 	p.offsets = append(p.offsets, i.offset)
 	p.attempts = append(p.attempts, i.attempts)
 }
 
 // parcel returns a new one with one message.
 func (q *queue) parcel(i *item) *parcel {
-	return &parcel{
+	i.parcel = &parcel{
 		q: q, lease: i.lease, stale: q.m.now() + int64(q.policy.LeaseMillis)/2, offsets: []protocol.Offset{i.offset}, attempts: []uint32{i.attempts},
 	}
+	return i.parcel
 }
 
 // change makes a change here at once, and adds it to this turn's step, to the last one if they are alike and in a row.
@@ -333,6 +339,7 @@ func (q *queue) free(i *item) {
 	if i.place != held {
 		return
 	}
+	q.endIsolation(i)
 	if i.by != nil {
 		q.s.returned(i.by, 1)
 	}
@@ -343,7 +350,15 @@ func (q *queue) free(i *item) {
 			delete(q.keys, i.key)
 		}
 	}
-	i.place, i.lease, i.by = delayed, 0, nil
+	i.place, i.lease, i.by, i.parcel = delayed, 0, nil, nil
+}
+
+// endIsolation lets the worker that had a suspect take the next one.
+func (q *queue) endIsolation(i *item) {
+	if i.isolated != nil {
+		q.s.clearSuspect(i.isolated)
+		i.isolated = nil
+	}
 }
 
 // forget drops a message that is final.

@@ -55,10 +55,13 @@ func forwardable(to string) bool {
 // judge does what a worker says. Messages that it does not have, or has no more, are told as stale.
 func (q *queue) judge(v verdict) {
 	s := v.item
+	start, _ := q.p.Bounds()
 	stale := wire.StaleJobs{Partition: s.Partition, Lease: s.Lease, Code: protocol.CodeStaleActivation}
 	for o := s.From; o < s.From+protocol.Offset(s.Count); o++ {
 		j, _ := q.st.Job(o)
-		if q.st.Final(o) || j.Outcome != 0 { // by an earlier verdict, whose answer the worker did not get
+		// A verdict on a finished message may be a repeat whose answer was lost. A renewal is not: its worker still has a message that
+		// another one has finished. Messages that retention removed went to nobody else.
+		if (q.st.Final(o) || j.Outcome != 0) && (s.Verdict != wire.VerdictExtend || o < start) {
 			continue
 		}
 		var i *item
@@ -277,8 +280,7 @@ type hands struct {
 }
 
 // ring wakes what waited for this time.
-func (q *queue) ring() {
-	now := q.m.wall()
+func (q *queue) ring(now int64) {
 	for a, ok := q.clock.due(now); ok; a, ok = q.clock.due(now) {
 		switch {
 		case a.i == nil:
@@ -324,9 +326,13 @@ func (q *queue) sweep() {
 	q.sweeps = max(next, own+sweepSoonest)
 }
 
-// lapse takes a message back whose worker has vanished. It may be the cause of that, but a worker that is handed a message alone does nothing else, and one
-// that dies may have thousands. So it goes out alone only the second time in a row, or for its last attempt.
+// lapse takes a message back whose lease has ended. If the message was never sent, no attempt began. Otherwise it may have crashed its worker, but so
+// may thousands of others that the worker had. It therefore becomes a suspect only the second time in a row, or for its last attempt.
 func (q *queue) lapse(i *item, now int64) {
+	if i.parcel != nil && !i.parcel.sent.Load() {
+		q.release(i, now, 0)
+		return
+	}
 	i.alone, i.lapsed = i.lapsed || i.attempts+1 == q.policy.MaxAttempts, true
 	// A pass through dead letters holds all that it does not resend, so it would wait for ever for one that is handed out alone.
 	i.alone = i.alone && q.s.key.name != protocol.ResendSubscription

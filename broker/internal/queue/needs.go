@@ -4,11 +4,11 @@ import "slices"
 
 // needs is what a worker wants and has, as far as its stream knows.
 type needs struct {
-	want   int  // so many more messages may be handed out
-	has    int  // handed out by this stream and not settled
-	alone  bool // it has, or is to get, a message alone: no other
-	queued bool // it is in subscription.hungry
-	gone   bool
+	want    int  // so many more messages may be handed out
+	has     int  // handed out by this stream and not settled
+	suspect bool // it has a message that may crash workers, and gets no second one
+	queued  bool // it is in subscription.hungry
+	gone    bool
 }
 
 // wants notes that a worker wants n more messages, or that n which were on their way to it do not come.
@@ -21,7 +21,7 @@ func (s *subscription) wants(w *Worker, n int) {
 
 // enlist gives a worker its turn, and wakes a queue that waits for one; mu is held.
 func (s *subscription) enlist(w *Worker) {
-	if w.want == 0 || w.alone || w.gone {
+	if w.want == 0 || w.gone {
 		return
 	}
 	if !w.queued {
@@ -29,7 +29,7 @@ func (s *subscription) enlist(w *Worker) {
 		s.hungry = append(s.hungry, w)
 	}
 	s.rouse()
-	if w.has == 0 || s.aside == nil || s.aside.gone {
+	if !w.suspect {
 		s.cheer()
 	}
 }
@@ -53,7 +53,7 @@ func (s *subscription) passOn() {
 	s.rouse()
 }
 
-// cheer wakes the queues whose messages need a worker that has nothing, for there is one, or one that can be set aside; mu is held.
+// cheer wakes the queues that wait for a worker without a suspect; mu is held.
 func (s *subscription) cheer() {
 	for q := range s.lonely {
 		signal(q.wake)
@@ -64,7 +64,7 @@ func (s *subscription) cheer() {
 // first returns the worker whose turn it is, nil if nobody wants messages; mu is held.
 func (s *subscription) first() *Worker {
 	for len(s.hungry) > 0 {
-		if w := s.hungry[0]; w.want > 0 && !w.alone && !w.gone {
+		if w := s.hungry[0]; w.want > 0 && !w.gone {
 			return w
 		}
 		s.strike(0)
@@ -107,7 +107,7 @@ func (s *subscription) reserve(q *queue, n int) (*Worker, int) {
 func (s *subscription) reserveFrom(w *Worker) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if w.want == 0 || w.alone || w.gone {
+	if w.want == 0 || w.gone {
 		return false
 	}
 	w.want--
@@ -138,7 +138,7 @@ func (s *subscription) waiting(n int) (all []share) {
 	for each, given := 1, 0; n > 0; given, each = given+each, 2*each {
 		before := n
 		for _, w := range s.hungry {
-			if m := min(each, w.want-given, n); m > 0 && !w.alone && !w.gone {
+			if m := min(each, w.want-given, n); m > 0 && !w.gone {
 				all = append(all, share{w, m})
 				n -= m
 			}
@@ -150,32 +150,31 @@ func (s *subscription) waiting(n int) (all []share) {
 	return all
 }
 
-// reserveAlone finds a worker without other messages for one that is handed out alone. If there is none, the one that has the fewest is set aside: it
-// gets no more until it is through. nil: q is woken when it looks better.
+// reserveAlone finds a worker for a suspect: one that has no other suspect, so that a crash tells them apart. The worker keeps getting ordinary
+// messages. If the result is nil, q is woken when there may be such a worker.
 func (s *subscription) reserveAlone(q *queue) *Worker {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	fewest := -1
-	for i, w := range s.hungry {
-		if w.want == 0 || w.alone || w.gone {
-			continue
-		}
-		if w.has == 0 {
-			s.strike(i)
-			w.want, w.has, w.alone = w.want-1, 1, true
-			return w
-		}
-		if fewest < 0 || w.has < s.hungry[fewest].has {
-			fewest = i
+	var best *Worker
+	for _, w := range s.hungry {
+		if w.want > 0 && !w.suspect && !w.gone && (best == nil || w.has < best.has) {
+			best = w
 		}
 	}
-	s.lonely[q] = struct{}{}
-	if fewest >= 0 && (s.aside == nil || s.aside.gone) {
-		s.aside = s.hungry[fewest]
-		s.aside.alone = true
-		s.strike(fewest)
+	if best == nil {
+		s.lonely[q] = struct{}{}
+		return nil
 	}
-	return nil
+	best.want, best.has, best.suspect = best.want-1, best.has+1, true
+	return best
+}
+
+// clearSuspect notes that a worker no longer has a suspect.
+func (s *subscription) clearSuspect(w *Worker) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	w.suspect = false
+	s.enlist(w)
 }
 
 // unused gives back what was reserved and not handed out.
@@ -191,12 +190,5 @@ func (s *subscription) unused(w *Worker, n int) {
 func (s *subscription) returned(w *Worker, n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if w.has = max(0, w.has-n); w.has > 0 {
-		return
-	}
-	w.alone = false
-	if s.aside == w {
-		s.aside = nil
-	}
-	s.enlist(w)
+	w.has = max(0, w.has-n)
 }

@@ -3,6 +3,7 @@ package queue
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -134,7 +135,8 @@ type parcel struct {
 	lease    protocol.Lease
 	offsets  []protocol.Offset
 	attempts []uint32
-	stale    int64 // when it is too late to send it, ms of the queue's own time: the worker must have half of the lease
+	sent     atomic.Bool // set before stale or never, so it is final when the lease ends
+	stale    int64       // when it is too late to send it, ms of the queue's own time: the worker must have half of the lease
 }
 
 // append appends the jobs frames of a parcel to dst.

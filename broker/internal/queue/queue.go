@@ -177,13 +177,16 @@ func (q *queue) serve() bool {
 		call()
 	}
 	q.retain()
-	q.ring()
+	q.ring(q.m.wall())
 	q.sweep()
 	q.tidy()
 	if !q.rests {
 		q.scan()
 		q.handEarly()
 		q.handOut()
+		if !q.atEnd && !q.unread && q.shelf.count < window && len(q.items) < maxItems {
+			signal(q.wake) // parked or expired messages left the window without a step, so nothing else would resume the scan
+		}
 		q.grantAhead()
 	}
 	q.show()

@@ -41,10 +41,12 @@ type item struct {
 	keyed     bool // it has a key
 	first     bool // of its key, if they are ordered: others wait behind it
 	receiptTo string
+	parcel    *parcel       // that carries it while it is held, nil if that is not known
 	comesBack bool          // its dead letter would go to where it has died before
 	woken     bool          // while it is held: its key may have been woken under the leader before
 	lapsed    bool          // the worker of its last attempt vanished
-	alone     bool          // it is handed out alone, so that it does no harm to others
+	alone     bool          // it may crash workers, so it never shares one with another such message
+	isolated  *Worker       // whose place for such a message it occupies
 	by        *Worker       // whose stream it was handed out on, nil: of before
 	letters   state.Letters // that are still to be sent, since it has ended
 }
@@ -57,7 +59,7 @@ type shelf struct {
 	ordered bool
 	ready   [attr.LeastPriority + 1]offsets
 	count   int     // of those in ready
-	alone   []*item // ready, too, but handed out alone
+	alone   []*item // ready, too, but each worker gets only one of them at a time
 	lone    int     // of these
 	lines   map[string]*line
 	pens    map[string]*pen
@@ -274,16 +276,27 @@ type alarm struct {
 // alarms is a heap of alarms by time.
 type alarms []alarm
 
-func (h alarms) Len() int           { return len(h) }
-func (h alarms) Less(i, j int) bool { return h[i].at < h[j].at }
-func (h alarms) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-func (h *alarms) Push(x any)        { *h = append(*h, x.(alarm)) }
+func (h alarms) Len() int      { return len(h) }
+func (h alarms) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
+func (h *alarms) Push(x any)   { *h = append(*h, x.(alarm)) }
 func (h *alarms) Pop() any {
 	last := len(*h) - 1
 	a := (*h)[last]
 	(*h)[last] = alarm{}
 	*h = (*h)[:last]
 	return a
+}
+
+// Less breaks ties by offset, so that messages which are due together keep the order of the log. Keys come before messages.
+func (h alarms) Less(i, j int) bool {
+	a, b := &h[i], &h[j]
+	switch {
+	case a.at != b.at:
+		return a.at < b.at
+	case a.i == nil || b.i == nil:
+		return b.i != nil
+	}
+	return a.i.offset < b.i.offset
 }
 
 // set adds an alarm.

@@ -25,8 +25,7 @@ type subscription struct {
 	queues  map[protocol.Partition]*queue
 	hungry  []*Worker           // those who may want messages, in the order of their turns
 	short   map[*queue]struct{} // queues that found nobody who does
-	lonely  map[*queue]struct{} // queues that found nobody who has nothing
-	aside   *Worker             // gets no more until it has nothing, for a message that is handed out alone
+	lonely  map[*queue]struct{} // queues that found no worker for a suspect
 }
 
 func (s *subscription) remove(w *Worker) {

@@ -92,7 +92,9 @@ func (w *Worker) Fill(dst []byte) ([]byte, error) {
 			w.mu.Unlock()
 			break
 		}
+		p.sent.Store(true) // before the clock is read, or the lease could end in between
 		if p.q.m.now() > p.stale {
+			p.sent.Store(false)
 			p.takeBack(false)
 			w.s.wants(w, len(p.offsets))
 			continue
@@ -104,6 +106,7 @@ func (w *Worker) Fill(dst []byte) ([]byte, error) {
 			if !removed {
 				p.q.m.cfg.Log.Warn("messages could not be read for a worker", "partition", p.q.tp, "subscription", p.q.s.key.name, "error", err)
 			}
+			p.sent.Store(false)
 			p.takeBack(!removed)
 			w.s.wants(w, len(p.offsets))
 			continue
