@@ -295,12 +295,13 @@ func testLeaseEnds(t *testing.T) {
 	c.publish(0, text("", "a"), text("", "b"), text("", "c"))
 	lost := c.worker(3, p)
 	jobs := lost.next(3)
+	lost.leaving = true // or its late verdict would ask for the second suspect
 	lost.say(wire.VerdictExtend, 10_000, "", jobs[2])
 	w := c.worker(3, p)
 	first := w.next(1)
 	require.Equal(t, "a", first[0].value)
 	require.EqualValues(t, 2, first[0].attempt)
-	w.none(50 * time.Millisecond) // what a worker vanished with has its last attempt alone
+	w.none(50 * time.Millisecond) // a worker gets one suspect at a time
 	lost.say(wire.VerdictAck, wire.NoMillis, "", jobs[0])
 	require.Len(t, lost.stale, 1)
 	require.Equal(t, protocol.CodeStaleActivation, lost.stale[0].Code)
