@@ -29,7 +29,7 @@ func TestMessagesDueTogetherKeepTheirOrder(t *testing.T) {
 	})
 }
 
-func TestRenewalOfAFinishedMessageIsStale(t *testing.T) {
+func TestLateVerdictOnAFinishedMessageIsStale(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.publish(0, text("", "a"))
@@ -39,6 +39,8 @@ func TestRenewalOfAFinishedMessageIsStale(t *testing.T) {
 		other.say(wire.VerdictAck, wire.NoMillis, "", other.next(1)...)
 		stalled.say(wire.VerdictExtend, wire.NoMillis, "", jobs...)
 		require.Len(t, stalled.stale, 1)
+		stalled.say(wire.VerdictAck, wire.NoMillis, "", jobs...)
+		require.Len(t, stalled.stale, 2)
 	})
 }
 

@@ -61,7 +61,7 @@ func (q *queue) judge(v verdict) {
 		j, _ := q.st.Job(o)
 		// A verdict on a finished message may be a repeat whose answer was lost. A renewal is not: its worker still has a message that
 		// another one has finished. Messages that retention removed went to nobody else.
-		if (q.st.Final(o) || j.Outcome != 0) && (s.Verdict != wire.VerdictExtend || o < start) {
+		if (q.st.Final(o) || j.Outcome != 0) && (s.Verdict != wire.VerdictExtend || o < start) && !q.wasRevoked(o, s.Lease) {
 			continue
 		}
 		var i *item
@@ -333,6 +333,7 @@ func (q *queue) lapse(i *item, now int64) {
 		q.release(i, now, 0)
 		return
 	}
+	q.revoke(i)
 	i.alone, i.lapsed = i.lapsed || i.attempts+1 == q.policy.MaxAttempts, true
 	// A pass through dead letters holds all that it does not resend, so it would wait for ever for one that is handed out alone.
 	i.alone = i.alone && q.s.key.name != protocol.ResendSubscription
