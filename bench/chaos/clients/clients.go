@@ -21,6 +21,7 @@ import (
 type clients struct {
 	*fault.Errand
 	partitions int
+	deferred   int    // of the partitions: so many are added to the topic later
 	retention  uint64 // bytes of a partition; 0: everything
 
 	injected int              // so far
@@ -72,7 +73,7 @@ func (c *clients) begin(ctx context.Context, cl *cluster.Cluster, on func(worker
 	if err != nil {
 		return nil, err
 	}
-	spec := client.TopicSpec{Partitions: c.partitions, Replicas: len(cl.Brokers())}
+	spec := client.TopicSpec{Partitions: c.partitions - c.deferred, Replicas: len(cl.Brokers())}
 	spec.RetentionBytes = c.retention
 	if err := fault.CreateTopic(ctx, c.Admin(), c.topic, spec); err != nil {
 		return nil, err

@@ -7,6 +7,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -26,6 +27,7 @@ const (
 	workKeys       = 40  // different ones in each partition
 	workLease      = 3 * time.Second
 	workAttempts   = 5
+	workMaxDelay   = time.Second // before a retry
 
 	minTeams, maxTeams = 2, 4 // processes with workers
 	workersEach        = 6
@@ -36,9 +38,11 @@ const (
 
 // work has workers share a subscription, and every few seconds one of their processes is killed, stands still for longer than a lease, leaves or joins.
 // Meanwhile the leaders of the topic are killed, stand still and are cut off in turns (workOutages). Every other injection asks for order by key.
+// With an operation, that runs instead of these faults, and kills leaders itself.
 //
 // Counts, each behind "work_": kills, stops, leaves, joins, killed_at_work (processes whose workers had messages), leader_kills, leader_stops,
-// leader_cuts, messages, handed, retried, ack, nack, reject, park, too_late, in_order, dead_letters, receipts, acked, broken.
+// leader_cuts, messages, handed, retried, ack, nack, reject, park, too_late, in_order, dead_letters, receipts, acked, broken,
+// idle_max_ms (the longest that a ready message waited beside an idle worker).
 type work struct {
 	*clients
 	fronts   *network.Fronts // which cut brokers off
@@ -47,11 +51,27 @@ type work struct {
 	ordered  bool
 	producer *worker.Client
 	teams    []*worker.Client // of the storm's goroutine, while it runs
+	outages  *workOutages
+	limits   idleLimits
+
+	operation  operation      // nil: the storm
+	operated   chan error     // gets the result of operation.run
+	token      string         // of the workers; "": the operator's
+	keepParked atomic.Bool    // wakeUp pauses
+	inherit    bool           // see worker.Work.Inherit
+	skipped    map[spot]int64 // see workEnd
+	resent     map[spot]bool  // messages whose dead letters were chosen to be resent
 }
 
 // newWork returns the fault. What it does follows from the seed, when depends on the machine.
 func newWork(s *fault.Stage) fault.Fault {
-	return &work{clients: newClients(s, "work", workPartitions), fronts: network.FrontsOf(s), random: rand.New(rand.NewPCG(s.Seed, 39))}
+	w := newNamedWork(s, "work")
+	w.fronts = network.FrontsOf(s)
+	return w
+}
+
+func newNamedWork(s *fault.Stage, name string) *work {
+	return &work{clients: newClients(s, name, workPartitions), random: rand.New(rand.NewPCG(s.Seed, 39)), limits: newIdleLimits(s)}
 }
 
 func (w *work) deadLetters() string { return w.topic + "-dead" }
@@ -70,23 +90,70 @@ func (w *work) Inject(ctx context.Context, cl *cluster.Cluster, _ []int) error {
 			return err
 		}
 	}
-	w.teams = nil
-	for len(w.teams) < maxTeams-1 {
-		if err := w.join(); err != nil {
+	w.teams, w.inherit, w.skipped, w.resent = nil, false, map[spot]int64{}, map[spot]bool{}
+	publish := &worker.Publish{Rate: workRate, InFlight: workWindow, Partitions: w.partitions, Wishes: worker.Wishes{Keys: workKeys, Receipts: w.receipts()}}
+	if w.operation.run != nil {
+		publish.Rate = operationRate
+	}
+	if w.operation.setUp != nil {
+		if err := w.operation.setUp(w, ctx); err != nil {
 			return err
 		}
 	}
-	if w.producer, err = w.start(worker.Task{Publish: &worker.Publish{Rate: workRate, InFlight: workWindow, Wishes: worker.Wishes{Keys: workKeys, Receipts: w.receipts()}}}); err != nil {
+	started := w.books.timeline.disturb()
+	if err := w.startWorkers(); err != nil {
+		return err
+	}
+	if w.producer, err = w.start(worker.Task{Publish: publish}); err != nil {
 		return err
 	}
 	if err := fault.Await(ctx, w.underWay); err != nil {
 		return err
 	}
-	outages := &workOutages{clients: w.clients, fronts: w.fronts, random: rand.New(rand.NewPCG(w.random.Uint64(), 1))}
-	w.Go(func() { w.storm(acting) })
-	w.Go(func() { outages.run(acting) })
+	started()
+	w.outages = &workOutages{clients: w.clients, fronts: w.fronts, random: rand.New(rand.NewPCG(w.random.Uint64(), 1)), timeline: &w.books.timeline}
 	w.Go(func() { w.wakeUp(acting) })
+	w.Go(func() { testbed.Every(acting, wakeEach, func() { _, _ = w.observeLeaders(acting) }) })
+	if w.operation.run != nil {
+		w.operated = make(chan error, 1)
+		w.Go(func() { w.operated <- w.operate(acting) })
+		return nil
+	}
+	w.Go(func() { w.storm(acting) })
+	w.Go(func() { w.outages.run(acting) })
 	return nil
+}
+
+// observeLeaders describes the topic and records its leaders in the timeline.
+func (w *work) observeLeaders(ctx context.Context) (*client.TopicDescription, error) {
+	asked := time.Now().UnixMilli()
+	d, err := w.describe(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var leaders string
+	for _, p := range d.Partitions {
+		leaders += fmt.Sprintln(p.Leader, p.Epoch)
+	}
+	w.books.timeline.sawLeaders(leaders, interval{asked, time.Now().UnixMilli()})
+	return d, nil
+}
+
+// startWorkers starts the usual number of processes with workers.
+func (w *work) startWorkers() error {
+	for len(w.teams) < maxTeams-1 {
+		if err := w.join(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// stopWorkers lets all processes with workers leave.
+func (w *work) stopWorkers(ctx context.Context) error {
+	teams := w.teams
+	w.teams = nil
+	return fault.Each(teams, func(team *worker.Client) error { return leaveInTime(ctx, team) })
 }
 
 // underWay returns an error until some work was done.
@@ -99,10 +166,10 @@ func (w *work) underWay() error {
 
 // join starts a process with workers.
 func (w *work) join() error {
-	c, err := w.start(worker.Task{Work: &worker.Work{
-		Subscription: "work", Workers: workersEach, Batch: []int{1, 4, 8}[w.random.IntN(3)],
+	c, err := w.start(worker.Task{Token: w.token, Work: &worker.Work{
+		Subscription: "work", Workers: workersEach, Batch: []int{1, 4, 8}[w.random.IntN(3)], Inherit: w.inherit,
 		Policy: client.JobPolicy{
-			Lease: workLease, Ordered: w.ordered, MaxAttempts: workAttempts, MinDelay: 50 * time.Millisecond, MaxDelay: time.Second,
+			Lease: workLease, Ordered: w.ordered, MaxAttempts: workAttempts, MinDelay: 50 * time.Millisecond, MaxDelay: workMaxDelay,
 			DeadLetterTopic: w.deadLetters(),
 		},
 	}})
@@ -118,6 +185,7 @@ func (w *work) storm(ctx context.Context) {
 		at := w.random.IntN(len(w.teams))
 		team := w.teams[at]
 		var err error
+		over := w.books.timeline.disturb()
 		switch n := w.random.IntN(6); {
 		case n == 0 && len(w.teams) < maxTeams:
 			w.Count("joins", 1)
@@ -134,6 +202,7 @@ func (w *work) storm(ctx context.Context) {
 			w.teams = slices.Delete(w.teams, at, at+1)
 			err = errors.Join(team.Kill(), w.join())
 		}
+		over()
 		_ = w.Blame(ctx, err) // the storm goes on
 	}
 }
@@ -153,7 +222,9 @@ func (w *work) standStill(ctx context.Context, team *worker.Client) error {
 // wakeUp wakes each key that was parked, once, until ctx ends.
 func (w *work) wakeUp(ctx context.Context) {
 	for testbed.Sleep(ctx, wakeEach) == nil {
-		w.wake(ctx)
+		if !w.keepParked.Load() {
+			w.wake(ctx)
+		}
 	}
 }
 
@@ -167,8 +238,11 @@ func (w *work) wake(ctx context.Context) {
 	}
 }
 
-// Prove waits until workers were killed, and leaders harmed in each way.
+// Prove waits until workers were killed, and leaders harmed in each way, or until the operation is over.
 func (w *work) Prove(ctx context.Context, _ *cluster.Cluster, _ []int) error {
+	if w.operation.run != nil {
+		return w.Blame(ctx, <-w.operated)
+	}
 	return fault.Await(ctx, func() error {
 		n := w.Counted()
 		for _, harm := range []string{"kills", "leader_kills", "leader_stops", "leader_cuts"} {
@@ -185,13 +259,14 @@ func (w *work) Recover(ctx context.Context, _ *cluster.Cluster, _ []int) error {
 	w.Still()
 	err := w.producer.Leave(ctx)
 	done := w.drain(ctx)
-	for _, team := range w.teams {
-		err = errors.Join(err, leaveInTime(ctx, team))
-	}
+	err = errors.Join(err, w.stopWorkers(ctx))
 	if done != nil {
 		w.Violation("%v", done)
 	} else {
 		err = errors.Join(err, w.judge(ctx))
+	}
+	if w.operation.tearDown != nil {
+		err = errors.Join(err, w.operation.tearDown(w, ctx))
 	}
 	for _, t := range []string{w.deadLetters(), w.receipts()} {
 		err = errors.Join(err, w.Admin().DeleteTopic(ctx, t))
@@ -218,7 +293,7 @@ func (w *work) drain(ctx context.Context) error {
 
 // left returns how many messages are behind the first one that has not ended, of all partitions, and an error unless all have ended.
 func (w *work) left(ctx context.Context) (n uint64, err error) {
-	d, err := w.describe(ctx)
+	d, err := w.observeLeaders(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -226,7 +301,7 @@ func (w *work) left(ctx context.Context) (n uint64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	if len(states) != w.partitions {
+	if len(states) != w.partitions || len(d.Partitions) != w.partitions {
 		return 0, fmt.Errorf("%d of %d partitions say how far the subscription is", len(states), w.partitions)
 	}
 	for _, s := range states {
@@ -246,9 +321,14 @@ func (w *work) judge(ctx context.Context) error {
 		return err
 	}
 	for _, m := range log { // there was no subscription that got all of it in order
-		payload.Delivered(w.ledger, 0, "work", m)
+		if !isResent(m) {
+			payload.Delivered(w.ledger, 0, "work", m)
+		}
 	}
-	end := &workEnd{log: log, attempts: workAttempts, ordered: w.ordered}
+	for _, wrong := range wrongResends(log, w.resent) {
+		w.Violation("%s", wrong)
+	}
+	end := &workEnd{log: log, attempts: workAttempts, ordered: w.ordered, skipped: w.skipped}
 	for topic, letters := range map[string]*map[spot][]letter{w.deadLetters(): &end.dead, w.receipts(): &end.receipts} {
 		all, err := everythingOf(ctx, w.Client, topic)
 		if err == nil {
@@ -261,6 +341,10 @@ func (w *work) judge(ctx context.Context) error {
 	w.Count("messages", int64(len(log)))
 	w.Count("dead_letters", int64(len(end.dead)))
 	w.Count("receipts", int64(len(end.receipts)))
+	if w.operation.run != nil {
+		w.books.checkAttempts(end, int(w.lately("leader_kills")))
+	}
+	w.books.checkIdle(log, w.limits)
 	w.books.end(end)
 	w.settle(ctx)
 	return nil

@@ -21,6 +21,7 @@ import (
 type workBooks struct {
 	lease time.Duration
 	*fault.Tally
+	timeline timeline
 
 	mu       sync.Mutex
 	clock    int64             // counts reports; guarded by mu, like all below
@@ -46,6 +47,7 @@ type stint struct {
 	client, attempt int
 	order, ruled    int64 // places among the reports: when it was handed out, and when the worker was about to say how it ended; 0: never
 	at, since       int64 // Unix ms, as in worker.Report
+	settled         int64 // Unix ms: when the worker learned whether its verdict counted; 0: never
 	verdict         worker.Verdict
 	committed       bool
 	tardy           bool // told late: when it was handed out is not known
@@ -60,6 +62,7 @@ func (b *workBooks) take(r worker.Report) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.clock++
+	b.timeline.take(r, time.Now().UnixMilli())
 	at := spot{r.Partition, r.Offset}
 	switch r.What {
 	case worker.Handed:
@@ -77,8 +80,10 @@ func (b *workBooks) take(r worker.Report) {
 			b.parked = append(b.parked, r.Text)
 		}
 	case worker.Ruled:
-		b.messages[at].of(r).committed = true
+		s := b.messages[at].of(r)
+		s.committed, s.settled = true, r.At
 	case worker.TooLate:
+		b.messages[at].of(r).settled = r.At
 		b.Count("too_late", 1)
 	}
 }
@@ -174,4 +179,16 @@ func (b *workBooks) history(at spot) string {
 		return c.String()
 	}
 	return "it was handed to nobody"
+}
+
+// rejectedOn returns how many messages of a partition workers have rejected.
+func (b *workBooks) rejectedOn(partition int32) (n int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for at, c := range b.messages {
+		if at.partition == partition && slices.ContainsFunc(c.stints, func(s *stint) bool { return s.verdict == worker.Reject }) {
+			n++
+		}
+	}
+	return n
 }

@@ -26,12 +26,14 @@ type letter struct {
 //	each message ended in one way, which a worker or the message itself has asked for
 //	who wanted a receipt got one; what was rejected or exhausted is among the dead letters once, and nothing else is
 //	if ordered, a message of a key was handed out only when those before it had ended
+//	a message that a seek skipped was not handed out afterwards, and needs no letter
 type workEnd struct {
 	log      []*client.Message
 	dead     map[spot][]letter
 	receipts map[spot][]letter
 	attempts int // that a message may have
 	ordered  bool
+	skipped  map[spot]int64 // by a seek: when it returned, Unix ms
 }
 
 // everythingOf reads a topic from its beginning to its end.
@@ -87,9 +89,14 @@ func (b *workBooks) end(e *workEnd) {
 func (e *workEnd) wrong(m *client.Message, at spot, c *chore) string {
 	dead, receipts := e.dead[at], e.receipts[at]
 	end := slices.Concat(dead, receipts)
+	sought, skipped := e.skipped[at]
 	switch {
 	case len(dead) > 1:
 		return fmt.Sprintf("%d dead letters came", len(dead))
+	case skipped && slices.ContainsFunc(c.stints, func(s *stint) bool { return s.at > sought }):
+		return "it was handed out after a seek had skipped it"
+	case skipped && len(receipts) <= 1:
+		return ""
 	case m.ReceiptTo != "" && len(receipts) != 1 || m.ReceiptTo == "" && len(receipts) > 0:
 		return fmt.Sprintf("%d receipts came", len(receipts))
 	case len(end) == 2 && end[0] != end[1]:
@@ -134,6 +141,28 @@ func (e *workEnd) unfounded(l letter, m *client.Message, c *chore) string {
 		return fmt.Sprintf("it ended %s after %d attempts, for which there is no cause", l.outcome, l.attempts)
 	}
 	return ""
+}
+
+// checkAttempts judges that only attempts that began were counted. It is for injections in which no worker dies. Each killed leader may have taken
+// one delivery of a message with it, and its successor cannot know whether that had arrived.
+func (b *workBooks) checkAttempts(e *workEnd, leaderKills int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, m := range e.log {
+		at := spot{int32(m.Partition), int64(m.Offset)}
+		c := cmp.Or(b.messages[at], &chore{})
+		counted, begun := 0, map[int]bool{}
+		for _, l := range slices.Concat(e.dead[at], e.receipts[at]) {
+			counted = max(counted, l.attempts)
+		}
+		for _, s := range c.stints {
+			counted, begun[s.attempt] = max(counted, s.attempt), true
+		}
+		b.Count("attempts_not_begun", int64(counted-len(begun)))
+		if counted-len(begun) > leaderKills {
+			b.Violation("%v: %d attempts were counted, and workers began %d: %v", at, counted, len(begun), c)
+		}
+	}
 }
 
 // order judges that the messages of each key were handed out one after the other. Those that were published for later take their place in the row when

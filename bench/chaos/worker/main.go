@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/testbed"
+	"github.com/trunkline/trunkline/client"
 )
 
 // ReportsFD is the file descriptor of the pipe that Main is given.
@@ -61,7 +62,11 @@ var errLeave = errors.New("the task is over")
 func (p *process) work(ctx context.Context) error {
 	open, cancel := context.WithTimeout(ctx, openLimit)
 	defer cancel()
-	c, err := testbed.Connect(open, p.task.Context, fmt.Sprintf("trunkline-chaos-client-%d", p.task.Number))
+	var opts []client.Option
+	if p.task.Token != "" {
+		opts = append(opts, client.WithToken([]byte(p.task.Token)))
+	}
+	c, err := testbed.Connect(open, p.task.Context, fmt.Sprintf("trunkline-chaos-client-%d", p.task.Number), opts...)
 	if err != nil {
 		return err
 	}

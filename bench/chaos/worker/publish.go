@@ -13,7 +13,10 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-const paceTick = time.Millisecond // between looks at what is due
+const (
+	paceTick = time.Millisecond      // between looks at what is due
+	growTick = 50 * time.Millisecond // between checks for an added partition
+)
 
 // publisher is a producer's process. Each partition is published to by a goroutine of its own, so that one that waits does not hold up
 // the others.
@@ -40,8 +43,19 @@ func (p *process) publish(ctx, open context.Context, c *client.Client, t *Publis
 	}
 	p.say(r)
 	var lanes sync.WaitGroup
+	total := max(len(r.Next), t.Partitions)
 	for part, next := range r.Next {
-		lanes.Go(func() { pub.lane(ctx, int32(part), next, len(r.Next)) })
+		lanes.Go(func() { pub.lane(ctx, int32(part), next, total) })
+	}
+	for part := len(r.Next); part < total; part++ {
+		lanes.Go(func() {
+			for producer.Partitions() <= part {
+				if testbed.Sleep(ctx, growTick) != nil {
+					return
+				}
+			}
+			pub.lane(ctx, int32(part), 0, total)
+		})
 	}
 	lanes.Wait()
 	leave, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveLimit)

@@ -12,6 +12,7 @@ type Task struct {
 	Number  int    `json:"number"`  // of the client, unique in its Crew; set by Start
 	Context string `json:"context"` // path of the context file of the cluster
 	Topic   string `json:"topic"`
+	Token   string `json:"token,omitempty"` // replaces the token of the context file
 
 	Publish *Publish `json:"publish,omitempty"`
 	Consume *Consume `json:"consume,omitempty"`
@@ -27,6 +28,8 @@ type Publish struct {
 	Rate     int    `json:"rate"`           // messages a second over all partitions, at most; 0: as fast as InFlight allows
 	InFlight int    `json:"in_flight"`      // messages of one partition without an answer, at most; then it waits
 	Wishes   Wishes `json:"wishes"`         // what the messages want of workers
+	// Partitions is how many the topic will have in the end. The producer publishes to each as soon as it exists. 0: the topic does not grow.
+	Partitions int `json:"partitions,omitempty"`
 }
 
 // Consume is the task of one consumer of a subscription. It acknowledges a batch of messages at a time, out of order within it.
@@ -44,6 +47,8 @@ type Work struct {
 	Policy       client.JobPolicy `json:"policy"`
 	Workers      int              `json:"workers"`
 	Batch        int              `json:"batch"`
+	// Inherit makes the workers rely on what the subscription has stored: they send no policy, and ask to start at the latest message.
+	Inherit bool `json:"inherit,omitempty"`
 }
 
 // What a Report says.
@@ -62,10 +67,11 @@ const (
 	Lost      What = "lost"      // it was taken away [Partition, Activation]
 	Got       What = "got"       // a message [Partition, Offset, Lane, Seq]; with Text: what is wrong with it
 	Committed What = "committed" // every acknowledgement below [Partition, Offset]
-	Handed    What = "handed"    // a message, for an attempt [Partition, Offset, Lane, Seq, Attempt, At, Since]; with Text: what is wrong with it
+	Waiting   What = "waiting"   // a worker has no message and asks for one [Worker, At]
+	Handed    What = "handed"    // a message, for an attempt [Worker, Partition, Offset, Lane, Seq, Attempt, At, Since]; with Text: what is wrong with it
 	Ruling    What = "ruling"    // the worker is about to say how an attempt ended [Partition, Offset, Attempt, Verdict, At, Text: the key]
-	Ruled     What = "ruled"     // that is committed [Partition, Offset, Attempt]
-	TooLate   What = "too late"  // the lease was over before [Partition, Offset, Attempt]
+	Ruled     What = "ruled"     // that is committed [Partition, Offset, Attempt, At]
+	TooLate   What = "too late"  // the lease was over before [Partition, Offset, Attempt, At]
 	Thrown    What = "thrown"    // so much by a siege so far [Counts]
 	Failed    What = "failed"    // the client cannot go on [Text]
 	Gone      What = "gone"      // the process has ended [Text]
@@ -87,6 +93,7 @@ type Report struct {
 	Fenced     bool                   `json:"f,omitempty"`
 	Text       string                 `json:"x,omitempty"`
 	Counts     map[string]int64       `json:"m,omitempty"`
+	Worker     int                    `json:"k,omitempty"` // number within the client
 	Attempt    int                    `json:"t,omitempty"`
 	Verdict    Verdict                `json:"v,omitempty"`
 	At         int64                  `json:"u,omitempty"` // Unix ms

@@ -25,10 +25,11 @@ const (
 // hand is one worker of a shared subscription. It belongs to one goroutine.
 type hand struct {
 	*process
-	task  *Work
-	w     *client.Worker
-	calls [recalled]int64 // when Receive was called, Unix ms, the last ones
-	nth   int
+	task   *Work
+	number int
+	w      *client.Worker
+	calls  [recalled]int64 // when Receive was called, Unix ms, the last ones
+	nth    int
 }
 
 // share lets workers share a subscription until ctx ends. What they have then they finish.
@@ -36,8 +37,11 @@ func (p *process) share(ctx, open context.Context, c *client.Client, t *Work) er
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var hands sync.WaitGroup
-	for range t.Workers {
+	for number := range t.Workers {
 		opts := []client.WorkerOption{client.WithPolicy(t.Policy)}
+		if t.Inherit {
+			opts = []client.WorkerOption{client.StartAt(client.Latest())}
+		}
 		if t.Batch == 1 {
 			opts = append(opts, client.WithPrefetch(0))
 		}
@@ -47,7 +51,7 @@ func (p *process) share(ctx, open context.Context, c *client.Client, t *Work) er
 			break
 		}
 		hands.Go(func() {
-			if err := (&hand{process: p, task: t, w: w}).toil(ctx); err != nil {
+			if err := (&hand{process: p, task: t, number: number, w: w}).toil(ctx); err != nil {
 				cancel(err)
 			}
 		})
@@ -82,6 +86,7 @@ func (h *hand) toil(ctx context.Context) error {
 func (h *hand) take(ctx context.Context) (jobs []*client.Job, err error) {
 	h.calls[h.nth%recalled] = time.Now().UnixMilli()
 	h.nth++
+	h.say(Report{What: Waiting, Worker: h.number, At: time.Now().UnixMilli()})
 	j, err := h.w.Receive(ctx)
 	wait, cancel := context.WithTimeout(ctx, topUp)
 	defer cancel()
@@ -98,7 +103,7 @@ func (h *hand) take(ctx context.Context) (jobs []*client.Job, err error) {
 }
 
 func (h *hand) handed(j *client.Job) {
-	r := Report{What: Handed, Partition: int32(j.Partition), Offset: int64(j.Offset), Attempt: j.Attempt, At: time.Now().UnixMilli()}
+	r := Report{What: Handed, Worker: h.number, Partition: int32(j.Partition), Offset: int64(j.Offset), Attempt: j.Attempt, At: time.Now().UnixMilli()}
 	if h.task.Batch == 1 {
 		r.Since = h.calls[h.nth%recalled]
 	}
@@ -142,7 +147,7 @@ func (h *hand) commit(ctx context.Context, jobs []*client.Job) error {
 		return err
 	}
 	for _, j := range jobs {
-		r := Report{What: Ruled, Partition: int32(j.Partition), Offset: int64(j.Offset), Attempt: j.Attempt}
+		r := Report{What: Ruled, Partition: int32(j.Partition), Offset: int64(j.Offset), Attempt: j.Attempt, At: time.Now().UnixMilli()}
 		if late != nil && slices.Contains(late.Jobs, client.StaleJob{Partition: j.Partition, Offset: j.Offset}) {
 			r.What = TooLate
 		}
