@@ -352,7 +352,8 @@ func (b *Broker) openSession(ctx context.Context) (err error) {
 			DeliverBytes: int(ofMemory(16, connDelivery)), HeartbeatCrowd: consumersPerProcessor * processors,
 		},
 		OnWrongToken: func() { b.wrongTokens.add(b.age()) }, Open: b.gathered, Unsure: b.unsure, Verifier: verifier, Audit: b.audit.note,
-		Feed: feed.Config{}, Queue: queue.Config{Allowed: b.sharesSubscriptions, Courier: b.courier}, Log: b.log, Registerer: b.reg,
+		AuditTopic: b.cfg.Auth.AuditTopic,
+		Feed:       feed.Config{}, Queue: queue.Config{Allowed: b.sharesSubscriptions, Courier: b.courier}, Log: b.log, Registerer: b.reg,
 	})
 	if err != nil {
 		return err

@@ -1,6 +1,8 @@
 package batch
 
 import (
+	"bytes"
+
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/internal/mpack"
 )
@@ -16,10 +18,11 @@ type ReadOptions struct {
 
 // Iterator yields the records of one batch in order. It belongs to one goroutine.
 type Iterator struct {
-	header Header
-	dec    *mpack.Decoder
-	left   uint32 // records not yielded yet
-	err    error
+	header  Header
+	payload []byte
+	dec     *mpack.Decoder
+	left    uint32 // records not yielded yet
+	err     error
 }
 
 // Records unpacks the batch b and returns an iterator over its records. Unpacking is bounded by
@@ -39,7 +42,7 @@ func Records(b []byte, opts ReadOptions) (*Iterator, error) {
 			return nil, err
 		}
 	}
-	it := &Iterator{header: h, dec: mpack.NewDecoder(), left: h.Count}
+	it := &Iterator{header: h, payload: payload, dec: mpack.NewDecoder(), left: h.Count}
 	it.dec.Reset(payload)
 	return it, nil
 }
@@ -58,6 +61,9 @@ func readable(b []byte, checked bool) (Header, error) {
 
 // Header returns the header of the batch.
 func (it *Iterator) Header() Header { return it.header }
+
+// Contains reports whether text occurs anywhere in the encoded records. It is much faster than decoding them.
+func (it *Iterator) Contains(text string) bool { return bytes.Contains(it.payload, []byte(text)) }
 
 // Next returns the next record; false at the end and on damage, see Err.
 func (it *Iterator) Next() (Record, bool) {

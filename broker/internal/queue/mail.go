@@ -116,7 +116,8 @@ func (q *queue) addressed(i *item) (state.Letters, string) {
 	case i.letters&state.DeadLetter != 0:
 		return state.DeadLetter, q.policy.DeadLetterTo
 	case i.letters&state.Forward != 0:
-		return state.Forward, q.st.Reason(i.offset)
+		to, _ := splitForward(q.st.Reason(i.offset))
+		return state.Forward, to
 	}
 	return state.Receipt, i.receiptTo
 }
@@ -188,6 +189,11 @@ func (q *queue) dispatch(ctx context.Context, by sender, kind state.Letters, top
 		q.arrived(ctx, f, state.Change{Kind: state.Post, Flight: f}, state.Change{Kind: state.Posted})
 		return
 	}
+	var allowed permits
+	var maxBytes int
+	if err == nil {
+		of, allowed, maxBytes, err = q.authorize(kind, name, of)
+	}
 	var f state.Flight
 	if err == nil {
 		f = state.Flight{Letters: kind, To: to, Of: offsetsOf(of)}
@@ -199,13 +205,13 @@ func (q *queue) dispatch(ctx context.Context, by sender, kind state.Letters, top
 		q.delayMail(ctx, topic, err)
 		return
 	}
-	raw, n, err := q.letters(by, &f, of, min(maxLetterBytes, q.m.cfg.MaxBatchBytes))
+	raw, n, err := q.letters(by, &f, of, maxBytes)
 	if err != nil {
 		q.delayMail(ctx, topic, err)
 		return
 	}
 	f.Of = f.Of[:n]
-	if !q.commit(ctx, []state.Change{{Kind: state.Post, Flight: f}}, nil) {
+	if !allowed.charge(ctx, kind, of[:n], len(raw)) || !q.commit(ctx, []state.Change{{Kind: state.Post, Flight: f}}, nil) {
 		return
 	}
 	q.fly(ctx, by, f, raw)

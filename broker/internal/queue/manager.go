@@ -52,6 +52,8 @@ type Config struct {
 	Allowed func() error
 	// Receipts reports whether a topic may get the receipts that publishers ask for. Optional.
 	Receipts func(topic string) bool
+	// Authorize decides whether the broker may write to a topic now on behalf of an identity, "" if none is recorded. Optional.
+	Authorize func(identity, topic string) (Permit, error)
 	// Courier takes dead letters and receipts to other partitions; without one they wait. Optional.
 	Courier Courier
 	// Now is the time that the brokers agree on, by which messages are due and expire. Default time.Now.

@@ -222,6 +222,9 @@ func (c *conn) note(u use) (done func()) {
 func (c *conn) may(role protocol.Role, topic, subscription string) error {
 	who := c.who.Load()
 	if who.Rights.May(role, topic, subscription) {
+		if role == protocol.RolePublish {
+			return c.srv.mayAppend(who.Identity, topic)
+		}
 		return nil
 	}
 	return c.refuse(who, role, topic, subscription)

@@ -140,16 +140,21 @@ func (c *conn) beginLetters(open *wire.WorkOpen) (done func(), err error) {
 	return done, nil
 }
 
-// maySettle refuses to forward messages to where the client itself may not publish.
+// maySettle refuses to forward messages to where the client itself may not publish. It adds the client's identity to each forward, which
+// is checked again when it is written.
 func (c *conn) maySettle(m *wire.Settle) error {
 	for i := range m.Items {
 		if m.Items[i].Verdict != wire.VerdictForward {
 			continue
 		}
-		topic, _, _ := strings.Cut(m.Items[i].Text, "/") // and perhaps a partition
+		topic, partition, _ := strings.Cut(m.Items[i].Text, "/")
 		if err := c.may(protocol.RolePublish, topic, ""); err != nil {
 			c.audit("forward", describeTopic(topic, ""), err)
 			return err
+		}
+		partition, _, _ = strings.Cut(partition, "/")  // an identity that the client wrote does not count
+		if t := c.srv.book.Table(); t.Strict && t.On { // strict mode implies a level at which all brokers can read this
+			m.Items[i].Text = topic + "/" + partition + "/" + c.who.Load().Identity
 		}
 	}
 	return nil

@@ -32,6 +32,8 @@ type Config struct {
 	Unsure func() bool
 	// Audit is told of each change that a client makes to the cluster, and of what it was refused; nil: nobody is. It must not block.
 	Audit func(*Event)
+	// AuditTopic is the topic that only brokers write to; "": there is none.
+	AuditTopic string
 
 	Alive  func(protocol.BrokerID) bool // nil: all are
 	Status func() wire.ClusterStatus    // answers ClusterStatus requests

@@ -129,6 +129,10 @@ func (ps *produceStream) nextBatch() ([]byte, error) {
 func (ps *produceStream) append(b []byte) bool {
 	failpoint.Hit("beforeDecode")
 	h, err := ps.check(b)
+	var vetted []byte
+	if err == nil {
+		vetted, err = ps.c.vetHeaders(b)
+	}
 	if err != nil {
 		ps.c.release(len(b))
 		ps.ring.finish(backend.AsError(err))
@@ -136,7 +140,7 @@ func (ps *produceStream) append(b []byte) bool {
 	}
 	failpoint.Hit("beforeDispatch")
 	ps.ring.push(&h, batch.HeaderSize+uint32(h.Unpacked(b)), time.Now())
-	if err = ps.p.Append(ps.ctx, b, ps.done); err == nil {
+	if err = ps.p.Append(ps.ctx, vetted, ps.done); err == nil {
 		ps.c.paced(ps.ctx, (*access.Meter).Published, int(h.Length), int(h.Count))
 		return true
 	}
