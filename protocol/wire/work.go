@@ -29,6 +29,7 @@ type Policy struct {
 	MinDelayMillis uint32 // before the second attempt; it doubles with each
 	MaxDelayMillis uint32 // and does not grow beyond
 	DeadLetterTo   string // topic that gets what was rejected or tried too often; "": none
+	Author         string // identity on whose behalf dead letters are written; brokers set it and ignore a client's
 }
 
 // WorkOpenOK accepts a worker.
@@ -157,6 +158,7 @@ func (m *Policy) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.MinDelayMillis)
 	mpack.Uint(c, &m.MaxDelayMillis)
 	c.String(&m.DeadLetterTo)
+	c.String(&m.Author)
 }
 
 // Append appends the encoded message to dst.

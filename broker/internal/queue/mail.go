@@ -134,13 +134,14 @@ type ending struct {
 	offset protocol.Offset
 	state.Job
 	reason string
+	author string // of the policy
 }
 
 func (q *queue) endings(offsets []protocol.Offset) []ending {
 	all := make([]ending, len(offsets))
 	for n, o := range offsets {
 		j, _ := q.st.Job(o)
-		all[n] = ending{o, j, q.st.Reason(o)}
+		all[n] = ending{o, j, q.st.Reason(o), q.policy.Author}
 	}
 	return all
 }

@@ -26,8 +26,11 @@ func splitForward(text string) (to, identity string) {
 
 // principal returns on whose behalf a message is written, "" if that is not recorded.
 func principal(kind state.Letters, e *ending) (identity string) {
-	if kind == state.Forward {
+	switch kind {
+	case state.Forward:
 		_, identity = splitForward(e.reason)
+	case state.DeadLetter:
+		identity = e.author
 	}
 	return identity
 }

@@ -13,7 +13,12 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-func TestAForwardNeedsItsWorkersRightAndQuotaUnderAnyLeader(t *testing.T) {
+func TestWritesNeedRightAndQuotaUnderAnyLeader(t *testing.T) {
+	testPermit(t, nil, wire.VerdictForward, "next/0/ann")
+	testPermit(t, &wire.Policy{DeadLetterTo: "next", Author: "ann"}, wire.VerdictReject, "next/0/bob")
+}
+
+func testPermit(t *testing.T, policy *wire.Policy, verdict wire.Verdict, said string) {
 	synctest.Test(t, func(t *testing.T) {
 		var granted atomic.Bool
 		p := &post{topics: map[string]*feedtest.Partition{"next": feedtest.New()}}
@@ -27,8 +32,8 @@ func TestAForwardNeedsItsWorkersRightAndQuotaUnderAnyLeader(t *testing.T) {
 			}
 		})
 		c.publish(0, text("", "a"), text("", "b"))
-		w := c.worker(2, nil)
-		w.say(wire.VerdictForward, wire.NoMillis, "next/0/ann", w.next(2)...)
+		w := c.worker(2, policy)
+		w.say(verdict, wire.NoMillis, said, w.next(2)...)
 		c.elect()
 		time.Sleep(time.Minute)
 		o, _ := c.m.Outlook(protocol.TopicPartition{Topic: topic}, "work")

@@ -153,8 +153,8 @@ func (c *conn) maySettle(m *wire.Settle) error {
 			return err
 		}
 		partition, _, _ = strings.Cut(partition, "/")  // an identity that the client wrote does not count
-		if t := c.srv.book.Table(); t.Strict && t.On { // strict mode implies a level at which all brokers can read this
-			m.Items[i].Text = topic + "/" + partition + "/" + c.who.Load().Identity
+		if identity := c.principal(); identity != "" {
+			m.Items[i].Text = topic + "/" + partition + "/" + identity
 		}
 	}
 	return nil

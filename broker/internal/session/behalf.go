@@ -26,6 +26,15 @@ func (s *Server) mayAppend(identity, topic string) error {
 	return protocol.Errorf(protocol.CodeForbidden, "only brokers write to the audit topic %s", topic)
 }
 
+// principal returns the identity to record for later writes on the client's behalf, "" for none. Strict mode implies a level at which
+// all brokers can read it.
+func (c *conn) principal() string {
+	if t := c.srv.book.Table(); !t.Strict || !t.On {
+		return ""
+	}
+	return c.who.Load().Identity
+}
+
 // authorize is queue.Config.Authorize.
 func (s *Server) authorize(identity, topic string) (queue.Permit, error) {
 	if err := s.mayAppend(identity, topic); err != nil {

@@ -50,6 +50,11 @@ func (c *conn) work(st *stream, body []byte) error {
 		return err
 	}
 	defer lettersDone()
+	if p := open.Policy; p != nil {
+		if p.Author = ""; p.DeadLetterTo != "" {
+			p.Author = c.principal()
+		}
+	}
 	if open.Broker != c.srv.cfg.Self {
 		return c.openAt(open.Broker, st, protocol.KindWorkOpen, body)
 	}
