@@ -71,3 +71,22 @@ func TestResendingRestoresAttributesAndSkipsReceipts(t *testing.T) {
 	require.NoError(t, w.Ack(j))
 	require.NoError(t, w.Close(within(t)))
 }
+
+func TestForwardSpreadsMessagesWithoutAKey(t *testing.T) {
+	c, _ := withDeadLetters(t)
+	w, err := c.Worker(within(t), "jobs", "work")
+	require.NoError(t, err)
+	for i := range 32 {
+		_, err := c.Publish(within(t), "jobs", client.Record{Value: value(i)})
+		require.NoError(t, err)
+		j, err := w.Receive(within(t))
+		require.NoError(t, err)
+		require.NoError(t, w.Forward("dead", j))
+	}
+	require.NoError(t, w.Close(within(t)))
+	d, err := c.Admin().DescribeTopic(within(t), "dead")
+	require.NoError(t, err)
+	for _, p := range d.Partitions {
+		require.EqualValues(t, 16, p.Next)
+	}
+}
