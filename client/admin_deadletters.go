@@ -35,7 +35,8 @@ type DeadLetter struct {
 	Outcome      string // "rejected" or "exhausted"
 	Reason       string // in the words of who rejected it
 	Attempts     int
-	Forwarded    int // how often it was sent back before
+	Forwarded    int  // how often it was sent back before
+	Truncated    bool // the message was too large or unreadable, so parts are missing; it is never sent back
 }
 
 func deadLetter(m *Message) *DeadLetter {
@@ -45,8 +46,11 @@ func deadLetter(m *Message) *DeadLetter {
 		Attempts: e.Attempts,
 	}
 	for _, h := range m.Headers {
-		if h.Key == attr.Forwarded {
+		switch h.Key {
+		case attr.Forwarded:
 			d.Forwarded, _ = strconv.Atoi(string(h.Value))
+		case attr.Kind:
+			d.Truncated = d.Truncated || string(h.Value) == attr.KindTruncated
 		}
 	}
 	return d
@@ -99,7 +103,7 @@ func (a *Admin) ResendDeadLetters(ctx context.Context, topic string, choose func
 			r.keep(j)
 			return sent, err
 		}
-		if !back || d.Topic == "" {
+		if !back || d.Topic == "" || d.Truncated {
 			r.keep(j)
 			continue
 		}

@@ -170,7 +170,17 @@ Those that arrive meanwhile stay for the next run. list with the same flags show
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withDeadLetters(cmd.Context(), *contextFile, args[0], func(ctx context.Context, a *client.Admin) error {
 				now := time.Now()
-				sent, err := a.ResendDeadLetters(ctx, args[0], func(d *client.DeadLetter) (bool, error) { return filter.has(d, now), nil })
+				stay := 0
+				sent, err := a.ResendDeadLetters(ctx, args[0], func(d *client.DeadLetter) (bool, error) {
+					meant := filter.has(d, now)
+					if meant && (d.Truncated || d.Topic == "") {
+						stay++
+					}
+					return meant, nil
+				})
+				if stay > 0 {
+					_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "%s cannot be sent back: truncated, or without a valid origin\n", phrase.Plural(stay, "record"))
+				}
 				filter.noteMiss(cmd.ErrOrStderr(), args[0])
 				if _, failed := fmt.Fprintf(cmd.OutOrStdout(), "%s sent back\n", phrase.Plural(sent, "message")); err == nil {
 					err = failed

@@ -13,11 +13,26 @@ const (
 	OriginReceiptTo = Prefix + "origin-receipt-to"
 )
 
-// Kind is a header that brokers set to KindReceipt on receipts. Nothing else distinguishes one from a dead letter without a value.
+// Kind is a header that brokers set on a receipt, and on a dead letter that lacks parts of its message. Neither can be resent.
 const (
-	Kind        = Prefix + "kind"
-	KindReceipt = "receipt"
+	Kind          = Prefix + "kind"
+	KindReceipt   = "receipt"
+	KindTruncated = "truncated"
 )
+
+// Publisher is the header in which a broker in strict mode records the identity that asked for a receipt. It replaces any that the
+// publisher set, and only ever restricts where a receipt goes.
+const Publisher = Prefix + "publisher"
+
+// PublisherOf returns the value of the last Publisher header, "" if there is none.
+func PublisherOf(headers []batch.HeaderField) string {
+	for _, h := range slices.Backward(headers) {
+		if h.Key == Publisher {
+			return string(h.Value)
+		}
+	}
+	return ""
+}
 
 var (
 	savedAs    = map[string]string{ExpiresAt: OriginExpiresAt, Priority: OriginPriority, ReceiptTo: OriginReceiptTo}

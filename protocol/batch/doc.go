@@ -32,7 +32,7 @@
 // Invariants:
 //
 //  1. A broker changes bytes 8 to 36 only; the body CRC of the producer reaches the consumer untouched, unless the broker
-//     renames a header that the publisher may not set.
+//     has to change a header for access control.
 //  2. Check needs no more than the bytes it is given, allocates nothing unless it fails and never unpacks.
 //  3. Unpacking never yields more than the claimed size, and that never exceeds MaxBatchBytesLimit.
 //  4. A batch holds at least one record, and exactly as many as its header says.

@@ -143,6 +143,9 @@ func (q *queue) learn(o protocol.Offset, p *page, now int64) *item {
 	if len(r.Headers) > 0 {
 		a := attr.Parse(r.Headers)
 		i.due, i.deliverAt, i.expires, i.priority, i.receiptTo = a.DeliverAt, a.DeliverAt, a.ExpiresAt, a.Priority, a.ReceiptTo
+		if i.receiptTo != "" {
+			i.publisher = attr.PublisherOf(r.Headers)
+		}
 		i.comesBack = attr.DiedIn(r.Headers, q.policy.DeadLetterTo)
 		q.urgent = q.urgent || a.Priority != attr.DefaultPriority
 	}

@@ -69,11 +69,15 @@ func lessAndLess(kind state.Letters, whole batch.Record) []batch.Record {
 		less.Headers = whole.Headers[:len(whole.Headers)-1]
 		return []batch.Record{whole, less}
 	}
+	if kind == state.DeadLetter {
+		less.Headers = append(slices.Clip(whole.Headers), batch.HeaderField{Key: attr.Kind, Value: []byte(attr.KindTruncated)})
+		less.Headers = less.Headers[max(0, len(less.Headers)-protocol.MaxRecordHeaders):]
+	}
 	less.Value = nil
 	least := batch.Record{Timestamp: whole.Timestamp}
-	for n, h := range slices.Backward(whole.Headers) {
+	for n, h := range slices.Backward(less.Headers) {
 		if h.Key == attr.OriginTopic { // the first that letter has added
-			least.Headers = whole.Headers[n:]
+			least.Headers = less.Headers[n:]
 			break
 		}
 	}
@@ -116,9 +120,12 @@ func (q *queue) letter(kind state.Letters, e *ending) (r batch.Record, err error
 	if e.reason != "" {
 		add(attr.Reason, e.reason)
 	}
-	if kind == state.Receipt {
+	switch {
+	case kind == state.Receipt:
 		add(attr.Kind, attr.KindReceipt)
-	} else {
+	case p == nil || p.records == nil:
+		add(attr.Kind, attr.KindTruncated)
+	default:
 		r.Headers = append(r.Headers, saved...)
 	}
 	return r, nil

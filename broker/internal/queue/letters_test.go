@@ -60,6 +60,7 @@ func TestLettersFitTheirTopic(t *testing.T) {
 			require.Eventually(t, func() bool { return len(p.letters(t, "dead")) == len(c.records) }, time.Minute, time.Millisecond)
 			first := p.letters(t, "dead")[0]
 			require.True(t, !c.whole || first[""] == string(c.records[0].Value), "the value is lost")
+			require.Equal(t, !c.whole, first[attr.Kind] == attr.KindTruncated)
 			require.True(t, c.verdict == wire.VerdictForward || first[attr.OriginOffset] == "0", "the origin is lost")
 		})
 	}

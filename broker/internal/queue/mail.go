@@ -37,8 +37,12 @@ const (
 // mail is the letters of messages that have ended. One flight is under way at a time: it is in the state before it is sent, with the sequence
 // under which it is sent, and sent until it arrived, by this leader or the next one. So it arrives once.
 type mail struct {
-	due  []*item             // those to one topic in the order in which they ended
-	stay string              // the topic whose letters could not be sent: others go first now
+	due       []*item // have ended, and are in no outbox yet
+	outboxes  map[route]*outbox
+	ready     []*outbox            // those that are not paused, in the order of their turns
+	throttled map[string]time.Time // until when an identity waits for its quota
+	refusals  map[route]error
+
 	busy bool                // a goroutine is at work on some
 	of   protocol.Activation // of the subscription: one that was moved or deleted begins new sequences
 	life context.Context
@@ -54,13 +58,14 @@ func (m *mail) add(i *item, letters state.Letters) {
 // post begins to send letters that are due.
 func (q *queue) post() {
 	m := &q.mail
-	if m.busy || q.m.cfg.Courier == nil || len(m.due) == 0 && q.st.Flight.Letters == 0 {
+	if m.busy || q.m.cfg.Courier == nil || len(m.due)+len(m.ready) == 0 && q.st.Flight.Letters == 0 {
 		return
 	}
 	by, ok := q.sender()
 	if !ok {
 		return
 	}
+	q.sortMail()
 	life := m.life                        // the queue may be over when the goroutine begins
 	if f := q.st.Flight; f.Letters != 0 { // of the leader before, or from before a new beginning
 		m.busy = true
@@ -68,58 +73,10 @@ func (q *queue) post() {
 		q.m.wg.Go(func() { q.resume(life, by, f, of) })
 		return
 	}
-	kind, topic, offsets := q.pick()
-	if len(offsets) == 0 {
-		return
+	if box, a := q.pick(); box != nil {
+		m.busy = true
+		q.m.wg.Go(func() { q.dispatch(life, by, box, a) })
 	}
-	m.busy = true
-	of := q.endings(offsets)
-	q.m.wg.Go(func() { q.dispatch(life, by, kind, topic, of) })
-}
-
-// pick returns letters of one kind that go to the same topic. Those that are sent stay in due until they have arrived.
-func (q *queue) pick() (kind state.Letters, topic string, of []protocol.Offset) {
-	m := &q.mail
-	m.due = slices.DeleteFunc(m.due, func(i *item) bool { return i.place != ended })
-	if len(m.due) == 0 {
-		return 0, "", nil
-	}
-	if m.stay != "" {
-		q.postpone(m.stay)
-		m.stay = ""
-	}
-	kind, topic = q.addressed(m.due[0])
-	for _, i := range m.due {
-		if k, to := q.addressed(i); k == kind && to == topic && len(of) < maxLetters {
-			of = append(of, i.offset)
-		}
-	}
-	return kind, topic, of
-}
-
-// postpone puts the letters to a topic behind all others.
-func (q *queue) postpone(topic string) {
-	var last []*item
-	others := slices.DeleteFunc(q.mail.due, func(i *item) bool {
-		_, to := q.addressed(i)
-		if to == topic {
-			last = append(last, i)
-		}
-		return to == topic
-	})
-	q.mail.due = append(others, last...)
-}
-
-// addressed returns the next letter that a message needs, and where it goes.
-func (q *queue) addressed(i *item) (state.Letters, string) {
-	switch {
-	case i.letters&state.DeadLetter != 0:
-		return state.DeadLetter, q.policy.DeadLetterTo
-	case i.letters&state.Forward != 0:
-		to, _ := splitForward(q.st.Reason(i.offset))
-		return state.Forward, to
-	}
-	return state.Receipt, i.receiptTo
 }
 
 // target splits TOPIC/PARTITION; the partition may be missing.
@@ -134,14 +91,17 @@ type ending struct {
 	offset protocol.Offset
 	state.Job
 	reason string
-	author string // of the policy
+}
+
+func (q *queue) ending(o protocol.Offset) ending {
+	j, _ := q.st.Job(o)
+	return ending{o, j, q.st.Reason(o)}
 }
 
 func (q *queue) endings(offsets []protocol.Offset) []ending {
 	all := make([]ending, len(offsets))
 	for n, o := range offsets {
-		j, _ := q.st.Job(o)
-		all[n] = ending{o, j, q.st.Reason(o), q.policy.Author}
+		all[n] = q.ending(o)
 	}
 	return all
 }
@@ -167,55 +127,58 @@ func (q *queue) sender() (by sender, ok bool) {
 	return sender{id, protocol.ProducerEpoch(epoch)}, leads && lost == q.lost
 }
 
-// dispatch sends letters to a topic.
-func (q *queue) dispatch(ctx context.Context, by sender, kind state.Letters, topic string, of []ending) {
-	name, partition := topic, uint64(q.tp.Partition)
-	if kind == state.Forward {
-		name, partition = target(topic)
-	}
-	to, err := q.m.cfg.Courier.Find(name, partition)
-	if err == nil && kind == state.Receipt && q.m.cfg.Receipts != nil && !q.m.cfg.Receipts(name) {
-		err = protocol.ErrTopicNotFound // it is not there for those who ask for receipts
-	}
-	if errors.Is(err, protocol.ErrTopicNotFound) && (kind == state.Receipt || name == "") {
-		// The publisher named a topic that there is not, or the policy names none any more. Messages must not wait for that.
-		q.m.metrics.letters.WithLabelValues("no_topic").Add(float64(len(of)))
-		if kind == state.Receipt {
-			q.m.dropped.Do(func() {
-				q.m.cfg.Log.Warn("receipts are dropped: their topic does not exist, or the identity receipts may not publish to it", "to", name,
-					"partition", q.tp, "subscription", q.s.key.name)
-			})
-		}
-		f := state.Flight{Letters: kind, Of: offsetsOf(of)}
-		q.arrived(ctx, f, state.Change{Kind: state.Post, Flight: f}, state.Change{Kind: state.Posted})
+// dispatch sends the next batch of an outbox.
+func (q *queue) dispatch(ctx context.Context, by sender, box *outbox, a *admitted) {
+	if len(a.dropped) > 0 {
+		q.discard(ctx, a.route, a.dropped, "refused")
 		return
 	}
-	var allowed permits
-	var maxBytes int
-	if err == nil {
-		of, allowed, maxBytes, err = q.authorize(kind, name, of)
+	name, partition := a.to, uint64(q.tp.Partition)
+	if a.kind == state.Forward {
+		name, partition = target(a.to)
 	}
-	var f state.Flight
+	to, err := q.m.cfg.Courier.Find(name, partition)
+	if err == nil && a.kind == state.Receipt && q.m.cfg.Receipts != nil && !q.m.cfg.Receipts(name) {
+		err = protocol.ErrTopicNotFound // it is not there for those who ask for receipts
+	}
+	if errors.Is(err, protocol.ErrTopicNotFound) && (a.kind == state.Receipt || name == "") {
+		// The publisher named a topic that there is not, or the policy names none any more. Messages must not wait for that.
+		q.discard(ctx, a.route, a.of, "no_topic")
+		return
+	}
+	f := state.Flight{Letters: a.kind, To: to, Of: offsetsOf(a.of)}
 	if err == nil {
-		f = state.Flight{Letters: kind, To: to, Of: offsetsOf(of)}
 		opening, cancel := context.WithTimeout(ctx, mailPatience)
 		f.Sequence, err = q.m.cfg.Courier.Open(opening, to, by.id, by.epoch)
 		cancel()
 	}
-	if err != nil {
-		q.delayMail(ctx, topic, err)
-		return
+	var raw []byte
+	var n int
+	if err == nil {
+		raw, n, err = q.letters(by, &f, a.of, a.maxBytes)
 	}
-	raw, n, err := q.letters(by, &f, of, maxBytes)
 	if err != nil {
-		q.delayMail(ctx, topic, err)
+		q.delayOutbox(ctx, box, err)
 		return
 	}
 	f.Of = f.Of[:n]
-	if !allowed.charge(ctx, kind, of[:n], len(raw)) || !q.commit(ctx, []state.Change{{Kind: state.Post, Flight: f}}, nil) {
-		return
+	a.charge(n, len(raw))
+	if q.commit(ctx, []state.Change{{Kind: state.Post, Flight: f}}, func() { q.noteRefusal(box.route, a.refused) }) {
+		q.fly(ctx, by, f, raw)
 	}
-	q.fly(ctx, by, f, raw)
+}
+
+// discard ends messages without writing their records. result is the label in the metric.
+func (q *queue) discard(ctx context.Context, r route, of []ending, result string) {
+	q.m.metrics.letters.WithLabelValues(result).Add(float64(len(of)))
+	if r.kind == state.Receipt {
+		q.m.dropped.Do(func() {
+			q.m.cfg.Log.Warn("receipts are dropped: their topic does not exist, or the identity receipts or their publisher has no right on it",
+				"to", r.to, "partition", q.tp, "subscription", q.s.key.name)
+		})
+	}
+	f := state.Flight{Letters: r.kind, Of: offsetsOf(of)}
+	q.arrived(ctx, f, state.Change{Kind: state.Post, Flight: f}, state.Change{Kind: state.Posted})
 }
 
 // resume goes on with a flight that may have arrived or not.
@@ -227,7 +190,7 @@ func (q *queue) resume(ctx context.Context, by sender, f state.Flight, of []endi
 		q.ground(ctx)
 		return
 	case err != nil:
-		q.delayMail(ctx, "", err)
+		q.delayFlight(ctx, err)
 		return
 	case next >= f.Sequence+protocol.Sequence(len(f.Of)):
 		q.arrived(ctx, f, state.Change{Kind: state.Posted})
@@ -254,7 +217,7 @@ func (q *queue) resume(ctx context.Context, by sender, f state.Flight, of []endi
 		err = protocol.Errorf(protocol.CodeBatchTooLarge, "dead letters or receipts that the previous leader began to send exceed this broker's limits.max_batch")
 	}
 	if err != nil {
-		q.delayMail(ctx, "", err)
+		q.delayFlight(ctx, err)
 		return
 	}
 	q.fly(ctx, by, f, raw)
@@ -264,6 +227,7 @@ func (q *queue) resume(ctx context.Context, by sender, f state.Flight, of []endi
 func (q *queue) ground(ctx context.Context) {
 	q.commit(ctx, []state.Change{{Kind: state.Post}}, func() {
 		q.mail.busy = false
+		q.noteRefusal(route{}, nil)
 		q.flown.Store(nil)
 	})
 }
@@ -279,10 +243,9 @@ type flown struct {
 func (q *queue) fly(ctx context.Context, by sender, f state.Flight, raw []byte) {
 	q.flown.Store(&flown{f, by, raw})
 	if err := q.m.cfg.Courier.Append(ctx, f.To, raw); err != nil {
-		q.delayMail(ctx, "", err)
+		q.delayFlight(ctx, err)
 		return
 	}
-	q.mailed(nil)
 	q.m.metrics.letters.WithLabelValues("sent").Add(float64(len(f.Of)))
 	q.arrived(ctx, f, state.Change{Kind: state.Posted})
 }
@@ -290,32 +253,50 @@ func (q *queue) fly(ctx context.Context, by sender, f state.Flight, raw []byte) 
 // arrived ends messages whose last letter has arrived, with the changes that say so.
 func (q *queue) arrived(ctx context.Context, f state.Flight, changes ...state.Change) {
 	q.commit(ctx, changes, func() {
+		q.sortMail() // or a message could be in due twice
 		for _, o := range f.Of {
-			if i := q.items[o]; i != nil && i.place == ended {
+			if i := q.items[o]; i != nil && i.place == ended && i.letters&f.Letters != 0 {
 				if i.letters &^= f.Letters; i.letters == 0 {
 					q.forget(i)
+				} else {
+					q.mail.due = append(q.mail.due, i)
 				}
 			}
 		}
 		q.mail.busy = false
+		q.noteRefusal(route{}, nil)
 		q.flown.Store(nil)
 	})
 }
 
-// delayMail tries again in a moment, letters to other topics first.
-func (q *queue) delayMail(ctx context.Context, topic string, err error) {
-	if ctx.Err() != nil {
-		return
-	}
-	q.mailed(err)
-	q.m.metrics.letters.WithLabelValues("delayed").Inc()
-	q.m.cfg.Log.Warn("dead letters or receipts are delayed", "partition", q.tp, "subscription", q.s.key.name, "error", err)
+// delayOutbox tries an outbox again in a moment. The others go on meanwhile.
+func (q *queue) delayOutbox(ctx context.Context, box *outbox, err error) {
+	q.do(func() {
+		if ctx.Err() != nil {
+			return
+		}
+		q.delayed(err)
+		q.noteRefusal(box.route, err)
+		q.mail.busy = false
+		q.mail.ready = slices.DeleteFunc(q.mail.ready, func(b *outbox) bool { return b == box })
+		q.pauseOutbox(box, mailPause)
+	})
+}
+
+// delayFlight tries the batch in flight again in a moment. Nothing else can be sent before it.
+func (q *queue) delayFlight(ctx context.Context, err error) {
+	q.do(func() {
+		if ctx.Err() == nil {
+			q.delayed(err)
+			q.noteRefusal(route{}, err)
+		}
+	})
 	if !wait.For(ctx, mailPause) {
 		return
 	}
 	q.do(func() {
 		if ctx.Err() == nil {
-			q.mail.busy, q.mail.stay = false, topic
+			q.mail.busy = false
 		}
 	})
 }

@@ -52,8 +52,8 @@ type Config struct {
 	Allowed func() error
 	// Receipts reports whether a topic may get the receipts that publishers ask for. Optional.
 	Receipts func(topic string) bool
-	// Authorize decides whether the broker may write to a topic now on behalf of an identity, "" if none is recorded. Optional.
-	Authorize func(identity, topic string) (Permit, error)
+	// Authorize decides whether the broker may write now. It must not block. Optional.
+	Authorize func(Write) (Permit, error)
 	// Courier takes dead letters and receipts to other partitions; without one they wait. Optional.
 	Courier Courier
 	// Now is the time that the brokers agree on, by which messages are due and expire. Default time.Now.
@@ -81,6 +81,7 @@ type Manager struct {
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
 	dropped rate.Sometimes // bounds what is logged of receipts that are dropped
+	delayed rate.Sometimes // likewise of writes that are delayed
 
 	mu            sync.Mutex // guards everything below
 	closed        bool
@@ -98,7 +99,7 @@ func New(cfg Config) *Manager {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	m := &Manager{cfg: cfg, metrics: newMetrics(cfg.Registerer), started: time.Now(), subscriptions: map[key]*subscription{}}
-	m.dropped.Interval = time.Minute
+	m.dropped.Interval, m.delayed.Interval = time.Minute, time.Second
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	return m
 }

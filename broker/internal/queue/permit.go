@@ -1,18 +1,25 @@
 package queue
 
 import (
-	"context"
+	"cmp"
 	"strings"
 	"time"
 
 	"github.com/trunkline/trunkline/internal/state"
-	"github.com/trunkline/trunkline/internal/wait"
 )
 
-// Permit allows one batch to be written on behalf of an identity. The zero value sets no limits.
+// Write describes what the broker is about to write on somebody's behalf.
+type Write struct {
+	Kind                state.Letters
+	Identity            string // "" if none is recorded
+	Topic, Subscription string // where the messages ended
+	To                  string // destination topic
+}
+
+// Permit allows one batch to be written. The zero value sets no limits.
 type Permit struct {
 	Bytes, Records int // largest batch that suits the quota; 0: any
-	// Charge counts a write against the quota and returns how long the writer must pause. It may be nil.
+	// Charge counts a write against the quota and returns how long it takes to pay all that is owed. It may be nil.
 	Charge func(bytes, records int) time.Duration
 }
 
@@ -24,57 +31,104 @@ func splitForward(text string) (to, identity string) {
 	return text, ""
 }
 
-// principal returns on whose behalf a message is written, "" if that is not recorded.
-func principal(kind state.Letters, e *ending) (identity string) {
+// principal returns on whose behalf a message is written: the policy's author, the worker that forwards, or the publisher that asked
+// for a receipt. All three survive a change of leader.
+func (q *queue) principal(kind state.Letters, i *item) string {
 	switch kind {
-	case state.Forward:
-		_, identity = splitForward(e.reason)
 	case state.DeadLetter:
-		identity = e.author
+		return q.policy.Author
+	case state.Forward:
+		_, identity := splitForward(q.st.Reason(i.offset))
+		return identity
 	}
-	return identity
+	return i.publisher
 }
 
-// permits holds the permit of each identity in a batch.
-type permits map[string]Permit
-
-// authorize returns the first messages that may be written to a topic now, and a limit for their batch. It stops at the first that is
-// refused, which keeps the order.
-func (q *queue) authorize(kind state.Letters, topic string, of []ending) (_ []ending, all permits, maxBytes int, _ error) {
-	all, maxBytes = permits{}, min(maxLetterBytes, q.m.cfg.MaxBatchBytes)
-	for n := 0; n < len(of) && q.m.cfg.Authorize != nil; n++ {
-		identity := principal(kind, &of[n])
-		if _, known := all[identity]; known {
-			continue
-		}
-		p, err := q.m.cfg.Authorize(identity, topic)
-		if err != nil && n == 0 {
-			return nil, nil, 0, err
-		}
-		if err != nil {
-			return of[:n], all, maxBytes, nil
-		}
-		if all[identity] = p; p.Records > 0 {
-			of = of[:min(len(of), n+p.Records)]
-		}
-		if p.Bytes > 0 {
-			maxBytes = min(maxBytes, p.Bytes)
-		}
-	}
-	return of, all, maxBytes, nil
+// allowance is what one identity may still add to a batch.
+type allowance struct {
+	Permit
+	left    int // records
+	refused error
 }
 
-// charge counts a batch against the quotas, its bytes in equal shares, and waits until they allow it. It reports false if ctx ends first.
-func (all permits) charge(ctx context.Context, kind state.Letters, of []ending, bytes int) bool {
-	records := map[string]int{}
-	for n := range of {
-		records[principal(kind, &of[n])]++
+// admitted is the messages of an outbox that may be written now.
+type admitted struct {
+	route
+	of       []ending
+	payers   []*allowance // payers[n] pays for of[n]
+	maxBytes int
+	dropped  []ending      // receipts that are refused
+	refused  error         // why some dead letters or forwards wait
+	retry    time.Duration // when to look again if none may be written
+}
+
+// admit selects the next batch of an outbox. An identity that is refused or throttled holds up only its own messages, and later forwards
+// of their keys. A refused receipt is dropped, because a publisher must not be able to stop a subscription.
+func (q *queue) admit(box *outbox) *admitted {
+	a := &admitted{route: box.route, maxBytes: min(maxLetterBytes, q.m.cfg.MaxBatchBytes), retry: mailPause}
+	if a.kind == state.DeadLetter {
+		a.to = q.policy.DeadLetterTo
 	}
-	var pause time.Duration
-	for identity, n := range records {
-		if charge := all[identity].Charge; charge != nil {
-			pause = max(pause, charge(bytes*n/len(of), n))
+	allowances, skipped := map[string]*allowance{}, map[string]bool{}
+	for _, i := range box.items {
+		identity := q.principal(a.kind, i)
+		if allowances[identity] == nil {
+			allowances[identity] = q.allow(a, identity)
+		}
+		switch may := allowances[identity]; {
+		case may.refused != nil && a.kind == state.Receipt:
+			a.dropped = append(a.dropped, q.ending(i.offset))
+		case may.left > 0 && (!i.keyed || !skipped[i.key]):
+			may.left--
+			a.of, a.payers = append(a.of, q.ending(i.offset)), append(a.payers, may)
+			a.maxBytes = min(a.maxBytes, cmp.Or(may.Bytes, a.maxBytes))
+		default:
+			a.refused = cmp.Or(a.refused, may.refused)
+			if i.keyed && a.kind == state.Forward {
+				skipped[i.key] = true
+			}
+		}
+		if len(a.of) == maxLetters || len(a.dropped) == maxLetters {
+			break
 		}
 	}
-	return pause == 0 || wait.For(ctx, pause)
+	return a
+}
+
+// allow asks for the rights and the quota of an identity. Like a produce stream, a queue waits only for the debt that it finds first:
+// the identity's publishers may keep it in debt for ever.
+func (q *queue) allow(a *admitted, identity string) *allowance {
+	may := &allowance{}
+	if topic, _ := target(a.to); q.m.cfg.Authorize != nil && topic != "" {
+		may.Permit, may.refused = q.m.cfg.Authorize(Write{a.kind, identity, q.m.cfg.TopicName(q.tp.Topic), q.s.key.name, topic})
+	}
+	if may.refused != nil {
+		return may
+	}
+	if may.Charge != nil {
+		debt := may.Charge(0, 0)
+		if _, waits := q.mail.throttled[identity]; !waits {
+			q.mail.throttled[identity] = time.Now().Add(debt)
+		}
+		if left := min(debt, time.Until(q.mail.throttled[identity])); left > 0 {
+			a.retry = min(a.retry, left)
+			return may
+		}
+		delete(q.mail.throttled, identity)
+	}
+	may.left = cmp.Or(may.Records, maxLetters)
+	return may
+}
+
+// charge counts the batch of the first n messages against the quotas, its bytes in equal shares.
+func (a *admitted) charge(n, bytes int) {
+	records := map[*allowance]int{}
+	for _, payer := range a.payers[:n] {
+		records[payer]++
+	}
+	for payer, share := range records {
+		if payer.Charge != nil {
+			payer.Charge(bytes*share/n, share)
+		}
+	}
 }

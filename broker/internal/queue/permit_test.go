@@ -10,6 +10,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/feed/feedtest"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -24,11 +25,17 @@ func testPermit(t *testing.T, policy *wire.Policy, verdict wire.Verdict, said st
 		p := &post{topics: map[string]*feedtest.Partition{"next": feedtest.New()}}
 		c := newCluster(t, 1, func(cfg *Config) {
 			cfg.Courier = p
-			cfg.Authorize = func(identity, _ string) (Permit, error) {
-				if identity != "ann" || !granted.Load() {
+			var paid time.Time // a record a minute
+			cfg.Authorize = func(w Write) (Permit, error) {
+				if w.Identity != "ann" || !granted.Load() {
 					return Permit{}, protocol.ErrForbidden
 				}
-				return Permit{Records: 1, Charge: func(int, int) time.Duration { return time.Minute }}, nil
+				return Permit{Records: 1, Charge: func(_, records int) time.Duration {
+					if records > 0 {
+						paid = time.Now().Add(time.Duration(records) * time.Minute)
+					}
+					return max(0, time.Until(paid))
+				}}, nil
 			}
 		})
 		c.publish(0, text("", "a"), text("", "b"))
@@ -40,9 +47,55 @@ func testPermit(t *testing.T, policy *wire.Policy, verdict wire.Verdict, said st
 		require.NotEmpty(t, o.Refused)
 		require.Empty(t, p.letters(t, "next"))
 		granted.Store(true)
-		time.Sleep(90 * time.Second)
+		time.Sleep(30 * time.Second)
 		require.Len(t, p.letters(t, "next"), 1)
 		time.Sleep(time.Minute)
 		require.Len(t, p.letters(t, "next"), 2)
+	})
+}
+
+func TestARefusedIdentityHoldsUpOnlyItsOwnKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &post{topics: map[string]*feedtest.Partition{"next": feedtest.New(), "receipts": feedtest.New()}}
+		c := newCluster(t, 1, func(cfg *Config) {
+			cfg.Courier = p
+			cfg.Authorize = func(w Write) (Permit, error) {
+				if w.Identity == "gone" {
+					return Permit{}, protocol.ErrForbidden
+				}
+				return Permit{}, nil
+			}
+		})
+		c.publish(0, text("", "a", attr.ReceiptTo, "receipts", attr.Publisher, "gone"), text("", "b", attr.ReceiptTo, "receipts", attr.Publisher, "ann"),
+			text("k", "c"), text("k", "d"), text("other", "e"))
+		w := c.worker(5, nil)
+		jobs := w.next(5)
+		w.say(wire.VerdictForward, wire.NoMillis, "next/0/gone", jobs[2])
+		w.say(wire.VerdictForward, wire.NoMillis, "next/0/ann", jobs[3:]...)
+		w.say(wire.VerdictAck, wire.NoMillis, "", jobs[:2]...)
+		time.Sleep(time.Minute)
+		require.Len(t, p.letters(t, "next"), 1)
+		require.Equal(t, "e", p.letters(t, "next")[0][""])
+		require.Len(t, p.letters(t, "receipts"), 1)
+		cur, _ := c.partitions[0].Cursor("work")
+		require.EqualValues(t, 2, cur.Offset, "the refused receipt is dropped, and the refused forward waits")
+		o, _ := c.m.Outlook(protocol.TopicPartition{Topic: topic}, "work")
+		require.NotEmpty(t, o.Refused)
+	})
+}
+
+func TestKilledResendPassesLeaveNothingToHandOutAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.publish(0, text("", "a"), text("", "b"), text("", "c"))
+		for pass := range uint64(4) {
+			w, _, err := c.m.Open(t.Context(), &wire.WorkOpen{
+				Topic: topic, Subscription: protocol.ResendSubscription, Worker: "pass", Want: 3, Instance: pass + 1,
+			})
+			require.NoError(t, err)
+			(&worker{t: t, Worker: w}).next(3)
+			w.Close()
+			time.Sleep(2 * defaultLease)
+		}
 	})
 }

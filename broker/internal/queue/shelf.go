@@ -42,6 +42,7 @@ type item struct {
 	first     bool // of its key, if they are ordered: others wait behind it
 	receiptTo string
 	parcel    *parcel       // that carries it while it is held, nil if that is not known
+	publisher string        // identity that asked for the receipt; "": not recorded
 	comesBack bool          // its dead letter would go to where it has died before
 	woken     bool          // while it is held: its key may have been woken under the leader before
 	lapsed    bool          // the worker of its last attempt vanished

@@ -152,7 +152,7 @@ func (c *conn) maySettle(m *wire.Settle) error {
 			c.audit("forward", describeTopic(topic, ""), err)
 			return err
 		}
-		partition, _, _ = strings.Cut(partition, "/")  // an identity that the client wrote does not count
+		partition, _, _ = strings.Cut(partition, "/") // an identity that the client wrote does not count
 		if identity := c.principal(); identity != "" {
 			m.Items[i].Text = topic + "/" + partition + "/" + identity
 		}

@@ -1,12 +1,15 @@
 package session
 
 import (
+	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/queue"
+	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -29,23 +32,35 @@ func (s *Server) mayAppend(identity, topic string) error {
 // principal returns the identity to record for later writes on the client's behalf, "" for none. Strict mode implies a level at which
 // all brokers can read it.
 func (c *conn) principal() string {
-	if t := c.srv.book.Table(); !t.Strict || !t.On {
-		return ""
+	if identity := c.who.Load().Identity; identity != access.Anybody && c.srv.book.Table().Strict {
+		return identity
 	}
-	return c.who.Load().Identity
+	return ""
 }
 
-// authorize is queue.Config.Authorize.
-func (s *Server) authorize(identity, topic string) (queue.Permit, error) {
-	if err := s.mayAppend(identity, topic); err != nil {
+// authorize decides on every dead letter, receipt and forward, by the rights and the quota that its identity has now.
+func (s *Server) authorize(w queue.Write) (queue.Permit, error) {
+	if err := s.mayAppend(w.Identity, w.To); err != nil {
 		return queue.Permit{}, err
 	}
-	if t := s.book.Table(); identity == "" || !t.Strict || !t.On {
+	t := s.book.Table()
+	if w.Identity == "" || !t.Strict {
 		return queue.Permit{}, nil
 	}
-	who, err := s.gate.Admit(access.Relayed(identity))
-	if err != nil || !who.Rights.May(protocol.RolePublish, topic, "") {
-		return queue.Permit{}, protocol.Errorf(protocol.CodeForbidden, "they are written on behalf of %s, who may not publish to %s", identity, topic)
+	refuse := func(format string, args ...any) (queue.Permit, error) {
+		return queue.Permit{}, protocol.Errorf(protocol.CodeForbidden, "they are written on behalf of %s, %s", w.Identity, fmt.Sprintf(format, args...))
+	}
+	who, err := s.gate.Admit(access.Relayed(w.Identity))
+	switch {
+	case err != nil && t.On:
+		return refuse("which is deleted or suspended")
+	case err != nil:
+		return queue.Permit{}, nil
+	case w.Kind == state.Receipt && mayReceive(who.Rights, w.To):
+	case !who.Rights.May(protocol.RolePublish, w.To, ""):
+		return refuse("which may not publish to %s", w.To)
+	case w.Kind == state.DeadLetter && !who.Rights.May(protocol.RoleConsume, w.Topic, w.Subscription): // a policy must not outlast the right to read
+		return refuse("which may not consume this subscription any more")
 	}
 	bytes, records := access.BatchSize(who.Quota)
 	return queue.Permit{Bytes: int(bytes), Records: int(records), Charge: func(bytes, records int) time.Duration {
@@ -55,11 +70,16 @@ func (s *Server) authorize(identity, topic string) (queue.Permit, error) {
 	}}, nil
 }
 
+// mayReceive reports whether receipts may go to a topic for a publisher.
+func mayReceive(r *access.Rights, topic string) bool {
+	return r.May(protocol.RoleConsume, topic, "") || r.May(protocol.RolePublish, topic, "")
+}
+
 // mayName reports whether a publisher may set a header. Some make a broker, a service or an operator write to the topic that they name.
 func mayName(r *access.Rights, h batch.HeaderField) bool {
 	switch h.Key {
 	case attr.ReceiptTo, attr.OriginReceiptTo:
-		return r.May(protocol.RoleConsume, string(h.Value), "") || r.May(protocol.RolePublish, string(h.Value), "")
+		return mayReceive(r, string(h.Value))
 	case attr.ReplyTo:
 		return r.May(protocol.RoleConsume, string(h.Value), "")
 	case attr.OriginTopic:
@@ -68,49 +88,69 @@ func mayName(r *access.Rights, h batch.HeaderField) bool {
 	return true
 }
 
-// vetHeaders returns the batch with the headers renamed that the client may not set. Refusing it instead would fail the other records
-// of the batch, and end a named producer that only passes on what it has received.
+// vetHeaders returns the batch with the headers renamed that the client may not set, and with its identity on the records that ask for a
+// receipt. Refusing the batch instead would fail its other records, and end a named producer that only passes on what it has received.
 func (c *conn) vetHeaders(b []byte) ([]byte, error) {
-	rights := c.who.Load().Rights
-	if rights.All() || !c.srv.book.Table().Strict {
+	who := c.who.Load()
+	if who.Rights.All() || !c.srv.book.Table().Strict {
 		return b, nil
 	}
-	b, refused, err := renameRefused(b, rights, c.srv.cfg.Limits.MaxBatchBytes)
-	if refused.Key != "" {
-		c.audit("publish", refused.Key, protocol.Errorf(protocol.CodeForbidden, "the header is ignored: it names the topic %.255q", refused.Value))
+	v := vetting{identity: who.Identity, rights: who.Rights}
+	b, err := v.batch(b, c.srv.cfg.Limits.MaxBatchBytes)
+	if h := v.refused; h.Key != "" {
+		c.audit("publish", h.Key, protocol.Errorf(protocol.CodeForbidden, "the header is ignored: the client lacks the right on the topic %.255q", h.Value))
 	}
 	return b, err
 }
 
-// renameRefused also returns one of the refused headers. Without any, it returns b itself.
-func renameRefused(b []byte, rights *access.Rights, maxBytes int) (_ []byte, refused batch.HeaderField, _ error) {
+// vetting is the inspection of one batch.
+type vetting struct {
+	identity string
+	rights   *access.Rights
+	changed  bool
+	refused  batch.HeaderField // the last one
+}
+
+// batch returns b itself if no record has to change.
+func (v *vetting) batch(b []byte, maxBytes int) ([]byte, error) {
 	unpacking <- struct{}{}
 	defer func() { <-unpacking }()
 	it, err := batch.Records(b, batch.ReadOptions{Checked: true})
 	if err != nil || !it.Contains(attr.Prefix) {
-		return b, refused, err
-	}
-	var records []batch.Record
-	for r, ok := it.Next(); ok; r, ok = it.Next() {
-		for i, h := range r.Headers {
-			if !mayName(rights, h) {
-				refused, r.Headers[i].Key = h, refusedPrefix+strings.TrimPrefix(h.Key, attr.Prefix)
-			}
-		}
-		records = append(records, r)
-	}
-	if it.Err() != nil || refused.Key == "" {
-		return b, refused, it.Err()
+		return b, err
 	}
 	h := it.Header()
 	out := batch.NewBuilder(h.Compression)
-	for _, r := range records {
+	for r, ok := it.Next(); ok; r, ok = it.Next() {
+		r.Headers = v.headers(r.Headers)
 		if err := out.Add(r); err != nil {
-			return nil, refused, err
+			return nil, err
 		}
+	}
+	if it.Err() != nil || !v.changed {
+		return b, it.Err()
+	}
+	if out.Size() > maxBytes { // the added headers compress well
+		out.Pack(batch.Zstd)
 	}
 	if b, err = out.Build(nil, h.Producer, h.ProducerEpoch, h.BaseSequence); err == nil {
 		_, err = batch.Check(b, maxBytes)
 	}
-	return b, refused, err
+	return b, err
+}
+
+func (v *vetting) headers(all []batch.HeaderField) []batch.HeaderField {
+	receipt := false
+	for i, h := range all {
+		if !mayName(v.rights, h) {
+			v.changed, v.refused, all[i].Key = true, h, refusedPrefix+strings.TrimPrefix(h.Key, attr.Prefix)
+		}
+		receipt = receipt || all[i].Key == attr.ReceiptTo || all[i].Key == attr.OriginReceiptTo
+	}
+	if !receipt {
+		return all
+	}
+	v.changed = true
+	all = slices.DeleteFunc(all, func(h batch.HeaderField) bool { return h.Key == attr.Publisher })
+	return append(all, batch.HeaderField{Key: attr.Publisher, Value: []byte(v.identity)})
 }

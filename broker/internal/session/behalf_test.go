@@ -1,10 +1,13 @@
 package session
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/broker/internal/queue"
+	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -17,17 +20,23 @@ func TestHeadersNameOnlyTopicsOfThePublisher(t *testing.T) {
 		attr.ReceiptTo: {"publish", "consume"}, attr.OriginReceiptTo: {"publish", "consume"}, attr.ReplyTo: {"consume"}, attr.OriginTopic: {"publish"},
 	} {
 		b := batch.NewBuilder(batch.Zstd)
-		require.NoError(t, b.Add(batch.Record{Value: make([]byte, 1000), Headers: []batch.HeaderField{{Key: key, Value: []byte("t")}}}))
+		require.NoError(t, b.Add(batch.Record{Value: make([]byte, 1000), Headers: []batch.HeaderField{
+			{Key: key, Value: []byte("t")}, {Key: attr.Publisher, Value: []byte("forged")},
+		}}))
 		raw, err := b.Build(nil, 7, 0, 0)
 		require.NoError(t, err)
 		var kept []string
 		for _, who := range []string{"publish", "consume", "stranger"} {
-			out, _, err := renameRefused(raw, w.srv.book.Table().Rights(who), 1<<20)
+			v := vetting{identity: who, rights: w.srv.book.Table().Rights(who)}
+			out, err := v.batch(raw, 1<<20)
 			require.NoError(t, err)
 			it, err := batch.Records(out, batch.ReadOptions{})
 			require.NoError(t, err)
 			if r, _ := it.Next(); r.Headers[0].Key == key {
 				kept = append(kept, who)
+				if strings.HasSuffix(key, "receipt-to") {
+					require.Equal(t, who, attr.PublisherOf(r.Headers))
+				}
 			}
 		}
 		require.Equal(t, allowed, kept, key)
@@ -38,10 +47,17 @@ func TestBrokersWriteOnlyWhatTheIdentityMay(t *testing.T) {
 	w := newWorld(t, func(cfg *Config) { cfg.AuditTopic = "audit" })
 	w.govern(everyRole())
 	require.NoError(t, w.meta.SetStrict(t.Context(), true))
-	_, err := w.srv.authorize("publish", "t")
-	require.NoError(t, err)
-	for who, topic := range map[string]string{"consume": "t", "deleted": "t", "administer": "audit", "": "audit"} {
-		_, err := w.srv.authorize(who, topic)
-		require.ErrorIs(t, err, protocol.ErrForbidden, who)
+	for _, c := range []struct {
+		kind    state.Letters
+		who, to string
+		allowed bool
+	}{
+		{state.Forward, "publish", "t", true}, {state.Forward, "consume", "t", false}, {state.Forward, "deleted", "t", false},
+		{state.Forward, "administer", "audit", false}, {state.Receipt, "", "audit", false}, {state.DeadLetter, "", "t", true},
+		{state.Receipt, "consume", "t", true}, {state.Receipt, "stranger", "t", false},
+		{state.DeadLetter, "manage", "t2", true}, {state.DeadLetter, "stranger", "u", false},
+	} {
+		_, err := w.srv.authorize(queue.Write{Kind: c.kind, Identity: c.who, Topic: "t", Subscription: "billing", To: c.to})
+		require.Equal(t, c.allowed, err == nil, "%+v: %v", c, err)
 	}
 }
