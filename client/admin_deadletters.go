@@ -39,9 +39,11 @@ type DeadLetter struct {
 	Truncated    bool // the message was too large or unreadable, so parts are missing; it is never sent back
 }
 
-func deadLetter(m *Message) *DeadLetter {
+// deadLetter reads a record of a dead-letter topic, and reports whether it is a receipt that shares the topic.
+func deadLetter(m *Message) (d *DeadLetter, receipt bool) {
 	e, _ := EndingOf(m)
-	d := &DeadLetter{
+	var kind string
+	d = &DeadLetter{
 		Message: *m, Topic: e.Topic, Partition: e.Partition, Offset: e.Offset, Subscription: e.Subscription, Outcome: e.Outcome, Reason: e.Reason,
 		Attempts: e.Attempts,
 	}
@@ -49,17 +51,15 @@ func deadLetter(m *Message) *DeadLetter {
 		switch h.Key {
 		case attr.Forwarded:
 			d.Forwarded, _ = strconv.Atoi(string(h.Value))
+		case attr.OriginTopic: // earlier headers are those of the message, which may itself be a receipt
+			kind = ""
 		case attr.Kind:
-			d.Truncated = d.Truncated || string(h.Value) == attr.KindTruncated
+			kind = string(h.Value)
 		}
 	}
-	return d
-}
-
-// isReceipt reports whether the record is a receipt that shares the topic. Earlier releases do not set attr.Kind.
-func (d *DeadLetter) isReceipt() bool {
-	marked := func(h Header) bool { return h.Key == attr.Kind && string(h.Value) == attr.KindReceipt }
-	return d.Outcome == "done" || d.Outcome == "expired" || slices.ContainsFunc(d.Headers, marked)
+	d.Truncated = kind == attr.KindTruncated
+	receipt = kind == attr.KindReceipt || d.Outcome == "done" || d.Outcome == "expired" // earlier releases do not set attr.Kind
+	return d, receipt
 }
 
 // ResendDeadLetters goes through the messages that a dead-letter topic has now and that were not sent back yet, and sends those for which choose returns
@@ -91,8 +91,8 @@ func (a *Admin) ResendDeadLetters(ctx context.Context, topic string, choose func
 		if j == nil || err != nil {
 			return sent, errors.Join(err, r.missed, w.Commit(ctx))
 		}
-		d := deadLetter(&j.Message)
-		if d.isReceipt() { // acknowledged, so that it counts neither as a dead letter nor against resendMostKept
+		d, receipt := deadLetter(&j.Message)
+		if receipt { // acknowledged, so that it counts neither as a dead letter nor against resendMostKept
 			if err := w.Ack(j); err != nil {
 				return sent, err
 			}

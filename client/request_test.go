@@ -183,3 +183,25 @@ func TestReplyTopicMustHaveAName(t *testing.T) {
 	_, err := client.Connect(t.Context(), []string{"127.0.0.1:1"}, client.WithReplyTopic("to whom?"))
 	require.ErrorIs(t, err, client.ErrInvalidName)
 }
+
+func TestARequestExpiresAtItsDeadline(t *testing.T) {
+	fc := start(t, fakebroker.Config{})
+	fc.CreateTopic("work", 1)
+	c := connect(t, fc)
+	ctx := within(t)
+	answered := make(chan error, 1)
+	go func() {
+		_, err := c.Request(ctx, "work", client.Record{})
+		answered <- err
+	}()
+	r, err := c.Reader(ctx, "work")
+	require.NoError(t, err)
+	m, err := r.Receive(ctx)
+	require.NoError(t, err)
+	_, err = c.Reply(ctx, m, client.Record{})
+	require.NoError(t, err)
+	require.NoError(t, <-answered)
+	deadline, _ := ctx.Deadline()
+	require.Equal(t, deadline.UnixMilli(), m.ExpiresAt.UnixMilli())
+	require.NoError(t, r.Close(ctx))
+}

@@ -48,10 +48,19 @@ func ForwardedTo(topic string, headers []batch.HeaderField) []batch.HeaderField 
 		if h.Key != OriginTopic {
 			continue
 		}
-		if string(h.Value) == topic {
-			headers = slices.Concat(headers, renamed(headers[i:], restoredAs))
+		if string(h.Value) != topic {
+			break
 		}
-		break
+		// The message may itself be a receipt or a dead letter, so its own headers stay whatever their names.
+		var own, rest []batch.HeaderField
+		for _, h := range headers[:i] {
+			if h.Key == Forwarded {
+				rest = append(rest, h)
+			} else {
+				own = append(own, h)
+			}
+		}
+		return append(own, Onward(slices.Concat(rest, headers[i:], renamed(headers[i:], restoredAs)))...)
 	}
 	return Onward(headers)
 }

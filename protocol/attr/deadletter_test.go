@@ -15,4 +15,6 @@ func TestADeadLetterGetsItsAttributesBackOnlyAtItsOrigin(t *testing.T) {
 	require.Equal(t, none, Parse(dead))
 	require.Equal(t, Onward(a.Set(nil)), ForwardedTo("jobs", dead))
 	require.Equal(t, Onward(nil), ForwardedTo("other", dead))
+	twice := slices.Concat(dead, []batch.HeaderField{{Key: OriginTopic, Value: []byte("dead")}})
+	require.Equal(t, slices.Concat(dead, Onward(nil)), ForwardedTo("dead", twice), "it is a dead letter again")
 }

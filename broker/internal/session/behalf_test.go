@@ -1,6 +1,8 @@
 package session
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -59,5 +61,24 @@ func TestBrokersWriteOnlyWhatTheIdentityMay(t *testing.T) {
 	} {
 		_, err := w.srv.authorize(queue.Write{Kind: c.kind, Identity: c.who, Topic: "t", Subscription: "billing", To: c.to})
 		require.Equal(t, c.allowed, err == nil, "%+v: %v", c, err)
+	}
+}
+
+// BenchmarkVetting is what strict mode adds to a published batch of 1000 records of about 200 bytes.
+func BenchmarkVetting(b *testing.B) {
+	for _, c := range []batch.Compression{batch.None, batch.S2, batch.Zstd} {
+		records := batch.NewBuilder(c)
+		for i := range 1000 {
+			require.NoError(b, records.Add(batch.Record{Value: fmt.Appendf(nil, "%x %0136d", sha256.Sum256(fmt.Append(nil, i)), i)}))
+		}
+		raw, err := records.Build(nil, 7, 0, 0)
+		require.NoError(b, err)
+		b.Run(c.String(), func(b *testing.B) {
+			b.SetBytes(int64(records.Size()))
+			for b.Loop() {
+				_, err := new(vetting).batch(raw, 1<<20)
+				require.NoError(b, err)
+			}
+		})
 	}
 }
