@@ -10,7 +10,6 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/queue"
 	"github.com/trunkline/trunkline/internal/state"
-	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 )

@@ -66,6 +66,7 @@ func (c *conn) subscriptions(r *wire.SubscriptionsRequest) (*wire.Subscriptions,
 				}
 				s.DeadLetterTo = c.srv.queues.DeadLetterTo(tp, name)
 				if policy := new(wire.Policy); cur.Policy != "" && policy.Decode([]byte(cur.Policy)) == nil {
+					policy.Author = "" // the topic may be visible to other tenants
 					s.Policy = policy
 				}
 			}

@@ -26,7 +26,8 @@ func (c *Facts) open() []Finding {
 // StrictRefuses lists what strict mode refuses while access control is on.
 var StrictRefuses = []string{
 	"records that clients publish to the audit topic",
-	"dead letters and receipts that their originator may not publish",
+	"receipt, reply and origin headers that name a topic on which their publisher has no right",
+	"dead letters, forwards and receipts that their originator may not publish",
 }
 
 // notStrict finds a cluster that has access control without strict mode. It is no warning, because an upgrade must not make a healthy
