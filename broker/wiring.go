@@ -342,7 +342,7 @@ func (b *Broker) openSession(ctx context.Context) (err error) {
 	})
 	b.closing("courier", func() error { b.courier.Close(); return nil })
 	b.server, err = session.NewServer(session.Config{
-		Backend: parts,
+		Backend: parts, Subscriptions: b.meta,
 		Cluster: b.cfg.Cluster, Version: Version, Tokens: b.accepted, Footprint: b.footprint,
 		Relay: b.relay, Alive: b.aliveOrSelf, Now: b.detector.Now, Status: b.status, Plan: b.plan, RaiseLevel: b.raiseLevel, Quarters: b.quarters.Quarters,
 		VerifyReplicas: b.verifyReplicas, KeepReplica: b.keepReplica,

@@ -44,6 +44,9 @@ type Config struct {
 	// Partition finds the local replica of a partition. Required for Join.
 	Partition func(protocol.TopicPartition) (Partition, bool)
 
+	// Created is called when a consumer has created a cursor, before the consumer counts as connected. It may block. Optional.
+	Created func(ctx context.Context, topic protocol.TopicID, subscription string)
+
 	MaxGrace time.Duration // cap on what a consumer may take to release, default 1 s
 	// AckInterval is how long an acknowledgement that nobody waits for may wait for more of its group, counted from the last
 	// proposal of one; default 200 ms. A broker that dies loses what waits: it is delivered again where another consumer takes over.

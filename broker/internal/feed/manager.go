@@ -1,6 +1,7 @@
 package feed
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -115,6 +116,10 @@ func (m *Manager) openCursor(ctx context.Context, p Partition, o *wire.ConsumeOp
 		}
 	}
 	r, err := p.Do(ctx, state.CursorOpen(o.Subscription, ifNew))
+	if !known && m.cfg.Created != nil {
+		m.cfg.Created(ctx, o.Topic, o.Subscription) // also after an error, which may leave the outcome open
+		err = cmp.Or(err, ctx.Err())
+	}
 	if err != nil {
 		return cur, removed, fmt.Errorf("open subscription %q: %w", o.Subscription, err)
 	}

@@ -19,25 +19,26 @@ const commandVersion = 2
 type commandKind uint8
 
 const (
-	kindCreateTopic    commandKind = 1  // request, name, partitions, replicas, retention ms, retention bytes, segment bytes, [avoid]
-	kindDeleteTopic    commandKind = 2  // request, name, topic id
-	kindAlterTopic     commandKind = 3  // request, name, partitions?, retention ms?, retention bytes?, segment bytes?, replicas?, [avoid]
-	kindInitProducer   commandKind = 4  // nonce, name, [now ms, forget before ms, [owner]]
-	kindRegisterBroker commandKind = 5  // id, listen, admin, raft address, directory id, zone, founder, lowest, highest level
-	kindSetBrokerState commandKind = 6  // request, broker, from (0: any), to
-	kindRetireBroker   commandKind = 7  // broker
-	kindBeginMove      commandKind = 8  // request, topic, partition, add, remove, [brokers]
-	kindFinishMove     commandKind = 9  // move
-	kindUndoMove       commandKind = 10 // move
-	kindUndoneMove     commandKind = 11 // move
-	kindPreferLeader   commandKind = 12 // request, topic, partition, broker
-	kindRaiseLevel     commandKind = 13 // level, [broker, lowest, highest, ...], [strict]; only if all brokers are known to understand the level
-	kindForgetProducer commandKind = 14 // request, name
-	kindSetIdentity    commandKind = 15 // request, name, revision that it was made for, identity as package wire encodes it
-	kindSwitchAccess   commandKind = 16 // on
-	kindSetStrict      commandKind = 17 // on
+	kindCreateTopic     commandKind = 1  // request, name, partitions, replicas, retention ms, retention bytes, segment bytes, [avoid]
+	kindDeleteTopic     commandKind = 2  // request, name, topic id
+	kindAlterTopic      commandKind = 3  // request, name, partitions?, retention ms?, retention bytes?, segment bytes?, replicas?, [avoid]
+	kindInitProducer    commandKind = 4  // nonce, name, [now ms, forget before ms, [owner]]
+	kindRegisterBroker  commandKind = 5  // id, listen, admin, raft address, directory id, zone, founder, lowest, highest level
+	kindSetBrokerState  commandKind = 6  // request, broker, from (0: any), to
+	kindRetireBroker    commandKind = 7  // broker
+	kindBeginMove       commandKind = 8  // request, topic, partition, add, remove, [brokers]
+	kindFinishMove      commandKind = 9  // move
+	kindUndoMove        commandKind = 10 // move
+	kindUndoneMove      commandKind = 11 // move
+	kindPreferLeader    commandKind = 12 // request, topic, partition, broker
+	kindRaiseLevel      commandKind = 13 // level, [broker, lowest, highest, ...], [strict]; only if all brokers are known to understand the level
+	kindForgetProducer  commandKind = 14 // request, name
+	kindSetIdentity     commandKind = 15 // request, name, revision that it was made for, identity as package wire encodes it
+	kindSwitchAccess    commandKind = 16 // on
+	kindSetStrict       commandKind = 17 // on
+	kindSetSubscription commandKind = 18 // request, topic, remove, name, revision that it was made for, partitions, shared, policy
 
-	lastKind = kindSetStrict
+	lastKind = kindSetSubscription
 )
 
 // Both stop the replica: skipping a command that other brokers understand would make the states differ.
@@ -66,6 +67,8 @@ type command struct {
 	identity *setIdentity
 	access   *switchAccess
 	strict   *setStrict
+
+	subscription *setSubscription
 }
 
 type removeTopic struct {
@@ -116,6 +119,8 @@ func (c *command) encode() []byte {
 		e.register(c.broker)
 	case c.identity != nil || c.access != nil || c.strict != nil:
 		e.governs(c)
+	case c.subscription != nil:
+		e.setSubscription(c.subscription)
 	default:
 		c.encodeMembership(e)
 	}
@@ -390,6 +395,9 @@ func (c *command) decodeMembership(d *decoder, kind commandKind, n int) int {
 			return switchFields + 1
 		}
 		return switchFields
+	case kindSetSubscription:
+		c.subscription = d.setSubscription()
+		return setSubscriptionFields
 	case kindSetStrict:
 		c.strict = &setStrict{on: d.bool()}
 		return 1

@@ -74,6 +74,9 @@ type Image struct {
 	byID    []*Topic            // by ID
 	byName  []*Topic            // the same topics by name
 	moves   []Moving            // by Move.ID
+
+	subscriptions     map[protocol.TopicID][]Subscription // each by name; nil if there are none
+	subscriptionCount int
 }
 
 func newImage() *Image {
@@ -236,6 +239,7 @@ func (im *Image) withoutTopic(t *Topic) *Image {
 	c.byID = removeCopy(im.byID, i)
 	c.byName = removeCopy(im.byName, n)
 	c.Partitions -= len(t.Partitions)
+	c.putSubscriptions(t.ID, nil)
 	c.moves = im.movesExcept(func(tp protocol.TopicPartition) bool { return tp.Topic == t.ID })
 	return c
 }

@@ -30,7 +30,7 @@ const (
 	// journal may share a block.
 	LevelLinked protocol.Level = 7
 	// LevelPolicies keeps the policies of subscriptions and the limits of tenants in the metadata.
-	// It also keeps strict mode: snapshots of version 6, kindSetStrict.
+	// It also keeps strict mode: snapshots of version 6, kindSetStrict, kindSetSubscription.
 	LevelPolicies protocol.Level = 8
 )
 

@@ -10,6 +10,9 @@ const (
 	MaxTotalPartitions = 100_000
 	// MaxNamedProducers bounds the names of producers.
 	MaxNamedProducers = 100_000
+	// MaxSubscriptions bounds the subscriptions of all topics together, and MaxTopicSubscriptions those of one.
+	MaxSubscriptions      = 100_000
+	MaxTopicSubscriptions = 1000
 	// MaxAddressBytes bounds each address of a broker.
 	MaxAddressBytes = 256
 	// MaxZoneBytes bounds the name of a broker's zone.
@@ -46,6 +49,8 @@ const (
 	maxMessageBytes = 512
 	// maxIdentityBytes bounds an encoded identity. Package access keeps a lower bound, so that a later release may raise that.
 	maxIdentityBytes = 1 << 20
+	// maxPolicyBytes bounds an encoded policy. Partitions keep a lower bound.
+	maxPolicyBytes = 4 << 10
 	// maxCommandBytes bounds an encoded command.
 	maxCommandBytes = maxIdentityBytes + 4<<10
 )

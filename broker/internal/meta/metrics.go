@@ -106,6 +106,8 @@ func (c *command) label() string {
 		return "raise_level"
 	case c.identity != nil:
 		return "set_identity"
+	case c.subscription != nil:
+		return "set_subscription"
 	case c.access != nil:
 		return "switch_access"
 	}

@@ -25,7 +25,7 @@ const (
 	snapshotStated   = 3 // has level and levels
 	snapshotOpened   = 4 // has when producers were opened
 	snapshotGoverned = 5 // has identities, and who owns producers
-	snapshotPolicies = 6 // from LevelPolicies on: has strict mode
+	snapshotPolicies = 6 // from LevelPolicies on: has strict mode and, at its end, the subscriptions
 	snapshotHeader   = len(snapshotMagic) + 1
 )
 
@@ -79,6 +79,9 @@ func saveSnapshot(to io.Writer, s *state, stop <-chan struct{}) error {
 	})
 	if w.version >= snapshotGoverned {
 		w.identities(s.image.Access)
+	}
+	if w.version >= snapshotPolicies {
+		w.subscriptions(s.image)
 	}
 	if !w.piece(true) {
 		return w.err

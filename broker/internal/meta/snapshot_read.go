@@ -112,6 +112,9 @@ func (d *snapshotReader) state() *state {
 	if d.version >= snapshotGoverned {
 		im.Access = d.identities()
 	}
+	if d.version >= snapshotPolicies {
+		d.list(MaxSubscriptions, func() { d.addSubscription(im) })
+	}
 	if d.err != nil {
 		return nil
 	}

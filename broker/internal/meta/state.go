@@ -79,6 +79,8 @@ func (s *state) apply(c *command) result {
 		return s.once(c.identity.request, kindSetIdentity, c.identity.name, func() result { return s.setIdentity(c.identity) })
 	case c.access != nil:
 		return s.switchAccess(c.access)
+	case c.subscription != nil:
+		return s.once(c.subscription.request, kindSetSubscription, c.subscription.Name, func() result { return s.setSubscription(c.subscription) })
 	case c.strict != nil:
 		return s.setStrict(c.strict.on)
 	case c.state != nil:

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
 	"github.com/trunkline/trunkline/internal/state"
@@ -48,6 +47,8 @@ type Config struct {
 	Start func(p Partition, from wire.From) (protocol.Offset, error)
 	// Consumers names who consumes a subscription on a partition by itself: workers cannot share it then. Optional.
 	Consumers func(protocol.TopicPartition, string) []string
+	// Records keeps what holds for a subscription on all its partitions. Optional.
+	Records Records
 	// Allowed returns why the cluster cannot have shared subscriptions yet. Optional.
 	Allowed func() error
 	// Receipts reports whether a topic may get the receipts that publishers ask for. Optional.
@@ -116,9 +117,8 @@ func (m *Manager) Open(ctx context.Context, o *wire.WorkOpen) (*Worker, wire.Wor
 		return nil, wire.WorkOpenOK{}, protocol.Errorf(protocol.CodeInvalidName, "subscription %.64q of worker %.64q: names are 1 to %d "+
 			"letters, digits, '.', '_' and '-'", o.Subscription, o.Worker, protocol.MaxNameBytes)
 	}
-	if p := o.Policy; p != nil && p.DeadLetterTo != "" && (p.DeadLetterTo == m.cfg.TopicName(o.Topic) || !protocol.ValidName(p.DeadLetterTo)) {
-		return nil, wire.WorkOpenOK{}, protocol.Errorf(protocol.CodeInvalidRequest, "dead letters of subscription %s cannot go to %.64q: that must be "+
-			"another topic, or they would loop", o.Subscription, p.DeadLetterTo)
+	if err := m.CheckPolicy(o.Topic, o.Subscription, o.Policy); err != nil {
+		return nil, wire.WorkOpenOK{}, err
 	}
 	if m.cfg.Allowed != nil {
 		if err := m.cfg.Allowed(); err != nil {
@@ -134,12 +134,7 @@ func (m *Manager) Open(ctx context.Context, o *wire.WorkOpen) (*Worker, wire.Wor
 	if err := m.join(k, w); err != nil {
 		return nil, wire.WorkOpenOK{}, err
 	}
-	var group errgroup.Group
-	group.SetLimit(openings)
-	for p := range protocol.Partition(m.cfg.Partitions(o.Topic)) {
-		group.Go(func() error { return m.open(ctx, protocol.TopicPartition{Topic: o.Topic, Partition: p}, o) })
-	}
-	if err := group.Wait(); err != nil {
+	if err := m.openAll(ctx, o); err != nil {
 		w.Close()
 		return nil, wire.WorkOpenOK{}, err
 	}
@@ -195,6 +190,7 @@ func (m *Manager) open(ctx context.Context, tp protocol.TopicPartition, o *wire.
 		}
 	}
 	c, known := p.Cursor(o.Subscription)
+	o = m.inherit(ctx, tp, c, o)
 	ifNew := c.Offset
 	if !known {
 		from, err := m.cfg.Start(p, o.From)
@@ -217,6 +213,9 @@ func (m *Manager) open(ctx context.Context, tp protocol.TopicPartition, o *wire.
 		return err
 	}
 	m.serve(tp, o.Subscription, p, lost, o.Policy)
+	if m.cfg.Records != nil && (!c.Shared || policy != nil && string(policy) != c.Policy) {
+		m.cfg.Records.Check(tp.Topic) // the record may have changed meanwhile
+	}
 	return nil
 }
 

@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -28,13 +29,25 @@ func (c *conn) alterSubscription(ctx context.Context, r *wire.AlterSubscription)
 	if _, ok := c.srv.cfg.Meta.Topic(r.Topic); !ok {
 		return nil, protocol.Errorf(protocol.CodeTopicNotFound, "there is no topic %d", r.Topic)
 	}
+	if !r.DryRun {
+		unlock, err := c.srv.registry.Lock(ctx, r.Topic, r.Subscription)
+		if err != nil {
+			return nil, err
+		}
+		defer unlock()
+		defer c.srv.registry.Check(r.Topic) // a seek may create cursors
+	}
+	record := recordChanges{
+		remove:  sync.OnceValue(func() error { return c.srv.registry.Remove(ctx, r.Topic, r.Subscription) }),
+		unshare: sync.OnceValue(func() error { return c.srv.registry.Unshare(ctx, r.Topic, r.Subscription) }),
+	}
 	out := &wire.AlteredSubscription{Cursors: make([]wire.AlteredCursor, len(r.Cursors))}
 	var g errgroup.Group
 	g.SetLimit(alterParallel)
 	for i := range r.Cursors {
 		g.Go(func() error {
 			done := &out.Cursors[i]
-			err := c.alterCursor(ctx, r, &r.Cursors[i], done)
+			err := c.alterCursor(ctx, r, record, &r.Cursors[i], done)
 			done.Partition = r.Cursors[i].Partition
 			if err != nil {
 				e := wire.ErrorFrom(err)
@@ -47,8 +60,11 @@ func (c *conn) alterSubscription(ctx context.Context, r *wire.AlterSubscription)
 	return out, nil
 }
 
+// recordChanges change the subscription's record once for a request, before the first cursor changes.
+type recordChanges struct{ remove, unshare func() error }
+
 // alterCursor changes one cursor while no consumer can come.
-func (c *conn) alterCursor(ctx context.Context, r *wire.AlterSubscription, change *wire.AlterCursor, done *wire.AlteredCursor) error {
+func (c *conn) alterCursor(ctx context.Context, r *wire.AlterSubscription, record recordChanges, change *wire.AlterCursor, done *wire.AlteredCursor) error {
 	tp := protocol.TopicPartition{Topic: r.Topic, Partition: change.Partition}
 	p, err := c.srv.cfg.Find(tp)
 	if err != nil {
@@ -76,8 +92,11 @@ func (c *conn) alterCursor(ctx context.Context, r *wire.AlterSubscription, chang
 		done.From = max(cur.Offset, start)
 	}
 	if change.Delete {
-		if r.DryRun || !existed {
+		if r.DryRun {
 			return nil
+		}
+		if err := record.remove(); err != nil || !existed {
+			return err
 		}
 		_, err := p.Do(ctx, state.CursorDelete(r.Subscription))
 		return err
@@ -85,8 +104,11 @@ func (c *conn) alterCursor(ctx context.Context, r *wire.AlterSubscription, chang
 	tally, shared := p.Tally(r.Subscription)
 	if change.Exclusive {
 		done.To, done.Again = done.From, tally.Final
-		if r.DryRun || !shared {
+		if r.DryRun {
 			return nil
+		}
+		if err := record.unshare(); err != nil || !shared {
+			return err
 		}
 		closed, err := p.Do(ctx, state.QueueClose(r.Subscription))
 		done.Again = closed.B

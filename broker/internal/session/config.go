@@ -13,6 +13,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/feed"
 	"github.com/trunkline/trunkline/broker/internal/queue"
+	"github.com/trunkline/trunkline/broker/internal/registry"
 	"github.com/trunkline/trunkline/broker/internal/relay"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -54,6 +55,9 @@ type Config struct {
 
 	// Footprint is access.Stock.Footprint, for quotas of stored bytes. nil: only retention bytes count.
 	Footprint func(wire.TopicConfig) float64
+
+	// Subscriptions stores the policies and start positions of subscriptions; nil: only the partitions do.
+	Subscriptions registry.Store
 
 	Limits Limits
 	Feed   feed.Config  // Partitions, Log and Registerer are set by NewServer

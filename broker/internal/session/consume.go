@@ -26,7 +26,7 @@ func (c *conn) consume(st *stream, body []byte) error {
 		return err
 	}
 	ctx, cancel := c.awaited(st, c.srv.cfg.Limits.RequestTimeout)
-	member, ok, err := c.srv.feed.Open(ctx, p, &open)
+	member, ok, err := c.srv.openConsumer(ctx, p, &open)
 	cancel()
 	if err != nil {
 		return c.srv.cfg.Hinted(tp, err)

@@ -32,14 +32,22 @@ func (s *Server) ForgetSubscription(ctx context.Context, tp protocol.TopicPartit
 	if err != nil || p.LedFor() < settledFor {
 		return
 	}
+	ctx, cancel := context.WithTimeout(ctx, forgetTimeout)
+	defer cancel()
+	unlock, err := s.registry.Lock(ctx, tp.Topic, subscription)
+	if err != nil {
+		return
+	}
+	defer unlock()
 	release, err := s.reserve(tp, subscription)
 	if err != nil {
 		return
 	}
 	defer release()
-	ctx, cancel := context.WithTimeout(ctx, forgetTimeout)
-	defer cancel()
-	r, err := p.Do(ctx, state.CursorForget(subscription, since.UnixMilli()))
+	var r state.Result
+	if err = s.registry.Remove(ctx, tp.Topic, subscription); err == nil { // any cursor that stays restores the record
+		r, err = p.Do(ctx, state.CursorForget(subscription, since.UnixMilli()))
+	}
 	switch {
 	case err != nil:
 		s.cfg.Log.Debug("deleting an unused subscription failed", "partition", tp, "subscription", subscription, "err", err)

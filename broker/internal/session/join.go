@@ -80,6 +80,7 @@ func (s *Server) followLeaders(ctx context.Context) {
 				tp := protocol.TopicPartition{Topic: l.Topic, Partition: l.Partition}
 				s.feed.Led(tp)
 				s.queues.Led(tp)
+				s.registry.Check(tp.Topic)
 			}
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/feed"
 	"github.com/trunkline/trunkline/broker/internal/queue"
+	"github.com/trunkline/trunkline/broker/internal/registry"
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -26,6 +27,7 @@ type Server struct {
 	meters   access.Meters
 	feed     *feed.Manager
 	queues   *queue.Manager
+	registry *registry.Registry
 	metrics  *metrics
 	inFlight *backend.Budget // publishes of all connections
 	images   *imageHub
@@ -75,7 +77,11 @@ func NewServer(cfg Config) (*Server, error) {
 	}
 	fc.Partition = func(tp protocol.TopicPartition) (feed.Partition, bool) { return cfg.Partitions.Partition(tp) }
 	fc.Log, fc.Registerer = cfg.Log, cfg.Registerer
+	fc.Created = func(ctx context.Context, topic protocol.TopicID, name string) {
+		s.registry.Register(ctx, topic, name, false, nil)
+	}
 	s.feed = feed.New(fc)
+	s.registry = s.newRegistry()
 	s.queues = s.newQueues()
 	s.images = newImageHub(cfg, s.feed.Reassign)
 	s.moves = backend.NewMoves(cfg.Leaders)
@@ -85,6 +91,7 @@ func NewServer(cfg Config) (*Server, error) {
 		s.followers.Go(func() { s.moves.Run(ctx) })
 	}
 	s.followers.Go(func() { s.followLeaders(ctx) })
+	s.followers.Go(func() { s.registry.Run(ctx) })
 	s.followers.Go(func() { s.followAccess(ctx) })
 	s.followers.Go(func() { s.watchHeartbeats(ctx) })
 	s.followers.Go(func() { s.rounds.run(ctx) })

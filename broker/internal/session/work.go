@@ -28,6 +28,7 @@ func (s *Server) newQueues() *queue.Manager {
 		_, names := s.feed.View(tp, subscription)
 		return names
 	}
+	cfg.Records = s.registry
 	cfg.Receipts = func(topic string) bool { return s.book.Table().Receives(topic) }
 	cfg.Authorize = s.authorize
 	cfg.Now, cfg.Log, cfg.Registerer, cfg.MaxBatchBytes = s.cfg.Now, s.cfg.Log, s.cfg.Registerer, s.cfg.Limits.MaxBatchBytes

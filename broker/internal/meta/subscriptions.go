@@ -1,0 +1,188 @@
+package meta
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// Subscription is what holds for a subscription on all partitions of its topic. It exists from LevelPolicies on.
+type Subscription struct {
+	Name string
+	// Partitions is how many partitions the topic had when the subscription began. On all later ones it starts at the first record.
+	Partitions int
+	Shared     bool
+	Policy     string // an encoded wire.Policy, which replicas do not interpret; "": none was set
+
+	revision uint64 // version of the image that last changed it
+}
+
+// setSubscription replaces a subscription if it still has the revision that the change was based on; 0: there was none.
+type setSubscription struct {
+	request uint64
+	topic   protocol.TopicID
+	remove  bool
+	Subscription
+}
+
+// Subscriptions returns the subscriptions of a topic by name. The caller must not change the slice.
+func (im *Image) Subscriptions(topic protocol.TopicID) []Subscription { return im.subscriptions[topic] }
+
+// Subscription returns one subscription of a topic.
+func (im *Image) Subscription(topic protocol.TopicID, name string) (Subscription, bool) {
+	i, found := im.findSubscription(topic, name)
+	if !found {
+		return Subscription{}, false
+	}
+	return im.subscriptions[topic][i], true
+}
+
+func (im *Image) findSubscription(topic protocol.TopicID, name string) (int, bool) {
+	return slices.BinarySearchFunc(im.subscriptions[topic], name, func(s Subscription, n string) int { return cmp.Compare(s.Name, n) })
+}
+
+// putSubscriptions replaces the subscriptions of a topic in an image that is not published yet.
+func (im *Image) putSubscriptions(topic protocol.TopicID, all []Subscription) {
+	im.subscriptionCount += len(all) - len(im.subscriptions[topic])
+	next := make(map[protocol.TopicID][]Subscription, len(im.subscriptions)+1)
+	maps.Copy(next, im.subscriptions)
+	if next[topic] = all; len(all) == 0 {
+		delete(next, topic)
+	}
+	if im.subscriptions = next; len(next) == 0 {
+		im.subscriptions = nil
+	}
+}
+
+// roomForSubscription refuses another subscription of a topic.
+func (im *Image) roomForSubscription(topic protocol.TopicID) *protocol.Error {
+	if _, ok := im.Topic(topic); !ok {
+		return protocol.Errorf(protocol.CodeTopicNotFound, "there is no topic with id %d", topic)
+	}
+	if im.subscriptionCount >= MaxSubscriptions || len(im.subscriptions[topic]) >= MaxTopicSubscriptions {
+		return protocol.Errorf(protocol.CodeLimitExceeded, "the metadata holds at most %d subscriptions, and %d of one topic: delete some",
+			MaxSubscriptions, MaxTopicSubscriptions)
+	}
+	return nil
+}
+
+func (s *state) setSubscription(r *setSubscription) result {
+	im := s.image
+	old, found := im.Subscription(r.topic, r.Name)
+	if old.revision != r.revision {
+		return refuse(protocol.Errorf(protocol.CodeUnavailable, "subscription %s was changed at the same moment", r.Name))
+	}
+	if !found && r.remove {
+		return s.done(0, 0)
+	}
+	if err := im.roomForSubscription(r.topic); !found && err != nil {
+		return refuse(err)
+	}
+	next, all := im.next(), slices.Clone(im.subscriptions[r.topic])
+	i, _ := im.findSubscription(r.topic, r.Name)
+	if found {
+		all = slices.Delete(all, i, i+1)
+	}
+	if !r.remove {
+		all = slices.Insert(all, i, r.Subscription)
+		all[i].revision = next.Version
+	}
+	next.putSubscriptions(r.topic, all)
+	s.image = next
+	return s.done(0, 0)
+}
+
+// ChangeSubscription lets change edit the newest version of a subscription, and stores the result if it differs. change returns whether the
+// subscription exists afterwards, and may be called several times. A subscription that was not found has the topic's partition count.
+func (s *Service) ChangeSubscription(ctx context.Context, topic protocol.TopicID, name string, change func(sub *Subscription, found bool) bool) error {
+	if err := s.Require(LevelPolicies, "changes of a subscription's policy"); err != nil {
+		return err
+	}
+	for attempt := 1; ; attempt++ {
+		if err := s.Sync(ctx); err != nil {
+			return err
+		}
+		im := s.Image()
+		old, found := im.Subscription(topic, name)
+		if t, ok := im.Topic(topic); ok && !found {
+			old = Subscription{Name: name, Partitions: len(t.Partitions)}
+		}
+		r := &setSubscription{request: randomID(), topic: topic, Subscription: old}
+		r.remove = !change(&r.Subscription, found)
+		if r.remove && !found || !r.remove && found && r.Subscription == old {
+			return nil
+		}
+		if err := im.roomForSubscription(topic); !found && err != nil {
+			return err
+		}
+		_, err := s.change(ctx, &command{subscription: r})
+		if !errors.Is(err, protocol.ErrUnavailable) || attempt == changeAttempts || ctx.Err() != nil {
+			return err
+		}
+	}
+}
+
+const (
+	subscriptionFields    = 5
+	setSubscriptionFields = 3 + subscriptionFields
+)
+
+func (e *encoder) subscription(s *Subscription) {
+	e.str(s.Name)
+	e.uint(s.revision)
+	e.uint(uint64(s.Partitions))
+	e.bool(s.Shared)
+	e.bytes(append([]byte{}, s.Policy...))
+}
+
+func (d *decoder) subscription() Subscription {
+	return Subscription{
+		Name: d.str(protocol.MaxNameBytes), revision: d.uint(), Partitions: int(d.uintMax(protocol.MaxPartitions)),
+		Shared: d.bool(), Policy: d.str(maxPolicyBytes),
+	}
+}
+
+func (e *encoder) setSubscription(r *setSubscription) {
+	e.head(kindSetSubscription, setSubscriptionFields)
+	e.uint(r.request)
+	e.uint(uint64(r.topic))
+	e.bool(r.remove)
+	e.subscription(&r.Subscription)
+}
+
+func (d *decoder) setSubscription() *setSubscription {
+	return &setSubscription{request: d.uint(), topic: protocol.TopicID(d.uint()), remove: d.bool(), Subscription: d.subscription()}
+}
+
+// subscriptions writes [[topic, name, revision, partitions, shared, policy], ...] by topic and name.
+func (w *snapshotWriter) subscriptions(im *Image) {
+	w.array(im.subscriptionCount)
+	for _, t := range im.byID {
+		for _, s := range im.subscriptions[t.ID] {
+			w.array(1 + subscriptionFields)
+			w.uint(uint64(t.ID))
+			w.subscription(&s)
+			w.piece(false)
+		}
+	}
+}
+
+func (d *snapshotReader) addSubscription(im *Image) {
+	extra := d.fields(1 + subscriptionFields)
+	topic, s := protocol.TopicID(d.uint()), d.subscription()
+	d.rest(extra)
+	all := im.subscriptions[topic]
+	if _, ok := im.Topic(topic); !ok || len(all) > 0 && all[len(all)-1].Name >= s.Name {
+		d.fail("subscription %q of topic %d has no topic or is out of order", s.Name, topic)
+		return
+	}
+	if im.subscriptions == nil {
+		im.subscriptions = map[protocol.TopicID][]Subscription{}
+	}
+	im.subscriptions[topic] = append(all, s)
+	im.subscriptionCount++
+}

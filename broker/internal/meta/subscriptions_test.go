@@ -1,0 +1,49 @@
+package meta
+
+import (
+	"bytes"
+	"strconv"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+func TestSubscriptionsAreReplicatedAndBounded(t *testing.T) {
+	s := governedState()
+	s.apply(&command{raise: &raiseLevel{level: LevelPolicies, words: []Word{{1, Understood()}, {2, Understood()}, {3, Understood()}}}})
+	create := &command{create: &wire.CreateTopic{Name: "jobs", Partitions: 2, Replicas: 1}}
+	topic := protocol.TopicID(s.apply(create).a)
+	set := func(request uint64, remove bool, sub Subscription) protocol.Code {
+		c, err := decodeCommand((&command{subscription: &setSubscription{request, topic, remove, sub}}).encode())
+		require.NoError(t, err)
+		return s.apply(c).code
+	}
+	first := Subscription{Name: "work", Partitions: 2, Shared: true, Policy: "\x00\xff"}
+	require.Zero(t, set(1, false, first))
+	require.Equal(t, protocol.CodeUnavailable, set(2, false, first), "the revision is outdated")
+	stored, _ := s.image.Subscription(topic, "work")
+	require.Zero(t, set(3, true, stored))
+	require.Zero(t, set(1, false, first))
+	require.Empty(t, s.image.Subscriptions(topic), "a repeated command revives nothing")
+
+	require.Zero(t, set(4, false, first))
+	for i := range MaxTopicSubscriptions - 1 {
+		require.Zero(t, set(0, false, Subscription{Name: strconv.Itoa(i)}))
+	}
+	require.Equal(t, protocol.CodeLimitExceeded, set(0, false, Subscription{Name: "more"}))
+	var buf bytes.Buffer
+	require.NoError(t, saveSnapshot(&buf, s, nil))
+	loaded, err := loadSnapshot(&buf, nil)
+	require.NoError(t, err)
+	require.Equal(t, s.image.subscriptions, loaded.image.subscriptions)
+	require.Equal(t, MaxTopicSubscriptions, loaded.image.subscriptionCount)
+
+	require.Zero(t, s.apply(&command{remove: &removeTopic{DeleteTopic: wire.DeleteTopic{Name: "jobs"}}}).code)
+	require.Zero(t, s.apply(create).code)
+	require.Nil(t, s.image.subscriptions)
+	require.Zero(t, s.image.subscriptionCount)
+	require.Equal(t, protocol.CodeTopicNotFound, set(5, false, first))
+}
