@@ -30,7 +30,7 @@ type consumer struct {
 
 	ctx     context.Context // ends with Close or a fatal error
 	cancel  context.CancelCauseFunc
-	joins   int             // membership streams that a broker may still count; guarded by mu
+	joins   int             // streams of a subscription that a broker may still count; guarded by mu
 	staying context.Context // ends when streams are to end in good order
 	depart  context.CancelFunc
 	wg      sync.WaitGroup

@@ -30,6 +30,12 @@ func (f *feed) session(ctx context.Context, cn *conn.Conn, leader cluster.Leader
 	defer cn.Consume()()
 	stop := context.AfterFunc(ctx, st.Abort)
 	defer stop()
+	if f.s.name != "" { // the broker counts the consumer before the client learns that the stream is open
+		if !f.s.beginJoin() {
+			return false, cluster.Stop(errLeft)
+		}
+		defer f.s.endJoin()
+	}
 	if err := f.begin(st, cn.Speaks(protocol.FeatureShares), cancel); err != nil {
 		if cause := context.Cause(ctx); cause != nil {
 			err = cause

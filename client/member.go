@@ -177,7 +177,7 @@ func (m *membership) session(ctx context.Context, cn *conn.Conn, _ cluster.Leade
 	}
 }
 
-// beginJoin counts a membership stream that Close must wait for. It returns false if the consumer is leaving and must not join any more.
+// beginJoin counts a stream that Close must wait for. It returns false if the consumer is leaving and must not join any more.
 func (s *consumer) beginJoin() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
