@@ -12,7 +12,7 @@ import (
 // Job is a message that a worker was handed, for one attempt. It stays with the worker until that says how the attempt ended.
 type Job struct {
 	Message
-	Attempt int // from 1: how often workers were handed the message, without those that parked it or gave it back
+	Attempt int // from 1: how often workers were handed the message, without those that parked it, gave it back or never began its last attempt
 
 	held *held
 }
@@ -59,6 +59,7 @@ type held struct {
 	offset protocol.Offset
 	size   int
 	state  heldState
+	start  startState
 	by     time.Time // buffered: when it expires, zero if never; taken: when the application's time is over
 	late   *time.Timer
 	expiry *time.Timer             // fires when the lease may have ended

@@ -214,7 +214,7 @@ func (w *Worker) take() (*Job, error) {
 	defer w.mu.Unlock()
 	now := time.Now()
 	w.looked, w.took, w.idle = now, time.Time{}, false
-	for w.err == nil && !w.resting && len(w.ready) > 0 {
+	for w.err == nil && !w.resting && w.advance(now) {
 		j := w.pop(now)
 		if j == nil {
 			continue

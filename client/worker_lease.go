@@ -88,11 +88,17 @@ func (l *workLink) renewals(now time.Time) (items []verdicts.Item) {
 		return nil
 	}
 	l.renewAt = now.Add(l.lease / leaseLooks)
+	if len(l.w.ready) > 0 { // a message that waits for its start may have another leader now, or its lease may have ended
+		l.w.signal()
+	}
 	for id, lease := range l.w.leases {
 		if l.w.leaders[id.partition] != l || !all && lease.until.Sub(now) >= l.lease/leaseLeft {
 			continue
 		}
 		for _, o := range slices.Sorted(maps.Keys(lease.jobs)) {
+			if h := lease.jobs[o]; all && h.start == startRequested { // the request or its answer may have been lost
+				l.starting = append(l.starting, h)
+			}
 			if n := len(items); n > 0 && items[n-1].Lease == id.lease && items[n-1].Partition == id.partition &&
 				items[n-1].From+protocol.Offset(items[n-1].Count) == o {
 				items[n-1].Count++
@@ -143,6 +149,10 @@ func (w *Worker) renewed(i *verdicts.Item, code protocol.Code, until time.Time) 
 		if until.After(l.until) {
 			l.until = until
 		}
+		if h := l.jobs[i.From]; h != nil && i.Text == wire.StartText {
+			h.start = startAllowed
+			w.signal()
+		}
 	case code == protocol.CodeStaleActivation:
 		for o := i.From; o < i.From+protocol.Offset(i.Count); o++ {
 			if h := l.jobs[o]; h != nil {
@@ -153,5 +163,6 @@ func (w *Worker) renewed(i *verdicts.Item, code protocol.Code, until time.Time) 
 				}
 			}
 		}
+		w.signal() // a call may wait for the start of one of them
 	}
 }

@@ -40,6 +40,7 @@ type workLink struct {
 	abandon   context.CancelCauseFunc     // ends the stream
 	unnamed   []protocol.Partition        // whose leader is to be told what the worker has of them
 	told      []protocol.Partition        // whose leader has taken that, and is to hear that it was all
+	starting  []*held                     // whose starts are to be requested
 	sent      []settleFrame               // that are owed an answer
 	refused   []wire.StaleJobs            // what the broker has said of the oldest of them
 	due       bool                        // the writer knows that there are verdicts
@@ -270,7 +271,7 @@ func (l *workLink) opening() *wire.WorkOpen {
 	return &wire.WorkOpen{
 		Topic: w.topicID, Subscription: w.subscription, Worker: w.cfg.name, Broker: l.broker,
 		From: wire.From{Kind: wire.FromKind(start.kind), Value: start.value}, Want: uint32(l.want()), Policy: w.cfg.policy.wire(),
-		Instance: w.instance, Again: again,
+		Instance: w.instance, Again: again, Starts: true,
 	}
 }
 
@@ -422,7 +423,8 @@ func (l *workLink) toSend(out []byte) (_ []byte, again time.Duration, fin bool) 
 	if say {
 		l.due, l.hurry, l.wrote = false, false, now
 	}
-	items := l.renewals(now)
+	hurry = hurry || len(l.starting) > 0 // the answer to a start waits for the verdicts in its frame
+	items := l.starts(l.renewals(now))
 	if say {
 		for p := range w.book.Partitions() {
 			if w.leaders[p] == l {

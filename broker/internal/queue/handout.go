@@ -287,6 +287,7 @@ func (p *parcel) add(i *item) {
 func (q *queue) parcel(i *item) *parcel {
 	i.parcel = &parcel{
 		q: q, lease: i.lease, stale: q.m.now() + int64(q.policy.LeaseMillis)/2, offsets: []protocol.Offset{i.offset}, attempts: []uint32{i.attempts},
+		last: q.policy.MaxAttempts,
 	}
 	return i.parcel
 }
@@ -353,7 +354,7 @@ func (q *queue) free(i *item) {
 			delete(q.keys, i.key)
 		}
 	}
-	i.place, i.lease, i.by, i.parcel = delayed, 0, nil, nil
+	i.place, i.lease, i.by, i.parcel, i.started = delayed, 0, nil, nil, false
 }
 
 // endIsolation lets the worker that had a suspect take the next one.

@@ -127,7 +127,8 @@ func (m *Manager) Open(ctx context.Context, o *wire.WorkOpen) (*Worker, wire.Wor
 	}
 	k := key{o.Topic, o.Subscription}
 	w := &Worker{
-		name: o.Worker, from: m.fromNowOn(o.From), holder: uint32(o.Instance ^ o.Instance>>32), wake: make(chan struct{}, 1), room: make(chan struct{}, 1),
+		name: o.Worker, starts: o.Starts,
+		from: m.fromNowOn(o.From), holder: uint32(o.Instance ^ o.Instance>>32), wake: make(chan struct{}, 1), room: make(chan struct{}, 1),
 		policy: o.Policy, builder: batch.NewBuilder(batch.None),
 	}
 	// It is taken in first: partitions whose leadership begins meanwhile find it.

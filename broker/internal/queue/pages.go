@@ -135,6 +135,8 @@ type parcel struct {
 	lease    protocol.Lease
 	offsets  []protocol.Offset
 	attempts []uint32
+	last     uint32      // the policy's MaxAttempts when it was granted
+	starts   atomic.Bool // it goes to a worker that announces the start of a last attempt
 	sent     atomic.Bool // set before stale or never, so it is final when the lease ends
 	stale    int64       // when it is too late to send it, ms of the queue's own time: the worker must have half of the lease
 }
@@ -154,6 +156,9 @@ func (p *parcel) append(dst []byte, b *batch.Builder) ([]byte, error) {
 			end++
 		}
 		jobs := wire.Jobs{Partition: p.q.tp.Partition, Lease: p.lease, Offsets: p.offsets[first:end], Attempts: p.attempts[first:end]}
+		if p.starts.Load() {
+			jobs.LastAttempt = p.last
+		}
 		if jobs.Batch, err = from.pick(jobs.Offsets, b); err != nil {
 			return dst, err
 		}

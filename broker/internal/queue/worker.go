@@ -26,6 +26,7 @@ type Worker struct {
 	from    wire.From     // where a new subscription begins
 	policy  *wire.Policy  // that it brought, nil: none
 	holder  uint32        // names the worker in the state, on all its streams; 0: not known
+	starts  bool          // it announces the start of a last attempt
 	lease   uint32        // what it was told, in ms; set before it wants messages
 	wake    chan struct{} // capacity 1: something for Fill
 	room    chan struct{} // capacity 1: fewer frames wait
@@ -92,6 +93,7 @@ func (w *Worker) Fill(dst []byte) ([]byte, error) {
 			w.mu.Unlock()
 			break
 		}
+		p.starts.Store(w.starts)
 		p.sent.Store(true) // before the clock is read, or the lease could end in between
 		if p.q.m.now() > p.stale {
 			p.sent.Store(false)

@@ -85,6 +85,8 @@ type Config struct {
 	LeasesStay bool
 	// Renewed is told of every renewal of a lease, and whether it came before the end. It must not call the Cluster. May be nil.
 	Renewed func(inTime bool)
+	// Started is called when a worker announces the start of a last attempt.
+	Started func()
 	// HeartbeatLost is the silence after which a node gives a client up; 0: it does not.
 	HeartbeatLost time.Duration
 	// Unfinalized makes a cluster that has no shared subscriptions before its level is raised.

@@ -189,7 +189,11 @@ func (q *queue) hand(w *worker, now time.Time) {
 		for n < len(list) && list[n].of.BaseOffset == list[0].of.BaseOffset {
 			n++
 		}
-		w.send(protocol.KindJobs, q.jobs(list[:n]))
+		jobs := q.jobs(list[:n])
+		if w.open.Starts {
+			jobs.LastAttempt = q.policy.MaxAttempts
+		}
+		w.send(protocol.KindJobs, jobs)
 		list = list[n:]
 	}
 }
@@ -250,6 +254,9 @@ func (q *queue) judge(m *message, s *wire.Settlement, now time.Time) {
 	case wire.VerdictReject:
 		q.end(m, state.Rejected, s.Text)
 	case wire.VerdictExtend:
+		if f := q.p.c.cfg.Started; f != nil && s.Text == wire.StartText {
+			f()
+		}
 		if f := q.p.c.cfg.Renewed; f != nil {
 			f(now.Before(m.until))
 		}
