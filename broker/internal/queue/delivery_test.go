@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -83,5 +84,22 @@ func TestOnlyALastAttemptThatStartedCounts(t *testing.T) {
 		again := c.worker(3, nil).next(2)
 		require.Equal(t, []string{"prefetched", "renewed"}, values(again))
 		require.EqualValues(t, 1, again[0].attempt)
+	})
+}
+
+func TestWorkerHearsOfTheLeaderBeforeTheManager(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		w := c.worker(1, nil)
+		c.publish(0, text("", "a"))
+		w.next(1) // stands for a frame that is lost with the leader
+		c.partitions[0].Lose()
+		c.m = New(c.cfg)
+		t.Cleanup(c.m.Close)
+		w = c.join(1, nil, w.instance)
+		c.partitions[0].Lead()
+		require.NoError(t, w.Settle(t.Context(), &wire.Settle{Named: []protocol.Partition{0}}))
+		c.m.Led(protocol.TopicPartition{Topic: topic})
+		require.EqualValues(t, 1, w.next(1)[0].attempt)
 	})
 }

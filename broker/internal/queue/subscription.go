@@ -139,18 +139,38 @@ func (s *subscription) leave(w *Worker) {
 
 // named tells a queue that a worker has named all messages of its partition that it has.
 func (s *subscription) named(w *Worker, p protocol.Partition) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if q := s.queues[p]; q != nil {
+	q := s.queueOf(p)
+	if q == nil { // the worker may have heard of this leadership before the manager, and it says this only once
+		s.serveIfLed(p)
+		q = s.queueOf(p)
+	}
+	if q != nil {
 		q.named(w)
 	}
 }
 
+// serveIfLed starts the queue of a partition that this broker leads and on which the subscription is shared.
+func (s *subscription) serveIfLed(partition protocol.Partition) {
+	tp := protocol.TopicPartition{Topic: s.key.topic, Partition: partition}
+	p, ok := s.m.cfg.Partition(tp)
+	if !ok {
+		return
+	}
+	_, lost, leads := p.Leading()
+	if c, _ := p.Cursor(s.key.name); leads && c.Shared {
+		s.m.serve(tp, s.key.name, p, lost, nil)
+	}
+}
+
+func (s *subscription) queueOf(p protocol.Partition) *queue {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.queues[p]
+}
+
 // settle gives the verdict on messages to their queue.
 func (s *subscription) settle(t *ticket, item *wire.Settlement) {
-	s.mu.Lock()
-	q := s.queues[item.Partition]
-	s.mu.Unlock()
+	q := s.queueOf(item.Partition)
 	if q == nil || !q.take(t, item) {
 		t.done(item, protocol.CodeNotLeader)
 		return
