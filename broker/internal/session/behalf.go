@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/access"
@@ -20,6 +21,9 @@ const refusedPrefix = attr.Prefix + "refused-"
 
 // unpacking bounds the batches that are being inspected. Each may take protocol.MaxBatchBytesLimit of memory.
 var unpacking = make(chan struct{}, runtime.GOMAXPROCS(0))
+
+// unpacked has the buffers for that.
+var unpacked = sync.Pool{New: func() any { return new([]byte) }}
 
 // mayAppend refuses the audit topic to everybody but the brokers.
 func (s *Server) mayAppend(identity, topic string) error {
@@ -115,11 +119,19 @@ type vetting struct {
 func (v *vetting) batch(b []byte, maxBytes int) ([]byte, error) {
 	unpacking <- struct{}{}
 	defer func() { <-unpacking }()
-	it, err := batch.Records(b, batch.ReadOptions{Checked: true})
+	h, err := batch.ParseHeader(b)
+	if err != nil {
+		return nil, err
+	}
+	buf := unpacked.Get().(*[]byte)
+	defer unpacked.Put(buf)
+	if h.Compression != batch.None {
+		*buf = slices.Grow(*buf, int(min(h.Unpacked(b), protocol.MaxBatchBytesLimit)))
+	}
+	it, err := batch.Records(b, batch.ReadOptions{Checked: true, Buffer: *buf})
 	if err != nil || !it.Contains(attr.Prefix) {
 		return b, err
 	}
-	h := it.Header()
 	out := batch.NewBuilder(h.Compression)
 	for r, ok := it.Next(); ok; r, ok = it.Next() {
 		r.Headers = v.headers(r.Headers)
@@ -143,7 +155,8 @@ func (v *vetting) headers(all []batch.HeaderField) []batch.HeaderField {
 	receipt := false
 	for i, h := range all {
 		if !mayName(v.rights, h) {
-			v.changed, v.refused, all[i].Key = true, h, refusedPrefix+strings.TrimPrefix(h.Key, attr.Prefix)
+			v.refused = batch.HeaderField{Key: h.Key, Value: slices.Clone(h.Value)} // it outlives the buffer
+			v.changed, all[i].Key = true, refusedPrefix+strings.TrimPrefix(h.Key, attr.Prefix)
 		}
 		receipt = receipt || all[i].Key == attr.ReceiptTo || all[i].Key == attr.OriginReceiptTo
 	}
