@@ -65,7 +65,8 @@ func producerDelete(contextFile *string) *cobra.Command {
 		Use: "delete NAME...", Short: "Forget names of producers that are not in use", Args: cobra.MinimumNArgs(1),
 		Long: `Forget names of producers that are not in use.
 
-Whoever opens such a name again is a new producer, which does not stop an older process of that name.`,
+Whoever opens such a name again is a new producer, which does not stop an older process of that name.
+If several identities use a name, the later ones are listed and deleted as IDENTITY/NAME.`,
 		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
 			var failed error
 			for _, name := range args {

@@ -383,7 +383,7 @@ func (c *command) decodeMembership(d *decoder, kind commandKind, n int) int {
 		}
 		return levelFields
 	case kindForgetProducer:
-		c.forget = &forgetProducer{request: d.uint(), name: d.str(protocol.MaxNameBytes)}
+		c.forget = &forgetProducer{request: d.uint(), name: d.str(maxProducerKeyBytes)}
 		return 2
 	case kindSetIdentity:
 		c.identity = &setIdentity{request: d.uint(), name: d.str(protocol.MaxNameBytes), revision: d.uint(), encoded: d.blob(maxIdentityBytes)}

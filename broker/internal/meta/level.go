@@ -31,6 +31,7 @@ const (
 	LevelLinked protocol.Level = 7
 	// LevelPolicies keeps the policies of subscriptions and the limits of tenants in the metadata.
 	// It also keeps strict mode: snapshots of version 6, kindSetStrict, kindSetSubscription.
+	// Accounts get separate producers of the same name; see producerKey.
 	LevelPolicies protocol.Level = 8
 )
 

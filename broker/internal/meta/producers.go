@@ -17,7 +17,9 @@ type producer struct {
 	epoch  protocol.ProducerEpoch
 	nonces [rememberedNonces]uint64
 	opened int64  // when it was opened last, Unix ms; 0 below LevelOpened
-	owner  string // the only account that may open it while access control is on; "": anybody, who then owns it
+	owner  string // the account that may open it while access control is on; "": anybody, who then owns it
+	// adopters are the accounts that took the producer over after it had no owner, from LevelPolicies on. The first one is the owner.
+	adopters []string
 }
 
 // initProducer opens a name. From LevelOpened on it has the time, and which names may give their places away.
@@ -40,7 +42,8 @@ func (s *state) initProducer(r *initProducer) result {
 		return refuse(err)
 	}
 	s.dateProducers(r.now)
-	p, ok := s.producers[r.name]
+	key := s.producerKey(r.name, r.owner)
+	p, ok := s.producers[key]
 	if !ok {
 		if len(s.producers) >= MaxNamedProducers {
 			s.forgetOpenedBefore(r.forget)
@@ -49,19 +52,13 @@ func (s *state) initProducer(r *initProducer) result {
 			return refuse(protocol.Errorf(protocol.CodeLimitExceeded, "the cluster knows %d producer names, the maximum: "+
 				"use a known name or none, or delete some with `trunkline producer delete`", MaxNamedProducers))
 		}
-		p = &producer{id: protocol.NamedProducerBit | protocol.ProducerID(s.nextProducer)}
+		p = &producer{id: protocol.NamedProducerBit | protocol.ProducerID(s.nextProducer), owner: r.owner}
 		s.nextProducer++
-		s.producers[r.name], s.producerIDs[p.id] = p, p
+		s.producers[key], s.producerIDs[p.id] = p, p
 		s.openedSince = min(s.openedSince, r.now)
 		s.dated = s.dated && r.now != 0
 	}
-	if _, there := s.image.findIdentity(p.owner); !there { // it was deleted, and its programs may have another one now
-		p.owner = ""
-	}
-	switch {
-	case p.owner == "":
-		p.owner = r.owner
-	case r.owner != "" && r.owner != p.owner:
+	if !s.claimProducer(p, r.owner) {
 		return refuse(protocol.Errorf(protocol.CodeForbidden, "producer %q belongs to another identity, and opening it would fence that producer: use another name", r.name))
 	}
 	p.opened = max(p.opened, r.now)
@@ -128,12 +125,12 @@ func (s *state) mayProduce(id protocol.ProducerID, account string) bool {
 	if p == nil { // a producer whose name was deleted goes on
 		return uint64(id&^protocol.NamedProducerBit) < s.nextProducer
 	}
-	_, owned := s.image.findIdentity(p.owner)
-	return !owned || p.owner == account
+	owners := s.producerOwners(p)
+	return len(owners) == 0 || slices.Contains(owners, account)
 }
 
-// InitProducer opens a named producer under a new epoch, which fences whoever had the name. With an owner it is refused (CodeForbidden) if
-// the name belongs to another one.
+// InitProducer opens a named producer under a new epoch, which fences whoever had the name. If the name belongs to another account,
+// owner gets a producer of its own; below LevelPolicies, and for protocol.Anonymous, that is refused (CodeForbidden).
 func (s *Service) InitProducer(ctx context.Context, name, owner string) (wire.InitProducerOK, error) {
 	if err := checkName("producer", name); err != nil {
 		return wire.InitProducerOK{}, err
@@ -171,8 +168,9 @@ func (s *Service) MayProduce(ctx context.Context, id protocol.ProducerID, accoun
 }
 
 // DeleteProducer forgets a producer's name. Whoever opens it again is a new producer, which fences nobody.
+// The name is one that Producers returns, so it may be qualified by an account.
 func (s *Service) DeleteProducer(ctx context.Context, name string) error {
-	if err := checkName("producer", name); err != nil {
+	if err := checkProducerKey(name, s.Image().Level); err != nil {
 		return err
 	}
 	if err := s.Require(LevelOpened, "deletions of producers"); err != nil {

@@ -25,7 +25,7 @@ const (
 	snapshotStated   = 3 // has level and levels
 	snapshotOpened   = 4 // has when producers were opened
 	snapshotGoverned = 5 // has identities, and who owns producers
-	snapshotPolicies = 6 // from LevelPolicies on: has strict mode and, at its end, the subscriptions
+	snapshotPolicies = 6 // from LevelPolicies on: has the adopters of producers, strict mode and, at its end, the subscriptions
 	snapshotHeader   = len(snapshotMagic) + 1
 )
 
@@ -225,6 +225,9 @@ func producerFieldsAt(version byte) int {
 	if version >= snapshotGoverned {
 		n++
 	}
+	if version >= snapshotPolicies {
+		n++
+	}
 	return n
 }
 
@@ -241,6 +244,12 @@ func (w *snapshotWriter) producer(name string, p *producer) {
 	}
 	if w.version >= snapshotGoverned {
 		w.str(p.owner)
+	}
+	if w.version >= snapshotPolicies {
+		w.array(len(p.adopters))
+		for _, account := range p.adopters {
+			w.str(account)
+		}
 	}
 }
 

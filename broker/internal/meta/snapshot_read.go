@@ -188,7 +188,7 @@ func (d *snapshotReader) addTopic(im *Image) {
 
 func (d *snapshotReader) addProducer(s *state) {
 	extra := d.fields(producerFieldsAt(d.version))
-	name := d.str(protocol.MaxNameBytes)
+	name := d.str(maxProducerKeyBytes)
 	p := &producer{id: protocol.ProducerID(d.uint()), epoch: protocol.ProducerEpoch(d.uintMax(1<<32 - 1))}
 	for i := range p.nonces {
 		p.nonces[i] = d.uint()
@@ -199,13 +199,16 @@ func (d *snapshotReader) addProducer(s *state) {
 	if d.version >= snapshotGoverned {
 		p.owner = d.str(protocol.MaxNameBytes)
 	}
+	if d.version >= snapshotPolicies {
+		d.list(maxAdopters, func() { p.adopters = append(p.adopters, d.str(protocol.MaxNameBytes)) })
+	}
 	d.rest(extra)
 	s.producers[name], s.producerIDs[p.id] = p, p
 }
 
 func (d *snapshotReader) addAnswer(s *state) {
 	extra := d.fields(answerFields)
-	a := answer{request: d.uint(), kind: commandKind(d.uintMax(255)), name: d.str(protocol.MaxNameBytes)}
+	a := answer{request: d.uint(), kind: commandKind(d.uintMax(255)), name: d.str(maxProducerKeyBytes)}
 	a.result = result{code: protocol.Code(d.uintMax(1<<16 - 1)), message: d.str(maxMessageBytes)}
 	a.result.version, a.result.a, a.result.b = d.uint(), d.uint(), d.uint()
 	d.rest(extra)

@@ -10,7 +10,7 @@ import (
 // One goroutine uses it at a time.
 type state struct {
 	image        *Image
-	producers    map[string]*producer
+	producers    map[string]*producer              // by key, see producerKey
 	producerIDs  map[protocol.ProducerID]*producer // the same by ID
 	nextProducer uint64                            // number of the next named producer
 	dated        bool                              // no producer was opened at an unknown time

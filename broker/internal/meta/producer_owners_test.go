@@ -1,0 +1,102 @@
+package meta
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// tenants is a state at LevelGoverned in which acme and rival publish to the same topics, bolt to others, and anonymous to all.
+type tenants struct {
+	*state
+	t *testing.T
+}
+
+func newTenants(t *testing.T) *tenants {
+	s := &tenants{governedState(), t}
+	for name, topics := range map[string]string{"acme": "acme.*", "rival": "acme.calls", "bolt": "bolt.*", protocol.Anonymous: "*"} {
+		id := wire.Identity{Name: name, Rules: []wire.Rule{{Role: protocol.RolePublish, Topics: topics}}}
+		require.Zero(t, s.run(&command{identity: &setIdentity{name: name, encoded: id.Append(nil)}}).code)
+	}
+	return s
+}
+
+// run applies a command after encoding it, and continues from a snapshot.
+func (s *tenants) run(c *command) result {
+	decoded, err := decodeCommand(c.encode())
+	require.NoError(s.t, err)
+	res := s.apply(decoded)
+	var buf bytes.Buffer
+	require.NoError(s.t, saveSnapshot(&buf, s.state, nil))
+	loaded, err := loadSnapshot(&buf, nil)
+	require.NoError(s.t, err)
+	require.Equal(s.t, s.producers, loaded.producers)
+	s.state = loaded
+	return res
+}
+
+func (s *tenants) finalize() {
+	require.Zero(s.t, s.run(raise(LevelPolicies, Word{1, Understood()}, Word{2, Understood()}, Word{3, Understood()})).code)
+}
+
+func (s *tenants) try(name, account string) result {
+	return s.run(&command{producer: &initProducer{name: name, now: 1000, owner: account}})
+}
+
+func (s *tenants) open(name, account string) protocol.ProducerID {
+	res := s.try(name, account)
+	require.Zero(s.t, res.code, res.message)
+	return protocol.ProducerID(res.a)
+}
+
+func TestAccountsHaveSeparateProducersOfOneName(t *testing.T) {
+	s, name := newTenants(t), strings.Repeat("g", protocol.MaxNameBytes)
+	acme := s.open(name, "acme")
+	require.Equal(t, protocol.CodeForbidden, s.try(name, "bolt").code, "brokers of the previous release refuse it")
+	s.finalize()
+
+	bolt := s.open(name, "bolt")
+	require.NotEqual(t, acme, bolt)
+	require.EqualValues(t, 1, s.producerIDs[acme].epoch)
+	require.Equal(t, acme, s.open(name, "acme"))
+	require.Equal(t, bolt, s.open(name, "bolt"))
+	require.False(t, s.mayProduce(acme, "bolt"))
+	require.False(t, s.mayProduce(bolt, "acme"))
+	require.Equal(t, protocol.CodeInvalidName, s.try("bolt/g", "acme").code)
+
+	require.Zero(t, s.run(&command{forget: &forgetProducer{request: 1, name: name}}).code)
+	require.Equal(t, bolt, s.open(name, "bolt"), "deleting another account's producer changes nothing")
+	require.Nil(t, checkProducerKey("bolt/"+name, LevelPolicies))
+	require.NotNil(t, checkProducerKey("bolt/"+name, LevelLinked))
+	require.Zero(t, s.run(&command{forget: &forgetProducer{request: 2, name: "bolt/" + name}}).code)
+	require.Empty(t, s.producers)
+}
+
+func TestProgramsKeepTheirProducerWhenTheyGetAnIdentity(t *testing.T) {
+	for _, before := range []string{"", protocol.Anonymous} {
+		s := newTenants(t)
+		id := s.open("gateway", before)
+		s.finalize()
+		require.Equal(t, id, s.open("gateway", before))
+		require.True(t, s.mayProduce(id, "acme"), "a running program reconnects with its new token")
+
+		require.Equal(t, id, s.open("gateway", "bolt"))
+		require.Equal(t, id, s.open("gateway", "acme"), "a tenant with other topics came first")
+		require.True(t, s.mayProduce(id, "acme"))
+		require.True(t, s.mayProduce(id, "bolt"))
+
+		require.NotEqual(t, id, s.open("gateway", "rival"), "it would fence acme")
+		require.False(t, s.mayProduce(id, "rival"))
+		require.Equal(t, protocol.CodeForbidden, s.try("gateway", protocol.Anonymous).code)
+		require.False(t, s.mayProduce(id, protocol.Anonymous))
+
+		s.image.withoutIdentity("bolt")
+		require.Equal(t, id, s.open("gateway", "acme"))
+		require.False(t, s.mayProduce(id, "rival"), "acme still owns it")
+	}
+}
