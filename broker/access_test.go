@@ -88,6 +88,10 @@ func TestAccessControlFromTheBeginning(t *testing.T) {
 	require.Nil(t, operator.demand(&wire.Request{ChangeAccess: &wire.ChangeAccess{Identity: "billing",
 		Grant: []wire.Rule{{Role: protocol.RoleManage, Topics: "calls"}}, Quota: &wire.QuotaChange{Partitions: new(uint32(8))}}}).Error)
 	_, metrics := get(t, p.brokers[2], "/metrics")
+	require.Contains(t, metrics, "trunkline_access_control 1")
+	require.NotContains(t, metrics, "billing", "names need a login in strict mode")
+	require.Nil(t, operator.demand(&wire.Request{ChangeAccess: &wire.ChangeAccess{Strict: new(false)}}).Error)
+	_, metrics = get(t, p.brokers[2], "/metrics")
 	require.Contains(t, metrics, `trunkline_account_quota{account="billing",limit="partitions"} 8`)
 	require.Contains(t, metrics, `trunkline_account_partitions{account="billing"} 6`)
 	p.await("the audit is in its topic", func() bool {

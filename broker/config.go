@@ -51,6 +51,8 @@ type Config struct {
 	AdminLogin    bool `yaml:"admin_login" doc:"/metrics and /debug/pprof need a token whose identity may observe or administer the cluster"`
 	AdminProfiles bool `yaml:"admin_profiles" doc:"also serve /debug/pprof to other machines, for identities that may administer the cluster"`
 
+	AdminPublicMetrics bool `yaml:"admin_public_metrics" doc:"in strict mode too, /metrics names topics, subscriptions and accounts without a token"`
+
 	AdminTrustedProxies string `yaml:"admin_trusted_proxies" doc:"address blocks, separated by commas, of proxies whose X-Forwarded-For the console believes"`
 
 	TLS    TLSConfig    `yaml:"tls"`

@@ -82,6 +82,12 @@ func (u *usage) Collect(to chan<- prometheus.Metric) {
 	gauge(u.open, truth(u.broker.openToAll()))
 }
 
+// hidesMetricNames reports whether a scrape needs a login to see the names of topics, subscriptions and accounts.
+func (b *Broker) hidesMetricNames() bool {
+	state := b.meta.Image().Access
+	return !b.cfg.AdminPublicMetrics && (state.On && state.Strict || b.unsure())
+}
+
 // footprint is what one partition of a topic takes of a quota of stored bytes.
 func (b *Broker) footprint(c wire.TopicConfig) float64 {
 	return partition.Footprint(c.RetentionBytes, cmp.Or(c.SegmentBytes, uint64(b.cfg.Topics.SegmentBytes)), uint64(b.cfg.Raft.CompactBytes))

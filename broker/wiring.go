@@ -424,7 +424,7 @@ func (b *Broker) openAdmin(context.Context) error {
 		TLS: secure, Console: b.cfg.Console, Login: b.cfg.AdminLogin, Profiles: b.cfg.AdminProfiles, Authorize: b.server.Authorize,
 		Governed: func() bool { return b.meta.Image().Access.On || b.unsure() },
 		Alive:    b.Alive, Ready: b.Ready, CaughtUp: b.CaughtUp, Damage: b.controller.Damage,
-		Gatherer: b.metrics, Register: b.reg, Log: b.log,
+		Gatherer: b.metrics, HideNames: b.hidesMetricNames, Register: b.reg, Log: b.log,
 	})
 	b.admin = s
 	b.closing("admin", s.Close)

@@ -197,7 +197,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} subscriptions of {{ $labels.job }} have records that wait for more than 15 minutes."
+          summary: "{{ $value }} or more subscriptions of {{ $labels.job }} have records that wait for more than 15 minutes."
           action: Run "trunkline subscription list"; start more consumers, or delete subscriptions that nobody uses.
       - alert: TrunklineConsumersStuck
         expr: sum by (job) (trunkline_subscription_held_partitions) > 0

@@ -6,7 +6,7 @@
 //	              200 when it serves and every replica on it has all that was committed before the question: then another broker may be
 //	              restarted as far as this one is concerned. Plain /readyz does not wait for that, because it steers clients: a broker
 //	              that lags on a few partitions serves the others. It asks the leaders and takes up to caughtUpLimit
-//	/metrics      Prometheus
+//	/metrics      Prometheus; the series that name topics, subscriptions or accounts may need a login
 //	/debug/pprof  profiles, only to callers on this machine unless the configuration says more; with access control on, only to administrators
 //
 // in builds with the tag faults alone, /debug/failpoints (package failpoint), and everywhere else the console, if there is one.
@@ -50,6 +50,8 @@ type Config struct {
 	Authorize       func(ctx context.Context, remote, token string, role protocol.Role) error
 	// Governed reports whether access control is on; nil: it never is.
 	Governed func() bool
+	// HideNames reports whether metrics that name topics, subscriptions or accounts need the role observe even without Login; nil: never.
+	HideNames func() bool
 }
 
 // Bounds of the answers that wait for others.

@@ -6,20 +6,8 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/prometheus/client_golang/prometheus/promhttp"
-
 	"github.com/trunkline/trunkline/protocol"
 )
-
-// metrics serves the metrics, to everybody unless a login is asked for.
-func (cfg *Config) metrics() http.Handler {
-	serve := promhttp.HandlerFor(cfg.Gatherer, promhttp.HandlerOpts{Registry: cfg.Register})
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !cfg.Login || cfg.may(w, r, protocol.RoleObserve) {
-			serve.ServeHTTP(w, r)
-		}
-	})
-}
 
 // profile guards a page of profiles, which show memory: programs on this machine get it, and others only if they may administer the cluster
 // and the configuration lets them. A proxy that adds no header looks like such a program, so with access control on all must show a token.
@@ -37,14 +25,24 @@ func (cfg *Config) profile(serve http.HandlerFunc) http.Handler {
 
 // may reports whether who sends a request has a role, and refuses the request if not.
 func (cfg *Config) may(w http.ResponseWriter, r *http.Request, role protocol.Role) bool {
+	err := cfg.authorize(r, role)
+	if err != nil {
+		refuse(w, err)
+	}
+	return err == nil
+}
+
+// authorize returns nil if the token of a request has a role.
+func (cfg *Config) authorize(r *http.Request, role protocol.Role) error {
 	token, bearer := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
 	if !bearer {
 		_, token, _ = r.BasicAuth()
 	}
-	err := cfg.Authorize(r.Context(), r.RemoteAddr, strings.TrimSpace(token), role)
-	if err == nil {
-		return true
-	}
+	return cfg.Authorize(r.Context(), r.RemoteAddr, strings.TrimSpace(token), role)
+}
+
+// refuse answers a request with an error of authorize.
+func refuse(w http.ResponseWriter, err error) {
 	status := http.StatusForbidden
 	switch {
 	case errors.Is(err, protocol.ErrUnavailable):
@@ -54,7 +52,6 @@ func (cfg *Config) may(w http.ResponseWriter, r *http.Request, role protocol.Rol
 		w.Header().Set("WWW-Authenticate", `Basic realm="a token as the password", charset="UTF-8"`)
 	}
 	http.Error(w, err.Error(), status)
-	return false
 }
 
 // direct reports whether a request comes from a program on this machine, and not through a proxy that others reach.

@@ -28,6 +28,7 @@ var StrictRefuses = []string{
 	"records that clients publish to the audit topic",
 	"receipt, reply and origin headers that name a topic on which their publisher has no right",
 	"dead letters, forwards and receipts that their originator may not publish",
+	"names of topics, subscriptions and accounts in /metrics for scrapes without a token",
 }
 
 // notStrict finds a cluster that has access control without strict mode. It is no warning, because an upgrade must not make a healthy

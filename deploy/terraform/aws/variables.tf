@@ -261,7 +261,7 @@ variable "audit_topic" {
 
 variable "admin" {
   description = "Protection of the admin port, as in modules/cluster-config: HTTPS, a token for metrics, profiles for other machines."
-  type        = object({ tls = optional(bool, false), login = optional(bool, false), profiles = optional(bool, false) })
+  type        = object({ tls = optional(bool, false), login = optional(bool, false), profiles = optional(bool, false), public_metrics = optional(bool, false) })
   default     = {}
   nullable    = false
 

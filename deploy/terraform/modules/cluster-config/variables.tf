@@ -180,11 +180,12 @@ variable "audit_topic" {
 }
 
 variable "admin" {
-  description = "Protection of the admin port: `tls` makes it HTTPS, `login` asks for a token for metrics and profiles, and `profiles` serves these to administrators on other machines."
+  description = "Protection of the admin port: `tls` makes it HTTPS, `login` asks for a token for metrics and profiles, and `profiles` serves these to administrators on other machines. `public_metrics` shows the names of topics, subscriptions and accounts in metrics without a token."
   type = object({
-    tls      = optional(bool, false)
-    login    = optional(bool, false)
-    profiles = optional(bool, false)
+    tls            = optional(bool, false)
+    login          = optional(bool, false)
+    profiles       = optional(bool, false)
+    public_metrics = optional(bool, false)
   })
   default  = {}
   nullable = false

@@ -1,0 +1,56 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/protocol"
+)
+
+func TestNamesInMetricsNeedALogin(t *testing.T) {
+	reg := prometheus.NewRegistry()
+	gauge := func(name string, labels ...string) *prometheus.GaugeVec {
+		return promauto.With(reg).NewGaugeVec(prometheus.GaugeOpts{Name: name}, labels)
+	}
+	oldest := gauge(oldestUnacknowledged, "topic", "subscription")
+	oldest.WithLabelValues("secret.a", "secret").Set(5)
+	oldest.WithLabelValues("secret.b", "secret").Set(901)
+	gauge("connections", "account").WithLabelValues("secret.admin").Set(1)
+	gauge("lag", "peer").WithLabelValues("2").Set(3)
+
+	hide := true
+	answers := map[string]error{"wrong": protocol.ErrUnauthorized, "tenant": protocol.ErrForbidden, "early": protocol.ErrUnavailable}
+	h := handler(Config{
+		Gatherer: reg, Register: reg, HideNames: func() bool { return hide },
+		Authorize: func(_ context.Context, _, token string, _ protocol.Role) error { return answers[token] },
+	})
+	scrape := func(token string, status int) string {
+		r, w := httptest.NewRequest(http.MethodGet, "/metrics", nil), httptest.NewRecorder()
+		if token != "" {
+			r.Header.Set("Authorization", "Bearer "+token)
+		}
+		h.ServeHTTP(w, r)
+		require.Equal(t, status, w.Code, token)
+		return w.Body.String()
+	}
+	for _, token := range []string{"", "early"} {
+		body := scrape(token, http.StatusOK)
+		require.NotContains(t, body, "secret")
+		require.Contains(t, body, `lag{peer="2"} 3`)
+		require.Contains(t, body, oldestUnacknowledged+" 901\n")
+	}
+	require.Contains(t, scrape("observer", http.StatusOK), `topic="secret.a"`)
+	scrape("wrong", http.StatusUnauthorized)
+	scrape("tenant", http.StatusForbidden)
+
+	hide = false
+	for _, token := range []string{"", "wrong"} {
+		require.Contains(t, scrape(token, http.StatusOK), `account="secret.admin"`)
+	}
+}
