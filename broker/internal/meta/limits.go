@@ -10,6 +10,8 @@ const (
 	MaxTotalPartitions = 100_000
 	// MaxNamedProducers bounds the names of producers.
 	MaxNamedProducers = 100_000
+	// In strict mode, the last reservedProducers of these names go only to accounts that own fewer than producersPerAccount.
+	reservedProducers, producersPerAccount = 10_000, 1000
 	// MaxSubscriptions bounds the subscriptions of all topics together, and MaxTopicSubscriptions those of one.
 	MaxSubscriptions      = 100_000
 	MaxTopicSubscriptions = 1000

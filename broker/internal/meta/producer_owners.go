@@ -81,13 +81,26 @@ func (s *state) claimProducer(p *producer, account string) bool {
 		return false
 	case s.image.Level < LevelPolicies || account == "" || account == protocol.Anonymous:
 		if len(owners) == 0 {
-			p.owner, p.adopters = account, nil
+			s.setOwner(p, account, nil)
 		}
 	case account != p.owner && !slices.Contains(owners, account):
-		p.adopters = append(owners, account)
-		p.owner = p.adopters[0]
+		owners = append(owners, account)
+		s.setOwner(p, owners[0], owners)
 	}
 	return true
+}
+
+func (s *state) setOwner(p *producer, owner string, adopters []string) {
+	s.countOwned(p.owner, -1)
+	p.owner, p.adopters = owner, adopters
+	s.countOwned(p.owner, 1)
+}
+
+func (s *state) countOwned(account string, by int) {
+	s.ownedProducers[account] += by
+	if s.ownedProducers[account] == 0 {
+		delete(s.ownedProducers, account)
+	}
 }
 
 // shareTopics reports whether the rules of two identities let both publish to some topic.

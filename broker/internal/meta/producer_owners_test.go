@@ -2,6 +2,7 @@ package meta
 
 import (
 	"bytes"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -36,6 +37,7 @@ func (s *tenants) run(c *command) result {
 	loaded, err := loadSnapshot(&buf, nil)
 	require.NoError(s.t, err)
 	require.Equal(s.t, s.producers, loaded.producers)
+	require.Equal(s.t, s.ownedProducers, loaded.ownedProducers)
 	s.state = loaded
 	return res
 }
@@ -99,4 +101,21 @@ func TestProgramsKeepTheirProducerWhenTheyGetAnIdentity(t *testing.T) {
 		require.Equal(t, id, s.open("gateway", "acme"))
 		require.False(t, s.mayProduce(id, "rival"), "acme still owns it")
 	}
+}
+
+func TestOneAccountCannotUseUpTheProducerNames(t *testing.T) {
+	s := newTenants(t)
+	s.finalize()
+	open := func(name, account string) protocol.Code {
+		return s.initProducer(&initProducer{name: name, now: 1000, owner: account}).code
+	}
+	for i := range MaxNamedProducers - reservedProducers {
+		open(strconv.Itoa(i), "acme")
+	}
+	require.Zero(t, open("a", "acme"), "only strict mode reserves names")
+	s.setStrict(true)
+	require.Equal(t, protocol.CodeLimitExceeded, open("b", "acme"))
+	require.Zero(t, open("a", "acme"), "it exists")
+	require.Zero(t, open("b", "bolt"))
+	require.Zero(t, s.initProducer(&initProducer{name: "c", now: 3000, forget: 2000, owner: "acme"}).code, "old names make room")
 }

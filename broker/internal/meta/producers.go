@@ -45,16 +45,15 @@ func (s *state) initProducer(r *initProducer) result {
 	key := s.producerKey(r.name, r.owner)
 	p, ok := s.producers[key]
 	if !ok {
-		if len(s.producers) >= MaxNamedProducers {
+		if s.checkProducerRoom(r.owner) != nil {
 			s.forgetOpenedBefore(r.forget)
 		}
-		if len(s.producers) >= MaxNamedProducers {
-			return refuse(protocol.Errorf(protocol.CodeLimitExceeded, "the cluster knows %d producer names, the maximum: "+
-				"use a known name or none, or delete some with `trunkline producer delete`", MaxNamedProducers))
+		if err := s.checkProducerRoom(r.owner); err != nil {
+			return refuse(err)
 		}
 		p = &producer{id: protocol.NamedProducerBit | protocol.ProducerID(s.nextProducer), owner: r.owner}
 		s.nextProducer++
-		s.producers[key], s.producerIDs[p.id] = p, p
+		s.addProducer(key, p)
 		s.openedSince = min(s.openedSince, r.now)
 		s.dated = s.dated && r.now != 0
 	}
@@ -75,6 +74,20 @@ func (s *state) initProducer(r *initProducer) result {
 	copy(p.nonces[1:], p.nonces[:rememberedNonces-1])
 	p.nonces[0] = r.nonce
 	return s.done(uint64(p.id), uint64(p.epoch))
+}
+
+// checkProducerRoom refuses a new producer of an account if there is no room for it. Strict mode reserves the last places, so that an account
+// that keeps inventing names cannot block the others.
+func (s *state) checkProducerRoom(account string) *protocol.Error {
+	const advice = "use a known name or none, or delete some with `trunkline producer delete`"
+	switch free := MaxNamedProducers - len(s.producers); {
+	case free <= 0:
+		return protocol.Errorf(protocol.CodeLimitExceeded, "the cluster knows %d producer names, the maximum: %s", MaxNamedProducers, advice)
+	case free <= reservedProducers && s.image.Access.Strict && account != "" && s.ownedProducers[account] >= producersPerAccount:
+		return protocol.Errorf(protocol.CodeLimitExceeded, "%s has %d producer names, and the remaining ones are reserved for identities with fewer than %d: %s",
+			account, s.ownedProducers[account], producersPerAccount, advice)
+	}
+	return nil
 }
 
 // dateProducers takes names for opened now that were opened by brokers which did not know of LevelOpened yet. That it looks only if there
@@ -114,7 +127,13 @@ func (s *state) forgetProducer(r *forgetProducer) result {
 	return s.done(0, 0)
 }
 
+func (s *state) addProducer(key string, p *producer) {
+	s.producers[key], s.producerIDs[p.id] = p, p
+	s.countOwned(p.owner, 1)
+}
+
 func (s *state) dropProducer(name string) {
+	s.countOwned(s.producers[name].owner, -1)
 	delete(s.producerIDs, s.producers[name].id)
 	delete(s.producers, name)
 }

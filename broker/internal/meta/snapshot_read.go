@@ -203,7 +203,7 @@ func (d *snapshotReader) addProducer(s *state) {
 		d.list(maxAdopters, func() { p.adopters = append(p.adopters, d.str(protocol.MaxNameBytes)) })
 	}
 	d.rest(extra)
-	s.producers[name], s.producerIDs[p.id] = p, p
+	s.addProducer(name, p)
 }
 
 func (d *snapshotReader) addAnswer(s *state) {

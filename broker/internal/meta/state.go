@@ -18,11 +18,13 @@ type state struct {
 	answers      answers
 
 	loads map[protocol.BrokerID]*Load // derived from image: what each registered broker carries
+
+	ownedProducers map[string]int // derived from producers: how many each account owns
 }
 
 func newState() *state {
 	s := &state{image: newImage(), producers: map[string]*producer{}, producerIDs: map[protocol.ProducerID]*producer{}, nextProducer: 1}
-	s.loads = loadsOf(s.image)
+	s.loads, s.ownedProducers = loadsOf(s.image), map[string]int{}
 	return s
 }
 

@@ -29,6 +29,7 @@ var StrictRefuses = []string{
 	"receipt, reply and origin headers that name a topic on which their publisher has no right",
 	"dead letters, forwards and receipts that their originator may not publish",
 	"names of topics, subscriptions and accounts in /metrics for scrapes without a token",
+	"the last 10 000 producer names of the cluster to identities that have 1000 already",
 }
 
 // notStrict finds a cluster that has access control without strict mode. It is no warning, because an upgrade must not make a healthy
