@@ -35,6 +35,12 @@ func newIdleLimits(s *fault.Stage) idleLimits {
 // interval is the time from <= t < to, in Unix milliseconds.
 type interval struct{ from, to int64 }
 
+// String uses the time of day, so that a violation can be found in the brokers' logs.
+func (i interval) String() string {
+	const layout = "15:04:05.000"
+	return fmt.Sprintf("from %s to %s", time.UnixMilli(i.from).Format(layout), time.UnixMilli(i.to).Format(layout))
+}
+
 // ongoing is the end of an interval that has not ended.
 const ongoing = math.MaxInt64
 
@@ -177,11 +183,12 @@ func (b *workBooks) checkIdle(log []*client.Message, limits idleLimits) {
 	}
 	for _, m := range log {
 		for _, s := range b.attemptsAt(m) {
-			waited := longestIdle(readyBefore(m, s, attempts[blockedBy(m)], t.gone), idle, excused)
+			ready := readyBefore(m, s, attempts[blockedBy(m)], t.gone)
+			waited := longestIdle(ready, idle, excused)
 			b.Most("idle_max_ms", waited)
 			if at := (spot{int32(m.Partition), int64(m.Offset)}); waited > limits.bound.Milliseconds() {
-				b.Violation("%v was ready for attempt %d while workers were idle for %d ms without a fault, the bound is %v: %v",
-					at, s.attempt, waited, limits.bound, b.messages[at])
+				b.Violation("%v was ready for attempt %d %v, and workers were idle for %d ms without a fault, the bound is %v: key %q, %v",
+					at, s.attempt, ready, waited, limits.bound, m.Key, b.messages[at])
 			}
 		}
 	}
