@@ -42,7 +42,7 @@ type Worker struct {
 	known    bool                        // a broker has accepted it
 	waiting  int                         // calls that wait for a job
 	looked   time.Time                   // when the application last looked for one
-	took     time.Time                   // when it last got one; zero if it has looked in vain since
+	took     time.Time                   // since when it is busy with jobs; zero while it looks for one
 	watching bool                        // checkBusy is scheduled
 	idle     bool                        // it has not for long: none are kept for it
 	unopened map[protocol.Partition]bool // of the first: no leader has been told its start and policy yet
@@ -205,6 +205,8 @@ func (w *Worker) wait(n int) {
 		for _, l := range w.links {
 			l.ask()
 		}
+	} else if w.took.IsZero() && w.hasTaken() { // the application has filled its batch as far as it could, and now works on it
+		w.watchBusy(time.Now())
 	}
 }
 

@@ -74,3 +74,17 @@ func TestBusyWorkerReturnsItsPrefetch(t *testing.T) {
 	job(t, worker(t, c, client.WithPolicy(client.JobPolicy{Lease: time.Hour})))
 	require.Equal(t, 1, job(t, worker(t, c)).Attempt)
 }
+
+// TestWorkerBusyWithABatchReturnsItsPrefetch: an application that fills a batch ends with a Receive that times out, and is busy all the same.
+func TestWorkerBusyWithABatchReturnsItsPrefetch(t *testing.T) {
+	_, c := works(t, fakebroker.Config{}, 1, 1)
+	busy := worker(t, c, client.WithPolicy(client.JobPolicy{Lease: time.Hour}))
+	job(t, busy)
+	topUp, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+	defer cancel()
+	_, err := busy.Receive(topUp)
+	require.ErrorIs(t, err, context.DeadlineExceeded)
+	_, err = c.Publish(within(t), "jobs", client.Record{Value: []byte("more")})
+	require.NoError(t, err)
+	require.Equal(t, 1, job(t, worker(t, c)).Attempt)
+}

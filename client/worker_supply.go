@@ -83,7 +83,19 @@ func (l *workLink) pop(now time.Time) {
 	l.ask()
 }
 
-// watchBusy notes that the application has taken a message. A prefetch that the user has chosen is kept. Called with mu held.
+// hasTaken reports whether the application has a message that it has not settled. Called with mu held.
+func (w *Worker) hasTaken() bool {
+	for _, l := range w.leases {
+		for _, h := range l.jobs {
+			if h.state == taken {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// watchBusy notes that the application begins to work on messages. A prefetch that the user has chosen is kept. Called with mu held.
 func (w *Worker) watchBusy(now time.Time) {
 	if w.took = now; !w.watching && w.cfg.prefetch <= 0 {
 		w.watching = true
