@@ -104,7 +104,7 @@ func accessSuspend(contextFile *string) *cobra.Command {
 		}
 		return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
 			access, err := a.Access(ctx)
-			if err != nil {
+			if err != nil || access.Strict { // in strict mode they stop with it
 				return err
 			}
 			return noteOwned(cmd.ErrOrStderr(), access.Identities, args[0])

@@ -13,6 +13,20 @@ type Identity struct {
 	Credentials []Credential
 	Rules       []Rule
 	Quota       Quota
+
+	// The cluster sets the following from level 8 on. They are encoded only if one is set, so that earlier levels keep their bytes.
+
+	ID            uint64        // random; tells it from an earlier identity of the same name
+	Creator       IdentityRef   // the tenant's identity that created it
+	Grantors      []IdentityRef // who granted each of Rules; "$operators": an administrator
+	SuspendedBy   string        // "$operators": an administrator
+	ExpiresMillis uint64        // while it has no credentials: when those that it had would have expired; 0: never
+}
+
+// IdentityRef names an identity, and no later one of the same name.
+type IdentityRef struct {
+	Name string // "": not recorded
+	ID   uint64
 }
 
 // Credential is one way to show that one is an identity.
@@ -23,6 +37,8 @@ type Credential struct {
 	Match         string // of a certificate or claim: what it must say
 	CreatedMillis uint64 // Unix time
 	ExpiresMillis uint64 // Unix time; 0: never
+
+	Issuers []IdentityRef // the tenants' identities on which it depends; set by the cluster, and encoded only if there are any
 }
 
 // Rule lets an identity do something.
@@ -151,6 +167,18 @@ func (m *Identity) fields(c *mpack.Codec) {
 	mpack.Slice(c, &m.Credentials, unlimited, nested)
 	mpack.Slice(c, &m.Rules, unlimited, nested)
 	c.Message(m.Quota.fields)
+	if c.Reading() || m.ID != 0 || m.Creator.Name != "" || len(m.Grantors) > 0 || m.SuspendedBy != "" || m.ExpiresMillis != 0 {
+		mpack.Uint(c, &m.ID)
+		c.Message(m.Creator.fields)
+		mpack.Slice(c, &m.Grantors, unlimited, nested)
+		c.String(&m.SuspendedBy)
+		mpack.Uint(c, &m.ExpiresMillis)
+	}
+}
+
+func (m *IdentityRef) fields(c *mpack.Codec) {
+	c.String(&m.Name)
+	mpack.Uint(c, &m.ID)
 }
 
 // Append appends the encoded identity to dst, as the cluster keeps it.
@@ -169,6 +197,9 @@ func (m *Credential) fields(c *mpack.Codec) {
 	c.String(&m.Match)
 	mpack.Uint(c, &m.CreatedMillis)
 	mpack.Uint(c, &m.ExpiresMillis)
+	if c.Reading() || len(m.Issuers) > 0 {
+		mpack.Slice(c, &m.Issuers, unlimited, nested)
+	}
 }
 
 func (m *Rule) fields(c *mpack.Codec) {

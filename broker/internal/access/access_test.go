@@ -46,7 +46,7 @@ func (b *book) change(by *Caller, c wire.ChangeAccess) error {
 		records = append(records, NewRecord(next.Name, uint64(len(records)+1), next.Append(nil)))
 	}
 	slices.SortFunc(records, func(a, b *Record) int { return strings.Compare(a.Name, b.Name) })
-	b.state = &State{On: b.state.On, Records: records}
+	b.state = b.state.With(records)
 	return nil
 }
 

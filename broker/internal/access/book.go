@@ -13,6 +13,9 @@ type State struct {
 	Decided bool      // it was turned on or off at some time: what a founder was told to begin with is over
 	Strict  bool      // the defaults apply that could break a cluster founded by an earlier release; see Table.Strict
 	Records []*Record // by name
+	// Delegation is set from the level on at which all brokers keep who created, granted and suspended what, and relay callers that have several
+	// identities. It follows from the level and is not stored.
+	Delegation bool
 }
 
 // With returns the state with other identities.

@@ -2,11 +2,12 @@ package access
 
 import (
 	"bytes"
-	"cmp"
 	"crypto/sha256"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/trunkline/trunkline/protocol"
@@ -24,38 +25,84 @@ const (
 	MaxMatch = 1024
 )
 
-// Change returns the identity as a change leaves it, nil when it is gone. by is who asks; an error is a *protocol.Error.
+// Change returns the identity as a change leaves it, nil when it is gone. by is who asks; an error is a *protocol.Error. One identity of the
+// caller must be allowed the whole change, because what it gives depends on that identity afterwards.
 func (t *Table) Change(by *Caller, c *wire.ChangeAccess, now uint64) (*wire.Identity, error) {
-	old, known := t.Find(c.Identity)
-	if err := checkChange(by, c, old); err != nil {
-		return nil, err
+	t = t.At(time.UnixMilli(int64(now)))
+	old, _ := t.Find(c.Identity)
+	var refusal error
+	for _, member := range by.Members() {
+		err := t.checkChange(member, c, old)
+		if err == nil {
+			return t.apply(member, c, old, now)
+		}
+		if refusal == nil || member.Rights.manages(c.Identity) {
+			refusal = err
+		}
+		if member.Rights.All() {
+			break
+		}
 	}
+	return nil, refusal
+}
+
+// author returns whom to record for a change, with an empty name at a level that records nobody.
+func (t *Table) author(by *Caller) wire.IdentityRef {
+	switch r, known := t.Find(by.Identity); {
+	case !t.delegation:
+		return wire.IdentityRef{}
+	case by.Rights.All():
+		return administrators
+	case known:
+		return r.ref()
+	}
+	return wire.IdentityRef{Name: by.Identity} // it was deleted just now
+}
+
+// apply makes a change that was checked. old is nil if the change creates the identity.
+func (t *Table) apply(by *Caller, c *wire.ChangeAccess, old *Record, now uint64) (*wire.Identity, error) {
 	if c.Delete {
-		if i := slices.IndexFunc(t.records, func(r *Record) bool { return r.Owner == c.Identity }); i >= 0 {
+		depends := func(r *Record) bool { return r.Owner == c.Identity || t.Strict && r.Creator == old.ref() }
+		if i := slices.IndexFunc(t.records, depends); i >= 0 {
 			return nil, protocol.Errorf(protocol.CodeInUse, "%s owns %s, and perhaps others: delete those first", c.Identity, t.records[i].Name)
 		}
 		return nil, nil
 	}
+	author := t.author(by)
 	next := wire.Identity{Name: c.Identity}
 	switch {
-	case known:
+	case old != nil:
 		next = old.Identity
 	case len(t.records) >= MaxIdentities:
 		return nil, protocol.Errorf(protocol.CodeLimitExceeded, "there are %d identities already, the maximum for a cluster", len(t.records))
 	case !by.Rights.All():
-		next.Owner = by.Account
+		next.Owner, next.Creator = by.Account, author
 	}
-	if c.Suspend != nil {
-		next.Suspended = *c.Suspend
+	if old == nil && t.delegation {
+		next.ID = rand.Uint64() | 1 //nolint:gosec // it only has to differ from earlier ones
+	}
+	switch {
+	case c.Suspend == nil:
+	case !*c.Suspend:
+		next.Suspended, next.SuspendedBy = false, ""
+	case !next.Suspended || by.Rights.All():
+		next.Suspended, next.SuspendedBy = true, author.Name
 	}
 	next.Quota = c.Quota.Of(next.Quota)
 	var err error
-	if next.Credentials, err = t.changeCredentials(&next, c, now); err != nil {
+	if next.Credentials, err = t.changeCredentials(by, &next, c, now); err != nil {
 		return nil, err
+	}
+	if t.delegation && old != nil {
+		next.ExpiresMillis = 0
+		if end := t.lastCredentialEnd(old); len(next.Credentials) == 0 && end != never {
+			next.ExpiresMillis = max(1, end)
+		}
 	}
 	if next.Rules, err = changeRules(next.Rules, c); err != nil {
 		return nil, err
 	}
+	next.Grantors = t.grantors(author, old, next.Rules, c)
 	if size := len(next.Append(nil)); size > MaxEncoded {
 		return nil, protocol.Errorf(protocol.CodeLimitExceeded, "%s would take %d bytes with all its rules and credentials, at most %d are allowed: "+
 			"use topic prefixes", c.Identity, size, MaxEncoded)
@@ -63,13 +110,66 @@ func (t *Table) Change(by *Caller, c *wire.ChangeAccess, now uint64) (*wire.Iden
 	return &next, nil
 }
 
+// grantors returns who has granted each of the rules that a change leaves. To grant a rule again takes it over only for an administrator, or if
+// it was not in force.
+func (t *Table) grantors(author wire.IdentityRef, old *Record, rules []wire.Rule, c *wire.ChangeAccess) []wire.IdentityRef {
+	if !t.delegation || len(rules) == 0 {
+		return nil
+	}
+	all := make([]wire.IdentityRef, len(rules))
+	for n, rule := range rules {
+		all[n] = author
+		if old == nil {
+			continue
+		}
+		if i := slices.Index(old.Rules, rule); i >= 0 && (!slices.Contains(c.Grant, rule) || author != administrators && t.inForce(old, i)) {
+			all[n] = recordedGrantor(&old.Identity, i)
+		}
+	}
+	return all
+}
+
+// issued returns a credential as by may add it to an identity. It depends on by and on the issuers of by's own credential. An identity cannot
+// depend on itself, so what it adds for itself expires with the credential that it used.
+func (t *Table) issued(by *Caller, identity string, c wire.Credential) wire.Credential {
+	c.Issuers = nil
+	if !t.delegation || by.Rights.All() {
+		return c
+	}
+	c.Issuers = []wire.IdentityRef{t.author(by)}
+	if used := by.credential; used != nil {
+		c.Issuers = append(c.Issuers, used.Issuers...)
+		if t.Strict && identity == by.Identity && endOf(used.ExpiresMillis) < endOf(c.ExpiresMillis) {
+			c.ExpiresMillis = used.ExpiresMillis
+		}
+	}
+	c.Issuers = slices.DeleteFunc(c.Issuers, func(issuer wire.IdentityRef) bool { return issuer.Name == identity })
+	return c
+}
+
+// locked reports whether an identity has a suspension that only an administrator may end. If nobody was recorded, it may be an administrator's.
+func (t *Table) locked(r *Record) bool {
+	return r.Suspended && (r.SuspendedBy == administrators.Name || r.SuspendedBy == "" && (t.Strict || r.Owner == ""))
+}
+
+// supervises reports whether a change only drops credentials of an identity that by has created, suspends it, or ends a tenant's suspension
+// of it. That is allowed whatever rules the identity has.
+func (t *Table) supervises(by *Caller, c *wire.ChangeAccess, old *Record) bool {
+	if old == nil || c.Create || c.Delete || c.Quota != nil || len(c.Add)+len(c.Grant)+len(c.Revoke) > 0 || !t.created(by.Identity, old) {
+		return false
+	}
+	return c.Suspend == nil || *c.Suspend || !old.Suspended || old.SuspendedBy != "" && !t.locked(old)
+}
+
 // checkChange refuses what by may not do, and what makes no sense.
-func checkChange(by *Caller, c *wire.ChangeAccess, old *Record) error {
+func (t *Table) checkChange(by *Caller, c *wire.ChangeAccess, old *Record) error {
 	known := old != nil
 	switch {
 	case !protocol.ValidName(c.Identity):
 		return protocol.Errorf(protocol.CodeInvalidName, "%.64q is not a valid identity name: 1 to %d letters, digits, '.', '_' and '-'", c.Identity,
 			protocol.MaxNameBytes)
+	case t.supervises(by, c, old):
+		return nil
 	case !by.Rights.manages(c.Identity):
 		return protocol.Errorf(protocol.CodeForbidden, "%s may not change the identity %s: that needs administer, or manage on all topics that begin "+
 			"with a part of its name", by.Identity, c.Identity)
@@ -82,7 +182,7 @@ func checkChange(by *Caller, c *wire.ChangeAccess, old *Record) error {
 	case by.Rights.All():
 		return nil
 	}
-	if what := reserved(by, c, old); what != "" {
+	if what := t.reserved(by, c, old); what != "" {
 		return protocol.Errorf(protocol.CodeForbidden, "%s may not %s: that needs administer", by.Identity, what)
 	}
 	if known {
@@ -103,7 +203,7 @@ func checkChange(by *Caller, c *wire.ChangeAccess, old *Record) error {
 // reserved returns what of a change only administrators may do, whatever topics somebody manages; "": nothing. Two of the reasons are not to be seen here. A
 // certificate or claim is no secret: by one that many clients have, like the audience of all tokens, a tenant would take in those of others. And the quota of
 // a tenant counts the topics that its account manages.
-func reserved(by *Caller, c *wire.ChangeAccess, old *Record) string {
+func (t *Table) reserved(by *Caller, c *wire.ChangeAccess, old *Record) string {
 	switch {
 	case by.Identity == protocol.Anonymous:
 		return "change identities"
@@ -113,11 +213,13 @@ func reserved(by *Caller, c *wire.ChangeAccess, old *Record) string {
 		return "set quotas"
 	case slices.ContainsFunc(c.Add, func(add wire.Credential) bool { return add.Proof != protocol.ProofToken }):
 		return "add certificates and claims"
+	case t.Strict && len(c.Add) > 0 && by.credential == nil: // a new token inherits the limits of the caller's credential, which is not relayed
+		return "add tokens in a request that another broker forwards"
 	case c.Identity == by.Account && (c.Delete || c.Suspend != nil || len(c.Revoke) > 0):
 		return fmt.Sprintf("delete, suspend or revoke anything from %s, whose quota it has", c.Identity)
-	case old != nil && old.Suspended && old.Owner == "":
-		return fmt.Sprintf("change %s, which is suspended", c.Identity)
-	case old != nil && len(c.Add)+len(c.Grant) > 0 && *by.Quota != (wire.Quota{}) && cmp.Or(old.Owner, old.Name) != by.Account:
+	case old != nil && t.locked(old) && (c.Delete || c.Suspend != nil && !*c.Suspend || len(c.Add)+len(c.Grant) > 0):
+		return fmt.Sprintf("resume, delete or give anything to %s, which an administrator has suspended", c.Identity)
+	case old != nil && len(c.Add)+len(c.Grant) > 0 && *by.Quota != (wire.Quota{}) && old.account() != by.Account:
 		return fmt.Sprintf("give tokens or rules to %s, which does not share its quota", c.Identity)
 	}
 	return ""
@@ -165,7 +267,7 @@ func checkRule(r wire.Rule) error {
 	return nil
 }
 
-func (t *Table) changeCredentials(id *wire.Identity, c *wire.ChangeAccess, now uint64) ([]wire.Credential, error) {
+func (t *Table) changeCredentials(by *Caller, id *wire.Identity, c *wire.ChangeAccess, now uint64) ([]wire.Credential, error) {
 	all := slices.Clone(id.Credentials)
 	for _, name := range c.Drop {
 		i := slices.IndexFunc(all, func(have wire.Credential) bool { return have.Name == name })
@@ -175,6 +277,7 @@ func (t *Table) changeCredentials(id *wire.Identity, c *wire.ChangeAccess, now u
 		all = slices.Delete(all, i, i+1)
 	}
 	for _, add := range c.Add {
+		add = t.issued(by, id.Name, add)
 		if err := t.checkCredential(id.Name, add); err != nil {
 			return nil, err
 		}

@@ -9,6 +9,7 @@
 //	Inv2  while access control is on, what no rule allows is refused. While it is off, everybody who is let in may do everything.
 //	Inv3  nobody gives away what they do not have: a change by who manages topics is refused as a whole if any part of it goes beyond these.
 //	Inv4  tokens are kept and compared as SHA-256 alone, so that neither the metadata nor the time of an answer tells one.
+//	Inv5  in strict mode, what a tenant's identity has created, issued or granted is valid only as far and as long as that identity is.
 //
 // Names that begin with a dollar sign are those of the cluster itself, and nobody can create them: Operators have a token of
 // auth.tokens_file, and Local one that a broker left in its data directory. Both may do everything, so that nobody can lock themselves out.

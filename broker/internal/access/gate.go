@@ -6,7 +6,7 @@ import (
 	"crypto/subtle"
 	"crypto/x509"
 	"errors"
-	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -69,26 +69,15 @@ type Proof struct {
 	ends   time.Time         // of that token; zero: never
 	key    string            // that has signed it
 	names  []string          // of its certificate
-	said   string            // identity that another broker has found
+	said   string            // principal that another broker has found
 	bad    error             // why its token of the identity provider is none
 }
 
 // HasToken reports whether the client has shown a token, good or not.
 func (p Proof) HasToken() bool { return p.shown }
 
-// Caller is a client that was let in.
-type Caller struct {
-	Identity   string
-	Credential string // by which it was let in, in words
-	Account    string // the identity whose quota it shares
-	Rights     *Rights
-	Quota      *wire.Quota
-	Ends       time.Time // when the client must show something new; zero: never
-	Expires    time.Time // when the credential ends, however often the client shows something new; zero: never
-}
-
-// Relayed is the proof of a client that another broker relays, and has let in as identity.
-func Relayed(identity string) Proof { return Proof{said: identity} }
+// Relayed is the proof of a client that another broker relays, and has let in as a Caller.Principal.
+func Relayed(principal string) Proof { return Proof{said: principal} }
 
 // Examine reads what a client shows. It may ask the identity provider for its keys.
 func (g *Gate) Examine(ctx context.Context, token []byte, certificates []*x509.Certificate) Proof {
@@ -125,28 +114,29 @@ func certificateNames(c *x509.Certificate) []string {
 // Admit returns who a client is now, or why it is not let in, as a *protocol.Error.
 func (g *Gate) Admit(p Proof) (*Caller, error) {
 	unsure := g.cfg.Unsure() // before the table, which may become sure meanwhile
-	t := g.cfg.Table()
+	now := g.cfg.Now()
+	t := g.cfg.Table().At(now)
 	if unsure && !t.On {
 		return nil, protocol.Errorf(protocol.CodeUnavailable, "the broker does not have the cluster's access rights yet")
 	}
 	if p.said != "" {
 		return t.relayed(p.said)
 	}
-	operators, now := g.cfg.Operators(), g.cfg.Now()
+	operators := g.cfg.Operators()
 	if p.shown && isOne(p.token, operators) {
 		return ofCluster(Operators, "a token of auth.tokens_file"), nil
 	}
 	if p.key != "" && !g.cfg.Verifier.Trusts(p.key) {
 		p.bad = protocol.Errorf(protocol.CodeUnauthorized, "the identity provider has withdrawn the key that signed the token")
 	}
-	h, found, err := t.holderOf(p, now)
+	holders, err := t.holdersOf(p, now)
 	switch {
 	case err != nil && !t.On && len(operators) == 0:
 		return ofCluster(Anybody, ""), nil // nothing is asked for
 	case err != nil:
 		return nil, err
-	case found:
-		return t.caller(h, p.ends), nil
+	case len(holders) > 0:
+		return t.callerOf(holders, p.ends), nil
 	case p.shown && (t.On || len(operators) > 0):
 		return nil, protocol.Errorf(protocol.CodeUnauthorized, "the client's token is not one of this cluster's")
 	case !t.On && len(operators) > 0:
@@ -176,79 +166,88 @@ func ofCluster(identity, credential string) *Caller {
 	return &Caller{Identity: identity, Credential: credential, Account: identity, Rights: everything, Quota: &wire.Quota{}}
 }
 
-// holderOf finds whose a proof is. A token counts before a certificate.
-func (t *Table) holderOf(p Proof, now time.Time) (h holder, found bool, err error) {
+// holdersOf finds whose a proof is. A token counts before a certificate. A match that is not valid is an error only if no other is valid.
+func (t *Table) holdersOf(p Proof, now time.Time) (valid []holder, err error) {
+	var all []holder
 	switch {
 	case p.bad != nil:
-		return h, false, p.bad
+		return nil, p.bad
 	case !p.ends.IsZero() && !now.Before(p.ends):
-		return h, false, protocol.Errorf(protocol.CodeUnauthorized, "the identity provider's token has expired")
+		return nil, protocol.Errorf(protocol.CodeUnauthorized, "the identity provider's token has expired")
 	case p.claims != nil:
-		h, found = t.matching(protocol.ProofClaim, p.claims)
-		if !found {
-			return h, false, protocol.Errorf(protocol.CodeUnauthorized, "no identity has the claim %s", strings.Join(p.claims, " or "))
+		if all = t.matching(protocol.ProofClaim, p.claims); len(all) == 0 {
+			return nil, protocol.Errorf(protocol.CodeUnauthorized, "no identity has the claim %s", strings.Join(p.claims, " or "))
 		}
 	case p.shown:
-		h, found = t.tokens[p.token]
+		if h, found := t.tokens[p.token]; found {
+			all = []holder{h}
+		}
 	default:
-		h, found = t.matching(protocol.ProofCertificate, p.names)
+		all = t.matching(protocol.ProofCertificate, p.names)
+	}
+	for _, h := range all {
+		if t.invalid(h, now) == "" && !slices.ContainsFunc(valid, func(v holder) bool { return v.Record == h.Record }) {
+			valid = append(valid, h)
+		}
 	}
 	switch {
-	case !found:
-		return h, false, nil
-	case h.Suspended:
-		return h, false, protocol.Errorf(protocol.CodeUnauthorized, "%s is suspended", h.Name)
-	case expired(&h.Credentials[h.credential], now):
-		return h, false, protocol.Errorf(protocol.CodeUnauthorized, "the %s %s of %s has expired", h.Credentials[h.credential].Proof,
-			h.Credentials[h.credential].Name, h.Name)
+	case len(valid) == 0 && len(all) > 0:
+		return nil, protocol.Errorf(protocol.CodeUnauthorized, "%s", t.invalid(all[0], now))
+	case !t.delegation: // a broker of the previous release takes only one identity from a broker that relays
+		return valid[:min(len(valid), 1)], nil
 	}
-	return h, true, nil
+	return valid[:min(len(valid), maxMatches)], nil
 }
 
-func (t *Table) matching(proof protocol.Proof, texts []string) (holder, bool) {
+// invalid returns why a credential lets nobody in, "" if it does.
+func (t *Table) invalid(h holder, now time.Time) string {
+	if why := t.unusable(h.Record); why != "" || t.credentialEnd(h) > millis(now) && !t.issuerLostRight(h) {
+		return why
+	}
+	c := &h.Credentials[h.credential]
+	what := "the " + c.Proof.String() + " " + c.Name + " of " + h.Name
+	for _, issuer := range c.Issuers {
+		if t.delegationEnd(issuer, h.Record) <= millis(now) {
+			return what + " was issued by " + t.lapsed(issuer)
+		}
+	}
+	if t.issuerLostRight(h) {
+		return what + " was issued by " + c.Issuers[0].Name + ", which may not change that identity any more"
+	}
+	return what + " has expired"
+}
+
+func (t *Table) matching(proof protocol.Proof, texts []string) (all []holder) {
 	for _, text := range texts {
 		if h, ok := t.matches[match{proof, text}]; ok {
-			return h, true
+			all = append(all, h)
 		}
 	}
-	return holder{}, false
+	return all
 }
 
-func (t *Table) caller(h holder, ends time.Time) *Caller {
-	c := &Caller{Identity: h.Name, Account: h.Name, Rights: t.rights[h.Name], Quota: &h.Quota, Ends: ends}
-	if owner, ok := t.Find(h.Owner); ok {
-		c.Account, c.Quota = owner.Name, &owner.Quota
-	}
-	if h.credential >= 0 {
-		cred := &h.Credentials[h.credential]
-		c.Credential = fmt.Sprintf("%s %s", cred.Proof, cred.Name)
-		if cred.ExpiresMillis != 0 {
-			c.Expires = time.UnixMilli(int64(cred.ExpiresMillis))
-			if ends.IsZero() || c.Expires.Before(ends) {
-				c.Ends = c.Expires
-			}
+// relayed trusts the broker that relays. It leaves out the identities that cannot be used, unless there are no others.
+func (t *Table) relayed(principal string) (*Caller, error) {
+	var valid []holder
+	var err error
+	for name := range strings.SplitSeq(principal, principalSeparator) {
+		switch r, known := t.Find(name); {
+		case known && t.unusable(r) != "":
+			err = protocol.Errorf(protocol.CodeUnauthorized, "%s", t.unusable(r))
+		case known:
+			valid = append(valid, holder{r, -1})
+		case name == Anybody && t.On: // the other broker has not heard yet that it is
+			return nil, protocol.Errorf(protocol.CodeUnavailable, "access control was just turned on")
+		case internal(name):
+			return ofCluster(name, ""), nil
+		default:
+			err = protocol.Errorf(protocol.CodeUnavailable, "this broker does not know the identity %s yet", name)
 		}
 	}
-	if !t.On {
-		c.Rights = everything
+	if len(valid) == 0 {
+		return nil, err
 	}
-	return c
-}
-
-// relayed trusts the broker that relays.
-func (t *Table) relayed(identity string) (*Caller, error) {
-	r, known := t.Find(identity)
-	switch {
-	case known && r.Suspended:
-		return nil, protocol.Errorf(protocol.CodeUnauthorized, "%s is suspended", identity)
-	case known:
-		return t.caller(holder{r, -1}, time.Time{}), nil
-	case identity == Anybody && t.On: // the other broker has not heard yet that it is
-		return nil, protocol.Errorf(protocol.CodeUnavailable, "access control was just turned on")
-	case internal(identity):
-		return ofCluster(identity, ""), nil
-	}
-	return nil, protocol.Errorf(protocol.CodeUnavailable, "this broker does not know the identity %s yet", identity)
+	return t.callerOf(valid, time.Time{}), nil
 }
 
 // Owner is whose a producer's name is that the client opens, "" if it may open those of others, too.

@@ -12,7 +12,8 @@ import (
 
 // Rights is what one identity may do. It never changes. The zero value may do nothing.
 type Rights struct {
-	all      bool // everything
+	rules    []wire.Rule // that it was made of
+	all      bool        // everything
 	observes bool
 	topics   map[string][]wire.Rule // rules on topics by their pattern without its star
 	lengths  []int                  // of the beginnings in topics that patterns with a star name, ascending, each once
@@ -22,11 +23,11 @@ type Rights struct {
 var everything = &Rights{all: true, observes: true}
 
 func newRights(rules []wire.Rule) *Rights {
-	r := &Rights{topics: map[string][]wire.Rule{}}
+	r := &Rights{rules: rules, topics: map[string][]wire.Rule{}}
 	for _, rule := range rules {
 		switch rule.Role {
 		case protocol.RoleAdminister:
-			return everything
+			return &Rights{rules: rules, all: true, observes: true}
 		case protocol.RoleObserve:
 			r.observes = true
 		default:
@@ -40,6 +41,18 @@ func newRights(rules []wire.Rule) *Rights {
 	slices.Sort(r.lengths)
 	r.lengths = slices.Compact(r.lengths)
 	return r
+}
+
+// union returns the rights to do what any of all allows.
+func union(all []*Rights) *Rights {
+	var rules []wire.Rule
+	for _, r := range all {
+		if r.all {
+			return r
+		}
+		rules = append(rules, r.rules...)
+	}
+	return newRights(rules)
 }
 
 // All reports whether everything is allowed.
@@ -110,14 +123,23 @@ func (r *Rights) covers(rule wire.Rule) bool {
 	if rule.Role.OnCluster() {
 		return false
 	}
-	for _, mine := range r.topics {
-		for _, m := range mine {
-			if m.Role == protocol.RoleManage && within(rule.Topics, m.Topics) {
-				return true
-			}
+	return r.find(strings.TrimSuffix(rule.Topics, "*"), func(m wire.Rule) bool { return m.Role == protocol.RoleManage && within(rule.Topics, m.Topics) })
+}
+
+// narrow returns the parts of a rule that the rights cover.
+func (r *Rights) narrow(rule wire.Rule) (parts []wire.Rule) {
+	if r.covers(rule) {
+		return []wire.Rule{rule}
+	}
+	if !strings.HasSuffix(rule.Topics, "*") {
+		return nil
+	}
+	for _, m := range r.rules {
+		if m.Role == protocol.RoleManage && within(m.Topics, rule.Topics) {
+			parts = append(parts, wire.Rule{Role: rule.Role, Topics: m.Topics, Subscription: rule.Subscription})
 		}
 	}
-	return false
+	return parts
 }
 
 // manages reports whether whoever has the rights may change an identity: they manage all topics that begin with a part of its name.

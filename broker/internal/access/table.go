@@ -3,9 +3,9 @@ package access
 import (
 	"crypto/sha256"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/trunkline/trunkline/protocol"
@@ -29,6 +29,12 @@ type Table struct {
 	rights  map[string]*Rights
 	tokens  map[[sha256.Size]byte]holder
 	matches map[match]holder
+
+	delegation bool              // State.Delegation
+	authority  map[string]uint64 // in strict mode: until when what an identity has given is valid
+	// The rights are those between from and until, in Unix ms: they change when the authority of an identity ends.
+	from, until uint64
+	later       atomic.Pointer[Table] // the last result of At
 }
 
 // match is what a certificate or a claim says.
@@ -45,19 +51,19 @@ type holder struct {
 
 // NewTable returns the table of a state. It reuses what is unchanged in before, which may be nil.
 func NewTable(s *State, before *Table) *Table {
-	records := s.Records
 	t := &Table{
-		On: s.On, Strict: s.Strict, records: records, rights: make(map[string]*Rights, len(records)),
+		On: s.On, Strict: s.Strict, records: s.Records, rights: make(map[string]*Rights, len(s.Records)),
 		tokens: make(map[[sha256.Size]byte]holder), matches: make(map[match]holder),
+		delegation: s.Delegation || s.Strict, authority: map[string]uint64{}, until: never,
 	}
-	for _, r := range records {
-		t.rights[r.Name] = before.rightsOf(r)
+	t.evaluate(before)
+	for _, r := range t.records {
 		for i, c := range r.Credentials {
 			switch {
 			case c.Proof != protocol.ProofToken:
-				hold(t.matches, match{c.Proof, c.Match}, holder{r, i})
+				hold(t, t.matches, match{c.Proof, c.Match}, holder{r, i})
 			case len(c.Hash) == sha256.Size:
-				hold(t.tokens, [sha256.Size]byte(c.Hash), holder{r, i})
+				hold(t, t.tokens, [sha256.Size]byte(c.Hash), holder{r, i})
 			}
 		}
 	}
@@ -65,32 +71,29 @@ func NewTable(s *State, before *Table) *Table {
 }
 
 // hold notes whose a credential is. If an identity has the same one twice, as when it is prolonged, the one that ends last counts.
-func hold[K comparable](all map[K]holder, key K, h holder) {
-	if old, twice := all[key]; twice && old.Record == h.Record && old.ends() > h.ends() {
+func hold[K comparable](t *Table, all map[K]holder, key K, h holder) {
+	if old, twice := all[key]; twice && old.Record == h.Record && t.credentialEnd(old) > t.credentialEnd(h) {
 		return
 	}
 	all[key] = h
 }
 
-// ends is when the credential is over, in Unix ms.
-func (h holder) ends() uint64 {
-	if ends := h.Credentials[h.credential].ExpiresMillis; ends != 0 {
-		return ends
+// At returns the table without what has ended by now with the credentials of the tenant that gave it.
+func (t *Table) At(now time.Time) *Table {
+	ms := millis(now)
+	if ms < t.until {
+		return t
 	}
-	return math.MaxUint64
-}
-
-// rightsOf returns the rights of a record.
-func (t *Table) rightsOf(r *Record) *Rights {
-	if t != nil {
-		if old, ok := t.Find(r.Name); ok && old == r {
-			return t.rights[r.Name]
-		}
+	if later := t.later.Load(); later != nil && later.from <= ms && ms < later.until {
+		return later
 	}
-	if r.Suspended {
-		return &Rights{}
+	later := &Table{
+		On: t.On, Strict: t.Strict, records: t.records, rights: make(map[string]*Rights, len(t.records)), tokens: t.tokens, matches: t.matches,
+		delegation: t.delegation, authority: map[string]uint64{}, from: ms, until: never,
 	}
-	return newRights(r.Rules)
+	later.evaluate(t)
+	t.later.Store(later)
+	return later
 }
 
 // Find returns the identity with a name.
@@ -111,20 +114,38 @@ func (t *Table) After(name string) []*Record {
 	return t.records[i:]
 }
 
-// Rights returns what an identity may do once access control is on, nil if it would not be let in.
-func (t *Table) Rights(name string) *Rights {
-	r, known := t.Find(name)
-	switch {
-	case known && !r.Suspended:
-		return t.rights[name]
-	case internal(name):
-		return everything
+// Rights returns what a principal may do once access control is on, nil if it would not be let in.
+func (t *Table) Rights(principal string) *Rights {
+	var all []*Rights
+	for name := range strings.SplitSeq(principal, principalSeparator) {
+		switch r, known := t.Find(name); {
+		case known && t.unusable(r) == "":
+			all = append(all, t.rights[name])
+		case internal(name):
+			return everything
+		}
 	}
-	return nil
+	if len(all) == 0 {
+		return nil
+	}
+	return union(all)
 }
 
-// Explain answers whether an identity may do something, and why, in a sentence.
-func (t *Table) Explain(name string, role protocol.Role, topic, subscription string) (bool, string) {
+// Explain answers whether an identity, or any of a principal, may do something, and why, in a sentence.
+func (t *Table) Explain(principal string, role protocol.Role, topic, subscription string) (bool, string) {
+	const most = 5 // reasons in a refusal
+	var reasons []string
+	for name := range strings.SplitSeq(principal, principalSeparator) {
+		allowed, reason := t.explain(name, role, topic, subscription)
+		if allowed {
+			return true, reason
+		}
+		reasons = append(reasons, reason)
+	}
+	return false, strings.Join(reasons[:min(len(reasons), most)], "; ")
+}
+
+func (t *Table) explain(name string, role protocol.Role, topic, subscription string) (bool, string) {
 	asked := want(role, topic, subscription)
 	r, known := t.Find(name)
 	switch {
@@ -132,8 +153,8 @@ func (t *Table) Explain(name string, role protocol.Role, topic, subscription str
 		return true, fmt.Sprintf("%s may do everything", name)
 	case !known:
 		return false, fmt.Sprintf("there is no identity %s", name)
-	case r.Suspended:
-		return false, fmt.Sprintf("%s is suspended", name)
+	case t.unusable(r) != "":
+		return false, t.unusable(r)
 	}
 	rights := t.rights[name]
 	allowed := rights.May(role, topic, subscription)
@@ -141,12 +162,16 @@ func (t *Table) Explain(name string, role protocol.Role, topic, subscription str
 		allowed = rights.all || role == protocol.RoleObserve && rights.observes
 	}
 	if !allowed {
-		if len(r.Rules) == 0 {
+		if rules := because(r.Rules, role, topic, subscription); len(rules) > 0 {
+			return false, fmt.Sprintf("%s may not %s: its rule came from %s, which may not grant that any more", name, asked,
+				t.grantor(r, slices.Index(r.Rules, rules[0])).Name)
+		}
+		if len(rights.rules) == 0 {
 			return false, fmt.Sprintf("no rule lets %s do anything", name)
 		}
-		return false, fmt.Sprintf("%s may not %s; it may %s", name, asked, nearest(r.Rules, topic))
+		return false, fmt.Sprintf("%s may not %s; it may %s", name, asked, nearest(rights.rules, topic))
 	}
-	reason := fmt.Sprintf("%s may %s", name, nearest(t.because(r, role, topic, subscription), topic))
+	reason := fmt.Sprintf("%s may %s", name, nearest(because(rights.rules, role, topic, subscription), topic))
 	if !t.On {
 		reason += "; access control is off, so everybody may do everything now"
 	}
@@ -154,19 +179,14 @@ func (t *Table) Explain(name string, role protocol.Role, topic, subscription str
 }
 
 // because returns the rules that give a role.
-func (t *Table) because(r *Record, role protocol.Role, topic, subscription string) (rules []wire.Rule) {
-	for _, rule := range r.Rules {
+func because(all []wire.Rule, role protocol.Role, topic, subscription string) (rules []wire.Rule) {
+	for _, rule := range all {
 		one := newRights([]wire.Rule{rule})
 		if one.May(role, topic, subscription) || role == protocol.RoleObserve && one.observes {
 			rules = append(rules, rule)
 		}
 	}
 	return rules
-}
-
-// expired reports whether a credential is over.
-func expired(c *wire.Credential, now time.Time) bool {
-	return c.ExpiresMillis != 0 && uint64(max(0, now.UnixMilli())) >= c.ExpiresMillis
 }
 
 // Receives reports whether publishers may have receipts sent to a topic: brokers send them, so that the publishers' own rights do not count.

@@ -58,7 +58,7 @@ func (s *state) setIdentity(r *setIdentity) result {
 func (s *state) switchAccess(r *switchAccess) result {
 	if now := s.image.Access; (now.On != r.on || !now.Decided) && !(r.founding && now.Decided) {
 		next := s.image.next()
-		next.Access = &access.State{On: r.on, Decided: true, Strict: now.Strict, Records: now.Records}
+		next.Access = &access.State{On: r.on, Decided: true, Strict: now.Strict, Records: now.Records, Delegation: now.Delegation}
 		s.image = next
 	}
 	return s.done(0, 0)

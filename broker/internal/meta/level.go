@@ -32,6 +32,7 @@ const (
 	// LevelPolicies keeps the policies of subscriptions and the limits of tenants in the metadata.
 	// It also keeps strict mode: snapshots of version 6, kindSetStrict, kindSetSubscription.
 	// Accounts get separate producers of the same name; see producerKey.
+	// Identities record who created, granted, issued and suspended what, and a relayed client may have several identities.
 	LevelPolicies protocol.Level = 8
 )
 
@@ -109,6 +110,10 @@ func (s *state) heldBack(r *raiseLevel) *protocol.Error {
 func (im *Image) withLevel(r *raiseLevel) *Image {
 	c := im.next()
 	c.Level = r.level
+	if r.level >= LevelPolicies {
+		c.Access = im.Access.With(im.Access.Records)
+		c.Access.Delegation = true
+	}
 	c.brokers = make([]Broker, len(im.brokers))
 	copy(c.brokers, im.brokers)
 	for _, w := range r.words {

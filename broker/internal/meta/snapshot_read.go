@@ -111,6 +111,7 @@ func (d *snapshotReader) state() *state {
 	d.list(rememberedRequests, func() { d.addAnswer(s) })
 	if d.version >= snapshotGoverned {
 		im.Access = d.identities()
+		im.Access.Delegation = im.Level >= LevelPolicies
 	}
 	if d.version >= snapshotPolicies {
 		d.list(MaxSubscriptions, func() { d.addSubscription(im) })

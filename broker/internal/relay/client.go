@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -21,6 +22,7 @@ const (
 	typeOpened   = 2
 	typeGoodbye  = 3
 	typeNamed    = 4 // a greeting with the client's identity
+	typeListed   = 5 // a greeting with several identities that are too long for typeNamed
 )
 
 const (
@@ -254,7 +256,11 @@ func (c *Client) introduce(ctx context.Context, l *link, id uint64) error {
 	typ, rest := byte(typeGreeting), append([]byte{byte(len(c.remote))}, c.remote...)
 	if c.r.cfg.Named() {
 		who := c.who()
-		typ, rest = typeNamed, append(append(rest, byte(len(who))), who...)
+		if len(who) <= math.MaxUint8 {
+			typ, rest = typeNamed, append(append(rest, byte(len(who))), who...)
+		} else {
+			typ, rest = typeListed, append(binary.BigEndian.AppendUint16(rest, uint16(len(who))), who...)
+		}
 	}
 	st, err := c.r.begin(ctx, l, typ, id, wire.AppendFrame(rest, protocol.KindHello, &c.hello))
 	if err != nil {

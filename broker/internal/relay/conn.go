@@ -129,8 +129,8 @@ func (in *inbound) client(s *yamux.Stream, typ byte, id uint64) (*Conn, error) {
 	c := in.clients[id]
 	in.mu.Unlock()
 	switch {
-	case (typ == typeGreeting || typ == typeNamed) && c == nil:
-		return in.greet(s, id, typ == typeNamed)
+	case (typ == typeGreeting || typ == typeNamed || typ == typeListed) && c == nil:
+		return in.greet(s, id, typ)
 	case typ == typeOpened && c != nil:
 		return c, nil
 	case typ == typeGoodbye:
@@ -143,16 +143,20 @@ func (in *inbound) client(s *yamux.Stream, typ byte, id uint64) (*Conn, error) {
 }
 
 // greet makes a connection for a client that comes first.
-func (in *inbound) greet(s *yamux.Stream, id uint64, named bool) (*Conn, error) {
-	remote, err := readText(s)
+func (in *inbound) greet(s *yamux.Stream, id uint64, typ byte) (*Conn, error) {
+	remote, err := readText(s, 1)
 	if err != nil {
 		return nil, err
 	}
 	c := &Conn{in: in, id: id, remote: addr(fmt.Sprintf("%s by broker %d", remote, in.from)), streams: make(chan *Stream)}
-	if named {
-		if c.identity, err = readText(s); err != nil {
-			return nil, err
-		}
+	switch typ {
+	case typeNamed:
+		c.identity, err = readText(s, 1)
+	case typeListed:
+		c.identity, err = readText(s, 2)
+	}
+	if err != nil {
+		return nil, err
 	}
 	c.ctx, c.cancel = context.WithCancel(in.ctx)
 	in.mu.Lock()
@@ -168,13 +172,13 @@ func (in *inbound) greet(s *yamux.Stream, id uint64, named bool) (*Conn, error) 
 	}
 }
 
-// readText reads text of at most 255 bytes, with its length before it.
-func readText(r io.Reader) (string, error) {
-	var n [1]byte
-	if _, err := io.ReadFull(r, n[:]); err != nil {
+// readText reads text that follows its length, which has one or two bytes.
+func readText(r io.Reader, lengthBytes int) (string, error) {
+	var n [2]byte
+	if _, err := io.ReadFull(r, n[len(n)-lengthBytes:]); err != nil {
 		return "", err
 	}
-	text := make([]byte, n[0])
+	text := make([]byte, binary.BigEndian.Uint16(n[:]))
 	_, err := io.ReadFull(r, text)
 	return string(text), err
 }

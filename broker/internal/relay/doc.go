@@ -10,7 +10,8 @@
 //
 //	stream:   u8 type | u64 client | rest        the relaying broker begins each
 //	greeting: u8 n, n bytes address of the client | a Hello frame; the answer is a HelloOK or Error frame
-//	named:    the same, with u8 n, n bytes identity of the client before the Hello
+//	named:    the same, with u8 n, n bytes identity of the client before the Hello; from level 8 on, several with commas between them
+//	listed:   as named, with u16 n; from level 8 on
 //	opened:   the client's stream from its first frame on; answers likewise
 //	goodbye:  nothing: the client has no streams here any more
 //

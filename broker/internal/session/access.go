@@ -52,6 +52,9 @@ func (c *conn) identify(h *wire.Hello) *protocol.Error {
 	return nil
 }
 
+// table returns the identities with the rights that they have now.
+func (s *Server) table() *access.Table { return s.book.Table().At(s.cfg.Now()) }
+
 // followAccess looks at all clients again when identities or rights have changed.
 func (s *Server) followAccess(ctx context.Context) {
 	for known := s.book.Table(); ; {
@@ -97,7 +100,7 @@ func (c *conn) recheck() {
 		return
 	}
 	c.who.Store(who) // before the look at what is open: streams are noted before they look at this
-	if who.Identity != before.Identity || who.Account != before.Account {
+	if who.Principal() != before.Principal() || who.Account != before.Account {
 		c.stopPolitely(protocol.Errorf(protocol.CodeClosing, "%s; it only has to connect again", another(before, who)))
 		return
 	}
@@ -116,13 +119,13 @@ func (c *conn) recheck() {
 // another says how a client has become somebody else. Its connection cannot go on, even with the same rights: its meter, and the brokers to which its
 // streams are relayed, know it as who it was.
 func another(before, now *access.Caller) string {
-	switch before.Identity {
-	case now.Identity:
+	switch before.Principal() {
+	case now.Principal():
 		return fmt.Sprintf("%s counts against the quota of %s now", now.Identity, now.Account)
 	case access.Anybody:
 		return fmt.Sprintf("the broker let the client in before it knew its credential, as happens just after a start, and knows it as %s now", now.Identity)
 	}
-	return fmt.Sprintf("the client was let in as %s, and its credential is that of %s now", before.Identity, now.Identity)
+	return fmt.Sprintf("the client was let in as %s, and its credential is that of %s now", before.Principal(), now.Principal())
 }
 
 // confirm looks at the client again as the whole cluster knows it: this broker may have been away while access control was turned on, or while
@@ -242,7 +245,7 @@ func (c *conn) mayByID(role protocol.Role, t *wire.TopicInfo, subscription strin
 func nameless(id protocol.TopicID) string { return fmt.Sprintf("#%d", id) }
 
 func (c *conn) refuse(who *access.Caller, role protocol.Role, topic, subscription string) error {
-	_, why := c.srv.book.Table().Explain(who.Identity, role, topic, subscription)
+	_, why := c.srv.table().Explain(who.Principal(), role, topic, subscription)
 	return protocol.Errorf(protocol.CodeForbidden, "%s", why)
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 
+	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -27,7 +28,7 @@ func (c *conn) allowed(req *wire.Request) error {
 			return err
 		}
 		stock := c.srv.stock() // which has the topic if the request is a repeated one
-		return c.srv.book.Table().Room(c.who.Load(), stock, findTopic(stock.Topics, r.Name), int(r.Partitions), r.Config)
+		return c.room(r.Name, stock, findTopic(stock.Topics, r.Name), int(r.Partitions), r.Config)
 	case req.DeleteTopic != nil:
 		return c.mayDelete(req.DeleteTopic)
 	case req.AlterTopic != nil:
@@ -74,7 +75,24 @@ func (c *conn) mayAlter(r *wire.AlterTopic) error {
 	if r.SegmentBytes != nil {
 		config.SegmentBytes = *r.SegmentBytes
 	}
-	return c.srv.book.Table().Room(c.who.Load(), stock, t, partitions, config)
+	return c.room(r.Name, stock, t, partitions, config)
+}
+
+// room refuses a topic unless one of the client's identities that manage it has room in its quota.
+func (c *conn) room(topic string, stock access.Stock, old *wire.TopicInfo, partitions int, config wire.TopicConfig) error {
+	who := c.who.Load()
+	var err error
+	for _, member := range who.Members() {
+		if member.Rights.May(protocol.RoleManage, topic, "") {
+			if err = c.srv.book.Table().Room(member, stock, old, partitions, config); err == nil {
+				return nil
+			}
+		}
+	}
+	if err == nil { // the right was revoked just now
+		return c.refuse(who, protocol.RoleManage, topic, "")
+	}
+	return err
 }
 
 // mayDelete looks at the topic's name, whether the client named it or its ID. An ID that no topic has had yet is refused: it may be somebody's
@@ -118,13 +136,18 @@ func (c *conn) mayProduceAs(id protocol.ProducerID) error {
 	if id.Internal() && !c.relayed {
 		return protocol.Errorf(protocol.CodeForbidden, "producer %s is reserved for the brokers; using it would fence their producer", id)
 	}
-	owner := c.who.Load().Owner()
-	if owner == "" || !id.Named() || id.Internal() {
+	if c.who.Load().Owner() == "" || !id.Named() || id.Internal() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, c.srv.cfg.Limits.RequestTimeout)
 	defer cancel()
-	return c.srv.cfg.Meta.MayProduce(ctx, id, owner)
+	var err error
+	for _, member := range c.who.Load().Members() {
+		if err = c.srv.cfg.Meta.MayProduce(ctx, id, member.Account); err == nil {
+			break
+		}
+	}
+	return err
 }
 
 // beginLetters is begin for the dead letters of a worker: they must not go where the client itself may not publish.

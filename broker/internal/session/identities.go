@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/access"
@@ -24,7 +25,7 @@ func (c *conn) identities(r *wire.Access) *wire.AccessList {
 	out := &wire.AccessList{On: t.On, Strict: t.Strict}
 	size := 0
 	for _, rec := range t.After(r.After) {
-		if r.Identity != "" && rec.Name != r.Identity || !who.Rights.Knows(rec.Name) && rec.Name != who.Identity {
+		if r.Identity != "" && rec.Name != r.Identity || !who.Rights.Knows(rec.Name) && !who.Is(rec.Name) {
 			continue
 		}
 		if size += len(rec.Encoded); size > accessPageBytes && len(out.Identities) > 0 {
@@ -84,7 +85,7 @@ func (c *conn) switchAccess(ctx context.Context, r *wire.ChangeAccess) (*wire.Ac
 		return nil, err
 	}
 	who := c.who.Load()
-	if may, why := c.srv.book.Table().Explain(who.Identity, protocol.RoleAdminister, "", ""); *r.Switch && !may || who.Identity == access.Anybody {
+	if may, why := c.srv.table().Explain(who.Principal(), protocol.RoleAdminister, "", ""); *r.Switch && !may || who.Identity == access.Anybody {
 		return nil, protocol.Errorf(protocol.CodeForbidden, "this would lock you out, since you are %s (%s): connect as an identity that may administer the "+
 			"cluster, for example with the context.json that each broker leaves in its data directory", who.Identity, why)
 	}
@@ -105,6 +106,13 @@ func (c *conn) setStrict(ctx context.Context, r *wire.ChangeAccess) (*wire.Acces
 		return nil, err
 	}
 	if !r.DryRun {
+		if *r.Strict {
+			for _, confirm := range c.srv.book.Table().UnrecordedGrants() {
+				if _, err := c.changeAccess(ctx, &confirm); err != nil {
+					return nil, err
+				}
+			}
+		}
 		if err := c.srv.cfg.Meta.SetStrict(ctx, *r.Strict); err != nil {
 			return nil, err
 		}
@@ -119,13 +127,15 @@ func (c *conn) explain(r *wire.ExplainAccess) (*wire.AccessExplained, error) {
 	switch {
 	case !r.Role.Known():
 		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "%s is not known", r.Role)
+	case strings.Contains(r.Identity, ","): // Explain would take it for a list, of which only the first name is checked below
+		return nil, protocol.Errorf(protocol.CodeInvalidName, "%.64q is not a valid identity name", r.Identity)
 	case r.Role.OnCluster() != (r.Topic == ""):
 		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "publish, consume and manage need a topic; observe and administer take none")
-	case name != who.Identity && !who.Rights.Knows(name):
+	case !who.Is(name) && !who.Rights.Knows(name):
 		return nil, protocol.Errorf(protocol.CodeForbidden, "%s may not ask what others may do", who.Identity)
 	}
-	t := c.srv.book.Table()
-	allowed, reason := t.Explain(name, r.Role, r.Topic, r.Subscription)
+	t := c.srv.table()
+	allowed, reason := t.Explain(cmp.Or(r.Identity, who.Principal()), r.Role, r.Topic, r.Subscription)
 	if t.On && !allowed && r.Identity == "" && r.Topic != "" { // a program that does not find its topic asks this, and the answer is its refusal
 		c.audit(r.Role.String(), describeTopic(r.Topic, r.Subscription), protocol.Errorf(protocol.CodeForbidden, "%s", reason))
 	}
@@ -136,7 +146,7 @@ func (c *conn) explain(r *wire.ExplainAccess) (*wire.AccessExplained, error) {
 func (c *conn) clients(r *wire.ListClients) *wire.Clients {
 	all := slices.DeleteFunc(c.srv.all(), func(c *conn) bool { return c.relayed || c.number <= r.After || c.who.Load() == nil })
 	slices.SortFunc(all, func(a, b *conn) int { return cmp.Compare(a.number, b.number) })
-	t := c.srv.book.Table()
+	t := c.srv.table()
 	out := &wire.Clients{More: len(all) > clientsPage}
 	for _, o := range all[:min(len(all), clientsPage)] {
 		who := o.who.Load()
@@ -167,7 +177,7 @@ func (s *Server) Expiring(f func(credential string, ends time.Time)) {
 
 // cutOff returns why the client would be cut off from what it does if access control were on, "" if it would not.
 func (c *conn) cutOff(t *access.Table) (why string) {
-	name := c.who.Load().Identity
+	name := c.who.Load().Principal()
 	if name == access.Anybody {
 		name = protocol.Anonymous
 	}

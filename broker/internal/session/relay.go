@@ -38,7 +38,7 @@ func (c *conn) useRelay(h *wire.Hello, version uint16) {
 	}
 	replay := *h
 	replay.MinVersion, replay.MaxVersion, replay.Features = version, version, streamFeatures(c.features)
-	c.away = r.Client(replay, c.tc.RemoteAddr().String(), func() string { return c.who.Load().Identity })
+	c.away = r.Client(replay, c.tc.RemoteAddr().String(), func() string { return c.who.Load().Principal() })
 }
 
 // streamFeatures returns those of a client's features that its leader must speak, too: they change what is said on relayed streams. A leader

@@ -36,7 +36,10 @@ type pair struct {
 	conns []net.Conn // guarded by mu
 }
 
-func newPair(t *testing.T, change func(*Config)) *pair {
+func newPair(t *testing.T, change func(*Config)) *pair { return newPairOf(t, func(*Config) {}, change) }
+
+// newPairOf also changes the configuration of the near broker.
+func newPairOf(t *testing.T, changeNear, change func(*Config)) *pair {
 	p := &pair{}
 	far := relay.New(relay.Config{})
 	near := relay.New(relay.Config{Named: p.named.Load, Dial: func(context.Context, protocol.BrokerID) (net.Conn, error) {
@@ -52,7 +55,10 @@ func newPair(t *testing.T, change func(*Config)) *pair {
 		return a, nil
 	}})
 	t.Cleanup(func() { _, _ = near.Close(), far.Close() })
-	p.near = newWorld(t, func(c *Config) { c.Relay = near })
+	p.near = newWorld(t, func(c *Config) {
+		c.Relay = near
+		changeNear(c)
+	})
 	p.far = newWorld(t, func(c *Config) {
 		c.Self, c.Relay = 2, far
 		if change != nil {

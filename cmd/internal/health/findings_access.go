@@ -25,6 +25,7 @@ func (c *Facts) open() []Finding {
 
 // StrictRefuses lists what strict mode refuses while access control is on.
 var StrictRefuses = []string{
+	"identities, tokens and rules that came from a tenant's administrator, beyond that one's suspension, expiry, deletion, rights or quota",
 	"records that clients publish to the audit topic",
 	"receipt, reply and origin headers that name a topic on which their publisher has no right",
 	"dead letters, forwards and receipts that their originator may not publish",

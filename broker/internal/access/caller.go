@@ -1,0 +1,120 @@
+package access
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// maxMatches bounds the identities of one caller, so that its principal fits the 16-bit length of the relay's greeting.
+const maxMatches = 255
+
+// principalSeparator is in no identity's name.
+const principalSeparator = ","
+
+// Caller is a client that was let in. If its claims or its certificate match several identities, Rights are those of all of them, and Identity,
+// Credential, Account and Quota are those of the first in the order of rank.
+type Caller struct {
+	Identity   string
+	Credential string // by which it was let in, in words
+	Account    string // the identity whose quota it shares
+	Rights     *Rights
+	Quota      *wire.Quota
+	Ends       time.Time // when the client must be admitted again; zero: never
+	Expires    time.Time // when the credential ends, however often the client shows something new; zero: never
+
+	credential *wire.Credential // nil if it showed none to this broker
+	members    []*Caller        // one for each identity, if there are several
+}
+
+// Members returns a caller for each of the client's identities.
+func (c *Caller) Members() []*Caller {
+	if c.members == nil {
+		return []*Caller{c}
+	}
+	return c.members
+}
+
+// Principal names all identities of the client, as Relayed, Table.Rights and Table.Explain take them.
+func (c *Caller) Principal() string {
+	if c.members == nil {
+		return c.Identity
+	}
+	names := make([]string, len(c.members))
+	for i, m := range c.members {
+		names[i] = m.Identity
+	}
+	return strings.Join(names, principalSeparator)
+}
+
+// Is reports whether an identity is one of the client's.
+func (c *Caller) Is(identity string) bool {
+	return slices.ContainsFunc(c.Members(), func(m *Caller) bool { return m.Identity == identity })
+}
+
+func (t *Table) caller(h holder, ends time.Time) *Caller {
+	c := &Caller{Identity: h.Name, Account: h.Name, Rights: t.rights[h.Name], Quota: &h.Quota}
+	if owner, ok := t.Find(h.Owner); ok {
+		c.Account, c.Quota = owner.Name, &owner.Quota
+	}
+	end := t.identityEnd(h.Record)
+	if h.credential >= 0 {
+		c.credential = &h.Credentials[h.credential]
+		c.Credential = fmt.Sprintf("%s %s", c.credential.Proof, c.credential.Name)
+		end = min(end, t.credentialEnd(h))
+		c.Expires = timeOf(end)
+	}
+	c.Ends = earlier(ends, timeOf(min(end, t.rightsEnd(h.Record))))
+	if !t.On {
+		c.Rights = everything
+	}
+	return c
+}
+
+// earlier returns the earlier of two ends, of which a zero one never comes.
+func earlier(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
+}
+
+// callerOf returns the client that has one or more identities.
+func (t *Table) callerOf(all []holder, ends time.Time) *Caller {
+	if len(all) == 1 {
+		return t.caller(all[0], ends)
+	}
+	members := make([]*Caller, len(all))
+	for i, h := range all {
+		members[i] = t.caller(h, ends)
+	}
+	slices.SortStableFunc(members, func(a, b *Caller) int { return cmp.Compare(t.rank(a), t.rank(b)) })
+	c := *members[0]
+	c.members = members
+	rights := make([]*Rights, len(members))
+	for i, m := range members {
+		rights[i], c.Ends = m.Rights, earlier(c.Ends, m.Ends)
+	}
+	c.Rights = union(rights)
+	return &c
+}
+
+// rank orders the identities of a caller. An identity that only reads does not take over the account of one that publishes, which owns
+// producer names, and an identity without a quota does not lift the quota of its like.
+func (t *Table) rank(c *Caller) int {
+	rights, rank := t.rights[c.Identity], 1
+	switch {
+	case rights.All():
+		return 0
+	case !rights.Publishes():
+		rank = 3
+	}
+	if *c.Quota == (wire.Quota{}) {
+		rank++
+	}
+	return rank
+}
