@@ -51,6 +51,17 @@ func (c *Caller) Principal() string {
 	return strings.Join(names, principalSeparator)
 }
 
+// PrincipalFor names only the identities that the client needs to pass some checks. It is short enough to be stored with a message or a policy.
+func (c *Caller) PrincipalFor(checks ...func(*Rights) bool) string {
+	var names []string
+	for _, check := range checks {
+		if i := slices.IndexFunc(c.members, func(m *Caller) bool { return check(m.Rights) }); i >= 0 && !slices.Contains(names, c.members[i].Identity) {
+			names = append(names, c.members[i].Identity)
+		}
+	}
+	return cmp.Or(strings.Join(names, principalSeparator), c.Identity)
+}
+
 // Is reports whether an identity is one of the client's.
 func (c *Caller) Is(identity string) bool {
 	return slices.ContainsFunc(c.Members(), func(m *Caller) bool { return m.Identity == identity })

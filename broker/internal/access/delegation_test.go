@@ -195,6 +195,8 @@ func TestSeveralIdentitiesAddUp(t *testing.T) {
 		require.Equal(t, "noc,tenant,auditors", who.Principal())
 		require.True(t, who.Rights.Observes() && who.Rights.May(protocol.RolePublish, "t", ""))
 	}
+	publishes := func(r *Rights) bool { return r.May(protocol.RolePublish, "acme.in", "") }
+	require.Equal(t, "tenant,auditors", admit(claims).PrincipalFor(publishes, publishes, (*Rights).Observes))
 	b.must(admit(claims), wire.ChangeAccess{Identity: "acme.app", Create: true})
 	app, _ := b.Table().Find("acme.app")
 	require.Equal(t, "tenant", app.Owner)

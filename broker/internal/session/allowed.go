@@ -176,7 +176,7 @@ func (c *conn) maySettle(m *wire.Settle) error {
 			return err
 		}
 		partition, _, _ = strings.Cut(partition, "/") // an identity that the client wrote does not count
-		if identity := c.principal(); identity != "" {
+		if identity := c.principal(hasRole(protocol.RolePublish, topic, "")); identity != "" {
 			m.Items[i].Text = topic + "/" + partition + "/" + identity
 		}
 	}

@@ -33,13 +33,18 @@ func (s *Server) mayAppend(identity, topic string) error {
 	return protocol.Errorf(protocol.CodeForbidden, "only brokers write to the audit topic %s", topic)
 }
 
-// principal returns the identity to record for later writes on the client's behalf, "" for none. Strict mode implies a level at which
+// principal returns whom to record for later writes that need some rights of the client, "" for none. Strict mode implies a level at which
 // all brokers can read it.
-func (c *conn) principal() string {
-	if identity := c.who.Load().Identity; identity != access.Anybody && c.srv.book.Table().Strict {
-		return identity
+func (c *conn) principal(needs ...func(*access.Rights) bool) string {
+	if who := c.who.Load(); who.Identity != access.Anybody && c.srv.book.Table().Strict {
+		return who.PrincipalFor(needs...)
 	}
 	return ""
+}
+
+// hasRole returns the check for a role on a topic.
+func hasRole(role protocol.Role, topic, subscription string) func(*access.Rights) bool {
+	return func(r *access.Rights) bool { return r.May(role, topic, subscription) }
 }
 
 // authorize decides on every dead letter, receipt and forward, by the rights and the quota that its identity has now.
@@ -99,7 +104,7 @@ func (c *conn) vetHeaders(b []byte) ([]byte, error) {
 	if who.Rights.All() || !c.srv.book.Table().Strict {
 		return b, nil
 	}
-	v := vetting{identity: who.Identity, rights: who.Rights}
+	v := vetting{who: who}
 	b, err := v.batch(b, c.srv.cfg.Limits.MaxBatchBytes)
 	if h := v.refused; h.Key != "" {
 		c.audit("publish", h.Key, protocol.Errorf(protocol.CodeForbidden, "the header is ignored: the client lacks the right on the topic %.255q", h.Value))
@@ -109,10 +114,9 @@ func (c *conn) vetHeaders(b []byte) ([]byte, error) {
 
 // vetting is the inspection of one batch.
 type vetting struct {
-	identity string
-	rights   *access.Rights
-	changed  bool
-	refused  batch.HeaderField // the last one
+	who     *access.Caller
+	changed bool
+	refused batch.HeaderField // the last one
 }
 
 // batch returns b itself if no record has to change.
@@ -152,18 +156,20 @@ func (v *vetting) batch(b []byte, maxBytes int) ([]byte, error) {
 }
 
 func (v *vetting) headers(all []batch.HeaderField) []batch.HeaderField {
-	receipt := false
+	var receipts []func(*access.Rights) bool
 	for i, h := range all {
-		if !mayName(v.rights, h) {
+		if !mayName(v.who.Rights, h) {
 			v.refused = batch.HeaderField{Key: h.Key, Value: slices.Clone(h.Value)} // it outlives the buffer
 			v.changed, all[i].Key = true, refusedPrefix+strings.TrimPrefix(h.Key, attr.Prefix)
 		}
-		receipt = receipt || all[i].Key == attr.ReceiptTo || all[i].Key == attr.OriginReceiptTo
+		if all[i].Key == attr.ReceiptTo || all[i].Key == attr.OriginReceiptTo {
+			receipts = append(receipts, func(r *access.Rights) bool { return mayReceive(r, string(h.Value)) })
+		}
 	}
-	if !receipt {
+	if len(receipts) == 0 {
 		return all
 	}
 	v.changed = true
 	all = slices.DeleteFunc(all, func(h batch.HeaderField) bool { return h.Key == attr.Publisher })
-	return append(all, batch.HeaderField{Key: attr.Publisher, Value: []byte(v.identity)})
+	return append(all, batch.HeaderField{Key: attr.Publisher, Value: []byte(v.who.PrincipalFor(receipts...))})
 }

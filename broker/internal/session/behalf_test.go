@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/queue"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol/attr"
@@ -28,7 +29,7 @@ func TestHeadersNameOnlyTopicsOfThePublisher(t *testing.T) {
 		require.NoError(t, err)
 		var kept []string
 		for _, who := range []string{"publish", "consume", "stranger"} {
-			v := vetting{identity: who, rights: w.srv.book.Table().Rights(who)}
+			v := vetting{who: &access.Caller{Identity: who, Rights: w.srv.book.Table().Rights(who)}}
 			out, err := v.batch(raw, 1<<20)
 			require.NoError(t, err)
 			it, err := batch.Records(out, batch.ReadOptions{})
@@ -75,7 +76,7 @@ func BenchmarkVetting(b *testing.B) {
 		b.Run(c.String(), func(b *testing.B) {
 			b.SetBytes(int64(records.Size()))
 			for b.Loop() {
-				_, err := new(vetting).batch(raw, 1<<20)
+				_, err := (&vetting{who: &access.Caller{}}).batch(raw, 1<<20)
 				require.NoError(b, err)
 			}
 		})

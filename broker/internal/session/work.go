@@ -53,7 +53,8 @@ func (c *conn) work(st *stream, body []byte) error {
 	defer lettersDone()
 	if p := open.Policy; p != nil {
 		if p.Author = ""; p.DeadLetterTo != "" {
-			p.Author = c.principal()
+			t, _ := c.srv.cfg.Meta.Topic(open.Topic) // an unknown one is refused below
+			p.Author = c.principal(hasRole(protocol.RolePublish, p.DeadLetterTo, ""), hasRole(protocol.RoleConsume, t.Name, open.Subscription))
 		}
 	}
 	if open.Broker != c.srv.cfg.Self {
