@@ -8,6 +8,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 func TestSubscriptionsExtendToAddedPartitions(t *testing.T) {
@@ -47,6 +48,18 @@ func TestSubscriptionsExtendToAddedPartitions(t *testing.T) {
 		return err == nil && len(states) == 6
 	}
 	p.await("cursors and the policy on all partitions", everywhere)
+
+	_, err = admin.SetSubscriptionPolicy(ctx, "jobs", "exclusive", policy)
+	require.ErrorIs(t, err, client.ErrNotFound)
+	_, err = admin.SetSubscriptionPolicy(ctx, "jobs", "shared", client.JobPolicy{DeadLetterTopic: "missing"})
+	require.ErrorIs(t, err, protocol.ErrTopicNotFound)
+	policy.MaxAttempts = 7
+	_, err = admin.SetSubscriptionPolicy(ctx, "jobs", "shared", policy)
+	require.NoError(t, err)
+	p.await("the changed policy on all partitions", everywhere)
+	info, err := admin.SubscriptionPolicy(ctx, "jobs", "shared")
+	require.NoError(t, err)
+	require.Equal(t, policy, info.JobPolicy)
 
 	for _, name := range []string{"shared", "exclusive"} {
 		p.await("the deletion", func() bool {

@@ -28,7 +28,7 @@ func subscriptionCommand(contextFile *string) *cobra.Command {
 	cmd.AddCommand(complete(subscriptionList(contextFile), contextFile, listTopics), completeSubscription(subscriptionDescribe(contextFile), contextFile),
 		completeSubscription(subscriptionSeek(contextFile), contextFile), completeSubscription(subscriptionDelete(contextFile), contextFile),
 		completeSubscription(subscriptionUnshare(contextFile), contextFile), completeSubscription(subscriptionWake(contextFile), contextFile),
-		completeSubscription(subscriptionParked(contextFile), contextFile))
+		completeSubscription(subscriptionParked(contextFile), contextFile), completeSubscription(subscriptionPolicy(contextFile), contextFile))
 	return cmd
 }
 

@@ -291,6 +291,8 @@ type Request struct {
 	ListQuarters      *ListQuarters
 	VerifyReplicas    *VerifyReplicas
 	KeepReplica       *KeepReplica
+
+	SubscriptionPolicy *SubscriptionPolicy
 }
 
 // InitProducer opens a named producer: it fences the one that had the name before.
@@ -380,6 +382,8 @@ type Response struct {
 	ListQuarters      *Quarters
 	VerifyReplicas    *ReplicaReports
 	KeepReplica       *KeepReplicaOK
+
+	SubscriptionPolicy *SubscriptionPolicyOK
 }
 
 // InitProducerOK names the producer for produce streams.

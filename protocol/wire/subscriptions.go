@@ -39,6 +39,26 @@ type AlteredCursor struct {
 	Again     uint64 // of a shared subscription: messages from To on that were final and are delivered again
 }
 
+// SubscriptionPolicy reads or replaces the policy that the metadata holds for a shared subscription. Any broker answers it.
+type SubscriptionPolicy struct {
+	Topic        protocol.TopicID
+	Subscription string
+	Set          *Policy // nil: change nothing
+}
+
+// SubscriptionPolicyOK answers SubscriptionPolicy.
+type SubscriptionPolicyOK struct {
+	Policy Policy // all zero if none was set
+}
+
+func (m *SubscriptionPolicy) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Topic)
+	c.String(&m.Subscription)
+	mpack.Optional(c, &m.Set, nested)
+}
+
+func (m *SubscriptionPolicyOK) fields(c *mpack.Codec) { c.Message(m.Policy.fields) }
+
 func (m *AlterSubscription) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Topic)
 	c.String(&m.Subscription)

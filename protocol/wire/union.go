@@ -9,31 +9,32 @@ import (
 
 // The tags of requests. A response carries the tag of its request, or tagError. Never renumber.
 const (
-	tagError             = 0
-	tagInitProducer      = 1
-	tagCreateTopic       = 2
-	tagDeleteTopic       = 3
-	tagAlterTopic        = 4
-	tagMetadata          = 5
-	tagPartitionState    = 6
-	tagClusterStatus     = 7
-	tagSubscriptions     = 8
-	tagSetBrokerState    = 9
-	tagListMoves         = 10
-	tagClusterPlan       = 11
-	tagRaiseLevel        = 12
-	tagAlterSubscription = 13
-	tagListProducers     = 14
-	tagDeleteProducer    = 15
-	tagWakeKeys          = 16
-	tagListParked        = 17
-	tagAccess            = 18
-	tagChangeAccess      = 19
-	tagExplainAccess     = 20
-	tagListClients       = 21
-	tagListQuarters      = 22
-	tagVerifyReplicas    = 23
-	tagKeepReplica       = 24
+	tagError              = 0
+	tagInitProducer       = 1
+	tagCreateTopic        = 2
+	tagDeleteTopic        = 3
+	tagAlterTopic         = 4
+	tagMetadata           = 5
+	tagPartitionState     = 6
+	tagClusterStatus      = 7
+	tagSubscriptions      = 8
+	tagSetBrokerState     = 9
+	tagListMoves          = 10
+	tagClusterPlan        = 11
+	tagRaiseLevel         = 12
+	tagAlterSubscription  = 13
+	tagListProducers      = 14
+	tagDeleteProducer     = 15
+	tagWakeKeys           = 16
+	tagListParked         = 17
+	tagAccess             = 18
+	tagChangeAccess       = 19
+	tagExplainAccess      = 20
+	tagListClients        = 21
+	tagListQuarters       = 22
+	tagVerifyReplicas     = 23
+	tagKeepReplica        = 24
+	tagSubscriptionPolicy = 25
 )
 
 // Append appends the encoded message to dst. The first field that is set counts; with none set the
@@ -89,6 +90,7 @@ func (m *Request) variants(u *union) {
 	variant(u, tagListQuarters, &m.ListQuarters)
 	variant(u, tagVerifyReplicas, &m.VerifyReplicas)
 	variant(u, tagKeepReplica, &m.KeepReplica)
+	variant(u, tagSubscriptionPolicy, &m.SubscriptionPolicy)
 }
 
 func (m *Response) variants(u *union) {
@@ -117,6 +119,7 @@ func (m *Response) variants(u *union) {
 	variant(u, tagListQuarters, &m.ListQuarters)
 	variant(u, tagVerifyReplicas, &m.VerifyReplicas)
 	variant(u, tagKeepReplica, &m.KeepReplica)
+	variant(u, tagSubscriptionPolicy, &m.SubscriptionPolicy)
 }
 
 // union looks for one field of a request or response: to write, the first that is set; to read, the one with its tag.

@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -20,6 +21,7 @@ type Store interface {
 	Image() *meta.Image
 	Changed() <-chan struct{}
 	Leader() protocol.BrokerID
+	Require(level protocol.Level, features string) error
 	Sync(context.Context) error
 	ChangeSubscription(ctx context.Context, topic protocol.TopicID, name string, change func(*meta.Subscription, bool) bool) error
 }
@@ -71,6 +73,14 @@ func New(cfg Config) *Registry {
 
 func (r *Registry) enabled() bool {
 	return r.cfg.Store != nil && r.cfg.Store.Image().Level >= meta.LevelPolicies
+}
+
+// Require returns why the cluster has no records yet, or nil.
+func (r *Registry) Require() error {
+	if r.cfg.Store == nil {
+		return protocol.Errorf(protocol.CodeUnsupported, "this broker keeps no policies in the metadata")
+	}
+	return r.cfg.Store.Require(meta.LevelPolicies, "policies in the metadata")
 }
 
 // record returns this broker's copy of a record, which may be stale.
@@ -167,10 +177,18 @@ func (r *Registry) Policy(ctx context.Context, topic protocol.TopicID, name stri
 }
 
 // SetPolicy replaces the policy of a shared subscription. shared is false, and nothing changes, if there is no such record.
-// Setting the policy that the record has already needs no leader of the metadata.
+// Without a leader of the metadata, it accepts a policy that differs at most in its author, and keeps the record.
 func (r *Registry) SetPolicy(ctx context.Context, topic protocol.TopicID, name string, policy *wire.Policy) (shared bool, err error) {
-	if now, shared := r.Policy(ctx, topic, name); !shared || now != nil && *now == *policy {
-		return shared, nil
+	now, shared := r.Policy(ctx, topic, name)
+	if !shared {
+		return false, nil
+	}
+	now = cmp.Or(now, &wire.Policy{})
+	if r.cfg.Store.Leader() == 0 {
+		now.Author = policy.Author
+	}
+	if *now == *policy {
+		return true, nil
 	}
 	unlock, err := r.Lock(ctx, topic, name)
 	if err != nil {

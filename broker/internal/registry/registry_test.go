@@ -207,7 +207,7 @@ func TestWithoutAMetadataLeader(t *testing.T) {
 		w.leaderless.Store(true)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		_, err := w.brokers[0].SetPolicy(ctx, jobs, name, ordered)
+		_, err := w.brokers[0].SetPolicy(ctx, jobs, name, &wire.Policy{Ordered: true, DeadLetterTo: "dead", Author: "other"})
 		require.NoError(t, err)
 		w.do(0, state.CursorOpen("new", 0))
 		w.brokers[0].Register(ctx, jobs, "new", false, nil)

@@ -35,6 +35,8 @@ func (c *conn) allowed(req *wire.Request) error {
 		return c.mayAlter(req.AlterTopic)
 	case req.AlterSubscription != nil:
 		return c.mayUse(req.AlterSubscription.Topic, req.AlterSubscription.Subscription)
+	case req.SubscriptionPolicy != nil:
+		return c.mayPolicy(req)
 	case req.WakeKeys != nil:
 		return c.mayUse(req.WakeKeys.Topic, req.WakeKeys.Subscription)
 	case req.ListParked != nil:
@@ -52,7 +54,7 @@ func (c *conn) allowed(req *wire.Request) error {
 // changesCluster reports whether a request changes the metadata. Opening a producer does not count: every program does it.
 func changesCluster(req *wire.Request) bool {
 	return req.CreateTopic != nil || req.DeleteTopic != nil || req.AlterTopic != nil || req.SetBrokerState != nil || req.RaiseLevel != nil ||
-		req.DeleteProducer != nil || req.ChangeAccess != nil
+		req.DeleteProducer != nil || req.ChangeAccess != nil || req.SubscriptionPolicy != nil && req.SubscriptionPolicy.Set != nil
 }
 
 // mayAlter also asks for room if the topic grows.
@@ -117,6 +119,18 @@ func (c *conn) mayUse(id protocol.TopicID, subscription string) error {
 		return err
 	}
 	return c.mayByID(protocol.RoleConsume, &t, subscription)
+}
+
+// mayPolicy shows a policy to whoever sees the topic. A change needs the rights of a worker that brings the policy.
+func (c *conn) mayPolicy(req *wire.Request) error {
+	r := req.SubscriptionPolicy
+	if r.Set == nil {
+		return c.maySee(req, r.Topic)
+	}
+	if err := c.mayUse(r.Topic, r.Subscription); err != nil || r.Set.DeadLetterTo == "" {
+		return err
+	}
+	return c.may(protocol.RolePublish, r.Set.DeadLetterTo, "")
 }
 
 // maySee refuses a topic that is not there for the client.

@@ -123,6 +123,9 @@ func (c *conn) target(req *wire.Request) (text string, changes bool) {
 	case req.AlterSubscription != nil:
 		r := req.AlterSubscription
 		return c.describeID(r.Topic, r.Subscription) + describeCursors(r.Cursors), !r.DryRun
+	case req.SubscriptionPolicy != nil:
+		r := req.SubscriptionPolicy
+		return c.describeID(r.Topic, r.Subscription) + describePolicy(r.Set), r.Set != nil
 	case req.WakeKeys != nil: // keys are data of records
 		return fmt.Sprintf("%s, %d keys", c.describeID(req.WakeKeys.Topic, req.WakeKeys.Subscription), len(req.WakeKeys.Keys)), true
 	case req.ChangeAccess != nil:
@@ -167,6 +170,13 @@ func describeNumbers(message any) (text string) {
 		}
 	}
 	return text
+}
+
+func describePolicy(p *wire.Policy) string {
+	if p == nil {
+		return ""
+	}
+	return fmt.Sprintf(":%s Ordered=%t DeadLetterTo=%s", describeNumbers(*p), p.Ordered, p.DeadLetterTo)
 }
 
 func describeCursors(all []wire.AlterCursor) string {

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
@@ -34,4 +35,39 @@ func (s *Server) openConsumer(ctx context.Context, p backend.Partition, o *wire.
 		}
 	}
 	return s.feed.Open(ctx, p, o)
+}
+
+// subscriptionPolicy reads or replaces the policy of a shared subscription.
+func (c *conn) subscriptionPolicy(ctx context.Context, r *wire.SubscriptionPolicy) (*wire.SubscriptionPolicyOK, error) {
+	if err := c.srv.registry.Require(); err != nil {
+		return nil, err
+	}
+	policy, shared := r.Set, false
+	if policy == nil {
+		policy, shared = c.srv.registry.Policy(ctx, r.Topic, r.Subscription)
+	} else {
+		err := c.srv.queues.CheckPolicy(r.Topic, r.Subscription, policy)
+		if err != nil {
+			return nil, err
+		}
+		if to := policy.DeadLetterTo; to != "" && findTopic(c.srv.cfg.Meta.Metadata().Topics, to) == nil {
+			return nil, protocol.Errorf(protocol.CodeTopicNotFound, "there is no topic %q for the dead letters", to)
+		}
+		c.sign(policy, r.Topic, r.Subscription)
+		if shared, err = c.srv.registry.SetPolicy(ctx, r.Topic, r.Subscription, policy); err != nil {
+			return nil, err
+		}
+	}
+	if !shared {
+		return nil, protocol.Errorf(protocol.CodeNotFound, "the topic has no shared subscription %.64q", r.Subscription)
+	}
+	return &wire.SubscriptionPolicyOK{Policy: *cmp.Or(policy, &wire.Policy{})}, nil
+}
+
+// sign makes the client the author of a policy, on whose behalf its dead letters are written.
+func (c *conn) sign(p *wire.Policy, topic protocol.TopicID, subscription string) {
+	if p.Author = ""; p.DeadLetterTo != "" {
+		t, _ := c.srv.cfg.Meta.Topic(topic) // the callers refuse an unknown one
+		p.Author = c.principal(hasRole(protocol.RolePublish, p.DeadLetterTo, ""), hasRole(protocol.RoleConsume, t.Name, subscription))
+	}
 }

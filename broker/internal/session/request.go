@@ -149,6 +149,8 @@ func (c *conn) handle(ctx context.Context, req *wire.Request) (_ *wire.Response,
 		err = m.DeleteProducer(ctx, req.DeleteProducer.Name)
 	case req.AlterSubscription != nil:
 		resp.AlterSubscription, err = c.alterSubscription(ctx, req.AlterSubscription)
+	case req.SubscriptionPolicy != nil:
+		resp.SubscriptionPolicy, err = c.subscriptionPolicy(ctx, req.SubscriptionPolicy)
 	case req.WakeKeys != nil:
 		resp.WakeKeys, err = c.srv.queues.Wake(ctx, req.WakeKeys)
 	case req.ChangeAccess != nil:

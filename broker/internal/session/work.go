@@ -51,11 +51,8 @@ func (c *conn) work(st *stream, body []byte) error {
 		return err
 	}
 	defer lettersDone()
-	if p := open.Policy; p != nil {
-		if p.Author = ""; p.DeadLetterTo != "" {
-			t, _ := c.srv.cfg.Meta.Topic(open.Topic) // an unknown one is refused below
-			p.Author = c.principal(hasRole(protocol.RolePublish, p.DeadLetterTo, ""), hasRole(protocol.RoleConsume, t.Name, open.Subscription))
-		}
+	if open.Policy != nil {
+		c.sign(open.Policy, open.Topic, open.Subscription)
 	}
 	if open.Broker != c.srv.cfg.Self {
 		return c.openAt(open.Broker, st, protocol.KindWorkOpen, body)
