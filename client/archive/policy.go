@@ -2,7 +2,9 @@ package archive
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -43,20 +45,25 @@ func (m *Manifest) policies() map[string]Policy {
 }
 
 // restorePolicies makes the export's shared subscriptions shared again, after their cursors were placed. It leaves alone those that were
-// shared on all partitions before the import, because their policy may be newer.
+// shared on all partitions before the import, because their policy may be newer. A subscription that fails does not stop the others.
 func restorePolicies(ctx context.Context, c *client.Client, m *Manifest, topic string, before []client.SubscriptionState) error {
-	for name, policy := range m.policies() {
+	var failed []error
+	policies := m.policies()
+	for _, name := range slices.Sorted(maps.Keys(policies)) {
 		if hasCursor(before, name, true) && !hasCursor(before, name, false) {
 			continue
 		}
 		// Existing cursors stay where they are. Latest makes the call wait until every partition has the policy.
-		w, err := c.Worker(ctx, topic, name, client.WithPolicy(client.JobPolicy(policy)), client.StartAt(client.Latest()))
+		w, err := c.Worker(ctx, topic, name, client.WithPolicy(client.JobPolicy(policies[name])), client.StartAt(client.Latest()))
 		if err == nil {
 			err = w.Close(ctx)
 		}
 		if err != nil {
-			return fmt.Errorf("the records and cursors are imported, the policy of subscription %q is not; fix the cause and repeat the import: %w", name, err)
+			failed = append(failed, fmt.Errorf("subscription %q: %w", name, err))
 		}
+	}
+	if err := errors.Join(failed...); err != nil {
+		return fmt.Errorf("the records and cursors are imported, but some policies are not; fix the cause and repeat the import: %w", err)
 	}
 	return nil
 }

@@ -22,3 +22,23 @@ func TestExportKeepsKindAndPolicy(t *testing.T) {
 	}
 	require.Equal(t, map[string]Policy{"defaults": {}, "older": {DeadLetterTopic: "dead"}, "work": {Ordered: true, MaxAttempts: 3}}, m.policies())
 }
+
+func TestAMissingDeadLetterTopicFailsOnlyItsOwnPolicy(t *testing.T) {
+	fc := cluster(t)
+	fc.CreateTopic("t", 1)
+	fc.CreateTopic("dead", 1)
+	c := connect(t, fc)
+	m := &Manifest{Subscriptions: []Cursor{
+		{Subscription: "c", Shared: &Policy{DeadLetterTopic: "gone"}},
+		{Subscription: "b", Shared: &Policy{DeadLetterTopic: "dead"}},
+		{Subscription: "a", Shared: &Policy{DeadLetterTopic: "gone"}},
+	}}
+	err := restorePolicies(within(t), c, m, "t", nil)
+	require.ErrorIs(t, err, client.ErrTopicNotFound)
+	require.Regexp(t, `(?s)subscription "a".*subscription "c"`, err.Error())
+	states, err := c.Admin().Subscriptions(within(t), "t")
+	require.NoError(t, err)
+	require.Len(t, states, 1)
+	require.Equal(t, "b", states[0].Subscription)
+	require.NotNil(t, states[0].Queue)
+}
