@@ -38,7 +38,8 @@ type CursorMove struct {
 
 // SeekSubscription moves a subscription: its consumers begin at another place. Places outside of a partition's log count as its nearer end.
 // A partition that the subscription has not begun yet gets a cursor, unless Shift is set. The moves are returned by partition.
-// A shared subscription that moves forward keeps finished messages finished. Any other seek delivers them again, and CursorMove.Again counts them.
+// A shared subscription that moves forward by Shift or to an offset keeps finished messages finished. Any other seek, such as one to a
+// time, delivers them again, and CursorMove.Again counts them.
 //
 // It is refused with ErrInUse, and nothing is moved, while the subscription has consumers: they would go on where they are. One that begins in
 // the same moment may still have that for some of the partitions; then, as when a leader cannot be reached until ctx ends, the moves that were
@@ -46,12 +47,13 @@ type CursorMove struct {
 // counts from where they are. A subscription that no partition knows is ErrNotFound.
 func (a *Admin) SeekSubscription(ctx context.Context, topic, subscription string, seek Seek) ([]CursorMove, error) {
 	moves, err := a.alterSubscription(ctx, topic, subscription, seek.Partitions, func(c *cursors) ([]CursorMove, error) {
-		plan, err := c.plan(seek)
+		skips := map[protocol.Partition]bool{}
+		plan, err := c.plan(seek, skips)
 		if err != nil || seek.DryRun {
 			return plan, err
 		}
 		return c.change(plan, false, func(m CursorMove) wire.AlterCursor { // where they are to be, so that a repeat changes nothing
-			return wire.AlterCursor{Partition: m.Partition, To: wire.From{Kind: wire.FromOffset, Value: uint64(m.To)}}
+			return wire.AlterCursor{Partition: m.Partition, To: wire.From{Kind: wire.FromOffset, Value: uint64(m.To)}, Skip: skips[m.Partition]}
 		})
 	})
 	if err != nil {
@@ -136,8 +138,8 @@ func (a *Admin) alterSubscription(
 	return moves, a.c.closedOr(err)
 }
 
-// plan finds out where the cursors would be.
-func (c *cursors) plan(seek Seek) ([]CursorMove, error) {
+// plan finds out where the cursors would be, and records in skips which of them skip messages instead of replaying them.
+func (c *cursors) plan(seek Seek, skips map[protocol.Partition]bool) ([]CursorMove, error) {
 	from := c.now
 	if seek.Shift != 0 {
 		from = slices.DeleteFunc(slices.Clone(from), func(m CursorMove) bool { return !m.Existed })
@@ -147,7 +149,9 @@ func (c *cursors) plan(seek Seek) ([]CursorMove, error) {
 		if seek.Shift != 0 {
 			to = AtOffset(shifted(m.From, seek.Shift))
 		}
-		return wire.AlterCursor{Partition: m.Partition, To: wire.From{Kind: wire.FromKind(to.kind), Value: to.value}}
+		target := wire.From{Kind: wire.FromKind(to.kind), Value: to.value}
+		skips[m.Partition] = seek.Shift >= 0 && (target.Kind == wire.FromLatest || target.Kind == wire.FromOffset && target.Value >= uint64(m.From))
+		return wire.AlterCursor{Partition: m.Partition, To: target, Skip: skips[m.Partition]}
 	})
 }
 

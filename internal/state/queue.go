@@ -111,9 +111,12 @@ func (q *Queue) Final(o protocol.Offset) bool { return o < q.Floor || q.final.ha
 func (q *Queue) NextOpen(o protocol.Offset) protocol.Offset { return q.final.next(max(o, q.Floor)) }
 
 // Ended returns how many messages above Floor are final.
-func (q *Queue) Ended() (n uint64) {
+func (q *Queue) Ended() uint64 { return q.EndedFrom(0) }
+
+// EndedFrom returns how many messages above Floor are final, counting from an offset on.
+func (q *Queue) EndedFrom(o protocol.Offset) (n uint64) {
 	for _, s := range q.final {
-		n += uint64(s.to - s.from)
+		n += uint64(max(s.to, o) - max(s.from, o))
 	}
 	return n
 }

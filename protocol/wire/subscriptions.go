@@ -21,6 +21,8 @@ type AlterCursor struct {
 	To        From
 	// Exclusive makes a shared subscription exclusive where it is. To is its cursor then, for brokers that do not know the field.
 	Exclusive bool
+	// Skip makes the seek of a shared subscription go only forward, and keeps the state of the messages after To.
+	Skip bool
 }
 
 // AlteredSubscription answers AlterSubscription, in the order of its Cursors.
@@ -71,6 +73,7 @@ func (m *AlterCursor) fields(c *mpack.Codec) {
 	c.Bool(&m.Delete)
 	c.Message(m.To.fields)
 	c.Bool(&m.Exclusive)
+	c.Bool(&m.Skip)
 }
 
 func (m *AlteredSubscription) fields(c *mpack.Codec) {

@@ -117,8 +117,8 @@ func (c *conn) alterCursor(ctx context.Context, r *wire.AlterSubscription, recor
 	return c.seekCursor(ctx, p, r, change, done)
 }
 
-// seekCursor moves a cursor that the caller has reserved. A shared subscription that moves forward keeps the state of the messages after the new
-// position. Any other seek resets it, so that finished messages are delivered again.
+// seekCursor moves a cursor that the caller has reserved. With Skip, a shared subscription keeps the state of the messages after the new
+// position, so a repeat changes nothing. Any other seek resets it, and finished messages are delivered again.
 func (c *conn) seekCursor(ctx context.Context, p backend.Partition, r *wire.AlterSubscription, change *wire.AlterCursor, done *wire.AlteredCursor) (err error) {
 	start, next := p.Bounds()
 	to := min(protocol.Offset(change.To.Value), next)
@@ -129,14 +129,14 @@ func (c *conn) seekCursor(ctx context.Context, p backend.Partition, r *wire.Alte
 	}
 	done.To = max(to, start)
 	q, shared := p.Queue(r.Subscription)
-	if shared && done.To > done.From {
-		if done.To = q.NextOpen(done.To); !r.DryRun {
+	if shared && change.Skip {
+		if done.To = q.NextOpen(max(done.To, done.From)); !r.DryRun && done.To > done.From {
 			done.To, err = c.srv.queues.SkipTo(ctx, protocol.TopicPartition{Topic: r.Topic, Partition: change.Partition}, r.Subscription, done.To)
 		}
 		return err
 	}
 	if shared {
-		done.Again = uint64(done.From-done.To) + q.Tally(start, next).Final
+		done.Again = uint64(max(done.From, done.To)-done.To) + q.EndedFrom(done.To)
 	}
 	if cur, existed := p.Cursor(r.Subscription); r.DryRun || existed && done.To == cur.Offset && done.Again == 0 {
 		return nil

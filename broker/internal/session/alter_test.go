@@ -81,6 +81,17 @@ func TestExclusiveAgain(t *testing.T) {
 	require.NotZero(t, keys[0].LeftMillis)
 	require.Equal(t, []wire.ParkedKey{{Key: "b"}}, parked("a"))
 
+	seek := func(dry, skip bool, to uint64) wire.AlteredCursor {
+		return w.request(c, &wire.Request{AlterSubscription: &wire.AlterSubscription{Topic: 1, Subscription: "sms", DryRun: dry, Cursors: []wire.AlterCursor{
+			{Partition: 1, Skip: skip, To: wire.From{Kind: wire.FromOffset, Value: to}},
+		}}}).AlterSubscription.Cursors[0]
+	}
+	require.Equal(t, wire.AlteredCursor{Partition: 1, Existed: true, From: 2, To: 8}, seek(true, true, 6))
+	require.Equal(t, wire.AlteredCursor{Partition: 1, Existed: true, From: 2, To: 6, Again: 2}, seek(true, false, 6), "a replay")
+	for to := range uint64(3) { // a repeated skip changes nothing
+		require.Equal(t, wire.AlteredCursor{Partition: 1, Existed: true, From: 2, To: 2}, seek(false, true, to))
+	}
+
 	for _, dry := range []bool{true, false} {
 		r := w.request(c, &wire.Request{AlterSubscription: &wire.AlterSubscription{Topic: 1, Subscription: "sms", DryRun: dry, Cursors: []wire.AlterCursor{
 			{Partition: 1, Exclusive: true, To: wire.From{Kind: wire.FromOffset, Value: 2}},
