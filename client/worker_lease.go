@@ -150,7 +150,7 @@ func (w *Worker) renewed(i *verdicts.Item, code protocol.Code, until time.Time) 
 			l.until = until
 		}
 		if h := l.jobs[i.From]; h != nil && i.Text == wire.StartText {
-			h.start = startAllowed
+			h.start = startConfirmed
 			w.signal()
 		}
 	case code == protocol.CodeStaleActivation:

@@ -16,33 +16,44 @@ const (
 	startAllowed   startState = iota
 	startNeeded               // the leader has not been asked
 	startRequested            // the answer is outstanding
+	startConfirmed
 )
 
-// advance moves the first message that needs no confirmation any more to the front of the buffer, and reports whether there is
-// one. It requests one start for each call that waits, and no more: a confirmed message counts as begun. Called with mu held.
+// advance moves the next message that the application may begin to the front of the buffer, and reports whether there is one.
+//
+// A confirmed message counts as begun, so it must not wait for a handler. Each requested start therefore reserves one of the calls
+// that wait, and other messages go only to calls that are not reserved. Called with mu held.
 func (w *Worker) advance(now time.Time) bool {
-	requested := 0
-	for n, j := range w.ready {
+	reserved := 0
+	for n, j := range w.ready { // starts are requested in this order, so none follows the message at which the loop ends
 		h := j.held
-		if h.start == startAllowed || h.state == lost || now.After(h.l.until) { // pop drops the last two
-			copy(w.ready[1:], w.ready[:n])
-			w.ready[0] = j
-			return true
+		if h.start == startConfirmed || h.state == lost || now.After(h.l.until) { // pop drops the last two
+			return w.moveToFront(n)
+		}
+		if h.start == startAllowed {
+			return (reserved == 0 || reserved < w.waiting) && w.moveToFront(n)
 		}
 		link := w.leaders[h.l.id.partition]
 		if link == nil || !link.live { // a partition without a leader must not hold up the others
 			continue
 		}
 		if h.start == startNeeded {
-			if requested >= w.waiting { // starts are requested in order, so none behind this one was
-				break
+			if reserved >= w.waiting {
+				return false
 			}
 			h.start, link.starting = startRequested, append(link.starting, h)
 			link.poke()
 		}
-		requested++
+		reserved++
 	}
 	return false
+}
+
+func (w *Worker) moveToFront(n int) bool {
+	j := w.ready[n]
+	copy(w.ready[1:], w.ready[:n])
+	w.ready[0] = j
+	return true
 }
 
 // starts appends the requests that have not been sent. Called with mu held.

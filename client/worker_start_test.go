@@ -22,3 +22,16 @@ func TestALastAttemptBeginsAfterItsStartIsConfirmed(t *testing.T) {
 		}
 	}
 }
+
+func TestNoMessageOvertakesAnAnnouncedStart(t *testing.T) {
+	_, c := works(t, fakebroker.Config{Nodes: 1}, 1, 5)
+	policy := client.WithPolicy(client.JobPolicy{MaxAttempts: 2})
+	first := worker(t, c, policy, client.WithPrefetch(0))
+	retried := job(t, first)
+	require.NoError(t, first.NackAfter(0, retried))
+	require.NoError(t, first.Close(within(t)))
+
+	j := job(t, worker(t, c, policy, client.WithPrefetch(10)))
+	require.Equal(t, retried.Offset, j.Offset)
+	require.Equal(t, 2, j.Attempt)
+}
