@@ -190,14 +190,14 @@ func (s *sender) post(ctx context.Context, text []byte) error {
 	switch code := resp.StatusCode; {
 	case code/100 == 2:
 		return nil
-	case code/100 == 5, code == http.StatusUnauthorized, code == http.StatusRequestTimeout, code == http.StatusTooManyRequests:
-		return fmt.Errorf("it answers %s: %q", resp.Status, reason)
+	case code == http.StatusBadRequest, code == http.StatusRequestEntityTooLarge, code == http.StatusUnprocessableEntity:
+		return fmt.Errorf("%w with %s: %q", errRejected, resp.Status, reason)
 	}
-	return fmt.Errorf("%w with %s: %q", errRejected, resp.Status, reason)
+	return fmt.Errorf("it answers %s: %q", resp.Status, reason)
 }
 
-// errRejected marks an answer that a retry would not change. Alertmanager retries a webhook only after 5xx, but it also repeats its
-// notifications. An event is sent once, so 401, 408 and 429, which say nothing about the event, are retried too.
+// errRejected marks an answer that refuses the event itself, so a retry would not change it. Alertmanager retries only after 5xx, but it
+// also repeats its notifications. An event is sent once, so answers that come from a wrong URL or secret are retried too.
 var errRejected = errors.New("rejected")
 
 // notification is the body of a request, as Alertmanager's webhooks have it (version 4), with one alert and the event besides.

@@ -125,3 +125,13 @@ func TestARejectedEventIsNotRetried(t *testing.T) {
 	require.EqualError(t, s.post(t.Context(), nil), `rejected with 400 Bad Request: "no route for ..."`)
 	require.True(t, s.handle(t.Context(), Event{Kind: Raised, Alarm: Alarm{ID: "a", Condition: Condition{Severity: Major}}}))
 }
+
+func TestAWrongSecretOrURLLosesNoEvent(t *testing.T) {
+	for _, status := range []int{http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusBadGateway} {
+		receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }))
+		err := newSender(Webhook{URL: receiver.URL}, "prod", slog.New(slog.DiscardHandler)).post(t.Context(), nil)
+		receiver.Close()
+		require.Error(t, err)
+		require.NotErrorIs(t, err, errRejected, status)
+	}
+}
