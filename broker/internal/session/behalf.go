@@ -107,7 +107,7 @@ func (c *conn) vetHeaders(b []byte) ([]byte, error) {
 	v := vetting{who: who}
 	b, err := v.batch(b, c.srv.cfg.Limits.MaxBatchBytes)
 	if h := v.refused; h.Key != "" {
-		c.audit("publish", h.Key, protocol.Errorf(protocol.CodeForbidden, "the header is ignored: the client lacks the right on the topic %.255q", h.Value))
+		c.audit("publish", h.Key, protocol.Errorf(protocol.CodeForbidden, "the header is ignored: the client lacks the right on the topic %.255q, or the record has too many headers", h.Value))
 	}
 	return b, err
 }
@@ -155,12 +155,17 @@ func (v *vetting) batch(b []byte, maxBytes int) ([]byte, error) {
 	return b, err
 }
 
+// refuse renames a header, so that nobody acts on it.
+func (v *vetting) refuse(h *batch.HeaderField) {
+	v.refused = batch.HeaderField{Key: h.Key, Value: slices.Clone(h.Value)} // it outlives the buffer
+	v.changed, h.Key = true, refusedPrefix+strings.TrimPrefix(h.Key, attr.Prefix)
+}
+
 func (v *vetting) headers(all []batch.HeaderField) []batch.HeaderField {
 	var receipts []func(*access.Rights) bool
 	for i, h := range all {
 		if !mayName(v.who.Rights, h) {
-			v.refused = batch.HeaderField{Key: h.Key, Value: slices.Clone(h.Value)} // it outlives the buffer
-			v.changed, all[i].Key = true, refusedPrefix+strings.TrimPrefix(h.Key, attr.Prefix)
+			v.refuse(&all[i])
 		}
 		if all[i].Key == attr.ReceiptTo || all[i].Key == attr.OriginReceiptTo {
 			receipts = append(receipts, func(r *access.Rights) bool { return mayReceive(r, string(h.Value)) })
@@ -171,5 +176,13 @@ func (v *vetting) headers(all []batch.HeaderField) []batch.HeaderField {
 	}
 	v.changed = true
 	all = slices.DeleteFunc(all, func(h batch.HeaderField) bool { return h.Key == attr.Publisher })
+	if len(all) >= protocol.MaxRecordHeaders { // there is no room for the identity, and the other records must not fail
+		for i, h := range all {
+			if h.Key == attr.ReceiptTo || h.Key == attr.OriginReceiptTo {
+				v.refuse(&all[i])
+			}
+		}
+		return all
+	}
 	return append(all, batch.HeaderField{Key: attr.Publisher, Value: []byte(v.who.PrincipalFor(receipts...))})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/queue"
 	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
@@ -81,4 +82,18 @@ func BenchmarkVetting(b *testing.B) {
 			}
 		})
 	}
+}
+
+func TestARecordWithoutRoomForItsPublisherFailsNoBatch(t *testing.T) {
+	w := newWorld(t, nil)
+	w.govern(everyRole())
+	headers := make([]batch.HeaderField, protocol.MaxRecordHeaders)
+	for i := range headers {
+		headers[i].Key = "x"
+	}
+	headers[0] = batch.HeaderField{Key: attr.ReceiptTo, Value: []byte("t")}
+	v := vetting{who: &access.Caller{Identity: "publish", Rights: w.srv.book.Table().Rights("publish")}}
+	headers = v.headers(headers)
+	require.Len(t, headers, protocol.MaxRecordHeaders)
+	require.Equal(t, "trunkline-refused-receipt-to", headers[0].Key)
 }
