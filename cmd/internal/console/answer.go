@@ -44,8 +44,10 @@ func (c *Console) serve(do call) http.Handler {
 		defer stop()
 		r.Body = http.MaxBytesReader(w, r.Body, maxBody)
 		out, err := do(ctx, s, r)
-		if changes(r) {
+		if changes(r) || errors.Is(err, client.ErrForbidden) {
 			c.audit(r, s, err)
+		}
+		if changes(r) {
 			s.memory.outdate()
 		}
 		if err != nil && s.isRefused() {
