@@ -14,6 +14,7 @@ import (
 type Records interface {
 	Inherited(ctx context.Context, tp protocol.TopicPartition, name string) (added bool, policy *wire.Policy)
 	SetPolicy(ctx context.Context, topic protocol.TopicID, name string, policy *wire.Policy) (shared bool, err error)
+	ReplaceAuthor(ctx context.Context, topic protocol.TopicID, name string, policy *wire.Policy, refused func(author string) bool)
 	Register(ctx context.Context, topic protocol.TopicID, name string, shared bool, policy *wire.Policy)
 	Check(protocol.TopicID)
 }
@@ -39,6 +40,12 @@ func (m *Manager) openAll(ctx context.Context, o *wire.WorkOpen) error {
 		if !shared {
 			unrecorded = o.Policy
 		}
+	}
+	if m.cfg.Records != nil && m.cfg.Authorize != nil && o.Again && o.Policy != nil && o.Policy.DeadLetterTo != "" {
+		m.cfg.Records.ReplaceAuthor(ctx, o.Topic, o.Subscription, o.Policy, func(author string) bool {
+			_, err := m.cfg.Authorize(Write{state.DeadLetter, author, m.cfg.TopicName(o.Topic), o.Subscription, o.Policy.DeadLetterTo})
+			return err != nil
+		})
 	}
 	var group errgroup.Group
 	group.SetLimit(openings)

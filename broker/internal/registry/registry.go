@@ -207,6 +207,33 @@ func (r *Registry) SetPolicy(ctx context.Context, topic protocol.TopicID, name s
 	return shared, retriable(err)
 }
 
+// ReplaceAuthor records the policy of a worker that reconnects if the record's differs only in its author, who is refused while the
+// worker's is not. It waits for the metadata only in that case, and never overwrites a policy that was changed meanwhile.
+func (r *Registry) ReplaceAuthor(ctx context.Context, topic protocol.TopicID, name string, policy *wire.Policy, refused func(author string) bool) {
+	rec, _ := r.record(key{topic, name})
+	old := decode(rec.Policy)
+	if old == nil || policy.Author == "" || old.Author == policy.Author {
+		return
+	}
+	signed := *old
+	if signed.Author = policy.Author; signed != *policy || !refused(old.Author) || refused(policy.Author) {
+		return
+	}
+	r.optional(ctx, func(ctx context.Context) error {
+		unlock, err := r.Lock(ctx, topic, name)
+		if err != nil {
+			return err
+		}
+		defer unlock()
+		return r.cfg.Store.ChangeSubscription(ctx, topic, name, func(rec *meta.Subscription, found bool) bool {
+			if same(rec.Policy, old) {
+				rec.Policy = string(policy.Append(nil))
+			}
+			return found
+		})
+	})
+}
+
 // Remove deletes a record. The caller holds the lock until it has deleted its cursors.
 func (r *Registry) Remove(ctx context.Context, topic protocol.TopicID, name string) error {
 	return r.reset(ctx, key{topic, name}, func(*meta.Subscription, bool) bool { return false })

@@ -247,3 +247,29 @@ func TestUnshareAndDelete(t *testing.T) {
 		}
 	})
 }
+
+func TestAReconnectingWorkerReplacesOnlyARefusedAuthor(t *testing.T) {
+	simulate(t, meta.LevelPolicies, func(t *testing.T, w *world) {
+		w.begin()
+		by := func(author string) *wire.Policy { return &wire.Policy{DeadLetterTo: "dead", Author: author} }
+		_, err := w.brokers[0].SetPolicy(t.Context(), jobs, name, by("deleted"))
+		require.NoError(t, err)
+		for _, c := range []struct {
+			brought *wire.Policy
+			want    string
+		}{
+			{&wire.Policy{DeadLetterTo: "other", Author: "ann"}, "deleted"},
+			{by(""), "deleted"},
+			{by("suspended"), "deleted"},
+			{by("ann"), "ann"},
+			{by("bob"), "ann"},
+		} {
+			w.brokers[0].ReplaceAuthor(t.Context(), jobs, name, c.brought, func(author string) bool { return author == "deleted" || author == "suspended" })
+			w.settle()
+			for _, p := range w.partitions[:2] {
+				cursor, _ := p.Cursor(name)
+				require.Equal(t, by(c.want), decode(cursor.Policy))
+			}
+		}
+	})
+}
