@@ -250,6 +250,14 @@ func (t *Table) relayed(principal string) (*Caller, error) {
 	return t.callerOf(valid, time.Time{}), nil
 }
 
+// Deleted reports whether none of the identities of a recorded principal exists.
+func (t *Table) Deleted(principal string) bool {
+	return !slices.ContainsFunc(strings.Split(principal, principalSeparator), func(name string) bool {
+		_, known := t.Find(name)
+		return known || internal(name)
+	})
+}
+
 // Owner is whose a producer's name is that the client opens, "" if it may open those of others, too.
 func (c *Caller) Owner() string {
 	if c.Rights.All() {

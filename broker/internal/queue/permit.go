@@ -2,6 +2,7 @@ package queue
 
 import (
 	"cmp"
+	"errors"
 	"strings"
 	"time"
 
@@ -15,6 +16,9 @@ type Write struct {
 	Topic, Subscription string // where the messages ended
 	To                  string // destination topic
 }
+
+// ErrIdentityDeleted is wrapped by Config.Authorize if the identity of a Write does not exist, as opposed to being suspended or lacking a right.
+var ErrIdentityDeleted = errors.New("which is deleted")
 
 // Permit allows one batch to be written. The zero value sets no limits.
 type Permit struct {
@@ -70,12 +74,22 @@ func (q *queue) admit(box *outbox) *admitted {
 		a.to = q.policy.DeadLetterTo
 	}
 	allowances, skipped := map[string]*allowance{}, map[string]bool{}
-	for _, i := range box.items {
-		identity := q.principal(a.kind, i)
+	allowanceOf := func(identity string) *allowance {
 		if allowances[identity] == nil {
 			allowances[identity] = q.allow(a, identity)
 		}
-		switch may := allowances[identity]; {
+		return allowances[identity]
+	}
+	for _, i := range box.items {
+		may := allowanceOf(q.principal(a.kind, i))
+		// A committed forward cannot be taken back, so the policy's author takes over those of a deleted identity. An empty author
+		// does not, because nothing would be checked.
+		if a.kind == state.Forward && q.policy.Author != "" && errors.Is(may.refused, ErrIdentityDeleted) {
+			if author := allowanceOf(q.policy.Author); author.refused == nil {
+				may = author
+			}
+		}
+		switch {
 		case may.refused != nil && a.kind == state.Receipt:
 			a.dropped = append(a.dropped, q.ending(i.offset))
 		case may.left > 0 && (!i.keyed || !skipped[i.key]):

@@ -99,3 +99,29 @@ func TestKilledResendPassesLeaveNothingToHandOutAlone(t *testing.T) {
 		}
 	})
 }
+
+func TestTheAuthorTakesOverOnlyForwardsOfADeletedIdentity(t *testing.T) {
+	for author, want := range map[string]int{"ann": 2, "": 0, "suspended": 0, "deleted": 0} {
+		synctest.Test(t, func(t *testing.T) {
+			p := &post{topics: map[string]*feedtest.Partition{"next": feedtest.New()}}
+			c := newCluster(t, 1, func(cfg *Config) {
+				cfg.Courier = p
+				cfg.Authorize = func(w Write) (Permit, error) {
+					return Permit{}, map[string]error{"deleted": ErrIdentityDeleted, "suspended": protocol.ErrForbidden}[w.Identity]
+				}
+			})
+			c.publish(0, text("k", "a"), text("k", "b"), text("", "c"))
+			w := c.worker(3, nil)
+			jobs := w.next(3)
+			w.say(wire.VerdictForward, wire.NoMillis, "next/0/deleted", jobs[:2]...)
+			w.say(wire.VerdictForward, wire.NoMillis, "next/0/suspended", jobs[2])
+			time.Sleep(time.Minute)
+			require.Empty(t, p.letters(t, "next"))
+			require.NoError(t, c.m.Share(t.Context(), protocol.TopicPartition{Topic: topic}, "work", &wire.Policy{Author: author}))
+			time.Sleep(time.Minute)
+			c.elect()
+			time.Sleep(time.Minute)
+			require.Len(t, p.letters(t, "next"), want, author)
+		})
+	}
+}

@@ -61,6 +61,10 @@ func (s *Server) authorize(w queue.Write) (queue.Permit, error) {
 	}
 	who, err := s.gate.Admit(access.Relayed(w.Identity))
 	switch {
+	case err != nil && t.On && w.Kind == state.Forward && t.Deleted(w.Identity):
+		return queue.Permit{}, fmt.Errorf("they are written on behalf of %s, %w; to take them over, run `trunkline subscription policy %s %s` "+
+			"with --max-attempts at its present value, as an identity that may publish to %s",
+			w.Identity, queue.ErrIdentityDeleted, w.Topic, w.Subscription, w.To)
 	case err != nil && t.On:
 		return refuse("which is deleted or suspended")
 	case err != nil:

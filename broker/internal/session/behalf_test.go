@@ -2,6 +2,7 @@ package session
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -61,6 +62,7 @@ func TestBrokersWriteOnlyWhatTheIdentityMay(t *testing.T) {
 		{state.DeadLetter, "manage", "t2", true}, {state.DeadLetter, "stranger", "u", false},
 	} {
 		_, err := w.srv.authorize(queue.Write{Kind: c.kind, Identity: c.who, Topic: "t", Subscription: "billing", To: c.to})
+		require.Equal(t, c.who == "deleted", errors.Is(err, queue.ErrIdentityDeleted), c)
 		require.Equal(t, c.allowed, err == nil, "%+v: %v", c, err)
 	}
 }

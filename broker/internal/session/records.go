@@ -53,7 +53,7 @@ func (c *conn) subscriptionPolicy(ctx context.Context, r *wire.SubscriptionPolic
 		if to := policy.DeadLetterTo; to != "" && findTopic(c.srv.cfg.Meta.Metadata().Topics, to) == nil {
 			return nil, protocol.Errorf(protocol.CodeTopicNotFound, "there is no topic %q for the dead letters", to)
 		}
-		c.sign(policy, r.Topic, r.Subscription)
+		c.sign(policy, r.Topic, r.Subscription, true)
 		if shared, err = c.srv.registry.SetPolicy(ctx, r.Topic, r.Subscription, policy); err != nil {
 			return nil, err
 		}
@@ -64,9 +64,13 @@ func (c *conn) subscriptionPolicy(ctx context.Context, r *wire.SubscriptionPolic
 	return &wire.SubscriptionPolicyOK{Policy: *cmp.Or(policy, &wire.Policy{})}, nil
 }
 
-// sign makes the client the author of a policy, on whose behalf its dead letters are written.
-func (c *conn) sign(p *wire.Policy, topic protocol.TopicID, subscription string) {
-	if p.Author = ""; p.DeadLetterTo != "" {
+// sign makes the client the author of a policy, on whose behalf its dead letters are written. Without a dead-letter topic, a policy
+// gets an author only if takeOver is set: that author writes the forwards of deleted identities.
+func (c *conn) sign(p *wire.Policy, topic protocol.TopicID, subscription string, takeOver bool) {
+	switch p.Author = ""; {
+	case p.DeadLetterTo == "" && takeOver:
+		p.Author = c.principal()
+	case p.DeadLetterTo != "":
 		t, _ := c.srv.cfg.Meta.Topic(topic) // the callers refuse an unknown one
 		p.Author = c.principal(hasRole(protocol.RolePublish, p.DeadLetterTo, ""), hasRole(protocol.RoleConsume, t.Name, subscription))
 	}

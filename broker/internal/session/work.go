@@ -52,7 +52,7 @@ func (c *conn) work(st *stream, body []byte) error {
 	}
 	defer lettersDone()
 	if open.Policy != nil {
-		c.sign(open.Policy, open.Topic, open.Subscription)
+		c.sign(open.Policy, open.Topic, open.Subscription, false)
 	}
 	if open.Broker != c.srv.cfg.Self {
 		return c.openAt(open.Broker, st, protocol.KindWorkOpen, body)
