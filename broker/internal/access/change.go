@@ -34,7 +34,13 @@ func (t *Table) Change(by *Caller, c *wire.ChangeAccess, now uint64) (*wire.Iden
 	for _, member := range by.Members() {
 		err := t.checkChange(member, c, old)
 		if err == nil {
-			return t.apply(member, c, old, now)
+			next, err := t.apply(member, c, old, now)
+			if err == nil && len(c.Add)+len(c.Drop) > 0 && t.locksOut(member, old, next, now) {
+				return nil, protocol.Errorf(protocol.CodeForbidden, "this would lock out %[1]s and all that depends on it, because its only valid "+
+					"credentials would be issued by identities that depend on %[1]s: first have an administrator add a token to it, or have "+
+					"%[1]s add one itself with its original credential", c.Identity)
+			}
+			return next, err
 		}
 		if refusal == nil || member.Rights.manages(c.Identity) {
 			refusal = err
@@ -44,6 +50,22 @@ func (t *Table) Change(by *Caller, c *wire.ChangeAccess, now uint64) (*wire.Iden
 		}
 	}
 	return nil, refusal
+}
+
+// locksOut reports whether a tenant's change leaves an identity with only circularly issued credentials: they are valid by the authority that
+// their issuers have now, and that authority ends with the change. The identity's creator is exempt, because it must always be able to drop a
+// leaked credential, and can issue a new one.
+func (t *Table) locksOut(by *Caller, old *Record, next *wire.Identity, now uint64) bool {
+	if !t.Strict || by.Rights.All() || old == nil || next == nil || len(next.Credentials) == 0 || t.created(by.Identity, old) {
+		return false
+	}
+	changed := &Record{Identity: *next}
+	if t.authority[old.Name] <= now || t.lastCredentialEnd(changed) <= now {
+		return false
+	}
+	records := slices.Clone(t.records)
+	records[slices.Index(records, old)] = changed
+	return !next.Suspended && NewTable(&State{On: t.On, Strict: true, Records: records}, t).authority[old.Name] <= now
 }
 
 // author returns whom to record for a change, with an empty name at a level that records nobody.

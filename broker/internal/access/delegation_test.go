@@ -209,3 +209,25 @@ func TestSeveralIdentitiesAddUp(t *testing.T) {
 	b.state = &State{On: true, Records: b.state.Records}
 	require.Equal(t, "noc", admit(claims).Principal(), "brokers of the previous release take one name")
 }
+
+func TestARotationCannotLockATenantOut(t *testing.T) {
+	b := newTenant(t, State{Strict: true})
+	admin, ops := b.caller("admin"), b.caller("ops")
+	add := wire.ChangeAccess{Identity: "acme.admin", Add: expiring("circular", 0)}
+	drop := wire.ChangeAccess{Identity: "acme.admin", Drop: []string{"admin"}}
+	b.must(ops, add)
+	require.ErrorContains(t, b.change(ops, drop), "would lock out acme.admin")
+	require.ErrorContains(t, b.change(admin, drop), "would lock out acme.admin")
+	b.must(admin, wire.ChangeAccess{Identity: "acme.admin", Add: expiring("self", 0)})
+	b.must(ops, drop)
+	require.Len(t, b.publishers(5000), 4)
+
+	b.must(ops, wire.ChangeAccess{Identity: "acme.admin", Drop: []string{"self", "circular"}})
+	require.ErrorContains(t, b.change(ops, add), "would lock out acme.admin", "the order of the steps does not matter")
+	require.Len(t, b.publishers(5000), 4)
+
+	b.must(ops, wire.ChangeAccess{Identity: "acme.job", Create: true, Add: token("job"), Grant: manageAcme})
+	b.must(b.caller("job"), wire.ChangeAccess{Identity: "acme.ops", Add: expiring("spare", 0)})
+	b.must(admin, wire.ChangeAccess{Identity: "acme.ops", Drop: []string{"t"}})
+	require.Equal(t, []string{"web", "own"}, b.publishers(5000), "a creator can always drop a credential")
+}
