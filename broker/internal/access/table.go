@@ -131,6 +131,14 @@ func (t *Table) Rights(principal string) *Rights {
 	return union(all)
 }
 
+// Unexpired returns a principal without the identities whose last credential has ended, "" if none is left. Only strict mode tracks that.
+func (t *Table) Unexpired(principal string, now time.Time) string {
+	return strings.Join(slices.DeleteFunc(strings.Split(principal, principalSeparator), func(name string) bool {
+		r, known := t.Find(name)
+		return t.Strict && known && !r.Suspended && t.lastCredentialEnd(r) <= millis(now)
+	}), principalSeparator)
+}
+
 // Explain answers whether an identity, or any of a principal, may do something, and why, in a sentence.
 func (t *Table) Explain(principal string, role protocol.Role, topic, subscription string) (bool, string) {
 	const most = 5 // reasons in a refusal

@@ -59,7 +59,13 @@ func (s *Server) authorize(w queue.Write) (queue.Permit, error) {
 	refuse := func(format string, args ...any) (queue.Permit, error) {
 		return queue.Permit{}, protocol.Errorf(protocol.CodeForbidden, "they are written on behalf of %s, %s", w.Identity, fmt.Sprintf(format, args...))
 	}
-	who, err := s.gate.Admit(access.Relayed(w.Identity))
+	principal := w.Identity
+	if w.Kind == state.DeadLetter && t.On { // a policy covers future messages, so it must not outlast its author's access
+		if principal = t.Unexpired(principal, s.cfg.Now()); principal == "" {
+			return refuse("whose credentials have expired")
+		}
+	}
+	who, err := s.gate.Admit(access.Relayed(principal))
 	switch {
 	case err != nil && t.On && w.Kind == state.Forward && t.Deleted(w.Identity):
 		return queue.Permit{}, fmt.Errorf("they are written on behalf of %s, %w; to take them over, run `trunkline subscription policy %s %s` "+

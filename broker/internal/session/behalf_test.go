@@ -15,6 +15,7 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 func TestHeadersNameOnlyTopicsOfThePublisher(t *testing.T) {
@@ -65,6 +66,31 @@ func TestBrokersWriteOnlyWhatTheIdentityMay(t *testing.T) {
 		require.Equal(t, c.who == "deleted", errors.Is(err, queue.ErrIdentityDeleted), c)
 		require.Equal(t, c.allowed, err == nil, "%+v: %v", c, err)
 	}
+}
+
+func TestDeadLettersWaitForAnExpiredAuthor(t *testing.T) {
+	w := newWorld(t, nil)
+	w.govern(everyRole())
+	require.NoError(t, w.meta.SetStrict(t.Context(), true))
+	expire := func(millis uint64) {
+		require.NoError(t, w.meta.ChangeIdentity(t.Context(), "author", func() (*wire.Identity, error) {
+			return &wire.Identity{
+				Name: "author", Rules: everyRole()["manage"],
+				Credentials: []wire.Credential{{Name: "group", Proof: protocol.ProofClaim, Match: "author", ExpiresMillis: millis}},
+			}, nil
+		}))
+	}
+	write := func(principal string) error {
+		_, err := w.srv.authorize(queue.Write{Kind: state.DeadLetter, Identity: principal, Topic: "t", Subscription: "billing", To: "t2"})
+		return err
+	}
+	expire(1)
+	require.ErrorContains(t, write("author"), "whose credentials have expired")
+	require.ErrorContains(t, write("author,consume"), "may not publish")
+	require.NoError(t, write("author,manage"))
+	require.NoError(t, write(access.Operators))
+	expire(0)
+	require.NoError(t, write("author"))
 }
 
 // BenchmarkVetting is what strict mode adds to a published batch of 1000 records of about 200 bytes.
