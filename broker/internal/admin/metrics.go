@@ -32,10 +32,13 @@ func (cfg *Config) metrics() http.Handler {
 			public.ServeHTTP(w, r)
 			return
 		}
+		_, _, basic := r.BasicAuth()
 		switch err := cfg.authorize(r, protocol.RoleObserve); {
 		case err == nil:
 			all.ServeHTTP(w, r)
 		case !cfg.Login && errors.Is(err, protocol.ErrUnavailable): // a broker that cannot check tokens yet must still be monitored
+			public.ServeHTTP(w, r)
+		case !cfg.Login && basic && errors.Is(err, protocol.ErrUnauthorized): // a proxy passes on the password of its own login
 			public.ServeHTTP(w, r)
 		default:
 			refuse(w, err)

@@ -54,3 +54,25 @@ func TestNamesInMetricsNeedALogin(t *testing.T) {
 		require.Contains(t, scrape(token, http.StatusOK), `account="secret.admin"`)
 	}
 }
+
+func TestAProxysPasswordGetsThePublicMetrics(t *testing.T) {
+	scrape := func(login bool, password string, status int) string {
+		reg := prometheus.NewRegistry()
+		promauto.With(reg).NewGauge(prometheus.GaugeOpts{Name: "lag", ConstLabels: prometheus.Labels{"topic": "secret"}})
+		promauto.With(reg).NewGauge(prometheus.GaugeOpts{Name: "public"})
+		answers := map[string]error{"proxy": protocol.ErrUnauthorized}
+		r, w := httptest.NewRequest(http.MethodGet, "/metrics", nil), httptest.NewRecorder()
+		r.SetBasicAuth("prometheus", password)
+		handler(Config{
+			Gatherer: reg, Register: reg, Login: login, HideNames: func() bool { return true },
+			Authorize: func(_ context.Context, _, token string, _ protocol.Role) error { return answers[token] },
+		}).ServeHTTP(w, r)
+		require.Equal(t, status, w.Code)
+		return w.Body.String()
+	}
+	body := scrape(false, "proxy", http.StatusOK)
+	require.Contains(t, body, "public 0")
+	require.NotContains(t, body, "secret")
+	require.Contains(t, scrape(false, "observer", http.StatusOK), "secret")
+	scrape(true, "proxy", http.StatusUnauthorized)
+}
