@@ -102,6 +102,8 @@ type Meta interface {
 	AlterTopic(context.Context, wire.AlterTopic) (wire.TopicInfo, error)
 	// InitProducer opens a producer's name for its owner, "": whoever that is.
 	InitProducer(ctx context.Context, name, owner string) (wire.InitProducerOK, error)
+	// OwnsProducer reports whether an account has a producer of a name, as far as this broker knows.
+	OwnsProducer(name, account string) bool
 	// MayProduce refuses an account the ID of a named producer that is not its own.
 	MayProduce(ctx context.Context, id protocol.ProducerID, account string) error
 	// Access returns the identities of the newest image. ChangeIdentity replaces one by what change makes of the newest one, nil for none.

@@ -46,6 +46,12 @@ func (s *state) producerKey(name, account string) string {
 	return name
 }
 
+// ownsProducer reports whether the producer that an account means by a name exists and is reserved to it.
+func (s *state) ownsProducer(name, account string) bool {
+	p := s.producers[s.producerKey(name, account)]
+	return p != nil && slices.Contains(s.producerOwners(p), account)
+}
+
 // producerOwners returns the accounts to which a producer is reserved. Deleted identities do not count, and from LevelPolicies on neither
 // does Anonymous, because their programs come back with another identity.
 func (s *state) producerOwners(p *producer) []string {

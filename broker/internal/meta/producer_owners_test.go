@@ -62,7 +62,10 @@ func TestAccountsHaveSeparateProducersOfOneName(t *testing.T) {
 	require.Equal(t, protocol.CodeForbidden, s.try(name, "bolt").code, "brokers of the previous release refuse it")
 	s.finalize()
 
+	require.True(t, s.ownsProducer(name, "acme"))
+	require.False(t, s.ownsProducer(name, "bolt"))
 	bolt := s.open(name, "bolt")
+	require.True(t, s.ownsProducer(name, "bolt"))
 	require.NotEqual(t, acme, bolt)
 	require.EqualValues(t, 1, s.producerIDs[acme].epoch)
 	require.Equal(t, acme, s.open(name, "acme"))

@@ -169,6 +169,13 @@ func (s *Service) InitProducer(ctx context.Context, name, owner string) (wire.In
 	return wire.InitProducerOK{Producer: protocol.ProducerID(res.a), Epoch: protocol.ProducerEpoch(res.b)}, err
 }
 
+// OwnsProducer reports whether an account has a producer of a name, as far as this broker knows.
+func (s *Service) OwnsProducer(name, account string) bool {
+	s.machine.applying.Lock()
+	defer s.machine.applying.Unlock()
+	return s.machine.state.ownsProducer(name, account)
+}
+
 // MayProduce refuses (CodeForbidden) to let an account publish as a named producer of another one. Their IDs are easy to guess, and who
 // publishes under one ends its owner, or has that one's records taken for repeats.
 func (s *Service) MayProduce(ctx context.Context, id protocol.ProducerID, account string) error {

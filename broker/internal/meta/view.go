@@ -68,6 +68,9 @@ func (v *View) InitProducer(ctx context.Context, name, owner string) (wire.InitP
 	return v.service.InitProducer(ctx, name, owner)
 }
 
+// OwnsProducer is Service.OwnsProducer.
+func (v *View) OwnsProducer(name, account string) bool { return v.service.OwnsProducer(name, account) }
+
 // Access returns the identities of the newest image.
 func (v *View) Access() *access.State { return v.service.Image().Access }
 

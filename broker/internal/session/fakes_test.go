@@ -257,9 +257,17 @@ func (m *fakeMeta) SetStrict(_ context.Context, on bool) error {
 	return nil
 }
 
-func (m *fakeMeta) InitProducer(_ context.Context, name, _ string) (wire.InitProducerOK, error) {
+func (m *fakeMeta) InitProducer(_ context.Context, name, owner string) (wire.InitProducerOK, error) {
+	if m.OwnsProducer(name, owner) {
+		return wire.InitProducerOK{Producer: ownedProducer, Epoch: 3}, nil
+	}
 	return wire.InitProducerOK{Producer: protocol.NamedProducerBit | 5, Epoch: 3}, nil
 }
+
+// ownedProducer is the producer that each account has under its own name.
+const ownedProducer = protocol.NamedProducerBit | 6
+
+func (m *fakeMeta) OwnsProducer(name, account string) bool { return name == account }
 
 // foreignProducer belongs to an account that no client has.
 const foreignProducer = protocol.NamedProducerBit | 666

@@ -45,3 +45,24 @@ func TestRelayedStreamsHaveTheRightsOfAllIdentities(t *testing.T) {
 		require.Zero(t, l.wantAck().Code)
 	}
 }
+
+func TestAClientContinuesTheProducerOfAnyOfItsIdentities(t *testing.T) {
+	w := newWorld(t, func(c *Config) { c.Verifier = groupProvider{} })
+	for name, role := range map[string]protocol.Role{"billing": protocol.RolePublish, "noc": protocol.RolePublish, "readers": protocol.RoleConsume} {
+		require.NoError(t, w.meta.ChangeIdentity(t.Context(), name, func() (*wire.Identity, error) {
+			return &wire.Identity{
+				Name: name, Rules: []wire.Rule{{Role: role, Topics: "t"}},
+				Credentials: []wire.Credential{{Name: "group", Proof: protocol.ProofClaim, Match: name}},
+			}, nil
+		}))
+	}
+	require.NoError(t, w.meta.SetStrict(t.Context(), true))
+	w.govern(nil)
+	c := w.dial()
+	w.lane(c).greet("billing.noc.readers")
+	for name, continued := range map[string]bool{"billing": true, "noc": true, "readers": false, "new": false} {
+		resp := w.request(c, &wire.Request{InitProducer: &wire.InitProducer{Name: name}})
+		require.Nil(t, resp.Error)
+		require.Equal(t, continued, resp.InitProducer.Producer == ownedProducer, name)
+	}
+}

@@ -129,7 +129,7 @@ func (c *conn) handle(ctx context.Context, req *wire.Request) (_ *wire.Response,
 	}
 	switch {
 	case req.InitProducer != nil:
-		resp.InitProducer, err = keep(m.InitProducer(ctx, req.InitProducer.Name, c.who.Load().Owner()))
+		resp.InitProducer, err = keep(c.initProducer(ctx, req.InitProducer.Name))
 	case req.CreateTopic != nil:
 		resp.CreateTopic, err = keep(m.CreateTopic(ctx, *req.CreateTopic))
 	case req.DeleteTopic != nil:
@@ -167,6 +167,25 @@ func (c *conn) handle(ctx context.Context, req *wire.Request) (_ *wire.Response,
 		err = c.handleRead(req, resp)
 	}
 	return resp, err
+}
+
+// initProducer opens a named producer. A client with several identities continues the producer that one of them has already, so that gaining
+// an identity does not change its producer ID.
+func (c *conn) initProducer(ctx context.Context, name string) (wire.InitProducerOK, error) {
+	m, who := c.srv.cfg.Meta, c.who.Load()
+	owner := who.Owner()
+	if members := who.Members(); owner != "" && len(members) > 1 {
+		if err := m.Sync(ctx); err != nil { // the name may have been opened on another broker a moment ago
+			return wire.InitProducerOK{}, err
+		}
+		for _, member := range members {
+			if member.Rights.Publishes() && m.OwnsProducer(name, member.Account) {
+				owner = member.Account
+				break
+			}
+		}
+	}
+	return m.InitProducer(ctx, name, owner)
 }
 
 // missingWait bounds the wait for current metadata: without a leader of them a broker answers with what it has.
