@@ -15,9 +15,9 @@ import (
 
 func TestPlanFollowsFromTheSeed(t *testing.T) {
 	rows := rowNames()
-	plan := Plan(rows, 400, 3, 8, false, 7)
-	require.Equal(t, plan, Plan(rows, 400, 3, 8, false, 7))
-	require.NotEqual(t, plan, Plan(rows, 400, 3, 8, false, 8))
+	plan := Plan(rows, 2000, 3, 8, false, 7)
+	require.Equal(t, plan, Plan(rows, 2000, 3, 8, false, 7))
+	require.NotEqual(t, plan, Plan(rows, 2000, 3, 8, false, 8))
 	seen := map[string]int{}
 	again := 0
 	for i, e := range plan {
@@ -37,7 +37,7 @@ func TestPlanFollowsFromTheSeed(t *testing.T) {
 	}
 	require.Len(t, seen, len(rows), "%v", seen)
 	require.Positive(t, again)
-	require.Less(t, again, 200)
+	require.Less(t, again, 1000)
 }
 
 func TestEverythingIsWhatCanBeMixed(t *testing.T) {
