@@ -37,7 +37,7 @@ type world struct {
 	brokers    [2]*Registry
 	writes     atomic.Int32
 	leaderless atomic.Bool
-	stale      atomic.Pointer[meta.Image] // what brokers see until one of them synchronizes
+	stale      atomic.Pointer[meta.Image] // what brokers see until one of them synchronises
 }
 
 type node struct{ w *world }

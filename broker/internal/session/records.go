@@ -42,7 +42,8 @@ func (c *conn) subscriptionPolicy(ctx context.Context, r *wire.SubscriptionPolic
 	if err := c.srv.registry.Require(); err != nil {
 		return nil, err
 	}
-	policy, shared := r.Set, false
+	var shared bool
+	policy := r.Set
 	if policy == nil {
 		policy, shared = c.srv.registry.Policy(ctx, r.Topic, r.Subscription)
 	} else {
