@@ -18,11 +18,10 @@ type ReadOptions struct {
 
 // Iterator yields the records of one batch in order. It belongs to one goroutine.
 type Iterator struct {
-	header  Header
-	payload []byte
-	dec     *mpack.Decoder
-	left    uint32 // records not yielded yet
-	err     error
+	header Header
+	dec    *mpack.Decoder
+	left   uint32 // records not yielded yet
+	err    error
 }
 
 // Records unpacks the batch b and returns an iterator over its records. Unpacking is bounded by
@@ -42,7 +41,7 @@ func Records(b []byte, opts ReadOptions) (*Iterator, error) {
 			return nil, err
 		}
 	}
-	it := &Iterator{header: h, payload: payload, dec: mpack.NewDecoder(), left: h.Count}
+	it := &Iterator{header: h, dec: mpack.NewDecoder(), left: h.Count}
 	it.dec.Reset(payload)
 	return it, nil
 }
@@ -63,7 +62,7 @@ func readable(b []byte, checked bool) (Header, error) {
 func (it *Iterator) Header() Header { return it.header }
 
 // Contains reports whether text occurs anywhere in the encoded records. It is much faster than decoding them.
-func (it *Iterator) Contains(text string) bool { return bytes.Contains(it.payload, []byte(text)) }
+func (it *Iterator) Contains(text string) bool { return bytes.Contains(it.dec.Input(), []byte(text)) }
 
 // Next returns the next record; false at the end and on damage, see Err.
 func (it *Iterator) Next() (Record, bool) {

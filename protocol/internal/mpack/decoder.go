@@ -72,6 +72,9 @@ func Decode(in []byte, f func(*Decoder)) error {
 // Err returns the first error.
 func (d *Decoder) Err() error { return d.err }
 
+// Input returns all bytes that Reset was given.
+func (d *Decoder) Input() []byte { return d.in }
+
 // Remaining returns how many bytes were not read yet.
 func (d *Decoder) Remaining() int { return d.r.Len() }
 
