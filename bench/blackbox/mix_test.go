@@ -29,7 +29,8 @@ type mix struct {
 	links       string // links/N is what broker N runs
 	lines       []string
 	read        map[string]int // of lines, by subscription
-	metadata    byte           // version of the metadata's snapshots that the release before writes; 0: not seen, or of no interest after finalising
+	metadata    byte           // version of the metadata's snapshots that the release before writes; 0: not seen
+	finalised   bool           // the level was raised, so snapshots of a newer version lie beside older ones
 }
 
 // TestMixedReleases takes a cluster of the release before to this one, with a broker killed on the way; takes one broker back, and there
@@ -232,8 +233,8 @@ func (m *mix) churn(t *testing.T) {
 	require.NoError(t, errors.Join(failed...))
 }
 
-// requireSnapshots asks that a broker was brought up by snapshots, of a partition and of the metadata, and that all of the latter that
-// brokers keep are of one version: before the cluster is finalised, the one that the release before writes.
+// requireSnapshots asks that a broker was brought up by snapshots, of a partition and of the metadata, and, until the cluster is
+// finalised, that all of the latter have the version that the release before writes.
 func (m *mix) requireSnapshots(t *testing.T, id int) {
 	t.Helper()
 	b, err := m.Broker(id)
@@ -250,7 +251,9 @@ func (m *mix) requireSnapshots(t *testing.T, id int) {
 			at := bytes.Index(text, []byte(magic))
 			require.GreaterOrEqual(t, at, 0, file)
 			m.metadata = cmp.Or(m.metadata, text[at+len(magic)])
-			require.Equal(t, m.metadata, text[at+len(magic)], file)
+			if !m.finalised {
+				require.Equal(t, m.metadata, text[at+len(magic)], file)
+			}
 			has[b.ID] = true
 		}
 	}

@@ -80,7 +80,7 @@ func (m *mix) finalise(t *testing.T) (requireShutOut func(*testing.T)) {
 		}
 		return nil
 	})
-	m.metadata = 0
+	m.finalised = true
 	return func(t *testing.T) { m.requireShutOut(t, l.Newest, unmarked) }
 }
 
