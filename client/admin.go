@@ -194,6 +194,10 @@ type BrokerStatus struct {
 
 	Open      bool // everybody who reaches it may do everything, and its configuration does not say that this is meant
 	NotStrict bool // access control is on, and strict mode is off
+	// Authorless names, as TOPIC/SUBSCRIPTION, the policies whose dead letters strict mode cannot check because they have no author:
+	// the first 100 of AuthorlessTotal.
+	Authorless      []string
+	AuthorlessTotal int
 	// Unnamed are brokers whose certificates do not name them, as far as this one knows, while it accepts such certificates.
 	Unnamed []protocol.BrokerID
 	// Expiring are certificates, besides its own, that end within 30 days or have ended: the first 100.

@@ -380,6 +380,7 @@ func (s *BrokerStatus) fill(w *wire.ClusterStatus) {
 		s.CertificateEnds = time.Unix(int64(min(w.CertificateEnds, math.MaxInt64)), 0)
 	}
 	s.HeldTotal, s.Open, s.NotStrict = int(w.HeldTotal), w.Open, w.NotStrict
+	s.Authorless, s.AuthorlessTotal = w.Authorless, int(w.AuthorlessTotal)
 	s.ProviderError, s.ProviderKeys = w.ProviderError, int(w.ProviderKeys)
 	for _, h := range w.Held {
 		s.Held = append(s.Held, HeldSubscription{

@@ -67,6 +67,9 @@ type ClusterStatus struct {
 	ProviderKeys  uint32 // signing keys of the identity provider that this broker knows
 
 	NotStrict bool // access control is on, and strict mode is off
+
+	Authorless      []string // TOPIC/SUBSCRIPTION of policies whose dead letters strict mode cannot check; the first of them
+	AuthorlessTotal uint32
 }
 
 // ExpiringCertificate is a certificate that some connections need.
@@ -192,6 +195,8 @@ func (m *ClusterStatus) fields(c *mpack.Codec) {
 	c.String(&m.ProviderError)
 	mpack.Uint(c, &m.ProviderKeys)
 	c.Bool(&m.NotStrict)
+	mpack.Slice(c, &m.Authorless, unlimited, (*mpack.Codec).String)
+	mpack.Uint(c, &m.AuthorlessTotal)
 }
 
 func (m *ExpiringCertificate) fields(c *mpack.Codec) {

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // Subscription is what holds for a subscription on all partitions of its topic. It exists from LevelPolicies on.
@@ -39,6 +40,23 @@ func (im *Image) Subscription(topic protocol.TopicID, name string) (Subscription
 		return Subscription{}, false
 	}
 	return im.subscriptions[topic][i], true
+}
+
+// AuthorlessPolicies returns TOPIC/SUBSCRIPTION for each policy that has a dead-letter topic and no author, and so escapes the checks of
+// strict mode. It returns none while those checks are off.
+func (im *Image) AuthorlessPolicies() (names []string) {
+	if !im.Access.On || !im.Access.Strict {
+		return nil
+	}
+	for _, t := range im.Topics() {
+		for _, s := range im.subscriptions[t.ID] {
+			var p wire.Policy
+			if s.Policy != "" && p.Decode([]byte(s.Policy)) == nil && p.DeadLetterTo != "" && p.Author == "" {
+				names = append(names, t.Name+"/"+s.Name)
+			}
+		}
+	}
+	return names
 }
 
 func (im *Image) findSubscription(topic protocol.TopicID, name string) (int, bool) {

@@ -149,7 +149,7 @@ func (c *Facts) Diagnose() []Finding {
 		(*Facts).tooFewReplicas, (*Facts).fragile, (*Facts).crashes, (*Facts).credentials,
 		(*Facts).disks, (*Facts).clients, (*Facts).damage, (*Facts).states, (*Facts).versions,
 		(*Facts).level, (*Facts).clocks, (*Facts).balance, (*Facts).open, (*Facts).provider, (*Facts).rivals, (*Facts).diverged, (*Facts).recovering,
-		(*Facts).notStrict,
+		(*Facts).notStrict, (*Facts).authorless,
 	} {
 		found = append(found, look(c)...)
 	}
