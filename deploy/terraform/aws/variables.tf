@@ -260,8 +260,8 @@ variable "audit_topic" {
 }
 
 variable "admin" {
-  description = "Protection of the admin port, as in modules/cluster-config: HTTPS, a token for metrics, profiles for other machines."
-  type        = object({ tls = optional(bool, false), login = optional(bool, false), profiles = optional(bool, false), public_metrics = optional(bool, false) })
+  description = "Protection of the admin port, as in modules/cluster-config: HTTPS, a token for metrics, profiles for other machines, trusted proxies."
+  type        = object({ tls = optional(bool, false), login = optional(bool, false), profiles = optional(bool, false), public_metrics = optional(bool, false), trusted_proxies = optional(list(string), []) })
   default     = {}
   nullable    = false
 

@@ -192,10 +192,11 @@ func awsInAnExistingVPC(t *testing.T, a *account) {
 	a.certify(1, 2, 3)
 	existing := map[string]any{"id": "vpc-1", "subnets": map[string]string{"eu-central-1a": "subnet-1", "eu-central-1b": "subnet-2", "eu-central-1c": "subnet-3"}}
 	out, err := a.run(append([]string{"plan"}, a.values(map[string]any{
-		"vpc": existing, "new_vpc": nil, "access": "control", "audit_topic": "audit", "admin": map[string]bool{"tls": true, "login": true},
+		"vpc": existing, "new_vpc": nil, "access": "control", "audit_topic": "audit",
+		"admin":             map[string]any{"tls": true, "login": true, "trusted_proxies": []string{"10.0.0.0/24"}},
 		"identity_provider": map[string]string{"issuer": "https://login.example", "audience": "trunkline"},
 	})...)...)
-	for _, key := range []string{"access_control", "audit_topic", "admin_tls", "admin_login", "oidc_issuer"} {
+	for _, key := range []string{"access_control", "audit_topic", "admin_tls", "admin_login", "admin_trusted_proxies", "oidc_issuer"} {
 		if !strings.Contains(out, key) {
 			t.Errorf("%s is in no broker's configuration", key)
 		}

@@ -180,12 +180,13 @@ variable "audit_topic" {
 }
 
 variable "admin" {
-  description = "Protection of the admin port: `tls` makes it HTTPS, `login` asks for a token for metrics and profiles, and `profiles` serves these to administrators on other machines. `public_metrics` shows the names of topics, subscriptions and accounts in metrics without a token."
+  description = "Protection of the admin port: `tls` makes it HTTPS, `login` asks for a token for metrics and profiles, and `profiles` serves these to administrators on other machines. `public_metrics` shows the names of topics, subscriptions and accounts in metrics without a token. `trusted_proxies` are the address blocks of proxies whose X-Forwarded-For the audit believes."
   type = object({
-    tls            = optional(bool, false)
-    login          = optional(bool, false)
-    profiles       = optional(bool, false)
-    public_metrics = optional(bool, false)
+    tls             = optional(bool, false)
+    login           = optional(bool, false)
+    profiles        = optional(bool, false)
+    public_metrics  = optional(bool, false)
+    trusted_proxies = optional(list(string), [])
   })
   default  = {}
   nullable = false
@@ -193,6 +194,11 @@ variable "admin" {
   validation {
     condition     = var.admin.tls || !var.admin.profiles
     error_message = "admin: profiles needs tls, or the token of an administrator would cross the network in clear text."
+  }
+  validation {
+    # Terraform accepts leading zeros, and the broker does not.
+    condition     = alltrue([for c in var.admin.trusted_proxies : can(cidrhost(c, 0)) && !can(regex("(^|[./])0[0-9]+([./]|$)", c))])
+    error_message = "admin: trusted_proxies are address blocks such as 10.0.0.0/24."
   }
 }
 

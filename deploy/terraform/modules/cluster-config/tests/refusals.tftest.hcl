@@ -435,3 +435,19 @@ run "profiles_without_tls" {
   }
   expect_failures = [var.admin]
 }
+
+run "proxy_without_prefix_length" {
+  command = plan
+  variables {
+    admin = { trusted_proxies = ["10.0.0.1"] }
+  }
+  expect_failures = [var.admin]
+}
+
+run "proxy_with_leading_zero" {
+  command = plan
+  variables {
+    admin = { trusted_proxies = ["10.01.0.0/24"] }
+  }
+  expect_failures = [var.admin]
+}

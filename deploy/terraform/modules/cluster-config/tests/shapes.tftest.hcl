@@ -165,7 +165,7 @@ run "protected" {
     access            = "control"
     identity_provider = { issuer = "https://login.example", audience = "trunkline" }
     audit_topic       = "audit"
-    admin             = { tls = true, login = true }
+    admin             = { tls = true, login = true, trusted_proxies = ["10.0.0.0/24", "fd00::/64"] }
   }
   assert {
     condition = yamldecode(output.configurations["1"]).auth == {
@@ -174,7 +174,7 @@ run "protected" {
     error_message = "access control, the identity provider and the audit topic must reach the broker"
   }
   assert {
-    condition     = { for k, v in yamldecode(output.configurations["1"]) : k => v if startswith(k, "admin_") } == { admin_tls = true, admin_login = true }
+    condition     = { for k, v in yamldecode(output.configurations["1"]) : k => v if startswith(k, "admin_") } == { admin_tls = true, admin_login = true, admin_trusted_proxies = "10.0.0.0/24,fd00::/64" }
     error_message = "the admin port must be protected as it is asked for"
   }
 }
