@@ -29,14 +29,15 @@ var allowed = []struct {
 	{"protocol", []string{"protocol"}},
 	{"client/internal/fakebroker", []string{"protocol", "client", "internal/ports", "internal/state", "internal/wait"}}, // tests only
 	{"client", []string{"protocol", "client", "internal/textfile"}},
+	{"internal/forwarded", nil},
 	{"internal/state", []string{"protocol"}},
-	{"broker", []string{"protocol", "broker", "internal/state", "internal/textfile", "internal/bytesize", "internal/wait"}},
+	{"broker", []string{"protocol", "broker", "internal/forwarded", "internal/state", "internal/textfile", "internal/bytesize", "internal/wait"}},
 	{"bench/cluster", []string{"internal/ports", "internal/wait"}}, // the operator's tool has it in it
 	{"bench", []string{"protocol", "client", "bench", "internal/ports", "internal/wait"}},
 	// Whoever installs the operator's tool gets neither a broker nor benchmarks with it.
 	{"cmd/trunkline", []string{"protocol", "client", "bench/cluster", "cmd/internal", "internal/textfile", "internal/bytesize", "internal/wait"}},
 	{"cmd/internal/program", nil},
-	{"cmd/internal", []string{"protocol", "client", "cmd/internal", "internal/textfile", "internal/wait"}},
+	{"cmd/internal", []string{"protocol", "client", "cmd/internal", "internal/forwarded", "internal/textfile", "internal/wait"}},
 	{"cmd", []string{"protocol", "client", "broker", "bench", "cmd", "internal/textfile"}},
 }
 

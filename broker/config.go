@@ -53,7 +53,7 @@ type Config struct {
 
 	AdminPublicMetrics bool `yaml:"admin_public_metrics" doc:"in strict mode too, /metrics names topics, subscriptions and accounts without a token"`
 
-	AdminTrustedProxies string `yaml:"admin_trusted_proxies" doc:"address blocks, separated by commas, of proxies whose X-Forwarded-For the console believes"`
+	AdminTrustedProxies string `yaml:"admin_trusted_proxies" doc:"address blocks, separated by commas, of proxies whose X-Forwarded-For the audit believes"`
 
 	TLS    TLSConfig    `yaml:"tls"`
 	Auth   AuthConfig   `yaml:"auth"`

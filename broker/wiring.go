@@ -420,11 +420,12 @@ func (b *Broker) openAdmin(context.Context) error {
 	if b.cfg.AdminTLS {
 		secure = b.certs.source.Public("h2", "http/1.1")
 	}
+	proxies, _ := b.cfg.TrustedProxies() // Validate checked them
 	s := admin.Start(b.adminPort, admin.Config{
 		TLS: secure, Console: b.cfg.Console, Login: b.cfg.AdminLogin, Profiles: b.cfg.AdminProfiles, Authorize: b.server.Authorize,
 		Governed: func() bool { return b.meta.Image().Access.On || b.unsure() },
 		Alive:    b.Alive, Ready: b.Ready, CaughtUp: b.CaughtUp, Damage: b.controller.Damage,
-		Gatherer: b.metrics, HideNames: b.hidesMetricNames, Register: b.reg, Log: b.log,
+		Gatherer: b.metrics, HideNames: b.hidesMetricNames, Register: b.reg, Log: b.log, TrustedProxies: proxies,
 	})
 	b.admin = s
 	b.closing("admin", s.Close)

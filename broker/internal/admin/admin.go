@@ -24,6 +24,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/pprof"
+	"net/netip"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -48,6 +49,8 @@ type Config struct {
 	// get profiles, too. Authorize returns nil if the holder of a token, "" for none, has a role.
 	Login, Profiles bool
 	Authorize       func(ctx context.Context, remote, token string, role protocol.Role) error
+	// TrustedProxies are the peers whose X-Forwarded-For header gives the remote address for Authorize.
+	TrustedProxies []netip.Prefix
 	// Governed reports whether access control is on; nil: it never is.
 	Governed func() bool
 	// HideNames reports whether metrics that name topics, subscriptions or accounts need the role observe even without Login; nil: never.

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/trunkline/trunkline/internal/forwarded"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -38,7 +39,11 @@ func (cfg *Config) authorize(r *http.Request, role protocol.Role) error {
 	if !bearer {
 		_, token, _ = r.BasicAuth()
 	}
-	return cfg.Authorize(r.Context(), r.RemoteAddr, strings.TrimSpace(token), role)
+	remote := r.RemoteAddr
+	if len(cfg.TrustedProxies) > 0 {
+		remote = forwarded.ClientAddr(r, cfg.TrustedProxies)
+	}
+	return cfg.Authorize(r.Context(), remote, strings.TrimSpace(token), role)
 }
 
 // refuse answers a request with an error of authorize.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -75,4 +76,23 @@ func TestAProxysPasswordGetsThePublicMetrics(t *testing.T) {
 	require.NotContains(t, body, "secret")
 	require.Contains(t, scrape(false, "observer", http.StatusOK), "secret")
 	scrape(true, "proxy", http.StatusUnauthorized)
+}
+
+func TestRefusalsNameTheClientBehindATrustedProxy(t *testing.T) {
+	for block, want := range map[string]string{"192.0.2.0/24": "198.51.100.7", "10.0.0.0/8": "192.0.2.1"} {
+		for _, path := range []string{"/metrics", "/debug/pprof/"} {
+			var audited string
+			r, w := httptest.NewRequest(http.MethodGet, path, nil), httptest.NewRecorder()
+			r.Header.Set("X-Forwarded-For", "203.0.113.66, 198.51.100.7")
+			handler(Config{
+				Login: true, Profiles: true, TrustedProxies: []netip.Prefix{netip.MustParsePrefix(block)},
+				Authorize: func(_ context.Context, remote, _ string, _ protocol.Role) error {
+					audited = remote
+					return protocol.ErrUnauthorized
+				},
+			}).ServeHTTP(w, r)
+			require.Equal(t, http.StatusUnauthorized, w.Code)
+			require.Equal(t, want, audited, path)
+		}
+	}
 }
