@@ -26,6 +26,12 @@ func newConsole(cfg broker.Config) *brokerConsole {
 	proxies, _ := cfg.TrustedProxies() // Validate checked them
 	c.Console = console.New(console.Config{
 		TrustedProxies: proxies,
+		Sessions: func() console.SessionStore {
+			if b := c.broker.Load(); b != nil {
+				return b
+			}
+			return nil
+		},
 		Audit: func(identity, remote, request string, err error) {
 			if b := c.broker.Load(); b != nil {
 				b.AuditHTTP(identity, remote, request, err)

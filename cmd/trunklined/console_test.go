@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -96,4 +97,23 @@ func TestLoginPageIsNoWrongToken(t *testing.T) {
 	overview := ask(string(bytes.TrimSpace(token)))
 	require.Equal(t, http.StatusOK, overview.Code, overview.Body)
 	require.NotContains(t, overview.Body.String(), "clients_wrong_token")
+
+	t.Run("a login is in the metadata", func(t *testing.T) {
+		other := newConsole(cfg)
+		other.broker.Store(b)
+		defer func() { require.NoError(t, other.Close()) }()
+		session := func(at *brokerConsole, method, cookie string) *httptest.ResponseRecorder {
+			body := strings.NewReader(`{"token":"` + string(bytes.TrimSpace(token)) + `"}`)
+			w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), method, "/api/v1/session", body)
+			r.Header = http.Header{"X-Trunkline-Console": {"1"}, "Cookie": {cookie}}
+			at.ServeHTTP(w, r)
+			return w
+		}
+		// A login on a stalled machine falls back to the console's memory, so it is repeated.
+		require.Eventually(t, func() bool {
+			cookie, _, _ := strings.Cut(session(pages, http.MethodPost, "").Header().Get("Set-Cookie"), ";")
+			return session(other, http.MethodGet, cookie).Code == http.StatusOK && session(other, http.MethodDelete, cookie).Code == http.StatusOK &&
+				session(pages, http.MethodGet, cookie).Code == http.StatusUnauthorized
+		}, time.Minute, 10*time.Millisecond)
+	})
 }

@@ -37,8 +37,9 @@ const (
 	kindSwitchAccess    commandKind = 16 // on
 	kindSetStrict       commandKind = 17 // on
 	kindSetSubscription commandKind = 18 // request, topic, remove, name, revision that it was made for, partitions, shared, policy
+	kindSetSession      commandKind = 19 // request, action, now ms, id, owner, data, expires ms, deadline ms
 
-	lastKind = kindSetSubscription
+	lastKind = kindSetSession
 )
 
 // Both stop the replica: skipping a command that other brokers understand would make the states differ.
@@ -69,6 +70,7 @@ type command struct {
 	strict   *setStrict
 
 	subscription *setSubscription
+	session      *setSession
 }
 
 type removeTopic struct {
@@ -121,6 +123,8 @@ func (c *command) encode() []byte {
 		e.governs(c)
 	case c.subscription != nil:
 		e.setSubscription(c.subscription)
+	case c.session != nil:
+		e.setSession(c.session)
 	default:
 		c.encodeMembership(e)
 	}
@@ -398,6 +402,9 @@ func (c *command) decodeMembership(d *decoder, kind commandKind, n int) int {
 	case kindSetSubscription:
 		c.subscription = d.setSubscription()
 		return setSubscriptionFields
+	case kindSetSession:
+		c.session = d.setSession()
+		return setSessionFields
 	case kindSetStrict:
 		c.strict = &setStrict{on: d.bool()}
 		return 1

@@ -1,5 +1,5 @@
 // Package meta is the metadata of the cluster: which brokers, topics and partitions there are, where the replicas
-// of each partition live and shall live, and which named producers exist.
+// of each partition live and shall live, which named producers exist, and who is logged in to the console.
 //
 // It owns the state machine of the metadata shard (Raft shard 1, replicated to every broker), the immutable Image
 // that every broker reads locally, the Service that changes it, and the table of current partition leaders, which

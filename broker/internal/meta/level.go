@@ -33,6 +33,7 @@ const (
 	// It also keeps strict mode: snapshots of version 6, kindSetStrict, kindSetSubscription.
 	// Accounts get separate producers of the same name; see producerKey.
 	// Identities record who created, granted, issued and suspended what, and a relayed client may have several identities.
+	// Logins to the console hold on all brokers: kindSetSession.
 	LevelPolicies protocol.Level = 8
 )
 

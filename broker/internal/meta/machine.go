@@ -19,9 +19,10 @@ type Machine struct {
 	applying sync.Mutex // taken before mu, also while a snapshot is written: nobody else may wait for that disk
 	state    *state     // guarded by applying
 
-	mu      sync.Mutex
-	image   *Image        // published; guarded by mu
-	changed chan struct{} // closed when image is replaced; guarded by mu
+	mu       sync.Mutex
+	image    *Image        // published; guarded by mu
+	changed  chan struct{} // closed when image is replaced; guarded by mu
+	sessions []session     // published; guarded by mu
 }
 
 var _ statemachine.IStateMachine = (*Machine)(nil)
@@ -47,10 +48,11 @@ func (m *Machine) Changed() <-chan struct{} {
 	return m.changed
 }
 
-// publish makes the state's image the public one. Called with applying held.
+// publish makes the state's image and sessions the public ones. Called with applying held.
 func (m *Machine) publish() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.sessions = m.state.sessions
 	if m.image == m.state.image {
 		return
 	}

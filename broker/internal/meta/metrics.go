@@ -108,6 +108,10 @@ func (c *command) label() string {
 		return "set_identity"
 	case c.subscription != nil:
 		return "set_subscription"
+	case c.session != nil:
+		return "set_session"
+	case c.strict != nil:
+		return "set_strict"
 	case c.access != nil:
 		return "switch_access"
 	}

@@ -67,6 +67,8 @@ type Service struct {
 	leaders *Leaders
 	metrics *metrics
 
+	sessionSyncs chan struct{} // semaphore of lookupSession
+
 	nodeMu sync.RWMutex
 	node   Node // guarded by nodeMu
 
@@ -87,7 +89,7 @@ func New(cfg Config) *Service {
 	if cfg.Machine == nil {
 		cfg.Machine = NewMachine()
 	}
-	s := &Service{cfg: cfg, machine: cfg.Machine, node: cfg.Node, leaders: NewLeaders()}
+	s := &Service{cfg: cfg, machine: cfg.Machine, node: cfg.Node, leaders: NewLeaders(), sessionSyncs: make(chan struct{}, maxSessionSyncs)}
 	s.metrics = newMetrics(cfg.Registerer, s.machine)
 	return s
 }

@@ -25,7 +25,7 @@ const (
 	snapshotStated   = 3 // has level and levels
 	snapshotOpened   = 4 // has when producers were opened
 	snapshotGoverned = 5 // has identities, and who owns producers
-	snapshotPolicies = 6 // from LevelPolicies on: has the adopters of producers, strict mode and, at its end, the subscriptions
+	snapshotPolicies = 6 // from LevelPolicies on: has the adopters of producers, strict mode and, at its end, subscriptions and sessions
 	snapshotHeader   = len(snapshotMagic) + 1
 )
 
@@ -82,6 +82,7 @@ func saveSnapshot(to io.Writer, s *state, stop <-chan struct{}) error {
 	}
 	if w.version >= snapshotPolicies {
 		w.subscriptions(s.image)
+		w.sessions(s.sessions)
 	}
 	if !w.piece(true) {
 		return w.err

@@ -115,6 +115,7 @@ func (d *snapshotReader) state() *state {
 	}
 	if d.version >= snapshotPolicies {
 		d.list(MaxSubscriptions, func() { d.addSubscription(im) })
+		s.sessions = d.sessions()
 	}
 	if d.err != nil {
 		return nil

@@ -16,6 +16,7 @@ type state struct {
 	dated        bool                              // no producer was opened at an unknown time
 	openedSince  int64                             // no producer was opened last before; a lower bound, Unix ms
 	answers      answers
+	sessions     []session // of the console, in the order of their logins
 
 	loads map[protocol.BrokerID]*Load // derived from image: what each registered broker carries
 
@@ -83,6 +84,8 @@ func (s *state) apply(c *command) result {
 		return s.switchAccess(c.access)
 	case c.subscription != nil:
 		return s.once(c.subscription.request, kindSetSubscription, c.subscription.Name, func() result { return s.setSubscription(c.subscription) })
+	case c.session != nil:
+		return s.once(c.session.request, kindSetSession, "", func() result { return s.setSession(c.session) })
 	case c.strict != nil:
 		return s.setStrict(c.strict.on)
 	case c.state != nil:

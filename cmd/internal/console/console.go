@@ -26,6 +26,8 @@ type Config struct {
 	Audit func(identity, remote, request string, err error)
 	// TrustedProxies are the peers whose X-Forwarded-For header is believed.
 	TrustedProxies []netip.Prefix
+	// Sessions returns where logins are shared with other consoles. If it is nil or returns nil, they are kept in memory.
+	Sessions func() SessionStore
 }
 
 // Console is an http.Handler for everything below "/".
@@ -43,7 +45,7 @@ var static embed.FS
 func New(cfg Config) *Console {
 	c := &Console{cfg: cfg, mux: http.NewServeMux()}
 	c.seats = seats{connect: cfg.Connect, open: map[proof]*seat{}, logins: make(chan struct{}, maxLogins)}
-	c.sessions.all = map[proof]*session{}
+	c.sessions = sessions{store: cfg.Sessions, all: map[proof]*session{}}
 	pages, err := fs.Sub(static, "static")
 	if err != nil {
 		panic(err) // the directory is embedded

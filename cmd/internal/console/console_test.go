@@ -194,13 +194,13 @@ func TestLogin(t *testing.T) {
 // TestSessionsAreBounded: who logs in again and again ends their own, the one that was idle for longest first.
 func TestSessionsAreBounded(t *testing.T) {
 	s := sessions{all: map[proof]*session{}}
-	other, first := s.begin("a"), s.begin("b")
+	other, first := s.begin(t.Context(), "", "a"), s.begin(t.Context(), "", "b")
 	for range maxSessions - 1 {
-		s.begin("b")
+		s.begin(t.Context(), "", "b")
 	}
-	_, there := s.token(other)
+	_, there := s.token(t.Context(), other)
 	require.True(t, there)
-	_, there = s.token(first)
+	_, there = s.token(t.Context(), first)
 	require.False(t, there)
 	require.Len(t, s.all, maxSessions)
 }

@@ -1,95 +1,16 @@
 package console
 
 import (
-	"cmp"
 	"context"
-	"crypto/rand"
 	"crypto/sha256"
-	"encoding/base64"
 	"errors"
 	"net"
 	"net/http"
 	"strings"
-	"sync"
-	"time"
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/protocol"
 )
-
-const (
-	// maxSessions bounds those who are logged in; see makeRoom.
-	maxSessions = 1000
-	// sessionLimit ends a session in any case, sessionIdle one that is not used.
-	sessionLimit = 12 * time.Hour
-	sessionIdle  = time.Hour
-)
-
-// session is a login. The browser has a secret that stands for the token, and never the token.
-type session struct {
-	token string
-	since time.Time
-	used  time.Time
-}
-
-type sessions struct {
-	mu  sync.Mutex
-	all map[proof]*session
-}
-
-// begin returns the secret of a new session.
-func (s *sessions) begin(token string) string {
-	var raw [32]byte
-	_, _ = rand.Read(raw[:]) // never fails: crypto/rand
-	secret := base64.RawURLEncoding.EncodeToString(raw[:])
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.all) >= maxSessions {
-		s.makeRoom()
-	}
-	now := time.Now()
-	s.all[sha256.Sum256([]byte(secret))] = &session{token, now, now}
-	return secret
-}
-
-// makeRoom ends the session that was idle for longest among those of the token that has the most: who logs in again and again does not
-// log the others out. The caller holds mu.
-func (s *sessions) makeRoom() {
-	held := map[string]int{}
-	for _, o := range s.all {
-		held[o.token]++
-	}
-	var last proof
-	for key, o := range s.all {
-		if l := s.all[last]; l == nil || cmp.Or(cmp.Compare(held[o.token], held[l.token]), l.used.Compare(o.used)) > 0 {
-			last = key
-		}
-	}
-	delete(s.all, last)
-}
-
-// token returns what a session's secret stands for.
-func (s *sessions) token(secret string) (string, bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	key := proof(sha256.Sum256([]byte(secret)))
-	found := s.all[key]
-	if found == nil {
-		return "", false
-	}
-	if time.Since(found.since) > sessionLimit || time.Since(found.used) > sessionIdle {
-		delete(s.all, key)
-		return "", false
-	}
-	found.used = time.Now()
-	return found.token, true
-}
-
-func (s *sessions) end(secret string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.all, sha256.Sum256([]byte(secret)))
-}
 
 // outsider is why somebody is not let in.
 type outsider struct {
@@ -112,22 +33,24 @@ var (
 // admit finds out who sends a request and returns their seat, which the caller must leave.
 func (c *Console) admit(r *http.Request) (*seat, error) {
 	token, bearer := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
-	cookie, err := r.Cookie(cookieName(r))
-	if err == nil {
+	var secret string
+	if cookie, err := r.Cookie(cookieName(r)); err == nil {
 		// A session comes first: a sign-on proxy adds an Authorization header of its own to every request.
-		if own, ok := c.sessions.token(cookie.Value); ok || !bearer {
+		own, ok := c.sessions.token(r.Context(), cookie.Value)
+		if ok {
+			secret = cookie.Value
+		}
+		if ok || !bearer {
 			token, bearer = own, false
 		}
 	}
 	if !bearer && changes(r) && r.Header.Get(headerOfChanges) == "" {
 		return nil, errForeign
 	}
-	if bearer || err != nil {
-		return c.seat(r, strings.TrimSpace(token))
-	}
-	s, err := c.seat(r, token)
-	if isUnauthorized(err) {
-		c.sessions.end(cookie.Value) // or a page that stays open would have the brokers refuse its token again and again
+	s, err := c.seat(r, strings.TrimSpace(token))
+	if secret != "" && isUnauthorized(err) {
+		// Otherwise a page that stays open would have the brokers refuse its token again and again. The next request retries a failure.
+		_ = c.sessions.end(r.Context(), secret)
 	}
 	return s, err
 }
@@ -258,7 +181,12 @@ func (c *Console) login(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer c.seats.leave(s)
-	http.SetCookie(w, cookie(r, c.sessions.begin(form.Token), int(sessionLimit.Seconds())))
+	who, err := s.who(r.Context())
+	if err != nil {
+		refuse(w, err)
+		return
+	}
+	http.SetCookie(w, cookie(r, c.sessions.begin(r.Context(), who.Identity, form.Token), int(sessionLimit.Seconds())))
 	answer(w, http.StatusOK, struct{}{})
 }
 
@@ -267,10 +195,12 @@ func (c *Console) logout(w http.ResponseWriter, r *http.Request) {
 		refuse(w, errForeign)
 		return
 	}
-	if old, err := r.Cookie(cookieName(r)); err == nil {
-		c.sessions.end(old.Value)
-	}
 	http.SetCookie(w, cookie(r, "", -1))
+	if old, err := r.Cookie(cookieName(r)); err == nil && c.sessions.end(r.Context(), old.Value) != nil {
+		fail(w, http.StatusServiceUnavailable, protocol.CodeUnavailable.String(), "the cookie is deleted, but the cluster did not confirm the end "+
+			"of the session: a copy of the cookie may stay valid until the session expires")
+		return
+	}
 	answer(w, http.StatusOK, struct{}{})
 }
 
