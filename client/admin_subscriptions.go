@@ -136,6 +136,7 @@ func (a *Admin) subscriptions(ctx context.Context, on []protocol.BrokerID, r *wi
 				Subscription: s.Subscription, Partition: s.Partition, Cursor: s.Cursor,
 				Activation: s.Activation, Active: s.Active, Consumers: s.Consumers, Oldest: time.Duration(s.OldestMillis) * time.Millisecond,
 				Queue: queueState(s.Queue), DeadLetterTopic: s.DeadLetterTo, Policy: jobPolicy(s.Policy),
+				PolicyAuthor: cmp.Or(s.Policy, &wire.Policy{}).Author,
 			})
 		}
 	}

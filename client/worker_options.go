@@ -21,6 +21,7 @@ type workerConfig struct {
 	concurrency int
 	timeout     time.Duration
 	policy      *JobPolicy
+	author      string
 	stale       func(StaleJob)
 }
 
@@ -71,6 +72,21 @@ type JobPolicy struct {
 // without this option leave it as it is.
 func WithPolicy(p JobPolicy) WorkerOption {
 	return workerOption(func(c *workerConfig) { c.policy = &p })
+}
+
+// WithPolicyAuthor names the author (see PolicyInfo) of the policy of WithPolicy, for tools that restore a backup. Brokers accept it only
+// from an administrator in strict mode, and otherwise record the client as usual.
+func WithPolicyAuthor(identity string) WorkerOption {
+	return workerOption(func(c *workerConfig) { c.author = identity })
+}
+
+// wirePolicy returns the policy that the worker brings, nil for none.
+func (c *workerConfig) wirePolicy() *wire.Policy {
+	p := c.policy.wire()
+	if p != nil {
+		p.Author = c.author
+	}
+	return p
 }
 
 // StaleJob is a message whose attempt ended too late: the lease was over, and another worker may have the message.

@@ -270,7 +270,7 @@ func (l *workLink) opening() *wire.WorkOpen {
 	}
 	return &wire.WorkOpen{
 		Topic: w.topicID, Subscription: w.subscription, Worker: w.cfg.name, Broker: l.broker,
-		From: wire.From{Kind: wire.FromKind(start.kind), Value: start.value}, Want: uint32(l.want()), Policy: w.cfg.policy.wire(),
+		From: wire.From{Kind: wire.FromKind(start.kind), Value: start.value}, Want: uint32(l.want()), Policy: w.cfg.wirePolicy(),
 		Instance: w.instance, Again: again, Starts: true,
 	}
 }

@@ -70,7 +70,8 @@ func (m *Manifest) addCursors(file string) error {
 
 // placeCursors creates the cursors of an export that the topic does not have, and returns how many. That needs offsets that follow
 // from the export, so the topic must hold what was imported and nothing else.
-func placeCursors(ctx context.Context, c *client.Client, m *Manifest, topic string) (int, error) {
+func placeCursors(ctx context.Context, c *client.Client, m *Manifest, o ImportOptions) (int, error) {
+	topic := o.Topic
 	_, err := insist(ctx, func(ctx context.Context) (struct{}, error) { return struct{}{}, m.alone(ctx, c.Admin(), topic) })
 	if err != nil {
 		return 0, err
@@ -101,7 +102,7 @@ func placeCursors(ctx context.Context, c *client.Client, m *Manifest, topic stri
 		}
 		placed += len(at) - there // what was there stays where it is
 	}
-	return placed, restorePolicies(ctx, c, m, topic, have)
+	return placed, restorePolicies(ctx, c, m, o, have)
 }
 
 // alone refuses a topic in which the imported records do not have the offsets from 0 on.

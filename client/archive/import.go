@@ -27,7 +27,15 @@ type ImportOptions struct {
 	BytesPerSecond int                // of batches as the export holds them, all partitions together; 0: no bound
 	Subscriptions  bool               // create the subscriptions, behind the records that they had acknowledged
 	Cursors        string             // file of BackupCluster that has cursors which the export lacks; "": none
-	Warnings       io.Writer          // gets a line before records are written into a topic that has others; nil: nobody is told
+	Warnings       io.Writer          // gets a line for each warning: other records in the topic, a policy's author, renamed headers; may be nil
+	// AllowRenamedHeaders imports even if brokers will rename headers that name topics on which the importer lacks the right.
+	AllowRenamedHeaders bool
+}
+
+func (o *ImportOptions) warn(format string, args ...any) {
+	if o.Warnings != nil {
+		_, _ = fmt.Fprintf(o.Warnings, "warning: "+format+"\n", args...) // a lost warning stops no import
+	}
 }
 
 // Imported says what an import did.
@@ -65,6 +73,9 @@ func Import(ctx context.Context, c *client.Client, dir string, o ImportOptions) 
 }
 
 func imports(ctx context.Context, c *client.Client, m *Manifest, dir string, o ImportOptions) (*Imported, error) {
+	if err := checkHeaders(ctx, c.Admin(), m, dir, o); err != nil {
+		return nil, err
+	}
 	want := m.Topic
 	want.Name = o.Topic
 	if o.Replicas != 0 {
@@ -86,7 +97,7 @@ func imports(ctx context.Context, c *client.Client, m *Manifest, dir string, o I
 		return nil, err
 	}
 	if o.Subscriptions || o.Cursors != "" {
-		result.Cursors, err = placeCursors(ctx, c, m, o.Topic)
+		result.Cursors, err = placeCursors(ctx, c, m, o)
 	}
 	return result, err
 }
@@ -157,18 +168,20 @@ func copyIn(ctx context.Context, c *client.Client, m *Manifest, dir string, topi
 		return protocol.Errorf(protocol.CodeInvalidRequest, "nothing was written: the topic has %d other records, so that cursors would not fit. If they "+
 			"are of another export of the same topic, they would be there twice: import into a new topic", r.Others)
 	}
-	if r.Others > 0 && r.Before < r.Records && o.Warnings != nil {
-		_, _ = fmt.Fprintf(o.Warnings, "warning: %s has %d other records already, and this import adds to them. If they are from another export of "+
-			"the same topic, they will be there twice: import into a new topic instead\n", o.Topic, r.Others) // a lost warning stops no import
+	if r.Others > 0 && r.Before < r.Records {
+		o.warn("%s has %d other records already, and this import adds to them. If they are from another export of "+
+			"the same topic, they will be there twice: import into a new topic instead", o.Topic, r.Others)
 	}
 	group, copying := errgroup.WithContext(ctx)
 	group.SetLimit(parallel)
 	for i, part := range m.Partitions {
 		group.Go(func() error {
-			h, err := m.header(part.Partition)
-			if err == nil {
-				err = in.partition(copying, filepath.Join(dir, part.File), h, done[i])
-			}
+			err := m.eachBatch(dir, &part, done[i], func(b []byte, skip uint64) error {
+				if err := spend(copying, in.limit, len(b)); err != nil {
+					return err
+				}
+				return in.batch(copying, part.Partition, b, skip)
+			})
 			if err != nil {
 				return fmt.Errorf("partition %d: %w", part.Partition, err)
 			}
@@ -205,8 +218,13 @@ func (in *importer) check(m *Manifest) error {
 	return nil
 }
 
-// partition publishes a file but for its first done records.
-func (in *importer) partition(ctx context.Context, path string, h fileHeader, done uint64) error {
+// eachBatch visits the batches of a partition's file after its first done records. skip counts those of them that are in the batch.
+func (m *Manifest) eachBatch(dir string, part *Partition, done uint64, visit func(b []byte, skip uint64) error) error {
+	h, err := m.header(part.Partition)
+	if err != nil {
+		return err
+	}
+	path := filepath.Join(dir, part.File)
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -229,10 +247,7 @@ func (in *importer) partition(ctx context.Context, path string, h fileHeader, do
 				done -= n
 				continue
 			}
-			if err := spend(ctx, in.limit, len(b)); err != nil {
-				return err
-			}
-			if err := in.batch(ctx, h.partition, b, done); errors.Is(err, protocol.ErrCorruptBatch) {
+			if err := visit(b, done); errors.Is(err, protocol.ErrCorruptBatch) {
 				return &DamageError{File: path, Byte: c.at, Err: fmt.Errorf("records from offset %d: %w", c.headers[i].BaseOffset, err)}
 			} else if err != nil {
 				return err

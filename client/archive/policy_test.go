@@ -33,7 +33,7 @@ func TestAMissingDeadLetterTopicFailsOnlyItsOwnPolicy(t *testing.T) {
 		{Subscription: "b", Shared: &Policy{DeadLetterTopic: "dead"}},
 		{Subscription: "a", Shared: &Policy{DeadLetterTopic: "gone"}},
 	}}
-	err := restorePolicies(within(t), c, m, "t", nil)
+	err := restorePolicies(within(t), c, m, ImportOptions{Topic: "t"}, nil)
 	require.ErrorIs(t, err, client.ErrTopicNotFound)
 	require.Regexp(t, `(?s)subscription "a".*subscription "c"`, err.Error())
 	states, err := c.Admin().Subscriptions(within(t), "t")

@@ -224,6 +224,7 @@ does nothing. Offsets, append times and producers are new; keys, values, headers
 	cmd.Flags().StringVar(&o.Topic, "topic", "", "topic to write to (default: the name it had)")
 	cmd.Flags().IntVar(&o.Replicas, "replicas", 0, "replicas of a topic that is created (default: as many as it had)")
 	cmd.Flags().BoolVar(&o.Subscriptions, "subscriptions", false, "create the subscriptions, positioned after the records that they had acknowledged; needs a topic without other records")
+	cmd.Flags().BoolVar(&o.AllowRenamedHeaders, "allow-renamed-headers", false, "import even if brokers will rename headers that name topics on which you lack the right")
 	cmd.Flags().StringVar(&o.Cursors, "cursors", "", "as --subscriptions, and take positions that the export lacks from this file of 'trunkline cluster backup'")
 	cmd.Flags().StringVar(&compression, "compression", "auto", "compression of the written batches: auto, none, zstd or s2")
 	cmd.Flags().StringVar(&throttle, "throttle", "0", "bytes per second, like 20MiB (0: no limit)")

@@ -30,7 +30,7 @@ type Policy struct {
 	MinDelayMillis uint32 // before the second attempt; it doubles with each
 	MaxDelayMillis uint32 // and does not grow beyond
 	DeadLetterTo   string // topic that gets what was rejected or tried too often; "": none
-	Author         string // identity on whose behalf dead letters are written; brokers set it and ignore a client's
+	Author         string // identity on whose behalf dead letters are written; brokers set it, unless an administrator does
 }
 
 // WorkOpenOK accepts a worker.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -60,6 +61,16 @@ func (c *Caller) PrincipalFor(checks ...func(*Rights) bool) string {
 		}
 	}
 	return cmp.Or(strings.Join(names, principalSeparator), c.Identity)
+}
+
+// ValidAuthor reports whether the author of a policy can have this name: one of the cluster's own, or the one or two identities that PrincipalFor
+// returns for it. They need not exist. Brokers is excluded because it may write to the audit topic.
+func ValidAuthor(principal string) bool {
+	first, second, two := strings.Cut(principal, principalSeparator)
+	if internal(principal) {
+		return principal != Brokers && principal != Anybody && protocol.ValidName(principal[1:])
+	}
+	return protocol.ValidName(first) && (!two || protocol.ValidName(second))
 }
 
 // Is reports whether an identity is one of the client's.

@@ -94,17 +94,10 @@ func mayReceive(r *access.Rights, topic string) bool {
 	return r.May(protocol.RoleConsume, topic, "") || r.May(protocol.RolePublish, topic, "")
 }
 
-// mayName reports whether a publisher may set a header. Some make a broker, a service or an operator write to the topic that they name.
+// mayName reports whether a publisher may set a header.
 func mayName(r *access.Rights, h batch.HeaderField) bool {
-	switch h.Key {
-	case attr.ReceiptTo, attr.OriginReceiptTo:
-		return mayReceive(r, string(h.Value))
-	case attr.ReplyTo:
-		return r.May(protocol.RoleConsume, string(h.Value), "")
-	case attr.OriginTopic:
-		return r.May(protocol.RolePublish, string(h.Value), "")
-	}
-	return true
+	roles := attr.RolesFor(h.Key)
+	return roles == nil || slices.ContainsFunc(roles, func(role protocol.Role) bool { return r.May(role, string(h.Value), "") })
 }
 
 // vetHeaders returns the batch with the headers renamed that the client may not set, and with its identity on the records that ask for a

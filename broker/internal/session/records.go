@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/feed"
 	"github.com/trunkline/trunkline/broker/internal/registry"
@@ -66,8 +67,12 @@ func (c *conn) subscriptionPolicy(ctx context.Context, r *wire.SubscriptionPolic
 }
 
 // sign makes the client the author of a policy, on whose behalf its dead letters are written. Without a dead-letter topic, a policy
-// gets an author only if takeOver is set: that author writes the forwards of deleted identities.
+// gets an author only if takeOver is set: that author writes the forwards of deleted identities. An administrator may name another
+// author, as the restore of a backup does.
 func (c *conn) sign(p *wire.Policy, topic protocol.TopicID, subscription string, takeOver bool) {
+	if c.who.Load().Rights.All() && c.srv.book.Table().Strict && access.ValidAuthor(p.Author) {
+		return
+	}
 	switch p.Author = ""; {
 	case p.DeadLetterTo == "" && takeOver:
 		p.Author = c.principal()

@@ -23,6 +23,7 @@ const Me = "me"
 // governance is who may do what. Rules count for Me alone, and only once it is on. Guarded by Cluster.mu.
 type governance struct {
 	on         bool
+	strict     bool // is only reported
 	identities map[string]*wire.Identity
 	token      string // that clients must show; "": none
 }
@@ -162,7 +163,7 @@ func (c *Cluster) explain(name string, role protocol.Role, topic, subscription s
 
 // identitiesAfter answers two at a time.
 func (c *Cluster) identitiesAfter(r *wire.Access) *wire.AccessList {
-	out := &wire.AccessList{On: c.access.on}
+	out := &wire.AccessList{On: c.access.on, Strict: c.access.strict}
 	for _, name := range slices.Sorted(maps.Keys(c.access.identities)) {
 		switch {
 		case name <= r.After || r.Identity != "" && name != r.Identity:
@@ -182,6 +183,10 @@ func (c *Cluster) identitiesAfter(r *wire.Access) *wire.AccessList {
 
 // changeAccess takes changes as they are: what brokers refuse beyond names is not for clients to know.
 func (c *Cluster) changeAccess(r *wire.ChangeAccess) (*wire.AccessChanged, error) {
+	if r.Identity == "" && r.Strict != nil {
+		c.access.strict = *r.Strict
+		return &wire.AccessChanged{On: c.access.on}, nil
+	}
 	if r.Identity == "" {
 		c.access.on = *r.Switch && !r.DryRun || c.access.on && r.DryRun
 		return &wire.AccessChanged{On: *r.Switch}, nil
