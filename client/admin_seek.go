@@ -66,7 +66,7 @@ func (a *Admin) SeekSubscription(ctx context.Context, topic, subscription string
 // cursors is returned. Errors are those of SeekSubscription.
 func (a *Admin) DeleteSubscription(ctx context.Context, topic, subscription string) ([]CursorMove, error) {
 	moves, err := a.alterSubscription(ctx, topic, subscription, nil, func(c *cursors) ([]CursorMove, error) {
-		return c.change(c.now, false, func(m CursorMove) wire.AlterCursor { return wire.AlterCursor{Partition: m.Partition, Delete: true} })
+		return c.changeAll(func(m CursorMove) wire.AlterCursor { return wire.AlterCursor{Partition: m.Partition, Delete: true} })
 	})
 	if err != nil {
 		return moves, fmt.Errorf("trunkline: delete subscription %q of %q: %w", subscription, topic, err)
@@ -79,11 +79,15 @@ func (a *Admin) DeleteSubscription(ctx context.Context, topic, subscription stri
 // Errors are those of SeekSubscription. The other way round needs no call: the first Client.Worker makes a subscription shared.
 func (a *Admin) UnshareSubscription(ctx context.Context, topic, subscription string, dryRun bool) ([]CursorMove, error) {
 	moves, err := a.alterSubscription(ctx, topic, subscription, nil, func(c *cursors) ([]CursorMove, error) {
-		begun := slices.DeleteFunc(c.now, func(m CursorMove) bool { return !m.Existed })
-		return c.change(begun, dryRun, func(m CursorMove) wire.AlterCursor {
+		exclusive := func(m CursorMove) wire.AlterCursor {
 			return wire.AlterCursor{Partition: m.Partition, Exclusive: true, To: wire.From{Kind: wire.FromOffset, Value: uint64(m.From)}}
-		})
+		}
+		if dryRun {
+			return c.change(c.now, true, exclusive)
+		}
+		return c.changeAll(exclusive)
 	})
+	moves = slices.DeleteFunc(moves, func(m CursorMove) bool { return !m.Existed })
 	if err != nil {
 		return moves, fmt.Errorf("trunkline: make subscription %q of %q exclusive: %w", subscription, topic, err)
 	}
@@ -163,6 +167,29 @@ func shifted(o protocol.Offset, by int64) protocol.Offset {
 		return math.MaxUint64
 	}
 	return o + protocol.Offset(by)
+}
+
+// changeAll changes every partition of the topic, including those that are added meanwhile. Brokers extend a subscription to an added
+// partition, and from there it would return to the others.
+func (c *cursors) changeAll(of func(CursorMove) wire.AlterCursor) (done []CursorMove, err error) {
+	for on := c.now; len(on) > 0; {
+		made, err := c.change(on, false, of)
+		if done = append(done, made...); err != nil {
+			return done, err
+		}
+		if err := c.a.c.cluster.RefreshAll(c.ctx, c.info.Name); err != nil {
+			return done, fmt.Errorf("the known partitions were changed, but others may have been added: %w", err)
+		}
+		on = nil
+		image, _ := c.a.c.cluster.Image()
+		if t, ok := image.TopicByID(c.info.ID); ok && len(t.Partitions) > len(c.info.Partitions) {
+			for _, p := range t.Partitions[len(c.info.Partitions):] {
+				on = append(on, CursorMove{Partition: p.Partition})
+			}
+			c.info = t
+		}
+	}
+	return done, nil
 }
 
 // change asks the leaders of some partitions for a change each, and goes on with those that could not be asked, since leaders come and go,

@@ -13,6 +13,7 @@
 // To delete or unshare a subscription, each leader changes the record first and its cursors second, under the subscription's lock.
 // Another leader may restore the record from its own cursors in between, but changes it again with those. So the record is gone with the
 // last cursor. The background work takes the same lock and reads current metadata before it writes, so it revives nothing.
+// The client must address every partition, including those without a cursor and those that are added meanwhile.
 //
 // A Registry may be used from any goroutine.
 package registry

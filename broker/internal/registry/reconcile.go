@@ -159,17 +159,22 @@ func (r *Registry) reconcile(ctx context.Context, k key) error {
 	if !found {
 		return nil
 	}
+	return r.apply(ctx, k.topic, rec)
+}
+
+// apply establishes invariants 3 and 4 for the partitions that are led here. The caller holds the lock.
+func (r *Registry) apply(ctx context.Context, topic protocol.TopicID, rec meta.Subscription) error {
 	var g errgroup.Group
 	g.SetLimit(parallel)
-	for tp, p := range r.led(k.topic) {
-		if c, exists := p.Cursor(k.name); !outdated(rec, tp, c, exists) {
+	for tp, p := range r.led(topic) {
+		if c, exists := p.Cursor(rec.Name); !outdated(rec, tp, c, exists) {
 			continue
 		}
 		g.Go(func() error {
 			if rec.Shared {
-				return r.cfg.Share(ctx, tp, k.name, decode(rec.Policy))
+				return r.cfg.Share(ctx, tp, rec.Name, decode(rec.Policy))
 			}
-			_, err := p.Do(ctx, state.CursorOpen(k.name, 0))
+			_, err := p.Do(ctx, state.CursorOpen(rec.Name, 0))
 			return err
 		})
 	}

@@ -239,12 +239,20 @@ func (r *Registry) Remove(ctx context.Context, topic protocol.TopicID, name stri
 	return r.reset(ctx, key{topic, name}, func(*meta.Subscription, bool) bool { return false })
 }
 
-// Unshare makes a record exclusive. The caller holds the lock until it has done the same to its cursors.
+// Unshare makes a record exclusive. The caller holds the lock until it has done the same to its cursors. Added partitions that are led
+// here get their cursors now: they would get shared ones later if another leader made the record shared again before its turn.
 func (r *Registry) Unshare(ctx context.Context, topic protocol.TopicID, name string) error {
-	return r.reset(ctx, key{topic, name}, func(rec *meta.Subscription, found bool) bool {
+	k := key{topic, name}
+	err := r.reset(ctx, k, func(rec *meta.Subscription, found bool) bool {
 		rec.Shared, rec.Policy = false, ""
 		return found
 	})
+	rec, found := r.record(k)
+	if err != nil || !found {
+		return err
+	}
+	rec.Shared, rec.Policy = false, "" // the other leader may have been faster than this read
+	return r.apply(ctx, topic, rec)
 }
 
 func (r *Registry) reset(ctx context.Context, k key, change func(*meta.Subscription, bool) bool) error {

@@ -248,6 +248,29 @@ func TestUnshareAndDelete(t *testing.T) {
 	})
 }
 
+func TestUnshareBeforeAddedPartitionsHaveCursors(t *testing.T) {
+	simulate(t, meta.LevelPolicies, func(t *testing.T, w *world) {
+		w.begin()
+		var unlock [2]func()
+		for i, r := range w.brokers { // the locks stop the background work
+			var err error
+			unlock[i], err = r.Lock(t.Context(), jobs, name)
+			require.NoError(t, err)
+		}
+		w.grow()
+		require.NoError(t, w.brokers[0].Unshare(t.Context(), jobs, name))
+		w.do(0, state.QueueClose(name))
+		unlock[1]()
+		w.settle()
+		require.True(t, w.Image().Subscriptions(jobs)[0].Shared, "the other broker still has shared cursors")
+		unlock[0]()
+		w.settle()
+		w.alter(1, (*Registry).Unshare, state.QueueClose(name))
+		w.wantEverywhere(false, nil)
+		require.False(t, w.Image().Subscriptions(jobs)[0].Shared)
+	})
+}
+
 func TestAReconnectingWorkerReplacesOnlyARefusedAuthor(t *testing.T) {
 	simulate(t, meta.LevelPolicies, func(t *testing.T, w *world) {
 		w.begin()

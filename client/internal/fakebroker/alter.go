@@ -12,6 +12,11 @@ import (
 
 // alterSubscription moves or deletes cursors on the partitions that this node leads. Called with Cluster.mu held.
 func (s *session) alterSubscription(r *wire.AlterSubscription) (*wire.Response, error) {
+	if c := s.n.c; c.cfg.Altering != nil && !r.DryRun {
+		c.mu.Unlock()
+		c.cfg.Altering()
+		c.mu.Lock()
+	}
 	out := &wire.AlteredSubscription{}
 	for i := range r.Cursors {
 		done, err := s.alterCursor(r, &r.Cursors[i])

@@ -81,6 +81,10 @@ type Config struct {
 	Old bool
 	// DeliverAfter is how long after an activation, and two pings of the client, a node begins to deliver; 0: at once.
 	DeliverAfter time.Duration
+	// ClockAhead is added to the time that nodes report to clients.
+	ClockAhead time.Duration
+	// Altering is called before a node changes cursors for a request. It may call the Cluster. May be nil.
+	Altering func()
 	// LeasesStay makes leases end by verdicts only, not by time.
 	LeasesStay bool
 	// Renewed is told of every renewal of a lease, and whether it came before the end. It must not call the Cluster. May be nil.
