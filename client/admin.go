@@ -12,8 +12,17 @@ type Admin struct {
 	view protocol.BrokerID // see ViewOf
 }
 
-// defaultReplicas is the fewest with which a partition survives the loss of a broker.
-const defaultReplicas = 3
+// DefaultReplicas returns the replicas of a topic whose TopicSpec names none: three, the fewest with which a partition survives the loss
+// of a broker, or the number of active brokers if that is lower.
+func DefaultReplicas(brokers []Broker) int {
+	active := 0
+	for _, b := range brokers {
+		if b.State == protocol.BrokerActive {
+			active++
+		}
+	}
+	return min(max(active, 1), 3)
+}
 
 // TopicSpec describes a topic to create.
 type TopicSpec struct {

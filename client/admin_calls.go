@@ -32,7 +32,7 @@ func (a *Admin) CreateTopic(ctx context.Context, name string, spec TopicSpec) (*
 	if !protocol.ValidName(name) {
 		return nil, fmt.Errorf("trunkline: create topic: %w", invalidName("topic", name))
 	}
-	partitions, replicas := cmp.Or(spec.Partitions, 1), cmp.Or(spec.Replicas, min(defaultReplicas, a.c.activeBrokers()))
+	partitions, replicas := cmp.Or(spec.Partitions, 1), cmp.Or(spec.Replicas, DefaultReplicas(a.c.Brokers()))
 	if partitions < 0 || partitions > protocol.MaxPartitions || replicas < 0 || replicas > protocol.MaxReplicas {
 		return nil, fmt.Errorf("trunkline: create topic %q: %w", name, protocol.Errorf(
 			protocol.CodeInvalidConfig, "%d partitions and %d replicas, allowed are up to %d and %d",

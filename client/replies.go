@@ -94,16 +94,6 @@ func whyNoReplies(ctx context.Context, c *Client, topic string, refused error) e
 	return fmt.Errorf("there is no topic %q yet, have it created: %w", topic, refused)
 }
 
-// activeBrokers counts those that may get replicas.
-func (c *Client) activeBrokers() (n int) {
-	for _, b := range c.Brokers() {
-		if b.State == protocol.BrokerActive {
-			n++
-		}
-	}
-	return max(1, n)
-}
-
 // choosePartition spreads clients evenly over the partitions that have a leader; a new topic has none yet.
 func choosePartition(t *Topic) protocol.Partition {
 	led := slices.DeleteFunc(slices.Clone(t.Partitions), func(p TopicPartition) bool { return p.Leader == 0 })

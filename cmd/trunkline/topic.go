@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/client"
-	"github.com/trunkline/trunkline/cmd/internal/health"
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
 	"github.com/trunkline/trunkline/internal/bytesize"
 	"github.com/trunkline/trunkline/internal/wait"
@@ -75,7 +74,7 @@ func topicCreate(contextFile *string) *cobra.Command {
 			return withBoundedClient(cmd.Context(), *contextFile, func(ctx context.Context, c *client.Client) error {
 				chosen := cmd.Flags().Changed("replicas")
 				if !chosen {
-					replicas = usualReplicas(c.Brokers())
+					replicas = client.DefaultReplicas(c.Brokers())
 				}
 				if partitions < 1 || replicas < 1 {
 					return fmt.Errorf("a topic needs at least 1 partition and 1 replica, not %d and %d", partitions, replicas)
@@ -97,18 +96,6 @@ func topicCreate(contextFile *string) *cobra.Command {
 	cmd.Flags().IntVar(&replicas, "replicas", 0, "replicas of each partition, on distinct brokers (default: 3, or as many as there are brokers)")
 	flags.add(cmd)
 	return cmd
-}
-
-// usualReplicas is how many replicas a partition gets when nobody says it: with three the topic goes on without one broker, and loses nothing
-// with its disk.
-func usualReplicas(brokers []client.Broker) int {
-	active := 0
-	for _, b := range brokers {
-		if b.State == protocol.BrokerActive {
-			active++
-		}
-	}
-	return min(max(active, 1), health.Sturdy)
 }
 
 func topicAlter(contextFile *string) *cobra.Command {

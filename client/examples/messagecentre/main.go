@@ -50,7 +50,7 @@ func run(ctx context.Context, listen string, seed uint64) error {
 	}
 	defer c.Close(ctx) // a context that a signal has ended leaves it time to finish
 	for _, t := range []string{textsTopic, receiptTopic} {
-		if _, err := c.Admin().EnsureTopic(ctx, t, client.TopicSpec{Partitions: 4, Replicas: min(3, len(c.Brokers()))}); err != nil {
+		if _, err := c.Admin().EnsureTopic(ctx, t, client.TopicSpec{Partitions: 4}); err != nil {
 			return err
 		}
 	}

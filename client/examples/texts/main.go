@@ -53,7 +53,7 @@ func run(ctx context.Context, args []string) error {
 	}
 	defer c.Close(ctx) // a context that a signal has ended leaves it time to finish
 	for _, t := range topics {
-		if _, err := c.Admin().EnsureTopic(ctx, t, client.TopicSpec{Partitions: 4, Replicas: min(3, len(c.Brokers()))}); err != nil {
+		if _, err := c.Admin().EnsureTopic(ctx, t, client.TopicSpec{Partitions: 4}); err != nil {
 			return err
 		}
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/cmd/internal/health"
 	"github.com/trunkline/trunkline/internal/wait"
-	"github.com/trunkline/trunkline/protocol"
 )
 
 const (
@@ -193,13 +192,11 @@ func founded(ctx context.Context, a health.Admin) (*health.Facts, error) {
 
 // sturdy is how many replicas the topic is to have.
 func sturdy(facts *health.Facts) int {
-	active := 0
-	for _, b := range facts.Brokers {
-		if b.State == protocol.BrokerActive {
-			active++
-		}
+	brokers := make([]client.Broker, len(facts.Brokers))
+	for i := range brokers {
+		brokers[i] = facts.Brokers[i].Broker
 	}
-	return min(max(active, 1), health.Sturdy)
+	return client.DefaultReplicas(brokers)
 }
 
 // look looks at the cluster once.
