@@ -35,6 +35,7 @@ type Client struct {
 	moved   news // of any leader
 	log     *slog.Logger
 	replies mailbox
+	strict  strictMode
 
 	limitTold atomic.Pointer[time.Time] // when it last warned of a limit
 

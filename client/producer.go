@@ -27,6 +27,8 @@ type Producer struct {
 	sticky  spreader
 	unheard unheard
 
+	delayWarning sync.Once // see checkDelay
+
 	ctx    context.Context // ends with Close or fence
 	cancel context.CancelCauseFunc
 	wg     sync.WaitGroup
@@ -293,7 +295,7 @@ func (p *Producer) enqueue(ctx context.Context, r Record, c *call) (*lane, error
 	}
 	encoded, err := encodable(&r)
 	if err == nil {
-		err = p.checkDelay(&r)
+		err = p.checkDelay(ctx, &r)
 	}
 	if err != nil {
 		return nil, p.refuse(c, n, err)
@@ -357,8 +359,9 @@ func (p *Producer) admit(ctx context.Context, it *outbox.Item) error {
 	return nil
 }
 
-// checkDelay refuses a record that retention may remove before it is due.
-func (p *Producer) checkDelay(r *Record) error {
+// checkDelay refuses a record that retention may remove before it is due. Outside strict mode it only warns: retention removes whole
+// segments and may run late, and programs on older clusters may rely on that.
+func (p *Producer) checkDelay(ctx context.Context, r *Record) error {
 	delay := r.DeliverAfter
 	if delay == 0 && !r.DeliverAt.IsZero() {
 		delay = time.Until(r.DeliverAt)
@@ -371,9 +374,14 @@ func (p *Producer) checkDelay(r *Record) error {
 	if !ok || t.Config.RetentionMillis == 0 || uint64(delay.Milliseconds()) < t.Config.RetentionMillis {
 		return nil
 	}
-	return protocol.Errorf(protocol.CodeInvalidRequest,
+	err := protocol.Errorf(protocol.CodeInvalidRequest,
 		"the record is due in %v, but the topic's retention of %v may remove it before then: shorten the delay or raise the retention",
 		delay.Round(time.Second), time.Duration(t.Config.RetentionMillis)*time.Millisecond)
+	if p.c.strict.on(ctx, p.c) {
+		return err
+	}
+	p.delayWarning.Do(func() { p.c.log.Warn("a delayed record may be lost", "topic", t.Name, "reason", err.Message) })
+	return nil
 }
 
 // anywhere reports whether nobody minds where a record goes.

@@ -25,7 +25,7 @@ type Record struct {
 	Timestamp time.Time // zero: the time of the call; kept in milliseconds
 
 	// When workers of shared subscriptions get the record, in milliseconds; readers and other subscriptions get it at once.
-	// A delay that is not shorter than the topic's retention is refused.
+	// Retention may remove a record whose delay is not shorter than it. If the cluster is in strict mode, such a record is refused.
 	DeliverAt    time.Time     // not before; zero: at once
 	DeliverAfter time.Duration // in place of DeliverAt: so long after the call; 0 in a message, which has DeliverAt
 	ExpiresAt    time.Time     // not from then on; zero: they always may

@@ -15,6 +15,7 @@ import (
 // the request may have been handled nevertheless, unless that is a *PublishError with NotAppended. A reply that comes later is dropped.
 //
 // The deadline becomes the ExpiresAt of a record that sets no times itself, so workers are not handed a request that nobody waits for.
+// It is translated to the brokers' clock, erring on the late side. With older brokers, which do not tell their time, requests do not expire.
 //
 // Replies go to a topic of their own, DefaultReplyTopic or that of WithReplyTopic, which the first request of any client creates if it is
 // missing: that may take some seconds. From its first request on, a client reads one partition of it, and so the replies to all clients
@@ -24,8 +25,9 @@ func (c *Client) Request(ctx context.Context, topic string, r Record) (*Message,
 	if err != nil {
 		return nil, fmt.Errorf("trunkline: request to topic %q: %w", topic, err)
 	}
-	if deadline, ok := ctx.Deadline(); ok && r.ExpiresAt.IsZero() && r.DeliverAt.IsZero() && r.DeliverAfter == 0 {
-		r.ExpiresAt = deadline
+	clock := c.cluster.Clock()
+	if deadline, ok := ctx.Deadline(); ok && clock.Known() && r.ExpiresAt.IsZero() && r.DeliverAt.IsZero() && r.DeliverAfter == 0 {
+		r.ExpiresAt = clock.Latest(deadline)
 	}
 	id := rand.Text()
 	reply := in.expect(id)

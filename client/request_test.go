@@ -184,8 +184,18 @@ func TestReplyTopicMustHaveAName(t *testing.T) {
 	require.ErrorIs(t, err, client.ErrInvalidName)
 }
 
-func TestARequestExpiresAtItsDeadline(t *testing.T) {
-	fc := start(t, fakebroker.Config{})
+func TestARequestExpiresAtItsDeadlineByTheBrokersClock(t *testing.T) {
+	for _, ahead := range []time.Duration{24 * time.Hour, -24 * time.Hour} {
+		deadline, expires := requestExpiry(t, fakebroker.Config{ClockAhead: ahead})
+		require.WithinRange(t, expires, deadline.Add(ahead), deadline.Add(ahead+time.Hour))
+	}
+	_, expires := requestExpiry(t, fakebroker.Config{Old: true})
+	require.Zero(t, expires)
+}
+
+// requestExpiry returns the deadline of a request and the expiry time that it was published with.
+func requestExpiry(t *testing.T, cfg fakebroker.Config) (deadline, expires time.Time) {
+	fc := start(t, cfg)
 	fc.CreateTopic("work", 1)
 	c := connect(t, fc)
 	ctx := within(t)
@@ -201,7 +211,7 @@ func TestARequestExpiresAtItsDeadline(t *testing.T) {
 	_, err = c.Reply(ctx, m, client.Record{})
 	require.NoError(t, err)
 	require.NoError(t, <-answered)
-	deadline, _ := ctx.Deadline()
-	require.Equal(t, deadline.UnixMilli(), m.ExpiresAt.UnixMilli())
 	require.NoError(t, r.Close(ctx))
+	deadline, _ = ctx.Deadline()
+	return deadline, m.ExpiresAt
 }

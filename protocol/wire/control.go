@@ -40,6 +40,7 @@ func (m *HelloOK) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.MaxInFlightBatches)
 	mpack.Uint(c, &m.HeartbeatMillis)
 	mpack.Uint(c, &m.HeartbeatLostMillis)
+	mpack.Uint(c, &m.ClockMillis)
 }
 
 // Append appends the encoded message to dst.

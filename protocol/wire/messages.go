@@ -24,6 +24,7 @@ type HelloOK struct {
 	MaxInFlightBatches  uint32
 	HeartbeatMillis     uint32 // the client pings at least this often
 	HeartbeatLostMillis uint32 // silence after which the broker gives the client up
+	ClockMillis         uint64 // the broker's Unix time; 0: it does not tell
 }
 
 // Ping is answered by a Pong with the same bytes. MinPingBytes <= len(Payload) <= MaxPingBytes - 8.

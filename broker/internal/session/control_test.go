@@ -59,6 +59,7 @@ func TestHello(t *testing.T) {
 			require.Equal(t, "test", ok.Cluster)
 			require.EqualValues(t, protocol.MaxInFlightBatches, ok.MaxInFlightBatches)
 			require.EqualValues(t, 500, ok.HeartbeatMillis)
+			require.NotZero(t, ok.ClockMillis)
 			ping(t, l)
 		})
 	}

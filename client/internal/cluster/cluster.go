@@ -98,6 +98,7 @@ type Cluster struct {
 	sessions     int           // that run or wait
 	liveChanged  chan struct{} // closed and replaced when a connection comes, goes, or falls silent
 	limits       Limits
+	clock        conn.Clock
 	seedErrs     map[string]error     // why a seed can not be used, while it can not
 	warned       map[string]time.Time // when logFailed last warned of an address
 	dialErr      error                // of the last attempt to connect, nil if it succeeded
@@ -173,6 +174,13 @@ func (c *Cluster) Limits() Limits {
 	return c.limits
 }
 
+// Clock returns the clock of the broker that told its time last.
+func (c *Cluster) Clock() conn.Clock {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.clock
+}
+
 // Metadata implements conn.Events.
 func (c *Cluster) Metadata(_ *conn.Conn, m *wire.Metadata) { c.apply(m) }
 
@@ -228,6 +236,9 @@ func (c *Cluster) welcome(cn *conn.Conn) error {
 	if c.name != h.Cluster {
 		return protocol.Errorf(protocol.CodeInvalidRequest,
 			"%s belongs to cluster %q, not to %q", cn.Addr(), h.Cluster, c.name)
+	}
+	if cn.Clock().Known() {
+		c.clock = cn.Clock()
 	}
 	lower := func(limit *int, to uint32) {
 		if to > 0 {

@@ -33,6 +33,7 @@ type Conn struct {
 	qc      *quic.Conn
 	control *Stream
 	ok      wire.HelloOK
+	greeted time.Time // just before Hello was sent
 	done    <-chan struct{}
 
 	heard              atomic.Uint64                          // bytes read from the control stream
@@ -58,6 +59,9 @@ func (c *Conn) Broker() protocol.BrokerID { return c.ok.Broker }
 
 // Hello returns what the broker said in its hello.
 func (c *Conn) Hello() *wire.HelloOK { return &c.ok }
+
+// Clock returns the broker's clock, as of its hello.
+func (c *Conn) Clock() Clock { return Clock{local: c.greeted, brokerMillis: int64(c.ok.ClockMillis)} }
 
 // Speaks reports whether the broker speaks an optional part of the protocol.
 func (c *Conn) Speaks(feature string) bool { return slices.Contains(c.ok.Features, feature) }

@@ -237,6 +237,7 @@ func (c *Conn) hello(ctx context.Context, cfg *Config) error {
 		MinVersion: protocol.MinVersion, MaxVersion: protocol.MaxVersion, Features: protocol.Features(), Token: cfg.Token,
 	}
 	first := wire.AppendFrame(wire.AppendFrame(nil, protocol.KindHello, hello), protocol.KindMetadataSubscribe, c.topics.Load())
+	c.greeted = time.Now()
 	unsent := c.control.Write(first)
 	body, err := c.control.Expect(protocol.KindHelloOK) // a refusal tells more than that nobody read on
 	if err = cmp.Or(err, unsent); err != nil {

@@ -298,6 +298,9 @@ func (s *session) control(ctx context.Context, st *quic.Stream, r *frame.Reader,
 		HeartbeatMillis: uint32(s.n.c.cfg.Heartbeat.Milliseconds()), HeartbeatLostMillis: uint32(s.n.c.cfg.HeartbeatLost.Milliseconds()),
 		Features: s.n.features(hello.Features),
 	}
+	if !s.n.c.cfg.Old {
+		ok.ClockMillis = uint64(time.Now().Add(s.n.c.cfg.ClockAhead).UnixMilli())
+	}
 	s.relays.Store(slices.Contains(ok.Features, protocol.FeatureRelay))
 	if _, err := st.Write(wire.AppendFrame(nil, protocol.KindHelloOK, ok)); err != nil {
 		return err
