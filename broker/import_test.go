@@ -52,7 +52,7 @@ func TestOnlyAnAdministratorsImportKeepsThePolicysAuthor(t *testing.T) {
 	}
 	setPolicy("deleted")
 	dir := filepath.Join(t.TempDir(), "export")
-	_, err = archive.Export(ctx, keeper, "jobs", dir, archive.ExportOptions{})
+	_, err = archive.Export(ctx, operator, "jobs", dir, archive.ExportOptions{})
 	require.NoError(t, err)
 
 	for _, c := range []struct {

@@ -123,7 +123,7 @@ type SubscriptionState struct {
 	DeadLetterTopic string
 	// Policy is that of a shared subscription. It is nil if none was set, or if the broker's release does not report it.
 	Policy *JobPolicy
-	// PolicyAuthor is the Author of PolicyInfo. It is shown to observers and to clients that may consume the subscription.
+	// PolicyAuthor is the Author of PolicyInfo. Only clients that may observe the cluster get it.
 	PolicyAuthor string
 }
 

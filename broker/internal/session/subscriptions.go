@@ -45,8 +45,6 @@ func (s *Server) reserve(tp protocol.TopicPartition, subscription string) (relea
 // has older ones.
 func (c *conn) subscriptions(r *wire.SubscriptionsRequest) (*wire.Subscriptions, error) {
 	out := &wire.Subscriptions{Broker: c.srv.cfg.Self, Followed: r.Followed}
-	rights := c.who.Load().Rights
-	topic, _ := c.srv.cfg.Meta.Topic(r.Topic) // hosted refuses an unknown one
 	err := c.hosted(r.Topic, func(tp protocol.TopicPartition, p backend.Partition) {
 		if _, _, leads := p.Leading(); !leads && (!r.Followed || p.Ready() != nil) {
 			return
@@ -68,7 +66,7 @@ func (c *conn) subscriptions(r *wire.SubscriptionsRequest) (*wire.Subscriptions,
 				}
 				s.DeadLetterTo = c.srv.queues.DeadLetterTo(tp, name)
 				if policy := new(wire.Policy); cur.Policy != "" && policy.Decode([]byte(cur.Policy)) == nil {
-					if !rights.Observes() && !rights.May(protocol.RoleConsume, topic.Name, name) {
+					if !c.who.Load().Rights.Observes() {
 						policy.Author = "" // the topic may be visible to other tenants
 					}
 					s.Policy = policy
