@@ -53,6 +53,8 @@ type run struct {
 	res     *Result
 	start   time.Time
 	drained bool // everything that is ever delivered has been
+
+	loadClosed bool
 }
 
 // Run makes a schedule from the seed, prints it and runs it. An error means that it could not be carried out, an
@@ -368,23 +370,39 @@ func (r *run) check(ctx context.Context) error {
 	if err := r.checkAlarms(ctx); err != nil {
 		return err
 	}
+	// Closing a subscription commits its last acknowledgements, so it must happen before compare stops the brokers.
+	if err := r.closeLoad(ctx); err != nil {
+		return err
+	}
 	return r.compare(ctx)
 }
 
-// cleanUp ends clients and brokers, unmounts everything and, unless it is to be kept, removes it.
-func (r *run) cleanUp(ctx context.Context, keep bool) error {
+// closeLoad closes the clients that publish and consume. Only the first call does anything.
+func (r *run) closeLoad(ctx context.Context) error {
+	if r.loadClosed {
+		return nil
+	}
+	r.loadClosed = true
 	ctx, cancel := context.WithTimeout(ctx, cleanUpLimit)
 	defer cancel()
 	var errs []error
-	if r.watch != nil {
-		r.watch.Close()
-	}
 	if r.load != nil {
 		errs = append(errs, r.load.close(ctx))
 	}
 	if r.commits != nil {
 		errs = append(errs, r.commits.close(ctx))
 	}
+	return errors.Join(errs...)
+}
+
+// cleanUp ends clients and brokers, unmounts everything and, unless it is to be kept, removes it.
+func (r *run) cleanUp(ctx context.Context, keep bool) error {
+	ctx, cancel := context.WithTimeout(ctx, cleanUpLimit)
+	defer cancel()
+	if r.watch != nil {
+		r.watch.Close()
+	}
+	errs := []error{r.closeLoad(ctx)}
 	if r.admin != nil {
 		errs = append(errs, r.admin.Close(ctx))
 	}
