@@ -12,7 +12,7 @@ import (
 // Job is a message that a worker was handed, for one attempt. It stays with the worker until that says how the attempt ended.
 type Job struct {
 	Message
-	Attempt int // from 1: how often workers were handed the message, without those that parked it, gave it back or never began its last attempt
+	Attempt int // from 1: attempts that were parked, given back or not reported as begun before a crash do not count
 
 	held *held
 }

@@ -222,6 +222,7 @@ func (w *Worker) take() (*Job, error) {
 			continue
 		}
 		j.held.state, j.held.by = taken, now.Add(w.cfg.timeout)
+		w.began(j.held, now)
 		w.watchBusy(now)
 		if len(w.ready) > 0 {
 			w.signal()

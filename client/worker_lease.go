@@ -96,20 +96,33 @@ func (l *workLink) renewals(now time.Time) (items []verdicts.Item) {
 			continue
 		}
 		for _, o := range slices.Sorted(maps.Keys(lease.jobs)) {
-			if h := lease.jobs[o]; all && h.start == startRequested { // the request or its answer may have been lost
+			h := lease.jobs[o]
+			if all && h.start == startRequested { // the request or its answer may have been lost
 				l.starting = append(l.starting, h)
 			}
-			if n := len(items); n > 0 && items[n-1].Lease == id.lease && items[n-1].Partition == id.partition &&
-				items[n-1].From+protocol.Offset(items[n-1].Count) == o {
-				items[n-1].Count++
-				continue
+			text := ""
+			if h.state == taken { // a new leader does not know that
+				text = wire.BegunText
 			}
-			items = append(items, verdicts.Item{Settlement: wire.Settlement{
-				Partition: id.partition, From: o, Count: 1, Lease: id.lease, Verdict: wire.VerdictExtend, Millis: wire.NoMillis,
-			}})
+			items = appendExtend(items, h, text, false)
 		}
 	}
 	return items
+}
+
+// appendExtend appends a VerdictExtend for a message, or adds the message to the last item.
+func appendExtend(items []verdicts.Item, h *held, text string, partial bool) []verdicts.Item {
+	id := h.l.id
+	if n := len(items); n > 0 {
+		last := &items[n-1]
+		if (leaseID{last.Partition, last.Lease}) == id && last.From+protocol.Offset(last.Count) == h.offset && last.Text == text && last.Partial == partial {
+			last.Count++
+			return items
+		}
+	}
+	return append(items, verdicts.Item{Partial: partial, Settlement: wire.Settlement{
+		Partition: id.partition, From: h.offset, Count: 1, Lease: id.lease, Verdict: wire.VerdictExtend, Millis: wire.NoMillis, Text: text,
+	}})
 }
 
 // name has the leader of a partition told of all that the worker has of it. Once it has taken all that, the partition is listed as named: what else the worker
@@ -145,13 +158,16 @@ func (w *Worker) renewed(i *verdicts.Item, code protocol.Code, until time.Time) 
 	l := w.leases[leaseID{i.Partition, i.Lease}]
 	switch {
 	case l == nil:
-	case code == 0:
-		if until.After(l.until) {
-			l.until = until
+	case code == 0 && i.Text == wire.StartText:
+		for o := i.From; o < i.From+protocol.Offset(i.Count); o++ {
+			if h := l.jobs[o]; h != nil {
+				h.start = startConfirmed
+			}
 		}
-		if h := l.jobs[i.From]; h != nil && i.Text == wire.StartText {
-			h.start = startConfirmed
-			w.signal()
+		w.signal()
+	case code == 0:
+		if !i.Partial && until.After(l.until) {
+			l.until = until
 		}
 	case code == protocol.CodeStaleActivation:
 		for o := i.From; o < i.From+protocol.Offset(i.Count); o++ {

@@ -8,8 +8,12 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// startState says whether the application may begin a buffered message. A last attempt begins only after the leader has
-// confirmed its start, so the leader knows which messages of a crashed worker no handler has seen.
+// reportDelay is how long after its start an attempt is reported as begun. Small jobs are settled by then and cost no report, and the handler
+// has had time to reach its first instruction.
+const reportDelay = 10 * time.Millisecond
+
+// startState says whether the application may begin a buffered message. A message whose previous worker was lost begins only after the leader
+// has confirmed its start, so the leader can find a message that crashes its worker before the report.
 type startState uint8
 
 const (
@@ -21,7 +25,7 @@ const (
 
 // advance moves the next message that the application may begin to the front of the buffer, and reports whether there is one.
 //
-// A confirmed message counts as begun, so it must not wait for a handler. Each requested start therefore reserves one of the calls
+// A crash makes a confirmed message a suspect, so it must not wait for a handler. Each requested start therefore reserves one of the calls
 // that wait, and other messages go only to calls that are not reserved. Called with mu held.
 func (w *Worker) advance(now time.Time) bool {
 	reserved := 0
@@ -59,12 +63,44 @@ func (w *Worker) moveToFront(n int) bool {
 // starts appends the requests that have not been sent. Called with mu held.
 func (l *workLink) starts(items []verdicts.Item) []verdicts.Item {
 	for _, h := range l.starting {
-		if id := h.l.id; h.state == buffered && h.start == startRequested && l.w.leaders[id.partition] == l {
-			items = append(items, verdicts.Item{Settlement: wire.Settlement{
-				Partition: id.partition, From: h.offset, Count: 1, Lease: id.lease, Verdict: wire.VerdictExtend, Millis: wire.NoMillis, Text: wire.StartText,
-			}})
+		if h.state == buffered && h.start == startRequested && l.w.leaders[h.l.id.partition] == l {
+			items = appendExtend(items, h, wire.StartText, true)
 		}
 	}
 	l.starting = slices.Delete(l.starting, 0, len(l.starting))
+	return items
+}
+
+// beginning is an attempt that the leader has not been told of.
+type beginning struct {
+	h   *held
+	due time.Time
+}
+
+// began schedules the report of an attempt. If the report is lost or there is no stream, the next renewal replaces it. Called with mu held.
+func (w *Worker) began(h *held, now time.Time) {
+	if l := w.leaders[h.l.id.partition]; l != nil && l.live {
+		if l.begun = append(l.begun, beginning{h, now.Add(reportDelay)}); len(l.begun) == 1 {
+			l.poke()
+		}
+	}
+}
+
+// reports appends the reports that are due. Called with mu held.
+func (l *workLink) reports(items []verdicts.Item, now time.Time) []verdicts.Item {
+	if len(l.begun) == 0 || now.Before(l.begun[0].due) { // emptying the list sooner would make every small job wake the writer
+		return items
+	}
+	n := 0
+	for _, b := range l.begun {
+		if b.h.state == taken && l.w.leaders[b.h.l.id.partition] == l {
+			if now.Before(b.due) {
+				break
+			}
+			items = appendExtend(items, b.h, wire.BegunText, true)
+		}
+		n++
+	}
+	l.begun = slices.Delete(l.begun, 0, n)
 	return items
 }

@@ -148,7 +148,7 @@ func (l *workLink) keep(m *wire.Jobs, jobs []Job, damaged error) {
 		if h.by = j.ExpiresAt; !h.by.IsZero() && !h.by.After(now) {
 			h.by = now.Add(lastChance)
 		}
-		if m.LastAttempt > 0 && m.Attempts[i] >= m.LastAttempt {
+		if m.Confirm {
 			h.start = startNeeded
 		}
 		bytes += h.size

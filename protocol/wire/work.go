@@ -19,7 +19,7 @@ type WorkOpen struct {
 	Policy       *Policy           // nil: that of before, or the defaults
 	Instance     uint64            // tells workers apart, also after they came back; 0: not told
 	Again        bool              // a broker has accepted this worker before: its policy counts only where the subscription has none
-	Starts       bool              // the worker observes Jobs.LastAttempt
+	Starts       bool              // the worker reports BegunText and observes Jobs.Confirm
 }
 
 // Policy is how a shared subscription treats its messages. It is kept with the subscription, and the newest that a worker brings counts.
@@ -45,9 +45,7 @@ type Jobs struct {
 	Offsets   []protocol.Offset // of the batch's records, in order
 	Attempts  []uint32          // which attempt this is, from 1
 	Batch     []byte            // stamped with offset of the first, leader epoch and append time; it has no producer
-	// LastAttempt is the attempt from which on the worker begins a message only after the leader has answered a VerdictExtend
-	// with StartText. 0: it need not ask.
-	LastAttempt uint32
+	Confirm   bool              // the worker begins each message only after the leader has answered a VerdictExtend with StartText
 }
 
 // Verdict is what a worker says of messages. Never renumber.
@@ -70,9 +68,10 @@ const (
 	NoMillis uint64 = 1<<64 - 1
 	// MaxVerdictText bounds Settlement.Text.
 	MaxVerdictText = 255
-	// StartText is the Text of a VerdictExtend that announces the start of an attempt. It is no verdict of its own, because a
-	// partition can move to a leader of the previous release, which would refuse that.
+	// StartText is the Text of a VerdictExtend that asks to begin an attempt, and BegunText that of one that reports that it has begun.
+	// They are no verdicts of their own, because a leader of the previous release would refuse those.
 	StartText = "start"
+	BegunText = "begun"
 )
 
 // Settle is what a worker says of messages that it has.
@@ -197,7 +196,7 @@ func (m *Jobs) fields(c *mpack.Codec) {
 	mpack.Slice(c, &m.Offsets, maxJobs, mpack.Uint)
 	mpack.Slice(c, &m.Attempts, maxJobs, mpack.Uint)
 	c.View(&m.Batch)
-	mpack.Uint(c, &m.LastAttempt)
+	c.Bool(&m.Confirm)
 }
 
 // Append appends the encoded message to dst.

@@ -126,7 +126,8 @@ func (b *workBooks) handed(at spot, r worker.Report) {
 // wrong returns why an attempt cannot follow one that was reported before it, "" if it can. b.mu is held.
 func (b *workBooks) wrong(before, s *stint) string {
 	switch {
-	case before.attempt == s.attempt && before.verdict != worker.Park: // which does not count as an attempt
+	case before.attempt == s.attempt && before.verdict != worker.Park && s.tardy: // its attempt was refunded while its process stood still
+	case before.attempt == s.attempt && before.verdict != worker.Park && !b.refundable(before, s): // parking does not count as an attempt
 		return "and was handed out before"
 	case before.attempt > s.attempt: // it waited in a process that did not run for longer than the lease: its verdict will not count
 		s.tardy = true
@@ -136,6 +137,11 @@ func (b *workBooks) wrong(before, s *stint) string {
 		return fmt.Sprintf("and client %d has had the message for %d ms, in a lease of %v", before.client, s.at-before.since, b.lease)
 	}
 	return ""
+}
+
+// refundable reports whether the lease of an attempt can have ended before its start was reported, so that the next one has the same number.
+func (b *workBooks) refundable(before, s *stint) bool {
+	return !before.committed && s.at-before.at >= b.lease.Milliseconds()/20
 }
 
 func (c *chore) String() string {

@@ -62,6 +62,13 @@ func TestWorkThatIsRight(t *testing.T) {
 		handed(1, 0, 2), killed, handed(2, 0, 3), says(2, 0, 3, worker.Ack), handed(3, 1, 1), counts(2, 0, 3), says(3, 1, 1, worker.Ack)))
 }
 
+func TestARefundedAttemptIsHandedOutAgain(t *testing.T) {
+	again := handed(2, 0, 1)
+	again.At += 1000
+	require.Empty(t, testWorkBooks(nil, handed(1, 0, 1), killed, again))
+	require.Contains(t, testWorkBooks(nil, handed(1, 0, 1), says(1, 0, 1, worker.Nack), counts(1, 0, 1), again), "was handed out before")
+}
+
 func TestWorkBooksFind(t *testing.T) {
 	first := handed(1, 0, 1)
 	first.Since = 990

@@ -122,7 +122,8 @@ func (e *workEnd) unfounded(l letter, m *client.Message, c *chore) string {
 	last := map[worker.Verdict]bool{} // what was said of its last attempt
 	for _, s := range c.stints {
 		last[s.verdict] = last[s.verdict] || s.attempt == l.attempts
-		if s.attempt > l.attempts && s.verdict != worker.Park {
+		refunded := l.outcome == "expired" && s.attempt == l.attempts+1 && !s.committed // its worker died before it reported the start
+		if s.attempt > l.attempts && s.verdict != worker.Park && !refunded {
 			return fmt.Sprintf("it ended %s after %d attempts, and there were more", l.outcome, l.attempts)
 		}
 	}

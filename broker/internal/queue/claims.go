@@ -36,6 +36,7 @@ func (q *queue) remember() {
 	if q.claims == nil {
 		q.claims = map[protocol.Offset]claim{}
 	}
+	q.keepLapseStates()
 	for o, i := range q.items {
 		q.endIsolation(i)
 		if i.place == held && i.by != nil {

@@ -70,23 +70,6 @@ func TestParkedKeyThatFillsTheWindow(t *testing.T) {
 	})
 }
 
-func TestOnlyALastAttemptThatStartedCounts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
-		crashed := c.worker(3, &wire.Policy{LeaseMillis: 1000, MaxAttempts: 1})
-		crashed.starts = true
-		c.publish(0, text("", "begun"), text("", "prefetched"), text("", "renewed"))
-		jobs := crashed.next(3)
-		crashed.say(wire.VerdictExtend, wire.NoMillis, wire.StartText, jobs[0])
-		crashed.say(wire.VerdictExtend, wire.NoMillis, "", jobs[2])
-		time.Sleep(3 * time.Second)
-
-		again := c.worker(3, nil).next(2)
-		require.Equal(t, []string{"prefetched", "renewed"}, values(again))
-		require.EqualValues(t, 1, again[0].attempt)
-	})
-}
-
 func TestWorkerHearsOfTheLeaderBeforeTheManager(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)

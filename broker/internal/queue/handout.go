@@ -150,6 +150,7 @@ func (q *queue) learn(o protocol.Offset, p *page, now int64) *item {
 		q.urgent = q.urgent || a.Priority != attr.DefaultPriority
 	}
 	q.items[o] = i
+	q.restore(i)
 	if i.expires != 0 {
 		q.valid++
 		q.sweeps = min(q.sweeps, q.m.now()+sweepLatest)
@@ -267,7 +268,7 @@ func (q *queue) grant(w *Worker, all []*item) {
 		i.attempts++
 		q.hold(i, q.number, w)
 		q.change(state.Change{Kind: state.Grant, From: i.offset, Count: 1, Holder: w.holder})
-		if p == nil || i.offset < p.offsets[len(p.offsets)-1] {
+		if p == nil || i.offset < p.offsets[len(p.offsets)-1] || i.lapsed != p.confirm {
 			p = q.parcel(i)
 			q.parcels = append(q.parcels, handed{w, p})
 			continue
@@ -287,7 +288,7 @@ func (p *parcel) add(i *item) {
 func (q *queue) parcel(i *item) *parcel {
 	i.parcel = &parcel{
 		q: q, lease: i.lease, stale: q.m.now() + int64(q.policy.LeaseMillis)/2, offsets: []protocol.Offset{i.offset}, attempts: []uint32{i.attempts},
-		last: q.policy.MaxAttempts,
+		confirm: i.lapsed,
 	}
 	return i.parcel
 }
@@ -354,7 +355,7 @@ func (q *queue) free(i *item) {
 			delete(q.keys, i.key)
 		}
 	}
-	i.place, i.lease, i.by, i.parcel, i.started = delayed, 0, nil, nil, false
+	i.place, i.lease, i.by, i.parcel, i.progress = delayed, 0, nil, nil, notBegun
 }
 
 // endIsolation lets the worker that had a suspect take the next one.

@@ -126,7 +126,7 @@ func (q *queue) apply(i *item, s *wire.Settlement, by *Worker) {
 			ms = int64(min(s.Millis, uint64(MaxLease.Milliseconds())))
 		}
 		q.extend(i, ms)
-		i.started = i.started || s.Text == wire.StartText
+		i.progress = max(i.progress, progressOf(s.Text))
 		if i.by != by { // it came back, by a new stream or to a new leader
 			q.s.claim(by, i.by)
 			i.by = by
@@ -325,26 +325,4 @@ func (q *queue) sweep() {
 		q.lapse(i, now)
 	}
 	q.sweeps = max(next, own+sweepSoonest)
-}
-
-// lapse takes a message back whose lease has ended. No attempt began if the message was never sent, or if the start of its last attempt
-// was never announced. Otherwise it may have crashed its worker, but so
-// may thousands of others that the worker had. It therefore becomes a suspect only the second time in a row, or for its last attempt.
-func (q *queue) lapse(i *item, now int64) {
-	if i.parcel != nil && !i.parcel.sent.Load() {
-		q.release(i, now, 0)
-		return
-	}
-	q.revoke(i)
-	if p := i.parcel; p != nil && p.starts.Load() && p.last > 0 && i.attempts >= p.last && !i.started {
-		// Only the leader that sent the message knows this. After a leader change the attempt counts, so no handler gets an extra one.
-		q.m.metrics.lapsed.Inc()
-		q.release(i, now, 0)
-		return
-	}
-	i.alone, i.lapsed = i.lapsed || i.attempts+1 == q.policy.MaxAttempts, true
-	// A pass through dead letters holds all that it does not resend, so it would wait for ever for one that is handed out alone.
-	i.alone = i.alone && q.s.key.name != protocol.ResendSubscription
-	q.m.metrics.lapsed.Inc()
-	q.retry(i, now, 0, "its worker did not answer within the lease")
 }

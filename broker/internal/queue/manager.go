@@ -127,7 +127,7 @@ func (m *Manager) Open(ctx context.Context, o *wire.WorkOpen) (*Worker, wire.Wor
 	}
 	k := key{o.Topic, o.Subscription}
 	w := &Worker{
-		name: o.Worker, starts: o.Starts,
+		name: o.Worker, starts: o.Starts && o.Subscription != protocol.ResendSubscription, // that one has no suspects: see lapse
 		from: m.fromNowOn(o.From), holder: uint32(o.Instance ^ o.Instance>>32), wake: make(chan struct{}, 1), room: make(chan struct{}, 1),
 		policy: o.Policy, builder: batch.NewBuilder(batch.None),
 	}

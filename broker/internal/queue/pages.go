@@ -135,14 +135,13 @@ type parcel struct {
 	lease    protocol.Lease
 	offsets  []protocol.Offset
 	attempts []uint32
-	last     uint32      // the policy's MaxAttempts when it was granted
-	starts   atomic.Bool // it goes to a worker that announces the start of a last attempt
+	confirm  bool        // a lease of its messages has lapsed, so their starts must be confirmed
 	sent     atomic.Bool // set before stale or never, so it is final when the lease ends
 	stale    int64       // when it is too late to send it, ms of the queue's own time: the worker must have half of the lease
 }
 
 // append appends the jobs frames of a parcel to dst.
-func (p *parcel) append(dst []byte, b *batch.Builder) ([]byte, error) {
+func (p *parcel) append(dst []byte, w *Worker) ([]byte, error) {
 	for first := 0; first < len(p.offsets); {
 		from, err := p.q.pages.at(p.offsets[first])
 		if err == nil && (from == nil || from.records == nil) {
@@ -156,10 +155,8 @@ func (p *parcel) append(dst []byte, b *batch.Builder) ([]byte, error) {
 			end++
 		}
 		jobs := wire.Jobs{Partition: p.q.tp.Partition, Lease: p.lease, Offsets: p.offsets[first:end], Attempts: p.attempts[first:end]}
-		if p.starts.Load() {
-			jobs.LastAttempt = p.last
-		}
-		if jobs.Batch, err = from.pick(jobs.Offsets, b); err != nil {
+		jobs.Confirm = p.confirm && w.starts
+		if jobs.Batch, err = from.pick(jobs.Offsets, w.builder); err != nil {
 			return dst, err
 		}
 		dst = wire.AppendFrame(dst, protocol.KindJobs, &jobs)

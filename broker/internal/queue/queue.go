@@ -40,9 +40,10 @@ type queue struct {
 	wake  chan struct{} // capacity 1
 	pages pages
 	// untouched is where the messages begin that nobody can have been handed under this leadership, or before. Owned by the queue's goroutine.
-	untouched protocol.Offset
-	revoked   map[leased]struct{}       // leases that lapsed under this leadership, at most state.MaxOpenJobs; owned likewise
-	claims    map[protocol.Offset]claim // of the beginning before, that are not in items yet; owned likewise
+	untouched   protocol.Offset
+	revoked     map[leased]struct{}            // leases that lapsed under this leadership, at most state.MaxOpenJobs; owned likewise
+	claims      map[protocol.Offset]claim      // of the beginning before, that are not in items yet; owned likewise
+	lapseStates map[protocol.Offset]lapseState // likewise
 
 	mu     sync.Mutex // guards what others say; after subscription.mu
 	inbox  []verdict
@@ -308,7 +309,7 @@ func (q *queue) close() {
 	for _, c := range q.claims {
 		q.s.returned(c.by, 1)
 	}
-	q.turn, q.claims, q.revoked = turn{}, nil, nil
+	q.turn, q.claims, q.revoked, q.lapseStates = turn{}, nil, nil, nil
 	if _, again := q.p.Queue(q.s.key.name); again && !q.ended() { // it was exclusive, or deleted, for a moment
 		q.m.serve(q.tp, q.s.key.name, q.p, q.lost, nil)
 	}

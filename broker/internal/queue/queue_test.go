@@ -117,6 +117,7 @@ type job struct {
 	lease     protocol.Lease
 	attempt   uint32
 	value     string
+	confirm   bool
 }
 
 func (c *cluster) worker(want int, policy *wire.Policy) *worker {
@@ -165,7 +166,7 @@ func (w *worker) take(b []byte) {
 			for i, o := range m.Offsets {
 				r, ok := it.Next()
 				require.True(w.t, ok)
-				w.got = append(w.got, job{m.Partition, o, m.Lease, m.Attempts[i], string(r.Value)})
+				w.got = append(w.got, job{m.Partition, o, m.Lease, m.Attempts[i], string(r.Value), m.Confirm})
 			}
 		case protocol.KindSettled:
 			var m wire.Settled

@@ -45,7 +45,7 @@ type item struct {
 	publisher string        // identity that asked for the receipt; "": not recorded
 	comesBack bool          // its dead letter would go to where it has died before
 	woken     bool          // while it is held: its key may have been woken under the leader before
-	started   bool          // while it is held: its worker has announced the start of this attempt
+	progress  progress      // while it is held: what its worker has reported of this attempt
 	lapsed    bool          // the worker of its last attempt vanished
 	alone     bool          // it may crash workers, so it never shares one with another such message
 	isolated  *Worker       // whose place for such a message it occupies

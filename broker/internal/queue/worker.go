@@ -26,7 +26,7 @@ type Worker struct {
 	from    wire.From     // where a new subscription begins
 	policy  *wire.Policy  // that it brought, nil: none
 	holder  uint32        // names the worker in the state, on all its streams; 0: not known
-	starts  bool          // it announces the start of a last attempt
+	starts  bool          // it reports which attempts have begun
 	lease   uint32        // what it was told, in ms; set before it wants messages
 	wake    chan struct{} // capacity 1: something for Fill
 	room    chan struct{} // capacity 1: fewer frames wait
@@ -93,7 +93,6 @@ func (w *Worker) Fill(dst []byte) ([]byte, error) {
 			w.mu.Unlock()
 			break
 		}
-		p.starts.Store(w.starts)
 		p.sent.Store(true) // before the clock is read, or the lease could end in between
 		if p.q.m.now() > p.stale {
 			p.sent.Store(false)
@@ -101,7 +100,7 @@ func (w *Worker) Fill(dst []byte) ([]byte, error) {
 			w.s.wants(w, len(p.offsets))
 			continue
 		}
-		with, err := p.append(dst, w.builder)
+		with, err := p.append(dst, w)
 		if err != nil {
 			start, _ := p.q.p.Bounds()
 			removed := p.offsets[0] < start // what retention has left can be read at once

@@ -89,8 +89,10 @@ type Config struct {
 	LeasesStay bool
 	// Renewed is told of every renewal of a lease, and whether it came before the end. It must not call the Cluster. May be nil.
 	Renewed func(inTime bool)
-	// Started is called when a worker announces the start of a last attempt.
-	Started func()
+	// Confirm says whether the starts of a frame's messages must be confirmed. It must not call the Cluster. May be nil.
+	Confirm func(*wire.Jobs) bool
+	// Reported is called with the text of each extend that has one. It must not call the Cluster. May be nil.
+	Reported func(o protocol.Offset, text string)
 	// HeartbeatLost is the silence after which a node gives a client up; 0: it does not.
 	HeartbeatLost time.Duration
 	// Unfinalized makes a cluster that has no shared subscriptions before its level is raised.

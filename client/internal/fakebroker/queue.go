@@ -190,9 +190,7 @@ func (q *queue) hand(w *worker, now time.Time) {
 			n++
 		}
 		jobs := q.jobs(list[:n])
-		if w.open.Starts {
-			jobs.LastAttempt = q.policy.MaxAttempts
-		}
+		jobs.Confirm = w.open.Starts && q.p.c.cfg.Confirm != nil && q.p.c.cfg.Confirm(jobs)
 		w.send(protocol.KindJobs, jobs)
 		list = list[n:]
 	}
@@ -254,8 +252,8 @@ func (q *queue) judge(m *message, s *wire.Settlement, now time.Time) {
 	case wire.VerdictReject:
 		q.end(m, state.Rejected, s.Text)
 	case wire.VerdictExtend:
-		if f := q.p.c.cfg.Started; f != nil && s.Text == wire.StartText {
-			f()
+		if f := q.p.c.cfg.Reported; f != nil && s.Text != "" {
+			f(m.offset, s.Text)
 		}
 		if f := q.p.c.cfg.Renewed; f != nil {
 			f(now.Before(m.until))

@@ -14,9 +14,10 @@ import (
 // Item is a verdict on messages in a row.
 type Item struct {
 	wire.Settlement
-	Until time.Time // the lease holds at least until then
-	round uint64
-	again bool // it was sent before, and the answer was lost
+	Until   time.Time // the lease holds at least until then
+	Partial bool      // it extends only some messages of the lease
+	round   uint64
+	again   bool // it was sent before, and the answer was lost
 }
 
 // to is the offset behind the last message.
