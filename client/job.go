@@ -61,6 +61,7 @@ type held struct {
 	state  heldState
 	start  startState
 	by     time.Time // buffered: when it expires, zero if never; taken: when the application's time is over
+	report time.Time // when its attempt is reported as begun; zero: it has not begun
 	late   *time.Timer
 	expiry *time.Timer             // fires when the lease may have ended
 	cancel context.CancelCauseFunc // ends the context of its handler

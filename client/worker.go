@@ -146,15 +146,16 @@ func (w *Worker) opened() bool {
 // Receive returns the next message. It waits until there is one, ctx ends, the worker is closed (ErrClosed) or cannot go on (for example
 // ErrTopicNotFound). The message's bytes may be kept; they share memory with others.
 func (w *Worker) Receive(ctx context.Context) (*Job, error) {
-	j, err := w.next(ctx)
+	j, err := w.next(ctx, true)
 	if j != nil {
 		w.c.hooks.received(ctx, DeliveryEvent{w.subscription, &j.Message, j.Attempt})
 	}
 	return j, err
 }
 
-func (w *Worker) next(ctx context.Context) (*Job, error) {
-	j, err := w.receive(ctx)
+// next waits for a message. Its attempt begins with the return if begins is set; otherwise the caller calls began.
+func (w *Worker) next(ctx context.Context, begins bool) (*Job, error) {
+	j, err := w.receive(ctx, begins)
 	if j != nil {
 		w.c.hooks.messages(w.subscription, &j.Message)
 	}
@@ -173,17 +174,17 @@ func (w *Worker) Jobs(ctx context.Context) iter.Seq2[*Job, error] {
 	}
 }
 
-func (w *Worker) receive(ctx context.Context) (*Job, error) {
+func (w *Worker) receive(ctx context.Context, begins bool) (*Job, error) {
 	if ctx.Err() != nil {
 		return nil, over(ctx)
 	}
-	if j, err := w.take(); j != nil || err != nil {
+	if j, err := w.take(begins); j != nil || err != nil {
 		return j, err
 	}
 	w.wait(1)
 	defer w.wait(-1)
 	for {
-		if j, err := w.take(); j != nil || err != nil {
+		if j, err := w.take(begins); j != nil || err != nil {
 			return j, err
 		}
 		select {
@@ -211,7 +212,7 @@ func (w *Worker) wait(n int) {
 }
 
 // take returns a message if there is one now, or why there will be none.
-func (w *Worker) take() (*Job, error) {
+func (w *Worker) take(begins bool) (*Job, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := time.Now()
@@ -222,7 +223,9 @@ func (w *Worker) take() (*Job, error) {
 			continue
 		}
 		j.held.state, j.held.by = taken, now.Add(w.cfg.timeout)
-		w.began(j.held, now)
+		if begins {
+			w.began(j.held, now)
+		}
 		w.watchBusy(now)
 		if len(w.ready) > 0 {
 			w.signal()

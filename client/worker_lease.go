@@ -101,7 +101,7 @@ func (l *workLink) renewals(now time.Time) (items []verdicts.Item) {
 				l.starting = append(l.starting, h)
 			}
 			text := ""
-			if h.state == taken { // a new leader does not know that
+			if !h.report.IsZero() && !now.Before(h.report) { // a new leader does not know that
 				text = wire.BegunText
 			}
 			items = appendExtend(items, h, text, false)

@@ -56,7 +56,7 @@ func (w *Worker) Run(ctx context.Context, handle func(context.Context, *Job) err
 // work handles one message after the other until ctx ends.
 func (w *Worker) work(ctx, working context.Context, handle func(context.Context, *Job) error) error {
 	for {
-		j, err := w.next(ctx)
+		j, err := w.next(ctx, false)
 		switch {
 		case ctx.Err() != nil && j == nil, errors.Is(err, ErrClosed):
 			return nil
@@ -76,6 +76,7 @@ func (w *Worker) attempt(working context.Context, j *Job, handle func(context.Co
 	if j.held.state == taken {
 		j.held.late = time.AfterFunc(w.cfg.timeout, func() { cancel(errJobLate) })
 		w.watchLease(j.held)
+		w.began(j.held, time.Now()) // as late as possible: many handlers can wait long for mu
 	} else {
 		cancel(ErrJobLost)
 	}

@@ -9,8 +9,8 @@ import (
 )
 
 // reportDelay is how long after its start an attempt is reported as begun. Small jobs are settled by then and cost no report, and the handler
-// has had time to reach its first instruction.
-const reportDelay = 10 * time.Millisecond
+// has had time to reach its first instruction even on a busy machine.
+const reportDelay = 50 * time.Millisecond
 
 // startState says whether the application may begin a buffered message. A message whose previous worker was lost begins only after the leader
 // has confirmed its start, so the leader can find a message that crashes its worker before the report.
@@ -71,16 +71,11 @@ func (l *workLink) starts(items []verdicts.Item) []verdicts.Item {
 	return items
 }
 
-// beginning is an attempt that the leader has not been told of.
-type beginning struct {
-	h   *held
-	due time.Time
-}
-
 // began schedules the report of an attempt. If the report is lost or there is no stream, the next renewal replaces it. Called with mu held.
 func (w *Worker) began(h *held, now time.Time) {
+	h.report = now.Add(reportDelay)
 	if l := w.leaders[h.l.id.partition]; l != nil && l.live {
-		if l.begun = append(l.begun, beginning{h, now.Add(reportDelay)}); len(l.begun) == 1 {
+		if l.begun = append(l.begun, h); len(l.begun) == 1 {
 			l.poke()
 		}
 	}
@@ -88,16 +83,16 @@ func (w *Worker) began(h *held, now time.Time) {
 
 // reports appends the reports that are due. Called with mu held.
 func (l *workLink) reports(items []verdicts.Item, now time.Time) []verdicts.Item {
-	if len(l.begun) == 0 || now.Before(l.begun[0].due) { // emptying the list sooner would make every small job wake the writer
+	if len(l.begun) == 0 || now.Before(l.begun[0].report) { // emptying the list sooner would make every small job wake the writer
 		return items
 	}
 	n := 0
-	for _, b := range l.begun {
-		if b.h.state == taken && l.w.leaders[b.h.l.id.partition] == l {
-			if now.Before(b.due) {
+	for _, h := range l.begun {
+		if h.state == taken && l.w.leaders[h.l.id.partition] == l {
+			if now.Before(h.report) {
 				break
 			}
-			items = appendExtend(items, b.h, wire.BegunText, true)
+			items = appendExtend(items, h, wire.BegunText, true)
 		}
 		n++
 	}

@@ -41,7 +41,7 @@ type workLink struct {
 	unnamed   []protocol.Partition        // whose leader is to be told what the worker has of them
 	told      []protocol.Partition        // whose leader has taken that, and is to hear that it was all
 	starting  []*held                     // whose starts are to be requested
-	begun     []beginning                 // that are to be reported, oldest first
+	begun     []*held                     // that are to be reported, oldest first
 	sent      []settleFrame               // that are owed an answer
 	refused   []wire.StaleJobs            // what the broker has said of the oldest of them
 	due       bool                        // the writer knows that there are verdicts
@@ -427,7 +427,7 @@ func (l *workLink) toSend(out []byte) (_ []byte, again time.Duration, fin bool) 
 	hurry = hurry || len(l.starting) > 0 // the answer to a start waits for the verdicts in its frame
 	items := l.reports(l.starts(l.renewals(now)), now)
 	if len(l.begun) > 0 {
-		again = min(again, l.begun[0].due.Sub(now))
+		again = min(again, l.begun[0].report.Sub(now))
 	}
 	if say {
 		for p := range w.book.Partitions() {
