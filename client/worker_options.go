@@ -60,7 +60,8 @@ type JobPolicy struct {
 	Lease time.Duration
 	// Ordered hands out messages with the same key one after the other, also when one has to be tried again.
 	Ordered bool
-	// MaxAttempts ends a message that was tried so often. Default 0: no limit.
+	// MaxAttempts ends a message that was tried so often. An attempt that a crash ends within 50 ms may not count, so 1 does not mean at most once.
+	// Default 0: no limit.
 	MaxAttempts int
 	// MinDelay is the time before the second attempt. It doubles with each further one, up to MaxDelay. Defaults 1 s and 10 min.
 	MinDelay, MaxDelay time.Duration
