@@ -6,11 +6,11 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/protocol"
-	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // A producer is stored and listed under a key. The first producer of a name has the name as its key. From LevelPolicies on, an account that
-// may not use that producer gets its own, under the key "account/name". Keys never change, so an upgrade changes no producer's ID.
+// shares producer names with none of its owners gets its own, under the key "account/name". Keys never change, so an upgrade changes no
+// producer's ID.
 const (
 	accountSeparator    = "/" // valid in no name
 	maxProducerKeyBytes = 2*protocol.MaxNameBytes + len(accountSeparator)
@@ -40,10 +40,48 @@ func (s *state) producerKey(name, account string) string {
 		return name
 	}
 	own := account + accountSeparator + name
-	if first := s.producers[name]; s.producers[own] != nil || first != nil && !s.mayClaim(first, account) {
+	if s.producers[own] != nil {
+		return own
+	}
+	keys, first := s.qualifiedKeys[name], s.producers[name]
+	if first != nil {
+		keys = append([]string{name}, keys...)
+	}
+	if i := slices.IndexFunc(keys, func(key string) bool { return slices.Contains(s.producerOwners(s.producers[key]), account) }); i >= 0 {
+		return keys[i]
+	}
+	// A new producer would publish again what the program has published under its former account, even one that is deleted.
+	for _, key := range keys {
+		owners := s.producerOwners(s.producers[key])
+		if creator, _, qualified := strings.Cut(key, accountSeparator); qualified && len(owners) == 0 {
+			owners = []string{creator}
+		}
+		if slices.ContainsFunc(owners, func(owner string) bool { return s.image.shareProducerNames(owner, account) }) {
+			return key
+		}
+	}
+	if first != nil && !s.mayClaim(first, account) {
 		return own
 	}
 	return name
+}
+
+// indexKey adds the key of a producer to qualifiedKeys, or removes it. The lists are sorted, so that all replicas choose the same producer.
+func (s *state) indexKey(key string, exists bool) {
+	_, name, qualified := strings.Cut(key, accountSeparator)
+	if !qualified {
+		return
+	}
+	keys := s.qualifiedKeys[name]
+	switch i, found := slices.BinarySearch(keys, key); {
+	case exists && !found:
+		keys = slices.Insert(keys, i, key)
+	case !exists && found:
+		keys = slices.Delete(keys, i, i+1)
+	}
+	if s.qualifiedKeys[name] = keys; len(keys) == 0 {
+		delete(s.qualifiedKeys, name)
+	}
 }
 
 // ownsProducer reports whether the producer that an account means by a name exists and is reserved to it.
@@ -69,14 +107,18 @@ func (s *state) producerOwners(p *producer) []string {
 //
 // The metadata does not say whose program used a producer while it had no owner, and several may have. Each of them needs the ID to continue
 // its sequences, so the first adopter does not exclude the others. Partitions track epochs and sequences separately, which keeps adopters
-// independent if they publish to different topics.
+// independent if they publish to different topics. For the same reason, an account may continue the producer of one with which it shares
+// producer names but no topics: that is a program whose rights have moved, or an unrelated one that disturbs nobody.
 func (s *state) mayClaim(p *producer, account string) bool {
 	owners := s.producerOwners(p)
 	if len(owners) == 0 || slices.Contains(owners, account) {
 		return true
 	}
-	return len(p.adopters) > 0 && account != protocol.Anonymous &&
-		!slices.ContainsFunc(owners, func(owner string) bool { return s.image.shareTopics(owner, account) })
+	if s.image.Level < LevelPolicies || account == protocol.Anonymous ||
+		slices.ContainsFunc(owners, func(owner string) bool { return s.image.shareTopics(owner, account) }) {
+		return false
+	}
+	return len(p.adopters) > 0 || s.image.shareProducerNames(p.owner, account)
 }
 
 // claimProducer records that an account opens a producer, and reports whether it may. The account "" may open any, and owns none.
@@ -107,28 +149,4 @@ func (s *state) countOwned(account string, by int) {
 	if s.ownedProducers[account] == 0 {
 		delete(s.ownedProducers, account)
 	}
-}
-
-// shareTopics reports whether the rules of two identities let both publish to some topic.
-func (im *Image) shareTopics(a, b string) bool {
-	others := im.publishPatterns(b)
-	return slices.ContainsFunc(im.publishPatterns(a), func(x string) bool {
-		return slices.ContainsFunc(others, func(y string) bool {
-			return protocol.MatchesPattern(x, strings.TrimSuffix(y, "*")) || protocol.MatchesPattern(y, strings.TrimSuffix(x, "*"))
-		})
-	})
-}
-
-// publishPatterns returns the patterns of the topics to which an identity may publish.
-func (im *Image) publishPatterns(identity string) (patterns []string) {
-	var rules []wire.Rule
-	if i, found := im.findIdentity(identity); found {
-		rules = im.Access.Records[i].Rules
-	}
-	for _, rule := range rules {
-		if rule.Role == protocol.RolePublish || rule.Role == protocol.RoleManage {
-			patterns = append(patterns, rule.Topics)
-		}
-	}
-	return patterns
 }

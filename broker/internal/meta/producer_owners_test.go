@@ -12,7 +12,7 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// tenants is a state at LevelGoverned in which acme and rival publish to the same topics, bolt to others, and anonymous to all.
+// tenants is a state at LevelGoverned with the tenants acme, rival and bolt. The first two publish to the same topics, and anonymous to all.
 type tenants struct {
 	*state
 	t *testing.T
@@ -21,10 +21,16 @@ type tenants struct {
 func newTenants(t *testing.T) *tenants {
 	s := &tenants{governedState(), t}
 	for name, topics := range map[string]string{"acme": "acme.*", "rival": "acme.calls", "bolt": "bolt.*", protocol.Anonymous: "*"} {
-		id := wire.Identity{Name: name, Rules: []wire.Rule{{Role: protocol.RolePublish, Topics: topics}}}
-		require.Zero(t, s.run(&command{identity: &setIdentity{name: name, encoded: id.Append(nil)}}).code)
+		s.create(name, wire.Rule{Role: protocol.RolePublish, Topics: topics}, wire.Rule{Role: protocol.RoleManage, Topics: name + ".*"})
 	}
 	return s
+}
+
+// create replaces an identity.
+func (s *tenants) create(name string, rules ...wire.Rule) {
+	s.image.withoutIdentity(name)
+	id := wire.Identity{Name: name, Rules: rules}
+	require.Zero(s.t, s.run(&command{identity: &setIdentity{name: name, encoded: id.Append(nil)}}).code)
 }
 
 // run applies a command after encoding it, and continues from a snapshot.
@@ -38,6 +44,7 @@ func (s *tenants) run(c *command) result {
 	require.NoError(s.t, err)
 	require.Equal(s.t, s.producers, loaded.producers)
 	require.Equal(s.t, s.ownedProducers, loaded.ownedProducers)
+	require.Equal(s.t, s.qualifiedKeys, loaded.qualifiedKeys)
 	s.state = loaded
 	return res
 }
@@ -103,6 +110,54 @@ func TestProgramsKeepTheirProducerWhenTheyGetAnIdentity(t *testing.T) {
 		s.image.withoutIdentity("bolt")
 		require.Equal(t, id, s.open("gateway", "acme"))
 		require.False(t, s.mayProduce(id, "rival"), "acme still owns it")
+	}
+}
+
+func TestAProgramThatMovesNeverGetsANewProducer(t *testing.T) {
+	for _, c := range []struct{ from, to, topic string }{
+		{"billing", "billing2", "invoices"}, {"acme", "acme.app", "acme.invoices"}, {"acme.app", "acme.app2", "acme.invoices"},
+		{"billing", "acme.app", "acme.invoices"},
+	} {
+		for _, taken := range []bool{false, true} { // whether another tenant has the plain name
+			s := newTenants(t)
+			s.finalize()
+			var other protocol.ProducerID
+			if taken {
+				other = s.open("gateway", "bolt")
+			}
+			publish := wire.Rule{Role: protocol.RolePublish, Topics: c.topic}
+			if c.from != "acme" {
+				s.create(c.from, publish)
+			}
+			s.create(c.to, publish)
+			id := s.open("gateway", c.from)
+			require.NotEqual(t, other, id)
+			require.Equal(t, protocol.CodeForbidden, s.try("gateway", c.to).code, c)
+			require.Equal(t, id, s.open("gateway", c.from))
+		}
+	}
+}
+
+func TestAProgramContinuesItsProducerOnceItsRightsHaveMoved(t *testing.T) {
+	publish := func(topic string) wire.Rule { return wire.Rule{Role: protocol.RolePublish, Topics: topic} }
+	for _, taken := range []bool{false, true} {
+		for _, deleted := range []bool{false, true} {
+			s := newTenants(t)
+			s.finalize()
+			if taken {
+				s.open("gateway", "bolt")
+			}
+			s.create("billing", publish("invoices"), publish("reports"))
+			id := s.open("gateway", "billing")
+			s.create("billing2", publish("invoices"))
+			if s.create("billing", publish("reports")); deleted {
+				s.image.withoutIdentity("billing")
+			}
+			require.Equal(t, id, s.open("gateway", "billing2"))
+			require.Equal(t, id, s.open("gateway", "billing2"))
+			require.True(t, s.mayProduce(id, "billing2"))
+			require.False(t, s.mayProduce(id, "bolt"))
+		}
 	}
 }
 

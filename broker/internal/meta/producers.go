@@ -58,7 +58,8 @@ func (s *state) initProducer(r *initProducer) result {
 		s.dated = s.dated && r.now != 0
 	}
 	if !s.claimProducer(p, r.owner) {
-		return refuse(protocol.Errorf(protocol.CodeForbidden, "producer %q belongs to another identity, and opening it would fence that producer: use another name", r.name))
+		return refuse(protocol.Errorf(protocol.CodeForbidden, "producer %q belongs to another identity, and opening it would fence that producer: "+
+			"use another name, or, if the program has moved, delete that identity", r.name))
 	}
 	p.opened = max(p.opened, r.now)
 	if r.nonce != 0 {
@@ -130,12 +131,14 @@ func (s *state) forgetProducer(r *forgetProducer) result {
 func (s *state) addProducer(key string, p *producer) {
 	s.producers[key], s.producerIDs[p.id] = p, p
 	s.countOwned(p.owner, 1)
+	s.indexKey(key, true)
 }
 
 func (s *state) dropProducer(name string) {
 	s.countOwned(s.producers[name].owner, -1)
 	delete(s.producerIDs, s.producers[name].id)
 	delete(s.producers, name)
+	s.indexKey(name, false)
 }
 
 // mayProduce reports whether an account may publish as a named producer: the ID has been given out, and not to another account.
@@ -148,8 +151,8 @@ func (s *state) mayProduce(id protocol.ProducerID, account string) bool {
 	return len(owners) == 0 || slices.Contains(owners, account)
 }
 
-// InitProducer opens a named producer under a new epoch, which fences whoever had the name. If the name belongs to another account,
-// owner gets a producer of its own; below LevelPolicies, and for protocol.Anonymous, that is refused (CodeForbidden).
+// InitProducer opens a named producer under a new epoch, which fences whoever had the name. producerKey and mayClaim decide whether
+// owner continues the producer of another account, gets its own, or is refused (CodeForbidden).
 func (s *Service) InitProducer(ctx context.Context, name, owner string) (wire.InitProducerOK, error) {
 	if err := checkName("producer", name); err != nil {
 		return wire.InitProducerOK{}, err

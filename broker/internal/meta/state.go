@@ -20,12 +20,13 @@ type state struct {
 
 	loads map[protocol.BrokerID]*Load // derived from image: what each registered broker carries
 
-	ownedProducers map[string]int // derived from producers: how many each account owns
+	ownedProducers map[string]int      // derived from producers: how many each account owns
+	qualifiedKeys  map[string][]string // derived from producers: the keys "account/name" of each name
 }
 
 func newState() *state {
 	s := &state{image: newImage(), producers: map[string]*producer{}, producerIDs: map[protocol.ProducerID]*producer{}, nextProducer: 1}
-	s.loads, s.ownedProducers = loadsOf(s.image), map[string]int{}
+	s.loads, s.ownedProducers, s.qualifiedKeys = loadsOf(s.image), map[string]int{}, map[string][]string{}
 	return s
 }
 
