@@ -47,11 +47,6 @@ func check(s *wire.Settlement) error {
 	return nil
 }
 
-func forwardable(to string) bool {
-	topic, _ := target(to)
-	return protocol.ValidName(topic)
-}
-
 // judge does what a worker says. Messages that it does not have, or has no more, are told as stale.
 func (q *queue) judge(v verdict) {
 	s := v.item

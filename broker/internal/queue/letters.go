@@ -100,7 +100,7 @@ func (q *queue) letter(kind state.Letters, e *ending) (r batch.Record, err error
 		r = p.records[e.offset-p.header.BaseOffset]
 	}
 	if kind == state.Forward {
-		topic, _ := target(e.reason)
+		topic, _ := q.destination(e.reason)
 		r.Headers = attr.ForwardedTo(topic, r.Headers)
 		return r, nil
 	}

@@ -135,7 +135,7 @@ func (q *queue) dispatch(ctx context.Context, by sender, box *outbox, a *admitte
 	}
 	name, partition := a.to, uint64(q.tp.Partition)
 	if a.kind == state.Forward {
-		name, partition = target(a.to)
+		name, partition = q.destination(a.to)
 	}
 	to, err := q.m.cfg.Courier.Find(name, partition)
 	if err == nil && a.kind == state.Receipt && q.m.cfg.Receipts != nil && !q.m.cfg.Receipts(name) {

@@ -55,6 +55,8 @@ type Config struct {
 	Receipts func(topic string) bool
 	// Authorize decides whether the broker may write now. It must not block. Optional.
 	Authorize func(Write) (Permit, error)
+	// TopicsWithPrefix and IdentitiesWithPrefix list the names that an abbreviation in a forward may stand for. Optional.
+	TopicsWithPrefix, IdentitiesWithPrefix func(prefix string) []string
 	// Courier takes dead letters and receipts to other partitions; without one they wait. Optional.
 	Courier Courier
 	// Now is the time that the brokers agree on, by which messages are due and expire. Default time.Now.

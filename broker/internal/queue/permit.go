@@ -3,7 +3,6 @@ package queue
 import (
 	"cmp"
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/trunkline/trunkline/internal/state"
@@ -25,14 +24,6 @@ type Permit struct {
 	Bytes, Records int // largest batch that suits the quota; 0: any
 	// Charge counts a write against the quota and returns how long it takes to pay all that is owed. It may be nil.
 	Charge func(bytes, records int) time.Duration
-}
-
-// splitForward splits the stored text of a forward, TOPIC[/PARTITION[/IDENTITY]].
-func splitForward(text string) (to, identity string) {
-	if parts := strings.SplitN(text, "/", 3); len(parts) == 3 {
-		return parts[0] + "/" + parts[1], parts[2]
-	}
-	return text, ""
 }
 
 // principal returns on whose behalf a message is written: the policy's author, the worker that forwards, or the publisher that asked
@@ -114,7 +105,11 @@ func (q *queue) admit(box *outbox) *admitted {
 func (q *queue) allow(a *admitted, identity string) *allowance {
 	may := &allowance{}
 	if topic, _ := target(a.to); q.m.cfg.Authorize != nil && topic != "" {
-		may.Permit, may.refused = q.m.cfg.Authorize(Write{a.kind, identity, q.m.cfg.TopicName(q.tp.Topic), q.s.key.name, topic})
+		name := identity
+		if a.kind == state.Forward {
+			topic, name = expand(topic, q.m.cfg.TopicsWithPrefix), expand(identity, q.m.cfg.IdentitiesWithPrefix)
+		}
+		may.Permit, may.refused = q.m.cfg.Authorize(Write{a.kind, name, q.m.cfg.TopicName(q.tp.Topic), q.s.key.name, topic})
 	}
 	if may.refused != nil {
 		return may

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -124,4 +125,34 @@ func TestTheAuthorTakesOverOnlyForwardsOfADeletedIdentity(t *testing.T) {
 			require.Len(t, p.letters(t, "next"), want, author)
 		})
 	}
+}
+
+func TestForwardsHaveRoomForTheLongestNames(t *testing.T) {
+	long := func(last string) string { return strings.Repeat("n", protocol.MaxNameBytes-1) + last }
+	for _, names := range [][2]string{{long("t"), long("w")}, {long("t"), "ann"}, {"next", long("w")}} {
+		to, who := names[0], names[1]
+		synctest.Test(t, func(t *testing.T) {
+			var granted atomic.Bool
+			p := &post{topics: map[string]*feedtest.Partition{to: feedtest.New()}}
+			c := newCluster(t, 1, func(cfg *Config) {
+				cfg.Courier = p
+				cfg.TopicsWithPrefix = func(string) []string { return []string{long("a"), to} }
+				cfg.IdentitiesWithPrefix = func(string) []string { return []string{long("a"), who} }
+				cfg.Authorize = func(w Write) (Permit, error) {
+					if w.Identity != who || w.To != to || !granted.Load() {
+						return Permit{}, protocol.ErrForbidden
+					}
+					return Permit{}, nil
+				}
+			})
+			c.publish(0, text("", "a"))
+			w := c.worker(1, nil)
+			w.say(wire.VerdictForward, wire.NoMillis, ForwardText(to+"/0/forged", who), w.next(1)...)
+			c.elect()
+			granted.Store(true)
+			time.Sleep(time.Minute)
+			require.Len(t, p.letters(t, to), 1)
+		})
+	}
+	require.LessOrEqual(t, len(ForwardText(long("t")+"/99999999999", long("w"))), wire.MaxVerdictText)
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/broker/internal/queue"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -184,14 +185,16 @@ func (c *conn) maySettle(m *wire.Settle) error {
 		if m.Items[i].Verdict != wire.VerdictForward {
 			continue
 		}
-		topic, partition, _ := strings.Cut(m.Items[i].Text, "/")
+		topic, _, _ := strings.Cut(m.Items[i].Text, "/")
+		if !protocol.ValidName(topic) { // only a broker may abbreviate a name
+			return protocol.Errorf(protocol.CodeInvalidName, "a message cannot be forwarded to %.64q", m.Items[i].Text)
+		}
 		if err := c.may(protocol.RolePublish, topic, ""); err != nil {
 			c.audit("forward", describeTopic(topic, ""), err)
 			return err
 		}
-		partition, _, _ = strings.Cut(partition, "/") // an identity that the client wrote does not count
 		if identity := c.principal(hasRole(protocol.RolePublish, topic, "")); identity != "" {
-			m.Items[i].Text = topic + "/" + partition + "/" + identity
+			m.Items[i].Text = queue.ForwardText(m.Items[i].Text, identity)
 		}
 	}
 	return nil

@@ -68,9 +68,12 @@ func (s *Server) authorize(w queue.Write) (queue.Permit, error) {
 	who, err := s.gate.Admit(access.Relayed(principal))
 	switch {
 	case err != nil && t.On && w.Kind == state.Forward && t.Deleted(w.Identity):
-		return queue.Permit{}, fmt.Errorf("they are written on behalf of %s, %w; to take them over, run `trunkline subscription policy %s %s` "+
-			"with --max-attempts at its present value, as an identity that may publish to %s",
-			w.Identity, queue.ErrIdentityDeleted, w.Topic, w.Subscription, w.To)
+		advice := fmt.Sprintf("`trunkline subscription policy %s %s` with --max-attempts at its present value", w.Topic, w.Subscription)
+		if w.Subscription == protocol.ResendSubscription {
+			advice = fmt.Sprintf("`trunkline dead-letter resend %s`", w.Topic)
+		}
+		return queue.Permit{}, fmt.Errorf("they are written on behalf of %s, %w; to take them over, run %s, as an identity that may publish to %s",
+			w.Identity, queue.ErrIdentityDeleted, advice, w.To)
 	case err != nil && t.On:
 		return refuse("which is deleted or suspended")
 	case err != nil:
@@ -87,6 +90,24 @@ func (s *Server) authorize(w queue.Write) (queue.Permit, error) {
 		defer left()
 		return meter.Published(who.Quota, bytes, records, time.Now())
 	}}, nil
+}
+
+func (s *Server) topicsWithPrefix(prefix string) (names []string) {
+	for _, t := range s.cfg.Meta.Metadata().Topics {
+		if strings.HasPrefix(t.Name, prefix) {
+			names = append(names, t.Name)
+		}
+	}
+	return names
+}
+
+func (s *Server) identitiesWithPrefix(prefix string) (names []string) {
+	for _, r := range s.book.Table().After("") {
+		if strings.HasPrefix(r.Name, prefix) {
+			names = append(names, r.Name)
+		}
+	}
+	return names
 }
 
 // mayReceive reports whether receipts may go to a topic for a publisher.

@@ -30,7 +30,7 @@ func (s *Server) newQueues() *queue.Manager {
 	}
 	cfg.Records = s.registry
 	cfg.Receipts = func(topic string) bool { return s.book.Table().Receives(topic) }
-	cfg.Authorize = s.authorize
+	cfg.Authorize, cfg.TopicsWithPrefix, cfg.IdentitiesWithPrefix = s.authorize, s.topicsWithPrefix, s.identitiesWithPrefix
 	cfg.Now, cfg.Log, cfg.Registerer, cfg.MaxBatchBytes = s.cfg.Now, s.cfg.Log, s.cfg.Registerer, s.cfg.Limits.MaxBatchBytes
 	return queue.New(cfg)
 }
