@@ -66,6 +66,7 @@ func deadLetter(m *Message) (d *DeadLetter, receipt bool) {
 // true back to the partition that they came from. Each is sent once, also if the program is killed and runs again. The others stay, as do those that
 // arrive meanwhile: a message that dies again waits for the next call. An error of choose ends it. It returns how many were sent.
 // A message gets its expiry, priority and receipt topic back. Receipts in the topic are skipped.
+// Messages that a deleted identity has sent back are not offered again: see ResumeResends.
 //
 // If it could not look at all, the error says why: ErrInUse while another call holds some, ErrLimitExceeded when 100 000 of a partition stay.
 func (a *Admin) ResendDeadLetters(ctx context.Context, topic string, choose func(*DeadLetter) (bool, error)) (sent int, err error) {
@@ -113,6 +114,32 @@ func (a *Admin) ResendDeadLetters(ctx context.Context, topic string, choose func
 		}
 		sent++
 	}
+}
+
+// ResumeResends returns how many dead letters earlier calls of ResendDeadLetters have sent back that the brokers have not written yet.
+// If there are any, the caller takes over those of deleted identities, which would otherwise wait for ever in strict mode. The brokers
+// write them shortly afterwards, if the caller may publish to the topics that they came from.
+func (a *Admin) ResumeResends(ctx context.Context, topic string) (pending int, err error) {
+	states, err := a.Subscriptions(ctx, topic)
+	if err != nil {
+		return 0, err
+	}
+	for _, s := range states {
+		if s.Subscription == resendSubscription && s.Queue != nil {
+			pending += int(s.Queue.Letters)
+		}
+	}
+	if pending == 0 {
+		return 0, nil
+	}
+	info, err := a.SubscriptionPolicy(ctx, topic, resendSubscription)
+	if err == nil { // the author of a policy takes over the forwards of deleted identities
+		_, err = a.SetSubscriptionPolicy(ctx, topic, resendSubscription, info.JobPolicy)
+	}
+	if e := (*protocol.Error)(nil); errors.As(err, &e) && e.Code == protocol.CodeUnsupported {
+		err = nil // such a cluster has no strict mode
+	}
+	return pending, err
 }
 
 // nextDeadLetter returns the next message that is due, nil if there is none.

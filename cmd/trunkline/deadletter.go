@@ -166,9 +166,15 @@ func deadLetterResend(contextFile *string) *cobra.Command {
 		Long: `Send dead letters back to the topics that they came from.
 
 All subscriptions of that topic get them, not only the one whose workers rejected them. Each is sent back once, also if the command is ended and run again.
-Those that arrive meanwhile stay for the next run. list with the same flags shows what would be sent.`,
+Those that arrive meanwhile stay for the next run. list with the same flags shows what would be sent.
+Whatever the flags are, the command also takes over what a deleted identity has sent back and the brokers have not written yet.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withDeadLetters(cmd.Context(), *contextFile, args[0], func(ctx context.Context, a *client.Admin) error {
+				pending, resumeErr := a.ResumeResends(ctx, args[0]) // its failure must not keep the other dead letters back
+				if pending > 0 {
+					_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "earlier runs have left %s for the brokers to write; `trunkline cluster health` "+
+						"reports any that are refused\n", phrase.Plural(pending, "message"))
+				}
 				now := time.Now()
 				stay := 0
 				sent, err := a.ResendDeadLetters(ctx, args[0], func(d *client.DeadLetter) (bool, error) {
@@ -185,7 +191,7 @@ Those that arrive meanwhile stay for the next run. list with the same flags show
 				if _, failed := fmt.Fprintf(cmd.OutOrStdout(), "%s sent back\n", phrase.Plural(sent, "message")); err == nil {
 					err = failed
 				}
-				return err
+				return cmp.Or(err, resumeErr)
 			})
 		},
 	}
