@@ -167,7 +167,7 @@ func (m *Identity) fields(c *mpack.Codec) {
 	mpack.Slice(c, &m.Credentials, unlimited, nested)
 	mpack.Slice(c, &m.Rules, unlimited, nested)
 	c.Message(m.Quota.fields)
-	if c.Reading() || m.ID != 0 || m.Creator.Name != "" || len(m.Grantors) > 0 || m.SuspendedBy != "" || m.ExpiresMillis != 0 {
+	if c.Reading() || m.ID != 0 || m.Creator != (IdentityRef{}) || len(m.Grantors) > 0 || m.SuspendedBy != "" || m.ExpiresMillis != 0 {
 		mpack.Uint(c, &m.ID)
 		c.Message(m.Creator.fields)
 		mpack.Slice(c, &m.Grantors, unlimited, nested)

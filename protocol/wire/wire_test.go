@@ -383,3 +383,10 @@ func BenchmarkProduceAck(b *testing.B) {
 		}
 	})
 }
+
+func TestIdentityKeepsACreatorWithoutAName(t *testing.T) {
+	want := Identity{Creator: IdentityRef{ID: 1}}
+	var got Identity
+	require.NoError(t, got.Decode(want.Append(nil)))
+	require.Equal(t, want.Creator, got.Creator)
+}
