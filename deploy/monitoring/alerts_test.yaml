@@ -253,3 +253,56 @@ tests:
           - {labels: '{alertname="TrunklineReplicasDiffer", instance="a"}', value: 1}
       - expr: ALERTS{alertstate="firing"}
         eval_time: 45m
+  - name: 'c dies, then a and b, and later all come back'
+    interval: 1m
+    input_series:
+      - {series: 'up{job="prod", instance="a"}', values: '1x20 0x19 1x19'}
+      - {series: 'trunkline_meta_brokers{job="prod", instance="a"}', values: '3x20 stale _x19 3x19'}
+      - {series: 'up{job="prod", instance="b"}', values: '1x20 0x19 1x19'}
+      - {series: 'trunkline_meta_brokers{job="prod", instance="b"}', values: '3x20 stale _x19 3x19'}
+      - {series: 'up{job="prod", instance="c"}', values: '1x10 0x29 1x19'}
+      - {series: 'trunkline_meta_brokers{job="prod", instance="c"}', values: '3x10 stale _x29 3x19'}
+      - {series: 'trunkline_liveness_peer_state{job="prod", instance="a", peer="3"}', values: '1x10 3x9 stale _x19 1x19'}
+      - {series: 'trunkline_liveness_peer_state{job="prod", instance="b", peer="3"}', values: '1x10 3x9 stale _x19 1x19'}
+    promql_expr_test:
+      # The panel "Brokers down" of overview.json; a Go test compares the two expressions.
+      - expr: &brokers_down >-
+          (sum(max by (job, peer) (trunkline_liveness_peer_state{job=~"prod"} == bool 1) == bool 0) or vector(0)) and on () count(trunkline_meta_brokers{job=~"prod"}) or on () max(last_over_time(trunkline_meta_brokers{job=~"prod"}[1d]))
+        eval_time: 5m
+        exp_samples: [{labels: '{}', value: 0}]
+      - expr: *brokers_down
+        eval_time: 15m
+        exp_samples: [{labels: '{}', value: 1}]
+      - expr: *brokers_down
+        eval_time: 21m
+        exp_samples: [{labels: '{}', value: 3}]
+      - expr: sum by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 23m
+        exp_samples: [{labels: '{alertname="TrunklineClusterDown", job="prod"}', value: 1}]
+      - expr: *brokers_down
+        eval_time: 45m
+        exp_samples: [{labels: '{}', value: 0}]
+      - expr: sum by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+  - name: 'all brokers die, and service discovery removes their targets; another target of the job lives'
+    interval: 1m
+    input_series:
+      - {series: 'up{job="prod", instance="a"}', values: '1x10 stale'}
+      - {series: 'trunkline_meta_brokers{job="prod", instance="a"}', values: '3x10 stale'}
+      - {series: 'up{job="prod", instance="b"}', values: '1x10 stale'}
+      - {series: 'trunkline_meta_brokers{job="prod", instance="b"}', values: '3x10 stale'}
+      - {series: 'up{job="prod", instance="c"}', values: '1x10 stale'}
+      - {series: 'trunkline_meta_brokers{job="prod", instance="c"}', values: '3x10 stale'}
+      - {series: 'up{job="prod", instance="exporter"}', values: '1x60'}
+    promql_expr_test:
+      - expr: sum by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+      - expr: sum by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 13m
+        exp_samples: [{labels: '{alertname="TrunklineClusterDown", job="prod"}', value: 1}]
+      - expr: sum by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 55m
+        exp_samples: [{labels: '{alertname="TrunklineClusterDown", job="prod"}', value: 1}]
+      - expr: *brokers_down
+        eval_time: 55m
+        exp_samples: [{labels: '{}', value: 3}]

@@ -169,3 +169,14 @@ func TestOnlyWhatBrokersExport(t *testing.T) {
 		}
 	}
 }
+
+// TestPromtoolChecksBrokersDown keeps the copy of the panel's expression in the unit tests up to date: promtool cannot read dashboards.
+func TestPromtoolChecksBrokersDown(t *testing.T) {
+	tests, err := os.ReadFile("alerts_test.yaml")
+	require.NoError(t, err)
+	queries := dashboardQueries(t)
+	i := slices.IndexFunc(queries, func(q query) bool { return q.where == "overview.json: Brokers down" })
+	require.GreaterOrEqual(t, i, 0)
+	expr := strings.ReplaceAll(queries[i].expr, "$job", "prod")
+	require.True(t, strings.Contains(string(tests), " "+expr+"\n"), "alerts_test.yaml does not test %s", expr)
+}
