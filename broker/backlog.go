@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"time"
+
 	"github.com/trunkline/trunkline/broker/internal/backlog"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -22,7 +24,7 @@ func (b *Broker) led() []backlog.Partition {
 // openBacklog watches the subscriptions.
 func (b *Broker) openBacklog() {
 	b.backlog = backlog.New(backlog.Config{
-		Led: b.led, Consumers: b.server.Consumers, Queue: b.outlook, Now: b.detector.Now, Registerer: b.reg,
+		Led: b.led, Consumers: b.server.Consumers, Queue: b.outlook, Now: b.detector.Now, Registerer: b.reg, Problems: &b.problems,
 		ForgetAfter: b.cfg.Topics.ForgetSubscriptions, Use: b.server.UseSubscription, Forget: b.server.ForgetSubscription,
 	})
 }
@@ -32,14 +34,32 @@ func (b *Broker) outlook(tp protocol.TopicPartition, subscription string) (backl
 	return backlog.Queue(o), ok
 }
 
+func (b *Broker) receiptsDropped(tp protocol.TopicPartition, subscription string, receipts int, why string) {
+	b.problems.Add(protocol.ProblemReceiptsDropped, tp, subscription, uint64(receipts), why)
+}
+
+// ReportSkippedAlarms makes the broker's status say, for ten minutes, that a subscription of the alarm topic has skipped events. A call
+// with 0 events extends that time.
+func (b *Broker) ReportSkippedAlarms(subscription string, events int, why string) {
+	if t, ok := b.meta.Image().TopicNamed(b.cfg.Alarms.Topic); ok {
+		b.problems.Add(protocol.ProblemAlarmsSkipped, protocol.TopicPartition{Topic: t.ID}, subscription, uint64(events), why)
+	}
+}
+
 func (b *Broker) fillHeld(s *wire.ClusterStatus) {
 	held, total := b.backlog.Held()
-	lost, losing := b.backlog.Lost()
-	s.HeldTotal = uint32(total + losing)
-	for _, h := range append(held, lost...) {
-		s.Held = append(s.Held, wire.HeldSubscription{
+	s.Held, s.HeldTotal = heldOnWire(held), uint32(total)
+	for _, l := range b.problems.List(time.Now()) {
+		s.Problems = append(s.Problems, wire.ProblemList{Kind: string(l.Kind), Cases: heldOnWire(l.Cases), Total: uint32(l.Total)})
+	}
+}
+
+func heldOnWire(all []backlog.Held) (out []wire.HeldSubscription) {
+	for _, h := range all {
+		out = append(out, wire.HeldSubscription{
 			Topic: h.TP.Topic, Partition: h.TP.Partition, Subscription: h.Subscription, Cursor: h.Cursor, Records: h.Records,
 			HeldMillis: millis(h.For), Consumer: h.Consumer, Why: h.Why,
 		})
 	}
+	return out
 }

@@ -83,6 +83,7 @@ type Broker struct {
 	courier    *courier.Courier
 	server     *session.Server
 	backlog    *backlog.Watcher
+	problems   backlog.Problems
 	listener   *transport.Listener
 	audit      *audit
 	provider   *oidc.Verifier // nil: there is no identity provider

@@ -353,7 +353,7 @@ func (b *Broker) openSession(ctx context.Context) (err error) {
 		},
 		OnWrongToken: func() { b.wrongTokens.add(b.age()) }, Open: b.gathered, Unsure: b.unsure, Verifier: verifier, Audit: b.audit.note,
 		AuditTopic: b.cfg.Auth.AuditTopic,
-		Feed:       feed.Config{}, Queue: queue.Config{Allowed: b.sharesSubscriptions, Courier: b.courier}, Log: b.log, Registerer: b.reg,
+		Feed:       feed.Config{}, Queue: queue.Config{Allowed: b.sharesSubscriptions, Courier: b.courier, OnReceiptsDropped: b.receiptsDropped}, Log: b.log, Registerer: b.reg,
 	})
 	if err != nil {
 		return err

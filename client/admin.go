@@ -202,6 +202,8 @@ type BrokerStatus struct {
 	// Held are subscriptions that do not get on with a partition that it leads, the longest first: the first 100 of HeldTotal.
 	Held      []HeldSubscription
 	HeldTotal int
+	// Problems are what else is wrong with subscriptions, or was in the last ten minutes: one list for each kind.
+	Problems []ProblemList
 
 	Open      bool // everybody who reaches it may do everything, and its configuration does not say that this is meant
 	NotStrict bool // access control is on, and strict mode is off
@@ -237,8 +239,7 @@ type ExpiringCertificate struct {
 }
 
 // HeldSubscription is a subscription that has had consumers and records for them on a partition for more than a minute, and has acknowledged
-// nothing there, or a shared one that has not got on for as long. If Why begins with protocol.RetentionLoss, it is a subscription of either
-// kind that has lost records below Cursor; up to 100 of these follow the others.
+// nothing there, or a shared one that has not got on for as long.
 type HeldSubscription struct {
 	Topic        protocol.TopicID
 	Partition    protocol.Partition
@@ -248,6 +249,15 @@ type HeldSubscription struct {
 	For          time.Duration   // that it has had consumers and acknowledged nothing, as far as this leader knows
 	Consumer     string          // that is active, empty if none
 	Why          string          // a shared subscription does not get on, in words; empty: it is exclusive
+}
+
+// ProblemList is the subscriptions that have one kind of problem, the oldest first: the first 100 of Total. In a case, For is the time since
+// the problem began, Why describes its last occurrence, and Records counts the dropped receipts or skipped events. Subscription is empty for
+// receipts that were refused at publishing.
+type ProblemList struct {
+	Kind  protocol.Problem
+	Cases []HeldSubscription
+	Total int
 }
 
 // PeerStatus is what one broker believes about another.

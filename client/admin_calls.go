@@ -382,11 +382,9 @@ func (s *BrokerStatus) fill(w *wire.ClusterStatus) {
 	s.HeldTotal, s.Open, s.NotStrict = int(w.HeldTotal), w.Open, w.NotStrict
 	s.Authorless, s.AuthorlessTotal = w.Authorless, int(w.AuthorlessTotal)
 	s.ProviderError, s.ProviderKeys = w.ProviderError, int(w.ProviderKeys)
-	for _, h := range w.Held {
-		s.Held = append(s.Held, HeldSubscription{
-			Topic: h.Topic, Partition: h.Partition, Subscription: h.Subscription, Cursor: h.Cursor, Records: h.Records,
-			For: time.Duration(h.HeldMillis) * time.Millisecond, Consumer: h.Consumer, Why: h.Why,
-		})
+	s.Held = heldOf(w.Held)
+	for _, l := range w.Problems {
+		s.Problems = append(s.Problems, ProblemList{Kind: protocol.Problem(l.Kind), Cases: heldOf(l.Cases), Total: int(l.Total)})
 	}
 	s.fillReplicas(w)
 	s.Unnamed, s.Traffic = w.Unnamed, trafficOf(w.Traffic)
@@ -400,4 +398,14 @@ func (s *BrokerStatus) fill(w *wire.ClusterStatus) {
 			Silent: time.Duration(p.SilentMillis) * time.Millisecond,
 		})
 	}
+}
+
+func heldOf(all []wire.HeldSubscription) (out []HeldSubscription) {
+	for _, h := range all {
+		out = append(out, HeldSubscription{
+			Topic: h.Topic, Partition: h.Partition, Subscription: h.Subscription, Cursor: h.Cursor, Records: h.Records,
+			For: time.Duration(h.HeldMillis) * time.Millisecond, Consumer: h.Consumer, Why: h.Why,
+		})
+	}
+	return out
 }

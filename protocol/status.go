@@ -1,4 +1,15 @@
 package protocol
 
-// RetentionLoss begins the reason that a broker's status gives for a subscription that has lost records. Never change it: tools compare it.
-const RetentionLoss = "retention removed unacknowledged records"
+// Problem is a kind of trouble with a subscription that a broker reports in its status. The values are part of the wire protocol.
+type Problem string
+
+const (
+	// ProblemRecordsLost means that retention removed records that a subscription had not acknowledged.
+	ProblemRecordsLost Problem = "records_lost"
+	// ProblemReceiptsDropped means that receipts that publishers asked for are not sent.
+	ProblemReceiptsDropped Problem = "receipts_dropped"
+	// ProblemAlarmsSkipped means that the webhook rejected alarm events, which are not sent again.
+	ProblemAlarmsSkipped Problem = "alarms_skipped"
+	// ProblemNoWorkers means that a shared subscription has had ready messages and no workers for a long time.
+	ProblemNoWorkers Problem = "no_workers"
+)

@@ -19,6 +19,7 @@ func watchAlarms(ctx context.Context, cfg broker.Config, b *broker.Broker) (wait
 	w, err := alarm.NewWatcher(alarm.Config{
 		Cluster: cfg.Cluster, Webhook: alarm.Webhook{URL: cfg.Alarms.Webhook, HeaderFile: cfg.Alarms.WebhookHeaderFile},
 		Topic: cfg.Alarms.Topic, Turn: b.LeadsMetadata, Led: b.HasMetadataLeader, Log: b.Logger(), Registerer: b.Registerer(),
+		OnSkipped: b.ReportSkippedAlarms,
 		Connect: func(ctx context.Context) (*client.Client, error) {
 			if err := b.CheckLocalToken(); err != nil && cfg.Alarms.Context == "" {
 				return nil, fmt.Errorf("%w; alarms.context may name a context file with another token", err)

@@ -70,6 +70,7 @@ type ClusterStatus struct {
 
 	Authorless      []string // TOPIC/SUBSCRIPTION of policies whose dead letters strict mode cannot check; the first of them
 	AuthorlessTotal uint32
+	Problems []ProblemList // one for each kind that has cases
 }
 
 // ExpiringCertificate is a certificate that some connections need.
@@ -90,6 +91,14 @@ type HeldSubscription struct {
 	HeldMillis   uint64          // for how long it has had consumers and acknowledged nothing
 	Consumer     string          // that is active, "" if none
 	Why          string          // of a shared subscription, in words for people; "": it is exclusive
+}
+
+// ProblemList is the subscriptions that have, or recently had, one kind of problem. They are not in Held, where older tools would report
+// them as stuck.
+type ProblemList struct {
+	Kind  string             // a protocol.Problem
+	Cases []HeldSubscription // the oldest first; the first of them
+	Total uint32
 }
 
 // AilingPartition is a partition in trouble.
@@ -197,6 +206,7 @@ func (m *ClusterStatus) fields(c *mpack.Codec) {
 	c.Bool(&m.NotStrict)
 	mpack.Slice(c, &m.Authorless, unlimited, (*mpack.Codec).String)
 	mpack.Uint(c, &m.AuthorlessTotal)
+	mpack.Slice(c, &m.Problems, unlimited, nested)
 }
 
 func (m *ExpiringCertificate) fields(c *mpack.Codec) {
@@ -214,6 +224,12 @@ func (m *HeldSubscription) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.HeldMillis)
 	c.String(&m.Consumer)
 	c.String(&m.Why)
+}
+
+func (m *ProblemList) fields(c *mpack.Codec) {
+	c.String(&m.Kind)
+	mpack.Slice(c, &m.Cases, unlimited, nested)
+	mpack.Uint(c, &m.Total)
 }
 
 func (m *AilingPartition) fields(c *mpack.Codec) {

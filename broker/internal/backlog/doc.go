@@ -4,6 +4,8 @@
 // nothing, as when one record is never acknowledged. It also finds those that nobody has used for long. How long a subscription does not get on
 // is known only to the leader that saw it: after a failover that begins again.
 //
-// Bounds: one entry for each cursor that is not at the end of its partition, MaxSeries subscriptions in the metrics, maxNamed in
+// Problems holds what else health must know of subscriptions: lost records, dropped receipts, skipped alarm events and missing workers.
+//
+// Bounds: one entry for each cursor, MaxSeries subscriptions in the metrics, maxNamed in
 // Watcher.Held.
 package backlog

@@ -13,6 +13,7 @@ const nearlyFull = state.MaxOpenJobs / 10 * 9
 // Queue is what the leader of a partition knows of a shared subscription beside its state.
 type Queue struct {
 	Ready   int    // messages that a worker could have now
+	Alone   int    // messages that are ready too, but of which a worker gets one at a time
 	Handed  uint64 // messages handed out under this leadership
 	Refused string // why dead letters or receipts cannot be sent; "": they can
 	Removed uint64 // messages that retention removed before they were final, under this leadership
@@ -21,8 +22,7 @@ type Queue struct {
 
 // watchWorkers counts how long a shared subscription has not got on. That its oldest message waits says nothing: it may be delayed or parked,
 // and does not hold up others.
-func (w *Watcher) watchWorkers(k cursorKey, n, old *waiting, t state.Tally, elapsed time.Duration) {
-	q, _ := w.cfg.Queue(k.tp, k.subscription)
+func (w *Watcher) watchWorkers(k cursorKey, n, old *waiting, q Queue, t state.Tally, elapsed time.Duration) {
 	n.handed = q.Handed
 	open := t.Held + t.Delayed + t.Letters
 	switch {

@@ -42,8 +42,10 @@ type Config struct {
 	Consumers func(tp protocol.TopicPartition, subscription string) (active string, connected []string)
 	// Queue tells of a shared subscription on a partition.
 	Queue func(tp protocol.TopicPartition, subscription string) (Queue, bool)
-	Now   func() time.Time // that the brokers agree on
-	Every time.Duration    // between two looks, default 10 s
+	// Problems gets the losses and the missing workers that the Watcher finds.
+	Problems *Problems
+	Now      func() time.Time // that the brokers agree on
+	Every    time.Duration    // between two looks, default 10 s
 
 	// ForgetAfter is how long a subscription must not have been used before Forget is called; 0: it never is. Use is called now and then for
 	// one that has consumers and nothing to acknowledge.
@@ -78,9 +80,10 @@ type waiting struct {
 	records    uint64
 	held       time.Duration
 	consumer   string
-	handed     uint64 // of a shared subscription: Queue.Handed
-	why        string // it does not get on
-	blocked    bool   // it has reached a limit, which is reported without waiting for HeldAfter
+	handed     uint64    // of a shared subscription: Queue.Handed
+	why        string    // it does not get on
+	blocked    bool      // it has reached a limit, which is reported without waiting for HeldAfter
+	unattended time.Time // since when it has had ready messages and no workers; zero: it has not
 }
 
 // Watcher looks at all cursors now and then.
@@ -91,7 +94,7 @@ type Watcher struct {
 	mu      sync.Mutex // guards the following; what they point to does not change
 	looked  time.Time
 	waiting map[cursorKey]*waiting
-	losses  map[cursorKey]loss
+	removed map[cursorKey]uint64 // Queue.Removed of every cursor
 	totals  []total
 }
 
@@ -122,9 +125,9 @@ func (w *Watcher) Run(ctx context.Context) {
 // look goes over the cursors of all partitions that are led here. One goroutine calls it.
 func (w *Watcher) look(now time.Time) {
 	w.mu.Lock()
-	before, lostBefore, elapsed := w.waiting, w.losses, now.Sub(w.looked)
+	before, removedBefore, elapsed := w.waiting, w.removed, now.Sub(w.looked)
 	w.mu.Unlock()
-	found, losses, sums := make(map[cursorKey]*waiting), make(map[cursorKey]loss), make(sums)
+	found, removed, sums := make(map[cursorKey]*waiting), make(map[cursorKey]uint64), make(sums)
 	for _, p := range w.cfg.Led() {
 		start, next := p.Log.Bounds()
 		dates := Dates{Log: p.Log}
@@ -133,9 +136,7 @@ func (w *Watcher) look(now time.Time) {
 			n := &waiting{offset: max(c.Offset, start), activation: c.Activation}
 			old := before[key]
 			tally, shared := p.Log.Tally(name)
-			if l := w.watchRetention(key, lostBefore[key], c.Offset, start, now); l != (loss{}) {
-				losses[key] = l
-			}
+			removed[key] = w.watchRetention(key, removedBefore[key], c.Offset, start, now)
 			if shared {
 				n.records = tally.Open()
 				sums.add(p.Topic, name, 0, 0).share(tally)
@@ -152,7 +153,9 @@ func (w *Watcher) look(now time.Time) {
 				n.appended = dates.Of(n.offset)
 			}
 			if shared {
-				w.watchWorkers(key, n, old, tally, elapsed)
+				q, _ := w.cfg.Queue(p.TP, name)
+				w.watchWorkers(key, n, old, q, tally, elapsed)
+				w.watchUnattended(key, n, old, q, now)
 			} else {
 				w.watchConsumer(key, n, old, elapsed)
 			}
@@ -160,10 +163,14 @@ func (w *Watcher) look(now time.Time) {
 			sums.add(p.Topic, name, n.records, n.appended)
 		}
 	}
+	w.cfg.Problems.expire(now, func(k problemKey) bool {
+		_, exists := removed[k.cursorKey]
+		return k.kind == protocol.ProblemRecordsLost && !exists || k.kind == protocol.ProblemNoWorkers && !found[k.cursorKey].lacksWorkers(now)
+	})
 	totals := sums.worst(MaxSeries)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.looked, w.waiting, w.losses, w.totals = now, found, losses, totals
+	w.looked, w.waiting, w.removed, w.totals = now, found, removed, totals
 }
 
 // watchConsumer counts how long an exclusive subscription has been where it is although it had a consumer.
@@ -196,11 +203,16 @@ func (w *Watcher) Held() (worst []Held, total int) {
 				Why: c.why})
 		}
 	}
-	slices.SortFunc(worst, func(a, b Held) int {
+	return longest(worst), len(worst)
+}
+
+// longest sorts cases by their duration, and returns the first maxNamed.
+func longest(all []Held) []Held {
+	slices.SortFunc(all, func(a, b Held) int {
 		return cmp.Or(cmp.Compare(b.For, a.For), cmp.Compare(a.Subscription, b.Subscription),
 			cmp.Compare(a.TP.Topic, b.TP.Topic), cmp.Compare(a.TP.Partition, b.TP.Partition))
 	})
-	return worst[:min(len(worst), maxNamed)], len(worst)
+	return all[:min(len(all), maxNamed)]
 }
 
 // Dates finds when records were appended. It remembers the answers: the cursors of many subscriptions are often at the same place.

@@ -55,7 +55,7 @@ func newWorld() *world {
 			q, ok := x.queues[s]
 			return q, ok
 		},
-		Now: func() time.Time { return x.now },
+		Now: func() time.Time { return x.now }, Problems: new(Problems),
 	})
 	return x
 }
@@ -245,8 +245,7 @@ func TestLossesAndLimitsAreReported(t *testing.T) {
 	x.log.queues = map[string]state.Tally{"work": {Waiting: 50}}
 	x.queues["work"] = Queue{Removed: 7, Blocked: "the window is full"}
 	lost := func() (names []string) {
-		all, _ := x.w.Lost()
-		for _, h := range all {
+		for _, h := range x.problems(protocol.ProblemRecordsLost).Cases {
 			names = append(names, h.Subscription)
 		}
 		return names
@@ -255,7 +254,10 @@ func TestLossesAndLimitsAreReported(t *testing.T) {
 	require.Equal(t, "work at 50, 50 records, 0s, ", x.held())
 	x.look(time.Minute)
 	require.Equal(t, []string{"dead", "work"}, lost())
-	x.look(lossMemory)
+	x.look(problemMemory)
 	x.look(time.Minute)
 	require.Equal(t, []string{"dead"}, lost(), "its cursor is still below the start")
+	delete(x.log.cursors, "dead")
+	x.look(time.Second)
+	require.Empty(t, lost(), "it was deleted")
 }

@@ -130,7 +130,7 @@ func (q *queue) sender() (by sender, ok bool) {
 // dispatch sends the next batch of an outbox.
 func (q *queue) dispatch(ctx context.Context, by sender, box *outbox, a *admitted) {
 	if len(a.dropped) > 0 {
-		q.discard(ctx, a.route, a.dropped, "refused")
+		q.discard(ctx, a.route, a.dropped, "refused", "their publisher may not use it any more")
 		return
 	}
 	name, partition := a.to, uint64(q.tp.Partition)
@@ -138,12 +138,13 @@ func (q *queue) dispatch(ctx context.Context, by sender, box *outbox, a *admitte
 		name, partition = q.destination(a.to)
 	}
 	to, err := q.m.cfg.Courier.Find(name, partition)
+	why := "it does not exist"
 	if err == nil && a.kind == state.Receipt && q.m.cfg.Receipts != nil && !q.m.cfg.Receipts(name) {
-		err = protocol.ErrTopicNotFound // it is not there for those who ask for receipts
+		err, why = protocol.ErrTopicNotFound, "the identity "+protocol.Receipts+" may not publish to it"
 	}
 	if errors.Is(err, protocol.ErrTopicNotFound) && (a.kind == state.Receipt || name == "") {
 		// The publisher named a topic that there is not, or the policy names none any more. Messages must not wait for that.
-		q.discard(ctx, a.route, a.of, "no_topic")
+		q.discard(ctx, a.route, a.of, "no_topic", why)
 		return
 	}
 	f := state.Flight{Letters: a.kind, To: to, Of: offsetsOf(a.of)}
@@ -168,14 +169,16 @@ func (q *queue) dispatch(ctx context.Context, by sender, box *outbox, a *admitte
 	}
 }
 
-// discard ends messages without writing their records. result is the label in the metric.
-func (q *queue) discard(ctx context.Context, r route, of []ending, result string) {
+// discard ends messages without writing their records. result is the label in the metric, and why says what is wrong with the topic.
+func (q *queue) discard(ctx context.Context, r route, of []ending, result, why string) {
 	q.m.metrics.letters.WithLabelValues(result).Add(float64(len(of)))
 	if r.kind == state.Receipt {
 		q.m.dropped.Do(func() {
-			q.m.cfg.Log.Warn("receipts are dropped: their topic does not exist, or the identity receipts or their publisher has no right on it",
-				"to", r.to, "partition", q.tp, "subscription", q.s.key.name)
+			q.m.cfg.Log.Warn("receipts are dropped", "to", r.to, "reason", why, "partition", q.tp, "subscription", q.s.key.name)
 		})
+		if report := q.m.cfg.OnReceiptsDropped; report != nil {
+			report(q.tp, q.s.key.name, len(of), fmt.Sprintf("topic %.255q: %s", r.to, why))
+		}
 	}
 	f := state.Flight{Letters: r.kind, Of: offsetsOf(of)}
 	q.arrived(ctx, f, state.Change{Kind: state.Post, Flight: f}, state.Change{Kind: state.Posted})

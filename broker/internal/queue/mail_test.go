@@ -128,23 +128,29 @@ func TestLettersArriveOnce(t *testing.T) {
 }
 
 // TestDroppedReceiptsAreLogged, but not each: nothing else tells why none come.
-func TestDroppedReceiptsAreLogged(t *testing.T) {
+func TestDroppedReceiptsAreReported(t *testing.T) {
+	var reports []string
 	var log strings.Builder
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, func(cfg *Config) {
 			cfg.Courier = &post{topics: map[string]*feedtest.Partition{"closed": feedtest.New()}}
 			cfg.Receipts = func(string) bool { return false }
+			cfg.OnReceiptsDropped = func(_ protocol.TopicPartition, subscription string, n int, why string) {
+				require.Equal(t, 1, n)
+				reports = append(reports, subscription+": "+why)
+			}
 			cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
 		})
 		w := c.worker(2, nil)
-		for range 2 {
-			c.publish(0, text("", "a", attr.ReceiptTo, "closed"))
+		for _, to := range []string{"closed", "mistyped"} {
+			c.publish(0, text("", "a", attr.ReceiptTo, to))
 			w.say(wire.VerdictAck, wire.NoMillis, "", w.next(1)...)
 			synctest.Wait()
 		}
 	})
 	require.Equal(t, 1, strings.Count(log.String(), "receipts are dropped"))
 	require.Contains(t, log.String(), "to=closed")
+	require.Equal(t, []string{`work: topic "closed": the identity receipts may not publish to it`, `work: topic "mistyped": it does not exist`}, reports)
 }
 
 // TestLettersKeepTheOrder: a message leaves the line of its key when it ends, and not again when its letters have arrived.

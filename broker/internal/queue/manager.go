@@ -53,6 +53,8 @@ type Config struct {
 	Allowed func() error
 	// Receipts reports whether a topic may get the receipts that publishers ask for. Optional.
 	Receipts func(topic string) bool
+	// OnReceiptsDropped is called for receipts that are never sent. It must not block. Optional.
+	OnReceiptsDropped func(tp protocol.TopicPartition, subscription string, receipts int, why string)
 	// Authorize decides whether the broker may write now. It must not block. Optional.
 	Authorize func(Write) (Permit, error)
 	// TopicsWithPrefix and IdentitiesWithPrefix list the names that an abbreviation in a forward may stand for. Optional.

@@ -10,6 +10,7 @@ import (
 // Outlook says whether a queue gets on.
 type Outlook struct {
 	Ready   int    // messages that a worker could have now, of those looked at ahead
+	Alone   int    // messages that are ready too, but of which a worker gets one at a time
 	Handed  uint64 // messages handed out under this leadership
 	Refused string // why dead letters or receipts cannot be sent; "": they can, as far as is known
 	Removed uint64 // messages that retention removed before they were final, under this leadership
@@ -28,7 +29,7 @@ func (q *queue) show() {
 	o := &q.outlook
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.now.Ready, o.now.Blocked = q.shelf.count, blocked
+	o.now.Ready, o.now.Alone, o.now.Blocked = q.shelf.count, q.shelf.lone, blocked
 	for i := range q.parcels {
 		o.now.Handed += uint64(len(q.parcels[i].p.offsets))
 	}

@@ -123,7 +123,7 @@ func mayName(r *access.Rights, h batch.HeaderField) bool {
 
 // vetHeaders returns the batch with the headers renamed that the client may not set, and with its identity on the records that ask for a
 // receipt. Refusing the batch instead would fail its other records, and end a named producer that only passes on what it has received.
-func (c *conn) vetHeaders(b []byte) ([]byte, error) {
+func (c *conn) vetHeaders(tp protocol.TopicPartition, b []byte) ([]byte, error) {
 	who := c.who.Load()
 	if who.Rights.All() || !c.srv.book.Table().Strict {
 		return b, nil
@@ -133,6 +133,9 @@ func (c *conn) vetHeaders(b []byte) ([]byte, error) {
 	if h := v.refused; h.Key != "" {
 		c.audit("publish", h.Key, protocol.Errorf(protocol.CodeForbidden, "the header is ignored: the client lacks the right on the topic %.255q, or the record has too many headers", h.Value))
 	}
+	if report := c.srv.cfg.Queue.OnReceiptsDropped; report != nil && err == nil && v.receipts > 0 {
+		report(tp, "", v.receipts, fmt.Sprintf("topic %.255q: publisher %s has no right on it, or the record has too many headers", v.receiptTo, who.Identity))
+	}
 	return b, err
 }
 
@@ -141,6 +144,9 @@ type vetting struct {
 	who     *access.Caller
 	changed bool
 	refused batch.HeaderField // the last one
+
+	receipts  int    // requests for a receipt that were refused
+	receiptTo string // the topic of the last one
 }
 
 // batch returns b itself if no record has to change.
@@ -182,6 +188,9 @@ func (v *vetting) batch(b []byte, maxBytes int) ([]byte, error) {
 // refuse renames a header, so that nobody acts on it.
 func (v *vetting) refuse(h *batch.HeaderField) {
 	v.refused = batch.HeaderField{Key: h.Key, Value: slices.Clone(h.Value)} // it outlives the buffer
+	if h.Key == attr.ReceiptTo {
+		v.receipts, v.receiptTo = v.receipts+1, string(h.Value)
+	}
 	v.changed, h.Key = true, refusedPrefix+strings.TrimPrefix(h.Key, attr.Prefix)
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -46,6 +47,30 @@ func TestHeadersNameOnlyTopicsOfThePublisher(t *testing.T) {
 		}
 		require.Equal(t, allowed, kept, key)
 	}
+}
+
+func TestRefusedReceiptsAreReported(t *testing.T) {
+	reports := make(chan string, 1)
+	w := newWorld(t, func(cfg *Config) {
+		cfg.Queue.OnReceiptsDropped = func(tp protocol.TopicPartition, subscription string, n int, why string) {
+			reports <- fmt.Sprintln(tp, subscription, n, why)
+		}
+	})
+	w.govern(everyRole())
+	require.NoError(t, w.meta.SetStrict(t.Context(), true))
+	b := batch.NewBuilder(batch.None)
+	for _, to := range []string{"mistyped", "t", "mistyped"} {
+		require.NoError(t, b.Add(batch.Record{Headers: []batch.HeaderField{{Key: attr.ReceiptTo, Value: []byte(to)}}}))
+	}
+	raw, err := b.Build(nil, 7, 0, 0)
+	require.NoError(t, err)
+	c, _ := w.as("publish")
+	l := w.produce(c, tp0, 7)
+	_, err = l.Write(frame.Append(nil, protocol.KindProduce, raw))
+	require.NoError(t, err)
+	require.Zero(t, l.wantAck().Code)
+	require.Len(t, reports, 1)
+	require.Contains(t, <-reports, tp0.String()+`  2 topic "mistyped": publisher publish has no right on it`)
 }
 
 func TestBrokersWriteOnlyWhatTheIdentityMay(t *testing.T) {
@@ -124,4 +149,5 @@ func TestARecordWithoutRoomForItsPublisherFailsNoBatch(t *testing.T) {
 	headers = v.headers(headers)
 	require.Len(t, headers, protocol.MaxRecordHeaders)
 	require.Equal(t, "trunkline-refused-receipt-to", headers[0].Key)
+	require.Equal(t, 1, v.receipts)
 }

@@ -131,7 +131,7 @@ func (ps *produceStream) append(b []byte) bool {
 	h, err := ps.check(b)
 	var vetted []byte
 	if err == nil {
-		vetted, err = ps.c.vetHeaders(b)
+		vetted, err = ps.c.vetHeaders(ps.tp, b)
 	}
 	if err != nil {
 		ps.c.release(len(b))

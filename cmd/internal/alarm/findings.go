@@ -32,7 +32,7 @@ var selfReported = []string{"disk_space", "certificate_expiry", "damaged", "repl
 var major = []string{
 	"broker_dead", "broker_no_answer", "broker_starved", "broker_not_ready", "broker_restarts", "link_down", "under_replicated", "too_few_replicas",
 	"founder_missing", "metadata_last_straw", "metadata_single_voter", "disk_filling", "damaged", "replica_recovering", "many_clients", "open_to_all",
-	"records_lost",
+	string(protocol.ProblemRecordsLost), string(protocol.ProblemAlarmsSkipped),
 }
 
 func severityOf(f *health.Finding) Severity {
@@ -71,6 +71,9 @@ func causes(found []health.Finding, lingering []Condition) []*cause {
 	by := map[string]*cause{} // ID
 	owed := map[*cause][]protocol.BrokerID{}
 	for _, f := range found {
+		if f.Code == string(protocol.ProblemNoWorkers) { // it is the normal state of a batch job between two runs
+			continue
+		}
 		c := &cause{Condition: Condition{f.Resource, cmp.Or(types[f.Code], f.Code), severityOf(&f), f.Text, f.ToDo}, affected: f.Affected}
 		if same := by[c.ID()]; same != nil { // two stages at once, as of several certificates
 			same.Severity = max(same.Severity, c.Severity)

@@ -44,8 +44,10 @@ type Config struct {
 	// Turn reports whether it is this process that is to watch the cluster. Two at once do no harm.
 	Turn func() bool
 	// Led reports whether this broker knows a leader of the metadata; nil: outages are not reported.
-	Led        func() bool
-	Webhook    Webhook
+	Led     func() bool
+	Webhook Webhook
+	// OnSkipped is called with 1 for each event that the webhook rejects, and then regularly with 0 until it accepts one. Optional.
+	OnSkipped  func(subscription string, events int, why string)
 	Log        *slog.Logger
 	Registerer prometheus.Registerer
 }
@@ -144,13 +146,12 @@ func (w *Watcher) notify(ctx context.Context, c *client.Client, v *View) (stop f
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	done := make(chan struct{})
-	from := v.end()
-	go func() {
-		defer close(done)
-		newSender(w.cfg.Webhook, w.cfg.Cluster, w.cfg.Log).run(ctx, c, w.cfg.Topic, from)
-	}()
-	return func() { cancel(); <-done }
+	s, from := newSender(w.cfg.Webhook, w.cfg.Cluster, w.cfg.Log), v.end()
+	s.onSkipped = w.cfg.OnSkipped
+	var running sync.WaitGroup
+	running.Go(func() { s.run(ctx, c, w.cfg.Topic, from) })
+	running.Go(func() { s.remind(ctx) })
+	return func() { cancel(); running.Wait() }
 }
 
 // open takes the watch over: once the producer is there, nobody else appends what happens to the cluster, and the view has all of it.

@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/trunkline/trunkline/client"
@@ -28,6 +29,8 @@ const (
 	postLimit, postPause, maxPostPause = 10 * time.Second, time.Second, 5 * time.Minute
 	// maxReason bounds the bytes of an answer that are logged.
 	maxReason = 512
+	// remindEvery must be shorter than the time for which a broker reports a skipped event.
+	remindEvery = time.Minute
 )
 
 // Webhook is where events are sent besides their topic.
@@ -44,6 +47,9 @@ type sender struct {
 	log     *slog.Logger
 	web     *http.Client
 	book    Book // up to the event that is sent
+
+	onSkipped func(subscription string, events int, why string) // see Config.OnSkipped
+	rejection atomic.Pointer[string]                            // why the last event was skipped; nil: it was accepted
 }
 
 func newSender(to Webhook, cluster string, log *slog.Logger) *sender {
@@ -133,10 +139,12 @@ func (s *sender) handle(ctx context.Context, e Event) bool {
 	for pause := postPause; ; pause = min(2*pause, maxPostPause) {
 		err := s.post(ctx, text)
 		if err == nil {
+			s.rejection.Store(nil)
 			return true
 		}
 		if errors.Is(err, errRejected) {
 			s.log.Error("the webhook rejected an alarm event; it is not sent again", "alarm", e.Alarm.ID, "event", e.Kind, "error", err)
+			s.skipped(&e, err)
 			return true
 		}
 		if ctx.Err() == nil {
@@ -144,6 +152,26 @@ func (s *sender) handle(ctx context.Context, e Event) bool {
 		}
 		if !wait.For(ctx, pause) {
 			return false
+		}
+	}
+}
+
+// skipped reports an event that the receiver rejected. An event of the alarm about skipped events does not count: if a receiver rejects all
+// resolved alerts, clearing that alarm would raise it again.
+func (s *sender) skipped(e *Event, err error) {
+	if s.onSkipped == nil || e.Alarm.Type == string(protocol.ProblemAlarmsSkipped) {
+		return
+	}
+	why := fmt.Sprintf("%s %s: %v", e.Alarm.ID, e.Kind, err)
+	s.rejection.Store(&why)
+	s.onSkipped(webhookSubscription, 1, why)
+}
+
+// remind keeps the report of a skipped event from expiring until the receiver accepts an event again, or ctx ends.
+func (s *sender) remind(ctx context.Context) {
+	for wait.For(ctx, remindEvery) {
+		if why := s.rejection.Load(); why != nil {
+			s.onSkipped(webhookSubscription, 0, *why)
 		}
 	}
 }

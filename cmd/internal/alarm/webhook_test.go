@@ -3,6 +3,7 @@ package alarm
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -10,12 +11,15 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/clienttest"
+	"github.com/trunkline/trunkline/cmd/internal/health"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 // TestWebhook: the receiver gets every event that is to bother it, in order, however often it refuses and although the watcher changes.
@@ -134,4 +138,37 @@ func TestAWrongSecretOrURLLosesNoEvent(t *testing.T) {
 		require.Error(t, err)
 		require.NotErrorIs(t, err, errRejected, status)
 	}
+}
+
+// answering is a receiver that needs no network.
+type answering struct{ status int }
+
+func (a *answering) RoundTrip(*http.Request) (*http.Response, error) {
+	return &http.Response{StatusCode: a.status, Status: fmt.Sprint(a.status), Body: http.NoBody}, nil
+}
+
+func TestSkippedEventsAreReportedUntilOneIsAccepted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		receiver, reports := &answering{http.StatusBadRequest}, make(chan string, 10)
+		s := newSender(Webhook{URL: "http://receiver.invalid"}, "prod", slog.New(slog.DiscardHandler))
+		s.web.Transport = receiver
+		s.onSkipped = func(subscription string, n int, why string) { reports <- fmt.Sprintln(subscription, n, why) }
+		go s.remind(t.Context())
+		raise := func(id string) {
+			require.True(t, s.handle(t.Context(), Event{Kind: Raised, Alarm: Alarm{ID: id, Condition: Condition{Type: id, Severity: Major}}}))
+		}
+		raise(string(protocol.ProblemAlarmsSkipped))
+		require.Empty(t, reports, "the alarm must not cause itself")
+		raise("a")
+		require.Contains(t, <-reports, "webhook 1 a raised: rejected with 400")
+		require.Contains(t, <-reports, "webhook 0 a raised: rejected with 400")
+		receiver.status = http.StatusOK
+		raise("b")
+		time.Sleep(time.Hour)
+		require.Empty(t, reports)
+	})
+}
+
+func TestMissingWorkersRaiseNoAlarm(t *testing.T) {
+	require.Empty(t, causes([]health.Finding{{Code: string(protocol.ProblemNoWorkers), Resource: "subscription/jobs/nightly"}}, nil))
 }

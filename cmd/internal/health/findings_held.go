@@ -15,19 +15,16 @@ import (
 // maxSubscriptions bounds the subscriptions that get a finding, and so an alarm, of their own for each code. The others share one.
 const maxSubscriptions = 20
 
-// held finds subscriptions that make no progress or have lost records.
+// held finds subscriptions that make no progress or have another problem.
 func (c *Facts) held() []Finding {
 	unnamed := 0
-	var exclusive, shared, lost []client.HeldSubscription
+	var exclusive, shared []client.HeldSubscription
 	for _, b := range c.answering() {
 		unnamed += b.HeldTotal - len(b.Held)
 		for _, h := range b.Held {
-			switch {
-			case h.Why == "":
+			if h.Why == "" {
 				exclusive = append(exclusive, h)
-			case strings.HasPrefix(h.Why, protocol.RetentionLoss):
-				lost = append(lost, h)
-			default:
+			} else {
 				shared = append(shared, h)
 			}
 		}
@@ -45,13 +42,9 @@ func (c *Facts) held() []Finding {
 			func(h client.HeldSubscription) string {
 				return fmt.Sprintf("%s on %s for %v: %s", h.Subscription, c.placeOf(h), h.For.Round(time.Second), h.Why)
 			}),
-		c.perSubscription(lost, ofCluster(Warning, "records_lost", "A subscription has lost records: ",
-			"Start or add consumers, or raise the topic's retention. Delete the subscription if nobody uses it."),
-			func(h client.HeldSubscription) string {
-				return fmt.Sprintf("%s on %s: %s", h.Subscription, c.placeOf(h), h.Why)
-			}))
+		c.problems())
 	if unnamed > 0 {
-		found = append(found, ofCluster(Warning, "subscriptions_unlisted", fmt.Sprintf("Subscriptions are stuck or have lost records in %s that the brokers "+
+		found = append(found, ofCluster(Warning, "subscriptions_unlisted", fmt.Sprintf("Subscriptions are stuck in %s that the brokers "+
 			"do not list.", phrase.Plural(unnamed, "more case")), "`trunkline subscription list` shows how far each subscription is behind."))
 	}
 	return found
@@ -69,6 +62,9 @@ func (c *Facts) perSubscription(all []client.HeldSubscription, template Finding,
 	groups := map[string][]client.HeldSubscription{}
 	for _, h := range all {
 		resource := "subscription/" + cmp.Or(topics[h.Topic], fmt.Sprint(h.Topic)) + "/" + h.Subscription
+		if h.Subscription == "" {
+			resource = "topic/" + cmp.Or(topics[h.Topic], fmt.Sprint(h.Topic))
+		}
 		if groups[resource] == nil && len(order) >= maxSubscriptions {
 			resource = template.Resource
 		}

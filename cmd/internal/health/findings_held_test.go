@@ -11,7 +11,9 @@ import (
 )
 
 func TestEachSubscriptionHasAFindingUpToABound(t *testing.T) {
-	b := client.BrokerStatus{Held: []client.HeldSubscription{{Topic: 1, Subscription: "billing", Why: protocol.RetentionLoss}}}
+	b := client.BrokerStatus{Problems: []client.ProblemList{
+		{Kind: protocol.ProblemRecordsLost, Cases: []client.HeldSubscription{{Topic: 1, Subscription: "billing"}}, Total: 1},
+	}}
 	for i := range 2 * (maxSubscriptions + 3) {
 		b.Held = append(b.Held, client.HeldSubscription{Topic: 1, Partition: protocol.Partition(i % 2), Subscription: fmt.Sprint("s", i/2)})
 	}
@@ -22,6 +24,26 @@ func TestEachSubscriptionHasAFindingUpToABound(t *testing.T) {
 	require.Equal(t, "cluster", found[maxSubscriptions].Resource)
 	require.Equal(t, "records_lost", found[maxSubscriptions+1].Code)
 	require.Contains(t, found[maxSubscriptions+2].Text, "4 more cases")
+}
+
+func TestProblemsBecomeFindings(t *testing.T) {
+	one := func(kind protocol.Problem, subscription string, total int) client.ProblemList {
+		return client.ProblemList{Kind: kind, Cases: []client.HeldSubscription{{Topic: 1, Subscription: subscription, Records: 2, Why: "why"}}, Total: total}
+	}
+	b := client.BrokerStatus{Problems: []client.ProblemList{
+		one(protocol.ProblemAlarmsSkipped, "webhook", 1), one("future", "s", 1), one(protocol.ProblemNoWorkers, "s", 4), one(protocol.ProblemReceiptsDropped, "", 1),
+	}}
+	found := (&Facts{Brokers: []client.BrokerStatus{b}, Topics: []client.Topic{{ID: 1, Name: "pay"}}}).held()
+	var got []string
+	for _, f := range found {
+		got = append(got, fmt.Sprintf("%v %s %s", f.Severity, f.Code, f.Resource))
+	}
+	require.Equal(t, []string{
+		"warning alarms_skipped subscription/pay/webhook", "warning future subscription/pay/s", "info no_workers subscription/pay/s", "info no_workers cluster",
+		"warning receipts_dropped topic/pay",
+	}, got)
+	require.Contains(t, found[3].Text, "3 more cases")
+	require.Contains(t, found[4].Text, "2 receipts in 0s, most recently why")
 }
 
 func TestASecondDrainedBrokerIsNamed(t *testing.T) {

@@ -36,7 +36,7 @@ type Finding struct {
 	Code     string   `json:"code"` // for programs; does not change
 	Text     string   `json:"text"`
 	ToDo     string   `json:"to_do,omitempty"`
-	Resource string   `json:"resource"` // what it is about: "cluster", "broker/N" or "subscription/TOPIC/NAME"
+	Resource string   `json:"resource"` // what it is about: "cluster", "broker/N", "topic/NAME" or "subscription/TOPIC/NAME"
 	// OwedTo are the brokers whose trouble, if they have any, explains all of this.
 	OwedTo []protocol.BrokerID `json:"-"`
 	// Affected names the topics or credentials that one finding covers together, so that its alarm can report a new one.

@@ -1,0 +1,114 @@
+package backlog
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/trunkline/trunkline/protocol"
+)
+
+const (
+	// problemMemory is how long a problem is still reported after it last occurred.
+	problemMemory = 10 * time.Minute
+	// noWorkersAfter is how long messages are ready without a worker before that is reported. A deployment takes less.
+	noWorkersAfter = 5 * time.Minute
+)
+
+// Problems remembers what has recently gone wrong with subscriptions, apart from being held up. The zero value is ready for use, from any
+// goroutine. It has at most one entry for each kind, partition and subscription, and a Watcher removes the old ones.
+type Problems struct {
+	mu  sync.Mutex // the last to be taken
+	all map[problemKey]problem
+}
+
+type problemKey struct {
+	kind protocol.Problem
+	cursorKey
+}
+
+type problem struct {
+	first, last time.Time
+	records     uint64
+	why         string // of the last occurrence
+}
+
+// ProblemList is the cases of one kind, the oldest first: at most maxNamed of Total.
+type ProblemList struct {
+	Kind  protocol.Problem
+	Cases []Held
+	Total int
+}
+
+// Add records an occurrence that affects a number of records. subscription is "" if it affects all subscriptions of the partition.
+func (p *Problems) Add(kind protocol.Problem, tp protocol.TopicPartition, subscription string, records uint64, why string) {
+	now := time.Now()
+	p.add(problemKey{kind, cursorKey{tp, subscription}}, problem{now, now, records, why})
+}
+
+func (p *Problems) add(k problemKey, next problem) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if old, ok := p.all[k]; ok {
+		next.first, next.records = old.first, old.records+next.records
+	}
+	if p.all == nil {
+		p.all = map[problemKey]problem{}
+	}
+	p.all[k] = next
+}
+
+// expire removes the problems that last occurred problemMemory ago, and those that are known to be over.
+func (p *Problems) expire(now time.Time, over func(problemKey) bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	maps.DeleteFunc(p.all, func(k problemKey, v problem) bool { return now.Sub(v.last) >= problemMemory || over(k) })
+}
+
+// List returns the problems by kind. Each kind has its own bound, so that a harmless one cannot hide a loss.
+func (p *Problems) List(now time.Time) []ProblemList {
+	byKind := map[protocol.Problem][]Held{}
+	p.mu.Lock()
+	for k, v := range p.all {
+		byKind[k.kind] = append(byKind[k.kind], Held{TP: k.tp, Subscription: k.subscription, Records: v.records, For: now.Sub(v.first), Why: v.why})
+	}
+	p.mu.Unlock()
+	var lists []ProblemList
+	for _, kind := range slices.Sorted(maps.Keys(byKind)) {
+		lists = append(lists, ProblemList{kind, longest(byKind[kind]), len(byKind[kind])})
+	}
+	return lists
+}
+
+// watchRetention reports records that retention removed before they were acknowledged. A shared subscription moves its cursor past a gap at
+// once, so its count of removed messages is compared with that of the last look, and returned for the next.
+func (w *Watcher) watchRetention(k cursorKey, removed uint64, cursor, start protocol.Offset, now time.Time) uint64 {
+	q, _ := w.cfg.Queue(k.tp, k.subscription)
+	if cursor < start || q.Removed > removed {
+		why := fmt.Sprintf("retention removed unacknowledged records below offset %d", start)
+		w.cfg.Problems.add(problemKey{protocol.ProblemRecordsLost, k}, problem{first: now, last: now, why: why})
+	}
+	return q.Removed
+}
+
+// watchUnattended counts how long a shared subscription has had ready messages and no workers. Messages that were handed out show a worker
+// that came and went between two looks. The subscription that resends dead letters has workers only while an operator resends.
+func (w *Watcher) watchUnattended(k cursorKey, n, old *waiting, q Queue, now time.Time) {
+	if q.Ready+q.Alone == 0 || k.subscription == protocol.ResendSubscription || w.consumer(k) != "" {
+		return
+	}
+	n.unattended = now
+	if old != nil && !old.unattended.IsZero() && old.handed == q.Handed {
+		n.unattended = old.unattended
+	}
+	if n.lacksWorkers(now) {
+		why := fmt.Sprintf("%d messages are not done", n.records)
+		w.cfg.Problems.add(problemKey{protocol.ProblemNoWorkers, k}, problem{first: n.unattended, last: now, why: why})
+	}
+}
+
+func (n *waiting) lacksWorkers(now time.Time) bool {
+	return n != nil && !n.unattended.IsZero() && now.Sub(n.unattended) >= noWorkersAfter
+}

@@ -1,0 +1,63 @@
+package backlog
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+func (x *world) problems(kind protocol.Problem) ProblemList {
+	for _, l := range x.w.cfg.Problems.List(x.now) {
+		if l.Kind == kind {
+			return l
+		}
+	}
+	return ProblemList{}
+}
+
+func TestReadyMessagesWithoutWorkersAreReported(t *testing.T) {
+	x := newWorld()
+	x.log.queues = map[string]state.Tally{}
+	for _, name := range []string{"alone", "attended", "visited", "delayed", protocol.ResendSubscription} {
+		x.log.cursors[name], x.log.queues[name], x.queues[name] = state.Cursor{}, state.Tally{Waiting: 100}, Queue{Ready: 100}
+	}
+	x.here["attended"], x.queues["delayed"], x.queues["alone"] = "w", Queue{}, Queue{Alone: 1}
+	x.look(0)
+	x.queues["visited"] = Queue{Ready: 100, Handed: 1}
+	x.look(noWorkersAfter - time.Second)
+	require.Zero(t, x.problems(protocol.ProblemNoWorkers))
+	x.look(time.Second)
+	require.Equal(t, []Held{{TP: protocol.TopicPartition{Topic: 1, Partition: 3}, Subscription: "alone", For: noWorkersAfter, Why: "100 messages are not done"}},
+		x.problems(protocol.ProblemNoWorkers).Cases)
+	x.here["alone"] = "w"
+	x.look(time.Second)
+	require.Zero(t, x.problems(protocol.ProblemNoWorkers))
+}
+
+func TestProblemsAddUpAndExpire(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newWorld()
+		x.now = time.Now()
+		pass := func(d time.Duration) { time.Sleep(d); x.look(d) }
+		p, tp := x.w.cfg.Problems, protocol.TopicPartition{Topic: 2}
+		p.Add(protocol.ProblemAlarmsSkipped, tp, "webhook", 1, "first")
+		for i := range maxNamed + 1 {
+			p.Add(protocol.ProblemReceiptsDropped, tp, fmt.Sprint(i), 1, "no topic")
+		}
+		pass(problemMemory - time.Second)
+		require.Len(t, x.problems(protocol.ProblemReceiptsDropped).Cases, maxNamed)
+		require.Equal(t, maxNamed+1, x.problems(protocol.ProblemReceiptsDropped).Total)
+		p.Add(protocol.ProblemAlarmsSkipped, tp, "webhook", 2, "second")
+		pass(time.Second)
+		require.Equal(t, []ProblemList{{protocol.ProblemAlarmsSkipped, []Held{{TP: tp, Subscription: "webhook", Records: 3, For: problemMemory, Why: "second"}}, 1}},
+			p.List(x.now))
+		pass(problemMemory)
+		require.Empty(t, p.List(x.now))
+	})
+}

@@ -1,0 +1,69 @@
+package health
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/cmd/internal/phrase"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// problemText is how a kind of problem is reported. The kind is the code of the finding.
+type problemText struct {
+	severity   Severity
+	text, toDo string
+	counted    string // what the Records of a case are; "": it counts nothing
+}
+
+var problemTexts = map[protocol.Problem]problemText{
+	protocol.ProblemRecordsLost: {
+		Warning, "A subscription has lost records: ",
+		"Start or add consumers, or raise the topic's retention. Delete the subscription if nobody uses it.", "",
+	},
+	protocol.ProblemReceiptsDropped: {
+		Warning, "Receipts were dropped: ",
+		"Correct the publisher's receipt topic, or create it. With access control, the identity " + protocol.Receipts + " needs publish on it, " +
+			"and in strict mode the publisher needs consume or publish. Dropped receipts are not sent later.", "receipt",
+	},
+	protocol.ProblemAlarmsSkipped: {
+		Warning, "The webhook rejected alarm events, which are not sent again: ",
+		"Make the receiver accept the format of Alertmanager's webhooks. `trunkline alarms history` shows the events that it missed.", "event",
+	},
+	protocol.ProblemNoWorkers: {
+		Info, "A shared subscription has ready messages and no workers: ",
+		"Start its workers, unless they run on a schedule. Delete the subscription if nobody uses it.", "",
+	},
+}
+
+// problems reports what the brokers know of subscriptions besides that they are stuck.
+func (c *Facts) problems() []Finding {
+	cases, totals := map[protocol.Problem][]client.HeldSubscription{}, map[protocol.Problem]int{}
+	for _, b := range c.answering() {
+		for _, l := range b.Problems {
+			cases[l.Kind] = append(cases[l.Kind], l.Cases...)
+			totals[l.Kind] += l.Total
+		}
+	}
+	var found []Finding
+	for _, kind := range slices.Sorted(maps.Keys(cases)) {
+		t, known := problemTexts[kind]
+		if !known {
+			t = problemText{severity: Warning, text: "A broker reports a problem that this tool does not know: ", toDo: "Use the tool of the brokers' release."}
+		}
+		found = append(found, c.perSubscription(cases[kind], ofCluster(t.severity, string(kind), t.text, t.toDo), func(h client.HeldSubscription) string {
+			place := strings.TrimPrefix(h.Subscription+" on "+c.placeOf(h), " on ")
+			if t.counted != "" {
+				return fmt.Sprintf("%s, %s in %v, most recently %s", place, phrase.Plural(int(h.Records), t.counted), h.For.Round(time.Second), h.Why)
+			}
+			return fmt.Sprintf("%s for %v: %s", place, h.For.Round(time.Second), h.Why)
+		})...)
+		if unlisted := totals[kind] - len(cases[kind]); unlisted > 0 {
+			found = append(found, ofCluster(t.severity, string(kind), t.text+phrase.Plural(unlisted, "more case")+" that the brokers do not list.", t.toDo))
+		}
+	}
+	return found
+}
