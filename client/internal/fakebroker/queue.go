@@ -164,7 +164,7 @@ func (q *queue) parked(m *message, at func(time.Time) bool) bool {
 	return ok && m.record.Key != nil
 }
 
-// hand gives a worker what it wants, in frames that each hold messages of one batch.
+// hand gives a worker what it wants, the most urgent first, in frames that each hold rising offsets of one batch.
 func (q *queue) hand(w *worker, now time.Time) {
 	if w.want == 0 {
 		return
@@ -177,7 +177,6 @@ func (q *queue) hand(w *worker, now time.Time) {
 	}
 	w.want -= len(list)
 	w.deal(q)
-	slices.SortFunc(list, func(x, y *message) int { return cmp.Compare(x.offset, y.offset) })
 	var changes []state.Change
 	for _, m := range list {
 		m.by, m.until = w, now.Add(q.lease())
@@ -186,7 +185,7 @@ func (q *queue) hand(w *worker, now time.Time) {
 	q.take(changes...)
 	for len(list) > 0 {
 		n := 1
-		for n < len(list) && list[n].of.BaseOffset == list[0].of.BaseOffset {
+		for n < len(list) && list[n].of.BaseOffset == list[0].of.BaseOffset && list[n].offset > list[n-1].offset {
 			n++
 		}
 		jobs := q.jobs(list[:n])
