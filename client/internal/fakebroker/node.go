@@ -110,6 +110,19 @@ func (n *node) dialled(ctx context.Context, info *quic.ClientInfo) (context.Cont
 // older reports whether the node is of the first release, to which nobody relays.
 func (n *node) older() bool { return n.c.cfg.Old || slices.Contains(n.c.cfg.Older, n.id) }
 
+func (n *node) helloOK(hello *wire.Hello) *wire.HelloOK {
+	ok := &wire.HelloOK{
+		Version: 1, Cluster: "fake", Broker: n.id, MaxRecordBytes: n.c.cfg.MaxRecordBytes,
+		MaxBatchBytes: n.c.cfg.MaxBatchBytes, MaxInFlightBatches: protocol.MaxInFlightBatches,
+		HeartbeatMillis: uint32(n.c.cfg.Heartbeat.Milliseconds()), HeartbeatLostMillis: uint32(n.c.cfg.HeartbeatLost.Milliseconds()),
+		Features: n.features(hello.Features),
+	}
+	if !n.c.cfg.Old {
+		ok.ClockMillis = uint64(time.Now().Add(n.c.cfg.ClockAhead).UnixMilli())
+	}
+	return ok
+}
+
 // features returns the optional parts of the protocol that the node and a client speak.
 func (n *node) features(named []string) []string {
 	if n.older() {
@@ -292,15 +305,7 @@ func (s *session) control(ctx context.Context, st *quic.Stream, r *frame.Reader,
 	if err := s.admit(&hello); err != nil {
 		return err
 	}
-	ok := &wire.HelloOK{
-		Version: 1, Cluster: "fake", Broker: s.n.id, MaxRecordBytes: s.n.c.cfg.MaxRecordBytes,
-		MaxBatchBytes: s.n.c.cfg.MaxBatchBytes, MaxInFlightBatches: protocol.MaxInFlightBatches,
-		HeartbeatMillis: uint32(s.n.c.cfg.Heartbeat.Milliseconds()), HeartbeatLostMillis: uint32(s.n.c.cfg.HeartbeatLost.Milliseconds()),
-		Features: s.n.features(hello.Features),
-	}
-	if !s.n.c.cfg.Old {
-		ok.ClockMillis = uint64(time.Now().Add(s.n.c.cfg.ClockAhead).UnixMilli())
-	}
+	ok := s.n.helloOK(&hello)
 	s.relays.Store(slices.Contains(ok.Features, protocol.FeatureRelay))
 	if _, err := st.Write(wire.AppendFrame(nil, protocol.KindHelloOK, ok)); err != nil {
 		return err
