@@ -284,7 +284,7 @@ func TestTablesNameFindings(t *testing.T) {
 	files, err := filepath.Glob("../health/*.go")
 	require.NoError(t, err)
 	var source strings.Builder
-	for _, f := range files {
+	for _, f := range append(files, "../../../protocol/status.go") { // the kinds of problems are codes too
 		text, err := os.ReadFile(f)
 		require.NoError(t, err)
 		source.Write(text)
