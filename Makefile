@@ -13,7 +13,7 @@ BENCH_ALL   := publish-256b-1p,publish-256b-4p,publish-1k-1p,publish-1k-4p,sync-
 CHAOS_PEERS := trunkline,jetstream:default,rabbitmq
 BENCH_PEERS := trunkline,jetstream:*,kafka:*,rabbitmq:*
 OUT         := trunkbench-out
-STAGES      := ./protocol/frame ./protocol/batch ./broker/internal/session ./broker/internal/partition ./broker/internal/raftnet ./broker/internal/journal ./broker/internal/fsm ./broker/internal/seglog
+STAGES      := ./protocol/frame ./protocol/batch ./broker/internal/listener/native ./broker/internal/partition ./broker/internal/raftnet ./broker/internal/journal ./broker/internal/fsm ./broker/internal/seglog
 VERSION  := $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 PEERS    := $(BIN)/peers
 NATS     := github.com/nats-io/nats-server/v2@v2.15.2
@@ -140,7 +140,7 @@ peer-rabbitmq:
 
 test: build faults ## all tests, the black-box ones with the real binaries included
 	BUILT_COMMANDS=$(abspath $(BIN)) $(GO) test -timeout 12m $(PKGS)
-	$(GO) test -tags faults -timeout 2m ./broker/internal/failpoint
+	$(GO) test -tags faults -timeout 2m ./internal/failpoint
 
 test-peers: ## the drivers of other systems with real clusters of these; `make peers` first
 	TEST_PEERS=1 $(GO) test -count 1 -timeout 10m ./bench/driver/...

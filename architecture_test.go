@@ -27,11 +27,12 @@ var allowed = []struct {
 	to   []string
 }{
 	{"protocol", []string{"protocol"}},
-	{"client/internal/fakebroker", []string{"protocol", "client", "internal/ports", "internal/state", "internal/wait"}}, // tests only
+	{"client/internal/fakebroker", []string{"protocol", "client", "internal"}}, // tests only
 	{"client", []string{"protocol", "client", "internal/textfile"}},
 	{"internal/forwarded", nil},
 	{"internal/state", []string{"protocol"}},
-	{"broker", []string{"protocol", "broker", "internal/forwarded", "internal/state", "internal/textfile", "internal/bytesize", "internal/wait"}},
+	{"internal", []string{"protocol", "internal"}},
+	{"broker", []string{"protocol", "broker", "internal"}},
 	{"bench/cluster", []string{"internal/ports", "internal/wait"}}, // the operator's tool has it in it
 	{"bench", []string{"protocol", "client", "bench", "internal/ports", "internal/wait"}},
 	// Whoever installs the operator's tool gets neither a broker nor benchmarks with it.

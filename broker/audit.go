@@ -12,8 +12,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/trunkline/trunkline/broker/internal/listener/native"
 	"github.com/trunkline/trunkline/broker/internal/pki"
-	"github.com/trunkline/trunkline/broker/internal/session"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -34,7 +34,7 @@ const (
 type audit struct {
 	b       *Broker
 	lost    prometheus.Counter
-	events  chan *session.Event
+	events  chan *native.Event
 	mu      sync.Mutex
 	refused map[refusal]time.Time // when it was written last; guarded by mu
 }
@@ -43,7 +43,7 @@ type audit struct {
 type refusal struct{ identity, client, host, action, target, reason string }
 
 func newAudit(b *Broker) *audit {
-	a := &audit{b: b, events: make(chan *session.Event, auditKept), refused: map[refusal]time.Time{}, lost: prometheus.NewCounter(prometheus.CounterOpts{
+	a := &audit{b: b, events: make(chan *native.Event, auditKept), refused: map[refusal]time.Time{}, lost: prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "trunkline_audit_lost_total", Help: "Events that are in the log and did not reach the topic for them.",
 	})}
 	b.reg.MustRegister(a.lost)
@@ -51,7 +51,7 @@ func newAudit(b *Broker) *audit {
 }
 
 // note does not block.
-func (a *audit) note(e *session.Event) {
+func (a *audit) note(e *native.Event) {
 	if e.Result != "ok" && a.again(e) {
 		return
 	}
@@ -76,7 +76,7 @@ func (a *audit) note(e *session.Event) {
 // AuditHTTP adds a request to a handler of the admin port, such as the console, to the audit. The client through which the
 // handler acts has the broker's own address, so only this entry names the user's. err is nil if the request succeeded.
 func (b *Broker) AuditHTTP(identity, remote, request string, err error) {
-	e := &session.Event{Time: b.detector.Now(), Identity: identity, Remote: remote, Action: "http", Target: fmt.Sprintf("%.512s", request), Result: "ok"}
+	e := &native.Event{Time: b.detector.Now(), Identity: identity, Remote: remote, Action: "http", Target: fmt.Sprintf("%.512s", request), Result: "ok"}
 	if err != nil {
 		failure := wire.ErrorFrom(err)
 		e.Result, e.Reason = failure.Code.String(), fmt.Sprintf("%.512s", failure.Message)
@@ -90,13 +90,13 @@ func (a *audit) refusedCertificate(from net.Addr, why error) {
 	if cert := pki.Expired(why); cert != nil { // the error has the time of day in it, so no two would be the same refusal
 		reason = fmt.Sprintf("certificate %q has expired", pki.NameOf(cert))
 	}
-	a.note(&session.Event{
+	a.note(&native.Event{
 		Time: a.b.detector.Now(), Remote: from.String(), Action: "connect", Result: protocol.CodeUnauthorized.String(), Reason: fmt.Sprintf("%.512s", reason),
 	})
 }
 
 // again reports whether the same refusal was written a moment ago.
-func (a *audit) again(e *session.Event) bool {
+func (a *audit) again(e *native.Event) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	now := time.Now()
@@ -162,7 +162,7 @@ func (a *audit) run() {
 	}
 }
 
-func (a *audit) record(e *session.Event) batch.Record {
+func (a *audit) record(e *native.Event) batch.Record {
 	text, _ := json.Marshal(entry{e.Time, a.b.cfg.Broker, e.Identity, e.Credential, e.Client, e.Remote, e.Action, e.Target, e.Result, e.Reason}) // of text and a time
 	return batch.Record{Key: []byte(e.Identity), Value: text, Timestamp: e.Time.UnixMilli()}
 }

@@ -20,19 +20,19 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/backlog"
 	"github.com/trunkline/trunkline/broker/internal/controller"
 	"github.com/trunkline/trunkline/broker/internal/courier"
-	"github.com/trunkline/trunkline/broker/internal/failpoint"
+	"github.com/trunkline/trunkline/broker/internal/intervalstats"
+	"github.com/trunkline/trunkline/broker/internal/listener/native"
 	"github.com/trunkline/trunkline/broker/internal/liveness"
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/mover"
 	"github.com/trunkline/trunkline/broker/internal/oidc"
 	"github.com/trunkline/trunkline/broker/internal/planner"
-	"github.com/trunkline/trunkline/broker/internal/quarters"
 	"github.com/trunkline/trunkline/broker/internal/raftnet"
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/recovery"
 	"github.com/trunkline/trunkline/broker/internal/relay"
-	"github.com/trunkline/trunkline/broker/internal/session"
 	"github.com/trunkline/trunkline/broker/internal/transport"
+	"github.com/trunkline/trunkline/internal/failpoint"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -81,13 +81,13 @@ type Broker struct {
 	mover      *mover.Mover
 	planner    *planner.Planner
 	courier    *courier.Courier
-	server     *session.Server
+	server     *native.Server
 	backlog    *backlog.Watcher
 	problems   backlog.Problems
 	listener   *transport.Listener
 	audit      *audit
 	provider   *oidc.Verifier // nil: there is no identity provider
-	quarters   *quarters.Book
+	quarters   *intervalstats.Book
 	admin      *admin.Server
 	adminPort  net.Listener
 

@@ -15,7 +15,7 @@ var passing = []string{
 	protocol.CodeOutOfSequence.String(), protocol.CodeStaleActivation.String(), protocol.CodeClosing.String(),
 }
 
-// totals reads what package quarters counts from the metrics, so that both say the same.
+// totals reads what package intervalstats counts from the metrics, so that both say the same.
 func (b *Broker) totals() (q wire.Quarter) {
 	families, err := b.metrics.Gather()
 	if err != nil {

@@ -25,24 +25,24 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/consistency"
 	"github.com/trunkline/trunkline/broker/internal/controller"
 	"github.com/trunkline/trunkline/broker/internal/courier"
-	"github.com/trunkline/trunkline/broker/internal/failpoint"
-	"github.com/trunkline/trunkline/broker/internal/feed"
 	"github.com/trunkline/trunkline/broker/internal/fsm"
+	"github.com/trunkline/trunkline/broker/internal/intervalstats"
+	"github.com/trunkline/trunkline/broker/internal/listener/native"
 	"github.com/trunkline/trunkline/broker/internal/liveness"
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/mover"
 	"github.com/trunkline/trunkline/broker/internal/partition"
 	"github.com/trunkline/trunkline/broker/internal/planner"
-	"github.com/trunkline/trunkline/broker/internal/quarters"
-	"github.com/trunkline/trunkline/broker/internal/queue"
 	"github.com/trunkline/trunkline/broker/internal/raftnet"
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/recovery"
 	"github.com/trunkline/trunkline/broker/internal/relay"
 	"github.com/trunkline/trunkline/broker/internal/seglog"
-	"github.com/trunkline/trunkline/broker/internal/session"
 	"github.com/trunkline/trunkline/broker/internal/storefs"
 	"github.com/trunkline/trunkline/broker/internal/transport"
+	"github.com/trunkline/trunkline/internal/failpoint"
+	"github.com/trunkline/trunkline/internal/feed"
+	"github.com/trunkline/trunkline/internal/queue"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/internal/textfile"
 	"github.com/trunkline/trunkline/protocol"
@@ -336,17 +336,17 @@ func (b *Broker) openSession(ctx context.Context) (err error) {
 	if b.provider != nil {
 		verifier = b.provider
 	}
-	b.quarters = quarters.Open(quarters.Config{Totals: b.totals, FS: storefs.OS, Path: filepath.Join(b.cfg.DataDir, "quarters.json"), Log: b.log})
+	b.quarters = intervalstats.Open(intervalstats.Config{Totals: b.totals, FS: storefs.OS, Path: filepath.Join(b.cfg.DataDir, "quarters.json"), Log: b.log})
 	b.courier = courier.New(courier.Config{
 		Backend: parts, Relay: b.relay, Tokens: b.accepted, Version: Version, MaxBatchBytes: int(l.MaxBatch), Log: b.log,
 	})
 	b.closing("courier", func() error { b.courier.Close(); return nil })
-	b.server, err = session.NewServer(session.Config{
+	b.server, err = native.NewServer(native.Config{
 		Backend: parts, Subscriptions: b.meta,
 		Cluster: b.cfg.Cluster, Version: Version, Tokens: b.accepted, Footprint: b.footprint,
 		Relay: b.relay, Alive: b.aliveOrSelf, Now: b.detector.Now, Status: b.status, Plan: b.plan, RaiseLevel: b.raiseLevel, Quarters: b.quarters.Quarters,
 		VerifyReplicas: b.verifyReplicas, KeepReplica: b.keepReplica,
-		Limits: session.Limits{
+		Limits: native.Limits{
 			MaxRecordBytes: int(l.MaxRecord), MaxBatchBytes: int(l.MaxBatch),
 			InFlightBytes: int(ofMemory(16, l.ConnInFlight)), ServerInFlightBytes: int(ofMemory(16, serverInFlight)),
 			DeliverBytes: int(ofMemory(16, connDelivery)), HeartbeatCrowd: consumersPerProcessor * processors,

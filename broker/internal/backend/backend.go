@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/access"
-	"github.com/trunkline/trunkline/broker/internal/feed"
 	"github.com/trunkline/trunkline/broker/internal/partition"
+	"github.com/trunkline/trunkline/internal/feed"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"

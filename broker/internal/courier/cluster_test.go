@@ -16,10 +16,10 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/courier"
-	"github.com/trunkline/trunkline/broker/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/broker/internal/listener/native"
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/relay"
-	"github.com/trunkline/trunkline/broker/internal/session"
+	"github.com/trunkline/trunkline/internal/feed/feedtest"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -131,7 +131,7 @@ type broker struct {
 	id      protocol.BrokerID
 	leaders *meta.Leaders
 	relay   *relay.Relay
-	server  *session.Server
+	server  *native.Server
 	served  chan struct{}
 	dead    atomic.Bool
 }
@@ -165,7 +165,7 @@ func (c *cluster) start(id protocol.BrokerID, tokens [][]byte) {
 	parts := backend.Backend{Self: id, Meta: c.meta, Leaders: backend.FromLeaders(b.leaders), Partitions: hosted{c, id}}
 	b.Courier = courier.New(courier.Config{Backend: parts, Relay: b.relay, Tokens: tokens, Log: slog.New(slog.NewTextHandler(&c.log, nil))})
 	var err error
-	b.server, err = session.NewServer(session.Config{
+	b.server, err = native.NewServer(native.Config{
 		Backend: parts, Tokens: tokens, Relay: b.relay, Status: func() wire.ClusterStatus { return wire.ClusterStatus{} },
 	})
 	require.NoError(c.t, err)

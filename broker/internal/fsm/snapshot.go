@@ -13,8 +13,8 @@ import (
 	sm "github.com/lni/dragonboat/v4/statemachine"
 	"golang.org/x/time/rate"
 
-	"github.com/trunkline/trunkline/broker/internal/failpoint"
 	"github.com/trunkline/trunkline/broker/internal/seglog"
+	"github.com/trunkline/trunkline/internal/failpoint"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"

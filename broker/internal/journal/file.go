@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/trunkline/trunkline/broker/internal/failpoint"
 	"github.com/trunkline/trunkline/broker/internal/storefs"
+	"github.com/trunkline/trunkline/internal/failpoint"
 )
 
 const (

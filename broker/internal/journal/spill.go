@@ -7,7 +7,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/trunkline/trunkline/broker/internal/failpoint"
+	"github.com/trunkline/trunkline/internal/failpoint"
 )
 
 const (

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/trunkline/trunkline/broker/internal/failpoint"
 	"github.com/trunkline/trunkline/broker/internal/storefs"
+	"github.com/trunkline/trunkline/internal/failpoint"
 )
 
 // wal is the log of one worker.

@@ -1,7 +1,7 @@
 // Package relay carries streams of clients from the broker that a client reached to the broker that leads, or that a request is for.
 //
 // It owns the connections between brokers that are made for this, and who is at the other end of a stream. It knows neither
-// partitions nor frames behind the first one: package session opens a stream with Client.Open, copies its bytes, and serves the clients
+// partitions nor frames behind the first one: package native opens a stream with Client.Open, copies its bytes, and serves the clients
 // of other brokers, which come out of Relay.Accept as connections of their own.
 //
 // A broker has at most one such connection to each other broker, and one from it. It is dialled for the first stream and closed when it

@@ -3,8 +3,8 @@ package seglog
 import (
 	"fmt"
 
-	"github.com/trunkline/trunkline/broker/internal/failpoint"
 	"github.com/trunkline/trunkline/broker/internal/storefs"
+	"github.com/trunkline/trunkline/internal/failpoint"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/trunkline/trunkline/broker/internal/failpoint"
+	"github.com/trunkline/trunkline/internal/failpoint"
 )
 
 // FS is the part of the file system that storage packages use. Names are slash-separated paths as package

@@ -1,0 +1,332 @@
+package native
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/broker/internal/relay"
+	"github.com/trunkline/trunkline/broker/internal/transport"
+	"github.com/trunkline/trunkline/internal/failpoint"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+const (
+	// closeGrace is how long an ending connection has for its streams' last words.
+	closeGrace = time.Second
+	// hangUpGrace is how long the peer then has to read them and to hang up itself. The side that
+	// receives the last data should be the one that closes: closing discards what is unread.
+	hangUpGrace = 100 * time.Millisecond
+	// refusedGrace is the same for a client that was refused at its hello.
+	refusedGrace = 500 * time.Millisecond
+	// openBytes bounds the opening frames of a connection that are being read; more wait.
+	openBytes = 1 << 20
+)
+
+// conn is one client connection.
+type conn struct {
+	heartbeat
+
+	srv       *Server
+	tc        transport.Conn
+	number    uint64                        // on this broker
+	since     time.Time                     // it connected
+	client    string                        // from its hello, for logs
+	proof     access.Proof                  // what it has shown
+	who       atomic.Pointer[access.Caller] // nil until it was let in
+	checkMu   sync.Mutex                    // held by recheck, or an earlier one could put back rights that a later one took
+	meter     *access.Meter                 // of its account
+	left      func()                        // takes it off the meter; nil: it is on none
+	usesMu    sync.Mutex
+	uses      map[use]int             // by its open streams; guarded by usesMu
+	ends      time.Time               // when a timer looks at its credential; guarded by usesMu
+	features  []string                // that both sides speak, from its hello
+	relayed   bool                    // another broker relays its streams, and watches it
+	away      *relay.Client           // by which its streams go to other brokers; nil: they do not
+	opens     *backend.Budget         // of opening frames being read
+	inFlight  *backend.Budget         // of publishes
+	announced atomic.Int64            // bytes of bodies that have memory and are being read
+	delivery  *backend.Budget         // of batches being delivered
+	requests  chan struct{}           // holds one element per request until its response is taken
+	control   atomic.Pointer[control] // nil until the hello was accepted, and of a relayed client
+	polite    atomic.Bool             // streams have something to say before the end
+	wg        sync.WaitGroup
+
+	ctx    context.Context // ends when the connection is to end, with the *protocol.Error to tell as cause
+	cancel context.CancelCauseFunc
+}
+
+func newConn(s *Server, tc transport.Conn) *conn {
+	c := &conn{
+		srv: s, tc: tc, since: time.Now(),
+		opens:    backend.NewBudget(openBytes),
+		inFlight: backend.NewBudget(s.cfg.Limits.InFlightBytes),
+		delivery: backend.NewBudget(s.cfg.Limits.DeliverBytes),
+		requests: make(chan struct{}, s.cfg.Limits.MaxRequests),
+	}
+	_, c.relayed = tc.(*relay.Conn)
+	c.ctx, c.cancel = context.WithCancelCause(context.Background())
+	return c
+}
+
+// serve runs the connection until its end.
+func (c *conn) serve() {
+	unlink := context.AfterFunc(c.tc.Context(), func() { c.stop(errGone) })
+	defer unlink()
+	if c.hello() {
+		c.srv.enter(c)
+		c.run()
+		c.srv.leave(c)
+	}
+	c.stop(errGone)
+	c.finish()
+	if c.left != nil {
+		c.left()
+	}
+}
+
+// errGone is the cause of the end when the peer or the network ended it.
+var errGone = &protocol.Error{Code: protocol.CodeClosing, Message: "the connection is gone"}
+
+// stop begins the end of the connection. Only the first cause counts. It does not block.
+func (c *conn) stop(why *protocol.Error) { c.cancel(why) }
+
+// stopPolitely is stop, but the connection stays until its streams have said why or closeGrace is over.
+func (c *conn) stopPolitely(why *protocol.Error) {
+	c.polite.Store(true)
+	c.stop(why)
+}
+
+// why returns what ended the connection.
+func (c *conn) why() *protocol.Error {
+	var pe *protocol.Error
+	if errors.As(context.Cause(c.ctx), &pe) {
+		return pe
+	}
+	return errGone
+}
+
+// hello admits the client or says why not.
+func (c *conn) hello() bool {
+	defer c.guard("hello")
+	ctx, cancel := context.WithTimeout(c.ctx, c.srv.cfg.Limits.HelloTimeout)
+	defer cancel()
+	by := time.Now().Add(c.srv.cfg.Limits.HelloTimeout)
+	ts, err := c.tc.AcceptStream(ctx)
+	if err != nil {
+		c.stop(protocol.Errorf(protocol.CodeTimeout, "no hello within %v", c.srv.cfg.Limits.HelloTimeout))
+		return false
+	}
+	st := c.wrap(ts)
+	stopCut := context.AfterFunc(c.ctx, st.cutReading)
+	refused := c.admit(st, by)
+	if refused == nil {
+		return true
+	}
+	stopCut()
+	c.srv.metrics.refused(refused.Code)
+	c.srv.cfg.Log.Info("client refused", "remote", c.tc.RemoteAddr(), "client", c.client, "err", refused)
+	if refusal(refused) {
+		c.audit("connect", "", refused)
+	}
+	st.fail(refused)
+	select {
+	case <-c.tc.Context().Done():
+	case <-time.After(refusedGrace):
+	case <-c.srv.closed:
+	}
+	c.stop(refused)
+	return false
+}
+
+// run serves streams until the connection is to end.
+func (c *conn) run() {
+	c.srv.cfg.Log.Debug("client connected", "remote", c.tc.RemoteAddr(), "client", c.client)
+	if ctl := c.control.Load(); ctl != nil {
+		c.spawn("control-read", ctl.read)
+	}
+	for {
+		ts, err := c.tc.AcceptStream(c.ctx)
+		if err != nil {
+			return
+		}
+		st := c.wrap(ts)
+		c.spawn("stream", func() { c.serveStream(st) })
+	}
+}
+
+// finish ends the connection after its streams' last words.
+func (c *conn) finish() {
+	if ctl := c.control.Load(); ctl != nil {
+		ctl.end()
+	}
+	quiet := make(chan struct{})
+	go func() { // ends with the streams, which hangUp ends at the latest
+		c.wg.Wait()
+		close(quiet)
+	}()
+	why := c.why()
+	if c.polite.Load() {
+		wait(quiet, closeGrace)
+		wait(c.tc.Context().Done(), hangUpGrace)
+	}
+	c.hangUp(why)
+	<-quiet
+	if c.away != nil {
+		c.away.Close()
+	}
+	c.srv.cfg.Log.Debug("client disconnected", "remote", c.tc.RemoteAddr(), "client", c.client, "cause", why)
+}
+
+func wait(done <-chan struct{}, most time.Duration) {
+	t := time.NewTimer(most)
+	defer t.Stop()
+	select {
+	case <-done:
+	case <-t.C:
+	}
+}
+
+func (c *conn) hangUp(why *protocol.Error) {
+	_ = c.tc.Close(why.Code, clip(why.Message, maxAckMessage)) // nothing can be done about a connection that is gone
+}
+
+func (c *conn) wrap(ts transport.Stream) *stream {
+	st := &stream{Stream: ts, writeTimeout: c.srv.cfg.Limits.WriteTimeout, metrics: c.srv.metrics}
+	if c.relayed { // the other broker sees each byte that the client takes; here nothing moves until that is half a window
+		st.writeTimeout = 0
+	}
+	return st
+}
+
+// spawn runs f in a goroutine of the connection.
+func (c *conn) spawn(what string, f func()) {
+	c.wg.Add(1)
+	go func() {
+		defer c.wg.Done()
+		defer c.guard(what)
+		f()
+	}()
+}
+
+// guard turns a panic into the end of this connection.
+func (c *conn) guard(what string) {
+	p := recover()
+	if p == nil {
+		return
+	}
+	c.srv.metrics.panics.Inc()
+	c.srv.cfg.Log.Error("panic while serving a client", "in", what, "remote", c.tc.RemoteAddr(),
+		"client", c.client, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+	c.stop(protocol.Errorf(protocol.CodeInternal, "the broker failed on this connection"))
+}
+
+// serveStream serves one stream other than the control stream.
+func (c *conn) serveStream(st *stream) {
+	defer st.Release()
+	defer context.AfterFunc(c.ctx, st.cutReading)()
+	failpoint.Hit("afterAcceptStream")
+	kind, body, err := c.opening(st, time.Now().Add(c.srv.cfg.Limits.OpenTimeout))
+	if err == nil {
+		c.heard.Store(true)
+		if err = c.dispatch(st, kind, body); refusal(err) {
+			c.auditStream(kind, body, err)
+		}
+	}
+	c.endStream(st, err)
+}
+
+// opening reads the first frame of a stream and not one byte more.
+func (c *conn) opening(st *stream, by time.Time) (protocol.Kind, []byte, error) {
+	st.readBy(by)
+	defer st.readBy(time.Time{})
+	h, err := st.header()
+	if err != nil {
+		return 0, nil, err
+	}
+	switch h.Kind {
+	case protocol.KindHello, protocol.KindProduceOpen, protocol.KindConsumeOpen, protocol.KindJoin,
+		protocol.KindWorkOpen, protocol.KindRequest, protocol.KindForward:
+	default:
+		return 0, nil, protocol.Errorf(protocol.CodeUnexpectedFrame, "a stream cannot begin with a %s frame", h.Kind)
+	}
+	ctx, cancel := context.WithDeadline(c.ctx, by)
+	defer cancel()
+	if err := c.opens.Take(ctx, h.Length, nil); err != nil {
+		return 0, nil, protocol.Errorf(protocol.CodeOverloaded,
+			"too many streams of this connection wait for their first frame")
+	}
+	defer c.opens.Give(h.Length)
+	body := make([]byte, h.Length)
+	_, err = st.readFull(body, c.srv.cfg.Limits.OpenTimeout)
+	return h.Kind, body, err
+}
+
+// endStream tells the peer err, if it is one to be told and the stream has not told it itself.
+func (c *conn) endStream(st *stream, err error) {
+	if err == nil {
+		return
+	}
+	pe := readError(err)
+	if pe == nil {
+		st.Reset(protocol.CodeClosing)
+		st.StopReading(protocol.CodeClosing)
+		return
+	}
+	if c.ctx.Err() != nil {
+		pe = c.why()
+	}
+	c.srv.metrics.refused(pe.Code)
+	st.fail(pe)
+}
+
+// dispatch serves the stream that began with this frame. The error is for endStream.
+func (c *conn) dispatch(st *stream, kind protocol.Kind, body []byte) error {
+	switch kind {
+	case protocol.KindProduceOpen:
+		defer c.counted("produce")()
+		return c.onLeader(st, kind, body, c.produce)
+	case protocol.KindConsumeOpen:
+		defer c.counted("consume")()
+		defer c.consumer()()
+		return c.onLeader(st, kind, body, c.consume)
+	case protocol.KindJoin:
+		defer c.counted("join")()
+		defer c.consumer()()
+		return c.join(st, body)
+	case protocol.KindWorkOpen:
+		defer c.counted("work")()
+		defer c.consumer()()
+		return c.work(st, body)
+	case protocol.KindRequest:
+		defer c.counted("request")()
+		c.attend()
+		return c.request(st, body)
+	case protocol.KindForward:
+		defer c.counted("request")()
+		c.attend()
+		return c.forward(st, body)
+	default:
+		return protocol.Errorf(protocol.CodeUnexpectedFrame, "a stream cannot begin with a %s frame", kind)
+	}
+}
+
+// awaited returns a context for what is done before a stream is answered. It also ends when the client does not wait any more: who has
+// given up a consume stream may rest, and would be taken for dead as long as that is counted here.
+func (c *conn) awaited(st *stream, most time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(c.ctx, most)
+	unlink := context.AfterFunc(st.Context(), cancel)
+	return ctx, func() { unlink(); cancel() }
+}
+
+func (c *conn) counted(kind string) func() {
+	g := c.srv.metrics.streams.WithLabelValues(kind)
+	g.Inc()
+	return g.Dec
+}

@@ -1,0 +1,317 @@
+package native
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/frame"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+const (
+	// maxPendingControl bounds pongs and go-aways that were not sent yet: about a hundred pongs. More
+	// are dropped; a peer that does not read them gains nothing by them.
+	maxPendingControl = 16 << 10
+	// maxNews bounds the frames of the image hub that a client has not taken. One that is slower is told everything again.
+	maxNews = 256
+	// together is how much is written at once.
+	together = 16 << 10
+	// leadersPerFrame keeps a leader-change frame below its cap: a leader takes at most 33 bytes.
+	leadersPerFrame = 1500
+	maxClientName   = 64
+)
+
+// control is the control stream of an admitted connection.
+type control struct {
+	c    *conn
+	st   *stream
+	view func() (sees func(topic string) bool) // which topics the client sees now, nil: all; nil itself: always all
+
+	topics []*topicNews // that the client named, by name; guarded by imageHub.mu
+
+	mu      sync.Mutex // guards the following
+	pending []byte     // frames to send
+	news    [][]byte   // frames of the image hub, shared
+	begin   bool       // the client is to be told everything, and then news
+	inRound bool       // it waits for its turn in rounds
+	writing bool       // write runs, or has said the last
+	ending  bool       // the connection is
+}
+
+// admit reads the hello on the connection's first stream and answers it.
+func (c *conn) admit(st *stream, by time.Time) *protocol.Error {
+	kind, body, err := c.firstFrame(st, by)
+	if err != nil {
+		if pe := readError(err); pe != nil {
+			return pe
+		}
+		return errGone
+	}
+	if kind != protocol.KindHello {
+		return protocol.Errorf(protocol.CodeUnexpectedFrame,
+			"the first stream must begin with a hello, not with a %s frame", kind)
+	}
+	var h wire.Hello
+	if err := h.Decode(body); err != nil {
+		return backend.AsError(err)
+	}
+	c.client = clip(h.ClientName, maxClientName)
+	version := min(h.MaxVersion, protocol.MaxVersion)
+	switch {
+	case version < max(h.MinVersion, protocol.MinVersion):
+		return protocol.Errorf(protocol.CodeUnsupported, "the client speaks versions %d to %d, this broker %d to %d",
+			h.MinVersion, h.MaxVersion, protocol.MinVersion, protocol.MaxVersion)
+	case c.srv.draining.Load():
+		return errShuttingDown()
+	}
+	if refused := c.identify(&h); refused != nil {
+		if refused.Code == protocol.CodeUnauthorized && c.srv.cfg.OnWrongToken != nil && !c.relayed { // who is relayed comes again
+			c.srv.cfg.OnWrongToken()
+		}
+		return refused
+	}
+	limits := &c.srv.cfg.Limits
+	c.features = protocol.SharedFeatures(h.Features)
+	c.useRelay(&h, version)
+	ok := wire.HelloOK{
+		Version: version, Cluster: c.srv.cfg.Cluster, Broker: c.srv.cfg.Self, BrokerVersion: c.srv.cfg.Version,
+		MaxRecordBytes: uint32(limits.MaxRecordBytes), MaxBatchBytes: uint32(limits.MaxBatchBytes),
+		MaxInFlightBatches:  protocol.MaxInFlightBatches,
+		Features:            c.features,
+		HeartbeatMillis:     uint32(limits.Heartbeat.Milliseconds()),
+		HeartbeatLostMillis: uint32(limits.HeartbeatLost.Milliseconds()),
+		ClockMillis:         uint64(c.srv.cfg.Now().UnixMilli()),
+	}
+	st.Prefer()
+	if st.writeFrame(protocol.KindHelloOK, &ok) != nil {
+		return errGone
+	}
+	if c.relayed { // the other broker has its control stream
+		st.end(protocol.CodeClosing)
+		st.Release()
+	} else {
+		c.control.Store(&control{c: c, st: st, view: c.view})
+	}
+	c.recheck() // what changed since it was let in was told to those only who were connected
+	return nil
+}
+
+// firstFrame reads the opening frame of the connection's first stream. A client that opens another one meanwhile is refused: all that
+// it may send is the hello, so that a connection of somebody unknown holds no more unread bytes than fit into one stream's window.
+func (c *conn) firstFrame(st *stream, by time.Time) (protocol.Kind, []byte, error) {
+	ctx, cancel := context.WithCancel(c.ctx)
+	defer cancel()
+	second := make(chan bool, 1)
+	go func() { // ends with ctx
+		_, err := c.tc.AcceptStream(ctx)
+		if err == nil {
+			st.cutReading()
+		}
+		second <- err == nil
+	}()
+	kind, body, err := c.opening(st, by)
+	cancel()
+	if <-second {
+		return 0, nil, protocol.Errorf(protocol.CodeUnexpectedFrame, "a second stream was opened before the hello was answered")
+	}
+	return kind, body, err
+}
+
+// goAway queues a go-away, if the hello was accepted: one that comes later is refused anyway.
+func (c *conn) goAway(reason string, grace time.Duration) {
+	if ctl := c.control.Load(); ctl != nil {
+		ctl.send(protocol.KindGoAway, &wire.GoAway{Reason: reason, GraceMillis: uint32(grace.Milliseconds())})
+	}
+}
+
+// eyes returns which topics the client sees; nil: all.
+func (s *control) eyes() func(topic string) bool {
+	if s.view == nil {
+		return nil
+	}
+	return s.view()
+}
+
+// sees reports whether a topic is there for the client.
+func (s *control) sees(topic string) bool {
+	sees := s.eyes()
+	return sees == nil || sees(topic)
+}
+
+// send queues a frame or drops it at the bound.
+func (s *control) send(k protocol.Kind, m interface{ Append([]byte) []byte }) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.pending) < maxPendingControl {
+		s.pending = wire.AppendFrame(s.pending, k, m)
+	}
+	s.flush()
+}
+
+// tell queues a frame of the image hub. It does not keep up with who does not read.
+func (s *control) tell(frame []byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.news) < maxNews {
+		s.news = append(s.news, frame)
+	} else {
+		s.news, s.begin = nil, true
+	}
+	s.announce()
+}
+
+// beginAgain has the client told everything that it subscribed to.
+func (s *control) beginAgain() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.news, s.begin = nil, true
+	s.announce()
+}
+
+// flush sees to it that what is queued is written, and reports whether there is anything. The writer runs only that long, since most
+// connections are idle. Called with mu held.
+func (s *control) flush() bool {
+	queued := len(s.pending) > 0 || len(s.news) > 0 || s.begin
+	if (queued || s.ending) && !s.writing {
+		s.writing = true
+		s.c.spawn("control-write", s.write)
+	}
+	return queued
+}
+
+// end has the last written. No writer is started after it has returned.
+func (s *control) end() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ending = true
+	s.flush()
+}
+
+// read serves the client's frames. The end of the control stream is the client's goodbye.
+func (s *control) read() {
+	defer s.c.srv.images.unsubscribe(s)
+	r := frame.NewReader(s.st)
+	r.Only(protocol.KindPing, protocol.KindPong, protocol.KindMetadataSubscribe)
+	for {
+		k, body, err := r.Next()
+		if err == nil {
+			s.c.heard.Store(true)
+			err = s.take(k, body)
+		}
+		if err == nil {
+			continue
+		}
+		if pe := readError(err); pe != nil && s.c.ctx.Err() == nil {
+			s.c.srv.metrics.refused(pe.Code)
+			s.c.stopPolitely(pe)
+		}
+		if errors.Is(err, io.EOF) {
+			s.c.stop(protocol.Errorf(protocol.CodeClosing, "the client said goodbye"))
+		}
+		s.c.stop(errGone)
+		return
+	}
+}
+
+// take serves one frame. The reader lets none pass but those of the kinds here.
+func (s *control) take(k protocol.Kind, body []byte) error {
+	switch k {
+	case protocol.KindPing:
+		var p wire.Ping
+		if err := p.Decode(body); err != nil {
+			return err
+		}
+		s.pace()
+		s.send(protocol.KindPong, &p)
+	case protocol.KindPong:
+	case protocol.KindMetadataSubscribe:
+		var m wire.MetadataSubscribe
+		if slices.Contains(s.c.features, protocol.FeatureMetadataChanges) {
+			if err := m.Decode(body); err != nil {
+				return err
+			}
+		}
+		s.c.srv.images.subscribe(s, &m)
+		s.attend()
+	}
+	return nil
+}
+
+// write sends what is queued. At the end it says why, unless nobody is there to hear it.
+func (s *control) write() {
+	for {
+		if s.writeAll(s.queued()) != nil {
+			s.c.stop(errGone)
+			return
+		}
+		s.mu.Lock()
+		more, ending := s.flush(), s.ending
+		s.writing = more || ending
+		s.mu.Unlock()
+		if more {
+			continue
+		}
+		if ending {
+			s.goodbye()
+		}
+		return
+	}
+}
+
+// queued takes what is to be sent.
+func (s *control) queued() [][]byte {
+	s.mu.Lock()
+	pending, news, begin := s.pending, s.news, s.begin
+	s.pending, s.news, s.begin = nil, nil, false
+	s.mu.Unlock()
+	var frames [][]byte
+	if len(pending) > 0 {
+		frames = append(frames, pending)
+	}
+	if begin {
+		frames = append(frames, s.c.srv.images.first(s)...) // later than begin was set, so that nothing is missing
+	}
+	return append(frames, news...)
+}
+
+// writeAll writes frames, small ones together. Nothing stays in memory, since most connections are idle.
+func (s *control) writeAll(frames [][]byte) error {
+	for len(frames) > 0 {
+		n, size := 1, len(frames[0])
+		for n < len(frames) && size+len(frames[n]) <= together {
+			size += len(frames[n])
+			n++
+		}
+		b := frames[0]
+		if n > 1 {
+			b = slices.Concat(frames[:n]...)
+		}
+		if err := s.st.write(b); err != nil {
+			return err
+		}
+		frames = frames[n:]
+	}
+	return nil
+}
+
+// goodbye ends the control stream with what ended the connection.
+func (s *control) goodbye() {
+	if s.c.polite.Load() {
+		s.st.fail(s.c.why())
+	}
+}
+
+func appendLeaders(dst []byte, leaders []wire.Leader) []byte {
+	for len(leaders) > 0 {
+		n := min(len(leaders), leadersPerFrame)
+		dst = wire.AppendFrame(dst, protocol.KindLeaderChange, &wire.LeaderChange{Leaders: leaders[:n]})
+		leaders = leaders[n:]
+	}
+	return dst
+}

@@ -1,0 +1,136 @@
+package native
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+const (
+	// lookouts is how many times silence must be seen before a connection is given up. Looks are counted, not
+	// time: when this process was stopped or starved, what the client sent meanwhile is heard before it is blamed.
+	lookouts = 6
+	// slowLookouts is the same for frames, while packets come: on a narrow link a ping that is lost or waits behind others takes its time.
+	slowLookouts = 6 * lookouts
+	// restLost is how long a client that consumes nothing may be silent if it speaks protocol.FeatureRest.
+	restLost = 3 * protocol.RestMillis * time.Millisecond
+	// maxStretch is how many times as long as usual heartbeats become at most: three pauses must stay below QUIC's idle timeout.
+	maxStretch = 30
+)
+
+// heartbeat is what has been heard of a client.
+type heartbeat struct {
+	heard     atomic.Bool  // a frame came since the last look
+	consuming atomic.Int64 // consume streams
+	stretched atomic.Int64 // by how many usual pauses the client was told to lengthen its own
+
+	// Of watchHeartbeats alone.
+	packets           uint64 // at the last look
+	silent, frameless int    // looks since a packet came, and a frame
+}
+
+// watchHeartbeats ends the connections of which nothing was heard for long. One goroutine does it for all: a timer for each would wake an idle
+// broker hundreds of times a second.
+func (s *Server) watchHeartbeats(ctx context.Context) {
+	lost := s.cfg.Limits.HeartbeatLost
+	restTurns := int((restLost + lost - 1) / lost)
+	look := time.NewTicker(lost / lookouts)
+	defer look.Stop()
+	for turn := 1; ; turn++ {
+		select {
+		case <-ctx.Done():
+			return
+		case <-look.C:
+		}
+		for _, c := range s.silent(turn%restTurns == 0) {
+			c.giveUp()
+		}
+	}
+}
+
+// silent looks at the clients that must ping often, or at all, and returns those that are to be given up.
+func (s *Server) silent(resting bool) (lost []*conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for c := range s.live {
+		if (resting || !c.rests()) && c.look(c.tc.Received(), c.stretch()) {
+			lost = append(lost, c)
+		}
+	}
+	return lost
+}
+
+// look takes how many packets have come so far, and reports whether the silence has lasted too long, stretch times as long as usual.
+func (h *heartbeat) look(packets uint64, stretch int) bool {
+	h.silent++
+	h.frameless++
+	if packets != h.packets {
+		h.packets, h.silent = packets, 0
+	}
+	if h.heard.Swap(false) {
+		h.silent, h.frameless = 0, 0
+	}
+	lost := h.silent >= stretch*lookouts || h.frameless >= stretch*slowLookouts
+	if lost { // it is given up once
+		h.silent, h.frameless = 0, 0
+	}
+	return lost
+}
+
+// stretch is how many times as long as usual the client may be silent.
+func (c *conn) stretch() int {
+	if c.rests() {
+		return 1
+	}
+	return 1 + int(c.stretched.Load())
+}
+
+// pace tells a client that has pinged how often it is to, if that has changed.
+//
+// A consumer pings all the time, so that its partitions go to others soon after it has vanished. A few hundred that are idle would take a processor.
+func (s *control) pace() {
+	if !slices.Contains(s.c.features, protocol.FeatureHeartbeat) {
+		return
+	}
+	limits := &s.c.srv.cfg.Limits
+	more := min(max(s.c.srv.consumers.Load()-1, 0)/int64(limits.HeartbeatCrowd), maxStretch-1)
+	if s.c.stretched.Swap(more) != more {
+		s.send(protocol.KindHeartbeat, &wire.Heartbeat{
+			HeartbeatMillis: uint32((1 + more) * limits.Heartbeat.Milliseconds()), HeartbeatLostMillis: uint32((1 + more) * limits.HeartbeatLost.Milliseconds()),
+		})
+	}
+}
+
+// rests reports whether the client may ping seldom.
+func (c *conn) rests() bool {
+	return c.consuming.Load() == 0 && slices.Contains(c.features, protocol.FeatureRest)
+}
+
+func (c *conn) giveUp() {
+	lost := time.Duration(c.stretch()) * c.srv.cfg.Limits.HeartbeatLost
+	if c.rests() {
+		lost = max(lost, restLost)
+	}
+	c.srv.metrics.lost.Inc()
+	c.stop(protocol.Errorf(protocol.CodeHeartbeatLost, "nothing heard for %v", lost))
+	c.srv.cfg.Log.Info("client lost", "remote", c.tc.RemoteAddr(), "client", c.client)
+}
+
+// consumer counts a consume stream until the returned function is called: who consumes must not be dead for long, nor miss news.
+func (c *conn) consumer() (left func()) {
+	c.heard.Store(true) // its pings come more often from now on
+	if c.consuming.Add(1) == 1 && !c.relayed {
+		c.srv.consumers.Add(1)
+	}
+	c.attend()
+	return func() {
+		c.heard.Store(true) // a silence that was allowed to it counts no more
+		if c.consuming.Add(-1) == 0 && !c.relayed {
+			c.srv.consumers.Add(-1)
+		}
+	}
+}

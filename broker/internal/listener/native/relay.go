@@ -1,0 +1,189 @@
+package native
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/broker/internal/relay"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/frame"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+const (
+	// relayWait is how long an opening is tried again while nobody leads who can be reached, before the client is told what it would be told
+	// without relays: an election takes less.
+	relayWait = 2 * time.Second
+	// leaderWait is how long a leader that was reached may take to answer an opening. What else can end that is known sooner: another one
+	// leads, the connection to it is lost, the client has given up. Thousands of clients that begin at the same moment keep it busy, and
+	// each that was sent away would come again, by a connection of its own.
+	leaderWait = 30 * time.Second
+	// relayRetryMin and relayRetryMax are between attempts while no newer leader is known.
+	relayRetryMin = 10 * time.Millisecond
+	relayRetryMax = 200 * time.Millisecond
+)
+
+// useRelay lets streams of an admitted client go to other brokers, if it named the feature. Who comes from another broker is not relayed
+// again.
+func (c *conn) useRelay(h *wire.Hello, version uint16) {
+	r := c.srv.cfg.Relay
+	if r == nil {
+		c.features = slices.DeleteFunc(c.features, func(f string) bool { return f == protocol.FeatureRelay })
+	}
+	if c.relayed || !slices.Contains(c.features, protocol.FeatureRelay) {
+		return
+	}
+	replay := *h
+	replay.MinVersion, replay.MaxVersion, replay.Features = version, version, streamFeatures(c.features)
+	c.away = r.Client(replay, c.tc.RemoteAddr().String(), func() string { return c.who.Load().Principal() })
+}
+
+// streamFeatures returns those of a client's features that its leader must speak, too: they change what is said on relayed streams. A leader
+// without one of them is not relayed to, and may be out of the client's reach, so that what can be told on the stream itself is no such feature.
+func streamFeatures(all []string) []string {
+	return slices.DeleteFunc(slices.Clone(all), func(f string) bool {
+		return f == protocol.FeatureRelay || f == protocol.FeatureMetadataChanges || f == protocol.FeatureRest || f == protocol.FeatureHandover ||
+			f == protocol.FeatureQueues || f == protocol.FeatureHeartbeat
+	})
+}
+
+// opening is a stream that was refused here and is to be served by the leader of its partition.
+type opening struct {
+	c     *conn
+	tp    protocol.TopicPartition
+	frame []byte
+	asked protocol.BrokerID // whom it was tried on last
+	epoch protocol.Epoch    // in which that leads
+	hint  protocol.Error    // the newest leader that another broker named
+}
+
+// onLeader serves a stream here if this broker leads its partition, and else relays it to the leader, if the client wants that. serve
+// returns an error only while it has answered nothing.
+func (c *conn) onLeader(st *stream, kind protocol.Kind, body []byte, serve func(*stream, []byte) error) error {
+	var done func() // nil until this broker knows the topic and has looked at the client's rights
+	defer func() {
+		if done != nil {
+			done()
+		}
+	}()
+	here := func() (err error) {
+		if done == nil {
+			if done, err = c.entitled(kind, body); err != nil {
+				return err
+			}
+		}
+		return serve(st, body)
+	}
+	for {
+		err := c.route(st, kind, body, here)
+		if st.accepted && errors.Is(err, protocol.ErrProducerFenced) {
+			return c.refuseBatch(st, backend.AsError(err))
+		}
+		if !errors.Is(err, errFollow) {
+			return err
+		}
+	}
+}
+
+// route serves a stream here or on one other broker.
+func (c *conn) route(st *stream, kind protocol.Kind, body []byte, here func() error) error {
+	refused := here()
+	if c.away == nil || !elsewhere(refused) {
+		return refused
+	}
+	tp, ok := relayable(kind, body)
+	if !ok {
+		return refused
+	}
+	o := &opening{c: c, tp: tp, frame: frame.Append(nil, kind, body)}
+	ctx, cancel := c.awaited(st, leaderWait)
+	defer cancel()
+	until := time.Now().Add(relayWait)
+	for pause := relayRetryMin; ; pause = min(2*pause, relayRetryMax) {
+		up, first, err := o.try(ctx, pause)
+		if o.outdated() {
+			until = time.Now().Add(relayWait)
+		}
+		switch {
+		case err == nil:
+			return c.pipe(st, up, first, wire.Leader{Topic: tp.Topic, Partition: tp.Partition, Leader: o.asked, Epoch: epochOf(first)})
+		case errors.Is(err, relay.ErrUnsupported) || ctx.Err() != nil || time.Now().After(until):
+			return refused // the client may reach the leader itself
+		case !again(err):
+			return err
+		}
+		if refused = here(); !elsewhere(refused) { // this broker may lead now
+			return refused
+		}
+	}
+}
+
+// try opens the stream on whoever leads now. After a failure that may pass it returns when there is a newer leader or pause is over.
+func (o *opening) try(ctx context.Context, pause time.Duration) (*relay.Stream, []byte, error) {
+	leader, epoch := o.c.srv.cfg.Leaders.Leader(o.tp) // it may still say that this broker leads, which is no news to wait for
+	if o.hint.Epoch > epoch {
+		leader, epoch = o.hint.Leader, o.hint.Epoch
+	}
+	o.asked, o.epoch = leader, epoch
+	ctx, moved := context.WithCancel(ctx)
+	defer moved()
+	defer o.c.srv.moves.After(wire.Leader{Topic: o.tp.Topic, Partition: o.tp.Partition, Epoch: epoch}, moved)()
+	var err error = protocol.Errorf(protocol.CodeNotLeader, "no other broker is known to lead")
+	if leader != 0 && leader != o.c.srv.cfg.Self {
+		var up *relay.Stream
+		var first []byte
+		if up, first, err = o.c.away.Open(ctx, leader, o.frame); err == nil {
+			return up, first, nil
+		}
+	}
+	var pe *protocol.Error
+	if errors.As(err, &pe) && pe.Leader != 0 && pe.Epoch > max(epoch, o.hint.Epoch) {
+		o.hint = *pe
+		return nil, nil, err
+	}
+	if again(err) {
+		wait(ctx.Done(), pause)
+	}
+	return nil, nil, err
+}
+
+// outdated reports whether there is a newer leader than the one that the stream was tried on.
+func (o *opening) outdated() bool {
+	_, epoch := o.c.srv.cfg.Leaders.Leader(o.tp)
+	return max(epoch, o.hint.Epoch) > o.epoch
+}
+
+// again reports whether another attempt to relay an opening may succeed soon.
+func again(err error) bool {
+	var pe *protocol.Error
+	return !errors.Is(err, relay.ErrUnsupported) && (!errors.As(err, &pe) || elsewhere(err))
+}
+
+// elsewhere reports whether an opening was refused because another broker leads, or will.
+func elsewhere(err error) bool {
+	var pe *protocol.Error
+	return errors.As(err, &pe) &&
+		(pe.Code == protocol.CodeNotLeader || pe.Code == protocol.CodeUnavailable || pe.Code == protocol.CodeShuttingDown)
+}
+
+// relayable returns the partition of a stream that its leader must serve.
+func relayable(kind protocol.Kind, body []byte) (protocol.TopicPartition, bool) {
+	if kind == protocol.KindProduceOpen {
+		var m wire.ProduceOpen
+		err := m.Decode(body)
+		return protocol.TopicPartition{Topic: m.Topic, Partition: m.Partition}, err == nil
+	}
+	var m wire.ConsumeOpen
+	err := m.Decode(body)
+	return protocol.TopicPartition{Topic: m.Topic, Partition: m.Partition}, err == nil && !m.AnyReplica
+}
+
+// epochOf returns the leader epoch that the first answer on a stream names: its first field, whatever its kind.
+func epochOf(first []byte) protocol.Epoch {
+	var ok wire.ProduceOpenOK
+	_ = ok.Decode(first[frame.HeaderSize:]) // a message without it has epoch 0, which any leader ends
+	return ok.Epoch
+}

@@ -1,0 +1,159 @@
+package native
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/frame"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// wholeImage is the metadata of the whole cluster in one frame. It is encoded when a client wants it, and shared by all who do.
+type wholeImage struct {
+	cfg   Config
+	stale atomic.Bool
+
+	mu    sync.Mutex // guards the following
+	frame []byte
+	since backend.LeaderChanges // what came after the image; nil: there is none yet
+	later []byte                // the same in frames; what is in it never changes
+}
+
+// frames returns the image and the leader changes since.
+func (w *wholeImage) frames() [][]byte {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.stale.Swap(false) || w.since == nil || len(w.later) > max(len(w.frame), 1<<20) {
+		w.since = w.cfg.Leaders.Follow()
+		w.since.Take() // the image has them
+		w.frame, w.later = w.encode(), nil
+	}
+	w.later = appendLeaders(w.later, w.since.Take())
+	return [][]byte{w.frame, w.later}
+}
+
+// encode returns nothing if the metadata does not fit into a frame: clients keep what they have, and the log says so.
+func (w *wholeImage) encode() []byte {
+	b := wire.AppendFrame(nil, protocol.KindMetadata, newestMetadata(&w.cfg, &wire.MetadataRequest{}, nil))
+	if size := len(b) - frame.HeaderSize; size > protocol.MaxMetadataBytes {
+		w.cfg.Log.Error("the metadata is too large to be pushed to clients",
+			"bytes", size, "limit", protocol.MaxMetadataBytes)
+		return nil
+	}
+	return b
+}
+
+// metadataNow returns the metadata without leaders, and with what this broker believes about brokers.
+func metadataNow(cfg *Config) wire.Metadata {
+	m := cfg.Meta.Metadata()
+	m.Brokers = slices.Clone(m.Brokers)
+	for i := range m.Brokers {
+		b := &m.Brokers[i]
+		b.Alive = b.ID == cfg.Self || cfg.Alive(b.ID)
+	}
+	return m
+}
+
+// newestMetadata returns the metadata that a client asks for, with the topics that it sees; nil: all.
+func newestMetadata(cfg *Config, q *wire.MetadataRequest, sees func(topic string) bool) *wire.Metadata {
+	m := metadataNow(cfg)
+	all := m.Topics
+	if sees != nil {
+		all = slices.DeleteFunc(slices.Clone(all), func(t wire.TopicInfo) bool { return !sees(t.Name) })
+	}
+	if q.Named {
+		m.Named, m.Topics = true, nil
+		slices.Sort(q.Topics)
+		for _, name := range slices.Compact(q.Topics) {
+			if t := findTopic(all, name); t != nil {
+				m.Topics = append(m.Topics, withLeaders(cfg, t))
+			} else {
+				m.Missing = append(m.Missing, name)
+			}
+		}
+		return &m
+	}
+	m.Topics = make([]wire.TopicInfo, len(all))
+	for i := range all {
+		m.Topics[i] = withLeaders(cfg, &all[i])
+	}
+	return &m
+}
+
+// withLeaders returns a copy of a topic with its newest leaders.
+func withLeaders(cfg *Config, t *wire.TopicInfo) wire.TopicInfo {
+	c := *t
+	c.Partitions = slices.Clone(c.Partitions)
+	for i := range c.Partitions {
+		p := &c.Partitions[i]
+		p.Leader, p.Epoch = cfg.Leaders.Leader(protocol.TopicPartition{Topic: t.ID, Partition: p.Partition})
+	}
+	return c
+}
+
+// changedBrokers returns what is different in next; nil: nothing is.
+func changedBrokers(old, next *wire.Metadata) *wire.MetadataChange {
+	m := wire.MetadataChange{Version: next.Version}
+	before := make(map[protocol.BrokerID]wire.BrokerInfo, len(old.Brokers))
+	for _, b := range old.Brokers {
+		before[b.ID] = b
+	}
+	for _, b := range next.Brokers {
+		if was, known := before[b.ID]; !known || was != b {
+			m.Brokers = append(m.Brokers, b)
+		}
+		delete(before, b.ID)
+	}
+	for id := range before {
+		m.GoneBrokers = append(m.GoneBrokers, id)
+	}
+	if m.Brokers == nil && m.GoneBrokers == nil {
+		return nil
+	}
+	return &m
+}
+
+// changedTopics calls f for each topic that is not the same in next, with nil if it is gone. Both lists are by name.
+func changedTopics(old, next []wire.TopicInfo, f func(name string, t *wire.TopicInfo)) {
+	for len(old) > 0 || len(next) > 0 {
+		switch {
+		case len(next) == 0 || len(old) > 0 && old[0].Name < next[0].Name:
+			f(old[0].Name, nil)
+			old = old[1:]
+		case len(old) == 0 || next[0].Name < old[0].Name:
+			f(next[0].Name, &next[0])
+			next = next[1:]
+		default:
+			if !sameTopic(&old[0], &next[0]) {
+				f(next[0].Name, &next[0])
+			}
+			old, next = old[1:], next[1:]
+		}
+	}
+}
+
+// alike compares topics without where their partitions are. nil is like no other.
+func alike(a, b *wire.TopicInfo) bool {
+	return a != nil && b != nil && a.ID == b.ID && a.Config == b.Config && a.Replicas == b.Replicas && len(a.Partitions) == len(b.Partitions)
+}
+
+// sameTopic compares topics without their leaders.
+func sameTopic(a, b *wire.TopicInfo) bool {
+	if !alike(a, b) {
+		return false
+	}
+	return len(a.Partitions) == 0 || &a.Partitions[0] == &b.Partitions[0] || // what did not change is shared
+		slices.EqualFunc(a.Partitions, b.Partitions, func(p, q wire.PartitionInfo) bool { return slices.Equal(p.Replicas, q.Replicas) })
+}
+
+func findTopic(topics []wire.TopicInfo, name string) *wire.TopicInfo {
+	i, ok := slices.BinarySearchFunc(topics, name, func(t wire.TopicInfo, n string) int { return strings.Compare(t.Name, n) })
+	if !ok {
+		return nil
+	}
+	return &topics[i]
+}

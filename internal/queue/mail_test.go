@@ -1,0 +1,259 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"runtime"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
+	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// post is a courier to topics of one partition.
+type post struct {
+	mu     sync.Mutex
+	topics map[string]*feedtest.Partition
+	lose   int // so many answers of Append
+	most   int // bytes of a batch; 0: any
+}
+
+func (p *post) Find(topic string, _ uint64) (protocol.TopicPartition, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.topics[topic] == nil {
+		return protocol.TopicPartition{}, protocol.ErrTopicNotFound
+	}
+	return protocol.TopicPartition{Topic: protocol.TopicID(len(topic))}, nil
+}
+
+func (p *post) at(to protocol.TopicPartition) *feedtest.Partition {
+	for name, log := range p.topics {
+		if protocol.TopicID(len(name)) == to.Topic {
+			return log
+		}
+	}
+	return nil
+}
+
+func (p *post) Open(ctx context.Context, to protocol.TopicPartition, id protocol.ProducerID, epoch protocol.ProducerEpoch) (protocol.Sequence, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	r, err := p.at(to).Do(ctx, state.ProducerOpen(id, epoch))
+	return protocol.Sequence(r.A), err
+}
+
+func (p *post) Append(_ context.Context, to protocol.TopicPartition, b []byte) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.most > 0 && len(b) > p.most {
+		return protocol.Errorf(protocol.CodeBatchTooLarge, "%d bytes", len(b))
+	}
+	_, _, err := p.at(to).Put(b)
+	if p.lose > 0 && err == nil {
+		p.lose--
+		return errors.New("the answer was lost")
+	}
+	return err
+}
+
+// letters returns the records of a topic, with their headers as a map.
+func (p *post) letters(t *testing.T, topic string) (all []map[string]string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	raw, err := p.topics[topic].Read(0, 1<<20, nil)
+	require.NoError(t, err)
+	for len(raw) > 0 {
+		var one []byte
+		one, raw, err = batch.Split(raw)
+		require.NoError(t, err)
+		it, err := batch.Records(one, batch.ReadOptions{})
+		require.NoError(t, err)
+		for r, ok := it.Next(); ok; r, ok = it.Next() {
+			m := map[string]string{"": string(r.Value)}
+			for _, h := range r.Headers {
+				m[h.Key] = string(h.Value)
+			}
+			all = append(all, m)
+		}
+	}
+	return all
+}
+
+func TestLettersArriveOnce(t *testing.T) {
+	p := &post{topics: map[string]*feedtest.Partition{"dead": feedtest.New(), "receipts": feedtest.New()}, lose: 1}
+	c := newCluster(t, 1, func(cfg *Config) { cfg.Courier = p })
+	c.publish(0, text("k", "a", attr.ReceiptTo, "receipts", "mine", "1"), text("", "b"), text("", "c", attr.ReceiptTo, "nowhere"),
+		text("", "d", attr.ReceiptTo, "receipts"))
+	w := c.worker(10, &wire.Policy{DeadLetterTo: "dead", MaxAttempts: 1})
+	jobs := w.next(4)
+	w.say(wire.VerdictReject, wire.NoMillis, "no such number", jobs[0])
+	w.say(wire.VerdictNack, wire.NoMillis, "no answer", jobs[1])
+	w.say(wire.VerdictAck, wire.NoMillis, "", jobs[2], jobs[3])
+
+	// The leader changes while an answer is outstanding.
+	require.Eventually(t, func() bool { return len(p.letters(t, "dead")) > 0 }, 3*time.Second, time.Millisecond)
+	c.partitions[0].Lose()
+	c.partitions[0].Lead()
+	c.m.Led(protocol.TopicPartition{Topic: topic})
+
+	done := func() bool { cur, _ := c.partitions[0].Cursor("work"); return cur.Offset == 4 }
+	require.Eventually(t, done, 5*time.Second, time.Millisecond, "a message is final once its letters have arrived")
+	require.Equal(t, []map[string]string{
+		{"": "a", "mine": "1", attr.OriginTopic: "jobs", attr.OriginPartition: "0", attr.OriginOffset: "0", attr.Subscription: "work",
+			attr.Outcome: "rejected", attr.Attempts: "1", attr.Reason: "no such number", attr.OriginReceiptTo: "receipts"},
+		{"": "b", attr.OriginTopic: "jobs", attr.OriginPartition: "0", attr.OriginOffset: "1", attr.Subscription: "work",
+			attr.Outcome: "exhausted", attr.Attempts: "1", attr.Reason: "no answer"},
+	}, p.letters(t, "dead"))
+	receipts := p.letters(t, "receipts")
+	require.Len(t, receipts, 2)
+	outcomes := map[string]string{}
+	for _, r := range receipts {
+		require.Empty(t, r[""])
+		outcomes[r[attr.OriginOffset]] = r[attr.Outcome]
+	}
+	require.Equal(t, map[string]string{"0": "rejected", "3": "done"}, outcomes)
+}
+
+// TestDroppedReceiptsAreLogged, but not each: nothing else tells why none come.
+func TestDroppedReceiptsAreReported(t *testing.T) {
+	var reports []string
+	var log strings.Builder
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, func(cfg *Config) {
+			cfg.Courier = &post{topics: map[string]*feedtest.Partition{"closed": feedtest.New()}}
+			cfg.Receipts = func(string) bool { return false }
+			cfg.OnReceiptsDropped = func(_ protocol.TopicPartition, subscription string, n int, why string) {
+				require.Equal(t, 1, n)
+				reports = append(reports, subscription+": "+why)
+			}
+			cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
+		})
+		w := c.worker(2, nil)
+		for _, to := range []string{"closed", "mistyped"} {
+			c.publish(0, text("", "a", attr.ReceiptTo, to))
+			w.say(wire.VerdictAck, wire.NoMillis, "", w.next(1)...)
+			synctest.Wait()
+		}
+	})
+	require.Equal(t, 1, strings.Count(log.String(), "receipts are dropped"))
+	require.Contains(t, log.String(), "to=closed")
+	require.Equal(t, []string{`work: topic "closed": the identity receipts may not publish to it`, `work: topic "mistyped": it does not exist`}, reports)
+}
+
+// TestLettersKeepTheOrder: a message leaves the line of its key when it ends, and not again when its letters have arrived.
+func TestLettersKeepTheOrder(t *testing.T) {
+	p := &post{topics: map[string]*feedtest.Partition{"receipts": feedtest.New()}}
+	c := newCluster(t, 1, func(cfg *Config) { cfg.Courier = p })
+	c.publish(0, text("k", "a", attr.ReceiptTo, "receipts"), text("k", "b", attr.ReceiptTo, "receipts"), text("k", "c"))
+	w := c.worker(3, &wire.Policy{Ordered: true})
+	ended := func(n uint64) {
+		require.Eventually(t, func() bool { cur, _ := c.partitions[0].Cursor("work"); return uint64(cur.Offset) == n }, 5*time.Second, time.Millisecond)
+	}
+	for n, value := range []string{"a", "b", "c"} {
+		j := w.next(1)
+		require.Equal(t, value, j[0].value)
+		ended(uint64(n)) // the letters of those before have arrived
+		w.none(30 * time.Millisecond)
+		w.say(wire.VerdictAck, wire.NoMillis, "", j[0])
+	}
+	ended(3)
+}
+
+func TestForward(t *testing.T) {
+	p := &post{topics: map[string]*feedtest.Partition{"next": feedtest.New()}, lose: 1}
+	c := newCluster(t, 1, func(cfg *Config) { cfg.Courier = p })
+	c.publish(0, text("k", "a", attr.ReceiptTo, "receipts", attr.Reason, "broken", attr.Forwarded, "1"), text("k", "b"))
+	w := c.worker(10, nil)
+	jobs := w.next(2)
+	w.say(wire.VerdictForward, wire.NoMillis, "nowhere/3", jobs[1])
+	w.say(wire.VerdictForward, wire.NoMillis, "next/0", jobs[0])
+	require.Eventually(t, func() bool { return len(p.letters(t, "next")) == 1 }, 5*time.Second, time.Millisecond, "another topic holds up nothing")
+	require.Equal(t, map[string]string{"": "a", attr.ReceiptTo: "receipts", attr.Forwarded: "2"}, p.letters(t, "next")[0])
+	p.mu.Lock()
+	p.topics["nowhere"] = feedtest.New()
+	p.mu.Unlock()
+	require.Eventually(t, func() bool { cur, _ := c.partitions[0].Cursor("work"); return cur.Offset == 2 }, 5*time.Second, time.Millisecond)
+	require.Len(t, p.letters(t, "next"), 1)
+	require.Len(t, p.letters(t, "nowhere"), 1)
+	require.Error(t, w.Settle(t.Context(), &wire.Settle{Items: []wire.Settlement{{Count: 1, Verdict: wire.VerdictForward, Text: "/"}}}))
+}
+
+// TestDeadLettersDoNotGoInCircles: two topics may each be the dead-letter topic of the other.
+func TestDeadLettersDoNotGoInCircles(t *testing.T) {
+	p := &post{topics: map[string]*feedtest.Partition{"dead": feedtest.New()}}
+	c := newCluster(t, 1, func(cfg *Config) { cfg.Courier = p })
+	c.publish(0, text("", "a", attr.OriginTopic, "dead", attr.OriginTopic, "between"), text("", "b", attr.OriginTopic, "another"))
+	w := c.worker(2, &wire.Policy{DeadLetterTo: "dead"})
+	w.say(wire.VerdictReject, wire.NoMillis, "", w.next(2)...)
+	require.Eventually(t, func() bool { cur, _ := c.partitions[0].Cursor("work"); return cur.Offset == 2 }, 5*time.Second, time.Millisecond)
+	all := p.letters(t, "dead")
+	require.Len(t, all, 1)
+	require.Equal(t, "b", all[0][""])
+}
+
+func TestDeadLettersWaitForTheirTopic(t *testing.T) {
+	p := &post{topics: map[string]*feedtest.Partition{}}
+	c := newCluster(t, 1, func(cfg *Config) { cfg.Courier = p })
+	c.publish(0, text("", "a"), text("", "b"))
+	w := c.worker(10, &wire.Policy{DeadLetterTo: "dead"})
+	jobs := w.next(2)
+	w.say(wire.VerdictReject, wire.NoMillis, "", jobs[0])
+	w.say(wire.VerdictAck, wire.NoMillis, "no answer", jobs[1])
+	cur, _ := c.partitions[0].Cursor("work")
+	require.Zero(t, cur.Offset, "nothing is lost meanwhile")
+	refused := func() string { o, _ := c.m.Outlook(protocol.TopicPartition{Topic: topic}, "work"); return o.Refused }
+	require.Eventually(t, func() bool { return refused() != "" }, 5*time.Second, time.Millisecond)
+	p.mu.Lock()
+	p.topics["dead"] = feedtest.New()
+	p.mu.Unlock()
+	require.Eventually(t, func() bool { cur, _ = c.partitions[0].Cursor("work"); return cur.Offset == 2 }, 5*time.Second, time.Millisecond)
+	require.Len(t, p.letters(t, "dead"), 1)
+	require.Empty(t, refused())
+}
+
+// late is a courier that notes whether a call came without a context.
+type late struct {
+	*post
+	lost atomic.Bool
+}
+
+func (l *late) Open(ctx context.Context, _ protocol.TopicPartition, _ protocol.ProducerID, _ protocol.ProducerEpoch) (protocol.Sequence, error) {
+	l.lost.CompareAndSwap(false, ctx == nil)
+	return 0, errors.New("nobody leads")
+}
+
+// TestLettersOfALeadershipThatEnds: the queue may be over before somebody takes its letters up.
+func TestLettersOfALeadershipThatEnds(t *testing.T) {
+	p := feedtest.New()
+	step := state.Step{Number: 1, Changes: []state.Change{{Kind: state.Post, Flight: state.Flight{Letters: state.Receipt, Of: []protocol.Offset{0}}}}}
+	for _, o := range []state.Op{state.QueueOpen("work", 0, nil), state.QueueStep("work", &step)} {
+		_, err := p.Do(t.Context(), o)
+		require.NoError(t, err)
+	}
+	l := &late{}
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	for range 100 {
+		m := New(Config{Courier: l})
+		_, lost, _ := p.Leading()
+		q := &queue{m: m, s: &subscription{m: m, key: key{topic, "work"}, queues: map[protocol.Partition]*queue{}}, p: p, lost: lost, pages: pages{p: p}}
+		require.True(t, q.begin())
+		q.post()
+		q.mail.end()
+		q.close()
+		m.Close()
+	}
+	require.False(t, l.lost.Load())
+}

@@ -1,0 +1,158 @@
+package queue
+
+import (
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+func TestWritesNeedRightAndQuotaUnderAnyLeader(t *testing.T) {
+	testPermit(t, nil, wire.VerdictForward, "next/0/ann")
+	testPermit(t, &wire.Policy{DeadLetterTo: "next", Author: "ann"}, wire.VerdictReject, "next/0/bob")
+}
+
+func testPermit(t *testing.T, policy *wire.Policy, verdict wire.Verdict, said string) {
+	synctest.Test(t, func(t *testing.T) {
+		var granted atomic.Bool
+		p := &post{topics: map[string]*feedtest.Partition{"next": feedtest.New()}}
+		c := newCluster(t, 1, func(cfg *Config) {
+			cfg.Courier = p
+			var paid time.Time // a record a minute
+			cfg.Authorize = func(w Write) (Permit, error) {
+				if w.Identity != "ann" || !granted.Load() {
+					return Permit{}, protocol.ErrForbidden
+				}
+				return Permit{Records: 1, Charge: func(_, records int) time.Duration {
+					if records > 0 {
+						paid = time.Now().Add(time.Duration(records) * time.Minute)
+					}
+					return max(0, time.Until(paid))
+				}}, nil
+			}
+		})
+		c.publish(0, text("", "a"), text("", "b"))
+		w := c.worker(2, policy)
+		w.say(verdict, wire.NoMillis, said, w.next(2)...)
+		c.elect()
+		time.Sleep(time.Minute)
+		o, _ := c.m.Outlook(protocol.TopicPartition{Topic: topic}, "work")
+		require.NotEmpty(t, o.Refused)
+		require.Empty(t, p.letters(t, "next"))
+		granted.Store(true)
+		time.Sleep(30 * time.Second)
+		require.Len(t, p.letters(t, "next"), 1)
+		time.Sleep(time.Minute)
+		require.Len(t, p.letters(t, "next"), 2)
+	})
+}
+
+func TestARefusedIdentityHoldsUpOnlyItsOwnKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &post{topics: map[string]*feedtest.Partition{"next": feedtest.New(), "receipts": feedtest.New()}}
+		c := newCluster(t, 1, func(cfg *Config) {
+			cfg.Courier = p
+			cfg.Authorize = func(w Write) (Permit, error) {
+				if w.Identity == "gone" {
+					return Permit{}, protocol.ErrForbidden
+				}
+				return Permit{}, nil
+			}
+		})
+		c.publish(0, text("", "a", attr.ReceiptTo, "receipts", attr.Publisher, "gone"), text("", "b", attr.ReceiptTo, "receipts", attr.Publisher, "ann"),
+			text("k", "c"), text("k", "d"), text("other", "e"))
+		w := c.worker(5, nil)
+		jobs := w.next(5)
+		w.say(wire.VerdictForward, wire.NoMillis, "next/0/gone", jobs[2])
+		w.say(wire.VerdictForward, wire.NoMillis, "next/0/ann", jobs[3:]...)
+		w.say(wire.VerdictAck, wire.NoMillis, "", jobs[:2]...)
+		time.Sleep(time.Minute)
+		require.Len(t, p.letters(t, "next"), 1)
+		require.Equal(t, "e", p.letters(t, "next")[0][""])
+		require.Len(t, p.letters(t, "receipts"), 1)
+		cur, _ := c.partitions[0].Cursor("work")
+		require.EqualValues(t, 2, cur.Offset, "the refused receipt is dropped, and the refused forward waits")
+		o, _ := c.m.Outlook(protocol.TopicPartition{Topic: topic}, "work")
+		require.NotEmpty(t, o.Refused)
+	})
+}
+
+func TestKilledResendPassesLeaveNothingToHandOutAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.publish(0, text("", "a"), text("", "b"), text("", "c"))
+		for pass := range uint64(4) {
+			w, _, err := c.m.Open(t.Context(), &wire.WorkOpen{
+				Topic: topic, Subscription: protocol.ResendSubscription, Worker: "pass", Want: 3, Instance: pass + 1,
+			})
+			require.NoError(t, err)
+			(&worker{t: t, Worker: w}).next(3)
+			w.Close()
+			time.Sleep(2 * defaultLease)
+		}
+	})
+}
+
+func TestTheAuthorTakesOverOnlyForwardsOfADeletedIdentity(t *testing.T) {
+	for author, want := range map[string]int{"ann": 2, "": 0, "suspended": 0, "deleted": 0} {
+		synctest.Test(t, func(t *testing.T) {
+			p := &post{topics: map[string]*feedtest.Partition{"next": feedtest.New()}}
+			c := newCluster(t, 1, func(cfg *Config) {
+				cfg.Courier = p
+				cfg.Authorize = func(w Write) (Permit, error) {
+					return Permit{}, map[string]error{"deleted": ErrIdentityDeleted, "suspended": protocol.ErrForbidden}[w.Identity]
+				}
+			})
+			c.publish(0, text("k", "a"), text("k", "b"), text("", "c"))
+			w := c.worker(3, nil)
+			jobs := w.next(3)
+			w.say(wire.VerdictForward, wire.NoMillis, "next/0/deleted", jobs[:2]...)
+			w.say(wire.VerdictForward, wire.NoMillis, "next/0/suspended", jobs[2])
+			time.Sleep(time.Minute)
+			require.Empty(t, p.letters(t, "next"))
+			require.NoError(t, c.m.Share(t.Context(), protocol.TopicPartition{Topic: topic}, "work", &wire.Policy{Author: author}))
+			time.Sleep(time.Minute)
+			c.elect()
+			time.Sleep(time.Minute)
+			require.Len(t, p.letters(t, "next"), want, author)
+		})
+	}
+}
+
+func TestForwardsHaveRoomForTheLongestNames(t *testing.T) {
+	long := func(last string) string { return strings.Repeat("n", protocol.MaxNameBytes-1) + last }
+	for _, names := range [][2]string{{long("t"), long("w")}, {long("t"), "ann"}, {"next", long("w")}} {
+		to, who := names[0], names[1]
+		synctest.Test(t, func(t *testing.T) {
+			var granted atomic.Bool
+			p := &post{topics: map[string]*feedtest.Partition{to: feedtest.New()}}
+			c := newCluster(t, 1, func(cfg *Config) {
+				cfg.Courier = p
+				cfg.TopicsWithPrefix = func(string) []string { return []string{long("a"), to} }
+				cfg.IdentitiesWithPrefix = func(string) []string { return []string{long("a"), who} }
+				cfg.Authorize = func(w Write) (Permit, error) {
+					if w.Identity != who || w.To != to || !granted.Load() {
+						return Permit{}, protocol.ErrForbidden
+					}
+					return Permit{}, nil
+				}
+			})
+			c.publish(0, text("", "a"))
+			w := c.worker(1, nil)
+			w.say(wire.VerdictForward, wire.NoMillis, ForwardText(to+"/0/forged", who), w.next(1)...)
+			c.elect()
+			granted.Store(true)
+			time.Sleep(time.Minute)
+			require.Len(t, p.letters(t, to), 1)
+		})
+	}
+	require.LessOrEqual(t, len(ForwardText(long("t")+"/99999999999", long("w"))), wire.MaxVerdictText)
+}

@@ -1,0 +1,32 @@
+//go:build faults
+
+package queue
+
+import (
+	"slices"
+
+	"github.com/trunkline/trunkline/internal/failpoint"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// plantedTwice is bug.lease-twice: another worker gets the same messages under the same lease.
+func (q *queue) plantedTwice(all []handed) {
+	if !failpoint.Bug("bug.lease-twice") {
+		return
+	}
+	q.s.mu.Lock()
+	defer q.s.mu.Unlock()
+	for _, h := range all {
+		if i := slices.IndexFunc(q.s.workers, func(w *Worker) bool { return w != h.w }); i >= 0 {
+			q.s.workers[i].hand(h.p)
+		}
+	}
+}
+
+// plantedAfresh is bug.letters-again: a new leader sends the letters that were on their way under a new sequence, though they may have arrived.
+func plantedAfresh(sent, next protocol.Sequence) protocol.Sequence {
+	if failpoint.Bug("bug.letters-again") {
+		return next
+	}
+	return sent
+}
