@@ -94,7 +94,7 @@ func (b *Broker) govern() {
 	hash := sha256.Sum256(token)
 	for {
 		changed := b.meta.Changed()
-		if im := b.meta.Image(); im.Level >= meta.LevelGoverned {
+		if im := b.meta.Image(); im.Level >= meta.LevelAccessControl {
 			if err := b.governOnce(im, hash[:]); err != nil {
 				b.log.Info("initial identities not stored yet", "error", err)
 				if !wait.For(b.ctx, governTry) {

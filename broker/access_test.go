@@ -160,7 +160,7 @@ func TestWhileAFounderIsMissing(t *testing.T) {
 
 	begin(3)
 	p.await("all are registered", p.ready)
-	p.await("the level is raised", func() bool { _, err := first.raiseLevel(t.Context(), meta.LevelGoverned); return err == nil })
+	p.await("the level is raised", func() bool { _, err := first.raiseLevel(t.Context(), meta.LevelAccessControl); return err == nil })
 	p.await("the token counts", func() bool { return first.CheckLocalToken() == nil })
 	_, err := p.knock(1, p.localTokenOf(1))
 	require.NoError(t, err)
@@ -180,14 +180,14 @@ func TestAFounderOfBefore(t *testing.T) {
 	for id := range protocol.BrokerID(3) {
 		p.members = append(p.members, Member{ID: id + 1, Listen: free(t), Raft: free(t), Admin: free(t)})
 	}
-	begin(1, meta.LevelGoverned)
-	begin(2, meta.LevelGoverned)
-	begin(3, meta.LevelQueued)
-	p.await("the level is what all understand", func() bool { return p.any().meta.Image().Level == meta.LevelQueued })
+	begin(1, meta.LevelAccessControl)
+	begin(2, meta.LevelAccessControl)
+	begin(3, meta.LevelWorkQueues)
+	p.await("the level is what all understand", func() bool { return p.any().meta.Image().Level == meta.LevelWorkQueues })
 	_, err := p.knock(1, nil)
 	require.ErrorIs(t, err, protocol.ErrUnavailable)
 	p.close(3)
-	begin(3, meta.LevelGoverned)
+	begin(3, meta.LevelAccessControl)
 	p.await("access control is on", func() bool { return p.any().meta.Image().Access.On })
 }
 
@@ -246,7 +246,7 @@ func TestNewClustersAreNotOpen(t *testing.T) {
 	cfg.Auth.AccessControl = true // which is for new clusters: it must not pass for access control
 	b = open(t, cfg)
 	require.True(t, b.openToAll())
-	_, err = b.raiseLevel(t.Context(), meta.LevelGoverned)
+	_, err = b.raiseLevel(t.Context(), meta.LevelAccessControl)
 	require.NoError(t, err)
 	require.NoError(t, b.meta.SwitchAccess(t.Context(), true))
 	require.False(t, b.openToAll())

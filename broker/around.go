@@ -31,8 +31,8 @@ func (b *Broker) CheckLocalToken() error {
 	switch {
 	case known || b.cfg.Auth.TokensFile == "" && !im.Access.On:
 		return nil
-	case im.Level < meta.LevelGoverned:
-		return fmt.Errorf("the token in data_dir counts from level %d on, and the cluster is at level %d: see `trunkline cluster finalize`", meta.LevelGoverned, im.Level)
+	case im.Level < meta.LevelAccessControl:
+		return fmt.Errorf("the token in data_dir counts from level %d on, and the cluster is at level %d: see `trunkline cluster finalize`", meta.LevelAccessControl, im.Level)
 	}
 	return errors.New("the cluster does not know the token in data_dir yet")
 }

@@ -105,7 +105,7 @@ func (b *Broker) followBrokers() {
 			return
 		}
 		b.commands.Store(uint32(commandVersion(im.Level)))
-		b.linked.Store(im.Level >= meta.LevelLinked)
+		b.linked.Store(im.Level >= meta.LevelWriteOnce)
 		if news || moved {
 			peers := b.peers()
 			b.detector.SetPeers(slices.Collect(maps.Keys(peers))) // first: what the network tells of strangers is not taken in

@@ -105,7 +105,7 @@ type Broker struct {
 	toGovern    atomic.Bool   // access control is to be on from the beginning, and is not yet
 	finalising  atomic.Bool   // finaliseFounded is to run, or runs
 	gathering   atomic.Bool   // awaitFounders is to run, or runs
-	linked      atomic.Bool   // the cluster has meta.LevelLinked
+	linked      atomic.Bool   // the cluster has meta.LevelWriteOnce
 	commands    atomic.Uint32 // commandVersion of the cluster's level; 0: not known yet
 	refused     refusals
 	pulse       pulse

@@ -16,7 +16,7 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// The versions of the data directory's layout. Never reuse a number. identityStated is written from meta.LevelStated on, so that a release
+// The versions of the data directory's layout. Never reuse a number. identityStated is written from meta.LevelInMetadata on, so that a release
 // of before there were levels refuses the directory.
 const (
 	identityFirst  = 2
@@ -201,7 +201,7 @@ func founders(cfg Config) []protocol.BrokerID {
 // saveIdentity replaces the marker atomically and durably.
 func (d *dataDir) saveIdentity() error {
 	d.id.Version = identityFirst
-	if d.id.Level >= meta.LevelStated {
+	if d.id.Level >= meta.LevelInMetadata {
 		d.id.Version = identityStated
 	}
 	return d.writeIdentity()

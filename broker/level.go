@@ -89,7 +89,7 @@ func (b *Broker) finaliseFounded() {
 	}
 	for held, awaited := false, false; ctx.Err() == nil; wait.For(ctx, foundedLook) {
 		im, governs := b.meta.Image(), b.toGovern.Load()
-		if im.Level >= meta.LevelGoverned || im.Level > meta.LevelFirst && !governs {
+		if im.Level >= meta.LevelAccessControl || im.Level > meta.LevelFirst && !governs {
 			return
 		}
 		if absent := slices.DeleteFunc(b.absentFounders(im), b.detector.Alive); governs && !awaited && len(absent) > 0 {
@@ -162,7 +162,7 @@ func (b *Broker) levelComing(level protocol.Level) bool {
 
 // sharesSubscriptions returns why workers cannot share subscriptions yet.
 func (b *Broker) sharesSubscriptions() error {
-	if err := b.meta.Require(meta.LevelQueued, "shared subscriptions"); err != nil {
+	if err := b.meta.Require(meta.LevelWorkQueues, "shared subscriptions"); err != nil {
 		return err
 	}
 	if state.Version(b.commands.Load()) < state.VersionQueued {
@@ -179,11 +179,11 @@ func (b *Broker) bulky(cmd []byte) bool {
 // commandVersion is the newest version of partitions' commands that every broker knows in a cluster at a level.
 func commandVersion(level protocol.Level) state.Version {
 	switch {
-	case level >= meta.LevelQueued:
+	case level >= meta.LevelWorkQueues:
 		return state.VersionQueued
-	case level >= meta.LevelOpened:
+	case level >= meta.LevelSubscriptionExpiry:
 		return state.VersionUsed
-	case level >= meta.LevelDated:
+	case level >= meta.LevelProducerExpiry:
 		return state.VersionDated
 	}
 	return state.VersionFirst

@@ -91,7 +91,7 @@ func TestWrittenOnceFromItsLevelOn(t *testing.T) {
 		return names
 	}
 	value := func(n int) []byte { return bytes.Repeat([]byte{byte(n)}, 200<<10) }
-	b := open(t, of(cfg, meta.LevelFirst, meta.LevelGoverned))
+	b := open(t, of(cfg, meta.LevelFirst, meta.LevelAccessControl))
 	require.Eventually(t, func() bool { return !b.finalising.Load() }, time.Minute, time.Millisecond)
 	topic, err := b.meta.CreateTopic(t.Context(), wire.CreateTopic{Name: "calls", Partitions: 1, Replicas: 1})
 	require.NoError(t, err)

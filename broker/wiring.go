@@ -63,7 +63,7 @@ const (
 // openNetwork binds the Raft listener and asks the peers whether they would have this broker.
 func (b *Broker) openNetwork(ctx context.Context) error {
 	b.relay = relay.New(relay.Config{
-		Named: func() bool { return b.meta.Image().Level >= meta.LevelGoverned },
+		Named: func() bool { return b.meta.Image().Level >= meta.LevelAccessControl },
 		Dial:  b.dialRelay, Alive: func(id protocol.BrokerID) bool { return b.detector.Alive(id) }, Log: b.log, Registerer: b.reg,
 	})
 	n, err := raftnet.New(raftnet.Config{

@@ -95,7 +95,7 @@ func TestLeasesOfASubscriptionBefore(t *testing.T) {
 	gone := c.worker(1, nil)
 	old := gone.next(1)
 	gone.Close()
-	_, err := c.partitions[0].DoTogether(t.Context(), state.CursorSeek("work", 0)...)
+	_, err := c.partitions[0].DoAtomic(t.Context(), state.CursorSeek("work", 0)...)
 	require.NoError(t, err)
 	c.elect()
 	w := c.worker(1, nil)

@@ -166,8 +166,8 @@ type Partition interface {
 	Tally(subscription string) (state.Tally, bool)
 	// Cursors returns all cursors of the partition.
 	Cursors() map[string]state.Cursor
-	// DoTogether is Do for operations of which no replica may have only some. It returns the last result.
-	DoTogether(ctx context.Context, ops ...state.Op) (state.Result, error)
+	// DoAtomic is Do for operations of which no replica may have only some. It returns the last result.
+	DoAtomic(ctx context.Context, ops ...state.Op) (state.Result, error)
 	// LedFor returns how long this broker has led the partition, 0 if it does not.
 	LedFor() time.Duration
 	// AppendTime returns when the record at an offset was appended, Unix ms.

@@ -143,8 +143,8 @@ func (s *Service) SetStrict(ctx context.Context, on bool) error {
 	return err
 }
 
-// governed refuses what brokers of before LevelGoverned do not understand.
-func (s *Service) governed() error { return s.Require(LevelGoverned, "identities") }
+// governed refuses what brokers of before LevelAccessControl do not understand.
+func (s *Service) governed() error { return s.Require(LevelAccessControl, "identities") }
 
 // identityFields and switchFields are what the commands have.
 const (

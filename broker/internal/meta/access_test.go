@@ -19,7 +19,7 @@ func governedState() *state {
 		s.apply(&command{broker: testBroker(i + 1)})
 		words = append(words, Word{Broker: protocol.BrokerID(i + 1), Levels: Understood()})
 	}
-	s.apply(&command{raise: &raiseLevel{level: LevelGoverned, words: words}})
+	s.apply(&command{raise: &raiseLevel{level: LevelAccessControl, words: words}})
 	return s
 }
 

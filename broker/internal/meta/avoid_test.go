@@ -43,7 +43,7 @@ func on(t *Topic, brokers ...protocol.BrokerID) (n int) {
 
 // TestNewPartitionsAvoidLostBrokers: on two of five that are lost, a third of the partitions of a new topic would never have a leader.
 func TestNewPartitionsAvoidLostBrokers(t *testing.T) {
-	s := avoiding(t, LevelDated, 4, 5)
+	s := avoiding(t, LevelProducerExpiry, 4, 5)
 	calls, err := s.CreateTopic(t.Context(), wire.CreateTopic{Name: "calls", Partitions: 8, Replicas: 3})
 	require.NoError(t, err)
 	require.Zero(t, on(calls, 4, 5))
@@ -58,7 +58,7 @@ func TestNewPartitionsAvoidLostBrokers(t *testing.T) {
 
 // TestLostBrokersAreNotNamedTooEarly: brokers of the release before would place the same topic elsewhere.
 func TestLostBrokersAreNotNamedTooEarly(t *testing.T) {
-	s := avoiding(t, LevelStated, 4, 5)
+	s := avoiding(t, LevelInMetadata, 4, 5)
 	require.Empty(t, s.avoid())
 	calls, err := s.CreateTopic(t.Context(), wire.CreateTopic{Name: "calls", Partitions: 10, Replicas: 3})
 	require.NoError(t, err)

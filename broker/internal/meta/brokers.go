@@ -36,7 +36,7 @@ func (s *state) registerBroker(b *Broker) result {
 	if known {
 		next.State, next.MetaRemoved, next.Founder = old.State, old.MetaRemoved, old.Founder
 	}
-	if s.image.Level < LevelStated {
+	if s.image.Level < LevelInMetadata {
 		next.Levels = protocol.Levels{}
 	}
 	if known && old == next {

@@ -29,10 +29,10 @@ func (s *Service) CreateTopic(ctx context.Context, r wire.CreateTopic) (*Topic, 
 		"topic %q was created (id %d) and has been deleted since", r.Name, res.a)
 }
 
-// avoid returns the brokers on which nothing new should be placed. Below LevelDated some brokers would place it there all the same, so it is empty.
+// avoid returns the brokers on which nothing new should be placed. Below LevelProducerExpiry some brokers would place it there all the same, so it is empty.
 func (s *Service) avoid() (all []protocol.BrokerID) {
 	im := s.Image()
-	if s.cfg.Avoid == nil || im.Level < LevelDated {
+	if s.cfg.Avoid == nil || im.Level < LevelProducerExpiry {
 		return nil
 	}
 	for _, b := range im.Brokers() {

@@ -51,7 +51,7 @@ var (
 
 // command is one decoded command; exactly one field is set, and perhaps avoid.
 type command struct {
-	// avoid are the brokers that get partitions of create and alter only if there are too few others; written from LevelDated on.
+	// avoid are the brokers that get partitions of create and alter only if there are too few others; written from LevelProducerExpiry on.
 	avoid    []protocol.BrokerID
 	create   *wire.CreateTopic
 	remove   *removeTopic
@@ -137,7 +137,7 @@ const (
 	alterFields  = 7
 )
 
-// avoids is how many fields avoid takes: none when it is empty, as in all commands below LevelDated.
+// avoids is how many fields avoid takes: none when it is empty, as in all commands below LevelProducerExpiry.
 func (c *command) avoids() int { return min(len(c.avoid), 1) }
 
 func (e *encoder) avoid(brokers []protocol.BrokerID) {
@@ -209,14 +209,14 @@ const (
 	registerFields = brokerFields + 2
 )
 
-// Fields of kindInitProducer, below LevelOpened, from it on, and while access control is on.
+// Fields of kindInitProducer, below LevelSubscriptionExpiry, from it on, and while access control is on.
 const (
 	producerOpenFields  = 2
 	producerDatedFields = producerOpenFields + 2
 	producerOwnedFields = producerDatedFields + 1
 )
 
-// producerOpened leaves out the times below LevelOpened.
+// producerOpened leaves out the times below LevelSubscriptionExpiry.
 func (e *encoder) producerOpened(r *initProducer) {
 	fields := producerOpenFields
 	switch {

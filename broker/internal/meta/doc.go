@@ -46,7 +46,7 @@
 // registers, and to each peer in the handshake. The level is raised by a command that carries what each broker said, and is refused if
 // one is missing or holds it back; so all replicas decide alike, also at LevelFirst, where the state keeps no such word.
 //
-//	LevelFirst ──raise──▶ LevelStated ──raise──▶ LevelDated ──raise──▶ ...   back: never
+//	LevelFirst ──raise──▶ LevelInMetadata ──raise──▶ LevelProducerExpiry ──raise──▶ ...   back: never
 //
 // A broker that is not understood at the level of the cluster cannot register. A replica whose level passes what this software
 // understands stops: what follows may mean something else.
@@ -71,7 +71,7 @@
 //	                                                                     Needs a version and a level
 //	partition checkpoint, snapshot, 1 to 4    the length must fit        refused as damage: needs a level
 //	segment, index                            the batches' own           a damaged batch
-//	references of a segment, bulk files       none                       damage: written from LevelLinked on
+//	references of a segment, bulk files       none                       damage: written from LevelWriteOnce on
 //	journal, journal.meta, 1                                             the broker does not start: needs a level, to go back
 //	identity.json, 2 or 3                     skipped, then lost         the broker does not start: needs a level
 //	a partition's identity, 1                                            the broker does not start

@@ -35,7 +35,7 @@ type Broker struct {
 	RaftAddr string // host:port of the Raft listener
 	DirID    DirID
 	Zone     string          // what fails together, at most MaxZoneBytes; empty is a zone like any other
-	Levels   protocol.Levels // that it understands; zero until the cluster is at LevelStated
+	Levels   protocol.Levels // that it understands; zero until the cluster is at LevelInMetadata
 	Founder  bool            // voted in the metadata shard from its founding; what it registers with first counts
 
 	State BrokerState

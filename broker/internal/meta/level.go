@@ -14,21 +14,21 @@ import (
 const (
 	// LevelFirst is what brokers wrote before there were levels: snapshots of version 2, identity.json of version 2.
 	LevelFirst = protocol.FirstLevel
-	// LevelStated keeps the level and what each broker understands in the metadata: snapshots of version 3, identity.json of version 3.
-	LevelStated protocol.Level = 2
-	// LevelDated lets partitions forget named producers that are idle: commands of version 2, checkpoints and snapshots of version 2. Commands
+	// LevelInMetadata keeps the level and what each broker understands in the metadata: snapshots of version 3, identity.json of version 3.
+	LevelInMetadata protocol.Level = 2
+	// LevelProducerExpiry lets partitions forget named producers that are idle: commands of version 2, checkpoints and snapshots of version 2. Commands
 	// that place new partitions name the brokers to avoid.
-	LevelDated protocol.Level = 3
-	// LevelOpened keeps when each producer's name was opened last, and can forget names: snapshots of version 4, kindForgetProducer.
+	LevelProducerExpiry protocol.Level = 3
+	// LevelSubscriptionExpiry keeps when each producer's name was opened last, and can forget names: snapshots of version 4, kindForgetProducer.
 	// Partitions keep when subscriptions were used, and can forget them: commands of version 3, checkpoints and snapshots of version 3.
-	LevelOpened protocol.Level = 4
-	// LevelQueued lets workers share subscriptions: commands of version 4, checkpoints and snapshots of version 4.
-	LevelQueued protocol.Level = 5
-	// LevelGoverned keeps identities, and who owns each producer's name: snapshots of version 5, kindSetIdentity, kindSwitchAccess.
-	LevelGoverned = protocol.AccessLevel
-	// LevelLinked lets brokers write large batches once: bulk files in the journal, and segments that link them. Rounds of the
+	LevelSubscriptionExpiry protocol.Level = 4
+	// LevelWorkQueues lets workers share subscriptions: commands of version 4, checkpoints and snapshots of version 4.
+	LevelWorkQueues protocol.Level = 5
+	// LevelAccessControl keeps identities, and who owns each producer's name: snapshots of version 5, kindSetIdentity, kindSwitchAccess.
+	LevelAccessControl = protocol.AccessLevel
+	// LevelWriteOnce lets brokers write large batches once: bulk files in the journal, and segments that link them. Rounds of the
 	// journal may share a block.
-	LevelLinked protocol.Level = 7
+	LevelWriteOnce protocol.Level = 7
 	// LevelPolicies keeps the policies of subscriptions and the limits of tenants in the metadata.
 	// It also keeps strict mode: snapshots of version 6, kindSetStrict, kindSetSubscription.
 	// Accounts get separate producers of the same name; see producerKey.
@@ -128,7 +128,7 @@ func (im *Image) withLevel(r *raiseLevel) *Image {
 // checkLevels refuses a broker that does not understand the level of the cluster. At LevelFirst nothing is kept and nobody refused:
 // brokers that know no levels apply the same command, and their state must be the same. There the handshake refuses.
 func (s *state) checkLevels(b *Broker) *protocol.Error {
-	if s.image.Level < LevelStated || b.Levels.Has(s.image.Level) {
+	if s.image.Level < LevelInMetadata || b.Levels.Has(s.image.Level) {
 		return nil
 	}
 	return protocol.Errorf(protocol.CodeInvalidConfig, "%s", Refusal(s.image.Level, b.ID, b.Levels))

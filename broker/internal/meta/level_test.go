@@ -81,7 +81,7 @@ func TestLevelIsRaisedWhenAllUnderstandIt(t *testing.T) {
 	require.Zero(t, r.code, r.message)
 	require.EqualValues(t, 2, r.a)
 	require.Equal(t, version+1, s.image.Version)
-	require.Equal(t, LevelStated, s.image.Level)
+	require.Equal(t, LevelInMetadata, s.image.Level)
 	b, _ := s.image.Broker(2)
 	require.Equal(t, protocol.Levels{Lowest: 2, Highest: 3}, b.Levels)
 

@@ -12,7 +12,7 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// tenants is a state at LevelGoverned with the tenants acme, rival and bolt. The first two publish to the same topics, and anonymous to all.
+// tenants is a state at LevelAccessControl with the tenants acme, rival and bolt. The first two publish to the same topics, and anonymous to all.
 type tenants struct {
 	*state
 	t *testing.T
@@ -84,7 +84,7 @@ func TestAccountsHaveSeparateProducersOfOneName(t *testing.T) {
 	require.Zero(t, s.run(&command{forget: &forgetProducer{request: 1, name: name}}).code)
 	require.Equal(t, bolt, s.open(name, "bolt"), "deleting another account's producer changes nothing")
 	require.Nil(t, checkProducerKey("bolt/"+name, LevelPolicies))
-	require.NotNil(t, checkProducerKey("bolt/"+name, LevelLinked))
+	require.NotNil(t, checkProducerKey("bolt/"+name, LevelWriteOnce))
 	require.Zero(t, s.run(&command{forget: &forgetProducer{request: 2, name: "bolt/" + name}}).code)
 	require.Empty(t, s.producers)
 }

@@ -16,13 +16,13 @@ type producer struct {
 	id     protocol.ProducerID
 	epoch  protocol.ProducerEpoch
 	nonces [rememberedNonces]uint64
-	opened int64  // when it was opened last, Unix ms; 0 below LevelOpened
+	opened int64  // when it was opened last, Unix ms; 0 below LevelSubscriptionExpiry
 	owner  string // the account that may open it while access control is on; "": anybody, who then owns it
 	// adopters are the accounts that took the producer over after it had no owner, from LevelPolicies on. The first one is the owner.
 	adopters []string
 }
 
-// initProducer opens a name. From LevelOpened on it has the time, and which names may give their places away.
+// initProducer opens a name. From LevelSubscriptionExpiry on it has the time, and which names may give their places away.
 type initProducer struct {
 	nonce  uint64
 	name   string
@@ -31,7 +31,7 @@ type initProducer struct {
 	owner  string // the account that opens it; "": access control is off, or it is an administrator's
 }
 
-// forgetProducer deletes a name; written from LevelOpened on.
+// forgetProducer deletes a name; written from LevelSubscriptionExpiry on.
 type forgetProducer struct {
 	request uint64
 	name    string
@@ -91,7 +91,7 @@ func (s *state) checkProducerRoom(account string) *protocol.Error {
 	return nil
 }
 
-// dateProducers takes names for opened now that were opened by brokers which did not know of LevelOpened yet. That it looks only if there
+// dateProducers takes names for opened now that were opened by brokers which did not know of LevelSubscriptionExpiry yet. That it looks only if there
 // may be some changes no result: a replica that was started from a snapshot looks again.
 func (s *state) dateProducers(now int64) {
 	if now == 0 || s.dated {
@@ -158,14 +158,14 @@ func (s *Service) InitProducer(ctx context.Context, name, owner string) (wire.In
 		return wire.InitProducerOK{}, err
 	}
 	r := &initProducer{nonce: randomID(), name: name}
-	if s.Image().Level >= LevelOpened {
+	if s.Image().Level >= LevelSubscriptionExpiry {
 		now := s.cfg.Now()
 		r.now = now.UnixMilli()
 		if after := s.cfg.ForgetProducers; after > 0 {
 			r.forget = max(0, now.Add(-after).UnixMilli())
 		}
 	}
-	if s.Image().Level >= LevelGoverned {
+	if s.Image().Level >= LevelAccessControl {
 		r.owner = owner
 	}
 	res, err := s.change(ctx, &command{producer: r})
@@ -202,7 +202,7 @@ func (s *Service) DeleteProducer(ctx context.Context, name string) error {
 	if err := checkProducerKey(name, s.Image().Level); err != nil {
 		return err
 	}
-	if err := s.Require(LevelOpened, "deletions of producers"); err != nil {
+	if err := s.Require(LevelSubscriptionExpiry, "deletions of producers"); err != nil {
 		return err
 	}
 	_, err := s.change(ctx, &command{forget: &forgetProducer{request: randomID(), name: name}})

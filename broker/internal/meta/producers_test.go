@@ -32,7 +32,7 @@ func TestProducerGolden(t *testing.T) {
 func TestOpenedSnapshotGolden(t *testing.T) {
 	s := statedState(t)
 	require.Zero(t, s.apply(&command{producer: &initProducer{name: "before"}}).code)
-	require.Zero(t, s.apply(raise(LevelOpened, word(1, 1, 4), word(2, 1, 4))).code)
+	require.Zero(t, s.apply(raise(LevelSubscriptionExpiry, word(1, 1, 4), word(2, 1, 4))).code)
 	require.Zero(t, s.apply(opened("billing", 1000, 0)).code)
 	got := throughGolden(t, "testdata/snapshot.v4", s)
 	require.Equal(t, s.producers, got.producers)
@@ -57,7 +57,7 @@ func TestForgetProducer(t *testing.T) {
 // from a snapshot in between does the same.
 func TestOldNamesMakeRoom(t *testing.T) {
 	s := newState()
-	require.Zero(t, s.apply(raise(LevelOpened)).code)
+	require.Zero(t, s.apply(raise(LevelSubscriptionExpiry)).code)
 	for i := range MaxNamedProducers {
 		require.Zero(t, s.apply(opened(fmt.Sprint("p", i), int64(100+i/1000), 50)).code)
 	}
@@ -82,7 +82,7 @@ func TestOldNamesMakeRoom(t *testing.T) {
 // that were started from a snapshot since date it like those that were not.
 func TestProducersOpenedLate(t *testing.T) {
 	s := newState()
-	require.Zero(t, s.apply(raise(LevelOpened)).code)
+	require.Zero(t, s.apply(raise(LevelSubscriptionExpiry)).code)
 	require.Zero(t, s.apply(opened("first", 1000, 0)).code)
 	require.Zero(t, s.apply(opened("late", 0, 0)).code)
 	var b bytes.Buffer

@@ -12,7 +12,7 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// A snapshot is of version 2 until the cluster is at LevelStated, of version 3 from then on, of version 4 from LevelOpened on, and of version 5 from LevelGoverned on: brokers of before there were levels
+// A snapshot is of version 2 until the cluster is at LevelInMetadata, of version 3 from then on, of version 4 from LevelSubscriptionExpiry on, and of version 5 from LevelAccessControl on: brokers of before there were levels
 // refuse it, and what they would lose in it, they cannot. A version is fixed: nothing is added to it, not even at an end.
 //
 // A snapshot is the text "TLMETA", one byte of version, then msgpack values, then the CRC32C of everything before it
@@ -111,11 +111,11 @@ const (
 // versionAt is the version of snapshots at a level of the cluster.
 func versionAt(level protocol.Level) byte {
 	switch {
-	case level < LevelStated:
+	case level < LevelInMetadata:
 		return snapshotFirst
-	case level < LevelOpened:
+	case level < LevelSubscriptionExpiry:
 		return snapshotStated
-	case level < LevelGoverned:
+	case level < LevelAccessControl:
 		return snapshotOpened
 	case level < LevelPolicies:
 		return snapshotGoverned

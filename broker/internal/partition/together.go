@@ -7,9 +7,9 @@ import (
 	"github.com/trunkline/trunkline/internal/state"
 )
 
-// DoTogether is Do for operations that belong into one command: no replica and no crash is ever between them. It returns the result
+// DoAtomic is Do for operations that belong into one command: no replica and no crash is ever between them. It returns the result
 // of the last one.
-func (p *Partition) DoTogether(ctx context.Context, ops ...state.Op) (state.Result, error) {
+func (p *Partition) DoAtomic(ctx context.Context, ops ...state.Op) (state.Result, error) {
 	if _, err := p.await(ctx); err != nil {
 		return state.Result{}, err
 	}

@@ -21,18 +21,18 @@ func TestCursorSeek(t *testing.T) {
 		old, err := r.Do(t.Context(), state.CursorActivate("s"))
 		require.NoError(t, err)
 		for _, to := range []protocol.Offset{3, 9, 3, 1000} {
-			c, err := r.DoTogether(t.Context(), state.CursorSeek("s", to)...)
+			c, err := r.DoAtomic(t.Context(), state.CursorSeek("s", to)...)
 			require.NoError(t, err)
 			require.Equal(t, min(to, 10), c.Activated().Offset)
 		}
-		_, err = r.DoTogether(t.Context(), state.CursorSeek("s", 2)...)
+		_, err = r.DoAtomic(t.Context(), state.CursorSeek("s", 2)...)
 		require.NoError(t, err)
 		stale := make(chan error, 1)
 		r.Propose(state.CursorAck("s", old.Activated().Activation, 9), func(_ state.Result, err error) { stale <- err })
 		require.ErrorIs(t, <-stale, protocol.ErrStaleActivation, "of who was active before")
 		c, _ := r.FSM().Cursor("s")
 		require.EqualValues(t, 2, c.Offset)
-		created, err := r.DoTogether(t.Context(), state.CursorSeek("new", 4)...)
+		created, err := r.DoAtomic(t.Context(), state.CursorSeek("new", 4)...)
 		require.NoError(t, err)
 		require.EqualValues(t, 4, created.Activated().Offset)
 		require.Positive(t, r.LedFor())
@@ -51,7 +51,7 @@ func TestTogetherIsOneCommand(t *testing.T) {
 		answers := make(chan error, seeks)
 		for range seeks {
 			go func() {
-				_, err := r.DoTogether(t.Context(), state.CursorSeek("s", 0)...)
+				_, err := r.DoAtomic(t.Context(), state.CursorSeek("s", 0)...)
 				answers <- err
 			}()
 		}

@@ -308,8 +308,8 @@ func (p *Partition) land() {
 	x.done(p.Do(context.Background(), x.op))
 }
 
-// DoTogether is Do for operations that belong together.
-func (p *Partition) DoTogether(ctx context.Context, ops ...state.Op) (r state.Result, err error) {
+// DoAtomic is Do for operations that belong together.
+func (p *Partition) DoAtomic(ctx context.Context, ops ...state.Op) (r state.Result, err error) {
 	for _, o := range ops {
 		if r, err = p.Do(ctx, o); err != nil {
 			return r, err

@@ -145,7 +145,7 @@ func (c *conn) seekCursor(ctx context.Context, p backend.Partition, r *wire.Alte
 	if shared {
 		ops = append(ops, state.QueueOpen(r.Subscription, to, q.Policy))
 	}
-	moved, err := p.DoTogether(ctx, ops...)
+	moved, err := p.DoAtomic(ctx, ops...)
 	if done.To = moved.Activated().Offset; shared {
 		done.To = moved.Cursor().Offset
 	}

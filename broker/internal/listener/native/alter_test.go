@@ -65,7 +65,7 @@ func TestExclusiveAgain(t *testing.T) {
 	c, _ := w.connect()
 	p := w.partitions[tp1]
 	p.Fill(10, 1, 1)
-	_, err := p.DoTogether(t.Context(), state.QueueOpen("sms", 0, nil), state.QueueStep("sms", &state.Step{Number: 1, Changes: []state.Change{
+	_, err := p.DoAtomic(t.Context(), state.QueueOpen("sms", 0, nil), state.QueueStep("sms", &state.Step{Number: 1, Changes: []state.Change{
 		{Kind: state.End, From: 0, Count: 2, Outcome: state.Done}, {Kind: state.End, From: 5, Count: 3, Outcome: state.Done},
 		{Kind: state.Park, Text: "b"}, {Kind: state.Park, Text: "a", At: 1 << 60},
 	}}))

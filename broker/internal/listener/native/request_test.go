@@ -63,7 +63,7 @@ func TestRequests(t *testing.T) {
 	require.Equal(t, []wire.SubscriptionState{{Partition: 1, Subscription: "billing", Cursor: 3, OldestMillis: 5}}, followed.Subscriptions)
 
 	w.partitions[tp1].Lead()
-	_, err = w.partitions[tp1].DoTogether(t.Context(), state.QueueOpen("billing", 0, nil),
+	_, err = w.partitions[tp1].DoAtomic(t.Context(), state.QueueOpen("billing", 0, nil),
 		state.QueueStep("billing", &state.Step{Number: 1, Changes: []state.Change{{Kind: state.Grant, From: 3, Count: 1}}}))
 	require.NoError(t, err)
 	shared := ask(wire.Request{Subscriptions: &wire.SubscriptionsRequest{Topic: 1}}).Subscriptions
