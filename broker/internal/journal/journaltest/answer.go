@@ -178,26 +178,6 @@ func differBootstrap(a, b pb.Bootstrap) error {
 	return nil
 }
 
-// differState compares two answers of ReadRaftState for the same lastIndex. How many entries at or below lastIndex they
-// count is not compared: tan counts none, pebble one, and Dragonboat (LogReader.SetRange) skips them.
-func differState(a, b raftio.RaftState, lastIndex uint64) error {
-	end := func(rs raftio.RaftState) uint64 {
-		if rs.EntryCount == 0 {
-			return lastIndex
-		}
-		return rs.FirstIndex + rs.EntryCount - 1
-	}
-	for _, rs := range []raftio.RaftState{a, b} {
-		if rs.EntryCount > 0 && rs.FirstIndex > lastIndex+1 {
-			return fmt.Errorf("raft state %+v leaves a hole after %d", rs, lastIndex)
-		}
-	}
-	if a.State != b.State || end(a) != end(b) {
-		return fmt.Errorf("raft state after %d: %+v and %+v", lastIndex, a, b)
-	}
-	return nil
-}
-
 // differInfos compares two answers of ListNodeInfo, whose order means nothing.
 func differInfos(a, b []raftio.NodeInfo) error {
 	order := func(x, y raftio.NodeInfo) int {
@@ -211,6 +191,27 @@ func differInfos(a, b []raftio.NodeInfo) error {
 	slices.SortFunc(b, order)
 	if !slices.Equal(a, b) {
 		return fmt.Errorf("node infos %v and %v", a, b)
+	}
+	return nil
+}
+
+// limited is an answer of IterateEntries.
+type limited struct {
+	ents []pb.Entry
+	size uint64
+}
+
+// differLimited compares two answers of IterateEntries that were asked for at most maxSize bytes.
+func differLimited(a, b limited, maxSize uint64) error {
+	if maxSize == 0 && len(a.ents) > 0 && len(b.ents) > 0 {
+		n := min(len(a.ents), len(b.ents))
+		return differEntries(a.ents[:n], b.ents[:n])
+	}
+	if err := differEntries(a.ents, b.ents); err != nil {
+		return err
+	}
+	if a.size != b.size {
+		return fmt.Errorf("sizes %d and %d", a.size, b.size)
 	}
 	return nil
 }

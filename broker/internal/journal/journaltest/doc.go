@@ -8,11 +8,10 @@
 //	Play      random legal histories beside Model, every answer compared, with reopening
 //	Crashes   a history with the power cut before every operation on the disk, also of the recovery, twice in a row
 //	Faults    a history with each operation on the disk failing once
-//	Tee       two LogDBs under a whole cluster, every answer of every call compared
 //	Failing   which cases a LogDB fails: the tests plant faults with it
 //
 // Tan passes Run and Play, so that they are known to ask for nothing that Dragonboat can do without. The tests of this
-// package plant faults, about thirty, and show that Run, Play and Tee find each, and that Crashes and Faults find what a
+// package plant faults, about thirty, and show that Run and Play find each, and that Crashes and Faults find what a
 // LogDB does wrong with its disk.
 //
 // # What a LogDB owes
@@ -47,6 +46,6 @@
 // # How to run it
 //
 // `go test` takes seconds. JOURNALTEST_SEEDS=1-100 makes the crash tests take other seeds and look closely,
-// JOURNALTEST_ROUNDS=20 prolongs the cluster's life, -rapid.checks=10000 the histories. A failed history is told
+// and -rapid.checks=10000 plays more histories. A failed history is told
 // in full, and rapid shrinks it; the crash tests name seed, operation and calls.
 package journaltest

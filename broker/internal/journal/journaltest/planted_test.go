@@ -8,10 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lni/dragonboat/v4/config"
 	"github.com/lni/dragonboat/v4/raftio"
 	pb "github.com/lni/dragonboat/v4/raftpb"
-	"github.com/lni/vfs"
 	"github.com/stretchr/testify/require"
 )
 
@@ -262,22 +260,18 @@ func (c *careless) SaveSnapshots(updates []pb.Update) error {
 	return nil
 }
 
-// TestPlantedFaultsAreFound: each is found by the contract, and by histories, both beside the model and in a tee. A
-// test that cannot fail proves nothing.
+// TestPlantedFaultsAreFound: each is found by the contract, and by histories. A test that cannot fail proves nothing.
 func TestPlantedFaultsAreFound(t *testing.T) {
 	t.Parallel()
 	require.Empty(t, Failing(fault{}.subject()), "no fault, none found")
 	require.NoError(t, playSome(fault{}.subject()))
-	require.NoError(t, playSome(besideModel(fault{})))
 	for name, f := range faults {
 		t.Run(name, func(t *testing.T) {
 			failed := Failing(f.subject())
 			require.NotEmpty(t, failed, "contract")
 			err := playSome(f.subject())
 			require.Error(t, err, "histories")
-			seen := playSome(besideModel(f))
-			require.Error(t, seen, "tee")
-			t.Logf("contract: %v\nhistories: %.300v\ntee: %.300v", failed, err, seen)
+			t.Logf("contract: %v\nhistories: %.300v", failed, err)
 		})
 	}
 }
@@ -295,24 +289,4 @@ func playSome(s Subject) (err error) {
 		}
 	}
 	return nil
-}
-
-// besideModel is a tee of the model, which answers, and the model with a fault.
-func besideModel(f fault) Subject {
-	return Subject{Fresh: func() Open {
-		tee := Tee(opener(Subject{Fresh: func() Open {
-			m := &Model{}
-			return func() (raftio.ILogDB, error) { return m, nil }
-		}}.Fresh()), opener(f.subject().Fresh()))
-		cfg := HostConfig(vfs.NewMem())
-		return func() (raftio.ILogDB, error) { return tee.Create(cfg, nil, []string{"logdb"}, nil) }
-	}}
-}
-
-// opener is a factory that opens one place.
-type opener Open
-
-func (o opener) Name() string { return "opener" }
-func (o opener) Create(config.NodeHostConfig, config.LogDBCallback, []string, []string) (raftio.ILogDB, error) {
-	return o()
 }
