@@ -143,7 +143,7 @@ func TestTurnsOfASubscription(t *testing.T) {
 		"it skips a record":                     {11, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBooks("s0", 1)
+			b := newSubscriptionChecker("s0", 1)
 			b.rebalanced(assigned(3, 0))
 			for i := range protocol.Offset(10) {
 				b.turns.Delivered(0, 3, int64(i))

@@ -14,7 +14,7 @@ import (
 )
 
 func TestPlanFollowsFromTheSeed(t *testing.T) {
-	rows := rowNames()
+	rows := scenarioNames()
 	plan := Plan(rows, 2000, 3, 8, false, 7)
 	require.Equal(t, plan, Plan(rows, 2000, 3, 8, false, 7))
 	require.NotEqual(t, plan, Plan(rows, 2000, 3, 8, false, 8))
@@ -22,7 +22,7 @@ func TestPlanFollowsFromTheSeed(t *testing.T) {
 	again := 0
 	for i, e := range plan {
 		seen[e.Row]++
-		row := RowOf(e.Row)
+		row := ScenarioOf(e.Row)
 		if e.Again {
 			again++
 			require.False(t, row.Steady)
@@ -61,22 +61,22 @@ func TestEverythingIsWhatCanBeMixed(t *testing.T) {
 		pairs[e.Beside] = true
 		require.False(t, e.Again)
 		require.NotEqual(t, fault.Nobody, e.Target)
-		require.False(t, RowOf(e.Row).Has(fault.Proxies), "proxies have one setting at a time")
-		require.Equal(t, fault.Nobody, RowOf(e.Beside).Target)
+		require.False(t, ScenarioOf(e.Row).Has(fault.Proxies), "proxies have one setting at a time")
+		require.Equal(t, fault.Nobody, ScenarioOf(e.Beside).Target)
 	}
 	require.Greater(t, len(pairs), 4)
 }
 
-func TestMixedRowsAreJudgedByWhatTheyShow(t *testing.T) {
+func TestMixedScenariosAreJudgedByWhatTheyShow(t *testing.T) {
 	r := &Result{Faults: []Injected{{Event: Event{Row: "none"}, Restart: 1}, {Event: Event{Row: "stop-leader", Beside: "raft-rate"}, Pause: 9000, Restart: 1}}}
 	r.see("none", map[string]int64{"takeovers": 3})                             // of what came before it
 	r.Faults = append(r.Faults, Injected{Event: Event{Row: "lag"}, Restart: 1}) // one of two shows something
-	r.judgeRows(1)
+	r.checkScenarios(1)
 	require.Len(t, r.Violations, 1, "%v", r.Violations)
 	require.Contains(t, r.Violations[0], "row stop-leader: stopped was seen 0 times")
 	alone := &Result{Faults: r.Faults[:1]}
 	alone.see("none", map[string]int64{"takeovers": 3})
-	alone.judgeRows(1)
+	alone.checkScenarios(1)
 	require.Len(t, alone.Violations, 1, "it may not happen where nothing else does")
 }
 
@@ -97,11 +97,11 @@ func TestMemoryThatGrowsIsFound(t *testing.T) {
 	require.Contains(t, r.Violations[0], "memory of all brokers together grows")
 }
 
-func TestRowsAreWhole(t *testing.T) {
-	require.Equal(t, order, rowNames()[:len(order)])
-	for _, r := range Rows {
+func TestScenariosAreWhole(t *testing.T) {
+	require.Equal(t, order, scenarioNames()[:len(order)])
+	for _, r := range Scenarios {
 		require.NotNil(t, r.Fault.New, r.Name)
-		require.Equal(t, r.Doc, RowOf(r.Name).Doc, "two rows are named %s", r.Name)
+		require.Equal(t, r.Doc, ScenarioOf(r.Name).Doc, "two rows are named %s", r.Name)
 		require.NotEmpty(t, r.Doc, r.Name)
 		require.NotEmpty(t, r.Matrix, r.Name)
 		require.LessOrEqual(t, r.Hold.High, injectLimit/2, r.Name)
@@ -109,7 +109,7 @@ func TestRowsAreWhole(t *testing.T) {
 	}
 }
 
-func TestRowIsJudgedByItsLimitsAndEvidence(t *testing.T) {
+func TestScenarioIsJudgedByItsLimitsAndEvidence(t *testing.T) {
 	result := func(pause float64, stopped int64) *Result {
 		r := &Result{}
 		r.see("stop-leader", map[string]int64{"stopped": stopped - 1})
@@ -121,18 +121,18 @@ func TestRowIsJudgedByItsLimitsAndEvidence(t *testing.T) {
 		return r
 	}
 	good := result(1400, 2)
-	good.judgeRows(1)
+	good.checkScenarios(1)
 	require.Empty(t, good.Violations)
 	require.Equal(t, 2, good.Rows[0].Faults)
 	slow := result(1600, 2)
-	slow.judgeRows(1)
+	slow.checkScenarios(1)
 	require.Len(t, slow.Violations, 1)
 	require.Contains(t, slow.Violations[0], "publish pause max 1600 ms")
 	slow = result(1600, 2)
-	slow.judgeRows(2)
+	slow.checkScenarios(2)
 	require.Empty(t, slow.Violations, "twice as long is allowed")
 	vacuous := result(10, 1)
-	vacuous.judgeRows(1)
+	vacuous.checkScenarios(1)
 	require.Len(t, vacuous.Violations, 1)
 	require.Contains(t, vacuous.Violations[0], "the row shows nothing")
 }
@@ -140,10 +140,10 @@ func TestRowIsJudgedByItsLimitsAndEvidence(t *testing.T) {
 func TestRollMayNotDeposeALeader(t *testing.T) {
 	r := &Result{Faults: []Injected{{Event: Event{Row: "roll"}, Restart: 1}}}
 	r.see("roll", map[string]int64{"roll_restarts": 3, "takeovers": movedPartitions, "takeovers_new": movedPartitions})
-	r.judgeRows(1)
+	r.checkScenarios(1)
 	require.Empty(t, r.Violations, "idle partitions with one replica restart with their broker")
 	r.see("roll", map[string]int64{"takeovers": 1, "takeovers_silence": 1})
-	r.judgeRows(1)
+	r.checkScenarios(1)
 	require.Equal(t, []string{"row roll: takeovers_silence was seen 1 times, at most 0 are allowed"}, r.Violations)
 }
 
@@ -179,13 +179,13 @@ panic: no
 	require.Contains(t, h.Findings().Examples[0], "panic: no")
 }
 
-// TestPaceOfRows: the slowest row counts, and most go as fast as they can.
-func TestPaceOfRows(t *testing.T) {
+// TestPaceOfScenarios: the slowest row counts, and most go as fast as they can.
+func TestPaceOfScenarios(t *testing.T) {
 	require.Equal(t, rate.Inf, paceOf([]string{"none", "leader"}))
 	require.Equal(t, rate.Limit(fault.FivePace), paceOf([]string{"none", "ring"}))
 }
 
-func TestRowsThatChangeMembersRunBesideThoseThatPrepareNothing(t *testing.T) {
+func TestScenariosThatChangeMembersRunBesideThoseThatPrepareNothing(t *testing.T) {
 	for _, name := range []string{"powercut", "far-leader", "silent", "bridge", "partkill", "diskfull-stop", "diskfreeze"} {
 		o := Options{Rows: []string{"grow-shrink", name}}.WithDefaults()
 		require.ErrorContains(t, o.Validate(), "rows grow-shrink change which brokers there are and rows "+name+" prepare something for each before")

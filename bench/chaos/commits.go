@@ -36,7 +36,7 @@ type commits struct {
 	part   int32 // its number in live
 	ledger *verify.Ledger
 	pauses *pause.Meter
-	books  []*books
+	books  []*subscriptionChecker
 	taken  []atomic.Int64 // by committer
 	alone  *oneSided
 	// settling is set when nothing is published any more: the backlog is consumed without a commit of each record.
@@ -66,7 +66,7 @@ func startCommits(ctx context.Context, c *client.Client, o *Options, h *health, 
 		return m, err
 	}
 	for s := range committers {
-		b := newBooks(fmt.Sprintf("committer-%d", s), 1)
+		b := newSubscriptionChecker(fmt.Sprintf("committer-%d", s), 1)
 		m.books = append(m.books, b)
 		sub, err := c.Subscribe(open, commitTopic, b.name, client.StartAt(client.Earliest()), client.OnRebalance(b.rebalanced))
 		if err != nil {

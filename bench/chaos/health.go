@@ -41,8 +41,8 @@ const together = "all brokers together"
 func hygieneBounds(o *Options) verify.HygieneBounds {
 	segments := int64(o.Partitions) * (keepBytes/segmentBytes + 1)
 	var excuses []string
-	for _, name := range those(o.Rows, func(r *fault.Row) bool { return r.Fault.Excuses != "" }) {
-		excuses = append(excuses, RowOf(name).Fault.Excuses)
+	for _, name := range those(o.Rows, func(r *fault.Scenario) bool { return r.Fault.Excuses != "" }) {
+		excuses = append(excuses, ScenarioOf(name).Fault.Excuses)
 	}
 	var expect *regexp.Regexp
 	if len(excuses) > 0 {
@@ -97,7 +97,7 @@ func (h *health) injected(e Event) {
 	for _, id := range e.Victims {
 		h.down[id] = true
 	}
-	h.stalled = h.stalled || RowOf(e.Row).Stalls || e.Beside != ""
+	h.stalled = h.stalled || ScenarioOf(e.Row).Stalls || e.Beside != ""
 	h.goOn()
 }
 
@@ -110,7 +110,7 @@ func (h *health) goOn() {
 
 // recovering notes that a fault was taken back; its victims may still start.
 func (h *health) recovering(e Event) {
-	if RowOf(e.Row).Stalls {
+	if ScenarioOf(e.Row).Stalls {
 		h.stalled = false
 	}
 	h.goOn()

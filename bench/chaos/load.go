@@ -55,7 +55,7 @@ type load struct {
 	acked      Counts
 	delivered  []Counts // by subscription and partition
 
-	books     []*books // by subscription
+	books     []*subscriptionChecker // by subscription
 	positions *positions
 	ring      *history.Ring
 	alert     atomic.Bool // a promise was broken: the ring takes nothing more
@@ -94,7 +94,7 @@ func newLoad(o *Options, h *health) *load {
 	}
 	for s := range o.Subscriptions {
 		l.delivered[s] = make(Counts, o.Partitions)
-		l.books = append(l.books, newBooks(fmt.Sprintf("s%d", s), o.Partitions))
+		l.books = append(l.books, newSubscriptionChecker(fmt.Sprintf("s%d", s), o.Partitions))
 	}
 	return l
 }

@@ -19,7 +19,7 @@ import (
 // Options say what to do. Zero fields take the defaults of WithDefaults.
 type Options struct {
 	Binary string        // path of trunklined
-	Rows   []string      // names of Rows, mixed by the seed, or one of Words
+	Rows   []string      // names of Scenarios, mixed by the seed, or one of Words
 	Pairs  bool          // some faults come while another one is in force
 	Load   float64       // the load goes at this part of the rate that it is found to reach, see PartLoad; 0: as fast as answers come
 	Rate   float64       // with Load: so many messages a second at most; 0: no bound
@@ -87,7 +87,7 @@ func (o Options) WithDefaults() Options {
 // neededBrokers returns how many brokers the rows need.
 func neededBrokers(rows []string) int {
 	n := 3
-	for _, r := range Rows {
+	for _, r := range Scenarios {
 		if slices.Contains(rows, r.Name) {
 			n = max(n, r.Brokers)
 		}
@@ -109,8 +109,8 @@ func Each(o Options) []Options {
 // Validate returns an error if options that have their defaults make no sense.
 func (o *Options) Validate() error {
 	for _, name := range o.Rows {
-		if RowOf(name) == nil {
-			return fmt.Errorf("there is no row %q: choose of %s", name, strings.Join(rowNames(), ", "))
+		if ScenarioOf(name) == nil {
+			return fmt.Errorf("there is no row %q: choose of %s", name, strings.Join(scenarioNames(), ", "))
 		}
 	}
 	if err := conflict(o.Rows); err != nil {
@@ -122,7 +122,7 @@ func (o *Options) Validate() error {
 	if o.Rate < 0 || o.Rate > 0 && o.Load == 0 {
 		return fmt.Errorf("--load-rate %g bounds what --load says: it needs one, and is not negative", o.Rate)
 	}
-	hitting := those(o.Rows, func(r *fault.Row) bool { return r.Target != fault.Nobody || r.Has(fault.Members) })
+	hitting := those(o.Rows, func(r *fault.Scenario) bool { return r.Target != fault.Nobody || r.Has(fault.Members) })
 	if o.Replicas < o.Brokers && len(hitting) > 0 {
 		return fmt.Errorf("--replicas %d of %d brokers: rows that hit brokers need a replica on each", o.Replicas, o.Brokers)
 	}
@@ -161,7 +161,7 @@ func (o *Options) brokerConfig() map[string]string {
 		"moves.calm_after":     "1s",
 	}
 	for _, name := range o.Rows {
-		maps.Copy(conf, RowOf(name).Fault.Config)
+		maps.Copy(conf, ScenarioOf(name).Fault.Config)
 	}
 	if o.Alarms {
 		conf["alarms.topic"] = alarmTopic

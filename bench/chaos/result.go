@@ -61,7 +61,7 @@ type Result struct {
 
 	PartLoad *PartLoad        `json:"part_load,omitempty"`
 	Alarms   *AlarmResult     `json:"alarms,omitempty"`
-	Rows     []RowResult      `json:"rows"`
+	Rows     []ScenarioResult `json:"rows"`
 	Counts   map[string]int64 `json:"counts"`    // evidence: what happened, and how often
 	RealTime verify.Findings  `json:"real_time"` // acknowledged offsets against the order in which publishes began
 	// Checks are further checkers of the brokers as a system, by name; see doc.go.
@@ -75,7 +75,7 @@ type Result struct {
 	Violations []string                   `json:"violations"`
 	Observed   observe.Report             `json:"observed"`
 
-	byRow map[string]map[string]int64 // what was counted from the beginning of each fault of a row to that of the next fault
+	byScenario map[string]map[string]int64 // what was counted from the beginning of each fault of a row to that of the next fault
 }
 
 // OK reports whether every promise held.
@@ -116,14 +116,14 @@ func (r *Result) count(t verify.Tally, trail verify.Report, drained bool) {
 
 // see adds what was counted to a row.
 func (r *Result) see(row string, counts map[string]int64) {
-	if r.byRow == nil {
-		r.byRow = map[string]map[string]int64{}
+	if r.byScenario == nil {
+		r.byScenario = map[string]map[string]int64{}
 	}
-	if r.byRow[row] == nil {
-		r.byRow[row] = map[string]int64{}
+	if r.byScenario[row] == nil {
+		r.byScenario[row] = map[string]int64{}
 	}
 	for name, n := range counts {
-		r.byRow[row][name] += n
+		r.byScenario[row][name] += n
 	}
 }
 
@@ -154,7 +154,7 @@ func (r *Result) summarise(slack float64) {
 		r.Brokers += len(f.Victims)
 	}
 	r.Pause, r.Restart, r.CatchUp, r.Idle = Times(slices.DeleteFunc(slices.Clone(r.Faults), func(f Injected) bool { return !f.Back() }))
-	r.judgeRows(slack)
+	r.checkScenarios(slack)
 }
 
 // Times returns the percentiles of what faults have cost.
@@ -213,7 +213,7 @@ func (r *Result) Print(w io.Writer) error {
 	}
 	counts := fmt.Sprintf("lost %d, duplicated %d, reordered %d, phantom %d, diverged %d", r.Lost, r.Duplicated, r.Reordered, r.Phantom, r.Diverged)
 	verdict := "every promise held"
-	if len(r.Faults) > 0 && RowOf(r.Faults[0].Row).Has(fault.LosesRecords) {
+	if len(r.Faults) > 0 && ScenarioOf(r.Faults[0].Row).Has(fault.LosesRecords) {
 		counts, verdict = "records were lost by design and not counted", "the cluster reported it"
 	}
 	if !r.OK() {

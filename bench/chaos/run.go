@@ -110,7 +110,7 @@ func newRun(o Options) (*run, error) {
 		Idle: &r.idle, Rest: r.rest, Say: r.say,
 	}
 	for _, name := range o.Rows {
-		if kind := RowOf(name).Fault; r.faults[kind.Name] == nil {
+		if kind := ScenarioOf(name).Fault; r.faults[kind.Name] == nil {
 			f, err := r.stage.Make(kind)
 			if err != nil {
 				return nil, err
@@ -197,7 +197,7 @@ func (r *run) injectAll(ctx context.Context) error {
 			}
 		}
 		if !e.Again && !e.Rush {
-			if err := r.idle.keepOnlyCopies(ctx, !RowOf(e.Row).Has(fault.NeedsCopies), r.cluster.Brokers()); err != nil {
+			if err := r.idle.keepOnlyCopies(ctx, !ScenarioOf(e.Row).Has(fault.NeedsCopies), r.cluster.Brokers()); err != nil {
 				return fmt.Errorf("before fault %d, %v: %w", i+1, e, err)
 			}
 			from = time.Now()
@@ -305,9 +305,9 @@ func (r *run) recovered(ctx context.Context, f *Injected, started time.Time) boo
 func (r *run) inject(ctx context.Context, e Event) (time.Time, error) {
 	harm, around := r.faults[e.Fault], fault.Fault(fault.None{})
 	if e.Beside != "" {
-		around = r.faults[RowOf(e.Beside).Fault.Name]
+		around = r.faults[ScenarioOf(e.Beside).Fault.Name]
 	}
-	limited, cancel := context.WithTimeout(ctx, cmp.Or(RowOf(e.Row).Patience, injectLimit))
+	limited, cancel := context.WithTimeout(ctx, cmp.Or(ScenarioOf(e.Row).Patience, injectLimit))
 	defer cancel()
 	r.stage.Steps = nil
 	r.load.changing.on.Store(true)

@@ -41,19 +41,19 @@ var (
 func Plan(rows []string, count, brokers, partitions int, pairs bool, seed uint64) []Event {
 	var around []string
 	if pairs {
-		around = those(rows, func(r *fault.Row) bool { return r.Backdrop })
+		around = those(rows, func(r *fault.Scenario) bool { return r.Backdrop })
 	}
 	random := rand.New(rand.NewPCG(seed, uint64(count)))
 	var events []Event
 	for i := range count {
-		if i > 0 && random.IntN(againOneIn) == 0 && !RowOf(events[i-1].Row).Steady {
+		if i > 0 && random.IntN(againOneIn) == 0 && !ScenarioOf(events[i-1].Row).Steady {
 			e := events[i-1]
 			e.Again, e.Rush, e.Beside = true, false, ""
 			e.Wait, e.Hold = fault.Span{Low: minAgain, High: maxAgain}.Draw(random), usualHold.Draw(random)
 			events = append(events, e)
 			continue
 		}
-		row := RowOf(rows[random.IntN(len(rows))])
+		row := ScenarioOf(rows[random.IntN(len(rows))])
 		e := Event{Row: row.Name, Fault: row.Fault.Name, Target: row.Target, Partition: random.IntN(partitions), Rush: row.Rush && i > 0}
 		switch one := 1 + random.IntN(brokers); row.Target {
 		case fault.Anyone:
@@ -71,7 +71,7 @@ func Plan(rows []string, count, brokers, partitions int, pairs bool, seed uint64
 }
 
 // besideOne reports whether a row's fault may come and go while a backdrop is in force.
-func besideOne(r *fault.Row) bool {
+func besideOne(r *fault.Scenario) bool {
 	return r.Target != fault.Nobody && !r.Rush && !r.Has(fault.Proxies|fault.Namespaces)
 }
 

@@ -97,7 +97,7 @@ type play struct {
 	*Measured
 	system driver.Host
 	apps   driver.Applications
-	crew   *crew
+	crew   *supervisor
 	costs  *costs
 }
 

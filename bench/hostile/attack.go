@@ -21,8 +21,8 @@ const topicShots = 500
 // attack throws shots until enough frames were sent.
 type attack struct {
 	seed  uint64
-	aims  *aims
-	tally *tally
+	aims  *targets
+	tally *counters
 	fresh uint64        // the first so many shots may create topics, at most topicShots
 	pace  *rate.Limiter // of frames on streams; nil: as fast as they go
 	next  atomic.Uint64 // shot

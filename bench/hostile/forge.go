@@ -15,7 +15,7 @@ import (
 // forge makes what one shot sends, of its random source alone.
 type forge struct {
 	rnd    *rand.Rand
-	aims   *aims
+	aims   *targets
 	broker int  // the one that the shot is aimed at
 	topics bool // may create topics
 }

@@ -89,8 +89,8 @@ const (
 type run struct {
 	*testbed.Bed
 	opts  Options
-	aims  *aims
-	tally *tally
+	aims  *targets
+	tally *counters
 	watch *watch
 	res   *Result
 }
@@ -98,7 +98,7 @@ type run struct {
 // Run attacks a cluster of its own. An error means that it could not be carried out; whether the cluster took it is in the Result.
 func Run(ctx context.Context, opts Options) (res *Result, err error) {
 	opts = opts.WithDefaults()
-	r := &run{Bed: testbed.New("hostile", opts.Progress), opts: opts, tally: newTally()}
+	r := &run{Bed: testbed.New("hostile", opts.Progress), opts: opts, tally: newCounters()}
 	r.res = &Result{Seed: r.opts.Seed, Violations: []string{}}
 	r.Say("seed %d", r.opts.Seed)
 	defer func() { err = errors.Join(err, r.Close(r.opts.Keep || err != nil || !r.res.OK())) }()
@@ -121,7 +121,7 @@ func (r *run) violation(format string, args ...any) {
 
 // aim creates the two topics and learns what the attacker must know.
 func (r *run) aim(ctx context.Context) error {
-	r.aims = &aims{brokers: r.Cluster.Brokers(), partitions: partitions}
+	r.aims = &targets{brokers: r.Cluster.Brokers(), partitions: partitions}
 	var err error
 	if r.aims.bombs, err = makeBombs(); err != nil {
 		return fmt.Errorf("bombs: %w", err)

@@ -20,7 +20,7 @@ var testBombs = sync.OnceValues(makeBombs)
 func testForge(t *testing.T, seed uint64) *forge {
 	bombs, err := testBombs()
 	require.NoError(t, err)
-	a := &aims{
+	a := &targets{
 		brokers: []cluster.Broker{{ID: 1}}, checked: 1, target: 2, partitions: 4, bombs: bombs,
 		led: map[int][]protocol.Partition{1: {0, 2}}, ledChecked: map[int][]protocol.Partition{1: {1}},
 	}

@@ -70,7 +70,7 @@ func (im *Impostor) one(s *quic.Stream, part protocol.Partition, seq protocol.Se
 		}
 	}
 	_ = s.Close() // fails only on a stream that is over
-	t, last := newTally(), ""
+	t, last := newCounters(), ""
 	for r := frame.NewReader(s); ; {
 		k, body, err := r.Next()
 		if err != nil {

@@ -124,13 +124,13 @@ func (l *link) keepAlive(control *quic.Stream) {
 // thrower sends the streams of one shot.
 type thrower struct {
 	link  *link
-	tally *tally
+	tally *counters
 	slots chan struct{}
 	wg    sync.WaitGroup
 	left  int // half-open streams that may still be made
 }
 
-func newThrower(l *link, t *tally) *thrower {
+func newThrower(l *link, t *counters) *thrower {
 	return &thrower{link: l, tally: t, slots: make(chan struct{}, openStreams), left: halfOpen}
 }
 

@@ -40,7 +40,7 @@ func (s *Siege) Run(ctx context.Context, c *client.Client, tell func(map[string]
 	for _, b := range s.Brokers {
 		st.addrs = append(st.addrs, b.Listen)
 	}
-	shots := &attack{seed: s.Seed, aims: a, tally: newTally(), pace: rate.NewLimiter(rate.Limit(s.Frames), s.Frames)}
+	shots := &attack{seed: s.Seed, aims: a, tally: newCounters(), pace: rate.NewLimiter(rate.Limit(s.Frames), s.Frames)}
 	count := func() {
 		tell(map[string]int64{
 			"offered": st.offered.Load(), "done": st.done.Load(), "half": st.half.Load(), "refused": st.refused.Load(), "failed": st.failed.Load(),
@@ -62,8 +62,8 @@ func (s *Siege) Run(ctx context.Context, c *client.Client, tell func(map[string]
 }
 
 // aim makes the target and learns who leads it.
-func (s *Siege) aim(ctx context.Context, c *client.Client) (*aims, error) {
-	a := &aims{brokers: s.Brokers, partitions: partitions, spared: s.Spared}
+func (s *Siege) aim(ctx context.Context, c *client.Client) (*targets, error) {
+	a := &targets{brokers: s.Brokers, partitions: partitions, spared: s.Spared}
 	var err error
 	if a.bombs, err = makeBombs(); err != nil {
 		return nil, fmt.Errorf("bombs: %w", err)

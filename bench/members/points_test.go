@@ -28,7 +28,7 @@ func TestLossIsBrokenAndSlownessMissed(t *testing.T) {
 
 	good.PartLoad.Changing.P99 = 31
 	good.Violations = []string{"row roll: publish pause max 900 ms, allowed are 500"}
-	good.Rows = []chaos.RowResult{{Slow: []string{"publish pause max 900 ms, allowed are 500"}}}
+	good.Rows = []chaos.ScenarioResult{{Slow: []string{"publish pause max 900 ms, allowed are 500"}}}
 	points = append(safety(good), growing(good)...)
 	require.Zero(t, Broken(points), "slow is not unsafe")
 	require.False(t, verdicts(points)["publish p99 while members change"])

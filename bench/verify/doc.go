@@ -21,7 +21,7 @@
 //	I14  as good as before                      Hygiene                         O(n)    24 B a process         hygiene_test
 //	I15  time until it is whole                 bench/chaos, at each fault      O(n)    8 B a fault            bench/chaos
 //	     memory does not grow                   Level                           O(n log n)  the series         level_test
-//	I16  what had to happen has happened        bench/chaos, by Row.Must        O(n)    none                   bench/chaos
+//	I16  what had to happen has happened        bench/chaos, by Scenario.Must   O(n)    none                   bench/chaos
 //
 // I1 to I6 for a run of a few thousand records that is kept as a whole: Replicas and Delivery. What a failing run leaves of its
 // operations, and the first violation among its neighbours, is package history.

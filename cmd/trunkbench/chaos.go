@@ -21,7 +21,7 @@ func chaosCommand() *cobra.Command {
 	var pages string
 	var each bool
 	var others besides
-	for _, r := range chaos.Rows {
+	for _, r := range chaos.Scenarios {
 		fmt.Fprintf(&rows, "\n  %-18s %s", r.Name, r.Doc)
 	}
 	rows.WriteString("\n\nSeveral at once:\n")

@@ -35,7 +35,7 @@ const (
 type group struct {
 	*clients
 	random   *rand.Rand
-	books    *groupBooks
+	books    *groupChecker
 	producer *worker.Client
 	members  []member // of the storm's goroutine, while it runs
 	named    int      // names that were given
@@ -57,7 +57,7 @@ func (g *group) Inject(ctx context.Context, cl *cluster.Cluster, _ []int) error 
 	if err != nil {
 		return err
 	}
-	g.books = newGroupBooks(g.partitions, g.ledger, g.Tally)
+	g.books = newGroupChecker(g.partitions, g.ledger, g.Tally)
 	g.members = nil
 	for len(g.members) < maxMembers-1 {
 		if err := g.join(""); err != nil {

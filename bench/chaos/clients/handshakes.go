@@ -42,7 +42,7 @@ type handshakes struct {
 	*measured
 	seed  uint64
 	siege *worker.Client
-	seat  backseat // of the besieger
+	seat  idleCgroup // of the besieger
 	since time.Time
 
 	mu     sync.Mutex

@@ -26,7 +26,7 @@ const (
 )
 
 // measured is what the faults have in common that must not slow others down. Each injection has steady traffic of its own, a producer
-// and a subscription of everything, whose times the gauge keeps. Rows of it have a pace: beside a load that takes all that the machine
+// and a subscription of everything, whose times the gauge keeps. Its scenarios have a pace: beside a load that takes all that the machine
 // has, everything is slow whatever is done to it.
 type measured struct {
 	*clients

@@ -42,8 +42,8 @@ const (
 type named struct {
 	*clients
 	random   *rand.Rand
-	books    *namedBooks
-	group    *groupBooks
+	books    *namedChecker
+	group    *groupChecker
 	reader   *worker.Client
 	producer *worker.Client // of the storm's goroutine, while it runs
 }
@@ -59,8 +59,8 @@ func (n *named) Inject(ctx context.Context, cl *cluster.Cluster, _ []int) error 
 	if err != nil {
 		return err
 	}
-	n.books = newNamedBooks(n.partitions, n.ledger, n.Tally)
-	n.group = newGroupBooks(n.partitions, n.ledger, n.Tally)
+	n.books = newNamedChecker(n.partitions, n.ledger, n.Tally)
+	n.group = newGroupChecker(n.partitions, n.ledger, n.Tally)
 	if n.reader, err = n.start(worker.Task{Consume: &worker.Consume{Subscription: "named", Consumer: "all", Batch: namedBatch}}); err != nil {
 		return err
 	}

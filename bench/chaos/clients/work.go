@@ -47,7 +47,7 @@ type work struct {
 	*clients
 	fronts   *network.Fronts // which cut brokers off
 	random   *rand.Rand
-	books    *workBooks
+	books    *workChecker
 	ordered  bool
 	producer *worker.Client
 	teams    []*worker.Client // of the storm's goroutine, while it runs
@@ -84,7 +84,7 @@ func (w *work) Inject(ctx context.Context, cl *cluster.Cluster, _ []int) error {
 		return err
 	}
 	w.ordered = w.injected%2 == 1
-	w.books = newWorkBooks(workLease, w.Tally)
+	w.books = newWorkChecker(workLease, w.Tally)
 	for _, t := range []string{w.deadLetters(), w.receipts()} {
 		if _, err := w.Admin().CreateTopic(ctx, t, client.TopicSpec{Partitions: 2, Replicas: len(cl.Brokers())}); err != nil {
 			return err

@@ -170,7 +170,7 @@ func (t *timeline) calmFor() time.Duration {
 
 // checkIdle judges that no message waited for longer than the bound while it was ready and workers were idle. A message that is never handed out
 // is found by the other checks.
-func (b *workBooks) checkIdle(log []*client.Message, limits idleLimits) {
+func (b *workChecker) checkIdle(log []*client.Message, limits idleLimits) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	t := &b.timeline
@@ -195,7 +195,7 @@ func (b *workBooks) checkIdle(log []*client.Message, limits idleLimits) {
 }
 
 // attemptsAt returns the attempts at a message. b.mu is held.
-func (b *workBooks) attemptsAt(m *client.Message) []*stint {
+func (b *workChecker) attemptsAt(m *client.Message) []*stint {
 	if c := b.messages[spot{int32(m.Partition), int64(m.Offset)}]; c != nil {
 		return c.stints
 	}

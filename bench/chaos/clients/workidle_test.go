@@ -74,7 +74,7 @@ func TestIdleWorkersAreFound(t *testing.T) {
 		"another key is busy":         {firstEndsAt(8000), func(r *client.Record) { r.Key = []byte("other") }, true},
 		"its first attempt took long": {[]worker.Report{waits, at(10, handed(1, 1, 1)), at(8000, counts(1, 1, 1))}, nil, false},
 	} {
-		b := newWorkBooks(time.Second, &fault.Tally{})
+		b := newWorkChecker(time.Second, &fault.Tally{})
 		for _, r := range append(c.before, at(9000, handed(2, 1, 2))) {
 			b.take(r)
 		}

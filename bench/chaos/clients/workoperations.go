@@ -43,10 +43,10 @@ var (
 	resending        = operation{run: (*work).resend}
 )
 
-// operationRow returns the scenario of an operation. Each injection must count at least as much as evidence says.
-func operationRow(name string, op operation, doc string, evidence map[string]float64) fault.Row {
+// operationScenario returns the scenario of an operation. Each injection must count at least as much as evidence says.
+func operationScenario(name string, op operation, doc string, evidence map[string]float64) fault.Scenario {
 	tally := "work_" + name
-	row := fault.Row{
+	row := fault.Scenario{
 		Name: "work-" + name, Matrix: "39", Target: fault.Nobody, Steady: true, Hold: fault.Seconds(1, 2), Pace: calmPace, Patience: workLimit, Doc: doc,
 		Must: []fault.Evidence{fault.AtLeast(2, tally+"_leader_kills"), fault.Some(tally + "_calm_ms")},
 		Fault: fault.Kind{Name: tally, New: func(s *fault.Stage) fault.Fault {

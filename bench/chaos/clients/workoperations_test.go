@@ -18,13 +18,13 @@ func TestSkippedMessagesAreJudged(t *testing.T) {
 	skippedAt := func(ms int64) *workEnd {
 		return &workEnd{log: []*client.Message{record(0, wantsReceipt)}, skipped: map[spot]int64{{0, 0}: ms}}
 	}
-	require.Empty(t, testWorkBooks(skippedAt(1001), handed(1, 0, 1)))
-	require.Contains(t, testWorkBooks(skippedAt(999), handed(1, 0, 1)), "after a seek had skipped it")
+	require.Empty(t, testWorkChecker(skippedAt(1001), handed(1, 0, 1)))
+	require.Contains(t, testWorkChecker(skippedAt(999), handed(1, 0, 1)), "after a seek had skipped it")
 }
 
 func TestAttemptsThatNeverBeganAreFound(t *testing.T) {
 	for leaderKills, broken := range map[int]bool{1: true, 2: false} {
-		b := newWorkBooks(time.Second, &fault.Tally{})
+		b := newWorkChecker(time.Second, &fault.Tally{})
 		b.take(handed(1, 0, 2))
 		b.checkAttempts(&workEnd{log: []*client.Message{record(0, nil)}, dead: letters(0, letter{"exhausted", 3})}, leaderKills)
 		require.Equal(t, broken, len(b.Violations()) > 0, "%d kills", leaderKills)

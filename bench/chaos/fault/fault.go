@@ -1,4 +1,4 @@
-// Package fault is what scenarios and the run that carries them out know of each other. A Row says which Kind of fault hits whom, and what
+// Package fault is what scenarios and the run that carries them out know of each other. A Scenario says which Kind of fault hits whom, and what
 // must be seen of it. A Kind makes a Fault, which sees the run as a Stage. The rest is what several kinds need: ways to wait, to count, and
 // to kill, stop and ask brokers.
 package fault
@@ -22,7 +22,7 @@ type Fault interface {
 	Recover(ctx context.Context, c *cluster.Cluster, victims []int) error
 }
 
-// Kind is what is known of a fault before it is made. Rows of a run whose kinds have the same name share one fault.
+// Kind is what is known of a fault before it is made. Scenarios of a run whose kinds have the same name share one fault.
 type Kind struct {
 	Name    string
 	New     func(*Stage) Fault // holds nothing yet that must be given back: see Stage.Prepare

@@ -50,7 +50,7 @@ type Options struct {
 // driver tells.
 func Rows() []string {
 	var names []string
-	for _, r := range chaos.Rows {
+	for _, r := range chaos.Scenarios {
 		if (r.Fault.Name == fault.Killing.Name || r.Fault.Name == disk.PowerCut.Name) && r.Target != fault.Follower && !r.Rush {
 			names = append(names, r.Name)
 		}
@@ -117,7 +117,7 @@ func Run(ctx context.Context, opts Options) (res *Result, err error) {
 	}
 	r := &run{opts: opts, events: plan(&opts), start: time.Now()}
 	r.stage = fault.Stage{Images: opts.Images, ImageMB: opts.ImageMB}
-	if _, err := r.stage.Make(chaos.RowOf(opts.Row).Fault); err != nil {
+	if _, err := r.stage.Make(chaos.ScenarioOf(opts.Row).Fault); err != nil {
 		return nil, err
 	}
 	r.res = &Result{Row: opts.Row, Seed: opts.Seed, Rate: opts.Rate, Partitions: opts.Partitions, Replay: opts.replay()}
@@ -149,7 +149,7 @@ func (r *run) say(format string, args ...any) {
 }
 
 // cuts reports whether the row takes the power away.
-func (r *run) cuts() bool { return chaos.RowOf(r.opts.Row).Has(fault.Disks) }
+func (r *run) cuts() bool { return chaos.ScenarioOf(r.opts.Row).Has(fault.Disks) }
 
 // bringUp starts the nodes, for power cuts each with its data on a disk of its own, and the load, and warms up.
 func (r *run) bringUp(ctx context.Context) error {

@@ -35,7 +35,7 @@ type clockStep struct {
 	fault.Fault // of the clock
 	*fault.Errand
 	stage *fault.Stage
-	ages  *ages
+	ages  *retentionChecker
 }
 
 var clockRetention = fault.Kind{Name: "clock-retention", New: func(s *fault.Stage) fault.Fault {

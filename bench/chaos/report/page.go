@@ -118,7 +118,7 @@ type page struct {
 }
 
 type rowView struct {
-	chaos.RowResult
+	chaos.ScenarioResult
 	Pauses   [3]pauseView
 	Evidence []evidenceView
 }
@@ -165,8 +165,8 @@ func pageOf(r *Run) page {
 	return p
 }
 
-func viewOf(row chaos.RowResult) rowView {
-	v := rowView{RowResult: row}
+func viewOf(row chaos.ScenarioResult) rowView {
+	v := rowView{ScenarioResult: row}
 	for i, is := range [3][2]float64{{row.Pause.P50, row.Limit.P50}, {row.Pause.P99, row.Limit.P99}, {row.Pause.Max, row.Limit.Max}} {
 		v.Pauses[i] = pauseView{Is: milliseconds(is[0]), Over: is[1] > 0 && is[0] > is[1]}
 		if is[1] > 0 {

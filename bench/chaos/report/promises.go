@@ -104,7 +104,7 @@ func (r *Run) evidence() promise {
 	return p
 }
 
-func held(row chaos.RowResult, e fault.Evidence) bool {
+func held(row chaos.ScenarioResult, e fault.Evidence) bool {
 	n := row.Seen[e.Counter]
 	return n >= e.Least(row.Faults) && (e.Most < 0 || n <= e.Most)
 }

@@ -28,7 +28,7 @@ func sample(n int) *Run {
 		Pause:   pause.Stats{P50: 71, P99: 312, Max: 333},
 		Restart: pause.Stats{P50: 1111, P99: 2222, Max: 2223},
 		Log:     []chaos.LogLine{{Level: "WARN", Message: "peer N is down", Count: 17}},
-		Rows: []chaos.RowResult{{
+		Rows: []chaos.ScenarioResult{{
 			Name: "leader", Matrix: "1", Doc: "SIGKILL the leader", Faults: n, Pause: pause.Stats{P50: 71, P99: 312, Max: 333},
 			Limit: pause.Stats{P50: 150, P99: 400, Max: 700}, Must: []fault.Evidence{fault.Some("takeovers")}, Seen: map[string]int64{"takeovers": int64(3 * n)},
 		}},

@@ -9,15 +9,15 @@ import (
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 )
 
-// backseat is a control group whose processes get a processor only while nobody else wants one, and leave it to the first who does. What
+// idleCgroup is a control group whose processes get a processor only while nobody else wants one, and leave it to the first who does. What
 // attackers do in there costs the brokers what brokers let them do, and not the machine that attackers have of their own elsewhere.
 //
 // A nice value does not do this: processes with sessions of their own are weighed as groups (autogroup), and one that waits
 // for a processor may wait for the end of a slice of whoever has it, however little weight that one has.
-type backseat struct{ group *cgroup.Group }
+type idleCgroup struct{ group *cgroup.Group }
 
 // open makes the group. It needs root, control groups of version 1 and Linux 5.15.
-func (b *backseat) open() error {
+func (b *idleCgroup) open() error {
 	g, err := fault.NewGroup(cgroup.CPU)
 	if err != nil {
 		return err
@@ -34,7 +34,7 @@ const (
 
 // occupy lets processes in the group compute until leave is called, one for each processor: what else runs then is as fast as it is beside
 // attackers whom nobody listens to.
-func (b *backseat) occupy() (leave func(), err error) {
+func (b *idleCgroup) occupy() (leave func(), err error) {
 	var all []*exec.Cmd
 	leave = func() {
 		for _, c := range all {
@@ -58,7 +58,7 @@ func (b *backseat) occupy() (leave func(), err error) {
 }
 
 // close removes the group, if there is one. Processes that are left in it go on as all others.
-func (b *backseat) close() error {
+func (b *idleCgroup) close() error {
 	if b.group == nil {
 		return nil
 	}

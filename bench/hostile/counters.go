@@ -9,8 +9,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// tally counts what was thrown and what came back. Safe for concurrent use.
-type tally struct {
+// counters count what was thrown and what came back. Safe for concurrent use.
+type counters struct {
 	frames      atomic.Int64 // sent whole
 	streams     atomic.Int64
 	cut         atomic.Int64 // streams that the broker stopped reading before all was sent
@@ -25,10 +25,10 @@ type tally struct {
 	answers map[string]int64 // guarded by mu; by kind or code
 }
 
-func newTally() *tally { return &tally{answers: map[string]int64{}} }
+func newCounters() *counters { return &counters{answers: map[string]int64{}} }
 
 // answered notes one frame of a broker: errors by their code, others by their kind.
-func (t *tally) answered(k protocol.Kind, body []byte) {
+func (t *counters) answered(k protocol.Kind, body []byte) {
 	what := k.String()
 	switch k {
 	case protocol.KindError:
@@ -52,7 +52,7 @@ func (t *tally) answered(k protocol.Kind, body []byte) {
 	t.mu.Unlock()
 }
 
-func (t *tally) copyAnswers() map[string]int64 {
+func (t *counters) copyAnswers() map[string]int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return maps.Clone(t.answers)

@@ -19,8 +19,8 @@ const (
 	Nobody   Target = "nobody" // the fault harms clients or the way to them
 )
 
-// Row is a line of the fault matrix: which fault, whom it hits, when, and what must be seen of it.
-type Row struct {
+// Scenario is a line of the fault matrix: which fault, whom it hits, when, and what must be seen of it.
+type Scenario struct {
 	Name     string
 	Matrix   string // the kind of fault, as a number that results of all runs share; Dn: a promise of failover
 	Fault    Kind
@@ -40,7 +40,7 @@ type Row struct {
 }
 
 // Has reports whether the row's fault has any of some traits.
-func (r *Row) Has(t Trait) bool { return r.Fault.Traits&t != 0 }
+func (r *Scenario) Has(t Trait) bool { return r.Fault.Traits&t != 0 }
 
 // Span is a range of times, low <= t < high.
 type Span struct{ Low, High time.Duration }
@@ -109,3 +109,8 @@ const (
 	// AlarmWithin is how long a broker may be away without an alarm: docs/monitoring.md promises about 10 s.
 	AlarmWithin = 15 * time.Second
 )
+
+// Row is the former name of Scenario.
+//
+// Deprecated: Use Scenario.
+type Row = Scenario

@@ -30,8 +30,8 @@ const (
 	lostPatience   = 15 * time.Minute
 )
 
-// Rows are the scenarios of this package.
-var Rows = []fault.Row{
+// Scenarios are the scenarios of this package.
+var Scenarios = []fault.Scenario{
 	{
 		Name: "roll", Matrix: "4", Fault: rollKind, Target: fault.Nobody, Steady: true, Limit: gracefulLimit,
 		Must: fault.Undeposed(fault.AtLeast(3, "roll_restarts"), fault.Never("roll_broken")),
@@ -93,3 +93,8 @@ var Rows = []fault.Row{
 		Doc:  "the disk of a broker is lost: it is refused under its ID, another one joins and takes its place",
 	},
 }
+
+// Rows is the former name of Scenarios.
+//
+// Deprecated: Use Scenarios.
+var Rows = Scenarios

@@ -19,8 +19,8 @@ const (
 
 var junk = []string{"junk-0", "junk-1", "junk-2"}
 
-// aims is what the attacker knows of the cluster. It does not change.
-type aims struct {
+// targets are what the attacker knows of the cluster. It does not change.
+type targets struct {
 	brokers    []cluster.Broker
 	checked    protocol.TopicID
 	target     protocol.TopicID
@@ -34,7 +34,7 @@ type aims struct {
 // harms reports whether a stream would lawfully do something to the checked topic, or to the cluster as a whole, that
 // any client may do: it is for the topic's owner to forbid that, not for the protocol. The broker reads the stream's first
 // frame as it is read here. With topics false, creating and deleting junk topics counts as harm too.
-func (a *aims) harms(stream []byte, topics bool) bool {
+func (a *targets) harms(stream []byte, topics bool) bool {
 	h, err := frame.ParseHeader(stream)
 	if err != nil || len(stream) < frame.HeaderSize+h.Length {
 		return false
@@ -55,7 +55,7 @@ func (a *aims) harms(stream []byte, topics bool) bool {
 }
 
 // checks reports whether what a topic holds is compared with what its owners have sent.
-func (a *aims) checks(id protocol.TopicID) bool {
+func (a *targets) checks(id protocol.TopicID) bool {
 	return id == a.checked || slices.Contains(a.spared, id)
 }
 
@@ -74,7 +74,7 @@ func anyBatch(frames []byte) bool {
 	return false
 }
 
-func (a *aims) harmfulRequest(m *wire.Request, topics bool) bool {
+func (a *targets) harmfulRequest(m *wire.Request, topics bool) bool {
 	switch {
 	case m.CreateTopic != nil:
 		c := m.CreateTopic
@@ -91,6 +91,6 @@ func (a *aims) harmfulRequest(m *wire.Request, topics bool) bool {
 }
 
 // standing reports whether a name or an ID is that of a topic that stays.
-func (a *aims) standing(name string, id protocol.TopicID) bool {
+func (a *targets) standing(name string, id protocol.TopicID) bool {
 	return name == checkedName || name == targetName || a.checks(id) || id == a.target
 }

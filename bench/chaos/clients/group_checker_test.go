@@ -26,9 +26,9 @@ func committedUpTo(client int, below int64) worker.Report {
 
 var killed = worker.Report{Client: 1, What: worker.Gone, Text: "signal: killed"}
 
-// testGroupBooks returns books that have taken reports of one partition.
-func testGroupBooks(reports ...worker.Report) *groupBooks {
-	b := newGroupBooks(1, verify.NewLedger(1, 1), &fault.Tally{})
+// testGroupChecker returns books that have taken reports of one partition.
+func testGroupChecker(reports ...worker.Report) *groupChecker {
+	b := newGroupChecker(1, verify.NewLedger(1, 1), &fault.Tally{})
 	for _, r := range reports {
 		b.take(r)
 	}
@@ -37,7 +37,7 @@ func testGroupBooks(reports ...worker.Report) *groupBooks {
 
 // TestAKilledConsumersMessagesComeAgain: those that were not committed, to the next one.
 func TestAKilledConsumersMessagesComeAgain(t *testing.T) {
-	b := testGroupBooks(
+	b := testGroupChecker(
 		assigned(1, 1, 0), got(1, 0), got(1, 1), committedUpTo(1, 1), got(1, 2), killed,
 		assigned(2, 2, 1), got(2, 1), got(2, 2), got(2, 3))
 	require.Empty(t, b.Violations())
@@ -58,14 +58,14 @@ func TestGroupBooksFind(t *testing.T) {
 		"committed up to 5, but only deliv": {assigned(1, 1, 0), got(1, 0), committedUpTo(1, 5)},
 		"damaged":                           {assigned(1, 1, 0), {Client: 1, What: worker.Got, Text: "damaged"}},
 	} {
-		b := testGroupBooks(reports...)
+		b := testGroupChecker(reports...)
 		require.NotEmpty(t, b.Violations(), finding)
 		require.Contains(t, strings.Join(b.Violations(), "\n"), finding)
 	}
 }
 
 func TestCursorsNeverGoBack(t *testing.T) {
-	b := testGroupBooks(assigned(1, 1, 0), got(1, 0), committedUpTo(1, 1))
+	b := testGroupChecker(assigned(1, 1, 0), got(1, 0), committedUpTo(1, 1))
 	state := client.SubscriptionState{Cursor: 1, Active: "one", Activation: 1}
 	b.cursors([]client.SubscriptionState{state}, b.known())
 	require.Empty(t, b.Violations())

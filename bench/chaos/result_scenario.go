@@ -10,8 +10,8 @@ import (
 	"github.com/trunkline/trunkline/bench/pause"
 )
 
-// RowResult says what a row's faults cost and whether what had to be seen was seen.
-type RowResult struct {
+// ScenarioResult says what a scenario's faults cost and whether what had to be seen was seen.
+type ScenarioResult struct {
 	Name   string           `json:"name"`
 	Matrix string           `json:"matrix"`
 	Doc    string           `json:"doc"`
@@ -30,9 +30,9 @@ const (
 	enoughForP99 = 100
 )
 
-// judgeRows makes a RowResult of each row that was used and a violation of each limit that was not kept and each thing that was
+// checkScenarios makes a ScenarioResult of each scenario that was used and a violation of each limit that was not kept and each thing that was
 // not seen. Without all faults of a row (the run broke off) only what was is judged.
-func (r *Result) judgeRows(slack float64) {
+func (r *Result) checkScenarios(slack float64) {
 	names := []string{}
 	for _, f := range r.Faults {
 		if !slices.Contains(names, f.Row) {
@@ -40,7 +40,7 @@ func (r *Result) judgeRows(slack float64) {
 		}
 	}
 	for _, name := range names {
-		row := r.judgeRow(RowOf(name), len(names) > 1, slack)
+		row := r.checkScenario(ScenarioOf(name), len(names) > 1, slack)
 		for _, b := range slices.Concat(row.Slow, row.Broken) {
 			r.violation("row %s: %s", name, b)
 		}
@@ -48,10 +48,10 @@ func (r *Result) judgeRows(slack float64) {
 	}
 }
 
-// judgeRow judges the pauses of a row's faults, apart from those that came beside another one, and its evidence. In a run that mixes
+// checkScenario judges the pauses of a scenario's faults, apart from those that came beside another one, and its evidence. In a run that mixes
 // rows, what must not happen is not judged, as it may be an after-effect of another row's fault, nor what not every fault shows.
-func (r *Result) judgeRow(row *fault.Row, mixed bool, slack float64) RowResult {
-	out := RowResult{Name: row.Name, Matrix: row.Matrix, Doc: row.Doc, Seen: map[string]int64{}}
+func (r *Result) checkScenario(row *fault.Scenario, mixed bool, slack float64) ScenarioResult {
+	out := ScenarioResult{Name: row.Name, Matrix: row.Matrix, Doc: row.Doc, Seen: map[string]int64{}}
 	var pauses []time.Duration
 	for _, f := range r.Faults {
 		if f.Row != row.Name {
@@ -88,7 +88,7 @@ func (r *Result) judgeRow(row *fault.Row, mixed bool, slack float64) RowResult {
 		}
 		out.Must = append(out.Must, m)
 		least := m.Least(out.Faults)
-		n := r.byRow[row.Name][m.Counter]
+		n := r.byScenario[row.Name][m.Counter]
 		out.Seen[m.Counter] = n
 		if n < least {
 			out.Broken = append(out.Broken, fmt.Sprintf("%s was seen %d times, at least %d are needed: the row shows nothing", m.Counter, n, least))
@@ -100,7 +100,7 @@ func (r *Result) judgeRow(row *fault.Row, mixed bool, slack float64) RowResult {
 }
 
 // seen says for people what the evidence is.
-func (row *RowResult) seen() string {
+func (row *ScenarioResult) seen() string {
 	var words []string
 	for _, m := range row.Must {
 		words = append(words, fmt.Sprintf("%s %d", strings.ReplaceAll(m.Counter, "_", " "), row.Seen[m.Counter]))
@@ -110,3 +110,8 @@ func (row *RowResult) seen() string {
 	}
 	return "; " + strings.Join(words, ", ")
 }
+
+// RowResult is the former name of ScenarioResult.
+//
+// Deprecated: Use ScenarioResult.
+type RowResult = ScenarioResult

@@ -30,51 +30,51 @@ var order = []string{
 	"work-storm", "churn", "named-producer", "never-read", "overload", "handshakes",
 }
 
-// Rows are the scenarios that can be run.
-var Rows = slices.SortedStableFunc(
-	slices.Values(slices.Concat(process.Rows, disk.Rows, network.Rows, clients.Rows, membership.Rows)),
-	func(a, b fault.Row) int { return rank(a) - rank(b) },
+// Scenarios are the scenarios that can be run.
+var Scenarios = slices.SortedStableFunc(
+	slices.Values(slices.Concat(process.Scenarios, disk.Scenarios, network.Scenarios, clients.Scenarios, membership.Scenarios)),
+	func(a, b fault.Scenario) int { return rank(a) - rank(b) },
 )
 
-func rank(r fault.Row) int {
+func rank(r fault.Scenario) int {
 	if at := slices.Index(order, r.Name); at >= 0 {
 		return at
 	}
 	return len(order)
 }
 
-// RowOf returns a row by name, nil if there is none.
-func RowOf(name string) *fault.Row {
-	if at := slices.IndexFunc(Rows, func(r fault.Row) bool { return r.Name == name }); at >= 0 {
-		return &Rows[at]
+// ScenarioOf returns a scenario by name, or nil if there is none.
+func ScenarioOf(name string) *fault.Scenario {
+	if at := slices.IndexFunc(Scenarios, func(r fault.Scenario) bool { return r.Name == name }); at >= 0 {
+		return &Scenarios[at]
 	}
 	return nil
 }
 
 // those returns the names of the rows that exist and are wanted, in their order.
-func those(rows []string, wanted func(*fault.Row) bool) []string {
-	return slices.DeleteFunc(slices.Clone(rows), func(name string) bool { return RowOf(name) == nil || !wanted(RowOf(name)) })
+func those(rows []string, wanted func(*fault.Scenario) bool) []string {
+	return slices.DeleteFunc(slices.Clone(rows), func(name string) bool { return ScenarioOf(name) == nil || !wanted(ScenarioOf(name)) })
 }
 
 // having returns the rows whose faults have any of some traits.
 func having(rows []string, t fault.Trait) []string {
-	return those(rows, func(r *fault.Row) bool { return r.Has(t) })
+	return those(rows, func(r *fault.Scenario) bool { return r.Has(t) })
 }
 
 // paceOf is the slowest pace that one of the rows asks for.
 func paceOf(rows []string) rate.Limit {
 	slowest := rate.Inf
 	for _, name := range rows {
-		if p := RowOf(name).Pace; p > 0 {
+		if p := ScenarioOf(name).Pace; p > 0 {
 			slowest = min(slowest, rate.Limit(p))
 		}
 	}
 	return slowest
 }
 
-func rowNames() []string {
+func scenarioNames() []string {
 	var names []string
-	for _, r := range Rows {
+	for _, r := range Scenarios {
 		names = append(names, r.Name)
 	}
 	return names
@@ -91,18 +91,18 @@ var Words = []struct{ Name, Doc string }{
 func expand(rows []string) (names []string, pairs bool) {
 	switch {
 	case slices.Equal(rows, []string{"all"}):
-		return rowNames(), false
+		return scenarioNames(), false
 	case slices.Equal(rows, []string{"everything"}):
-		return mixable(func(r *fault.Row) bool { return !r.Has(fault.Namespaces | fault.Members) }), true
+		return mixable(func(r *fault.Scenario) bool { return !r.Has(fault.Namespaces | fault.Members) }), true
 	case slices.Equal(rows, []string{"members"}):
-		return mixable(func(r *fault.Row) bool { return !r.Has(fault.Prepared) && r.Name != "lost-broker" }), false
+		return mixable(func(r *fault.Scenario) bool { return !r.Has(fault.Prepared) && r.Name != "lost-broker" }), false
 	}
 	return rows, false
 }
 
 // mixable returns the rows that can follow each other in any order at full load on three brokers, of those that are wanted.
-func mixable(wanted func(*fault.Row) bool) []string {
-	return those(rowNames(), func(r *fault.Row) bool {
+func mixable(wanted func(*fault.Scenario) bool) []string {
+	return those(scenarioNames(), func(r *fault.Scenario) bool {
 		return !r.Rush && r.Pace == 0 && r.Brokers == 0 && !r.Has(fault.LosesRecords) && wanted(r)
 	})
 }
@@ -139,3 +139,8 @@ func Isolate(rows []string) (code int, inside bool, err error) {
 	}
 	return code, inside, err
 }
+
+// Rows and RowOf are the former names of Scenarios and ScenarioOf.
+//
+// Deprecated: Use Scenarios and ScenarioOf.
+var Rows, RowOf = Scenarios, ScenarioOf

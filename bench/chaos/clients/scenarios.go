@@ -25,8 +25,8 @@ const (
 	calmPace = 50
 )
 
-// Rows are the scenarios of this package.
-var Rows = []fault.Row{
+// Scenarios are the scenarios of this package.
+var Scenarios = []fault.Scenario{
 	{
 		Name: "transfers", Matrix: "28", Fault: fault.Kind{Name: "transfers", New: newTransfers}, Target: fault.Nobody, Steady: true, Pace: calmPace, Hold: fault.Seconds(12, 14),
 		Must: []fault.Evidence{fault.AtLeast(8, "transfers_rounds"), fault.AtLeast(20, "transfers_leaders_moved"), fault.Never("transfers_broken"), fault.Never("transfers_turns_lost"), fault.Never("takeovers_death")},
@@ -45,13 +45,13 @@ var Rows = []fault.Row{
 		},
 		Doc: "workers of a shared subscription are killed and stand still, and the leaders are killed, stand still and are cut off: each message ends once",
 	},
-	operationRow("partitions", addingPartitions, "partitions are added while a leader is down, with and without workers: the policy applies to them, and nothing is skipped",
+	operationScenario("partitions", addingPartitions, "partitions are added while a leader is down, with and without workers: the policy applies to them, and nothing is skipped",
 		map[string]float64{"added": addedPartitions, "rejected_on_added": 1}),
-	operationRow("seek", seeking, "a shared subscription skips one message of each partition while a leader is down: finished messages stay finished",
+	operationScenario("seek", seeking, "a shared subscription skips one message of each partition while a leader is down: finished messages stay finished",
 		map[string]float64{"skipped": 1, "finished_ahead": finishedAhead}),
-	operationRow("throttle", throttling, "a quota throttles the workers while leaders are killed: nothing is lost, and waiting uses up no attempts",
+	operationScenario("throttle", throttling, "a quota throttles the workers while leaders are killed: nothing is lost, and waiting uses up no attempts",
 		map[string]float64{"backlog": throttledBacklog}),
-	operationRow("resend", resending, "a leader is killed while dead letters are resent: each comes back once, with its attributes",
+	operationScenario("resend", resending, "a leader is killed while dead letters are resent: each comes back once, with its attributes",
 		map[string]float64{"resent": minResent}),
 	{
 		Name: "churn", Matrix: "38", Fault: fault.Kind{Name: "churn", New: newChurning}, Target: fault.Anyone, Steady: true, Hold: fault.Seconds(3, 6),
@@ -79,3 +79,8 @@ var Rows = []fault.Row{
 		Doc:  "a storm of handshakes, half-open streams and malformed frames, of attackers that leave the processors to others, beside steady traffic",
 	},
 }
+
+// Rows is the former name of Scenarios.
+//
+// Deprecated: Use Scenarios.
+var Rows = Scenarios

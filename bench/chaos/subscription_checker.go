@@ -14,10 +14,10 @@ import (
 // commitEach is the time between two looks at what is committed.
 const commitEach = 200 * time.Millisecond
 
-// books are what one subscription knows of its turns and acknowledgements. What was acknowledged and not committed may be delivered
+// subscriptionChecker holds what one subscription knows of its turns and acknowledgements. What was acknowledged and not committed may be delivered
 // again when the consumer was told that it had lost the partition; what was committed never, which is up to turns. Safe for
 // concurrent use.
-type books struct {
+type subscriptionChecker struct {
 	name  string
 	turns *verify.Turns
 
@@ -28,14 +28,14 @@ type books struct {
 	lost      int                   // turns that ended without the consumer's will
 }
 
-func newBooks(name string, partitions int) *books {
-	return &books{
+func newSubscriptionChecker(name string, partitions int) *subscriptionChecker {
+	return &subscriptionChecker{
 		name: name, turns: verify.NewTurns(partitions), acked: make([]protocol.Offset, partitions),
 		turn: make([]protocol.Activation, partitions), committed: make([]protocol.Offset, partitions),
 	}
 }
 
-func (b *books) rebalanced(r client.Rebalance) {
+func (b *subscriptionChecker) rebalanced(r client.Rebalance) {
 	switch r.Kind {
 	case client.Assigned:
 		b.turns.Began(int32(r.Partition), uint64(r.Activation), int64(r.From))
@@ -51,13 +51,13 @@ func (b *books) rebalanced(r client.Rebalance) {
 }
 
 // delivered judges a message, before it is acknowledged. Of a turn that was lost meanwhile it is judged too.
-func (b *books) delivered(m *client.Message) {
+func (b *subscriptionChecker) delivered(m *client.Message) {
 	b.turns.Delivered(int32(m.Partition), uint64(m.Activation()), int64(m.Offset))
 }
 
 // acknowledged notes an acknowledgement. After a lost turn they come from an earlier offset on again; those of the lost turn itself,
 // whose messages were handed out before, are ignored by the client.
-func (b *books) acknowledged(m *client.Message) {
+func (b *subscriptionChecker) acknowledged(m *client.Message) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if m.Activation() == b.turn[m.Partition] {
@@ -65,13 +65,13 @@ func (b *books) acknowledged(m *client.Message) {
 	}
 }
 
-func (b *books) lostTurns() int {
+func (b *subscriptionChecker) lostTurns() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.lost
 }
 
-func (b *books) snapshot() (acked []protocol.Offset, turn []protocol.Activation, lost int) {
+func (b *subscriptionChecker) snapshot() (acked []protocol.Offset, turn []protocol.Activation, lost int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return append(acked, b.acked...), append(turn, b.turn...), b.lost
@@ -79,7 +79,7 @@ func (b *books) snapshot() (acked []protocol.Offset, turn []protocol.Activation,
 
 // commit learns again and again what is committed, until ctx ends. A turn is told to be lost a little after it is, so an answer
 // counts only if none was lost until the next look.
-func (b *books) commit(ctx context.Context, sub *client.Subscription, p *positions, worker int) {
+func (b *subscriptionChecker) commit(ctx context.Context, sub *client.Subscription, p *positions, worker int) {
 	for testbed.Sleep(ctx, commitEach) == nil {
 		asked := time.Now()
 		acked, turn, lost := b.snapshot()
@@ -96,7 +96,7 @@ func (b *books) commit(ctx context.Context, sub *client.Subscription, p *positio
 }
 
 // confirmed takes over what is committed unless a turn was lost meanwhile, and returns what is new of it, by partition.
-func (b *books) confirmed(acked []protocol.Offset, lost int) map[int]protocol.Offset {
+func (b *subscriptionChecker) confirmed(acked []protocol.Offset, lost int) map[int]protocol.Offset {
 	news := map[int]protocol.Offset{}
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -17,8 +17,8 @@ import (
 // answerLimit is how much longer than asked a client process may take to answer.
 const answerLimit = 30 * time.Second
 
-// crew are the client processes of one run. Its methods are called by one goroutine; live by any.
-type crew struct {
+// supervisor runs the client processes of one run. Its methods are called by one goroutine; live by any.
+type supervisor struct {
 	workers []*worker
 }
 
@@ -35,8 +35,8 @@ type worker struct {
 }
 
 // hire starts processes for so many clients. command runs Main.
-func hire(ctx context.Context, command []string, clients, processes int, t Task) (*crew, error) {
-	c := &crew{}
+func hire(ctx context.Context, command []string, clients, processes int, t Task) (*supervisor, error) {
+	c := &supervisor{}
 	for i := range processes {
 		t.First, t.Of = clients*i/processes, clients
 		t.Count = clients*(i+1)/processes - t.First
@@ -107,7 +107,7 @@ func (w *worker) listen(reports *gob.Decoder) {
 }
 
 // all gives an order to all processes and returns their answers, in order, each of which may take so long.
-func (c *crew) all(ctx context.Context, o Order, limit time.Duration) ([]Report, error) {
+func (c *supervisor) all(ctx context.Context, o Order, limit time.Duration) ([]Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit+answerLimit)
 	defer cancel()
 	for i, w := range c.workers {
@@ -131,7 +131,7 @@ func (c *crew) all(ctx context.Context, o Order, limit time.Duration) ([]Report,
 }
 
 // live sums up how it goes.
-func (c *crew) live() Live {
+func (c *supervisor) live() Live {
 	var sum Live
 	for _, w := range c.workers {
 		w.mu.Lock()
@@ -145,7 +145,7 @@ func (c *crew) live() Live {
 }
 
 // pids are those of the processes.
-func (c *crew) pids() []int {
+func (c *supervisor) pids() []int {
 	pids := make([]int, len(c.workers))
 	for i, w := range c.workers {
 		pids[i] = w.cmd.Process.Pid
@@ -154,7 +154,7 @@ func (c *crew) pids() []int {
 }
 
 // dismiss lets the clients close, and ends processes that take too long, or at once if ctx has ended. It may be called again.
-func (c *crew) dismiss(ctx context.Context) error {
+func (c *supervisor) dismiss(ctx context.Context) error {
 	for _, w := range c.workers {
 		_ = w.stdin.Close() // ends it
 	}

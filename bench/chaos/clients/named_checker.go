@@ -10,7 +10,7 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// namedBooks judge a named producer by what its processes report, in the order in which they did:
+// namedChecker checks a named producer by what its processes report, in the order in which they did:
 //
 //	a successor goes on behind everything that was acknowledged, and not behind what was sent
 //	each start raises the epoch by one at most
@@ -18,7 +18,7 @@ import (
 //
 // The ledger gets what the messages have become: the name is one producer for each partition, whoever speaks for it.
 // Safe for concurrent use. Memory: a number for each message without an answer.
-type namedBooks struct {
+type namedChecker struct {
 	ledger *verify.Ledger
 	*fault.Tally
 
@@ -45,8 +45,8 @@ type namedLane struct {
 	again uint64          // behind the last one that the current process has sent
 }
 
-func newNamedBooks(partitions int, ledger *verify.Ledger, t *fault.Tally) *namedBooks {
-	b := &namedBooks{ledger: ledger, Tally: t, clients: map[int]chan struct{}{}}
+func newNamedChecker(partitions int, ledger *verify.Ledger, t *fault.Tally) *namedChecker {
+	b := &namedChecker{ledger: ledger, Tally: t, clients: map[int]chan struct{}{}}
 	for range partitions {
 		b.lanes = append(b.lanes, &namedLane{open: map[uint64]bool{}})
 	}
@@ -54,7 +54,7 @@ func newNamedBooks(partitions int, ledger *verify.Ledger, t *fault.Tally) *named
 }
 
 // start notes that a process is started, whose number do returns, before it can report. The channel is closed when it has taken over.
-func (b *namedBooks) start(do func() (int, error)) (<-chan struct{}, error) {
+func (b *namedChecker) start(do func() (int, error)) (<-chan struct{}, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	client, err := do()
@@ -68,20 +68,20 @@ func (b *namedBooks) start(do func() (int, error)) (<-chan struct{}, error) {
 }
 
 // started reports whether a client is one of the name's processes.
-func (b *namedBooks) started(client int) bool {
+func (b *namedChecker) started(client int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.clients[client] != nil
 }
 
-func (b *namedBooks) identity() identity {
+func (b *namedChecker) identity() identity {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.id
 }
 
 // take notes a report of one of the processes.
-func (b *namedBooks) take(r worker.Report) {
+func (b *namedChecker) take(r worker.Report) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
@@ -95,7 +95,7 @@ func (b *namedBooks) take(r worker.Report) {
 }
 
 // opened begins the turn of a process. b.mu is held.
-func (b *namedBooks) opened(r worker.Report) {
+func (b *namedChecker) opened(r worker.Report) {
 	if b.current != 0 {
 		if r.Producer != b.id.producer || r.Epoch <= b.id.epoch || int64(r.Epoch-b.id.epoch) > b.begun {
 			b.Violation("client %d took over as producer %v epoch %d after %v epoch %d and %d starts", r.Client, r.Producer, r.Epoch,
@@ -125,7 +125,7 @@ func (b *namedBooks) opened(r worker.Report) {
 
 // owing returns an error while the process that has the name has not sent again what those before it sent in vain, or a successor is just
 // taking over: the one before it may have been killed.
-func (b *namedBooks) owing() error {
+func (b *namedChecker) owing() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.begun > 0 {
@@ -140,7 +140,7 @@ func (b *namedBooks) owing() error {
 }
 
 // said notes what the process that has the name reports. b.mu is held.
-func (b *namedBooks) said(l *namedLane, r worker.Report) {
+func (b *namedChecker) said(l *namedLane, r worker.Report) {
 	if r.What == worker.Sent {
 		b.ledger.Sent(uint32(r.Partition), r.Seq)
 		l.sent, l.again = max(l.sent, r.Seq+1), max(l.again, r.Seq+1)
@@ -162,7 +162,7 @@ func (b *namedBooks) said(l *namedLane, r worker.Report) {
 }
 
 // zombie notes what a process reports that has lost the name. b.mu is held.
-func (b *namedBooks) zombie(l *namedLane, r worker.Report) {
+func (b *namedChecker) zombie(l *namedLane, r worker.Report) {
 	switch {
 	case r.What == worker.Sent:
 		b.Count("zombie_sent", 1)

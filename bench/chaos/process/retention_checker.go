@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// ages judge a topic's retention by the harness's own clock: a record may be removed when it is older than the retention, and must be soon
+// retentionChecker checks a topic's retention by the harness's own clock: a record may be removed when it is older than the retention, and must be soon
 // after. The record at each offset is that of one publish, in order. Safe for concurrent use.
-type ages struct {
+type retentionChecker struct {
 	keep time.Duration // the retention
 
 	mu    sync.Mutex
@@ -16,12 +16,12 @@ type ages struct {
 	start []int         // by partition: the first offset that was there when somebody last looked
 }
 
-func newAges(partitions int, keep time.Duration) *ages {
-	return &ages{keep: keep, sent: make([][]time.Time, partitions), start: make([]int, partitions)}
+func newAges(partitions int, keep time.Duration) *retentionChecker {
+	return &retentionChecker{keep: keep, sent: make([][]time.Time, partitions), start: make([]int, partitions)}
 }
 
 // published notes when the next record of a partition was sent.
-func (a *ages) published(part int, sent time.Time) {
+func (a *retentionChecker) published(part int, sent time.Time) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.sent[part] = append(a.sent[part], sent)
@@ -29,7 +29,7 @@ func (a *ages) published(part int, sent time.Time) {
 
 // look notes where a partition begins, and returns an error if a record was removed too early and how many are gone since the last look. A
 // leader stamps a record after it was sent, so that this judges none too strictly.
-func (a *ages) look(part, start int, now time.Time) (removed int, err error) {
+func (a *retentionChecker) look(part, start int, now time.Time) (removed int, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	removed = start - a.start[part]
@@ -44,7 +44,7 @@ func (a *ages) look(part, start int, now time.Time) (removed int, err error) {
 }
 
 // left returns an error while a record is there that was sent before some moment.
-func (a *ages) left(before time.Time) error {
+func (a *retentionChecker) left(before time.Time) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for part, start := range a.start {

@@ -14,8 +14,8 @@ var farLimit = fault.Limit{Max: 2 * time.Second}
 // cutFor is how long hosts do not hear each other.
 var cutFor = fault.Seconds(4, 8)
 
-// Rows are the scenarios of this package.
-var Rows = []fault.Row{
+// Scenarios are the scenarios of this package.
+var Scenarios = []fault.Scenario{
 	{
 		Name: "silent", Matrix: "10", Fault: silent, Target: fault.Leader, Steady: true, Hold: fault.AWhile,
 		Limit: fault.SilentLimit, Must: []fault.Evidence{fault.Some("silent_udp_to_target_blackholed"), fault.Some("takeovers")},
@@ -112,3 +112,8 @@ var Rows = []fault.Row{
 		Doc:  "Jepsen's: a power cut in the overlap of two majorities, and the second one goes on without who has everything",
 	},
 }
+
+// Rows is the former name of Scenarios.
+//
+// Deprecated: Use Scenarios.
+var Rows = Scenarios

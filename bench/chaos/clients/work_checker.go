@@ -10,15 +10,15 @@ import (
 	"github.com/trunkline/trunkline/bench/chaos/worker"
 )
 
-// workBooks judge a shared subscription by what its workers report, in the order in which they did (package worker), and in the end by its log, dead
-// letters and receipts (workend.go):
+// workChecker checks a shared subscription by what its workers report, in the order in which they did (package worker), and in the end by its log, dead
+// letters and receipts (work_final.go):
 //
 //	no attempt at a message is handed to two workers, and attempts are counted on, whoever leads
 //	a message stays with who has it for at least half of a lease, which is what a worker has left when it gets one
 //	nothing is handed out after a verdict that ends it was committed, or before its time
 //
 // Safe for concurrent use. Memory: about 200 bytes a message.
-type workBooks struct {
+type workChecker struct {
 	lease time.Duration
 	*fault.Tally
 	timeline timeline
@@ -53,12 +53,12 @@ type stint struct {
 	tardy           bool // told late: when it was handed out is not known
 }
 
-func newWorkBooks(lease time.Duration, t *fault.Tally) *workBooks {
-	return &workBooks{lease: lease, Tally: t, messages: map[spot]*chore{}, late: map[int]time.Time{}, open: map[int]int{}}
+func newWorkChecker(lease time.Duration, t *fault.Tally) *workChecker {
+	return &workChecker{lease: lease, Tally: t, messages: map[spot]*chore{}, late: map[int]time.Time{}, open: map[int]int{}}
 }
 
 // take notes a report of a worker.
-func (b *workBooks) take(r worker.Report) {
+func (b *workChecker) take(r worker.Report) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.clock++
@@ -99,7 +99,7 @@ func (c *chore) of(r worker.Report) *stint {
 }
 
 // handed judges a message that a worker got. b.mu is held.
-func (b *workBooks) handed(at spot, r worker.Report) {
+func (b *workChecker) handed(at spot, r worker.Report) {
 	if r.Text != "" {
 		b.Violation("%v: %s", at, r.Text)
 	}
@@ -124,7 +124,7 @@ func (b *workBooks) handed(at spot, r worker.Report) {
 }
 
 // wrong returns why an attempt cannot follow one that was reported before it, "" if it can. b.mu is held.
-func (b *workBooks) wrong(before, s *stint) string {
+func (b *workChecker) wrong(before, s *stint) string {
 	switch {
 	case before.attempt == s.attempt && before.verdict != worker.Park && s.tardy: // its attempt was refunded while its process stood still
 	case before.attempt == s.attempt && before.verdict != worker.Park && !b.refundable(before, s): // parking does not count as an attempt
@@ -140,7 +140,7 @@ func (b *workBooks) wrong(before, s *stint) string {
 }
 
 // refundable reports whether the lease of an attempt can have ended before its start was reported, so that the next one has the same number.
-func (b *workBooks) refundable(before, s *stint) bool {
+func (b *workChecker) refundable(before, s *stint) bool {
 	return !before.committed && s.at-before.at >= b.lease.Milliseconds()/20
 }
 
@@ -159,7 +159,7 @@ func (c *chore) String() string {
 }
 
 // stands notes that a client stands still, or goes on: what it was told before it may report late.
-func (b *workBooks) stands(client int, still bool) {
+func (b *workChecker) stands(client int, still bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.late[client] = time.Now().Add(4 * b.lease)
@@ -169,7 +169,7 @@ func (b *workBooks) stands(client int, still bool) {
 }
 
 // toWake returns keys that were parked since the last call.
-func (b *workBooks) toWake() []string {
+func (b *workChecker) toWake() []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	keys := b.parked
@@ -178,7 +178,7 @@ func (b *workBooks) toWake() []string {
 }
 
 // history says what became of a message.
-func (b *workBooks) history(at spot) string {
+func (b *workChecker) history(at spot) string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if c := b.messages[at]; c != nil {
@@ -188,7 +188,7 @@ func (b *workBooks) history(at spot) string {
 }
 
 // rejectedOn returns how many messages of a partition workers have rejected.
-func (b *workBooks) rejectedOn(partition int32) (n int64) {
+func (b *workChecker) rejectedOn(partition int32) (n int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for at, c := range b.messages {

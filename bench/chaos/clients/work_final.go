@@ -63,7 +63,7 @@ func lettersOf(all []*client.Message) (map[spot][]letter, error) {
 }
 
 // end judges everything. No worker is at work any more.
-func (b *workBooks) end(e *workEnd) {
+func (b *workChecker) end(e *workEnd) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, m := range e.log {
@@ -146,7 +146,7 @@ func (e *workEnd) unfounded(l letter, m *client.Message, c *chore) string {
 
 // checkAttempts judges that only attempts that began were counted. It is for injections in which no worker dies. Each killed leader may have taken
 // one delivery of a message with it, and its successor cannot know whether that had arrived.
-func (b *workBooks) checkAttempts(e *workEnd, leaderKills int) {
+func (b *workChecker) checkAttempts(e *workEnd, leaderKills int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, m := range e.log {
@@ -168,7 +168,7 @@ func (b *workBooks) checkAttempts(e *workEnd, leaderKills int) {
 
 // order judges that the messages of each key were handed out one after the other. Those that were published for later take their place in the row when
 // their time comes, which only the leader knows: they are left out. b.mu is held.
-func (b *workBooks) order(log []*client.Message) {
+func (b *workChecker) order(log []*client.Message) {
 	type line struct {
 		before spot
 		busy   int64 // until then workers had messages of the key

@@ -15,8 +15,8 @@ import (
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 )
 
-// Rows are the scenarios of this package.
-var Rows = []fault.Row{
+// Scenarios are the scenarios of this package.
+var Scenarios = []fault.Scenario{
 	{Name: "powercut", Matrix: "5", Fault: PowerCut, Target: fault.Anyone, Doc: "take the power from a broker and its disk"},
 	{Name: "powercut-all", Matrix: "6", Fault: PowerCut, Target: fault.Everyone, Doc: "take the power from all brokers and disks at once"},
 	{
@@ -75,3 +75,8 @@ var Rows = []fault.Row{
 		Doc:  "all brokers but one are restored from snapshots and reuse acknowledged offsets: the cluster must raise an alarm; the run ends there",
 	},
 }
+
+// Rows is the former name of Scenarios.
+//
+// Deprecated: Use Scenarios.
+var Rows = Scenarios

@@ -24,11 +24,11 @@ func fenced(client int, what worker.What, seq uint64) worker.Report {
 	return worker.Report{Client: client, What: what, Seq: seq, Fenced: true}
 }
 
-// testNamedBooks takes reports of one partition, before each Opened a start, and returns what they break.
-func testNamedBooks(t *testing.T, reports ...worker.Report) (b *namedBooks, l *verify.Ledger, broken []string) {
+// testNamedChecker takes reports of one partition, before each Opened a start, and returns what they break.
+func testNamedChecker(t *testing.T, reports ...worker.Report) (b *namedChecker, l *verify.Ledger, broken []string) {
 	t.Helper()
 	l = verify.NewLedger(1, 1)
-	b = newNamedBooks(1, l, &fault.Tally{})
+	b = newNamedChecker(1, l, &fault.Tally{})
 	for _, r := range reports {
 		if r.What == worker.Opened {
 			_, err := b.start(func() (int, error) { return r.Client, nil })
@@ -41,7 +41,7 @@ func testNamedBooks(t *testing.T, reports ...worker.Report) (b *namedBooks, l *v
 
 // TestASuccessorGoesOn: it knows what was in the log and nobody had been told of; the predecessor is fenced.
 func TestASuccessorGoesOn(t *testing.T) {
-	b, l, broken := testNamedBooks(t,
+	b, l, broken := testNamedChecker(t,
 		opened(1, 1, 0), told(1, worker.Sent, 0), told(1, worker.Acked, 0), told(1, worker.Sent, 1),
 		opened(2, 2, 2), told(1, worker.Sent, 2), fenced(1, worker.Refused, 2), told(1, worker.Acked, 1),
 		told(2, worker.Sent, 2), told(2, worker.Acked, 2))
@@ -52,7 +52,7 @@ func TestASuccessorGoesOn(t *testing.T) {
 
 // TestASuccessorOwesWhatWasSentInVain: until it has sent that again nobody may ask what became of it.
 func TestASuccessorOwesWhatWasSentInVain(t *testing.T) {
-	b, _, broken := testNamedBooks(t, opened(1, 1, 0), told(1, worker.Sent, 0), told(1, worker.Sent, 1), opened(2, 2, 1))
+	b, _, broken := testNamedChecker(t, opened(1, 1, 0), told(1, worker.Sent, 0), told(1, worker.Sent, 1), opened(2, 2, 1))
 	require.ErrorContains(t, b.owing(), "below 1, of 2")
 	b.take(told(2, worker.Sent, 1))
 	require.NoError(t, b.owing())
@@ -77,7 +77,7 @@ func TestNamedBooksFind(t *testing.T) {
 		"message 1: refused":                     {told(1, worker.Sent, 1), told(1, worker.Refused, 1)},
 		"where that one began at 1,":             {opened(2, 2, 1), told(1, worker.Sent, 1), told(1, worker.Unknown, 1)},
 	} {
-		_, _, broken := testNamedBooks(t, append(append([]worker.Report{}, begin...), reports...)...)
+		_, _, broken := testNamedChecker(t, append(append([]worker.Report{}, begin...), reports...)...)
 		require.NotEmpty(t, broken, finding)
 		require.Contains(t, strings.Join(broken, "\n"), finding)
 	}

@@ -18,8 +18,8 @@ const alarmPace = 300
 
 var noneKind = fault.Kind{Name: "none", New: func(*fault.Stage) fault.Fault { return fault.None{} }}
 
-// Rows are the scenarios of this package.
-var Rows = []fault.Row{
+// Scenarios are the scenarios of this package.
+var Scenarios = []fault.Scenario{
 	{
 		Name: "none", Matrix: "0", Fault: noneKind, Target: fault.Nobody, Steady: true, Hold: fault.Seconds(1, 3),
 		Must: []fault.Evidence{fault.Never("takeovers")}, Doc: "nothing happens",
@@ -95,3 +95,8 @@ var Rows = []fault.Row{
 		Doc: "the kernel kills the leader of a partition for want of memory",
 	},
 }
+
+// Rows is the former name of Scenarios.
+//
+// Deprecated: Use Scenarios.
+var Rows = Scenarios

@@ -25,9 +25,9 @@ func counts(client int, offset int64, attempt int) worker.Report {
 	return worker.Report{Client: client, What: worker.Ruled, Offset: offset, Attempt: attempt}
 }
 
-// testWorkBooks takes reports of one partition, and what there is in the end, and returns what they break.
-func testWorkBooks(end *workEnd, reports ...worker.Report) string {
-	b := newWorkBooks(time.Second, &fault.Tally{})
+// testWorkChecker takes reports of one partition, and what there is in the end, and returns what they break.
+func testWorkChecker(end *workEnd, reports ...worker.Report) string {
+	b := newWorkChecker(time.Second, &fault.Tally{})
 	for _, r := range reports {
 		b.take(r)
 	}
@@ -55,7 +55,7 @@ func letters(offset int64, all ...letter) map[spot][]letter {
 
 // TestWorkThatIsRight: attempts that fail, are parked, and whose worker vanishes.
 func TestWorkThatIsRight(t *testing.T) {
-	require.Empty(t, testWorkBooks(
+	require.Empty(t, testWorkChecker(
 		&workEnd{log: []*client.Message{record(0, wantsReceipt), record(1, nil)}, receipts: letters(0, letter{"done", 3})},
 		handed(1, 0, 1), says(1, 0, 1, worker.Nack), counts(1, 0, 1),
 		handed(2, 0, 2), says(2, 0, 2, worker.Park), counts(2, 0, 2),
@@ -65,8 +65,8 @@ func TestWorkThatIsRight(t *testing.T) {
 func TestARefundedAttemptIsHandedOutAgain(t *testing.T) {
 	again := handed(2, 0, 1)
 	again.At += 1000
-	require.Empty(t, testWorkBooks(nil, handed(1, 0, 1), killed, again))
-	require.Contains(t, testWorkBooks(nil, handed(1, 0, 1), says(1, 0, 1, worker.Nack), counts(1, 0, 1), again), "was handed out before")
+	require.Empty(t, testWorkChecker(nil, handed(1, 0, 1), killed, again))
+	require.Contains(t, testWorkChecker(nil, handed(1, 0, 1), says(1, 0, 1, worker.Nack), counts(1, 0, 1), again), "was handed out before")
 }
 
 func TestWorkBooksFind(t *testing.T) {
@@ -78,7 +78,7 @@ func TestWorkBooksFind(t *testing.T) {
 		"the ack of attempt 1 was":       {handed(1, 0, 1), says(1, 0, 1, worker.Ack), counts(1, 0, 1), handed(2, 0, 2)},
 		"client 1 has had the message f": {first, handed(2, 0, 2)},
 	} {
-		require.Contains(t, testWorkBooks(nil, reports...), finding)
+		require.Contains(t, testWorkChecker(nil, reports...), finding)
 	}
 }
 
@@ -105,6 +105,6 @@ func TestEndsOfWorkAreJudged(t *testing.T) {
 			[]worker.Report{handed(1, 0, 1), handed(2, 1, 1), says(1, 0, 1, worker.Ack), says(2, 1, 1, worker.Ack)},
 		},
 	} {
-		require.Contains(t, testWorkBooks(&c.end, c.reports...), finding)
+		require.Contains(t, testWorkChecker(&c.end, c.reports...), finding)
 	}
 }

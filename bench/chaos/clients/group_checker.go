@@ -12,7 +12,7 @@ import (
 	"github.com/trunkline/trunkline/client"
 )
 
-// groupBooks judge one subscription by what its consumers report, in the order in which they did (package worker):
+// groupChecker checks one subscription by what its consumers report, in the order in which they did (package worker):
 //
 //	a turn begins at what is committed or behind it, and not behind what was delivered
 //	nothing is delivered below what was committed, and nothing is passed over
@@ -20,7 +20,7 @@ import (
 //	what is delivered again was delivered and not committed when the consumer before lost its turn
 //
 // Safe for concurrent use. Memory: a number for each turn.
-type groupBooks struct {
+type groupChecker struct {
 	ledger *verify.Ledger
 	*fault.Tally
 
@@ -43,8 +43,8 @@ type owned struct {
 	allowed    int64 // delivered and not committed, summed up over the turns that ended
 }
 
-func newGroupBooks(partitions int, ledger *verify.Ledger, t *fault.Tally) *groupBooks {
-	b := &groupBooks{ledger: ledger, Tally: t}
+func newGroupChecker(partitions int, ledger *verify.Ledger, t *fault.Tally) *groupChecker {
+	b := &groupChecker{ledger: ledger, Tally: t}
 	for range partitions {
 		b.partitions = append(b.partitions, &owned{owners: map[uint64]int{}, names: map[uint64]string{}})
 	}
@@ -52,7 +52,7 @@ func newGroupBooks(partitions int, ledger *verify.Ledger, t *fault.Tally) *group
 }
 
 // take notes a report of a consumer.
-func (b *groupBooks) take(r worker.Report) {
+func (b *groupChecker) take(r worker.Report) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	p := b.partitions[r.Partition]
@@ -94,7 +94,7 @@ func (p *owned) orphan() {
 }
 
 // assigned begins a turn. b.mu is held.
-func (b *groupBooks) assigned(p *owned, r worker.Report) {
+func (b *groupChecker) assigned(p *owned, r worker.Report) {
 	if other, known := p.owners[r.Activation]; known && other != r.Client {
 		b.Violation("partition %d: clients %d and %d were both told of activation %d", r.Partition, other, r.Client, r.Activation)
 	}
@@ -114,7 +114,7 @@ func (b *groupBooks) assigned(p *owned, r worker.Report) {
 }
 
 // got takes a message. b.mu is held.
-func (b *groupBooks) got(p *owned, r worker.Report) {
+func (b *groupChecker) got(p *owned, r worker.Report) {
 	if r.Text != "" {
 		b.Violation("partition %d offset %d: %s", r.Partition, r.Offset, r.Text)
 		return
@@ -134,7 +134,7 @@ func (b *groupBooks) got(p *owned, r worker.Report) {
 }
 
 // known returns what is committed now, by partition.
-func (b *groupBooks) known() []int64 {
+func (b *groupChecker) known() []int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	var out []int64
@@ -145,7 +145,7 @@ func (b *groupBooks) known() []int64 {
 }
 
 // cursors compares what the leaders say with what was known before they were asked.
-func (b *groupBooks) cursors(states []client.SubscriptionState, known []int64) {
+func (b *groupChecker) cursors(states []client.SubscriptionState, known []int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, s := range states {
@@ -165,7 +165,7 @@ func (b *groupBooks) cursors(states []client.SubscriptionState, known []int64) {
 }
 
 // orphaned returns an error if a partition has no consumer.
-func (b *groupBooks) orphaned() error {
+func (b *groupChecker) orphaned() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for i, p := range b.partitions {
@@ -177,7 +177,7 @@ func (b *groupBooks) orphaned() error {
 }
 
 // longest returns the longest time without a consumer, also of a partition that has none yet.
-func (b *groupBooks) longest() (worst time.Duration, handovers int) {
+func (b *groupChecker) longest() (worst time.Duration, handovers int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, p := range b.partitions {
