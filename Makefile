@@ -20,7 +20,7 @@ NATS     := github.com/nats-io/nats-server/v2@v2.15.2
 LDFLAGS  := -X github.com/trunkline/trunkline/broker.Version=$(VERSION) -X main.release=$(VERSION)
 
 .DEFAULT_GOAL := help
-.PHONY: help build tool-everywhere faults planted mix procedures sweep keycloak compat conformance steps demo hostile scale fleet members chaos chaos-smoke chaos-power chaos-peers bench bench-peers costs floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq test race lint fuzz ci clean
+.PHONY: help build tool-everywhere faults planted mix procedures sweep keycloak compat conformance steps demo hostile scale fleet members chaos chaos-smoke chaos-power chaos-peers bench bench-peers costs floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq test test-all test-long test-peers race race-build lint fuzz ci ci-static ci-tests clean
 
 help: ## list these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -138,15 +138,26 @@ peer-rabbitmq:
 	@mkdir -p $(PEERS)
 	@bench/driver/rabbitmq/install.sh $(abspath $(PEERS))/rabbitmq
 
-test: build faults ## all tests, the black-box ones with the real binaries included
-	BUILT_COMMANDS=$(abspath $(BIN)) $(GO) test -timeout 12m $(PKGS)
+test: build ## every package, and three real brokers whose leader is killed; three minutes
+	BUILT_COMMANDS=$(abspath $(BIN)) $(GO) test -short -p 3 -timeout 6m $(TEST_FLAGS) $(PKGS)
+
+# The packages that skip tests under -short.
+LONG = $(sort $(dir $(shell grep -rl --include='*_test.go' --exclude-dir=$(BIN) --exclude-dir=node_modules 'testing\.Short()' .)))
+
+test-all: test test-long ## make test, and then the long tests; twelve minutes
+
+test-long: build faults
+	BUILT_COMMANDS=$(abspath $(BIN)) $(GO) test -timeout 15m $(TEST_FLAGS) $(LONG)
 	$(GO) test -tags faults -timeout 2m ./internal/failpoint
 
 test-peers: ## the drivers of other systems with real clusters of these; `make peers` first
 	TEST_PEERS=1 $(GO) test -count 1 -timeout 10m ./bench/driver/...
 
-race: ## all tests with the race detector
-	$(GO) test -race -timeout 15m $(PKGS)
+RACE       := ./broker/... ./client/... ./internal/...
+RACE_FLAGS := -short
+
+race: build ## the short tests of broker and SDK with the race detector (RACE=./... RACE_FLAGS= for all tests)
+	BUILT_COMMANDS=$(abspath $(BIN)) $(GO) test -race -timeout 30m $(RACE_FLAGS) $(RACE)
 
 lint: ## vet, format and golangci-lint
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo 'run gofmt -w on these'; exit 1; }
@@ -162,7 +173,18 @@ fuzz: ## every fuzz test for TIME (default 10s)
 	  done; \
 	done
 
-ci: lint tool-everywhere test compat mix conformance console-check console-test deploy-monitoring deploy-terraform deploy-packages ## what CI runs
+# The checks that only compile run beside the tests at the lowest priority, in the time that the tests spend waiting.
+ci: ## what CI runs
+	@mkdir -p $(BIN)
+	nice -n 19 $(MAKE) ci-static >$(BIN)/static.log 2>&1 & \
+	$(MAKE) ci-tests; tests=$$?; wait $$!; static=$$?; cat $(BIN)/static.log; exit $$((tests | static))
+
+ci-static: race-build lint tool-everywhere
+
+race-build:
+	$(GO) build -race $(RACE)
+
+ci-tests: test-all compat mix conformance console-check console-test deploy-monitoring deploy-terraform deploy-packages race
 
 clean: ## remove bin/
 	rm -rf $(BIN)

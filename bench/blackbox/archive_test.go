@@ -23,6 +23,7 @@ import (
 // TestExportAndImport: records are exported while more come, exporter and importer are killed and run again, a leader dies
 // meanwhile, and the imported topic holds every record of the export once, in order.
 func TestExportAndImport(t *testing.T) {
+	skipIfShort(t)
 	const partitions, before = 3, 45_000
 	e := up(t, 3, nil)
 	e.createTopic(t, "calls", partitions, 3)
@@ -123,6 +124,7 @@ func recordsOf(t *testing.T, e *env, topic string) map[protocol.Partition][]stri
 // TestSalvage: two of three brokers are gone for good. What the third one has is copied, after a restart of it alone, and imported into
 // a new cluster; what was acknowledged while all three were well is there.
 func TestSalvage(t *testing.T) {
+	skipIfShort(t)
 	const settled = 2000
 	e := up(t, 3, nil)
 	e.createTopic(t, "calls", 2, 3)
@@ -193,6 +195,7 @@ func TestSalvage(t *testing.T) {
 
 // TestBackupAndRestore: the topics of one cluster are made again on another one.
 func TestBackupAndRestore(t *testing.T) {
+	skipIfShort(t)
 	old, fresh := up(t, 1, nil), up(t, 1, nil)
 	old.createTopic(t, "a", 3, 1)
 	old.createTopic(t, "b", 1, 1)
@@ -216,6 +219,7 @@ func TestBackupAndRestore(t *testing.T) {
 
 // TestArchiveMistakes: what may be typed wrong is answered by one line, and nothing is left behind.
 func TestArchiveMistakes(t *testing.T) {
+	skipIfShort(t)
 	e := up(t, 1, nil)
 	e.createTopic(t, "t", 2, 1)
 	dir := filepath.Join(t.TempDir(), "x")

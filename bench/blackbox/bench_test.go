@@ -34,6 +34,7 @@ func bench(t *testing.T, args ...string) (*results.File, string, error) {
 
 // TestBenchMeasuresTrunkline goes the whole way: a cluster, a workload, the table, the file, the report.
 func TestBenchMeasuresTrunkline(t *testing.T) {
+	skipIfShort(t)
 	file, text, err := bench(t, "run", "--workload", "smoke")
 	require.NoError(t, err, text)
 	require.Len(t, file.Runs, 1)
@@ -51,6 +52,7 @@ func TestBenchMeasuresTrunkline(t *testing.T) {
 
 // TestBenchReportsPlantedFaults: a system that breaks a promise fails the run, by name and by number.
 func TestBenchReportsPlantedFaults(t *testing.T) {
+	skipIfShort(t)
 	w := filepath.Join(t.TempDir(), "w.yaml")
 	require.NoError(t, os.WriteFile(w, []byte(`name: planted
 topics: 1
@@ -82,6 +84,7 @@ duration: 2s
 
 // TestKilledBenchLeavesNoBroker: brokers of a bench die with it, even if it cannot end them.
 func TestKilledBenchLeavesNoBroker(t *testing.T) {
+	skipIfShort(t)
 	dir := t.TempDir()
 	cmd := exec.CommandContext(deadline(t, time.Minute), filepath.Join(binaries, "trunkbench"), "run", "--workload", "smoke", "--dir", dir, "--out", filepath.Join(dir, "out"))
 	require.NoError(t, cmd.Start())

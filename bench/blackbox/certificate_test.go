@@ -95,6 +95,7 @@ func (a authority) revoke(file string, serials ...int64) {
 // TestClientCertificates: a cluster that asks clients for a certificate takes those whose context names one of their own, and no others. One
 // client is revoked while another publishes, which does not notice.
 func TestClientCertificates(t *testing.T) {
+	skipIfShort(t)
 	ca, files := newAuthority(t), t.TempDir()
 	clients, revoked := filepath.Join(files, "clients.pem"), filepath.Join(files, "revoked.pem")
 	require.NoError(t, os.WriteFile(clients, ca.pem(), 0o600))

@@ -19,6 +19,7 @@ import (
 
 // TestChaos is the short form of `make chaos`.
 func TestChaos(t *testing.T) {
+	skipIfShort(t)
 	for _, c := range []struct {
 		rows  []string
 		count int
@@ -51,6 +52,7 @@ func TestChaos(t *testing.T) {
 // TestInterruptedChaosLeavesNoMount: a run that is interrupted in the middle of its faults unmounts its disks and says where the
 // data are.
 func TestInterruptedChaosLeavesNoMount(t *testing.T) {
+	skipIfShort(t)
 	dir := t.TempDir()
 	cmd := exec.CommandContext(deadline(t, 2*time.Minute), filepath.Join(binaries, "trunkbench"), "chaos", "--row", "powercut", "--count", "100", "--dir", dir)
 	var out bytes.Buffer

@@ -21,6 +21,7 @@ import (
 // than brokers forgive. The leader deletes no fresh record and stamps none with its time, it and the others take each other's certificate, and
 // a broker can join. Health names it until its clock is right.
 func TestOneClockIsAhead(t *testing.T) {
+	skipIfShort(t)
 	ca := newAuthority(t)
 	authority := filepath.Join(t.TempDir(), "ca.pem")
 	require.NoError(t, os.WriteFile(authority, ca.pem(), 0o600))

@@ -12,6 +12,7 @@ import (
 
 // TestHostileFrames is the short form of `trunkbench hostile`.
 func TestHostileFrames(t *testing.T) {
+	skipIfShort(t)
 	res, err := hostile.Run(deadline(t, 2*time.Minute), hostile.Options{
 		Binary: filepath.Join(binaries, "trunklined"), Frames: 50_000, Seed: 7, Progress: t.Output(),
 	})

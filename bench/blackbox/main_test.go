@@ -48,6 +48,14 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
+// skipIfShort leaves a test to `make test-all`.
+func skipIfShort(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("long test")
+	}
+}
+
 // env is a cluster and a client of it.
 type env struct {
 	*cluster.Cluster

@@ -15,6 +15,7 @@ import (
 // TestMembersChangeUnderTraffic: a broker joins and gets replicas, a founder is decommissioned, ends by itself and is removed; every
 // record is kept once and in order, on as many brokers as before.
 func TestMembersChangeUnderTraffic(t *testing.T) {
+	skipIfShort(t)
 	e := up(t, 3, map[string]string{"moves.calm_after": "500ms"})
 	const partitions = 4
 	e.createTopic(t, "t", partitions, 3)

@@ -18,6 +18,7 @@ import (
 // TestNetworkChaos is the short form of the network's rows: a leader is cut off, and nothing is lost. It runs the command, which
 // moves into a network namespace of its own.
 func TestNetworkChaos(t *testing.T) {
+	skipIfShort(t)
 	before, err := os.ReadFile("/proc/net/dev")
 	require.NoError(t, err)
 	cmd := exec.CommandContext(deadline(t, 3*time.Minute), filepath.Join(binaries, "trunkbench"), "chaos",

@@ -152,6 +152,7 @@ func TestMistakesGetOneLine(t *testing.T) {
 
 // TestDeletedTopicLeavesNothing: its data is gone from disk and a new topic of the name shows nothing of it.
 func TestDeletedTopicLeavesNothing(t *testing.T) {
+	skipIfShort(t)
 	e := up(t, 3, nil)
 	e.createTopic(t, "t", 3, 3)
 	ctx := deadline(t, time.Minute)
@@ -191,6 +192,7 @@ func shardDirs(t *testing.T, e *env) int {
 
 // TestWipedAndForeignDirectoriesAreRefused: with a message that says what to do, and the cluster goes on.
 func TestWipedAndForeignDirectoriesAreRefused(t *testing.T) {
+	skipIfShort(t)
 	e := up(t, 3, nil)
 	e.createTopic(t, "t", 2, 3)
 	ctx := deadline(t, time.Minute)
@@ -261,6 +263,7 @@ func freeAddr(t *testing.T) string {
 
 // TestRollingRestartIsInvisible: SIGTERM one broker after the other while records flow; no publish fails.
 func TestRollingRestartIsInvisible(t *testing.T) {
+	skipIfShort(t)
 	e := up(t, 3, nil)
 	e.createTopic(t, "t", 6, 3)
 	s := e.startStream(t, "t", 6, time.Millisecond)
@@ -303,6 +306,7 @@ func (e *env) catchUp(t *testing.T, topic string) {
 
 // TestDiskReserveRefusesPublishesAndServesReads sets a reserve that no disk can have free.
 func TestDiskReserveRefusesPublishesAndServesReads(t *testing.T) {
+	skipIfShort(t)
 	e := up(t, 1, map[string]string{"limits.disk_reserve": "1000TiB"})
 	e.createTopic(t, "t", 1, 1)
 	eventually(t, 10*time.Second, func() error {
@@ -320,6 +324,7 @@ func TestDiskReserveRefusesPublishesAndServesReads(t *testing.T) {
 // TestBrokerShortOfDiskLeadsNothing: a new topic's partitions begin on their preferred leaders, a third of them on the broker without
 // room. It hands them over, and records flow.
 func TestBrokerShortOfDiskLeadsNothing(t *testing.T) {
+	skipIfShort(t)
 	const partitions = 6
 	e := up(t, 3, nil)
 	require.NoError(t, e.Stop(deadline(t, 15*time.Second), 1))

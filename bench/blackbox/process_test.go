@@ -60,6 +60,7 @@ func (p *process) lines() []string {
 // TestStoppedClientsGoOn: a publisher and a subscriber that were stopped for longer than every timeout go on by themselves; nothing
 // is lost or repeated.
 func TestStoppedClientsGoOn(t *testing.T) {
+	skipIfShort(t)
 	e := up(t, 3, nil)
 	e.createTopic(t, "t", 1, 3)
 	sub := e.start(t, "sub", "t", "--subscription", "s")

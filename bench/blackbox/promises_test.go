@@ -147,8 +147,28 @@ func (e *env) requireKept(t *testing.T, topic string, h verify.History) {
 	require.Positive(t, r.Acked)
 }
 
+// TestKilledLeader checks the central promise: a producer and a subscription continue when a leader is killed, every acknowledged
+// record is delivered once and in order, and the broker catches up after its restart.
+func TestKilledLeader(t *testing.T) {
+	e := up(t, 3, nil)
+	e.createTopic(t, "t", 3, 3)
+	sub, err := e.client.Subscribe(deadline(t, soon), "t", "s")
+	require.NoError(t, err)
+	s := e.startStream(t, "t", 3, time.Millisecond)
+	s.progress(t, 100)
+	victim := e.leader(t, "t", 0)
+	require.NoError(t, e.Kill(deadline(t, soon), victim))
+	s.progress(t, 200)
+	require.NoError(t, e.Start(deadline(t, time.Minute), victim))
+	s.progress(t, 100)
+	h := s.finish(t)
+	e.requireKept(t, "t", h)
+	requireDelivered(t, sub, len(h[0]))
+}
+
 // TestAllBrokersKilledAtOnce: what was acknowledged is there after a restart of everything, and the same objects go on.
 func TestAllBrokersKilledAtOnce(t *testing.T) {
+	skipIfShort(t)
 	e := up(t, 3, nil)
 	e.createTopic(t, "t", 4, 3)
 	sub, err := e.client.Subscribe(deadline(t, 20*time.Second), "t", "s")
@@ -194,6 +214,7 @@ func requireDelivered(t *testing.T, sub *client.Subscription, n int) {
 
 // TestPausedLeader: a broker that hangs for 10 s loses its leaderships to others, which acknowledge meanwhile, and rejoins.
 func TestPausedLeader(t *testing.T) {
+	skipIfShort(t)
 	e := up(t, 3, nil)
 	e.createTopic(t, "t", 3, 3)
 	s := e.startStream(t, "t", 3, time.Millisecond)
@@ -318,6 +339,7 @@ func (h *holders) want(counts ...int) func() error {
 // TestConsumersShareAndHandOver: two, three, one consumer; each partition has one, loads differ by at most one, every record is
 // delivered once and in order although partitions move while records flow.
 func TestConsumersShareAndHandOver(t *testing.T) {
+	skipIfShort(t)
 	e := up(t, 3, nil)
 	const partitions = 8
 	e.createTopic(t, "t", partitions, 3)
@@ -381,6 +403,7 @@ func TestConsumersShareAndHandOver(t *testing.T) {
 // TestLateAcknowledgementIsRefused: who lost a partition cannot move its cursor any more; the next consumer gets what was not
 // acknowledged in time, from the first such record on.
 func TestLateAcknowledgementIsRefused(t *testing.T) {
+	skipIfShort(t)
 	e := up(t, 3, nil)
 	e.createTopic(t, "t", 2, 3)
 	ctx := deadline(t, time.Minute)

@@ -22,6 +22,7 @@ import (
 // TestRotIsRepaired flips a bit in a sealed segment of each broker in turn: the scrub of one that nobody reads, and a read
 // of the leader's, find it and have it repaired by the others.
 func TestRotIsRepaired(t *testing.T) {
+	skipIfShort(t)
 	t.Run("in the segment's own file", func(t *testing.T) { rotIsRepaired(t, "1GiB", ".log") })
 	t.Run("in a file that it shares with the journal", func(t *testing.T) { rotIsRepaired(t, "128KiB", ".0.bulk") })
 }
@@ -86,6 +87,7 @@ func metricsOf(t *testing.T, admin string) string {
 
 // TestDamageThatIsNotRepairedEndsInASentence, which names the file and the way on, and not in a panic.
 func TestDamageThatIsNotRepairedEndsInASentence(t *testing.T) {
+	skipIfShort(t)
 	e := up(t, 1, nil)
 	e.createTopic(t, "t", 1, 1)
 	p, err := e.client.Producer(deadline(t, 20*time.Second), "t", client.WithCompression(client.NoCompression))

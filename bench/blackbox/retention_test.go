@@ -108,6 +108,7 @@ func (e *env) laggards(t *testing.T, topic string) []*laggard {
 // TestRetentionOvertakesConsumers: retention by size and by age passes slow consumers all the time, and a leader dies meanwhile. Each record
 // comes, or is told to be gone, in order and once; nobody's stream ends.
 func TestRetentionOvertakesConsumers(t *testing.T) {
+	skipIfShort(t)
 	e := up(t, 3, map[string]string{"topics.retain_every": "100ms"})
 	const partitions = 2
 	specs := map[string]client.TopicSpec{

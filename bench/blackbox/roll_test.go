@@ -20,6 +20,7 @@ import (
 // TestRollIsInvisible: `trunkline cluster roll` restarts every broker while records flow; no publish fails, and the cluster is healthy before
 // and after. Then a broker is killed, and health says so.
 func TestRollIsInvisible(t *testing.T) {
+	skipIfShort(t)
 	e := up(t, 3, nil)
 	e.createTopic(t, "t", 6, 3)
 	s := e.startStream(t, "t", 6, time.Millisecond)

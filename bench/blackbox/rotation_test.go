@@ -25,6 +25,7 @@ const rotationPartitions = 3
 // TestEverySecretIsRotated revokes one client of each kind, and then replaces every token, certificate, CA and signing key, with no restart.
 // The other clients publish and consume all the time: they get no error, and each record once and in order.
 func TestEverySecretIsRotated(t *testing.T) {
+	skipIfShort(t)
 	r := newRotation(t)
 	for _, step := range []struct {
 		name string
