@@ -132,7 +132,7 @@ type topic struct {
 	name     string
 	config   wire.TopicConfig
 	replicas uint32
-	parts    []*part
+	parts    []*partition
 }
 
 // New starts the nodes.
@@ -299,7 +299,7 @@ func (c *Cluster) grow(t *topic, partitions int) {
 	ids := slices.Sorted(maps.Keys(c.nodes))
 	for i := len(t.parts); i < partitions; i++ {
 		tp := protocol.TopicPartition{Topic: t.id, Partition: protocol.Partition(i)}
-		t.parts = append(t.parts, newPart(c, tp, ids[i%len(ids)]))
+		t.parts = append(t.parts, newPartition(c, tp, ids[i%len(ids)]))
 	}
 }
 
@@ -337,8 +337,8 @@ func (c *Cluster) info(t *topic, ids []protocol.BrokerID) *wire.TopicInfo {
 	return info
 }
 
-// part finds a partition. Called with mu held.
-func (c *Cluster) part(tp protocol.TopicPartition) *part {
+// partition finds a partition. Called with mu held.
+func (c *Cluster) partition(tp protocol.TopicPartition) *partition {
 	for _, t := range c.topics {
 		if t.id == tp.Topic && int(tp.Partition) < len(t.parts) {
 			return t.parts[tp.Partition]
@@ -383,7 +383,7 @@ func (c *Cluster) FailOver(from protocol.BrokerID) {
 			to = append(to, id)
 		}
 	}
-	var moved []*part
+	var moved []*partition
 	for _, t := range c.topics {
 		for _, p := range t.parts {
 			if p.leader == from && len(to) > 0 {
@@ -447,7 +447,7 @@ func (c *Cluster) Forget(topic string, p protocol.Partition) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	part := c.topics[topic].parts[p]
-	part.recall(part.st.Next, protocol.ProducerID.Named)
+	part.rebuildState(part.st.Next, protocol.ProducerID.Named)
 }
 
 // Truncate removes whole batches below an offset, as retention does.

@@ -21,7 +21,7 @@ type joined struct {
 }
 
 // members returns who has joined the partition's leader for a subscription.
-func (p *part) members(subscription string) map[string]*joined {
+func (p *partition) members(subscription string) map[string]*joined {
 	all := make(map[string]*joined)
 	for _, j := range p.c.joined {
 		if j.open.Topic == p.tp.Topic && j.open.Subscription == subscription && j.open.Broker == p.leader && j.over == nil {
@@ -41,7 +41,7 @@ func (j *joined) share(s wire.Share) {
 }
 
 // assign decides who has a partition of a subscription: in turn by name, of those with a stream and those that have joined.
-func (p *part) assign(subscription string) {
+func (p *partition) assign(subscription string) {
 	s, waiting := p.subs[subscription], p.members(subscription)
 	names := slices.Collect(maps.Keys(waiting))
 	if s != nil {

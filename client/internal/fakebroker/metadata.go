@@ -76,7 +76,7 @@ func (c *Cluster) image(n *node) *wire.Metadata {
 }
 
 // announce pushes leaders to the clients that subscribed to their topics. Called with mu held.
-func (c *Cluster) announce(parts ...*part) {
+func (c *Cluster) announce(parts ...*partition) {
 	for _, n := range c.nodes {
 		n.push(func(s *session) []byte {
 			var m wire.LeaderChange

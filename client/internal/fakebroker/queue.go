@@ -20,7 +20,7 @@ const lookahead = 1000
 
 // queue is what the leader of a partition knows of a shared subscription beside the replicated state. Guarded by Cluster.mu.
 type queue struct {
-	p      *part
+	p      *partition
 	name   string
 	st     *state.Queue // as the partition's state has it
 	policy wire.Policy
@@ -41,7 +41,7 @@ type message struct {
 }
 
 // share makes a subscription shared, with a policy if there is one.
-func (p *part) share(name string, from protocol.Offset, policy *wire.Policy) (*queue, error) {
+func (p *partition) share(name string, from protocol.Offset, policy *wire.Policy) (*queue, error) {
 	var kept []byte
 	if policy != nil {
 		kept = policy.Append(nil)

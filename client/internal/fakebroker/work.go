@@ -196,7 +196,7 @@ func (w *worker) settle(c *Cluster, m *wire.Settle) {
 	frees := false // other messages may be ready now
 	for i := range m.Items {
 		item := &m.Items[i]
-		p := c.part(protocol.TopicPartition{Topic: w.open.Topic, Partition: item.Partition})
+		p := c.partition(protocol.TopicPartition{Topic: w.open.Topic, Partition: item.Partition})
 		if p == nil || p.leader != w.open.Broker || p.queues[w.open.Subscription] == nil {
 			answer.Stale = append(answer.Stale, wire.StaleJobs{
 				Partition: item.Partition, From: item.From, Count: item.Count, Lease: item.Lease, Code: protocol.CodeNotLeader,

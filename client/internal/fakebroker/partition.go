@@ -9,8 +9,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
-// part is a partition: its log and what the real state machine knows. Guarded by Cluster.mu.
-type part struct {
+// partition is a partition: its log and what the real state machine knows. Guarded by Cluster.mu.
+type partition struct {
 	c         *Cluster
 	tp        protocol.TopicPartition
 	leader    protocol.BrokerID
@@ -23,8 +23,8 @@ type part struct {
 	delivered int // bytes
 }
 
-func newPart(c *Cluster, tp protocol.TopicPartition, leader protocol.BrokerID) *part {
-	return &part{
+func newPartition(c *Cluster, tp protocol.TopicPartition, leader protocol.BrokerID) *partition {
+	return &partition{
 		c: c, tp: tp, leader: leader, st: newState(1),
 		lost: make(chan struct{}), appended: make(chan struct{}), subs: make(map[string]*subscription), queues: make(map[string]*queue),
 	}
@@ -37,7 +37,7 @@ func newState(epoch protocol.Epoch) state.State {
 }
 
 // lead gives the partition another leader.
-func (p *part) lead(to protocol.BrokerID, epoch protocol.Epoch) {
+func (p *partition) lead(to protocol.BrokerID, epoch protocol.Epoch) {
 	p.leader, p.st.Epoch = to, epoch
 	for _, s := range p.subs {
 		s.reset()
@@ -55,8 +55,8 @@ func (p *part) lead(to protocol.BrokerID, epoch protocol.Epoch) {
 	}
 }
 
-// refusal is what a node that does not lead says.
-func (p *part) refusal() *protocol.Error {
+// notLeader is what a node that does not lead says.
+func (p *partition) notLeader() *protocol.Error {
 	e := protocol.Errorf(protocol.CodeNotLeader, "%s is led elsewhere", p.tp)
 	if !p.c.cfg.Lagging {
 		e.Leader, e.Epoch = p.leader, p.st.Epoch
@@ -65,7 +65,7 @@ func (p *part) refusal() *protocol.Error {
 }
 
 // do applies an operation.
-func (p *part) do(o state.Op) (state.Result, error) {
+func (p *partition) do(o state.Op) (state.Result, error) {
 	r := p.st.Apply(o)
 	if err := r.Err(o); err != nil {
 		return r, err
@@ -74,7 +74,7 @@ func (p *part) do(o state.Op) (state.Result, error) {
 }
 
 // append appends one batch if it is its turn.
-func (p *part) append(b []byte, h batch.Header) (offset protocol.Offset, duplicate bool, err error) {
+func (p *partition) append(b []byte, h batch.Header) (offset protocol.Offset, duplicate bool, err error) {
 	r, ok := p.st.Append(&h, time.Now().UnixMilli())
 	if err := r.Err(state.Append(b)); err != nil {
 		return 0, false, err
@@ -91,7 +91,7 @@ func (p *part) append(b []byte, h batch.Header) (offset protocol.Offset, duplica
 }
 
 // truncate drops whole batches below an offset.
-func (p *part) truncate(below protocol.Offset) {
+func (p *partition) truncate(below protocol.Offset) {
 	for len(p.log) > 0 {
 		h, err := batch.ParseHeader(p.log[0])
 		if err != nil || h.Next() > below {
@@ -103,16 +103,16 @@ func (p *part) truncate(below protocol.Offset) {
 }
 
 // cut drops the batches from an offset on.
-func (p *part) cut(from protocol.Offset) {
+func (p *partition) cut(from protocol.Offset) {
 	p.log = slices.DeleteFunc(p.log, func(b []byte) bool {
 		h, err := batch.ParseHeader(b)
 		return err == nil && h.BaseOffset >= from
 	})
-	p.recall(from, func(protocol.ProducerID) bool { return true })
+	p.rebuildState(from, func(protocol.ProducerID) bool { return true })
 }
 
-// recall makes the state anew from a log that ends at next. It knows the producers for which known is true.
-func (p *part) recall(next protocol.Offset, known func(protocol.ProducerID) bool) {
+// rebuildState makes the state anew from a log that ends at next. It knows the producers for which known is true.
+func (p *partition) rebuildState(next protocol.Offset, known func(protocol.ProducerID) bool) {
 	old := p.st
 	p.st = newState(old.Epoch)
 	for _, b := range p.log {
@@ -134,7 +134,7 @@ func (p *part) recall(next protocol.Offset, known func(protocol.ProducerID) bool
 }
 
 // place gives a subscription that has no cursor this one.
-func (p *part) place(name string, c state.Cursor) {
+func (p *partition) place(name string, c state.Cursor) {
 	p.st.Apply(state.CursorOpen(name, c.Offset))
 	for range c.Activation {
 		p.st.Apply(state.CursorActivate(name))
@@ -142,7 +142,7 @@ func (p *part) place(name string, c state.Cursor) {
 }
 
 // read returns whole batches from the one that holds from, at least one if there is any.
-func (p *part) read(from protocol.Offset, most int) ([]byte, protocol.Offset) {
+func (p *partition) read(from protocol.Offset, most int) ([]byte, protocol.Offset) {
 	var out []byte
 	at := from
 	for _, b := range p.log {
@@ -160,7 +160,7 @@ func (p *part) read(from protocol.Offset, most int) ([]byte, protocol.Offset) {
 }
 
 // offsetForTime finds the first batch that was appended at ms or later.
-func (p *part) offsetForTime(ms int64) protocol.Offset {
+func (p *partition) offsetForTime(ms int64) protocol.Offset {
 	for _, b := range p.log {
 		if h, err := batch.ParseHeader(b); err == nil && h.AppendTime >= ms {
 			return h.BaseOffset
@@ -170,7 +170,7 @@ func (p *part) offsetForTime(ms int64) protocol.Offset {
 }
 
 // waited returns how long ago the record at an offset was appended, in ms and at least 1; 0: there is none.
-func (p *part) waited(o protocol.Offset) uint64 {
+func (p *partition) waited(o protocol.Offset) uint64 {
 	for _, b := range p.log {
 		if h, err := batch.ParseHeader(b); err == nil && o < h.Next() {
 			return uint64(max(1, time.Now().UnixMilli()-h.AppendTime))

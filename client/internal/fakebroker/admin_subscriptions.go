@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
@@ -30,7 +31,7 @@ func (s *session) alterSubscription(r *wire.AlterSubscription) (*wire.Response, 
 }
 
 func (s *session) alterCursor(r *wire.AlterSubscription, change *wire.AlterCursor) (done wire.AlteredCursor, _ *protocol.Error) {
-	p := s.n.c.part(protocol.TopicPartition{Topic: r.Topic, Partition: change.Partition})
+	p := s.n.c.partition(protocol.TopicPartition{Topic: r.Topic, Partition: change.Partition})
 	if p == nil || p.leader != s.n.id {
 		return done, protocol.Errorf(protocol.CodeNotLeader, "node %d does not lead the partition", s.n.id)
 	}
@@ -82,7 +83,7 @@ func (s *session) alterCursor(r *wire.AlterSubscription, change *wire.AlterCurso
 }
 
 // position returns where a start is.
-func (p *part) position(from wire.From) protocol.Offset {
+func (p *partition) position(from wire.From) protocol.Offset {
 	switch from.Kind {
 	case wire.FromLatest:
 		return p.st.Next
@@ -94,13 +95,48 @@ func (p *part) position(from wire.From) protocol.Offset {
 	return p.st.Start
 }
 
-// producerNames returns the names after one, all at once.
-func (c *Cluster) producerNames(after string) *wire.Producers {
-	out := &wire.Producers{}
-	for _, name := range slices.Sorted(maps.Keys(c.producers)) {
-		if p := c.producers[name]; name > after {
-			out.Producers = append(out.Producers, wire.NamedProducer{Name: name, Producer: p.Producer, Epoch: p.Epoch})
+func (s *session) cursors(id protocol.TopicID) *wire.Subscriptions {
+	out := &wire.Subscriptions{Broker: s.n.id}
+	for _, t := range s.n.c.topics {
+		if t.id != id {
+			continue
+		}
+		for _, p := range t.parts {
+			if p.leader != s.n.id {
+				continue
+			}
+			for name, sub := range p.subs {
+				if p.queues[name] == nil {
+					out.Subscriptions = append(out.Subscriptions, sub.state(p.tp.Partition, name))
+				}
+			}
+			for _, q := range p.queues {
+				out.Subscriptions = append(out.Subscriptions, q.state())
+			}
 		}
 	}
 	return out
+}
+
+// parked lists the parked keys of a partition, all in one answer. Called with Cluster.mu held.
+func (s *session) parked(r *wire.ListParked) (*wire.ParkedKeys, error) {
+	w := &worker{open: wire.WorkOpen{Topic: r.Topic, Subscription: r.Subscription, Broker: s.n.id}}
+	queues := w.queues(s.n.c)
+	i := slices.IndexFunc(queues, func(q *queue) bool { return q.p.tp.Partition == r.Partition })
+	if i < 0 {
+		return nil, protocol.Errorf(protocol.CodeNotFound, "the partition has no shared subscription %q", r.Subscription)
+	}
+	out := &wire.ParkedKeys{}
+	_, keys := queues[i].st.ParkedKeys()
+	for k, until := range keys {
+		key := wire.ParkedKey{Key: k}
+		if until != 0 {
+			key.LeftMillis = uint64(max(1, until-time.Now().UnixMilli()))
+		}
+		if k > r.After {
+			out.Keys = append(out.Keys, key)
+		}
+	}
+	slices.SortFunc(out.Keys, func(a, b wire.ParkedKey) int { return strings.Compare(a.Key, b.Key) })
+	return out, nil
 }
