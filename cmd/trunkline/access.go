@@ -53,8 +53,8 @@ func listIdentities(ctx context.Context, a *client.Admin) ([]string, error) {
 	return names, nil
 }
 
-// aboutIdentity runs a call about an identity. If there is none of the name, the error says which one may be meant.
-func aboutIdentity(ctx context.Context, contextFile, name string, do func(context.Context, *client.Admin) error) error {
+// withIdentity runs a call about an identity. If there is none of the name, the error says which one may be meant.
+func withIdentity(ctx context.Context, contextFile, name string, do func(context.Context, *client.Admin) error) error {
 	return withAdmin(ctx, contextFile, func(ctx context.Context, a *client.Admin) error {
 		err := do(ctx, a)
 		if !errors.Is(err, client.ErrNotFound) {
@@ -67,14 +67,14 @@ func aboutIdentity(ctx context.Context, contextFile, name string, do func(contex
 		if name == protocol.Anonymous || name == protocol.Receipts { // which the manual speaks of as if they were there
 			return fmt.Errorf("there is no identity %s yet; `trunkline access create %[1]s` makes it", name)
 		}
-		return fmt.Errorf("there is no identity %s%s", name, meantOr(name, names, "`trunkline access list` lists them"))
+		return fmt.Errorf("there is no identity %s%s", name, suggestOr(name, names, "`trunkline access list` lists them"))
 	})
 }
 
 func accessCreate(contextFile *string) *cobra.Command {
 	return &cobra.Command{
 		Use: "create IDENTITY", Short: "Create an identity, initially without rights", Args: cobra.ExactArgs(1),
-		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
+		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
 			id, err := a.CreateIdentity(ctx, args[0])
 			if err != nil {
 				return err
@@ -144,7 +144,7 @@ func changeCommand(contextFile *string, use, short, done string, change func(con
 	return &cobra.Command{
 		Use: use, Short: short, Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return aboutIdentity(cmd.Context(), *contextFile, args[0], func(ctx context.Context, a *client.Admin) error {
+			return withIdentity(cmd.Context(), *contextFile, args[0], func(ctx context.Context, a *client.Admin) error {
 				if err := change(ctx, a, args[0]); err != nil {
 					return err
 				}
@@ -205,7 +205,7 @@ func newIdentityRow(id client.Identity) identityRow {
 func accessList(contextFile *string) *cobra.Command {
 	return withJSON(&cobra.Command{
 		Use: "list", Short: "List identities and what they may do", Args: cobra.NoArgs,
-		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
+		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
 			access, err := a.Access(ctx)
 			if err != nil {
 				return err
@@ -219,7 +219,7 @@ func accessList(contextFile *string) *cobra.Command {
 			}
 			now := time.Now()
 			err = table(cmd.OutOrStdout(), "IDENTITY\tCREDENTIALS\tMAY", access.Identities, func(id client.Identity) string {
-				return fmt.Sprintf("%s\t%s\t%s", id.Name, standing(id, now), rights(id.Rules))
+				return fmt.Sprintf("%s\t%s\t%s", id.Name, credentialSummary(id, now), summariseRules(id.Rules))
 			})
 			if !access.On && err == nil {
 				_, err = fmt.Fprintln(cmd.ErrOrStderr(), "access control is off: every connected client may do everything")
@@ -229,8 +229,8 @@ func accessList(contextFile *string) *cobra.Command {
 	})
 }
 
-// standing says by how many credentials an identity is let in.
-func standing(id client.Identity, now time.Time) string {
+// credentialSummary says by how many credentials an identity is let in.
+func credentialSummary(id client.Identity, now time.Time) string {
 	good := 0
 	for _, c := range id.Credentials {
 		if c.Expires.IsZero() || c.Expires.After(now) {
@@ -247,8 +247,8 @@ func standing(id client.Identity, now time.Time) string {
 	return text
 }
 
-// rights are the first rules in words.
-func rights(rules []client.Rule) string {
+// summariseRules are the first rules in words.
+func summariseRules(rules []client.Rule) string {
 	const most = 3
 	words := make([]string, 0, most)
 	for _, r := range rules[:min(len(rules), most)] {
@@ -265,16 +265,16 @@ func rights(rules []client.Rule) string {
 func ruleText(r client.Rule) string {
 	text := r.Role.String()
 	if r.Topics != "" {
-		text += " " + quoted(r.Topics)
+		text += " " + quotePattern(r.Topics)
 	}
 	if r.Subscription != "" {
-		text += " --subscription " + quoted(r.Subscription)
+		text += " --subscription " + quotePattern(r.Subscription)
 	}
 	return text
 }
 
-// quoted keeps the shell from expanding a star.
-func quoted(pattern string) string {
+// quotePattern keeps the shell from expanding a star.
+func quotePattern(pattern string) string {
 	if strings.Contains(pattern, "*") {
 		return "'" + pattern + "'"
 	}
@@ -285,7 +285,7 @@ func accessShow(contextFile *string) *cobra.Command {
 	return withJSON(&cobra.Command{
 		Use: "show IDENTITY", Short: "Show an identity with its credentials, rules and quota", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return aboutIdentity(cmd.Context(), *contextFile, args[0], func(ctx context.Context, a *client.Admin) error {
+			return withIdentity(cmd.Context(), *contextFile, args[0], func(ctx context.Context, a *client.Admin) error {
 				id, err := a.Identity(ctx, args[0])
 				if err != nil {
 					return err

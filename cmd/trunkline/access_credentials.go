@@ -20,7 +20,7 @@ import (
 // credentialFlags are what all credentials have.
 type credentialFlags struct {
 	as      string
-	expires days
+	expires longDuration
 }
 
 func (f *credentialFlags) add(cmd *cobra.Command) {
@@ -28,8 +28,8 @@ func (f *credentialFlags) add(cmd *cobra.Command) {
 	cmd.Flags().Var(&f.expires, "expires", "time until the credential expires, like 90d (default: never)")
 }
 
-// ends returns when a credential that is added now is over; zero: never.
-func (f *credentialFlags) ends(cmd *cobra.Command) (time.Time, error) {
+// expiry returns when a credential that is added now is over; zero: never.
+func (f *credentialFlags) expiry(cmd *cobra.Command) (time.Time, error) {
 	switch {
 	case !cmd.Flags().Changed("expires"):
 		return time.Time{}, nil
@@ -39,8 +39,8 @@ func (f *credentialFlags) ends(cmd *cobra.Command) (time.Time, error) {
 	return time.Now().Add(time.Duration(f.expires)), nil
 }
 
-// named has a credential added under the name that was given, or else under the next free one, and returns the name.
-func (f *credentialFlags) named(ctx context.Context, a *client.Admin, identity string, proof protocol.Proof, add func(name string) error) (string, error) {
+// addWithName has a credential added under the name that was given, or else under the next free one, and returns the name.
+func (f *credentialFlags) addWithName(ctx context.Context, a *client.Admin, identity string, proof protocol.Proof, add func(name string) error) (string, error) {
 	if f.as != "" {
 		return f.as, add(f.as)
 	}
@@ -77,7 +77,7 @@ With --from-file the identity gets a token that applications have already, and n
 		RunE: func(cmd *cobra.Command, args []string) error {
 			spec := client.TokenSpec{}
 			var err error
-			if spec.Expires, err = flags.ends(cmd); err != nil {
+			if spec.Expires, err = flags.expiry(cmd); err != nil {
 				return err
 			}
 			if cmd.Flags().Changed("from-file") {
@@ -85,7 +85,7 @@ With --from-file the identity gets a token that applications have already, and n
 					return fmt.Errorf("--from-file: %w", err)
 				}
 			}
-			return aboutIdentity(cmd.Context(), *contextFile, args[0], func(ctx context.Context, a *client.Admin) error {
+			return withIdentity(cmd.Context(), *contextFile, args[0], func(ctx context.Context, a *client.Admin) error {
 				return addToken(ctx, cmd, a, args[0], &flags, spec)
 			})
 		},
@@ -117,7 +117,7 @@ func readToken(file string, notes io.Writer) ([]byte, error) {
 
 func addToken(ctx context.Context, cmd *cobra.Command, a *client.Admin, identity string, flags *credentialFlags, spec client.TokenSpec) error {
 	var token string
-	name, err := flags.named(ctx, a, identity, protocol.ProofToken, func(name string) (err error) {
+	name, err := flags.addWithName(ctx, a, identity, protocol.ProofToken, func(name string) (err error) {
 		spec.Name = name
 		token, err = a.AddToken(ctx, identity, spec)
 		return err
@@ -172,12 +172,12 @@ func matchCommand(contextFile *string, proof protocol.Proof, cmd *cobra.Command,
 	var match string
 	cmd.Args = cobra.ExactArgs(1)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		expires, err := flags.ends(cmd)
+		expires, err := flags.expiry(cmd)
 		if err = errors.Join(err, checkMatch(proof, match)); err != nil {
 			return err
 		}
-		return aboutIdentity(cmd.Context(), *contextFile, args[0], func(ctx context.Context, a *client.Admin) error {
-			name, err := flags.named(ctx, a, args[0], proof, func(name string) error {
+		return withIdentity(cmd.Context(), *contextFile, args[0], func(ctx context.Context, a *client.Admin) error {
+			name, err := flags.addWithName(ctx, a, args[0], proof, func(name string) error {
 				_, err := a.ChangeIdentity(ctx, args[0], client.IdentityChange{Add: []client.Credential{{Name: name, Proof: proof, Match: match, Expires: expires}}})
 				return err
 			})
@@ -200,11 +200,11 @@ func accessDrop(contextFile *string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "drop-credential IDENTITY CREDENTIAL", Short: "Remove a credential from an identity and close the connections that use it", Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return aboutIdentity(cmd.Context(), *contextFile, args[0], func(ctx context.Context, a *client.Admin) error {
+			return withIdentity(cmd.Context(), *contextFile, args[0], func(ctx context.Context, a *client.Admin) error {
 				_, err := a.ChangeIdentity(ctx, args[0], client.IdentityChange{Drop: []string{args[1]}})
 				if errors.Is(err, client.ErrNotFound) {
 					if names, unknown := credentialsOf(args[0])(ctx, a); unknown == nil {
-						return fmt.Errorf("%s has no credential %s%s", args[0], args[1], meantOr(args[1], names, "`trunkline access show "+args[0]+"` lists them"))
+						return fmt.Errorf("%s has no credential %s%s", args[0], args[1], suggestOr(args[1], names, "`trunkline access show "+args[0]+"` lists them"))
 					}
 				}
 				if err == nil {

@@ -114,8 +114,8 @@ func confirm(cmd *cobra.Command, question string) error {
 	return nil
 }
 
-// group is several connections of clients of one name that come from one machine.
-type group struct {
+// clientGroup is several connections of clients of one name that come from one machine.
+type clientGroup struct {
 	name, host, why string
 	connections     int
 }
@@ -141,7 +141,7 @@ func printCutOff(ctx context.Context, w io.Writer, a *client.Admin) error {
 		fmt.Fprintf(&text, "Nobody would be cut off: the %s of clients may go on with what they do now.\n", phrase.Plural(total, "connection"))
 	} else {
 		text.WriteString("These clients would be cut off:\n\n")
-		if err := table(&text, "CLIENT\tADDRESS\tCONNECTIONS\tWHY", groups, func(g group) string {
+		if err := table(&text, "CLIENT\tADDRESS\tCONNECTIONS\tWHY", groups, func(g clientGroup) string {
 			return fmt.Sprintf("%s\t%s\t%d\t%s", cmp.Or(printable(g.name), "-"), g.host, g.connections, g.why)
 		}); err != nil {
 			return err
@@ -163,19 +163,19 @@ func noteQueues(ctx context.Context, w io.Writer, a *client.Admin) error {
 }
 
 // cutOff groups the clients that access control would keep from what they do, most connections first.
-func cutOff(clients []client.ConnectedClient) []group {
-	count := map[group]int{}
+func cutOff(clients []client.ConnectedClient) []clientGroup {
+	count := map[clientGroup]int{}
 	for _, c := range clients {
 		if c.CutOff != "" {
-			count[group{name: c.Name, host: hostOf(c.Address), why: c.CutOff}]++
+			count[clientGroup{name: c.Name, host: hostOf(c.Address), why: c.CutOff}]++
 		}
 	}
-	groups := make([]group, 0, len(count))
+	groups := make([]clientGroup, 0, len(count))
 	for g, n := range count {
 		g.connections = n
 		groups = append(groups, g)
 	}
-	slices.SortFunc(groups, func(a, b group) int {
+	slices.SortFunc(groups, func(a, b clientGroup) int {
 		return cmp.Or(cmp.Compare(b.connections, a.connections), cmp.Compare(a.name, b.name), cmp.Compare(a.host, b.host), cmp.Compare(a.why, b.why))
 	})
 	return groups
@@ -204,7 +204,7 @@ func accessClients(contextFile *string) *cobra.Command {
 	var unknown bool
 	cmd := &cobra.Command{
 		Use: "clients", Short: "List the clients that are connected, and who they are", Args: cobra.NoArgs,
-		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
+		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
 			brokers, err := a.ConnectedClients(ctx)
 			if err != nil {
 				return err

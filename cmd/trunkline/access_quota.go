@@ -36,10 +36,10 @@ are refused; a program has one to each broker that it uses.`,
 				return fmt.Errorf("--stored: %w", err)
 			}
 			change := client.QuotaChange{
-				BytesPerSecond: given(cmd, "bytes", uint64(perSecond)), RecordsPerSecond: given(cmd, "records", records),
-				Connections: given(cmd, "connections", connections), Partitions: given(cmd, "partitions", partitions), StoredBytes: given(cmd, "stored", uint64(most)),
+				BytesPerSecond: ifChanged(cmd, "bytes", uint64(perSecond)), RecordsPerSecond: ifChanged(cmd, "records", records),
+				Connections: ifChanged(cmd, "connections", connections), Partitions: ifChanged(cmd, "partitions", partitions), StoredBytes: ifChanged(cmd, "stored", uint64(most)),
 			}
-			return aboutIdentity(cmd.Context(), *contextFile, args[0], func(ctx context.Context, a *client.Admin) error {
+			return withIdentity(cmd.Context(), *contextFile, args[0], func(ctx context.Context, a *client.Admin) error {
 				var id *client.Identity
 				if change == (client.QuotaChange{}) {
 					id, err = a.Identity(ctx, args[0])
@@ -62,8 +62,8 @@ are refused; a program has one to each broker that it uses.`,
 	return cmd
 }
 
-// given returns the value of a flag, nil if the flag is not on the command line.
-func given[T any](cmd *cobra.Command, flag string, value T) *T {
+// ifChanged returns the value of a flag, nil if the flag is not on the command line.
+func ifChanged[T any](cmd *cobra.Command, flag string, value T) *T {
 	if !cmd.Flags().Changed(flag) {
 		return nil
 	}
@@ -78,9 +78,9 @@ func quotaOf(id *client.Identity) string {
 	return quotaText(id.Quota)
 }
 
-// whySlow adds to the error of a client that has waited too long that a quota may be why: brokers slow it down without a word.
-func whySlow(ctx context.Context, a *client.Admin, topic string, err error) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callLimit/5)
+// addQuotaHint adds to the error of a client that has waited too long that a quota may be why: brokers slow it down without a word.
+func addQuotaHint(ctx context.Context, a *client.Admin, topic string, err error) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout/5)
 	defer cancel()
 	me, unknown := a.ExplainAccess(ctx, "", client.Rule{Role: protocol.RolePublish, Topics: topic})
 	if unknown != nil {

@@ -67,12 +67,12 @@ func parseRule(command string, args []string) (client.Rule, error) {
 	isRole := func(text string) bool { return slices.Contains(roles, text) }
 	switch {
 	case err != nil && isRole(args[0]):
-		return client.Rule{}, fmt.Errorf("the identity comes before the role: %s %s", command, written(slices.Concat([]string{args[1], args[0]}, args[2:])))
+		return client.Rule{}, fmt.Errorf("the identity comes before the role: %s %s", command, shellArgs(slices.Concat([]string{args[1], args[0]}, args[2:])))
 	case err != nil && len(args) > 2 && isRole(args[2]):
-		return client.Rule{}, fmt.Errorf("the role comes before the topics: %s %s", command, written(slices.Concat([]string{args[0], args[2], args[1]}, args[3:])))
+		return client.Rule{}, fmt.Errorf("the role comes before the topics: %s %s", command, shellArgs(slices.Concat([]string{args[0], args[2], args[1]}, args[3:])))
 	case err != nil:
 		return client.Rule{}, fmt.Errorf("%w%s", err, didYouMean(args[1], roles))
-	case len(args) > 3 && files(args[2:]):
+	case len(args) > 3 && allFilesExist(args[2:]):
 		return client.Rule{}, fmt.Errorf("the shell expanded a * into %d file names: write it in quotes, like 'calls.*'", len(args)-2)
 	case len(args) > 3:
 		text := fmt.Sprintf("%s takes one topic name, or a quoted prefix followed by *, like 'calls.*'; not %d", command, len(args)-2)
@@ -92,17 +92,17 @@ func parseRule(command string, args []string) (client.Rule, error) {
 	return client.Rule{Role: role, Topics: args[2]}, nil
 }
 
-// written is arguments as one writes them in a shell.
-func written(args []string) string {
+// shellArgs is arguments as one writes them in a shell.
+func shellArgs(args []string) string {
 	words := make([]string, 0, len(args))
 	for _, a := range args {
-		words = append(words, quoted(a))
+		words = append(words, quotePattern(a))
 	}
 	return strings.Join(words, " ")
 }
 
-// files reports whether all names are of files here.
-func files(names []string) bool {
+// allFilesExist reports whether all names are of files here.
+func allFilesExist(names []string) bool {
 	return !slices.ContainsFunc(names, func(name string) bool {
 		_, err := os.Lstat(name)
 		return err != nil
@@ -115,10 +115,10 @@ func checkTopics(ctx context.Context, cmd *cobra.Command, a *client.Admin, patte
 		return nil
 	}
 	topics, err := listTopics(ctx, a)
-	if err != nil || names(pattern, topics) {
+	if err != nil || matchesAnyTopic(pattern, topics) {
 		return err
 	}
-	if files([]string{pattern}) {
+	if allFilesExist([]string{pattern}) {
 		return fmt.Errorf("%s is a file here, not a topic: if you wrote a star, the shell has replaced it, so write it in quotes, like 'calls.*'. "+
 			"If you mean a topic that does not exist yet, create it first", pattern)
 	}
@@ -127,7 +127,7 @@ func checkTopics(ctx context.Context, cmd *cobra.Command, a *client.Admin, patte
 		text = "no topic's name begins with " + strings.TrimSuffix(pattern, "*") + " yet"
 	}
 	if near, ok := nearestPattern(pattern, topics); ok {
-		text += ": did you mean " + quoted(near) + "?"
+		text += ": did you mean " + quotePattern(near) + "?"
 	}
 	_, err = fmt.Fprintln(cmd.ErrOrStderr(), text)
 	return err
@@ -135,7 +135,7 @@ func checkTopics(ctx context.Context, cmd *cobra.Command, a *client.Admin, patte
 
 func accessGrant(contextFile *string) *cobra.Command {
 	return ruleCommand(contextFile, "grant", "Grant a role to an identity", func(cmd *cobra.Command, identity string, rule client.Rule) error {
-		return aboutIdentity(cmd.Context(), *contextFile, identity, func(ctx context.Context, a *client.Admin) error {
+		return withIdentity(cmd.Context(), *contextFile, identity, func(ctx context.Context, a *client.Admin) error {
 			if err := checkTopics(ctx, cmd, a, rule.Topics); err != nil {
 				return err
 			}
@@ -150,7 +150,7 @@ func accessGrant(contextFile *string) *cobra.Command {
 
 func accessRevoke(contextFile *string) *cobra.Command {
 	return ruleCommand(contextFile, "revoke", "Revoke a role from an identity", func(cmd *cobra.Command, identity string, rule client.Rule) error {
-		return aboutIdentity(cmd.Context(), *contextFile, identity, func(ctx context.Context, a *client.Admin) error {
+		return withIdentity(cmd.Context(), *contextFile, identity, func(ctx context.Context, a *client.Admin) error {
 			id, err := a.ChangeIdentity(ctx, identity, client.IdentityChange{Revoke: []client.Rule{rule}})
 			if errors.Is(err, client.ErrNotFound) {
 				return noSuchRule(ctx, a, identity, rule, err)
@@ -161,13 +161,13 @@ func accessRevoke(contextFile *string) *cobra.Command {
 			if _, err = fmt.Fprintf(cmd.OutOrStdout(), "revoked from %s: %s\n", identity, ruleText(rule)); err != nil {
 				return err
 			}
-			return noteOthers(ctx, cmd, a, id, rule)
+			return noteOverlappingRules(ctx, cmd, a, id, rule)
 		})
 	})
 }
 
-// noteOthers says if other rules allow the same still.
-func noteOthers(ctx context.Context, cmd *cobra.Command, a *client.Admin, id *client.Identity, rule client.Rule) error {
+// noteOverlappingRules says if other rules allow the same still.
+func noteOverlappingRules(ctx context.Context, cmd *cobra.Command, a *client.Admin, id *client.Identity, rule client.Rule) error {
 	rule.Topics, rule.Subscription = strings.TrimSuffix(rule.Topics, "*"), strings.TrimSuffix(rule.Subscription, "*")
 	if !rule.Role.OnCluster() && rule.Topics == "" {
 		return nil
@@ -196,7 +196,7 @@ func noSuchRule(ctx context.Context, a *client.Admin, identity string, rule clie
 	slices.SortStableFunc(like, func(x, y client.Rule) int {
 		return editDistance(x.Topics, rule.Topics) - editDistance(y.Topics, rule.Topics)
 	})
-	return fmt.Errorf("%s has no rule %s; it has: %s", identity, ruleText(rule), rights(like))
+	return fmt.Errorf("%s has no rule %s; it has: %s", identity, ruleText(rule), summariseRules(like))
 }
 
 func accessExplain(contextFile *string) *cobra.Command {
@@ -205,7 +205,7 @@ func accessExplain(contextFile *string) *cobra.Command {
 			return errors.New("ask about one topic and one subscription, without a star")
 		}
 		allowed := false
-		err := aboutIdentity(cmd.Context(), *contextFile, identity, func(ctx context.Context, a *client.Admin) error {
+		err := withIdentity(cmd.Context(), *contextFile, identity, func(ctx context.Context, a *client.Admin) error {
 			if _, err := a.Identity(ctx, identity); err != nil {
 				return err
 			}

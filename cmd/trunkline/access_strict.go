@@ -17,7 +17,7 @@ func accessStrict(contextFile *string) *cobra.Command {
 		Long: "Show or change strict mode. New clusters start with it on, and upgraded clusters with it off.\n\n" +
 			"While access control is on, strict mode refuses:\n  - " + strings.Join(health.StrictRefuses, "\n  - "),
 		Args: cobra.MatchAll(cobra.MaximumNArgs(1), cobra.OnlyValidArgs), ValidArgs: []cobra.Completion{"on", "off"},
-		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
+		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
 			var on bool
 			if len(args) == 0 {
 				access, err := a.Access(ctx)

@@ -17,8 +17,8 @@ func didYouMean(typed string, names []string) string {
 	return ""
 }
 
-// meantOr ends a sentence about a name that is not there: with the one that may be meant, or else with the next step.
-func meantOr(typed string, names []string, step string) string {
+// suggestOr ends a sentence about a name that is not there: with the one that may be meant, or else with the next step.
+func suggestOr(typed string, names []string, step string) string {
 	return cmp.Or(didYouMean(typed, names), "; "+step)
 }
 
@@ -84,7 +84,7 @@ func nthDot(text string, n int) int {
 	return at
 }
 
-// names reports whether a pattern names one of the topics.
-func names(pattern string, topics []string) bool {
+// matchesAnyTopic reports whether a pattern names one of the topics.
+func matchesAnyTopic(pattern string, topics []string) bool {
 	return slices.ContainsFunc(topics, func(t string) bool { return protocol.MatchesPattern(pattern, t) })
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// governed starts a broker with topics and the identity billing, and lets commands find it.
-func governed(t *testing.T) *client.Admin {
+// newAccessFixture starts a broker with topics and the identity billing, and lets commands find it.
+func newAccessFixture(t *testing.T) *client.Admin {
 	b := clienttest.New(t)
 	t.Setenv("TRUNKLINE_CONTEXT", b.ContextFile(t))
 	a := b.Connect(t).Admin()
@@ -28,8 +28,8 @@ func governed(t *testing.T) *client.Admin {
 	return a
 }
 
-// says runs a command line that must succeed, and returns what it prints on both ways.
-func says(t *testing.T, line string) (out, notes string) {
+// mustRun runs a command line that must succeed, and returns what it prints on both ways.
+func mustRun(t *testing.T, line string) (out, notes string) {
 	t.Helper()
 	out, notes, err := command(t, "", arguments(line)...)
 	require.NoError(t, err, line)
@@ -40,27 +40,27 @@ func says(t *testing.T, line string) (out, notes string) {
 func arguments(line string) []string { return strings.Fields(strings.ReplaceAll(line, "'", "")) }
 
 func TestAccessOfAnApplication(t *testing.T) {
-	a := governed(t)
-	out, notes := says(t, "access grant billing consume 'calls.*' --subscription billing")
+	a := newAccessFixture(t)
+	out, notes := mustRun(t, "access grant billing consume 'calls.*' --subscription billing")
 	require.Equal(t, "billing may consume 'calls.*' --subscription billing\n", out)
 	require.Empty(t, notes)
-	says(t, "access grant billing publish invoices")
-	out, _ = says(t, "access explain billing publish invoices")
+	mustRun(t, "access grant billing publish invoices")
+	out, _ = mustRun(t, "access explain billing publish invoices")
 	require.Contains(t, out, "yes: ")
 	out, _, err := command(t, "", arguments("access explain billing publish calls.eu")...)
 	require.Equal(t, exitCode(1), err)
 	require.Contains(t, out, "no: ")
 
-	token, notes := says(t, "access add-token billing --expires 90d")
+	token, notes := mustRun(t, "access add-token billing --expires 90d")
 	require.Regexp(t, `^tl_\S{43}\n$`, token, "alone, so that > makes a token file")
 	require.Equal(t, "added token-1 to billing\n", notes)
 	file := filepath.Join(t.TempDir(), "token")
 	require.NoError(t, os.WriteFile(file, []byte("\xef\xbb\xbfshared\r\n"), 0o600))
-	out, notes = says(t, "access add-token billing --from-file "+file+" --as old")
+	out, notes = mustRun(t, "access add-token billing --from-file "+file+" --as old")
 	require.Empty(t, out)
 	require.Contains(t, notes, "short enough to be guessed")
-	says(t, "access add-token billing")
-	says(t, "access add-certificate billing --name billing.apps.example")
+	mustRun(t, "access add-token billing")
+	mustRun(t, "access add-certificate billing --name billing.apps.example")
 	id, err := a.Identity(t.Context(), "billing")
 	require.NoError(t, err)
 	var names []string
@@ -70,38 +70,38 @@ func TestAccessOfAnApplication(t *testing.T) {
 	require.Equal(t, []string{"token-1", "old", "token-2", "certificate-1"}, names)
 	require.WithinDuration(t, time.Now().Add(90*24*time.Hour), id.Credentials[0].Expires, time.Minute)
 
-	says(t, "access drop-credential billing token-1")
-	says(t, "access quota billing --bytes 10MiB --connections 200")
-	out, _ = says(t, "access quota billing --connections 0 --stored 100GiB")
+	mustRun(t, "access drop-credential billing token-1")
+	mustRun(t, "access quota billing --bytes 10MiB --connections 200")
+	out, _ = mustRun(t, "access quota billing --connections 0 --stored 100GiB")
 	require.Equal(t, "billing: 10 MiB/s, 100 GiB stored\n", out)
-	says(t, "access suspend billing")
-	out, notes = says(t, "access list")
+	mustRun(t, "access suspend billing")
+	out, notes = mustRun(t, "access list")
 	require.Contains(t, out, "billing   3 (suspended)  consume 'calls.*' --subscription billing, publish invoices\n")
 	require.Contains(t, notes, "access control is off")
-	says(t, "access resume billing")
-	out, _ = says(t, "access show billing")
+	mustRun(t, "access resume billing")
+	out, _ = mustRun(t, "access show billing")
 	require.Contains(t, out, "certificate-1  certificate  "+time.Now().Format(time.DateOnly)+"  never    billing.apps.example\n")
-	out, _ = says(t, "access list --json")
+	out, _ = mustRun(t, "access list --json")
 	require.Contains(t, out, `"stored_bytes": 107374182400`)
 
-	_, notes = says(t, "access revoke billing publish invoices")
+	_, notes = mustRun(t, "access revoke billing publish invoices")
 	require.Empty(t, notes)
-	says(t, "access grant billing manage '*'")
-	_, notes = says(t, "access revoke billing consume 'calls.*' --subscription billing")
+	mustRun(t, "access grant billing manage '*'")
+	_, notes = mustRun(t, "access revoke billing consume 'calls.*' --subscription billing")
 	require.Contains(t, notes, "it still may, by other rules")
-	says(t, "access delete billing")
+	mustRun(t, "access delete billing")
 	_, _, err = command(t, "", "access", "show", "billing")
 	require.ErrorContains(t, err, "there is no identity billing; `trunkline access list` lists them")
 }
 
 // TestMistakesOfAccessAreNamed: a rule that means something else than its author would be found out by nobody.
 func TestMistakesOfAccessAreNamed(t *testing.T) {
-	governed(t)
+	newAccessFixture(t)
 	t.Chdir(t.TempDir())
 	for _, name := range []string{"notes.txt", "calls.csv", "invoices"} {
 		require.NoError(t, os.WriteFile(name, nil, 0o600))
 	}
-	says(t, "access grant billing consume 'calls.*' --subscription billing")
+	mustRun(t, "access grant billing consume 'calls.*' --subscription billing")
 	for line, want := range map[string]string{
 		"access grant biling publish invoices":                     "there is no identity biling: did you mean billing?",
 		"access suspend blling":                                    "there is no identity blling: did you mean billing?",
@@ -140,14 +140,14 @@ func TestMistakesOfAccessAreNamed(t *testing.T) {
 		"access grant billing publish 'cals.*'":  "no topic's name begins with cals. yet: did you mean 'calls.*'?\n",
 		"access grant billing publish 'texts.*'": "no topic's name begins with texts. yet\n",
 	} {
-		_, notes := says(t, line)
+		_, notes := mustRun(t, line)
 		require.Equal(t, want, notes, line)
 	}
 }
 
 // TestWhoIsCutOffIsShownFirst, and nothing happens without consent.
 func TestWhoIsCutOffIsShownFirst(t *testing.T) {
-	a := governed(t)
+	a := newAccessFixture(t)
 	out, _, err := command(t, "\n", "access", "on")
 	require.ErrorContains(t, err, "nothing was changed")
 	require.Contains(t, out, "Nobody would be cut off")
@@ -163,9 +163,9 @@ func TestWhoIsCutOffIsShownFirst(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, tc.state == "on", access.On)
 	}
-	out, _ = says(t, "access off")
+	out, _ = mustRun(t, "access off")
 	require.Equal(t, "access control is off already\n", out)
-	out, _ = says(t, "access clients")
+	out, _ = mustRun(t, "access clients")
 	require.Contains(t, out, "trunkline-cli")
 
 	clients := []client.ConnectedClient{
@@ -173,7 +173,7 @@ func TestWhoIsCutOffIsShownFirst(t *testing.T) {
 		{Name: "old", Address: "10.0.0.2:40001", CutOff: "no identity"}, {Name: "b", Identity: "billing", Address: "[::1]:1"},
 		{Name: "b", Identity: "billing", Address: "[::1]:2", CutOff: "billing may not publish calls"},
 	}
-	require.Equal(t, []group{
+	require.Equal(t, []clientGroup{
 		{"old", "10.0.0.1", "no identity", 2}, {"b", "::1", "billing may not publish calls", 1}, {"old", "10.0.0.2", "no identity", 1},
 	}, cutOff(clients))
 }
@@ -198,9 +198,9 @@ func TestNamesOfCertificatesThatLookLabelled(t *testing.T) {
 // TestAQuotaIsNamedWhereItCounts: to who is slowed down, and to who shares that of a tenant.
 func TestAQuotaIsNamedWhereItCounts(t *testing.T) {
 	require.Equal(t, "shares the limits of acme.admin", quotaOf(&client.Identity{Name: "acme.app", Owner: "acme.admin"}))
-	a := governed(t)
-	says(t, "access create me") // who clients of this broker are
-	require.Equal(t, errStuck, whySlow(t.Context(), a, "invoices", errStuck))
-	says(t, "access quota me --records 50")
-	require.ErrorContains(t, whySlow(t.Context(), a, "invoices", errStuck), "a quota may be slowing it down (me: 50 records/s)")
+	a := newAccessFixture(t)
+	mustRun(t, "access create me") // who clients of this broker are
+	require.Equal(t, errStuck, addQuotaHint(t.Context(), a, "invoices", errStuck))
+	mustRun(t, "access quota me --records 50")
+	require.ErrorContains(t, addQuotaHint(t.Context(), a, "invoices", errStuck), "a quota may be slowing it down (me: 50 records/s)")
 }

@@ -35,9 +35,9 @@ func alarmsCommand(contextFile *string) *cobra.Command {
 	}
 	cmd.PersistentFlags().StringVar(&f.topic, "alarms-topic", alarm.DefaultTopic, "alarms.topic of the brokers")
 	cmd.AddCommand(alarmsList(f), alarmsHistory(f),
-		alarmsAct(f, alarm.Acknowledged, "ack", "Acknowledge alarms: somebody is handling them"),
-		alarmsAct(f, alarm.Shelved, "shelve", "Silence alarms for a time"),
-		alarmsAct(f, alarm.Unshelved, "unshelve", "Stop silencing shelved alarms"))
+		alarmsAction(f, alarm.Acknowledged, "ack", "Acknowledge alarms: somebody is handling them"),
+		alarmsAction(f, alarm.Shelved, "shelve", "Silence alarms for a time"),
+		alarmsAction(f, alarm.Unshelved, "unshelve", "Stop silencing shelved alarms"))
 	return cmd
 }
 
@@ -47,14 +47,14 @@ func (f *alarmFlags) with(ctx context.Context, do func(context.Context, *client.
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	defer func() { err = errors.Join(err, c.Close(ctx)) }()
 	v, err := alarm.Open(ctx, c, f.topic)
 	if err == nil {
 		err = do(ctx, c, v)
 	}
-	return whyLate(ctx, c.Admin(), err)
+	return addTimeoutCause(ctx, c.Admin(), err)
 }
 
 func alarmsList(f *alarmFlags) *cobra.Command {
@@ -63,11 +63,11 @@ func alarmsList(f *alarmFlags) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return f.with(cmd.Context(), func(ctx context.Context, c *client.Client, v *alarm.View) error {
 				var standing []alarm.Alarm
-				if err := v.Book(func(b *alarm.Book) { standing = b.Standing() }); err != nil {
+				if err := v.WithState(func(b *alarm.State) { standing = b.Active() }); err != nil {
 					return err
 				}
-				if brokers, err := c.Admin().ClusterStatus(ctx); err == nil && (&health.Facts{Brokers: brokers}).MetadataLeader() == 0 {
-					fmt.Fprintln(cmd.ErrOrStderr(), alarm.Unwatched)
+				if brokers, err := c.Admin().ClusterStatus(ctx); err == nil && (&health.Snapshot{Brokers: brokers}).MetadataLeader() == 0 {
+					fmt.Fprintln(cmd.ErrOrStderr(), alarm.NotWatchedWarning)
 				}
 				if f.json {
 					return printJSON(cmd.OutOrStdout(), map[string]any{"alarms": standing})
@@ -100,17 +100,17 @@ func printAlarms(w io.Writer, standing []alarm.Alarm) error {
 			fmt.Fprintf(&text, "  Flapping: it has returned %s.\n", phrase.Plural(a.Returns, "time"))
 		}
 		if m := a.Acknowledged; m != nil {
-			fmt.Fprintf(&text, "  acknowledged by %s\n", said(m))
+			fmt.Fprintf(&text, "  acknowledged by %s\n", formatAnnotation(m))
 		}
 		if s := a.Shelved; s != nil {
-			fmt.Fprintf(&text, "  shelved until %s by %s\n", s.Until.Local().Format(time.DateTime), said(&s.Mark))
+			fmt.Fprintf(&text, "  shelved until %s by %s\n", s.Until.Local().Format(time.DateTime), formatAnnotation(&s.Annotation))
 		}
 	}
 	_, err := io.WriteString(w, text.String())
 	return err
 }
 
-func said(m *alarm.Mark) string {
+func formatAnnotation(m *alarm.Annotation) string {
 	if m.Comment == "" {
 		return m.By
 	}
@@ -127,7 +127,7 @@ func alarmsHistory(f *alarmFlags) *cobra.Command {
 			}
 			return f.with(cmd.Context(), func(_ context.Context, _ *client.Client, v *alarm.View) error {
 				var events []alarm.Event
-				if err := v.Book(func(b *alarm.Book) { events = b.History(limit) }); err != nil {
+				if err := v.WithState(func(b *alarm.State) { events = b.History(limit) }); err != nil {
 					return err
 				}
 				if f.json {
@@ -136,7 +136,7 @@ func alarmsHistory(f *alarmFlags) *cobra.Command {
 				return table(cmd.OutOrStdout(), "TIME\tEVENT\tSEVERITY\tALARM\tTEXT", events, func(e alarm.Event) string {
 					text := e.Alarm.Text
 					if e.By != "" {
-						text = said(&alarm.Mark{By: e.By, Comment: e.Comment})
+						text = formatAnnotation(&alarm.Annotation{By: e.By, Comment: e.Comment})
 					}
 					return fmt.Sprintf("%s\t%s\t%s\t%s\t%s", e.Time.Local().Format(time.DateTime), e.Kind, e.Alarm.Severity, e.Alarm.ID, text)
 				})
@@ -148,21 +148,21 @@ func alarmsHistory(f *alarmFlags) *cobra.Command {
 	return cmd
 }
 
-func alarmsAct(f *alarmFlags, kind alarm.Kind, verb, short string) *cobra.Command {
+func alarmsAction(f *alarmFlags, kind alarm.Kind, verb, short string) *cobra.Command {
 	var comment string
-	span := days(8 * time.Hour)
+	span := longDuration(8 * time.Hour)
 	cmd := &cobra.Command{
 		Use: verb + " ALARM...", Short: short, Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return f.with(cmd.Context(), func(ctx context.Context, c *client.Client, v *alarm.View) error {
-				by := alarm.Who(ctx, c)
+				by := alarm.IdentityOf(ctx, c)
 				if u, err := user.Current(); by == "" && err == nil {
 					by = u.Username // nobody has to prove who they are
 				}
 				for _, id := range args {
-					err := v.Act(ctx, c, f.topic, alarm.Act{Kind: kind, Alarm: id, By: by, Comment: comment, For: time.Duration(span)})
+					err := v.Act(ctx, c, f.topic, alarm.Action{Kind: kind, Alarm: id, By: by, Comment: comment, For: time.Duration(span)})
 					if err != nil {
-						return listedBy("trunkline alarms list", err)
+						return addListHint("trunkline alarms list", err)
 					}
 					if _, err := fmt.Fprintf(cmd.OutOrStdout(), "%s %s\n", kind, id); err != nil {
 						return err
@@ -172,12 +172,12 @@ func alarmsAct(f *alarmFlags, kind alarm.Kind, verb, short string) *cobra.Comman
 			})
 		},
 		ValidArgsFunction: func(cmd *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
-			ctx, cancel := context.WithTimeout(cmd.Context(), completeWithin)
+			ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 			defer cancel()
 			var ids []string
 			err := f.with(ctx, func(_ context.Context, _ *client.Client, v *alarm.View) error {
-				return v.Book(func(b *alarm.Book) {
-					for _, a := range b.Standing() {
+				return v.WithState(func(b *alarm.State) {
+					for _, a := range b.Active() {
 						ids = append(ids, a.ID)
 					}
 				})

@@ -50,7 +50,7 @@ func (r memberRow) line() string {
 func brokerList(contextFile *string) *cobra.Command {
 	return withJSON(&cobra.Command{
 		Use: "list", Short: "List the brokers of the cluster with their states", Args: cobra.NoArgs,
-		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
+		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
 			brokers, err := a.ClusterStatus(ctx)
 			if err != nil {
 				return err
@@ -79,7 +79,7 @@ type moveRow struct {
 func brokerMoves(contextFile *string) *cobra.Command {
 	return withJSON(&cobra.Command{
 		Use: "moves", Short: "List the moves of replicas that are under way; `cluster plan` says how far they are", Args: cobra.NoArgs,
-		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
+		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
 			moves, err := a.Moves(ctx)
 			if err != nil {
 				return err

@@ -20,8 +20,8 @@ import (
 // defaultAdmin is the admin address of a broker whose configuration names none.
 const defaultAdmin = "127.0.0.1:7402"
 
-// probeText bounds how much of an answer is read: a reason is a line.
-const probeText = 4 << 10
+// maxProbeResponse bounds how much of an answer is read: a reason is a line.
+const maxProbeResponse = 4 << 10
 
 // brokerProbe asks a broker's admin endpoint, for health checks where there is nothing but this program.
 func brokerProbe(contextFile *string) *cobra.Command {
@@ -45,7 +45,7 @@ The exit code is 0 if so. Otherwise it is 1, and the reason is printed.`,
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), limit)
 			defer cancel()
-			answer, err := askAdmin(ctx, admin, path, *contextFile)
+			answer, err := probeAdmin(ctx, admin, path, *contextFile)
 			if err != nil {
 				return err
 			}
@@ -64,8 +64,8 @@ The exit code is 0 if so. Otherwise it is 1, and the reason is printed.`,
 // speaksTLS is what a broker with admin_tls answers to plain HTTP.
 const speaksTLS = "HTTP request to an HTTPS server"
 
-// askAdmin asks over HTTP, or HTTPS where the broker speaks that.
-func askAdmin(ctx context.Context, admin, path, contextFile string) (string, error) {
+// probeAdmin asks over HTTP, or HTTPS where the broker speaks that.
+func probeAdmin(ctx context.Context, admin, path, contextFile string) (string, error) {
 	address, secure := strings.CutPrefix(strings.TrimRight(admin, "/"), "https://") // people copy it from a browser
 	address = strings.TrimPrefix(address, "http://")
 	if !secure {
@@ -74,16 +74,16 @@ func askAdmin(ctx context.Context, admin, path, contextFile string) (string, err
 			return answer, err
 		}
 	}
-	config, err := trust(address, contextFile)
+	config, err := probeTLSConfig(address, contextFile)
 	if err != nil {
 		return "", err
 	}
 	return probe(ctx, &http.Client{Transport: &http.Transport{TLSClientConfig: config}}, "https://"+address+path)
 }
 
-// trust says which certificate a broker with admin_tls must show: one that a client with the context file would accept. Whoever listens on
+// probeTLSConfig says which certificate a broker with admin_tls must show: one that a client with the context file would accept. Whoever listens on
 // this machine may show any: a broker's certificate seldom names loopback, and the probe sends no secret.
-func trust(address, contextFile string) (*tls.Config, error) {
+func probeTLSConfig(address, contextFile string) (*tls.Config, error) {
 	secure := &tls.Config{MinVersion: tls.VersionTLS13}
 	if host, _, _ := net.SplitHostPort(address); host == "localhost" || net.ParseIP(host).IsLoopback() {
 		secure.InsecureSkipVerify = true //nolint:gosec // see above
@@ -119,7 +119,7 @@ func probe(ctx context.Context, c *http.Client, url string) (string, error) {
 		return "", fmt.Errorf("the broker does not answer at --admin, its admin_listen: %w", err)
 	}
 	defer resp.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(resp.Body, probeText))
+	text, err := io.ReadAll(io.LimitReader(resp.Body, maxProbeResponse))
 	if err != nil {
 		return "", fmt.Errorf("the broker's answer was cut short: %w", err)
 	}

@@ -65,7 +65,7 @@ func TestWhomTheProbeTrusts(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "context.json")
 	require.NoError(t, os.WriteFile(file, []byte(`{"brokers": ["b1.example:7400"], "server_name": "prod.example"}`), 0o600))
-	config, err := trust("b1.example:7402", file)
+	config, err := probeTLSConfig("b1.example:7402", file)
 	require.NoError(t, err)
 	require.False(t, config.InsecureSkipVerify)
 	require.Nil(t, config.RootCAs, "those of the system")
@@ -73,10 +73,10 @@ func TestWhomTheProbeTrusts(t *testing.T) {
 
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "ca.pem"), nil, 0o600))
 	require.NoError(t, os.WriteFile(file, []byte(`{"brokers": ["b1.example:7400"], "ca": "ca.pem"}`), 0o600))
-	config, err = trust("b1.example:7402", file)
+	config, err = probeTLSConfig("b1.example:7402", file)
 	require.NoError(t, err)
 	require.NotNil(t, config.RootCAs)
-	config, err = trust(defaultAdmin, file)
+	config, err = probeTLSConfig(defaultAdmin, file)
 	require.NoError(t, err)
 	require.True(t, config.InsecureSkipVerify)
 }

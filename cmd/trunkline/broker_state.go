@@ -16,8 +16,8 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// watchEvery is how often a command that waits looks at the cluster.
-const watchEvery = 500 * time.Millisecond
+// pollInterval is how often a command that waits looks at the cluster.
+const pollInterval = 500 * time.Millisecond
 
 // clusterAdmin is the part of client.Admin that commands use which change brokers.
 type clusterAdmin interface {
@@ -30,8 +30,8 @@ type brokerChange struct {
 	use, short string
 	to         protocol.BrokerState
 	check      func(ctx context.Context, a clusterAdmin, id protocol.BrokerID) error // before; nil: none
-	// look returns what is left to be done or, if nothing is, what is said of that. nil: it is done at once.
-	look func(ctx context.Context, a clusterAdmin, id protocol.BrokerID) (left, done string, err error)
+	// progress returns what is left to be done or, if nothing is, what is said of that. nil: it is done at once.
+	progress func(ctx context.Context, a clusterAdmin, id protocol.BrokerID) (left, done string, err error)
 }
 
 func (c brokerChange) command(contextFile *string) *cobra.Command {
@@ -45,7 +45,7 @@ func (c brokerChange) command(contextFile *string) *cobra.Command {
 			}
 			return withClient(cmd.Context(), *contextFile, func(cl *client.Client) error {
 				if c.to == protocol.BrokerLeaving && wait != 0 && hasContextOf(cmd.Context(), cl.Admin(), id) {
-					c.look = lookOwnRetired
+					c.progress = selfDecommissionProgress
 				}
 				return c.run(cmd.Context(), cmd.OutOrStdout(), cl.Admin(), id, wait)
 			})
@@ -60,7 +60,7 @@ func (c brokerChange) run(ctx context.Context, out io.Writer, a clusterAdmin, id
 	if err := c.change(ctx, a, id); err != nil {
 		return err
 	}
-	if c.look == nil || wait == 0 {
+	if c.progress == nil || wait == 0 {
 		_, err := fmt.Fprintf(out, "broker %d: %s\n", id, c.to)
 		return err
 	}
@@ -68,18 +68,18 @@ func (c brokerChange) run(ctx context.Context, out io.Writer, a clusterAdmin, id
 }
 
 func (c brokerChange) change(ctx context.Context, a clusterAdmin, id protocol.BrokerID) error {
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	if c.check != nil {
 		if err := c.check(ctx, a, id); err != nil {
 			return err
 		}
 	}
-	return whyLate(ctx, a, listedBy("trunkline broker list", a.SetBrokerState(ctx, id, c.to)))
+	return addTimeoutCause(ctx, a, addListHint("trunkline broker list", a.SetBrokerState(ctx, id, c.to)))
 }
 
-// errStays ends the wait for a broker that was to leave.
-var errStays = errors.New("it does not leave: it was drained or made active again meanwhile, and keeps the replicas that it has")
+// errDecommissionCancelled ends the wait for a broker that was to leave.
+var errDecommissionCancelled = errors.New("it does not leave: it was drained or made active again meanwhile, and keeps the replicas that it has")
 
 // watch prints what is left whenever that changes, until nothing is.
 func (c brokerChange) watch(ctx context.Context, out io.Writer, a clusterAdmin, id protocol.BrokerID, wait time.Duration) error {
@@ -87,11 +87,11 @@ func (c brokerChange) watch(ctx context.Context, out io.Writer, a clusterAdmin, 
 	defer cancel()
 	said := ""
 	for {
-		call, end := context.WithTimeout(ctx, callLimit)
-		left, done, err := c.look(call, a, id)
+		call, end := context.WithTimeout(ctx, callTimeout)
+		left, done, err := c.progress(call, a, id)
 		end()
 		switch {
-		case errors.Is(err, errStays):
+		case errors.Is(err, errDecommissionCancelled):
 			return fmt.Errorf("broker %d: %w", id, err)
 		case errors.Is(err, protocol.ErrUnauthorized):
 			return fmt.Errorf("broker %d: this client is not let in any more, and the work continues: "+
@@ -110,14 +110,14 @@ func (c brokerChange) watch(ctx context.Context, out io.Writer, a clusterAdmin, 
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("broker %d: %s, and the work continues: %s; `trunkline cluster plan` shows the progress, or what blocks it", id, ended(ctx, wait), said)
-		case <-time.After(watchEvery):
+			return fmt.Errorf("broker %d: %s, and the work continues: %s; `trunkline cluster plan` shows the progress, or what blocks it", id, describeTimeout(ctx, wait), said)
+		case <-time.After(pollInterval):
 		}
 	}
 }
 
-// ended says why waiting is over: its limit, or somebody who did not want to wait so long.
-func ended(ctx context.Context, limit time.Duration) string {
+// describeTimeout says why waiting is over: its limit, or somebody who did not want to wait so long.
+func describeTimeout(ctx context.Context, limit time.Duration) string {
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return fmt.Sprintf("not done after %v", limit)
 	}
@@ -126,7 +126,7 @@ func ended(ctx context.Context, limit time.Duration) string {
 
 func brokerDrain(contextFile *string) *cobra.Command {
 	return brokerChange{
-		use: "drain ID", short: "Hand over the partitions that a broker leads and give it no new ones", to: protocol.BrokerDrained, look: lookDrained,
+		use: "drain ID", short: "Hand over the partitions that a broker leads and give it no new ones", to: protocol.BrokerDrained, progress: drainProgress,
 	}.command(contextFile)
 }
 
@@ -136,43 +136,43 @@ func brokerUndrain(contextFile *string) *cobra.Command {
 	}.command(contextFile)
 }
 
-// lookDrained says what keeps a broker that is drained.
-func lookDrained(ctx context.Context, a clusterAdmin, id protocol.BrokerID) (left, done string, err error) {
+// drainProgress says what keeps a broker that is drained.
+func drainProgress(ctx context.Context, a clusterAdmin, id protocol.BrokerID) (left, done string, err error) {
 	facts, err := health.Read(ctx, a)
 	if err != nil {
 		return "", "", err
 	}
-	left, stay := facts.Draining(id)
+	left, stay := facts.DrainStatus(id)
 	done = "drained: it leads nothing"
 	if len(stay) > 0 {
 		done += " that others can lead,"
 	}
-	if risks := slices.DeleteFunc([]string{facts.WillPause(id), facts.AlsoDrained(id)}, func(s string) bool { return s == "" }); len(risks) > 0 {
+	if risks := slices.DeleteFunc([]string{facts.PauseWarning(id), facts.OtherDrainedWarning(id)}, func(s string) bool { return s == "" }); len(risks) > 0 {
 		return left, done + " but " + strings.Join(risks, "; "), nil
 	}
 	return left, done + " and can be stopped, if `trunkline cluster health` finds no replica elsewhere that lacks records", nil
 }
 
-// retired is what is said of a broker that has left.
-const retired = "retired: its process can be stopped and its data_dir deleted; its ID is never used again"
+// retiredMessage is what is said of a broker that has left.
+const retiredMessage = "retired: its process can be stopped and its data_dir deleted; its ID is never used again"
 
-// lookRetired says what keeps a broker that leaves. That it is gone is the word of the metadata, not of the list, which is that of a broker
+// decommissionProgress says what keeps a broker that leaves. That it is gone is the word of the metadata, not of the list, which is that of a broker
 // that may lag: what is done to the broker then cannot be undone.
-func lookRetired(ctx context.Context, a clusterAdmin, id protocol.BrokerID) (left, done string, err error) {
+func decommissionProgress(ctx context.Context, a clusterAdmin, id protocol.BrokerID) (left, done string, err error) {
 	facts, err := health.Read(ctx, a)
 	if err != nil {
 		return "", "", err
 	}
 	if b := health.Find(facts.Brokers, id); b != nil {
 		if b.State != protocol.BrokerLeaving {
-			return "", "", errStays
+			return "", "", errDecommissionCancelled
 		}
-		return facts.Leaving(b), "", nil
+		return facts.DecommissionStatus(b), "", nil
 	}
 	err = a.SetBrokerState(ctx, id, protocol.BrokerLeaving)
 	switch {
 	case errors.Is(err, client.ErrNotFound):
-		return "", retired, nil
+		return "", retiredMessage, nil
 	case err != nil:
 		return "", "", err
 	}
@@ -181,7 +181,7 @@ func lookRetired(ctx context.Context, a clusterAdmin, id protocol.BrokerID) (lef
 
 // hasContextOf reports whether the client is known to be let in by the token in a broker's data_dir.
 func hasContextOf(ctx context.Context, a *client.Admin, id protocol.BrokerID) bool {
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	brokers, err := a.ClusterStatus(ctx)
 	if err != nil || !slices.ContainsFunc(brokers, func(b client.BrokerStatus) bool { return b.Level >= protocol.AccessLevel }) {
@@ -191,10 +191,10 @@ func hasContextOf(ctx context.Context, a *client.Admin, id protocol.BrokerID) bo
 	return err == nil && self.Identity == fmt.Sprintf("$broker-%d", id)
 }
 
-// lookOwnRetired is lookRetired for a client with the context of the broker that leaves. The metadata drop that identity in the step that retires
+// selfDecommissionProgress is lookRetired for a client with the context of the broker that leaves. The metadata drop that identity in the step that retires
 // the broker, and nobody else can: so their word is that the other brokers refuse the client. If the broker itself does too, it is the client's
 // token or certificate that was replaced.
-func lookOwnRetired(ctx context.Context, a clusterAdmin, id protocol.BrokerID) (left, done string, err error) {
+func selfDecommissionProgress(ctx context.Context, a clusterAdmin, id protocol.BrokerID) (left, done string, err error) {
 	brokers, err := a.ClusterStatus(ctx)
 	if err != nil {
 		return "", "", err
@@ -206,10 +206,10 @@ func lookOwnRetired(ctx context.Context, a clusterAdmin, id protocol.BrokerID) (
 		doubtful = doubtful || b.ID == id && refuses || b.ID != id && b.Err == nil
 	}
 	if refused && !doubtful {
-		return "", retired + ". This context was its own and has ended with it", nil
+		return "", retiredMessage + ". This context was its own and has ended with it", nil
 	}
 	if !refused {
-		if left, done, err = lookRetired(ctx, a, id); !errors.Is(err, protocol.ErrUnauthorized) {
+		if left, done, err = decommissionProgress(ctx, a, id); !errors.Is(err, protocol.ErrUnauthorized) {
 			return left, done, err
 		}
 	}
@@ -218,20 +218,20 @@ func lookOwnRetired(ctx context.Context, a clusterAdmin, id protocol.BrokerID) (
 
 func brokerDecommission(contextFile *string) *cobra.Command {
 	return brokerChange{
-		use: "decommission ID", short: "Move all replicas off a broker, running or lost, and retire it for good", to: protocol.BrokerLeaving, look: lookRetired,
+		use: "decommission ID", short: "Move all replicas off a broker, running or lost, and retire it for good", to: protocol.BrokerLeaving, progress: decommissionProgress,
 	}.command(contextFile)
 }
 
 func brokerReplace(contextFile *string) *cobra.Command {
 	var with string
 	change := brokerChange{
-		use: "replace ID --with ID", short: "Replace a broker by one that has joined, and retire it", to: protocol.BrokerLeaving, look: lookRetired,
+		use: "replace ID --with ID", short: "Replace a broker by one that has joined, and retire it", to: protocol.BrokerLeaving, progress: decommissionProgress,
 		check: func(ctx context.Context, a clusterAdmin, id protocol.BrokerID) error {
 			heir, err := brokerID(with)
 			if err != nil {
 				return fmt.Errorf("--with: %w", err)
 			}
-			return mayReplace(ctx, a, id, heir)
+			return checkReplacement(ctx, a, id, heir)
 		},
 	}
 	cmd := change.command(contextFile)
@@ -242,7 +242,7 @@ func brokerReplace(contextFile *string) *cobra.Command {
 	return cmd
 }
 
-func mayReplace(ctx context.Context, a clusterAdmin, id, heir protocol.BrokerID) error {
+func checkReplacement(ctx context.Context, a clusterAdmin, id, heir protocol.BrokerID) error {
 	brokers, err := a.ClusterStatus(ctx)
 	if err != nil {
 		return err

@@ -18,7 +18,7 @@ import (
 
 // lagging is a cluster whose list of brokers is not what its metadata say.
 type lagging struct {
-	*health.Facts
+	*health.Snapshot
 	err   error // of a change: the word of the metadata
 	asked []protocol.BrokerState
 }
@@ -37,42 +37,42 @@ func (l *lagging) SetBrokerState(_ context.Context, _ protocol.BrokerID, s proto
 
 // TestABrokerIsRetiredByTheWordOfTheMetadata: a list without it may be that of a broker that has just started.
 func TestABrokerIsRetiredByTheWordOfTheMetadata(t *testing.T) {
-	a := &lagging{Facts: &health.Facts{Brokers: healthtest.Whole().Brokers[:2]}}
+	a := &lagging{Snapshot: &health.Snapshot{Brokers: healthtest.Healthy().Brokers[:2]}}
 	for _, err := range []error{nil, protocol.Errorf(protocol.CodeUnavailable, "no leader")} {
 		a.err = err
-		left, done, got := lookRetired(t.Context(), a, 3)
+		left, done, got := decommissionProgress(t.Context(), a, 3)
 		require.Equal(t, err, got)
 		require.Empty(t, done)
 		require.True(t, left != "" || got != nil, "it is not done")
 	}
 	a.err = protocol.Errorf(protocol.CodeNotFound, "broker 3 was retired")
-	left, done, err := lookRetired(t.Context(), a, 3)
+	left, done, err := decommissionProgress(t.Context(), a, 3)
 	require.NoError(t, err)
 	require.Empty(t, left)
 	require.Contains(t, done, "retired")
 	require.Equal(t, []protocol.BrokerState{protocol.BrokerLeaving, protocol.BrokerLeaving, protocol.BrokerLeaving}, a.asked)
 
 	a.asked = nil
-	_, _, err = lookRetired(t.Context(), a, 2)
-	require.ErrorIs(t, err, errStays)
+	_, _, err = decommissionProgress(t.Context(), a, 2)
+	require.ErrorIs(t, err, errDecommissionCancelled)
 	require.Empty(t, a.asked, "it is listed")
 }
 
 func TestWhatKeepsABrokerThatLeaves(t *testing.T) {
-	c, gone := healthtest.Whole(), client.Broker{State: protocol.BrokerLeaving}
-	require.Equal(t, "2 replicas to be moved away", c.Leaving(&client.BrokerStatus{Broker: gone, Replicas: 2}))
-	require.Contains(t, c.Leaving(&client.BrokerStatus{Broker: gone}), "about to be retired")
-	healthtest.Die(c, 3, time.Second)
-	require.Contains(t, c.Leaving(&c.Brokers[2]), "4 of its 4 replicas cannot be re-replicated")
+	c, gone := healthtest.Healthy(), client.Broker{State: protocol.BrokerLeaving}
+	require.Equal(t, "2 replicas to be moved away", c.DecommissionStatus(&client.BrokerStatus{Broker: gone, Replicas: 2}))
+	require.Contains(t, c.DecommissionStatus(&client.BrokerStatus{Broker: gone}), "about to be retired")
+	healthtest.Kill(c, 3, time.Second)
+	require.Contains(t, c.DecommissionStatus(&c.Brokers[2]), "4 of its 4 replicas cannot be re-replicated")
 	healthtest.Join(c, 4)
-	require.Contains(t, c.Leaving(&c.Brokers[2]), "its replicas are re-replicated")
+	require.Contains(t, c.DecommissionStatus(&c.Brokers[2]), "its replicas are re-replicated")
 }
 
 // TestASilentBrokerIsNotDrained: one that gets no processor is drained because it does not answer, and leads all the same.
 func TestASilentBrokerIsNotDrained(t *testing.T) {
-	c := healthtest.Whole()
+	c := healthtest.Healthy()
 	left := func(id protocol.BrokerID) string {
-		left, stay := c.Draining(id)
+		left, stay := c.DrainStatus(id)
 		require.Empty(t, stay)
 		return left
 	}
@@ -82,10 +82,10 @@ func TestASilentBrokerIsNotDrained(t *testing.T) {
 	b.Err = errors.New("deadline exceeded")
 	const hint = "; other brokers hear from it, but drain and roll need a connection from this machine to each broker, this one at h:1"
 	require.Equal(t, "it does not answer: deadline exceeded"+hint, left(2))
-	require.Equal(t, "broker 2 does not answer: deadline exceeded"+hint, c.InTheWay(1, false))
-	dead := healthtest.Whole()
-	healthtest.Die(dead, 2, time.Minute)
-	said, _ := dead.Draining(2)
+	require.Equal(t, "broker 2 does not answer: deadline exceeded"+hint, c.StopBlocker(1, false))
+	dead := healthtest.Healthy()
+	healthtest.Kill(dead, 2, time.Minute)
+	said, _ := dead.DrainStatus(2)
 	require.Equal(t, "it does not answer: no connection", said)
 	b.Err, b.Leading = nil, 0
 	require.Empty(t, left(2))
@@ -95,42 +95,42 @@ func TestASilentBrokerIsNotDrained(t *testing.T) {
 
 // TestWhatNobodyElseCanLeadStays: partitions with one replica, or whose others are drained too.
 func TestWhatNobodyElseCanLeadStays(t *testing.T) {
-	c := healthtest.Whole() // broker 2 leads calls/1
+	c := healthtest.Healthy() // broker 2 leads calls/1
 	b := &c.Brokers[1]
 	b.State, b.Leading = protocol.BrokerDrained, 2
 	c.Topics[0].Partitions[3] = client.TopicPartition{Partition: 3, Leader: 2, Replicas: []protocol.BrokerID{2}}
-	left, _ := c.Draining(2)
+	left, _ := c.DrainStatus(2)
 	require.Equal(t, "it leads 1 partition", left)
 	b.Leading = 1
-	left, stay := c.Draining(2)
+	left, stay := c.DrainStatus(2)
 	require.Empty(t, left)
 	require.Equal(t, []protocol.TopicPartition{{Topic: 1, Partition: 3}}, stay)
-	require.Equal(t, "1 partition will pause while it is down, since the other replicas that answer are no majority: calls/3", c.WillPause(2))
+	require.Equal(t, "1 partition will pause while it is down, since the other replicas that answer are no majority: calls/3", c.PauseWarning(2))
 
 	b.Leading, c.Brokers[0].State, c.Brokers[2].State = 2, protocol.BrokerDrained, protocol.BrokerLeaving
-	left, stay = c.Draining(2)
+	left, stay = c.DrainStatus(2)
 	require.Empty(t, left)
 	require.Len(t, stay, 2)
-	require.Contains(t, c.WillPause(2), "1 partition will pause", "drained brokers take calls/1 over when its leader is gone")
+	require.Contains(t, c.PauseWarning(2), "1 partition will pause", "drained brokers take calls/1 over when its leader is gone")
 
 	c.Brokers[0].State = protocol.BrokerActive
-	healthtest.Die(c, 1, time.Minute)
-	left, _ = c.Draining(2)
+	healthtest.Kill(c, 1, time.Minute)
+	left, _ = c.DrainStatus(2)
 	require.Empty(t, left, "a broker that is dead takes nothing over")
 }
 
 // TestWhoWaitsForABrokerToLeaveIsToldThatItStays, at once and not after an hour, and who mistypes an ID where the right ones are.
 func TestWhoWaitsForABrokerToLeaveIsToldThatItStays(t *testing.T) {
-	a := &lagging{Facts: healthtest.Whole()} // in which somebody makes the broker active as soon as it leaves
-	leave := brokerChange{to: protocol.BrokerLeaving, look: lookRetired}
-	require.ErrorIs(t, leave.run(t.Context(), io.Discard, a, 2, time.Minute), errStays)
+	a := &lagging{Snapshot: healthtest.Healthy()} // in which somebody makes the broker active as soon as it leaves
+	leave := brokerChange{to: protocol.BrokerLeaving, progress: decommissionProgress}
+	require.ErrorIs(t, leave.run(t.Context(), io.Discard, a, 2, time.Minute), errDecommissionCancelled)
 	a.err = protocol.Errorf(protocol.CodeNotFound, "there is no broker 9")
 	require.ErrorContains(t, leave.run(t.Context(), io.Discard, a, 9, time.Minute), "`trunkline broker list`")
 }
 
 func TestWhoIsNotLetInAnyMoreStopsWaiting(t *testing.T) {
-	a := &lagging{Facts: &health.Facts{}, err: protocol.Errorf(protocol.CodeUnauthorized, "unknown token")}
-	err := brokerChange{look: lookRetired}.watch(t.Context(), io.Discard, a, 1, time.Hour)
+	a := &lagging{Snapshot: &health.Snapshot{}, err: protocol.Errorf(protocol.CodeUnauthorized, "unknown token")}
+	err := brokerChange{progress: decommissionProgress}.watch(t.Context(), io.Discard, a, 1, time.Hour)
 	require.ErrorContains(t, err, "`trunkline broker list` with another context")
 }
 
@@ -150,12 +150,12 @@ func TestTheEndOfItsOwnContextSaysThatABrokerIsRetired(t *testing.T) {
 		"its token was replaced":    {[3]error{refuses, refuses, refuses}, false},
 		"it alone refuses a client": {[3]error{refuses, silent, silent}, false},
 	} {
-		a := &lagging{Facts: healthtest.Whole()}
+		a := &lagging{Snapshot: healthtest.Healthy()}
 		a.Brokers[0].State = protocol.BrokerLeaving
 		for i, err := range c.answers {
 			a.Brokers[i].Err = err
 		}
-		left, done, err := lookOwnRetired(t.Context(), a, 1)
+		left, done, err := selfDecommissionProgress(t.Context(), a, 1)
 		require.NoError(t, err, name)
 		require.Equal(t, c.retired, left == "", name)
 		require.Equal(t, c.retired, done != "", name)
@@ -164,33 +164,33 @@ func TestTheEndOfItsOwnContextSaysThatABrokerIsRetired(t *testing.T) {
 
 // TestDrainSaysWhatStopsWithTheBroker: while another one is down, or with two replicas, the others are no majority.
 func TestDrainSaysWhatStopsWithTheBroker(t *testing.T) {
-	c := healthtest.Whole()
-	require.Empty(t, c.Outvoted(2))
+	c := healthtest.Healthy()
+	require.Empty(t, c.QuorumDependents(2))
 	c.Topics[0].Partitions[3].Replicas = []protocol.BrokerID{1, 2}
-	require.Equal(t, "calls/3", c.Names(c.Outvoted(2)))
-	require.Empty(t, c.Outvoted(3))
-	healthtest.Die(c, 1, time.Minute)
-	require.Len(t, c.Outvoted(2), 5, "the metadata and all partitions")
+	require.Equal(t, "calls/3", c.Names(c.QuorumDependents(2)))
+	require.Empty(t, c.QuorumDependents(3))
+	healthtest.Kill(c, 1, time.Minute)
+	require.Len(t, c.QuorumDependents(2), 5, "the metadata and all partitions")
 }
 
 func TestDrainEndsWhenNothingIsLed(t *testing.T) {
 	f, _, _ := newRoll(t)
 	f.Brokers[1].Leading = 0
 	var out bytes.Buffer
-	require.NoError(t, brokerChange{to: protocol.BrokerDrained, look: lookDrained}.run(t.Context(), &out, f, 2, time.Minute))
+	require.NoError(t, brokerChange{to: protocol.BrokerDrained, progress: drainProgress}.run(t.Context(), &out, f, 2, time.Minute))
 	require.Contains(t, out.String(), "broker 2: drained: it leads nothing and can be stopped")
 	require.Equal(t, []string{"2 drained"}, f.log)
 
 	out.Reset()
 	f.Brokers[1].Leading, f.Topics[0].Partitions[1].Replicas = 1, []protocol.BrokerID{2}
-	require.NoError(t, brokerChange{to: protocol.BrokerDrained, look: lookDrained}.run(t.Context(), &out, f, 2, time.Minute))
+	require.NoError(t, brokerChange{to: protocol.BrokerDrained, progress: drainProgress}.run(t.Context(), &out, f, 2, time.Minute))
 	require.Contains(t, out.String(), "1 partition will pause while it is down, since the other replicas that answer are no majority: calls/1")
 
 	f.Brokers[1].Err = errors.New("deadline exceeded")
-	err := brokerChange{to: protocol.BrokerDrained, look: lookDrained}.run(t.Context(), &out, f, 2, time.Millisecond)
+	err := brokerChange{to: protocol.BrokerDrained, progress: drainProgress}.run(t.Context(), &out, f, 2, time.Millisecond)
 	require.ErrorContains(t, err, "broker 2: not done after 1ms, and the work continues: it does not answer")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	err = brokerChange{to: protocol.BrokerDrained, look: lookDrained}.run(ctx, &out, f, 2, time.Minute)
+	err = brokerChange{to: protocol.BrokerDrained, progress: drainProgress}.run(ctx, &out, f, 2, time.Minute)
 	require.ErrorContains(t, err, "broker 2: interrupted, and the work continues: it does not answer")
 }

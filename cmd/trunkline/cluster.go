@@ -51,7 +51,7 @@ func clusterCommand(contextFile *string) *cobra.Command {
 	}
 	status := &cobra.Command{
 		Use: "status", Short: "Show every broker and its view of the others", Args: cobra.NoArgs,
-		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
+		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
 			brokers, err := a.ClusterStatus(ctx)
 			if err != nil {
 				return err
@@ -64,7 +64,7 @@ func clusterCommand(contextFile *string) *cobra.Command {
 				return printJSON(cmd.OutOrStdout(), map[string]any{"brokers": rows})
 			}
 			return table(cmd.OutOrStdout(), "BROKER\tLISTEN\tSTATE\tLEADS\tREPLICAS\tCLIENTS\tMETADATA\tBELIEVES", rows, func(r brokerRow) string {
-				return fmt.Sprintf("%d\t%s\t%s\t%d\t%d\t%s\tv%d, leader %s\t%s", r.ID, r.Listen, r.state(), r.Leading, r.Replicas, r.clients(), r.MetadataVersion, orNone(r.MetadataLeader), r.beliefs())
+				return fmt.Sprintf("%d\t%s\t%s\t%d\t%d\t%s\tv%d, leader %s\t%s", r.ID, r.Listen, r.state(), r.Leading, r.Replicas, r.clients(), r.MetadataVersion, orNone(r.MetadataLeader), r.peerStates())
 			})
 		}),
 	}
@@ -103,7 +103,7 @@ func (r brokerRow) clients() string {
 	return strconv.Itoa(r.Clients)
 }
 
-func (r brokerRow) beliefs() string {
+func (r brokerRow) peerStates() string {
 	words := make([]string, 0, len(r.Peers))
 	for _, p := range r.Peers {
 		words = append(words, fmt.Sprintf("%d %s", p.Broker, p.State))

@@ -23,7 +23,7 @@ hold tokens or the identities of named producers, which no client can list.`,
 			return withClient(cmd.Context(), *contextFile, func(c *client.Client) error {
 				b, err := archive.BackupCluster(cmd.Context(), c, out)
 				if err != nil {
-					return whyLate(cmd.Context(), c.Admin(), err)
+					return addTimeoutCause(cmd.Context(), c.Admin(), err)
 				}
 				_, err = fmt.Fprintf(cmd.OutOrStdout(), "backed up cluster %s: %s, %s\n", b.Cluster, phrase.Plural(len(b.Topics), "topic"), phrase.Plural(len(b.Brokers), "broker"))
 				return err

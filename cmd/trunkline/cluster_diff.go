@@ -50,7 +50,7 @@ func (s *selection) conflicts(ctx context.Context, a replicaAdmin) (*client.Veri
 		return nil, protocol.Errorf(protocol.CodeTopicNotFound, "no broker that answers has such a partition of topic %q", s.topic)
 	}
 	v.Partitions = slices.DeleteFunc(selected, func(p client.VerifiedPartition) bool {
-		result, _ := verdictOf(&p)
+		result, _ := worstResult(&p)
 		return result != client.ReplicasDiffer && !slices.ContainsFunc(p.Replicas, func(r client.VerifiedReplica) bool { return r.Offline != "" })
 	})
 	return v, nil
@@ -220,7 +220,7 @@ func diffCopy(ctx context.Context, c *client.Client, p *client.VerifiedPartition
 
 // diffTopics returns the topics in a broker's metadata, and the names of those that the reference lacks or has in another shape.
 func diffTopics(ctx context.Context, a *client.Admin, broker, reference protocol.BrokerID) (all []topicShape, own []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var sides [2][]topicShape
 	for i, b := range []protocol.BrokerID{broker, reference} {
@@ -281,7 +281,7 @@ type copyPair struct {
 func (cp *copyPair) compare(ctx context.Context, from, to protocol.Offset) (protocol.Offset, error) {
 	var readers [2]*client.BatchReader
 	for i, b := range cp.brokers {
-		opening, cancel := context.WithTimeout(ctx, callLimit)
+		opening, cancel := context.WithTimeout(ctx, callTimeout)
 		r, err := cp.c.BatchReader(opening, cp.name, client.ReadPartitions(cp.p.Partition), client.StartAt(client.AtOffset(from)), client.FromViewOf(b))
 		cancel()
 		if err != nil {
@@ -291,7 +291,7 @@ func (cp *copyPair) compare(ctx context.Context, from, to protocol.Offset) (prot
 		readers[i] = r
 	}
 	for from < to {
-		reading, cancel := context.WithTimeout(ctx, callLimit)
+		reading, cancel := context.WithTimeout(ctx, callTimeout)
 		x, errX := readers[0].Receive(reading)
 		y, errY := readers[1].Receive(reading)
 		cancel()
@@ -318,7 +318,7 @@ func printDiffs(w io.Writer, diffs []partitionDiff) error {
 		if d.Topic == phrase.Metadata {
 			extent = "TOPICS\tVERSION"
 		}
-		fmt.Fprintf(text, "%s\n", phrase.Place(d.Topic, d.Partition))
+		fmt.Fprintf(text, "%s\n", phrase.Partition(d.Topic, d.Partition))
 		head := fmt.Sprintf("BROKER\t%s\tAGREES WITH\tWHAT BROKER %d LACKS", extent, d.Reference)
 		if err := table(text, head, d.Copies, func(c copyDiff) string {
 			agrees, first := "-", uint64(c.Start)
@@ -334,7 +334,7 @@ func printDiffs(w io.Writer, diffs []partitionDiff) error {
 			} else if c.AtLeast > 0 {
 				extent = fmt.Sprintf("%d\tunknown, at least %d", first, c.AtLeast)
 			}
-			return fmt.Sprintf("%d\t%s\t%s\t%s", c.Broker, extent, agrees, d.own(&c))
+			return fmt.Sprintf("%d\t%s\t%s\t%s", c.Broker, extent, agrees, d.extraContent(&c))
 		}); err != nil {
 			return err
 		}
@@ -347,8 +347,8 @@ func printDiffs(w io.Writer, diffs []partitionDiff) error {
 	return err
 }
 
-// own says what a copy has that the reference lacks.
-func (d *partitionDiff) own(c *copyDiff) string {
+// extraContent says what a copy has that the reference lacks.
+func (d *partitionDiff) extraContent(c *copyDiff) string {
 	switch {
 	case c.Problem != "":
 		return "unknown, because " + c.Problem

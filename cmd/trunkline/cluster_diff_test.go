@@ -82,7 +82,7 @@ func (k *keepRecorder) KeepReplica(_ context.Context, on protocol.BrokerID, tp p
 
 func TestKeepTellsTheKeeperLastAndTheMetadataFirst(t *testing.T) {
 	a := &keepRecorder{}
-	k := keeper{a: a, out: io.Discard, broker: 1}
+	k := conflictResolver{a: a, out: io.Discard, broker: 1}
 	chosen, skipped := k.choose(&client.Verification{
 		Partitions: []client.VerifiedPartition{verified(0, "abb"), verified(1, "abb"), verified(2, "abb"), verified(4, "?ab")},
 	})
@@ -101,8 +101,8 @@ func TestKeepTellsTheKeeperLastAndTheMetadataFirst(t *testing.T) {
 	require.NotContains(t, err.Error(), "again", "a broker that has refused would refuse again")
 }
 
-// ailing makes a partition that is intact on broker 1, empty on broker 2 and damaged on broker 3.
-func ailing(topic protocol.TopicID) client.VerifiedPartition {
+// unhealthy makes a partition that is intact on broker 1, empty on broker 2 and damaged on broker 3.
+func unhealthy(topic protocol.TopicID) client.VerifiedPartition {
 	p := verified(topic, "aaa")
 	p.Replicas[0].Next, p.Replicas[1].Applied = 100, 0
 	p.Replicas[2].Ready, p.Replicas[2].Applied, p.Replicas[2].Offline = false, 0, "bad checkpoint"
@@ -111,14 +111,14 @@ func ailing(topic protocol.TopicID) client.VerifiedPartition {
 
 func TestKeepRefusesBeforeItDiscards(t *testing.T) {
 	refusal := func(broker protocol.BrokerID, silent error, all ...client.VerifiedPartition) error {
-		chosen, skipped := (&keeper{broker: broker}).choose(&client.Verification{Partitions: all, Silent: map[protocol.BrokerID]error{3: silent}})
+		chosen, skipped := (&conflictResolver{broker: broker}).choose(&client.Verification{Partitions: all, Silent: map[protocol.BrokerID]error{3: silent}})
 		require.Equal(t, skipped == nil, len(chosen) > 0)
 		return skipped
 	}
-	require.NoError(t, refusal(1, nil, ailing(1)))
-	require.ErrorContains(t, refusal(2, nil, ailing(1)), "the copy on broker 2 is empty")
-	require.ErrorContains(t, refusal(3, nil, ailing(1)), "bad checkpoint")
-	require.ErrorContains(t, refusal(2, nil, ailing(0), verified(1, "abb")), "nothing was changed")
+	require.NoError(t, refusal(1, nil, unhealthy(1)))
+	require.ErrorContains(t, refusal(2, nil, unhealthy(1)), "the copy on broker 2 is empty")
+	require.ErrorContains(t, refusal(3, nil, unhealthy(1)), "bad checkpoint")
+	require.ErrorContains(t, refusal(2, nil, unhealthy(0), verified(1, "abb")), "nothing was changed")
 
 	old := protocol.Errorf(protocol.CodeUnsupported, "tag 23 is not known")
 	require.ErrorContains(t, refusal(1, old, verified(1, "ab?")), "upgrade broker 3 first")
@@ -131,9 +131,9 @@ func TestKeepRefusesBeforeItDiscards(t *testing.T) {
 }
 
 func TestEmptyAndOfflineCopiesHaveNoKnownEnd(t *testing.T) {
-	all, out := []client.VerifiedPartition{ailing(1)}, &strings.Builder{}
+	all, out := []client.VerifiedPartition{unhealthy(1)}, &strings.Builder{}
 	require.NoError(t, printDiffs(out, diffAll(t.Context(), nil, all, 0)))
-	require.NoError(t, (&keeper{out: out, broker: 1}).warn(all))
+	require.NoError(t, (&conflictResolver{out: out, broker: 1}).warn(all))
 	for _, line := range []string{
 		`1 +0 +100 +- +-`, `2 +unknown +unknown +- +unknown, because it is empty`, `3 +unknown +unknown +- .*bad checkpoint`,
 		`t1/0: the copy on broker 2 may hold newer records`, `t1/0: the copy on broker 3 may hold newer records.*salvage.*\.discarded`,

@@ -26,7 +26,7 @@ func printLevels(w io.Writer, r health.Levels) error {
 	}); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(w, "%s\n%s\n", text, r.Standing())
+	_, err := fmt.Fprintf(w, "%s\n%s\n", text, r.Summary())
 	return err
 }
 
@@ -46,7 +46,7 @@ The exit code is 0 if the cluster is at the highest level that any of its broker
 and 1 otherwise.`,
 		Example: `  trunkline cluster finalize --dry-run   # what holds the cluster back
   trunkline cluster finalize`,
-		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
+		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
 			r, err := finalize(ctx, a, dryRun)
 			if err != nil {
 				return err
@@ -54,7 +54,7 @@ and 1 otherwise.`,
 			if wantsJSON(cmd) {
 				err = printJSON(cmd.OutOrStdout(), r)
 			} else if err = printLevels(cmd.OutOrStdout(), r); err == nil {
-				_, err = fmt.Fprint(cmd.OutOrStdout(), r.NotRolled(release))
+				_, err = fmt.Fprint(cmd.OutOrStdout(), r.RestartReminder(release))
 			}
 			if err == nil && !dryRun && r.Level < r.Newest || err == nil && dryRun && r.Shared < r.Newest || err == nil && r.Silent {
 				return errHeldBack
@@ -79,7 +79,7 @@ func finalize(ctx context.Context, a levelAdmin, dryRun bool) (health.Levels, er
 		return health.Levels{}, err
 	}
 	r := health.LevelsOf(brokers)
-	if dryRun || !r.Due() {
+	if dryRun || !r.CanRaise() {
 		return r, nil
 	}
 	level, err := a.RaiseLevel(ctx, protocol.Level(r.Shared))

@@ -76,7 +76,7 @@ func TestFinalize(t *testing.T) {
 // TestFinalizeRemindsOfTheRoll: who installed a release and restarted nobody is not told that all is done.
 func TestFinalizeRemindsOfTheRoll(t *testing.T) {
 	r := health.LevelsOf(levelsOf(1, 1, 1, 1).brokers)
-	require.Contains(t, r.NotRolled("v2"), "No broker runs release v2")
-	require.Empty(t, r.NotRolled("v1"))
-	require.Empty(t, health.LevelsOf(levelsOf(1, 0).brokers).NotRolled("v2"), "nobody answers")
+	require.Contains(t, r.RestartReminder("v2"), "No broker runs release v2")
+	require.Empty(t, r.RestartReminder("v1"))
+	require.Empty(t, health.LevelsOf(levelsOf(1, 0).brokers).RestartReminder("v2"), "nobody answers")
 }

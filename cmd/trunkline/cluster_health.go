@@ -22,7 +22,7 @@ The exit code is 0 if there is none, 2 for warnings, 3 if something does not wor
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			worst := health.Info
 			err := withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
-				facts, err := health.Settled(ctx, a)
+				facts, err := health.ReadSettled(ctx, a)
 				if err != nil {
 					return err
 				}
@@ -51,7 +51,7 @@ func printHealthJSON(w io.Writer, worst health.Severity, found []health.Finding)
 	return printJSON(w, map[string]any{"status": status, "findings": append([]health.Finding{}, found...)})
 }
 
-func printHealth(w io.Writer, facts *health.Facts, worst health.Severity, found []health.Finding) error {
+func printHealth(w io.Writer, facts *health.Snapshot, worst health.Severity, found []health.Finding) error {
 	var text strings.Builder
 	count := map[health.Severity]int{}
 	for _, f := range found {

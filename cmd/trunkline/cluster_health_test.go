@@ -14,10 +14,10 @@ import (
 
 func TestHealthInWordsAndJSON(t *testing.T) {
 	var out bytes.Buffer
-	require.NoError(t, printHealth(&out, healthtest.Whole(), health.Info, nil))
+	require.NoError(t, printHealth(&out, healthtest.Healthy(), health.Info, nil))
 	require.Equal(t, "Healthy: 3 brokers, 4 partitions.\n", out.String())
-	c := healthtest.Whole()
-	healthtest.Die(c, 3, time.Second)
+	c := healthtest.Healthy()
+	healthtest.Kill(c, 3, time.Second)
 	c.Brokers[0].DiskFree = 0
 	found := c.Diagnose()
 	out.Reset()

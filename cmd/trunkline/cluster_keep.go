@@ -16,8 +16,8 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// metadataLimit bounds the wait for brokers that restart to take the chosen metadata.
-const metadataLimit = 2 * time.Minute
+// metadataTimeout bounds the wait for brokers that restart to take the chosen metadata.
+const metadataTimeout = 2 * time.Minute
 
 func clusterKeep(contextFile *string) *cobra.Command {
 	var s selection
@@ -39,7 +39,7 @@ it is interrupted, run it again with the same broker.`,
 				if err := checkBroker(c.Brokers(), broker); err != nil {
 					return err
 				}
-				k := keeper{a: c.Admin(), out: cmd.OutOrStdout(), broker: protocol.BrokerID(broker)}
+				k := conflictResolver{a: c.Admin(), out: cmd.OutOrStdout(), broker: protocol.BrokerID(broker)}
 				conflicts, err := s.conflicts(cmd.Context(), k.a)
 				if err != nil {
 					return err
@@ -81,8 +81,8 @@ type replicaAdmin interface {
 	KeepReplica(ctx context.Context, on protocol.BrokerID, tp protocol.TopicPartition, keep protocol.BrokerID) error
 }
 
-// keeper resolves partitions in favour of one broker.
-type keeper struct {
+// conflictResolver resolves partitions in favour of one broker.
+type conflictResolver struct {
 	a      replicaAdmin
 	out    io.Writer
 	broker protocol.BrokerID
@@ -90,10 +90,10 @@ type keeper struct {
 
 // choose returns the partitions whose copy on the broker can be kept, and an error that names the others. If the metadata is
 // refused, nothing is chosen: it says which partitions exist.
-func (k *keeper) choose(v *client.Verification) (chosen []client.VerifiedPartition, skipped error) {
+func (k *conflictResolver) choose(v *client.Verification) (chosen []client.VerifiedPartition, skipped error) {
 	old := earlierRelease(v)
 	for _, p := range v.Partitions {
-		switch why := k.refusal(&p, old); {
+		switch why := k.checkKeepable(&p, old); {
 		case why == "":
 			chosen = append(chosen, p)
 		case p.Topic == 0:
@@ -105,8 +105,8 @@ func (k *keeper) choose(v *client.Verification) (chosen []client.VerifiedPartiti
 	return chosen, skipped
 }
 
-// refusal says why the broker's copy of a partition cannot be kept, or returns "".
-func (k *keeper) refusal(p *client.VerifiedPartition, old []protocol.BrokerID) string {
+// checkKeepable says why the broker's copy of a partition cannot be kept, or returns "".
+func (k *conflictResolver) checkKeepable(p *client.VerifiedPartition, old []protocol.BrokerID) string {
 	for _, r := range p.Replicas {
 		for _, peer := range r.Peers {
 			if slices.Contains(old, peer.Broker) {
@@ -126,7 +126,7 @@ func (k *keeper) refusal(p *client.VerifiedPartition, old []protocol.BrokerID) s
 }
 
 // warn names the copies to be discarded whose end is unknown.
-func (k *keeper) warn(chosen []client.VerifiedPartition) error {
+func (k *conflictResolver) warn(chosen []client.VerifiedPartition) error {
 	var err error
 	for _, p := range chosen {
 		for _, r := range p.Replicas {
@@ -140,11 +140,11 @@ func (k *keeper) warn(chosen []client.VerifiedPartition) error {
 }
 
 func placeOf(p *client.VerifiedPartition) string {
-	return phrase.Place(topicOf(p), uint32(p.Partition))
+	return phrase.Partition(topicOf(p), uint32(p.Partition))
 }
 
 // keepAll resolves the metadata first, and waits for it: it says which partitions exist and where their replicas are.
-func (k *keeper) keepAll(ctx context.Context, chosen []client.VerifiedPartition) error {
+func (k *conflictResolver) keepAll(ctx context.Context, chosen []client.VerifiedPartition) error {
 	var skipped error
 	if chosen[0].Topic == 0 {
 		if err := k.keep(ctx, &chosen[0]); err != nil {
@@ -167,7 +167,7 @@ func (k *keeper) keepAll(ctx context.Context, chosen []client.VerifiedPartition)
 }
 
 // keep tells the chosen broker last. Until then it sends no snapshot, so no copy is overwritten before it is in quarantine.
-func (k *keeper) keep(ctx context.Context, p *client.VerifiedPartition) error {
+func (k *conflictResolver) keep(ctx context.Context, p *client.VerifiedPartition) error {
 	var order []protocol.BrokerID
 	for _, r := range p.Replicas {
 		if r.Broker != k.broker {
@@ -175,7 +175,7 @@ func (k *keeper) keep(ctx context.Context, p *client.VerifiedPartition) error {
 		}
 	}
 	for _, on := range append(order, k.broker) {
-		call, cancel := context.WithTimeout(ctx, callLimit)
+		call, cancel := context.WithTimeout(ctx, callTimeout)
 		err := k.a.KeepReplica(call, on, protocol.TopicPartition{Topic: p.Topic, Partition: p.Partition}, k.broker)
 		cancel()
 		if _, refused := errors.AsType[*protocol.Error](err); refused {
@@ -189,8 +189,8 @@ func (k *keeper) keep(ctx context.Context, p *client.VerifiedPartition) error {
 }
 
 // awaitMetadata waits until the brokers that discarded their metadata have caught up, and returns the partitions as they are then.
-func (k *keeper) awaitMetadata(ctx context.Context, was *client.VerifiedPartition) (now *client.Verification, err error) {
-	ctx, cancel := context.WithTimeout(ctx, metadataLimit)
+func (k *conflictResolver) awaitMetadata(ctx context.Context, was *client.VerifiedPartition) (now *client.Verification, err error) {
+	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
 	version := replicaOn(was, k.broker).Next
 	err = wait.Until(ctx, time.Second, func() error {

@@ -56,7 +56,7 @@ type planReport struct {
 func clusterPlan(contextFile *string) *cobra.Command {
 	return withJSON(&cobra.Command{
 		Use: "plan", Short: "Show replica moves in progress, planned moves, and what blocks the rest", Args: cobra.NoArgs,
-		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
+		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
 			plan, err := a.ClusterPlan(ctx)
 			if err != nil {
 				return err
@@ -162,5 +162,5 @@ func (r movingRow) line() string {
 	if r.Undo {
 		step = "is cancelled: " + step
 	}
-	return fmt.Sprintf("%d\t%s\t%s\t%s\t%s\t%s\t%s\t%s", r.ID, phrase.Place(r.Topic, r.Partition), orNone(r.Add), orNone(r.Remove), entries, bytes, since, step)
+	return fmt.Sprintf("%d\t%s\t%s\t%s\t%s\t%s\t%s\t%s", r.ID, phrase.Partition(r.Topic, r.Partition), orNone(r.Add), orNone(r.Remove), entries, bytes, since, step)
 }

@@ -31,7 +31,7 @@ Columns:
   FAILED       such messages that expired, were rejected or ran out of attempts
   LAG          peak number of records that subscriptions had not acknowledged
   TAKEOVERS    partitions taken over from a failed leader`,
-		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
+		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
 			quarters, err := a.Quarters(ctx)
 			if err != nil {
 				return err

@@ -19,13 +19,13 @@ import (
 
 // rollFlags are the settings of a roll.
 type rollFlags struct {
-	command   string
-	local     string
-	skip      []uint
-	commandIn time.Duration
-	wait      time.Duration
-	pauses    bool
-	dryRun    bool
+	command        string
+	local          string
+	skip           []uint
+	commandTimeout time.Duration
+	wait           time.Duration
+	pauses         bool
+	dryRun         bool
 }
 
 func clusterRoll(contextFile *string) *cobra.Command {
@@ -54,7 +54,7 @@ is waited for until --wait is over.`,
 					return err
 				}
 				if f.dryRun {
-					return r.rehearse(cmd.Context())
+					return r.dryRun(cmd.Context())
 				}
 				return r.roll(cmd.Context())
 			})
@@ -63,7 +63,7 @@ is waited for until --wait is over.`,
 	cmd.Flags().StringVar(&f.command, "restart-cmd", "", "command that restarts a broker")
 	cmd.Flags().StringVar(&f.local, "local", "", "directory of a cluster of 'trunkline local', whose brokers are stopped and started")
 	cmd.Flags().UintSliceVar(&f.skip, "skip", nil, "IDs of brokers to leave out, for instance because they were restarted already")
-	cmd.Flags().DurationVar(&f.commandIn, "command-timeout", 2*time.Minute, "limit for one run of the command")
+	cmd.Flags().DurationVar(&f.commandTimeout, "command-timeout", 2*time.Minute, "limit for one run of the command")
 	cmd.Flags().DurationVar(&f.wait, "wait", 10*time.Minute, "limit for each wait: until the cluster is healthy, the broker is drained, and back")
 	cmd.Flags().BoolVar(&f.pauses, "accept-pauses", false, "restart brokers even if partitions with fewer than 3 replicas are unavailable meanwhile")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "show what would be done, and what prevents it")
@@ -73,7 +73,7 @@ is waited for until --wait is over.`,
 }
 
 func (f *rollFlags) roller(a clusterAdmin, out io.Writer) (*roller, error) {
-	r := &roller{admin: a, out: out, wait: f.wait, every: watchEvery, firstWait: 5 * time.Second, pauses: f.pauses, skip: map[protocol.BrokerID]bool{}}
+	r := &roller{admin: a, out: out, wait: f.wait, interval: pollInterval, firstWait: 5 * time.Second, pauses: f.pauses, skip: map[protocol.BrokerID]bool{}}
 	for _, id := range f.skip {
 		r.skip[protocol.BrokerID(id)] = true
 	}
@@ -81,9 +81,9 @@ func (f *rollFlags) roller(a clusterAdmin, out io.Writer) (*roller, error) {
 		if strings.TrimSpace(f.command) == "" {
 			return nil, errors.New("--restart-cmd is empty: it must restart a broker, like 'ssh {host} systemctl restart trunklined'")
 		}
-		r.what = func(b client.BrokerStatus) string { return expand(f.command, b.Broker) }
+		r.describeRestart = func(b client.BrokerStatus) string { return expand(f.command, b.Broker) }
 		r.restart = func(ctx context.Context, b client.BrokerStatus) error {
-			return runCommand(ctx, expand(f.command, b.Broker), f.commandIn, out)
+			return runCommand(ctx, expand(f.command, b.Broker), f.commandTimeout, out)
 		}
 		return r, nil
 	}
@@ -95,22 +95,22 @@ func (f *rollFlags) roller(a clusterAdmin, out io.Writer) (*roller, error) {
 
 // roller restarts brokers one by one. One goroutine uses it.
 type roller struct {
-	admin     clusterAdmin
-	out       io.Writer
-	restart   func(context.Context, client.BrokerStatus) error
-	what      func(client.BrokerStatus) string // what restart does, for people
-	wait      time.Duration                    // bound of each wait
-	firstWait time.Duration                    // for a cluster that is calm, before anything is touched
-	every     time.Duration                    // between two looks
-	pauses    bool                             // partitions may stop
-	skip      map[protocol.BrokerID]bool
-	done      []protocol.BrokerID
+	admin           clusterAdmin
+	out             io.Writer
+	restart         func(context.Context, client.BrokerStatus) error
+	describeRestart func(client.BrokerStatus) string // what restart does, for people
+	wait            time.Duration                    // bound of each wait
+	firstWait       time.Duration                    // for a cluster that is calm, before anything is touched
+	interval        time.Duration                    // between two looks
+	pauses          bool                             // partitions may stop
+	skip            map[protocol.BrokerID]bool
+	done            []protocol.BrokerID
 }
 
 // roll restarts all brokers that are not skipped.
 func (r *roller) roll(ctx context.Context) error {
 	for {
-		facts, err := r.look(ctx)
+		facts, err := r.snapshot(ctx)
 		if err != nil {
 			return err
 		}
@@ -121,10 +121,10 @@ func (r *roller) roll(ctx context.Context) error {
 		}
 		b, ok := r.next(facts)
 		if !ok {
-			r.say("all brokers are restarted, and run %s", facts.Releases())
+			r.logf("all brokers are restarted, and run %s", facts.Releases())
 			return nil
 		}
-		if err := r.one(ctx, b); err != nil {
+		if err := r.restartBroker(ctx, b); err != nil {
 			return err
 		}
 		r.done = append(r.done, b.ID)
@@ -132,7 +132,7 @@ func (r *roller) roll(ctx context.Context) error {
 }
 
 // checkSkipped refuses to leave out a broker that is not there: the one that was meant would be restarted.
-func (r *roller) checkSkipped(facts *health.Facts) error {
+func (r *roller) checkSkipped(facts *health.Snapshot) error {
 	for _, id := range slices.Sorted(maps.Keys(r.skip)) {
 		if health.Find(facts.Brokers, id) == nil {
 			return fmt.Errorf("--skip %d: there is no such broker; `trunkline broker list` shows all that there are", id)
@@ -141,10 +141,10 @@ func (r *roller) checkSkipped(facts *health.Facts) error {
 	return nil
 }
 
-// look asks the cluster; a call that fails is repeated for a while, since the broker that was asked may be the one that restarts.
-func (r *roller) look(ctx context.Context) (facts *health.Facts, err error) {
+// snapshot asks the cluster; a call that fails is repeated for a while, since the broker that was asked may be the one that restarts.
+func (r *roller) snapshot(ctx context.Context) (facts *health.Snapshot, err error) {
 	for range 3 {
-		call, cancel := context.WithTimeout(ctx, callLimit)
+		call, cancel := context.WithTimeout(ctx, callTimeout)
 		facts, err = health.Read(call, r.admin)
 		cancel()
 		if err == nil || ctx.Err() != nil {
@@ -155,7 +155,7 @@ func (r *roller) look(ctx context.Context) (facts *health.Facts, err error) {
 }
 
 // next returns who is restarted next: by ID, the leader of the metadata last, so that it changes once.
-func (r *roller) next(facts *health.Facts) (b client.BrokerStatus, ok bool) {
+func (r *roller) next(facts *health.Snapshot) (b client.BrokerStatus, ok bool) {
 	left := slices.DeleteFunc(slices.Clone(facts.Brokers), func(b client.BrokerStatus) bool {
 		return r.skip[b.ID] || slices.Contains(r.done, b.ID)
 	})
@@ -170,63 +170,63 @@ func (r *roller) next(facts *health.Facts) (b client.BrokerStatus, ok bool) {
 	return left[0], true
 }
 
-// one restarts a broker. On an error the broker stays as it is then.
-func (r *roller) one(ctx context.Context, b client.BrokerStatus) error {
+// restartBroker restarts a broker. On an error the broker stays as it is then.
+func (r *roller) restartBroker(ctx context.Context, b client.BrokerStatus) error {
 	patience := r.wait
 	if len(r.done) == 0 {
 		patience = r.firstWait // who begins wants to know at once
 	}
-	calm := func(facts *health.Facts) string { return facts.InTheWay(b.ID, r.pauses) }
-	if err := r.until(ctx, patience, b.ID, calm); err != nil {
-		return r.stopped(b.ID, "nothing was done to it", err)
+	calm := func(facts *health.Snapshot) string { return facts.StopBlocker(b.ID, r.pauses) }
+	if err := r.waitUntil(ctx, patience, b.ID, calm); err != nil {
+		return r.abortError(b.ID, "nothing was done to it", err)
 	}
 	if err := r.setState(ctx, b.ID, protocol.BrokerDrained); err != nil {
-		return r.stopped(b.ID, "it may be drained", err)
+		return r.abortError(b.ID, "it may be drained", err)
 	}
-	if err := r.drained(ctx, b.ID); err != nil {
-		return r.stopped(b.ID, "it is drained and was not restarted", err)
+	if err := r.awaitDrained(ctx, b.ID); err != nil {
+		return r.abortError(b.ID, "it is drained and was not restarted", err)
 	}
-	r.say("broker %d: drained; %s", b.ID, r.what(b))
+	r.logf("broker %d: drained; %s", b.ID, r.describeRestart(b))
 	began := time.Now()
 	if err := r.restart(ctx, b); err != nil {
-		return r.stopped(b.ID, "it is drained, and the command that restarts it did not succeed", err)
+		return r.abortError(b.ID, "it is drained, and the command that restarts it did not succeed", err)
 	}
-	back := func(facts *health.Facts) string {
-		if left := facts.NotBack(b.ID, time.Since(began)); left != "" {
+	back := func(facts *health.Snapshot) string {
+		if left := facts.RestartStatus(b.ID, time.Since(began)); left != "" {
 			return left
 		}
-		return facts.InTheWay(b.ID, true)
+		return facts.StopBlocker(b.ID, true)
 	}
-	if err := r.until(ctx, r.wait, b.ID, back); err != nil {
-		return r.stopped(b.ID, "it is drained, and the command that restarts it was run", err)
+	if err := r.waitUntil(ctx, r.wait, b.ID, back); err != nil {
+		return r.abortError(b.ID, "it is drained, and the command that restarts it was run", err)
 	}
 	if err := r.setState(ctx, b.ID, protocol.BrokerActive); err != nil {
-		return r.stopped(b.ID, "it was restarted, and is drained still", err)
+		return r.abortError(b.ID, "it was restarted, and is drained still", err)
 	}
-	if err := r.until(ctx, r.wait, b.ID, func(facts *health.Facts) string { return facts.InTheWay(0, true) }); err != nil {
-		return r.stopped(b.ID, "it was restarted and is active again", err)
+	if err := r.waitUntil(ctx, r.wait, b.ID, func(facts *health.Snapshot) string { return facts.StopBlocker(0, true) }); err != nil {
+		return r.abortError(b.ID, "it was restarted and is active again", err)
 	}
-	r.say("broker %d: serves and has caught up after %v", b.ID, time.Since(began).Round(100*time.Millisecond))
+	r.logf("broker %d: serves and has caught up after %v", b.ID, time.Since(began).Round(100*time.Millisecond))
 	return nil
 }
 
 func (r *roller) setState(ctx context.Context, id protocol.BrokerID, to protocol.BrokerState) error {
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	return r.admin.SetBrokerState(ctx, id, to)
 }
 
-// until looks at the cluster until left returns "", and says what is left whenever that changes.
-func (r *roller) until(ctx context.Context, wait time.Duration, id protocol.BrokerID, left func(*health.Facts) string) error {
+// waitUntil looks at the cluster until left returns "", and says what is left whenever that changes.
+func (r *roller) waitUntil(ctx context.Context, wait time.Duration, id protocol.BrokerID, left func(*health.Snapshot) string) error {
 	end, said := time.Now().Add(wait), ""
 	for {
-		now := r.left(ctx, left)
+		now := r.remaining(ctx, left)
 		if now == "" {
 			return nil
 		}
 		if now != said {
 			said = now
-			r.say("broker %d: waiting: %s", id, now)
+			r.logf("broker %d: waiting: %s", id, now)
 		}
 		if time.Now().After(end) {
 			return fmt.Errorf("after %v: %s", wait, now)
@@ -234,22 +234,22 @@ func (r *roller) until(ctx context.Context, wait time.Duration, id protocol.Brok
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("interrupted: %s", now)
-		case <-time.After(r.every):
+		case <-time.After(r.interval):
 		}
 	}
 }
 
-// left returns what is left, or why that is not known.
-func (r *roller) left(ctx context.Context, left func(*health.Facts) string) string {
-	facts, err := r.look(ctx)
+// remaining returns what is left, or why that is not known.
+func (r *roller) remaining(ctx context.Context, remaining func(*health.Snapshot) string) string {
+	facts, err := r.snapshot(ctx)
 	if err != nil {
 		return err.Error()
 	}
-	return left(facts)
+	return remaining(facts)
 }
 
-// stopped is the error of a roll that ends, with what to do.
-func (r *roller) stopped(id protocol.BrokerID, state string, err error) error {
+// abortError is the error of a roll that ends, with what to do.
+func (r *roller) abortError(id protocol.BrokerID, state string, err error) error {
 	done := slices.Clone(r.done)
 	for id := range r.skip {
 		done = append(done, id)
@@ -267,13 +267,13 @@ func (r *roller) stopped(id protocol.BrokerID, state string, err error) error {
 		id, state, err, again)
 }
 
-func (r *roller) say(format string, args ...any) {
+func (r *roller) logf(format string, args ...any) {
 	_, _ = fmt.Fprintf(r.out, time.Now().Format("15:04:05 ")+format+"\n", args...) // who does not read it has it done all the same
 }
 
-// rehearse prints what a roll would do.
-func (r *roller) rehearse(ctx context.Context) error {
-	facts, err := r.look(ctx)
+// dryRun prints what a roll would do.
+func (r *roller) dryRun(ctx context.Context) error {
+	facts, err := r.snapshot(ctx)
 	if err != nil {
 		return err
 	}
@@ -286,8 +286,8 @@ func (r *roller) rehearse(ctx context.Context) error {
 		if !ok {
 			break
 		}
-		_, _ = fmt.Fprintf(r.out, "%d. broker %d: drain, `%s`, wait until it serves and has caught up, undrain\n", i, b.ID, r.what(b))
-		if way := facts.InTheWay(b.ID, r.pauses); way != "" {
+		_, _ = fmt.Fprintf(r.out, "%d. broker %d: drain, `%s`, wait until it serves and has caught up, undrain\n", i, b.ID, r.describeRestart(b))
+		if way := facts.StopBlocker(b.ID, r.pauses); way != "" {
 			blocked = true
 			_, _ = fmt.Fprintf(r.out, "   blocked now: %s\n", way)
 		}

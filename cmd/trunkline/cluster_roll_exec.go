@@ -16,19 +16,19 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// drained waits until a broker leads nothing that others can lead, and nothing stops with it but what may pause. It names that.
-func (r *roller) drained(ctx context.Context, id protocol.BrokerID) error {
+// awaitDrained waits until a broker leads nothing that others can lead, and nothing stops with it but what may pause. It names that.
+func (r *roller) awaitDrained(ctx context.Context, id protocol.BrokerID) error {
 	pausing := ""
-	err := r.until(ctx, r.wait, id, func(facts *health.Facts) string {
-		left, _ := facts.Draining(id)
-		pausing = facts.WillPause(id)
+	err := r.waitUntil(ctx, r.wait, id, func(facts *health.Snapshot) string {
+		left, _ := facts.DrainStatus(id)
+		pausing = facts.PauseWarning(id)
 		if left == "" && !r.pauses {
 			return pausing
 		}
 		return left
 	})
 	if err == nil && pausing != "" {
-		r.say("broker %d: %s", id, pausing)
+		r.logf("broker %d: %s", id, pausing)
 	}
 	return err
 }
@@ -40,11 +40,11 @@ func expand(command string, b client.Broker) string {
 	if err != nil {
 		host = b.Listen
 	}
-	return strings.NewReplacer("{id}", fmt.Sprint(uint64(b.ID)), "{listen}", quote(b.Listen), "{admin}", quote(b.Admin), "{host}", quote(host)).Replace(command)
+	return strings.NewReplacer("{id}", fmt.Sprint(uint64(b.ID)), "{listen}", shellQuote(b.Listen), "{admin}", shellQuote(b.Admin), "{host}", shellQuote(host)).Replace(command)
 }
 
-// quote makes one word of text for sh, as it is if it has only characters of addresses.
-func quote(text string) string {
+// shellQuote makes one word of text for sh, as it is if it has only characters of addresses.
+func shellQuote(text string) string {
 	plain := func(r rune) bool {
 		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune(".:-_%", r)
 	}
@@ -63,7 +63,7 @@ func runCommand(ctx context.Context, command string, limit time.Duration, out io
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "sh", "-c", command)
 	cmd.WaitDelay = time.Second // what the command started may hold its output open
-	var said tail
+	var said tailBuffer
 	both := io.MultiWriter(out, &said)
 	cmd.Stdout, cmd.Stderr = both, both // one writer: os/exec writes from one goroutine
 	err := cmd.Run()
@@ -74,15 +74,15 @@ func runCommand(ctx context.Context, command string, limit time.Duration, out io
 		return nil
 	}
 	if ctx.Err() != nil {
-		err = errors.New(ended(ctx, limit))
+		err = errors.New(describeTimeout(ctx, limit))
 	}
 	return fmt.Errorf("`%s`: %w: %s", command, err, bytes.TrimSpace(said))
 }
 
-// tail keeps the last maxCommandOutput bytes of what is written.
-type tail []byte
+// tailBuffer keeps the last maxCommandOutput bytes of what is written.
+type tailBuffer []byte
 
-func (t *tail) Write(p []byte) (int, error) {
+func (t *tailBuffer) Write(p []byte) (int, error) {
 	*t = append(*t, p...)
 	*t = append((*t)[:0], (*t)[max(0, len(*t)-maxCommandOutput):]...)
 	return len(p), nil

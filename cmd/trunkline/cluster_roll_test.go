@@ -22,7 +22,7 @@ import (
 
 // fakeCluster is whole but for what the test breaks. Things that take their time are done after two looks.
 type fakeCluster struct {
-	*health.Facts
+	*health.Snapshot
 	t        *testing.T
 	log      []string
 	starting protocol.BrokerID // it does not answer for so many looks
@@ -41,7 +41,7 @@ func (f *fakeCluster) ClusterStatus(context.Context) ([]client.BrokerStatus, err
 		for i := range f.Brokers {
 			b := &f.Brokers[i]
 			if b.State == protocol.BrokerDrained {
-				b.Leading = max(len(f.Heirless(b.ID)), b.Leading-1)
+				b.Leading = max(len(f.WithoutSuccessor(b.ID)), b.Leading-1)
 			}
 		}
 		if b := f.broker(f.starting); b != nil {
@@ -73,7 +73,7 @@ func (f *fakeCluster) restart(_ context.Context, b client.BrokerStatus) error {
 		require.NoError(f.t, other.Err)
 		require.Equal(f.t, other.ID == b.ID, other.State == protocol.BrokerDrained)
 	}
-	require.Equal(f.t, len(f.Heirless(b.ID)), f.broker(b.ID).Leading, "it leads something that others can lead")
+	require.Equal(f.t, len(f.WithoutSuccessor(b.ID)), f.broker(b.ID).Leading, "it leads something that others can lead")
 	if !f.stays {
 		f.broker(b.ID).Err, f.starting = errors.New("no connection"), b.ID
 	}
@@ -82,14 +82,14 @@ func (f *fakeCluster) restart(_ context.Context, b client.BrokerStatus) error {
 
 // newRoll returns a roller with little patience: a test in which a wait must succeed runs it under synctest.
 func newRoll(t *testing.T) (*fakeCluster, *roller, *bytes.Buffer) {
-	f := &fakeCluster{Facts: healthtest.Whole(), t: t}
+	f := &fakeCluster{Snapshot: healthtest.Healthy(), t: t}
 	for i := range f.Brokers {
 		f.Brokers[i].Leading = 2
 	}
 	out := &bytes.Buffer{}
 	return f, &roller{
-		admin: f, out: out, restart: f.restart, what: func(b client.BrokerStatus) string { return expand("restart {id}", b.Broker) },
-		wait: 200 * time.Millisecond, firstWait: 10 * time.Millisecond, every: time.Millisecond, skip: map[protocol.BrokerID]bool{},
+		admin: f, out: out, restart: f.restart, describeRestart: func(b client.BrokerStatus) string { return expand("restart {id}", b.Broker) },
+		wait: 200 * time.Millisecond, firstWait: 10 * time.Millisecond, interval: time.Millisecond, skip: map[protocol.BrokerID]bool{},
 	}, out
 }
 
@@ -108,10 +108,10 @@ func TestRollGoesOneByOneAndTheMetadataLeaderLast(t *testing.T) {
 // TestRollRefuses: something is in the way before anything was touched.
 func TestRollRefuses(t *testing.T) {
 	for says, change := range map[string]func(*fakeCluster){
-		"broker 3 does not answer": func(f *fakeCluster) { healthtest.Die(f.Facts, 3, time.Second) },
+		"broker 3 does not answer": func(f *fakeCluster) { healthtest.Kill(f.Snapshot, 3, time.Second) },
 		"broker 3 is drained":      func(f *fakeCluster) { f.Brokers[2].State = protocol.BrokerDrained },
 		"if it does not run, start it": func(f *fakeCluster) { // a roll ended between its stop and its start
-			healthtest.Die(f.Facts, 3, time.Second)
+			healthtest.Kill(f.Snapshot, 3, time.Second)
 			f.Brokers[2].State = protocol.BrokerDrained
 		},
 		"broker 1 does not serve: starting": func(f *fakeCluster) { f.Brokers[0].NotReady = "starting" },
@@ -141,7 +141,7 @@ func TestRollRefuses(t *testing.T) {
 
 		f, r, out := newRoll(t)
 		change(f)
-		require.ErrorContains(t, r.rehearse(t.Context()), "would not begin now")
+		require.ErrorContains(t, r.dryRun(t.Context()), "would not begin now")
 		require.Contains(t, out.String(), says)
 		require.Empty(t, f.log)
 	}
@@ -164,7 +164,7 @@ func TestRollRefusesSlips(t *testing.T) {
 	f, r, _ := newRoll(t)
 	r.skip[22] = true
 	require.ErrorContains(t, r.roll(t.Context()), "--skip 22: there is no such broker")
-	require.ErrorContains(t, r.rehearse(t.Context()), "--skip 22: there is no such broker")
+	require.ErrorContains(t, r.dryRun(t.Context()), "--skip 22: there is no such broker")
 	require.Empty(t, f.log)
 	_, err := new(rollFlags).roller(f, r.out)
 	require.ErrorContains(t, err, "--restart-cmd is empty")
@@ -175,10 +175,10 @@ func TestRollDoesNotPauseUnasked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, r, _ := newRoll(t)
 		f.Brokers[1].State = protocol.BrokerDrained
-		healthtest.Die(f.Facts, 3, time.Second)
-		require.ErrorContains(t, r.drained(t.Context(), 2), "5 partitions will pause")
+		healthtest.Kill(f.Snapshot, 3, time.Second)
+		require.ErrorContains(t, r.awaitDrained(t.Context(), 2), "5 partitions will pause")
 		r.pauses = true
-		require.NoError(t, r.drained(t.Context(), 2))
+		require.NoError(t, r.awaitDrained(t.Context(), 2))
 	})
 }
 
@@ -212,7 +212,7 @@ func TestRollWaitsForTheNewProcess(t *testing.T) {
 		f.stays = true
 		require.ErrorContains(t, r.roll(t.Context()), "its process is the old one")
 		require.Equal(t, []string{"2 drained", "2 restart"}, f.log)
-		require.Contains(t, healthtest.Whole().NotBack(2, time.Minute), "check that the command restarts this broker")
+		require.Contains(t, healthtest.Healthy().RestartStatus(2, time.Minute), "check that the command restarts this broker")
 	})
 }
 
@@ -236,7 +236,7 @@ func TestRollIsInterrupted(t *testing.T) {
 
 func TestRehearsalChangesNothing(t *testing.T) {
 	f, r, out := newRoll(t)
-	require.NoError(t, r.rehearse(t.Context()))
+	require.NoError(t, r.dryRun(t.Context()))
 	require.Empty(t, f.log)
 	require.Equal(t, 3, strings.Count(out.String(), "\n"))
 	require.Contains(t, out.String(), "3. broker 1: drain, `restart 1`, wait until it serves and has caught up, undrain")
@@ -264,7 +264,7 @@ func TestCommandsAreBounded(t *testing.T) {
 	behind, err := os.FindProcess(left)
 	require.NoError(t, err)
 	require.NoError(t, behind.Kill(), "what it leaves behind is not waited for")
-	var last tail
+	var last tailBuffer
 	for range 3000 {
 		_, _ = last.Write([]byte("0123456789"))
 	}

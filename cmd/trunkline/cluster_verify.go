@@ -76,7 +76,7 @@ func newVerifyReport(v *client.Verification) verifyReport {
 	}
 	for i := range v.Partitions {
 		p := &v.Partitions[i]
-		result, detail := verdictOf(p)
+		result, detail := worstResult(p)
 		switch {
 		case result == client.ReplicasDiffer:
 			r.Different++
@@ -108,8 +108,8 @@ func topicOf(p *client.VerifiedPartition) string {
 	return strings.Join(names, "|")
 }
 
-// verdictOf returns the worst result of any two replicas of a partition, and its reason.
-func verdictOf(p *client.VerifiedPartition) (result, detail string) {
+// worstResult returns the worst result of any two replicas of a partition, and its reason.
+func worstResult(p *client.VerifiedPartition) (result, detail string) {
 	result = client.ReplicasEqual
 	for _, r := range p.Replicas {
 		for _, peer := range r.Peers {
@@ -147,7 +147,7 @@ func (r *verifyReport) print(w io.Writer) error {
 	text := &strings.Builder{}
 	if len(r.Partitions) > 0 {
 		if err := table(text, "PARTITION\tRESULT\tDETAIL", r.Partitions, func(row verifyRow) string {
-			return fmt.Sprintf("%s\t%s\t%s", phrase.Place(row.Topic, row.Partition), strings.ReplaceAll(row.Result, "_", " "), row.Detail)
+			return fmt.Sprintf("%s\t%s\t%s", phrase.Partition(row.Topic, row.Partition), strings.ReplaceAll(row.Result, "_", " "), row.Detail)
 		}); err != nil {
 			return err
 		}

@@ -12,8 +12,8 @@ import (
 	"github.com/trunkline/trunkline/client"
 )
 
-// completeWithin bounds how long somebody who pressed the tab key waits.
-const completeWithin = 2 * time.Second
+// completionTimeout bounds how long somebody who pressed the tab key waits.
+const completionTimeout = 2 * time.Second
 
 // completion proposes arguments and values of flags.
 type completion = func(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective)
@@ -32,7 +32,7 @@ func complete(cmd *cobra.Command, contextFile *string, list func(context.Context
 
 func fromCluster(contextFile *string, list func(context.Context, *client.Admin) ([]string, error)) completion {
 	return func(cmd *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		ctx, cancel := context.WithTimeout(cmd.Context(), completeWithin)
+		ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 		defer cancel()
 		var names []string
 		err := withAdmin(ctx, *contextFile, func(ctx context.Context, a *client.Admin) (err error) {

@@ -18,33 +18,33 @@ import (
 func TestATimeoutNamesWhoIsSilent(t *testing.T) {
 	f, _, _ := newRoll(t)
 	late := fmt.Errorf("create topic: %w", context.DeadlineExceeded)
-	require.Equal(t, late, whyLate(t.Context(), f, late), "nothing is wrong with the cluster")
+	require.Equal(t, late, addTimeoutCause(t.Context(), f, late), "nothing is wrong with the cluster")
 	f.Brokers[0].OfflineTotal = 1
-	require.ErrorContains(t, whyLate(t.Context(), f, late), "broker 1 has 1 replica offline")
-	healthtest.Die(f.Facts, 2, time.Minute)
-	healthtest.Die(f.Facts, 3, time.Minute)
+	require.ErrorContains(t, addTimeoutCause(t.Context(), f, late), "broker 1 has 1 replica offline")
+	healthtest.Kill(f.Snapshot, 2, time.Minute)
+	healthtest.Kill(f.Snapshot, 3, time.Minute)
 	for i := range f.Brokers {
 		f.Brokers[i].MetadataLeader = 0
 	}
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
-	err := whyLate(ended, f, late)
+	err := addTimeoutCause(ended, f, late)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.ErrorContains(t, err, "no answer from brokers 2, 3, and the cluster's metadata has no leader, so a change may still be made later; see `trunkline cluster health`")
-	require.NoError(t, whyLate(ended, f, nil))
+	require.NoError(t, addTimeoutCause(ended, f, nil))
 	other := errors.New("topic_exists")
-	require.Equal(t, other, whyLate(ended, f, other))
+	require.Equal(t, other, addTimeoutCause(ended, f, other))
 }
 
 // TestWhoWaitsForABrokerIsTold, once, and not of failures that others make good.
 func TestWhoWaitsForABrokerIsTold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
-		d := &dialTeller{to: &out, since: time.Now()}
+		d := &dialReporter{to: &out, since: time.Now()}
 		refused := errors.New("nobody listens")
 		d.OnDialFailed("", refused)
 		require.Empty(t, out.String())
-		time.Sleep(dialPatience + time.Second)
+		time.Sleep(dialReportDelay + time.Second)
 		d.OnDialFailed("", refused)
 		d.OnDialFailed("", refused)
 		require.Equal(t, "no broker answers yet, trying for 15s: nobody listens\n", out.String())

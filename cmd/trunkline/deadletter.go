@@ -46,7 +46,7 @@ func withDeadLetters(ctx context.Context, file, topic string, do func(context.Co
 // hasDeadLetters looks at the first records of a topic. It is an error if there are some, and none is a dead letter.
 func hasDeadLetters(ctx context.Context, c *client.Client, topic string) (err error) {
 	const enough = 1000
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	r, err := c.Reader(ctx, topic, client.StopAtEnd())
 	if err != nil {
@@ -72,7 +72,7 @@ func hasDeadLetters(ctx context.Context, c *client.Client, topic string) (err er
 // deadLetterFilter says which dead letters are meant; empty fields do not matter.
 type deadLetterFilter struct {
 	subscription, outcome, reason string
-	since                         days
+	since                         longDuration
 	seen, matched                 int
 }
 
@@ -89,8 +89,8 @@ func (f *deadLetterFilter) flags(cmd *cobra.Command) {
 	cmd.Flags().Var(&f.since, "since", "only those newer than this, like 2h or 7d (0s: all)")
 }
 
-// has reports whether a dead letter is meant, and counts it.
-func (f *deadLetterFilter) has(d *client.DeadLetter, now time.Time) bool {
+// matches reports whether a dead letter is meant, and counts it.
+func (f *deadLetterFilter) matches(d *client.DeadLetter, now time.Time) bool {
 	meant := (f.subscription == "" || d.Subscription == f.subscription) && (f.outcome == "" || d.Outcome == f.outcome) &&
 		strings.Contains(d.Reason, f.reason) && (f.since == 0 || d.AppendTime.After(now.Add(-time.Duration(f.since))))
 	if f.seen++; meant {
@@ -99,8 +99,8 @@ func (f *deadLetterFilter) has(d *client.DeadLetter, now time.Time) bool {
 	return meant
 }
 
-// noteMiss says if there are dead letters and none was meant: a slip in a flag would look like an empty topic.
-func (f *deadLetterFilter) noteMiss(w io.Writer, topic string) {
+// noteNoMatch says if there are dead letters and none was meant: a slip in a flag would look like an empty topic.
+func (f *deadLetterFilter) noteNoMatch(w io.Writer, topic string) {
 	if f.seen > 0 && f.matched == 0 {
 		_, _ = fmt.Fprintf(w, "the flags match none of %s; `trunkline dead-letter list %s` shows all\n", phrase.Plural(f.seen, "dead letter"), topic)
 	}
@@ -124,7 +124,7 @@ func deadLetterList(contextFile *string) *cobra.Command {
 				counts := map[deadLetterRow]int{}
 				now := time.Now()
 				_, err := a.ResendDeadLetters(ctx, args[0], func(d *client.DeadLetter) (bool, error) {
-					if filter.has(d, now) {
+					if filter.matches(d, now) {
 						counts[deadLetterRow{Topic: d.Topic, Subscription: d.Subscription, Outcome: d.Outcome, Reason: d.Reason}]++
 					}
 					return false, nil
@@ -132,7 +132,7 @@ func deadLetterList(contextFile *string) *cobra.Command {
 				if err != nil && !errors.Is(err, client.ErrLimitExceeded) { // then those before the limit are worth seeing
 					return err
 				}
-				filter.noteMiss(cmd.ErrOrStderr(), args[0])
+				filter.noteNoMatch(cmd.ErrOrStderr(), args[0])
 				return errors.Join(printDeadLetters(cmd.OutOrStdout(), counts, wantsJSON(cmd)), err)
 			})
 		},
@@ -178,7 +178,7 @@ Whatever the flags are, the command also takes over what a deleted identity has 
 				now := time.Now()
 				stay := 0
 				sent, err := a.ResendDeadLetters(ctx, args[0], func(d *client.DeadLetter) (bool, error) {
-					meant := filter.has(d, now)
+					meant := filter.matches(d, now)
 					if meant && (d.Truncated || d.Topic == "") {
 						stay++
 					}
@@ -187,7 +187,7 @@ Whatever the flags are, the command also takes over what a deleted identity has 
 				if stay > 0 {
 					_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "%s cannot be sent back: truncated, or without a valid origin\n", phrase.Plural(stay, "record"))
 				}
-				filter.noteMiss(cmd.ErrOrStderr(), args[0])
+				filter.noteNoMatch(cmd.ErrOrStderr(), args[0])
 				if _, failed := fmt.Fprintf(cmd.OutOrStdout(), "%s sent back\n", phrase.Plural(sent, "message")); err == nil {
 					err = failed
 				}

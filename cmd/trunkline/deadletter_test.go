@@ -41,8 +41,8 @@ func TestDeadLettersAreOnlyLookedForWhereTheyAre(t *testing.T) {
 func TestDeadLettersAreChosenByOutcome(t *testing.T) {
 	b := clienttest.New(t)
 	t.Setenv("TRUNKLINE_CONTEXT", b.ContextFile(t))
-	says(t, "topic create calls")
-	says(t, "topic create dead")
+	mustRun(t, "topic create calls")
+	mustRun(t, "topic create dead")
 	c := b.Connect(t)
 	for _, outcome := range []string{"rejected", "exhausted", "exhausted"} {
 		_, err := c.Publish(t.Context(), "dead", client.Record{Headers: []client.Header{
@@ -50,10 +50,10 @@ func TestDeadLettersAreChosenByOutcome(t *testing.T) {
 		}})
 		require.NoError(t, err)
 	}
-	out, notes := says(t, "dead-letter resend dead --reason exhausted")
+	out, notes := mustRun(t, "dead-letter resend dead --reason exhausted")
 	require.Equal(t, "0 messages sent back\n", out)
 	require.Contains(t, notes, "the flags match none of 3 dead letters")
-	out, notes = says(t, "dead-letter resend dead --outcome exhausted")
+	out, notes = mustRun(t, "dead-letter resend dead --outcome exhausted")
 	require.Equal(t, "2 messages sent back\n", out)
 	require.Empty(t, notes)
 	_, _, err := command(t, "", arguments("dead-letter list dead --outcome failed")...)

@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// days is the value of a flag for long durations, which may be in days and weeks too.
-type days time.Duration
+// longDuration is the value of a flag for long durations, which may be in days and weeks too.
+type longDuration time.Duration
 
 var daysAndWeeks = regexp.MustCompile(`^(?:(\d+)w)?(?:(\d+)d)?(.*)$`)
 
 // Set implements pflag.Value.
-func (d *days) Set(text string) error {
+func (d *longDuration) Set(text string) error {
 	const day = 24 * time.Hour
 	parts := daysAndWeeks.FindStringSubmatch(text)
 	long := 0.0
@@ -32,19 +32,19 @@ func (d *days) Set(text string) error {
 	if long+float64(rest) >= math.MaxInt64 {
 		return fmt.Errorf("it is longer than 292 years")
 	}
-	*d = days(time.Duration(long) + rest)
+	*d = longDuration(time.Duration(long) + rest)
 	return nil
 }
 
 // String implements pflag.Value.
-func (d *days) String() string { return time.Duration(*d).String() }
+func (d *longDuration) String() string { return time.Duration(*d).String() }
 
 // Type implements pflag.Value.
-func (d *days) Type() string { return "duration" }
+func (d *longDuration) Type() string { return "duration" }
 
 // parseTime reads a time, or how long it is ago.
 func parseTime(now time.Time, text string) (time.Time, error) {
-	var ago days
+	var ago longDuration
 	if err := ago.Set(text); err == nil && ago >= 0 {
 		return now.Add(-time.Duration(ago)), nil
 	}

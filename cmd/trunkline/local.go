@@ -21,8 +21,8 @@ import (
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
 )
 
-// startLimit bounds how long brokers may take to become ready.
-const startLimit = 60 * time.Second
+// startTimeout bounds how long brokers may take to become ready.
+const startTimeout = 60 * time.Second
 
 func localCommand() *cobra.Command {
 	var dir string
@@ -58,7 +58,7 @@ var localActions = []localAction{
 	{"pause", "freeze a broker (SIGSTOP)", func(_ context.Context, c *cluster.Cluster, id int) error { return c.Pause(id) }},
 	{"resume", "resume a frozen broker (SIGCONT)", func(_ context.Context, c *cluster.Cluster, id int) error { return c.Resume(id) }},
 	{"start", "start a stopped broker and wait until it is ready", func(ctx context.Context, c *cluster.Cluster, id int) error {
-		ctx, cancel := context.WithTimeout(ctx, startLimit)
+		ctx, cancel := context.WithTimeout(ctx, startTimeout)
 		defer cancel()
 		return c.Start(ctx, id)
 	}},
@@ -110,7 +110,7 @@ func localUp(dir *string) *cobra.Command {
 				}
 				config[key] = value
 			}
-			ctx, cancel := context.WithTimeout(cmd.Context(), startLimit)
+			ctx, cancel := context.WithTimeout(cmd.Context(), startTimeout)
 			defer cancel()
 			spec := cluster.Spec{Dir: *dir, Brokers: brokers, Binary: binary, Config: config}
 			c, err := cluster.UpAgain(ctx, spec)
@@ -139,7 +139,7 @@ func localJoin(dir *string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			ctx, cancel := context.WithTimeout(cmd.Context(), startLimit)
+			ctx, cancel := context.WithTimeout(cmd.Context(), startTimeout)
 			defer cancel()
 			if _, err := c.Join(ctx); err != nil {
 				return err
@@ -200,8 +200,8 @@ func printLocal(w io.Writer, c *cluster.Cluster) error {
 	return printJSON(w, out)
 }
 
-// besideThis returns the trunklined of the same release as this program, "" if it is not beside it.
-func besideThis() string {
+// siblingDaemon returns the trunklined of the same release as this program, "" if it is not beside it.
+func siblingDaemon() string {
 	self, err := os.Executable()
 	if err != nil {
 		return ""
@@ -215,7 +215,7 @@ func besideThis() string {
 
 // daemonBinary finds trunklined beside this program or in PATH.
 func daemonBinary() (string, error) {
-	if beside := besideThis(); beside != "" {
+	if beside := siblingDaemon(); beside != "" {
 		return beside, nil
 	}
 	path, err := exec.LookPath("trunklined")
@@ -231,15 +231,15 @@ func (f *rollFlags) restartLocally(r *roller) error {
 	if err != nil {
 		return err
 	}
-	binary := besideThis()
+	binary := siblingDaemon()
 	if binary != "" && binary != c.Binary() {
-		r.say("the restart puts %s in the place of %s", binary, c.Binary())
+		r.logf("the restart puts %s in the place of %s", binary, c.Binary())
 	}
-	r.what = func(b client.BrokerStatus) string {
+	r.describeRestart = func(b client.BrokerStatus) string {
 		return fmt.Sprintf("trunkline local stop %d --dir %s && trunkline local start %[1]d --dir %[2]s", b.ID, f.local)
 	}
 	r.restart = func(ctx context.Context, b client.BrokerStatus) error {
-		ctx, cancel := context.WithTimeout(ctx, f.commandIn)
+		ctx, cancel := context.WithTimeout(ctx, f.commandTimeout)
 		defer cancel()
 		// Whoever is interrupted here starts the broker all the same.
 		if err := c.Stop(context.WithoutCancel(ctx), int(b.ID)); err != nil {

@@ -27,7 +27,7 @@ func TestAnInterruptedRollLeavesNoBrokerDown(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, c.Spawn(1))
 	defer func() { require.NoError(t, c.Down(interrupted)) }()
-	r, err := (&rollFlags{local: dir, commandIn: time.Minute}).roller(nil, io.Discard)
+	r, err := (&rollFlags{local: dir, commandTimeout: time.Minute}).roller(nil, io.Discard)
 	require.NoError(t, err)
 	require.ErrorContains(t, r.restart(interrupted, client.BrokerStatus{Broker: client.Broker{ID: 1}}), "is not ready")
 	require.Zero(t, c.Brokers()[0].PID, "it was stopped")
@@ -52,7 +52,7 @@ func TestALocalRollRunsTheNewRelease(t *testing.T) {
 	require.NoError(t, c.Spawn(1))
 	defer func() { require.NoError(t, c.Down(canceled())) }()
 	var out bytes.Buffer
-	r, err := (&rollFlags{local: dir, commandIn: time.Minute}).roller(nil, &out)
+	r, err := (&rollFlags{local: dir, commandTimeout: time.Minute}).roller(nil, &out)
 	require.NoError(t, err)
 	require.Contains(t, out.String(), beside)
 	require.ErrorContains(t, r.restart(canceled(), client.BrokerStatus{Broker: client.Broker{ID: 1}}), "is not ready")

@@ -25,8 +25,8 @@ var release = "dev"
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	cmd := root()
-	cmd.SetOut(forPeople(os.Stdout))
-	cmd.SetErr(forPeople(os.Stderr))
+	cmd.SetOut(escapeIfTerminal(os.Stdout))
+	cmd.SetErr(escapeIfTerminal(os.Stderr))
 	err := cmd.ExecuteContext(ctx)
 	stop()
 	var code exitCode
@@ -36,14 +36,14 @@ func main() {
 		os.Exit(int(code))
 	default:
 		if !errors.Is(err, errReported) {
-			complain(cmd.ErrOrStderr(), err)
+			printError(cmd.ErrOrStderr(), err)
 		}
 		os.Exit(1)
 	}
 }
 
-// complain writes an error with the program's name, once, and the next step where the error names only the cause.
-func complain(w io.Writer, err error) {
+// printError writes an error with the program's name, once, and the next step where the error names only the cause.
+func printError(w io.Writer, err error) {
 	text := phrase.Error(err)
 	switch {
 	case errors.Is(err, client.ErrTopicNotFound):

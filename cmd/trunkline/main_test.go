@@ -44,14 +44,14 @@ func TestErrorsNameTheNextStep(t *testing.T) {
 		_, _, err := command(t, "", strings.Fields(args)...)
 		require.Error(t, err, args)
 		var said strings.Builder
-		complain(&said, err)
+		printError(&said, err)
 		require.Contains(t, said.String(), want)
 	}
 	var said strings.Builder
-	complain(&said, fmt.Errorf("trunkline: publish: %w: no record was acknowledged (trunkline: %w)", context.Canceled, context.DeadlineExceeded))
+	printError(&said, fmt.Errorf("trunkline: publish: %w: no record was acknowledged (trunkline: %w)", context.Canceled, context.DeadlineExceeded))
 	require.Equal(t, "trunkline: publish: no record was acknowledged (trunkline: timed out)\n", said.String())
 	said.Reset()
-	complain(&said, errors.Join(client.ErrClosed, client.ErrClosed, client.ErrBusy))
+	printError(&said, errors.Join(client.ErrClosed, client.ErrClosed, client.ErrBusy))
 	require.Equal(t, "trunkline: closed\nbusy\n", said.String(), "nothing twice")
 }
 
@@ -64,7 +64,7 @@ func TestWhoIsNotLetInIsToldOnceWhatToDo(t *testing.T) {
 	} {
 		refused := protocol.Errorf(protocol.CodeUnauthorized, "%s", why)
 		var said strings.Builder
-		complain(&said, refusal(fmt.Errorf("%w; hello to a: %w; hello to b: %[2]w", client.ErrNoBroker, refused)))
+		printError(&said, unwrapUnauthorized(fmt.Errorf("%w; hello to a: %w; hello to b: %[2]w", client.ErrNoBroker, refused)))
 		require.Equal(t, 1, strings.Count(said.String(), why))
 		require.Contains(t, said.String(), want)
 	}

@@ -12,46 +12,46 @@ import (
 	"unicode/utf8"
 )
 
-// forPeople returns f, or what makes text harmless for the terminal that f is: records, and names and errors of others, may hold sequences
+// escapeIfTerminal returns f, or what makes text harmless for the terminal that f is: records, and names and errors of others, may hold sequences
 // that a terminal obeys. Files and pipes get every byte as it is.
-func forPeople(f *os.File) io.Writer {
+func escapeIfTerminal(f *os.File) io.Writer {
 	if info, err := f.Stat(); err != nil || info.Mode()&os.ModeCharDevice == 0 {
 		return f
 	}
-	return &terminal{to: f}
+	return &escapingWriter{to: f}
 }
 
-// terminal writes text with escapes like \x1b for what is not to be seen: control characters except for the ends of lines and tabs, marks that turn
+// escapingWriter writes text with escapes like \x1b for what is not to be seen: control characters except for the ends of lines and tabs, marks that turn
 // the direction of writing, and bytes that are no UTF-8. JSON stays the same JSON. Safe for concurrent use.
-type terminal struct {
-	mu  sync.Mutex
-	to  io.Writer
-	cut []byte // the begin of a character whose end comes with the next Write
+type escapingWriter struct {
+	mu      sync.Mutex
+	to      io.Writer
+	partial []byte // the begin of a character whose end comes with the next Write
 }
 
 // Write implements io.Writer.
-func (t *terminal) Write(p []byte) (int, error) {
+func (t *escapingWriter) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	text := slices.Concat(t.cut, p)
+	text := slices.Concat(t.partial, p)
 	whole := len(text)
 	for i := max(0, whole-utf8.UTFMax+1); i < whole; i++ {
 		if utf8.RuneStart(text[i]) && !utf8.FullRune(text[i:]) {
 			whole = i
 		}
 	}
-	t.cut = text[whole:]
-	if _, err := t.to.Write(visible(text[:whole], "\n\t")); err != nil {
+	t.partial = text[whole:]
+	if _, err := t.to.Write(escapeControls(text[:whole], "\n\t")); err != nil {
 		return 0, err
 	}
 	return len(p), nil
 }
 
 // printable returns users' text as one line that a terminal takes for text.
-func printable(text string) string { return string(visible([]byte(text), "")) }
+func printable(text string) string { return string(escapeControls([]byte(text), "")) }
 
-// visible returns text in which nothing has an effect, except for the characters of obeyed.
-func visible(text []byte, obeyed string) []byte {
+// escapeControls returns text in which nothing has an effect, except for the characters of obeyed.
+func escapeControls(text []byte, obeyed string) []byte {
 	out := make([]byte, 0, len(text))
 	for len(text) > 0 {
 		r, size := utf8.DecodeRune(text)

@@ -32,7 +32,7 @@ func TestATerminalObeysNoRecord(t *testing.T) {
 	const want = "tab\tZürich 👩‍🚒\n" + `\x1b]0;title\a\x1b[2J over\rwritten \u007f \u009b31m \u202egnirts \xff\xf0\x9f` + "\n"
 	for size := 1; size <= len(text); size++ {
 		var out strings.Builder
-		term := &terminal{to: &out}
+		term := &escapingWriter{to: &out}
 		for rest := text; rest != ""; {
 			n, err := term.Write([]byte(rest[:min(size, len(rest))]))
 			require.NoError(t, err)
@@ -52,7 +52,7 @@ func TestNobodyAddsRowsToATable(t *testing.T) {
 func TestJSONStaysTheSameOnATerminal(t *testing.T) {
 	const text = "\x1b \x7f \u009b \u202e \n"
 	var out strings.Builder
-	require.NoError(t, printJSON(&terminal{to: &out}, text))
+	require.NoError(t, printJSON(&escapingWriter{to: &out}, text))
 	var back string
 	require.NoError(t, json.Unmarshal([]byte(out.String()), &back), out.String())
 	require.Equal(t, text, back)
@@ -63,13 +63,13 @@ func TestFilesGetEveryByte(t *testing.T) {
 	f, err := os.Create(filepath.Join(t.TempDir(), "records"))
 	require.NoError(t, err)
 	defer f.Close()
-	require.Same(t, f, forPeople(f))
+	require.Same(t, f, escapeIfTerminal(f))
 	r, w, err := os.Pipe()
 	require.NoError(t, errors.Join(err, r.Close()))
 	defer w.Close()
-	require.Same(t, w, forPeople(w))
+	require.Same(t, w, escapeIfTerminal(w))
 	null, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
 	require.NoError(t, err)
 	defer null.Close()
-	require.IsType(t, &terminal{}, forPeople(null), "a character device, as terminals are")
+	require.IsType(t, &escapingWriter{}, escapeIfTerminal(null), "a character device, as terminals are")
 }

@@ -37,10 +37,10 @@ type producerRow struct {
 }
 
 func producerList(contextFile *string) *cobra.Command {
-	var idle days
+	var idle longDuration
 	cmd := &cobra.Command{
 		Use: "list", Short: "List the names of producers that the cluster knows", Args: cobra.NoArgs,
-		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
+		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
 			all, err := a.Producers(ctx)
 			if err != nil {
 				return err
@@ -52,7 +52,7 @@ func producerList(contextFile *string) *cobra.Command {
 				}
 			}
 			return list(cmd, "PRODUCER\tEPOCH\tOPENED", rows, func(r producerRow) string {
-				return fmt.Sprintf("%s\t%d\t%s", r.Name, r.Epoch, waited(1, r.OpenedMS))
+				return fmt.Sprintf("%s\t%d\t%s", r.Name, r.Epoch, formatAge(1, r.OpenedMS))
 			})
 		}),
 	}
@@ -67,11 +67,11 @@ func producerDelete(contextFile *string) *cobra.Command {
 
 Whoever opens such a name again is a new producer, which does not stop an older process of that name.
 If several identities use a name, the later ones are listed and deleted as IDENTITY/NAME.`,
-		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
+		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
 			var failed error
 			for _, name := range args {
 				if err := a.DeleteProducer(ctx, name); err != nil {
-					failed = errors.Join(failed, listedBy("trunkline producer list", err))
+					failed = errors.Join(failed, addListHint("trunkline producer list", err))
 					continue
 				}
 				if _, err := fmt.Fprintf(cmd.OutOrStdout(), "deleted producer %s\n", name); err != nil {

@@ -17,18 +17,18 @@ import (
 )
 
 type pubFlags struct {
-	keyField    int
-	fieldSep    string
-	producer    string
-	compression string
-	timeout     time.Duration
-	keepCR      bool
-	deliverIn   days
-	expiresIn   days
-	priority    uint8
-	receiptTo   string
-	format      string
-	samePlace   bool
+	keyField       int
+	fieldSep       string
+	producer       string
+	compression    string
+	timeout        time.Duration
+	keepCR         bool
+	deliverIn      longDuration
+	expiresIn      longDuration
+	priority       uint8
+	receiptTo      string
+	format         string
+	keepPartitions bool
 }
 
 func pubCommand(contextFile *string) *cobra.Command {
@@ -57,7 +57,7 @@ for workers are published unchanged.`,
 	}
 	complete(cmd, contextFile, listTopics)
 	cmd.Flags().StringVar(&f.format, "format", "value", "what a line is: value, or json with key, value, headers and more")
-	cmd.Flags().BoolVar(&f.samePlace, "keep-partitions", false, "with --format json: publish to the partition that the line names (default: by key)")
+	cmd.Flags().BoolVar(&f.keepPartitions, "keep-partitions", false, "with --format json: publish to the partition that the line names (default: by key)")
 	cmd.Flags().IntVar(&f.keyField, "key-field", 0, "field of the line that is the record's key, counted from 1 (0: no key)")
 	cmd.Flags().StringVar(&f.fieldSep, "field-sep", "", "what separates fields, \\t for a tab; a field may be in quotes (default: white space)")
 	cmd.Flags().BoolVar(&f.keepCR, "keep-cr", false, "a carriage return at the end of a line belongs to the record")
@@ -82,7 +82,7 @@ func (f pubFlags) options() ([]client.ProducerOption, error) {
 	if !ok {
 		return nil, fmt.Errorf("--compression %q is none of auto, none, zstd, s2", f.compression)
 	}
-	for flag, d := range map[string]days{"deliver-in": f.deliverIn, "expires-in": f.expiresIn} {
+	for flag, d := range map[string]longDuration{"deliver-in": f.deliverIn, "expires-in": f.expiresIn} {
 		if d < 0 {
 			return nil, fmt.Errorf("--%s %v is negative", flag, &d)
 		}
@@ -104,7 +104,7 @@ func (f pubFlags) options() ([]client.ProducerOption, error) {
 func (f pubFlags) checkFormat(given func(flag string) bool) error {
 	switch f.format {
 	case "value":
-		if f.samePlace {
+		if f.keepPartitions {
 			return errors.New("--keep-partitions needs --format json: plain lines name no partition")
 		}
 		return nil
@@ -205,8 +205,8 @@ func (r *pubResult) done(line int, err error) {
 	}
 }
 
-// unless returns err, or nil if a record failed: that says why.
-func (r *pubResult) unless(err error) error {
+// unlessRecordFailed returns err, or nil if a record failed: that says why.
+func (r *pubResult) unlessRecordFailed(err error) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.firstErr != nil {
@@ -215,8 +215,8 @@ func (r *pubResult) unless(err error) error {
 	return err
 }
 
-// why returns err, or else that of the first record that failed.
-func (r *pubResult) why(err error) error {
+// firstError returns err, or else that of the first record that failed.
+func (r *pubResult) firstError(err error) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return cmp.Or(err, r.firstErr)
@@ -254,12 +254,12 @@ func (r *pubResult) watch(ctx context.Context, patience time.Duration) (context.
 
 // report writes the JSON line and returns an error unless everything was acknowledged.
 func (r *pubResult) report(w io.Writer, took time.Duration, err error) error {
-	err = r.why(err)
+	err = r.firstError(err)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.failed = r.published - r.acked
 	if err != nil {
-		complain(w, err)
+		printError(w, err)
 	}
 	r.writeNotes(w)
 	text, jerr := json.Marshal(map[string]any{"published": r.published, "acked": r.acked, "failed": r.failed, "seconds": took.Seconds()})
@@ -288,8 +288,8 @@ func publish(ctx context.Context, contextFile, topic string, f pubFlags, in io.R
 	res := &pubResult{}
 	start := time.Now()
 	err = pubLines(ctx, c, topic, f, opts, in, res)
-	if why := res.why(err); errors.Is(why, errStuck) {
-		err = whySlow(ctx, c.Admin(), topic, why)
+	if why := res.firstError(err); errors.Is(why, errStuck) {
+		err = addQuotaHint(ctx, c.Admin(), topic, why)
 	}
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
@@ -298,13 +298,13 @@ func publish(ctx context.Context, contextFile, topic string, f pubFlags, in io.R
 }
 
 func pubLines(ctx context.Context, c *client.Client, topic string, f pubFlags, opts []client.ProducerOption, in io.Reader, res *pubResult) error {
-	open, cancel := context.WithTimeout(ctx, callLimit)
+	open, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	p, err := c.Producer(open, topic, opts...)
 	if err != nil {
 		return err
 	}
-	sending, stop := res.watch(outlast(ctx, finishing), f.timeout)
+	sending, stop := res.watch(withGrace(ctx, interruptGrace), f.timeout)
 	defer stop(nil)
 	sent := make(chan error, 1)
 	go func() { sent <- sendLines(ctx, sending, p, f, in, res) }()
@@ -319,18 +319,18 @@ func pubLines(ctx context.Context, c *client.Client, topic string, f pubFlags, o
 	case err != nil:
 		return err
 	case sending.Err() != nil:
-		return res.unless(context.Cause(sending))
+		return res.unlessRecordFailed(context.Cause(sending))
 	case ctx.Err() != nil: // there may be lines that were not read
-		return res.unless(res.interrupted(context.Cause(ctx)))
+		return res.unlessRecordFailed(res.interrupted(context.Cause(ctx)))
 	}
-	return res.unless(flushed)
+	return res.unlessRecordFailed(flushed)
 }
 
-// finishing is how long an interrupted pub goes on publishing what it has read, so that it can say where to go on.
-const finishing = 3 * time.Second
+// interruptGrace is how long an interrupted pub goes on publishing what it has read, so that it can say where to go on.
+const interruptGrace = 3 * time.Second
 
-// outlast returns a context that ends a while after ctx, for the same cause.
-func outlast(ctx context.Context, by time.Duration) context.Context {
+// withGrace returns a context that ends a while after ctx, for the same cause.
+func withGrace(ctx context.Context, by time.Duration) context.Context {
 	later, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	context.AfterFunc(ctx, func() { time.AfterFunc(by, func() { cancel(context.Cause(ctx)) }) })
 	return later

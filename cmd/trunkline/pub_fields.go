@@ -99,8 +99,8 @@ func closingQuote(text []byte) int {
 	return -1
 }
 
-// goesOn reports whether a field's quotes do not end on the line, so that its record goes on in the next one.
-func goesOn(text []byte, sep string) bool {
+// hasOpenQuote reports whether a field's quotes do not end on the line, so that its record goes on in the next one.
+func hasOpenQuote(text []byte, sep string) bool {
 	if sep == "" || bytes.Count(text, []byte(`"`))%2 == 0 {
 		return false
 	}

@@ -25,11 +25,11 @@ func sendLines(ctx, sending context.Context, p *client.Producer, f pubFlags, in 
 	if err != nil {
 		return err
 	}
-	if kind := packed(text); kind != "" {
+	if kind := detectCompression(text); kind != "" {
 		return fmt.Errorf("the input is %s, not lines of text: unpack it first; nothing was sent", kind)
 	}
 	if f.keyField > 0 {
-		if err := f.checkSeparator(atHand(text), res); err != nil {
+		if err := f.checkSeparator(bufferedLines(text), res); err != nil {
 			return err
 		}
 	}
@@ -45,12 +45,12 @@ func sendLines(ctx, sending context.Context, p *client.Producer, f pubFlags, in 
 		}
 		rec, err := read(lines.text, line, res)
 		if err != nil {
-			return fmt.Errorf("line %d: %w; %s", line, err, goOn(line))
+			return fmt.Errorf("line %d: %w; %s", line, err, resumeHint(line))
 		}
 		res.begin(line)
 		err = p.Send(sending, rec, func(_ client.Receipt, err error) { res.done(line, err) })
 		if errors.Is(err, protocol.ErrRecordTooLarge) {
-			return fmt.Errorf("line %d: %w; %s", line, err, goOn(line))
+			return fmt.Errorf("line %d: %w; %s", line, err, resumeHint(line))
 		} else if err != nil {
 			return fmt.Errorf("line %d: %w", line, err)
 		}
@@ -59,7 +59,7 @@ func sendLines(ctx, sending context.Context, p *client.Producer, f pubFlags, in 
 		res.note(carriageReturn, lines.mixed)
 	}
 	if errors.Is(lines.scanner.Err(), bufio.ErrTooLong) {
-		return fmt.Errorf("line %d has more than %d MiB; %s", lines.number+1, limit>>20, goOn(lines.number+1))
+		return fmt.Errorf("line %d has more than %d MiB; %s", lines.number+1, limit>>20, resumeHint(lines.number+1))
 	}
 	return lines.scanner.Err()
 }
@@ -72,7 +72,7 @@ func (f pubFlags) readLine(text []byte, line int, res *pubResult) (client.Record
 		if rec.Key == nil {
 			res.note(noKey, line)
 		}
-		if goesOn(rec.Value, f.fieldSep) {
+		if hasOpenQuote(rec.Value, f.fieldSep) {
 			res.note(splitRecord, line)
 		}
 	}
@@ -86,7 +86,7 @@ func (f pubFlags) readLine(text []byte, line int, res *pubResult) (client.Record
 func (f pubFlags) readJSON(text []byte, _ int, _ *pubResult) (client.Record, error) {
 	rec, err := jsonrecord.Read(text)
 	switch {
-	case !f.samePlace:
+	case !f.keepPartitions:
 		rec.Partition = nil
 	case rec.Partition == nil && err == nil:
 		err = errors.New("it names no partition, which --keep-partitions needs")
@@ -94,8 +94,8 @@ func (f pubFlags) readJSON(text []byte, _ int, _ *pubResult) (client.Record, err
 	return rec, err
 }
 
-// goOn says how to publish what follows a line that cannot be sent.
-func goOn(line int) string {
+// resumeHint says how to publish what follows a line that cannot be sent.
+func resumeHint(line int) string {
 	return fmt.Sprintf("nothing from it on was sent: `tail -n +%d FILE` gives the lines after it", line+1)
 }
 
@@ -168,8 +168,8 @@ func plainText(in io.Reader) (*bufio.Reader, error) {
 	return r, nil
 }
 
-// packed says what kind of packed file the text is by its first bytes, "" if it is none.
-func packed(r *bufio.Reader) string {
+// detectCompression says what kind of packed file the text is by its first bytes, "" if it is none.
+func detectCompression(r *bufio.Reader) string {
 	_, _ = r.Peek(1) // an error comes again when lines are read
 	text, _ := r.Peek(r.Buffered())
 	for mark, kind := range map[string]string{
@@ -183,8 +183,8 @@ func packed(r *bufio.Reader) string {
 	return ""
 }
 
-// atHand returns the lines that are there without waiting for more than the first read, without a last one that is cut off.
-func atHand(r *bufio.Reader) [][]byte {
+// bufferedLines returns the lines that are there without waiting for more than the first read, without a last one that is cut off.
+func bufferedLines(r *bufio.Reader) [][]byte {
 	_, _ = r.Peek(1) // an error comes again when lines are read
 	text, _ := r.Peek(r.Buffered())
 	if end := bytes.LastIndexByte(text, '\n'); end >= 0 {

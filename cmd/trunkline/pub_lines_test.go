@@ -63,7 +63,7 @@ func TestFields(t *testing.T) {
 		require.Equal(t, tc.want, field([]byte(tc.line), tc.n, tc.sep), tc.line)
 	}
 	for line, want := range map[string]bool{`1,"a`: true, `1,"a"`: false, `5" pipe,c`: false, `"a"",b`: true, `a,b`: false} {
-		require.Equal(t, want, goesOn([]byte(line), ","), line)
+		require.Equal(t, want, hasOpenQuote([]byte(line), ","), line)
 	}
 }
 
@@ -92,7 +92,7 @@ func TestAWrongSeparatorIsNoticedBeforeAnythingIsSent(t *testing.T) {
 		var res pubResult
 		in, err := plainText(strings.NewReader(text))
 		require.NoError(t, err)
-		err = pubFlags{keyField: n, fieldSep: sep}.checkSeparator(atHand(in), &res)
+		err = pubFlags{keyField: n, fieldSep: sep}.checkSeparator(bufferedLines(in), &res)
 		return res.notes[wholeLine].lines, err
 	}
 	_, err := check("1;+41;a\n2;+42;b\n", ",", 2)
@@ -118,6 +118,6 @@ func TestAPackedFileHasNoLines(t *testing.T) {
 	} {
 		in, err := plainText(strings.NewReader(text))
 		require.NoError(t, err)
-		require.Equal(t, want, packed(in))
+		require.Equal(t, want, detectCompression(in))
 	}
 }

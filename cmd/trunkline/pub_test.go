@@ -87,7 +87,7 @@ func TestAnInterruptedPubSaysWhereToGoOn(t *testing.T) {
 func TestPubSaysWhenWorkersGetRecords(t *testing.T) {
 	f := pubFlags{
 		compression: "none", timeout: time.Minute,
-		deliverIn: days(time.Minute), expiresIn: days(time.Hour), priority: 0, receiptTo: "receipts",
+		deliverIn: longDuration(time.Minute), expiresIn: longDuration(time.Hour), priority: 0, receiptTo: "receipts",
 	}
 	_, err := f.options()
 	require.NoError(t, err)
@@ -110,8 +110,8 @@ func TestPubSaysWhenWorkersGetRecords(t *testing.T) {
 
 func TestPubRefusesWhatNoWorkerCouldGet(t *testing.T) {
 	for want, f := range map[string]pubFlags{
-		"--deliver-in -1m0s is negative":                 {deliverIn: days(-time.Minute)},
-		"would expire before --deliver-in 10m0s is over": {deliverIn: days(10 * time.Minute), expiresIn: days(time.Minute)},
+		"--deliver-in -1m0s is negative":                 {deliverIn: longDuration(-time.Minute)},
+		"would expire before --deliver-in 10m0s is over": {deliverIn: longDuration(10 * time.Minute), expiresIn: longDuration(time.Minute)},
 		"priority 40, allowed are 0 (most urgent) to 31": {priority: 40},
 		`invalid_name: topic for receipts "to whom?"`:    {receiptTo: "to whom?"},
 	} {

@@ -38,8 +38,8 @@ func (f *subFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.format, "format", "value", "value (one line each) or json, with all that 'trunkline pub --format json' needs to publish the same again")
 }
 
-// inJSON is what the help of sub and read says of their output.
-const inJSON = `In JSON, header_list has the headers in their order, and what is not UTF-8 is in value_base64 and key_base64 too. headers has one value
+// outputHelp is what the help of sub and read says of their output.
+const outputHelp = `In JSON, header_list has the headers in their order, and what is not UTF-8 is in value_base64 and key_base64 too. headers has one value
 for each name.
 
 On a terminal, control characters show as escapes like \x1b. Files and pipes get every byte as it is.`
@@ -52,7 +52,7 @@ func subCommand(contextFile *string) *cobra.Command {
 		Long: `sub joins a durable subscription and writes its records to standard output. A record is acknowledged after it was
 written out. Several sub processes on one subscription share its partitions. --from applies only to a new subscription.
 
-` + inJSON,
+` + outputHelp,
 		Example: `  trunkline sub calls --subscription billing --from earliest
   trunkline sub calls --subscription billing --count 100 --format json
   trunkline sub calls --subscription audit --from 2026-01-02T15:04:05Z`,
@@ -76,7 +76,7 @@ func readCommand(contextFile *string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "read TOPIC",
 		Short: "Read records without a subscription",
-		Long:  "read writes the records of a topic to standard output, and changes nothing.\n\n" + inJSON,
+		Long:  "read writes the records of a topic to standard output, and changes nothing.\n\n" + outputHelp,
 		Example: `  trunkline read calls --stop-at-end
   trunkline read calls --replica 2 --stop-at-end   # what broker 2 holds`,
 		Args: cobra.ExactArgs(1),
@@ -124,15 +124,15 @@ func subscribe(ctx context.Context, contextFile, topic string, f subFlags, out, 
 	if err = errors.Join(err, f.check()); err != nil {
 		return err
 	}
-	c, err := connect(ctx, contextFile, tellLimits(complaints)...)
+	c, err := connect(ctx, contextFile, reportLimits(complaints)...)
 	if err != nil {
 		return err
 	}
-	opts := []client.SubscribeOption{client.StartAt(start), tellGaps(complaints)}
+	opts := []client.SubscribeOption{client.StartAt(start), reportGaps(complaints)}
 	if f.consumer != "" {
 		opts = append(opts, client.WithConsumerName(f.consumer))
 	}
-	open, cancel := context.WithTimeout(ctx, callLimit)
+	open, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	sub, err := c.Subscribe(open, topic, f.subscription, opts...)
 	if err != nil {
@@ -158,18 +158,18 @@ func read(ctx context.Context, contextFile, topic string, f subFlags, out, compl
 	if err = errors.Join(err, f.check()); err != nil {
 		return err
 	}
-	c, err := connect(ctx, contextFile, tellLimits(complaints)...)
+	c, err := connect(ctx, contextFile, reportLimits(complaints)...)
 	if err != nil {
 		return err
 	}
-	opts := []client.ReaderOption{client.StartAt(start), tellGaps(complaints)}
+	opts := []client.ReaderOption{client.StartAt(start), reportGaps(complaints)}
 	if f.replica != 0 {
 		opts = append(opts, client.FromReplica(protocol.BrokerID(f.replica)))
 	}
 	if f.stopAtEnd {
 		opts = append(opts, client.StopAtEnd())
 	}
-	open, cancel := context.WithTimeout(ctx, callLimit)
+	open, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	r, err := c.Reader(open, topic, opts...)
 	if err != nil {
@@ -198,14 +198,14 @@ func (f subFlags) idle(ctx context.Context, c *client.Client, topic string, shut
 	if !errors.Is(err, errIdle) {
 		return err
 	}
-	why := shut.why()
+	why := shut.err()
 	var missing map[protocol.Partition]string
 	if !errors.Is(why, protocol.ErrOverloaded) { // asking takes streams too
 		missing, err = leaderless(ctx, c.Admin(), topic)
 	}
 	switch {
 	case len(missing) > 0:
-		return fmt.Errorf("no record came for %v, but there may be more: %s", f.idleExit, sentences(missing))
+		return fmt.Errorf("no record came for %v, but there may be more: %s", f.idleExit, joinReasons(missing))
 	case why != nil:
 		return fmt.Errorf("no record came for %v, but there may be more: %w", f.idleExit, why)
 	case err != nil:
@@ -216,8 +216,8 @@ func (f subFlags) idle(ctx context.Context, c *client.Client, topic string, shut
 	return nil
 }
 
-// tellGaps writes a line for each range of records that retention removed before they came.
-func tellGaps(to io.Writer) client.ConsumeOption {
+// reportGaps writes a line for each range of records that retention removed before they came.
+func reportGaps(to io.Writer) client.ConsumeOption {
 	return client.OnGap(func(g client.Gap) {
 		_, _ = fmt.Fprintf(to, "partition %d: skipped offsets %d to %d, retention has removed them\n", g.Partition, g.From, g.To-1)
 	})
@@ -246,9 +246,9 @@ func copyOut(
 		return err
 	}
 	for n := 0; f.count == 0 || n < f.count; n++ {
-		m, err := next(ctx, receive, f.idleExit, flush)
+		m, err := receiveNext(ctx, receive, f.idleExit, flush)
 		for errors.Is(err, errIdle) && shut.pending() {
-			m, err = next(ctx, receive, f.idleExit, flush)
+			m, err = receiveNext(ctx, receive, f.idleExit, flush)
 		}
 		switch {
 		case errors.Is(err, io.EOF), ctx.Err() != nil:
@@ -275,8 +275,8 @@ func copyOut(
 
 var errIdle = errors.New("idle")
 
-// next receives one record. When none is at hand it writes out what is buffered before it waits.
-func next(ctx context.Context, receive func(context.Context) (*client.Message, error), idle time.Duration, flush func() error) (*client.Message, error) {
+// receiveNext receives one record. When none is at hand it writes out what is buffered before it waits.
+func receiveNext(ctx context.Context, receive func(context.Context) (*client.Message, error), idle time.Duration, flush func() error) (*client.Message, error) {
 	atHand, cancel := context.WithTimeout(ctx, time.Millisecond)
 	m, err := receive(atHand)
 	cancel()

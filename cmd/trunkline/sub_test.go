@@ -121,7 +121,7 @@ func TestAReplicaThatCannotBeReachedIsGivenUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		shut := func() map[protocol.Partition]error { return map[protocol.Partition]error{0: errors.New("no route")} }
 		watch := func(connected bool, shut unopened) (string, error) {
-			ctx, cancel := context.WithTimeout(t.Context(), 2*callLimit)
+			ctx, cancel := context.WithTimeout(t.Context(), 2*callTimeout)
 			defer cancel()
 			var said strings.Builder
 			brokers := func() []client.Broker {
@@ -132,7 +132,7 @@ func TestAReplicaThatCannotBeReachedIsGivenUp(t *testing.T) {
 		}
 		began := time.Now()
 		said, err := watch(false, shut)
-		require.Equal(t, callLimit, time.Since(began))
+		require.Equal(t, callTimeout, time.Since(began))
 		require.Equal(t, "broker 2 does not answer yet, trying for 15s: 1 partition could not be opened: no route\n", said)
 		require.ErrorContains(t, err, "--replica 2: no connection")
 		require.ErrorContains(t, err, "no route")

@@ -54,13 +54,13 @@ func (r subscriptionRow) cells() string {
 	if r.Queue != nil {
 		kind = "shared"
 	}
-	return fmt.Sprintf("%s\t%d\t%d\t%s\t%s", r.Subscription, len(r.Consumers), r.Unacknowledged, waited(r.Unacknowledged, r.OldestMS), kind)
+	return fmt.Sprintf("%s\t%d\t%d\t%s\t%s", r.Subscription, len(r.Consumers), r.Unacknowledged, formatAge(r.Unacknowledged, r.OldestMS), kind)
 }
 
 const subscriptionHead = "SUBSCRIPTION\tCONSUMERS\tUNACKNOWLEDGED\tOLDEST\tKIND"
 
-// waited prints how long the first of some records has waited.
-func waited(records uint64, ms int64) string {
+// formatAge prints how long the first of some records has waited.
+func formatAge(records uint64, ms int64) string {
 	switch d := time.Duration(ms) * time.Millisecond; {
 	case records == 0:
 		return "-"
@@ -76,7 +76,7 @@ func waited(records uint64, ms int64) string {
 func subscriptionList(contextFile *string) *cobra.Command {
 	return withJSON(&cobra.Command{
 		Use: "list [TOPIC]", Short: "List the subscriptions of a topic, or of all, and how far they are behind", Args: cobra.MaximumNArgs(1),
-		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
+		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
 			topics, all := args, len(args) == 0
 			if all {
 				var err error
@@ -154,14 +154,14 @@ func printCursors(w io.Writer, l *client.SubscriptionLag) error {
 	}
 	return table(w, "PARTITION\tCURSOR\tEND\tUNACKNOWLEDGED\tOLDEST\tCONSUMER", cursorRows(l), func(r cursorRow) string {
 		return fmt.Sprintf("%d\t%d\t%d\t%d\t%s\t%s", r.Partition, r.Cursor, r.End, r.Unacknowledged,
-			waited(r.Unacknowledged, r.OldestMS), cmp.Or(r.Consumer, "-"))
+			formatAge(r.Unacknowledged, r.OldestMS), cmp.Or(r.Consumer, "-"))
 	})
 }
 
 func subscriptionDescribe(contextFile *string) *cobra.Command {
 	return withJSON(&cobra.Command{
 		Use: "describe TOPIC SUBSCRIPTION", Short: "Show a subscription's cursor on each partition", Args: cobra.ExactArgs(2),
-		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
+		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
 			lag, missing := findSubscription(ctx, a, args[0], args[1])
 			if lag == nil {
 				return missing
@@ -203,8 +203,8 @@ func completeSubscription(cmd *cobra.Command, contextFile *string) *cobra.Comman
 	return cmd
 }
 
-// printBehind prints the subscriptions of one topic, the ten that have waited the longest, and how many others there are.
-func printBehind(w io.Writer, all []subscriptionRow) error {
+// printSlowestSubscriptions prints the subscriptions of one topic, the ten that have waited the longest, and how many others there are.
+func printSlowestSubscriptions(w io.Writer, all []subscriptionRow) error {
 	const most = 10
 	if len(all) == 0 {
 		return nil

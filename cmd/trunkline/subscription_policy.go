@@ -32,13 +32,13 @@ func subscriptionPolicy(contextFile *string) *cobra.Command {
 Only the settings that are given change, and workers may keep running. A worker that starts later with a policy of its own replaces the whole policy.`,
 		Example: `  trunkline subscription policy texts delivery
   trunkline subscription policy texts delivery --max-attempts 5 --dead-letter-topic texts-dead`,
-		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
+		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
 			info, err := a.SubscriptionPolicy(ctx, args[0], args[1])
 			if err == nil && mergePolicy(cmd, &info.JobPolicy, given) {
 				info, err = a.SetSubscriptionPolicy(ctx, args[0], args[1], info.JobPolicy)
 			}
 			if err != nil {
-				return listedBy("trunkline subscription list "+args[0], err)
+				return addListHint("trunkline subscription list "+args[0], err)
 			}
 			return printPolicy(cmd, info)
 		}),

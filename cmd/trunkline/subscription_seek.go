@@ -40,7 +40,7 @@ func subscriptionSeek(contextFile *string) *cobra.Command {
 			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
 				moves, err := a.SeekSubscription(ctx, args[0], args[1], seek)
 				if err != nil && len(moves) == 0 {
-					return listedBy("trunkline subscription list "+args[0], err)
+					return addListHint("trunkline subscription list "+args[0], err)
 				}
 				if wantsJSON(cmd) {
 					return errors.Join(printJSON(cmd.OutOrStdout(), cursorMoveRows(moves)), err)
@@ -96,9 +96,9 @@ func subscriptionDelete(contextFile *string) *cobra.Command {
 		Long: `Delete a subscription that has no consumers.
 
 Its name is free on all partitions. Whoever uses it again begins a new subscription.`,
-		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
+		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
 			if _, err := a.DeleteSubscription(ctx, args[0], args[1]); err != nil {
-				return listedBy("trunkline subscription list "+args[0], err)
+				return addListHint("trunkline subscription list "+args[0], err)
 			}
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "deleted subscription %s of %s\n", args[1], args[0])
 			return err

@@ -45,7 +45,7 @@ func printQueues(w io.Writer, l *client.SubscriptionLag) error {
 			q = &queueRow{Waiting: r.Unacknowledged}
 		}
 		return fmt.Sprintf("%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%s", r.Partition, r.Cursor, r.End, q.Waiting, q.Held, q.Delayed, q.Letters,
-			q.Final, q.ParkedKeys, q.MostAttempts, waited(r.Unacknowledged, r.OldestMS))
+			q.Final, q.ParkedKeys, q.MostAttempts, formatAge(r.Unacknowledged, r.OldestMS))
 	})
 	if err == nil && len(l.Consumers) > 0 {
 		_, err = fmt.Fprintf(w, "\nworkers: %s\n", strings.Join(l.Consumers, ", "))
@@ -61,10 +61,10 @@ func subscriptionUnshare(contextFile *string) *cobra.Command {
 
 Consumers start at the first unfinished message, and receive finished messages after it again: AGAIN counts them. How often messages were tried, their
 delays and the parked keys are forgotten. The other way round needs no command: the first worker makes a subscription shared.`,
-		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
+		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
 			moves, err := a.UnshareSubscription(ctx, args[0], args[1], dryRun)
 			if err != nil && len(moves) == 0 {
-				return listedBy("trunkline subscription list "+args[0], err)
+				return addListHint("trunkline subscription list "+args[0], err)
 			}
 			return errors.Join(printUnshared(cmd.OutOrStdout(), moves, dryRun), err)
 		}),
@@ -88,11 +88,11 @@ func subscriptionWake(contextFile *string) *cobra.Command {
 		Use: "wake TOPIC SUBSCRIPTION KEY...", Short: "Make the messages of parked keys ready", Args: cobra.MinimumNArgs(3),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withClient(cmd.Context(), *contextFile, func(c *client.Client) error {
-				ctx, cancel := context.WithTimeout(cmd.Context(), callLimit)
+				ctx, cancel := context.WithTimeout(cmd.Context(), callTimeout)
 				defer cancel()
 				parked, unknown := c.Admin().ParkedKeys(ctx, args[0], args[1])
 				if err := c.Wake(ctx, args[0], args[1], args[2:]...); err != nil {
-					return listedBy("trunkline subscription list "+args[0], err)
+					return addListHint("trunkline subscription list "+args[0], err)
 				}
 				if unknown != nil { // as while a partition has no leader, for which Wake waits
 					_, err := fmt.Fprintln(cmd.OutOrStdout(), "none of these keys is parked now")
@@ -130,16 +130,16 @@ type parkedRow struct {
 }
 
 func newParkedRow(k client.ParkedKey) parkedRow {
-	return parkedRow{Partition: int(k.Partition), Key: k.Key, RawKey: jsonrecord.NotText([]byte(k.Key)), LeftMS: k.Left.Milliseconds()}
+	return parkedRow{Partition: int(k.Partition), Key: k.Key, RawKey: jsonrecord.NonUTF8([]byte(k.Key)), LeftMS: k.Left.Milliseconds()}
 }
 
 func subscriptionParked(contextFile *string) *cobra.Command {
 	return withJSON(&cobra.Command{
 		Use: "parked TOPIC SUBSCRIPTION", Short: "List the parked keys of a shared subscription", Args: cobra.ExactArgs(2),
-		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
+		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
 			keys, err := a.ParkedKeys(ctx, args[0], args[1])
 			if err != nil {
-				return listedBy("trunkline subscription list "+args[0], err)
+				return addListHint("trunkline subscription list "+args[0], err)
 			}
 			rows := make([]parkedRow, 0, len(keys))
 			for _, k := range keys {

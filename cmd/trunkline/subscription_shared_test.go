@@ -46,7 +46,7 @@ func TestAParkedKeyCanBeNamed(t *testing.T) {
 func TestWakeSaysWhatItWoke(t *testing.T) {
 	b := clienttest.New(t)
 	t.Setenv("TRUNKLINE_CONTEXT", b.ContextFile(t))
-	says(t, "topic create texts")
+	mustRun(t, "topic create texts")
 	c := b.Connect(t)
 	_, err := c.Publish(t.Context(), "texts", client.Record{Key: []byte("+41")})
 	require.NoError(t, err)
@@ -56,7 +56,7 @@ func TestWakeSaysWhatItWoke(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, w.Park(0, j))
 	require.NoError(t, w.Commit(t.Context()))
-	out, notes := says(t, "subscription wake texts delivery 41 +41 +41")
+	out, notes := mustRun(t, "subscription wake texts delivery 41 +41 +41")
 	require.Equal(t, "woke 1 key\n", out)
 	require.Equal(t, "41 was not parked\n", notes)
 }

@@ -58,7 +58,7 @@ func TestTopicsWithoutLeaders(t *testing.T) {
 			time.Sleep(2 * time.Second)
 			return nil, errors.New(topic + " has no leader")
 		})
-		require.Less(t, time.Since(began), callLimit/2)
+		require.Less(t, time.Since(began), callTimeout/2)
 		require.Len(t, rows, 2)
 		require.Equal(t, "t39", rows[1].Topic)
 		require.EqualError(t, err, "t1 has no leader\nt2 has no leader\nt3 has no leader\nand 35 more topics")
@@ -85,7 +85,7 @@ func TestBehind(t *testing.T) {
 		rows = append(rows, subscriptionRow{Topic: "calls", Subscription: "slow", Consumers: []string{"a"}, Unacknowledged: 2, OldestMS: 61_000})
 	}
 	var out bytes.Buffer
-	require.NoError(t, printBehind(&out, rows))
+	require.NoError(t, printSlowestSubscriptions(&out, rows))
 	require.Contains(t, out.String(), "slow          1          2               1m1s    exclusive\n")
 	require.NotContains(t, out.String(), "done")
 	require.Contains(t, out.String(), "and 2 more: `trunkline subscription list calls`\n")

@@ -35,7 +35,7 @@ func topicCommand(contextFile *string) *cobra.Command {
 
 // topicFlags are the settings that create and alter share.
 type topicFlags struct {
-	retention      days
+	retention      longDuration
 	retentionBytes string
 	segmentBytes   string
 }
@@ -169,7 +169,7 @@ func altered(t *client.Topic) string {
 func topicDelete(contextFile *string) *cobra.Command {
 	return &cobra.Command{
 		Use: "delete NAME", Short: "Delete a topic and its data", Args: cobra.ExactArgs(1),
-		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
+		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
 			if err := a.DeleteTopic(ctx, args[0]); err != nil {
 				return err
 			}
@@ -182,7 +182,7 @@ func topicDelete(contextFile *string) *cobra.Command {
 func topicList(contextFile *string) *cobra.Command {
 	return withJSON(&cobra.Command{
 		Use: "list", Short: "List topics", Args: cobra.NoArgs,
-		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
+		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
 			topics, err := a.ListTopics(ctx)
 			if err != nil {
 				return err
@@ -237,8 +237,8 @@ type partitionRow struct {
 func topicDescribe(contextFile *string) *cobra.Command {
 	return withJSON(&cobra.Command{
 		Use: "describe NAME", Short: "Show leaders, replicas, offsets and subscriptions of a topic", Args: cobra.ExactArgs(1),
-		RunE: administer(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) (err error) {
-			t, err := describeOnceLed(ctx, a.DescribeTopic, args[0])
+		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) (err error) {
+			t, err := describeAfterElection(ctx, a.DescribeTopic, args[0])
 			if err != nil {
 				return err
 			}
@@ -248,7 +248,7 @@ func topicDescribe(contextFile *string) *cobra.Command {
 			}
 			missing := map[protocol.Partition]string{}
 			for _, p := range t.Partitions {
-				if why := unled(p); why != "" {
+				if why := leaderlessReason(p); why != "" {
 					missing[p.Partition] = why
 				}
 			}
@@ -262,7 +262,7 @@ func topicDescribe(contextFile *string) *cobra.Command {
 			}
 			if len(missing) > 0 {
 				defer func() {
-					err = errors.Join(err, fmt.Errorf("offsets are unknown or incomplete: %s", sentences(missing)))
+					err = errors.Join(err, fmt.Errorf("offsets are unknown or incomplete: %s", joinReasons(missing)))
 				}()
 			}
 			if wantsJSON(cmd) {
@@ -275,20 +275,20 @@ func topicDescribe(contextFile *string) *cobra.Command {
 				}
 				return fmt.Sprintf("%d\t%s\t%d\t%v\t%d\t%d\t%d", r.Partition, orNone(r.Leader), r.Epoch, r.Replicas, r.Start, r.Next, r.Bytes)
 			})
-			return errors.Join(err, printBehind(cmd.OutOrStdout(), subscriptions))
+			return errors.Join(err, printSlowestSubscriptions(cmd.OutOrStdout(), subscriptions))
 		}),
 	})
 }
 
-// firstElection is how long describe waits for partitions that have never had a leader.
-const firstElection = 5 * time.Second
+// firstElectionTimeout is how long describe waits for partitions that have never had a leader.
+const firstElectionTimeout = 5 * time.Second
 
-// describeOnceLed gives a topic that was just created the moment that its first elections take: that is no fault to report.
-func describeOnceLed(ctx context.Context, describe func(context.Context, string) (*client.TopicDescription, error), name string) (*client.TopicDescription, error) {
+// describeAfterElection gives a topic that was just created the moment that its first elections take: that is no fault to report.
+func describeAfterElection(ctx context.Context, describe func(context.Context, string) (*client.TopicDescription, error), name string) (*client.TopicDescription, error) {
 	unborn := func(p client.PartitionDescription) bool {
 		return p.Epoch == 0 && !slices.ContainsFunc(p.States, func(s client.ReplicaState) bool { return s.Epoch > 0 })
 	}
-	for end := time.Now().Add(firstElection); ; {
+	for end := time.Now().Add(firstElectionTimeout); ; {
 		t, err := describe(ctx, name)
 		if err != nil || !slices.ContainsFunc(t.Partitions, unborn) || time.Now().After(end) || !wait.For(ctx, 50*time.Millisecond) {
 			return t, err

@@ -72,7 +72,7 @@ use it while the other brokers may come back: start them instead.`,
 				started := time.Now()
 				m, err := archive.Export(cmd.Context(), c, args[0], out, o)
 				if err != nil {
-					return whyLate(cmd.Context(), c.Admin(), err)
+					return addTimeoutCause(cmd.Context(), c.Admin(), err)
 				}
 				return errors.Join(printManifest(cmd.OutOrStdout(), "exported", m), printAge(cmd.ErrOrStderr(), m, started))
 			})
@@ -162,8 +162,8 @@ func printAge(w io.Writer, m *archive.Manifest, started time.Time) error {
 	return err
 }
 
-// noExport says what a directory should be that is no export.
-func noExport(err error) error {
+// addExportHint says what a directory should be that is no export.
+func addExportHint(err error) error {
 	if missing, ok := errors.AsType[*fs.PathError](err); ok && filepath.Base(missing.Path) == "manifest.json" && errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w; give a directory that `trunkline topic export NAME --out DIR` has filled", err)
 	}
@@ -176,7 +176,7 @@ func topicVerify() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			m, err := archive.Verify(args[0])
 			if err != nil {
-				return noExport(err)
+				return addExportHint(err)
 			}
 			return printManifest(cmd.OutOrStdout(), "good:", m)
 		},
@@ -209,7 +209,7 @@ does nothing. Offsets, append times and producers are new; keys, values, headers
 			return withClient(cmd.Context(), *contextFile, func(c *client.Client) error {
 				r, err := archive.Import(cmd.Context(), c, args[0], o)
 				if err != nil {
-					return noExport(err)
+					return addExportHint(err)
 				}
 				_, err = fmt.Fprintf(cmd.OutOrStdout(), "imported into %s: %d records, %d of them by an earlier run; %d cursors placed\n",
 					r.Topic, r.Records, r.Before, r.Cursors)

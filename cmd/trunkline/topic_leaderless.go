@@ -18,14 +18,14 @@ import (
 // How long a reader runs before somebody looks whether all partitions have a leader, and how often after that. Elections are shorter than
 // confirmAfter.
 const (
-	lookAfter    = 4 * time.Second
-	lookEvery    = 30 * time.Second
-	confirmAfter = time.Second
+	leaderCheckDelay    = 4 * time.Second
+	leaderCheckInterval = 30 * time.Second
+	confirmAfter        = time.Second
 )
 
 // leaderless returns a sentence for each partition whose records cannot come, by its number: nobody leads it. Such a topic looks empty.
 func leaderless(ctx context.Context, a *client.Admin, topic string) (map[protocol.Partition]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	t, err := a.DescribeTopic(ctx, topic)
 	if err != nil {
@@ -33,15 +33,15 @@ func leaderless(ctx context.Context, a *client.Admin, topic string) (map[protoco
 	}
 	found := map[protocol.Partition]string{}
 	for _, p := range t.Partitions {
-		if why := unled(p); why != "" {
+		if why := leaderlessReason(p); why != "" {
 			found[p.Partition] = why
 		}
 	}
 	return found, nil
 }
 
-// unled says why nobody leads a partition, "" if somebody does or that is not known.
-func unled(p client.PartitionDescription) string {
+// leaderlessReason says why nobody leads a partition, "" if somebody does or that is not known.
+func leaderlessReason(p client.PartitionDescription) string {
 	if p.Leader != 0 || slices.ContainsFunc(p.States, func(r client.ReplicaState) bool { return errors.Is(r.Err, protocol.ErrOverloaded) }) {
 		return ""
 	}
@@ -61,7 +61,7 @@ func unled(p client.PartitionDescription) string {
 // empty, it ignores the other partitions.
 func watchLeaders(ctx context.Context, a *client.Admin, topic string, complaints io.Writer, only ...protocol.Partition) {
 	said := map[protocol.Partition]string{}
-	for pause := lookAfter; ; pause = lookEvery {
+	for pause := leaderCheckDelay; ; pause = leaderCheckInterval {
 		if !wait.For(ctx, pause) {
 			return
 		}
@@ -86,8 +86,8 @@ func watchLeaders(ctx context.Context, a *client.Admin, topic string, complaints
 	}
 }
 
-// sentences joins what is said of partitions, in their order.
-func sentences(found map[protocol.Partition]string) string {
+// joinReasons joins what is said of partitions, in their order.
+func joinReasons(found map[protocol.Partition]string) string {
 	var all []string
 	for p := protocol.Partition(0); len(all) < len(found); p++ {
 		if why := found[p]; why != "" {

@@ -12,7 +12,7 @@ import (
 // TestDescribeWaitsForTheFirstElectionOnly: a partition that had a leader once and has none is told at once.
 func TestDescribeWaitsForTheFirstElectionOnly(t *testing.T) {
 	asked := 0
-	d, err := describeOnceLed(t.Context(), func(context.Context, string) (*client.TopicDescription, error) {
+	d, err := describeAfterElection(t.Context(), func(context.Context, string) (*client.TopicDescription, error) {
 		p := client.PartitionDescription{States: []client.ReplicaState{{Broker: 1}}}
 		if asked++; asked == 3 {
 			p.States[0].Epoch = 1

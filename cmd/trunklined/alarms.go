@@ -18,7 +18,7 @@ func watchAlarms(ctx context.Context, cfg broker.Config, b *broker.Broker) (wait
 	}
 	w, err := alarm.NewWatcher(alarm.Config{
 		Cluster: cfg.Cluster, Webhook: alarm.Webhook{URL: cfg.Alarms.Webhook, HeaderFile: cfg.Alarms.WebhookHeaderFile},
-		Topic: cfg.Alarms.Topic, Turn: b.LeadsMetadata, Led: b.HasMetadataLeader, Log: b.Logger(), Registerer: b.Registerer(),
+		Topic: cfg.Alarms.Topic, ShouldWatch: b.LeadsMetadata, HasLeader: b.HasMetadataLeader, Log: b.Logger(), Registerer: b.Registerer(),
 		OnSkipped: b.ReportSkippedAlarms,
 		Connect: func(ctx context.Context) (*client.Client, error) {
 			if err := b.CheckLocalToken(); err != nil && cfg.Alarms.Context == "" {

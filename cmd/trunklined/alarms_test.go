@@ -18,8 +18,8 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// trio are three brokers in this process, each with what watches for alarms.
-type trio struct {
+// testCluster are three brokers in this process, each with what watches for alarms.
+type testCluster struct {
 	t       *testing.T
 	dir     string
 	members []broker.Member
@@ -28,8 +28,8 @@ type trio struct {
 	stop    [4]func()
 }
 
-func newTrio(t *testing.T) *trio {
-	c := &trio{t: t, dir: t.TempDir()}
+func newTestCluster(t *testing.T) *testCluster {
+	c := &testCluster{t: t, dir: t.TempDir()}
 	addrs, err := ports.Reserve(c.dir, 9)
 	require.NoError(t, err)
 	for i := range 3 {
@@ -47,7 +47,7 @@ func newTrio(t *testing.T) *trio {
 	return c
 }
 
-func (c *trio) start(id int) {
+func (c *testCluster) start(id int) {
 	cfg := broker.Config{
 		Broker: protocol.BrokerID(id), DataDir: filepath.Join(c.dir, fmt.Sprint(id)), Members: c.members, TLS: broker.TLSConfig{DevDir: filepath.Join(c.dir, "pki")},
 		Limits: broker.LimitsConfig{DiskReserve: 1}, Log: broker.LogConfig{Level: "warn"}, Alarms: broker.AlarmsConfig{Topic: "alarms"},
@@ -64,7 +64,7 @@ func (c *trio) start(id int) {
 }
 
 // kill ends a broker without handing anything over.
-func (c *trio) kill(id int) {
+func (c *testCluster) kill(id int) {
 	if b := c.brokers[id]; b != nil {
 		c.stop[id]()
 		require.NoError(c.t, b.Close())
@@ -73,7 +73,7 @@ func (c *trio) kill(id int) {
 }
 
 // watcher returns the broker that watches, as Prometheus is told; 0: none does.
-func (c *trio) watcher() int {
+func (c *testCluster) watcher() int {
 	for id, b := range c.brokers {
 		if b == nil {
 			continue
@@ -91,7 +91,7 @@ func (c *trio) watcher() int {
 
 // TestADeadBrokerIsOneAlarm, also if it is the one that watched: its successor goes on with what the topic says.
 func TestADeadBrokerIsOneAlarm(t *testing.T) {
-	c := newTrio(t)
+	c := newTestCluster(t)
 	var addrs []string
 	for _, m := range c.members {
 		addrs = append(addrs, m.Listen)
@@ -113,7 +113,7 @@ func TestADeadBrokerIsOneAlarm(t *testing.T) {
 	require.Eventually(t, func() bool { dead = c.watcher(); return dead != 0 }, 30*time.Second, 100*time.Millisecond)
 	id := fmt.Sprintf("broker/%d/broker_unreachable", dead)
 	history := func() (kinds []alarm.Kind) {
-		require.NoError(t, v.Book(func(b *alarm.Book) {
+		require.NoError(t, v.WithState(func(b *alarm.State) {
 			for _, e := range b.History(100) {
 				if e.Alarm.ID == id { // a busy machine may raise others
 					kinds = append(kinds, e.Kind)
@@ -125,8 +125,8 @@ func TestADeadBrokerIsOneAlarm(t *testing.T) {
 
 	c.kill(dead)
 	require.Eventually(t, func() bool { return len(history()) > 0 }, time.Minute, 100*time.Millisecond)
-	require.NoError(t, v.Book(func(b *alarm.Book) {
-		standing := b.Standing()
+	require.NoError(t, v.WithState(func(b *alarm.State) {
+		standing := b.Active()
 		for _, a := range standing {
 			require.NotEqual(t, "cluster", a.Resource, "it follows from the broker's death: %+v", a)
 		}

@@ -15,13 +15,13 @@ import (
 	"github.com/trunkline/trunkline/cmd/internal/program"
 )
 
-// exitForGood (EX_CONFIG of sysexits.h) tells a supervisor not to start this broker again before somebody has done something.
-const exitForGood = 78
+// exitPermanent (EX_CONFIG of sysexits.h) tells a supervisor not to start this broker again before somebody has done something.
+const exitPermanent = 78
 
-// forGood is an error that a new process would meet again.
-type forGood struct{ error }
+// permanentError is an error that a new process would meet again.
+type permanentError struct{ error }
 
-func (e forGood) Unwrap() error { return e.error }
+func (e permanentError) Unwrap() error { return e.error }
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
@@ -34,8 +34,8 @@ func main() {
 }
 
 func exitCode(err error) int {
-	if errors.As(err, &forGood{}) || errors.As(err, new(*broker.KeyError)) || errors.Is(err, broker.ErrDecommissioned) || errors.Is(err, broker.ErrOutdated) {
-		return exitForGood
+	if errors.As(err, &permanentError{}) || errors.As(err, new(*broker.KeyError)) || errors.Is(err, broker.ErrDecommissioned) || errors.Is(err, broker.ErrOutdated) {
+		return exitPermanent
 	}
 	return 1
 }
@@ -71,7 +71,7 @@ is told when the broker serves, why it does not, and that it is alive.`,
 			}
 			cfg, err := broker.Load(file, os.Environ(), flags)
 			if err != nil {
-				return forGood{err}
+				return permanentError{err}
 			}
 			if printConfig {
 				text, err := cfg.YAML()
@@ -103,7 +103,7 @@ is told when the broker serves, why it does not, and that it is alive.`,
 func run(ctx context.Context, cfg broker.Config) error {
 	broker.RaiseProcs()
 	broker.LimitMemory()
-	outlive()
+	ignoreSignals()
 	pages := newConsole(cfg)
 	defer func() { _ = pages.Close() }()
 	cfg.Console = pages

@@ -21,11 +21,11 @@ func TestExitCodes(t *testing.T) {
 		cmd.SetArgs(args)
 		err := cmd.ExecuteContext(t.Context())
 		require.Error(t, err, args)
-		require.Equal(t, exitForGood, exitCode(err), "%v: %v", args, err)
+		require.Equal(t, exitPermanent, exitCode(err), "%v: %v", args, err)
 	}
-	require.Equal(t, exitForGood, exitCode(errors.Join(fmt.Errorf("broker 3 %w", broker.ErrDecommissioned), errors.New("close"))))
-	require.Equal(t, exitForGood, exitCode(errors.Join(&broker.KeyError{Key: "auth", Reason: "open to all"}, nil)))
-	require.Equal(t, exitForGood, exitCode(fmt.Errorf("data_dir %w", broker.ErrOutdated)))
+	require.Equal(t, exitPermanent, exitCode(errors.Join(fmt.Errorf("broker 3 %w", broker.ErrDecommissioned), errors.New("close"))))
+	require.Equal(t, exitPermanent, exitCode(errors.Join(&broker.KeyError{Key: "auth", Reason: "open to all"}, nil)))
+	require.Equal(t, exitPermanent, exitCode(fmt.Errorf("data_dir %w", broker.ErrOutdated)))
 	require.Equal(t, 1, exitCode(errors.New("data_dir: input/output error")))
 }
 

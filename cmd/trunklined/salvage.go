@@ -54,14 +54,14 @@ is 0 if the exports were written, even if records are missing.`,
 	return cmd
 }
 
-// say prints a line of the report. A report that cannot be printed must not stop a salvage: the manifest has the losses too.
-func (s *salvager) say(format string, args ...any) { _, _ = fmt.Fprintf(s.report, format, args...) }
+// printf prints a line of the report. A report that cannot be printed must not stop a salvage: the manifest has the losses too.
+func (s *salvager) printf(format string, args ...any) { _, _ = fmt.Fprintf(s.report, format, args...) }
 
 func (s *salvager) run(ctx context.Context, dir string) (err error) {
 	if s.partitions < 0 || s.partitions > protocol.MaxPartitions {
 		return fmt.Errorf("--partitions must be from 1 to %d", protocol.MaxPartitions)
 	}
-	source, err := salvage.Open(dir, func(err error) { s.say("warning: %v\n", err) })
+	source, err := salvage.Open(dir, func(err error) { s.printf("warning: %v\n", err) })
 	if err != nil {
 		return err
 	}
@@ -106,23 +106,23 @@ func (s *salvager) copyTopic(ctx context.Context, source *salvage.Source, t *sal
 	if err != nil {
 		return err
 	}
-	s.say("topic %s:\n", t.Name)
+	s.printf("topic %s:\n", t.Name)
 	guessed := t.Partitions == 0 && len(b.Manifest.Partitions) == 0
 	for _, r := range t.Replicas {
 		if b.Has(r.Partition) {
-			s.say("partition %d: %s is skipped, because the export has this partition already\n", r.Partition, r.Dir)
+			s.printf("partition %d: %s is skipped, because the export has this partition already\n", r.Partition, r.Dir)
 		} else if err := s.copyReplica(ctx, b, source.Broker, r); err != nil {
 			return fmt.Errorf("salvage %s: %w", r.Dir, err)
 		}
 	}
 	m := b.Manifest
 	if guessed {
-		s.say("warning: the settings of %s are lost, so the export says %s, 1 replica and no retention limit; see --partitions\n",
+		s.printf("warning: the settings of %s are lost, so the export says %s, 1 replica and no retention limit; see --partitions\n",
 			t.Name, phrase.Plural(m.Topic.Partitions, "partition"))
 	}
-	s.say("%s holds %s in %d of %s\n", dir, phrase.Plural(int(m.Records()), "record"), len(m.Partitions), phrase.Plural(m.Topic.Partitions, "partition"))
+	s.printf("%s holds %s in %d of %s\n", dir, phrase.Plural(int(m.Records()), "record"), len(m.Partitions), phrase.Plural(m.Topic.Partitions, "partition"))
 	if guessed || len(m.Partitions) < m.Topic.Partitions {
-		s.say("warning: other brokers may hold more partitions of %s. Save them before you delete the topic: docs/recovery.md\n", t.Name)
+		s.printf("warning: other brokers may hold more partitions of %s. Save them before you delete the topic: docs/recovery.md\n", t.Name)
 	}
 	return nil
 }
@@ -137,16 +137,16 @@ func (s *salvager) copyReplica(ctx context.Context, b *archive.Builder, broker p
 	if err != nil {
 		return err
 	}
-	s.say("partition %d: %s from offset %d on and %s, from %s\n%s", p.Partition, phrase.Plural(int(p.Records), "record"), p.Start,
+	s.printf("partition %d: %s from offset %d on and %s, from %s\n%s", p.Partition, phrase.Plural(int(p.Records), "record"), p.Start,
 		phrase.Plural(len(res.Cursors), "cursor"), r.Dir, p.Losses())
 	if res.Cursors == nil {
-		s.say("partition %d: the cursors of subscriptions are missing\n", p.Partition)
+		s.printf("partition %d: the cursors of subscriptions are missing\n", p.Partition)
 	}
 	if res.Cursors == nil && p.Start > 0 {
-		s.say("partition %d: offsets below %d are missing, unless retention had removed them\n", p.Partition, p.Start)
+		s.printf("partition %d: offsets below %d are missing, unless retention had removed them\n", p.Partition, p.Start)
 	}
 	if res.Uncommitted > 0 {
-		s.say("partition %d: the copy ends with %s that may not have been acknowledged\n", p.Partition, phrase.Plural(int(res.Uncommitted), "record"))
+		s.printf("partition %d: the copy ends with %s that may not have been acknowledged\n", p.Partition, phrase.Plural(int(res.Uncommitted), "record"))
 	}
 	return nil
 }

@@ -14,11 +14,11 @@ import (
 
 // Times of what the service manager is told.
 const (
-	// beatEvery is the pause between two beats at most; a watchdog gets three in its time, and whoever waits for the start one a second.
-	beatEvery = 10 * time.Second
-	startBeat = time.Second
-	// waitMore is how much longer the start may take, counted from each beat of a broker that is alive and waits.
-	waitMore = time.Minute
+	// heartbeatInterval is the pause between two beats at most; a watchdog gets three in its time, and whoever waits for the start one a second.
+	heartbeatInterval = 10 * time.Second
+	startupInterval   = time.Second
+	// startupExtension is how much longer the start may take, counted from each beat of a broker that is alive and waits.
+	startupExtension = time.Minute
 )
 
 // supervised is what of a broker the service manager is told.
@@ -38,12 +38,12 @@ type supervised interface {
 //
 // A broker that is not alive is told nothing of: the time that the manager gives it runs out. One goroutine runs it.
 type notifier struct {
-	broker   supervised
-	tell     func(state string) error
-	log      func(line string)
-	watchdog time.Duration // how long the manager waits for a sign of life; 0: it does not
-	ready    bool          // was told
-	said     string        // last status
+	broker     supervised
+	notify     func(state string) error
+	log        func(line string)
+	watchdog   time.Duration // how long the manager waits for a sign of life; 0: it does not
+	ready      bool          // was told
+	lastStatus string        // last status
 }
 
 // supervise starts to notify the service manager, if there is one, until ctx ends. The caller must call wait when ctx has ended.
@@ -56,7 +56,7 @@ func supervise(ctx context.Context, b supervised) (wait func()) {
 	if err != nil {
 		log("there is no watchdog: " + err.Error())
 	}
-	n := &notifier{broker: b, log: log, watchdog: watchdog, tell: func(state string) error {
+	n := &notifier{broker: b, log: log, watchdog: watchdog, notify: func(state string) error {
 		_, err := daemon.SdNotify(false, state)
 		return err
 	}}
@@ -70,30 +70,30 @@ func supervise(ctx context.Context, b supervised) (wait func()) {
 
 func (n *notifier) run(ctx context.Context) {
 	for {
-		n.beat(ctx)
+		n.heartbeat(ctx)
 		select {
 		case <-ctx.Done():
 			n.send("draining, then closing", daemon.SdNotifyStopping)
 			return
-		case <-time.After(n.pause()):
+		case <-time.After(n.interval()):
 		}
 	}
 }
 
-func (n *notifier) pause() time.Duration {
-	p := beatEvery
+func (n *notifier) interval() time.Duration {
+	p := heartbeatInterval
 	if n.watchdog > 0 {
 		p = min(p, n.watchdog/3)
 	}
 	if !n.ready {
-		p = min(p, startBeat)
+		p = min(p, startupInterval)
 	}
 	return p
 }
 
-// beat takes at most a pause.
-func (n *notifier) beat(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, n.pause())
+// heartbeat takes at most a pause.
+func (n *notifier) heartbeat(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, n.interval())
 	defer cancel()
 	alive, ready := n.broker.Alive(ctx), n.broker.Ready()
 	switch {
@@ -107,18 +107,18 @@ func (n *notifier) beat(ctx context.Context) {
 	case n.ready:
 		n.send("does not serve: "+ready.Error(), daemon.SdNotifyWatchdog)
 	default:
-		n.send("waits: "+ready.Error(), fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", waitMore.Microseconds()))
+		n.send("waits: "+ready.Error(), fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", startupExtension.Microseconds()))
 	}
 }
 
 // send says the status, and in the log too if it is another than before: what comes before a watchdog's signal must be found there.
 func (n *notifier) send(status string, states ...string) {
 	status = strings.ReplaceAll(status, "\n", "; ")
-	if err := n.tell(strings.Join(append(states, "STATUS="+status), "\n")); err != nil {
+	if err := n.notify(strings.Join(append(states, "STATUS="+status), "\n")); err != nil {
 		status += " (the service manager was not told: " + err.Error() + ")"
 	}
-	if status != n.said {
-		n.said = status
+	if status != n.lastStatus {
+		n.lastStatus = status
 		n.log(status)
 	}
 }

@@ -14,27 +14,27 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// patient is a broker as the service manager is told of it.
-type patient struct {
+// fakeBroker is a broker as the service manager is told of it.
+type fakeBroker struct {
 	mu    sync.Mutex
 	ready error
 	alive error
 	hangs bool // until the deadline
 }
 
-func (p *patient) set(change func(*patient)) {
+func (p *fakeBroker) set(change func(*fakeBroker)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	change(p)
 }
 
-func (p *patient) Ready() error {
+func (p *fakeBroker) Ready() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.ready
 }
 
-func (p *patient) Alive(ctx context.Context) error {
+func (p *fakeBroker) Alive(ctx context.Context) error {
 	p.mu.Lock()
 	alive, hangs := p.alive, p.hangs
 	p.mu.Unlock()
@@ -45,16 +45,16 @@ func (p *patient) Alive(ctx context.Context) error {
 	return alive
 }
 
-// ward runs a notifier in a bubble and keeps what it says.
-type ward struct {
-	patient
+// fakeServiceManager runs a notifier in a bubble and keeps what it says.
+type fakeServiceManager struct {
+	fakeBroker
 	mu   sync.Mutex
 	told []string
 	logs []string
 }
 
-func (w *ward) watch(ctx context.Context, watchdog time.Duration) (wait func()) {
-	n := &notifier{broker: w, watchdog: watchdog, log: func(s string) { w.logs = append(w.logs, s) }, tell: func(s string) error {
+func (w *fakeServiceManager) watch(ctx context.Context, watchdog time.Duration) (wait func()) {
+	n := &notifier{broker: w, watchdog: watchdog, log: func(s string) { w.logs = append(w.logs, s) }, notify: func(s string) error {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.told = append(w.told, s)
@@ -66,7 +66,7 @@ func (w *ward) watch(ctx context.Context, watchdog time.Duration) (wait func()) 
 }
 
 // during returns what was told in the next d.
-func (w *ward) during(d time.Duration) string {
+func (w *fakeServiceManager) during(d time.Duration) string {
 	w.mu.Lock()
 	w.told = nil
 	w.mu.Unlock()
@@ -80,7 +80,7 @@ func (w *ward) during(d time.Duration) string {
 func TestTheLifeOfABroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		w := &ward{patient: patient{ready: errors.New("the metadata shard has no leader")}}
+		w := &fakeServiceManager{fakeBroker: fakeBroker{ready: errors.New("the metadata shard has no leader")}}
 		wait := w.watch(ctx, 30*time.Second)
 
 		waiting := w.during(time.Hour) // the others are started an hour later
@@ -88,14 +88,14 @@ func TestTheLifeOfABroker(t *testing.T) {
 		require.NotContains(t, waiting, "READY")
 		require.NotContains(t, waiting, "WATCHDOG")
 
-		w.set(func(p *patient) { p.ready = nil })
+		w.set(func(p *fakeBroker) { p.ready = nil })
 		require.Contains(t, w.during(2*time.Second), "READY=1\nWATCHDOG=1\nSTATUS=serves")
 		serving := w.during(time.Minute)
 		require.GreaterOrEqual(t, strings.Count(serving, "WATCHDOG=1"), 5)
 		require.NotContains(t, serving, "READY")
 		require.NotContains(t, serving, "EXTEND_TIMEOUT")
 
-		w.set(func(p *patient) { p.ready = errors.New("the metadata shard has no leader") })
+		w.set(func(p *fakeBroker) { p.ready = errors.New("the metadata shard has no leader") })
 		require.Contains(t, w.during(time.Minute), "WATCHDOG=1\nSTATUS=does not serve: the metadata shard has no leader", "it is alive")
 
 		cancel()
@@ -113,10 +113,10 @@ func TestABrokerThatHangsGetsNoMoreTime(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
-				w := &ward{patient: patient{ready: ready}}
+				w := &fakeServiceManager{fakeBroker: fakeBroker{ready: ready}}
 				wait := w.watch(ctx, 30*time.Second)
 				w.during(time.Minute)
-				w.set(func(p *patient) { p.hangs = true })
+				w.set(func(p *fakeBroker) { p.hangs = true })
 				w.during(20 * time.Second) // a beat may have been under way
 				silence := w.during(time.Minute)
 				require.Contains(t, silence, "STATUS=not alive: the controller has not answered")
@@ -132,7 +132,7 @@ func TestABrokerThatHangsGetsNoMoreTime(t *testing.T) {
 
 func TestAReasonOfManyLinesIsOneStatus(t *testing.T) {
 	var told string
-	n := &notifier{log: func(string) {}, tell: func(s string) error { told = s; return nil }}
+	n := &notifier{log: func(string) {}, notify: func(s string) error { told = s; return nil }}
 	n.send("one\nREADY=1", "WATCHDOG=1")
 	require.Equal(t, "WATCHDOG=1\nSTATUS=one; READY=1", told)
 }
@@ -147,7 +147,7 @@ func TestSuperviseSpeaksToTheSocket(t *testing.T) {
 	t.Setenv("WATCHDOG_USEC", "30000000")
 	t.Setenv("WATCHDOG_PID", "")
 	ctx, cancel := context.WithCancel(t.Context())
-	wait := supervise(ctx, &patient{})
+	wait := supervise(ctx, &fakeBroker{})
 	require.Equal(t, "READY=1\nWATCHDOG=1\nSTATUS=serves", receive(t, socket))
 	cancel()
 	wait()

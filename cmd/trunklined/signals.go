@@ -9,12 +9,12 @@ import (
 	"github.com/trunkline/trunkline/broker"
 )
 
-// outlive keeps the process alive through signals that say nothing about it. Service managers take death by either for a clean end and
+// ignoreSignals keeps the process alive through signals that say nothing about it. Service managers take death by either for a clean end and
 // leave the broker down.
 //
 //	SIGPIPE  whoever reads the log has ended; the broker goes on without a log
 //	SIGHUP   the terminal was closed, or somebody expects files to be read again
-func outlive() {
+func ignoreSignals() {
 	signal.Ignore(syscall.SIGPIPE) // a write to standard error then returns EPIPE
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP)

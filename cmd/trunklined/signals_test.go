@@ -13,7 +13,7 @@ import (
 // TestOutlive: a process whose log reader has ended, and that is sent SIGHUP, goes on.
 func TestOutlive(t *testing.T) {
 	if os.Getenv("OUTLIVE") != "" {
-		outlive()
+		ignoreSignals()
 		_, err := fmt.Fprintln(os.Stderr, "nobody reads this")
 		require.ErrorIs(t, err, syscall.EPIPE)
 		require.NoError(t, syscall.Kill(os.Getpid(), syscall.SIGHUP))

@@ -9,14 +9,14 @@ import (
 )
 
 const (
-	// maxShelf bounds for how long an alarm can be shelved: what was forgotten comes back.
-	maxShelf = 366 * 24 * time.Hour
+	// maxShelveDuration bounds for how long an alarm can be shelved: what was forgotten comes back.
+	maxShelveDuration = 366 * 24 * time.Hour
 	// maxComment bounds what somebody says, in bytes.
 	maxComment = 1000
 )
 
-// Act is what somebody does with an alarm: Kind is Acknowledged, Shelved or Unshelved.
-type Act struct {
+// Action is what somebody does with an alarm: Kind is Acknowledged, Shelved or Unshelved.
+type Action struct {
 	Kind    Kind
 	Alarm   string // its ID
 	By      string // identity; empty: it is not known
@@ -25,20 +25,20 @@ type Act struct {
 }
 
 // Act returns the event that does it.
-func (b *Book) Act(now time.Time, do Act) (Event, error) {
+func (b *State) Act(now time.Time, do Action) (Event, error) {
 	a := b.alarms[do.Alarm]
-	if a == nil || !a.Stands() && a.Shelved == nil {
+	if a == nil || !a.Active() && a.Shelved == nil {
 		return Event{}, protocol.Errorf(protocol.CodeNotFound, "no alarm %q", do.Alarm)
 	}
 	if do.By == "" {
 		do.By = "somebody" // events of the cluster have no name
 	}
 	e := Event{Kind: do.Kind, Time: now, By: do.By, Comment: do.Comment, Alarm: a.Alarm}
-	mark := Mark{do.By, now, do.Comment}
+	mark := Annotation{do.By, now, do.Comment}
 	switch {
 	case len(do.Comment) > maxComment:
 		return Event{}, protocol.Errorf(protocol.CodeInvalidRequest, "the comment has more than %d bytes", maxComment)
-	case do.Kind == Acknowledged && !a.Stands():
+	case do.Kind == Acknowledged && !a.Active():
 		return Event{}, protocol.Errorf(protocol.CodeInvalidRequest, "the alarm %s was cleared", do.Alarm)
 	case do.Kind == Acknowledged:
 		e.Alarm.Acknowledged = &mark
@@ -48,16 +48,16 @@ func (b *Book) Act(now time.Time, do Act) (Event, error) {
 		e.Alarm.Shelved = nil
 	case do.Kind != Shelved:
 		return Event{}, protocol.Errorf(protocol.CodeInvalidRequest, "%q: alarms can be acknowledged, shelved and unshelved", do.Kind)
-	case do.For <= 0 || do.For > maxShelf:
+	case do.For <= 0 || do.For > maxShelveDuration:
 		return Event{}, protocol.Errorf(protocol.CodeInvalidRequest, "an alarm is shelved for more than 0 s and at most a year, not %v", do.For)
 	default:
-		e.Alarm.Shelved = &Shelf{mark, now.Add(do.For)}
+		e.Alarm.Shelved = &Suppression{mark, now.Add(do.For)}
 	}
 	return e, nil
 }
 
-// Who returns the identity that a client has, "" while the cluster asks nobody.
-func Who(ctx context.Context, c *client.Client) string {
+// IdentityOf returns the identity that a client has, "" while the cluster asks nobody.
+func IdentityOf(ctx context.Context, c *client.Client) string {
 	who, err := c.Admin().ExplainAccess(ctx, "", client.Rule{Role: protocol.RoleObserve})
 	if err != nil || !who.On {
 		return ""

@@ -62,30 +62,30 @@ type Alarm struct {
 	ID string `json:"id"`
 	Condition
 	// Consequences are conditions that end with this one. The alarm is as severe as the worst of them.
-	Consequences []Condition `json:"consequences,omitempty"`
-	Affected     Affected    `json:"affected,omitzero"`
-	Raised       time.Time   `json:"raised"`
-	Cleared      time.Time   `json:"cleared,omitzero"`  // zero: it stands
-	Returns      int         `json:"returns,omitempty"` // how often in a row it came back soon after it was cleared
-	Acknowledged *Mark       `json:"acknowledged,omitempty"`
-	Shelved      *Shelf      `json:"shelved,omitempty"`
+	Consequences []Condition  `json:"consequences,omitempty"`
+	Affected     Affected     `json:"affected,omitzero"`
+	Raised       time.Time    `json:"raised"`
+	Cleared      time.Time    `json:"cleared,omitzero"`  // zero: it stands
+	Returns      int          `json:"returns,omitempty"` // how often in a row it came back soon after it was cleared
+	Acknowledged *Annotation  `json:"acknowledged,omitempty"`
+	Shelved      *Suppression `json:"shelved,omitempty"`
 }
 
-// Mark says who did something with an alarm.
-type Mark struct {
+// Annotation says who did something with an alarm.
+type Annotation struct {
 	By      string    `json:"by,omitempty"`
 	Time    time.Time `json:"time"`
 	Comment string    `json:"comment,omitempty"`
 }
 
-// Shelf keeps an alarm from bothering people for a time, also if it is cleared and raised again.
-type Shelf struct {
-	Mark
+// Suppression keeps an alarm from bothering people for a time, also if it is cleared and raised again.
+type Suppression struct {
+	Annotation
 	Until time.Time `json:"until"`
 }
 
-// Stands reports whether the alarm was not cleared.
-func (a *Alarm) Stands() bool { return a.Cleared.IsZero() }
+// Active reports whether the alarm was not cleared.
+func (a *Alarm) Active() bool { return a.Cleared.IsZero() }
 
 // Kind says what happened to an alarm.
 type Kind string

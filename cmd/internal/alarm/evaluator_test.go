@@ -20,21 +20,21 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// play is a cluster that is looked at about once a second.
-type play struct {
+// scenario is a cluster that is looked at about once a second.
+type scenario struct {
 	t     *testing.T
 	now   time.Time
-	book  Book
-	judge *judge
+	book  State
+	judge *evaluator
 	said  []string // events, without renewals
 }
 
-func newPlay(t *testing.T) *play {
-	return &play{t: t, now: time.Date(2026, 3, 1, 8, 0, 0, 0, time.UTC), judge: newJudge()}
+func newScenario(t *testing.T) *scenario {
+	return &scenario{t: t, now: time.Date(2026, 3, 1, 8, 0, 0, 0, time.UTC), judge: newEvaluator()}
 }
 
 // tell appends an event to the topic, as JSON.
-func (p *play) tell(e Event) bool {
+func (p *scenario) tell(e Event) bool {
 	text, err := json.Marshal(e)
 	require.NoError(p.t, err)
 	var read Event
@@ -42,17 +42,17 @@ func (p *play) tell(e Event) bool {
 	return p.book.Apply(read)
 }
 
-func (p *play) act(do Act) {
+func (p *scenario) act(do Action) {
 	e, err := p.book.Act(p.now, do)
 	require.NoError(p.t, err)
 	require.True(p.t, p.tell(e))
 }
 
 // see looks at the same for a while and returns what was said.
-func (p *play) see(span time.Duration, found ...health.Finding) string {
+func (p *scenario) see(span time.Duration, found ...health.Finding) string {
 	p.said = nil
 	for end := p.now.Add(span); p.now.Before(end); p.now = p.now.Add(max(time.Second, span/500)) {
-		for _, e := range p.judge.look(p.now, &p.book, found) {
+		for _, e := range p.judge.evaluate(p.now, &p.book, found) {
 			require.Equal(p.t, e.Kind != Renewed, p.tell(e), "%s %s", e.Kind, e.Alarm.ID)
 			if e.Kind != Renewed {
 				p.said = append(p.said, fmt.Sprintf("%s %s %s", e.Kind, e.Alarm.ID, e.Alarm.Severity))
@@ -63,9 +63,9 @@ func (p *play) see(span time.Duration, found ...health.Finding) string {
 }
 
 func dead(ids ...protocol.BrokerID) []health.Finding {
-	c := healthtest.Whole()
+	c := healthtest.Healthy()
 	for _, id := range ids {
-		healthtest.Die(c, id, 5*time.Second)
+		healthtest.Kill(c, id, 5*time.Second)
 	}
 	for _, b := range c.Brokers {
 		if b.Err == nil {
@@ -78,29 +78,29 @@ func dead(ids ...protocol.BrokerID) []health.Finding {
 }
 
 func TestADeadBrokerIsOneAlarm(t *testing.T) {
-	p := newPlay(t)
+	p := newScenario(t)
 	found := dead(3)
 	require.Greater(t, len(found), 2)
 	require.Equal(t, "raised broker/3/broker_unreachable major", p.see(time.Hour, found...))
-	standing := p.book.Standing()
+	standing := p.book.Active()
 	require.Len(t, standing, 1)
 	require.Len(t, standing[0].Consequences, len(found)-1)
 
-	c := healthtest.Whole() // it is back, and its replicas catch up
+	c := healthtest.Healthy() // it is back, and its replicas catch up
 	c.Brokers[0].Behind, c.Brokers[0].BehindTotal = []client.AilingPartition{{Topic: 1, Partition: 1, Brokers: []protocol.BrokerID{3}}}, 1
 	require.Equal(t, "", p.see(8*time.Second, c.Diagnose()...))
 	require.Equal(t, "cleared broker/3/broker_unreachable major", p.see(time.Hour))
-	require.Empty(t, p.book.Standing())
+	require.Empty(t, p.book.Active())
 }
 
 func TestTheWorstConsequenceCounts(t *testing.T) {
-	p := newPlay(t)
+	p := newScenario(t)
 	p.see(time.Minute, dead(3)...)
-	p.act(Act{Kind: Acknowledged, Alarm: "broker/3/broker_unreachable", By: "eve"})
-	require.Equal(t, "eve", p.book.Standing()[0].Acknowledged.By)
+	p.act(Action{Kind: Acknowledged, Alarm: "broker/3/broker_unreachable", By: "eve"})
+	require.Equal(t, "eve", p.book.Active()[0].Acknowledged.By)
 	require.Equal(t, "raised broker/2/broker_unreachable critical", p.see(time.Minute, dead(2, 3)...))
-	require.Equal(t, []string{"broker/2/broker_unreachable", "broker/3/broker_unreachable"}, ids(p.book.Standing()))
-	require.NotNil(t, p.book.Standing()[1].Acknowledged)
+	require.Equal(t, []string{"broker/2/broker_unreachable", "broker/3/broker_unreachable"}, ids(p.book.Active()))
+	require.NotNil(t, p.book.Active()[1].Acknowledged)
 	require.Equal(t, "changed broker/3/broker_unreachable critical; cleared broker/2/broker_unreachable critical", p.see(time.Minute, func() []health.Finding {
 		found := dead(3)
 		for i := range found {
@@ -110,7 +110,7 @@ func TestTheWorstConsequenceCounts(t *testing.T) {
 		}
 		return found
 	}()...))
-	require.Nil(t, p.book.Standing()[0].Acknowledged, "it was acknowledged when it was less bad")
+	require.Nil(t, p.book.Active()[0].Acknowledged, "it was acknowledged when it was less bad")
 }
 
 func ids(all []Alarm) (out []string) {
@@ -122,8 +122,8 @@ func ids(all []Alarm) (out []string) {
 
 // TestWhatComesAndGoes stays raised, for longer each time.
 func TestWhatComesAndGoes(t *testing.T) {
-	p := newPlay(t)
-	require.Empty(t, p.see(settle-time.Second, dead(3)...), "a restart")
+	p := newScenario(t)
+	require.Empty(t, p.see(raiseDelay-time.Second, dead(3)...), "a restart")
 	require.Empty(t, p.see(time.Hour))
 	events := 0
 	for range 60 { // an hour of a process that runs for 40 s and is gone for 20
@@ -135,18 +135,18 @@ func TestWhatComesAndGoes(t *testing.T) {
 	require.LessOrEqual(t, events, 7)
 	require.NotZero(t, p.book.alarms["broker/3/broker_unreachable"].Returns)
 	p.see(time.Hour)
-	require.Empty(t, p.book.Standing())
+	require.Empty(t, p.book.Active())
 }
 
 func TestSeveritySettles(t *testing.T) {
-	p := newPlay(t)
-	c := healthtest.Whole()
+	p := newScenario(t)
+	c := healthtest.Healthy()
 	c.Brokers[1].DiskFree = 1 << 29
 	full := c.Diagnose()
 	c.Brokers[1].DiskFree = 3 << 29
 	filling := c.Diagnose()
 	require.Equal(t, "raised broker/2/disk_space major", p.see(time.Minute, filling...))
-	require.Empty(t, p.see(settle, full...))
+	require.Empty(t, p.see(raiseDelay, full...))
 	require.Equal(t, "changed broker/2/disk_space critical", p.see(time.Second, full...))
 	require.Empty(t, p.see(5*time.Second, filling...))
 	require.Empty(t, p.see(5*time.Second, full...))
@@ -155,37 +155,37 @@ func TestSeveritySettles(t *testing.T) {
 
 // TestWhatIsWorthKnowing is an alarm only if it lasts.
 func TestWhatIsWorthKnowing(t *testing.T) {
-	p := newPlay(t)
-	c := healthtest.Whole()
+	p := newScenario(t)
+	c := healthtest.Healthy()
 	c.Moving = 1
-	require.Empty(t, p.see(settleInfo, c.Diagnose()...))
+	require.Empty(t, p.see(raiseDelayInfo, c.Diagnose()...))
 	require.Equal(t, "raised cluster/moves warning", p.see(time.Minute, c.Diagnose()...))
 }
 
 func TestShelved(t *testing.T) {
-	p := newPlay(t)
+	p := newScenario(t)
 	const id = "broker/3/broker_unreachable"
 	p.see(time.Minute, dead(3)...)
 	require.Equal(t, 1, p.book.Count()["major"])
-	p.act(Act{Kind: Shelved, Alarm: id, By: "eve", Comment: "new disk", For: time.Hour})
+	p.act(Action{Kind: Shelved, Alarm: id, By: "eve", Comment: "new disk", For: time.Hour})
 	require.Zero(t, p.book.Count()["major"])
 	p.see(20 * time.Minute)
 	require.Equal(t, "raised "+id+" major", p.see(20*time.Minute, dead(3)...))
-	require.Equal(t, "new disk", p.book.Standing()[0].Shelved.Comment, "it is shelved although it was cleared")
+	require.Equal(t, "new disk", p.book.Active()[0].Shelved.Comment, "it is shelved although it was cleared")
 	require.Equal(t, "unshelved "+id+" major", p.see(time.Hour, dead(3)...))
 	require.Equal(t, 1, p.book.Count()["major"])
 }
 
 // TestWhatStandsOutlivesRetention: whoever reads only the last events knows every alarm that stands or is shelved.
 func TestWhatStandsOutlivesRetention(t *testing.T) {
-	p := newPlay(t)
+	p := newScenario(t)
 	p.judge.renew = time.Hour
 	p.see(time.Minute, dead(3)...)
-	p.act(Act{Kind: Acknowledged, Alarm: "broker/3/broker_unreachable", By: "eve"})
-	var late Book
+	p.act(Action{Kind: Acknowledged, Alarm: "broker/3/broker_unreachable", By: "eve"})
+	var late State
 	found := dead(3)
 	for i := range 2 * 360 {
-		for _, e := range p.judge.look(p.now, &p.book, found) {
+		for _, e := range p.judge.evaluate(p.now, &p.book, found) {
 			p.tell(e)
 			if i > 360 {
 				late.Apply(e)
@@ -193,7 +193,7 @@ func TestWhatStandsOutlivesRetention(t *testing.T) {
 		}
 		p.now = p.now.Add(10 * time.Second)
 	}
-	require.Equal(t, p.book.Standing()[0].Acknowledged, late.Standing()[0].Acknowledged)
+	require.Equal(t, p.book.Active()[0].Acknowledged, late.Active()[0].Acknowledged)
 	require.Len(t, p.book.History(10), 2, "history says nothing twice")
 }
 
@@ -202,14 +202,14 @@ func TestWhatStandsOutlivesRetention(t *testing.T) {
 func TestAnySequence(t *testing.T) {
 	for seed := range uint64(50) {
 		r := rand.New(rand.NewPCG(seed, 0))
-		p := newPlay(t)
+		p := newScenario(t)
 		var now []health.Finding
 		for range 40 {
-			c := healthtest.Whole()
+			c := healthtest.Healthy()
 			for _, id := range []protocol.BrokerID{1, 2, 3} {
 				switch r.IntN(8) {
 				case 0:
-					healthtest.Die(c, id, time.Minute)
+					healthtest.Kill(c, id, time.Minute)
 				case 1:
 					c.Brokers[id-1].DiskFree = uint64(r.IntN(3)) << 29
 				case 2:
@@ -220,19 +220,19 @@ func TestAnySequence(t *testing.T) {
 			}
 			now = c.Diagnose()
 			if r.IntN(5) == 0 {
-				p.judge = newJudge() // of another broker
+				p.judge = newEvaluator() // of another broker
 			}
 			p.see(time.Duration(r.IntN(40))*time.Second, now...) // fails if an event does not fit
 		}
 		p.see(time.Hour, now...)
 		want := []string{}
-		for _, c := range causes(now, nil) {
+		for _, c := range rootCauses(now, nil) {
 			want = append(want, c.ID()+" "+c.severity().String())
 		}
 		got := []string{}
-		for _, a := range p.book.Standing() {
+		for _, a := range p.book.Active() {
 			away := p.book.alarms[a.Resource+"/"+unreachable]
-			if away != nil && away.Stands() && slices.Contains(selfReported, a.Type) {
+			if away != nil && away.Active() && slices.Contains(selfReported, a.Type) {
 				continue // nobody knows
 			}
 			got = append(got, a.ID+" "+a.Severity.String())
@@ -244,10 +244,10 @@ func TestAnySequence(t *testing.T) {
 }
 
 func TestHistoryIsBounded(t *testing.T) {
-	p := newPlay(t)
+	p := newScenario(t)
 	p.see(time.Minute, dead(3)...)
 	for i := range 2 * MaxHistory {
-		p.act(Act{Kind: Acknowledged, Alarm: "broker/3/broker_unreachable", Comment: fmt.Sprint(i)})
+		p.act(Action{Kind: Acknowledged, Alarm: "broker/3/broker_unreachable", Comment: fmt.Sprint(i)})
 	}
 	history := p.book.History(MaxHistory + 1)
 	require.Len(t, history, MaxHistory)
@@ -257,17 +257,17 @@ func TestHistoryIsBounded(t *testing.T) {
 
 // TestTwoWatchers at once do no harm: what the second says again changes nothing.
 func TestTwoWatchers(t *testing.T) {
-	p := newPlay(t)
-	other, found := newJudge(), dead(3)
+	p := newScenario(t)
+	other, found := newEvaluator(), dead(3)
 	for range 60 {
-		both := append(p.judge.look(p.now, &p.book, found), other.look(p.now, &p.book, found)...)
+		both := append(p.judge.evaluate(p.now, &p.book, found), other.evaluate(p.now, &p.book, found)...)
 		for _, e := range both {
 			p.tell(e)
 		}
 		p.now = p.now.Add(time.Second)
 	}
 	require.Len(t, p.book.History(10), 1)
-	require.Len(t, p.book.Standing(), 1)
+	require.Len(t, p.book.Active(), 1)
 }
 
 func TestSeveritiesAreText(t *testing.T) {
@@ -289,9 +289,9 @@ func TestTablesNameFindings(t *testing.T) {
 		require.NoError(t, err)
 		source.Write(text)
 	}
-	codes := slices.Concat(major, slices.Collect(maps.Keys(types)), troubles[1:], selfReported)
+	codes := slices.Concat(majorCodes, slices.Collect(maps.Keys(alarmTypes)), rootCauseTypes[1:], selfReported)
 	for _, code := range codes {
-		if slices.Contains(slices.Collect(maps.Values(types)), code) {
+		if slices.Contains(slices.Collect(maps.Values(alarmTypes)), code) {
 			continue
 		}
 		before, _, _ := strings.Cut(code, "_end") // some are put together
@@ -301,8 +301,8 @@ func TestTablesNameFindings(t *testing.T) {
 
 // TestADeadBrokerClearsNothing: that it no longer reports its full disk does not empty the disk.
 func TestADeadBrokerClearsNothing(t *testing.T) {
-	p := newPlay(t)
-	c := healthtest.Whole()
+	p := newScenario(t)
+	c := healthtest.Healthy()
 	c.Brokers[2].DiskFree = 1 << 29
 	require.Equal(t, "raised broker/3/disk_space critical", p.see(time.Minute, c.Diagnose()...))
 	require.Equal(t, "raised broker/3/broker_unreachable major", p.see(time.Hour, dead(3)...))
@@ -312,16 +312,16 @@ func TestADeadBrokerClearsNothing(t *testing.T) {
 
 // TestOneBrokerReturnsAndAnotherDies: what both cause stands under the one that is dead.
 func TestOneBrokerReturnsAndAnotherDies(t *testing.T) {
-	c := healthtest.Whole()
-	healthtest.Die(c, 3, time.Minute)
+	c := healthtest.Healthy()
+	healthtest.Kill(c, 3, time.Minute)
 	c.Brokers[0].Behind, c.Brokers[0].BehindTotal = []client.AilingPartition{{Topic: 1, Partition: 1, Brokers: []protocol.BrokerID{2, 3}}}, 1
-	all := causes(c.Diagnose(), []Condition{{Resource: "broker/2", Type: unreachable}})
+	all := rootCauses(c.Diagnose(), []Condition{{Resource: "broker/2", Type: unreachable}})
 	require.Len(t, all, 1)
 	require.True(t, slices.ContainsFunc(all[0].consequences, func(c Condition) bool { return c.Type == "under_replicated" }))
 }
 
 func TestTheClockIsSetBack(t *testing.T) {
-	p := newPlay(t)
+	p := newScenario(t)
 	require.Empty(t, p.see(time.Second, dead(3)...))
 	p.now = p.now.Add(-time.Hour)
 	require.Equal(t, "raised broker/3/broker_unreachable major", p.see(time.Minute, dead(3)...))
@@ -336,11 +336,11 @@ func TestEventsOfOtherPrograms(t *testing.T) {
 		`{"event": "raised", "alarm": {"id": "test", "severity": "minor", "returns": -1}}`,
 		`{"event": "raised", "alarm": {"id": "test", "severity": "minor", "raised": "2026-03-01T08:00:00+24:00"}}`,
 	} {
-		p := newPlay(t)
+		p := newScenario(t)
 		if e, ok := parse(&client.Message{Record: client.Record{Value: []byte(text)}}); ok {
 			p.book.Apply(e)
 		}
 		p.see(time.Minute)
-		require.Empty(t, p.book.Standing(), text)
+		require.Empty(t, p.book.Active(), text)
 	}
 }

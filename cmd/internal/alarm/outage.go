@@ -41,14 +41,14 @@ func (o *outage) observe(now time.Time, led bool) {
 // The watcher clears the alarm, like any whose condition is gone.
 func (w *Watcher) reportOutages(ctx context.Context) {
 	var o outage
-	for wait.For(ctx, turnEvery) {
-		led := w.cfg.Led()
+	for wait.For(ctx, roleCheckInterval) {
+		led := w.cfg.HasLeader()
 		if o.observe(now(), led); !led || o.pending == nil {
 			continue
 		}
 		if err := w.raise(ctx, *o.pending); err != nil {
 			w.cfg.Log.Debug("a loss of the majority is not reported yet", "error", err)
-			wait.For(ctx, tryAgain)
+			wait.For(ctx, retryDelay)
 			continue
 		}
 		o.pending = nil
@@ -57,7 +57,7 @@ func (w *Watcher) reportOutages(ctx context.Context) {
 
 // raise appends an event. Readers ignore it if another broker has raised the alarm already (Inv2).
 func (w *Watcher) raise(ctx context.Context, e Event) error {
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	c, err := w.cfg.Connect(ctx)
 	if err != nil {

@@ -31,5 +31,5 @@ func TestAnOutageIsReportedAfterwards(t *testing.T) {
 	v, err := Open(t.Context(), c, "alarms")
 	require.NoError(t, err)
 	defer v.Close(t.Context())
-	require.NoError(t, v.Book(func(b *Book) { require.Contains(t, b.Standing()[0].Text, "for 30s") }))
+	require.NoError(t, v.WithState(func(b *State) { require.Contains(t, b.Active()[0].Text, "for 30s") }))
 }

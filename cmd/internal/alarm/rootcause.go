@@ -11,8 +11,8 @@ import (
 // unreachable is the type of alarms about brokers that are dead or out of reach.
 const unreachable = "broker_unreachable"
 
-// types has findings that are stages of one fault; the type of others is their code.
-var types = map[string]string{
+// alarmTypes has findings that are stages of one fault; the type of others is their code.
+var alarmTypes = map[string]string{
 	"broker_dead": unreachable, "broker_no_answer": unreachable, "broker_cut_off": unreachable,
 	"disk_filling": "disk_space", "disk_full": "disk_space",
 	"certificate_ends": "certificate_expiry", "certificate_ended": "certificate_expiry",
@@ -22,14 +22,14 @@ var types = map[string]string{
 	"client_certificate_ends": "client_certificate_expiry", "client_certificate_ended": "client_certificate_expiry",
 }
 
-// troubles are the types that explain what else is wrong with a broker, and what others lack of it. The first that a broker has explains the rest.
-var troubles = []string{unreachable, "disk_hangs", "broker_starved", "broker_not_ready"}
+// rootCauseTypes are the types that explain what else is wrong with a broker, and what others lack of it. The first that a broker has explains the rest.
+var rootCauseTypes = []string{unreachable, "disk_hangs", "broker_starved", "broker_not_ready"}
 
 // selfReported are the types that only their broker knows of, and that do not end with its process.
 var selfReported = []string{"disk_space", "certificate_expiry", "damaged", "replica_offline", "clock_wrong"}
 
-// major are warnings after which the next fault may stop something, or that stop some clients.
-var major = []string{
+// majorCodes are warnings after which the next fault may stop something, or that stop some clients.
+var majorCodes = []string{
 	"broker_dead", "broker_no_answer", "broker_starved", "broker_not_ready", "broker_restarts", "link_down", "under_replicated", "too_few_replicas",
 	"founder_missing", "metadata_last_straw", "metadata_single_voter", "disk_filling", "damaged", "replica_recovering", "many_clients", "open_to_all",
 	string(protocol.ProblemRecordsLost), string(protocol.ProblemAlarmsSkipped),
@@ -41,7 +41,7 @@ func severityOf(f *health.Finding) Severity {
 		return Critical
 	case f.Severity == health.Info:
 		return Warning
-	case slices.Contains(major, f.Code):
+	case slices.Contains(majorCodes, f.Code):
 		return Major
 	}
 	return Minor
@@ -64,9 +64,9 @@ func (c *cause) severity() Severity {
 	return s
 }
 
-// causes returns what is wrong, with all that follows from something else under its cause. lingering are troubles that have just ended: they
+// rootCauses returns what is wrong, with all that follows from something else under its cause. lingering are troubles that have just ended: they
 // explain their aftermath, which is left out.
-func causes(found []health.Finding, lingering []Condition) []*cause {
+func rootCauses(found []health.Finding, lingering []Condition) []*cause {
 	all := []*cause{}
 	by := map[string]*cause{} // ID
 	owed := map[*cause][]protocol.BrokerID{}
@@ -74,18 +74,18 @@ func causes(found []health.Finding, lingering []Condition) []*cause {
 		if f.Code == string(protocol.ProblemNoWorkers) { // it is the normal state of a batch job between two runs
 			continue
 		}
-		c := &cause{Condition: Condition{f.Resource, cmp.Or(types[f.Code], f.Code), severityOf(&f), f.Text, f.ToDo}, affected: f.Affected}
+		c := &cause{Condition: Condition{f.Resource, cmp.Or(alarmTypes[f.Code], f.Code), severityOf(&f), f.Text, f.ToDo}, affected: f.Affected}
 		if same := by[c.ID()]; same != nil { // two stages at once, as of several certificates
 			same.Severity = max(same.Severity, c.Severity)
 			same.Text, same.ToDo = same.Text+" "+c.Text, same.ToDo+" "+c.ToDo
 			same.affected = slices.Concat(same.affected, c.affected)
 			continue
 		}
-		by[c.ID()], owed[c] = c, f.OwedTo
+		by[c.ID()], owed[c] = c, f.CausedBy
 		all = append(all, c)
 	}
 	explains := map[string]*cause{} // resource
-	for _, trouble := range troubles {
+	for _, trouble := range rootCauseTypes {
 		for _, c := range all {
 			if c.Type == trouble && explains[c.Resource] == nil {
 				explains[c.Resource] = c
@@ -99,7 +99,7 @@ func causes(found []health.Finding, lingering []Condition) []*cause {
 	}
 	return slices.DeleteFunc(all, func(c *cause) bool {
 		root := explainedBy(explains, owed[c])
-		if slices.Contains(troubles, c.Type) {
+		if slices.Contains(rootCauseTypes, c.Type) {
 			root = explains[c.Resource]
 		}
 		if root == nil || root == c {

@@ -10,8 +10,8 @@ import (
 // MaxHistory is how many events a Book remembers: everybody who looks at the console has one. The topic has them all.
 const MaxHistory = 300
 
-// Book is what the events of the topic say, in their order. The zero value is that of an empty topic.
-type Book struct {
+// State is what the events of the topic say, in their order. The zero value is that of an empty topic.
+type State struct {
 	alarms  map[string]*entry
 	history []Event // the newest last
 	events  uint64  // that were applied
@@ -26,7 +26,7 @@ type entry struct {
 
 // Apply takes in the next event and reports whether it changed anything but words. One that does not fit comes from a watcher that did not know
 // of its successor yet, or from somebody who was slower than the cluster.
-func (b *Book) Apply(e Event) bool {
+func (b *State) Apply(e Event) bool {
 	b.events++
 	if b.alarms == nil {
 		b.alarms = map[string]*entry{}
@@ -60,7 +60,7 @@ func (b *Book) Apply(e Event) bool {
 func (a *entry) apply(e *Event) bool {
 	switch e.Kind {
 	case Raised:
-		if a.Stands() {
+		if a.Active() {
 			return false
 		}
 		shelf := a.Shelved
@@ -68,7 +68,7 @@ func (a *entry) apply(e *Event) bool {
 		a.Acknowledged, a.Shelved = nil, shelf
 	case Changed, Renewed:
 		worse := e.Alarm.worseThan(&a.Alarm)
-		if a.Stands() != e.Alarm.Stands() || e.Kind == Changed && a.Severity == e.Alarm.Severity && !worse {
+		if a.Active() != e.Alarm.Active() || e.Kind == Changed && a.Severity == e.Alarm.Severity && !worse {
 			return false
 		}
 		if worse {
@@ -76,20 +76,20 @@ func (a *entry) apply(e *Event) bool {
 		}
 		a.Condition, a.Consequences, a.Affected = e.Alarm.Condition, e.Alarm.Consequences, e.Alarm.Affected
 	case Cleared:
-		if !a.Stands() {
+		if !a.Active() {
 			return false
 		}
 		a.Cleared = e.Time
 	case Acknowledged:
-		if !a.Stands() {
+		if !a.Active() {
 			return false
 		}
-		a.Acknowledged = &Mark{e.By, e.Time, e.Comment}
+		a.Acknowledged = &Annotation{e.By, e.Time, e.Comment}
 	case Shelved:
 		if e.Alarm.Shelved == nil {
 			return false
 		}
-		a.Shelved = &Shelf{Mark{e.By, e.Time, e.Comment}, e.Alarm.Shelved.Until}
+		a.Shelved = &Suppression{Annotation{e.By, e.Time, e.Comment}, e.Alarm.Shelved.Until}
 	case Unshelved:
 		if a.Shelved == nil {
 			return false
@@ -101,11 +101,11 @@ func (a *entry) apply(e *Event) bool {
 	return true
 }
 
-// Standing returns the alarms that were not cleared: the worst first, of these the oldest, and those that are shelved at the end.
-func (b *Book) Standing() []Alarm {
+// Active returns the alarms that were not cleared: the worst first, of these the oldest, and those that are shelved at the end.
+func (b *State) Active() []Alarm {
 	all := []Alarm{}
 	for _, id := range slices.Sorted(maps.Keys(b.alarms)) {
-		if a := b.alarms[id]; a.Stands() {
+		if a := b.alarms[id]; a.Active() {
 			all = append(all, a.Alarm)
 		}
 	}
@@ -129,20 +129,20 @@ func shelvedLast(a *Alarm) int {
 }
 
 // History returns what happened to alarms, the newest first: at most so many events, and MaxHistory.
-func (b *Book) History(most int) []Event {
+func (b *State) History(most int) []Event {
 	newest := slices.Clone(b.history[max(0, len(b.history)-min(most, MaxHistory)):])
 	slices.Reverse(newest)
 	return newest
 }
 
 // Count counts the alarms that stand and are not shelved by the names of their severities, also those of which there are none.
-func (b *Book) Count() map[string]int {
+func (b *State) Count() map[string]int {
 	n := map[string]int{}
 	for _, s := range Severities {
 		n[s] = 0
 	}
 	for _, a := range b.alarms {
-		if a.Stands() && a.Shelved == nil {
+		if a.Active() && a.Shelved == nil {
 			n[a.Severity.String()]++
 		}
 	}

@@ -18,11 +18,11 @@ const partition protocol.Partition = 0
 // DefaultTopic is the one that programs look for unless they are told another.
 const DefaultTopic = "alarms"
 
-// Unwatched says why alarms may be out of date.
-const Unwatched = "Nobody watches the cluster now, since its metadata has no leader: `trunkline cluster health` shows what is wrong."
+// NotWatchedWarning says why alarms may be out of date.
+const NotWatchedWarning = "Nobody watches the cluster now, since its metadata has no leader: `trunkline cluster health` shows what is wrong."
 
-// off explains why there is no topic.
-func off(topic string, err error) error {
+// openError explains why there is no topic.
+func openError(topic string, err error) error {
 	if errors.Is(err, client.ErrTopicNotFound) {
 		return protocol.Errorf(protocol.CodeTopicNotFound, "there is no topic %s, so alarms are off: set alarms.topic on all brokers", topic)
 	}
@@ -34,28 +34,28 @@ type View struct {
 	reader *client.Reader
 	done   chan struct{} // closed when it does not follow any more
 
-	mu      sync.Mutex // guards the following
-	book    Book
-	next    protocol.Offset // behind the last event in book
-	ours    bool            // some record is an event
-	foreign bool            // some record is none
-	moved   chan struct{}   // closed and replaced when next has changed
-	err     error           // why it does not follow any more
+	mu              sync.Mutex // guards the following
+	state           State
+	next            protocol.Offset // behind the last event in book
+	hasEvents       bool            // some record is an event
+	hasOtherRecords bool            // some record is none
+	advanced        chan struct{}   // closed and replaced when next has changed
+	err             error           // why it does not follow any more
 }
 
 // Open reads all events that there are, and follows the topic until Close.
 func Open(ctx context.Context, c *client.Client, topic string) (*View, error) {
-	v := &View{done: make(chan struct{}), moved: make(chan struct{})}
+	v := &View{done: make(chan struct{}), advanced: make(chan struct{})}
 	old, err := c.Reader(ctx, topic, client.ReadPartitions(partition), client.StopAtEnd())
 	if err != nil {
-		return nil, off(topic, err)
+		return nil, openError(topic, err)
 	}
 	err = v.read(ctx, old)
 	_ = old.Close(ctx) // it remembers nothing
 	if !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("alarms: %w", err)
 	}
-	if v.foreign && !v.ours { // somebody uses it for something else
+	if v.hasOtherRecords && !v.hasEvents { // somebody uses it for something else
 		return nil, fmt.Errorf("the topic %s has other records in it, so alarms are off: delete it, or set alarms.topic to another name on all brokers", topic)
 	}
 	from := client.Earliest()
@@ -87,14 +87,14 @@ func (v *View) read(ctx context.Context, r *client.Reader) error {
 		}
 		v.mu.Lock()
 		if e, ok := parse(m); ok {
-			v.ours = true
-			v.book.Apply(e)
+			v.hasEvents = true
+			v.state.Apply(e)
 		} else {
-			v.foreign = true
+			v.hasOtherRecords = true
 		}
 		v.next = m.Offset + 1
-		close(v.moved)
-		v.moved = make(chan struct{})
+		close(v.advanced)
+		v.advanced = make(chan struct{})
 		v.mu.Unlock()
 	}
 }
@@ -109,11 +109,11 @@ func parse(m *client.Message) (Event, bool) {
 	return e, err == nil && e.Kind != "" && e.Alarm.ID != ""
 }
 
-// Book lets look into the state, which may change later. It returns an error if the view does not follow the topic any more.
-func (v *View) Book(look func(*Book)) error {
+// WithState lets look into the state, which may change later. It returns an error if the view does not follow the topic any more.
+func (v *View) WithState(look func(*State)) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	look(&v.book)
+	look(&v.state)
 	if v.err != nil {
 		return fmt.Errorf("alarms: %w", v.err)
 	}
@@ -131,7 +131,7 @@ func (v *View) end() protocol.Offset {
 func (v *View) await(ctx context.Context, o protocol.Offset) error {
 	for {
 		v.mu.Lock()
-		next, moved := v.next, v.moved
+		next, moved := v.next, v.advanced
 		v.mu.Unlock()
 		if next > o {
 			return nil
@@ -139,7 +139,7 @@ func (v *View) await(ctx context.Context, o protocol.Offset) error {
 		select {
 		case <-moved:
 		case <-v.done:
-			return v.Book(func(*Book) {})
+			return v.WithState(func(*State) {})
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -147,10 +147,10 @@ func (v *View) await(ctx context.Context, o protocol.Offset) error {
 }
 
 // Act does something with an alarm. It returns when the view shows it.
-func (v *View) Act(ctx context.Context, c *client.Client, topic string, do Act) error {
+func (v *View) Act(ctx context.Context, c *client.Client, topic string, do Action) error {
 	var e Event
 	var refused error
-	if err := v.Book(func(b *Book) { e, refused = b.Act(now(), do) }); err != nil || refused != nil {
+	if err := v.WithState(func(b *State) { e, refused = b.Act(now(), do) }); err != nil || refused != nil {
 		return errors.Join(refused, err)
 	}
 	p, err := c.Producer(ctx, topic)

@@ -17,9 +17,9 @@ type founding time.Time
 
 func (f founding) ClusterStatus(context.Context) ([]client.BrokerStatus, error) {
 	if time.Now().Before(time.Time(f)) {
-		return healthtest.Whole().Brokers[:2], nil
+		return healthtest.Healthy().Brokers[:2], nil
 	}
-	return healthtest.Whole().Brokers, nil
+	return healthtest.Healthy().Brokers, nil
 }
 func (founding) ListTopics(context.Context) ([]client.Topic, error) { return nil, nil }
 func (founding) Moves(context.Context) ([]client.Move, error)       { return nil, nil }
@@ -28,9 +28,9 @@ func (founding) Moves(context.Context) ([]client.Move, error)       { return nil
 func TestTheTopicWaitsForFounders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for late, replicas := range map[time.Duration]int{0: 3, 3 * time.Second: 3, time.Hour: 2} {
-			facts, err := founded(t.Context(), founding(time.Now().Add(late)))
+			facts, err := awaitFounders(t.Context(), founding(time.Now().Add(late)))
 			require.NoError(t, err)
-			require.Equal(t, replicas, sturdy(facts), late)
+			require.Equal(t, replicas, wantedReplicas(facts), late)
 		}
 	})
 }

@@ -25,12 +25,12 @@ import (
 const (
 	// webhookSubscription remembers how far the receiver is, also when another broker watches.
 	webhookSubscription = "webhook"
-	// postLimit bounds one attempt; between attempts are pauses from postPause to maxPostPause.
-	postLimit, postPause, maxPostPause = 10 * time.Second, time.Second, 5 * time.Minute
+	// postTimeout bounds one attempt; between attempts are pauses from postPause to maxPostPause.
+	postTimeout, minPostBackoff, maxPostBackoff = 10 * time.Second, time.Second, 5 * time.Minute
 	// maxReason bounds the bytes of an answer that are logged.
 	maxReason = 512
-	// remindEvery must be shorter than the time for which a broker reports a skipped event.
-	remindEvery = time.Minute
+	// remindInterval must be shorter than the time for which a broker reports a skipped event.
+	remindInterval = time.Minute
 )
 
 // Webhook is where events are sent besides their topic.
@@ -42,19 +42,19 @@ type Webhook struct {
 
 // sender posts each event of the topic, in order, until the receiver has accepted or rejected it.
 type sender struct {
-	to      Webhook
-	cluster string
-	log     *slog.Logger
-	web     *http.Client
-	book    Book // up to the event that is sent
+	to         Webhook
+	cluster    string
+	log        *slog.Logger
+	httpClient *http.Client
+	state      State // up to the event that is sent
 
 	onSkipped func(subscription string, events int, why string) // see Config.OnSkipped
 	rejection atomic.Pointer[string]                            // why the last event was skipped; nil: it was accepted
 }
 
 func newSender(to Webhook, cluster string, log *slog.Logger) *sender {
-	return &sender{to: to, cluster: cluster, log: log, web: &http.Client{
-		Timeout:       postLimit,
+	return &sender{to: to, cluster: cluster, log: log, httpClient: &http.Client{
+		Timeout:       postTimeout,
 		Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // the header is for this receiver alone
 	}}
@@ -62,12 +62,12 @@ func newSender(to Webhook, cluster string, log *slog.Logger) *sender {
 
 // run sends until ctx ends. A new subscription begins at from.
 func (s *sender) run(ctx context.Context, c *client.Client, topic string, from protocol.Offset) {
-	defer s.web.CloseIdleConnections()
+	defer s.httpClient.CloseIdleConnections()
 	for ctx.Err() == nil {
 		if err := s.follow(ctx, c, topic, from); err != nil && ctx.Err() == nil {
 			s.log.Warn("alarms are not reaching the webhook; retrying", "error", err)
 		}
-		wait.For(ctx, tryAgain)
+		wait.For(ctx, retryDelay)
 	}
 }
 
@@ -77,14 +77,14 @@ func (s *sender) follow(ctx context.Context, c *client.Client, topic string, fro
 		return err
 	}
 	defer func() { err = errors.Join(err, sub.Close(ctx)) }()
-	s.book = Book{}
+	s.state = State{}
 	known := false
 	for m, err := range sub.Messages(ctx) {
 		if err != nil {
 			return err
 		}
 		if !known { // the state before it
-			if err := s.recall(ctx, c, topic, m.Offset); err != nil {
+			if err := s.replay(ctx, c, topic, m.Offset); err != nil {
 				return err
 			}
 			known = true
@@ -99,8 +99,8 @@ func (s *sender) follow(ctx context.Context, c *client.Client, topic string, fro
 	return nil
 }
 
-// recall applies all events below an offset.
-func (s *sender) recall(ctx context.Context, c *client.Client, topic string, end protocol.Offset) (err error) {
+// replay applies all events below an offset.
+func (s *sender) replay(ctx context.Context, c *client.Client, topic string, end protocol.Offset) (err error) {
 	r, err := c.Reader(ctx, topic, client.ReadPartitions(partition), client.StopAtEnd())
 	if err != nil {
 		return err
@@ -119,24 +119,24 @@ func (s *sender) recall(ctx context.Context, c *client.Client, topic string, end
 			return nil
 		}
 		if e, ok := parse(m); ok {
-			s.book.Apply(e)
+			s.state.Apply(e)
 		}
 	}
 }
 
 // handle sends an event, unless it changes nothing or is about an alarm that is to bother nobody. It returns false if ctx ended before that.
 func (s *sender) handle(ctx context.Context, e Event) bool {
-	spared := s.spares(e.Alarm.ID)
-	if !s.book.Apply(e) || spared && s.spares(e.Alarm.ID) {
+	spared := s.suppressed(e.Alarm.ID)
+	if !s.state.Apply(e) || spared && s.suppressed(e.Alarm.ID) {
 		return true
 	}
-	e.Alarm = s.book.alarms[e.Alarm.ID].Alarm
+	e.Alarm = s.state.alarms[e.Alarm.ID].Alarm
 	text, err := json.Marshal(s.notification(&e))
 	if err != nil {
 		s.log.Error("an alarm cannot be sent", "alarm", e.Alarm.ID, "error", err)
 		return true
 	}
-	for pause := postPause; ; pause = min(2*pause, maxPostPause) {
+	for pause := minPostBackoff; ; pause = min(2*pause, maxPostBackoff) {
 		err := s.post(ctx, text)
 		if err == nil {
 			s.rejection.Store(nil)
@@ -169,17 +169,17 @@ func (s *sender) skipped(e *Event, err error) {
 
 // remind keeps the report of a skipped event from expiring until the receiver accepts an event again, or ctx ends.
 func (s *sender) remind(ctx context.Context) {
-	for wait.For(ctx, remindEvery) {
+	for wait.For(ctx, remindInterval) {
 		if why := s.rejection.Load(); why != nil {
 			s.onSkipped(webhookSubscription, 0, *why)
 		}
 	}
 }
 
-// spares reports whether nobody is to be bothered with an alarm: it was cleared, or is shelved.
-func (s *sender) spares(id string) bool {
-	a := s.book.alarms[id]
-	return a == nil || !a.Stands() || a.Shelved != nil
+// suppressed reports whether nobody is to be bothered with an alarm: it was cleared, or is shelved.
+func (s *sender) suppressed(id string) bool {
+	a := s.state.alarms[id]
+	return a == nil || !a.Active() || a.Shelved != nil
 }
 
 func (s *sender) post(ctx context.Context, text []byte) error {
@@ -199,7 +199,7 @@ func (s *sender) post(ctx context.Context, text []byte) error {
 		}
 		r.Header.Set(strings.TrimSpace(name), strings.TrimSpace(value))
 	}
-	resp, err := s.web.Do(r)
+	resp, err := s.httpClient.Do(r)
 	if failed := new(url.Error); errors.As(err, &failed) {
 		err = failed.Err // without the URL, which often has a secret in it
 	}
@@ -261,7 +261,7 @@ func (s *sender) notification(e *Event) notification {
 		Annotations: map[string]string{"summary": e.Alarm.Text, "description": e.Alarm.ToDo},
 		StartsAt:    e.Alarm.Raised,
 	}
-	if s.spares(e.Alarm.ID) {
+	if s.suppressed(e.Alarm.ID) {
 		a.Status, a.EndsAt = "resolved", e.Time
 	}
 	key := s.cluster + "/" + e.Alarm.ID

@@ -99,7 +99,7 @@ func TestWebhook(t *testing.T) {
 	require.Equal(t, first.Alerts[0].StartsAt, changed.Alerts[0].StartsAt)
 	stop()
 
-	tell(Shelved, func(e *Event) { e.By, e.Alarm.Shelved = "eve", &Shelf{Until: at.Add(time.Hour)} })
+	tell(Shelved, func(e *Event) { e.By, e.Alarm.Shelved = "eve", &Suppression{Until: at.Add(time.Hour)} })
 	tell(Cleared, nil)
 	tell(Raised, nil)
 	tell(Unshelved, nil)
@@ -151,7 +151,7 @@ func TestSkippedEventsAreReportedUntilOneIsAccepted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		receiver, reports := &answering{http.StatusBadRequest}, make(chan string, 10)
 		s := newSender(Webhook{URL: "http://receiver.invalid"}, "prod", slog.New(slog.DiscardHandler))
-		s.web.Transport = receiver
+		s.httpClient.Transport = receiver
 		s.onSkipped = func(subscription string, n int, why string) { reports <- fmt.Sprintln(subscription, n, why) }
 		go s.remind(t.Context())
 		raise := func(id string) {
@@ -170,5 +170,5 @@ func TestSkippedEventsAreReportedUntilOneIsAccepted(t *testing.T) {
 }
 
 func TestMissingWorkersRaiseNoAlarm(t *testing.T) {
-	require.Empty(t, causes([]health.Finding{{Code: string(protocol.ProblemNoWorkers), Resource: "subscription/jobs/nightly"}}, nil))
+	require.Empty(t, rootCauses([]health.Finding{{Code: string(protocol.ProblemNoWorkers), Resource: "subscription/jobs/nightly"}}, nil))
 }

@@ -35,8 +35,8 @@ type credentialRow struct {
 	Expires *time.Time `json:"expires"`
 }
 
-func showAccess(ctx context.Context, s *seat, _ *http.Request) (any, error) {
-	a, err := shared(ctx, &s.memory, "access", s.client.Admin().Access)
+func showAccess(ctx context.Context, s *pooledClient, _ *http.Request) (any, error) {
+	a, err := cached(ctx, &s.cache, "access", s.client.Admin().Access)
 	if err != nil {
 		return nil, err
 	}
@@ -62,11 +62,11 @@ func newIdentityRow(id *client.Identity) identityRow {
 	return row
 }
 
-func createIdentity(ctx context.Context, s *seat, r *http.Request) (any, error) {
+func createIdentity(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
 	var form struct {
 		Name string `json:"name"`
 	}
-	if err := read(r, &form); err != nil {
+	if err := decodeBody(r, &form); err != nil {
 		return nil, err
 	}
 	id, err := s.client.Admin().CreateIdentity(ctx, form.Name)
@@ -77,14 +77,14 @@ func createIdentity(ctx context.Context, s *seat, r *http.Request) (any, error) 
 }
 
 // changeIdentity makes all changes of a request or none.
-func changeIdentity(ctx context.Context, s *seat, r *http.Request) (any, error) {
+func changeIdentity(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
 	var form struct {
 		Grant     []ruleRow `json:"grant"`
 		Revoke    []ruleRow `json:"revoke"`
 		Suspended *bool     `json:"suspended"`
 		Drop      []string  `json:"drop_credentials"`
 	}
-	err := read(r, &form)
+	err := decodeBody(r, &form)
 	if err != nil {
 		return nil, err
 	}
@@ -113,17 +113,17 @@ func parseRules(rows ...ruleRow) (rules []client.Rule, _ error) {
 	return rules, nil
 }
 
-func deleteIdentity(ctx context.Context, s *seat, r *http.Request) (any, error) {
+func deleteIdentity(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
 	return struct{}{}, s.client.Admin().DeleteIdentity(ctx, r.PathValue("identity"))
 }
 
 // addToken answers with a new token, which nobody can ask for again.
-func addToken(ctx context.Context, s *seat, r *http.Request) (any, error) {
+func addToken(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
 	var form struct {
 		Name string `json:"name"`
 		For  millis `json:"for_ms"` // 0: it never expires
 	}
-	if err := read(r, &form); err != nil {
+	if err := decodeBody(r, &form); err != nil {
 		return nil, err
 	}
 	spec := client.TokenSpec{Name: form.Name}
@@ -134,15 +134,15 @@ func addToken(ctx context.Context, s *seat, r *http.Request) (any, error) {
 	return map[string]string{"token": token}, err
 }
 
-// verdict says whether somebody may do something, and why.
-type verdict struct {
+// accessDecision says whether somebody may do something, and why.
+type accessDecision struct {
 	Identity      string `json:"identity"`
 	Allowed       bool   `json:"allowed"`
 	Reason        string `json:"reason"`
 	AccessControl bool   `json:"access_control"`
 }
 
-func explainAccess(ctx context.Context, s *seat, r *http.Request) (any, error) {
+func explainAccess(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
 	rules, err := parseRules(ruleRow{r.FormValue("role"), r.FormValue("topic"), r.FormValue("subscription")})
 	if err != nil {
 		return nil, err
@@ -151,5 +151,5 @@ func explainAccess(ctx context.Context, s *seat, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return verdict{a.Identity, a.Allowed, a.Reason, a.On}, nil
+	return accessDecision{a.Identity, a.Allowed, a.Reason, a.On}, nil
 }

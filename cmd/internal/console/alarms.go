@@ -10,8 +10,8 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// alarmsAgain is after how long somebody who could not see the alarms may try again: open pages ask all the time.
-const alarmsAgain = 5 * time.Second
+// alarmsRetryDelay is after how long somebody who could not see the alarms may try again: open pages ask all the time.
+const alarmsRetryDelay = 5 * time.Second
 
 // alarms is what a seat knows of the alarms.
 type alarms struct {
@@ -22,7 +22,7 @@ type alarms struct {
 }
 
 // alarms opens a view of the alarms with the rights of the seat, or returns the one that is open.
-func (c *Console) alarms(ctx context.Context, s *seat) (*alarm.View, error) {
+func (c *Console) alarms(ctx context.Context, s *pooledClient) (*alarm.View, error) {
 	if c.cfg.AlarmsTopic == "" {
 		return nil, protocol.Errorf(protocol.CodeNotFound, "alarms are off: set alarms.topic on all brokers")
 	}
@@ -33,12 +33,12 @@ func (c *Console) alarms(ctx context.Context, s *seat) (*alarm.View, error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if a.view != nil && a.view.Book(func(*alarm.Book) {}) != nil {
+	if a.view != nil && a.view.WithState(func(*alarm.State) {}) != nil {
 		_ = a.view.Close(ctx) // its reader has ended, as that of a topic that was deleted
 		a.view = nil
 	}
-	if a.view == nil && time.Since(a.failed) >= alarmsAgain {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callLimit) // it is for others too, should this one leave
+	if a.view == nil && time.Since(a.failed) >= alarmsRetryDelay {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout) // it is for others too, should this one leave
 		defer cancel()
 		if a.view, a.err = alarm.Open(ctx, s.client, c.cfg.AlarmsTopic); a.err != nil {
 			a.failed = time.Now()
@@ -54,13 +54,13 @@ type alarmList struct {
 	Alarms []alarm.Alarm `json:"alarms"` // that stand, the worst first, the shelved ones last
 }
 
-func (c *Console) listAlarms(ctx context.Context, s *seat, _ *http.Request) (any, error) {
+func (c *Console) listAlarms(ctx context.Context, s *pooledClient, _ *http.Request) (any, error) {
 	v, err := c.alarms(ctx, s)
 	if err != nil {
 		return nil, err
 	}
 	var out alarmList
-	err = v.Book(func(b *alarm.Book) { out.Alarms = b.Standing() })
+	err = v.WithState(func(b *alarm.State) { out.Alarms = b.Active() })
 	return out, err
 }
 
@@ -68,7 +68,7 @@ type alarmHistory struct {
 	Events []alarm.Event `json:"events"` // the newest first
 }
 
-func (c *Console) alarmHistory(ctx context.Context, s *seat, r *http.Request) (any, error) {
+func (c *Console) alarmHistory(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
 	limit := 50
 	if text := r.FormValue("limit"); text != "" {
 		n, err := strconv.Atoi(text)
@@ -82,21 +82,21 @@ func (c *Console) alarmHistory(ctx context.Context, s *seat, r *http.Request) (a
 		return nil, err
 	}
 	out := alarmHistory{Events: []alarm.Event{}}
-	err = v.Book(func(b *alarm.Book) { out.Events = append(out.Events, b.History(limit)...) })
+	err = v.WithState(func(b *alarm.State) { out.Events = append(out.Events, b.History(limit)...) })
 	return out, err
 }
 
 // alarmActions are what somebody can do with an alarm.
 var alarmActions = map[string]alarm.Kind{"acknowledge": alarm.Acknowledged, "shelve": alarm.Shelved, "unshelve": alarm.Unshelved}
 
-func (c *Console) changeAlarm(ctx context.Context, s *seat, r *http.Request) (any, error) {
+func (c *Console) changeAlarm(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
 	var form struct {
 		Alarm   string `json:"alarm"`
 		Action  string `json:"action"`
 		Comment string `json:"comment"`
 		For     millis `json:"for_ms"`
 	}
-	if err := read(r, &form); err != nil {
+	if err := decodeBody(r, &form); err != nil {
 		return nil, err
 	}
 	kind, known := alarmActions[form.Action]
@@ -107,12 +107,12 @@ func (c *Console) changeAlarm(ctx context.Context, s *seat, r *http.Request) (an
 	if err != nil {
 		return nil, err
 	}
-	who, err := s.who(ctx)
+	who, err := s.identity(ctx)
 	if err != nil {
 		return nil, err
 	}
-	do := alarm.Act{Kind: kind, Alarm: form.Alarm, Comment: form.Comment, For: time.Duration(form.For)}
-	if named(who) {
+	do := alarm.Action{Kind: kind, Alarm: form.Alarm, Comment: form.Comment, For: time.Duration(form.For)}
+	if isAuthenticated(who) {
 		do.By = who.Identity
 	}
 	return struct{}{}, v.Act(ctx, s.client, c.cfg.AlarmsTopic, do)

@@ -9,13 +9,13 @@ import (
 )
 
 // audit reports a request that may change something, or that was refused. The brokers see only the console's own address.
-func (c *Console) audit(r *http.Request, s *seat, err error) {
+func (c *Console) audit(r *http.Request, s *pooledClient, err error) {
 	if c.cfg.Audit == nil {
 		return
 	}
 	var identity string
 	if s != nil {
-		if who, err := s.who(r.Context()); err == nil {
+		if who, err := s.identity(r.Context()); err == nil {
 			identity = who.Identity
 		}
 	}

@@ -53,8 +53,8 @@ type preview struct {
 	Sentences []string `json:"sentences"`
 }
 
-func previewBroker(ctx context.Context, s *seat, r *http.Request) (any, error) {
-	with, err := number(r, "with", 0)
+func previewBroker(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
+	with, err := intParam(r, "with", 0)
 	if err != nil {
 		return nil, err
 	}
@@ -73,9 +73,9 @@ func previewBroker(ctx context.Context, s *seat, r *http.Request) (any, error) {
 	return out, nil
 }
 
-func changeBroker(ctx context.Context, s *seat, r *http.Request) (any, error) {
+func changeBroker(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
 	var form brokerForm
-	if err := read(r, &form); err != nil {
+	if err := decodeBody(r, &form); err != nil {
 		return nil, err
 	}
 	brokers, err := s.client.Admin().ClusterStatus(ctx)
@@ -112,8 +112,8 @@ type stepRow struct {
 	Reason string `json:"reason"`
 }
 
-func listMoves(ctx context.Context, s *seat, _ *http.Request) (any, error) {
-	return shared(ctx, &s.memory, "moves", func(ctx context.Context) (*moveList, error) {
+func listMoves(ctx context.Context, s *pooledClient, _ *http.Request) (any, error) {
+	return cached(ctx, &s.cache, "moves", func(ctx context.Context) (*moveList, error) {
 		plan, err := s.client.Admin().ClusterPlan(ctx)
 		if err != nil {
 			return nil, err
@@ -142,11 +142,11 @@ func newMoveRow(m client.MoveProgress, topic string, brokers []client.Broker) mo
 	if m.Undo {
 		step.Action = "undo"
 	}
-	return moveRow{m.ID, health.Step(step), whyItMoves(m.Move, brokers), m.Step, m.Bytes, m.Copied, m.Since.Milliseconds()}
+	return moveRow{m.ID, health.Step(step), moveReason(m.Move, brokers), m.Step, m.Bytes, m.Copied, m.Since.Milliseconds()}
 }
 
-// whyItMoves tells from the state of the cluster why a move is under way: the planner's own reason is not kept once it has begun.
-func whyItMoves(m client.Move, brokers []client.Broker) string {
+// moveReason tells from the state of the cluster why a move is under way: the planner's own reason is not kept once it has begun.
+func moveReason(m client.Move, brokers []client.Broker) string {
 	if m.Undo {
 		return "it cannot be finished, or is no longer needed"
 	}

@@ -18,11 +18,11 @@ import (
 )
 
 const (
-	usualRecords, maxRecords = 50, 500
-	// searchLimit bounds a look at a topic. The answer says where to go on.
-	searchLimit = 5 * time.Second
-	// reading is how many partitions are read at a time.
-	reading = 16
+	defaultRecords, maxRecords = 50, 500
+	// searchTimeout bounds a look at a topic. The answer says where to go on.
+	searchTimeout = 5 * time.Second
+	// maxConcurrentReads is how many partitions are read at a time.
+	maxConcurrentReads = 16
 	// maxWindow bounds the offsets that are read in one go when a key is sought from the end.
 	maxWindow = 1 << 16
 )
@@ -48,8 +48,8 @@ type browser struct {
 	out records
 }
 
-// strand is the way through one partition.
-type strand struct {
+// partitionCursor is the way through one partition.
+type partitionCursor struct {
 	*client.PartitionDescription
 	at     protocol.Offset   // what is left begins here or, backward, ends before it
 	placed bool              // at is known
@@ -57,8 +57,8 @@ type strand struct {
 }
 
 // browse reads records: ?from=end (the newest), start, an offset or a time, of ?partition or all, with ?key or all, at most ?limit.
-func browse(ctx context.Context, s *seat, r *http.Request) (any, error) {
-	limit, err := number(r, "limit", usualRecords)
+func browse(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
+	limit, err := intParam(r, "limit", defaultRecords)
 	if err != nil || limit < 1 || limit > maxRecords {
 		return nil, badRequestf("limit: %q is not a number from 1 to %d", r.FormValue("limit"), maxRecords)
 	}
@@ -80,12 +80,12 @@ func browse(ctx context.Context, s *seat, r *http.Request) (any, error) {
 	if err := b.read(ctx, strands); err != nil {
 		return nil, err
 	}
-	b.out.Next = b.rest(strands)
+	b.out.Next = b.resumeToken(strands)
 	return &b.out, nil
 }
 
 // begin returns a strand for each partition.
-func (b *browser) begin(d *client.TopicDescription, from string) ([]*strand, error) {
+func (b *browser) begin(d *client.TopicDescription, from string) ([]*partitionCursor, error) {
 	at, err := strconv.ParseUint(from, 10, 64)
 	switch {
 	case from == "end":
@@ -97,15 +97,15 @@ func (b *browser) begin(d *client.TopicDescription, from string) ([]*strand, err
 			return nil, badRequestf("from: %q is neither start, end, an offset nor a time like 2026-03-01T08:00:00Z", from)
 		}
 	}
-	strands := make([]*strand, len(d.Partitions))
+	strands := make([]*partitionCursor, len(d.Partitions))
 	for i := range strands {
-		strands[i] = &strand{PartitionDescription: &d.Partitions[i], at: protocol.Offset(at), placed: b.since.IsZero()}
+		strands[i] = &partitionCursor{PartitionDescription: &d.Partitions[i], at: protocol.Offset(at), placed: b.since.IsZero()}
 	}
 	return strands, nil
 }
 
 // narrow leaves the partitions of a list like "0:17,2", and puts each at its offset, if it has one. An empty list leaves all.
-func narrow(all []*strand, list string) (some []*strand, _ error) {
+func narrow(all []*partitionCursor, list string) (some []*partitionCursor, _ error) {
 	if list == "" {
 		return all, nil
 	}
@@ -131,12 +131,12 @@ func narrow(all []*strand, list string) (some []*strand, _ error) {
 }
 
 // read follows all strands until each has limit records or no more, or the time is over.
-func (b *browser) read(ctx context.Context, strands []*strand) error {
-	ctx, cancel := context.WithTimeout(ctx, searchLimit)
+func (b *browser) read(ctx context.Context, strands []*partitionCursor) error {
+	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
 	defer cancel()
 	errs := make([]error, len(strands))
 	var all sync.WaitGroup
-	room := make(chan struct{}, reading)
+	room := make(chan struct{}, maxConcurrentReads)
 	for i, s := range strands {
 		if s.Leader == 0 { // it would be waited for
 			b.out.Leaderless = append(b.out.Leaderless, s.Partition)
@@ -147,9 +147,9 @@ func (b *browser) read(ctx context.Context, strands []*strand) error {
 		all.Go(func() {
 			defer func() { <-room }()
 			if errs[i] = ctx.Err(); errs[i] == nil && b.backward {
-				errs[i] = b.back(ctx, s)
+				errs[i] = b.scanBackward(ctx, s)
 			} else if errs[i] == nil {
-				errs[i] = b.forward(ctx, s)
+				errs[i] = b.scanForward(ctx, s)
 			}
 		})
 	}
@@ -160,7 +160,7 @@ func (b *browser) read(ctx context.Context, strands []*strand) error {
 	return cmp.Or(errs...)
 }
 
-func (b *browser) forward(ctx context.Context, s *strand) error {
+func (b *browser) scanForward(ctx context.Context, s *partitionCursor) error {
 	start := client.AtOffset(s.at)
 	switch {
 	case s.Start == s.Next, s.placed && s.at == s.Next:
@@ -182,8 +182,8 @@ func (b *browser) forward(ctx context.Context, s *strand) error {
 	return err
 }
 
-// back reads windows of offsets, each before the last and larger than it: logs can only be read forward.
-func (b *browser) back(ctx context.Context, s *strand) error {
+// scanBackward reads windows of offsets, each before the last and larger than it: logs can only be read forward.
+func (b *browser) scanBackward(ctx context.Context, s *partitionCursor) error {
 	for window := protocol.Offset(b.limit); s.at > s.Start && len(s.found) < b.limit; window = min(8*window, maxWindow) {
 		from := s.at - min(window, s.at-s.Start)
 		var rows []recordRow
@@ -208,7 +208,7 @@ func (b *browser) back(ctx context.Context, s *strand) error {
 }
 
 // scan shows the records of a partition to see until it has enough, or there are no more.
-func (b *browser) scan(ctx context.Context, s *strand, start client.Start, see func(*client.Message) (more bool)) error {
+func (b *browser) scan(ctx context.Context, s *partitionCursor, start client.Start, see func(*client.Message) (more bool)) error {
 	reader, err := b.client.Reader(ctx, b.topic, client.StartAt(start), client.StopAtEnd(), client.ReadPartitions(s.Partition),
 		client.WithCredit(b.credit()), client.OnUnreadable(func(*client.UnreadableError) {}))
 	if err != nil {
@@ -252,7 +252,7 @@ func (b *browser) take(rows []recordRow, m *client.Message) []recordRow {
 }
 
 // merge adds the next rows of a strand by their time of appending. Those of one partition keep their order whatever the clocks did.
-func (b *browser) merge(s *strand, rows []recordRow) {
+func (b *browser) merge(s *partitionCursor, rows []recordRow) {
 	for _, r := range rows {
 		s.found = append(s.found, r.Offset)
 	}
@@ -281,8 +281,8 @@ func (b *browser) before(x, y *recordRow) bool {
 	return b.backward == (cmp.Or(x.Appended.Compare(y.Appended), cmp.Compare(x.Partition, y.Partition)) > 0)
 }
 
-// rest says where each strand goes on that has more: at its first record that was not among the first of all, or where reading ended.
-func (b *browser) rest(strands []*strand) string {
+// resumeToken says where each strand goes on that has more: at its first record that was not among the first of all, or where reading ended.
+func (b *browser) resumeToken(strands []*partitionCursor) string {
 	shown := map[protocol.Partition]int{}
 	for _, r := range b.out.Records {
 		shown[r.Partition]++

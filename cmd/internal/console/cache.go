@@ -8,23 +8,23 @@ import (
 )
 
 const (
-	// fresh is for how long after it was asked for an answer is good for everybody who asks the same, however long it takes.
-	fresh = 200 * time.Millisecond
+	// cacheTTL is for how long after it was asked for an answer is good for everybody who asks the same, however long it takes.
+	cacheTTL = 200 * time.Millisecond
 	// A rate is the average over about rateOver, and over rateOverLeast to rateOverMost for somebody who asks now and then.
-	rateOverLeast, rateOver, rateOverMost = 500 * time.Millisecond, 4 * time.Second, 90 * time.Second
+	minRateWindow, rateWindow, maxRateWindow = 500 * time.Millisecond, 4 * time.Second, 90 * time.Second
 	// maxCounters bounds the counters of which rates are known.
 	maxCounters = 20_000
 )
 
-// memory is what a seat remembers between requests, so that many open pages cost the cluster no more than one.
-type memory struct {
+// responseCache is what a seat remembers between requests, so that many open pages cost the cluster no more than one.
+type responseCache struct {
 	mu       sync.Mutex
-	views    map[string]*view // that are fresh
+	entries  map[string]*cacheEntry // that are fresh
 	counters map[string][]sample
 }
 
-// view is an answer, or one that is being made.
-type view struct {
+// cacheEntry is an answer, or one that is being made.
+type cacheEntry struct {
 	ready chan struct{} // closed when the rest is there
 	out   any
 	err   error
@@ -36,19 +36,19 @@ type sample struct {
 	counts []uint64
 }
 
-// shared returns an answer that is fresh, or has one made. Whoever has it made may leave: it is made all the same.
-func shared[T any](ctx context.Context, m *memory, name string, look func(context.Context) (T, error)) (T, error) {
+// cached returns an answer that is fresh, or has one made. Whoever has it made may leave: it is made all the same.
+func cached[T any](ctx context.Context, m *responseCache, name string, look func(context.Context) (T, error)) (T, error) {
 	m.mu.Lock()
-	v := m.views[name]
+	v := m.entries[name]
 	if v == nil {
-		v = &view{ready: make(chan struct{})}
-		if m.views == nil {
-			m.views = map[string]*view{}
+		v = &cacheEntry{ready: make(chan struct{})}
+		if m.entries == nil {
+			m.entries = map[string]*cacheEntry{}
 		}
-		m.views[name] = v
-		time.AfterFunc(fresh, func() { m.drop(name, v) })
+		m.entries[name] = v
+		time.AfterFunc(cacheTTL, func() { m.drop(name, v) })
 		go func() {
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callLimit)
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
 			defer cancel()
 			v.out, v.err = look(ctx)
 			close(v.ready)
@@ -67,23 +67,23 @@ func shared[T any](ctx context.Context, m *memory, name string, look func(contex
 	return v.out.(T), nil
 }
 
-func (m *memory) drop(name string, v *view) {
+func (m *responseCache) drop(name string, v *cacheEntry) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.views[name] == v {
-		delete(m.views, name)
+	if m.entries[name] == v {
+		delete(m.entries, name)
 	}
 }
 
-// outdate drops all answers, so that whoever has changed something sees it.
-func (m *memory) outdate() {
+// invalidate drops all answers, so that whoever has changed something sees it.
+func (m *responseCache) invalidate() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	clear(m.views)
+	clear(m.entries)
 }
 
 // rates takes the newest counts and returns how much each grows in a second, nil while that is not known. If one has shrunk, they were reset.
-func (m *memory) rates(name string, counts ...uint64) []float64 {
+func (m *responseCache) rates(name string, counts ...uint64) []float64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
@@ -94,11 +94,11 @@ func (m *memory) rates(name string, counts ...uint64) []float64 {
 	if len(old) > 0 && !slices.EqualFunc(old[len(old)-1].counts, counts, func(was, is uint64) bool { return was <= is }) {
 		old = nil
 	}
-	for len(old) > 0 && now.Sub(old[0].at) > rateOverMost || len(old) > 1 && now.Sub(old[1].at) >= rateOver {
+	for len(old) > 0 && now.Sub(old[0].at) > maxRateWindow || len(old) > 1 && now.Sub(old[1].at) >= rateWindow {
 		old = old[1:]
 	}
 	m.counters[name] = append(old, sample{now, counts})
-	if len(old) == 0 || now.Sub(old[0].at) < rateOverLeast {
+	if len(old) == 0 || now.Sub(old[0].at) < minRateWindow {
 		return nil
 	}
 	perSecond := make([]float64, len(counts))
@@ -109,7 +109,7 @@ func (m *memory) rates(name string, counts ...uint64) []float64 {
 }
 
 // rate is rates for one counter.
-func (m *memory) rate(name string, count uint64) *float64 {
+func (m *responseCache) rate(name string, count uint64) *float64 {
 	if r := m.rates(name, count); r != nil {
 		return &r[0]
 	}

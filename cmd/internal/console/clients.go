@@ -37,12 +37,12 @@ type producerRow struct {
 	OpenedMS int64  `json:"opened_ms"` // ago; 0: not known
 }
 
-func listClients(ctx context.Context, s *seat, r *http.Request) (any, error) {
-	all, err := shared(ctx, &s.memory, "clients", s.clients)
+func listClients(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
+	all, err := cached(ctx, &s.cache, "clients", s.clients)
 	if err != nil {
 		return nil, err
 	}
-	matches := searching(r)
+	matches := searchMatcher(r)
 	out := clientList{Clients: []clientRow{}, Producers: []producerRow{}, Errors: all.Errors}
 	for _, c := range all.Clients {
 		if matches(c.Name, c.Identity, c.Address) {
@@ -62,7 +62,7 @@ func listClients(ctx context.Context, s *seat, r *http.Request) (any, error) {
 }
 
 // clients returns all there are, the connections of one client next to each other.
-func (s *seat) clients(ctx context.Context) (*clientList, error) {
+func (s *pooledClient) clients(ctx context.Context) (*clientList, error) {
 	brokers, err := s.client.Admin().ConnectedClients(ctx)
 	if err != nil {
 		return nil, err

@@ -34,7 +34,7 @@ type Config struct {
 type Console struct {
 	cfg      Config
 	mux      *http.ServeMux
-	seats    seats
+	pool     clientPool
 	sessions sessions
 }
 
@@ -44,8 +44,8 @@ var static embed.FS
 // New returns a console. It connects when somebody comes.
 func New(cfg Config) *Console {
 	c := &Console{cfg: cfg, mux: http.NewServeMux()}
-	c.seats = seats{connect: cfg.Connect, open: map[proof]*seat{}, logins: make(chan struct{}, maxLogins)}
-	c.sessions = sessions{store: cfg.Sessions, all: map[proof]*session{}}
+	c.pool = clientPool{connect: cfg.Connect, open: map[secretHash]*pooledClient{}, logins: make(chan struct{}, maxLogins)}
+	c.sessions = sessions{store: cfg.Sessions, all: map[secretHash]*session{}}
 	pages, err := fs.Sub(static, "static")
 	if err != nil {
 		panic(err) // the directory is embedded
@@ -56,8 +56,8 @@ func New(cfg Config) *Console {
 }
 
 // calls are the requests of those who were let in.
-func (c *Console) calls() map[string]call {
-	return map[string]call{
+func (c *Console) calls() map[string]apiHandler {
+	return map[string]apiHandler{
 		"GET /api/v1/session":                       c.whoAmI,
 		"GET /api/v1/overview":                      showOverview,
 		"GET /api/v1/moves":                         listMoves,
@@ -92,7 +92,7 @@ func (c *Console) routes() {
 		c.mux.Handle(pattern, c.serve(serve))
 	}
 	c.mux.HandleFunc("/api/", func(w http.ResponseWriter, r *http.Request) {
-		fail(w, http.StatusNotFound, "not_found", "there is no "+r.Method+" "+r.URL.Path+": docs/console.md has the API")
+		writeProblem(w, http.StatusNotFound, "not_found", "there is no "+r.Method+" "+r.URL.Path+": docs/console.md has the API")
 	})
 }
 
@@ -108,12 +108,12 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.mux.ServeHTTP(w, r)
 }
 
-// closeLimit bounds how long Close waits for brokers.
-const closeLimit = 2 * time.Second
+// closeTimeout bounds how long Close waits for brokers.
+const closeTimeout = 2 * time.Second
 
 // Close ends the clients that are open. Nobody may be served any more.
 func (c *Console) Close() error {
-	ctx, cancel := context.WithTimeout(context.Background(), closeLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
-	return c.seats.close(ctx)
+	return c.pool.close(ctx)
 }

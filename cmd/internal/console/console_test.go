@@ -22,14 +22,14 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// visitor sends requests to a console.
-type visitor struct {
+// testUser sends requests to a console.
+type testUser struct {
 	t      *testing.T
 	c      *Console
 	header http.Header
 }
 
-func (v visitor) ask(method, path, body string, into any) int {
+func (v testUser) ask(method, path, body string, into any) int {
 	v.t.Helper()
 	r := httptest.NewRequestWithContext(v.t.Context(), method, "http://127.0.0.1:7402"+path, strings.NewReader(body))
 	r.RemoteAddr = "127.0.0.1:5"
@@ -53,7 +53,7 @@ func (v visitor) ask(method, path, body string, into any) int {
 }
 
 // open returns a console for a cluster whose only token is "secret".
-func open(t *testing.T, cfg Config) visitor {
+func open(t *testing.T, cfg Config) testUser {
 	b := clienttest.New(t)
 	where, err := client.LoadContext(b.ContextFile(t))
 	require.NoError(t, err)
@@ -67,7 +67,7 @@ func open(t *testing.T, cfg Config) visitor {
 	}
 	c := New(cfg)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	return visitor{t, c, http.Header{headerOfChanges: {"1"}}}
+	return testUser{t, c, http.Header{csrfHeader: {"1"}}}
 }
 
 func TestTopicsAndRecords(t *testing.T) {
@@ -132,7 +132,7 @@ func TestAlarms(t *testing.T) {
 	}
 	publish(`{"event":"raised","time":"2026-03-01T08:00:00Z","alarm":{"id":"broker/3/disk_space","severity":"critical","raised":"2026-03-01T08:00:00Z"}}`)
 	var list alarmList
-	require.Eventually(t, func() bool { return v.ask("GET", "/api/v1/alarms", "", &list) == 200 }, 2*alarmsAgain, 100*time.Millisecond)
+	require.Eventually(t, func() bool { return v.ask("GET", "/api/v1/alarms", "", &list) == 200 }, 2*alarmsRetryDelay, 100*time.Millisecond)
 	require.Len(t, list.Alarms, 1)
 	for body, want := range map[string]int{
 		`{"alarm":"broker/3/disk_space","action":"acknowledge","comment":"seen"}`: 200,
@@ -156,15 +156,15 @@ func TestAlarms(t *testing.T) {
 func TestWhoIsLetIn(t *testing.T) {
 	v := open(t, Config{Local: true})
 	with := func(name, value string) int {
-		o := visitor{t, v.c, http.Header{name: {value}}}
+		o := testUser{t, v.c, http.Header{name: {value}}}
 		return o.ask("GET", "/api/v1/topics", "", nil)
 	}
 	require.Equal(t, 200, with("Accept", "*/*"))
 	require.Equal(t, 403, with("X-Forwarded-For", "192.0.2.1"))
 	require.Equal(t, 403, with("Forwarded", "for=192.0.2.1"))
 	require.Equal(t, 403, with("Host", "evil.example:7402"))
-	require.Equal(t, 403, visitor{t, v.c, http.Header{}}.ask("POST", "/api/v1/topics", `{"name":"x"}`, nil), "another site can send that")
-	require.Equal(t, 403, visitor{t, v.c, http.Header{}}.ask("POST", "/api/v1/session", `{"token":"x"}`, nil))
+	require.Equal(t, 403, testUser{t, v.c, http.Header{}}.ask("POST", "/api/v1/topics", `{"name":"x"}`, nil), "another site can send that")
+	require.Equal(t, 403, testUser{t, v.c, http.Header{}}.ask("POST", "/api/v1/session", `{"token":"x"}`, nil))
 
 	far := open(t, Config{})
 	var why problem
@@ -178,7 +178,7 @@ func TestLogin(t *testing.T) {
 	require.Equal(t, 401, v.ask("GET", "/api/v1/topics", "", nil))
 	began := time.Now()
 	require.Equal(t, 401, v.ask("POST", "/api/v1/session", `{"token":"guess"}`, nil))
-	require.GreaterOrEqual(t, time.Since(began), wrongDelay)
+	require.GreaterOrEqual(t, time.Since(began), wrongTokenDelay)
 	require.Equal(t, 200, v.ask("POST", "/api/v1/session", `{"token":" secret\n"}`, nil))
 	require.Equal(t, 200, v.ask("GET", "/api/v1/topics", "", nil))
 	cookie := v.header.Get("Cookie")
@@ -187,13 +187,13 @@ func TestLogin(t *testing.T) {
 	v.header.Set("Cookie", cookie)
 	require.Equal(t, 401, v.ask("GET", "/api/v1/topics", "", nil), "the session has ended, whoever has the cookie")
 
-	program := visitor{t, v.c, http.Header{"Authorization": {"Bearer secret"}}}
+	program := testUser{t, v.c, http.Header{"Authorization": {"Bearer secret"}}}
 	require.Equal(t, 200, program.ask("POST", "/api/v1/topics", `{"name":"x","replicas":1}`, nil))
 }
 
 // TestSessionsAreBounded: who logs in again and again ends their own, the one that was idle for longest first.
 func TestSessionsAreBounded(t *testing.T) {
-	s := sessions{all: map[proof]*session{}}
+	s := sessions{all: map[secretHash]*session{}}
 	other, first := s.begin(t.Context(), "", "a"), s.begin(t.Context(), "", "b")
 	for range maxSessions - 1 {
 		s.begin(t.Context(), "", "b")
@@ -208,10 +208,10 @@ func TestSessionsAreBounded(t *testing.T) {
 // TestIdleSeatsMakeRoom: tokens that were used a moment ago do not keep others out.
 func TestIdleSeatsMakeRoom(t *testing.T) {
 	v := open(t, Config{Local: true})
-	for i := range maxSeats {
-		idle := &seat{proof: proof{byte(i)}, ready: make(chan struct{}), err: errRefused}
+	for i := range maxPooledClients {
+		idle := &pooledClient{tokenHash: secretHash{byte(i)}, ready: make(chan struct{}), err: errRefused}
 		close(idle.ready)
-		v.c.seats.open[idle.proof] = idle
+		v.c.pool.open[idle.tokenHash] = idle
 	}
 	require.Equal(t, 200, v.ask("GET", "/api/v1/topics", "", nil))
 }
@@ -225,7 +225,7 @@ func TestPages(t *testing.T) {
 }
 
 func TestRates(t *testing.T) {
-	m := &memory{counters: map[string][]sample{"x": {{time.Now().Add(-time.Minute), []uint64{100}}}}}
+	m := &responseCache{counters: map[string][]sample{"x": {{time.Now().Add(-time.Minute), []uint64{100}}}}}
 	require.InDelta(t, 50, *m.rate("x", 3100), 10)
 	require.Nil(t, m.rate("x", 200), "it was reset")
 	require.Nil(t, m.rate("y", 10))
@@ -234,13 +234,13 @@ func TestRates(t *testing.T) {
 // TestLatencyOfAllBrokers is that of their batches together, and no average of percentiles.
 func TestLatencyOfAllBrokers(t *testing.T) {
 	const ms = time.Millisecond
-	var all flow
+	var all trafficRates
 	require.Equal(t, traffic{}, all.traffic())
-	all.add(flow{batches: map[time.Duration]float64{ms: 0}})
+	all.add(trafficRates{batches: map[time.Duration]float64{ms: 0}})
 	require.Nil(t, all.traffic().P50, "nothing was published")
-	all.add(flow{published: 98, batches: map[time.Duration]float64{ms: 0, 2 * ms: 98, 4 * ms: 0}})
-	all.add(flow{published: 2, batches: map[time.Duration]float64{ms: 0, 2 * ms: 0, 4 * ms: 2}})
-	all.add(flow{}) // one that does not answer
+	all.add(trafficRates{published: 98, batches: map[time.Duration]float64{ms: 0, 2 * ms: 98, 4 * ms: 0}})
+	all.add(trafficRates{published: 2, batches: map[time.Duration]float64{ms: 0, 2 * ms: 0, 4 * ms: 2}})
+	all.add(trafficRates{}) // one that does not answer
 	require.InDelta(t, 100, *all.traffic().Published, 0)
 	require.InDelta(t, 1.51, *all.traffic().P50, 0.01)
 	require.InDelta(t, 3, *all.traffic().P99, 0.01)
@@ -250,7 +250,7 @@ func TestLatencyOfAllBrokers(t *testing.T) {
 func TestSubscriptionsOfManyTopics(t *testing.T) {
 	hangs := make(chan struct{})
 	defer close(hangs)
-	s := survey{room: make(chan struct{}, surveying), lag: func(_ context.Context, topic string) ([]subscriptionRow, error) {
+	s := lagPoller{slots: make(chan struct{}, maxConcurrentFetches), lag: func(_ context.Context, topic string) ([]subscriptionRow, error) {
 		switch topic {
 		case "t0":
 			<-hangs
@@ -267,8 +267,8 @@ func TestSubscriptionsOfManyTopics(t *testing.T) {
 	}
 	var list subscriptionList
 	require.Eventually(t, func() bool {
-		topics := s.follow(all)
-		s.renew(t.Context(), topics, nil)
+		topics := s.track(all)
+		s.refresh(t.Context(), topics, nil)
 		list = newSubscriptionList(s.read(topics), func(...string) bool { return true }, 0)
 		return list.Pending == 1
 	}, time.Minute, time.Millisecond)
@@ -306,7 +306,7 @@ func TestSessionHoldsBehindSignOnProxy(t *testing.T) {
 	v.header.Set("Authorization", "Bearer of-the-proxy")
 	require.Equal(t, 200, v.ask("POST", "/api/v1/session", `{"token":"secret"}`, nil))
 	require.Equal(t, 200, v.ask("GET", "/api/v1/topics", "", nil))
-	v.header.Del(headerOfChanges)
+	v.header.Del(csrfHeader)
 	require.Equal(t, 403, v.ask("POST", "/api/v1/topics", `{"name":"calls"}`, nil), "the proxy's header is no defence against other sites")
 }
 

@@ -11,24 +11,24 @@ import (
 )
 
 const (
-	// inTurn is how many topics that are not on somebody's page are asked again with each request, surveying how many at a time.
-	inTurn, surveying = 20, 32
-	// patience is how long a topic is waited for: one that lacks a leader takes seconds, and must not hold up the others.
-	patience = time.Second
+	// backgroundRefreshes is how many topics that are not on somebody's page are asked again with each request, surveying how many at a time.
+	backgroundRefreshes, maxConcurrentFetches = 20, 32
+	// lagTimeout is how long a topic is waited for: one that lacks a leader takes seconds, and must not hold up the others.
+	lagTimeout = time.Second
 )
 
-// survey knows the subscriptions of all topics. Brokers tell them topic by topic, so it keeps the last answers, and has the topics that
+// lagPoller knows the subscriptions of all topics. Brokers tell them topic by topic, so it keeps the last answers, and has the topics that
 // somebody looks at asked each time and the others in turn.
-type survey struct {
-	lag  func(ctx context.Context, topic string) ([]subscriptionRow, error)
-	room chan struct{} // one element for each topic that is being asked in turn
+type lagPoller struct {
+	lag   func(ctx context.Context, topic string) ([]subscriptionRow, error)
+	slots chan struct{} // one element for each topic that is being asked in turn
 
 	mu     sync.Mutex
-	topics map[protocol.TopicID]*surveyed
+	topics map[protocol.TopicID]*topicLag
 }
 
-// surveyed is one topic. Its fields are guarded by survey.mu.
-type surveyed struct {
+// topicLag is one topic. Its fields are guarded by survey.mu.
+type topicLag struct {
 	name  string
 	asked time.Time     // last; zero: never
 	done  chan struct{} // closed with the answer; nil: nobody asks now
@@ -37,38 +37,38 @@ type surveyed struct {
 	err   error
 }
 
-// follow takes the topics that there are, and returns what is known of each.
-func (s *survey) follow(topics []client.Topic) []*surveyed {
+// track takes the topics that there are, and returns what is known of each.
+func (s *lagPoller) track(topics []client.Topic) []*topicLag {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	before := s.topics
-	s.topics = make(map[protocol.TopicID]*surveyed, len(topics))
-	out := make([]*surveyed, len(topics))
+	s.topics = make(map[protocol.TopicID]*topicLag, len(topics))
+	out := make([]*topicLag, len(topics))
 	for i, t := range topics {
 		if out[i] = before[t.ID]; out[i] == nil {
-			out[i] = &surveyed{name: t.Name}
+			out[i] = &topicLag{name: t.Name}
 		}
 		s.topics[t.ID] = out[i]
 	}
 	return out
 }
 
-// renew asks the watched ones of some topics, those that were never asked, and some of the others. It waits for all but these last.
-func (s *survey) renew(ctx context.Context, topics []*surveyed, watched map[string]bool) {
+// refresh asks the watched ones of some topics, those that were never asked, and some of the others. It waits for all but these last.
+func (s *lagPoller) refresh(ctx context.Context, topics []*topicLag, watched map[string]bool) {
 	awaited := map[chan struct{}]time.Time{}
 	s.mu.Lock()
 	others := 0
-	for _, t := range slices.SortedFunc(slices.Values(topics), func(a, b *surveyed) int { return a.asked.Compare(b.asked) }) {
+	for _, t := range slices.SortedFunc(slices.Values(topics), func(a, b *topicLag) int { return a.asked.Compare(b.asked) }) {
 		needed := watched[t.name] || !t.known
-		if t.done == nil && time.Since(t.asked) > fresh && (needed || others < inTurn) {
+		if t.done == nil && time.Since(t.asked) > cacheTTL && (needed || others < backgroundRefreshes) {
 			t.asked, t.done = time.Now(), make(chan struct{})
-			go s.ask(context.WithoutCancel(ctx), t, watched[t.name])
+			go s.fetch(context.WithoutCancel(ctx), t, watched[t.name])
 			if !needed {
 				others++
 			}
 		}
 		if needed && t.done != nil {
-			awaited[t.done] = t.asked.Add(patience)
+			awaited[t.done] = t.asked.Add(lagTimeout)
 		}
 	}
 	s.mu.Unlock()
@@ -81,12 +81,12 @@ func (s *survey) renew(ctx context.Context, topics []*surveyed, watched map[stri
 	}
 }
 
-func (s *survey) ask(ctx context.Context, t *surveyed, atOnce bool) {
+func (s *lagPoller) fetch(ctx context.Context, t *topicLag, atOnce bool) {
 	if !atOnce {
-		s.room <- struct{}{}
-		defer func() { <-s.room }()
+		s.slots <- struct{}{}
+		defer func() { <-s.slots }()
 	}
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	rows, err := s.lag(ctx, t.name)
 	s.mu.Lock()
@@ -96,10 +96,10 @@ func (s *survey) ask(ctx context.Context, t *surveyed, atOnce bool) {
 }
 
 // read returns copies, which nothing changes.
-func (s *survey) read(topics []*surveyed) []surveyed {
+func (s *lagPoller) read(topics []*topicLag) []topicLag {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out := make([]surveyed, len(topics))
+	out := make([]topicLag, len(topics))
 	for i, t := range topics {
 		out[i] = *t
 	}

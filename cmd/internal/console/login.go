@@ -12,26 +12,26 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// outsider is why somebody is not let in.
-type outsider struct {
+// httpError is why somebody is not let in.
+type httpError struct {
 	status int
 	code   string
 	text   string
 }
 
-func (o *outsider) Error() string { return o.text }
+func (o *httpError) Error() string { return o.text }
 
 var (
-	errLogin   = &outsider{http.StatusUnauthorized, protocol.CodeUnauthorized.String(), "log in with a token of this cluster"}
-	errForeign = &outsider{http.StatusForbidden, "forbidden", "a change needs the header " + headerOfChanges + ", or Authorization without a session"}
-	errOpen    = &outsider{http.StatusForbidden, "open_cluster", "This cluster does not authenticate clients, so anyone who can reach this page would " +
+	errLogin     = &httpError{http.StatusUnauthorized, protocol.CodeUnauthorized.String(), "log in with a token of this cluster"}
+	errCrossSite = &httpError{http.StatusForbidden, "forbidden", "a change needs the header " + csrfHeader + ", or Authorization without a session"}
+	errOpen      = &httpError{http.StatusForbidden, "open_cluster", "This cluster does not authenticate clients, so anyone who can reach this page would " +
 		"have full access. The console stays closed to other machines until access control is on: run `trunkline access on` on a broker's machine, with " +
 		"--context set to the context.json in its data directory. Until then, log in with the operator-token that is in the same directory, or run " +
 		"`trunkline console` on your own machine."}
 )
 
-// admit finds out who sends a request and returns their seat, which the caller must leave.
-func (c *Console) admit(r *http.Request) (*seat, error) {
+// authenticate finds out who sends a request and returns their seat, which the caller must leave.
+func (c *Console) authenticate(r *http.Request) (*pooledClient, error) {
 	token, bearer := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
 	var secret string
 	if cookie, err := r.Cookie(cookieName(r)); err == nil {
@@ -44,10 +44,10 @@ func (c *Console) admit(r *http.Request) (*seat, error) {
 			token, bearer = own, false
 		}
 	}
-	if !bearer && changes(r) && r.Header.Get(headerOfChanges) == "" {
-		return nil, errForeign
+	if !bearer && isMutation(r) && r.Header.Get(csrfHeader) == "" {
+		return nil, errCrossSite
 	}
-	s, err := c.seat(r, strings.TrimSpace(token))
+	s, err := c.clientFor(r, strings.TrimSpace(token))
 	if secret != "" && isUnauthorized(err) {
 		// Otherwise a page that stays open would have the brokers refuse its token again and again. The next request retries a failure.
 		_ = c.sessions.end(r.Context(), secret)
@@ -55,20 +55,20 @@ func (c *Console) admit(r *http.Request) (*seat, error) {
 	return s, err
 }
 
-// seat lets the holder of a token in, or somebody without one where nobody is asked.
-func (c *Console) seat(r *http.Request, token string) (*seat, error) {
-	s, err := c.seats.enter(r.Context(), token)
+// clientFor lets the holder of a token in, or somebody without one where nobody is asked.
+func (c *Console) clientFor(r *http.Request, token string) (*pooledClient, error) {
+	s, err := c.pool.acquire(r.Context(), token)
 	if err != nil {
 		return nil, loginOr(err, token)
 	}
-	who, err := s.who(r.Context())
+	who, err := s.identity(r.Context())
 	switch {
 	case err != nil:
 		if isUnauthorized(err) {
-			c.seats.forget(s)
+			c.pool.evict(s)
 		}
 		err = loginOr(err, token)
-	case token != "" && (named(who) || c.cfg.Trusted), c.cfg.Local && direct(r) && !who.On:
+	case token != "" && (isAuthenticated(who) || c.cfg.Trusted), c.cfg.Local && isLocalRequest(r) && !who.On:
 		return s, nil
 	case who.On:
 		err = errLogin
@@ -76,9 +76,9 @@ func (c *Console) seat(r *http.Request, token string) (*seat, error) {
 		err = errOpen
 	}
 	if errors.Is(err, errOpen) && token != "" {
-		c.seats.forget(s) // such a cluster takes any token, and each would keep a seat
+		c.pool.evict(s) // such a cluster takes any token, and each would keep a seat
 	}
-	c.seats.leave(s)
+	c.pool.release(s)
 	return nil, err
 }
 
@@ -93,12 +93,14 @@ func loginOr(err error, token string) error {
 // anybody is the identity of who has shown nothing while nothing is asked for; of a cluster whose release has no identities it is "".
 const anybody = "$anybody"
 
-// named reports whether the cluster knows who somebody is.
-func named(who client.AccessAnswer) bool { return who.Identity != anybody && who.Identity != "" }
+// isAuthenticated reports whether the cluster knows who somebody is.
+func isAuthenticated(who client.AccessAnswer) bool {
+	return who.Identity != anybody && who.Identity != ""
+}
 
-// direct reports whether a request comes from a program on this machine, not through a proxy, and is meant for this machine: the name of
+// isLocalRequest reports whether a request comes from a program on this machine, not through a proxy, and is meant for this machine: the name of
 // another site may have been pointed here.
-func direct(r *http.Request) bool {
+func isLocalRequest(r *http.Request) bool {
 	for _, h := range []string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip", "Via"} {
 		if r.Header.Get(h) != "" {
 			return false
@@ -129,13 +131,13 @@ type identity struct {
 }
 
 // whoAmI also says what somebody may see, so that pages do not ask for the rest: each refusal is counted and audited.
-func (c *Console) whoAmI(ctx context.Context, s *seat, _ *http.Request) (any, error) {
-	who, err := s.who(ctx)
+func (c *Console) whoAmI(ctx context.Context, s *pooledClient, _ *http.Request) (any, error) {
+	who, err := s.identity(ctx)
 	if err != nil {
 		return nil, err
 	}
-	id := identity{AccessControl: who.On, Administers: who.Allowed || !who.On, Guest: s.proof == sha256.Sum256(nil)}
-	if named(who) && !id.Guest {
+	id := identity{AccessControl: who.On, Administers: who.Allowed || !who.On, Guest: s.tokenHash == sha256.Sum256(nil)}
+	if isAuthenticated(who) && !id.Guest {
 		id.Identity = who.Identity
 	}
 	may := func(rule client.Rule) bool {
@@ -155,53 +157,53 @@ func (c *Console) login(w http.ResponseWriter, r *http.Request) {
 	var form struct {
 		Token string `json:"token"`
 	}
-	if r.Header.Get(headerOfChanges) == "" {
-		refuse(w, errForeign)
+	if r.Header.Get(csrfHeader) == "" {
+		writeError(w, errCrossSite)
 		return
 	}
 	r.Body = http.MaxBytesReader(w, r.Body, 64<<10)
-	if err := read(r, &form); err != nil {
-		refuse(w, err)
+	if err := decodeBody(r, &form); err != nil {
+		writeError(w, err)
 		return
 	}
 	form.Token = strings.TrimSpace(form.Token)
 	if form.Token == "" {
-		refuse(w, badRequestf("the token is empty"))
+		writeError(w, badRequestf("the token is empty"))
 		return
 	}
-	s, err := c.seat(r, form.Token)
+	s, err := c.clientFor(r, form.Token)
 	if err == nil || isUnauthorized(err) {
 		c.audit(r, s, err)
 	}
 	if isUnauthorized(err) {
-		err = &outsider{http.StatusUnauthorized, protocol.CodeUnauthorized.String(), "this token is unknown to the cluster, expired or revoked"}
+		err = &httpError{http.StatusUnauthorized, protocol.CodeUnauthorized.String(), "this token is unknown to the cluster, expired or revoked"}
 	}
 	if err != nil {
-		refuse(w, err)
+		writeError(w, err)
 		return
 	}
-	defer c.seats.leave(s)
-	who, err := s.who(r.Context())
+	defer c.pool.release(s)
+	who, err := s.identity(r.Context())
 	if err != nil {
-		refuse(w, err)
+		writeError(w, err)
 		return
 	}
-	http.SetCookie(w, cookie(r, c.sessions.begin(r.Context(), who.Identity, form.Token), int(sessionLimit.Seconds())))
-	answer(w, http.StatusOK, struct{}{})
+	http.SetCookie(w, cookie(r, c.sessions.begin(r.Context(), who.Identity, form.Token), int(sessionLifetime.Seconds())))
+	writeJSON(w, http.StatusOK, struct{}{})
 }
 
 func (c *Console) logout(w http.ResponseWriter, r *http.Request) {
-	if r.Header.Get(headerOfChanges) == "" {
-		refuse(w, errForeign)
+	if r.Header.Get(csrfHeader) == "" {
+		writeError(w, errCrossSite)
 		return
 	}
 	http.SetCookie(w, cookie(r, "", -1))
 	if old, err := r.Cookie(cookieName(r)); err == nil && c.sessions.end(r.Context(), old.Value) != nil {
-		fail(w, http.StatusServiceUnavailable, protocol.CodeUnavailable.String(), "the cookie is deleted, but the cluster did not confirm the end "+
+		writeProblem(w, http.StatusServiceUnavailable, protocol.CodeUnavailable.String(), "the cookie is deleted, but the cluster did not confirm the end "+
 			"of the session: a copy of the cookie may stay valid until the session expires")
 		return
 	}
-	answer(w, http.StatusOK, struct{}{})
+	writeJSON(w, http.StatusOK, struct{}{})
 }
 
 // cookieName has the port in it: browsers give a cookie to all ports of a host, and several brokers may share one.

@@ -44,11 +44,11 @@ type brokerRow struct {
 	traffic
 }
 
-func showOverview(ctx context.Context, s *seat, _ *http.Request) (any, error) {
-	return shared(ctx, &s.memory, "overview", s.overview)
+func showOverview(ctx context.Context, s *pooledClient, _ *http.Request) (any, error) {
+	return cached(ctx, &s.cache, "overview", s.overview)
 }
 
-func (s *seat) overview(ctx context.Context) (*overview, error) {
+func (s *pooledClient) overview(ctx context.Context) (*overview, error) {
 	facts, err := health.Read(ctx, s.client.Admin())
 	if err != nil {
 		return nil, err
@@ -66,13 +66,13 @@ func (s *seat) overview(ctx context.Context) (*overview, error) {
 		o.Partitions += len(t.Partitions)
 	}
 	leader := facts.MetadataLeader()
-	var all flow
+	var all trafficRates
 	for _, b := range facts.Brokers {
 		o.Clients += b.Clients
 		if o.Cluster == "" {
 			o.Cluster = b.Cluster
 		}
-		f := s.memory.flowOf(&b)
+		f := s.cache.trafficRatesOf(&b)
 		all.add(f)
 		o.Brokers = append(o.Brokers, newBrokerRow(&b, leader, f))
 	}
@@ -80,7 +80,7 @@ func (s *seat) overview(ctx context.Context) (*overview, error) {
 	return o, nil
 }
 
-func newBrokerRow(b *client.BrokerStatus, leader protocol.BrokerID, f flow) brokerRow {
+func newBrokerRow(b *client.BrokerStatus, leader protocol.BrokerID, f trafficRates) brokerRow {
 	r := brokerRow{ID: b.ID, Listen: b.Listen, Admin: b.Admin, Zone: b.Zone, State: b.State.String(), Answers: b.Err == nil, Error: b.NotReady,
 		Version: b.Version, UptimeMS: b.Uptime.Milliseconds(), Leads: b.Leading, Replicas: b.Replicas, Clients: b.Clients,
 		DiskFree: b.DiskFree, DiskTotal: b.DiskTotal, LeadsMeta: b.ID == leader, traffic: f.traffic()}

@@ -13,118 +13,118 @@ import (
 )
 
 const (
-	// maxSeats bounds the clients that are open at once.
-	maxSeats = 100
+	// maxPooledClients bounds the clients that are open at once.
+	maxPooledClients = 100
 	// maxLogins bounds the tokens that are tried at once, and wrongDelay is how long the answer to a wrong one takes: together they bound
 	// how many somebody can guess.
-	maxLogins  = 4
-	wrongDelay = time.Second
-	// idleLimit is how long a client stays open that nobody uses, sweepEvery how often that is looked at.
-	idleLimit  = time.Minute
-	sweepEvery = 15 * time.Second
-	// connectLimit bounds how long somebody waits to be let in.
-	connectLimit = 10 * time.Second
+	maxLogins       = 4
+	wrongTokenDelay = time.Second
+	// idleTimeout is how long a client stays open that nobody uses, sweepEvery how often that is looked at.
+	idleTimeout   = time.Minute
+	sweepInterval = 15 * time.Second
+	// connectTimeout bounds how long somebody waits to be let in.
+	connectTimeout = 10 * time.Second
 )
 
-// proof is the SHA-256 of a secret: the secret itself is no key of a map.
-type proof [sha256.Size]byte
+// secretHash is the SHA-256 of a secret: the secret itself is no key of a map.
+type secretHash [sha256.Size]byte
 
-// seat is the client of everybody who has shown the same token.
-type seat struct {
-	proof  proof
-	ready  chan struct{} // closed when client or err is there
-	client *client.Client
-	err    error
-	memory memory
-	survey survey
-	alarms alarms
+// pooledClient is the client of everybody who has shown the same token.
+type pooledClient struct {
+	tokenHash secretHash
+	ready     chan struct{} // closed when client or err is there
+	client    *client.Client
+	err       error
+	cache     responseCache
+	lagPoller lagPoller
+	alarms    alarms
 
 	refused chan struct{} // closed when a broker does not take the token any more
 	once    sync.Once     // guards the closing of refused
-	vacate  func()        // ends the seat once nobody uses it
+	evict   func()        // ends the seat once nobody uses it
 
 	users int       // requests that are being served; guarded by seats.mu
 	idle  time.Time // since when users is 0; guarded by seats.mu
 }
 
-// seats are the clients that are open.
-type seats struct {
+// clientPool are the clients that are open.
+type clientPool struct {
 	connect func(context.Context, string, ...client.Option) (*client.Client, error)
 	logins  chan struct{}
 
-	mu     sync.Mutex
-	open   map[proof]*seat
-	sweep  *time.Timer // while open is not empty
-	closed bool
-	ending sync.WaitGroup
+	mu         sync.Mutex
+	open       map[secretHash]*pooledClient
+	sweep      *time.Timer // while open is not empty
+	closed     bool
+	background sync.WaitGroup
 }
 
-var errCrowded = &outsider{http.StatusTooManyRequests, "overloaded", "too many console sessions or login attempts: try again in a moment"}
+var errOverloaded = &httpError{http.StatusTooManyRequests, "overloaded", "too many console sessions or login attempts: try again in a moment"}
 
-// enter returns the seat of a token, which the caller must leave.
-func (s *seats) enter(ctx context.Context, token string) (*seat, error) {
-	key := proof(sha256.Sum256([]byte(token)))
+// acquire returns the seat of a token, which the caller must leave.
+func (s *clientPool) acquire(ctx context.Context, token string) (*pooledClient, error) {
+	key := secretHash(sha256.Sum256([]byte(token)))
 	s.mu.Lock()
 	st := s.open[key]
 	if st == nil {
-		if s.closed || len(s.open) >= maxSeats && !s.makeRoom() {
+		if s.closed || len(s.open) >= maxPooledClients && !s.evictIdlest() {
 			s.mu.Unlock()
-			return nil, errCrowded
+			return nil, errOverloaded
 		}
-		st = &seat{proof: key, ready: make(chan struct{}), refused: make(chan struct{}), alarms: alarms{lock: make(chan struct{}, 1)}}
-		st.survey.lag, st.survey.room = st.subscriptions, make(chan struct{}, surveying)
-		st.vacate = func() { s.forget(st) }
+		st = &pooledClient{tokenHash: key, ready: make(chan struct{}), refused: make(chan struct{}), alarms: alarms{lock: make(chan struct{}, 1)}}
+		st.lagPoller.lag, st.lagPoller.slots = st.subscriptions, make(chan struct{}, maxConcurrentFetches)
+		st.evict = func() { s.evict(st) }
 		s.open[key] = st
 		if s.sweep == nil {
-			s.sweep = time.AfterFunc(sweepEvery, s.clear)
+			s.sweep = time.AfterFunc(sweepInterval, s.evictExpired)
 		}
-		s.ending.Go(func() { s.fill(st, token) })
+		s.background.Go(func() { s.dial(st, token) })
 	}
 	st.users++
 	s.mu.Unlock()
 	select {
 	case <-st.ready:
 	case <-ctx.Done():
-		s.leave(st)
+		s.release(st)
 		return nil, ctx.Err()
 	}
 	if st.err != nil {
-		s.forget(st)
-		s.leave(st)
+		s.evict(st)
+		s.release(st)
 		return nil, st.err
 	}
 	return st, nil
 }
 
-// makeRoom ends the seat that was idle for longest, and reports whether there was one. The caller holds mu.
-func (s *seats) makeRoom() bool {
-	var last *seat
+// evictIdlest ends the seat that was idle for longest, and reports whether there was one. The caller holds mu.
+func (s *clientPool) evictIdlest() bool {
+	var last *pooledClient
 	for _, st := range s.open {
 		if st.users == 0 && (last == nil || st.idle.Before(last.idle)) {
 			last = st
 		}
 	}
 	if last != nil {
-		delete(s.open, last.proof)
-		s.end(last)
+		delete(s.open, last.tokenHash)
+		s.closeClient(last)
 	}
 	return last != nil
 }
 
-// fill connects, for all who wait for it.
-func (s *seats) fill(st *seat, token string) {
+// dial connects, for all who wait for it.
+func (s *clientPool) dial(st *pooledClient, token string) {
 	defer close(st.ready)
 	select {
 	case s.logins <- struct{}{}:
 		defer func() { <-s.logins }()
-	case <-time.After(wrongDelay):
-		st.err = errCrowded
+	case <-time.After(wrongTokenDelay):
+		st.err = errOverloaded
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), connectLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), connectTimeout)
 	defer cancel()
 	if st.client, st.err = s.connect(ctx, token, client.WithHooks(st)); st.err == nil {
-		if _, st.err = st.who(ctx); st.err != nil {
+		if _, st.err = st.identity(ctx); st.err != nil {
 			_ = st.client.Close(ctx)
 		}
 	}
@@ -132,7 +132,7 @@ func (s *seats) fill(st *seat, token string) {
 		st.err = errRefused
 	}
 	if errors.Is(st.err, client.ErrUnauthorized) && token != "" {
-		time.Sleep(wrongDelay)
+		time.Sleep(wrongTokenDelay)
 	}
 }
 
@@ -140,13 +140,13 @@ func (s *seats) fill(st *seat, token string) {
 var errRefused = protocol.Errorf(protocol.CodeUnauthorized, "the cluster does not accept this token")
 
 // OnDialFailed implements client.HookDialFailed. A client goes on trying, since its token may be replaced; this one's never is.
-func (st *seat) OnDialFailed(_ string, err error) {
+func (st *pooledClient) OnDialFailed(_ string, err error) {
 	if errors.Is(err, client.ErrUnauthorized) {
-		st.once.Do(func() { close(st.refused); st.vacate() })
+		st.once.Do(func() { close(st.refused); st.evict() })
 	}
 }
 
-func (st *seat) isRefused() bool {
+func (st *pooledClient) isRefused() bool {
 	select {
 	case <-st.refused:
 		return true
@@ -155,8 +155,8 @@ func (st *seat) isRefused() bool {
 	}
 }
 
-// until returns a context that ends when the token is refused.
-func (st *seat) until(ctx context.Context) (context.Context, context.CancelFunc) {
+// untilRefused returns a context that ends when the token is refused.
+func (st *pooledClient) untilRefused(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		defer cancel()
@@ -168,10 +168,10 @@ func (st *seat) until(ctx context.Context) (context.Context, context.CancelFunc)
 	return ctx, cancel
 }
 
-// who asks the cluster who has the seat: rights change while it is used.
-func (st *seat) who(ctx context.Context) (client.AccessAnswer, error) {
-	return shared(ctx, &st.memory, "who", func(ctx context.Context) (client.AccessAnswer, error) {
-		ctx, cancel := st.until(ctx)
+// identity asks the cluster who has the seat: rights change while it is used.
+func (st *pooledClient) identity(ctx context.Context) (client.AccessAnswer, error) {
+	return cached(ctx, &st.cache, "who", func(ctx context.Context) (client.AccessAnswer, error) {
+		ctx, cancel := st.untilRefused(ctx)
 		defer cancel()
 		who, err := st.client.Admin().ExplainAccess(ctx, "", client.Rule{Role: protocol.RoleAdminister})
 		switch {
@@ -186,60 +186,60 @@ func (st *seat) who(ctx context.Context) (client.AccessAnswer, error) {
 	})
 }
 
-// leave ends the use of a seat.
-func (s *seats) leave(st *seat) {
+// release ends the use of a seat.
+func (s *clientPool) release(st *pooledClient) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if st.users--; st.users > 0 {
 		return
 	}
 	st.idle = time.Now()
-	if s.open[st.proof] != st {
-		s.end(st)
+	if s.open[st.tokenHash] != st {
+		s.closeClient(st)
 	}
 }
 
-// forget has the next one with this token connect again.
-func (s *seats) forget(st *seat) {
+// evict has the next one with this token connect again.
+func (s *clientPool) evict(st *pooledClient) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.open[st.proof] != st {
+	if s.open[st.tokenHash] != st {
 		return
 	}
-	delete(s.open, st.proof)
+	delete(s.open, st.tokenHash)
 	if st.users == 0 {
-		s.end(st)
+		s.closeClient(st)
 	}
 }
 
-// end closes the client of a seat that nobody uses and nobody can find any more. The caller holds mu.
-func (s *seats) end(st *seat) {
-	s.ending.Go(func() {
+// closeClient closes the client of a seat that nobody uses and nobody can find any more. The caller holds mu.
+func (s *clientPool) closeClient(st *pooledClient) {
+	s.background.Go(func() {
 		if <-st.ready; st.err != nil { // nobody may have waited for it
 			return
 		}
-		ctx, cancel := context.WithTimeout(context.Background(), closeLimit)
+		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 		defer cancel()
 		_ = st.client.Close(ctx)
 	})
 }
 
-// clear ends what was idle for too long.
-func (s *seats) clear() {
+// evictExpired ends what was idle for too long.
+func (s *clientPool) evictExpired() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for key, st := range s.open {
-		if st.users == 0 && time.Since(st.idle) >= idleLimit {
+		if st.users == 0 && time.Since(st.idle) >= idleTimeout {
 			delete(s.open, key)
-			s.end(st)
+			s.closeClient(st)
 		}
 	}
 	if s.sweep = nil; len(s.open) > 0 && !s.closed {
-		s.sweep = time.AfterFunc(sweepEvery, s.clear)
+		s.sweep = time.AfterFunc(sweepInterval, s.evictExpired)
 	}
 }
 
-func (s *seats) close(ctx context.Context) error {
+func (s *clientPool) close(ctx context.Context) error {
 	s.mu.Lock()
 	s.closed = true
 	if s.sweep != nil {
@@ -248,12 +248,12 @@ func (s *seats) close(ctx context.Context) error {
 	for key, st := range s.open {
 		delete(s.open, key)
 		if st.users == 0 {
-			s.end(st)
+			s.closeClient(st)
 		}
 	}
 	s.mu.Unlock()
 	done := make(chan struct{})
-	go func() { defer close(done); s.ending.Wait() }()
+	go func() { defer close(done); s.background.Wait() }()
 	select {
 	case <-done:
 		return nil

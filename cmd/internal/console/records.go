@@ -74,9 +74,9 @@ func (r *recordRow) text(b []byte, room int) (*string, []byte) {
 }
 
 // publish appends one record.
-func publish(ctx context.Context, s *seat, r *http.Request) (any, error) {
+func publish(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
 	var body json.RawMessage
-	if err := read(r, &body); err != nil {
+	if err := decodeBody(r, &body); err != nil {
 		return nil, err
 	}
 	rec, err := jsonrecord.Read(withHeaderList(body))

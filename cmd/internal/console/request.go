@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// read takes the JSON in the body of a request.
-func read(r *http.Request, into any) error {
+// decodeBody takes the JSON in the body of a request.
+func decodeBody(r *http.Request, into any) error {
 	dec := json.NewDecoder(r.Body)
 	dec.DisallowUnknownFields()
 	var kind *json.UnmarshalTypeError
@@ -49,8 +49,8 @@ func (m *millis) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// number reads a parameter that is at least 0.
-func number(r *http.Request, name string, otherwise int) (int, error) {
+// intParam reads a parameter that is at least 0.
+func intParam(r *http.Request, name string, otherwise int) (int, error) {
 	text := r.FormValue(name)
 	if text == "" {
 		return otherwise, nil
@@ -62,8 +62,8 @@ func number(r *http.Request, name string, otherwise int) (int, error) {
 	return n, nil
 }
 
-// searching returns a function that reports whether one of some texts has ?search in it.
-func searching(r *http.Request) func(...string) bool {
+// searchMatcher returns a function that reports whether one of some texts has ?search in it.
+func searchMatcher(r *http.Request) func(...string) bool {
 	search := strings.ToLower(strings.TrimSpace(r.FormValue("search")))
 	return func(texts ...string) bool {
 		return slices.ContainsFunc(texts, func(t string) bool { return strings.Contains(strings.ToLower(t), search) })

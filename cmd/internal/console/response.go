@@ -16,58 +16,60 @@ import (
 )
 
 const (
-	// callLimit bounds what one request may take.
-	callLimit = 15 * time.Second
+	// callTimeout bounds what one request may take.
+	callTimeout = 15 * time.Second
 	// maxBody bounds the body of a request: a record in base64.
 	maxBody = 24 << 20
-	// headerOfChanges is a header that a page of another site cannot send without being asked for its permission, which is never given.
-	headerOfChanges = "X-Trunkline-Console"
+	// csrfHeader is a header that a page of another site cannot send without being asked for its permission, which is never given.
+	csrfHeader = "X-Trunkline-Console"
 )
 
-// call serves one request of somebody who was let in. What it returns is sent as JSON.
-type call func(ctx context.Context, s *seat, r *http.Request) (any, error)
+// apiHandler serves one request of somebody who was let in. What it returns is sent as JSON.
+type apiHandler func(ctx context.Context, s *pooledClient, r *http.Request) (any, error)
 
-func (c *Console) serve(do call) http.Handler {
+func (c *Console) serve(do apiHandler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		s, err := c.admit(r)
+		s, err := c.authenticate(r)
 		if err != nil {
 			if isUnauthorized(err) { // a wrong token, which is answered slowly
 				c.audit(r, nil, err)
 			}
-			refuse(w, err)
+			writeError(w, err)
 			return
 		}
-		defer c.seats.leave(s)
-		ctx, cancel := context.WithTimeout(r.Context(), callLimit)
+		defer c.pool.release(s)
+		ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
 		defer cancel()
-		ctx, stop := s.until(ctx)
+		ctx, stop := s.untilRefused(ctx)
 		defer stop()
 		r.Body = http.MaxBytesReader(w, r.Body, maxBody)
 		out, err := do(ctx, s, r)
-		if changes(r) || errors.Is(err, client.ErrForbidden) {
+		if isMutation(r) || errors.Is(err, client.ErrForbidden) {
 			c.audit(r, s, err)
 		}
-		if changes(r) {
-			s.memory.outdate()
+		if isMutation(r) {
+			s.cache.invalidate()
 		}
 		if err != nil && s.isRefused() {
 			err = errRefused
 		}
 		if errors.Is(err, client.ErrUnauthorized) {
-			c.seats.forget(s) // its token was revoked: the next request finds out what holds now
+			c.pool.evict(s) // its token was revoked: the next request finds out what holds now
 		}
 		if err != nil {
-			refuse(w, err)
+			writeError(w, err)
 			return
 		}
-		answer(w, http.StatusOK, out)
+		writeJSON(w, http.StatusOK, out)
 	})
 }
 
-// changes reports whether a request may change something.
-func changes(r *http.Request) bool { return r.Method != http.MethodGet && r.Method != http.MethodHead }
+// isMutation reports whether a request may change something.
+func isMutation(r *http.Request) bool {
+	return r.Method != http.MethodGet && r.Method != http.MethodHead
+}
 
-func answer(w http.ResponseWriter, status int, out any) {
+func writeJSON(w http.ResponseWriter, status int, out any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(status)
@@ -80,8 +82,8 @@ type problem struct {
 	Code  string `json:"code"`  // for programs; see docs/errors.md
 }
 
-func fail(w http.ResponseWriter, status int, code, text string) {
-	answer(w, status, problem{text, code})
+func writeProblem(w http.ResponseWriter, status int, code, text string) {
+	writeJSON(w, status, problem{text, code})
 }
 
 // badRequest is what the sender of a request can mend.
@@ -89,22 +91,22 @@ type badRequest struct{ error }
 
 func badRequestf(format string, args ...any) error { return badRequest{fmt.Errorf(format, args...)} }
 
-// refuse sends an error in the words of the client library, without its name.
-func refuse(w http.ResponseWriter, err error) {
+// writeError sends an error in the words of the client library, without its name.
+func writeError(w http.ResponseWriter, err error) {
 	text := phrase.Error(err)
 	var pe *protocol.Error
-	var out *outsider
+	var out *httpError
 	switch {
 	case errors.As(err, &out):
-		fail(w, out.status, out.code, out.text)
+		writeProblem(w, out.status, out.code, out.text)
 	case errors.As(err, &badRequest{}):
-		fail(w, http.StatusBadRequest, "invalid_request", text)
+		writeProblem(w, http.StatusBadRequest, "invalid_request", text)
 	case errors.As(err, &pe):
-		fail(w, statusOf(pe.Code), pe.Code.String(), withoutCode(text, pe.Code))
+		writeProblem(w, statusOf(pe.Code), pe.Code.String(), withoutCode(text, pe.Code))
 	case errors.Is(err, context.DeadlineExceeded):
-		fail(w, http.StatusGatewayTimeout, "timeout", "the cluster did not answer in time: "+text)
+		writeProblem(w, http.StatusGatewayTimeout, "timeout", "the cluster did not answer in time: "+text)
 	default:
-		fail(w, http.StatusBadGateway, "unavailable", text)
+		writeProblem(w, http.StatusBadGateway, "unavailable", text)
 	}
 }
 

@@ -15,11 +15,11 @@ import (
 const (
 	// maxSessions bounds the sessions in memory; see makeRoom.
 	maxSessions = 1000
-	// sessionLimit ends a session in any case, sessionIdle one that is not used.
-	sessionLimit = 12 * time.Hour
-	sessionIdle  = time.Hour
-	// storeLimit bounds the wait for the SessionStore. It outlasts an election, and keeps the console usable without a quorum.
-	storeLimit = 3 * time.Second
+	// sessionLifetime ends a session in any case, sessionIdle one that is not used.
+	sessionLifetime    = 12 * time.Hour
+	sessionIdleTimeout = time.Hour
+	// storeTimeout bounds the wait for the SessionStore. It outlasts an election, and keeps the console usable without a quorum.
+	storeTimeout = 3 * time.Second
 )
 
 // SessionStore shares sessions between the consoles of a cluster. It gets the hash of a session's secret and the token encrypted under
@@ -43,7 +43,7 @@ type sessions struct {
 	store func() SessionStore // may be nil or return nil
 
 	mu  sync.Mutex
-	all map[proof]*session
+	all map[secretHash]*session
 }
 
 func (s *sessions) shared() SessionStore {
@@ -67,9 +67,9 @@ func (s *sessions) begin(ctx context.Context, identity, token string) string {
 	secret := rand.Text() + rand.Text()
 	id := sha256.Sum256([]byte(secret))
 	if store := s.shared(); store != nil {
-		ctx, cancel := context.WithTimeout(ctx, storeLimit)
+		ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 		defer cancel()
-		if store.BeginConsoleSession(ctx, id, identity, tokenCipher(secret).Seal(nil, nil, []byte(token), nil), sessionIdle, sessionLimit) == nil {
+		if store.BeginConsoleSession(ctx, id, identity, tokenCipher(secret).Seal(nil, nil, []byte(token), nil), sessionIdleTimeout, sessionLifetime) == nil {
 			return secret
 		}
 		// The store may still apply the write. With another secret, that entry cannot outlive a logout.
@@ -79,21 +79,21 @@ func (s *sessions) begin(ctx context.Context, identity, token string) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.all) >= maxSessions {
-		s.makeRoom()
+		s.evictOne()
 	}
 	now := time.Now()
 	s.all[id] = &session{token, now, now}
 	return secret
 }
 
-// makeRoom ends the session that was idle for longest among those of the token that has the most: who logs in again and again does not
+// evictOne ends the session that was idle for longest among those of the token that has the most: who logs in again and again does not
 // log the others out. The caller holds mu.
-func (s *sessions) makeRoom() {
+func (s *sessions) evictOne() {
 	held := map[string]int{}
 	for _, o := range s.all {
 		held[o.token]++
 	}
-	var last proof
+	var last secretHash
 	for key, o := range s.all {
 		if l := s.all[last]; l == nil || cmp.Or(cmp.Compare(held[o.token], held[l.token]), l.used.Compare(o.used)) > 0 {
 			last = key
@@ -108,9 +108,9 @@ func (s *sessions) token(ctx context.Context, secret string) (string, bool) {
 	if token, ok := s.localToken(id); ok || store == nil {
 		return token, ok
 	}
-	ctx, cancel := context.WithTimeout(ctx, storeLimit)
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	data, ok := store.UseConsoleSession(ctx, id, sessionIdle)
+	data, ok := store.UseConsoleSession(ctx, id, sessionIdleTimeout)
 	if !ok {
 		return "", false
 	}
@@ -118,14 +118,14 @@ func (s *sessions) token(ctx context.Context, secret string) (string, bool) {
 	return string(token), err == nil
 }
 
-func (s *sessions) localToken(id proof) (string, bool) {
+func (s *sessions) localToken(id secretHash) (string, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	found := s.all[id]
 	if found == nil {
 		return "", false
 	}
-	if time.Since(found.since) > sessionLimit || time.Since(found.used) > sessionIdle {
+	if time.Since(found.since) > sessionLifetime || time.Since(found.used) > sessionIdleTimeout {
 		delete(s.all, id)
 		return "", false
 	}
@@ -143,7 +143,7 @@ func (s *sessions) end(ctx context.Context, secret string) error {
 	if local || store == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeLimit)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
 	defer cancel()
 	return store.EndConsoleSession(ctx, id)
 }

@@ -37,10 +37,10 @@ func (f *fakeStore) EndConsoleSession(_ context.Context, id [32]byte) error {
 }
 
 // balanced returns one browser at two consoles that share a store.
-func balanced(t *testing.T) (one, two visitor, store *fakeStore) {
+func balanced(t *testing.T) (one, two testUser, store *fakeStore) {
 	store = &fakeStore{data: map[[32]byte][]byte{}}
 	one = open(t, Config{Trusted: true, Sessions: func() SessionStore { return store }})
-	two = visitor{t, New(one.c.cfg), one.header}
+	two = testUser{t, New(one.c.cfg), one.header}
 	t.Cleanup(func() { require.NoError(t, two.c.Close()) })
 	return one, two, store
 }
@@ -50,7 +50,7 @@ func TestLoginAndLogoutHoldOnAllConsoles(t *testing.T) {
 	require.Equal(t, 200, one.ask("POST", "/api/v1/session", `{"token":"secret"}`, nil))
 	require.Equal(t, 200, two.ask("GET", "/api/v1/topics", "", nil))
 	cookie := one.header.Get("Cookie")
-	require.Equal(t, 403, visitor{t, two.c, http.Header{"Cookie": {cookie}}}.ask("POST", "/api/v1/topics", `{"name":"x"}`, nil))
+	require.Equal(t, 403, testUser{t, two.c, http.Header{"Cookie": {cookie}}}.ask("POST", "/api/v1/topics", `{"name":"x"}`, nil))
 
 	store.err = protocol.ErrUnavailable
 	require.Equal(t, 503, two.ask("DELETE", "/api/v1/session", "", nil))
@@ -76,7 +76,7 @@ func TestLoginWorksWithoutTheStore(t *testing.T) {
 func TestRefusedTokenEndsTheSharedSession(t *testing.T) {
 	one, two, store := balanced(t)
 	require.Equal(t, 200, one.ask("POST", "/api/v1/session", `{"token":"secret"}`, nil))
-	two.c.seats.connect = func(context.Context, string, ...client.Option) (*client.Client, error) { return nil, errRefused }
+	two.c.pool.connect = func(context.Context, string, ...client.Option) (*client.Client, error) { return nil, errRefused }
 	require.Equal(t, 401, two.ask("GET", "/api/v1/topics", "", nil))
 	require.Empty(t, store.data)
 }

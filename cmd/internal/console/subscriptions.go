@@ -55,8 +55,8 @@ type queueRow struct {
 	Attempts   int    `json:"most_attempts"`
 }
 
-func listSubscriptions(ctx context.Context, s *seat, r *http.Request) (any, error) {
-	from, err := number(r, "from", 0)
+func listSubscriptions(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
+	from, err := intParam(r, "from", 0)
 	if err != nil {
 		return nil, err
 	}
@@ -64,25 +64,25 @@ func listSubscriptions(ctx context.Context, s *seat, r *http.Request) (any, erro
 	if err != nil {
 		return nil, err
 	}
-	topics, watched, one := s.survey.follow(all), map[string]bool{}, r.FormValue("topic")
+	topics, watched, one := s.lagPoller.track(all), map[string]bool{}, r.FormValue("topic")
 	if one != "" {
-		topics, watched[one] = slices.DeleteFunc(topics, func(t *surveyed) bool { return t.name != one }), true
+		topics, watched[one] = slices.DeleteFunc(topics, func(t *topicLag) bool { return t.name != one }), true
 		if len(topics) == 0 {
 			return nil, protocol.Errorf(protocol.CodeTopicNotFound, "no topic %q", one)
 		}
 	}
-	before := newSubscriptionList(s.survey.read(topics), searching(r), from)
+	before := newSubscriptionList(s.lagPoller.read(topics), searchMatcher(r), from)
 	for _, row := range before.Subscriptions {
 		watched[row.Topic] = true
 	}
 	letters := map[string]*uint64{}
 	var both sync.WaitGroup // each waits for a broker that is dead
-	both.Go(func() { s.countLetters(ctx, before.Subscriptions, letters) })
-	s.survey.renew(ctx, topics, watched)
+	both.Go(func() { s.countDeadLetters(ctx, before.Subscriptions, letters) })
+	s.lagPoller.refresh(ctx, topics, watched)
 	both.Wait()
 
-	out := newSubscriptionList(s.survey.read(topics), searching(r), from)
-	s.countLetters(ctx, out.Subscriptions, letters)
+	out := newSubscriptionList(s.lagPoller.read(topics), searchMatcher(r), from)
+	s.countDeadLetters(ctx, out.Subscriptions, letters)
 	for i := range out.Subscriptions {
 		row := &out.Subscriptions[i]
 		if row.DeadLetters = letters[row.DeadLetterTopic]; one == "" {
@@ -92,7 +92,7 @@ func listSubscriptions(ctx context.Context, s *seat, r *http.Request) (any, erro
 	return out, nil
 }
 
-func newSubscriptionList(topics []surveyed, matches func(...string) bool, from int) subscriptionList {
+func newSubscriptionList(topics []topicLag, matches func(...string) bool, from int) subscriptionList {
 	out := subscriptionList{Subscriptions: []subscriptionRow{}, Incomplete: []string{}}
 	for _, t := range topics {
 		for _, row := range t.rows {
@@ -104,7 +104,7 @@ func newSubscriptionList(topics []surveyed, matches func(...string) bool, from i
 		case !t.known:
 			out.Pending++
 		case errors.Is(t.err, client.ErrTopicNotFound), errors.Is(t.err, client.ErrForbidden): // it is about to leave the list
-		case t.err != nil, len(t.rows) > 0 && t.done != nil && time.Since(t.asked) >= patience:
+		case t.err != nil, len(t.rows) > 0 && t.done != nil && time.Since(t.asked) >= lagTimeout:
 			out.Incomplete = append(out.Incomplete, t.name)
 		}
 	}
@@ -112,8 +112,8 @@ func newSubscriptionList(topics []surveyed, matches func(...string) bool, from i
 	return out
 }
 
-// countLetters adds to letters the dead-letter topics of rows that it lacks.
-func (s *seat) countLetters(ctx context.Context, rows []subscriptionRow, letters map[string]*uint64) {
+// countDeadLetters adds to letters the dead-letter topics of rows that it lacks.
+func (s *pooledClient) countDeadLetters(ctx context.Context, rows []subscriptionRow, letters map[string]*uint64) {
 	missing := map[string]bool{}
 	for _, row := range rows {
 		if _, counted := letters[row.DeadLetterTopic]; !counted && row.DeadLetterTopic != "" {
@@ -131,8 +131,8 @@ func (s *seat) countLetters(ctx context.Context, rows []subscriptionRow, letters
 }
 
 // resent counts the records of a dead-letter topic that were sent back; 0 if its leaders do not answer in time.
-func (s *seat) resent(ctx context.Context, t *topicRow) uint64 {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func (s *pooledClient) resent(ctx context.Context, t *topicRow) uint64 {
+	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()
 	lags, err := s.client.Admin().Lag(ctx, t.Name)
 	for _, l := range lags {
@@ -144,7 +144,7 @@ func (s *seat) resent(ctx context.Context, t *topicRow) uint64 {
 }
 
 // subscriptions returns those of a topic; of one that has lost leaders, with an error what the others tell.
-func (s *seat) subscriptions(ctx context.Context, topic string) (rows []subscriptionRow, _ error) {
+func (s *pooledClient) subscriptions(ctx context.Context, topic string) (rows []subscriptionRow, _ error) {
 	lag, err := s.client.Admin().Lag(ctx, topic)
 	for _, l := range lag {
 		rows = append(rows, s.subscriptionRow(topic, l))
@@ -152,7 +152,7 @@ func (s *seat) subscriptions(ctx context.Context, topic string) (rows []subscrip
 	return rows, err
 }
 
-func (s *seat) subscriptionRow(topic string, l client.SubscriptionLag) subscriptionRow {
+func (s *pooledClient) subscriptionRow(topic string, l client.SubscriptionLag) subscriptionRow {
 	row := subscriptionRow{Topic: topic, Subscription: l.Subscription, Shared: l.Queue != nil, Lag: l.Records, OldestMS: l.Oldest.Milliseconds(),
 		Consumers: append([]string{}, l.Consumers...), Active: l.Active, DeadLetterTopic: l.DeadLetterTopic}
 	done := uint64(0)
@@ -165,6 +165,6 @@ func (s *seat) subscriptionRow(topic string, l client.SubscriptionLag) subscript
 		done += q.Final
 	}
 	// A partition that comes back makes it another counter: its whole cursor was not done just now.
-	row.DonePerS = s.memory.rate(fmt.Sprintln("done", topic, l.Subscription, len(l.Partitions)), done)
+	row.DonePerS = s.cache.rate(fmt.Sprintln("done", topic, l.Subscription, len(l.Partitions)), done)
 	return row
 }

@@ -57,8 +57,8 @@ type topicView struct {
 	Parts []partitionRow `json:"partition_list"`
 }
 
-func listTopics(ctx context.Context, s *seat, r *http.Request) (any, error) {
-	from, err := number(r, "from", 0)
+func listTopics(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
+	from, err := intParam(r, "from", 0)
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +67,7 @@ func listTopics(ctx context.Context, s *seat, r *http.Request) (any, error) {
 		return nil, err
 	}
 	var names []string
-	matches := searching(r)
+	matches := searchMatcher(r)
 	for _, t := range topics {
 		if matches(t.Name) {
 			names = append(names, t.Name)
@@ -76,12 +76,12 @@ func listTopics(ctx context.Context, s *seat, r *http.Request) (any, error) {
 	return topicList{len(names), s.topicRows(ctx, page(names, from))}, nil
 }
 
-func (s *seat) topics(ctx context.Context) ([]client.Topic, error) {
-	return shared(ctx, &s.memory, "topics", s.client.Admin().ListTopics)
+func (s *pooledClient) topics(ctx context.Context) ([]client.Topic, error) {
+	return cached(ctx, &s.cache, "topics", s.client.Admin().ListTopics)
 }
 
 // topicRows asks for up to a page of topics, all at once: each waits for a broker that is dead.
-func (s *seat) topicRows(ctx context.Context, names []string) []topicRow {
+func (s *pooledClient) topicRows(ctx context.Context, names []string) []topicRow {
 	rows := make([]topicRow, len(names))
 	var all sync.WaitGroup
 	for i, name := range names {
@@ -97,12 +97,12 @@ func (s *seat) topicRows(ctx context.Context, names []string) []topicRow {
 	return rows
 }
 
-func showTopic(ctx context.Context, s *seat, r *http.Request) (any, error) {
+func showTopic(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
 	return s.topic(ctx, r.PathValue("topic"))
 }
 
-func (s *seat) topic(ctx context.Context, name string) (*topicView, error) {
-	return shared(ctx, &s.memory, "topic "+name, func(ctx context.Context) (*topicView, error) {
+func (s *pooledClient) topic(ctx context.Context, name string) (*topicView, error) {
+	return cached(ctx, &s.cache, "topic "+name, func(ctx context.Context) (*topicView, error) {
 		d, err := s.client.Admin().DescribeTopic(ctx, name)
 		if err != nil {
 			return nil, err
@@ -111,7 +111,7 @@ func (s *seat) topic(ctx context.Context, name string) (*topicView, error) {
 		for i := range d.Partitions {
 			v.add(&d.Partitions[i])
 		}
-		v.addRates(&s.memory, d.ID)
+		v.addRates(&s.cache, d.ID)
 		return v, nil
 	})
 }
@@ -144,7 +144,7 @@ func (v *topicView) add(p *client.PartitionDescription) {
 }
 
 // addRates counts anew when a partition loses or gets its leader: its offsets are missing meanwhile, and would then look like a burst.
-func (v *topicView) addRates(m *memory, id protocol.TopicID) {
+func (v *topicView) addRates(m *responseCache, id protocol.TopicID) {
 	counter := fmt.Sprintln(id, v.Leaderless)
 	next := make([]uint64, len(v.Parts))
 	for i, p := range v.Parts {
@@ -170,9 +170,9 @@ type topicForm struct {
 	SegmentBytes   *uint64 `json:"segment_bytes,omitempty"`
 }
 
-func createTopic(ctx context.Context, s *seat, r *http.Request) (any, error) {
+func createTopic(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
 	var f topicForm
-	if err := read(r, &f); err != nil {
+	if err := decodeBody(r, &f); err != nil {
 		return nil, err
 	}
 	spec := client.TopicSpec{Partitions: *cmp.Or(f.Partitions, new(1))}
@@ -185,12 +185,12 @@ func createTopic(ctx context.Context, s *seat, r *http.Request) (any, error) {
 	spec.Retention = time.Duration(*cmp.Or(f.RetentionMS, new(millis)))
 	spec.RetentionBytes, spec.SegmentBytes = *cmp.Or(f.RetentionBytes, new(uint64(0))), *cmp.Or(f.SegmentBytes, new(uint64(0)))
 	t, err := s.client.Admin().CreateTopic(ctx, f.Name, spec)
-	return changed(t, err)
+	return topicResponse(t, err)
 }
 
-func alterTopic(ctx context.Context, s *seat, r *http.Request) (any, error) {
+func alterTopic(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
 	var f topicForm
-	if err := read(r, &f); err != nil {
+	if err := decodeBody(r, &f); err != nil {
 		return nil, err
 	}
 	if f.Name != "" {
@@ -200,17 +200,17 @@ func alterTopic(ctx context.Context, s *seat, r *http.Request) (any, error) {
 		Partitions: f.Partitions, Replicas: f.Replicas, Retention: (*time.Duration)(f.RetentionMS),
 		RetentionBytes: f.RetentionBytes, SegmentBytes: f.SegmentBytes,
 	})
-	return changed(t, err)
+	return topicResponse(t, err)
 }
 
-// changed is the answer to a change of a topic.
-func changed(t *client.Topic, err error) (any, error) {
+// topicResponse is the answer to a change of a topic.
+func topicResponse(t *client.Topic, err error) (any, error) {
 	if err != nil {
 		return nil, err
 	}
 	return settings(t.Name, len(t.Partitions), t.Replicas, t.Config), nil
 }
 
-func deleteTopic(ctx context.Context, s *seat, r *http.Request) (any, error) {
+func deleteTopic(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
 	return struct{}{}, s.client.Admin().DeleteTopic(ctx, r.PathValue("topic"))
 }

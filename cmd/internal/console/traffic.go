@@ -19,17 +19,17 @@ type traffic struct {
 	P99 *float64 `json:"publish_p99_ms"`
 }
 
-// flow is the rates of which traffic is made. Those of brokers can be added, which percentiles cannot.
-type flow struct {
+// trafficRates is the rates of which traffic is made. Those of brokers can be added, which percentiles cannot.
+type trafficRates struct {
 	published, bytes, delivered float64
 	batches                     map[time.Duration]float64 // by the upper bound of their latency; nil: nothing is known
 }
 
-// flowOf takes the newest counters of a broker.
-func (m *memory) flowOf(b *client.BrokerStatus) flow {
+// trafficRatesOf takes the newest counters of a broker.
+func (m *responseCache) trafficRatesOf(b *client.BrokerStatus) trafficRates {
 	t := b.Traffic
 	if t == nil {
-		return flow{}
+		return trafficRates{}
 	}
 	counts := []uint64{t.Published, t.PublishedBytes, t.Delivered}
 	for _, l := range t.Latency {
@@ -37,16 +37,16 @@ func (m *memory) flowOf(b *client.BrokerStatus) flow {
 	}
 	r := m.rates(fmt.Sprint("broker ", b.ID), counts...)
 	if r == nil {
-		return flow{}
+		return trafficRates{}
 	}
-	f := flow{r[0], r[1], r[2], map[time.Duration]float64{}}
+	f := trafficRates{r[0], r[1], r[2], map[time.Duration]float64{}}
 	for i, l := range t.Latency {
 		f.batches[l.UpTo] = r[3+i]
 	}
 	return f
 }
 
-func (f *flow) add(o flow) {
+func (f *trafficRates) add(o trafficRates) {
 	if f.batches == nil && o.batches != nil {
 		f.batches = map[time.Duration]float64{}
 	}
@@ -56,7 +56,7 @@ func (f *flow) add(o flow) {
 	}
 }
 
-func (f flow) traffic() traffic {
+func (f trafficRates) traffic() traffic {
 	if f.batches == nil {
 		return traffic{}
 	}
@@ -64,7 +64,7 @@ func (f flow) traffic() traffic {
 }
 
 // quantile is in milliseconds, and assumes that batches are spread evenly within their bucket, as Prometheus does.
-func (f flow) quantile(q float64) *float64 {
+func (f trafficRates) quantile(q float64) *float64 {
 	rank := 0.0
 	for _, n := range f.batches {
 		rank += q * n

@@ -8,10 +8,10 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// open finds brokers that ask clients for nothing.
-func (c *Facts) open() []Finding {
+// unauthenticated finds brokers that ask clients for nothing.
+func (c *Snapshot) unauthenticated() []Finding {
 	var open []protocol.BrokerID
-	for _, b := range c.answering() {
+	for _, b := range c.responding() {
 		if b.Open {
 			open = append(open, b.ID)
 		}
@@ -19,7 +19,7 @@ func (c *Facts) open() []Finding {
 	if len(open) == 0 {
 		return nil
 	}
-	return []Finding{ofCluster(Warning, "open_to_all", fmt.Sprintf("Everybody who reaches %s may do everything, also delete topics.", phrase.Brokers(open)),
+	return []Finding{clusterFinding(Warning, "open_to_all", fmt.Sprintf("Everybody who reaches %s may do everything, also delete topics.", phrase.Brokers(open)),
 		"Turn access control on: docs/security.md, \"Who may do what\". If this is intended, set auth.anonymous: true on all brokers.")}
 }
 
@@ -35,10 +35,10 @@ var StrictRefuses = []string{
 
 // notStrict finds a cluster that has access control without strict mode. It is no warning, because an upgrade must not make a healthy
 // cluster unhealthy.
-func (c *Facts) notStrict() []Finding {
-	for _, b := range c.answering() {
+func (c *Snapshot) notStrict() []Finding {
+	for _, b := range c.responding() {
 		if b.NotStrict {
-			return []Finding{ofCluster(Info, "access_not_strict",
+			return []Finding{clusterFinding(Info, "access_not_strict",
 				"Access control is on, but strict mode is off. Strict mode would refuse: "+strings.Join(StrictRefuses, "; ")+".",
 				"Finalise the upgrade, and run `trunkline access strict on`: docs/security.md, \"Strict mode\".")}
 		}

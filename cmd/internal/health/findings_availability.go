@@ -17,23 +17,23 @@ import (
 // missedAfter is how long a broker that is not known to have ended is not heard before it counts as missing: a pause is shorter.
 const missedAfter = 2 * time.Second
 
-// opinion is what the brokers that answer believe about one.
-type opinion struct {
-	asked, missing int
-	since          time.Duration // for which more than half of asked have missed it; 0: fewer do
-	stalled        int           // say that its disk hangs
-	starved        int           // say that it gets too little of the processors
+// peerView is what the brokers that answer believe about one.
+type peerView struct {
+	observers, missing int
+	since              time.Duration // for which more than half of asked have missed it; 0: fewer do
+	stalled            int           // say that its disk hangs
+	starved            int           // say that it gets too little of the processors
 }
 
-func (c *Facts) opinionOf(id protocol.BrokerID) opinion {
-	var o opinion
+func (c *Snapshot) peerViewOf(id protocol.BrokerID) peerView {
+	var o peerView
 	var missed []time.Duration
-	for _, b := range c.answering() {
+	for _, b := range c.responding() {
 		for _, p := range b.Peers {
 			if p.Broker != id {
 				continue
 			}
-			o.asked++
+			o.observers++
 			if long, missing := missing(p); missing {
 				missed = append(missed, long)
 			}
@@ -46,9 +46,9 @@ func (c *Facts) opinionOf(id protocol.BrokerID) opinion {
 		}
 	}
 	o.missing = len(missed)
-	if 2*o.missing > o.asked {
+	if 2*o.missing > o.observers {
 		slices.Sort(missed)
-		o.since = missed[o.missing-o.asked/2-1]
+		o.since = missed[o.missing-o.observers/2-1]
 	}
 	return o
 }
@@ -67,56 +67,56 @@ func missing(p client.PeerStatus) (long time.Duration, missing bool) {
 	return p.Since, p.Since >= missedAfter // it was never met
 }
 
-// silentBrokers finds those that do not answer, or that the others do not hear.
-func (c *Facts) silentBrokers() []Finding {
+// unreachableBrokers finds those that do not answer, or that the others do not hear.
+func (c *Snapshot) unreachableBrokers() []Finding {
 	var found []Finding
 	for _, b := range c.Brokers {
-		o := c.opinionOf(b.ID)
+		o := c.peerViewOf(b.ID)
 		long := o.since.Round(time.Second)
 		switch {
-		case b.Err != nil && 2*o.missing > o.asked:
-			found = append(found, ofBroker(b.ID, Warning, "broker_dead", fmt.Sprintf("Broker %d (%s) does not answer, and %d of %d other brokers "+
-				"have not heard from it for %v.", b.ID, b.Listen, o.missing, o.asked, long), c.repair(b, o.since)))
+		case b.Err != nil && 2*o.missing > o.observers:
+			found = append(found, brokerFinding(b.ID, Warning, "broker_dead", fmt.Sprintf("Broker %d (%s) does not answer, and %d of %d other brokers "+
+				"have not heard from it for %v.", b.ID, b.Listen, o.missing, o.observers, long), c.deadBrokerAdvice(b, o.since)))
 		case b.Err != nil:
-			found = append(found, ofBroker(b.ID, Warning, "broker_no_answer", fmt.Sprintf("Broker %d (%s) does not answer this client (%v), but %d of %d other brokers hear from it.",
-				b.ID, b.Listen, b.Err, o.asked-o.missing, o.asked), toReach(b.Err)))
-		case 2*o.missing > o.asked:
-			found = append(found, ofBroker(b.ID, Critical, "broker_cut_off", fmt.Sprintf("Broker %d answers this client, but %d of %d other brokers have not heard from it for %v.",
-				b.ID, o.missing, o.asked, long), "Look at the network between the brokers, raft_listen, and its certificate. If they refuse it, as after a lost data_dir, their logs say so."))
+			found = append(found, brokerFinding(b.ID, Warning, "broker_no_answer", fmt.Sprintf("Broker %d (%s) does not answer this client (%v), but %d of %d other brokers hear from it.",
+				b.ID, b.Listen, b.Err, o.observers-o.missing, o.observers), connectionAdvice(b.Err)))
+		case 2*o.missing > o.observers:
+			found = append(found, brokerFinding(b.ID, Critical, "broker_cut_off", fmt.Sprintf("Broker %d answers this client, but %d of %d other brokers have not heard from it for %v.",
+				b.ID, o.missing, o.observers, long), "Look at the network between the brokers, raft_listen, and its certificate. If they refuse it, as after a lost data_dir, their logs say so."))
 		}
-		if o.stalled > 0 && 2*o.stalled > o.asked {
-			found = append(found, ofBroker(b.ID, Critical, "disk_hangs", fmt.Sprintf("Broker %d reports that writes to its Raft log hang.", b.ID),
+		if o.stalled > 0 && 2*o.stalled > o.observers {
+			found = append(found, brokerFinding(b.ID, Critical, "disk_hangs", fmt.Sprintf("Broker %d reports that writes to its Raft log hang.", b.ID),
 				"Look at its disk. It has handed over its partitions; if the disk does not recover, stop the broker."))
 		}
-		if o.starved > 0 && 2*o.starved > o.asked {
-			found = append(found, ofBroker(b.ID, Warning, "broker_starved", fmt.Sprintf("Broker %d reports that it gets too little CPU time; other brokers have taken over its partitions.", b.ID),
+		if o.starved > 0 && 2*o.starved > o.observers {
+			found = append(found, brokerFinding(b.ID, Warning, "broker_starved", fmt.Sprintf("Broker %d reports that it gets too little CPU time; other brokers have taken over its partitions.", b.ID),
 				"Check what else runs on its machine, its cgroup limits and, on a virtual machine, steal time."))
 		}
 	}
 	return found
 }
 
-// cutLinks finds brokers that answer and are heard by most, but not by all.
-func (c *Facts) cutLinks() []Finding {
+// brokenLinks finds brokers that answer and are heard by most, but not by all.
+func (c *Snapshot) brokenLinks() []Finding {
 	var found []Finding
-	for _, b := range c.answering() {
+	for _, b := range c.responding() {
 		var unheard []protocol.BrokerID
 		for _, p := range b.Peers {
-			other, o := Find(c.Brokers, p.Broker), c.opinionOf(p.Broker)
-			if long, missing := missing(p); missing && long >= missedAfter && other != nil && other.Err == nil && 2*o.missing <= o.asked {
+			other, o := Find(c.Brokers, p.Broker), c.peerViewOf(p.Broker)
+			if long, missing := missing(p); missing && long >= missedAfter && other != nil && other.Err == nil && 2*o.missing <= o.observers {
 				unheard = append(unheard, p.Broker)
 			}
 		}
-		if o := c.opinionOf(b.ID); len(unheard) > 0 && 2*o.missing <= o.asked {
-			found = append(found, ofBroker(b.ID, Warning, "link_down", fmt.Sprintf("Broker %d does not hear from %s, although others do.", b.ID, phrase.Brokers(unheard)),
+		if o := c.peerViewOf(b.ID); len(unheard) > 0 && 2*o.missing <= o.observers {
+			found = append(found, brokerFinding(b.ID, Warning, "link_down", fmt.Sprintf("Broker %d does not hear from %s, although others do.", b.ID, phrase.Brokers(unheard)),
 				"Look at the network between them, and whether each has the CA of the other's certificate: their logs say why they do not connect."))
 		}
 	}
 	return found
 }
 
-// toReach says what to do about a broker that serves, and gives this client an error.
-func toReach(err error) string {
+// connectionAdvice says what to do about a broker that serves, and gives this client an error.
+func connectionAdvice(err error) string {
 	var mistrusted *tls.CertificateVerificationError
 	switch {
 	case errors.As(err, &mistrusted):
@@ -128,10 +128,10 @@ func toReach(err error) string {
 	return "Look at the network between this machine and its listen address."
 }
 
-// repair says what is done about a broker that is dead.
-func (c *Facts) repair(b client.BrokerStatus, dead time.Duration) string {
+// deadBrokerAdvice says what is done about a broker that is dead.
+func (c *Snapshot) deadBrokerAdvice(b client.BrokerStatus, dead time.Duration) string {
 	after := time.Duration(0)
-	for _, other := range c.answering() {
+	for _, other := range c.responding() {
 		after = max(after, other.RepairAfter)
 	}
 	held, able := c.replicasOn(b.ID)
@@ -158,7 +158,7 @@ func (c *Facts) repair(b client.BrokerStatus, dead time.Duration) string {
 }
 
 // replicasOn counts the replicas of a broker that is dead, and those of them that can be made anew elsewhere.
-func (c *Facts) replicasOn(dead protocol.BrokerID) (held, able int) {
+func (c *Snapshot) replicasOn(dead protocol.BrokerID) (held, able int) {
 	for _, t := range c.Topics {
 		for _, p := range t.Partitions {
 			if slices.Contains(p.Replicas, dead) {
@@ -174,21 +174,21 @@ func (c *Facts) replicasOn(dead protocol.BrokerID) (held, able int) {
 
 // repairable reports whether a partition can get a replica in place of that on a dead broker: a majority of its replicas must be there to
 // decide it, and an active broker without one to take it.
-func (c *Facts) repairable(p client.TopicPartition, dead protocol.BrokerID) bool {
+func (c *Snapshot) repairable(p client.TopicPartition, dead protocol.BrokerID) bool {
 	there := 0
 	for _, r := range p.Replicas {
-		if r != dead && c.present(r) {
+		if r != dead && c.alive(r) {
 			there++
 		}
 	}
 	return there > len(p.Replicas)/2 && slices.ContainsFunc(c.Brokers, func(b client.BrokerStatus) bool {
-		return b.ID != dead && b.State == protocol.BrokerActive && c.present(b.ID) && !slices.Contains(p.Replicas, b.ID)
+		return b.ID != dead && b.State == protocol.BrokerActive && c.alive(b.ID) && !slices.Contains(p.Replicas, b.ID)
 	})
 }
 
-func (c *Facts) unready() []Finding {
+func (c *Snapshot) unready() []Finding {
 	var found []Finding
-	for _, b := range c.answering() {
+	for _, b := range c.responding() {
 		if b.NotReady == "" {
 			continue
 		}
@@ -199,16 +199,16 @@ func (c *Facts) unready() []Finding {
 		if b.Missing > 0 {
 			text += fmt.Sprintf(" Not running there: %s.", phrase.Plural(b.Missing, "replica"))
 		}
-		found = append(found, ofBroker(b.ID, Warning, "broker_not_ready", text, "If that lasts, its log says why."))
+		found = append(found, brokerFinding(b.ID, Warning, "broker_not_ready", text, "If that lasts, its log says why."))
 	}
 	return found
 }
 
 // voters returns who votes on the metadata, in order, by the word of the broker that knows most. Only founders know of one that never came.
-func (c *Facts) voters() []protocol.BrokerID {
+func (c *Snapshot) voters() []protocol.BrokerID {
 	var voters []protocol.BrokerID
 	newest := uint64(0)
-	for _, b := range c.answering() {
+	for _, b := range c.responding() {
 		if b.MetadataVersion > newest || b.MetadataVersion == newest && len(b.MetadataVoters) > len(voters) {
 			newest, voters = b.MetadataVersion, b.MetadataVoters
 		}
@@ -216,73 +216,73 @@ func (c *Facts) voters() []protocol.BrokerID {
 	return slices.Sorted(slices.Values(voters))
 }
 
-// quorate reports whether most of these brokers are there.
-func (c *Facts) quorate(ids []protocol.BrokerID) bool {
-	return len(ids)-len(slices.DeleteFunc(slices.Clone(ids), c.present)) > len(ids)/2
+// hasQuorum reports whether most of these brokers are there.
+func (c *Snapshot) hasQuorum(ids []protocol.BrokerID) bool {
+	return len(ids)-len(slices.DeleteFunc(slices.Clone(ids), c.alive)) > len(ids)/2
 }
 
 // metadata finds what is wrong with the shard of the metadata.
-func (c *Facts) metadata() []Finding {
+func (c *Snapshot) metadata() []Finding {
 	var found []Finding
 	voters := c.voters()
 	if len(voters) == 0 {
 		return nil
 	}
-	dead := slices.DeleteFunc(slices.Clone(voters), c.present)
-	leader := c.MetadataLeader() != 0 && c.quorate(voters) // who is left believes in a leader for some seconds
+	dead := slices.DeleteFunc(slices.Clone(voters), c.alive)
+	leader := c.MetadataLeader() != 0 && c.hasQuorum(voters) // who is left believes in a leader for some seconds
 	if !leader {
-		found = append(found, ofCluster(Critical, "metadata_leaderless", fmt.Sprintf("The cluster's metadata has no leader: partitions that have one go on, but topics, "+
-			"brokers and replicas cannot be changed. %s", whoIsSilent(dead)),
-			fmt.Sprintf("A majority of its voters, which are %s, must run and hear each other.", phrase.Brokers(voters))).owedTo(dead))
+		found = append(found, clusterFinding(Critical, "metadata_leaderless", fmt.Sprintf("The cluster's metadata has no leader: partitions that have one go on, but topics, "+
+			"brokers and replicas cannot be changed. %s", describeUnreachable(dead)),
+			fmt.Sprintf("A majority of its voters, which are %s, must run and hear each other.", phrase.Brokers(voters))).causedBy(dead))
 	}
 	for _, id := range voters {
 		if Find(c.Brokers, id) == nil {
-			found = append(found, ofBroker(id, Warning, "founder_missing", fmt.Sprintf("Broker %d is a founder of the cluster and has never connected.", id),
+			found = append(found, brokerFinding(id, Warning, "founder_missing", fmt.Sprintf("Broker %d is a founder of the cluster and has never connected.", id),
 				"Start it. If it runs, its address in `members` may be wrong: its log says whom it does not reach."))
 		}
 	}
 	switch {
 	case len(voters) == 1 && len(c.Brokers) > 2:
-		found = append(found, ofCluster(Warning, "metadata_single_voter", fmt.Sprintf("The cluster's metadata is on broker %d alone: "+
+		found = append(found, clusterFinding(Warning, "metadata_single_voter", fmt.Sprintf("The cluster's metadata is on broker %d alone: "+
 			"if that is lost, topics, brokers and replicas can never be changed again.", voters[0]), "Create clusters with at least three brokers."))
 	case len(voters)%2 == 0:
-		found = append(found, ofCluster(Info, "metadata_even_voters", fmt.Sprintf("The cluster's metadata has %d voters: it tolerates no more failures "+
+		found = append(found, clusterFinding(Info, "metadata_even_voters", fmt.Sprintf("The cluster's metadata has %d voters: it tolerates no more failures "+
 			"than with %d.", len(voters), len(voters)-1), ""))
 	}
 	if leader && len(dead) > 0 && len(voters)-len(dead)-1 <= len(voters)/2 {
-		found = append(found, ofCluster(Warning, "metadata_last_straw", fmt.Sprintf("No answer from %s, of %d voters on the cluster's metadata: if "+
-			"one more fails, topics, brokers and replicas cannot be changed.", phrase.Brokers(dead), len(voters)), fmt.Sprintf("Bring back %s.", phrase.Brokers(dead))).owedTo(dead))
+		found = append(found, clusterFinding(Warning, "metadata_last_straw", fmt.Sprintf("No answer from %s, of %d voters on the cluster's metadata: if "+
+			"one more fails, topics, brokers and replicas cannot be changed.", phrase.Brokers(dead), len(voters)), fmt.Sprintf("Bring back %s.", phrase.Brokers(dead))).causedBy(dead))
 	}
 	return found
 }
 
-func whoIsSilent(ids []protocol.BrokerID) string {
+func describeUnreachable(ids []protocol.BrokerID) string {
 	if len(ids) == 0 {
 		return "All voters answer this client."
 	}
 	return "No answer from " + phrase.Brokers(ids) + "."
 }
 
-// stopped finds partitions that take no publishes.
-func (c *Facts) stopped() []Finding {
+// unavailablePartitions finds partitions that take no publishes.
+func (c *Snapshot) unavailablePartitions() []Finding {
 	var lost, leaderless []protocol.TopicPartition
 	missing, seen := map[protocol.BrokerID]bool{}, map[protocol.TopicPartition]bool{}
 	for _, t := range c.Topics {
 		for _, p := range t.Partitions {
-			if c.quorate(p.Replicas) {
+			if c.hasQuorum(p.Replicas) {
 				continue
 			}
 			tp := protocol.TopicPartition{Topic: t.ID, Partition: p.Partition}
 			lost, seen[tp] = append(lost, tp), true
-			for _, b := range slices.DeleteFunc(slices.Clone(p.Replicas), c.present) {
+			for _, b := range slices.DeleteFunc(slices.Clone(p.Replicas), c.alive) {
 				missing[b] = true
 			}
 		}
 	}
-	for _, b := range c.answering() {
+	for _, b := range c.responding() {
 		for _, p := range b.Leaderless {
 			tp := protocol.TopicPartition{Topic: p.Topic, Partition: p.Partition}
-			if !seen[tp] && !c.led(tp) {
+			if !seen[tp] && !c.hasLeader(tp) {
 				leaderless, seen[tp] = append(leaderless, tp), true
 			}
 		}
@@ -290,21 +290,21 @@ func (c *Facts) stopped() []Finding {
 	var found []Finding
 	if len(lost) > 0 {
 		absent := slices.Sorted(maps.Keys(missing))
-		found = append(found, ofCluster(Critical, "partitions_stopped", fmt.Sprintf("%s without a quorum, which accept no publishes: %s. Most of their replicas are on "+
+		found = append(found, clusterFinding(Critical, "partitions_stopped", fmt.Sprintf("%s without a quorum, which accept no publishes: %s. Most of their replicas are on "+
 			"brokers that do not answer.", phrase.Plural(len(lost), "partition"), c.Names(lost)), fmt.Sprintf("Bring back %s. Nothing that was acknowledged is lost as long as "+
 			"their data is there. If it is gone for good: docs/backup.md#a-majority-is-gone-for-good.", phrase.Brokers(absent))).
-			owedTo(absent).affecting(c.topicsOf(lost)))
+			causedBy(absent).affecting(c.topicsOf(lost)))
 	}
 	if len(leaderless) > 0 {
-		found = append(found, ofCluster(Critical, "partitions_leaderless", fmt.Sprintf("%s without a leader, although most of their brokers answer: %s.",
+		found = append(found, clusterFinding(Critical, "partitions_leaderless", fmt.Sprintf("%s without a leader, although most of their brokers answer: %s.",
 			phrase.Plural(len(leaderless), "partition"), c.Names(leaderless)), "That should end within seconds; if not, check the logs of these brokers.").
-			owedTo(c.absentFrom(leaderless)).affecting(c.topicsOf(leaderless)))
+			causedBy(c.absentFrom(leaderless)).affecting(c.topicsOf(leaderless)))
 	}
 	return found
 }
 
-// led reports whether a partition has a leader although a replica knows none: those that know none are no majority, and another one knows one.
-func (c *Facts) led(tp protocol.TopicPartition) bool {
+// hasLeader reports whether a partition has a leader although a replica knows none: those that know none are no majority, and another one knows one.
+func (c *Snapshot) hasLeader(tp protocol.TopicPartition) bool {
 	i := slices.IndexFunc(c.Topics, func(t client.Topic) bool { return t.ID == tp.Topic })
 	if i < 0 || int(tp.Partition) >= len(c.Topics[i].Partitions) {
 		return false
@@ -326,7 +326,7 @@ func (c *Facts) led(tp protocol.TopicPartition) bool {
 }
 
 // absentFrom returns the brokers with replicas of some partitions that are not there.
-func (c *Facts) absentFrom(partitions []protocol.TopicPartition) []protocol.BrokerID {
+func (c *Snapshot) absentFrom(partitions []protocol.TopicPartition) []protocol.BrokerID {
 	absent := map[protocol.BrokerID]bool{}
 	for _, t := range c.Topics {
 		for _, p := range t.Partitions {
@@ -334,7 +334,7 @@ func (c *Facts) absentFrom(partitions []protocol.TopicPartition) []protocol.Brok
 				continue
 			}
 			for _, b := range p.Replicas {
-				if !c.present(b) {
+				if !c.alive(b) {
 					absent[b] = true
 				}
 			}
@@ -344,12 +344,12 @@ func (c *Facts) absentFrom(partitions []protocol.TopicPartition) []protocol.Brok
 }
 
 // outOfQuorum returns the partitions, and the metadata as one, most of whose replicas are not there.
-func (c *Facts) outOfQuorum() map[protocol.TopicPartition]bool {
+func (c *Snapshot) outOfQuorum() map[protocol.TopicPartition]bool {
 	voters := c.voters()
-	out := map[protocol.TopicPartition]bool{{}: len(voters) > 0 && !c.quorate(voters)}
+	out := map[protocol.TopicPartition]bool{{}: len(voters) > 0 && !c.hasQuorum(voters)}
 	for _, t := range c.Topics {
 		for _, p := range t.Partitions {
-			if !c.quorate(p.Replicas) {
+			if !c.hasQuorum(p.Replicas) {
 				out[protocol.TopicPartition{Topic: t.ID, Partition: p.Partition}] = true
 			}
 		}
@@ -357,13 +357,13 @@ func (c *Facts) outOfQuorum() map[protocol.TopicPartition]bool {
 	return out
 }
 
-// behind finds partitions with replicas that lack records, as their leaders say. One that has lost its majority is led for some seconds more,
+// underReplicated finds partitions with replicas that lack records, as their leaders say. One that has lost its majority is led for some seconds more,
 // and is worse off than that.
-func (c *Facts) behind() []Finding {
+func (c *Snapshot) underReplicated() []Finding {
 	total, straw := 0, 0
 	var named []protocol.TopicPartition
 	on, lost := map[protocol.BrokerID]bool{}, c.outOfQuorum()
-	for _, b := range c.answering() {
+	for _, b := range c.responding() {
 		total += b.BehindTotal
 		straw += b.LastStraw
 		for _, p := range b.Behind {
@@ -387,11 +387,11 @@ func (c *Facts) behind() []Finding {
 	if straw > 0 {
 		text += fmt.Sprintf(" %d of them lose quorum if another replica fails.", straw)
 	}
-	return []Finding{ofCluster(Warning, "under_replicated", text, "Do not stop any other broker now. Replicas on brokers that run and hear the leader catch up by themselves.").owedTo(lagging)}
+	return []Finding{clusterFinding(Warning, "under_replicated", text, "Do not stop any other broker now. Replicas on brokers that run and hear the leader catch up by themselves.").causedBy(lagging)}
 }
 
 // tooFewReplicas finds topics whose partitions have fewer replicas than wanted.
-func (c *Facts) tooFewReplicas() []Finding {
+func (c *Snapshot) tooFewReplicas() []Finding {
 	var words, topics []string
 	for _, t := range c.Topics {
 		n := 0
@@ -408,6 +408,6 @@ func (c *Facts) tooFewReplicas() []Finding {
 	if len(words) == 0 {
 		return nil
 	}
-	return []Finding{ofCluster(Warning, "too_few_replicas", "Partitions have fewer replicas than configured: "+some(words)+".",
+	return []Finding{clusterFinding(Warning, "too_few_replicas", "Partitions have fewer replicas than configured: "+firstFew(words)+".",
 		"They are added as soon as brokers are available: `trunkline cluster plan`.").affecting(topics)}
 }

@@ -14,13 +14,13 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// rivals finds brokers that lost their data and founded this cluster, while the one that they belonged to runs on.
-func (c *Facts) rivals() []Finding {
+// duplicateClusters finds brokers that lost their data and founded this cluster, while the one that they belonged to runs on.
+func (c *Snapshot) duplicateClusters() []Finding {
 	var found []Finding
-	for _, b := range c.answering() {
+	for _, b := range c.responding() {
 		for _, p := range b.Peers {
 			if p.State == wire.PeerRival {
-				found = append(found, ofBroker(b.ID, Critical, "two_clusters", fmt.Sprintf("There are two clusters of this name: broker %d of the other one "+
+				found = append(found, brokerFinding(b.ID, Critical, "two_clusters", fmt.Sprintf("There are two clusters of this name: broker %d of the other one "+
 					"knows broker %d with another data directory. Clients may reach either.", p.Broker, b.ID),
 					fmt.Sprintf("Stop one of them. If the other one counts, export the topics of this one, stop broker %d, and replace it there: "+
 						"docs/brokers.md, \"When a broker dies\".", b.ID)))
@@ -31,17 +31,17 @@ func (c *Facts) rivals() []Finding {
 }
 
 // disks finds brokers that have little room: below the reserve they take no publishes.
-func (c *Facts) disks() []Finding {
+func (c *Snapshot) disks() []Finding {
 	var found []Finding
-	for _, b := range c.answering() {
+	for _, b := range c.responding() {
 		room := fmt.Sprintf("%s of %s free, limits.disk_reserve is %s", phrase.Size(b.DiskFree), phrase.Size(b.DiskTotal), phrase.Size(b.DiskReserve))
 		switch {
 		case b.DiskTotal == 0:
 		case b.DiskFree < b.DiskReserve:
-			found = append(found, ofBroker(b.ID, Critical, "disk_full", fmt.Sprintf("Broker %d refuses publishes: %s.", b.ID, room),
+			found = append(found, brokerFinding(b.ID, Critical, "disk_full", fmt.Sprintf("Broker %d refuses publishes: %s.", b.ID, room),
 				"Add disk, or shorten the retention of topics. Other brokers with free disk take over its partitions, if there are any."))
 		case b.DiskFree < 2*b.DiskReserve:
-			found = append(found, ofBroker(b.ID, Warning, "disk_filling", fmt.Sprintf("Broker %d will soon refuse publishes: %s.", b.ID, room),
+			found = append(found, brokerFinding(b.ID, Warning, "disk_filling", fmt.Sprintf("Broker %d will soon refuse publishes: %s.", b.ID, room),
 				"Add disk, or shorten the retention of topics."))
 		}
 	}
@@ -49,11 +49,11 @@ func (c *Facts) disks() []Finding {
 }
 
 // clients finds brokers that have no place for more clients, or soon will have none.
-func (c *Facts) clients() []Finding {
+func (c *Snapshot) clients() []Finding {
 	var found []Finding
-	for _, b := range c.answering() {
+	for _, b := range c.responding() {
 		if b.MaxClients > 0 && b.Clients >= b.MaxClients-b.MaxClients/10 {
-			found = append(found, ofBroker(b.ID, Warning, "many_clients", fmt.Sprintf("Broker %d has %s, and refuses those above its limits.max_connections, %d.",
+			found = append(found, brokerFinding(b.ID, Warning, "many_clients", fmt.Sprintf("Broker %d has %s, and refuses those above its limits.max_connections, %d.",
 				b.ID, phrase.Plural(b.Clients, "client"), b.MaxClients),
 				"Raise it, or add brokers; refused clients go on trying."))
 		}
@@ -61,9 +61,9 @@ func (c *Facts) clients() []Finding {
 	return found
 }
 
-func (c *Facts) damage() []Finding {
+func (c *Snapshot) damage() []Finding {
 	var found []Finding
-	for _, b := range c.answering() {
+	for _, b := range c.responding() {
 		if b.DamagedTotal == 0 {
 			continue
 		}
@@ -82,51 +82,51 @@ func (c *Facts) damage() []Finding {
 		}
 		places := phrase.Plural(b.DamagedTotal, "damaged place")
 		if len(only) > 0 {
-			found = append(found, ofBroker(b.ID, Critical, "damaged", fmt.Sprintf("Broker %d has damaged records in the only copy of %s. Its logs have %s, for example %s.",
+			found = append(found, brokerFinding(b.ID, Critical, "damaged", fmt.Sprintf("Broker %d has damaged records in the only copy of %s. Its logs have %s, for example %s.",
 				b.ID, c.Names(only), places, example), "No other replica can repair an only copy, and consumers stop at the damage. `trunklined salvage` copies "+
 				"the intact records (docs/recovery.md#salvage-the-only-copy). Check the broker's disk."))
 			continue
 		}
-		found = append(found, ofBroker(b.ID, Warning, "damaged", fmt.Sprintf("Broker %d has %s in its logs that could not be repaired yet, for example %s.",
+		found = append(found, brokerFinding(b.ID, Warning, "damaged", fmt.Sprintf("Broker %d has %s in its logs that could not be repaired yet, for example %s.",
 			b.ID, places, example), "It is repaired as soon as another replica with good data answers. Check its disk."))
 	}
 	return found
 }
 
 // states says which brokers are not active.
-func (c *Facts) states() []Finding {
+func (c *Snapshot) states() []Finding {
 	var found []Finding
 	for _, b := range c.Brokers {
 		switch {
 		case b.Draining:
-			found = append(found, ofBroker(b.ID, Info, "broker_stopping", fmt.Sprintf("Broker %d is stopping.", b.ID), ""))
-		case b.State == protocol.BrokerDrained && c.undrained(b.ID) > 0:
-			found = append(found, ofBroker(b.ID, Warning, "broker_drained", fmt.Sprintf("Broker %d is being drained and still leads %s.", b.ID,
-				phrase.Plural(c.undrained(b.ID), "partition")), fmt.Sprintf("Do not stop it before `trunkline broker drain %d` says so; `trunkline broker undrain %[1]d` cancels it.", b.ID)))
+			found = append(found, brokerFinding(b.ID, Info, "broker_stopping", fmt.Sprintf("Broker %d is stopping.", b.ID), ""))
+		case b.State == protocol.BrokerDrained && c.remainingLeaderships(b.ID) > 0:
+			found = append(found, brokerFinding(b.ID, Warning, "broker_drained", fmt.Sprintf("Broker %d is being drained and still leads %s.", b.ID,
+				phrase.Plural(c.remainingLeaderships(b.ID), "partition")), fmt.Sprintf("Do not stop it before `trunkline broker drain %d` says so; `trunkline broker undrain %[1]d` cancels it.", b.ID)))
 		case b.State == protocol.BrokerDrained:
-			found = append(found, ofBroker(b.ID, Warning, "broker_drained", fmt.Sprintf("Broker %d is drained: it leads no partition that another broker could lead, and gets no new ones.", b.ID),
+			found = append(found, brokerFinding(b.ID, Warning, "broker_drained", fmt.Sprintf("Broker %d is drained: it leads no partition that another broker could lead, and gets no new ones.", b.ID),
 				fmt.Sprintf("When its maintenance is over: `trunkline broker undrain %d`.", b.ID)))
 		case b.State == protocol.BrokerLeaving && c.stuck(&b):
-			found = append(found, ofBroker(b.ID, Warning, "broker_leaving", fmt.Sprintf("The decommissioning of broker %d makes no progress: %s, and nothing moves.", b.ID,
-				c.Leaving(&b)), fmt.Sprintf("`trunkline cluster plan` says what blocks it; `trunkline broker undrain %d` cancels it.", b.ID)))
+			found = append(found, brokerFinding(b.ID, Warning, "broker_leaving", fmt.Sprintf("The decommissioning of broker %d makes no progress: %s, and nothing moves.", b.ID,
+				c.DecommissionStatus(&b)), fmt.Sprintf("`trunkline cluster plan` says what blocks it; `trunkline broker undrain %d` cancels it.", b.ID)))
 		case b.State == protocol.BrokerLeaving:
-			found = append(found, ofBroker(b.ID, Info, "broker_leaving", fmt.Sprintf("Broker %d is being decommissioned: %s.", b.ID, c.Leaving(&b)),
+			found = append(found, brokerFinding(b.ID, Info, "broker_leaving", fmt.Sprintf("Broker %d is being decommissioned: %s.", b.ID, c.DecommissionStatus(&b)),
 				"`trunkline cluster plan` shows the progress, or what blocks it."))
 		}
 	}
 	return found
 }
 
-// undrained returns how many partitions a drained broker leads that others could lead.
-func (c *Facts) undrained(id protocol.BrokerID) int {
+// remainingLeaderships returns how many partitions a drained broker leads that others could lead.
+func (c *Snapshot) remainingLeaderships(id protocol.BrokerID) int {
 	if b := Find(c.Brokers, id); b.Err == nil {
-		return max(0, b.Leading-len(c.Heirless(id)))
+		return max(0, b.Leading-len(c.WithoutSuccessor(id)))
 	}
 	return 0
 }
 
 // stuck reports whether a broker that leaves has replicas and none of them is on its way.
-func (c *Facts) stuck(b *client.BrokerStatus) bool {
+func (c *Snapshot) stuck(b *client.BrokerStatus) bool {
 	if b.State != protocol.BrokerLeaving || c.Moving > 0 {
 		return false
 	}
@@ -138,22 +138,22 @@ func (c *Facts) stuck(b *client.BrokerStatus) bool {
 }
 
 // level says that an upgrade was not ended: all brokers understand more than is used.
-func (c *Facts) level() []Finding {
+func (c *Snapshot) level() []Finding {
 	r := LevelsOf(c.Brokers)
-	if !r.Due() {
+	if !r.CanRaise() {
 		return nil
 	}
 	release := "All brokers run release " + strings.Join(r.Versions, ", ")
 	if len(r.Versions) > 1 {
 		release = "The brokers run releases " + strings.Join(r.Versions, ", ")
 	}
-	return []Finding{ofCluster(Info, "finalize_due", fmt.Sprintf("%s, which understand level %d; the cluster is still at level %d, and can go back to the release "+
+	return []Finding{clusterFinding(Info, "finalize_due", fmt.Sprintf("%s, which understand level %d; the cluster is still at level %d, and can go back to the release "+
 		"before.", release, r.Shared, r.Level), "When you are sure that you will not go back, run `trunkline cluster finalize`.")}
 }
 
-func (c *Facts) versions() []Finding {
+func (c *Snapshot) versions() []Finding {
 	by := map[string][]protocol.BrokerID{}
-	for _, b := range c.answering() {
+	for _, b := range c.responding() {
 		by[b.Version] = append(by[b.Version], b.ID)
 	}
 	if len(by) < 2 {
@@ -163,15 +163,15 @@ func (c *Facts) versions() []Finding {
 	for _, v := range slices.Sorted(maps.Keys(by)) {
 		words = append(words, fmt.Sprintf("%s on %s", v, phrase.Brokers(by[v])))
 	}
-	return []Finding{ofCluster(Warning, "versions_differ", "The brokers run different versions: "+strings.Join(words, "; ")+".",
+	return []Finding{clusterFinding(Warning, "versions_differ", "The brokers run different versions: "+strings.Join(words, "; ")+".",
 		"Finish the upgrade, or roll it back.")}
 }
 
 // clocks finds wall clocks that are wrong. Where no majority has ever agreed, nobody can tell which they are.
-func (c *Facts) clocks() []Finding {
+func (c *Snapshot) clocks() []Finding {
 	var found []Finding
 	apart := time.Duration(0)
-	for _, b := range c.answering() {
+	for _, b := range c.responding() {
 		apart = max(apart, b.ClocksApart)
 		if b.ClockAhead == 0 {
 			continue
@@ -180,11 +180,11 @@ func (c *Facts) clocks() []Finding {
 		if b.ClockAhead < 0 {
 			side = "behind"
 		}
-		found = append(found, ofBroker(b.ID, Warning, "clock_wrong", fmt.Sprintf("The clock of broker %d is %v %s the time that the brokers agree on. It uses that time.",
+		found = append(found, brokerFinding(b.ID, Warning, "clock_wrong", fmt.Sprintf("The clock of broker %d is %v %s the time that the brokers agree on. It uses that time.",
 			b.ID, b.ClockAhead.Abs().Round(time.Second), side), "Correct it, and check the time service of its machine."))
 	}
 	if apart > 0 {
-		found = append(found, ofCluster(Warning, "clocks_differ", fmt.Sprintf("The clocks of the brokers are up to %v apart, and no majority agrees on "+
+		found = append(found, clusterFinding(Warning, "clocks_differ", fmt.Sprintf("The clocks of the brokers are up to %v apart, and no majority agrees on "+
 			"the time. They continue from the last agreed time; a broker that restarts uses its own clock.", apart.Round(time.Second)),
 			"Correct the clocks, and check the time services of the machines."))
 	}
@@ -192,12 +192,12 @@ func (c *Facts) clocks() []Finding {
 }
 
 // balance says whether active brokers that answer carry very different numbers of replicas or leaderships. Both even out by themselves.
-func (c *Facts) balance() []Finding {
+func (c *Snapshot) balance() []Finding {
 	if c.Moving > 0 {
-		return []Finding{ofCluster(Info, "moves", phrase.Plural(c.Moving, "move")+" of replicas under way.", "`trunkline cluster plan` shows how far they are.")}
+		return []Finding{clusterFinding(Info, "moves", phrase.Plural(c.Moving, "move")+" of replicas under way.", "`trunkline cluster plan` shows how far they are.")}
 	}
 	replicas, leaders := map[protocol.BrokerID]int{}, map[protocol.BrokerID]int{}
-	for _, b := range c.answering() {
+	for _, b := range c.responding() {
 		if b.State == protocol.BrokerActive {
 			replicas[b.ID], leaders[b.ID] = 0, 0
 		}
@@ -217,11 +217,11 @@ func (c *Facts) balance() []Finding {
 	}
 	var found []Finding
 	if uneven(replicas) {
-		found = append(found, ofCluster(Info, "replicas_unbalanced", "Replicas are unevenly spread: "+counts(replicas)+".",
+		found = append(found, clusterFinding(Info, "replicas_unbalanced", "Replicas are unevenly spread: "+counts(replicas)+".",
 			"They are balanced once all brokers have been alive for a while, as far as zones allow: `trunkline cluster plan`."))
 	}
 	if uneven(leaders) {
-		found = append(found, ofCluster(Info, "leaders_unbalanced", "Leaderships are unevenly spread: "+counts(leaders)+".",
+		found = append(found, clusterFinding(Info, "leaders_unbalanced", "Leaderships are unevenly spread: "+counts(leaders)+".",
 			"They return to their preferred brokers some seconds after those are back."))
 	}
 	return found

@@ -12,7 +12,7 @@ import (
 func TestPoliciesWithoutAnAuthorAreNamedOnce(t *testing.T) {
 	status := client.BrokerStatus{Authorless: []string{"pay/charge", "pay/refund"}, AuthorlessTotal: 3}
 	var found []health.Finding
-	for _, f := range (&health.Facts{Brokers: []client.BrokerStatus{status, status}}).Diagnose() {
+	for _, f := range (&health.Snapshot{Brokers: []client.BrokerStatus{status, status}}).Diagnose() {
 		if f.Code == "policies_without_author" {
 			found = append(found, f)
 		}

@@ -8,10 +8,10 @@ import (
 )
 
 // provider finds brokers that cannot fetch the keys of the identity provider.
-func (c *Facts) provider() []Finding {
+func (c *Snapshot) provider() []Finding {
 	var failing, keyless []protocol.BrokerID
 	var cause string
-	for _, b := range c.answering() {
+	for _, b := range c.responding() {
 		if b.ProviderError == "" {
 			continue
 		}
@@ -27,7 +27,7 @@ func (c *Facts) provider() []Finding {
 	if len(keyless) > 0 {
 		severity, effect = Critical, fmt.Sprintf("None of its tokens is accepted by %s.", phrase.Brokers(keyless))
 	}
-	return []Finding{ofCluster(severity, "identity_provider_unusable",
+	return []Finding{clusterFinding(severity, "identity_provider_unusable",
 		fmt.Sprintf("The keys of the identity provider cannot be fetched by %s (%q). %s", phrase.Brokers(failing), cause, effect),
 		"Check the provider, the brokers' network path to it, and auth.oidc_issuer and auth.oidc_ca.")}
 }

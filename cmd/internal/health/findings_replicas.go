@@ -15,10 +15,10 @@ import (
 const discarded = "an operator has discarded this copy"
 
 // diverged finds partitions whose replicas differ. One broker's word is enough, because it reports only what was proved.
-func (c *Facts) diverged() []Finding {
+func (c *Snapshot) diverged() []Finding {
 	var all []protocol.TopicPartition
 	example, atLeast := "", ""
-	for _, b := range c.answering() {
+	for _, b := range c.responding() {
 		if b.DivergedTotal > len(b.Diverged) {
 			atLeast = " at least"
 		}
@@ -36,7 +36,7 @@ func (c *Facts) diverged() []Finding {
 	slices.SortFunc(all, func(a, b protocol.TopicPartition) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
-	return []Finding{ofCluster(Critical, "replicas_differ",
+	return []Finding{clusterFinding(Critical, "replicas_differ",
 		fmt.Sprintf("Replicas differ in%s %s.%s What clients read depends on which broker leads.", atLeast, c.Names(slices.Compact(all)), example),
 		"Do not remove or replace a broker: the minority may have the only copy of acknowledged records. `trunkline cluster diff` shows where the "+
 			"copies differ, `trunkline topic export NAME --replica N` saves each side, and `trunkline cluster keep --broker N` chooses one "+
@@ -44,9 +44,9 @@ func (c *Facts) diverged() []Finding {
 }
 
 // recovering finds replicas whose files could not be trusted.
-func (c *Facts) recovering() []Finding {
+func (c *Snapshot) recovering() []Finding {
 	var found []Finding
-	for _, b := range c.answering() {
+	for _, b := range c.responding() {
 		describe := func(offline bool) string {
 			var tps []protocol.TopicPartition
 			reason := ""
@@ -61,7 +61,7 @@ func (c *Facts) recovering() []Finding {
 			return fmt.Sprintf(": %s. The reason for the first: %s.", c.Names(tps), strings.TrimSuffix(reason, "."))
 		}
 		if b.OfflineTotal > 0 {
-			found = append(found, ofBroker(b.ID, Critical, "replica_offline",
+			found = append(found, brokerFinding(b.ID, Critical, "replica_offline",
 				fmt.Sprintf("Broker %d has %s offline that cannot be re-created from other brokers%s", b.ID, phrase.Plural(b.OfflineTotal, "replica"), describe(true)),
 				c.offlineAdvice(&b)))
 		}
@@ -70,7 +70,7 @@ func (c *Facts) recovering() []Finding {
 			if slices.ContainsFunc(b.Recovering, func(r client.RecoveringReplica) bool { return !r.Offline && !strings.HasPrefix(r.Reason, discarded) }) {
 				toDo += ", and check the disk of this one"
 			}
-			found = append(found, ofBroker(b.ID, Warning, "replica_recovering",
+			found = append(found, brokerFinding(b.ID, Warning, "replica_recovering",
 				fmt.Sprintf("Broker %d is re-creating %s from other brokers%s", b.ID, phrase.Plural(n, "replica"), describe(false)), toDo+"."))
 		}
 	}
@@ -78,14 +78,14 @@ func (c *Facts) recovering() []Finding {
 }
 
 // offlineAdvice says what to do about the offline replicas of a broker, which depends on where their other replicas are.
-func (c *Facts) offlineAdvice(b *client.BrokerStatus) string {
+func (c *Snapshot) offlineAdvice(b *client.BrokerStatus) string {
 	var down, only, running bool
 	for _, r := range b.Recovering {
 		switch replicas := c.replicasOf(protocol.TopicPartition{Topic: r.Topic, Partition: r.Partition}); {
 		case !r.Offline:
 		case len(replicas) == 1:
 			only = true
-		case slices.ContainsFunc(replicas, func(id protocol.BrokerID) bool { return !c.present(id) }):
+		case slices.ContainsFunc(replicas, func(id protocol.BrokerID) bool { return !c.alive(id) }):
 			down = true
 		default:
 			running = true
@@ -105,7 +105,7 @@ func (c *Facts) offlineAdvice(b *client.BrokerStatus) string {
 }
 
 // replicasOf returns the brokers that have a partition, or that vote on the metadata.
-func (c *Facts) replicasOf(tp protocol.TopicPartition) []protocol.BrokerID {
+func (c *Snapshot) replicasOf(tp protocol.TopicPartition) []protocol.BrokerID {
 	if tp.Topic == 0 {
 		return c.voters()
 	}

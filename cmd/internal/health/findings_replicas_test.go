@@ -12,7 +12,7 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-func findingOf(t *testing.T, c *health.Facts, code string) health.Finding {
+func findingOf(t *testing.T, c *health.Snapshot, code string) health.Finding {
 	t.Helper()
 	for _, f := range c.Diagnose() {
 		if f.Code == code {
@@ -24,7 +24,7 @@ func findingOf(t *testing.T, c *health.Facts, code string) health.Finding {
 }
 
 func TestDamageInAnOnlyCopyIsCritical(t *testing.T) {
-	c := healthtest.Whole()
+	c := healthtest.Healthy()
 	c.Brokers[1].Damaged, c.Brokers[1].DamagedTotal = []string{"partition 1/3: crc"}, 1
 	f := findingOf(t, c, "damaged")
 	require.Equal(t, health.Warning, f.Severity)
@@ -38,13 +38,13 @@ func TestDamageInAnOnlyCopyIsCritical(t *testing.T) {
 }
 
 func TestAdviceForAnOfflineReplica(t *testing.T) {
-	c := healthtest.Whole()
+	c := healthtest.Healthy()
 	b := &c.Brokers[0]
 	b.Recovering, b.RecoveringTotal, b.OfflineTotal = []client.RecoveringReplica{{Topic: 1, Offline: true}}, 1, 1
 	advice := func() string { return findingOf(t, c, "replica_offline").ToDo }
 	require.Contains(t, advice(), "trunkline cluster keep")
 	require.NotContains(t, advice(), "Start")
-	healthtest.Die(c, 3, time.Minute)
+	healthtest.Kill(c, 3, time.Minute)
 	require.Contains(t, advice(), "Start the brokers")
 	require.NotContains(t, advice(), "keep")
 	c.Topics[0].Partitions[0].Replicas = []protocol.BrokerID{1}
@@ -52,7 +52,7 @@ func TestAdviceForAnOfflineReplica(t *testing.T) {
 }
 
 func TestADiscardedCopyIsNoSignOfABadDisk(t *testing.T) {
-	c := healthtest.Whole()
+	c := healthtest.Healthy()
 	b := &c.Brokers[0]
 	b.Recovering, b.RecoveringTotal = []client.RecoveringReplica{{Topic: 1, Reason: "an operator has discarded this copy"}}, 1
 	require.NotContains(t, findingOf(t, c, "replica_recovering").ToDo, "disk")
@@ -61,8 +61,8 @@ func TestADiscardedCopyIsNoSignOfABadDisk(t *testing.T) {
 }
 
 func TestReplicasThatDifferStopARoll(t *testing.T) {
-	c := healthtest.Whole()
-	require.Empty(t, c.InTheWay(1, true))
+	c := healthtest.Healthy()
+	require.Empty(t, c.StopBlocker(1, true))
 	c.Brokers[2].DivergedTotal = 1
-	require.Contains(t, c.InTheWay(1, true), "replicas that differ")
+	require.Contains(t, c.StopBlocker(1, true), "replicas that differ")
 }

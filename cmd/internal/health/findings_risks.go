@@ -13,16 +13,16 @@ import (
 )
 
 const (
-	// Sturdy is how many replicas a partition needs to go on without one of them.
-	Sturdy = 3
-	// manyStarts in ten minutes are more than upgrades and maintenance take.
-	manyStarts = 5
-	// endsSoon leaves a month to replace a certificate; development certificates would have been renewed long ago.
-	endsSoon = 30 * 24 * time.Hour
+	// MinSafeReplicas is how many replicas a partition needs to go on without one of them.
+	MinSafeReplicas = 3
+	// crashLoopStarts in ten minutes are more than upgrades and maintenance take.
+	crashLoopStarts = 5
+	// expiryWarning leaves a month to replace a certificate; development certificates would have been renewed long ago.
+	expiryWarning = 30 * 24 * time.Hour
 )
 
-// fragile finds topics that stop with one broker. Where there are too few brokers for more replicas that is only worth knowing.
-func (c *Facts) fragile() []Finding {
+// fragileTopics finds topics that stop with one broker. Where there are too few brokers for more replicas that is only worth knowing.
+func (c *Snapshot) fragileTopics() []Finding {
 	active := 0
 	for _, b := range c.Brokers {
 		if b.State == protocol.BrokerActive {
@@ -34,28 +34,28 @@ func (c *Facts) fragile() []Finding {
 		switch {
 		case t.Replicas == 1:
 			lost = append(lost, t.Name)
-		case t.Replicas < Sturdy:
+		case t.Replicas < MinSafeReplicas:
 			stop = append(stop, t.Name)
 		}
 	}
 	var words []string
 	if len(lost) > 0 {
-		words = append(words, fmt.Sprintf("%s with one replica: unavailable while that broker is down, and lost with its disk (%s).", phrase.Plural(len(lost), "topic"), some(lost)))
+		words = append(words, fmt.Sprintf("%s with one replica: unavailable while that broker is down, and lost with its disk (%s).", phrase.Plural(len(lost), "topic"), firstFew(lost)))
 	}
 	if len(stop) > 0 {
-		words = append(words, fmt.Sprintf("%s with two replicas: unavailable while either broker is down (%s).", phrase.Plural(len(stop), "topic"), some(stop)))
+		words = append(words, fmt.Sprintf("%s with two replicas: unavailable while either broker is down (%s).", phrase.Plural(len(stop), "topic"), firstFew(stop)))
 	}
 	switch {
 	case len(words) == 0:
 		return nil
-	case active < Sturdy:
-		return []Finding{ofCluster(Info, "fragile_topics", strings.Join(words, " "), "Three replicas need three brokers: `trunkline topic alter NAME --replicas 3` then.")}
+	case active < MinSafeReplicas:
+		return []Finding{clusterFinding(Info, "fragile_topics", strings.Join(words, " "), "Three replicas need three brokers: `trunkline topic alter NAME --replicas 3` then.")}
 	}
-	return []Finding{ofCluster(Warning, "fragile_topics", strings.Join(words, " "), "`trunkline topic alter NAME --replicas 3`.").affecting(slices.Concat(lost, stop))}
+	return []Finding{clusterFinding(Warning, "fragile_topics", strings.Join(words, " "), "`trunkline topic alter NAME --replicas 3`.").affecting(slices.Concat(lost, stop))}
 }
 
-// some names the first five.
-func some(names []string) string {
+// firstFew names the first five.
+func firstFew(names []string) string {
 	const most = 5
 	list := strings.Join(names[:min(len(names), most)], ", ")
 	if left := len(names) - most; left > 0 {
@@ -64,20 +64,20 @@ func some(names []string) string {
 	return list
 }
 
-// crashes finds brokers that are started again and again, and happen to run now or not.
-func (c *Facts) crashes() []Finding {
+// crashLoops finds brokers that are started again and again, and happen to run now or not.
+func (c *Snapshot) crashLoops() []Finding {
 	var found []Finding
 	for _, b := range c.Brokers {
 		starts := 0
-		for _, other := range c.answering() {
+		for _, other := range c.responding() {
 			for _, p := range other.Peers {
 				if p.Broker == b.ID {
 					starts = max(starts, p.Starts)
 				}
 			}
 		}
-		if starts >= manyStarts {
-			found = append(found, ofBroker(b.ID, Warning, "broker_restarts", fmt.Sprintf("Broker %d was started %d times in the last ten minutes.", b.ID, starts),
+		if starts >= crashLoopStarts {
+			found = append(found, brokerFinding(b.ID, Warning, "broker_restarts", fmt.Sprintf("Broker %d was started %d times in the last ten minutes.", b.ID, starts),
 				"If nobody restarts it on purpose, it crashes: the end of its log says why."))
 		}
 	}
@@ -85,38 +85,38 @@ func (c *Facts) crashes() []Finding {
 }
 
 // credentials finds clients that stand still over certificates and tokens, and certificates that end.
-func (c *Facts) credentials() []Finding {
+func (c *Snapshot) credentials() []Finding {
 	var found []Finding
-	for _, b := range c.answering() {
+	for _, b := range c.responding() {
 		if b.Mistrusted > 0 {
-			found = append(found, ofBroker(b.ID, Warning, "clients_mistrust", fmt.Sprintf("Clients failed to connect to broker %d because of certificates, %s in the last ten minutes.",
+			found = append(found, brokerFinding(b.ID, Warning, "clients_mistrust", fmt.Sprintf("Clients failed to connect to broker %d because of certificates, %s in the last ten minutes.",
 				b.ID, phrase.Plural(b.Mistrusted, "time")), "Its log names an address and whose certificate it is. Give these clients the current CA file, or a new certificate."))
 		}
 		if b.WrongTokens > 0 {
-			found = append(found, ofBroker(b.ID, Warning, "clients_wrong_token", fmt.Sprintf("Broker %d refused clients for their token, %s in the last ten minutes.",
+			found = append(found, brokerFinding(b.ID, Warning, "clients_wrong_token", fmt.Sprintf("Broker %d refused clients for their token, %s in the last ten minutes.",
 				b.ID, phrase.Plural(b.WrongTokens, "time")), "`trunkline access add-token` makes one, and their token_file takes it without a restart."))
 		}
 		found = append(found, certificate(&b)...)
 	}
-	return append(append(found, c.unnamed()...), c.expiring()...)
+	return append(append(found, c.certificatesWithoutBrokerURI()...), c.expiring()...)
 }
 
 func certificate(b *client.BrokerStatus) []Finding {
 	const todo = "Replace it: the broker reads the new file by itself."
 	on := b.CertificateEnds.UTC().Format(time.DateTime)
 	switch left := time.Until(b.CertificateEnds); {
-	case b.CertificateEnds.IsZero() || left > endsSoon:
+	case b.CertificateEnds.IsZero() || left > expiryWarning:
 		return nil
 	case left <= 0:
-		return []Finding{ofBroker(b.ID, Critical, "certificate_ended", fmt.Sprintf("The certificate of broker %d expired on %s: no client can connect any more.", b.ID, on), todo)}
+		return []Finding{brokerFinding(b.ID, Critical, "certificate_ended", fmt.Sprintf("The certificate of broker %d expired on %s: no client can connect any more.", b.ID, on), todo)}
 	}
-	return []Finding{ofBroker(b.ID, Warning, "certificate_ends", fmt.Sprintf("The certificate of broker %d expires on %s.", b.ID, on), todo)}
+	return []Finding{brokerFinding(b.ID, Warning, "certificate_ends", fmt.Sprintf("The certificate of broker %d expires on %s.", b.ID, on), todo)}
 }
 
-// unnamed finds brokers whose certificates are like those of applications.
-func (c *Facts) unnamed() []Finding {
+// certificatesWithoutBrokerURI finds brokers whose certificates are like those of applications.
+func (c *Snapshot) certificatesWithoutBrokerURI() []Finding {
 	unnamed := map[protocol.BrokerID]bool{}
-	for _, b := range c.answering() {
+	for _, b := range c.responding() {
 		for _, id := range b.Unnamed {
 			unnamed[id] = true
 		}
@@ -124,14 +124,14 @@ func (c *Facts) unnamed() []Finding {
 	if len(unnamed) == 0 {
 		return nil
 	}
-	return []Finding{ofCluster(Warning, "certificates_unnamed", fmt.Sprintf("The certificates of %s do not say that they are brokers'. An application with a "+
+	return []Finding{clusterFinding(Warning, "certificates_unnamed", fmt.Sprintf("The certificates of %s do not say that they are brokers'. An application with a "+
 		"certificate of the same CA could register as a broker and receive replicas.", phrase.Brokers(slices.Sorted(maps.Keys(unnamed)))),
 		"Replace them by ones with the URI trunkline://broker-N: docs/security.md#certificates. The brokers read them by themselves, and refuse "+
 			"others from a day later on.")}
 }
 
-// endings say what the end of a certificate means, before and after it, by its role.
-var endings = []struct {
+// expiryTexts say what the end of a certificate means, before and after it, by its role.
+var expiryTexts = []struct {
 	role, code string
 	soon, over string
 	severity   Severity // once it is over
@@ -148,9 +148,9 @@ var endings = []struct {
 }
 
 // expiring finds certificates that end, other than the brokers' own. Several brokers need the same CA and know the same clients.
-func (c *Facts) expiring() []Finding {
+func (c *Snapshot) expiring() []Finding {
 	ending, ended := map[string][]string{}, map[string][]string{}
-	for _, b := range c.answering() {
+	for _, b := range c.responding() {
 		for _, e := range b.Expiring {
 			by := ending
 			if time.Until(e.Ends) <= 0 {
@@ -160,15 +160,15 @@ func (c *Facts) expiring() []Finding {
 		}
 	}
 	names := func(all []string) string {
-		return some(slices.Compact(slices.Sorted(slices.Values(all))))
+		return firstFew(slices.Compact(slices.Sorted(slices.Values(all))))
 	}
 	var found []Finding
-	for _, e := range endings {
+	for _, e := range expiryTexts {
 		if all := ended[e.role]; len(all) > 0 {
-			found = append(found, ofCluster(e.severity, e.code+"_ended", fmt.Sprintf("%s: %s.", e.over, names(all)), e.todo).affecting(all))
+			found = append(found, clusterFinding(e.severity, e.code+"_ended", fmt.Sprintf("%s: %s.", e.over, names(all)), e.todo).affecting(all))
 		}
 		if all := ending[e.role]; len(all) > 0 {
-			found = append(found, ofCluster(Warning, e.code+"_ends", fmt.Sprintf("%s: %s.", e.soon, names(all)), e.todo).affecting(all))
+			found = append(found, clusterFinding(Warning, e.code+"_ends", fmt.Sprintf("%s: %s.", e.soon, names(all)), e.todo).affecting(all))
 		}
 	}
 	return found

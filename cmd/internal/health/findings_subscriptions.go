@@ -15,11 +15,11 @@ import (
 // maxSubscriptions bounds the subscriptions that get a finding, and so an alarm, of their own for each code. The others share one.
 const maxSubscriptions = 20
 
-// held finds subscriptions that make no progress or have another problem.
-func (c *Facts) held() []Finding {
+// stalledSubscriptions finds subscriptions that make no progress or have another problem.
+func (c *Snapshot) stalledSubscriptions() []Finding {
 	unnamed := 0
 	var exclusive, shared []client.HeldSubscription
-	for _, b := range c.answering() {
+	for _, b := range c.responding() {
 		unnamed += b.HeldTotal - len(b.Held)
 		for _, h := range b.Held {
 			if h.Why == "" {
@@ -30,21 +30,21 @@ func (c *Facts) held() []Finding {
 		}
 	}
 	found := slices.Concat(
-		c.perSubscription(exclusive, ofCluster(Warning, "subscriptions_held", "Subscriptions have consumers and acknowledge nothing: ",
+		c.perSubscription(exclusive, clusterFinding(Warning, "subscriptions_held", "Subscriptions have consumers and acknowledge nothing: ",
 			"The record at that offset was not acknowledged, so the subscription would begin again with it: look at what the consumer does with it. "+
 				"To skip it, stop the consumers and run `trunkline subscription seek TOPIC SUBSCRIPTION --partitions N --shift 1`."),
 			func(h client.HeldSubscription) string {
 				return fmt.Sprintf("%s on %s at offset %d for %v, with %s waiting (%s)", h.Subscription, c.placeOf(h), h.Cursor,
 					h.For.Round(time.Second), phrase.Plural(int(h.Records), "record"), consumerOf(h))
 			}),
-		c.perSubscription(shared, ofCluster(Warning, "shared_subscriptions_held", "Shared subscriptions make no progress: ",
+		c.perSubscription(shared, clusterFinding(Warning, "shared_subscriptions_held", "Shared subscriptions make no progress: ",
 			"`trunkline subscription describe TOPIC SUBSCRIPTION` shows what its messages wait for."),
 			func(h client.HeldSubscription) string {
 				return fmt.Sprintf("%s on %s for %v: %s", h.Subscription, c.placeOf(h), h.For.Round(time.Second), h.Why)
 			}),
 		c.problems())
 	if unnamed > 0 {
-		found = append(found, ofCluster(Warning, "subscriptions_unlisted", fmt.Sprintf("Subscriptions are stuck in %s that the brokers "+
+		found = append(found, clusterFinding(Warning, "subscriptions_unlisted", fmt.Sprintf("Subscriptions are stuck in %s that the brokers "+
 			"do not list.", phrase.Plural(unnamed, "more case")), "`trunkline subscription list` shows how far each subscription is behind."))
 	}
 	return found
@@ -52,7 +52,7 @@ func (c *Facts) held() []Finding {
 
 // perSubscription completes a copy of template for each subscription, so that a second one raises an alarm of its own. The oldest come first,
 // which keeps their alarms stable at the bound.
-func (c *Facts) perSubscription(all []client.HeldSubscription, template Finding, describe func(client.HeldSubscription) string) []Finding {
+func (c *Snapshot) perSubscription(all []client.HeldSubscription, template Finding, describe func(client.HeldSubscription) string) []Finding {
 	slices.SortStableFunc(all, func(a, b client.HeldSubscription) int { return cmp.Compare(b.For, a.For) })
 	topics := map[protocol.TopicID]string{}
 	for _, t := range c.Topics {
@@ -76,14 +76,14 @@ func (c *Facts) perSubscription(all []client.HeldSubscription, template Finding,
 	var found []Finding
 	for _, resource := range order {
 		f := template
-		f.Resource, f.Text = resource, f.Text+longest(groups[resource], describe)
+		f.Resource, f.Text = resource, f.Text+describeOldest(groups[resource], describe)
 		found = append(found, f)
 	}
 	return found
 }
 
-// longest says of the subscriptions that were held up for longest what of says, and how many others there are.
-func longest(all []client.HeldSubscription, of func(client.HeldSubscription) string) string {
+// describeOldest says of the subscriptions that were held up for longest what of says, and how many others there are.
+func describeOldest(all []client.HeldSubscription, of func(client.HeldSubscription) string) string {
 	const most = 5
 	var words []string
 	for _, h := range all[:min(len(all), most)] {
@@ -95,7 +95,7 @@ func longest(all []client.HeldSubscription, of func(client.HeldSubscription) str
 	return strings.Join(words, "; ") + "."
 }
 
-func (c *Facts) placeOf(h client.HeldSubscription) string {
+func (c *Snapshot) placeOf(h client.HeldSubscription) string {
 	return c.Names([]protocol.TopicPartition{{Topic: h.Topic, Partition: h.Partition}})
 }
 

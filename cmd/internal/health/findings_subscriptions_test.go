@@ -18,7 +18,7 @@ func TestEachSubscriptionHasAFindingUpToABound(t *testing.T) {
 		b.Held = append(b.Held, client.HeldSubscription{Topic: 1, Partition: protocol.Partition(i % 2), Subscription: fmt.Sprint("s", i/2)})
 	}
 	b.HeldTotal = len(b.Held) + 4
-	found := (&Facts{Brokers: []client.BrokerStatus{b}, Topics: []client.Topic{{ID: 1, Name: "calls"}}}).held()
+	found := (&Snapshot{Brokers: []client.BrokerStatus{b}, Topics: []client.Topic{{ID: 1, Name: "calls"}}}).stalledSubscriptions()
 	require.Len(t, found, maxSubscriptions+3)
 	require.Equal(t, "subscription/calls/s1", found[1].Resource)
 	require.Equal(t, "cluster", found[maxSubscriptions].Resource)
@@ -33,7 +33,7 @@ func TestProblemsBecomeFindings(t *testing.T) {
 	b := client.BrokerStatus{Problems: []client.ProblemList{
 		one(protocol.ProblemAlarmsSkipped, "webhook", 1), one("future", "s", 1), one(protocol.ProblemNoWorkers, "s", 4), one(protocol.ProblemReceiptsDropped, "", 1),
 	}}
-	found := (&Facts{Brokers: []client.BrokerStatus{b}, Topics: []client.Topic{{ID: 1, Name: "pay"}}}).held()
+	found := (&Snapshot{Brokers: []client.BrokerStatus{b}, Topics: []client.Topic{{ID: 1, Name: "pay"}}}).stalledSubscriptions()
 	var got []string
 	for _, f := range found {
 		got = append(got, fmt.Sprintf("%v %s %s", f.Severity, f.Code, f.Resource))
@@ -47,19 +47,19 @@ func TestProblemsBecomeFindings(t *testing.T) {
 }
 
 func TestASecondDrainedBrokerIsNamed(t *testing.T) {
-	c := &Facts{Brokers: make([]client.BrokerStatus, 3)}
+	c := &Snapshot{Brokers: make([]client.BrokerStatus, 3)}
 	for i := range c.Brokers {
 		c.Brokers[i].ID, c.Brokers[i].State, c.Brokers[i].MetadataVoters = protocol.BrokerID(i+1), protocol.BrokerActive, []protocol.BrokerID{1, 2, 3}
 	}
 	c.Brokers[1].State = protocol.BrokerDrained
-	require.Empty(t, c.AlsoDrained(2))
+	require.Empty(t, c.OtherDrainedWarning(2))
 	c.Brokers[0].State = protocol.BrokerDrained
-	require.Contains(t, c.AlsoDrained(2), "broker 1 also drained")
+	require.Contains(t, c.OtherDrainedWarning(2), "broker 1 also drained")
 }
 
 func TestNamedAndCountedPartitionsAddUp(t *testing.T) {
 	b := client.BrokerStatus{Behind: make([]client.AilingPartition, 100), BehindTotal: 250}
-	text := (&Facts{Brokers: []client.BrokerStatus{b}}).behind()[0].Text
+	text := (&Snapshot{Brokers: []client.BrokerStatus{b}}).underReplicated()[0].Text
 	require.Contains(t, text, "250 partitions")
 	require.Contains(t, text, "and 245 more")
 }

@@ -37,25 +37,25 @@ type Finding struct {
 	Text     string   `json:"text"`
 	ToDo     string   `json:"to_do,omitempty"`
 	Resource string   `json:"resource"` // what it is about: "cluster", "broker/N", "topic/NAME" or "subscription/TOPIC/NAME"
-	// OwedTo are the brokers whose trouble, if they have any, explains all of this.
-	OwedTo []protocol.BrokerID `json:"-"`
+	// CausedBy are the brokers whose trouble, if they have any, explains all of this.
+	CausedBy []protocol.BrokerID `json:"-"`
 	// Affected names the topics or credentials that one finding covers together, so that its alarm can report a new one.
 	Affected []string `json:"-"`
 }
 
-func ofCluster(s Severity, code, text, toDo string) Finding {
+func clusterFinding(s Severity, code, text, toDo string) Finding {
 	return Finding{Severity: s, Code: code, Text: text, ToDo: toDo, Resource: "cluster"}
 }
 
-func ofBroker(id protocol.BrokerID, s Severity, code, text, toDo string) Finding {
+func brokerFinding(id protocol.BrokerID, s Severity, code, text, toDo string) Finding {
 	return Finding{Severity: s, Code: code, Text: text, ToDo: toDo, Resource: BrokerResource(id)}
 }
 
 // BrokerResource is the Resource of findings about one broker.
 func BrokerResource(id protocol.BrokerID) string { return fmt.Sprintf("broker/%d", id) }
 
-func (f Finding) owedTo(ids []protocol.BrokerID) Finding {
-	f.OwedTo = ids
+func (f Finding) causedBy(ids []protocol.BrokerID) Finding {
+	f.CausedBy = ids
 	return f
 }
 
@@ -65,7 +65,7 @@ func (f Finding) affecting(names []string) Finding {
 }
 
 // topicsOf returns the names of the topics to which partitions belong. The metadata has the name "".
-func (c *Facts) topicsOf(partitions []protocol.TopicPartition) []string {
+func (c *Snapshot) topicsOf(partitions []protocol.TopicPartition) []string {
 	byID := make(map[protocol.TopicID]string, len(c.Topics))
 	for _, t := range c.Topics {
 		byID[t.ID] = t.Name
@@ -77,15 +77,15 @@ func (c *Facts) topicsOf(partitions []protocol.TopicPartition) []string {
 	return names
 }
 
-// Facts is what the findings are made of.
-type Facts struct {
+// Snapshot is what the findings are made of.
+type Snapshot struct {
 	Brokers []client.BrokerStatus
 	Topics  []client.Topic
 	Moving  int // under way
 }
 
 // Read asks the cluster.
-func Read(ctx context.Context, a Admin) (*Facts, error) {
+func Read(ctx context.Context, a Admin) (*Snapshot, error) {
 	brokers, err := a.ClusterStatus(ctx)
 	if err != nil {
 		return nil, err
@@ -98,31 +98,31 @@ func Read(ctx context.Context, a Admin) (*Facts, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Facts{Brokers: brokers, Topics: topics, Moving: len(moves)}, nil
+	return &Snapshot{Brokers: brokers, Topics: topics, Moving: len(moves)}, nil
 }
 
-// lookEvery is the pause between two looks at a cluster that may settle.
-const lookEvery = 250 * time.Millisecond
+// pollInterval is the pause between two looks at a cluster that may settle.
+const pollInterval = 250 * time.Millisecond
 
-// Settled asks again for a while if what it sees may pass at once.
-func Settled(ctx context.Context, a Admin) (*Facts, error) {
-	for end := time.Now().Add(missedAfter + 2*lookEvery); ; {
+// ReadSettled asks again for a while if what it sees may pass at once.
+func ReadSettled(ctx context.Context, a Admin) (*Snapshot, error) {
+	for end := time.Now().Add(missedAfter + 2*pollInterval); ; {
 		facts, err := Read(ctx, a)
-		if err != nil || !facts.passing() || time.Now().After(end) {
+		if err != nil || !facts.transient() || time.Now().After(end) {
 			return facts, err
 		}
-		if !wait.For(ctx, lookEvery) {
+		if !wait.For(ctx, pollInterval) {
 			return facts, nil
 		}
 	}
 }
 
-// passing reports whether a broker does not answer that the others have heard lately, or all answer and one has just come back from such a
+// transient reports whether a broker does not answer that the others have heard lately, or all answer and one has just come back from such a
 // pause, and its replicas lack a moment.
-func (c *Facts) passing() bool {
+func (c *Snapshot) transient() bool {
 	silent, behind, stuck := 0, false, false
 	for _, b := range c.Brokers {
-		if o := c.opinionOf(b.ID); b.Err != nil && 2*o.missing <= o.asked {
+		if o := c.peerViewOf(b.ID); b.Err != nil && 2*o.missing <= o.observers {
 			return true
 		}
 		if b.Err != nil {
@@ -142,14 +142,14 @@ type Admin interface {
 }
 
 // Diagnose returns what is found, the worst first.
-func (c *Facts) Diagnose() []Finding {
+func (c *Snapshot) Diagnose() []Finding {
 	var found []Finding
-	for _, look := range []func(*Facts) []Finding{
-		(*Facts).silentBrokers, (*Facts).cutLinks, (*Facts).unready, (*Facts).metadata, (*Facts).stopped, (*Facts).behind, (*Facts).held,
-		(*Facts).tooFewReplicas, (*Facts).fragile, (*Facts).crashes, (*Facts).credentials,
-		(*Facts).disks, (*Facts).clients, (*Facts).damage, (*Facts).states, (*Facts).versions,
-		(*Facts).level, (*Facts).clocks, (*Facts).balance, (*Facts).open, (*Facts).provider, (*Facts).rivals, (*Facts).diverged, (*Facts).recovering,
-		(*Facts).notStrict, (*Facts).authorless,
+	for _, look := range []func(*Snapshot) []Finding{
+		(*Snapshot).unreachableBrokers, (*Snapshot).brokenLinks, (*Snapshot).unready, (*Snapshot).metadata, (*Snapshot).unavailablePartitions, (*Snapshot).underReplicated, (*Snapshot).stalledSubscriptions,
+		(*Snapshot).tooFewReplicas, (*Snapshot).fragileTopics, (*Snapshot).crashLoops, (*Snapshot).credentials,
+		(*Snapshot).disks, (*Snapshot).clients, (*Snapshot).damage, (*Snapshot).states, (*Snapshot).versions,
+		(*Snapshot).level, (*Snapshot).clocks, (*Snapshot).balance, (*Snapshot).unauthenticated, (*Snapshot).provider, (*Snapshot).duplicateClusters, (*Snapshot).diverged, (*Snapshot).recovering,
+		(*Snapshot).notStrict, (*Snapshot).policiesWithoutAuthor,
 	} {
 		found = append(found, look(c)...)
 	}
@@ -157,25 +157,25 @@ func (c *Facts) Diagnose() []Finding {
 	return found
 }
 
-// answering returns the brokers that answered.
-func (c *Facts) answering() []client.BrokerStatus {
+// responding returns the brokers that answered.
+func (c *Snapshot) responding() []client.BrokerStatus {
 	return slices.DeleteFunc(slices.Clone(c.Brokers), func(b client.BrokerStatus) bool { return b.Err != nil })
 }
 
-// present reports whether a broker answers, here or the others: this program may be cut off from one that serves.
-func (c *Facts) present(id protocol.BrokerID) bool {
+// alive reports whether a broker answers, here or the others: this program may be cut off from one that serves.
+func (c *Snapshot) alive(id protocol.BrokerID) bool {
 	if b := Find(c.Brokers, id); b != nil && b.Err == nil {
 		return true
 	}
-	o := c.opinionOf(id)
-	return 2*o.missing < o.asked
+	o := c.peerViewOf(id)
+	return 2*o.missing < o.observers
 }
 
 // Names names partitions, the first five of them.
-func (c *Facts) Names(all []protocol.TopicPartition) string { return c.namesOf(all, len(all)) }
+func (c *Snapshot) Names(all []protocol.TopicPartition) string { return c.namesOf(all, len(all)) }
 
 // namesOf is Names for a list that has only some of total partitions.
-func (c *Facts) namesOf(all []protocol.TopicPartition, total int) string {
+func (c *Snapshot) namesOf(all []protocol.TopicPartition, total int) string {
 	const most = 5
 	topics := map[protocol.TopicID]string{0: phrase.Metadata}
 	for _, t := range c.Topics {
@@ -183,7 +183,7 @@ func (c *Facts) namesOf(all []protocol.TopicPartition, total int) string {
 	}
 	words := make([]string, 0, most)
 	for _, tp := range all[:min(len(all), most)] {
-		words = append(words, phrase.Place(topics[tp.Topic], uint32(tp.Partition)))
+		words = append(words, phrase.Partition(topics[tp.Topic], uint32(tp.Partition)))
 	}
 	list := strings.Join(words, ", ")
 	if left := total - len(words); left > 0 {
@@ -193,8 +193,8 @@ func (c *Facts) namesOf(all []protocol.TopicPartition, total int) string {
 }
 
 // MetadataLeader returns who leads the metadata, as the first broker that knows one says; 0: nobody does.
-func (c *Facts) MetadataLeader() protocol.BrokerID {
-	for _, b := range c.answering() {
+func (c *Snapshot) MetadataLeader() protocol.BrokerID {
+	for _, b := range c.responding() {
 		if b.MetadataLeader != 0 {
 			return b.MetadataLeader
 		}
@@ -203,9 +203,9 @@ func (c *Facts) MetadataLeader() protocol.BrokerID {
 }
 
 // Releases names what the brokers run.
-func (c *Facts) Releases() string {
+func (c *Snapshot) Releases() string {
 	var names []string
-	for _, b := range c.answering() {
+	for _, b := range c.responding() {
 		names = append(names, b.Version)
 	}
 	slices.Sort(names)

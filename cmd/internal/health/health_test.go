@@ -19,12 +19,12 @@ import (
 )
 
 func TestHealthyClusterHasNoFindings(t *testing.T) {
-	require.Empty(t, healthtest.Whole().Diagnose())
+	require.Empty(t, healthtest.Healthy().Diagnose())
 }
 
 // pausing is a cluster whose third broker answers again after a few looks.
 type pausing struct {
-	*health.Facts
+	*health.Snapshot
 	silent int
 }
 
@@ -45,28 +45,28 @@ func (p *pausing) Moves(context.Context) ([]client.Move, error) {
 // TestHealthAsksAgainWhileABrokerPauses, unless it lasts until the others miss the broker too.
 func TestHealthAsksAgainWhileABrokerPauses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &pausing{Facts: healthtest.Whole()}
+		f := &pausing{Snapshot: healthtest.Healthy()}
 		f.Brokers[2].Err, f.silent = errors.New("no answer within 400ms"), 2
-		facts, err := health.Settled(t.Context(), f)
+		facts, err := health.ReadSettled(t.Context(), f)
 		require.NoError(t, err)
 		require.Empty(t, facts.Diagnose())
 
 		f.Brokers[2].Err = errors.New("no answer within 400ms")
 		began := time.Now()
-		facts, err = health.Settled(t.Context(), f)
+		facts, err = health.ReadSettled(t.Context(), f)
 		require.NoError(t, err)
 		require.Equal(t, "broker_no_answer", facts.Diagnose()[0].Code)
 		require.Greater(t, time.Since(began), health.MissedAfter)
 
 		f.Brokers[2].Err, f.Brokers[0].BehindTotal = nil, 1
 		began = time.Now()
-		_, err = health.Settled(t.Context(), f)
+		_, err = health.ReadSettled(t.Context(), f)
 		require.NoError(t, err)
 		require.Greater(t, time.Since(began), health.MissedAfter, "it may have come back just now")
 
-		healthtest.Die(f.Facts, 3, time.Minute)
+		healthtest.Kill(f.Snapshot, 3, time.Minute)
 		began = time.Now()
-		_, err = health.Settled(t.Context(), f)
+		_, err = health.ReadSettled(t.Context(), f)
 		require.NoError(t, err)
 		require.Zero(t, time.Since(began), "everybody knows")
 	})
@@ -77,171 +77,179 @@ func TestFindings(t *testing.T) {
 	ailing := []client.AilingPartition{{Topic: 1, Partition: 2, Brokers: []protocol.BrokerID{3}}}
 	for _, tc := range []struct {
 		name     string
-		change   func(*health.Facts)
+		change   func(*health.Snapshot)
 		code     string
 		severity health.Severity
 		says     string
 	}{
-		{"dead", func(c *health.Facts) { healthtest.Die(c, 3, 41*time.Second) }, "broker_dead", health.Warning,
+		{"dead", func(c *health.Snapshot) { healthtest.Kill(c, 3, 41*time.Second) }, "broker_dead", health.Warning,
 			"Broker 3 (h:1) does not answer, and 2 of 2 other brokers have not heard from it for 41s."},
-		{"not strict", func(c *health.Facts) { c.Brokers[1].NotStrict = true }, "access_not_strict", health.Info, "strict mode is off"},
-		{"open", func(c *health.Facts) { c.Brokers[0].Open, c.Brokers[2].Open = true, true }, "open_to_all", health.Warning, "Everybody who reaches brokers 1, 3 may do everything"},
-		{"provider down", func(c *health.Facts) { c.Brokers[0].ProviderError, c.Brokers[0].ProviderKeys = "refused", 2 }, "identity_provider_unusable",
+		{"not strict", func(c *health.Snapshot) { c.Brokers[1].NotStrict = true }, "access_not_strict", health.Info, "strict mode is off"},
+		{"open", func(c *health.Snapshot) { c.Brokers[0].Open, c.Brokers[2].Open = true, true }, "open_to_all", health.Warning, "Everybody who reaches brokers 1, 3 may do everything"},
+		{"provider down", func(c *health.Snapshot) { c.Brokers[0].ProviderError, c.Brokers[0].ProviderKeys = "refused", 2 }, "identity_provider_unusable",
 			health.Warning, `cannot be fetched by broker 1 ("refused"). Tokens signed by a known key`},
-		{"provider never reached", func(c *health.Facts) { c.Brokers[1].ProviderError = "refused" }, "identity_provider_unusable",
+		{"provider never reached", func(c *health.Snapshot) { c.Brokers[1].ProviderError = "refused" }, "identity_provider_unusable",
 			health.Critical, "None of its tokens is accepted by broker 2."},
-		{"two clusters", func(c *health.Facts) {
+		{"two clusters", func(c *health.Snapshot) {
 			c.Brokers[2].Peers = append(c.Brokers[2].Peers, client.PeerStatus{Broker: 7, State: "rival"})
 		}, "two_clusters", health.Critical, "broker 7 of the other one knows broker 3 with another data directory"},
-		{"held up", func(c *health.Facts) {
+		{"held up", func(c *health.Snapshot) {
 			c.Brokers[0].HeldTotal = 1
 			c.Brokers[0].Held = []client.HeldSubscription{{Topic: 1, Partition: 2, Subscription: "billing", Cursor: 41, Records: 9, For: 2 * time.Minute, Consumer: "a"}}
 		}, "subscriptions_held", health.Warning,
 			"Subscriptions have consumers and acknowledge nothing: billing on calls/2 at offset 41 for 2m0s, with 9 records waiting (consumer a)."},
-		{"shared, held up", func(c *health.Facts) {
+		{"shared, held up", func(c *health.Snapshot) {
 			c.Brokers[0].HeldTotal = 1
 			c.Brokers[0].Held = []client.HeldSubscription{{Topic: 1, Partition: 2, Subscription: "sms", For: time.Minute, Why: "there is no topic dead"}}
 		}, "shared_subscriptions_held", health.Warning, "Shared subscriptions make no progress: sms on calls/2 for 1m0s: there is no topic dead."},
-		{"dead, no other broker", func(c *health.Facts) { healthtest.Die(c, 3, 41*time.Second) }, "broker_dead", health.Warning,
+		{"dead, no other broker", func(c *health.Snapshot) { healthtest.Kill(c, 3, 41*time.Second) }, "broker_dead", health.Warning,
 			"Start it again. 4 of its 4 replicas cannot be re-replicated: there is no active broker to take them"},
-		{"dead, no majority", func(c *health.Facts) {
+		{"dead, no majority", func(c *health.Snapshot) {
 			healthtest.Join(c, 4)
-			healthtest.Die(c, 2, time.Hour)
-			healthtest.Die(c, 3, time.Hour)
+			healthtest.Kill(c, 2, time.Hour)
+			healthtest.Kill(c, 3, time.Hour)
 		}, "broker_dead", health.Warning,
 			"or too few replicas are left"},
-		{"dead, to do", func(c *health.Facts) { healthtest.Join(c, 4); healthtest.Die(c, 3, 41*time.Second) }, "broker_dead", health.Warning,
+		{"dead, to do", func(c *health.Snapshot) { healthtest.Join(c, 4); healthtest.Kill(c, 3, 41*time.Second) }, "broker_dead", health.Warning,
 			"its 4 replicas will be re-replicated to other brokers in 9m19s (moves.repair_after is 10m0s)"},
-		{"dead for long", func(c *health.Facts) { healthtest.Join(c, 4); healthtest.Die(c, 3, time.Hour) }, "broker_dead", health.Warning, "Its 4 replicas are being re-replicated"},
-		{"out of reach", func(c *health.Facts) { c.Brokers[2].Err = errors.New("refused") }, "broker_no_answer", health.Warning, "2 of 2 other brokers hear from it"},
-		{"of another CA", func(c *health.Facts) {
+		{"dead for long", func(c *health.Snapshot) { healthtest.Join(c, 4); healthtest.Kill(c, 3, time.Hour) }, "broker_dead", health.Warning, "Its 4 replicas are being re-replicated"},
+		{"out of reach", func(c *health.Snapshot) { c.Brokers[2].Err = errors.New("refused") }, "broker_no_answer", health.Warning, "2 of 2 other brokers hear from it"},
+		{"of another CA", func(c *health.Snapshot) {
 			c.Brokers[2].Err = fmt.Errorf("dial: %w", &tls.CertificateVerificationError{Err: errors.New("unknown authority")})
 		}, "broker_no_answer", health.Warning, "Its certificate does not fit"},
-		{"with other tokens", func(c *health.Facts) { c.Brokers[2].Err = protocol.Errorf(protocol.CodeUnauthorized, "no") }, "broker_no_answer", health.Warning,
+		{"with other tokens", func(c *health.Snapshot) { c.Brokers[2].Err = protocol.Errorf(protocol.CodeUnauthorized, "no") }, "broker_no_answer", health.Warning,
 			"It does not take this client's token"},
-		{"dead, leaving", func(c *health.Facts) {
+		{"dead, leaving", func(c *health.Snapshot) {
 			healthtest.Join(c, 4)
-			healthtest.Die(c, 3, time.Second)
+			healthtest.Kill(c, 3, time.Second)
 			c.Brokers[2].State = protocol.BrokerLeaving
 		}, "broker_dead", health.Warning, "It is being decommissioned: its 4 replicas are being re-replicated"},
-		{"dead, leaving, stuck", func(c *health.Facts) { healthtest.Die(c, 3, time.Second); c.Brokers[2].State = protocol.BrokerLeaving }, "broker_leaving", health.Warning,
+		{"dead, leaving, stuck", func(c *health.Snapshot) {
+			healthtest.Kill(c, 3, time.Second)
+			c.Brokers[2].State = protocol.BrokerLeaving
+		}, "broker_leaving", health.Warning,
 			"makes no progress: does not answer; 4 of its 4 replicas cannot be re-replicated before a broker is added"},
-		{"cut off", func(c *health.Facts) {
+		{"cut off", func(c *health.Snapshot) {
 			c.Brokers[0].Peers[1].State, c.Brokers[1].Peers[1].State = "dead", "dead"
 		}, "broker_cut_off", health.Critical, "Broker 3 answers this client, but 2 of 2 other brokers have not heard from it"},
-		{"no power", func(c *health.Facts) { healthtest.Vanish(c, 3, 41*time.Second) }, "broker_dead", health.Warning,
+		{"no power", func(c *health.Snapshot) { healthtest.PowerOff(c, 3, 41*time.Second) }, "broker_dead", health.Warning,
 			"Broker 3 (h:1) does not answer, and 2 of 2 other brokers have not heard from it for 41s."},
-		{"no power, to do", func(c *health.Facts) { healthtest.Join(c, 4); healthtest.Vanish(c, 3, 41*time.Second) }, "broker_dead", health.Warning, "will be re-replicated to other brokers in 9m19s"},
-		{"no power when they started", func(c *health.Facts) {
-			healthtest.Lose(c, 3, client.PeerStatus{Broker: 3, State: "unknown", Since: 41 * time.Second})
+		{"no power, to do", func(c *health.Snapshot) { healthtest.Join(c, 4); healthtest.PowerOff(c, 3, 41*time.Second) }, "broker_dead", health.Warning, "will be re-replicated to other brokers in 9m19s"},
+		{"no power when they started", func(c *health.Snapshot) {
+			healthtest.Disconnect(c, 3, client.PeerStatus{Broker: 3, State: "unknown", Since: 41 * time.Second})
 		}, "broker_dead", health.Warning, "have not heard from it for 41s"},
-		{"no power, metadata", func(c *health.Facts) { healthtest.Vanish(c, 3, time.Minute) }, "metadata_last_straw", health.Warning, "No answer from broker 3"},
-		{"no power, no majority", func(c *health.Facts) { healthtest.Vanish(c, 2, time.Minute); healthtest.Vanish(c, 3, time.Minute) }, "partitions_stopped", health.Critical,
+		{"no power, metadata", func(c *health.Snapshot) { healthtest.PowerOff(c, 3, time.Minute) }, "metadata_last_straw", health.Warning, "No answer from broker 3"},
+		{"no power, no majority", func(c *health.Snapshot) {
+			healthtest.PowerOff(c, 2, time.Minute)
+			healthtest.PowerOff(c, 3, time.Minute)
+		}, "partitions_stopped", health.Critical,
 			"Bring back brokers 2, 3."},
-		{"cut off by a wall that drops", func(c *health.Facts) {
+		{"cut off by a wall that drops", func(c *health.Snapshot) {
 			cut := client.PeerStatus{Broker: 3, State: "suspect", Silent: 9 * time.Second}
 			c.Brokers[0].Peers[1], c.Brokers[1].Peers[1] = cut, cut
 		}, "broker_cut_off", health.Critical, "2 of 2 other brokers have not heard from it for 9s"},
-		{"missed by one for long", func(c *health.Facts) {
+		{"missed by one for long", func(c *health.Snapshot) {
 			healthtest.Join(c, 4)
-			healthtest.Vanish(c, 3, 5*time.Second)
+			healthtest.PowerOff(c, 3, 5*time.Second)
 			c.Brokers[0].Peers[1].Silent = time.Hour
 		}, "broker_dead", health.Warning, "have not heard from it for 5s. Start it again. If it stays down, its 4 replicas will be re-replicated to other brokers in 9m55s"},
-		{"disk hangs", func(c *health.Facts) {
+		{"disk hangs", func(c *health.Snapshot) {
 			c.Brokers[0].Peers[1].StalledDisk, c.Brokers[1].Peers[1].StalledDisk = true, true
 		}, "disk_hangs", health.Critical, "Broker 3"},
-		{"starved", func(c *health.Facts) {
+		{"starved", func(c *health.Snapshot) {
 			c.Brokers[0].Peers[1].Starved, c.Brokers[1].Peers[1].Starved = true, true
 		}, "broker_starved", health.Warning, "Broker 3 reports that it gets too little CPU time"},
-		{"not ready", func(c *health.Facts) { c.Brokers[1].NotReady, c.Brokers[1].Missing = "replicas are starting", 2 }, "broker_not_ready", health.Warning,
+		{"not ready", func(c *health.Snapshot) { c.Brokers[1].NotReady, c.Brokers[1].Missing = "replicas are starting", 2 }, "broker_not_ready", health.Warning,
 			"Not running there: 2 replicas"},
-		{"no majority", func(c *health.Facts) { healthtest.Die(c, 2, time.Second); healthtest.Die(c, 3, time.Second) }, "partitions_stopped", health.Critical,
+		{"no majority", func(c *health.Snapshot) { healthtest.Kill(c, 2, time.Second); healthtest.Kill(c, 3, time.Second) }, "partitions_stopped", health.Critical,
 			"4 partitions without a quorum, which accept no publishes: calls/0, calls/1, calls/2, calls/3."},
-		{"no majority, to do", func(c *health.Facts) { healthtest.Die(c, 2, time.Second); healthtest.Die(c, 3, time.Second) }, "partitions_stopped", health.Critical, "Bring back brokers 2, 3."},
-		{"no leader", func(c *health.Facts) { c.Brokers[0].Leaderless, c.Brokers[1].Leaderless = ailing, ailing }, "partitions_leaderless", health.Critical,
+		{"no majority, to do", func(c *health.Snapshot) { healthtest.Kill(c, 2, time.Second); healthtest.Kill(c, 3, time.Second) }, "partitions_stopped", health.Critical, "Bring back brokers 2, 3."},
+		{"no leader", func(c *health.Snapshot) { c.Brokers[0].Leaderless, c.Brokers[1].Leaderless = ailing, ailing }, "partitions_leaderless", health.Critical,
 			"1 partition without a leader, although most of their brokers answer: calls/2."},
-		{"behind", func(c *health.Facts) { b := &c.Brokers[0]; b.Behind, b.BehindTotal, b.LastStraw = ailing, 7, 7 }, "under_replicated", health.Warning,
+		{"behind", func(c *health.Snapshot) { b := &c.Brokers[0]; b.Behind, b.BehindTotal, b.LastStraw = ailing, 7, 7 }, "under_replicated", health.Warning,
 			"7 partitions under-replicated: replicas on broker 3 are more than 1 s behind or do not answer: calls/2 and 6 more. 7 of them lose quorum if another"},
-		{"too few replicas", func(c *health.Facts) { c.Topics[0].Replicas = 5 }, "too_few_replicas", health.Warning, "4 of topic calls, configured for 5"},
-		{"no metadata leader", func(c *health.Facts) {
+		{"too few replicas", func(c *health.Snapshot) { c.Topics[0].Replicas = 5 }, "too_few_replicas", health.Warning, "4 of topic calls, configured for 5"},
+		{"no metadata leader", func(c *health.Snapshot) {
 			for i := range c.Brokers {
 				c.Brokers[i].MetadataLeader = 0
 			}
 		}, "metadata_leaderless", health.Critical, "topics, brokers and replicas cannot be changed"},
-		{"metadata", func(c *health.Facts) { healthtest.Die(c, 3, time.Second) }, "metadata_last_straw", health.Warning, "No answer from broker 3, of 3 voters on the cluster's metadata"},
-		{"a founder never came", func(c *health.Facts) {
+		{"metadata", func(c *health.Snapshot) { healthtest.Kill(c, 3, time.Second) }, "metadata_last_straw", health.Warning, "No answer from broker 3, of 3 voters on the cluster's metadata"},
+		{"a founder never came", func(c *health.Snapshot) {
 			c.Brokers[0].MetadataVersion, c.Brokers[0].MetadataVoters = 10, []protocol.BrokerID{1, 2, 9}
 		},
 			"founder_missing", health.Warning, "Broker 9 is a founder of the cluster and has never connected."},
-		{"even voters", func(c *health.Facts) {
+		{"even voters", func(c *health.Snapshot) {
 			c.Brokers[0].MetadataVersion, c.Brokers[0].MetadataVoters = 10, []protocol.BrokerID{1, 2}
 		},
 			"metadata_even_voters", health.Info, "no more failures than with 1"},
-		{"one voter", func(c *health.Facts) {
+		{"one voter", func(c *health.Snapshot) {
 			c.Brokers[0].MetadataVersion, c.Brokers[0].MetadataVoters = 10, []protocol.BrokerID{1}
 		},
 			"metadata_single_voter", health.Warning, "broker 1 alone"},
-		{"full", func(c *health.Facts) { c.Brokers[1].DiskFree = 1 << 29 }, "disk_full", health.Critical, "Broker 2 refuses publishes: 512 MiB of 200 GiB free"},
-		{"many clients", func(c *health.Facts) { c.Brokers[1].Clients, c.Brokers[1].MaxClients = 90, 100 }, "many_clients", health.Warning, "Broker 2 has 90 clients"},
-		{"filling", func(c *health.Facts) { c.Brokers[1].DiskFree = 3 << 29 }, "disk_filling", health.Warning, "Broker 2 will soon refuse publishes"},
-		{"damaged", func(c *health.Facts) { c.Brokers[1].Damaged, c.Brokers[1].DamagedTotal = []string{"calls/1: crc"}, 3 }, "damaged", health.Warning,
+		{"full", func(c *health.Snapshot) { c.Brokers[1].DiskFree = 1 << 29 }, "disk_full", health.Critical, "Broker 2 refuses publishes: 512 MiB of 200 GiB free"},
+		{"many clients", func(c *health.Snapshot) { c.Brokers[1].Clients, c.Brokers[1].MaxClients = 90, 100 }, "many_clients", health.Warning, "Broker 2 has 90 clients"},
+		{"filling", func(c *health.Snapshot) { c.Brokers[1].DiskFree = 3 << 29 }, "disk_filling", health.Warning, "Broker 2 will soon refuse publishes"},
+		{"damaged", func(c *health.Snapshot) {
+			c.Brokers[1].Damaged, c.Brokers[1].DamagedTotal = []string{"calls/1: crc"}, 3
+		}, "damaged", health.Warning,
 			"Broker 2 has 3 damaged places in its logs that could not be repaired yet, for example calls/1: crc."},
-		{"clock ahead", func(c *health.Facts) { c.Brokers[1].ClockAhead = 720 * time.Hour }, "clock_wrong", health.Warning,
+		{"clock ahead", func(c *health.Snapshot) { c.Brokers[1].ClockAhead = 720 * time.Hour }, "clock_wrong", health.Warning,
 			"The clock of broker 2 is 720h0m0s ahead of the time that"},
-		{"clock behind", func(c *health.Facts) { c.Brokers[1].ClockAhead = -time.Minute }, "clock_wrong", health.Warning, "broker 2 is 1m0s behind the time"},
-		{"clocks differ", func(c *health.Facts) { c.Brokers[0].ClocksApart, c.Brokers[1].ClocksApart = time.Hour, time.Minute }, "clocks_differ", health.Warning,
+		{"clock behind", func(c *health.Snapshot) { c.Brokers[1].ClockAhead = -time.Minute }, "clock_wrong", health.Warning, "broker 2 is 1m0s behind the time"},
+		{"clocks differ", func(c *health.Snapshot) { c.Brokers[0].ClocksApart, c.Brokers[1].ClocksApart = time.Hour, time.Minute }, "clocks_differ", health.Warning,
 			"The clocks of the brokers are up to 1h0m0s apart"},
-		{"drained", func(c *health.Facts) { c.Brokers[1].State = protocol.BrokerDrained }, "broker_drained", health.Warning, "trunkline broker undrain 2"},
-		{"leaving", func(c *health.Facts) {
+		{"drained", func(c *health.Snapshot) { c.Brokers[1].State = protocol.BrokerDrained }, "broker_drained", health.Warning, "trunkline broker undrain 2"},
+		{"leaving", func(c *health.Snapshot) {
 			c.Brokers[1].State, c.Brokers[1].Replicas, c.Moving = protocol.BrokerLeaving, 3, 1
 		}, "broker_leaving", health.Info, "3 replicas to be moved away"},
-		{"leaving, stuck", func(c *health.Facts) { c.Brokers[1].State, c.Brokers[1].Replicas = protocol.BrokerLeaving, 3 }, "broker_leaving", health.Warning,
+		{"leaving, stuck", func(c *health.Snapshot) { c.Brokers[1].State, c.Brokers[1].Replicas = protocol.BrokerLeaving, 3 }, "broker_leaving", health.Warning,
 			"makes no progress: 3 replicas to be moved away, and nothing moves"},
-		{"half drained", func(c *health.Facts) { c.Brokers[1].State, c.Brokers[1].Leading = protocol.BrokerDrained, 2 }, "broker_drained", health.Warning,
+		{"half drained", func(c *health.Snapshot) { c.Brokers[1].State, c.Brokers[1].Leading = protocol.BrokerDrained, 2 }, "broker_drained", health.Warning,
 			"Broker 2 is being drained and still leads 2 partitions."},
-		{"one replica", func(c *health.Facts) { c.Topics[0].Replicas = 1 }, "fragile_topics", health.Warning, "1 topic with one replica: unavailable while that broker is down"},
-		{"two replicas", func(c *health.Facts) { c.Topics[0].Replicas = 2 }, "fragile_topics", health.Warning, "(calls). `trunkline topic alter NAME --replicas 3`"},
-		{"one replica, one broker", func(c *health.Facts) { c.Topics[0].Replicas, c.Brokers = 1, c.Brokers[:1] }, "fragile_topics", health.Info, "Three replicas need three brokers"},
-		{"crash loop", func(c *health.Facts) { c.Brokers[0].Peers[1].Starts = 9 }, "broker_restarts", health.Warning, "Broker 3 was started 9 times in the last ten minutes."},
-		{"an old CA", func(c *health.Facts) { c.Brokers[0].Mistrusted = 9 }, "clients_mistrust", health.Warning, "because of certificates, 9 times"},
-		{"an old token", func(c *health.Facts) { c.Brokers[0].WrongTokens = 1 }, "clients_wrong_token", health.Warning, "refused clients for their token, 1 time"},
-		{"certificate ends", func(c *health.Facts) { c.Brokers[0].CertificateEnds = time.Now().Add(time.Hour) }, "certificate_ends", health.Warning, "The certificate of broker 1 expires on"},
-		{"certificate ended", func(c *health.Facts) { c.Brokers[0].CertificateEnds = time.Unix(1, 0) }, "certificate_ended", health.Critical, "expired on 1970-01-01 00:00:01"},
-		{"certificate ends in a month", func(c *health.Facts) { c.Brokers[0].CertificateEnds = time.Now().Add(29 * 24 * time.Hour) }, "certificate_ends", health.Warning,
+		{"one replica", func(c *health.Snapshot) { c.Topics[0].Replicas = 1 }, "fragile_topics", health.Warning, "1 topic with one replica: unavailable while that broker is down"},
+		{"two replicas", func(c *health.Snapshot) { c.Topics[0].Replicas = 2 }, "fragile_topics", health.Warning, "(calls). `trunkline topic alter NAME --replicas 3`"},
+		{"one replica, one broker", func(c *health.Snapshot) { c.Topics[0].Replicas, c.Brokers = 1, c.Brokers[:1] }, "fragile_topics", health.Info, "Three replicas need three brokers"},
+		{"crash loop", func(c *health.Snapshot) { c.Brokers[0].Peers[1].Starts = 9 }, "broker_restarts", health.Warning, "Broker 3 was started 9 times in the last ten minutes."},
+		{"an old CA", func(c *health.Snapshot) { c.Brokers[0].Mistrusted = 9 }, "clients_mistrust", health.Warning, "because of certificates, 9 times"},
+		{"an old token", func(c *health.Snapshot) { c.Brokers[0].WrongTokens = 1 }, "clients_wrong_token", health.Warning, "refused clients for their token, 1 time"},
+		{"certificate ends", func(c *health.Snapshot) { c.Brokers[0].CertificateEnds = time.Now().Add(time.Hour) }, "certificate_ends", health.Warning, "The certificate of broker 1 expires on"},
+		{"certificate ended", func(c *health.Snapshot) { c.Brokers[0].CertificateEnds = time.Unix(1, 0) }, "certificate_ended", health.Critical, "expired on 1970-01-01 00:00:01"},
+		{"certificate ends in a month", func(c *health.Snapshot) { c.Brokers[0].CertificateEnds = time.Now().Add(29 * 24 * time.Hour) }, "certificate_ends", health.Warning,
 			"The certificate of broker 1 expires on"},
-		{"the CA ends", func(c *health.Facts) {
+		{"the CA ends", func(c *health.Snapshot) {
 			for i := range c.Brokers {
 				c.Brokers[i].Expiring = []client.ExpiringCertificate{{Role: "ca", Name: "prod", Ends: time.Now().Add(time.Hour)}}
 			}
 		}, "ca_certificate_ends", health.Warning, "The CA of the brokers' certificates expires within 30 days: " + time.Now().Add(time.Hour).UTC().Format(time.DateOnly) + ` "prod". Replace it`},
-		{"clients' CA ended", func(c *health.Facts) {
+		{"clients' CA ended", func(c *health.Snapshot) {
 			c.Brokers[0].Expiring = []client.ExpiringCertificate{{Role: "client_ca", Name: "apps", Ends: time.Unix(1, 0)}}
 		}, "client_ca_certificate_ended", health.Critical, `has expired, and these clients cannot connect any more: 1970-01-01 "apps".`},
-		{"clients' certificates end", func(c *health.Facts) {
+		{"clients' certificates end", func(c *health.Snapshot) {
 			c.Brokers[0].Expiring = []client.ExpiringCertificate{{Role: "client", Name: "billing\x1b", Ends: time.Unix(1, 0)}}
 		}, "client_certificate_ended", health.Warning, `cannot connect again: 1970-01-01 "billing\x1b".`},
-		{"a token ends", func(c *health.Facts) {
+		{"a token ends", func(c *health.Snapshot) {
 			c.Brokers[0].Expiring = []client.ExpiringCertificate{{Role: "credential", Name: "billing/one", Ends: time.Now().Add(time.Hour)}}
 		}, "credential_ends", health.Warning, "Tokens that clients use expire within 30 days: " + time.Now().Add(time.Hour).UTC().Format(time.DateOnly) + ` "billing/one".`},
-		{"unnamed", func(c *health.Facts) {
+		{"unnamed", func(c *health.Snapshot) {
 			c.Brokers[0].Unnamed, c.Brokers[1].Unnamed = []protocol.BrokerID{2}, []protocol.BrokerID{1, 2}
 		}, "certificates_unnamed", health.Warning,
 			"The certificates of brokers 1, 2 do not say that they are brokers'. An application"},
-		{"versions", func(c *health.Facts) { c.Brokers[1].Version = "v2" }, "versions_differ", health.Warning, "v1 on brokers 1, 3; v2 on broker 2"},
-		{"finalize", func(c *health.Facts) {
+		{"versions", func(c *health.Snapshot) { c.Brokers[1].Version = "v2" }, "versions_differ", health.Warning, "v1 on brokers 1, 3; v2 on broker 2"},
+		{"finalize", func(c *health.Snapshot) {
 			for i := range c.Brokers {
 				c.Brokers[i].Level, c.Brokers[i].Levels = 1, protocol.Levels{Lowest: 1, Highest: 2}
 			}
 		}, "finalize_due", health.Info, "All brokers run release v1, which understand level 2; the cluster is still at level 1"},
-		{"leaders", func(c *health.Facts) {
+		{"leaders", func(c *health.Snapshot) {
 			for i := range c.Topics[0].Partitions {
 				c.Topics[0].Partitions[i].Leader = 2
 			}
 		}, "leaders_unbalanced", health.Info, "broker 1 has 0, broker 2 has 4, broker 3 has 0"},
-		{"moves", func(c *health.Facts) { c.Moving = 1 }, "moves", health.Info, "1 move of replicas under way."},
+		{"moves", func(c *health.Snapshot) { c.Moving = 1 }, "moves", health.Info, "1 move of replicas under way."},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			c := healthtest.Whole()
+			c := healthtest.Healthy()
 			tc.change(c)
 			for _, f := range c.Diagnose() {
 				if f.Code == tc.code {
@@ -257,7 +265,7 @@ func TestFindings(t *testing.T) {
 
 // TestStoppedIsNotSaidOfWhatOnlyWeDoNotReach: brokers that the others hear serve, whatever this program sees.
 func TestStoppedIsNotSaidOfWhatOnlyWeDoNotReach(t *testing.T) {
-	c := healthtest.Whole()
+	c := healthtest.Healthy()
 	c.Brokers[1].Err, c.Brokers[2].Err = errors.New("refused"), errors.New("refused")
 	for _, f := range c.Diagnose() {
 		require.NotEqual(t, health.Critical, f.Severity, f.Text)
@@ -266,9 +274,9 @@ func TestStoppedIsNotSaidOfWhatOnlyWeDoNotReach(t *testing.T) {
 
 // TestWhatIsLostIsNotSaidToBeAtRisk: the last broker believes for some seconds that it leads.
 func TestWhatIsLostIsNotSaidToBeAtRisk(t *testing.T) {
-	c := healthtest.Whole()
-	healthtest.Die(c, 2, time.Second)
-	healthtest.Die(c, 3, time.Second)
+	c := healthtest.Healthy()
+	healthtest.Kill(c, 2, time.Second)
+	healthtest.Kill(c, 3, time.Second)
 	gone := []protocol.BrokerID{2, 3}
 	b := &c.Brokers[0]
 	b.Behind, b.BehindTotal, b.LastStraw = []client.AilingPartition{{Brokers: gone}, {Topic: 1, Brokers: gone}}, 2, 2
@@ -280,7 +288,7 @@ func TestWhatIsLostIsNotSaidToBeAtRisk(t *testing.T) {
 }
 
 func TestALinkThatIsDownStopsNoPartition(t *testing.T) {
-	c := healthtest.Whole()
+	c := healthtest.Healthy()
 	c.Brokers[0].Peers[1] = client.PeerStatus{Broker: 3, State: "suspect", Silent: 9 * time.Second}
 	c.Brokers[2].Peers[0] = client.PeerStatus{Broker: 1, State: "suspect", Silent: 9 * time.Second}
 	ailing := []client.AilingPartition{{Topic: c.Topics[0].ID, Partition: 2, Brokers: []protocol.BrokerID{3}}}
@@ -294,7 +302,7 @@ func TestALinkThatIsDownStopsNoPartition(t *testing.T) {
 
 // TestAPauseIsNoFinding: a broker that answers here and was not heard by the others for a moment.
 func TestAPauseIsNoFinding(t *testing.T) {
-	c := healthtest.Whole()
+	c := healthtest.Healthy()
 	for i := range 2 {
 		c.Brokers[i].Peers[1] = client.PeerStatus{Broker: 3, State: "suspect", Silent: health.MissedAfter - 1}
 	}
@@ -302,8 +310,8 @@ func TestAPauseIsNoFinding(t *testing.T) {
 }
 
 func TestWorstComesFirst(t *testing.T) {
-	c := healthtest.Whole()
-	healthtest.Die(c, 3, time.Second)
+	c := healthtest.Healthy()
+	healthtest.Kill(c, 3, time.Second)
 	c.Brokers[0].DiskFree = 0
 	found := c.Diagnose()
 	require.Equal(t, "disk_full", found[0].Code)
@@ -314,11 +322,11 @@ func TestLongListsAreCut(t *testing.T) {
 	for i := range protocol.Partition(9) {
 		all = append(all, protocol.TopicPartition{Topic: 1, Partition: i})
 	}
-	require.Equal(t, "calls/0, calls/1, calls/2, calls/3, calls/4 and 4 more", healthtest.Whole().Names(all))
+	require.Equal(t, "calls/0, calls/1, calls/2, calls/3, calls/4 and 4 more", healthtest.Healthy().Names(all))
 }
 
 func TestReplicasThatDifferAreOneCriticalFinding(t *testing.T) {
-	c := healthtest.Whole()
+	c := healthtest.Healthy()
 	c.Brokers[0].Diverged = []client.DivergedReplica{{Topic: 1, Partition: 2, Reason: "hearsay"}}
 	c.Brokers[1].Diverged = []client.DivergedReplica{{Topic: 1, Partition: 2, Brokers: []protocol.BrokerID{3}, Reason: "why"}, {}}
 	found := c.Diagnose()
@@ -329,7 +337,7 @@ func TestReplicasThatDifferAreOneCriticalFinding(t *testing.T) {
 }
 
 func TestOfflineReplicasAreCriticalAndRecoveringOnesAWarning(t *testing.T) {
-	c := healthtest.Whole()
+	c := healthtest.Healthy()
 	b := &c.Brokers[1]
 	b.Recovering = []client.RecoveringReplica{{Topic: 1, Offline: true, Reason: "it is the only copy"}, {Topic: 1, Partition: 3, Reason: "bad checksum"}}
 	b.RecoveringTotal, b.OfflineTotal = 2, 1

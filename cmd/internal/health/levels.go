@@ -58,20 +58,20 @@ func LevelsOf(brokers []client.BrokerStatus) Levels {
 	return r
 }
 
-// Due reports whether the cluster can be raised now.
-func (r Levels) Due() bool { return !r.Silent && r.Shared > r.Level }
+// CanRaise reports whether the cluster can be raised now.
+func (r Levels) CanRaise() bool { return !r.Silent && r.Shared > r.Level }
 
-// Standing says what the level is and why it is not higher.
-func (r Levels) Standing() string {
+// Summary says what the level is and why it is not higher.
+func (r Levels) Summary() string {
 	raised := ""
 	if r.Raised != 0 {
 		raised = fmt.Sprintf("Raised from level %d to level %d: brokers of a release that does not understand it are refused from now on. ", r.Raised, r.Level)
 	}
 	switch {
-	case r.Due() && r.Shared < r.Newest:
+	case r.CanRaise() && r.Shared < r.Newest:
 		return fmt.Sprintf("The cluster is at level %d; all brokers understand level %d. Level %d is held back: %s.", r.Level, r.Shared, r.Newest,
 			strings.Join(r.Holding, "; "))
-	case r.Due():
+	case r.CanRaise():
 		return fmt.Sprintf("The cluster is at level %d; all brokers understand level %d.", r.Level, r.Shared)
 	case r.Newest > r.Level && len(r.Holding) > 0:
 		return raised + fmt.Sprintf("The cluster stays at level %d. Level %d is held back: %s.", r.Level, r.Newest, strings.Join(r.Holding, "; "))
@@ -81,8 +81,8 @@ func (r Levels) Standing() string {
 	return raised + fmt.Sprintf("The cluster is at level %d, the highest that its brokers understand.", r.Level)
 }
 
-// NotRolled reminds of the restart that an upgrade lacks if no broker runs the release of this program.
-func (r Levels) NotRolled(installed string) string {
+// RestartReminder reminds of the restart that an upgrade lacks if no broker runs the release of this program.
+func (r Levels) RestartReminder(installed string) string {
 	if len(r.Versions) == 0 || slices.Contains(r.Versions, installed) {
 		return ""
 	}

@@ -11,7 +11,7 @@ import (
 
 // Step says what a planned step does.
 func Step(s client.PlannedStep) string {
-	at := phrase.Place(cmp.Or(s.Topic, phrase.Metadata), uint32(s.Partition))
+	at := phrase.Partition(cmp.Or(s.Topic, phrase.Metadata), uint32(s.Partition))
 	switch {
 	case s.Action == "retire":
 		return fmt.Sprintf("broker %d is retired", s.Broker)
@@ -30,7 +30,7 @@ func Step(s client.PlannedStep) string {
 }
 
 // Consequences says what follows if a broker is given another state.
-func (c *Facts) Consequences(id protocol.BrokerID, to protocol.BrokerState) []string {
+func (c *Snapshot) Consequences(id protocol.BrokerID, to protocol.BrokerState) []string {
 	b := Find(c.Brokers, id)
 	if b == nil {
 		return nil
@@ -55,23 +55,23 @@ func (c *Facts) Consequences(id protocol.BrokerID, to protocol.BrokerState) []st
 	case protocol.BrokerActive:
 		return []string{fmt.Sprintf("Broker %d gets replicas and leaderships again.", id)}
 	case protocol.BrokerLeaving:
-		if held := after.homeless(); held != "" {
+		if held := after.tooFewBrokers(); held != "" {
 			return []string{"Careful: the cluster will refuse that. " + held}
 		}
 		return append([]string{
 			fmt.Sprintf("%s of broker %d are copied to other brokers, a few at a time, and removed here.", phrase.Plural(replicas, "replica"), id),
 			"Then the broker is retired for good: its ID can never be used again. Until then this can be cancelled.",
-		}, after.left(id)...)
+		}, after.stopWarning(id)...)
 	}
-	stay := after.Heirless(id)
+	stay := after.WithoutSuccessor(id)
 	return append([]string{
 		fmt.Sprintf("Other brokers take over %s that broker %d leads. That pauses each of them for some milliseconds.", phrase.Plural(leads-len(stay), "partition"), id),
 		fmt.Sprintf("It keeps its %s and gets no new ones, until it is made active again.", phrase.Plural(replicas, "replica")),
-	}, after.left(id)...)
+	}, after.stopWarning(id)...)
 }
 
-// homeless says that a topic wants more replicas than there are active brokers, "" if none does.
-func (c *Facts) homeless() string {
+// tooFewBrokers says that a topic wants more replicas than there are active brokers, "" if none does.
+func (c *Snapshot) tooFewBrokers() string {
 	active := 0
 	for _, b := range c.Brokers {
 		if b.State == protocol.BrokerActive {
@@ -86,9 +86,9 @@ func (c *Facts) homeless() string {
 	return ""
 }
 
-// left warns of what happens if the broker is stopped afterwards.
-func (c *Facts) left(id protocol.BrokerID) []string {
-	if pausing := c.WillPause(id); pausing != "" {
+// stopWarning warns of what happens if the broker is stopped afterwards.
+func (c *Snapshot) stopWarning(id protocol.BrokerID) []string {
+	if pausing := c.PauseWarning(id); pausing != "" {
 		return []string{"Careful: " + pausing + "."}
 	}
 	return nil

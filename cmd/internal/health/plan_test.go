@@ -11,7 +11,7 @@ import (
 )
 
 func TestConsequences(t *testing.T) {
-	c := healthtest.Whole()
+	c := healthtest.Healthy()
 	says := func(id protocol.BrokerID, to protocol.BrokerState) string {
 		return strings.Join(c.Consequences(id, to), "\n")
 	}
@@ -20,7 +20,7 @@ func TestConsequences(t *testing.T) {
 	require.Contains(t, says(3, protocol.BrokerLeaving), "Topic calls wants 3 replicas, and only 2 active brokers would be left")
 	healthtest.Join(c, 4)
 	require.Contains(t, says(3, protocol.BrokerLeaving), "4 replicas of broker 3 are copied")
-	healthtest.Die(c, 2, 0)
+	healthtest.Kill(c, 2, 0)
 	require.Contains(t, says(1, protocol.BrokerDrained), "Careful: 5 partitions will pause")
 	require.Equal(t, protocol.BrokerActive, c.Brokers[0].State, "nothing was changed")
 	require.Empty(t, c.Consequences(9, protocol.BrokerDrained))

@@ -10,13 +10,13 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// InTheWay says what speaks against stopping a broker, "" if nothing does. With id 0 it says why the cluster is not whole. The broker
+// StopBlocker says what speaks against stopping a broker, "" if nothing does. With id 0 it says why the cluster is not whole. The broker
 // itself may be drained already; pauses accepts that partitions stop for want of replicas.
-func (c *Facts) InTheWay(id protocol.BrokerID, pauses bool) string {
+func (c *Snapshot) StopBlocker(id protocol.BrokerID, pauses bool) string {
 	for _, b := range c.Brokers {
 		switch {
-		case b.Err != nil && c.outOfReach(b) != "":
-			return fmt.Sprintf("broker %d does not answer: %v%s", b.ID, b.Err, c.outOfReach(b))
+		case b.Err != nil && c.reachabilityHint(b) != "":
+			return fmt.Sprintf("broker %d does not answer: %v%s", b.ID, b.Err, c.reachabilityHint(b))
 		case b.Err != nil && b.State == protocol.BrokerDrained:
 			return fmt.Sprintf("broker %d is drained and does not answer; if it does not run, start it: %v", b.ID, b.Err)
 		case b.Err != nil:
@@ -47,22 +47,22 @@ func (c *Facts) InTheWay(id protocol.BrokerID, pauses bool) string {
 	case c.Moving > 0:
 		return phrase.Plural(c.Moving, "move") + " of replicas under way: `trunkline cluster plan`"
 	case !pauses:
-		return c.wouldStop(id)
+		return c.quorumBlocker(id)
 	}
 	return ""
 }
 
-// outOfReach is what to add about a broker that does not answer this client while the others hear from it, "" if they do not.
-func (c *Facts) outOfReach(b client.BrokerStatus) string {
-	if o := c.opinionOf(b.ID); o.asked == 0 || 2*o.missing > o.asked {
+// reachabilityHint is what to add about a broker that does not answer this client while the others hear from it, "" if they do not.
+func (c *Snapshot) reachabilityHint(b client.BrokerStatus) string {
+	if o := c.peerViewOf(b.ID); o.observers == 0 || 2*o.missing > o.observers {
 		return ""
 	}
 	return "; other brokers hear from it, but drain and roll need a connection from this machine to each broker, this one at " + b.Listen
 }
 
-// wouldStop names the partitions that cannot do without a broker, and the metadata if it cannot, while all brokers answer.
-func (c *Facts) wouldStop(id protocol.BrokerID) string {
-	stop := c.Outvoted(id)
+// quorumBlocker names the partitions that cannot do without a broker, and the metadata if it cannot, while all brokers answer.
+func (c *Snapshot) quorumBlocker(id protocol.BrokerID) string {
+	stop := c.QuorumDependents(id)
 	if len(stop) == 0 {
 		return ""
 	}
@@ -70,34 +70,34 @@ func (c *Facts) wouldStop(id protocol.BrokerID) string {
 		id, phrase.Plural(len(stop), "partition"), c.Names(stop))
 }
 
-// Draining says what keeps a broker from being drained, "" if nothing does. Partitions that nobody else can lead stay with it, since they
+// DrainStatus says what keeps a broker from being drained, "" if nothing does. Partitions that nobody else can lead stay with it, since they
 // would have no leader at all, and are returned.
-func (c *Facts) Draining(id protocol.BrokerID) (left string, stay []protocol.TopicPartition) {
+func (c *Snapshot) DrainStatus(id protocol.BrokerID) (left string, stay []protocol.TopicPartition) {
 	b := Find(c.Brokers, id)
 	switch {
 	case b == nil:
 		return "it is not in the cluster any more", nil
 	case b.Err != nil:
-		return fmt.Sprintf("it does not answer: %v%s", b.Err, c.outOfReach(*b)), nil
+		return fmt.Sprintf("it does not answer: %v%s", b.Err, c.reachabilityHint(*b)), nil
 	case b.State != protocol.BrokerDrained:
 		return fmt.Sprintf("it is %s", b.State), nil
 	}
-	stay = c.Heirless(id)
+	stay = c.WithoutSuccessor(id)
 	if n := b.Leading - len(stay); n > 0 {
 		return fmt.Sprintf("it leads %s", phrase.Plural(n, "partition")), nil
 	}
 	return "", stay
 }
 
-// Heirless returns the partitions led by a broker of which no other active broker that is there has a replica: only such a one is handed
+// WithoutSuccessor returns the partitions led by a broker of which no other active broker that is there has a replica: only such a one is handed
 // leaderships. Whether they stop with the broker is for Outvoted to say: a drained one leads too, when the leader is gone.
-func (c *Facts) Heirless(id protocol.BrokerID) []protocol.TopicPartition {
+func (c *Snapshot) WithoutSuccessor(id protocol.BrokerID) []protocol.TopicPartition {
 	var stay []protocol.TopicPartition
 	for _, t := range c.Topics {
 		for _, p := range t.Partitions {
 			heir := slices.ContainsFunc(p.Replicas, func(r protocol.BrokerID) bool {
 				b := Find(c.Brokers, r)
-				return r != id && b != nil && b.State == protocol.BrokerActive && c.present(r)
+				return r != id && b != nil && b.State == protocol.BrokerActive && c.alive(r)
 			})
 			if p.Leader == id && !heir {
 				stay = append(stay, protocol.TopicPartition{Topic: t.ID, Partition: p.Partition})
@@ -107,28 +107,28 @@ func (c *Facts) Heirless(id protocol.BrokerID) []protocol.TopicPartition {
 	return stay
 }
 
-// Outvoted returns the partitions, and the metadata as one, whose other replicas that answer are no majority.
-func (c *Facts) Outvoted(id protocol.BrokerID) []protocol.TopicPartition {
-	return c.outvotedWith(id, nil)
+// QuorumDependents returns the partitions, and the metadata as one, whose other replicas that answer are no majority.
+func (c *Snapshot) QuorumDependents(id protocol.BrokerID) []protocol.TopicPartition {
+	return c.quorumDependentsWith(id, nil)
 }
 
-// AlsoDrained warns if a broker must not be stopped together with the other drained ones, and returns "" otherwise.
-func (c *Facts) AlsoDrained(id protocol.BrokerID) string {
+// OtherDrainedWarning warns if a broker must not be stopped together with the other drained ones, and returns "" otherwise.
+func (c *Snapshot) OtherDrainedWarning(id protocol.BrokerID) string {
 	var others []protocol.BrokerID
-	for _, b := range c.answering() {
+	for _, b := range c.responding() {
 		if b.ID != id && b.State == protocol.BrokerDrained {
 			others = append(others, b.ID)
 		}
 	}
-	lost := c.outvotedWith(id, others)
-	if len(lost) == len(c.Outvoted(id)) {
+	lost := c.quorumDependentsWith(id, others)
+	if len(lost) == len(c.QuorumDependents(id)) {
 		return ""
 	}
 	return fmt.Sprintf("with %s also drained, stop only one at a time: stopping them together costs the majority of %s", phrase.Brokers(others), c.Names(lost))
 }
 
-// outvotedWith is Outvoted if some other brokers are stopped too.
-func (c *Facts) outvotedWith(id protocol.BrokerID, stopped []protocol.BrokerID) []protocol.TopicPartition {
+// quorumDependentsWith is Outvoted if some other brokers are stopped too.
+func (c *Snapshot) quorumDependentsWith(id protocol.BrokerID, stopped []protocol.BrokerID) []protocol.TopicPartition {
 	lost := func(replicas []protocol.BrokerID) bool {
 		others := 0
 		for _, r := range replicas {
@@ -152,20 +152,20 @@ func (c *Facts) outvotedWith(id protocol.BrokerID, stopped []protocol.BrokerID) 
 	return out
 }
 
-// WillPause says which partitions stop with a broker, "" if none does.
-func (c *Facts) WillPause(id protocol.BrokerID) string {
-	lost := c.Outvoted(id)
+// PauseWarning says which partitions stop with a broker, "" if none does.
+func (c *Snapshot) PauseWarning(id protocol.BrokerID) string {
+	lost := c.QuorumDependents(id)
 	if len(lost) == 0 {
 		return ""
 	}
 	return fmt.Sprintf("%s will pause while it is down, since the other replicas that answer are no majority: %s", phrase.Plural(len(lost), "partition"), c.Names(lost))
 }
 
-// restartSoon is within which a restart has ended the old process, unless the command does something else.
-const restartSoon = 10 * time.Second
+// restartGrace is within which a restart has ended the old process, unless the command does something else.
+const restartGrace = 10 * time.Second
 
-// NotBack says why a broker whose restart began a while ago is not back, "" if it is.
-func (c *Facts) NotBack(id protocol.BrokerID, since time.Duration) string {
+// RestartStatus says why a broker whose restart began a while ago is not back, "" if it is.
+func (c *Snapshot) RestartStatus(id protocol.BrokerID, since time.Duration) string {
 	b := Find(c.Brokers, id)
 	switch {
 	case b == nil:
@@ -173,7 +173,7 @@ func (c *Facts) NotBack(id protocol.BrokerID, since time.Duration) string {
 	case b.Err != nil:
 		return fmt.Sprintf("it does not answer: %v", b.Err)
 	case b.Uptime >= since:
-		if since < restartSoon {
+		if since < restartGrace {
 			return "its process is the old one"
 		}
 		return "its process is the old one: check that the command restarts this broker"
@@ -183,8 +183,8 @@ func (c *Facts) NotBack(id protocol.BrokerID, since time.Duration) string {
 	return ""
 }
 
-// Leaving says what keeps a broker of the list that leaves.
-func (c *Facts) Leaving(b *client.BrokerStatus) string {
+// DecommissionStatus says what keeps a broker of the list that leaves.
+func (c *Snapshot) DecommissionStatus(b *client.BrokerStatus) string {
 	switch held, able := c.replicasOn(b.ID); {
 	case b.Err != nil && able < held:
 		return fmt.Sprintf("does not answer; %d of its %s cannot be re-replicated before a broker is added or comes back", held-able, phrase.Plural(held, "replica"))

@@ -32,9 +32,9 @@ type messageRow struct {
 	Headers    map[string]string   `json:"headers,omitempty"` // of those with the same name the last
 	RawHeaders map[string][]byte   `json:"headers_base64,omitempty"`
 	HeaderList []headerRow         `json:"header_list,omitempty"` // in their order
-	Timestamp  moment              `json:"timestamp"`
-	DeliverAt  moment              `json:"deliver_at,omitzero"`
-	ExpiresAt  moment              `json:"expires_at,omitzero"`
+	Timestamp  jsonTime            `json:"timestamp"`
+	DeliverAt  jsonTime            `json:"deliver_at,omitzero"`
+	ExpiresAt  jsonTime            `json:"expires_at,omitzero"`
 	Priority   *uint8              `json:"priority,omitempty"` // not shown if it is the default
 	ReceiptTo  string              `json:"receipt_to,omitempty"`
 	Producer   string              `json:"producer"`
@@ -56,8 +56,8 @@ func Write(w io.Writer, m *client.Message, format string) error {
 		return err
 	}
 	row := messageRow{Partition: &m.Partition, Offset: uint64(m.Offset), Epoch: uint64(m.Epoch),
-		Value: new(string(m.Value)), RawValue: NotText(m.Value), NoValue: m.Value == nil, RawKey: NotText(m.Key),
-		Timestamp: moment{m.Timestamp}, DeliverAt: moment{m.DeliverAt}, ExpiresAt: moment{m.ExpiresAt}, ReceiptTo: m.ReceiptTo,
+		Value: new(string(m.Value)), RawValue: NonUTF8(m.Value), NoValue: m.Value == nil, RawKey: NonUTF8(m.Key),
+		Timestamp: jsonTime{m.Timestamp}, DeliverAt: jsonTime{m.DeliverAt}, ExpiresAt: jsonTime{m.ExpiresAt}, ReceiptTo: m.ReceiptTo,
 		Producer: m.ProducerID.String(), Sequence: uint64(m.Sequence)}
 	if m.Priority != (client.Priority{}) {
 		row.Priority = new(m.Priority.Level())
@@ -75,7 +75,7 @@ func (r *messageRow) setHeaders(headers []client.Header) {
 	}
 	r.Headers, r.RawHeaders = map[string]string{}, map[string][]byte{}
 	for _, h := range headers {
-		row := headerRow{Key: &h.Key, RawKey: NotText([]byte(h.Key)), RawValue: NotText(h.Value)}
+		row := headerRow{Key: &h.Key, RawKey: NonUTF8([]byte(h.Key)), RawValue: NonUTF8(h.Value)}
 		if h.Value != nil {
 			row.Value = new(string(h.Value))
 		}
@@ -88,8 +88,8 @@ func (r *messageRow) setHeaders(headers []client.Header) {
 	}
 }
 
-// NotText returns what JSON's strings would not keep, nil if they do.
-func NotText(b []byte) []byte {
+// NonUTF8 returns what JSON's strings would not keep, nil if they do.
+func NonUTF8(b []byte) []byte {
 	if utf8.Valid(b) {
 		return nil
 	}
@@ -128,8 +128,8 @@ func (r *messageRow) record() (client.Record, error) {
 	if r.Value == nil && r.RawValue == nil && !r.NoValue {
 		return client.Record{}, errors.New(`there is no value; if that is intended, set "no_value":true`)
 	}
-	key, err := exact("key", r.Key, r.RawKey)
-	value, err2 := exact("value", r.Value, r.RawValue)
+	key, err := decodeBytes("key", r.Key, r.RawKey)
+	value, err2 := decodeBytes("value", r.Value, r.RawValue)
 	headers, err3 := r.headers()
 	if r.NoValue && len(value) == 0 {
 		value = nil
@@ -142,11 +142,11 @@ func (r *messageRow) record() (client.Record, error) {
 	if err := errors.Join(err, err2, err3); err != nil || r.Producer != "" {
 		return rec, err // a line that names its producer is a copy of a stored record, and keeps even its mistakes
 	}
-	return rec, errors.Join(takeTime(&rec.DeliverAt, "deliver_at", attr.DeliverAt, headers), takeTime(&rec.ExpiresAt, "expires_at", attr.ExpiresAt, headers))
+	return rec, errors.Join(resolveTime(&rec.DeliverAt, "deliver_at", attr.DeliverAt, headers), resolveTime(&rec.ExpiresAt, "expires_at", attr.ExpiresAt, headers))
 }
 
-// takeTime checks the time of a field. If the field is not set, it takes the time from the equivalent header, which the SDK would not check.
-func takeTime(t *time.Time, field, header string, headers []client.Header) error {
+// resolveTime checks the time of a field. If the field is not set, it takes the time from the equivalent header, which the SDK would not check.
+func resolveTime(t *time.Time, field, header string, headers []client.Header) error {
 	for _, h := range slices.Backward(headers) {
 		if h.Key != header || !t.IsZero() {
 			continue
@@ -176,8 +176,8 @@ func (r *messageRow) headers() ([]client.Header, error) {
 	}
 	var headers []client.Header
 	for _, h := range list {
-		key, err := exact("key", h.Key, h.RawKey)
-		value, err2 := exact("value", h.Value, h.RawValue)
+		key, err := decodeBytes("key", h.Key, h.RawKey)
+		value, err2 := decodeBytes("value", h.Value, h.RawValue)
 		if err := errors.Join(err, err2); err != nil {
 			return nil, fmt.Errorf("header %q: %w", key, err)
 		}
@@ -207,8 +207,8 @@ func (r *messageRow) namedHeaders() []headerRow {
 	return list
 }
 
-// exact returns the bytes that a text stands for: raw, if it is given. They differ if somebody changed only one of them.
-func exact(field string, text *string, raw []byte) ([]byte, error) {
+// decodeBytes returns the bytes that a text stands for: raw, if it is given. They differ if somebody changed only one of them.
+func decodeBytes(field string, text *string, raw []byte) ([]byte, error) {
 	switch {
 	case raw == nil && text == nil:
 		return nil, nil
@@ -220,12 +220,12 @@ func exact(field string, text *string, raw []byte) ([]byte, error) {
 	return raw, nil
 }
 
-// moment is a time in JSON: as in RFC 3339 or, for a year that this has not, in Unix milliseconds. Publishers say what they like, for example
+// jsonTime is a time in JSON: as in RFC 3339 or, for a year that this has not, in Unix milliseconds. Publishers say what they like, for example
 // microseconds for milliseconds.
-type moment struct{ time.Time }
+type jsonTime struct{ time.Time }
 
 // MarshalJSON implements json.Marshaler.
-func (m moment) MarshalJSON() ([]byte, error) {
+func (m jsonTime) MarshalJSON() ([]byte, error) {
 	if t := m.UTC(); t.Year() >= 0 && t.Year() <= 9999 {
 		return t.MarshalJSON()
 	}
@@ -233,7 +233,7 @@ func (m moment) MarshalJSON() ([]byte, error) {
 }
 
 // UnmarshalJSON implements json.Unmarshaler.
-func (m *moment) UnmarshalJSON(text []byte) error {
+func (m *jsonTime) UnmarshalJSON(text []byte) error {
 	if ms, err := strconv.ParseInt(string(text), 10, 64); err == nil {
 		m.Time = time.UnixMilli(ms)
 		if attr.OtherUnit(ms) == "seconds" { // MarshalJSON never writes such a number

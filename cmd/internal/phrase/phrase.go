@@ -11,8 +11,8 @@ import (
 // Metadata stands for the shard of the cluster's metadata where a topic is named.
 const Metadata = "(metadata)"
 
-// Place names a partition, or the metadata.
-func Place(topic string, partition uint32) string {
+// Partition names a partition, or the metadata.
+func Partition(topic string, partition uint32) string {
 	if topic == Metadata {
 		return topic
 	}
@@ -55,11 +55,11 @@ func Brokers[T ~uint64 | ~uint32](ids []T) string {
 // prefix is what errors of package client begin with, also within others.
 var prefix = regexp.MustCompile(`(^|: |\n)trunkline: `)
 
-// plainer has what Go says of a context that has ended, and what people say.
-var plainer = strings.NewReplacer("context deadline exceeded", "timed out", "context canceled: ", "", "context canceled", "interrupted")
+// contextErrors has what Go says of a context that has ended, and what people say.
+var contextErrors = strings.NewReplacer("context deadline exceeded", "timed out", "context canceled: ", "", "context canceled", "interrupted")
 
 // Error says an error to people.
 func Error(err error) string {
-	lines := strings.Split(plainer.Replace(prefix.ReplaceAllString(err.Error(), "$1")), "\n")
+	lines := strings.Split(contextErrors.Replace(prefix.ReplaceAllString(err.Error(), "$1")), "\n")
 	return strings.Join(slices.Compact(lines), "\n") // what ends a subscription also fails its Close
 }

@@ -21,8 +21,8 @@ func (d decimal) Set(text string) error {
 	return d.Value.Set(text)
 }
 
-// takes says what flags with numbers take, by type.
-var takes = map[string]string{
+// expectedValues says what flags with numbers take, by type.
+var expectedValues = map[string]string{
 	"bool": "true or false", "int": "a whole number", "int64": "a whole number", "uint": "a whole number, 0 or more",
 	"uint64": "a whole number, 0 or more", "uintSlice": "whole numbers without spaces, like 0,3",
 }
@@ -33,11 +33,11 @@ func flagError(cmd *cobra.Command, err error) error {
 	var value *pflag.InvalidValueError
 	var unknown *pflag.NotExistError
 	switch {
-	case errors.As(err, &value) && errors.As(err, &number) && takes[value.GetFlag().Value.Type()] != "":
+	case errors.As(err, &value) && errors.As(err, &number) && expectedValues[value.GetFlag().Value.Type()] != "":
 		if errors.Is(err, strconv.ErrRange) {
 			return fmt.Errorf("--%s %s is out of range", value.GetFlag().Name, value.GetValue())
 		}
-		return fmt.Errorf("--%s %q: it takes %s", value.GetFlag().Name, value.GetValue(), takes[value.GetFlag().Value.Type()])
+		return fmt.Errorf("--%s %q: it takes %s", value.GetFlag().Name, value.GetValue(), expectedValues[value.GetFlag().Value.Type()])
 	case errors.As(err, &value) && strings.HasPrefix(value.Unwrap().Error(), "time: "):
 		return fmt.Errorf("--%s %q: it takes a number and its unit, like 500ms, 30s or 5m", value.GetFlag().Name, value.GetValue())
 	case errors.As(err, &value):

@@ -20,17 +20,17 @@ func Finish(root *cobra.Command) {
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return errors.Join(unknownCommand(cmd, cmd.Flags().Args()), flagError(cmd, err))
 	})
-	strict(root)
+	validateArgs(root)
 }
 
-// once returns flags as help shows them: without the default value if the text tells it in words. The manual and the flags themselves keep it.
-func once(flags *pflag.FlagSet) *pflag.FlagSet {
+// withoutRepeatedDefaults returns flags as help shows them: without the default value if the text tells it in words. The manual and the flags themselves keep it.
+func withoutRepeatedDefaults(flags *pflag.FlagSet) *pflag.FlagSet {
 	shown := pflag.NewFlagSet("", pflag.ContinueOnError)
 	shown.SortFlags = flags.SortFlags
 	flags.VisitAll(func(f *pflag.Flag) {
 		flag := *f
 		if strings.Contains(flag.Usage, "(default") {
-			flag.Value, flag.DefValue = unsaid{flag.Value}, ""
+			flag.Value, flag.DefValue = hiddenDefault{flag.Value}, ""
 		}
 		if name := flag.Annotations[typeAnnotation]; len(name) > 0 {
 			flag.Value = retyped{flag.Value, name[0]}
@@ -58,14 +58,14 @@ type retyped struct {
 
 func (r retyped) Type() string { return r.name }
 
-// unsaid is a flag's value of which help shows only the type.
-type unsaid struct{ pflag.Value }
+// hiddenDefault is a flag's value of which help shows only the type.
+type hiddenDefault struct{ pflag.Value }
 
-func (unsaid) String() string { return "" }
+func (hiddenDefault) String() string { return "" }
 
-// strict gives a command that only has others below it something to run: cobra shows its help otherwise, whatever the arguments are.
+// validateArgs gives a command that only has others below it something to run: cobra shows its help otherwise, whatever the arguments are.
 // The others tell how they are used when their arguments are wrong.
-func strict(cmd *cobra.Command) {
+func validateArgs(cmd *cobra.Command) {
 	if cmd.HasSubCommands() && !cmd.Runnable() {
 		cmd.Args = unknownCommand
 		cmd.Annotations = map[string]string{"group": "true"} // its usage does not show that it can be run
@@ -89,7 +89,7 @@ func strict(cmd *cobra.Command) {
 		}
 	})
 	for _, below := range cmd.Commands() {
-		strict(below)
+		validateArgs(below)
 	}
 }
 
@@ -133,7 +133,7 @@ Use "{{.CommandPath}} [command] --help" for more information about a command.{{e
 
 func init() {
 	cobra.AddTemplateFunc("wrap", wrap)
-	cobra.AddTemplateFunc("once", once)
+	cobra.AddTemplateFunc("once", withoutRepeatedDefaults)
 	cobra.AddTemplateFunc("indent", func(cmd *cobra.Command) int { return cmd.NamePadding() + len("   ") })
 }
 

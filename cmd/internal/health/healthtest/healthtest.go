@@ -10,9 +10,9 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// Whole is a cluster of three brokers to which nothing is wrong: topic 1, calls, has four partitions on all of them.
-func Whole() *health.Facts {
-	c := &health.Facts{Topics: []client.Topic{{ID: 1, Name: "calls", Replicas: 3}}}
+// Healthy is a cluster of three brokers to which nothing is wrong: topic 1, calls, has four partitions on all of them.
+func Healthy() *health.Snapshot {
+	c := &health.Snapshot{Topics: []client.Topic{{ID: 1, Name: "calls", Replicas: 3}}}
 	all := []protocol.BrokerID{1, 2, 3}
 	for _, id := range all {
 		b := client.BrokerStatus{
@@ -33,24 +33,24 @@ func Whole() *health.Facts {
 }
 
 // Join adds a broker without replicas, of which the others say nothing.
-func Join(c *health.Facts, id protocol.BrokerID) {
+func Join(c *health.Snapshot, id protocol.BrokerID) {
 	b := c.Brokers[0]
 	b.ID, b.Peers = id, nil
 	c.Brokers = append(c.Brokers, b)
 }
 
-// Die ends the process of a broker, which everybody notices.
-func Die(c *health.Facts, id protocol.BrokerID, since time.Duration) {
-	Lose(c, id, client.PeerStatus{Broker: id, State: "dead", Since: since})
+// Kill ends the process of a broker, which everybody notices.
+func Kill(c *health.Snapshot, id protocol.BrokerID, since time.Duration) {
+	Disconnect(c, id, client.PeerStatus{Broker: id, State: "dead", Since: since})
 }
 
-// Vanish cuts the power of a broker's machine: nobody hears it, and nobody can know more.
-func Vanish(c *health.Facts, id protocol.BrokerID, silent time.Duration) {
-	Lose(c, id, client.PeerStatus{Broker: id, State: "suspect", Since: silent - 400*time.Millisecond, Silent: silent})
+// PowerOff cuts the power of a broker's machine: nobody hears it, and nobody can know more.
+func PowerOff(c *health.Snapshot, id protocol.BrokerID, silent time.Duration) {
+	Disconnect(c, id, client.PeerStatus{Broker: id, State: "suspect", Since: silent - 400*time.Millisecond, Silent: silent})
 }
 
-// Lose makes a broker silent here, and gives the others a belief about it.
-func Lose(c *health.Facts, id protocol.BrokerID, belief client.PeerStatus) {
+// Disconnect makes a broker silent here, and gives the others a belief about it.
+func Disconnect(c *health.Snapshot, id protocol.BrokerID, belief client.PeerStatus) {
 	for i := range c.Brokers {
 		b := &c.Brokers[i]
 		if b.ID == id {
