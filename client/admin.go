@@ -174,11 +174,11 @@ type BrokerStatus struct {
 	MetadataVoters []protocol.BrokerID
 	// Behind are partitions that it leads of which some replicas lack what it had a second ago or do not answer; replicas that a move
 	// adds do not count. LastStraw counts those that stop when one more replica is lost. Lists name the first 100, totals count all.
-	Behind      []AilingPartition
+	Behind      []UnhealthyPartition
 	BehindTotal int
 	LastStraw   int
 	// Leaderless are partitions of which it has a replica that has known no leader for 3 s.
-	Leaderless      []AilingPartition
+	Leaderless      []UnhealthyPartition
 	LeaderlessTotal int
 	Damaged         []string // what is damaged in its logs and not repaired
 	DamagedTotal    int
@@ -200,7 +200,7 @@ type BrokerStatus struct {
 	CertificateEnds         time.Time // zero: not known, its release does not tell
 
 	// Held are subscriptions that do not get on with a partition that it leads, the longest first: the first 100 of HeldTotal.
-	Held      []HeldSubscription
+	Held      []StalledSubscription
 	HeldTotal int
 	// Problems are what else is wrong with subscriptions, or was in the last ten minutes: one list for each kind.
 	Problems []ProblemList
@@ -238,9 +238,9 @@ type ExpiringCertificate struct {
 	Ends time.Time
 }
 
-// HeldSubscription is a subscription that has had consumers and records for them on a partition for more than a minute, and has acknowledged
+// StalledSubscription is a subscription that has had consumers and records for them on a partition for more than a minute, and has acknowledged
 // nothing there, or a shared one that has not got on for as long.
-type HeldSubscription struct {
+type StalledSubscription struct {
 	Topic        protocol.TopicID
 	Partition    protocol.Partition
 	Subscription string
@@ -256,7 +256,7 @@ type HeldSubscription struct {
 // receipts that were refused at publishing.
 type ProblemList struct {
 	Kind  protocol.Problem
-	Cases []HeldSubscription
+	Cases []StalledSubscription
 	Total int
 }
 

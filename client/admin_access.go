@@ -156,7 +156,7 @@ func (a *Admin) identity(ctx context.Context, name string) (*wire.Identity, erro
 func (a *Admin) identities(ctx context.Context, r *wire.Access) (*wire.AccessList, error) {
 	resp, _, err := a.c.cluster.Do(ctx, &wire.Request{Access: r})
 	if err == nil && resp.Access == nil {
-		err = errNoAnswer
+		err = errEmptyResponse
 	}
 	if err != nil {
 		return nil, a.c.closedOr(err)
@@ -226,12 +226,12 @@ func (a *Admin) changeIdentity(ctx context.Context, what string, c *wire.ChangeA
 	}
 	resp, unknown, err := a.c.cluster.Do(ctx, &wire.Request{ChangeAccess: c})
 	if unknown && (errors.Is(err, ErrInUse) || errors.Is(err, ErrNotFound)) { // perhaps an earlier attempt has made the change, and its answer was lost
-		if now, lost := a.identity(ctx, c.Identity); lost == nil && isMade(c, now) {
+		if now, lost := a.identity(ctx, c.Identity); lost == nil && isApplied(c, now) {
 			return new(identityOf(now)), nil
 		}
 	}
 	if err == nil && resp.ChangeAccess == nil {
-		err = errNoAnswer
+		err = errEmptyResponse
 	}
 	if err != nil {
 		return nil, fmt.Errorf("trunkline: %s identity %q: %w", what, c.Identity, a.c.closedOr(err))
@@ -239,8 +239,8 @@ func (a *Admin) changeIdentity(ctx context.Context, what string, c *wire.ChangeA
 	return new(identityOf(&resp.ChangeAccess.Identity)), nil
 }
 
-// isMade reports whether an identity, nil if there is none, is as a change leaves it.
-func isMade(c *wire.ChangeAccess, now *wire.Identity) bool {
+// isApplied reports whether an identity, nil if there is none, is as a change leaves it.
+func isApplied(c *wire.ChangeAccess, now *wire.Identity) bool {
 	if now == nil || c.Delete {
 		return now == nil && c.Delete
 	}
@@ -276,7 +276,7 @@ func isMade(c *wire.ChangeAccess, now *wire.Identity) bool {
 func (a *Admin) SwitchAccess(ctx context.Context, on, dryRun bool) error {
 	resp, _, err := a.c.cluster.Do(ctx, &wire.Request{ChangeAccess: &wire.ChangeAccess{Switch: &on, DryRun: dryRun}})
 	if err == nil && resp.ChangeAccess == nil {
-		err = errNoAnswer
+		err = errEmptyResponse
 	}
 	if err != nil {
 		what := map[bool]string{true: "on", false: "off"}[on]
@@ -293,7 +293,7 @@ func (a *Admin) SetStrict(ctx context.Context, on bool) error {
 	case errors.Is(err, &protocol.Error{Code: protocol.CodeInvalidRequest}): // an older broker skips the field and finds the request empty
 		err = protocol.Errorf(protocol.CodeUnsupported, "the broker's release has no strict mode: upgrade all brokers")
 	case err == nil && resp.ChangeAccess == nil:
-		err = errNoAnswer
+		err = errEmptyResponse
 	}
 	if err != nil {
 		return fmt.Errorf("trunkline: set strict mode: %w", a.c.closedOr(err))
@@ -308,7 +308,7 @@ func (a *Admin) ExplainAccess(ctx context.Context, identity string, may Rule) (*
 		Identity: identity, Role: may.Role, Topic: may.Topics, Subscription: may.Subscription,
 	}})
 	if err == nil && resp.ExplainAccess == nil {
-		err = errNoAnswer
+		err = errEmptyResponse
 	}
 	if err != nil {
 		return nil, fmt.Errorf("trunkline: explain access: %w", a.c.closedOr(err))
@@ -329,7 +329,7 @@ func (a *Admin) ConnectedClients(ctx context.Context) ([]BrokerClients, error) {
 	}
 	asked.Wait()
 	if ctx.Err() != nil {
-		return nil, fmt.Errorf("trunkline: list clients: %w", over(ctx))
+		return nil, fmt.Errorf("trunkline: list clients: %w", contextErr(ctx))
 	}
 	for _, b := range out {
 		if errors.Is(b.Err, ErrForbidden) {
@@ -342,9 +342,9 @@ func (a *Admin) ConnectedClients(ctx context.Context) ([]BrokerClients, error) {
 func (a *Admin) clientsOf(ctx context.Context, broker protocol.BrokerID) ([]ConnectedClient, error) {
 	var out []ConnectedClient
 	for after := uint64(0); ; {
-		ans := a.ask(ctx, []protocol.BrokerID{broker}, &wire.Request{ListClients: &wire.ListClients{After: after}})[broker]
+		ans := a.broadcast(ctx, []protocol.BrokerID{broker}, &wire.Request{ListClients: &wire.ListClients{After: after}})[broker]
 		if ans.err == nil && ans.resp.ListClients == nil {
-			ans.err = errNoAnswer
+			ans.err = errEmptyResponse
 		}
 		if ans.err != nil {
 			return out, a.c.closedOr(ans.err)

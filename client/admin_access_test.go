@@ -33,6 +33,6 @@ func TestChangesWhoseAnswerWasLost(t *testing.T) {
 		{wire.ChangeAccess{Drop: []string{"token-0"}, Suspend: new(true)}, &wire.Identity{}, false},
 		{wire.ChangeAccess{Drop: []string{"token-0"}, Quota: &wire.QuotaChange{Partitions: new(uint32(1))}}, &wire.Identity{}, false},
 	} {
-		require.Equal(t, tc.made, isMade(&tc.change, tc.now), "%+v %+v", tc.change, tc.now)
+		require.Equal(t, tc.made, isApplied(&tc.change, tc.now), "%+v %+v", tc.change, tc.now)
 	}
 }

@@ -20,7 +20,7 @@ func (a *Admin) SetBrokerState(ctx context.Context, broker protocol.BrokerID, st
 		SetBrokerState: &wire.SetBrokerState{Broker: broker, State: state},
 	})
 	if err == nil && resp.SetBrokerState == nil {
-		err = errNoAnswer
+		err = errEmptyResponse
 	}
 	if err != nil {
 		return fmt.Errorf("trunkline: make broker %d %s: %w", broker, state, a.c.closedOr(err))
@@ -37,7 +37,7 @@ func (a *Admin) SetBrokerState(ctx context.Context, broker protocol.BrokerID, st
 func (a *Admin) RaiseLevel(ctx context.Context, level protocol.Level) (protocol.Level, error) {
 	resp, _, err := a.c.cluster.Do(ctx, &wire.Request{RaiseLevel: &wire.RaiseLevel{Level: level}})
 	if err == nil && resp.RaiseLevel == nil {
-		err = errNoAnswer
+		err = errEmptyResponse
 	}
 	if err != nil {
 		return 0, fmt.Errorf("trunkline: raise the cluster to level %d: %w", level, a.c.closedOr(err))
@@ -49,7 +49,7 @@ func (a *Admin) RaiseLevel(ctx context.Context, level protocol.Level) (protocol.
 func (a *Admin) Moves(ctx context.Context) ([]Move, error) {
 	resp, _, err := a.c.cluster.Do(ctx, &wire.Request{ListMoves: &wire.ListMoves{}})
 	if err == nil && resp.ListMoves == nil {
-		err = errNoAnswer
+		err = errEmptyResponse
 	}
 	if err != nil {
 		return nil, fmt.Errorf("trunkline: list moves: %w", a.c.closedOr(err))

@@ -16,15 +16,15 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// askTimeout bounds how long one broker is waited for when all are asked, so that a dead one does not
+// brokerTimeout bounds how long one broker is waited for when all are asked, so that a dead one does not
 // take the whole of the caller's time.
-const askTimeout = 2 * time.Second
+const brokerTimeout = 2 * time.Second
 
-// askDeadTimeout is the same for a broker that the others believe dead. If it answers this client all the same, that is time enough.
-const askDeadTimeout = 500 * time.Millisecond
+// deadBrokerTimeout is the same for a broker that the others believe dead. If it answers this client all the same, that is time enough.
+const deadBrokerTimeout = 500 * time.Millisecond
 
-// askAgain is the pause before leaders are asked again.
-const askAgain = 100 * time.Millisecond
+// leaderRetryDelay is the pause before leaders are asked again.
+const leaderRetryDelay = 100 * time.Millisecond
 
 // CreateTopic creates a topic and returns it. If the call was repeated because an answer got lost, it
 // still succeeds once.
@@ -51,7 +51,7 @@ func (a *Admin) CreateTopic(ctx context.Context, name string, spec TopicSpec) (*
 		RequestID: rand.Uint64(),
 	}})
 	if err == nil && resp.CreateTopic == nil {
-		err = errNoAnswer
+		err = errEmptyResponse
 	}
 	if err != nil {
 		return nil, fmt.Errorf("trunkline: create topic %q: %w", name, a.c.closedOr(err))
@@ -60,7 +60,7 @@ func (a *Admin) CreateTopic(ctx context.Context, name string, spec TopicSpec) (*
 	return &t, nil
 }
 
-var errNoAnswer = errors.New("the broker's response lacks the answer")
+var errEmptyResponse = errors.New("the broker's response lacks the answer")
 
 func invalidName(what, name string) error {
 	return protocol.Errorf(protocol.CodeInvalidName, "%s name %q: 1 to %d letters, digits, '.', '_' or '-'",
@@ -113,7 +113,7 @@ func (a *Admin) AlterTopic(ctx context.Context, name string, change TopicChange)
 	}
 	resp, _, err := a.c.cluster.Do(ctx, &wire.Request{AlterTopic: req})
 	if err == nil && resp.AlterTopic == nil {
-		err = errNoAnswer
+		err = errEmptyResponse
 	}
 	if err != nil {
 		return nil, fmt.Errorf("trunkline: alter topic %q: %w", name, a.c.closedOr(err))
@@ -152,42 +152,42 @@ func (a *Admin) topic(t *wire.TopicInfo) Topic {
 	return out
 }
 
-// answer is what one broker said.
-type answer struct {
+// brokerResponse is what one broker said.
+type brokerResponse struct {
 	resp *wire.Response
 	err  error
 }
 
-// ask sends a request to several brokers at once and waits for each at most askTimeout.
-func (a *Admin) ask(
+// broadcast sends a request to several brokers at once and waits for each at most askTimeout.
+func (a *Admin) broadcast(
 	ctx context.Context, brokers []protocol.BrokerID, req *wire.Request,
-) map[protocol.BrokerID]answer {
+) map[protocol.BrokerID]brokerResponse {
 	requests := make(map[protocol.BrokerID]*wire.Request, len(brokers))
 	for _, b := range brokers {
 		requests[b] = req
 	}
-	return a.askEach(ctx, requests)
+	return a.requestEach(ctx, requests)
 }
 
-// askEach is ask with a request for each broker.
-func (a *Admin) askEach(ctx context.Context, requests map[protocol.BrokerID]*wire.Request) map[protocol.BrokerID]answer {
-	return a.askWithin(ctx, askTimeout, requests)
+// requestEach is ask with a request for each broker.
+func (a *Admin) requestEach(ctx context.Context, requests map[protocol.BrokerID]*wire.Request) map[protocol.BrokerID]brokerResponse {
+	return a.requestEachWithin(ctx, brokerTimeout, requests)
 }
 
-// askWithin is askEach with another limit than askTimeout.
-func (a *Admin) askWithin(ctx context.Context, limit time.Duration, requests map[protocol.BrokerID]*wire.Request) map[protocol.BrokerID]answer {
+// requestEachWithin is askEach with another limit than askTimeout.
+func (a *Admin) requestEachWithin(ctx context.Context, limit time.Duration, requests map[protocol.BrokerID]*wire.Request) map[protocol.BrokerID]brokerResponse {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	answers := make(map[protocol.BrokerID]answer, len(requests))
+	answers := make(map[protocol.BrokerID]brokerResponse, len(requests))
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for b, req := range requests {
 		wg.Go(func() {
-			ctx, cancel := a.patience(ctx, b)
+			ctx, cancel := a.cancelIfDead(ctx, b)
 			defer cancel()
 			resp, err := a.c.cluster.DoOn(ctx, b, req)
 			mu.Lock()
-			answers[b] = answer{resp, err}
+			answers[b] = brokerResponse{resp, err}
 			mu.Unlock()
 		})
 	}
@@ -198,15 +198,15 @@ func (a *Admin) askWithin(ctx context.Context, limit time.Duration, requests map
 // errBelievedDead is why a broker is not waited for.
 var errBelievedDead = fmt.Errorf("no answer, and the other brokers believe it dead: %w", context.DeadlineExceeded)
 
-// patience returns a context that ends early for a broker that is dead, or dies meanwhile.
-func (a *Admin) patience(ctx context.Context, id protocol.BrokerID) (context.Context, context.CancelFunc) {
+// cancelIfDead returns a context that ends early for a broker that is dead, or dies meanwhile.
+func (a *Admin) cancelIfDead(ctx context.Context, id protocol.BrokerID) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
 		for ctx.Err() == nil {
 			image, changed := a.c.cluster.Image()
 			var enough <-chan time.Time
 			if slices.ContainsFunc(image.Brokers, func(b wire.BrokerInfo) bool { return b.ID == id && !b.Alive }) {
-				enough = time.After(askDeadTimeout)
+				enough = time.After(deadBrokerTimeout)
 			}
 			select {
 			case <-ctx.Done():
@@ -230,8 +230,8 @@ func (a *Admin) brokers() []protocol.BrokerID {
 	return ids
 }
 
-// passes reports whether leaders can be asked again after an error: one that is new, or back, may answer. Those that cannot be reached count too.
-func passes(err error) bool {
+// isTransient reports whether leaders can be asked again after an error: one that is new, or back, may answer. Those that cannot be reached count too.
+func isTransient(err error) bool {
 	var pe *protocol.Error
 	return !errors.Is(err, cluster.ErrClosed) && (!errors.As(err, &pe) || pe.Code.Retryable())
 }
@@ -248,11 +248,11 @@ func (a *Admin) DescribeTopic(ctx context.Context, name string) (*TopicDescripti
 	if a.view != 0 {
 		asked = []protocol.BrokerID{a.view}
 	}
-	answers := a.ask(ctx, asked, &wire.Request{
+	answers := a.broadcast(ctx, asked, &wire.Request{
 		PartitionState: &wire.PartitionStateRequest{Topic: info.ID},
 	})
 	if ctx.Err() != nil {
-		return nil, fmt.Errorf("trunkline: describe topic %q: %w", name, over(ctx))
+		return nil, fmt.Errorf("trunkline: describe topic %q: %w", name, contextErr(ctx))
 	}
 	for _, ans := range answers {
 		if ans.err != nil || ans.resp.PartitionState == nil {
@@ -280,8 +280,8 @@ func (a *Admin) observe(topic protocol.TopicID, states *wire.PartitionStates) {
 }
 
 // describe puts one partition together from the answers of its replicas.
-func describe(p TopicPartition, answers map[protocol.BrokerID]answer) PartitionDescription {
-	if !follows(p, answers) {
+func describe(p TopicPartition, answers map[protocol.BrokerID]brokerResponse) PartitionDescription {
+	if !leaderConfirmed(p, answers) {
 		p.Leader = 0
 	}
 	d := PartitionDescription{TopicPartition: p}
@@ -303,8 +303,8 @@ func describe(p TopicPartition, answers map[protocol.BrokerID]answer) PartitionD
 	return d
 }
 
-// follows reports whether a replica names the partition's leader as its own: what this client heard last may be over.
-func follows(p TopicPartition, answers map[protocol.BrokerID]answer) bool {
+// leaderConfirmed reports whether a replica names the partition's leader as its own: what this client heard last may be over.
+func leaderConfirmed(p TopicPartition, answers map[protocol.BrokerID]brokerResponse) bool {
 	return slices.ContainsFunc(p.Replicas, func(b protocol.BrokerID) bool {
 		s, err := stateOf(p.Partition, answers[b])
 		return err == nil && s.Leader == p.Leader
@@ -312,12 +312,12 @@ func follows(p TopicPartition, answers map[protocol.BrokerID]answer) bool {
 }
 
 // stateOf finds a partition in a broker's answer.
-func stateOf(p protocol.Partition, ans answer) (*wire.PartitionState, error) {
+func stateOf(p protocol.Partition, ans brokerResponse) (*wire.PartitionState, error) {
 	if ans.err != nil {
 		return nil, ans.err
 	}
 	if ans.resp == nil || ans.resp.PartitionState == nil {
-		return nil, errNoAnswer
+		return nil, errEmptyResponse
 	}
 	for i := range ans.resp.PartitionState.Partitions {
 		if s := &ans.resp.PartitionState.Partitions[i]; s.Partition == p {
@@ -330,9 +330,9 @@ func stateOf(p protocol.Partition, ans answer) (*wire.PartitionState, error) {
 // ClusterStatus asks every broker. Brokers that do not answer within two seconds are listed with the
 // error. With ErrForbidden the brokers are listed without their answers.
 func (a *Admin) ClusterStatus(ctx context.Context) ([]BrokerStatus, error) {
-	answers := a.ask(ctx, a.brokers(), &wire.Request{ClusterStatus: &wire.ClusterStatusRequest{}})
+	answers := a.broadcast(ctx, a.brokers(), &wire.Request{ClusterStatus: &wire.ClusterStatusRequest{}})
 	if ctx.Err() != nil {
-		return nil, fmt.Errorf("trunkline: cluster status: %w", over(ctx))
+		return nil, fmt.Errorf("trunkline: cluster status: %w", contextErr(ctx))
 	}
 	var out []BrokerStatus
 	for _, b := range a.c.Brokers() {
@@ -344,7 +344,7 @@ func (a *Admin) ClusterStatus(ctx context.Context) ([]BrokerStatus, error) {
 		case ans.err != nil:
 			s.Err = ans.err
 		case ans.resp.ClusterStatus == nil:
-			s.Err = errNoAnswer
+			s.Err = errEmptyResponse
 		default:
 			s.fill(ans.resp.ClusterStatus)
 		}
@@ -368,8 +368,8 @@ func (s *BrokerStatus) fill(w *wire.ClusterStatus) {
 	s.NotReady, s.Missing = w.NotReady, int(w.Missing)
 	s.DiskFree, s.DiskTotal, s.DiskReserve = w.DiskFree, w.DiskTotal, w.DiskReserve
 	s.RepairAfter, s.MetadataVoters = time.Duration(w.RepairAfterMillis)*time.Millisecond, w.MetadataVoters
-	s.Behind, s.BehindTotal, s.LastStraw = ailingOf(w.Behind), int(w.BehindTotal), int(w.LastStraw)
-	s.Leaderless, s.LeaderlessTotal = ailingOf(w.Leaderless), int(w.LeaderlessTotal)
+	s.Behind, s.BehindTotal, s.LastStraw = unhealthyOf(w.Behind), int(w.BehindTotal), int(w.LastStraw)
+	s.Leaderless, s.LeaderlessTotal = unhealthyOf(w.Leaderless), int(w.LeaderlessTotal)
 	s.Damaged, s.DamagedTotal = w.Damaged, int(w.DamagedTotal)
 	s.Level, s.Levels = max(w.Level, protocol.FirstLevel), protocol.Levels{Lowest: w.Lowest, Highest: w.Highest}.Stated()
 	s.ClockAhead = time.Duration(int64(w.ClockAheadMillis)-int64(w.ClockBehindMillis)) * time.Millisecond
@@ -382,9 +382,9 @@ func (s *BrokerStatus) fill(w *wire.ClusterStatus) {
 	s.HeldTotal, s.Open, s.NotStrict = int(w.HeldTotal), w.Open, w.NotStrict
 	s.Authorless, s.AuthorlessTotal = w.Authorless, int(w.AuthorlessTotal)
 	s.ProviderError, s.ProviderKeys = w.ProviderError, int(w.ProviderKeys)
-	s.Held = heldOf(w.Held)
+	s.Held = stalledOf(w.Held)
 	for _, l := range w.Problems {
-		s.Problems = append(s.Problems, ProblemList{Kind: protocol.Problem(l.Kind), Cases: heldOf(l.Cases), Total: int(l.Total)})
+		s.Problems = append(s.Problems, ProblemList{Kind: protocol.Problem(l.Kind), Cases: stalledOf(l.Cases), Total: int(l.Total)})
 	}
 	s.fillReplicas(w)
 	s.Unnamed, s.Traffic = w.Unnamed, trafficOf(w.Traffic)
@@ -400,9 +400,9 @@ func (s *BrokerStatus) fill(w *wire.ClusterStatus) {
 	}
 }
 
-func heldOf(all []wire.HeldSubscription) (out []HeldSubscription) {
+func stalledOf(all []wire.HeldSubscription) (out []StalledSubscription) {
 	for _, h := range all {
-		out = append(out, HeldSubscription{
+		out = append(out, StalledSubscription{
 			Topic: h.Topic, Partition: h.Partition, Subscription: h.Subscription, Cursor: h.Cursor, Records: h.Records,
 			For: time.Duration(h.HeldMillis) * time.Millisecond, Consumer: h.Consumer, Why: h.Why,
 		})

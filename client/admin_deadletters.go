@@ -16,13 +16,13 @@ import (
 const (
 	// resendSubscription is the shared subscription under which dead letters are sent back. It knows which ones were.
 	resendSubscription = protocol.ResendSubscription
-	// resendAhead is how many dead letters are looked at at once, resendQuiet how long none may come before it is asked whether there are more.
-	resendAhead = 1000
-	resendQuiet = 500 * time.Millisecond
+	// resendPrefetch is how many dead letters are looked at at once, resendQuiet how long none may come before it is asked whether there are more.
+	resendPrefetch    = 1000
+	resendIdleTimeout = 500 * time.Millisecond
 	// resendTimeout is how long a pass may look at dead letters that stay.
 	resendTimeout = time.Hour
-	// resendMostKept is the brokers' limit of open messages: while as many of a partition are held, it hands out no others.
-	resendMostKept = 100_000
+	// resendMaxHeld is the brokers' limit of open messages: while as many of a partition are held, it hands out no others.
+	resendMaxHeld = 100_000
 )
 
 // DeadLetter is a message that workers rejected, or tried as often as they may.
@@ -41,7 +41,7 @@ type DeadLetter struct {
 
 // deadLetter reads a record of a dead-letter topic, and reports whether it is a receipt that shares the topic.
 func deadLetter(m *Message) (d *DeadLetter, receipt bool) {
-	e, _ := EndingOf(m)
+	e, _ := ParseJobOutcome(m)
 	var kind string
 	d = &DeadLetter{
 		Message: *m, Topic: e.Topic, Partition: e.Partition, Offset: e.Offset, Subscription: e.Subscription, Outcome: e.Outcome, Reason: e.Reason,
@@ -70,8 +70,8 @@ func deadLetter(m *Message) (d *DeadLetter, receipt bool) {
 //
 // If it could not look at all, the error says why: ErrInUse while another call holds some, ErrLimitExceeded when 100 000 of a partition stay.
 func (a *Admin) ResendDeadLetters(ctx context.Context, topic string, choose func(*DeadLetter) (bool, error)) (sent int, err error) {
-	r := &resending{topic: topic, worker: "resend-" + randomID().String()}
-	w, err := a.c.Worker(ctx, topic, resendSubscription, WithWorkerName(r.worker), WithPrefetch(resendAhead), WithJobTimeout(resendTimeout))
+	r := &resendPass{topic: topic, worker: "resend-" + randomID().String()}
+	w, err := a.c.Worker(ctx, topic, resendSubscription, WithWorkerName(r.worker), WithPrefetch(resendPrefetch), WithJobTimeout(resendTimeout))
 	if err != nil {
 		return 0, err
 	}
@@ -143,7 +143,7 @@ func (a *Admin) ResumeResends(ctx context.Context, topic string) (pending int, e
 }
 
 // nextDeadLetter returns the next message that is due, nil if there is none.
-func (a *Admin) nextDeadLetter(ctx context.Context, w *Worker, r *resending) (*Job, error) {
+func (a *Admin) nextDeadLetter(ctx context.Context, w *Worker, r *resendPass) (*Job, error) {
 	for !r.done() {
 		if j, err := r.receive(ctx, w); j != nil || err != nil {
 			return j, err
@@ -160,8 +160,8 @@ func (a *Admin) nextDeadLetter(ctx context.Context, w *Worker, r *resending) (*J
 	return nil, nil
 }
 
-// resending is one pass through a dead-letter topic.
-type resending struct {
+// resendPass is one pass through a dead-letter topic.
+type resendPass struct {
 	topic, worker string
 	partitions    []resendPartition // that the topic had when the pass began
 	stay          []*Job            // held to the end of the pass, or they would come again
@@ -176,7 +176,7 @@ type resendPartition struct {
 }
 
 // begin notes what is due.
-func (r *resending) begin(logs []PartitionDescription, states []SubscriptionState) {
+func (r *resendPass) begin(logs []PartitionDescription, states []SubscriptionState) {
 	for _, l := range logs {
 		r.partitions = append(r.partitions, resendPartition{end: l.Next, left: uint64(l.Next - l.Start), kept: map[protocol.Offset]bool{}})
 	}
@@ -186,7 +186,7 @@ func (r *resending) begin(logs []PartitionDescription, states []SubscriptionStat
 }
 
 // known yields the partitions whose leaders know the subscription.
-func (r *resending) known(states []SubscriptionState) iter.Seq2[*resendPartition, SubscriptionState] {
+func (r *resendPass) known(states []SubscriptionState) iter.Seq2[*resendPartition, SubscriptionState] {
 	return func(yield func(*resendPartition, SubscriptionState) bool) {
 		for _, s := range states {
 			if p := r.partition(s.Partition); p != nil && s.Subscription == resendSubscription && s.Queue != nil && !yield(p, s) {
@@ -197,20 +197,20 @@ func (r *resending) known(states []SubscriptionState) iter.Seq2[*resendPartition
 }
 
 // partition returns nil for one that was added after the pass began.
-func (r *resending) partition(p protocol.Partition) *resendPartition {
+func (r *resendPass) partition(p protocol.Partition) *resendPartition {
 	if int(p) >= len(r.partitions) {
 		return nil
 	}
 	return &r.partitions[p]
 }
 
-func (r *resending) done() bool {
+func (r *resendPass) done() bool {
 	return !slices.ContainsFunc(r.partitions, func(p resendPartition) bool { return p.left > 0 })
 }
 
 // receive returns the next message that is due, nil if none has come for resendQuiet.
-func (r *resending) receive(ctx context.Context, w *Worker) (*Job, error) {
-	quiet, cancel := context.WithTimeout(ctx, resendQuiet)
+func (r *resendPass) receive(ctx context.Context, w *Worker) (*Job, error) {
+	quiet, cancel := context.WithTimeout(ctx, resendIdleTimeout)
 	defer cancel()
 	for quiet.Err() == nil {
 		j, err := w.Receive(quiet)
@@ -227,7 +227,7 @@ func (r *resending) receive(ctx context.Context, w *Worker) (*Job, error) {
 }
 
 // take reports whether a message is due, and counts it if so. One that was kept comes again if its lease was lost.
-func (r *resending) take(j *Job) bool {
+func (r *resendPass) take(j *Job) bool {
 	p := r.partition(j.Partition)
 	if p == nil || j.Offset >= p.end || p.kept[j.Offset] {
 		return false
@@ -236,7 +236,7 @@ func (r *resending) take(j *Job) bool {
 	return true
 }
 
-func (r *resending) keep(j *Job) {
+func (r *resendPass) keep(j *Job) {
 	r.stay = append(r.stay, j)
 	if p := r.partition(j.Partition); p != nil {
 		p.kept[j.Offset] = true
@@ -244,13 +244,13 @@ func (r *resending) keep(j *Job) {
 }
 
 // review gives up the partitions from which the rest will not come. It goes on waiting for what a pass that was killed holds: that lease ends.
-func (r *resending) review(states []SubscriptionState) {
+func (r *resendPass) review(states []SubscriptionState) {
 	for p, s := range r.known(states) {
 		kept := uint64(len(p.kept))
 		switch {
 		case p.left == 0:
 			continue
-		case kept >= resendMostKept:
+		case kept >= resendMaxHeld:
 			r.missed = fmt.Errorf("trunkline: dead letters of %q: %w", r.topic, protocol.Errorf(protocol.CodeLimitExceeded,
 				"%d of partition %d were not looked at, since %d before them stay: send those back first", p.left, s.Partition, kept))
 		case s.Queue.Held > kept && slices.ContainsFunc(s.Consumers, func(name string) bool { return name != r.worker }):

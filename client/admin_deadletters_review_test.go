@@ -11,7 +11,7 @@ import (
 
 // TestAPassWaitsOnlyForWhatCanCome when no dead letter has come for a while.
 func TestAPassWaitsOnlyForWhatCanCome(t *testing.T) {
-	require.Equal(t, state.MaxOpenJobs, resendMostKept)
+	require.Equal(t, state.MaxOpenJobs, resendMaxHeld)
 	for name, tc := range map[string]struct {
 		kept   int
 		queue  QueueState
@@ -21,9 +21,9 @@ func TestAPassWaitsOnlyForWhatCanCome(t *testing.T) {
 		"they wait":              {kept: 2, queue: QueueState{Waiting: 5, Held: 2}},
 		"a killed pass has them": {kept: 2, queue: QueueState{Held: 7}},
 		"retention took them":    {kept: 2, queue: QueueState{Held: 2}, done: true},
-		"too many stay":          {kept: resendMostKept, queue: QueueState{Waiting: 5, Held: resendMostKept}, done: true, missed: ErrLimitExceeded},
+		"too many stay":          {kept: resendMaxHeld, queue: QueueState{Waiting: 5, Held: resendMaxHeld}, done: true, missed: ErrLimitExceeded},
 	} {
-		r := resending{worker: "me"}
+		r := resendPass{worker: "me"}
 		r.begin([]PartitionDescription{{Next: protocol.Offset(tc.kept + 5)}}, nil)
 		var j Job
 		for j.Offset = range protocol.Offset(tc.kept) {

@@ -49,8 +49,8 @@ type PlannedStep struct {
 	Reason    string
 }
 
-// AilingPartition is a partition in trouble.
-type AilingPartition struct {
+// UnhealthyPartition is a partition in trouble.
+type UnhealthyPartition struct {
 	Topic     protocol.TopicID // 0: the cluster's metadata
 	Partition protocol.Partition
 	Brokers   []protocol.BrokerID // of the replicas that lack something
@@ -59,7 +59,7 @@ type AilingPartition struct {
 // ClusterPlan asks every broker, because nobody knows everything: who leads a partition knows how its move gets on, and who leads the
 // metadata knows what comes next. Brokers that do not answer within two seconds are listed; if none answers, that is the error.
 func (a *Admin) ClusterPlan(ctx context.Context) (*Plan, error) {
-	answers := a.ask(ctx, a.brokers(), &wire.Request{ClusterPlan: &wire.ClusterPlanRequest{}})
+	answers := a.broadcast(ctx, a.brokers(), &wire.Request{ClusterPlan: &wire.ClusterPlanRequest{}})
 	var plans []*wire.ClusterPlan
 	out := &Plan{}
 	var last error
@@ -68,16 +68,16 @@ func (a *Admin) ClusterPlan(ctx context.Context) (*Plan, error) {
 		case ans.err != nil:
 			out.Silent, last = append(out.Silent, b), ans.err
 		case ans.resp.ClusterPlan == nil:
-			out.Silent, last = append(out.Silent, b), errNoAnswer
+			out.Silent, last = append(out.Silent, b), errEmptyResponse
 		default:
 			plans = append(plans, ans.resp.ClusterPlan)
 		}
 	}
 	if ctx.Err() != nil {
-		last = over(ctx)
+		last = contextErr(ctx)
 	}
 	if len(plans) == 0 {
-		return nil, fmt.Errorf("trunkline: cluster plan: %w", a.c.closedOr(cmp.Or(last, errNoAnswer)))
+		return nil, fmt.Errorf("trunkline: cluster plan: %w", a.c.closedOr(cmp.Or(last, errEmptyResponse)))
 	}
 	out.merge(plans)
 	return out, nil
@@ -126,10 +126,10 @@ func moveOf(m wire.Move) Move {
 	return Move{ID: m.ID, Topic: m.Topic, Partition: m.Partition, Add: m.Add, Remove: m.Remove, Undo: m.Undo}
 }
 
-func ailingOf(all []wire.AilingPartition) []AilingPartition {
-	out := make([]AilingPartition, 0, len(all))
+func unhealthyOf(all []wire.AilingPartition) []UnhealthyPartition {
+	out := make([]UnhealthyPartition, 0, len(all))
 	for _, p := range all {
-		out = append(out, AilingPartition(p))
+		out = append(out, UnhealthyPartition(p))
 	}
 	return out
 }

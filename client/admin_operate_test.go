@@ -40,21 +40,21 @@ func TestPlansAreMerged(t *testing.T) {
 
 // TestALeaderIsShownWhileSomebodyFollowsIt: the client remembers whom it heard of last, and that one may be gone.
 func TestALeaderIsShownWhileSomebodyFollowsIt(t *testing.T) {
-	says := func(leader protocol.BrokerID, next protocol.Offset) answer {
-		return answer{resp: &wire.Response{PartitionState: &wire.PartitionStates{Partitions: []wire.PartitionState{{Leader: leader, Next: next}}}}}
+	says := func(leader protocol.BrokerID, next protocol.Offset) brokerResponse {
+		return brokerResponse{resp: &wire.Response{PartitionState: &wire.PartitionStates{Partitions: []wire.PartitionState{{Leader: leader, Next: next}}}}}
 	}
-	gone := answer{err: errNoAnswer}
+	gone := brokerResponse{err: errEmptyResponse}
 	p := TopicPartition{Leader: 1, Epoch: 7, Replicas: []protocol.BrokerID{1, 2, 3}}
 	for name, c := range map[string]struct {
-		answers map[protocol.BrokerID]answer
+		answers map[protocol.BrokerID]brokerResponse
 		leader  protocol.BrokerID
 		next    protocol.Offset
 	}{
-		"leads":                   {map[protocol.BrokerID]answer{1: says(1, 5), 2: says(1, 9), 3: gone}, 1, 5},
-		"is slow to answer":       {map[protocol.BrokerID]answer{1: gone, 2: says(1, 9), 3: says(0, 8)}, 1, 9},
-		"is gone, no majority":    {map[protocol.BrokerID]answer{1: gone, 2: gone, 3: says(0, 8)}, 0, 8},
-		"lost its majority":       {map[protocol.BrokerID]answer{1: says(0, 9), 2: gone, 3: gone}, 0, 9},
-		"nobody answers, so none": {map[protocol.BrokerID]answer{1: gone, 2: gone, 3: gone}, 0, 0},
+		"leads":                   {map[protocol.BrokerID]brokerResponse{1: says(1, 5), 2: says(1, 9), 3: gone}, 1, 5},
+		"is slow to answer":       {map[protocol.BrokerID]brokerResponse{1: gone, 2: says(1, 9), 3: says(0, 8)}, 1, 9},
+		"is gone, no majority":    {map[protocol.BrokerID]brokerResponse{1: gone, 2: gone, 3: says(0, 8)}, 0, 8},
+		"lost its majority":       {map[protocol.BrokerID]brokerResponse{1: says(0, 9), 2: gone, 3: gone}, 0, 9},
+		"nobody answers, so none": {map[protocol.BrokerID]brokerResponse{1: gone, 2: gone, 3: gone}, 0, 0},
 	} {
 		d := describe(p, c.answers)
 		require.Equal(t, c.leader, d.Leader, name)

@@ -56,7 +56,7 @@ func (a *Admin) parkedOn(ctx context.Context, topic string, p protocol.Partition
 			Topic: info.ID, Partition: p, Subscription: subscription, After: after,
 		}})
 		if err == nil && resp.ListParked == nil {
-			err = errNoAnswer
+			err = errEmptyResponse
 		}
 		if err != nil {
 			return nil, err

@@ -56,7 +56,7 @@ func (a *Admin) policy(ctx context.Context, topic, subscription string, set *wir
 		return PolicyInfo{}, err
 	}
 	if resp.SubscriptionPolicy == nil {
-		return PolicyInfo{}, errNoAnswer
+		return PolicyInfo{}, errEmptyResponse
 	}
 	p := &resp.SubscriptionPolicy.Policy
 	return PolicyInfo{JobPolicy: *jobPolicy(p), Author: p.Author}, nil

@@ -24,7 +24,7 @@ func (a *Admin) Producers(ctx context.Context) ([]NamedProducer, error) {
 	for after := ""; ; after = out[len(out)-1].Name {
 		resp, _, err := a.c.cluster.Do(ctx, &wire.Request{ListProducers: &wire.ListProducers{After: after}})
 		if err == nil && resp.ListProducers == nil {
-			err = errNoAnswer
+			err = errEmptyResponse
 		}
 		if err != nil {
 			return nil, fmt.Errorf("trunkline: list producers: %w", a.c.closedOr(err))

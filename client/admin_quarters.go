@@ -37,11 +37,11 @@ type Quarter struct {
 // Quarters returns what the brokers counted in the last 24 hours, the oldest quarter of an hour first. The last one goes on. Brokers that do not
 // answer within two seconds are Missing.
 func (a *Admin) Quarters(ctx context.Context) ([]Quarter, error) {
-	answers := a.ask(ctx, a.brokers(), &wire.Request{ListQuarters: &wire.ListQuarters{}})
+	answers := a.broadcast(ctx, a.brokers(), &wire.Request{ListQuarters: &wire.ListQuarters{}})
 	if ctx.Err() != nil {
-		return nil, fmt.Errorf("trunkline: list quarters: %w", over(ctx))
+		return nil, fmt.Errorf("trunkline: list quarters: %w", contextErr(ctx))
 	}
-	books, err := map[protocol.BrokerID][]wire.Quarter{}, errNoAnswer
+	books, err := map[protocol.BrokerID][]wire.Quarter{}, errEmptyResponse
 	for id, ans := range answers {
 		if ans.err == nil && ans.resp.ListQuarters != nil {
 			books[id] = ans.resp.ListQuarters.Quarters
@@ -55,11 +55,11 @@ func (a *Admin) Quarters(ctx context.Context) ([]Quarter, error) {
 	if len(books) == 0 {
 		return nil, fmt.Errorf("trunkline: list quarters: %w", a.c.closedOr(err))
 	}
-	return addUp(slices.Sorted(maps.Keys(answers)), books), nil
+	return mergeQuarters(slices.Sorted(maps.Keys(answers)), books), nil
 }
 
-// addUp merges what brokers counted. One that has a quarter before, and not this one, did not run; one whose book begins later is new.
-func addUp(brokers []protocol.BrokerID, books map[protocol.BrokerID][]wire.Quarter) (all []Quarter) {
+// mergeQuarters merges what brokers counted. One that has a quarter before, and not this one, did not run; one whose book begins later is new.
+func mergeQuarters(brokers []protocol.BrokerID, books map[protocol.BrokerID][]wire.Quarter) (all []Quarter) {
 	sums := map[uint64]*Quarter{}
 	oldest, newest := uint64(math.MaxUint64), uint64(0)
 	for _, book := range books {

@@ -27,7 +27,7 @@ func TestQuartersAddUp(t *testing.T) {
 		missing   []protocol.BrokerID
 	}
 	rows := func(brokers ...protocol.BrokerID) (all []row) {
-		for _, q := range addUp(brokers, books) {
+		for _, q := range mergeQuarters(brokers, books) {
 			all = append(all, row{q.Published, q.Suspect, q.Missing})
 		}
 		return all

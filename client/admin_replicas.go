@@ -78,14 +78,14 @@ func (a *Admin) VerifyReplicas(ctx context.Context, topic string) (*Verification
 	for _, b := range a.brokers() {
 		requests[b] = &wire.Request{VerifyReplicas: &wire.VerifyReplicas{Topic: topic}}
 	}
-	answers := a.askWithin(ctx, verifyTimeout, requests)
+	answers := a.requestEachWithin(ctx, verifyTimeout, requests)
 	out := &Verification{Silent: map[protocol.BrokerID]error{}}
 	replicas := map[protocol.TopicPartition][]VerifiedReplica{}
-	answered, last := false, errNoAnswer
+	answered, last := false, errEmptyResponse
 	for _, b := range slices.Sorted(maps.Keys(answers)) {
 		ans := answers[b]
 		if ans.err != nil || ans.resp.VerifyReplicas == nil {
-			if last = cmp.Or(ans.err, errNoAnswer); !errors.Is(last, ErrTopicNotFound) {
+			if last = cmp.Or(ans.err, errEmptyResponse); !errors.Is(last, ErrTopicNotFound) {
 				out.Silent[b] = last
 			}
 			continue
@@ -129,7 +129,7 @@ func verifiedReplica(b protocol.BrokerID, r *wire.ReplicaReport) VerifiedReplica
 func (a *Admin) KeepReplica(ctx context.Context, on protocol.BrokerID, tp protocol.TopicPartition, keep protocol.BrokerID) error {
 	resp, err := a.c.cluster.DoOn(ctx, on, &wire.Request{KeepReplica: &wire.KeepReplica{Topic: tp.Topic, Partition: tp.Partition, Broker: keep}})
 	if err == nil && resp.KeepReplica == nil {
-		err = errNoAnswer
+		err = errEmptyResponse
 	}
 	if err != nil {
 		return fmt.Errorf("trunkline: keep replica: %w", a.c.closedOr(err))
@@ -141,7 +141,7 @@ func (a *Admin) KeepReplica(ctx context.Context, on protocol.BrokerID, tp protoc
 func (a *Admin) BrokerTopics(ctx context.Context, broker protocol.BrokerID) ([]Topic, error) {
 	resp, err := a.c.cluster.DoOn(ctx, broker, &wire.Request{Metadata: &wire.MetadataRequest{}})
 	if err == nil && resp.Metadata == nil {
-		err = errNoAnswer
+		err = errEmptyResponse
 	}
 	if err != nil {
 		return nil, fmt.Errorf("trunkline: list topics: %w", a.c.closedOr(err))
@@ -163,12 +163,12 @@ func (c *Client) topicIn(ctx context.Context, view protocol.BrokerID, name strin
 	if view == 0 {
 		return c.cluster.Topic(ctx, name)
 	}
-	if !c.knows(view) {
+	if !c.hasBroker(view) {
 		return nil, protocol.Errorf(protocol.CodeNotFound, "no broker %d in the cluster", view)
 	}
 	resp, err := c.cluster.DoOn(ctx, view, &wire.Request{Metadata: &wire.MetadataRequest{Named: true, Topics: []string{name}}})
 	if err != nil || resp.Metadata == nil {
-		return nil, cmp.Or(err, errNoAnswer)
+		return nil, cmp.Or(err, errEmptyResponse)
 	}
 	i := slices.IndexFunc(resp.Metadata.Topics, func(t wire.TopicInfo) bool { return t.Name == name })
 	if i < 0 {

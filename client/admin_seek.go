@@ -46,7 +46,7 @@ type CursorMove struct {
 // made are returned with the error, which names the other partitions. The same call can be repeated, but with Shift only for those, since it
 // counts from where they are. A subscription that no partition knows is ErrNotFound.
 func (a *Admin) SeekSubscription(ctx context.Context, topic, subscription string, seek Seek) ([]CursorMove, error) {
-	moves, err := a.alterSubscription(ctx, topic, subscription, seek.Partitions, func(c *cursors) ([]CursorMove, error) {
+	moves, err := a.alterSubscription(ctx, topic, subscription, seek.Partitions, func(c *cursorEditor) ([]CursorMove, error) {
 		skips := map[protocol.Partition]bool{}
 		plan, err := c.plan(seek, skips)
 		if err != nil || seek.DryRun {
@@ -65,7 +65,7 @@ func (a *Admin) SeekSubscription(ctx context.Context, topic, subscription string
 // DeleteSubscription deletes a subscription on all partitions: its name is free, and whoever uses it again begins a new one. Where it had
 // cursors is returned. Errors are those of SeekSubscription.
 func (a *Admin) DeleteSubscription(ctx context.Context, topic, subscription string) ([]CursorMove, error) {
-	moves, err := a.alterSubscription(ctx, topic, subscription, nil, func(c *cursors) ([]CursorMove, error) {
+	moves, err := a.alterSubscription(ctx, topic, subscription, nil, func(c *cursorEditor) ([]CursorMove, error) {
 		return c.changeAll(func(m CursorMove) wire.AlterCursor { return wire.AlterCursor{Partition: m.Partition, Delete: true} })
 	})
 	if err != nil {
@@ -78,7 +78,7 @@ func (a *Admin) DeleteSubscription(ctx context.Context, topic, subscription stri
 // done, and get those above again that are: Again counts them. Attempts, delays and parked keys are forgotten. With dryRun it only tells what would be.
 // Errors are those of SeekSubscription. The other way round needs no call: the first Client.Worker makes a subscription shared.
 func (a *Admin) UnshareSubscription(ctx context.Context, topic, subscription string, dryRun bool) ([]CursorMove, error) {
-	moves, err := a.alterSubscription(ctx, topic, subscription, nil, func(c *cursors) ([]CursorMove, error) {
+	moves, err := a.alterSubscription(ctx, topic, subscription, nil, func(c *cursorEditor) ([]CursorMove, error) {
 		exclusive := func(m CursorMove) wire.AlterCursor {
 			return wire.AlterCursor{Partition: m.Partition, Exclusive: true, To: wire.From{Kind: wire.FromOffset, Value: uint64(m.From)}}
 		}
@@ -94,8 +94,8 @@ func (a *Admin) UnshareSubscription(ctx context.Context, topic, subscription str
 	return moves, nil
 }
 
-// cursors are those of one subscription while it is changed.
-type cursors struct {
+// cursorEditor are those of one subscription while it is changed.
+type cursorEditor struct {
 	a    *Admin
 	ctx  context.Context
 	info *wire.TopicInfo
@@ -105,7 +105,7 @@ type cursors struct {
 
 // alterSubscription makes sure that a subscription exists and has no consumers, and then changes it on some partitions, nil for all.
 func (a *Admin) alterSubscription(
-	ctx context.Context, topic, subscription string, on []protocol.Partition, change func(*cursors) ([]CursorMove, error),
+	ctx context.Context, topic, subscription string, on []protocol.Partition, change func(*cursorEditor) ([]CursorMove, error),
 ) ([]CursorMove, error) {
 	if !protocol.ValidName(subscription) {
 		return nil, invalidName("subscription", subscription)
@@ -124,7 +124,7 @@ func (a *Admin) alterSubscription(
 			return nil, protocol.Errorf(protocol.CodePartitionUnknown, "there is no partition %d, the topic has %d", p, len(all))
 		}
 	}
-	c := &cursors{a: a, ctx: ctx, info: info, name: subscription}
+	c := &cursorEditor{a: a, ctx: ctx, info: info, name: subscription}
 	now, err := c.change(all, true, func(m CursorMove) wire.AlterCursor { return wire.AlterCursor{Partition: m.Partition, Delete: true} })
 	wanted := func(m CursorMove) bool { return on == nil || slices.Contains(on, m.Partition) }
 	for _, m := range now {
@@ -143,7 +143,7 @@ func (a *Admin) alterSubscription(
 }
 
 // plan finds out where the cursors would be, and records in skips which of them skip messages instead of replaying them.
-func (c *cursors) plan(seek Seek, skips map[protocol.Partition]bool) ([]CursorMove, error) {
+func (c *cursorEditor) plan(seek Seek, skips map[protocol.Partition]bool) ([]CursorMove, error) {
 	from := c.now
 	if seek.Shift != 0 {
 		from = slices.DeleteFunc(slices.Clone(from), func(m CursorMove) bool { return !m.Existed })
@@ -171,7 +171,7 @@ func shifted(o protocol.Offset, by int64) protocol.Offset {
 
 // changeAll changes every partition of the topic, including those that are added meanwhile. Brokers extend a subscription to an added
 // partition, and from there it would return to the others.
-func (c *cursors) changeAll(of func(CursorMove) wire.AlterCursor) (done []CursorMove, err error) {
+func (c *cursorEditor) changeAll(of func(CursorMove) wire.AlterCursor) (done []CursorMove, err error) {
 	for on := c.now; len(on) > 0; {
 		made, err := c.change(on, false, of)
 		if done = append(done, made...); err != nil {
@@ -194,7 +194,7 @@ func (c *cursors) changeAll(of func(CursorMove) wire.AlterCursor) (done []Cursor
 
 // change asks the leaders of some partitions for a change each, and goes on with those that could not be asked, since leaders come and go,
 // until ctx ends or nobody has led them for changePatience. It returns what was done, by partition, also with an error.
-func (c *cursors) change(on []CursorMove, dry bool, of func(CursorMove) wire.AlterCursor) (done []CursorMove, err error) {
+func (c *cursorEditor) change(on []CursorMove, dry bool, of func(CursorMove) wire.AlterCursor) (done []CursorMove, err error) {
 	left := make(map[protocol.Partition]wire.AlterCursor, len(on))
 	for _, m := range on {
 		left[m.Partition] = of(m)
@@ -202,12 +202,12 @@ func (c *cursors) change(on []CursorMove, dry bool, of func(CursorMove) wire.Alt
 	defer func() {
 		slices.SortFunc(done, func(x, y CursorMove) int { return cmp.Compare(x.Partition, y.Partition) })
 	}()
-	patience := changePatience
+	patience := alterLeaderWait
 	if dry {
-		patience = lookPatience
+		patience = dryRunLeaderWait
 	}
 	for until := time.Now().Add(patience); len(left) > 0; {
-		moved := c.a.c.moved.next()
+		moved := c.a.c.leaderChanges.next()
 		made, err := c.try(left, dry)
 		done = append(done, made...)
 		for _, m := range made {
@@ -218,13 +218,13 @@ func (c *cursors) change(on []CursorMove, dry bool, of func(CursorMove) wire.Alt
 		case len(left) == 0:
 			return done, nil
 		case err == nil:
-			return done, errNoAnswer
-		case !passes(err), wait <= 0, c.ctx.Err() != nil:
+			return done, errEmptyResponse
+		case !isTransient(err), wait <= 0, c.ctx.Err() != nil:
 			return done, unchanged(slices.Sorted(maps.Keys(left)), dry, err)
 		}
 		select {
 		case <-moved:
-		case <-time.After(min(wait, askAgain)):
+		case <-time.After(min(wait, leaderRetryDelay)):
 		case <-c.ctx.Done():
 		}
 	}
@@ -240,7 +240,7 @@ func unchanged(left []protocol.Partition, dry bool, err error) error {
 	switch {
 	case !dry:
 		return fmt.Errorf("%w; not changed, as far as is known: partitions %s", err, strings.Join(list, ","))
-	case passes(err):
+	case isTransient(err):
 		return fmt.Errorf("nothing was changed, no leader answered for partitions %s: %w", strings.Join(list, ","), err)
 	}
 	return err
@@ -248,12 +248,12 @@ func unchanged(left []protocol.Partition, dry bool, err error) error {
 
 // How long a partition that nobody leads, or somebody new, is waited for.
 const (
-	changePatience = 10 * time.Second
-	lookPatience   = 4 * time.Second // nothing was changed yet
+	alterLeaderWait  = 10 * time.Second
+	dryRunLeaderWait = 4 * time.Second // nothing was changed yet
 )
 
 // try asks each leader once.
-func (c *cursors) try(changes map[protocol.Partition]wire.AlterCursor, dry bool) (done []CursorMove, err error) {
+func (c *cursorEditor) try(changes map[protocol.Partition]wire.AlterCursor, dry bool) (done []CursorMove, err error) {
 	requests := map[protocol.BrokerID]*wire.Request{}
 	for _, p := range c.a.topic(c.info).Partitions {
 		change, wanted := changes[p.Partition]
@@ -269,20 +269,20 @@ func (c *cursors) try(changes map[protocol.Partition]wire.AlterCursor, dry bool)
 			r.Cursors = append(r.Cursors, change)
 		}
 	}
-	answers := c.a.askEach(c.ctx, requests)
+	answers := c.a.requestEach(c.ctx, requests)
 	for _, b := range slices.Sorted(maps.Keys(answers)) {
 		ans := answers[b]
 		switch {
 		case ans.err != nil:
-			err = worse(err, ans.err)
+			err = morePermanent(err, ans.err)
 			continue
 		case ans.resp.AlterSubscription == nil:
-			err = worse(err, errNoAnswer)
+			err = morePermanent(err, errEmptyResponse)
 			continue
 		}
 		for _, m := range ans.resp.AlterSubscription.Cursors {
 			if m.Code != 0 {
-				err = worse(err, &protocol.Error{Code: m.Code, Message: fmt.Sprintf("partition %d: %s", m.Partition, m.Message)})
+				err = morePermanent(err, &protocol.Error{Code: m.Code, Message: fmt.Sprintf("partition %d: %s", m.Partition, m.Message)})
 				continue
 			}
 			done = append(done, CursorMove{Partition: m.Partition, Existed: m.Existed, From: m.From, To: m.To, Again: m.Again})
@@ -291,9 +291,9 @@ func (c *cursors) try(changes map[protocol.Partition]wire.AlterCursor, dry bool)
 	return done, err
 }
 
-// worse returns the error that lasts longer, the first one if both do or do not.
-func worse(a, b error) error {
-	if a == nil || passes(a) && !passes(b) {
+// morePermanent returns the error that lasts longer, the first one if both do or do not.
+func morePermanent(a, b error) error {
+	if a == nil || isTransient(a) && !isTransient(b) {
 		return b
 	}
 	return a

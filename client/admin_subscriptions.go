@@ -38,16 +38,16 @@ func (a *Admin) knownSubscriptions(ctx context.Context, topic string, only ...pr
 		some.Partitions = slices.DeleteFunc(slices.Clone(info.Partitions), func(p wire.PartitionInfo) bool { return !slices.Contains(only, p.Partition) })
 		info = &some
 	}
-	for until := time.Now().Add(askTimeout); ; {
-		moved := a.c.moved.next()
-		out, err := a.ledSubscriptions(ctx, info)
+	for until := time.Now().Add(brokerTimeout); ; {
+		moved := a.c.leaderChanges.next()
+		out, err := a.leaderSubscriptions(ctx, info)
 		if err == nil {
 			return slices.DeleteFunc(out, func(s SubscriptionState) bool { return len(only) > 0 && !slices.Contains(only, s.Partition) }), nil
 		}
-		if left := time.Until(until); left > 0 && ctx.Err() == nil && passes(err) {
+		if left := time.Until(until); left > 0 && ctx.Err() == nil && isTransient(err) {
 			select { // a leader that has just gone, or come, is no reason to fail
 			case <-moved:
-			case <-time.After(min(left, askAgain)):
+			case <-time.After(min(left, leaderRetryDelay)):
 			case <-ctx.Done():
 			}
 			continue
@@ -56,8 +56,8 @@ func (a *Admin) knownSubscriptions(ctx context.Context, topic string, only ...pr
 	}
 }
 
-// ledSubscriptions asks every leader of a topic. With an error it returns what was told.
-func (a *Admin) ledSubscriptions(ctx context.Context, info *wire.TopicInfo) ([]SubscriptionState, error) {
+// leaderSubscriptions asks every leader of a topic. With an error it returns what was told.
+func (a *Admin) leaderSubscriptions(ctx context.Context, info *wire.TopicInfo) ([]SubscriptionState, error) {
 	var leaders []protocol.BrokerID
 	var missing error
 	for _, p := range a.topic(info).Partitions {
@@ -72,16 +72,16 @@ func (a *Admin) ledSubscriptions(ctx context.Context, info *wire.TopicInfo) ([]S
 	if err = cmp.Or(err, missing); err != nil {
 		return out, err
 	}
-	if p, ok := a.unled(ctx, leaders, info); ok {
+	if p, ok := a.findLeaderless(ctx, leaders, info); ok {
 		return out, protocol.Errorf(protocol.CodeUnavailable, "no leader of partition %d answers", p)
 	}
 	return out, nil
 }
 
-// unled returns a partition that none of the brokers leads: who led last and lost its followers is still known as the leader, and tells no cursors.
-func (a *Admin) unled(ctx context.Context, leaders []protocol.BrokerID, info *wire.TopicInfo) (protocol.Partition, bool) {
+// findLeaderless returns a partition that none of the brokers leads: who led last and lost its followers is still known as the leader, and tells no cursors.
+func (a *Admin) findLeaderless(ctx context.Context, leaders []protocol.BrokerID, info *wire.TopicInfo) (protocol.Partition, bool) {
 	led := map[protocol.Partition]bool{}
-	for _, ans := range a.ask(ctx, leaders, &wire.Request{PartitionState: &wire.PartitionStateRequest{Topic: info.ID}}) {
+	for _, ans := range a.broadcast(ctx, leaders, &wire.Request{PartitionState: &wire.PartitionStateRequest{Topic: info.ID}}) {
 		if ans.err != nil || ans.resp.PartitionState == nil {
 			continue
 		}
@@ -119,11 +119,11 @@ func (a *Admin) ReplicaSubscriptions(ctx context.Context, topic string, on proto
 func (a *Admin) subscriptions(ctx context.Context, on []protocol.BrokerID, r *wire.SubscriptionsRequest) ([]SubscriptionState, error) {
 	var out []SubscriptionState
 	var failed error
-	for b, ans := range a.ask(ctx, on, &wire.Request{Subscriptions: r}) {
+	for b, ans := range a.broadcast(ctx, on, &wire.Request{Subscriptions: r}) {
 		switch {
 		case ans.err != nil:
 		case ans.resp.Subscriptions == nil:
-			ans.err = errNoAnswer
+			ans.err = errEmptyResponse
 		case ans.resp.Subscriptions.Followed != r.Followed:
 			ans.err = protocol.Errorf(protocol.CodeUnsupported, "broker %d reports only the partitions that it leads", b)
 		}

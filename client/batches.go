@@ -31,15 +31,15 @@ func (c *Client) BatchReader(ctx context.Context, topic string, opts ...ReaderOp
 
 // Receive returns the next batch. With StopAtEnd it returns io.EOF after the last one. Hooks are not told of batches.
 func (r *BatchReader) Receive(ctx context.Context) (*Batch, error) {
-	return await(ctx, r.r.s, func() (*Batch, error) { return takeBy(r.r.s, (*feed).popBatch) })
+	return await(ctx, r.r.s, func() (*Batch, error) { return takeBy(r.r.s, (*partitionConsumer).popBatch) })
 }
 
 // Close ends the reader.
 func (r *BatchReader) Close(ctx context.Context) error { return r.r.Close(ctx) }
 
 // popBatch returns the next batch as it is. Called with mu held, of a feed whose batches are never unpacked.
-func (f *feed) popBatch() (*Batch, popped) {
-	if !f.has() {
+func (f *partitionConsumer) popBatch() (*Batch, popResult) {
+	if !f.hasRecords() {
 		return nil, gotNothing
 	}
 	next := f.buf[0]

@@ -30,14 +30,14 @@ var discard = slog.New(slog.DiscardHandler)
 
 // Client is a connection to a cluster. All its methods may be called from any goroutine.
 type Client struct {
-	cluster *cluster.Cluster
-	hooks   *hookList
-	moved   news // of any leader
-	log     *slog.Logger
-	replies mailbox
-	strict  strictMode
+	cluster       *cluster.Cluster
+	hooks         *hookList
+	leaderChanges notifier // of any leader
+	log           *slog.Logger
+	replies       replyInbox
+	strict        strictMode
 
-	limitTold atomic.Pointer[time.Time] // when it last warned of a limit
+	limitWarnedAt atomic.Pointer[time.Time] // when it last warned of a limit
 
 	mu   sync.Mutex        // guards the following
 	open map[closer]string // with their topics
@@ -76,11 +76,11 @@ func Connect(ctx context.Context, addrs []string, opts ...Option) (*Client, erro
 		return nil, fmt.Errorf("trunkline: connect: %w", err)
 	}
 	c := &Client{hooks: newHookList(cfg.hooks), log: cfg.log, open: make(map[closer]string), producers: make(map[string]*Producer)}
-	c.replies = mailbox{topic: cfg.replyTopic, lock: make(chan struct{}, 1)}
+	c.replies = replyInbox{topic: cfg.replyTopic, lock: make(chan struct{}, 1)}
 	hooks := c.hooks.cluster()
 	observe := hooks.LeaderChanged
 	hooks.LeaderChanged = func(tp protocol.TopicPartition, l cluster.Leader) {
-		c.moved.tell()
+		c.leaderChanges.notify()
 		observe(tp, l)
 	}
 	c.cluster, err = cluster.Open(ctx, cluster.Config{
@@ -126,7 +126,7 @@ func validate(addrs []string, cfg *config) error {
 // before; but they have a second in any case, so that a program may pass the context that a signal has ended. Give it a deadline: while no broker takes
 // unsent records, as when the client's token is refused, it waits as long as ctx lasts. It returns the errors of what it closed.
 func (c *Client) Close(ctx context.Context) error {
-	ctx, cancel := parting(ctx)
+	ctx, cancel := closeContext(ctx)
 	defer cancel()
 	c.mu.Lock()
 	first := c.closed == nil
@@ -165,7 +165,7 @@ func awaitClosed(ctx context.Context, closed <-chan struct{}, end context.Cancel
 	}
 	end(ErrClosed)
 	<-closed
-	return fmt.Errorf("trunkline: close: %w", over(ctx))
+	return fmt.Errorf("trunkline: close: %w", contextErr(ctx))
 }
 
 // register notes what Close has to close, and that it uses a topic, which the caller must hold. It returns false when it is too late for that.
@@ -199,7 +199,7 @@ func (c *Client) closedOr(err error) error {
 
 func (c *Client) retried(e RetryEvent) {
 	level := slog.LevelDebug
-	if e.Attempt == 1 && errors.Is(e.Err, protocol.ErrOverloaded) && c.limitDue() { // a limit is no passing failure: somebody has to do something
+	if e.Attempt == 1 && errors.Is(e.Err, protocol.ErrOverloaded) && c.shouldWarnOfLimit() { // a limit is no passing failure: somebody has to do something
 		level = slog.LevelWarn
 	}
 	c.log.Log(context.Background(), level, "stream failed", "what", e.What, "topic", e.Topic, "partition", e.Partition,
@@ -209,13 +209,13 @@ func (c *Client) retried(e RetryEvent) {
 	}
 }
 
-// limitEvery is how often a client warns of limits at most: one that is used up fails the streams of many partitions together.
-const limitEvery = time.Minute
+// limitWarningInterval is how often a client warns of limits at most: one that is used up fails the streams of many partitions together.
+const limitWarningInterval = time.Minute
 
-// limitDue reports whether to warn of a limit now.
-func (c *Client) limitDue() bool {
-	now, last := time.Now(), c.limitTold.Load()
-	return (last == nil || now.Sub(*last) >= limitEvery) && c.limitTold.CompareAndSwap(last, &now)
+// shouldWarnOfLimit reports whether to warn of a limit now.
+func (c *Client) shouldWarnOfLimit() bool {
+	now, last := time.Now(), c.limitWarnedAt.Load()
+	return (last == nil || now.Sub(*last) >= limitWarningInterval) && c.limitWarnedAt.CompareAndSwap(last, &now)
 }
 
 // Broker is one broker as the client knows it.
@@ -255,7 +255,7 @@ func (c *Client) Leader(topic string, p protocol.Partition) (protocol.BrokerID, 
 	if int64(p) >= int64(len(t.Partitions)) {
 		return 0, 0
 	}
-	c.cluster.AskForNews()
+	c.cluster.RequestUpdates()
 	l, _ := c.cluster.Leader(protocol.TopicPartition{Topic: t.ID, Partition: p})
 	return l.Broker, l.Epoch
 }

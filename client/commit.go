@@ -8,16 +8,16 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// commit is what one call of Commit waits for.
-type commit struct {
+// pendingCommit is what one call of Commit waits for.
+type pendingCommit struct {
 	s       *consumer
-	targets []target // not decided yet
-	lost    bool     // something was acknowledged and will not be committed
+	targets []commitTarget // not decided yet
+	lost    bool           // something was acknowledged and will not be committed
 }
 
-// target is how far a turn is to be committed.
-type target struct {
-	t  *turn
+// commitTarget is how far a turn is to be committed.
+type commitTarget struct {
+	t  *assignment
 	to protocol.Offset
 }
 
@@ -26,9 +26,9 @@ type target struct {
 // consumer first. It does so when the rest is committed, and tells each loss once, also one from before the
 // call.
 func (s *Subscription) Commit(ctx context.Context) error {
-	c := s.s.hurry()
+	c := s.s.beginCommit()
 	for {
-		changed := c.look()
+		changed := c.poll()
 		switch {
 		case len(c.targets) > 0:
 		case c.lost:
@@ -39,52 +39,52 @@ func (s *Subscription) Commit(ctx context.Context) error {
 		select {
 		case <-changed:
 		case <-s.s.ctx.Done():
-			return c.cut(context.Cause(s.s.ctx))
+			return c.abortError(context.Cause(s.s.ctx))
 		case <-ctx.Done():
-			return c.cut(over(ctx))
+			return c.abortError(contextErr(ctx))
 		}
 	}
 }
 
-// hurry has everything committed that is acknowledged, and returns what that is.
-func (s *consumer) hurry() *commit {
+// beginCommit has everything committed that is acknowledged, and returns what that is.
+func (s *consumer) beginCommit() *pendingCommit {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c := &commit{s: s}
-	for _, feed := range s.feeds {
-		f := feed.mode.(*exclusiveFeed)
+	c := &pendingCommit{s: s}
+	for _, pc := range s.partitions {
+		f := pc.mode.(*subscriptionPartition)
 		c.lost = c.lost || f.lost != 0
 		f.lost = 0
-		for _, t := range []*turn{f.turn, f.last} {
+		for _, t := range []*assignment{f.assignment, f.last} {
 			if t != nil && t.win.Prefix() > t.committed {
-				c.targets = append(c.targets, target{t, t.win.Prefix()})
+				c.targets = append(c.targets, commitTarget{t, t.win.Prefix()})
 				f.ackNow = true
-				f.poke()
+				f.wakeWriter()
 			}
 		}
 	}
 	return c
 }
 
-// look takes out the targets that are decided and returns what is closed when there is news of the others.
-func (c *commit) look() <-chan struct{} {
+// poll takes out the targets that are decided and returns what is closed when there is news of the others.
+func (c *pendingCommit) poll() <-chan struct{} {
 	c.s.mu.Lock()
 	defer c.s.mu.Unlock()
-	c.targets = slices.DeleteFunc(c.targets, func(x target) bool {
+	c.targets = slices.DeleteFunc(c.targets, func(x commitTarget) bool {
 		committed := x.t.committed >= x.to
-		if !committed && x.t.over {
+		if !committed && x.t.final {
 			c.lost = true
 			if f := x.t.f; f.lost == x.t.activation {
 				f.lost = 0
 			}
 		}
-		return committed || x.t.over
+		return committed || x.t.final
 	})
 	return c.s.changed
 }
 
-// cut is the error of a commit that ends before everything is decided.
-func (c *commit) cut(cause error) error {
+// abortError is the error of a commit that ends before everything is decided.
+func (c *pendingCommit) abortError(cause error) error {
 	if c.lost {
 		return fmt.Errorf("trunkline: commit: %w (%w)", cause, ErrPartitionLost)
 	}

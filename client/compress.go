@@ -6,27 +6,27 @@ import (
 )
 
 const (
-	// smallestPacked is the least that is worth packing: smaller batches cost a packet either way.
-	smallestPacked = 512
-	// worthwhile is which part of a batch packing must save, one in so many, to be done to the next one as well.
-	worthwhile = 8
-	// mostSkipped bounds how many batches are sent as they are before packing is tried again.
-	mostSkipped = 256
+	// minCompressBytes is the least that is worth packing: smaller batches cost a packet either way.
+	minCompressBytes = 512
+	// minSavingDivisor is which part of a batch packing must save, one in so many, to be done to the next one as well.
+	minSavingDivisor = 8
+	// maxSkippedBatches bounds how many batches are sent as they are before packing is tried again.
+	maxSkippedBatches = 256
 )
 
-// packer decides whether a batch is packed. Of records that do not get smaller it tries few batches, and fewer the longer that goes on.
-type packer struct {
+// compressor decides whether a batch is packed. Of records that do not get smaller it tries few batches, and fewer the longer that goes on.
+type compressor struct {
 	kind Compression
 	skip int // batches that are still sent as they are
 	next int // how many follow the next attempt that saves nothing
 }
 
 // choose returns how the next batch is packed, whose records take size bytes.
-func (p *packer) choose(size int) batch.Compression {
+func (p *compressor) choose(size int) batch.Compression {
 	switch {
 	case p.kind != AutoCompression:
 		return batch.Compression(p.kind)
-	case size < smallestPacked:
+	case size < minCompressBytes:
 		return batch.None
 	case p.skip > 0:
 		p.skip--
@@ -35,21 +35,21 @@ func (p *packer) choose(size int) batch.Compression {
 	return batch.S2
 }
 
-// packed takes in what packing has made of size bytes.
-func (p *packer) packed(c batch.Compression, size, sent int) {
+// observe takes in what packing has made of size bytes.
+func (p *compressor) observe(c batch.Compression, size, sent int) {
 	if p.kind != AutoCompression || c == batch.None {
 		return
 	}
-	if size-sent >= size/worthwhile {
+	if size-sent >= size/minSavingDivisor {
 		p.next = 0
 		return
 	}
-	p.next = min(max(1, 2*p.next), mostSkipped)
+	p.next = min(max(1, 2*p.next), maxSkippedBatches)
 	p.skip = p.next
 }
 
-// unpacked returns how long a produce frame would be without compression.
-func unpacked(f []byte) int {
+// uncompressedSize returns how long a produce frame would be without compression.
+func uncompressedSize(f []byte) int {
 	b := f[frame.HeaderSize:]
 	h, err := batch.ParseHeader(b)
 	if err != nil {

@@ -25,8 +25,8 @@ type consumer struct {
 	cfg     consumeConfig
 	// instance tells brokers that another process with the same consumer name is not this one, and which one of two that start together is the
 	// newer: it is when this one began, in nanoseconds.
-	instance  uint64
-	rivalTold sync.Once
+	instance         uint64
+	duplicateWarning sync.Once
 
 	ctx     context.Context // ends with Close or a fatal error
 	cancel  context.CancelCauseFunc
@@ -36,26 +36,26 @@ type consumer struct {
 	wg      sync.WaitGroup
 	wake    chan struct{} // holds one; passed on by who takes it while there is more
 
-	mu      sync.Mutex // guards the following, and the feeds
-	feeds   map[protocol.Partition]*feed
-	members map[protocol.BrokerID]*membership // of a subscription, with each leader; nil until they are known
-	first   int                               // of a subscription: partitions that there were when it began
-	ready   []*feed                           // that have something to hand out, in turn
-	err     error                             // ends Receive
-	errs    []error                           // for Receive to tell, one each
-	closing bool                              // nothing is handed out any more
-	leaving bool                              // streams are to end in good order
-	changed chan struct{}                     // closed and replaced when commits, turns or streams move on
-	events  []func()                          // callbacks to be made, in order
-	telling bool                              // somebody makes them
-	closed  chan struct{}                     // not nil once Close has begun; closed when it is done
+	mu          sync.Mutex // guards the following, and the parts
+	partitions  map[protocol.Partition]*partitionConsumer
+	members     map[protocol.BrokerID]*membership // of a subscription, with each leader; nil until they are known
+	first       int                               // of a subscription: partitions that there were when it began
+	ready       []*partitionConsumer              // that have something to hand out, in turn
+	err         error                             // ends Receive
+	errs        []error                           // for Receive to tell, one each
+	closing     bool                              // nothing is handed out any more
+	leaving     bool                              // streams are to end in good order
+	changed     chan struct{}                     // closed and replaced when commits, turns or streams move on
+	callbacks   []func()                          // callbacks to be made, in order
+	inCallbacks bool                              // somebody makes them
+	closed      chan struct{}                     // not nil once Close has begun; closed when it is done
 }
 
 func newConsumer(c *Client, topic string, id protocol.TopicID, name string, cfg consumeConfig) *consumer {
 	s := &consumer{
 		c: c, topic: topic, topicID: id, name: name, cfg: cfg, instance: uint64(time.Now().UnixNano()),
 		wake: make(chan struct{}, 1), changed: make(chan struct{}),
-		feeds: make(map[protocol.Partition]*feed),
+		partitions: make(map[protocol.Partition]*partitionConsumer),
 	}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.staying, s.depart = context.WithCancel(s.ctx)
@@ -66,44 +66,44 @@ func newConsumer(c *Client, topic string, id protocol.TopicID, name string, cfg 
 func (s *consumer) subscribes() bool { return s.name != "" }
 
 // read starts the feeds of a reader's partitions.
-func (s *consumer) read(partitions []protocol.Partition) []*feed {
+func (s *consumer) read(partitions []protocol.Partition) []*partitionConsumer {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var feeds []*feed
+	var parts []*partitionConsumer
 	for _, p := range partitions {
-		f := s.feed(p)
-		f.want()
-		feeds = append(feeds, f)
+		f := s.partition(p)
+		f.ensureStream()
+		parts = append(parts, f)
 	}
-	return feeds
+	return parts
 }
 
-// feed returns the feed of a partition. Called with mu held.
-func (s *consumer) feed(p protocol.Partition) *feed {
-	if f, ok := s.feeds[p]; ok {
+// partition returns the feed of a partition. Called with mu held.
+func (s *consumer) partition(p protocol.Partition) *partitionConsumer {
+	if f, ok := s.partitions[p]; ok {
 		return f
 	}
 	start := s.cfg.start
 	if s.subscribes() && int(p) >= s.first {
 		start = Earliest()
 	}
-	f := &feed{
+	f := &partitionConsumer{
 		s: s, partition: p, start: start.of(p),
 		tp:   protocol.TopicPartition{Topic: s.topicID, Partition: p},
 		kick: make(chan struct{}, 1), opened: make(chan struct{}), end: noEnd,
 	}
 	if s.subscribes() {
-		f.mode = &exclusiveFeed{feed: f}
+		f.mode = &subscriptionPartition{partitionConsumer: f}
 	} else {
-		f.mode = &readerFeed{feed: f}
+		f.mode = &readerPartition{partitionConsumer: f}
 	}
-	s.feeds[p] = f
+	s.partitions[p] = f
 	return f
 }
 
 // awaitOpened waits until the positions of the feeds are fixed.
-func (s *consumer) awaitOpened(ctx context.Context, feeds []*feed) error {
-	for _, f := range feeds {
+func (s *consumer) awaitOpened(ctx context.Context, parts []*partitionConsumer) error {
+	for _, f := range parts {
 		select {
 		case <-f.opened:
 		case <-s.ctx.Done():
@@ -111,10 +111,10 @@ func (s *consumer) awaitOpened(ctx context.Context, feeds []*feed) error {
 		case <-ctx.Done():
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			if why := cmp.Or(f.why, s.unjoined()); why != nil {
-				return fmt.Errorf("open partition %d: %w (%w)", f.partition, over(ctx), why)
+			if why := cmp.Or(f.lastErr, s.joinError()); why != nil {
+				return fmt.Errorf("open partition %d: %w (%w)", f.partition, contextErr(ctx), why)
 			}
-			return fmt.Errorf("open partition %d: %w", f.partition, over(ctx))
+			return fmt.Errorf("open partition %d: %w", f.partition, contextErr(ctx))
 		}
 	}
 	return nil
@@ -126,53 +126,53 @@ func (s *consumer) fail(err error) {
 	if s.err == nil {
 		s.err = err
 	}
-	s.move()
+	s.notifyChanged()
 	s.mu.Unlock()
 	s.cancel(err)
 }
 
-// move wakes those who wait for a change. Called with mu held.
-func (s *consumer) move() {
+// notifyChanged wakes those who wait for a change. Called with mu held.
+func (s *consumer) notifyChanged() {
 	close(s.changed)
 	s.changed = make(chan struct{})
 }
 
-// event queues a callback. Called with mu held; tell follows without it.
-func (s *consumer) event(f func()) { s.events = append(s.events, f) }
+// queueCallback queues a callback. Called with mu held; tell follows without it.
+func (s *consumer) queueCallback(f func()) { s.callbacks = append(s.callbacks, f) }
 
-// tellSoon has the callbacks made without waiting for them: a stream goes on while one of them commits, which takes the stream.
-func (s *consumer) tellSoon() {
+// startCallbacks has the callbacks made without waiting for them: a stream goes on while one of them commits, which takes the stream.
+func (s *consumer) startCallbacks() {
 	s.mu.Lock()
-	due := len(s.events) > 0 && !s.telling
+	due := len(s.callbacks) > 0 && !s.inCallbacks
 	s.mu.Unlock()
 	if due {
-		s.wg.Go(s.tell)
+		s.wg.Go(s.runCallbacks)
 	}
 }
 
-// tell makes the callbacks, one at a time and in order.
-func (s *consumer) tell() {
+// runCallbacks makes the callbacks, one at a time and in order.
+func (s *consumer) runCallbacks() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.telling {
+	if s.inCallbacks {
 		return
 	}
-	s.telling = true
-	for len(s.events) > 0 {
-		events := s.events
-		s.events = nil
+	s.inCallbacks = true
+	for len(s.callbacks) > 0 {
+		events := s.callbacks
+		s.callbacks = nil
 		s.mu.Unlock()
 		for _, f := range events {
 			f()
 		}
 		s.mu.Lock()
 	}
-	s.telling = false
+	s.inCallbacks = false
 }
 
 // offer puts a feed into the queue if it may hand something out. Called with mu held.
-func (s *consumer) offer(f *feed) {
-	if f.queued || !f.has() {
+func (s *consumer) offer(f *partitionConsumer) {
+	if f.queued || !f.hasRecords() {
 		return
 	}
 	f.queued = true
@@ -210,7 +210,7 @@ func await[T any](ctx context.Context, s *consumer, take func() (*T, error)) (*T
 	for {
 		if ctx.Err() != nil {
 			s.signal() // it may have been woken for what another one can have
-			return nil, over(ctx)
+			return nil, contextErr(ctx)
 		}
 		m, err := take()
 		if m != nil {
@@ -229,19 +229,19 @@ func await[T any](ctx context.Context, s *consumer, take func() (*T, error)) (*T
 }
 
 // take returns a message if there is one now, or why there will be none.
-func (s *consumer) take() (*Message, error) { return takeBy(s, (*feed).pop) }
+func (s *consumer) take() (*Message, error) { return takeBy(s, (*partitionConsumer).pop) }
 
 // takeBy returns what pop finds in one of the feeds if there is something now, or why there will be nothing.
-func takeBy[T any](s *consumer, pop func(*feed) (*T, popped)) (*T, error) {
+func takeBy[T any](s *consumer, pop func(*partitionConsumer) (*T, popResult)) (*T, error) {
 	s.mu.Lock()
 	defer func() {
 		if len(s.ready) > 0 {
 			s.signal()
 		}
-		told := len(s.events) > 0
+		told := len(s.callbacks) > 0
 		s.mu.Unlock()
 		if told {
-			s.tell()
+			s.runCallbacks()
 		}
 	}()
 	for {
@@ -273,9 +273,9 @@ func takeBy[T any](s *consumer, pop func(*feed) (*T, popped)) (*T, error) {
 		case gotNothing:
 			s.ready = s.ready[1:]
 			f.queued = false
-		case gotPacked:
+		case gotEncoded:
 			s.ready = s.ready[1:]
-			f.unpack()
+			f.decodeNext()
 		}
 	}
 }
@@ -286,8 +286,8 @@ func (s *consumer) exhausted() bool {
 	if !s.cfg.stopAtEnd {
 		return false
 	}
-	for _, f := range s.feeds {
-		if !f.complete || f.unpacking || f.it != nil || len(f.buf) > 0 {
+	for _, f := range s.partitions {
+		if !f.complete || f.decoding || f.it != nil || len(f.buf) > 0 {
 			return false
 		}
 	}
@@ -337,7 +337,7 @@ func (s *consumer) close(ctx context.Context, commit func(context.Context) error
 	}
 	s.cancel(ErrClosed)
 	s.wg.Wait()
-	s.tell()
+	s.runCallbacks()
 	return err
 }
 
@@ -348,14 +348,14 @@ func (s *consumer) leave(ctx context.Context) {
 	s.mu.Lock()
 	s.leaving = true
 	s.depart()
-	for _, f := range s.feeds {
-		f.poke()
+	for _, f := range s.partitions {
+		f.wakeWriter()
 	}
 	s.mu.Unlock()
 	for {
 		s.mu.Lock()
 		open := false
-		for _, f := range s.feeds {
+		for _, f := range s.partitions {
 			open = open || f.streaming
 		}
 		open = open || s.joins > 0
@@ -379,8 +379,8 @@ func (s *consumer) assigned() []protocol.Partition {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var list []protocol.Partition
-	for p, f := range s.feeds {
-		if x := f.mode.(*exclusiveFeed); x.live && !x.revoking {
+	for p, f := range s.partitions {
+		if x := f.mode.(*subscriptionPartition); x.live && !x.revoking {
 			list = append(list, p)
 		}
 	}

@@ -54,7 +54,7 @@ func LoadContext(path string) (*ContextFile, error) {
 	dec := json.NewDecoder(bytes.NewReader(text))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(&c); err != nil {
-		return nil, fmt.Errorf("context %s: %s%w; %s", path, lineOf(text, err), err, contextForm)
+		return nil, fmt.Errorf("context %s: %s%w; %s", path, lineOf(text, err), err, contextSyntax)
 	}
 	if len(c.Brokers) == 0 {
 		return nil, fmt.Errorf("context %s: brokers is empty: name at least one host:port", path)
@@ -67,8 +67,8 @@ func LoadContext(path string) (*ContextFile, error) {
 	return &c, nil
 }
 
-// contextForm is said to whoever gives something else.
-const contextForm = `a context is JSON like {"brokers": ["host:7400"], "ca": "FILE", "token_file": "FILE"}, and may have cert, key and server_name`
+// contextSyntax is said to whoever gives something else.
+const contextSyntax = `a context is JSON like {"brokers": ["host:7400"], "ca": "FILE", "token_file": "FILE"}, and may have cert, key and server_name`
 
 // lineOf names the line of text in which JSON's decoder found an error, "" if it does not tell.
 func lineOf(text []byte, err error) string {

@@ -22,9 +22,9 @@ func sending(tb testing.TB, size int) func() {
 	ctx := tb.Context()
 	p, err := unwired(tb).Producer(ctx, "t", WithCompression(NoCompression))
 	require.NoError(tb, err)
-	l := (*p.lanes.Load())[0]
+	l := (*p.partitions.Load())[0]
 	l.running.Store(true)
-	var s line
+	var s produceStream
 	r, answered := Record{Value: make([]byte, size)}, protocol.Sequence(0)
 	done := func(_ Receipt, err error) {
 		if err == nil {
@@ -60,8 +60,8 @@ func receiving(tb testing.TB, size int) func() {
 	body, err := build.Build(head, 1, 0, 0)
 	require.NoError(tb, err)
 	sub := &Subscription{newConsumer(unwired(tb), "t", 1, "s", defaultConsume())}
-	f := sub.s.feed(0)
-	f.mode.(*exclusiveFeed).activated(&wire.Activate{Activation: 1})
+	f := sub.s.partition(0)
+	f.mode.(*subscriptionPartition).activated(&wire.Activate{Activation: 1})
 	return func() {
 		batch.Stamp(body[len(head):], f.received, 1, 1)
 		if err := f.deliver(body); err != nil {

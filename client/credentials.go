@@ -33,8 +33,8 @@ type credentials struct {
 	tickets tls.ClientSessionCache
 }
 
-// keptTickets is for how many brokers a client keeps a session ticket.
-const keptTickets = 8
+// sessionCacheSize is for how many brokers a client keeps a session ticket.
+const sessionCacheSize = 8
 
 // newCredentials reads all files and gets the first token, so that mistakes show when the client connects.
 func newCredentials(ctx context.Context, cfg *config) (*credentials, error) {
@@ -42,7 +42,7 @@ func newCredentials(ctx context.Context, cfg *config) (*credentials, error) {
 	if cfg.tls != nil {
 		c.base = cfg.tls.Clone()
 	} else {
-		c.tickets = tls.NewLRUClientSessionCache(keptTickets)
+		c.tickets = tls.NewLRUClientSessionCache(sessionCacheSize)
 	}
 	c.base.MinVersion = tls.VersionTLS13
 	if cfg.serverName != "" {
@@ -88,7 +88,7 @@ func (c *credentials) read() (*tls.Config, []byte) {
 	}
 	if c.tickets != nil {
 		if c.ca.replaced+c.pair.replaced != before {
-			c.tickets = tls.NewLRUClientSessionCache(keptTickets)
+			c.tickets = tls.NewLRUClientSessionCache(sessionCacheSize)
 		}
 		t.ClientSessionCache = c.tickets
 	}
@@ -108,12 +108,12 @@ func (c *credentials) replaced() (n uint64) {
 
 // credential is what files hold. While they are not usable, as in the middle of their replacement, the value of before stays.
 type credential[T any] struct {
-	what  string
-	files []string // none: the value never changes
-	parse func(texts [][]byte) (T, error)
-	value T
-	sum   [sha256.Size]byte // of the texts that value was made of
-	said  string            // last trouble that was logged
+	what       string
+	files      []string // none: the value never changes
+	parse      func(texts [][]byte) (T, error)
+	value      T
+	sum        [sha256.Size]byte // of the texts that value was made of
+	lastLogged string            // last trouble that was logged
 
 	replaced uint64 // times that value was
 }
@@ -151,11 +151,11 @@ func (c *credential[T]) current(log *slog.Logger) T {
 	switch {
 	case err == nil && changed:
 		log.Info("credentials were replaced", "what", c.what, "files", c.files)
-		c.said = ""
+		c.lastLogged = ""
 	case err == nil:
-		c.said = ""
-	case err.Error() != c.said:
-		c.said = err.Error()
+		c.lastLogged = ""
+	case err.Error() != c.lastLogged:
+		c.lastLogged = err.Error()
 		log.Warn("changed credentials are not usable; keeping the previous ones", "error", err)
 	}
 	return c.value

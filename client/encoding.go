@@ -7,8 +7,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
-// encodable converts a record; the result shares the record's memory.
-func encodable(r *Record) (batch.Record, error) {
+// encodeRecord converts a record; the result shares the record's memory.
+func encodeRecord(r *Record) (batch.Record, error) {
 	t := r.Timestamp
 	if t.IsZero() {
 		t = time.Now()
@@ -60,9 +60,9 @@ func millis(t time.Time) int64 {
 	return -1
 }
 
-// received returns a record as the application gets it; it shares the memory of b. Attributes that this package would refuse stay headers,
+// decodeRecord returns a record as the application gets it; it shares the memory of b. Attributes that this package would refuse stay headers,
 // which encodable does not look at: whatever was received can be published again.
-func received(b *batch.Record) Record {
+func decodeRecord(b *batch.Record) Record {
 	r := Record{Key: b.Key, Value: b.Value, Timestamp: time.UnixMilli(b.Timestamp)}
 	headers := b.Headers
 	if a := attr.Parse(headers); len(headers) > 0 && a.Check() == nil {

@@ -20,19 +20,19 @@ func TestWhatWasReceivedCanBePublishedAgain(t *testing.T) {
 	})
 	rapid.Check(t, func(t *rapid.T) {
 		first := batch.Record{Value: []byte("v"), Timestamp: 5, Headers: rapid.SliceOfN(header, 0, 6).Draw(t, "headers")}
-		got := received(&first)
-		again, err := encodable(&got)
+		got := decodeRecord(&first)
+		again, err := encodeRecord(&got)
 		require.NoError(t, err)
 		require.Equal(t, attr.Parse(first.Headers), attr.Parse(again.Headers))
-		require.Equal(t, got, received(&again))
+		require.Equal(t, got, decodeRecord(&again))
 	})
 }
 
 func TestFieldsReplaceHeaders(t *testing.T) {
 	r := Record{Priority: AtPriority(3), Headers: []Header{{attr.Priority, []byte("9")}, {"x", nil}, {attr.ReceiptTo, []byte("receipts")}}}
-	b, err := encodable(&r)
+	b, err := encodeRecord(&r)
 	require.NoError(t, err)
-	got := received(&b)
+	got := decodeRecord(&b)
 	require.Equal(t, AtPriority(3), got.Priority)
 	require.Equal(t, "receipts", got.ReceiptTo, "where no field says otherwise the header counts")
 	require.Equal(t, []Header{{"x", nil}}, got.Headers)
@@ -41,17 +41,17 @@ func TestFieldsReplaceHeaders(t *testing.T) {
 // TestDeliverAfter counts from the call, also for a message that is published again with the time of before.
 func TestDeliverAfter(t *testing.T) {
 	before := time.Now()
-	b, err := encodable(&Record{DeliverAfter: time.Hour, DeliverAt: before.Add(-time.Hour), Timestamp: time.Unix(5, 0)})
+	b, err := encodeRecord(&Record{DeliverAfter: time.Hour, DeliverAt: before.Add(-time.Hour), Timestamp: time.Unix(5, 0)})
 	require.NoError(t, err)
-	require.WithinRange(t, received(&b).DeliverAt, before.Add(time.Hour), time.Now().Add(time.Hour+time.Millisecond))
+	require.WithinRange(t, decodeRecord(&b).DeliverAt, before.Add(time.Hour), time.Now().Add(time.Hour+time.Millisecond))
 }
 
 func TestPlainRecordsCostNothingMore(t *testing.T) {
 	r := Record{Key: []byte("k"), Value: []byte("v")}
-	b, err := encodable(&r)
+	b, err := encodeRecord(&r)
 	require.NoError(t, err)
-	require.Zero(t, testing.AllocsPerRun(100, func() { _, _ = encodable(&r) }))
-	require.Zero(t, testing.AllocsPerRun(100, func() { _ = received(&b) }))
+	require.Zero(t, testing.AllocsPerRun(100, func() { _, _ = encodeRecord(&r) }))
+	require.Zero(t, testing.AllocsPerRun(100, func() { _ = decodeRecord(&b) }))
 }
 
 func TestPriority(t *testing.T) {
@@ -74,7 +74,7 @@ func TestAttributesThatMakeNoSenseAreRefused(t *testing.T) {
 		"looks like nanoseconds":          {ExpiresAt: time.UnixMilli(now.UnixNano())},
 		"cannot be delivered or expire a": {DeliverAt: time.Unix(-5, 0)},
 	} {
-		_, err := encodable(&r)
+		_, err := encodeRecord(&r)
 		require.ErrorContains(t, err, want)
 	}
 }

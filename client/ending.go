@@ -7,8 +7,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/attr"
 )
 
-// Ending is how a message ended for a shared subscription, as its receipt tells (see Record.ReceiptTo) and, if workers could not handle it, its dead letter.
-type Ending struct {
+// JobOutcome is how a message ended for a shared subscription, as its receipt tells (see Record.ReceiptTo) and, if workers could not handle it, its dead letter.
+type JobOutcome struct {
 	Topic        string // of the message, as are Partition and Offset
 	Partition    protocol.Partition
 	Offset       protocol.Offset
@@ -18,8 +18,8 @@ type Ending struct {
 	Attempts     int
 }
 
-// EndingOf reads a receipt or a dead letter; false if m is neither.
-func EndingOf(m *Message) (e Ending, ok bool) {
+// ParseJobOutcome reads a receipt or a dead letter; false if m is neither.
+func ParseJobOutcome(m *Message) (e JobOutcome, ok bool) {
 	number := func(text []byte) uint64 {
 		n, _ := strconv.ParseUint(string(text), 10, 64)
 		return n
@@ -27,7 +27,7 @@ func EndingOf(m *Message) (e Ending, ok bool) {
 	for _, h := range m.Headers {
 		switch h.Key {
 		case attr.OriginTopic: // the first header that a broker adds: a dead letter that died again has those of before, too
-			e = Ending{Topic: string(h.Value)}
+			e = JobOutcome{Topic: string(h.Value)}
 		case attr.OriginPartition:
 			e.Partition = protocol.Partition(number(h.Value))
 		case attr.OriginOffset:

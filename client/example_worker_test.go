@@ -178,7 +178,7 @@ func ExampleEndingOf() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	if e, ok := client.EndingOf(m); ok {
+	if e, ok := client.ParseJobOutcome(m); ok {
 		fmt.Printf("%s partition %d offset %d: %s after %d attempt, %s\n", e.Topic, e.Partition, e.Offset, e.Outcome, e.Attempts, e.Reason)
 	}
 	// Output: texts partition 0 offset 0: rejected after 1 attempt, no such number

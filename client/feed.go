@@ -14,9 +14,9 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// mode is what a way of consuming adds to a feed: a reader's in feed_reader.go, that of a subscription in feed_exclusive.go.
+// consumeMode is what a way of consuming adds to a feed: a reader's in feed_reader.go, that of a subscription in feed_exclusive.go.
 // consumer.feed chooses. All is called with consumer.mu held, but handle.
-type mode interface {
+type consumeMode interface {
 	// request completes the opening frame; shares: the broker knows memberships.
 	request(o *wire.ConsumeOpen, shares bool)
 	// attach begins a stream that was accepted, detach ends it.
@@ -44,40 +44,40 @@ type fetched struct {
 // noEnd is where a feed ends that goes on.
 const noEnd = protocol.Offset(math.MaxUint64)
 
-// feed is a consumer's way from one partition. Everything below mode is guarded by consumer.mu.
-type feed struct {
+// partitionConsumer is a consumer's way from one partition. Everything below mode is guarded by consumer.mu.
+type partitionConsumer struct {
 	s         *consumer
 	partition protocol.Partition
 	tp        protocol.TopicPartition
 	start     Start
 	kick      chan struct{} // for the writer; holds one
 	opened    chan struct{} // closed when the position is fixed
-	mode      mode
+	mode      consumeMode
 
-	running   bool  // there is a goroutine that keeps a stream open
-	wanted    bool  // called for since the last stream was asked for
-	why       error // why nothing moves at the moment, for error texts
-	wasOpened bool
-	streaming bool   // a stream is open
-	live      bool   // the broker sends records on it for the application
-	gen       uint64 // grows when what was fetched becomes void
-	turn      *turn  // what was handed out and is to be acknowledged; nil: nothing is
+	running    bool  // there is a goroutine that keeps a stream open
+	wanted     bool  // called for since the last stream was asked for
+	lastErr    error // why nothing moves at the moment, for error texts
+	wasOpened  bool
+	streaming  bool        // a stream is open
+	live       bool        // the broker sends records on it for the application
+	gen        uint64      // grows when what was fetched becomes void
+	assignment *assignment // what was handed out and is to be acknowledged; nil: nothing is
 
-	pos       protocol.Offset // next to hand out
-	received  protocol.Offset // next the broker will deliver
-	end       protocol.Offset // nothing from there on is handed out
-	complete  bool            // nothing more will be fetched, up to end
-	buf       []fetched
-	it        *batch.Iterator // of the batch being handed out
-	itIndex   uint32
-	itBytes   int
-	unpacking bool
-	queued    bool // in consumer.ready
-	freed     int  // credit to give back
+	pos      protocol.Offset // next to hand out
+	received protocol.Offset // next the broker will deliver
+	end      protocol.Offset // nothing from there on is handed out
+	complete bool            // nothing more will be fetched, up to end
+	buf      []fetched
+	it       *batch.Iterator // of the batch being handed out
+	itIndex  uint32
+	itBytes  int
+	decoding bool
+	queued   bool // in consumer.ready
+	freed    int  // credit to give back
 }
 
-// want has a stream to the partition opened, if there is none. Called with mu held.
-func (f *feed) want() {
+// ensureStream has a stream to the partition opened, if there is none. Called with mu held.
+func (f *partitionConsumer) ensureStream() {
 	f.wanted = true
 	if !f.running && !f.s.closing {
 		f.running = true
@@ -88,8 +88,8 @@ func (f *feed) want() {
 	}
 }
 
-// fixed notes that the partition has a position. Called with mu held.
-func (f *feed) fixed() {
+// markPositioned notes that the partition has a position. Called with mu held.
+func (f *partitionConsumer) markPositioned() {
 	select {
 	case <-f.opened:
 	default:
@@ -97,21 +97,21 @@ func (f *feed) fixed() {
 	}
 }
 
-// rest ends the wait for a partition that somebody else has. It reports whether the consumer was called for it again.
-func (f *feed) rest() bool {
-	defer f.s.tellSoon()
+// stopUnlessWanted ends the wait for a partition that somebody else has. It reports whether the consumer was called for it again.
+func (f *partitionConsumer) stopUnlessWanted() bool {
+	defer f.s.startCallbacks()
 	f.s.mu.Lock()
 	defer f.s.mu.Unlock()
-	f.running, f.why = f.wanted && !f.s.closing, nil
+	f.running, f.lastErr = f.wanted && !f.s.closing, nil
 	return f.running
 }
 
 // run keeps a stream open until the consumer is closed or cannot go on, or the partition is not of its share. Then it reports whether to go on
 // nevertheless.
-func (f *feed) run(ctx context.Context) (again bool) {
+func (f *partitionConsumer) run(ctx context.Context) (again bool) {
 	setWhy := func(err error) {
 		f.s.mu.Lock()
-		f.why = err
+		f.lastErr = err
 		f.s.mu.Unlock()
 	}
 	err := f.s.c.cluster.Run(ctx, cluster.Follow{
@@ -129,8 +129,8 @@ func (f *feed) run(ctx context.Context) (again bool) {
 		},
 	}, f.session)
 	switch {
-	case errors.Is(err, errNotShared):
-		return f.rest()
+	case errors.Is(err, errNotAssigned):
+		return f.stopUnlessWanted()
 	case errors.Is(err, io.EOF) || errors.Is(err, errLeft) || ctx.Err() != nil:
 	default:
 		f.s.fail(fmt.Errorf("partition %d: %w", f.partition, f.s.c.closedOr(err)))
@@ -138,34 +138,36 @@ func (f *feed) run(ctx context.Context) (again bool) {
 	return false
 }
 
-func (f *feed) poke() {
+func (f *partitionConsumer) wakeWriter() {
 	select {
 	case f.kick <- struct{}{}:
 	default:
 	}
 }
 
-// has reports whether pop may return something.
-func (f *feed) has() bool {
-	return !f.unpacking && (f.it != nil || len(f.buf) > 0) && f.mode.open() && !f.full()
+// hasRecords reports whether pop may return something.
+func (f *partitionConsumer) hasRecords() bool {
+	return !f.decoding && (f.it != nil || len(f.buf) > 0) && f.mode.open() && !f.full()
 }
 
 // full reports whether the application must acknowledge something before it is handed more.
-func (f *feed) full() bool { return f.turn != nil && f.turn.win.Unacked() >= f.s.cfg.maxUnacked }
+func (f *partitionConsumer) full() bool {
+	return f.assignment != nil && f.assignment.win.Unacked() >= f.s.cfg.maxUnacked
+}
 
-type popped uint8
+type popResult uint8
 
 const (
-	gotNothing popped = iota // and will not before offer
+	gotNothing popResult = iota // and will not before offer
 	gotMessage
 	gotBatch    // as it is; the next partition's turn
 	gotBatchEnd // a batch is used up, there may be more
-	gotPacked   // the next batch must be unpacked
+	gotEncoded  // the next batch must be unpacked
 )
 
 // pop returns the next message. Called with mu held.
-func (f *feed) pop() (*Message, popped) {
-	if !f.has() {
+func (f *partitionConsumer) pop() (*Message, popResult) {
+	if !f.hasRecords() {
 		return nil, gotNothing
 	}
 	if f.it == nil {
@@ -191,39 +193,39 @@ func (f *feed) pop() (*Message, popped) {
 			continue
 		}
 		f.pos = o + 1
-		if f.turn != nil {
-			f.turn.win.Deliver(o)
+		if f.assignment != nil {
+			f.assignment.win.Deliver(o)
 		}
 		return f.message(&h, index, &r), gotMessage
 	}
 }
 
 // nextBatch begins the next of what is buffered.
-func (f *feed) nextBatch() popped {
+func (f *partitionConsumer) nextBatch() popResult {
 	next := &f.buf[0]
 	if g := next.gap; g != nil {
 		f.buf = f.buf[1:]
 		f.pos = max(f.pos, g.To)
-		if f.turn != nil {
-			f.turn.win.SkipTo(g.To)
-			f.poke()
+		if f.assignment != nil {
+			f.assignment.win.SkipTo(g.To)
+			f.wakeWriter()
 		}
 		if f.s.cfg.gap != nil {
-			f.s.event(func() { f.s.cfg.gap(*g) })
+			f.s.queueCallback(func() { f.s.cfg.gap(*g) })
 		}
 		return gotBatchEnd
 	}
-	return gotPacked
+	return gotEncoded
 }
 
-// unpack opens the next batch, with mu released meanwhile. The feed is not in the queue.
-func (f *feed) unpack() {
+// decodeNext opens the next batch, with mu released meanwhile. The feed is not in the queue.
+func (f *partitionConsumer) decodeNext() {
 	next, gen := f.buf[0], f.gen
-	f.unpacking = true
+	f.decoding = true
 	f.s.mu.Unlock()
 	it, err := batch.Records(next.bytes, batch.ReadOptions{Checked: true})
 	f.s.mu.Lock()
-	f.unpacking, f.queued = false, false
+	f.decoding, f.queued = false, false
 	if f.gen != gen {
 		f.s.offer(f)
 		return
@@ -243,18 +245,18 @@ func (f *feed) unpack() {
 
 // unreadable passes the rest of a batch whose records cannot be read, and has the application told. It passed its checksum: nothing will make it
 // readable. Called with mu held, tell follows.
-func (f *feed) unreadable(h batch.Header, err error) {
+func (f *partitionConsumer) unreadable(h batch.Header, err error) {
 	e := &UnreadableError{Topic: f.s.topic, Partition: f.partition, From: max(f.pos, h.BaseOffset), To: h.Next(), Producer: h.Producer, Err: err}
-	if f.pos = max(f.pos, h.Next()); f.turn != nil {
-		f.turn.win.Pass(h.Next())
-		f.poke()
+	if f.pos = max(f.pos, h.Next()); f.assignment != nil {
+		f.assignment.win.Pass(h.Next())
+		f.wakeWriter()
 	}
 	if e.From >= e.To {
 		return // it was told before the stream was lost
 	}
 	f.s.c.log.Error("records cannot be read", "error", e)
 	if f.s.cfg.unreadable != nil {
-		f.s.event(func() { f.s.cfg.unreadable(e) })
+		f.s.queueCallback(func() { f.s.cfg.unreadable(e) })
 		return
 	}
 	f.s.errs = append(f.s.errs, e)
@@ -262,25 +264,25 @@ func (f *feed) unreadable(h batch.Header, err error) {
 }
 
 // returnCredit wakes the writer when there is enough to give back, or nothing else to wait for.
-func (f *feed) returnCredit() {
+func (f *partitionConsumer) returnCredit() {
 	if f.freed >= f.s.cfg.credit/4 || (len(f.buf) == 0 && f.freed > 0) {
-		f.poke()
+		f.wakeWriter()
 	}
 }
 
 // message builds what the application gets. Each has memory of its own: else one that is kept would keep others, and their batch.
-func (f *feed) message(h *batch.Header, index uint32, r *batch.Record) *Message {
+func (f *partitionConsumer) message(h *batch.Header, index uint32, r *batch.Record) *Message {
 	return &Message{
-		Record: received(r),
+		Record: decodeRecord(r),
 		Topic:  f.s.topic, Partition: f.partition, Offset: h.BaseOffset + protocol.Offset(index),
 		Epoch: h.Epoch, AppendTime: time.UnixMilli(h.AppendTime),
 		ProducerID: h.Producer, ProducerEpoch: h.ProducerEpoch,
-		Sequence: h.BaseSequence + protocol.Sequence(index), turn: f.turn,
+		Sequence: h.BaseSequence + protocol.Sequence(index), assignment: f.assignment,
 	}
 }
 
 // drop forgets what was fetched and frees its credit. Called with mu held.
-func (f *feed) drop() {
+func (f *partitionConsumer) drop() {
 	f.gen++
 	for i := range f.buf {
 		f.freed += len(f.buf[i].bytes)

@@ -25,21 +25,21 @@ const (
 	revokeMargin = 100 * time.Millisecond
 )
 
-// exclusiveFeed is the feed of a subscription that hands a partition out to one consumer at a time. Guarded by consumer.mu.
-type exclusiveFeed struct {
-	*feed                     // its turn is the present one, or the one interrupted by a lost stream
-	last  *turn               // released, but its last acknowledgement may still be committed
-	lost  protocol.Activation // newest turn with acknowledgements that were dropped, until a Commit has told it; 0: none
+// subscriptionPartition is the feed of a subscription that hands a partition out to one consumer at a time. Guarded by consumer.mu.
+type subscriptionPartition struct {
+	*partitionConsumer                     // its turn is the present one, or the one interrupted by a lost stream
+	last               *assignment         // released, but its last acknowledgement may still be committed
+	lost               protocol.Activation // newest turn with acknowledgements that were dropped, until a Commit has told it; 0: none
 
-	joined   bool            // the broker ends the stream when the partition is not of the consumer's share
-	since    time.Time       // when the stream was opened
-	logEnd   protocol.Offset // then
-	untold   int             // activations that the application was not told of yet: until then it gets no record
-	revoking bool
-	revokeBy time.Time
-	extends  bool      // the leader grants more time
-	extendAt time.Time // when to ask for it; zero: not
-	holdBy   time.Time // the end of the consumer's own grace
+	joined           bool            // the broker ends the stream when the partition is not of the consumer's share
+	since            time.Time       // when the stream was opened
+	logEnd           protocol.Offset // then
+	pendingCallbacks int             // activations that the application was not told of yet: until then it gets no record
+	revoking         bool
+	revokeBy         time.Time
+	extends          bool      // the leader grants more time
+	extendAt         time.Time // when to ask for it; zero: not
+	holdBy           time.Time // the end of the consumer's own grace
 
 	ackSent  protocol.Offset // newest acknowledgement on this stream
 	ackSince time.Time       // when the oldest unsent one came
@@ -47,19 +47,19 @@ type exclusiveFeed struct {
 	released bool            // Release was sent on leaving
 }
 
-// turn is one time of a consumer being the active one of a partition. It goes on through reconnects and
+// assignment is one time of a consumer being the active one of a partition. It goes on through reconnects and
 // leader changes: until it is told otherwise the consumer keeps what it handed out, and acknowledges it
 // under whatever activation it gets next. Guarded by consumer.mu.
-type turn struct {
-	f          *exclusiveFeed
+type assignment struct {
+	f          *subscriptionPartition
 	assigned   protocol.Activation // that Rebalance told; never changes
 	activation protocol.Activation // of the newest stream
 	from       protocol.Offset     // where it began
 	win        inbox.Window
 	committed  protocol.Offset // the broker's cursor
 	ended      bool            // acknowledgements are dropped
-	over       bool            // committed will not grow any more
-	looked     look            // by consumer.stalled
+	final      bool            // committed will not grow any more
+	stall      stallState      // by consumer.stalled
 
 	ctx    context.Context // of the handlers of Run, nil without
 	cancel context.CancelCauseFunc
@@ -67,48 +67,48 @@ type turn struct {
 
 // close notes that the broker commits nothing more of the turn. What is missing then, the next Commit tells. Called with mu
 // held, move follows.
-func (t *turn) close() {
-	t.over = true
+func (t *assignment) close() {
+	t.final = true
 	if t.win.Prefix() > t.committed {
 		t.f.lost = t.activation
 	}
 }
 
-func (f *exclusiveFeed) request(o *wire.ConsumeOpen, shares bool) {
+func (f *subscriptionPartition) request(o *wire.ConsumeOpen, shares bool) {
 	f.joined, f.extends = shares, false
 	o.Joined = shares
 }
 
-func (f *exclusiveFeed) attach(ok *wire.ConsumeOpenOK) error {
+func (f *subscriptionPartition) attach(ok *wire.ConsumeOpenOK) error {
 	f.since, f.logEnd = time.Now(), ok.Next
 	f.released, f.extends = false, ok.Extends
 	return nil
 }
 
 // detach leaves the turn to the next stream, unless it was being revoked.
-func (f *exclusiveFeed) detach() {
+func (f *subscriptionPartition) detach() {
 	f.live = false
 	if f.revoking {
-		f.endTurn(Lost)
+		f.endAssignment(Lost)
 	}
 	f.closeLast()
 }
 
-func (f *exclusiveFeed) refused(err error, opening bool) error {
+func (f *subscriptionPartition) refused(err error, opening bool) error {
 	switch {
 	case !opening && errors.Is(err, io.EOF) && f.s.leaving:
 		return cluster.Stop(errLeft)
 	case !opening && errors.Is(err, io.EOF) && f.joined, errors.Is(err, protocol.ErrStaleActivation) && f.joined && f.extends:
 		// Perhaps to a process with the same name; the broker calls if it is this one's after all.
-		f.endTurn(Lost)
-		return cluster.Stop(errNotShared)
+		f.endAssignment(Lost)
+		return cluster.Stop(errNotAssigned)
 	}
 	return err
 }
 
-func (f *exclusiveFeed) open() bool { return f.live && !f.revoking && f.untold == 0 }
+func (f *subscriptionPartition) open() bool { return f.live && !f.revoking && f.pendingCallbacks == 0 }
 
-func (f *exclusiveFeed) handle(kind protocol.Kind, body []byte) error {
+func (f *subscriptionPartition) handle(kind protocol.Kind, body []byte) error {
 	switch kind {
 	case protocol.KindActivate:
 		var m wire.Activate
@@ -126,31 +126,31 @@ func (f *exclusiveFeed) handle(kind protocol.Kind, body []byte) error {
 	return conn.Unexpected(kind, body, protocol.KindDeliver)
 }
 
-func (f *exclusiveFeed) delivered(h wire.DeliverHeader, list []fetched) error {
-	if f.revoking || f.turn == nil || f.turn.activation != h.Activation { // of an activation that is over, or ending
+func (f *subscriptionPartition) delivered(h wire.DeliverHeader, list []fetched) error {
+	if f.revoking || f.assignment == nil || f.assignment.activation != h.Activation { // of an activation that is over, or ending
 		for i := range list {
 			f.freed += len(list[i].bytes)
 		}
-		if f.turn != nil && f.turn.activation == h.Activation {
+		if f.assignment != nil && f.assignment.activation == h.Activation {
 			f.received = h.Next
 		}
 		return nil
 	}
 	for i := range list {
-		if err := f.due(&list[i].header); err != nil {
+		if err := f.checkNext(&list[i].header); err != nil {
 			return err
 		}
 		f.keep(list[i])
 	}
-	if f.turn.win.Prefix() > f.ackSent {
-		f.poke() // what was handed out before may be acknowledged now
+	if f.assignment.win.Prefix() > f.ackSent {
+		f.wakeWriter() // what was handed out before may be acknowledged now
 	}
 	return nil
 }
 
 // activated begins a turn, or continues the one that a lost stream interrupted: every record below its
 // position is with the application already, acknowledged or not, so none is handed out twice.
-func (f *exclusiveFeed) activated(m *wire.Activate) {
+func (f *subscriptionPartition) activated(m *wire.Activate) {
 	f.s.mu.Lock()
 	defer f.s.mu.Unlock()
 	if f.s.leaving {
@@ -158,44 +158,44 @@ func (f *exclusiveFeed) activated(m *wire.Activate) {
 	}
 	f.drop()
 	f.closeLast()
-	if f.turn != nil && f.turn.win.Position() > f.logEnd {
-		f.endTurn(Lost) // as place: the partition lost what was handed out
+	if f.assignment != nil && f.assignment.win.Position() > f.logEnd {
+		f.endAssignment(Lost) // as place: the partition lost what was handed out
 	}
 	kind := Resumed
-	if f.turn == nil {
+	if f.assignment == nil {
 		kind = Assigned
-		f.turn, f.ackNow = &turn{f: f, assigned: m.Activation, from: m.From}, false
-		f.turn.win.Reset(m.From)
+		f.assignment, f.ackNow = &assignment{f: f, assigned: m.Activation, from: m.From}, false
+		f.assignment.win.Reset(m.From)
 	} else {
-		f.turn.win.SkipTo(m.From) // acknowledged, by this consumer or by another in between
+		f.assignment.win.SkipTo(m.From) // acknowledged, by this consumer or by another in between
 	}
-	f.turn.activation, f.turn.committed = m.Activation, m.From
-	f.pos, f.received, f.ackSent, f.ackSince = f.turn.win.Position(), m.From, m.From, time.Time{}
+	f.assignment.activation, f.assignment.committed = m.Activation, m.From
+	f.pos, f.received, f.ackSent, f.ackSince = f.assignment.win.Position(), m.From, m.From, time.Time{}
 	f.live, f.revoking = true, false
 	f.activation(Rebalance{
-		Kind: kind, Partition: f.partition, Activation: m.Activation, From: f.pos, Unacked: f.turn.win.Unacked(),
+		Kind: kind, Partition: f.partition, Activation: m.Activation, From: f.pos, Unacked: f.assignment.win.Unacked(),
 	})
-	f.s.move()
-	f.poke()
+	f.s.notifyChanged()
+	f.wakeWriter()
 }
 
 // committed notes the broker's cursor.
-func (f *exclusiveFeed) committed(m *wire.AckOK) {
+func (f *subscriptionPartition) committed(m *wire.AckOK) {
 	f.s.mu.Lock()
 	defer f.s.mu.Unlock()
-	for _, t := range []*turn{f.turn, f.last} {
+	for _, t := range []*assignment{f.assignment, f.last} {
 		if t != nil && t.activation == m.Activation {
 			t.committed = max(t.committed, m.Offset)
 		}
 	}
-	f.s.move()
+	f.s.notifyChanged()
 }
 
 // revoked stops handing out and begins the grace.
-func (f *exclusiveFeed) revoked(m *wire.Revoke) {
+func (f *subscriptionPartition) revoked(m *wire.Revoke) {
 	f.s.mu.Lock()
 	defer f.s.mu.Unlock()
-	if f.turn == nil || !f.live || f.turn.activation != m.Activation {
+	if f.assignment == nil || !f.live || f.assignment.activation != m.Activation {
 		return
 	}
 	grace, now := time.Duration(m.GraceMillis)*time.Millisecond, time.Now()
@@ -208,25 +208,25 @@ func (f *exclusiveFeed) revoked(m *wire.Revoke) {
 	f.drop()
 	f.rebalanced(Rebalance{
 		Kind: Revoking, Partition: f.partition, Activation: m.Activation, Grace: grace,
-		Unacked: f.turn.win.Unacked(),
+		Unacked: f.assignment.win.Unacked(),
 	})
-	f.poke()
+	f.wakeWriter()
 }
 
 // deactivated ends the turn. If it was released before, its last acknowledgement was answered before this.
-func (f *exclusiveFeed) deactivated(m *wire.Deactivated) {
+func (f *subscriptionPartition) deactivated(m *wire.Deactivated) {
 	f.s.mu.Lock()
 	defer f.s.mu.Unlock()
 	switch {
-	case f.turn != nil && f.turn.activation == m.Activation:
-		f.endTurn(Lost)
+	case f.assignment != nil && f.assignment.activation == m.Activation:
+		f.endAssignment(Lost)
 	case f.last != nil && f.last.activation == m.Activation:
 		f.closeLast()
-		f.s.move()
+		f.s.notifyChanged()
 	}
 }
 
-func (f *exclusiveFeed) compose(out []byte, now time.Time) (_ []byte, again time.Duration, fin bool) {
+func (f *subscriptionPartition) compose(out []byte, now time.Time) (_ []byte, again time.Duration, fin bool) {
 	if f.released {
 		return out, time.Hour, true
 	}
@@ -235,10 +235,10 @@ func (f *exclusiveFeed) compose(out []byte, now time.Time) (_ []byte, again time
 	}
 	again = time.Hour
 	switch {
-	case f.turn == nil:
+	case f.assignment == nil:
 	case f.s.leaving:
 		out = f.release(out)
-	case f.live && f.revoking && (f.turn.win.Unacked() == 0 || !now.Before(f.revokeBy)):
+	case f.live && f.revoking && (f.assignment.win.Unacked() == 0 || !now.Before(f.revokeBy)):
 		out = f.release(out)
 	case f.live:
 		if f.revoking {
@@ -251,7 +251,7 @@ func (f *exclusiveFeed) compose(out []byte, now time.Time) (_ []byte, again time
 		out, again = f.acknowledge(out, now, again)
 	default: // interrupted: who has the partition?
 		if again = f.since.Add(reactivation).Sub(now); again <= 0 {
-			f.endTurn(Lost)
+			f.endAssignment(Lost)
 			again = time.Hour
 		}
 	}
@@ -263,7 +263,7 @@ func (f *exclusiveFeed) compose(out []byte, now time.Time) (_ []byte, again time
 }
 
 // extend appends the question for more time if it is due: the broker grants less at once than the application may take.
-func (f *exclusiveFeed) extend(out []byte, now time.Time) []byte {
+func (f *subscriptionPartition) extend(out []byte, now time.Time) []byte {
 	if f.extendAt.IsZero() || now.Before(f.extendAt) {
 		return out
 	}
@@ -275,19 +275,21 @@ func (f *exclusiveFeed) extend(out []byte, now time.Time) []byte {
 	}
 	if by := now.Add(more - min(revokeMargin, more/4)); by.After(f.revokeBy) {
 		f.revokeBy = by
-		out = wire.AppendFrame(out, protocol.KindExtend, &wire.Extend{Activation: f.turn.activation, GraceMillis: uint32(more.Milliseconds())})
+		out = wire.AppendFrame(out, protocol.KindExtend, &wire.Extend{Activation: f.assignment.activation, GraceMillis: uint32(more.Milliseconds())})
 	}
 	return out
 }
 
 // ackable is what may be acknowledged: not more than was delivered under this activation, even if more
 // was handed out before the stream was lost.
-func (f *exclusiveFeed) ackable() protocol.Offset { return min(f.turn.win.Prefix(), f.received) }
+func (f *subscriptionPartition) ackable() protocol.Offset {
+	return min(f.assignment.win.Prefix(), f.received)
+}
 
 // acknowledge appends the acknowledgement if it is due.
-func (f *exclusiveFeed) acknowledge(out []byte, now time.Time, again time.Duration) ([]byte, time.Duration) {
+func (f *subscriptionPartition) acknowledge(out []byte, now time.Time, again time.Duration) ([]byte, time.Duration) {
 	o := f.ackable()
-	if f.ackNow && o > f.turn.committed {
+	if f.ackNow && o > f.assignment.committed {
 		return f.appendAck(out, o), again
 	}
 	if o <= f.ackSent {
@@ -303,29 +305,29 @@ func (f *exclusiveFeed) acknowledge(out []byte, now time.Time, again time.Durati
 	return f.appendAck(out, o), again
 }
 
-func (f *exclusiveFeed) appendAck(out []byte, o protocol.Offset) []byte {
-	ack := wire.Ack{Activation: f.turn.activation, Offset: o, Commit: f.ackNow}
+func (f *subscriptionPartition) appendAck(out []byte, o protocol.Offset) []byte {
+	ack := wire.Ack{Activation: f.assignment.activation, Offset: o, Commit: f.ackNow}
 	f.ackSent, f.ackSince = o, time.Time{}
-	f.ackNow = f.ackNow && o < f.turn.win.Prefix() // the rest was not delivered on this stream yet
+	f.ackNow = f.ackNow && o < f.assignment.win.Prefix() // the rest was not delivered on this stream yet
 	return wire.AppendFrame(out, protocol.KindAck, &ack)
 }
 
 // release appends the last acknowledgement and the release, and ends the turn.
-func (f *exclusiveFeed) release(out []byte) []byte {
+func (f *subscriptionPartition) release(out []byte) []byte {
 	if f.live {
 		if o := f.ackable(); o > f.ackSent {
 			out = f.appendAck(out, o)
 		}
-		out = wire.AppendFrame(out, protocol.KindRelease, &wire.Release{Activation: f.turn.activation})
+		out = wire.AppendFrame(out, protocol.KindRelease, &wire.Release{Activation: f.assignment.activation})
 	}
-	f.endTurn(Released)
+	f.endAssignment(Released)
 	return out
 }
 
-// endTurn ends the present turn; what was handed out under it can not be acknowledged any more. Called
+// endAssignment ends the present turn; what was handed out under it can not be acknowledged any more. Called
 // with mu held, tell follows.
-func (f *exclusiveFeed) endTurn(kind RebalanceKind) {
-	t := f.turn
+func (f *subscriptionPartition) endAssignment(kind RebalanceKind) {
+	t := f.assignment
 	if t == nil {
 		return
 	}
@@ -333,7 +335,7 @@ func (f *exclusiveFeed) endTurn(kind RebalanceKind) {
 	if t.cancel != nil {
 		t.cancel(ErrPartitionLost)
 	}
-	f.turn, f.live, f.revoking = nil, false, false
+	f.assignment, f.live, f.revoking = nil, false, false
 	f.closeLast()
 	if kind == Released {
 		f.last = t
@@ -341,38 +343,38 @@ func (f *exclusiveFeed) endTurn(kind RebalanceKind) {
 		t.close()
 	}
 	f.drop()
-	f.s.move()
+	f.s.notifyChanged()
 	f.rebalanced(Rebalance{
 		Kind: kind, Partition: f.partition, Activation: t.activation, Unacked: t.win.Unacked(),
 	})
 }
 
 // closeLast ends the wait for the last acknowledgement of the turn before. Called with mu held, move follows.
-func (f *exclusiveFeed) closeLast() {
+func (f *subscriptionPartition) closeLast() {
 	if f.last != nil {
 		f.last.close()
 		f.last = nil
 	}
 }
 
-func (f *exclusiveFeed) rebalanced(r Rebalance) {
+func (f *subscriptionPartition) rebalanced(r Rebalance) {
 	if f.s.cfg.rebalance != nil {
-		f.s.event(func() { f.s.cfg.rebalance(r) })
+		f.s.queueCallback(func() { f.s.cfg.rebalance(r) })
 	}
 }
 
 // activation tells of a turn that begins or goes on, and lets its records out then. Another partition's callback may take its time. Called with
 // mu held, tell follows.
-func (f *exclusiveFeed) activation(r Rebalance) {
+func (f *subscriptionPartition) activation(r Rebalance) {
 	if f.s.cfg.rebalance == nil {
 		return
 	}
-	f.untold++
-	f.s.event(func() {
+	f.pendingCallbacks++
+	f.s.queueCallback(func() {
 		f.s.cfg.rebalance(r)
 		f.s.mu.Lock()
 		defer f.s.mu.Unlock()
-		f.untold--
-		f.s.offer(f.feed)
+		f.pendingCallbacks--
+		f.s.offer(f.partitionConsumer)
 	})
 }

@@ -13,21 +13,21 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// readerFeed is the feed of a reader, which remembers its position itself. Guarded by consumer.mu.
-type readerFeed struct {
-	*feed
-	epoch  protocol.Epoch // of the newest batch that was received
-	beyond bool           // the leader's log was found to end below pos
-	had    had
+// readerPartition is the feed of a reader, which remembers its position itself. Guarded by consumer.mu.
+type readerPartition struct {
+	*partitionConsumer
+	epoch      protocol.Epoch // of the newest batch that was received
+	beyond     bool           // the leader's log was found to end below pos
+	truncation truncation
 }
 
-// had tells what a reader had of a log that lost its end: batches of no newer epoch that end no higher. The zero value is nothing.
-type had struct {
+// truncation tells what a reader had of a log that lost its end: batches of no newer epoch that end no higher. The zero value is nothing.
+type truncation struct {
 	epoch protocol.Epoch
 	end   protocol.Offset
 }
 
-func (f *readerFeed) request(o *wire.ConsumeOpen, _ bool) {
+func (f *readerPartition) request(o *wire.ConsumeOpen, _ bool) {
 	switch {
 	case f.beyond:
 		o.From = wire.From{Kind: wire.FromEarliest}
@@ -38,7 +38,7 @@ func (f *readerFeed) request(o *wire.ConsumeOpen, _ bool) {
 
 // attach sets where the stream begins. A leader whose log ends below the reader's position has lost committed records, unless it was
 // deposed and does not know it yet. Others take their offsets: the reader goes through the log again for what is new to it.
-func (f *readerFeed) attach(ok *wire.ConsumeOpenOK) error {
+func (f *readerPartition) attach(ok *wire.ConsumeOpenOK) error {
 	switch {
 	case !f.wasOpened:
 		f.pos = ok.From
@@ -50,7 +50,7 @@ func (f *readerFeed) attach(ok *wire.ConsumeOpenOK) error {
 		return cluster.Retry(fmt.Errorf("the log ends at offset %d in epoch %d", ok.Next, ok.Epoch))
 	case f.beyond:
 		f.beyond = false
-		f.had = had{epoch: f.epoch, end: ok.Next}
+		f.truncation = truncation{epoch: f.epoch, end: ok.Next}
 		f.pos = ok.From
 		if f.s.cfg.stopAtEnd {
 			f.end = min(f.end, ok.Next)
@@ -59,23 +59,23 @@ func (f *readerFeed) attach(ok *wire.ConsumeOpenOK) error {
 		f.buf = append(f.buf, fetched{gap: &Gap{Partition: f.partition, From: f.pos, To: ok.From}})
 	}
 	f.received, f.live = ok.From, true
-	f.s.offer(f.feed)
+	f.s.offer(f.partitionConsumer)
 	return nil
 }
 
-// again reports whether a reader had a batch before the log lost its end. The first one that it did not have ends that.
-func (f *readerFeed) again(h *batch.Header) bool {
-	if h.Epoch > f.had.epoch || h.Next() > f.had.end {
-		f.had = had{}
+// alreadyRead reports whether a reader had a batch before the log lost its end. The first one that it did not have ends that.
+func (f *readerPartition) alreadyRead(h *batch.Header) bool {
+	if h.Epoch > f.truncation.epoch || h.Next() > f.truncation.end {
+		f.truncation = truncation{}
 		return false
 	}
 	return true
 }
 
-func (f *readerFeed) detach() { f.live = f.live && f.complete }
+func (f *readerPartition) detach() { f.live = f.live && f.complete }
 
 // refused notes whether the position that the reader comes back with is refused. Only a leader has all there is: another replica gets there.
-func (f *readerFeed) refused(err error, opening bool) error {
+func (f *readerPartition) refused(err error, opening bool) error {
 	if opening {
 		f.beyond = errors.Is(err, ErrOffsetOutOfRange) && f.wasOpened && f.s.cfg.replica == 0
 	}
@@ -83,26 +83,26 @@ func (f *readerFeed) refused(err error, opening bool) error {
 		return err
 	}
 	f.complete = true
-	f.s.offer(f.feed)
+	f.s.offer(f.partitionConsumer)
 	f.s.signal()
 	return cluster.Stop(io.EOF)
 }
 
-func (f *readerFeed) open() bool { return f.live || f.complete }
+func (f *readerPartition) open() bool { return f.live || f.complete }
 
-func (f *readerFeed) handle(kind protocol.Kind, body []byte) error {
+func (f *readerPartition) handle(kind protocol.Kind, body []byte) error {
 	return conn.Unexpected(kind, body, protocol.KindDeliver)
 }
 
-func (f *readerFeed) delivered(_ wire.DeliverHeader, list []fetched) error {
+func (f *readerPartition) delivered(_ wire.DeliverHeader, list []fetched) error {
 	for i := range list {
 		h := &list[i].header
-		if err := f.due(h); err != nil {
+		if err := f.checkNext(h); err != nil {
 			return err
 		}
 		f.epoch = h.Epoch
 		// A broker resolves a start time in the future to the end of the log, so earlier batches can still arrive.
-		if early := f.start.kind == startTime && h.AppendTime < int64(f.start.value); f.again(h) || early {
+		if early := f.start.kind == startTime && h.AppendTime < int64(f.start.value); f.alreadyRead(h) || early {
 			f.pos = h.Next()
 		}
 		f.keep(list[i])
@@ -110,6 +110,6 @@ func (f *readerFeed) delivered(_ wire.DeliverHeader, list []fetched) error {
 	return nil
 }
 
-func (f *readerFeed) compose(out []byte, _ time.Time) ([]byte, time.Duration, bool) {
+func (f *readerPartition) compose(out []byte, _ time.Time) ([]byte, time.Duration, bool) {
 	return f.credit(out), time.Hour, false
 }

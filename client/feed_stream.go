@@ -19,7 +19,7 @@ import (
 var errLeft = errors.New("left")
 
 // session is one consume stream.
-func (f *feed) session(ctx context.Context, cn *conn.Conn, leader cluster.Leader) (bool, error) {
+func (f *partitionConsumer) session(ctx context.Context, cn *conn.Conn, leader cluster.Leader) (bool, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	st, err := cn.OpenStream(ctx)
@@ -52,12 +52,12 @@ func (f *feed) session(ctx context.Context, cn *conn.Conn, leader cluster.Leader
 	st.Abort()
 	wg.Wait()
 	f.interrupted()
-	f.s.tellSoon()
+	f.s.startCallbacks()
 	return progress, f.ended(context.Cause(ctx), false)
 }
 
 // read takes the broker's frames until the stream ends.
-func (f *feed) read(st *conn.Stream, heard func(bytes int), progress *bool) error {
+func (f *partitionConsumer) read(st *conn.Stream, heard func(bytes int), progress *bool) error {
 	for {
 		kind, body, err := st.NextOwned()
 		if err != nil {
@@ -65,7 +65,7 @@ func (f *feed) read(st *conn.Stream, heard func(bytes int), progress *bool) erro
 		}
 		heard(len(body))
 		err = f.frame(kind, body)
-		f.s.tellSoon()
+		f.s.startCallbacks()
 		if err != nil {
 			return err
 		}
@@ -77,14 +77,14 @@ func (f *feed) read(st *conn.Stream, heard func(bytes int), progress *bool) erro
 }
 
 // finished reports whether a reader has all it wants.
-func (f *feed) finished() bool {
+func (f *partitionConsumer) finished() bool {
 	f.s.mu.Lock()
 	defer f.s.mu.Unlock()
 	return f.received >= f.end
 }
 
 // ended decides what the end of a stream means, or with opening that of an attempt to open one.
-func (f *feed) ended(err error, opening bool) error {
+func (f *partitionConsumer) ended(err error, opening bool) error {
 	f.s.mu.Lock()
 	defer f.s.mu.Unlock()
 	err = f.mode.refused(err, opening)
@@ -97,7 +97,7 @@ func (f *feed) ended(err error, opening bool) error {
 }
 
 // begin joins the partition.
-func (f *feed) begin(st *conn.Stream, shares bool, cancel context.CancelCauseFunc) error {
+func (f *partitionConsumer) begin(st *conn.Stream, shares bool, cancel context.CancelCauseFunc) error {
 	timeout := time.AfterFunc(openTimeout, func() { cancel(errOpenTimeout) })
 	defer timeout.Stop()
 	if err := st.WriteFrame(protocol.KindConsumeOpen, f.openFrame(shares)); err != nil {
@@ -112,11 +112,11 @@ func (f *feed) begin(st *conn.Stream, shares bool, cancel context.CancelCauseFun
 		return err
 	}
 	err = f.accepted(&ok)
-	f.s.tellSoon()
+	f.s.startCallbacks()
 	return err
 }
 
-func (f *feed) openFrame(shares bool) *wire.ConsumeOpen {
+func (f *partitionConsumer) openFrame(shares bool) *wire.ConsumeOpen {
 	f.s.mu.Lock()
 	defer f.s.mu.Unlock()
 	f.wanted = false
@@ -131,30 +131,30 @@ func (f *feed) openFrame(shares bool) *wire.ConsumeOpen {
 }
 
 // accepted begins a stream that was accepted.
-func (f *feed) accepted(ok *wire.ConsumeOpenOK) error {
+func (f *partitionConsumer) accepted(ok *wire.ConsumeOpenOK) error {
 	f.s.mu.Lock()
 	defer f.s.mu.Unlock()
 	f.drop()
 	if err := f.mode.attach(ok); err != nil {
 		return err
 	}
-	f.why, f.freed = nil, 0
+	f.lastErr, f.freed = nil, 0
 	f.streaming, f.wasOpened = true, true
-	f.fixed()
+	f.markPositioned()
 	return nil
 }
 
 // interrupted notes that the stream is gone.
-func (f *feed) interrupted() {
+func (f *partitionConsumer) interrupted() {
 	f.s.mu.Lock()
 	defer f.s.mu.Unlock()
 	f.streaming = false
 	f.mode.detach()
-	f.s.move()
+	f.s.notifyChanged()
 }
 
 // frame acts on one frame.
-func (f *feed) frame(kind protocol.Kind, body []byte) error {
+func (f *partitionConsumer) frame(kind protocol.Kind, body []byte) error {
 	switch kind {
 	case protocol.KindDeliver:
 		return f.deliver(body)
@@ -175,7 +175,7 @@ func decodeThen(m interface{ Decode([]byte) error }, body []byte, act func()) er
 }
 
 // deliver checks a deliver frame and buffers its batches.
-func (f *feed) deliver(body []byte) error {
+func (f *partitionConsumer) deliver(body []byte) error {
 	h, rest, err := wire.ParseDeliverHeader(body)
 	if err != nil {
 		return err
@@ -202,8 +202,8 @@ func (f *feed) deliver(body []byte) error {
 	return nil
 }
 
-// due checks that a batch is the next one.
-func (f *feed) due(h *batch.Header) error {
+// checkNext checks that a batch is the next one.
+func (f *partitionConsumer) checkNext(h *batch.Header) error {
 	if h.BaseOffset > f.received || h.Next() <= f.received {
 		return cluster.Retry(fmt.Errorf("delivery: records %d to %d where %d was due", h.BaseOffset, h.Next()-1, f.received))
 	}
@@ -212,7 +212,7 @@ func (f *feed) due(h *batch.Header) error {
 }
 
 // keep buffers a batch, unless it was handed out before the stream was lost.
-func (f *feed) keep(b fetched) {
+func (f *partitionConsumer) keep(b fetched) {
 	if b.header.Next() > f.pos {
 		f.buf = append(f.buf, b)
 	} else {
@@ -221,16 +221,16 @@ func (f *feed) keep(b fetched) {
 }
 
 // gap queues a gap behind what is buffered. What this consumer was handed out before its stream was lost is not missing.
-func (f *feed) gap(m *wire.Gap) {
+func (f *partitionConsumer) gap(m *wire.Gap) {
 	f.s.mu.Lock()
 	defer f.s.mu.Unlock()
 	f.received = max(f.received, m.To)
 	g := Gap{Partition: f.partition, From: m.From, To: m.To}
-	if f.turn != nil && g.From >= f.turn.from {
-		g.From = max(g.From, f.turn.win.Position())
+	if f.assignment != nil && g.From >= f.assignment.from {
+		g.From = max(g.From, f.assignment.win.Position())
 	}
 	if g.From >= g.To {
-		f.poke() // what was handed out may be acknowledged now
+		f.wakeWriter() // what was handed out may be acknowledged now
 		return
 	}
 	f.buf = append(f.buf, fetched{gap: &g})
@@ -238,17 +238,17 @@ func (f *feed) gap(m *wire.Gap) {
 }
 
 // write sends acknowledgements, credit and releases until the session ends.
-func (f *feed) write(ctx context.Context, st *conn.Stream) error {
+func (f *partitionConsumer) write(ctx context.Context, st *conn.Stream) error {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	var buf []byte
 	closed := false
 	for {
 		out, again, fin := f.toSend(buf[:0])
-		f.s.tellSoon()
+		f.s.startCallbacks()
 		if len(out) > 0 {
 			if err := st.Write(out); err != nil {
-				return unread(ctx, err)
+				return writeFailure(ctx, err)
 			}
 		}
 		buf = out
@@ -267,14 +267,14 @@ func (f *feed) write(ctx context.Context, st *conn.Stream) error {
 }
 
 // toSend appends the frames that are due and says when to look again. fin: these are the last ones.
-func (f *feed) toSend(out []byte) (_ []byte, again time.Duration, fin bool) {
+func (f *partitionConsumer) toSend(out []byte) (_ []byte, again time.Duration, fin bool) {
 	f.s.mu.Lock()
 	defer f.s.mu.Unlock()
 	return f.mode.compose(out, time.Now())
 }
 
 // credit appends what the broker may send more, if it is worth a frame.
-func (f *feed) credit(out []byte) []byte {
+func (f *partitionConsumer) credit(out []byte) []byte {
 	if f.freed == 0 || f.freed < f.s.cfg.credit/4 && (len(f.buf) > 0 || f.it != nil) {
 		return out
 	}

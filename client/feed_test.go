@@ -18,12 +18,12 @@ import (
 type scene struct {
 	t *testing.T
 	s *Subscription
-	f *exclusiveFeed
+	f *subscriptionPartition
 }
 
 func newScene(t *testing.T) *scene {
 	s := newConsumer(&Client{hooks: newHookList(nil)}, "t", 1, "s", defaultConsume())
-	f := s.feed(0).mode.(*exclusiveFeed)
+	f := s.partition(0).mode.(*subscriptionPartition)
 	x := &scene{t: t, s: &Subscription{s}, f: f}
 	x.connect()
 	return x
@@ -45,7 +45,7 @@ func (x *scene) deliver(from protocol.Offset, n int) {
 	raw, err := b.Build(nil, 1, 0, 0)
 	require.NoError(x.t, err)
 	batch.Stamp(raw, from, 1, 0)
-	h := wire.DeliverHeader{Activation: x.f.turn.activation, Next: from + protocol.Offset(n)}
+	h := wire.DeliverHeader{Activation: x.f.assignment.activation, Next: from + protocol.Offset(n)}
 	require.NoError(x.t, x.f.deliver(append(wire.AppendDeliverHeader(nil, h), raw...)))
 }
 

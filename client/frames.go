@@ -7,17 +7,17 @@ import (
 
 // Frames of 4 KiB to 1 MiB use the memory of those that were answered: new memory has to be cleared, and keeps the collector busy.
 const (
-	smallestReused = 12 // as powers of two
-	largestReused  = 20
+	minPooledClass = 12 // as powers of two
+	maxPooledClass = 20
 )
 
-// spareFrames has at index i memory of 1<<i bytes.
-var spareFrames [largestReused + 1]sync.Pool
+// framePools has at index i memory of 1<<i bytes.
+var framePools [maxPooledClass + 1]sync.Pool
 
 // frameClass returns the least power of two that holds size bytes, and whether such memory is used again.
 func frameClass(size int) (int, bool) {
 	class := bits.Len(uint(size - 1))
-	return class, smallestReused <= class && class <= largestReused
+	return class, minPooledClass <= class && class <= maxPooledClass
 }
 
 // newFrame returns an empty slice with room for size bytes, and for less than twice as many.
@@ -26,7 +26,7 @@ func newFrame(size int) []byte {
 	if !reused {
 		return make([]byte, 0, size)
 	}
-	if f, ok := spareFrames[class].Get().(*[]byte); ok {
+	if f, ok := framePools[class].Get().(*[]byte); ok {
 		return *f
 	}
 	return make([]byte, 0, 1<<class)
@@ -35,12 +35,12 @@ func newFrame(size int) []byte {
 // freeFrame takes back a frame that nobody reads any more.
 func freeFrame(f []byte) {
 	if class, reused := frameClass(cap(f)); reused && cap(f) == 1<<class {
-		spareFrames[class].Put(new(f[:0]))
+		framePools[class].Put(new(f[:0]))
 	}
 }
 
-// fitFrame moves a frame that packing has made much smaller to less memory: it is kept until it is answered.
-func fitFrame(f []byte) []byte {
+// shrinkFrame moves a frame that packing has made much smaller to less memory: it is kept until it is answered.
+func shrinkFrame(f []byte) []byte {
 	if len(f) > cap(f)/2 {
 		return f
 	}

@@ -14,51 +14,51 @@ type Job struct {
 	Message
 	Attempt int // from 1: attempts that were parked, given back or not reported as begun before a crash do not count
 
-	held *held
+	held *heldJob
 }
 
 // Reject is for handlers of Worker.Run: the returned error says that another attempt is no use. The message ends, and goes to the dead-letter topic
 // if there is one, with the text of err as the reason.
-func Reject(err error) error { return &ruling{wire.VerdictReject, 0, reasonable(err)} }
+func Reject(err error) error { return &verdictError{wire.VerdictReject, 0, orDefaultReason(err)} }
 
 // RetryAfter is for handlers of Worker.Run: the returned error asks for another attempt after d, in place of the policy's delay.
 func RetryAfter(d time.Duration, err error) error {
-	return &ruling{wire.VerdictNack, max(0, d), reasonable(err)}
+	return &verdictError{wire.VerdictNack, max(0, d), orDefaultReason(err)}
 }
 
 // Park is for handlers of Worker.Run: the returned error makes the message and all later ones with its key wait until somebody wakes the key (see
 // Client.Wake), at most so long; 0: without a limit. A message without a key is tried again after that time, or when the policy says.
 func Park(atMost time.Duration, err error) error {
-	return &ruling{wire.VerdictPark, max(0, atMost), reasonable(err)}
+	return &verdictError{wire.VerdictPark, max(0, atMost), orDefaultReason(err)}
 }
 
-// ruling is an error that says what becomes of the message.
-type ruling struct {
+// verdictError is an error that says what becomes of the message.
+type verdictError struct {
 	verdict wire.Verdict
 	after   time.Duration
 	err     error
 }
 
 // Error implements error.
-func (r *ruling) Error() string { return r.err.Error() }
+func (r *verdictError) Error() string { return r.err.Error() }
 
 // Unwrap returns the reason.
-func (r *ruling) Unwrap() error { return r.err }
+func (r *verdictError) Unwrap() error { return r.err }
 
-func reasonable(err error) error {
+func orDefaultReason(err error) error {
 	if err == nil {
 		return errors.New("no reason was given")
 	}
 	return err
 }
 
-// held is what a worker knows of one message that it has. Guarded by Worker.mu.
-type held struct {
+// heldJob is what a worker knows of one message that it has. Guarded by Worker.mu.
+type heldJob struct {
 	l      *lease
-	link   *workLink // that brought it
+	link   *workStream // that brought it
 	offset protocol.Offset
 	size   int
-	state  heldState
+	state  jobState
 	start  startState
 	by     time.Time // buffered: when it expires, zero if never; taken: when the application's time is over
 	report time.Time // when its attempt is reported as begun; zero: it has not begun
@@ -67,13 +67,13 @@ type held struct {
 	cancel context.CancelCauseFunc // ends the context of its handler
 }
 
-type heldState uint8
+type jobState uint8
 
 const (
-	buffered heldState = iota // waits for the application
-	taken                     // the application has it
-	settled                   // there is a verdict
-	lost                      // the lease has ended: another worker may have it
+	buffered jobState = iota // waits for the application
+	taken                    // the application has it
+	settled                  // there is a verdict
+	lost                     // the lease has ended: another worker may have it
 )
 
 // leaseID names a lease. The number is unique within a partition.
@@ -87,5 +87,5 @@ type lease struct {
 	w     *Worker
 	id    leaseID
 	until time.Time // it holds at least until then
-	jobs  map[protocol.Offset]*held
+	jobs  map[protocol.Offset]*heldJob
 }

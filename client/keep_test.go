@@ -20,8 +20,8 @@ func TestAMessageWithBytesOfItsOwnKeepsNoBatch(t *testing.T) {
 	}
 	head := wire.AppendDeliverHeader(nil, wire.DeliverHeader{Activation: 1})
 	sub := &Subscription{newConsumer(unwired(t), "t", 1, "s", defaultConsume())}
-	f := sub.s.feed(0)
-	f.mode.(*exclusiveFeed).activated(&wire.Activate{Activation: 1})
+	f := sub.s.partition(0)
+	f.mode.(*subscriptionPartition).activated(&wire.Activate{Activation: 1})
 	firstOfABatch := func() *Message {
 		body, err := build.Build(bytes.Clone(head), 1, 0, 0)
 		require.NoError(t, err)

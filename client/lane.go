@@ -16,11 +16,11 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// lane is a producer's way to one partition: the queue, and the goroutine that keeps a stream on the
+// partitionProducer is a producer's way to one partition: the queue, and the goroutine that keeps a stream on the
 // leader while the producer is open.
 //
 // Results of Send are handed out in order by whoever finds nobody else doing it (deliver), without mu.
-type lane struct {
+type partitionProducer struct {
 	p         *Producer
 	partition protocol.Partition
 	tp        protocol.TopicPartition
@@ -29,35 +29,35 @@ type lane struct {
 	ended     chan struct{} // closed when run has returned
 	running   atomic.Bool   // run was started
 
-	mu        sync.Mutex // guards the following
-	box       *outbox.Box
-	id        protocol.ProducerID
-	epoch     protocol.ProducerEpoch
-	wasOpened bool
-	dead      error     // why nothing is accepted any more
-	why       error     // why nothing moves at the moment
-	whySince  time.Time // since when there is a reason
-	used      time.Time // when the last stream that was accepted had traffic last; zero once hold has seen it
-	oldest    time.Time // when the oldest pending item came
-	urgent    uint64    // items below this index do not linger
-	suits     batchSize // what the leader asks for
-	free      int       // bytes left of the buffer bound
-	queue     []*ticket // callers that wait for them, first come first served
-	watches   map[<-chan struct{}]*watch
-	results   []*outbox.Item // to be handed out
-	handed    []*outbox.Item // empty; takes turns with results
-	handing   bool           // somebody does
-	flushes   []flush
-	overdue   *time.Timer             // of the delivery timeout, nil without one
-	line      *line                   // of the session, once it is accepted and while the identity is its own
-	renew     context.CancelCauseFunc // ends the session, if there is one
+	mu            sync.Mutex // guards the following
+	box           *outbox.Queue
+	id            protocol.ProducerID
+	epoch         protocol.ProducerEpoch
+	wasOpened     bool
+	dead          error     // lastErr nothing is accepted any more
+	lastErr       error     // why nothing moves at the moment
+	failingSince  time.Time // since when there is a reason
+	used          time.Time // when the last stream that was accepted had traffic last; zero once hold has seen it
+	oldest        time.Time // when the oldest pending item came
+	urgent        uint64    // items below this index do not linger
+	quotaSize     batchSize // what the leader asks for
+	free          int       // bytes left of the buffer bound
+	waiters       []*waiter // callers that wait for them, first come first served
+	watches       map[<-chan struct{}]*contextWatch
+	results       []*outbox.Item // to be handed out
+	spareResults  []*outbox.Item // empty; takes turns with results
+	completing    bool           // somebody does
+	flushes       []flushWaiter
+	deliveryTimer *time.Timer             // of the delivery timeout, nil without one
+	stream        *produceStream          // of the session, once it is accepted and while the identity is its own
+	renew         context.CancelCauseFunc // ends the session, if there is one
 
-	build *batch.Builder // of the writer's goroutine, and guarded by mu while that is idle; so is pack
-	pack  packer
+	build      *batch.Builder // of the writer's goroutine, and guarded by mu while that is idle; so is pack
+	compressor compressor
 }
 
-// keptResults is for how many results a lane keeps room: those of a full batch of small records.
-const keptResults = 4096
+// maxIdleResults is for how many results a lane keeps room: those of a full batch of small records.
+const maxIdleResults = 4096
 
 // batchSize is up to which size batches suit the client's quota; 0: any.
 type batchSize struct{ bytes, records uint32 }
@@ -73,57 +73,57 @@ func (s batchSize) within(bytes, records int) (int, int) {
 	return lower(bytes, s.bytes), lower(records, s.records)
 }
 
-// watch ends the items of one caller's context. Guarded by lane.mu.
-type watch struct {
+// contextWatch ends the items of one caller's context. Guarded by lane.mu.
+type contextWatch struct {
 	items int
 	stop  func() bool
 }
 
-// flush waits until all items below index are settled.
-type flush struct {
+// flushWaiter waits until all items below index are settled.
+type flushWaiter struct {
 	index uint64
 	done  chan struct{}
 }
 
-// call is a record on its way and what a lane knows of its caller; it is the item's Tag.
-type call struct {
-	item   outbox.Item
-	record *Record              // for hooks; nil without
-	done   func(Receipt, error) // of Send, may be nil
-	told   func(Receipt, error) // what hooks want to be called with, in Send; nil without
-	ready  chan struct{}        // of Publish: closed with the result
+// pendingRecord is a record on its way and what a lane knows of its caller; it is the item's Tag.
+type pendingRecord struct {
+	item     outbox.Item
+	record   *Record              // for hooks; nil without
+	done     func(Receipt, error) // of Send, may be nil
+	hookDone func(Receipt, error) // what hooks want to be called with, in Send; nil without
+	ready    chan struct{}        // of Publish: closed with the result
 }
 
-// calls are empty ones for Send. Only that of a committed record comes back: a cancelled one may still be in a queue or a batch.
-var calls = sync.Pool{New: func() any { return new(call) }}
+// pendingRecordPool are empty ones for Send. Only that of a committed record comes back: a cancelled one may still be in a queue or a batch.
+var pendingRecordPool = sync.Pool{New: func() any { return new(pendingRecord) }}
 
-func newLane(p *Producer, partition protocol.Partition) *lane {
-	l := &lane{
+func newPartitionProducer(p *Producer, partition protocol.Partition) *partitionProducer {
+	l := &partitionProducer{
 		p: p, partition: partition,
 		tp:   protocol.TopicPartition{Topic: p.topicID, Partition: partition},
 		wake: make(chan struct{}, 1), opened: make(chan struct{}), ended: make(chan struct{}),
 		id: p.id, epoch: p.epoch,
-		free: p.cfg.bufferBytes, watches: make(map[<-chan struct{}]*watch),
-		build: batch.NewBuilder(batch.None), pack: packer{kind: p.cfg.compression},
+		free: p.cfg.bufferBytes, watches: make(map[<-chan struct{}]*contextWatch),
+		build: batch.NewBuilder(batch.None), compressor: compressor{kind: p.cfg.compression},
 	}
 	l.box = outbox.New(p.cfg.name == "", l.settled)
 	if p.cfg.deliveryTimeout > 0 {
-		l.overdue = time.AfterFunc(time.Hour, l.expire)
-		l.overdue.Stop()
+		l.deliveryTimer = time.AfterFunc(time.Hour, l.expire)
+		l.deliveryTimer.Stop()
 	}
 	return l
 }
 
 // run keeps a stream open until the producer is closed or cannot go on.
-func (l *lane) run(ctx context.Context) {
+func (l *partitionProducer) run(ctx context.Context) {
 	defer close(l.ended)
 	err := l.p.c.cluster.Run(ctx, cluster.Follow{
 		Partition: l.tp,
 		May:       &wire.ExplainAccess{Role: protocol.RolePublish, Topic: l.p.topic},
-		Hold:      l.hold,
-		OnWait:    l.setWhy,
+		Hold:      l.delayReopen,
+		OnWait:    l.setLastErr,
 		OnRetry: func(attempt int, err error) {
-			l.setWhy(err)
+			l.setLastErr(err)
 			l.p.c.retried(RetryEvent{
 				What: "produce", Topic: l.p.topic, Partition: l.partition, Attempt: attempt, Err: err,
 			})
@@ -134,18 +134,18 @@ func (l *lane) run(ctx context.Context) {
 
 // minHold and maxHold bound how long a lane without records goes without a stream.
 const (
-	minHold = 2 * time.Second
-	maxHold = time.Minute
+	minReopenDelay = 2 * time.Second
+	maxReopenDelay = time.Minute
 )
 
-// hold waits, after a stream has ended, for the next record or for about as long as the lane has had none. A broker's death ends the streams of a
+// delayReopen waits, after a stream has ended, for the next record or for about as long as the lane has had none. A broker's death ends the streams of a
 // whole fleet at once, and those who have something to publish come first. The others follow so as to know whether their partitions move.
-func (l *lane) hold(ctx context.Context) {
+func (l *partitionProducer) delayReopen(ctx context.Context) {
 	l.mu.Lock()
-	idle := min(max(time.Since(l.used), minHold), maxHold)
+	idle := min(max(time.Since(l.used), minReopenDelay), maxReopenDelay)
 	hurry := l.used.IsZero() || l.box.Pending() > 0 || l.box.InFlight() > 0 // the last attempt has failed, or somebody waits
 	if l.used = (time.Time{}); !hurry {
-		l.why = nil
+		l.lastErr = nil
 	}
 	l.mu.Unlock()
 	if hurry {
@@ -160,51 +160,51 @@ func (l *lane) hold(ctx context.Context) {
 	}
 }
 
-func (l *lane) isOpened() bool {
+func (l *partitionProducer) isOpened() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.wasOpened
 }
 
-func (l *lane) setWhy(err error) {
+func (l *partitionProducer) setLastErr(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.why == nil {
-		l.whySince = time.Now()
+	if l.lastErr == nil {
+		l.failingSince = time.Now()
 	}
-	l.why = err
+	l.lastErr = err
 }
 
 // kill ends the lane: everything fails, now and later.
-func (l *lane) kill(err error) {
+func (l *partitionProducer) kill(err error) {
 	l.mu.Lock()
 	if l.dead == nil {
 		l.dead = err
 	}
 	l.box.FailAll(false, l.dead)
-	l.turnAway()
-	if l.overdue != nil {
-		l.overdue.Stop()
+	l.failWaiters()
+	if l.deliveryTimer != nil {
+		l.deliveryTimer.Stop()
 	}
 	l.mu.Unlock()
 	l.deliver()
 }
 
 // fail is a *PublishError of this lane.
-func (l *lane) fail(o Outcome, err error) error {
+func (l *partitionProducer) fail(o Outcome, err error) error {
 	return &PublishError{Outcome: o, Topic: l.p.topic, Partition: l.partition, Err: err}
 }
 
-// late is the end of a context together with what held the record up. Called with mu held.
-func (l *lane) late(cause error) error {
-	if l.why == nil {
+// withCause is the end of a context together with what held the record up. Called with mu held.
+func (l *partitionProducer) withCause(cause error) error {
+	if l.lastErr == nil {
 		return cause
 	}
-	return fmt.Errorf("%w (%w)", cause, l.why)
+	return fmt.Errorf("%w (%w)", cause, l.lastErr)
 }
 
 // add queues a record whose space is reserved.
-func (l *lane) add(ctx context.Context, it *outbox.Item) error {
+func (l *partitionProducer) add(ctx context.Context, it *outbox.Item) error {
 	l.mu.Lock()
 	if l.dead != nil {
 		defer l.mu.Unlock()
@@ -214,21 +214,21 @@ func (l *lane) add(ctx context.Context, it *outbox.Item) error {
 	if l.box.Pending() == 0 {
 		l.oldest = time.Now()
 	}
-	if l.overdue != nil {
+	if l.deliveryTimer != nil {
 		it.Added = time.Now()
 	}
 	index := l.box.Add(it)
 	if l.box.Waiting() == 1 {
-		l.armOverdue()
+		l.armDeliveryTimer()
 	}
-	if it.Tag.(*call).ready != nil || l.p.cfg.linger <= 0 {
+	if it.Tag.(*pendingRecord).ready != nil || l.p.cfg.linger <= 0 {
 		l.urgent = max(l.urgent, index+1)
 	}
 	if it.Cancel != nil {
 		l.watch(ctx, it.Cancel)
 	}
 	if index < l.urgent {
-		if s, bytes := l.sendLone(); s != nil {
+		if s, bytes := l.sendInline(); s != nil {
 			l.mu.Unlock()
 			s.used(bytes)
 			return nil
@@ -238,12 +238,12 @@ func (l *lane) add(ctx context.Context, it *outbox.Item) error {
 	poke := !l.full() && (l.box.Pending() == 1 || index < l.urgent || l.box.PendingBytes() >= l.p.cfg.batchBytes)
 	l.mu.Unlock()
 	if poke {
-		l.poke()
+		l.wakeWriter()
 	}
 	return nil
 }
 
-func (l *lane) poke() {
+func (l *partitionProducer) wakeWriter() {
 	select {
 	case l.wake <- struct{}{}:
 	default:
@@ -252,29 +252,29 @@ func (l *lane) poke() {
 
 // watch sees to it that items end with their caller's context. Items of the same context share one
 // watch, which is what makes it cheap. Called with mu held.
-func (l *lane) watch(ctx context.Context, ch <-chan struct{}) {
+func (l *partitionProducer) watch(ctx context.Context, ch <-chan struct{}) {
 	if w, ok := l.watches[ch]; ok {
 		w.items++
 		return
 	}
-	l.watches[ch] = &watch{items: 1, stop: context.AfterFunc(ctx, func() {
+	l.watches[ch] = &contextWatch{items: 1, stop: context.AfterFunc(ctx, func() {
 		l.mu.Lock()
-		l.box.CancelAll(ch, l.late(over(ctx)))
+		l.box.CancelAll(ch, l.withCause(contextErr(ctx)))
 		l.mu.Unlock()
 		l.deliver()
 	})}
 }
 
 // cancel ends one item for Publish, whose context has ended.
-func (l *lane) cancel(it *outbox.Item, cause error) {
+func (l *partitionProducer) cancel(it *outbox.Item, cause error) {
 	l.mu.Lock()
-	l.box.Cancel(it, l.late(cause))
+	l.box.Cancel(it, l.withCause(cause))
 	l.mu.Unlock()
 	l.deliver()
 }
 
 // settled is called by the box, with mu held, for every item that has its result.
-func (l *lane) settled(it *outbox.Item) {
+func (l *partitionProducer) settled(it *outbox.Item) {
 	if l.dead == nil {
 		l.grant(l.cost(it.Size))
 	}
@@ -284,7 +284,7 @@ func (l *lane) settled(it *outbox.Item) {
 			delete(l.watches, it.Cancel)
 		}
 	}
-	c := it.Tag.(*call)
+	c := it.Tag.(*pendingRecord)
 	if c.ready != nil {
 		close(c.ready)
 	}
@@ -295,27 +295,27 @@ func (l *lane) settled(it *outbox.Item) {
 
 // deliver hands out results, and then wakes flushes. Only one goroutine does it at a time, in order; what
 // others find meanwhile it hands out as well.
-func (l *lane) deliver() {
+func (l *partitionProducer) deliver() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.handing {
+	if l.completing {
 		return
 	}
-	l.handing = true
+	l.completing = true
 	for len(l.results) > 0 {
 		results := l.results
-		l.results, l.handed = l.handed, nil
+		l.results, l.spareResults = l.spareResults, nil
 		l.mu.Unlock()
 		for _, it := range results {
-			l.hand(it)
+			l.complete(it)
 		}
 		clear(results)
 		l.mu.Lock()
-		if cap(results) <= keptResults {
-			l.handed = results[:0]
+		if cap(results) <= maxIdleResults {
+			l.spareResults = results[:0]
 		}
 	}
-	l.handing = false
+	l.completing = false
 	low := l.box.Low()
 	waiting := l.flushes[:0]
 	for _, f := range l.flushes {
@@ -328,16 +328,16 @@ func (l *lane) deliver() {
 	l.flushes = waiting
 }
 
-// hand gives one result to its caller.
-func (l *lane) hand(it *outbox.Item) {
-	c := it.Tag.(*call)
+// complete gives one result to its caller.
+func (l *partitionProducer) complete(it *outbox.Item) {
+	c := it.Tag.(*pendingRecord)
 	receipt, err := l.receipt(it)
 	l.p.c.hooks.recordDone(l.p.topic, c.record, receipt, err)
 	if c.ready == nil && err != nil {
 		l.p.c.hooks.failed(l.p.topic, err)
 	}
-	if c.told != nil {
-		c.told(receipt, err)
+	if c.hookDone != nil {
+		c.hookDone(receipt, err)
 	}
 	switch {
 	case c.done != nil:
@@ -346,13 +346,13 @@ func (l *lane) hand(it *outbox.Item) {
 		l.p.failed(l.partition, err)
 	}
 	if c.ready == nil && err == nil {
-		*c = call{}
-		calls.Put(c)
+		*c = pendingRecord{}
+		pendingRecordPool.Put(c)
 	}
 }
 
 // receipt turns an item's result into what the caller gets.
-func (l *lane) receipt(it *outbox.Item) (Receipt, error) {
+func (l *partitionProducer) receipt(it *outbox.Item) (Receipt, error) {
 	if r := it.Result; r.Err != nil {
 		return Receipt{}, l.fail(r.Outcome, r.Err)
 	}
@@ -362,32 +362,32 @@ func (l *lane) receipt(it *outbox.Item) (Receipt, error) {
 	}, nil
 }
 
-// hurry lets nothing linger that was queued before.
-func (l *lane) hurry() {
+// skipLinger lets nothing linger that was queued before.
+func (l *partitionProducer) skipLinger() {
 	l.mu.Lock()
 	l.urgent = max(l.urgent, l.box.Added())
 	l.mu.Unlock()
-	l.poke()
+	l.wakeWriter()
 }
 
 // flush returns a channel that is closed when everything queued before is settled and handed out.
-func (l *lane) flush() <-chan struct{} {
-	f := flush{done: make(chan struct{})}
+func (l *partitionProducer) flush() <-chan struct{} {
+	f := flushWaiter{done: make(chan struct{})}
 	l.mu.Lock()
 	f.index = l.box.Added()
 	l.urgent = max(l.urgent, f.index)
-	if f.index <= l.box.Low() && len(l.results) == 0 && !l.handing {
+	if f.index <= l.box.Low() && len(l.results) == 0 && !l.completing {
 		close(f.done)
 	} else {
 		l.flushes = append(l.flushes, f)
 	}
 	l.mu.Unlock()
-	l.poke()
+	l.wakeWriter()
 	return f.done
 }
 
 // nextSequence is that of the next record to be queued.
-func (l *lane) nextSequence() protocol.Sequence {
+func (l *partitionProducer) nextSequence() protocol.Sequence {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	next, _ := l.box.Next()
@@ -395,7 +395,7 @@ func (l *lane) nextSequence() protocol.Sequence {
 }
 
 // expire is called when a record may have waited for its batch, or the oldest batch in flight for its answer, for the delivery timeout.
-func (l *lane) expire() {
+func (l *partitionProducer) expire() {
 	defer l.deliver()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -404,18 +404,18 @@ func (l *lane) expire() {
 	}
 	since := time.Now().Add(-l.p.cfg.deliveryTimeout)
 	if b := l.box.Oldest(); b != nil && !b.Sealed.After(since) {
-		end := l.giveUp(false, l.late(errDeliveryTimeout))
+		end := l.giveUp(false, l.withCause(errDeliveryTimeout))
 		if l.renew != nil {
 			l.renew(end) // its stream belongs to the old identity
 		}
 	}
-	l.box.Expire(since, l.late(errDeliveryTimeout))
-	l.armOverdue()
+	l.box.Expire(since, l.withCause(errDeliveryTimeout))
+	l.armDeliveryTimer()
 }
 
-// armOverdue sets the delivery timeout for the oldest batch in flight and the oldest record that waits for a batch. Called with mu held.
-func (l *lane) armOverdue() {
-	if l.overdue == nil || l.dead != nil {
+// armDeliveryTimer sets the delivery timeout for the oldest batch in flight and the oldest record that waits for a batch. Called with mu held.
+func (l *partitionProducer) armDeliveryTimer() {
+	if l.deliveryTimer == nil || l.dead != nil {
 		return
 	}
 	since := l.box.OldestPending()
@@ -423,9 +423,9 @@ func (l *lane) armOverdue() {
 		since = b.Sealed
 	}
 	if since.IsZero() {
-		l.overdue.Stop()
+		l.deliveryTimer.Stop()
 	} else {
-		l.overdue.Reset(time.Until(since.Add(l.p.cfg.deliveryTimeout)))
+		l.deliveryTimer.Reset(time.Until(since.Add(l.p.cfg.deliveryTimeout)))
 	}
 }
 
@@ -433,13 +433,13 @@ var errDeliveryTimeout = errors.New("delivery timeout")
 
 // giveUp fails what is sealed, and returns what a session ends with then. The place in the sequence stays open, so an anonymous
 // lane goes on under a new identity and a named one ends. Called with mu held.
-func (l *lane) giveUp(definite bool, err error) error {
+func (l *partitionProducer) giveUp(definite bool, err error) error {
 	l.box.FailSealed(definite, err)
-	l.line = nil
+	l.stream = nil
 	if l.epoch != 0 || l.id.Named() {
 		l.dead = fmt.Errorf("%w: %w", ErrPoisoned, err)
 		l.box.FailAll(definite, l.dead)
-		l.turnAway()
+		l.failWaiters()
 		return cluster.Stop(l.dead)
 	}
 	l.id = randomID()

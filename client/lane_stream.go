@@ -23,8 +23,8 @@ const (
 	openTimeout = 30 * time.Second
 	// ackTimeout is how long it may leave batches without an answer, once QUIC has sent them all.
 	ackTimeout = 30 * time.Second
-	// lastWord is how long it may take to read why the broker reads no more.
-	lastWord = time.Second
+	// streamErrorTimeout is how long it may take to read why the broker reads no more.
+	streamErrorTimeout = time.Second
 	// gatherBytes is how much of small batches goes into one write: QUIC packs small writes badly.
 	gatherBytes = 48 << 10
 )
@@ -35,7 +35,7 @@ var (
 )
 
 // session is one produce stream: it opens it, sends what is in flight again and then what comes.
-func (l *lane) session(ctx context.Context, cn *conn.Conn, leader cluster.Leader) (bool, error) {
+func (l *partitionProducer) session(ctx context.Context, cn *conn.Conn, leader cluster.Leader) (bool, error) {
 	defer l.deliver() // of what a refusal settled
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -56,9 +56,9 @@ func (l *lane) session(ctx context.Context, cn *conn.Conn, leader cluster.Leader
 		}
 		return false, l.refused(err, refusedStream)
 	}
-	s := &line{over: ctx.Err, cn: cn, st: st, used: func(bytes int) { l.p.c.cluster.Used(cn, l.tp, leader, 1, bytes) }}
-	l.setLine(s)
-	defer l.endLine(s)
+	s := &produceStream{ctxErr: ctx.Err, cn: cn, st: st, used: func(bytes int) { l.p.c.cluster.Used(cn, l.tp, leader, 1, bytes) }}
+	l.setStream(s)
+	defer l.clearStream(s)
 	var wg sync.WaitGroup
 	wg.Go(func() { cancel(l.readAcks(s)) })
 	if err := l.send(ctx, s); err != nil {
@@ -70,7 +70,7 @@ func (l *lane) session(ctx context.Context, cn *conn.Conn, leader cluster.Leader
 }
 
 // attach lets expire end the session that begins. A lane that was given up between two sessions has no other.
-func (l *lane) attach(end context.CancelCauseFunc) error {
+func (l *partitionProducer) attach(end context.CancelCauseFunc) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.dead != nil {
@@ -80,7 +80,7 @@ func (l *lane) attach(end context.CancelCauseFunc) error {
 	return nil
 }
 
-func (l *lane) detach() {
+func (l *partitionProducer) detach() {
 	l.mu.Lock()
 	l.renew = nil
 	l.mu.Unlock()
@@ -89,7 +89,7 @@ func (l *lane) detach() {
 // open introduces the producer and takes over where the partition is in its sequence. What is in flight goes out with the
 // introduction: the partition tells by its sequence what it has, and an answer is a round trip that everybody waits for
 // after a failover.
-func (l *lane) open(cn *conn.Conn, st *conn.Stream, cancel context.CancelCauseFunc) error {
+func (l *partitionProducer) open(cn *conn.Conn, st *conn.Stream, cancel context.CancelCauseFunc) error {
 	defer cn.Watch()()
 	l.mu.Lock()
 	msg := &wire.ProduceOpen{
@@ -117,7 +117,7 @@ func (l *lane) open(cn *conn.Conn, st *conn.Stream, cancel context.CancelCauseFu
 	if err := l.box.Accepted(ok.NextSequence); err != nil {
 		return err
 	}
-	l.why, l.suits = nil, batchSize{ok.BatchBytes, ok.BatchRecords}
+	l.lastErr, l.quotaSize = nil, batchSize{ok.BatchBytes, ok.BatchRecords}
 	if !l.wasOpened {
 		l.wasOpened = true
 		close(l.opened)
@@ -135,7 +135,7 @@ const (
 )
 
 // refused decides what a broker's refusal means for the lane.
-func (l *lane) refused(err error, what refusal) error {
+func (l *partitionProducer) refused(err error, what refusal) error {
 	var pe *protocol.Error
 	isCode := errors.As(err, &pe)
 	switch {
@@ -146,16 +146,16 @@ func (l *lane) refused(err error, what refusal) error {
 		l.mu.Unlock()
 		return cluster.Stop(err)
 	case errors.Is(err, outbox.ErrForgotten), errors.Is(err, protocol.ErrProducerUnknown):
-		return l.startOver(false, err)
-	case isCode && l.hopeless(pe.Code, what):
-		return l.startOver(what == refusedBatch && pe.Code.Outcome() == protocol.NotAppended, err)
+		return l.resetSequence(false, err)
+	case isCode && l.isPermanent(pe.Code, what):
+		return l.resetSequence(what == refusedBatch && pe.Code.Outcome() == protocol.NotAppended, err)
 	}
 	return err
 }
 
-// hopeless reports whether the oldest batch in flight would be refused by whomever it is sent to, so that only without it the
+// isPermanent reports whether the oldest batch in flight would be refused by whomever it is sent to, so that only without it the
 // lane can go on. Whether a topic is gone, and how often a defect is met that a stream ended by, is for cluster.Run to say.
-func (l *lane) hopeless(code protocol.Code, what refusal) bool {
+func (l *partitionProducer) isPermanent(code protocol.Code, what refusal) bool {
 	switch {
 	case what == refusedStream, code.Retryable(), code == protocol.CodeTopicNotFound, code == protocol.CodeUnauthorized:
 		return false
@@ -167,15 +167,15 @@ func (l *lane) hopeless(code protocol.Code, what refusal) bool {
 	return l.box.InFlight() > 0
 }
 
-// startOver gives up what is sealed and lets an anonymous lane go on.
-func (l *lane) startOver(definite bool, err error) error {
+// resetSequence gives up what is sealed and lets an anonymous lane go on.
+func (l *partitionProducer) resetSequence(definite bool, err error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.giveUp(definite, err)
 }
 
 // readAcks settles batches as the leader answers them.
-func (l *lane) readAcks(s *line) error {
+func (l *partitionProducer) readAcks(s *produceStream) error {
 	var ack wire.ProduceAck
 	for {
 		kind, body, err := s.st.Next()
@@ -197,7 +197,7 @@ func (l *lane) readAcks(s *line) error {
 }
 
 // acknowledge takes one answer.
-func (l *lane) acknowledge(s *line, ack *wire.ProduceAck) error {
+func (l *partitionProducer) acknowledge(s *produceStream, ack *wire.ProduceAck) error {
 	l.mu.Lock()
 	if ack.Code != 0 {
 		l.mu.Unlock()
@@ -209,10 +209,10 @@ func (l *lane) acknowledge(s *line, ack *wire.ProduceAck) error {
 	b, err := l.box.Ack(ack.BaseSequence, ack.Count, outbox.Result{
 		Offset: ack.BaseOffset, Epoch: ack.Epoch, Duplicate: ack.Duplicate,
 	})
-	l.suits = batchSize{ack.BatchBytes, ack.BatchRecords}
-	l.armOverdue()
+	l.quotaSize = batchSize{ack.BatchBytes, ack.BatchRecords}
+	l.armDeliveryTimer()
 	now := time.Now()
-	s.moved = now
+	s.lastProgress = now
 	s.watch(l.box.InFlight() > 0)
 	written := b != s.writing // an answer does not prove it
 	poke := l.box.Pending() > 0 && (wasFull || l.box.InFlight() == 0)
@@ -221,10 +221,10 @@ func (l *lane) acknowledge(s *line, ack *wire.ProduceAck) error {
 		return err
 	}
 	if poke {
-		l.poke()
+		l.wakeWriter()
 	}
 	l.p.c.hooks.batch(BatchEvent{
-		Topic: l.p.topic, Partition: l.partition, Records: len(b.Items), Bytes: len(b.Frame), Unpacked: unpacked(b.Frame),
+		Topic: l.p.topic, Partition: l.partition, Records: len(b.Items), Bytes: len(b.Frame), Unpacked: uncompressedSize(b.Frame),
 		Attempts: b.Attempts, Duplicate: ack.Duplicate, Latency: now.Sub(b.Sealed),
 	})
 	if written {
@@ -234,7 +234,7 @@ func (l *lane) acknowledge(s *line, ack *wire.ProduceAck) error {
 }
 
 // send writes batches until the session ends.
-func (l *lane) send(ctx context.Context, s *line) error {
+func (l *partitionProducer) send(ctx context.Context, s *produceStream) error {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	var buf []byte
@@ -242,7 +242,7 @@ func (l *lane) send(ctx context.Context, s *line) error {
 		out, again := l.gather(s, &buf)
 		if len(out) > 0 {
 			if err := s.st.Write(out); err != nil {
-				return unread(ctx, err)
+				return writeFailure(ctx, err)
 			}
 			s.used(len(out))
 			continue
@@ -260,19 +260,19 @@ func (l *lane) send(ctx context.Context, s *line) error {
 	return context.Cause(ctx)
 }
 
-// unread returns why a broker read no more, when a write has failed for that. It says so before, but the reader, which ends ctx with it, may
+// writeFailure returns why a broker read no more, when a write has failed for that. It says so before, but the reader, which ends ctx with it, may
 // not have come to it yet. What it refuses for good would be sent again and again if that were missed.
-func unread(ctx context.Context, err error) error {
+func writeFailure(ctx context.Context, err error) error {
 	select {
 	case <-ctx.Done():
 		return context.Cause(ctx)
-	case <-time.After(lastWord):
+	case <-time.After(streamErrorTimeout):
 		return err
 	}
 }
 
 // inFlight appends the oldest batches in flight, as far as they go into one write. Called with mu held.
-func (l *lane) inFlight(out []byte) []byte {
+func (l *partitionProducer) inFlight(out []byte) []byte {
 	for b := l.box.PeekUnsent(); b != nil && len(out)+len(b.Frame) <= gatherBytes; b = l.box.PeekUnsent() {
 		out = append(out, b.Frame...)
 		l.box.Unsent()
@@ -281,11 +281,11 @@ func (l *lane) inFlight(out []byte) []byte {
 }
 
 // gather returns the next bytes to write. Without any it says when to look again, within ackTimeout; not after now: an answer is overdue.
-func (l *lane) gather(s *line, buf *[]byte) (out []byte, again time.Duration) {
+func (l *partitionProducer) gather(s *produceStream, buf *[]byte) (out []byte, again time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !s.idle {
-		s.moved = time.Now()
+		s.lastProgress = time.Now()
 	}
 	s.idle, s.writing = false, nil
 	out, again = l.due(s, buf)
@@ -294,11 +294,11 @@ func (l *lane) gather(s *line, buf *[]byte) (out []byte, again time.Duration) {
 	if l.box.InFlight() == 0 {
 		return out, min(again, ackTimeout)
 	}
-	return out, min(again, time.Until(s.moved.Add(ackTimeout)))
+	return out, min(again, time.Until(s.lastProgress.Add(ackTimeout)))
 }
 
 // due returns one large batch as it is, or several small ones copied to buf, and how long what is left lingers. Called with mu held.
-func (l *lane) due(s *line, buf *[]byte) ([]byte, time.Duration) {
+func (l *partitionProducer) due(s *produceStream, buf *[]byte) ([]byte, time.Duration) {
 	out := (*buf)[:0]
 	for {
 		if b := l.box.PeekUnsent(); b != nil {
@@ -325,10 +325,10 @@ func (l *lane) due(s *line, buf *[]byte) ([]byte, time.Duration) {
 }
 
 // full reports whether no more batches may be in flight. Called with mu held.
-func (l *lane) full() bool { return l.box.InFlight() >= l.p.cfg.maxInFlight }
+func (l *partitionProducer) full() bool { return l.box.InFlight() >= l.p.cfg.maxInFlight }
 
 // lingers returns how long the pending items shall wait for more. Called with mu held.
-func (l *lane) lingers() time.Duration {
+func (l *partitionProducer) lingers() time.Duration {
 	first, ok := l.box.FirstPending()
 	switch {
 	case !ok:
@@ -343,8 +343,8 @@ func (l *lane) lingers() time.Duration {
 
 // seal makes a batch of the oldest pending items. It is called with mu held and releases it while it
 // encodes, since compression takes its time.
-func (l *lane) seal() {
-	items := l.box.Take(l.suits.within(l.p.cfg.batchBytes, protocol.MaxBatchRecords))
+func (l *partitionProducer) seal() {
+	items := l.box.Take(l.quotaSize.within(l.p.cfg.batchBytes, protocol.MaxBatchRecords))
 	if len(items) == 0 {
 		return
 	}
@@ -364,20 +364,20 @@ func (l *lane) seal() {
 	default:
 		l.box.Push(encoded, time.Now())
 		if l.box.InFlight() == 1 {
-			l.armOverdue()
+			l.armDeliveryTimer()
 		}
 	}
 }
 
 // encode builds the produce frame.
-func (l *lane) encode(
+func (l *partitionProducer) encode(
 	items []*outbox.Item, id protocol.ProducerID, epoch protocol.ProducerEpoch, base protocol.Sequence,
 ) ([]byte, error) {
 	size := batch.HeaderSize
 	for _, it := range items {
 		size += it.Size
 	}
-	kind := l.pack.choose(size)
+	kind := l.compressor.choose(size)
 	l.build.Pack(kind)
 	l.build.Begin(frame.Begin(newFrame(frame.HeaderSize+size), protocol.KindProduce))
 	for _, it := range items {
@@ -389,6 +389,6 @@ func (l *lane) encode(
 	if err != nil {
 		return nil, fmt.Errorf("encode: %w", err)
 	}
-	l.pack.packed(kind, size, len(dst)-frame.HeaderSize)
-	return fitFrame(frame.End(dst, 0)), nil
+	l.compressor.observe(kind, size, len(dst)-frame.HeaderSize)
+	return shrinkFrame(frame.End(dst, 0)), nil
 }

@@ -19,18 +19,18 @@ func TestNamedLaneEndsOfItsTimeout(t *testing.T) {
 	const size = 50
 	cfg := producerConfig{name: "n", bufferBytes: 2 * size, batchBytes: 1, maxInFlight: 1, deliveryTimeout: time.Second}
 	synctest.Test(t, func(t *testing.T) {
-		l := newLane(&Producer{c: &Client{hooks: newHookList(nil)}, cfg: cfg, id: protocol.NamedProducerBit, epoch: 1}, 0)
+		l := newPartitionProducer(&Producer{c: &Client{hooks: newHookList(nil)}, cfg: cfg, id: protocol.NamedProducerBit, epoch: 1}, 0)
 		require.NoError(t, l.box.Accepted(0))
 		ctx := context.Background()
 		reserve := func() error {
-			if took, _ := l.take(size, true); took {
+			if took, _ := l.tryReserve(size, true); took {
 				return nil
 			}
-			return l.await(ctx, size, nil, nil)
+			return l.awaitSpace(ctx, size, nil, nil)
 		}
 		outcomes := make(chan error, 2)
 		for range 2 { // one of them in flight
-			c := &call{done: func(_ Receipt, err error) { outcomes <- err }}
+			c := &pendingRecord{done: func(_ Receipt, err error) { outcomes <- err }}
 			require.NoError(t, reserve())
 			require.NoError(t, l.add(ctx, &outbox.Item{Size: size, Tag: c}))
 		}

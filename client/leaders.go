@@ -17,11 +17,11 @@ func (c *Client) followLeaders(
 	defer ticker.Stop()
 	for {
 		image, changed := c.cluster.Image()
-		moved := c.moved.next()
+		moved := c.leaderChanges.next()
 		t, ok := image.TopicByID(id)
 		if !ok {
 			may := &wire.ExplainAccess{Role: protocol.RoleConsume, Topic: topic}
-			err := c.cluster.Vanished(ctx, protocol.TopicPartition{Topic: id}, may)
+			err := c.cluster.ExplainMissing(ctx, protocol.TopicPartition{Topic: id}, may)
 			switch {
 			case ctx.Err() != nil:
 				return nil
@@ -37,7 +37,7 @@ func (c *Client) followLeaders(
 		}
 		free := func() {}
 		if len(led[0]) > 0 { // they have no leader
-			free = c.cluster.Stuck()
+			free = c.cluster.WatchLeaders()
 		}
 		delete(led, 0)
 		join(led)

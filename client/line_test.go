@@ -30,20 +30,20 @@ func unwired(tb testing.TB) *Client {
 
 // played is a lane that makes a batch of each record, whose writer and reader are the test.
 type played struct {
-	*lane
+	*partitionProducer
 	t   *testing.T
-	s   line
+	s   produceStream
 	buf []byte
 }
 
 func play(t *testing.T, maxInFlight int) *played {
 	cfg := producerConfig{bufferBytes: 1 << 20, batchBytes: 1, maxInFlight: maxInFlight}
-	return &played{lane: newLane(&Producer{c: &Client{hooks: newHookList(nil)}, cfg: cfg}, 0), t: t, s: line{cn: new(conn.Conn)}}
+	return &played{partitionProducer: newPartitionProducer(&Producer{c: &Client{hooks: newHookList(nil)}, cfg: cfg}, 0), t: t, s: produceStream{cn: new(conn.Conn)}}
 }
 
 func (p *played) queue(value []byte) {
 	r := batch.Record{Value: value}
-	require.NoError(p.t, p.add(p.t.Context(), &outbox.Item{Record: r, Size: batch.EncodedSize(&r), Tag: new(call)}))
+	require.NoError(p.t, p.add(p.t.Context(), &outbox.Item{Record: r, Size: batch.EncodedSize(&r), Tag: new(pendingRecord)}))
 }
 
 // write does what the writer does until it waits, and returns for how long that is at most.
@@ -127,10 +127,10 @@ func TestLoneRecordIsSentByItsCaller(t *testing.T) {
 		sealed, direct bool
 	}{
 		"alone":                 {func(*played) {}, 1, true, true},
-		"large":                 {func(*played) {}, loneBytes, false, false},
+		"large":                 {func(*played) {}, inlineSendBytes, false, false},
 		"the writer is at work": {func(p *played) { p.s.idle = false }, 1, false, false},
-		"the session ends":      {func(p *played) { p.s.over = func() error { return ErrFenced } }, 1, false, false},
-		"a new identity":        {func(p *played) { _ = p.startOver(false, errDeliveryTimeout) }, 1, false, false},
+		"the session ends":      {func(p *played) { p.s.ctxErr = func() error { return ErrFenced } }, 1, false, false},
+		"a new identity":        {func(p *played) { _ = p.resetSequence(false, errDeliveryTimeout) }, 1, false, false},
 		"QUIC does not take it": {func(p *played) { p.s.st.Abort() }, 1, true, false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -138,8 +138,8 @@ func TestLoneRecordIsSentByItsCaller(t *testing.T) {
 			require.NoError(t, err)
 			defer st.Abort()
 			p, used := play(t, 1), 0
-			p.s.st, p.s.over, p.s.used = st, t.Context().Err, func(bytes int) { used += bytes }
-			p.setLine(&p.s)
+			p.s.st, p.s.ctxErr, p.s.used = st, t.Context().Err, func(bytes int) { used += bytes }
+			p.setStream(&p.s)
 			p.write()
 			c.before(p)
 			p.queue(make([]byte, c.size))

@@ -13,45 +13,45 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// errNotShared ends the stream of a partition that is not of the consumer's share.
-var errNotShared = errors.New("the partition belongs to another consumer")
+// errNotAssigned ends the stream of a partition that is not of the consumer's share.
+var errNotAssigned = errors.New("the partition belongs to another consumer")
 
 // membership keeps a subscription's consumer joined to one broker, which tells it the partitions of its share. A broker of a release
 // without memberships gets a stream to every partition that it leads.
 type membership struct {
-	s      *consumer
-	broker protocol.BrokerID
-	cancel context.CancelFunc
-	led    []protocol.Partition // that the broker leads; guarded by consumer.mu
-	plain  bool                 // the broker knows no memberships; guarded by consumer.mu
-	joined bool                 // the broker has accepted the stream that is open; guarded by consumer.mu
-	why    error                // why the broker is not joined at the moment; guarded by consumer.mu
-	again  bool                 // it has accepted this one before; of run's goroutine
-	ousted int                  // how many streams in a row a newer one of its name has ended; likewise
+	s         *consumer
+	broker    protocol.BrokerID
+	cancel    context.CancelFunc
+	led       []protocol.Partition // that the broker leads; guarded by consumer.mu
+	legacy    bool                 // the broker knows no memberships; guarded by consumer.mu
+	joined    bool                 // the broker has accepted the stream that is open; guarded by consumer.mu
+	lastErr   error                // why the broker is not joined at the moment; guarded by consumer.mu
+	again     bool                 // it has accepted this one before; of run's goroutine
+	evictions int                  // how many streams in a row a newer one of its name has ended; likewise
 }
 
-// rivalAfter is how often in a row a membership is taken over until that is blamed on another consumer: a Join that this one has given up may
+// duplicateNameAfter is how often in a row a membership is taken over until that is blamed on another consumer: a Join that this one has given up may
 // come late through a relay.
-const rivalAfter = 3
+const duplicateNameAfter = 3
 
 // subscribe begins to join brokers and returns the feeds of the partitions that there are.
-func (s *consumer) subscribe(partitions int) []*feed {
+func (s *consumer) subscribe(partitions int) []*partitionConsumer {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.first = partitions
-	feeds := make([]*feed, partitions)
-	for p := range feeds {
-		feeds[p] = s.feed(protocol.Partition(p))
+	parts := make([]*partitionConsumer, partitions)
+	for p := range parts {
+		parts[p] = s.partition(protocol.Partition(p))
 	}
 	if !s.closing {
 		s.wg.Go(s.follow)
 	}
-	return feeds
+	return parts
 }
 
 // follow keeps the consumer joined to every broker that leads a partition of the topic.
 func (s *consumer) follow() {
-	err := s.c.followLeaders(s.ctx, s.topic, s.topicID, s.stalled, s.join)
+	err := s.c.followLeaders(s.ctx, s.topic, s.topicID, s.checkStalls, s.join)
 	if err != nil {
 		s.fail(err)
 	}
@@ -82,25 +82,25 @@ func (s *consumer) join(led map[protocol.BrokerID][]protocol.Partition) {
 			s.wg.Go(func() { m.run(ctx) })
 		}
 		m.led = partitions
-		m.cover()
+		m.openAllIfLegacy()
 	}
 }
 
-// unjoined returns why a broker that leads partitions is not joined, nil if nothing has failed. Called with mu held.
-func (s *consumer) unjoined() error {
+// joinError returns why a broker that leads partitions is not joined, nil if nothing has failed. Called with mu held.
+func (s *consumer) joinError() error {
 	for _, b := range slices.Sorted(maps.Keys(s.members)) {
-		if why := s.members[b].why; why != nil {
+		if why := s.members[b].lastErr; why != nil {
 			return why
 		}
 	}
 	return nil
 }
 
-// cover opens all partitions of a broker that knows no memberships. Called with mu held.
-func (m *membership) cover() {
-	if m.plain {
+// openAllIfLegacy opens all partitions of a broker that knows no memberships. Called with mu held.
+func (m *membership) openAllIfLegacy() {
+	if m.legacy {
 		for _, p := range m.led {
-			m.s.feed(p).want()
+			m.s.partition(p).ensureStream()
 		}
 	}
 }
@@ -110,7 +110,7 @@ func (m *membership) run(ctx context.Context) {
 	s := m.s
 	note := func(err error) {
 		s.mu.Lock()
-		m.why = err
+		m.lastErr = err
 		s.mu.Unlock()
 	}
 	err := s.c.cluster.Run(ctx, cluster.Follow{
@@ -133,13 +133,13 @@ func (m *membership) session(ctx context.Context, cn *conn.Conn, _ cluster.Leade
 	s := m.s
 	defer func() { m.ended(err) }()
 	s.mu.Lock()
-	m.plain = !cn.Speaks(protocol.FeatureShares)
-	if m.plain {
-		m.joined, m.why = true, nil
+	m.legacy = !cn.Speaks(protocol.FeatureShares)
+	if m.legacy {
+		m.joined, m.lastErr = true, nil
 	}
-	m.cover()
+	m.openAllIfLegacy()
 	s.mu.Unlock()
-	if m.plain {
+	if m.legacy {
 		<-ctx.Done()
 		return true, context.Cause(ctx)
 	}
@@ -155,7 +155,7 @@ func (m *membership) session(ctx context.Context, cn *conn.Conn, _ cluster.Leade
 	}
 	defer s.endJoin()
 	if err := st.WriteFrame(protocol.KindJoin, m.request(cn)); err != nil {
-		return false, unread(ctx, err)
+		return false, writeFailure(ctx, err)
 	}
 	defer context.AfterFunc(s.staying, st.CloseWrite)()
 	for {
@@ -172,7 +172,7 @@ func (m *membership) session(ctx context.Context, cn *conn.Conn, _ cluster.Leade
 		if err := share.Decode(body); err != nil {
 			return progress, err
 		}
-		m.shared(&share)
+		m.applyShare(&share)
 		progress, m.again = true, true
 	}
 }
@@ -193,7 +193,7 @@ func (s *consumer) endJoin() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.joins--
-	s.move()
+	s.notifyChanged()
 }
 
 // ended notes that the stream is gone. It warns of a rival, where a broker is of a release that ends neither of the two.
@@ -203,13 +203,13 @@ func (m *membership) ended(err error) {
 	m.joined = false
 	s.mu.Unlock()
 	if !errors.Is(err, protocol.ErrStaleActivation) {
-		m.ousted = 0
+		m.evictions = 0
 		return
 	}
-	if m.ousted++; m.ousted < rivalAfter {
+	if m.evictions++; m.evictions < duplicateNameAfter {
 		return
 	}
-	s.rivalTold.Do(func() {
+	s.duplicateWarning.Do(func() {
 		s.c.log.Warn("two consumers with the same name take the partitions from each other", "topic", s.topic, "subscription", s.name,
 			"consumer", s.cfg.consumer)
 	})
@@ -224,16 +224,16 @@ func (m *membership) request(cn *conn.Conn) *wire.Join {
 	return r
 }
 
-// shared notes that the broker has accepted the consumer, and opens the partitions of its share.
-func (m *membership) shared(share *wire.Share) {
+// applyShare notes that the broker has accepted the consumer, and opens the partitions of its share.
+func (m *membership) applyShare(share *wire.Share) {
 	s := m.s
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	m.joined, m.why = true, nil
+	m.joined, m.lastErr = true, nil
 	for _, p := range share.Partitions {
-		s.feed(p).want()
+		s.partition(p).ensureStream()
 	}
 	for _, p := range share.Positioned {
-		s.feed(p).fixed()
+		s.partition(p).markPositioned()
 	}
 }

@@ -2,14 +2,14 @@ package client
 
 import "sync"
 
-// news wakes those who wait for the next of something.
-type news struct {
+// notifier wakes those who wait for the next of something.
+type notifier struct {
 	mu   sync.Mutex
 	wake chan struct{} // nil while nobody waits; guarded by mu
 }
 
 // next returns a channel that is closed at the next tell.
-func (n *news) next() <-chan struct{} {
+func (n *notifier) next() <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.wake == nil {
@@ -18,7 +18,7 @@ func (n *news) next() <-chan struct{} {
 	return n.wake
 }
 
-func (n *news) tell() {
+func (n *notifier) notify() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.wake != nil {

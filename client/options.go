@@ -226,22 +226,22 @@ type RunOption interface {
 }
 
 type consumeConfig struct {
-	start      Start
-	consumer   string
-	credit     int
-	grace      time.Duration
-	graceSet   bool
-	maxUnacked int
-	workers    int
-	stopping   time.Duration // that handlers have to finish, and once more when their contexts have ended
-	rebalance  func(Rebalance)
-	gap        func(Gap)
-	unreadable func(*UnreadableError)
-	partitions []protocol.Partition
-	limited    bool // ReadPartitions was given
-	replica    protocol.BrokerID
-	view       protocol.BrokerID // whose metadata names the topic; 0: any broker
-	stopAtEnd  bool
+	start       Start
+	consumer    string
+	credit      int
+	grace       time.Duration
+	graceSet    bool
+	maxUnacked  int
+	concurrency int
+	stopping    time.Duration // that handlers have to finish, and once more when their contexts have ended
+	rebalance   func(Rebalance)
+	gap         func(Gap)
+	unreadable  func(*UnreadableError)
+	partitions  []protocol.Partition
+	limited     bool // ReadPartitions was given
+	replica     protocol.BrokerID
+	view        protocol.BrokerID // whose metadata names the topic; 0: any broker
+	stopAtEnd   bool
 }
 
 type consumeOption func(*consumeConfig)
@@ -301,9 +301,9 @@ func WithMaxUnacked(records int) SubscribeOption {
 	return subscribeOption(func(c *consumeConfig) { c.maxUnacked = records })
 }
 
-// WithWorkers lets Run work on up to n messages of each partition at once. Those with the same key keep their order. Default 1.
-func WithWorkers(n int) SubscribeOption {
-	return subscribeOption(func(c *consumeConfig) { c.workers = n })
+// WithPartitionConcurrency lets Run work on up to n messages of each partition at once. Those with the same key keep their order. Default 1.
+func WithPartitionConcurrency(n int) SubscribeOption {
+	return subscribeOption(func(c *consumeConfig) { c.concurrency = n })
 }
 
 // WithStopTimeout sets how long handlers may go on when Run is told to stop. Then their contexts end, and they have as long again: Run does not wait any

@@ -19,14 +19,14 @@ func HashPartition(key []byte, partitions int) int {
 	return int(h % uint64(partitions))
 }
 
-// spreader deals out partitions for records without a key.
-type spreader struct {
+// stickyPartitioner deals out partitions for records without a key.
+type stickyPartitioner struct {
 	mu   sync.Mutex
 	at   int
 	used int
 }
 
-func (s *spreader) next(bytes, partitions int) int {
+func (s *stickyPartitioner) next(bytes, partitions int) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.used += bytes + 1; s.used > stickyBytes {

@@ -18,14 +18,14 @@ import (
 // Producer publishes to one topic. All its methods may be called from any goroutine; records that one
 // goroutine publishes to one partition keep their order.
 type Producer struct {
-	c       *Client
-	topic   string
-	topicID protocol.TopicID
-	cfg     producerConfig
-	id      protocol.ProducerID
-	epoch   protocol.ProducerEpoch
-	sticky  spreader
-	unheard unheard
+	c          *Client
+	topic      string
+	topicID    protocol.TopicID
+	cfg        producerConfig
+	id         protocol.ProducerID
+	epoch      protocol.ProducerEpoch
+	sticky     stickyPartitioner
+	unreported unreportedErrors
 
 	delayWarning sync.Once // see checkDelay
 
@@ -33,11 +33,11 @@ type Producer struct {
 	cancel context.CancelCauseFunc
 	wg     sync.WaitGroup
 
-	closing atomic.Bool
-	bar     atomic.Pointer[bar]     // nil unless an anonymous producer may not publish
-	lanes   atomic.Pointer[[]*lane] // index is the partition; replaced as a whole under mu
+	closing    atomic.Bool
+	denial     atomic.Pointer[publishDenial]        // nil unless an anonymous producer may not publish
+	partitions atomic.Pointer[[]*partitionProducer] // index is the partition; replaced as a whole under mu
 
-	mu     sync.Mutex    // guards the following, and the start of lanes
+	mu     sync.Mutex    // guards the following, and the start of parts
 	closed chan struct{} // not nil once Close has begun; closed when it is done
 }
 
@@ -61,7 +61,7 @@ func (c *Client) Producer(ctx context.Context, topic string, opts ...ProducerOpt
 	}
 	t, err := c.cluster.Topic(ctx, topic)
 	if err != nil {
-		return nil, fmt.Errorf("trunkline: producer: %w", c.denied(ctx, err, protocol.RolePublish, topic, ""))
+		return nil, fmt.Errorf("trunkline: producer: %w", c.explainNotFound(ctx, err, protocol.RolePublish, topic, ""))
 	}
 	defer c.cluster.Release(topic)
 	p := &Producer{c: c, topic: topic, topicID: t.ID, cfg: cfg, id: randomID()}
@@ -128,25 +128,25 @@ func randomID() protocol.ProducerID {
 func (p *Producer) grow(n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	var lanes []*lane
-	if old := p.lanes.Load(); old != nil {
-		lanes = append(lanes, *old...)
+	var parts []*partitionProducer
+	if old := p.partitions.Load(); old != nil {
+		parts = append(parts, *old...)
 	}
-	if len(lanes) >= n {
+	if len(parts) >= n {
 		return
 	}
-	for i := len(lanes); i < n; i++ {
-		l := newLane(p, protocol.Partition(i))
-		lanes = append(lanes, l)
+	for i := len(parts); i < n; i++ {
+		l := newPartitionProducer(p, protocol.Partition(i))
+		parts = append(parts, l)
 		if p.cfg.name != "" {
 			p.start(l)
 		}
 	}
-	p.lanes.Store(&lanes)
+	p.partitions.Store(&parts)
 }
 
 // start runs a lane if it does not run. Called with mu held.
-func (p *Producer) start(l *lane) bool {
+func (p *Producer) start(l *partitionProducer) bool {
 	if l.running.Load() {
 		return true
 	}
@@ -160,7 +160,7 @@ func (p *Producer) start(l *lane) bool {
 
 // openAll waits until every lane was accepted by its leader.
 func (p *Producer) openAll(ctx context.Context) error {
-	for _, l := range *p.lanes.Load() {
+	for _, l := range *p.partitions.Load() {
 		select {
 		case <-l.opened:
 		case <-l.ended:
@@ -168,14 +168,14 @@ func (p *Producer) openAll(ctx context.Context) error {
 		case <-ctx.Done():
 			l.mu.Lock()
 			defer l.mu.Unlock()
-			return fmt.Errorf("open partition %d: %w", l.partition, l.late(over(ctx)))
+			return fmt.Errorf("open partition %d: %w", l.partition, l.withCause(contextErr(ctx)))
 		}
 	}
 	return nil
 }
 
 // reason is why a lane ended.
-func (l *lane) reason() error {
+func (l *partitionProducer) reason() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.dead
@@ -186,7 +186,7 @@ func (l *lane) reason() error {
 func (p *Producer) watchTopic() {
 	for {
 		_, changed := p.c.cluster.Image()
-		p.catchUp()
+		p.refreshPartitions()
 		select {
 		case <-changed:
 		case <-p.ctx.Done():
@@ -195,8 +195,8 @@ func (p *Producer) watchTopic() {
 	}
 }
 
-// catchUp takes over how many partitions there are by now.
-func (p *Producer) catchUp() {
+// refreshPartitions takes over how many partitions there are by now.
+func (p *Producer) refreshPartitions() {
 	image, _ := p.c.cluster.Image()
 	if t, ok := image.TopicByID(p.topicID); ok {
 		p.grow(len(t.Partitions))
@@ -207,7 +207,7 @@ func (p *Producer) catchUp() {
 func (p *Producer) fenced(err error) { p.cancel(err) }
 
 // failure is what the end of a lane means for its records. Of an anonymous producer a lane that was refused for want of a right begins anew.
-func (p *Producer) failure(l *lane, err error) error {
+func (p *Producer) failure(l *partitionProducer, err error) error {
 	if cause := context.Cause(p.ctx); cause != nil {
 		return cause
 	}
@@ -215,7 +215,7 @@ func (p *Producer) failure(l *lane, err error) error {
 	switch {
 	case !errors.Is(err, ErrForbidden):
 	case p.cfg.name == "":
-		p.bar.Store(&bar{err, time.Now().Add(barredFor)})
+		p.denial.Store(&publishDenial{err, time.Now().Add(denialTTL)})
 	case l.isOpened():
 		return fmt.Errorf("%w: %w", ErrPoisoned, err)
 	}
@@ -239,7 +239,7 @@ func (p *Producer) Publish(ctx context.Context, r Record) (Receipt, error) {
 }
 
 func (p *Producer) publish(ctx context.Context, r Record) (Receipt, error) {
-	c := &call{ready: make(chan struct{})}
+	c := &pendingRecord{ready: make(chan struct{})}
 	l, err := p.enqueue(ctx, r, c)
 	if err != nil {
 		return Receipt{}, err
@@ -247,7 +247,7 @@ func (p *Producer) publish(ctx context.Context, r Record) (Receipt, error) {
 	select {
 	case <-c.ready:
 	case <-ctx.Done():
-		l.cancel(&c.item, over(ctx))
+		l.cancel(&c.item, contextErr(ctx))
 		<-c.ready // by cancel, or by a result that was faster
 	}
 	return l.receipt(&c.item)
@@ -261,13 +261,13 @@ func (p *Producer) publish(ctx context.Context, r Record) (Receipt, error) {
 // does its result come at that moment, whatever those before it wait for. done is called from the
 // producer's goroutines: it must not block, which includes Publish, Flush, Close, and Send at the bound.
 func (p *Producer) Send(ctx context.Context, r Record, done func(Receipt, error)) error {
-	c := calls.Get().(*call)
-	c.done, c.told = done, p.c.hooks.publishing(ctx, p.topic, &r, true)
+	c := pendingRecordPool.Get().(*pendingRecord)
+	c.done, c.hookDone = done, p.c.hooks.publishing(ctx, p.topic, &r, true)
 	_, err := p.enqueue(ctx, r, c)
 	if err != nil {
 		p.c.hooks.failed(p.topic, err)
-		if c.told != nil {
-			c.told(Receipt{}, err)
+		if c.hookDone != nil {
+			c.hookDone(Receipt{}, err)
 		}
 	}
 	return err
@@ -275,66 +275,66 @@ func (p *Producer) Send(ctx context.Context, r Record, done func(Receipt, error)
 
 // enqueue gives a record to its lane. Only hooks and partitioners of the user's own see the record by
 // address, as copies, so that it need not be on the heap otherwise. Once it has succeeded, a call of Send is the lane's.
-func (p *Producer) enqueue(ctx context.Context, r Record, c *call) (*lane, error) {
+func (p *Producer) enqueue(ctx context.Context, r Record, c *pendingRecord) (*partitionProducer, error) {
 	if p.c.hooks.record != nil {
 		c.record = new(r)
 		p.c.hooks.recordSend(ctx, p.topic, c.record)
 		r = *c.record
 	}
-	if err := p.barred(ctx); err != nil {
-		return nil, p.refuse(c, 0, err)
+	if err := p.checkDenied(ctx); err != nil {
+		return nil, p.reject(c, 0, err)
 	}
-	lanes := *p.lanes.Load()
-	if r.Partition != nil && int64(*r.Partition) >= int64(len(lanes)) {
-		p.catchUp() // the partition may just have been added
-		lanes = *p.lanes.Load()
+	parts := *p.partitions.Load()
+	if r.Partition != nil && int64(*r.Partition) >= int64(len(parts)) {
+		p.refreshPartitions() // the partition may just have been added
+		parts = *p.partitions.Load()
 	}
-	n, err := p.choose(r, len(lanes))
+	n, err := p.choose(r, len(parts))
 	if err != nil {
-		return nil, p.refuse(c, n, err)
+		return nil, p.reject(c, n, err)
 	}
-	encoded, err := encodable(&r)
+	encoded, err := encodeRecord(&r)
 	if err == nil {
 		err = p.checkDelay(ctx, &r)
 	}
 	if err != nil {
-		return nil, p.refuse(c, n, err)
+		return nil, p.reject(c, n, err)
 	}
 	it := &c.item
 	it.Record, it.Size, it.Tag = encoded, batch.EncodedSize(&encoded), c
 	if err := p.admit(ctx, it); err != nil {
-		return nil, p.refuse(c, n, err)
+		return nil, p.reject(c, n, err)
 	}
-	l, err := p.reserve(ctx, lanes, n, it.Size, p.anywhere(&r))
+	l, err := p.reserve(ctx, parts, n, it.Size, p.isUnkeyed(&r))
 	if err != nil {
-		return nil, p.told(c, err)
+		return nil, p.reportRejected(c, err)
 	}
 	if !l.running.Load() {
 		p.mu.Lock()
 		ok := p.start(l)
 		p.mu.Unlock()
 		if !ok {
-			return nil, p.refuse(c, n, ErrClosed)
+			return nil, p.reject(c, n, ErrClosed)
 		}
 	}
 	if c.ready == nil {
 		it.Cancel = ctx.Done()
 	}
 	if err := l.add(ctx, it); err != nil {
-		return nil, p.told(c, err)
+		return nil, p.reportRejected(c, err)
 	}
 	return l, nil
 }
 
-// refuse is the error of a record that was not queued.
-func (p *Producer) refuse(c *call, n int, err error) error {
-	return p.told(c, &PublishError{
+// reject is the error of a record that was not queued.
+func (p *Producer) reject(c *pendingRecord, n int, err error) error {
+	return p.reportRejected(c, &PublishError{
 		Outcome: NotAppended, Topic: p.topic, Partition: protocol.Partition(max(n, 0)), Err: err,
 	})
 }
 
-// told tells the hooks of a record that was not queued.
-func (p *Producer) told(c *call, err error) error {
+// reportRejected tells the hooks of a record that was not queued.
+func (p *Producer) reportRejected(c *pendingRecord, err error) error {
 	p.c.hooks.recordDone(p.topic, c.record, Receipt{}, err)
 	return err
 }
@@ -345,7 +345,7 @@ func (p *Producer) admit(ctx context.Context, it *outbox.Item) error {
 		return ErrClosed
 	}
 	if ctx.Err() != nil {
-		return over(ctx)
+		return contextErr(ctx)
 	}
 	limits := p.c.cluster.Limits()
 	if limit := min(limits.MaxRecordBytes+p.cfg.headroom, limits.MaxBatchBytes-batch.HeaderSize); it.Size > limit {
@@ -384,8 +384,8 @@ func (p *Producer) checkDelay(ctx context.Context, r *Record) error {
 	return nil
 }
 
-// anywhere reports whether nobody minds where a record goes.
-func (p *Producer) anywhere(r *Record) bool {
+// isUnkeyed reports whether nobody minds where a record goes.
+func (p *Producer) isUnkeyed(r *Record) bool {
 	return r.Partition == nil && r.Key == nil && p.cfg.partitioner == nil
 }
 
@@ -417,22 +417,22 @@ func (p *Producer) choose(r Record, n int) (int, error) {
 // result was handed out and nothing of it is in flight any more. The results themselves go to their callers; those that failed and were sent
 // without a callback are an error here, told once.
 func (p *Producer) Flush(ctx context.Context) error {
-	lanes := *p.lanes.Load()
-	waits := make([]<-chan struct{}, 0, len(lanes))
-	for _, l := range lanes {
+	parts := *p.partitions.Load()
+	waits := make([]<-chan struct{}, 0, len(parts))
+	for _, l := range parts {
 		waits = append(waits, l.flush())
 	}
 	for i, w := range waits {
 		select {
 		case <-w:
 		case <-ctx.Done():
-			l := lanes[i]
+			l := parts[i]
 			l.mu.Lock()
 			defer l.mu.Unlock()
-			return fmt.Errorf("trunkline: flush %s/%d: %w", p.topic, l.partition, l.late(over(ctx)))
+			return fmt.Errorf("trunkline: flush %s/%d: %w", p.topic, l.partition, l.withCause(contextErr(ctx)))
 		}
 	}
-	return p.unheard.tell()
+	return p.unreported.take()
 }
 
 // Close refuses new records, flushes until ctx ends (but for a second, if that has to be, when it has ended already), and closes the producer. Records that are left fail
@@ -440,7 +440,7 @@ func (p *Producer) Flush(ctx context.Context) error {
 // when it returns. It returns the flush's error, and must not be called from a completion. Another call waits
 // for the first, and ends its flush when its own ctx ends.
 func (p *Producer) Close(ctx context.Context) error {
-	ctx, cancel := parting(ctx)
+	ctx, cancel := closeContext(ctx)
 	defer cancel()
 	p.mu.Lock()
 	first := p.closed == nil
@@ -460,22 +460,22 @@ func (p *Producer) Close(ctx context.Context) error {
 	}
 	p.cancel(ErrClosed)
 	p.wg.Wait()
-	for _, l := range *p.lanes.Load() {
+	for _, l := range *p.partitions.Load() {
 		l.kill(ErrClosed) // those that never ran
 	}
 	p.c.unregister(p)
-	return errors.Join(err, p.unheard.tell())
+	return errors.Join(err, p.unreported.take())
 }
 
 // NextSequence returns the sequence that the next record of a partition will get: how many records this
 // producer, and with a name its predecessors, put there. Of an anonymous producer it counts from its
 // opening.
 func (p *Producer) NextSequence(partition protocol.Partition) protocol.Sequence {
-	lanes := *p.lanes.Load()
-	if int64(partition) >= int64(len(lanes)) {
+	parts := *p.partitions.Load()
+	if int64(partition) >= int64(len(parts)) {
 		return 0
 	}
-	return lanes[partition].nextSequence()
+	return parts[partition].nextSequence()
 }
 
 // ID returns the identity that the producer's records carry. An anonymous producer may have another one
@@ -483,4 +483,4 @@ func (p *Producer) NextSequence(partition protocol.Partition) protocol.Sequence 
 func (p *Producer) ID() (protocol.ProducerID, protocol.ProducerEpoch) { return p.id, p.epoch }
 
 // Partitions returns how many partitions the topic has for this producer now.
-func (p *Producer) Partitions() int { return len(*p.lanes.Load()) }
+func (p *Producer) Partitions() int { return len(*p.partitions.Load()) }

@@ -96,8 +96,8 @@ func (p *Producer) PublishAll(ctx context.Context, records ...Record) PublishRes
 			done(Receipt{}, err)
 		}
 	}
-	for _, l := range *p.lanes.Load() {
-		l.hurry()
+	for _, l := range *p.partitions.Load() {
+		l.skipLinger()
 	}
 	wg.Wait()
 	return results

@@ -24,7 +24,7 @@ func (c *Client) Reader(ctx context.Context, topic string, opts ...ReaderOption)
 	}
 	t, err := c.topicIn(ctx, cfg.view, topic)
 	if err != nil {
-		return nil, fmt.Errorf("trunkline: reader: %w", c.denied(ctx, err, protocol.RoleConsume, topic, ""))
+		return nil, fmt.Errorf("trunkline: reader: %w", c.explainNotFound(ctx, err, protocol.RoleConsume, topic, ""))
 	}
 	defer c.cluster.Release(topic)
 	if len(cfg.partitions) == 0 {
@@ -38,7 +38,7 @@ func (c *Client) Reader(ctx context.Context, topic string, opts ...ReaderOption)
 				"partition %d of a topic with %d", p, len(t.Partitions)))
 		}
 	}
-	if cfg.replica != 0 && !c.knows(cfg.replica) {
+	if cfg.replica != 0 && !c.hasBroker(cfg.replica) {
 		return nil, fmt.Errorf("trunkline: reader: %w", protocol.Errorf(protocol.CodeNotFound,
 			"no broker %d in the cluster", cfg.replica))
 	}
@@ -46,9 +46,9 @@ func (c *Client) Reader(ctx context.Context, topic string, opts ...ReaderOption)
 	if !c.register(r, topic) {
 		return nil, ErrClosed
 	}
-	feeds := r.s.read(cfg.partitions)
+	parts := r.s.read(cfg.partitions)
 	if cfg.start.fixed() {
-		if err := r.s.awaitOpened(ctx, feeds); err != nil {
+		if err := r.s.awaitOpened(ctx, parts); err != nil {
 			expired, stop := context.WithCancel(context.Background())
 			stop()
 			_ = r.Close(expired)
@@ -58,8 +58,8 @@ func (c *Client) Reader(ctx context.Context, topic string, opts ...ReaderOption)
 	return r, nil
 }
 
-// knows reports whether the broker is in the newest image.
-func (c *Client) knows(id protocol.BrokerID) bool {
+// hasBroker reports whether the broker is in the newest image.
+func (c *Client) hasBroker(id protocol.BrokerID) bool {
 	for _, b := range c.Brokers() {
 		if b.ID == id {
 			return true

@@ -25,20 +25,20 @@ const (
 	replySegment = 4 << 20
 )
 
-// mailbox is where a client gets its replies. It costs nothing before the first request.
-type mailbox struct {
+// replyInbox is where a client gets its replies. It costs nothing before the first request.
+type replyInbox struct {
 	topic string
 	lock  chan struct{} // held while it has a value; guards now
 	now   *replyReader
 }
 
 // open returns the reader of all requests, and begins a new one if there is none or its topic was deleted.
-func (b *mailbox) open(ctx context.Context, c *Client) (*replyReader, error) {
+func (b *replyInbox) open(ctx context.Context, c *Client) (*replyReader, error) {
 	select {
 	case b.lock <- struct{}{}:
 		defer func() { <-b.lock }()
 	case <-ctx.Done():
-		return nil, over(ctx)
+		return nil, contextErr(ctx)
 	}
 	if b.now != nil && !b.now.hasEnded() {
 		return b.now, nil
@@ -70,7 +70,7 @@ func openReplies(ctx context.Context, c *Client, topic string) (*replyReader, er
 		TopicConfig: TopicConfig{Retention: replyRetention, SegmentBytes: replySegment},
 	})
 	if errors.Is(err, ErrForbidden) {
-		return nil, whyNoReplies(ctx, c, topic, err)
+		return nil, replyTopicError(ctx, c, topic, err)
 	}
 	if err != nil {
 		return nil, err
@@ -86,9 +86,9 @@ func openReplies(ctx context.Context, c *Client, topic string) (*replyReader, er
 	return in, nil
 }
 
-// whyNoReplies names what is missing when the reply topic may not be created. It may be there, unseen: who asks needs no right to manage it.
-func whyNoReplies(ctx context.Context, c *Client, topic string, refused error) error {
-	if why := c.denied(ctx, ErrTopicNotFound, protocol.RoleConsume, topic, ""); errors.Is(why, ErrForbidden) {
+// replyTopicError names what is missing when the reply topic may not be created. It may be there, unseen: who asks needs no right to manage it.
+func replyTopicError(ctx context.Context, c *Client, topic string, refused error) error {
+	if why := c.explainNotFound(ctx, ErrTopicNotFound, protocol.RoleConsume, topic, ""); errors.Is(why, ErrForbidden) {
 		return why
 	}
 	return fmt.Errorf("there is no topic %q yet, have it created: %w", topic, refused)

@@ -52,7 +52,7 @@ func (c *Client) Request(ctx context.Context, topic string, r Record) (*Message,
 	case <-in.ended:
 		return nil, fmt.Errorf("trunkline: request to topic %q: no reply can be received: %w", topic, in.err)
 	case <-ctx.Done():
-		return nil, fmt.Errorf("trunkline: request to topic %q: no reply: %w", topic, over(ctx))
+		return nil, fmt.Errorf("trunkline: request to topic %q: no reply: %w", topic, contextErr(ctx))
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 
 // respond answers every request on a topic with its own value, until the test ends.
 func respond(t *testing.T, c *client.Client, topic string) {
-	s, err := c.Subscribe(within(t), topic, "responders", client.WithWorkers(16))
+	s, err := c.Subscribe(within(t), topic, "responders", client.WithPartitionConcurrency(16))
 	require.NoError(t, err)
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan error, 1)

@@ -10,26 +10,26 @@ import (
 const (
 	// stalledAfter is how long nothing moves on a partition before records that may go anywhere avoid it: longer than most failovers take.
 	stalledAfter = 250 * time.Millisecond
-	// relook is how often such a record that waits for room looks at the other partitions again.
-	relook = 100 * time.Millisecond
+	// repickInterval is how often such a record that waits for room looks at the other partitions again.
+	repickInterval = 100 * time.Millisecond
 )
 
-var errElsewhere = errors.New("another partition may have room")
+var errRepick = errors.New("another partition may have room")
 
-// ticket is a caller that waits for buffer space.
-type ticket struct {
+// waiter is a caller that waits for buffer space.
+type waiter struct {
 	size    int
 	granted chan struct{}
 }
 
 // reserve waits for size bytes of the buffer of partition n, or, for a record that may go anywhere, of the first partition from n on that moves.
-func (p *Producer) reserve(ctx context.Context, lanes []*lane, n, size int, anywhere bool) (*lane, error) {
-	l := lanes[n]
+func (p *Producer) reserve(ctx context.Context, parts []*partitionProducer, n, size int, anywhere bool) (*partitionProducer, error) {
+	l := parts[n]
 	var ok bool
 	if anywhere {
-		l, ok = roomiest(lanes, n, size)
+		l, ok = reserveAny(parts, n, size)
 	} else {
-		ok, _ = l.take(size, true)
+		ok, _ = l.tryReserve(size, true)
 	}
 	if ok {
 		return l, nil
@@ -41,26 +41,26 @@ func (p *Producer) reserve(ctx context.Context, lanes []*lane, n, size int, anyw
 		blocked = timer.C
 	}
 	if anywhere {
-		ticker := time.NewTicker(relook)
+		ticker := time.NewTicker(repickInterval)
 		defer ticker.Stop()
 		again = ticker.C
 	}
 	for {
-		if err := l.await(ctx, size, blocked, again); !errors.Is(err, errElsewhere) {
+		if err := l.awaitSpace(ctx, size, blocked, again); !errors.Is(err, errRepick) {
 			return l, err
 		}
-		if l, ok = roomiest(lanes, n, size); ok {
+		if l, ok = reserveAny(parts, n, size); ok {
 			return l, nil
 		}
 	}
 }
 
-// roomiest takes room for a record that may go anywhere, or returns the partition where it is best to wait: one that moves, if there is any.
-func roomiest(lanes []*lane, n, size int) (*lane, bool) {
-	var full *lane
-	for i := range lanes {
-		l := lanes[(n+i)%len(lanes)]
-		took, moves := l.take(size, false)
+// reserveAny takes room for a record that may go anywhere, or returns the partition where it is best to wait: one that moves, if there is any.
+func reserveAny(parts []*partitionProducer, n, size int) (*partitionProducer, bool) {
+	var full *partitionProducer
+	for i := range parts {
+		l := parts[(n+i)%len(parts)]
+		took, moves := l.tryReserve(size, false)
 		if took {
 			return l, true
 		}
@@ -71,38 +71,38 @@ func roomiest(lanes []*lane, n, size int) (*lane, bool) {
 	if full != nil {
 		return full, false
 	}
-	took, _ := lanes[n].take(size, true)
-	return lanes[n], took
+	took, _ := parts[n].tryReserve(size, true)
+	return parts[n], took
 }
 
-// take reserves size bytes of the buffer if they are free, on a partition that has stalled only if told so. moves reports whether it has not.
-func (l *lane) take(size int, stalled bool) (took, moves bool) {
+// tryReserve reserves size bytes of the buffer if they are free, on a partition that has stalled only if told so. moves reports whether it has not.
+func (l *partitionProducer) tryReserve(size int, stalled bool) (took, moves bool) {
 	size = l.cost(size)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	moves = l.dead == nil && (l.why == nil || time.Since(l.whySince) < stalledAfter)
-	if l.dead != nil || !moves && !stalled || len(l.queue) > 0 || l.free < size {
+	moves = l.dead == nil && (l.lastErr == nil || time.Since(l.failingSince) < stalledAfter)
+	if l.dead != nil || !moves && !stalled || len(l.waiters) > 0 || l.free < size {
 		return false, moves
 	}
 	l.free -= size
 	return true, moves
 }
 
-// await waits for size bytes of the buffer. A record larger than the whole buffer needs all of it. It returns errElsewhere when again ticks.
-func (l *lane) await(ctx context.Context, size int, blocked, again <-chan time.Time) error {
+// awaitSpace waits for size bytes of the buffer. A record larger than the whole buffer needs all of it. It returns errElsewhere when again ticks.
+func (l *partitionProducer) awaitSpace(ctx context.Context, size int, blocked, again <-chan time.Time) error {
 	l.mu.Lock()
 	if l.dead != nil {
 		defer l.mu.Unlock()
 		return l.fail(NotAppended, l.dead)
 	}
 	l.urgent = max(l.urgent, l.box.Added()) // a full buffer does not linger
-	l.poke()
+	l.wakeWriter()
 	if l.p.cfg.maxBlock < 0 {
 		defer l.mu.Unlock()
-		return l.fail(NotAppended, l.late(l.busy()))
+		return l.fail(NotAppended, l.withCause(l.busy()))
 	}
-	t := &ticket{size: l.cost(size), granted: make(chan struct{})}
-	l.queue = append(l.queue, t)
+	t := &waiter{size: l.cost(size), granted: make(chan struct{})}
+	l.waiters = append(l.waiters, t)
 	l.grant(0) // room may have come since take
 	l.mu.Unlock()
 	var cause error
@@ -115,27 +115,27 @@ func (l *lane) await(ctx context.Context, size int, blocked, again <-chan time.T
 		}
 		return nil
 	case <-again:
-		cause = errElsewhere
+		cause = errRepick
 	case <-blocked:
 		cause = l.busy()
 	case <-ctx.Done():
-		cause = over(ctx)
+		cause = contextErr(ctx)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.fail(NotAppended, l.late(l.withdraw(t, cause)))
+	return l.fail(NotAppended, l.withCause(l.withdraw(t, cause)))
 }
 
 // busy is the end of a caller's patience with a full buffer.
-func (l *lane) busy() error {
+func (l *partitionProducer) busy() error {
 	return fmt.Errorf("%w: no room in the buffer of %d bytes for %v", ErrBusy, l.p.cfg.bufferBytes, max(0, l.p.cfg.maxBlock))
 }
 
 // withdraw takes a ticket back, or the space it was granted meanwhile. Called with mu held.
-func (l *lane) withdraw(t *ticket, cause error) error {
-	for i, q := range l.queue {
+func (l *partitionProducer) withdraw(t *waiter, cause error) error {
+	for i, q := range l.waiters {
 		if q == t {
-			l.queue = append(l.queue[:i], l.queue[i+1:]...)
+			l.waiters = append(l.waiters[:i], l.waiters[i+1:]...)
 			l.grant(0)
 			return cause
 		}
@@ -146,22 +146,22 @@ func (l *lane) withdraw(t *ticket, cause error) error {
 	return cause
 }
 
-func (l *lane) cost(size int) int { return min(size, l.p.cfg.bufferBytes) }
+func (l *partitionProducer) cost(size int) int { return min(size, l.p.cfg.bufferBytes) }
 
 // grant gives freed bytes to those who wait. Called with mu held.
-func (l *lane) grant(bytes int) {
+func (l *partitionProducer) grant(bytes int) {
 	l.free += bytes
-	for len(l.queue) > 0 && l.queue[0].size <= l.free {
-		l.free -= l.queue[0].size
-		close(l.queue[0].granted)
-		l.queue = l.queue[1:]
+	for len(l.waiters) > 0 && l.waiters[0].size <= l.free {
+		l.free -= l.waiters[0].size
+		close(l.waiters[0].granted)
+		l.waiters = l.waiters[1:]
 	}
 }
 
-// turnAway ends the wait of those who want room in the buffer of a lane that is dead. Called with mu held.
-func (l *lane) turnAway() {
-	for _, t := range l.queue {
+// failWaiters ends the wait of those who want room in the buffer of a lane that is dead. Called with mu held.
+func (l *partitionProducer) failWaiters() {
+	for _, t := range l.waiters {
 		close(t.granted)
 	}
-	l.queue = nil
+	l.waiters = nil
 }

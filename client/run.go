@@ -14,14 +14,14 @@ const (
 	// stopTimeout is how long handlers may go on by default when Run is told to stop, before their contexts end. What was handed out is finished, queued
 	// or not: commits stand at the first message that is not, and all behind it would be delivered again.
 	stopTimeout = 10 * time.Second
-	// lastCommit bounds the commit after that.
-	lastCommit = 5 * time.Second
+	// finalCommitTimeout bounds the commit after that.
+	finalCommitTimeout = 5 * time.Second
 	// runGrace is how long another consumer waits for handlers that are at work, unless WithGrace says so.
 	runGrace = 5 * time.Minute
 )
 
 // Run hands the subscription's messages to handle until ctx ends, and then returns nil. Partitions are worked on in parallel, each in order, one
-// message at a time (see WithWorkers). A message is acknowledged when handle returns nil.
+// message at a time (see WithPartitionConcurrency). A message is acknowledged when handle returns nil.
 //
 // If handle returns an error, Run ends with it, and the message will be delivered again: whoever wants to try again at once does so within handle.
 // When a partition is to go to another consumer, that one waits for the handlers that are at work on it, at most 5 min (see WithGrace). Then, or when
@@ -36,16 +36,16 @@ func (s *Subscription) Run(ctx context.Context, handle func(context.Context, *Me
 	defer stop()
 	r := &runner{s: s, handle: handle, working: working, receiving: receiving, stop: stop, queues: make(map[slot][]*Message)}
 	s.s.mu.Lock()
-	r.workers = s.s.cfg.workers
-	s.s.cfg.maxUnacked = min(s.s.cfg.maxUnacked, r.workers) // what is not worked on stays where others can have it
+	r.concurrency = s.s.cfg.concurrency
+	s.s.cfg.maxUnacked = min(s.s.cfg.maxUnacked, r.concurrency) // what is not worked on stays where others can have it
 	if !s.s.cfg.graceSet {
 		s.s.cfg.grace = runGrace
 	}
 	s.s.mu.Unlock()
 	err := r.receive()
 
-	hangs := finish(&r.wg, s.s.cfg.stopping, abandon)
-	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastCommit)
+	hangs := awaitHandlers(&r.wg, s.s.cfg.stopping, abandon)
+	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalCommitTimeout)
 	defer cancel()
 	r.mu.Lock()
 	failed := r.failed
@@ -53,8 +53,8 @@ func (s *Subscription) Run(ctx context.Context, handle func(context.Context, *Me
 	return errors.Join(err, failed, hangs, s.Close(last))
 }
 
-// finish waits for handlers, for d before their contexts end by abandon, and as long after. Those that still go on are left to themselves.
-func finish(handlers *sync.WaitGroup, d time.Duration, abandon context.CancelFunc) error {
+// awaitHandlers waits for handlers, for d before their contexts end by abandon, and as long after. Those that still go on are left to themselves.
+func awaitHandlers(handlers *sync.WaitGroup, d time.Duration, abandon context.CancelFunc) error {
 	returned := make(chan struct{})
 	go func() {
 		defer close(returned)
@@ -73,13 +73,13 @@ func finish(handlers *sync.WaitGroup, d time.Duration, abandon context.CancelFun
 
 // runner is one Run.
 type runner struct {
-	s         *Subscription
-	handle    func(context.Context, *Message) error
-	workers   int
-	working   context.Context // of all handlers
-	receiving context.Context // ends when no more is to be handed out
-	stop      context.CancelFunc
-	wg        sync.WaitGroup // handlers
+	s           *Subscription
+	handle      func(context.Context, *Message) error
+	concurrency int
+	working     context.Context // of all handlers
+	receiving   context.Context // ends when no more is to be handed out
+	stop        context.CancelFunc
+	wg          sync.WaitGroup // handlers
 
 	mu     sync.Mutex          // guards the following
 	queues map[slot][]*Message // that wait for the one that is worked on
@@ -94,9 +94,9 @@ type slot struct {
 
 func (r *runner) slotOf(m *Message) slot {
 	if m.Key != nil {
-		return slot{m.Partition, HashPartition(m.Key, r.workers)}
+		return slot{m.Partition, HashPartition(m.Key, r.concurrency)}
 	}
-	return slot{m.Partition, int(uint64(m.Offset) % uint64(r.workers))}
+	return slot{m.Partition, int(uint64(m.Offset) % uint64(r.concurrency))}
 }
 
 // receive gives messages out until it is stopped, and returns why unless that was asked for.
@@ -126,7 +126,7 @@ func (r *runner) receive() error {
 // work handles a message and those that come to its slot meanwhile.
 func (r *runner) work(at slot, m *Message) {
 	for m != nil {
-		r.one(m)
+		r.handleOne(m)
 		m = r.next(at)
 	}
 }
@@ -144,8 +144,8 @@ func (r *runner) next(at slot) *Message {
 	return queue[0]
 }
 
-func (r *runner) one(m *Message) {
-	ctx := m.turn.context(r.working)
+func (r *runner) handleOne(m *Message) {
+	ctx := m.assignment.context(r.working)
 	r.mu.Lock()
 	failed := r.failed != nil
 	r.mu.Unlock()
@@ -169,7 +169,7 @@ func (r *runner) one(m *Message) {
 }
 
 // context returns one that ends with the turn, or with parent if it is the first that asks.
-func (t *turn) context(parent context.Context) context.Context {
+func (t *assignment) context(parent context.Context) context.Context {
 	t.f.s.mu.Lock()
 	defer t.f.s.mu.Unlock()
 	if t.ctx == nil {

@@ -110,7 +110,7 @@ func TestRunWithWorkers(t *testing.T) {
 	require.Len(t, results, len(records))
 	require.Equal(t, protocol.Offset(len(records)-1), results[len(records)-1].Offset)
 
-	s, err := c.Subscribe(within(t), "t", "s", client.WithWorkers(8))
+	s, err := c.Subscribe(within(t), "t", "s", client.WithPartitionConcurrency(8))
 	require.NoError(t, err)
 	ctx, stop := context.WithCancel(within(t))
 	var mu sync.Mutex
@@ -147,7 +147,7 @@ func TestRunFinishesWhatWaits(t *testing.T) {
 		_, err := p.Publish(within(t), client.Record{Key: []byte{'a' + byte(i/4)}, Partition: client.OnPartition(0)})
 		require.NoError(t, err)
 	}
-	s, err := c.Subscribe(within(t), "t", "s", client.WithWorkers(n))
+	s, err := c.Subscribe(within(t), "t", "s", client.WithPartitionConcurrency(n))
 	require.NoError(t, err)
 	ctx, stop := context.WithCancel(within(t))
 	require.NoError(t, s.Run(ctx, func(_ context.Context, m *client.Message) error {

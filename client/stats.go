@@ -31,9 +31,9 @@ type PartitionStats struct {
 func (s *Subscription) Stats() SubscriptionStats {
 	s.s.mu.Lock()
 	defer s.s.mu.Unlock()
-	out := SubscriptionStats{Err: s.s.unjoined()}
-	for _, f := range s.s.feeds {
-		if f.turn != nil {
+	out := SubscriptionStats{Err: s.s.joinError()}
+	for _, f := range s.s.partitions {
+		if f.assignment != nil {
 			out.Partitions = append(out.Partitions, f.stats())
 		}
 	}
@@ -42,11 +42,11 @@ func (s *Subscription) Stats() SubscriptionStats {
 }
 
 // stats is of a feed that has a turn. Called with mu held.
-func (f *feed) stats() PartitionStats {
-	w := &f.turn.win
+func (f *partitionConsumer) stats() PartitionStats {
+	w := &f.assignment.win
 	return PartitionStats{
-		Partition: f.partition, Position: w.Position(), Committed: f.turn.committed, Unacked: w.Unacked(), Oldest: w.Prefix(),
-		Paused: f.full(), Err: f.why,
+		Partition: f.partition, Position: w.Position(), Committed: f.assignment.committed, Unacked: w.Unacked(), Oldest: w.Prefix(),
+		Paused: f.full(), Err: f.lastErr,
 	}
 }
 
@@ -62,15 +62,15 @@ func (s *consumer) unopened() map[protocol.Partition]error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	found := make(map[protocol.Partition]error)
-	for p, f := range s.feeds {
+	for p, f := range s.partitions {
 		if f.running && !f.streaming && !f.complete || s.subscribes() && s.members == nil {
-			found[p] = f.why
+			found[p] = f.lastErr
 		}
 	}
 	for _, m := range s.members {
 		for _, p := range m.led {
-			if f := s.feeds[p]; !m.joined && (f == nil || !f.running) {
-				found[p] = m.why
+			if f := s.partitions[p]; !m.joined && (f == nil || !f.running) {
+				found[p] = m.lastErr
 			}
 		}
 	}
@@ -89,36 +89,36 @@ type StallEvent struct {
 	PartitionStats
 }
 
-// stalled tells of partitions that have begun to wait for the application since it was called last.
-func (s *consumer) stalled() {
-	defer s.tellSoon()
+// checkStalls tells of partitions that have begun to wait for the application since it was called last.
+func (s *consumer) checkStalls() {
+	defer s.startCallbacks()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, f := range s.feeds {
-		if f.turn == nil {
+	for _, f := range s.partitions {
+		if f.assignment == nil {
 			continue
 		}
-		oldest := f.turn.win.Prefix()
-		looked := &f.turn.looked
-		held := f.full() || f.turn.win.Unacked() > 0 && f.turn.win.Position()-oldest >= protocol.Offset(s.cfg.maxUnacked)
+		oldest := f.assignment.win.Prefix()
+		looked := &f.assignment.stall
+		held := f.full() || f.assignment.win.Unacked() > 0 && f.assignment.win.Position()-oldest >= protocol.Offset(s.cfg.maxUnacked)
 		if oldest != looked.oldest {
-			*looked = look{oldest: oldest, held: held}
+			*looked = stallState{oldest: oldest, held: held}
 			continue
 		}
-		if held && looked.held && !looked.told {
-			looked.told = true
+		if held && looked.held && !looked.reported {
+			looked.reported = true
 			e := StallEvent{Topic: s.topic, Subscription: s.name, PartitionStats: f.stats()}
-			s.event(func() { s.c.stalled(e) })
+			s.queueCallback(func() { s.c.stalled(e) })
 		}
 		looked.held = held
 	}
 }
 
-// look is what stalled found last.
-type look struct {
-	oldest protocol.Offset
-	held   bool
-	told   bool
+// stallState is what stalled found last.
+type stallState struct {
+	oldest   protocol.Offset
+	held     bool
+	reported bool
 }
 
 func (c *Client) stalled(e StallEvent) {

@@ -20,9 +20,9 @@ func TestARecordThatHoldsUpIsTold(t *testing.T) {
 	cfg := defaultConsume()
 	cfg.maxUnacked = 3
 	s := newConsumer(&Client{hooks: newHookList([]Hook{&told}), log: discard}, "t", 1, "s", cfg)
-	f := s.feed(2).mode.(*exclusiveFeed)
+	f := s.partition(2).mode.(*subscriptionPartition)
 	f.activated(&wire.Activate{Activation: 7, From: 10})
-	win := &f.turn.win
+	win := &f.assignment.win
 	next := protocol.Offset(10)
 	hand := func(n int) {
 		for range n {
@@ -32,7 +32,7 @@ func TestARecordThatHoldsUpIsTold(t *testing.T) {
 	}
 	look := func(want int) StallEvent {
 		t.Helper()
-		s.stalled()
+		s.checkStalls()
 		s.wg.Wait()
 		require.Len(t, told, want)
 		if want == 0 {
@@ -71,7 +71,7 @@ func TestReaderSkipsRecordsBeforeItsStartTime(t *testing.T) {
 	cfg.start = Start{kind: startTime, value: 2000}
 	s := newConsumer(&Client{hooks: newHookList(nil), log: discard}, "t", 1, "", cfg)
 	defer s.cancel(nil)
-	f := s.feed(0)
+	f := s.partition(0)
 	list := make([]fetched, 2)
 	for i := range list {
 		h := &list[i].header

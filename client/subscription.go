@@ -94,19 +94,19 @@ func (c *Client) Subscribe(
 	}
 	t, err := c.cluster.Topic(ctx, topic)
 	if err != nil {
-		return nil, fmt.Errorf("trunkline: subscribe: %w", c.denied(ctx, err, protocol.RoleConsume, topic, subscription))
+		return nil, fmt.Errorf("trunkline: subscribe: %w", c.explainNotFound(ctx, err, protocol.RoleConsume, topic, subscription))
 	}
 	defer c.cluster.Release(topic)
-	if err := c.beyondEnd(ctx, topic, subscription, len(t.Partitions), cfg.start); err != nil {
+	if err := c.checkStartOffsets(ctx, topic, subscription, len(t.Partitions), cfg.start); err != nil {
 		return nil, fmt.Errorf("trunkline: subscribe: %w", err)
 	}
 	s := &Subscription{newConsumer(c, topic, t.ID, subscription, cfg)}
 	if !c.register(s, topic) {
 		return nil, ErrClosed
 	}
-	feeds := s.s.subscribe(len(t.Partitions))
+	parts := s.s.subscribe(len(t.Partitions))
 	if cfg.start.fixed() {
-		if err := s.s.awaitOpened(ctx, feeds); err != nil {
+		if err := s.s.awaitOpened(ctx, parts); err != nil {
 			expired, stop := context.WithCancel(context.Background())
 			stop()
 			_ = s.Close(expired)
@@ -116,9 +116,9 @@ func (c *Client) Subscribe(
 	return s, nil
 }
 
-// beyondEnd returns ErrOffsetOutOfRange if a new subscription is to begin behind the end of a partition. It asks before any partition is
+// checkStartOffsets returns ErrOffsetOutOfRange if a new subscription is to begin behind the end of a partition. It asks before any partition is
 // joined: those where the start fits would keep it, and a second attempt with another start would miss their records without a word.
-func (c *Client) beyondEnd(ctx context.Context, topic, subscription string, partitions int, start Start) error {
+func (c *Client) checkStartOffsets(ctx context.Context, topic, subscription string, partitions int, start Start) error {
 	each := map[protocol.Partition]protocol.Offset{}
 	for i := range protocol.Partition(partitions) {
 		if s := start.of(i); s.kind == startOffset {
@@ -128,7 +128,7 @@ func (c *Client) beyondEnd(ctx context.Context, topic, subscription string, part
 	if len(each) == 0 {
 		return nil
 	}
-	looking, cancel := context.WithTimeout(ctx, askTimeout) // a partition without a leader is no reason to wait
+	looking, cancel := context.WithTimeout(ctx, brokerTimeout) // a partition without a leader is no reason to wait
 	defer cancel()
 	r, err := c.Reader(looking, topic, StartAt(AtOffsets(each)), WithCredit(1))
 	if err == nil {
@@ -145,7 +145,7 @@ func (c *Client) beyondEnd(ctx context.Context, topic, subscription string, part
 }
 
 func defaultConsume() consumeConfig {
-	return consumeConfig{start: Earliest(), credit: 1 << 20, grace: time.Second, maxUnacked: 10_000, workers: 1, stopping: stopTimeout}
+	return consumeConfig{start: Earliest(), credit: 1 << 20, grace: time.Second, maxUnacked: 10_000, concurrency: 1, stopping: stopTimeout}
 }
 
 func (c *consumeConfig) validate(subscription string) error {
@@ -158,8 +158,8 @@ func (c *consumeConfig) validate(subscription string) error {
 		return fmt.Errorf("grace %v is negative", c.grace)
 	case c.maxUnacked < 1:
 		return fmt.Errorf("max unacked %d, at least 1", c.maxUnacked)
-	case c.workers < 1:
-		return fmt.Errorf("%d workers, at least 1", c.workers)
+	case c.concurrency < 1:
+		return fmt.Errorf("%d workers, at least 1", c.concurrency)
 	}
 	return c.validateBounds()
 }
@@ -198,7 +198,7 @@ func (s *Subscription) Ack(messages ...*Message) error {
 		return s.s.err
 	}
 	for _, m := range messages {
-		t := m.turn
+		t := m.assignment
 		if t == nil || t.f.s != s.s {
 			return errors.New("trunkline: ack: the message is not from this subscription")
 		}
@@ -208,7 +208,7 @@ func (s *Subscription) Ack(messages ...*Message) error {
 		full := t.win.Unacked() >= s.s.cfg.maxUnacked
 		grew := t.win.Ack(m.Offset)
 		if full {
-			s.s.offer(t.f.feed)
+			s.s.offer(t.f.partitionConsumer)
 		}
 		t.f.acked(grew)
 	}
@@ -216,14 +216,14 @@ func (s *Subscription) Ack(messages ...*Message) error {
 }
 
 // acked wakes the writer when an acknowledgement is its business. Called with mu held.
-func (f *exclusiveFeed) acked(grew bool) {
+func (f *subscriptionPartition) acked(grew bool) {
 	switch {
 	case !grew || !f.live:
 	case f.ackSince.IsZero():
 		f.ackSince = time.Now()
-		f.poke()
-	case f.turn.win.Prefix() >= f.ackSent+ackRecords, f.revoking:
-		f.poke()
+		f.wakeWriter()
+	case f.assignment.win.Prefix() >= f.ackSent+ackRecords, f.revoking:
+		f.wakeWriter()
 	}
 }
 
@@ -237,7 +237,7 @@ func (s *Subscription) Consumer() string { return s.s.cfg.consumer }
 // that others get them at once, and leaves no goroutine. A ctx that has ended leaves it a second for that. It returns the commit's error. Another call waits for
 // the first, and ends its commit when its own ctx ends.
 func (s *Subscription) Close(ctx context.Context) error {
-	ctx, cancel := parting(ctx)
+	ctx, cancel := closeContext(ctx)
 	defer cancel()
 	defer s.s.c.unregister(s)
 	return s.s.close(ctx, s.Commit)

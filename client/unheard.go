@@ -7,15 +7,15 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// unheard counts the failures of records that were sent without a callback, until Flush or Close tells of them.
-type unheard struct {
+// unreportedErrors counts the failures of records that were sent without a callback, until Flush or Close tells of them.
+type unreportedErrors struct {
 	mu    sync.Mutex
 	n     int
 	first error // a *PublishError
 }
 
 // add notes one and reports whether it is the first.
-func (u *unheard) add(err error) bool {
+func (u *unreportedErrors) add(err error) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.n++; u.n == 1 {
@@ -24,8 +24,8 @@ func (u *unheard) add(err error) bool {
 	return u.n == 1
 }
 
-// tell returns what nobody was told yet, nil if there is nothing.
-func (u *unheard) tell() error {
+// take returns what nobody was told yet, nil if there is nothing.
+func (u *unreportedErrors) take() error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.n == 0 {
@@ -38,7 +38,7 @@ func (u *unheard) tell() error {
 
 // failed notes the failure of a record whose sender did not ask for its result.
 func (p *Producer) failed(partition protocol.Partition, err error) {
-	if p.unheard.add(err) {
+	if p.unreported.add(err) {
 		p.c.log.Warn("records sent without a callback fail", "topic", p.topic, "partition", partition, "error", err)
 	}
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// wakeAgain is the pause before keys are woken again that some leader could not wake.
-const wakeAgain = 100 * time.Millisecond
+// wakeRetryDelay is the pause before keys are woken again that some leader could not wake.
+const wakeRetryDelay = 100 * time.Millisecond
 
 // Wake makes the messages of parked keys ready at once, see Worker.Park. Keys that are not parked stay as they are. It returns when that is committed on all
 // partitions, or ctx ends; the same call can be repeated. Keys are the bytes of Record.Key. ErrNotFound: the topic has no such shared subscription.
@@ -27,7 +27,7 @@ func (c *Client) Wake(ctx context.Context, topic, subscription string, keys ...s
 	}
 	t, err := c.cluster.Topic(ctx, topic)
 	if err != nil {
-		return fmt.Errorf("trunkline: wake: %w", c.denied(ctx, err, protocol.RoleConsume, topic, subscription))
+		return fmt.Errorf("trunkline: wake: %w", c.explainNotFound(ctx, err, protocol.RoleConsume, topic, subscription))
 	}
 	defer c.cluster.Release(topic)
 	for len(keys) > 0 {
@@ -46,9 +46,9 @@ func (c *Client) Wake(ctx context.Context, topic, subscription string, keys ...s
 
 // wake asks the leaders of all partitions, and again those that came to lead one meanwhile.
 func (c *Client) wake(ctx context.Context, topic string, r *wire.WakeKeys) error {
-	w := waking{WakeKeys: r, done: make(map[protocol.TopicPartition]protocol.Epoch)}
+	w := wakeProgress{WakeKeys: r, done: make(map[protocol.TopicPartition]protocol.Epoch)}
 	for {
-		moved := c.moved.next()
+		moved := c.leaderChanges.next()
 		image, _ := c.cluster.Image()
 		t, ok := image.TopicByID(r.Topic)
 		if !ok {
@@ -81,23 +81,23 @@ func (c *Client) wake(ctx context.Context, topic string, r *wire.WakeKeys) error
 		}
 		select {
 		case <-moved:
-		case <-time.After(wakeAgain):
+		case <-time.After(wakeRetryDelay):
 		case <-ctx.Done():
-			return fmt.Errorf("%w (%w)", over(ctx), err)
+			return fmt.Errorf("%w (%w)", contextErr(ctx), err)
 		}
 	}
 }
 
-// waking is how far a request to wake keys is.
-type waking struct {
+// wakeProgress is how far a request to wake keys is.
+type wakeProgress struct {
 	*wire.WakeKeys
 	done   map[protocol.TopicPartition]protocol.Epoch // by the leader of which epoch
 	shared bool                                       // some leader has the subscription
 }
 
 // wakeOn asks each leader once, and notes the partitions on which it is done.
-func (c *Client) wakeOn(ctx context.Context, left map[protocol.BrokerID]map[protocol.Partition]protocol.Epoch, w *waking) error {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+func (c *Client) wakeOn(ctx context.Context, left map[protocol.BrokerID]map[protocol.Partition]protocol.Epoch, w *wakeProgress) error {
+	ctx, cancel := context.WithTimeout(ctx, brokerTimeout)
 	defer cancel()
 	var group errgroup.Group
 	var mu sync.Mutex // guards w
@@ -108,7 +108,7 @@ func (c *Client) wakeOn(ctx context.Context, left map[protocol.BrokerID]map[prot
 			}
 			resp, err := c.cluster.DoOn(ctx, b, &wire.Request{WakeKeys: w.WakeKeys})
 			if err == nil && resp.WakeKeys == nil {
-				err = errNoAnswer
+				err = errEmptyResponse
 			}
 			if err != nil {
 				return err

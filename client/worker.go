@@ -31,11 +31,11 @@ type Worker struct {
 	cancel  context.CancelCauseFunc
 	wg      sync.WaitGroup
 	wake    chan struct{} // holds one; passed on by who takes it while there is more
-	changed news          // verdicts were settled, or streams came or went
+	changed notifier      // verdicts were settled, or streams came or went
 
 	mu       sync.Mutex // guards the following, its links and leases
-	links    map[protocol.BrokerID]*workLink
-	leaders  map[protocol.Partition]*workLink
+	streams  map[protocol.BrokerID]*workStream
+	leaders  map[protocol.Partition]*workStream
 	ready    []*Job                      // that wait for the application, in turn
 	bytes    int                         // of them
 	first    int                         // partitions that there were when it began
@@ -47,11 +47,11 @@ type Worker struct {
 	idle     bool                        // it has not for long: none are kept for it
 	unopened map[protocol.Partition]bool // of the first: no leader has been told its start and policy yet
 	leases   map[leaseID]*lease
-	book     verdicts.Book
-	missed   missed
-	why      error // why a broker could not be reached, for error texts
+	verdicts verdicts.Tracker
+	stale    staleJobs
+	lastErr  error // why a broker could not be reached, for error texts
 	err      error // ends Receive
-	resting  bool  // nothing is handed out any more
+	stopped  bool  // nothing is handed out any more
 	closing  bool  // and no verdicts are taken
 	leaving  bool  // streams are to end in good order
 	opens    int   // streams that await WorkOpenOK: the broker may count the worker already, so Close waits for them
@@ -94,18 +94,18 @@ func (c *Client) newWorker(ctx context.Context, topic, subscription string, opts
 			return nil, fmt.Errorf("policy: dead letters of %q would come back to its workers: use another topic", topic)
 		}
 		if _, err := c.cluster.Topic(ctx, p.DeadLetterTopic); err != nil {
-			return nil, fmt.Errorf("dead-letter topic: %w", c.denied(ctx, err, protocol.RolePublish, p.DeadLetterTopic, ""))
+			return nil, fmt.Errorf("dead-letter topic: %w", c.explainNotFound(ctx, err, protocol.RolePublish, p.DeadLetterTopic, ""))
 		}
 		c.cluster.Release(p.DeadLetterTopic)
 	}
 	t, err := c.cluster.Topic(ctx, topic)
 	if err != nil {
-		return nil, c.denied(ctx, err, protocol.RoleConsume, topic, subscription)
+		return nil, c.explainNotFound(ctx, err, protocol.RoleConsume, topic, subscription)
 	}
 	defer c.cluster.Release(topic)
 	w := &Worker{
 		c: c, topic: topic, topicID: t.ID, subscription: subscription, instance: rand.Uint64(), cfg: cfg, first: len(t.Partitions), wake: make(chan struct{}, 1),
-		looked: time.Now(), links: make(map[protocol.BrokerID]*workLink), leaders: make(map[protocol.Partition]*workLink), leases: make(map[leaseID]*lease),
+		looked: time.Now(), streams: make(map[protocol.BrokerID]*workStream), leaders: make(map[protocol.Partition]*workStream), leases: make(map[leaseID]*lease),
 	}
 	w.unopened = make(map[protocol.Partition]bool, w.first)
 	for p := range protocol.Partition(w.first) {
@@ -129,10 +129,10 @@ func (w *Worker) awaitOpened(ctx context.Context) error {
 		case <-ctx.Done():
 			w.mu.Lock()
 			defer w.mu.Unlock()
-			if w.why != nil {
-				return fmt.Errorf("%w (%w)", over(ctx), w.why)
+			if w.lastErr != nil {
+				return fmt.Errorf("%w (%w)", contextErr(ctx), w.lastErr)
 			}
-			return over(ctx)
+			return contextErr(ctx)
 		}
 	}
 }
@@ -176,7 +176,7 @@ func (w *Worker) Jobs(ctx context.Context) iter.Seq2[*Job, error] {
 
 func (w *Worker) receive(ctx context.Context, begins bool) (*Job, error) {
 	if ctx.Err() != nil {
-		return nil, over(ctx)
+		return nil, contextErr(ctx)
 	}
 	if j, err := w.take(begins); j != nil || err != nil {
 		return j, err
@@ -192,7 +192,7 @@ func (w *Worker) receive(ctx context.Context, begins bool) (*Job, error) {
 		case <-w.ctx.Done():
 		case <-ctx.Done():
 			w.signal() // it may have been woken for what another one can have
-			return nil, over(ctx)
+			return nil, contextErr(ctx)
 		}
 	}
 }
@@ -203,7 +203,7 @@ func (w *Worker) wait(n int) {
 	defer w.mu.Unlock()
 	w.waiting += n
 	if n > 0 {
-		for _, l := range w.links {
+		for _, l := range w.streams {
 			l.ask()
 		}
 	} else if w.took.IsZero() && w.hasTaken() { // the application has filled its batch as far as it could, and now works on it
@@ -217,7 +217,7 @@ func (w *Worker) take(begins bool) (*Job, error) {
 	defer w.mu.Unlock()
 	now := time.Now()
 	w.looked, w.took, w.idle = now, time.Time{}, false
-	for w.err == nil && !w.resting && w.advance(now) {
+	for w.err == nil && !w.stopped && w.advance(now) {
 		j := w.pop(now)
 		if j == nil {
 			continue
@@ -236,7 +236,7 @@ func (w *Worker) take(begins bool) (*Job, error) {
 	case w.err != nil:
 		w.signal() // for the others
 		return nil, w.err
-	case w.resting:
+	case w.stopped:
 		w.signal()
 		return nil, ErrClosed
 	}
@@ -256,7 +256,7 @@ func (w *Worker) pop(now time.Time) *Job {
 		return nil
 	case now.After(h.l.until), // while the process was suspended, or no broker could be reached
 		!h.by.IsZero() && !now.Before(h.by): // the broker ends it
-		w.say(h, wire.VerdictReturn, wire.NoMillis, "")
+		w.addVerdict(h, wire.VerdictReturn, wire.NoMillis, "")
 		return nil
 	}
 	return j
@@ -277,13 +277,13 @@ func (w *Worker) fail(err error) {
 	}
 	w.mu.Unlock()
 	w.cancel(err)
-	w.changed.tell()
+	w.changed.notify()
 }
 
 // Close stops handing out, gives back what the application was not handed, commits what was said of messages until ctx ends, and leaves no goroutine. A ctx
 // that has ended leaves it a second for that. Messages that the application still has are tried again, as by Nack. It returns the commit's error.
 func (w *Worker) Close(ctx context.Context) error {
-	ctx, cancel := parting(ctx)
+	ctx, cancel := closeContext(ctx)
 	defer cancel()
 	defer w.c.unregister(w)
 	w.mu.Lock()
@@ -292,8 +292,8 @@ func (w *Worker) Close(ctx context.Context) error {
 		return awaitClosed(ctx, closed, w.cancel)
 	}
 	w.closed, w.closing = make(chan struct{}), true
-	w.giveBack(taken, wire.VerdictNack)
-	w.rest()
+	w.settleAll(taken, wire.VerdictNack)
+	w.stopDelivery()
 	w.mu.Unlock()
 	defer close(w.closed)
 	err := w.Commit(ctx)
@@ -303,28 +303,28 @@ func (w *Worker) Close(ctx context.Context) error {
 	return err
 }
 
-// rest ends the handing out, and gives back what the application was not handed. Called with mu held.
-func (w *Worker) rest() {
-	w.resting = true
-	w.unload()
+// stopDelivery ends the handing out, and gives back what the application was not handed. Called with mu held.
+func (w *Worker) stopDelivery() {
+	w.stopped = true
+	w.returnBuffered()
 	w.signal()
 }
 
-// unload gives back what waits for the application. Called with mu held.
-func (w *Worker) unload() {
-	w.giveBack(buffered, wire.VerdictReturn)
+// returnBuffered gives back what waits for the application. Called with mu held.
+func (w *Worker) returnBuffered() {
+	w.settleAll(buffered, wire.VerdictReturn)
 	for _, j := range w.ready {
 		j.held.link.buffered--
 	}
 	w.ready, w.bytes = nil, 0
 }
 
-// giveBack says v of all messages that are in a state. Called with mu held.
-func (w *Worker) giveBack(state heldState, v wire.Verdict) {
+// settleAll says v of all messages that are in a state. Called with mu held.
+func (w *Worker) settleAll(state jobState, v wire.Verdict) {
 	for _, l := range w.leases {
 		for _, h := range l.jobs {
 			if h.state == state {
-				w.say(h, v, wire.NoMillis, "")
+				w.addVerdict(h, v, wire.NoMillis, "")
 			}
 		}
 	}
@@ -336,13 +336,13 @@ func (w *Worker) leave(ctx context.Context) {
 	defer cancel()
 	w.mu.Lock()
 	w.leaving = true
-	for _, l := range w.links {
-		l.poke()
+	for _, l := range w.streams {
+		l.wakeWriter()
 	}
 	w.mu.Unlock()
 	for {
 		changed := w.changed.next()
-		if !w.streams() {
+		if !w.hasStreams() {
 			return
 		}
 		select {
@@ -355,10 +355,10 @@ func (w *Worker) leave(ctx context.Context) {
 	}
 }
 
-func (w *Worker) streams() bool {
+func (w *Worker) hasStreams() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, l := range w.links {
+	for _, l := range w.streams {
 		if l.live {
 			return true
 		}

@@ -12,22 +12,22 @@ import (
 
 // A lease is renewed when less than half of it is left, which is looked for twelve times in its length. Half of it may be gone when a message comes.
 const (
-	leaseLooks = 12
-	leaseLeft  = 2
+	leaseChecks       = 12
+	leaseRenewDivisor = 2
 )
 
 // hold notes that the worker has messages under a lease. Called with mu held.
 func (w *Worker) hold(id leaseID, until time.Time) *lease {
 	l := w.leases[id]
 	if l == nil {
-		l = &lease{w: w, id: id, until: until, jobs: make(map[protocol.Offset]*held)}
+		l = &lease{w: w, id: id, until: until, jobs: make(map[protocol.Offset]*heldJob)}
 		w.leases[id] = l
 	}
 	return l
 }
 
 // drop notes that the worker does not have a message any more.
-func (l *lease) drop(h *held) {
+func (l *lease) drop(h *heldJob) {
 	if h.late != nil {
 		h.late.Stop()
 	}
@@ -42,7 +42,7 @@ func (l *lease) drop(h *held) {
 
 // watchLease ends the context of a handler when its lease ends without a confirmed renewal, for example because no broker can be reached. The worker
 // keeps the message, and the broker decides whether the handler's verdict still counts. Called with mu held.
-func (w *Worker) watchLease(h *held) {
+func (w *Worker) watchLease(h *heldJob) {
 	h.expiry = time.AfterFunc(time.Until(h.l.until), func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -56,21 +56,21 @@ func (w *Worker) watchLease(h *held) {
 	})
 }
 
-// letGo gives back what other workers should have: messages for which the application's time is over, and, if it has asked for none for as long as a lease,
+// releaseOverdue gives back what other workers should have: messages for which the application's time is over, and, if it has asked for none for as long as a lease,
 // those that wait for it. It is done when leases are looked at. Called with mu held.
-func (l *workLink) letGo(now time.Time) {
+func (l *workStream) releaseOverdue(now time.Time) {
 	w := l.w
 	if now.Before(l.renewAt) {
 		return
 	}
 	if w.waiting == 0 && now.Sub(w.looked) > l.lease {
 		w.idle = true
-		w.unload()
+		w.returnBuffered()
 	}
 	for _, lease := range w.leases {
 		for _, h := range lease.jobs {
-			if h.state == taken && now.Sub(h.by) > l.lease/leaseLooks { // a handler whose context has ended has a moment to return
-				w.say(h, wire.VerdictNack, wire.NoMillis, "")
+			if h.state == taken && now.Sub(h.by) > l.lease/leaseChecks { // a handler whose context has ended has a moment to return
+				w.addVerdict(h, wire.VerdictNack, wire.NoMillis, "")
 				h.state = lost
 			}
 		}
@@ -79,7 +79,7 @@ func (l *workLink) letGo(now time.Time) {
 
 // renewals returns what has to be said now so that the leases go on of what the worker has. A leader that is new, or to
 // which the stream is, is told of all.
-func (l *workLink) renewals(now time.Time) (items []verdicts.Item) {
+func (l *workStream) renewals(now time.Time) (items []verdicts.Item) {
 	if now.Before(l.renewAt) {
 		return nil
 	}
@@ -87,12 +87,12 @@ func (l *workLink) renewals(now time.Time) (items []verdicts.Item) {
 	if all && now.Before(l.notBefore) { // the broker has just refused it
 		return nil
 	}
-	l.renewAt = now.Add(l.lease / leaseLooks)
+	l.renewAt = now.Add(l.lease / leaseChecks)
 	if len(l.w.ready) > 0 { // a message that waits for its start may have another leader now, or its lease may have ended
 		l.w.signal()
 	}
 	for id, lease := range l.w.leases {
-		if l.w.leaders[id.partition] != l || !all && lease.until.Sub(now) >= l.lease/leaseLeft {
+		if l.w.leaders[id.partition] != l || !all && lease.until.Sub(now) >= l.lease/leaseRenewDivisor {
 			continue
 		}
 		for _, o := range slices.Sorted(maps.Keys(lease.jobs)) {
@@ -111,7 +111,7 @@ func (l *workLink) renewals(now time.Time) (items []verdicts.Item) {
 }
 
 // appendExtend appends a VerdictExtend for a message, or adds the message to the last item.
-func appendExtend(items []verdicts.Item, h *held, text string, partial bool) []verdicts.Item {
+func appendExtend(items []verdicts.Item, h *heldJob, text string, partial bool) []verdicts.Item {
 	id := h.l.id
 	if n := len(items); n > 0 {
 		last := &items[n-1]
@@ -125,30 +125,30 @@ func appendExtend(items []verdicts.Item, h *held, text string, partial bool) []v
 	}})
 }
 
-// name has the leader of a partition told of all that the worker has of it. Once it has taken all that, the partition is listed as named: what else the worker
+// resync has the leader of a partition told of all that the worker has of it. Once it has taken all that, the partition is listed as named: what else the worker
 // was to get never arrived, and need not wait for the end of its lease. Called with mu held.
-func (l *workLink) name(p protocol.Partition) {
+func (l *workStream) resync(p protocol.Partition) {
 	without := func(all []protocol.Partition) []protocol.Partition {
 		return slices.DeleteFunc(all, func(x protocol.Partition) bool { return x == p })
 	}
 	for i := range l.sent {
-		l.sent[i].names = without(l.sent[i].names)
+		l.sent[i].resynced = without(l.sent[i].resynced)
 	}
-	l.told, l.unnamed = without(l.told), append(without(l.unnamed), p)
+	l.resyncAcked, l.resyncPending = without(l.resyncAcked), append(without(l.resyncPending), p)
 	l.renewAt = time.Time{}
-	l.said()
+	l.markDue()
 }
 
-// named returns the partitions of which the broker has taken all that the worker has. Of those of which all is being said now, it will have when it has
+// resynced returns the partitions of which the broker has taken all that the worker has. Of those of which all is being said now, it will have when it has
 // answered the frames that were sent.
-func (l *workLink) named() []protocol.Partition {
+func (l *workStream) resynced() []protocol.Partition {
 	if n := len(l.sent); n > 0 {
-		l.sent[n-1].names = append(l.sent[n-1].names, l.unnamed...)
+		l.sent[n-1].resynced = append(l.sent[n-1].resynced, l.resyncPending...)
 	} else {
-		l.told = append(l.told, l.unnamed...)
+		l.resyncAcked = append(l.resyncAcked, l.resyncPending...)
 	}
-	all := slices.DeleteFunc(l.told, func(p protocol.Partition) bool { return l.w.leaders[p] != l })
-	l.unnamed, l.told = nil, nil
+	all := slices.DeleteFunc(l.resyncAcked, func(p protocol.Partition) bool { return l.w.leaders[p] != l })
+	l.resyncPending, l.resyncAcked = nil, nil
 	slices.Sort(all)
 	return slices.Compact(all)
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// errJobLate ends the context of a handler that takes too long.
-var errJobLate = fmt.Errorf("trunkline: the message timed out, see WithJobTimeout: %w", context.DeadlineExceeded)
+// errJobTimeout ends the context of a handler that takes too long.
+var errJobTimeout = fmt.Errorf("trunkline: the message timed out, see WithJobTimeout: %w", context.DeadlineExceeded)
 
 // Run hands messages to handle until ctx ends, and then returns nil. WithConcurrency says how many at once.
 //
@@ -36,15 +36,15 @@ func (w *Worker) Run(ctx context.Context, handle func(context.Context, *Job) err
 	}
 	<-receiving.Done()
 	w.mu.Lock()
-	w.rest()
+	w.stopDelivery()
 	w.mu.Unlock()
-	err := finish(&hands, w.cfg.consume.stopping, abandon)
+	err := awaitHandlers(&hands, w.cfg.consume.stopping, abandon)
 	select {
 	case why := <-ended: // the first one: it has ended the others
 		err = errors.Join(why, err)
 	default:
 	}
-	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastCommit)
+	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalCommitTimeout)
 	defer cancel()
 	closed := w.Close(last)
 	if errors.As(closed, new(*StaleError)) {
@@ -74,7 +74,7 @@ func (w *Worker) attempt(working context.Context, j *Job, handle func(context.Co
 	w.mu.Lock()
 	j.held.cancel = cancel
 	if j.held.state == taken {
-		j.held.late = time.AfterFunc(w.cfg.timeout, func() { cancel(errJobLate) })
+		j.held.late = time.AfterFunc(w.cfg.timeout, func() { cancel(errJobTimeout) })
 		w.watchLease(j.held)
 		w.began(j.held, time.Now()) // as late as possible: many handlers can wait long for mu
 	} else {
@@ -88,13 +88,15 @@ func (w *Worker) attempt(working context.Context, j *Job, handle func(context.Co
 		w.c.log.Info("processing a message failed", "topic", w.topic, "subscription", w.subscription, "partition", j.Partition, "offset", j.Offset,
 			"attempt", j.Attempt, "error", err)
 	}
-	_ = w.rule(j, err) // what ends the worker, Receive tells
+	_ = w.settleResult(j, err) // what ends the worker, Receive tells
 }
 
-// rule says what a handler's error means for the message. The error of the last attempt is the reason in a dead letter.
-func (w *Worker) rule(j *Job, err error) error {
-	nack := func(millis uint64) error { return w.settle([]*Job{j}, wire.VerdictNack, millis, short(err.Error())) }
-	var r *ruling
+// settleResult says what a handler's error means for the message. The error of the last attempt is the reason in a dead letter.
+func (w *Worker) settleResult(j *Job, err error) error {
+	nack := func(millis uint64) error {
+		return w.settle([]*Job{j}, wire.VerdictNack, millis, truncateText(err.Error()))
+	}
+	var r *verdictError
 	switch {
 	case err == nil:
 		return w.Ack(j)

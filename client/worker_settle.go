@@ -31,7 +31,7 @@ func (w *Worker) NackAfter(d time.Duration, jobs ...*Job) error {
 // Reject says that another attempt is no use: the messages end, and go to the dead-letter topic if there is one. The reason goes with them, at most 255
 // bytes of it.
 func (w *Worker) Reject(reason string, jobs ...*Job) error {
-	return w.settle(jobs, wire.VerdictReject, wire.NoMillis, short(reason))
+	return w.settle(jobs, wire.VerdictReject, wire.NoMillis, truncateText(reason))
 }
 
 // forwardRun is how many consecutive messages without a key are forwarded to the same partition.
@@ -55,7 +55,7 @@ func (w *Worker) forward(topic string, partition func(j *Job, partitions int) in
 	}
 	t, err := w.c.cluster.Topic(w.ctx, topic)
 	if err != nil {
-		return fmt.Errorf("trunkline: forward: %w", w.c.denied(w.ctx, err, protocol.RolePublish, topic, ""))
+		return fmt.Errorf("trunkline: forward: %w", w.c.explainNotFound(w.ctx, err, protocol.RolePublish, topic, ""))
 	}
 	defer w.c.cluster.Release(topic)
 	for _, j := range jobs {
@@ -84,7 +84,7 @@ func (w *Worker) Park(atMost time.Duration, jobs ...*Job) error {
 		}
 	}
 	for _, j := range jobs {
-		if err := w.settle([]*Job{j}, wire.VerdictPark, limit(atMost), string(j.Key)); err != nil {
+		if err := w.settle([]*Job{j}, wire.VerdictPark, millisOrNone(atMost), string(j.Key)); err != nil {
 			return err
 		}
 	}
@@ -93,16 +93,16 @@ func (w *Worker) Park(atMost time.Duration, jobs ...*Job) error {
 
 func parkable(j *Job) bool { return len(j.Key) > 0 && len(j.Key) <= wire.MaxVerdictText }
 
-// limit returns a duration that is unlimited if it is 0.
-func limit(d time.Duration) uint64 {
+// millisOrNone returns a duration that is unlimited if it is 0.
+func millisOrNone(d time.Duration) uint64 {
 	if d <= 0 {
 		return wire.NoMillis
 	}
 	return inMillis(d)
 }
 
-// short cuts a text to what a verdict may carry.
-func short(text string) string {
+// truncateText cuts a text to what a verdict may carry.
+func truncateText(text string) string {
 	if len(text) > wire.MaxVerdictText {
 		text = text[:wire.MaxVerdictText]
 	}
@@ -113,7 +113,7 @@ func short(text string) string {
 func (w *Worker) Extend(d time.Duration, jobs ...*Job) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if err := w.own(jobs); err != nil {
+	if err := w.checkOwned(jobs); err != nil {
 		return err
 	}
 	by := time.Now().Add(d)
@@ -127,8 +127,8 @@ func (w *Worker) Extend(d time.Duration, jobs ...*Job) error {
 	return nil
 }
 
-// own returns an error if verdicts on jobs cannot be taken. Called with mu held.
-func (w *Worker) own(jobs []*Job) error {
+// checkOwned returns an error if verdicts on jobs cannot be taken. Called with mu held.
+func (w *Worker) checkOwned(jobs []*Job) error {
 	for _, j := range jobs {
 		if j == nil || j.held == nil || j.held.l.w != w {
 			return errors.New("trunkline: the message is not from this worker")
@@ -146,50 +146,50 @@ func (w *Worker) own(jobs []*Job) error {
 func (w *Worker) settle(jobs []*Job, v wire.Verdict, millis uint64, text string) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if err := w.own(jobs); err != nil {
+	if err := w.checkOwned(jobs); err != nil {
 		return err
 	}
 	for _, j := range jobs {
 		switch h := j.held; h.state {
 		case taken:
-			w.say(h, v, millis, text)
+			w.addVerdict(h, v, millis, text)
 		case lost:
 			h.state = settled
-			w.miss(h.l.id.partition, h.offset, 1)
+			w.recordStale(h.l.id.partition, h.offset, 1)
 		}
 	}
 	return nil
 }
 
-// say gives a verdict on a message, after which the worker does not have it any more. Called with mu held.
-func (w *Worker) say(h *held, v wire.Verdict, millis uint64, text string) {
+// addVerdict gives a verdict on a message, after which the worker does not have it any more. Called with mu held.
+func (w *Worker) addVerdict(h *heldJob, v wire.Verdict, millis uint64, text string) {
 	l := h.l
 	h.state = settled
 	l.drop(h)
-	w.book.Say(wire.Settlement{
+	w.verdicts.Add(wire.Settlement{
 		Partition: l.id.partition, From: h.offset, Count: 1, Lease: l.id.lease, Verdict: v, Millis: millis, Text: text,
 	}, l.until)
 	if link := w.leaders[l.id.partition]; link != nil {
-		link.said()
+		link.markDue()
 	}
 }
 
-// missed collects messages whose verdicts came too late, until Commit tells them.
-type missed struct {
+// staleJobs collects messages whose verdicts came too late, until Commit tells them.
+type staleJobs struct {
 	count int
 	first []StaleJob
 }
 
-// maxMissed bounds those that are named.
-const maxMissed = 100
+// maxStaleJobs bounds those that are named.
+const maxStaleJobs = 100
 
-// miss notes that verdicts came too late. Called with mu held.
-func (w *Worker) miss(p protocol.Partition, from protocol.Offset, count uint32) {
+// recordStale notes that verdicts came too late. Called with mu held.
+func (w *Worker) recordStale(p protocol.Partition, from protocol.Offset, count uint32) {
 	for o := from; o < from+protocol.Offset(count); o++ {
 		s := StaleJob{Partition: p, Offset: o}
-		w.missed.count++
-		if len(w.missed.first) < maxMissed {
-			w.missed.first = append(w.missed.first, s)
+		w.stale.count++
+		if len(w.stale.first) < maxStaleJobs {
+			w.stale.first = append(w.stale.first, s)
 		}
 		if w.cfg.stale != nil {
 			w.cfg.stale(s)
@@ -213,10 +213,10 @@ func (e *StaleError) Error() string {
 // when the rest is committed, and tells each such message once, also from before the call.
 func (w *Worker) Commit(ctx context.Context) error {
 	w.mu.Lock()
-	round := w.book.EndRound()
-	for _, l := range w.links {
+	round := w.verdicts.EndRound()
+	for _, l := range w.streams {
 		l.hurry = true
-		l.poke()
+		l.wakeWriter()
 	}
 	w.mu.Unlock()
 	for {
@@ -229,7 +229,7 @@ func (w *Worker) Commit(ctx context.Context) error {
 		case <-w.ctx.Done():
 			return fmt.Errorf("trunkline: commit: %w", context.Cause(w.ctx))
 		case <-ctx.Done():
-			return fmt.Errorf("trunkline: commit: %w", over(ctx))
+			return fmt.Errorf("trunkline: commit: %w", contextErr(ctx))
 		}
 	}
 }
@@ -238,11 +238,11 @@ func (w *Worker) Commit(ctx context.Context) error {
 func (w *Worker) committed(round uint64) (bool, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.book.Settled(round) {
+	if !w.verdicts.Settled(round) {
 		return false, nil
 	}
-	m := w.missed
-	w.missed = missed{}
+	m := w.stale
+	w.stale = staleJobs{}
 	if m.count == 0 {
 		return true, nil
 	}
@@ -250,7 +250,7 @@ func (w *Worker) committed(round uint64) (bool, error) {
 }
 
 // reject has all said again of partitions on which the broker could not take something, and reports whether there are some. Called with mu held.
-func (l *workLink) reject(refused []wire.StaleJobs, now time.Time) bool {
+func (l *workStream) reject(refused []wire.StaleJobs, now time.Time) bool {
 	again := make(map[protocol.Partition]struct{})
 	for _, r := range refused {
 		if r.Code != protocol.CodeStaleActivation && l.w.leaders[r.Partition] == l { // as far as is known
@@ -258,40 +258,40 @@ func (l *workLink) reject(refused []wire.StaleJobs, now time.Time) bool {
 		}
 	}
 	for p := range again {
-		l.notBefore = now.Add(sayAgain)
-		l.name(p)
+		l.notBefore = now.Add(verdictRetryDelay)
+		l.resync(p)
 	}
 	return len(again) > 0
 }
 
 // answered takes in what a broker says of verdicts, and reports whether some are to be said again. Called with mu held.
-func (l *workLink) answered(frame *settleFrame, now time.Time) bool {
+func (l *workStream) answered(frame *settleFrame, now time.Time) bool {
 	w := l.w
-	retry := w.book.Answer(frame.items, l.refused, now, func(i *verdicts.Item, code protocol.Code) {
+	retry := w.verdicts.Answer(frame.items, l.refused, now, func(i *verdicts.Item, code protocol.Code) {
 		switch {
 		case i.Verdict == wire.VerdictExtend && code != 0 && code != protocol.CodeStaleActivation: // reject has it said again
 		case i.Verdict == wire.VerdictExtend:
 			w.renewed(i, code, frame.at.Add(l.lease))
 		case i.Verdict != wire.VerdictReturn:
-			w.miss(i.Partition, i.From, i.Count)
+			w.recordStale(i.Partition, i.From, i.Count)
 		}
 	})
-	if len(frame.names) > 0 {
-		l.told = append(l.told, frame.names...)
-		l.said()
+	if len(frame.resynced) > 0 {
+		l.resyncAcked = append(l.resyncAcked, frame.resynced...)
+		l.markDue()
 	}
 	if retry {
-		l.notBefore = now.Add(sayAgain)
-		l.said()
+		l.notBefore = now.Add(verdictRetryDelay)
+		l.markDue()
 	}
 	return retry
 }
 
-// misled has the cluster asked for leaders while the broker refuses verdicts because it does not lead. Called with mu held.
-func (l *workLink) misled(refuses bool) {
+// setLeaderUnknown has the cluster asked for leaders while the broker refuses verdicts because it does not lead. Called with mu held.
+func (l *workStream) setLeaderUnknown(refuses bool) {
 	switch {
 	case refuses && l.asking == nil:
-		l.asking = l.w.c.cluster.Misled()
+		l.asking = l.w.c.cluster.LeaderUnknown()
 	case !refuses && l.asking != nil:
 		l.asking()
 		l.asking = nil

@@ -46,7 +46,7 @@ func (w *Worker) advance(now time.Time) bool {
 				return false
 			}
 			h.start, link.starting = startRequested, append(link.starting, h)
-			link.poke()
+			link.wakeWriter()
 		}
 		reserved++
 	}
@@ -61,7 +61,7 @@ func (w *Worker) moveToFront(n int) bool {
 }
 
 // starts appends the requests that have not been sent. Called with mu held.
-func (l *workLink) starts(items []verdicts.Item) []verdicts.Item {
+func (l *workStream) starts(items []verdicts.Item) []verdicts.Item {
 	for _, h := range l.starting {
 		if h.state == buffered && h.start == startRequested && l.w.leaders[h.l.id.partition] == l {
 			items = appendExtend(items, h, wire.StartText, true)
@@ -72,17 +72,17 @@ func (l *workLink) starts(items []verdicts.Item) []verdicts.Item {
 }
 
 // began schedules the report of an attempt. If the report is lost or there is no stream, the next renewal replaces it. Called with mu held.
-func (w *Worker) began(h *held, now time.Time) {
+func (w *Worker) began(h *heldJob, now time.Time) {
 	h.report = now.Add(reportDelay)
 	if l := w.leaders[h.l.id.partition]; l != nil && l.live {
 		if l.begun = append(l.begun, h); len(l.begun) == 1 {
-			l.poke()
+			l.wakeWriter()
 		}
 	}
 }
 
 // reports appends the reports that are due. Called with mu held.
-func (l *workLink) reports(items []verdicts.Item, now time.Time) []verdicts.Item {
+func (l *workStream) reports(items []verdicts.Item, now time.Time) []verdicts.Item {
 	if len(l.begun) == 0 || now.Before(l.begun[0].report) { // emptying the list sooner would make every small job wake the writer
 		return items
 	}

@@ -20,12 +20,12 @@ import (
 const (
 	// settleDelay is the least time between two frames of verdicts, so that many go together.
 	settleDelay = 2 * time.Millisecond
-	// sayAgain is how long verdicts wait that a broker could not take: the partition may have another leader, of whom this client hears in a moment.
-	sayAgain = 20 * time.Millisecond
+	// verdictRetryDelay is how long verdicts wait that a broker could not take: the partition may have another leader, of whom this client hears in a moment.
+	verdictRetryDelay = 20 * time.Millisecond
 )
 
-// workLink is a worker's stream to one broker, which hands out messages of all partitions that it leads. Guarded by Worker.mu, but what never changes.
-type workLink struct {
+// workStream is a worker's stream to one broker, which hands out messages of all partitions that it leads. Guarded by Worker.mu, but what never changes.
+type workStream struct {
 	w      *Worker
 	broker protocol.BrokerID
 	cancel context.CancelFunc
@@ -34,29 +34,29 @@ type workLink struct {
 	retired bool // the broker leads nothing any more
 	live    bool // there is a stream
 	lease   time.Duration
-	supply
+	prefetcher
 
-	former    map[protocol.Partition]bool // that another broker has led since the stream began: what still comes of them is for others now
-	abandon   context.CancelCauseFunc     // ends the stream
-	unnamed   []protocol.Partition        // whose leader is to be told what the worker has of them
-	told      []protocol.Partition        // whose leader has taken that, and is to hear that it was all
-	starting  []*held                     // whose starts are to be requested
-	begun     []*held                     // that are to be reported, oldest first
-	sent      []settleFrame               // that are owed an answer
-	refused   []wire.StaleJobs            // what the broker has said of the oldest of them
-	due       bool                        // the writer knows that there are verdicts
-	hurry     bool                        // somebody waits for them
-	wrote     time.Time                   // when the last were sent
-	notBefore time.Time                   // until then they wait for another leader
-	asking    func()                      // ends the search for another leader; nil: there is none
-	renewAt   time.Time                   // when to look for leases that end
+	former        map[protocol.Partition]bool // that another broker has led since the stream began: what still comes of them is for others now
+	abandon       context.CancelCauseFunc     // ends the stream
+	resyncPending []protocol.Partition        // whose leader is to be told what the worker has of them
+	resyncAcked   []protocol.Partition        // whose leader has taken that, and is to hear that it was all
+	starting      []*heldJob                  // whose starts are to be requested
+	begun         []*heldJob                  // that are to be reported, oldest first
+	sent          []settleFrame               // that are owed an answer
+	refused       []wire.StaleJobs            // what the broker has said of the oldest of them
+	due           bool                        // the writer knows that there are verdicts
+	hurry         bool                        // somebody waits for them
+	wrote         time.Time                   // when the last were sent
+	notBefore     time.Time                   // until then they wait for another leader
+	asking        func()                      // ends the search for another leader; nil: there is none
+	renewAt       time.Time                   // when to look for leases that end
 }
 
 // settleFrame is what went into one Settle frame.
 type settleFrame struct {
-	at    time.Time
-	items []verdicts.Item
-	names []protocol.Partition // of which this frame and those before tell all
+	at       time.Time
+	items    []verdicts.Item
+	resynced []protocol.Partition // of which this frame and those before tell all
 }
 
 // follow keeps a stream to every broker that leads a partition of the topic.
@@ -68,35 +68,35 @@ func (w *Worker) follow() {
 
 // join opens and ends streams, so that there is one to each leader.
 func (w *Worker) join(led map[protocol.BrokerID][]protocol.Partition) {
-	defer w.changed.tell()
+	defer w.changed.notify()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	links, before := maps.Clone(w.links), w.leaders
+	links, before := maps.Clone(w.streams), w.leaders
 	for b, l := range links {
 		if len(led[b]) == 0 {
 			l.retired = true
 			l.cancel()
-			delete(w.links, b)
+			delete(w.streams, b)
 		}
 	}
-	w.leaders = make(map[protocol.Partition]*workLink, len(before))
+	w.leaders = make(map[protocol.Partition]*workStream, len(before))
 	for b, partitions := range led {
-		l := w.links[b]
+		l := w.streams[b]
 		if l == nil {
 			if w.leaving {
 				continue
 			}
 			ctx, cancel := context.WithCancel(w.ctx)
-			l = &workLink{
-				w: w, broker: b, cancel: cancel, kick: make(chan struct{}, 1), supply: newSupply(w.cfg.prefetch),
+			l = &workStream{
+				w: w, broker: b, cancel: cancel, kick: make(chan struct{}, 1), prefetcher: newPrefetcher(w.cfg.prefetch),
 				former: make(map[protocol.Partition]bool), abandon: func(error) {},
 			}
-			w.links[b] = l
+			w.streams[b] = l
 			w.wg.Go(func() { l.run(ctx) })
 		}
 		for _, p := range partitions {
 			if w.leaders[p] = l; before[p] != l {
-				l.name(p)
+				l.resync(p)
 				if l.former[p] || w.unopened[p] { // only a new stream has nothing of before, and brings the start and the policy
 					l.abandon(cluster.ErrMoved)
 				}
@@ -111,32 +111,32 @@ func (w *Worker) join(led map[protocol.BrokerID][]protocol.Partition) {
 	for _, l := range links {
 		l.withdraw()
 	}
-	for _, l := range w.links {
+	for _, l := range w.streams {
 		l.due = true // what waited for a leader
-		l.poke()
+		l.wakeWriter()
 	}
 }
 
 // withdraw takes back verdicts that the broker owes an answer to and that another leader has to know now, before it is told what the worker has. Called with
 // mu held.
-func (l *workLink) withdraw() {
+func (l *workStream) withdraw() {
 	for i := range l.sent {
 		l.sent[i].items = slices.DeleteFunc(l.sent[i].items, func(x verdicts.Item) bool {
 			if l.w.leaders[x.Partition] == l {
 				return false
 			}
-			l.w.book.Return([]verdicts.Item{x})
+			l.w.verdicts.Return([]verdicts.Item{x})
 			return true
 		})
 	}
 }
 
-func (l *workLink) run(ctx context.Context) {
+func (l *workStream) run(ctx context.Context) {
 	defer l.cancel()
 	w := l.w
 	note := func(err error) {
 		w.mu.Lock()
-		w.why = err
+		w.lastErr = err
 		w.mu.Unlock()
 	}
 	err := w.c.cluster.Run(ctx, cluster.Follow{
@@ -159,7 +159,7 @@ func errTooOld(err error) error {
 }
 
 // session is one work stream.
-func (l *workLink) session(ctx context.Context, cn *conn.Conn, _ cluster.Leader) (progress bool, err error) {
+func (l *workStream) session(ctx context.Context, cn *conn.Conn, _ cluster.Leader) (progress bool, err error) {
 	if !cn.Speaks(protocol.FeatureQueues) {
 		return false, cluster.Stop(errTooOld(protocol.Errorf(protocol.CodeUnsupported, "broker %d does not support them", cn.Broker())))
 	}
@@ -178,7 +178,7 @@ func (l *workLink) session(ctx context.Context, cn *conn.Conn, _ cluster.Leader)
 		}
 		return false, l.ended(err)
 	}
-	defer l.w.changed.tell()
+	defer l.w.changed.notify()
 	defer l.detach()
 	var wg sync.WaitGroup
 	wg.Go(func() { cancel(l.read(st)) })
@@ -191,7 +191,7 @@ func (l *workLink) session(ctx context.Context, cn *conn.Conn, _ cluster.Leader)
 }
 
 // ended decides what the end of a stream means.
-func (l *workLink) ended(err error) error {
+func (l *workStream) ended(err error) error {
 	l.w.mu.Lock()
 	defer l.w.mu.Unlock()
 	switch {
@@ -204,7 +204,7 @@ func (l *workLink) ended(err error) error {
 }
 
 // begin has the broker accept the worker.
-func (l *workLink) begin(ctx context.Context, st *conn.Stream, cancel context.CancelCauseFunc) error {
+func (l *workStream) begin(ctx context.Context, st *conn.Stream, cancel context.CancelCauseFunc) error {
 	timeout := time.AfterFunc(openTimeout, func() { cancel(errOpenTimeout) })
 	defer timeout.Stop()
 	w := l.w
@@ -222,7 +222,7 @@ func (l *workLink) begin(ctx context.Context, st *conn.Stream, cancel context.Ca
 		w.mu.Lock()
 		w.opens--
 		w.mu.Unlock()
-		w.changed.tell()
+		w.changed.notify()
 	}()
 	if err := st.WriteFrame(protocol.KindWorkOpen, open); err != nil {
 		return err
@@ -242,22 +242,22 @@ func (l *workLink) begin(ctx context.Context, st *conn.Stream, cancel context.Ca
 	}
 	w.known = true
 	l.live, l.lease = true, time.Duration(ok.LeaseMillis)*time.Millisecond
-	l.wrote, l.notBefore, w.why = time.Time{}, time.Time{}, nil
+	l.wrote, l.notBefore, w.lastErr = time.Time{}, time.Time{}, nil
 	for p, leader := range w.leaders {
 		if leader == l {
 			delete(l.former, p)
 			delete(w.unopened, p) // had it come since the opening, the stream would be abandoned
-			l.name(p)
+			l.resync(p)
 		}
 	}
 	w.mu.Unlock()
-	w.changed.tell()
+	w.changed.notify()
 	return nil
 }
 
 // opening returns the first frame of a stream. The policy replaces that of a partition once: later there may be a newer one. Partitions that were added since
 // the worker began have nothing to skip. Called with mu held.
-func (l *workLink) opening() *wire.WorkOpen {
+func (l *workStream) opening() *wire.WorkOpen {
 	w := l.w
 	start, again := w.cfg.consume.start, w.known
 	for p, leader := range w.leaders {
@@ -277,25 +277,25 @@ func (l *workLink) opening() *wire.WorkOpen {
 }
 
 // detach leaves what was not answered to the next stream, here or to another leader.
-func (l *workLink) detach() {
+func (l *workStream) detach() {
 	w := l.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	l.live = false
-	l.misled(false)
+	l.setLeaderUnknown(false)
 	for _, f := range l.sent {
-		w.book.Return(f.items)
+		w.verdicts.Return(f.items)
 		for i := range f.items {
 			if leader := w.leaders[f.items[i].Partition]; leader != nil {
-				leader.said()
+				leader.markDue()
 			}
 		}
 	}
-	l.sent, l.refused, l.told = nil, nil, nil
+	l.sent, l.refused, l.resyncAcked = nil, nil, nil
 }
 
 // read takes the broker's frames until the stream ends.
-func (l *workLink) read(st *conn.Stream) error {
+func (l *workStream) read(st *conn.Stream) error {
 	for {
 		kind, body, err := st.NextOwned()
 		if err != nil {
@@ -319,9 +319,9 @@ func (l *workLink) read(st *conn.Stream) error {
 }
 
 // settled takes in that frames of verdicts were answered.
-func (l *workLink) settled(m *wire.Settled) error {
+func (l *workStream) settled(m *wire.Settled) error {
 	l.w.mu.Lock()
-	defer l.w.changed.tell()
+	defer l.w.changed.notify()
 	defer l.w.mu.Unlock()
 	l.refused = append(l.refused, m.Stale...) // of the frames that are answered next
 	if m.Frames == 0 {
@@ -335,13 +335,13 @@ func (l *workLink) settled(m *wire.Settled) error {
 	for i := range l.sent[:m.Frames] {
 		refuses = l.answered(&l.sent[i], now) || refuses
 	}
-	l.misled(refuses)
+	l.setLeaderUnknown(refuses)
 	l.sent, l.refused = l.sent[m.Frames:], nil
 	return nil
 }
 
 // jobs takes in messages.
-func (l *workLink) jobs(body []byte) error {
+func (l *workStream) jobs(body []byte) error {
 	var m wire.Jobs
 	if err := m.Decode(body); err != nil {
 		return err
@@ -371,14 +371,14 @@ func (w *Worker) unpack(m *wire.Jobs) ([]Job, error) {
 	for r, ok := it.Next(); ok && len(jobs) < len(m.Offsets); r, ok = it.Next() {
 		i := len(jobs)
 		jobs = append(jobs, Job{Attempt: int(m.Attempts[i]), Message: Message{
-			Record: received(&r), Topic: w.topic, Partition: m.Partition, Offset: m.Offsets[i], Epoch: h.Epoch, AppendTime: time.UnixMilli(h.AppendTime),
+			Record: decodeRecord(&r), Topic: w.topic, Partition: m.Partition, Offset: m.Offsets[i], Epoch: h.Epoch, AppendTime: time.UnixMilli(h.AppendTime),
 		}})
 	}
 	return jobs, it.Err()
 }
 
 // write sends verdicts, renewals and wishes for more messages until the session ends.
-func (l *workLink) write(ctx context.Context, st *conn.Stream) error {
+func (l *workStream) write(ctx context.Context, st *conn.Stream) error {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	var buf []byte
@@ -386,7 +386,7 @@ func (l *workLink) write(ctx context.Context, st *conn.Stream) error {
 		out, again, fin := l.toSend(buf[:0])
 		if len(out) > 0 {
 			if err := st.Write(out); err != nil {
-				return unread(ctx, err)
+				return writeFailure(ctx, err)
 			}
 		}
 		buf = out
@@ -406,15 +406,15 @@ func (l *workLink) write(ctx context.Context, st *conn.Stream) error {
 }
 
 // toSend appends the frames that are due and says when to look again. fin: these are the last ones.
-func (l *workLink) toSend(out []byte) (_ []byte, again time.Duration, fin bool) {
+func (l *workStream) toSend(out []byte) (_ []byte, again time.Duration, fin bool) {
 	w := l.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := time.Now()
-	l.letGo(now)
+	l.releaseOverdue(now)
 	again = time.Hour
 	wait := max(l.wrote.Add(settleDelay).Sub(now), l.notBefore.Sub(now))
-	if (l.hurry || len(l.unnamed)+len(l.told) > 0) && !now.Before(l.notBefore) {
+	if (l.hurry || len(l.resyncPending)+len(l.resyncAcked) > 0) && !now.Before(l.notBefore) {
 		wait = 0
 	}
 	say, hurry := l.due && wait <= 0, l.hurry
@@ -430,9 +430,9 @@ func (l *workLink) toSend(out []byte) (_ []byte, again time.Duration, fin bool) 
 		again = min(again, l.begun[0].report.Sub(now))
 	}
 	if say {
-		for p := range w.book.Partitions() {
+		for p := range w.verdicts.Partitions() {
 			if w.leaders[p] == l {
-				items = w.book.Take(items, p)
+				items = w.verdicts.Take(items, p)
 			}
 		}
 	}
@@ -453,7 +453,7 @@ func (l *workLink) toSend(out []byte) (_ []byte, again time.Duration, fin bool) 
 		}
 	}
 	if say {
-		if named := l.named(); len(named) > 0 {
+		if named := l.resynced(); len(named) > 0 {
 			out = wire.AppendFrame(out, protocol.KindSettle, &wire.Settle{Named: named})
 		}
 	}

@@ -9,21 +9,21 @@ import (
 const (
 	// maxPrefetch bounds the messages of one broker that wait for the application.
 	maxPrefetch = 10_000
-	// supplyTime is for how long the messages that wait should last. It must be well above the time that brokers take to hand some out, or a
+	// prefetchHorizon is for how long the messages that wait should last. It must be well above the time that brokers take to hand some out, or a
 	// worker that waits for them seems to be slow, and is given few. supplyLook is how long it is counted how fast they go.
-	supplyTime = 500 * time.Millisecond
-	supplyLook = 100 * time.Millisecond
+	prefetchHorizon    = 500 * time.Millisecond
+	prefetchSampleTime = 100 * time.Millisecond
 	// busyAfter is how long all handlers may be busy before prefetched messages go back to the brokers.
 	busyAfter = 100 * time.Millisecond
-	// lastChance is how long the application may get a message that has expired by this machine's clock when it comes. The broker's said that it has
+	// expiryGrace is how long the application may get a message that has expired by this machine's clock when it comes. The broker's said that it has
 	// not, and would hand it out again and again.
-	lastChance = 20 * time.Millisecond
+	expiryGrace = 20 * time.Millisecond
 	// jobOverhead is about what a message takes in memory beside its bytes.
 	jobOverhead = 400
 )
 
-// supply is how many messages one broker may hand out ahead. Guarded by Worker.mu.
-type supply struct {
+// prefetcher is how many messages one broker may hand out ahead. Guarded by Worker.mu.
+type prefetcher struct {
 	fixed    bool
 	ahead    int // as many are to wait for the application
 	asked    int // the broker may hand out so many more
@@ -33,18 +33,18 @@ type supply struct {
 	popped   int // since then
 }
 
-func newSupply(prefetch int) supply {
+func newPrefetcher(prefetch int) prefetcher {
 	if prefetch < 0 {
-		return supply{ahead: 1}
+		return prefetcher{ahead: 1}
 	}
-	return supply{fixed: true, ahead: prefetch}
+	return prefetcher{fixed: true, ahead: prefetch}
 }
 
 // more returns how many more messages are worth a frame to the broker now. Where none wait, and none are on their way, one is.
-func (l *workLink) more() int {
+func (l *workStream) more() int {
 	w := l.w
 	room := w.cfg.consume.credit - w.bytes
-	if w.resting || w.idle || l.retired || room <= 0 {
+	if w.stopped || w.idle || l.retired || room <= 0 {
 		return 0
 	}
 	target := l.ahead + w.waiting
@@ -59,25 +59,25 @@ func (l *workLink) more() int {
 }
 
 // want returns how many more messages the broker may hand out, and counts them as asked for.
-func (l *workLink) want() int {
+func (l *workStream) want() int {
 	n := l.more()
 	l.asked += n
 	return n
 }
 
 // ask has the writer ask for more messages if that is worth it.
-func (l *workLink) ask() {
+func (l *workStream) ask() {
 	if l.live && l.more() > 0 {
-		l.poke()
+		l.wakeWriter()
 	}
 }
 
 // pop notes that a message does not wait any more. Called with mu held.
-func (l *workLink) pop(now time.Time) {
+func (l *workStream) pop(now time.Time) {
 	l.buffered--
 	l.popped++
-	if took := now.Sub(l.since); !l.fixed && took >= supplyLook {
-		l.ahead = min(maxPrefetch, max(1, int(time.Duration(l.popped)*supplyTime/took)))
+	if took := now.Sub(l.since); !l.fixed && took >= prefetchSampleTime {
+		l.ahead = min(maxPrefetch, max(1, int(time.Duration(l.popped)*prefetchHorizon/took)))
 		l.since, l.popped = now, 0
 	}
 	l.ask()
@@ -109,18 +109,18 @@ func (w *Worker) checkBusy() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch left := busyAfter - time.Since(w.took); {
-	case w.took.IsZero() || w.waiting > 0 || w.resting || w.err != nil:
+	case w.took.IsZero() || w.waiting > 0 || w.stopped || w.err != nil:
 		w.watching = false
 	case left > 0:
 		time.AfterFunc(left, w.checkBusy)
 	default:
 		w.watching, w.idle = false, true
-		w.unload()
+		w.returnBuffered()
 	}
 }
 
 // keep buffers messages for the application. Those that can be read are in jobs; damaged is why there are no more. Called with mu held.
-func (l *workLink) keep(m *wire.Jobs, jobs []Job, damaged error) {
+func (l *workStream) keep(m *wire.Jobs, jobs []Job, damaged error) {
 	w, now := l.w, time.Now()
 	l.asked = max(0, l.asked-len(m.Offsets))
 	if l.former[m.Partition] {
@@ -128,9 +128,9 @@ func (l *workLink) keep(m *wire.Jobs, jobs []Job, damaged error) {
 		return // another leader is told, or was, that they did not arrive
 	}
 	lease := w.hold(leaseID{m.Partition, m.Lease}, now.Add(l.lease/2)) // it began before
-	all := make([]held, len(m.Offsets))
+	all := make([]heldJob, len(m.Offsets))
 	for i, o := range m.Offsets {
-		all[i] = held{l: lease, link: l, offset: o}
+		all[i] = heldJob{l: lease, link: l, offset: o}
 		lease.jobs[o] = &all[i]
 	}
 	if damaged != nil || len(jobs) < len(all) {
@@ -140,13 +140,13 @@ func (l *workLink) keep(m *wire.Jobs, jobs []Job, damaged error) {
 	bytes := 0
 	for i := range jobs {
 		j, h := &jobs[i], &all[i]
-		if w.resting || w.idle || full {
-			w.say(h, wire.VerdictReturn, wire.NoMillis, "")
+		if w.stopped || w.idle || full {
+			w.addVerdict(h, wire.VerdictReturn, wire.NoMillis, "")
 			continue
 		}
 		j.held, h.size = h, len(j.Key)+len(j.Value)+jobOverhead
 		if h.by = j.ExpiresAt; !h.by.IsZero() && !h.by.After(now) {
-			h.by = now.Add(lastChance)
+			h.by = now.Add(expiryGrace)
 		}
 		if m.Confirm {
 			h.start = startNeeded
@@ -163,7 +163,7 @@ func (l *workLink) keep(m *wire.Jobs, jobs []Job, damaged error) {
 }
 
 // unreadable rejects messages that cannot be read: another attempt would not help. Called with mu held.
-func (l *workLink) unreadable(m *wire.Jobs, all []held, why error) {
+func (l *workStream) unreadable(m *wire.Jobs, all []heldJob, why error) {
 	w := l.w
 	for i := range all {
 		h := &all[i]
@@ -172,24 +172,24 @@ func (l *workLink) unreadable(m *wire.Jobs, all []held, why error) {
 		if w.cfg.consume.unreadable != nil {
 			w.cfg.consume.unreadable(e)
 		}
-		w.say(h, wire.VerdictReject, wire.NoMillis, short(e.Error()))
+		w.addVerdict(h, wire.VerdictReject, wire.NoMillis, truncateText(e.Error()))
 	}
 }
 
 // reset forgets what the broker was asked for: it has a new stream. Called with mu held.
-func (l *workLink) reset() { l.asked = 0 }
+func (l *workStream) reset() { l.asked = 0 }
 
-func (l *workLink) poke() {
+func (l *workStream) wakeWriter() {
 	select {
 	case l.kick <- struct{}{}:
 	default:
 	}
 }
 
-// said tells the writer that there are verdicts. Called with mu held.
-func (l *workLink) said() {
+// markDue tells the writer that there are verdicts. Called with mu held.
+func (l *workStream) markDue() {
 	if !l.due {
 		l.due = true
-		l.poke()
+		l.wakeWriter()
 	}
 }

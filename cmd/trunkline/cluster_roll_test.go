@@ -47,7 +47,7 @@ func (f *fakeCluster) ClusterStatus(context.Context) ([]client.BrokerStatus, err
 		if b := f.broker(f.starting); b != nil {
 			b.Err, b.Uptime, f.starting = nil, 0, 0
 			if f.lags {
-				f.Brokers[0].BehindTotal, f.Brokers[0].Behind = 1, []client.AilingPartition{{Topic: 1, Brokers: []protocol.BrokerID{b.ID}}}
+				f.Brokers[0].BehindTotal, f.Brokers[0].Behind = 1, []client.UnhealthyPartition{{Topic: 1, Brokers: []protocol.BrokerID{b.ID}}}
 			}
 		}
 	}
@@ -117,10 +117,10 @@ func TestRollRefuses(t *testing.T) {
 		"broker 1 does not serve: starting": func(f *fakeCluster) { f.Brokers[0].NotReady = "starting" },
 		"2 moves of replicas under way":     func(f *fakeCluster) { f.Moving = 2 },
 		"for example (metadata) on broker 2": func(f *fakeCluster) {
-			f.Brokers[0].BehindTotal, f.Brokers[0].Behind = 1, []client.AilingPartition{{Brokers: []protocol.BrokerID{2}}}
+			f.Brokers[0].BehindTotal, f.Brokers[0].Behind = 1, []client.UnhealthyPartition{{Brokers: []protocol.BrokerID{2}}}
 		},
 		"there is no leader for 1 partition": func(f *fakeCluster) {
-			f.Brokers[0].LeaderlessTotal, f.Brokers[0].Leaderless = 1, []client.AilingPartition{{Topic: 1}}
+			f.Brokers[0].LeaderlessTotal, f.Brokers[0].Leaderless = 1, []client.UnhealthyPartition{{Topic: 1}}
 		},
 		"stopping broker 2 makes 1 partition": func(f *fakeCluster) { f.Topics[0].Partitions[3].Replicas = []protocol.BrokerID{1, 2} },
 		"makes 1 partition with fewer": func(f *fakeCluster) {

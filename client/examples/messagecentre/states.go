@@ -25,7 +25,7 @@ func textID(p protocol.Partition, o protocol.Offset) string { return fmt.Sprintf
 // agreed on, and that partition sends one receipt: under the same sequence number until it has arrived, so never twice. Whatever a process wrote by itself
 // after a delivery would be missing or there twice if it died at the wrong moment.
 func receipt(m *client.Message) (id string, s State) {
-	e, _ := client.EndingOf(m)
+	e, _ := client.ParseJobOutcome(m)
 	return textID(e.Partition, e.Offset), State{e.Outcome, e.Attempts, e.Reason}
 }
 

@@ -20,7 +20,7 @@ func deliver(ctx context.Context, c *client.Client, name, network string) error 
 	var errs [2]error
 	var wg sync.WaitGroup
 	for i, t := range topics[:2] {
-		s, err := c.Subscribe(ctx, t, "deliver", client.WithConsumerName(name), client.WithWorkers(64))
+		s, err := c.Subscribe(ctx, t, "deliver", client.WithConsumerName(name), client.WithPartitionConcurrency(64))
 		if err != nil {
 			return err
 		}

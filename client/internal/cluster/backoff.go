@@ -41,15 +41,15 @@ func (b *backoff) next() time.Duration {
 // crowdPause and crowdPauseMax are between attempts where brokers refuse for the crowd that waits: an attempt costs about as much as half a
 // connection.
 const (
-	crowdPause    = time.Second
-	crowdPauseMax = 15 * time.Second
+	overloadBackoff    = time.Second
+	maxOverloadBackoff = 15 * time.Second
 )
 
 // after is next, or much more after an attempt that failed for the crowd.
 func (b *backoff) after(err error) time.Duration {
 	d := b.next()
 	if conn.Crowded(err) {
-		most := min(crowdPauseMax, crowdPause<<min(b.attempts, 8))
+		most := min(maxOverloadBackoff, overloadBackoff<<min(b.attempts, 8))
 		d = most/2 + rand.N(most/2)
 	}
 	return d

@@ -25,15 +25,15 @@ var (
 // connect at once packets are lost, and QUIC sends them again for a small part of what a new attempt costs. A port that is closed ends an attempt at
 // once.
 const (
-	lonePatience  = 6 * time.Second
-	crowdPatience = 20 * time.Second
+	singleDialTimeout   = 6 * time.Second
+	parallelDialTimeout = 20 * time.Second
 )
 
-func patience(addrs int) time.Duration {
+func dialTimeout(addrs int) time.Duration {
 	if addrs > 1 {
-		return crowdPatience
+		return parallelDialTimeout
 	}
-	return lonePatience
+	return singleDialTimeout
 }
 
 // refreshEvery is how often images are asked for while a partition is stuck; refreshPause is the first
@@ -79,7 +79,7 @@ type Cluster struct {
 	stuck      atomic.Int64  // partitions that wait for a leader or a connection
 	held       chan struct{} // holds one when stuck is not 0 any more
 	lost       chan struct{} // holds one: a broker does not lead and does not say who does
-	names      names
+	names      dnsCache
 	usage      chan struct{} // holds one: other topics are in use than the brokers were told
 	head       time.Duration // headStart, or less if Open has no time for that; brokerHead likewise
 	brokerHead time.Duration
@@ -110,7 +110,7 @@ type Cluster struct {
 func Open(ctx context.Context, cfg Config) (*Cluster, error) {
 	c := &Cluster{
 		cfg: cfg, lost: make(chan struct{}, 1), held: make(chan struct{}, 1), usage: make(chan struct{}, 1),
-		topics: make(map[string]*usedTopic), subscribed: subscriptionTo(nil),
+		topics: make(map[string]*usedTopic), subscribed: metadataSubscription(nil),
 		imageChanged: make(chan struct{}), liveChanged: make(chan struct{}),
 		leaders:  make(map[protocol.TopicPartition]*leaderEntry),
 		peers:    make(map[protocol.BrokerID]*peer),
@@ -128,7 +128,7 @@ func Open(ctx context.Context, cfg Config) (*Cluster, error) {
 		share := time.Until(by) / time.Duration(len(cfg.Seeds)+1)
 		c.head, c.brokerHead = min(c.head, share), min(c.brokerHead, share)
 	}
-	c.wg.Go(c.runHome)
+	c.wg.Go(c.runBootstrap)
 	c.wg.Go(c.runRefresh)
 	c.wg.Go(c.runUsage)
 	for {
@@ -144,7 +144,7 @@ func Open(ctx context.Context, cfg Config) (*Cluster, error) {
 			return nil, err
 		case <-ctx.Done():
 			c.Close()
-			return nil, c.withSeedReasons(fmt.Errorf("%w: %w", unopened(image), Over(ctx)))
+			return nil, c.withSeedReasons(fmt.Errorf("%w: %w", unopened(image), ContextErr(ctx)))
 		}
 	}
 }
@@ -185,7 +185,7 @@ func (c *Cluster) Clock() conn.Clock {
 func (c *Cluster) Metadata(_ *conn.Conn, m *wire.Metadata) { c.apply(m) }
 
 // Changes implements conn.Events.
-func (c *Cluster) Changes(_ *conn.Conn, m *wire.MetadataChange) { c.takeOver(m, nil) }
+func (c *Cluster) Changes(_ *conn.Conn, m *wire.MetadataChange) { c.merge(m, nil) }
 
 // Leaders implements conn.Events.
 func (c *Cluster) Leaders(_ *conn.Conn, leaders []wire.Leader) {
@@ -213,8 +213,8 @@ func (c *Cluster) runRefresh() {
 		}
 		ctx, cancel := context.WithTimeout(c.ctx, attemptTimeout)
 		if list, _ := c.connected(); len(list) > 0 {
-			answers, _ := c.askAll(ctx, c.question(nil)) // the next round tries again
-			c.escape(answers)
+			answers, _ := c.askAll(ctx, c.metadataRequest(nil)) // the next round tries again
+			c.dialPastMinority(answers)
 		}
 		cancel()
 		certain := min(pause, 2*refreshEvery) // the rest ends when a broker refuses
@@ -225,8 +225,8 @@ func (c *Cluster) runRefresh() {
 	}
 }
 
-// welcome checks a new connection against what is known.
-func (c *Cluster) welcome(cn *conn.Conn) error {
+// checkConn checks a new connection against what is known.
+func (c *Cluster) checkConn(cn *conn.Conn) error {
 	h := cn.Hello()
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -22,12 +22,12 @@ const (
 	busyStart = 5 * time.Second
 )
 
-// attempt makes one connection. It calls heard when packets of the other side have come.
-type attempt func(ctx context.Context, heard func()) (*conn.Conn, error)
+// dialFunc makes one connection. It calls heard when packets of the other side have come.
+type dialFunc func(ctx context.Context, heard func()) (*conn.Conn, error)
 
-// trial is one time of making an attempt.
-type trial struct {
-	attempt
+// dialAttempt is one time of making an attempt.
+type dialAttempt struct {
+	dialFunc
 	repeated bool // it has failed before in this race
 	heard    atomic.Bool
 	conn     *conn.Conn
@@ -37,22 +37,22 @@ type trial struct {
 // race makes attempts, in order and few at a time, and keeps the first connection. head is how long each is alone. heard is called when any of them has heard something. While
 // none has, those that failed are made again beside the silent ones: a broker that comes back does not have to wait for a path that leads nowhere.
 // It is lost when each has failed once and none is answered: names may have other addresses by then, and the caller other attempts.
-func (c *Cluster) race(ctx context.Context, head time.Duration, left []attempt, heard func()) (*conn.Conn, error) {
+func (c *Cluster) race(ctx context.Context, head time.Duration, left []dialFunc, heard func()) (*conn.Conn, error) {
 	if len(left) == 1 {
 		return left[0](ctx, heard)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	results := make(chan *trial, len(left))
+	results := make(chan *dialAttempt, len(left))
 	answers := make(chan struct{}, 1)
 	next := time.NewTimer(0)
 	defer next.Stop()
 	failed := ErrNoBroker // nothing is left to be tried
-	var again []attempt
+	var again []dialFunc
 	var b backoff
-	trying := make(trials)
+	trying := make(dialAttempts)
 	defer func() {
 		cancel(conn.ErrReplaced)
-		dismiss(results, len(trying))
+		closeLosers(results, len(trying))
 	}()
 	for untried := len(left); untried > 0 || trying.undecided(); {
 		select {
@@ -63,11 +63,11 @@ func (c *Cluster) race(ctx context.Context, head time.Duration, left []attempt, 
 			if len(left) == 0 {
 				continue
 			}
-			t := &trial{attempt: left[0], repeated: untried == 0}
+			t := &dialAttempt{dialFunc: left[0], repeated: untried == 0}
 			left, untried = left[1:], max(untried-1, 0)
 			trying[t] = struct{}{}
 			go func() {
-				t.conn, t.err = t.attempt(ctx, func() {
+				t.conn, t.err = t.dialFunc(ctx, func() {
 					t.heard.Store(true)
 					signal(answers)
 				})
@@ -86,7 +86,7 @@ func (c *Cluster) race(ctx context.Context, head time.Duration, left []attempt, 
 				failed = t.err // what may pass decides whether it is worth another try
 			}
 			if !conn.Permanent(t.err) && !conn.Crowded(t.err) && ctx.Err() == nil {
-				again = append(again, t.attempt)
+				again = append(again, t.dialFunc)
 			}
 			if len(left) > 0 {
 				next.Reset(0)
@@ -98,18 +98,18 @@ func (c *Cluster) race(ctx context.Context, head time.Duration, left []attempt, 
 	return nil, failed
 }
 
-// raceInTurn is a race between brokers when it is this client's turn. Which to try is asked then.
-func (c *Cluster) raceInTurn(ctx context.Context, tries func() []attempt) (*conn.Conn, error) {
+// limitedRace is a race between brokers when it is this client's turn. Which to try is asked then.
+func (c *Cluster) limitedRace(ctx context.Context, tries func() []dialFunc) (*conn.Conn, error) {
 	heard, over := connecting.await(ctx)
 	defer over()
 	return c.race(ctx, c.brokerHead, tries(), heard)
 }
 
-// trials are those under way.
-type trials map[*trial]struct{}
+// dialAttempts are those under way.
+type dialAttempts map[*dialAttempt]struct{}
 
 // answered reports whether any of them has heard something.
-func (all trials) answered() bool {
+func (all dialAttempts) answered() bool {
 	for t := range all {
 		if t.heard.Load() {
 			return true
@@ -119,7 +119,7 @@ func (all trials) answered() bool {
 }
 
 // undecided reports whether any of them is made for the first time, or has heard something.
-func (all trials) undecided() bool {
+func (all dialAttempts) undecided() bool {
 	for t := range all {
 		if !t.repeated {
 			return true
@@ -128,8 +128,8 @@ func (all trials) undecided() bool {
 	return all.answered()
 }
 
-// dismiss closes the connections of n attempts that nobody waits for any more. They end at once.
-func dismiss(results <-chan *trial, n int) {
+// closeLosers closes the connections of n attempts that nobody waits for any more. They end at once.
+func closeLosers(results <-chan *dialAttempt, n int) {
 	for range n {
 		if r := <-results; r.err == nil {
 			r.conn.Close(conn.ErrReplaced)
@@ -146,7 +146,7 @@ func (c *Cluster) connect(
 	if err != nil {
 		return nil, err
 	}
-	tries := make([]attempt, len(all))
+	tries := make([]dialFunc, len(all))
 	for i, at := range all {
 		tries[i] = func(ctx context.Context, heard func()) (*conn.Conn, error) { return dial(ctx, at, heard) }
 	}
@@ -167,7 +167,7 @@ func (c *Cluster) dial(ctx context.Context, addr string, patience time.Duration,
 		return conn.Dial(ctx, conn.Target{Addr: addr, At: at, Patience: patience, Topics: topics, Heard: heard}, &c.cfg.Conn)
 	})
 	if err == nil {
-		if err = c.welcome(cn); err != nil {
+		if err = c.checkConn(cn); err != nil {
 			cn.Close(err)
 		}
 	}
@@ -193,7 +193,7 @@ func (c *Cluster) dialled(err error) {
 	defer c.mu.Unlock()
 	news := err != nil && (c.dialErr == nil || isUnauthorized(err) != isUnauthorized(c.dialErr))
 	if c.dialErr = err; news {
-		c.liveMoved()
+		c.notifyLiveChanged()
 	}
 }
 

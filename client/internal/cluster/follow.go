@@ -145,7 +145,7 @@ func (c *Cluster) Run(ctx context.Context, f Follow, session Session) error {
 		if f.OnRetry != nil {
 			f.OnRetry(b.attempts, err)
 		}
-		free := c.Stuck()
+		free := c.WatchLeaders()
 		err = wait(ctx, delay, changed, dialled)
 		free()
 		if err != nil {
@@ -159,7 +159,7 @@ func (c *Cluster) await(ctx context.Context, f *Follow) (*conn.Conn, Leader, <-c
 	for {
 		l, changed := c.Leader(f.Partition)
 		if image, _ := c.Image(); f.gone(image) { // one that is deleted after this look closes changed
-			if err := c.Vanished(ctx, f.Partition, f.May); err != nil {
+			if err := c.ExplainMissing(ctx, f.Partition, f.May); err != nil {
 				return nil, Leader{}, nil, err
 			}
 			continue
@@ -186,7 +186,7 @@ func (c *Cluster) await(ctx context.Context, f *Follow) (*conn.Conn, Leader, <-c
 		if f.OnWait != nil {
 			f.OnWait(why)
 		}
-		free := c.Stuck()
+		free := c.WatchLeaders()
 		select {
 		case <-changed:
 		case <-up:

@@ -80,7 +80,7 @@ func TestAReplacedTokenIsShown(t *testing.T) {
 func TestOnlyWhoIsHeavyHurriesToTheLeader(t *testing.T) {
 	_, c, _ := twoRelays(t)
 	relay, _, _ := c.Conn(1)
-	urgeOf := func(f Follow) urge {
+	urgeOf := func(f Follow) urgency {
 		u, _ := c.better(&f, 2, relay)
 		return u
 	}
@@ -143,7 +143,7 @@ func TestAConsumerDoesNotReturnToASilentLeader(t *testing.T) {
 func TestWhoMissesABrokerAsksForNews(t *testing.T) {
 	fc, c, pinged := twoRelays(t)
 	fc.Kill(2)
-	_, err := c.DoOn(t.Context(), 2, c.question(nil))
+	_, err := c.DoOn(t.Context(), 2, c.metadataRequest(nil))
 	require.Error(t, err)
 	awaitPing(t, pinged)
 }

@@ -15,9 +15,9 @@ import (
 // errNoAnswer is what is said of a seed that is being dialled when Open has to give up.
 var errNoAnswer = errors.New("no answer yet over UDP")
 
-// runHome sees to it that the client is connected to a broker that knows the cluster. One is enough, whichever it is: at the beginning one of
+// runBootstrap sees to it that the client is connected to a broker that knows the cluster. One is enough, whichever it is: at the beginning one of
 // the seeds, and when no connection is left any broker that the client has heard of.
-func (c *Cluster) runHome() {
+func (c *Cluster) runBootstrap() {
 	var b backoff
 	refused := 0 // how often all brokers have refused what the client shows, one time after the other
 	for c.ctx.Err() == nil {
@@ -30,7 +30,7 @@ func (c *Cluster) runHome() {
 			case <-changed:
 			case <-c.ctx.Done():
 			}
-			if time.Since(began) >= lived {
+			if time.Since(began) >= minConnLifetime {
 				b.reset()
 			}
 			continue
@@ -41,16 +41,16 @@ func (c *Cluster) runHome() {
 				continue
 			}
 		}
-		if live == 0 && c.hush(changed) {
+		if live == 0 && c.pauseIfAllSilent(changed) {
 			continue
 		}
 		ctx, found := context.WithCancel(c.ctx)
-		c.wg.Go(func() { c.awaitHome(ctx); found() })
+		c.wg.Go(func() { c.awaitBootstrap(ctx); found() })
 		var shown uint64
 		if refused > 0 { // to ask reads files
 			shown = c.cfg.Conn.Shown()
 		}
-		cn, err := c.raceInTurn(ctx, c.anybody)
+		cn, err := c.limitedRace(ctx, c.bootstrapDials)
 		if err == nil {
 			c.adopt(cn)
 			c.awaitUse(cn)
@@ -83,9 +83,9 @@ func (c *Cluster) awaitCredentials(refused uint64, most time.Duration) {
 // allSilent is how long a client may wait, at most, when all brokers that it was connected to are silent.
 const allSilent = 3 * time.Second
 
-// hush waits for a moment if more than one broker is silent: it is this client, or a machine or network that they share, that is slow, and thousands
+// pauseIfAllSilent waits for a moment if more than one broker is silent: it is this client, or a machine or network that they share, that is slow, and thousands
 // of new connections would not make it quicker. It reports whether one speaks again.
-func (c *Cluster) hush(changed <-chan struct{}) bool {
+func (c *Cluster) pauseIfAllSilent(changed <-chan struct{}) bool {
 	c.mu.Lock()
 	silent := 0
 	for _, p := range c.peers {
@@ -103,8 +103,8 @@ func (c *Cluster) hush(changed <-chan struct{}) bool {
 	return c.live() > 0
 }
 
-// awaitHome waits until the client is connected to a broker that knows the cluster, which may come of an attempt that a session has caused.
-func (c *Cluster) awaitHome(ctx context.Context) {
+// awaitBootstrap waits until the client is connected to a broker that knows the cluster, which may come of an attempt that a session has caused.
+func (c *Cluster) awaitBootstrap(ctx context.Context) {
 	for {
 		c.mu.Lock()
 		home, changed, newer := c.live() > 0 && c.image.formed(), c.liveChanged, c.imageChanged
@@ -140,11 +140,11 @@ func (c *Cluster) awaitUse(cn *conn.Conn) {
 	}
 }
 
-// anybody returns an attempt for each address where a broker may be that is not connected, silent or leaving. Chance gives their order: a fleet of
+// bootstrapDials returns an attempt for each address where a broker may be that is not connected, silent or leaving. Chance gives their order: a fleet of
 // clients spreads over all. Those come last that the cluster believes dead, or where the last attempt or connection has failed. A lone seed
 // that is no broker's own address comes first: it may be a balancer, and all that the client can reach. That may lead to a dead broker, and
 // the next time to another one: so it is tried twice more after the second address.
-func (c *Cluster) anybody() []attempt {
+func (c *Cluster) bootstrapDials() []dialFunc {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var addrs []string
@@ -173,14 +173,14 @@ func (c *Cluster) anybody() []attempt {
 			addrs = slices.Insert(addrs, 2, addrs[0], addrs[0])
 		}
 	}
-	tries := make([]attempt, len(addrs))
+	tries := make([]dialFunc, len(addrs))
 	for i, addr := range addrs {
 		tries[i] = func(ctx context.Context, heard func()) (*conn.Conn, error) {
 			if c.leavesAt(addr) { // it takes nobody now, but may be back before the others are given up
 				return nil, ErrNoBroker
 			}
 			c.seedTried(addr)
-			cn, err := c.dial(ctx, addr, patience(len(addrs)), heard)
+			cn, err := c.dial(ctx, addr, dialTimeout(len(addrs)), heard)
 			if err != nil && ctx.Err() == nil {
 				c.seedFailed(addr, err)
 			}

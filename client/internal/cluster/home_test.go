@@ -140,7 +140,7 @@ func TestDeadBrokersAreTriedLast(t *testing.T) {
 		return !image.Brokers[1].Alive
 	}, unaided, time.Millisecond)
 	for range 3 { // chance has a part in the order
-		cn, err := c.anybody()[0](t.Context(), func() {})
+		cn, err := c.bootstrapDials()[0](t.Context(), func() {})
 		require.NoError(t, err)
 		cn.Close(conn.ErrReplaced)
 		require.Equal(t, nodes, cn.Broker())

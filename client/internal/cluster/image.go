@@ -118,12 +118,12 @@ func (c *Cluster) Newer(tp protocol.TopicPartition, l Leader) Leader {
 
 // apply takes over an image.
 func (c *Cluster) apply(m *wire.Metadata) {
-	c.takeOver(&wire.MetadataChange{Version: m.Version, Topics: m.Topics, GoneTopics: m.Missing}, m)
+	c.merge(&wire.MetadataChange{Version: m.Version, Topics: m.Topics, GoneTopics: m.Missing}, m)
 }
 
-// takeOver takes in what is newer than what is known: of each topic by itself, of the brokers together, of each partition its leader. Of image,
+// merge takes in what is newer than what is known: of each topic by itself, of the brokers together, of each partition its leader. Of image,
 // which is nil for a change, everything is there: its brokers, and its topics if it does not say otherwise.
-func (c *Cluster) takeOver(m *wire.MetadataChange, image *wire.Metadata) {
+func (c *Cluster) merge(m *wire.MetadataChange, image *wire.Metadata) {
 	c.mu.Lock()
 	next := Image{}
 	if c.image != nil {
@@ -138,7 +138,7 @@ func (c *Cluster) takeOver(m *wire.MetadataChange, image *wire.Metadata) {
 			next.Brokers = changed(next.Brokers, m)
 		}
 	} else if image == nil && len(m.Brokers) > 0 {
-		news, next.Brokers = true, believed(next.Brokers, m)
+		news, next.Brokers = true, withLiveness(next.Brokers, m)
 	}
 	if c.learnTopics(m, image != nil && !image.Named) || news {
 		c.renew(next)
@@ -168,7 +168,7 @@ func (c *Cluster) renew(next Image) {
 	}
 	c.image = &next
 	c.forget()
-	c.tend()
+	c.reconcilePeers()
 	close(c.imageChanged)
 	c.imageChanged = make(chan struct{})
 }
@@ -183,8 +183,8 @@ func changed(brokers []wire.BrokerInfo, m *wire.MetadataChange) []wire.BrokerInf
 	return next
 }
 
-// believed returns the brokers with nothing of an older change but who is alive: that is its sender's belief of now, and is told once.
-func believed(brokers []wire.BrokerInfo, m *wire.MetadataChange) []wire.BrokerInfo {
+// withLiveness returns the brokers with nothing of an older change but who is alive: that is its sender's belief of now, and is told once.
+func withLiveness(brokers []wire.BrokerInfo, m *wire.MetadataChange) []wire.BrokerInfo {
 	next := Image{Brokers: slices.Clone(brokers)}
 	for _, told := range m.Brokers {
 		if b, ok := next.broker(told.ID); ok {

@@ -12,25 +12,25 @@ import (
 )
 
 const (
-	// namePatience is how long an attempt waits for a name server. The question goes on: a later attempt has its answer.
-	namePatience = 5 * time.Second
+	// dnsTimeout is how long an attempt waits for a name server. The question goes on: a later attempt has its answer.
+	dnsTimeout = 5 * time.Second
 	// nameFresh is the same where an older answer is known.
 	nameFresh = 100 * time.Millisecond
 )
 
-var errNoNames = fmt.Errorf("the name server did not answer within %v", namePatience)
+var errDNSTimeout = fmt.Errorf("the name server did not answer within %v", dnsTimeout)
 
-// names remembers the addresses of hosts, so that a slow name server holds nobody up who was connected before. Its zero value is
+// dnsCache remembers the addresses of hosts, so that a slow name server holds nobody up who was connected before. Its zero value is
 // empty. It holds one answer for each address that was ever dialled.
-type names struct {
+type dnsCache struct {
 	ask func(ctx context.Context, addr string) ([]netip.AddrPort, error) // nil: lookUp
 
 	mu    sync.Mutex
-	known map[string]*answer // by host and port
+	known map[string]*dnsEntry // by host and port
 }
 
-// answer is what is known of one name. Guarded by names.mu.
-type answer struct {
+// dnsEntry is what is known of one name. Guarded by names.mu.
+type dnsEntry struct {
 	at     []netip.AddrPort // none: it never had any
 	err    error            // of the last question
 	asking chan struct{}    // closed when the question that is under way has its answer; nil: none is
@@ -47,16 +47,16 @@ func (c *Cluster) resolve(ctx context.Context, addr string) ([]netip.AddrPort, e
 	a := n.known[addr]
 	if a == nil {
 		if n.known == nil {
-			n.known = make(map[string]*answer)
+			n.known = make(map[string]*dnsEntry)
 		}
-		a = &answer{}
+		a = &dnsEntry{}
 		n.known[addr] = a
 	}
 	if a.asking == nil {
 		a.asking = make(chan struct{})
 		c.wg.Go(func() { c.ask(addr, a) })
 	}
-	asking, patience := a.asking, namePatience
+	asking, patience := a.asking, dnsTimeout
 	if len(a.at) > 0 {
 		patience = nameFresh
 	}
@@ -68,7 +68,7 @@ func (c *Cluster) resolve(ctx context.Context, addr string) ([]netip.AddrPort, e
 	defer n.mu.Unlock()
 	if len(a.at) == 0 {
 		if a.asking != nil {
-			return nil, errNoNames
+			return nil, errDNSTimeout
 		}
 		return nil, a.err
 	}
@@ -76,7 +76,7 @@ func (c *Cluster) resolve(ctx context.Context, addr string) ([]netip.AddrPort, e
 }
 
 // ask looks a name up. What was known stays if that fails.
-func (c *Cluster) ask(addr string, a *answer) {
+func (c *Cluster) ask(addr string, a *dnsEntry) {
 	question := lookUp
 	if c.names.ask != nil {
 		question = c.names.ask
@@ -112,7 +112,7 @@ func lookUp(ctx context.Context, addr string) ([]netip.AddrPort, error) {
 }
 
 // connected notes which address of a name led to a broker.
-func (n *names) connected(addr string, at netip.AddrPort) {
+func (n *dnsCache) connected(addr string, at netip.AddrPort) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if a := n.known[addr]; a != nil {

@@ -48,9 +48,9 @@ func TestASlowNameServerIsWaitedFor(t *testing.T) {
 		time.Sleep(time.Minute)
 
 		c.names.known = nil
-		after.Store(int64(namePatience + time.Second))
+		after.Store(int64(dnsTimeout + time.Second))
 		_, err := c.resolve(ctx, broker)
-		require.ErrorIs(t, err, errNoNames)
+		require.ErrorIs(t, err, errDNSTimeout)
 		is(time.Second) // the question goes on
 	})
 }
@@ -76,7 +76,7 @@ func TestTheFirstAddressThatAnswers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := &Cluster{ctx: t.Context(), head: headStart}
-				c.names.known = map[string]*answer{broker: {at: []netip.AddrPort{v6, v4}, asking: make(chan struct{})}}
+				c.names.known = map[string]*dnsEntry{broker: {at: []netip.AddrPort{v6, v4}, asking: make(chan struct{})}}
 				tried := make(chan netip.AddrPort, 2)
 				began := time.Now()
 				_, err := c.connect(t.Context(), broker, func() {}, func(ctx context.Context, at netip.AddrPort, _ func()) (*conn.Conn, error) {
@@ -133,7 +133,7 @@ func TestABusyBrokerIsNotGivenUp(t *testing.T) {
 			}
 		}
 		told := false
-		_, err := c.race(t.Context(), c.head, []attempt{busy, busy, busy, busy, busy}, func() { told = true })
+		_, err := c.race(t.Context(), c.head, []dialFunc{busy, busy, busy, busy, busy}, func() { told = true })
 		require.NoError(t, err)
 		require.True(t, told)
 		require.Equal(t, []time.Duration{0, headStart, 3 * headStart, 3*headStart + busyStart}, tried)
@@ -150,9 +150,9 @@ func TestANameIsAskedForAgain(t *testing.T) {
 		c.names.ask = func(context.Context, string) ([]netip.AddrPort, error) { return []netip.AddrPort{v6, v4, v6, v4}, nil }
 		began := time.Now()
 		_, err := c.connect(ctx, broker, func() {}, func(ctx context.Context, _ netip.AddrPort, _ func()) (*conn.Conn, error) {
-			return nil, cmp.Or(wait(ctx, lonePatience), errNoAnswer)
+			return nil, cmp.Or(wait(ctx, singleDialTimeout), errNoAnswer)
 		})
-		require.Equal(t, (1+2+4)*headStart+lonePatience, time.Since(began))
+		require.Equal(t, (1+2+4)*headStart+singleDialTimeout, time.Since(began))
 		require.ErrorIs(t, err, errNoAnswer)
 	})
 }

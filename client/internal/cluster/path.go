@@ -53,7 +53,7 @@ func (c *Cluster) Used(cn *conn.Conn, tp protocol.TopicPartition, l Leader, fram
 	m.bytes += bytes
 	c.meters[l.Broker] = m
 	if m.heavy() && !was && c.direct(l.Broker) != nil {
-		c.liveMoved()
+		c.notifyLiveChanged()
 	}
 	c.mu.Unlock()
 	if m.heavy() {
@@ -106,7 +106,7 @@ func (c *Cluster) soon(ctx context.Context, to protocol.BrokerID, relay *conn.Co
 		if cn != nil && !ends {
 			return cn, nil, nil
 		}
-		if err != nil && !errors.As(err, new(*hungUp)) {
+		if err != nil && !errors.As(err, new(*closedByBroker)) {
 			return relay, nil, nil
 		}
 		select {
@@ -128,11 +128,11 @@ func (c *Cluster) soon(ctx context.Context, to protocol.BrokerID, relay *conn.Co
 func (c *Cluster) ends(cn *conn.Conn) (bool, <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return cn != nil && c.fades(cn), c.liveChanged
+	return cn != nil && c.isFailing(cn), c.liveChanged
 }
 
-// fades reports whether the broker of a connection is silent or leaving. Called with mu held.
-func (c *Cluster) fades(cn *conn.Conn) bool {
+// isFailing reports whether the broker of a connection is silent or leaving. Called with mu held.
+func (c *Cluster) isFailing(cn *conn.Conn) bool {
 	p := c.peers[cn.Broker()]
 	return p != nil && p.conn == cn && !p.lives()
 }
@@ -165,7 +165,7 @@ func (c *Cluster) unrelayed(f *Follow, cn *conn.Conn, l Leader, err error, dial 
 	if f.Broker == 0 && c.Newer(f.Partition, l) != l {
 		return nil
 	}
-	c.passOver(cn)
+	c.demoteRelay(cn)
 	if !dial {
 		return nil
 	}
@@ -173,8 +173,8 @@ func (c *Cluster) unrelayed(f *Follow, cn *conn.Conn, l Leader, err error, dial 
 	return changed
 }
 
-// passOver makes the broker of a connection the last one to be asked to relay.
-func (c *Cluster) passOver(cn *conn.Conn) {
+// demoteRelay makes the broker of a connection the last one to be asked to relay.
+func (c *Cluster) demoteRelay(cn *conn.Conn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if p := c.peers[cn.Broker()]; p != nil {
@@ -186,21 +186,21 @@ func (c *Cluster) passOver(cn *conn.Conn) {
 	}
 }
 
-// urge is how soon a session should go another way.
-type urge int
+// urgency is how soon a session should go another way.
+type urgency int
 
 const (
-	stay urge = iota
+	stay urgency = iota
 	atLeisure
 	atOnce
 )
 
 // better says whether a session with a broker that goes over cn should go another way, and returns a channel for the next change.
-func (c *Cluster) better(f *Follow, to protocol.BrokerID, cn *conn.Conn) (urge, <-chan struct{}) {
+func (c *Cluster) better(f *Follow, to protocol.BrokerID, cn *conn.Conn) (urgency, <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	shorter := cn.Broker() != to && c.direct(to) != nil && !f.Stay
-	ends := c.fades(cn)
+	ends := c.isFailing(cn)
 	switch {
 	case shorter && (ends || f.Broker != 0 || c.meters[to].heavy()), ends && f.Replica == 0 && cn.Speaks(protocol.FeatureRelay) && c.relay(true) != nil:
 		return atOnce, nil
@@ -230,15 +230,15 @@ func (c *Cluster) leave(cn *conn.Conn) {
 	defer c.mu.Unlock()
 	if p := c.peers[cn.Broker()]; p != nil && p.conn == cn && !p.leaving {
 		p.leaving = true
-		c.liveMoved()
+		c.notifyLiveChanged()
 	}
 }
 
 // Late implements conn.Events. The other brokers are asked whether that one is dead, and who leads now.
 func (c *Cluster) Late(cn *conn.Conn) { c.missed(cn.Broker()) }
 
-// AskForNews has the brokers tell what they hold back. It does not block, and costs a few pings a second at most.
-func (c *Cluster) AskForNews() { c.missed(0) }
+// RequestUpdates has the brokers tell what they hold back. It does not block, and costs a few pings a second at most.
+func (c *Cluster) RequestUpdates() { c.missed(0) }
 
 // missed has the other brokers tell what they hold back: it may be news of this one.
 func (c *Cluster) missed(id protocol.BrokerID) {
@@ -251,9 +251,9 @@ func (c *Cluster) missed(id protocol.BrokerID) {
 	}
 }
 
-// calmAfter is how long a broker that was silent must have spoken again before sessions that have gone another way come back to it: each of these
+// stableAfter is how long a broker that was silent must have spoken again before sessions that have gone another way come back to it: each of these
 // moves costs a busy cluster something.
-const calmAfter = 5 * time.Second
+const stableAfter = 5 * time.Second
 
 // Silent implements conn.Events. Sessions go another way if there is one; the connection waits, for a while, for the broker to speak again.
 func (c *Cluster) Silent(cn *conn.Conn, silent bool) {
@@ -270,17 +270,17 @@ func (c *Cluster) Silent(cn *conn.Conn, silent bool) {
 	c.cfg.Log.Info(news, "broker", cn.Broker(), "addr", cn.Addr())
 	p.silent, p.calming = silent, !silent
 	p.moods++
-	c.liveMoved()
+	c.notifyLiveChanged()
 	if !p.calming {
 		return
 	}
 	moods := p.moods
-	time.AfterFunc(calmAfter/2+rand.N(calmAfter/2), func() {
+	time.AfterFunc(stableAfter/2+rand.N(stableAfter/2), func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if p.moods == moods && p.calming {
 			p.calming = false
-			c.liveMoved()
+			c.notifyLiveChanged()
 		}
 	})
 }

@@ -110,7 +110,7 @@ func (c *Cluster) WaitConn(ctx context.Context, id protocol.BrokerID) (*conn.Con
 		case <-c.ctx.Done():
 			return nil, context.Cause(c.ctx)
 		case <-ctx.Done():
-			return nil, because(ctx, lastErr)
+			return nil, withLastErr(ctx, lastErr)
 		}
 	}
 }
@@ -149,9 +149,9 @@ func (c *Cluster) startPeer(id protocol.BrokerID, addr, seed string, first *conn
 	return p
 }
 
-// tend drops the peers that left the image, renews addresses and sees to it that enough connections
+// reconcilePeers drops the peers that left the image, renews addresses and sees to it that enough connections
 // are warm. Called with mu held, after the image has changed.
-func (c *Cluster) tend() {
+func (c *Cluster) reconcilePeers() {
 	if len(c.image.Brokers) == 0 {
 		return
 	}
@@ -179,15 +179,15 @@ func (c *Cluster) standby() int {
 	case c.cfg.Warm > 0:
 		return c.cfg.Warm
 	case !c.relays:
-		return plainStandby
+		return legacyStandby
 	case c.sessions > 0:
 		return 2
 	}
 	return 1
 }
 
-// plainStandby is for brokers that do not relay.
-const plainStandby = 3
+// legacyStandby is for brokers that do not relay.
+const legacyStandby = 3
 
 // warm sees to it that there are as many connections as standby says, or will be. Chance says to which brokers: a fleet of clients spreads over all,
 // the dead ones last. Those that cannot be reached do not count. Called with mu held.
@@ -226,9 +226,9 @@ func (c *Cluster) busy() (free func()) {
 	}
 }
 
-// lived is how long a connection must have lasted to be dialled again without a pause. A broker that ends each at once, or of which this
+// minConnLifetime is how long a connection must have lasted to be dialled again without a pause. A broker that ends each at once, or of which this
 // client understands nothing, is as good as one that cannot be reached.
-const lived = time.Second
+const minConnLifetime = time.Second
 
 // runPeer keeps the connection to one broker.
 func (c *Cluster) runPeer(ctx context.Context, p *peer, cn *conn.Conn) {
@@ -253,7 +253,7 @@ func (c *Cluster) runPeer(ctx context.Context, p *peer, cn *conn.Conn) {
 		if cn = next; cn != nil {
 			continue
 		}
-		if time.Since(began) >= lived {
+		if time.Since(began) >= minConnLifetime {
 			b.reset()
 		} else {
 			b.attempts++ // a handshake for nothing costs both sides more than a refusal
@@ -280,7 +280,7 @@ func (p *peer) pause(ctx context.Context, d time.Duration) *conn.Conn {
 func (c *Cluster) reach(ctx context.Context, p *peer, b *backoff) *conn.Conn {
 	var failed error
 	for ctx.Err() == nil {
-		pause := c.leisure(b.attempts)
+		pause := c.standbyDelay(b.attempts)
 		if c.enough() {
 			pause = maxLeisure
 		}
@@ -337,8 +337,8 @@ const (
 	relayLeisure = time.Minute
 )
 
-// leisure is a random pause before a connection that nobody needs yet. It grows with the attempts that failed.
-func (c *Cluster) leisure(attempts int) time.Duration {
+// standbyDelay is a random pause before a connection that nobody needs yet. It grows with the attempts that failed.
+func (c *Cluster) standbyDelay(attempts int) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	least := minLeisure
@@ -361,10 +361,10 @@ func (c *Cluster) dialPeer(ctx context.Context, p *peer) (*conn.Conn, error) {
 	}
 	c.mu.Unlock()
 	addrs := c.addresses(p)
-	tries := make([]attempt, len(addrs))
+	tries := make([]dialFunc, len(addrs))
 	for i, addr := range addrs {
 		tries[i] = func(ctx context.Context, heard func()) (*conn.Conn, error) {
-			cn, err := c.dial(ctx, addr, patience(len(addrs)), heard)
+			cn, err := c.dial(ctx, addr, dialTimeout(len(addrs)), heard)
 			if err == nil && cn.Broker() != p.id {
 				err = fmt.Errorf("dial %s: broker %d answers there, not %d", addr, cn.Broker(), p.id)
 				c.adopt(cn)
@@ -372,7 +372,7 @@ func (c *Cluster) dialPeer(ctx context.Context, p *peer) (*conn.Conn, error) {
 			return cn, err
 		}
 	}
-	cn, err := c.raceInTurn(ctx, func() []attempt { return tries })
+	cn, err := c.limitedRace(ctx, func() []dialFunc { return tries })
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err == nil {
@@ -428,11 +428,11 @@ func (c *Cluster) setConn(p *peer, cn *conn.Conn, why error) {
 	}
 	p.conn, p.leaving, p.silent, p.calming, p.lastErr = cn, false, false, false, why
 	c.wakePeer(p)
-	c.liveMoved()
+	c.notifyLiveChanged()
 }
 
-// liveMoved tells that a connection came, went, fell silent or spoke again. Called with mu held.
-func (c *Cluster) liveMoved() {
+// notifyLiveChanged tells that a connection came, went, fell silent or spoke again. Called with mu held.
+func (c *Cluster) notifyLiveChanged() {
 	if c.count((*peer).calm) == 0 { // then there is no other way
 		for _, p := range c.peers {
 			p.calming = false
@@ -442,10 +442,10 @@ func (c *Cluster) liveMoved() {
 	c.liveChanged = make(chan struct{})
 }
 
-// hungUp is why a broker has ended a connection. One that says so lives, and may take another connection at once.
-type hungUp struct{ error }
+// closedByBroker is why a broker has ended a connection. One that says so lives, and may take another connection at once.
+type closedByBroker struct{ error }
 
-func (e *hungUp) Unwrap() error { return e.error }
+func (e *closedByBroker) Unwrap() error { return e.error }
 
 // start puts a connection to use. Only such a one is told of: ended tells of no other.
 func (c *Cluster) start(p *peer, cn *conn.Conn) {
@@ -461,7 +461,7 @@ func (c *Cluster) start(p *peer, cn *conn.Conn) {
 func (c *Cluster) ended(p *peer, cn *conn.Conn) {
 	why := cn.Err()
 	if errors.As(why, new(*protocol.Error)) {
-		why = &hungUp{why}
+		why = &closedByBroker{why}
 	}
 	c.setConn(p, nil, why)
 	c.cfg.Log.Info("connection ended", "broker", p.id, "addr", cn.Addr(), "error", cn.Err())

@@ -72,7 +72,7 @@ func TestAConnectionThatIsFoundEndsTheSearch(t *testing.T) {
 		needed: make(chan struct{}, 1), found: make(chan *conn.Conn, 1), callOff: func() {},
 	}
 	p.needed <- struct{}{}
-	ctx, cancel := context.WithTimeout(t.Context(), lonePatience/4)
+	ctx, cancel := context.WithTimeout(t.Context(), singleDialTimeout/4)
 	defer cancel()
 	got := make(chan *conn.Conn, 1)
 	go func() { got <- c.reach(ctx, p, new(backoff)) }()

@@ -38,14 +38,14 @@ func (c *Cluster) Do(ctx context.Context, req *wire.Request) (resp *wire.Respons
 		rand.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
 		for _, cn := range list {
 			if ctx.Err() != nil {
-				return nil, unknown, because(ctx, last) // nothing was sent
+				return nil, unknown, withLastErr(ctx, last) // nothing was sent
 			}
 			resp, err := c.try(ctx, cn, req)
 			if err == nil {
 				return resp, unknown, nil
 			}
 			if ctx.Err() != nil {
-				return nil, true, because(ctx, err)
+				return nil, true, withLastErr(ctx, err)
 			}
 			var pe *protocol.Error
 			sentAway := isUnauthorized(err) && cn.Err() != nil // the token was revoked while the request ran, and may have been replaced
@@ -68,7 +68,7 @@ func (c *Cluster) Do(ctx context.Context, req *wire.Request) (resp *wire.Respons
 			last = cmp.Or(last, c.unreachable())
 		}
 		if wait(ctx, max(b.next(), firstDelay), c.ctx.Done()) != nil {
-			return nil, unknown, because(ctx, last)
+			return nil, unknown, withLastErr(ctx, last)
 		}
 		if c.ctx.Err() != nil {
 			return nil, unknown, context.Cause(c.ctx)
@@ -76,12 +76,12 @@ func (c *Cluster) Do(ctx context.Context, req *wire.Request) (resp *wire.Respons
 	}
 }
 
-// because is the context's error with the reason it had to wait.
-func because(ctx context.Context, last error) error {
+// withLastErr is the context's error with the reason it had to wait.
+func withLastErr(ctx context.Context, last error) error {
 	if last == nil || errors.Is(last, context.Cause(ctx)) {
-		return Over(ctx)
+		return ContextErr(ctx)
 	}
-	return fmt.Errorf("%w (%w)", Over(ctx), last)
+	return fmt.Errorf("%w (%w)", ContextErr(ctx), last)
 }
 
 // ended is an error together with the end of the caller's context, if that has ended.
@@ -89,11 +89,11 @@ func ended(ctx context.Context, err error) error {
 	if ctx.Err() == nil {
 		return err
 	}
-	return because(ctx, err)
+	return withLastErr(ctx, err)
 }
 
-// Over is why a caller's context has ended. errors.Is finds context.Canceled or context.DeadlineExceeded in it, whatever cause the caller gave.
-func Over(ctx context.Context) error {
+// ContextErr is why a caller's context has ended. errors.Is finds context.Canceled or context.DeadlineExceeded in it, whatever cause the caller gave.
+func ContextErr(ctx context.Context) error {
 	err, cause := ctx.Err(), context.Cause(ctx)
 	if err == nil || errors.Is(cause, context.Canceled) || errors.Is(cause, context.DeadlineExceeded) {
 		return cause
@@ -160,7 +160,7 @@ func (c *Cluster) changedBy(req *wire.Request) *wire.Request {
 	if image == nil || image.byName[name] == nil {
 		return nil
 	}
-	return c.question([]string{name})
+	return c.metadataRequest([]string{name})
 }
 
 // DoOn asks one broker. A question whose connection ends, as when another one replaces it, is asked again; one that changes something must not be
@@ -220,7 +220,7 @@ func (c *Cluster) forward(ctx context.Context, to protocol.BrokerID, req *wire.R
 
 // Refresh asks one broker, the given one or else any, about some topics, or those in use if none is named.
 func (c *Cluster) Refresh(ctx context.Context, cn *conn.Conn, topics ...string) error {
-	_, err := c.query(ctx, cn, c.question(topics))
+	_, err := c.query(ctx, cn, c.metadataRequest(topics))
 	return err
 }
 
@@ -245,7 +245,7 @@ func (c *Cluster) query(ctx context.Context, cn *conn.Conn, q *wire.Request) (*w
 // RefreshAll asks every connected broker what Refresh asks one, at once. One answer is enough; the others get a moment, since one of them may know
 // more.
 func (c *Cluster) RefreshAll(ctx context.Context, topics ...string) error {
-	_, err := c.askAll(ctx, c.question(topics))
+	_, err := c.askAll(ctx, c.metadataRequest(topics))
 	return err
 }
 

@@ -10,24 +10,24 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// Stuck says that somebody waits for news of a leader until free is called: the brokers are asked for it, in case it got lost.
-func (c *Cluster) Stuck() (free func()) {
+// WatchLeaders says that somebody waits for news of a leader until free is called: the brokers are asked for it, in case it got lost.
+func (c *Cluster) WatchLeaders() (free func()) {
 	if c.stuck.Add(1) == 1 {
 		signal(c.held)
 	}
 	return func() { c.stuck.Add(-1) }
 }
 
-// Misled is Stuck for who heard from a broker that it does not lead, and not who does: the others are asked at once.
-func (c *Cluster) Misled() (free func()) {
-	free = c.Stuck()
+// LeaderUnknown is Stuck for who heard from a broker that it does not lead, and not who does: the others are asked at once.
+func (c *Cluster) LeaderUnknown() (free func()) {
+	free = c.WatchLeaders()
 	signal(c.lost)
 	return free
 }
 
-// escape has one more broker dialled if none of those that answered hears a majority. They may be cut off from the others: then they neither
+// dialPastMinority has one more broker dialled if none of those that answered hears a majority. They may be cut off from the others: then they neither
 // learn who leads now nor relay to it, and the connection that stands by may be a minute away.
-func (c *Cluster) escape(answers []*wire.Metadata) {
+func (c *Cluster) dialPastMinority(answers []*wire.Metadata) {
 	var unheard []protocol.BrokerID
 	for _, m := range answers {
 		unheard = unheard[:0]
@@ -57,10 +57,10 @@ func (c *Cluster) reseed() {
 			continue
 		}
 		again := func(ctx context.Context, heard func()) (*conn.Conn, error) {
-			return c.dial(ctx, seed, lonePatience, heard)
+			return c.dial(ctx, seed, singleDialTimeout, heard)
 		}
 		c.wg.Go(func() {
-			if cn, err := c.raceInTurn(c.ctx, func() []attempt { return []attempt{again} }); err == nil {
+			if cn, err := c.limitedRace(c.ctx, func() []dialFunc { return []dialFunc{again} }); err == nil {
 				c.adopt(cn)
 			}
 		})
@@ -73,10 +73,10 @@ func (p *peer) takeReseed(now time.Time) bool {
 	if now.Before(p.reseedAt) {
 		return false
 	}
-	if now.Sub(p.reseedAt) > 4*crowdPauseMax {
+	if now.Sub(p.reseedAt) > 4*maxOverloadBackoff {
 		p.reseeds = 0
 	}
-	p.reseedAt = now.Add(min(crowdPauseMax, crowdPause<<min(p.reseeds, 8)))
+	p.reseedAt = now.Add(min(maxOverloadBackoff, overloadBackoff<<min(p.reseeds, 8)))
 	p.reseeds++
 	return true
 }

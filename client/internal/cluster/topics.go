@@ -113,11 +113,11 @@ func (c *Cluster) runUsage() {
 		if wait(c.ctx, usageDelay) != nil {
 			return
 		}
-		c.tellUsage()
+		c.sendUsage()
 	}
 }
 
-func (c *Cluster) tellUsage() {
+func (c *Cluster) sendUsage() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	before := len(c.topics)
@@ -125,7 +125,7 @@ func (c *Cluster) tellUsage() {
 	if len(c.topics) < before && c.image != nil {
 		c.renew(*c.image)
 	}
-	next := subscriptionTo(slices.Sorted(maps.Keys(c.topics)))
+	next := metadataSubscription(slices.Sorted(maps.Keys(c.topics)))
 	if next.Named == c.subscribed.Named && slices.Equal(next.Topics, c.subscribed.Topics) {
 		return
 	}
@@ -137,16 +137,16 @@ func (c *Cluster) tellUsage() {
 	}
 }
 
-// subscriptionTo returns what brokers are asked for by who uses these topics.
-func subscriptionTo(names []string) *wire.MetadataSubscribe {
-	if !nameable(names) {
+// metadataSubscription returns what brokers are asked for by who uses these topics.
+func metadataSubscription(names []string) *wire.MetadataSubscribe {
+	if !fitsInFrame(names) {
 		return &wire.MetadataSubscribe{Changes: true}
 	}
 	return &wire.MetadataSubscribe{Changes: true, Named: true, Topics: names}
 }
 
-// nameable reports whether names fit into a frame.
-func nameable(names []string) bool {
+// fitsInFrame reports whether names fit into a frame.
+func fitsInFrame(names []string) bool {
 	size := 0
 	for _, n := range names {
 		size += len(n) + 3
@@ -154,14 +154,14 @@ func nameable(names []string) bool {
 	return size <= maxNamesBytes
 }
 
-// question asks for brokers and some topics; for those in use if none is named.
-func (c *Cluster) question(names []string) *wire.Request {
+// metadataRequest asks for brokers and some topics; for those in use if none is named.
+func (c *Cluster) metadataRequest(names []string) *wire.Request {
 	if len(names) == 0 {
 		c.mu.Lock()
 		names = slices.Collect(maps.Keys(c.topics))
 		c.mu.Unlock()
 	}
-	if !nameable(names) {
+	if !fitsInFrame(names) {
 		return &wire.Request{Metadata: &wire.MetadataRequest{}}
 	}
 	return &wire.Request{Metadata: &wire.MetadataRequest{Named: true, Topics: names}}

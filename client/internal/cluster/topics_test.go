@@ -20,15 +20,15 @@ func TestEachTopicCountsByItself(t *testing.T) {
 	c := offline()
 	c.Hold("u")
 	c.apply(&wire.Metadata{Version: 5, Named: true, Topics: []wire.TopicInfo{topic(1, "t", 1), topic(3, "not asked for", 1)}})
-	c.takeOver(&wire.MetadataChange{Version: 9, Topics: []wire.TopicInfo{topic(2, "u", 1)}}, nil)
-	c.takeOver(&wire.MetadataChange{Version: 7, Topics: []wire.TopicInfo{topic(1, "t", 2)}, GoneTopics: []string{"u"}}, nil)
+	c.merge(&wire.MetadataChange{Version: 9, Topics: []wire.TopicInfo{topic(2, "u", 1)}}, nil)
+	c.merge(&wire.MetadataChange{Version: 7, Topics: []wire.TopicInfo{topic(1, "t", 2)}, GoneTopics: []string{"u"}}, nil)
 	i, _ := c.Image()
 	require.True(t, i.Has(protocol.TopicPartition{Topic: 1, Partition: 1}), "newer than what was known of it, though not than everything")
 	require.True(t, i.Has(protocol.TopicPartition{Topic: 2}), "its version is older")
 	require.Len(t, i.byName, 2)
 
 	_, changed := c.Leader(protocol.TopicPartition{Topic: 2})
-	c.takeOver(&wire.MetadataChange{Version: 10, Topics: []wire.TopicInfo{topic(4, "u", 1)}}, nil)
+	c.merge(&wire.MetadataChange{Version: 10, Topics: []wire.TopicInfo{topic(4, "u", 1)}}, nil)
 	<-changed
 	i, _ = c.Image()
 	require.False(t, i.Has(protocol.TopicPartition{Topic: 2}), "another topic has its name")
@@ -48,9 +48,9 @@ func TestBrokersChange(t *testing.T) {
 		return ids
 	}
 	c.apply(&wire.Metadata{Version: 3, Named: true, Brokers: []wire.BrokerInfo{{ID: 1}, {ID: 2}}})
-	c.takeOver(&wire.MetadataChange{Version: 5, Brokers: []wire.BrokerInfo{{ID: 3}}, GoneBrokers: []protocol.BrokerID{1}}, nil)
+	c.merge(&wire.MetadataChange{Version: 5, Brokers: []wire.BrokerInfo{{ID: 3}}, GoneBrokers: []protocol.BrokerID{1}}, nil)
 	require.Equal(t, []protocol.BrokerID{2, 3}, brokers())
-	c.takeOver(&wire.MetadataChange{Version: 4, Brokers: []wire.BrokerInfo{{ID: 1}}}, nil)
+	c.merge(&wire.MetadataChange{Version: 4, Brokers: []wire.BrokerInfo{{ID: 1}}}, nil)
 	c.apply(&wire.Metadata{Version: 4, Named: true, Brokers: []wire.BrokerInfo{{ID: 1}, {ID: 2}}})
 	require.Equal(t, []protocol.BrokerID{2, 3}, brokers(), "both are older")
 }
@@ -58,18 +58,18 @@ func TestBrokersChange(t *testing.T) {
 // TestBrokersAreToldWhatIsInUse: and nothing is kept of what is not.
 func TestBrokersAreToldWhatIsInUse(t *testing.T) {
 	c := offline()
-	c.subscribed = subscriptionTo(nil)
+	c.subscribed = metadataSubscription(nil)
 	require.True(t, c.subscribed.Named)
 	c.apply(&wire.Metadata{Version: 5, Topics: []wire.TopicInfo{topic(1, "t", 1)}})
-	c.tellUsage()
+	c.sendUsage()
 	require.Equal(t, []string{"t"}, c.subscribed.Topics)
 	c.Hold("t")
 	c.Release("t")
 	before := c.subscribed
-	c.tellUsage()
+	c.sendUsage()
 	require.Same(t, before, c.subscribed, "no reason to tell anybody")
 	c.Release("t")
-	c.tellUsage()
+	c.sendUsage()
 	require.Empty(t, c.subscribed.Topics)
 	i, _ := c.Image()
 	_, known := i.Topic("t")
@@ -78,10 +78,10 @@ func TestBrokersAreToldWhatIsInUse(t *testing.T) {
 	for i := range protocol.MaxControlBytes / protocol.MaxNameBytes {
 		c.Hold(fmt.Sprintf("%s%04d", strings.Repeat("x", protocol.MaxNameBytes-4), i))
 	}
-	c.tellUsage()
+	c.sendUsage()
 	require.Equal(t, &wire.MetadataSubscribe{Changes: true}, c.subscribed, "their names do not fit into a frame")
-	require.Equal(t, &wire.MetadataRequest{}, c.question(nil).Metadata)
-	most := subscriptionTo(make([]string, maxNamesBytes/3))
+	require.Equal(t, &wire.MetadataRequest{}, c.metadataRequest(nil).Metadata)
+	most := metadataSubscription(make([]string, maxNamesBytes/3))
 	require.Less(t, len(most.Append(nil)), protocol.MaxControlBytes)
 }
 
@@ -94,7 +94,7 @@ func TestWhatIsKnownIsNoNews(t *testing.T) {
 		info.Partitions[0] = wire.PartitionInfo{Replicas: []protocol.BrokerID{1, 2}, Leader: 1, Epoch: protocol.Epoch(version)}
 		change(&info)
 		before, _ := c.Image()
-		c.takeOver(&wire.MetadataChange{Version: version, Topics: []wire.TopicInfo{info}}, nil)
+		c.merge(&wire.MetadataChange{Version: version, Topics: []wire.TopicInfo{info}}, nil)
 		after, _ := c.Image()
 		return after != before
 	}
@@ -120,9 +120,9 @@ func TestWhatIsKnownIsNoNews(t *testing.T) {
 func TestWhoIsAliveHasNoVersion(t *testing.T) {
 	c := offline()
 	c.apply(&wire.Metadata{Version: 5, Named: true, Brokers: []wire.BrokerInfo{{ID: 1}, {ID: 2}}})
-	c.takeOver(&wire.MetadataChange{Version: 9, Brokers: []wire.BrokerInfo{{ID: 1, Alive: true}}}, nil)
+	c.merge(&wire.MetadataChange{Version: 9, Brokers: []wire.BrokerInfo{{ID: 1, Alive: true}}}, nil)
 	before, _ := c.Image()
-	c.takeOver(&wire.MetadataChange{Version: 5, Brokers: []wire.BrokerInfo{{ID: 2, Listen: "as it was", Alive: true}, {ID: 3, Alive: true}}}, nil)
+	c.merge(&wire.MetadataChange{Version: 5, Brokers: []wire.BrokerInfo{{ID: 2, Listen: "as it was", Alive: true}, {ID: 3, Alive: true}}}, nil)
 	i, _ := c.Image()
 	require.Equal(t, []wire.BrokerInfo{{ID: 1, Alive: true}, {ID: 2, Alive: true}}, i.Brokers)
 	require.EqualValues(t, 9, i.Version)

@@ -16,27 +16,27 @@ const (
 )
 
 // connecting are the clients of this process that want a connection.
-var connecting = newTurns(runtime.GOMAXPROCS(0))
+var connecting = newDialLimiter(runtime.GOMAXPROCS(0))
 
-// turns lets clients begin to connect one after the other.
+// dialLimiter lets clients begin to connect one after the other.
 //
 // Begun together, the handshakes of a thousand clients would each take as long as all of them: QUIC would repeat their packets, other brokers would
 // be tried beside, and all would hold their memory at once. So the next ones begin when the process has done what was to do for those before, and
 // while few wait in the queues of brokers. A broker that does not answer holds nobody up.
-type turns struct {
+type dialLimiter struct {
 	begun  chan struct{} // an element for each client that has just begun
 	queued atomic.Int64  // clients that were answered less than busyStart ago, and are not connected
 	most   int64
 	fewer  chan struct{} // wakes those that wait for queued to fall
 }
 
-func newTurns(processors int) *turns {
-	return &turns{begun: make(chan struct{}, processors), fewer: make(chan struct{}, processors), most: queuedPerProcessor * int64(processors)}
+func newDialLimiter(processors int) *dialLimiter {
+	return &dialLimiter{begun: make(chan struct{}, processors), fewer: make(chan struct{}, processors), most: queuedPerProcessor * int64(processors)}
 }
 
 // await returns when a client may begin, which is at once unless many want to, or when ctx has ended. heard is to be called when a broker
 // has answered, over when the attempts have ended.
-func (t *turns) await(ctx context.Context) (heard, over func()) {
+func (t *dialLimiter) await(ctx context.Context) (heard, over func()) {
 	select {
 	case t.begun <- struct{}{}:
 		time.AfterFunc(nap, t.next)
@@ -61,13 +61,13 @@ func (t *turns) await(ctx context.Context) (heard, over func()) {
 	}
 }
 
-func (t *turns) dequeue() {
+func (t *dialLimiter) dequeue() {
 	t.queued.Add(-1)
 	signal(t.fewer)
 }
 
 // next ends a turn.
-func (t *turns) next() {
+func (t *dialLimiter) next() {
 	for t.queued.Load() >= t.most {
 		<-t.fewer
 	}

@@ -11,7 +11,7 @@ import (
 // TestTurns: clients wait for those that a broker keeps waiting, but not for ever, and never for those that nobody answers.
 func TestTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		turns := newTurns(1)
+		turns := newDialLimiter(1)
 		var queued []func()
 		begin := func(clients int, answered bool) time.Duration {
 			began := time.Now()

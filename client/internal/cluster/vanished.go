@@ -23,9 +23,9 @@ func (c *Cluster) Denied(ctx context.Context, may *wire.ExplainAccess) error {
 	return protocol.Errorf(protocol.CodeForbidden, "%s", resp.ExplainAccess.Reason)
 }
 
-// Vanished says why a topic is not there any more that somebody uses: it was deleted, or a right to it was taken away. It returns nil if the topic
+// ExplainMissing says why a topic is not there any more that somebody uses: it was deleted, or a right to it was taken away. It returns nil if the topic
 // is there after all, since the right was given back.
-func (c *Cluster) Vanished(ctx context.Context, tp protocol.TopicPartition, may *wire.ExplainAccess) error {
+func (c *Cluster) ExplainMissing(ctx context.Context, tp protocol.TopicPartition, may *wire.ExplainAccess) error {
 	if may != nil {
 		if err := c.Denied(ctx, may); err != nil {
 			return err

@@ -1,7 +1,7 @@
 // Package outbox is the queue of one producer on one partition as a value: records wait, are sealed
 // into batches with a fixed place in the producer's sequence, are in flight, and get a result.
 //
-// It does no I/O, reads no clock and starts no goroutine. A Box belongs to whoever holds its owner's
+// It does no I/O, reads no clock and starts no goroutine. A Queue belongs to whoever holds its owner's
 // lock.
 //
 //	Add -> pending -> Take -> (the owner encodes) -> Push -> in flight -> Ack

@@ -58,8 +58,8 @@ func (b *Batch) End() protocol.Sequence { return b.Base + protocol.Sequence(len(
 // keptItems is for how many items an empty queue keeps room: those of a full batch of small records.
 const keptItems = 4096
 
-// Box is the queue.
-type Box struct {
+// Queue is the queue.
+type Queue struct {
 	done    func(*Item)
 	added   uint64  // items so far; the index of the next
 	queue   []*Item // pending and cancelled items in order
@@ -76,10 +76,10 @@ type Box struct {
 
 // New returns an empty box. done is called with every item that has its result. Unless known, the first
 // sequence is what the first Accepted says; else it is 0.
-func New(known bool, done func(*Item)) *Box { return &Box{known: known, done: done} }
+func New(known bool, done func(*Item)) *Queue { return &Queue{known: known, done: done} }
 
 // Add queues an item and returns its index.
-func (b *Box) Add(it *Item) uint64 {
+func (b *Queue) Add(it *Item) uint64 {
 	it.index, it.state = b.added, pending
 	b.added++
 	b.waiting++
@@ -90,19 +90,19 @@ func (b *Box) Add(it *Item) uint64 {
 }
 
 // Added returns the index of the next item to be added.
-func (b *Box) Added() uint64 { return b.added }
+func (b *Queue) Added() uint64 { return b.added }
 
 // Unsealed returns how many items have no place in the sequence yet.
-func (b *Box) Unsealed() int { return b.Pending() + len(b.taken) }
+func (b *Queue) Unsealed() int { return b.Pending() + len(b.taken) }
 
 // PendingBytes returns the size of what is not sealed.
-func (b *Box) PendingBytes() int { return b.bytes }
+func (b *Queue) PendingBytes() int { return b.bytes }
 
 // Pending returns how many items are not sealed.
-func (b *Box) Pending() int { return len(b.queue) - b.dead }
+func (b *Queue) Pending() int { return len(b.queue) - b.dead }
 
 // FirstPending returns the index of the oldest item that is not sealed.
-func (b *Box) FirstPending() (uint64, bool) {
+func (b *Queue) FirstPending() (uint64, bool) {
 	b.trim()
 	if len(b.queue) == 0 {
 		return 0, false
@@ -111,7 +111,7 @@ func (b *Box) FirstPending() (uint64, bool) {
 }
 
 // trim drops cancelled items from the front.
-func (b *Box) trim() {
+func (b *Queue) trim() {
 	for len(b.queue) > 0 && b.queue[0].state == done {
 		b.queue[0] = nil
 		b.queue = b.queue[1:]
@@ -120,13 +120,13 @@ func (b *Box) trim() {
 }
 
 // Waiting returns how many items have no result yet.
-func (b *Box) Waiting() int { return b.waiting }
+func (b *Queue) Waiting() int { return b.waiting }
 
 // InFlight returns how many batches are sealed and not acknowledged.
-func (b *Box) InFlight() int { return len(b.flight) }
+func (b *Queue) InFlight() int { return len(b.flight) }
 
 // Oldest returns the oldest batch in flight, nil if there is none.
-func (b *Box) Oldest() *Batch {
+func (b *Queue) Oldest() *Batch {
 	if len(b.flight) == 0 {
 		return nil
 	}
@@ -135,7 +135,7 @@ func (b *Box) Oldest() *Batch {
 
 // Low returns an index below which every item is settled: it has its result and its batch is not in
 // flight any more.
-func (b *Box) Low() uint64 {
+func (b *Queue) Low() uint64 {
 	switch {
 	case len(b.flight) > 0:
 		return b.flight[0].Items[0].index
@@ -149,11 +149,11 @@ func (b *Box) Low() uint64 {
 }
 
 // Next returns the sequence of the next batch and whether it is known already.
-func (b *Box) Next() (protocol.Sequence, bool) { return b.next, b.known }
+func (b *Queue) Next() (protocol.Sequence, bool) { return b.next, b.known }
 
 // Take takes the oldest pending items, at least one and then as many as fit, for one batch. Push or
 // Drop follows. Items that are taken count as sealed.
-func (b *Box) Take(maxBytes, maxRecords int) []*Item {
+func (b *Queue) Take(maxBytes, maxRecords int) []*Item {
 	if !b.known || b.taken != nil {
 		panic("outbox: Take without a known sequence or twice")
 	}
@@ -180,7 +180,7 @@ func (b *Box) Take(maxBytes, maxRecords int) []*Item {
 }
 
 // fit returns up to where the queue goes into one batch, and how many items are pending there.
-func (b *Box) fit(maxBytes, maxRecords int) (end, count int) {
+func (b *Queue) fit(maxBytes, maxRecords int) (end, count int) {
 	for size := 0; end < len(b.queue) && count < maxRecords; end++ {
 		if it := b.queue[end]; it.state == pending {
 			if size += it.Size; count > 0 && size > maxBytes {
@@ -193,14 +193,14 @@ func (b *Box) fit(maxBytes, maxRecords int) (end, count int) {
 }
 
 // Push makes the taken items a batch in flight with the encoded frame.
-func (b *Box) Push(frame []byte, now time.Time) {
+func (b *Queue) Push(frame []byte, now time.Time) {
 	b.flight = append(b.flight, &Batch{Base: b.next, Frame: frame, Items: b.taken, Sealed: now})
 	b.next += protocol.Sequence(len(b.taken))
 	b.taken = nil
 }
 
 // Untake puts the taken items back to the front of the queue.
-func (b *Box) Untake() {
+func (b *Queue) Untake() {
 	for _, it := range b.taken {
 		if it.state == sealed {
 			it.state = pending
@@ -214,7 +214,7 @@ func (b *Box) Untake() {
 }
 
 // Drop gives up the taken items; they use no sequence.
-func (b *Box) Drop(err error) {
+func (b *Queue) Drop(err error) {
 	taken := b.taken
 	b.taken = nil
 	for _, it := range taken {
@@ -224,7 +224,7 @@ func (b *Box) Drop(err error) {
 
 // Unsent returns the next batch to send on the present stream, nil if there is none, and counts it as
 // sent.
-func (b *Box) Unsent() *Batch {
+func (b *Queue) Unsent() *Batch {
 	if b.sent == len(b.flight) {
 		return nil
 	}
@@ -235,7 +235,7 @@ func (b *Box) Unsent() *Batch {
 }
 
 // PeekUnsent is Unsent without sending.
-func (b *Box) PeekUnsent() *Batch {
+func (b *Queue) PeekUnsent() *Batch {
 	if b.sent == len(b.flight) {
 		return nil
 	}
@@ -244,10 +244,10 @@ func (b *Box) PeekUnsent() *Batch {
 
 // Reopen begins a new stream. What is in flight will be sent again, also what the partition has: it answers with the
 // offset.
-func (b *Box) Reopen() { b.sent = 0 }
+func (b *Queue) Reopen() { b.sent = 0 }
 
 // Accepted is what the partition says of itself on a new stream: next is the first sequence that it has not appended.
-func (b *Box) Accepted(next protocol.Sequence) error {
+func (b *Queue) Accepted(next protocol.Sequence) error {
 	if !b.known {
 		b.next, b.known = next, true
 		return nil
@@ -273,7 +273,7 @@ func (b *Box) Accepted(next protocol.Sequence) error {
 
 // Ack settles the oldest batch in flight. It returns the batch, or an error if the acknowledgement is
 // not for it.
-func (b *Box) Ack(base protocol.Sequence, count uint32, r Result) (*Batch, error) {
+func (b *Queue) Ack(base protocol.Sequence, count uint32, r Result) (*Batch, error) {
 	if b.sent == 0 {
 		return nil, fmt.Errorf("acknowledgement of sequence %d, nothing was sent", base)
 	}
@@ -294,7 +294,7 @@ func (b *Box) Ack(base protocol.Sequence, count uint32, r Result) (*Batch, error
 }
 
 // finish gives an item its result unless it has one.
-func (b *Box) finish(it *Item, r Result) {
+func (b *Queue) finish(it *Item, r Result) {
 	if it.state == done {
 		return
 	}
@@ -304,7 +304,7 @@ func (b *Box) finish(it *Item, r Result) {
 }
 
 // Cancel ends the wait for one item.
-func (b *Box) Cancel(it *Item, err error) {
+func (b *Queue) Cancel(it *Item, err error) {
 	switch it.state {
 	case pending:
 		b.bytes -= it.Size
@@ -318,14 +318,14 @@ func (b *Box) Cancel(it *Item, err error) {
 }
 
 // Expire gives up the items that were added at t or before and are not sealed.
-func (b *Box) Expire(t time.Time, err error) {
+func (b *Queue) Expire(t time.Time, err error) {
 	for since := b.OldestPending(); !since.IsZero() && !since.After(t); since = b.OldestPending() {
 		b.Cancel(b.queue[0], err)
 	}
 }
 
 // OldestPending returns when the oldest item was added that is not sealed; zero if there is none, or if it does not expire.
-func (b *Box) OldestPending() time.Time {
+func (b *Queue) OldestPending() time.Time {
 	b.trim()
 	if len(b.queue) == 0 {
 		return time.Time{}
@@ -334,7 +334,7 @@ func (b *Box) OldestPending() time.Time {
 }
 
 // CancelAll cancels every item whose caller's context is identified by ch, in order.
-func (b *Box) CancelAll(ch <-chan struct{}, err error) {
+func (b *Queue) CancelAll(ch <-chan struct{}, err error) {
 	for _, f := range b.flight {
 		b.cancelIn(f.Items, ch, err)
 	}
@@ -343,7 +343,7 @@ func (b *Box) CancelAll(ch <-chan struct{}, err error) {
 	b.cancelIn(append([]*Item(nil), b.queue...), ch, err)
 }
 
-func (b *Box) cancelIn(items []*Item, ch <-chan struct{}, err error) {
+func (b *Queue) cancelIn(items []*Item, ch <-chan struct{}, err error) {
 	for _, it := range items {
 		if it.Cancel == ch {
 			b.Cancel(it, err)
@@ -353,7 +353,7 @@ func (b *Box) cancelIn(items []*Item, ch <-chan struct{}, err error) {
 
 // compact drops cancelled items when they are the greater part, so that they cost no memory while the
 // partition stands still.
-func (b *Box) compact() {
+func (b *Queue) compact() {
 	if b.dead <= len(b.queue)/2 {
 		return
 	}
@@ -370,7 +370,7 @@ func (b *Box) compact() {
 // FailSealed gives up every batch in flight. Those never sent are not in the log. For the others it
 // depends: definite says that the oldest one is not in the log; then nothing behind it can be, because
 // of the gap, unless it was sent more than once.
-func (b *Box) FailSealed(definite bool, err error) {
+func (b *Queue) FailSealed(definite bool, err error) {
 	flight := b.flight
 	b.flight, b.sent = nil, 0
 	definite = definite && (len(flight) == 0 || flight[0].Attempts <= 1)
@@ -387,7 +387,7 @@ func (b *Box) FailSealed(definite bool, err error) {
 
 // Renew begins a new sequence at 0, for a new identity. Nothing may be in flight; items that are taken
 // must be put back, since they were taken for the old one.
-func (b *Box) Renew() {
+func (b *Queue) Renew() {
 	if len(b.flight) > 0 {
 		panic("outbox: Renew with batches in flight")
 	}
@@ -395,7 +395,7 @@ func (b *Box) Renew() {
 }
 
 // FailAll gives up everything.
-func (b *Box) FailAll(definite bool, err error) {
+func (b *Queue) FailAll(definite bool, err error) {
 	b.FailSealed(definite, err)
 	queue := b.queue
 	b.queue, b.dead, b.bytes = nil, 0, 0

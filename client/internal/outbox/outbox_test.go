@@ -19,7 +19,7 @@ var errTest = errors.New("test")
 // as Tag; log[i] is the number of the record at sequence i.
 type world struct {
 	t       *rapid.T
-	box     *Box
+	box     *Queue
 	added   int
 	done    map[int]Result
 	order   []int // numbers in the order of their results
@@ -191,7 +191,7 @@ func (w *world) finish(t *rapid.T) {
 }
 
 func TestOutcomes(t *testing.T) {
-	setup := func() (*Box, map[int]Result) {
+	setup := func() (*Queue, map[int]Result) {
 		done := map[int]Result{}
 		b := New(true, func(it *Item) { done[it.Tag.(int)] = it.Result })
 		for i := range 3 {

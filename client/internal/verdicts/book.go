@@ -37,15 +37,15 @@ func (i *Item) part(from, to protocol.Offset) Item {
 	return p
 }
 
-// Book holds the verdicts of one worker. The zero value is ready.
-type Book struct {
+// Tracker holds the verdicts of one worker. The zero value is ready.
+type Tracker struct {
 	waiting map[protocol.Partition][]Item
 	round   uint64         // the present one
 	open    map[uint64]int // messages that are not settled, by round
 }
 
-// Say adds a verdict. until is how long the lease holds at least.
-func (b *Book) Say(s wire.Settlement, until time.Time) {
+// Add adds a verdict. until is how long the lease holds at least.
+func (b *Tracker) Add(s wire.Settlement, until time.Time) {
 	if b.open == nil {
 		b.open, b.waiting = make(map[uint64]int), make(map[protocol.Partition][]Item)
 	}
@@ -53,7 +53,7 @@ func (b *Book) Say(s wire.Settlement, until time.Time) {
 	b.put(Item{Settlement: s, Until: until, round: b.round})
 }
 
-func (b *Book) put(i Item) {
+func (b *Tracker) put(i Item) {
 	list := b.waiting[i.Partition]
 	if n := len(list); n == 0 || !list[n-1].join(&i) {
 		b.waiting[i.Partition] = append(list, i)
@@ -89,10 +89,10 @@ func compareBool(x, y bool) int {
 }
 
 // Partitions yields those on whose messages verdicts wait.
-func (b *Book) Partitions() iter.Seq[protocol.Partition] { return maps.Keys(b.waiting) }
+func (b *Tracker) Partitions() iter.Seq[protocol.Partition] { return maps.Keys(b.waiting) }
 
 // Take appends the verdicts on a partition's messages to items. They are owed an answer from then on: see Answer and Return.
-func (b *Book) Take(items []Item, p protocol.Partition) []Item {
+func (b *Tracker) Take(items []Item, p protocol.Partition) []Item {
 	list := b.waiting[p]
 	delete(b.waiting, p)
 	if len(list) < 2 {
@@ -123,7 +123,7 @@ func Cut(items []Item) (first, rest []Item) {
 }
 
 // Return puts back what was taken and will not be answered: it is to be sent again.
-func (b *Book) Return(items []Item) {
+func (b *Tracker) Return(items []Item) {
 	for _, i := range items {
 		if i.Verdict != wire.VerdictExtend {
 			i.again = true
@@ -135,7 +135,7 @@ func (b *Book) Return(items []Item) {
 // Answer notes that a broker has answered what was taken, and which of it did not count. tell is called for each of those whose lease
 // had ended, and for all that extend a lease, with the code of the answer, 0 if it counted. What is to be said again waits again: then
 // retry is true.
-func (b *Book) Answer(items []Item, refused []wire.StaleJobs, now time.Time, tell func(*Item, protocol.Code)) (retry bool) {
+func (b *Tracker) Answer(items []Item, refused []wire.StaleJobs, now time.Time, tell func(*Item, protocol.Code)) (retry bool) {
 	slices.SortFunc(refused, func(x, y wire.StaleJobs) int {
 		return cmp.Or(cmp.Compare(x.Partition, y.Partition), cmp.Compare(x.From, y.From))
 	})
@@ -194,13 +194,13 @@ func split(i *Item, refused []wire.StaleJobs, longest uint32, each func(*Item, p
 }
 
 // EndRound ends a round and returns its number: what is said from now on does not belong to it.
-func (b *Book) EndRound() uint64 {
+func (b *Tracker) EndRound() uint64 {
 	b.round++
 	return b.round - 1
 }
 
 // Settled reports whether everything that was said until the end of a round is settled.
-func (b *Book) Settled(round uint64) bool {
+func (b *Tracker) Settled(round uint64) bool {
 	for r := range b.open {
 		if r <= round {
 			return false

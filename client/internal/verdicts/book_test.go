@@ -21,7 +21,7 @@ type fate struct {
 // is over exactly when those that were said in it are.
 func TestBook(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var b Book
+		var b Tracker
 		now := time.Now()
 		said := map[protocol.TopicPartition]map[protocol.Offset]*fate{}
 		var flights [][]Item
@@ -54,7 +54,7 @@ func TestBook(t *testing.T) {
 				}
 				if said[tp][o] == nil {
 					said[tp][o] = &fate{round: b.round}
-					b.Say(wire.Settlement{Partition: p, From: o, Count: 1, Lease: 1 + protocol.Lease(o%2), Verdict: wire.VerdictAck}, now)
+					b.Add(wire.Settlement{Partition: p, From: o, Count: 1, Lease: 1 + protocol.Lease(o%2), Verdict: wire.VerdictAck}, now)
 				}
 			case 3:
 				flights = append(flights, b.Take(nil, p))
@@ -85,12 +85,12 @@ func TestBook(t *testing.T) {
 
 // TestTakeMerges: messages in a row are one item, in whatever order they were said.
 func TestTakeMerges(t *testing.T) {
-	var b Book
+	var b Tracker
 	now := time.Now()
 	for _, o := range []protocol.Offset{5, 3, 4, 1, 8, 2} {
-		b.Say(wire.Settlement{From: o, Count: 1, Lease: 1, Verdict: wire.VerdictAck}, now.Add(time.Duration(o)))
+		b.Add(wire.Settlement{From: o, Count: 1, Lease: 1, Verdict: wire.VerdictAck}, now.Add(time.Duration(o)))
 	}
-	b.Say(wire.Settlement{From: 6, Count: 1, Lease: 1, Verdict: wire.VerdictNack}, now)
+	b.Add(wire.Settlement{From: 6, Count: 1, Lease: 1, Verdict: wire.VerdictNack}, now)
 	items := b.Take(nil, 0)
 	require.Len(t, items, 3)
 	require.Equal(t, wire.Settlement{From: 1, Count: 5, Lease: 1, Verdict: wire.VerdictAck}, items[0].Settlement)
@@ -113,8 +113,8 @@ func TestStale(t *testing.T) {
 		"an ack again, which would have ended them": {true, now.Add(time.Second), 2, wire.VerdictAck},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var b Book
-			b.Say(wire.Settlement{From: 10, Count: 5, Lease: 7, Verdict: c.verdict}, c.until)
+			var b Tracker
+			b.Add(wire.Settlement{From: 10, Count: 5, Lease: 7, Verdict: c.verdict}, c.until)
 			items := b.Take(nil, 0)
 			if c.lost {
 				b.Return(items)

@@ -1,6 +1,6 @@
 // Package verdicts keeps what a worker has said of its messages until brokers have committed it.
 //
-// It does no I/O, reads no clock and starts no goroutine. A Book belongs to whoever holds its owner's lock.
+// It does no I/O, reads no clock and starts no goroutine. A Tracker belongs to whoever holds its owner's lock.
 //
 // Invariants:
 //

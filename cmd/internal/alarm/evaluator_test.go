@@ -69,7 +69,7 @@ func dead(ids ...protocol.BrokerID) []health.Finding {
 	}
 	for _, b := range c.Brokers {
 		if b.Err == nil {
-			ailing := []client.AilingPartition{{Topic: 1, Partition: 1, Brokers: ids}}
+			ailing := []client.UnhealthyPartition{{Topic: 1, Partition: 1, Brokers: ids}}
 			leader := health.Find(c.Brokers, b.ID)
 			leader.Behind, leader.BehindTotal = ailing, 1
 		}
@@ -87,7 +87,7 @@ func TestADeadBrokerIsOneAlarm(t *testing.T) {
 	require.Len(t, standing[0].Consequences, len(found)-1)
 
 	c := healthtest.Healthy() // it is back, and its replicas catch up
-	c.Brokers[0].Behind, c.Brokers[0].BehindTotal = []client.AilingPartition{{Topic: 1, Partition: 1, Brokers: []protocol.BrokerID{3}}}, 1
+	c.Brokers[0].Behind, c.Brokers[0].BehindTotal = []client.UnhealthyPartition{{Topic: 1, Partition: 1, Brokers: []protocol.BrokerID{3}}}, 1
 	require.Equal(t, "", p.see(8*time.Second, c.Diagnose()...))
 	require.Equal(t, "cleared broker/3/broker_unreachable major", p.see(time.Hour))
 	require.Empty(t, p.book.Active())
@@ -314,7 +314,7 @@ func TestADeadBrokerClearsNothing(t *testing.T) {
 func TestOneBrokerReturnsAndAnotherDies(t *testing.T) {
 	c := healthtest.Healthy()
 	healthtest.Kill(c, 3, time.Minute)
-	c.Brokers[0].Behind, c.Brokers[0].BehindTotal = []client.AilingPartition{{Topic: 1, Partition: 1, Brokers: []protocol.BrokerID{2, 3}}}, 1
+	c.Brokers[0].Behind, c.Brokers[0].BehindTotal = []client.UnhealthyPartition{{Topic: 1, Partition: 1, Brokers: []protocol.BrokerID{2, 3}}}, 1
 	all := rootCauses(c.Diagnose(), []Condition{{Resource: "broker/2", Type: unreachable}})
 	require.Len(t, all, 1)
 	require.True(t, slices.ContainsFunc(all[0].consequences, func(c Condition) bool { return c.Type == "under_replicated" }))

@@ -314,7 +314,7 @@ func (c *Snapshot) hasLeader(tp protocol.TopicPartition) bool {
 	for _, id := range replicas {
 		switch b := Find(c.Brokers, id); {
 		case b == nil || b.Err != nil:
-		case b.Missing > 0 || b.LeaderlessTotal > len(b.Leaderless) || slices.ContainsFunc(b.Leaderless, func(p client.AilingPartition) bool {
+		case b.Missing > 0 || b.LeaderlessTotal > len(b.Leaderless) || slices.ContainsFunc(b.Leaderless, func(p client.UnhealthyPartition) bool {
 			return p.Topic == tp.Topic && p.Partition == tp.Partition
 		}):
 			missing++

@@ -41,7 +41,7 @@ var problemTexts = map[protocol.Problem]problemText{
 
 // problems reports what the brokers know of subscriptions besides that they are stuck.
 func (c *Snapshot) problems() []Finding {
-	cases, totals := map[protocol.Problem][]client.HeldSubscription{}, map[protocol.Problem]int{}
+	cases, totals := map[protocol.Problem][]client.StalledSubscription{}, map[protocol.Problem]int{}
 	for _, b := range c.responding() {
 		for _, l := range b.Problems {
 			cases[l.Kind] = append(cases[l.Kind], l.Cases...)
@@ -54,7 +54,7 @@ func (c *Snapshot) problems() []Finding {
 		if !known {
 			t = problemText{severity: Warning, text: "A broker reports a problem that this tool does not know: ", toDo: "Use the tool of the brokers' release."}
 		}
-		found = append(found, c.perSubscription(cases[kind], clusterFinding(t.severity, string(kind), t.text, t.toDo), func(h client.HeldSubscription) string {
+		found = append(found, c.perSubscription(cases[kind], clusterFinding(t.severity, string(kind), t.text, t.toDo), func(h client.StalledSubscription) string {
 			place := strings.TrimPrefix(h.Subscription+" on "+c.placeOf(h), " on ")
 			if t.counted != "" {
 				return fmt.Sprintf("%s, %s in %v, most recently %s", place, phrase.Plural(int(h.Records), t.counted), h.For.Round(time.Second), h.Why)

@@ -18,7 +18,7 @@ const maxSubscriptions = 20
 // stalledSubscriptions finds subscriptions that make no progress or have another problem.
 func (c *Snapshot) stalledSubscriptions() []Finding {
 	unnamed := 0
-	var exclusive, shared []client.HeldSubscription
+	var exclusive, shared []client.StalledSubscription
 	for _, b := range c.responding() {
 		unnamed += b.HeldTotal - len(b.Held)
 		for _, h := range b.Held {
@@ -33,13 +33,13 @@ func (c *Snapshot) stalledSubscriptions() []Finding {
 		c.perSubscription(exclusive, clusterFinding(Warning, "subscriptions_held", "Subscriptions have consumers and acknowledge nothing: ",
 			"The record at that offset was not acknowledged, so the subscription would begin again with it: look at what the consumer does with it. "+
 				"To skip it, stop the consumers and run `trunkline subscription seek TOPIC SUBSCRIPTION --partitions N --shift 1`."),
-			func(h client.HeldSubscription) string {
+			func(h client.StalledSubscription) string {
 				return fmt.Sprintf("%s on %s at offset %d for %v, with %s waiting (%s)", h.Subscription, c.placeOf(h), h.Cursor,
 					h.For.Round(time.Second), phrase.Plural(int(h.Records), "record"), consumerOf(h))
 			}),
 		c.perSubscription(shared, clusterFinding(Warning, "shared_subscriptions_held", "Shared subscriptions make no progress: ",
 			"`trunkline subscription describe TOPIC SUBSCRIPTION` shows what its messages wait for."),
-			func(h client.HeldSubscription) string {
+			func(h client.StalledSubscription) string {
 				return fmt.Sprintf("%s on %s for %v: %s", h.Subscription, c.placeOf(h), h.For.Round(time.Second), h.Why)
 			}),
 		c.problems())
@@ -52,14 +52,14 @@ func (c *Snapshot) stalledSubscriptions() []Finding {
 
 // perSubscription completes a copy of template for each subscription, so that a second one raises an alarm of its own. The oldest come first,
 // which keeps their alarms stable at the bound.
-func (c *Snapshot) perSubscription(all []client.HeldSubscription, template Finding, describe func(client.HeldSubscription) string) []Finding {
-	slices.SortStableFunc(all, func(a, b client.HeldSubscription) int { return cmp.Compare(b.For, a.For) })
+func (c *Snapshot) perSubscription(all []client.StalledSubscription, template Finding, describe func(client.StalledSubscription) string) []Finding {
+	slices.SortStableFunc(all, func(a, b client.StalledSubscription) int { return cmp.Compare(b.For, a.For) })
 	topics := map[protocol.TopicID]string{}
 	for _, t := range c.Topics {
 		topics[t.ID] = t.Name
 	}
 	var order []string
-	groups := map[string][]client.HeldSubscription{}
+	groups := map[string][]client.StalledSubscription{}
 	for _, h := range all {
 		resource := "subscription/" + cmp.Or(topics[h.Topic], fmt.Sprint(h.Topic)) + "/" + h.Subscription
 		if h.Subscription == "" {
@@ -83,7 +83,7 @@ func (c *Snapshot) perSubscription(all []client.HeldSubscription, template Findi
 }
 
 // describeOldest says of the subscriptions that were held up for longest what of says, and how many others there are.
-func describeOldest(all []client.HeldSubscription, of func(client.HeldSubscription) string) string {
+func describeOldest(all []client.StalledSubscription, of func(client.StalledSubscription) string) string {
 	const most = 5
 	var words []string
 	for _, h := range all[:min(len(all), most)] {
@@ -95,11 +95,11 @@ func describeOldest(all []client.HeldSubscription, of func(client.HeldSubscripti
 	return strings.Join(words, "; ") + "."
 }
 
-func (c *Snapshot) placeOf(h client.HeldSubscription) string {
+func (c *Snapshot) placeOf(h client.StalledSubscription) string {
 	return c.Names([]protocol.TopicPartition{{Topic: h.Topic, Partition: h.Partition}})
 }
 
-func consumerOf(h client.HeldSubscription) string {
+func consumerOf(h client.StalledSubscription) string {
 	if h.Consumer == "" {
 		return "its consumers come and go"
 	}

@@ -12,10 +12,10 @@ import (
 
 func TestEachSubscriptionHasAFindingUpToABound(t *testing.T) {
 	b := client.BrokerStatus{Problems: []client.ProblemList{
-		{Kind: protocol.ProblemRecordsLost, Cases: []client.HeldSubscription{{Topic: 1, Subscription: "billing"}}, Total: 1},
+		{Kind: protocol.ProblemRecordsLost, Cases: []client.StalledSubscription{{Topic: 1, Subscription: "billing"}}, Total: 1},
 	}}
 	for i := range 2 * (maxSubscriptions + 3) {
-		b.Held = append(b.Held, client.HeldSubscription{Topic: 1, Partition: protocol.Partition(i % 2), Subscription: fmt.Sprint("s", i/2)})
+		b.Held = append(b.Held, client.StalledSubscription{Topic: 1, Partition: protocol.Partition(i % 2), Subscription: fmt.Sprint("s", i/2)})
 	}
 	b.HeldTotal = len(b.Held) + 4
 	found := (&Snapshot{Brokers: []client.BrokerStatus{b}, Topics: []client.Topic{{ID: 1, Name: "calls"}}}).stalledSubscriptions()
@@ -28,7 +28,7 @@ func TestEachSubscriptionHasAFindingUpToABound(t *testing.T) {
 
 func TestProblemsBecomeFindings(t *testing.T) {
 	one := func(kind protocol.Problem, subscription string, total int) client.ProblemList {
-		return client.ProblemList{Kind: kind, Cases: []client.HeldSubscription{{Topic: 1, Subscription: subscription, Records: 2, Why: "why"}}, Total: total}
+		return client.ProblemList{Kind: kind, Cases: []client.StalledSubscription{{Topic: 1, Subscription: subscription, Records: 2, Why: "why"}}, Total: total}
 	}
 	b := client.BrokerStatus{Problems: []client.ProblemList{
 		one(protocol.ProblemAlarmsSkipped, "webhook", 1), one("future", "s", 1), one(protocol.ProblemNoWorkers, "s", 4), one(protocol.ProblemReceiptsDropped, "", 1),
@@ -58,7 +58,7 @@ func TestASecondDrainedBrokerIsNamed(t *testing.T) {
 }
 
 func TestNamedAndCountedPartitionsAddUp(t *testing.T) {
-	b := client.BrokerStatus{Behind: make([]client.AilingPartition, 100), BehindTotal: 250}
+	b := client.BrokerStatus{Behind: make([]client.UnhealthyPartition, 100), BehindTotal: 250}
 	text := (&Snapshot{Brokers: []client.BrokerStatus{b}}).underReplicated()[0].Text
 	require.Contains(t, text, "250 partitions")
 	require.Contains(t, text, "and 245 more")

@@ -74,7 +74,7 @@ func TestHealthAsksAgainWhileABrokerPauses(t *testing.T) {
 
 // TestFindings changes one thing of a healthy cluster each and reads what is said of it.
 func TestFindings(t *testing.T) {
-	ailing := []client.AilingPartition{{Topic: 1, Partition: 2, Brokers: []protocol.BrokerID{3}}}
+	ailing := []client.UnhealthyPartition{{Topic: 1, Partition: 2, Brokers: []protocol.BrokerID{3}}}
 	for _, tc := range []struct {
 		name     string
 		change   func(*health.Snapshot)
@@ -95,12 +95,12 @@ func TestFindings(t *testing.T) {
 		}, "two_clusters", health.Critical, "broker 7 of the other one knows broker 3 with another data directory"},
 		{"held up", func(c *health.Snapshot) {
 			c.Brokers[0].HeldTotal = 1
-			c.Brokers[0].Held = []client.HeldSubscription{{Topic: 1, Partition: 2, Subscription: "billing", Cursor: 41, Records: 9, For: 2 * time.Minute, Consumer: "a"}}
+			c.Brokers[0].Held = []client.StalledSubscription{{Topic: 1, Partition: 2, Subscription: "billing", Cursor: 41, Records: 9, For: 2 * time.Minute, Consumer: "a"}}
 		}, "subscriptions_held", health.Warning,
 			"Subscriptions have consumers and acknowledge nothing: billing on calls/2 at offset 41 for 2m0s, with 9 records waiting (consumer a)."},
 		{"shared, held up", func(c *health.Snapshot) {
 			c.Brokers[0].HeldTotal = 1
-			c.Brokers[0].Held = []client.HeldSubscription{{Topic: 1, Partition: 2, Subscription: "sms", For: time.Minute, Why: "there is no topic dead"}}
+			c.Brokers[0].Held = []client.StalledSubscription{{Topic: 1, Partition: 2, Subscription: "sms", For: time.Minute, Why: "there is no topic dead"}}
 		}, "shared_subscriptions_held", health.Warning, "Shared subscriptions make no progress: sms on calls/2 for 1m0s: there is no topic dead."},
 		{"dead, no other broker", func(c *health.Snapshot) { healthtest.Kill(c, 3, 41*time.Second) }, "broker_dead", health.Warning,
 			"Start it again. 4 of its 4 replicas cannot be re-replicated: there is no active broker to take them"},
@@ -279,7 +279,7 @@ func TestWhatIsLostIsNotSaidToBeAtRisk(t *testing.T) {
 	healthtest.Kill(c, 3, time.Second)
 	gone := []protocol.BrokerID{2, 3}
 	b := &c.Brokers[0]
-	b.Behind, b.BehindTotal, b.LastStraw = []client.AilingPartition{{Brokers: gone}, {Topic: 1, Brokers: gone}}, 2, 2
+	b.Behind, b.BehindTotal, b.LastStraw = []client.UnhealthyPartition{{Brokers: gone}, {Topic: 1, Brokers: gone}}, 2, 2
 	var codes []string
 	for _, f := range c.Diagnose() {
 		codes = append(codes, f.Code)
@@ -291,7 +291,7 @@ func TestALinkThatIsDownStopsNoPartition(t *testing.T) {
 	c := healthtest.Healthy()
 	c.Brokers[0].Peers[1] = client.PeerStatus{Broker: 3, State: "suspect", Silent: 9 * time.Second}
 	c.Brokers[2].Peers[0] = client.PeerStatus{Broker: 1, State: "suspect", Silent: 9 * time.Second}
-	ailing := []client.AilingPartition{{Topic: c.Topics[0].ID, Partition: 2, Brokers: []protocol.BrokerID{3}}}
+	ailing := []client.UnhealthyPartition{{Topic: c.Topics[0].ID, Partition: 2, Brokers: []protocol.BrokerID{3}}}
 	c.Brokers[0].Behind, c.Brokers[0].BehindTotal, c.Brokers[2].Leaderless = ailing, 1, ailing
 	var codes []string
 	for _, f := range c.Diagnose() {
