@@ -177,13 +177,3 @@ func (c *Client) topicIn(ctx context.Context, view protocol.BrokerID, name strin
 	c.cluster.Hold(name)
 	return &resp.Metadata.Topics[i], nil
 }
-
-func (s *BrokerStatus) fillReplicas(w *wire.ClusterStatus) {
-	s.DivergedTotal, s.RecoveringTotal, s.OfflineTotal = int(w.DivergedTotal), int(w.RecoveringTotal), int(w.OfflineTotal)
-	for _, d := range w.Diverged {
-		s.Diverged = append(s.Diverged, DivergedReplica(d))
-	}
-	for _, r := range w.Recovering {
-		s.Recovering = append(s.Recovering, RecoveringReplica(r))
-	}
-}

@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -10,6 +11,49 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
+
+// SubscriptionState is the cursor of a subscription on one partition.
+type SubscriptionState struct {
+	Subscription string
+	Partition    protocol.Partition
+	Cursor       protocol.Offset
+	Activation   protocol.Activation
+	Active       string // consumer, empty if none
+	Consumers    []string
+	// Oldest is how long ago the first record that is not acknowledged was published; 0: there is none, or the broker's release does not tell.
+	Oldest time.Duration
+	Queue  *QueueState // nil: the subscription is exclusive
+	// DeadLetterTopic is that of a shared subscription's policy; empty: there is none, or the broker does not tell.
+	DeadLetterTopic string
+	// Policy is that of a shared subscription. It is nil if none was set, or if the broker's release does not report it.
+	Policy *JobPolicy
+	// PolicyAuthor is the Author of PolicyInfo. Only clients that may observe the cluster get it.
+	PolicyAuthor string
+}
+
+// QueueState counts the messages of a shared subscription on one partition, or on several.
+type QueueState struct {
+	Waiting      uint64 // not handed out yet
+	Held         uint64 // workers have them
+	Delayed      uint64 // were tried, and wait for another attempt
+	Letters      uint64 // have ended, and a dead letter or a receipt is still to be sent
+	Final        uint64 // above the cursor, and need nothing more
+	ParkedKeys   int
+	MostAttempts int // of one message that is not final
+}
+
+// Open returns how many messages are not done yet.
+func (s *QueueState) Open() uint64 { return s.Waiting + s.Held + s.Delayed + s.Letters }
+
+func (s *QueueState) add(o *QueueState) {
+	s.Waiting += o.Waiting
+	s.Held += o.Held
+	s.Delayed += o.Delayed
+	s.Letters += o.Letters
+	s.Final += o.Final
+	s.ParkedKeys += o.ParkedKeys
+	s.MostAttempts = max(s.MostAttempts, o.MostAttempts)
+}
 
 // Subscriptions lists the cursors of a topic, by subscription and partition. It fails if a leader does
 // not answer within two seconds, since the list would not be whole.
@@ -164,5 +208,215 @@ func jobPolicy(p *wire.Policy) *JobPolicy {
 	return &JobPolicy{
 		Lease: ms(p.LeaseMillis), Ordered: p.Ordered, MaxAttempts: int(p.MaxAttempts),
 		MinDelay: ms(p.MinDelayMillis), MaxDelay: ms(p.MaxDelayMillis), DeadLetterTopic: p.DeadLetterTo,
+	}
+}
+
+// SubscriptionLag is how far a subscription is behind.
+type SubscriptionLag struct {
+	Subscription string
+	Records      uint64 // that are not acknowledged yet, on all partitions
+	Active       int    // partitions that a consumer has
+	Partitions   []PartitionLag
+	Oldest       time.Duration // since the first of these records was published; 0: there is none, or the brokers' release does not tell
+	Consumers    []string      // that are connected, by name; workers, if it is shared
+	Queue        *QueueState   // of all partitions; nil: the subscription is exclusive
+	// DeadLetterTopic is that of a shared subscription's policy; empty: there is none, or the brokers do not tell.
+	DeadLetterTopic string
+}
+
+// PartitionLag is the same on one partition.
+type PartitionLag struct {
+	Partition protocol.Partition
+	Cursor    protocol.Offset // everything below is acknowledged, or removed
+	End       protocol.Offset // of the log
+	Active    string          // consumer, empty if none
+	Oldest    time.Duration   // since the record at Cursor was published; 0: there is none, or the leader's release does not tell
+	Queue     *QueueState     // nil: the subscription is exclusive
+}
+
+// Records returns how many records are not acknowledged yet.
+func (l PartitionLag) Records() uint64 {
+	if l.Queue != nil {
+		return l.Queue.Open()
+	}
+	return uint64(l.End - l.Cursor)
+}
+
+// Lag tells how far the subscriptions of a topic are behind, by name. If leaders of partitions do not answer within two seconds it returns
+// an error, and with it what is known of the other partitions.
+func (a *Admin) Lag(ctx context.Context, topic string) ([]SubscriptionLag, error) {
+	cursors, missing := a.knownSubscriptions(ctx, topic) // before the ends, which only grow
+	if missing != nil && len(cursors) == 0 {
+		return nil, missing
+	}
+	d, err := a.DescribeTopic(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	var out []SubscriptionLag
+	for _, s := range cursors { // sorted by subscription
+		if int64(s.Partition) >= int64(len(d.Partitions)) {
+			continue
+		}
+		if len(out) == 0 || out[len(out)-1].Subscription != s.Subscription {
+			out = append(out, SubscriptionLag{Subscription: s.Subscription})
+		}
+		p := &d.Partitions[s.Partition]
+		l := PartitionLag{Partition: s.Partition, Cursor: max(s.Cursor, p.Start), Active: s.Active, Oldest: s.Oldest, Queue: s.Queue}
+		l.End = max(l.Cursor, p.Next)
+		sum := &out[len(out)-1]
+		sum.Partitions = append(sum.Partitions, l)
+		sum.Records += l.Records()
+		sum.Oldest = max(sum.Oldest, l.Oldest)
+		if s.Queue != nil {
+			if sum.Queue == nil {
+				sum.Queue = new(QueueState)
+			}
+			sum.Queue.add(s.Queue)
+			sum.DeadLetterTopic = cmp.Or(sum.DeadLetterTopic, s.DeadLetterTopic)
+		}
+		if s.Active != "" {
+			sum.Active++
+		}
+		sum.Consumers = append(sum.Consumers, s.Consumers...)
+	}
+	for i := range out {
+		slices.Sort(out[i].Consumers)
+		out[i].Consumers = slices.Compact(out[i].Consumers)
+	}
+	return out, missing
+}
+
+// PolicyInfo is the policy of a shared subscription. Fields that are zero have the defaults.
+type PolicyInfo struct {
+	JobPolicy
+	// Author is the identity whose rights and quota the dead letters need, "" if none is recorded.
+	Author string
+}
+
+// SubscriptionPolicy returns the policy of a shared subscription. If there is no such subscription, the error is ErrNotFound.
+func (a *Admin) SubscriptionPolicy(ctx context.Context, topic, subscription string) (PolicyInfo, error) {
+	info, err := a.policy(ctx, topic, subscription, nil)
+	if e := (*protocol.Error)(nil); errors.As(err, &e) && e.Code == protocol.CodeUnsupported {
+		info, err = a.partitionPolicy(ctx, topic, subscription, err)
+	}
+	if err != nil {
+		return PolicyInfo{}, fmt.Errorf("trunkline: policy of subscription %q of %q: %w", subscription, topic, a.c.closedOr(err))
+	}
+	return info, nil
+}
+
+// SetSubscriptionPolicy replaces the policy of a shared subscription as a whole, also while it has workers. All partitions apply it
+// shortly afterwards. A worker that starts later with WithPolicy replaces it again. The cluster must be at level 8.
+func (a *Admin) SetSubscriptionPolicy(ctx context.Context, topic, subscription string, policy JobPolicy) (PolicyInfo, error) {
+	var info PolicyInfo
+	err := policy.validate()
+	if err == nil {
+		info, err = a.policy(ctx, topic, subscription, policy.wire())
+	}
+	if err != nil {
+		return PolicyInfo{}, fmt.Errorf("trunkline: change subscription %q of %q: %w", subscription, topic, a.c.closedOr(err))
+	}
+	return info, nil
+}
+
+func (a *Admin) policy(ctx context.Context, topic, subscription string, set *wire.Policy) (PolicyInfo, error) {
+	if !protocol.ValidName(subscription) {
+		return PolicyInfo{}, invalidName("subscription", subscription)
+	}
+	t, err := a.c.cluster.Topic(ctx, topic)
+	if err != nil {
+		return PolicyInfo{}, err
+	}
+	defer a.c.cluster.Release(topic)
+	resp, _, err := a.c.cluster.Do(ctx, &wire.Request{SubscriptionPolicy: &wire.SubscriptionPolicy{Topic: t.ID, Subscription: subscription, Set: set}})
+	if err != nil {
+		return PolicyInfo{}, err
+	}
+	if resp.SubscriptionPolicy == nil {
+		return PolicyInfo{}, errEmptyResponse
+	}
+	p := &resp.SubscriptionPolicy.Policy
+	return PolicyInfo{JobPolicy: *jobPolicy(p), Author: p.Author}, nil
+}
+
+// partitionPolicy asks the partitions, which alone have the policy below level 8. It returns unsupported if none reports one, because
+// older brokers never do.
+func (a *Admin) partitionPolicy(ctx context.Context, topic, subscription string, unsupported error) (PolicyInfo, error) {
+	states, err := a.Subscriptions(ctx, topic)
+	if err != nil {
+		return PolicyInfo{}, err
+	}
+	err = protocol.Errorf(protocol.CodeNotFound, "the topic has no such shared subscription")
+	for _, s := range states {
+		if s.Subscription != subscription || s.Queue == nil {
+			continue
+		}
+		if s.Policy != nil {
+			return PolicyInfo{JobPolicy: *s.Policy}, nil
+		}
+		err = unsupported
+	}
+	return PolicyInfo{}, err
+}
+
+// ParkedKey is a key of a shared subscription whose messages wait; see Worker.Park and Client.Wake.
+type ParkedKey struct {
+	Partition protocol.Partition
+	Key       string
+	Left      time.Duration // until they are ready by themselves; 0: not before somebody wakes the key
+}
+
+// ParkedKeys lists the parked keys of a shared subscription, by partition and key.
+func (a *Admin) ParkedKeys(ctx context.Context, topic, subscription string) ([]ParkedKey, error) {
+	states, err := a.Subscriptions(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	known := false
+	var out []ParkedKey
+	for _, s := range states {
+		if s.Subscription != subscription || s.Queue == nil {
+			continue
+		}
+		known = true
+		if s.Queue.ParkedKeys == 0 {
+			continue
+		}
+		if out, err = a.parkedOn(ctx, topic, s.Partition, subscription, out); err != nil {
+			return nil, fmt.Errorf("trunkline: parked keys of %q: %w", subscription, a.c.closedOr(err))
+		}
+	}
+	if !known {
+		return nil, fmt.Errorf("trunkline: parked keys of %q: %w", subscription,
+			protocol.Errorf(protocol.CodeNotFound, "the topic has no such shared subscription"))
+	}
+	return out, nil
+}
+
+// parkedOn appends those of one partition.
+func (a *Admin) parkedOn(ctx context.Context, topic string, p protocol.Partition, subscription string, out []ParkedKey) ([]ParkedKey, error) {
+	info, err := a.c.cluster.Topic(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	defer a.c.cluster.Release(topic)
+	for after := ""; ; {
+		l, _ := a.c.cluster.Leader(protocol.TopicPartition{Topic: info.ID, Partition: p})
+		resp, err := a.c.cluster.DoOn(ctx, l.Broker, &wire.Request{ListParked: &wire.ListParked{
+			Topic: info.ID, Partition: p, Subscription: subscription, After: after,
+		}})
+		if err == nil && resp.ListParked == nil {
+			err = errEmptyResponse
+		}
+		if err != nil {
+			return nil, err
+		}
+		for _, k := range resp.ListParked.Keys {
+			out, after = append(out, ParkedKey{Partition: p, Key: k.Key, Left: time.Duration(k.LeftMillis) * time.Millisecond}), k.Key
+		}
+		if !resp.ListParked.More {
+			return out, nil
+		}
 	}
 }

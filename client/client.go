@@ -218,47 +218,30 @@ func (c *Client) shouldWarnOfLimit() bool {
 	return (last == nil || now.Sub(*last) >= limitWarningInterval) && c.limitWarnedAt.CompareAndSwap(last, &now)
 }
 
-// Broker is one broker as the client knows it.
-type Broker struct {
-	ID        protocol.BrokerID
-	Listen    string
-	Admin     string
-	Alive     bool // as the cluster believes
-	Connected bool // this client, now
-	Zone      string
-	State     protocol.BrokerState // active, drained or leaving
-}
-
-// Brokers lists the brokers of the cluster, at least one, from the newest image the client has.
-func (c *Client) Brokers() []Broker {
-	image, _ := c.cluster.Image()
-	list := make([]Broker, 0, len(image.Brokers))
-	for _, b := range image.Brokers {
-		list = append(list, Broker{
-			ID: b.ID, Listen: b.Listen, Admin: b.Admin, Alive: b.Alive, Connected: c.cluster.Connected(b.ID),
-			Zone: b.Zone, State: b.State,
-		})
-	}
-	return list
-}
-
-// Leader returns the leader of a partition as the client knows it; zero if it does not. Of a topic that the client does not use it asks a broker,
-// for at most a second. Like Brokers it may lag, see HookLeaderChange; a call has the brokers tell what they hold back, for the next one.
-func (c *Client) Leader(topic string, p protocol.Partition) (protocol.BrokerID, protocol.Epoch) {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
-	t, err := c.cluster.Topic(ctx, topic)
-	if err != nil {
-		return 0, 0
-	}
-	defer c.cluster.Release(topic)
-	if int64(p) >= int64(len(t.Partitions)) {
-		return 0, 0
-	}
-	c.cluster.RequestUpdates()
-	l, _ := c.cluster.Leader(protocol.TopicPartition{Topic: t.ID, Partition: p})
-	return l.Broker, l.Epoch
-}
-
 // Admin returns the administrative calls.
 func (c *Client) Admin() *Admin { return &Admin{c: c} }
+
+// contextErr is why a caller's context has ended. errors.Is finds context.Canceled or context.DeadlineExceeded in it, whatever cause the caller gave.
+func contextErr(ctx context.Context) error { return cluster.ContextErr(ctx) }
+
+// minCloseTime is how long a Close may still talk to brokers when its context has ended. Programs close with the context that a signal has ended.
+const minCloseTime = time.Second
+
+// closeContext returns a context that ends with ctx, but not within the next moment.
+func closeContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	out, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	earliest := time.Now().Add(minCloseTime)
+	stop := context.AfterFunc(ctx, func() {
+		t := time.NewTimer(time.Until(earliest))
+		defer t.Stop()
+		select {
+		case <-t.C:
+			cancel(contextErr(ctx))
+		case <-out.Done():
+		}
+	})
+	return out, func() {
+		stop()
+		cancel(nil)
+	}
+}

@@ -387,3 +387,34 @@ func (s *consumer) assigned() []protocol.Partition {
 	slices.Sort(list)
 	return list
 }
+
+func (s *consumer) fetch(ctx context.Context, most int) ([]*Message, error) {
+	m, err := s.receive(ctx)
+	if err != nil {
+		return nil, err
+	}
+	list := []*Message{m}
+	for len(list) < most {
+		m, err := s.take()
+		if err != nil {
+			s.postpone(err)
+		}
+		if m == nil {
+			break
+		}
+		s.c.hooks.messages(s.name, m)
+		s.c.hooks.received(ctx, DeliveryEvent{Subscription: s.name, Message: m})
+		list = append(list, m)
+	}
+	return list, nil
+}
+
+// postpone leaves an error to the next call. Those that end the consumer come again by themselves.
+func (s *consumer) postpone(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if _, passes := err.(*UnreadableError); passes { //nolint:errorlint // take returns it as it is
+		s.errs = append([]error{err}, s.errs...)
+	}
+	s.signal()
+}

@@ -89,3 +89,21 @@ func (e *PublishError) Error() string {
 
 // Unwrap returns the reason.
 func (e *PublishError) Unwrap() error { return e.Err }
+
+// UnreadableError tells of records that were published damaged: their checksum is right, and their contents make no sense. The receiver has
+// passed them, and goes on with what follows.
+type UnreadableError struct {
+	Topic     string
+	Partition protocol.Partition
+	From, To  protocol.Offset // the records From to To-1
+	Producer  protocol.ProducerID
+	Err       error
+}
+
+// Error implements error.
+func (e *UnreadableError) Error() string {
+	return fmt.Sprintf("trunkline: topic %q partition %d, records %d to %d of producer %s: %v", e.Topic, e.Partition, e.From, e.To-1, e.Producer, e.Err)
+}
+
+// Unwrap returns the reason.
+func (e *UnreadableError) Unwrap() error { return e.Err }

@@ -94,30 +94,6 @@ func (c *Client) Producer(ctx context.Context, topic string, opts ...ProducerOpt
 	return p, nil
 }
 
-func (c *producerConfig) validate(maxBatch, maxInFlight int) error {
-	switch {
-	case c.name != "" && !protocol.ValidName(c.name):
-		return protocol.Errorf(protocol.CodeInvalidName, "producer name %q", c.name)
-	case c.linger < 0:
-		return fmt.Errorf("linger %v is negative", c.linger)
-	case c.batchBytes < 1:
-		return fmt.Errorf("batch bytes %d, at least 1", c.batchBytes)
-	case c.maxInFlight < 1 || c.maxInFlight > protocol.MaxInFlightBatches:
-		return fmt.Errorf("max in flight %d, allowed are 1 to %d: partitions remember no more to "+
-			"recognise repeats", c.maxInFlight, protocol.MaxInFlightBatches)
-	case c.bufferBytes < 1:
-		return fmt.Errorf("buffer bytes %d, at least 1", c.bufferBytes)
-	case c.compression > S2 && c.compression != AutoCompression:
-		return fmt.Errorf("unknown compression %d", c.compression)
-	case c.deliveryTimeout < 0:
-		return fmt.Errorf("delivery timeout %v is negative", c.deliveryTimeout)
-	}
-	// Room for the batch's header and the rounding of its parts.
-	c.batchBytes = min(c.batchBytes, maxBatch-batch.HeaderSize)
-	c.maxInFlight = min(c.maxInFlight, maxInFlight)
-	return nil
-}
-
 // randomID draws the identity of an anonymous producer.
 func randomID() protocol.ProducerID {
 	return protocol.ProducerID(rand.Uint64()) &^ protocol.NamedProducerBit
@@ -172,13 +148,6 @@ func (p *Producer) openAll(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// reason is why a lane ended.
-func (l *partitionProducer) reason() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.dead
 }
 
 // watchTopic follows the number of partitions. That the topic is gone is noticed by the lanes; lanes
@@ -484,3 +453,175 @@ func (p *Producer) ID() (protocol.ProducerID, protocol.ProducerEpoch) { return p
 
 // Partitions returns how many partitions the topic has for this producer now.
 func (p *Producer) Partitions() int { return len(*p.partitions.Load()) }
+
+// denialTTL is how long a producer that has no right to publish refuses records by itself, before a broker is asked again: it may have got one.
+const denialTTL = time.Second
+
+// publishDenial is why an anonymous producer may not publish.
+type publishDenial struct {
+	err   error
+	until time.Time
+}
+
+// checkDenied returns why the producer may not publish now. One caller finds out when it is time to ask again; then the lanes that have ended begin anew.
+func (p *Producer) checkDenied(ctx context.Context) error {
+	b := p.denial.Load()
+	if b == nil {
+		return nil
+	}
+	next := &publishDenial{b.err, time.Now().Add(denialTTL)}
+	if time.Now().Before(b.until) || !p.denial.CompareAndSwap(b, next) {
+		return b.err
+	}
+	if _, err := p.c.cluster.Topic(ctx, p.topic); err != nil { // who has a right sees it, and the lanes need what the client knows of it
+		return p.c.explainNotFound(ctx, err, protocol.RolePublish, p.topic, "")
+	}
+	p.c.cluster.Release(p.topic)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.closed != nil || !p.denial.CompareAndSwap(next, nil) {
+		return nil
+	}
+	parts := append([]*partitionProducer(nil), *p.partitions.Load()...)
+	for i, l := range parts {
+		if errors.Is(l.reason(), ErrForbidden) {
+			parts[i] = newPartitionProducer(p, l.partition)
+			parts[i].id = randomID() // the old one's sequence has ended
+		}
+	}
+	p.partitions.Store(&parts)
+	return nil
+}
+
+// unreportedErrors counts the failures of records that were sent without a callback, until Flush or Close tells of them.
+type unreportedErrors struct {
+	mu    sync.Mutex
+	n     int
+	first error // a *PublishError
+}
+
+// add notes one and reports whether it is the first.
+func (u *unreportedErrors) add(err error) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.n++; u.n == 1 {
+		u.first = err
+	}
+	return u.n == 1
+}
+
+// take returns what nobody was told yet, nil if there is nothing.
+func (u *unreportedErrors) take() error {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.n == 0 {
+		return nil
+	}
+	err := fmt.Errorf("trunkline: %d records sent without a callback have failed, the first: %w", u.n, u.first)
+	u.n, u.first = 0, nil
+	return err
+}
+
+// failed notes the failure of a record whose sender did not ask for its result.
+func (p *Producer) failed(partition protocol.Partition, err error) {
+	if p.unreported.add(err) {
+		p.c.log.Warn("records sent without a callback fail", "topic", p.topic, "partition", partition, "error", err)
+	}
+}
+
+// Publish publishes one record to a topic and waits for its result, as Producer.Publish does, by a producer that the client keeps for the topic.
+// A topic that was deleted and created again is found again.
+func (c *Client) Publish(ctx context.Context, topic string, r Record) (Receipt, error) {
+	for first := true; ; first = false {
+		p, err := c.producerOf(ctx, topic)
+		if err != nil {
+			return Receipt{}, &PublishError{Outcome: NotAppended, Topic: topic, Err: err}
+		}
+		receipt, err := p.Publish(ctx, r)
+		var pe *PublishError
+		gone := errors.Is(err, ErrTopicNotFound) || errors.Is(err, ErrClosed)
+		if gone {
+			c.dropProducer(ctx, topic, p)
+		}
+		if !gone || !first || !errors.As(err, &pe) || pe.Outcome != NotAppended {
+			return receipt, err
+		}
+	}
+}
+
+// producerOf returns the client's own producer for a topic.
+func (c *Client) producerOf(ctx context.Context, topic string) (*Producer, error) {
+	c.mu.Lock()
+	p := c.producers[topic]
+	c.mu.Unlock()
+	if p != nil {
+		return p, nil
+	}
+	p, err := c.Producer(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	other := c.producers[topic]
+	if other == nil {
+		c.producers[topic] = p
+	}
+	c.mu.Unlock()
+	if other != nil { // another call was faster
+		return other, p.Close(ctx)
+	}
+	return p, nil
+}
+
+// dropProducer forgets a producer whose topic is gone.
+func (c *Client) dropProducer(ctx context.Context, topic string, p *Producer) {
+	c.mu.Lock()
+	mine := c.producers[topic] == p
+	if mine {
+		delete(c.producers, topic)
+	}
+	c.mu.Unlock()
+	if mine {
+		_ = p.Close(ctx) // it has failed already
+	}
+}
+
+// PublishResult is what became of one record: a receipt, or a *PublishError.
+type PublishResult struct {
+	Receipt
+	Err error
+}
+
+// PublishResults are the results of several records, in their order.
+type PublishResults []PublishResult
+
+// FirstErr returns the error of the first record that failed, nil if none did.
+func (r PublishResults) FirstErr() error {
+	for i := range r {
+		if r[i].Err != nil {
+			return r[i].Err
+		}
+	}
+	return nil
+}
+
+// PublishAll publishes records, as many at a time as the buffer takes, and waits for all results. Some may fail while others are committed.
+func (p *Producer) PublishAll(ctx context.Context, records ...Record) PublishResults {
+	results := make(PublishResults, len(records))
+	var wg sync.WaitGroup
+	wg.Add(len(records))
+	for i := range records {
+		done := func(r Receipt, err error) {
+			results[i] = PublishResult{r, err}
+			wg.Done()
+		}
+		if err := p.Send(ctx, records[i], done); err != nil {
+			done(Receipt{}, err)
+		}
+	}
+	for _, l := range *p.partitions.Load() {
+		l.skipLinger()
+	}
+	wg.Wait()
+	return results
+}

@@ -446,3 +446,10 @@ func (l *partitionProducer) giveUp(definite bool, err error) error {
 	l.box.Renew()
 	return cluster.Retry(err)
 }
+
+// reason is why a lane ended.
+func (l *partitionProducer) reason() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.dead
+}

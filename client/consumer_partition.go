@@ -14,7 +14,7 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// consumeMode is what a way of consuming adds to a feed: a reader's in feed_reader.go, that of a subscription in feed_exclusive.go.
+// consumeMode is what a way of consuming adds to a feed: a reader's in consumer_reader.go, that of a subscription in consumer_assignment.go.
 // consumer.feed chooses. All is called with consumer.mu held, but handle.
 type consumeMode interface {
 	// request completes the opening frame; shares: the broker knows memberships.

@@ -2,6 +2,10 @@ package client
 
 import "sync"
 
+// Partitioner chooses the partition of a record that does not name one. It must return a number from 0
+// to partitions-1 and may be called from several goroutines at once.
+type Partitioner func(r *Record, partitions int) int
+
 // stickyBytes is how much of records without a key goes to one partition before the next one's turn:
 // enough to fill a packet train, little enough to spread a trickle.
 const stickyBytes = 16 << 10

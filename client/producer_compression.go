@@ -5,6 +5,18 @@ import (
 	"github.com/trunkline/trunkline/protocol/frame"
 )
 
+// Compression is how a producer compresses its batches. Brokers keep batches as they are.
+type Compression uint8
+
+// The compressions.
+const (
+	NoCompression Compression = 0
+	Zstd          Compression = 1
+	S2            Compression = 2
+	// AutoCompression packs batches with S2 while that makes them smaller.
+	AutoCompression Compression = 255
+)
+
 const (
 	// minCompressBytes is the least that is worth packing: smaller batches cost a packet either way.
 	minCompressBytes = 512

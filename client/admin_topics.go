@@ -5,10 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/trunkline/trunkline/client/internal/cluster"
@@ -16,15 +14,90 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// brokerTimeout bounds how long one broker is waited for when all are asked, so that a dead one does not
-// take the whole of the caller's time.
-const brokerTimeout = 2 * time.Second
+// DefaultReplicas returns the replicas of a topic whose TopicSpec names none: three, the fewest with which a partition survives the loss
+// of a broker, or the number of active brokers if that is lower.
+func DefaultReplicas(brokers []Broker) int {
+	active := 0
+	for _, b := range brokers {
+		if b.State == protocol.BrokerActive {
+			active++
+		}
+	}
+	return min(max(active, 1), 3)
+}
 
-// deadBrokerTimeout is the same for a broker that the others believe dead. If it answers this client all the same, that is time enough.
-const deadBrokerTimeout = 500 * time.Millisecond
+// TopicSpec describes a topic to create.
+type TopicSpec struct {
+	Partitions int // default 1
+	Replicas   int // default 3, or as many as there are active brokers
+	TopicConfig
+}
 
-// leaderRetryDelay is the pause before leaders are asked again.
-const leaderRetryDelay = 100 * time.Millisecond
+// TopicConfig is what can be altered later. Zero is no limit, or the broker's default.
+type TopicConfig struct {
+	Retention      time.Duration // remove records older than this
+	RetentionBytes uint64        // per partition
+	SegmentBytes   uint64
+}
+
+// TopicChange alters a topic. Nil fields stay as they are.
+type TopicChange struct {
+	Partitions     *int // only more than now
+	Retention      *time.Duration
+	RetentionBytes *uint64
+	SegmentBytes   *uint64
+	// Replicas wanted for each partition, at most as many as there are active brokers. They are added or removed one by
+	// one after the call has returned; see Admin.Moves.
+	Replicas *int
+}
+
+// Topic is a topic's metadata.
+type Topic struct {
+	ID         protocol.TopicID
+	Name       string
+	Config     TopicConfig
+	Replicas   int              // wanted for each partition
+	Partitions []TopicPartition // index is the partition
+}
+
+// TopicPartition is the placement of one partition and who leads it.
+type TopicPartition struct {
+	Partition protocol.Partition
+	Leader    protocol.BrokerID // 0: none known
+	Epoch     protocol.Epoch
+	Replicas  []protocol.BrokerID
+}
+
+// TopicDescription is a topic with the state of its replicas.
+type TopicDescription struct {
+	ID         protocol.TopicID
+	Name       string
+	Config     TopicConfig
+	Replicas   int // wanted for each partition
+	Partitions []PartitionDescription
+}
+
+// PartitionDescription is one partition. Leader is 0 unless a replica that answered follows it; offsets are the leader's, or the best known
+// without one.
+type PartitionDescription struct {
+	TopicPartition
+	Start  protocol.Offset
+	Next   protocol.Offset
+	Bytes  uint64
+	States []ReplicaState // one per replica, same order as Replicas
+}
+
+// ReplicaState is one replica as its broker sees it.
+type ReplicaState struct {
+	Broker  protocol.BrokerID
+	Err     error // the broker did not answer, or its replica is not ready (ErrReplicaNotReady); the rest is zero
+	Leading bool
+	Start   protocol.Offset
+	Next    protocol.Offset
+	Bytes   uint64
+	Applied uint64         // Raft index
+	Epoch   protocol.Epoch // newest leader epoch that it has applied; read before the offsets
+}
 
 // CreateTopic creates a topic and returns it. If the call was repeated because an answer got lost, it
 // still succeeds once.
@@ -58,13 +131,6 @@ func (a *Admin) CreateTopic(ctx context.Context, name string, spec TopicSpec) (*
 	}
 	t := a.topic(resp.CreateTopic)
 	return &t, nil
-}
-
-var errEmptyResponse = errors.New("the broker's response lacks the answer")
-
-func invalidName(what, name string) error {
-	return protocol.Errorf(protocol.CodeInvalidName, "%s name %q: 1 to %d letters, digits, '.', '_' or '-'",
-		what, name, protocol.MaxNameBytes)
 }
 
 // DeleteTopic deletes a topic and its data. Producers and subscriptions of it fail with
@@ -150,90 +216,6 @@ func (a *Admin) topic(t *wire.TopicInfo) Topic {
 		})
 	}
 	return out
-}
-
-// brokerResponse is what one broker said.
-type brokerResponse struct {
-	resp *wire.Response
-	err  error
-}
-
-// broadcast sends a request to several brokers at once and waits for each at most askTimeout.
-func (a *Admin) broadcast(
-	ctx context.Context, brokers []protocol.BrokerID, req *wire.Request,
-) map[protocol.BrokerID]brokerResponse {
-	requests := make(map[protocol.BrokerID]*wire.Request, len(brokers))
-	for _, b := range brokers {
-		requests[b] = req
-	}
-	return a.requestEach(ctx, requests)
-}
-
-// requestEach is ask with a request for each broker.
-func (a *Admin) requestEach(ctx context.Context, requests map[protocol.BrokerID]*wire.Request) map[protocol.BrokerID]brokerResponse {
-	return a.requestEachWithin(ctx, brokerTimeout, requests)
-}
-
-// requestEachWithin is askEach with another limit than askTimeout.
-func (a *Admin) requestEachWithin(ctx context.Context, limit time.Duration, requests map[protocol.BrokerID]*wire.Request) map[protocol.BrokerID]brokerResponse {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	answers := make(map[protocol.BrokerID]brokerResponse, len(requests))
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	for b, req := range requests {
-		wg.Go(func() {
-			ctx, cancel := a.cancelIfDead(ctx, b)
-			defer cancel()
-			resp, err := a.c.cluster.DoOn(ctx, b, req)
-			mu.Lock()
-			answers[b] = brokerResponse{resp, err}
-			mu.Unlock()
-		})
-	}
-	wg.Wait()
-	return answers
-}
-
-// errBelievedDead is why a broker is not waited for.
-var errBelievedDead = fmt.Errorf("no answer, and the other brokers believe it dead: %w", context.DeadlineExceeded)
-
-// cancelIfDead returns a context that ends early for a broker that is dead, or dies meanwhile.
-func (a *Admin) cancelIfDead(ctx context.Context, id protocol.BrokerID) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	go func() {
-		for ctx.Err() == nil {
-			image, changed := a.c.cluster.Image()
-			var enough <-chan time.Time
-			if slices.ContainsFunc(image.Brokers, func(b wire.BrokerInfo) bool { return b.ID == id && !b.Alive }) {
-				enough = time.After(deadBrokerTimeout)
-			}
-			select {
-			case <-ctx.Done():
-			case <-changed:
-			case <-enough:
-				cancel(errBelievedDead)
-			}
-		}
-	}()
-	return ctx, func() { cancel(context.Canceled) }
-}
-
-// brokers lists the brokers of the newest image.
-func (a *Admin) brokers() []protocol.BrokerID {
-	image, _ := a.c.cluster.Image()
-	ids := make([]protocol.BrokerID, 0, len(image.Brokers))
-	for _, b := range image.Brokers {
-		ids = append(ids, b.ID)
-	}
-	slices.Sort(ids)
-	return ids
-}
-
-// isTransient reports whether leaders can be asked again after an error: one that is new, or back, may answer. Those that cannot be reached count too.
-func isTransient(err error) bool {
-	var pe *protocol.Error
-	return !errors.Is(err, cluster.ErrClosed) && (!errors.As(err, &pe) || pe.Code.Retryable())
 }
 
 // DescribeTopic asks every broker for its replicas of a topic. Brokers that do not answer within two
@@ -327,85 +309,25 @@ func stateOf(p protocol.Partition, ans brokerResponse) (*wire.PartitionState, er
 	return nil, fmt.Errorf("%w: partition %d", ErrReplicaNotReady, p)
 }
 
-// ClusterStatus asks every broker. Brokers that do not answer within two seconds are listed with the
-// error. With ErrForbidden the brokers are listed without their answers.
-func (a *Admin) ClusterStatus(ctx context.Context) ([]BrokerStatus, error) {
-	answers := a.broadcast(ctx, a.brokers(), &wire.Request{ClusterStatus: &wire.ClusterStatusRequest{}})
-	if ctx.Err() != nil {
-		return nil, fmt.Errorf("trunkline: cluster status: %w", contextErr(ctx))
+// EnsureTopic returns a topic, and creates it if there is none of that name. One that exists stays as it is, whatever spec says.
+func (a *Admin) EnsureTopic(ctx context.Context, name string, spec TopicSpec) (*Topic, error) {
+	t, err := a.existing(ctx, name)
+	if !errors.Is(err, ErrTopicNotFound) {
+		return t, err
 	}
-	var out []BrokerStatus
-	for _, b := range a.c.Brokers() {
-		s := BrokerStatus{Broker: b}
-		ans, asked := answers[b.ID]
-		switch {
-		case !asked:
-			continue
-		case ans.err != nil:
-			s.Err = ans.err
-		case ans.resp.ClusterStatus == nil:
-			s.Err = errEmptyResponse
-		default:
-			s.fill(ans.resp.ClusterStatus)
-		}
-		out = append(out, s)
+	t, err = a.CreateTopic(ctx, name, spec)
+	if errors.Is(err, ErrTopicExists) { // somebody else was faster
+		return a.existing(ctx, name)
 	}
-	slices.SortFunc(out, func(x, y BrokerStatus) int { return cmp.Compare(x.ID, y.ID) })
-	for i := range out {
-		if errors.Is(out[i].Err, ErrForbidden) {
-			return out, fmt.Errorf("trunkline: cluster status: %w", out[i].Err)
-		}
-	}
-	return out, nil
+	return t, err
 }
 
-// fill takes over a broker's answer.
-func (s *BrokerStatus) fill(w *wire.ClusterStatus) {
-	s.Cluster, s.Version = w.Cluster, w.Version
-	s.Uptime = time.Duration(w.UptimeMillis) * time.Millisecond
-	s.MetadataVersion, s.MetadataLeader = w.MetadataVersion, w.MetadataLeader
-	s.Replicas, s.Leading, s.Draining = int(w.Replicas), int(w.Leading), w.Draining
-	s.NotReady, s.Missing = w.NotReady, int(w.Missing)
-	s.DiskFree, s.DiskTotal, s.DiskReserve = w.DiskFree, w.DiskTotal, w.DiskReserve
-	s.RepairAfter, s.MetadataVoters = time.Duration(w.RepairAfterMillis)*time.Millisecond, w.MetadataVoters
-	s.Behind, s.BehindTotal, s.LastStraw = unhealthyOf(w.Behind), int(w.BehindTotal), int(w.LastStraw)
-	s.Leaderless, s.LeaderlessTotal = unhealthyOf(w.Leaderless), int(w.LeaderlessTotal)
-	s.Damaged, s.DamagedTotal = w.Damaged, int(w.DamagedTotal)
-	s.Level, s.Levels = max(w.Level, protocol.FirstLevel), protocol.Levels{Lowest: w.Lowest, Highest: w.Highest}.Stated()
-	s.ClockAhead = time.Duration(int64(w.ClockAheadMillis)-int64(w.ClockBehindMillis)) * time.Millisecond
-	s.ClocksApart = time.Duration(w.ClocksApartMillis) * time.Millisecond
-	s.Clients, s.MaxClients = int(w.Clients), int(w.MaxClients)
-	s.Mistrusted, s.WrongTokens = int(w.Mistrusted), int(w.WrongTokens)
-	if w.CertificateEnds != 0 {
-		s.CertificateEnds = time.Unix(int64(min(w.CertificateEnds, math.MaxInt64)), 0)
+func (a *Admin) existing(ctx context.Context, name string) (*Topic, error) {
+	info, err := a.c.cluster.Topic(ctx, name)
+	if err != nil {
+		return nil, fmt.Errorf("trunkline: topic %q: %w", name, a.c.closedOr(err))
 	}
-	s.HeldTotal, s.Open, s.NotStrict = int(w.HeldTotal), w.Open, w.NotStrict
-	s.Authorless, s.AuthorlessTotal = w.Authorless, int(w.AuthorlessTotal)
-	s.ProviderError, s.ProviderKeys = w.ProviderError, int(w.ProviderKeys)
-	s.Held = stalledOf(w.Held)
-	for _, l := range w.Problems {
-		s.Problems = append(s.Problems, ProblemList{Kind: protocol.Problem(l.Kind), Cases: stalledOf(l.Cases), Total: int(l.Total)})
-	}
-	s.fillReplicas(w)
-	s.Unnamed, s.Traffic = w.Unnamed, trafficOf(w.Traffic)
-	for _, e := range w.Expiring {
-		s.Expiring = append(s.Expiring, ExpiringCertificate{Role: e.Role, Name: e.Name, Ends: time.Unix(int64(min(e.Ends, math.MaxInt64)), 0)})
-	}
-	for _, p := range w.Peers {
-		s.Peers = append(s.Peers, PeerStatus{
-			Broker: p.Broker, State: p.State, StalledDisk: p.StalledDisk, Starved: p.Starved, Starts: int(p.Starts),
-			Since:  time.Duration(p.SinceMillis) * time.Millisecond,
-			Silent: time.Duration(p.SilentMillis) * time.Millisecond,
-		})
-	}
-}
-
-func stalledOf(all []wire.HeldSubscription) (out []StalledSubscription) {
-	for _, h := range all {
-		out = append(out, StalledSubscription{
-			Topic: h.Topic, Partition: h.Partition, Subscription: h.Subscription, Cursor: h.Cursor, Records: h.Records,
-			For: time.Duration(h.HeldMillis) * time.Millisecond, Consumer: h.Consumer, Why: h.Why,
-		})
-	}
-	return out
+	defer a.c.cluster.Release(name)
+	t := a.topic(info)
+	return &t, nil
 }

@@ -378,3 +378,15 @@ func (f *subscriptionPartition) activation(r Rebalance) {
 		f.s.offer(f.partitionConsumer)
 	})
 }
+
+// acked wakes the writer when an acknowledgement is its business. Called with mu held.
+func (f *subscriptionPartition) acked(grew bool) {
+	switch {
+	case !grew || !f.live:
+	case f.ackSince.IsZero():
+		f.ackSince = time.Now()
+		f.wakeWriter()
+	case f.assignment.win.Prefix() >= f.ackSent+ackRecords, f.revoking:
+		f.wakeWriter()
+	}
+}

@@ -144,39 +144,6 @@ func (c *Client) checkStartOffsets(ctx context.Context, topic, subscription stri
 	return err
 }
 
-func defaultConsume() consumeConfig {
-	return consumeConfig{start: Earliest(), credit: 1 << 20, grace: time.Second, maxUnacked: 10_000, concurrency: 1, stopping: stopTimeout}
-}
-
-func (c *consumeConfig) validate(subscription string) error {
-	switch {
-	case !protocol.ValidName(subscription):
-		return invalidName("subscription", subscription)
-	case !protocol.ValidName(c.consumer):
-		return invalidName("consumer", c.consumer)
-	case c.grace < 0:
-		return fmt.Errorf("grace %v is negative", c.grace)
-	case c.maxUnacked < 1:
-		return fmt.Errorf("max unacked %d, at least 1", c.maxUnacked)
-	case c.concurrency < 1:
-		return fmt.Errorf("%d workers, at least 1", c.concurrency)
-	}
-	return c.validateBounds()
-}
-
-func (c *consumeConfig) validateBounds() error {
-	if c.limited && len(c.partitions) == 0 {
-		return errors.New("ReadPartitions was given no partitions; omit the option to read all")
-	}
-	if c.credit < 1 || c.credit > protocol.MaxDeliverBytes {
-		return fmt.Errorf("credit %d bytes, allowed are 1 to %d", c.credit, protocol.MaxDeliverBytes)
-	}
-	if c.stopping < 0 {
-		return fmt.Errorf("stop timeout %v is negative", c.stopping)
-	}
-	return nil
-}
-
 // Receive returns the next message, taking partitions in turn batch by batch. It waits until there is
 // one, ctx ends, the subscription is closed (ErrClosed) or cannot go on (for example ErrTopicNotFound).
 // An *UnreadableError tells of records that it has passed: the next call goes on behind them. The message's bytes may be kept; they share memory
@@ -215,18 +182,6 @@ func (s *Subscription) Ack(messages ...*Message) error {
 	return nil
 }
 
-// acked wakes the writer when an acknowledgement is its business. Called with mu held.
-func (f *subscriptionPartition) acked(grew bool) {
-	switch {
-	case !grew || !f.live:
-	case f.ackSince.IsZero():
-		f.ackSince = time.Now()
-		f.wakeWriter()
-	case f.assignment.win.Prefix() >= f.ackSent+ackRecords, f.revoking:
-		f.wakeWriter()
-	}
-}
-
 // Assigned lists the partitions that this consumer is the active one of, and that are connected.
 func (s *Subscription) Assigned() []protocol.Partition { return s.s.assigned() }
 
@@ -241,4 +196,92 @@ func (s *Subscription) Close(ctx context.Context) error {
 	defer cancel()
 	defer s.s.c.unregister(s)
 	return s.s.close(ctx, s.Commit)
+}
+
+// Fetch returns up to most messages: it waits for one, as Receive does, and adds those that are at hand.
+func (s *Subscription) Fetch(ctx context.Context, most int) ([]*Message, error) {
+	return s.s.fetch(ctx, most)
+}
+
+// pendingCommit is what one call of Commit waits for.
+type pendingCommit struct {
+	s       *consumer
+	targets []commitTarget // not decided yet
+	lost    bool           // something was acknowledged and will not be committed
+}
+
+// commitTarget is how far a turn is to be committed.
+type commitTarget struct {
+	t  *assignment
+	to protocol.Offset
+}
+
+// Commit waits until everything acknowledged before the call, and contiguous, is committed on a majority.
+// It returns ErrPartitionLost if some of it can not be any more, because the partition went to another
+// consumer first. It does so when the rest is committed, and tells each loss once, also one from before the
+// call.
+func (s *Subscription) Commit(ctx context.Context) error {
+	c := s.s.beginCommit()
+	for {
+		changed := c.poll()
+		switch {
+		case len(c.targets) > 0:
+		case c.lost:
+			return ErrPartitionLost
+		default:
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-s.s.ctx.Done():
+			return c.abortError(context.Cause(s.s.ctx))
+		case <-ctx.Done():
+			return c.abortError(contextErr(ctx))
+		}
+	}
+}
+
+// beginCommit has everything committed that is acknowledged, and returns what that is.
+func (s *consumer) beginCommit() *pendingCommit {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c := &pendingCommit{s: s}
+	for _, pc := range s.partitions {
+		f := pc.mode.(*subscriptionPartition)
+		c.lost = c.lost || f.lost != 0
+		f.lost = 0
+		for _, t := range []*assignment{f.assignment, f.last} {
+			if t != nil && t.win.Prefix() > t.committed {
+				c.targets = append(c.targets, commitTarget{t, t.win.Prefix()})
+				f.ackNow = true
+				f.wakeWriter()
+			}
+		}
+	}
+	return c
+}
+
+// poll takes out the targets that are decided and returns what is closed when there is news of the others.
+func (c *pendingCommit) poll() <-chan struct{} {
+	c.s.mu.Lock()
+	defer c.s.mu.Unlock()
+	c.targets = slices.DeleteFunc(c.targets, func(x commitTarget) bool {
+		committed := x.t.committed >= x.to
+		if !committed && x.t.final {
+			c.lost = true
+			if f := x.t.f; f.lost == x.t.activation {
+				f.lost = 0
+			}
+		}
+		return committed || x.t.final
+	})
+	return c.s.changed
+}
+
+// abortError is the error of a commit that ends before everything is decided.
+func (c *pendingCommit) abortError(cause error) error {
+	if c.lost {
+		return fmt.Errorf("trunkline: commit: %w (%w)", cause, ErrPartitionLost)
+	}
+	return fmt.Errorf("trunkline: commit: %w", cause)
 }

@@ -1,0 +1,183 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// Broker is one broker as the client knows it.
+type Broker struct {
+	ID        protocol.BrokerID
+	Listen    string
+	Admin     string
+	Alive     bool // as the cluster believes
+	Connected bool // this client, now
+	Zone      string
+	State     protocol.BrokerState // active, drained or leaving
+}
+
+// Brokers lists the brokers of the cluster, at least one, from the newest image the client has.
+func (c *Client) Brokers() []Broker {
+	image, _ := c.cluster.Image()
+	list := make([]Broker, 0, len(image.Brokers))
+	for _, b := range image.Brokers {
+		list = append(list, Broker{
+			ID: b.ID, Listen: b.Listen, Admin: b.Admin, Alive: b.Alive, Connected: c.cluster.Connected(b.ID),
+			Zone: b.Zone, State: b.State,
+		})
+	}
+	return list
+}
+
+// Leader returns the leader of a partition as the client knows it; zero if it does not. Of a topic that the client does not use it asks a broker,
+// for at most a second. Like Brokers it may lag, see HookLeaderChange; a call has the brokers tell what they hold back, for the next one.
+func (c *Client) Leader(topic string, p protocol.Partition) (protocol.BrokerID, protocol.Epoch) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	t, err := c.cluster.Topic(ctx, topic)
+	if err != nil {
+		return 0, 0
+	}
+	defer c.cluster.Release(topic)
+	if int64(p) >= int64(len(t.Partitions)) {
+		return 0, 0
+	}
+	c.cluster.RequestUpdates()
+	l, _ := c.cluster.Leader(protocol.TopicPartition{Topic: t.ID, Partition: p})
+	return l.Broker, l.Epoch
+}
+
+// hasBroker reports whether the broker is in the newest image.
+func (c *Client) hasBroker(id protocol.BrokerID) bool {
+	for _, b := range c.Brokers() {
+		if b.ID == id {
+			return true
+		}
+	}
+	return false
+}
+
+// followLeaders calls join with the brokers that lead partitions of a topic, and which, now and whenever that may have changed. It calls look every
+// stallCheck. It returns nil when ctx ends, and an error when the topic is deleted.
+func (c *Client) followLeaders(
+	ctx context.Context, topic string, id protocol.TopicID, look func(), join func(led map[protocol.BrokerID][]protocol.Partition),
+) error {
+	ticker := time.NewTicker(stallCheck)
+	defer ticker.Stop()
+	for {
+		image, changed := c.cluster.Image()
+		moved := c.leaderChanges.next()
+		t, ok := image.TopicByID(id)
+		if !ok {
+			may := &wire.ExplainAccess{Role: protocol.RoleConsume, Topic: topic}
+			err := c.cluster.ExplainMissing(ctx, protocol.TopicPartition{Topic: id}, may)
+			switch {
+			case ctx.Err() != nil:
+				return nil
+			case err != nil:
+				return c.closedOr(err)
+			}
+			continue
+		}
+		led := make(map[protocol.BrokerID][]protocol.Partition)
+		for p := range protocol.Partition(len(t.Partitions)) {
+			l, _ := c.cluster.Leader(protocol.TopicPartition{Topic: id, Partition: p})
+			led[l.Broker] = append(led[l.Broker], p)
+		}
+		free := func() {}
+		if len(led[0]) > 0 { // they have no leader
+			free = c.cluster.WatchLeaders()
+		}
+		delete(led, 0)
+		join(led)
+		select {
+		case <-changed:
+		case <-moved:
+		case <-ticker.C:
+			look()
+		case <-ctx.Done():
+		}
+		free()
+		if ctx.Err() != nil {
+			return nil
+		}
+	}
+}
+
+// explainNotFound returns ErrForbidden in place of ErrTopicNotFound if that is why there is no such topic for this client: brokers do not show it topics on
+// which it has no role.
+func (c *Client) explainNotFound(ctx context.Context, err error, role protocol.Role, topic, subscription string) error {
+	if err = c.closedOr(err); !errors.Is(err, ErrTopicNotFound) || !protocol.ValidName(topic) {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, brokerTimeout)
+	defer cancel()
+	if why := c.cluster.Denied(ctx, &wire.ExplainAccess{Role: role, Topic: topic, Subscription: subscription}); errors.Is(why, ErrForbidden) {
+		return why
+	}
+	return err
+}
+
+const (
+	// strictTTL is how long an answer is used, and so how long a client takes to notice that strict mode was switched.
+	strictTTL = 10 * time.Second
+	// strictTimeout bounds how long the question delays a record.
+	strictTimeout = 5 * time.Second
+)
+
+// strictMode caches whether the cluster is in strict mode. The zero value is ready, and safe for concurrent use.
+type strictMode struct{ last atomic.Pointer[strictAnswer] }
+
+type strictAnswer struct {
+	on bool
+	at time.Time
+}
+
+// on asks a broker unless a recent answer is known. Without a reply the last answer holds, which at first is no.
+func (s *strictMode) on(ctx context.Context, c *Client) bool {
+	last := s.last.Load()
+	if last != nil && time.Since(last.at) < strictTTL {
+		return last.on
+	}
+	asking, cancel := context.WithTimeout(ctx, strictTimeout)
+	defer cancel()
+	on := last != nil && last.on
+	if list, err := c.Admin().identities(asking, &wire.Access{Identity: "$"}); err == nil { // no identity has this name, so none is listed
+		on = list.Strict
+	} else if ctx.Err() != nil {
+		return on
+	}
+	s.last.Store(&strictAnswer{on: on, at: time.Now()})
+	return on
+}
+
+// notifier wakes those who wait for the next of something.
+type notifier struct {
+	mu   sync.Mutex
+	wake chan struct{} // nil while nobody waits; guarded by mu
+}
+
+// next returns a channel that is closed at the next tell.
+func (n *notifier) next() <-chan struct{} {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.wake == nil {
+		n.wake = make(chan struct{})
+	}
+	return n.wake
+}
+
+func (n *notifier) notify() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.wake != nil {
+		close(n.wake)
+		n.wake = nil
+	}
+}
