@@ -33,7 +33,7 @@ func (b *Broker) awaitFounders() {
 // untoldFounders returns the founders that a client would not be told of now.
 func (b *Broker) untoldFounders() []protocol.BrokerID {
 	im := b.meta.Image()
-	return slices.DeleteFunc(slices.Clone(b.dir.id.Founders), func(id protocol.BrokerID) bool { return b.server.TellsOf(id) || im.Retired(id) })
+	return slices.DeleteFunc(slices.Clone(b.dir.id.Founders), func(id protocol.BrokerID) bool { return b.server.Advertises(id) || im.Retired(id) })
 }
 
 // foundersToCheck is what a broker that founds a cluster with others has them compare with their own. Raft takes the first members on trust: with

@@ -36,7 +36,7 @@ func TestTheFirstClientSeesAllFounders(t *testing.T) {
 	t.Parallel()
 	p := twoOfThree(t)
 	first := p.brokers[1]
-	p.await("the third is missed", func() bool { return first.server.TellsOf(1) && first.server.TellsOf(2) })
+	p.await("the third is missed", func() bool { return first.server.Advertises(1) && first.server.Advertises(2) })
 	require.ErrorContains(t, first.gathered(), "waits for brokers [3]")
 	require.Error(t, first.Ready())
 

@@ -328,7 +328,7 @@ func (b *Broker) readCredentials(context.Context) (err error) {
 
 func (b *Broker) openSession(ctx context.Context) (err error) {
 	l := b.cfg.Limits
-	parts := backend.Backend{
+	parts := backend.Cluster{
 		Self: b.cfg.Broker, Meta: backend.FromMeta(b.meta), Leaders: backend.FromLeaders(b.meta.Leaders()),
 		Partitions: backend.FromReplicas(b.controller.Get),
 	}
@@ -338,18 +338,18 @@ func (b *Broker) openSession(ctx context.Context) (err error) {
 	}
 	b.quarters = intervalstats.Open(intervalstats.Config{Totals: b.totals, FS: storefs.OS, Path: filepath.Join(b.cfg.DataDir, "quarters.json"), Log: b.log})
 	b.courier = courier.New(courier.Config{
-		Backend: parts, Relay: b.relay, Tokens: b.accepted, Version: Version, MaxBatchBytes: int(l.MaxBatch), Log: b.log,
+		Cluster: parts, Relay: b.relay, Tokens: b.accepted, Version: Version, MaxBatchBytes: int(l.MaxBatch), Log: b.log,
 	})
 	b.closing("courier", func() error { b.courier.Close(); return nil })
 	b.server, err = native.NewServer(native.Config{
-		Backend: parts, Subscriptions: b.meta,
-		Cluster: b.cfg.Cluster, Version: Version, Tokens: b.accepted, Footprint: b.footprint,
+		Cluster: parts, Subscriptions: b.meta,
+		ClusterName: b.cfg.Cluster, Version: Version, Tokens: b.accepted, Footprint: b.footprint,
 		Relay: b.relay, Alive: b.aliveOrSelf, Now: b.detector.Now, Status: b.status, Plan: b.plan, RaiseLevel: b.raiseLevel, Quarters: b.quarters.Quarters,
 		VerifyReplicas: b.verifyReplicas, KeepReplica: b.keepReplica,
 		Limits: native.Limits{
 			MaxRecordBytes: int(l.MaxRecord), MaxBatchBytes: int(l.MaxBatch),
 			InFlightBytes: int(ofMemory(16, l.ConnInFlight)), ServerInFlightBytes: int(ofMemory(16, serverInFlight)),
-			DeliverBytes: int(ofMemory(16, connDelivery)), HeartbeatCrowd: consumersPerProcessor * processors,
+			DeliverBytes: int(ofMemory(16, connDelivery)), HeartbeatConsumers: consumersPerProcessor * processors,
 		},
 		OnWrongToken: func() { b.wrongTokens.add(b.age()) }, Open: b.gathered, Unsure: b.unsure, Verifier: verifier, Audit: b.audit.note,
 		AuditTopic: b.cfg.Auth.AuditTopic,

@@ -26,12 +26,12 @@ func hash(token string) []byte {
 type book struct {
 	t     *testing.T
 	state *State
-	*Book
+	*TableCache
 }
 
 func newTestBook(t *testing.T) *book {
 	b := &book{t: t, state: &State{On: true}}
-	b.Book = NewBook(func() *State { return b.state })
+	b.TableCache = NewTableCache(func() *State { return b.state })
 	return b
 }
 
@@ -56,7 +56,7 @@ func (b *book) as(token string) (*Caller, error) {
 	return g.Admit(g.Examine(b.t.Context(), []byte(token), nil))
 }
 
-var root = ofCluster(Operators, "")
+var root = internalCaller(Operators, "")
 
 func grant(role protocol.Role, topics string) []wire.Rule {
 	return []wire.Rule{{Role: role, Topics: topics}}
@@ -326,7 +326,7 @@ func TestTwoSetLimitsAtOnce(t *testing.T) {
 
 // TestPace: what is owed is paid at the rate of now.
 func TestPace(t *testing.T) {
-	var p pace
+	var p tokenBucket
 	now := time.Unix(1000, 0)
 	require.Equal(t, 9*time.Second, p.use(1000, 100, now), "a second's worth is free")
 	require.Equal(t, 900*time.Millisecond, p.use(0, 1000, now))

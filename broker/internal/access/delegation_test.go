@@ -187,7 +187,7 @@ func TestSeveralIdentitiesAddUp(t *testing.T) {
 		require.NoError(t, err)
 		return who
 	}
-	claims := Proof{shown: true, claims: []string{"groups=auditors", "groups=noc", "groups=tenant"}}
+	claims := Proof{hasToken: true, claims: []string{"groups=auditors", "groups=noc", "groups=tenant"}}
 	certificate := g.Examine(t.Context(), nil, []*x509.Certificate{{DNSNames: []string{"auditors", "noc", "tenant", "noc"}}})
 	relayed := Relayed(admit(claims).Principal())
 	for _, p := range []Proof{claims, certificate, relayed} {

@@ -63,25 +63,25 @@ func NewGate(cfg GateConfig) *Gate {
 
 // Proof is what a client has shown.
 type Proof struct {
-	shown  bool              // a token
-	token  [sha256.Size]byte // of it
-	claims []string          // of a token of the identity provider
-	ends   time.Time         // of that token; zero: never
-	key    string            // that has signed it
-	names  []string          // of its certificate
-	said   string            // principal that another broker has found
-	bad    error             // why its token of the identity provider is none
+	hasToken  bool              // a token
+	token     [sha256.Size]byte // of it
+	claims    []string          // of a token of the identity provider
+	ends      time.Time         // of that token; zero: never
+	key       string            // that has signed it
+	names     []string          // of its certificate
+	relayedAs string            // principal that another broker has found
+	tokenErr  error             // why its token of the identity provider is none
 }
 
 // HasToken reports whether the client has shown a token, good or not.
-func (p Proof) HasToken() bool { return p.shown }
+func (p Proof) HasToken() bool { return p.hasToken }
 
 // Relayed is the proof of a client that another broker relays, and has let in as a Caller.Principal.
-func Relayed(principal string) Proof { return Proof{said: principal} }
+func Relayed(principal string) Proof { return Proof{relayedAs: principal} }
 
 // Examine reads what a client shows. It may ask the identity provider for its keys.
 func (g *Gate) Examine(ctx context.Context, token []byte, certificates []*x509.Certificate) Proof {
-	p := Proof{shown: len(token) > 0, token: sha256.Sum256(token)}
+	p := Proof{hasToken: len(token) > 0, token: sha256.Sum256(token)}
 	if len(certificates) > 0 {
 		p.names = certificateNames(certificates[0])
 	}
@@ -92,8 +92,8 @@ func (g *Gate) Examine(ctx context.Context, token []byte, certificates []*x509.C
 		return p
 	}
 	var away *protocol.Error
-	if p.claims, p.ends, p.key, p.bad = g.cfg.Verifier.Verify(ctx, string(token)); p.bad != nil && !errors.As(p.bad, &away) {
-		p.bad = protocol.Errorf(protocol.CodeUnauthorized, "the identity provider's token: %v", p.bad)
+	if p.claims, p.ends, p.key, p.tokenErr = g.cfg.Verifier.Verify(ctx, string(token)); p.tokenErr != nil && !errors.As(p.tokenErr, &away) {
+		p.tokenErr = protocol.Errorf(protocol.CodeUnauthorized, "the identity provider's token: %v", p.tokenErr)
 	}
 	return p
 }
@@ -119,30 +119,30 @@ func (g *Gate) Admit(p Proof) (*Caller, error) {
 	if unsure && !t.On {
 		return nil, protocol.Errorf(protocol.CodeUnavailable, "the broker does not have the cluster's access rights yet")
 	}
-	if p.said != "" {
-		return t.relayed(p.said)
+	if p.relayedAs != "" {
+		return t.relayed(p.relayedAs)
 	}
 	operators := g.cfg.Operators()
-	if p.shown && isOne(p.token, operators) {
-		return ofCluster(Operators, "a token of auth.tokens_file"), nil
+	if p.hasToken && containsSum(p.token, operators) {
+		return internalCaller(Operators, "a token of auth.tokens_file"), nil
 	}
 	if p.key != "" && !g.cfg.Verifier.Trusts(p.key) {
-		p.bad = protocol.Errorf(protocol.CodeUnauthorized, "the identity provider has withdrawn the key that signed the token")
+		p.tokenErr = protocol.Errorf(protocol.CodeUnauthorized, "the identity provider has withdrawn the key that signed the token")
 	}
 	holders, err := t.holdersOf(p, now)
 	switch {
 	case err != nil && !t.On && len(operators) == 0:
-		return ofCluster(Anybody, ""), nil // nothing is asked for
+		return internalCaller(Anybody, ""), nil // nothing is asked for
 	case err != nil:
 		return nil, err
 	case len(holders) > 0:
 		return t.callerOf(holders, p.ends), nil
-	case p.shown && (t.On || len(operators) > 0):
+	case p.hasToken && (t.On || len(operators) > 0):
 		return nil, protocol.Errorf(protocol.CodeUnauthorized, "the client's token is not one of this cluster's")
 	case !t.On && len(operators) > 0:
 		return nil, protocol.Errorf(protocol.CodeUnauthorized, "the cluster asks for a token, and the client has none")
 	case !t.On:
-		return ofCluster(Anybody, ""), nil
+		return internalCaller(Anybody, ""), nil
 	}
 	if r, ok := t.Find(protocol.Anonymous); ok && !r.Suspended {
 		return t.caller(holder{r, -1}, time.Time{}), nil
@@ -153,8 +153,8 @@ func (g *Gate) Admit(p Proof) (*Caller, error) {
 	return nil, protocol.Errorf(protocol.CodeUnauthorized, "the client must authenticate with a token or a certificate")
 }
 
-// isOne compares with all sums, so that the time does not tell how near one was.
-func isOne(sum [sha256.Size]byte, sums [][sha256.Size]byte) bool {
+// containsSum compares with all sums, so that the time does not tell how near one was.
+func containsSum(sum [sha256.Size]byte, sums [][sha256.Size]byte) bool {
 	ok := 0
 	for i := range sums {
 		ok |= subtle.ConstantTimeCompare(sum[:], sums[i][:])
@@ -162,7 +162,7 @@ func isOne(sum [sha256.Size]byte, sums [][sha256.Size]byte) bool {
 	return ok == 1
 }
 
-func ofCluster(identity, credential string) *Caller {
+func internalCaller(identity, credential string) *Caller {
 	return &Caller{Identity: identity, Credential: credential, Account: identity, Rights: everything, Quota: &wire.Quota{}}
 }
 
@@ -170,15 +170,15 @@ func ofCluster(identity, credential string) *Caller {
 func (t *Table) holdersOf(p Proof, now time.Time) (valid []holder, err error) {
 	var all []holder
 	switch {
-	case p.bad != nil:
-		return nil, p.bad
+	case p.tokenErr != nil:
+		return nil, p.tokenErr
 	case !p.ends.IsZero() && !now.Before(p.ends):
 		return nil, protocol.Errorf(protocol.CodeUnauthorized, "the identity provider's token has expired")
 	case p.claims != nil:
 		if all = t.matching(protocol.ProofClaim, p.claims); len(all) == 0 {
 			return nil, protocol.Errorf(protocol.CodeUnauthorized, "no identity has the claim %s", strings.Join(p.claims, " or "))
 		}
-	case p.shown:
+	case p.hasToken:
 		if h, found := t.tokens[p.token]; found {
 			all = []holder{h}
 		}
@@ -239,7 +239,7 @@ func (t *Table) relayed(principal string) (*Caller, error) {
 		case name == Anybody && t.On: // the other broker has not heard yet that it is
 			return nil, protocol.Errorf(protocol.CodeUnavailable, "access control was just turned on")
 		case internal(name):
-			return ofCluster(name, ""), nil
+			return internalCaller(name, ""), nil
 		default:
 			err = protocol.Errorf(protocol.CodeUnavailable, "this broker does not know the identity %s yet", name)
 		}

@@ -48,9 +48,9 @@ type Meter struct {
 	holders     int           // connections, and clients that other brokers relay; guarded by Meters.mu
 
 	mu        sync.Mutex // guards the following
-	published pace
-	records   pace
-	consumed  pace
+	published tokenBucket
+	records   tokenBucket
+	consumed  tokenBucket
 	used      Traffic
 }
 
@@ -159,9 +159,9 @@ func (m *Meter) Consumed(q *wire.Quota, bytes, _ int, now time.Time) time.Durati
 	return m.consumed.use(bytes, q.BytesPerSecond, now)
 }
 
-// Grow waits until no other topic of the account is being created or grows here, for what that takes of the quota is not known before. grown must be
+// LockTopics waits until no other topic of the account is being created or grows here, for what that takes of the quota is not known before. grown must be
 // called, unless ctx has ended.
-func (m *Meter) Grow(ctx context.Context) (grown func(), err error) {
+func (m *Meter) LockTopics(ctx context.Context) (grown func(), err error) {
 	select {
 	case m.growing <- struct{}{}:
 		return func() { <-m.growing }, nil
@@ -177,16 +177,16 @@ func (m *Meter) Paused(d time.Duration) {
 	m.used.Paused += d
 }
 
-// pace is a token bucket: the moment up to which everything is paid for. What is used is taken as a whole, however large, and paid by the
+// tokenBucket is a token bucket: the moment up to which everything is paid for. What is used is taken as a whole, however large, and paid by the
 // pause after it. What is owed when the rate changes is paid at the new one.
-type pace struct {
+type tokenBucket struct {
 	paid time.Time
 	rate uint64
 }
 
-func (p *pace) use(n int, perSecond uint64, now time.Time) time.Duration {
+func (p *tokenBucket) use(n int, perSecond uint64, now time.Time) time.Duration {
 	if perSecond == 0 {
-		*p = pace{}
+		*p = tokenBucket{}
 		return 0
 	}
 	if owed := p.paid.Sub(now); owed > 0 && p.rate != perSecond {

@@ -186,7 +186,7 @@ func want(role protocol.Role, topic, subscription string) string {
 func nearest(rules []wire.Rule, topic string) string {
 	const most = 5
 	rules = slices.SortedStableFunc(slices.Values(rules), func(a, b wire.Rule) int {
-		return cmp.Compare(far(a.Topics, topic), far(b.Topics, topic))
+		return cmp.Compare(distance(a.Topics, topic), distance(b.Topics, topic))
 	})
 	var words []string
 	for _, r := range rules[:min(len(rules), most)] {
@@ -198,8 +198,8 @@ func nearest(rules []wire.Rule, topic string) string {
 	return strings.Join(words, ", ")
 }
 
-// far is 0 for a pattern that names the topic, and smaller the more of their beginnings is the same.
-func far(pattern, topic string) int {
+// distance is 0 for a pattern that names the topic, and smaller the more of their beginnings is the same.
+func distance(pattern, topic string) int {
 	if protocol.MatchesPattern(pattern, topic) {
 		return 0
 	}

@@ -35,9 +35,9 @@ var AlwaysIdle = func() chan struct{} { ch := make(chan struct{}); close(ch); re
 // NewBudget returns a budget of limit bytes.
 func NewBudget(limit int) *Budget { return &Budget{limit: limit} }
 
-// Take waits until n bytes may be used. The taker holds nothing else once idle is closed. An error is that of ctx,
+// Acquire waits until n bytes may be used. The taker holds nothing else once idle is closed. An error is that of ctx,
 // and then nothing was taken.
-func (b *Budget) Take(ctx context.Context, n int, idle <-chan struct{}) error {
+func (b *Budget) Acquire(ctx context.Context, n int, idle <-chan struct{}) error {
 	w := &waiter{n: n}
 	select {
 	case <-idle:
@@ -95,16 +95,16 @@ func (b *Budget) leave(w *waiter) {
 	b.grant()
 }
 
-// Give returns n bytes. It does not block.
-func (b *Budget) Give(n int) {
+// Release returns n bytes. It does not block.
+func (b *Budget) Release(n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.used -= n
 	b.grant()
 }
 
-// Force takes n bytes whatever the bound says, for memory that is there already.
-func (b *Budget) Force(n int) {
+// ForceAcquire takes n bytes whatever the bound says, for memory that is there already.
+func (b *Budget) ForceAcquire(n int) {
 	b.mu.Lock()
 	b.used += n
 	b.mu.Unlock()

@@ -162,11 +162,11 @@ func (c *cluster) start(id protocol.BrokerID, tokens [][]byte) {
 		go other.relay.Serve(id, far)
 		return near, nil
 	}})
-	parts := backend.Backend{Self: id, Meta: c.meta, Leaders: backend.FromLeaders(b.leaders), Partitions: hosted{c, id}}
-	b.Courier = courier.New(courier.Config{Backend: parts, Relay: b.relay, Tokens: tokens, Log: slog.New(slog.NewTextHandler(&c.log, nil))})
+	parts := backend.Cluster{Self: id, Meta: c.meta, Leaders: backend.FromLeaders(b.leaders), Partitions: hosted{c, id}}
+	b.Courier = courier.New(courier.Config{Cluster: parts, Relay: b.relay, Tokens: tokens, Log: slog.New(slog.NewTextHandler(&c.log, nil))})
 	var err error
 	b.server, err = native.NewServer(native.Config{
-		Backend: parts, Tokens: tokens, Relay: b.relay, Status: func() wire.ClusterStatus { return wire.ClusterStatus{} },
+		Cluster: parts, Tokens: tokens, Relay: b.relay, Status: func() wire.ClusterStatus { return wire.ClusterStatus{} },
 	})
 	require.NoError(c.t, err)
 	go func() {

@@ -22,7 +22,7 @@ import (
 
 // Config says what a courier works with.
 type Config struct {
-	backend.Backend
+	backend.Cluster
 	// Relay connects to other brokers. It must be closed after the courier.
 	Relay *relay.Relay
 	// Tokens are those that clients of the cluster may have. Others may know only some of them while they are being replaced.
@@ -36,7 +36,7 @@ type Config struct {
 // Courier appends to partitions of the whole cluster. Its methods may be called from any goroutine. It must be closed.
 type Courier struct {
 	cfg     Config
-	moves   *backend.Moves
+	moves   *backend.LeaderWatcher
 	rooms   *rooms
 	streams *streams
 
@@ -59,7 +59,7 @@ func New(cfg Config) *Courier {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	c := &Courier{cfg: cfg, moves: backend.NewMoves(cfg.Leaders), rooms: newRooms(), streams: newStreams(&cfg)}
+	c := &Courier{cfg: cfg, moves: backend.NewLeaderWatcher(cfg.Leaders), rooms: newRooms(), streams: newStreams(&cfg)}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.wg.Go(func() { c.moves.Run(c.ctx) })
 	return c

@@ -42,18 +42,18 @@ func (r *rooms) enter(ctx context.Context, to protocol.TopicPartition, size int)
 	own.users++
 	r.mu.Unlock()
 	share := max(size, targetBytes/targetCalls)
-	if err := own.Take(ctx, share, nil); err != nil {
+	if err := own.Acquire(ctx, share, nil); err != nil {
 		r.left(to, own)
 		return nil, err
 	}
-	if err := r.total.Take(ctx, size, nil); err != nil {
-		own.Give(share)
+	if err := r.total.Acquire(ctx, size, nil); err != nil {
+		own.Release(share)
 		r.left(to, own)
 		return nil, err
 	}
 	return func() {
-		r.total.Give(size)
-		own.Give(share)
+		r.total.Release(size)
+		own.Release(share)
 		r.left(to, own)
 	}, nil
 }

@@ -96,21 +96,21 @@ func (c *conn) recheck() {
 	}
 	who, err := c.srv.gate.Admit(c.proof)
 	if err != nil { // not as the client is told at its next hello: it may have another credential by now, and nothing is lost then
-		c.stopPolitely(protocol.Errorf(protocol.CodeClosing, "the client must authenticate again: %s", backend.AsError(err).Message))
+		c.stopGracefully(protocol.Errorf(protocol.CodeClosing, "the client must authenticate again: %s", backend.AsError(err).Message))
 		return
 	}
 	c.who.Store(who) // before the look at what is open: streams are noted before they look at this
 	if who.Principal() != before.Principal() || who.Account != before.Account {
-		c.stopPolitely(protocol.Errorf(protocol.CodeClosing, "%s; it only has to connect again", another(before, who)))
+		c.stopGracefully(protocol.Errorf(protocol.CodeClosing, "%s; it only has to connect again", another(before, who)))
 		return
 	}
 	if u, ok := c.forbidden(who); ok {
-		c.stopPolitely(protocol.Errorf(protocol.CodeClosing, "%s may not %s %s any more", who.Identity, u.role, u.topic))
+		c.stopGracefully(protocol.Errorf(protocol.CodeClosing, "%s may not %s %s any more", who.Identity, u.role, u.topic))
 		return
 	}
 	if who.Rights != before.Rights {
 		if ctl := c.control.Load(); ctl != nil {
-			c.srv.images.review(ctl)
+			c.srv.metadata.resync(ctl)
 		}
 	}
 	c.expire(who)
@@ -170,8 +170,8 @@ func (c *conn) expire(who *access.Caller) {
 	context.AfterFunc(c.ctx, func() { ends.Stop() })
 }
 
-// entitled is begin for the stream that a frame opens.
-func (c *conn) entitled(kind protocol.Kind, body []byte) (done func(), err error) {
+// authorizeStream is begin for the stream that a frame opens.
+func (c *conn) authorizeStream(kind protocol.Kind, body []byte) (done func(), err error) {
 	if kind == protocol.KindProduceOpen {
 		var m wire.ProduceOpen
 		if err := m.Decode(body); err != nil {
@@ -296,8 +296,8 @@ func (c *conn) view() func(topic string) bool {
 // quotaLook is how often a stream that pauses looks whether its client's quota was changed: what is paid slowly may take days.
 const quotaLook = time.Second
 
-// paced has a stream wait as long as its client's quota says, or until ctx ends. QUIC's flow control passes that on to the client.
-func (c *conn) paced(ctx context.Context, use access.Use, bytes, records int) {
+// throttle has a stream wait as long as its client's quota says, or until ctx ends. QUIC's flow control passes that on to the client.
+func (c *conn) throttle(ctx context.Context, use access.Use, bytes, records int) {
 	q := c.who.Load().Quota
 	for left := use(c.meter, q, bytes, records, time.Now()); left > 0; {
 		begun := time.Now()

@@ -61,9 +61,9 @@ func TestTopicsOfOthersAreNotThere(t *testing.T) {
 	w.meta.add(wire.TopicInfo{ID: 2, Name: "u1", Partitions: make([]wire.PartitionInfo, 1)})
 	w.govern(everyRole())
 	require.Eventually(t, func() bool { // news of the metadata are collected for a moment
-		w.srv.images.mu.Lock()
-		defer w.srv.images.mu.Unlock()
-		return findTopic(w.srv.images.now.Topics, "u1") != nil
+		w.srv.metadata.mu.Lock()
+		defer w.srv.metadata.mu.Unlock()
+		return findTopic(w.srv.metadata.now.Topics, "u1") != nil
 	}, patience, time.Millisecond)
 	c, ctl := w.as("stranger")
 	names := func(topics []wire.TopicInfo) (all []string) {

@@ -82,12 +82,12 @@ func (c *conn) mayAlter(r *wire.AlterTopic) error {
 }
 
 // room refuses a topic unless one of the client's identities that manage it has room in its quota.
-func (c *conn) room(topic string, stock access.Stock, old *wire.TopicInfo, partitions int, config wire.TopicConfig) error {
+func (c *conn) room(topic string, stock access.Inventory, old *wire.TopicInfo, partitions int, config wire.TopicConfig) error {
 	who := c.who.Load()
 	var err error
 	for _, member := range who.Members() {
 		if member.Rights.May(protocol.RoleManage, topic, "") {
-			if err = c.srv.book.Table().Room(member, stock, old, partitions, config); err == nil {
+			if err = c.srv.book.Table().CheckQuota(member, stock, old, partitions, config); err == nil {
 				return nil
 			}
 		}

@@ -37,7 +37,7 @@ func benchServer(b *testing.B) (*transporttest.Client, *fakePartition) {
 	m := newFakeMeta()
 	m.add(wire.TopicInfo{ID: 1, Name: "t", Partitions: make([]wire.PartitionInfo, 1)})
 	cfg := Config{
-		Backend: backend.Backend{
+		Cluster: backend.Cluster{
 			Self: 1, Meta: m, Partitions: nullPartitions{nullPartition{p}},
 			Leaders: &fakeLeaders{known: map[protocol.TopicPartition]wire.Leader{}, wake: make(chan struct{})},
 		},
@@ -122,11 +122,11 @@ func BenchmarkDeliver(b *testing.B) {
 func BenchmarkMetadataChange(b *testing.B) {
 	for name, users := range map[string]int{"unused": 0, "used": 1000} {
 		b.Run(name, func(b *testing.B) {
-			cfg := Config{Backend: backend.Backend{Meta: newFakeMeta(), Leaders: &fakeLeaders{wake: make(chan struct{})}}, Alive: func(protocol.BrokerID) bool { return true }}
+			cfg := Config{Cluster: backend.Cluster{Meta: newFakeMeta(), Leaders: &fakeLeaders{wake: make(chan struct{})}}, Alive: func(protocol.BrokerID) bool { return true }}
 			meta := cfg.Meta.(*fakeMeta)
 			meta.add(wire.TopicInfo{ID: 1, Name: "t", Partitions: make([]wire.PartitionInfo, 4)})
 			manyTopics(&cfg)
-			h := newImageHub(cfg, func() {})
+			h := newMetadataHub(cfg, func() {})
 			defer h.close()
 			clients := make([]*control, 10_000)
 			for i := range clients {

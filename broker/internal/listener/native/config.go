@@ -21,10 +21,10 @@ import (
 
 // Config says what to serve and within which limits.
 type Config struct {
-	backend.Backend
-	Cluster string
-	Version string   // of the broker's software
-	Tokens  [][]byte // they may do everything; with one, a client must send a token also while access control is off
+	backend.Cluster
+	ClusterName string
+	Version     string   // of the broker's software
+	Tokens      [][]byte // they may do everything; with one, a client must send a token also while access control is off
 	// Verifier checks tokens of an identity provider; nil: there is none.
 	Verifier access.Verifier
 	// Open returns why no client is let in yet, or nil; nil: they are from the start.
@@ -53,7 +53,7 @@ type Config struct {
 	// OnWrongToken is called for each client without a good token; nil: nobody is. It must not block.
 	OnWrongToken func()
 
-	// Footprint is access.Stock.Footprint, for quotas of stored bytes. nil: only retention bytes count.
+	// Footprint is access.Inventory.Footprint, for quotas of stored bytes. nil: only retention bytes count.
 	Footprint func(wire.TopicConfig) float64
 
 	// Subscriptions stores the policies and start positions of subscriptions; nil: only the partitions do.
@@ -88,8 +88,8 @@ type Limits struct {
 
 	Heartbeat     time.Duration // clients ping at least this often, default 500 ms
 	HeartbeatLost time.Duration // silence that ends a connection, default 1.5 s
-	// HeartbeatCrowd is for how many consumers both hold. With n times as many they are n times as long, so that their pings cost the same. Default 128.
-	HeartbeatCrowd int
+	// HeartbeatConsumers is for how many consumers both hold. With n times as many they are n times as long, so that their pings cost the same. Default 128.
+	HeartbeatConsumers int
 
 	HelloTimeout   time.Duration // from the handshake to the hello, default 10 s
 	OpenTimeout    time.Duration // for the first frame of a stream, default 5 s
@@ -107,7 +107,7 @@ func (l Limits) withDefaults() Limits {
 	l.MaxRequests = cmp.Or(l.MaxRequests, 16)
 	l.Heartbeat = cmp.Or(l.Heartbeat, 500*time.Millisecond)
 	l.HeartbeatLost = cmp.Or(l.HeartbeatLost, 1500*time.Millisecond)
-	l.HeartbeatCrowd = cmp.Or(l.HeartbeatCrowd, 128)
+	l.HeartbeatConsumers = cmp.Or(l.HeartbeatConsumers, 128)
 	l.HelloTimeout = cmp.Or(l.HelloTimeout, 10*time.Second)
 	l.OpenTimeout = cmp.Or(l.OpenTimeout, 5*time.Second)
 	l.BodyTimeout = cmp.Or(l.BodyTimeout, 10*time.Second)

@@ -55,7 +55,7 @@ type conn struct {
 	delivery  *backend.Budget         // of batches being delivered
 	requests  chan struct{}           // holds one element per request until its response is taken
 	control   atomic.Pointer[control] // nil until the hello was accepted, and of a relayed client
-	polite    atomic.Bool             // streams have something to say before the end
+	graceful  atomic.Bool             // streams have something to say before the end
 	wg        sync.WaitGroup
 
 	ctx    context.Context // ends when the connection is to end, with the *protocol.Error to tell as cause
@@ -80,9 +80,9 @@ func (c *conn) serve() {
 	unlink := context.AfterFunc(c.tc.Context(), func() { c.stop(errGone) })
 	defer unlink()
 	if c.hello() {
-		c.srv.enter(c)
+		c.srv.addLive(c)
 		c.run()
-		c.srv.leave(c)
+		c.srv.removeLive(c)
 	}
 	c.stop(errGone)
 	c.finish()
@@ -97,9 +97,9 @@ var errGone = &protocol.Error{Code: protocol.CodeClosing, Message: "the connecti
 // stop begins the end of the connection. Only the first cause counts. It does not block.
 func (c *conn) stop(why *protocol.Error) { c.cancel(why) }
 
-// stopPolitely is stop, but the connection stays until its streams have said why or closeGrace is over.
-func (c *conn) stopPolitely(why *protocol.Error) {
-	c.polite.Store(true)
+// stopGracefully is stop, but the connection stays until its streams have said why or closeGrace is over.
+func (c *conn) stopGracefully(why *protocol.Error) {
+	c.graceful.Store(true)
 	c.stop(why)
 }
 
@@ -114,7 +114,7 @@ func (c *conn) why() *protocol.Error {
 
 // hello admits the client or says why not.
 func (c *conn) hello() bool {
-	defer c.guard("hello")
+	defer c.recoverPanic("hello")
 	ctx, cancel := context.WithTimeout(c.ctx, c.srv.cfg.Limits.HelloTimeout)
 	defer cancel()
 	by := time.Now().Add(c.srv.cfg.Limits.HelloTimeout)
@@ -172,7 +172,7 @@ func (c *conn) finish() {
 		close(quiet)
 	}()
 	why := c.why()
-	if c.polite.Load() {
+	if c.graceful.Load() {
 		wait(quiet, closeGrace)
 		wait(c.tc.Context().Done(), hangUpGrace)
 	}
@@ -210,13 +210,13 @@ func (c *conn) spawn(what string, f func()) {
 	c.wg.Add(1)
 	go func() {
 		defer c.wg.Done()
-		defer c.guard(what)
+		defer c.recoverPanic(what)
 		f()
 	}()
 }
 
-// guard turns a panic into the end of this connection.
-func (c *conn) guard(what string) {
+// recoverPanic turns a panic into the end of this connection.
+func (c *conn) recoverPanic(what string) {
 	p := recover()
 	if p == nil {
 		return
@@ -258,11 +258,11 @@ func (c *conn) opening(st *stream, by time.Time) (protocol.Kind, []byte, error) 
 	}
 	ctx, cancel := context.WithDeadline(c.ctx, by)
 	defer cancel()
-	if err := c.opens.Take(ctx, h.Length, nil); err != nil {
+	if err := c.opens.Acquire(ctx, h.Length, nil); err != nil {
 		return 0, nil, protocol.Errorf(protocol.CodeOverloaded,
 			"too many streams of this connection wait for their first frame")
 	}
-	defer c.opens.Give(h.Length)
+	defer c.opens.Release(h.Length)
 	body := make([]byte, h.Length)
 	_, err = st.readFull(body, c.srv.cfg.Limits.OpenTimeout)
 	return h.Kind, body, err
@@ -290,42 +290,42 @@ func (c *conn) endStream(st *stream, err error) {
 func (c *conn) dispatch(st *stream, kind protocol.Kind, body []byte) error {
 	switch kind {
 	case protocol.KindProduceOpen:
-		defer c.counted("produce")()
+		defer c.trackStream("produce")()
 		return c.onLeader(st, kind, body, c.produce)
 	case protocol.KindConsumeOpen:
-		defer c.counted("consume")()
-		defer c.consumer()()
+		defer c.trackStream("consume")()
+		defer c.trackConsumer()()
 		return c.onLeader(st, kind, body, c.consume)
 	case protocol.KindJoin:
-		defer c.counted("join")()
-		defer c.consumer()()
+		defer c.trackStream("join")()
+		defer c.trackConsumer()()
 		return c.join(st, body)
 	case protocol.KindWorkOpen:
-		defer c.counted("work")()
-		defer c.consumer()()
+		defer c.trackStream("work")()
+		defer c.trackConsumer()()
 		return c.work(st, body)
 	case protocol.KindRequest:
-		defer c.counted("request")()
-		c.attend()
+		defer c.trackStream("request")()
+		c.flushControl()
 		return c.request(st, body)
 	case protocol.KindForward:
-		defer c.counted("request")()
-		c.attend()
+		defer c.trackStream("request")()
+		c.flushControl()
 		return c.forward(st, body)
 	default:
 		return protocol.Errorf(protocol.CodeUnexpectedFrame, "a stream cannot begin with a %s frame", kind)
 	}
 }
 
-// awaited returns a context for what is done before a stream is answered. It also ends when the client does not wait any more: who has
+// openContext returns a context for what is done before a stream is answered. It also ends when the client does not wait any more: who has
 // given up a consume stream may rest, and would be taken for dead as long as that is counted here.
-func (c *conn) awaited(st *stream, most time.Duration) (context.Context, context.CancelFunc) {
+func (c *conn) openContext(st *stream, most time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(c.ctx, most)
 	unlink := context.AfterFunc(st.Context(), cancel)
 	return ctx, func() { unlink(); cancel() }
 }
 
-func (c *conn) counted(kind string) func() {
+func (c *conn) trackStream(kind string) func() {
 	g := c.srv.metrics.streams.WithLabelValues(kind)
 	g.Inc()
 	return g.Dec

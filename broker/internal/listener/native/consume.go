@@ -25,7 +25,7 @@ func (c *conn) consume(st *stream, body []byte) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.awaited(st, c.srv.cfg.Limits.RequestTimeout)
+	ctx, cancel := c.openContext(st, c.srv.cfg.Limits.RequestTimeout)
 	member, ok, err := c.srv.openConsumer(ctx, p, &open)
 	cancel()
 	if err != nil {
@@ -36,7 +36,7 @@ func (c *conn) consume(st *stream, body []byte) error {
 		return err
 	}
 	c.payDebt(st)
-	c.converse(st, tp, member, func() error { return c.readConsumer(st, member) })
+	c.runStream(st, tp, member, func() error { return c.readConsumer(st, member) })
 	return nil
 }
 
@@ -45,7 +45,7 @@ func (c *conn) payDebt(st *stream) {
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
 	defer context.AfterFunc(st.Context(), cancel)()
-	c.paced(ctx, (*access.Meter).Consumed, 0, 0)
+	c.throttle(ctx, (*access.Meter).Consumed, 0, 0)
 }
 
 // recipient is the broker's end of a stream on which records go out and answers come in.
@@ -56,8 +56,8 @@ type recipient interface {
 	End(*protocol.Error)
 }
 
-// converse runs an open stream until its end. read takes what the client says.
-func (c *conn) converse(st *stream, tp protocol.TopicPartition, member recipient, read func() error) {
+// runStream runs an open stream until its end. read takes what the client says.
+func (c *conn) runStream(st *stream, tp protocol.TopicPartition, member recipient, read func() error) {
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
 	unlink := context.AfterFunc(st.Context(), cancel) // the client reads no more, or the connection is gone
@@ -96,13 +96,13 @@ func (c *conn) readConsumer(st *stream, member *feed.Consumer) error {
 			return err
 		}
 		c.heard.Store(true)
-		if err := takeConsumer(member, k, body); err != nil {
+		if err := handleConsumerFrame(member, k, body); err != nil {
 			return err
 		}
 	}
 }
 
-func takeConsumer(member *feed.Consumer, k protocol.Kind, body []byte) error {
+func handleConsumerFrame(member *feed.Consumer, k protocol.Kind, body []byte) error {
 	switch k {
 	case protocol.KindCredit:
 		var m wire.Credit
@@ -154,21 +154,21 @@ func (c *conn) deliver(ctx context.Context, st *stream, tp protocol.TopicPartiti
 		if done {
 			return
 		}
-		c.paced(ctx, (*access.Meter).Consumed, size, 0)
+		c.throttle(ctx, (*access.Meter).Consumed, size, 0)
 	}
 }
 
 // deliverOnce writes what is due now, and returns how much it was and whether it was the last.
 func (c *conn) deliverOnce(st *stream, tp protocol.TopicPartition, member recipient) (size int, done bool) {
 	held := c.srv.cfg.Feed.ChunkBytes
-	if err := c.delivery.Take(c.tc.Context(), held, backend.AlwaysIdle); err != nil {
+	if err := c.delivery.Acquire(c.tc.Context(), held, backend.AlwaysIdle); err != nil {
 		return 0, true
 	}
-	defer func() { c.delivery.Give(held) }()
+	defer func() { c.delivery.Release(held) }()
 	buf := buffers.Get().(*[]byte)
 	b, err := member.Fill((*buf)[:0])
 	if more := len(b) - held; more > 0 {
-		c.delivery.Force(more)
+		c.delivery.ForceAcquire(more)
 		held += more
 	}
 	var pe *protocol.Error

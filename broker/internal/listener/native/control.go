@@ -18,10 +18,10 @@ const (
 	// maxPendingControl bounds pongs and go-aways that were not sent yet: about a hundred pongs. More
 	// are dropped; a peer that does not read them gains nothing by them.
 	maxPendingControl = 16 << 10
-	// maxNews bounds the frames of the image hub that a client has not taken. One that is slower is told everything again.
-	maxNews = 256
-	// together is how much is written at once.
-	together = 16 << 10
+	// maxUpdates bounds the frames of the metadata hub that a client has not taken. One that is slower is told everything again.
+	maxUpdates = 256
+	// maxWriteBytes is how much is written at once.
+	maxWriteBytes = 16 << 10
 	// leadersPerFrame keeps a leader-change frame below its cap: a leader takes at most 33 bytes.
 	leadersPerFrame = 1500
 	maxClientName   = 64
@@ -33,15 +33,15 @@ type control struct {
 	st   *stream
 	view func() (sees func(topic string) bool) // which topics the client sees now, nil: all; nil itself: always all
 
-	topics []*topicNews // that the client named, by name; guarded by imageHub.mu
+	topics []*watchedTopic // that the client named, by name; guarded by metadataHub.mu
 
-	mu      sync.Mutex // guards the following
-	pending []byte     // frames to send
-	news    [][]byte   // frames of the image hub, shared
-	begin   bool       // the client is to be told everything, and then news
-	inRound bool       // it waits for its turn in rounds
-	writing bool       // write runs, or has said the last
-	ending  bool       // the connection is
+	mu          sync.Mutex // guards the following
+	pending     []byte     // frames to send
+	updates     [][]byte   // frames of the metadata hub, shared
+	snapshotDue bool       // the client is to be told everything, and then news
+	scheduled   bool       // it waits for its turn in rounds
+	writing     bool       // write runs, or has said the last
+	ending      bool       // the connection is
 }
 
 // admit reads the hello on the connection's first stream and answers it.
@@ -80,7 +80,7 @@ func (c *conn) admit(st *stream, by time.Time) *protocol.Error {
 	c.features = protocol.SharedFeatures(h.Features)
 	c.useRelay(&h, version)
 	ok := wire.HelloOK{
-		Version: version, Cluster: c.srv.cfg.Cluster, Broker: c.srv.cfg.Self, BrokerVersion: c.srv.cfg.Version,
+		Version: version, Cluster: c.srv.cfg.ClusterName, Broker: c.srv.cfg.Self, BrokerVersion: c.srv.cfg.Version,
 		MaxRecordBytes: uint32(limits.MaxRecordBytes), MaxBatchBytes: uint32(limits.MaxBatchBytes),
 		MaxInFlightBatches:  protocol.MaxInFlightBatches,
 		Features:            c.features,
@@ -130,8 +130,8 @@ func (c *conn) goAway(reason string, grace time.Duration) {
 	}
 }
 
-// eyes returns which topics the client sees; nil: all.
-func (s *control) eyes() func(topic string) bool {
+// topicFilter returns which topics the client sees; nil: all.
+func (s *control) topicFilter() func(topic string) bool {
 	if s.view == nil {
 		return nil
 	}
@@ -140,7 +140,7 @@ func (s *control) eyes() func(topic string) bool {
 
 // sees reports whether a topic is there for the client.
 func (s *control) sees(topic string) bool {
-	sees := s.eyes()
+	sees := s.topicFilter()
 	return sees == nil || sees(topic)
 }
 
@@ -154,30 +154,30 @@ func (s *control) send(k protocol.Kind, m interface{ Append([]byte) []byte }) {
 	s.flush()
 }
 
-// tell queues a frame of the image hub. It does not keep up with who does not read.
-func (s *control) tell(frame []byte) {
+// push queues a frame of the metadata hub. It does not keep up with who does not read.
+func (s *control) push(frame []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.news) < maxNews {
-		s.news = append(s.news, frame)
+	if len(s.updates) < maxUpdates {
+		s.updates = append(s.updates, frame)
 	} else {
-		s.news, s.begin = nil, true
+		s.updates, s.snapshotDue = nil, true
 	}
-	s.announce()
+	s.schedule()
 }
 
-// beginAgain has the client told everything that it subscribed to.
-func (s *control) beginAgain() {
+// pushSnapshot has the client told everything that it subscribed to.
+func (s *control) pushSnapshot() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.news, s.begin = nil, true
-	s.announce()
+	s.updates, s.snapshotDue = nil, true
+	s.schedule()
 }
 
 // flush sees to it that what is queued is written, and reports whether there is anything. The writer runs only that long, since most
 // connections are idle. Called with mu held.
 func (s *control) flush() bool {
-	queued := len(s.pending) > 0 || len(s.news) > 0 || s.begin
+	queued := len(s.pending) > 0 || len(s.updates) > 0 || s.snapshotDue
 	if (queued || s.ending) && !s.writing {
 		s.writing = true
 		s.c.spawn("control-write", s.write)
@@ -195,21 +195,21 @@ func (s *control) end() {
 
 // read serves the client's frames. The end of the control stream is the client's goodbye.
 func (s *control) read() {
-	defer s.c.srv.images.unsubscribe(s)
+	defer s.c.srv.metadata.unsubscribe(s)
 	r := frame.NewReader(s.st)
 	r.Only(protocol.KindPing, protocol.KindPong, protocol.KindMetadataSubscribe)
 	for {
 		k, body, err := r.Next()
 		if err == nil {
 			s.c.heard.Store(true)
-			err = s.take(k, body)
+			err = s.handle(k, body)
 		}
 		if err == nil {
 			continue
 		}
 		if pe := readError(err); pe != nil && s.c.ctx.Err() == nil {
 			s.c.srv.metrics.refused(pe.Code)
-			s.c.stopPolitely(pe)
+			s.c.stopGracefully(pe)
 		}
 		if errors.Is(err, io.EOF) {
 			s.c.stop(protocol.Errorf(protocol.CodeClosing, "the client said goodbye"))
@@ -219,15 +219,15 @@ func (s *control) read() {
 	}
 }
 
-// take serves one frame. The reader lets none pass but those of the kinds here.
-func (s *control) take(k protocol.Kind, body []byte) error {
+// handle serves one frame. The reader lets none pass but those of the kinds here.
+func (s *control) handle(k protocol.Kind, body []byte) error {
 	switch k {
 	case protocol.KindPing:
 		var p wire.Ping
 		if err := p.Decode(body); err != nil {
 			return err
 		}
-		s.pace()
+		s.adjustHeartbeat()
 		s.send(protocol.KindPong, &p)
 	case protocol.KindPong:
 	case protocol.KindMetadataSubscribe:
@@ -237,8 +237,8 @@ func (s *control) take(k protocol.Kind, body []byte) error {
 				return err
 			}
 		}
-		s.c.srv.images.subscribe(s, &m)
-		s.attend()
+		s.c.srv.metadata.subscribe(s, &m)
+		s.flushNow()
 	}
 	return nil
 }
@@ -267,15 +267,15 @@ func (s *control) write() {
 // queued takes what is to be sent.
 func (s *control) queued() [][]byte {
 	s.mu.Lock()
-	pending, news, begin := s.pending, s.news, s.begin
-	s.pending, s.news, s.begin = nil, nil, false
+	pending, news, begin := s.pending, s.updates, s.snapshotDue
+	s.pending, s.updates, s.snapshotDue = nil, nil, false
 	s.mu.Unlock()
 	var frames [][]byte
 	if len(pending) > 0 {
 		frames = append(frames, pending)
 	}
 	if begin {
-		frames = append(frames, s.c.srv.images.first(s)...) // later than begin was set, so that nothing is missing
+		frames = append(frames, s.c.srv.metadata.first(s)...) // later than begin was set, so that nothing is missing
 	}
 	return append(frames, news...)
 }
@@ -284,7 +284,7 @@ func (s *control) queued() [][]byte {
 func (s *control) writeAll(frames [][]byte) error {
 	for len(frames) > 0 {
 		n, size := 1, len(frames[0])
-		for n < len(frames) && size+len(frames[n]) <= together {
+		for n < len(frames) && size+len(frames[n]) <= maxWriteBytes {
 			size += len(frames[n])
 			n++
 		}
@@ -302,7 +302,7 @@ func (s *control) writeAll(frames [][]byte) error {
 
 // goodbye ends the control stream with what ended the connection.
 func (s *control) goodbye() {
-	if s.c.polite.Load() {
+	if s.c.graceful.Load() {
 		s.st.fail(s.c.why())
 	}
 }

@@ -401,8 +401,8 @@ func newWorldBehind(t *testing.T, listen transport.Config, change func(*Config))
 	w.meta.add(info)
 	w.leaders.observe(wire.Leader{Topic: 1, Partition: 3, Leader: 2, Epoch: 9})
 	cfg := Config{
-		Backend: backend.Backend{Self: 1, Meta: w.meta, Leaders: w.leaders, Partitions: w},
-		Cluster: "test", Version: "v0",
+		Cluster:     backend.Cluster{Self: 1, Meta: w.meta, Leaders: w.leaders, Partitions: w},
+		ClusterName: "test", Version: "v0",
 		Status: func() wire.ClusterStatus { return wire.ClusterStatus{Broker: 1, Cluster: "test"} },
 		Plan:   func() wire.ClusterPlan { return wire.ClusterPlan{Broker: 1, LeftOut: 3} },
 		RaiseLevel: func(_ context.Context, level protocol.Level) (protocol.Level, error) {

@@ -14,9 +14,9 @@ func (c *conn) forward(st *stream, body []byte) error {
 	if m.Broker == c.srv.cfg.Self {
 		return c.request(st, m.Request)
 	}
-	ctx, cancel := c.awaited(st, leaderWait)
+	ctx, cancel := c.openContext(st, leaderWait)
 	defer cancel()
-	done, err := c.takeRequest(ctx)
+	done, err := c.acquireRequest(ctx)
 	if err != nil {
 		return err
 	}

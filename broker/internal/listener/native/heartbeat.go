@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	// lookouts is how many times silence must be seen before a connection is given up. Looks are counted, not
+	// silentChecks is how many times silence must be seen before a connection is given up. Looks are counted, not
 	// time: when this process was stopped or starved, what the client sent meanwhile is heard before it is blamed.
-	lookouts = 6
-	// slowLookouts is the same for frames, while packets come: on a narrow link a ping that is lost or waits behind others takes its time.
-	slowLookouts = 6 * lookouts
+	silentChecks = 6
+	// framelessChecks is the same for frames, while packets come: on a narrow link a ping that is lost or waits behind others takes its time.
+	framelessChecks = 6 * silentChecks
 	// restLost is how long a client that consumes nothing may be silent if it speaks protocol.FeatureRest.
 	restLost = 3 * protocol.RestMillis * time.Millisecond
 	// maxStretch is how many times as long as usual heartbeats become at most: three pauses must stay below QUIC's idle timeout.
@@ -38,7 +38,7 @@ type heartbeat struct {
 func (s *Server) watchHeartbeats(ctx context.Context) {
 	lost := s.cfg.Limits.HeartbeatLost
 	restTurns := int((restLost + lost - 1) / lost)
-	look := time.NewTicker(lost / lookouts)
+	look := time.NewTicker(lost / silentChecks)
 	defer look.Stop()
 	for turn := 1; ; turn++ {
 		select {
@@ -47,7 +47,7 @@ func (s *Server) watchHeartbeats(ctx context.Context) {
 		case <-look.C:
 		}
 		for _, c := range s.silent(turn%restTurns == 0) {
-			c.giveUp()
+			c.dropSilent()
 		}
 	}
 }
@@ -57,15 +57,15 @@ func (s *Server) silent(resting bool) (lost []*conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c := range s.live {
-		if (resting || !c.rests()) && c.look(c.tc.Received(), c.stretch()) {
+		if (resting || !c.idle()) && c.check(c.tc.Received(), c.stretch()) {
 			lost = append(lost, c)
 		}
 	}
 	return lost
 }
 
-// look takes how many packets have come so far, and reports whether the silence has lasted too long, stretch times as long as usual.
-func (h *heartbeat) look(packets uint64, stretch int) bool {
+// check takes how many packets have come so far, and reports whether the silence has lasted too long, stretch times as long as usual.
+func (h *heartbeat) check(packets uint64, stretch int) bool {
 	h.silent++
 	h.frameless++
 	if packets != h.packets {
@@ -74,7 +74,7 @@ func (h *heartbeat) look(packets uint64, stretch int) bool {
 	if h.heard.Swap(false) {
 		h.silent, h.frameless = 0, 0
 	}
-	lost := h.silent >= stretch*lookouts || h.frameless >= stretch*slowLookouts
+	lost := h.silent >= stretch*silentChecks || h.frameless >= stretch*framelessChecks
 	if lost { // it is given up once
 		h.silent, h.frameless = 0, 0
 	}
@@ -83,21 +83,21 @@ func (h *heartbeat) look(packets uint64, stretch int) bool {
 
 // stretch is how many times as long as usual the client may be silent.
 func (c *conn) stretch() int {
-	if c.rests() {
+	if c.idle() {
 		return 1
 	}
 	return 1 + int(c.stretched.Load())
 }
 
-// pace tells a client that has pinged how often it is to, if that has changed.
+// adjustHeartbeat tells a client that has pinged how often it is to, if that has changed.
 //
 // A consumer pings all the time, so that its partitions go to others soon after it has vanished. A few hundred that are idle would take a processor.
-func (s *control) pace() {
+func (s *control) adjustHeartbeat() {
 	if !slices.Contains(s.c.features, protocol.FeatureHeartbeat) {
 		return
 	}
 	limits := &s.c.srv.cfg.Limits
-	more := min(max(s.c.srv.consumers.Load()-1, 0)/int64(limits.HeartbeatCrowd), maxStretch-1)
+	more := min(max(s.c.srv.consumers.Load()-1, 0)/int64(limits.HeartbeatConsumers), maxStretch-1)
 	if s.c.stretched.Swap(more) != more {
 		s.send(protocol.KindHeartbeat, &wire.Heartbeat{
 			HeartbeatMillis: uint32((1 + more) * limits.Heartbeat.Milliseconds()), HeartbeatLostMillis: uint32((1 + more) * limits.HeartbeatLost.Milliseconds()),
@@ -105,14 +105,14 @@ func (s *control) pace() {
 	}
 }
 
-// rests reports whether the client may ping seldom.
-func (c *conn) rests() bool {
+// idle reports whether the client may ping seldom.
+func (c *conn) idle() bool {
 	return c.consuming.Load() == 0 && slices.Contains(c.features, protocol.FeatureRest)
 }
 
-func (c *conn) giveUp() {
+func (c *conn) dropSilent() {
 	lost := time.Duration(c.stretch()) * c.srv.cfg.Limits.HeartbeatLost
-	if c.rests() {
+	if c.idle() {
 		lost = max(lost, restLost)
 	}
 	c.srv.metrics.lost.Inc()
@@ -120,13 +120,13 @@ func (c *conn) giveUp() {
 	c.srv.cfg.Log.Info("client lost", "remote", c.tc.RemoteAddr(), "client", c.client)
 }
 
-// consumer counts a consume stream until the returned function is called: who consumes must not be dead for long, nor miss news.
-func (c *conn) consumer() (left func()) {
+// trackConsumer counts a consume stream until the returned function is called: who consumes must not be dead for long, nor miss news.
+func (c *conn) trackConsumer() (left func()) {
 	c.heard.Store(true) // its pings come more often from now on
 	if c.consuming.Add(1) == 1 && !c.relayed {
 		c.srv.consumers.Add(1)
 	}
-	c.attend()
+	c.flushControl()
 	return func() {
 		c.heard.Store(true) // a silence that was allowed to it counts no more
 		if c.consuming.Add(-1) == 0 && !c.relayed {

@@ -30,20 +30,20 @@ func TestManyConsumersPingLess(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				limits := Limits{HeartbeatCrowd: 10}.withDefaults()
+				limits := Limits{HeartbeatConsumers: 10}.withDefaults()
 				srv := &Server{cfg: Config{Limits: limits, Log: slog.New(slog.DiscardHandler)}, live: map[*conn]struct{}{}}
 				srv.metrics = newMetrics(prometheus.NewRegistry(), new(backend.Budget))
 				c := letIn(newConn(srv, &busyConn{}))
 				c.features = is.features
 				got := make(chan string, 4)
 				ctl := &control{c: c, st: &stream{Stream: &writes{got: got}}}
-				left := c.consumer()
+				left := c.trackConsumer()
 				told := wire.Heartbeat{HeartbeatMillis: 500, HeartbeatLostMillis: 1500}
 				before := 0
 				for _, others := range []int{is.first, is.second} {
 					srv.consumers.Add(int64(others - before))
 					before = others
-					require.NoError(t, ctl.take(protocol.KindPing, (&wire.Ping{Payload: make([]byte, protocol.MinPingBytes)}).Append(nil)))
+					require.NoError(t, ctl.handle(protocol.KindPing, (&wire.Ping{Payload: make([]byte, protocol.MinPingBytes)}).Append(nil)))
 					synctest.Wait()
 					kind, body, err := frame.NewReader(strings.NewReader(<-got)).Next()
 					require.NoError(t, err)
@@ -57,10 +57,10 @@ func TestManyConsumersPingLess(t *testing.T) {
 				require.EqualValues(t, is.times*500, told.HeartbeatMillis)
 				require.EqualValues(t, is.times*1500, told.HeartbeatLostMillis)
 
-				srv.enter(c)
+				srv.addLive(c)
 				began := time.Now()
 				srv.watchHeartbeats(c.ctx)
-				require.InDelta(t, time.Duration(is.times)*limits.HeartbeatLost, time.Since(began), float64(limits.HeartbeatLost/lookouts))
+				require.InDelta(t, time.Duration(is.times)*limits.HeartbeatLost, time.Since(began), float64(limits.HeartbeatLost/silentChecks))
 				left()
 				require.EqualValues(t, is.second, srv.consumers.Load())
 			})

@@ -170,7 +170,7 @@ func hostileServer(t *testing.T) *Server {
 	w.meta.add(wire.TopicInfo{ID: 1, Name: "t", Partitions: make([]wire.PartitionInfo, 1)})
 	w.partitions[tp0].Fill(2, 2, 10)
 	cfg := Config{
-		Backend: backend.Backend{Self: 1, Meta: w.meta, Leaders: w.leaders, Partitions: w},
+		Cluster: backend.Cluster{Self: 1, Meta: w.meta, Leaders: w.leaders, Partitions: w},
 		Status:  func() wire.ClusterStatus { return wire.ClusterStatus{} },
 		Plan:    func() wire.ClusterPlan { return wire.ClusterPlan{} },
 	}

@@ -34,13 +34,13 @@ func (c *conn) join(st *stream, body []byte) error {
 		return err
 	}
 	defer member.Close()
-	c.converse(st, tp, member, func() error { return c.readConsumer(st, member) })
+	c.runStream(st, tp, member, func() error { return c.readConsumer(st, member) })
 	return nil
 }
 
 // openAt relays a stream to the broker that it is for.
 func (c *conn) openAt(to protocol.BrokerID, st *stream, kind protocol.Kind, body []byte) error {
-	ctx, cancel := c.awaited(st, leaderWait)
+	ctx, cancel := c.openContext(st, leaderWait)
 	defer cancel()
 	up, first, err := c.reach(ctx, to, kind, body)
 	if err != nil {

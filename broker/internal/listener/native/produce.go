@@ -42,7 +42,7 @@ func (c *conn) produce(st *stream, body []byte) error {
 	if ps.p, err = c.srv.cfg.Find(ps.tp); err != nil {
 		return err
 	}
-	ctx, cancel := c.awaited(st, c.srv.cfg.Limits.RequestTimeout)
+	ctx, cancel := c.openContext(st, c.srv.cfg.Limits.RequestTimeout)
 	next, epoch, err := ps.p.OpenProducer(ctx, ps.open.Producer, ps.open.ProducerEpoch)
 	cancel()
 	if err != nil {
@@ -79,7 +79,7 @@ func (ps *produceStream) run() {
 
 // readBatches appends batches until the client ends the stream (nil) or breaks a rule.
 func (ps *produceStream) readBatches() *protocol.Error {
-	ps.c.paced(ps.ctx, (*access.Meter).Published, 0, 0) // a new stream is no way around the debt of those before it
+	ps.c.throttle(ps.ctx, (*access.Meter).Published, 0, 0) // a new stream is no way around the debt of those before it
 	for {
 		b, err := ps.nextBatch()
 		switch {
@@ -117,7 +117,7 @@ func (ps *produceStream) nextBatch() ([]byte, error) {
 		return nil, protocol.Errorf(protocol.CodeBatchTooLarge, "batch of %d bytes, at most %d are allowed",
 			h.Length, limits.MaxBatchBytes)
 	}
-	free, drained := ps.ring.room()
+	free, drained := ps.ring.hasSpace()
 	if !free {
 		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "more than %d batches in flight",
 			protocol.MaxInFlightBatches)
@@ -141,7 +141,7 @@ func (ps *produceStream) append(b []byte) bool {
 	failpoint.Hit("beforeDispatch")
 	ps.ring.push(&h, batch.HeaderSize+uint32(h.Unpacked(b)), time.Now())
 	if err = ps.p.Append(ps.ctx, vetted, ps.done); err == nil {
-		ps.c.paced(ps.ctx, (*access.Meter).Published, int(h.Length), int(h.Count))
+		ps.c.throttle(ps.ctx, (*access.Meter).Published, int(h.Length), int(h.Count))
 		return true
 	}
 	if ps.ctx.Err() != nil {

@@ -309,11 +309,11 @@ func TestBodyAtTheHardLimit(t *testing.T) {
 				sent := bytes.Repeat([]byte("0123456789abcdef"), most/16)
 				ps := &produceStream{c: c, st: c.wrap(newMemStream(sent, nil, func() {})), ctx: t.Context()}
 				others := backend.HardFactor*most - 2*firstBytes
-				srv.inFlight.Force(others)
+				srv.inFlight.ForceAcquire(others)
 				began := time.Now()
 				time.AfterFunc(time.Second, func() {
 					if room {
-						srv.inFlight.Give(most)
+						srv.inFlight.Release(most)
 					}
 				})
 				b, err := ps.body(len(sent), backend.AlwaysIdle)

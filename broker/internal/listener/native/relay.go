@@ -71,7 +71,7 @@ func (c *conn) onLeader(st *stream, kind protocol.Kind, body []byte, serve func(
 	}()
 	here := func() (err error) {
 		if done == nil {
-			if done, err = c.entitled(kind, body); err != nil {
+			if done, err = c.authorizeStream(kind, body); err != nil {
 				return err
 			}
 		}
@@ -99,7 +99,7 @@ func (c *conn) route(st *stream, kind protocol.Kind, body []byte, here func() er
 		return refused
 	}
 	o := &opening{c: c, tp: tp, frame: frame.Append(nil, kind, body)}
-	ctx, cancel := c.awaited(st, leaderWait)
+	ctx, cancel := c.openContext(st, leaderWait)
 	defer cancel()
 	until := time.Now().Add(relayWait)
 	for pause := relayRetryMin; ; pause = min(2*pause, relayRetryMax) {

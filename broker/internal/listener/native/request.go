@@ -19,9 +19,9 @@ func (c *conn) request(st *stream, body []byte) error {
 	if err := req.Decode(body); err != nil {
 		return err
 	}
-	ctx, cancel := c.awaited(st, c.srv.cfg.Limits.RequestTimeout)
+	ctx, cancel := c.openContext(st, c.srv.cfg.Limits.RequestTimeout)
 	defer cancel()
-	done, err := c.takeRequest(ctx)
+	done, err := c.acquireRequest(ctx)
 	if err != nil {
 		return c.respond(st, failed(err))
 	}
@@ -29,8 +29,8 @@ func (c *conn) request(st *stream, body []byte) error {
 	return c.respond(st, c.answer(ctx, &req))
 }
 
-// takeRequest waits for a place among the requests of the connection. It is held until the response is taken, which is in memory as long.
-func (c *conn) takeRequest(ctx context.Context) (done func(), err error) {
+// acquireRequest waits for a place among the requests of the connection. It is held until the response is taken, which is in memory as long.
+func (c *conn) acquireRequest(ctx context.Context) (done func(), err error) {
 	select {
 	case c.requests <- struct{}{}:
 		return func() { <-c.requests }, nil
@@ -118,7 +118,7 @@ func (c *conn) handle(ctx context.Context, req *wire.Request) (_ *wire.Response,
 		}
 	}
 	if q := c.who.Load().Quota; (q.Partitions > 0 || q.StoredBytes > 0) && (req.CreateTopic != nil || req.AlterTopic != nil) {
-		grown, err := c.meter.Grow(ctx)
+		grown, err := c.meter.LockTopics(ctx)
 		if err != nil {
 			return nil, err
 		}

@@ -22,7 +22,7 @@ import (
 // Server serves the connections of one or more listeners.
 type Server struct {
 	cfg      Config
-	book     *access.Book
+	book     *access.TableCache
 	gate     *access.Gate
 	meters   access.Meters
 	feed     *feed.Manager
@@ -30,14 +30,14 @@ type Server struct {
 	registry *registry.Registry
 	metrics  *metrics
 	inFlight *backend.Budget // publishes of all connections
-	images   *imageHub
-	rounds   *rounds
-	moves    *backend.Moves
+	metadata *metadataHub
+	pacer    *pushPacer
+	moves    *backend.LeaderWatcher
 
 	followers sync.WaitGroup     // the goroutines that serve all connections
 	unfollow  context.CancelFunc // ends them
 	draining  atomic.Bool
-	crowded   atomic.Bool
+	pacing    atomic.Bool
 	consumers atomic.Int64                        // connections that must ping often
 	operators atomic.Pointer[[][sha256.Size]byte] // of tokens that may do everything
 	wg        sync.WaitGroup                      // connections
@@ -62,9 +62,9 @@ func NewServer(cfg Config) (*Server, error) {
 		closed:   make(chan struct{}),
 		conns:    make(map[*conn]struct{}),
 		live:     make(map[*conn]struct{}),
-		rounds:   newRounds(),
+		pacer:    newPushPacer(),
 	}
-	s.book = access.NewBook(cfg.Meta.Access)
+	s.book = access.NewTableCache(cfg.Meta.Access)
 	s.operators.Store(sums(cfg.Tokens))
 	s.gate = access.NewGate(access.GateConfig{
 		Table: s.book.Table, Operators: func() [][sha256.Size]byte { return *s.operators.Load() }, Verifier: cfg.Verifier, Unsure: cfg.Unsure, Now: cfg.Now,
@@ -83,8 +83,8 @@ func NewServer(cfg Config) (*Server, error) {
 	s.feed = feed.New(fc)
 	s.registry = s.newRegistry()
 	s.queues = s.newQueues()
-	s.images = newImageHub(cfg, s.feed.Reassign)
-	s.moves = backend.NewMoves(cfg.Leaders)
+	s.metadata = newMetadataHub(cfg, s.feed.Reassign)
+	s.moves = backend.NewLeaderWatcher(cfg.Leaders)
 	var ctx context.Context
 	ctx, s.unfollow = context.WithCancel(context.Background())
 	if cfg.Relay != nil {
@@ -94,7 +94,7 @@ func NewServer(cfg Config) (*Server, error) {
 	s.followers.Go(func() { s.registry.Run(ctx) })
 	s.followers.Go(func() { s.followAccess(ctx) })
 	s.followers.Go(func() { s.watchHeartbeats(ctx) })
-	s.followers.Go(func() { s.rounds.run(ctx) })
+	s.followers.Go(func() { s.pacer.run(ctx) })
 	return s, nil
 }
 
@@ -126,19 +126,19 @@ func (s *Server) Serve(ctx context.Context, src transport.Source) error {
 func (s *Server) start(tc transport.Conn) {
 	c := newConn(s, tc)
 	c.number = s.numbers.Add(1)
-	if !s.remember(c) {
+	if !s.addConn(c) {
 		c.hangUp(errShuttingDown())
 		return
 	}
 	go func() {
 		defer s.wg.Done()
-		defer s.forget(c)
+		defer s.removeConn(c)
 		c.serve()
 	}()
 }
 
-// remember adds a connection unless the server is closed.
-func (s *Server) remember(c *conn) bool {
+// addConn adds a connection unless the server is closed.
+func (s *Server) addConn(c *conn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	select {
@@ -151,7 +151,7 @@ func (s *Server) remember(c *conn) bool {
 	return true
 }
 
-func (s *Server) forget(c *conn) {
+func (s *Server) removeConn(c *conn) {
 	s.mu.Lock()
 	delete(s.conns, c)
 	s.mu.Unlock()
@@ -167,10 +167,10 @@ func sums(tokens [][]byte) *[][sha256.Size]byte {
 
 // Refresh pushes a new image to subscribed clients although the metadata did not change: somebody died or came
 // back.
-func (s *Server) Refresh() { s.images.refresh() }
+func (s *Server) Refresh() { s.metadata.refresh() }
 
-// TellsOf reports whether a client that connects now is told of a broker. That follows the metadata by a moment.
-func (s *Server) TellsOf(id protocol.BrokerID) bool { return s.images.hasBroker(id) }
+// Advertises reports whether a client that connects now is told of a broker. That follows the metadata by a moment.
+func (s *Server) Advertises(id protocol.BrokerID) bool { return s.metadata.hasBroker(id) }
 
 // Drain tells all clients that this broker leaves after grace and refuses new ones.
 func (s *Server) Drain(grace time.Duration) {
@@ -197,29 +197,29 @@ func (s *Server) all() []*conn {
 	return all
 }
 
-// enter notes that the hello of c was accepted. A relayed client is counted and watched by the broker that it is connected to.
-func (s *Server) enter(c *conn) {
+// addLive notes that the hello of c was accepted. A relayed client is counted and watched by the broker that it is connected to.
+func (s *Server) addLive(c *conn) {
 	if c.relayed {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.live[c] = struct{}{}
-	s.counted()
+	s.updateLive()
 }
 
-// leave takes back an enter.
-func (s *Server) leave(c *conn) {
+// removeLive takes back an enter.
+func (s *Server) removeLive(c *conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.live, c)
-	s.counted()
+	s.updateLive()
 }
 
-// counted publishes how many are connected. Called with mu held.
-func (s *Server) counted() {
+// updateLive publishes how many are connected. Called with mu held.
+func (s *Server) updateLive() {
 	s.metrics.connections.Set(float64(len(s.live)))
-	s.crowded.Store(len(s.live) > crowd)
+	s.pacing.Store(len(s.live) > pacingThreshold)
 }
 
 // Usage calls f for each account that is connected, or was and has a rate, with what it uses here.
@@ -231,15 +231,15 @@ func (s *Server) Quotas(f func(account string, q wire.Quota, taken access.Space)
 	for _, r := range s.book.Table().After("") {
 		switch {
 		case r.Quota.Partitions > 0 || r.Quota.StoredBytes > 0:
-			f(r.Name, r.Quota, stock.Taken(r))
+			f(r.Name, r.Quota, stock.UsedBy(r))
 		case r.Quota != (wire.Quota{}):
 			f(r.Name, r.Quota, access.Space{})
 		}
 	}
 }
 
-func (s *Server) stock() access.Stock {
-	return access.Stock{Topics: s.cfg.Meta.Metadata().Topics, Footprint: s.cfg.Footprint}
+func (s *Server) stock() access.Inventory {
+	return access.Inventory{Topics: s.cfg.Meta.Metadata().Topics, Footprint: s.cfg.Footprint}
 }
 
 // Close ends all connections, each of its streams with CodeShuttingDown, and waits for their goroutines. It
@@ -254,14 +254,14 @@ func (s *Server) Close() {
 	s.mu.Unlock()
 	s.draining.Store(true)
 	for _, c := range s.all() {
-		c.stopPolitely(errShuttingDown())
+		c.stopGracefully(errShuttingDown())
 	}
 	s.wg.Wait()
 	s.unfollow()
 	s.followers.Wait()
 	s.feed.Close()
 	s.queues.Close()
-	s.images.close()
+	s.metadata.close()
 }
 
 func errShuttingDown() *protocol.Error {

@@ -88,7 +88,7 @@ func TestPacketsAreASignOfLife(t *testing.T) {
 			began := time.Now()
 			go func() {
 				for c.ctx.Err() == nil {
-					time.Sleep(lost / lookouts / 2)
+					time.Sleep(lost / silentChecks / 2)
 					if time.Since(began) < packets {
 						tc.received.Add(1)
 					}
@@ -98,19 +98,19 @@ func TestPacketsAreASignOfLife(t *testing.T) {
 				}
 			}()
 			c.features = features
-			srv.enter(c)
-			defer srv.leave(c)
+			srv.addLive(c)
+			defer srv.removeLive(c)
 			srv.watchHeartbeats(c.ctx)
 			took := time.Since(began)
 			require.Equal(t, protocol.CodeHeartbeatLost, c.why().Code)
 			time.Sleep(lost) // the other goroutine ends
 			return took
 		}
-		require.InDelta(t, lost, lives(0, 0), float64(lost/lookouts))
-		require.InDelta(t, 4*lost, lives(3*lost, 0), float64(lost/lookouts))
-		require.InDelta(t, slowLookouts/lookouts*lost, lives(time.Hour, 0), float64(lost/lookouts), "a client must ping")
-		require.InDelta(t, 21*lost, lives(20*lost, 20*lost), float64(lost/lookouts))
+		require.InDelta(t, lost, lives(0, 0), float64(lost/silentChecks))
+		require.InDelta(t, 4*lost, lives(3*lost, 0), float64(lost/silentChecks))
+		require.InDelta(t, framelessChecks/silentChecks*lost, lives(time.Hour, 0), float64(lost/silentChecks), "a client must ping")
+		require.InDelta(t, 21*lost, lives(20*lost, 20*lost), float64(lost/silentChecks))
 		features = []string{protocol.FeatureRest}
-		require.InDelta(t, restLost, lives(0, 0), float64(restLost/lookouts), "it rests")
+		require.InDelta(t, restLost, lives(0, 0), float64(restLost/silentChecks), "it rests")
 	})
 }

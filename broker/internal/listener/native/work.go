@@ -62,7 +62,7 @@ func (c *conn) work(st *stream, body []byte) error {
 		_, err := c.srv.cfg.Find(tp)
 		return err
 	}
-	ctx, cancel := c.awaited(st, c.srv.cfg.Limits.RequestTimeout)
+	ctx, cancel := c.openContext(st, c.srv.cfg.Limits.RequestTimeout)
 	worker, ok, err := c.srv.queues.Open(ctx, &open)
 	cancel()
 	if err != nil {
@@ -72,7 +72,7 @@ func (c *conn) work(st *stream, body []byte) error {
 	if err := st.writeFrame(protocol.KindWorkOpenOK, &ok); err != nil {
 		return err
 	}
-	c.converse(st, tp, worker, func() error { return c.readWorker(st, worker) })
+	c.runStream(st, tp, worker, func() error { return c.readWorker(st, worker) })
 	return nil
 }
 

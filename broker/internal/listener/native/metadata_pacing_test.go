@@ -29,41 +29,41 @@ func (w *writes) Write(b []byte) (int, error) {
 // TestACrowdIsToldInRounds: who rests gets all news in one write and in its turn, unless it pings; everybody else at once.
 func TestACrowdIsToldInRounds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		srv := &Server{rounds: newRounds()}
+		srv := &Server{pacer: newPushPacer()}
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go srv.rounds.run(ctx)
-		got := make(chan string, 4*toldPerSecond)
+		go srv.pacer.run(ctx)
+		got := make(chan string, 4*pushesPerSecond)
 		client := func(features ...string) *control {
 			return &control{c: &conn{srv: srv, features: features}, st: &stream{Stream: &writes{got: got}}}
 		}
 		resting := func() *control { return client(protocol.FeatureRest, protocol.FeatureRelay) }
 		atOnce := func(s *control, who string) {
-			s.tell([]byte("news"))
+			s.push([]byte("news"))
 			synctest.Wait()
 			require.Len(t, got, 1, who)
 			<-got
 		}
 		atOnce(resting(), "one of few")
-		srv.crowded.Store(true)
+		srv.pacing.Store(true)
 		atOnce(client(), "a client of the first release")
 		atOnce(client(protocol.FeatureRest), "who goes to the leaders itself")
 		consumer := resting()
-		defer consumer.c.consumer()()
+		defer consumer.c.trackConsumer()()
 		atOnce(consumer, "a consumer")
 
-		fleet := make([]*control, 2*toldPerSecond)
+		fleet := make([]*control, 2*pushesPerSecond)
 		for i := range fleet {
 			fleet[i] = resting()
-			fleet[i].tell([]byte("dead,"))
-			fleet[i].tell([]byte("leader"))
+			fleet[i].push([]byte("dead,"))
+			fleet[i].push([]byte("leader"))
 		}
-		require.NoError(t, fleet[len(fleet)-1].take(protocol.KindPing, (&wire.Ping{Payload: make([]byte, protocol.MinPingBytes)}).Append(nil)))
+		require.NoError(t, fleet[len(fleet)-1].handle(protocol.KindPing, (&wire.Ping{Payload: make([]byte, protocol.MinPingBytes)}).Append(nil)))
 		require.Contains(t, <-got, "dead,leader")
 		time.Sleep(roundDelay - time.Millisecond)
 		require.Empty(t, got)
 		time.Sleep(time.Second)
-		require.InDelta(t, toldPerSecond, len(got), 2)
+		require.InDelta(t, pushesPerSecond, len(got), 2)
 		time.Sleep(2 * time.Second)
 		require.Len(t, got, len(fleet)-1)
 		for range len(got) {
@@ -89,14 +89,14 @@ func TestWhatCannotWaitForARound(t *testing.T) {
 	ctl.wantChange()
 	s := w.srv.all()[0].control.Load()
 	s.mu.Lock()
-	s.inRound = true // for a turn that never comes
+	s.scheduled = true // for a turn that never comes
 	s.mu.Unlock()
-	w.srv.crowded.Store(true)
+	w.srv.pacing.Store(true)
 	holds := func(news int) func() bool {
 		return func() bool {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			return len(s.news) == news && !s.writing
+			return len(s.updates) == news && !s.writing
 		}
 	}
 

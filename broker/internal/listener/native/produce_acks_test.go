@@ -57,7 +57,7 @@ func TestAckRingModel(t *testing.T) {
 		}
 		failed := false
 		for range rapid.IntRange(0, 300).Draw(t, "steps") {
-			free, drained := r.room()
+			free, drained := r.hasSpace()
 			require.Equal(t, pushed-written < protocol.MaxInFlightBatches, free)
 			require.Equal(t, answered == pushed || refused && answered == pushed-1, isIdle(drained))
 			if asked != nil {

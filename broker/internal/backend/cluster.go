@@ -13,8 +13,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// Backend is what protocols serve.
-type Backend struct {
+// Cluster is what protocols serve.
+type Cluster struct {
 	Self       protocol.BrokerID
 	Meta       Meta
 	Leaders    Leaders
@@ -22,7 +22,7 @@ type Backend struct {
 }
 
 // Topic returns a topic, or why there is none.
-func (b *Backend) Topic(id protocol.TopicID) (wire.TopicInfo, error) {
+func (b *Cluster) Topic(id protocol.TopicID) (wire.TopicInfo, error) {
 	topic, known := b.Meta.Topic(id)
 	switch {
 	case known:
@@ -34,7 +34,7 @@ func (b *Backend) Topic(id protocol.TopicID) (wire.TopicInfo, error) {
 }
 
 // Find finds the local replica of tp or says where else to go.
-func (b *Backend) Find(tp protocol.TopicPartition) (Partition, error) {
+func (b *Cluster) Find(tp protocol.TopicPartition) (Partition, error) {
 	topic, err := b.Topic(tp.Topic)
 	if err != nil {
 		return nil, err
@@ -54,7 +54,7 @@ func (b *Backend) Find(tp protocol.TopicPartition) (Partition, error) {
 }
 
 // Hinted returns err as what the client is told, and adds to CodeNotLeader who leads.
-func (b *Backend) Hinted(tp protocol.TopicPartition, err error) *protocol.Error {
+func (b *Cluster) Hinted(tp protocol.TopicPartition, err error) *protocol.Error {
 	e := AsError(err)
 	if e.Code != protocol.CodeNotLeader {
 		return e
@@ -69,7 +69,7 @@ func (b *Backend) Hinted(tp protocol.TopicPartition, err error) *protocol.Error 
 }
 
 // leaderOf returns the leader of tp if it is known and another broker, else 0.
-func (b *Backend) leaderOf(tp protocol.TopicPartition) (protocol.BrokerID, protocol.Epoch) {
+func (b *Cluster) leaderOf(tp protocol.TopicPartition) (protocol.BrokerID, protocol.Epoch) {
 	leader, epoch := b.Leaders.Leader(tp)
 	if leader == b.Self {
 		return 0, 0

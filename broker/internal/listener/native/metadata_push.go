@@ -10,46 +10,46 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// imageDelay is how long changes of the metadata are collected before clients are told. Leader changes do not wait for it.
-const imageDelay = 20 * time.Millisecond
+// metadataDelay is how long changes of the metadata are collected before clients are told. Leader changes do not wait for it.
+const metadataDelay = 20 * time.Millisecond
 
 // maxNamed bounds the topics that a client may name. Who names more is told of all.
 const maxNamed = 4096
 
-// imageHub tells clients of brokers, topics and leaders. It wakes only those that asked for what has changed, and whatever it tells is
+// metadataHub tells clients of brokers, topics and leaders. It wakes only those that asked for what has changed, and whatever it tells is
 // encoded once for all of them.
-type imageHub struct {
+type metadataHub struct {
 	cfg      Config
 	changed  func()        // called after each new version
 	again    chan struct{} // capacity 1
 	stop     chan struct{}
 	stopOnce sync.Once
 	done     chan struct{}
-	whole    wholeImage
+	full     fullMetadata
 
 	mu      sync.Mutex // guards the following; taken before control.mu
 	now     wire.Metadata
-	brokers []byte                          // a frame with all of them; nil: to be encoded
-	topics  map[string]*topicNews           // that a client named
-	byID    map[protocol.TopicID]*topicNews // those of them that exist
-	named   map[*control]struct{}           // clients that named their topics
-	all     map[*control]bool               // the others that subscribed; true: to changes
+	brokers []byte                             // a frame with all of them; nil: to be encoded
+	topics  map[string]*watchedTopic           // that a client named
+	byID    map[protocol.TopicID]*watchedTopic // those of them that exist
+	named   map[*control]struct{}              // clients that named their topics
+	all     map[*control]bool                  // the others that subscribed; true: to changes
 }
 
-// topicNews is a topic that clients named. Guarded by imageHub.mu.
-type topicNews struct {
-	name  string
-	info  *wire.TopicInfo // nil: there is none
-	frame []byte          // what is to be told of it; nil: to be encoded
-	by    map[*control]struct{}
+// watchedTopic is a topic that clients named. Guarded by metadataHub.mu.
+type watchedTopic struct {
+	name        string
+	info        *wire.TopicInfo // nil: there is none
+	frame       []byte          // what is to be told of it; nil: to be encoded
+	subscribers map[*control]struct{}
 }
 
-func newImageHub(cfg Config, changed func()) *imageHub {
-	h := &imageHub{
+func newMetadataHub(cfg Config, changed func()) *metadataHub {
+	h := &metadataHub{
 		cfg: cfg, changed: changed,
 		again: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
-		whole:  wholeImage{cfg: cfg},
-		topics: make(map[string]*topicNews), byID: make(map[protocol.TopicID]*topicNews),
+		full:   fullMetadata{cfg: cfg},
+		topics: make(map[string]*watchedTopic), byID: make(map[protocol.TopicID]*watchedTopic),
 		named: make(map[*control]struct{}), all: make(map[*control]bool),
 	}
 	changes, leaders := cfg.Meta.Changed(), cfg.Leaders.Follow()
@@ -59,25 +59,25 @@ func newImageHub(cfg Config, changed func()) *imageHub {
 	return h
 }
 
-func (h *imageHub) refresh() {
+func (h *metadataHub) refresh() {
 	select {
 	case h.again <- struct{}{}:
 	default:
 	}
 }
 
-func (h *imageHub) hasBroker(id protocol.BrokerID) bool {
+func (h *metadataHub) hasBroker(id protocol.BrokerID) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return slices.ContainsFunc(h.now.Brokers, func(b wire.BrokerInfo) bool { return b.ID == id })
 }
 
-func (h *imageHub) close() {
+func (h *metadataHub) close() {
 	h.stopOnce.Do(func() { close(h.stop) })
 	<-h.done
 }
 
-func (h *imageHub) run(changes <-chan struct{}, leaders backend.LeaderChanges) {
+func (h *metadataHub) run(changes <-chan struct{}, leaders backend.LeaderChanges) {
 	defer close(h.done)
 	delay := time.NewTimer(0)
 	defer delay.Stop()
@@ -86,7 +86,7 @@ func (h *imageHub) run(changes <-chan struct{}, leaders backend.LeaderChanges) {
 	for {
 		select {
 		case <-leaders.Ready():
-			h.lead(leaders.Take())
+			h.pushLeaders(leaders.Take())
 			continue
 		case <-delay.C:
 			waits = false
@@ -101,26 +101,26 @@ func (h *imageHub) run(changes <-chan struct{}, leaders backend.LeaderChanges) {
 		}
 		if !waits {
 			waits = true
-			delay.Reset(imageDelay)
+			delay.Reset(metadataDelay)
 		}
 	}
 }
 
-// lead passes leaders on.
-func (h *imageHub) lead(news []wire.Leader) {
+// pushLeaders passes leaders on.
+func (h *metadataHub) pushLeaders(news []wire.Leader) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.all) > 0 {
 		frames := appendLeaders(nil, news)
 		for s := range h.all {
-			if sees := s.eyes(); sees != nil {
-				s.tell(appendLeaders(nil, h.seen(news, sees)))
+			if sees := s.topicFilter(); sees != nil {
+				s.push(appendLeaders(nil, h.visibleLeaders(news, sees)))
 				continue
 			}
-			s.tell(frames)
+			s.push(frames)
 		}
 	}
-	concerned := make(map[*topicNews][]wire.Leader)
+	concerned := make(map[*watchedTopic][]wire.Leader)
 	for _, l := range news {
 		if t, ok := h.byID[l.Topic]; ok {
 			concerned[t] = append(concerned[t], l)
@@ -128,97 +128,97 @@ func (h *imageHub) lead(news []wire.Leader) {
 	}
 	for t, leaders := range concerned {
 		t.frame = nil
-		t.tell(appendLeaders(nil, leaders))
+		t.push(appendLeaders(nil, leaders))
 	}
 }
 
 // update tells what is new in the metadata.
-func (h *imageHub) update() {
+func (h *metadataHub) update() {
 	next := metadataNow(&h.cfg)
 	h.mu.Lock()
 	old := h.now
 	h.now = next
-	h.whole.stale.Store(true)
+	h.full.stale.Store(true)
 	if change := changedBrokers(&old, &next); change != nil {
 		h.brokers = nil
 		frame := wire.AppendFrame(nil, protocol.KindMetadataChange, change)
 		for s := range h.named {
-			s.tell(frame)
+			s.push(frame)
 		}
-		h.tellAll(frame, nil)
+		h.pushAll(frame, nil)
 	}
-	var urgent []*topicNews
+	var urgent []*watchedTopic
 	changedTopics(old.Topics, next.Topics, func(name string, info *wire.TopicInfo) {
 		t, named := h.topics[name]
 		switch {
 		case named:
 			h.set(t, info)
 		case len(h.all) > 0:
-			t = &topicNews{name: name, info: info}
+			t = &watchedTopic{name: name, info: info}
 		default:
 			return
 		}
 		frame := h.frame(t)
-		t.tell(frame)
-		h.tellAll(frame, t)
-		if !alike(findTopic(old.Topics, name), info) {
+		t.push(frame)
+		h.pushAll(frame, t)
+		if !sameShape(findTopic(old.Topics, name), info) {
 			urgent = append(urgent, t)
 		}
 	})
 	for s, changes := range h.all {
 		if !changes {
-			s.beginAgain()
+			s.pushSnapshot()
 		}
 	}
-	h.hurry(urgent)
+	h.flushUrgent(urgent)
 	h.mu.Unlock()
 	if next.Version != old.Version {
 		h.changed()
 	}
 }
 
-// hurry lets nobody wait for a round who was told of these topics. No relay makes up for that news: without it a client gives keys to the wrong
+// flushUrgent lets nobody wait for a round who was told of these topics. No relay makes up for that news: without it a client gives keys to the wrong
 // partitions, or opens a topic that was deleted in place of the one that has its name. Called with mu held.
-func (h *imageHub) hurry(topics []*topicNews) {
+func (h *metadataHub) flushUrgent(topics []*watchedTopic) {
 	if len(topics) == 0 {
 		return
 	}
 	for _, t := range topics {
-		for s := range t.by {
-			s.attend()
+		for s := range t.subscribers {
+			s.flushNow()
 		}
 	}
 	for s := range h.all {
-		s.attend()
+		s.flushNow()
 	}
 }
 
-// seen returns the leaders of topics that a client sees. Called with mu held.
-func (h *imageHub) seen(news []wire.Leader, sees func(topic string) bool) []wire.Leader {
+// visibleLeaders returns the leaders of topics that a client sees. Called with mu held.
+func (h *metadataHub) visibleLeaders(news []wire.Leader, sees func(topic string) bool) []wire.Leader {
 	return slices.DeleteFunc(slices.Clone(news), func(l wire.Leader) bool {
 		t, known := h.cfg.Meta.Topic(l.Topic)
 		return !known || !sees(t.Name)
 	})
 }
 
-// tellAll tells those who subscribed to changes of everything; of a topic, if it is one, only those who see it. Called with mu held.
-func (h *imageHub) tellAll(frame []byte, of *topicNews) {
+// pushAll tells those who subscribed to changes of everything; of a topic, if it is one, only those who see it. Called with mu held.
+func (h *metadataHub) pushAll(frame []byte, of *watchedTopic) {
 	for s, changes := range h.all {
 		if changes && (of == nil || s.sees(of.name)) {
-			s.tell(frame)
+			s.push(frame)
 		}
 	}
 }
 
-// tell is called with imageHub.mu held.
-func (t *topicNews) tell(frame []byte) {
-	for s := range t.by {
-		s.tell(frame)
+// push is called with metadataHub.mu held.
+func (t *watchedTopic) push(frame []byte) {
+	for s := range t.subscribers {
+		s.push(frame)
 	}
 }
 
 // set notes what a topic is now. Called with mu held.
-func (h *imageHub) set(t *topicNews, info *wire.TopicInfo) {
+func (h *metadataHub) set(t *watchedTopic, info *wire.TopicInfo) {
 	if t.info != nil {
 		delete(h.byID, t.info.ID)
 	}
@@ -229,7 +229,7 @@ func (h *imageHub) set(t *topicNews, info *wire.TopicInfo) {
 }
 
 // frame returns what is to be told of a topic. Called with mu held.
-func (h *imageHub) frame(t *topicNews) []byte {
+func (h *metadataHub) frame(t *watchedTopic) []byte {
 	if t.frame == nil {
 		m := wire.MetadataChange{Version: h.now.Version}
 		if t.info != nil {
@@ -243,20 +243,20 @@ func (h *imageHub) frame(t *topicNews) []byte {
 }
 
 // subscribe notes what a client wants to be told from now on, and has it told what is new to it.
-func (h *imageHub) subscribe(s *control, m *wire.MetadataSubscribe) {
+func (h *metadataHub) subscribe(s *control, m *wire.MetadataSubscribe) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !m.Changes || !m.Named || len(m.Topics) > maxNamed {
 		h.forget(s)
 		h.all[s] = m.Changes
-		s.beginAgain()
+		s.pushSnapshot()
 		return
 	}
 	_, more := h.named[s]
 	if !more {
 		h.forget(s)
 		h.named[s] = struct{}{}
-		s.beginAgain()
+		s.pushSnapshot()
 	}
 	slices.Sort(m.Topics)
 	h.follow(s, slices.Compact(m.Topics), more)
@@ -264,26 +264,26 @@ func (h *imageHub) subscribe(s *control, m *wire.MetadataSubscribe) {
 
 // follow has a client told of the topics with these names, which are in order, from now on. more: it has been told of others before. Called
 // with mu held.
-func (h *imageHub) follow(s *control, names []string, more bool) {
+func (h *metadataHub) follow(s *control, names []string, more bool) {
 	before := s.topics
-	s.topics = make([]*topicNews, len(names))
+	s.topics = make([]*watchedTopic, len(names))
 	for i, name := range names {
 		t, known := h.topics[name]
 		switch {
 		case !s.sees(name): // as if there were none
-			t = &topicNews{name: name, by: make(map[*control]struct{})}
+			t = &watchedTopic{name: name, subscribers: make(map[*control]struct{})}
 		case !known:
-			t = &topicNews{name: name, by: make(map[*control]struct{})}
+			t = &watchedTopic{name: name, subscribers: make(map[*control]struct{})}
 			h.topics[name] = t
 			h.set(t, findTopic(h.now.Topics, name))
 		}
 		s.topics[i] = t
-		if _, known := t.by[s]; known {
+		if _, known := t.subscribers[s]; known {
 			continue
 		}
-		t.by[s] = struct{}{}
+		t.subscribers[s] = struct{}{}
 		if more {
-			s.tell(h.frame(t))
+			s.push(h.frame(t))
 		}
 	}
 	for _, t := range before {
@@ -293,8 +293,8 @@ func (h *imageHub) follow(s *control, names []string, more bool) {
 	}
 }
 
-// review has a client told everything again that it sees now: its rights have changed.
-func (h *imageHub) review(s *control) {
+// resync has a client told everything again that it sees now: its rights have changed.
+func (h *metadataHub) resync(s *control) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if _, named := h.named[s]; named {
@@ -308,17 +308,17 @@ func (h *imageHub) review(s *control) {
 	} else if _, all := h.all[s]; !all {
 		return
 	}
-	s.beginAgain()
+	s.pushSnapshot()
 }
 
 // unsubscribe forgets a client that is gone.
-func (h *imageHub) unsubscribe(s *control) {
+func (h *metadataHub) unsubscribe(s *control) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.forget(s)
 }
 
-func (h *imageHub) forget(s *control) {
+func (h *metadataHub) forget(s *control) {
 	for _, t := range s.topics {
 		h.leave(t, s)
 	}
@@ -327,27 +327,27 @@ func (h *imageHub) forget(s *control) {
 	delete(h.all, s)
 }
 
-func (h *imageHub) leave(t *topicNews, s *control) {
-	delete(t.by, s)
-	if len(t.by) == 0 && h.topics[t.name] == t {
+func (h *metadataHub) leave(t *watchedTopic, s *control) {
+	delete(t.subscribers, s)
+	if len(t.subscribers) == 0 && h.topics[t.name] == t {
 		h.set(t, nil)
 		delete(h.topics, t.name)
 	}
 }
 
 // first returns the frames that a client is told at the beginning.
-func (h *imageHub) first(s *control) [][]byte {
+func (h *metadataHub) first(s *control) [][]byte {
 	if frames := h.firstNamed(s); frames != nil {
 		return frames
 	}
-	if sees := s.eyes(); sees != nil {
+	if sees := s.topicFilter(); sees != nil {
 		return [][]byte{wire.AppendFrame(nil, protocol.KindMetadata, newestMetadata(&h.cfg, &wire.MetadataRequest{}, sees))}
 	}
-	return h.whole.frames()
+	return h.full.frames()
 }
 
 // firstNamed is first for a client that named its topics, and returns nil for others.
-func (h *imageHub) firstNamed(s *control) [][]byte {
+func (h *metadataHub) firstNamed(s *control) [][]byte {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if _, named := h.named[s]; !named {

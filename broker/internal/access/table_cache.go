@@ -35,40 +35,40 @@ func NewRecord(name string, revision uint64, encoded []byte) *Record {
 	return r
 }
 
-// Book has the table of the newest state. It must not be copied.
-type Book struct {
+// TableCache has the table of the newest state. It must not be copied.
+type TableCache struct {
 	newest func() *State
 	mu     sync.Mutex // held while a table is made
-	open   atomic.Pointer[page]
+	cached atomic.Pointer[cachedTable]
 }
 
-type page struct {
+type cachedTable struct {
 	of    *State
 	table *Table
 }
 
-// NewBook returns the book of what newest returns, which must be quick.
-func NewBook(newest func() *State) *Book { return &Book{newest: newest} }
+// NewTableCache returns the book of what newest returns, which must be quick.
+func NewTableCache(newest func() *State) *TableCache { return &TableCache{newest: newest} }
 
 // Table returns the table of the newest state.
-func (b *Book) Table() *Table {
+func (b *TableCache) Table() *Table {
 	s := b.newest()
-	if p := b.open.Load(); p != nil && p.of == s {
+	if p := b.cached.Load(); p != nil && p.of == s {
 		return p.table
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s = b.newest() // not the older one of somebody who waited here
-	before := b.open.Load()
+	before := b.cached.Load()
 	if before != nil && before.of == s {
 		return before.table
 	}
-	p := &page{of: s}
+	p := &cachedTable{of: s}
 	if before == nil {
 		p.table = NewTable(s, nil)
 	} else {
 		p.table = NewTable(s, before.table)
 	}
-	b.open.Store(p)
+	b.cached.Store(p)
 	return p.table
 }

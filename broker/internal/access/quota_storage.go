@@ -11,22 +11,22 @@ type Space struct {
 	Bytes      float64 // that they can grow to, on each replica; topics without retention bytes are left out
 }
 
-// Stock is the topics that there are.
-type Stock struct {
+// Inventory is the topics that there are.
+type Inventory struct {
 	Topics []wire.TopicInfo
 	// Footprint returns the disk space to which one replica of a partition with retention bytes can grow.
 	Footprint func(wire.TopicConfig) float64
 }
 
-func (s Stock) space(partitions int, c wire.TopicConfig) Space {
+func (s Inventory) space(partitions int, c wire.TopicConfig) Space {
 	if c.RetentionBytes == 0 {
 		return Space{Partitions: uint64(partitions)}
 	}
 	return Space{uint64(partitions), float64(partitions) * s.Footprint(c)}
 }
 
-// Taken returns what the topics that an account manages take, also while it is suspended.
-func (s Stock) Taken(account *Record) (all Space) {
+// UsedBy returns what the topics that an account manages take, also while it is suspended.
+func (s Inventory) UsedBy(account *Record) (all Space) {
 	rights := newRights(account.Rules)
 	for i := range s.Topics {
 		if t := &s.Topics[i]; rights.May(protocol.RoleManage, t.Name, "") {
@@ -37,9 +37,9 @@ func (s Stock) Taken(account *Record) (all Space) {
 	return all
 }
 
-// Room refuses a new topic, or a changed one, for which the quota of a client's account has no room. old is the topic as it is, nil if there is
+// CheckQuota refuses a new topic, or a changed one, for which the quota of a client's account has no room. old is the topic as it is, nil if there is
 // none. What does not grow is never refused: an account whose quota was lowered gets below it step by step.
-func (t *Table) Room(who *Caller, stock Stock, old *wire.TopicInfo, partitions int, config wire.TopicConfig) error {
+func (t *Table) CheckQuota(who *Caller, stock Inventory, old *wire.TopicInfo, partitions int, config wire.TopicConfig) error {
 	q := who.Quota
 	account, ok := t.Find(who.Account)
 	if !ok || q.Partitions == 0 && q.StoredBytes == 0 {
@@ -49,7 +49,7 @@ func (t *Table) Room(who *Caller, stock Stock, old *wire.TopicInfo, partitions i
 	if old != nil {
 		before = stock.space(len(old.Partitions), old.Config)
 	}
-	after, all := stock.space(partitions, config), stock.Taken(account)
+	after, all := stock.space(partitions, config), stock.UsedBy(account)
 	all.Partitions, all.Bytes = all.Partitions+after.Partitions-min(before.Partitions, all.Partitions), all.Bytes+after.Bytes-before.Bytes
 	wider, wasUnbounded := after.Partitions > before.Partitions, old != nil && old.Config.RetentionBytes == 0
 	switch {

@@ -23,7 +23,7 @@ const (
 // connection has announced much that did not come: then they are taken from that as they come, a few ahead, so that
 // announcing alone does not take the room of other connections.
 func (ps *produceStream) body(n int, drained <-chan struct{}) ([]byte, error) {
-	if err := ps.c.inFlight.Take(ps.ctx, n, drained); err != nil {
+	if err := ps.c.inFlight.Acquire(ps.ctx, n, drained); err != nil {
 		return nil, err
 	}
 	size := n
@@ -33,7 +33,7 @@ func (ps *produceStream) body(n int, drained <-chan struct{}) ([]byte, error) {
 		size = min(n, firstBytes)
 	}
 	taken, server := 0, ps.c.srv.inFlight
-	err := server.Take(ps.ctx, size, drained)
+	err := server.Acquire(ps.ctx, size, drained)
 	if err == nil {
 		taken = size
 		var b []byte
@@ -41,8 +41,8 @@ func (ps *produceStream) body(n int, drained <-chan struct{}) ([]byte, error) {
 			return b, nil
 		}
 	}
-	server.Give(taken)
-	ps.c.inFlight.Give(n)
+	server.Release(taken)
+	ps.c.inFlight.Release(n)
 	if errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF
 	}
@@ -72,7 +72,7 @@ func (ps *produceStream) receive(n int, taken *int) ([]byte, error) {
 func (ps *produceStream) more(n int, taken *int) error {
 	ctx, cancel := context.WithTimeout(ps.ctx, ps.c.srv.cfg.Limits.BodyTimeout)
 	defer cancel()
-	err := ps.c.srv.inFlight.Take(ctx, n, backend.AlwaysIdle)
+	err := ps.c.srv.inFlight.Acquire(ctx, n, backend.AlwaysIdle)
 	switch {
 	case err == nil:
 		*taken += n
@@ -86,8 +86,8 @@ func (ps *produceStream) more(n int, taken *int) error {
 
 // release gives back the n bytes of a batch.
 func (c *conn) release(n int) {
-	c.inFlight.Give(n)
-	c.srv.inFlight.Give(n)
+	c.inFlight.Release(n)
+	c.srv.inFlight.Release(n)
 }
 
 // announce counts n bytes that are about to come. It reports false, and counts nothing, if too many are already.

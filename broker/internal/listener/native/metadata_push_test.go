@@ -167,7 +167,7 @@ func TestSubscriptionsFollowTheirTopics(t *testing.T) {
 
 	require.NoError(t, ctl.Close())
 	require.Eventually(t, func() bool {
-		h := w.srv.images
+		h := w.srv.metadata
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		return len(h.topics)+len(h.byID)+len(h.named)+len(h.all) == 0
@@ -198,16 +198,16 @@ func TestBrokersAreToldAsChanges(t *testing.T) {
 func TestWhoReadsSlowlyBeginsAgain(t *testing.T) {
 	w := newWorld(t, nil)
 	s := &control{c: &conn{srv: w.srv}, writing: true}
-	h := w.srv.images
+	h := w.srv.metadata
 	h.subscribe(s, &wire.MetadataSubscribe{Changes: true, Named: true, Topics: []string{"t"}})
 	defer h.unsubscribe(s)
 	require.Len(t, s.queued(), 2)
-	for i := range maxNews {
-		h.lead([]wire.Leader{{Topic: 1, Leader: 1, Epoch: protocol.Epoch(i + 1)}})
+	for i := range maxUpdates {
+		h.pushLeaders([]wire.Leader{{Topic: 1, Leader: 1, Epoch: protocol.Epoch(i + 1)}})
 	}
-	require.Len(t, s.queued(), maxNews)
-	for i := range maxNews + 1 {
-		h.lead([]wire.Leader{{Topic: 1, Leader: 1, Epoch: protocol.Epoch(i + 1)}})
+	require.Len(t, s.queued(), maxUpdates)
+	for i := range maxUpdates + 1 {
+		h.pushLeaders([]wire.Leader{{Topic: 1, Leader: 1, Epoch: protocol.Epoch(i + 1)}})
 	}
 	frames := s.queued()
 	require.Len(t, frames, 2)
@@ -228,7 +228,7 @@ func TestWhoNamesTooMuchHearsOfAll(t *testing.T) {
 	ctl.want(protocol.KindMetadata, &m)
 	require.False(t, m.Named)
 	require.Len(t, m.Topics, 1)
-	require.Empty(t, w.srv.images.topics)
+	require.Empty(t, w.srv.metadata.topics)
 }
 
 // TestMetadataOfSomeTopics is asked for, not subscribed to.
@@ -250,13 +250,13 @@ func TestASubscriptionBeforeTheReview(t *testing.T) {
 	s := &control{c: &conn{srv: w.srv}, writing: true, view: func() func(string) bool {
 		return func(string) bool { return !blind.Load() }
 	}}
-	h := w.srv.images
+	h := w.srv.metadata
 	h.subscribe(s, &wire.MetadataSubscribe{Changes: true, Named: true, Topics: []string{"t"}})
 	blind.Store(true)
 	h.subscribe(s, &wire.MetadataSubscribe{Changes: true, Named: true, Topics: []string{"t", "u"}})
-	h.review(s)
+	h.resync(s)
 	s.queued()
-	h.lead([]wire.Leader{{Topic: 1, Leader: 1, Epoch: 20}})
+	h.pushLeaders([]wire.Leader{{Topic: 1, Leader: 1, Epoch: 20}})
 	require.Empty(t, s.queued(), "it does not see the topic")
 	h.unsubscribe(s)
 	require.Empty(t, h.topics, "nothing is kept for who is gone")

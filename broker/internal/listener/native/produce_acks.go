@@ -49,9 +49,9 @@ func (r *ackRing) signal() {
 	}
 }
 
-// room reports whether a batch may be pushed, and returns a channel that is closed as soon as none waits for the
+// hasSpace reports whether a batch may be pushed, and returns a channel that is closed as soon as none waits for the
 // partition.
-func (r *ackRing) room() (free bool, drained <-chan struct{}) {
+func (r *ackRing) hasSpace() (free bool, drained <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	free = r.tail-r.head < uint64(len(r.entries))

@@ -12,8 +12,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// wholeImage is the metadata of the whole cluster in one frame. It is encoded when a client wants it, and shared by all who do.
-type wholeImage struct {
+// fullMetadata is the metadata of the whole cluster in one frame. It is encoded when a client wants it, and shared by all who do.
+type fullMetadata struct {
 	cfg   Config
 	stale atomic.Bool
 
@@ -24,7 +24,7 @@ type wholeImage struct {
 }
 
 // frames returns the image and the leader changes since.
-func (w *wholeImage) frames() [][]byte {
+func (w *fullMetadata) frames() [][]byte {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.stale.Swap(false) || w.since == nil || len(w.later) > max(len(w.frame), 1<<20) {
@@ -37,7 +37,7 @@ func (w *wholeImage) frames() [][]byte {
 }
 
 // encode returns nothing if the metadata does not fit into a frame: clients keep what they have, and the log says so.
-func (w *wholeImage) encode() []byte {
+func (w *fullMetadata) encode() []byte {
 	b := wire.AppendFrame(nil, protocol.KindMetadata, newestMetadata(&w.cfg, &wire.MetadataRequest{}, nil))
 	if size := len(b) - frame.HeaderSize; size > protocol.MaxMetadataBytes {
 		w.cfg.Log.Error("the metadata is too large to be pushed to clients",
@@ -136,14 +136,14 @@ func changedTopics(old, next []wire.TopicInfo, f func(name string, t *wire.Topic
 	}
 }
 
-// alike compares topics without where their partitions are. nil is like no other.
-func alike(a, b *wire.TopicInfo) bool {
+// sameShape compares topics without where their partitions are. nil is like no other.
+func sameShape(a, b *wire.TopicInfo) bool {
 	return a != nil && b != nil && a.ID == b.ID && a.Config == b.Config && a.Replicas == b.Replicas && len(a.Partitions) == len(b.Partitions)
 }
 
 // sameTopic compares topics without their leaders.
 func sameTopic(a, b *wire.TopicInfo) bool {
-	if !alike(a, b) {
+	if !sameShape(a, b) {
 		return false
 	}
 	return len(a.Partitions) == 0 || &a.Partitions[0] == &b.Partitions[0] || // what did not change is shared
