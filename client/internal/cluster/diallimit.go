@@ -74,3 +74,11 @@ func (t *dialLimiter) next() {
 	runtime.Gosched()
 	<-t.begun
 }
+
+// ReplaceDialLimiter gives the process a new limiter until restore is called. A test in simulated time needs one of
+// its own, because channels belong to the synctest bubble that made them. No client may be connecting meanwhile.
+func ReplaceDialLimiter() (restore func()) {
+	previous := connecting
+	connecting = newDialLimiter(runtime.GOMAXPROCS(0))
+	return func() { connecting = previous }
+}

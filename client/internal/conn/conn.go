@@ -127,7 +127,7 @@ func (c *Conn) release() {
 			_ = c.tr.Close()
 		}
 		if c.sock != nil {
-			_ = c.sock.UDPConn.Close()
+			_ = c.sock.Close()
 		}
 	})
 }

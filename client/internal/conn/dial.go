@@ -188,7 +188,7 @@ func (c *Conn) dial(ctx context.Context, cfg *Config) error {
 		c.tickets = tickets{t.ClientSessionCache, t.ServerName + " " + c.at.String()}
 		t.ClientSessionCache = c.tickets
 	}
-	c.tr = &quic.Transport{Conn: c.sock}
+	c.tr = &quic.Transport{Conn: c.sock.packetConn()}
 	q := quicConfig()
 	if cfg.Known != nil {
 		q.TokenStore = cfg.Known.at(c.at.String())

@@ -16,13 +16,24 @@ import (
 	"github.com/trunkline/trunkline/protocol/udp"
 )
 
+// DialUDP opens the socket of each connection. Tests replace it, while no client runs, to use a simulated network.
+var DialUDP = new(net.Dialer).DialContext
+
+// udpConn is the part of [net.UDPConn] that a simulated socket has too.
+type udpConn interface {
+	net.Conn
+	net.PacketConn
+	WriteMsgUDP(b, oob []byte, addr *net.UDPAddr) (n, oobn int, err error)
+	SetReadBuffer(bytes int) error
+	SetWriteBuffer(bytes int) error
+}
+
 // socket is a connected UDP socket in the shape quic-go wants. quic-go addresses every packet, which a
 // connected socket refuses, and ends the connection on any error; so the address is dropped and
 // "connection refused" becomes a call of refused. "Message too long" comes from a router on the way: it means that QUIC's next try
 // of a longer packet was lost, which QUIC finds out by itself.
 type socket struct {
-	*net.UDPConn
-	in        *udp.Receiver
+	udpConn
 	refused   func()
 	heard     func()        // called when packets have come, until connected; may be nil
 	reads     atomic.Uint64 // that brought packets
@@ -33,17 +44,24 @@ type socket struct {
 
 // openSocket connects a socket to an address.
 func openSocket(ctx context.Context, at netip.AddrPort, refused, heard func()) (*socket, error) {
-	var d net.Dialer
-	c, err := d.DialContext(ctx, "udp", at.String())
+	c, err := DialUDP(ctx, "udp", at.String())
 	if err != nil {
 		return nil, fmt.Errorf("open socket: %w", err)
 	}
-	u, ok := c.(*net.UDPConn)
+	u, ok := c.(udpConn)
 	if !ok {
 		_ = c.Close()
 		return nil, fmt.Errorf("open socket: unexpected type %T", c)
 	}
-	return &socket{UDPConn: u, in: udp.NewSparingReceiver(u), refused: refused, heard: heard, sent: make(chan struct{})}, nil
+	return &socket{udpConn: u, refused: refused, heard: heard, sent: make(chan struct{})}, nil
+}
+
+// packetConn returns the socket for quic-go, which uses batches and control messages if it finds their methods.
+func (s *socket) packetConn() net.PacketConn {
+	if u, ok := s.udpConn.(*net.UDPConn); ok {
+		return &kernelSocket{socket: s, raw: u, in: udp.NewSparingReceiver(u)}
+	}
+	return s
 }
 
 // knockPatience is how long a refusal may take to be worth a wait: it comes from this machine or one nearby.
@@ -51,14 +69,14 @@ const knockPatience = 2 * time.Millisecond
 
 // knock sends an empty packet, which QUIC ignores, and reports whether it was refused at once.
 func (s *socket) knock() (refused bool) {
-	if _, _, err := s.UDPConn.WriteMsgUDP(nil, nil, nil); err != nil {
+	if _, _, err := s.udpConn.WriteMsgUDP(nil, nil, nil); err != nil {
 		return errors.Is(err, syscall.ECONNREFUSED)
 	}
 	_ = s.SetReadDeadline(time.Now().Add(knockPatience))
-	_, err := s.UDPConn.Read(make([]byte, 1))
+	_, err := s.udpConn.Read(make([]byte, 1))
 	_ = s.SetReadDeadline(time.Time{})
 	if errors.Is(err, os.ErrDeadlineExceeded) { // a read that begins late has not asked the kernel at all; a write is told of the refusal too
-		_, _, err = s.UDPConn.WriteMsgUDP(nil, nil, nil)
+		_, _, err = s.udpConn.WriteMsgUDP(nil, nil, nil)
 	}
 	return errors.Is(err, syscall.ECONNREFUSED)
 }
@@ -115,32 +133,10 @@ func (s *socket) read(err error) {
 	}
 }
 
-// ReadBatch is how quic-go reads on systems with recvmmsg.
-func (s *socket) ReadBatch(ms []ipv4.Message, flags int) (int, error) {
-	for {
-		n, err := s.in.ReadBatch(ms, flags)
-		s.read(err)
-		if !s.check(err) {
-			return n, err
-		}
-	}
-}
-
-// ReadMsgUDP is how quic-go reads on systems without.
-func (s *socket) ReadMsgUDP(b, oob []byte) (n, oobn, flags int, addr *net.UDPAddr, err error) {
-	for {
-		n, oobn, flags, addr, err = s.UDPConn.ReadMsgUDP(b, oob)
-		s.read(err)
-		if !s.check(err) {
-			return n, oobn, flags, addr, err
-		}
-	}
-}
-
 // ReadFrom is how quic-go reads on systems without control messages.
 func (s *socket) ReadFrom(b []byte) (int, net.Addr, error) {
 	for {
-		n, addr, err := s.UDPConn.ReadFrom(b)
+		n, addr, err := s.udpConn.ReadFrom(b)
 		s.read(err)
 		if !s.check(err) {
 			return n, addr, err
@@ -151,7 +147,7 @@ func (s *socket) ReadFrom(b []byte) (int, net.Addr, error) {
 // WriteMsgUDP drops the address. The error of an earlier packet is reported by the next call on the
 // socket, so it means that this packet was not sent: it counts as lost, QUIC sends it again.
 func (s *socket) WriteMsgUDP(b, oob []byte, _ *net.UDPAddr) (int, int, error) {
-	n, oobn, err := s.UDPConn.WriteMsgUDP(b, oob, nil)
+	n, oobn, err := s.udpConn.WriteMsgUDP(b, oob, nil)
 	s.wrote()
 	if s.check(err) {
 		return len(b), len(oob), nil
@@ -161,10 +157,42 @@ func (s *socket) WriteMsgUDP(b, oob []byte, _ *net.UDPAddr) (int, int, error) {
 
 // WriteTo drops the address.
 func (s *socket) WriteTo(b []byte, _ net.Addr) (int, error) {
-	n, err := s.UDPConn.Write(b)
+	n, err := s.udpConn.Write(b)
 	s.wrote()
 	if s.check(err) {
 		return len(b), nil
 	}
 	return n, err
+}
+
+// kernelSocket is a socket with the methods that only the kernel's sockets have.
+type kernelSocket struct {
+	*socket
+	raw *net.UDPConn
+	in  *udp.Receiver
+}
+
+// SyscallConn lets quic-go set socket options.
+func (s *kernelSocket) SyscallConn() (syscall.RawConn, error) { return s.raw.SyscallConn() }
+
+// ReadBatch is how quic-go reads on systems with recvmmsg.
+func (s *kernelSocket) ReadBatch(ms []ipv4.Message, flags int) (int, error) {
+	for {
+		n, err := s.in.ReadBatch(ms, flags)
+		s.read(err)
+		if !s.check(err) {
+			return n, err
+		}
+	}
+}
+
+// ReadMsgUDP is how quic-go reads on systems without.
+func (s *kernelSocket) ReadMsgUDP(b, oob []byte) (n, oobn, flags int, addr *net.UDPAddr, err error) {
+	for {
+		n, oobn, flags, addr, err = s.raw.ReadMsgUDP(b, oob)
+		s.read(err)
+		if !s.check(err) {
+			return n, oobn, flags, addr, err
+		}
+	}
 }

@@ -13,12 +13,14 @@ import (
 	"maps"
 	"math/big"
 	"net"
+	"net/netip"
 	"os"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/trunkline/trunkline/internal/ports"
+	"github.com/trunkline/trunkline/internal/simnet"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -49,6 +51,8 @@ type Fault struct {
 // Config configures a Cluster.
 type Config struct {
 	Nodes int
+	// Network is the simulated network on which the nodes listen. If it is nil, they use the loopback interface.
+	Network *simnet.Network
 	// Produce is asked about every batch that a leader reads. Called without locks. May be nil.
 	Produce func(tp protocol.TopicPartition, h batch.Header) Fault
 	// Opening is told of every produce stream before it is answered. Called without locks. May be nil.
@@ -149,11 +153,7 @@ func New(cfg Config) (*Cluster, error) {
 	if err := c.Certify(); err != nil {
 		return nil, err
 	}
-	var err error
-	if c.dir, err = os.MkdirTemp("", "fakebroker"); err != nil {
-		return nil, fmt.Errorf("fakebroker: %w", err)
-	}
-	addrs, err := ports.Reserve(c.dir, cfg.Nodes)
+	addrs, err := c.reserveAddrs()
 	if err != nil {
 		c.Close()
 		return nil, fmt.Errorf("fakebroker: %w", err)
@@ -167,6 +167,17 @@ func New(cfg Config) (*Cluster, error) {
 		c.nodes[n.id] = n
 	}
 	return c, nil
+}
+
+// reserveAddrs returns an address for each node that nobody else takes while the node is down.
+func (c *Cluster) reserveAddrs() (addrs []netip.AddrPort, err error) {
+	if c.cfg.Network != nil {
+		return slices.Repeat([]netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")}, c.cfg.Nodes), nil
+	}
+	if c.dir, err = os.MkdirTemp("", "fakebroker"); err != nil {
+		return nil, err
+	}
+	return ports.Reserve(c.dir, c.cfg.Nodes)
 }
 
 // Certify makes a certificate for loopback that is its own authority. Nodes have it from their next start on; none may start meanwhile.

@@ -32,7 +32,7 @@ type node struct {
 	replayed protocol.Offset
 
 	mu    sync.Mutex // guards the following
-	sock  *net.UDPConn
+	sock  net.PacketConn
 	tr    *quic.Transport
 	open  map[*session]struct{} // all clients
 	conns map[*session]struct{} // those that asked for metadata
@@ -65,13 +65,14 @@ func (g gate) WriteTo(b []byte, addr net.Addr) (int, error) {
 
 // listen starts the node.
 func (n *node) listen(addr string) error {
-	ua, err := net.ResolveUDPAddr("udp", addr)
-	if err != nil {
-		return err
+	listen := net.ListenPacket
+	if n.c.cfg.Network != nil {
+		listen = n.c.cfg.Network.ListenPacket
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.sock, err = net.ListenUDP("udp", ua); err != nil {
+	var err error
+	if n.sock, err = listen("udp", addr); err != nil {
 		return fmt.Errorf("fakebroker: %w", err)
 	}
 	if n.addr == "" { // never changes: it is read without a lock
