@@ -24,69 +24,77 @@ func withDeadLetters(t *testing.T) (c *client.Client, die func()) {
 
 // TestResendingEndsThoughMessagesDieAgain: workers that run reject them as fast as they come back.
 func TestResendingEndsThoughMessagesDieAgain(t *testing.T) {
-	c, die := withDeadLetters(t)
-	for range 5 {
-		die()
-	}
-	for range 2 {
-		sent, err := c.Admin().ResendDeadLetters(within(t), "dead", func(*client.DeadLetter) (bool, error) {
+	simulate(t, func(t *testing.T) {
+		c, die := withDeadLetters(t)
+		for range 5 {
 			die()
-			return true, nil
-		})
-		require.NoError(t, err)
-		require.Equal(t, 5, sent)
-	}
+		}
+		for range 2 {
+			sent, err := c.Admin().ResendDeadLetters(within(t), "dead", func(*client.DeadLetter) (bool, error) {
+				die()
+				return true, nil
+			})
+			require.NoError(t, err)
+			require.Equal(t, 5, sent)
+		}
+	})
 }
 
 // TestResendingSaysThatAnotherPassHoldsSome, or it would seem that there are none.
 func TestResendingSaysThatAnotherPassHoldsSome(t *testing.T) {
-	c, die := withDeadLetters(t)
-	die()
-	var second error
-	_, err := c.Admin().ResendDeadLetters(within(t), "dead", func(*client.DeadLetter) (bool, error) {
-		_, second = c.Admin().ResendDeadLetters(within(t), "dead", func(*client.DeadLetter) (bool, error) { return true, nil })
-		return false, nil
+	simulate(t, func(t *testing.T) {
+		c, die := withDeadLetters(t)
+		die()
+		var second error
+		_, err := c.Admin().ResendDeadLetters(within(t), "dead", func(*client.DeadLetter) (bool, error) {
+			_, second = c.Admin().ResendDeadLetters(within(t), "dead", func(*client.DeadLetter) (bool, error) { return true, nil })
+			return false, nil
+		})
+		require.NoError(t, err)
+		require.ErrorIs(t, second, client.ErrInUse)
 	})
-	require.NoError(t, err)
-	require.ErrorIs(t, second, client.ErrInUse)
 }
 
 func TestResendingRestoresAttributesAndSkipsReceipts(t *testing.T) {
-	c, _ := withDeadLetters(t)
-	_, err := c.Publish(within(t), "jobs", client.Record{Value: value(0), Priority: client.AtPriority(1), ReceiptTo: "dead"})
-	require.NoError(t, err)
-	w, err := c.Worker(within(t), "jobs", "work", client.WithPolicy(client.JobPolicy{DeadLetterTopic: "dead"}))
-	require.NoError(t, err)
-	j, err := w.Receive(within(t))
-	require.NoError(t, err)
-	require.NoError(t, w.Reject("no", j))
-	require.NoError(t, w.Commit(within(t)))
-	sent, err := c.Admin().ResendDeadLetters(within(t), "dead", func(*client.DeadLetter) (bool, error) { return true, nil })
-	require.NoError(t, err)
-	require.Equal(t, 1, sent)
-	j, err = w.Receive(within(t))
-	require.NoError(t, err)
-	require.Equal(t, client.AtPriority(1), j.Priority)
-	require.Equal(t, "dead", j.ReceiptTo)
-	require.NoError(t, w.Ack(j))
-	require.NoError(t, w.Close(within(t)))
-}
-
-func TestForwardSpreadsMessagesWithoutAKey(t *testing.T) {
-	c, _ := withDeadLetters(t)
-	w, err := c.Worker(within(t), "jobs", "work")
-	require.NoError(t, err)
-	for i := range 32 {
-		_, err := c.Publish(within(t), "jobs", client.Record{Value: value(i)})
+	simulate(t, func(t *testing.T) {
+		c, _ := withDeadLetters(t)
+		_, err := c.Publish(within(t), "jobs", client.Record{Value: value(0), Priority: client.AtPriority(1), ReceiptTo: "dead"})
+		require.NoError(t, err)
+		w, err := c.Worker(within(t), "jobs", "work", client.WithPolicy(client.JobPolicy{DeadLetterTopic: "dead"}))
 		require.NoError(t, err)
 		j, err := w.Receive(within(t))
 		require.NoError(t, err)
-		require.NoError(t, w.Forward("dead", j))
-	}
-	require.NoError(t, w.Close(within(t)))
-	d, err := c.Admin().DescribeTopic(within(t), "dead")
-	require.NoError(t, err)
-	for _, p := range d.Partitions {
-		require.EqualValues(t, 16, p.Next)
-	}
+		require.NoError(t, w.Reject("no", j))
+		require.NoError(t, w.Commit(within(t)))
+		sent, err := c.Admin().ResendDeadLetters(within(t), "dead", func(*client.DeadLetter) (bool, error) { return true, nil })
+		require.NoError(t, err)
+		require.Equal(t, 1, sent)
+		j, err = w.Receive(within(t))
+		require.NoError(t, err)
+		require.Equal(t, client.AtPriority(1), j.Priority)
+		require.Equal(t, "dead", j.ReceiptTo)
+		require.NoError(t, w.Ack(j))
+		require.NoError(t, w.Close(within(t)))
+	})
+}
+
+func TestForwardSpreadsMessagesWithoutAKey(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c, _ := withDeadLetters(t)
+		w, err := c.Worker(within(t), "jobs", "work")
+		require.NoError(t, err)
+		for i := range 32 {
+			_, err := c.Publish(within(t), "jobs", client.Record{Value: value(i)})
+			require.NoError(t, err)
+			j, err := w.Receive(within(t))
+			require.NoError(t, err)
+			require.NoError(t, w.Forward("dead", j))
+		}
+		require.NoError(t, w.Close(within(t)))
+		d, err := c.Admin().DescribeTopic(within(t), "dead")
+		require.NoError(t, err)
+		for _, p := range d.Partitions {
+			require.EqualValues(t, 16, p.Next)
+		}
+	})
 }

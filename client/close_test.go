@@ -31,7 +31,7 @@ func closeInAHurry(t *testing.T, x closer, begun func(expired context.Context) e
 // flushed.
 func TestProducerClosedInAHurry(t *testing.T) {
 	for _, what := range []string{"producer", "client"} {
-		t.Run(what, func(t *testing.T) {
+		runSimulated(t, what, func(t *testing.T) {
 			fc, c, p := filled(t, 1, 5)
 			fc.Kill(1)
 			left := make(chan error, 1)
@@ -49,14 +49,16 @@ func TestProducerClosedInAHurry(t *testing.T) {
 
 // TestSubscriptionClosedInAHurry: the same, of a Close that waits for its Commit.
 func TestSubscriptionClosedInAHurry(t *testing.T) {
-	fc, c, _ := filled(t, 1, 5)
-	s, err := c.Subscribe(within(t), "t", "s")
-	require.NoError(t, err)
-	held := receive(t, s, 5)
-	fc.Kill(1)
-	require.NoError(t, s.Ack(held...))
-	closeInAHurry(t, s, func(context.Context) error {
-		_, err := s.Receive(within(t))
-		return err
+	simulate(t, func(t *testing.T) {
+		fc, c, _ := filled(t, 1, 5)
+		s, err := c.Subscribe(within(t), "t", "s")
+		require.NoError(t, err)
+		held := receive(t, s, 5)
+		fc.Kill(1)
+		require.NoError(t, s.Ack(held...))
+		closeInAHurry(t, s, func(context.Context) error {
+			_, err := s.Receive(within(t))
+			return err
+		})
 	})
 }

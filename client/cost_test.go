@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -81,11 +82,13 @@ func receiving(tb testing.TB, size int) func() {
 
 // TestAllocations: they are made for batches, and one for each message. The bounds leave room for what the connection does meanwhile.
 func TestAllocations(t *testing.T) {
-	if raceEnabled {
-		t.Skip("pools drop entries at random")
-	}
-	require.LessOrEqual(t, testing.AllocsPerRun(200, sending(t, 256)), 12.0)
-	require.LessOrEqual(t, testing.AllocsPerRun(200, receiving(t, 256)), round+12.0)
+	synctest.Test(t, func(t *testing.T) {
+		if raceEnabled {
+			t.Skip("pools drop entries at random")
+		}
+		require.LessOrEqual(t, testing.AllocsPerRun(200, sending(t, 256)), 12.0)
+		require.LessOrEqual(t, testing.AllocsPerRun(200, receiving(t, 256)), round+12.0)
+	})
 }
 
 // BenchmarkLibrary measures a round without QUIC, in processor time, the collector's included.

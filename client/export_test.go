@@ -1,6 +1,24 @@
 package client
 
-import "time"
+import (
+	"time"
+
+	"github.com/trunkline/trunkline/client/internal/cluster"
+	"github.com/trunkline/trunkline/client/internal/conn"
+	"github.com/trunkline/trunkline/internal/simnet"
+)
+
+// Network is the simulated network of the running test. It is nil in examples and benchmarks, which use real sockets.
+var Network *simnet.Network
+
+// UseSimnet puts all clients on a new simulated network until the test ends. The test must run in a synctest bubble.
+func UseSimnet(t interface{ Cleanup(func()) }) {
+	dial := conn.DialUDP
+	Network = new(simnet.Network)
+	conn.DialUDP = Network.DialContext
+	t.Cleanup(func() { Network, conn.DialUDP = nil, dial })
+	t.Cleanup(cluster.ReplaceDialLimiter())
+}
 
 // Blocked returns how many callers wait for room in the buffer of a partition.
 func (p *Producer) Blocked(partition int) int {

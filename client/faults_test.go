@@ -48,7 +48,7 @@ func drawFault(t *rapid.T) fakebroker.Fault {
 // TestExactlyOnce: whatever happens to batches, answers, connections and leaders, every record is in the
 // log once, in order, at the offset that its receipt says.
 func TestExactlyOnce(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	checkSimulated(t, func(t *rapid.T) {
 		s := &script{}
 		for range rapid.IntRange(0, 12).Draw(t, "faults") {
 			s.faults = append(s.faults, drawFault(t))
@@ -112,7 +112,7 @@ func TestExactlyOnce(t *testing.T) {
 // TestOutcomesAreTrue: callers give up at random times. NotAppended is never in the log, a receipt always,
 // and Unknown at most once; what is in the log is in order.
 func TestOutcomesAreTrue(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	checkSimulated(t, func(t *rapid.T) {
 		s := &script{}
 		for range rapid.IntRange(0, 10).Draw(t, "faults") {
 			s.faults = append(s.faults, drawFault(t))
@@ -165,7 +165,7 @@ func TestOutcomesAreTrue(t *testing.T) {
 // batch: then they are told, and the outcome is unknown.
 func TestBrokerThatPanics(t *testing.T) {
 	for panics, lives := range map[int]bool{1: true, 4: true, 8: false} {
-		t.Run(fmt.Sprint(panics), func(t *testing.T) {
+		runSimulated(t, fmt.Sprint(panics), func(t *testing.T) {
 			s := &script{}
 			for range panics {
 				s.faults = append(s.faults, fakebroker.Fault{Action: fakebroker.Panic})
@@ -194,7 +194,7 @@ func TestBrokerThatPanics(t *testing.T) {
 // TestConsumerFaults: a consumer keeps receiving each record once and in order while leaders move, die and
 // connections break, as long as it is the only one.
 func TestConsumerFaults(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	checkSimulated(t, func(t *rapid.T) {
 		fc := start(t, fakebroker.Config{Lagging: rapid.Bool().Draw(t, "lagging")})
 		fc.CreateTopic("t", 2)
 		c := connect(t, fc)

@@ -17,8 +17,12 @@ import (
 )
 
 // unwired returns a client whose topic "t" has one partition, for tests that play the part of its streams.
+// A test must call it in a synctest bubble; a benchmark gets real sockets.
 func unwired(tb testing.TB) *Client {
-	fc, err := fakebroker.New(fakebroker.Config{Nodes: 1})
+	if _, ok := tb.(*testing.T); ok && Network == nil {
+		UseSimnet(tb)
+	}
+	fc, err := fakebroker.New(fakebroker.Config{Nodes: 1, Network: Network})
 	require.NoError(tb, err)
 	tb.Cleanup(fc.Close)
 	fc.CreateTopic("t", 1)
@@ -115,12 +119,6 @@ func TestFrameIsKeptWhileItIsWritten(t *testing.T) {
 }
 
 func TestLoneRecordIsSentByItsCaller(t *testing.T) {
-	c := unwired(t)
-	var cn *conn.Conn
-	require.Eventually(t, func() bool {
-		cn, _, _ = c.cluster.Conn(1)
-		return cn != nil
-	}, time.Minute, time.Millisecond)
 	for name, c := range map[string]struct {
 		before         func(p *played)
 		size           int
@@ -134,21 +132,29 @@ func TestLoneRecordIsSentByItsCaller(t *testing.T) {
 		"QUIC does not take it": {func(p *played) { p.s.st.Abort() }, 1, true, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			st, err := cn.OpenStream(t.Context())
-			require.NoError(t, err)
-			defer st.Abort()
-			p, used := play(t, 1), 0
-			p.s.st, p.s.ctxErr, p.s.used = st, t.Context().Err, func(bytes int) { used += bytes }
-			p.setStream(&p.s)
-			p.write()
-			c.before(p)
-			p.queue(make([]byte, c.size))
-			require.Equal(t, c.sealed, p.box.InFlight() == 1)
-			require.Equal(t, c.direct, used > 0)
-			require.Equal(t, c.direct, p.s.unwatch != nil)
-			require.Equal(t, c.direct, !p.woken())
-			p.write()
-			require.Equal(t, 1, p.box.Oldest().Attempts, "it is sent once, by whomever")
+			synctest.Test(t, func(t *testing.T) {
+				cl := unwired(t)
+				var cn *conn.Conn
+				require.Eventually(t, func() bool {
+					cn, _, _ = cl.cluster.Conn(1)
+					return cn != nil
+				}, time.Minute, time.Millisecond)
+				st, err := cn.OpenStream(t.Context())
+				require.NoError(t, err)
+				defer st.Abort()
+				p, used := play(t, 1), 0
+				p.s.st, p.s.ctxErr, p.s.used = st, t.Context().Err, func(bytes int) { used += bytes }
+				p.setStream(&p.s)
+				p.write()
+				c.before(p)
+				p.queue(make([]byte, c.size))
+				require.Equal(t, c.sealed, p.box.InFlight() == 1)
+				require.Equal(t, c.direct, used > 0)
+				require.Equal(t, c.direct, p.s.unwatch != nil)
+				require.Equal(t, c.direct, !p.woken())
+				p.write()
+				require.Equal(t, 1, p.box.Oldest().Attempts, "it is sent once, by whomever")
+			})
 		})
 	}
 }

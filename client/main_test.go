@@ -5,11 +5,14 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"runtime"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
+	"pgregory.net/rapid"
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/internal/fakebroker"
@@ -42,9 +45,44 @@ type tb interface {
 	Logf(string, ...any)
 }
 
+// simulate runs test in simulated time, on a simulated network.
+func simulate(t *testing.T, test func(*testing.T)) {
+	t.Helper()
+	defer emptyPools()
+	synctest.Test(t, func(t *testing.T) {
+		client.UseSimnet(t)
+		test(t)
+	})
+}
+
+// runSimulated is [testing.T.Run] with [simulate].
+func runSimulated(t *testing.T, name string, test func(*testing.T)) {
+	t.Helper()
+	t.Run(name, func(t *testing.T) { simulate(t, test) })
+}
+
+// checkSimulated is [rapid.Check] with a simulation for each round.
+func checkSimulated(t *testing.T, property func(*rapid.T)) {
+	t.Helper()
+	rapid.Check(t, func(t *rapid.T) {
+		defer emptyPools()
+		rapid.SyncTest(t, func(t *rapid.T) {
+			client.UseSimnet(t)
+			property(t)
+		})
+	})
+}
+
+// emptyPools empties every [sync.Pool], which takes two collections. Pooled zstd coders contain channels, and it is a
+// fatal error to use a channel outside the synctest bubble that made it.
+func emptyPools() {
+	runtime.GC()
+	runtime.GC()
+}
+
 func start(t tb, cfg fakebroker.Config) *fakebroker.Cluster {
 	t.Helper()
-	cfg.Nodes = cmp.Or(cfg.Nodes, 3)
+	cfg.Nodes, cfg.Network = cmp.Or(cfg.Nodes, 3), client.Network
 	c, err := fakebroker.New(cfg)
 	require.NoError(t, err)
 	t.Cleanup(c.Close)

@@ -41,7 +41,7 @@ type receiver interface {
 func TestRetentionPassesAStream(t *testing.T) {
 	for _, older := range []bool{false, true} {
 		for _, subscribes := range []bool{false, true} {
-			t.Run(fmt.Sprintf("older=%v subscribes=%v", older, subscribes), func(t *testing.T) {
+			runSimulated(t, fmt.Sprintf("older=%v subscribes=%v", older, subscribes), func(t *testing.T) {
 				fc := start(t, fakebroker.Config{EndOvertaken: older})
 				fc.CreateTopic("t", 2)
 				c := connect(t, fc)
@@ -86,63 +86,67 @@ func TestRetentionPassesAStream(t *testing.T) {
 // TestReaderOfAReplicaThatReplays: a reader comes back to a replica that has not applied the newest records again yet. It waits for it,
 // and is not sent again what it has.
 func TestReaderOfAReplicaThatReplays(t *testing.T) {
-	lost := make(disconnects, 10)
-	fc, c, p := filled(t, 1, 1000, client.WithHooks(lost))
-	ctx := within(t)
-	r, err := c.Reader(ctx, "t", client.FromReplica(3))
-	require.NoError(t, err)
-	for range 1000 {
-		_, err := r.Receive(ctx)
+	simulate(t, func(t *testing.T) {
+		lost := make(disconnects, 10)
+		fc, c, p := filled(t, 1, 1000, client.WithHooks(lost))
+		ctx := within(t)
+		r, err := c.Reader(ctx, "t", client.FromReplica(3))
 		require.NoError(t, err)
-	}
-	before := fc.Delivered("t", 0)
-	fc.Replay(3, 10)
-	fc.DropConns(3)
-	lost.await(t, 3)
-	publish(t, p, 0, 1000, 1)
-	waitFor(t, func() bool { return connectedTo(c, 3) })
-	fc.Replay(3, 0)
-	m, err := r.Receive(ctx)
-	require.NoError(t, err)
-	require.EqualValues(t, 1000, m.Offset)
-	require.Less(t, fc.Delivered("t", 0)-before, before/10)
+		for range 1000 {
+			_, err := r.Receive(ctx)
+			require.NoError(t, err)
+		}
+		before := fc.Delivered("t", 0)
+		fc.Replay(3, 10)
+		fc.DropConns(3)
+		lost.await(t, 3)
+		publish(t, p, 0, 1000, 1)
+		waitFor(t, func() bool { return connectedTo(c, 3) })
+		fc.Replay(3, 0)
+		m, err := r.Receive(ctx)
+		require.NoError(t, err)
+		require.EqualValues(t, 1000, m.Offset)
+		require.Less(t, fc.Delivered("t", 0)-before, before/10)
+	})
 }
 
 // TestConsumersOfALogThatLostItsEnd: committed records are gone, and others take their offsets. These are new to everybody.
 func TestConsumersOfALogThatLostItsEnd(t *testing.T) {
-	fc := start(t, fakebroker.Config{})
-	fc.CreateTopic("t", 1)
-	c := connect(t, fc)
-	ctx := within(t)
-	p, err := c.Producer(ctx, "t")
-	require.NoError(t, err)
-	for i := range 20 {
-		publish(t, p, 0, i, 1)
-	}
-	s, err := c.Subscribe(ctx, "t", "s")
-	require.NoError(t, err)
-	r, err := c.Reader(ctx, "t")
-	require.NoError(t, err)
-	held := receive(t, s, 20)
-	require.NoError(t, s.Ack(held[:10]...))
-	require.NoError(t, s.Commit(ctx))
-	for range 20 {
-		_, err := r.Receive(ctx)
+	simulate(t, func(t *testing.T) {
+		fc := start(t, fakebroker.Config{})
+		fc.CreateTopic("t", 1)
+		c := connect(t, fc)
+		ctx := within(t)
+		p, err := c.Producer(ctx, "t")
 		require.NoError(t, err)
-	}
-	fc.Lose("t", 0, 15)
-	p, err = c.Producer(ctx, "t") // the first one is ahead of what the partition knows
-	require.NoError(t, err)
-	for i := range 4 {
-		publish(t, p, 0, 20+i, 1)
-	}
-	for i, m := range receive(t, s, 9) {
-		require.EqualValues(t, 10+i, m.Offset, "from the cursor on")
-	}
-	for i := range 4 {
-		m, err := r.Receive(ctx)
+		for i := range 20 {
+			publish(t, p, 0, i, 1)
+		}
+		s, err := c.Subscribe(ctx, "t", "s")
 		require.NoError(t, err)
-		require.EqualValues(t, 15+i, m.Offset)
-		require.Equal(t, string(value(20+i)), string(m.Value))
-	}
+		r, err := c.Reader(ctx, "t")
+		require.NoError(t, err)
+		held := receive(t, s, 20)
+		require.NoError(t, s.Ack(held[:10]...))
+		require.NoError(t, s.Commit(ctx))
+		for range 20 {
+			_, err := r.Receive(ctx)
+			require.NoError(t, err)
+		}
+		fc.Lose("t", 0, 15)
+		p, err = c.Producer(ctx, "t") // the first one is ahead of what the partition knows
+		require.NoError(t, err)
+		for i := range 4 {
+			publish(t, p, 0, 20+i, 1)
+		}
+		for i, m := range receive(t, s, 9) {
+			require.EqualValues(t, 10+i, m.Offset, "from the cursor on")
+		}
+		for i := range 4 {
+			m, err := r.Receive(ctx)
+			require.NoError(t, err)
+			require.EqualValues(t, 15+i, m.Offset)
+			require.Equal(t, string(value(20+i)), string(m.Value))
+		}
+	})
 }

@@ -18,7 +18,7 @@ import (
 func TestRoll(t *testing.T) {
 	const partitions = 3
 	for name, opts := range map[string][]client.Option{"": nil, "warm": {client.WithWarmConnections(3)}} {
-		t.Run(name, func(t *testing.T) {
+		runSimulated(t, name, func(t *testing.T) {
 			fc := start(t, fakebroker.Config{Relays: true})
 			fc.CreateTopic("t", partitions)
 			c := connect(t, fc, opts...)

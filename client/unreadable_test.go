@@ -28,48 +28,50 @@ func unreadable(t *testing.T) []byte {
 
 // TestUnreadableBatch: records that cannot be read are told, once, and cost nothing but themselves.
 func TestUnreadableBatch(t *testing.T) {
-	fc, c, p := filled(t, 1, 3)
-	require.NoError(t, fc.Append("t", 0, unreadable(t)))
-	publish(t, p, 0, 3, 3)
-	r, err := c.Reader(within(t), "t", client.StopAtEnd())
-	require.NoError(t, err)
-	s, err := c.Subscribe(within(t), "t", "s")
-	require.NoError(t, err)
-	var told []*client.UnreadableError
-	quiet, err := c.Reader(within(t), "t", client.StopAtEnd(), client.OnUnreadable(func(e *client.UnreadableError) { told = append(told, e) }))
-	require.NoError(t, err)
+	simulate(t, func(t *testing.T) {
+		fc, c, p := filled(t, 1, 3)
+		require.NoError(t, fc.Append("t", 0, unreadable(t)))
+		publish(t, p, 0, 3, 3)
+		r, err := c.Reader(within(t), "t", client.StopAtEnd())
+		require.NoError(t, err)
+		s, err := c.Subscribe(within(t), "t", "s")
+		require.NoError(t, err)
+		var told []*client.UnreadableError
+		quiet, err := c.Reader(within(t), "t", client.StopAtEnd(), client.OnUnreadable(func(e *client.UnreadableError) { told = append(told, e) }))
+		require.NoError(t, err)
 
-	for name, messages := range map[string]iter.Seq2[*client.Message, error]{
-		"reader": r.Messages(within(t)), "subscription": s.Messages(within(t)), "callback": quiet.Messages(within(t)),
-	} {
-		var got []protocol.Offset
-		for m, err := range messages {
-			var e *client.UnreadableError
-			if errors.As(err, &e) {
-				told = append(told, e)
-				continue
+		for name, messages := range map[string]iter.Seq2[*client.Message, error]{
+			"reader": r.Messages(within(t)), "subscription": s.Messages(within(t)), "callback": quiet.Messages(within(t)),
+		} {
+			var got []protocol.Offset
+			for m, err := range messages {
+				var e *client.UnreadableError
+				if errors.As(err, &e) {
+					told = append(told, e)
+					continue
+				}
+				require.NoError(t, err, name)
+				if m.ProducerID != 77 || m.Offset != 3 { // the record of the batch that is there
+					require.Equal(t, string(value(len(got))), string(m.Value), name)
+					got = append(got, m.Offset)
+				}
+				if name == "subscription" {
+					require.NoError(t, s.Ack(m))
+				}
+				if m.Offset == 10 {
+					break
+				}
 			}
-			require.NoError(t, err, name)
-			if m.ProducerID != 77 || m.Offset != 3 { // the record of the batch that is there
-				require.Equal(t, string(value(len(got))), string(m.Value), name)
-				got = append(got, m.Offset)
-			}
-			if name == "subscription" {
-				require.NoError(t, s.Ack(m))
-			}
-			if m.Offset == 10 {
-				break
-			}
+			require.Equal(t, []protocol.Offset{0, 1, 2, 8, 9, 10}, got, name)
 		}
-		require.Equal(t, []protocol.Offset{0, 1, 2, 8, 9, 10}, got, name)
-	}
-	require.Len(t, told, 3)
-	for _, e := range told {
-		require.ErrorIs(t, e, protocol.ErrCorruptBatch)
-		require.Equal(t, []protocol.Offset{4, 8}, []protocol.Offset{e.From, e.To})
-	}
-	require.NoError(t, s.Commit(within(t)))
-	cursor, _ := fc.Cursor("t", 0, "s")
-	require.Equal(t, protocol.Offset(11), cursor)
-	require.NoError(t, errors.Join(r.Close(within(t)), s.Close(within(t)), quiet.Close(within(t))))
+		require.Len(t, told, 3)
+		for _, e := range told {
+			require.ErrorIs(t, e, protocol.ErrCorruptBatch)
+			require.Equal(t, []protocol.Offset{4, 8}, []protocol.Offset{e.From, e.To})
+		}
+		require.NoError(t, s.Commit(within(t)))
+		cursor, _ := fc.Cursor("t", 0, "s")
+		require.Equal(t, protocol.Offset(11), cursor)
+		require.NoError(t, errors.Join(r.Close(within(t)), s.Close(within(t)), quiet.Close(within(t))))
+	})
 }

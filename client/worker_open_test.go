@@ -17,7 +17,7 @@ func TestNewPolicyReachesEveryPartition(t *testing.T) {
 		"reached later": func(fc *fakebroker.Cluster, b protocol.BrokerID) { require.NoError(t, fc.Restart(b)) },
 		"moved":         func(fc *fakebroker.Cluster, _ protocol.BrokerID) { fc.Move("jobs", 1, fc.Leader("jobs", 0), true) },
 	} {
-		t.Run(name, func(t *testing.T) {
+		runSimulated(t, name, func(t *testing.T) {
 			fc, c := works(t, fakebroker.Config{}, 2, 0)
 			first := worker(t, c, client.StartAt(client.Latest()), client.WithPolicy(client.JobPolicy{MaxAttempts: 9}))
 			require.NoError(t, first.Close(within(t)))
@@ -32,16 +32,18 @@ func TestNewPolicyReachesEveryPartition(t *testing.T) {
 
 // TestAddedPartitionBeginsWithItsFirstMessage, wherever the subscription began on the others.
 func TestAddedPartitionBeginsWithItsFirstMessage(t *testing.T) {
-	for _, start := range []client.Start{client.Latest(), client.AtOffset(2)} {
-		fc, c := works(t, fakebroker.Config{}, 1, 2)
-		w := worker(t, c, client.StartAt(start))
-		next := fc.Leader("jobs", 0)%3 + 1
-		fc.Kill(next)
-		fc.AddPartitions("jobs", 2)
-		require.Equal(t, next, fc.Leader("jobs", 1))
-		require.NoError(t, fc.Append("jobs", 1, oneRecord(t, "first")))
-		require.NoError(t, fc.Restart(next))
-		require.Equal(t, "first", string(job(t, w).Value))
-		require.NoError(t, w.Close(within(t)))
-	}
+	simulate(t, func(t *testing.T) {
+		for _, start := range []client.Start{client.Latest(), client.AtOffset(2)} {
+			fc, c := works(t, fakebroker.Config{}, 1, 2)
+			w := worker(t, c, client.StartAt(start))
+			next := fc.Leader("jobs", 0)%3 + 1
+			fc.Kill(next)
+			fc.AddPartitions("jobs", 2)
+			require.Equal(t, next, fc.Leader("jobs", 1))
+			require.NoError(t, fc.Append("jobs", 1, oneRecord(t, "first")))
+			require.NoError(t, fc.Restart(next))
+			require.Equal(t, "first", string(job(t, w).Value))
+			require.NoError(t, w.Close(within(t)))
+		}
+	})
 }

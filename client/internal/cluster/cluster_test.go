@@ -16,13 +16,14 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-func offline() *Cluster {
+func offline(t *testing.T) *Cluster {
 	c := &Cluster{
 		lost: make(chan struct{}, 1), held: make(chan struct{}, 1), imageChanged: make(chan struct{}),
 		leaders: make(map[protocol.TopicPartition]*leaderEntry), peers: make(map[protocol.BrokerID]*peer),
 		topics: map[string]*usedTopic{"t": {users: 1}},
 	}
-	c.ctx, c.cancel = context.WithCancelCause(context.Background())
+	c.ctx, c.cancel = context.WithCancelCause(t.Context())
+	t.Cleanup(c.wg.Wait)
 	return c
 }
 
@@ -40,7 +41,7 @@ var first = protocol.TopicPartition{Topic: 1, Partition: 0}
 
 // TestNewsInAnyOrder: leaders are compared by epoch, images by version, each on its own.
 func TestNewsInAnyOrder(t *testing.T) {
-	c := offline()
+	c := offline(t)
 	leader := func() Leader {
 		l, _ := c.Leader(first)
 		return l
@@ -75,7 +76,7 @@ func TestNewsInAnyOrder(t *testing.T) {
 
 // TestAnEmptyImageIsNoCluster: and what Open says for want of a better one.
 func TestAnEmptyImageIsNoCluster(t *testing.T) {
-	c := offline()
+	c := offline(t)
 	i, _ := c.Image()
 	require.False(t, i.formed())
 	require.Equal(t, ErrNoBroker, unopened(i))
@@ -123,7 +124,7 @@ func TestTerminal(t *testing.T) {
 
 // TestASessionMayStopWhileItsLeaderMoves: what it found final counts, though its context ended first.
 func TestASessionMayStopWhileItsLeaderMoves(t *testing.T) {
-	c := offline()
+	c := offline(t)
 	c.apply(image(1, 1, 1, 1))
 	c.peers[1] = &peer{id: 1, conn: new(conn.Conn)}
 	sessions := 0
@@ -142,7 +143,7 @@ func TestASessionMayStopWhileItsLeaderMoves(t *testing.T) {
 func TestAnOutageIsNoDefect(t *testing.T) {
 	for defects, want := range map[int]error{1: io.EOF, internalAttempts: io.EOF, internalAttempts + 1: &protocol.Error{Code: protocol.CodeInternal}} {
 		synctest.Test(t, func(t *testing.T) {
-			c := offline()
+			c := offline(t)
 			c.apply(image(1, 1, 1, 1))
 			c.peers[1] = &peer{id: 1, conn: new(conn.Conn)}
 			sessions := 0
@@ -162,7 +163,7 @@ func TestAnOutageIsNoDefect(t *testing.T) {
 
 // TestARequestOfACallerWhoLeftIsNotSent: and so its outcome is known.
 func TestARequestOfACallerWhoLeftIsNotSent(t *testing.T) {
-	c := offline()
+	c := offline(t)
 	c.peers[1] = &peer{id: 1, conn: new(conn.Conn)}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()

@@ -3,8 +3,8 @@ package cluster
 import (
 	"context"
 	"log/slog"
-	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -16,10 +16,8 @@ import (
 
 // open returns a client of one node, and a function that makes another connection to it.
 func open(t *testing.T) (c *Cluster, another func() *conn.Conn) {
-	fc, err := fakebroker.New(fakebroker.Config{Nodes: 1, Relays: true})
-	require.NoError(t, err)
-	t.Cleanup(fc.Close)
-	c, err = Open(t.Context(), Config{Seeds: fc.Addrs(), Conn: conn.Config{TLS: fc.TLS()}, Log: slog.New(slog.DiscardHandler)})
+	fc := startBrokers(t, fakebroker.Config{Nodes: 1, Relays: true})
+	c, err := Open(t.Context(), Config{Seeds: fc.Addrs(), Conn: conn.Config{TLS: fc.TLS()}, Log: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	t.Cleanup(c.Close)
 	return c, func() *conn.Conn {
@@ -40,49 +38,54 @@ func requireClosed(t *testing.T, cn *conn.Conn) {
 
 // TestNoConnectionIsLeft: one that is found for a peer at the wrong moment is closed.
 func TestNoConnectionIsLeft(t *testing.T) {
-	c, another := open(t)
 	t.Run("the peer has another one by then", func(t *testing.T) {
-		p := &peer{found: make(chan *conn.Conn, 1), changed: make(chan struct{}), callOff: func() {}}
-		late, cn := another(), another()
-		c.mu.Lock()
-		c.give(p, late)
-		c.mu.Unlock()
-		c.setConn(p, cn, nil)
-		requireClosed(t, late)
-		require.NoError(t, cn.Err())
-		c.setConn(p, nil, nil)
-		cn.Close(conn.ErrReplaced)
+		synctest.Test(t, func(t *testing.T) {
+			c, another := open(t)
+			p := &peer{found: make(chan *conn.Conn, 1), changed: make(chan struct{}), callOff: func() {}}
+			late, cn := another(), another()
+			c.mu.Lock()
+			c.give(p, late)
+			c.mu.Unlock()
+			c.setConn(p, cn, nil)
+			requireClosed(t, late)
+			require.NoError(t, cn.Err())
+			c.setConn(p, nil, nil)
+			cn.Close(conn.ErrReplaced)
+		})
 	})
 	t.Run("the client is closed", func(t *testing.T) {
-		late := another()
-		c.Close()
-		c.adopt(late)
-		requireClosed(t, late)
+		synctest.Test(t, func(t *testing.T) {
+			c, another := open(t)
+			late := another()
+			c.Close()
+			c.adopt(late)
+			requireClosed(t, late)
+		})
 	})
 }
 
 // TestAConnectionThatIsFoundEndsTheSearch, though an attempt to make it at an address that does not answer is under way.
 func TestAConnectionThatIsFoundEndsTheSearch(t *testing.T) {
-	c, another := open(t)
-	hole, err := net.ListenPacket("udp", "127.0.0.1:0")
-	require.NoError(t, err)
-	defer func() { require.NoError(t, hole.Close()) }()
-	p := &peer{
-		id: protocol.BrokerID(1), addr: hole.LocalAddr().String(), changed: make(chan struct{}),
-		needed: make(chan struct{}, 1), found: make(chan *conn.Conn, 1), callOff: func() {},
-	}
-	p.needed <- struct{}{}
-	ctx, cancel := context.WithTimeout(t.Context(), singleDialTimeout/4)
-	defer cancel()
-	got := make(chan *conn.Conn, 1)
-	go func() { got <- c.reach(ctx, p, new(backoff)) }()
-	_, _, err = hole.ReadFrom(make([]byte, 2000))
-	require.NoError(t, err)
-	cn := another()
-	c.mu.Lock()
-	c.give(p, cn)
-	c.mu.Unlock()
-	require.Same(t, cn, <-got)
-	require.NoError(t, ctx.Err())
-	cn.Close(conn.ErrReplaced)
+	synctest.Test(t, func(t *testing.T) {
+		c, another := open(t)
+		hole := listen(t)
+		p := &peer{
+			id: protocol.BrokerID(1), addr: hole.LocalAddr().String(), changed: make(chan struct{}),
+			needed: make(chan struct{}, 1), found: make(chan *conn.Conn, 1), callOff: func() {},
+		}
+		p.needed <- struct{}{}
+		ctx, cancel := context.WithTimeout(t.Context(), singleDialTimeout/4)
+		defer cancel()
+		got := make(chan *conn.Conn, 1)
+		go func() { got <- c.reach(ctx, p, new(backoff)) }()
+		_, _, err := hole.ReadFrom(make([]byte, 2000))
+		require.NoError(t, err)
+		cn := another()
+		c.mu.Lock()
+		c.give(p, cn)
+		c.mu.Unlock()
+		require.Same(t, cn, <-got)
+		require.NoError(t, ctx.Err())
+		cn.Close(conn.ErrReplaced)
+	})
 }

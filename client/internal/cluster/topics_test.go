@@ -17,7 +17,7 @@ func topic(id protocol.TopicID, name string, partitions int) wire.TopicInfo {
 
 // TestEachTopicCountsByItself: brokers lag behind each other, and one may tell of a topic what another has told already.
 func TestEachTopicCountsByItself(t *testing.T) {
-	c := offline()
+	c := offline(t)
 	c.Hold("u")
 	c.apply(&wire.Metadata{Version: 5, Named: true, Topics: []wire.TopicInfo{topic(1, "t", 1), topic(3, "not asked for", 1)}})
 	c.merge(&wire.MetadataChange{Version: 9, Topics: []wire.TopicInfo{topic(2, "u", 1)}}, nil)
@@ -39,7 +39,7 @@ func TestEachTopicCountsByItself(t *testing.T) {
 }
 
 func TestBrokersChange(t *testing.T) {
-	c := offline()
+	c := offline(t)
 	brokers := func() (ids []protocol.BrokerID) {
 		i, _ := c.Image()
 		for _, b := range i.Brokers {
@@ -57,7 +57,7 @@ func TestBrokersChange(t *testing.T) {
 
 // TestBrokersAreToldWhatIsInUse: and nothing is kept of what is not.
 func TestBrokersAreToldWhatIsInUse(t *testing.T) {
-	c := offline()
+	c := offline(t)
 	c.subscribed = metadataSubscription(nil)
 	require.True(t, c.subscribed.Named)
 	c.apply(&wire.Metadata{Version: 5, Topics: []wire.TopicInfo{topic(1, "t", 1)}})
@@ -88,7 +88,7 @@ func TestBrokersAreToldWhatIsInUse(t *testing.T) {
 // TestWhatIsKnownIsNoNews: a broker tells a new connection of each topic in use by itself, with the version of today. An image for each, made of
 // all of them, would take the square of their number.
 func TestWhatIsKnownIsNoNews(t *testing.T) {
-	c := offline()
+	c := offline(t)
 	tell := func(version uint64, change func(*wire.TopicInfo)) (renewed bool) {
 		info := topic(1, "t", 1)
 		info.Partitions[0] = wire.PartitionInfo{Replicas: []protocol.BrokerID{1, 2}, Leader: 1, Epoch: protocol.Epoch(version)}
@@ -118,7 +118,7 @@ func TestWhatIsKnownIsNoNews(t *testing.T) {
 
 // TestWhoIsAliveHasNoVersion: a broker that was cut off takes back that the others are dead before it has caught up with them, and never again.
 func TestWhoIsAliveHasNoVersion(t *testing.T) {
-	c := offline()
+	c := offline(t)
 	c.apply(&wire.Metadata{Version: 5, Named: true, Brokers: []wire.BrokerInfo{{ID: 1}, {ID: 2}}})
 	c.merge(&wire.MetadataChange{Version: 9, Brokers: []wire.BrokerInfo{{ID: 1, Alive: true}}}, nil)
 	before, _ := c.Image()

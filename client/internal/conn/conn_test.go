@@ -4,11 +4,11 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"net"
 	"net/netip"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/quic-go/quic-go"
@@ -35,58 +35,60 @@ func (deaf) Silent(*conn.Conn, bool)                  {}
 
 // TestFullBrokerIsNamed: QUIC carries no reason with the refusal.
 func TestFullBrokerIsNamed(t *testing.T) {
-	socket, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	require.NoError(t, err)
-	full := &quic.Transport{Conn: socket, ConnContext: func(context.Context, *quic.ClientInfo) (context.Context, error) { return nil, errors.New("full") }}
-	l, err := full.Listen(&tls.Config{MinVersion: tls.VersionTLS13}, nil)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, errors.Join(l.Close(), full.Close(), socket.Close())) })
+	synctest.Test(t, func(t *testing.T) {
+		socket, err := conn.UseSimnet(t).ListenPacket("udp", "127.0.0.1:0")
+		require.NoError(t, err)
+		full := &quic.Transport{Conn: socket, ConnContext: func(context.Context, *quic.ClientInfo) (context.Context, error) { return nil, errors.New("full") }}
+		l, err := full.Listen(&tls.Config{MinVersion: tls.VersionTLS13}, nil)
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, errors.Join(l.Close(), full.Close(), socket.Close())) })
 
-	at := socket.LocalAddr().String()
-	_, err = conn.Dial(t.Context(), conn.Target{Addr: at, At: netip.MustParseAddrPort(at)}, &conn.Config{TLS: &tls.Config{MinVersion: tls.VersionTLS13}, Name: "test"})
-	require.ErrorContains(t, err, "takes no more connections")
-	require.False(t, conn.Permanent(err))
+		at := socket.LocalAddr().String()
+		_, err = conn.Dial(t.Context(), conn.Target{Addr: at, At: netip.MustParseAddrPort(at)}, &conn.Config{TLS: &tls.Config{MinVersion: tls.VersionTLS13}, Name: "test"})
+		require.ErrorContains(t, err, "takes no more connections")
+		require.False(t, conn.Permanent(err))
+	})
 }
 
 // TestStreamsAreWaitedFor: a broker that grants no stream is blamed for it, one that was not asked is not, and a stream that ended
 // makes room.
 func TestStreamsAreWaitedFor(t *testing.T) {
-	fc, err := fakebroker.New(fakebroker.Config{Nodes: 1, MaxStreams: 2})
-	require.NoError(t, err)
-	t.Cleanup(fc.Close)
-	cn, err := conn.Dial(t.Context(), conn.Target{Addr: fc.Addrs()[0], At: netip.MustParseAddrPort(fc.Addrs()[0])}, &conn.Config{TLS: fc.TLS(), Name: "test"})
-	require.NoError(t, err)
-	cn.Start(deaf{})
-	t.Cleanup(func() { cn.Close(conn.ErrReplaced) })
+	synctest.Test(t, func(t *testing.T) {
+		fc := conn.StartBrokers(t, fakebroker.Config{Nodes: 1, MaxStreams: 2})
+		cn, err := conn.Dial(t.Context(), conn.Target{Addr: fc.Addrs()[0], At: netip.MustParseAddrPort(fc.Addrs()[0])}, &conn.Config{TLS: fc.TLS(), Name: "test"})
+		require.NoError(t, err)
+		cn.Start(deaf{})
+		t.Cleanup(func() { cn.Close(conn.ErrReplaced) })
 
-	first, err := cn.OpenStream(t.Context())
-	require.NoError(t, err)
-	short, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	_, err = cn.OpenStream(short)
-	require.ErrorIs(t, err, protocol.ErrOverloaded)
-	require.ErrorContains(t, err, "no stream granted by broker 1 within")
+		first, err := cn.OpenStream(t.Context())
+		require.NoError(t, err)
+		short, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancel()
+		_, err = cn.OpenStream(short)
+		require.ErrorIs(t, err, protocol.ErrOverloaded)
+		require.ErrorContains(t, err, "no stream granted by broker 1 within")
 
-	require.Error(t, short.Err())
-	_, err = cn.OpenStream(short)
-	require.ErrorIs(t, err, context.DeadlineExceeded)
-	require.NotErrorIs(t, err, protocol.ErrOverloaded, "its time was over before: nobody was asked for a stream")
+		require.Error(t, short.Err())
+		_, err = cn.OpenStream(short)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.NotErrorIs(t, err, protocol.ErrOverloaded, "its time was over before: nobody was asked for a stream")
 
-	first.Abort()
-	second, err := cn.OpenStream(t.Context())
-	require.NoError(t, err)
-	second.Abort()
+		first.Abort()
+		second, err := cn.OpenStream(t.Context())
+		require.NoError(t, err)
+		second.Abort()
+	})
 }
 
 // TestARefusalIsHeardThoughTheSubscriptionIsLong: the broker reads no more while that is still being written.
 func TestARefusalIsHeardThoughTheSubscriptionIsLong(t *testing.T) {
-	fc, err := fakebroker.New(fakebroker.Config{Nodes: 1})
-	require.NoError(t, err)
-	t.Cleanup(fc.Close)
-	fc.Admit("secret")
-	topics := &wire.MetadataSubscribe{Changes: true, Named: true, Topics: slices.Repeat([]string{strings.Repeat("t", 100)}, 600)}
-	for range 5 {
-		_, err = conn.Dial(t.Context(), conn.Target{Addr: fc.Addrs()[0], At: netip.MustParseAddrPort(fc.Addrs()[0]), Topics: topics}, &conn.Config{TLS: fc.TLS()})
-		require.ErrorIs(t, err, protocol.ErrUnauthorized)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		fc := conn.StartBrokers(t, fakebroker.Config{Nodes: 1})
+		fc.Admit("secret")
+		topics := &wire.MetadataSubscribe{Changes: true, Named: true, Topics: slices.Repeat([]string{strings.Repeat("t", 100)}, 600)}
+		for range 5 {
+			_, err := conn.Dial(t.Context(), conn.Target{Addr: fc.Addrs()[0], At: netip.MustParseAddrPort(fc.Addrs()[0]), Topics: topics}, &conn.Config{TLS: fc.TLS()})
+			require.ErrorIs(t, err, protocol.ErrUnauthorized)
+		}
+	})
 }

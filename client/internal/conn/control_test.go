@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -36,9 +37,7 @@ func (m *moods) await(t *testing.T, silent bool) {
 // watched connects to a broker that relays.
 func watched(t *testing.T) (*fakebroker.Cluster, *conn.Conn, *moods) {
 	t.Helper()
-	fc, err := fakebroker.New(fakebroker.Config{Nodes: 1, Relays: true, Rests: true})
-	require.NoError(t, err)
-	t.Cleanup(fc.Close)
+	fc := conn.StartBrokers(t, fakebroker.Config{Nodes: 1, Relays: true, Rests: true})
 	addr := fc.Addrs()[0]
 	c, err := conn.Dial(t.Context(), conn.Target{Addr: addr, At: netip.MustParseAddrPort(addr)}, &conn.Config{TLS: fc.TLS()})
 	require.NoError(t, err)
@@ -50,26 +49,30 @@ func watched(t *testing.T) (*fakebroker.Cluster, *conn.Conn, *moods) {
 
 // TestAClosedPortIsSilenceAtOnce: sessions go another way while the connection waits for proof.
 func TestAClosedPortIsSilenceAtOnce(t *testing.T) {
-	fc, c, m := watched(t)
-	fc.Kill(1)
-	c.AskForNews()
-	<-c.Done()
-	require.ErrorIs(t, c.Err(), conn.ErrRefused)
-	m.await(t, true)
+	synctest.Test(t, func(t *testing.T) {
+		fc, c, m := watched(t)
+		fc.Kill(1)
+		c.AskForNews()
+		<-c.Done()
+		require.ErrorIs(t, c.Err(), conn.ErrRefused)
+		m.await(t, true)
+	})
 }
 
 // TestADoubtedBrokerIsSilentOnceItIsLate, and is seen to speak again though nobody waits for it then.
 func TestADoubtedBrokerIsSilentOnceItIsLate(t *testing.T) {
-	fc, c, m := watched(t)
-	end := c.Consume()
-	c.Doubt(true)
-	time.Sleep(time.Second)
-	require.Empty(t, m.silent, "what others say is not enough")
-	m.late.Store(0)
-	fc.Stop(1)
-	m.await(t, true)
-	require.LessOrEqual(t, m.late.Load(), int32(1))
-	end()
-	fc.Continue(1)
-	m.await(t, false)
+	synctest.Test(t, func(t *testing.T) {
+		fc, c, m := watched(t)
+		end := c.Consume()
+		c.Doubt(true)
+		time.Sleep(time.Second)
+		require.Empty(t, m.silent, "what others say is not enough")
+		m.late.Store(0)
+		fc.Stop(1)
+		m.await(t, true)
+		require.LessOrEqual(t, m.late.Load(), int32(1))
+		end()
+		fc.Continue(1)
+		m.await(t, false)
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -15,23 +16,23 @@ import (
 
 // TestAClientShowsTheTokenThatItWasGiven: at every dial of that broker, and at no other.
 func TestAClientShowsTheTokenThatItWasGiven(t *testing.T) {
-	dialled := make(chan bool, 1)
-	fc, err := fakebroker.New(fakebroker.Config{Nodes: 2, Dialled: func(known bool) { dialled <- known }})
-	require.NoError(t, err)
-	t.Cleanup(fc.Close)
-	cfg := &conn.Config{TLS: fc.TLS(), Name: "test", Known: new(conn.Known)}
-	known := func(addr string) bool {
-		cn, err := conn.Dial(t.Context(), conn.Target{Addr: addr, At: netip.MustParseAddrPort(addr)}, cfg)
-		require.NoError(t, err)
-		cn.Start(deaf{})
-		cn.Close(conn.ErrReplaced)
-		return <-dialled
-	}
-	first, other := fc.Addrs()[0], fc.Addrs()[1]
-	require.False(t, known(first))
-	require.Eventually(t, func() bool { return known(first) }, 5*time.Second, time.Millisecond, "a token comes after the handshake")
-	require.True(t, known(first), "showing it does not use it up")
-	require.False(t, known(other), "it is another broker's, whatever name is in their certificates")
+	synctest.Test(t, func(t *testing.T) {
+		dialled := make(chan bool, 1)
+		fc := conn.StartBrokers(t, fakebroker.Config{Nodes: 2, Dialled: func(known bool) { dialled <- known }})
+		cfg := &conn.Config{TLS: fc.TLS(), Name: "test", Known: new(conn.Known)}
+		known := func(addr string) bool {
+			cn, err := conn.Dial(t.Context(), conn.Target{Addr: addr, At: netip.MustParseAddrPort(addr)}, cfg)
+			require.NoError(t, err)
+			cn.Start(deaf{})
+			cn.Close(conn.ErrReplaced)
+			return <-dialled
+		}
+		first, other := fc.Addrs()[0], fc.Addrs()[1]
+		require.False(t, known(first))
+		require.Eventually(t, func() bool { return known(first) }, 5*time.Second, time.Millisecond, "a token comes after the handshake")
+		require.True(t, known(first), "showing it does not use it up")
+		require.False(t, known(other), "it is another broker's, whatever name is in their certificates")
+	})
 }
 
 // counting notes how much chance TLS asks for: a handshake that has begun needs some.
@@ -43,6 +44,7 @@ func (c *counting) Read(b []byte) (int, error) {
 }
 
 // TestAClosedPortIsOnlyKnockedAt: clients try the brokers of a cluster that is down several times a second.
+// It uses real sockets, because it tests how the kernel reports a refusal.
 func TestAClosedPortIsOnlyKnockedAt(t *testing.T) {
 	fc, err := fakebroker.New(fakebroker.Config{Nodes: 1})
 	require.NoError(t, err)

@@ -3,6 +3,7 @@ package conn
 import (
 	"net/netip"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -24,45 +25,45 @@ func (deaf) Silent(*Conn, bool)                  {}
 // TestAnswerThatIsThereBeforeTheRequestEnds: a broker answers a request as soon as it has it, and reads no more. If that counted as a
 // failure the request would be made again.
 func TestAnswerThatIsThereBeforeTheRequestEnds(t *testing.T) {
-	fc, err := fakebroker.New(fakebroker.Config{Nodes: 1})
-	require.NoError(t, err)
-	t.Cleanup(fc.Close)
-	c, err := Dial(t.Context(), Target{Addr: fc.Addrs()[0], At: netip.MustParseAddrPort(fc.Addrs()[0])}, &Config{TLS: fc.TLS(), Name: "test"})
-	require.NoError(t, err)
-	c.Start(deaf{})
-	t.Cleanup(func() { c.Close(ErrReplaced) })
+	synctest.Test(t, func(t *testing.T) {
+		fc := StartBrokers(t, fakebroker.Config{Nodes: 1})
+		c, err := Dial(t.Context(), Target{Addr: fc.Addrs()[0], At: netip.MustParseAddrPort(fc.Addrs()[0])}, &Config{TLS: fc.TLS(), Name: "test"})
+		require.NoError(t, err)
+		c.Start(deaf{})
+		t.Cleanup(func() { c.Close(ErrReplaced) })
 
-	s, err := c.OpenStream(t.Context())
-	require.NoError(t, err)
-	defer s.Abort()
-	req := &wire.Request{InitProducer: &wire.InitProducer{Name: "billing"}}
-	require.NoError(t, s.WriteFrame(protocol.KindRequest, req))
-	<-s.qs.Context().Done() // the broker reads no more
-	resp, err := s.response()
-	require.NoError(t, err)
-	require.EqualValues(t, 1, resp.InitProducer.Epoch)
+		s, err := c.OpenStream(t.Context())
+		require.NoError(t, err)
+		defer s.Abort()
+		req := &wire.Request{InitProducer: &wire.InitProducer{Name: "billing"}}
+		require.NoError(t, s.WriteFrame(protocol.KindRequest, req))
+		<-s.qs.Context().Done() // the broker reads no more
+		resp, err := s.response()
+		require.NoError(t, err)
+		require.EqualValues(t, 1, resp.InitProducer.Epoch)
+	})
 }
 
 // TestAnyBrokerServesAllPartitions, if it relays, until their leader is another one.
 func TestAnyBrokerServesAllPartitions(t *testing.T) {
-	fc, err := fakebroker.New(fakebroker.Config{Nodes: 2, Relays: true})
-	require.NoError(t, err)
-	t.Cleanup(fc.Close)
-	topic := fc.CreateTopic("calls", 2)
-	c, err := Dial(t.Context(), Target{Addr: fc.Addrs()[0], At: netip.MustParseAddrPort(fc.Addrs()[0])}, &Config{TLS: fc.TLS(), Name: "test"})
-	require.NoError(t, err)
-	c.Start(deaf{})
-	t.Cleanup(func() { c.Close(ErrReplaced) })
-	require.True(t, c.Speaks(protocol.FeatureRelay))
-	for p := range protocol.Partition(2) {
-		s, err := c.OpenStream(t.Context())
+	synctest.Test(t, func(t *testing.T) {
+		fc := StartBrokers(t, fakebroker.Config{Nodes: 2, Relays: true})
+		topic := fc.CreateTopic("calls", 2)
+		c, err := Dial(t.Context(), Target{Addr: fc.Addrs()[0], At: netip.MustParseAddrPort(fc.Addrs()[0])}, &Config{TLS: fc.TLS(), Name: "test"})
 		require.NoError(t, err)
-		require.NoError(t, s.WriteFrame(protocol.KindProduceOpen, &wire.ProduceOpen{Topic: topic, Partition: p, Producer: 7}))
-		_, err = s.Expect(protocol.KindProduceOpenOK)
-		require.NoError(t, err)
-		fc.Move("calls", p, 3-fc.Leader("calls", p), false)
-		_, err = s.Expect(protocol.KindProduceAck)
-		require.Error(t, err)
-		s.Abort()
-	}
+		c.Start(deaf{})
+		t.Cleanup(func() { c.Close(ErrReplaced) })
+		require.True(t, c.Speaks(protocol.FeatureRelay))
+		for p := range protocol.Partition(2) {
+			s, err := c.OpenStream(t.Context())
+			require.NoError(t, err)
+			require.NoError(t, s.WriteFrame(protocol.KindProduceOpen, &wire.ProduceOpen{Topic: topic, Partition: p, Producer: 7}))
+			_, err = s.Expect(protocol.KindProduceOpenOK)
+			require.NoError(t, err)
+			fc.Move("calls", p, 3-fc.Leader("calls", p), false)
+			_, err = s.Expect(protocol.KindProduceAck)
+			require.Error(t, err)
+			s.Abort()
+		}
+	})
 }
