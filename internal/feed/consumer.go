@@ -14,9 +14,8 @@ import (
 )
 
 const (
-	// maxControlBytes bounds the control frames that wait for Fill: about a thousand handovers that the
-	// peer did not read.
-	maxControlBytes = 64 << 10
+	// maxControlMessages bounds the control messages that wait for Fill: about a thousand unread handovers.
+	maxControlMessages = 4096
 	// maxCredit bounds what a consumer can have granted; more is not counted.
 	maxCredit = 1 << 30
 )
@@ -38,13 +37,13 @@ type Consumer struct {
 	instance  uint64    // of a member: tells processes with the same name apart; 0: not known
 	since     time.Time // the instance is a member
 
-	mu         sync.Mutex // after group.mu, if both; guards everything below
-	control    []byte     // frames not yet taken by Fill
-	share      wire.Share // of a membership: not yet taken by Fill
-	ackOK      wire.AckOK // newest committed acknowledgement
-	ackOKDue   bool       // and it was not yet told
-	acksOpen   int        // acknowledgements proposed and not yet answered
-	credit     int64      // bytes that may be delivered; one batch may overdraw it
+	mu         sync.Mutex   // after group.mu, if both; guards everything below
+	control    []func(Sink) // control messages not yet taken by Fill
+	share      wire.Share   // of a membership: not yet taken by Fill
+	ackOK      wire.AckOK   // newest committed acknowledgement
+	ackOKDue   bool         // and it was not yet told
+	acksOpen   int          // acknowledgements proposed and not yet answered
+	credit     int64        // bytes that may be delivered; one batch may overdraw it
 	active     bool
 	activation protocol.Activation
 	pos        protocol.Offset     // next to deliver
@@ -108,42 +107,39 @@ func (c *Consumer) finished() bool {
 	return c.pos >= c.end || c.left && c.acksOpen == 0
 }
 
-// Fill appends the frames that are due to dst: control frames first, then at most one deliver frame. It
-// does not block but for a read of the log. It returns io.EOF with the last frames of a stream that ends in
-// good order, and a *protocol.Error with those of one that does not.
-func (c *Consumer) Fill(dst []byte) ([]byte, error) {
-	d, dst, err := c.takeControl(dst)
+// Fill passes what is due to sink: control messages first, then at most one delivery of batches. It blocks only to read
+// the log. With the last output of a stream it returns io.EOF after a clean end, and a *protocol.Error otherwise.
+func (c *Consumer) Fill(sink Sink) error {
+	d, err := c.flushControl(sink)
 	if err != nil || !d.due {
-		return dst, err
+		return err
 	}
-	return c.deliver(dst, d)
+	return c.deliver(sink, d)
 }
 
-// takeControl appends the control frames and says what to deliver after them.
-func (c *Consumer) takeControl(dst []byte) (delivery, []byte, error) {
+// flushControl passes the pending control messages to sink and returns what to deliver after them.
+func (c *Consumer) flushControl(sink Sink) (delivery, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	dst = append(dst, c.control...)
-	c.control = c.control[:0]
+	for _, emit := range c.control {
+		emit(sink)
+	}
+	c.control = nil
 	if len(c.share.Partitions)+len(c.share.Positioned) > 0 {
-		dst = wire.AppendFrame(dst, protocol.KindShare, &c.share)
+		sink.Share(&c.share)
 		c.share = wire.Share{}
 	}
 	if c.ackOKDue {
 		c.ackOKDue = false
-		dst = wire.AppendFrame(dst, protocol.KindAckOK, &c.ackOK)
+		sink.AckOK(&c.ackOK)
 	}
 	if c.err != nil {
-		return delivery{}, dst, c.err
+		return delivery{}, c.err
 	}
 	if c.finished() {
-		return delivery{}, dst, io.EOF
+		return delivery{}, io.EOF
 	}
-	d := delivery{
-		due: c.active && c.credit > 0, activation: c.activation, credit: c.credit,
-		from: c.pos, until: c.end,
-	}
-	return d, dst, nil
+	return delivery{due: c.active && c.credit > 0, activation: c.activation, credit: c.credit, from: c.pos, until: c.end}, nil
 }
 
 // Credit lets n more bytes of batches be delivered.
@@ -192,19 +188,19 @@ func (c *Consumer) signal() {
 	}
 }
 
-// send queues a control frame.
-func (c *Consumer) send(k protocol.Kind, m interface{ Append([]byte) []byte }) {
+// send queues a control message.
+func (c *Consumer) send(emit func(Sink)) {
 	c.mu.Lock()
-	c.push(k, m)
+	c.push(emit)
 	c.mu.Unlock()
 	c.signal()
 }
 
-// push queues a control frame; mu is held. At the bound the stream ends: its peer does not read.
-func (c *Consumer) push(k protocol.Kind, m interface{ Append([]byte) []byte }) {
+// push queues a control message; mu is held. At the bound the stream ends: its peer does not read.
+func (c *Consumer) push(emit func(Sink)) {
 	switch {
-	case len(c.control) <= maxControlBytes:
-		c.control = wire.AppendFrame(c.control, k, m)
+	case len(c.control) < maxControlMessages:
+		c.control = append(c.control, emit)
 	case c.err == nil:
 		c.err = protocol.Errorf(protocol.CodeOverloaded, "the consumer does not read its control frames")
 	}
@@ -227,9 +223,9 @@ func (c *Consumer) tell(s wire.Share) {
 func (c *Consumer) begin(cur state.Cursor, removed wire.Gap) {
 	c.mu.Lock()
 	c.flushStop()
-	c.push(protocol.KindActivate, &wire.Activate{Activation: cur.Activation, From: cur.Offset})
+	c.push(func(s Sink) { s.Activate(&wire.Activate{Activation: cur.Activation, From: cur.Offset}) })
 	if removed.To > 0 {
-		c.push(protocol.KindGap, &removed)
+		c.push(func(s Sink) { s.Gap(&removed) })
 	}
 	c.active = c.err == nil
 	c.activation, c.pos = cur.Activation, cur.Offset
@@ -265,9 +261,11 @@ func (c *Consumer) flushStop() {
 	}
 	if c.ackOKDue {
 		c.ackOKDue = false
-		c.push(protocol.KindAckOK, &c.ackOK)
+		ok := c.ackOK
+		c.push(func(s Sink) { s.AckOK(&ok) })
 	}
-	c.push(protocol.KindDeactivated, &wire.Deactivated{Activation: c.stopped})
+	m := &wire.Deactivated{Activation: c.stopped}
+	c.push(func(s Sink) { s.Deactivated(m) })
 	c.stopped = 0
 }
 

@@ -6,7 +6,6 @@ import (
 	"github.com/trunkline/trunkline/internal/failpoint"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
-	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -19,44 +18,37 @@ type delivery struct {
 	credit     int64
 }
 
-// deliver appends one deliver frame, with a gap frame before it if records were removed meanwhile.
-func (c *Consumer) deliver(dst []byte, d delivery) ([]byte, error) {
+// deliver passes one run of batches to sink, preceded by a gap if retention has removed records meanwhile.
+func (c *Consumer) deliver(sink Sink, d delivery) error {
 	failpoint.Hit("beforeDeliver")
 	start, next := c.p.Bounds()
-	mark := len(dst)
 	from := d.from
 	if from < start {
-		to := min(start, d.until)
-		dst = wire.AppendFrame(dst, protocol.KindGap, &wire.Gap{From: from, To: to})
-		from = to
+		from = min(start, d.until)
+		if !c.advance(d, from, 0) {
+			return nil
+		}
+		sink.Gap(&wire.Gap{From: d.from, To: from})
 	}
 	if from >= min(next, d.until) {
-		if !c.advance(d, from, 0) {
-			dst = dst[:mark]
-		}
-		return dst, nil
+		return nil
 	}
-	body := len(dst)
-	dst = wire.AppendDeliverHeader(frame.Begin(dst, protocol.KindDeliver), wire.DeliverHeader{})
-	first := len(dst)
-	most := int(min(d.credit, int64(c.m.cfg.ChunkBytes)))
-	dst, err := c.p.Read(from, most, dst)
+	buf := sink.BatchBuffer()
+	first := len(buf)
+	buf, err := c.p.Read(from, int(min(d.credit, int64(c.m.cfg.ChunkBytes))), buf)
 	if err != nil {
-		return c.readFailed(dst[:mark], from, err)
+		return c.readFailed(from, err)
 	}
-	upTo, size, err := checkBatches(dst[first:], from, d.until)
+	upTo, size, err := checkBatches(buf[first:], from, d.until)
 	if err != nil {
-		return dst[:mark], err
+		return err
 	}
-	dst = dst[:first+size]
 	if !c.advance(d, upTo, size) {
-		// The activation ended while the log was read: these records are another consumer's.
-		return dst[:mark], nil
+		return nil // the activation ended during the read, so these records belong to another consumer
 	}
-	wire.AppendDeliverHeader(dst[:body+frame.HeaderSize], wire.DeliverHeader{Activation: d.activation, Next: upTo})
-	dst = frame.End(dst, body)
+	sink.Deliver(wire.DeliverHeader{Activation: d.activation, Next: upTo}, buf[:first+size])
 	c.m.metrics.delivered(size, uint64(upTo-from), d.from < from)
-	return dst, nil
+	return nil
 }
 
 // advance moves the position if the activation still holds, and reports that.
@@ -73,12 +65,12 @@ func (c *Consumer) advance(d delivery, to protocol.Offset, size int) bool {
 
 // readFailed turns an error of the log into the end of the stream, unless retention has passed the position meanwhile: then the next Fill
 // tells the gap, whatever was wrong with the records.
-func (c *Consumer) readFailed(dst []byte, from protocol.Offset, err error) ([]byte, error) {
+func (c *Consumer) readFailed(from protocol.Offset, err error) error {
 	if start, _ := c.p.Bounds(); from < start {
-		return dst, nil
+		return nil
 	}
 	e := wire.ErrorFrom(fmt.Errorf("read at offset %d: %w", from, err))
-	return dst, e.Err()
+	return e.Err()
 }
 
 // checkBatches walks the headers of whole batches up to the first that begins at until, and returns the offset

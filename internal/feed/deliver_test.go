@@ -10,6 +10,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/feed"
 	"github.com/trunkline/trunkline/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/internal/framesink"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -263,8 +264,8 @@ func TestControlFramesAreBounded(t *testing.T) {
 			fresh.Close()
 			time.Sleep(settle)
 		}
-		b, err := stuck.Fill(nil)
-		require.ErrorIs(t, err, protocol.ErrOverloaded)
-		require.Less(t, len(b), 66<<10)
+		var sink framesink.Sink
+		require.ErrorIs(t, stuck.Fill(&sink), protocol.ErrOverloaded)
+		require.Less(t, sink.Len(), 66<<10)
 	})
 }

@@ -28,7 +28,7 @@
 // consumer or with the leadership. Delivery runs in the goroutine that calls Fill.
 //
 // Bounds: MaxConsumers members of one subscription, and streams of it on one partition (CodeLimitExceeded beyond),
-// maxControlBytes of control frames not yet taken by Fill (the stream ends with CodeOverloaded),
+// maxControlMessages not yet taken by Fill (the stream ends with CodeOverloaded),
 // ChunkBytes of batches per Fill but always one whole batch, one acknowledgement proposal in flight per
 // group and one more at a handover, assignCacheSize remembered assignments.
 package feed

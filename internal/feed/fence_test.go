@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/internal/feed"
+	"github.com/trunkline/trunkline/internal/framesink"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -28,8 +29,7 @@ func TestOneProcessForEachName(t *testing.T) {
 	ended := func(c *feed.Consumer, want error) {
 		t.Helper()
 		require.NoError(t, c.Wait(context.Background()))
-		_, err := c.Fill(nil)
-		require.ErrorIs(t, err, want)
+		require.ErrorIs(t, c.Fill(new(framesink.Sink)), want)
 	}
 	first, err := member(1, false)
 	require.NoError(t, err)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/feed"
 	"github.com/trunkline/trunkline/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/internal/framesink"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -233,8 +234,9 @@ func (m *member) read(ctx context.Context, c *feed.Consumer, take func(protocol.
 		if err := c.Wait(ctx); err != nil {
 			return err
 		}
-		b, end := c.Fill(nil)
-		r := frame.NewReader(bytes.NewReader(b))
+		var sink framesink.Sink
+		end := c.Fill(&sink)
+		r := frame.NewReader(bytes.NewReader(sink.Frames))
 		for k, body, err := r.Next(); err == nil; k, body, err = r.Next() {
 			take(k, body)
 		}

@@ -245,9 +245,8 @@ func (g *group) nextAck(now time.Time) step {
 func (g *group) revoke(now time.Time) {
 	g.revokeBy = now.Add(g.active.grace)
 	g.m.metrics.revoked.Inc()
-	g.active.send(protocol.KindRevoke, &wire.Revoke{
-		Activation: g.activation, GraceMillis: uint32(g.active.grace.Milliseconds()),
-	})
+	m := &wire.Revoke{Activation: g.activation, GraceMillis: uint32(g.active.grace.Milliseconds())}
+	g.active.send(func(s Sink) { s.Revoke(m) })
 }
 
 // deactivate ends the activation and tells the consumer; g.mu is held.

@@ -32,7 +32,7 @@ func (m *Manager) Join(j *wire.Join) (*Consumer, error) {
 		return nil, err
 	}
 	c.gauge.Inc()
-	c.send(protocol.KindShare, &wire.Share{}) // it is accepted
+	c.send(func(s Sink) { s.Share(&wire.Share{}) }) // it is accepted
 	// Whatever begins to be led from here on finds c on the roster.
 	for p := range m.cfg.Partitions(j.Topic) {
 		m.gather(r, protocol.Partition(p), c)

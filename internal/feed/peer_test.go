@@ -14,6 +14,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/feed"
 	"github.com/trunkline/trunkline/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/internal/framesink"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/frame"
@@ -75,14 +76,13 @@ func (p *peer) hangUp() {
 
 func (p *peer) run(ctx context.Context) {
 	defer close(p.done)
-	var buf []byte
 	for {
+		var sink framesink.Sink
 		err := p.c.Wait(ctx)
 		if err == nil {
-			buf, err = p.c.Fill(buf[:0])
+			err = p.c.Fill(&sink)
 		}
-		p.take(buf, err)
-		buf = buf[:0]
+		p.take(sink.Frames, err)
 		if err != nil {
 			return
 		}

@@ -153,7 +153,7 @@ func (h *history) receive(w *worker) {
 			break
 		}
 		before := len(w.got)
-		b, err := w.Fill(nil)
+		b, err := fill(w.Worker)
 		require.NoError(h.t, err)
 		w.take(b)
 		for _, j := range w.got[before:] {
@@ -197,7 +197,7 @@ func (h *history) settle(w *worker, items []wire.Settlement, said []job) {
 		time.Sleep(200 * time.Millisecond)
 		synctest.Wait()
 	}
-	b, err := w.Fill(nil)
+	b, err := fill(w.Worker)
 	require.NoError(h.t, err)
 	before := len(w.got)
 	w.take(b)

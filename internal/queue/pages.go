@@ -140,15 +140,15 @@ type parcel struct {
 	stale    int64       // when it is too late to send it, ms of the queue's own time: the worker must have half of the lease
 }
 
-// append appends the jobs frames of a parcel to dst.
-func (p *parcel) append(dst []byte, w *Worker) ([]byte, error) {
+// append passes the messages of a parcel to sink.
+func (p *parcel) append(sink Sink, w *Worker) error {
 	for first := 0; first < len(p.offsets); {
 		from, err := p.q.pages.at(p.offsets[first])
 		if err == nil && (from == nil || from.records == nil) {
 			err = protocol.Errorf(protocol.CodeInternal, "offset %d is not in the log", p.offsets[first])
 		}
 		if err != nil {
-			return dst, err
+			return err
 		}
 		end := first
 		for end < len(p.offsets) && p.offsets[end] < from.header.Next() {
@@ -157,12 +157,12 @@ func (p *parcel) append(dst []byte, w *Worker) ([]byte, error) {
 		jobs := wire.Jobs{Partition: p.q.tp.Partition, Lease: p.lease, Offsets: p.offsets[first:end], Attempts: p.attempts[first:end]}
 		jobs.Confirm = p.confirm && w.starts
 		if jobs.Batch, err = from.pick(jobs.Offsets, w.builder); err != nil {
-			return dst, err
+			return err
 		}
-		dst = wire.AppendFrame(dst, protocol.KindJobs, &jobs)
+		sink.Jobs(&jobs)
 		first = end
 	}
-	return dst, nil
+	return nil
 }
 
 // pick returns a batch of some records: the whole one as it is, or a new one.

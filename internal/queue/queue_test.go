@@ -16,6 +16,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/feed"
 	"github.com/trunkline/trunkline/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/internal/framesink"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
@@ -144,13 +145,20 @@ func (w *worker) read(patience time.Duration, done func() bool) error {
 		if err != nil {
 			return err
 		}
-		b, err := w.Fill(nil)
+		b, err := fill(w.Worker)
 		w.take(b)
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// fill returns the output of one Fill as native frames.
+func fill(w *Worker) ([]byte, error) {
+	var sink framesink.Sink
+	err := w.Fill(&sink)
+	return sink.Frames, err
 }
 
 func (w *worker) take(b []byte) {

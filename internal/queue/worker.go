@@ -72,22 +72,22 @@ func (w *Worker) Wait(ctx context.Context) error {
 // finished says that nothing more will come, in good order; mu is held.
 func (w *Worker) finished() bool { return w.left && len(w.frames) == 0 }
 
-// Fill appends frames that are due to dst. It returns io.EOF with the last ones of a stream that ends in good order, and a *protocol.Error
-// with those of one that does not.
-func (w *Worker) Fill(dst []byte) ([]byte, error) {
+// Fill passes what is due to sink. With the last output of a stream it returns io.EOF after a clean end, and a
+// *protocol.Error otherwise.
+func (w *Worker) Fill(sink Sink) error {
 	w.mu.Lock()
-	dst = w.tell(dst)
+	w.tell(sink)
 	err, finished, out := w.err, w.finished(), w.out
 	w.out = nil
 	w.mu.Unlock()
 	switch {
 	case err != nil:
-		return dst, err
+		return err
 	case finished:
-		return dst, io.EOF
+		return io.EOF
 	}
 	for n, p := range out {
-		if len(dst) >= fillBytes {
+		if sink.Len() >= fillBytes {
 			w.mu.Lock()
 			w.out = append(out[n:], w.out...)
 			w.mu.Unlock()
@@ -100,8 +100,9 @@ func (w *Worker) Fill(dst []byte) ([]byte, error) {
 			w.s.wants(w, len(p.offsets))
 			continue
 		}
-		with, err := p.append(dst, w)
-		if err != nil {
+		mark := sink.Len()
+		if err := p.append(sink, w); err != nil {
+			sink.Truncate(mark)
 			start, _ := p.q.p.Bounds()
 			removed := p.offsets[0] < start // what retention has left can be read at once
 			if !removed {
@@ -110,29 +111,26 @@ func (w *Worker) Fill(dst []byte) ([]byte, error) {
 			p.sent.Store(false)
 			p.takeBack(!removed)
 			w.s.wants(w, len(p.offsets))
-			continue
 		}
-		dst = with
 	}
-	return dst, nil
+	return nil
 }
 
 // staleInFrame is how many always fit one frame.
 const staleInFrame = 1000
 
 // tell appends what is committed, and before what did not count; mu is held.
-func (w *Worker) tell(dst []byte) []byte {
+func (w *Worker) tell(sink Sink) {
 	if w.settled == 0 {
-		return dst
+		return
 	}
 	for len(w.stale) > 0 {
 		n := min(staleInFrame, len(w.stale))
-		dst = wire.AppendFrame(dst, protocol.KindSettled, &wire.Settled{Stale: w.stale[:n]})
+		sink.Settled(&wire.Settled{Stale: w.stale[:n]})
 		w.stale = w.stale[n:]
 	}
-	dst = wire.AppendFrame(dst, protocol.KindSettled, &wire.Settled{Frames: w.settled})
+	sink.Settled(&wire.Settled{Frames: w.settled})
 	w.stale, w.settled = nil, 0
-	return dst
 }
 
 // Settle takes a frame of the worker.

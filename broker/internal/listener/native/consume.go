@@ -9,6 +9,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/internal/feed"
+	"github.com/trunkline/trunkline/internal/framesink"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -36,7 +37,7 @@ func (c *conn) consume(st *stream, body []byte) error {
 		return err
 	}
 	c.payDebt(st)
-	c.runStream(st, tp, member, func() error { return c.readConsumer(st, member) })
+	c.runStream(st, tp, consumerRecipient{member}, func() error { return c.readConsumer(st, member) })
 	return nil
 }
 
@@ -51,10 +52,14 @@ func (c *conn) payDebt(st *stream) {
 // recipient is the broker's end of a stream on which records go out and answers come in.
 type recipient interface {
 	Wait(context.Context) error
-	Fill(dst []byte) ([]byte, error)
+	fill(*framesink.Sink) error
 	Leave()
 	End(*protocol.Error)
 }
+
+type consumerRecipient struct{ *feed.Consumer }
+
+func (r consumerRecipient) fill(s *framesink.Sink) error { return r.Fill(s) }
 
 // runStream runs an open stream until its end. read takes what the client says.
 func (c *conn) runStream(st *stream, tp protocol.TopicPartition, member recipient, read func() error) {
@@ -135,7 +140,7 @@ func handleConsumerFrame(member *feed.Consumer, k protocol.Kind, body []byte) er
 // keepBuffer is the largest delivery buffer that is kept for the next delivery.
 const keepBuffer = 512 << 10
 
-var buffers = sync.Pool{New: func() any { b := make([]byte, 0, 160<<10); return &b }}
+var buffers = sync.Pool{New: func() any { return &framesink.Sink{Frames: make([]byte, 0, 160<<10)} }}
 
 // deliver writes what the consumer is due until the stream's end. A buffer is held only while there is
 // something to write, so that idle consumers cost little.
@@ -165,8 +170,10 @@ func (c *conn) deliverOnce(st *stream, tp protocol.TopicPartition, member recipi
 		return 0, true
 	}
 	defer func() { c.delivery.Release(held) }()
-	buf := buffers.Get().(*[]byte)
-	b, err := member.Fill((*buf)[:0])
+	sink := buffers.Get().(*framesink.Sink)
+	buf := sink.Frames
+	err := member.fill(sink)
+	b := sink.Frames
 	if more := len(b) - held; more > 0 {
 		c.delivery.ForceAcquire(more)
 		held += more
@@ -183,8 +190,9 @@ func (c *conn) deliverOnce(st *stream, tp protocol.TopicPartition, member recipi
 		st.end(protocol.CodeClosing)
 	}
 	if cap(b) <= keepBuffer {
-		*buf = b
+		buf = b
 	}
-	buffers.Put(buf)
+	sink.Frames = buf[:0]
+	buffers.Put(sink)
 	return len(b), err != nil
 }

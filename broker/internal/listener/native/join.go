@@ -34,7 +34,7 @@ func (c *conn) join(st *stream, body []byte) error {
 		return err
 	}
 	defer member.Close()
-	c.runStream(st, tp, member, func() error { return c.readConsumer(st, member) })
+	c.runStream(st, tp, consumerRecipient{member}, func() error { return c.readConsumer(st, member) })
 	return nil
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/internal/feed"
+	"github.com/trunkline/trunkline/internal/framesink"
 	"github.com/trunkline/trunkline/internal/queue"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
@@ -72,9 +73,13 @@ func (c *conn) work(st *stream, body []byte) error {
 	if err := st.writeFrame(protocol.KindWorkOpenOK, &ok); err != nil {
 		return err
 	}
-	c.runStream(st, tp, worker, func() error { return c.readWorker(st, worker) })
+	c.runStream(st, tp, workerRecipient{worker}, func() error { return c.readWorker(st, worker) })
 	return nil
 }
+
+type workerRecipient struct{ *queue.Worker }
+
+func (r workerRecipient) fill(s *framesink.Sink) error { return r.Fill(s) }
 
 // readWorker takes the worker's frames until the stream ends or breaks a rule.
 func (c *conn) readWorker(st *stream, worker *queue.Worker) error {

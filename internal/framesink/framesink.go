@@ -1,0 +1,59 @@
+// Package framesink encodes the output of consumers and workers as frames of the native protocol. The native listener
+// and the fake broker share it.
+package framesink
+
+import (
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/frame"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// Sink implements feed.Sink and queue.Sink by appending frames to Frames. The zero value is ready to use.
+type Sink struct{ Frames []byte }
+
+// Share appends a share frame.
+func (s *Sink) Share(m *wire.Share) { s.add(protocol.KindShare, m) }
+
+// Activate appends an activate frame.
+func (s *Sink) Activate(m *wire.Activate) { s.add(protocol.KindActivate, m) }
+
+// Revoke appends a revoke frame.
+func (s *Sink) Revoke(m *wire.Revoke) { s.add(protocol.KindRevoke, m) }
+
+// Deactivated appends a deactivated frame.
+func (s *Sink) Deactivated(m *wire.Deactivated) { s.add(protocol.KindDeactivated, m) }
+
+// AckOK appends an ack-OK frame.
+func (s *Sink) AckOK(m *wire.AckOK) { s.add(protocol.KindAckOK, m) }
+
+// Gap appends a gap frame.
+func (s *Sink) Gap(m *wire.Gap) { s.add(protocol.KindGap, m) }
+
+// Jobs appends a jobs frame.
+func (s *Sink) Jobs(m *wire.Jobs) { s.add(protocol.KindJobs, m) }
+
+// Settled appends a settled frame.
+func (s *Sink) Settled(m *wire.Settled) { s.add(protocol.KindSettled, m) }
+
+func (s *Sink) add(k protocol.Kind, m interface{ Append([]byte) []byte }) {
+	s.Frames = wire.AppendFrame(s.Frames, k, m)
+}
+
+// BatchBuffer returns Frames followed by room for the headers of a deliver frame, so that batches are read from the log
+// straight into that frame. Frames does not change until Deliver is called.
+func (s *Sink) BatchBuffer() []byte {
+	return wire.AppendDeliverHeader(frame.Begin(s.Frames, protocol.KindDeliver), wire.DeliverHeader{})
+}
+
+// Deliver completes the frame that BatchBuffer began.
+func (s *Sink) Deliver(h wire.DeliverHeader, buf []byte) {
+	start := len(s.Frames)
+	wire.AppendDeliverHeader(buf[:start+frame.HeaderSize], h)
+	s.Frames = frame.End(buf, start)
+}
+
+// Len returns the size of Frames.
+func (s *Sink) Len() int { return len(s.Frames) }
+
+// Truncate discards all but the first n bytes of Frames.
+func (s *Sink) Truncate(n int) { s.Frames = s.Frames[:n] }
