@@ -13,7 +13,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// Admin holds the administrative calls of a Client. Every call retries on other brokers until ctx ends.
+// Admin provides the administrative operations of a [Client]. Each call retries on other brokers until its context is
+// done.
 type Admin struct {
 	c    *Client
 	view protocol.BrokerID // see ViewOf

@@ -16,49 +16,49 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// Access is who may do what in the cluster.
+// Access is the cluster's access control configuration.
 type Access struct {
-	On         bool       // access control is on: what no rule allows is refused
-	Identities []Identity // by name; those that the client may know of
-	Strict     bool       // strict mode is on, see Admin.SetStrict
+	On         bool       // access control is enabled, so anything that no rule allows is denied
+	Identities []Identity // the identities visible to the client, sorted by name
+	Strict     bool       // strict mode is enabled; see Admin.SetStrict
 }
 
-// Identity is somebody who uses the cluster, and what they may do once access control is on.
+// Identity is a user of the cluster, with the permissions that apply once access control is enabled.
 type Identity struct {
 	Name        string
-	Owner       string // identity of the tenant that it belongs to, whose quota it shares; empty: it has its own
-	Suspended   bool   // it is not let in
+	Owner       string // the tenant identity whose quota this one shares; empty if it has its own
+	Suspended   bool   // the identity cannot connect
 	Credentials []Credential
 	Rules       []Rule
 	Quota       Quota
 }
 
-// Credential is one way to show that one is an identity.
+// Credential is one way to authenticate as an identity.
 type Credential struct {
-	Name    string // for people, unique in the identity
+	Name    string // a human-readable name, unique within the identity
 	Proof   protocol.Proof
-	Match   string    // name in the certificate, or the claim; empty for a token, which the cluster does not know itself
+	Match   string    // the certificate name or claim; empty for a token, which the cluster does not store
 	Created time.Time // set by the cluster
-	Expires time.Time // zero: never
+	Expires time.Time // zero if the credential never expires
 }
 
-// Rule lets an identity do something. Topics and Subscription are a name, or the beginning of names with a star.
+// Rule grants a role to an identity. Topics and Subscription each hold a name, or a prefix followed by an asterisk.
 type Rule struct {
 	Role         protocol.Role
-	Topics       string // empty for roles on the whole cluster
-	Subscription string // only with protocol.RoleConsume; empty: all
+	Topics       string // empty for cluster-wide roles
+	Subscription string // only for protocol.RoleConsume; empty matches all subscriptions
 }
 
-// Quota limits an identity together with those that belong to it. 0: no limit.
+// Quota limits the combined usage of an identity and the identities it owns. Zero means no limit.
 type Quota struct {
-	BytesPerSecond   uint64 // on each broker, for publishing and for consuming
-	RecordsPerSecond uint64 // published on each broker
-	Connections      uint32 // to each broker
-	Partitions       uint32 // of all topics that it manages
-	StoredBytes      uint64 // on each replica, of all topics that it manages, as far as retention lets them grow
+	BytesPerSecond   uint64 // per broker, for publishing and for consuming
+	RecordsPerSecond uint64 // published records, per broker
+	Connections      uint32 // per broker
+	Partitions       uint32 // total of all topics that the identity manages
+	StoredBytes      uint64 // per replica, the total that retention allows for those topics
 }
 
-// QuotaChange sets limits of a Quota. Those that are nil stay; 0: no limit.
+// QuotaChange updates the limits of a [Quota]. A nil field leaves the limit unchanged, and zero removes it.
 type QuotaChange struct {
 	BytesPerSecond   *uint64
 	RecordsPerSecond *uint64
@@ -67,54 +67,57 @@ type QuotaChange struct {
 	StoredBytes      *uint64
 }
 
-// IdentityChange changes an identity. Fields that are nil or empty leave it as it is.
+// IdentityChange describes an update to an identity. Nil and empty fields are left unchanged.
 type IdentityChange struct {
-	Create    bool // the identity is made with this change; if there is one of its name, the error is ErrInUse
+	Create    bool // create the identity; the call fails with ErrInUse if the name is taken
 	Suspended *bool
 	Quota     *QuotaChange
-	Add       []Credential // certificates and claims; tokens are added by AddToken
-	Drop      []string     // names of credentials
-	Grant     []Rule       // those that it has already change nothing
-	Revoke    []Rule       // exactly as they were granted
+	Add       []Credential // certificates and claims; use Admin.AddToken for tokens
+	Drop      []string     // names of the credentials to remove
+	Grant     []Rule       // rules that the identity already has are ignored
+	Revoke    []Rule       // must match the granted rules exactly
 }
 
 // TokenSpec describes a token to add to an identity.
 type TokenSpec struct {
-	Name    string    // of the credential
-	Expires time.Time // zero: never
-	// Token is one that applications have already. It may be the text of a token file, see WithTokenFile. Empty: a new one is made.
+	Name    string    // the credential's name
+	Expires time.Time // zero if the token never expires
+	// Token is an existing token, which may be the contents of a token file (see [WithTokenFile]). If it is empty, a
+	// new token is generated.
 	Token []byte
 }
 
-// AccessAnswer says whether an identity may do something.
+// AccessAnswer is the result of [Admin.ExplainAccess].
 type AccessAnswer struct {
-	Identity string // that was asked about
-	Allowed  bool   // by its rules, whether access control is on or off
-	Reason   string // a sentence
-	On       bool   // access control is on
+	Identity string // the identity that was checked
+	Allowed  bool   // its rules allow the operation, whether or not access control is enabled
+	Reason   string // a human-readable explanation
+	On       bool   // access control is enabled
 }
 
-// BrokerClients are the clients that are connected to one broker.
+// BrokerClients lists the clients that are connected to one broker.
 type BrokerClients struct {
 	Broker  protocol.BrokerID
-	Err     error             // it did not answer, or not with all of them
-	Clients []ConnectedClient // the oldest connection first
+	Err     error             // non-nil if the broker did not respond or the list is incomplete
+	Clients []ConnectedClient // oldest connection first
 }
 
-// ConnectedClient is one connection of a client. A client may have several, to different brokers.
+// ConnectedClient describes one client connection. A client may be connected to several brokers.
 type ConnectedClient struct {
-	Name       string        // as the client says, see WithName
-	Identity   string        // empty: it has shown nothing that the cluster knows
-	Credential string        // by which it was let in
+	Name       string        // as reported by the client; see WithName
+	Identity   string        // empty if the client presented no known credential
+	Credential string        // the credential it authenticated with
 	Address    string        // host and port
-	Connected  time.Duration // for how long
-	Producing  int           // partitions that it publishes to
-	Consuming  int           // partitions or subscriptions that it reads
-	CutOff     string        // while access control is off: why turning it on would end what the client does; empty: it would not
+	Connected  time.Duration // age of the connection
+	Producing  int           // number of partitions it publishes to
+	Consuming  int           // number of partitions or subscriptions it reads
+	// CutOff explains why enabling access control would interrupt this client. It is set only while access control is
+	// disabled, and is empty if the client would be unaffected.
+	CutOff string
 }
 
-// Access lists the identities that the client may know of: all if it administers or observes the cluster, else those that it may change, and
-// itself.
+// Access lists the identities visible to the client. A client that administers or observes the cluster sees all of
+// them. Any other client sees itself and the identities it may change.
 func (a *Admin) Access(ctx context.Context) (*Access, error) {
 	out := &Access{}
 	for after := ""; ; after = out.Identities[len(out.Identities)-1].Name {
@@ -132,7 +135,8 @@ func (a *Admin) Access(ctx context.Context) (*Access, error) {
 	}
 }
 
-// Identity returns one identity. If there is none, or the client may not know of it, the error is ErrNotFound.
+// Identity returns the named identity. It returns [ErrNotFound] if the identity does not exist or is not visible to the
+// client.
 func (a *Admin) Identity(ctx context.Context, name string) (*Identity, error) {
 	id, err := a.identity(ctx, name)
 	if err == nil && id == nil {
@@ -164,19 +168,20 @@ func (a *Admin) identities(ctx context.Context, r *wire.Access) (*wire.AccessLis
 	return resp.Access, nil
 }
 
-// CreateIdentity creates an identity, which may do nothing yet and has no credentials. If there is one of that name, the error is ErrInUse.
+// CreateIdentity creates an identity with no permissions and no credentials. It returns [ErrInUse] if the name is
+// taken.
 func (a *Admin) CreateIdentity(ctx context.Context, name string) (*Identity, error) {
 	return a.changeIdentity(ctx, "create", &wire.ChangeAccess{Identity: name, Create: true})
 }
 
-// DeleteIdentity deletes an identity, and ends its connections.
+// DeleteIdentity deletes an identity and closes its connections.
 func (a *Admin) DeleteIdentity(ctx context.Context, name string) error {
 	_, err := a.changeIdentity(ctx, "delete", &wire.ChangeAccess{Identity: name, Delete: true})
 	return err
 }
 
-// ChangeIdentity changes an identity and returns it. Either everything is changed or, with an error, nothing. It takes effect within a second,
-// also on open connections.
+// ChangeIdentity atomically updates an identity and returns the result. The change takes effect within a second,
+// including on open connections.
 func (a *Admin) ChangeIdentity(ctx context.Context, name string, change IdentityChange) (*Identity, error) {
 	req := &wire.ChangeAccess{Identity: name, Create: change.Create, Suspend: change.Suspended, Drop: change.Drop}
 	if change.Quota != nil {
@@ -197,7 +202,8 @@ func (a *Admin) ChangeIdentity(ctx context.Context, name string, change Identity
 	return a.changeIdentity(ctx, "change", req)
 }
 
-// AddToken gives an identity a token and returns it. The cluster keeps only its SHA-256: nobody can ask for the token again.
+// AddToken adds a token to an identity and returns it. The cluster stores only its SHA-256 hash, so the token cannot be
+// retrieved later.
 func (a *Admin) AddToken(ctx context.Context, identity string, spec TokenSpec) (string, error) {
 	token := spec.Token
 	if len(token) == 0 {
@@ -271,8 +277,8 @@ func isApplied(c *wire.ChangeAccess, now *wire.Identity) bool {
 		(c.Suspend == nil || *c.Suspend == now.Suspended) && c.Quota.Of(now.Quota) == now.Quota
 }
 
-// SwitchAccess turns access control on or off. It is refused with ErrForbidden if that would lock out the client itself. With dryRun it only
-// says whether it would be.
+// SwitchAccess enables or disables access control. It returns [ErrForbidden] if the change would lock out the calling
+// client. If dryRun is set, it only performs that check.
 func (a *Admin) SwitchAccess(ctx context.Context, on, dryRun bool) error {
 	resp, _, err := a.c.cluster.Do(ctx, &wire.Request{ChangeAccess: &wire.ChangeAccess{Switch: &on, DryRun: dryRun}})
 	if err == nil && resp.ChangeAccess == nil {
@@ -285,8 +291,9 @@ func (a *Admin) SwitchAccess(ctx context.Context, on, dryRun bool) error {
 	return nil
 }
 
-// SetStrict turns strict mode on or off. Strict mode enables the checks of access control that could break a cluster founded by an earlier
-// release; docs/security.md lists them. New clusters start with it. The error is ErrUnsupported until an upgraded cluster is finalised.
+// SetStrict enables or disables strict mode. Strict mode adds the access checks that could break a cluster created by
+// an earlier release; docs/security.md lists them. It is enabled in new clusters. SetStrict returns [ErrUnsupported]
+// until an upgraded cluster has been finalised.
 func (a *Admin) SetStrict(ctx context.Context, on bool) error {
 	resp, _, err := a.c.cluster.Do(ctx, &wire.Request{ChangeAccess: &wire.ChangeAccess{Strict: &on}})
 	switch {
@@ -301,8 +308,8 @@ func (a *Admin) SetStrict(ctx context.Context, on bool) error {
 	return nil
 }
 
-// ExplainAccess says whether an identity may do what a rule names, and why. Topics and Subscription of the rule are names here, without stars. An
-// empty identity is the client's own.
+// ExplainAccess reports whether an identity may do what the rule describes, and why. The rule's Topics and Subscription
+// must be exact names, without asterisks. An empty identity means the client's own.
 func (a *Admin) ExplainAccess(ctx context.Context, identity string, may Rule) (*AccessAnswer, error) {
 	resp, _, err := a.c.cluster.Do(ctx, &wire.Request{ExplainAccess: &wire.ExplainAccess{
 		Identity: identity, Role: may.Role, Topic: may.Topics, Subscription: may.Subscription,
@@ -316,7 +323,8 @@ func (a *Admin) ExplainAccess(ctx context.Context, identity string, may Rule) (*
 	return new(AccessAnswer(*resp.ExplainAccess)), nil
 }
 
-// ConnectedClients asks every broker who is connected to it. Brokers that do not answer within two seconds are listed with the error.
+// ConnectedClients lists the clients of every broker. A broker that does not respond within two seconds is listed with
+// an error.
 func (a *Admin) ConnectedClients(ctx context.Context) ([]BrokerClients, error) {
 	brokers := a.brokers()
 	out := make([]BrokerClients, len(brokers))

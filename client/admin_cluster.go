@@ -12,13 +12,13 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// SetBrokerState changes what may be placed on a broker. A drained broker gives its leaderships away and gets no
-// replicas: for upgrades and repairs. A leaving one is emptied and then retired, and its ID can never be used again;
-// until it is empty, protocol.BrokerActive takes that back. The call returns when the state is changed; leaders and
-// replicas follow, see Moves.
+// SetBrokerState changes what may be placed on a broker. A drained broker hands over its leaderships and receives no
+// new replicas, which is useful for upgrades and repairs. A leaving broker is emptied and then retired, and its ID can
+// never be reused; until it is empty, setting [protocol.BrokerActive] cancels the removal. The call returns once the
+// state has changed. Leaders and replicas move afterwards; see [Admin.Moves].
 //
-// Leaving is refused with code too_many_replicas when the active brokers that stay are too few for some topic or for the
-// cluster's metadata. A broker that is not known, or was retired, is ErrNotFound.
+// Removal fails with code too_many_replicas if too few active brokers would remain for a topic or for the cluster's
+// metadata. An unknown or retired broker results in [ErrNotFound].
 func (a *Admin) SetBrokerState(ctx context.Context, broker protocol.BrokerID, state protocol.BrokerState) error {
 	resp, _, err := a.c.cluster.Do(ctx, &wire.Request{
 		SetBrokerState: &wire.SetBrokerState{Broker: broker, State: state},
@@ -32,12 +32,12 @@ func (a *Admin) SetBrokerState(ctx context.Context, broker protocol.BrokerID, st
 	return nil
 }
 
-// RaiseLevel raises the level of the cluster, which says what its brokers may write and send each other, and returns the level that it has
-// then. It is never lowered, and a level that the cluster is past succeeds. Afterwards there is no way back to a release that does not
-// understand it.
+// RaiseLevel raises the cluster's level, which determines the formats that brokers may write and send to each other,
+// and returns the resulting level. The level is never lowered, and requesting one that the cluster has already passed
+// succeeds. Afterwards the cluster cannot be downgraded to a release that does not support the level.
 //
-// It is refused with code invalid_request unless every broker runs and understands the level, and with code unsupported by a broker of a
-// release before there were levels. ClusterStatus tells who understands what.
+// The call fails with code invalid_request unless every broker is running and supports the level, and with code
+// unsupported if the broker predates levels. [Admin.ClusterStatus] reports which levels each broker supports.
 func (a *Admin) RaiseLevel(ctx context.Context, level protocol.Level) (protocol.Level, error) {
 	resp, _, err := a.c.cluster.Do(ctx, &wire.Request{RaiseLevel: &wire.RaiseLevel{Level: level}})
 	if err == nil && resp.RaiseLevel == nil {
@@ -49,7 +49,7 @@ func (a *Admin) RaiseLevel(ctx context.Context, level protocol.Level) (protocol.
 	return resp.RaiseLevel.Level, nil
 }
 
-// Moves lists the moves of replicas that are under way, by ID, as the broker that answers knows them.
+// Moves lists the replica moves in progress, sorted by ID, as known to the broker that responds.
 func (a *Admin) Moves(ctx context.Context) ([]Move, error) {
 	resp, _, err := a.c.cluster.Do(ctx, &wire.Request{ListMoves: &wire.ListMoves{}})
 	if err == nil && resp.ListMoves == nil {
@@ -65,56 +65,59 @@ func (a *Admin) Moves(ctx context.Context) ([]Move, error) {
 	return out, nil
 }
 
-// Move is a change of the replicas of one partition that is under way: the broker Add gets a replica, and the one on Remove
-// goes.
+// Move is a change in progress to one partition's replicas. The broker Add gains a replica, and the broker Remove loses
+// one.
 type Move struct {
 	ID        uint64
-	Topic     protocol.TopicID // 0: the cluster's metadata
+	Topic     protocol.TopicID // 0 for the cluster's metadata
 	Partition protocol.Partition
-	Add       protocol.BrokerID // 0: none
-	Remove    protocol.BrokerID // 0: none
-	Undo      bool              // it is being taken back
+	Add       protocol.BrokerID // 0 if no replica is added
+	Remove    protocol.BrokerID // 0 if no replica is removed
+	Undo      bool              // the move is being rolled back
 }
 
-// Plan is what is under way in the cluster and what comes next.
+// Plan describes the replica moves in progress and the steps that will follow.
 type Plan struct {
-	Moves []MoveProgress // under way, by ID
+	Moves []MoveProgress // in progress, sorted by ID
 	Next  []PlannedStep  // in order, at most 300
-	// LeftOut says how many more steps at least are to come.
+	// LeftOut is a lower bound on the number of steps omitted from Next.
 	LeftOut int
-	Notes   []string // sentences: what waits or cannot be done, and why
-	// Planner is the broker that Next and Notes are from: the leader of the metadata if it answered, else one that only guesses.
+	Notes   []string // explanations of what is waiting or cannot be done
+	// Planner is the broker that supplied Next and Notes. It is the metadata leader if that responded; otherwise
+	// Guessed is set.
 	Planner protocol.BrokerID
 	Guessed bool
-	// Silent are the brokers that did not answer: of moves that they lead nothing is known but that they are under way.
+	// Silent lists the brokers that did not respond. The progress of the moves that they lead is unknown.
 	Silent []protocol.BrokerID
 }
 
-// MoveProgress is a move and how far it is.
+// MoveProgress describes a move and its progress.
 type MoveProgress struct {
 	Move
-	Leader protocol.BrokerID // who makes it: the leader of the partition; 0: it did not answer, and Step, Since, Last and Match are zero
-	Step   string            // what it does or waits for
-	Since  time.Duration     // since this leader took it up
-	Last   uint64            // index of the last entry of the leader's log
-	Match  uint64            // up to which the new replica has it
-	// Bytes are those of the leader's replica, Copied those of the new one. While a snapshot is received it has none yet.
+	Leader protocol.BrokerID // the partition's leader; if it did not respond, this and the next four are zero
+	Step   string            // what the leader is doing or waiting for
+	Since  time.Duration     // time since this leader started working on the move
+	Last   uint64            // index of the last entry in the leader's log
+	Match  uint64            // index up to which the new replica matches that log
+	// Bytes is the size of the leader's replica, and Copied is the size of the new one. Copied is zero while a snapshot
+	// is being received.
 	Bytes, Copied uint64
 }
 
-// PlannedStep is something that comes next.
+// PlannedStep is a step that the cluster will take.
 type PlannedStep struct {
-	Action    string // begin (a move), undo (a move), retire (a broker) or prefer (another leader)
-	Topic     string // empty for the cluster's metadata, and for retire
+	Action    string // "begin" or "undo" (a move), "retire" (a broker), "prefer" (another leader)
+	Topic     string // empty for the cluster's metadata and for "retire"
 	Partition protocol.Partition
-	Add       protocol.BrokerID // 0: none
-	Remove    protocol.BrokerID // 0: none
-	Broker    protocol.BrokerID // who is retired, or is to lead
+	Add       protocol.BrokerID // 0 if no replica is added
+	Remove    protocol.BrokerID // 0 if no replica is removed
+	Broker    protocol.BrokerID // the broker to retire, or the preferred leader
 	Reason    string
 }
 
-// ClusterPlan asks every broker, because nobody knows everything: who leads a partition knows how its move gets on, and who leads the
-// metadata knows what comes next. Brokers that do not answer within two seconds are listed; if none answers, that is the error.
+// ClusterPlan returns the moves in progress and the planned steps. It queries every broker, because each partition's
+// leader knows the progress of its move and only the metadata leader knows what comes next. Brokers that do not respond
+// within two seconds are listed in Plan.Silent. The call fails if none responds.
 func (a *Admin) ClusterPlan(ctx context.Context) (*Plan, error) {
 	answers := a.broadcast(ctx, a.brokers(), &wire.Request{ClusterPlan: &wire.ClusterPlanRequest{}})
 	var plans []*wire.ClusterPlan

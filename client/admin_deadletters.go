@@ -25,18 +25,18 @@ const (
 	resendMaxHeld = 100_000
 )
 
-// DeadLetter is a message that workers rejected, or tried as often as they may.
+// DeadLetter is a message that a worker rejected or that has exhausted its attempts.
 type DeadLetter struct {
-	Message      // as it is in the dead-letter topic
+	Message      // the record in the dead-letter topic
 	Topic        string
-	Partition    protocol.Partition // of Topic, as is Offset
+	Partition    protocol.Partition // Topic, Partition and Offset locate the original message
 	Offset       protocol.Offset
-	Subscription string // whose workers had it
+	Subscription string // the subscription in which the message failed
 	Outcome      string // "rejected" or "exhausted"
-	Reason       string // in the words of who rejected it
+	Reason       string // the reason that the worker gave
 	Attempts     int
-	Forwarded    int  // how often it was sent back before
-	Truncated    bool // the message was too large or unreadable, so parts are missing; it is never sent back
+	Forwarded    int  // how many times the message has already been resent
+	Truncated    bool // the original was too large or unreadable; it is never resent
 }
 
 // deadLetter reads a record of a dead-letter topic, and reports whether it is a receipt that shares the topic.
@@ -62,13 +62,17 @@ func deadLetter(m *Message) (d *DeadLetter, receipt bool) {
 	return d, receipt
 }
 
-// ResendDeadLetters goes through the messages that a dead-letter topic has now and that were not sent back yet, and sends those for which choose returns
-// true back to the partition that they came from. Each is sent once, also if the program is killed and runs again. The others stay, as do those that
-// arrive meanwhile: a message that dies again waits for the next call. An error of choose ends it. It returns how many were sent.
-// A message gets its expiry, priority and receipt topic back. Receipts in the topic are skipped.
-// Messages that a deleted identity has sent back are not offered again: see ResumeResends.
+// ResendDeadLetters calls choose for each message that is currently in a dead-letter topic and has not been resent. If
+// choose returns true, the message is sent back to its original partition, with its expiry, priority and receipt topic
+// restored. An error from choose stops the call. ResendDeadLetters returns the number of messages sent.
 //
-// If it could not look at all, the error says why: ErrInUse while another call holds some, ErrLimitExceeded when 100 000 of a partition stay.
+// Each message is resent exactly once, even if the program is killed and run again. Messages that are not chosen remain
+// in the topic, as do those that arrive during the call, so a message that fails again waits for the next call.
+// Receipts in the topic are skipped. Messages resent by an identity that has since been deleted are not offered again;
+// see [Admin.ResumeResends].
+//
+// If some messages could not be examined, the error is [ErrInUse] when another call holds them, or [ErrLimitExceeded]
+// when 100,000 messages in one partition were not chosen.
 func (a *Admin) ResendDeadLetters(ctx context.Context, topic string, choose func(*DeadLetter) (bool, error)) (sent int, err error) {
 	r := &resendPass{topic: topic, worker: "resend-" + randomID().String()}
 	w, err := a.c.Worker(ctx, topic, resendSubscription, WithWorkerName(r.worker), WithPrefetch(resendPrefetch), WithJobTimeout(resendTimeout))
@@ -116,9 +120,10 @@ func (a *Admin) ResendDeadLetters(ctx context.Context, topic string, choose func
 	}
 }
 
-// ResumeResends returns how many dead letters earlier calls of ResendDeadLetters have sent back that the brokers have not written yet.
-// If there are any, the caller takes over those of deleted identities, which would otherwise wait for ever in strict mode. The brokers
-// write them shortly afterwards, if the caller may publish to the topics that they came from.
+// ResumeResends returns the number of dead letters that earlier calls to [Admin.ResendDeadLetters] resent but the
+// brokers have not yet written. If there are any, the caller takes over those of deleted identities, which would
+// otherwise wait forever in strict mode. The brokers write them shortly afterwards, provided that the caller may
+// publish to their original topics.
 func (a *Admin) ResumeResends(ctx context.Context, topic string) (pending int, err error) {
 	states, err := a.Subscriptions(ctx, topic)
 	if err != nil {

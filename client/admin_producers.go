@@ -10,15 +10,15 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// NamedProducer is a name that a producer was opened with; see WithProducerName.
+// NamedProducer describes a registered producer name; see [WithProducerName].
 type NamedProducer struct {
 	Name   string
 	ID     protocol.ProducerID
-	Epoch  protocol.ProducerEpoch // grows each time the name is opened
-	Opened time.Duration          // since it was opened last; 0: not known, the cluster is below level 4
+	Epoch  protocol.ProducerEpoch // increases each time the name is opened
+	Opened time.Duration          // time since it was last opened; 0 if the cluster is below level 4
 }
 
-// Producers lists the names of producers that the cluster knows, by name.
+// Producers lists the cluster's named producers, sorted by name.
 func (a *Admin) Producers(ctx context.Context) ([]NamedProducer, error) {
 	var out []NamedProducer
 	for after := ""; ; after = out[len(out)-1].Name {
@@ -38,8 +38,9 @@ func (a *Admin) Producers(ctx context.Context) ([]NamedProducer, error) {
 	}
 }
 
-// DeleteProducer forgets a producer's name, of which the cluster has room for 100 000. Nobody must use it: whoever opens it again is a new producer,
-// which does not stop an older process of that name. A name that there is not is ErrNotFound.
+// DeleteProducer removes a producer name. A cluster can hold 100,000 names. The name must not be in use: a process that
+// opens it afterwards is a new producer and does not fence the old one. DeleteProducer returns [ErrNotFound] if the
+// name does not exist.
 func (a *Admin) DeleteProducer(ctx context.Context, name string) error {
 	_, unknown, err := a.c.cluster.Do(ctx, &wire.Request{DeleteProducer: &wire.DeleteProducer{Name: name}})
 	if err != nil && (!unknown || !errors.Is(err, ErrNotFound)) { // else an earlier try has deleted it

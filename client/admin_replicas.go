@@ -18,42 +18,42 @@ const verifyTimeout = 12 * time.Second
 
 // DivergedReplica is a broker's replica of a partition whose replicas are known to differ.
 type DivergedReplica struct {
-	Topic     protocol.TopicID // 0: the cluster's metadata
+	Topic     protocol.TopicID // 0 for the cluster's metadata
 	Partition protocol.Partition
-	Brokers   []protocol.BrokerID // whose replicas differ from this one; none if only another broker has found a difference
+	Brokers   []protocol.BrokerID // brokers whose replicas differ; empty if only another broker detected it
 	Reason    string
 }
 
 // RecoveringReplica is a broker's replica whose files could not be trusted.
 type RecoveringReplica struct {
-	Topic     protocol.TopicID // 0: the cluster's metadata
+	Topic     protocol.TopicID // 0 for the cluster's metadata
 	Partition protocol.Partition
-	Offline   bool // it cannot be re-created from the other replicas
+	Offline   bool // the replica cannot be re-created from the others
 	Reason    string
 }
 
-// Verification is the result of VerifyReplicas.
+// Verification is the result of [Admin.VerifyReplicas].
 type Verification struct {
-	Partitions []VerifiedPartition         // by topic ID and partition, so the metadata comes first
-	Silent     map[protocol.BrokerID]error // brokers that did not answer, or whose release cannot compare
+	Partitions []VerifiedPartition         // sorted by topic ID and partition, so the metadata is first
+	Silent     map[protocol.BrokerID]error // brokers that did not respond or are too old to compare replicas
 }
 
-// VerifiedPartition has the replicas of a partition on the brokers that answered.
+// VerifiedPartition holds the results for one partition from the brokers that responded.
 type VerifiedPartition struct {
-	Topic     protocol.TopicID // 0: the cluster's metadata
+	Topic     protocol.TopicID // 0 for the cluster's metadata
 	Partition protocol.Partition
-	Replicas  []VerifiedReplica // by broker
+	Replicas  []VerifiedReplica // sorted by broker
 }
 
-// VerifiedReplica is what a broker found out about its replica.
+// VerifiedReplica is one broker's report on its replica.
 type VerifiedReplica struct {
 	Broker      protocol.BrokerID
-	TopicName   string          // brokers whose metadata differs may have different topics under one ID
-	Ready       bool            // it runs and has replayed its log; otherwise the next three fields are 0
+	TopicName   string          // brokers with diverged metadata may use one ID for different topics
+	Ready       bool            // the replica has replayed its log; if false, the next three fields are 0
 	Applied     uint64          // Raft index
-	Start, Next protocol.Offset // for the metadata, Next is its version
-	Diverged    bool            // the broker has recorded that the replicas of the partition differ
-	Offline     string          // why it cannot be re-created from the other replicas; empty if it is not offline
+	Start, Next protocol.Offset // for the metadata, Next is the version
+	Diverged    bool            // the broker has recorded that the partition's replicas differ
+	Offline     string          // why the replica cannot be re-created; empty unless it is offline
 	Peers       []PeerComparison
 }
 
@@ -61,18 +61,18 @@ type VerifiedReplica struct {
 type PeerComparison struct {
 	Broker protocol.BrokerID
 	Result string // ReplicasEqual, ReplicasDiffer or ReplicasNotCompared
-	Reason string // empty if they are equal
+	Reason string // empty if the replicas are equal
 }
 
-// The results of a PeerComparison. Replicas are also equal if one is an earlier state of the other.
+// The results of a [PeerComparison]. A replica that is an earlier state of the other also counts as equal.
 const (
 	ReplicasEqual       = "equal"
 	ReplicasDiffer      = "different"
 	ReplicasNotCompared = "not_compared"
 )
 
-// VerifyReplicas has every broker compare its replicas of a topic with those of the other brokers. An empty name means all topics and
-// the metadata. It needs no leader of the metadata. It fails only if no broker answers.
+// VerifyReplicas asks every broker to compare its replicas of a topic with those of the other brokers. An empty name
+// selects all topics and the metadata. The call does not need a metadata leader, and fails only if no broker responds.
 func (a *Admin) VerifyReplicas(ctx context.Context, topic string) (*Verification, error) {
 	requests := map[protocol.BrokerID]*wire.Request{}
 	for _, b := range a.brokers() {
@@ -123,9 +123,9 @@ func verifiedReplica(b protocol.BrokerID, r *wire.ReplicaReport) VerifiedReplica
 	return out
 }
 
-// KeepReplica tells the broker on that the replica of a partition on the broker keep is the one to survive. If they are not the
-// same broker, on discards its replica, including acknowledged records that only it has. Call it for each broker that has a replica,
-// and for keep last. The zero TopicPartition stands for the metadata.
+// KeepReplica resolves a divergence in favour of the replica on the broker keep. The request is sent to the broker on.
+// If that is a different broker, it discards its replica, including any acknowledged records that only it has. Call
+// KeepReplica for every broker that has a replica, and for keep last. The zero TopicPartition means the metadata.
 func (a *Admin) KeepReplica(ctx context.Context, on protocol.BrokerID, tp protocol.TopicPartition, keep protocol.BrokerID) error {
 	resp, err := a.c.cluster.DoOn(ctx, on, &wire.Request{KeepReplica: &wire.KeepReplica{Topic: tp.Topic, Partition: tp.Partition, Broker: keep}})
 	if err == nil && resp.KeepReplica == nil {
@@ -137,7 +137,7 @@ func (a *Admin) KeepReplica(ctx context.Context, on protocol.BrokerID, tp protoc
 	return nil
 }
 
-// BrokerTopics lists the topics in one broker's copy of the metadata, by name.
+// BrokerTopics lists the topics in one broker's copy of the metadata, sorted by name.
 func (a *Admin) BrokerTopics(ctx context.Context, broker protocol.BrokerID) ([]Topic, error) {
 	resp, err := a.c.cluster.DoOn(ctx, broker, &wire.Request{Metadata: &wire.MetadataRequest{}})
 	if err == nil && resp.Metadata == nil {
@@ -154,8 +154,9 @@ func (a *Admin) BrokerTopics(ctx context.Context, broker protocol.BrokerID) ([]T
 	return list, nil
 }
 
-// ViewOf returns an Admin whose DescribeTopic and ReplicaSubscriptions look topics up in one broker's metadata, and whose DescribeTopic
-// asks only that broker. Where the metadata differs, a name or an ID may mean another topic on each side. Broker 0 means any broker.
+// ViewOf returns an Admin whose DescribeTopic and ReplicaSubscriptions look up topics in one broker's metadata, and
+// whose DescribeTopic queries only that broker. If the metadata has diverged, a name or ID may refer to different
+// topics on different brokers. Broker 0 means any broker.
 func (a *Admin) ViewOf(broker protocol.BrokerID) *Admin { return &Admin{c: a.c, view: broker} }
 
 // topicIn finds a topic in the metadata of one broker, or of any if view is 0. The caller releases the name unless it fails.

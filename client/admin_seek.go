@@ -16,35 +16,37 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// Seek says where a subscription is to go on.
+// Seek specifies a new position for a subscription.
 type Seek struct {
 	To Start
-	// Shift counts instead of To if it is not 0: so many records on, or back if it is negative, from where each partition is now.
+	// Shift, if non-zero, overrides To and moves each partition's cursor by this many records. A negative value moves
+	// it backwards.
 	Shift int64
-	// Partitions are moved; nil: all.
+	// Partitions lists the partitions to move. Nil means all.
 	Partitions []protocol.Partition
-	// DryRun changes nothing: the answer says what would be.
+	// DryRun reports the moves without making them.
 	DryRun bool
 }
 
-// CursorMove is what became of a subscription's cursor on one partition.
+// CursorMove describes the change to a subscription's cursor on one partition.
 type CursorMove struct {
 	Partition protocol.Partition
-	Existed   bool            // there was a cursor, at From
-	From      protocol.Offset // records below were acknowledged, or removed
-	To        protocol.Offset // where consumers begin now; 0 if the cursor was deleted
-	Again     uint64          // of a shared subscription: messages from To on that were done and are delivered again
+	Existed   bool            // the partition had a cursor, at From
+	From      protocol.Offset // the old position; earlier records were acknowledged or removed
+	To        protocol.Offset // the new position; 0 if the cursor was deleted
+	Again     uint64          // finished messages of a shared subscription that will be redelivered
 }
 
-// SeekSubscription moves a subscription: its consumers begin at another place. Places outside of a partition's log count as its nearer end.
-// A partition that the subscription has not begun yet gets a cursor, unless Shift is set. The moves are returned by partition.
-// A shared subscription that moves forward by Shift or to an offset keeps finished messages finished. Any other seek, such as one to a
-// time, delivers them again, and CursorMove.Again counts them.
+// SeekSubscription moves a subscription's cursors and returns the moves, sorted by partition. A position outside a
+// partition's log is clamped to the nearer end. A partition that has no cursor yet gets one, unless Shift is set. When
+// a shared subscription moves forward by Shift or to an offset, finished messages stay finished. Any other seek, such
+// as one to a time, redelivers them, and CursorMove.Again counts them.
 //
-// It is refused with ErrInUse, and nothing is moved, while the subscription has consumers: they would go on where they are. One that begins in
-// the same moment may still have that for some of the partitions; then, as when a leader cannot be reached until ctx ends, the moves that were
-// made are returned with the error, which names the other partitions. The same call can be repeated, but with Shift only for those, since it
-// counts from where they are. A subscription that no partition knows is ErrNotFound.
+// While the subscription has consumers, the call fails with [ErrInUse] and moves nothing, because they would carry on
+// from their own positions. If a consumer joins during the call, or a leader is unreachable until ctx is done, only
+// some partitions may be moved. The completed moves are then returned with an error that names the other partitions.
+// The call can be repeated, but Shift is relative, so repeat it only for those partitions. If no partition knows the
+// subscription, the error is [ErrNotFound].
 func (a *Admin) SeekSubscription(ctx context.Context, topic, subscription string, seek Seek) ([]CursorMove, error) {
 	moves, err := a.alterSubscription(ctx, topic, subscription, seek.Partitions, func(c *cursorEditor) ([]CursorMove, error) {
 		skips := map[protocol.Partition]bool{}
@@ -62,8 +64,8 @@ func (a *Admin) SeekSubscription(ctx context.Context, topic, subscription string
 	return moves, nil
 }
 
-// DeleteSubscription deletes a subscription on all partitions: its name is free, and whoever uses it again begins a new one. Where it had
-// cursors is returned. Errors are those of SeekSubscription.
+// DeleteSubscription deletes a subscription from all partitions and returns its last cursors. Using the name again
+// creates a new subscription. The errors are the same as for [Admin.SeekSubscription].
 func (a *Admin) DeleteSubscription(ctx context.Context, topic, subscription string) ([]CursorMove, error) {
 	moves, err := a.alterSubscription(ctx, topic, subscription, nil, func(c *cursorEditor) ([]CursorMove, error) {
 		return c.changeAll(func(m CursorMove) wire.AlterCursor { return wire.AlterCursor{Partition: m.Partition, Delete: true} })
@@ -74,9 +76,12 @@ func (a *Admin) DeleteSubscription(ctx context.Context, topic, subscription stri
 	return moves, nil
 }
 
-// UnshareSubscription makes a shared subscription exclusive, so that consumers can have it (Client.Subscribe). They begin at the first message that is not
-// done, and get those above again that are: Again counts them. Attempts, delays and parked keys are forgotten. With dryRun it only tells what would be.
-// Errors are those of SeekSubscription. The other way round needs no call: the first Client.Worker makes a subscription shared.
+// UnshareSubscription makes a shared subscription exclusive, so that consumers can join it with [Client.Subscribe].
+// They start at the first unfinished message. Later messages that were already finished are redelivered, and
+// CursorMove.Again counts them. Attempts, delays and parked keys are discarded. If dryRun is set, the call only reports
+// the moves. The errors are the same as for [Admin.SeekSubscription].
+//
+// The reverse needs no call: the first [Client.Worker] makes a subscription shared.
 func (a *Admin) UnshareSubscription(ctx context.Context, topic, subscription string, dryRun bool) ([]CursorMove, error) {
 	moves, err := a.alterSubscription(ctx, topic, subscription, nil, func(c *cursorEditor) ([]CursorMove, error) {
 		exclusive := func(m CursorMove) wire.AlterCursor {

@@ -14,10 +14,11 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// BrokerStatus is what one broker says of itself and of the others.
+// BrokerStatus is one broker's report on itself and its peers. Lists of problems hold at most 100 entries, and the
+// matching Total field counts all of them.
 type BrokerStatus struct {
 	Broker
-	Err             error // it did not answer; the rest is zero
+	Err             error // non-nil if the broker did not respond; the remaining fields are then zero
 	Cluster         string
 	Version         string
 	Uptime          time.Duration
@@ -28,121 +29,126 @@ type BrokerStatus struct {
 	Draining        bool
 	Peers           []PeerStatus
 
-	NotReady       string // why it does not serve; empty: it does
-	Missing        int    // replicas placed on it that do not run
-	DiskFree       uint64 // bytes of the file system of its data; 0 with DiskTotal 0: not known
-	DiskTotal      uint64 // bytes
-	DiskReserve    uint64 // bytes; with fewer free it refuses publishes
+	NotReady       string // why the broker is not serving; empty if it is ready
+	Missing        int    // replicas that are assigned to the broker but not running
+	DiskFree       uint64 // free bytes on the data file system; unknown if DiskTotal is also 0
+	DiskTotal      uint64 // size of that file system in bytes
+	DiskReserve    uint64 // the broker rejects publishes when fewer bytes than this are free
 	RepairAfter    time.Duration
 	MetadataVoters []protocol.BrokerID
-	// Behind are partitions that it leads of which some replicas lack what it had a second ago or do not answer; replicas that a move
-	// adds do not count. LastStraw counts those that stop when one more replica is lost. Lists name the first 100, totals count all.
+	// Behind lists the partitions led by this broker that have a replica that is more than a second behind or not
+	// responding. Replicas being added by a move are ignored. LastStraw counts the partitions that lose quorum if
+	// another replica fails.
 	Behind      []UnhealthyPartition
 	BehindTotal int
 	LastStraw   int
-	// Leaderless are partitions of which it has a replica that has known no leader for 3 s.
+	// Leaderless lists the partitions whose replica on this broker has had no leader for 3 seconds.
 	Leaderless      []UnhealthyPartition
 	LeaderlessTotal int
-	Damaged         []string // what is damaged in its logs and not repaired
+	Damaged         []string // unrepaired damage in the broker's logs
 	DamagedTotal    int
 
-	// Level is the cluster's as this broker has it, Levels are what it understands. A broker of a release before there were levels is
-	// at level 1 and understands that alone.
+	// Level is the cluster's level as known to this broker, and Levels is the range that the broker supports. A broker
+	// that predates levels is at level 1 and supports only that level.
 	Level  protocol.Level
 	Levels protocol.Levels
 
-	// ClockAhead is how far its wall clock is ahead of the time that the brokers agree on, negative: behind; 0: less than 10 s.
-	// ClocksApart is how far their clocks are apart while no majority agrees, else 0.
+	// ClockAhead is how far the broker's wall clock is ahead of the time that the brokers agree on. It is negative if
+	// the clock is behind, and 0 if the difference is under 10 seconds. ClocksApart is the spread of the brokers'
+	// clocks while no majority agrees, and 0 otherwise.
 	ClockAhead, ClocksApart time.Duration
 
-	Clients    int // connected to it
-	MaxClients int // connections that it accepts; 0: not known, its release does not tell
+	Clients    int // connected clients
+	MaxClients int // connection limit; 0 if the broker is too old to report it
 
-	// Mistrusted are handshakes of clients that ended over a certificate, WrongTokens clients without a good token, both in the last ten minutes.
+	// Mistrusted counts client handshakes that failed because of a certificate, and WrongTokens counts clients without
+	// a valid token. Both cover the last ten minutes.
 	Mistrusted, WrongTokens int
-	CertificateEnds         time.Time // zero: not known, its release does not tell
+	CertificateEnds         time.Time // when the broker's certificate expires; zero if not reported
 
-	// Held are subscriptions that do not get on with a partition that it leads, the longest first: the first 100 of HeldTotal.
+	// Held lists the subscriptions that are stalled on a partition led by this broker, longest stall first.
 	Held      []StalledSubscription
 	HeldTotal int
-	// Problems are what else is wrong with subscriptions, or was in the last ten minutes: one list for each kind.
+	// Problems lists other subscription problems that are current or occurred in the last ten minutes, grouped by kind.
 	Problems []ProblemList
 
-	Open      bool // everybody who reaches it may do everything, and its configuration does not say that this is meant
-	NotStrict bool // access control is on, and strict mode is off
-	// Authorless names, as TOPIC/SUBSCRIPTION, the policies whose dead letters strict mode cannot check because they have no author:
-	// the first 100 of AuthorlessTotal.
+	Open      bool // any client may do anything, and the configuration does not explicitly allow that
+	NotStrict bool // access control is enabled but strict mode is not
+	// Authorless lists, as TOPIC/SUBSCRIPTION, the policies that have no author, so that strict mode cannot check their
+	// dead letters.
 	Authorless      []string
 	AuthorlessTotal int
-	// Unnamed are brokers whose certificates do not name them, as far as this one knows, while it accepts such certificates.
+	// Unnamed lists the brokers whose certificates are known not to name them. It is set only while this broker accepts
+	// such certificates.
 	Unnamed []protocol.BrokerID
-	// Expiring are certificates, besides its own, that end within 30 days or have ended: the first 100.
+	// Expiring lists the certificates, other than the broker's own, that have expired or expire within 30 days.
 	Expiring []ExpiringCertificate
 
-	Traffic *Traffic // nil: its release does not tell
+	Traffic *Traffic // nil if the broker is too old to report it
 
-	// Diverged are its replicas of partitions whose replicas differ: the first 100 of DivergedTotal.
+	// Diverged lists the broker's replicas of partitions whose replicas differ.
 	Diverged      []DivergedReplica
 	DivergedTotal int
-	// Recovering are its replicas that are being re-created or are offline: the first 100 of RecoveringTotal, of which OfflineTotal
-	// are offline.
+	// Recovering lists the broker's replicas that are being re-created or are offline. OfflineTotal counts the offline
+	// ones, which RecoveringTotal includes.
 	Recovering                    []RecoveringReplica
 	RecoveringTotal, OfflineTotal int
 
-	// ProviderError says why it could not fetch the identity provider's keys the last time. ProviderKeys counts those that it knows.
+	// ProviderError is the reason the last attempt to fetch the identity provider's keys failed. ProviderKeys is the
+	// number of keys that the broker has.
 	ProviderError string
 	ProviderKeys  int
 }
 
-// ExpiringCertificate is a certificate that some connections to a broker need.
+// ExpiringCertificate is a certificate that some of a broker's connections depend on.
 type ExpiringCertificate struct {
-	Role string // ca: signed the broker's certificate; client_ca: signs those of clients; client: of a client that is connected
+	Role string // "ca" (the broker's issuer), "client_ca" (an issuer of clients), or "client" (a connected client)
 	Name string
 	Ends time.Time
 }
 
-// StalledSubscription is a subscription that has had consumers and records for them on a partition for more than a minute, and has acknowledged
-// nothing there, or a shared one that has not got on for as long.
+// StalledSubscription is a subscription that has acknowledged nothing on a partition for more than a minute although it
+// has consumers and pending records, or a shared subscription that has made no progress for as long.
 type StalledSubscription struct {
 	Topic        protocol.TopicID
 	Partition    protocol.Partition
 	Subscription string
-	Cursor       protocol.Offset // of the first record that is not acknowledged
-	Records      uint64          // from there to the end of the log
-	For          time.Duration   // that it has had consumers and acknowledged nothing, as far as this leader knows
-	Consumer     string          // that is active, empty if none
-	Why          string          // a shared subscription does not get on, in words; empty: it is exclusive
+	Cursor       protocol.Offset // offset of the first unacknowledged record
+	Records      uint64          // records from Cursor to the end of the log
+	For          time.Duration   // duration of the stall, as observed by this leader
+	Consumer     string          // the active consumer; empty if there is none
+	Why          string          // why a shared subscription is stalled; empty for an exclusive one
 }
 
-// ProblemList is the subscriptions that have one kind of problem, the oldest first: the first 100 of Total. In a case, For is the time since
-// the problem began, Why describes its last occurrence, and Records counts the dropped receipts or skipped events. Subscription is empty for
-// receipts that were refused at publishing.
+// ProblemList holds the subscriptions that have one kind of problem. Cases lists the oldest 100 of Total, oldest first.
+// In each case, For is the time since the problem began, Why describes its last occurrence, and Records counts the
+// dropped receipts or skipped events. Subscription is empty for receipts that were rejected at publish time.
 type ProblemList struct {
 	Kind  protocol.Problem
 	Cases []StalledSubscription
 	Total int
 }
 
-// PeerStatus is what one broker believes about another.
+// PeerStatus is one broker's view of another.
 type PeerStatus struct {
 	Broker      protocol.BrokerID
-	State       string // alive, suspect, dead, unknown; or rival: of a second cluster of this name
+	State       string // "alive", "suspect", "dead", "unknown", or "rival" (in a second cluster of this name)
 	Since       time.Duration
 	Silent      time.Duration
-	StalledDisk bool // it said that its journal hangs
-	Starved     bool // it said that it gets too little of the processors; nobody gives it leaderships
-	Starts      int  // new processes of it that were met in the last ten minutes
+	StalledDisk bool // the peer reported that its journal is stalled
+	Starved     bool // the peer reported that it is starved of CPU, so it is given no leaderships
+	Starts      int  // new processes of the peer seen in the last ten minutes
 }
 
-// UnhealthyPartition is a partition in trouble.
+// UnhealthyPartition is a partition that has lagging replicas or no leader.
 type UnhealthyPartition struct {
-	Topic     protocol.TopicID // 0: the cluster's metadata
+	Topic     protocol.TopicID // 0 for the cluster's metadata
 	Partition protocol.Partition
-	Brokers   []protocol.BrokerID // of the replicas that lack something
+	Brokers   []protocol.BrokerID // brokers whose replicas are behind
 }
 
-// ClusterStatus asks every broker. Brokers that do not answer within two seconds are listed with the
-// error. With ErrForbidden the brokers are listed without their answers.
+// ClusterStatus returns the status of every broker. A broker that does not respond within two seconds is listed with an
+// error. If the call fails with [ErrForbidden], the brokers are still listed, but without their status.
 func (a *Admin) ClusterStatus(ctx context.Context) ([]BrokerStatus, error) {
 	answers := a.broadcast(ctx, a.brokers(), &wire.Request{ClusterStatus: &wire.ClusterStatusRequest{}})
 	if ctx.Err() != nil {
@@ -242,17 +248,18 @@ func (s *BrokerStatus) fillReplicas(w *wire.ClusterStatus) {
 	}
 }
 
-// Traffic is what one broker has counted since its start.
+// Traffic holds one broker's counters since it started.
 type Traffic struct {
 	Published      uint64 // records committed
 	PublishedBytes uint64
-	Delivered      uint64          // records sent to consumers and workers, repeated ones too
-	Latency        []LatencyBucket // of published batches, the shortest first
+	Delivered      uint64          // records sent to consumers and workers, including redeliveries
+	Latency        []LatencyBucket // histogram of publish latency, shortest first
 }
 
-// LatencyBucket counts the batches that took longer than those of the bucket before, from being read by the broker to being acknowledged.
+// LatencyBucket counts the batches whose latency is above the previous bucket's bound and at most UpTo. Latency is
+// measured from when the broker reads a batch until it acknowledges it.
 type LatencyBucket struct {
-	UpTo    time.Duration // the last bucket has the longer ones too
+	UpTo    time.Duration // the last bucket also counts slower batches
 	Batches uint64
 }
 
@@ -267,29 +274,31 @@ func trafficOf(w *wire.Traffic) *Traffic {
 	return t
 }
 
-// QuarterHour is the length of the intervals of Admin.Quarters.
+// QuarterHour is the length of the intervals that [Admin.Quarters] returns.
 const QuarterHour = 15 * time.Minute
 
-// Quarter is what all brokers together counted in a quarter of an hour. As JSON it is what `trunkline cluster quarters --json` prints.
+// Quarter holds the combined counters of all brokers for a 15-minute interval. Its JSON encoding is the output of
+// `trunkline cluster quarters --json`.
 type Quarter struct {
-	Start time.Time `json:"start"` // a full quarter
-	// Suspect says that something may be missing: a broker did not run for all of the quarter, its clock was set, or it is one of Missing.
+	Start time.Time `json:"start"` // on a quarter-hour boundary
+	// Suspect reports that the counters may be incomplete, because a broker did not run for the whole interval, had its
+	// clock changed, or is listed in Missing.
 	Suspect bool                `json:"suspect"`
-	Missing []protocol.BrokerID `json:"missing_brokers,omitempty"` // nothing is known of what these did
+	Missing []protocol.BrokerID `json:"missing_brokers,omitempty"` // brokers with no data for the interval
 
 	Published      uint64 `json:"published"` // records committed
 	PublishedBytes uint64 `json:"published_bytes"`
-	Refused        uint64 `json:"refused"`     // batches, requests and connections that were refused; not for a change of leaders
-	Slow           uint64 `json:"slow"`        // batches that were acknowledged after more than a second
-	Delivered      uint64 `json:"delivered"`   // records sent to consumers and workers, repeated ones too
-	Redelivered    uint64 `json:"redelivered"` // messages of shared subscriptions given back for another attempt
-	Failed         uint64 `json:"failed"`      // messages of shared subscriptions that expired, were rejected, or had no attempts left
-	Lag            uint64 `json:"lag"`         // records that subscriptions had not acknowledged, at the most
-	Takeovers      uint64 `json:"takeovers"`   // partitions that others had to take over from a leader
+	Refused        uint64 `json:"refused"`     // rejected batches, requests and connections, except for leader changes
+	Slow           uint64 `json:"slow"`        // batches that took more than a second to acknowledge
+	Delivered      uint64 `json:"delivered"`   // records sent to consumers and workers, including redeliveries
+	Redelivered    uint64 `json:"redelivered"` // jobs returned for another attempt
+	Failed         uint64 `json:"failed"`      // jobs that expired, were rejected or exhausted their attempts
+	Lag            uint64 `json:"lag"`         // peak number of unacknowledged records
+	Takeovers      uint64 `json:"takeovers"`   // partitions that failed over to another leader
 }
 
-// Quarters returns what the brokers counted in the last 24 hours, the oldest quarter of an hour first. The last one goes on. Brokers that do not
-// answer within two seconds are Missing.
+// Quarters returns the brokers' counters for the last 24 hours in 15-minute intervals, oldest first. The last interval
+// is still in progress. Brokers that do not respond within two seconds are listed in Quarter.Missing.
 func (a *Admin) Quarters(ctx context.Context) ([]Quarter, error) {
 	answers := a.broadcast(ctx, a.brokers(), &wire.Request{ListQuarters: &wire.ListQuarters{}})
 	if ctx.Err() != nil {

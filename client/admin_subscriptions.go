@@ -18,31 +18,33 @@ type SubscriptionState struct {
 	Partition    protocol.Partition
 	Cursor       protocol.Offset
 	Activation   protocol.Activation
-	Active       string // consumer, empty if none
+	Active       string // the active consumer; empty if there is none
 	Consumers    []string
-	// Oldest is how long ago the first record that is not acknowledged was published; 0: there is none, or the broker's release does not tell.
+	// Oldest is the age of the first unacknowledged record. It is 0 if there is none or the broker is too old to report
+	// it.
 	Oldest time.Duration
-	Queue  *QueueState // nil: the subscription is exclusive
-	// DeadLetterTopic is that of a shared subscription's policy; empty: there is none, or the broker does not tell.
+	Queue  *QueueState // nil for an exclusive subscription
+	// DeadLetterTopic comes from a shared subscription's policy. It is empty if there is none or the broker does not
+	// report it.
 	DeadLetterTopic string
-	// Policy is that of a shared subscription. It is nil if none was set, or if the broker's release does not report it.
+	// Policy is a shared subscription's policy. It is nil if none was set or the broker is too old to report it.
 	Policy *JobPolicy
-	// PolicyAuthor is the Author of PolicyInfo. Only clients that may observe the cluster get it.
+	// PolicyAuthor is the policy's author; see [PolicyInfo]. It is set only for clients that may observe the cluster.
 	PolicyAuthor string
 }
 
-// QueueState counts the messages of a shared subscription on one partition, or on several.
+// QueueState counts the messages of a shared subscription on one or more partitions.
 type QueueState struct {
-	Waiting      uint64 // not handed out yet
-	Held         uint64 // workers have them
-	Delayed      uint64 // were tried, and wait for another attempt
-	Letters      uint64 // have ended, and a dead letter or a receipt is still to be sent
-	Final        uint64 // above the cursor, and need nothing more
+	Waiting      uint64 // not yet delivered
+	Held         uint64 // leased to workers
+	Delayed      uint64 // waiting to be retried
+	Letters      uint64 // finished, but a dead letter or receipt has yet to be sent
+	Final        uint64 // finished, and above the cursor
 	ParkedKeys   int
-	MostAttempts int // of one message that is not final
+	MostAttempts int // highest attempt count of any message that is not final
 }
 
-// Open returns how many messages are not done yet.
+// Open returns the number of unfinished messages.
 func (s *QueueState) Open() uint64 { return s.Waiting + s.Held + s.Delayed + s.Letters }
 
 func (s *QueueState) add(o *QueueState) {
@@ -55,13 +57,14 @@ func (s *QueueState) add(o *QueueState) {
 	s.MostAttempts = max(s.MostAttempts, o.MostAttempts)
 }
 
-// Subscriptions lists the cursors of a topic, by subscription and partition. It fails if a leader does
-// not answer within two seconds, since the list would not be whole.
+// Subscriptions lists a topic's cursors, sorted by subscription and partition. It fails if a leader does not respond
+// within two seconds, because the list would be incomplete.
 func (a *Admin) Subscriptions(ctx context.Context, topic string) ([]SubscriptionState, error) {
 	return a.PartitionSubscriptions(ctx, topic, nil)
 }
 
-// PartitionSubscriptions is Subscriptions for some partitions, or for all if none is named. The others need no leader.
+// PartitionSubscriptions is like [Admin.Subscriptions] but covers only the given partitions, or all if none are given.
+// Other partitions do not need a leader.
 func (a *Admin) PartitionSubscriptions(ctx context.Context, topic string, partitions []protocol.Partition) ([]SubscriptionState, error) {
 	out, err := a.knownSubscriptions(ctx, topic, partitions...)
 	if err != nil {
@@ -143,9 +146,10 @@ func (a *Admin) findLeaderless(ctx context.Context, leaders []protocol.BrokerID,
 	return 0, false
 }
 
-// ReplicaSubscriptions lists the cursors of a topic that the replicas on one broker hold, by subscription and partition. They may be older than
-// those that [Admin.Subscriptions] tells, but are there for partitions without a leader, too. It fails with
-// [protocol.CodeUnsupported] if the broker runs a release that tells only of what it leads.
+// ReplicaSubscriptions lists the cursors stored in one broker's replicas of a topic, sorted by subscription and
+// partition. They may be older than those from [Admin.Subscriptions], but are also available for partitions without a
+// leader. The call fails with [protocol.CodeUnsupported] if the broker is so old that it reports only the partitions it
+// leads.
 func (a *Admin) ReplicaSubscriptions(ctx context.Context, topic string, on protocol.BrokerID) ([]SubscriptionState, error) {
 	info, err := a.c.topicIn(ctx, a.view, topic)
 	if err != nil {
@@ -211,30 +215,31 @@ func jobPolicy(p *wire.Policy) *JobPolicy {
 	}
 }
 
-// SubscriptionLag is how far a subscription is behind.
+// SubscriptionLag describes how far a subscription is behind.
 type SubscriptionLag struct {
 	Subscription string
-	Records      uint64 // that are not acknowledged yet, on all partitions
-	Active       int    // partitions that a consumer has
+	Records      uint64 // unacknowledged records on all partitions
+	Active       int    // number of partitions that have an active consumer
 	Partitions   []PartitionLag
-	Oldest       time.Duration // since the first of these records was published; 0: there is none, or the brokers' release does not tell
-	Consumers    []string      // that are connected, by name; workers, if it is shared
-	Queue        *QueueState   // of all partitions; nil: the subscription is exclusive
-	// DeadLetterTopic is that of a shared subscription's policy; empty: there is none, or the brokers do not tell.
+	Oldest       time.Duration // age of the oldest unacknowledged record; 0 if none or not reported
+	Consumers    []string      // connected consumers or workers, sorted by name
+	Queue        *QueueState   // totals of all partitions; nil for an exclusive subscription
+	// DeadLetterTopic comes from a shared subscription's policy. It is empty if there is none or the brokers do not
+	// report it.
 	DeadLetterTopic string
 }
 
-// PartitionLag is the same on one partition.
+// PartitionLag describes how far a subscription is behind on one partition.
 type PartitionLag struct {
 	Partition protocol.Partition
-	Cursor    protocol.Offset // everything below is acknowledged, or removed
-	End       protocol.Offset // of the log
-	Active    string          // consumer, empty if none
-	Oldest    time.Duration   // since the record at Cursor was published; 0: there is none, or the leader's release does not tell
-	Queue     *QueueState     // nil: the subscription is exclusive
+	Cursor    protocol.Offset // all earlier records are acknowledged or removed
+	End       protocol.Offset // end of the log
+	Active    string          // the active consumer; empty if there is none
+	Oldest    time.Duration   // age of the record at Cursor; 0 if none or not reported
+	Queue     *QueueState     // nil for an exclusive subscription
 }
 
-// Records returns how many records are not acknowledged yet.
+// Records returns the number of unacknowledged records.
 func (l PartitionLag) Records() uint64 {
 	if l.Queue != nil {
 		return l.Queue.Open()
@@ -242,8 +247,8 @@ func (l PartitionLag) Records() uint64 {
 	return uint64(l.End - l.Cursor)
 }
 
-// Lag tells how far the subscriptions of a topic are behind, by name. If leaders of partitions do not answer within two seconds it returns
-// an error, and with it what is known of the other partitions.
+// Lag reports how far each subscription of a topic is behind, sorted by name. If some leaders do not respond within two
+// seconds, it returns the results for the other partitions together with an error.
 func (a *Admin) Lag(ctx context.Context, topic string) ([]SubscriptionLag, error) {
 	cursors, missing := a.knownSubscriptions(ctx, topic) // before the ends, which only grow
 	if missing != nil && len(cursors) == 0 {
@@ -287,14 +292,15 @@ func (a *Admin) Lag(ctx context.Context, topic string) ([]SubscriptionLag, error
 	return out, missing
 }
 
-// PolicyInfo is the policy of a shared subscription. Fields that are zero have the defaults.
+// PolicyInfo is the policy of a shared subscription. Zero fields take their default values.
 type PolicyInfo struct {
 	JobPolicy
-	// Author is the identity whose rights and quota the dead letters need, "" if none is recorded.
+	// Author is the identity whose permissions and quota apply to dead letters. It is empty if none is recorded.
 	Author string
 }
 
-// SubscriptionPolicy returns the policy of a shared subscription. If there is no such subscription, the error is ErrNotFound.
+// SubscriptionPolicy returns the policy of a shared subscription. It returns [ErrNotFound] if there is no such
+// subscription.
 func (a *Admin) SubscriptionPolicy(ctx context.Context, topic, subscription string) (PolicyInfo, error) {
 	info, err := a.policy(ctx, topic, subscription, nil)
 	if e := (*protocol.Error)(nil); errors.As(err, &e) && e.Code == protocol.CodeUnsupported {
@@ -306,8 +312,9 @@ func (a *Admin) SubscriptionPolicy(ctx context.Context, topic, subscription stri
 	return info, nil
 }
 
-// SetSubscriptionPolicy replaces the policy of a shared subscription as a whole, also while it has workers. All partitions apply it
-// shortly afterwards. A worker that starts later with WithPolicy replaces it again. The cluster must be at level 8.
+// SetSubscriptionPolicy replaces the entire policy of a shared subscription, even while it has workers. All partitions
+// apply it shortly afterwards. A worker that later starts with [WithPolicy] replaces it again. The cluster must be at
+// level 8.
 func (a *Admin) SetSubscriptionPolicy(ctx context.Context, topic, subscription string, policy JobPolicy) (PolicyInfo, error) {
 	var info PolicyInfo
 	err := policy.validate()
@@ -360,14 +367,14 @@ func (a *Admin) partitionPolicy(ctx context.Context, topic, subscription string,
 	return PolicyInfo{}, err
 }
 
-// ParkedKey is a key of a shared subscription whose messages wait; see Worker.Park and Client.Wake.
+// ParkedKey is a key whose messages are suspended in a shared subscription; see [Worker.Park] and [Client.Wake].
 type ParkedKey struct {
 	Partition protocol.Partition
 	Key       string
-	Left      time.Duration // until they are ready by themselves; 0: not before somebody wakes the key
+	Left      time.Duration // time until the key wakes by itself; 0 if only Wake can wake it
 }
 
-// ParkedKeys lists the parked keys of a shared subscription, by partition and key.
+// ParkedKeys lists the parked keys of a shared subscription, sorted by partition and key.
 func (a *Admin) ParkedKeys(ctx context.Context, topic, subscription string) ([]ParkedKey, error) {
 	states, err := a.Subscriptions(ctx, topic)
 	if err != nil {

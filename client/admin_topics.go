@@ -14,8 +14,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// DefaultReplicas returns the replicas of a topic whose TopicSpec names none: three, the fewest with which a partition survives the loss
-// of a broker, or the number of active brokers if that is lower.
+// DefaultReplicas returns the replication factor used when a [TopicSpec] does not set one. It is three, the minimum for
+// a partition to survive the loss of a broker, or the number of active brokers if that is lower.
 func DefaultReplicas(brokers []Broker) int {
 	active := 0
 	for _, b := range brokers {
@@ -29,25 +29,25 @@ func DefaultReplicas(brokers []Broker) int {
 // TopicSpec describes a topic to create.
 type TopicSpec struct {
 	Partitions int // default 1
-	Replicas   int // default 3, or as many as there are active brokers
+	Replicas   int // default 3, or the number of active brokers if that is lower
 	TopicConfig
 }
 
-// TopicConfig is what can be altered later. Zero is no limit, or the broker's default.
+// TopicConfig holds the topic settings that can be changed later. Zero means no limit, or the broker's default.
 type TopicConfig struct {
 	Retention      time.Duration // remove records older than this
 	RetentionBytes uint64        // per partition
 	SegmentBytes   uint64
 }
 
-// TopicChange alters a topic. Nil fields stay as they are.
+// TopicChange describes an update to a topic. Nil fields are left unchanged.
 type TopicChange struct {
-	Partitions     *int // only more than now
+	Partitions     *int // can only be increased
 	Retention      *time.Duration
 	RetentionBytes *uint64
 	SegmentBytes   *uint64
-	// Replicas wanted for each partition, at most as many as there are active brokers. They are added or removed one by
-	// one after the call has returned; see Admin.Moves.
+	// Replicas is the replication factor, which must not exceed the number of active brokers. Replicas are added or
+	// removed one at a time after the call returns; see [Admin.Moves].
 	Replicas *int
 }
 
@@ -56,14 +56,14 @@ type Topic struct {
 	ID         protocol.TopicID
 	Name       string
 	Config     TopicConfig
-	Replicas   int              // wanted for each partition
-	Partitions []TopicPartition // index is the partition
+	Replicas   int              // the desired replication factor
+	Partitions []TopicPartition // indexed by partition
 }
 
-// TopicPartition is the placement of one partition and who leads it.
+// TopicPartition describes the replicas and leader of one partition.
 type TopicPartition struct {
 	Partition protocol.Partition
-	Leader    protocol.BrokerID // 0: none known
+	Leader    protocol.BrokerID // 0 if unknown
 	Epoch     protocol.Epoch
 	Replicas  []protocol.BrokerID
 }
@@ -73,34 +73,36 @@ type TopicDescription struct {
 	ID         protocol.TopicID
 	Name       string
 	Config     TopicConfig
-	Replicas   int // wanted for each partition
+	Replicas   int // the desired replication factor
 	Partitions []PartitionDescription
 }
 
-// PartitionDescription is one partition. Leader is 0 unless a replica that answered follows it; offsets are the leader's, or the best known
-// without one.
+// PartitionDescription describes one partition. Leader is 0 unless a replica that responded confirms it. The offsets
+// are the leader's or, without a leader, those of the replica that is furthest ahead.
 type PartitionDescription struct {
 	TopicPartition
 	Start  protocol.Offset
 	Next   protocol.Offset
 	Bytes  uint64
-	States []ReplicaState // one per replica, same order as Replicas
+	States []ReplicaState // one per replica, in the order of Replicas
 }
 
-// ReplicaState is one replica as its broker sees it.
+// ReplicaState is the state of one replica, as reported by its broker.
 type ReplicaState struct {
-	Broker  protocol.BrokerID
-	Err     error // the broker did not answer, or its replica is not ready (ErrReplicaNotReady); the rest is zero
+	Broker protocol.BrokerID
+	// Err is non-nil if the broker did not respond or its replica is not ready ([ErrReplicaNotReady]). The remaining
+	// fields are then zero.
+	Err     error
 	Leading bool
 	Start   protocol.Offset
 	Next    protocol.Offset
 	Bytes   uint64
 	Applied uint64         // Raft index
-	Epoch   protocol.Epoch // newest leader epoch that it has applied; read before the offsets
+	Epoch   protocol.Epoch // latest leader epoch applied; read before the offsets
 }
 
-// CreateTopic creates a topic and returns it. If the call was repeated because an answer got lost, it
-// still succeeds once.
+// CreateTopic creates a topic and returns it. If the client has to repeat the request because a response was lost, the
+// call still succeeds and creates the topic once.
 func (a *Admin) CreateTopic(ctx context.Context, name string, spec TopicSpec) (*Topic, error) {
 	if !protocol.ValidName(name) {
 		return nil, fmt.Errorf("trunkline: create topic: %w", invalidName("topic", name))
@@ -133,8 +135,8 @@ func (a *Admin) CreateTopic(ctx context.Context, name string, spec TopicSpec) (*
 	return &t, nil
 }
 
-// DeleteTopic deletes a topic and its data. Producers and subscriptions of it fail with
-// ErrTopicNotFound, also if the name is used again.
+// DeleteTopic deletes a topic and its data. Its producers and subscriptions fail with [ErrTopicNotFound], even if the
+// name is reused.
 func (a *Admin) DeleteTopic(ctx context.Context, name string) error {
 	t, err := a.c.cluster.Topic(ctx, name)
 	if err != nil {
@@ -150,8 +152,8 @@ func (a *Admin) DeleteTopic(ctx context.Context, name string) error {
 	return nil
 }
 
-// AlterTopic changes a topic and returns it. Adding partitions moves keys to other partitions: the order
-// of a key's records holds within each partition only.
+// AlterTopic updates a topic and returns it. Adding partitions maps some keys to different partitions, and the order of
+// a key's records is preserved only within each partition.
 func (a *Admin) AlterTopic(ctx context.Context, name string, change TopicChange) (*Topic, error) {
 	req := &wire.AlterTopic{
 		Name: name, RetentionBytes: change.RetentionBytes, SegmentBytes: change.SegmentBytes,
@@ -188,7 +190,7 @@ func (a *Admin) AlterTopic(ctx context.Context, name string, change TopicChange)
 	return &t, nil
 }
 
-// ListTopics lists the topics by name.
+// ListTopics lists the topics, sorted by name.
 func (a *Admin) ListTopics(ctx context.Context) ([]Topic, error) {
 	topics, err := a.c.cluster.Topics(ctx)
 	if err != nil {
@@ -218,8 +220,8 @@ func (a *Admin) topic(t *wire.TopicInfo) Topic {
 	return out
 }
 
-// DescribeTopic asks every broker for its replicas of a topic. Brokers that do not answer within two
-// seconds are listed with the error.
+// DescribeTopic returns a topic with the state of its replicas on every broker. The replicas of a broker that does not
+// respond within two seconds are listed with an error.
 func (a *Admin) DescribeTopic(ctx context.Context, name string) (*TopicDescription, error) {
 	info, err := a.c.topicIn(ctx, a.view, name)
 	if err != nil {
@@ -309,7 +311,8 @@ func stateOf(p protocol.Partition, ans brokerResponse) (*wire.PartitionState, er
 	return nil, fmt.Errorf("%w: partition %d", ErrReplicaNotReady, p)
 }
 
-// EnsureTopic returns a topic, and creates it if there is none of that name. One that exists stays as it is, whatever spec says.
+// EnsureTopic returns the named topic, creating it if it does not exist. An existing topic is left unchanged,
+// regardless of spec.
 func (a *Admin) EnsureTopic(ctx context.Context, name string, spec TopicSpec) (*Topic, error) {
 	t, err := a.existing(ctx, name)
 	if !errors.Is(err, ErrTopicNotFound) {

@@ -28,7 +28,7 @@ const (
 
 var discard = slog.New(slog.DiscardHandler)
 
-// Client is a connection to a cluster. All its methods may be called from any goroutine.
+// Client is a connection to a cluster. It is safe for concurrent use by multiple goroutines.
 type Client struct {
 	cluster       *cluster.Cluster
 	hooks         *hookList
@@ -51,10 +51,12 @@ type closer interface {
 	Close(ctx context.Context) error
 }
 
-// Connect connects to a cluster by the addresses (host:port) of one or more of its brokers; the others
-// are found through them. It tries until ctx ends, at most 10 s if ctx has no deadline, and gives up
-// early when no address can ever work, for example because of certificates. A broker that does not know its cluster yet,
-// because it has just started or no majority is up, is not enough: Connect waits for what it learns, or for another one.
+// Connect connects to a cluster, given the host:port addresses of one or more of its brokers. The other brokers are
+// discovered automatically.
+//
+// Connect retries until ctx is done, or for 10 seconds if ctx has no deadline. It fails early if none of the addresses
+// can ever work, for example because of a certificate error. If a broker has no cluster metadata yet, because it has
+// just started or no majority is up, Connect waits until that broker or another one has it.
 func Connect(ctx context.Context, addrs []string, opts ...Option) (*Client, error) {
 	cfg := config{name: filepath.Base(os.Args[0]), replyTopic: DefaultReplyTopic}
 	for _, o := range opts {
@@ -121,10 +123,12 @@ func validate(addrs []string, cfg *config) error {
 	return nil
 }
 
-// Close closes everything that was opened with the client, each as its own Close does, and leaves no
-// goroutine. When ctx ends it goes on without waiting for the brokers, and so does a Close that began
-// before; but they have a second in any case, so that a program may pass the context that a signal has ended. Give it a deadline: while no broker takes
-// unsent records, as when the client's token is refused, it waits as long as ctx lasts. It returns the errors of what it closed.
+// Close closes the client and everything opened from it, waits for their goroutines to exit, and returns their errors.
+//
+// When ctx is done, Close stops waiting for the brokers, as does any Close already in progress. The brokers are always
+// given at least one second, so a program may pass a context that a signal has cancelled. Otherwise ctx should have a
+// deadline: if no broker accepts the unsent records, for example because the client's token is rejected, Close blocks
+// until ctx is done.
 func (c *Client) Close(ctx context.Context) error {
 	ctx, cancel := closeContext(ctx)
 	defer cancel()
@@ -218,7 +222,7 @@ func (c *Client) shouldWarnOfLimit() bool {
 	return (last == nil || now.Sub(*last) >= limitWarningInterval) && c.limitWarnedAt.CompareAndSwap(last, &now)
 }
 
-// Admin returns the administrative calls.
+// Admin returns the client's administrative interface.
 func (c *Client) Admin() *Admin { return &Admin{c: c} }
 
 // contextErr is why a caller's context has ended. errors.Is finds context.Canceled or context.DeadlineExceeded in it, whatever cause the caller gave.

@@ -12,12 +12,16 @@ import (
 	"github.com/trunkline/trunkline/internal/textfile"
 )
 
-// ContextFile says how to reach a cluster. As a JSON file it is what TRUNKLINE_CONTEXT names:
+// ContextFile holds the settings for connecting to a cluster. The environment variable TRUNKLINE_CONTEXT names a JSON
+// file in this format:
 //
-//	{"brokers": ["127.0.0.1:7400"], "ca": "pki/ca.pem", "cert": "client.pem", "key": "client-key.pem", "token_file": "token"}
+//	{
+//		"brokers": ["127.0.0.1:7400"], "ca": "pki/ca.pem",
+//		"cert": "client.pem", "key": "client-key.pem", "token_file": "token"
+//	}
 //
-// Relative paths are relative to the file. cert and key are for clusters that ask for a client's certificate, token_file for those
-// that ask for a token.
+// Relative paths are resolved against the file's directory. The cert and key fields are for clusters that require a
+// client certificate, and token_file is for those that require a token.
 type ContextFile struct {
 	Brokers    []string `json:"brokers"`
 	CA         string   `json:"ca,omitempty"`
@@ -27,7 +31,8 @@ type ContextFile struct {
 	TokenFile  string   `json:"token_file,omitempty"`
 }
 
-// ConnectFromEnv connects to the cluster of the context file that the environment variable TRUNKLINE_CONTEXT names. Its settings come before opts.
+// ConnectFromEnv connects using the [ContextFile] named by the environment variable TRUNKLINE_CONTEXT. The file's
+// settings are applied before opts.
 func ConnectFromEnv(ctx context.Context, opts ...Option) (*Client, error) {
 	path := os.Getenv("TRUNKLINE_CONTEXT")
 	if path == "" {
@@ -79,7 +84,8 @@ func lineOf(text []byte, err error) string {
 	return fmt.Sprintf("line %d: ", 1+bytes.Count(text[:min(max(syntax.Offset-1, 0), int64(len(text)))], []byte("\n")))
 }
 
-// Options returns the options for Connect to c.Brokers. The client reads the files again for each connection.
+// Options returns the options to pass to [Connect] together with c.Brokers. The client rereads the files for each
+// connection.
 func (c *ContextFile) Options() ([]Option, error) {
 	var opts []Option
 	if c.CA != "" {

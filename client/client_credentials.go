@@ -188,13 +188,13 @@ func parseToken(texts [][]byte) ([]byte, error) {
 	return token, nil
 }
 
-// TokenFunc returns a token and the time at which it expires. With the zero time, the function is called again for each new
-// connection, at most once a second. Calls never overlap, and ctx ends after ten seconds.
+// TokenFunc returns a token and its expiry time. If the time is zero, the function is called again for each new
+// connection, at most once a second. Calls never overlap, and ctx times out after ten seconds.
 type TokenFunc func(ctx context.Context) (token []byte, expires time.Time, err error)
 
-// WithTokenFunc gets tokens from a function, such as one that asks an identity provider. The client keeps a token for four
-// fifths of its lifetime, and asks sooner if the brokers refuse it. Connect fails if the first call does. After a later failure
-// the client logs the error, presents the previous token and calls the function again.
+// WithTokenFunc obtains tokens by calling f, which might query an identity provider. The client caches a token for four
+// fifths of its lifetime, and refreshes it sooner if the brokers reject it. [Connect] fails if the first call fails.
+// After a later failure, the client logs the error, presents the previous token and calls f again.
 func WithTokenFunc(f TokenFunc) Option {
 	return func(c *config) { c.token, c.tokenFile, c.tokenFunc = nil, "", f }
 }

@@ -8,62 +8,63 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// Hook is an observer: a value that implements one or more of the Hook interfaces of this file. Hooks
-// are called from the client's own goroutines and must not block or call the client.
+// Hook is an observer that implements one or more of the Hook interfaces, such as [HookConnect]. Hooks are called from
+// the client's goroutines and must not block or call the client.
 type Hook any
 
-// HookConnect is told of every connection that was made and is used.
+// HookConnect is called when a new connection is put into use.
 type HookConnect interface {
 	OnConnect(broker protocol.BrokerID, addr string, took time.Duration)
 }
 
-// HookDisconnect is told of every connection that was lost or closed.
+// HookDisconnect is called when a connection is lost or closed.
 type HookDisconnect interface {
 	OnDisconnect(broker protocol.BrokerID, addr string, err error)
 }
 
-// HookDialFailed is told of every failed attempt to connect.
+// HookDialFailed is called when a connection attempt fails.
 type HookDialFailed interface {
 	OnDialFailed(addr string, err error)
 }
 
-// HookLeaderChange is told when the client learns of a newer leader. It hears of the topics that it uses. Where a broker has
-// more than 100 clients, those that only publish hear of it up to 20 seconds later: their records do not wait for that.
+// HookLeaderChange is called when the client learns of a new leader for a topic that it uses. If a broker has more than
+// 100 clients, those that only publish may be notified up to 20 seconds late. This does not delay their records.
 type HookLeaderChange interface {
 	OnLeaderChange(tp protocol.TopicPartition, leader protocol.BrokerID, epoch protocol.Epoch)
 }
 
-// HookRetry is told before a stream of a partition is opened again.
+// HookRetry is called before a partition's stream is reopened.
 type HookRetry interface {
 	OnRetry(e RetryEvent)
 }
 
-// RetryEvent says which stream failed and why.
+// RetryEvent describes a stream that failed.
 type RetryEvent struct {
-	What      string // "produce", "consume", "join", "work"
+	What      string // "produce", "consume", "join" or "work"
 	Topic     string
 	Partition protocol.Partition
-	Attempt   int // since the last progress, from 1
+	Attempt   int // attempts since the last progress, starting at 1
 	Err       error
 }
 
-// HookStall is told when a partition of a subscription waits for the application.
+// HookStall is called when a subscription's partition is blocked by the application; see [StallEvent].
 type HookStall interface {
 	OnStall(e StallEvent)
 }
 
-// HookRecord sees every record on its way: OnRecordSend may add headers.
+// HookRecord observes every record that is published. OnRecordSend may add headers.
 type HookRecord interface {
 	// OnRecordSend is called in Publish and Send with the caller's context, before the record is queued.
 	OnRecordSend(ctx context.Context, topic string, r *Record)
-	// OnRecordDone is called when the record has its result.
+	// OnRecordDone is called with the record's result.
 	OnRecordDone(topic string, r *Record, receipt Receipt, err error)
 }
 
-// HookPublish surrounds every publish, which is what tracing needs.
+// HookPublish wraps every publish. It is intended for tracing.
 type HookPublish interface {
-	// OnPublish is called in Publish and Send with the caller's context, before the record is queued. It returns the headers that the
-	// record is to have, and what is called with the result: nil, which is cheaper, if that does not matter. The slice e.Headers is the caller's: it must not be written to.
+	// OnPublish is called in Publish and Send with the caller's context, before the record is queued. It returns the
+	// headers to publish and a function to call with the result. The function may be nil, which is cheaper. OnPublish
+	// must not modify e.Headers, which belongs to the caller.
 	OnPublish(ctx context.Context, e PublishEvent) (headers []Header, done func(Receipt, error))
 }
 
@@ -71,34 +72,36 @@ type HookPublish interface {
 type PublishEvent struct {
 	Topic   string
 	Headers []Header
-	Queued  bool // by Send, which does not wait for the result
+	Queued  bool // the caller used Send, which does not wait for the result
 }
 
-// HookFailure is told of every record that was not published, or perhaps not: the error is that of Publish or Send, or the one that Send's
-// callback gets.
+// HookFailure is called for every record that was not published or whose outcome is unknown. The error is the one
+// returned by Publish or Send, or passed to Send's callback.
 type HookFailure interface {
 	OnFailure(topic string, err error)
 }
 
-// HookReceive is told of every message that the application asked for: by Receive, Fetch, Messages and Jobs, and of the reply to a Request.
+// HookReceive is called for every message that the application obtains from Receive, Fetch, Messages or Jobs, and for
+// the reply to a Request.
 type HookReceive interface {
 	OnReceive(ctx context.Context, e DeliveryEvent)
 }
 
-// HookHandle surrounds every call of a handler by Subscription.Run and Worker.Run.
+// HookHandle wraps every handler call made by [Subscription.Run] and [Worker.Run].
 type HookHandle interface {
-	// OnHandle returns the context that the handler gets, made from ctx, and what is called with the handler's error, which may be nil.
+	// OnHandle returns the handler's context, derived from ctx, and a function to call with the handler's error, which
+	// may be nil.
 	OnHandle(ctx context.Context, e DeliveryEvent) (context.Context, func(error))
 }
 
-// DeliveryEvent describes a message that the application gets.
+// DeliveryEvent describes a message that is delivered to the application.
 type DeliveryEvent struct {
-	Subscription string // empty from a Reader and for replies
+	Subscription string // empty for a Reader and for replies
 	Message      *Message
-	Attempt      int // of a Worker's message, from 1; else 0
+	Attempt      int // starts at 1 for a Worker's message; otherwise 0
 }
 
-// HookBatch is told of every batch that was acknowledged.
+// HookBatch is called for every acknowledged batch.
 type HookBatch interface {
 	OnBatch(e BatchEvent)
 }
@@ -108,14 +111,14 @@ type BatchEvent struct {
 	Topic     string
 	Partition protocol.Partition
 	Records   int
-	Bytes     int // as sent
-	Unpacked  int // the same without compression
-	Attempts  int // how often it was sent
+	Bytes     int // size as sent
+	Unpacked  int // size without compression
+	Attempts  int // how many times the batch was sent
 	Duplicate bool
-	Latency   time.Duration // from sealing to the acknowledgement
+	Latency   time.Duration // time from sealing the batch to its acknowledgement
 }
 
-// HookMessage sees every message just before it is handed out, to whomever.
+// HookMessage is called for every message just before it is delivered, whichever API delivers it.
 type HookMessage interface {
 	OnMessage(subscription string, m *Message)
 }

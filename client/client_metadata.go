@@ -11,18 +11,18 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// Broker is one broker as the client knows it.
+// Broker describes a broker as known to the client.
 type Broker struct {
 	ID        protocol.BrokerID
 	Listen    string
 	Admin     string
-	Alive     bool // as the cluster believes
-	Connected bool // this client, now
+	Alive     bool // the cluster considers the broker alive
+	Connected bool // this client is currently connected to it
 	Zone      string
 	State     protocol.BrokerState // active, drained or leaving
 }
 
-// Brokers lists the brokers of the cluster, at least one, from the newest image the client has.
+// Brokers lists the cluster's brokers from the client's latest metadata. The list is never empty.
 func (c *Client) Brokers() []Broker {
 	image, _ := c.cluster.Image()
 	list := make([]Broker, 0, len(image.Brokers))
@@ -35,8 +35,9 @@ func (c *Client) Brokers() []Broker {
 	return list
 }
 
-// Leader returns the leader of a partition as the client knows it; zero if it does not. Of a topic that the client does not use it asks a broker,
-// for at most a second. Like Brokers it may lag, see HookLeaderChange; a call has the brokers tell what they hold back, for the next one.
+// Leader returns a partition's leader and epoch as known to the client, or zeros if they are unknown. For a topic that
+// the client is not using, it queries a broker and waits up to a second. Like [Client.Brokers], the result may be stale
+// (see [HookLeaderChange]), but each call prompts the brokers to send pending updates in time for the next.
 func (c *Client) Leader(topic string, p protocol.Partition) (protocol.BrokerID, protocol.Epoch) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()

@@ -28,57 +28,61 @@ type config struct {
 	replyTopic     string
 }
 
-// WithCA trusts the certificates of a PEM file, in place of the system's. May be given several times. The files are read for each connection:
-// a program that runs on follows a changed CA.
+// WithCA trusts the certificates in a PEM file instead of the system roots. It may be given more than once. The files
+// are reread for each connection, so a running program picks up a changed CA.
 func WithCA(pemFile string) Option {
 	return func(c *config) { c.caFiles = append(c.caFiles, pemFile) }
 }
 
-// WithClientCertificate presents a certificate, for clusters that ask for one (tls.client_ca): PEM files, which may be the same one and are
-// read for each connection, so that a renewed certificate needs no new client. Connect fails if they cannot be read; later the client goes on
-// with what it read last, and logs a warning.
+// WithClientCertificate sets the certificate to present to clusters that require one (tls.client_ca). The arguments
+// name PEM files and may be the same. The files are reread for each connection, so a renewed certificate does not need
+// a new client. [Connect] fails if they cannot be read. If that happens later, the client logs a warning and keeps the
+// previous certificate.
 func WithClientCertificate(certFile, keyFile string) Option {
 	return func(c *config) { c.certFile, c.keyFile = certFile, keyFile }
 }
 
-// WithTLSConfig sets the TLS configuration; it is cloned. WithCA, WithClientCertificate and WithServerName change the clone.
-// Sessions are then resumed only if it has a ClientSessionCache.
+// WithTLSConfig sets the TLS configuration. The client clones t, and [WithCA], [WithClientCertificate] and
+// [WithServerName] modify the clone. Sessions are resumed only if t has a ClientSessionCache.
 func WithTLSConfig(t *tls.Config) Option { return func(c *config) { c.tls = t } }
 
-// WithServerName is the name expected in every broker's certificate, in place of the host dialled.
+// WithServerName sets the name to expect in every broker's certificate, instead of the host that was dialled.
 func WithServerName(name string) Option { return func(c *config) { c.serverName = name } }
 
-// WithToken sets the credential for clusters that ask for one.
+// WithToken sets the token for clusters that require one.
 func WithToken(token []byte) Option {
 	return func(c *config) { c.token, c.tokenFile, c.tokenFunc = token, "", nil }
 }
 
-// WithTokenFile is WithToken for a token that is replaced while the program runs: the file is read for each connection. White space
-// around the token does not count.
+// WithTokenFile is like [WithToken] but reads the token from a file for each connection, so it can be rotated while the
+// program runs. Leading and trailing white space is ignored.
 func WithTokenFile(file string) Option {
 	return func(c *config) { c.token, c.tokenFile, c.tokenFunc = nil, file, nil }
 }
 
-// WithName names the client in the brokers' logs. Default: the program's name.
+// WithName sets the client's name in the brokers' logs. The default is the program's name.
 func WithName(name string) Option { return func(c *config) { c.name = name } }
 
-// WithHooks adds observers, see the Hook interfaces.
+// WithHooks registers observers; see [Hook].
 func WithHooks(hooks ...Hook) Option {
 	return func(c *config) { c.hooks = append(c.hooks, hooks...) }
 }
 
-// WithLogger sets where the client logs. Default: nowhere, except that stalls (see WithMaxUnacked) go to slog.Default unless there is a HookStall.
+// WithLogger sets the client's logger. By default nothing is logged, except that stalls (see [WithMaxUnacked]) go to
+// [slog.Default] unless a [HookStall] is registered.
 func WithLogger(l *slog.Logger) Option { return func(c *config) { c.log = l } }
 
-// WithWarmConnections sets to how many brokers the client stays connected even if it does not need them
-// now, so that it hears of leader changes and reaches leaders without a detour: at least 2. By default it is one, and a second one while
-// there is a producer or consumer. Any broker passes on what is for another one; consumers, and who has much to send, are connected to
-// their leaders by themselves.
+// WithWarmConnections sets how many brokers the client stays connected to even when idle, so that it learns of leader
+// changes and reaches leaders directly. The value must be at least 2. By default the client keeps one connection, and a
+// second while it has a producer or consumer. Any broker can relay traffic to another, and consumers and busy producers
+// connect to their leaders automatically.
 func WithWarmConnections(n int) Option { return func(c *config) { c.warm, c.warmSet = n, true } }
 
-// WithRequestTimeout bounds each request of Admin, and those that open producers, subscriptions and readers: for contexts without a deadline. It
-// does not bound Publish (see WithDeliveryTimeout) and Receive. Default 0: they wait until their context ends.
+// WithRequestTimeout limits each [Admin] request and each request that opens a producer, subscription or reader. It is
+// intended for contexts without a deadline, and does not apply to Receive or to Publish (see [WithDeliveryTimeout]). By
+// default, requests wait until their context is done.
 func WithRequestTimeout(d time.Duration) Option { return func(c *config) { c.requestTimeout = d } }
 
-// WithReplyTopic sets where this client gets the replies to its requests, see Client.Request. Default DefaultReplyTopic.
+// WithReplyTopic sets the topic on which the client receives replies; see [Client.Request]. The default is
+// [DefaultReplyTopic].
 func WithReplyTopic(name string) Option { return func(c *config) { c.replyTopic = name } }

@@ -9,7 +9,7 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// Start is where reading begins.
+// Start is a position at which to start reading.
 type Start struct {
 	kind  startKind
 	value uint64
@@ -40,22 +40,23 @@ const (
 // fixed reports whether opening waits until every partition's position is fixed.
 func (s Start) fixed() bool { return s.kind == startLatest || s.kind == startOffsets }
 
-// Earliest starts with the oldest record there is.
+// Earliest starts at the oldest available record.
 func Earliest() Start { return Start{kind: startEarliest} }
 
-// Latest starts with the next record to be published.
+// Latest starts at the next record to be published.
 func Latest() Start { return Start{kind: startLatest} }
 
-// AtOffset starts at an offset, the same in every partition.
+// AtOffset starts at the same offset in every partition.
 func AtOffset(o protocol.Offset) Start { return Start{kind: startOffset, value: uint64(o)} }
 
-// AtOffsets starts each partition at its own offset, and one that is not listed with the oldest record there is.
+// AtOffsets starts each partition at its own offset. A partition that is not listed starts at its oldest available
+// record.
 func AtOffsets(each map[protocol.Partition]protocol.Offset) Start {
 	return Start{kind: startOffsets, each: maps.Clone(each)}
 }
 
-// AtTime starts with the first record appended at t or later. If t is in the future, a reader skips the records before it. The position of a
-// subscription is an offset, so it starts at the present end of the log.
+// AtTime starts at the first record appended at or after t. If t is in the future, a reader skips the records appended
+// before t, whereas a subscription, whose position is an offset, starts at the current end of the log.
 func AtTime(t time.Time) Start {
 	return Start{kind: startTime, value: uint64(max(0, t.UnixMilli()))}
 }
@@ -73,7 +74,7 @@ type ConsumeOption interface {
 	WorkerOption
 }
 
-// RunOption configures the Run of a Subscription or a Worker.
+// RunOption configures [Subscription.Run] or [Worker.Run].
 type RunOption interface {
 	SubscribeOption
 	WorkerOption
@@ -116,79 +117,84 @@ type readerOption func(*consumeConfig)
 
 func (o readerOption) applyReader(c *consumeConfig) { o(c) }
 
-// StartAt sets where to begin. Of a subscription it counts only while the subscription is new: after
-// that it begins behind the last acknowledged record. Default Earliest.
+// StartAt sets the start position. For a subscription it applies only when the subscription is created; an existing one
+// resumes after its last acknowledged record. The default is [Earliest].
 func StartAt(s Start) ConsumeOption { return consumeOption(func(c *consumeConfig) { c.start = s }) }
 
-// WithCredit bounds the bytes of batches a broker may send ahead on one partition. Default 1 MiB.
+// WithCredit limits how many bytes a broker may send ahead on one partition. The default is 1 MiB.
 func WithCredit(bytes int) ConsumeOption {
 	return consumeOption(func(c *consumeConfig) { c.credit = bytes })
 }
 
-// OnGap is called when records were removed by retention before they could be delivered. It must not
-// block or call the subscription.
+// OnGap sets a function to call when retention removes records before they are delivered. The function must not block
+// or call the subscription.
 func OnGap(f func(Gap)) ConsumeOption { return consumeOption(func(c *consumeConfig) { c.gap = f }) }
 
-// OnUnreadable is called for records that cannot be read, in place of the error that Receive returns otherwise. It must not block or call the
-// subscription.
+// OnUnreadable sets a function to call for records that cannot be decoded, in which case Receive does not return an
+// error for them. The function must not block or call the subscription.
 func OnUnreadable(f func(*UnreadableError)) ConsumeOption {
 	return consumeOption(func(c *consumeConfig) { c.unreadable = f })
 }
 
-// WithConsumerName names this consumer; names must be unique within a subscription: who joins under the name of another one takes its place, and
-// that one ends with ErrConsumerFenced. A consumer that comes back under its name tends to get its partitions back. Default: random.
+// WithConsumerName sets the consumer's name, which must be unique within the subscription. A consumer that joins under
+// a name already in use replaces the existing one, which fails with [ErrConsumerFenced]. A consumer that rejoins under
+// the same name usually gets its partitions back. The default is a random name.
 func WithConsumerName(name string) SubscribeOption {
 	return subscribeOption(func(c *consumeConfig) { c.consumer = name })
 }
 
-// WithGrace sets how long records that were handed out may still be acknowledged when a partition is
-// given to another consumer, which gets them again otherwise. The partition is given as soon as all are acknowledged. Default 1 s, with Run 5 min.
-// Brokers of releases before this one cap it at 1 s.
+// WithGrace sets how long delivered records may still be acknowledged when their partition is being reassigned. The new
+// consumer receives any that remain unacknowledged. The partition moves as soon as all are acknowledged. The default is
+// 1 second, or 5 minutes with [Subscription.Run]. Older brokers cap it at 1 second.
 func WithGrace(d time.Duration) SubscribeOption {
 	return subscribeOption(func(c *consumeConfig) { c.grace, c.graceSet = d, true })
 }
 
-// WithMaxUnacked bounds the records of one partition that were handed out and not acknowledged; at the
-// bound the partition pauses. Others go on beside a record that is never acknowledged, but nothing behind it is committed; a log line and
-// HookStall tell so. Default 10 000.
+// WithMaxUnacked limits the number of delivered but unacknowledged records per partition. At the limit, the partition
+// pauses. A single record that is never acknowledged does not stop delivery, but nothing after it is committed; the
+// client logs this and calls [HookStall]. The default is 10,000.
 func WithMaxUnacked(records int) SubscribeOption {
 	return subscribeOption(func(c *consumeConfig) { c.maxUnacked = records })
 }
 
-// WithPartitionConcurrency lets Run work on up to n messages of each partition at once. Those with the same key keep their order. Default 1.
+// WithPartitionConcurrency lets [Subscription.Run] handle up to n messages of each partition concurrently. Messages
+// with the same key are still handled in order. The default is 1.
 func WithPartitionConcurrency(n int) SubscribeOption {
 	return subscribeOption(func(c *consumeConfig) { c.concurrency = n })
 }
 
-// WithStopTimeout sets how long handlers may go on when Run is told to stop. Then their contexts end, and they have as long again: Run does not wait any
-// longer and returns ErrHandlerHangs. The messages of such handlers are delivered again, to others. Default 10 s.
+// WithStopTimeout sets how long handlers may continue after Run is asked to stop. Their contexts are then cancelled,
+// and Run waits for the same duration again before it returns [ErrHandlerHangs]. The messages of those handlers are
+// redelivered to other consumers. The default is 10 seconds.
 func WithStopTimeout(d time.Duration) RunOption {
 	return runOption(func(c *consumeConfig) { c.stopping = d })
 }
 
-// OnRebalance is called when partitions come and go, one event at a time. It may Commit, as when a partition is revoked, which then waits for it as
-// long as for an acknowledgement (see WithGrace); it must not Receive from the subscription or close it.
+// OnRebalance sets a function to call, one event at a time, when partitions are assigned or taken away. The function
+// may call Commit, for example when a partition is being revoked; the handover waits for it for up to the grace period
+// (see [WithGrace]). It must not receive from the subscription or close it.
 func OnRebalance(f func(Rebalance)) SubscribeOption {
 	return subscribeOption(func(c *consumeConfig) { c.rebalance = f })
 }
 
-// ReadPartitions limits a reader to some partitions; an empty list is refused. Default: all there are when it opens.
+// ReadPartitions restricts a reader to the given partitions. An empty list is an error. By default a reader reads all
+// partitions that exist when it is opened.
 func ReadPartitions(p ...protocol.Partition) ReaderOption {
 	return readerOption(func(c *consumeConfig) { c.partitions, c.limited = append(c.partitions, p...), true })
 }
 
-// FromReplica reads from one broker's replicas even where it does not lead. They may lag.
+// FromReplica reads from the given broker's replicas, even if it is not their leader. Those replicas may lag.
 func FromReplica(b protocol.BrokerID) ReaderOption {
 	return readerOption(func(c *consumeConfig) { c.replica = b })
 }
 
-// FromViewOf is FromReplica, and also looks the topic up in that broker's metadata; see [Admin.ViewOf]. The broker must answer before
-// the reader opens.
+// FromViewOf is like [FromReplica] but also looks up the topic in that broker's metadata; see [Admin.ViewOf]. The
+// broker must respond before the reader can open.
 func FromViewOf(b protocol.BrokerID) ReaderOption {
 	return readerOption(func(c *consumeConfig) { c.replica, c.view = b, b })
 }
 
-// StopAtEnd ends the reader with io.EOF after the last record there was when it opened.
+// StopAtEnd makes a reader return [io.EOF] after the last record that existed when it was opened.
 func StopAtEnd() ReaderOption { return readerOption(func(c *consumeConfig) { c.stopAtEnd = true }) }
 
 func defaultConsume() consumeConfig {

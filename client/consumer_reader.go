@@ -15,12 +15,13 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// Reader reads a topic without a subscription: nothing is acknowledged or remembered, any number of
-// readers get all records. Each partition's records come in offset order, none twice, through reconnects
-// and leader changes.
+// Reader reads a topic without a subscription. Nothing is acknowledged or stored, and every reader receives every
+// record. Each partition's records arrive in offset order and without duplicates, even across reconnects and leader
+// changes.
 type Reader struct{ s *consumer }
 
-// Reader opens a reader. With StartAt(Latest()) or AtOffsets it returns when every partition's position is fixed.
+// Reader opens a reader. With StartAt(Latest()) or [AtOffsets], it waits until every partition's start position has
+// been determined.
 func (c *Client) Reader(ctx context.Context, topic string, opts ...ReaderOption) (*Reader, error) {
 	cfg := defaultConsume()
 	for _, o := range opts {
@@ -65,39 +66,43 @@ func (c *Client) Reader(ctx context.Context, topic string, opts ...ReaderOption)
 	return r, nil
 }
 
-// Receive returns the next message. With StopAtEnd it returns io.EOF after the last one. An *UnreadableError tells of records that it has passed.
+// Receive returns the next message. With [StopAtEnd], it returns [io.EOF] after the last one. An [*UnreadableError]
+// reports records that were skipped.
 func (r *Reader) Receive(ctx context.Context) (*Message, error) { return r.s.receive(ctx) }
 
-// Messages iterates over Receive. An error is yielded once and ends it, but for an *UnreadableError; io.EOF and Close end it without.
+// Messages returns an iterator that calls Receive. It stops after yielding any error other than an [*UnreadableError].
+// At [io.EOF] or when the reader is closed, it stops without an error.
 func (r *Reader) Messages(ctx context.Context) iter.Seq2[*Message, error] {
 	return messages(ctx, r.s.receive)
 }
 
-// Close ends the reader.
+// Close closes the reader.
 func (r *Reader) Close(ctx context.Context) error {
 	defer r.s.c.unregister(r)
 	return r.s.close(ctx, nil)
 }
 
-// Fetch returns up to most messages: it waits for one, as Receive does, and adds those that are at hand.
+// Fetch waits for one message, like Receive, and returns it with any others that are already buffered, up to a total of
+// most.
 func (r *Reader) Fetch(ctx context.Context, most int) ([]*Message, error) {
 	return r.s.fetch(ctx, most)
 }
 
-// Batch is what one append put into a partition, in the encoding of package protocol/batch: the bytes that the producer sealed
-// and every replica stores. Its checksums have been checked, its records have not been looked at.
+// Batch holds the records of one append to a partition, in the encoding of package [batch]. These are the bytes that
+// the producer sealed and that every replica stores. The checksums have been verified, but the records have not been
+// decoded.
 type Batch struct {
 	Topic     protocol.TopicID
 	Partition protocol.Partition
 	Header    batch.Header
-	Bytes     []byte // the receiver's own
+	Bytes     []byte // owned by the caller
 }
 
-// BatchReader reads a topic as a Reader does, batch by batch: for copies that must be exact. Of each partition a batch comes
-// once, and the first one may begin before the offset that was asked for.
+// BatchReader reads a topic like a [Reader], but a whole batch at a time, for making exact copies. Each batch is
+// delivered once. The first batch of a partition may begin before the requested offset.
 type BatchReader struct{ r *Reader }
 
-// BatchReader opens a reader of batches; see Client.Reader.
+// BatchReader opens a batch reader; see [Client.Reader].
 func (c *Client) BatchReader(ctx context.Context, topic string, opts ...ReaderOption) (*BatchReader, error) {
 	r, err := c.Reader(ctx, topic, opts...)
 	if err != nil {
@@ -106,12 +111,13 @@ func (c *Client) BatchReader(ctx context.Context, topic string, opts ...ReaderOp
 	return &BatchReader{r}, nil
 }
 
-// Receive returns the next batch. With StopAtEnd it returns io.EOF after the last one. Hooks are not told of batches.
+// Receive returns the next batch. With [StopAtEnd], it returns [io.EOF] after the last one. Hooks are not called for
+// batches.
 func (r *BatchReader) Receive(ctx context.Context) (*Batch, error) {
 	return await(ctx, r.r.s, func() (*Batch, error) { return takeBy(r.r.s, (*partitionConsumer).popBatch) })
 }
 
-// Close ends the reader.
+// Close closes the reader.
 func (r *BatchReader) Close(ctx context.Context) error { return r.r.Close(ctx) }
 
 // popBatch returns the next batch as it is. Called with mu held, of a feed whose batches are never unpacked.

@@ -20,15 +20,16 @@ const (
 	runGrace = 5 * time.Minute
 )
 
-// Run hands the subscription's messages to handle until ctx ends, and then returns nil. Partitions are worked on in parallel, each in order, one
-// message at a time (see WithPartitionConcurrency). A message is acknowledged when handle returns nil.
+// Run passes the subscription's messages to handle until ctx is done, and then returns nil. Partitions are processed in
+// parallel, each in order and one message at a time (see [WithPartitionConcurrency]). A message is acknowledged when
+// handle returns nil.
 //
-// If handle returns an error, Run ends with it, and the message will be delivered again: whoever wants to try again at once does so within handle.
-// When a partition is to go to another consumer, that one waits for the handlers that are at work on it, at most 5 min (see WithGrace). Then, or when
-// the partition is lost, their contexts end, and what they return does not count.
+// If handle returns an error, Run returns that error and the message will be redelivered. To retry immediately, do so
+// inside handle. When a partition is reassigned, its new consumer waits up to 5 minutes for the running handlers (see
+// [WithGrace]). After that, or if the partition is lost, their contexts are cancelled and their results are ignored.
 //
-// When Run is told to stop, it finishes what it was handed out, for which it has 10 s (see WithStopTimeout). Then everything that was acknowledged is
-// committed and the subscription is closed.
+// When ctx is done, Run allows 10 seconds to finish the messages that it has received (see [WithStopTimeout]). It then
+// commits the acknowledgements and closes the subscription.
 func (s *Subscription) Run(ctx context.Context, handle func(context.Context, *Message) error) error {
 	working, abandon := context.WithCancel(context.WithoutCancel(ctx))
 	defer abandon()

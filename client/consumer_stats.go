@@ -9,24 +9,24 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// SubscriptionStats is where a subscription's consumer stands.
+// SubscriptionStats describes the current state of a subscription's consumer.
 type SubscriptionStats struct {
-	Partitions []PartitionStats // those that it has, in order
-	Err        error            // why it cannot join a broker at the moment; nil: it has
+	Partitions []PartitionStats // the assigned partitions, in order
+	Err        error            // why the consumer currently cannot join a broker; nil if it has joined
 }
 
-// PartitionStats is where a consumer stands on one partition.
+// PartitionStats describes a consumer's progress on one partition.
 type PartitionStats struct {
 	Partition protocol.Partition
-	Position  protocol.Offset // of the next record to be handed out
-	Committed protocol.Offset // where another consumer would go on
-	Unacked   int             // records handed out and not acknowledged
-	Oldest    protocol.Offset // the first of them, at which the commits stand; Position if there is none
-	Paused    bool            // until some of them are acknowledged, see WithMaxUnacked
-	Err       error           // why no records come at the moment; nil: a broker sends what there is
+	Position  protocol.Offset // offset of the next record to deliver
+	Committed protocol.Offset // offset at which another consumer would resume
+	Unacked   int             // records delivered but not acknowledged
+	Oldest    protocol.Offset // first unacknowledged offset, which holds back commits; Position if none
+	Paused    bool            // delivery is waiting for acknowledgements; see WithMaxUnacked
+	Err       error           // why no records are arriving; nil if the stream is healthy
 }
 
-// Stats tells where the consumer stands. It asks no broker; for how far it is behind see Admin.Lag.
+// Stats returns the consumer's current state without contacting a broker. To see how far it is behind, use [Admin.Lag].
 func (s *Subscription) Stats() SubscriptionStats {
 	s.s.mu.Lock()
 	defer s.s.mu.Unlock()
@@ -49,12 +49,13 @@ func (f *partitionConsumer) stats() PartitionStats {
 	}
 }
 
-// Unopened returns the partitions whose records cannot come at the moment, for want of a stream: those of the consumer's share, and those of a broker
-// that has not told it its share. Each has the reason, or nil while no attempt has failed. They are tried again and again. It asks no broker.
+// Unopened returns the partitions that have no open stream: those assigned to this consumer, and those whose leader has
+// not yet sent its assignment. Each maps to the last error, or to nil if no attempt has failed yet. The consumer keeps
+// retrying them. Unopened does not contact a broker.
 func (s *Subscription) Unopened() map[protocol.Partition]error { return s.s.unopened() }
 
-// Unopened returns the partitions whose records cannot come at the moment, for want of a stream. Each has the reason, or nil while no attempt has
-// failed. They are tried again and again. It asks no broker.
+// Unopened returns the partitions that have no open stream. Each maps to the last error, or to nil if no attempt has
+// failed yet. The reader keeps retrying them. Unopened does not contact a broker.
 func (r *Reader) Unopened() map[protocol.Partition]error { return r.s.unopened() }
 
 func (s *consumer) unopened() map[protocol.Partition]error {
@@ -79,9 +80,10 @@ func (s *consumer) unopened() map[protocol.Partition]error {
 // stallCheck is how often a subscription looks for records that are held up, and so how long they are before somebody is told, at least.
 const stallCheck = 10 * time.Second
 
-// StallEvent tells that a partition waits for the application: since the last look the record at Oldest was not acknowledged, though as many
-// others were handed out as WithMaxUnacked allows. Either all of them wait, and the partition has paused; or only some do, and a consumer that
-// takes over will be given everything from Oldest on again.
+// StallEvent reports that a partition is blocked by the application. The record at Oldest has remained unacknowledged
+// since the previous check, although as many records have been delivered as [WithMaxUnacked] allows. If all of them are
+// unacknowledged, the partition has paused. Otherwise delivery continues, but a consumer that takes over will receive
+// everything from Oldest again.
 type StallEvent struct {
 	Topic        string
 	Subscription string

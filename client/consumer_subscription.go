@@ -13,23 +13,23 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// RebalanceKind says what happened to a partition.
+// RebalanceKind identifies what happened to a partition.
 type RebalanceKind uint8
 
 // The kinds of rebalance events.
 const (
-	// Assigned: this consumer is the active one; records follow.
+	// Assigned means that this consumer is now the active one, and records will follow.
 	Assigned RebalanceKind = 1
-	// Revoking: no more records will be handed out; those that were may be acknowledged within Grace.
+	// Revoking means that no more records will be delivered. Those already delivered may be acknowledged within Grace.
 	Revoking RebalanceKind = 2
-	// Released: the partition was given back in order; acknowledgements from now on are dropped.
+	// Released means that the partition was handed back cleanly. Later acknowledgements are dropped.
 	Released RebalanceKind = 3
-	// Lost: the partition was taken; acknowledgements from now on are dropped, and those that were not
-	// committed yet may be lost, so that another consumer receives these records again.
+	// Lost means that the partition was taken away. Later acknowledgements are dropped, and uncommitted ones may be
+	// lost, in which case another consumer receives those records again.
 	Lost RebalanceKind = 4
-	// Resumed: this consumer goes on after its stream was lost, or its partition's leader. What it was handed out may
-	// still be acknowledged. An Activation that is more than one above the last says that another consumer may have had the
-	// partition in between, and may have been handed some of the same records.
+	// Resumed means that this consumer continues after losing its stream or the partition's leader. Records already
+	// delivered may still be acknowledged. If Activation has increased by more than one, another consumer may have had
+	// the partition in between and received some of the same records.
 	Resumed RebalanceKind = 5
 )
 
@@ -50,35 +50,35 @@ func (k RebalanceKind) String() string {
 	return fmt.Sprintf("rebalance(%d)", uint8(k))
 }
 
-// Rebalance is told to OnRebalance.
+// Rebalance is the event passed to the [OnRebalance] callback.
 type Rebalance struct {
 	Kind       RebalanceKind
 	Partition  protocol.Partition
 	Activation protocol.Activation
-	From       protocol.Offset // Assigned, Resumed: the next record's offset
-	Grace      time.Duration   // Revoking
-	Unacked    int             // records handed out and not acknowledged
+	From       protocol.Offset // offset of the next record; set for Assigned and Resumed
+	Grace      time.Duration   // set for Revoking
+	Unacked    int             // records delivered but not acknowledged
 }
 
-// Gap is told to OnGap: records From to To-1 are gone by retention.
+// Gap is the event passed to the [OnGap] callback. Retention has removed the records at offsets From to To-1.
 type Gap struct {
 	Partition protocol.Partition
 	From, To  protocol.Offset
 }
 
-// Subscription is one consumer of a durable subscription. All its methods may be called from any
-// goroutine; messages of one partition are in order for one that receives alone.
+// Subscription is one consumer of a durable subscription. It is safe for concurrent use by multiple goroutines, but a
+// partition's messages are seen in order only if a single goroutine receives them.
 //
-// Each partition is handed out to one consumer of the subscription at a time, in offset order, beginning
-// behind the last committed acknowledgement. What a consumer was given and did not get committed before
-// it lost the partition, another one is given again (at least once). A consumer that merely loses a
-// connection, or whose broker dies, goes on where it was: it is not given a record twice.
+// Each partition is delivered to one consumer at a time, in offset order, starting after the last committed
+// acknowledgement. Delivery is at least once: if a consumer loses a partition, its uncommitted records are redelivered
+// to the next consumer. A consumer that merely loses a connection or a broker resumes where it was and receives no
+// duplicates.
 type Subscription struct{ s *consumer }
 
-// Subscribe joins a subscription, and creates it if it is new. With StartAt(Latest()) or AtOffsets it
-// returns when every partition's position is fixed: what is published after that is delivered. Otherwise it
-// returns at once and joins in the background. Partitions that are added to the topic later begin with their
-// first record.
+// Subscribe joins a subscription, creating it if necessary. With StartAt(Latest()) or [AtOffsets], it waits until every
+// partition's start position has been determined, so records published after it returns are delivered. Otherwise it
+// returns immediately and joins in the background. Partitions added to the topic later are read from their first
+// record.
 func (c *Client) Subscribe(
 	ctx context.Context, topic, subscription string, opts ...SubscribeOption,
 ) (*Subscription, error) {
@@ -144,20 +144,21 @@ func (c *Client) checkStartOffsets(ctx context.Context, topic, subscription stri
 	return err
 }
 
-// Receive returns the next message, taking partitions in turn batch by batch. It waits until there is
-// one, ctx ends, the subscription is closed (ErrClosed) or cannot go on (for example ErrTopicNotFound).
-// An *UnreadableError tells of records that it has passed: the next call goes on behind them. The message's bytes may be kept; they share memory
-// with their batch.
+// Receive returns the next message, rotating among the partitions batch by batch. It blocks until a message is
+// available, ctx is done, the subscription is closed ([ErrClosed]), or it fails permanently (for example with
+// [ErrTopicNotFound]). An [*UnreadableError] reports records that were skipped, and the next call continues after them.
+// The caller may retain the message's bytes, which share memory with their batch.
 func (s *Subscription) Receive(ctx context.Context) (*Message, error) { return s.s.receive(ctx) }
 
-// Messages iterates over Receive. An error is yielded once and ends it, but for an *UnreadableError; Close ends it without one.
+// Messages returns an iterator that calls Receive. It stops after yielding any error other than an [*UnreadableError].
+// When the subscription is closed, it stops without an error.
 func (s *Subscription) Messages(ctx context.Context) iter.Seq2[*Message, error] {
 	return messages(ctx, s.s.receive)
 }
 
-// Ack acknowledges messages, in any order: what gets committed, soon after, is the end of the contiguous
-// acknowledged prefix of each partition. Messages of a partition that was lost or released since they
-// were handed out are ignored, OnRebalance has told so. Ack does not wait; see Commit.
+// Ack acknowledges messages, which may be given in any order. Shortly afterwards, each partition's contiguous prefix of
+// acknowledged messages is committed. Ack ignores messages whose partition has been lost or released since they were
+// delivered, as reported to [OnRebalance]. It does not wait for the commit; see [Subscription.Commit].
 func (s *Subscription) Ack(messages ...*Message) error {
 	s.s.mu.Lock()
 	defer s.s.mu.Unlock()
@@ -182,15 +183,16 @@ func (s *Subscription) Ack(messages ...*Message) error {
 	return nil
 }
 
-// Assigned lists the partitions that this consumer is the active one of, and that are connected.
+// Assigned lists the partitions for which this consumer is active and connected.
 func (s *Subscription) Assigned() []protocol.Partition { return s.s.assigned() }
 
 // Consumer returns the consumer's name.
 func (s *Subscription) Consumer() string { return s.s.cfg.consumer }
 
-// Close stops handing out, commits what was acknowledged until ctx ends, gives the partitions back so
-// that others get them at once, and leaves no goroutine. A ctx that has ended leaves it a second for that. It returns the commit's error. Another call waits for
-// the first, and ends its commit when its own ctx ends.
+// Close stops delivery, commits the acknowledgements, releases the partitions so that other consumers get them
+// immediately, and waits for the subscription's goroutines to exit. It waits for the commit until ctx is done, but
+// allows at least one second, and returns the commit's error. A concurrent call waits for the first one, and aborts its
+// commit when its own ctx is done.
 func (s *Subscription) Close(ctx context.Context) error {
 	ctx, cancel := closeContext(ctx)
 	defer cancel()
@@ -198,7 +200,8 @@ func (s *Subscription) Close(ctx context.Context) error {
 	return s.s.close(ctx, s.Commit)
 }
 
-// Fetch returns up to most messages: it waits for one, as Receive does, and adds those that are at hand.
+// Fetch waits for one message, like Receive, and returns it with any others that are already buffered, up to a total of
+// most.
 func (s *Subscription) Fetch(ctx context.Context, most int) ([]*Message, error) {
 	return s.s.fetch(ctx, most)
 }
@@ -216,10 +219,9 @@ type commitTarget struct {
 	to protocol.Offset
 }
 
-// Commit waits until everything acknowledged before the call, and contiguous, is committed on a majority.
-// It returns ErrPartitionLost if some of it can not be any more, because the partition went to another
-// consumer first. It does so when the rest is committed, and tells each loss once, also one from before the
-// call.
+// Commit waits until the contiguous acknowledgements made before the call are committed on a majority of replicas. If
+// some can no longer be committed because their partition moved to another consumer, it returns [ErrPartitionLost] once
+// the rest are committed. Each loss is reported once, including losses from before the call.
 func (s *Subscription) Commit(ctx context.Context) error {
 	c := s.s.beginCommit()
 	for {

@@ -8,74 +8,79 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// Outcome says what a failed publish means for the log.
+// Outcome indicates whether the record of a failed publish may be in the log.
 type Outcome = protocol.Outcome
 
-// The outcomes of a publish that did not succeed.
+// The outcomes of a failed publish.
 const (
-	NotAppended = protocol.NotAppended // the record is definitely not in the log and will not get there
-	Unknown     = protocol.Unknown     // the record may be in the log, or may still get there
+	NotAppended = protocol.NotAppended // the record is not in the log and never will be
+	Unknown     = protocol.Unknown     // the record may be in the log, or may be appended later
 )
 
-// Errors for errors.Is. The second group are codes of the protocol: what comes from a broker is a
-// *protocol.Error with the broker's own words.
+// Errors to test for with [errors.Is]. Those in the second group match protocol error codes: the error from a broker is
+// a [*protocol.Error] that carries the broker's message.
 var (
-	// ErrClosed: the client, producer, subscription or reader was closed.
+	// ErrClosed means that the client, producer, subscription or reader is closed.
 	ErrClosed = errors.New("trunkline: closed")
-	// ErrNoBroker: no broker of the cluster can be reached.
+	// ErrNoBroker means that no broker is reachable.
 	ErrNoBroker = cluster.ErrNoBroker
-	// ErrPartitionLost: another consumer has, or may have, the partition now.
+	// ErrPartitionLost means that another consumer has, or may have, taken over the partition.
 	ErrPartitionLost = errors.New("trunkline: partition lost to another consumer")
-	// ErrJobLost: the lease of a message has ended while a handler was at work on it. Another worker may have it now.
+	// ErrJobLost means that a message's lease expired while its handler was running. Another worker may have the
+	// message now.
 	ErrJobLost = errors.New("trunkline: message lost to another worker")
-	// ErrHandlerHangs: Run was told to stop and returned, though a handler has not. See WithStopTimeout.
+	// ErrHandlerHangs means that Run returned while a handler was still running; see [WithStopTimeout].
 	ErrHandlerHangs = errors.New("trunkline: a handler does not return")
-	// ErrBusy: the partition takes records more slowly than they come, and the buffer before it has been full for too long.
-	// The record was not appended: send it later, or not at all. See WithMaxBlock.
+	// ErrBusy means that records arrive faster than the partition accepts them, and its buffer has been full for too
+	// long. The record was not appended, so the caller may retry later or drop it. See [WithMaxBlock].
 	ErrBusy = errors.New("trunkline: busy")
-	// ErrNoReplyAddress: the message was published by something else than Client.Request, so nobody waits for a reply.
+	// ErrNoReplyAddress means that the message was not published by [Client.Request], so no client is waiting for a
+	// reply.
 	ErrNoReplyAddress = errors.New("trunkline: the message does not say where a reply should go")
-	// ErrReplicaNotReady: a broker answers, and its replica of the partition is starting, or cannot start. See ReplicaState.
+	// ErrReplicaNotReady means that the broker responded, but its replica is starting or cannot start; see
+	// [ReplicaState].
 	ErrReplicaNotReady = errors.New("trunkline: the broker's replica is not ready")
-	// ErrPoisoned: a named producer can not say any more what a partition holds; open it again.
+	// ErrPoisoned means that a named producer no longer knows which of its records a partition holds. The producer must
+	// be reopened.
 	ErrPoisoned = errors.New("trunkline: producer cannot go on with this partition, open it again")
 
-	// ErrFenced: a newer process opened the same named producer.
+	// ErrFenced means that a newer process has opened the same named producer.
 	ErrFenced error = protocol.ErrProducerFenced
-	// ErrConsumerFenced: another process has joined the subscription under this consumer's name.
+	// ErrConsumerFenced means that another process has joined the subscription under this consumer's name.
 	ErrConsumerFenced error = protocol.ErrConsumerFenced
-	// ErrTopicNotFound: no topic of that name, or it was deleted (and perhaps created again).
+	// ErrTopicNotFound means that the topic does not exist or was deleted, even if it has since been re-created.
 	ErrTopicNotFound error = protocol.ErrTopicNotFound
-	// ErrTopicExists: CreateTopic met a topic of that name.
+	// ErrTopicExists means that [Admin.CreateTopic] found an existing topic with the same name.
 	ErrTopicExists error = protocol.ErrTopicExists
-	// ErrPartitionUnknown: the topic does not have that partition.
+	// ErrPartitionUnknown means that the topic has no such partition.
 	ErrPartitionUnknown error = protocol.ErrPartitionUnknown
-	// ErrRecordTooLarge: the record exceeds what the cluster accepts, or has no room in the largest batch.
+	// ErrRecordTooLarge means that the record exceeds the cluster's limit or does not fit in the largest batch.
 	ErrRecordTooLarge error = protocol.ErrRecordTooLarge
-	// ErrOffsetOutOfRange: a reader was asked to begin outside the log.
+	// ErrOffsetOutOfRange means that a reader's start position is outside the log.
 	ErrOffsetOutOfRange error = protocol.ErrOffsetOutOfRange
-	// ErrForbidden: the client's identity has no right to it; the message says what it may do.
+	// ErrForbidden means that the client's identity lacks permission. The message lists what it may do.
 	ErrForbidden error = protocol.ErrForbidden
-	// ErrUnauthorized: the token is missing or wrong.
+	// ErrUnauthorized means that the token is missing or invalid.
 	ErrUnauthorized error = protocol.ErrUnauthorized
-	// ErrNotFound: no such subscription, broker or other named thing.
+	// ErrNotFound means that the subscription, broker or other named object does not exist.
 	ErrNotFound error = protocol.ErrNotFound
-	// ErrLimitExceeded: as many topics, subscriptions or consumers of one exist as may; the message names them.
+	// ErrLimitExceeded means that the maximum number of topics, subscriptions or consumers of a subscription has been
+	// reached. The message names them.
 	ErrLimitExceeded error = &protocol.Error{Code: protocol.CodeLimitExceeded}
-	// ErrUnsupported: the cluster cannot do this yet; the message says what is missing.
+	// ErrUnsupported means that the cluster does not support the operation yet. The message says what is missing.
 	ErrUnsupported error = &protocol.Error{Code: protocol.CodeUnsupported}
-	// ErrInUse: a subscription that has consumers cannot be moved or deleted.
+	// ErrInUse means that a subscription cannot be moved or deleted because it has consumers.
 	ErrInUse error = &protocol.Error{Code: protocol.CodeInUse}
-	// ErrInvalidName: a name of a topic, subscription, producer or consumer is not allowed.
+	// ErrInvalidName means that the name of a topic, subscription, producer or consumer is invalid.
 	ErrInvalidName error = &protocol.Error{Code: protocol.CodeInvalidName}
 )
 
-// PublishError is the error of every publish that was not committed.
+// PublishError is the error returned for every failed publish.
 type PublishError struct {
 	Outcome   Outcome
 	Topic     string
 	Partition protocol.Partition
-	Err       error // why; holds the context's error when that ended the wait
+	Err       error // the cause; wraps the context's error if that ended the wait
 }
 
 // Error implements error.
@@ -87,15 +92,15 @@ func (e *PublishError) Error() string {
 	return fmt.Sprintf("trunkline: publish to %s/%d: %s: %v", e.Topic, e.Partition, what, e.Err)
 }
 
-// Unwrap returns the reason.
+// Unwrap returns the underlying error.
 func (e *PublishError) Unwrap() error { return e.Err }
 
-// UnreadableError tells of records that were published damaged: their checksum is right, and their contents make no sense. The receiver has
-// passed them, and goes on with what follows.
+// UnreadableError reports records that were malformed when they were published: their checksum is valid, but they
+// cannot be decoded. The receiver skips them and continues.
 type UnreadableError struct {
 	Topic     string
 	Partition protocol.Partition
-	From, To  protocol.Offset // the records From to To-1
+	From, To  protocol.Offset // the records at offsets From to To-1
 	Producer  protocol.ProducerID
 	Err       error
 }
@@ -105,5 +110,5 @@ func (e *UnreadableError) Error() string {
 	return fmt.Sprintf("trunkline: topic %q partition %d, records %d to %d of producer %s: %v", e.Topic, e.Partition, e.From, e.To-1, e.Producer, e.Err)
 }
 
-// Unwrap returns the reason.
+// Unwrap returns the underlying error.
 func (e *UnreadableError) Unwrap() error { return e.Err }

@@ -15,8 +15,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// Producer publishes to one topic. All its methods may be called from any goroutine; records that one
-// goroutine publishes to one partition keep their order.
+// Producer publishes to one topic. It is safe for concurrent use by multiple goroutines. Records that one goroutine
+// publishes to one partition keep their order.
 type Producer struct {
 	c          *Client
 	topic      string
@@ -41,12 +41,12 @@ type Producer struct {
 	closed chan struct{} // not nil once Close has begun; closed when it is done
 }
 
-// Producer opens a producer. With WithProducerName it takes over the name: the producer that had it
-// before fails with ErrFenced from its next publish on, and the sequence of every partition continues
-// where it was. That needs every partition's leader, so the call waits for all of them.
+// Producer opens a producer. With [WithProducerName], it takes over the name: the previous producer's next publish
+// fails with [ErrFenced], and each partition's sequence continues where it left off. In that case the call waits for
+// the leader of every partition.
 //
-// The producer belongs to the topic as it is now: if the topic is deleted, it fails with
-// ErrTopicNotFound even when another topic gets the name.
+// The producer is bound to the topic that exists now. If the topic is deleted, the producer fails with
+// [ErrTopicNotFound], even if the name is reused.
 func (c *Client) Producer(ctx context.Context, topic string, opts ...ProducerOption) (*Producer, error) {
 	cfg := producerConfig{
 		linger: time.Millisecond, batchBytes: 256 << 10, maxInFlight: 16, bufferBytes: 8 << 20,
@@ -191,10 +191,10 @@ func (p *Producer) failure(l *partitionProducer, err error) error {
 	return err
 }
 
-// Publish publishes one record and waits for its result. It retries through every failure that may
-// pass, under the same place in the sequence, until ctx ends. An error is a *PublishError: with
-// NotAppended the record is not in the log and never will be; with Unknown it may be, or may still get
-// there, since its place is taken and the producer goes on trying (see WithDeliveryTimeout).
+// Publish publishes one record and waits for the result. It retries transient failures with the same sequence number
+// until ctx is done. Any error is a [*PublishError]. If its outcome is [NotAppended], the record is not in the log and
+// never will be. If it is [Unknown], the record may be in the log or may be appended later, because it has a sequence
+// number and the producer keeps retrying (see [WithDeliveryTimeout]).
 func (p *Producer) Publish(ctx context.Context, r Record) (Receipt, error) {
 	told := p.c.hooks.publishing(ctx, p.topic, &r, false)
 	receipt, err := p.publish(ctx, r)
@@ -222,13 +222,14 @@ func (p *Producer) publish(ctx context.Context, r Record) (Receipt, error) {
 	return l.receipt(&c.item)
 }
 
-// Send queues a record and returns; at the buffer bound it waits for room until ctx ends. If it returns
-// nil, done (which may be nil) is called once with the result, as from Publish. If it returns an error,
-// a *PublishError, nothing was queued and done is not called.
+// Send queues a record and returns without waiting for the result. If the buffer is full, it blocks until there is
+// space or ctx is done. If Send returns nil, it calls done, which may be nil, exactly once with the result that
+// [Producer.Publish] would return. Otherwise the error is a [*PublishError], nothing was queued, and done is not
+// called.
 //
-// Results of one partition come in the order of Send, one at a time. Only when a record's own ctx ends
-// does its result come at that moment, whatever those before it wait for. done is called from the
-// producer's goroutines: it must not block, which includes Publish, Flush, Close, and Send at the bound.
+// A partition's results are reported one at a time, in the order of the calls to Send. The exception is a record whose
+// ctx is done, which is reported immediately. The callback runs on the producer's goroutines and must not block. In
+// particular, it must not call Publish, Flush or Close, or Send when the buffer is full.
 func (p *Producer) Send(ctx context.Context, r Record, done func(Receipt, error)) error {
 	c := pendingRecordPool.Get().(*pendingRecord)
 	c.done, c.hookDone = done, p.c.hooks.publishing(ctx, p.topic, &r, true)
@@ -382,9 +383,9 @@ func (p *Producer) choose(r Record, n int) (int, error) {
 	return p.sticky.next(len(r.Value), n), nil
 }
 
-// Flush sends what lingers and waits until every record given to Send or Publish before is settled: its
-// result was handed out and nothing of it is in flight any more. The results themselves go to their callers; those that failed and were sent
-// without a callback are an error here, told once.
+// Flush sends lingering records immediately and waits until every record passed to Send or Publish before the call has
+// its result reported and is no longer in flight. Results go to their own callers. Flush returns an error for failed
+// records that were sent without a callback, and reports each such failure once.
 func (p *Producer) Flush(ctx context.Context) error {
 	parts := *p.partitions.Load()
 	waits := make([]<-chan struct{}, 0, len(parts))
@@ -404,10 +405,12 @@ func (p *Producer) Flush(ctx context.Context) error {
 	return p.unreported.take()
 }
 
-// Close refuses new records, flushes until ctx ends (but for a second, if that has to be, when it has ended already), and closes the producer. Records that are left fail
-// with ErrClosed: NotAppended if they were never sent, else Unknown. All results have been handed out
-// when it returns. It returns the flush's error, and must not be called from a completion. Another call waits
-// for the first, and ends its flush when its own ctx ends.
+// Close rejects new records, flushes, and closes the producer. It waits for the flush until ctx is done, but allows at
+// least one second, and returns the flush's error. Any remaining records fail with [ErrClosed], with the outcome
+// [NotAppended] if they were never sent and [Unknown] otherwise. All results have been reported when Close returns.
+//
+// Close must not be called from a Send callback. A concurrent call waits for the first one, and aborts its flush when
+// its own ctx is done.
 func (p *Producer) Close(ctx context.Context) error {
 	ctx, cancel := closeContext(ctx)
 	defer cancel()
@@ -436,9 +439,9 @@ func (p *Producer) Close(ctx context.Context) error {
 	return errors.Join(err, p.unreported.take())
 }
 
-// NextSequence returns the sequence that the next record of a partition will get: how many records this
-// producer, and with a name its predecessors, put there. Of an anonymous producer it counts from its
-// opening.
+// NextSequence returns the sequence number of the next record on a partition. This is the number of records that the
+// producer and any predecessors with the same name have published there. An anonymous producer counts from when it was
+// opened.
 func (p *Producer) NextSequence(partition protocol.Partition) protocol.Sequence {
 	parts := *p.partitions.Load()
 	if int64(partition) >= int64(len(parts)) {
@@ -447,11 +450,11 @@ func (p *Producer) NextSequence(partition protocol.Partition) protocol.Sequence 
 	return parts[partition].nextSequence()
 }
 
-// ID returns the identity that the producer's records carry. An anonymous producer may have another one
-// on a partition that forgot it.
+// ID returns the identity that the producer's records carry. An anonymous producer may use a different one on a
+// partition that has expired its state.
 func (p *Producer) ID() (protocol.ProducerID, protocol.ProducerEpoch) { return p.id, p.epoch }
 
-// Partitions returns how many partitions the topic has for this producer now.
+// Partitions returns the topic's partition count as currently known to the producer.
 func (p *Producer) Partitions() int { return len(*p.partitions.Load()) }
 
 // denialTTL is how long a producer that has no right to publish refuses records by itself, before a broker is asked again: it may have got one.
@@ -529,8 +532,8 @@ func (p *Producer) failed(partition protocol.Partition, err error) {
 	}
 }
 
-// Publish publishes one record to a topic and waits for its result, as Producer.Publish does, by a producer that the client keeps for the topic.
-// A topic that was deleted and created again is found again.
+// Publish publishes one record to a topic and waits for the result, like [Producer.Publish], using a producer that the
+// client keeps for that topic. If the topic has been deleted and re-created, the record goes to the new topic.
 func (c *Client) Publish(ctx context.Context, topic string, r Record) (Receipt, error) {
 	for first := true; ; first = false {
 		p, err := c.producerOf(ctx, topic)
@@ -586,16 +589,16 @@ func (c *Client) dropProducer(ctx context.Context, topic string, p *Producer) {
 	}
 }
 
-// PublishResult is what became of one record: a receipt, or a *PublishError.
+// PublishResult is the result for one record: either a receipt or a [*PublishError].
 type PublishResult struct {
 	Receipt
 	Err error
 }
 
-// PublishResults are the results of several records, in their order.
+// PublishResults holds the results for several records, in the same order as the records.
 type PublishResults []PublishResult
 
-// FirstErr returns the error of the first record that failed, nil if none did.
+// FirstErr returns the error of the first record that failed, or nil if all succeeded.
 func (r PublishResults) FirstErr() error {
 	for i := range r {
 		if r[i].Err != nil {
@@ -605,7 +608,8 @@ func (r PublishResults) FirstErr() error {
 	return nil
 }
 
-// PublishAll publishes records, as many at a time as the buffer takes, and waits for all results. Some may fail while others are committed.
+// PublishAll publishes records, as many at a time as fit in the buffer, and waits for all results. Some records may
+// fail while others are committed.
 func (p *Producer) PublishAll(ctx context.Context, records ...Record) PublishResults {
 	results := make(PublishResults, len(records))
 	var wg sync.WaitGroup

@@ -5,15 +5,15 @@ import (
 	"github.com/trunkline/trunkline/protocol/frame"
 )
 
-// Compression is how a producer compresses its batches. Brokers keep batches as they are.
+// Compression selects how a producer compresses its batches. Brokers store batches as they receive them.
 type Compression uint8
 
-// The compressions.
+// The compression modes.
 const (
 	NoCompression Compression = 0
 	Zstd          Compression = 1
 	S2            Compression = 2
-	// AutoCompression packs batches with S2 while that makes them smaller.
+	// AutoCompression uses S2 as long as it makes batches smaller.
 	AutoCompression Compression = 255
 )
 

@@ -24,51 +24,57 @@ type producerConfig struct {
 	deliveryTimeout time.Duration
 }
 
-// WithProducerName makes the producer a named one: it fences the producer that had the name before and
-// continues its sequence. Names follow the rules of topic names.
+// WithProducerName makes the producer a named producer, which fences the previous producer with that name and continues
+// its sequence. Names follow the same rules as topic names.
 //
-// Give a name to a job, not to each of its runs: a partition remembers 10 000 names. When more come, it forgets those that were not used
-// for a day, and their sequences begin at 0 again.
+// Use one name per task rather than one per run. A partition remembers 10,000 names. Beyond that, it forgets names that
+// have been unused for a day, and their sequences restart at 0.
 func WithProducerName(name string) ProducerOption { return func(c *producerConfig) { c.name = name } }
 
-// WithLinger sets how long a record given to Send may wait for company in its batch while another batch of
-// its partition is owed an answer. Publish never waits, and a full batch goes out at once. Default 1 ms; 0 sends
-// as soon as a batch may be in flight.
+// WithLinger sets how long Send waits to fill a batch while an earlier batch for the same partition is unacknowledged.
+// Publish never lingers, and a full batch is sent immediately. The default is 1 ms. With 0, a batch is sent as soon as
+// the in-flight limit allows.
 func WithLinger(d time.Duration) ProducerOption { return func(c *producerConfig) { c.linger = d } }
 
-// WithBatchBytes bounds a batch before compression. Default 256 KiB, and less under a quota; a larger record goes alone.
+// WithBatchBytes limits the size of a batch before compression. A larger record is sent in a batch of its own. The
+// default is 256 KiB, and a quota may lower it.
 func WithBatchBytes(n int) ProducerOption { return func(c *producerConfig) { c.batchBytes = n } }
 
-// WithCompression sets how batches are compressed. Default AutoCompression.
+// WithCompression sets how batches are compressed. The default is [AutoCompression].
 func WithCompression(k Compression) ProducerOption {
 	return func(c *producerConfig) { c.compression = k }
 }
 
-// WithPartitioner replaces the default: by hash of the key, in turn without a key.
+// WithPartitioner replaces the default partitioner, which hashes the key and rotates records without a key among the
+// partitions.
 func WithPartitioner(p Partitioner) ProducerOption {
 	return func(c *producerConfig) { c.partitioner = p }
 }
 
-// WithMaxInFlight bounds the unacknowledged batches of a partition, 1 to 64. Default 16.
+// WithMaxInFlight limits the number of unacknowledged batches per partition. The range is 1 to 64, and the default is
+// 16.
 func WithMaxInFlight(n int) ProducerOption { return func(c *producerConfig) { c.maxInFlight = n } }
 
-// WithBufferBytes bounds the records without a result of one partition. At the bound Publish and Send
-// wait. It counts per partition so that one without a leader does not block the others. Default 8 MiB.
+// WithBufferBytes limits the total size of the records awaiting a result on one partition. At the limit, Publish and
+// Send block. The limit is per partition so that one without a leader does not block the others. The default is 8 MiB.
 func WithBufferBytes(n int) ProducerOption { return func(c *producerConfig) { c.bufferBytes = n } }
 
-// WithMaxBlock bounds how long Publish and Send wait for room in the buffer; then the record is NotAppended, with ErrBusy. Whoever
-// has more to send than the cluster takes should set it: records that waited until their deadline are of no use to anybody, and
-// keep newer ones from being sent in time. Negative: they do not wait. Default 0: they wait until their context ends.
+// WithMaxBlock limits how long Publish and Send wait for buffer space. After that, the record fails with [ErrBusy] and
+// the outcome [NotAppended]. If d is negative, they do not wait. By default they wait until their context is done.
+//
+// Set it if the application may produce faster than the cluster accepts. Records that wait until their deadline are
+// useless and keep newer ones from being sent in time.
 func WithMaxBlock(d time.Duration) ProducerOption { return func(c *producerConfig) { c.maxBlock = d } }
 
-// WithHeaderRoom lets records exceed the cluster's record limit by 2 KiB, which brokers tolerate. It is for programs that copy or restore
-// records: a dead letter is larger than the original by the headers that the broker added.
+// WithHeaderRoom lets records exceed the cluster's record size limit by 2 KiB, which brokers tolerate. It is intended
+// for programs that copy or restore records, because the headers that the broker adds make a dead letter larger than
+// the original.
 func WithHeaderRoom() ProducerOption { return func(c *producerConfig) { c.headroom = 2 << 10 } }
 
-// WithDeliveryTimeout bounds how long a record waits for its batch, after which it is NotAppended, and then how long the producer goes on trying
-// to get the batch acknowledged. After that the batch has the outcome Unknown and, since its place in the sequence is open, the partition goes on
-// under a new identity (an anonymous producer) or not at all (a named one: ErrPoisoned). Default 0: it
-// tries until the producer is closed.
+// WithDeliveryTimeout limits how long a record waits to be put in a batch, after which it fails with [NotAppended], and
+// then how long the producer retries that batch, after which it fails with [Unknown]. Because the latter leaves a gap
+// in the sequence, an anonymous producer continues on that partition under a new identity, and a named producer fails
+// there with [ErrPoisoned]. By default the producer retries until it is closed.
 func WithDeliveryTimeout(d time.Duration) ProducerOption {
 	return func(c *producerConfig) { c.deliveryTimeout = d }
 }

@@ -2,17 +2,17 @@ package client
 
 import "sync"
 
-// Partitioner chooses the partition of a record that does not name one. It must return a number from 0
-// to partitions-1 and may be called from several goroutines at once.
+// Partitioner chooses the partition for a record that does not specify one. It must return a number from 0 to
+// partitions-1, and must be safe for concurrent use.
 type Partitioner func(r *Record, partitions int) int
 
 // stickyBytes is how much of records without a key goes to one partition before the next one's turn:
 // enough to fill a packet train, little enough to spread a trickle.
 const stickyBytes = 16 << 10
 
-// HashPartition is the default partitioner for records with a key: FNV-1a of 64 bits over the key, its
-// upper half folded into the lower, modulo the number of partitions. It is part of the specification,
-// so that clients in other languages agree.
+// HashPartition is the default partitioner for records with a key. It computes the 64-bit FNV-1a hash of the key, XORs
+// the upper half into the lower, and takes the result modulo the number of partitions. The protocol specification
+// defines it, so that clients in all languages agree.
 func HashPartition(key []byte, partitions int) int {
 	h := uint64(14695981039346656037)
 	for _, c := range key {

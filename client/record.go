@@ -9,57 +9,57 @@ import (
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
-// Header is one named value beside a record.
+// Header is a key/value pair attached to a record.
 type Header struct {
 	Key   string
 	Value []byte
 }
 
-// Record is what a producer publishes and a consumer receives.
+// Record is the unit of data that producers publish and consumers receive.
 //
-// The producer keeps references to Key, Value and Headers until the record has its result: do not
-// change them before.
+// The producer retains Key, Value and Headers until the record has a result. Do not modify them before then.
 type Record struct {
 	Key       []byte
 	Value     []byte
 	Headers   []Header
-	Timestamp time.Time // zero: the time of the call; kept in milliseconds
+	Timestamp time.Time // millisecond precision; defaults to the time of the call
 
-	// When workers of shared subscriptions get the record, in milliseconds; readers and other subscriptions get it at once.
-	// Retention may remove a record whose delay is not shorter than it. If the cluster is in strict mode, such a record is refused.
-	DeliverAt    time.Time     // not before; zero: at once
-	DeliverAfter time.Duration // in place of DeliverAt: so long after the call; 0 in a message, which has DeliverAt
-	ExpiresAt    time.Time     // not from then on; zero: they always may
-	Priority     Priority      // which of those that wait they get first
-	ReceiptTo    string        // topic that gets a record when workers are done with this one, saying how it ended
+	// The following fields control delivery to the workers of shared subscriptions, with millisecond precision. Readers
+	// and exclusive subscriptions receive the record immediately. If the delay is at least the topic's retention, the
+	// record may be removed before it is due; in strict mode, such a record is rejected.
+	DeliverAt    time.Time     // earliest delivery time; zero means immediately
+	DeliverAfter time.Duration // delay from the call, overriding DeliverAt; a received message has only DeliverAt
+	ExpiresAt    time.Time     // the record is not delivered from this time on; zero means no expiry
+	Priority     Priority      // order among the records that are waiting
+	ReceiptTo    string        // topic that receives the outcome when workers have finished with the record
 
-	// Partition forces the partition of a published record, see OnPartition. It is nil in a message.
+	// Partition, if non-nil, is the partition to publish to; see [OnPartition]. It is nil in a received message.
 	Partition *protocol.Partition
 }
 
-// OnPartition is for Record.Partition.
+// OnPartition returns a value for Record.Partition.
 func OnPartition(p int) *protocol.Partition {
 	return new(protocol.Partition(p))
 }
 
-// Priority is how urgent a record is. The zero value is the default, AtPriority(16).
-type Priority struct{ step uint8 } // from the default, modulo 256
+// Priority is a record's urgency. The zero value is the default, AtPriority(16).
+type Priority struct{ step uint8 } // offset from the default, modulo 256
 
-// AtPriority is for Record.Priority: 0, the most urgent, to 31.
+// AtPriority returns a value for Record.Priority. Levels range from 0, the most urgent, to 31.
 func AtPriority(level uint8) Priority { return Priority{level - attr.DefaultPriority} }
 
-// Level returns the number that AtPriority was given.
+// Level returns the level that was passed to [AtPriority].
 func (p Priority) Level() uint8 { return p.step + attr.DefaultPriority }
 
 // String returns the level in decimal.
 func (p Priority) String() string { return strconv.Itoa(int(p.Level())) }
 
-// Receipt says where a committed record is.
+// Receipt gives the location of a committed record.
 type Receipt struct {
 	Partition protocol.Partition
 	Offset    protocol.Offset
-	Epoch     protocol.Epoch // of the leader that acknowledged it
-	Duplicate bool           // an earlier attempt was in the log already; Offset is where
+	Epoch     protocol.Epoch // epoch of the leader that acknowledged the record
+	Duplicate bool           // an earlier attempt had already appended the record, at Offset
 }
 
 // Message is a delivered record.
@@ -68,17 +68,18 @@ type Message struct {
 	Topic         string
 	Partition     protocol.Partition
 	Offset        protocol.Offset
-	Epoch         protocol.Epoch // of the leader that appended it
-	AppendTime    time.Time      // by the leader's clock, monotonic within the partition
+	Epoch         protocol.Epoch // epoch of the leader that appended the record
+	AppendTime    time.Time      // from the leader's clock; monotonic within the partition
 	ProducerID    protocol.ProducerID
 	ProducerEpoch protocol.ProducerEpoch
-	Sequence      protocol.Sequence // counts the producer's records on this partition from 0
+	Sequence      protocol.Sequence // position among the producer's records on this partition, from 0
 
 	assignment *assignment // the activation it was delivered under; nil from a Reader
 }
 
-// Activation returns the one that Rebalance told when the consumer was assigned the message's partition: a message of another one was
-// handed out before the partition went away and came back. It is 0 from a Reader.
+// Activation returns the activation that [Rebalance] reported when the message's partition was assigned to the
+// consumer. A message with an older activation was delivered before the partition was lost and reassigned. Activation
+// returns 0 for a message from a [Reader].
 func (m *Message) Activation() protocol.Activation {
 	if m.assignment == nil {
 		return 0

@@ -11,15 +11,18 @@ import (
 	"github.com/trunkline/trunkline/protocol/attr"
 )
 
-// Request publishes a record and returns the reply to it (see Reply). It waits until ctx ends: give it a deadline. After an error,
-// the request may have been handled nevertheless, unless that is a *PublishError with NotAppended. A reply that comes later is dropped.
+// Request publishes a record and returns the reply; see [Client.Reply]. It waits until ctx is done, so ctx should have
+// a deadline. After an error the request may still have been handled, unless the error is a [*PublishError] with the
+// outcome [NotAppended]. Late replies are dropped.
 //
-// The deadline becomes the ExpiresAt of a record that sets no times itself, so workers are not handed a request that nobody waits for.
-// It is translated to the brokers' clock, erring on the late side. With older brokers, which do not tell their time, requests do not expire.
+// If the record sets no delivery or expiry time, the deadline becomes its ExpiresAt, so that workers do not receive
+// abandoned requests. The deadline is converted to the brokers' clock, erring on the late side. Requests do not expire
+// with older brokers, which do not report their time.
 //
-// Replies go to a topic of their own, DefaultReplyTopic or that of WithReplyTopic, which the first request of any client creates if it is
-// missing: that may take some seconds. From its first request on, a client reads one partition of it, and so the replies to all clients
-// that share the partition: each of 100 clients that have 32 partitions reads three times the replies that it gets.
+// Replies go to a dedicated topic, [DefaultReplyTopic] unless [WithReplyTopic] is given. The first request from any
+// client creates it if necessary, which may take a few seconds. From its first request on, a client reads one partition
+// of that topic, including the replies to other clients on the same partition. With 100 clients and 32 partitions, each
+// client reads about three times as many replies as it receives.
 func (c *Client) Request(ctx context.Context, topic string, r Record) (*Message, error) {
 	in, err := c.replies.open(ctx, c)
 	if err != nil {
@@ -56,11 +59,12 @@ func (c *Client) Request(ctx context.Context, topic string, r Record) (*Message,
 	}
 }
 
-// Reply publishes the reply to a request, with the promises of Publish. m is the message of the request, as a subscription, reader or
-// worker got it; if it is none, the error is ErrNoReplyAddress. The reply goes to the partition that the asking client reads, whatever
-// r.Partition says.
+// Reply publishes the reply to the request m, with the same guarantees as [Client.Publish]. The message may come from a
+// subscription, reader or worker. If it is not a request, Reply returns [ErrNoReplyAddress]. The reply goes to the
+// partition that the requester reads, regardless of r.Partition.
 //
-// Reply before you acknowledge m: should this process die in between, another one replies again, and the client takes the first reply.
+// Call Reply before acknowledging m. If the process dies in between, another one replies again, and the requester uses
+// the first reply.
 func (c *Client) Reply(ctx context.Context, m *Message, r Record) (Receipt, error) {
 	to, err := replyAddressOf(m)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/trunkline/trunkline/protocol/attr"
 )
 
-// DefaultReplyTopic is where replies go unless the asking client was made with WithReplyTopic.
+// DefaultReplyTopic is the topic for replies unless the requesting client uses [WithReplyTopic].
 const DefaultReplyTopic = "replies"
 
 const (

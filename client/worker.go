@@ -14,11 +14,12 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// Worker takes messages of a shared subscription, each of which goes to one worker at a time. All its methods may be called from any goroutine.
+// Worker receives messages from a shared subscription, which delivers each message to one worker at a time. It is safe
+// for concurrent use by multiple goroutines.
 //
-// A message stays with the worker that was handed it until Ack, Nack, Reject or Park says how the attempt ended, or the application's time is over
-// (WithJobTimeout). If the worker dies, others get the message when its lease has ended (JobPolicy.Lease). So a message may be worked on twice, and is
-// never lost.
+// A worker holds a message until the application settles it with Ack, Nack, Reject or Park, or the attempt times out
+// (see [WithJobTimeout]). If the worker dies, the message goes to another worker when its lease expires (see
+// [JobPolicy]). A message may therefore be processed twice, but is never lost.
 type Worker struct {
 	c            *Client
 	topic        string
@@ -58,10 +59,12 @@ type Worker struct {
 	closed   chan struct{}
 }
 
-// Worker joins a shared subscription, and creates it if it is new. Any number of workers may do so, in any number of processes. It returns when a broker
-// has accepted the worker; with StartAt(Latest()) when all leaders have, so that what is published after that is delivered.
+// Worker joins a shared subscription, creating it if necessary. Any number of workers may join, from any number of
+// processes. The call returns once a broker has accepted the worker. With StartAt(Latest()), it waits for all leaders,
+// so records published after it returns are delivered.
 //
-// A subscription is either shared or exclusive (see Subscribe): the first worker makes it shared, and its workers go on where its consumers were.
+// A subscription is either shared or exclusive (see [Client.Subscribe]). The first worker makes it shared, and workers
+// resume where its consumers left off.
 func (c *Client) Worker(ctx context.Context, topic, subscription string, opts ...WorkerOption) (*Worker, error) {
 	w, err := c.newWorker(ctx, topic, subscription, opts)
 	if err != nil {
@@ -143,8 +146,9 @@ func (w *Worker) opened() bool {
 	return w.known && (!w.cfg.consume.start.fixed() || len(w.unopened) == 0)
 }
 
-// Receive returns the next message. It waits until there is one, ctx ends, the worker is closed (ErrClosed) or cannot go on (for example
-// ErrTopicNotFound). The message's bytes may be kept; they share memory with others.
+// Receive returns the next message. It blocks until a message is available, ctx is done, the worker is closed
+// ([ErrClosed]), or it fails permanently (for example with [ErrTopicNotFound]). The caller may retain the message's
+// bytes, which share memory with other messages.
 func (w *Worker) Receive(ctx context.Context) (*Job, error) {
 	j, err := w.next(ctx, true)
 	if j != nil {
@@ -162,7 +166,8 @@ func (w *Worker) next(ctx context.Context, begins bool) (*Job, error) {
 	return j, err
 }
 
-// Jobs iterates over Receive. An error is yielded once and ends it; Close ends it without one.
+// Jobs returns an iterator that calls Receive. It stops after yielding an error. When the worker is closed, it stops
+// without one.
 func (w *Worker) Jobs(ctx context.Context) iter.Seq2[*Job, error] {
 	return func(yield func(*Job, error) bool) {
 		for {
@@ -280,8 +285,9 @@ func (w *Worker) fail(err error) {
 	w.changed.notify()
 }
 
-// Close stops handing out, gives back what the application was not handed, commits what was said of messages until ctx ends, and leaves no goroutine. A ctx
-// that has ended leaves it a second for that. Messages that the application still has are tried again, as by Nack. It returns the commit's error.
+// Close stops delivery, returns prefetched messages to the brokers, commits the verdicts, and waits for the worker's
+// goroutines to exit. Messages that the application still holds are retried, as if by Nack. Close waits for the commit
+// until ctx is done, but allows at least one second, and returns the commit's error.
 func (w *Worker) Close(ctx context.Context) error {
 	ctx, cancel := closeContext(ctx)
 	defer cancel()

@@ -11,25 +11,29 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// Job is a message that a worker was handed, for one attempt. It stays with the worker until that says how the attempt ended.
+// Job is a message delivered to a worker for one attempt. The worker holds it until the application settles it.
 type Job struct {
 	Message
-	Attempt int // from 1: attempts that were parked, given back or not reported as begun before a crash do not count
+	// Attempt numbers the attempts from 1. It excludes those that were parked, returned, or not yet reported as started
+	// when a worker crashed.
+	Attempt int
 
 	held *heldJob
 }
 
-// Reject is for handlers of Worker.Run: the returned error says that another attempt is no use. The message ends, and goes to the dead-letter topic
-// if there is one, with the text of err as the reason.
+// Reject wraps err so that, when a handler returns it to [Worker.Run], the message is not retried. The message goes to
+// the dead-letter topic, if there is one, with the text of err as the reason.
 func Reject(err error) error { return &verdictError{wire.VerdictReject, 0, orDefaultReason(err)} }
 
-// RetryAfter is for handlers of Worker.Run: the returned error asks for another attempt after d, in place of the policy's delay.
+// RetryAfter wraps err so that, when a handler returns it to [Worker.Run], the message is retried after d instead of
+// the policy's delay.
 func RetryAfter(d time.Duration, err error) error {
 	return &verdictError{wire.VerdictNack, max(0, d), orDefaultReason(err)}
 }
 
-// Park is for handlers of Worker.Run: the returned error makes the message and all later ones with its key wait until somebody wakes the key (see
-// Client.Wake), at most so long; 0: without a limit. A message without a key is tried again after that time, or when the policy says.
+// Park wraps err so that, when a handler returns it to [Worker.Run], the message and all later ones with its key are
+// suspended until [Client.Wake] wakes the key or atMost has elapsed. Zero means no time limit. A message without a key
+// is retried after atMost, or according to the policy if atMost is zero.
 func Park(atMost time.Duration, err error) error {
 	return &verdictError{wire.VerdictPark, max(0, atMost), orDefaultReason(err)}
 }
@@ -92,18 +96,19 @@ type lease struct {
 	jobs  map[protocol.Offset]*heldJob
 }
 
-// JobOutcome is how a message ended for a shared subscription, as its receipt tells (see Record.ReceiptTo) and, if workers could not handle it, its dead letter.
+// JobOutcome describes how a message ended in a shared subscription. It is carried by the message's receipt (see
+// Record.ReceiptTo) and, if workers could not process the message, by its dead letter.
 type JobOutcome struct {
-	Topic        string // of the message, as are Partition and Offset
+	Topic        string // Topic, Partition and Offset locate the original message
 	Partition    protocol.Partition
 	Offset       protocol.Offset
-	Subscription string // whose workers had it
+	Subscription string // the subscription that processed the message
 	Outcome      string // "done", "rejected", "exhausted" or "expired"
-	Reason       string // in the words of who rejected it
+	Reason       string // the reason that the worker gave for a rejection
 	Attempts     int
 }
 
-// ParseJobOutcome reads a receipt or a dead letter; false if m is neither.
+// ParseJobOutcome extracts the outcome from a receipt or dead letter. It reports false if m is neither.
 func ParseJobOutcome(m *Message) (e JobOutcome, ok bool) {
 	number := func(text []byte) uint64 {
 		n, _ := strconv.ParseUint(string(text), 10, 64)

@@ -31,52 +31,61 @@ func (o workerOption) applyWorker(c *workerConfig) { o(c) }
 
 func (o consumeOption) applyWorker(c *workerConfig) { o(&c.consume) }
 
-// WithPrefetch sets how many messages of each broker wait in the process for the application, beside those that it has. More is faster, less is
-// fairer: they cannot go to another worker that has nothing to do. Default: as many as the application takes in half a second. With the default
-// or 0, they go back once the application has been busy for 100 ms; otherwise when it takes none for as long as a lease (JobPolicy.Lease).
+// WithPrefetch sets how many messages per broker are buffered in addition to those the application holds. A higher
+// value is faster and a lower one fairer, because buffered messages cannot go to an idle worker. By default the worker
+// buffers as many as the application consumes in half a second.
+//
+// With the default or 0, buffered messages are returned once the application has been busy for 100 ms. Otherwise they
+// are returned when it has received none for the length of a lease (see [JobPolicy]).
 func WithPrefetch(messages int) WorkerOption {
 	return workerOption(func(c *workerConfig) { c.prefetch = messages })
 }
 
-// WithConcurrency sets how many messages Worker.Run works on at once. Default 1.
+// WithConcurrency sets how many messages [Worker.Run] handles concurrently. The default is 1.
 func WithConcurrency(n int) WorkerOption {
 	return workerOption(func(c *workerConfig) { c.concurrency = n })
 }
 
-// WithJobTimeout sets how long an attempt may take. So long the worker keeps the message from others; then the context of its handler ends, and
-// the attempt has failed, as by Nack. Default 5 min. See Worker.Extend.
+// WithJobTimeout sets how long an attempt may take. The worker holds the message for at most this long. After that, the
+// handler's context is cancelled and the attempt fails, as if by Nack. The default is 5 minutes. See also
+// [Worker.Extend].
 func WithJobTimeout(d time.Duration) WorkerOption {
 	return workerOption(func(c *workerConfig) { c.timeout = d })
 }
 
-// WithWorkerName sets the name that brokers show for this worker. Names need not be unique. Default: the name of the host.
+// WithWorkerName sets the name under which brokers list this worker. Names need not be unique. The default is the host
+// name.
 func WithWorkerName(name string) WorkerOption {
 	return workerOption(func(c *workerConfig) { c.name = name })
 }
 
-// JobPolicy is how a shared subscription treats its messages. Fields that are zero have the defaults.
+// JobPolicy controls how a shared subscription delivers and retries messages. Zero fields take their default values.
 type JobPolicy struct {
-	// Lease is how long a message stays with a worker that has died or cannot be reached. Workers that live renew it by themselves. 100 ms to 1 h, default 30 s.
+	// Lease is how long a message stays with a worker that has died or is unreachable. Live workers renew their leases
+	// automatically. The range is 100 ms to 1 hour, and the default is 30 seconds.
 	Lease time.Duration
-	// Ordered hands out messages with the same key one after the other, also when one has to be tried again.
+	// Ordered delivers messages with the same key one at a time and in order, even across retries.
 	Ordered bool
-	// MaxAttempts ends a message that was tried so often. An attempt that a crash ends within 50 ms may not count, so 1 does not mean at most once.
-	// Default 0: no limit.
+	// MaxAttempts limits how many times a message is tried. An attempt that crashes within 50 ms may not be counted, so
+	// 1 does not guarantee at-most-once delivery. The default, 0, means no limit.
 	MaxAttempts int
-	// MinDelay is the time before the second attempt. It doubles with each further one, up to MaxDelay. Defaults 1 s and 10 min.
+	// MinDelay is the delay before the second attempt. The delay doubles with each further attempt, up to MaxDelay. The
+	// defaults are 1 second and 10 minutes.
 	MinDelay, MaxDelay time.Duration
-	// DeadLetterTopic gets a copy of what was rejected or tried MaxAttempts times. It must exist. Default "": they are dropped.
+	// DeadLetterTopic receives a copy of each message that is rejected or reaches MaxAttempts. The topic must exist. By
+	// default such messages are dropped.
 	DeadLetterTopic string
 }
 
-// WithPolicy sets how the subscription treats its messages. The policy belongs to the subscription, and replaces the one before as a whole; workers
-// without this option leave it as it is.
+// WithPolicy sets the subscription's policy. The policy is stored with the subscription and entirely replaces the
+// previous one. Workers without this option leave it unchanged.
 func WithPolicy(p JobPolicy) WorkerOption {
 	return workerOption(func(c *workerConfig) { c.policy = &p })
 }
 
-// WithPolicyAuthor names the author (see PolicyInfo) of the policy of WithPolicy, for tools that restore a backup. Brokers accept it only
-// from an administrator in strict mode, and otherwise record the client as usual.
+// WithPolicyAuthor sets the author (see [PolicyInfo]) of the policy given to [WithPolicy]. It is intended for tools
+// that restore backups. Brokers honour it only from an administrator in strict mode, and otherwise record the client's
+// own identity.
 func WithPolicyAuthor(identity string) WorkerOption {
 	return workerOption(func(c *workerConfig) { c.author = identity })
 }
@@ -90,13 +99,14 @@ func (c *workerConfig) wirePolicy() *wire.Policy {
 	return p
 }
 
-// StaleJob is a message whose attempt ended too late: the lease was over, and another worker may have the message.
+// StaleJob identifies a message that was settled after its lease had expired. Another worker may have the message.
 type StaleJob struct {
 	Partition protocol.Partition
 	Offset    protocol.Offset
 }
 
-// OnStale is called for each message that was settled too late, so that what was said of it did not count. It must not block or call the worker.
+// OnStale sets a function to call for each message whose verdict was ignored because it came too late. The function
+// must not block or call the worker.
 func OnStale(f func(StaleJob)) WorkerOption {
 	return workerOption(func(c *workerConfig) { c.stale = f })
 }

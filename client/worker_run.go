@@ -13,14 +13,16 @@ import (
 // errJobTimeout ends the context of a handler that takes too long.
 var errJobTimeout = fmt.Errorf("trunkline: the message timed out, see WithJobTimeout: %w", context.DeadlineExceeded)
 
-// Run hands messages to handle until ctx ends, and then returns nil. WithConcurrency says how many at once.
+// Run passes messages to handle until ctx is done, and then returns nil. [WithConcurrency] sets how many handlers run
+// at once.
 //
-// A message is done when handle returns nil. If it returns an error there will be another attempt when the subscription's policy says; errors made by
-// Reject, RetryAfter and Park say otherwise. The handler's context ends when its time is over (see WithJobTimeout), or with ErrJobLost when the lease
-// has ended or could not be renewed in time: another worker may have the message.
+// A message is acknowledged when handle returns nil. If handle returns an error, the message is retried according to
+// the subscription's policy, unless the error comes from [Reject], [RetryAfter] or [Park]. The handler's context is
+// cancelled when the attempt times out (see [WithJobTimeout]). It is cancelled with [ErrJobLost] if the lease has
+// expired or could not be renewed in time, in which case another worker may have the message.
 //
-// When Run is told to stop, it gives back at once what was not begun, and finishes what is at work, for which it has 10 s (see WithStopTimeout). Then it
-// closes the worker.
+// When ctx is done, Run immediately returns unstarted messages to the brokers and allows 10 seconds for running
+// handlers to finish (see [WithStopTimeout]). It then closes the worker.
 func (w *Worker) Run(ctx context.Context, handle func(context.Context, *Job) error) error {
 	working, abandon := context.WithCancel(context.WithoutCancel(ctx))
 	defer abandon()

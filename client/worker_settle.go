@@ -12,24 +12,24 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// Ack says that messages are done. None of them is delivered again. Like the other verdicts it does not wait, see Commit; a message that there is a verdict on
-// already is passed over.
+// Ack marks messages as done, so that they are not redelivered. Like the other methods that settle messages, it ignores
+// those already settled and does not wait for the brokers; see [Worker.Commit].
 func (w *Worker) Ack(jobs ...*Job) error {
 	return w.settle(jobs, wire.VerdictAck, wire.NoMillis, "")
 }
 
-// Nack says that an attempt failed: there will be another one when the subscription's policy says.
+// Nack marks attempts as failed. The messages are retried according to the subscription's policy.
 func (w *Worker) Nack(jobs ...*Job) error {
 	return w.settle(jobs, wire.VerdictNack, wire.NoMillis, "")
 }
 
-// NackAfter says that an attempt failed, and that there shall be another one after d.
+// NackAfter marks attempts as failed and requests a retry after d.
 func (w *Worker) NackAfter(d time.Duration, jobs ...*Job) error {
 	return w.settle(jobs, wire.VerdictNack, inMillis(max(0, d)), "")
 }
 
-// Reject says that another attempt is no use: the messages end, and go to the dead-letter topic if there is one. The reason goes with them, at most 255
-// bytes of it.
+// Reject marks messages as permanently failed. They go to the dead-letter topic, if there is one, with the first 255
+// bytes of reason.
 func (w *Worker) Reject(reason string, jobs ...*Job) error {
 	return w.settle(jobs, wire.VerdictReject, wire.NoMillis, truncateText(reason))
 }
@@ -37,8 +37,9 @@ func (w *Worker) Reject(reason string, jobs ...*Job) error {
 // forwardRun is how many consecutive messages without a key are forwarded to the same partition.
 const forwardRun = 16
 
-// Forward ends messages as done and sends each on to another topic, once whatever fails: to the partition of its key. The subscription's broker does that, with
-// the message's headers and attributes. Messages without a key are spread over the partitions.
+// Forward marks messages as done and has the subscription's broker publish each to another topic, with its headers and
+// attributes. This happens exactly once, regardless of failures. A message goes to the partition of its key, and
+// messages without a key are spread over the partitions.
 func (w *Worker) Forward(topic string, jobs ...*Job) error {
 	return w.forward(topic, func(j *Job, partitions int) int {
 		if j.Key != nil {
@@ -70,13 +71,15 @@ func (w *Worker) forward(topic string, partition func(j *Job, partitions int) in
 	return nil
 }
 
-// Return gives messages back that were not tried after all: others may get them at once, and the attempt does not count.
+// Return gives back messages that were not attempted. Other workers may receive them immediately, and the attempt is
+// not counted.
 func (w *Worker) Return(jobs ...*Job) error {
 	return w.settle(jobs, wire.VerdictReturn, wire.NoMillis, "")
 }
 
-// Park makes messages, and all later ones with their keys, wait until somebody wakes the keys, at most so long; 0: without a limit. They take no worker
-// meanwhile. That is for what cannot succeed before something happens: a phone comes back, a customer pays. See Client.Wake.
+// Park suspends messages, and all later ones with the same keys, until [Client.Wake] wakes the keys or atMost has
+// elapsed. Zero means no time limit. Parked messages do not occupy a worker. Use Park for work that cannot succeed
+// until some event occurs, such as a phone reconnecting or a customer paying.
 func (w *Worker) Park(atMost time.Duration, jobs ...*Job) error {
 	for _, j := range jobs {
 		if !parkable(j) {
@@ -109,7 +112,7 @@ func truncateText(text string) string {
 	return strings.ToValidUTF8(text, "")
 }
 
-// Extend gives the application time for messages until d from now, in place of WithJobTimeout.
+// Extend sets the deadline for processing the messages to d from now, overriding [WithJobTimeout].
 func (w *Worker) Extend(d time.Duration, jobs ...*Job) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -197,10 +200,11 @@ func (w *Worker) recordStale(p protocol.Partition, from protocol.Offset, count u
 	}
 }
 
-// StaleError says that messages were settled too late: their leases were over, and other workers may have had them, too.
+// StaleError reports messages that were settled after their leases had expired. Other workers may also have processed
+// them.
 type StaleError struct {
-	Count int        // how many
-	Jobs  []StaleJob // the first of them
+	Count int        // number of such messages
+	Jobs  []StaleJob // the first 100 of them
 }
 
 // Error implements error.
@@ -209,8 +213,9 @@ func (e *StaleError) Error() string {
 		e.Count, e.Jobs[0].Partition, e.Jobs[0].Offset)
 }
 
-// Commit waits until everything that was said of messages before the call is committed on a majority. If something came too late it returns a *StaleError
-// when the rest is committed, and tells each such message once, also from before the call.
+// Commit waits until all verdicts given before the call are committed on a majority of replicas. If some came too late,
+// it returns a [*StaleError] once the rest are committed. Each such message is reported once, including those from
+// before the call.
 func (w *Worker) Commit(ctx context.Context) error {
 	w.mu.Lock()
 	round := w.verdicts.EndRound()

@@ -17,8 +17,9 @@ import (
 // wakeRetryDelay is the pause before keys are woken again that some leader could not wake.
 const wakeRetryDelay = 100 * time.Millisecond
 
-// Wake makes the messages of parked keys ready at once, see Worker.Park. Keys that are not parked stay as they are. It returns when that is committed on all
-// partitions, or ctx ends; the same call can be repeated. Keys are the bytes of Record.Key. ErrNotFound: the topic has no such shared subscription.
+// Wake makes the messages of parked keys available immediately; see [Worker.Park]. Each key holds the bytes of a
+// Record.Key, and keys that are not parked are ignored. Wake returns when the change is committed on all partitions or
+// ctx is done, and is safe to repeat. It returns [ErrNotFound] if the topic has no such shared subscription.
 func (c *Client) Wake(ctx context.Context, topic, subscription string, keys ...string) error {
 	for _, k := range keys {
 		if len(k) == 0 || len(k) > wire.MaxVerdictText {
