@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net"
 	"path/filepath"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,17 +15,22 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
+	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/admin"
 	"github.com/trunkline/trunkline/broker/internal/backlog"
+	"github.com/trunkline/trunkline/broker/internal/certs"
 	"github.com/trunkline/trunkline/broker/internal/controller"
 	"github.com/trunkline/trunkline/broker/internal/courier"
+	"github.com/trunkline/trunkline/broker/internal/datadir"
 	"github.com/trunkline/trunkline/broker/internal/intervalstats"
 	"github.com/trunkline/trunkline/broker/internal/listener/native"
 	"github.com/trunkline/trunkline/broker/internal/liveness"
+	"github.com/trunkline/trunkline/broker/internal/membership"
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/mover"
 	"github.com/trunkline/trunkline/broker/internal/oidc"
 	"github.com/trunkline/trunkline/broker/internal/planner"
+	"github.com/trunkline/trunkline/broker/internal/pressure"
 	"github.com/trunkline/trunkline/broker/internal/raftnet"
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/recovery"
@@ -39,11 +43,8 @@ import (
 // Version is the version of this software; the build sets it.
 var Version = "dev"
 
-// DrainLimit bounds Drain: after it the broker stops whatever is left to hand over.
-const DrainLimit = 8 * time.Second
-
 // ErrDecommissioned is in the error of Open and Run of a broker whose ID was taken out of the cluster: there is no way back.
-var ErrDecommissioned = errors.New("was decommissioned")
+var ErrDecommissioned = membership.ErrDecommissioned
 
 // ErrRestart is in the error of Run when the broker has closed in order to replace its copy of the metadata or its journal. Open it again
 // with the same configuration, as trunklined does.
@@ -58,15 +59,13 @@ type Broker struct {
 	reg     *scope // of metrics
 	boot    [16]byte
 	started time.Time
-	dir     *dataDir
-	known   *registry
-	levels  protocol.Levels // that this broker understands
-	founds  bool            // a cluster, in this run
 
-	volumes    atomic.Pointer[[]string] // a path on each file system that the broker writes to
-	certs      *certificates
-	shown      shownCertificates
-	expiring   expiryLog
+	dir        *datadir.Dir
+	members    *membership.Manager
+	certs      *certs.Manager
+	disk       *pressure.Disk
+	cpu        pressure.CPU
+	tokenFile  access.TokenFile
 	net        *raftnet.Network
 	relay      *relay.Relay
 	detector   *liveness.Detector
@@ -95,27 +94,14 @@ type Broker struct {
 	cancel      context.CancelFunc
 	wg          sync.WaitGroup
 	draining    atomic.Bool
-	short       atomic.Bool   // of disk space
-	wentShort   chan struct{} // wakes standAside
-	starved     atomic.Bool   // of processors
-	busy        atomic.Bool   // it waited for them in the last second
-	formed      atomic.Bool   // registered in the metadata since this start
-	accepted    [][]byte      // the tokens of auth.tokens_file at the start
-	tokens      []byte        // text of auth.tokens_file, from before it was read for the first time
-	toGovern    atomic.Bool   // access control is to be on from the beginning, and is not yet
-	finalising  atomic.Bool   // finaliseFounded is to run, or runs
-	gathering   atomic.Bool   // awaitFounders is to run, or runs
-	linked      atomic.Bool   // the cluster has meta.LevelWriteOnce
-	commands    atomic.Uint32 // commandVersion of the cluster's level; 0: not known yet
+	diskChanged chan struct{} // wakes standAside
 	refused     refusals
 	pulse       pulse
 	planMu      sync.Mutex // one preview at a time
-	lives       lives
-	strangers   chan raftnet.PeerHello // one that dialled this broker and is not known here; capacity 1
-	rival       atomic.Uint64          // ID of such a one whose cluster has this one's name and knows this broker; 0: none
-	mistrusted  tally                  // handshakes of clients that ended over a certificate
-	wrongTokens tally                  // clients without a good token
-	fatal       chan error             // first reason why this broker must not go on; capacity 1
+	restarts    intervalstats.RestartTracker
+	mistrusted  intervalstats.WindowCounter // client handshakes that failed because of a certificate
+	wrongTokens intervalstats.WindowCounter // clients without a valid token
+	fatal       chan error                  // first reason why this broker must not go on; capacity 1
 
 	closeOnce sync.Once
 	closeErr  error
@@ -134,8 +120,8 @@ func Open(ctx context.Context, cfg Config) (*Broker, error) {
 	}
 	self, _ := cfg.Self() // Validate checked it
 	b := &Broker{
-		cfg: cfg, self: self, levels: cfg.levels, started: time.Now(), metrics: cfg.Registerer,
-		fatal: make(chan error, 1), strangers: make(chan raftnet.PeerHello, 1), wentShort: make(chan struct{}, 1),
+		cfg: cfg, self: self, started: time.Now(), metrics: cfg.Registerer,
+		fatal: make(chan error, 1), diskChanged: make(chan struct{}, 1),
 	}
 	if b.metrics == nil {
 		b.metrics = prometheus.NewRegistry()
@@ -170,51 +156,54 @@ func (b *Broker) closing(what string, undo func() error) {
 	})
 }
 
-func (b *Broker) openDir(context.Context) error {
-	dir, err := openDataDir(b.cfg)
-	if err != nil {
+func (b *Broker) openDir(context.Context) (err error) {
+	c := b.cfg
+	b.dir, err = datadir.Open(c.dataDirConfig())
+	if mismatch, ok := errors.AsType[datadir.MismatchError](err); ok {
+		return keyErrorf("data_dir", "%v", mismatch)
+	} else if err != nil {
 		return err
 	}
-	b.closing("data directory", dir.close)
-	b.dir = dir
-	b.known = newRegistry(dir, b.levels)
-	b.founds = len(dir.id.Founders) > 0 && !dir.id.formed()
-	if b.founds && b.cfg.Auth.AccessControl && !dir.id.ToGovern {
-		dir.id.ToGovern = true
-		if err := dir.saveIdentity(); err != nil {
+	b.closing("data directory", b.dir.Close)
+	if b.dir.Founding {
+		if err := c.checkOpen(); err != nil {
 			return err
 		}
 	}
-	b.toGovern.Store(dir.id.ToGovern)
-	b.finalising.Store(b.founds || dir.id.ToGovern)
-	b.gathering.Store(b.founds)
-	if b.founds {
-		if err := b.cfg.checkOpen(); err != nil {
-			return err
-		}
-	}
-	b.warnOfShortMembers()
-	b.warnOfOwnCluster()
-	return nil
+	b.members, err = membership.New(membership.Config{
+		Cluster: c.Cluster, Self: c.Broker, Zone: c.Zone, Levels: c.levels, Founders: c.founders(), Join: c.Join,
+		AccessControl: c.Auth.AccessControl, SystemTopics: []string{c.Alarms.Topic, c.Auth.AuditTopic}, DataDir: c.DataDir, Dir: b.dir,
+		Addrs:      func() (listen, raft, admin string) { return b.self.Listen, b.self.Raft, b.self.Admin },
+		Advertised: func(id protocol.BrokerID) bool { return b.server.Advertises(id) },
+		OnFatal:    b.fail, Log: b.log, Registerer: b.reg,
+	})
+	return err
 }
 
-func (b *Broker) openCertificates(context.Context) error {
-	certs, err := openCertificates(b.cfg, b.self, b.log)
-	if err != nil {
-		return err
+func (b *Broker) join(ctx context.Context) error { return b.members.Join(ctx) }
+
+// background starts the work that runs beside serving. All of it ends with b.ctx.
+func (b *Broker) background() {
+	for _, run := range []func(context.Context){
+		b.members.Run, b.comparer.Run, b.recovery.Run, b.mover.Run, b.planner.Run, b.backlog.Run, b.quarters.Run,
+	} {
+		b.wg.Go(func() { run(b.ctx) })
 	}
-	b.certs = certs
-	b.expiring = expiryLog{log: b.log, said: map[string]time.Time{}}
-	b.expiring.warn(certs.expiries(), certs.source.Now())
-	if err := errors.Join(b.separate(b.known.separation()), b.checkOwnCertificate()); err != nil {
-		return err
+	b.wg.Go(b.standAside)
+	b.wg.Go(b.watchDisk)
+	b.wg.Go(func() { b.cpu.Run(b.ctx, b.log, b.reg) })
+	b.wg.Go(func() { b.certs.WatchRevocations(b.ctx, func() { b.listener.Recheck(); b.net.Recheck() }) })
+	b.wg.Go(func() {
+		if err := b.certs.Run(b.ctx); err != nil {
+			b.fail(err)
+		}
+	})
+	b.wg.Go(func() { b.tokenFile.Watch(b.ctx, b.log, b.server.SetTokens) })
+	if b.provider != nil {
+		b.wg.Go(func() { b.provider.Run(b.ctx) })
 	}
-	b.reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "trunkline_unnamed_certificates", Help: "Brokers known to have a certificate that does not name them, while such certificates are accepted.",
-	}, func() float64 { return float64(len(b.unnamed())) }))
-	return b.reg.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "trunkline_certificate_expiry_timestamp_seconds", Help: "When the first of the certificate of this broker, its CA and the CA of clients ends, in Unix time.",
-	}, func() float64 { return float64(certs.ends().Unix()) }))
+	b.wg.Go(b.audit.run)
+	b.warnOfOpen()
 }
 
 // age is the time since the start.
@@ -227,26 +216,7 @@ func (b *Broker) Addr() string { return b.self.Listen }
 func (b *Broker) AdminAddr() string { return b.self.Admin }
 
 // CAFile returns the PEM file that clients need to trust.
-func (b *Broker) CAFile() string { return b.certs.files.CA }
-
-// Ready returns nil when this broker serves: the metadata has a leader, this broker is registered, and the replicas placed here run.
-func (b *Broker) Ready() error {
-	switch {
-	case b.draining.Load():
-		return errors.New("draining")
-	case b.meta.Leader() == 0:
-		return fmt.Errorf("the metadata shard has no leader: is a majority of the members up, and do they reach this broker at %s?", b.self.Raft)
-	case !b.formed.Load():
-		return errors.New("not registered in the cluster's metadata yet")
-	}
-	if err := b.gathered(); err != nil {
-		return err
-	}
-	if !b.controller.Ready() {
-		return errors.New("replicas of this broker are starting")
-	}
-	return b.certs.expired()
-}
+func (b *Broker) CAFile() string { return b.certs.Files.CA }
 
 // Welcome says for people how to reach the broker.
 func (b *Broker) Welcome() string {
@@ -255,7 +225,7 @@ func (b *Broker) Welcome() string {
 		scheme = "https"
 	}
 	return fmt.Sprintf("broker %d of cluster %q serves clients at %s; CA %s; admin %s://%s/readyz\ntry: trunkline --context %s topic create hello",
-		b.cfg.Broker, b.cfg.Cluster, b.self.Listen, b.CAFile(), scheme, b.self.Admin, b.dir.file("context.json"))
+		b.cfg.Broker, b.cfg.Cluster, b.self.Listen, b.CAFile(), scheme, b.self.Admin, b.dir.File("context.json"))
 }
 
 // Run runs until ctx ends and then drains and closes; or until the broker cannot go on, and returns why.
@@ -272,54 +242,6 @@ func (b *Broker) Run(ctx context.Context) error {
 		b.log.Warn("drain is not complete", "error", err)
 	}
 	return b.Close()
-}
-
-// Drain tells clients to move and hands over every leadership, until ctx ends. The broker still serves afterwards what cannot be
-// handed over; Close stops it. The other brokers give it none back: they are told that it stops.
-func (b *Broker) Drain(ctx context.Context) error {
-	if b.draining.Swap(true) {
-		return nil
-	}
-	b.log.Info("draining")
-	deadline, ok := ctx.Deadline()
-	if !ok {
-		deadline = time.Now().Add(DrainLimit)
-	}
-	b.server.Drain(time.Until(deadline))
-	err := b.controller.Drain(ctx)
-	b.linger(ctx)
-	if sole := b.controller.Sole(); sole != "" {
-		b.log.Warn("partitions become unavailable: no other broker can lead them", "partitions", sole)
-	}
-	return err
-}
-
-// untilHeard is how long a broker stays after its hand-overs: others hear by a ping that it stops, and may have begun before to hand it something.
-const untilHeard = 300 * time.Millisecond
-
-// linger gives clients a moment to leave by themselves, and other brokers that stop too to hand over what they began to hand to this one
-// before they heard that it stops. What comes here meanwhile is handed over again.
-func (b *Broker) linger(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for begun := time.Now(); b.server.Connections() > 0 || b.mayGet(time.Since(begun) < untilHeard); {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			_ = b.controller.Drain(ctx)
-		}
-	}
-}
-
-// mayGet reports whether another broker that lives may still hand this one a leadership: it stops too, or perhaps has not heard yet that this
-// one does.
-func (b *Broker) mayGet(unheard bool) bool {
-	return slices.ContainsFunc(b.meta.Image().Brokers(), func(m meta.Broker) bool {
-		return m.ID != b.cfg.Broker && b.detector.Alive(m.ID) && (unheard || b.detector.Stopping(m.ID))
-	})
 }
 
 // fail makes Run return err, unless it has a reason already.
@@ -347,20 +269,15 @@ func (b *Broker) Close() error {
 	return b.closeErr
 }
 
-// peers returns the Raft addresses of the other brokers.
-func (b *Broker) peers() map[protocol.BrokerID]string {
-	return b.known.addresses(b.cfg.Broker, b.cfg.Members)
-}
-
 // writeContext leaves a file in the data directory that clients on this machine can use.
 func (b *Broker) writeContext() error {
 	ca, err := filepath.Abs(b.CAFile())
 	if err != nil {
 		return fmt.Errorf("context: %w", err)
 	}
-	if _, err := b.ensureLocalToken(); err != nil {
+	if _, err := b.dir.OperatorToken(); err != nil {
 		return err
 	}
-	text := fmt.Sprintf("{\"brokers\": [%q], \"ca\": %q, \"token_file\": %q}\n", b.self.Listen, ca, localToken)
-	return writeFileDurably(b.dir.file("context.json"), []byte(text))
+	text := fmt.Sprintf("{\"brokers\": [%q], \"ca\": %q, \"token_file\": %q}\n", b.self.Listen, ca, datadir.OperatorTokenFile)
+	return b.dir.WriteFile("context.json", []byte(text))
 }

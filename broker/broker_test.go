@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/trunkline/trunkline/broker/internal/datadir"
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/partition"
 	"github.com/trunkline/trunkline/protocol"
@@ -155,22 +156,22 @@ func TestFailedStartLeavesNothing(t *testing.T) {
 			c.TLS = TLSConfig{CA: "/nowhere/ca", Cert: "/nowhere/cert", Key: "/nowhere/key"}
 		}, "tls"},
 		"damaged raft log": {func(t *testing.T, c *Config) {
-			d, err := openDataDir(c.WithDefaults())
+			d, err := datadir.Open(c.WithDefaults().dataDirConfig())
 			require.NoError(t, err)
-			require.NoError(t, d.close())
-			require.NoError(t, os.WriteFile(d.file("raft"), nil, 0o600))
+			require.NoError(t, d.Close())
+			require.NoError(t, os.WriteFile(d.File("raft"), nil, 0o600))
 		}, "raft"},
 		"foreign directory": {func(t *testing.T, c *Config) {
-			d, err := openDataDir(Config{DataDir: c.DataDir, Cluster: "other"}.WithDefaults())
+			d, err := datadir.Open(Config{DataDir: c.DataDir, Cluster: "other"}.WithDefaults().dataDirConfig())
 			require.NoError(t, err)
-			require.NoError(t, d.close())
+			require.NoError(t, d.Close())
 		}, `belongs to cluster "other"`},
-		"older layout": {func(t *testing.T, c *Config) { layout(t, c, identityFirst-1) }, "run the version that wrote it"},
-		"newer layout": {func(t *testing.T, c *Config) { layout(t, c, identityStated+1) }, "run the version that wrote it"},
+		"older layout": {func(t *testing.T, c *Config) { layout(t, c, 1) }, "run the version that wrote it"},
+		"newer layout": {func(t *testing.T, c *Config) { layout(t, c, 4) }, "run the version that wrote it"},
 		"directory in use": {func(t *testing.T, c *Config) {
-			d, err := openDataDir(c.WithDefaults())
+			d, err := datadir.Open(c.WithDefaults().dataDirConfig())
 			require.NoError(t, err)
-			t.Cleanup(func() { _ = d.close() })
+			t.Cleanup(func() { _ = d.Close() })
 		}, "in use by another broker process"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -195,12 +196,13 @@ func TestFailedStartLeavesNothing(t *testing.T) {
 // layout makes a data directory whose identity has a version.
 func layout(t *testing.T, c *Config, version int) {
 	t.Helper()
-	d, err := openDataDir(c.WithDefaults())
+	d, err := datadir.Open(c.WithDefaults().dataDirConfig())
 	require.NoError(t, err)
-	d.id.Version = version
-	text, err := json.Marshal(d.id)
+	id := d.Identity()
+	id.Version = version
+	text, err := json.Marshal(id)
 	require.NoError(t, err)
-	require.NoError(t, errors.Join(os.WriteFile(d.file("identity.json"), text, 0o600), d.close()))
+	require.NoError(t, errors.Join(os.WriteFile(d.File("identity.json"), text, 0o600), d.Close()))
 }
 
 // Peers announce leaders as soon as Raft is started, long before the broker serves.
@@ -221,4 +223,13 @@ func TestAnnouncementsMayComeEarly(t *testing.T) {
 	b.onPayload(2, []byte("nonsense"))
 	require.Equal(t, int64(1), b.refused.count.Load())
 	require.NoError(t, b.Close())
+}
+
+func TestFullDiskIsADiskFullError(t *testing.T) {
+	b := &Broker{cfg: Config{DataDir: t.TempDir()}.WithDefaults()}
+	require.NoError(t, b.checkDisk(t.Context()))
+	err := b.disk.CheckWrite(1 << 60)
+	require.ErrorAs(t, err, new(*DiskFullError))
+	require.ErrorContains(t, err, "disk full")
+	require.ErrorContains(t, err, "free or add disk")
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/broker/internal/datadir"
 	"github.com/trunkline/trunkline/broker/internal/pki"
 	"github.com/trunkline/trunkline/broker/internal/transport/transporttest"
 	"github.com/trunkline/trunkline/protocol"
@@ -29,8 +30,9 @@ func TestMissingCertificate(t *testing.T) {
 	t.Chdir(t.TempDir())
 	dir, err := filepath.Abs(".")
 	require.NoError(t, err)
-	cfg := Config{TLS: TLSConfig{CA: "ca.pem", Cert: "broker.pem", Key: "broker-key.pem"}}
-	_, err = openCertificates(cfg, Member{}, nil)
+	cfg := alone(t.TempDir())
+	cfg.TLS = TLSConfig{CA: "ca.pem", Cert: "broker.pem", Key: "broker-key.pem"}
+	_, err = Open(t.Context(), cfg)
 	require.ErrorContains(t, err, filepath.Join(dir, "ca.pem"))
 }
 
@@ -164,7 +166,7 @@ func TestARevokedClientIsDisconnected(t *testing.T) {
 	require.False(t, admits(b, billing))
 	require.NoError(t, other.Context().Err())
 	require.True(t, admits(b, rating))
-	require.Equal(t, float64(rating.Certificates[0].Leaf.NotAfter.Unix()), b.clientsEnd())
+	require.Equal(t, float64(rating.Certificates[0].Leaf.NotAfter.Unix()), b.certs.FirstClientExpiry())
 	require.Positive(t, log.count(`action=connect target="" result=`+protocol.CodeUnauthorized.String()+` reason="certificate \"billing\" was revoked`))
 }
 
@@ -188,7 +190,7 @@ func TestAnApplicationCannotJoin(t *testing.T) {
 	cfg.TLS = own(cfg).TLS
 	three := p.open(cfg)
 	p.await("ready", p.ready)
-	require.Equal(t, separateAll, three.known.separation(), "it learns what counts in the cluster")
+	require.Equal(t, datadir.SeparateAll, three.dir.Identity().Certificates, "it learns what counts in the cluster")
 
 	founder := p.founder(1)
 	founder.DataDir = t.TempDir()
@@ -233,7 +235,7 @@ func TestAnOldClusterKeepsItsCertificates(t *testing.T) {
 	p.await("ready", p.ready)
 	p.await("everybody knows", func() bool {
 		for _, b := range p.brokers {
-			b.askForCertificates()
+			b.certs.FetchPeerCertificates(t.Context())
 			if s := b.status(); fmt.Sprint(s.Unnamed) != "[1 2]" {
 				return false
 			}
@@ -248,38 +250,8 @@ func TestAnOldClusterKeepsItsCertificates(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, os.WriteFile(filepath.Join(ca.dir, names[id]+".pem"), text, 0o600))
 	}
-	b.askForCertificates()
+	b.certs.FetchPeerCertificates(t.Context())
 	require.Empty(t, b.status().Unnamed)
-}
-
-// TestCertificatesAreToldApartAfterADay of names on all of them.
-func TestCertificatesAreToldApartAfterADay(t *testing.T) {
-	ca := newIssuer(t)
-	cert := func(name string) *x509.Certificate {
-		file := ca.issue(name, pki.Peer, time.Now())
-		pair, err := tls.LoadX509KeyPair(file, file)
-		require.NoError(t, err)
-		return pair.Leaf
-	}
-	own, two, unnamed := cert(pki.BrokerName(1)), cert(pki.BrokerName(2)), cert("b2")
-	peers, now := []protocol.BrokerID{2}, time.Now()
-	var s shownCertificates
-	later := func(d time.Duration) bool { now = now.Add(d); return s.apart(own, peers, now) }
-	require.False(t, later(0))
-	require.False(t, later(2*apartFor), "broker 2 has not been asked")
-	s.add(2, unnamed)
-	require.False(t, later(0))
-	require.False(t, later(2*apartFor))
-	s.add(2, two)
-	require.False(t, later(0))
-	require.False(t, later(apartFor/2))
-	s.add(2, unnamed)
-	require.False(t, later(apartFor/2), "somebody went back")
-	s.add(2, two)
-	require.False(t, later(0))
-	require.True(t, later(apartFor))
-	require.False(t, s.apart(unnamed, peers, now))
-	require.False(t, (&shownCertificates{}).apart(unnamed, nil, now))
 }
 
 // TestAClusterOutlivesItsCertificates: all of them have expired, and all brokers are restarted.
@@ -313,28 +285,4 @@ func TestAClusterOutlivesItsCertificates(t *testing.T) {
 	require.NoError(t, os.WriteFile(b.cfg.TLS.Cert, good, 0o600))
 	code, body := get(t, b, "/readyz")
 	require.Equal(t, http.StatusOK, code, strings.TrimSpace(body))
-}
-
-// TestExpiryIsWarnedOfOnceADay from 30 days before.
-func TestExpiryIsWarnedOfOnceADay(t *testing.T) {
-	var log lines
-	l := expiryLog{log: slog.New(slog.NewTextHandler(&log, nil)), said: map[string]time.Time{}}
-	now := time.Now()
-	all := []pki.Expiry{
-		{Role: pki.RoleBroker, Name: "b1", Ends: now.Add(29 * 24 * time.Hour)}, {Role: pki.RoleCA, Name: "ca", Ends: now.Add(31 * 24 * time.Hour)},
-		{Role: pki.RoleClientCA, Name: "clients", Ends: now.Add(-time.Hour)},
-		{Role: pki.RoleClient, Name: "billing", Ends: now.Add(time.Hour)}, {Role: pki.RoleClient, Name: "rating", Ends: now.Add(2 * time.Hour)},
-	}
-	for range 3 {
-		l.warn(all, now)
-	}
-	require.Equal(t, 1, log.count("the certificate of this broker expires soon"))
-	require.Equal(t, 1, log.count("level=ERROR msg=\"the CA of the clients' certificates has expired"))
-	require.Equal(t, 1, log.count(`certificates of clients expire soon" count=2 first="[billing rating]"`))
-	require.Equal(t, 3, log.count("\n"), log.text.String())
-	for what := range l.said {
-		l.said[what] = l.said[what].Add(-warnEvery)
-	}
-	l.warn(all, now)
-	require.Equal(t, 6, log.count("\n"))
 }

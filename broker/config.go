@@ -2,21 +2,22 @@ package broker
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net"
 	"net/http"
-	"net/url"
-	"slices"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"net/netip"
+
 	"github.com/trunkline/trunkline/broker/internal/controller"
+	"github.com/trunkline/trunkline/broker/internal/datadir"
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/planner"
 	"github.com/trunkline/trunkline/protocol"
@@ -164,24 +165,6 @@ type AlarmsConfig struct {
 	WebhookHeaderFile string `yaml:"webhook_header_file" doc:"file with an HTTP header for the webhook, like 'Authorization: Bearer SECRET'"`
 }
 
-// checkWebhook refuses what can never be reached.
-func (a *AlarmsConfig) checkWebhook() error {
-	if a.Webhook == "" {
-		return nil
-	}
-	u, err := url.Parse(a.Webhook)
-	if err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https" {
-		return keyErrorf("alarms.webhook", "%q is not an http:// or https:// URL", a.Webhook)
-	}
-	if strings.HasSuffix(u.Host, ":") { // a variable was empty: port 80 is somebody else's
-		return keyErrorf("alarms.webhook", "%q has no port after the colon", a.Webhook)
-	}
-	if a.Topic == "" {
-		return keyErrorf("alarms.webhook", "needs alarms.topic, without which there are no alarms")
-	}
-	return nil
-}
-
 func (m *MovesConfig) limits() planner.Limits {
 	return planner.Limits{Concurrent: m.Concurrent, PerBroker: m.PerBroker, RepairAfter: m.RepairAfter, CalmAfter: m.CalmAfter}
 }
@@ -257,157 +240,6 @@ func (c Config) Self() (Member, bool) {
 	return Member{}, false
 }
 
-// KeyError says which key of the configuration is wrong and why.
-type KeyError struct {
-	Key    string
-	Reason string
-}
-
-func (e *KeyError) Error() string { return "configuration: " + e.Key + ": " + e.Reason }
-
-func keyErrorf(key, format string, args ...any) error {
-	return &KeyError{Key: key, Reason: fmt.Sprintf(format, args...)}
-}
-
-// Validate reports everything that is wrong with a configuration that has its defaults.
-func (c Config) Validate() error {
-	if _, err := c.TrustedProxies(); err != nil {
-		return err
-	}
-	var errs []error
-	check := func(ok bool, key, format string, args ...any) {
-		if !ok {
-			errs = append(errs, keyErrorf(key, format, args...))
-		}
-	}
-	check(protocol.ValidName(c.Cluster), "cluster", "%q is not a name (letters, digits, '.', '_', '-')", c.Cluster)
-	check(c.Broker > 0, "broker", "must be at least 1")
-	errs = append(errs, c.validateMembers()...)
-	for _, a := range []struct{ key, addr string }{
-		{"listen", c.Listen}, {"raft_listen", c.RaftListen}, {"admin_listen", c.AdminListen},
-	} {
-		if err := checkAddr(a.addr); err != nil {
-			errs = append(errs, keyErrorf(a.key, "%v", err))
-		}
-	}
-	t := c.TLS
-	own := t.CA != "" || t.Cert != "" || t.Key != ""
-	check(!own || (t.CA != "" && t.Cert != "" && t.Key != ""), "tls", "ca, cert and key belong together: set all three or none")
-	check(!own || t.DevDir == "", "tls.dev_dir", "contradicts tls.ca: development certificates are not generated when you configure your own")
-	l := c.Limits
-	check(l.MaxRecord > 0 && l.MaxRecord <= l.MaxBatch, "limits.max_record", "%v must be above 0 and at most limits.max_batch (%v)", l.MaxRecord, l.MaxBatch)
-	check(l.MaxBatch <= protocol.MaxBatchBytesLimit, "limits.max_batch", "%v is above the protocol's %v", l.MaxBatch, Bytes(protocol.MaxBatchBytesLimit))
-	check(l.MaxConnections > 0, "limits.max_connections", "must be above 0")
-	check(l.ForgetProducers == 0 || l.ForgetProducers >= time.Hour, "limits.forget_producers", "%v is below 1h; 0s is never", l.ForgetProducers)
-	check(l.HandshakeRate >= 0, "limits.handshake_rate", "must not be negative; 0 means no limit")
-	check(l.MaxStreams > 1, "limits.max_streams", "must be above 1: the control stream counts")
-	check(l.ConnInFlight >= l.MaxBatch, "limits.connection_in_flight", "%v must be at least limits.max_batch (%v)", l.ConnInFlight, l.MaxBatch)
-	check(l.PartitionPending >= l.MaxBatch, "limits.partition_pending", "%v must be at least limits.max_batch (%v)", l.PartitionPending, l.MaxBatch)
-	check(l.TailCache > 0, "limits.tail_cache", "must be above 0")
-	check(l.DiskReserve > 0, "limits.disk_reserve", "must be above 0: a full disk stops every partition of the broker")
-	check(c.Auth.AuditTopic == "" || protocol.ValidName(c.Auth.AuditTopic), "auth.audit_topic", "%q is not a name (letters, digits, '.', '_', '-')", c.Auth.AuditTopic)
-	check(c.Alarms.Topic == "" || protocol.ValidName(c.Alarms.Topic), "alarms.topic", "%q is not a name (letters, digits, '.', '_', '-')", c.Alarms.Topic)
-	check(c.Alarms.Topic == "" || c.Alarms.Topic != c.Auth.AuditTopic, "alarms.topic", "%q is auth.audit_topic too: each needs a topic of its own", c.Alarms.Topic)
-	if err := c.Alarms.checkWebhook(); err != nil {
-		errs = append(errs, err)
-	}
-	var level slog.Level
-	check(level.UnmarshalText([]byte(c.Log.Level)) == nil, "log.level", "%q is none of debug, info, warn, error", c.Log.Level)
-	check(c.Log.Format == "text" || c.Log.Format == "json", "log.format", "%q is neither text nor json", c.Log.Format)
-	check(c.Raft.Tick >= 10*time.Millisecond && c.Raft.Tick <= time.Second, "raft.tick", "%v is outside 10ms to 1s", c.Raft.Tick)
-	check(c.Raft.SilentAfter >= 100*time.Millisecond && c.Raft.SilentAfter < 5*c.Raft.Tick, "raft.silent_after",
-		"%v must be at least 100ms and below 5 ticks (%v), the election timeout", c.Raft.SilentAfter, 5*c.Raft.Tick)
-	check(c.Raft.BulkBytes >= 1<<10, "raft.bulk_bytes", "%v is below 1KiB", c.Raft.BulkBytes)
-	check(c.Raft.CompactBytes >= 1<<20, "raft.compact_bytes", "%v is below 1MiB", c.Raft.CompactBytes)
-	check(c.Raft.CompactAfter >= time.Second, "raft.compact_after", "%v is below 1s", c.Raft.CompactAfter)
-	check(c.Raft.SnapshotRate >= 1<<20, "raft.snapshot_rate", "%v is below 1MiB a second", c.Raft.SnapshotRate)
-	check(c.Topics.SegmentBytes >= l.MaxBatch, "topics.segment_bytes", "%v is below limits.max_batch (%v): a batch never crosses a segment", c.Topics.SegmentBytes, l.MaxBatch)
-	check(c.Topics.RetainEvery >= 100*time.Millisecond, "topics.retain_every", "%v is below 100ms", c.Topics.RetainEvery)
-	check(c.Topics.ForgetSubscriptions == 0 || c.Topics.ForgetSubscriptions >= time.Hour, "topics.forget_subscriptions",
-		"%v is below 1h; 0s is never", c.Topics.ForgetSubscriptions)
-	check(c.Topics.ScrubEvery >= time.Second, "topics.scrub_every", "%v is below 1s", c.Topics.ScrubEvery)
-	check(c.Moves.Concurrent > 0 && c.Moves.Concurrent <= planner.MaxConcurrent, "moves.concurrent", "%d is outside 1 to %d", c.Moves.Concurrent, planner.MaxConcurrent)
-	check(c.Moves.PerBroker > 0, "moves.per_broker", "must be above 0")
-	check(c.Moves.Rate >= 1<<20, "moves.rate", "%v is below 1MiB a second", c.Moves.Rate)
-	check(c.Moves.RepairAfter >= time.Second, "moves.repair_after", "%v is below 1s: every restart would move replicas", c.Moves.RepairAfter)
-	check(c.Moves.CalmAfter >= 0, "moves.calm_after", "must not be negative")
-	check(len(c.Zone) <= meta.MaxZoneBytes, "zone", "is longer than %d bytes", meta.MaxZoneBytes)
-	check(c.Topics.ScrubRate >= 1<<20, "topics.scrub_rate", "%v is below 1MiB a second", c.Topics.ScrubRate)
-	return errors.Join(errs...)
-}
-
-func (c Config) validateMembers() []error {
-	var errs []error
-	if len(c.Members) > MaxMembers {
-		errs = append(errs, keyErrorf("members", "%d is above %d: each initial member votes in the metadata shard", len(c.Members), MaxMembers))
-	}
-	for i, addr := range c.Join {
-		if err := checkAdvertised(addr, true); err != nil {
-			errs = append(errs, keyErrorf(fmt.Sprintf("join[%d]", i), "%v", err))
-		}
-	}
-	if len(c.Join) > 0 && len(c.Members) > 1 {
-		errs = append(errs, keyErrorf("join", "contradicts members: a broker that joins knows no other member than itself; the cluster tells it the others"))
-	}
-	if _, ok := c.Self(); !ok && c.Broker > 0 {
-		errs = append(errs, keyErrorf("members", "broker %d is not among them", c.Broker))
-	}
-	var ids []protocol.BrokerID
-	seen := map[string]protocol.BrokerID{}
-	for i, m := range c.Members {
-		key := fmt.Sprintf("members[%d]", i)
-		if m.ID == 0 {
-			errs = append(errs, keyErrorf(key+".id", "must be at least 1"))
-		}
-		if slices.Contains(ids, m.ID) {
-			errs = append(errs, keyErrorf(key+".id", "%d is listed twice", m.ID))
-		}
-		ids = append(ids, m.ID)
-		for _, a := range []struct{ name, net, addr string }{{"listen", "udp", m.Listen}, {"raft", "tcp", m.Raft}, {"admin", "tcp", m.Admin}} {
-			if err := checkAdvertised(a.addr, len(c.Members) > 1 || len(c.Join) > 0); err != nil {
-				errs = append(errs, keyErrorf(key+"."+a.name, "%v", err))
-				continue
-			}
-			if other, dup := seen[a.net+a.addr]; dup && !portZero(a.addr) {
-				errs = append(errs, keyErrorf(key+"."+a.name, "%s is also an address of broker %d", a.addr, other))
-			}
-			seen[a.net+a.addr] = m.ID
-		}
-	}
-	return errs
-}
-
-func portZero(addr string) bool {
-	_, port, _ := net.SplitHostPort(addr)
-	return port == "0"
-}
-
-func checkAddr(addr string) error {
-	_, port, err := net.SplitHostPort(addr)
-	if err != nil {
-		return fmt.Errorf("%q is not host:port", addr)
-	}
-	if n, err := strconv.Atoi(port); err != nil || n < 0 || n > 65535 {
-		return fmt.Errorf("%q has no port between 0 and 65535", addr)
-	}
-	return nil
-}
-
-// checkAdvertised refuses addresses that others cannot dial.
-func checkAdvertised(addr string, others bool) error {
-	if err := checkAddr(addr); err != nil {
-		return err
-	}
-	host, port, _ := net.SplitHostPort(addr)
-	if ip := net.ParseIP(host); host == "" || (ip != nil && ip.IsUnspecified()) {
-		return fmt.Errorf("%q cannot be dialled by others: name a host, and bind elsewhere with listen, raft_listen or admin_listen", addr)
-	}
-	if others && port == "0" {
-		return fmt.Errorf("%q has port 0, which only a single-broker cluster may have", addr)
-	}
-	return nil
-}
-
 // newLogger builds the logger that the configuration asks for.
 func (c Config) newLogger(w io.Writer) *slog.Logger {
 	if c.Logger != nil {
@@ -420,4 +252,40 @@ func (c Config) newLogger(w io.Writer) *slog.Logger {
 		return slog.New(slog.NewJSONHandler(w, opts))
 	}
 	return slog.New(slog.NewTextHandler(w, opts))
+}
+
+// TrustedProxies returns the address blocks of AdminTrustedProxies.
+func (c Config) TrustedProxies() ([]netip.Prefix, error) {
+	var blocks []netip.Prefix
+	for text := range strings.FieldsSeq(strings.ReplaceAll(c.AdminTrustedProxies, ",", " ")) {
+		block, err := netip.ParsePrefix(text)
+		if err != nil {
+			return nil, fmt.Errorf("admin_trusted_proxies: %q is not an address block such as 10.0.0.0/24", text)
+		}
+		blocks = append(blocks, block)
+	}
+	return blocks, nil
+}
+
+// founders maps the members with which the broker founds a cluster to their Raft addresses. It is empty if it joins.
+func (c Config) founders() map[protocol.BrokerID]string {
+	founders := map[protocol.BrokerID]string{}
+	if len(c.Join) == 0 {
+		for _, m := range c.Members {
+			founders[m.ID] = m.Raft
+		}
+	}
+	return founders
+}
+
+// absPath makes a path absolute, so that an error says where a file was looked for. It leaves an empty path empty.
+func absPath(path string) string {
+	if abs, err := filepath.Abs(path); err == nil && path != "" {
+		return abs
+	}
+	return path
+}
+
+func (c Config) dataDirConfig() datadir.Config {
+	return datadir.Config{Path: c.DataDir, Cluster: c.Cluster, Broker: c.Broker, Founders: c.founders(), Levels: c.levels}
 }

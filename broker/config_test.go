@@ -45,7 +45,7 @@ func TestJoinIsLoaded(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []string{"a:7401", "b:7401"}, c.Join)
 	require.Equal(t, "hall-2", c.Zone)
-	require.Empty(t, founders(c), "it founds nothing")
+	require.Empty(t, c.founders(), "it founds nothing")
 	require.Equal(t, planner.Limits{Concurrent: 3, PerBroker: 2, RepairAfter: time.Minute, CalmAfter: 10 * time.Second}, c.Moves.limits())
 	self, ok := c.Self()
 	require.True(t, ok)
@@ -214,42 +214,6 @@ func TestMistakesNameTheKeyAndTheReason(t *testing.T) {
 			require.NotContains(t, err.Error(), "broker.")
 		})
 	}
-}
-
-func TestForeignDataDirectoryIsRefused(t *testing.T) {
-	c := Config{DataDir: t.TempDir()}.WithDefaults()
-	d, err := openDataDir(c)
-	require.NoError(t, err)
-
-	_, err = openDataDir(c)
-	require.ErrorContains(t, err, "in use by another broker process")
-	id := d.id.DirID
-	require.NoError(t, d.close())
-
-	d, err = openDataDir(c)
-	require.NoError(t, err)
-	require.Equal(t, id, d.id.DirID)
-	require.NoError(t, d.close())
-
-	other := c
-	other.Cluster = "other"
-	_, err = openDataDir(other)
-	require.ErrorContains(t, err, `belongs to cluster "trunkline"`)
-
-	other = c
-	other.Broker = 2
-	_, err = openDataDir(other)
-	require.ErrorContains(t, err, "belongs to broker 1")
-
-	other = c
-	other.Members = append(other.Members, Member{ID: 2, Listen: "b:1", Raft: "b:2", Admin: "b:3"})
-	_, err = openDataDir(other)
-	require.ErrorContains(t, err, "made to found a cluster of [1], the configuration says to found a cluster of [1 2]")
-
-	require.NoError(t, os.MkdirAll(filepath.Join(c.DataDir, "raft", "host"), 0o700)) // an empty one may be a new volume
-	require.NoError(t, os.Remove(filepath.Join(c.DataDir, "identity.json")))
-	_, err = openDataDir(c)
-	require.ErrorContains(t, err, "no identity.json")
 }
 
 // TestZeroNeedsNoUnit: "0 means never" is typed as it is read.

@@ -28,7 +28,7 @@ func twoOfThree(t *testing.T) *party {
 	p.found(3)
 	p.open(p.founder(1))
 	p.open(p.founder(2))
-	p.await("a majority", func() bool { return p.brokers[1].formed.Load() && p.brokers[2].formed.Load() })
+	p.await("a majority", func() bool { return p.brokers[1].members.Registered() && p.brokers[2].members.Registered() })
 	return p
 }
 
@@ -37,7 +37,7 @@ func TestTheFirstClientSeesAllFounders(t *testing.T) {
 	p := twoOfThree(t)
 	first := p.brokers[1]
 	p.await("the third is missed", func() bool { return first.server.Advertises(1) && first.server.Advertises(2) })
-	require.ErrorContains(t, first.gathered(), "waits for brokers [3]")
+	require.ErrorContains(t, first.members.CheckFounded(), "waits for brokers [3]")
 	require.Error(t, first.Ready())
 
 	seen := make(chan int, 1)
@@ -82,7 +82,7 @@ func TestAClusterThatLetsNobodyInIsNotReady(t *testing.T) {
 	}
 	first := start(1)
 	start(2)
-	p.await("it has waited for the third", func() bool { return !first.gathering.Load() })
+	p.await("it has waited for the third", func() bool { return !first.members.AwaitingFounders() })
 	require.ErrorContains(t, first.Ready(), "start brokers [3]")
 	start(3)
 	p.await("ready", p.ready)

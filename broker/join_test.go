@@ -2,23 +2,17 @@ package broker
 
 import (
 	"context"
-	"encoding/json"
-	"os"
-	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/trunkline/trunkline/broker/internal/datadir"
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/pki"
-	"github.com/trunkline/trunkline/broker/internal/raftnet"
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
 	"github.com/trunkline/trunkline/protocol"
-	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // ended runs a broker until it stops by itself, and returns why.
@@ -112,14 +106,14 @@ func TestJoinAfterACrash(t *testing.T) {
 	defer goleak.VerifyNone(t)
 	p := newParty(t, 1)
 	cfg := p.joiner(2)
-	dir, err := openDataDir(cfg.WithDefaults())
+	dir, err := datadir.Open(cfg.WithDefaults().dataDirConfig())
 	require.NoError(t, err)
 	require.NoError(t, p.any().meta.RegisterBroker(t.Context(), meta.Broker{
-		ID: 2, Listen: "127.0.0.1:1", Admin: "127.0.0.1:2", RaftAddr: "127.0.0.1:3", DirID: meta.DirID(dir.id.DirID), State: meta.Active,
+		ID: 2, Listen: "127.0.0.1:1", Admin: "127.0.0.1:2", RaftAddr: "127.0.0.1:3", DirID: meta.DirID(dir.ID), State: meta.Active,
 		Levels: meta.Understood(), // or it would be refused by a founder that has finalised itself already
 	}))
-	require.False(t, dir.id.formed())
-	require.NoError(t, dir.close())
+	require.False(t, dir.Identity().Registered())
+	require.NoError(t, dir.Close())
 	p.open(cfg)
 	p.await("joined", p.settled)
 	now, _ := p.any().meta.Image().Broker(2)
@@ -136,13 +130,13 @@ func TestABrokerKnowsTheClusterByItself(t *testing.T) {
 	p.topic("calls", 1, 3)
 	p.publish(3)
 	p.await("settled", p.settled)
-	book := p.brokers[3].known.addresses(0, nil)
+	book := p.brokers[3].dir.Addresses()
 	p.close(3)
 	joiner.Join = []string{free(t)} // nobody is there
 	p.open(joiner)
 	p.publish(3)
 	p.await("it is back", p.settled)
-	require.Equal(t, book, p.brokers[3].known.addresses(0, nil))
+	require.Equal(t, book, p.brokers[3].dir.Addresses())
 
 	p.close(1)
 	founder.Members = founder.Members[:1] // it forgets the other founder
@@ -237,7 +231,7 @@ func TestANewBrokerWhereADeadOneWas(t *testing.T) {
 	p.close(1)
 	again := p.open(p.founder(1)) // whose members still name 2
 	p.await("it is back", p.settled)
-	require.NotContains(t, again.peers(), protocol.BrokerID(2))
+	require.NotContains(t, again.dir.Addresses(), protocol.BrokerID(2))
 	p.publish(3)
 	p.goOn()
 	p.closeAll()
@@ -274,208 +268,19 @@ func TestARetiredBrokerStops(t *testing.T) {
 // TestABrokerThatStopsRemembersWhatItKnew, also if it was still busy writing down something older.
 func TestABrokerThatStopsRemembersWhatItKnew(t *testing.T) {
 	b := open(t, alone(t.TempDir()))
-	require.Eventually(t, func() bool { return !b.finalising.Load() }, soon, time.Millisecond)
-	func() {
-		b.known.mu.Lock() // as a slow write does
-		defer b.known.mu.Unlock()
+	require.Eventually(t, func() bool { return !b.members.Finalising() }, soon, time.Millisecond)
+	require.NoError(t, b.dir.Update(func(*datadir.Identity) bool { // holds the lock, as a slow write does
 		for id := protocol.BrokerID(2); id <= 3; id++ {
 			require.NoError(t, b.meta.RegisterBroker(t.Context(), meta.Broker{
 				ID: id, Listen: free(t), Admin: free(t), RaftAddr: free(t), DirID: meta.DirID{byte(id)}, State: meta.Active, Levels: meta.Understood(),
 			}))
 		}
 		b.cancel()
-	}()
+		return false
+	}))
 	require.NoError(t, b.Close())
-	dir, err := openDataDir(b.cfg)
+	dir, err := datadir.Open(b.cfg.dataDirConfig())
 	require.NoError(t, err)
-	require.NoError(t, dir.close())
-	require.Len(t, dir.id.Peers, 3)
-}
-
-func TestAnOldImageDoesNotShrinkTheBook(t *testing.T) {
-	cfg := alone(t.TempDir()).WithDefaults()
-	dir, err := openDataDir(cfg)
-	require.NoError(t, err)
-	r := newRegistry(dir, meta.Understood())
-	require.False(t, r.formed())
-	full := map[protocol.BrokerID]peer{1: {Raft: "a:1", Dir: dirID{1}}, 2: {Raft: "b:1", Dir: dirID{2}}, 3: {Raft: "c:1", Dir: dirID{3}}}
-	learn := func(version uint64, book map[protocol.BrokerID]peer) bool {
-		news, err := r.learn(version, 0, book)
-		require.NoError(t, err)
-		return news
-	}
-	require.True(t, learn(7, map[protocol.BrokerID]peer{2: full[2]}))
-	require.False(t, r.formed(), "it knows another one, and is not registered itself")
-	require.True(t, learn(9, full))
-	require.True(t, r.formed())
-	require.False(t, learn(10, full), "nothing is new")
-	require.False(t, learn(3, map[protocol.BrokerID]peer{1: full[1]}), "the image of a replay")
-	require.False(t, learn(11, nil), "there is no image yet")
-	require.NoError(t, dir.close())
-
-	dir, err = openDataDir(cfg)
-	require.NoError(t, err)
-	defer func() { require.NoError(t, dir.close()) }()
-	r = newRegistry(dir, meta.Understood())
-	require.Equal(t, map[protocol.BrokerID]string{2: "b:1", 3: "c:1"}, r.addresses(1, nil))
-	require.False(t, learn(8, map[protocol.BrokerID]peer{1: full[1]}), "nor after a restart")
-	require.True(t, learn(9, full), "founders of the configuration that left do not count from here on")
-	require.False(t, learn(9, full))
-	require.True(t, learn(12, map[protocol.BrokerID]peer{1: full[1], 2: full[2]}), "a broker was retired")
-
-	text, err := os.ReadFile(filepath.Join(cfg.DataDir, "identity.json"))
-	require.NoError(t, err)
-	var id identity
-	require.NoError(t, json.Unmarshal(text, &id))
-	require.Equal(t, dir.id, id, "it is on the disk")
-}
-
-// TestWhereBrokersSayTheyAre counts until they have registered there, and only if they are who was registered.
-func TestWhereBrokersSayTheyAre(t *testing.T) {
-	dir, err := openDataDir(alone(t.TempDir()).WithDefaults())
-	require.NoError(t, err)
-	defer func() { require.NoError(t, dir.close()) }()
-	r := newRegistry(dir, meta.Understood())
-	book := map[protocol.BrokerID]peer{2: {Raft: "b:1", Dir: dirID{2}}, 3: {Raft: "c:1", Dir: dirID{3}}}
-	learn := func(version uint64) {
-		_, err := r.learn(version, 0, book)
-		require.NoError(t, err)
-	}
-	learn(1)
-	says := func(id protocol.BrokerID, dir byte, addr string) (moved bool) {
-		r.check(raftnet.PeerHello{Broker: id, DirID: [16]byte{dir}, Addr: addr})
-		select {
-		case <-r.moved:
-			return true
-		default:
-			return false
-		}
-	}
-	require.False(t, says(2, 2, "b:1"))
-	require.False(t, says(2, 9, "x:1"), "another directory")
-	require.False(t, says(7, 7, "x:1"), "nobody that is known")
-	require.False(t, says(2, 2, "x"), "no address")
-	require.False(t, says(2, 2, ""))
-	require.True(t, says(2, 2, "b:2"))
-	require.False(t, says(2, 2, "b:2"))
-	require.True(t, says(3, 3, "c:2"))
-	require.Equal(t, map[protocol.BrokerID]string{2: "b:2", 3: "c:2"}, r.addresses(1, nil))
-	book[2] = peer{Raft: "b:3", Dir: dirID{2}}
-	learn(2)
-	require.Equal(t, map[protocol.BrokerID]string{2: "b:3", 3: "c:2"}, r.addresses(1, nil), "what it registered since counts")
-	require.True(t, says(3, 3, "c:1"), "it is back")
-	require.Equal(t, map[protocol.BrokerID]string{2: "b:3", 3: "c:1"}, r.addresses(1, nil))
-}
-
-func TestWhoKnocks(t *testing.T) {
-	dir, err := openDataDir(alone(t.TempDir()).WithDefaults())
-	require.NoError(t, err)
-	defer func() { require.NoError(t, dir.close()) }()
-	dir.id.Founders = []protocol.BrokerID{1, 2, 3}
-	r := newRegistry(dir, meta.Understood())
-	_, err = r.learn(1, 0, map[protocol.BrokerID]peer{2: {Raft: "b:1", Dir: dirID{2}}})
-	require.NoError(t, err)
-	require.Nil(t, r.check(raftnet.PeerHello{Broker: 2, DirID: [16]byte{2}}))
-	require.Nil(t, r.check(raftnet.PeerHello{Broker: 7, DirID: [16]byte{7}}), "nobody knows it yet")
-	wiped := r.check(raftnet.PeerHello{Broker: 2, DirID: [16]byte{9}})
-	require.Equal(t, raftnet.RejectWipedDirectory, wiped.Code)
-	require.Contains(t, wiped.Reason, "trunkline broker replace 2 --with")
-	members := []Member{{ID: 1, Raft: "a:1"}, {ID: 2, Raft: "x:1"}, {ID: 3, Raft: "c:1"}, {ID: 4, Raft: "d:1"}}
-	require.Equal(t, map[protocol.BrokerID]string{2: "b:1", 3: "c:1"}, r.addresses(1, members), "what was learned counts, then who founds")
-	r.follow(func(b protocol.BrokerID) bool { return b == 3 })
-	require.Equal(t, raftnet.RejectRetired, r.check(raftnet.PeerHello{Broker: 3}).Code)
-	require.Equal(t, map[protocol.BrokerID]string{2: "b:1"}, r.addresses(1, members))
-}
-
-func TestRequestsToJoinAreChecked(t *testing.T) {
-	b := &Broker{}
-	for text, want := range map[string]string{
-		"nonsense":               "not understood",
-		`{"raft": "nowhere"}`:    "host:port",
-		`{"raft": "0.0.0.0:17"}`: "cannot be dialled",
-		`{"raft": "host:0"}`:     "port 0",
-	} {
-		var answer joinAnswer
-		require.NoError(t, json.Unmarshal(b.onJoin(t.Context(), raftnet.PeerHello{Broker: 4}, []byte(text)), &answer))
-		require.False(t, answer.Code.Retryable())
-		require.Contains(t, answer.Message, want)
-		require.Empty(t, answer.Brokers)
-	}
-}
-
-// TestALostDiskFoundsNoSecondCluster, though the configuration names no other broker any more: those that live still look for this one.
-func TestALostDiskFoundsNoSecondCluster(t *testing.T) {
-	defer goleak.VerifyNone(t)
-	p := newParty(t, 3)
-	p.topic("calls", 1, 3)
-	p.await("settled", p.settled)
-	p.close(3)
-	short := p.founder(3)
-	short.Members = p.members[2:]
-	p.open(short)
-	p.await("it is back", p.settled)
-	require.Positive(t, p.log.count("it will found a second, empty cluster"))
-	p.close(3)
-
-	short.DataDir += "-new"
-	require.ErrorContains(t, p.refused(short), "broker replace 3 --with")
-
-	p.closeAll() // now nobody can tell it at its start
-	short.Alarms.Topic = "alarms"
-	second := p.open(short)
-	p.await("it serves", p.ready)
-	p.topic("alarms", 1, 1) // which it makes by itself
-	require.Positive(t, p.log.count("this broker founds a cluster of its own"))
-	p.open(p.founder(1))
-	require.ErrorContains(t, ended(t, second), "with another data directory")
-	delete(p.brokers, 3)
-	p.closeAll()
-}
-
-// TestASecondClusterWithTopicsSaysSo in its status and metrics, for as long as the first one runs.
-func TestASecondClusterWithTopicsSaysSo(t *testing.T) {
-	p := newParty(t, 2)
-	p.await("settled", p.settled)
-	p.closeAll()
-	defer p.closeAll()
-	short := p.founder(2)
-	short.Members, short.DataDir = p.members[1:], short.DataDir+"-new"
-	second := p.open(short)
-	p.await("it serves", p.ready)
-	p.topic("calls", 1, 1)
-	metric := func(value string) error {
-		return testutil.GatherAndCompare(second.metrics, strings.NewReader("# HELP trunkline_two_clusters 1 while another cluster of this name runs, to which "+
-			"this broker belonged with another data directory.\n# TYPE trunkline_two_clusters gauge\ntrunkline_two_clusters "+value+"\n"), "trunkline_two_clusters")
-	}
-	require.Empty(t, second.status().Peers)
-	require.NoError(t, metric("0"))
-
-	first := raftnet.PeerHello{Broker: 1, Addr: p.open(p.founder(1)).self.Raft}
-	p.await("it is told", func() bool { return len(second.status().Peers) > 0 })
-	require.Equal(t, []wire.PeerView{{Broker: 1, State: wire.PeerRival}}, second.status().Peers)
-	require.NoError(t, metric("1"))
-	require.NoError(t, second.Ready(), "it goes on")
-
-	p.close(1)
-	p.await("it is over", func() bool { return !second.isRival(first) && len(second.status().Peers) == 0 && metric("0") == nil })
-}
-
-// TestASlipAtTheFirstStartIsNamed when the configuration is right at last: the data directory remembers it.
-func TestASlipAtTheFirstStartIsNamed(t *testing.T) {
-	p := newParty(t, 1)
-	defer p.closeAll()
-	mistyped := p.joiner(2)
-	mistyped.Cluster = "trunklime"
-	require.Error(t, p.refused(mistyped))
-	require.ErrorContains(t, p.refused(p.joiner(2)), "delete data_dir, which was in no cluster yet")
-
-	const alone = "stays a cluster of its own"
-	right := p.joiner(3)
-	forgetful := right
-	forgetful.Join = nil
-	p.await("it has founded a cluster", p.open(forgetful).known.formed)
-	p.close(3)
-	require.Zero(t, p.log.count(alone))
-	p.open(right)
-	require.Equal(t, 1, p.log.count(alone))
+	require.NoError(t, dir.Close())
+	require.Len(t, dir.Identity().Peers, 3)
 }

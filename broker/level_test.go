@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/meta"
-	"github.com/trunkline/trunkline/broker/internal/raftnet"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -32,7 +31,9 @@ func TestLevelOfAMixedCluster(t *testing.T) {
 		}
 		return cfg
 	})
-	raise := func(level protocol.Level) (protocol.Level, error) { return p.brokers[1].raiseLevel(t.Context(), level) }
+	raise := func(level protocol.Level) (protocol.Level, error) {
+		return p.brokers[1].members.RaiseLevel(t.Context(), level)
+	}
 	var err error
 	p.await("all are heard", func() bool {
 		_, err = raise(2)
@@ -62,7 +63,7 @@ func TestLevelOfAMixedCluster(t *testing.T) {
 	require.Equal(t, protocol.Level(2), level, "never lowered")
 	p.await("everybody remembers", func() bool {
 		for _, b := range p.brokers {
-			if text, err := os.ReadFile(b.dir.file("identity.json")); err != nil || !strings.Contains(string(text), `"version": 3`) {
+			if text, err := os.ReadFile(b.dir.File("identity.json")); err != nil || !strings.Contains(string(text), `"version": 3`) {
 				return false
 			}
 		}
@@ -92,7 +93,7 @@ func TestWrittenOnceFromItsLevelOn(t *testing.T) {
 	}
 	value := func(n int) []byte { return bytes.Repeat([]byte{byte(n)}, 200<<10) }
 	b := open(t, of(cfg, meta.LevelFirst, meta.LevelAccessControl))
-	require.Eventually(t, func() bool { return !b.finalising.Load() }, time.Minute, time.Millisecond)
+	require.Eventually(t, func() bool { return !b.members.Finalising() }, time.Minute, time.Millisecond)
 	topic, err := b.meta.CreateTopic(t.Context(), wire.CreateTopic{Name: "calls", Partitions: 1, Replicas: 1})
 	require.NoError(t, err)
 	publishValue(t, b, topic, 0, value(0))
@@ -101,9 +102,9 @@ func TestWrittenOnceFromItsLevelOn(t *testing.T) {
 	b = open(t, cfg)
 	publishValue(t, b, topic, 1, value(1))
 	require.Empty(t, linked())
-	_, err = b.raiseLevel(t.Context(), meta.Understood().Highest)
+	_, err = b.members.RaiseLevel(t.Context(), meta.Understood().Highest)
 	require.NoError(t, err)
-	require.Eventually(t, b.linked.Load, time.Minute, time.Millisecond)
+	require.Eventually(t, b.writesOnce, time.Minute, time.Millisecond)
 	publishValue(t, b, topic, 2, value(2))
 	require.Len(t, linked(), 1)
 	require.False(t, b.meta.Image().Access.Strict, "finalising an upgraded cluster leaves strict mode off")
@@ -141,7 +142,7 @@ func TestNobodyIsToldToFinaliseANewCluster(t *testing.T) {
 	}
 	shares := func() bool {
 		for _, b := range p.brokers {
-			if err := b.sharesSubscriptions(); err != nil {
+			if err := b.members.CheckWorkQueues(); err != nil {
 				waits(err)
 				return false
 			}
@@ -151,7 +152,7 @@ func TestNobodyIsToldToFinaliseANewCluster(t *testing.T) {
 	p.open(p.founder(1))
 	p.open(p.founder(2))
 	p.await("two founders are ready", p.ready)
-	waits(p.any().sharesSubscriptions())
+	waits(p.any().members.CheckWorkQueues())
 	waits(p.any().meta.SwitchAccess(t.Context(), true))
 	p.open(p.founder(3))
 	p.await("workers may share subscriptions", shares)
@@ -163,30 +164,4 @@ func TestNobodyIsToldToFinaliseANewCluster(t *testing.T) {
 	}
 	p.await("they may again", shares)
 	p.closeAll()
-}
-
-func TestWhoIsTooFarApart(t *testing.T) {
-	dir, err := openDataDir(alone(t.TempDir()).WithDefaults())
-	require.NoError(t, err)
-	defer func() { require.NoError(t, dir.close()) }()
-	r := newRegistry(dir, protocol.Levels{Lowest: 2, Highest: 3})
-	says := func(lowest, highest protocol.Level) string {
-		reject := r.check(raftnet.PeerHello{Broker: 2, Levels: protocol.Levels{Lowest: lowest, Highest: highest}})
-		if reject == nil {
-			return ""
-		}
-		require.Equal(t, raftnet.RejectVersion, reject.Code)
-		return reject.Reason
-	}
-	require.Contains(t, says(0, 0), "broker 2 understands level 1 and this broker levels 2 to 3: their releases are too far apart")
-	require.Contains(t, says(4, 5), "too far apart")
-	require.Empty(t, says(1, 2))
-	require.Empty(t, says(3, 9))
-	_, err = r.learn(1, 3, map[protocol.BrokerID]peer{1: {Raft: "a:1", Dir: dirID{1}}})
-	require.NoError(t, err)
-	require.Contains(t, says(1, 2), "finalised at level 3, and broker 2 runs a release that understands levels 1 to 2")
-	require.Empty(t, says(3, 9))
-	_, err = r.learn(2, 2, map[protocol.BrokerID]peer{1: {Raft: "a:1", Dir: dirID{1}}})
-	require.NoError(t, err)
-	require.Contains(t, says(1, 2), "level 3", "it is never lowered")
 }

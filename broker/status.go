@@ -1,48 +1,16 @@
 package broker
 
 import (
-	"context"
-	"fmt"
+	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/controller"
-	"github.com/trunkline/trunkline/broker/internal/liveness"
 	"github.com/trunkline/trunkline/broker/internal/meta"
-	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // maxDamages bounds the damaged places that a status names; the others are counted.
 const maxDamages = 100
-
-// CaughtUp returns nil if the broker is Ready and every replica on it has, by the word of its partition's leader, everything that was
-// committed before the call, and no broker that is down leaves one of them without a voter to spare: another broker may be restarted
-// now as far as this one is concerned. It takes a round to the leaders, at the
-// latest until ctx ends.
-//
-// Ready does not ask for that. It steers clients and supervisors: a broker that lags on a few partitions serves all others, and to take
-// it out would make the lag worse.
-func (b *Broker) CaughtUp(ctx context.Context) error {
-	if err := b.Ready(); err != nil {
-		return err
-	}
-	if waiting := b.recovering(); len(waiting) > 0 {
-		return fmt.Errorf("%d replicas are damaged or outdated and have not recovered yet, for example because %s", len(waiting), waiting[0].Reason)
-	}
-	if err := b.controller.CaughtUp(ctx); err != nil {
-		return err
-	}
-	var down []protocol.BrokerID
-	for _, v := range b.detector.Views() {
-		if v.State != liveness.Alive {
-			down = append(down, v.Broker)
-		}
-	}
-	return b.controller.Redundant(down)
-}
-
-// HasMetadataLeader reports whether this broker knows a leader of the metadata.
-func (b *Broker) HasMetadataLeader() bool { return b.meta.Leader() != 0 }
 
 // status answers what this broker knows of itself and its partitions, and believes about the others.
 func (b *Broker) status() wire.ClusterStatus {
@@ -50,9 +18,9 @@ func (b *Broker) status() wire.ClusterStatus {
 	im := b.meta.Image()
 	s := wire.ClusterStatus{
 		Broker: b.cfg.Broker, Cluster: b.cfg.Cluster, Version: Version, UptimeMillis: millis(time.Since(b.started)),
-		MetadataVersion: im.Version, MetadataLeader: b.meta.Leader(), MetadataVoters: append(im.Meta.Brokers(), b.absentFounders(im)...),
+		MetadataVersion: im.Version, MetadataLeader: b.meta.Leader(), MetadataVoters: append(im.Meta.Brokers(), b.members.AbsentFounders(im)...),
 		Replicas: uint32(replicas), Leading: uint32(leading), Draining: b.draining.Load(),
-		Level: im.Level, Lowest: b.levels.Lowest, Highest: b.levels.Highest,
+		Level: im.Level, Lowest: b.cfg.levels.Lowest, Highest: b.cfg.levels.Highest,
 		DiskReserve: uint64(b.cfg.Limits.DiskReserve), RepairAfterMillis: millis(b.cfg.Moves.RepairAfter),
 	}
 	clocks := b.detector.Clocks()
@@ -62,8 +30,8 @@ func (b *Broker) status() wire.ClusterStatus {
 	}
 	s.Clients, s.MaxClients = uint32(b.server.Connections()), uint32(b.cfg.Limits.MaxConnections)
 	s.Traffic = b.server.Traffic()
-	s.Mistrusted, s.WrongTokens = b.mistrusted.count(b.age()), b.wrongTokens.count(b.age())
-	b.fillCertificates(&s)
+	s.Mistrusted, s.WrongTokens = b.mistrusted.Count(b.age()), b.wrongTokens.Count(b.age())
+	b.certs.FillStatus(&s)
 	b.fillDisk(&s)
 	fillHealth(&s, b.controller.Health())
 	damage := b.controller.Damage()
@@ -78,19 +46,19 @@ func (b *Broker) status() wire.ClusterStatus {
 	s.Open, s.NotStrict = b.openToAll(), im.Access.On && !im.Access.Strict
 	for _, v := range b.detector.Views() {
 		p := wire.PeerView{Broker: v.Broker, State: v.State.String(), SinceMillis: millis(time.Since(v.Since)), StalledDisk: v.StalledDisk, Starved: v.Starved,
-			Starts: b.lives.starts(v.Broker, b.age())}
+			Starts: b.restarts.Count(v.Broker, b.age())}
 		if !v.Heard.IsZero() {
 			p.SilentMillis = millis(time.Since(v.Heard))
 		}
 		s.Peers = append(s.Peers, p)
 	}
-	b.fillRival(&s)
+	b.fillDuplicateCluster(&s)
 	return s
 }
 
 // fillDisk reports the fullest volume. It leaves the figures zero if they are not known.
 func (b *Broker) fillDisk(s *wire.ClusterStatus) {
-	if v, err := b.fullestVolume(); err == nil { // watchDisk logs the error
+	if v, err := b.disk.Fullest(); err == nil { // pressure.Disk.Run logs the error
 		s.DiskFree, s.DiskTotal = v.Free, v.Total
 	}
 }
@@ -145,4 +113,33 @@ func (b *Broker) progress(mv meta.Moving) wire.MoveProgress {
 		out.Bytes = uint64(max(0, local.FSM().LogBytes()))
 	}
 	return out
+}
+
+// fillProvider reports whether the identity provider can be used.
+func (b *Broker) fillProvider(s *wire.ClusterStatus) {
+	if b.provider == nil {
+		return
+	}
+	keys, err := b.provider.Status()
+	if s.ProviderKeys = uint32(keys); err != nil {
+		s.ProviderError = err.Error()
+	}
+}
+
+// maxAuthorless bounds the subscriptions that a status names for the lack of an author.
+const maxAuthorless = 100
+
+// fillAuthorless reports the policies whose dead letters strict mode cannot check.
+func (b *Broker) fillAuthorless(s *wire.ClusterStatus) {
+	all := b.meta.Image().AuthorlessPolicies()
+	s.Authorless, s.AuthorlessTotal = all[:min(len(all), maxAuthorless)], uint32(len(all))
+}
+
+// fillDuplicateCluster lists the broker of a duplicate cluster as a peer. It does not if this cluster has a broker with
+// the same ID, which would then count as missing.
+func (b *Broker) fillDuplicateCluster(s *wire.ClusterStatus) {
+	id := b.members.DuplicateCluster()
+	if id != 0 && !slices.ContainsFunc(s.Peers, func(p wire.PeerView) bool { return p.Broker == id }) {
+		s.Peers = append(s.Peers, wire.PeerView{Broker: id, State: wire.PeerRival})
+	}
 }

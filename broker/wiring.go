@@ -1,19 +1,13 @@
 package broker
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"net"
-	"os"
-	"path/filepath"
-	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -43,15 +37,12 @@ import (
 	"github.com/trunkline/trunkline/internal/failpoint"
 	"github.com/trunkline/trunkline/internal/feed"
 	"github.com/trunkline/trunkline/internal/queue"
-	"github.com/trunkline/trunkline/internal/state"
-	"github.com/trunkline/trunkline/internal/textfile"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // Limits of the start.
 const (
-	// probeLimit bounds asking one peer, at a first start, whether it knows this broker with another directory.
-	probeLimit = 1500 * time.Millisecond
 	// stalledDisk is how long one write to the Raft log may take before this broker gives its leaderships up.
 	stalledDisk = time.Second
 	// quorumEvery is how often partitions are told of their quorum without any change.
@@ -67,10 +58,10 @@ func (b *Broker) openNetwork(ctx context.Context) error {
 		Dial:  b.dialRelay, Alive: func(id protocol.BrokerID) bool { return b.detector.Alive(id) }, Log: b.log, Registerer: b.reg,
 	})
 	n, err := raftnet.New(raftnet.Config{
-		ClusterID: clusterID(b.cfg.Cluster), Self: b.cfg.Broker, BootID: b.boot, DirID: b.dir.id.DirID, Levels: b.levels,
-		Founders: b.foundersToCheck(), Listen: b.cfg.RaftListen, Addr: advertised(b.self.Raft), Peers: b.peers(), TLS: b.certs.source,
-		CheckPeer: b.known.check, OnRejected: b.onRejected, OnPeerDown: b.onPeerDown, OnPeerUp: b.onPeerUp,
-		OnJoin: b.onJoin, OnRelay: b.relay.Serve, OnStranger: b.onStranger,
+		ClusterID: clusterID(b.cfg.Cluster), Self: b.cfg.Broker, BootID: b.boot, DirID: b.dir.ID, Levels: b.cfg.levels,
+		Founders: b.dir.HelloFounders(), Listen: b.cfg.RaftListen, Addr: advertised(b.self.Raft), Peers: b.dir.Addresses(), TLS: b.certs.Source,
+		CheckPeer: b.dir.CheckPeer, OnRejected: b.members.OnRejected, OnPeerDown: b.onPeerDown, OnPeerUp: b.onPeerUp,
+		OnJoin: b.members.OnJoin, OnRelay: b.relay.Serve, OnStranger: b.members.OnUnknownPeer,
 		OnFetch:                b.onFetch,
 		OnPeerLost:             func(id protocol.BrokerID, boot [16]byte) { b.detector.PeerLost(id, boot) },
 		HoldFrom:               raftnode.FirstPartitionShard, // the metadata is read on every broker
@@ -80,23 +71,14 @@ func (b *Broker) openNetwork(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("raft_listen: %w", err)
 	}
-	b.net = n
+	b.net, b.members.Net = n, n
 	b.closing("raft network", n.Close)
 	b.closing("relay", b.relay.Close)
-	b.reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "trunkline_two_clusters", Help: "1 while another cluster of this name runs, to which this broker belonged with another data directory.",
-	}, func() float64 { return truth(b.rival.Load() != 0) }))
-	reachable := !portZero(b.self.Raft) // at an address that others may know from before
-	if !reachable {
+	fixedPort := !portZero(b.self.Raft)
+	if !fixedPort {
 		b.self.Raft = n.Addr()
 	}
-	switch {
-	case b.known.formed() || len(b.cfg.Join) > 0:
-		return nil
-	case len(b.dir.id.Founders) == 1 && reachable:
-		return b.awaitStrangers(ctx)
-	}
-	return b.probePeers(ctx)
+	return b.members.Probe(ctx, fixedPort)
 }
 
 // onFetch answers a request of another broker. The network accepts requests before the controller exists.
@@ -131,54 +113,13 @@ func advertised(addr string) string {
 	return addr
 }
 
-// probePeers asks every other member, at the first start of a data directory, whether it refuses this broker: then the
-// directory is a wiped or foreign one. Members that do not answer are not waited for: they refuse later.
-func (b *Broker) probePeers(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, probeLimit)
-	defer cancel()
-	errs := make([]error, len(b.cfg.Members))
-	var wg sync.WaitGroup
-	for i, m := range b.cfg.Members {
-		if m.ID == b.cfg.Broker {
-			continue
-		}
-		wg.Go(func() {
-			// Founding members are in each other's configuration from the beginning: not to be known is a mistake there.
-			if _, reject, err := b.net.Probe(ctx, m.Raft); err == nil && reject != nil && reject.Code != raftnet.RejectBusy {
-				errs[i] = b.rejected(m.ID, *reject)
-			}
-		})
-	}
-	wg.Wait()
-	return errors.Join(errs...)
-}
-
-func (b *Broker) rejected(by protocol.BrokerID, r raftnet.Reject) error {
-	if r.Code == raftnet.RejectRetired {
-		return fmt.Errorf("broker %d refuses this broker (data_dir %s), which %w: %s", by, b.cfg.DataDir, ErrDecommissioned, r.Reason)
-	}
-	if r.Code == raftnet.RejectUnknownBroker && b.founds {
-		r.Reason += ": if the cluster was founded without this broker, delete its data_dir and set join"
-	}
-	return fmt.Errorf("broker %d refuses this broker (ID %d, data_dir %s): %s", by, b.cfg.Broker, b.cfg.DataDir, r.Reason)
-}
-
-// onRejected ends this broker, unless it is the other one that belongs elsewhere.
-func (b *Broker) onRejected(by protocol.BrokerID, r raftnet.Reject) {
-	if r.Code == raftnet.RejectForeignCluster && b.known.formed() {
-		b.log.Error("a broker's address now belongs to another cluster", "broker", uint64(by), "reason", r.Reason)
-		return
-	}
-	b.fail(b.rejected(by, r))
-}
-
 // The network meets peers from its Start on, which is after the detector was made.
 func (b *Broker) onPeerDown(id protocol.BrokerID, boot [16]byte, cause string) {
 	b.detector.PeerDown(id, boot, cause)
 }
 
 func (b *Broker) onPeerUp(id protocol.BrokerID, boot [16]byte) {
-	b.lives.met(id, boot, b.age())
+	b.restarts.Observe(id, boot, b.age())
 	b.detector.PeerUp(id, boot)
 	b.relay.Started(id)
 	b.comparer.PeerUp(id)
@@ -188,18 +129,18 @@ func (b *Broker) onPeerUp(id protocol.BrokerID, boot [16]byte) {
 // into its table.
 func (b *Broker) openLiveness(context.Context) error {
 	b.meta = meta.New(meta.Config{Self: b.cfg.Broker, Avoid: b.unfit, ForgetProducers: b.cfg.Limits.ForgetProducers,
-		Now: func() time.Time { return b.detector.Now() }, LevelComing: b.levelComing, Log: b.log, Registerer: b.reg})
+		Now: func() time.Time { return b.detector.Now() }, LevelComing: b.members.LevelComing, Log: b.log, Registerer: b.reg})
 	b.closing("metadata", func() error { b.meta.Close(); return nil })
-	b.known.follow(func(id protocol.BrokerID) bool { return b.meta.Image().Retired(id) })
-	if err := b.net.SetPeers(b.peers()); err != nil {
-		return fmt.Errorf("brokers remembered in %s: %w", b.dir.file("identity.json"), err)
+	b.dir.SetRetired(func(id protocol.BrokerID) bool { return b.meta.Image().Retired(id) })
+	if err := b.net.SetPeers(b.dir.Addresses()); err != nil {
+		return fmt.Errorf("brokers remembered in %s: %w", b.dir.File("identity.json"), err)
 	}
 	b.detector = liveness.New(liveness.Config{
-		Self: b.cfg.Broker, BootID: b.boot, Peers: slices.Collect(maps.Keys(b.peers())), Port: b.net.Liveness(), SilentAfter: b.cfg.Raft.SilentAfter,
+		Self: b.cfg.Broker, BootID: b.boot, Peers: b.dir.PeerIDs(), Port: b.net.Liveness(), SilentAfter: b.cfg.Raft.SilentAfter,
 		DiskStalled: b.diskStalls,
-		DiskShort:   b.short.Load,
-		Starved:     b.starved.Load,
-		Busy:        b.busy.Load,
+		DiskShort:   b.disk.Low,
+		Starved:     b.cpu.Starved,
+		Busy:        b.cpu.Busy,
 		Stops:       b.draining.Load,
 		Wall:        failpoint.Clock(),
 		OnChange:    func(liveness.View) { b.server.Refresh(); b.updateQuorum() },
@@ -207,7 +148,8 @@ func (b *Broker) openLiveness(context.Context) error {
 		OnPayload:   b.onPayload,
 		Log:         b.log, Registerer: b.reg,
 	})
-	b.certs.source.Follow(b.detector.Now)
+	b.members.Meta, b.members.Detector = b.meta, b.detector
+	b.certs.Source.Follow(b.detector.Now)
 	return nil
 }
 
@@ -259,7 +201,7 @@ func (b *Broker) openMeta(context.Context) error {
 	shard := meta.NewRaftNode(b.node)
 	b.meta.Attach(shard)
 	var replicas []raftnode.Replica
-	for _, id := range b.dir.id.Founders {
+	for _, id := range b.dir.Founders {
 		replicas = append(replicas, raftnode.Replica{Broker: id, ReplicaID: uint64(id)})
 	}
 	if err := shard.Start(b.meta.Machine(), replicas); err != nil {
@@ -279,8 +221,8 @@ func (b *Broker) openController(context.Context) error {
 		scrubFirst = steadyAfter
 	}
 	c, err := controller.New(controller.Config{
-		Self: b.cfg.Broker, Dir: b.dir.file("partitions"), DirID: meta.DirID(b.dir.id.DirID), Meta: b.meta, Leaders: b.meta.Leaders(),
-		Node: b.node, Founders: b.dir.id.Founders,
+		Self: b.cfg.Broker, Dir: b.dir.File("partitions"), DirID: meta.DirID(b.dir.ID), Meta: b.meta, Leaders: b.meta.Leaders(),
+		Node: b.node, Founders: b.dir.Founders,
 		Machine: fsm.Config{
 			Seglog:                 seglog.Options{SegmentBytes: int64(b.cfg.Topics.SegmentBytes), Cache: seglog.NewCache(int64(ofMemory(8, b.cfg.Limits.TailCache)))},
 			SnapshotBytesPerSecond: int(b.cfg.Raft.SnapshotRate), Room: b.roomForSnapshot, Log: b.log, Metrics: fsm.NewMetrics(b.reg),
@@ -288,7 +230,7 @@ func (b *Broker) openController(context.Context) error {
 		Partition: partition.Config{
 			MaxPendingBytes: int(b.cfg.Limits.PartitionPending), RetentionEvery: b.cfg.Topics.RetainEvery,
 			Now: b.detector.Now, TimeKnown: func() bool { return b.detector.Clocks().Known },
-			Version:      func() state.Version { return max(state.VersionFirst, state.Version(b.commands.Load())) },
+			Version:      b.members.CommandVersion,
 			CompactBytes: uint64(b.cfg.Raft.CompactBytes), CompactAfter: b.cfg.Raft.CompactAfter,
 			Log: b.log, Metrics: partition.NewMetrics(b.reg),
 		},
@@ -317,15 +259,6 @@ func (b *Broker) openController(context.Context) error {
 	return nil
 }
 
-// readCredentials reads the files that say which clients are let in.
-func (b *Broker) readCredentials(context.Context) (err error) {
-	b.tokens, _ = os.ReadFile(whole(b.cfg.Auth.TokensFile)) // before the tokens: what changes meanwhile is found by watchTokens
-	if b.accepted, err = readTokens(whole(b.cfg.Auth.TokensFile)); err != nil {
-		return err
-	}
-	return b.openProvider()
-}
-
 func (b *Broker) openSession(ctx context.Context) (err error) {
 	l := b.cfg.Limits
 	parts := backend.Cluster{
@@ -336,24 +269,26 @@ func (b *Broker) openSession(ctx context.Context) (err error) {
 	if b.provider != nil {
 		verifier = b.provider
 	}
-	b.quarters = intervalstats.Open(intervalstats.Config{Totals: b.totals, FS: storefs.OS, Path: filepath.Join(b.cfg.DataDir, "quarters.json"), Log: b.log})
+	b.quarters = intervalstats.Open(intervalstats.Config{
+		Totals: func() wire.Quarter { return intervalstats.Totals(b.metrics, b.log) }, FS: storefs.OS, Path: b.dir.File("quarters.json"), Log: b.log,
+	})
 	b.courier = courier.New(courier.Config{
-		Cluster: parts, Relay: b.relay, Tokens: b.accepted, Version: Version, MaxBatchBytes: int(l.MaxBatch), Log: b.log,
+		Cluster: parts, Relay: b.relay, Tokens: b.tokenFile.Tokens, Version: Version, MaxBatchBytes: int(l.MaxBatch), Log: b.log,
 	})
 	b.closing("courier", func() error { b.courier.Close(); return nil })
 	b.server, err = native.NewServer(native.Config{
 		Cluster: parts, Subscriptions: b.meta,
-		ClusterName: b.cfg.Cluster, Version: Version, Tokens: b.accepted, Footprint: b.footprint,
-		Relay: b.relay, Alive: b.aliveOrSelf, Now: b.detector.Now, Status: b.status, Plan: b.plan, RaiseLevel: b.raiseLevel, Quarters: b.quarters.Quarters,
+		ClusterName: b.cfg.Cluster, Version: Version, Tokens: b.tokenFile.Tokens, Footprint: b.footprint,
+		Relay: b.relay, Alive: b.aliveOrSelf, Now: b.detector.Now, Status: b.status, Plan: b.plan, RaiseLevel: b.members.RaiseLevel, Quarters: b.quarters.Quarters,
 		VerifyReplicas: b.verifyReplicas, KeepReplica: b.keepReplica,
 		Limits: native.Limits{
 			MaxRecordBytes: int(l.MaxRecord), MaxBatchBytes: int(l.MaxBatch),
 			InFlightBytes: int(ofMemory(16, l.ConnInFlight)), ServerInFlightBytes: int(ofMemory(16, serverInFlight)),
 			DeliverBytes: int(ofMemory(16, connDelivery)), HeartbeatConsumers: consumersPerProcessor * processors,
 		},
-		OnWrongToken: func() { b.wrongTokens.add(b.age()) }, Open: b.gathered, Unsure: b.unsure, Verifier: verifier, Audit: b.audit.note,
+		OnWrongToken: func() { b.wrongTokens.Add(b.age()) }, Open: b.members.CheckFounded, Unsure: b.members.AccessUnknown, Verifier: verifier, Audit: b.audit.note,
 		AuditTopic: b.cfg.Auth.AuditTopic,
-		Feed:       feed.Config{}, Queue: queue.Config{Allowed: b.sharesSubscriptions, Courier: b.courier, OnReceiptsDropped: b.receiptsDropped}, Log: b.log, Registerer: b.reg,
+		Feed:       feed.Config{}, Queue: queue.Config{Allowed: b.members.CheckWorkQueues, Courier: b.courier, OnReceiptsDropped: b.receiptsDropped}, Log: b.log, Registerer: b.reg,
 	})
 	if err != nil {
 		return err
@@ -361,7 +296,7 @@ func (b *Broker) openSession(ctx context.Context) (err error) {
 	b.closing("sessions", func() error { b.server.Close(); return nil })
 	b.reg.MustRegister(newUsage(b), prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "trunkline_client_expiry_timestamp_seconds", Help: "When the first certificate or credential of a connected client ends, in Unix time; +Inf: none does.",
-	}, b.clientsEnd))
+	}, b.certs.FirstClientExpiry))
 	b.openBacklog()
 	// Everything that the callbacks of network and detector use is there now.
 	b.closing("liveness", func() error { b.takeover.Close(); b.detector.Close(); return nil })
@@ -383,16 +318,16 @@ func (b *Broker) openSession(ctx context.Context) (err error) {
 
 // openListener binds the socket for clients. It comes before the sessions because it must be closed after them.
 func (b *Broker) openListener(context.Context) error {
-	secret, err := b.dir.quicSecret()
+	secret, err := b.dir.QUICSecret()
 	if err != nil {
 		return err
 	}
 	b.audit = newAudit(b)
 	reset, token := transport.Key(secret[:32]), transport.Key(secret[32:])
 	b.listener, err = transport.Listen(transport.Config{
-		Listen: b.cfg.Listen, TLS: b.certs.quic, ResetKey: &reset, TokenKey: &token,
+		Listen: b.cfg.Listen, TLS: b.certs.QUIC, ResetKey: &reset, TokenKey: &token,
 		MaxConnections: b.cfg.Limits.MaxConnections, HandshakesPerSecond: b.cfg.Limits.HandshakeRate, Processors: processors, MaxStreams: b.cfg.Limits.MaxStreams,
-		CheckClient: b.checkClient, OnMistrust: func() { b.mistrusted.add(b.age()) }, OnRefused: b.audit.refusedCertificate,
+		CheckClient: b.certs.CheckClient, OnMistrust: func() { b.mistrusted.Add(b.age()) }, OnRefused: b.audit.refusedCertificate,
 		Log: b.log, Registerer: b.reg,
 	})
 	if err != nil {
@@ -418,12 +353,12 @@ func (b *Broker) openAdmin(context.Context) error {
 	b.pulse.parts = b.vitalParts()
 	var secure *tls.Config
 	if b.cfg.AdminTLS {
-		secure = b.certs.source.Public("h2", "http/1.1")
+		secure = b.certs.Source.Public("h2", "http/1.1")
 	}
 	proxies, _ := b.cfg.TrustedProxies() // Validate checked them
 	s := admin.Start(b.adminPort, admin.Config{
 		TLS: secure, Console: b.cfg.Console, Login: b.cfg.AdminLogin, Profiles: b.cfg.AdminProfiles, Authorize: b.server.Authorize,
-		Governed: func() bool { return b.meta.Image().Access.On || b.unsure() },
+		Governed: func() bool { return b.meta.Image().Access.On || b.members.AccessUnknown() },
 		Alive:    b.Alive, Ready: b.Ready, CaughtUp: b.CaughtUp, Damage: b.controller.Damage,
 		Gatherer: b.metrics, HideNames: b.hidesMetricNames, Register: b.reg, Log: b.log, TrustedProxies: proxies,
 	})
@@ -440,24 +375,3 @@ func (b *Broker) aliveOrSelf(id protocol.BrokerID) bool {
 }
 
 func millis(d time.Duration) uint64 { return uint64(max(0, d.Milliseconds())) }
-
-// readTokens reads one token a line; blank lines and lines that begin with # do not count.
-func readTokens(file string) ([][]byte, error) {
-	if file == "" {
-		return nil, nil
-	}
-	text, err := textfile.Read(file)
-	if err != nil {
-		return nil, fmt.Errorf("auth.tokens_file: %w", err)
-	}
-	var tokens [][]byte
-	for line := range bytes.Lines(text) {
-		if line = bytes.TrimSpace(line); len(line) > 0 && line[0] != '#' {
-			tokens = append(tokens, line)
-		}
-	}
-	if len(tokens) == 0 {
-		return nil, fmt.Errorf("auth.tokens_file: %s holds no token", file)
-	}
-	return tokens, nil
-}

@@ -1,0 +1,184 @@
+package broker
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/meta"
+	"github.com/trunkline/trunkline/broker/internal/planner"
+	"github.com/trunkline/trunkline/broker/internal/raftnet"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// KeyError says which key of the configuration is wrong and why.
+type KeyError struct {
+	Key    string
+	Reason string
+}
+
+func (e *KeyError) Error() string { return "configuration: " + e.Key + ": " + e.Reason }
+
+func keyErrorf(key, format string, args ...any) error {
+	return &KeyError{Key: key, Reason: fmt.Sprintf(format, args...)}
+}
+
+// Validate reports everything that is wrong with a configuration that has its defaults.
+func (c Config) Validate() error {
+	if _, err := c.TrustedProxies(); err != nil {
+		return err
+	}
+	var errs []error
+	check := func(ok bool, key, format string, args ...any) {
+		if !ok {
+			errs = append(errs, keyErrorf(key, format, args...))
+		}
+	}
+	check(protocol.ValidName(c.Cluster), "cluster", "%q is not a name (letters, digits, '.', '_', '-')", c.Cluster)
+	check(c.Broker > 0, "broker", "must be at least 1")
+	errs = append(errs, c.validateMembers()...)
+	for _, a := range []struct{ key, addr string }{
+		{"listen", c.Listen}, {"raft_listen", c.RaftListen}, {"admin_listen", c.AdminListen},
+	} {
+		if err := raftnet.CheckAddress(a.addr); err != nil {
+			errs = append(errs, keyErrorf(a.key, "%v", err))
+		}
+	}
+	t := c.TLS
+	own := t.CA != "" || t.Cert != "" || t.Key != ""
+	check(!own || (t.CA != "" && t.Cert != "" && t.Key != ""), "tls", "ca, cert and key belong together: set all three or none")
+	check(!own || t.DevDir == "", "tls.dev_dir", "contradicts tls.ca: development certificates are not generated when you configure your own")
+	l := c.Limits
+	check(l.MaxRecord > 0 && l.MaxRecord <= l.MaxBatch, "limits.max_record", "%v must be above 0 and at most limits.max_batch (%v)", l.MaxRecord, l.MaxBatch)
+	check(l.MaxBatch <= protocol.MaxBatchBytesLimit, "limits.max_batch", "%v is above the protocol's %v", l.MaxBatch, Bytes(protocol.MaxBatchBytesLimit))
+	check(l.MaxConnections > 0, "limits.max_connections", "must be above 0")
+	check(l.ForgetProducers == 0 || l.ForgetProducers >= time.Hour, "limits.forget_producers", "%v is below 1h; 0s is never", l.ForgetProducers)
+	check(l.HandshakeRate >= 0, "limits.handshake_rate", "must not be negative; 0 means no limit")
+	check(l.MaxStreams > 1, "limits.max_streams", "must be above 1: the control stream counts")
+	check(l.ConnInFlight >= l.MaxBatch, "limits.connection_in_flight", "%v must be at least limits.max_batch (%v)", l.ConnInFlight, l.MaxBatch)
+	check(l.PartitionPending >= l.MaxBatch, "limits.partition_pending", "%v must be at least limits.max_batch (%v)", l.PartitionPending, l.MaxBatch)
+	check(l.TailCache > 0, "limits.tail_cache", "must be above 0")
+	check(l.DiskReserve > 0, "limits.disk_reserve", "must be above 0: a full disk stops every partition of the broker")
+	check(c.Auth.AuditTopic == "" || protocol.ValidName(c.Auth.AuditTopic), "auth.audit_topic", "%q is not a name (letters, digits, '.', '_', '-')", c.Auth.AuditTopic)
+	check(c.Alarms.Topic == "" || protocol.ValidName(c.Alarms.Topic), "alarms.topic", "%q is not a name (letters, digits, '.', '_', '-')", c.Alarms.Topic)
+	check(c.Alarms.Topic == "" || c.Alarms.Topic != c.Auth.AuditTopic, "alarms.topic", "%q is auth.audit_topic too: each needs a topic of its own", c.Alarms.Topic)
+	if err := c.Alarms.checkWebhook(); err != nil {
+		errs = append(errs, err)
+	}
+	var level slog.Level
+	check(level.UnmarshalText([]byte(c.Log.Level)) == nil, "log.level", "%q is none of debug, info, warn, error", c.Log.Level)
+	check(c.Log.Format == "text" || c.Log.Format == "json", "log.format", "%q is neither text nor json", c.Log.Format)
+	check(c.Raft.Tick >= 10*time.Millisecond && c.Raft.Tick <= time.Second, "raft.tick", "%v is outside 10ms to 1s", c.Raft.Tick)
+	check(c.Raft.SilentAfter >= 100*time.Millisecond && c.Raft.SilentAfter < 5*c.Raft.Tick, "raft.silent_after",
+		"%v must be at least 100ms and below 5 ticks (%v), the election timeout", c.Raft.SilentAfter, 5*c.Raft.Tick)
+	check(c.Raft.BulkBytes >= 1<<10, "raft.bulk_bytes", "%v is below 1KiB", c.Raft.BulkBytes)
+	check(c.Raft.CompactBytes >= 1<<20, "raft.compact_bytes", "%v is below 1MiB", c.Raft.CompactBytes)
+	check(c.Raft.CompactAfter >= time.Second, "raft.compact_after", "%v is below 1s", c.Raft.CompactAfter)
+	check(c.Raft.SnapshotRate >= 1<<20, "raft.snapshot_rate", "%v is below 1MiB a second", c.Raft.SnapshotRate)
+	check(c.Topics.SegmentBytes >= l.MaxBatch, "topics.segment_bytes", "%v is below limits.max_batch (%v): a batch never crosses a segment", c.Topics.SegmentBytes, l.MaxBatch)
+	check(c.Topics.RetainEvery >= 100*time.Millisecond, "topics.retain_every", "%v is below 100ms", c.Topics.RetainEvery)
+	check(c.Topics.ForgetSubscriptions == 0 || c.Topics.ForgetSubscriptions >= time.Hour, "topics.forget_subscriptions",
+		"%v is below 1h; 0s is never", c.Topics.ForgetSubscriptions)
+	check(c.Topics.ScrubEvery >= time.Second, "topics.scrub_every", "%v is below 1s", c.Topics.ScrubEvery)
+	check(c.Moves.Concurrent > 0 && c.Moves.Concurrent <= planner.MaxConcurrent, "moves.concurrent", "%d is outside 1 to %d", c.Moves.Concurrent, planner.MaxConcurrent)
+	check(c.Moves.PerBroker > 0, "moves.per_broker", "must be above 0")
+	check(c.Moves.Rate >= 1<<20, "moves.rate", "%v is below 1MiB a second", c.Moves.Rate)
+	check(c.Moves.RepairAfter >= time.Second, "moves.repair_after", "%v is below 1s: every restart would move replicas", c.Moves.RepairAfter)
+	check(c.Moves.CalmAfter >= 0, "moves.calm_after", "must not be negative")
+	check(len(c.Zone) <= meta.MaxZoneBytes, "zone", "is longer than %d bytes", meta.MaxZoneBytes)
+	check(c.Topics.ScrubRate >= 1<<20, "topics.scrub_rate", "%v is below 1MiB a second", c.Topics.ScrubRate)
+	return errors.Join(errs...)
+}
+
+func (c Config) validateMembers() []error {
+	var errs []error
+	if len(c.Members) > MaxMembers {
+		errs = append(errs, keyErrorf("members", "%d is above %d: each initial member votes in the metadata shard", len(c.Members), MaxMembers))
+	}
+	for i, addr := range c.Join {
+		if err := raftnet.CheckAdvertised(addr, true); err != nil {
+			errs = append(errs, keyErrorf(fmt.Sprintf("join[%d]", i), "%v", err))
+		}
+	}
+	if len(c.Join) > 0 && len(c.Members) > 1 {
+		errs = append(errs, keyErrorf("join", "contradicts members: a broker that joins knows no other member than itself; the cluster tells it the others"))
+	}
+	if _, ok := c.Self(); !ok && c.Broker > 0 {
+		errs = append(errs, keyErrorf("members", "broker %d is not among them", c.Broker))
+	}
+	var ids []protocol.BrokerID
+	seen := map[string]protocol.BrokerID{}
+	for i, m := range c.Members {
+		key := fmt.Sprintf("members[%d]", i)
+		if m.ID == 0 {
+			errs = append(errs, keyErrorf(key+".id", "must be at least 1"))
+		}
+		if slices.Contains(ids, m.ID) {
+			errs = append(errs, keyErrorf(key+".id", "%d is listed twice", m.ID))
+		}
+		ids = append(ids, m.ID)
+		for _, a := range []struct{ name, net, addr string }{{"listen", "udp", m.Listen}, {"raft", "tcp", m.Raft}, {"admin", "tcp", m.Admin}} {
+			if err := raftnet.CheckAdvertised(a.addr, len(c.Members) > 1 || len(c.Join) > 0); err != nil {
+				errs = append(errs, keyErrorf(key+"."+a.name, "%v", err))
+				continue
+			}
+			if other, dup := seen[a.net+a.addr]; dup && !portZero(a.addr) {
+				errs = append(errs, keyErrorf(key+"."+a.name, "%s is also an address of broker %d", a.addr, other))
+			}
+			seen[a.net+a.addr] = m.ID
+		}
+	}
+	return errs
+}
+
+// checkWebhook refuses what can never be reached.
+func (a *AlarmsConfig) checkWebhook() error {
+	if a.Webhook == "" {
+		return nil
+	}
+	u, err := url.Parse(a.Webhook)
+	if err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https" {
+		return keyErrorf("alarms.webhook", "%q is not an http:// or https:// URL", a.Webhook)
+	}
+	if strings.HasSuffix(u.Host, ":") { // a variable was empty: port 80 is somebody else's
+		return keyErrorf("alarms.webhook", "%q has no port after the colon", a.Webhook)
+	}
+	if a.Topic == "" {
+		return keyErrorf("alarms.webhook", "needs alarms.topic, without which there are no alarms")
+	}
+	return nil
+}
+
+func portZero(addr string) bool {
+	_, port, _ := net.SplitHostPort(addr)
+	return port == "0"
+}
+
+// checkOpen refuses to found a cluster that others can reach and that lets everybody do everything, unless somebody has said that it is meant.
+func (c *Config) checkOpen() error {
+	if !c.open() || c.Auth.AccessControl || c.Auth.Anonymous {
+		return nil
+	}
+	return keyErrorf("auth", "a new cluster that listens on %s would give full access to anyone who can reach it. Set auth.access_control: true to start "+
+		"with access control (docs/security.md), or auth.tokens_file, or tls.client_ca; or auth.anonymous: true if this is intended", c.Listen)
+}
+
+// open reports whether clients on other machines may come in without showing anything, unless access control is on. That auth.access_control is set
+// does not say so: it counts for a new cluster alone.
+func (c *Config) open() bool {
+	return c.Auth.TokensFile == "" && c.TLS.ClientCA == "" && !loopback(c.Listen)
+}
+
+// loopback reports whether only clients on this machine reach an address.
+func loopback(addr string) bool {
+	host, _, err := net.SplitHostPort(addr)
+	if ip := net.ParseIP(strings.Split(host, "%")[0]); ip != nil {
+		return ip.IsLoopback()
+	}
+	return err == nil && host == "localhost"
+}

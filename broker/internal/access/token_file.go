@@ -1,0 +1,70 @@
+package access
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"time"
+
+	"github.com/trunkline/trunkline/internal/textfile"
+	"github.com/trunkline/trunkline/internal/wait"
+)
+
+// TokenFilePoll is how often a TokenFile is checked for changes.
+const TokenFilePoll = time.Second
+
+// TokenFile is the file auth.tokens_file. It holds one token per line, blank lines, and comments that begin with #.
+type TokenFile struct {
+	Tokens [][]byte // as they were when the file was opened
+
+	path string
+	text []byte
+}
+
+// OpenTokenFile reads a token file. An empty path stands for no file and no tokens.
+func OpenTokenFile(path string) (f TokenFile, err error) {
+	if f.path = path; path != "" {
+		f.text, _ = os.ReadFile(path) // before the tokens, so that Watch notices a change in between
+		f.Tokens, err = readTokens(path)
+	}
+	return f, err
+}
+
+// Watch calls set with the new tokens whenever the file changes, until ctx is done. It ignores an unusable file.
+func (f TokenFile) Watch(ctx context.Context, log *slog.Logger, set func([][]byte)) {
+	last, lastErr := f.text, ""
+	for f.path != "" && wait.For(ctx, TokenFilePoll) {
+		text, err := os.ReadFile(f.path)
+		if err == nil && bytes.Equal(text, last) {
+			lastErr = ""
+			continue
+		}
+		switch tokens, err := readTokens(f.path); {
+		case err == nil:
+			last, lastErr = text, ""
+			set(tokens)
+			log.Info("tokens file reloaded", "file", f.path, "tokens", len(tokens))
+		case err.Error() != lastErr:
+			lastErr = err.Error()
+			log.Warn("cannot reload the tokens file; keeping the current tokens", "error", err)
+		}
+	}
+}
+
+func readTokens(path string) (tokens [][]byte, err error) {
+	text, err := textfile.Read(path)
+	if err != nil {
+		return nil, fmt.Errorf("auth.tokens_file: %w", err)
+	}
+	for line := range bytes.Lines(text) {
+		if line = bytes.TrimSpace(line); len(line) > 0 && line[0] != '#' {
+			tokens = append(tokens, line)
+		}
+	}
+	if len(tokens) == 0 {
+		return nil, fmt.Errorf("auth.tokens_file: %s holds no token", path)
+	}
+	return tokens, nil
+}

@@ -1,0 +1,211 @@
+// Package membership makes a broker a member of its cluster and keeps it one.
+//
+// At its first start a broker founds a cluster or joins one. At every start it registers in the metadata, and from then
+// on it copies the list of brokers and the cluster's level to its data directory and to the network. The package also
+// raises the level, and detects a broker that has lost its disk and founded a second cluster of the same name.
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/trunkline/trunkline/broker/internal/datadir"
+	"github.com/trunkline/trunkline/broker/internal/liveness"
+	"github.com/trunkline/trunkline/broker/internal/meta"
+	"github.com/trunkline/trunkline/broker/internal/raftnet"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+const (
+	registerTimeout = 10 * time.Second // for one attempt
+	registerPause   = 200 * time.Millisecond
+)
+
+// ErrDecommissioned is wrapped by the errors of a broker whose ID was removed from the cluster.
+var ErrDecommissioned = errors.New("was decommissioned")
+
+// Certificates is the part of certs.Manager that joining needs.
+type Certificates interface {
+	// Separate adopts the cluster's rule for certificates.
+	Separate(datadir.Separation) error
+	// CheckOwn returns an error if other brokers would refuse this broker's certificate.
+	CheckOwn() error
+}
+
+// Config describes a broker and its cluster.
+type Config struct {
+	Cluster       string
+	Self          protocol.BrokerID
+	Zone          string
+	Levels        protocol.Levels              // the levels that this release supports
+	Founders      map[protocol.BrokerID]string // the configured founders and their Raft addresses
+	Join          []string                     // Raft addresses of a cluster to join instead
+	AccessControl bool                         // a new cluster starts with access control
+	SystemTopics  []string                     // topics that a cluster creates by itself
+	DataDir       string                       // the path of Dir, for messages
+	Dir           *datadir.Dir
+
+	// Addrs returns the broker's addresses. A port 0 is resolved once its socket is bound.
+	Addrs func() (listen, raft, admin string)
+	// Advertised reports whether clients are currently told about a broker.
+	Advertised func(protocol.BrokerID) bool
+	// OnFatal stops the broker.
+	OnFatal func(error)
+
+	Log        *slog.Logger
+	Registerer prometheus.Registerer
+}
+
+// Manager maintains one broker's membership. It is safe for concurrent use.
+type Manager struct {
+	// These parts call the Manager, so they are created after it. Certs and Net must be set before Probe and Join, and
+	// the others before the network starts.
+	Certs    Certificates
+	Net      *raftnet.Network
+	Meta     *meta.Service
+	Detector *liveness.Detector
+
+	cfg Config
+	dir *datadir.Dir
+	log *slog.Logger
+
+	registered       atomic.Bool            // since this start
+	accessPending    atomic.Bool            // see datadir.Identity.AccessPending
+	finalising       atomic.Bool            // finaliseNewCluster has not finished
+	awaitingFounders atomic.Bool            // awaitFounders has not finished
+	level            atomic.Uint32          // see Level
+	unknownPeers     chan raftnet.PeerHello // capacity 1; further handshakes are dropped
+	duplicateCluster atomic.Uint64          // see DuplicateCluster
+}
+
+// New returns a Manager. It logs a warning if the configuration does not match the cluster in the data directory.
+func New(cfg Config) (*Manager, error) {
+	m := &Manager{cfg: cfg, dir: cfg.Dir, log: cfg.Log, unknownPeers: make(chan raftnet.PeerHello, 1)}
+	if m.dir.Founding && cfg.AccessControl && !m.dir.Identity().AccessPending {
+		if err := m.dir.Update(func(id *datadir.Identity) bool { id.AccessPending = true; return true }); err != nil {
+			return nil, err
+		}
+	}
+	m.accessPending.Store(m.dir.Identity().AccessPending)
+	m.finalising.Store(m.dir.Founding || m.accessPending.Load())
+	m.awaitingFounders.Store(m.dir.Founding)
+	m.warnAboutConfig()
+	return m, cfg.Registerer.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "trunkline_two_clusters", Help: "1 while another cluster of this name runs, to which this broker belonged with another data directory.",
+	}, func() float64 { return float64(min(m.DuplicateCluster(), 1)) }))
+}
+
+// Run does the Manager's background work until ctx is done.
+func (m *Manager) Run(ctx context.Context) {
+	tasks := []func(context.Context){m.register, m.followMetadata, m.watchUnknownPeers, m.bootstrapAccess}
+	_, raft, _ := m.cfg.Addrs()
+	if self, ok := m.dir.Identity().Peers[m.cfg.Self]; ok && self.Raft != raft {
+		tasks = append(tasks, m.announceMove)
+	}
+	if m.awaitingFounders.Load() {
+		tasks = append(tasks, m.awaitFounders)
+	}
+	if m.finalising.Load() {
+		tasks = append(tasks, m.finaliseNewCluster)
+	}
+	var wg sync.WaitGroup
+	for _, task := range tasks {
+		wg.Go(func() { task(ctx) })
+	}
+	wg.Wait()
+}
+
+// Registered reports whether the broker has registered in the metadata since its start.
+func (m *Manager) Registered() bool { return m.registered.Load() }
+
+// register adds this broker to the metadata. It retries until it succeeds or is refused.
+func (m *Manager) register(ctx context.Context) {
+	self := meta.Broker{ID: m.cfg.Self, DirID: meta.DirID(m.dir.ID), Zone: m.cfg.Zone, Levels: m.cfg.Levels, Founder: len(m.dir.Founders) > 0}
+	self.Listen, self.RaftAddr, self.Admin = m.cfg.Addrs()
+	for ctx.Err() == nil {
+		attempt, cancel := context.WithTimeout(ctx, registerTimeout)
+		err := m.Meta.RegisterBroker(attempt, self)
+		cancel()
+		switch {
+		case err == nil:
+			m.registered.Store(true)
+			return
+		case isPermanent(err):
+			m.cfg.OnFatal(fmt.Errorf("the cluster refuses this broker: %w", err))
+			return
+		}
+		m.log.Info("not registered yet", "error", err)
+		wait.For(ctx, registerPause)
+	}
+}
+
+// isPermanent reports whether err is a refusal that a retry would not change.
+func isPermanent(err error) bool {
+	refused, ok := errors.AsType[*protocol.Error](err)
+	return ok && !refused.Code.Retryable()
+}
+
+// followMetadata passes the brokers in the metadata on to the data directory, the failure detector and the network.
+// After a restart the metadata may be older than the data directory. It is ignored until it has caught up; otherwise
+// this broker would disconnect the peers that bring it up to date.
+func (m *Manager) followMetadata(ctx context.Context) {
+	moved := false
+	for {
+		// Run once more after ctx is done, so that a broker that was ready does not take its next start for its first.
+		last := ctx.Err() != nil
+		metaChanged := m.Meta.Changed()
+		im := m.Meta.Image()
+		peersChanged, err := m.store(im)
+		if err != nil {
+			m.cfg.OnFatal(err)
+		}
+		if err != nil || last {
+			return
+		}
+		m.level.Store(uint32(im.Level))
+		if peersChanged || moved {
+			peers := m.dir.Addresses()
+			m.Detector.SetPeers(slices.Collect(maps.Keys(peers))) // first, because it ignores events of unknown brokers
+			if err := m.Net.SetPeers(peers); err != nil {
+				m.log.Error("invalid broker addresses; keeping the previous ones", "error", err)
+			}
+		}
+		select {
+		case <-ctx.Done():
+		case <-metaChanged:
+			moved = false
+		case <-m.dir.PeerMoved():
+			moved = true
+		}
+	}
+}
+
+// store writes an image to the data directory and reports whether the brokers changed.
+func (m *Manager) store(im *meta.Image) (peersChanged bool, err error) {
+	if im.Retired(m.cfg.Self) {
+		return false, fmt.Errorf("broker %d %w: its data_dir %s can be deleted", m.cfg.Self, ErrDecommissioned, m.cfg.DataDir)
+	}
+	// Access control comes first, because a broker admits clients once its directory lists it as registered.
+	if err := m.dir.LearnAccess(im.Version, im.Access.On, im.Access.Decided); err != nil {
+		return false, err
+	}
+	return m.dir.Learn(im.Version, im.Level, peersOf(im))
+}
+
+func peersOf(im *meta.Image) map[protocol.BrokerID]datadir.Peer {
+	peers := make(map[protocol.BrokerID]datadir.Peer, len(im.Brokers()))
+	for _, b := range im.Brokers() {
+		peers[b.ID] = datadir.Peer{Raft: b.RaftAddr, Dir: datadir.ID(b.DirID)}
+	}
+	return peers
+}

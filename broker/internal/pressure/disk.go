@@ -1,0 +1,125 @@
+package pressure
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/trunkline/trunkline/broker/internal/storefs"
+	"github.com/trunkline/trunkline/internal/wait"
+)
+
+const (
+	// Free space is checked as often as a writer of fastestFill bytes per second could use it up, within these limits.
+	minDiskCheck, maxDiskCheck = 50 * time.Millisecond, time.Second
+	fastestFill                = 1 << 30
+	// findVolumesEvery is how often to look for new mounts and symbolic links, which reads every partition's directory.
+	findVolumesEvery = 5 * time.Minute
+	// maxFloor bounds the floor, in bytes.
+	maxFloor = 128 << 20
+	// headroom is how many bytes a start or a snapshot must leave free, however small the reserve is. Without it the
+	// first write after every restart would fail, which makes Dragonboat panic.
+	headroom = 4 << 20
+)
+
+// Disk watches the free space of a data directory. Below the reserve the broker refuses publishes, because a full disk
+// would stop every partition. Below the floor, which is a quarter of the reserve, it stops.
+//
+// Set the exported fields before use. A Disk is safe for concurrent use.
+type Disk struct {
+	Dir     string
+	Reserve uint64 // bytes
+	// FullError returns the error for a volume that has less than floor bytes free.
+	FullError func(v storefs.Volume, floor uint64) error
+	Log       *slog.Logger
+
+	volumes atomic.Pointer[[]string] // a path on each file system that the broker writes to
+	low     atomic.Bool
+}
+
+// Low reports whether free space is below the reserve.
+func (d *Disk) Low() bool { return d.low.Load() }
+
+func (d *Disk) floor() uint64 { return min(d.Reserve/4, maxFloor) }
+
+func (d *Disk) require(v storefs.Volume, floor uint64) error {
+	if v.Free < floor {
+		return d.FullError(v, floor)
+	}
+	return nil
+}
+
+// findVolumes ignores other subdirectories: a read-only mount of certificates has no free space and needs none.
+func (d *Disk) findVolumes() {
+	d.volumes.Store(new(append([]string{d.Dir}, storefs.Volumes(filepath.Join(d.Dir, "partitions"), filepath.Join(d.Dir, "raft"))...)))
+}
+
+// Fullest returns the file system with the least free space. It alone matters, since a failed write to any is fatal.
+func (d *Disk) Fullest() (storefs.Volume, error) {
+	v, err := storefs.Fullest(*d.volumes.Load()...)
+	if err != nil { // the path may have been removed with its partition
+		d.findVolumes()
+		return storefs.Fullest(*d.volumes.Load()...)
+	}
+	return v, nil
+}
+
+// CheckStart returns an error if the disk is too full to start a broker. Call it before the methods that measure.
+func (d *Disk) CheckStart() error {
+	d.findVolumes()
+	v, err := d.Fullest()
+	if err != nil {
+		return fmt.Errorf("free disk of %s: %w", d.Dir, err)
+	}
+	return d.require(v, max(d.floor(), headroom))
+}
+
+// CheckWrite returns an error if writing this many bytes would take a volume below the floor. It is for writes that are
+// too fast for Run to notice in time, such as installing a snapshot.
+func (d *Disk) CheckWrite(bytes uint64) error {
+	v, err := d.Fullest()
+	if err != nil {
+		return nil //nolint:nilerr // Run logs it, and the write may well succeed
+	}
+	return d.require(v, max(d.floor(), headroom)+bytes)
+}
+
+// Run measures until ctx is done, or returns an error when free space falls below the floor. After each measurement it
+// calls report, which must not block, with the result of Low and whether that has just changed.
+func (d *Disk) Run(ctx context.Context, reg prometheus.Registerer, report func(low, changed bool)) error {
+	gauge := prometheus.NewGauge(prometheus.GaugeOpts{
+		Name: "trunkline_disk_free_bytes", Help: "Free bytes of the fullest file system that the broker writes to.",
+	})
+	reg.MustRegister(gauge)
+	found := time.Now()
+	for pause := time.Duration(0); ctx.Err() == nil; wait.For(ctx, pause) {
+		if time.Since(found) >= findVolumesEvery {
+			d.findVolumes()
+			found = time.Now()
+		}
+		v, err := d.Fullest()
+		if err != nil {
+			d.Log.Warn("cannot determine free disk space", "error", err)
+			pause = maxDiskCheck
+			continue
+		}
+		gauge.Set(float64(v.Free))
+		if err := d.require(v, d.floor()); err != nil {
+			return err
+		}
+		// Recovering takes an eighth more than the reserve, so that the state does not flap.
+		low := v.Free < d.Reserve || d.Low() && v.Free < d.Reserve+d.Reserve/8
+		changed := d.low.Swap(low) != low
+		report(low, changed)
+		if changed {
+			d.Log.Warn("disk reserve", "refusing_publishes", low, "path", v.Path, "free_bytes", v.Free, "reserve_bytes", d.Reserve)
+		}
+		pause = max(minDiskCheck, maxDiskCheck*time.Duration(min(v.Free-d.floor(), fastestFill))/fastestFill)
+	}
+	return nil
+}

@@ -1,0 +1,20 @@
+package pressure
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/broker/internal/storefs"
+)
+
+func TestDiskFloor(t *testing.T) {
+	d := Disk{Dir: t.TempDir(), Reserve: 512 << 20, FullError: func(_ storefs.Volume, floor uint64) error { return fmt.Errorf("below %d", floor) }}
+	require.NoError(t, d.require(storefs.Volume{Free: 128 << 20}, d.floor()))
+	require.EqualError(t, d.require(storefs.Volume{Free: 128<<20 - 1}, d.floor()), "below 134217728")
+	d.Reserve = 1 << 50 // more than any disk: the broker refuses publishes, but runs
+	require.NoError(t, d.CheckStart())
+	d.Dir = "/does/not/exist"
+	require.ErrorContains(t, d.CheckStart(), "free disk of /does/not/exist")
+}

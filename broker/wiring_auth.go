@@ -1,0 +1,68 @@
+package broker
+
+import (
+	"context"
+	"crypto/x509"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/broker/internal/certs"
+	"github.com/trunkline/trunkline/broker/internal/oidc"
+	"github.com/trunkline/trunkline/broker/internal/pki"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+func (b *Broker) openCertificates(context.Context) (err error) {
+	t := b.cfg.TLS
+	b.certs, err = certs.Open(certs.Config{
+		Self: b.cfg.Broker, Files: pki.Files{CA: absPath(t.CA), Cert: absPath(t.Cert), Key: absPath(t.Key)},
+		ClientCA: absPath(t.ClientCA), CRL: absPath(t.CRL), DevDir: t.DevDir,
+		Addrs: []string{b.self.Listen, b.self.Raft, b.cfg.Listen, b.cfg.RaftListen}, Dir: b.dir,
+		PeerCertificate: func(ctx context.Context, id protocol.BrokerID) (*x509.Certificate, error) {
+			return b.net.Certificate(ctx, id)
+		},
+		ClientExpiries: b.clientExpiries, Log: b.log, Registerer: b.reg,
+	})
+	b.members.Certs = b.certs
+	return err
+}
+
+// clientExpiries lists the certificates and credentials of the connected clients.
+func (b *Broker) clientExpiries() (all []pki.Expiry) {
+	for _, cert := range b.listener.Certificates() {
+		all = append(all, pki.ExpiryOf(pki.RoleClient, cert))
+	}
+	b.server.Expiring(func(credential string, ends time.Time) {
+		all = append(all, pki.Expiry{Role: pki.RoleCredential, Name: credential, Ends: ends})
+	})
+	return all
+}
+
+// readCredentials reads the token file and sets up the identity provider, if they are configured.
+func (b *Broker) readCredentials(context.Context) (err error) {
+	a := b.cfg.Auth
+	if b.tokenFile, err = access.OpenTokenFile(absPath(a.TokensFile)); err != nil || a.OIDCIssuer == "" {
+		return err
+	}
+	b.provider, err = oidc.New(oidc.Config{
+		Issuer: a.OIDCIssuer, Audience: a.OIDCAudience, CA: absPath(a.OIDCCA), Cache: b.dir.File("oidc-keys.json"),
+		Now: b.detector.Now, Log: b.log, OnWithdrawn: func() { b.server.Recheck() },
+	})
+	if err != nil {
+		return keyErrorf("auth.oidc_issuer", "%v", err)
+	}
+	return nil
+}
+
+// warnOfOpen says at each start of a cluster that runs already what a new one would be refused for.
+func (b *Broker) warnOfOpen() {
+	if b.openToAll() {
+		b.log.Warn("everybody who reaches this broker may do everything: run `trunkline access on` (docs/security.md), or confirm that this is intended with "+
+			"auth.anonymous: true", "listen", b.cfg.Listen)
+	}
+}
+
+// openToAll reports whether clients on other machines may do everything without showing anything, and nobody has said that this is meant.
+func (b *Broker) openToAll() bool {
+	return b.cfg.open() && !b.cfg.Auth.Anonymous && !b.meta.Image().Access.On && !b.members.AccessUnknown()
+}
