@@ -288,7 +288,7 @@ func (b *Broker) openSession(ctx context.Context) (err error) {
 		},
 		OnWrongToken: func() { b.wrongTokens.Add(b.age()) }, Open: b.members.CheckFounded, Unsure: b.members.AccessUnknown, Verifier: verifier, Audit: b.audit.note,
 		AuditTopic: b.cfg.Auth.AuditTopic,
-		Feed:       feed.Config{}, Queue: queue.Config{Allowed: b.members.CheckWorkQueues, Courier: b.courier, OnReceiptsDropped: b.receiptsDropped}, Log: b.log, Registerer: b.reg,
+		Feed:       feed.Config{}, Queue: queue.Config{CheckEnabled: b.members.CheckWorkQueues, Publisher: b.courier, OnReceiptsDropped: b.receiptsDropped}, Log: b.log, Registerer: b.reg,
 	})
 	if err != nil {
 		return err

@@ -145,7 +145,7 @@ func TestBadOpenings(t *testing.T) {
 		p.FailWith(func(op string) error { return protocol.Errorf(protocol.CodeLimitExceeded, "full") })
 		_, _, err := m.Open(t.Context(), p, openSub("a"))
 		require.ErrorIs(t, err, &protocol.Error{Code: protocol.CodeLimitExceeded})
-		_, all := m.View(tp, "sub")
+		_, all := m.Consumers(tp, "sub")
 		require.Empty(t, all)
 	})
 }

@@ -44,19 +44,19 @@ type Config struct {
 	// Partition finds the local replica of a partition. Required for Join.
 	Partition func(protocol.TopicPartition) (Partition, bool)
 
-	// Created is called when a consumer has created a cursor, before the consumer counts as connected. It may block. Optional.
-	Created func(ctx context.Context, topic protocol.TopicID, subscription string)
+	// OnCursorCreated is called when a consumer has created a cursor, before the consumer counts as connected. It may block. Optional.
+	OnCursorCreated func(ctx context.Context, topic protocol.TopicID, subscription string)
 
 	MaxGrace time.Duration // cap on what a consumer may take to release, default 1 s
 	// AckInterval is how long an acknowledgement that nobody waits for may wait for more of its group, counted from the last
 	// proposal of one; default 200 ms. A broker that dies loses what waits: it is delivered again where another consumer takes over.
 	AckInterval time.Duration
-	// Settle is how long a group that just began waits for more consumers before it activates one, so
+	// RebalanceDelay is how long a group that just began waits for more consumers before it activates one, so
 	// that after a leader change the first to arrive does not get what it must release at once.
 	// Each arrival begins it again, five times at most. Default 20 ms.
-	Settle       time.Duration
-	MaxConsumers int // default 256
-	ChunkBytes   int // of batches in one Fill, default 128 KiB
+	RebalanceDelay time.Duration
+	MaxConsumers   int // default 256
+	ChunkBytes     int // of batches in one Fill, default 128 KiB
 
 	Log        *slog.Logger          // nil: none
 	Registerer prometheus.Registerer // nil: none
@@ -65,7 +65,7 @@ type Config struct {
 func (c Config) withDefaults() Config {
 	c.MaxGrace = cmp.Or(c.MaxGrace, time.Second)
 	c.AckInterval = cmp.Or(c.AckInterval, 200*time.Millisecond)
-	c.Settle = cmp.Or(c.Settle, 20*time.Millisecond)
+	c.RebalanceDelay = cmp.Or(c.RebalanceDelay, 20*time.Millisecond)
 	c.MaxConsumers = cmp.Or(c.MaxConsumers, 256)
 	c.ChunkBytes = cmp.Or(c.ChunkBytes, 128<<10)
 	if c.Log == nil {

@@ -82,7 +82,7 @@ func (f *fleet) move(p protocol.Partition, to int) {
 	f.leader[p] = to
 	f.mu.Unlock()
 	f.parts[p].Lead()
-	f.managers[to].Led(protocol.TopicPartition{Topic: tp.Topic, Partition: p})
+	f.managers[to].BecameLeader(protocol.TopicPartition{Topic: tp.Topic, Partition: p})
 }
 
 // member is a consumer as SPEC.md has it: joined to all brokers, or, if it is of an older release, with a stream to each partition.

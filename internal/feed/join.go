@@ -40,8 +40,8 @@ func (m *Manager) Join(j *wire.Join) (*Consumer, error) {
 	return c, nil
 }
 
-// Led tells that this broker has begun to lead a partition: the members of its topic's subscriptions are candidates for it.
-func (m *Manager) Led(tp protocol.TopicPartition) {
+// BecameLeader tells that this broker has begun to lead a partition: the members of its topic's subscriptions are candidates for it.
+func (m *Manager) BecameLeader(tp protocol.TopicPartition) {
 	m.mu.Lock()
 	rosters := make([]*roster, 0, len(m.rosters[tp.Topic]))
 	for _, r := range m.rosters[tp.Topic] {

@@ -111,13 +111,13 @@ func (m *Manager) openCursor(ctx context.Context, p Partition, o *wire.ConsumeOp
 		if _, _, leads := p.Leading(); !leads {
 			return cur, removed, errNotLeading()
 		}
-		if ifNew, err = StartOf(p, o.From); err != nil {
+		if ifNew, err = ResolveOffset(p, o.From); err != nil {
 			return cur, removed, err
 		}
 	}
 	r, err := p.Do(ctx, state.CursorOpen(o.Subscription, ifNew))
-	if !known && m.cfg.Created != nil {
-		m.cfg.Created(ctx, o.Topic, o.Subscription) // also after an error, which may leave the outcome open
+	if !known && m.cfg.OnCursorCreated != nil {
+		m.cfg.OnCursorCreated(ctx, o.Topic, o.Subscription) // also after an error, which may leave the outcome open
 		err = cmp.Or(err, ctx.Err())
 	}
 	if err != nil {
@@ -138,8 +138,8 @@ func checkNames(subscription, consumer string) error {
 		"letters, digits, '.', '_' and '-'", subscription, consumer, protocol.MaxNameBytes)
 }
 
-// StartOf finds the offset that from means on p now. An offset beyond the end is refused, one below the start stays.
-func StartOf(p Partition, from wire.From) (protocol.Offset, error) {
+// ResolveOffset finds the offset that from means on p now. An offset beyond the end is refused, one below the start stays.
+func ResolveOffset(p Partition, from wire.From) (protocol.Offset, error) {
 	start, next := p.Bounds()
 	switch from.Kind {
 	case wire.FromEarliest:
@@ -195,7 +195,7 @@ func (m *Manager) group(key groupKey, p Partition, lost <-chan struct{}, now tim
 	}
 	g := &group{
 		m: m, p: p, key: key, lost: lost, wake: make(chan struct{}, 1), roster: m.roster(rosterKey{key.tp.Topic, key.subscription}),
-		members: make(map[string]*Consumer), absent: make(map[string]struct{}), settleBy: now.Add(settleMost * m.cfg.Settle),
+		members: make(map[string]*Consumer), absent: make(map[string]struct{}), settleBy: now.Add(settleMost * m.cfg.RebalanceDelay),
 	}
 	g.roster.groups++
 	m.groups[key] = g
@@ -242,8 +242,8 @@ func (m *Manager) Reassign() {
 	}
 }
 
-// View returns who is active on a partition of a subscription and who is connected to it here.
-func (m *Manager) View(tp protocol.TopicPartition, subscription string) (active string, consumers []string) {
+// Consumers returns who is active on a partition of a subscription and who is connected to it here.
+func (m *Manager) Consumers(tp protocol.TopicPartition, subscription string) (active string, consumers []string) {
 	m.mu.Lock()
 	g := m.groups[groupKey{tp, subscription}]
 	m.mu.Unlock()

@@ -24,9 +24,9 @@ func (g *group) welcome(c *Consumer, now time.Time) {
 // stir notes that a consumer came or went: others may follow. Before anything moves the group waits for them, but not for ever; g.mu is held.
 func (g *group) stir(now time.Time) {
 	if now.After(g.settleBy) {
-		g.settleBy = now.Add(settleMost * g.m.cfg.Settle)
+		g.settleBy = now.Add(settleMost * g.m.cfg.RebalanceDelay)
 	}
-	g.settle = sooner(g.settleBy, now.Add(g.m.cfg.Settle))
+	g.settle = sooner(g.settleBy, now.Add(g.m.cfg.RebalanceDelay))
 	g.changed = true
 	g.signal()
 }

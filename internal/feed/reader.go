@@ -22,7 +22,7 @@ func (m *Manager) openReader(c *Consumer, o *wire.ConsumeOpen) (wire.ConsumeOpen
 	if err := c.p.Ready(); err != nil {
 		return wire.ConsumeOpenOK{}, err
 	}
-	from, err := StartOf(c.p, o.From)
+	from, err := ResolveOffset(c.p, o.From)
 	if err != nil {
 		return wire.ConsumeOpenOK{}, err
 	}

@@ -34,7 +34,7 @@ func (m *Manager) Reserve(tp protocol.TopicPartition, subscription string) (rele
 		m.mu.Lock()
 		delete(m.reserved, key)
 		m.mu.Unlock()
-		m.Led(tp) // for those that joined meanwhile
+		m.BecameLeader(tp) // for those that joined meanwhile
 	}, nil
 }
 

@@ -50,7 +50,7 @@ func TestReserveForMembers(t *testing.T) {
 		time.Sleep(time.Second)
 		_, err = f.managers[0].Reserve(protocol.TopicPartition{Topic: tp.Topic, Partition: 2}, "sub")
 		require.ErrorIs(t, err, errInUse)
-		active, _ := f.managers[0].View(tp, "sub")
+		active, _ := f.managers[0].Consumers(tp, "sub")
 		require.Empty(t, active)
 		release()
 		time.Sleep(time.Second)

@@ -34,7 +34,7 @@ func TestStepOfALeadershipBefore(t *testing.T) {
 
 	p.Lose()
 	p.Lead()
-	step := state.Step{Number: q.number, After: q.st.Taken, Changes: []state.Change{{Kind: state.Grant, Count: 1, Holder: 7}}}
+	step := state.Step{Number: q.number, Previous: q.st.LastStep, Changes: []state.Change{{Kind: state.Grant, Count: 1, Holder: 7}}}
 	_, err = p.Do(t.Context(), state.QueueStep("work", &step))
 	require.NoError(t, err)
 	p.Lose()

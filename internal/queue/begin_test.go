@@ -34,7 +34,7 @@ func BenchmarkNextLeader(b *testing.B) {
 			_, err := p.Do(b.Context(), state.QueueOpen("work", 0, (&wire.Policy{Ordered: true}).Append(nil)))
 			require.NoError(b, err)
 			for number, from := protocol.Lease(1), 0; from < open; number, from = number+1, from+1000 {
-				step := state.Step{Number: number, After: number - 1, Changes: []state.Change{
+				step := state.Step{Number: number, Previous: number - 1, Changes: []state.Change{
 					{Kind: state.Grant, From: protocol.Offset(from), Count: 1000},
 					{Kind: state.Retry, From: protocol.Offset(from), Count: 1000, Held: number, At: later},
 				}}

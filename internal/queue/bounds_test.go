@@ -63,7 +63,7 @@ func TestRetentionMakesRoom(t *testing.T) {
 		}
 		c.publish(0, text("", "next"))
 		w.none(time.Minute)
-		o, _ := c.m.Outlook(protocol.TopicPartition{Topic: topic}, "work")
+		o, _ := c.m.Status(protocol.TopicPartition{Topic: topic}, "work")
 		require.Contains(t, o.Blocked, "look-ahead window")
 		c.partitions[0].SetStart(maxItems + 1)
 		time.Sleep(longest)
@@ -84,7 +84,7 @@ func TestRemovedMessagesAreCounted(t *testing.T) {
 		tp := protocol.TopicPartition{Topic: topic}
 		signal(c.m.queue(tp, "work").wake)
 		synctest.Wait()
-		o, _ := c.m.Outlook(tp, "work")
+		o, _ := c.m.Status(tp, "work")
 		require.EqualValues(t, 4*window, o.Removed)
 	})
 }
@@ -99,7 +99,7 @@ func TestGrantsAheadAreTakenBack(t *testing.T) {
 		c.publish(0, text("", ""))
 	}
 	require.True(t, q.serve())
-	tally, _ := c.partitions[0].Tally("work")
+	tally, _ := c.partitions[0].QueueStats("work")
 	require.Zero(t, tally.Held)
 }
 
@@ -141,7 +141,7 @@ func TestAParcelThatCannotBeRead(t *testing.T) {
 		var p failingReads
 		c := newCluster(t, 1, func(cfg *Config) {
 			cfg.Partition = func(protocol.TopicPartition) (Partition, bool) { return &p, p.Partition != nil }
-			cfg.Start = func(Partition, wire.From) (protocol.Offset, error) { return 0, nil }
+			cfg.ResolveOffset = func(Partition, wire.From) (protocol.Offset, error) { return 0, nil }
 		})
 		p.Partition = c.partitions[0]
 		c.publish(0, text("", "a"))

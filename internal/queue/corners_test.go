@@ -50,7 +50,7 @@ func TestNewPartitionsHaveThePolicy(t *testing.T) {
 	policy := &wire.Policy{Ordered: true, MaxAttempts: 3, DeadLetterTo: "dead"}
 	w := c.worker(10, policy)
 	c.partitions = append(c.partitions, feedtest.New())
-	c.m.Led(protocol.TopicPartition{Topic: topic, Partition: 1})
+	c.m.BecameLeader(protocol.TopicPartition{Topic: topic, Partition: 1})
 	c.publish(1, text("k", "a"), text("k", "b"))
 	require.Equal(t, []string{"a"}, values(w.next(1)))
 	w.none(30 * time.Millisecond)
@@ -71,7 +71,7 @@ func testNamedToAnotherLeadership(t *testing.T) {
 	back.say(wire.VerdictExtend, wire.NoMillis, "", jobs...)
 	c.partitions[0].Lose()
 	c.partitions[0].Lead()
-	c.m.Led(protocol.TopicPartition{Topic: topic})
+	c.m.BecameLeader(protocol.TopicPartition{Topic: topic})
 	require.NoError(t, back.Settle(t.Context(), &wire.Settle{Named: []protocol.Partition{0}}))
 	other.none(50 * time.Millisecond)
 	back.say(wire.VerdictAck, wire.NoMillis, "", jobs...)
@@ -108,7 +108,7 @@ func TestLeasesOfASubscriptionBefore(t *testing.T) {
 // TestLettersOfAnySize: what the letter adds to a message may be more than fits.
 func TestLettersOfAnySize(t *testing.T) {
 	p := &post{topics: map[string]*feedtest.Partition{"dead": feedtest.New(), "receipts": feedtest.New()}}
-	c := newCluster(t, 1, func(cfg *Config) { cfg.Courier = p })
+	c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
 	headers := []string{attr.ReceiptTo, "receipts"}
 	for i := range protocol.MaxRecordHeaders - 1 {
 		headers = append(headers, strconv.Itoa(i), "")
@@ -227,7 +227,7 @@ func TestLargeLettersGoAlone(t *testing.T) {
 	}
 	p := q.m.subscriptions[key{topic, "work"}].queues[0]
 	for sent := 0; sent < len(all); {
-		raw, n, err := p.letters(sender{}, &state.Flight{Letters: state.DeadLetter}, all[sent:], maxLetterBytes)
+		raw, n, err := p.letters(sender{}, &state.OutboxBatch{Kind: state.DeadLetter}, all[sent:], maxLetterBytes)
 		require.NoError(t, err)
 		_, err = batch.Check(raw, 1<<20)
 		require.NoError(t, err)
@@ -262,7 +262,7 @@ func (d deaf) Open(ctx context.Context, to protocol.TopicPartition, id protocol.
 func TestLettersWaitForNoOtherTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &post{topics: map[string]*feedtest.Partition{"dead": feedtest.New(), "receipts": feedtest.New()}}
-		c := newCluster(t, 1, func(cfg *Config) { cfg.Courier = deaf{p, "dead"} })
+		c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = deaf{p, "dead"} })
 		c.publish(0, text("", "a"), text("", "b", attr.ReceiptTo, "receipts"))
 		w := c.worker(2, &wire.Policy{DeadLetterTo: "dead"})
 		jobs := w.next(2)
@@ -291,7 +291,7 @@ func TestALeaderMovesWhileASubscriptionBegins(t *testing.T) {
 		c.partitions[0].Lead()
 		c.partitions[0].SetTime(time.Now().UnixMilli())
 		c.publish(0, text("", "new"))
-		c.m.Led(protocol.TopicPartition{Topic: topic})
+		c.m.BecameLeader(protocol.TopicPartition{Topic: topic})
 		got := (&worker{t: t, Worker: w}).next(1)
 		require.Equal(t, []string{"new"}, values(got))
 	})

@@ -82,7 +82,7 @@ func TestWorkerHearsOfTheLeaderBeforeTheManager(t *testing.T) {
 		w = c.join(1, nil, w.instance)
 		c.partitions[0].Lead()
 		require.NoError(t, w.Settle(t.Context(), &wire.Settle{Named: []protocol.Partition{0}}))
-		c.m.Led(protocol.TopicPartition{Topic: topic})
+		c.m.BecameLeader(protocol.TopicPartition{Topic: topic})
 		require.EqualValues(t, 1, w.next(1)[0].attempt)
 	})
 }

@@ -19,8 +19,8 @@ const (
 	abbreviationBytes = keptNameBytes + len(abbreviationMark) + 2*nameHashBytes
 )
 
-// ForwardText returns the text to store for a forward by an identity. to is the worker's TOPIC[/PARTITION]; anything after that is ignored.
-func ForwardText(to, identity string) string {
+// EncodeForward returns the text to store for a forward by an identity. to is the worker's TOPIC[/PARTITION]; anything after that is ignored.
+func EncodeForward(to, identity string) string {
 	to, _ = splitForward(to)
 	topic, partition := target(to)
 	between := "/" + strconv.FormatUint(partition, 10) + "/"

@@ -23,10 +23,10 @@ func (q *queue) retain() {
 	if start <= q.st.Floor {
 		return
 	}
-	floor, ended := q.st.Floor, q.st.Ended()
+	floor, ended := q.st.Floor, q.st.FinalCount()
 	q.skip(start)
 	// Everything that the floor has passed is lost unless it was final, whether or not it was in memory.
-	q.countRemoved(uint64(q.st.Floor-floor) - (ended - q.st.Ended()))
+	q.countRemoved(uint64(q.st.Floor-floor) - (ended - q.st.FinalCount()))
 }
 
 // learnTried takes in the messages that were handed out before. If order counts they are the first of their keys, even if there are older ones, which
@@ -128,7 +128,7 @@ func (q *queue) unreadable(p *page, from protocol.Offset) {
 		i := &item{offset: o, lease: j.Lease, place: delayed}
 		q.items[o] = i
 		if j.Outcome != 0 {
-			q.mail.add(i, j.Letters)
+			q.mail.add(i, j.Outputs)
 			continue
 		}
 		q.conclude(i, state.Rejected, q.lettersOf(i, state.Rejected), "its batch cannot be read")
@@ -167,7 +167,7 @@ func (q *queue) learn(o protocol.Offset, p *page, now int64) *item {
 	}
 	switch {
 	case j.Outcome != 0:
-		q.mail.add(i, j.Letters)
+		q.mail.add(i, j.Outputs)
 		return i
 	case j.Lease != 0:
 		q.shelf.claim(i)
@@ -295,10 +295,10 @@ func (q *queue) parcel(i *item) *parcel {
 
 // change makes a change here at once, and adds it to this turn's step, to the last one if they are alike and in a row.
 func (q *queue) change(c state.Change) {
-	q.missed += q.st.Change(q.number, &c)
+	q.missed += q.st.ApplyChange(q.number, &c)
 	if n := len(q.step.Changes); n > 0 && c.Count > 0 {
 		last := &q.step.Changes[n-1]
-		same := last.Kind == c.Kind && last.Held == c.Held && last.Holder == c.Holder && last.At == c.At && last.Outcome == c.Outcome && last.Letters == c.Letters &&
+		same := last.Kind == c.Kind && last.Held == c.Held && last.Holder == c.Holder && last.At == c.At && last.Outcome == c.Outcome && last.Outputs == c.Outputs &&
 			last.Text == c.Text
 		if same && last.From+protocol.Offset(last.Count) == c.From && last.Count < state.MaxOps {
 			last.Count += c.Count

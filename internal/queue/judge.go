@@ -139,7 +139,7 @@ func (q *queue) end(i *item, outcome state.Outcome, reason string) {
 }
 
 // lettersOf returns the letters that a message needs if it ends in a way.
-func (q *queue) lettersOf(i *item, outcome state.Outcome) (letters state.Letters) {
+func (q *queue) lettersOf(i *item, outcome state.Outcome) (letters state.Outputs) {
 	switch {
 	case q.policy.DeadLetterTo == "" || outcome != state.Rejected && outcome != state.Exhausted:
 	case i.comesBack: // or topics that are each other's dead-letter topic would send it to and fro for ever
@@ -154,8 +154,8 @@ func (q *queue) lettersOf(i *item, outcome state.Outcome) (letters state.Letters
 }
 
 // conclude ends a message with the letters that it needs.
-func (q *queue) conclude(i *item, outcome state.Outcome, letters state.Letters, text string) {
-	c := state.Change{Kind: state.End, From: i.offset, Count: 1, Held: i.lease, Outcome: outcome, Letters: letters}
+func (q *queue) conclude(i *item, outcome state.Outcome, letters state.Outputs, text string) {
+	c := state.Change{Kind: state.End, From: i.offset, Count: 1, Held: i.lease, Outcome: outcome, Outputs: letters}
 	if letters != 0 {
 		c.Text = text
 	}

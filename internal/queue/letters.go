@@ -13,10 +13,10 @@ import (
 
 // letters writes the batch of a flight, and returns of how many of its messages it is: as many as make it no longer than most, but at least one. A batch
 // that is too large must not take off: it would be refused for ever, and hold up all other letters.
-func (q *queue) letters(by sender, f *state.Flight, of []ending, most int) (raw []byte, n int, err error) {
+func (q *queue) letters(by sender, f *state.OutboxBatch, of []ending, most int) (raw []byte, n int, err error) {
 	b := batch.NewBuilder(batch.None)
 	for ; n < len(of); n++ {
-		r, err := q.letter(f.Letters, &of[n])
+		r, err := q.letter(f.Kind, &of[n])
 		if err != nil {
 			return nil, 0, err
 		}
@@ -38,8 +38,8 @@ func (q *queue) letters(by sender, f *state.Flight, of []ending, most int) (raw 
 }
 
 // squeeze writes the batch of one letter that is too large as it is: compressed, and if that is not enough, with less in it.
-func (q *queue) squeeze(by sender, f *state.Flight, o protocol.Offset, whole batch.Record) ([]byte, error) {
-	for n, r := range lessAndLess(f.Letters, whole) {
+func (q *queue) squeeze(by sender, f *state.OutboxBatch, o protocol.Offset, whole batch.Record) ([]byte, error) {
+	for n, r := range lessAndLess(f.Kind, whole) {
 		b := batch.NewBuilder(batch.Zstd)
 		if b.Add(r) != nil { // no batch is that large
 			continue
@@ -51,7 +51,7 @@ func (q *queue) squeeze(by sender, f *state.Flight, o protocol.Offset, whole bat
 		if len(raw) > q.m.cfg.MaxBatchBytes {
 			continue
 		}
-		if n > 0 && f.Letters != state.Forward {
+		if n > 0 && f.Kind != state.Forward {
 			q.m.cfg.Log.Warn("dead letter or receipt too large; sending it without parts of its message", "partition", q.tp, "offset", o,
 				"subscription", q.s.key.name)
 		}
@@ -63,7 +63,7 @@ func (q *queue) squeeze(by sender, f *state.Flight, o protocol.Offset, whole bat
 
 // lessAndLess returns a letter, and what may be sent in its place. A dead letter or receipt tells where the whole message is. One that is forwarded does not,
 // and can only do without the header that counts how often that happened.
-func lessAndLess(kind state.Letters, whole batch.Record) []batch.Record {
+func lessAndLess(kind state.Outputs, whole batch.Record) []batch.Record {
 	less := whole
 	if kind == state.Forward {
 		less.Headers = whole.Headers[:len(whole.Headers)-1]
@@ -88,7 +88,7 @@ func lessAndLess(kind state.Letters, whole batch.Record) []batch.Record {
 var errRemoved = errors.New("retention has removed the message")
 
 // letter writes one. Of a message that cannot be read only its place is told.
-func (q *queue) letter(kind state.Letters, e *ending) (r batch.Record, err error) {
+func (q *queue) letter(kind state.Outputs, e *ending) (r batch.Record, err error) {
 	if start, _ := q.p.Bounds(); e.offset < start {
 		return r, errRemoved
 	}

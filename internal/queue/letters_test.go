@@ -26,7 +26,7 @@ const smallBatch = 4096
 // smallPost returns a cluster that takes batches of smallBatch, with the topics "dead" and "further".
 func smallPost(t *testing.T) (*cluster, *post) {
 	p := &post{topics: map[string]*feedtest.Partition{"dead": feedtest.New(), "further": feedtest.New()}, most: smallBatch}
-	return newCluster(t, 1, func(cfg *Config) { cfg.Courier, cfg.MaxBatchBytes = p, smallBatch }), p
+	return newCluster(t, 1, func(cfg *Config) { cfg.Publisher, cfg.MaxBatchBytes = p, smallBatch }), p
 }
 
 // noise returns text that cannot be compressed.
@@ -73,12 +73,12 @@ func TestForwardedWholeOrNotAtAll(t *testing.T) {
 	w := c.worker(1, nil)
 	w.say(wire.VerdictForward, wire.NoMillis, "further", w.next(1)...)
 	require.Eventually(t, func() bool {
-		o, _ := c.m.Outlook(protocol.TopicPartition{Topic: topic}, "work")
-		return strings.Contains(o.Refused, "raise limits.max_batch")
+		o, _ := c.m.Status(protocol.TopicPartition{Topic: topic}, "work")
+		return strings.Contains(o.PublishError, "raise limits.max_batch")
 	}, time.Minute, time.Millisecond)
 	require.Empty(t, p.letters(t, "further"))
 	q, _ := c.partitions[0].Queue("work")
-	require.Zero(t, q.Flight.Letters, "other letters can take off")
+	require.Zero(t, q.InFlight.Kind, "other letters can take off")
 }
 
 // TestLettersPassAllThatWait, however many topics these are for.
@@ -99,7 +99,7 @@ func TestLettersPassAllThatWait(t *testing.T) {
 func TestUnreadableMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &post{topics: map[string]*feedtest.Partition{}}
-		c := newCluster(t, 1, func(cfg *Config) { cfg.Courier = p })
+		c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
 		raw := feedtest.MakeBatch(2, 0, 2, 10)
 		binary.BigEndian.PutUint32(raw[batch.HeaderSize:], 0xc1c1c1c1) // not msgpack
 		_, _, err := c.partitions[0].Put(raw)
@@ -140,7 +140,7 @@ func TestRetentionPassesAFlight(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			p := cut{&post{topics: map[string]*feedtest.Partition{"further": feedtest.New()}}, new(atomic.Bool)}
 			p.down.Store(true)
-			c := newCluster(t, 1, func(cfg *Config) { cfg.Courier = p })
+			c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
 			c.publish(0, text("", "a"))
 			c.publish(0, text("", "b"))
 			w := c.worker(2, nil)

@@ -14,8 +14,8 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// Courier appends to partitions that any broker leads.
-type Courier interface {
+// Publisher appends to partitions that any broker leads.
+type Publisher interface {
 	// Find returns a partition of a topic by its name, CodeTopicNotFound if there is none.
 	Find(topic string, hint uint64) (protocol.TopicPartition, error)
 	// Open makes an epoch of a producer known and returns the sequence it goes on with. Earlier epochs are refused from then on.
@@ -50,7 +50,7 @@ type mail struct {
 }
 
 // add takes in a message that has ended.
-func (m *mail) add(i *item, letters state.Letters) {
+func (m *mail) add(i *item, letters state.Outputs) {
 	i.place, i.letters = ended, letters
 	m.due = append(m.due, i)
 }
@@ -58,7 +58,7 @@ func (m *mail) add(i *item, letters state.Letters) {
 // post begins to send letters that are due.
 func (q *queue) post() {
 	m := &q.mail
-	if m.busy || q.m.cfg.Courier == nil || len(m.due)+len(m.ready) == 0 && q.st.Flight.Letters == 0 {
+	if m.busy || q.m.cfg.Publisher == nil || len(m.due)+len(m.ready) == 0 && q.st.InFlight.Kind == 0 {
 		return
 	}
 	by, ok := q.sender()
@@ -66,10 +66,10 @@ func (q *queue) post() {
 		return
 	}
 	q.sortMail()
-	life := m.life                        // the queue may be over when the goroutine begins
-	if f := q.st.Flight; f.Letters != 0 { // of the leader before, or from before a new beginning
+	life := m.life                       // the queue may be over when the goroutine begins
+	if f := q.st.InFlight; f.Kind != 0 { // of the leader before, or from before a new beginning
 		m.busy = true
-		of := q.endings(f.Of)
+		of := q.endings(f.Offsets)
 		q.m.wg.Go(func() { q.resume(life, by, f, of) })
 		return
 	}
@@ -137,9 +137,9 @@ func (q *queue) dispatch(ctx context.Context, by sender, box *outbox, a *admitte
 	if a.kind == state.Forward {
 		name, partition = q.destination(a.to)
 	}
-	to, err := q.m.cfg.Courier.Find(name, partition)
+	to, err := q.m.cfg.Publisher.Find(name, partition)
 	why := "it does not exist"
-	if err == nil && a.kind == state.Receipt && q.m.cfg.Receipts != nil && !q.m.cfg.Receipts(name) {
+	if err == nil && a.kind == state.Receipt && q.m.cfg.AcceptsReceipts != nil && !q.m.cfg.AcceptsReceipts(name) {
 		err, why = protocol.ErrTopicNotFound, "the identity "+protocol.Receipts+" may not publish to it"
 	}
 	if errors.Is(err, protocol.ErrTopicNotFound) && (a.kind == state.Receipt || name == "") {
@@ -147,10 +147,10 @@ func (q *queue) dispatch(ctx context.Context, by sender, box *outbox, a *admitte
 		q.discard(ctx, a.route, a.of, "no_topic", why)
 		return
 	}
-	f := state.Flight{Letters: a.kind, To: to, Of: offsetsOf(a.of)}
+	f := state.OutboxBatch{Kind: a.kind, To: to, Offsets: offsetsOf(a.of)}
 	if err == nil {
 		opening, cancel := context.WithTimeout(ctx, mailPatience)
-		f.Sequence, err = q.m.cfg.Courier.Open(opening, to, by.id, by.epoch)
+		f.Sequence, err = q.m.cfg.Publisher.Open(opening, to, by.id, by.epoch)
 		cancel()
 	}
 	var raw []byte
@@ -162,9 +162,9 @@ func (q *queue) dispatch(ctx context.Context, by sender, box *outbox, a *admitte
 		q.delayOutbox(ctx, box, err)
 		return
 	}
-	f.Of = f.Of[:n]
+	f.Offsets = f.Offsets[:n]
 	a.charge(n, len(raw))
-	if q.commit(ctx, []state.Change{{Kind: state.Post, Flight: f}}, func() { q.noteRefusal(box.route, a.refused) }) {
+	if q.commit(ctx, []state.Change{{Kind: state.BeginPublish, Batch: f}}, func() { q.noteRefusal(box.route, a.refused) }) {
 		q.fly(ctx, by, f, raw)
 	}
 }
@@ -180,13 +180,13 @@ func (q *queue) discard(ctx context.Context, r route, of []ending, result, why s
 			report(q.tp, q.s.key.name, len(of), fmt.Sprintf("topic %.255q: %s", r.to, why))
 		}
 	}
-	f := state.Flight{Letters: r.kind, Of: offsetsOf(of)}
-	q.arrived(ctx, f, state.Change{Kind: state.Post, Flight: f}, state.Change{Kind: state.Posted})
+	f := state.OutboxBatch{Kind: r.kind, Offsets: offsetsOf(of)}
+	q.arrived(ctx, f, state.Change{Kind: state.BeginPublish, Batch: f}, state.Change{Kind: state.EndPublish})
 }
 
 // resume goes on with a flight that may have arrived or not.
-func (q *queue) resume(ctx context.Context, by sender, f state.Flight, of []ending) {
-	next, err := q.m.cfg.Courier.Open(ctx, f.To, by.id, by.epoch)
+func (q *queue) resume(ctx context.Context, by sender, f state.OutboxBatch, of []ending) {
+	next, err := q.m.cfg.Publisher.Open(ctx, f.To, by.id, by.epoch)
 	f.Sequence = plantedAfresh(f.Sequence, next)
 	switch {
 	case errors.Is(err, protocol.ErrTopicNotFound): // it was deleted: the letters go to the one that has the name now
@@ -195,14 +195,14 @@ func (q *queue) resume(ctx context.Context, by sender, f state.Flight, of []endi
 	case err != nil:
 		q.delayFlight(ctx, err)
 		return
-	case next >= f.Sequence+protocol.Sequence(len(f.Of)):
-		q.arrived(ctx, f, state.Change{Kind: state.Posted})
+	case next >= f.Sequence+protocol.Sequence(len(f.Offsets)):
+		q.arrived(ctx, f, state.Change{Kind: state.EndPublish})
 		return
 	case next != f.Sequence:
 		q.m.cfg.Log.Warn("dead letters or receipts may arrive twice: their topic has forgotten who sent them", "partition", q.tp,
-			"subscription", q.s.key.name, "letters", len(f.Of))
+			"subscription", q.s.key.name, "letters", len(f.Offsets))
 		f.Sequence = next
-		if !q.commit(ctx, []state.Change{{Kind: state.Post, Flight: f}}, nil) {
+		if !q.commit(ctx, []state.Change{{Kind: state.BeginPublish, Batch: f}}, nil) {
 			return
 		}
 	}
@@ -228,7 +228,7 @@ func (q *queue) resume(ctx context.Context, by sender, f state.Flight, of []endi
 
 // ground gives up a flight that will never arrive. Its letters are due again.
 func (q *queue) ground(ctx context.Context) {
-	q.commit(ctx, []state.Change{{Kind: state.Post}}, func() {
+	q.commit(ctx, []state.Change{{Kind: state.BeginPublish}}, func() {
 		q.mail.busy = false
 		q.noteRefusal(route{}, nil)
 		q.flown.Store(nil)
@@ -237,29 +237,29 @@ func (q *queue) ground(ctx context.Context) {
 
 // flown is a flight and its batch.
 type flown struct {
-	state.Flight
+	state.OutboxBatch
 	of  sender
 	raw []byte
 }
 
 // fly sends a flight that is in the state.
-func (q *queue) fly(ctx context.Context, by sender, f state.Flight, raw []byte) {
+func (q *queue) fly(ctx context.Context, by sender, f state.OutboxBatch, raw []byte) {
 	q.flown.Store(&flown{f, by, raw})
-	if err := q.m.cfg.Courier.Append(ctx, f.To, raw); err != nil {
+	if err := q.m.cfg.Publisher.Append(ctx, f.To, raw); err != nil {
 		q.delayFlight(ctx, err)
 		return
 	}
-	q.m.metrics.letters.WithLabelValues("sent").Add(float64(len(f.Of)))
-	q.arrived(ctx, f, state.Change{Kind: state.Posted})
+	q.m.metrics.letters.WithLabelValues("sent").Add(float64(len(f.Offsets)))
+	q.arrived(ctx, f, state.Change{Kind: state.EndPublish})
 }
 
 // arrived ends messages whose last letter has arrived, with the changes that say so.
-func (q *queue) arrived(ctx context.Context, f state.Flight, changes ...state.Change) {
+func (q *queue) arrived(ctx context.Context, f state.OutboxBatch, changes ...state.Change) {
 	q.commit(ctx, changes, func() {
 		q.sortMail() // or a message could be in due twice
-		for _, o := range f.Of {
-			if i := q.items[o]; i != nil && i.place == ended && i.letters&f.Letters != 0 {
-				if i.letters &^= f.Letters; i.letters == 0 {
+		for _, o := range f.Offsets {
+			if i := q.items[o]; i != nil && i.place == ended && i.letters&f.Kind != 0 {
+				if i.letters &^= f.Kind; i.letters == 0 {
 					q.forget(i)
 				} else {
 					q.mail.due = append(q.mail.due, i)

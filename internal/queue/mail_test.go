@@ -94,7 +94,7 @@ func (p *post) letters(t *testing.T, topic string) (all []map[string]string) {
 
 func TestLettersArriveOnce(t *testing.T) {
 	p := &post{topics: map[string]*feedtest.Partition{"dead": feedtest.New(), "receipts": feedtest.New()}, lose: 1}
-	c := newCluster(t, 1, func(cfg *Config) { cfg.Courier = p })
+	c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
 	c.publish(0, text("k", "a", attr.ReceiptTo, "receipts", "mine", "1"), text("", "b"), text("", "c", attr.ReceiptTo, "nowhere"),
 		text("", "d", attr.ReceiptTo, "receipts"))
 	w := c.worker(10, &wire.Policy{DeadLetterTo: "dead", MaxAttempts: 1})
@@ -107,7 +107,7 @@ func TestLettersArriveOnce(t *testing.T) {
 	require.Eventually(t, func() bool { return len(p.letters(t, "dead")) > 0 }, 3*time.Second, time.Millisecond)
 	c.partitions[0].Lose()
 	c.partitions[0].Lead()
-	c.m.Led(protocol.TopicPartition{Topic: topic})
+	c.m.BecameLeader(protocol.TopicPartition{Topic: topic})
 
 	done := func() bool { cur, _ := c.partitions[0].Cursor("work"); return cur.Offset == 4 }
 	require.Eventually(t, done, 5*time.Second, time.Millisecond, "a message is final once its letters have arrived")
@@ -133,8 +133,8 @@ func TestDroppedReceiptsAreReported(t *testing.T) {
 	var log strings.Builder
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, func(cfg *Config) {
-			cfg.Courier = &post{topics: map[string]*feedtest.Partition{"closed": feedtest.New()}}
-			cfg.Receipts = func(string) bool { return false }
+			cfg.Publisher = &post{topics: map[string]*feedtest.Partition{"closed": feedtest.New()}}
+			cfg.AcceptsReceipts = func(string) bool { return false }
 			cfg.OnReceiptsDropped = func(_ protocol.TopicPartition, subscription string, n int, why string) {
 				require.Equal(t, 1, n)
 				reports = append(reports, subscription+": "+why)
@@ -156,7 +156,7 @@ func TestDroppedReceiptsAreReported(t *testing.T) {
 // TestLettersKeepTheOrder: a message leaves the line of its key when it ends, and not again when its letters have arrived.
 func TestLettersKeepTheOrder(t *testing.T) {
 	p := &post{topics: map[string]*feedtest.Partition{"receipts": feedtest.New()}}
-	c := newCluster(t, 1, func(cfg *Config) { cfg.Courier = p })
+	c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
 	c.publish(0, text("k", "a", attr.ReceiptTo, "receipts"), text("k", "b", attr.ReceiptTo, "receipts"), text("k", "c"))
 	w := c.worker(3, &wire.Policy{Ordered: true})
 	ended := func(n uint64) {
@@ -174,7 +174,7 @@ func TestLettersKeepTheOrder(t *testing.T) {
 
 func TestForward(t *testing.T) {
 	p := &post{topics: map[string]*feedtest.Partition{"next": feedtest.New()}, lose: 1}
-	c := newCluster(t, 1, func(cfg *Config) { cfg.Courier = p })
+	c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
 	c.publish(0, text("k", "a", attr.ReceiptTo, "receipts", attr.Reason, "broken", attr.Forwarded, "1"), text("k", "b"))
 	w := c.worker(10, nil)
 	jobs := w.next(2)
@@ -194,7 +194,7 @@ func TestForward(t *testing.T) {
 // TestDeadLettersDoNotGoInCircles: two topics may each be the dead-letter topic of the other.
 func TestDeadLettersDoNotGoInCircles(t *testing.T) {
 	p := &post{topics: map[string]*feedtest.Partition{"dead": feedtest.New()}}
-	c := newCluster(t, 1, func(cfg *Config) { cfg.Courier = p })
+	c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
 	c.publish(0, text("", "a", attr.OriginTopic, "dead", attr.OriginTopic, "between"), text("", "b", attr.OriginTopic, "another"))
 	w := c.worker(2, &wire.Policy{DeadLetterTo: "dead"})
 	w.say(wire.VerdictReject, wire.NoMillis, "", w.next(2)...)
@@ -206,7 +206,7 @@ func TestDeadLettersDoNotGoInCircles(t *testing.T) {
 
 func TestDeadLettersWaitForTheirTopic(t *testing.T) {
 	p := &post{topics: map[string]*feedtest.Partition{}}
-	c := newCluster(t, 1, func(cfg *Config) { cfg.Courier = p })
+	c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
 	c.publish(0, text("", "a"), text("", "b"))
 	w := c.worker(10, &wire.Policy{DeadLetterTo: "dead"})
 	jobs := w.next(2)
@@ -214,7 +214,10 @@ func TestDeadLettersWaitForTheirTopic(t *testing.T) {
 	w.say(wire.VerdictAck, wire.NoMillis, "no answer", jobs[1])
 	cur, _ := c.partitions[0].Cursor("work")
 	require.Zero(t, cur.Offset, "nothing is lost meanwhile")
-	refused := func() string { o, _ := c.m.Outlook(protocol.TopicPartition{Topic: topic}, "work"); return o.Refused }
+	refused := func() string {
+		o, _ := c.m.Status(protocol.TopicPartition{Topic: topic}, "work")
+		return o.PublishError
+	}
 	require.Eventually(t, func() bool { return refused() != "" }, 5*time.Second, time.Millisecond)
 	p.mu.Lock()
 	p.topics["dead"] = feedtest.New()
@@ -238,7 +241,7 @@ func (l *late) Open(ctx context.Context, _ protocol.TopicPartition, _ protocol.P
 // TestLettersOfALeadershipThatEnds: the queue may be over before somebody takes its letters up.
 func TestLettersOfALeadershipThatEnds(t *testing.T) {
 	p := feedtest.New()
-	step := state.Step{Number: 1, Changes: []state.Change{{Kind: state.Post, Flight: state.Flight{Letters: state.Receipt, Of: []protocol.Offset{0}}}}}
+	step := state.Step{Number: 1, Changes: []state.Change{{Kind: state.BeginPublish, Batch: state.OutboxBatch{Kind: state.Receipt, Offsets: []protocol.Offset{0}}}}}
 	for _, o := range []state.Op{state.QueueOpen("work", 0, nil), state.QueueStep("work", &step)} {
 		_, err := p.Do(t.Context(), o)
 		require.NoError(t, err)
@@ -246,7 +249,7 @@ func TestLettersOfALeadershipThatEnds(t *testing.T) {
 	l := &late{}
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for range 100 {
-		m := New(Config{Courier: l})
+		m := New(Config{Publisher: l})
 		_, lost, _ := p.Leading()
 		q := &queue{m: m, s: &subscription{m: m, key: key{topic, "work"}, queues: map[protocol.Partition]*queue{}}, p: p, lost: lost, pages: pages{p: p}}
 		require.True(t, q.begin())

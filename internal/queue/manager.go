@@ -43,24 +43,24 @@ type Config struct {
 	Partition func(protocol.TopicPartition) (Partition, bool)
 	// TopicName returns the name of a topic. Required.
 	TopicName func(protocol.TopicID) string
-	// Start finds the offset that from means on a partition now. Required.
-	Start func(p Partition, from wire.From) (protocol.Offset, error)
+	// ResolveOffset finds the offset that from means on a partition now. Required.
+	ResolveOffset func(p Partition, from wire.From) (protocol.Offset, error)
 	// Consumers names who consumes a subscription on a partition by itself: workers cannot share it then. Optional.
 	Consumers func(protocol.TopicPartition, string) []string
-	// Records keeps what holds for a subscription on all its partitions. Optional.
-	Records Records
-	// Allowed returns why the cluster cannot have shared subscriptions yet. Optional.
-	Allowed func() error
-	// Receipts reports whether a topic may get the receipts that publishers ask for. Optional.
-	Receipts func(topic string) bool
+	// Registry keeps what holds for a subscription on all its partitions. Optional.
+	Registry Registry
+	// CheckEnabled returns why the cluster cannot have shared subscriptions yet. Optional.
+	CheckEnabled func() error
+	// AcceptsReceipts reports whether a topic may get the receipts that publishers ask for. Optional.
+	AcceptsReceipts func(topic string) bool
 	// OnReceiptsDropped is called for receipts that are never sent. It must not block. Optional.
 	OnReceiptsDropped func(tp protocol.TopicPartition, subscription string, receipts int, why string)
 	// Authorize decides whether the broker may write now. It must not block. Optional.
-	Authorize func(Write) (Permit, error)
+	Authorize func(PublishRequest) (Quota, error)
 	// TopicsWithPrefix and IdentitiesWithPrefix list the names that an abbreviation in a forward may stand for. Optional.
 	TopicsWithPrefix, IdentitiesWithPrefix func(prefix string) []string
-	// Courier takes dead letters and receipts to other partitions; without one they wait. Optional.
-	Courier Courier
+	// Publisher takes dead letters and receipts to other partitions; without one they wait. Optional.
+	Publisher Publisher
 	// Now is the time that the brokers agree on, by which messages are due and expire. Default time.Now.
 	Now func() time.Time
 
@@ -124,8 +124,8 @@ func (m *Manager) Open(ctx context.Context, o *wire.WorkOpen) (*Worker, wire.Wor
 	if err := m.CheckPolicy(o.Topic, o.Subscription, o.Policy); err != nil {
 		return nil, wire.WorkOpenOK{}, err
 	}
-	if m.cfg.Allowed != nil {
-		if err := m.cfg.Allowed(); err != nil {
+	if m.cfg.CheckEnabled != nil {
+		if err := m.cfg.CheckEnabled(); err != nil {
 			return nil, wire.WorkOpenOK{}, err
 		}
 	}
@@ -198,7 +198,7 @@ func (m *Manager) open(ctx context.Context, tp protocol.TopicPartition, o *wire.
 	o = m.inherit(ctx, tp, c, o)
 	ifNew := c.Offset
 	if !known {
-		from, err := m.cfg.Start(p, o.From)
+		from, err := m.cfg.ResolveOffset(p, o.From)
 		if err != nil {
 			return err
 		}
@@ -218,8 +218,8 @@ func (m *Manager) open(ctx context.Context, tp protocol.TopicPartition, o *wire.
 		return err
 	}
 	m.serve(tp, o.Subscription, p, lost, o.Policy)
-	if m.cfg.Records != nil && (!c.Shared || policy != nil && string(policy) != c.Policy) {
-		m.cfg.Records.Check(tp.Topic) // the record may have changed meanwhile
+	if m.cfg.Registry != nil && (!c.Shared || policy != nil && string(policy) != c.Policy) {
+		m.cfg.Registry.Check(tp.Topic) // the record may have changed meanwhile
 	}
 	return nil
 }
@@ -280,8 +280,8 @@ func (m *Manager) drop(s *subscription) {
 	}
 }
 
-// Led tells that this broker has begun to lead a partition.
-func (m *Manager) Led(tp protocol.TopicPartition) {
+// BecameLeader tells that this broker has begun to lead a partition.
+func (m *Manager) BecameLeader(tp protocol.TopicPartition) {
 	p, ok := m.cfg.Partition(tp)
 	if !ok {
 		return

@@ -44,5 +44,5 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	return m
 }
 
-// HandedOut returns the counter of messages that workers were given.
-func (m *Manager) HandedOut() prometheus.Metric { return m.metrics.handed }
+// Delivered returns the counter of messages that workers were given.
+func (m *Manager) Delivered() prometheus.Metric { return m.metrics.handed }

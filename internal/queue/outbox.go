@@ -9,7 +9,7 @@ import (
 
 // route is a kind of record and its destination. Dead letters have none here: they follow the policy.
 type route struct {
-	kind state.Letters
+	kind state.Outputs
 	to   string
 }
 

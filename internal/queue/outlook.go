@@ -7,20 +7,20 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// Outlook says whether a queue gets on.
-type Outlook struct {
-	Ready   int    // messages that a worker could have now, of those looked at ahead
-	Alone   int    // messages that are ready too, but of which a worker gets one at a time
-	Handed  uint64 // messages handed out under this leadership
-	Refused string // why dead letters or receipts cannot be sent; "": they can, as far as is known
-	Removed uint64 // messages that retention removed before they were final, under this leadership
-	Blocked string // which limit keeps messages from being handed out; "": none
+// Status says whether a queue gets on.
+type Status struct {
+	Ready        int    // messages that a worker could have now, of those looked at ahead
+	Suspects     int    // messages that are ready too, but of which a worker gets one at a time
+	Delivered    uint64 // messages handed out under this leadership
+	PublishError string // why dead letters or receipts cannot be sent; "": they can, as far as is known
+	Removed      uint64 // messages that retention removed before they were final, under this leadership
+	Blocked      string // which limit keeps messages from being handed out; "": none
 }
 
 // outlook is what a queue shows of itself.
 type outlook struct {
 	mu  sync.Mutex // the last to be taken
-	now Outlook
+	now Status
 }
 
 // show tells what this turn has done.
@@ -29,9 +29,9 @@ func (q *queue) show() {
 	o := &q.outlook
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.now.Ready, o.now.Alone, o.now.Blocked = q.shelf.count, q.shelf.lone, blocked
+	o.now.Ready, o.now.Suspects, o.now.Blocked = q.shelf.count, q.shelf.lone, blocked
 	for i := range q.parcels {
-		o.now.Handed += uint64(len(q.parcels[i].p.offsets))
+		o.now.Delivered += uint64(len(q.parcels[i].p.offsets))
 	}
 }
 
@@ -61,17 +61,17 @@ func (q *queue) countRemoved(n uint64) {
 func (q *queue) mailed(err error) {
 	q.outlook.mu.Lock()
 	defer q.outlook.mu.Unlock()
-	q.outlook.now.Refused = ""
+	q.outlook.now.PublishError = ""
 	if err != nil {
-		q.outlook.now.Refused = err.Error()
+		q.outlook.now.PublishError = err.Error()
 	}
 }
 
-// Outlook tells of a shared subscription on a partition that is led here.
-func (m *Manager) Outlook(tp protocol.TopicPartition, subscription string) (Outlook, bool) {
+// Status tells of a shared subscription on a partition that is led here.
+func (m *Manager) Status(tp protocol.TopicPartition, subscription string) (Status, bool) {
 	q := m.queue(tp, subscription)
 	if q == nil {
-		return Outlook{}, false
+		return Status{}, false
 	}
 	q.outlook.mu.Lock()
 	defer q.outlook.mu.Unlock()

@@ -8,9 +8,9 @@ import (
 	"github.com/trunkline/trunkline/internal/state"
 )
 
-// Write describes what the broker is about to write on somebody's behalf.
-type Write struct {
-	Kind                state.Letters
+// PublishRequest describes what the broker is about to write on somebody's behalf.
+type PublishRequest struct {
+	Kind                state.Outputs
 	Identity            string // "" if none is recorded
 	Topic, Subscription string // where the messages ended
 	To                  string // destination topic
@@ -19,8 +19,8 @@ type Write struct {
 // ErrIdentityDeleted is wrapped by Config.Authorize if the identity of a Write does not exist, as opposed to being suspended or lacking a right.
 var ErrIdentityDeleted = errors.New("which is deleted")
 
-// Permit allows one batch to be written. The zero value sets no limits.
-type Permit struct {
+// Quota allows one batch to be written. The zero value sets no limits.
+type Quota struct {
 	Bytes, Records int // largest batch that suits the quota; 0: any
 	// Charge counts a write against the quota and returns how long it takes to pay all that is owed. It may be nil.
 	Charge func(bytes, records int) time.Duration
@@ -28,7 +28,7 @@ type Permit struct {
 
 // principal returns on whose behalf a message is written: the policy's author, the worker that forwards, or the publisher that asked
 // for a receipt. All three survive a change of leader.
-func (q *queue) principal(kind state.Letters, i *item) string {
+func (q *queue) principal(kind state.Outputs, i *item) string {
 	switch kind {
 	case state.DeadLetter:
 		return q.policy.Author
@@ -41,7 +41,7 @@ func (q *queue) principal(kind state.Letters, i *item) string {
 
 // allowance is what one identity may still add to a batch.
 type allowance struct {
-	Permit
+	Quota
 	left    int // records
 	refused error
 }
@@ -109,7 +109,7 @@ func (q *queue) allow(a *admitted, identity string) *allowance {
 		if a.kind == state.Forward {
 			topic, name = expand(topic, q.m.cfg.TopicsWithPrefix), expand(identity, q.m.cfg.IdentitiesWithPrefix)
 		}
-		may.Permit, may.refused = q.m.cfg.Authorize(Write{a.kind, name, q.m.cfg.TopicName(q.tp.Topic), q.s.key.name, topic})
+		may.Quota, may.refused = q.m.cfg.Authorize(PublishRequest{a.kind, name, q.m.cfg.TopicName(q.tp.Topic), q.s.key.name, topic})
 	}
 	if may.refused != nil {
 		return may

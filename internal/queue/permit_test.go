@@ -25,13 +25,13 @@ func testPermit(t *testing.T, policy *wire.Policy, verdict wire.Verdict, said st
 		var granted atomic.Bool
 		p := &post{topics: map[string]*feedtest.Partition{"next": feedtest.New()}}
 		c := newCluster(t, 1, func(cfg *Config) {
-			cfg.Courier = p
+			cfg.Publisher = p
 			var paid time.Time // a record a minute
-			cfg.Authorize = func(w Write) (Permit, error) {
+			cfg.Authorize = func(w PublishRequest) (Quota, error) {
 				if w.Identity != "ann" || !granted.Load() {
-					return Permit{}, protocol.ErrForbidden
+					return Quota{}, protocol.ErrForbidden
 				}
-				return Permit{Records: 1, Charge: func(_, records int) time.Duration {
+				return Quota{Records: 1, Charge: func(_, records int) time.Duration {
 					if records > 0 {
 						paid = time.Now().Add(time.Duration(records) * time.Minute)
 					}
@@ -44,8 +44,8 @@ func testPermit(t *testing.T, policy *wire.Policy, verdict wire.Verdict, said st
 		w.say(verdict, wire.NoMillis, said, w.next(2)...)
 		c.elect()
 		time.Sleep(time.Minute)
-		o, _ := c.m.Outlook(protocol.TopicPartition{Topic: topic}, "work")
-		require.NotEmpty(t, o.Refused)
+		o, _ := c.m.Status(protocol.TopicPartition{Topic: topic}, "work")
+		require.NotEmpty(t, o.PublishError)
 		require.Empty(t, p.letters(t, "next"))
 		granted.Store(true)
 		time.Sleep(30 * time.Second)
@@ -59,12 +59,12 @@ func TestARefusedIdentityHoldsUpOnlyItsOwnKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &post{topics: map[string]*feedtest.Partition{"next": feedtest.New(), "receipts": feedtest.New()}}
 		c := newCluster(t, 1, func(cfg *Config) {
-			cfg.Courier = p
-			cfg.Authorize = func(w Write) (Permit, error) {
+			cfg.Publisher = p
+			cfg.Authorize = func(w PublishRequest) (Quota, error) {
 				if w.Identity == "gone" {
-					return Permit{}, protocol.ErrForbidden
+					return Quota{}, protocol.ErrForbidden
 				}
-				return Permit{}, nil
+				return Quota{}, nil
 			}
 		})
 		c.publish(0, text("", "a", attr.ReceiptTo, "receipts", attr.Publisher, "gone"), text("", "b", attr.ReceiptTo, "receipts", attr.Publisher, "ann"),
@@ -80,8 +80,8 @@ func TestARefusedIdentityHoldsUpOnlyItsOwnKeys(t *testing.T) {
 		require.Len(t, p.letters(t, "receipts"), 1)
 		cur, _ := c.partitions[0].Cursor("work")
 		require.EqualValues(t, 2, cur.Offset, "the refused receipt is dropped, and the refused forward waits")
-		o, _ := c.m.Outlook(protocol.TopicPartition{Topic: topic}, "work")
-		require.NotEmpty(t, o.Refused)
+		o, _ := c.m.Status(protocol.TopicPartition{Topic: topic}, "work")
+		require.NotEmpty(t, o.PublishError)
 	})
 }
 
@@ -106,9 +106,9 @@ func TestTheAuthorTakesOverOnlyForwardsOfADeletedIdentity(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			p := &post{topics: map[string]*feedtest.Partition{"next": feedtest.New()}}
 			c := newCluster(t, 1, func(cfg *Config) {
-				cfg.Courier = p
-				cfg.Authorize = func(w Write) (Permit, error) {
-					return Permit{}, map[string]error{"deleted": ErrIdentityDeleted, "suspended": protocol.ErrForbidden}[w.Identity]
+				cfg.Publisher = p
+				cfg.Authorize = func(w PublishRequest) (Quota, error) {
+					return Quota{}, map[string]error{"deleted": ErrIdentityDeleted, "suspended": protocol.ErrForbidden}[w.Identity]
 				}
 			})
 			c.publish(0, text("k", "a"), text("k", "b"), text("", "c"))
@@ -135,24 +135,24 @@ func TestForwardsHaveRoomForTheLongestNames(t *testing.T) {
 			var granted atomic.Bool
 			p := &post{topics: map[string]*feedtest.Partition{to: feedtest.New()}}
 			c := newCluster(t, 1, func(cfg *Config) {
-				cfg.Courier = p
+				cfg.Publisher = p
 				cfg.TopicsWithPrefix = func(string) []string { return []string{long("a"), to} }
 				cfg.IdentitiesWithPrefix = func(string) []string { return []string{long("a"), who} }
-				cfg.Authorize = func(w Write) (Permit, error) {
+				cfg.Authorize = func(w PublishRequest) (Quota, error) {
 					if w.Identity != who || w.To != to || !granted.Load() {
-						return Permit{}, protocol.ErrForbidden
+						return Quota{}, protocol.ErrForbidden
 					}
-					return Permit{}, nil
+					return Quota{}, nil
 				}
 			})
 			c.publish(0, text("", "a"))
 			w := c.worker(1, nil)
-			w.say(wire.VerdictForward, wire.NoMillis, ForwardText(to+"/0/forged", who), w.next(1)...)
+			w.say(wire.VerdictForward, wire.NoMillis, EncodeForward(to+"/0/forged", who), w.next(1)...)
 			c.elect()
 			granted.Store(true)
 			time.Sleep(time.Minute)
 			require.Len(t, p.letters(t, to), 1)
 		})
 	}
-	require.LessOrEqual(t, len(ForwardText(long("t")+"/99999999999", long("w"))), wire.MaxVerdictText)
+	require.LessOrEqual(t, len(EncodeForward(long("t")+"/99999999999", long("w"))), wire.MaxVerdictText)
 }

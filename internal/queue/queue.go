@@ -329,7 +329,7 @@ func (q *queue) begin() bool {
 	}
 	open, _ := st.Jobs()
 	cursor, _ := q.p.Cursor(q.s.key.name)
-	number := max(q.number, st.Taken+1, protocol.Lease(cursor.Activation)<<numberBits)
+	number := max(q.number, st.LastStep+1, protocol.Lease(cursor.Activation)<<numberBits)
 	if q.items == nil {
 		_, q.untouched = q.p.Bounds()
 	}
@@ -380,7 +380,7 @@ func (q *queue) propose() bool {
 	}
 	step, told := q.step, q.result
 	q.step, q.result, q.hurry = state.Step{}, result{}, false
-	step.Number, step.After, q.st.Taken = q.number, q.st.Taken, q.number
+	step.Number, step.Previous, q.st.LastStep = q.number, q.st.LastStep, q.number
 	q.number++
 	q.m.metrics.steps.Inc()
 	q.p.ProposeIn(q.lost, state.QueueStep(q.s.key.name, &step), patient, func(r state.Result, err error) {

@@ -46,8 +46,8 @@ func newCluster(t *testing.T, partitions int, change ...func(*Config)) *cluster 
 		Partitions: func(protocol.TopicID) int { return len(c.partitions) },
 		Partition:  func(tp protocol.TopicPartition) (Partition, bool) { return c.partitions[tp.Partition], true },
 		TopicName:  func(protocol.TopicID) string { return "jobs" },
-		Start: func(p Partition, from wire.From) (protocol.Offset, error) {
-			return feed.StartOf(p.(feed.Partition), from)
+		ResolveOffset: func(p Partition, from wire.From) (protocol.Offset, error) {
+			return feed.ResolveOffset(p.(feed.Partition), from)
 		},
 	}
 	for _, f := range change {
@@ -69,7 +69,7 @@ func (c *cluster) elect() {
 	c.m = New(c.cfg)
 	c.t.Cleanup(c.m.Close)
 	for p := range c.partitions {
-		c.m.Led(protocol.TopicPartition{Topic: topic, Partition: protocol.Partition(p)})
+		c.m.BecameLeader(protocol.TopicPartition{Topic: topic, Partition: protocol.Partition(p)})
 	}
 }
 
@@ -460,7 +460,7 @@ func testPark(t *testing.T) {
 	require.NoError(t, err)
 	c.partitions[0].Lose()
 	c.partitions[0].Lead()
-	c.m.Led(protocol.TopicPartition{Topic: topic})
+	c.m.BecameLeader(protocol.TopicPartition{Topic: topic})
 	w.say(wire.VerdictPark, wire.NoMillis, "phone", again[0])
 	require.Equal(t, []string{"1"}, values(w.next(1)))
 }
@@ -483,7 +483,7 @@ func testNextLeaderKnowsAll(t *testing.T) {
 	w.Close()
 	c.partitions[0].Lose()
 	c.partitions[0].Lead()
-	c.m.Led(protocol.TopicPartition{Topic: topic})
+	c.m.BecameLeader(protocol.TopicPartition{Topic: topic})
 	next := c.worker(10, nil)
 	j := next.next(1)
 	require.Equal(t, "0", j[0].value)
@@ -582,7 +582,7 @@ func TestWorkerThatComesDuringAChange(t *testing.T) {
 		w := c.worker(1, nil)
 		_, err := c.partitions[0].Do(t.Context(), change)
 		require.NoError(t, err)
-		c.m.Renew(protocol.TopicPartition{Topic: topic}, "work")
+		c.m.Reload(protocol.TopicPartition{Topic: topic}, "work")
 		c.publish(0, text("", "a"))
 		require.Equal(t, "a", w.next(1)[0].value)
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// Records holds the policy and the start position of each subscription. Package registry documents the methods.
-type Records interface {
+// Registry holds the policy and the start position of each subscription. Package registry documents the methods.
+type Registry interface {
 	Inherited(ctx context.Context, tp protocol.TopicPartition, name string) (added bool, policy *wire.Policy)
 	SetPolicy(ctx context.Context, topic protocol.TopicID, name string, policy *wire.Policy) (shared bool, err error)
 	ReplaceAuthor(ctx context.Context, topic protocol.TopicID, name string, policy *wire.Policy, refused func(author string) bool)
@@ -32,8 +32,8 @@ func (m *Manager) CheckPolicy(topic protocol.TopicID, name string, p *wire.Polic
 // follow the record. A subscription that is not shared yet is recorded last, because a partition may refuse it.
 func (m *Manager) openAll(ctx context.Context, o *wire.WorkOpen) error {
 	var unrecorded *wire.Policy
-	if m.cfg.Records != nil && o.Policy != nil && !o.Again {
-		shared, err := m.cfg.Records.SetPolicy(ctx, o.Topic, o.Subscription, o.Policy)
+	if m.cfg.Registry != nil && o.Policy != nil && !o.Again {
+		shared, err := m.cfg.Registry.SetPolicy(ctx, o.Topic, o.Subscription, o.Policy)
 		if err != nil {
 			return err
 		}
@@ -41,9 +41,9 @@ func (m *Manager) openAll(ctx context.Context, o *wire.WorkOpen) error {
 			unrecorded = o.Policy
 		}
 	}
-	if m.cfg.Records != nil && m.cfg.Authorize != nil && o.Again && o.Policy != nil && o.Policy.DeadLetterTo != "" {
-		m.cfg.Records.ReplaceAuthor(ctx, o.Topic, o.Subscription, o.Policy, func(author string) bool {
-			_, err := m.cfg.Authorize(Write{state.DeadLetter, author, m.cfg.TopicName(o.Topic), o.Subscription, o.Policy.DeadLetterTo})
+	if m.cfg.Registry != nil && m.cfg.Authorize != nil && o.Again && o.Policy != nil && o.Policy.DeadLetterTo != "" {
+		m.cfg.Registry.ReplaceAuthor(ctx, o.Topic, o.Subscription, o.Policy, func(author string) bool {
+			_, err := m.cfg.Authorize(PublishRequest{state.DeadLetter, author, m.cfg.TopicName(o.Topic), o.Subscription, o.Policy.DeadLetterTo})
 			return err != nil
 		})
 	}
@@ -53,19 +53,19 @@ func (m *Manager) openAll(ctx context.Context, o *wire.WorkOpen) error {
 		group.Go(func() error { return m.open(ctx, protocol.TopicPartition{Topic: o.Topic, Partition: p}, o) })
 	}
 	err := group.Wait()
-	if err == nil && m.cfg.Records != nil {
-		m.cfg.Records.Register(ctx, o.Topic, o.Subscription, true, unrecorded)
+	if err == nil && m.cfg.Registry != nil {
+		m.cfg.Registry.Register(ctx, o.Topic, o.Subscription, true, unrecorded)
 	}
 	return err
 }
 
 // inherit returns o with the start position and the policy that the subscription's record has for a partition without a policy.
 func (m *Manager) inherit(ctx context.Context, tp protocol.TopicPartition, c state.Cursor, o *wire.WorkOpen) *wire.WorkOpen {
-	if m.cfg.Records == nil || c.Policy != "" {
+	if m.cfg.Registry == nil || c.Policy != "" {
 		return o
 	}
 	out := *o
-	added, policy := m.cfg.Records.Inherited(ctx, tp, o.Subscription)
+	added, policy := m.cfg.Registry.Inherited(ctx, tp, o.Subscription)
 	if added {
 		out.From = wire.From{Kind: wire.FromEarliest}
 	}

@@ -50,7 +50,7 @@ type item struct {
 	alone     bool          // it may crash workers, so it never shares one with another such message
 	isolated  *Worker       // whose place for such a message it occupies
 	by        *Worker       // whose stream it was handed out on, nil: of before
-	letters   state.Letters // that are still to be sent, since it has ended
+	letters   state.Outputs // that are still to be sent, since it has ended
 }
 
 func (i *item) expired(now int64) bool { return i.expires != 0 && i.expires <= now }

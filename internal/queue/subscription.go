@@ -102,8 +102,8 @@ func (m *Manager) DeadLetterTo(tp protocol.TopicPartition, subscription string) 
 	return q.kept.DeadLetterTo
 }
 
-// Renew tells that the state of a subscription on a partition was changed by somebody else.
-func (m *Manager) Renew(tp protocol.TopicPartition, subscription string) {
+// Reload tells that the state of a subscription on a partition was changed by somebody else.
+func (m *Manager) Reload(tp protocol.TopicPartition, subscription string) {
 	m.mu.Lock()
 	s := m.subscriptions[key{tp.Topic, subscription}]
 	m.mu.Unlock()

@@ -35,7 +35,7 @@ func TestExpiryBesideALongLease(t *testing.T) {
 		c.worker(1, &wire.Policy{LeaseMillis: 3_600_000}).next(1)
 		c.publish(0, text("", "b", attr.ExpiresAt, after(time.Second)))
 		time.Sleep(3 * time.Second)
-		tally, _ := c.partitions[0].Tally("work")
+		tally, _ := c.partitions[0].QueueStats("work")
 		require.EqualValues(t, 1, tally.Final)
 	})
 }
@@ -74,7 +74,7 @@ func TestLeaseEndsAfterAReceiptOfTheLeaderBefore(t *testing.T) {
 		w := c.worker(1, &wire.Policy{LeaseMillis: 1000})
 		w.leaving = true
 		w.say(wire.VerdictAck, wire.NoMillis, "", w.next(1)...)
-		c.cfg.Courier = &post{}
+		c.cfg.Publisher = &post{}
 		c.elect()
 		c.publish(0, text("", "b"))
 		synctest.Wait()

@@ -39,14 +39,14 @@ func (o Outcome) String() string {
 	return "unknown"
 }
 
-// Letters are the messages that are sent when a message has ended, before it is final.
-type Letters uint8
+// Outputs are the messages that are sent when a message has ended, before it is final.
+type Outputs uint8
 
 // The letters: bits, never renumber.
 const (
-	DeadLetter Letters = 1 // a copy to the subscription's dead-letter topic
-	Receipt    Letters = 2 // a receipt to the topic that the publisher named
-	Forward    Letters = 4 // the message itself to where the worker said: Reason is "TOPIC/PARTITION"
+	DeadLetter Outputs = 1 // a copy to the subscription's dead-letter topic
+	Receipt    Outputs = 2 // a receipt to the topic that the publisher named
+	Forward    Outputs = 4 // the message itself to where the worker said: Reason is "TOPIC/PARTITION"
 )
 
 // Job is a message that was handed out and is not final.
@@ -56,25 +56,25 @@ type Job struct {
 	Attempts uint32         // how often it was handed out
 	Holder   uint32         // which worker has it, as leaders name them; 0: not known
 	Outcome  Outcome        // not 0: it has ended, and the Letters are still to be sent
-	Letters  Letters
+	Outputs  Outputs
 }
 
-// Flight is letters of one kind on their way to one partition. They are sent under the same sequence again until it is known that they
+// OutboxBatch is letters of one kind on their way to one partition. They are sent under the same sequence again until it is known that they
 // arrived, so that they arrive once.
-type Flight struct {
-	Letters  Letters // which kind; 0: there is no flight
+type OutboxBatch struct {
+	Kind     Outputs // which kind; 0: there is no flight
 	To       protocol.TopicPartition
 	Sequence protocol.Sequence // of the first
-	Of       []protocol.Offset // the messages that they tell of
+	Offsets  []protocol.Offset // the messages that they tell of
 }
 
 // Queue is what a partition keeps of a shared subscription. A message at or above Floor that is neither open nor final was never handed out:
 // only exceptions take room.
 type Queue struct {
-	Floor  protocol.Offset // everything below is final: the subscription's cursor
-	Policy []byte          // what its workers asked for; only leaders read it
-	Taken  protocol.Lease  // number of the newest step
-	Flight Flight
+	Floor    protocol.Offset // everything below is final: the subscription's cursor
+	Policy   []byte          // what its workers asked for; only leaders read it
+	LastStep protocol.Lease  // number of the newest step
+	InFlight OutboxBatch
 
 	final   spans // above Floor
 	open    map[protocol.Offset]Job
@@ -110,11 +110,11 @@ func (q *Queue) Final(o protocol.Offset) bool { return o < q.Floor || q.final.ha
 // NextOpen returns the first offset from o on that is not final.
 func (q *Queue) NextOpen(o protocol.Offset) protocol.Offset { return q.final.next(max(o, q.Floor)) }
 
-// Ended returns how many messages above Floor are final.
-func (q *Queue) Ended() uint64 { return q.EndedFrom(0) }
+// FinalCount returns how many messages above Floor are final.
+func (q *Queue) FinalCount() uint64 { return q.FinalCountFrom(0) }
 
-// EndedFrom returns how many messages above Floor are final, counting from an offset on.
-func (q *Queue) EndedFrom(o protocol.Offset) (n uint64) {
+// FinalCountFrom returns how many messages above Floor are final, counting from an offset on.
+func (q *Queue) FinalCountFrom(o protocol.Offset) (n uint64) {
 	for _, s := range q.final {
 		n += uint64(max(s.to, o) - max(s.from, o))
 	}
@@ -135,8 +135,8 @@ func (q *Queue) ParkedKeys() (int, func(yield func(string, int64) bool)) {
 	return len(q.parked), maps.All(q.parked)
 }
 
-// Disown forgets what was granted ahead, from the end of the log on: its leader had nobody to hand it to.
-func (q *Queue) Disown(end protocol.Offset) {
+// DropPregrants forgets what was granted ahead, from the end of the log on: its leader had nobody to hand it to.
+func (q *Queue) DropPregrants(end protocol.Offset) {
 	maps.DeleteFunc(q.open, func(o protocol.Offset, _ Job) bool { return o >= end })
 }
 

@@ -49,14 +49,14 @@ func TestSpans(t *testing.T) {
 type fate struct {
 	lease    protocol.Lease
 	attempts uint32
-	letters  Letters
+	letters  Outputs
 	ended    bool
 	final    bool
 }
 
 // drawStep returns a step that a leader may take, and takes it in the model.
 func drawStep(t *rapid.T, all []fate, taken protocol.Lease) Step {
-	s := Step{Number: taken + 1, After: taken}
+	s := Step{Number: taken + 1, Previous: taken}
 	for range rapid.IntRange(1, 4).Draw(t, "changes") {
 		from := rapid.IntRange(0, len(all)-1).Draw(t, "from")
 		c := Change{
@@ -67,8 +67,8 @@ func drawStep(t *rapid.T, all []fate, taken protocol.Lease) Step {
 			c.Held = all[from].lease
 		}
 		if c.Kind == End {
-			c.Outcome, c.Letters = Rejected, Letters(rapid.IntRange(0, 3).Draw(t, "letters"))
-			if c.Letters != 0 {
+			c.Outcome, c.Outputs = Rejected, Outputs(rapid.IntRange(0, 3).Draw(t, "letters"))
+			if c.Outputs != 0 {
 				c.Text = "broken"
 			}
 		}
@@ -87,8 +87,8 @@ func drawStep(t *rapid.T, all []fate, taken protocol.Lease) Step {
 			case Grant:
 				m.lease, m.attempts = s.Number, m.attempts+1
 			case End:
-				m.lease, m.letters = 0, c.Letters
-				m.ended, m.final = c.Letters != 0, c.Letters == 0
+				m.lease, m.letters = 0, c.Outputs
+				m.ended, m.final = c.Outputs != 0, c.Outputs == 0
 			case Release:
 				m.lease, m.attempts = 0, m.attempts-1
 			default:
@@ -101,19 +101,19 @@ func drawStep(t *rapid.T, all []fate, taken protocol.Lease) Step {
 }
 
 // flight returns steps that send one kind of the letters that are due.
-func flight(all []fate, kind Letters, taken protocol.Lease) []Step {
-	f := Flight{Letters: kind, To: protocol.TopicPartition{Topic: 9, Partition: 2}, Sequence: 7}
+func flight(all []fate, kind Outputs, taken protocol.Lease) []Step {
+	f := OutboxBatch{Kind: kind, To: protocol.TopicPartition{Topic: 9, Partition: 2}, Sequence: 7}
 	for i := range all {
 		if m := &all[i]; m.ended && !m.final && m.letters&kind != 0 {
-			f.Of = append(f.Of, protocol.Offset(i))
+			f.Offsets = append(f.Offsets, protocol.Offset(i))
 			m.letters &^= kind
 			m.final = m.letters == 0
 		}
 	}
-	if len(f.Of) == 0 {
+	if len(f.Offsets) == 0 {
 		return nil
 	}
-	return []Step{{taken + 1, taken, []Change{{Kind: Post, Flight: f}}}, {taken + 2, taken + 1, []Change{{Kind: Posted}}}}
+	return []Step{{taken + 1, taken, []Change{{Kind: BeginPublish, Batch: f}}}, {taken + 2, taken + 1, []Change{{Kind: EndPublish}}}}
 }
 
 // TestQueueModel compares a queue with a naive model, and with a replica that applies some steps again with all that followed, as leaders
@@ -129,9 +129,9 @@ func TestQueueModel(t *testing.T) {
 		all := make([]fate, 30)
 		var steps []Step
 		for range rapid.IntRange(1, 25).Draw(t, "steps") {
-			next := []Step{drawStep(t, all, s.cursors.queues["jobs"].Taken)}
+			next := []Step{drawStep(t, all, s.cursors.queues["jobs"].LastStep)}
 			if rapid.Bool().Draw(t, "post") {
-				next = append(next, flight(all, rapid.SampledFrom([]Letters{DeadLetter, Receipt}).Draw(t, "kind"), next[0].Number)...)
+				next = append(next, flight(all, rapid.SampledFrom([]Outputs{DeadLetter, Receipt}).Draw(t, "kind"), next[0].Number)...)
 			}
 			for i := range next {
 				r := s.Apply(QueueStep("jobs", &next[i]))
@@ -167,7 +167,7 @@ func compare(t *rapid.T, all []fate, s *State) {
 		if open {
 			require.Equal(t, m.lease, j.Lease)
 			require.Equal(t, m.attempts, j.Attempts)
-			require.Equal(t, m.letters, j.Letters)
+			require.Equal(t, m.letters, j.Outputs)
 		}
 	}
 	require.EqualValues(t, floor, q.Floor)
@@ -175,12 +175,12 @@ func compare(t *rapid.T, all []fate, s *State) {
 	require.Equal(t, q.Floor, c.Offset)
 	require.True(t, c.Shared)
 	for _, start := range []protocol.Offset{0, 7, 30} {
-		require.Equal(t, tallyOf(all, q.Floor, start), q.Tally(start, s.Next), "from %d on", start)
+		require.Equal(t, tallyOf(all, q.Floor, start), q.QueueStats(start, s.Next), "from %d on", start)
 	}
 }
 
-// tallyOf counts what Queue.Tally counts, one by one.
-func tallyOf(all []fate, floor, start protocol.Offset) (want Tally) {
+// tallyOf counts what Queue.QueueStats counts, one by one.
+func tallyOf(all []fate, floor, start protocol.Offset) (want QueueStats) {
 	for o := max(floor, start); o < protocol.Offset(len(all)); o++ {
 		m := all[o]
 		switch {
@@ -204,8 +204,8 @@ func tallyOf(all []fate, floor, start protocol.Offset) (want Tally) {
 // TestTallyCountsWhatIsThere, not what was granted before it is published.
 func TestTallyCountsWhatIsThere(t *testing.T) {
 	q := newQueue(0)
-	require.Zero(t, q.Take(&Step{Number: 1, Changes: []Change{{Kind: Grant, From: 2, Count: 4}}}))
-	require.Equal(t, Tally{Waiting: 2, Held: 1, MostAttempts: 1}, q.Tally(0, 3))
+	require.Zero(t, q.ApplyStep(&Step{Number: 1, Changes: []Change{{Kind: Grant, From: 2, Count: 4}}}))
+	require.Equal(t, QueueStats{Waiting: 2, Held: 1, MostAttempts: 1}, q.QueueStats(0, 3))
 }
 
 func TestQueueKeepsThePlace(t *testing.T) {
@@ -232,23 +232,23 @@ func TestQueueKeepsThePlace(t *testing.T) {
 func TestLostStep(t *testing.T) {
 	q := newQueue(0)
 	first := Step{Number: 1, Changes: []Change{{Kind: End, From: 0, Count: 1, Outcome: Done}}}
-	second := Step{Number: 2, After: 1, Changes: []Change{{Kind: End, From: 1, Count: 1, Outcome: Done}}}
-	require.NotZero(t, q.Take(&second))
+	second := Step{Number: 2, Previous: 1, Changes: []Change{{Kind: End, From: 1, Count: 1, Outcome: Done}}}
+	require.NotZero(t, q.ApplyStep(&second))
 	for range 2 {
-		require.Zero(t, q.Take(&first))
-		require.Zero(t, q.Take(&second))
+		require.Zero(t, q.ApplyStep(&first))
+		require.Zero(t, q.ApplyStep(&second))
 	}
 	require.EqualValues(t, 2, q.Floor)
 }
 
 func TestQueueSkipsWhatIsGone(t *testing.T) {
 	q := newQueue(0)
-	q.Take(&Step{Number: 1, Changes: []Change{{Kind: Grant, From: 0, Count: 8}, {Kind: End, From: 6, Count: 1, Held: 1, Outcome: Done}}})
-	q.Take(&Step{Number: 2, After: 1, Changes: []Change{{Kind: Skip, From: 6}}})
+	q.ApplyStep(&Step{Number: 1, Changes: []Change{{Kind: Grant, From: 0, Count: 8}, {Kind: End, From: 6, Count: 1, Held: 1, Outcome: Done}}})
+	q.ApplyStep(&Step{Number: 2, Previous: 1, Changes: []Change{{Kind: Skip, From: 6}}})
 	require.EqualValues(t, 7, q.Floor)
 	n, _ := q.Jobs()
 	require.Equal(t, 1, n)
-	q.Take(&Step{Number: 3, After: 2, Changes: []Change{{Kind: Skip, From: 3}}})
+	q.ApplyStep(&Step{Number: 3, Previous: 2, Changes: []Change{{Kind: Skip, From: 3}}})
 	require.EqualValues(t, 7, q.Floor, "it never goes back")
 }
 
@@ -258,15 +258,15 @@ func TestQueueVectors(t *testing.T) {
 	s.Next, s.Epoch = 20, 3
 	step := Step{Number: 5, Changes: []Change{
 		{Kind: Grant, From: 0, Count: 9, Holder: 77}, {Kind: End, From: 0, Count: 2, Held: 5, Outcome: Done},
-		{Kind: End, From: 3, Count: 1, Held: 5, Outcome: Rejected, Letters: DeadLetter | Receipt, Text: "no such number"},
+		{Kind: End, From: 3, Count: 1, Held: 5, Outcome: Rejected, Outputs: DeadLetter | Receipt, Text: "no such number"},
 		{Kind: Retry, From: 4, Count: 1, Held: 5, At: 1_700_000_060_000}, {Kind: Release, From: 5, Count: 1, Held: 5},
-		{Kind: End, From: 6, Count: 1, Held: 5, Outcome: Exhausted, Letters: DeadLetter}, {Kind: End, From: 7, Count: 2, Held: 5, Outcome: Expired},
+		{Kind: End, From: 6, Count: 1, Held: 5, Outcome: Exhausted, Outputs: DeadLetter}, {Kind: End, From: 7, Count: 2, Held: 5, Outcome: Expired},
 		{Kind: Park, Text: "+41-44", At: 1_700_000_090_000}, {Kind: Park, Text: "+41-45"}, {Kind: Wake, Text: "+41-45"},
-		{Kind: Post, Flight: Flight{Letters: DeadLetter, To: protocol.TopicPartition{Topic: 9, Partition: 2}, Sequence: 7, Of: []protocol.Offset{3, 6}}},
+		{Kind: BeginPublish, Batch: OutboxBatch{Kind: DeadLetter, To: protocol.TopicPartition{Topic: 9, Partition: 2}, Sequence: 7, Offsets: []protocol.Offset{3, 6}}},
 	}}
 	ops := []Op{
 		QueueOpen("billing", 0, []byte{0x90}), QueueOpen("plain", 2, nil), QueueStep("billing", &step),
-		QueueStep("billing", &Step{Number: 6, After: 5, Changes: []Change{{Kind: Posted}, {Kind: Skip, From: 2}}}), QueueClose("plain"),
+		QueueStep("billing", &Step{Number: 6, Previous: 5, Changes: []Change{{Kind: EndPublish}, {Kind: Skip, From: 2}}}), QueueClose("plain"),
 	}
 	b := NewOps(3, 1_700_000_000_123)
 	b.Reset(VersionQueued, 3, 1_700_000_000_123)
@@ -281,7 +281,7 @@ func TestQueueVectors(t *testing.T) {
 	require.EqualValues(t, 2, q.Floor)
 	require.True(t, q.Final(6))
 	j, _ := q.Job(3)
-	require.Equal(t, Job{Attempts: 1, Outcome: Rejected, Letters: Receipt}, j)
+	require.Equal(t, Job{Attempts: 1, Outcome: Rejected, Outputs: Receipt}, j)
 	require.Equal(t, "no such number", q.Reason(3))
 }
 
@@ -293,7 +293,7 @@ func TestQueueParks(t *testing.T) {
 	until, parked := q.Parked("+41")
 	require.True(t, parked)
 	require.EqualValues(t, 5000, until)
-	s.Apply(QueueStep("a", &Step{Number: 2, After: 1, Changes: []Change{{Kind: Wake, Text: "+41"}}}))
+	s.Apply(QueueStep("a", &Step{Number: 2, Previous: 1, Changes: []Change{{Kind: Wake, Text: "+41"}}}))
 	q, _ = s.Queue("a")
 	n, _ := q.ParkedKeys()
 	require.Equal(t, 1, n)
@@ -301,9 +301,9 @@ func TestQueueParks(t *testing.T) {
 
 func FuzzStep(f *testing.F) {
 	f.Add(appendStep(nil, &Step{Number: 3, Changes: []Change{
-		{Kind: Grant, From: 5, Count: 9}, {Kind: End, From: 5, Count: 1, Held: 3, Outcome: Rejected, Letters: 3, Text: "no"},
+		{Kind: Grant, From: 5, Count: 9}, {Kind: End, From: 5, Count: 1, Held: 3, Outcome: Rejected, Outputs: 3, Text: "no"},
 		{Kind: Retry, From: 6, Count: 2, Held: 3, At: 1 << 40}, {Kind: Park, Text: "k", At: 1}, {Kind: Skip, From: 4},
-		{Kind: Post, Flight: Flight{Letters: Receipt, Sequence: 3, Of: []protocol.Offset{5, 9}}}, {Kind: Posted},
+		{Kind: BeginPublish, Batch: OutboxBatch{Kind: Receipt, Sequence: 3, Offsets: []protocol.Offset{5, 9}}}, {Kind: EndPublish},
 	}}))
 	f.Add([]byte{1, 1, byte(Wake), 1}) // the text is cut off
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -315,7 +315,7 @@ func FuzzStep(f *testing.F) {
 		require.True(t, ok)
 		require.Equal(t, s, again)
 		q := newQueue(0)
-		q.Take(&s)
+		q.ApplyStep(&s)
 		n, _ := q.Jobs()
 		require.LessOrEqual(t, n, MaxOpenJobs)
 	})
@@ -339,7 +339,7 @@ func TestQueuesAreBoundedTogether(t *testing.T) {
 	require.Greater(t, full, 30)
 	require.Zero(t, s.Apply(QueueStep("s0", &grant)).Code, "a repeat")
 	for i := range protocol.Lease(2) {
-		end := Step{Number: 2 + i, After: 1 + i, Changes: []Change{{Kind: End, From: MaxOpenJobs / 2 * protocol.Offset(i), Count: MaxOpenJobs / 2, Held: 1, Outcome: Done}}}
+		end := Step{Number: 2 + i, Previous: 1 + i, Changes: []Change{{Kind: End, From: MaxOpenJobs / 2 * protocol.Offset(i), Count: MaxOpenJobs / 2, Held: 1, Outcome: Done}}}
 		require.Zero(t, s.Apply(QueueStep("s0", &end)).Code)
 	}
 	require.Zero(t, s.Apply(QueueStep(fmt.Sprint("s", full), &grant)).Code)
@@ -350,7 +350,7 @@ func TestCheckpointsHoldFullQueues(t *testing.T) {
 	q := newQueue(0)
 	text := strings.Repeat("x", MaxReasonBytes-6)
 	for o := range protocol.Offset(MaxOpenJobs) {
-		q.open[2*o], q.reasons[2*o] = Job{Outcome: Rejected, Letters: DeadLetter}, text
+		q.open[2*o], q.reasons[2*o] = Job{Outcome: Rejected, Outputs: DeadLetter}, text
 		q.final = append(q.final, span{2*o + 1, 2*o + 2})
 		q.parked[fmt.Sprintf("%06d%s", o, text)] = 1
 	}
@@ -363,7 +363,7 @@ func TestOnlyWorkersUseAQueue(t *testing.T) {
 	s.Next = 10
 	applyAt(t, &s, VersionQueued, 1000, QueueOpen("a", 0, nil))
 	applyAt(t, &s, VersionQueued, 2000, QueueStep("a", &Step{Number: 1, Changes: []Change{{Kind: Grant, Count: 1}}}))
-	alone := Step{Number: 2, After: 1, Changes: []Change{{Kind: Skip, From: 2}, {Kind: End, From: 2, Count: 1, Outcome: Expired}}}
+	alone := Step{Number: 2, Previous: 1, Changes: []Change{{Kind: Skip, From: 2}, {Kind: End, From: 2, Count: 1, Outcome: Expired}}}
 	require.Equal(t, Result{A: 3}, applyAt(t, &s, VersionQueued, 3000, QueueStep("a", &alone)))
 	require.EqualValues(t, 2000, s.Cursors()["a"].Used)
 }

@@ -24,7 +24,7 @@ const (
 func appendQueue(dst []byte, q *Queue) []byte {
 	be := binary.BigEndian
 	dst = append(be.AppendUint16(dst, uint16(len(q.Policy))), q.Policy...)
-	dst = be.AppendUint64(dst, uint64(q.Taken))
+	dst = be.AppendUint64(dst, uint64(q.LastStep))
 	dst = be.AppendUint32(dst, uint32(len(q.final)))
 	for _, s := range q.final {
 		dst = be.AppendUint64(be.AppendUint64(dst, uint64(s.from)), uint64(s.to))
@@ -34,19 +34,19 @@ func appendQueue(dst []byte, q *Queue) []byte {
 		j := q.open[o]
 		dst = be.AppendUint64(be.AppendUint64(dst, uint64(o)), uint64(j.Lease))
 		dst = be.AppendUint32(be.AppendUint32(be.AppendUint64(dst, uint64(j.At)), j.Attempts), j.Holder)
-		dst = appendName(append(dst, byte(j.Outcome), byte(j.Letters)), q.reasons[o])
+		dst = appendName(append(dst, byte(j.Outcome), byte(j.Outputs)), q.reasons[o])
 	}
 	dst = be.AppendUint32(dst, uint32(len(q.parked)))
 	for _, key := range slices.Sorted(maps.Keys(q.parked)) {
 		dst = be.AppendUint64(appendName(dst, key), uint64(q.parked[key]))
 	}
-	f := &q.Flight
-	if dst = append(dst, byte(f.Letters)); f.Letters == 0 {
+	f := &q.InFlight
+	if dst = append(dst, byte(f.Kind)); f.Kind == 0 {
 		return dst
 	}
 	dst = be.AppendUint32(be.AppendUint64(dst, uint64(f.To.Topic)), uint32(f.To.Partition))
-	dst = be.AppendUint32(be.AppendUint64(dst, uint64(f.Sequence)), uint32(len(f.Of)))
-	for _, o := range f.Of {
+	dst = be.AppendUint32(be.AppendUint64(dst, uint64(f.Sequence)), uint32(len(f.Offsets)))
+	for _, o := range f.Offsets {
 		dst = be.AppendUint64(dst, uint64(o))
 	}
 	return dst
@@ -59,7 +59,7 @@ func (d *decoder) queue(floor protocol.Offset) *Queue {
 	if n := int(d.u8())<<8 | int(d.u8()); n > 0 {
 		q.Policy = slices.Clone(d.bytes(n))
 	}
-	q.Taken = protocol.Lease(d.u64())
+	q.LastStep = protocol.Lease(d.u64())
 	last := floor
 	for range d.count(spanSize) {
 		s := span{d.offset(), d.offset()}
@@ -72,7 +72,7 @@ func (d *decoder) queue(floor protocol.Offset) *Queue {
 	for range d.count(minJobSize) {
 		o := d.offset()
 		j := Job{Lease: protocol.Lease(d.u64()), At: int64(d.u64()), Attempts: d.u32(), Holder: d.u32()}
-		j.Outcome, j.Letters = Outcome(d.u8()), Letters(d.u8())
+		j.Outcome, j.Outputs = Outcome(d.u8()), Outputs(d.u8())
 		if reason := d.bytes(int(d.u8())); len(reason) > 0 {
 			q.reasons[o] = string(reason)
 		}
@@ -86,12 +86,12 @@ func (d *decoder) queue(floor protocol.Offset) *Queue {
 		key := string(d.bytes(int(d.u8())))
 		q.parked[key] = int64(d.u64())
 	}
-	if q.Flight.Letters = Letters(d.u8()); q.Flight.Letters != 0 {
-		f := &q.Flight
+	if q.InFlight.Kind = Outputs(d.u8()); q.InFlight.Kind != 0 {
+		f := &q.InFlight
 		f.To = protocol.TopicPartition{Topic: protocol.TopicID(d.u64()), Partition: protocol.Partition(d.u32())}
 		f.Sequence = protocol.Sequence(d.u64())
 		for range d.count(8) {
-			f.Of = append(f.Of, d.offset())
+			f.Offsets = append(f.Offsets, d.offset())
 		}
 	}
 	return q

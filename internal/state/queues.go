@@ -120,10 +120,10 @@ func (s *State) queueStep(payload []byte) Result {
 	if !ok {
 		return Result{Code: protocol.CodeInvalidRequest}
 	}
-	if step.Number > q.Taken && step.grows() && s.cursors.full() {
+	if step.Number > q.LastStep && step.grows() && s.cursors.full() {
 		return Result{Code: protocol.CodeLimitExceeded}
 	}
-	missed := q.Take(&step)
+	missed := q.ApplyStep(&step)
 	c := s.cursors.byName[string(name)]
 	c.Offset = q.Floor
 	if slices.ContainsFunc(step.Changes, func(c Change) bool { return c.Kind == Grant }) { // messages also end without any worker
@@ -142,5 +142,5 @@ func (s *State) queueClose(name []byte) Result {
 		return Result{}
 	}
 	delete(s.cursors.queues, string(name))
-	return Result{A: 1, B: q.Ended()}
+	return Result{A: 1, B: q.FinalCount()}
 }

@@ -47,7 +47,7 @@ func (s *State) BeginEpoch(c *Command) (value uint64, data []byte) {
 	}
 	if term > s.term {
 		for _, q := range s.cursors.queues {
-			q.Disown(s.Next)
+			q.DropPregrants(s.Next)
 		}
 	}
 	s.term, s.attempt = term, attempt

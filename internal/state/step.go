@@ -10,9 +10,9 @@ import (
 // they know what it will do, and every change applies to all of its messages. What failed may be proposed again: a step whose number was taken
 // before is a repeat, and changes nothing. One of several under way may get lost, so each is taken only right after the one on which it builds.
 type Step struct {
-	Number  protocol.Lease // greater than those of all steps before; the lease by which the step hands messages out
-	After   protocol.Lease // number of the step before
-	Changes []Change
+	Number   protocol.Lease // greater than those of all steps before; the lease by which the step hands messages out
+	Previous protocol.Lease // number of the step before
+	Changes  []Change
 }
 
 // ChangeKind says what a Change does. Never renumber.
@@ -20,15 +20,15 @@ type ChangeKind uint8
 
 // The kinds, and what they use beside From and Count.
 const (
-	Grant   ChangeKind = 1 // hands messages out, an attempt of each begins: Holder
-	End     ChangeKind = 2 // ends messages: Held, Outcome, Letters, Text (a reason)
-	Retry   ChangeKind = 3 // gives messages back for another attempt: Held, At
-	Release ChangeKind = 4 // gives messages back that were not tried, so that the attempt does not count: Held
-	Park    ChangeKind = 5 // makes the messages of a key wait: Text (the key), At; no messages
-	Wake    ChangeKind = 6 // ends a Park: Text; no messages
-	Post    ChangeKind = 7 // puts letters on their way: Flight; no messages
-	Posted  ChangeKind = 8 // they have arrived: no messages
-	Skip    ChangeKind = 9 // ends everything below From, which is gone from the log
+	Grant        ChangeKind = 1 // hands messages out, an attempt of each begins: Holder
+	End          ChangeKind = 2 // ends messages: Held, Outcome, Letters, Text (a reason)
+	Retry        ChangeKind = 3 // gives messages back for another attempt: Held, At
+	Release      ChangeKind = 4 // gives messages back that were not tried, so that the attempt does not count: Held
+	Park         ChangeKind = 5 // makes the messages of a key wait: Text (the key), At; no messages
+	Wake         ChangeKind = 6 // ends a Park: Text; no messages
+	BeginPublish ChangeKind = 7 // puts letters on their way: Flight; no messages
+	EndPublish   ChangeKind = 8 // they have arrived: no messages
+	Skip         ChangeKind = 9 // ends everything below From, which is gone from the log
 )
 
 // Change is one change of a queue. Messages to which it does not apply stay as they are: those that are final, or held under another lease.
@@ -40,30 +40,30 @@ type Change struct {
 	At      int64          // Unix ms
 	Holder  uint32
 	Outcome Outcome
-	Letters Letters // what has to be sent before the messages are final
+	Outputs Outputs // what has to be sent before the messages are final
 	Text    string
-	Flight  Flight
+	Batch   OutboxBatch
 }
 
-// Take takes a step, and returns of how many messages it did not apply to: 0, or the leader's copy was not right. A step whose After is not the one taken
+// ApplyStep takes a step, and returns of how many messages it did not apply to: 0, or the leader's copy was not right. A step whose After is not the one taken
 // last is not taken, and counts as one message.
-func (q *Queue) Take(s *Step) (missed uint64) {
+func (q *Queue) ApplyStep(s *Step) (missed uint64) {
 	switch {
-	case s.Number <= q.Taken:
+	case s.Number <= q.LastStep:
 		return 0
-	case s.After != q.Taken:
+	case s.Previous != q.LastStep:
 		return 1
 	}
-	q.Taken = s.Number
+	q.LastStep = s.Number
 	for i := range s.Changes {
-		missed += q.Change(s.Number, &s.Changes[i])
+		missed += q.ApplyChange(s.Number, &s.Changes[i])
 	}
 	return missed
 }
 
-// Change makes one change of the step with a number, and returns of how many messages it did not apply to. Leaders use it on their copy while they
+// ApplyChange makes one change of the step with a number, and returns of how many messages it did not apply to. Leaders use it on their copy while they
 // prepare the step, so that each change sees what those before it do; Taken is theirs to set when the step is complete.
-func (q *Queue) Change(lease protocol.Lease, c *Change) (missed uint64) {
+func (q *Queue) ApplyChange(lease protocol.Lease, c *Change) (missed uint64) {
 	to := c.From + protocol.Offset(c.Count)
 	each := func(apply func(protocol.Offset) bool) {
 		for o := c.From; o < to; o++ {
@@ -87,9 +87,9 @@ func (q *Queue) Change(lease protocol.Lease, c *Change) (missed uint64) {
 		}
 	case Wake:
 		delete(q.parked, c.Text)
-	case Post:
-		q.Flight = c.Flight
-	case Posted:
+	case BeginPublish:
+		q.InFlight = c.Batch
+	case EndPublish:
 		q.posted()
 	case Skip:
 		if c.From > q.Floor {
@@ -139,10 +139,10 @@ func (q *Queue) end(c *Change, to protocol.Offset) (missed uint64) {
 	from := c.From // of the row
 	for o := c.From; o < to; o++ {
 		if q.held(o, c.Held) {
-			if c.Letters == 0 {
+			if c.Outputs == 0 {
 				continue
 			}
-			q.open[o] = Job{Attempts: q.open[o].Attempts, Outcome: c.Outcome, Letters: c.Letters}
+			q.open[o] = Job{Attempts: q.open[o].Attempts, Outcome: c.Outcome, Outputs: c.Outputs}
 			if c.Text != "" {
 				q.reasons[o] = c.Text
 			}
@@ -158,18 +158,18 @@ func (q *Queue) end(c *Change, to protocol.Offset) (missed uint64) {
 
 // posted notes that the letters of the flight have arrived. Messages without another letter are final.
 func (q *Queue) posted() {
-	for _, o := range q.Flight.Of {
+	for _, o := range q.InFlight.Offsets {
 		j, ok := q.open[o]
 		if !ok || j.Outcome == 0 {
 			continue
 		}
-		if j.Letters &^= q.Flight.Letters; j.Letters == 0 {
+		if j.Outputs &^= q.InFlight.Kind; j.Outputs == 0 {
 			q.finish(o, o+1)
 			continue
 		}
 		q.open[o] = j
 	}
-	q.Flight = Flight{}
+	q.InFlight = OutboxBatch{}
 }
 
 func (q *Queue) skip(to protocol.Offset) {
@@ -191,12 +191,12 @@ func (q *Queue) skip(to protocol.Offset) {
 //
 // Fields that a kind does not use are left out.
 func appendStep(dst []byte, s *Step) []byte {
-	dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(s.Number)), uint64(s.Number-s.After))
+	dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(s.Number)), uint64(s.Number-s.Previous))
 	for i := range s.Changes {
 		c := &s.Changes[i]
 		dst = append(dst, byte(c.Kind))
-		if c.Kind == Post {
-			dst = appendFlight(dst, &c.Flight)
+		if c.Kind == BeginPublish {
+			dst = appendFlight(dst, &c.Batch)
 			continue
 		}
 		c.fields(func(v uint64) uint64 {
@@ -230,7 +230,7 @@ func (c *Change) fields(f func(uint64) uint64, text func(string) string) {
 		c.At = int64(f(uint64(c.At)))
 	}
 	if c.Kind == End {
-		c.Outcome, c.Letters = Outcome(f(uint64(c.Outcome))), Letters(f(uint64(c.Letters)))
+		c.Outcome, c.Outputs = Outcome(f(uint64(c.Outcome))), Outputs(f(uint64(c.Outputs)))
 	}
 	switch c.Kind {
 	case End, Park, Wake:
@@ -238,14 +238,14 @@ func (c *Change) fields(f func(uint64) uint64, text func(string) string) {
 	}
 }
 
-func appendFlight(dst []byte, f *Flight) []byte {
+func appendFlight(dst []byte, f *OutboxBatch) []byte {
 	for _, v := range [...]uint64{
-		uint64(f.Letters), uint64(f.To.Topic), uint64(f.To.Partition), uint64(f.Sequence), uint64(len(f.Of)),
+		uint64(f.Kind), uint64(f.To.Topic), uint64(f.To.Partition), uint64(f.Sequence), uint64(len(f.Offsets)),
 	} {
 		dst = binary.AppendUvarint(dst, v)
 	}
 	var last protocol.Offset
-	for _, o := range f.Of {
+	for _, o := range f.Offsets {
 		dst = binary.AppendUvarint(dst, uint64(o-last))
 		last = o
 	}
@@ -284,13 +284,13 @@ func parseStep(b []byte) (s Step, ok bool) {
 	const all = 1<<64 - 1
 	r := stepReader{b: b}
 	s.Number = protocol.Lease(r.uint(all))
-	s.After = s.Number - protocol.Lease(r.uint(uint64(s.Number)))
+	s.Previous = s.Number - protocol.Lease(r.uint(uint64(s.Number)))
 	for len(r.b) > 0 && !r.bad {
 		c := Change{Kind: ChangeKind(r.b[0])}
 		r.b = r.b[1:]
 		switch {
-		case c.Kind == Post:
-			c.Flight = r.flight()
+		case c.Kind == BeginPublish:
+			c.Batch = r.flight()
 		case c.Kind == 0 || c.Kind > Skip:
 			r.bad = true
 		default:
@@ -304,15 +304,15 @@ func parseStep(b []byte) (s Step, ok bool) {
 	return s, !r.bad
 }
 
-func (r *stepReader) flight() (f Flight) {
+func (r *stepReader) flight() (f OutboxBatch) {
 	const all = 1<<64 - 1
-	f.Letters = Letters(r.uint(uint64(DeadLetter | Receipt | Forward)))
+	f.Kind = Outputs(r.uint(uint64(DeadLetter | Receipt | Forward)))
 	f.To = protocol.TopicPartition{Topic: protocol.TopicID(r.uint(all)), Partition: protocol.Partition(r.uint(protocol.MaxPartitions))}
 	f.Sequence = protocol.Sequence(r.uint(all))
 	var last protocol.Offset
 	for range r.uint(uint64(min(len(r.b), protocol.MaxBatchRecords))) {
 		last += protocol.Offset(r.uint(all))
-		f.Of = append(f.Of, last)
+		f.Offsets = append(f.Offsets, last)
 	}
 	return f
 }

@@ -162,8 +162,8 @@ type Partition interface {
 	ProposeIn(lost <-chan struct{}, o state.Op, patient bool, done func(state.Result, error))
 	// Queue returns a copy of what is kept of a shared subscription.
 	Queue(subscription string) (*state.Queue, bool)
-	// Tally counts the messages of a shared subscription, as far as they are applied here.
-	Tally(subscription string) (state.Tally, bool)
+	// QueueStats counts the messages of a shared subscription, as far as they are applied here.
+	QueueStats(subscription string) (state.QueueStats, bool)
 	// Cursors returns all cursors of the partition.
 	Cursors() map[string]state.Cursor
 	// DoAtomic is Do for operations of which no replica may have only some. It returns the last result.

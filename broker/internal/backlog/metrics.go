@@ -32,8 +32,8 @@ var (
 type total struct {
 	topic, subscription string
 	records             uint64
-	oldest              int64        // Unix ms, 0: none, or not known
-	shared              *state.Tally // nil: it is exclusive
+	oldest              int64             // Unix ms, 0: none, or not known
+	shared              *state.QueueStats // nil: it is exclusive
 }
 
 type sums map[[2]string]*total
@@ -53,9 +53,9 @@ func (s sums) add(topic, subscription string, records uint64, appended int64) *t
 }
 
 // share adds the messages of a partition on which the subscription is shared.
-func (t *total) share(p state.Tally) {
+func (t *total) share(p state.QueueStats) {
 	if t.shared == nil {
-		t.shared = new(state.Tally)
+		t.shared = new(state.QueueStats)
 	}
 	s := t.shared
 	s.Waiting += p.Waiting

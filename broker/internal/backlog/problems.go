@@ -96,11 +96,11 @@ func (w *Watcher) watchRetention(k cursorKey, removed uint64, cursor, start prot
 // watchUnattended counts how long a shared subscription has had ready messages and no workers. Messages that were handed out show a worker
 // that came and went between two looks. The subscription that resends dead letters has workers only while an operator resends.
 func (w *Watcher) watchUnattended(k cursorKey, n, old *waiting, q Queue, now time.Time) {
-	if q.Ready+q.Alone == 0 || k.subscription == protocol.ResendSubscription || w.consumer(k) != "" {
+	if q.Ready+q.Suspects == 0 || k.subscription == protocol.ResendSubscription || w.consumer(k) != "" {
 		return
 	}
 	n.unattended = now
-	if old != nil && !old.unattended.IsZero() && old.handed == q.Handed {
+	if old != nil && !old.unattended.IsZero() && old.handed == q.Delivered {
 		n.unattended = old.unattended
 	}
 	if n.lacksWorkers(now) {

@@ -23,13 +23,13 @@ func (x *world) problems(kind protocol.Problem) ProblemList {
 
 func TestReadyMessagesWithoutWorkersAreReported(t *testing.T) {
 	x := newWorld()
-	x.log.queues = map[string]state.Tally{}
+	x.log.queues = map[string]state.QueueStats{}
 	for _, name := range []string{"alone", "attended", "visited", "delayed", protocol.ResendSubscription} {
-		x.log.cursors[name], x.log.queues[name], x.queues[name] = state.Cursor{}, state.Tally{Waiting: 100}, Queue{Ready: 100}
+		x.log.cursors[name], x.log.queues[name], x.queues[name] = state.Cursor{}, state.QueueStats{Waiting: 100}, Queue{Ready: 100}
 	}
-	x.here["attended"], x.queues["delayed"], x.queues["alone"] = "w", Queue{}, Queue{Alone: 1}
+	x.here["attended"], x.queues["delayed"], x.queues["alone"] = "w", Queue{}, Queue{Suspects: 1}
 	x.look(0)
-	x.queues["visited"] = Queue{Ready: 100, Handed: 1}
+	x.queues["visited"] = Queue{Ready: 100, Delivered: 1}
 	x.look(noWorkersAfter - time.Second)
 	require.Zero(t, x.problems(protocol.ProblemNoWorkers))
 	x.look(time.Second)

@@ -12,29 +12,29 @@ const nearlyFull = state.MaxOpenJobs / 10 * 9
 
 // Queue is what the leader of a partition knows of a shared subscription beside its state.
 type Queue struct {
-	Ready   int    // messages that a worker could have now
-	Alone   int    // messages that are ready too, but of which a worker gets one at a time
-	Handed  uint64 // messages handed out under this leadership
-	Refused string // why dead letters or receipts cannot be sent; "": they can
-	Removed uint64 // messages that retention removed before they were final, under this leadership
-	Blocked string // which limit keeps messages from being handed out; "": none
+	Ready        int    // messages that a worker could have now
+	Suspects     int    // messages that are ready too, but of which a worker gets one at a time
+	Delivered    uint64 // messages handed out under this leadership
+	PublishError string // why dead letters or receipts cannot be sent; "": they can
+	Removed      uint64 // messages that retention removed before they were final, under this leadership
+	Blocked      string // which limit keeps messages from being handed out; "": none
 }
 
 // watchWorkers counts how long a shared subscription has not got on. That its oldest message waits says nothing: it may be delayed or parked,
 // and does not hold up others.
-func (w *Watcher) watchWorkers(k cursorKey, n, old *waiting, q Queue, t state.Tally, elapsed time.Duration) {
-	n.handed = q.Handed
+func (w *Watcher) watchWorkers(k cursorKey, n, old *waiting, q Queue, t state.QueueStats, elapsed time.Duration) {
+	n.handed = q.Delivered
 	open := t.Held + t.Delayed + t.Letters
 	switch {
-	case q.Refused != "" && t.Letters > 0:
-		n.why = fmt.Sprintf("%d messages have ended, and their dead letters or receipts cannot be sent: %s", t.Letters, q.Refused)
+	case q.PublishError != "" && t.Letters > 0:
+		n.why = fmt.Sprintf("%d messages have ended, and their dead letters or receipts cannot be sent: %s", t.Letters, q.PublishError)
 	case q.Blocked != "":
 		n.why, n.blocked = q.Blocked, true
 	case t.ParkedKeys >= nearlyFull:
 		n.why = fmt.Sprintf("%d keys are parked; at %d no more can be", t.ParkedKeys, state.MaxOpenJobs)
 	case open >= nearlyFull:
 		n.why = fmt.Sprintf("%d messages were tried and are not done; at %d no new ones are handed out", open, state.MaxOpenJobs)
-	case q.Ready > 0 && old != nil && old.handed == q.Handed:
+	case q.Ready > 0 && old != nil && old.handed == q.Delivered:
 		if n.consumer = w.consumer(k); n.consumer != "" {
 			n.why = "its workers take no messages, although some are ready"
 		}

@@ -24,7 +24,7 @@ const (
 type Log interface {
 	Bounds() (start, next protocol.Offset)
 	Cursors() map[string]state.Cursor
-	Tally(subscription string) (state.Tally, bool)
+	QueueStats(subscription string) (state.QueueStats, bool)
 	AppendTime(protocol.Offset) (int64, error)
 }
 
@@ -80,7 +80,7 @@ type waiting struct {
 	records    uint64
 	held       time.Duration
 	consumer   string
-	handed     uint64    // of a shared subscription: Queue.Handed
+	handed     uint64    // of a shared subscription: Queue.Delivered
 	why        string    // it does not get on
 	blocked    bool      // it has reached a limit, which is reported without waiting for HeldAfter
 	unattended time.Time // since when it has had ready messages and no workers; zero: it has not
@@ -135,7 +135,7 @@ func (w *Watcher) look(now time.Time) {
 			key := cursorKey{p.TP, name}
 			n := &waiting{offset: max(c.Offset, start), activation: c.Activation}
 			old := before[key]
-			tally, shared := p.Log.Tally(name)
+			tally, shared := p.Log.QueueStats(name)
 			removed[key] = w.watchRetention(key, removedBefore[key], c.Offset, start, now)
 			if shared {
 				n.records = tally.Open()

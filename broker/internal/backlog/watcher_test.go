@@ -19,13 +19,13 @@ import (
 type fakeLog struct {
 	start, next protocol.Offset
 	cursors     map[string]state.Cursor
-	queues      map[string]state.Tally // of those that are shared
+	queues      map[string]state.QueueStats // of those that are shared
 	asked       int
 }
 
 func (l *fakeLog) Bounds() (start, next protocol.Offset) { return l.start, l.next }
 func (l *fakeLog) Cursors() map[string]state.Cursor      { return l.cursors }
-func (l *fakeLog) Tally(s string) (state.Tally, bool) {
+func (l *fakeLog) QueueStats(s string) (state.QueueStats, bool) {
 	t, ok := l.queues[s]
 	return t, ok
 }
@@ -140,7 +140,7 @@ func TestMetricsOfSharedSubscriptions(t *testing.T) {
 	led := x.w.cfg.Led()
 	x.w.cfg.Led = func() []Partition { return append(led, led...) }
 	x.log.cursors = map[string]state.Cursor{"alone": {}, "work": {}}
-	x.log.queues = map[string]state.Tally{"work": {Waiting: 1, Held: 2, Delayed: 3, Letters: 4, Final: 90, ParkedKeys: 5, MostAttempts: 7}}
+	x.log.queues = map[string]state.QueueStats{"work": {Waiting: 1, Held: 2, Delayed: 3, Letters: 4, Final: 90, ParkedKeys: 5, MostAttempts: 7}}
 	x.look(0)
 	reg := prometheus.NewPedanticRegistry()
 	reg.MustRegister(x.w)
@@ -219,15 +219,15 @@ func TestForgetByAWrongClock(t *testing.T) {
 func TestSharedHeld(t *testing.T) {
 	x := newWorld()
 	x.log.cursors = map[string]state.Cursor{"delayed": {}, "idle": {}, "alone": {}, "busy": {}, "letters": {}, "full": {}}
-	x.log.queues = map[string]state.Tally{
+	x.log.queues = map[string]state.QueueStats{
 		"delayed": {Delayed: 1, Final: 99}, "idle": {Waiting: 100}, "alone": {Waiting: 100}, "busy": {Waiting: 50, Final: 50},
 		"letters": {Letters: 2, Final: 98}, "full": {Delayed: 90_000},
 	}
 	x.here = map[string]string{"delayed": "w", "idle": "w", "busy": "w"}
-	x.queues = map[string]Queue{"idle": {Ready: 100, Handed: 5}, "alone": {Ready: 100}, "letters": {Refused: "there is no topic dead"}}
+	x.queues = map[string]Queue{"idle": {Ready: 100, Delivered: 5}, "alone": {Ready: 100}, "letters": {PublishError: "there is no topic dead"}}
 	for i := range 7 {
 		require.Empty(t, x.held())
-		x.queues["busy"] = Queue{Ready: 50, Handed: uint64(i)}
+		x.queues["busy"] = Queue{Ready: 50, Delivered: uint64(i)}
 		x.look(10 * time.Second)
 	}
 	require.Equal(t, "full at 0, 90000 records, 1m0s, ; idle at 0, 100 records, 1m0s, w; letters at 0, 2 records, 1m0s, ", x.held())
@@ -235,14 +235,14 @@ func TestSharedHeld(t *testing.T) {
 	require.Contains(t, worst[0].Why, "at 100000 no new ones")
 	require.Contains(t, worst[1].Why, "take no messages")
 	require.Contains(t, worst[2].Why, "there is no topic dead")
-	require.Contains(t, x.w.totals, total{"calls", "delayed", 1, 0, &state.Tally{Delayed: 1}})
+	require.Contains(t, x.w.totals, total{"calls", "delayed", 1, 0, &state.QueueStats{Delayed: 1}})
 }
 
 func TestLossesAndLimitsAreReported(t *testing.T) {
 	x := newWorld()
 	x.log.start = 50
 	x.log.cursors = map[string]state.Cursor{"dead": {Offset: 1}, "fine": {Offset: 50}, "work": {Offset: 50}}
-	x.log.queues = map[string]state.Tally{"work": {Waiting: 50}}
+	x.log.queues = map[string]state.QueueStats{"work": {Waiting: 50}}
 	x.queues["work"] = Queue{Removed: 7, Blocked: "the window is full"}
 	lost := func() (names []string) {
 		for _, h := range x.problems(protocol.ProblemRecordsLost).Cases {

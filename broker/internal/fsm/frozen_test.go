@@ -106,7 +106,7 @@ func writeFrozenLog(t *testing.T) {
 	b.Add(state.QueueOpen("a", 0, []byte("policy")))
 	step := state.Step{Number: 1, Changes: []state.Change{
 		{Kind: state.Grant, From: 46, Count: 9}, {Kind: state.End, From: 46, Count: 1, Held: 1, Outcome: state.Done},
-		{Kind: state.End, From: 47, Count: 1, Held: 1, Outcome: state.Rejected, Letters: state.DeadLetter, Text: "no"},
+		{Kind: state.End, From: 47, Count: 1, Held: 1, Outcome: state.Rejected, Outputs: state.DeadLetter, Text: "no"},
 		{Kind: state.Retry, From: 48, Count: 1, Held: 1, At: used}, {Kind: state.Park, Text: "k"},
 	}}
 	b.Add(state.QueueStep("a", &step))

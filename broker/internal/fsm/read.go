@@ -73,11 +73,11 @@ func (m *Machine) Queue(subscription string) (*state.Queue, bool) {
 	return m.st.Queue(subscription)
 }
 
-// Tally counts the messages of a shared subscription, as far as they are applied.
-func (m *Machine) Tally(subscription string) (state.Tally, bool) {
+// QueueStats counts the messages of a shared subscription, as far as they are applied.
+func (m *Machine) QueueStats(subscription string) (state.QueueStats, bool) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return m.st.Tally(subscription)
+	return m.st.QueueStats(subscription)
 }
 
 // Leader returns the current epoch and the broker that began it; zeros if there was none yet. It never waits.

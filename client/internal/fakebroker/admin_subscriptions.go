@@ -56,7 +56,7 @@ func (s *session) alterCursor(r *wire.AlterSubscription, change *wire.AlterCurso
 	}
 	if change.Exclusive {
 		if q, shared := p.st.Queue(r.Subscription); shared {
-			done.Again = q.Ended()
+			done.Again = q.FinalCount()
 		}
 		done.To = done.From
 		if !r.DryRun {

@@ -77,8 +77,8 @@ func (q *queue) begin() {
 
 // take commits a step.
 func (q *queue) take(changes ...state.Change) {
-	s := &state.Step{Number: q.st.Taken + 1, After: q.st.Taken, Changes: changes}
-	q.st.Take(s)
+	s := &state.Step{Number: q.st.LastStep + 1, Previous: q.st.LastStep, Changes: changes}
+	q.st.ApplyStep(s)
 	q.p.st.Apply(state.QueueStep(q.name, s))
 }
 
@@ -197,7 +197,7 @@ func (q *queue) hand(w *worker, now time.Time) {
 
 // jobs writes messages of one batch.
 func (q *queue) jobs(list []*message) *wire.Jobs {
-	out := &wire.Jobs{Partition: q.p.tp.Partition, Lease: q.st.Taken}
+	out := &wire.Jobs{Partition: q.p.tp.Partition, Lease: q.st.LastStep}
 	b := batch.NewBuilder(batch.None)
 	for _, m := range list {
 		j, _ := q.st.Job(m.offset)
@@ -392,7 +392,7 @@ func (c *Cluster) post(t *topic, partition int, r batch.Record) {
 // state describes the subscription on its partition.
 func (q *queue) state() wire.SubscriptionState {
 	c, _ := q.p.st.Cursor(q.name)
-	t, _ := q.p.st.Tally(q.name)
+	t, _ := q.p.st.QueueStats(q.name)
 	var workers []string
 	for _, w := range q.p.c.workers {
 		if slices.Contains(w.queues(q.p.c), q) {

@@ -322,7 +322,7 @@ func (c *Cluster) Working(topic string) (n int) {
 func (c *Cluster) Held(topic string, p protocol.Partition, sub string) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	t, _ := c.topics[topic].parts[p].st.Tally(sub)
+	t, _ := c.topics[topic].parts[p].st.QueueStats(sub)
 	return int(t.Held)
 }
 

@@ -342,11 +342,11 @@ func (p *Partition) Queue(sub string) (*state.Queue, bool) {
 	return p.st.Queue(sub)
 }
 
-// Tally counts the messages of a shared subscription.
-func (p *Partition) Tally(sub string) (state.Tally, bool) {
+// QueueStats counts the messages of a shared subscription.
+func (p *Partition) QueueStats(sub string) (state.QueueStats, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.st.Tally(sub)
+	return p.st.QueueStats(sub)
 }
 
 // Starting makes Ready answer err. With nil the replica has started.

@@ -194,7 +194,7 @@ func (c *conn) maySettle(m *wire.Settle) error {
 			return err
 		}
 		if identity := c.principal(hasRole(protocol.RolePublish, topic, "")); identity != "" {
-			m.Items[i].Text = queue.ForwardText(m.Items[i].Text, identity)
+			m.Items[i].Text = queue.EncodeForward(m.Items[i].Text, identity)
 		}
 	}
 	return nil

@@ -101,7 +101,7 @@ func (c *conn) alterCursor(ctx context.Context, r *wire.AlterSubscription, recor
 		_, err := p.Do(ctx, state.CursorDelete(r.Subscription))
 		return err
 	}
-	tally, shared := p.Tally(r.Subscription)
+	tally, shared := p.QueueStats(r.Subscription)
 	if change.Exclusive {
 		done.To, done.Again = done.From, tally.Final
 		if r.DryRun {
@@ -123,7 +123,7 @@ func (c *conn) seekCursor(ctx context.Context, p backend.Partition, r *wire.Alte
 	start, next := p.Bounds()
 	to := min(protocol.Offset(change.To.Value), next)
 	if change.To.Kind != wire.FromOffset {
-		if to, err = feed.StartOf(p, change.To); err != nil {
+		if to, err = feed.ResolveOffset(p, change.To); err != nil {
 			return err
 		}
 	}
@@ -136,7 +136,7 @@ func (c *conn) seekCursor(ctx context.Context, p backend.Partition, r *wire.Alte
 		return err
 	}
 	if shared {
-		done.Again = uint64(max(done.From, done.To)-done.To) + q.EndedFrom(done.To)
+		done.Again = uint64(max(done.From, done.To)-done.To) + q.FinalCountFrom(done.To)
 	}
 	if cur, existed := p.Cursor(r.Subscription); r.DryRun || existed && done.To == cur.Offset && done.Again == 0 {
 		return nil

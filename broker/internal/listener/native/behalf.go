@@ -48,16 +48,16 @@ func hasRole(role protocol.Role, topic, subscription string) func(*access.Rights
 }
 
 // authorize decides on every dead letter, receipt and forward, by the rights and the quota that its identity has now.
-func (s *Server) authorize(w queue.Write) (queue.Permit, error) {
+func (s *Server) authorize(w queue.PublishRequest) (queue.Quota, error) {
 	if err := s.mayAppend(w.Identity, w.To); err != nil {
-		return queue.Permit{}, err
+		return queue.Quota{}, err
 	}
 	t := s.book.Table()
 	if w.Identity == "" || !t.Strict {
-		return queue.Permit{}, nil
+		return queue.Quota{}, nil
 	}
-	refuse := func(format string, args ...any) (queue.Permit, error) {
-		return queue.Permit{}, protocol.Errorf(protocol.CodeForbidden, "they are written on behalf of %s, %s", w.Identity, fmt.Sprintf(format, args...))
+	refuse := func(format string, args ...any) (queue.Quota, error) {
+		return queue.Quota{}, protocol.Errorf(protocol.CodeForbidden, "they are written on behalf of %s, %s", w.Identity, fmt.Sprintf(format, args...))
 	}
 	principal := w.Identity
 	if w.Kind == state.DeadLetter && t.On { // a policy covers future messages, so it must not outlast its author's access
@@ -72,12 +72,12 @@ func (s *Server) authorize(w queue.Write) (queue.Permit, error) {
 		if w.Subscription == protocol.ResendSubscription {
 			advice = fmt.Sprintf("`trunkline dead-letter resend %s`", w.Topic)
 		}
-		return queue.Permit{}, fmt.Errorf("they are written on behalf of %s, %w; to take them over, run %s, as an identity that may publish to %s",
+		return queue.Quota{}, fmt.Errorf("they are written on behalf of %s, %w; to take them over, run %s, as an identity that may publish to %s",
 			w.Identity, queue.ErrIdentityDeleted, advice, w.To)
 	case err != nil && t.On:
 		return refuse("which is deleted or suspended")
 	case err != nil:
-		return queue.Permit{}, nil
+		return queue.Quota{}, nil
 	case w.Kind == state.Receipt && mayReceive(who.Rights, w.To):
 	case !who.Rights.May(protocol.RolePublish, w.To, ""):
 		return refuse("which may not publish to %s", w.To)
@@ -85,7 +85,7 @@ func (s *Server) authorize(w queue.Write) (queue.Permit, error) {
 		return refuse("which may not consume this subscription any more")
 	}
 	bytes, records := access.BatchSize(who.Quota)
-	return queue.Permit{Bytes: int(bytes), Records: int(records), Charge: func(bytes, records int) time.Duration {
+	return queue.Quota{Bytes: int(bytes), Records: int(records), Charge: func(bytes, records int) time.Duration {
 		meter, left := s.meters.JoinRelayed(who.Account)
 		defer left()
 		return meter.Published(who.Quota, bytes, records, time.Now())

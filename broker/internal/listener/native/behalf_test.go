@@ -78,7 +78,7 @@ func TestBrokersWriteOnlyWhatTheIdentityMay(t *testing.T) {
 	w.govern(everyRole())
 	require.NoError(t, w.meta.SetStrict(t.Context(), true))
 	for _, c := range []struct {
-		kind    state.Letters
+		kind    state.Outputs
 		who, to string
 		allowed bool
 	}{
@@ -87,7 +87,7 @@ func TestBrokersWriteOnlyWhatTheIdentityMay(t *testing.T) {
 		{state.Receipt, "consume", "t", true}, {state.Receipt, "stranger", "t", false},
 		{state.DeadLetter, "manage", "t2", true}, {state.DeadLetter, "stranger", "u", false},
 	} {
-		_, err := w.srv.authorize(queue.Write{Kind: c.kind, Identity: c.who, Topic: "t", Subscription: "billing", To: c.to})
+		_, err := w.srv.authorize(queue.PublishRequest{Kind: c.kind, Identity: c.who, Topic: "t", Subscription: "billing", To: c.to})
 		require.Equal(t, c.who == "deleted", errors.Is(err, queue.ErrIdentityDeleted), c)
 		require.Equal(t, c.allowed, err == nil, "%+v: %v", c, err)
 	}
@@ -106,7 +106,7 @@ func TestDeadLettersWaitForAnExpiredAuthor(t *testing.T) {
 		}))
 	}
 	write := func(principal string) error {
-		_, err := w.srv.authorize(queue.Write{Kind: state.DeadLetter, Identity: principal, Topic: "t", Subscription: "billing", To: "t2"})
+		_, err := w.srv.authorize(queue.PublishRequest{Kind: state.DeadLetter, Identity: principal, Topic: "t", Subscription: "billing", To: "t2"})
 		return err
 	}
 	expire(1)

@@ -189,7 +189,7 @@ func TestHandoverBetweenConnections(t *testing.T) {
 	require.NoError(t, e.Decode(old.skipTo(protocol.KindError)))
 	require.Equal(t, protocol.CodeStaleActivation, e.Code)
 	old.wantEnd()
-	require.Eventually(t, func() bool { _, all := w.srv.feed.View(tp0, "sub"); return len(all) == 0 }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { _, all := w.srv.feed.Consumers(tp0, "sub"); return len(all) == 0 }, patience, time.Millisecond)
 }
 
 func TestVanishedConsumerIsReplaced(t *testing.T) {
@@ -268,5 +268,5 @@ func TestBadConsumeFrames(t *testing.T) {
 		require.False(t, e.Code.Retryable(), "%v", e.Code)
 		l.wantEnd()
 	}
-	require.Eventually(t, func() bool { _, all := w.srv.feed.View(tp0, "sub"); return len(all) == 0 }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { _, all := w.srv.feed.Consumers(tp0, "sub"); return len(all) == 0 }, patience, time.Millisecond)
 }

@@ -78,8 +78,8 @@ func (s *Server) followLeaders(ctx context.Context) {
 		for _, l := range changes.Take() {
 			if l.Leader == s.cfg.Self {
 				tp := protocol.TopicPartition{Topic: l.Topic, Partition: l.Partition}
-				s.feed.Led(tp)
-				s.queues.Led(tp)
+				s.feed.BecameLeader(tp)
+				s.queues.BecameLeader(tp)
 				s.registry.Check(tp.Topic)
 			}
 		}

@@ -77,7 +77,7 @@ func NewServer(cfg Config) (*Server, error) {
 	}
 	fc.Partition = func(tp protocol.TopicPartition) (feed.Partition, bool) { return cfg.Partitions.Partition(tp) }
 	fc.Log, fc.Registerer = cfg.Log, cfg.Registerer
-	fc.Created = func(ctx context.Context, topic protocol.TopicID, name string) {
+	fc.OnCursorCreated = func(ctx context.Context, topic protocol.TopicID, name string) {
 		s.registry.Register(ctx, topic, name, false, nil)
 	}
 	s.feed = feed.New(fc)

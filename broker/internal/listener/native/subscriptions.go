@@ -14,15 +14,15 @@ import (
 // Consumers returns who is active on a partition of a subscription that is led here, "" if nobody is, and who is connected to it. Workers of a
 // shared subscription are connected, and none is active.
 func (s *Server) Consumers(tp protocol.TopicPartition, subscription string) (active string, connected []string) {
-	if active, connected = s.feed.View(tp, subscription); len(connected) > 0 {
+	if active, connected = s.feed.Consumers(tp, subscription); len(connected) > 0 {
 		return active, connected
 	}
 	return "", s.queues.Workers(tp.Topic, subscription)
 }
 
 // Outlook says whether a shared subscription gets on with a partition that is led here.
-func (s *Server) Outlook(tp protocol.TopicPartition, subscription string) (queue.Outlook, bool) {
-	return s.queues.Outlook(tp, subscription)
+func (s *Server) Outlook(tp protocol.TopicPartition, subscription string) (queue.Status, bool) {
+	return s.queues.Status(tp, subscription)
 }
 
 // reserve keeps consumers of a subscription away from a partition until release is called. It is refused while there are some, or workers.
@@ -37,7 +37,7 @@ func (s *Server) reserve(tp protocol.TopicPartition, subscription string) (relea
 	}
 	return func() {
 		admit()
-		s.queues.Renew(tp, subscription)
+		s.queues.Reload(tp, subscription)
 	}, nil
 }
 
@@ -59,7 +59,7 @@ func (c *conn) subscriptions(r *wire.SubscriptionsRequest) (*wire.Subscriptions,
 			if from := max(cur.Offset, start); from < next {
 				s.OldestMillis = c.srv.since(dates.Of(from))
 			}
-			if t, shared := p.Tally(name); shared {
+			if t, shared := p.QueueStats(name); shared {
 				s.Queue = &wire.QueueState{
 					Waiting: t.Waiting, Held: t.Held, Delayed: t.Delayed, Letters: t.Letters, Final: t.Final,
 					ParkedKeys: uint32(t.ParkedKeys), MostAttempts: t.MostAttempts,

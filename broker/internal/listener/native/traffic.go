@@ -14,7 +14,7 @@ func (s *Server) Traffic() *wire.Traffic {
 	count := func(c prometheus.Metric) uint64 { return uint64(reading(c).GetCounter().GetValue()) }
 	t := &wire.Traffic{
 		Published: count(s.metrics.inRecords), PublishedBytes: count(s.metrics.inBytes),
-		Delivered: count(s.feed.Delivered()) + count(s.queues.HandedOut()),
+		Delivered: count(s.feed.Delivered()) + count(s.queues.Delivered()),
 	}
 	h, below := reading(s.metrics.publish).GetHistogram(), uint64(0)
 	for _, b := range h.GetBucket() {

@@ -64,7 +64,7 @@ func TestNothingStaysOfClients(t *testing.T) {
 		require.Eventually(t, func() bool { return len(w.srv.all()) == 0 }, patience, time.Millisecond)
 		require.Zero(t, w.srv.inFlight.InUse())
 		require.Zero(t, w.srv.moves.Waiting())
-		_, consumers := w.srv.feed.View(tp3, "sub")
+		_, consumers := w.srv.feed.Consumers(tp3, "sub")
 		require.Empty(t, consumers)
 	}
 }

@@ -22,15 +22,15 @@ func (s *Server) newQueues() *queue.Manager {
 	cfg.Partitions = func(id protocol.TopicID) int { return len(topic(id).Partitions) }
 	cfg.TopicName = func(id protocol.TopicID) string { return topic(id).Name }
 	cfg.Partition = func(tp protocol.TopicPartition) (queue.Partition, bool) { return s.cfg.Partitions.Partition(tp) }
-	cfg.Start = func(p queue.Partition, from wire.From) (protocol.Offset, error) {
-		return feed.StartOf(p.(backend.Partition), from) // it comes from Partition above
+	cfg.ResolveOffset = func(p queue.Partition, from wire.From) (protocol.Offset, error) {
+		return feed.ResolveOffset(p.(backend.Partition), from) // it comes from Partition above
 	}
 	cfg.Consumers = func(tp protocol.TopicPartition, subscription string) []string {
-		_, names := s.feed.View(tp, subscription)
+		_, names := s.feed.Consumers(tp, subscription)
 		return names
 	}
-	cfg.Records = s.registry
-	cfg.Receipts = func(topic string) bool { return s.book.Table().Receives(topic) }
+	cfg.Registry = s.registry
+	cfg.AcceptsReceipts = func(topic string) bool { return s.book.Table().Receives(topic) }
 	cfg.Authorize, cfg.TopicsWithPrefix, cfg.IdentitiesWithPrefix = s.authorize, s.topicsWithPrefix, s.identitiesWithPrefix
 	cfg.Now, cfg.Log, cfg.Registerer, cfg.MaxBatchBytes = s.cfg.Now, s.cfg.Log, s.cfg.Registerer, s.cfg.Limits.MaxBatchBytes
 	return queue.New(cfg)

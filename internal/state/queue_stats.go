@@ -2,8 +2,8 @@ package state
 
 import "github.com/trunkline/trunkline/protocol"
 
-// Tally counts the messages of a shared subscription on one partition.
-type Tally struct {
+// QueueStats counts the messages of a shared subscription on one partition.
+type QueueStats struct {
 	Waiting      uint64 // not handed out yet
 	Held         uint64 // workers have them
 	Delayed      uint64 // were tried, and wait for another attempt
@@ -14,11 +14,11 @@ type Tally struct {
 }
 
 // Open returns how many messages are not final.
-func (t Tally) Open() uint64 { return t.Waiting + t.Held + t.Delayed + t.Letters }
+func (t QueueStats) Open() uint64 { return t.Waiting + t.Held + t.Delayed + t.Letters }
 
-// Tally counts the messages in a log from start to next.
-func (q *Queue) Tally(start, next protocol.Offset) Tally {
-	t := Tally{ParkedKeys: len(q.parked)}
+// QueueStats counts the messages in a log from start to next.
+func (q *Queue) QueueStats(start, next protocol.Offset) QueueStats {
+	t := QueueStats{ParkedKeys: len(q.parked)}
 	for o, j := range q.open {
 		switch {
 		case o < start || o >= next: // removed, or granted before it is published
@@ -44,11 +44,11 @@ func (q *Queue) Tally(start, next protocol.Offset) Tally {
 	return t
 }
 
-// Tally counts the messages of a shared subscription.
-func (s *State) Tally(subscription string) (Tally, bool) {
+// QueueStats counts the messages of a shared subscription.
+func (s *State) QueueStats(subscription string) (QueueStats, bool) {
 	q, ok := s.cursors.queues[subscription]
 	if !ok {
-		return Tally{}, false
+		return QueueStats{}, false
 	}
-	return q.Tally(s.Start, s.Next), true
+	return q.QueueStats(s.Start, s.Next), true
 }
