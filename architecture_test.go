@@ -165,7 +165,7 @@ func eachGoFile(t *testing.T, visit func(string, []byte, *token.FileSet, *ast.Fi
 // TestShownProgramsAreCompiled keeps each program in the manual a part, without its indentation, of the one that the compiler sees.
 func TestShownProgramsAreCompiled(t *testing.T) {
 	programs := 0
-	for _, name := range manual(t) {
+	for _, name := range append(manual(t), "README.md") {
 		page, err := os.ReadFile(name)
 		if err != nil {
 			t.Fatal(err)

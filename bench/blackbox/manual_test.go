@@ -3,102 +3,22 @@
 package blackbox
 
 import (
-	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 )
 
-// operator types what the manual says, in a directory of its own. Its shell finds only the programs in tools, so that a command whose
-// stand-in is missing, like an ssh to a machine of the manual, fails instead of reaching somebody.
-type operator struct {
-	done       ledger
-	dir, tools string
-	context    string   // of the cluster that is operated
-	standIns   []string // pairs: what the manual says, and what stands for it here
-}
-
-// newOperator returns an operator who has installed the programs in a directory.
-func newOperator(t *testing.T, done ledger, programs string) *operator {
-	t.Helper()
-	dir := t.TempDir()
-	o := &operator{done: done, dir: dir, tools: filepath.Join(dir, "tools")}
-	require.NoError(t, os.Symlink(programs, filepath.Join(dir, "installed")))
-	require.NoError(t, os.Mkdir(o.tools, 0o700))
-	for _, program := range []string{"trunkline", "trunklined"} {
-		require.NoError(t, os.Symlink(filepath.Join(dir, "installed", program), filepath.Join(o.tools, program)))
-	}
-	for _, program := range []string{"sh", "bash", "ln", "seq", "wc", "openssl", "jq", "curl"} {
-		path, err := exec.LookPath(program)
-		require.NoError(t, err)
-		require.NoError(t, os.Symlink(path, filepath.Join(o.tools, program)))
-	}
-	return o
-}
-
-// step is a command of a page, or a file that it shows.
-type step struct {
-	page   string
-	number int    // on its page
-	format string // "" for a command
-	text   string
-	block  string // that it is part of; "" for a command within a sentence
-}
-
 // page is what one page of the manual has its reader do, from the top to the bottom.
 type page struct {
 	*operator
 	name string
 	left []step
-}
-
-// shown matches fenced blocks, indented ones, and commands within a sentence.
-var shown = regexp.MustCompile("(?ms)^ *```(\\w*)[^\n]*\n(.*?)^ *```|^\n(    [^ `\n][^\n]*\n(?:    [^\n]*\n)*)|`(trunklined? [^`]+)`")
-
-// stepsOf reads a page of the manual as it is now.
-func stepsOf(t *testing.T, name string) (steps []step) {
-	t.Helper()
-	file := filepath.Join(root(t), "docs", name+".md")
-	if name == "README" {
-		file = filepath.Join(root(t), "README.md")
-	}
-	text, err := os.ReadFile(file)
-	require.NoError(t, err)
-	for _, hit := range shown.FindAllStringSubmatch(string(text), -1) {
-		format, block, indented, inline := hit[1], hit[2]+hit[3], hit[3] != "", hit[4]
-		add := func(format string, texts ...string) {
-			for _, text := range texts {
-				steps = append(steps, step{page: name, number: len(steps), format: format, text: text, block: block})
-			}
-		}
-		switch {
-		case inline != "":
-			add("", strings.Join(strings.Fields(inline), " "))
-		case format == "sh" || indented:
-			add("", splitScript(t, block)...)
-		case format == "" && strings.HasPrefix(block, "$ "): // a terminal: what is typed stands after a prompt
-			for line := range strings.Lines(block) {
-				if typed, ok := strings.CutPrefix(line, "$ "); ok {
-					add("", strings.TrimSpace(typed))
-				}
-			}
-		case format != "go": // which is for programmers
-			add(cmp.Or(format, "text"), block)
-		}
-	}
-	return steps
 }
 
 // open opens a page, without the blocks that are in notRun.
@@ -123,24 +43,6 @@ func (p *page) find(t *testing.T, holds string) int {
 	at := slices.IndexFunc(p.left, func(s step) bool { return strings.Contains(s.text, holds) })
 	require.GreaterOrEqual(t, at, 0, "%s.md does not say %q, or says it elsewhere", p.name, holds)
 	return at
-}
-
-// splitScript splits a script where the shell finds a command complete.
-func splitScript(t *testing.T, script string) (commands []string) {
-	t.Helper()
-	begun := ""
-	for line := range strings.Lines(script) {
-		begun += line
-		if strings.HasSuffix(line, "\\\n") || exec.CommandContext(t.Context(), "sh", "-n", "-c", begun).Run() != nil {
-			continue
-		}
-		if strings.TrimSpace(begun) != "" {
-			commands = append(commands, strings.TrimSpace(begun))
-		}
-		begun = ""
-	}
-	require.Empty(t, begun, "the shell does not find this complete")
-	return commands
 }
 
 // take returns the next step, which must hold a text. The caller carries it out.
@@ -215,14 +117,6 @@ func (p *page) end(t *testing.T) {
 	require.Empty(t, p.left, "%s.md: nobody runs this", p.name)
 }
 
-// must runs a command that a page describes in words only, and returns what it printed.
-func (o *operator) must(t *testing.T, command string) string {
-	t.Helper()
-	out, code := o.run(t, command)
-	require.Zero(t, code, "%s\n%s", command, out)
-	return out
-}
-
 // await repeats a command until it prints a text.
 func (o *operator) await(t *testing.T, command, says string) {
 	t.Helper()
@@ -243,55 +137,8 @@ func (o *operator) wrong(t *testing.T, command, wayOn string) {
 	require.Contains(t, out, wayOn, command)
 }
 
-// here puts the stand-ins into a text.
-func (o *operator) here(text string) string { return strings.NewReplacer(o.standIns...).Replace(text) }
-
 // write writes a file in the operator's directory.
 func (o *operator) write(t *testing.T, name, text string) {
 	t.Helper()
 	require.NoError(t, os.WriteFile(filepath.Join(o.dir, name), []byte(text), 0o600))
-}
-
-// shell returns a command of the manual, with its stand-ins.
-func (o *operator) shell(ctx context.Context, command string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, filepath.Join(o.tools, "bash"), "-ec", o.here(command))
-	cmd.Dir, cmd.Env = o.dir, []string{"PATH=" + o.tools, "HOME=" + o.dir, "TRUNKLINE_CONTEXT=" + o.context}
-	cmd.WaitDelay = time.Second
-	return cmd
-}
-
-// begin starts a program that runs until end sends it a signal, or until the test ends. end returns what it printed.
-func (o *operator) begin(t *testing.T, command string) (end func(os.Signal) string) {
-	t.Helper()
-	cmd, out := o.shell(t.Context(), "exec "+command), new(strings.Builder)
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = out, out, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	require.NoError(t, cmd.Start())
-	wait := sync.OnceValue(cmd.Wait)
-	t.Cleanup(func() {
-		_ = wait() // killed with the context of the test
-		if t.Failed() {
-			t.Logf("$ %s\n%s", command, out)
-		}
-	})
-	return func(signal os.Signal) string {
-		require.NoError(t, cmd.Process.Signal(signal), command)
-		if err := wait(); signal != os.Kill {
-			require.NoError(t, err, command)
-		}
-		return out.String()
-	}
-}
-
-// run runs a command of the manual and returns what it printed and its exit code.
-func (o *operator) run(t *testing.T, command string) (out string, code int) {
-	t.Helper()
-	began := time.Now()
-	text, err := o.shell(deadline(t, 90*time.Second), command).CombinedOutput()
-	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) {
-		code = cmp.Or(exit.ExitCode(), -1)
-	} else {
-		require.NoError(t, err, command)
-	}
-	t.Logf("$ %s\n%s(exit code %d, %v)", command, text, code, time.Since(began).Round(time.Millisecond))
-	return string(text), code
 }

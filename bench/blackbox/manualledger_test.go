@@ -18,6 +18,8 @@ type exception struct{ page, holds, why string }
 var notRun = []exception{
 	{"README", "make build", "CI does it"},
 	{"README", "make test", "CI does it"},
+	{"README", "broker 1", "a diagram"},
+	{"tutorial", "", "TestTutorial runs it"},
 	{"install", "apt-get install", "make deploy-packages does it, on machines with systemd"},
 	{"install", "systemctl enable --now", "the same"},
 	{"install", "docker compose", "needs a Docker engine; deploy/packages checks the files only"},
@@ -32,9 +34,6 @@ func (e exception) covers(s step) bool {
 func excepted(s step) bool {
 	return slices.ContainsFunc(notRun, func(e exception) bool { return e.covers(s) })
 }
-
-// ledger has the steps that were carried out.
-type ledger map[step]bool
 
 // requireAll requires that every step in a block of the manual was carried out or is in notRun, and that notRun names nothing else.
 func (l ledger) requireAll(t *testing.T) {

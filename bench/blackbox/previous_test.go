@@ -89,12 +89,3 @@ func extract(t *testing.T, commit, to string) {
 	out, err := unpack.CombinedOutput()
 	require.NoError(t, err, "%s", out)
 }
-
-// root is the top of this repository.
-func root(t *testing.T) string {
-	t.Helper()
-	dir, err := filepath.Abs("../..")
-	require.NoError(t, err)
-	require.FileExists(t, filepath.Join(dir, "go.mod"), fmt.Sprintf("%s is not the top of the repository", dir))
-	return dir
-}

@@ -3,9 +3,7 @@
 package blackbox
 
 import (
-	"context"
 	"fmt"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -21,15 +19,7 @@ import (
 // operateLocal starts the cluster of the README, and does with it what needs no certificates. Its clients show no token, until access
 // control is on.
 func operateLocal(t *testing.T, done ledger) {
-	o := newOperator(t, done, binaries)
-	dir := filepath.Join(o.dir, "tl")
-	o.standIns = []string{"/tmp/tl", dir, "go run ./client/examples/", ""}
-	build := exec.CommandContext(t.Context(), "go", "build", "-ldflags", "-s -w", "-o", o.tools, "./client/examples/hello", "./client/examples/worker")
-	build.Dir = root(t)
-	out, err := build.CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	t.Cleanup(func() { removeLocal(t, dir) })
-
+	o, dir := newLocalOperator(t, done)
 	readme := o.open(t, "README")
 	readme.through(t, "local up")
 	o.context = o.must(t, readme.take(t, "export TRUNKLINE_CONTEXT").text+"\nprintf %s $TRUNKLINE_CONTEXT")
@@ -47,16 +37,6 @@ func operateLocal(t *testing.T, done ledger) {
 	readme.through(t, "local down")
 	readme.end(t)
 	require.NoDirExists(t, dir)
-}
-
-// removeLocal ends the brokers that a failed test has left: those of `trunkline local` outlive it.
-func removeLocal(t *testing.T, dir string) {
-	if c, err := cluster.Open(dir); err == nil {
-		showLogs(t, c)
-		atOnce, cancel := context.WithCancel(context.Background())
-		cancel()
-		require.NoError(t, c.Down(atOnce))
-	}
 }
 
 // localSite connects an application to a local cluster, with a token file or none. It publishes and consumes a new topic all the time.
