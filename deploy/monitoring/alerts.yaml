@@ -205,7 +205,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The consumers of {{ $value }} partitions of {{ $labels.job }} do not get on.
-          action: A record holds them up, see docs/subscriptions.md, Held up.
+          action: A record holds them up, see docs/subscriptions.md, Stalled subscriptions.
       - alert: TrunklineRecordsMissed
         expr: sum by (job) (increase(trunkline_feed_gaps_total[1h])) > 0
         labels: {severity: warning}
