@@ -10,14 +10,14 @@ import (
 	"github.com/trunkline/trunkline/client"
 )
 
-// check ends an example that has failed.
+// check stops the example if err is not nil.
 func check(err error) {
 	if err != nil {
 		log.Fatal(err)
 	}
 }
 
-// take returns the next n messages of a worker.
+// take receives the next n messages from a worker.
 func take(ctx context.Context, w *client.Worker, n int) (jobs []*client.Job) {
 	for range n {
 		j, err := w.Receive(ctx)
@@ -27,7 +27,7 @@ func take(ctx context.Context, w *client.Worker, n int) (jobs []*client.Job) {
 	return jobs
 }
 
-// A message can wait for its time, and one that has expired is never delivered.
+// A message can be delayed, and an expired message is never delivered.
 func ExampleRecord_delayAndValidity() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -50,7 +50,7 @@ func ExampleRecord_delayAndValidity() {
 	// Output: in a moment
 }
 
-// Of the messages that wait, workers get the most urgent one first.
+// Workers receive the most urgent waiting message first.
 func ExampleAtPriority() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -68,7 +68,8 @@ func ExampleAtPriority() {
 	// Output: flood warning
 }
 
-// Each verdict takes one message or many. Commit waits until a majority of the replicas has them.
+// Each method that settles messages accepts one or many. Commit waits until a majority of the replicas has stored the
+// verdicts.
 func ExampleWorker_NackAfter() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -86,7 +87,7 @@ func ExampleWorker_NackAfter() {
 	// Output: four, attempt 2
 }
 
-// A handler asks for more time when it finds that a message needs it. Leases need no care: the worker renews them.
+// A handler can request more time for a message that needs it. The worker renews leases automatically.
 func ExampleWorker_Extend() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -107,7 +108,7 @@ func ExampleWorker_Extend() {
 	// Output: an hour for a film
 }
 
-// Forward ends a message and sends it on in one step, so that neither happens without the other.
+// Forward acknowledges a message and publishes it to another topic in one atomic step.
 func ExampleWorker_Forward() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -127,7 +128,7 @@ func ExampleWorker_Forward() {
 	// Output: hello
 }
 
-// When the cause is mended, dead letters go back to where they came from.
+// Once the cause has been fixed, dead letters can be sent back to their original topic.
 func ExampleAdmin_ResendDeadLetters() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -148,7 +149,7 @@ func ExampleAdmin_ResendDeadLetters() {
 	// Output: 1 sent back: hello
 }
 
-// Lag lists the subscriptions of a topic, of all kinds, and tells of shared ones what their messages wait for.
+// Lag lists all subscriptions of a topic. For shared ones, it also counts the messages in each state.
 func ExampleAdmin_Lag() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -168,7 +169,7 @@ func ExampleAdmin_Lag() {
 	// Output: delivery: 2 to do, 1 with workers, 1 delayed
 }
 
-// A subscription changes its kind and keeps its place. The first worker makes it shared.
+// A subscription keeps its position when it changes kind. The first worker makes it shared.
 func ExampleAdmin_UnshareSubscription() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -189,7 +190,7 @@ func ExampleAdmin_UnshareSubscription() {
 	// Output: two
 }
 
-// The messages are still in the log, so they can be worked on again.
+// Acknowledged messages remain in the log, so they can be processed again.
 func ExampleAdmin_SeekSubscription() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -203,7 +204,7 @@ func ExampleAdmin_SeekSubscription() {
 	moves, err := c.Admin().SeekSubscription(ctx, "texts", "delivery", client.Seek{To: client.AtTime(time.Now().Add(-time.Hour))})
 	check(err)
 	fmt.Printf("from offset %d to %d\n", moves[0].From, moves[0].To)
-	_, err = c.Admin().DeleteSubscription(ctx, "texts", "delivery") // or it is not needed any more
+	_, err = c.Admin().DeleteSubscription(ctx, "texts", "delivery") // when it is no longer needed
 	check(err)
 	// Output: from offset 2 to 0
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/trunkline/trunkline/client/internal/fakebroker"
 )
 
-// cluster starts a cluster for an example and connects to it. In a program that is one line:
+// cluster starts a cluster for an example and connects to it. A real program needs only one line:
 //
 //	c, err := client.Connect(ctx, []string{"localhost:7400"}, client.WithCA("trunkline-data/pki/ca.pem"))
 func cluster(ctx context.Context, topic string, partitions int) (c *client.Client, stop func()) {
@@ -67,7 +67,7 @@ func Example() {
 	// line 1: hang up
 }
 
-// Send moves many records; results come back in order, one at a time per partition.
+// Send is for high throughput. Each partition reports its results in order, one at a time.
 func ExampleProducer_Send() {
 	ctx := context.Background()
 	c, stop := cluster(ctx, "numbers", 1)
@@ -96,8 +96,7 @@ func ExampleProducer_Send() {
 	// Output: 1000 0
 }
 
-// An error of Publish tells what it means for the log.
-// A reminder for workers of a shared subscription: not before eight o'clock, and of no use an hour later.
+// Workers of a shared subscription receive this reminder no earlier than eight o'clock, and it expires an hour later.
 func ExampleRecord() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -117,6 +116,7 @@ func ExampleRecord() {
 	// Output: committed at offset 0
 }
 
+// An error from Publish says whether the record may be in the log.
 func ExamplePublishError() {
 	ctx := context.Background()
 	c, stop := cluster(ctx, "calls", 1)
@@ -133,7 +133,7 @@ func ExamplePublishError() {
 	// Output: not in the log: true
 }
 
-// A named producer takes over from its predecessor and goes on where that one stopped.
+// A named producer fences its predecessor and resumes where that one stopped.
 func ExampleWithProducerName() {
 	ctx := context.Background()
 	c, stop := cluster(ctx, "ledger", 1)
@@ -144,7 +144,7 @@ func ExampleWithProducerName() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	for _, line := range input[:2] { // and then it is cut off
+	for _, line := range input[:2] { // the first producer stops after two lines
 		if _, err := first.Publish(ctx, client.Record{Value: []byte(line)}); err != nil {
 			log.Fatal(err)
 		}
@@ -169,7 +169,7 @@ func ExampleWithProducerName() {
 	// true
 }
 
-// Messages iterates; OnRebalance tells when partitions come and go.
+// Messages iterates over a subscription, and OnRebalance reports when partitions are assigned and released.
 func ExampleSubscription_Messages() {
 	ctx := context.Background()
 	c, stop := cluster(ctx, "calls", 1)
@@ -206,7 +206,7 @@ func ExampleSubscription_Messages() {
 	// released partition 0
 }
 
-// A reader with StopAtEnd reads what there is and ends.
+// With StopAtEnd, a reader stops after the records that already exist.
 func ExampleClient_Reader() {
 	ctx := context.Background()
 	c, stop := cluster(ctx, "calls", 1)
@@ -233,7 +233,7 @@ func ExampleClient_Reader() {
 	// Output: 2 3 4
 }
 
-// A request is a record that somebody answers: any consumer of the topic.
+// A request is a record that any consumer of the topic can reply to.
 func ExampleClient_Request() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -261,7 +261,7 @@ func ExampleClient_Request() {
 	// Output: 3 cents
 }
 
-// Topics may hold both requests and records that nobody waits for.
+// A topic may hold both requests and ordinary records.
 func ExampleClient_Reply() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -284,7 +284,7 @@ func ExampleClient_Reply() {
 	// Output: true
 }
 
-// Topics are created and looked at through Admin.
+// Admin creates and inspects topics.
 func ExampleAdmin_DescribeTopic() {
 	ctx := context.Background()
 	c, stop := cluster(ctx, "other", 1)

@@ -20,7 +20,7 @@ func send(ctx context.Context, c *client.Client, values ...string) {
 	}
 }
 
-// Start as many of these as there is work for: each message goes to one of them.
+// Start as many workers as the load requires. Each message goes to one of them.
 func ExampleWorker_Run() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -34,7 +34,7 @@ func ExampleWorker_Run() {
 	}
 	err = w.Run(ctx, func(_ context.Context, j *client.Job) error {
 		fmt.Printf("%s to %s\n", j.Value, j.Key)
-		cancel() // as a signal does
+		cancel() // simulates a signal
 		return nil
 	})
 	if err != nil {
@@ -43,7 +43,7 @@ func ExampleWorker_Run() {
 	// Output: hello to +41441234567
 }
 
-// Acknowledge what is done, in any order.
+// Messages may be acknowledged in any order.
 func ExampleWorker_Jobs() {
 	ctx := context.Background()
 	c, stop := cluster(ctx, "texts", 1)
@@ -75,7 +75,7 @@ func ExampleWorker_Jobs() {
 	// three
 }
 
-// The policy says what happens to messages that fail; a handler can say more.
+// The policy determines what happens to messages that fail, and a handler can override it.
 func ExampleWithPolicy() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -95,10 +95,10 @@ func ExampleWithPolicy() {
 	err = w.Run(ctx, func(_ context.Context, j *client.Job) error {
 		fmt.Println("attempt", j.Attempt)
 		if j.Attempt < 3 {
-			return errors.New("no answer") // another attempt follows
+			return errors.New("no answer") // will be retried
 		}
 		cancel()
-		return client.Reject(errors.New("no such number")) // none does
+		return client.Reject(errors.New("no such number")) // will not be retried
 	})
 	if err != nil {
 		log.Fatal(err)
@@ -109,7 +109,7 @@ func ExampleWithPolicy() {
 	// attempt 3
 }
 
-// A phone that is switched off takes no worker's time until it is back.
+// Messages for a phone that is switched off do not occupy a worker until it is back.
 func ExampleClient_Wake() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -124,7 +124,7 @@ func ExampleClient_Wake() {
 	}
 	err = w.Run(ctx, func(_ context.Context, j *client.Job) error {
 		if !reachable.Load() {
-			time.AfterFunc(50*time.Millisecond, func() { // the network tells that the phone is back
+			time.AfterFunc(50*time.Millisecond, func() { // the network reports that the phone is back
 				reachable.Store(true)
 				if err := c.Wake(ctx, "texts", "delivery", string(j.Key)); err != nil {
 					log.Print(err)
@@ -146,8 +146,8 @@ func ExampleClient_Wake() {
 	// are you there?
 }
 
-// Who publishes a message can be told how it ended, once, on a topic of its choice.
-func ExampleEndingOf() {
+// A publisher can have the outcome of a message reported, exactly once, on a topic of its choice.
+func ExampleParseJobOutcome() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	c, stop := cluster(ctx, "texts", 1)

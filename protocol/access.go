@@ -5,16 +5,16 @@ import (
 	"strings"
 )
 
-// Role is what an identity may do with what a rule names.
+// Role is a set of permissions that a rule grants to an identity.
 type Role uint8
 
-// The roles. The first three are on topics, the last two on the whole cluster.
+// The roles. The first three apply to topics, and the last two to the whole cluster.
 const (
 	RolePublish    Role = 1 // append to the topics
-	RoleConsume    Role = 2 // read the topics, and use and change the subscriptions that the rule names
-	RoleManage     Role = 3 // publish, consume, create, change and delete the topics, and let others do so
-	RoleObserve    Role = 4 // see all topics, subscriptions, brokers and clients, but no record
-	RoleAdminister Role = 5 // everything
+	RoleConsume    Role = 2 // read the topics, and use and change the subscriptions named in the rule
+	RoleManage     Role = 3 // publish, consume, create, change and delete the topics, and grant these rights
+	RoleObserve    Role = 4 // see all topics, subscriptions, brokers and clients, but no records
+	RoleAdminister Role = 5 // do everything
 )
 
 var roleNames = [...]string{RolePublish: "publish", RoleConsume: "consume", RoleManage: "manage", RoleObserve: "observe", RoleAdminister: "administer"}
@@ -30,10 +30,10 @@ func (r Role) String() string {
 // Known reports whether this version knows the role.
 func (r Role) Known() bool { return r >= RolePublish && r <= RoleAdminister }
 
-// OnCluster reports whether the role is on the whole cluster rather than on topics.
+// OnCluster reports whether the role applies to the whole cluster rather than to topics.
 func (r Role) OnCluster() bool { return r >= RoleObserve }
 
-// ParseRole returns the role with a name.
+// ParseRole returns the role with the given name.
 func ParseRole(name string) (Role, error) {
 	for r := RolePublish; r.Known(); r++ {
 		if roleNames[r] == name {
@@ -43,14 +43,14 @@ func ParseRole(name string) (Role, error) {
 	return 0, fmt.Errorf("%q is not a role: the roles are %s", name, strings.Join(roleNames[RolePublish:], ", "))
 }
 
-// Proof is by what a client shows who it is.
+// Proof is the kind of credential with which a client authenticates.
 type Proof uint8
 
-// The proofs.
+// The kinds of credentials.
 const (
-	ProofToken       Proof = 1 // a token, of which the cluster keeps the SHA-256
-	ProofCertificate Proof = 2 // a client certificate with a name: a URI, DNS name or e-mail address of it, or its common name
-	ProofClaim       Proof = 3 // a token of the company's identity provider (OIDC) with a claim
+	ProofToken       Proof = 1 // a token, whose SHA-256 hash the cluster stores
+	ProofCertificate Proof = 2 // a client certificate, matched by URI, DNS name, e-mail address or common name
+	ProofClaim       Proof = 3 // a token from an OIDC identity provider, matched by a claim
 )
 
 var proofNames = [...]string{ProofToken: "token", ProofCertificate: "certificate", ProofClaim: "claim"}
@@ -63,21 +63,21 @@ func (p Proof) String() string {
 	return fmt.Sprintf("proof(%d)", uint8(p))
 }
 
-// Anonymous is the identity of clients that show nothing. Nobody has it unless an administrator creates it.
+// Anonymous is the identity of clients that present no credentials. It exists only if an administrator creates it.
 const Anonymous = "anonymous"
 
-// Receipts is the identity as which brokers send the receipts that publishers ask for: an administrator creates it, and lets it publish to the
-// topics that may get any.
+// Receipts is the identity under which brokers send the receipts that publishers request. An administrator creates it
+// and allows it to publish to the topics that may receive receipts.
 const Receipts = "receipts"
 
-// ValidPattern reports whether s may name topics or subscriptions in a rule: a name, the beginning of one with a star behind it, or a star
-// alone for all.
+// ValidPattern reports whether s is a valid topic or subscription pattern for a rule: a name, a prefix followed by an
+// asterisk, or a lone asterisk, which matches everything.
 func ValidPattern(s string) bool {
 	begin, open := strings.CutSuffix(s, "*")
 	return ValidName(begin) || open && (begin == "" || begin == "." || begin == "..")
 }
 
-// MatchesPattern reports whether a valid pattern names a topic or subscription.
+// MatchesPattern reports whether a valid pattern matches the name of a topic or subscription.
 func MatchesPattern(pattern, name string) bool {
 	if begin, open := strings.CutSuffix(pattern, "*"); open {
 		return strings.HasPrefix(name, begin)

@@ -1,12 +1,12 @@
-// Package protocol holds the words that brokers and clients share: identifiers, frame kinds,
-// limits, error codes and the version handshake.
+// Package protocol defines what brokers and clients share: identifiers, frame kinds, limits, error codes and the
+// version handshake.
 //
-// It owns names and numbers, nothing else: no I/O, no encoding. The bytes are described in
-// SPEC.md and written by the sub-packages:
+// It contains only names and numbers, and does no I/O or encoding. SPEC.md describes the byte formats, which the
+// subpackages implement:
 //
 //	protocol/frame  length-prefixed frames on a QUIC stream
 //	protocol/wire   msgpack bodies of control messages
 //	protocol/batch  the record batch, one encoding from producer to disk to consumer
 //
-// Every number in this package is part of the wire format: never renumber, never reuse.
+// Every number in this package is part of the wire format and must never be changed or reused.
 package protocol

@@ -2,31 +2,32 @@ package protocol
 
 import "fmt"
 
-// Code is the stable number of an error on the wire. Never renumber.
+// Code identifies an error on the wire. Its values must never change.
 type Code uint16
 
-// Outcome says what an error means for the publish it answers.
+// Outcome indicates whether the record of a failed publish may be in the log.
 type Outcome uint8
 
-// The three answers of design promise 4, seen from an error.
+// The outcomes of a failed publish.
 const (
 	NotAppended Outcome = iota // definitely not in the log
 	Unknown                    // may or may not be in the log
 )
 
-// The error codes. 1 to 99: this broker cannot serve it now, try again or elsewhere. 100 to 199: the
-// request is wrong. 200 to 299: fencing. 300 to 399: the connection. 900 and above: defects.
+// The error codes. Codes 1 to 99 mean that this broker cannot serve the request now, so it should be retried later or
+// elsewhere. Codes 100 to 199 are for invalid requests, 200 to 299 for fencing, 300 to 399 for the connection, and 900
+// and above for bugs.
 const (
 	CodeNotLeader        Code = 1 // another broker leads the partition
-	CodeNoQuorum         Code = 2 // the leader does not hear a majority of the replicas
-	CodeOverloaded       Code = 3 // a bound was reached
-	CodeDiskReserve      Code = 4 // free disk is below the reserve; reads go on
+	CodeNoQuorum         Code = 2 // the leader cannot reach a majority of the replicas
+	CodeOverloaded       Code = 3 // a limit was reached
+	CodeDiskReserve      Code = 4 // free disk space is below the reserve; reads continue
 	CodeShuttingDown     Code = 5 // the broker is draining
-	CodeUnavailable      Code = 6 // not ready: starting, no metadata leader, no replica here yet
+	CodeUnavailable      Code = 6 // the broker is starting, or has no metadata leader or replica yet
 	CodeOutcomeUnknown   Code = 7 // leadership was lost, or the majority was slow, while the request was in flight
-	CodeTimeout          Code = 8 // the broker gave up waiting; may have happened
+	CodeTimeout          Code = 8 // the broker stopped waiting; the request may have taken effect
 	CodeInvalidRequest   Code = 100
-	CodeUnsupported      Code = 101 // version or feature
+	CodeUnsupported      Code = 101 // the version or feature is not supported
 	CodeUnauthorized     Code = 102
 	CodeTopicNotFound    Code = 103
 	CodeTopicExists      Code = 104
@@ -37,21 +38,21 @@ const (
 	CodeRecordTooLarge   Code = 109
 	CodeCorruptBatch     Code = 110
 	CodeOffsetOutOfRange Code = 111
-	CodeNotFound         Code = 112 // subscription, broker or other named thing
+	CodeNotFound         Code = 112 // no such subscription, broker or other named object
 	CodeFrameTooLarge    Code = 113
 	CodeUnexpectedFrame  Code = 114
-	CodeTooManyReplicas  Code = 115 // fewer brokers than replicas asked for
-	CodeLimitExceeded    Code = 116 // topics, producers, subscriptions, streams
+	CodeTooManyReplicas  Code = 115 // more replicas were requested than there are brokers
+	CodeLimitExceeded    Code = 116 // too many topics, producers, subscriptions or streams
 	CodeInUse            Code = 117 // a subscription that has consumers cannot be moved or deleted
-	CodeForbidden        Code = 118 // the client's identity has no right to it
+	CodeForbidden        Code = 118 // the client's identity lacks permission
 	CodeProducerFenced   Code = 200 // a newer process opened the same named producer
 	CodeOutOfSequence    Code = 201 // a sequence gap: an earlier batch was not appended
-	CodeProducerUnknown  Code = 202 // the partition has forgotten this producer
+	CodeProducerUnknown  Code = 202 // the partition no longer has this producer's state
 	CodeStaleActivation  Code = 203 // another consumer is active now
 	CodeConsumerFenced   Code = 204 // another process has joined under the consumer's name (FeatureHandover)
 	CodeHeartbeatLost    Code = 300 // the client was silent for too long
 	CodeTooManyConns     Code = 301
-	CodeClosing          Code = 302 // an orderly end
+	CodeClosing          Code = 302 // the connection is being closed cleanly
 	CodeInternal         Code = 900
 	CodeCorruptLog       Code = 901
 )
@@ -122,12 +123,12 @@ func (c Code) Outcome() Outcome {
 	return Unknown
 }
 
-// Error is an error that crossed, or will cross, the wire.
+// Error is an error that is sent over the wire.
 type Error struct {
 	Code    Code
-	Message string   // for people: what was wrong, where, and what to do
-	Leader  BrokerID // with CodeNotLeader: who leads, 0 when not known
-	Epoch   Epoch    // with CodeNotLeader: the epoch of that leader
+	Message string   // a human-readable description of what went wrong and what to do
+	Leader  BrokerID // with CodeNotLeader, the current leader; 0 if unknown
+	Epoch   Epoch    // with CodeNotLeader, that leader's epoch
 }
 
 // Errorf returns an Error with a formatted message.
@@ -143,8 +144,8 @@ func (e *Error) Error() string {
 	return e.Code.String() + ": " + e.Message
 }
 
-// Is reports whether target is an *Error with the same code, so that errors.Is works with the
-// sentinels below.
+// Is reports whether target is an *Error with the same code, so that [errors.Is] works with this package's sentinel
+// errors.
 func (e *Error) Is(target error) bool {
 	t, ok := target.(*Error)
 	return ok && t.Code == e.Code

@@ -2,36 +2,38 @@ package protocol
 
 import "slices"
 
-// FeatureShares: a consumer joins a subscription once on each broker, and opens only the partitions of its share.
+// FeatureShares lets a consumer join a subscription once per broker and open only the partitions assigned to it.
 const FeatureShares = "shares"
 
 // features are the optional parts of the protocol that this release speaks; SPEC.md has the table. Whoever adds one tests that peers
 // without it go on working.
 var features = []string{FeatureMetadataChanges, FeatureRelay, FeatureShares, FeatureRest, FeatureHandover, FeatureQueues, FeatureHeartbeat}
 
-// FeatureMetadataChanges lets a client name the topics that it uses: it is told of these alone, and after a first answer of changes alone
-// (wire.MetadataSubscribe, wire.MetadataRequest).
+// FeatureMetadataChanges lets a client name the topics that it uses. It then receives metadata only for those and,
+// after the first response, only changes (wire.MetadataSubscribe, wire.MetadataRequest).
 const FeatureMetadataChanges = "metadata-changes"
 
-// FeatureRelay lets a broker pass produce and consume streams on to the leader of their partition, and requests to another broker (wire.Forward).
+// FeatureRelay lets a broker relay produce and consume streams to their partition's leader, and requests to another
+// broker (wire.Forward).
 const FeatureRelay = "relay"
 
-// FeatureRest lets a client ping every RestMillis instead of HeartbeatMillis while it consumes nothing.
+// FeatureRest lets a client ping every RestMillis instead of every HeartbeatMillis while it is not consuming.
 const FeatureRest = "rest"
 
-// FeatureHeartbeat lets a broker with many consumers ask them for fewer pings (wire.Heartbeat).
+// FeatureHeartbeat lets a broker with many consumers ask them to ping less often (wire.Heartbeat).
 const FeatureHeartbeat = "heartbeat"
 
-// FeatureHandover lets a consumer ask for more time to release a partition, and tells it when another process takes over its name.
+// FeatureHandover lets a consumer request more time to release a partition, and notifies it when another process takes
+// over its name.
 const FeatureHandover = "handover"
 
-// FeatureQueues lets workers share the messages of a subscription, one by one (wire.WorkOpen).
+// FeatureQueues lets workers share the individual messages of a subscription (wire.WorkOpen).
 const FeatureQueues = "queues"
 
-// Features returns the names of the optional parts of the protocol that this release speaks, for Hello.
+// Features returns the names of the optional protocol features that this release supports, for use in Hello.
 func Features() []string { return slices.Clone(features) }
 
-// SharedFeatures returns those of a peer's features that this release speaks, too: both use them from then on.
+// SharedFeatures returns the peer's features that this release also supports. Both sides use them from then on.
 func SharedFeatures(named []string) []string {
 	shared := Features()
 	return slices.DeleteFunc(shared, func(f string) bool { return !slices.Contains(named, f) })

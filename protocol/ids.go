@@ -11,8 +11,8 @@ import (
 // version: a peer that speaks another major version fails in the TLS handshake.
 const ALPN = "trunkline/1"
 
-// Versions of the messages inside ALPN trunkline/1. A client sends the range it speaks in Hello and
-// the broker answers with the version both will use.
+// The message versions within ALPN trunkline/1. A client sends the range that it supports in Hello, and the broker
+// responds with the version that both will use.
 const (
 	MinVersion uint16 = 1
 	MaxVersion uint16 = 1
@@ -22,14 +22,14 @@ const (
 // changes during the life of the broker's data directory.
 type BrokerID uint64
 
-// BrokerState says what may be placed on a broker. 0 means that it is not known.
+// BrokerState determines what may be placed on a broker. Zero means unknown.
 type BrokerState uint8
 
-// The states of a broker. Never renumber.
+// The states of a broker. The values must never change.
 const (
-	BrokerActive  BrokerState = 1 // leads and gets replicas
-	BrokerDrained BrokerState = 2 // leads nothing and gets nothing new: for upgrades and repairs
-	BrokerLeaving BrokerState = 3 // its replicas are moved away, then it is retired for good
+	BrokerActive  BrokerState = 1 // leads partitions and receives replicas
+	BrokerDrained BrokerState = 2 // leads nothing and receives no new replicas; used for upgrades and repairs
+	BrokerLeaving BrokerState = 3 // its replicas are moved away, and it is then permanently retired
 )
 
 // Known reports whether s is one of the states above.
@@ -73,8 +73,8 @@ type Offset uint64
 // 0 means that no leader has served yet.
 type Epoch uint64
 
-// ProducerID identifies a producer. Named producers get theirs from the metadata shard and have
-// NamedProducerBit set; anonymous ones draw 63 random bits.
+// ProducerID identifies a producer. A named producer's ID is assigned by the metadata shard and has NamedProducerBit
+// set. An anonymous producer's ID is 63 random bits.
 type ProducerID uint64
 
 // NamedProducerBit is set in the ID of every named producer.
@@ -84,13 +84,13 @@ const NamedProducerBit ProducerID = 1 << 63
 // IDs of names from 1 on and never comes that far.
 const internalProducerBit ProducerID = 1 << 62
 
-// InternalProducer returns the ID of a producer inside the brokers, which follows from its name. No client is ever given it.
+// InternalProducer derives the ID of a broker-internal producer from its name. No client is ever assigned such an ID.
 func InternalProducer(name string) ProducerID {
 	sum := sha256.Sum256([]byte(name))
 	return NamedProducerBit | internalProducerBit | ProducerID(binary.BigEndian.Uint64(sum[:])>>2)
 }
 
-// Internal reports whether id belongs to a producer inside the brokers.
+// Internal reports whether id belongs to a broker-internal producer.
 func (id ProducerID) Internal() bool { return id.Named() && id&internalProducerBit != 0 }
 
 // Named reports whether id belongs to a named producer.
@@ -99,16 +99,16 @@ func (id ProducerID) Named() bool { return id&NamedProducerBit != 0 }
 // String returns the ID in hexadecimal.
 func (id ProducerID) String() string { return fmt.Sprintf("%016x", uint64(id)) }
 
-// ProducerEpoch counts the openings of a named producer. A higher epoch fences all lower ones.
+// ProducerEpoch counts how many times a named producer has been opened. A higher epoch fences all lower ones.
 type ProducerEpoch uint32
 
-// Sequence numbers the records of one producer on one partition, dense from 0.
+// Sequence numbers the records of one producer on one partition, consecutively from 0.
 type Sequence uint64
 
-// Activation numbers the turns of consumers on one partition of one subscription. It grows by one
-// each time another consumer becomes the active one; an acknowledgement of an older one is refused.
+// Activation numbers the assignments of one partition within one subscription. It increases by one each time a consumer
+// becomes the active one, and acknowledgements for an older activation are rejected.
 type Activation uint64
 
-// Lease numbers the hand-outs of messages on one partition of a shared subscription. What a worker says of a message counts only under the
-// lease by which it has it. 0: nobody has it.
+// Lease numbers the deliveries on one partition of a shared subscription. A worker's verdict on a message is valid only
+// under the lease with which it received the message. Zero means that no worker holds it.
 type Lease uint64

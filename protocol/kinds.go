@@ -2,53 +2,53 @@ package protocol
 
 import "fmt"
 
-// Kind says what a frame carries. The zero value is invalid.
+// Kind identifies the contents of a frame. The zero value is invalid.
 type Kind uint8
 
-// The frame kinds. Frames 1 to 31 belong to every stream or the control stream, 32 to 63 to produce
-// streams, 64 to 95 to consume streams, 96 to 127 to request streams.
+// The frame kinds. Kinds 1 to 31 belong to all streams or to the control stream, 32 to 63 to produce streams, 64 to 95
+// to consume streams, and 96 to 127 to request streams. Each comment begins with the sender.
 const (
-	KindError Kind = 1 // either way; ends the stream it is on (wire.Error)
+	KindError Kind = 1 // either side: ends the stream (wire.Error)
 
-	KindHello             Kind = 2 // client, first frame of the control stream
+	KindHello             Kind = 2 // client: first frame of the control stream
 	KindHelloOK           Kind = 3
-	KindPing              Kind = 4 // either way, answered by Pong with the same bytes
+	KindPing              Kind = 4 // either side: answered by a Pong with the same bytes
 	KindPong              Kind = 5
 	KindMetadataSubscribe Kind = 6
-	KindMetadata          Kind = 7  // broker, a whole image, after each change
-	KindLeaderChange      Kind = 8  // broker, at once, between images
-	KindGoAway            Kind = 9  // broker, before it leaves
-	KindMetadataChange    Kind = 10 // broker, instead of further images (FeatureMetadataChanges)
-	KindHeartbeat         Kind = 11 // broker, before a pong (FeatureHeartbeat)
+	KindMetadata          Kind = 7  // broker: a full metadata image, after each change
+	KindLeaderChange      Kind = 8  // broker: sent immediately, between images
+	KindGoAway            Kind = 9  // broker: it is about to shut down
+	KindMetadataChange    Kind = 10 // broker: replaces further images (FeatureMetadataChanges)
+	KindHeartbeat         Kind = 11 // broker: precedes a Pong (FeatureHeartbeat)
 
-	KindProduceOpen   Kind = 32 // client, first frame of a produce stream
+	KindProduceOpen   Kind = 32 // client: first frame of a produce stream
 	KindProduceOpenOK Kind = 33
-	KindProduce       Kind = 34 // client; the body is one record batch
+	KindProduce       Kind = 34 // client: one record batch
 	KindProduceAck    Kind = 35
 
-	KindConsumeOpen   Kind = 64 // client, first frame of a consume stream
+	KindConsumeOpen   Kind = 64 // client: first frame of a consume stream
 	KindConsumeOpenOK Kind = 65
-	KindActivate      Kind = 66 // broker: you are the active consumer
-	KindDeliver       Kind = 67 // broker; fixed header, then whole record batches
-	KindCredit        Kind = 68 // client: so many more bytes may be sent
+	KindActivate      Kind = 66 // broker: this consumer is now the active one
+	KindDeliver       Kind = 67 // broker: a fixed header, then whole record batches
+	KindCredit        Kind = 68 // client: the broker may send this many more bytes
 	KindAck           Kind = 69 // client: everything below this offset is done
 	KindAckOK         Kind = 70 // broker: that acknowledgement is committed
-	KindRevoke        Kind = 71 // broker: finish and release within the grace
-	KindRelease       Kind = 72 // client: finished
+	KindRevoke        Kind = 71 // broker: finish and release within the grace period
+	KindRelease       Kind = 72 // client: the partition is released
 	KindDeactivated   Kind = 73 // broker: another consumer may be active now
-	KindGap           Kind = 74 // broker: records below this offset are gone by retention
-	KindJoin          Kind = 75 // client, first frame of a membership stream
-	KindShare         Kind = 76 // broker: partitions that the member shall open
+	KindGap           Kind = 74 // broker: retention has removed the records below this offset
+	KindJoin          Kind = 75 // client: first frame of a membership stream
+	KindShare         Kind = 76 // broker: the partitions that the member should open
 	KindExtend        Kind = 77 // client: more time is needed for a Release (FeatureHandover)
-	KindWorkOpen      Kind = 78 // client, first frame of a work stream (FeatureQueues, as all below)
+	KindWorkOpen      Kind = 78 // client: first frame of a work stream (this and the next three need FeatureQueues)
 	KindWorkOpenOK    Kind = 79
-	KindJobs          Kind = 80 // broker: messages to work on
-	KindSettle        Kind = 81 // client: what became of them
-	KindSettled       Kind = 82 // broker: that is committed
+	KindJobs          Kind = 80 // broker: messages to process
+	KindSettle        Kind = 81 // client: verdicts on messages
+	KindSettled       Kind = 82 // broker: the verdicts are committed
 
-	KindRequest  Kind = 96 // client, first and only frame of a request stream
+	KindRequest  Kind = 96 // client: the only frame of a request stream
 	KindResponse Kind = 97
-	KindForward  Kind = 98 // client, in place of a request: one for another broker (FeatureRelay)
+	KindForward  Kind = 98 // client: a request for another broker (FeatureRelay)
 )
 
 // MaxBody returns the largest body in bytes a frame of this kind may have, or 0 for a kind that does

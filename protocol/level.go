@@ -2,23 +2,24 @@ package protocol
 
 import "fmt"
 
-// Level is a step of what the brokers of a cluster write and say to each other: formats on disk, commands in the metadata, behaviours
-// that all must share. The cluster has one level, which only grows; a broker understands a range of them. 0 means that none was stated,
-// as by brokers of before there were levels.
+// Level is a version of everything that the brokers of a cluster write and exchange: disk formats, metadata commands
+// and shared behaviour. A cluster has one level, which only increases, and each broker supports a range of levels. Zero
+// means that no level was stated, as by a broker that predates levels.
 type Level uint8
 
-// FirstLevel is what every broker understands that states none.
+// FirstLevel is the level supported by a broker that states none.
 const FirstLevel Level = 1
 
 // AccessLevel is the first level at which a cluster can have identities and access control.
 const AccessLevel Level = 6
 
-// Levels is the range of levels that a broker understands. The zero value is what a broker means that states none: FirstLevel alone.
+// Levels is the range of levels that a broker supports. The zero value, from a broker that states none, means
+// FirstLevel only.
 type Levels struct {
 	Lowest, Highest Level
 }
 
-// Stated returns the range itself, or that of a broker that states none.
+// Stated returns the range, or FirstLevel only if it is the zero value.
 func (l Levels) Stated() Levels {
 	if l == (Levels{}) {
 		return Levels{FirstLevel, FirstLevel}
@@ -26,7 +27,7 @@ func (l Levels) Stated() Levels {
 	return l
 }
 
-// Has reports whether the range holds a level.
+// Has reports whether the range includes a level.
 func (l Levels) Has(level Level) bool {
 	l = l.Stated()
 	return l.Lowest <= level && level <= l.Highest

@@ -2,25 +2,25 @@ package protocol
 
 import "time"
 
-// Limits that are part of the protocol. A broker may be configured with lower ones, never with higher
-// ones, and tells them in HelloOK.
+// Limits that are part of the protocol. A broker may be configured with lower limits but never higher ones, and
+// announces them in HelloOK.
 const (
 	// MaxControlBytes bounds the body of every opening, request and error frame.
 	MaxControlBytes = 64 << 10
 	// MaxSmallBytes bounds the body of the fixed-purpose small frames.
 	MaxSmallBytes = 1 << 10
-	// MaxPingBytes bounds a ping; MinPingBytes makes its packet long enough (more than 42 bytes) to
-	// draw a stateless reset from a broker that restarted and no longer knows the connection.
+	// MaxPingBytes limits the size of a ping. MinPingBytes makes its packet long enough (more than 42 bytes) to trigger
+	// a stateless reset from a broker that has restarted and no longer knows the connection.
 	MaxPingBytes = 256
 	MinPingBytes = 32
-	// RestMillis is how often a client pings that consumes nothing and waits for no answer (FeatureRest). Routers forget an address that is
-	// silent for half a minute.
+	// RestMillis is the ping interval of a client that is neither consuming nor waiting for a response (FeatureRest).
+	// Routers drop the mapping of an address that is silent for half a minute.
 	RestMillis = 25_000
 	// MaxMetadataBytes bounds a metadata image and the response to a request.
 	MaxMetadataBytes = 16 << 20
 	// MaxBatchBytesLimit is the hard bound of one record batch, header included.
 	MaxBatchBytesLimit = 16 << 20
-	// DefaultMaxBatchBytes and DefaultMaxRecordBytes are what a broker accepts unless configured.
+	// DefaultMaxBatchBytes and DefaultMaxRecordBytes are a broker's default limits.
 	DefaultMaxBatchBytes  = 4 << 20
 	DefaultMaxRecordBytes = 1 << 20
 	// MaxBatchRecords bounds the records of one batch.
@@ -29,12 +29,12 @@ const (
 	MaxRecordHeaders = 256
 	// DeliverHeaderSize is the fixed part of a deliver frame: activation and next offset.
 	DeliverHeaderSize = 16
-	// MaxDeliverBytes bounds the batches of one deliver frame: one batch of the greatest size always fits.
+	// MaxDeliverBytes bounds the batches in one deliver frame. A single batch of the maximum size always fits.
 	MaxDeliverBytes = MaxBatchBytesLimit
-	// MaxJobsHeader bounds what a jobs frame has beside its batch.
+	// MaxJobsHeader bounds the part of a jobs frame that is not its batch.
 	MaxJobsHeader = 1 << 20
-	// MaxInFlightBatches is how many batches a producer may have unacknowledged on one partition. The
-	// partition remembers at least as many, so that every repeat is recognised.
+	// MaxInFlightBatches is how many unacknowledged batches a producer may have on one partition. The partition
+	// remembers at least that many, so it recognises every duplicate.
 	MaxInFlightBatches = 64
 	// MaxNameBytes bounds names of topics, subscriptions, producers and consumers.
 	MaxNameBytes = 249
@@ -43,7 +43,7 @@ const (
 	MaxReplicas   = 7
 )
 
-// MaxExtension bounds how long one Extend of a consumer keeps a partition. Another one may follow.
+// MaxExtension bounds how long one Extend lets a consumer keep a partition. The consumer may send another.
 const MaxExtension = time.Minute
 
 // ValidName reports whether s may name a topic, subscription, producer or consumer: 1 to MaxNameBytes bytes of

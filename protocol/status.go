@@ -1,6 +1,7 @@
 package protocol
 
-// Problem is a kind of trouble with a subscription that a broker reports in its status. The values are part of the wire protocol.
+// Problem is a kind of subscription problem that a broker reports in its status. The values are part of the wire
+// protocol.
 type Problem string
 
 const (

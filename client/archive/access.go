@@ -12,10 +12,10 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// AccessBackup is who may do what, as far as the client that took the backup may know it.
+// AccessBackup is the access control configuration, as far as it was visible to the client that took the backup.
 type AccessBackup struct {
-	On         bool             `json:"on"`         // access control was on
-	Identities []IdentityBackup `json:"identities"` // by name
+	On         bool             `json:"on"`         // access control was enabled
+	Identities []IdentityBackup `json:"identities"` // sorted by name
 }
 
 // IdentityBackup is a client.Identity in a backup.
@@ -28,7 +28,8 @@ type IdentityBackup struct {
 	Quota       QuotaBackup        `json:"quota,omitzero"`
 }
 
-// CredentialBackup is a client.Credential in a backup. Of a token there is only its name: no client is told more.
+// CredentialBackup is a [client.Credential] in a backup. For a token it holds only the name, because clients cannot
+// read tokens.
 type CredentialBackup struct {
 	Name    string         `json:"name"`
 	Proof   protocol.Proof `json:"proof"`
@@ -55,14 +56,14 @@ type QuotaBackup struct {
 	StoredBytes      uint64 `json:"stored_bytes,omitempty"`
 }
 
-// RestoredAccess says what became of the identities of a backup, by name.
+// RestoredAccess lists, by name, what happened to the identities in a backup.
 type RestoredAccess struct {
 	Created []string
-	Present []string // the cluster has them, and they stay as they are
-	Fewer   []string // of those, the ones that lack a rule of the backup
-	Tokens  []string // of all these, the ones that had a token which would still be valid, and have none now
-	Taken   []string // of those created, the ones without a certificate or claim of the backup, since another identity has it now
-	Owned   []string // not created: only their tenants can make identities that share a tenant's quota
+	Present []string // already in the cluster, and left unchanged
+	Fewer   []string // present, but lacking a rule from the backup
+	Tokens  []string // had a token that would still be valid, and now have none
+	Taken   []string // created without a certificate or claim that another identity now has
+	Owned   []string // not created, because only a tenant can create identities that share its quota
 }
 
 // takeAccess returns nil of a cluster that has no access control to speak of. The identities of the cluster itself are left out.

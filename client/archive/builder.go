@@ -16,15 +16,16 @@ import (
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
-// Builder writes an export from batches that do not come from a cluster, one partition at a time. After each partition the export is
-// complete and can be verified and imported.
+// Builder writes an export from batches that do not come from a cluster, one partition at a time. After each partition
+// the export is complete and can be verified and imported.
 type Builder struct {
 	dir      string
 	Manifest *Manifest
 }
 
-// NewBuilder begins an export of a topic in dir. If dir holds a complete export of the same topic, the builder adds to that one and
-// keeps its shape; any other export there is ErrOtherExport or ErrIncomplete. An empty name of a cluster fits any.
+// NewBuilder starts an export of a topic in dir. If dir holds a complete export of the same topic, the builder adds to
+// it and keeps its shape. Any other export there results in [ErrOtherExport] or [ErrIncomplete]. An empty cluster name
+// matches any cluster.
 func NewBuilder(dir, cluster string, topic Shape) (*Builder, error) {
 	m, err := Verify(dir)
 	switch {
@@ -48,15 +49,15 @@ func (b *Builder) Has(p protocol.Partition) bool {
 	return slices.ContainsFunc(b.Manifest.Partitions, func(have Partition) bool { return have.Partition == p })
 }
 
-// Extent is what the source of a partition knows of it once all batches are read.
+// Extent describes a partition's range, as known to its source after all batches have been read.
 type Extent struct {
-	Start, End protocol.Offset // offsets in between that no batch had become gaps
+	Start, End protocol.Offset // offsets in this range that no batch covers become gaps
 	Cursors    map[string]protocol.Offset
 	Salvaged   *Salvage
 }
 
-// Add writes a partition that the export does not hold yet. read passes add the batches by rising offset. A partition beyond the
-// topic's shape widens the shape.
+// Add writes a partition that the export does not contain yet. The read function must pass the batches to add in offset
+// order. A partition number beyond the topic's shape extends the shape.
 func (b *Builder) Add(p protocol.Partition, read func(add func(*batch.Header, []byte) error) (Extent, error)) (*Partition, error) {
 	m, path := b.Manifest, filepath.Join(b.dir, fileName(p))
 	if b.Has(p) {
@@ -93,7 +94,7 @@ func (b *Builder) Add(p protocol.Partition, read func(add func(*batch.Header, []
 	return &part, writeSealed(filepath.Join(b.dir, manifestFile), topicFormat, m)
 }
 
-// Losses returns a line for each loss of a partition that was salvaged from a directory.
+// Losses returns one line for each loss in a partition that was salvaged from a directory.
 func (p *Partition) Losses() string {
 	var text strings.Builder
 	for _, g := range p.Gaps {

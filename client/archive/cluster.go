@@ -11,22 +11,23 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// ClusterBackup is what of a cluster's metadata clients can see.
+// ClusterBackup is the part of a cluster's metadata that is visible to clients.
 type ClusterBackup struct {
 	Cluster string        `json:"cluster"`
 	Taken   time.Time     `json:"taken"`
-	Topics  []TopicBackup `json:"topics"`           // by name
-	Brokers []Broker      `json:"brokers"`          // for people: they are not restored
-	Access  *AccessBackup `json:"access,omitempty"` // nil: the cluster had no identities, and access control was off
+	Topics  []TopicBackup `json:"topics"`           // sorted by name
+	Brokers []Broker      `json:"brokers"`          // informational; brokers are not restored
+	Access  *AccessBackup `json:"access,omitempty"` // nil if there were no identities and access control was disabled
 }
 
-// TopicBackup is a topic and where its subscriptions were: Import restores cursors, with the records, and takes from here what an export lacks.
+// TopicBackup is a topic with the cursors of its subscriptions. [Import] restores cursors together with the records,
+// and takes any that an export lacks from here.
 type TopicBackup struct {
 	Shape
 	Subscriptions []Cursor `json:"subscriptions,omitempty"`
 }
 
-// Broker is a broker as the cluster knew it.
+// Broker describes a broker at the time of the backup.
 type Broker struct {
 	ID     protocol.BrokerID `json:"id"`
 	Listen string            `json:"listen"`
@@ -34,8 +35,8 @@ type Broker struct {
 	State  string            `json:"state"`
 }
 
-// BackupCluster writes the metadata of the cluster to a file, which appears whole or not at all and replaces what was there. It
-// fails if a leader does not answer within half a minute, since the cursors would not be whole.
+// BackupCluster writes the cluster's metadata to a file, atomically replacing any existing one. It fails if a leader
+// does not respond within 30 seconds, because the cursors would be incomplete.
 func BackupCluster(ctx context.Context, c *client.Client, file string) (*ClusterBackup, error) {
 	b, err := insist(ctx, func(ctx context.Context) (*ClusterBackup, error) { return takeBackup(ctx, c) })
 	if err == nil {
@@ -80,30 +81,31 @@ func takeBackup(ctx context.Context, c *client.Client) (*ClusterBackup, error) {
 	return b, nil
 }
 
-// Restored says what RestoreCluster did.
+// Restored is the result of [RestoreCluster].
 type Restored struct {
-	Created []string // topics
-	Present []string // topics that were there in the same shape
+	Created []string // topics that were created
+	Present []string // topics that already existed with the same shape
 
-	Backup *AccessBackup   // what the backup has of access control; nil: nothing
-	Access *RestoredAccess // nil without RestoreOptions.Access, or if there is nothing
+	Backup *AccessBackup   // the backup's access control configuration, if any
+	Access *RestoredAccess // nil unless RestoreOptions.Access is set and there was something to restore
 }
 
-// RestoreCluster creates the topics of a backup that the cluster does not have, empty. Before it creates the first one it refuses,
-// with ErrShape, a backup that has a topic of which the cluster has another shape. If it is interrupted, run it again.
+// RestoreCluster creates, without records, the topics in a backup that the cluster lacks. Before it creates any, it
+// fails with [ErrShape] if one of the backup's topics exists with a different shape. If it is interrupted, run it
+// again.
 func RestoreCluster(ctx context.Context, c *client.Client, file string) (*Restored, error) {
 	return RestoreClusterWith(ctx, c, file, RestoreOptions{})
 }
 
-// RestoreOptions say what is to be different from the backup.
+// RestoreOptions controls how a backup is restored.
 type RestoreOptions struct {
-	Replicas int // of every topic, for a cluster with fewer brokers; 0: as they were
-	// Access creates the identities that the cluster does not have, with their rules, quotas, certificates and claims. It is a choice because
-	// those that were deleted since the backup get their rights back.
+	Replicas int // replication factor of every topic, for a smaller cluster; 0 keeps the original
+	// Access creates the identities that the cluster lacks, with their rules, quotas, certificates and claims. It is
+	// optional because identities deleted since the backup would regain their permissions.
 	Access bool
 }
 
-// RestoreClusterWith is RestoreCluster with options.
+// RestoreClusterWith is like [RestoreCluster] but takes options.
 func RestoreClusterWith(ctx context.Context, c *client.Client, file string, o RestoreOptions) (*Restored, error) {
 	var b ClusterBackup
 	err := readSealed(file, clusterFormat, &b)

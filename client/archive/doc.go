@@ -1,37 +1,42 @@
-// Package archive copies topics into directories and back, and the metadata of a cluster into a file and back. It is what
-// `trunkline topic export`, `import` and `verify` and `trunkline cluster backup` and `restore` do.
+// Package archive exports topics to directories and imports them again, and backs up and restores a cluster's metadata.
+// It implements `trunkline topic export`, `import` and `verify`, and `trunkline cluster backup` and `restore`.
 //
-// # What an export holds
+// # Contents of an export
 //
-// Of each partition the batches from the oldest record to an end, as every replica stores them (package protocol/batch), the
-// producer's checksum included. The ends are fixed when the export begins and written down in plan.json:
+// For each partition, an export holds the batches from the oldest record to an end offset, exactly as every replica
+// stores them (see package protocol/batch), including the producer's checksum. The end offsets are fixed when the
+// export begins and are recorded in plan.json.
 //
-//   - Every record that was acknowledged before the export began is in it, except what retention had removed.
-//   - No record that was published after the ends were read is in it. Between the two moments, which are one round of requests
-//     apart, there is no order across partitions: Trunkline has no transactions, and a record may be in the export without one
-//     of another partition that was acknowledged before it, if both were published in that moment.
-//   - Within a partition nothing is missing but what retention removed while the export ran. That is listed, with offsets.
-//   - Cursors of subscriptions are read before the ends, so that no cursor is ahead of the records.
+//   - Every record acknowledged before the export began is included, unless retention had removed it.
+//   - No record published after the end offsets were read is included. These two moments are one round of requests
+//     apart. Trunkline has no transactions, so between them there is no order across partitions: the export may include
+//     a record but omit one in another partition that was acknowledged earlier.
+//   - Within a partition, only records that retention removed during the export can be missing. Their offsets are
+//     listed.
+//   - The cursors of subscriptions are read before the end offsets, so no cursor is ahead of the records.
 //
-// # When a majority is gone for good
+// # Salvaging a partition
 //
-// A partition that lost the majority of its replicas has no leader and never will have one again. ExportOptions.Salvage copies such
-// a partition from the replica that has most, among those of the brokers that answer; it waits for those that are
-// starting. The manifest says from which, and how far it went. What a replica has applied is committed, so nothing in the copy was
-// not. Missing is what the lost replicas acknowledged and the survivor had not applied: usually the last moments, but there is no
-// bound, if it was behind. The cursors come from the same replica. What it did not know, or a broker of an older release did not tell,
-// ImportOptions.Cursors takes from a backup of the cluster. docs/decisions.md, 13, says why this is the
-// way, docs/backup.md what to do.
+// A partition that has permanently lost a majority of its replicas never has a leader again. ExportOptions.Salvage
+// copies such a partition from the most complete replica among the brokers that respond, and waits for replicas that
+// are starting. The manifest records which replica was used and how far it went. A replica applies only committed
+// records, so everything in the copy was committed. Records that the lost replicas acknowledged but the survivor had
+// not applied are missing. These are usually only the most recent ones, but there is no bound if the survivor was
+// behind.
 //
-// # What lies in the directory
+// The cursors come from the same replica. ImportOptions.Cursors can take from a cluster backup any that the replica
+// lacked or an older broker did not report. docs/decisions.md explains this design, and docs/backup.md describes the
+// procedure.
+//
+// # Directory layout
 //
 //	plan.json                what is to be exported; written first, removed last
 //	partition-00000.batches  one file for each partition, grows chunk by chunk
 //	manifest.json            the plan, and of each file its size, SHA-256, counts and gaps; written last
 //
-// The JSON files appear whole or not at all (written aside, fsynced, renamed) and hold the SHA-256 of their content. With a
-// manifest.json the export is complete: each file was fsynced and then read again, and what the manifest says is what was read.
-// A partition's file, all numbers big-endian:
+// The JSON files are written atomically (to a temporary file that is fsynced and renamed) and include the SHA-256 hash
+// of their content. An export is complete once it has a manifest.json: every file has been fsynced and read back, and
+// the manifest describes what was read. A partition file has the following format, with all numbers big-endian:
 //
 //	    0       1       2       3       4       5       6       7
 //	   +-------+-------+-------+-------+-------+-------+-------+-------+
@@ -52,41 +57,43 @@
 //	24 | CRC32C of the stored bytes    | CRC32C of [0:28)              |
 //	   +-------+-------+-------+-------+-------+-------+-------+-------+
 //
-// packed is 0 (the stored bytes are the batches, one behind the other) or 1 (they are one zstd frame of them). The offsets
-// in a chunk are dense. A chunk that begins above the end of the one before it stands behind a gap; none begins below.
+// The packed field is 0 if the stored bytes are the concatenated batches, or 1 if they are a single zstd frame of them.
+// The offsets in a chunk are consecutive. A chunk that starts above the end of the previous one follows a gap, and no
+// chunk starts below it.
 //
-// # Interrupted and repeated
+// # Interruptions and retries
 //
-// Export may be killed at any moment and run again on the same directory: it keeps every whole chunk, cuts off what follows the
-// last one, and goes on there, up to the ends in plan.json. On a complete export it does nothing.
+// [Export] may be killed at any moment and run again on the same directory. It keeps every complete chunk, truncates
+// what follows the last one, and continues up to the end offsets in plan.json. It does nothing if the export is
+// complete.
 //
-// Import checks every byte of the export before it writes the first record. It publishes with one named producer, whose name is
-// made of the export's and the topic's IDs. Record n of a partition's file has the sequence n there, so the partition itself
-// says how far an earlier import got and refuses to take a record twice: interrupted and repeated, or run by two at the same
-// time (the later one fences the earlier), each record is in the topic once. An import that is repeated when it is complete
-// writes nothing. The imported records have new offsets, append times and producers; key, value, headers, timestamp, partition
-// and order are kept.
+// [Import] verifies every byte of the export before it writes the first record. It publishes with one named producer,
+// whose name is derived from the IDs of the export and the topic. Record n of a partition file has sequence number n,
+// so the partition knows how far an earlier import got and rejects duplicates. Each record therefore appears in the
+// topic exactly once, even if the import is interrupted and repeated or two run at once (the later one fences the
+// earlier). Repeating a completed import writes nothing. Imported records keep their key, value, headers, timestamp,
+// partition and order, but get new offsets, append times and producers.
 //
-// # Failures
+// # Errors
 //
-//	a byte of the export is wrong     *DamageError with file and byte; nothing is imported
-//	no manifest.json                  ErrIncomplete; run the export again
-//	the directory holds another       ErrOtherExport
-//	the topic has another shape       ErrShape
-//	the topic was recreated           ErrTopicChanged: the rest of the export cannot be had any more
-//	a partition without a leader      the call waits until its context ends
-//	more cursors than fit             ErrTooLarge; a backup that was there stays
-//	a record above the new limits     *client.PublishError with record_too_large; what is before it stays
+//	the export is corrupt                   *DamageError with the file and offset; nothing is imported
+//	manifest.json is missing                ErrIncomplete; run the export again
+//	the directory holds another export      ErrOtherExport
+//	the topic has a different shape         ErrShape
+//	the topic was re-created                ErrTopicChanged; the export can no longer be finished
+//	a partition has no leader               the call waits until its context is done
+//	there are too many cursors              ErrTooLarge; an existing backup is kept
+//	a record exceeds the target's limits    *client.PublishError with record_too_large; earlier records remain
 //
-// # Bounds
+// # Limits
 //
-//	a chunk                     1 MiB of batches, or one batch of up to protocol.MaxBatchBytesLimit
-//	memory of an export         for each partition under way: the reader's credit and twice a chunk
-//	memory of an import         for each partition under way: a chunk, the producer's buffer and what that keeps of older chunks
-//	partitions at a time        parallel, 4
-//	bytes a second              BytesPerSecond, of batches; without it as fast as it goes
-//	a JSON file                 512 MiB, about seven million cursors; several times as much memory while it is read or written
+//	chunk size               1 MiB of batches, or one batch of up to protocol.MaxBatchBytesLimit
+//	memory for an export     per active partition, the reader's credit and two chunks
+//	memory for an import     per active partition, a chunk, the producer's buffer and the chunks that it references
+//	concurrent partitions    4
+//	throughput               BytesPerSecond, measured in batch bytes; unlimited by default
+//	JSON file size           512 MiB, about seven million cursors; processing it takes several times as much memory
 //
-// All functions may be called from any goroutine. Two exports into one directory at the same time are not noticed when they
-// begin; the one that reads the file of the other when it is done fails with a *DamageError or ErrIncomplete.
+// All functions are safe for concurrent use. Two concurrent exports to one directory are not detected when they begin.
+// The one that finishes by reading the other's file fails with a [*DamageError] or [ErrIncomplete].
 package archive

@@ -5,27 +5,27 @@ import (
 	"fmt"
 )
 
-// Errors for errors.Is.
+// Errors to test for with [errors.Is].
 var (
-	// ErrIncomplete: the export was not finished.
+	// ErrIncomplete means that the export was not finished.
 	ErrIncomplete = errors.New("the export is not complete: run the same export again to finish it")
-	// ErrOtherExport: the directory holds an export of something else.
+	// ErrOtherExport means that the directory holds a different export.
 	ErrOtherExport = errors.New("the directory holds another export")
-	// ErrShape: a topic of the name exists with other partitions, replicas or settings.
+	// ErrShape means that the topic exists with different partitions, replicas or settings.
 	ErrShape = errors.New("a topic of this name exists and is different")
-	// ErrSource: an import would put the records beside themselves.
+	// ErrSource means that an import would write the records into the topic that they were exported from.
 	ErrSource = errors.New("this is the topic that was exported, and it still holds the records: import them into another one (--topic)")
-	// ErrTooLarge: a JSON file is above the bound of the package comment. Cursors are what makes one large; an export of some of the
-	// partitions has theirs only.
+	// ErrTooLarge means that a JSON file exceeds the limit given in the package documentation. Cursors are what makes a
+	// file large, and an export of some partitions contains only their cursors.
 	ErrTooLarge = errors.New("too many cursors for one file (topic export --partitions takes fewer)")
-	// ErrTopicChanged: the topic is not the one that the export began with.
+	// ErrTopicChanged means that the topic is not the one with which the export began.
 	ErrTopicChanged = errors.New("the topic was deleted and created again since the export began")
 )
 
-// DamageError says where a file is not what was written.
+// DamageError reports where a file is corrupt.
 type DamageError struct {
 	File string
-	Byte int64 // where what is damaged begins, counted from the start of the file
+	Byte int64 // offset in the file at which the damage begins
 	Err  error // what is wrong there
 }
 
@@ -34,5 +34,5 @@ func (e *DamageError) Error() string {
 	return fmt.Sprintf("%s is damaged at byte %d: %v", e.File, e.Byte, e.Err)
 }
 
-// Unwrap returns what is wrong.
+// Unwrap returns the underlying error.
 func (e *DamageError) Unwrap() error { return e.Err }

@@ -20,18 +20,18 @@ import (
 // parallel is how many partitions are copied at a time.
 const parallel = 4
 
-// ExportOptions changes how Export works. An export that is continued keeps the partitions and ends of its first run.
+// ExportOptions configures [Export]. A resumed export keeps the partitions and end offsets of its first run.
 type ExportOptions struct {
-	Partitions     []protocol.Partition                   // nil: all
-	Until          map[protocol.Partition]protocol.Offset // partitions that are to end before what is there now
-	Pack           bool                                   // chunks with zstd
-	Salvage        bool                                   // partitions without a leader: what the best replica that answers has
-	Replica        protocol.BrokerID                      // only what this broker's metadata and replicas have; 0: what the leaders have
-	BytesPerSecond int                                    // of batches, all partitions together; 0: no bound
+	Partitions     []protocol.Partition                   // nil means all
+	Until          map[protocol.Partition]protocol.Offset // end offsets for partitions that should stop early
+	Pack           bool                                   // compress chunks with zstd
+	Salvage        bool                                   // copy leaderless partitions from the best reachable replica
+	Replica        protocol.BrokerID                      // use only this broker's metadata and replicas; 0 uses the leaders
+	BytesPerSecond int                                    // rate limit for the batches of all partitions; 0 means none
 }
 
-// Export copies the records of a topic into dir, or finishes an export that was interrupted there, and returns its manifest. See the
-// package comment for what it holds and how it fails. It waits for partitions without a leader until ctx ends.
+// Export copies a topic's records into dir, or resumes an interrupted export there, and returns the manifest. It waits
+// for partitions without a leader until ctx is done. The package documentation describes the contents and the errors.
 func Export(ctx context.Context, c *client.Client, topic, dir string, o ExportOptions) (*Manifest, error) {
 	m, err := export(ctx, c, topic, dir, o)
 	if err != nil {

@@ -19,16 +19,19 @@ import (
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
-// ImportOptions changes how Import works.
+// ImportOptions configures [Import].
 type ImportOptions struct {
-	Topic          string             // "": the name it had
-	Replicas       int                // of a topic that is created; 0: as many as it had
-	Compression    client.Compression // of the batches that are written
-	BytesPerSecond int                // of batches as the export holds them, all partitions together; 0: no bound
-	Subscriptions  bool               // create the subscriptions, behind the records that they had acknowledged
-	Cursors        string             // file of BackupCluster that has cursors which the export lacks; "": none
-	Warnings       io.Writer          // gets a line for each warning: other records in the topic, a policy's author, renamed headers; may be nil
-	// AllowRenamedHeaders imports even if brokers will rename headers that name topics on which the importer lacks the right.
+	Topic          string             // defaults to the original name
+	Replicas       int                // replication factor if the topic is created; 0 keeps the original
+	Compression    client.Compression // compression of the published batches
+	BytesPerSecond int                // rate limit for the exported batches of all partitions; 0 means none
+	Subscriptions  bool               // also create the subscriptions, after their acknowledged records
+	Cursors        string             // optional BackupCluster file that supplies cursors the export lacks
+	// Warnings, if non-nil, receives one line for each warning about other records in the topic, a policy's author, or
+	// renamed headers.
+	Warnings io.Writer
+	// AllowRenamedHeaders lets the import proceed even if brokers will rename headers that name topics for which the
+	// importer lacks permission.
 	AllowRenamedHeaders bool
 }
 
@@ -38,22 +41,22 @@ func (o *ImportOptions) warn(format string, args ...any) {
 	}
 }
 
-// Imported says what an import did.
+// Imported is the result of [Import].
 type Imported struct {
 	Topic   string
 	Created bool
-	Records uint64 // in the export and now in the topic
-	Before  uint64 // of those: put there by an earlier run
-	Cursors int    // that were created
-	Others  uint64 // records that the topic has got from elsewhere, as far as its leaders tell
+	Records uint64 // records in the export, all of which are now in the topic
+	Before  uint64 // how many of them an earlier run had imported
+	Cursors int    // cursors created
+	Others  uint64 // records in the topic from other sources, as far as its leaders report
 }
 
 // patience is how long a record waits for room before the import looks whether it is to end.
 const patience = time.Second
 
-// Import writes the records of a complete export into a topic of its shape, which it creates if there is none, each to its
-// partition, in order and once; see the package comment for interrupted and repeated imports. It waits for partitions without
-// a leader until ctx ends.
+// Import publishes the records of a complete export to a topic of the same shape, creating the topic if necessary. Each
+// record goes to its original partition, in order and exactly once. Import waits for partitions without a leader until
+// ctx is done. The package documentation covers interrupted and repeated imports.
 func Import(ctx context.Context, c *client.Client, dir string, o ImportOptions) (*Imported, error) {
 	m, err := Verify(dir)
 	if err != nil {

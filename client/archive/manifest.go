@@ -20,25 +20,26 @@ const (
 	manifestFile = "manifest.json"
 )
 
-// Manifest says what an export is of and, once it is complete, what is in it.
+// Manifest describes the source of an export and, once the export is complete, its contents.
 type Manifest struct {
-	ID      string    `json:"id"` // of the export: 16 hexadecimal digits
+	ID      string    `json:"id"` // identifies the export; 16 hexadecimal digits
 	Cluster string    `json:"cluster"`
 	Topic   Shape     `json:"topic"`
 	Begun   time.Time `json:"begun"`
-	// Partitions that are in the export, by number; not necessarily all that the topic has.
+	// Partitions lists the exported partitions in order. They need not be all of the topic's partitions.
 	Partitions    []Partition `json:"partitions"`
 	Subscriptions []Cursor    `json:"subscriptions,omitempty"`
-	// CursorsLost says that a salvage could not read all cursors: leaders were missing, and a broker of an older release was in their place.
+	// CursorsLost reports that a salvage could not read all cursors, because leaders were missing and the replicas were
+	// on a broker running an older release.
 	CursorsLost bool `json:"cursors_lost,omitempty"`
 }
 
-// Shape is what it takes to make a topic again.
+// Shape holds the settings needed to re-create a topic.
 type Shape struct {
 	Name           string           `json:"name"`
-	ID             protocol.TopicID `json:"id"` // in the cluster it comes from; a new one is drawn when it is made
+	ID             protocol.TopicID `json:"id"` // in the source cluster; a re-created topic gets a new one
 	Partitions     int              `json:"partitions"`
-	Replicas       int              `json:"replicas"` // of each partition
+	Replicas       int              `json:"replicas"` // replication factor
 	Retention      time.Duration    `json:"retention_ns"`
 	RetentionBytes uint64           `json:"retention_bytes"`
 	SegmentBytes   uint64           `json:"segment_bytes"`
@@ -51,7 +52,7 @@ func shapeOf(t *client.Topic) Shape {
 	}
 }
 
-// String tells a person what counts for being of the same shape.
+// String describes the settings that must match for two topics to have the same shape.
 func (s *Shape) String() string {
 	return fmt.Sprintf("%d partitions, %d replicas, retention %v and %d bytes, segments of %d bytes",
 		s.Partitions, s.Replicas, s.Retention, s.RetentionBytes, s.SegmentBytes)
@@ -63,32 +64,33 @@ func (s *Shape) spec() client.TopicSpec {
 	}}
 }
 
-// Partition is one partition of an export. From Bytes on everything is zero in a plan.
+// Partition describes one partition of an export. In a plan, Bytes and the fields after it are zero.
 type Partition struct {
 	Partition protocol.Partition `json:"partition"`
 	Start     protocol.Offset    `json:"start"` // oldest record when the export began
-	End       protocol.Offset    `json:"end"`   // behind the last record; in a plan it may lie within a batch, which is then taken whole
+	End       protocol.Offset    `json:"end"`   // offset after the last record; in a plan it may fall inside a batch, which is exported whole
 	File      string             `json:"file"`
 	Salvaged  *Salvage           `json:"salvaged,omitempty"`
 	Bytes     int64              `json:"bytes"` // size of the file
 	SHA256    string             `json:"sha256,omitempty"`
 	Chunks    int                `json:"chunks"`
 	Records   uint64             `json:"records"`
-	Gaps      []Gap              `json:"gaps,omitempty"` // between Start and End: removed by retention while the export ran, or see Salvage
+	Gaps      []Gap              `json:"gaps,omitempty"` // ranges that retention removed during the export; see also Salvage
 }
 
-// Salvage says that a partition had no leader, and from which replica it was copied instead. Records from the partition's end on
-// that were acknowledged are not in the export.
+// Salvage records that a partition had no leader, and which replica it was copied from instead. Acknowledged records
+// from the partition's End onwards are missing from the export.
 type Salvage struct {
 	Broker  protocol.BrokerID `json:"broker"`
-	Epoch   protocol.Epoch    `json:"epoch"`   // newest that the replica had applied
+	Epoch   protocol.Epoch    `json:"epoch"`   // latest epoch that the replica had applied
 	Applied uint64            `json:"applied"` // Raft index
-	// Selected says that the replica was asked for (ExportOptions.Replica). The partition may have had a leader with other records.
+	// Selected reports that the replica was chosen with ExportOptions.Replica. The partition may have had a leader with
+	// different records.
 	Selected bool `json:"selected,omitempty"`
 	// Directory is the partition directory that `trunklined salvage` read; the partition's gaps are then damage. It is empty if a running
 	// broker served the records.
 	Directory string `json:"directory,omitempty"`
-	// EndKnown says that the replica in Directory had no record from the partition's end on.
+	// EndKnown reports that the replica in Directory had no records from the partition's End onwards.
 	EndKnown bool `json:"end_known,omitempty"`
 }
 
@@ -103,18 +105,18 @@ func (s *Salvage) selected() protocol.BrokerID {
 // Gap is a range of offsets without records.
 type Gap struct {
 	From protocol.Offset `json:"from"`
-	To   protocol.Offset `json:"to"` // the first one behind it
+	To   protocol.Offset `json:"to"` // first offset after the gap
 }
 
-// Cursor is where a subscription was on one partition: the offset of the first record not acknowledged.
+// Cursor is a subscription's position on one partition: the offset of its first unacknowledged record.
 type Cursor struct {
 	Subscription string             `json:"subscription"`
 	Partition    protocol.Partition `json:"partition"`
 	Offset       protocol.Offset    `json:"offset"`
-	Shared       *Policy            `json:"shared,omitempty"` // nil: the subscription is exclusive, or the export is of an older release
+	Shared       *Policy            `json:"shared,omitempty"` // nil if the subscription is exclusive or an older release wrote the export
 }
 
-// Records is how many records the export holds.
+// Records returns the number of records in the export.
 func (m *Manifest) Records() uint64 {
 	var n uint64
 	for i := range m.Partitions {
@@ -123,7 +125,7 @@ func (m *Manifest) Records() uint64 {
 	return n
 }
 
-// Bytes is the size of its partitions' files.
+// Bytes returns the total size of the partition files.
 func (m *Manifest) Bytes() int64 {
 	var n int64
 	for i := range m.Partitions {
@@ -181,8 +183,8 @@ func (m *Manifest) check() error {
 
 func fileName(p protocol.Partition) string { return fmt.Sprintf("partition-%05d.batches", p) }
 
-// Verify reads a complete export from beginning to end, without a cluster, and returns its manifest. It finds every byte of
-// it that is not what the export wrote; the error is then a *DamageError. An export that was not finished is ErrIncomplete.
+// Verify reads an entire export, without a cluster, and returns its manifest. If any byte differs from what the export
+// wrote, it returns a [*DamageError]. For an unfinished export it returns [ErrIncomplete].
 func Verify(dir string) (*Manifest, error) {
 	m, err := load(filepath.Join(dir, manifestFile))
 	if err != nil {

@@ -15,8 +15,8 @@ func (h *Hook) OnHandle(ctx context.Context, e client.DeliveryEvent) (context.Co
 	return h.Process(ctx, e)
 }
 
-// Process begins the work on a message that the program has received itself, by Receive for example. The work gets the context that it
-// returns, made from ctx, and its end is told by the function:
+// Process starts a span for processing a message that the program received itself, for example with Receive. Use the
+// returned context, which is derived from ctx, for the work, and call the returned function when it is done:
 //
 //	ctx, done := hook.Process(ctx, client.DeliveryEvent{Subscription: "billing", Message: m})
 //	err := bill(ctx, m)

@@ -1,31 +1,32 @@
-// Package tracing reports what a client does to OpenTelemetry: a trace goes on from who publishes a record to who handles it, in other
-// processes and languages, and metrics count and time both.
+// Package tracing reports a client's activity to OpenTelemetry. Traces continue from the publisher of a record to its
+// handler, across processes and languages, and metrics count and time both.
 //
 //	c, err := client.Connect(ctx, addrs, client.WithHooks(tracing.New()))
 //
-// It uses the providers that the program has set with otel.SetTracerProvider and otel.SetMeterProvider. Without them it does next to
-// nothing. Programs that do not import this package do not contain OpenTelemetry.
+// The package uses the providers set with otel.SetTracerProvider and otel.SetMeterProvider, and does almost nothing
+// without them. Programs that do not import it do not link OpenTelemetry.
 //
 // # Spans
 //
-// Names and attributes follow the semantic conventions for messaging. The trace context travels in the headers traceparent, tracestate
-// and baggage of the record, as W3C defines them.
+// Names and attributes follow the semantic conventions for messaging. The trace context is carried in the record's W3C
+// headers traceparent, tracestate and baggage.
 //
-//	publish TOPIC    Publish, Request and Reply: in the trace of their context, else in that of the record's headers, as of one that is
-//	                 passed on, else the first of a trace. Send, which is for many records, has spans in sampled traces only.
-//	process TOPIC    each call of a handler by Run, also for another attempt at the same message: a child of the publish
-//	receive TOPIC    a mark, without a duration, for each message that Receive, Fetch, Messages, Jobs and Request return: a child of
-//	                 the publish as well
+//   - "publish TOPIC" covers Publish, Request and Reply. It joins the trace of the caller's context or, failing that,
+//     the trace in the headers of a forwarded record; otherwise it starts a trace. Send, which is meant for high
+//     volumes, creates spans only in sampled traces.
+//   - "process TOPIC" covers each handler call made by Run, including retries. It is a child of the publish span.
+//   - "receive TOPIC" has no duration and marks each message that Receive, Fetch, Messages, Jobs or Request returns. It
+//     is also a child of the publish span.
 //
-// A program that receives messages itself calls Hook.Process for the work that follows. Of a trace that is not sampled only the context
-// is passed on. Acknowledgements have no spans, since they do not wait.
+// A program that receives messages itself should call [Hook.Process] for the work that follows. For an unsampled trace,
+// only the context is propagated. Acknowledgements have no spans, because they do not block.
 //
 // # Metrics
 //
 //	messaging.client.sent.messages         records that were acknowledged, or failed (with error.type)
-//	messaging.client.operation.duration    of each batch that was acknowledged, from its sealing
-//	messaging.client.consumed.messages     messages that were handed to the application
-//	messaging.process.duration             of each call of a handler
+//	messaging.client.operation.duration    time from sealing a batch to its acknowledgement
+//	messaging.client.consumed.messages     messages delivered to the application
+//	messaging.process.duration             duration of each handler call
 package tracing
 
 import (
@@ -55,7 +56,7 @@ const (
 	attemptKey = attribute.Key("messaging.trunkline.message.delivery_attempt")
 )
 
-// Hook is for client.WithHooks. One may serve any number of clients.
+// Hook reports to OpenTelemetry when passed to [client.WithHooks]. One Hook may serve any number of clients.
 type Hook struct {
 	tracer  trace.Tracer
 	metrics *metrics
@@ -85,7 +86,7 @@ func WithTracerProvider(p trace.TracerProvider) Option { return func(c *config) 
 // WithMeterProvider replaces the global provider.
 func WithMeterProvider(p metric.MeterProvider) Option { return func(c *config) { c.meters = p } }
 
-// New returns a hook. The global providers may be set later.
+// New returns a Hook. The global providers may be set afterwards.
 func New(opts ...Option) *Hook {
 	cfg := config{tracers: otel.GetTracerProvider(), meters: otel.GetMeterProvider()}
 	for _, o := range opts {

@@ -1,8 +1,8 @@
-// Package attr reads and writes what a publisher asks for one record, beside its payload: when workers may get it, until when, how urgent
-// it is, and who is told how it ended.
+// Package attr reads and writes the delivery attributes of a record: its delivery time, its expiry time, its priority,
+// and the topic that receives its outcome.
 //
-// Attributes travel as headers of the record, in text, so that they pass through every release, tool and language. Only shared
-// subscriptions act on them; for everybody else they are headers like others.
+// Attributes are stored as text in the record's headers, so they pass through every release, tool and language. Only
+// shared subscriptions act on them. To other consumers they are ordinary headers.
 package attr
 
 import (
@@ -15,53 +15,53 @@ import (
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
-// Prefix begins the names of all headers that Trunkline gives a meaning.
+// Prefix is the prefix of every header name that Trunkline interprets.
 const Prefix = "trunkline-"
 
-// The headers of a record that its publisher sets. Times are decimal Unix milliseconds.
+// The headers that a publisher sets. Times are decimal Unix milliseconds.
 const (
-	DeliverAt = Prefix + "deliver-at" // workers do not get it before
-	ExpiresAt = Prefix + "expires-at" // workers do not get it from then on
+	DeliverAt = Prefix + "deliver-at" // earliest time at which workers receive the record
+	ExpiresAt = Prefix + "expires-at" // time from which workers no longer receive it
 	Priority  = Prefix + "priority"   // decimal, 0 (most urgent) to LeastPriority
-	ReceiptTo = Prefix + "receipt-to" // topic that is told how it ended
+	ReceiptTo = Prefix + "receipt-to" // topic that receives the record's outcome
 )
 
-// The headers of dead letters and receipts, which brokers set. Numbers are decimal.
+// The headers that brokers set on dead letters and receipts. Numbers are decimal.
 const (
 	OriginTopic     = Prefix + "origin-topic"
 	OriginPartition = Prefix + "origin-partition"
 	OriginOffset    = Prefix + "origin-offset"
 	Subscription    = Prefix + "subscription"
-	Outcome         = Prefix + "outcome"   // state.Outcome in words
-	Attempts        = Prefix + "attempts"  // how often a worker had it
-	Reason          = Prefix + "reason"    // why it was rejected, or its last attempt failed
-	Forwarded       = Prefix + "forwarded" // how often a worker sent the record on to another topic
+	Outcome         = Prefix + "outcome"   // "done", "rejected", "exhausted" or "expired"
+	Attempts        = Prefix + "attempts"  // how many times the message was attempted
+	Reason          = Prefix + "reason"    // why it was rejected or its last attempt failed
+	Forwarded       = Prefix + "forwarded" // how many times workers have forwarded it to another topic
 )
 
-// The headers of requests, which say where the reply is to go. The reply has CorrelationID as well, and not the others.
+// The headers that tell the receiver of a request where to reply. The reply carries only CorrelationID.
 const (
-	ReplyTo        = Prefix + "reply-to"        // topic
-	ReplyPartition = Prefix + "reply-partition" // of that topic, decimal
-	CorrelationID  = Prefix + "correlation-id"  // text that no other request has
+	ReplyTo        = Prefix + "reply-to"        // the reply topic
+	ReplyPartition = Prefix + "reply-partition" // the partition of that topic, in decimal
+	CorrelationID  = Prefix + "correlation-id"  // text that is unique to the request
 )
 
 const (
-	// DefaultPriority is that of a record which names none.
+	// DefaultPriority is the priority of a record that does not specify one.
 	DefaultPriority = 16
-	// LeastPriority is the least urgent one.
+	// LeastPriority is the least urgent priority.
 	LeastPriority = 31
 )
 
-// Attributes are what the publisher of a record asked for.
+// Attributes holds the delivery attributes of a record.
 type Attributes struct {
-	DeliverAt int64 // Unix ms, 0: at once
-	ExpiresAt int64 // Unix ms, 0: never
+	DeliverAt int64 // Unix milliseconds; 0 means immediately
+	ExpiresAt int64 // Unix milliseconds; 0 means never
 	Priority  uint8 // 0 (most urgent) to LeastPriority
 	ReceiptTo string
 }
 
-// Parse reads the attributes of a record. One that makes no sense counts as not given: a record that nobody understands must not hold up
-// others. Of repeated ones the last counts.
+// Parse reads the attributes from a record's headers. A malformed attribute is ignored, so that one bad record cannot
+// block others. If an attribute is repeated, the last one wins.
 func Parse(headers []batch.HeaderField) Attributes {
 	a := Attributes{Priority: DefaultPriority}
 	for i := range headers {
@@ -85,7 +85,7 @@ func Parse(headers []batch.HeaderField) Attributes {
 	return a
 }
 
-// Check returns why a publisher may not ask for this, nil if it may.
+// Check returns an error if a publisher may not request these attributes.
 func (a Attributes) Check() error {
 	switch {
 	case a.DeliverAt < 0 || a.ExpiresAt < 0:
@@ -133,7 +133,7 @@ func number(text []byte, otherwise int64) int64 {
 	return n
 }
 
-// Set returns headers with the attributes in place of those that were there. Defaults take no header.
+// Set returns headers with any existing attributes replaced by these. Default values are omitted.
 func (a Attributes) Set(headers []batch.HeaderField) []batch.HeaderField {
 	headers = Strip(headers)
 	add := func(key, value string) {
@@ -154,7 +154,7 @@ func (a Attributes) Set(headers []batch.HeaderField) []batch.HeaderField {
 	return headers
 }
 
-// Strip returns headers without the attributes, in memory of its own if there were any.
+// Strip returns headers without the attributes. If it removes any, the result is a new slice.
 func Strip(headers []batch.HeaderField) []batch.HeaderField {
 	given := func(h batch.HeaderField) bool {
 		return h.Key == DeliverAt || h.Key == ExpiresAt || h.Key == Priority || h.Key == ReceiptTo
@@ -165,12 +165,13 @@ func Strip(headers []batch.HeaderField) []batch.HeaderField {
 	return slices.DeleteFunc(slices.Clone(headers), given)
 }
 
-// DiedIn reports whether a record is the dead letter of one in a topic, or of a dead letter of that.
+// DiedIn reports whether a record is a dead letter from the given topic, either directly or through other dead letters.
 func DiedIn(headers []batch.HeaderField, topic string) bool {
 	return slices.ContainsFunc(headers, func(h batch.HeaderField) bool { return h.Key == OriginTopic && string(h.Value) == topic })
 }
 
-// Onward returns the headers of a record that is sent on to another topic: what it told of its death is gone, and it counts how often that happened.
+// Onward returns the headers for a record that is forwarded to another topic. It removes the dead-letter headers and
+// increments the Forwarded count.
 func Onward(headers []batch.HeaderField) []batch.HeaderField {
 	var times int64
 	kept := make([]batch.HeaderField, 0, len(headers)+1)

@@ -13,18 +13,18 @@ const (
 	OriginReceiptTo = Prefix + "origin-receipt-to"
 )
 
-// Kind is a header that brokers set on a receipt, and on a dead letter that lacks parts of its message. Neither can be resent.
+// Kind is a header that brokers set on receipts and on truncated dead letters. Neither can be resent.
 const (
 	Kind          = Prefix + "kind"
 	KindReceipt   = "receipt"
 	KindTruncated = "truncated"
 )
 
-// Publisher is the header in which a broker in strict mode records the identity that asked for a receipt. It replaces any that the
-// publisher set, and only ever restricts where a receipt goes.
+// Publisher is the header in which a broker in strict mode records the identity that requested a receipt. It replaces
+// any value that the publisher set, and can only restrict where a receipt goes.
 const Publisher = Prefix + "publisher"
 
-// PublisherOf returns the value of the last Publisher header, "" if there is none.
+// PublisherOf returns the value of the last Publisher header, or "" if there is none.
 func PublisherOf(headers []batch.HeaderField) string {
 	for _, h := range slices.Backward(headers) {
 		if h.Key == Publisher {
@@ -39,10 +39,12 @@ var (
 	restoredAs = map[string]string{OriginExpiresAt: ExpiresAt, OriginPriority: Priority, OriginReceiptTo: ReceiptTo}
 )
 
-// Saved returns the headers in which a dead letter keeps the attributes of its message. They belong after its OriginTopic.
+// Saved returns the headers in which a dead letter preserves the attributes of its message. They must follow its
+// OriginTopic header.
 func Saved(headers []batch.HeaderField) []batch.HeaderField { return renamed(headers, savedAs) }
 
-// ForwardedTo is Onward for a known destination. A dead letter that returns to its origin gets the attributes of its message back.
+// ForwardedTo is like [Onward] for a known destination. A dead letter that returns to its original topic has its
+// message's attributes restored.
 func ForwardedTo(topic string, headers []batch.HeaderField) []batch.HeaderField {
 	for i, h := range slices.Backward(headers) {
 		if h.Key != OriginTopic {

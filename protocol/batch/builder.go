@@ -11,22 +11,22 @@ import (
 // recordFields is how many values the array of a record has: key, value, headers, timestamp.
 const recordFields = 4
 
-// Record is one record as producers give it and consumers get it.
+// Record is a single record in a batch.
 type Record struct {
-	Key       []byte // nil: no key; not the same as empty
-	Value     []byte // nil: no value; not the same as empty
+	Key       []byte // nil means no key, which differs from an empty one
+	Value     []byte // nil means no value, which differs from an empty one
 	Headers   []HeaderField
 	Timestamp int64 // Unix milliseconds
 }
 
-// HeaderField is one header of a record. Keys may repeat; the order is kept.
+// HeaderField is one header of a record. Keys may repeat, and their order is preserved.
 type HeaderField struct {
 	Key   string
 	Value []byte
 }
 
-// Builder collects records and packs them into a batch. It belongs to one goroutine and keeps its
-// buffers through Reset. Build may be called again after more records were added.
+// Builder collects records and encodes them as a batch. It is not safe for concurrent use. Reset retains its buffers,
+// and Build may be called again after more records have been added.
 type Builder struct {
 	compression Compression
 	enc         *mpack.Encoder
@@ -37,16 +37,16 @@ type Builder struct {
 	latest      int64 // greatest timestamp
 }
 
-// NewBuilder returns an empty Builder that packs with c.
+// NewBuilder returns an empty Builder that compresses with c.
 func NewBuilder(c Compression) *Builder {
 	return &Builder{compression: c, enc: mpack.NewEncoder()}
 }
 
-// Pack changes how batches are packed from the next Build on.
+// Pack sets the compression for subsequent calls to Build.
 func (b *Builder) Pack(c Compression) { b.compression = c }
 
-// Add appends a copy of r. It refuses a record with too many headers, and one that would make the batch
-// exceed the protocol's limits: build what there is, Reset and add it again.
+// Add appends a copy of r. It rejects a record that has too many headers or would make the batch exceed the protocol's
+// limits. In the latter case, build the batch, call Reset and add the record again.
 func (b *Builder) Add(r Record) error {
 	if len(r.Headers) > protocol.MaxRecordHeaders {
 		return protocol.Errorf(protocol.CodeInvalidRequest, "record with %d headers, at most %d are allowed",
@@ -94,8 +94,8 @@ func (b *Builder) Len() int { return b.count }
 // Size returns the size of the batch if it were built without compression.
 func (b *Builder) Size() int { return HeaderSize + len(b.payload()) }
 
-// Build appends the batch to dst. Its stamp is zero until a broker writes it. A payload that compression
-// would not make smaller is stored as it is.
+// Build appends the batch to dst. The stamp is zero until a broker writes it. The payload is stored uncompressed if
+// compression would not make it smaller.
 func (b *Builder) Build(
 	dst []byte, producer protocol.ProducerID, epoch protocol.ProducerEpoch, base protocol.Sequence,
 ) ([]byte, error) {
@@ -111,14 +111,15 @@ func (b *Builder) Build(
 	return dst, nil
 }
 
-// Begin forgets the records, and has the next ones encoded right where they belong in a batch that is appended to dst. That
-// saves the copy that Build makes. End follows.
+// Begin discards the records and encodes subsequent ones directly into a batch appended to dst, which saves the copy
+// that Build makes. It must be followed by End.
 func (b *Builder) Begin(dst []byte) {
 	b.buf = append(dst, make([]byte, HeaderSize)...)
 	b.start, b.count = len(b.buf), 0
 }
 
-// End returns what Build would have made of the dst that Begin was given. The Builder is empty then, and keeps nothing of dst.
+// End completes the batch started by Begin and returns what Build would have returned for that dst. Afterwards the
+// Builder is empty and does not retain dst.
 func (b *Builder) End(producer protocol.ProducerID, epoch protocol.ProducerEpoch, base protocol.Sequence) ([]byte, error) {
 	defer func() {
 		b.buf, b.start, b.count = nil, 0, 0
@@ -171,12 +172,12 @@ func (b *Builder) putHeader(h []byte, used Compression, producer protocol.Produc
 	Stamp(h, 0, 0, 0)
 }
 
-// Reset forgets the records and keeps the buffer.
+// Reset discards the records but retains the buffer.
 func (b *Builder) Reset() {
 	b.buf, b.count = b.buf[:b.start], 0
 }
 
-// EncodedSize returns by how much adding r makes Size grow.
+// EncodedSize returns the number of bytes that adding r adds to Size.
 func EncodedSize(r *Record) int {
 	n := 1 + binSize(r.Key) + binSize(r.Value) + 1 + intSize(r.Timestamp)
 	if len(r.Headers) == 0 {

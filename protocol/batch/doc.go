@@ -1,5 +1,5 @@
-// Package batch holds the record batch: one encoding from the producer through the Raft command and the
-// segment to the consumer.
+// Package batch implements the record batch, which has the same encoding in the producer, the Raft command, the segment
+// and the consumer.
 //
 //	    0       1       2       3       4       5       6       7
 //	   +-------+-------+-------+-------+-------+-------+-------+-------+
@@ -25,15 +25,14 @@
 //	   +-------+-------+-------+-------+-------+-------+-------+-------+
 //	80 |  payload: records, or u32 unpacked size and packed records    |
 //
-// It owns the layout, the checksums, the packing and the records inside. It never does I/O, reads no
-// clock and starts no goroutines. Functions are safe for concurrent use; Builder and Iterator belong to
-// one goroutine each.
+// The package defines the layout, checksums, compression and record encoding. It does no I/O, reads no clock and starts
+// no goroutines. Its functions are safe for concurrent use, but a Builder or Iterator is not.
 //
 // Invariants:
 //
-//  1. A broker changes bytes 8 to 36 only; the body CRC of the producer reaches the consumer untouched, unless the broker
+//  1. A broker changes only bytes 8 to 36. The producer's body CRC reaches the consumer unchanged, unless the broker
 //     has to change a header for access control.
-//  2. Check needs no more than the bytes it is given, allocates nothing unless it fails and never unpacks.
-//  3. Unpacking never yields more than the claimed size, and that never exceeds MaxBatchBytesLimit.
-//  4. A batch holds at least one record, and exactly as many as its header says.
+//  2. Check needs only the bytes it is given, does not allocate unless it fails, and never decompresses.
+//  3. Decompression never yields more than the declared size, which never exceeds MaxBatchBytesLimit.
+//  4. A batch holds at least one record, and exactly as many as its header declares.
 package batch

@@ -36,10 +36,10 @@ const (
 // sizePrefix is the length of the uncompressed size in front of a compressed payload.
 const sizePrefix = 4
 
-// Compression says how a payload is packed. The numbers are the wire format: never renumber.
+// Compression identifies how a payload is compressed. The values are part of the wire format and must never change.
 type Compression uint8
 
-// The compressions.
+// The compression formats.
 const (
 	None Compression = 0
 	Zstd Compression = 1
@@ -48,7 +48,7 @@ const (
 	compressionMask = 3
 )
 
-// String returns the compression's name, or its number when it has none.
+// String returns the format's name, or its number if it has none.
 func (c Compression) String() string {
 	switch c {
 	case None:
@@ -61,7 +61,7 @@ func (c Compression) String() string {
 	return fmt.Sprintf("compression(%d)", uint8(c))
 }
 
-// Header is the parsed header of a batch. records[i] has offset BaseOffset+i and sequence BaseSequence+i.
+// Header is the parsed header of a batch. Record i has offset BaseOffset+i and sequence number BaseSequence+i.
 type Header struct {
 	Length         uint32 // whole batch, header included
 	Compression    Compression
@@ -88,8 +88,8 @@ func corrupt(format string, args ...any) *protocol.Error {
 	return protocol.Errorf(protocol.CodeCorruptBatch, format, args...)
 }
 
-// ParseHeader reads and checks a header: version, attributes, lengths, count and the stamp's CRC. It
-// needs only the first HeaderSize bytes of the batch and says nothing about the rest.
+// ParseHeader parses a header and validates its version, attributes, lengths, count and stamp CRC. It needs only the
+// first HeaderSize bytes of the batch and does not validate the rest.
 func ParseHeader(b []byte) (Header, error) {
 	if len(b) < HeaderSize {
 		return Header{}, corrupt("batch header needs %d bytes, got %d", HeaderSize, len(b))
@@ -145,8 +145,8 @@ func (h *Header) check(b []byte) error {
 	return nil
 }
 
-// Check checks that b is exactly one batch of at most limit bytes with both CRCs right. It never
-// unpacks the payload: whether the records in it are well-formed is between producer and consumer.
+// Check verifies that b is exactly one batch of at most limit bytes and that both CRCs match. It never decompresses the
+// payload, so only the consumer finds out whether the records are well-formed.
 func Check(b []byte, limit int) (Header, error) {
 	if len(b) > limit {
 		return Header{}, protocol.Errorf(protocol.CodeBatchTooLarge,
@@ -170,7 +170,8 @@ func Check(b []byte, limit int) (Header, error) {
 	return h, nil
 }
 
-// Unpacked returns how long the records are, as the batch b, whose header h is, says of itself. They are never longer: a reader unpacks no more.
+// Unpacked returns the uncompressed size of the records, as declared by the batch b whose header is h. A reader never
+// decompresses more than this.
 func (h *Header) Unpacked(b []byte) uint64 {
 	if h.Compression == None {
 		return uint64(len(b) - HeaderSize)
@@ -178,7 +179,7 @@ func (h *Header) Unpacked(b []byte) uint64 {
 	return uint64(binary.BigEndian.Uint32(b[HeaderSize:]))
 }
 
-// Stamp writes where and when the batch was appended, in place. b is a batch or only its header.
+// Stamp records in place where and when the batch was appended. The slice b may hold a whole batch or only its header.
 func Stamp(b []byte, base protocol.Offset, epoch protocol.Epoch, appendTime int64) {
 	be := binary.BigEndian
 	be.PutUint64(b[posBaseOffset:], uint64(base))
@@ -187,7 +188,7 @@ func Stamp(b []byte, base protocol.Offset, epoch protocol.Epoch, appendTime int6
 	be.PutUint32(b[posStampCRC:], crc32.Checksum(b[:posStampCRC], castagnoli))
 }
 
-// Split cuts the first batch off a concatenation of batches. It checks the header, not the body.
+// Split separates the first batch from a concatenation of batches. It validates the header but not the body.
 func Split(b []byte) (first, rest []byte, err error) {
 	h, err := ParseHeader(b)
 	if err != nil {

@@ -7,16 +7,16 @@ import (
 	"github.com/trunkline/trunkline/protocol/internal/mpack"
 )
 
-// ReadOptions changes how Records reads a batch.
+// ReadOptions controls how [Records] reads a batch.
 type ReadOptions struct {
-	// Checked says that Check has passed on these bytes already, so that Records need not repeat it.
+	// Checked indicates that the bytes have already passed [Check], so Records need not repeat it.
 	Checked bool
-	// Buffer is used for the unpacked payload when it has the capacity, else a new one is allocated.
-	// The records of a compressed batch then live in it.
+	// Buffer is used for the decompressed payload if it has enough capacity; otherwise a new buffer is allocated. The
+	// records of a compressed batch point into it.
 	Buffer []byte
 }
 
-// Iterator yields the records of one batch in order. It belongs to one goroutine.
+// Iterator yields the records of one batch in order. It is not safe for concurrent use.
 type Iterator struct {
 	header Header
 	dec    *mpack.Decoder
@@ -24,8 +24,8 @@ type Iterator struct {
 	err    error
 }
 
-// Records unpacks the batch b and returns an iterator over its records. Unpacking is bounded by
-// protocol.MaxBatchBytesLimit. Keys and values alias b, or the unpacked payload.
+// Records decompresses the batch b and returns an iterator over its records. The decompressed size is limited to
+// [protocol.MaxBatchBytesLimit]. Keys and values alias b or the decompressed payload.
 func Records(b []byte, opts ReadOptions) (*Iterator, error) {
 	h, err := readable(b, opts.Checked)
 	if err != nil {
@@ -64,7 +64,7 @@ func (it *Iterator) Header() Header { return it.header }
 // Contains reports whether text occurs anywhere in the encoded records. It is much faster than decoding them.
 func (it *Iterator) Contains(text string) bool { return bytes.Contains(it.dec.Input(), []byte(text)) }
 
-// Next returns the next record; false at the end and on damage, see Err.
+// Next returns the next record. It returns false at the end of the batch or if the batch is corrupt; see Err.
 func (it *Iterator) Next() (Record, bool) {
 	if it.err != nil {
 		return Record{}, false
@@ -97,5 +97,5 @@ func readHeaderField(d *mpack.Decoder, h *HeaderField) {
 	f.End()
 }
 
-// Err returns what ended the iteration early, or nil.
+// Err returns the error that stopped the iteration, if any.
 func (it *Iterator) Err() error { return it.err }

@@ -5,19 +5,18 @@
 //	|          body length          | kind  | flags |   reserved    | body
 //	+-------+-------+-------+-------+-------+-------+-------+-------+--------
 //
-// It owns the header and the buffers that bodies are read into. It never looks into a body, never
-// decides which kind may follow which (Only and SetLimit are told), and starts no goroutines. A Reader
-// belongs to one goroutine.
+// The package handles the header and the buffers that bodies are read into. It never inspects a body, leaves it to the
+// caller to decide which kinds are allowed (see [Reader.Only] and [Reader.SetLimit]), and starts no goroutines. A
+// Reader is not safe for concurrent use.
 //
 // Invariants:
 //
-//  1. The kind and the length are checked, by the protocol and by Only and SetLimit, before anything is
-//     allocated.
-//  2. Memory follows the bytes that arrived, not the length that was claimed: beyond eagerBytes a
-//     buffer grows only as it fills.
-//  3. io.EOF is returned at a frame border only; inside a frame the end is io.ErrUnexpectedEOF.
-//  4. After an error a Reader returns the same error for ever.
+//  1. The kind and length are checked against the protocol, Only and SetLimit before anything is allocated.
+//  2. Memory use follows the bytes received, not the declared length: beyond eagerBytes, a buffer grows only as it
+//     fills.
+//  3. A Reader returns io.EOF only at a frame boundary. Inside a frame it returns io.ErrUnexpectedEOF.
+//  4. After an error, a Reader always returns the same error.
 //
-// Bounds: one frame of Kind.MaxBody bytes, or less as set by SetLimit. A longer one is refused with
-// CodeFrameTooLarge, an unknown kind and one that Only left out with CodeUnexpectedFrame.
+// A Reader holds one frame of at most Kind.MaxBody bytes, or less if SetLimit says so. It rejects a longer frame with
+// CodeFrameTooLarge, and a kind that is unknown or excluded by Only with CodeUnexpectedFrame.
 package frame

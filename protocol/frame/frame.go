@@ -6,24 +6,24 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// HeaderSize is the size of the header before every body.
+// HeaderSize is the size of the header that precedes every body.
 const HeaderSize = 8
 
-// Header is what the header says: the kind of the frame and the length of its body.
+// Header holds the kind of a frame and the length of its body.
 type Header struct {
 	Kind   protocol.Kind
 	Length int
 }
 
-// AppendHeader appends the header of a frame of kind k with a body of bodyLen bytes. A body that no
-// peer would take is a defect of the caller: it must split or refuse before.
+// AppendHeader appends the header of a frame of kind k with a body of bodyLen bytes. Passing a length that no peer
+// would accept is a bug in the caller, which must split or reject the body first.
 func AppendHeader(dst []byte, k protocol.Kind, bodyLen int) []byte {
 	dst = binary.BigEndian.AppendUint32(dst, uint32(bodyLen))
 	return append(dst, byte(k), 0, 0, 0)
 }
 
-// ParseHeader reads a header from the beginning of b. It refuses unknown kinds and bodies above the
-// kind's cap; flags and the reserved field are ignored, so that later versions can use them.
+// ParseHeader parses the header at the start of b. It rejects unknown kinds and bodies larger than the kind allows. It
+// ignores the flags and the reserved field, so that later versions can use them.
 func ParseHeader(b []byte) (Header, error) {
 	if len(b) < HeaderSize {
 		return Header{}, protocol.Errorf(protocol.CodeInvalidRequest,
@@ -45,8 +45,8 @@ func Append(dst []byte, k protocol.Kind, body []byte) []byte {
 	return append(AppendHeader(dst, k, len(body)), body...)
 }
 
-// Begin appends a header without a length. The caller appends the body and then calls End with the
-// length dst had before Begin. Both are free of allocations when dst has room.
+// Begin appends a header without a length. The caller appends the body and then calls End with the length that dst had
+// before Begin. Neither function allocates if dst has enough capacity.
 func Begin(dst []byte, k protocol.Kind) []byte {
 	return append(dst, 0, 0, 0, 0, byte(k), 0, 0, 0)
 }

@@ -24,7 +24,7 @@ const (
 	maxEmptyReads = 100
 )
 
-// Reader cuts a byte stream into frames.
+// Reader splits a byte stream into frames.
 type Reader struct {
 	src    io.Reader
 	only   []protocol.Kind       // kinds that may come, nil for all
@@ -35,12 +35,12 @@ type Reader struct {
 	err    error
 }
 
-// NewReader returns a Reader of src. It reads ahead: nothing else may read src.
+// NewReader returns a Reader that reads from src. It reads ahead, so nothing else may read from src.
 func NewReader(src io.Reader) *Reader {
 	return &Reader{src: src}
 }
 
-// SetLimit lowers the cap on bodies of kind k. A limit above the protocol's own has no effect.
+// SetLimit lowers the maximum body size for frames of kind k. A limit above the protocol's own has no effect.
 func (r *Reader) SetLimit(k protocol.Kind, maxBody int) {
 	if r.limits == nil {
 		r.limits = make(map[protocol.Kind]int, 1)
@@ -48,11 +48,11 @@ func (r *Reader) SetLimit(k protocol.Kind, maxBody int) {
 	r.limits[k] = maxBody
 }
 
-// Only refuses frames of all kinds but these, with CodeUnexpectedFrame and before their bodies come. Without it a peer
-// can make the Reader hold a buffer for the largest frame of the protocol.
+// Only makes the Reader reject all other kinds of frames with CodeUnexpectedFrame, before it reads their bodies.
+// Without it, a peer can make the Reader hold a buffer for the largest frame in the protocol.
 func (r *Reader) Only(kinds ...protocol.Kind) { r.only = kinds }
 
-// Next returns the next frame. The body is valid until the following call of Next or NextOwned.
+// Next returns the next frame. The body is valid until the next call to Next or NextOwned.
 func (r *Reader) Next() (protocol.Kind, []byte, error) {
 	h, err := r.header()
 	if err != nil {

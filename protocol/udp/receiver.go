@@ -17,7 +17,7 @@ const (
 	controlBytes = 128
 )
 
-// Receiver reads one socket.
+// Receiver reads from one socket.
 type Receiver struct {
 	conn *ipv4.PacketConn
 	sock *net.UDPConn
@@ -28,16 +28,16 @@ type Receiver struct {
 	at       int            // where the next one begins in received[0]
 }
 
-// NewReceiver returns a receiver of c, with receive offload if the system offers it. From then on c must be read by
-// this receiver only.
+// NewReceiver returns a Receiver for c, using receive offload if the system supports it. From then on, only this
+// Receiver may read from c.
 func NewReceiver(c *net.UDPConn) *Receiver {
 	r := NewSparingReceiver(c)
 	r.offload()
 	return r
 }
 
-// NewSparingReceiver is NewReceiver for one of many sockets, most of which have little to do: it takes no memory for offload before
-// busyReads in a row have come back full.
+// NewSparingReceiver is like [NewReceiver] but intended for one of many mostly idle sockets. It allocates no memory for
+// offload until several consecutive reads have come back full.
 func NewSparingReceiver(c *net.UDPConn) *Receiver {
 	return &Receiver{conn: ipv4.NewPacketConn(c), sock: c, full: busyReads}
 }
@@ -68,8 +68,9 @@ func (r *Receiver) offload() {
 	}
 }
 
-// ReadBatch reads datagrams into ms, one each into the first buffer, and returns how many: at least one unless there
-// is an error. It waits only if there is none at all. The signature is what quic-go looks for.
+// ReadBatch reads one datagram into the first buffer of each element of ms and returns how many it read, which is at
+// least one unless there is an error. It blocks only if no datagram is available. The signature is the one that quic-go
+// expects.
 func (r *Receiver) ReadBatch(ms []ipv4.Message, flags int) (int, error) {
 	if r.read == nil {
 		n, err := r.conn.ReadBatch(ms, flags)

@@ -5,59 +5,59 @@ import (
 	"github.com/trunkline/trunkline/protocol/internal/mpack"
 )
 
-// Identity is somebody who uses the cluster, and what they may do once access control is on.
+// Identity is a user of the cluster, with the permissions that apply once access control is enabled.
 type Identity struct {
 	Name        string
-	Owner       string // identity of the tenant that it counts to, whose quota it shares; "": it is its own
-	Suspended   bool   // it may do nothing, and is let in nowhere
+	Owner       string // the tenant identity whose quota this one shares; empty if it has its own
+	Suspended   bool   // the identity cannot connect or do anything
 	Credentials []Credential
 	Rules       []Rule
 	Quota       Quota
 
 	// The cluster sets the following from level 8 on. They are encoded only if one is set, so that earlier levels keep their bytes.
 
-	ID            uint64        // random; tells it from an earlier identity of the same name
-	Creator       IdentityRef   // the tenant's identity that created it
-	Grantors      []IdentityRef // who granted each of Rules; "$operators": an administrator
-	SuspendedBy   string        // "$operators": an administrator
-	ExpiresMillis uint64        // while it has no credentials: when those that it had would have expired; 0: never
+	ID            uint64        // random; distinguishes it from an earlier identity with the same name
+	Creator       IdentityRef   // the tenant identity that created it
+	Grantors      []IdentityRef // who granted each of Rules; "$operators" means an administrator
+	SuspendedBy   string        // "$operators" means an administrator
+	ExpiresMillis uint64        // if it has no credentials, when its former ones would have expired; 0 means never
 }
 
-// IdentityRef names an identity, and no later one of the same name.
+// IdentityRef refers to an identity, but not to a later one with the same name.
 type IdentityRef struct {
-	Name string // "": not recorded
+	Name string // empty if not recorded
 	ID   uint64
 }
 
-// Credential is one way to show that one is an identity.
+// Credential is one way to authenticate as an identity.
 type Credential struct {
-	Name          string // for people, unique in the identity
+	Name          string // a human-readable name, unique within the identity
 	Proof         protocol.Proof
-	Hash          []byte // of a token: its SHA-256
-	Match         string // of a certificate or claim: what it must say
+	Hash          []byte // the SHA-256 hash of a token
+	Match         string // the value that a certificate or claim must have
 	CreatedMillis uint64 // Unix time
-	ExpiresMillis uint64 // Unix time; 0: never
+	ExpiresMillis uint64 // Unix time; 0 means never
 
-	Issuers []IdentityRef // the tenants' identities on which it depends; set by the cluster, and encoded only if there are any
+	Issuers []IdentityRef // the tenant identities it depends on; set by the cluster, and omitted if empty
 }
 
-// Rule lets an identity do something.
+// Rule grants a role to an identity.
 type Rule struct {
 	Role         protocol.Role
-	Topics       string // a name, or the beginning of names with a star; "" for roles on the cluster
-	Subscription string // the same for subscriptions, with RoleConsume alone; "": all
+	Topics       string // a name, or a prefix followed by an asterisk; empty for cluster-wide roles
+	Subscription string // a pattern like Topics, only for RoleConsume; empty matches all
 }
 
-// Quota bounds an identity together with those that it owns. 0: no bound.
+// Quota limits the combined usage of an identity and the identities it owns. Zero means no limit.
 type Quota struct {
-	BytesPerSecond   uint64 // on each broker, published and consumed each for itself
-	RecordsPerSecond uint64 // published on each broker
-	Connections      uint32 // on each broker
-	Partitions       uint32 // of all topics that it manages
-	StoredBytes      uint64 // of all topics that it manages, on each replica: the sum of what retention leaves
+	BytesPerSecond   uint64 // per broker, separately for publishing and for consuming
+	RecordsPerSecond uint64 // published records, per broker
+	Connections      uint32 // per broker
+	Partitions       uint32 // total of all topics that the identity manages
+	StoredBytes      uint64 // per replica, the total that retention allows for those topics
 }
 
-// QuotaChange sets the bounds of a Quota that it names.
+// QuotaChange updates the limits of a [Quota]. Nil fields are left unchanged.
 type QuotaChange struct {
 	BytesPerSecond   *uint64
 	RecordsPerSecond *uint64
@@ -66,7 +66,7 @@ type QuotaChange struct {
 	StoredBytes      *uint64
 }
 
-// Of returns q with the bounds that are set; nil changes nothing.
+// Of returns q with the change applied. A nil change leaves q unchanged.
 func (m *QuotaChange) Of(q Quota) Quota {
 	if m != nil {
 		setTo(&q.BytesPerSecond, m.BytesPerSecond)
@@ -84,80 +84,80 @@ func setTo[T any](field, value *T) {
 	}
 }
 
-// Access asks for identities, in order.
+// Access requests a list of identities, sorted by name.
 type Access struct {
-	Identity string // this one alone; "": all
-	After    string // names after it; "": from the first one on
+	Identity string // list only this identity; empty means all
+	After    string // list only names after this one; empty starts at the beginning
 }
 
-// AccessList answers Access. Hashes of tokens are left out.
+// AccessList is the response to [Access]. It omits the hashes of tokens.
 type AccessList struct {
-	On         bool // access control is on: who has no right is refused
+	On         bool // access control is enabled, so anything that no rule allows is denied
 	Identities []Identity
-	More       bool // ask for those after the last one
-	Strict     bool // strict mode is on
+	More       bool // more identities follow the last one
+	Strict     bool // strict mode is enabled
 }
 
-// ChangeAccess changes one identity, or turns access control on or off.
+// ChangeAccess changes one identity, or enables or disables access control.
 type ChangeAccess struct {
-	Identity string // "": only Switch or Strict counts
-	Create   bool   // there must be none of this name yet; else there must be one
+	Identity string // if empty, only Switch or Strict applies
+	Create   bool   // if true, the identity must not exist yet; otherwise it must exist
 	Delete   bool
 	Suspend  *bool
 	Quota    *QuotaChange
 	Add      []Credential
-	Drop     []string // names of credentials
+	Drop     []string // names of the credentials to remove
 	Grant    []Rule
 	Revoke   []Rule
-	Switch   *bool // access control on or off
-	DryRun   bool  // only say what would be
-	Strict   *bool // strict mode on or off
+	Switch   *bool // enables or disables access control
+	DryRun   bool  // check the change without applying it
+	Strict   *bool // enables or disables strict mode
 }
 
-// AccessChanged answers ChangeAccess.
+// AccessChanged is the response to [ChangeAccess].
 type AccessChanged struct {
 	On       bool
-	Identity Identity // as it is now
+	Identity Identity // the identity after the change
 }
 
 // ExplainAccess asks whether an identity may do something, and why.
 type ExplainAccess struct {
-	Identity     string // "": the one that asks
+	Identity     string // empty means the caller
 	Role         protocol.Role
 	Topic        string
 	Subscription string
 }
 
-// AccessExplained answers ExplainAccess.
+// AccessExplained is the response to [ExplainAccess].
 type AccessExplained struct {
 	Identity string
-	Allowed  bool   // by its rules
-	Reason   string // a sentence
-	On       bool   // access control is on: what is not allowed is refused
+	Allowed  bool   // the identity's rules allow the operation
+	Reason   string // a human-readable explanation
+	On       bool   // access control is enabled, so anything that no rule allows is denied
 }
 
-// ListClients asks the addressed broker who is connected to it.
+// ListClients requests the clients that are connected to the addressed broker.
 type ListClients struct {
-	After uint64 // number of the last one that is known
+	After uint64 // list only connections with a higher Number
 }
 
-// Clients answers ListClients, the oldest connection first.
+// Clients is the response to [ListClients]. The oldest connection is first.
 type Clients struct {
 	Clients []ConnectedClient
-	More    bool // ask for those after the last one
+	More    bool // more clients follow the last one
 }
 
 // ConnectedClient is a client that is connected to the addressed broker.
 type ConnectedClient struct {
-	Number      uint64 // of the connection, on this broker
-	Name        string // as the client says
-	Identity    string // "": it has shown nothing that the cluster knows
-	Credential  string // by which it was let in
+	Number      uint64 // identifies the connection on this broker
+	Name        string // as reported by the client
+	Identity    string // empty if the client presented no known credential
+	Credential  string // the credential it authenticated with
 	Address     string
-	SinceMillis uint64 // since it connected
+	SinceMillis uint64 // age of the connection
 	Producing   uint32 // open streams
 	Consuming   uint32 // open streams
-	CutOff      string // while access control is off: why that would end the connection, or one of these streams; "": it would not
+	CutOff      string // why enabling access control would end the connection or one of its streams, if it would
 }
 
 func (m *Identity) fields(c *mpack.Codec) {
@@ -181,10 +181,10 @@ func (m *IdentityRef) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.ID)
 }
 
-// Append appends the encoded identity to dst, as the cluster keeps it.
+// Append appends the identity to dst, in the encoding that the cluster stores.
 func (m *Identity) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the identity in b.
+// Decode decodes b into m, replacing its contents.
 func (m *Identity) Decode(b []byte) error {
 	*m = Identity{}
 	return decode("Identity", b, m.fields)

@@ -17,7 +17,7 @@ const (
 	// cap whatever the text is. Longer ones are cut.
 	maxAckText   = 512
 	maxErrorText = 8 << 10
-	// MaxLeaders is how many leaders always fit a LeaderChange: at most 33 bytes each.
+	// MaxLeaders is the number of leaders that always fit in a [LeaderChange], at up to 33 bytes each.
 	MaxLeaders = (protocol.MaxControlBytes - 16) / 33
 )
 

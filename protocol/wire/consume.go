@@ -10,7 +10,7 @@ func (m *From) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *ConsumeOpen) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *ConsumeOpen) Decode(b []byte) error {
 	*m = ConsumeOpen{}
 	return decode("ConsumeOpen", b, m.fields)
@@ -32,7 +32,7 @@ func (m *ConsumeOpen) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *ConsumeOpenOK) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *ConsumeOpenOK) Decode(b []byte) error {
 	*m = ConsumeOpenOK{}
 	return decode("ConsumeOpenOK", b, m.fields)
@@ -49,7 +49,7 @@ func (m *ConsumeOpenOK) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *Activate) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *Activate) Decode(b []byte) error {
 	*m = Activate{}
 	return decode("Activate", b, m.fields)
@@ -63,7 +63,7 @@ func (m *Activate) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *Credit) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *Credit) Decode(b []byte) error {
 	*m = Credit{}
 	return decode("Credit", b, m.fields)
@@ -76,7 +76,7 @@ func (m *Credit) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *Ack) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *Ack) Decode(b []byte) error {
 	*m = Ack{}
 	return decode("Ack", b, m.fields)
@@ -91,7 +91,7 @@ func (m *Ack) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *AckOK) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *AckOK) Decode(b []byte) error {
 	*m = AckOK{}
 	return decode("AckOK", b, m.fields)
@@ -105,7 +105,7 @@ func (m *AckOK) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *Revoke) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *Revoke) Decode(b []byte) error {
 	*m = Revoke{}
 	return decode("Revoke", b, m.fields)
@@ -119,7 +119,7 @@ func (m *Revoke) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *Extend) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *Extend) Decode(b []byte) error {
 	*m = Extend{}
 	return decode("Extend", b, m.fields)
@@ -133,7 +133,7 @@ func (m *Extend) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *Release) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *Release) Decode(b []byte) error {
 	*m = Release{}
 	return decode("Release", b, m.fields)
@@ -146,7 +146,7 @@ func (m *Release) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *Deactivated) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *Deactivated) Decode(b []byte) error {
 	*m = Deactivated{}
 	return decode("Deactivated", b, m.fields)
@@ -159,7 +159,7 @@ func (m *Deactivated) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *Gap) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *Gap) Decode(b []byte) error {
 	*m = Gap{}
 	return decode("Gap", b, m.fields)

@@ -5,7 +5,7 @@ import "github.com/trunkline/trunkline/protocol/internal/mpack"
 // Append appends the encoded message to dst.
 func (m *Hello) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *Hello) Decode(b []byte) error {
 	*m = Hello{}
 	return decode("Hello", b, m.fields)
@@ -23,7 +23,7 @@ func (m *Hello) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *HelloOK) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *HelloOK) Decode(b []byte) error {
 	*m = HelloOK{}
 	return decode("HelloOK", b, m.fields)
@@ -46,7 +46,7 @@ func (m *HelloOK) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *Ping) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *Ping) Decode(b []byte) error {
 	*m = Ping{}
 	return decode("Ping", b, m.fields)
@@ -59,7 +59,7 @@ func (m *Ping) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *MetadataSubscribe) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *MetadataSubscribe) Decode(b []byte) error {
 	*m = MetadataSubscribe{}
 	return decode("MetadataSubscribe", b, m.fields)
@@ -74,7 +74,7 @@ func (m *MetadataSubscribe) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *GoAway) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *GoAway) Decode(b []byte) error {
 	*m = GoAway{}
 	return decode("GoAway", b, m.fields)
@@ -88,7 +88,7 @@ func (m *GoAway) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *Error) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *Error) Decode(b []byte) error {
 	*m = Error{}
 	return decode("Error", b, m.fields)
@@ -104,7 +104,7 @@ func (m *Error) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *Heartbeat) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *Heartbeat) Decode(b []byte) error {
 	*m = Heartbeat{}
 	return decode("Heartbeat", b, m.fields)

@@ -5,16 +5,16 @@ import (
 	"github.com/trunkline/trunkline/protocol/internal/mpack"
 )
 
-// Forward has a request answered by another broker than the one that the client is connected to (protocol.FeatureRelay).
+// Forward asks the connected broker to relay a request to another broker ([protocol.FeatureRelay]).
 type Forward struct {
 	Broker  protocol.BrokerID
-	Request []byte // an encoded Request, which the broker that relays need not know
+	Request []byte // an encoded Request, which the relaying broker need not understand
 }
 
 // Append appends the encoded message to dst.
 func (m *Forward) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *Forward) Decode(b []byte) error {
 	*m = Forward{}
 	return decode("Forward", b, m.fields)

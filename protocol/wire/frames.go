@@ -9,9 +9,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/frame"
 )
 
-// AppendFrame appends a whole frame of kind k with message m as its body. m escapes to the heap
-// through the interface: on the hottest paths keep the message in a reused struct, or use
-// frame.Begin, the message's own Append and frame.End.
+// AppendFrame appends a whole frame of kind k with the message m as its body. The interface makes m escape to the heap,
+// so on hot paths either reuse the message or call [frame.Begin], the message's own Append and [frame.End].
 func AppendFrame(dst []byte, k protocol.Kind, m interface{ Append([]byte) []byte }) []byte {
 	start := len(dst)
 	return frame.End(m.Append(frame.Begin(dst, k)), start)
@@ -46,9 +45,9 @@ func (e *Error) Err() *protocol.Error {
 	return &protocol.Error{Code: e.Code, Message: e.Message, Leader: e.Leader, Epoch: e.Epoch}
 }
 
-// ErrorFrom returns what to tell the peer about err: a *protocol.Error anywhere in its chain keeps its
-// code, an expired context becomes CodeTimeout, anything else CodeInternal. The message is that of the
-// whole chain, so that the operation is not lost.
+// ErrorFrom converts err to the error to send to the peer. A [*protocol.Error] anywhere in the chain keeps its code, an
+// expired context becomes CodeTimeout, and anything else becomes CodeInternal. The message covers the whole chain, so
+// it still names the operation.
 func ErrorFrom(err error) Error {
 	var pe *protocol.Error
 	if errors.As(err, &pe) {

@@ -8,7 +8,7 @@ import (
 // Append appends the encoded message to dst.
 func (m *Join) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *Join) Decode(b []byte) error {
 	*m = Join{}
 	return decode("Join", b, m.fields)
@@ -27,7 +27,7 @@ func (m *Join) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *Share) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *Share) Decode(b []byte) error {
 	*m = Share{}
 	return decode("Share", b, m.fields)

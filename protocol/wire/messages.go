@@ -12,7 +12,7 @@ type Hello struct {
 	Token         []byte // credential, empty when the cluster needs none
 }
 
-// HelloOK accepts a client and tells it the limits it must keep.
+// HelloOK accepts a client and announces the limits that it must observe.
 type HelloOK struct {
 	Version             uint16
 	Cluster             string
@@ -23,8 +23,8 @@ type HelloOK struct {
 	MaxBatchBytes       uint32
 	MaxInFlightBatches  uint32
 	HeartbeatMillis     uint32 // the client pings at least this often
-	HeartbeatLostMillis uint32 // silence after which the broker gives the client up
-	ClockMillis         uint64 // the broker's Unix time; 0: it does not tell
+	HeartbeatLostMillis uint32 // the broker disconnects a client that is silent for this long
+	ClockMillis         uint64 // the broker's Unix time; 0 if not reported
 }
 
 // Ping is answered by a Pong with the same bytes. MinPingBytes <= len(Payload) <= MaxPingBytes - 8.
@@ -32,12 +32,12 @@ type Ping struct {
 	Payload []byte
 }
 
-// MetadataSubscribe asks for metadata and leader changes on this control stream from now on. A later one takes the place of the one
-// before. The zero value asks for images of the whole cluster; the fields need protocol.FeatureMetadataChanges.
+// MetadataSubscribe subscribes the control stream to metadata and leader changes, replacing any earlier subscription.
+// The zero value requests images of the whole cluster. The fields require [protocol.FeatureMetadataChanges].
 type MetadataSubscribe struct {
-	Changes bool     // tell everything once, then what changes; else an image after each change
-	Named   bool     // with Changes: of Topics alone, their leaders included
-	Topics  []string // names; there need be no such topic yet
+	Changes bool     // send everything once and then only changes, instead of an image per change
+	Named   bool     // with Changes, cover only Topics and their leaders
+	Topics  []string // topic names, which need not exist yet
 }
 
 // BrokerInfo is one broker as clients see it.
@@ -45,55 +45,56 @@ type BrokerInfo struct {
 	ID     protocol.BrokerID
 	Listen string // host:port of the QUIC listener
 	Admin  string // host:port of the admin HTTP listener
-	Alive  bool   // as the answering broker believes
-	Zone   string // what fails together, as its operator named it
+	Alive  bool   // the responding broker considers it alive
+	Zone   string // the failure domain, as named by the operator
 	State  protocol.BrokerState
 }
 
-// TopicConfig is what can be altered of a topic. 0 means no limit.
+// TopicConfig holds the topic settings that can be changed. Zero means no limit.
 type TopicConfig struct {
 	RetentionMillis uint64
 	RetentionBytes  uint64 // per partition
-	SegmentBytes    uint64 // 0: the broker's default
+	SegmentBytes    uint64 // 0 means the broker's default
 }
 
-// PartitionInfo is the placement of one partition and who leads it.
+// PartitionInfo describes the replicas and leader of one partition.
 type PartitionInfo struct {
 	Partition protocol.Partition
-	Replicas  []protocol.BrokerID // first is the preferred leader
-	Leader    protocol.BrokerID   // 0: none known
+	Replicas  []protocol.BrokerID // the first is the preferred leader
+	Leader    protocol.BrokerID   // 0 if unknown
 	Epoch     protocol.Epoch
 }
 
-// TopicInfo is one topic. Partitions[i].Partition == i.
+// TopicInfo describes one topic. Partitions is indexed by partition.
 type TopicInfo struct {
 	ID         protocol.TopicID
 	Name       string
 	Config     TopicConfig
 	Partitions []PartitionInfo
-	Replicas   uint32 // wanted for each partition; while they are being added or removed a partition has others
+	Replicas   uint32 // the desired replication factor; a partition may differ while replicas move
 }
 
-// Metadata is a whole image of the cluster. Version grows with every change of the replicated part; leaders are
-// the answering broker's newest knowledge and are compared by epoch alone.
+// Metadata is a full image of the cluster. Version increases with every change to the replicated part. Leaders reflect
+// the responding broker's latest knowledge and are compared by epoch alone.
 type Metadata struct {
 	Version uint64
 	Brokers []BrokerInfo
 	Topics  []TopicInfo
-	Named   bool     // Topics are only some of those that were asked for by name; nothing is said of others
-	Missing []string // topics that were asked for and do not exist
+	Named   bool     // Topics holds only topics requested by name, and implies nothing about others
+	Missing []string // requested topics that do not exist
 }
 
-// MetadataChange tells what some brokers and topics are since a version, and nothing of the others.
+// MetadataChange holds the new state of the brokers and topics that have changed since a version. It implies nothing
+// about the others.
 type MetadataChange struct {
 	Version     uint64
 	Brokers     []BrokerInfo
 	Topics      []TopicInfo
 	GoneBrokers []protocol.BrokerID
-	GoneTopics  []string // names that no topic has
+	GoneTopics  []string // names that do not refer to a topic
 }
 
-// Leader is a fresh leader of one partition.
+// Leader announces the new leader of one partition.
 type Leader struct {
 	Topic     protocol.TopicID
 	Partition protocol.Partition
@@ -101,12 +102,12 @@ type Leader struct {
 	Epoch     protocol.Epoch
 }
 
-// LeaderChange is pushed as soon as the broker learns of it.
+// LeaderChange announces new leaders. The broker pushes it as soon as it learns of them.
 type LeaderChange struct {
 	Leaders []Leader
 }
 
-// Heartbeat replaces the times of the same names in HelloOK.
+// Heartbeat replaces the intervals of the same names in [HelloOK].
 type Heartbeat struct {
 	HeartbeatMillis     uint32
 	HeartbeatLostMillis uint32
@@ -135,8 +136,8 @@ type ProduceOpenOK struct {
 	BatchRecords uint32
 }
 
-// ProduceAck answers one batch; acks come in the order of the batches. With Code != 0 the batch was
-// not acknowledged, nothing after it will be, and the broker ends the stream.
+// ProduceAck is the response to one batch. Responses arrive in the order of the batches. If Code is not 0, neither this
+// batch nor any later one is acknowledged, and the broker ends the stream.
 type ProduceAck struct {
 	BaseSequence protocol.Sequence
 	Count        uint32
@@ -146,21 +147,21 @@ type ProduceAck struct {
 	Code         protocol.Code
 	Message      string
 	Leader       protocol.BrokerID
-	// BatchBytes and BatchRecords are the size up to which batches suit the client's quota; 0: any. A larger one is taken too, and paid for
-	// by a long pause.
+	// BatchBytes and BatchRecords give the largest batch that suits the client's quota, or 0 for any size. A larger
+	// batch is still accepted, but is followed by a long pause.
 	BatchBytes   uint32
 	BatchRecords uint32
 }
 
-// FromKind says where reading starts.
+// FromKind is a kind of start position.
 type FromKind uint8
 
-// The places to start from.
+// The kinds of start positions.
 const (
 	FromEarliest FromKind = 0
 	FromLatest   FromKind = 1
 	FromOffset   FromKind = 2 // Value is the offset
-	FromTime     FromKind = 3 // Value is Unix milliseconds: the first record at or after it
+	FromTime     FromKind = 3 // Value is Unix milliseconds; start at the first record at or after that time
 )
 
 // From is a start position.
@@ -169,37 +170,38 @@ type From struct {
 	Value uint64
 }
 
-// ConsumeOpen begins a consume stream: a member of a durable subscription, or with Subscription
-// empty a reader without a cursor.
+// ConsumeOpen begins a consume stream for a member of a durable subscription or, if Subscription is empty, for a reader
+// without a cursor.
 type ConsumeOpen struct {
 	Topic        protocol.TopicID
 	Partition    protocol.Partition
 	Subscription string
 	Consumer     string // unique among the subscription's consumers
-	From         From   // of a subscription: counts only while it is new on this partition
-	CreditBytes  uint32 // first credit
-	GraceMillis  uint32 // how long Revoke may take; the broker caps it
+	From         From   // for a subscription, applies only if it is new on this partition
+	CreditBytes  uint32 // initial credit
+	GraceMillis  uint32 // time allowed to respond to Revoke; the broker caps it
 	AnyReplica   bool   // readers only: serve from this broker's replica even if it does not lead
-	StopAtEnd    bool   // readers only: end the stream when the end seen at opening was delivered
-	Joined       bool   // the consumer has joined the broker: the stream ends when the partition is not of its share
+	StopAtEnd    bool   // readers only: end the stream at the log's end as of opening
+	Joined       bool   // the consumer has joined the broker, so the stream ends when the partition is reassigned
 }
 
-// Join begins a membership stream: the consumer waits for its share of the partitions of a topic that the broker leads.
+// Join begins a membership stream, on which the consumer waits to be assigned partitions that the broker leads.
 type Join struct {
 	Topic        protocol.TopicID
 	Subscription string
 	Consumer     string            // as in its ConsumeOpen
-	Broker       protocol.BrokerID // whom the consumer joins
-	Positions    bool              // it wants to be told of partitions where the subscription has a cursor
-	// Instance tells processes with the same consumer name apart: when this one began, in nanoseconds; 0: it is not told (FeatureHandover).
+	Broker       protocol.BrokerID // the broker to join
+	Positions    bool              // also report the partitions on which the subscription has a cursor
+	// Instance distinguishes processes with the same consumer name. It is the consumer's start time in nanoseconds, or
+	// 0 if not given (FeatureHandover).
 	Instance uint64
 	Again    bool // this broker has accepted the instance before
 }
 
-// Share tells a member of partitions that the broker leads.
+// Share informs a member about partitions that the broker leads.
 type Share struct {
-	Partitions []protocol.Partition // belong to its share: it shall open them
-	Positioned []protocol.Partition // the subscription has a cursor there
+	Partitions []protocol.Partition // assigned to the member, which should open them
+	Positioned []protocol.Partition // those on which the subscription has a cursor
 }
 
 // ConsumeOpenOK accepts a consume stream.
@@ -208,7 +210,7 @@ type ConsumeOpenOK struct {
 	Start protocol.Offset // start of the log
 	From  protocol.Offset // cursor of the subscription, or where the reader begins
 	Next  protocol.Offset // end of the log
-	// Extends tells that the leader takes Extend on this stream, whatever the broker that relays it may speak.
+	// Extends reports that the leader accepts Extend on this stream, regardless of the relaying broker's features.
 	Extends bool
 }
 
@@ -223,33 +225,35 @@ type Credit struct {
 	Bytes uint32
 }
 
-// Ack says that every record below Offset is done. Acks are cumulative.
+// Ack acknowledges every record below Offset. Acknowledgements are cumulative.
 type Ack struct {
 	Activation protocol.Activation
 	Offset     protocol.Offset
-	// Commit asks for the cursor to be committed now: somebody waits for the AckOK. Without it the broker may wait for more.
+	// Commit asks the broker to commit the cursor immediately, because a caller is waiting for the AckOK. Otherwise the
+	// broker may wait for more acknowledgements.
 	Commit bool
 }
 
-// AckOK says that the cursor Offset is committed on a majority.
+// AckOK reports that the cursor Offset is committed on a majority.
 type AckOK struct {
 	Activation protocol.Activation
 	Offset     protocol.Offset
 }
 
-// Revoke asks the active consumer to finish what it holds, acknowledge it and Release.
+// Revoke asks the active consumer to finish and acknowledge its records and then send [Release].
 type Revoke struct {
 	Activation  protocol.Activation
 	GraceMillis uint32
 }
 
-// Extend answers Revoke: the application still works on what it has, and the Release may take so long from now on.
+// Extend responds to [Revoke] when the application is still processing records, and requests GraceMillis from now to
+// send [Release].
 type Extend struct {
 	Activation  protocol.Activation
-	GraceMillis uint32 // at most protocol.MaxExtension counts
+	GraceMillis uint32 // capped at protocol.MaxExtension
 }
 
-// Release answers Revoke: nothing more will be acknowledged under this activation.
+// Release responds to [Revoke]. Nothing more will be acknowledged under this activation.
 type Release struct {
 	Activation protocol.Activation
 }
@@ -259,7 +263,7 @@ type Deactivated struct {
 	Activation protocol.Activation
 }
 
-// Gap tells a consumer that records [From, To) are gone by retention.
+// Gap tells a consumer that retention has removed the records in [From, To).
 type Gap struct {
 	From protocol.Offset
 	To   protocol.Offset
@@ -296,12 +300,12 @@ type Request struct {
 	SubscriptionPolicy *SubscriptionPolicy
 }
 
-// InitProducer opens a named producer: it fences the one that had the name before.
+// InitProducer opens a named producer and fences the previous one with that name.
 type InitProducer struct {
 	Name string
 }
 
-// CreateTopic creates a topic. RequestID makes a repeat of the same request succeed.
+// CreateTopic creates a topic. RequestID lets a retry of the same request succeed.
 type CreateTopic struct {
 	Name       string
 	Partitions uint32
@@ -313,49 +317,50 @@ type CreateTopic struct {
 // DeleteTopic deletes a topic and its data.
 type DeleteTopic struct {
 	Name string
-	ID   protocol.TopicID // 0: whatever has the name now
+	ID   protocol.TopicID // 0 means whichever topic currently has the name
 }
 
-// AlterTopic changes a topic. Fields that are nil stay.
+// AlterTopic changes a topic. Nil fields are left unchanged.
 type AlterTopic struct {
 	Name            string
-	Partitions      *uint32 // only more than now
+	Partitions      *uint32 // can only be increased
 	RetentionMillis *uint64
 	RetentionBytes  *uint64
 	SegmentBytes    *uint64
-	Replicas        *uint32 // wanted for each partition; they follow one by one
+	Replicas        *uint32 // the desired replication factor; replicas change one at a time
 }
 
-// MetadataRequest asks for one image. Brokers without protocol.FeatureMetadataChanges answer with that of the whole cluster.
+// MetadataRequest requests one image. Brokers without [protocol.FeatureMetadataChanges] return an image of the whole
+// cluster.
 type MetadataRequest struct {
-	Named  bool     // of all brokers and of Topics alone
-	Topics []string // names
+	Named  bool     // cover all brokers, but only Topics
+	Topics []string // topic names
 }
 
-// PartitionStateRequest asks the addressed broker what its own replicas of a topic hold.
+// PartitionStateRequest requests the state of the addressed broker's replicas of a topic.
 type PartitionStateRequest struct {
 	Topic protocol.TopicID
 }
 
-// ClusterStatusRequest asks the addressed broker what it believes about the cluster.
+// ClusterStatusRequest requests the addressed broker's view of the cluster.
 type ClusterStatusRequest struct{}
 
-// SubscriptionsRequest asks the addressed broker for the cursors of the partitions of a topic it leads.
+// SubscriptionsRequest requests the cursors on those partitions of a topic that the addressed broker leads.
 type SubscriptionsRequest struct {
 	Topic    protocol.TopicID
-	Followed bool // and of those that it follows, as far as it knows
+	Followed bool // also include the partitions that it follows, as far as it knows them
 }
 
-// SetBrokerState drains a broker, lets it leave for good, or makes it active again.
+// SetBrokerState drains a broker, removes it permanently, or makes it active again.
 type SetBrokerState struct {
 	Broker protocol.BrokerID
 	State  protocol.BrokerState
 }
 
-// ListMoves asks for the moves of replicas that are under way in the cluster.
+// ListMoves requests the replica moves in progress.
 type ListMoves struct{}
 
-// Response answers a Request. Exactly one field is set.
+// Response is the response to a [Request]. Exactly one field is set.
 type Response struct {
 	Error          *Error
 	InitProducer   *InitProducerOK
@@ -387,47 +392,48 @@ type Response struct {
 	SubscriptionPolicy *SubscriptionPolicyOK
 }
 
-// InitProducerOK names the producer for produce streams.
+// InitProducerOK holds the producer's identity for use in produce streams.
 type InitProducerOK struct {
 	Producer protocol.ProducerID
 	Epoch    protocol.ProducerEpoch
 }
 
-// DeleteTopicOK says that the topic is gone from the metadata; its data follows.
+// DeleteTopicOK reports that the topic has been removed from the metadata. Its data is deleted afterwards.
 type DeleteTopicOK struct {
 	ID protocol.TopicID
 }
 
-// PartitionState is one replica as its broker sees it.
+// PartitionState is the state of one replica, as reported by its broker.
 type PartitionState struct {
 	Partition protocol.Partition
-	Leader    protocol.BrokerID // as this replica believes
-	Epoch     protocol.Epoch    // newest that this replica has applied; read before Start, Next and Applied
+	Leader    protocol.BrokerID // as known to this replica
+	Epoch     protocol.Epoch    // latest epoch applied; read before Start, Next and Applied
 	Leading   bool              // this broker leads and serves
 	Start     protocol.Offset
 	Next      protocol.Offset
-	Bytes     uint64 // of segments on disk
+	Bytes     uint64 // size of the segments on disk
 	Applied   uint64 // Raft index
 }
 
-// PartitionStates answers PartitionStateRequest.
+// PartitionStates is the response to [PartitionStateRequest].
 type PartitionStates struct {
 	Broker     protocol.BrokerID
 	Partitions []PartitionState
 }
 
-// PeerRival is the State of a broker of another cluster of the same name, to which the one that tells belonged with another data directory.
+// PeerRival is the State of a broker in another cluster with the same name, to which the reporting broker belonged with
+// a different data directory.
 const PeerRival = "rival"
 
-// PeerView is what one broker believes about another.
+// PeerView is one broker's view of another.
 type PeerView struct {
 	Broker       protocol.BrokerID
 	State        string // "alive", "suspect", "dead", "unknown", or PeerRival
 	SinceMillis  uint64 // how long it has been in that state
-	SilentMillis uint64 // since it was last heard
-	StalledDisk  bool   // it said that its journal hangs
-	Starved      bool   // it said that it gets too little of the processors
-	Starts       uint32 // new processes of it that were met in the last ten minutes
+	SilentMillis uint64 // time since it was last heard from
+	StalledDisk  bool   // the peer reported that its journal is stalled
+	Starved      bool   // the peer reported that it is starved of CPU
+	Starts       uint32 // new processes of the peer seen in the last ten minutes
 }
 
 // SubscriptionState is the cursor of one subscription on one partition.
@@ -436,53 +442,54 @@ type SubscriptionState struct {
 	Subscription string
 	Cursor       protocol.Offset
 	Activation   protocol.Activation
-	Active       string   // consumer that is active, "" if none
-	Consumers    []string // all that are connected here
-	// OldestMillis is how long ago the first record that is not acknowledged was appended, at least 1; 0: there is none, or it is not known.
+	Active       string   // the active consumer; empty if there is none
+	Consumers    []string // all consumers connected to this broker
+	// OldestMillis is the age of the first unacknowledged record, and at least 1. It is 0 if there is none or the age
+	// is unknown.
 	OldestMillis uint64
-	Queue        *QueueState // nil: the subscription is not shared
-	DeadLetterTo string      // topic of the shared subscription's policy; "": none, or it is not known
-	Policy       *Policy     // of a shared subscription; nil: none was set, or it is not known
+	Queue        *QueueState // nil for an exclusive subscription
+	DeadLetterTo string      // the dead-letter topic of a shared subscription; empty if none or unknown
+	Policy       *Policy     // the policy of a shared subscription; nil if not set or unknown
 }
 
 // QueueState counts the messages of a shared subscription on one partition.
 type QueueState struct {
-	Waiting      uint64 // not handed out yet
-	Held         uint64 // workers have them
-	Delayed      uint64 // were tried, and wait for another attempt
-	Letters      uint64 // have ended, and a dead letter or a receipt is still to be sent
-	Final        uint64 // above the cursor, and need nothing more
+	Waiting      uint64 // not yet delivered
+	Held         uint64 // leased to workers
+	Delayed      uint64 // waiting to be retried
+	Letters      uint64 // finished, but a dead letter or receipt has yet to be sent
+	Final        uint64 // finished, and above the cursor
 	ParkedKeys   uint32
-	MostAttempts uint32 // of one message that is not final
+	MostAttempts uint32 // highest attempt count of any message that is not final
 }
 
-// Subscriptions answers SubscriptionsRequest.
+// Subscriptions is the response to [SubscriptionsRequest].
 type Subscriptions struct {
 	Broker        protocol.BrokerID
 	Subscriptions []SubscriptionState
-	Followed      bool // the cursors of partitions that it follows are among them: they were asked for, and it knows how to
+	Followed      bool // followed partitions are included, as requested; older brokers omit them
 }
 
-// SetBrokerStateOK says that the state is changed; replicas and leaders follow.
+// SetBrokerStateOK reports that the state has changed. Replicas and leaders move afterwards.
 type SetBrokerStateOK struct{}
 
-// Move is a change of the replicas of one partition that is under way.
+// Move is a change in progress to one partition's replicas.
 type Move struct {
-	Topic     protocol.TopicID // 0: the metadata shard
+	Topic     protocol.TopicID // 0 for the metadata shard
 	Partition protocol.Partition
-	Shard     uint64 // of Raft
+	Shard     uint64 // the Raft shard
 	ID        uint64
-	Add       protocol.BrokerID // 0: none
-	Remove    protocol.BrokerID // 0: none
-	Undo      bool              // it is being taken back
+	Add       protocol.BrokerID // 0 if no replica is added
+	Remove    protocol.BrokerID // 0 if no replica is removed
+	Undo      bool              // the move is being rolled back
 }
 
-// Moves answers ListMoves, by ID.
+// Moves is the response to [ListMoves], sorted by ID.
 type Moves struct {
 	Moves []Move
 }
 
-// Error ends the stream it is on.
+// Error reports an error and ends its stream.
 type Error struct {
 	Code    protocol.Code
 	Message string

@@ -38,7 +38,7 @@ func (m *TopicInfo) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *Metadata) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *Metadata) Decode(b []byte) error {
 	*m = Metadata{}
 	return decode("Metadata", b, m.fields)
@@ -55,7 +55,7 @@ func (m *Metadata) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *MetadataChange) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *MetadataChange) Decode(b []byte) error {
 	*m = MetadataChange{}
 	return decode("MetadataChange", b, m.fields)
@@ -79,7 +79,7 @@ func (m *Leader) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *LeaderChange) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *LeaderChange) Decode(b []byte) error {
 	*m = LeaderChange{}
 	return decode("LeaderChange", b, m.fields)

@@ -5,7 +5,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/internal/mpack"
 )
 
-// ClusterStatus answers ClusterStatusRequest: what one broker knows of itself, of the partitions that it leads, and of the others.
+// ClusterStatus is the response to [ClusterStatusRequest]. It is one broker's report on itself, the partitions that it
+// leads, and its peers. Lists of problems are truncated, and the matching Total field counts all entries.
 type ClusterStatus struct {
 	Broker          protocol.BrokerID
 	Cluster         string
@@ -13,144 +14,144 @@ type ClusterStatus struct {
 	UptimeMillis    uint64
 	MetadataVersion uint64
 	MetadataLeader  protocol.BrokerID
-	Replicas        uint32 // hosted here
-	Leading         uint32 // of them led here
+	Replicas        uint32 // replicas on this broker
+	Leading         uint32 // how many of them it leads
 	Draining        bool
 	Peers           []PeerView
 
-	NotReady          string // why it does not serve, "" if it does
-	Missing           uint32 // replicas placed here that do not run
-	DiskFree          uint64 // bytes of the data's file system; 0 with DiskTotal 0: not known
-	DiskTotal         uint64 // bytes
-	DiskReserve       uint64 // bytes; with fewer free it refuses publishes
-	RepairAfterMillis uint64 // a broker dead for so long loses its replicas to others
+	NotReady          string // why the broker is not serving; empty if it is ready
+	Missing           uint32 // replicas that are assigned to the broker but not running
+	DiskFree          uint64 // free bytes on the data file system; unknown if DiskTotal is also 0
+	DiskTotal         uint64 // size of that file system in bytes
+	DiskReserve       uint64 // the broker rejects publishes when fewer bytes are free
+	RepairAfterMillis uint64 // the replicas of a broker that is dead this long are re-replicated
 	MetadataVoters    []protocol.BrokerID
-	Behind            []AilingPartition // led here, with voters that lack what this leader had a second ago; the first of them
+	Behind            []AilingPartition // partitions led here with voters more than a second behind
 	BehindTotal       uint32
-	LastStraw         uint32            // of them, those that stop when one more voter is lost
-	Leaderless        []AilingPartition // with a replica here that knows no leader; the first of them
+	LastStraw         uint32            // how many of them lose quorum if another voter fails
+	Leaderless        []AilingPartition // partitions whose replica here has no leader
 	LeaderlessTotal   uint32
-	Damaged           []string // what is damaged in the logs stored here and not repaired; the first of them
+	Damaged           []string // unrepaired damage in the broker's logs
 	DamagedTotal      uint32
 
-	Level   protocol.Level // of the cluster, as this broker has it; 0: it is of a release before there were levels
-	Lowest  protocol.Level // that this broker understands
-	Highest protocol.Level // that this broker understands
+	Level   protocol.Level // the cluster's level as known here; 0 if the broker predates levels
+	Lowest  protocol.Level // lowest level that this broker supports
+	Highest protocol.Level // highest level that this broker supports
 
-	ClockAheadMillis  uint64 // its wall clock is so far ahead of the time that the brokers agree on; 0: it is near it or behind
-	ClockBehindMillis uint64 // the same the other way round
-	ClocksApartMillis uint64 // between the clocks of the brokers, while no majority agrees; else 0
+	ClockAheadMillis  uint64 // lead of its wall clock over the brokers' agreed time; 0 if small or behind
+	ClockBehindMillis uint64 // lag of its wall clock; 0 if small or ahead
+	ClocksApartMillis uint64 // spread of the brokers' clocks while no majority agrees; otherwise 0
 
-	Clients    uint32 // connected to it
-	MaxClients uint32 // connections that it accepts; 0: not known
+	Clients    uint32 // connected clients
+	MaxClients uint32 // connection limit; 0 if unknown
 
-	Mistrusted      uint32 // handshakes of clients that ended over a certificate, in the last ten minutes
-	WrongTokens     uint32 // clients without a good token, in the last ten minutes
-	CertificateEnds uint64 // when its certificate ends, in Unix seconds; 0: not known
+	Mistrusted      uint32 // client handshakes with a certificate error in the last ten minutes
+	WrongTokens     uint32 // clients without a valid token in the last ten minutes
+	CertificateEnds uint64 // expiry of its certificate in Unix seconds; 0 if unknown
 
-	Held      []HeldSubscription // subscriptions that do not get on with a partition that it leads, the longest first; the first of them
+	Held      []HeldSubscription // subscriptions stalled on a partition led here, longest stall first
 	HeldTotal uint32
 
-	Open     bool                  // everybody who reaches it may do everything, and its configuration does not say that this is meant
-	Unnamed  []protocol.BrokerID   // whose certificates do not name them, as far as this broker knows, while it accepts that
-	Expiring []ExpiringCertificate // that end within 30 days or have ended, besides its own; the first of them
+	Open     bool                  // any client may do anything, and the configuration does not explicitly allow that
+	Unnamed  []protocol.BrokerID   // brokers whose certificates do not name them, while this one accepts that
+	Expiring []ExpiringCertificate // certificates other than its own that have expired or expire within 30 days
 
-	Traffic *Traffic // nil: its release does not tell
+	Traffic *Traffic // nil if the broker is too old to report it
 
-	Diverged        []DivergedReplica // replicas here of partitions whose replicas differ; the first of them
+	Diverged        []DivergedReplica // local replicas of partitions whose replicas differ
 	DivergedTotal   uint32
-	Recovering      []RecoveringReplica // replicas here that are being re-created or are offline; the first of them, offline ones first
+	Recovering      []RecoveringReplica // local replicas that are offline or being re-created, offline ones first
 	RecoveringTotal uint32
-	OfflineTotal    uint32 // of RecoveringTotal
+	OfflineTotal    uint32 // how many of RecoveringTotal are offline
 
-	ProviderError string // why the last fetch of the identity provider's keys failed; "": it succeeded, or there is no provider
+	ProviderError string // why the last fetch of the identity provider's keys failed, if it did
 	ProviderKeys  uint32 // signing keys of the identity provider that this broker knows
 
-	NotStrict bool // access control is on, and strict mode is off
+	NotStrict bool // access control is enabled but strict mode is not
 
-	Authorless      []string // TOPIC/SUBSCRIPTION of policies whose dead letters strict mode cannot check; the first of them
+	Authorless      []string // TOPIC/SUBSCRIPTION of policies whose dead letters strict mode cannot check
 	AuthorlessTotal uint32
-	Problems []ProblemList // one for each kind that has cases
+	Problems        []ProblemList // one for each kind that has cases
 }
 
-// ExpiringCertificate is a certificate that some connections need.
+// ExpiringCertificate is a certificate that some connections depend on.
 type ExpiringCertificate struct {
-	Role string // ca: signed the broker's certificate; client_ca: signs those of clients; client: of a client that is connected
+	Role string // "ca" (the broker's issuer), "client_ca" (an issuer of clients), or "client" (a connected client)
 	Name string
 	Ends uint64 // in Unix seconds
 }
 
-// HeldSubscription is a subscription that has consumers and records for them on a partition, and acknowledges nothing there, or a shared one
-// that does not get on there for another reason.
+// HeldSubscription is a subscription that acknowledges nothing on a partition although it has consumers and pending
+// records, or a shared subscription that is stalled there for another reason.
 type HeldSubscription struct {
 	Topic        protocol.TopicID
 	Partition    protocol.Partition
 	Subscription string
-	Cursor       protocol.Offset // of the first record that is not acknowledged
-	Records      uint64          // from there to the end of the log
-	HeldMillis   uint64          // for how long it has had consumers and acknowledged nothing
-	Consumer     string          // that is active, "" if none
-	Why          string          // of a shared subscription, in words for people; "": it is exclusive
+	Cursor       protocol.Offset // offset of the first unacknowledged record
+	Records      uint64          // records from Cursor to the end of the log
+	HeldMillis   uint64          // duration of the stall
+	Consumer     string          // the active consumer; empty if there is none
+	Why          string          // why a shared subscription is stalled; empty for an exclusive one
 }
 
-// ProblemList is the subscriptions that have, or recently had, one kind of problem. They are not in Held, where older tools would report
-// them as stuck.
+// ProblemList holds the subscriptions that have, or recently had, one kind of problem. They are not listed in Held,
+// where older tools would report them as stalled.
 type ProblemList struct {
 	Kind  string             // a protocol.Problem
-	Cases []HeldSubscription // the oldest first; the first of them
+	Cases []HeldSubscription // oldest first; may be truncated
 	Total uint32
 }
 
-// AilingPartition is a partition in trouble.
+// AilingPartition is a partition that has lagging replicas or no leader.
 type AilingPartition struct {
-	Topic     protocol.TopicID // 0: the metadata shard
+	Topic     protocol.TopicID // 0 for the metadata shard
 	Partition protocol.Partition
-	Brokers   []protocol.BrokerID // of the voters that lack something
+	Brokers   []protocol.BrokerID // brokers whose voting replicas are behind
 }
 
-// RaiseLevel raises the level of the cluster, which is never lowered. One that the cluster has, or is past, succeeds.
+// RaiseLevel raises the cluster's level, which is never lowered. Requesting the current level or a lower one succeeds.
 type RaiseLevel struct {
 	Level protocol.Level
 }
 
-// RaiseLevelOK says that the level is raised: brokers that do not understand it are refused from now on.
+// RaiseLevelOK reports that the level has been raised. Brokers that do not support it are rejected from now on.
 type RaiseLevelOK struct {
-	Level protocol.Level // that the cluster has now
+	Level protocol.Level // the cluster's new level
 }
 
-// ClusterPlanRequest asks the addressed broker for what it knows of moves under way and of those to come.
+// ClusterPlanRequest requests what the addressed broker knows about current and planned moves.
 type ClusterPlanRequest struct{}
 
-// ClusterPlan answers ClusterPlanRequest.
+// ClusterPlan is the response to [ClusterPlanRequest].
 type ClusterPlan struct {
 	Broker          protocol.BrokerID
-	MetadataVersion uint64 // that it was made of
+	MetadataVersion uint64 // the version on which the plan is based
 	MetadataLeader  protocol.BrokerID
-	Moves           []MoveProgress // all under way, by ID
+	Moves           []MoveProgress // all moves in progress, sorted by ID
 	Next            []PlannedStep  // in order
-	LeftOut         uint32         // so many more at least are to come
-	Notes           []string       // sentences: what waits, and for what
+	LeftOut         uint32         // lower bound on the number of steps omitted from Next
+	Notes           []string       // explanations of what is waiting, and why
 }
 
-// MoveProgress is a move and how far it is.
+// MoveProgress describes a move and its progress.
 type MoveProgress struct {
 	Move        Move
-	Leads       bool   // this broker leads the shard: it makes the move, and alone knows the next four fields
-	Step        string // what it does or waits for
-	SinceMillis uint64 // since this leader took it up
-	Last        uint64 // index of the last entry of the log
-	Match       uint64 // up to which the new replica has it
-	Bytes       uint64 // of segments of the replica on this broker, 0: none
+	Leads       bool   // this broker leads the shard and performs the move; only it sets the next four fields
+	Step        string // what the leader is doing or waiting for
+	SinceMillis uint64 // time since this leader started working on the move
+	Last        uint64 // index of the last entry in the leader's log
+	Match       uint64 // index up to which the new replica matches that log
+	Bytes       uint64 // size of the segments of this broker's replica; 0 if there are none
 }
 
-// PlannedStep is something that would be done next.
+// PlannedStep is a step that the cluster would take next.
 type PlannedStep struct {
-	Action    string // begin, undo, retire or prefer
-	Topic     string // name; "": the metadata shard, or no partition at all
+	Action    string // "begin", "undo", "retire" or "prefer"
+	Topic     string // empty for the metadata shard and for steps without a partition
 	Partition protocol.Partition
-	Add       protocol.BrokerID // 0: none
-	Remove    protocol.BrokerID // 0: none
-	Broker    protocol.BrokerID // who would be retired, or be the new leader
+	Add       protocol.BrokerID // 0 if no replica is added
+	Remove    protocol.BrokerID // 0 if no replica is removed
+	Broker    protocol.BrokerID // the broker to retire, or the new leader
 	Reason    string
 }
 

@@ -5,27 +5,27 @@ import (
 	"github.com/trunkline/trunkline/protocol/internal/mpack"
 )
 
-// MaxParkedKeys is how many keys one ParkedKeys has at most.
+// MaxParkedKeys is the maximum number of keys in one [ParkedKeys].
 const MaxParkedKeys = 10_000
 
-// ListParked asks the leader of a partition for the keys whose messages wait until somebody wakes them.
+// ListParked requests the parked keys of a partition from its leader.
 type ListParked struct {
 	Topic        protocol.TopicID
 	Partition    protocol.Partition
 	Subscription string
-	After        string // only keys after it, in the order of their bytes
+	After        string // list only keys after this one, in byte order
 }
 
-// ParkedKeys answers ListParked, in the order of the keys' bytes.
+// ParkedKeys is the response to [ListParked]. The keys are in byte order.
 type ParkedKeys struct {
 	Keys []ParkedKey
-	More bool // ask for those after the last one
+	More bool // more keys follow the last one
 }
 
-// ParkedKey is a key whose messages wait.
+// ParkedKey is a key whose messages are suspended.
 type ParkedKey struct {
 	Key        string
-	LeftMillis uint64 // until they are ready by themselves, at least 1; 0: not before somebody wakes the key
+	LeftMillis uint64 // time until the key wakes by itself, at least 1; 0 if it must be woken
 }
 
 func (m *ListParked) fields(c *mpack.Codec) {

@@ -5,7 +5,7 @@ import "github.com/trunkline/trunkline/protocol/internal/mpack"
 // Append appends the encoded message to dst.
 func (m *ProduceOpen) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *ProduceOpen) Decode(b []byte) error {
 	*m = ProduceOpen{}
 	return decode("ProduceOpen", b, m.fields)
@@ -21,7 +21,7 @@ func (m *ProduceOpen) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *ProduceOpenOK) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *ProduceOpenOK) Decode(b []byte) error {
 	*m = ProduceOpenOK{}
 	return decode("ProduceOpenOK", b, m.fields)
@@ -37,7 +37,7 @@ func (m *ProduceOpenOK) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *ProduceAck) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *ProduceAck) Decode(b []byte) error {
 	*m = ProduceAck{}
 	return decode("ProduceAck", b, m.fields)

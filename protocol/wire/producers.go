@@ -5,31 +5,32 @@ import (
 	"github.com/trunkline/trunkline/protocol/internal/mpack"
 )
 
-// ListProducers asks for the names of producers that the cluster knows, in order.
+// ListProducers requests the cluster's named producers, sorted by name.
 type ListProducers struct {
-	After string // only names after it; "": from the first one on
+	After string // list only names after this one; empty starts at the beginning
 }
 
-// Producers answers ListProducers.
+// Producers is the response to [ListProducers].
 type Producers struct {
 	Producers []NamedProducer
-	More      bool // ask for those after the last one
+	More      bool // more producers follow the last one
 }
 
-// NamedProducer is a name that a producer was opened with.
+// NamedProducer describes a registered producer name.
 type NamedProducer struct {
 	Name         string
 	Producer     protocol.ProducerID
 	Epoch        protocol.ProducerEpoch
-	OpenedMillis uint64 // since it was opened last, at least 1; 0: not known
+	OpenedMillis uint64 // time since it was last opened, at least 1; 0 if unknown
 }
 
-// DeleteProducer forgets a producer's name. Whoever opens it again is a new producer, which fences nobody.
+// DeleteProducer removes a producer name. A process that opens it afterwards is a new producer and does not fence the
+// old one.
 type DeleteProducer struct {
 	Name string
 }
 
-// DeleteProducerOK says that the name is free.
+// DeleteProducerOK reports that the name is free.
 type DeleteProducerOK struct{}
 
 func (m *ListProducers) fields(c *mpack.Codec) {

@@ -2,28 +2,28 @@ package wire
 
 import "github.com/trunkline/trunkline/protocol/internal/mpack"
 
-// ListQuarters asks the addressed broker what it has counted in the last day.
+// ListQuarters requests the addressed broker's counters for the last day.
 type ListQuarters struct{}
 
-// Quarters answers ListQuarters, the oldest first. The last one may not be over yet.
+// Quarters is the response to [ListQuarters], oldest first. The last interval may still be in progress.
 type Quarters struct {
 	Quarters []Quarter
 }
 
-// Quarter is what one broker counted in a quarter of an hour.
+// Quarter holds one broker's counters for a 15-minute interval.
 type Quarter struct {
 	Start          uint64 // Unix seconds, a multiple of 900
-	Seconds        uint32 // of the quarter in which the broker ran
-	Suspect        bool   // it was started, or its clock was set, in the quarter: something may be missing
+	Seconds        uint32 // how long the broker ran during the interval
+	Suspect        bool   // the counters may be incomplete, because the broker started or its clock was changed
 	Published      uint64 // records committed
 	PublishedBytes uint64
-	Refused        uint64 // batches, requests and connections that were refused; not for a change of leaders
-	Slow           uint64 // batches that were acknowledged after more than a second
-	Delivered      uint64 // records sent to consumers and workers, repeated ones too
-	Redelivered    uint64 // messages of shared subscriptions given back for another attempt
-	Failed         uint64 // messages of shared subscriptions that expired, were rejected, or had no attempts left
-	Lag            uint64 // records that subscriptions had not acknowledged, at the most
-	Takeovers      uint64 // partitions that others had to take over from a leader
+	Refused        uint64 // rejected batches, requests and connections, except for leader changes
+	Slow           uint64 // batches that took more than a second to acknowledge
+	Delivered      uint64 // records sent to consumers and workers, including redeliveries
+	Redelivered    uint64 // jobs returned for another attempt
+	Failed         uint64 // jobs that expired, were rejected or exhausted their attempts
+	Lag            uint64 // peak number of unacknowledged records
+	Takeovers      uint64 // partitions that failed over to another leader
 }
 
 func (*ListQuarters) fields(*mpack.Codec) {}

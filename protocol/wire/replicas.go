@@ -7,58 +7,59 @@ import (
 
 // DivergedReplica is a replica of a partition whose replicas are known to differ.
 type DivergedReplica struct {
-	Topic     protocol.TopicID // 0: the metadata
+	Topic     protocol.TopicID // 0 for the metadata
 	Partition protocol.Partition
-	Brokers   []protocol.BrokerID // whose replicas differ from this one; none if only another broker has found a difference
+	Brokers   []protocol.BrokerID // brokers whose replicas differ; empty if only another broker detected it
 	Reason    string
 }
 
 // RecoveringReplica is a replica whose files could not be trusted.
 type RecoveringReplica struct {
-	Topic     protocol.TopicID // 0: the metadata
+	Topic     protocol.TopicID // 0 for the metadata
 	Partition protocol.Partition
-	Offline   bool // it cannot be re-created from the other replicas
+	Offline   bool // the replica cannot be re-created from the others
 	Reason    string
 }
 
 // VerifyReplicas asks the addressed broker to compare its replicas with those of the other brokers now.
 type VerifyReplicas struct {
-	Topic string // "": all topics and the metadata
+	Topic string // empty means all topics and the metadata
 }
 
-// ReplicaReports answers VerifyReplicas.
+// ReplicaReports is the response to [VerifyReplicas].
 type ReplicaReports struct {
 	Replicas []ReplicaReport
 }
 
 // ReplicaReport describes one replica of the addressed broker.
 type ReplicaReport struct {
-	Topic       protocol.TopicID // 0: the metadata
-	Name        string           // of the topic, as this broker knows it
+	Topic       protocol.TopicID // 0 for the metadata
+	Name        string           // the topic's name as known to this broker
 	Partition   protocol.Partition
-	Ready       bool            // it runs and has replayed its log; otherwise the next three fields are 0
+	Ready       bool            // the replica has replayed its log; if false, the next three fields are 0
 	Applied     uint64          // Raft index
 	Start, Next protocol.Offset // for the metadata, Next is its version
 	Diverged    bool            // the broker has recorded that the replicas of the partition differ
-	Offline     string          // why it cannot be re-created from the other replicas; "": it is not offline
+	Offline     string          // why the replica cannot be re-created; empty unless it is offline
 	Peers       []PeerComparison
 }
 
 // PeerComparison is the result of comparing a replica with the one on another broker.
 type PeerComparison struct {
 	Broker protocol.BrokerID
-	Result string // equal, different or not_compared
-	Reason string // "" if they are equal
+	Result string // "equal", "different" or "not_compared"
+	Reason string // empty if the replicas are equal
 }
 
-// KeepReplica tells the addressed broker which replica of a partition survives. Any other broker discards its own.
+// KeepReplica tells the addressed broker whose replica of a partition to keep. If it names another broker, the
+// addressed one discards its own replica.
 type KeepReplica struct {
-	Topic     protocol.TopicID // 0: the metadata
+	Topic     protocol.TopicID // 0 for the metadata
 	Partition protocol.Partition
 	Broker    protocol.BrokerID
 }
 
-// KeepReplicaOK answers KeepReplica. The replica is re-created afterwards.
+// KeepReplicaOK is the response to [KeepReplica]. The replica is re-created afterwards.
 type KeepReplicaOK struct{}
 
 func (m *DivergedReplica) fields(c *mpack.Codec) {

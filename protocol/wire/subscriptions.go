@@ -5,50 +5,52 @@ import (
 	"github.com/trunkline/trunkline/protocol/internal/mpack"
 )
 
-// AlterSubscription moves or deletes cursors of a subscription on partitions that the addressed broker leads. Each partition is answered for
-// itself. One where consumers are connected is refused with protocol.CodeInUse.
+// AlterSubscription moves or deletes a subscription's cursors on partitions that the addressed broker leads. Each
+// partition has its own result. One with connected consumers fails with [protocol.CodeInUse].
 type AlterSubscription struct {
 	Topic        protocol.TopicID
 	Subscription string
 	Cursors      []AlterCursor
-	DryRun       bool // change nothing, and answer what would be
+	DryRun       bool // report the result without applying it
 }
 
-// AlterCursor says what is to become of the cursor on one partition.
+// AlterCursor describes the change to the cursor on one partition.
 type AlterCursor struct {
 	Partition protocol.Partition
-	Delete    bool // else it is moved, or created, and its consumers begin at To
+	Delete    bool // if false, the cursor is moved to, or created at, To
 	To        From
-	// Exclusive makes a shared subscription exclusive where it is. To is its cursor then, for brokers that do not know the field.
+	// Exclusive makes a shared subscription exclusive at its current position. To then holds that position, for brokers
+	// that do not know this field.
 	Exclusive bool
 	// Skip makes the seek of a shared subscription go only forward, and keeps the state of the messages after To.
 	Skip bool
 }
 
-// AlteredSubscription answers AlterSubscription, in the order of its Cursors.
+// AlteredSubscription is the response to [AlterSubscription], in the order of its Cursors.
 type AlteredSubscription struct {
 	Cursors []AlteredCursor
 }
 
-// AlteredCursor is the cursor on one partition. With an error it stayed as it was, unless the code leaves the outcome open.
+// AlteredCursor is the result for one partition. After an error the cursor is unchanged, unless the code leaves the
+// outcome unknown.
 type AlteredCursor struct {
 	Partition protocol.Partition
-	Existed   bool            // there was a cursor, at From
-	From      protocol.Offset // records below were acknowledged
-	To        protocol.Offset // where it is now, within the log; 0 if it was deleted
-	Code      protocol.Code   // 0: done
+	Existed   bool            // the partition had a cursor, at From
+	From      protocol.Offset // the old position; earlier records were acknowledged
+	To        protocol.Offset // the new position, within the log; 0 if the cursor was deleted
+	Code      protocol.Code   // 0 on success
 	Message   string
-	Again     uint64 // of a shared subscription: messages from To on that were final and are delivered again
+	Again     uint64 // finished messages of a shared subscription that will be redelivered
 }
 
 // SubscriptionPolicy reads or replaces the policy that the metadata holds for a shared subscription. Any broker answers it.
 type SubscriptionPolicy struct {
 	Topic        protocol.TopicID
 	Subscription string
-	Set          *Policy // nil: change nothing
+	Set          *Policy // nil leaves the policy unchanged
 }
 
-// SubscriptionPolicyOK answers SubscriptionPolicy.
+// SubscriptionPolicyOK is the response to [SubscriptionPolicy].
 type SubscriptionPolicyOK struct {
 	Policy Policy // all zero if none was set
 }

@@ -2,17 +2,18 @@ package wire
 
 import "github.com/trunkline/trunkline/protocol/internal/mpack"
 
-// Traffic is what one broker has counted since its start.
+// Traffic holds one broker's counters since it started.
 type Traffic struct {
 	Published      uint64 // records committed
 	PublishedBytes uint64
-	Delivered      uint64    // records sent to consumers and workers, repeated ones too
-	Latency        []Latency // of published batches, the shortest first
+	Delivered      uint64    // records sent to consumers and workers, including redeliveries
+	Latency        []Latency // histogram of publish latency, shortest first
 }
 
-// Latency is one bucket of a histogram: the batches that took longer than those of the bucket before, from being read to being acknowledged.
+// Latency is one bucket of a histogram. It counts the batches whose time from being read to being acknowledged is above
+// the previous bucket's bound and at most its own.
 type Latency struct {
-	UpToMicros uint64 // the last bucket has the longer ones too
+	UpToMicros uint64 // the last bucket also counts slower batches
 	Batches    uint64
 }
 

@@ -37,29 +37,29 @@ const (
 	tagSubscriptionPolicy = 25
 )
 
-// Append appends the encoded message to dst. The first field that is set counts; with none set the
-// result is one that peers refuse.
+// Append appends the encoded message to dst. It encodes the first field that is set. If none is set, peers reject the
+// result.
 func (m *Request) Append(dst []byte) []byte {
 	var u union
 	m.variants(&u)
 	return u.append(dst)
 }
 
-// Decode replaces m by the message in b. A tag this version does not know is CodeUnsupported.
+// Decode decodes b into m. An unknown tag results in CodeUnsupported.
 func (m *Request) Decode(b []byte) error {
 	*m = Request{}
 	return decodeUnion("Request", b, m.variants)
 }
 
-// Append appends the encoded message to dst. The first field that is set counts; with none set the
-// result is one that peers refuse.
+// Append appends the encoded message to dst. It encodes the first field that is set. If none is set, peers reject the
+// result.
 func (m *Response) Append(dst []byte) []byte {
 	var u union
 	m.variants(&u)
 	return u.append(dst)
 }
 
-// Decode replaces m by the message in b. A tag this version does not know is CodeUnsupported.
+// Decode decodes b into m. An unknown tag results in CodeUnsupported.
 func (m *Response) Decode(b []byte) error {
 	*m = Response{}
 	return decodeUnion("Response", b, m.variants)

@@ -8,83 +8,87 @@ import (
 // maxJobs bounds the messages of one Jobs frame and the items of one Settle.
 const maxJobs = protocol.MaxBatchRecords
 
-// WorkOpen begins a work stream: the worker is handed messages of all partitions of a topic that the addressed broker leads, now or later.
+// WorkOpen begins a work stream. The worker receives messages from every partition of the topic that the addressed
+// broker leads, now or later.
 type WorkOpen struct {
 	Topic        protocol.TopicID
 	Subscription string
-	Worker       string            // for people: names need not differ
-	Broker       protocol.BrokerID // another one relays the stream to it
-	From         From              // where a subscription begins that is new
-	Want         uint32            // how many messages may be handed out; Settle adds more
-	Policy       *Policy           // nil: that of before, or the defaults
-	Instance     uint64            // tells workers apart, also after they came back; 0: not told
-	Again        bool              // a broker has accepted this worker before: its policy counts only where the subscription has none
+	Worker       string            // a human-readable name, which need not be unique
+	Broker       protocol.BrokerID // the addressed broker; any other one relays the stream to it
+	From         From              // start position if the subscription is new
+	Want         uint32            // how many messages the broker may deliver; Settle adds more
+	Policy       *Policy           // nil keeps the existing policy, or the defaults
+	Instance     uint64            // identifies the worker across reconnects; 0 if not given
+	Again        bool              // a broker has accepted this worker before, so Policy applies only where none is set
 	Starts       bool              // the worker reports BegunText and observes Jobs.Confirm
 }
 
-// Policy is how a shared subscription treats its messages. It is kept with the subscription, and the newest that a worker brings counts.
+// Policy controls how a shared subscription delivers and retries messages. It is stored with the subscription, and the
+// latest one that a worker supplies wins.
 type Policy struct {
-	LeaseMillis    uint32 // how long a worker that is silent keeps a message; 0: DefaultLease
-	Ordered        bool   // messages with the same key go out one after the other
-	MaxAttempts    uint32 // after so many a message has ended; 0: no limit
-	MinDelayMillis uint32 // before the second attempt; it doubles with each
-	MaxDelayMillis uint32 // and does not grow beyond
-	DeadLetterTo   string // topic that gets what was rejected or tried too often; "": none
-	Author         string // identity on whose behalf dead letters are written; brokers set it, unless an administrator does
+	LeaseMillis    uint32 // how long an unresponsive worker keeps a message; 0 means DefaultLease
+	Ordered        bool   // messages with the same key are delivered one at a time
+	MaxAttempts    uint32 // a message ends after this many attempts; 0 means no limit
+	MinDelayMillis uint32 // delay before the second attempt, which doubles with each further one
+	MaxDelayMillis uint32 // upper bound of that delay
+	DeadLetterTo   string // topic for rejected and exhausted messages; empty if there is none
+	Author         string // identity on whose behalf dead letters are written; set by brokers or an administrator
 }
 
 // WorkOpenOK accepts a worker.
 type WorkOpenOK struct {
-	LeaseMillis uint32 // in effect; the worker extends the leases of what it still has in time
+	LeaseMillis uint32 // the lease duration in effect; the worker must renew its leases in time
 }
 
-// Jobs hands messages of one partition to a worker. They were appended together, and come as one batch that has only them.
+// Jobs delivers messages from one partition to a worker. They were appended together, and arrive as one batch that
+// contains only them.
 type Jobs struct {
 	Partition protocol.Partition
 	Lease     protocol.Lease
-	Offsets   []protocol.Offset // of the batch's records, in order
-	Attempts  []uint32          // which attempt this is, from 1
-	Batch     []byte            // stamped with offset of the first, leader epoch and append time; it has no producer
+	Offsets   []protocol.Offset // offsets of the batch's records, in order
+	Attempts  []uint32          // attempt number of each record, starting at 1
+	Batch     []byte            // stamped with the first offset, leader epoch and append time; it has no producer
 	Confirm   bool              // the worker begins each message only after the leader has answered a VerdictExtend with StartText
 }
 
-// Verdict is what a worker says of messages. Never renumber.
+// Verdict is a worker's decision about messages. The values must never change.
 type Verdict uint8
 
 // The verdicts.
 const (
-	VerdictAck    Verdict = 1 // done
-	VerdictNack   Verdict = 2 // another attempt in Millis, or when the policy says: NoMillis; Text may say why
-	VerdictReturn Verdict = 3 // it was not begun: the attempt does not count
-	VerdictReject Verdict = 4 // another attempt is no use; Text says why
-	VerdictExtend Verdict = 5 // it is still at work: the lease ends Millis from now, or after the policy's time: NoMillis
-	VerdictPark   Verdict = 6 // it and all messages with the key Text wait until somebody wakes the key, at most Millis, or NoMillis
-	// VerdictForward ends a message as done and sends it on, once: Text is TOPIC or TOPIC/PARTITION.
+	VerdictAck    Verdict = 1 // the message is done
+	VerdictNack   Verdict = 2 // retry after Millis, or by the policy if that is NoMillis; Text may give a reason
+	VerdictReturn Verdict = 3 // the attempt was not started and does not count
+	VerdictReject Verdict = 4 // do not retry; Text gives the reason
+	VerdictExtend Verdict = 5 // renew the lease for Millis from now, or by the policy if that is NoMillis
+	VerdictPark   Verdict = 6 // suspend all messages with the key Text until it is woken, or for at most Millis
+	// VerdictForward marks a message as done and forwards it exactly once. Text is TOPIC or TOPIC/PARTITION.
 	VerdictForward Verdict = 7
 )
 
 const (
-	// NoMillis leaves a time to the policy, or to nobody.
+	// NoMillis means that no duration is given, so the policy's applies or there is no limit.
 	NoMillis uint64 = 1<<64 - 1
 	// MaxVerdictText bounds Settlement.Text.
 	MaxVerdictText = 255
-	// StartText is the Text of a VerdictExtend that asks to begin an attempt, and BegunText that of one that reports that it has begun.
-	// They are no verdicts of their own, because a leader of the previous release would refuse those.
+	// StartText is the Text of a VerdictExtend that requests permission to start an attempt, and BegunText is the Text
+	// of one that reports the start. They are not separate verdicts, because a leader running the previous release
+	// would reject those.
 	StartText = "start"
 	BegunText = "begun"
 )
 
-// Settle is what a worker says of messages that it has.
+// Settle carries a worker's verdicts on the messages that it holds.
 type Settle struct {
-	Want  uint32 // so many more may be handed out
+	Want  uint32 // how many more messages the broker may deliver
 	Items []Settlement
-	// Named are partitions of which the worker has settled or extended, on this stream and under their leader of now, all messages that it has. Others
-	// that it was to get never arrived: somebody else may have them.
+	// Named lists the partitions for which the worker has settled or extended every message that it holds, on this
+	// stream and under the current leader. Any other messages sent to it never arrived and may go to another worker.
 	Named  []protocol.Partition
-	Commit bool // somebody waits for the Settled: commit now
+	Commit bool // commit immediately, because a caller is waiting for the Settled
 }
 
-// Settlement is the verdict on messages in a row that were handed out by the same lease.
+// Settlement is the verdict on consecutive messages that were delivered under the same lease.
 type Settlement struct {
 	Partition protocol.Partition
 	From      protocol.Offset
@@ -95,20 +99,20 @@ type Settlement struct {
 	Text      string
 }
 
-// Settled says that more Settle frames with items, in their order, are committed.
+// Settled reports that further Settle frames with items have been committed, in order.
 type Settled struct {
 	Frames uint32
-	Stale  []StaleJobs // what did not count
+	Stale  []StaleJobs // the verdicts that were not applied
 }
 
-// StaleJobs are messages in a row on which a verdict did not count.
+// StaleJobs identifies consecutive messages whose verdict was not applied.
 type StaleJobs struct {
 	Partition protocol.Partition
 	From      protocol.Offset
 	Count     uint32
 	Lease     protocol.Lease
-	// Code is protocol.CodeStaleActivation if the lease had ended: another worker may have the messages. With any other the verdict is to be
-	// given again, to the leader that there is then.
+	// Code is [protocol.CodeStaleActivation] if the lease had expired, in which case another worker may have the
+	// messages. With any other code, the worker must resend the verdict to the current leader.
 	Code protocol.Code
 }
 
@@ -119,18 +123,18 @@ type WakeKeys struct {
 	Keys         []string
 }
 
-// WakeKeysOK says that it is committed.
+// WakeKeysOK reports that the keys have been woken and the change is committed.
 type WakeKeysOK struct {
-	Woken uint32 // keys that were parked
-	// Partitions are those that the broker leads: none of the keys is parked there any more.
+	Woken uint32 // how many of the keys were parked
+	// Partitions lists the partitions that the broker leads. None of the keys is parked on them any more.
 	Partitions []protocol.Partition
-	Shared     bool // one of them has the shared subscription
+	Shared     bool // at least one of them has the shared subscription
 }
 
 // Append appends the encoded message to dst.
 func (m *WorkOpen) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *WorkOpen) Decode(b []byte) error {
 	*m = WorkOpen{}
 	return decode("WorkOpen", b, m.fields)
@@ -152,7 +156,7 @@ func (m *WorkOpen) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *Policy) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *Policy) Decode(b []byte) error {
 	*m = Policy{}
 	return decode("Policy", b, m.fields)
@@ -171,7 +175,7 @@ func (m *Policy) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *WorkOpenOK) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *WorkOpenOK) Decode(b []byte) error {
 	*m = WorkOpenOK{}
 	return decode("WorkOpenOK", b, m.fields)
@@ -184,7 +188,7 @@ func (m *WorkOpenOK) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *Jobs) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b. Batch shares its memory.
+// Decode decodes b into m, replacing its contents. Batch shares its memory.
 func (m *Jobs) Decode(b []byte) error {
 	*m = Jobs{}
 	return decode("Jobs", b, m.fields)
@@ -202,7 +206,7 @@ func (m *Jobs) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *Settle) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *Settle) Decode(b []byte) error {
 	*m = Settle{}
 	return decode("Settle", b, m.fields)
@@ -228,7 +232,7 @@ func (m *Settlement) fields(c *mpack.Codec) {
 // Append appends the encoded message to dst.
 func (m *Settled) Append(dst []byte) []byte { return encode(dst, m.fields) }
 
-// Decode replaces m by the message in b.
+// Decode decodes b into m, replacing its contents.
 func (m *Settled) Decode(b []byte) error {
 	*m = Settled{}
 	return decode("Settled", b, m.fields)

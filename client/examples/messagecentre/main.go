@@ -1,17 +1,19 @@
-// Command messagecentre takes text messages over HTTP and delivers them to phones, as the message centre of a telephone network does. It shows work
-// queues: retries, order, priority, validity, phones that are switched off, receipts.
+// Command messagecentre accepts text messages over HTTP and delivers them to phones, like the message centre of a
+// telephone network. It demonstrates work queues: retries, ordering, priorities, expiry, parked keys for phones that
+// are switched off, and receipts.
 //
 //	POST /texts --> topic texts --> shared subscription delivery --> phones
 //	                                            |
 //	GET /texts/ID <--- topic receipts <---------+
 //
-// The receipts are the charging records as well: see receipt.
+// The receipts also serve as charging records; see the function receipt.
 //
-// Any number of these processes may run at once, and any of them may die. TRUNKLINE_CONTEXT names the file that says how to reach the cluster.
+// Any number of these processes may run at once, and any of them may die. TRUNKLINE_CONTEXT names the file with the
+// cluster's connection settings.
 //
 //	go run ./client/examples/messagecentre &
 //	curl -d '{"recipient":"+41791234567", "text":"hello", "validity":"1h", "priority":3}' localhost:28080/texts
-//	curl localhost:28080/texts/ID # which the first one has printed
+//	curl localhost:28080/texts/ID # use the ID that the previous command printed
 package main
 
 import (
@@ -28,7 +30,7 @@ import (
 
 const (
 	textsTopic   = "texts"    // the key is the recipient's number, the value the text
-	receiptTopic = "receipts" // one record for each text that has ended, which says how
+	receiptTopic = "receipts" // one record with the outcome of each finished text
 	delivery     = "delivery" // the subscription whose workers share the texts
 )
 
@@ -48,7 +50,7 @@ func run(ctx context.Context, listen string, seed uint64) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close(ctx) // a context that a signal has ended leaves it time to finish
+	defer c.Close(ctx) // Close gets time to finish even if a signal has cancelled ctx
 	for _, t := range []string{textsTopic, receiptTopic} {
 		if _, err := c.Admin().EnsureTopic(ctx, t, client.TopicSpec{Partitions: 4}); err != nil {
 			return err
@@ -56,7 +58,7 @@ func run(ctx context.Context, listen string, seed uint64) error {
 	}
 	var s states
 	phones := newFakeNetwork(seed, func(number string) { wake(ctx, c, number) })
-	all, ctx := errgroup.WithContext(ctx) // what ends one ends all
+	all, ctx := errgroup.WithContext(ctx) // if one goroutine fails, all of them stop
 	all.Go(func() error { return deliver(ctx, c, phones) })
 	all.Go(func() error { return s.followTexts(ctx, c) })
 	all.Go(func() error { return s.followReceipts(ctx, c) })

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Network brings texts to phones.
+// Network delivers texts to phones.
 type Network interface {
 	// Send returns nil when the phone has the text.
 	Send(ctx context.Context, id, number, text string) error
@@ -22,9 +22,9 @@ var (
 	errOverloaded   = errors.New("the network is overloaded")
 )
 
-// fakeNetwork prints what phones receive. It fails now and then, and some phones are off for a while.
+// fakeNetwork prints what phones receive. It fails occasionally, and some phones are temporarily switched off.
 type fakeNetwork struct {
-	back func(number string) // told when a phone that was off is back
+	back func(number string) // called when a phone is switched on again
 
 	mu   sync.Mutex // guards the following
 	rand *rand.Rand

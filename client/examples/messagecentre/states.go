@@ -9,32 +9,34 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// State is what became of a text.
+// State is the delivery status of a text.
 type State struct {
 	State    string `json:"state"`              // waiting, done, rejected, expired
-	Attempts int    `json:"attempts,omitempty"` // once it has ended
+	Attempts int    `json:"attempts,omitempty"` // set once the text has ended
 	Reason   string `json:"reason,omitempty"`   // why it was rejected
 }
 
-// textID names a text by its place in the topic, which receipts tell.
+// textID identifies a text by its position in the topic, which receipts also carry.
 func textID(p protocol.Partition, o protocol.Offset) string { return fmt.Sprintf("%d-%d", p, o) }
 
-// receipt reads a record of the topic receipts.
+// receipt parses a record from the receipts topic.
 //
-// The receipts that say "done" are the charging records. A text ends once, by an acknowledgement that a majority of its partition's replicas has
-// agreed on, and that partition sends one receipt: under the same sequence number until it has arrived, so never twice. Whatever a process wrote by itself
-// after a delivery would be missing or there twice if it died at the wrong moment.
+// Receipts with the outcome "done" are the charging records. A text ends exactly once, with an acknowledgement
+// committed by a majority of its partition's replicas. That partition sends one receipt and retries it with the same
+// sequence number, so it is never duplicated. A record that the process wrote itself after a delivery could be lost or
+// duplicated if the process died at the wrong moment.
 func receipt(m *client.Message) (id string, s State) {
 	e, _ := client.ParseJobOutcome(m)
 	return textID(e.Partition, e.Offset), State{e.Outcome, e.Attempts, e.Reason}
 }
 
-// states knows all texts that the topics still have. Each process reads them from the beginning, and then follows.
+// states tracks every text that the topics still hold. Each process reads them from the beginning and then follows new
+// records.
 type states struct {
 	known sync.Map // ID to State
 }
 
-// accepted notes a text, unless its receipt was faster.
+// accepted records a new text, unless its receipt has already arrived.
 func (s *states) accepted(id string) { s.known.LoadOrStore(id, State{State: "waiting"}) }
 
 func (s *states) followTexts(ctx context.Context, c *client.Client) error {

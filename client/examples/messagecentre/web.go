@@ -30,10 +30,10 @@ func serve(ctx context.Context, listen string, c *client.Client, s *states) erro
 	if err := server.ListenAndServe(); !errors.Is(err, http.ErrServerClosed) {
 		return err
 	}
-	return <-stopped // when the last request has its answer
+	return <-stopped // wait until the last request has been answered
 }
 
-// accept answers when a majority of the brokers has the text.
+// accept responds once a majority of the brokers has stored the text.
 func accept(w http.ResponseWriter, r *http.Request, c *client.Client, s *states) {
 	in := struct {
 		Recipient, Text, Validity string
@@ -58,14 +58,14 @@ func accept(w http.ResponseWriter, r *http.Request, c *client.Client, s *states)
 		s.accepted(id)
 		answer(w, http.StatusAccepted, map[string]string{"id": id})
 	case errors.As(err, &pe) && pe.Outcome == client.NotAppended:
-		http.Error(w, err.Error(), http.StatusServiceUnavailable) // it may be sent again
+		http.Error(w, err.Error(), http.StatusServiceUnavailable) // safe to send again
 	default:
-		http.Error(w, err.Error(), http.StatusGatewayTimeout) // it may be delivered nevertheless
+		http.Error(w, err.Error(), http.StatusGatewayTimeout) // the text may still be delivered
 	}
 }
 
 func answer(w http.ResponseWriter, status int, body any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(body) // whoever has hung up does not read it
+	_ = json.NewEncoder(w).Encode(body) // fails only if the caller has disconnected
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/trunkline/trunkline/client"
 )
 
-// charge writes one row for each message that came to its end. What is in the file counts, whatever was acknowledged: a process that died between
-// the two gets the receipts again, and knows their messages.
+// charge writes one row for each finished message. The file is the source of truth, not the acknowledgements: a process
+// that dies between writing and acknowledging receives the receipts again and recognises their messages.
 func charge(ctx context.Context, c *client.Client, dir string) error {
 	f, err := os.OpenFile(filepath.Join(dir, "charges.csv"), os.O_CREATE|os.O_RDWR|os.O_APPEND, 0o644)
 	if err != nil {
@@ -54,7 +54,7 @@ func charge(ctx context.Context, c *client.Client, dir string) error {
 	}
 }
 
-// written returns the messages in the file, and cuts a torn last row off.
+// written returns the messages in the file and truncates a torn last row.
 func written(f *os.File) (map[string]bool, error) {
 	text, err := io.ReadAll(f)
 	if err != nil {

@@ -14,8 +14,8 @@ import (
 
 const maxTries = 5
 
-// deliver sends messages to a phone network. Run shares them with the other workers, keeps the order of each recipient, since that is the key, and
-// lets the messages at work finish when this worker is stopped or another one joins.
+// deliver sends messages to a phone network. Run shares them with the other workers and preserves the order for each
+// recipient, because that is the key. It lets running handlers finish when this worker stops or another one joins.
 func deliver(ctx context.Context, c *client.Client, name, network string) error {
 	var errs [2]error
 	var wg sync.WaitGroup
@@ -32,7 +32,7 @@ func deliver(ctx context.Context, c *client.Client, name, network string) error 
 	return errors.Join(errs[:]...)
 }
 
-// deliverOne brings one message to its end.
+// deliverOne processes one message until it has a final outcome.
 func deliverOne(ctx context.Context, c *client.Client, network string, m *client.Message) error {
 	var t Text
 	if err := json.Unmarshal(m.Value, &t); err != nil {
@@ -58,7 +58,7 @@ func deliverOne(ctx context.Context, c *client.Client, network string, m *client
 			select {
 			case <-time.After(delay):
 			case <-ctx.Done():
-				return ctx.Err() // the message comes again
+				return ctx.Err() // the message will be redelivered
 			}
 		}
 	}
@@ -67,7 +67,7 @@ func deliverOne(ctx context.Context, c *client.Client, network string, m *client
 	return err
 }
 
-// bury keeps a message that cannot be delivered, with the reason.
+// bury stores an undeliverable message together with the reason.
 func bury(ctx context.Context, c *client.Client, m *client.Message, why error) error {
 	reason := []client.Header{{Key: "reason", Value: []byte(why.Error())}}
 	_, err := c.Publish(ctx, "text-dead", client.Record{Key: m.Key, Value: m.Value, Headers: reason})

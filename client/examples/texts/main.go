@@ -1,12 +1,12 @@
-// Command texts is a gateway for text messages, as an example of a program with several services:
+// Command texts is a gateway for text messages. It is an example of a program with several services:
 //
-//	texts ingest               takes messages over HTTP and answers when they are committed
-//	texts deliver NAME URL     one of the workers that send them, with retries, in order for each recipient
-//	texts receipts             tells over HTTP what became of a message
+//	texts ingest               accepts messages over HTTP and responds when they are committed
+//	texts deliver NAME URL     sends them, with retries and in order for each recipient; run several
+//	texts receipts             serves the status of a message over HTTP
 //	texts charge DIR           writes one charging record for each message
 //	texts monitor              prints how far the services are behind
 //
-// TRUNKLINE_CONTEXT names the file that says how to reach the cluster.
+// TRUNKLINE_CONTEXT names the file with the cluster's connection settings.
 package main
 
 import (
@@ -22,13 +22,13 @@ import (
 	"github.com/trunkline/trunkline/client"
 )
 
-// Text is what travels in the topics texts-high and texts-normal, keyed by recipient.
+// Text is a record in the topics texts-high and texts-normal, keyed by recipient.
 type Text struct {
 	ID, Sender, Recipient, Text, Priority string
 	Expires                               time.Time
 }
 
-// Receipt is what travels in text-receipts, keyed by message ID.
+// Receipt is a record in the topic text-receipts, keyed by message ID.
 type Receipt struct {
 	ID, Sender, Recipient string
 	State                 string // delivered, dead, expired
@@ -51,7 +51,7 @@ func run(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close(ctx) // a context that a signal has ended leaves it time to finish
+	defer c.Close(ctx) // Close gets time to finish even if a signal has cancelled ctx
 	for _, t := range topics {
 		if _, err := c.Admin().EnsureTopic(ctx, t, client.TopicSpec{Partitions: 4}); err != nil {
 			return err
@@ -80,7 +80,7 @@ func publish(ctx context.Context, c *client.Client, topic, key string, v any) (c
 	return c.Publish(ctx, topic, client.Record{Key: []byte(key), Value: text})
 }
 
-// monitor prints every second how far subscriptions are behind.
+// monitor prints the lag of the subscriptions every second.
 func monitor(ctx context.Context, c *client.Client) error {
 	for tick := time.Tick(time.Second); ctx.Err() == nil; <-tick {
 		for _, t := range topics {

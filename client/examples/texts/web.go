@@ -13,7 +13,7 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// ingest accepts a message and answers when it is committed.
+// ingest accepts a message and responds when it is committed.
 func ingest(c *client.Client) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var in struct {
@@ -40,14 +40,14 @@ func ingest(c *client.Client) http.HandlerFunc {
 			w.WriteHeader(http.StatusAccepted)
 			_ = json.NewEncoder(w).Encode(map[string]any{"id": in.ID, "partition": at.Partition, "offset": at.Offset})
 		case errors.As(err, &pe) && pe.Outcome == client.NotAppended:
-			http.Error(w, err.Error(), http.StatusServiceUnavailable) // it may be sent again
+			http.Error(w, err.Error(), http.StatusServiceUnavailable) // safe to send again
 		default:
-			http.Error(w, err.Error(), http.StatusGatewayTimeout) // the receipts tell what became of it
+			http.Error(w, err.Error(), http.StatusGatewayTimeout) // the receipts will show whether it was delivered
 		}
 	}
 }
 
-// receipts answers what became of a message. It reads all receipts first, and then follows.
+// receipts serves the status of messages. It reads all existing receipts and then follows new ones.
 func receipts(ctx context.Context, c *client.Client, addr string) error {
 	var mu sync.RWMutex
 	states := map[string]Receipt{}

@@ -1,4 +1,4 @@
-// Command worker is one of any number of processes that share the texts to be sent, until a signal stops it.
+// Command worker sends texts until a signal stops it. Any number of these processes can share the work.
 package main
 
 import (
