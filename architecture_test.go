@@ -32,6 +32,11 @@ var allowed = []struct {
 	{"internal/forwarded", nil},
 	{"internal/state", []string{"protocol"}},
 	{"internal", []string{"protocol", "internal"}},
+	// A listener only translates. It imports nothing below backend, so it cannot bypass a check.
+	{"broker/internal/listener/native", []string{
+		"protocol", "broker/internal/backend", "broker/internal/transport", "broker/internal/relay", "internal/failpoint", "internal/framesink",
+	}},
+	{"broker/internal/listener", []string{"protocol", "broker/internal/backend", "internal/failpoint"}},
 	{"broker", []string{"protocol", "broker", "internal"}},
 	{"bench/cluster", []string{"internal/ports", "internal/wait"}}, // the operator's tool has it in it
 	{"bench", []string{"protocol", "client", "bench", "internal/ports", "internal/wait"}},

@@ -17,6 +17,8 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/admin"
+	"github.com/trunkline/trunkline/broker/internal/audit"
+	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/backlog"
 	"github.com/trunkline/trunkline/broker/internal/certs"
 	"github.com/trunkline/trunkline/broker/internal/controller"
@@ -80,11 +82,12 @@ type Broker struct {
 	mover      *mover.Mover
 	planner    *planner.Planner
 	courier    *courier.Courier
+	backend    *backend.Backend
 	server     *native.Server
 	backlog    *backlog.Watcher
 	problems   backlog.Problems
 	listener   *transport.Listener
-	audit      *audit
+	audit      *audit.Trail
 	provider   *oidc.Verifier // nil: there is no identity provider
 	quarters   *intervalstats.Book
 	admin      *admin.Server
@@ -135,7 +138,7 @@ func Open(ctx context.Context, cfg Config) (*Broker, error) {
 	for _, step := range []func(context.Context) error{
 		// What can refuse the start comes before openRaft, which is the first step to change stored data.
 		b.openDir, b.checkDisk, b.loadStorage, b.openCertificates, b.openComparer, b.openNetwork, b.join, b.openLiveness, b.readCredentials,
-		b.bindAdmin, b.replaceDamaged, b.openListener, b.openRaft, b.openMeta, b.openController, b.openSession, b.openAdmin,
+		b.bindAdmin, b.replaceDamaged, b.openListener, b.openRaft, b.openMeta, b.openController, b.openBackend, b.openNative, b.openAdmin,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, b.Close())
@@ -198,11 +201,11 @@ func (b *Broker) background() {
 			b.fail(err)
 		}
 	})
-	b.wg.Go(func() { b.tokenFile.Watch(b.ctx, b.log, b.server.SetTokens) })
+	b.wg.Go(func() { b.tokenFile.Watch(b.ctx, b.log, b.backend.SetTokens) })
 	if b.provider != nil {
 		b.wg.Go(func() { b.provider.Run(b.ctx) })
 	}
-	b.wg.Go(b.audit.run)
+	b.wg.Go(func() { b.audit.Run(b.ctx, b.courier, b.createAuditTopic) })
 	b.warnOfOpen()
 }
 

@@ -21,7 +21,7 @@ func (b *Broker) LeadsMetadata() bool {
 
 // AsksForToken reports whether a client that shows neither token nor certificate is refused for that. A program that finds this out by
 // connecting is counted among the clients with a wrong token, of which health warns.
-func (b *Broker) AsksForToken() bool { return b.server.AsksForToken() }
+func (b *Broker) AsksForToken() bool { return b.backend.AsksForToken() }
 
 // CheckLocalToken returns why a client with the context file of the data directory would be refused for its token, likewise without
 // connecting.

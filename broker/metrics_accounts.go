@@ -52,7 +52,7 @@ func (u *usage) Collect(to chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		to <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
-	u.broker.server.Usage(func(account string, used access.Usage) {
+	u.broker.backend.Usage(func(account string, used access.Usage) {
 		gauge(u.connections, float64(used.Connections), account)
 		gauge(u.paused, used.Paused.Seconds(), account)
 		if used.Traffic == (access.Traffic{}) {
@@ -62,7 +62,7 @@ func (u *usage) Collect(to chan<- prometheus.Metric) {
 			to <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n), account)
 		}
 	})
-	u.broker.server.Quotas(func(account string, q wire.Quota, taken access.Space) {
+	u.broker.backend.Quotas(func(account string, q wire.Quota, taken access.Space) {
 		for limit, n := range map[string]uint64{
 			"bytes_per_second": q.BytesPerSecond, "records_per_second": q.RecordsPerSecond, "connections": uint64(q.Connections),
 			"partitions": uint64(q.Partitions), "stored_bytes": q.StoredBytes,

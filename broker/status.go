@@ -28,8 +28,8 @@ func (b *Broker) status() wire.ClusterStatus {
 	if err := b.Ready(); err != nil {
 		s.NotReady = err.Error()
 	}
-	s.Clients, s.MaxClients = uint32(b.server.Connections()), uint32(b.cfg.Limits.MaxConnections)
-	s.Traffic = b.server.Traffic()
+	s.Clients, s.MaxClients = uint32(b.backend.Connections()), uint32(b.cfg.Limits.MaxConnections)
+	s.Traffic = b.server.Traffic(b.backend.Delivered())
 	s.Mistrusted, s.WrongTokens = b.mistrusted.Count(b.age()), b.wrongTokens.Count(b.age())
 	b.certs.FillStatus(&s)
 	b.fillDisk(&s)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/admin"
+	"github.com/trunkline/trunkline/broker/internal/audit"
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/consistency"
 	"github.com/trunkline/trunkline/broker/internal/controller"
@@ -35,7 +36,6 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/storefs"
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/internal/failpoint"
-	"github.com/trunkline/trunkline/internal/feed"
 	"github.com/trunkline/trunkline/internal/queue"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -259,7 +259,8 @@ func (b *Broker) openController(context.Context) error {
 	return nil
 }
 
-func (b *Broker) openSession(ctx context.Context) (err error) {
+// openBackend starts what all listeners share.
+func (b *Broker) openBackend(context.Context) (err error) {
 	l := b.cfg.Limits
 	parts := backend.Cluster{
 		Self: b.cfg.Broker, Meta: backend.FromMeta(b.meta), Leaders: backend.FromLeaders(b.meta.Leaders()),
@@ -276,28 +277,41 @@ func (b *Broker) openSession(ctx context.Context) (err error) {
 		Cluster: parts, Relay: b.relay, Tokens: b.tokenFile.Tokens, Version: Version, MaxBatchBytes: int(l.MaxBatch), Log: b.log,
 	})
 	b.closing("courier", func() error { b.courier.Close(); return nil })
-	b.server, err = native.NewServer(native.Config{
-		Cluster: parts, Subscriptions: b.meta,
-		ClusterName: b.cfg.Cluster, Version: Version, Tokens: b.tokenFile.Tokens, Footprint: b.footprint,
-		Relay: b.relay, Alive: b.aliveOrSelf, Now: b.detector.Now, Status: b.status, Plan: b.plan, RaiseLevel: b.members.RaiseLevel, Quarters: b.quarters.Quarters,
+	b.backend, err = backend.New(backend.Config{
+		Cluster: parts, Subscriptions: b.meta, Alive: b.aliveOrSelf, Now: b.detector.Now, Footprint: b.footprint,
+		Tokens: b.tokenFile.Tokens, Verifier: verifier, Ready: b.members.CheckFounded, Unsure: b.members.AccessUnknown,
+		OnWrongToken: func() { b.wrongTokens.Add(b.age()) }, Audit: b.audit.Record, AuditTopic: b.cfg.Auth.AuditTopic,
+		Status: b.status, Plan: b.plan, RaiseLevel: b.members.RaiseLevel, Quarters: b.quarters.Quarters,
 		VerifyReplicas: b.verifyReplicas, KeepReplica: b.keepReplica,
+		MaxRecordBytes: int(l.MaxRecord), MaxBatchBytes: int(l.MaxBatch), MaxInFlight: int(max(ofMemory(16, serverInFlight), ofMemory(16, l.ConnInFlight))),
+		Queue: queue.Config{CheckEnabled: b.members.CheckWorkQueues, Publisher: b.courier, OnReceiptsDropped: b.receiptsDropped},
+		Log:   b.log, Registerer: b.reg,
+	})
+	if err != nil {
+		return err
+	}
+	b.closing("backend", func() error { b.backend.Close(); return nil })
+	b.reg.MustRegister(newUsage(b), prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "trunkline_client_expiry_timestamp_seconds", Help: "When the first certificate or credential of a connected client ends, in Unix time; +Inf: none does.",
+	}, b.certs.FirstClientExpiry))
+	b.openBacklog()
+	return nil
+}
+
+// openNative starts the listener for the native protocol, and then everything that waited for it.
+func (b *Broker) openNative(ctx context.Context) (err error) {
+	b.server, err = native.NewServer(native.Config{
+		API: b.backend.API(), Metadata: b.backend.MetadataView(), Relay: b.relay, ClusterName: b.cfg.Cluster, Version: Version,
 		Limits: native.Limits{
-			MaxRecordBytes: int(l.MaxRecord), MaxBatchBytes: int(l.MaxBatch),
-			InFlightBytes: int(ofMemory(16, l.ConnInFlight)), ServerInFlightBytes: int(ofMemory(16, serverInFlight)),
-			DeliverBytes: int(ofMemory(16, connDelivery)), HeartbeatConsumers: consumersPerProcessor * processors,
+			InFlightBytes: int(ofMemory(16, b.cfg.Limits.ConnInFlight)), DeliverBytes: int(ofMemory(16, connDelivery)),
+			HeartbeatConsumers: consumersPerProcessor * processors,
 		},
-		OnWrongToken: func() { b.wrongTokens.Add(b.age()) }, Open: b.members.CheckFounded, Unsure: b.members.AccessUnknown, Verifier: verifier, Audit: b.audit.note,
-		AuditTopic: b.cfg.Auth.AuditTopic,
-		Feed:       feed.Config{}, Queue: queue.Config{CheckEnabled: b.members.CheckWorkQueues, Publisher: b.courier, OnReceiptsDropped: b.receiptsDropped}, Log: b.log, Registerer: b.reg,
+		Log: b.log, Registerer: b.reg,
 	})
 	if err != nil {
 		return err
 	}
 	b.closing("sessions", func() error { b.server.Close(); return nil })
-	b.reg.MustRegister(newUsage(b), prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "trunkline_client_expiry_timestamp_seconds", Help: "When the first certificate or credential of a connected client ends, in Unix time; +Inf: none does.",
-	}, b.certs.FirstClientExpiry))
-	b.openBacklog()
 	// Everything that the callbacks of network and detector use is there now.
 	b.closing("liveness", func() error { b.takeover.Close(); b.detector.Close(); return nil })
 	b.net.Start()
@@ -322,12 +336,12 @@ func (b *Broker) openListener(context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.audit = newAudit(b)
+	b.audit = audit.New(audit.Config{Broker: b.cfg.Broker, Topic: b.cfg.Auth.AuditTopic, Now: b.detector.Now, Log: b.log, Registerer: b.reg})
 	reset, token := transport.Key(secret[:32]), transport.Key(secret[32:])
 	b.listener, err = transport.Listen(transport.Config{
 		Listen: b.cfg.Listen, TLS: b.certs.QUIC, ResetKey: &reset, TokenKey: &token,
 		MaxConnections: b.cfg.Limits.MaxConnections, HandshakesPerSecond: b.cfg.Limits.HandshakeRate, Processors: processors, MaxStreams: b.cfg.Limits.MaxStreams,
-		CheckClient: b.certs.CheckClient, OnMistrust: func() { b.mistrusted.Add(b.age()) }, OnRefused: b.audit.refusedCertificate,
+		CheckClient: b.certs.CheckClient, OnMistrust: func() { b.mistrusted.Add(b.age()) }, OnRefused: b.audit.RecordHandshake,
 		Log: b.log, Registerer: b.reg,
 	})
 	if err != nil {
@@ -357,7 +371,7 @@ func (b *Broker) openAdmin(context.Context) error {
 	}
 	proxies, _ := b.cfg.TrustedProxies() // Validate checked them
 	s := admin.Start(b.adminPort, admin.Config{
-		TLS: secure, Console: b.cfg.Console, Login: b.cfg.AdminLogin, Profiles: b.cfg.AdminProfiles, Authorize: b.server.Authorize,
+		TLS: secure, Console: b.cfg.Console, Login: b.cfg.AdminLogin, Profiles: b.cfg.AdminProfiles, Authorize: b.backend.Authorize,
 		Governed: func() bool { return b.meta.Image().Access.On || b.members.AccessUnknown() },
 		Alive:    b.Alive, Ready: b.Ready, CaughtUp: b.CaughtUp, Damage: b.controller.Damage,
 		Gatherer: b.metrics, HideNames: b.hidesMetricNames, Register: b.reg, Log: b.log, TrustedProxies: proxies,

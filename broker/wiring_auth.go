@@ -32,7 +32,7 @@ func (b *Broker) clientExpiries() (all []pki.Expiry) {
 	for _, cert := range b.listener.Certificates() {
 		all = append(all, pki.ExpiryOf(pki.RoleClient, cert))
 	}
-	b.server.Expiring(func(credential string, ends time.Time) {
+	b.backend.Expiring(func(credential string, ends time.Time) {
 		all = append(all, pki.Expiry{Role: pki.RoleCredential, Name: credential, Ends: ends})
 	})
 	return all
@@ -46,7 +46,7 @@ func (b *Broker) readCredentials(context.Context) (err error) {
 	}
 	b.provider, err = oidc.New(oidc.Config{
 		Issuer: a.OIDCIssuer, Audience: a.OIDCAudience, CA: absPath(a.OIDCCA), Cache: b.dir.File("oidc-keys.json"),
-		Now: b.detector.Now, Log: b.log, OnWithdrawn: func() { b.server.Recheck() },
+		Now: b.detector.Now, Log: b.log, OnWithdrawn: func() { b.backend.Recheck() },
 	})
 	if err != nil {
 		return keyErrorf("auth.oidc_issuer", "%v", err)

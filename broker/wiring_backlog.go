@@ -24,13 +24,13 @@ func (b *Broker) led() []backlog.Partition {
 // openBacklog watches the subscriptions.
 func (b *Broker) openBacklog() {
 	b.backlog = backlog.New(backlog.Config{
-		Led: b.led, Consumers: b.server.Consumers, Queue: b.outlook, Now: b.detector.Now, Registerer: b.reg, Problems: &b.problems,
-		ForgetAfter: b.cfg.Topics.ForgetSubscriptions, Use: b.server.UseSubscription, Forget: b.server.ForgetSubscription,
+		Led: b.led, Consumers: b.backend.Consumers, Queue: b.outlook, Now: b.detector.Now, Registerer: b.reg, Problems: &b.problems,
+		ForgetAfter: b.cfg.Topics.ForgetSubscriptions, Use: b.backend.UseSubscription, Forget: b.backend.ForgetSubscription,
 	})
 }
 
 func (b *Broker) outlook(tp protocol.TopicPartition, subscription string) (backlog.Queue, bool) {
-	o, ok := b.server.Outlook(tp, subscription)
+	o, ok := b.backend.QueueStatus(tp, subscription)
 	return backlog.Queue(o), ok
 }
 

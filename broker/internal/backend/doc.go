@@ -1,8 +1,17 @@
-// Package backend is what a protocol for clients needs of the broker: partitions, metadata, who leads and when that changes, and budgets
-// of memory.
+// Package backend owns the rules that apply to clients of every protocol: authentication, authorisation, quotas, batch
+// validation, administrative requests and their audit. Listeners only translate between their protocol and this package.
 //
-// It owns nothing. Package native serves Trunkline's own protocol with it; another protocol is a package beside that one. Here are
-// the interfaces that both use, so that either can be tested without a cluster, and From... for the real parts.
+// A broker has one [Backend], so all listeners share its quota meters, memory budget, subscription managers and list of
+// clients. A listener receives the [API], authenticates each connection with it, and does everything else through the
+// resulting [Principal]. [Cluster] is the unchecked view of metadata and replicas below it, for the broker's own use.
 //
-// Everything may be called from any goroutine.
+// Invariants:
+//
+//  1. A listener reaches partitions, subscriptions and administration only through a Principal, which checks the
+//     client's current rights first.
+//  2. A principal records what a stream does before it checks the right to do it. A concurrent revocation therefore
+//     either refuses the stream or finds it and disconnects the client.
+//  3. Every refusal and every change to the cluster is audited before the call returns.
+//
+// Methods may be called from any goroutine unless their type says otherwise.
 package backend

@@ -131,6 +131,7 @@ type broker struct {
 	id      protocol.BrokerID
 	leaders *meta.Leaders
 	relay   *relay.Relay
+	backend *backend.Backend
 	server  *native.Server
 	served  chan struct{}
 	dead    atomic.Bool
@@ -165,9 +166,9 @@ func (c *cluster) start(id protocol.BrokerID, tokens [][]byte) {
 	parts := backend.Cluster{Self: id, Meta: c.meta, Leaders: backend.FromLeaders(b.leaders), Partitions: hosted{c, id}}
 	b.Courier = courier.New(courier.Config{Cluster: parts, Relay: b.relay, Tokens: tokens, Log: slog.New(slog.NewTextHandler(&c.log, nil))})
 	var err error
-	b.server, err = native.NewServer(native.Config{
-		Cluster: parts, Tokens: tokens, Relay: b.relay, Status: func() wire.ClusterStatus { return wire.ClusterStatus{} },
-	})
+	b.backend, err = backend.New(backend.Config{Cluster: parts, Tokens: tokens, Status: func() wire.ClusterStatus { return wire.ClusterStatus{} }})
+	require.NoError(c.t, err)
+	b.server, err = native.NewServer(native.Config{API: b.backend.API(), Metadata: b.backend.MetadataView(), Relay: b.relay})
 	require.NoError(c.t, err)
 	go func() {
 		defer close(b.served)
@@ -210,6 +211,7 @@ func (c *cluster) kill(id protocol.BrokerID) {
 	_ = b.relay.Close()
 	b.Close()
 	b.server.Close()
+	b.backend.Close()
 	<-b.served
 }
 

@@ -53,7 +53,7 @@ func TestAbandonedStreamsMakeRoom(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorldBehind(t, transport.Config{MaxStreams: streams}, nil)
-			w.partitions[tp0].Fill(40, 1, 256<<10)
+			w.Partitions[tp0].Fill(40, 1, 256<<10)
 			c, _ := w.connect()
 			for n := range rounds {
 				l := open(w, c)

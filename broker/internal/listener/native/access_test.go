@@ -8,6 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
+
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/access"
@@ -15,17 +18,6 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
-
-// govern turns access control on, with an identity for each set of rules; its name is its token.
-func (w *world) govern(rules map[string][]wire.Rule) {
-	for name, r := range rules {
-		sum := sha256.Sum256([]byte(name))
-		require.NoError(w.t, w.meta.ChangeIdentity(w.t.Context(), name, func() (*wire.Identity, error) {
-			return &wire.Identity{Name: name, Rules: r, Credentials: []wire.Credential{{Name: "one", Proof: protocol.ProofToken, Hash: sum[:]}}}, nil
-		}))
-	}
-	require.NoError(w.t, w.meta.SwitchAccess(w.t.Context(), true))
-}
 
 // as connects a client with a token.
 func (w *world) as(token string) (*transporttest.Client, *lane) {
@@ -42,28 +34,15 @@ func (l *lane) greet(token string, features ...string) {
 	l.want(protocol.KindHelloOK, &wire.HelloOK{})
 }
 
-// everyRole has an identity for each role, and some with roles on something else.
-func everyRole() map[string][]wire.Rule {
-	return map[string][]wire.Rule{
-		"publish":    {{Role: protocol.RolePublish, Topics: "t"}},
-		"consume":    {{Role: protocol.RoleConsume, Topics: "t", Subscription: "billing*"}},
-		"manage":     {{Role: protocol.RoleManage, Topics: "t*"}},
-		"observe":    {{Role: protocol.RoleObserve}},
-		"administer": {{Role: protocol.RoleAdminister}},
-		"stranger":   {{Role: protocol.RoleManage, Topics: "u*"}},
-		"nothing":    nil,
-	}
-}
-
 // TestTopicsOfOthersAreNotThere: neither asked for nor told, by name or among all.
 func TestTopicsOfOthersAreNotThere(t *testing.T) {
 	w := newWorld(t, nil)
-	w.meta.add(wire.TopicInfo{ID: 2, Name: "u1", Partitions: make([]wire.PartitionInfo, 1)})
-	w.govern(everyRole())
+	w.Meta.Add(wire.TopicInfo{ID: 2, Name: "u1", Partitions: make([]wire.PartitionInfo, 1)})
+	w.Govern(backendtest.EveryRole())
 	require.Eventually(t, func() bool { // news of the metadata are collected for a moment
 		w.srv.metadata.mu.Lock()
 		defer w.srv.metadata.mu.Unlock()
-		return findTopic(w.srv.metadata.now.Topics, "u1") != nil
+		return backend.FindTopic(w.srv.metadata.now.Topics, "u1") != nil
 	}, patience, time.Millisecond)
 	c, ctl := w.as("stranger")
 	names := func(topics []wire.TopicInfo) (all []string) {
@@ -84,7 +63,7 @@ func TestTopicsOfOthersAreNotThere(t *testing.T) {
 	require.Equal(t, []string{"u1"}, names(ctl.wantChange().Topics))
 
 	// A right that comes later makes the topic appear.
-	w.govern(map[string][]wire.Rule{"stranger": {{Role: protocol.RoleManage, Topics: "*"}}})
+	w.Govern(map[string][]wire.Rule{"stranger": {{Role: protocol.RoleManage, Topics: "*"}}})
 	ctl.want(protocol.KindMetadata, &brokers)
 	require.Equal(t, []string{"t"}, names(ctl.wantChange().Topics))
 }
@@ -92,7 +71,7 @@ func TestTopicsOfOthersAreNotThere(t *testing.T) {
 // TestRevocationEndsWhatIsOpen: for the one concerned, and for nobody else.
 func TestRevocationEndsWhatIsOpen(t *testing.T) {
 	w := newWorld(t, nil)
-	w.govern(everyRole())
+	w.Govern(backendtest.EveryRole())
 	open := func(who string, tp protocol.TopicPartition) *transporttest.Client {
 		c, _ := w.as(who)
 		l := w.produce(c, tp, 7)
@@ -109,14 +88,14 @@ func TestRevocationEndsWhatIsOpen(t *testing.T) {
 			require.Fail(t, "the client is still there")
 		}
 	}
-	w.govern(map[string][]wire.Rule{"publish": {{Role: protocol.RolePublish, Topics: "v"}}})
+	w.Govern(map[string][]wire.Rule{"publish": {{Role: protocol.RolePublish, Topics: "v"}}})
 	ended(publisher)
 	c, _ := w.as("publish")
 	l := w.lane(c)
 	l.send(protocol.KindProduceOpen, &wire.ProduceOpen{Topic: 1, Producer: 7})
 	require.Contains(t, l.wantError(protocol.CodeForbidden).Message, "publish may not publish #1; it may publish v")
 
-	require.NoError(t, w.meta.ChangeIdentity(t.Context(), "publish", func() (*wire.Identity, error) { return nil, nil }))
+	require.NoError(t, w.Meta.ChangeIdentity(t.Context(), "publish", func() (*wire.Identity, error) { return nil, nil }))
 	ended(c)
 	require.NoError(t, manager.Context().Err())
 }
@@ -124,10 +103,10 @@ func TestRevocationEndsWhatIsOpen(t *testing.T) {
 // TestFastPublishersAreSlowedDown: what is above the quota is acknowledged later, and nothing is refused.
 func TestFastPublishersAreSlowedDown(t *testing.T) {
 	w := newWorld(t, nil)
-	w.govern(everyRole())
+	w.Govern(backendtest.EveryRole())
 	sum := sha256.Sum256([]byte("slow"))
-	require.NoError(t, w.meta.ChangeIdentity(t.Context(), "slow", func() (*wire.Identity, error) {
-		return &wire.Identity{Name: "slow", Rules: everyRole()["publish"], Quota: wire.Quota{RecordsPerSecond: 100, Connections: 1},
+	require.NoError(t, w.Meta.ChangeIdentity(t.Context(), "slow", func() (*wire.Identity, error) {
+		return &wire.Identity{Name: "slow", Rules: backendtest.EveryRole()["publish"], Quota: wire.Quota{RecordsPerSecond: 100, Connections: 1},
 			Credentials: []wire.Credential{{Name: "one", Proof: protocol.ProofToken, Hash: sum[:]}}}, nil
 	}))
 	c, _ := w.as("slow")
@@ -143,7 +122,7 @@ func TestFastPublishersAreSlowedDown(t *testing.T) {
 	}
 	require.Greater(t, time.Since(began), 300*time.Millisecond, "100 at once, and 40 more before the last batch is read")
 	var used access.Usage
-	w.srv.Usage(func(account string, u access.Usage) {
+	w.backend.Usage(func(account string, u access.Usage) {
 		if account == "slow" {
 			used = u
 		}
@@ -162,22 +141,22 @@ func TestFastPublishersAreSlowedDown(t *testing.T) {
 func TestCredentialsThatEnd(t *testing.T) {
 	w := newWorld(t, nil)
 	sum := sha256.Sum256([]byte("short"))
-	require.NoError(t, w.meta.ChangeIdentity(t.Context(), "billing", func() (*wire.Identity, error) {
+	require.NoError(t, w.Meta.ChangeIdentity(t.Context(), "billing", func() (*wire.Identity, error) {
 		return &wire.Identity{Name: "billing", Credentials: []wire.Credential{{Name: "token-1", Proof: protocol.ProofToken, Hash: sum[:], ExpiresMillis: 1e6}}}, nil
 	}))
-	w.govern(everyRole())
+	w.Govern(backendtest.EveryRole())
 	w.as("short")
 	w.as("publish")
 	ending := map[string]time.Time{}
-	w.srv.Expiring(func(credential string, ends time.Time) { ending[credential] = ends })
+	w.backend.Expiring(func(credential string, ends time.Time) { ending[credential] = ends })
 	require.Equal(t, map[string]time.Time{"token token-1 of billing": time.UnixMilli(1e6)}, ending)
 }
 
 // TestWhoWouldBeCutOff: by what they do now, whatever else their rules allow.
 func TestWhoWouldBeCutOff(t *testing.T) {
 	w := newWorld(t, nil)
-	w.govern(everyRole())
-	require.NoError(t, w.meta.SwitchAccess(t.Context(), false))
+	w.Govern(backendtest.EveryRole())
+	require.NoError(t, w.Meta.SwitchAccess(t.Context(), false))
 	publish := func(who string) *transporttest.Client {
 		c, _ := w.as(who)
 		w.produce(c, tp0, 7)
@@ -192,7 +171,7 @@ func TestWhoWouldBeCutOff(t *testing.T) {
 	}
 	require.Equal(t, []string{"", "stranger may not publish t", "no identity"}, why)
 
-	require.NoError(t, w.meta.ChangeIdentity(t.Context(), protocol.Anonymous, func() (*wire.Identity, error) {
+	require.NoError(t, w.Meta.ChangeIdentity(t.Context(), protocol.Anonymous, func() (*wire.Identity, error) {
 		return &wire.Identity{Name: protocol.Anonymous, Rules: []wire.Rule{{Role: protocol.RolePublish, Topics: "*"}}}, nil
 	}))
 	require.Empty(t, w.request(c, &wire.Request{ListClients: &wire.ListClients{}}).ListClients.Clients[2].CutOff)
@@ -204,8 +183,8 @@ func TestWhoWouldBeCutOff(t *testing.T) {
 // TestAWorkerNeedsItsDeadLetterTopic for as long as it works: it must not be found out when the next leader refuses it.
 func TestAWorkerNeedsItsDeadLetterTopic(t *testing.T) {
 	w := newWorld(t, nil)
-	w.govern(everyRole())
-	require.NoError(t, w.meta.SwitchAccess(t.Context(), false))
+	w.Govern(backendtest.EveryRole())
+	require.NoError(t, w.Meta.SwitchAccess(t.Context(), false))
 	c, _ := w.as("consume")
 	l := w.lane(c)
 	l.send(protocol.KindWorkOpen, &wire.WorkOpen{Topic: tp0.Topic, Subscription: "billing", Worker: "w", Broker: 1, Policy: &wire.Policy{DeadLetterTo: "u"}})
@@ -220,8 +199,8 @@ func TestAQuotaIsRaisedWhileSomebodyWaitsForIt(t *testing.T) {
 	w := newWorld(t, nil)
 	limit := func(perSecond uint64) {
 		sum := sha256.Sum256([]byte("slow"))
-		require.NoError(t, w.meta.ChangeIdentity(t.Context(), "slow", func() (*wire.Identity, error) {
-			return &wire.Identity{Name: "slow", Rules: everyRole()["publish"], Quota: wire.Quota{RecordsPerSecond: perSecond},
+		require.NoError(t, w.Meta.ChangeIdentity(t.Context(), "slow", func() (*wire.Identity, error) {
+			return &wire.Identity{Name: "slow", Rules: backendtest.EveryRole()["publish"], Quota: wire.Quota{RecordsPerSecond: perSecond},
 				Credentials: []wire.Credential{{Name: "one", Proof: protocol.ProofToken, Hash: sum[:]}}}, nil
 		}))
 	}
@@ -239,9 +218,9 @@ func TestAQuotaIsRaisedWhileSomebodyWaitsForIt(t *testing.T) {
 // TestQuotaOfTopics: partitions and what retention leaves are counted over all topics that the account manages.
 func TestQuotaOfTopics(t *testing.T) {
 	w := newWorld(t, nil)
-	w.govern(everyRole())
+	w.Govern(backendtest.EveryRole())
 	sum := sha256.Sum256([]byte("acme"))
-	require.NoError(t, w.meta.ChangeIdentity(t.Context(), "acme", func() (*wire.Identity, error) {
+	require.NoError(t, w.Meta.ChangeIdentity(t.Context(), "acme", func() (*wire.Identity, error) {
 		return &wire.Identity{Name: "acme", Rules: []wire.Rule{{Role: protocol.RoleManage, Topics: "acme.*"}}, Quota: wire.Quota{Partitions: 5, StoredBytes: 1000},
 			Credentials: []wire.Credential{{Name: "one", Proof: protocol.ProofToken, Hash: sum[:]}}}, nil
 	}))
@@ -264,14 +243,14 @@ func TestQuotaOfTopics(t *testing.T) {
 // TestTopicsThatAreCreatedAtOnce share the quota, too.
 func TestTopicsThatAreCreatedAtOnce(t *testing.T) {
 	w := newWorld(t, nil)
-	w.govern(everyRole())
+	w.Govern(backendtest.EveryRole())
 	sum := sha256.Sum256([]byte("acme"))
-	require.NoError(t, w.meta.ChangeIdentity(t.Context(), "acme", func() (*wire.Identity, error) {
+	require.NoError(t, w.Meta.ChangeIdentity(t.Context(), "acme", func() (*wire.Identity, error) {
 		return &wire.Identity{Name: "acme", Rules: []wire.Rule{{Role: protocol.RoleManage, Topics: "acme.*"}}, Quota: wire.Quota{Partitions: 3},
 			Credentials: []wire.Credential{{Name: "one", Proof: protocol.ProofToken, Hash: sum[:]}}}, nil
 	}))
 	c, _ := w.as("acme")
-	w.meta.creating = 10 * time.Millisecond
+	w.Meta.CreateDelay = 10 * time.Millisecond
 	var all []*lane
 	for i := range 10 {
 		l := w.lane(c)
@@ -289,28 +268,12 @@ func TestTopicsThatAreCreatedAtOnce(t *testing.T) {
 	require.Equal(t, 3, created)
 }
 
-// TestOneTimerWatchesACredential, however often rights change while the client is connected.
-func TestOneTimerWatchesACredential(t *testing.T) {
-	timers := 0
-	c := &conn{ctx: t.Context(), srv: &Server{cfg: Config{Now: func() time.Time {
-		timers++
-		return time.Now()
-	}}}}
-	who := &access.Caller{Ends: time.Now().Add(time.Hour)}
-	for range 3 {
-		c.expire(who)
-	}
-	require.Equal(t, 1, timers)
-	c.expire(&access.Caller{Ends: who.Ends.Add(-time.Minute)})
-	require.Equal(t, 2, timers, "it ends earlier now")
-}
-
 // TestRightsOnATopicThatIsToCome: who opens a stream before this broker has heard of the topic is judged when it has, and not let in unseen.
 func TestRightsOnATopicThatIsToCome(t *testing.T) {
 	p := newPair(t, nil)
 	w := p.near
-	w.govern(everyRole())
-	w.host(protocol.TopicPartition{Topic: 2}, newFakePartition(t))
+	w.Govern(backendtest.EveryRole())
+	w.Host(protocol.TopicPartition{Topic: 2}, backendtest.NewPartition(t))
 	c := w.dial()
 	w.lane(c).greet("stranger", protocol.FeatureRelay)
 	streams := map[protocol.Kind]message{
@@ -324,7 +287,7 @@ func TestRightsOnATopicThatIsToCome(t *testing.T) {
 		early = append(early, l)
 	}
 	time.Sleep(50 * time.Millisecond) // they wait
-	w.meta.add(wire.TopicInfo{ID: 2, Name: "secret", Partitions: make([]wire.PartitionInfo, 1)})
+	w.Meta.Add(wire.TopicInfo{ID: 2, Name: "secret", Partitions: make([]wire.PartitionInfo, 1)})
 	for _, l := range early {
 		l.wantError(protocol.CodeForbidden)
 	}
@@ -333,7 +296,7 @@ func TestRightsOnATopicThatIsToCome(t *testing.T) {
 // TestIDsThatAreToCome: they are easy to guess, and deleting one must not hit the topic that gets it a moment later.
 func TestIDsThatAreToCome(t *testing.T) {
 	w := newWorld(t, nil)
-	w.govern(everyRole())
+	w.Govern(backendtest.EveryRole())
 	c, _ := w.as("stranger")
 	remove := func(id protocol.TopicID) *wire.Error {
 		return w.request(c, &wire.Request{DeleteTopic: &wire.DeleteTopic{ID: id}}).Error
@@ -357,10 +320,10 @@ func TestNobodyPassesForABroker(t *testing.T) {
 // TestNobodyPassesForAnotherProducer, though both may publish to the topic.
 func TestNobodyPassesForAnotherProducer(t *testing.T) {
 	w := newWorld(t, nil)
-	w.govern(map[string][]wire.Rule{"publish": {{Role: protocol.RolePublish, Topics: "*"}}})
+	w.Govern(map[string][]wire.Rule{"publish": {{Role: protocol.RolePublish, Topics: "*"}}})
 	c, _ := w.as("publish")
 	l := w.lane(c)
-	l.send(protocol.KindProduceOpen, &wire.ProduceOpen{Topic: 1, Producer: foreignProducer, ProducerEpoch: 1<<32 - 1})
+	l.send(protocol.KindProduceOpen, &wire.ProduceOpen{Topic: 1, Producer: backendtest.ForeignProducer, ProducerEpoch: 1<<32 - 1})
 	l.wantError(protocol.CodeForbidden)
 }
 
@@ -368,34 +331,34 @@ func TestNobodyPassesForAnotherProducer(t *testing.T) {
 // change nothing.
 func TestABrokerThatWasAway(t *testing.T) {
 	w := newWorld(t, nil)
-	w.meta.behind = func() { w.govern(everyRole()) }
+	w.Meta.OnSync = func() { w.Govern(backendtest.EveryRole()) }
 	create := &wire.Request{CreateTopic: &wire.CreateTopic{Name: "new", Partitions: 1, RequestID: 90}}
 	unknown, _ := w.connect()
 	w.holdHangUps()
 	require.Equal(t, protocol.CodeClosing, w.request(unknown, create).Error.Code)
 
-	w.meta.behind = func() { w.govern(map[string][]wire.Rule{"manage": everyRole()["consume"]}) }
-	w.govern(map[string][]wire.Rule{"manage": {{Role: protocol.RoleManage, Topics: "*"}}})
+	w.Meta.OnSync = func() { w.Govern(map[string][]wire.Rule{"manage": backendtest.EveryRole()["consume"]}) }
+	w.Govern(map[string][]wire.Rule{"manage": {{Role: protocol.RoleManage, Topics: "*"}}})
 	manager, _ := w.as("manage")
 	require.Equal(t, protocol.CodeForbidden, w.request(manager, create).Error.Code)
-	require.Nil(t, findTopic(w.meta.Metadata().Topics, "new"))
+	require.Nil(t, backend.FindTopic(w.Meta.Metadata().Topics, "new"))
 }
 
 // TestAuthorize: an open cluster lets nobody in by other ways who has shown nothing.
 func TestAuthorize(t *testing.T) {
-	var audit auditLog
-	w := newWorld(t, func(c *Config) { c.Audit = audit.note })
+	var audit backendtest.AuditLog
+	w := newWorld(t, func(c *config) { c.Audit = audit.Record })
 	may := func(token string) error {
-		return w.srv.Authorize(t.Context(), "192.0.2.1:5", token, protocol.RoleObserve)
+		return w.backend.Authorize(t.Context(), "192.0.2.1:5", token, protocol.RoleObserve)
 	}
 	require.ErrorIs(t, may(""), protocol.ErrUnauthorized)
-	audit.requireOne(t, "observe | admin port | "+protocol.CodeUnauthorized.String())
-	w.govern(everyRole())
+	audit.RequireOne(t, "observe | admin port | "+protocol.CodeUnauthorized.String())
+	w.Govern(backendtest.EveryRole())
 	require.NoError(t, may("observe"))
 	require.ErrorIs(t, may("publish"), protocol.ErrForbidden)
-	audit.requireRefusal(t, true, "publish", "metrics")
+	audit.RequireRefusal(t, true, "publish", "metrics")
 	require.ErrorIs(t, may(""), protocol.ErrUnauthorized)
-	require.NoError(t, w.meta.SwitchAccess(t.Context(), false))
+	require.NoError(t, w.Meta.SwitchAccess(t.Context(), false))
 	require.ErrorIs(t, may("no such token"), protocol.ErrUnauthorized)
 	require.NoError(t, may("publish"), "everybody who is known may do everything now")
 }
@@ -403,7 +366,7 @@ func TestAuthorize(t *testing.T) {
 // TestASlowCheckUndoesNoRevocation: a request has the client looked at again, and its rights are taken away in the middle of that.
 func TestASlowCheckUndoesNoRevocation(t *testing.T) {
 	var during atomic.Pointer[func()]
-	w := newWorld(t, func(c *Config) {
+	w := newWorld(t, func(c *config) {
 		c.Now = func() time.Time { // which a check asks for when it has the table
 			if f := during.Swap(nil); f != nil {
 				(*f)()
@@ -411,7 +374,7 @@ func TestASlowCheckUndoesNoRevocation(t *testing.T) {
 			return time.UnixMilli(6)
 		}
 	})
-	w.govern(everyRole())
+	w.Govern(backendtest.EveryRole())
 	client, _ := w.as("manage")
 	w.request(client, &wire.Request{Metadata: &wire.MetadataRequest{}}) // the hello's own check is over
 	c := w.srv.all()[0]
@@ -419,12 +382,12 @@ func TestASlowCheckUndoesNoRevocation(t *testing.T) {
 	revoked.Add(1)
 	during.Store(new(func() {
 		defer revoked.Done()
-		w.govern(map[string][]wire.Rule{"manage": nil})
+		w.Govern(map[string][]wire.Rule{"manage": nil})
 		time.Sleep(50 * time.Millisecond) // for the revocation's check to overtake this one, if it can
 	}))
-	c.recheck()
+	w.backend.Recheck()
 	revoked.Wait()
-	require.Eventually(t, func() bool { return !c.sees("t") }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return !c.principal.TopicFilter()("t") }, patience, time.Millisecond)
 }
 
 // TestWhoBecomesAnotherIsToldWhy: while access control is off, a broker that starts lets clients in before it has applied the log with the identities.
@@ -436,7 +399,7 @@ func TestWhoBecomesAnotherIsToldWhy(t *testing.T) {
 	} {
 		w := newWorld(t, nil)
 		give := func(name string) {
-			require.NoError(t, w.meta.ChangeIdentity(t.Context(), name, func() (*wire.Identity, error) {
+			require.NoError(t, w.Meta.ChangeIdentity(t.Context(), name, func() (*wire.Identity, error) {
 				return &wire.Identity{Name: name, Credentials: []wire.Credential{{Name: "one", Proof: protocol.ProofToken, Hash: sum[:]}}}, nil
 			}))
 		}
@@ -446,7 +409,7 @@ func TestWhoBecomesAnotherIsToldWhy(t *testing.T) {
 		w.as("shared")
 		c := w.srv.all()[0]
 		give(access.Local(3))
-		c.recheck()
+		w.backend.Recheck()
 		require.ErrorContains(t, c.why(), want+"; it only has to connect again")
 	}
 }

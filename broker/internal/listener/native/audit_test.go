@@ -2,8 +2,9 @@ package native
 
 import (
 	"strings"
-	"sync"
 	"testing"
+
+	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
 
 	"github.com/stretchr/testify/require"
 
@@ -11,53 +12,11 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// auditLog collects events. Each is written before the client has its answer.
-type auditLog struct {
-	mu     sync.Mutex
-	events []*Event
-}
-
-func (a *auditLog) note(e *Event) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.events = append(a.events, e)
-}
-
-func (a *auditLog) take() []*Event {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	events := a.events
-	a.events = nil
-	return events
-}
-
-// requireRefusal requires one event if the client was refused, and no refusal if it was not.
-func (a *auditLog) requireRefusal(t *testing.T, refused bool, who, what string) {
-	t.Helper()
-	events := a.take()
-	for _, e := range events {
-		require.Equal(t, who, e.Identity, what)
-		require.NotEmpty(t, e.Remote)
-		require.Equal(t, refused, e.Result == protocol.CodeForbidden.String(), "%s, %s: %+v", who, what, e)
-	}
-	if refused {
-		require.Len(t, events, 1, "%s, %s", who, what)
-	}
-}
-
-// requireOne requires one event, by its action, target and result.
-func (a *auditLog) requireOne(t *testing.T, want string) {
-	t.Helper()
-	events := a.take()
-	require.Len(t, events, 1, want)
-	require.Equal(t, want, strings.Join([]string{events[0].Action, events[0].Target, events[0].Result}, " | "))
-}
-
 // TestAuditSaysWhatWasAskedFor, whether it was done or not.
 func TestAuditSaysWhatWasAskedFor(t *testing.T) {
-	var audit auditLog
-	w := newWorld(t, func(c *Config) { c.Audit = audit.note })
-	w.govern(everyRole())
+	var audit backendtest.AuditLog
+	w := newWorld(t, func(c *config) { c.Audit = audit.Record })
+	w.Govern(backendtest.EveryRole())
 	seek := func(p protocol.Partition, remove bool) wire.Request {
 		return wire.Request{AlterSubscription: &wire.AlterSubscription{Topic: 1, Subscription: "s", Cursors: []wire.AlterCursor{
 			{Partition: p, Delete: remove, To: wire.From{Kind: wire.FromOffset, Value: 5}},
@@ -77,10 +36,10 @@ func TestAuditSaysWhatWasAskedFor(t *testing.T) {
 		}},
 	} {
 		w.request(root, &r)
-		audit.requireOne(t, want)
+		audit.RequireOne(t, want)
 	}
 	w.request(root, &wire.Request{WakeKeys: &wire.WakeKeys{Topic: 1, Subscription: "s", Keys: []string{"k"}}})
-	require.Len(t, audit.take(), 1, "waking keys is a change")
+	require.Len(t, audit.Take(), 1, "waking keys is a change")
 
 	c, _ := w.as("stranger")
 	for want, r := range map[string]wire.Request{
@@ -92,23 +51,23 @@ func TestAuditSaysWhatWasAskedFor(t *testing.T) {
 		"publish | topic t | forbidden": {ExplainAccess: &wire.ExplainAccess{Role: protocol.RolePublish, Topic: "t"}},
 	} {
 		w.request(c, &r)
-		audit.requireOne(t, want)
+		audit.RequireOne(t, want)
 	}
 	w.open(c, protocol.KindConsumeOpen, (&wire.ConsumeOpen{Topic: 1, Subscription: "s", Consumer: "c"}).Append(nil))
-	audit.requireOne(t, "consume | subscription s of topic t | forbidden")
+	audit.RequireOne(t, "consume | subscription s of topic t | forbidden")
 
 	w.request(c, &wire.Request{CreateTopic: &wire.CreateTopic{Name: strings.Repeat("x", 60_000)}})
-	require.Less(t, len(audit.take()[0].Target), 1000, "who may do nothing must not be able to fill the audit")
+	require.Less(t, len(audit.Take()[0].Target), 1000, "who may do nothing must not be able to fill the audit")
 }
 
 // TestRefusalsNameNoTopicOfOthers: IDs are easy to count through.
 func TestRefusalsNameNoTopicOfOthers(t *testing.T) {
 	w := newWorld(t, nil)
-	w.meta.add(wire.TopicInfo{ID: 2, Name: "merger", Partitions: make([]wire.PartitionInfo, 1)})
-	w.govern(everyRole())
+	w.Meta.Add(wire.TopicInfo{ID: 2, Name: "merger", Partitions: make([]wire.PartitionInfo, 1)})
+	w.Govern(backendtest.EveryRole())
 	c, _ := w.as("stranger")
-	for name, o := range openers(protocol.TopicPartition{Topic: 2}, 1) {
-		require.NotContains(t, w.open(c, o.kind, o.frame.Append(nil)).Message, "merger", name)
+	for name, o := range backendtest.Streams(protocol.TopicPartition{Topic: 2}, 1) {
+		require.NotContains(t, w.open(c, o.Kind, o.Frame.Append(nil)).Message, "merger", name)
 	}
 	for _, r := range []wire.Request{
 		{DeleteTopic: &wire.DeleteTopic{ID: 2}}, {DeleteTopic: &wire.DeleteTopic{ID: 2, Name: "u"}},

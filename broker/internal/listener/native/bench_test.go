@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
+
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
@@ -19,7 +21,7 @@ import (
 )
 
 // nullPartition acks at once and keeps nothing.
-type nullPartition struct{ *fakePartition }
+type nullPartition struct{ *backendtest.Partition }
 
 func (p nullPartition) Append(_ context.Context, _ []byte, done func(backend.Ack)) error {
 	done(backend.Ack{Epoch: 1})
@@ -32,27 +34,18 @@ func (n nullPartitions) Partition(protocol.TopicPartition) (backend.Partition, b
 	return n.p, true
 }
 
-func benchServer(b *testing.B) (*transporttest.Client, *fakePartition) {
-	p := &fakePartition{Partition: feedtest.New()}
-	m := newFakeMeta()
-	m.add(wire.TopicInfo{ID: 1, Name: "t", Partitions: make([]wire.PartitionInfo, 1)})
-	cfg := Config{
-		Cluster: backend.Cluster{
-			Self: 1, Meta: m, Partitions: nullPartitions{nullPartition{p}},
-			Leaders: &fakeLeaders{known: map[protocol.TopicPartition]wire.Leader{}, wake: make(chan struct{})},
-		},
-		Status: func() wire.ClusterStatus { return wire.ClusterStatus{} },
-	}
-	cfg.Limits.HeartbeatLost = time.Hour
-	srv, err := NewServer(cfg)
-	require.NoError(b, err)
+func benchServer(b *testing.B) (*transporttest.Client, *backendtest.Partition) {
+	p := backendtest.NewPartition(b)
+	cfg := config{Config: backendtest.NewCluster(b).Config(), Limits: Limits{HeartbeatLost: time.Hour}}
+	cfg.Partitions = nullPartitions{nullPartition{p}}
+	srv, _ := cfg.start(b)
 	server, client := transporttest.Certificates(b)
 	l := transporttest.Listen(b, transport.Config{TLS: server})
 	go func() { _ = srv.Serve(context.Background(), l) }()
 	b.Cleanup(srv.Close)
 	c := transporttest.Dial(b, l.Addr(), client)
 	ctl := c.Open(b)
-	_, err = ctl.Write(wire.AppendFrame(nil, protocol.KindHello, &hello))
+	_, err := ctl.Write(wire.AppendFrame(nil, protocol.KindHello, &hello))
 	require.NoError(b, err)
 	_, _, err = frame.NewReader(ctl).Next()
 	require.NoError(b, err)
@@ -122,12 +115,10 @@ func BenchmarkDeliver(b *testing.B) {
 func BenchmarkMetadataChange(b *testing.B) {
 	for name, users := range map[string]int{"unused": 0, "used": 1000} {
 		b.Run(name, func(b *testing.B) {
-			cfg := Config{Cluster: backend.Cluster{Meta: newFakeMeta(), Leaders: &fakeLeaders{wake: make(chan struct{})}}, Alive: func(protocol.BrokerID) bool { return true }}
-			meta := cfg.Meta.(*fakeMeta)
-			meta.add(wire.TopicInfo{ID: 1, Name: "t", Partitions: make([]wire.PartitionInfo, 4)})
+			cfg := config{Config: backendtest.NewCluster(b).Config()}
 			manyTopics(&cfg)
-			h := newMetadataHub(cfg, func() {})
-			defer h.close()
+			srv, _ := cfg.start(b)
+			h := srv.metadata
 			clients := make([]*control, 10_000)
 			for i := range clients {
 				clients[i] = &control{c: &conn{srv: new(Server)}, writing: true}

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/relay"
 	"github.com/trunkline/trunkline/broker/internal/transport"
@@ -35,17 +35,8 @@ type conn struct {
 
 	srv       *Server
 	tc        transport.Conn
-	number    uint64                        // on this broker
-	since     time.Time                     // it connected
-	client    string                        // from its hello, for logs
-	proof     access.Proof                  // what it has shown
-	who       atomic.Pointer[access.Caller] // nil until it was let in
-	checkMu   sync.Mutex                    // held by recheck, or an earlier one could put back rights that a later one took
-	meter     *access.Meter                 // of its account
-	left      func()                        // takes it off the meter; nil: it is on none
-	usesMu    sync.Mutex
-	uses      map[use]int             // by its open streams; guarded by usesMu
-	ends      time.Time               // when a timer looks at its credential; guarded by usesMu
+	client    string                  // from its hello, for logs
+	principal *backend.Principal      // nil until the client has authenticated
 	features  []string                // that both sides speak, from its hello
 	relayed   bool                    // another broker relays its streams, and watches it
 	away      *relay.Client           // by which its streams go to other brokers; nil: they do not
@@ -64,7 +55,7 @@ type conn struct {
 
 func newConn(s *Server, tc transport.Conn) *conn {
 	c := &conn{
-		srv: s, tc: tc, since: time.Now(),
+		srv: s, tc: tc,
 		opens:    backend.NewBudget(openBytes),
 		inFlight: backend.NewBudget(s.cfg.Limits.InFlightBytes),
 		delivery: backend.NewBudget(s.cfg.Limits.DeliverBytes),
@@ -86,8 +77,8 @@ func (c *conn) serve() {
 	}
 	c.stop(errGone)
 	c.finish()
-	if c.left != nil {
-		c.left()
+	if c.principal != nil {
+		c.principal.Close()
 	}
 }
 
@@ -97,10 +88,21 @@ var errGone = &protocol.Error{Code: protocol.CodeClosing, Message: "the connecti
 // stop begins the end of the connection. Only the first cause counts. It does not block.
 func (c *conn) stop(why *protocol.Error) { c.cancel(why) }
 
-// stopGracefully is stop, but the connection stays until its streams have said why or closeGrace is over.
-func (c *conn) stopGracefully(why *protocol.Error) {
+// Disconnect is like stop, but keeps the connection until its streams have reported the reason or closeGrace has
+// passed.
+func (c *conn) Disconnect(why *protocol.Error) {
 	c.graceful.Store(true)
 	c.stop(why)
+}
+
+// RemoteAddr implements [backend.Conn].
+func (c *conn) RemoteAddr() net.Addr { return c.tc.RemoteAddr() }
+
+// RightsChanged implements [backend.Conn].
+func (c *conn) RightsChanged() {
+	if ctl := c.control.Load(); ctl != nil {
+		c.srv.metadata.resync(ctl)
+	}
 }
 
 // why returns what ended the connection.
@@ -132,9 +134,6 @@ func (c *conn) hello() bool {
 	stopCut()
 	c.srv.metrics.refused(refused.Code)
 	c.srv.cfg.Log.Info("client refused", "remote", c.tc.RemoteAddr(), "client", c.client, "err", refused)
-	if refusal(refused) {
-		c.audit("connect", "", refused)
-	}
 	st.fail(refused)
 	select {
 	case <-c.tc.Context().Done():
@@ -194,7 +193,7 @@ func wait(done <-chan struct{}, most time.Duration) {
 }
 
 func (c *conn) hangUp(why *protocol.Error) {
-	_ = c.tc.Close(why.Code, clip(why.Message, maxAckMessage)) // nothing can be done about a connection that is gone
+	_ = c.tc.Close(why.Code, backend.Truncate(why.Message, maxAckMessage)) // nothing can be done about a connection that is gone
 }
 
 func (c *conn) wrap(ts transport.Stream) *stream {
@@ -235,9 +234,7 @@ func (c *conn) serveStream(st *stream) {
 	kind, body, err := c.opening(st, time.Now().Add(c.srv.cfg.Limits.OpenTimeout))
 	if err == nil {
 		c.heard.Store(true)
-		if err = c.dispatch(st, kind, body); refusal(err) {
-			c.auditStream(kind, body, err)
-		}
+		err = c.dispatch(st, kind, body)
 	}
 	c.endStream(st, err)
 }
@@ -291,11 +288,11 @@ func (c *conn) dispatch(st *stream, kind protocol.Kind, body []byte) error {
 	switch kind {
 	case protocol.KindProduceOpen:
 		defer c.trackStream("produce")()
-		return c.onLeader(st, kind, body, c.produce)
+		return c.produce(st, body)
 	case protocol.KindConsumeOpen:
 		defer c.trackStream("consume")()
 		defer c.trackConsumer()()
-		return c.onLeader(st, kind, body, c.consume)
+		return c.consume(st, body)
 	case protocol.KindJoin:
 		defer c.trackStream("join")()
 		defer c.trackConsumer()()

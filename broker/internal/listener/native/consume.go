@@ -6,47 +6,49 @@ import (
 	"io"
 	"sync"
 
-	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/backend"
-	"github.com/trunkline/trunkline/internal/feed"
 	"github.com/trunkline/trunkline/internal/framesink"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// consume serves a consume stream. The stream's own goroutine reads, another one delivers.
+// consume serves a consume stream. The stream's own goroutine reads, and another one delivers.
 func (c *conn) consume(st *stream, body []byte) error {
 	var open wire.ConsumeOpen
 	if err := open.Decode(body); err != nil {
 		return err
 	}
-	tp := protocol.TopicPartition{Topic: open.Topic, Partition: open.Partition}
-	p, err := c.srv.cfg.Find(tp)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.openContext(st, c.srv.cfg.Limits.RequestTimeout)
-	member, ok, err := c.srv.openConsumer(ctx, p, &open)
-	cancel()
-	if err != nil {
-		return c.srv.cfg.Hinted(tp, err)
-	}
-	defer member.Close()
-	if err := st.writeFrame(protocol.KindConsumeOpenOK, &ok); err != nil {
-		return err
-	}
-	c.payDebt(st)
-	c.runStream(st, tp, consumerRecipient{member}, func() error { return c.readConsumer(st, member) })
-	return nil
+	authorize := func() (*backend.Grant[*backend.Consumer], error) { return c.principal.Consume(open) }
+	return onLeader(c, st, protocol.KindConsumeOpen, body, authorize, func(member *backend.Consumer) error {
+		defer member.Close()
+		if err := st.writeFrame(protocol.KindConsumeOpenOK, &member.Opened); err != nil {
+			return err
+		}
+		c.runStream(st, consumerRecipient{member}, func() error { return c.readConsumer(st, member) })
+		return nil
+	})
 }
 
-// payDebt has a new stream wait for what those before it have consumed above the quota.
-func (c *conn) payDebt(st *stream) {
-	ctx, cancel := context.WithCancel(c.ctx)
-	defer cancel()
-	defer context.AfterFunc(st.Context(), cancel)()
-	c.throttle(ctx, (*access.Meter).Consumed, 0, 0)
+// join serves a membership stream, which tells the consumer which partitions to open.
+func (c *conn) join(st *stream, body []byte) (err error) {
+	var m wire.Join
+	if err := m.Decode(body); err != nil {
+		return err
+	}
+	grant, err := c.principal.Join(m)
+	if err != nil {
+		return err
+	}
+	defer func() { grant.Close(err) }()
+	if m.Broker != c.srv.cfg.Self {
+		return c.openAt(m.Broker, st, protocol.KindJoin, body)
+	}
+	return openHere(c, st, grant, func(member *backend.Consumer) error {
+		defer member.Close()
+		c.runStream(st, consumerRecipient{member}, func() error { return c.readConsumer(st, member) })
+		return nil
+	})
 }
 
 // recipient is the broker's end of a stream on which records go out and answers come in.
@@ -57,12 +59,12 @@ type recipient interface {
 	End(*protocol.Error)
 }
 
-type consumerRecipient struct{ *feed.Consumer }
+type consumerRecipient struct{ *backend.Consumer }
 
 func (r consumerRecipient) fill(s *framesink.Sink) error { return r.Fill(s) }
 
 // runStream runs an open stream until its end. read takes what the client says.
-func (c *conn) runStream(st *stream, tp protocol.TopicPartition, member recipient, read func() error) {
+func (c *conn) runStream(st *stream, member recipient, read func() error) {
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
 	unlink := context.AfterFunc(st.Context(), cancel) // the client reads no more, or the connection is gone
@@ -72,7 +74,7 @@ func (c *conn) runStream(st *stream, tp protocol.TopicPartition, member recipien
 		defer close(delivered)
 		defer st.cutReading()
 		defer cancel()
-		c.deliver(ctx, st, tp, member)
+		c.deliver(ctx, st, member)
 	})
 	err := read()
 	pe := readError(err)
@@ -92,7 +94,7 @@ func (c *conn) runStream(st *stream, tp protocol.TopicPartition, member recipien
 }
 
 // readConsumer takes the client's frames until the stream ends or breaks a rule.
-func (c *conn) readConsumer(st *stream, member *feed.Consumer) error {
+func (c *conn) readConsumer(st *stream, member *backend.Consumer) error {
 	r := frame.NewReader(st)
 	r.Only(protocol.KindCredit, protocol.KindAck, protocol.KindRelease, protocol.KindExtend)
 	for {
@@ -107,7 +109,7 @@ func (c *conn) readConsumer(st *stream, member *feed.Consumer) error {
 	}
 }
 
-func handleConsumerFrame(member *feed.Consumer, k protocol.Kind, body []byte) error {
+func handleConsumerFrame(member *backend.Consumer, k protocol.Kind, body []byte) error {
 	switch k {
 	case protocol.KindCredit:
 		var m wire.Credit
@@ -144,7 +146,7 @@ var buffers = sync.Pool{New: func() any { return &framesink.Sink{Frames: make([]
 
 // deliver writes what the consumer is due until the stream's end. A buffer is held only while there is
 // something to write, so that idle consumers cost little.
-func (c *conn) deliver(ctx context.Context, st *stream, tp protocol.TopicPartition, member recipient) {
+func (c *conn) deliver(ctx context.Context, st *stream, member recipient) {
 	for {
 		err := member.Wait(ctx)
 		if err != nil && c.ctx.Err() == nil {
@@ -155,19 +157,17 @@ func (c *conn) deliver(ctx context.Context, st *stream, tp protocol.TopicPartiti
 		if err != nil {
 			member.End(c.why())
 		}
-		size, done := c.deliverOnce(st, tp, member)
-		if done {
+		if c.deliverOnce(st, member) {
 			return
 		}
-		c.throttle(ctx, (*access.Meter).Consumed, size, 0)
 	}
 }
 
-// deliverOnce writes what is due now, and returns how much it was and whether it was the last.
-func (c *conn) deliverOnce(st *stream, tp protocol.TopicPartition, member recipient) (size int, done bool) {
-	held := c.srv.cfg.Feed.ChunkBytes
+// deliverOnce writes what is due now, and reports whether the stream has ended.
+func (c *conn) deliverOnce(st *stream, member recipient) (last bool) {
+	held := c.srv.cfg.ChunkBytes
 	if err := c.delivery.Acquire(c.tc.Context(), held, backend.AlwaysIdle); err != nil {
-		return 0, true
+		return true
 	}
 	defer func() { c.delivery.Release(held) }()
 	sink := buffers.Get().(*framesink.Sink)
@@ -180,7 +180,6 @@ func (c *conn) deliverOnce(st *stream, tp protocol.TopicPartition, member recipi
 	}
 	var pe *protocol.Error
 	if errors.As(err, &pe) {
-		pe = c.srv.cfg.Hinted(tp, pe)
 		c.srv.metrics.refused(pe.Code)
 		b = appendError(b, pe)
 	}
@@ -194,5 +193,5 @@ func (c *conn) deliverOnce(st *stream, tp protocol.TopicPartition, member recipi
 	}
 	sink.Frames = buf[:0]
 	buffers.Put(sink)
-	return len(b), err != nil
+	return err != nil
 }

@@ -74,7 +74,7 @@ func (l *lane) receive(from, end protocol.Offset) {
 
 func TestConsumeAndAck(t *testing.T) {
 	w := newWorld(t, nil)
-	p := w.partitions[tp0]
+	p := w.Partitions[tp0]
 	p.Fill(200, 10, 1000)
 	c, _ := w.connect()
 	l := w.subscribe(c, tp0, "a")
@@ -99,7 +99,7 @@ func TestConsumeAndAck(t *testing.T) {
 
 func TestCreditIsKeptOnTheWire(t *testing.T) {
 	w := newWorld(t, nil)
-	w.partitions[tp0].Fill(100, 1, 10_000)
+	w.Partitions[tp0].Fill(100, 1, 10_000)
 	c, ctl := w.connect()
 	l, _ := w.openConsume(c, &wire.ConsumeOpen{Topic: 1, CreditBytes: 25_000})
 	l.receive(0, 2)
@@ -120,8 +120,8 @@ func TestCreditIsKeptOnTheWire(t *testing.T) {
 
 // A consumer that gave credit and does not read is alone with its trouble.
 func TestSlowConsumerDoesNotStallOthers(t *testing.T) {
-	w := newWorld(t, func(c *Config) { c.Limits.WriteTimeout = time.Second })
-	p := w.partitions[tp0]
+	w := newWorld(t, func(c *config) { c.Limits.WriteTimeout = time.Second })
+	p := w.Partitions[tp0]
 	p.Fill(60, 1, 256<<10)
 	c, ctl := w.connect()
 	var slow []*lane
@@ -156,11 +156,11 @@ func TestSlowConsumerDoesNotStallOthers(t *testing.T) {
 }
 
 func TestHandoverBetweenConnections(t *testing.T) {
-	w := newWorld(t, func(c *Config) { c.Feed.MaxGrace = time.Minute }) // longer than any test waits
+	w := newWorld(t, func(c *config) { c.Feed.MaxGrace = time.Minute }) // longer than any test waits
 	names := []string{"a", "b"}
 	i := feed.Assign(1, "sub", 4, names)[0]
 	owner, other := names[i], names[1-i]
-	w.partitions[tp0].Fill(10, 10, 10)
+	w.Partitions[tp0].Fill(10, 10, 10)
 	c1, _ := w.connect()
 	c2, _ := w.connect()
 	old := w.subscribe(c1, tp0, other)
@@ -189,11 +189,11 @@ func TestHandoverBetweenConnections(t *testing.T) {
 	require.NoError(t, e.Decode(old.skipTo(protocol.KindError)))
 	require.Equal(t, protocol.CodeStaleActivation, e.Code)
 	old.wantEnd()
-	require.Eventually(t, func() bool { _, all := w.srv.feed.Consumers(tp0, "sub"); return len(all) == 0 }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { _, all := w.backend.Consumers(tp0, "sub"); return len(all) == 0 }, patience, time.Millisecond)
 }
 
 func TestVanishedConsumerIsReplaced(t *testing.T) {
-	w := newWorldBehind(t, transport.Config{IdleTimeout: time.Hour}, func(c *Config) { // so that only heartbeats tell
+	w := newWorldBehind(t, transport.Config{IdleTimeout: time.Hour}, func(c *config) { // so that only heartbeats tell
 		c.Limits.Heartbeat, c.Limits.HeartbeatLost = 100*time.Millisecond, 500*time.Millisecond
 	})
 	names := []string{"a", "b"}
@@ -227,8 +227,8 @@ func TestLostLeadershipEndsConsumers(t *testing.T) {
 	sub := w.subscribe(c, tp0, "a")
 	sub.wantActivate()
 	reader, _ := w.openConsume(c, &wire.ConsumeOpen{Topic: 1})
-	w.leaders.observe(wire.Leader{Topic: 1, Leader: 2, Epoch: 4})
-	w.partitions[tp0].Lose()
+	w.Leaders.Observe(wire.Leader{Topic: 1, Leader: 2, Epoch: 4})
+	w.Partitions[tp0].Lose()
 	require.EqualValues(t, 2, reader.wantError(protocol.CodeNotLeader).Leader)
 	var e wire.Error
 	require.NoError(t, e.Decode(sub.skipTo(protocol.KindError)))
@@ -238,8 +238,8 @@ func TestLostLeadershipEndsConsumers(t *testing.T) {
 
 func TestReaderStopsAtEnd(t *testing.T) {
 	w := newWorld(t, nil)
-	w.partitions[tp0].Fill(100, 10, 1000)
-	w.partitions[tp0].Lose()
+	w.Partitions[tp0].Fill(100, 10, 1000)
+	w.Partitions[tp0].Lose()
 	c, _ := w.connect()
 	l, ok := w.openConsume(c, &wire.ConsumeOpen{Topic: 1, CreditBytes: 64 << 20, StopAtEnd: true, AnyReplica: true})
 	l.half() // nothing more to say, but all to read
@@ -268,5 +268,5 @@ func TestBadConsumeFrames(t *testing.T) {
 		require.False(t, e.Code.Retryable(), "%v", e.Code)
 		l.wantEnd()
 	}
-	require.Eventually(t, func() bool { _, all := w.srv.feed.Consumers(tp0, "sub"); return len(all) == 0 }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { _, all := w.backend.Consumers(tp0, "sub"); return len(all) == 0 }, patience, time.Millisecond)
 }

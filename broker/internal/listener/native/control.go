@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/broker/internal/relay"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -61,7 +62,7 @@ func (c *conn) admit(st *stream, by time.Time) *protocol.Error {
 	if err := h.Decode(body); err != nil {
 		return backend.AsError(err)
 	}
-	c.client = clip(h.ClientName, maxClientName)
+	c.client = backend.Truncate(h.ClientName, maxClientName)
 	version := min(h.MaxVersion, protocol.MaxVersion)
 	switch {
 	case version < max(h.MinVersion, protocol.MinVersion):
@@ -70,18 +71,15 @@ func (c *conn) admit(st *stream, by time.Time) *protocol.Error {
 	case c.srv.draining.Load():
 		return errShuttingDown()
 	}
-	if refused := c.identify(&h); refused != nil {
-		if refused.Code == protocol.CodeUnauthorized && c.srv.cfg.OnWrongToken != nil && !c.relayed { // who is relayed comes again
-			c.srv.cfg.OnWrongToken()
-		}
-		return refused
+	if err := c.authenticate(&h); err != nil {
+		return backend.AsError(err)
 	}
 	limits := &c.srv.cfg.Limits
 	c.features = protocol.SharedFeatures(h.Features)
 	c.useRelay(&h, version)
 	ok := wire.HelloOK{
 		Version: version, Cluster: c.srv.cfg.ClusterName, Broker: c.srv.cfg.Self, BrokerVersion: c.srv.cfg.Version,
-		MaxRecordBytes: uint32(limits.MaxRecordBytes), MaxBatchBytes: uint32(limits.MaxBatchBytes),
+		MaxRecordBytes: uint32(c.srv.cfg.MaxRecordBytes), MaxBatchBytes: uint32(c.srv.cfg.MaxBatchBytes),
 		MaxInFlightBatches:  protocol.MaxInFlightBatches,
 		Features:            c.features,
 		HeartbeatMillis:     uint32(limits.Heartbeat.Milliseconds()),
@@ -96,10 +94,21 @@ func (c *conn) admit(st *stream, by time.Time) *protocol.Error {
 		st.end(protocol.CodeClosing)
 		st.Release()
 	} else {
-		c.control.Store(&control{c: c, st: st, view: c.view})
+		c.control.Store(&control{c: c, st: st, view: c.principal.TopicFilter})
 	}
-	c.recheck() // what changed since it was let in was told to those only who were connected
 	return nil
+}
+
+// authenticate obtains the connection's principal.
+func (c *conn) authenticate(h *wire.Hello) (err error) {
+	creds := backend.Credentials{ClientName: c.client, Token: h.Token, Certificates: c.tc.Certificates()}
+	if r, ok := c.tc.(*relay.Conn); ok {
+		creds.Relayed, creds.RelayedAs = true, r.Identity()
+	}
+	ctx, cancel := context.WithTimeout(c.ctx, c.srv.cfg.Limits.RequestTimeout)
+	defer cancel()
+	c.principal, err = c.srv.cfg.Authenticate(ctx, c, creds)
+	return err
 }
 
 // firstFrame reads the opening frame of the connection's first stream. A client that opens another one meanwhile is refused: all that
@@ -209,7 +218,7 @@ func (s *control) read() {
 		}
 		if pe := readError(err); pe != nil && s.c.ctx.Err() == nil {
 			s.c.srv.metrics.refused(pe.Code)
-			s.c.stopGracefully(pe)
+			s.c.Disconnect(pe)
 		}
 		if errors.Is(err, io.EOF) {
 			s.c.stop(protocol.Errorf(protocol.CodeClosing, "the client said goodbye"))

@@ -25,7 +25,7 @@ func ping(t *testing.T, ctl *lane) {
 }
 
 func TestHello(t *testing.T) {
-	w := newWorld(t, func(c *Config) { c.Tokens = [][]byte{[]byte("first"), []byte("second")} })
+	w := newWorld(t, func(c *config) { c.Tokens = [][]byte{[]byte("first"), []byte("second")} })
 	for name, x := range map[string]struct {
 		hello wire.Hello
 		code  protocol.Code
@@ -91,7 +91,7 @@ func TestOneStreamBeforeTheHello(t *testing.T) {
 }
 
 func TestClientsWithoutAHelloAreDropped(t *testing.T) {
-	w := newWorld(t, func(c *Config) { c.Limits.HelloTimeout = 200 * time.Millisecond })
+	w := newWorld(t, func(c *config) { c.Limits.HelloTimeout = 200 * time.Millisecond })
 	mute := w.dial()
 	<-mute.Context().Done()
 	code, _ := transporttest.CloseCode(context.Cause(mute.Context()))
@@ -107,7 +107,7 @@ func TestClientsWithoutAHelloAreDropped(t *testing.T) {
 }
 
 func TestSilentClientsAreDropped(t *testing.T) {
-	w := newWorld(t, func(c *Config) {
+	w := newWorld(t, func(c *config) {
 		c.Limits.Heartbeat, c.Limits.HeartbeatLost = 100*time.Millisecond, 600*time.Millisecond
 	})
 	quiet, _ := w.connect()
@@ -127,7 +127,7 @@ func TestSilentClientsAreDropped(t *testing.T) {
 }
 
 func TestMetadataAndLeadersArePushed(t *testing.T) {
-	w := newWorld(t, func(c *Config) { c.Alive = func(b protocol.BrokerID) bool { return b == 1 } })
+	w := newWorld(t, func(c *config) { c.Alive = func(b protocol.BrokerID) bool { return b == 1 } })
 	_, ctl := w.connect()
 	ctl.send(protocol.KindMetadataSubscribe, &wire.MetadataSubscribe{})
 	var m wire.Metadata
@@ -139,13 +139,13 @@ func TestMetadataAndLeadersArePushed(t *testing.T) {
 	require.EqualValues(t, 9, m.Topics[0].Partitions[3].Epoch)
 
 	var lc wire.LeaderChange
-	w.leaders.observe(wire.Leader{Topic: 1, Partition: 0, Leader: 1, Epoch: 2})
+	w.Leaders.Observe(wire.Leader{Topic: 1, Partition: 0, Leader: 1, Epoch: 2})
 	ctl.want(protocol.KindLeaderChange, &lc)
 	require.EqualValues(t, 2, lc.Leaders[0].Epoch)
 	ping(t, ctl)
 
 	for i := range 5 { // several changes, one image or few
-		w.meta.add(wire.TopicInfo{ID: protocol.TopicID(50 + i), Name: "u"})
+		w.Meta.Add(wire.TopicInfo{ID: protocol.TopicID(50 + i), Name: "u"})
 	}
 	for m.Version < 6 {
 		m = wire.Metadata{}
@@ -154,7 +154,7 @@ func TestMetadataAndLeadersArePushed(t *testing.T) {
 	require.Len(t, m.Topics, 6)
 	w.srv.Refresh()
 	ctl.want(protocol.KindMetadata, &m)
-	require.Zero(t, w.meta.Metadata().Topics[0].Partitions[3].Leader, "the shared image is not written to")
+	require.Zero(t, w.Meta.Metadata().Topics[0].Partitions[3].Leader, "the shared image is not written to")
 }
 
 func TestManyLeadersFitTheirFrames(t *testing.T) {

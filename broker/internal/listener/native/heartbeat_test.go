@@ -10,7 +10,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -32,8 +31,8 @@ func TestManyConsumersPingLess(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				limits := Limits{HeartbeatConsumers: 10}.withDefaults()
 				srv := &Server{cfg: Config{Limits: limits, Log: slog.New(slog.DiscardHandler)}, live: map[*conn]struct{}{}}
-				srv.metrics = newMetrics(prometheus.NewRegistry(), new(backend.Budget))
-				c := letIn(newConn(srv, &busyConn{}))
+				srv.metrics = newMetrics(prometheus.NewRegistry())
+				c := newConn(srv, &busyConn{})
 				c.features = is.features
 				got := make(chan string, 4)
 				ctl := &control{c: c, st: &stream{Stream: &writes{got: got}}}

@@ -12,10 +12,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
+
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/internal/feed/feedtest"
 	"github.com/trunkline/trunkline/protocol"
@@ -162,22 +163,9 @@ func play(srv *Server, control []byte, others ...[]byte) {
 
 // hostileServer has partitions that answer and nothing that waits for long.
 func hostileServer(t *testing.T) *Server {
-	w := &world{
-		t: t, meta: newFakeMeta(),
-		leaders:    &fakeLeaders{known: map[protocol.TopicPartition]wire.Leader{}, wake: make(chan struct{})},
-		partitions: map[protocol.TopicPartition]*fakePartition{tp0: newFakePartition(t)},
-	}
-	w.meta.add(wire.TopicInfo{ID: 1, Name: "t", Partitions: make([]wire.PartitionInfo, 1)})
-	w.partitions[tp0].Fill(2, 2, 10)
-	cfg := Config{
-		Cluster: backend.Cluster{Self: 1, Meta: w.meta, Leaders: w.leaders, Partitions: w},
-		Status:  func() wire.ClusterStatus { return wire.ClusterStatus{} },
-		Plan:    func() wire.ClusterPlan { return wire.ClusterPlan{} },
-	}
-	cfg.Limits.RequestTimeout = time.Second
-	srv, err := NewServer(cfg)
-	require.NoError(t, err)
-	t.Cleanup(srv.Close)
+	cluster := backendtest.NewCluster(t)
+	cluster.Partitions[tp0].Fill(2, 2, 10)
+	srv, _ := config{Config: cluster.Config(), Limits: Limits{RequestTimeout: time.Second}}.start(t)
 	return srv
 }
 
@@ -264,7 +252,7 @@ func TestHostileFrames(t *testing.T) {
 		play(srv, control, streams...)
 	}
 	require.Zero(t, testutil.ToFloat64(srv.metrics.panics))
-	require.Eventually(t, func() bool { return srv.inFlight.InUse() == 0 }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return srv.cfg.InFlight.InUse() == 0 }, patience, time.Millisecond)
 	require.Zero(t, srv.Connections())
 	play(srv, honestControl(), good...)
 	require.NotZero(t, testutil.ToFloat64(srv.metrics.inBatches), "still serving")
@@ -280,6 +268,6 @@ func FuzzStream(f *testing.F) {
 		if n := testutil.ToFloat64(srv.metrics.panics); n != 0 {
 			t.Fatalf("%v panics", n)
 		}
-		require.Eventually(t, func() bool { return srv.inFlight.InUse() == 0 }, patience, time.Millisecond)
+		require.Eventually(t, func() bool { return srv.cfg.InFlight.InUse() == 0 }, patience, time.Millisecond)
 	})
 }

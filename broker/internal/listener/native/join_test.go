@@ -24,7 +24,7 @@ func TestJoin(t *testing.T) {
 	l.want(protocol.KindShare, &accepted)
 	require.Empty(t, accepted.Partitions)
 	named := map[protocol.Partition]bool{}
-	for len(named) < len(w.partitions) {
+	for len(named) < len(w.Partitions) {
 		require.NoError(t, share.Decode(l.skipTo(protocol.KindShare)))
 		for _, p := range share.Partitions {
 			named[p] = true
@@ -41,7 +41,7 @@ func TestJoin(t *testing.T) {
 	join("b", 1).want(protocol.KindShare, &accepted)
 	open.Consumer = "b"
 	in, _ = w.openConsume(c, open)
-	if feed.Assign(tp0.Topic, "sub", len(w.partitions), []string{"a", "b"})[0] == 0 {
+	if feed.Assign(tp0.Topic, "sub", len(w.Partitions), []string{"a", "b"})[0] == 0 {
 		in.wantEnd()
 	} else {
 		in.wantActivate()
@@ -52,7 +52,7 @@ func TestJoin(t *testing.T) {
 // TestMembersOfADeletedTopic are told, also those without a partition, who have no other stream that ends.
 func TestMembersOfADeletedTopic(t *testing.T) {
 	w := newWorld(t, nil)
-	w.meta.add(wire.TopicInfo{ID: 60, Name: "short", Partitions: make([]wire.PartitionInfo, 1)})
+	w.Meta.Add(wire.TopicInfo{ID: 60, Name: "short", Partitions: make([]wire.PartitionInfo, 1)})
 	c, _ := w.connect()
 	l := w.lane(c)
 	l.send(protocol.KindJoin, &wire.Join{Topic: 60, Subscription: "sub", Consumer: "a", Broker: 1})

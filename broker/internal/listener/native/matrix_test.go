@@ -1,12 +1,11 @@
 package native
 
 import (
-	"maps"
 	"math"
-	"reflect"
 	"slices"
-	"strings"
 	"testing"
+
+	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
 
 	"github.com/stretchr/testify/require"
 
@@ -15,108 +14,6 @@ import (
 	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
-
-// Who of everyRole may do something.
-var (
-	everybody  = slices.Collect(maps.Keys(everyRole()))
-	onlyRoot   = []string{"administer"}
-	watchers   = []string{"observe", "administer"}
-	managers   = []string{"manage", "administer"}
-	publishers = []string{"publish", "manage", "administer"}
-	consumers  = []string{"consume", "manage", "administer"}
-	seeing     = []string{"publish", "consume", "manage", "observe", "administer"}
-)
-
-// demand is one request, and who may have it answered.
-type demand struct {
-	request wire.Request
-	by      []string
-}
-
-// demands names each kind of request by its field, with more words if there are several. t is the topic that the roles are on.
-func demands() map[string]demand {
-	return map[string]demand{
-		"InitProducer":             {wire.Request{InitProducer: &wire.InitProducer{Name: "p"}}, []string{"publish", "manage", "administer", "stranger"}},
-		"CreateTopic":              {wire.Request{CreateTopic: &wire.CreateTopic{Name: "t2", RequestID: 90}}, managers},
-		"DeleteTopic":              {wire.Request{DeleteTopic: &wire.DeleteTopic{ID: 1}}, managers},
-		"DeleteTopic by name":      {wire.Request{DeleteTopic: &wire.DeleteTopic{Name: "t"}}, managers},
-		"DeleteTopic by own name":  {wire.Request{DeleteTopic: &wire.DeleteTopic{Name: "u", ID: 1}}, managers},
-		"AlterTopic":               {wire.Request{AlterTopic: &wire.AlterTopic{Name: "t"}}, managers},
-		"Metadata":                 {wire.Request{Metadata: &wire.MetadataRequest{}}, everybody},
-		"PartitionState":           {wire.Request{PartitionState: &wire.PartitionStateRequest{Topic: 1}}, seeing},
-		"ClusterStatus":            {wire.Request{ClusterStatus: &wire.ClusterStatusRequest{}}, watchers},
-		"Subscriptions":            {wire.Request{Subscriptions: &wire.SubscriptionsRequest{Topic: 1}}, seeing},
-		"SetBrokerState":           {wire.Request{SetBrokerState: &wire.SetBrokerState{Broker: 2, State: protocol.BrokerDrained}}, onlyRoot},
-		"ListMoves":                {wire.Request{ListMoves: &wire.ListMoves{}}, watchers},
-		"ClusterPlan":              {wire.Request{ClusterPlan: &wire.ClusterPlanRequest{}}, watchers},
-		"RaiseLevel":               {wire.Request{RaiseLevel: &wire.RaiseLevel{Level: 2}}, onlyRoot},
-		"AlterSubscription":        {wire.Request{AlterSubscription: &wire.AlterSubscription{Topic: 1, Subscription: "billing"}}, consumers},
-		"AlterSubscription other":  {wire.Request{AlterSubscription: &wire.AlterSubscription{Topic: 1, Subscription: "other"}}, managers},
-		"SubscriptionPolicy":       {policyRequest("other", nil), seeing},
-		"SubscriptionPolicy set":   {policyRequest("billing", &wire.Policy{}), consumers},
-		"SubscriptionPolicy other": {policyRequest("other", &wire.Policy{}), managers},
-		"SubscriptionPolicy dead":  {policyRequest("billing", &wire.Policy{DeadLetterTo: "elsewhere"}), onlyRoot},
-		"ListProducers":            {wire.Request{ListProducers: &wire.ListProducers{}}, watchers},
-		"DeleteProducer":           {wire.Request{DeleteProducer: &wire.DeleteProducer{Name: "p"}}, onlyRoot},
-		"WakeKeys":                 {wire.Request{WakeKeys: &wire.WakeKeys{Topic: 1, Subscription: "billing"}}, consumers},
-		"WakeKeys other":           {wire.Request{WakeKeys: &wire.WakeKeys{Topic: 1, Subscription: "other"}}, managers},
-		"ListParked":               {wire.Request{ListParked: &wire.ListParked{Topic: 1, Subscription: "billing"}}, consumers},
-		"ListParked other":         {wire.Request{ListParked: &wire.ListParked{Topic: 1, Subscription: "other"}}, managers},
-		"Access":                   {wire.Request{Access: &wire.Access{}}, everybody},
-		"ChangeAccess":             {wire.Request{ChangeAccess: &wire.ChangeAccess{Switch: new(true)}}, onlyRoot},
-		"ChangeAccess create":      {wire.Request{ChangeAccess: &wire.ChangeAccess{Identity: "t.app", Create: true}}, managers},
-		"ChangeAccess quota":       {wire.Request{ChangeAccess: &wire.ChangeAccess{Identity: "manage", Quota: &wire.QuotaChange{}}}, onlyRoot},
-		"ExplainAccess":            {wire.Request{ExplainAccess: &wire.ExplainAccess{Role: protocol.RoleObserve}}, everybody},
-		"ExplainAccess other":      {wire.Request{ExplainAccess: &wire.ExplainAccess{Identity: "somebody", Role: protocol.RoleObserve}}, watchers},
-		"ListClients":              {wire.Request{ListClients: &wire.ListClients{}}, watchers},
-		"ListQuarters":             {wire.Request{ListQuarters: &wire.ListQuarters{}}, watchers},
-		"VerifyReplicas":           {wire.Request{VerifyReplicas: &wire.VerifyReplicas{}}, onlyRoot},
-		"KeepReplica":              {wire.Request{KeepReplica: &wire.KeepReplica{Topic: 1, Broker: 2}}, onlyRoot},
-	}
-}
-
-func policyRequest(subscription string, set *wire.Policy) wire.Request {
-	return wire.Request{SubscriptionPolicy: &wire.SubscriptionPolicy{Topic: 1, Subscription: subscription, Set: set}}
-}
-
-// opener is the first frame of a stream, and who may send it.
-type opener struct {
-	kind  protocol.Kind
-	frame message
-	by    []string
-}
-
-// openers names each kind of stream to a partition, which a broker leads.
-func openers(tp protocol.TopicPartition, broker protocol.BrokerID) map[string]opener {
-	produce := func(id protocol.ProducerID) message {
-		return &wire.ProduceOpen{Topic: tp.Topic, Partition: tp.Partition, Producer: id}
-	}
-	consume := func(subscription, consumer string) message {
-		return &wire.ConsumeOpen{Topic: tp.Topic, Partition: tp.Partition, Subscription: subscription, Consumer: consumer}
-	}
-	join := func(subscription string) message {
-		return &wire.Join{Topic: tp.Topic, Subscription: subscription, Consumer: "c", Broker: broker}
-	}
-	work := func(subscription string, policy *wire.Policy) message {
-		return &wire.WorkOpen{Topic: tp.Topic, Subscription: subscription, Worker: "w", Broker: broker, Policy: policy}
-	}
-	return map[string]opener{
-		"produce":       {protocol.KindProduceOpen, produce(7), publishers},
-		"consume":       {protocol.KindConsumeOpen, consume("billing", "c"), consumers},
-		"consume other": {protocol.KindConsumeOpen, consume("other", "c"), managers},
-		"read":          {protocol.KindConsumeOpen, consume("", ""), consumers},
-		"join":          {protocol.KindJoin, join("billing"), consumers},
-		"join other":    {protocol.KindJoin, join("other"), managers},
-		"work":          {protocol.KindWorkOpen, work("billing-jobs", nil), consumers},
-		"work other":    {protocol.KindWorkOpen, work("work", nil), managers},
-		"dead letters":  {protocol.KindWorkOpen, work("billing-letters", &wire.Policy{DeadLetterTo: "u"}), onlyRoot},
-	}
-}
-
-// refused reports whether a client was told that something is not for it, or not there.
-func refused(e *wire.Error) bool {
-	return e != nil && (e.Code == protocol.CodeForbidden || e.Code == protocol.CodeTopicNotFound)
-}
 
 // open begins a stream and returns the error that it is answered with, nil if it is served.
 func (w *world) open(c *transporttest.Client, kind protocol.Kind, body []byte) *wire.Error {
@@ -135,20 +32,11 @@ func (w *world) open(c *transporttest.Client, kind protocol.Kind, body []byte) *
 	return &e
 }
 
-// TestTheMatrixNamesEverything fails when there is a request, or a frame that begins a stream, of which it is not said who may send it.
-func TestTheMatrixNamesEverything(t *testing.T) {
-	all := demands()
-	for f := range reflect.TypeFor[wire.Request]().Fields() {
-		require.Contains(t, all, f.Name, "who may ask for it?")
-	}
-	for name, d := range all {
-		field, _, _ := strings.Cut(name, " ")
-		require.False(t, reflect.ValueOf(d.request).FieldByName(field).IsNil(), "%s asks for something else", name)
-	}
-
+// TestTheMatrixHasEveryOpeningFrame fails when a frame opens a stream and has no row in the access matrix.
+func TestTheMatrixHasEveryOpeningFrame(t *testing.T) {
 	named := []protocol.Kind{protocol.KindRequest, protocol.KindForward}
-	for _, o := range openers(tp0, 1) {
-		named = append(named, o.kind)
+	for _, o := range backendtest.Streams(tp0, 1) {
+		named = append(named, o.Kind)
 	}
 	w := newWorld(t, nil)
 	c, _ := w.connect()
@@ -161,73 +49,58 @@ func TestTheMatrixNamesEverything(t *testing.T) {
 	}
 }
 
-// TestWhoMayAskForWhat asks for everything as everybody.
-func TestWhoMayAskForWhat(t *testing.T) {
-	var audit auditLog
-	w := newWorld(t, func(c *Config) { c.Audit = audit.note })
-	w.govern(everyRole())
-	for _, who := range everybody {
-		c, _ := w.as(who)
-		for name, d := range demands() {
-			e := w.request(c, &d.request).Error
-			require.Equal(t, !slices.Contains(d.by, who), refused(e), "%s asks for %s: %v", who, name, e)
-			audit.requireRefusal(t, refused(e), who, name)
-		}
-	}
-}
-
 // outdatedPair returns two brokers of which the near one takes everybody for an administrator.
-func outdatedPair(t *testing.T, audit *auditLog, named bool) *pair {
-	p := newPair(t, func(c *Config) { c.Audit = audit.note })
+func outdatedPair(t *testing.T, audit *backendtest.AuditLog, named bool) *pair {
+	p := newPair(t, func(c *config) { c.Audit = audit.Record })
 	p.named.Store(named)
-	outdated := everyRole()
+	outdated := backendtest.EveryRole()
 	for who := range outdated {
-		outdated[who] = everyRole()["administer"]
+		outdated[who] = backendtest.EveryRole()["administer"]
 	}
-	p.near.govern(outdated)
-	p.far.govern(everyRole())
+	p.near.Govern(outdated)
+	p.far.Govern(backendtest.EveryRole())
 	return p
 }
 
 // TestWhoMayAskAnotherBrokerForWhat: that one decides, whatever the broker that forwards believes.
 func TestWhoMayAskAnotherBrokerForWhat(t *testing.T) {
 	for _, named := range []bool{true, false} {
-		var audit auditLog
+		var audit backendtest.AuditLog
 		p := outdatedPair(t, &audit, named)
-		for _, who := range everybody {
+		for _, who := range backendtest.Everybody {
 			c := p.near.dial()
 			p.near.lane(c).greet(who, protocol.FeatureRelay)
-			for name, d := range demands() {
+			for name, d := range backendtest.Requests() {
 				l := p.near.lane(c)
-				l.send(protocol.KindForward, &wire.Forward{Broker: 2, Request: d.request.Append(nil)})
+				l.send(protocol.KindForward, &wire.Forward{Broker: 2, Request: d.Request.Append(nil)})
 				var resp wire.Response
 				l.want(protocol.KindResponse, &resp)
 				l.half()
-				require.Equal(t, !slices.Contains(d.by, who), refused(resp.Error), "%s asks for %s: %v", who, name, resp.Error)
-				audit.requireRefusal(t, refused(resp.Error), who, name)
+				require.Equal(t, !slices.Contains(d.By, who), backendtest.Refused(resp.Error), "%s asks for %s: %v", who, name, resp.Error)
+				audit.RequireRefusal(t, backendtest.Refused(resp.Error), who, name)
 			}
 		}
 	}
 }
 
 // openEverything opens each kind of stream as everybody.
-func (w *world) openEverything(audit *auditLog, tp protocol.TopicPartition, broker protocol.BrokerID) {
-	for _, who := range everybody {
+func (w *world) openEverything(audit *backendtest.AuditLog, tp protocol.TopicPartition, broker protocol.BrokerID) {
+	for _, who := range backendtest.Everybody {
 		c := w.dial()
 		w.lane(c).greet(who, protocol.FeatureRelay)
-		for name, o := range openers(tp, broker) {
-			e := w.open(c, o.kind, o.frame.Append(nil))
-			require.Equal(w.t, !slices.Contains(o.by, who), refused(e), "%s opens %s: %v", who, name, e)
-			require.Equal(w.t, slices.Contains(o.by, who), e == nil, "%s opens %s: %v", who, name, e)
-			audit.requireRefusal(w.t, refused(e), who, name)
+		for name, o := range backendtest.Streams(tp, broker) {
+			e := w.open(c, o.Kind, o.Frame.Append(nil))
+			require.Equal(w.t, !slices.Contains(o.By, who), backendtest.Refused(e), "%s opens %s: %v", who, name, e)
+			require.Equal(w.t, slices.Contains(o.By, who), e == nil, "%s opens %s: %v", who, name, e)
+			audit.RequireRefusal(w.t, backendtest.Refused(e), who, name)
 		}
 	}
 }
 
 func TestWhoMayOpenWhat(t *testing.T) {
-	var audit auditLog
-	w := newWorld(t, func(c *Config) { c.Audit = audit.note })
-	w.govern(everyRole())
+	var audit backendtest.AuditLog
+	w := newWorld(t, func(c *config) { c.Audit = audit.Record })
+	w.Govern(backendtest.EveryRole())
 	w.openEverything(&audit, tp0, 1)
 }
 
@@ -235,7 +108,7 @@ func TestWhoMayOpenWhat(t *testing.T) {
 // TestWhoMayOpenWhat.
 func TestWhoMayOpenWhatOnAnotherBroker(t *testing.T) {
 	for _, named := range []bool{true, false} { // the leader is told the identity, or finds it by the token
-		var audit auditLog
+		var audit backendtest.AuditLog
 		p := outdatedPair(t, &audit, named)
 		p.near.openEverything(&audit, tp3, 2)
 	}
@@ -245,11 +118,11 @@ func TestWhoMayOpenWhatOnAnotherBroker(t *testing.T) {
 func TestRevocationEndsRelayedStreams(t *testing.T) {
 	p := newPair(t, nil)
 	p.named.Store(true)
-	p.near.govern(everyRole())
-	p.far.govern(everyRole())
+	p.near.Govern(backendtest.EveryRole())
+	p.far.Govern(backendtest.EveryRole())
 	c := p.near.dial()
 	p.near.lane(c).greet("publish", protocol.FeatureRelay)
 	l := p.near.produce(c, tp3, 7)
-	p.far.govern(map[string][]wire.Rule{"publish": nil})
+	p.far.Govern(map[string][]wire.Rule{"publish": nil})
 	l.wantError(protocol.CodeClosing)
 }

@@ -2,7 +2,6 @@ package native
 
 import (
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -38,61 +37,13 @@ func (w *fullMetadata) frames() [][]byte {
 
 // encode returns nothing if the metadata does not fit into a frame: clients keep what they have, and the log says so.
 func (w *fullMetadata) encode() []byte {
-	b := wire.AppendFrame(nil, protocol.KindMetadata, newestMetadata(&w.cfg, &wire.MetadataRequest{}, nil))
+	b := wire.AppendFrame(nil, protocol.KindMetadata, w.cfg.Metadata.Select(&wire.MetadataRequest{}, nil))
 	if size := len(b) - frame.HeaderSize; size > protocol.MaxMetadataBytes {
 		w.cfg.Log.Error("the metadata is too large to be pushed to clients",
 			"bytes", size, "limit", protocol.MaxMetadataBytes)
 		return nil
 	}
 	return b
-}
-
-// metadataNow returns the metadata without leaders, and with what this broker believes about brokers.
-func metadataNow(cfg *Config) wire.Metadata {
-	m := cfg.Meta.Metadata()
-	m.Brokers = slices.Clone(m.Brokers)
-	for i := range m.Brokers {
-		b := &m.Brokers[i]
-		b.Alive = b.ID == cfg.Self || cfg.Alive(b.ID)
-	}
-	return m
-}
-
-// newestMetadata returns the metadata that a client asks for, with the topics that it sees; nil: all.
-func newestMetadata(cfg *Config, q *wire.MetadataRequest, sees func(topic string) bool) *wire.Metadata {
-	m := metadataNow(cfg)
-	all := m.Topics
-	if sees != nil {
-		all = slices.DeleteFunc(slices.Clone(all), func(t wire.TopicInfo) bool { return !sees(t.Name) })
-	}
-	if q.Named {
-		m.Named, m.Topics = true, nil
-		slices.Sort(q.Topics)
-		for _, name := range slices.Compact(q.Topics) {
-			if t := findTopic(all, name); t != nil {
-				m.Topics = append(m.Topics, withLeaders(cfg, t))
-			} else {
-				m.Missing = append(m.Missing, name)
-			}
-		}
-		return &m
-	}
-	m.Topics = make([]wire.TopicInfo, len(all))
-	for i := range all {
-		m.Topics[i] = withLeaders(cfg, &all[i])
-	}
-	return &m
-}
-
-// withLeaders returns a copy of a topic with its newest leaders.
-func withLeaders(cfg *Config, t *wire.TopicInfo) wire.TopicInfo {
-	c := *t
-	c.Partitions = slices.Clone(c.Partitions)
-	for i := range c.Partitions {
-		p := &c.Partitions[i]
-		p.Leader, p.Epoch = cfg.Leaders.Leader(protocol.TopicPartition{Topic: t.ID, Partition: p.Partition})
-	}
-	return c
 }
 
 // changedBrokers returns what is different in next; nil: nothing is.
@@ -148,12 +99,4 @@ func sameTopic(a, b *wire.TopicInfo) bool {
 	}
 	return len(a.Partitions) == 0 || &a.Partitions[0] == &b.Partitions[0] || // what did not change is shared
 		slices.EqualFunc(a.Partitions, b.Partitions, func(p, q wire.PartitionInfo) bool { return slices.Equal(p.Replicas, q.Replicas) })
-}
-
-func findTopic(topics []wire.TopicInfo, name string) *wire.TopicInfo {
-	i, ok := slices.BinarySearchFunc(topics, name, func(t wire.TopicInfo, n string) int { return strings.Compare(t.Name, n) })
-	if !ok {
-		return nil
-	}
-	return &topics[i]
 }

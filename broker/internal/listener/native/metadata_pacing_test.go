@@ -77,7 +77,7 @@ func TestACrowdIsToldInRounds(t *testing.T) {
 func TestWhatCannotWaitForARound(t *testing.T) {
 	r := relay.New(relay.Config{})
 	t.Cleanup(func() { _ = r.Close() })
-	w := newWorld(t, func(c *Config) { manyTopics(c); c.Relay = r })
+	w := newWorld(t, func(c *config) { manyTopics(c); c.Relay = r })
 	const name = "calls.region-1000"
 	c := w.dial()
 	ctl := w.lane(c)

@@ -10,9 +10,6 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// metadataDelay is how long changes of the metadata are collected before clients are told. Leader changes do not wait for it.
-const metadataDelay = 20 * time.Millisecond
-
 // maxNamed bounds the topics that a client may name. Who names more is told of all.
 const maxNamed = 4096
 
@@ -20,7 +17,6 @@ const maxNamed = 4096
 // encoded once for all of them.
 type metadataHub struct {
 	cfg      Config
-	changed  func()        // called after each new version
 	again    chan struct{} // capacity 1
 	stop     chan struct{}
 	stopOnce sync.Once
@@ -44,16 +40,16 @@ type watchedTopic struct {
 	subscribers map[*control]struct{}
 }
 
-func newMetadataHub(cfg Config, changed func()) *metadataHub {
+func newMetadataHub(cfg Config) *metadataHub {
 	h := &metadataHub{
-		cfg: cfg, changed: changed,
+		cfg:   cfg,
 		again: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
 		full:   fullMetadata{cfg: cfg},
 		topics: make(map[string]*watchedTopic), byID: make(map[protocol.TopicID]*watchedTopic),
 		named: make(map[*control]struct{}), all: make(map[*control]bool),
 	}
-	changes, leaders := cfg.Meta.Changed(), cfg.Leaders.Follow()
-	h.now = metadataNow(&cfg)
+	changes, leaders := cfg.Metadata.Changed(), cfg.Leaders.Follow()
+	h.now = cfg.Metadata.Current()
 	leaders.Take() // nobody has subscribed yet
 	go h.run(changes, leaders)
 	return h
@@ -90,7 +86,7 @@ func (h *metadataHub) run(changes <-chan struct{}, leaders backend.LeaderChanges
 			continue
 		case <-delay.C:
 			waits = false
-			changes = h.cfg.Meta.Changed() // before the look, so that no change falls between
+			changes = h.cfg.Metadata.Changed() // before the look, so that no change falls between
 			h.update()
 			continue
 		case <-changes:
@@ -101,7 +97,7 @@ func (h *metadataHub) run(changes <-chan struct{}, leaders backend.LeaderChanges
 		}
 		if !waits {
 			waits = true
-			delay.Reset(metadataDelay)
+			delay.Reset(backend.MetadataDelay)
 		}
 	}
 }
@@ -134,7 +130,7 @@ func (h *metadataHub) pushLeaders(news []wire.Leader) {
 
 // update tells what is new in the metadata.
 func (h *metadataHub) update() {
-	next := metadataNow(&h.cfg)
+	next := h.cfg.Metadata.Current()
 	h.mu.Lock()
 	old := h.now
 	h.now = next
@@ -161,7 +157,7 @@ func (h *metadataHub) update() {
 		frame := h.frame(t)
 		t.push(frame)
 		h.pushAll(frame, t)
-		if !sameShape(findTopic(old.Topics, name), info) {
+		if !sameShape(backend.FindTopic(old.Topics, name), info) {
 			urgent = append(urgent, t)
 		}
 	})
@@ -172,9 +168,6 @@ func (h *metadataHub) update() {
 	}
 	h.flushUrgent(urgent)
 	h.mu.Unlock()
-	if next.Version != old.Version {
-		h.changed()
-	}
 }
 
 // flushUrgent lets nobody wait for a round who was told of these topics. No relay makes up for that news: without it a client gives keys to the wrong
@@ -196,7 +189,7 @@ func (h *metadataHub) flushUrgent(topics []*watchedTopic) {
 // visibleLeaders returns the leaders of topics that a client sees. Called with mu held.
 func (h *metadataHub) visibleLeaders(news []wire.Leader, sees func(topic string) bool) []wire.Leader {
 	return slices.DeleteFunc(slices.Clone(news), func(l wire.Leader) bool {
-		t, known := h.cfg.Meta.Topic(l.Topic)
+		t, known := h.cfg.Metadata.Topic(l.Topic)
 		return !known || !sees(t.Name)
 	})
 }
@@ -233,7 +226,7 @@ func (h *metadataHub) frame(t *watchedTopic) []byte {
 	if t.frame == nil {
 		m := wire.MetadataChange{Version: h.now.Version}
 		if t.info != nil {
-			m.Topics = []wire.TopicInfo{withLeaders(&h.cfg, t.info)}
+			m.Topics = []wire.TopicInfo{h.cfg.Metadata.WithLeaders(t.info)}
 		} else {
 			m.GoneTopics = []string{t.name}
 		}
@@ -275,7 +268,7 @@ func (h *metadataHub) follow(s *control, names []string, more bool) {
 		case !known:
 			t = &watchedTopic{name: name, subscribers: make(map[*control]struct{})}
 			h.topics[name] = t
-			h.set(t, findTopic(h.now.Topics, name))
+			h.set(t, backend.FindTopic(h.now.Topics, name))
 		}
 		s.topics[i] = t
 		if _, known := t.subscribers[s]; known {
@@ -341,7 +334,7 @@ func (h *metadataHub) first(s *control) [][]byte {
 		return frames
 	}
 	if sees := s.topicFilter(); sees != nil {
-		return [][]byte{wire.AppendFrame(nil, protocol.KindMetadata, newestMetadata(&h.cfg, &wire.MetadataRequest{}, sees))}
+		return [][]byte{wire.AppendFrame(nil, protocol.KindMetadata, h.cfg.Metadata.Select(&wire.MetadataRequest{}, sees))}
 	}
 	return h.full.frames()
 }

@@ -8,6 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
+
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/transport/transporttest"
@@ -17,11 +20,8 @@ import (
 )
 
 // manyTopics makes a cluster of 2 000 topics of four partitions, with names of a usual length.
-func manyTopics(c *Config) {
-	m := c.Meta.(*fakeMeta)
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.edit(func(topics []wire.TopicInfo) []wire.TopicInfo {
+func manyTopics(c *config) {
+	c.Meta.(*backendtest.Meta).Edit(func(topics []wire.TopicInfo) []wire.TopicInfo {
 		for i := len(topics); i < 2000; i++ {
 			topics = append(topics, wire.TopicInfo{
 				ID: protocol.TopicID(1000 + i), Name: fmt.Sprintf("calls.region-%04d", i), Partitions: topics[0].Partitions,
@@ -33,9 +33,7 @@ func manyTopics(c *Config) {
 
 // alter changes a topic, or deletes it if f is nil.
 func (w *world) alter(name string, f func(*wire.TopicInfo)) {
-	w.meta.mu.Lock()
-	defer w.meta.mu.Unlock()
-	w.meta.edit(func(topics []wire.TopicInfo) []wire.TopicInfo {
+	w.Meta.Edit(func(topics []wire.TopicInfo) []wire.TopicInfo {
 		i := slices.IndexFunc(topics, func(t wire.TopicInfo) bool { return t.Name == name })
 		if f == nil {
 			return slices.Delete(topics, i, i+1)
@@ -126,7 +124,7 @@ func TestMetadataCostsWhatIsUsed(t *testing.T) {
 	require.Zero(t, received(func() {
 		w.alter("calls.region-0008", func(t *wire.TopicInfo) { t.Config.RetentionMillis = 6 })
 		require.Equal(t, "calls.region-0008", all.wantChange().Topics[0].Name)
-		w.leaders.observe(wire.Leader{Topic: 1008, Partition: 2, Leader: 2, Epoch: 3})
+		w.Leaders.Observe(wire.Leader{Topic: 1008, Partition: 2, Leader: 2, Epoch: 3})
 		var lc wire.LeaderChange
 		all.want(protocol.KindLeaderChange, &lc)
 	}), "changes of another topic")
@@ -138,13 +136,13 @@ func TestSubscriptionsFollowTheirTopics(t *testing.T) {
 	_, ctl := w.modern()
 	ctl.uses("later", "later")
 	require.Equal(t, []string{"later"}, ctl.wantChange().GoneTopics)
-	w.meta.add(wire.TopicInfo{ID: 60, Name: "later", Partitions: make([]wire.PartitionInfo, 1)})
+	w.Meta.Add(wire.TopicInfo{ID: 60, Name: "later", Partitions: make([]wire.PartitionInfo, 1)})
 	require.EqualValues(t, 60, ctl.wantChange().Topics[0].ID)
 	w.alter("later", nil)
 	m := ctl.wantChange()
 	require.Equal(t, []string{"later"}, m.GoneTopics)
 	require.EqualValues(t, 3, m.Version)
-	w.meta.add(wire.TopicInfo{ID: 61, Name: "later", Partitions: make([]wire.PartitionInfo, 1)})
+	w.Meta.Add(wire.TopicInfo{ID: 61, Name: "later", Partitions: make([]wire.PartitionInfo, 1)})
 	require.EqualValues(t, 61, ctl.wantChange().Topics[0].ID)
 
 	// One more topic, and only that is told. Leaders are those of both.
@@ -152,7 +150,7 @@ func TestSubscriptionsFollowTheirTopics(t *testing.T) {
 	require.Equal(t, "t", ctl.wantChange().Topics[0].Name)
 	var lc wire.LeaderChange
 	for _, l := range []wire.Leader{{Topic: 60, Leader: 1, Epoch: 1}, {Topic: 1, Leader: 2, Epoch: 10}, {Topic: 61, Leader: 1, Epoch: 1}} {
-		w.leaders.observe(l)
+		w.Leaders.Observe(l)
 		if l.Topic != 60 {
 			ctl.want(protocol.KindLeaderChange, &lc)
 			require.Equal(t, []wire.Leader{l}, lc.Leaders)
@@ -160,8 +158,8 @@ func TestSubscriptionsFollowTheirTopics(t *testing.T) {
 	}
 	ctl.send(protocol.KindMetadataSubscribe, &wire.MetadataSubscribe{Changes: true, Named: true, Topics: []string{"t"}})
 	ctl.quiet()
-	w.leaders.observe(wire.Leader{Topic: 61, Leader: 2, Epoch: 2})
-	w.leaders.observe(wire.Leader{Topic: 1, Leader: 1, Epoch: 11})
+	w.Leaders.Observe(wire.Leader{Topic: 61, Leader: 2, Epoch: 2})
+	w.Leaders.Observe(wire.Leader{Topic: 1, Leader: 1, Epoch: 11})
 	ctl.want(protocol.KindLeaderChange, &lc)
 	require.EqualValues(t, 1, lc.Leaders[0].Topic)
 
@@ -177,7 +175,7 @@ func TestSubscriptionsFollowTheirTopics(t *testing.T) {
 // TestBrokersAreToldAsChanges: somebody died, somebody came, somebody was retired.
 func TestBrokersAreToldAsChanges(t *testing.T) {
 	var dead atomic.Bool
-	w := newWorld(t, func(c *Config) { c.Alive = func(protocol.BrokerID) bool { return !dead.Load() } })
+	w := newWorld(t, func(c *config) { c.Alive = func(protocol.BrokerID) bool { return !dead.Load() } })
 	_, ctl := w.modern()
 	ctl.uses()
 	dead.Store(true)
@@ -185,10 +183,7 @@ func TestBrokersAreToldAsChanges(t *testing.T) {
 	m := ctl.wantChange()
 	require.Equal(t, []wire.BrokerInfo{{ID: 2, Listen: "there"}}, m.Brokers)
 	w.srv.Refresh() // and nothing is new
-	w.meta.mu.Lock()
-	w.meta.meta.Brokers = []wire.BrokerInfo{w.meta.meta.Brokers[0], {ID: 3, Listen: "elsewhere"}}
-	w.meta.edit(func(topics []wire.TopicInfo) []wire.TopicInfo { return topics })
-	w.meta.mu.Unlock()
+	w.Meta.SetBrokers(w.Meta.Metadata().Brokers[0], wire.BrokerInfo{ID: 3, Listen: "elsewhere"})
 	m = ctl.wantChange()
 	require.Equal(t, []wire.BrokerInfo{{ID: 3, Listen: "elsewhere"}}, m.Brokers)
 	require.Equal(t, []protocol.BrokerID{2}, m.GoneBrokers)
@@ -265,9 +260,9 @@ func TestASubscriptionBeforeTheReview(t *testing.T) {
 // TestATopicOfAMomentAgoIsNotMissing: it was created on another broker, and a new client asks this one alone.
 func TestATopicOfAMomentAgoIsNotMissing(t *testing.T) {
 	w := newWorld(t, nil)
-	w.meta.behind = func() { w.meta.add(wire.TopicInfo{ID: 77, Name: "new"}) }
+	w.Meta.OnSync = func() { w.Meta.Add(wire.TopicInfo{ID: 77, Name: "new"}) }
 	c, _ := w.connect()
 	m := w.request(c, &wire.Request{Metadata: &wire.MetadataRequest{Named: true, Topics: []string{"no", "new", "no"}}}).Metadata
-	require.NotNil(t, findTopic(m.Topics, "new"))
+	require.NotNil(t, backend.FindTopic(m.Topics, "new"))
 	require.Equal(t, []string{"no"}, m.Missing)
 }

@@ -1,10 +1,13 @@
 package native
 
 import (
-	"github.com/prometheus/client_golang/prometheus"
+	"math"
 
-	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
+
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 type metrics struct {
@@ -22,7 +25,7 @@ type metrics struct {
 	panics      prometheus.Counter
 }
 
-func newMetrics(reg prometheus.Registerer, inFlight *backend.Budget) *metrics {
+func newMetrics(reg prometheus.Registerer) *metrics {
 	counter := func(name, help string) prometheus.Counter {
 		return prometheus.NewCounter(prometheus.CounterOpts{Name: "trunkline_session_" + name + "_total", Help: help})
 	}
@@ -57,10 +60,7 @@ func newMetrics(reg prometheus.Registerer, inFlight *backend.Budget) *metrics {
 	}
 	if reg != nil {
 		reg.MustRegister(m.connections, m.streams, m.inBytes, m.inUnpacked, m.inRecords, m.inBatches, m.duplicates, m.publish,
-			m.requests, m.errors, m.lost, m.panics,
-			prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-				Name: "trunkline_session_in_flight_bytes", Help: "Bytes of publishes being read or not yet answered.",
-			}, func() float64 { return float64(inFlight.InUse()) }))
+			m.requests, m.errors, m.lost, m.panics)
 	}
 	return m
 }
@@ -80,4 +80,27 @@ func (m *metrics) published(e *ackEntry, seconds float64) {
 	if e.ack.Duplicate {
 		m.duplicates.Inc()
 	}
+}
+
+// Traffic summarises the publishes of this server and the given counters of deliveries. It reads the metrics, so that
+// both agree.
+func (s *Server) Traffic(delivered []prometheus.Metric) *wire.Traffic {
+	count := func(c prometheus.Metric) uint64 { return uint64(reading(c).GetCounter().GetValue()) }
+	t := &wire.Traffic{Published: count(s.metrics.inRecords), PublishedBytes: count(s.metrics.inBytes)}
+	for _, c := range delivered {
+		t.Delivered += count(c)
+	}
+	h, below := reading(s.metrics.publish).GetHistogram(), uint64(0)
+	for _, b := range h.GetBucket() {
+		t.Latency = append(t.Latency, wire.Latency{UpToMicros: uint64(math.Round(b.GetUpperBound() * 1e6)), Batches: b.GetCumulativeCount() - below})
+		below = b.GetCumulativeCount()
+	}
+	t.Latency[len(t.Latency)-1].Batches += h.GetSampleCount() - below
+	return t
+}
+
+func reading(m prometheus.Metric) *dto.Metric {
+	var out dto.Metric
+	_ = m.Write(&out) // counters and histograms never fail
+	return &out
 }

@@ -6,7 +6,6 @@ import (
 	"io"
 	"time"
 
-	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/internal/failpoint"
 	"github.com/trunkline/trunkline/protocol"
@@ -14,47 +13,37 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// recordOverhead is what the encoding of a record may take beside its key, value and headers.
-const recordOverhead = 4 << 10
-
 // produceStream carries the batches of one producer to one partition. The stream's own goroutine reads, another
 // one writes acks.
 type produceStream struct {
-	c    *conn
-	st   *stream
-	p    backend.Partition
-	open wire.ProduceOpen
-	tp   protocol.TopicPartition
-	ring *ackRing
-	done func(backend.Ack) // ps.acked, bound once
-	ctx  context.Context   // ends when reading must: the connection, or the last ack was written
+	c        *conn
+	st       *stream
+	producer *backend.Producer
+	ring     *ackRing
+	done     func(backend.Ack) // ps.acked, bound once
+	ctx      context.Context   // ends when reading must: the connection, or the last ack was written
 }
 
-// produce serves a produce stream. An error is one of opening it; once it is open, the acks tell.
+// produce serves a produce stream. It returns the errors of opening; later ones are reported in acks.
 func (c *conn) produce(st *stream, body []byte) error {
-	ps := &produceStream{c: c, st: st, ring: newAckRing()}
-	ps.done = ps.acked
-	if err := ps.open.Decode(body); err != nil {
+	var open wire.ProduceOpen
+	if err := open.Decode(body); err != nil {
 		return err
 	}
-	ps.tp = protocol.TopicPartition{Topic: ps.open.Topic, Partition: ps.open.Partition}
-	var err error
-	if ps.p, err = c.srv.cfg.Find(ps.tp); err != nil {
-		return err
+	authorize := func() (*backend.Grant[*backend.Producer], error) {
+		ctx, cancel := context.WithTimeout(c.ctx, c.srv.cfg.Limits.RequestTimeout)
+		defer cancel()
+		return c.principal.Produce(ctx, open)
 	}
-	ctx, cancel := c.openContext(st, c.srv.cfg.Limits.RequestTimeout)
-	next, epoch, err := ps.p.OpenProducer(ctx, ps.open.Producer, ps.open.ProducerEpoch)
-	cancel()
-	if err != nil {
-		return c.srv.cfg.Hinted(ps.tp, err)
-	}
-	ok := wire.ProduceOpenOK{Epoch: epoch, NextSequence: next}
-	ok.BatchBytes, ok.BatchRecords = access.BatchSize(ps.c.who.Load().Quota)
-	if err := st.accept(wire.AppendFrame(nil, protocol.KindProduceOpenOK, &ok)); err != nil {
-		return err
-	}
-	ps.run()
-	return nil
+	return onLeader(c, st, protocol.KindProduceOpen, body, authorize, func(producer *backend.Producer) error {
+		if err := st.accept(wire.AppendFrame(nil, protocol.KindProduceOpenOK, &producer.Opened)); err != nil {
+			return err
+		}
+		ps := &produceStream{c: c, st: st, producer: producer, ring: newAckRing()}
+		ps.done = ps.acked
+		ps.run()
+		return nil
+	})
 }
 
 // run reads batches until the end and waits for the last ack to be written.
@@ -79,7 +68,7 @@ func (ps *produceStream) run() {
 
 // readBatches appends batches until the client ends the stream (nil) or breaks a rule.
 func (ps *produceStream) readBatches() *protocol.Error {
-	ps.c.throttle(ps.ctx, (*access.Meter).Published, 0, 0) // a new stream is no way around the debt of those before it
+	ps.producer.AwaitQuota(ps.ctx)
 	for {
 		b, err := ps.nextBatch()
 		switch {
@@ -109,7 +98,7 @@ func (ps *produceStream) nextBatch() ([]byte, error) {
 		return nil, err
 	}
 	ps.c.heard.Store(true)
-	limits := &ps.c.srv.cfg.Limits
+	limits := &ps.c.srv.cfg
 	if h.Kind != protocol.KindProduce {
 		return nil, protocol.Errorf(protocol.CodeUnexpectedFrame, "a %s frame on a produce stream", h.Kind)
 	}
@@ -128,51 +117,29 @@ func (ps *produceStream) nextBatch() ([]byte, error) {
 // append checks a batch and hands it to the partition. False means that reading is over: an ack says why.
 func (ps *produceStream) append(b []byte) bool {
 	failpoint.Hit("beforeDecode")
-	h, err := ps.check(b)
-	var vetted []byte
-	if err == nil {
-		vetted, err = ps.c.vetHeaders(ps.tp, b)
-	}
+	checked, err := ps.producer.Check(b)
 	if err != nil {
 		ps.c.release(len(b))
 		ps.ring.finish(backend.AsError(err))
 		return false
 	}
 	failpoint.Hit("beforeDispatch")
+	h := checked.Header()
 	ps.ring.push(&h, batch.HeaderSize+uint32(h.Unpacked(b)), time.Now())
-	if err = ps.p.Append(ps.ctx, vetted, ps.done); err == nil {
-		ps.c.throttle(ps.ctx, (*access.Meter).Published, int(h.Length), int(h.Count))
+	if err = ps.producer.Append(ps.ctx, checked, ps.done); err == nil {
 		return true
 	}
 	if ps.ctx.Err() != nil {
 		err = ps.c.why()
 	}
-	ps.answered(ps.ring.refuse(backend.Ack{Err: ps.c.srv.cfg.Hinted(ps.tp, err)}))
+	ps.answered(ps.ring.refuse(backend.Ack{Err: ps.producer.Hinted(err)}))
 	return false
-}
-
-// check refuses what must not reach the log.
-func (ps *produceStream) check(b []byte) (batch.Header, error) {
-	h, err := batch.Check(b, ps.c.srv.cfg.Limits.MaxBatchBytes)
-	if err != nil {
-		return h, err
-	}
-	// The largest record is not shorter than their mean: this needs no unpacking, and a batch of one record cannot hide it.
-	if n, most := h.Unpacked(b)/uint64(h.Count), uint64(ps.c.srv.cfg.Limits.MaxRecordBytes)+recordOverhead; n > most {
-		return h, protocol.Errorf(protocol.CodeRecordTooLarge, "a record of %d bytes or more, at most %d are allowed", n,
-			ps.c.srv.cfg.Limits.MaxRecordBytes)
-	}
-	if h.Producer != ps.open.Producer || h.ProducerEpoch != ps.open.ProducerEpoch {
-		return h, protocol.Errorf(protocol.CodeInvalidRequest, "batch of producer %s epoch %d on a stream of %s epoch %d",
-			h.Producer, h.ProducerEpoch, ps.open.Producer, ps.open.ProducerEpoch)
-	}
-	return h, nil
 }
 
 // acked answers the oldest batch that the partition has. It is called by the partition and does not block.
 func (ps *produceStream) acked(a backend.Ack) {
 	if a.Err != nil {
-		a.Err = ps.c.srv.cfg.Hinted(ps.tp, a.Err)
+		a.Err = ps.producer.Hinted(a.Err)
 	}
 	ps.answered(ps.ring.complete(a))
 }
@@ -187,7 +154,8 @@ func (ps *produceStream) writeAcks() {
 	var buf []byte
 	for {
 		var last bool
-		buf, last = ps.ring.take(buf[:0], ps.c.who.Load().Quota)
+		bytes, records := ps.producer.BatchSize()
+		buf, last = ps.ring.take(buf[:0], bytes, records)
 		if len(buf) > 0 {
 			failpoint.Hit("beforeAckWrite")
 			if ps.st.write(buf) != nil {

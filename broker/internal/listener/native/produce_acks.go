@@ -4,7 +4,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -116,8 +115,9 @@ func (r *ackRing) finish(err *protocol.Error) {
 	r.signal()
 }
 
-// take appends the acks that are due, in order, for a client with a quota, and reports whether they are the last.
-func (r *ackRing) take(dst []byte, q *wire.Quota) (_ []byte, last bool) {
+// take appends the acks that are due, in order and with the batch size that the client should use. It reports whether
+// they are the last.
+func (r *ackRing) take(dst []byte, batchBytes, batchRecords uint32) (_ []byte, last bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for ; r.head < r.done; r.head++ {
@@ -125,9 +125,9 @@ func (r *ackRing) take(dst []byte, q *wire.Quota) (_ []byte, last bool) {
 		r.ack = wire.ProduceAck{
 			BaseSequence: e.base, Count: e.count, BaseOffset: e.ack.Offset, Epoch: e.ack.Epoch, Duplicate: e.ack.Duplicate,
 		}
-		r.ack.BatchBytes, r.ack.BatchRecords = access.BatchSize(q)
+		r.ack.BatchBytes, r.ack.BatchRecords = batchBytes, batchRecords
 		if err := e.ack.Err; err != nil {
-			r.ack.Code, r.ack.Message, r.ack.Leader = err.Code, clip(err.Message, maxAckMessage), err.Leader
+			r.ack.Code, r.ack.Message, r.ack.Leader = err.Code, backend.Truncate(err.Message, maxAckMessage), err.Leader
 			r.ack.Epoch = err.Epoch
 			r.finished, r.err = true, nil
 		}

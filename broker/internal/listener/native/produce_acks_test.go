@@ -39,7 +39,7 @@ func TestAckRingModel(t *testing.T) {
 			if ended {
 				return
 			}
-			got, ended = r.take(got, &wire.Quota{})
+			got, ended = r.take(got, 0, 0)
 			reader, n := frame.NewReader(bytes.NewReader(got)), 0
 			for {
 				k, body, err := reader.Next()

@@ -32,7 +32,7 @@ func (ps *produceStream) body(n int, drained <-chan struct{}) ([]byte, error) {
 	} else {
 		size = min(n, firstBytes)
 	}
-	taken, server := 0, ps.c.srv.inFlight
+	taken, server := 0, ps.c.srv.cfg.InFlight
 	err := server.Acquire(ps.ctx, size, drained)
 	if err == nil {
 		taken = size
@@ -72,7 +72,7 @@ func (ps *produceStream) receive(n int, taken *int) ([]byte, error) {
 func (ps *produceStream) more(n int, taken *int) error {
 	ctx, cancel := context.WithTimeout(ps.ctx, ps.c.srv.cfg.Limits.BodyTimeout)
 	defer cancel()
-	err := ps.c.srv.inFlight.Acquire(ctx, n, backend.AlwaysIdle)
+	err := ps.c.srv.cfg.InFlight.Acquire(ctx, n, backend.AlwaysIdle)
 	switch {
 	case err == nil:
 		*taken += n
@@ -87,12 +87,12 @@ func (ps *produceStream) more(n int, taken *int) error {
 // release gives back the n bytes of a batch.
 func (c *conn) release(n int) {
 	c.inFlight.Release(n)
-	c.srv.inFlight.Release(n)
+	c.srv.cfg.InFlight.Release(n)
 }
 
 // announce counts n bytes that are about to come. It reports false, and counts nothing, if too many are already.
 func (c *conn) announce(n int) bool {
-	if c.announced.Add(int64(n)) <= int64(eagerBatches*c.srv.cfg.Limits.MaxBatchBytes) {
+	if c.announced.Add(int64(n)) <= int64(eagerBatches*c.srv.cfg.MaxBatchBytes) {
 		return true
 	}
 	c.announced.Add(int64(-n))

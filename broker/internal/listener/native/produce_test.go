@@ -9,6 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
+
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
@@ -40,10 +42,10 @@ func TestProduceAcksInOrder(t *testing.T) {
 	require.True(t, l.wantAck().Duplicate)
 	l.half()
 	l.wantEnd()
-	w.partitions[tp0].Settle()
+	w.Partitions[tp0].Settle()
 	require.EqualValues(t, rounds+1, testutil.ToFloat64(w.srv.metrics.inBatches))
 	require.EqualValues(t, 1, testutil.ToFloat64(w.srv.metrics.duplicates))
-	require.Zero(t, w.srv.inFlight.InUse())
+	require.Zero(t, w.srv.cfg.InFlight.InUse())
 
 	again := w.lane(c)
 	again.send(protocol.KindProduceOpen, &wire.ProduceOpen{Topic: 1, Producer: 7})
@@ -101,8 +103,8 @@ func TestLostLeadershipPointsElsewhere(t *testing.T) {
 	w := newWorld(t, nil)
 	c, _ := w.connect()
 	l := w.produce(c, tp0, 7)
-	w.partitions[tp0].Lose()
-	w.leaders.observe(wire.Leader{Topic: 1, Leader: 2, Epoch: 5})
+	w.Partitions[tp0].Lose()
+	w.Leaders.Observe(wire.Leader{Topic: 1, Leader: 2, Epoch: 5})
 	l.batch(7, 0, 1, 10)
 	a := l.wantAck()
 	require.Equal(t, protocol.CodeNotLeader, a.Code)
@@ -121,12 +123,12 @@ func TestLostLeadershipPointsElsewhere(t *testing.T) {
 func TestRefusedBatchWaitsForThoseBefore(t *testing.T) {
 	w := newWorld(t, nil)
 	c, _ := w.connect()
-	p := w.partitions[tp0]
+	p := w.Partitions[tp0]
 	release := p.Hold()
 	l := w.produce(c, tp0, 7)
 	l.batch(7, 0, 1, 10)
 	l.batch(7, 1, 1, 10)
-	require.Eventually(t, func() bool { return len(p.queue) == 1 }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return p.Queued() == 1 }, patience, time.Millisecond)
 	p.FailAppends(protocol.Errorf(protocol.CodeDiskReserve, "full"))
 	l.batch(7, 2, 1, 10)
 	require.Eventually(t, func() bool { return testutil.ToFloat64(w.srv.metrics.errors.WithLabelValues("disk_reserve")) == 1 },
@@ -136,7 +138,7 @@ func TestRefusedBatchWaitsForThoseBefore(t *testing.T) {
 	require.Zero(t, l.wantAck().Code)
 	require.Equal(t, protocol.CodeDiskReserve, l.wantAck().Code)
 	l.wantEnd()
-	require.Eventually(t, func() bool { return w.srv.inFlight.InUse() == 0 }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return w.srv.cfg.InFlight.InUse() == 0 }, patience, time.Millisecond)
 }
 
 func TestBadBatchesEndTheStreamAfterTheAcksBefore(t *testing.T) {
@@ -166,13 +168,13 @@ func TestBadBatchesEndTheStreamAfterTheAcksBefore(t *testing.T) {
 			l.wantError(bad.code)
 		})
 	}
-	require.Eventually(t, func() bool { return w.srv.inFlight.InUse() == 0 }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return w.srv.cfg.InFlight.InUse() == 0 }, patience, time.Millisecond)
 }
 
 func TestTooManyBatchesInFlight(t *testing.T) {
 	w := newWorld(t, nil)
 	c, _ := w.connect()
-	release := w.partitions[tp0].Hold()
+	release := w.Partitions[tp0].Hold()
 	l := w.produce(c, tp0, 7)
 	for i := range protocol.MaxInFlightBatches + 1 {
 		l.batch(7, protocol.Sequence(i), 1, 10)
@@ -188,9 +190,9 @@ func TestTooManyBatchesInFlight(t *testing.T) {
 
 // A partition that does not take batches holds up its own streams and no others, on the same connection.
 func TestStalledPartitionDoesNotStallOthers(t *testing.T) {
-	w := newWorld(t, func(c *Config) { c.Limits.InFlightBytes = 8 << 20 })
+	w := newWorld(t, func(c *config) { c.Limits.InFlightBytes = 8 << 20 })
 	c, ctl := w.connect()
-	release := w.partitions[tp0].Stall()
+	release := w.Partitions[tp0].Stall()
 	defer release()
 	var stalled []*lane
 	for i := range 7 {
@@ -210,11 +212,11 @@ func TestStalledPartitionDoesNotStallOthers(t *testing.T) {
 		require.Zero(t, l.wantAck().Code)
 	}
 	ping(t, ctl)
-	require.LessOrEqual(t, w.srv.inFlight.InUse(), backend.HardFactor*8<<20)
+	require.LessOrEqual(t, w.srv.cfg.InFlight.InUse(), backend.HardFactor*8<<20)
 	for _, l := range stalled {
 		l.Reset()
 	}
-	require.Eventually(t, func() bool { return w.srv.inFlight.InUse() == 0 }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return w.srv.cfg.InFlight.InUse() == 0 }, patience, time.Millisecond)
 }
 
 // TestStalledPartitionDoesNotStallPipelines: a batch that was read while another one of its stream was in flight waits
@@ -222,13 +224,13 @@ func TestStalledPartitionDoesNotStallOthers(t *testing.T) {
 func TestStalledPartitionDoesNotStallPipelines(t *testing.T) {
 	for _, shared := range []bool{false, true} {
 		t.Run(fmt.Sprintf("by connection %v", !shared), func(t *testing.T) {
-			w := newWorld(t, func(c *Config) {
-				c.Limits.InFlightBytes, c.Limits.ServerInFlightBytes = 8<<20, 8<<20
+			w := newWorld(t, func(c *config) {
+				c.Limits.InFlightBytes, c.MaxInFlight = 8<<20, 8<<20
 				if !shared {
-					c.Limits.ServerInFlightBytes = 64 << 20
+					c.MaxInFlight = 64 << 20
 				}
 			})
-			defer w.partitions[tp0].Stall()()
+			defer w.Partitions[tp0].Stall()()
 			c, _ := w.connect()
 			bound := w.srv.all()[0].inFlight
 			for i := range protocol.ProducerID(3) {
@@ -236,11 +238,11 @@ func TestStalledPartitionDoesNotStallPipelines(t *testing.T) {
 			}
 			if shared {
 				c, _ = w.connect()
-				bound = w.srv.inFlight
+				bound = w.srv.cfg.InFlight
 			}
 			require.Eventually(t, func() bool { return bound.InUse() > 8<<20 }, patience, time.Millisecond)
 
-			release := w.partitions[tp1].Hold()
+			release := w.Partitions[tp1].Hold()
 			defer release()
 			l := w.produce(c, tp1, 7)
 			for i := range protocol.Sequence(3) {
@@ -259,9 +261,9 @@ func TestStalledPartitionDoesNotStallPipelines(t *testing.T) {
 // and are served like others when the rest comes.
 func TestAnnouncedBatchesKeepNobodyOut(t *testing.T) {
 	const lanes, most = 16, 256 << 10
-	w := newWorld(t, func(c *Config) {
-		c.Limits.MaxBatchBytes, c.Limits.BodyTimeout = most, time.Minute
-		c.Limits.InFlightBytes, c.Limits.ServerInFlightBytes = 4*most, 4*most
+	w := newWorld(t, func(c *config) {
+		c.MaxBatchBytes, c.Limits.BodyTimeout = most, time.Minute
+		c.Limits.InFlightBytes, c.MaxInFlight = 4*most, 4*most
 	})
 	greedy, _ := w.connect()
 	own := w.srv.all()[0].inFlight
@@ -276,7 +278,7 @@ func TestAnnouncedBatchesKeepNobodyOut(t *testing.T) {
 		_, err := announced[i].Write(frames[i][:frame.HeaderSize])
 		require.NoError(t, err)
 	}
-	shared, bound := w.srv.inFlight, eagerBatches*most+lanes*firstBytes
+	shared, bound := w.srv.cfg.InFlight, eagerBatches*most+lanes*firstBytes
 	require.Eventually(t, func() bool { return own.InUse() == size && shared.InUse() > bound-64<<10 }, patience, time.Millisecond)
 	require.LessOrEqual(t, shared.InUse(), bound)
 
@@ -291,8 +293,8 @@ func TestAnnouncedBatchesKeepNobodyOut(t *testing.T) {
 		require.NoError(t, err)
 		require.Zero(t, l.wantAck().Code)
 	}
-	w.partitions[tp0].Settle()
-	w.partitions[tp1].Settle()
+	w.Partitions[tp0].Settle()
+	w.Partitions[tp1].Settle()
 	require.Zero(t, own.InUse())
 	require.Zero(t, shared.InUse())
 }
@@ -303,17 +305,17 @@ func TestBodyAtTheHardLimit(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				const most = 64 << 10
-				srv := &Server{cfg: Config{Limits: Limits{}.withDefaults()}, inFlight: backend.NewBudget(most)}
-				c := letIn(newConn(srv, &memConn{}))
-				c.announced.Add(int64(eagerBatches * srv.cfg.Limits.MaxBatchBytes)) // what comes takes little at first
+				srv := &Server{cfg: Config{Limits: Limits{}.withDefaults(), API: backend.API{MaxBatchBytes: protocol.DefaultMaxBatchBytes, InFlight: backend.NewBudget(most)}}}
+				c := newConn(srv, &memConn{})
+				c.announced.Add(int64(eagerBatches * srv.cfg.MaxBatchBytes)) // what comes takes little at first
 				sent := bytes.Repeat([]byte("0123456789abcdef"), most/16)
 				ps := &produceStream{c: c, st: c.wrap(newMemStream(sent, nil, func() {})), ctx: t.Context()}
 				others := backend.HardFactor*most - 2*firstBytes
-				srv.inFlight.ForceAcquire(others)
+				srv.cfg.InFlight.ForceAcquire(others)
 				began := time.Now()
 				time.AfterFunc(time.Second, func() {
 					if room {
-						srv.inFlight.Release(most)
+						srv.cfg.InFlight.Release(most)
 					}
 				})
 				b, err := ps.body(len(sent), backend.AlwaysIdle)
@@ -322,22 +324,22 @@ func TestBodyAtTheHardLimit(t *testing.T) {
 					require.Equal(t, sent, b)
 					require.Equal(t, time.Second, time.Since(began))
 					require.Equal(t, most, c.inFlight.InUse())
-					require.Equal(t, others, srv.inFlight.InUse())
+					require.Equal(t, others, srv.cfg.InFlight.InUse())
 					return
 				}
 				require.ErrorIs(t, err, protocol.ErrOverloaded)
 				require.Equal(t, srv.cfg.Limits.BodyTimeout, time.Since(began))
 				require.Zero(t, c.inFlight.InUse())
-				require.Equal(t, others, srv.inFlight.InUse())
+				require.Equal(t, others, srv.cfg.InFlight.InUse())
 			})
 		})
 	}
 }
 
 func TestProducerThatVanishesLeavesNothing(t *testing.T) {
-	w := newWorld(t, func(c *Config) { c.Limits.HeartbeatLost = time.Second })
+	w := newWorld(t, func(c *config) { c.Limits.HeartbeatLost = time.Second })
 	c, _ := w.connect()
-	release := w.partitions[tp0].Hold()
+	release := w.Partitions[tp0].Hold()
 	l := w.produce(c, tp0, 7)
 	for i := range 10 {
 		l.batch(7, protocol.Sequence(i), 1, 10)
@@ -346,7 +348,7 @@ func TestProducerThatVanishesLeavesNothing(t *testing.T) {
 	require.Eventually(t, func() bool { return w.srv.Connections() == 0 }, patience, 10*time.Millisecond)
 	require.EqualValues(t, 1, testutil.ToFloat64(w.srv.metrics.lost))
 	release()
-	require.Eventually(t, func() bool { return w.srv.inFlight.InUse() == 0 }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return w.srv.cfg.InFlight.InUse() == 0 }, patience, time.Millisecond)
 }
 
 func TestPanicEndsOneConnectionOnly(t *testing.T) {
@@ -354,7 +356,7 @@ func TestPanicEndsOneConnectionOnly(t *testing.T) {
 	bad, _ := w.connect()
 	good, ctl := w.connect()
 	l := w.lane(bad)
-	l.send(protocol.KindProduceOpen, &wire.ProduceOpen{Topic: 1, Producer: panicProducer})
+	l.send(protocol.KindProduceOpen, &wire.ProduceOpen{Topic: 1, Producer: backendtest.PanicProducer})
 	<-bad.Context().Done()
 	code, _ := transporttest.CloseCode(context.Cause(bad.Context()))
 	require.Equal(t, protocol.CodeInternal, code)

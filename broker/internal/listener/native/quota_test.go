@@ -17,11 +17,11 @@ import (
 // limit gives the identity acme, which manages all topics, a quota.
 func (w *world) limit(q wire.Quota) {
 	sum := sha256.Sum256([]byte("acme"))
-	require.NoError(w.t, w.meta.ChangeIdentity(w.t.Context(), "acme", func() (*wire.Identity, error) {
+	require.NoError(w.t, w.Meta.ChangeIdentity(w.t.Context(), "acme", func() (*wire.Identity, error) {
 		return &wire.Identity{Name: "acme", Rules: []wire.Rule{{Role: protocol.RoleManage, Topics: "*"}}, Quota: q,
 			Credentials: []wire.Credential{{Name: "one", Proof: protocol.ProofToken, Hash: sum[:]}}}, nil
 	}))
-	require.NoError(w.t, w.meta.SwitchAccess(w.t.Context(), true))
+	require.NoError(w.t, w.Meta.SwitchAccess(w.t.Context(), true))
 }
 
 // TestADebtOutlivesItsConnection: programs that connect for each batch are held to the rate, too.
@@ -41,7 +41,7 @@ func TestADebtOutlivesItsConnection(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, nil)
 			w.limit(wire.Quota{BytesPerSecond: size * 2 / 3})
-			_, _, err := w.partitions[tp0].Put(feedtest.MakeBatch(1, 0, 1, size))
+			_, _, err := w.Partitions[tp0].Put(feedtest.MakeBatch(1, 0, 1, size))
 			require.NoError(t, err)
 			began := time.Now()
 			for id := range protocol.ProducerID(2) {
@@ -69,7 +69,7 @@ func TestARelayedClientIsNoConnection(t *testing.T) {
 // TestTopicsMayShrinkAboveTheQuota, which was lowered: each step helps, though no single one gets below it.
 func TestTopicsMayShrinkAboveTheQuota(t *testing.T) {
 	w := newWorld(t, nil)
-	w.meta.add(wire.TopicInfo{ID: 2, Name: "big", Partitions: make([]wire.PartitionInfo, 2), Config: wire.TopicConfig{RetentionBytes: 5000}})
+	w.Meta.Add(wire.TopicInfo{ID: 2, Name: "big", Partitions: make([]wire.PartitionInfo, 2), Config: wire.TopicConfig{RetentionBytes: 5000}})
 	w.limit(wire.Quota{Partitions: 1, StoredBytes: 1000})
 	c, _ := w.as("acme")
 	alter := func(r wire.AlterTopic) *wire.Error { return w.request(c, &wire.Request{AlterTopic: &r}).Error }
@@ -87,7 +87,7 @@ func TestTopicsMayShrinkAboveTheQuota(t *testing.T) {
 
 // TestFootprintCountsAsStored: a partition takes more of the disk than its retention bytes.
 func TestFootprintCountsAsStored(t *testing.T) {
-	w := newWorld(t, func(c *Config) {
+	w := newWorld(t, func(c *config) {
 		c.Footprint = func(t wire.TopicConfig) float64 { return float64(t.RetentionBytes + cmp.Or(t.SegmentBytes, 100)) }
 	})
 	w.limit(wire.Quota{StoredBytes: 1000})

@@ -3,6 +3,7 @@ package native
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"time"
 
@@ -38,7 +39,7 @@ func (c *conn) useRelay(h *wire.Hello, version uint16) {
 	}
 	replay := *h
 	replay.MinVersion, replay.MaxVersion, replay.Features = version, version, streamFeatures(c.features)
-	c.away = r.Client(replay, c.tc.RemoteAddr().String(), func() string { return c.who.Load().Principal() })
+	c.away = r.Client(replay, c.tc.RemoteAddr().String(), c.principal.Name)
 }
 
 // streamFeatures returns those of a client's features that its leader must speak, too: they change what is said on relayed streams. A leader
@@ -60,22 +61,22 @@ type opening struct {
 	hint  protocol.Error    // the newest leader that another broker named
 }
 
-// onLeader serves a stream here if this broker leads its partition, and else relays it to the leader, if the client wants that. serve
-// returns an error only while it has answered nothing.
-func (c *conn) onLeader(st *stream, kind protocol.Kind, body []byte, serve func(*stream, []byte) error) error {
-	var done func() // nil until this broker knows the topic and has looked at the client's rights
+// onLeader serves a stream here if this broker leads its partition, and otherwise relays it to the leader if the client
+// wants that. It retries authorize until this broker knows the topic. serve returns an error only if it has not answered.
+func onLeader[T any](c *conn, st *stream, kind protocol.Kind, body []byte, authorize func() (*backend.Grant[T], error), serve func(T) error) (err error) {
+	var grant *backend.Grant[T]
 	defer func() {
-		if done != nil {
-			done()
+		if grant != nil {
+			grant.Close(err)
 		}
 	}()
 	here := func() (err error) {
-		if done == nil {
-			if done, err = c.authorizeStream(kind, body); err != nil {
+		if grant == nil {
+			if grant, err = authorize(); err != nil {
 				return err
 			}
 		}
-		return serve(st, body)
+		return openHere(c, st, grant, serve)
 	}
 	for {
 		err := c.route(st, kind, body, here)
@@ -86,6 +87,17 @@ func (c *conn) onLeader(st *stream, kind protocol.Kind, body []byte, serve func(
 			return err
 		}
 	}
+}
+
+// openHere opens a stream on this broker and serves it.
+func openHere[T any](c *conn, st *stream, grant *backend.Grant[T], serve func(T) error) error {
+	ctx, cancel := c.openContext(st, c.srv.cfg.Limits.RequestTimeout)
+	opened, err := grant.Open(ctx)
+	cancel()
+	if err != nil {
+		return err
+	}
+	return serve(opened)
 }
 
 // route serves a stream here or on one other broker.
@@ -130,7 +142,7 @@ func (o *opening) try(ctx context.Context, pause time.Duration) (*relay.Stream, 
 	o.asked, o.epoch = leader, epoch
 	ctx, moved := context.WithCancel(ctx)
 	defer moved()
-	defer o.c.srv.moves.After(wire.Leader{Topic: o.tp.Topic, Partition: o.tp.Partition, Epoch: epoch}, moved)()
+	defer o.c.srv.cfg.Watcher.After(wire.Leader{Topic: o.tp.Topic, Partition: o.tp.Partition, Epoch: epoch}, moved)()
 	var err error = protocol.Errorf(protocol.CodeNotLeader, "no other broker is known to lead")
 	if leader != 0 && leader != o.c.srv.cfg.Self {
 		var up *relay.Stream
@@ -186,4 +198,35 @@ func epochOf(first []byte) protocol.Epoch {
 	var ok wire.ProduceOpenOK
 	_ = ok.Decode(first[frame.HeaderSize:]) // a message without it has epoch 0, which any leader ends
 	return ok.Epoch
+}
+
+// forAll is the leadership of a stream that is for all partitions of a broker: it does not end with that of any.
+var forAll = wire.Leader{Epoch: math.MaxUint64}
+
+// openAt relays a stream to the broker that it is for.
+func (c *conn) openAt(to protocol.BrokerID, st *stream, kind protocol.Kind, body []byte) error {
+	ctx, cancel := c.openContext(st, leaderWait)
+	defer cancel()
+	up, first, err := c.reach(ctx, to, kind, body)
+	if err != nil {
+		return err
+	}
+	return c.pipe(st, up, first, forAll)
+}
+
+// reach begins a stream on another broker, and returns it with the frame that was answered.
+func (c *conn) reach(ctx context.Context, to protocol.BrokerID, kind protocol.Kind, body []byte) (*relay.Stream, []byte, error) {
+	self := c.srv.cfg.Self
+	if c.away == nil {
+		return nil, nil, protocol.Errorf(protocol.CodeUnavailable, "this is broker %d, not %d", self, to)
+	}
+	up, first, err := c.away.Open(ctx, to, frame.Append(nil, kind, body))
+	var pe *protocol.Error
+	switch {
+	case errors.As(err, &pe):
+		return nil, nil, pe
+	case err != nil:
+		return nil, nil, protocol.Errorf(protocol.CodeUnavailable, "broker %d does not reach broker %d: %v", self, to, err)
+	}
+	return up, first, nil
 }

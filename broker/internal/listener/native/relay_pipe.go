@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/relay"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -34,7 +35,7 @@ func (c *conn) pipe(st *stream, up *relay.Stream, first []byte, led wire.Leader)
 	giveUp := func() { up.Reset(protocol.CodeClosing) }
 	defer context.AfterFunc(c.ctx, giveUp)()
 	defer context.AfterFunc(st.Context(), giveUp)() // the client reads no more, or all was said
-	unfollow := c.srv.moves.After(led, func() { time.AfterFunc(lastWords, giveUp) })
+	unfollow := c.srv.cfg.Watcher.After(led, func() { time.AfterFunc(lastWords, giveUp) })
 	defer unfollow()
 	var sent upstream
 	ended := make(chan error, 1)
@@ -81,7 +82,7 @@ func (c *conn) refuseBatch(st *stream, why *protocol.Error) error {
 		return why
 	}
 	c.srv.metrics.refused(why.Code)
-	ack := wire.ProduceAck{BaseSequence: h.BaseSequence, Count: h.Count, Code: why.Code, Message: clip(why.Message, maxAckMessage)}
+	ack := wire.ProduceAck{BaseSequence: h.BaseSequence, Count: h.Count, Code: why.Code, Message: backend.Truncate(why.Message, maxAckMessage)}
 	if st.writeFrame(protocol.KindProduceAck, &ack) == nil {
 		st.end(protocol.CodeClosing)
 	}

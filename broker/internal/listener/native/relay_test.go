@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
+
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/relay"
@@ -27,7 +29,7 @@ var tp3 = protocol.TopicPartition{Topic: 1, Partition: 3}
 // pair is two brokers, of which the near one relays to the far one.
 type pair struct {
 	near, far *world
-	led       *fakePartition // tp3 on the far broker
+	led       *backendtest.Partition // tp3 on the far broker
 	dials     atomic.Int32
 	named     atomic.Bool // the near broker tells who its clients are
 	err       error       // of dialling
@@ -36,10 +38,10 @@ type pair struct {
 	conns []net.Conn // guarded by mu
 }
 
-func newPair(t *testing.T, change func(*Config)) *pair { return newPairOf(t, func(*Config) {}, change) }
+func newPair(t *testing.T, change func(*config)) *pair { return newPairOf(t, func(*config) {}, change) }
 
 // newPairOf also changes the configuration of the near broker.
-func newPairOf(t *testing.T, changeNear, change func(*Config)) *pair {
+func newPairOf(t *testing.T, changeNear, change func(*config)) *pair {
 	p := &pair{}
 	far := relay.New(relay.Config{})
 	near := relay.New(relay.Config{Named: p.named.Load, Dial: func(context.Context, protocol.BrokerID) (net.Conn, error) {
@@ -55,19 +57,19 @@ func newPairOf(t *testing.T, changeNear, change func(*Config)) *pair {
 		return a, nil
 	}})
 	t.Cleanup(func() { _, _ = near.Close(), far.Close() })
-	p.near = newWorld(t, func(c *Config) {
+	p.near = newWorld(t, func(c *config) {
 		c.Relay = near
 		changeNear(c)
 	})
-	p.far = newWorld(t, func(c *Config) {
+	p.far = newWorld(t, func(c *config) {
 		c.Self, c.Relay = 2, far
 		if change != nil {
 			change(c)
 		}
 	})
-	p.led = newFakePartition(t)
-	p.far.host(tp3, p.led)
-	p.near.leaders.observe(wire.Leader{Topic: 1, Partition: 3, Leader: 2, Epoch: p.led.Epoch()})
+	p.led = backendtest.NewPartition(t)
+	p.far.Host(tp3, p.led)
+	p.near.Leaders.Observe(wire.Leader{Topic: 1, Partition: 3, Leader: 2, Epoch: p.led.Epoch()})
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
@@ -164,12 +166,12 @@ func TestWithoutRelays(t *testing.T) {
 
 // TestLeaderJudgesRelayedClients by itself, and sends nobody further.
 func TestLeaderJudgesRelayedClients(t *testing.T) {
-	p := newPair(t, func(c *Config) { c.Tokens = [][]byte{[]byte("secret")} })
+	p := newPair(t, func(c *config) { c.Tokens = [][]byte{[]byte("secret")} })
 	p.openProduce(p.connect()).wantError(protocol.CodeUnauthorized)
 
 	p = newPair(t, nil)
-	p.far.host(tp3, nil)
-	p.far.leaders.observe(wire.Leader{Topic: 1, Partition: 3, Leader: 1, Epoch: 10})
+	p.far.Host(tp3, nil)
+	p.far.Leaders.Observe(wire.Leader{Topic: 1, Partition: 3, Leader: 1, Epoch: 10})
 	begun := time.Now()
 	p.openProduce(p.connect()).wantError(protocol.CodeNotLeader)
 	require.GreaterOrEqual(t, time.Since(begun), relayWait, "the leader might have been found")
@@ -178,30 +180,30 @@ func TestLeaderJudgesRelayedClients(t *testing.T) {
 // TestABusyLeaderIsWaitedFor: who was sent away would come again by a connection of its own, and keep the leader busier still.
 func TestABusyLeaderIsWaitedFor(t *testing.T) {
 	p := newPair(t, nil)
-	p.led.busy = relayWait + 300*time.Millisecond
+	p.led.OpenDelay = relayWait + 300*time.Millisecond
 	var ok wire.ProduceOpenOK
 	p.openProduce(p.connect()).want(protocol.KindProduceOpenOK, &ok)
-	require.EqualValues(t, 1, p.led.opened.Load())
+	require.EqualValues(t, 1, p.led.Opened.Load())
 }
 
 // TestLeaderChangesWhileABusyOneIsWaitedFor: the opening goes to the next one, however long the former was waited for.
 func TestLeaderChangesWhileABusyOneIsWaitedFor(t *testing.T) {
 	p := newPair(t, nil)
-	p.led.busy = relayWait + time.Second
-	next := newFakePartition(t)
+	p.led.OpenDelay = relayWait + time.Second
+	next := backendtest.NewPartition(t)
 	next.Lose()
-	p.near.host(tp3, next)
+	p.near.Host(tp3, next)
 	l := p.openProduce(p.connect())
 	time.Sleep(relayWait + 50*time.Millisecond)
 	next.Lead()
-	p.near.leaders.observe(wire.Leader{Topic: 1, Partition: 3, Leader: 1, Epoch: 11})
+	p.near.Leaders.Observe(wire.Leader{Topic: 1, Partition: 3, Leader: 1, Epoch: 11})
 	var ok wire.ProduceOpenOK
 	l.want(protocol.KindProduceOpenOK, &ok)
 }
 
 // TestSlowRelayedConsumer holds up nobody else on the way, and how slow it may be is for the broker to say that it is connected to.
 func TestSlowRelayedConsumer(t *testing.T) {
-	p := newPair(t, func(c *Config) { c.Limits.WriteTimeout = 20 * time.Millisecond })
+	p := newPair(t, func(c *config) { c.Limits.WriteTimeout = 20 * time.Millisecond })
 	p.led.Fill(13, 1, 256<<10) // more than all windows on the way
 	read := func(c *transporttest.Client) *lane {
 		l := p.near.lane(c)
@@ -225,16 +227,16 @@ func TestRelayedStreamsFollowTheLeader(t *testing.T) {
 	p := newPair(t, nil)
 	c := p.connect()
 	l := p.near.produce(c, tp3, 7)
-	p.near.leaders.observe(wire.Leader{Topic: 1, Partition: 3, Leader: 2, Epoch: 9})
+	p.near.Leaders.Observe(wire.Leader{Topic: 1, Partition: 3, Leader: 2, Epoch: 9})
 	time.Sleep(2 * lastWords)
 	l.batch(7, 0, 1, 10)
 	require.Zero(t, l.wantAck().Code, "the same leader goes on in a new epoch")
 	p.led.Settle() // what is in flight from now on is the next batch
 	defer p.led.Hold()()
 	l.batch(7, 1, 1, 10)
-	require.Eventually(t, func() bool { return p.far.srv.inFlight.InUse() > 0 }, patience, time.Millisecond)
-	held := p.far.srv.inFlight.InUse()
-	p.near.leaders.observe(wire.Leader{Topic: 1, Partition: 3, Leader: 4, Epoch: 10})
+	require.Eventually(t, func() bool { return p.far.srv.cfg.InFlight.InUse() > 0 }, patience, time.Millisecond)
+	held := p.far.srv.cfg.InFlight.InUse()
+	p.near.Leaders.Observe(wire.Leader{Topic: 1, Partition: 3, Leader: 4, Epoch: 10})
 	l.wantError(protocol.CodeOutcomeUnknown)
 
 	l = p.openProduce(c) // broker 4 is broker 2 under another name: what counts is that it is asked
@@ -242,14 +244,14 @@ func TestRelayedStreamsFollowTheLeader(t *testing.T) {
 	l.want(protocol.KindProduceOpenOK, &ok)
 	require.EqualValues(t, 2, p.dials.Load())
 	l.batch(7, 1, 1, 10)
-	require.Eventually(t, func() bool { return p.far.srv.inFlight.InUse() > held }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return p.far.srv.cfg.InFlight.InUse() > held }, patience, time.Millisecond)
 	p.cut()
 	l.wantError(protocol.CodeOutcomeUnknown)
 
-	p.near.leaders.observe(wire.Leader{Topic: 1, Partition: 3, Leader: 1, Epoch: 11})
+	p.near.Leaders.Observe(wire.Leader{Topic: 1, Partition: 3, Leader: 1, Epoch: 11})
 	l = p.openProduce(c)
 	time.Sleep(50 * time.Millisecond) // the election is not over
-	p.near.leaders.observe(wire.Leader{Topic: 1, Partition: 3, Leader: 2, Epoch: 12})
+	p.near.Leaders.Observe(wire.Leader{Topic: 1, Partition: 3, Leader: 2, Epoch: 12})
 	l.want(protocol.KindProduceOpenOK, &ok)
 }
 
@@ -259,7 +261,7 @@ func TestIdleProducersNoticeNoChangeOfLeader(t *testing.T) {
 	c := p.connect()
 	l, leaving, refused, deaf := p.near.produce(c, tp3, 7), p.near.produce(c, tp3, 8), p.near.produce(c, tp3, 9), p.near.produce(c, tp3, 10)
 	parked := func() {
-		require.Eventually(t, func() bool { return p.near.srv.moves.Waiting() == 0 && len(p.far.srv.all()) == 0 }, patience, time.Millisecond)
+		require.Eventually(t, func() bool { return p.near.srv.cfg.Watcher.Waiting() == 0 && len(p.far.srv.all()) == 0 }, patience, time.Millisecond)
 	}
 	next := protocol.Sequence(0)
 	publish := func(size int) {
@@ -286,13 +288,13 @@ func TestIdleProducersNoticeNoChangeOfLeader(t *testing.T) {
 	deaf.CancelRead(0)
 	<-deaf.Context().Done()
 
-	p.near.host(tp3, p.led)
+	p.near.Host(tp3, p.led)
 	dials := p.dials.Load()
 	publish(10)
 	require.Equal(t, dials, p.dials.Load())
 
 	p.err = relay.ErrUnsupported
-	p.near.host(tp3, nil)
+	p.near.Host(tp3, nil)
 	refused.batch(9, 0, 1, 10)
 	refused.wantError(protocol.CodeNotLeader)
 }
@@ -309,7 +311,7 @@ func TestFencedWhileIdle(t *testing.T) {
 	}
 	l := open(1)
 	p.cut()
-	require.Eventually(t, func() bool { return p.near.srv.moves.Waiting() == 0 }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return p.near.srv.cfg.Watcher.Waiting() == 0 }, patience, time.Millisecond)
 	open(2)
 	l.batch(7, 5, 3, 10)
 	a := l.wantAck()
@@ -322,14 +324,14 @@ func TestFencedWhileIdle(t *testing.T) {
 // TestDeposedLeaderWaits for the news of its successor: meanwhile its own table says that it leads itself.
 func TestDeposedLeaderWaits(t *testing.T) {
 	p := newPair(t, nil)
-	deposed := newFakePartition(t)
+	deposed := backendtest.NewPartition(t)
 	deposed.Lose()
-	p.near.host(tp3, deposed)
-	p.near.leaders.observe(wire.Leader{Topic: 1, Partition: 3, Leader: 1, Epoch: 11})
+	p.near.Host(tp3, deposed)
+	p.near.Leaders.Observe(wire.Leader{Topic: 1, Partition: 3, Leader: 1, Epoch: 11})
 	l := p.openProduce(p.connect())
 	time.Sleep(100 * time.Millisecond)
-	require.Less(t, deposed.opened.Load(), int32(10), "it does not ask itself all the time")
-	p.near.leaders.observe(wire.Leader{Topic: 1, Partition: 3, Leader: 2, Epoch: 12})
+	require.Less(t, deposed.Opened.Load(), int32(10), "it does not ask itself all the time")
+	p.near.Leaders.Observe(wire.Leader{Topic: 1, Partition: 3, Leader: 2, Epoch: 12})
 	var ok wire.ProduceOpenOK
 	l.want(protocol.KindProduceOpenOK, &ok)
 }
@@ -348,7 +350,7 @@ func TestNobodyReadsARelayedStream(t *testing.T) {
 // TestOpeningsAreGivenUp with their clients, who may rest then: nobody must take them for dead consumers.
 func TestOpeningsAreGivenUp(t *testing.T) {
 	p := newPair(t, nil)
-	p.near.leaders.observe(wire.Leader{Topic: 1, Partition: 3, Leader: 1, Epoch: 11}) // nobody leads
+	p.near.Leaders.Observe(wire.Leader{Topic: 1, Partition: 3, Leader: 1, Epoch: 11}) // nobody leads
 	l := p.near.lane(p.connect())
 	l.send(protocol.KindConsumeOpen, &wire.ConsumeOpen{Topic: 1, Partition: 3, Subscription: "sub", Consumer: "a"})
 	consuming := func(n int64) func() bool {

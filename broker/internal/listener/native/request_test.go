@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
@@ -40,30 +41,30 @@ func TestRequests(t *testing.T) {
 	require.EqualValues(t, 2, ask(wire.Request{RaiseLevel: &wire.RaiseLevel{Level: 1}}).RaiseLevel.Level)
 	require.Equal(t, protocol.CodeInvalidRequest, ask(wire.Request{RaiseLevel: &wire.RaiseLevel{Level: 3}}).Error.Code)
 
-	w.partitions[tp1].Fill(1, 4, 1)
+	w.Partitions[tp1].Fill(1, 4, 1)
 	states := ask(wire.Request{PartitionState: &wire.PartitionStateRequest{Topic: 1}}).PartitionState
 	require.EqualValues(t, 1, states.Broker)
 	require.Len(t, states.Partitions, 3)
 	require.Equal(t, wire.PartitionState{Partition: 1, Leading: true, Epoch: 1, Next: 4, Applied: 77}, states.Partitions[1])
 	require.Equal(t, protocol.CodeTopicNotFound, ask(wire.Request{PartitionState: &wire.PartitionStateRequest{Topic: 5}}).Error.Code)
-	w.partitions[tp1].Starting(protocol.Errorf(protocol.CodeUnavailable, "starting"))
+	w.Partitions[tp1].Starting(protocol.Errorf(protocol.CodeUnavailable, "starting"))
 	states = ask(wire.Request{PartitionState: &wire.PartitionStateRequest{Topic: 1}}).PartitionState
 	require.Len(t, states.Partitions, 2, "what a replica says before it is ready is too little")
 	require.EqualValues(t, []protocol.Partition{0, 2}, []protocol.Partition{states.Partitions[0].Partition, states.Partitions[1].Partition})
-	w.partitions[tp1].Starting(nil)
+	w.Partitions[tp1].Starting(nil)
 	require.Empty(t, ask(wire.Request{Subscriptions: &wire.SubscriptionsRequest{Topic: 1}}).Subscriptions.Subscriptions)
 	require.Equal(t, protocol.CodeTopicNotFound, ask(wire.Request{Subscriptions: &wire.SubscriptionsRequest{Topic: 5}}).Error.Code)
 
-	_, err := w.partitions[tp1].Do(t.Context(), state.CursorOpen("billing", 3))
+	_, err := w.Partitions[tp1].Do(t.Context(), state.CursorOpen("billing", 3))
 	require.NoError(t, err)
-	w.partitions[tp1].Lose()
+	w.Partitions[tp1].Lose()
 	require.Empty(t, ask(wire.Request{Subscriptions: &wire.SubscriptionsRequest{Topic: 1}}).Subscriptions.Subscriptions)
 	followed := ask(wire.Request{Subscriptions: &wire.SubscriptionsRequest{Topic: 1, Followed: true}}).Subscriptions
 	require.True(t, followed.Followed)
 	require.Equal(t, []wire.SubscriptionState{{Partition: 1, Subscription: "billing", Cursor: 3, OldestMillis: 5}}, followed.Subscriptions)
 
-	w.partitions[tp1].Lead()
-	_, err = w.partitions[tp1].DoAtomic(t.Context(), state.QueueOpen("billing", 0, nil),
+	w.Partitions[tp1].Lead()
+	_, err = w.Partitions[tp1].DoAtomic(t.Context(), state.QueueOpen("billing", 0, nil),
 		state.QueueStep("billing", &state.Step{Number: 1, Changes: []state.Change{{Kind: state.Grant, From: 3, Count: 1}}}))
 	require.NoError(t, err)
 	shared := ask(wire.Request{Subscriptions: &wire.SubscriptionsRequest{Topic: 1}}).Subscriptions
@@ -71,7 +72,7 @@ func TestRequests(t *testing.T) {
 }
 
 func TestRequestsAreBounded(t *testing.T) {
-	w := newWorld(t, func(c *Config) {
+	w := newWorld(t, func(c *config) {
 		c.Limits.MaxRequests, c.Limits.RequestTimeout = 2, 300*time.Millisecond
 	})
 	c, _ := w.connect()
@@ -108,10 +109,10 @@ func (s *deafStream) Write(p []byte) (int, error) {
 // TestRequestsCountUntilTheirResponsesAreTaken: a client that does not read its responses does not have more of them
 // in memory than it may have requests.
 func TestRequestsCountUntilTheirResponsesAreTaken(t *testing.T) {
-	w := newWorld(t, func(c *Config) {
+	w := newWorld(t, func(c *config) {
 		c.Limits.MaxRequests, c.Limits.RequestTimeout = 1, 100*time.Millisecond
 	})
-	conn := letIn(newConn(w.srv, &memConn{}))
+	conn := letIn(t, newConn(w.srv, &memConn{}))
 	body := (&wire.Request{Metadata: &wire.MetadataRequest{}}).Append(nil)
 	ask := func() *wire.Response {
 		st := newMemStream(nil, nil, func() {})
@@ -135,8 +136,8 @@ func TestRequestsCountUntilTheirResponsesAreTaken(t *testing.T) {
 }
 
 func TestLongMessagesAreClipped(t *testing.T) {
-	require.Equal(t, "short", clip("short", 10))
-	long := clip(strings.Repeat("x", 100), 10)
+	require.Equal(t, "short", backend.Truncate("short", 10))
+	long := backend.Truncate(strings.Repeat("x", 100), 10)
 	require.Len(t, long, 10)
 	b := appendError(nil, protocol.Errorf(protocol.CodeInternal, "%s", strings.Repeat("y", 1<<20)))
 	require.Less(t, len(b), 5<<10)

@@ -2,97 +2,59 @@ package native
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/trunkline/trunkline/broker/internal/access"
-	"github.com/trunkline/trunkline/broker/internal/backend"
-	"github.com/trunkline/trunkline/broker/internal/registry"
 	"github.com/trunkline/trunkline/broker/internal/transport"
-	"github.com/trunkline/trunkline/internal/feed"
-	"github.com/trunkline/trunkline/internal/queue"
 	"github.com/trunkline/trunkline/protocol"
-	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// Server serves the connections of one or more listeners.
+// Server serves native connections from one or more sources.
 type Server struct {
 	cfg      Config
-	book     *access.TableCache
-	gate     *access.Gate
-	meters   access.Meters
-	feed     *feed.Manager
-	queues   *queue.Manager
-	registry *registry.Registry
 	metrics  *metrics
-	inFlight *backend.Budget // publishes of all connections
 	metadata *metadataHub
 	pacer    *pushPacer
-	moves    *backend.LeaderWatcher
 
 	followers sync.WaitGroup     // the goroutines that serve all connections
 	unfollow  context.CancelFunc // ends them
 	draining  atomic.Bool
 	pacing    atomic.Bool
-	consumers atomic.Int64                        // connections that must ping often
-	operators atomic.Pointer[[][sha256.Size]byte] // of tokens that may do everything
-	wg        sync.WaitGroup                      // connections
+	consumers atomic.Int64   // connections that must ping often
+	wg        sync.WaitGroup // connections
 
 	mu     sync.Mutex
 	closed chan struct{}      // closed by Close; guarded by mu for closing
 	conns  map[*conn]struct{} // guarded by mu
 	live   map[*conn]struct{} // of conns, those whose hello was accepted here; guarded by mu
 
-	numbers atomic.Uint64 // of connections
 }
 
-// NewServer returns a server that serves nothing yet. It must be closed.
+// NewServer returns a server that serves nothing yet. The caller must close it before the backend.
 func NewServer(cfg Config) (*Server, error) {
-	cfg = cfg.withDefaults()
-	if err := cfg.validate(); err != nil {
-		return nil, err
+	cfg.Limits = cfg.Limits.withDefaults()
+	cfg.Limits.InFlightBytes = max(cfg.Limits.InFlightBytes, cfg.MaxBatchBytes)
+	if cfg.Limits.HeartbeatLost < 2*cfg.Limits.Heartbeat {
+		return nil, errors.New("session: HeartbeatLost must be at least twice Heartbeat")
+	}
+	if cfg.Log == nil {
+		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	s := &Server{
 		cfg:      cfg,
-		inFlight: backend.NewBudget(cfg.Limits.ServerInFlightBytes),
+		metrics:  newMetrics(cfg.Registerer),
+		metadata: newMetadataHub(cfg),
+		pacer:    newPushPacer(),
 		closed:   make(chan struct{}),
 		conns:    make(map[*conn]struct{}),
 		live:     make(map[*conn]struct{}),
-		pacer:    newPushPacer(),
 	}
-	s.book = access.NewTableCache(cfg.Meta.Access)
-	s.operators.Store(sums(cfg.Tokens))
-	s.gate = access.NewGate(access.GateConfig{
-		Table: s.book.Table, Operators: func() [][sha256.Size]byte { return *s.operators.Load() }, Verifier: cfg.Verifier, Unsure: cfg.Unsure, Now: cfg.Now,
-	})
-	s.metrics = newMetrics(cfg.Registerer, s.inFlight)
-	fc := cfg.Feed
-	fc.Partitions = func(id protocol.TopicID) int {
-		t, _ := cfg.Meta.Topic(id)
-		return len(t.Partitions)
-	}
-	fc.Partition = func(tp protocol.TopicPartition) (feed.Partition, bool) { return cfg.Partitions.Partition(tp) }
-	fc.Log, fc.Registerer = cfg.Log, cfg.Registerer
-	fc.OnCursorCreated = func(ctx context.Context, topic protocol.TopicID, name string) {
-		s.registry.Register(ctx, topic, name, false, nil)
-	}
-	s.feed = feed.New(fc)
-	s.registry = s.newRegistry()
-	s.queues = s.newQueues()
-	s.metadata = newMetadataHub(cfg, s.feed.Reassign)
-	s.moves = backend.NewLeaderWatcher(cfg.Leaders)
 	var ctx context.Context
 	ctx, s.unfollow = context.WithCancel(context.Background())
-	if cfg.Relay != nil {
-		s.followers.Go(func() { s.moves.Run(ctx) })
-	}
-	s.followers.Go(func() { s.followLeaders(ctx) })
-	s.followers.Go(func() { s.registry.Run(ctx) })
-	s.followers.Go(func() { s.followAccess(ctx) })
 	s.followers.Go(func() { s.watchHeartbeats(ctx) })
 	s.followers.Go(func() { s.pacer.run(ctx) })
 	return s, nil
@@ -125,7 +87,6 @@ func (s *Server) Serve(ctx context.Context, src transport.Source) error {
 // start serves one connection in a goroutine of its own.
 func (s *Server) start(tc transport.Conn) {
 	c := newConn(s, tc)
-	c.number = s.numbers.Add(1)
 	if !s.addConn(c) {
 		c.hangUp(errShuttingDown())
 		return
@@ -155,14 +116,6 @@ func (s *Server) removeConn(c *conn) {
 	s.mu.Lock()
 	delete(s.conns, c)
 	s.mu.Unlock()
-}
-
-func sums(tokens [][]byte) *[][sha256.Size]byte {
-	all := make([][sha256.Size]byte, len(tokens))
-	for i, t := range tokens {
-		all[i] = sha256.Sum256(t)
-	}
-	return &all
 }
 
 // Refresh pushes a new image to subscribed clients although the metadata did not change: somebody died or came
@@ -222,26 +175,6 @@ func (s *Server) updateLive() {
 	s.pacing.Store(len(s.live) > pacingThreshold)
 }
 
-// Usage calls f for each account that is connected, or was and has a rate, with what it uses here.
-func (s *Server) Usage(f func(account string, u access.Usage)) { s.meters.Each(f) }
-
-// Quotas calls f for each account that has one, with what its topics take if the quota bounds that.
-func (s *Server) Quotas(f func(account string, q wire.Quota, taken access.Space)) {
-	stock := s.stock()
-	for _, r := range s.book.Table().After("") {
-		switch {
-		case r.Quota.Partitions > 0 || r.Quota.StoredBytes > 0:
-			f(r.Name, r.Quota, stock.UsedBy(r))
-		case r.Quota != (wire.Quota{}):
-			f(r.Name, r.Quota, access.Space{})
-		}
-	}
-}
-
-func (s *Server) stock() access.Inventory {
-	return access.Inventory{Topics: s.cfg.Meta.Metadata().Topics, Footprint: s.cfg.Footprint}
-}
-
 // Close ends all connections, each of its streams with CodeShuttingDown, and waits for their goroutines. It
 // takes up to closeGrace longer if clients do not hang up by themselves.
 func (s *Server) Close() {
@@ -254,13 +187,11 @@ func (s *Server) Close() {
 	s.mu.Unlock()
 	s.draining.Store(true)
 	for _, c := range s.all() {
-		c.stopGracefully(errShuttingDown())
+		c.Disconnect(errShuttingDown())
 	}
 	s.wg.Wait()
 	s.unfollow()
 	s.followers.Wait()
-	s.feed.Close()
-	s.queues.Close()
 	s.metadata.close()
 }
 

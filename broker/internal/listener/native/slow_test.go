@@ -35,9 +35,9 @@ func TestASlowBatchIsReadToItsEnd(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				const pieces, size = 20, 1 << 10
-				srv := &Server{cfg: Config{Limits: Limits{}.withDefaults()}, inFlight: backend.NewBudget(1 << 20)}
+				srv := &Server{cfg: Config{Limits: Limits{}.withDefaults(), API: backend.API{MaxBatchBytes: protocol.DefaultMaxBatchBytes, InFlight: backend.NewBudget(1 << 20)}}}
 				patience := srv.cfg.Limits.BodyTimeout
-				c := letIn(newConn(srv, &memConn{}))
+				c := newConn(srv, &memConn{})
 				here, there := net.Pipe()
 				defer there.Close()
 				ps := &produceStream{c: c, ctx: t.Context(), st: c.wrap(pipeStream{memStream: newMemStream(nil, nil, func() {}), Conn: here})}
@@ -61,7 +61,7 @@ func TestASlowBatchIsReadToItsEnd(t *testing.T) {
 					require.Equal(t, sent, b)
 					c.release(len(b))
 				}
-				require.Zero(t, srv.inFlight.InUse())
+				require.Zero(t, srv.cfg.InFlight.InUse())
 			})
 		})
 	}
@@ -79,12 +79,12 @@ func (c *busyConn) Received() uint64 { return c.received.Load() }
 func TestPacketsAreASignOfLife(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		srv := &Server{cfg: Config{Limits: Limits{}.withDefaults(), Log: slog.New(slog.DiscardHandler)}, live: map[*conn]struct{}{}}
-		srv.metrics = newMetrics(prometheus.NewRegistry(), new(backend.Budget))
+		srv.metrics = newMetrics(prometheus.NewRegistry())
 		lost := srv.cfg.Limits.HeartbeatLost
 		var features []string
 		lives := func(packets, pings time.Duration) time.Duration {
 			tc := &busyConn{}
-			c := letIn(newConn(srv, tc))
+			c := newConn(srv, tc)
 			began := time.Now()
 			go func() {
 				for c.ctx.Err() == nil {

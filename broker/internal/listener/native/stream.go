@@ -7,17 +7,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-const (
-	// maxAckMessage and maxErrorMessage keep frames that carry a message below their kinds' caps.
-	maxAckMessage   = 512
-	maxErrorMessage = 4 << 10
-)
+// maxAckMessage keeps an ack that carries a message below the size limit of its frame.
+const maxAckMessage = 512
 
 // stream is a transport stream with deadlines that cannot be undone once the connection is to end.
 type stream struct {
@@ -163,15 +161,8 @@ func (s *stream) fail(err *protocol.Error) {
 
 func appendError(dst []byte, err *protocol.Error) []byte {
 	return wire.AppendFrame(dst, protocol.KindError, &wire.Error{
-		Code: err.Code, Message: clip(err.Message, maxErrorMessage), Leader: err.Leader, Epoch: err.Epoch,
+		Code: err.Code, Message: backend.Truncate(err.Message, backend.MaxErrorMessage), Leader: err.Leader, Epoch: err.Epoch,
 	})
-}
-
-func clip(s string, n int) string {
-	if len(s) <= n {
-		return s
-	}
-	return s[:n-3] + "..."
 }
 
 // readError returns what to tell the peer about an error of reading, or nil if there is nobody to tell: the

@@ -16,7 +16,7 @@ import (
 
 // TestNothingStaysOfClients that are gone, whatever they were doing when they went, on either side of a relay.
 func TestNothingStaysOfClients(t *testing.T) {
-	p := newPair(t, func(c *Config) { c.Limits.BodyTimeout = time.Second })
+	p := newPair(t, func(c *config) { c.Limits.BodyTimeout = time.Second })
 	p.led.Fill(20, 1, 100<<10)
 	var all sync.WaitGroup
 	for seed := range uint64(24) {
@@ -54,7 +54,7 @@ func TestNothingStaysOfClients(t *testing.T) {
 	}
 	for i := range 8 { // brokers 2 and 4 are the same one, which loses its connections now and then
 		time.Sleep(3 * time.Millisecond)
-		p.near.leaders.observe(wire.Leader{Topic: 1, Partition: 3, Leader: protocol.BrokerID(2 + i%2*2), Epoch: protocol.Epoch(20 + i)})
+		p.near.Leaders.Observe(wire.Leader{Topic: 1, Partition: 3, Leader: protocol.BrokerID(2 + i%2*2), Epoch: protocol.Epoch(20 + i)})
 		if i%4 == 3 {
 			p.cut()
 		}
@@ -62,9 +62,9 @@ func TestNothingStaysOfClients(t *testing.T) {
 	all.Wait()
 	for _, w := range []*world{p.near, p.far} {
 		require.Eventually(t, func() bool { return len(w.srv.all()) == 0 }, patience, time.Millisecond)
-		require.Zero(t, w.srv.inFlight.InUse())
-		require.Zero(t, w.srv.moves.Waiting())
-		_, consumers := w.srv.feed.Consumers(tp3, "sub")
+		require.Zero(t, w.srv.cfg.InFlight.InUse())
+		require.Zero(t, w.srv.cfg.Watcher.Waiting())
+		_, consumers := w.backend.Consumers(tp3, "sub")
 		require.Empty(t, consumers)
 	}
 }

@@ -1,4 +1,4 @@
-package native
+package backend_test
 
 import (
 	"testing"
@@ -12,22 +12,22 @@ import (
 // TestForgetSubscription: what is used is kept, also when the use comes in the last moment.
 func TestForgetSubscription(t *testing.T) {
 	w := newWorld(t, nil)
-	p := w.partitions[tp1]
+	p := w.Partitions[tp1]
 	p.SetVersion(state.VersionUsed, 5000)
 	for _, name := range []string{"gone", "used"} {
 		_, err := p.Do(t.Context(), state.CursorOpen(name, 0))
 		require.NoError(t, err)
 	}
 	p.SetVersion(state.VersionUsed, 9000)
-	w.srv.UseSubscription(tp1, "used")
-	w.srv.UseSubscription(tp1, "deleted")
+	w.backend.UseSubscription(tp1, "used")
+	w.backend.UseSubscription(tp1, "deleted")
 	require.NotContains(t, p.Cursors(), "deleted")
 	for _, name := range []string{"gone", "used", "none"} {
-		w.srv.ForgetSubscription(t.Context(), tp1, name, time.UnixMilli(8000))
+		w.backend.ForgetSubscription(t.Context(), tp1, name, time.UnixMilli(8000))
 	}
 	require.Len(t, p.Cursors(), 1)
 	require.EqualValues(t, 9000, p.Cursors()["used"].Used)
 	p.Lose()
-	w.srv.ForgetSubscription(t.Context(), tp1, "used", time.UnixMilli(10_000))
+	w.backend.ForgetSubscription(t.Context(), tp1, "used", time.UnixMilli(10_000))
 	require.Len(t, p.Cursors(), 1)
 }

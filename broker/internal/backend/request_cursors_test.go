@@ -1,4 +1,4 @@
-package native
+package backend_test
 
 import (
 	"testing"
@@ -12,8 +12,8 @@ import (
 
 func TestAlterSubscription(t *testing.T) {
 	w := newWorld(t, nil)
-	c, _ := w.connect()
-	p := w.partitions[tp1]
+	c := w.connect("")
+	p := w.Partitions[tp1]
 	for i := range int64(10) {
 		p.SetTime(100 * i)
 		p.Fill(1, 1, 1)
@@ -23,7 +23,7 @@ func TestAlterSubscription(t *testing.T) {
 	require.NoError(t, err)
 	alter := func(dry bool, cursors ...wire.AlterCursor) []wire.AlteredCursor {
 		t.Helper()
-		resp := w.request(c, &wire.Request{AlterSubscription: &wire.AlterSubscription{Topic: 1, Subscription: "billing", Cursors: cursors, DryRun: dry}})
+		resp := c.request(&wire.Request{AlterSubscription: &wire.AlterSubscription{Topic: 1, Subscription: "billing", Cursors: cursors, DryRun: dry}})
 		require.Nil(t, resp.Error)
 		return resp.AlterSubscription.Cursors
 	}
@@ -43,7 +43,7 @@ func TestAlterSubscription(t *testing.T) {
 		require.Equal(t, tc.want, at())
 	}
 
-	w.partitions[tp0].Lose()
+	w.Partitions[tp0].Lose()
 	got := alter(false, wire.AlterCursor{Partition: 0, Delete: true}, wire.AlterCursor{Partition: 1, Delete: true}, wire.AlterCursor{Partition: 2, Delete: true},
 		wire.AlterCursor{Partition: 3, Delete: true}, wire.AlterCursor{Partition: 1 << 20, Delete: true})
 	require.Equal(t, protocol.CodeNotLeader, got[0].Code)
@@ -55,15 +55,15 @@ func TestAlterSubscription(t *testing.T) {
 	require.False(t, known)
 
 	for _, r := range []wire.AlterSubscription{{Topic: 1, Subscription: "a b"}, {Topic: 1}, {Topic: 9, Subscription: "a"}} {
-		require.NotNil(t, w.request(c, &wire.Request{AlterSubscription: &r}).Error)
+		require.NotNil(t, c.request(&wire.Request{AlterSubscription: &r}).Error)
 	}
 }
 
 // TestExclusiveAgain: a shared subscription goes back to consumers at its cursor, and says what they get again.
 func TestExclusiveAgain(t *testing.T) {
 	w := newWorld(t, nil)
-	c, _ := w.connect()
-	p := w.partitions[tp1]
+	c := w.connect("")
+	p := w.Partitions[tp1]
 	p.Fill(10, 1, 1)
 	_, err := p.DoAtomic(t.Context(), state.QueueOpen("sms", 0, nil), state.QueueStep("sms", &state.Step{Number: 1, Changes: []state.Change{
 		{Kind: state.End, From: 0, Count: 2, Outcome: state.Done}, {Kind: state.End, From: 5, Count: 3, Outcome: state.Done},
@@ -71,7 +71,7 @@ func TestExclusiveAgain(t *testing.T) {
 	}}))
 	require.NoError(t, err)
 	parked := func(after string) []wire.ParkedKey {
-		r := w.request(c, &wire.Request{ListParked: &wire.ListParked{Topic: 1, Partition: 1, Subscription: "sms", After: after}})
+		r := c.request(&wire.Request{ListParked: &wire.ListParked{Topic: 1, Partition: 1, Subscription: "sms", After: after}})
 		require.Nil(t, r.Error)
 		return r.ListParked.Keys
 	}
@@ -82,7 +82,7 @@ func TestExclusiveAgain(t *testing.T) {
 	require.Equal(t, []wire.ParkedKey{{Key: "b"}}, parked("a"))
 
 	seek := func(dry, skip bool, to uint64) wire.AlteredCursor {
-		return w.request(c, &wire.Request{AlterSubscription: &wire.AlterSubscription{Topic: 1, Subscription: "sms", DryRun: dry, Cursors: []wire.AlterCursor{
+		return c.request(&wire.Request{AlterSubscription: &wire.AlterSubscription{Topic: 1, Subscription: "sms", DryRun: dry, Cursors: []wire.AlterCursor{
 			{Partition: 1, Skip: skip, To: wire.From{Kind: wire.FromOffset, Value: to}},
 		}}}).AlterSubscription.Cursors[0]
 	}
@@ -93,7 +93,7 @@ func TestExclusiveAgain(t *testing.T) {
 	}
 
 	for _, dry := range []bool{true, false} {
-		r := w.request(c, &wire.Request{AlterSubscription: &wire.AlterSubscription{Topic: 1, Subscription: "sms", DryRun: dry, Cursors: []wire.AlterCursor{
+		r := c.request(&wire.Request{AlterSubscription: &wire.AlterSubscription{Topic: 1, Subscription: "sms", DryRun: dry, Cursors: []wire.AlterCursor{
 			{Partition: 1, Exclusive: true, To: wire.From{Kind: wire.FromOffset, Value: 2}},
 		}}})
 		require.Equal(t, []wire.AlteredCursor{{Partition: 1, Existed: true, From: 2, To: 2, Again: 3}}, r.AlterSubscription.Cursors)
@@ -101,6 +101,6 @@ func TestExclusiveAgain(t *testing.T) {
 		require.Equal(t, dry, cur.Shared)
 		require.EqualValues(t, 2, cur.Offset)
 	}
-	missing := w.request(c, &wire.Request{ListParked: &wire.ListParked{Topic: 1, Partition: 1, Subscription: "sms"}})
+	missing := c.request(&wire.Request{ListParked: &wire.ListParked{Topic: 1, Partition: 1, Subscription: "sms"}})
 	require.Equal(t, protocol.CodeNotFound, missing.Error.Code)
 }

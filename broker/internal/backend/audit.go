@@ -1,4 +1,4 @@
-package native
+package backend
 
 import (
 	"cmp"
@@ -8,43 +8,34 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/broker/internal/audit"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// Event is something that a client changed in the cluster, or was refused.
-type Event struct {
-	Time       time.Time
-	Identity   string // "": it is not known
-	Credential string
-	Client     string // name that the client gave itself
-	Remote     string
-	Action     string // kind of request or stream
-	Target     string
-	Result     string // "ok" or the name of the error's code
-	Reason     string // of a refusal
-}
+// maxAuditText bounds the target and the reason of a failed action.
+const maxAuditText = 512
 
-// audit completes an event and passes it on. who is nil if that is not known.
-func (s *Server) audit(e Event, who *access.Caller, err error) {
-	e.Time, e.Result = s.cfg.Now(), "ok"
+// audit completes an event and records it. who is nil if the client is unknown.
+func (b *Backend) audit(e audit.Event, who *access.Caller, err error) {
+	e.Time, e.Result = b.cfg.Now(), audit.OK
 	if err != nil { // nothing has checked the target, which may be as long as a frame
 		pe := wire.ErrorFrom(err)
-		e.Target, e.Result, e.Reason = clip(e.Target, maxAckMessage), pe.Code.String(), clip(pe.Message, maxAckMessage)
+		e.Target, e.Result, e.Reason = Truncate(e.Target, maxAuditText), pe.Code.String(), Truncate(pe.Message, maxAuditText)
 	}
 	if who != nil {
 		e.Identity, e.Credential = who.Identity, who.Credential
 	}
-	s.cfg.Audit(&e)
+	b.cfg.Audit(&e)
 }
 
-// audit tells what the client did, or why it could not.
-func (c *conn) audit(action, target string, err error) {
-	c.srv.audit(Event{Client: c.client, Remote: c.tc.RemoteAddr().String(), Action: action, Target: target}, c.who.Load(), err)
+// audit records what the client did, or why it could not.
+func (p *Principal) audit(action, target string, err error) {
+	p.b.audit(audit.Event{Client: p.client, Remote: p.conn.RemoteAddr().String(), Action: action, Target: target}, p.who.Load(), err)
 }
 
-// refusal reports whether an error is about who the client is, what it may do, or how many connections its quota allows.
-func refusal(err error) bool {
+// isRefusal reports whether an error concerns the client's identity, its rights or its quota of connections.
+func isRefusal(err error) bool {
 	if err == nil {
 		return false
 	}
@@ -52,37 +43,8 @@ func refusal(err error) bool {
 	return code == protocol.CodeForbidden || code == protocol.CodeUnauthorized || code == protocol.CodeTooManyConns
 }
 
-// auditStream tells of a stream that was refused at its first frame.
-func (c *conn) auditStream(kind protocol.Kind, body []byte, err error) {
-	var topic protocol.TopicID
-	var subscription string
-	switch kind { // the frame was decoded before it was refused
-	case protocol.KindProduceOpen:
-		var m wire.ProduceOpen
-		_ = m.Decode(body)
-		topic = m.Topic
-	case protocol.KindConsumeOpen:
-		var m wire.ConsumeOpen
-		_ = m.Decode(body)
-		topic, subscription = m.Topic, m.Subscription
-	case protocol.KindJoin:
-		var m wire.Join
-		_ = m.Decode(body)
-		topic, subscription = m.Topic, m.Subscription
-	case protocol.KindWorkOpen:
-		var m wire.WorkOpen
-		_ = m.Decode(body)
-		topic, subscription = m.Topic, m.Subscription
-	}
-	role := protocol.RoleConsume
-	if kind == protocol.KindProduceOpen {
-		role = protocol.RolePublish
-	}
-	c.audit(role.String(), c.describeID(topic, subscription), err)
-}
-
-// failure returns why a request that was answered has not done all that it asked for, nil if it has.
-func failure(resp *wire.Response) error {
+// partialFailure returns why a request that was answered did only part of its work, or nil.
+func partialFailure(resp *wire.Response) error {
 	if resp.AlterSubscription == nil {
 		return nil
 	}
@@ -102,14 +64,15 @@ func failure(resp *wire.Response) error {
 	return protocol.Errorf(first.Code, "not on partitions %d: %s", failed, first.Message)
 }
 
-// target says in words what a request is about, and whether it changes that. It must be called first: a topic that is deleted has no name.
-func (c *conn) target(req *wire.Request) (text string, changes bool) {
+// auditTarget describes the object of a request, and reports whether the request changes it. It must run before the
+// request, because a deleted topic has no name.
+func (p *Principal) auditTarget(req *wire.Request) (text string, changes bool) {
 	switch {
 	case req.CreateTopic != nil:
 		r := req.CreateTopic
 		return "topic " + r.Name + ":" + describeNumbers(*r) + describeNumbers(r.Config), true
 	case req.DeleteTopic != nil && req.DeleteTopic.ID != 0:
-		return c.describeID(req.DeleteTopic.ID, ""), true
+		return p.describeTopicID(req.DeleteTopic.ID, ""), true
 	case req.DeleteTopic != nil:
 		return describeTopic(req.DeleteTopic.Name, ""), true
 	case req.AlterTopic != nil:
@@ -122,12 +85,12 @@ func (c *conn) target(req *wire.Request) (text string, changes bool) {
 		return "producer " + req.DeleteProducer.Name, true
 	case req.AlterSubscription != nil:
 		r := req.AlterSubscription
-		return c.describeID(r.Topic, r.Subscription) + describeCursors(r.Cursors), !r.DryRun
+		return p.describeTopicID(r.Topic, r.Subscription) + describeCursors(r.Cursors), !r.DryRun
 	case req.SubscriptionPolicy != nil:
 		r := req.SubscriptionPolicy
-		return c.describeID(r.Topic, r.Subscription) + describePolicy(r.Set), r.Set != nil
-	case req.WakeKeys != nil: // keys are data of records
-		return fmt.Sprintf("%s, %d keys", c.describeID(req.WakeKeys.Topic, req.WakeKeys.Subscription), len(req.WakeKeys.Keys)), true
+		return p.describeTopicID(r.Topic, r.Subscription) + describePolicy(r.Set), r.Set != nil
+	case req.WakeKeys != nil: // keys are user data, so only their number is recorded
+		return fmt.Sprintf("%s, %d keys", p.describeTopicID(req.WakeKeys.Topic, req.WakeKeys.Subscription), len(req.WakeKeys.Keys)), true
 	case req.ChangeAccess != nil:
 		return describeChange(req.ChangeAccess), !req.ChangeAccess.DryRun
 	case req.VerifyReplicas != nil:
@@ -136,23 +99,23 @@ func (c *conn) target(req *wire.Request) (text string, changes bool) {
 		return fmt.Sprintf("metadata: keep broker %d", req.KeepReplica.Broker), true
 	case req.KeepReplica != nil:
 		r := req.KeepReplica
-		return fmt.Sprintf("%s, partition %d: keep broker %d", c.describeID(r.Topic, ""), r.Partition, r.Broker), true
+		return fmt.Sprintf("%s, partition %d: keep broker %d", p.describeTopicID(r.Topic, ""), r.Partition, r.Broker), true
 	case req.InitProducer != nil:
 		return "producer " + req.InitProducer.Name, false
 	case req.ListParked != nil:
-		return c.describeID(req.ListParked.Topic, req.ListParked.Subscription), false
+		return p.describeTopicID(req.ListParked.Topic, req.ListParked.Subscription), false
 	case req.ExplainAccess != nil:
 		return "identity " + req.ExplainAccess.Identity, false
 	}
 	return "", false
 }
 
-// describeID is describeTopic for a topic that the client named by its ID.
-func (c *conn) describeID(id protocol.TopicID, subscription string) string {
-	if t, known := c.srv.cfg.Meta.Topic(id); known {
+// describeTopicID is describeTopic for a topic that the client named by its ID.
+func (p *Principal) describeTopicID(id protocol.TopicID, subscription string) string {
+	if t, known := p.b.cfg.Meta.Topic(id); known {
 		return describeTopic(t.Name, subscription)
 	}
-	return describeTopic(nameless(id), subscription)
+	return describeTopic(placeholderName(id), subscription)
 }
 
 func describeTopic(topic, subscription string) string {
@@ -162,7 +125,8 @@ func describeTopic(topic, subscription string) string {
 	return "subscription " + subscription + " of topic " + topic
 }
 
-// describeNumbers names the settings of a message that are given: a pointer that is not nil, or a number that is not 0.
+// describeNumbers lists the numeric fields of a message that are set: pointers that are not nil, and numbers that are
+// not 0.
 func describeNumbers(message any) (text string) {
 	for f, v := range reflect.ValueOf(message).Fields() {
 		if n := reflect.Indirect(v); !v.IsZero() && n.CanUint() && f.Name != "RequestID" {
@@ -201,41 +165,41 @@ func describeCursors(all []wire.AlterCursor) string {
 	return text.String()
 }
 
-// describeChange says all that a change of access does, without secrets.
-func describeChange(c *wire.ChangeAccess) string {
-	if c.Identity == "" && c.Strict != nil {
-		return fmt.Sprintf("strict mode on: %t", *c.Strict)
+// describeChange describes everything that a change of access does, without secrets.
+func describeChange(ch *wire.ChangeAccess) string {
+	if ch.Identity == "" && ch.Strict != nil {
+		return fmt.Sprintf("strict mode on: %t", *ch.Strict)
 	}
-	if c.Identity == "" && c.Switch != nil {
-		return fmt.Sprintf("access control on: %t", *c.Switch)
+	if ch.Identity == "" && ch.Switch != nil {
+		return fmt.Sprintf("access control on: %t", *ch.Switch)
 	}
-	parts := []string{"identity " + c.Identity}
+	parts := []string{"identity " + ch.Identity}
 	switch {
-	case c.Delete:
+	case ch.Delete:
 		parts[0] += " deleted"
-	case c.Create:
+	case ch.Create:
 		parts[0] += " created"
 	}
-	if c.Suspend != nil {
-		parts = append(parts, fmt.Sprintf("suspended: %t", *c.Suspend))
+	if ch.Suspend != nil {
+		parts = append(parts, fmt.Sprintf("suspended: %t", *ch.Suspend))
 	}
-	if c.Quota != nil {
-		parts = append(parts, "quota"+describeNumbers(*c.Quota))
+	if ch.Quota != nil {
+		parts = append(parts, "quota"+describeNumbers(*ch.Quota))
 	}
-	for _, cred := range c.Add {
+	for _, cred := range ch.Add {
 		match := ""
 		if cred.Proof != protocol.ProofToken {
 			match = " (" + cred.Match + ")"
 		}
 		parts = append(parts, fmt.Sprintf("%s %s%s added", cred.Proof, cred.Name, match))
 	}
-	for _, name := range c.Drop {
+	for _, name := range ch.Drop {
 		parts = append(parts, fmt.Sprintf("credential %s dropped", name))
 	}
-	for _, r := range c.Grant {
+	for _, r := range ch.Grant {
 		parts = append(parts, strings.TrimSpace(fmt.Sprintf("granted %s %s %s", r.Role, r.Topics, r.Subscription)))
 	}
-	for _, r := range c.Revoke {
+	for _, r := range ch.Revoke {
 		parts = append(parts, strings.TrimSpace(fmt.Sprintf("revoked %s %s %s", r.Role, r.Topics, r.Subscription)))
 	}
 	return strings.Join(parts, ", ")

@@ -1,0 +1,152 @@
+package backend
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// use is a right that a client exercises for as long as one of its streams is open.
+type use struct {
+	role         protocol.Role
+	topic        string
+	subscription string
+	deadLetters  bool // brokers publish a worker's dead letters, so this use has no stream of its own
+}
+
+// Grant is a client's permission for one stream. The listener either calls Open to serve the stream here, or relays the
+// stream to another broker. It holds the grant until the stream has ended, and the client is disconnected if it loses
+// the right meanwhile. A grant belongs to one goroutine.
+type Grant[T any] struct {
+	p    *Principal
+	open func(context.Context) (T, error)
+	uses []use
+
+	// These fields describe the stream in the audit.
+	role         protocol.Role
+	topic        protocol.TopicID
+	subscription string
+}
+
+// Open opens the stream on this broker. It may be called again after an error.
+func (g *Grant[T]) Open(ctx context.Context) (stream T, err error) {
+	if err := g.p.revokedErr(); err != nil {
+		return stream, err
+	}
+	return g.open(ctx)
+}
+
+// Close releases the grant. If the stream failed, here or on the broker that it was relayed to, err is the reason, and
+// it is audited if it is a refusal.
+func (g *Grant[T]) Close(err error) {
+	if isRefusal(err) {
+		g.p.audit(g.role.String(), g.p.describeTopicID(g.topic, g.subscription), err)
+	}
+	g.p.mu.Lock()
+	defer g.p.mu.Unlock()
+	for _, u := range g.uses {
+		if g.p.uses[u]--; g.p.uses[u] == 0 {
+			delete(g.p.uses, u)
+		}
+	}
+	g.uses = nil
+}
+
+// authorize checks the client's role on the grant's topic. It refuses a topic that this broker does not know yet,
+// because rights apply to names and the topic may appear at any moment.
+func (g *Grant[T]) authorize() error {
+	if err := g.p.revokedErr(); err != nil {
+		return err
+	}
+	t, err := g.p.b.cfg.Topic(g.topic)
+	if err != nil {
+		return err
+	}
+	g.track(use{role: g.role, topic: t.Name, subscription: g.subscription})
+	return g.p.checkTopicByID(g.role, &t, g.subscription)
+}
+
+// track records a use until the grant is closed. It must precede the check of the right; see invariant 2.
+func (g *Grant[T]) track(u use) {
+	g.uses = append(g.uses, u)
+	g.p.mu.Lock()
+	defer g.p.mu.Unlock()
+	if g.p.uses == nil {
+		g.p.uses = map[use]int{}
+	}
+	g.p.uses[u]++
+}
+
+// unless returns the grant, or closes it if its checks ended with an error.
+func (g *Grant[T]) unless(err error) (*Grant[T], error) {
+	if err != nil {
+		g.Close(err)
+		return nil, err
+	}
+	return g, nil
+}
+
+// forbiddenUse returns a current use that who has no right to.
+func (p *Principal) forbiddenUse(who *access.Caller) (use, bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for u := range p.uses {
+		if !who.Rights.May(u.role, u.topic, u.subscription) {
+			return u, true
+		}
+	}
+	return use{}, false
+}
+
+// checkTopic checks that the client has a role on a topic.
+func (p *Principal) checkTopic(role protocol.Role, topic, subscription string) error {
+	who := p.who.Load()
+	switch {
+	case !who.Rights.May(role, topic, subscription):
+		return p.forbid(who, role, topic, subscription)
+	case role == protocol.RolePublish:
+		return p.b.checkAuditTopic(who.Identity, topic)
+	}
+	return nil
+}
+
+// checkTopicByID is checkTopic for a topic that the client identified by its ID. IDs are easy to enumerate, so the
+// error names the topic only if the client may see it.
+func (p *Principal) checkTopicByID(role protocol.Role, t *wire.TopicInfo, subscription string) error {
+	if who := p.who.Load(); !who.Rights.Sees(t.Name) {
+		return p.forbid(who, role, placeholderName(t.ID), subscription)
+	}
+	return p.checkTopic(role, t.Name, subscription)
+}
+
+// placeholderName stands in for the name of a topic. It is not a valid name.
+func placeholderName(id protocol.TopicID) string { return fmt.Sprintf("#%d", id) }
+
+// checkCluster checks that the client has a role on the whole cluster.
+func (p *Principal) checkCluster(role protocol.Role) error {
+	if who := p.who.Load(); !hasClusterRole(who, role) {
+		return p.forbid(who, role, "", "")
+	}
+	return nil
+}
+
+func hasClusterRole(who *access.Caller, role protocol.Role) bool {
+	return who.Rights.All() || role == protocol.RoleObserve && who.Rights.Observes()
+}
+
+// checkAuditTopic checks that only brokers write to the audit topic.
+func (b *Backend) checkAuditTopic(identity, topic string) error {
+	if topic == "" || topic != b.cfg.AuditTopic || identity == access.Brokers || !b.tables.Table().Strict {
+		return nil
+	}
+	return protocol.Errorf(protocol.CodeForbidden, "only brokers write to the audit topic %s", topic)
+}
+
+// forbid returns the error that explains why who lacks a role.
+func (p *Principal) forbid(who *access.Caller, role protocol.Role, topic, subscription string) error {
+	_, why := p.b.table().Explain(who.Principal(), role, topic, subscription)
+	return protocol.Errorf(protocol.CodeForbidden, "%s", why)
+}

@@ -1,0 +1,178 @@
+package backend
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/broker/internal/audit"
+	"github.com/trunkline/trunkline/broker/internal/registry"
+	"github.com/trunkline/trunkline/internal/feed"
+	"github.com/trunkline/trunkline/internal/queue"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// Config connects a Backend to the rest of the broker. Only Cluster and Status are required.
+type Config struct {
+	Cluster
+	Alive func(protocol.BrokerID) bool // default: every broker is alive
+	Now   func() time.Time             // the time that the brokers agree on; default time.Now
+
+	// Tokens grant every right. If there are any, clients need a token even while access control is off.
+	Tokens [][]byte
+	// Verifier checks the tokens of an identity provider.
+	Verifier access.Verifier
+	// Ready returns an error while the broker admits no clients yet.
+	Ready func() error
+	// Unsure reports whether access control may be on although the metadata does not say so yet. No client is admitted
+	// in that state.
+	Unsure func() bool
+	// OnWrongToken is called for each client that fails to authenticate. It must not block.
+	OnWrongToken func()
+	// Audit receives every change that a client makes to the cluster, and every refusal. It must not block.
+	Audit func(*audit.Event)
+	// AuditTopic is the topic that only brokers may write to.
+	AuditTopic string
+	// Footprint is [access.Inventory.Footprint]. By default only the retention bytes count.
+	Footprint func(wire.TopicConfig) float64
+
+	// These functions answer administrative requests. A request whose function is nil is unsupported.
+	Status         func() wire.ClusterStatus
+	Plan           func() wire.ClusterPlan
+	Quarters       func() []wire.Quarter
+	VerifyReplicas func(ctx context.Context, topic string) (*wire.ReplicaReports, error)
+	KeepReplica    func(ctx context.Context, tp protocol.TopicPartition, keep protocol.BrokerID) error
+	RaiseLevel     func(context.Context, protocol.Level) (protocol.Level, error)
+
+	MaxRecordBytes int // default protocol.DefaultMaxRecordBytes
+	MaxBatchBytes  int // default protocol.DefaultMaxBatchBytes
+	MaxInFlight    int // bytes in [API.InFlight]; default 256 MiB
+
+	// Subscriptions stores the policies and start positions of subscriptions. Without it only the partitions do.
+	Subscriptions registry.Store
+	Feed          feed.Config  // New sets the functions, Log and Registerer
+	Queue         queue.Config // New sets everything but CheckEnabled, Publisher and OnReceiptsDropped
+
+	Log        *slog.Logger
+	Registerer prometheus.Registerer
+}
+
+func (c Config) withDefaults() Config {
+	c.MaxRecordBytes = cmp.Or(c.MaxRecordBytes, protocol.DefaultMaxRecordBytes)
+	c.MaxBatchBytes = cmp.Or(c.MaxBatchBytes, protocol.DefaultMaxBatchBytes)
+	c.MaxInFlight = max(cmp.Or(c.MaxInFlight, 256<<20), c.MaxBatchBytes)
+	c.Feed.ChunkBytes = cmp.Or(c.Feed.ChunkBytes, 128<<10)
+	if c.Log == nil {
+		c.Log = slog.New(slog.DiscardHandler)
+	}
+	if c.Audit == nil {
+		c.Audit = func(*audit.Event) {}
+	}
+	if c.Now == nil {
+		c.Now = time.Now
+	}
+	if c.Footprint == nil {
+		c.Footprint = func(t wire.TopicConfig) float64 { return float64(t.RetentionBytes) }
+	}
+	if c.Alive == nil {
+		c.Alive = func(protocol.BrokerID) bool { return true }
+	}
+	return c
+}
+
+// Backend holds the state that all listeners of a broker share. Its methods check no rights, so only package broker has
+// it; listeners get its [API].
+type Backend struct {
+	cfg       Config
+	tables    *access.TableCache
+	gate      *access.Gate
+	operators atomic.Pointer[[][sha256.Size]byte] // hashes of the tokens that grant every right
+	meters    access.Meters
+	inFlight  *Budget
+	watcher   *LeaderWatcher
+	feed      *feed.Manager
+	queues    *queue.Manager
+	registry  *registry.Registry
+	clients   clientSet
+
+	stop context.CancelFunc // ends the goroutines of wg
+	wg   sync.WaitGroup
+}
+
+// New starts a backend. The caller must close it after all its listeners.
+func New(cfg Config) (*Backend, error) {
+	switch cfg = cfg.withDefaults(); {
+	case cfg.Self == 0 || cfg.Meta == nil || cfg.Leaders == nil || cfg.Partitions == nil || cfg.Status == nil:
+		return nil, errors.New("backend: Self, Meta, Leaders, Partitions and Status are required")
+	case cfg.MaxBatchBytes > protocol.MaxBatchBytesLimit:
+		return nil, errors.New("backend: MaxBatchBytes is above the protocol's limit")
+	}
+	b := &Backend{
+		cfg: cfg, tables: access.NewTableCache(cfg.Meta.Access), inFlight: NewBudget(cfg.MaxInFlight),
+		watcher: NewLeaderWatcher(cfg.Leaders), clients: clientSet{all: map[*Principal]struct{}{}},
+	}
+	b.SetTokens(cfg.Tokens)
+	b.gate = access.NewGate(access.GateConfig{
+		Table: b.tables.Table, Operators: func() [][sha256.Size]byte { return *b.operators.Load() },
+		Verifier: cfg.Verifier, Unsure: cfg.Unsure, Now: cfg.Now,
+	})
+	if cfg.Registerer != nil {
+		cfg.Registerer.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "trunkline_session_in_flight_bytes", Help: "Bytes of publishes being read or not yet answered.",
+		}, func() float64 { return float64(b.inFlight.InUse()) }))
+	}
+	b.feed = b.newFeed()
+	b.registry = b.newRegistry()
+	b.queues = b.newQueues()
+	var ctx context.Context
+	ctx, b.stop = context.WithCancel(context.Background())
+	for _, run := range []func(context.Context){b.watcher.Run, b.registry.Run, b.followLeaders, b.followTopics, b.followAccess} {
+		b.wg.Go(func() { run(ctx) })
+	}
+	return b, nil
+}
+
+// Close stops the backend and waits for its goroutines.
+func (b *Backend) Close() {
+	b.stop()
+	b.wg.Wait()
+	b.feed.Close()
+	b.queues.Close()
+}
+
+// API is the part of a [Backend] that listeners get. Nothing in it reads or changes a topic without a [Principal].
+type API struct {
+	Self protocol.BrokerID
+	Now  func() time.Time // the time that the brokers agree on
+
+	MaxRecordBytes, MaxBatchBytes int // enforced by [Producer.Check]
+	ChunkBytes                    int // about how much one Fill delivers
+
+	// InFlight bounds the batches of all listeners that are being read or not yet acknowledged. A listener acquires the
+	// size of a batch before it reads the batch.
+	InFlight *Budget
+
+	// Leaders and Watcher tell a listener where to relay a stream. The leader checks the client's rights again.
+	Leaders Leaders
+	Watcher *LeaderWatcher
+
+	b *Backend
+}
+
+// API returns what a listener needs.
+func (b *Backend) API() API {
+	c := &b.cfg
+	return API{
+		Self: c.Self, Now: c.Now, MaxRecordBytes: c.MaxRecordBytes, MaxBatchBytes: c.MaxBatchBytes, ChunkBytes: c.Feed.ChunkBytes,
+		InFlight: b.inFlight, Leaders: c.Leaders, Watcher: b.watcher, b: b,
+	}
+}

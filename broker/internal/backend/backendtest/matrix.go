@@ -1,0 +1,176 @@
+package backendtest
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/broker/internal/audit"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// EveryRole returns an identity for each role, one with rights on other topics, and one with no rights.
+func EveryRole() map[string][]wire.Rule {
+	return map[string][]wire.Rule{
+		"publish":    {{Role: protocol.RolePublish, Topics: "t"}},
+		"consume":    {{Role: protocol.RoleConsume, Topics: "t", Subscription: "billing*"}},
+		"manage":     {{Role: protocol.RoleManage, Topics: "t*"}},
+		"observe":    {{Role: protocol.RoleObserve}},
+		"administer": {{Role: protocol.RoleAdminister}},
+		"stranger":   {{Role: protocol.RoleManage, Topics: "u*"}},
+		"nothing":    nil,
+	}
+}
+
+// These are the sets of identities of EveryRole that may do something.
+var (
+	Everybody  = slices.Collect(maps.Keys(EveryRole()))
+	onlyRoot   = []string{"administer"}
+	watchers   = []string{"observe", "administer"}
+	managers   = []string{"manage", "administer"}
+	publishers = []string{"publish", "manage", "administer"}
+	consumers  = []string{"consume", "manage", "administer"}
+	seeing     = []string{"publish", "consume", "manage", "observe", "administer"}
+)
+
+// RequestRow is one request, and the identities that may make it.
+type RequestRow struct {
+	Request wire.Request
+	By      []string
+}
+
+// Requests has a row for each kind of request. A key is the name of the request's field, followed by more words if the
+// kind has several rows. The roles are on topic "t".
+func Requests() map[string]RequestRow {
+	return map[string]RequestRow{
+		"InitProducer":             {wire.Request{InitProducer: &wire.InitProducer{Name: "p"}}, []string{"publish", "manage", "administer", "stranger"}},
+		"CreateTopic":              {wire.Request{CreateTopic: &wire.CreateTopic{Name: "t2", RequestID: 90}}, managers},
+		"DeleteTopic":              {wire.Request{DeleteTopic: &wire.DeleteTopic{ID: 1}}, managers},
+		"DeleteTopic by name":      {wire.Request{DeleteTopic: &wire.DeleteTopic{Name: "t"}}, managers},
+		"DeleteTopic by own name":  {wire.Request{DeleteTopic: &wire.DeleteTopic{Name: "u", ID: 1}}, managers},
+		"AlterTopic":               {wire.Request{AlterTopic: &wire.AlterTopic{Name: "t"}}, managers},
+		"Metadata":                 {wire.Request{Metadata: &wire.MetadataRequest{}}, Everybody},
+		"PartitionState":           {wire.Request{PartitionState: &wire.PartitionStateRequest{Topic: 1}}, seeing},
+		"ClusterStatus":            {wire.Request{ClusterStatus: &wire.ClusterStatusRequest{}}, watchers},
+		"Subscriptions":            {wire.Request{Subscriptions: &wire.SubscriptionsRequest{Topic: 1}}, seeing},
+		"SetBrokerState":           {wire.Request{SetBrokerState: &wire.SetBrokerState{Broker: 2, State: protocol.BrokerDrained}}, onlyRoot},
+		"ListMoves":                {wire.Request{ListMoves: &wire.ListMoves{}}, watchers},
+		"ClusterPlan":              {wire.Request{ClusterPlan: &wire.ClusterPlanRequest{}}, watchers},
+		"RaiseLevel":               {wire.Request{RaiseLevel: &wire.RaiseLevel{Level: 2}}, onlyRoot},
+		"AlterSubscription":        {wire.Request{AlterSubscription: &wire.AlterSubscription{Topic: 1, Subscription: "billing"}}, consumers},
+		"AlterSubscription other":  {wire.Request{AlterSubscription: &wire.AlterSubscription{Topic: 1, Subscription: "other"}}, managers},
+		"SubscriptionPolicy":       {policyRequest("other", nil), seeing},
+		"SubscriptionPolicy set":   {policyRequest("billing", &wire.Policy{}), consumers},
+		"SubscriptionPolicy other": {policyRequest("other", &wire.Policy{}), managers},
+		"SubscriptionPolicy dead":  {policyRequest("billing", &wire.Policy{DeadLetterTo: "elsewhere"}), onlyRoot},
+		"ListProducers":            {wire.Request{ListProducers: &wire.ListProducers{}}, watchers},
+		"DeleteProducer":           {wire.Request{DeleteProducer: &wire.DeleteProducer{Name: "p"}}, onlyRoot},
+		"WakeKeys":                 {wire.Request{WakeKeys: &wire.WakeKeys{Topic: 1, Subscription: "billing"}}, consumers},
+		"WakeKeys other":           {wire.Request{WakeKeys: &wire.WakeKeys{Topic: 1, Subscription: "other"}}, managers},
+		"ListParked":               {wire.Request{ListParked: &wire.ListParked{Topic: 1, Subscription: "billing"}}, consumers},
+		"ListParked other":         {wire.Request{ListParked: &wire.ListParked{Topic: 1, Subscription: "other"}}, managers},
+		"Access":                   {wire.Request{Access: &wire.Access{}}, Everybody},
+		"ChangeAccess":             {wire.Request{ChangeAccess: &wire.ChangeAccess{Switch: new(true)}}, onlyRoot},
+		"ChangeAccess create":      {wire.Request{ChangeAccess: &wire.ChangeAccess{Identity: "t.app", Create: true}}, managers},
+		"ChangeAccess quota":       {wire.Request{ChangeAccess: &wire.ChangeAccess{Identity: "manage", Quota: &wire.QuotaChange{}}}, onlyRoot},
+		"ExplainAccess":            {wire.Request{ExplainAccess: &wire.ExplainAccess{Role: protocol.RoleObserve}}, Everybody},
+		"ExplainAccess other":      {wire.Request{ExplainAccess: &wire.ExplainAccess{Identity: "somebody", Role: protocol.RoleObserve}}, watchers},
+		"ListClients":              {wire.Request{ListClients: &wire.ListClients{}}, watchers},
+		"ListQuarters":             {wire.Request{ListQuarters: &wire.ListQuarters{}}, watchers},
+		"VerifyReplicas":           {wire.Request{VerifyReplicas: &wire.VerifyReplicas{}}, onlyRoot},
+		"KeepReplica":              {wire.Request{KeepReplica: &wire.KeepReplica{Topic: 1, Broker: 2}}, onlyRoot},
+	}
+}
+
+func policyRequest(subscription string, set *wire.Policy) wire.Request {
+	return wire.Request{SubscriptionPolicy: &wire.SubscriptionPolicy{Topic: 1, Subscription: subscription, Set: set}}
+}
+
+// StreamRow is the message that opens a stream, and the identities that may send it.
+type StreamRow struct {
+	Kind  protocol.Kind
+	Frame Message
+	By    []string
+}
+
+// Streams has a row for each kind of stream to a partition that the given broker leads.
+func Streams(tp protocol.TopicPartition, broker protocol.BrokerID) map[string]StreamRow {
+	produce := func(id protocol.ProducerID) Message {
+		return &wire.ProduceOpen{Topic: tp.Topic, Partition: tp.Partition, Producer: id}
+	}
+	consume := func(subscription, consumer string) Message {
+		return &wire.ConsumeOpen{Topic: tp.Topic, Partition: tp.Partition, Subscription: subscription, Consumer: consumer}
+	}
+	join := func(subscription string) Message {
+		return &wire.Join{Topic: tp.Topic, Subscription: subscription, Consumer: "c", Broker: broker}
+	}
+	work := func(subscription string, policy *wire.Policy) Message {
+		return &wire.WorkOpen{Topic: tp.Topic, Subscription: subscription, Worker: "w", Broker: broker, Policy: policy}
+	}
+	return map[string]StreamRow{
+		"produce":       {protocol.KindProduceOpen, produce(7), publishers},
+		"consume":       {protocol.KindConsumeOpen, consume("billing", "c"), consumers},
+		"consume other": {protocol.KindConsumeOpen, consume("other", "c"), managers},
+		"read":          {protocol.KindConsumeOpen, consume("", ""), consumers},
+		"join":          {protocol.KindJoin, join("billing"), consumers},
+		"join other":    {protocol.KindJoin, join("other"), managers},
+		"work":          {protocol.KindWorkOpen, work("billing-jobs", nil), consumers},
+		"work other":    {protocol.KindWorkOpen, work("work", nil), managers},
+		"dead letters":  {protocol.KindWorkOpen, work("billing-letters", &wire.Policy{DeadLetterTo: "u"}), onlyRoot},
+	}
+}
+
+// Message is a message of package wire.
+type Message interface{ Append([]byte) []byte }
+
+// Refused reports whether an error says that something is forbidden or invisible to the client.
+func Refused(e *wire.Error) bool {
+	return e != nil && (e.Code == protocol.CodeForbidden || e.Code == protocol.CodeTopicNotFound)
+}
+
+// AuditLog collects events. Each is written before the client has its answer.
+type AuditLog struct {
+	mu     sync.Mutex
+	events []*audit.Event
+}
+
+func (a *AuditLog) Record(e *audit.Event) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.events = append(a.events, e)
+}
+
+func (a *AuditLog) Take() []*audit.Event {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	events := a.events
+	a.events = nil
+	return events
+}
+
+// RequireRefusal requires one event if the client was refused, and no refusal if it was not.
+func (a *AuditLog) RequireRefusal(t *testing.T, refused bool, who, what string) {
+	t.Helper()
+	events := a.Take()
+	for _, e := range events {
+		require.Equal(t, who, e.Identity, what)
+		require.NotEmpty(t, e.Remote)
+		require.Equal(t, refused, e.Result == protocol.CodeForbidden.String(), "%s, %s: %+v", who, what, e)
+	}
+	if refused {
+		require.Len(t, events, 1, "%s, %s", who, what)
+	}
+}
+
+// RequireOne requires one event, by its action, target and result.
+func (a *AuditLog) RequireOne(t *testing.T, want string) {
+	t.Helper()
+	events := a.Take()
+	require.Len(t, events, 1, want)
+	require.Equal(t, want, strings.Join([]string{events[0].Action, events[0].Target, events[0].Result}, " | "))
+}

@@ -1,0 +1,122 @@
+package backend
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// clientsPage bounds the clients in one response.
+const clientsPage = 10_000
+
+// clientSet holds the open principals of all listeners.
+type clientSet struct {
+	mu   sync.Mutex // guards the following
+	all  map[*Principal]struct{}
+	last uint64 // the highest number given to a principal
+}
+
+func (s *clientSet) add(p *Principal) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.last++
+	p.number, s.all[p] = s.last, struct{}{}
+}
+
+func (s *clientSet) remove(p *Principal) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.all, p)
+}
+
+func (s *clientSet) list() []*Principal {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Keys(s.all))
+}
+
+// direct returns the clients that are connected to this broker, not relayed by another.
+func (s *clientSet) direct() []*Principal {
+	return slices.DeleteFunc(s.list(), func(p *Principal) bool { return p.relayed })
+}
+
+// Connections returns how many clients are connected to this broker, through any listener.
+func (b *Backend) Connections() int { return len(b.clients.direct()) }
+
+// Expiring calls f for each connected client whose credential expires.
+func (b *Backend) Expiring(f func(credential string, ends time.Time)) {
+	for _, p := range b.clients.direct() {
+		if who := p.who.Load(); !who.Expires.IsZero() {
+			f(who.Credential+" of "+who.Identity, who.Expires)
+		}
+	}
+}
+
+// listClients returns one page of the connected clients.
+func (b *Backend) listClients(r *wire.ListClients) *wire.Clients {
+	all := slices.DeleteFunc(b.clients.direct(), func(p *Principal) bool { return p.number <= r.After })
+	slices.SortFunc(all, func(p, q *Principal) int { return cmp.Compare(p.number, q.number) })
+	t := b.table()
+	out := &wire.Clients{More: len(all) > clientsPage}
+	for _, p := range all[:min(len(all), clientsPage)] {
+		who := p.who.Load()
+		client := wire.ConnectedClient{
+			Number: p.number, Name: p.client, Credential: who.Credential, Address: p.conn.RemoteAddr().String(),
+			SinceMillis: uint64(max(1, time.Since(p.since).Milliseconds())),
+		}
+		if who.Identity != access.Anybody {
+			client.Identity = who.Identity
+		}
+		client.Producing, client.Consuming = p.countStreams()
+		if !t.On {
+			client.CutOff = p.cutOffReason(t)
+		}
+		out.Clients = append(out.Clients, client)
+	}
+	return out
+}
+
+// cutOffReason returns why turning access control on would interrupt the client, or "" if it would not.
+func (p *Principal) cutOffReason(t *access.Table) (why string) {
+	name := p.Name()
+	if name == access.Anybody {
+		name = protocol.Anonymous
+	}
+	rights := t.Rights(name)
+	switch {
+	case name == protocol.Anonymous && p.proof.HasToken():
+		return "its token is not valid here"
+	case rights == nil:
+		return "no identity"
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for u := range p.uses {
+		if text := fmt.Sprintf("%s may not %s %s", name, u.role, u.topic); !rights.May(u.role, u.topic, u.subscription) && (why == "" || text < why) {
+			why = text
+		}
+	}
+	return why
+}
+
+func (p *Principal) countStreams() (producing, consuming uint32) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for u, n := range p.uses {
+		switch {
+		case u.deadLetters:
+		case u.role == protocol.RolePublish:
+			producing += uint32(n)
+		default:
+			consuming += uint32(n)
+		}
+	}
+	return producing, consuming
+}

@@ -1,0 +1,197 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/internal/feed"
+	"github.com/trunkline/trunkline/internal/queue"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// ConsumerSink receives what a [Consumer] delivers.
+type ConsumerSink interface {
+	feed.Sink
+	// Len returns how many bytes the sink has buffered. The growth during a Fill is charged to the client's quota.
+	Len() int
+}
+
+// WorkerSink receives what a [Worker] delivers.
+type WorkerSink = queue.Sink
+
+// These aliases make the embedded fields of Consumer and Worker unexported, so that listeners cannot reach the
+// unchecked methods that the two types override.
+type (
+	feedConsumer = feed.Consumer
+	queueWorker  = queue.Worker
+)
+
+// delivery throttles one consumer or worker. It belongs to the goroutine that calls Wait and Fill.
+type delivery struct {
+	p      *Principal
+	tp     protocol.TopicPartition
+	due    bool // the next Wait must throttle
+	unpaid int  // bytes that it must charge
+}
+
+// throttle waits until the client's quota allows more.
+func (d *delivery) throttle(ctx context.Context) {
+	if d.due {
+		d.p.throttle(ctx, (*access.Meter).Consumed, d.unpaid, 0)
+		d.due, d.unpaid = false, 0
+	}
+}
+
+// filled records the outcome of a Fill, and adds the current leader to its error.
+func (d *delivery) filled(bytes int, err error) error {
+	d.due, d.unpaid = true, d.unpaid+bytes
+	if err == nil {
+		return nil
+	}
+	if pe := (*protocol.Error)(nil); errors.As(err, &pe) {
+		return d.p.b.cfg.Hinted(d.tp, pe)
+	}
+	return err
+}
+
+// Consumer is a [feed.Consumer] that is held to the client's quota. The listener must close it.
+type Consumer struct {
+	Opened wire.ConsumeOpenOK // zero after a join
+
+	*feedConsumer
+	delivery
+}
+
+// Wait blocks until the quota allows more and Fill has something to deliver.
+func (c *Consumer) Wait(ctx context.Context) error {
+	c.throttle(ctx)
+	return c.feedConsumer.Wait(ctx)
+}
+
+// Fill is [feed.Consumer.Fill].
+func (c *Consumer) Fill(sink ConsumerSink) error {
+	if why := c.p.revoked.Load(); why != nil {
+		c.End(why)
+	}
+	before := sink.Len()
+	err := c.feedConsumer.Fill(sink)
+	return c.filled(sink.Len()-before, err)
+}
+
+// Consume authorises the client to consume a partition in a subscription, or to read it without one.
+func (p *Principal) Consume(o wire.ConsumeOpen) (*Grant[*Consumer], error) {
+	b, tp := p.b, protocol.TopicPartition{Topic: o.Topic, Partition: o.Partition}
+	g := &Grant[*Consumer]{p: p, role: protocol.RoleConsume, topic: o.Topic, subscription: o.Subscription}
+	g.open = func(ctx context.Context) (*Consumer, error) {
+		part, err := b.cfg.Find(tp)
+		if err != nil {
+			return nil, err
+		}
+		open := o
+		if _, known := part.Cursor(o.Subscription); !known && o.Subscription != "" {
+			if added, _ := b.registry.Inherited(ctx, tp, o.Subscription); added { // the partition is younger than the subscription
+				open.From = wire.From{Kind: wire.FromEarliest}
+			}
+		}
+		c := &Consumer{delivery: delivery{p: p, tp: tp, due: true}} // a new stream first pays for the earlier ones
+		if c.feedConsumer, c.Opened, err = b.feed.Open(ctx, part, &open); err != nil {
+			return nil, b.cfg.Hinted(tp, err)
+		}
+		return c, nil
+	}
+	return g.unless(g.authorize())
+}
+
+// Join authorises the client to join a subscription. The resulting consumer delivers no records, only the partitions
+// that are assigned to it.
+func (p *Principal) Join(j wire.Join) (*Grant[*Consumer], error) {
+	g := &Grant[*Consumer]{p: p, role: protocol.RoleConsume, topic: j.Topic, subscription: j.Subscription}
+	g.open = func(context.Context) (*Consumer, error) {
+		if _, err := p.b.cfg.Topic(j.Topic); err != nil {
+			return nil, err
+		}
+		member, err := p.b.feed.Join(&j)
+		if err != nil {
+			return nil, err
+		}
+		return &Consumer{feedConsumer: member, delivery: delivery{p: p, tp: protocol.TopicPartition{Topic: j.Topic}}}, nil
+	}
+	return g.unless(g.authorize())
+}
+
+// Worker is a [queue.Worker] that is held to the client's rights and quota. The listener must close it.
+type Worker struct {
+	Opened wire.WorkOpenOK
+
+	*queueWorker
+	delivery
+}
+
+// Work authorises the client to take messages from a shared subscription. If the worker brings a policy with a
+// dead-letter topic, the client needs the right to publish there for as long as it works.
+func (p *Principal) Work(o wire.WorkOpen) (*Grant[*Worker], error) {
+	g := &Grant[*Worker]{p: p, role: protocol.RoleConsume, topic: o.Topic, subscription: o.Subscription}
+	g.open = func(ctx context.Context) (_ *Worker, err error) {
+		if _, err := p.b.cfg.Topic(o.Topic); err != nil {
+			return nil, err
+		}
+		w := &Worker{delivery: delivery{p: p, tp: protocol.TopicPartition{Topic: o.Topic}}}
+		if w.queueWorker, w.Opened, err = p.b.queues.Open(ctx, &o); err != nil {
+			return nil, err
+		}
+		return w, nil
+	}
+	err := g.authorize()
+	if err != nil || o.Policy == nil {
+		return g.unless(err)
+	}
+	o.Policy = new(*o.Policy) // the listener's copy is not the one that is checked
+	if to := o.Policy.DeadLetterTo; to != "" {
+		g.track(use{role: protocol.RolePublish, topic: to, deadLetters: true})
+		err = p.checkTopic(protocol.RolePublish, to, "")
+	}
+	p.setAuthor(o.Policy, o.Topic, o.Subscription, false)
+	return g.unless(err)
+}
+
+// Wait blocks until the quota allows more and Fill has something to deliver.
+func (w *Worker) Wait(ctx context.Context) error {
+	w.throttle(ctx)
+	return w.queueWorker.Wait(ctx)
+}
+
+// Fill is [queue.Worker.Fill].
+func (w *Worker) Fill(sink WorkerSink) error {
+	if why := w.p.revoked.Load(); why != nil {
+		w.End(why)
+	}
+	before := sink.Len()
+	err := w.queueWorker.Fill(sink)
+	return w.filled(sink.Len()-before, err)
+}
+
+// Settle is [queue.Worker.Settle], but refuses to forward a message to a topic that the client may not publish to. It
+// adds the client's identity to each forward, so that the right is checked again when the message is written.
+func (w *Worker) Settle(ctx context.Context, m *wire.Settle) error {
+	for i := range m.Items {
+		item := &m.Items[i]
+		if item.Verdict != wire.VerdictForward {
+			continue
+		}
+		topic, _, _ := strings.Cut(item.Text, "/")
+		if !protocol.ValidName(topic) { // only a broker may abbreviate a name
+			return protocol.Errorf(protocol.CodeInvalidName, "a message cannot be forwarded to %.64q", item.Text)
+		}
+		if err := w.p.checkTopic(protocol.RolePublish, topic, ""); err != nil {
+			w.p.audit("forward", describeTopic(topic, ""), err)
+			return err
+		}
+		if identity := w.p.author(hasRole(protocol.RolePublish, topic, "")); identity != "" {
+			item.Text = queue.EncodeForward(item.Text, identity)
+		}
+	}
+	return w.queueWorker.Settle(ctx, m)
+}

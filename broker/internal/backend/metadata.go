@@ -1,0 +1,101 @@
+package backend
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// MetadataDelay is how long changes to the metadata are collected before clients hear of them and before partitions are
+// reassigned to consumers. Leader changes are not delayed.
+const MetadataDelay = 20 * time.Millisecond
+
+// syncTimeout bounds the wait for current metadata. While the metadata has no leader, a broker answers from its copy.
+const syncTimeout = time.Second
+
+// MetadataView reads the metadata of all topics, whoever may see them. It is not part of [API]. The broker gives it
+// only to a listener that encodes each change once and pushes it to many clients, and that listener must apply each
+// client's [Principal.TopicFilter].
+type MetadataView struct{ cfg *Config }
+
+// MetadataView returns the unfiltered metadata.
+func (b *Backend) MetadataView() MetadataView { return MetadataView{&b.cfg} }
+
+// Changed is [Meta.Changed].
+func (v MetadataView) Changed() <-chan struct{} { return v.cfg.Meta.Changed() }
+
+// Topic is [Meta.Topic].
+func (v MetadataView) Topic(id protocol.TopicID) (wire.TopicInfo, bool) { return v.cfg.Meta.Topic(id) }
+
+// Current returns the metadata without leaders, and with this broker's view of which brokers are alive.
+func (v MetadataView) Current() wire.Metadata {
+	m := v.cfg.Meta.Metadata()
+	m.Brokers = slices.Clone(m.Brokers)
+	for i := range m.Brokers {
+		b := &m.Brokers[i]
+		b.Alive = b.ID == v.cfg.Self || v.cfg.Alive(b.ID)
+	}
+	return m
+}
+
+// Select returns the requested metadata, with leaders, of the topics that pass a filter. A nil filter passes all.
+func (v MetadataView) Select(q *wire.MetadataRequest, visible func(topic string) bool) *wire.Metadata {
+	m := v.Current()
+	all := m.Topics
+	if visible != nil {
+		all = slices.DeleteFunc(slices.Clone(all), func(t wire.TopicInfo) bool { return !visible(t.Name) })
+	}
+	if q.Named {
+		m.Named, m.Topics = true, nil
+		for _, name := range slices.Compact(slices.Sorted(slices.Values(q.Topics))) {
+			if t := FindTopic(all, name); t != nil {
+				m.Topics = append(m.Topics, v.WithLeaders(t))
+			} else {
+				m.Missing = append(m.Missing, name)
+			}
+		}
+		return &m
+	}
+	m.Topics = make([]wire.TopicInfo, len(all))
+	for i := range all {
+		m.Topics[i] = v.WithLeaders(&all[i])
+	}
+	return &m
+}
+
+// WithLeaders returns a copy of a topic with its current leaders.
+func (v MetadataView) WithLeaders(t *wire.TopicInfo) wire.TopicInfo {
+	c := *t
+	c.Partitions = slices.Clone(c.Partitions)
+	for i := range c.Partitions {
+		p := &c.Partitions[i]
+		p.Leader, p.Epoch = v.cfg.Leaders.Leader(protocol.TopicPartition{Topic: t.ID, Partition: p.Partition})
+	}
+	return c
+}
+
+// FindTopic searches topics, which are sorted by name. It returns nil if none has the name.
+func FindTopic(topics []wire.TopicInfo, name string) *wire.TopicInfo {
+	i, ok := slices.BinarySearchFunc(topics, name, func(t wire.TopicInfo, n string) int { return strings.Compare(t.Name, n) })
+	if !ok {
+		return nil
+	}
+	return &topics[i]
+}
+
+// metadata answers with the topics that the client may see. It catches up with the cluster before it reports a topic as
+// missing, because the topic may have been created on another broker a moment ago.
+func (p *Principal) metadata(ctx context.Context, q *wire.MetadataRequest) *wire.Metadata {
+	view := p.b.MetadataView()
+	if m := view.Select(q, p.TopicFilter()); len(m.Missing) == 0 {
+		return m
+	}
+	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
+	defer cancel()
+	_ = p.b.cfg.Meta.Sync(ctx)
+	return view.Select(q, p.TopicFilter())
+}

@@ -1,0 +1,271 @@
+package backend
+
+import (
+	"context"
+	"crypto/sha256"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/broker/internal/audit"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// Conn is a listener's side of a client connection. Its methods must not block, and may be called before
+// [API.Authenticate] has returned.
+type Conn interface {
+	RemoteAddr() net.Addr
+	// Disconnect ends the connection and its streams, because the client has lost a credential or a right that it uses.
+	Disconnect(why *protocol.Error)
+	// RightsChanged reports that [Principal.TopicFilter] may have changed.
+	RightsChanged()
+}
+
+// Credentials is what a client presents when it connects.
+type Credentials struct {
+	ClientName   string // chosen by the client; shown in the audit and the list of clients
+	Token        []byte
+	Certificates []*x509.Certificate // verified by the listener's TLS handshake
+
+	// Relayed is set if another broker relays the client, whose connection counts there. If that broker has sent the
+	// client's [Principal.Name], RelayedAs holds it and replaces the token and certificates.
+	Relayed   bool
+	RelayedAs string
+}
+
+// Principal is an authenticated client connection. It checks, throttles and audits everything that the client does, and
+// follows changes to the client's rights until it is closed.
+type Principal struct {
+	b       *Backend
+	conn    Conn
+	client  string
+	relayed bool
+	number  uint64 // unique on this broker
+	since   time.Time
+	proof   access.Proof
+	meter   *access.Meter // of the client's account
+	unmeter func()
+
+	who     atomic.Pointer[access.Caller]
+	revoked atomic.Pointer[protocol.Error] // why Disconnect was called
+	checkMu sync.Mutex                     // serialises recheck, or a slow one could restore rights that a later one removed
+
+	mu     sync.Mutex  // guards the following
+	uses   map[use]int // of the open grants
+	expiry *time.Timer // calls recheck at ends
+	ends   time.Time
+	closed bool
+}
+
+// Authenticate admits a client, or returns why not as a *protocol.Error. It may ask the identity provider for its keys.
+// The listener must close the principal when the connection has ended.
+func (a *API) Authenticate(ctx context.Context, conn Conn, c Credentials) (*Principal, error) {
+	b := a.b
+	if b.cfg.Ready != nil && !c.Relayed {
+		if err := b.cfg.Ready(); err != nil {
+			return nil, protocol.Errorf(protocol.CodeUnavailable, "%v", err)
+		}
+	}
+	p := &Principal{b: b, conn: conn, client: c.ClientName, relayed: c.Relayed, since: time.Now()}
+	if c.Relayed && c.RelayedAs != "" {
+		p.proof = access.Relayed(c.RelayedAs)
+	} else {
+		p.proof = b.gate.Examine(ctx, c.Token, c.Certificates)
+	}
+	if err := p.admit(); err != nil {
+		if errors.Is(err, protocol.ErrUnauthorized) && b.cfg.OnWrongToken != nil && !c.Relayed { // a relayed client retries
+			b.cfg.OnWrongToken()
+		}
+		if isRefusal(err) {
+			p.audit("connect", "", err)
+		}
+		return nil, err
+	}
+	b.clients.add(p)
+	p.recheck() // Recheck missed this client if its rights changed between admit and add
+	return p, nil
+}
+
+// admit identifies the client and counts its connection against the quota of its account.
+func (p *Principal) admit() error {
+	who, err := p.b.gate.Admit(p.proof)
+	if err != nil {
+		return err
+	}
+	ok := true
+	if p.relayed {
+		p.meter, p.unmeter = p.b.meters.JoinRelayed(who.Account)
+	} else {
+		p.meter, p.unmeter, ok = p.b.meters.Join(who.Account, int(who.Quota.Connections))
+	}
+	if !ok {
+		return protocol.Errorf(protocol.CodeTooManyConns, "%s has %d connections to this broker, as many as its quota allows",
+			who.Account, who.Quota.Connections)
+	}
+	p.who.Store(who)
+	return nil
+}
+
+// Close removes the client from the list of clients and from the quota of its account.
+func (p *Principal) Close() {
+	p.b.clients.remove(p)
+	p.unmeter()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.closed = true; p.expiry != nil {
+		p.expiry.Stop()
+	}
+}
+
+// Name returns the client's identities in the form that another broker accepts as [Credentials.RelayedAs].
+func (p *Principal) Name() string { return p.who.Load().Principal() }
+
+// TopicFilter returns a function that reports whether the client may see a topic now. It returns nil if the client may
+// see all topics.
+func (p *Principal) TopicFilter() func(topic string) bool {
+	if rights := p.who.Load().Rights; !rights.Observes() {
+		return rights.Sees
+	}
+	return nil
+}
+
+// recheck disconnects the client if it would no longer be admitted, or may no longer do what one of its streams does.
+// When it reconnects, it learns the reason from the stream in question.
+func (p *Principal) recheck() {
+	p.checkMu.Lock()
+	defer p.checkMu.Unlock()
+	before := p.who.Load()
+	who, err := p.b.gate.Admit(p.proof)
+	if err != nil { // the code must be retryable: the client may have another credential by now, and then loses nothing
+		p.revoke("the client must authenticate again: %s", AsError(err).Message)
+		return
+	}
+	p.who.Store(who) // before reading the uses; see invariant 2
+	if who.Principal() != before.Principal() || who.Account != before.Account {
+		p.revoke("%s; it only has to connect again", describeIdentityChange(before, who))
+		return
+	}
+	if u, ok := p.forbiddenUse(who); ok {
+		p.revoke("%s may not %s %s any more", who.Identity, u.role, u.topic)
+		return
+	}
+	if who.Rights != before.Rights {
+		p.conn.RightsChanged()
+	}
+	p.recheckAt(who.Ends)
+}
+
+// revoke disconnects the client. From then on the principal refuses all work, however long the listener takes.
+func (p *Principal) revoke(format string, args ...any) {
+	why := protocol.Errorf(protocol.CodeClosing, format, args...)
+	if p.revoked.CompareAndSwap(nil, why) {
+		p.conn.Disconnect(why)
+	}
+}
+
+// revokedErr returns why the client was disconnected, or nil.
+func (p *Principal) revokedErr() error {
+	if why := p.revoked.Load(); why != nil {
+		return why
+	}
+	return nil
+}
+
+// describeIdentityChange explains how a client's identity or account changed. Its connection cannot continue even with
+// the same rights, because its meter and the brokers that serve its relayed streams know the old identity.
+func describeIdentityChange(before, now *access.Caller) string {
+	switch before.Principal() {
+	case now.Principal():
+		return fmt.Sprintf("%s counts against the quota of %s now", now.Identity, now.Account)
+	case access.Anybody:
+		return fmt.Sprintf("the broker let the client in before it knew its credential, as happens just after a start, and knows it as %s now", now.Identity)
+	}
+	return fmt.Sprintf("the client was let in as %s, and its credential is that of %s now", before.Principal(), now.Principal())
+}
+
+// recheckAt schedules a recheck for when the client's credential ends. It runs after every change to anybody's rights,
+// so it keeps the timer if the time is the same.
+func (p *Principal) recheckAt(ends time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.closed || ends.IsZero() || ends.Equal(p.ends) {
+		return
+	}
+	if p.expiry != nil {
+		p.expiry.Stop()
+	}
+	p.ends = ends
+	p.expiry = time.AfterFunc(max(0, ends.Sub(p.b.cfg.Now())), func() {
+		p.mu.Lock()
+		p.ends = time.Time{} // the clock may have been set back
+		p.mu.Unlock()
+		p.recheck()
+	})
+}
+
+// table returns the identities with the rights that they have now.
+func (b *Backend) table() *access.Table { return b.tables.Table().At(b.cfg.Now()) }
+
+// followAccess rechecks all clients whenever identities or rights change.
+func (b *Backend) followAccess(ctx context.Context) {
+	var known *access.Table // nil at first, because clients may connect before this goroutine runs
+	for {
+		changed := b.cfg.Meta.Changed()
+		if now := b.tables.Table(); now != known {
+			known = now
+			b.meters.Sweep(now)
+			b.Recheck()
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// Recheck disconnects the clients that would no longer be admitted.
+func (b *Backend) Recheck() {
+	for _, p := range b.clients.list() {
+		p.recheck()
+	}
+}
+
+// SetTokens replaces [Config.Tokens] and disconnects the clients whose token was removed.
+func (b *Backend) SetTokens(tokens [][]byte) {
+	sums := make([][sha256.Size]byte, len(tokens))
+	for i, t := range tokens {
+		sums[i] = sha256.Sum256(t)
+	}
+	b.operators.Store(&sums)
+	b.Recheck()
+}
+
+// AsksForToken reports whether a client without credentials is refused.
+func (b *Backend) AsksForToken() bool {
+	_, err := b.gate.Admit(access.Proof{})
+	return errors.Is(err, protocol.ErrUnauthorized)
+}
+
+// Authorize checks that the holder of a token has a role on the whole cluster. It guards the admin port, which others
+// than clients may reach, so it refuses a request without a valid token even while access control is off.
+func (b *Backend) Authorize(ctx context.Context, remote, token string, role protocol.Role) error {
+	who, err := b.gate.Admit(b.gate.Examine(ctx, []byte(token), nil))
+	switch {
+	case err != nil:
+	case who.Identity == access.Anybody:
+		err = protocol.Errorf(protocol.CodeUnauthorized, "a token of this cluster is needed here, also while access control is off: the data directory of "+
+			"each broker has one in operator-token")
+	case !hasClusterRole(who, role):
+		err = protocol.Errorf(protocol.CodeForbidden, "%s may not %s the cluster", who.Identity, role)
+	}
+	if isRefusal(err) {
+		b.audit(audit.Event{Remote: remote, Action: role.String(), Target: "admin port"}, who, err)
+	}
+	return err
+}

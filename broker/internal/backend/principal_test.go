@@ -1,0 +1,67 @@
+package backend_test
+
+import (
+	"crypto/sha256"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
+	"github.com/trunkline/trunkline/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/internal/framesink"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+func TestListenersShareQuotasAndTheListOfClients(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, nil)
+		w.Govern(backendtest.EveryRole())
+		sum := sha256.Sum256([]byte("acme"))
+		require.NoError(t, w.Meta.ChangeIdentity(t.Context(), "acme", func() (*wire.Identity, error) {
+			return &wire.Identity{
+				Name: "acme", Rules: backendtest.EveryRole()["publish"], Quota: wire.Quota{Connections: 2, RecordsPerSecond: 10},
+				Credentials: []wire.Credential{{Name: "one", Proof: protocol.ProofToken, Hash: sum[:]}},
+			}, nil
+		}))
+		first, second := w.connect("acme"), w.connect("acme")
+		_, err := w.dial("acme")
+		require.Equal(t, protocol.CodeTooManyConns, wire.ErrorFrom(err).Code)
+		w.audit.RequireOne(t, "connect |  | "+protocol.CodeTooManyConns.String())
+
+		began := time.Now()
+		require.NoError(t, publish(t.Context(), first.producer(), feedtest.MakeBatch(7, 0, 10, 1)))
+		require.NoError(t, publish(t.Context(), second.producer(), feedtest.MakeBatch(7, 10, 10, 1)))
+		require.Equal(t, time.Second, time.Since(began), "the first client has used the burst")
+
+		first.Close()
+		clients := w.connect("observe").request(&wire.Request{ListClients: &wire.ListClients{}}).ListClients.Clients
+		require.Len(t, clients, 2)
+		require.EqualValues(t, 1, clients[0].Producing)
+		require.Equal(t, 2, w.backend.Connections())
+	})
+}
+
+// TestRevocationStopsOpenStreams, even if the listener keeps the connection open.
+func TestRevocationStopsOpenStreams(t *testing.T) {
+	w := newWorld(t, nil)
+	w.Govern(backendtest.EveryRole())
+	c := w.connect("manage")
+	producer := c.producer()
+	require.NoError(t, publish(t.Context(), producer, feedtest.MakeBatch(7, 0, 1, 1)))
+	grant, err := c.Consume(wire.ConsumeOpen{Topic: 1, CreditBytes: 1 << 20})
+	require.NoError(t, err)
+	defer grant.Close(nil)
+	reader, err := grant.Open(t.Context())
+	require.NoError(t, err)
+	defer reader.Close()
+
+	w.Govern(map[string][]wire.Rule{"manage": nil})
+	why := <-c.disconnected
+	require.Equal(t, why, publish(t.Context(), producer, feedtest.MakeBatch(7, 1, 1, 1)))
+	var sink framesink.Sink
+	require.ErrorContains(t, reader.Fill(&sink), why.Message)
+	require.Empty(t, sink.Frames)
+}

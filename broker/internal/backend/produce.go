@@ -1,0 +1,124 @@
+package backend
+
+import (
+	"context"
+
+	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// recordOverhead is how much a record's encoding may add to its key, value and headers.
+const recordOverhead = 4 << 10
+
+// Producer appends the batches of one producer to one partition that this broker leads. AwaitQuota, Check and Append
+// must be called from one goroutine.
+type Producer struct {
+	Opened wire.ProduceOpenOK
+
+	p       *Principal
+	tp      protocol.TopicPartition
+	part    Partition
+	id      protocol.ProducerID
+	epoch   protocol.ProducerEpoch
+	started bool // AwaitQuota has run
+}
+
+// Produce authorises the client to publish to a partition as a producer.
+func (p *Principal) Produce(ctx context.Context, o wire.ProduceOpen) (*Grant[*Producer], error) {
+	g := &Grant[*Producer]{p: p, role: protocol.RolePublish, topic: o.Topic}
+	g.open = func(ctx context.Context) (_ *Producer, err error) {
+		pr := &Producer{p: p, tp: protocol.TopicPartition{Topic: o.Topic, Partition: o.Partition}, id: o.Producer, epoch: o.ProducerEpoch}
+		if pr.part, err = p.b.cfg.Find(pr.tp); err != nil {
+			return nil, err
+		}
+		if pr.Opened.NextSequence, pr.Opened.Epoch, err = pr.part.OpenProducer(ctx, pr.id, pr.epoch); err != nil {
+			return nil, pr.Hinted(err)
+		}
+		pr.Opened.BatchBytes, pr.Opened.BatchRecords = pr.BatchSize()
+		return pr, nil
+	}
+	err := p.checkProducerID(ctx, o.Producer)
+	if err == nil {
+		err = g.authorize()
+	}
+	return g.unless(err)
+}
+
+// checkProducerID refuses a producer ID that belongs to someone else, because using it would fence the owner.
+func (p *Principal) checkProducerID(ctx context.Context, id protocol.ProducerID) (err error) {
+	if id.Internal() && !p.relayed {
+		return protocol.Errorf(protocol.CodeForbidden, "producer %s is reserved for the brokers; using it would fence their producer", id)
+	}
+	who := p.who.Load()
+	if who.Owner() == "" || !id.Named() || id.Internal() {
+		return nil
+	}
+	for _, member := range who.Members() {
+		if err = p.b.cfg.Meta.MayProduce(ctx, id, member.Account); err == nil {
+			break
+		}
+	}
+	return err
+}
+
+// BatchSize returns the largest batch that suits the client's current quota. Zero means any size.
+func (pr *Producer) BatchSize() (bytes, records uint32) {
+	return access.BatchSize(pr.p.who.Load().Quota)
+}
+
+// Hinted is [Cluster.Hinted] for the producer's partition.
+func (pr *Producer) Hinted(err error) *protocol.Error { return pr.p.b.cfg.Hinted(pr.tp, err) }
+
+// AwaitQuota blocks until the account's earlier streams are paid for, so that a new stream does not evade the quota.
+// The first Append calls it. A listener calls it sooner in order not to hold a batch in memory meanwhile.
+func (pr *Producer) AwaitQuota(ctx context.Context) {
+	if !pr.started {
+		pr.started = true
+		pr.p.throttle(ctx, (*access.Meter).Published, 0, 0)
+	}
+}
+
+// CheckedBatch is a batch that has passed [Producer.Check].
+type CheckedBatch struct {
+	header batch.Header
+	data   []byte
+}
+
+// Header returns the header of the batch as the client sent it.
+func (b *CheckedBatch) Header() batch.Header { return b.header }
+
+// Check validates a batch, and rewrites the record headers that the client may not set.
+func (pr *Producer) Check(b []byte) (CheckedBatch, error) {
+	cfg := &pr.p.b.cfg
+	h, err := batch.Check(b, cfg.MaxBatchBytes)
+	if err != nil {
+		return CheckedBatch{}, err
+	}
+	// The largest record is at least as long as the mean. This test needs no decompression, and is exact for one record.
+	if n := h.Unpacked(b) / uint64(h.Count); n > uint64(cfg.MaxRecordBytes)+recordOverhead {
+		return CheckedBatch{}, protocol.Errorf(protocol.CodeRecordTooLarge, "a record of %d bytes or more, at most %d are allowed", n, cfg.MaxRecordBytes)
+	}
+	if h.Producer != pr.id || h.ProducerEpoch != pr.epoch {
+		return CheckedBatch{}, protocol.Errorf(protocol.CodeInvalidRequest, "batch of producer %s epoch %d on a stream of %s epoch %d",
+			h.Producer, h.ProducerEpoch, pr.id, pr.epoch)
+	}
+	if b, err = pr.p.vetHeaders(pr.tp, b); err != nil {
+		return CheckedBatch{}, err
+	}
+	return CheckedBatch{h, b}, nil
+}
+
+// Append is [Partition.Append]. After it has queued the batch, it blocks until the client's quota allows the next one.
+func (pr *Producer) Append(ctx context.Context, b CheckedBatch, done func(Ack)) error {
+	pr.AwaitQuota(ctx)
+	if err := pr.p.revokedErr(); err != nil {
+		return err
+	}
+	if err := pr.part.Append(ctx, b.data, done); err != nil {
+		return err
+	}
+	pr.p.throttle(ctx, (*access.Meter).Published, int(b.header.Length), int(b.header.Count))
+	return nil
+}

@@ -1,0 +1,128 @@
+package backend
+
+import (
+	"fmt"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+// refusedPrefix replaces attr.Prefix in the name of a header that its publisher had no right to set.
+const refusedPrefix = attr.Prefix + "refused-"
+
+// vetSlots bounds the batches that are being inspected. Each may take protocol.MaxBatchBytesLimit of memory.
+var vetSlots = make(chan struct{}, runtime.GOMAXPROCS(0))
+
+// vetBuffers holds the buffers into which those batches are decompressed.
+var vetBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// maySetHeader reports whether a publisher may set a header.
+func maySetHeader(r *access.Rights, h batch.HeaderField) bool {
+	roles := attr.RolesFor(h.Key)
+	return roles == nil || slices.ContainsFunc(roles, func(role protocol.Role) bool { return r.May(role, string(h.Value), "") })
+}
+
+// vetHeaders returns the batch with the headers renamed that the client may not set, and with its identity on the records that ask for a
+// receipt. Refusing the batch instead would fail its other records, and end a named producer that only passes on what it has received.
+func (p *Principal) vetHeaders(tp protocol.TopicPartition, b []byte) ([]byte, error) {
+	who := p.who.Load()
+	if who.Rights.All() || !p.b.tables.Table().Strict {
+		return b, nil
+	}
+	v := headerVetter{who: who}
+	b, err := v.batch(b, p.b.cfg.MaxBatchBytes)
+	if h := v.refused; h.Key != "" {
+		p.audit("publish", h.Key, protocol.Errorf(protocol.CodeForbidden, "the header is ignored: the client lacks the right on the topic %.255q, or the record has too many headers", h.Value))
+	}
+	if report := p.b.cfg.Queue.OnReceiptsDropped; report != nil && err == nil && v.receipts > 0 {
+		report(tp, "", v.receipts, fmt.Sprintf("topic %.255q: publisher %s has no right on it, or the record has too many headers", v.receiptTo, who.Identity))
+	}
+	return b, err
+}
+
+// headerVetter checks the record headers of one batch.
+type headerVetter struct {
+	who     *access.Caller
+	changed bool
+	refused batch.HeaderField // the last one
+
+	receipts  int    // requests for a receipt that were refused
+	receiptTo string // the topic of the last one
+}
+
+// batch returns b itself if no record has to change.
+func (v *headerVetter) batch(b []byte, maxBytes int) ([]byte, error) {
+	vetSlots <- struct{}{}
+	defer func() { <-vetSlots }()
+	h, err := batch.ParseHeader(b)
+	if err != nil {
+		return nil, err
+	}
+	buf := vetBuffers.Get().(*[]byte)
+	defer vetBuffers.Put(buf)
+	if h.Compression != batch.None {
+		*buf = slices.Grow(*buf, int(min(h.Unpacked(b), protocol.MaxBatchBytesLimit)))
+	}
+	it, err := batch.Records(b, batch.ReadOptions{Checked: true, Buffer: *buf})
+	if err != nil || !it.Contains(attr.Prefix) {
+		return b, err
+	}
+	out := batch.NewBuilder(h.Compression)
+	for r, ok := it.Next(); ok; r, ok = it.Next() {
+		r.Headers = v.headers(r.Headers)
+		if err := out.Add(r); err != nil {
+			return nil, err
+		}
+	}
+	if it.Err() != nil || !v.changed {
+		return b, it.Err()
+	}
+	if out.Size() > maxBytes { // the added headers compress well
+		out.Pack(batch.Zstd)
+	}
+	if b, err = out.Build(nil, h.Producer, h.ProducerEpoch, h.BaseSequence); err == nil {
+		_, err = batch.Check(b, maxBytes)
+	}
+	return b, err
+}
+
+// refuse renames a header, so that neither brokers nor consumers act on it.
+func (v *headerVetter) refuse(h *batch.HeaderField) {
+	v.refused = batch.HeaderField{Key: h.Key, Value: slices.Clone(h.Value)} // it outlives the buffer
+	if h.Key == attr.ReceiptTo {
+		v.receipts, v.receiptTo = v.receipts+1, string(h.Value)
+	}
+	v.changed, h.Key = true, refusedPrefix+strings.TrimPrefix(h.Key, attr.Prefix)
+}
+
+func (v *headerVetter) headers(all []batch.HeaderField) []batch.HeaderField {
+	var receipts []func(*access.Rights) bool
+	for i, h := range all {
+		if !maySetHeader(v.who.Rights, h) {
+			v.refuse(&all[i])
+		}
+		if all[i].Key == attr.ReceiptTo || all[i].Key == attr.OriginReceiptTo {
+			receipts = append(receipts, func(r *access.Rights) bool { return mayReceive(r, string(h.Value)) })
+		}
+	}
+	if len(receipts) == 0 {
+		return all
+	}
+	v.changed = true
+	all = slices.DeleteFunc(all, func(h batch.HeaderField) bool { return h.Key == attr.Publisher })
+	if len(all) >= protocol.MaxRecordHeaders { // there is no room for the identity, and the other records must not fail
+		for i, h := range all {
+			if h.Key == attr.ReceiptTo || h.Key == attr.OriginReceiptTo {
+				v.refuse(&all[i])
+			}
+		}
+		return all
+	}
+	return append(all, batch.HeaderField{Key: attr.Publisher, Value: []byte(v.who.PrincipalFor(receipts...))})
+}

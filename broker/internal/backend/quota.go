@@ -1,0 +1,69 @@
+package backend
+
+import (
+	"context"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// quotaPoll is how often a throttled stream checks whether its quota has changed. At a low rate a pause can last days.
+const quotaPoll = time.Second
+
+// throttle charges traffic to the client's account, and blocks until the quota allows more or ctx ends. The transport's
+// flow control passes the delay on to the client.
+func (p *Principal) throttle(ctx context.Context, charge access.Use, bytes, records int) {
+	q := p.who.Load().Quota
+	for left := charge(p.meter, q, bytes, records, time.Now()); left > 0; {
+		begun := time.Now()
+		wait.For(ctx, min(left, quotaPoll))
+		p.meter.Paused(time.Since(begun))
+		if ctx.Err() != nil {
+			return
+		}
+		left -= quotaPoll
+		if now := p.who.Load().Quota; *now != *q {
+			q, left = now, charge(p.meter, now, 0, 0, time.Now())
+		}
+	}
+}
+
+// checkStorageQuota checks that a new or altered topic fits the quota of one of the client's identities that manage it.
+func (p *Principal) checkStorageQuota(topic string, all access.Inventory, old *wire.TopicInfo, partitions int, config wire.TopicConfig) error {
+	who := p.who.Load()
+	var err error
+	for _, member := range who.Members() {
+		if member.Rights.May(protocol.RoleManage, topic, "") {
+			if err = p.b.tables.Table().CheckQuota(member, all, old, partitions, config); err == nil {
+				return nil
+			}
+		}
+	}
+	if err == nil { // the right was revoked just now
+		return p.forbid(who, protocol.RoleManage, topic, "")
+	}
+	return err
+}
+
+func (b *Backend) inventory() access.Inventory {
+	return access.Inventory{Topics: b.cfg.Meta.Metadata().Topics, Footprint: b.cfg.Footprint}
+}
+
+// Usage calls f for each account that is connected to this broker, or has been and has a rate limit.
+func (b *Backend) Usage(f func(account string, u access.Usage)) { b.meters.Each(f) }
+
+// Quotas calls f for each account that has a quota. It computes the space used only if the quota limits it.
+func (b *Backend) Quotas(f func(account string, q wire.Quota, used access.Space)) {
+	all := b.inventory()
+	for _, r := range b.tables.Table().After("") {
+		switch {
+		case r.Quota.Partitions > 0 || r.Quota.StoredBytes > 0:
+			f(r.Name, r.Quota, all.UsedBy(r))
+		case r.Quota != (wire.Quota{}):
+			f(r.Name, r.Quota, access.Space{})
+		}
+	}
+}

@@ -1,0 +1,120 @@
+package backend
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/trunkline/trunkline/broker/internal/backlog"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// listSubscriptions returns the cursors of the partitions that this broker leads and, on request, of those that it
+// follows. It skips replicas that are starting, because their cursors are stale.
+func (p *Principal) listSubscriptions(r *wire.SubscriptionsRequest) (*wire.Subscriptions, error) {
+	out := &wire.Subscriptions{Broker: p.b.cfg.Self, Followed: r.Followed}
+	err := p.b.eachReplica(r.Topic, func(tp protocol.TopicPartition, part Partition) {
+		if _, _, leads := part.Leading(); !leads && (!r.Followed || part.Ready() != nil) {
+			return
+		}
+		start, next := part.Bounds()
+		dates := backlog.Dates{Log: part}
+		for name, cur := range part.Cursors() {
+			s := wire.SubscriptionState{
+				Partition: tp.Partition, Subscription: name, Cursor: cur.Offset, Activation: cur.Activation,
+			}
+			s.Active, s.Consumers = p.b.Consumers(tp, name)
+			if from := max(cur.Offset, start); from < next {
+				s.OldestMillis = p.b.millisSince(dates.Of(from))
+			}
+			if t, shared := part.QueueStats(name); shared {
+				s.Queue = &wire.QueueState{
+					Waiting: t.Waiting, Held: t.Held, Delayed: t.Delayed, Letters: t.Letters, Final: t.Final,
+					ParkedKeys: uint32(t.ParkedKeys), MostAttempts: t.MostAttempts,
+				}
+				s.DeadLetterTo = p.b.queues.DeadLetterTo(tp, name)
+				if policy := new(wire.Policy); cur.Policy != "" && policy.Decode([]byte(cur.Policy)) == nil {
+					if !p.who.Load().Rights.Observes() {
+						policy.Author = "" // the topic may be visible to other tenants
+					}
+					s.Policy = policy
+				}
+			}
+			out.Subscriptions = append(out.Subscriptions, s)
+		}
+	})
+	slices.SortFunc(out.Subscriptions, func(a, b wire.SubscriptionState) int {
+		return cmp.Or(cmp.Compare(a.Subscription, b.Subscription), cmp.Compare(a.Partition, b.Partition))
+	})
+	return out, err
+}
+
+// millisSince returns the age of a Unix time in milliseconds. It is at least 1, except that the zero time gives 0.
+func (b *Backend) millisSince(ms int64) uint64 {
+	if ms == 0 {
+		return 0
+	}
+	return uint64(max(1, b.cfg.Now().UnixMilli()-ms))
+}
+
+// subscriptionPolicy reads or replaces the policy of a shared subscription.
+func (p *Principal) subscriptionPolicy(ctx context.Context, r *wire.SubscriptionPolicy) (*wire.SubscriptionPolicyOK, error) {
+	if err := p.b.registry.Require(); err != nil {
+		return nil, err
+	}
+	var shared bool
+	policy := r.Set
+	if policy == nil {
+		policy, shared = p.b.registry.Policy(ctx, r.Topic, r.Subscription)
+	} else {
+		err := p.b.queues.CheckPolicy(r.Topic, r.Subscription, policy)
+		if err != nil {
+			return nil, err
+		}
+		if to := policy.DeadLetterTo; to != "" && FindTopic(p.b.cfg.Meta.Metadata().Topics, to) == nil {
+			return nil, protocol.Errorf(protocol.CodeTopicNotFound, "there is no topic %q for the dead letters", to)
+		}
+		p.setAuthor(policy, r.Topic, r.Subscription, true)
+		if shared, err = p.b.registry.SetPolicy(ctx, r.Topic, r.Subscription, policy); err != nil {
+			return nil, err
+		}
+	}
+	if !shared {
+		return nil, protocol.Errorf(protocol.CodeNotFound, "the topic has no shared subscription %.64q", r.Subscription)
+	}
+	return &wire.SubscriptionPolicyOK{Policy: *cmp.Or(policy, &wire.Policy{})}, nil
+}
+
+// listParked returns one page of the parked keys of a shared subscription.
+func (b *Backend) listParked(r *wire.ListParked) (*wire.ParkedKeys, error) {
+	part, err := b.cfg.Find(protocol.TopicPartition{Topic: r.Topic, Partition: r.Partition})
+	if err != nil {
+		return nil, err
+	}
+	if _, _, leads := part.Leading(); !leads {
+		return nil, protocol.Errorf(protocol.CodeNotLeader, "this broker does not lead the partition")
+	}
+	q, shared := part.Queue(r.Subscription)
+	if !shared {
+		return nil, protocol.Errorf(protocol.CodeNotFound, "the partition has no shared subscription %.64q", r.Subscription)
+	}
+	var keys []string
+	_, parked := q.ParkedKeys()
+	for k := range parked {
+		if k > r.After {
+			keys = append(keys, k)
+		}
+	}
+	slices.Sort(keys)
+	out := &wire.ParkedKeys{More: len(keys) > wire.MaxParkedKeys}
+	now := b.cfg.Now().UnixMilli()
+	for _, k := range keys[:min(len(keys), wire.MaxParkedKeys)] {
+		key := wire.ParkedKey{Key: k}
+		if until, _ := q.Parked(k); until != 0 {
+			key.LeftMillis = uint64(max(1, until-now))
+		}
+		out.Keys = append(out.Keys, key)
+	}
+	return out, nil
+}

@@ -1,0 +1,189 @@
+package backend
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/trunkline/trunkline/broker/internal/registry"
+	"github.com/trunkline/trunkline/internal/feed"
+	"github.com/trunkline/trunkline/internal/queue"
+	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+const (
+	// expiryGrace is how long a broker must have led a partition before it deletes an unused subscription. Any consumers
+	// have reconnected by then.
+	expiryGrace = time.Minute
+	// expiryTimeout bounds one such deletion.
+	expiryTimeout = 5 * time.Second
+)
+
+// topic returns a topic, or the zero value if it is unknown.
+func (b *Backend) topic(id protocol.TopicID) wire.TopicInfo {
+	t, _ := b.cfg.Meta.Topic(id)
+	return t
+}
+
+func (b *Backend) partitionCount(id protocol.TopicID) int { return len(b.topic(id).Partitions) }
+
+func (b *Backend) newFeed() *feed.Manager {
+	cfg := b.cfg.Feed
+	cfg.Partitions, cfg.Log, cfg.Registerer = b.partitionCount, b.cfg.Log, b.cfg.Registerer
+	cfg.Partition = func(tp protocol.TopicPartition) (feed.Partition, bool) { return b.cfg.Partitions.Partition(tp) }
+	cfg.OnCursorCreated = func(ctx context.Context, topic protocol.TopicID, name string) {
+		b.registry.Register(ctx, topic, name, false, nil)
+	}
+	return feed.New(cfg)
+}
+
+func (b *Backend) newRegistry() *registry.Registry {
+	return registry.New(registry.Config{
+		Store: b.cfg.Subscriptions, Log: b.cfg.Log,
+		Led: func(tp protocol.TopicPartition) (registry.Partition, bool) {
+			p, ok := b.cfg.Partitions.Partition(tp)
+			if ok {
+				_, _, ok = p.Leading()
+			}
+			return p, ok
+		},
+		Share: func(ctx context.Context, tp protocol.TopicPartition, name string, policy *wire.Policy) error {
+			return b.queues.Share(ctx, tp, name, policy)
+		},
+	})
+}
+
+func (b *Backend) newQueues() *queue.Manager {
+	cfg := b.cfg.Queue
+	cfg.Partitions, cfg.Registry = b.partitionCount, b.registry
+	cfg.TopicName = func(id protocol.TopicID) string { return b.topic(id).Name }
+	cfg.Partition = func(tp protocol.TopicPartition) (queue.Partition, bool) { return b.cfg.Partitions.Partition(tp) }
+	cfg.ResolveOffset = func(p queue.Partition, from wire.From) (protocol.Offset, error) {
+		return feed.ResolveOffset(p.(Partition), from) // p comes from cfg.Partition
+	}
+	cfg.Consumers = func(tp protocol.TopicPartition, subscription string) []string {
+		_, names := b.feed.Consumers(tp, subscription)
+		return names
+	}
+	cfg.AcceptsReceipts = func(topic string) bool { return b.tables.Table().Receives(topic) }
+	cfg.Authorize, cfg.TopicsWithPrefix, cfg.IdentitiesWithPrefix = b.authorizeWrite, b.topicsWithPrefix, b.identitiesWithPrefix
+	cfg.Now, cfg.Log, cfg.Registerer, cfg.MaxBatchBytes = b.cfg.Now, b.cfg.Log, b.cfg.Registerer, b.cfg.MaxBatchBytes
+	return queue.New(cfg)
+}
+
+// followLeaders notifies the subscription managers of the partitions that this broker begins to lead.
+func (b *Backend) followLeaders(ctx context.Context) {
+	changes := b.cfg.Leaders.Follow()
+	for {
+		select {
+		case <-changes.Ready():
+		case <-ctx.Done():
+			return
+		}
+		for _, l := range changes.Take() {
+			if l.Leader == b.cfg.Self {
+				tp := protocol.TopicPartition{Topic: l.Topic, Partition: l.Partition}
+				b.feed.BecameLeader(tp)
+				b.queues.BecameLeader(tp)
+				b.registry.Check(tp.Topic)
+			}
+		}
+	}
+}
+
+// followTopics reassigns partitions to consumers after each change to the metadata, because a topic may have grown.
+func (b *Backend) followTopics(ctx context.Context) {
+	for {
+		changed := b.cfg.Meta.Changed()
+		b.feed.Reassign()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+		if !wait.For(ctx, MetadataDelay) {
+			return
+		}
+	}
+}
+
+// Consumers returns the active consumer of a subscription on a partition that this broker leads, or "", and all that
+// are connected. The workers of a shared subscription are connected, and none of them is active.
+func (b *Backend) Consumers(tp protocol.TopicPartition, subscription string) (active string, connected []string) {
+	if active, connected = b.feed.Consumers(tp, subscription); len(connected) > 0 {
+		return active, connected
+	}
+	return "", b.queues.Workers(tp.Topic, subscription)
+}
+
+// QueueStatus reports whether a shared subscription makes progress on a partition that this broker leads.
+func (b *Backend) QueueStatus(tp protocol.TopicPartition, subscription string) (queue.Status, bool) {
+	return b.queues.Status(tp, subscription)
+}
+
+// Delivered returns the counters of the records that were delivered to consumers and to workers.
+func (b *Backend) Delivered() []prometheus.Metric {
+	return []prometheus.Metric{b.feed.Delivered(), b.queues.Delivered()}
+}
+
+// reserve keeps a subscription's consumers off a partition until release is called. It fails if the subscription has
+// consumers or workers.
+func (b *Backend) reserve(tp protocol.TopicPartition, subscription string) (release func(), err error) {
+	if names := b.queues.Workers(tp.Topic, subscription); len(names) > 0 {
+		return nil, protocol.Errorf(protocol.CodeInUse, "subscription %s has %d workers, stop them first: %s and perhaps others", subscription,
+			len(names), names[0])
+	}
+	admit, err := b.feed.Reserve(tp, subscription)
+	if err != nil {
+		return nil, err
+	}
+	return func() {
+		admit()
+		b.queues.Reload(tp, subscription)
+	}, nil
+}
+
+// UseSubscription records that a subscription is in use on a partition that this broker leads. It does not block.
+func (b *Backend) UseSubscription(tp protocol.TopicPartition, subscription string) {
+	p, err := b.cfg.Find(tp)
+	if err != nil {
+		return
+	}
+	if c, ok := p.Cursor(subscription); ok { // if it is deleted concurrently, this recreates it at the same offset
+		p.Propose(state.CursorOpen(subscription, c.Offset), func(state.Result, error) {}) // the next use repeats a failed one
+	}
+}
+
+// ForgetSubscription deletes a subscription from a partition that this broker leads, unless it is in use or has been
+// used since the given time.
+func (b *Backend) ForgetSubscription(ctx context.Context, tp protocol.TopicPartition, subscription string, since time.Time) {
+	p, err := b.cfg.Find(tp)
+	if err != nil || p.LedFor() < expiryGrace {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, expiryTimeout)
+	defer cancel()
+	unlock, err := b.registry.Lock(ctx, tp.Topic, subscription)
+	if err != nil {
+		return
+	}
+	defer unlock()
+	release, err := b.reserve(tp, subscription)
+	if err != nil {
+		return
+	}
+	defer release()
+	var r state.Result
+	if err = b.registry.Remove(ctx, tp.Topic, subscription); err == nil { // any cursor that stays restores the record
+		r, err = p.Do(ctx, state.CursorForget(subscription, since.UnixMilli()))
+	}
+	switch {
+	case err != nil:
+		b.cfg.Log.Debug("deleting an unused subscription failed", "partition", tp, "subscription", subscription, "err", err)
+	case r.A == 1:
+		b.cfg.Log.Info("unused subscription deleted", "partition", tp, "subscription", subscription, "since", since)
+	}
+}
