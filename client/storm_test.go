@@ -62,12 +62,13 @@ func TestResumedIsTold(t *testing.T) {
 		fc, c, p := filled(t, 1, 5)
 		ctx := within(t)
 		var a events
-		s, err := c.Subscribe(ctx, "t", "s", client.WithConsumerName("a"), client.OnRebalance(a.add))
+		// Of the names a and b, feed.Assign gives the partition to b.
+		s, err := c.Subscribe(ctx, "t", "s", client.WithConsumerName("b"), client.OnRebalance(a.add))
 		require.NoError(t, err)
 		held := receive(t, s, 5)
 		require.NoError(t, s.Ack(held[:2]...))
 		require.NoError(t, s.Commit(ctx))
-		other, err := connect(t, fc).Subscribe(ctx, "t", "s", client.WithConsumerName("b"), client.WithGrace(10*time.Millisecond))
+		other, err := connect(t, fc).Subscribe(ctx, "t", "s", client.WithConsumerName("a"), client.WithGrace(10*time.Millisecond))
 		require.NoError(t, err)
 		const losses = 8 // of which either consumer may be the first to come back
 		for n := range losses {

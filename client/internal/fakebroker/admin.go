@@ -1,6 +1,7 @@
 package fakebroker
 
 import (
+	"context"
 	"maps"
 	"slices"
 
@@ -11,14 +12,31 @@ import (
 )
 
 // request answers a request stream.
-func (s *session) request(st *quic.Stream, body []byte) error {
+func (s *session) request(ctx context.Context, st *quic.Stream, body []byte) error {
 	var req wire.Request
 	if err := req.Decode(body); err != nil {
 		return err
 	}
-	s.n.c.mu.Lock()
-	resp, err := s.answer(&req)
-	s.n.c.mu.Unlock()
+	c := s.n.c
+	c.mu.Lock()
+	m := c.managers[s.n.id]
+	c.mu.Unlock()
+	resp := &wire.Response{}
+	var err error
+	switch {
+	case req.WakeKeys != nil:
+		resp.WakeKeys, err = m.queues.Wake(ctx, req.WakeKeys)
+	case req.AlterSubscription != nil:
+		resp.AlterSubscription = s.alterSubscription(ctx, m, req.AlterSubscription)
+	case req.ListParked != nil:
+		resp.ListParked, err = s.parked(req.ListParked)
+	case req.Subscriptions != nil:
+		resp.Subscriptions = s.subscriptions(m, req.Subscriptions.Topic)
+	default:
+		c.mu.Lock()
+		resp, err = s.answer(&req)
+		c.mu.Unlock()
+	}
 	if err != nil {
 		e := wire.ErrorFrom(err)
 		resp = &wire.Response{Error: &e}
@@ -27,7 +45,7 @@ func (s *session) request(st *quic.Stream, body []byte) error {
 	return err
 }
 
-// answer carries a request out. Called with Cluster.mu held.
+// answer carries out a request that does not involve the managers. The caller holds Cluster.mu.
 func (s *session) answer(req *wire.Request) (*wire.Response, error) {
 	c := s.n.c
 	switch {
@@ -79,15 +97,6 @@ func (s *session) answer(req *wire.Request) (*wire.Response, error) {
 		}
 		delete(c.producers, req.DeleteProducer.Name)
 		return &wire.Response{DeleteProducer: &wire.DeleteProducerOK{}}, nil
-	case req.WakeKeys != nil:
-		return &wire.Response{WakeKeys: s.wake(req.WakeKeys)}, nil
-	case req.AlterSubscription != nil:
-		return s.alterSubscription(req.AlterSubscription)
-	case req.ListParked != nil:
-		keys, err := s.parked(req.ListParked)
-		return &wire.Response{ListParked: keys}, err
-	case req.Subscriptions != nil:
-		return &wire.Response{Subscriptions: s.cursors(req.Subscriptions.Topic)}, nil
 	}
 	return s.answerAccess(req)
 }
@@ -166,16 +175,11 @@ func (s *session) plan() *wire.ClusterPlan {
 
 func (s *session) states(id protocol.TopicID) *wire.PartitionStates {
 	out := &wire.PartitionStates{Broker: s.n.id}
-	for _, t := range s.n.c.topics {
-		if t.id != id {
-			continue
-		}
-		for _, p := range t.parts {
-			out.Partitions = append(out.Partitions, wire.PartitionState{
-				Partition: p.tp.Partition, Leader: p.leader, Epoch: p.st.Epoch,
-				Leading: p.leader == s.n.id, Start: p.st.Start, Next: p.st.Next,
-			})
-		}
+	for _, p := range s.n.c.topic(id).parts {
+		out.Partitions = append(out.Partitions, wire.PartitionState{
+			Partition: p.tp.Partition, Leader: p.leader, Epoch: p.st.Epoch,
+			Leading: p.leader == s.n.id, Start: p.st.Start, Next: p.st.Next,
+		})
 	}
 	return out
 }

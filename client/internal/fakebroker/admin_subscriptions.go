@@ -1,133 +1,158 @@
 package fakebroker
 
 import (
-	"maps"
+	"context"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/feed"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// alterSubscription moves or deletes cursors on the partitions that this node leads. Called with Cluster.mu held.
-func (s *session) alterSubscription(r *wire.AlterSubscription) (*wire.Response, error) {
-	if c := s.n.c; c.cfg.Altering != nil && !r.DryRun {
-		c.mu.Unlock()
-		c.cfg.Altering()
-		c.mu.Lock()
+// alterSubscription moves or deletes cursors on the partitions that this node leads.
+func (s *session) alterSubscription(ctx context.Context, m *managers, r *wire.AlterSubscription) *wire.AlteredSubscription {
+	if f := s.n.c.cfg.Altering; f != nil && !r.DryRun {
+		f()
 	}
 	out := &wire.AlteredSubscription{}
 	for i := range r.Cursors {
-		done, err := s.alterCursor(r, &r.Cursors[i])
+		done, err := s.alterCursor(ctx, m, r, &r.Cursors[i])
 		if err != nil {
-			done.Code, done.Message = err.Code, err.Message
+			e := wire.ErrorFrom(err)
+			done.Code, done.Message = e.Code, e.Message
 		}
 		done.Partition = r.Cursors[i].Partition
 		out.Cursors = append(out.Cursors, done)
 	}
-	return &wire.Response{AlterSubscription: out}, nil
+	return out
 }
 
-func (s *session) alterCursor(r *wire.AlterSubscription, change *wire.AlterCursor) (done wire.AlteredCursor, _ *protocol.Error) {
-	p := s.n.c.partition(protocol.TopicPartition{Topic: r.Topic, Partition: change.Partition})
-	if p == nil || p.leader != s.n.id {
-		return done, protocol.Errorf(protocol.CodeNotLeader, "node %d does not lead the partition", s.n.id)
+// alterCursor changes one cursor while its subscription is closed to consumers.
+func (s *session) alterCursor(
+	ctx context.Context, m *managers, r *wire.AlterSubscription, change *wire.AlterCursor,
+) (done wire.AlteredCursor, err error) {
+	tp, name := protocol.TopicPartition{Topic: r.Topic, Partition: change.Partition}, r.Subscription
+	p, err := s.leaderReplica(tp)
+	if err != nil {
+		return done, err
 	}
-	sub := p.subs[r.Subscription]
-	names := slices.Collect(maps.Keys(p.members(r.Subscription)))
-	if sub != nil {
-		names = slices.AppendSeq(names, maps.Keys(sub.members))
+	if workers := m.queues.Workers(r.Topic, name); len(workers) > 0 {
+		return done, protocol.Errorf(protocol.CodeInUse, "subscription %s has %d workers, stop them first: %s",
+			name, len(workers), strings.Join(workers, ", "))
 	}
-	if c, ok := p.st.Cursor(r.Subscription); ok || sub != nil {
-		done.Existed, done.From = true, max(c.Offset, p.st.Start)
+	release, err := m.feed.Reserve(tp, name)
+	if err != nil {
+		return done, err
 	}
-	if len(names) > 0 {
-		return wire.AlteredCursor{}, protocol.Errorf(protocol.CodeInUse, "subscription %s has consumers, stop them first: %s", r.Subscription, strings.Join(names, ", "))
+	defer m.queues.Reload(tp, name)
+	defer release()
+
+	start, next := p.Bounds()
+	if c, ok := p.Cursor(name); ok {
+		done.Existed, done.From = true, max(c.Offset, start)
 	}
-	if change.Delete {
-		if !r.DryRun {
-			delete(p.subs, r.Subscription)
-			delete(p.queues, r.Subscription)
-			p.st.Apply(state.CursorDelete(r.Subscription))
+	q, shared := p.Queue(name)
+	var ops []state.Op
+	switch {
+	case change.Delete:
+		ops = append(ops, state.CursorDelete(name))
+	case change.Exclusive:
+		if done.To = done.From; shared {
+			done.Again, ops = q.FinalCount(), append(ops, state.QueueClose(name))
 		}
-		return done, nil
-	}
-	if change.Exclusive {
-		if q, shared := p.st.Queue(r.Subscription); shared {
-			done.Again = q.FinalCount()
+	default:
+		to := min(protocol.Offset(change.To.Value), next)
+		if change.To.Kind != wire.FromOffset {
+			if to, err = feed.ResolveOffset(p, change.To); err != nil {
+				return done, err
+			}
 		}
-		done.To = done.From
-		if !r.DryRun {
-			p.st.Apply(state.QueueClose(r.Subscription))
-			delete(p.queues, r.Subscription)
+		if done.To = max(to, start); shared && change.Skip {
+			if done.To = q.NextOpen(max(done.To, done.From)); !r.DryRun && done.To > done.From {
+				done.To, err = m.queues.SkipTo(ctx, tp, name, done.To)
+			}
+			return done, err
 		}
-		return done, nil
+		if ops = state.CursorSeek(name, done.To); shared {
+			done.Again = uint64(max(done.From, done.To)-done.To) + q.FinalCountFrom(done.To)
+			ops = append(ops, state.QueueOpen(name, done.To, q.Policy))
+		}
 	}
-	done.To = min(max(p.position(change.To), p.st.Start), p.st.Next)
-	if r.DryRun {
-		return done, nil
-	}
-	if sub == nil {
-		p.subs[r.Subscription] = &subscription{p: p, name: r.Subscription, members: make(map[string]*member)}
-	}
-	for _, o := range state.CursorSeek(r.Subscription, done.To) {
-		p.st.Apply(o)
-	}
-	if q := p.queues[r.Subscription]; q != nil {
-		p.st.Apply(state.QueueOpen(r.Subscription, done.To, q.st.Policy))
-		q.begin()
+	if !r.DryRun {
+		defer p.lock()()
+		for _, o := range ops {
+			p.p.st.Apply(o)
+		}
 	}
 	return done, nil
 }
 
-// position returns where a start is.
-func (p *partition) position(from wire.From) protocol.Offset {
-	switch from.Kind {
-	case wire.FromLatest:
-		return p.st.Next
-	case wire.FromOffset:
-		return protocol.Offset(from.Value)
-	case wire.FromTime:
-		return p.offsetForTime(int64(from.Value))
+// leaderReplica returns this node's replica of a partition that it leads.
+func (s *session) leaderReplica(tp protocol.TopicPartition) (replica, error) {
+	p, ok := s.n.c.replica(s.n.id, tp)
+	if ok {
+		_, _, ok = p.Leading()
 	}
-	return p.st.Start
+	if !ok {
+		return p, protocol.Errorf(protocol.CodeNotLeader, "node %d does not lead the partition", s.n.id)
+	}
+	return p, nil
 }
 
-func (s *session) cursors(id protocol.TopicID) *wire.Subscriptions {
+// subscriptions describes the subscriptions of a topic on the partitions that this node leads.
+func (s *session) subscriptions(m *managers, topic protocol.TopicID) *wire.Subscriptions {
 	out := &wire.Subscriptions{Broker: s.n.id}
-	for _, t := range s.n.c.topics {
-		if t.id != id {
-			continue
+	s.n.c.mu.Lock()
+	for _, p := range s.n.c.topic(topic).parts {
+		if p.leader == s.n.id {
+			for name, c := range p.st.Cursors() {
+				out.Subscriptions = append(out.Subscriptions, p.describe(name, c))
+			}
 		}
-		for _, p := range t.parts {
-			if p.leader != s.n.id {
-				continue
-			}
-			for name, sub := range p.subs {
-				if p.queues[name] == nil {
-					out.Subscriptions = append(out.Subscriptions, sub.state(p.tp.Partition, name))
-				}
-			}
-			for _, q := range p.queues {
-				out.Subscriptions = append(out.Subscriptions, q.state())
-			}
+	}
+	s.n.c.mu.Unlock()
+	for i := range out.Subscriptions {
+		if sub := &out.Subscriptions[i]; sub.Queue != nil {
+			sub.Consumers = m.queues.Workers(topic, sub.Subscription)
+		} else {
+			sub.Active, sub.Consumers = m.feed.Consumers(protocol.TopicPartition{Topic: topic, Partition: sub.Partition}, sub.Subscription)
 		}
 	}
 	return out
 }
 
-// parked lists the parked keys of a partition, all in one answer. Called with Cluster.mu held.
+// describe returns what the partition has committed of a subscription.
+func (p *partition) describe(name string, c state.Cursor) wire.SubscriptionState {
+	sub := wire.SubscriptionState{
+		Partition: p.tp.Partition, Subscription: name, Cursor: c.Offset, Activation: c.Activation, OldestMillis: p.ageMillis(c.Offset),
+	}
+	if t, shared := p.st.QueueStats(name); shared {
+		sub.Queue = &wire.QueueState{
+			Waiting: t.Waiting, Held: t.Held, Delayed: t.Delayed, Letters: t.Letters, Final: t.Final,
+			ParkedKeys: uint32(t.ParkedKeys), MostAttempts: t.MostAttempts,
+		}
+	}
+	if policy := new(wire.Policy); c.Policy != "" && policy.Decode([]byte(c.Policy)) == nil {
+		sub.Policy, sub.DeadLetterTo = policy, policy.DeadLetterTo
+	}
+	return sub
+}
+
+// parked lists all parked keys of a partition in one answer.
 func (s *session) parked(r *wire.ListParked) (*wire.ParkedKeys, error) {
-	w := &worker{open: wire.WorkOpen{Topic: r.Topic, Subscription: r.Subscription, Broker: s.n.id}}
-	queues := w.queues(s.n.c)
-	i := slices.IndexFunc(queues, func(q *queue) bool { return q.p.tp.Partition == r.Partition })
-	if i < 0 {
+	p, err := s.leaderReplica(protocol.TopicPartition{Topic: r.Topic, Partition: r.Partition})
+	if err != nil {
+		return nil, err
+	}
+	q, shared := p.Queue(r.Subscription)
+	if !shared {
 		return nil, protocol.Errorf(protocol.CodeNotFound, "the partition has no shared subscription %q", r.Subscription)
 	}
 	out := &wire.ParkedKeys{}
-	_, keys := queues[i].st.ParkedKeys()
+	_, keys := q.ParkedKeys()
 	for k, until := range keys {
 		key := wire.ParkedKey{Key: k}
 		if until != 0 {

@@ -67,7 +67,7 @@ type Config struct {
 	Relays bool
 	// Rests lets clients ping seldom (protocol.FeatureRest). Not with HeartbeatLost.
 	Rests bool
-	// MaxConsumers bounds those that have joined; 0: no bound.
+	// MaxConsumers bounds the consumers of one subscription on a node. The default is the broker's.
 	MaxConsumers int
 	// MaxGrace caps what a consumer may take to release without asking for more; 0: no cap.
 	MaxGrace time.Duration
@@ -126,8 +126,8 @@ type Cluster struct {
 	requests  map[uint64]string
 	states    map[protocol.BrokerID]protocol.BrokerState // active if missing
 	level     protocol.Level                             // of the cluster
-	joined    []*joined
-	workers   []*worker
+	managers  map[protocol.BrokerID]*managers
+	streams   map[*stream]*session
 	access    governance
 }
 
@@ -148,6 +148,7 @@ func New(cfg Config) (*Cluster, error) {
 	c := &Cluster{
 		cfg: cfg, nodes: make(map[protocol.BrokerID]*node), topics: make(map[string]*topic),
 		producers: make(map[string]*wire.InitProducerOK), requests: make(map[uint64]string), states: make(map[protocol.BrokerID]protocol.BrokerState),
+		managers: make(map[protocol.BrokerID]*managers), streams: make(map[*stream]*session),
 		access: governance{identities: make(map[string]*wire.Identity)},
 	}
 	if err := c.Certify(); err != nil {
@@ -160,11 +161,12 @@ func New(cfg Config) (*Cluster, error) {
 	}
 	for i, addr := range addrs {
 		n := &node{c: c, id: protocol.BrokerID(i + 1)}
+		c.nodes[n.id] = n
+		c.startManagers(n.id)
 		if err := n.listen(addr.String()); err != nil {
 			c.Close()
 			return nil, err
 		}
-		c.nodes[n.id] = n
 	}
 	return c, nil
 }
@@ -248,16 +250,24 @@ func (c *Cluster) node(id protocol.BrokerID) *node {
 }
 
 // Kill ends a node as SIGKILL does: no word to anybody, and its port is closed.
-func (c *Cluster) Kill(id protocol.BrokerID) { c.node(id).kill() }
+func (c *Cluster) Kill(id protocol.BrokerID) {
+	c.node(id).kill()
+	c.endBrokenRelays()
+	c.stopManagers(id)
+}
 
 // Restart starts a killed node again at its old address.
 func (c *Cluster) Restart(id protocol.BrokerID) error {
 	n := c.node(id)
+	c.startManagers(id)
 	return n.listen(n.addr)
 }
 
 // Stop makes a node deaf and dumb, as SIGSTOP does.
-func (c *Cluster) Stop(id protocol.BrokerID) { c.node(id).stopped.Store(true) }
+func (c *Cluster) Stop(id protocol.BrokerID) {
+	c.node(id).stopped.Store(true)
+	c.endBrokenRelays()
+}
 
 // Continue undoes Stop.
 func (c *Cluster) Continue(id protocol.BrokerID) { c.node(id).stopped.Store(false) }
@@ -274,8 +284,9 @@ func (c *Cluster) Blank(id protocol.BrokerID, blank bool) {
 // CutOff separates a node from the others, not from its clients: it leads and relays nothing, and knows of no leader.
 func (c *Cluster) CutOff(id protocol.BrokerID) {
 	c.mu.Lock()
-	defer c.mu.Unlock()
 	c.nodes[id].cutOff = true
+	c.mu.Unlock()
+	c.endBrokenRelays()
 }
 
 // DropConns breaks all connections of a node, which goes on.
@@ -334,6 +345,7 @@ func (c *Cluster) deleteTopic(name string) {
 	delete(c.topics, name)
 	for _, p := range t.parts {
 		p.lead(0, p.st.Epoch)
+		close(p.appended)
 	}
 	c.publish()
 }
@@ -348,14 +360,22 @@ func (c *Cluster) info(t *topic, ids []protocol.BrokerID) *wire.TopicInfo {
 	return info
 }
 
-// partition finds a partition. Called with mu held.
-func (c *Cluster) partition(tp protocol.TopicPartition) *partition {
+// topic finds a topic by its ID. An unknown one has no name and no partitions. The caller holds mu.
+func (c *Cluster) topic(id protocol.TopicID) *topic {
 	for _, t := range c.topics {
-		if t.id == tp.Topic && int(tp.Partition) < len(t.parts) {
-			return t.parts[tp.Partition]
+		if t.id == id {
+			return t
 		}
 	}
-	return nil
+	return &topic{}
+}
+
+// partition finds a partition. The caller holds mu.
+func (c *Cluster) partition(tp protocol.TopicPartition) (*partition, error) {
+	if parts := c.topic(tp.Topic).parts; int(tp.Partition) < len(parts) {
+		return parts[tp.Partition], nil
+	}
+	return nil, protocol.Errorf(protocol.CodeTopicNotFound, "no partition %s", tp)
 }
 
 // Leader returns who leads a partition.
@@ -422,7 +442,7 @@ func (c *Cluster) Log(topic string, p protocol.Partition) []Entry {
 	defer c.mu.Unlock()
 	var list []Entry
 	for _, b := range c.topics[topic].parts[p].log {
-		it, err := batch.Records(b, batch.ReadOptions{})
+		it, err := batch.Records(b.bytes, batch.ReadOptions{})
 		if err != nil {
 			panic(fmt.Sprintf("fakebroker: unreadable batch in the log: %v", err))
 		}
@@ -474,7 +494,8 @@ func (c *Cluster) Lose(topic string, p protocol.Partition, from protocol.Offset)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	part := c.topics[topic].parts[p]
-	part.cut(from)
+	part.log = part.log[:part.search(from)]
+	part.rebuildState(from, func(protocol.ProducerID) bool { return true })
 	part.lead(part.leader, part.st.Epoch+1)
 	c.announce(part)
 }
@@ -488,7 +509,7 @@ func (c *Cluster) Rewind(topic string, p protocol.Partition, sub string, to prot
 	was := part.st.Cursors()[sub]
 	was.Offset = min(was.Offset, to)
 	part.st.Apply(state.CursorDelete(sub))
-	part.place(sub, was)
+	part.restoreCursor(sub, was)
 	part.lead(leader, part.st.Epoch+1)
 	c.announce(part)
 }
@@ -507,22 +528,27 @@ func (c *Cluster) Delivered(topic string, p protocol.Partition) int {
 	return c.topics[topic].parts[p].delivered
 }
 
-// Consuming returns how many consume streams a subscription has.
-func (c *Cluster) Consuming(topic, sub string) (streams int) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, p := range c.topics[topic].parts {
-		if s := p.subs[sub]; s != nil {
-			streams += len(s.members)
-		}
-	}
-	return streams
-}
-
 // Cursor returns a subscription's committed position and newest activation.
 func (c *Cluster) Cursor(topic string, p protocol.Partition, sub string) (protocol.Offset, protocol.Activation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	cursor, _ := c.topics[topic].parts[p].st.Cursor(sub)
 	return cursor.Offset, cursor.Activation
+}
+
+// Held returns how many messages of a partition are leased to workers.
+func (c *Cluster) Held(topic string, p protocol.Partition, sub string) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	t, _ := c.topics[topic].parts[p].st.QueueStats(sub)
+	return int(t.Held)
+}
+
+// Policy returns the policy that a shared subscription was given on a partition, or the zero value if it has none.
+func (c *Cluster) Policy(topic string, p protocol.Partition, sub string) (policy wire.Policy) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	cursor, _ := c.topics[topic].parts[p].st.Cursor(sub)
+	_ = policy.Decode([]byte(cursor.Policy)) // fails only if there is none
+	return policy
 }

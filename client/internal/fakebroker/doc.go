@@ -1,10 +1,11 @@
-// Package fakebroker is a cluster of brokers inside a test process: real QUIC on loopback and the real
-// rules of sequences, activations and cursors, but one shared log per partition instead of Raft, and
-// faults on demand.
+// Package fakebroker runs a cluster of brokers inside a test process.
 //
-// A partition is led by one node; all nodes share its log, so that a leader can be moved, killed or
-// stopped without electing anybody. What a real cluster decides is scripted by the test: Kill, Stop,
-// Move, FailOver, and Faults for single batches.
+// The nodes speak QUIC and run the broker's own code for producer sequences and cursors (package state), for consumers
+// (package feed) and for workers (package queue). Only storage and replication are fake: each partition has one log in
+// memory that all nodes share, so a test can move, kill or stop a leader without an election.
 //
-// It is safe for use from many goroutines. Close waits for all of them.
+// The test scripts what a real cluster decides, with [Cluster.Kill], [Cluster.Stop], [Cluster.Move] and
+// [Cluster.FailOver]. The hooks in [Config] inject faults by filtering the frames of a stream.
+//
+// A Cluster is safe for concurrent use, and [Cluster.Close] waits for all its goroutines.
 package fakebroker

@@ -16,6 +16,9 @@ func (c *Cluster) publish() {
 	for _, n := range c.nodes {
 		n.push(c.news)
 	}
+	for _, m := range c.managers {
+		m.notify(m.feed.Reassign)
+	}
 }
 
 // news is the present metadata for a client: an image, or each thing that it subscribed to as if it had changed. Called with mu held.

@@ -250,7 +250,7 @@ func (s *session) stream(ctx context.Context, st *quic.Stream) {
 	case protocol.KindHello:
 		err = s.control(ctx, st, r, body)
 	case protocol.KindRequest:
-		err = s.request(st, body)
+		err = s.request(ctx, st, body)
 	case protocol.KindProduceOpen:
 		err = s.produce(ctx, st, r, body)
 	case protocol.KindConsumeOpen:
@@ -258,7 +258,7 @@ func (s *session) stream(ctx context.Context, st *quic.Stream) {
 	case protocol.KindWorkOpen:
 		err = s.work(ctx, st, r, body)
 	case protocol.KindJoin:
-		err = s.belong(ctx, st, r, body)
+		err = s.join(ctx, st, r, body)
 	default:
 		err = protocol.Errorf(protocol.CodeUnexpectedFrame, "%s opens no stream", kind)
 	}

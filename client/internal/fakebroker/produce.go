@@ -16,9 +16,9 @@ import (
 
 // led finds a partition that this node leads or relays. Called with Cluster.mu held.
 func (s *session) led(tp protocol.TopicPartition) (*partition, error) {
-	p := s.n.c.partition(tp)
-	if p == nil {
-		return nil, protocol.Errorf(protocol.CodeTopicNotFound, "no partition %s", tp)
+	p, err := s.n.c.partition(tp)
+	if err != nil {
+		return nil, err
 	}
 	if !s.reaches(p.leader) {
 		return nil, p.notLeader()

@@ -1,0 +1,52 @@
+package fakebroker
+
+import (
+	"context"
+
+	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+// courier writes dead letters, forwards and receipts straight into the shared logs, whichever node leads them.
+type courier struct{ c *Cluster }
+
+// Find implements queue.Publisher.
+func (k courier) Find(topic string, hint uint64) (protocol.TopicPartition, error) {
+	k.c.mu.Lock()
+	defer k.c.mu.Unlock()
+	t := k.c.topics[topic]
+	if t == nil || len(t.parts) == 0 {
+		return protocol.TopicPartition{}, protocol.Errorf(protocol.CodeTopicNotFound, "there is no topic %q", topic)
+	}
+	return t.parts[hint%uint64(len(t.parts))].tp, nil
+}
+
+// Open implements queue.Publisher.
+func (k courier) Open(
+	_ context.Context, to protocol.TopicPartition, id protocol.ProducerID, epoch protocol.ProducerEpoch,
+) (protocol.Sequence, error) {
+	k.c.mu.Lock()
+	defer k.c.mu.Unlock()
+	p, err := k.c.partition(to)
+	if err != nil {
+		return 0, err
+	}
+	opened, err := p.do(state.ProducerOpen(id, epoch))
+	return protocol.Sequence(opened.A), err
+}
+
+// Append implements queue.Publisher.
+func (k courier) Append(_ context.Context, to protocol.TopicPartition, b []byte) error {
+	h, err := batch.ParseHeader(b)
+	if err != nil {
+		return err
+	}
+	k.c.mu.Lock()
+	defer k.c.mu.Unlock()
+	p, err := k.c.partition(to)
+	if err == nil {
+		_, _, err = p.append(b, h)
+	}
+	return err
+}

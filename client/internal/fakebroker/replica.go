@@ -1,0 +1,119 @@
+package fakebroker
+
+import (
+	"context"
+
+	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// replica is one node's view of a shared partition. It commits every operation at once. Its methods lock Cluster.mu.
+type replica struct {
+	p    *partition
+	node protocol.BrokerID
+}
+
+func (c *Cluster) replica(node protocol.BrokerID, tp protocol.TopicPartition) (replica, bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p, err := c.partition(tp)
+	return replica{p, node}, err == nil
+}
+
+func (r replica) lock() (unlock func()) {
+	r.p.c.mu.Lock()
+	return r.p.c.mu.Unlock
+}
+
+// Leading implements feed.Partition.
+func (r replica) Leading() (protocol.Epoch, <-chan struct{}, bool) {
+	defer r.lock()()
+	return r.p.st.Epoch, r.p.lost, r.p.leader == r.node
+}
+
+// commit applies an operation if the node leads, and unless lost is nil, only under the leadership that lost ends.
+func (r replica) commit(lost <-chan struct{}, o state.Op) (state.Result, error) {
+	defer r.lock()()
+	if r.p.leader != r.node || lost != nil && lost != r.p.lost {
+		return state.Result{}, r.p.notLeader()
+	}
+	return r.p.do(o)
+}
+
+// Do implements feed.Partition.
+func (r replica) Do(_ context.Context, o state.Op) (state.Result, error) { return r.commit(nil, o) }
+
+// Propose implements feed.Partition.
+func (r replica) Propose(o state.Op, done func(state.Result, error)) { done(r.commit(nil, o)) }
+
+// ProposeIn implements queue.Partition.
+func (r replica) ProposeIn(lost <-chan struct{}, o state.Op, _ bool, done func(state.Result, error)) {
+	done(r.commit(lost, o))
+}
+
+// Cursor implements feed.Partition.
+func (r replica) Cursor(subscription string) (state.Cursor, bool) {
+	defer r.lock()()
+	return r.p.st.Cursor(subscription)
+}
+
+// Cursors implements queue.Partition.
+func (r replica) Cursors() map[string]state.Cursor {
+	defer r.lock()()
+	return r.p.st.Cursors()
+}
+
+// Queue implements queue.Partition.
+func (r replica) Queue(subscription string) (*state.Queue, bool) {
+	defer r.lock()()
+	return r.p.st.Queue(subscription)
+}
+
+// Ready implements feed.Partition.
+func (replica) Ready() error { return nil }
+
+// Bounds implements feed.Partition.
+func (r replica) Bounds() (start, next protocol.Offset) {
+	defer r.lock()()
+	return r.p.st.Start, r.p.st.Next
+}
+
+// Appended implements feed.Partition.
+func (r replica) Appended() <-chan struct{} {
+	defer r.lock()()
+	return r.p.appended
+}
+
+// Read implements feed.Partition.
+func (r replica) Read(from protocol.Offset, maxBytes int, dst []byte) ([]byte, error) {
+	defer r.lock()()
+	if _, err := r.p.c.partition(r.p.tp); err != nil {
+		return dst, err
+	}
+	if from < r.p.st.Start || from > r.p.st.Next {
+		return dst, errOutOfRange(from, r.p.st.Start, r.p.st.Next)
+	}
+	limit := len(dst) + maxBytes
+	for i, b := range r.p.log[r.p.search(from):] {
+		if i > 0 && len(dst)+len(b.bytes) > limit {
+			break
+		}
+		dst = append(dst, b.bytes...)
+	}
+	return dst, nil
+}
+
+// OffsetForTime implements feed.Partition.
+func (r replica) OffsetForTime(ms int64) (protocol.Offset, error) {
+	defer r.lock()()
+	for _, b := range r.p.log {
+		if b.AppendTime >= ms {
+			return b.BaseOffset, nil
+		}
+	}
+	return r.p.st.Next, nil
+}
+
+func errOutOfRange(o, start, next protocol.Offset) error {
+	return protocol.Errorf(protocol.CodeOffsetOutOfRange, "offset %d is outside the log, which holds %d to %d", o, start, next)
+}
