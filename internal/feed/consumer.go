@@ -3,6 +3,7 @@ package feed
 import (
 	"context"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -206,17 +207,23 @@ func (c *Consumer) push(emit func(Sink)) {
 	}
 }
 
-// tell adds to what a member is told next. At the bound its stream ends: it does not read.
+// tell adds to the member's next Share message. Each partition is listed once, which bounds the message.
 func (c *Consumer) tell(s wire.Share) {
 	c.mu.Lock()
-	c.share.Partitions = append(c.share.Partitions, s.Partitions...)
-	c.share.Positioned = append(c.share.Positioned, s.Positioned...)
-	if max(len(c.share.Partitions), len(c.share.Positioned)) > protocol.MaxPartitions {
-		c.share = wire.Share{}
-		c.err = protocol.Errorf(protocol.CodeOverloaded, "the member does not read its assignments")
-	}
+	c.share.Partitions = union(c.share.Partitions, s.Partitions)
+	c.share.Positioned = union(c.share.Positioned, s.Positioned)
 	c.mu.Unlock()
 	c.signal()
+}
+
+// union inserts into a sorted list the partitions that it lacks.
+func union(sorted, more []protocol.Partition) []protocol.Partition {
+	for _, p := range more {
+		if i, found := slices.BinarySearch(sorted, p); !found {
+			sorted = slices.Insert(sorted, i, p)
+		}
+	}
+	return sorted
 }
 
 // begin makes the consumer the active one. removed is a gap to tell first, if any.

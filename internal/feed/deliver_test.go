@@ -11,6 +11,7 @@ import (
 	"github.com/trunkline/trunkline/internal/feed"
 	"github.com/trunkline/trunkline/internal/feed/feedtest"
 	"github.com/trunkline/trunkline/internal/framesink"
+	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -267,5 +268,30 @@ func TestControlFramesAreBounded(t *testing.T) {
 		var sink framesink.Sink
 		require.ErrorIs(t, stuck.Fill(&sink), protocol.ErrOverloaded)
 		require.Less(t, sink.Len(), 66<<10)
+	})
+}
+
+// A broker may lead all partitions of the largest topic, so a repeated notice must not count against a member.
+func TestShareListsEachPartitionOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := feedtest.New()
+		_, err := p.Do(t.Context(), state.CursorOpen("sub", 0))
+		require.NoError(t, err)
+		m := feed.New(feed.Config{
+			Partitions: func(protocol.TopicID) int { return 1 },
+			Partition:  func(protocol.TopicPartition) (feed.Partition, bool) { return p, true },
+		})
+		defer m.Close()
+		c, err := m.Join(&wire.Join{Topic: tp.Topic, Subscription: "sub", Consumer: "a", Positions: true})
+		require.NoError(t, err)
+		defer c.Close()
+		for range protocol.MaxPartitions {
+			m.BecameLeader(protocol.TopicPartition{Topic: tp.Topic})
+		}
+		var got, want framesink.Sink
+		require.NoError(t, c.Fill(&got))
+		want.Share(&wire.Share{})
+		want.Share(&wire.Share{Positioned: []protocol.Partition{0}})
+		require.Equal(t, want, got)
 	})
 }
