@@ -212,6 +212,7 @@ func (s *site) controlAccess(t *testing.T, p *page, certificates string) {
 	p.skipBlock(t, "create anonymous")
 	s.must(t, "trunkline access create acme.admin; trunkline access create night-shift; trunkline topic create invoices")
 	p.through(t, "access add-claim")
+	p.through(t, "cluster health") // on an identity provider that is down
 
 	b := s.Brokers()
 	context := strings.NewReplacer("b1.example:7400", b[0].Listen, "b2.example:7400", b[1].Listen, `"token"`, `"billing.token"`,

@@ -86,6 +86,7 @@ func (s *site) operateSubscriptions(t *testing.T) {
 	command, _, _ := strings.Cut(p.take(t, "examples/worker &").text, "&")
 	endWorker := s.begin(t, command)
 	p.through(t, "pub texts")
+	s.await(t, p.take(t, "subscription policy").text, "texts.dead")
 	s.must(t, p.take(t, "pub --deliver-in").text+" texts --key-field 1 <<<'+41797654321 later'")
 	s.must(t, "echo 'without a number' | trunkline pub texts")
 	s.await(t, "trunkline read texts.dead --stop-at-end", "without a number")
