@@ -231,7 +231,7 @@ func TestARequestNamesTheRightThatItLacks(t *testing.T) {
 		fc.CreateTopic("prices", 1)
 		fc.CreateTopic(client.DefaultReplyTopic, 1)
 		fc.Govern(wire.Rule{Role: protocol.RolePublish, Topics: "prices"}, wire.Rule{Role: protocol.RoleConsume, Topics: "missing"})
-		for topic, want := range map[string]string{client.DefaultReplyTopic: "me may not consume replies", "missing": `there is no topic "missing" yet`} {
+		for topic, want := range map[string]string{client.DefaultReplyTopic: "me may not consume replies", "missing": `topic "missing" does not exist yet`} {
 			_, err := connect(t, fc, client.WithReplyTopic(topic)).Request(within(t), "prices", client.Record{Value: value(0)})
 			require.ErrorIs(t, err, client.ErrForbidden)
 			require.ErrorContains(t, err, want)

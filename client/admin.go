@@ -30,10 +30,10 @@ const deadBrokerTimeout = 500 * time.Millisecond
 // leaderRetryDelay is the pause before leaders are asked again.
 const leaderRetryDelay = 100 * time.Millisecond
 
-var errEmptyResponse = errors.New("the broker's response lacks the answer")
+var errEmptyResponse = errors.New("the broker's response has no result")
 
 func invalidName(what, name string) error {
-	return protocol.Errorf(protocol.CodeInvalidName, "%s name %q: 1 to %d letters, digits, '.', '_' or '-'",
+	return protocol.Errorf(protocol.CodeInvalidName, "%s name %q must be 1 to %d letters, digits, '.', '_' or '-'",
 		what, name, protocol.MaxNameBytes)
 }
 
@@ -81,7 +81,7 @@ func (a *Admin) requestEachWithin(ctx context.Context, limit time.Duration, requ
 }
 
 // errBelievedDead is why a broker is not waited for.
-var errBelievedDead = fmt.Errorf("no answer, and the other brokers believe it dead: %w", context.DeadlineExceeded)
+var errBelievedDead = fmt.Errorf("no answer, and the other brokers consider it dead: %w", context.DeadlineExceeded)
 
 // cancelIfDead returns a context that ends early for a broker that is dead, or dies meanwhile.
 func (a *Admin) cancelIfDead(ctx context.Context, id protocol.BrokerID) (context.Context, context.CancelFunc) {

@@ -189,7 +189,7 @@ func (a *Admin) ChangeIdentity(ctx context.Context, name string, change Identity
 	}
 	for _, c := range change.Add {
 		if c.Proof == protocol.ProofToken {
-			return nil, fmt.Errorf("trunkline: change identity %q: add tokens by AddToken", name)
+			return nil, fmt.Errorf("trunkline: change identity %q: use AddToken to add tokens", name)
 		}
 		req.Add = append(req.Add, wire.Credential{Name: c.Name, Proof: c.Proof, Match: c.Match, ExpiresMillis: unixMillis(c.Expires)})
 	}
@@ -213,7 +213,7 @@ func (a *Admin) AddToken(ctx context.Context, identity string, spec TokenSpec) (
 	}
 	token, err := parseToken([][]byte{textfile.UTF8(token)})
 	if err != nil {
-		return "", fmt.Errorf("trunkline: add a token to identity %q: the token: %w", identity, err)
+		return "", fmt.Errorf("trunkline: add a token to identity %q: invalid token: %w", identity, err)
 	}
 	hash := sha256.Sum256(token)
 	_, err = a.changeIdentity(ctx, "add a token to", &wire.ChangeAccess{Identity: identity, Add: []wire.Credential{{

@@ -257,7 +257,7 @@ func (r *resendPass) review(states []SubscriptionState) {
 			continue
 		case kept >= resendMaxHeld:
 			r.missed = fmt.Errorf("trunkline: dead letters of %q: %w", r.topic, protocol.Errorf(protocol.CodeLimitExceeded,
-				"%d of partition %d were not looked at, since %d before them stay: send those back first", p.left, s.Partition, kept))
+				"%d messages in partition %d were not examined because %d earlier ones remain: resend those first", p.left, s.Partition, kept))
 		case s.Queue.Held > kept && slices.ContainsFunc(s.Consumers, func(name string) bool { return name != r.worker }):
 			r.missed = fmt.Errorf("trunkline: dead letters of %q: %w", r.topic, protocol.Errorf(protocol.CodeInUse,
 				"another client is processing them and holds some: try again when it has finished"))

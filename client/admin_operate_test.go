@@ -68,7 +68,7 @@ func TestWhatASeekLeft(t *testing.T) {
 	left := []protocol.Partition{2, 10}
 	gone, refused := protocol.Errorf(protocol.CodeNotLeader, "gone"), protocol.Errorf(protocol.CodeInUse, "in use")
 	for _, err := range []error{gone, refused} {
-		require.ErrorContains(t, unchanged(left, false, err), "not changed, as far as is known: partitions 2,10")
+		require.ErrorContains(t, unchanged(left, false, err), "not known to be changed: partitions 2,10")
 		require.ErrorIs(t, unchanged(left, false, err), err)
 	}
 	require.ErrorContains(t, unchanged(left, true, gone), "nothing was changed, no leader answered for partitions 2,10: ")

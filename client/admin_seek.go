@@ -244,7 +244,7 @@ func unchanged(left []protocol.Partition, dry bool, err error) error {
 	}
 	switch {
 	case !dry:
-		return fmt.Errorf("%w; not changed, as far as is known: partitions %s", err, strings.Join(list, ","))
+		return fmt.Errorf("%w; not known to be changed: partitions %s", err, strings.Join(list, ","))
 	case isTransient(err):
 		return fmt.Errorf("nothing was changed, no leader answered for partitions %s: %w", strings.Join(list, ","), err)
 	}

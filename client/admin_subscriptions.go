@@ -120,7 +120,7 @@ func (a *Admin) leaderSubscriptions(ctx context.Context, info *wire.TopicInfo) (
 		return out, err
 	}
 	if p, ok := a.findLeaderless(ctx, leaders, info); ok {
-		return out, protocol.Errorf(protocol.CodeUnavailable, "no leader of partition %d answers", p)
+		return out, protocol.Errorf(protocol.CodeUnavailable, "the leader of partition %d does not respond", p)
 	}
 	return out, nil
 }

@@ -110,7 +110,7 @@ func (a *Admin) CreateTopic(ctx context.Context, name string, spec TopicSpec) (*
 	partitions, replicas := cmp.Or(spec.Partitions, 1), cmp.Or(spec.Replicas, DefaultReplicas(a.c.Brokers()))
 	if partitions < 0 || partitions > protocol.MaxPartitions || replicas < 0 || replicas > protocol.MaxReplicas {
 		return nil, fmt.Errorf("trunkline: create topic %q: %w", name, protocol.Errorf(
-			protocol.CodeInvalidConfig, "%d partitions and %d replicas, allowed are up to %d and %d",
+			protocol.CodeInvalidConfig, "%d partitions and %d replicas: the limits are %d and %d",
 			partitions, replicas, protocol.MaxPartitions, protocol.MaxReplicas))
 	}
 	if spec.Retention < 0 {
@@ -161,14 +161,14 @@ func (a *Admin) AlterTopic(ctx context.Context, name string, change TopicChange)
 	if n := change.Partitions; n != nil {
 		if *n < 1 || *n > protocol.MaxPartitions {
 			return nil, fmt.Errorf("trunkline: alter topic %q: %w", name, protocol.Errorf(
-				protocol.CodeInvalidConfig, "%d partitions, allowed are 1 to %d", *n, protocol.MaxPartitions))
+				protocol.CodeInvalidConfig, "%d partitions: must be 1 to %d", *n, protocol.MaxPartitions))
 		}
 		req.Partitions = new(uint32(*n))
 	}
 	if n := change.Replicas; n != nil {
 		if *n < 1 || *n > protocol.MaxReplicas {
 			return nil, fmt.Errorf("trunkline: alter topic %q: %w", name, protocol.Errorf(
-				protocol.CodeInvalidConfig, "%d replicas, allowed are 1 to %d", *n, protocol.MaxReplicas))
+				protocol.CodeInvalidConfig, "%d replicas: must be 1 to %d", *n, protocol.MaxReplicas))
 		}
 		req.Replicas = new(uint32(*n))
 	}

@@ -109,7 +109,7 @@ func validate(addrs []string, cfg *config) error {
 		}
 	}
 	if cfg.warmSet && cfg.warm < 2 {
-		return fmt.Errorf("%d warm connections, at least 2", cfg.warm)
+		return fmt.Errorf("%d warm connections: must be at least 2", cfg.warm)
 	}
 	if cfg.requestTimeout < 0 {
 		return fmt.Errorf("request timeout %v is negative", cfg.requestTimeout)

@@ -36,7 +36,7 @@ type ContextFile struct {
 func ConnectFromEnv(ctx context.Context, opts ...Option) (*Client, error) {
 	path := os.Getenv("TRUNKLINE_CONTEXT")
 	if path == "" {
-		return nil, errors.New("trunkline: TRUNKLINE_CONTEXT is not set: it names the file that says how to reach the cluster")
+		return nil, errors.New("trunkline: TRUNKLINE_CONTEXT is not set: it must name the file with the cluster's connection settings")
 	}
 	where, err := LoadContext(path)
 	if err != nil {

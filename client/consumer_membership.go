@@ -210,7 +210,7 @@ func (m *membership) ended(err error) {
 		return
 	}
 	s.duplicateWarning.Do(func() {
-		s.c.log.Warn("two consumers with the same name take the partitions from each other", "topic", s.topic, "subscription", s.name,
+		s.c.log.Warn("two consumers with the same name keep taking partitions from each other", "topic", s.topic, "subscription", s.name,
 			"consumer", s.cfg.consumer)
 	})
 }

@@ -210,9 +210,9 @@ func (c *consumeConfig) validate(subscription string) error {
 	case c.grace < 0:
 		return fmt.Errorf("grace %v is negative", c.grace)
 	case c.maxUnacked < 1:
-		return fmt.Errorf("max unacked %d, at least 1", c.maxUnacked)
+		return fmt.Errorf("max unacked %d: must be at least 1", c.maxUnacked)
 	case c.concurrency < 1:
-		return fmt.Errorf("%d workers, at least 1", c.concurrency)
+		return fmt.Errorf("partition concurrency %d: must be at least 1", c.concurrency)
 	}
 	return c.validateBounds()
 }
@@ -222,7 +222,7 @@ func (c *consumeConfig) validateBounds() error {
 		return errors.New("ReadPartitions was given no partitions; omit the option to read all")
 	}
 	if c.credit < 1 || c.credit > protocol.MaxDeliverBytes {
-		return fmt.Errorf("credit %d bytes, allowed are 1 to %d", c.credit, protocol.MaxDeliverBytes)
+		return fmt.Errorf("credit of %d bytes: must be 1 to %d", c.credit, protocol.MaxDeliverBytes)
 	}
 	if c.stopping < 0 {
 		return fmt.Errorf("stop timeout %v is negative", c.stopping)

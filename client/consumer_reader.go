@@ -43,7 +43,7 @@ func (c *Client) Reader(ctx context.Context, topic string, opts ...ReaderOption)
 	for _, p := range cfg.partitions {
 		if int64(p) >= int64(len(t.Partitions)) {
 			return nil, fmt.Errorf("trunkline: reader: %w", protocol.Errorf(protocol.CodePartitionUnknown,
-				"partition %d of a topic with %d", p, len(t.Partitions)))
+				"partition %d does not exist: the topic has %d", p, len(t.Partitions)))
 		}
 	}
 	if cfg.replica != 0 && !c.hasBroker(cfg.replica) {

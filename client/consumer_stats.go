@@ -127,7 +127,7 @@ func (c *Client) stalled(e StallEvent) {
 	if log == discard && len(c.hooks.stall) == 0 {
 		log = slog.Default() // the program would otherwise hang without any sign
 	}
-	log.Warn("a record that is not acknowledged holds up a partition", "topic", e.Topic, "partition", e.Partition,
+	log.Warn("an unacknowledged record is blocking a partition", "topic", e.Topic, "partition", e.Partition,
 		"subscription", e.Subscription, "offset", e.Oldest, "unacked", e.Unacked, "paused", e.Paused)
 	for _, h := range c.hooks.stall {
 		h.OnStall(e)

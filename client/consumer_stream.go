@@ -205,7 +205,7 @@ func (f *partitionConsumer) deliver(body []byte) error {
 // checkNext checks that a batch is the next one.
 func (f *partitionConsumer) checkNext(h *batch.Header) error {
 	if h.BaseOffset > f.received || h.Next() <= f.received {
-		return cluster.Retry(fmt.Errorf("delivery: records %d to %d where %d was due", h.BaseOffset, h.Next()-1, f.received))
+		return cluster.Retry(fmt.Errorf("delivery: got records %d to %d, expected %d", h.BaseOffset, h.Next()-1, f.received))
 	}
 	f.received = h.Next()
 	return nil

@@ -65,14 +65,14 @@ func TestPriority(t *testing.T) {
 func TestAttributesThatMakeNoSenseAreRefused(t *testing.T) {
 	now := time.Now()
 	for want, r := range map[string]Record{
-		"priority 40, allowed are 0":      {Priority: AtPriority(40)},
-		`topic for receipts "to whom?"`:   {ReceiptTo: "to whom?"},
-		"no worker would get the record":  {DeliverAt: now, ExpiresAt: now.Add(-time.Second)},
-		"expire at a time before 1970":    {ExpiresAt: time.Unix(0, 0)},
-		"looks like seconds":              {ExpiresAt: time.UnixMilli(now.Unix())},
-		"looks like microseconds":         {DeliverAt: time.Unix(now.UnixMilli(), 0)},
-		"looks like nanoseconds":          {ExpiresAt: time.UnixMilli(now.UnixNano())},
-		"cannot be delivered or expire a": {DeliverAt: time.Unix(-5, 0)},
+		"priority 40: must be 0":            {Priority: AtPriority(40)},
+		`invalid receipt topic "to whom?"`:  {ReceiptTo: "to whom?"},
+		"no worker would get the record":    {DeliverAt: now, ExpiresAt: now.Add(-time.Second)},
+		"expiry time cannot be before 1970": {ExpiresAt: time.Unix(0, 0)},
+		"looks like seconds":                {ExpiresAt: time.UnixMilli(now.Unix())},
+		"looks like microseconds":           {DeliverAt: time.Unix(now.UnixMilli(), 0)},
+		"looks like nanoseconds":            {ExpiresAt: time.UnixMilli(now.UnixNano())},
+		"delivery or expiry time":           {DeliverAt: time.Unix(-5, 0)},
 	} {
 		_, err := encodeRecord(&r)
 		require.ErrorContains(t, err, want)

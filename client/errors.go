@@ -30,19 +30,19 @@ var (
 	// message now.
 	ErrJobLost = errors.New("trunkline: message lost to another worker")
 	// ErrHandlerHangs means that Run returned while a handler was still running; see [WithStopTimeout].
-	ErrHandlerHangs = errors.New("trunkline: a handler does not return")
+	ErrHandlerHangs = errors.New("trunkline: a handler did not return")
 	// ErrBusy means that records arrive faster than the partition accepts them, and its buffer has been full for too
 	// long. The record was not appended, so the caller may retry later or drop it. See [WithMaxBlock].
 	ErrBusy = errors.New("trunkline: busy")
 	// ErrNoReplyAddress means that the message was not published by [Client.Request], so no client is waiting for a
 	// reply.
-	ErrNoReplyAddress = errors.New("trunkline: the message does not say where a reply should go")
+	ErrNoReplyAddress = errors.New("trunkline: the message has no reply address")
 	// ErrReplicaNotReady means that the broker responded, but its replica is starting or cannot start; see
 	// [ReplicaState].
 	ErrReplicaNotReady = errors.New("trunkline: the broker's replica is not ready")
 	// ErrPoisoned means that a named producer no longer knows which of its records a partition holds. The producer must
 	// be reopened.
-	ErrPoisoned = errors.New("trunkline: producer cannot go on with this partition, open it again")
+	ErrPoisoned = errors.New("trunkline: the producer cannot continue on this partition and must be reopened")
 
 	// ErrFenced means that a newer process has opened the same named producer.
 	ErrFenced error = protocol.ErrProducerFenced

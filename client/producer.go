@@ -320,7 +320,7 @@ func (p *Producer) admit(ctx context.Context, it *outbox.Item) error {
 	limits := p.c.cluster.Limits()
 	if limit := min(limits.MaxRecordBytes+p.cfg.headroom, limits.MaxBatchBytes-batch.HeaderSize); it.Size > limit {
 		return protocol.Errorf(protocol.CodeRecordTooLarge,
-			"record of %d bytes, the cluster accepts %d", it.Size, limit)
+			"record of %d bytes exceeds the cluster's limit of %d", it.Size, limit)
 	}
 	if n := len(it.Record.Headers); n > protocol.MaxRecordHeaders {
 		return protocol.Errorf(protocol.CodeInvalidRequest, "record with %d headers, at most %d are allowed",
@@ -367,7 +367,7 @@ func (p *Producer) choose(r Record, n int) (int, error) {
 	case r.Partition != nil:
 		if int64(*r.Partition) >= int64(n) {
 			return -1, protocol.Errorf(protocol.CodePartitionUnknown,
-				"partition %d of a topic with %d", *r.Partition, n)
+				"partition %d does not exist: the topic has %d", *r.Partition, n)
 		}
 		return int(*r.Partition), nil
 	case p.cfg.partitioner != nil:
@@ -520,7 +520,7 @@ func (u *unreportedErrors) take() error {
 	if u.n == 0 {
 		return nil
 	}
-	err := fmt.Errorf("trunkline: %d records sent without a callback have failed, the first: %w", u.n, u.first)
+	err := fmt.Errorf("trunkline: %d records sent without a callback have failed; first error: %w", u.n, u.first)
 	u.n, u.first = 0, nil
 	return err
 }
@@ -528,7 +528,7 @@ func (u *unreportedErrors) take() error {
 // failed notes the failure of a record whose sender did not ask for its result.
 func (p *Producer) failed(partition protocol.Partition, err error) {
 	if p.unreported.add(err) {
-		p.c.log.Warn("records sent without a callback fail", "topic", p.topic, "partition", partition, "error", err)
+		p.c.log.Warn("records sent without a callback are failing", "topic", p.topic, "partition", partition, "error", err)
 	}
 }
 

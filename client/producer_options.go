@@ -82,16 +82,16 @@ func WithDeliveryTimeout(d time.Duration) ProducerOption {
 func (c *producerConfig) validate(maxBatch, maxInFlight int) error {
 	switch {
 	case c.name != "" && !protocol.ValidName(c.name):
-		return protocol.Errorf(protocol.CodeInvalidName, "producer name %q", c.name)
+		return protocol.Errorf(protocol.CodeInvalidName, "invalid producer name %q", c.name)
 	case c.linger < 0:
 		return fmt.Errorf("linger %v is negative", c.linger)
 	case c.batchBytes < 1:
-		return fmt.Errorf("batch bytes %d, at least 1", c.batchBytes)
+		return fmt.Errorf("batch bytes %d: must be at least 1", c.batchBytes)
 	case c.maxInFlight < 1 || c.maxInFlight > protocol.MaxInFlightBatches:
-		return fmt.Errorf("max in flight %d, allowed are 1 to %d: partitions remember no more to "+
-			"recognise repeats", c.maxInFlight, protocol.MaxInFlightBatches)
+		return fmt.Errorf("max in flight %d: must be 1 to %d, the most batches for which a partition can "+
+			"detect duplicates", c.maxInFlight, protocol.MaxInFlightBatches)
 	case c.bufferBytes < 1:
-		return fmt.Errorf("buffer bytes %d, at least 1", c.bufferBytes)
+		return fmt.Errorf("buffer bytes %d: must be at least 1", c.bufferBytes)
 	case c.compression > S2 && c.compression != AutoCompression:
 		return fmt.Errorf("unknown compression %d", c.compression)
 	case c.deliveryTimeout < 0:

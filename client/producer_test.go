@@ -342,7 +342,7 @@ func TestRecordTooLarge(t *testing.T) {
 		for _, size := range []int{2000, 950} { // the smaller one has no room in a batch, beside the batch's header
 			_, err = p.Publish(ctx, client.Record{Value: make([]byte, size)})
 			require.ErrorIs(t, err, client.ErrRecordTooLarge)
-			require.ErrorContains(t, err, "accepts 920")
+			require.ErrorContains(t, err, "limit of 920")
 			requireOutcome(t, err, client.NotAppended)
 		}
 		_, err = p.Publish(ctx, client.Record{Partition: client.OnPartition(7)})

@@ -91,7 +91,7 @@ func replyTopicError(ctx context.Context, c *Client, topic string, refused error
 	if why := c.explainNotFound(ctx, ErrTopicNotFound, protocol.RoleConsume, topic, ""); errors.Is(why, ErrForbidden) {
 		return why
 	}
-	return fmt.Errorf("there is no topic %q yet, have it created: %w", topic, refused)
+	return fmt.Errorf("topic %q does not exist yet, and an administrator must create it: %w", topic, refused)
 }
 
 // choosePartition spreads clients evenly over the partitions that have a leader; a new topic has none yet.

@@ -139,15 +139,15 @@ func (c *workerConfig) validate() error {
 	case !protocol.ValidName(c.name):
 		return invalidName("worker", c.name)
 	case c.prefetch < -1 || c.prefetch > maxPrefetch:
-		return fmt.Errorf("prefetch %d, allowed are 0 to %d", c.prefetch, maxPrefetch)
+		return fmt.Errorf("prefetch %d: must be 0 to %d", c.prefetch, maxPrefetch)
 	case c.concurrency < 1:
-		return fmt.Errorf("concurrency %d, at least 1", c.concurrency)
+		return fmt.Errorf("concurrency %d: must be at least 1", c.concurrency)
 	case c.timeout <= 0:
-		return fmt.Errorf("job timeout %v, must be positive", c.timeout)
+		return fmt.Errorf("job timeout %v: must be positive", c.timeout)
 	case c.consume.start.kind == startOffsets:
-		return errors.New("a worker cannot start at an offset of each partition: use AtOffset or AtTime")
+		return errors.New("a worker cannot start at per-partition offsets: use AtOffset or AtTime")
 	case c.consume.gap != nil:
-		return errors.New("OnGap is for subscriptions and readers: what retention removes has expired for workers")
+		return errors.New("OnGap is for subscriptions and readers: workers treat messages removed by retention as expired")
 	}
 	if err := c.consume.validateBounds(); err != nil {
 		return err
@@ -160,18 +160,18 @@ func (p *JobPolicy) validate() error {
 		return nil
 	}
 	if p.Lease != 0 && (p.Lease < minLease || p.Lease > maxLease) {
-		return fmt.Errorf("policy: lease %v, allowed are %v to %v", p.Lease, minLease, maxLease)
+		return fmt.Errorf("policy: lease %v: must be %v to %v", p.Lease, minLease, maxLease)
 	}
 	for _, d := range []time.Duration{p.MinDelay, p.MaxDelay} {
 		if d < 0 || d.Milliseconds() > math.MaxUint32 {
-			return fmt.Errorf("policy: delay %v is not from 0 to %v", d, math.MaxUint32*time.Millisecond)
+			return fmt.Errorf("policy: delay %v: must be 0 to %v", d, math.MaxUint32*time.Millisecond)
 		}
 	}
 	switch {
 	case p.MaxAttempts < 0 || int64(p.MaxAttempts) > math.MaxUint32:
-		return fmt.Errorf("policy: at most %d attempts, allowed are 1 or more, and 0 for no limit", p.MaxAttempts)
+		return fmt.Errorf("policy: max attempts %d: must be at least 1, or 0 for no limit", p.MaxAttempts)
 	case p.MaxDelay > 0 && p.MinDelay > p.MaxDelay:
-		return fmt.Errorf("policy: the shortest delay %v is above the longest %v", p.MinDelay, p.MaxDelay)
+		return fmt.Errorf("policy: the minimum delay %v exceeds the maximum delay %v", p.MinDelay, p.MaxDelay)
 	case p.DeadLetterTopic != "" && !protocol.ValidName(p.DeadLetterTopic):
 		return invalidName("dead-letter topic", p.DeadLetterTopic)
 	}

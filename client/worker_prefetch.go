@@ -168,7 +168,7 @@ func (l *workStream) unreadable(m *wire.Jobs, all []heldJob, why error) {
 	for i := range all {
 		h := &all[i]
 		e := &UnreadableError{Topic: w.topic, Partition: m.Partition, From: h.offset, To: h.offset + 1, Err: why}
-		w.c.log.Error("a message cannot be read and is rejected", "error", e)
+		w.c.log.Error("rejecting a message that cannot be decoded", "error", e)
 		if w.cfg.consume.unreadable != nil {
 			w.cfg.consume.unreadable(e)
 		}

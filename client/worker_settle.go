@@ -209,7 +209,7 @@ type StaleError struct {
 
 // Error implements error.
 func (e *StaleError) Error() string {
-	return fmt.Sprintf("trunkline: messages that were settled too late, and may be worked on twice: %d, the first is partition %d offset %d",
+	return fmt.Sprintf("trunkline: messages were settled too late and may be processed twice: %d in total, the first at partition %d offset %d",
 		e.Count, e.Jobs[0].Partition, e.Jobs[0].Offset)
 }
 

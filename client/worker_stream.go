@@ -155,7 +155,7 @@ func (l *workStream) run(ctx context.Context) {
 
 // errTooOld explains the refusal of a cluster that cannot share subscriptions yet.
 func errTooOld(err error) error {
-	return fmt.Errorf("%w: shared subscriptions need this release on every broker, and then `trunkline cluster finalize`", err)
+	return fmt.Errorf("%w: shared subscriptions require this release on every broker, followed by `trunkline cluster finalize`", err)
 }
 
 // session is one work stream.
@@ -328,7 +328,7 @@ func (l *workStream) settled(m *wire.Settled) error {
 		return nil
 	}
 	if int64(m.Frames) > int64(len(l.sent)) {
-		return cluster.Retry(fmt.Errorf("the broker answers %d frames of verdicts, %d were sent", m.Frames, len(l.sent)))
+		return cluster.Retry(fmt.Errorf("the broker acknowledged %d frames of verdicts, but %d were sent", m.Frames, len(l.sent)))
 	}
 	now := time.Now()
 	refuses := l.reject(l.refused, now)

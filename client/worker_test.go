@@ -416,11 +416,11 @@ func TestPoliciesThatCannotWork(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		_, c := works(t, fakebroker.Config{}, 1, 0)
 		for want, p := range map[string]client.JobPolicy{
-			"lease 30ns, allowed are 100ms to 1h0m0s": {Lease: 30},
-			"lease 2h0m0s":                   {Lease: 2 * time.Hour},
-			"delay -1s":                      {MinDelay: -time.Second},
-			"at most -1 attempts":            {MaxAttempts: -1},
-			"dead letters of \"jobs\" would": {DeadLetterTopic: "jobs"},
+			"lease 30ns: must be 100ms to 1h0m0s": {Lease: 30},
+			"lease 2h0m0s":                        {Lease: 2 * time.Hour},
+			"delay -1s":                           {MinDelay: -time.Second},
+			"max attempts -1":                     {MaxAttempts: -1},
+			"dead letters of \"jobs\" would":      {DeadLetterTopic: "jobs"},
 		} {
 			_, err := c.Worker(within(t), "jobs", "dispatch", client.WithPolicy(p))
 			require.ErrorContains(t, err, want)

@@ -23,7 +23,7 @@ const wakeRetryDelay = 100 * time.Millisecond
 func (c *Client) Wake(ctx context.Context, topic, subscription string, keys ...string) error {
 	for _, k := range keys {
 		if len(k) == 0 || len(k) > wire.MaxVerdictText {
-			return fmt.Errorf("trunkline: wake: a key of %d bytes, allowed are 1 to %d", len(k), wire.MaxVerdictText)
+			return fmt.Errorf("trunkline: wake: key of %d bytes: must be 1 to %d", len(k), wire.MaxVerdictText)
 		}
 	}
 	t, err := c.cluster.Topic(ctx, topic)

@@ -229,7 +229,7 @@ func TestArchiveMistakes(t *testing.T) {
 		"topic export t":                                     "out",
 		"topic export nope --out %s-1":                       "topic_not_found",
 		"topic export t --out %s-1 --until soon":             "neither now nor a list",
-		"topic export t --out %s-1 --until 0=7":              "cannot be exported until 7",
+		"topic export t --out %s-1 --until 0=7":              "cannot be exported up to 7",
 		"topic export t --out %s-1 --partitions 2":           "partition_unknown",
 		"topic export t --out %s-1 --throttle fast":          "--throttle",
 		"topic export other --out %s":                        "holds another export",

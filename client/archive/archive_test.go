@@ -233,7 +233,7 @@ func TestLostRecordsAreTold(t *testing.T) {
 	m.Partitions[0].End += 5
 	require.NoError(t, writeSealed(filepath.Join(dir, planFile), topicFormat, m))
 	_, err = Export(within(t), c, "t", dir, ExportOptions{})
-	require.ErrorContains(t, err, "the log ends at offset 10, when the export began it reached 15")
+	require.ErrorContains(t, err, "the log ends at offset 10, but it reached 15 when the export began")
 	_, err = Verify(dir)
 	require.ErrorIs(t, err, ErrIncomplete)
 
@@ -347,7 +347,7 @@ func TestCursorsComeBack(t *testing.T) {
 	}
 	fill(t, c, "u", 1, 1)
 	_, err = Import(within(t), c, dir, ImportOptions{Topic: "u", Subscriptions: true})
-	require.ErrorContains(t, err, "the records are imported, the subscriptions are not")
+	require.ErrorContains(t, err, "the records were imported, but the subscriptions were not")
 }
 
 // TestCursorsComeFromABackup: those that an export lacks, and only from a backup of its own cluster and topic.

@@ -34,7 +34,7 @@ func NewBuilder(dir, cluster string, topic Shape) (*Builder, error) {
 	case err != nil:
 		return nil, err
 	case m.Topic.ID != topic.ID || topic.ID == 0 || cluster != "" && m.Cluster != "" && m.Cluster != cluster:
-		return nil, fmt.Errorf("%s: %w: of topic %q with ID %d in cluster %q", dir, ErrOtherExport, m.Topic.Name, m.Topic.ID, m.Cluster)
+		return nil, fmt.Errorf("%s: %w: it is for topic %q with ID %d in cluster %q", dir, ErrOtherExport, m.Topic.Name, m.Topic.ID, m.Cluster)
 	}
 	return &Builder{dir: dir, Manifest: m}, os.MkdirAll(dir, 0o700)
 }
@@ -61,7 +61,7 @@ type Extent struct {
 func (b *Builder) Add(p protocol.Partition, read func(add func(*batch.Header, []byte) error) (Extent, error)) (*Partition, error) {
 	m, path := b.Manifest, filepath.Join(b.dir, fileName(p))
 	if b.Has(p) {
-		return nil, fmt.Errorf("%s: %w: it has partition %d already", b.dir, ErrOtherExport, p)
+		return nil, fmt.Errorf("%s: %w: it already has partition %d", b.dir, ErrOtherExport, p)
 	}
 	h, err := m.header(p)
 	if err != nil {

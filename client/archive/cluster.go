@@ -136,7 +136,7 @@ func (b *ClusterBackup) restore(ctx context.Context, a *client.Admin) (*Restored
 			continue
 		}
 		if have := shapeOf(&topics[i]); !have.same(&t.Shape) {
-			return nil, fmt.Errorf("%w: %s has %v, wanted are %v", ErrShape, t.Name, &have, &t.Shape)
+			return nil, fmt.Errorf("%w: %s has %v, but the backup has %v", ErrShape, t.Name, &have, &t.Shape)
 		}
 	}
 	r := &Restored{Backup: b.Access}

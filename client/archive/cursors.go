@@ -54,7 +54,7 @@ func (m *Manifest) addCursors(file string) error {
 	}
 	i := slices.IndexFunc(b.Topics, func(t TopicBackup) bool { return t.ID == m.Topic.ID })
 	if i < 0 || b.Cluster != m.Cluster {
-		return fmt.Errorf("cursors: %s is of cluster %s and has no topic %s with ID %d, which cluster %s had",
+		return fmt.Errorf("cursors: %s is a backup of cluster %s and has no topic %s with ID %d from cluster %s",
 			file, b.Cluster, m.Topic.Name, m.Topic.ID, m.Cluster)
 	}
 	for _, c := range b.Topics[i].Subscriptions {
@@ -117,8 +117,8 @@ func (m *Manifest) alone(ctx context.Context, a *client.Admin, topic string) err
 			return err
 		}
 		if uint64(got.End) != p.Records {
-			return protocol.Errorf(protocol.CodeInvalidRequest, "the records are imported, the subscriptions are not: partition %d has "+
-				"other records too (%d in all, %d imported), so that cursors do not fit", p.Partition, got.End, p.Records)
+			return protocol.Errorf(protocol.CodeInvalidRequest, "the records were imported, but the subscriptions were not: partition %d has "+
+				"other records too (%d in all, %d imported), so the cursors would be wrong", p.Partition, got.End, p.Records)
 		}
 	}
 	return nil

@@ -17,7 +17,7 @@ var (
 	ErrSource = errors.New("this is the topic that was exported, and it still holds the records: import them into another one (--topic)")
 	// ErrTooLarge means that a JSON file exceeds the limit given in the package documentation. Cursors are what makes a
 	// file large, and an export of some partitions contains only their cursors.
-	ErrTooLarge = errors.New("too many cursors for one file (topic export --partitions takes fewer)")
+	ErrTooLarge = errors.New("too many cursors for one file (use topic export --partitions to export fewer)")
 	// ErrTopicChanged means that the topic is not the one with which the export began.
 	ErrTopicChanged = errors.New("the topic was deleted and created again since the export began")
 )

@@ -89,7 +89,7 @@ func begin(ctx context.Context, c *client.Client, topic, dir string, o ExportOpt
 // continues refuses to go on with an export of something else than is asked for.
 func (m *Manifest) continues(topic string, o ExportOptions) error {
 	if m.Topic.Name != topic {
-		return fmt.Errorf("%w: of topic %q", ErrOtherExport, m.Topic.Name)
+		return fmt.Errorf("%w: it is for topic %q", ErrOtherExport, m.Topic.Name)
 	}
 	var have []protocol.Partition
 	for _, p := range m.Partitions {
@@ -98,11 +98,11 @@ func (m *Manifest) continues(topic string, o ExportOptions) error {
 			return fmt.Errorf("%w: it was not made from the same replica", ErrOtherExport)
 		}
 		if until, ok := o.Until[p.Partition]; ok && (until > p.End || until < p.Start) {
-			return fmt.Errorf("%w: partition %d has the offsets %d to %d", ErrOtherExport, p.Partition, p.Start, p.End)
+			return fmt.Errorf("%w: partition %d has offsets %d to %d", ErrOtherExport, p.Partition, p.Start, p.End)
 		}
 	}
 	if want := slices.Sorted(slices.Values(o.Partitions)); len(want) > 0 && !slices.Equal(slices.Compact(want), have) {
-		return fmt.Errorf("%w: of partitions %v", ErrOtherExport, have)
+		return fmt.Errorf("%w: it is for partitions %v", ErrOtherExport, have)
 	}
 	return nil
 }
@@ -209,5 +209,5 @@ func (e *exporter) shortened(ctx context.Context, next protocol.Offset, p *Parti
 	if int64(p.Partition) < int64(len(t.Partitions)) && t.Partitions[p.Partition].Start >= p.End {
 		return nil
 	}
-	return fmt.Errorf("the log ends at offset %d, when the export began it reached %d", next, p.End)
+	return fmt.Errorf("the log ends at offset %d, but it reached %d when the export began", next, p.End)
 }

@@ -51,9 +51,9 @@ func parseFileHeader(b []byte) (fileHeader, error) {
 	be := binary.BigEndian
 	switch {
 	case string(b[:6]) != fileMagic:
-		return fileHeader{}, errors.New("not a partition's file of an export")
+		return fileHeader{}, errors.New("not a partition file of an export")
 	case be.Uint32(b[20:]) != crc32.Checksum(b[:20], castagnoli):
-		return fileHeader{}, errors.New("wrong checksum of the file header")
+		return fileHeader{}, errors.New("wrong checksum in the file header")
 	case be.Uint16(b[6:]) != fileVersion:
 		return fileHeader{}, fmt.Errorf("file version %d, this program reads version %d", be.Uint16(b[6:]), fileVersion)
 	}
@@ -95,13 +95,13 @@ func parseChunkHeader(b []byte) (chunkHeader, error) {
 	case string(b[:3]) != chunkMagic:
 		return h, errors.New("no chunk begins here")
 	case be.Uint32(b[28:]) != crc32.Checksum(b[:28], castagnoli):
-		return h, errors.New("wrong checksum of the chunk header")
+		return h, errors.New("wrong checksum in the chunk header")
 	case h.packing > zstdPacked:
-		return h, fmt.Errorf("packing %d is not known", h.packing)
+		return h, fmt.Errorf("unknown compression %d", h.packing)
 	case h.stored > maxChunkBytes || h.length > maxChunkBytes:
-		return h, fmt.Errorf("chunk of %d bytes, packed %d; %d are possible", h.length, h.stored, maxChunkBytes)
+		return h, fmt.Errorf("chunk of %d bytes, stored as %d, exceeds the limit of %d", h.length, h.stored, maxChunkBytes)
 	case h.packing == plain && h.stored != h.length:
-		return h, fmt.Errorf("chunk of %d bytes is not packed but stored as %d", h.length, h.stored)
+		return h, fmt.Errorf("chunk of %d bytes is uncompressed but stored as %d", h.length, h.stored)
 	case h.records == 0 || h.next() < h.first:
 		return h, fmt.Errorf("chunk of %d records from offset %d", h.records, h.first)
 	}

@@ -128,7 +128,7 @@ func ensureTopic(ctx context.Context, a *client.Admin, want Shape, fits func(hav
 		return t, err == nil, err
 	}
 	if have := shapeOf(t); !fits(&have) {
-		return nil, false, fmt.Errorf("%w: it has %v, wanted are %v", ErrShape, &have, &want)
+		return nil, false, fmt.Errorf("%w: it has %v, but the import needs %v", ErrShape, &have, &want)
 	}
 	return t, false, nil
 }
@@ -168,12 +168,12 @@ func copyIn(ctx context.Context, c *client.Client, m *Manifest, dir string, topi
 		r.Others = others(ctx, c.Admin(), o.Topic, r.Before)
 	}
 	if r.Others > 0 && r.Before == 0 && (o.Subscriptions || o.Cursors != "") {
-		return protocol.Errorf(protocol.CodeInvalidRequest, "nothing was written: the topic has %d other records, so that cursors would not fit. If they "+
-			"are of another export of the same topic, they would be there twice: import into a new topic", r.Others)
+		return protocol.Errorf(protocol.CodeInvalidRequest, "nothing was written: the topic has %d other records, so the cursors would be wrong. If they "+
+			"are from another export of the same topic, they would be duplicated: import into a new topic", r.Others)
 	}
 	if r.Others > 0 && r.Before < r.Records {
 		o.warn("%s has %d other records already, and this import adds to them. If they are from another export of "+
-			"the same topic, they will be there twice: import into a new topic instead", o.Topic, r.Others)
+			"the same topic, they will be duplicated: import into a new topic instead", o.Topic, r.Others)
 	}
 	group, copying := errgroup.WithContext(ctx)
 	group.SetLimit(parallel)
@@ -215,7 +215,7 @@ func (in *importer) check(m *Manifest) error {
 	for i := range m.Partitions {
 		part := &m.Partitions[i]
 		if got := uint64(in.p.NextSequence(part.Partition)); got != part.Records {
-			return fmt.Errorf("partition %d took %d of %d records", part.Partition, got, part.Records)
+			return fmt.Errorf("partition %d accepted %d of %d records", part.Partition, got, part.Records)
 		}
 	}
 	return nil

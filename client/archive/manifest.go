@@ -169,7 +169,7 @@ func (m *Manifest) check() error {
 	for i, p := range m.Partitions {
 		switch {
 		case int64(p.Partition) >= int64(m.Topic.Partitions):
-			return fmt.Errorf("partition %d of a topic with %d", p.Partition, m.Topic.Partitions)
+			return fmt.Errorf("partition %d does not exist: the topic has %d", p.Partition, m.Topic.Partitions)
 		case i > 0 && p.Partition <= m.Partitions[i-1].Partition:
 			return fmt.Errorf("partition %d is listed after %d", p.Partition, m.Partitions[i-1].Partition)
 		case p.File != fileName(p.Partition):
@@ -209,11 +209,11 @@ func Verify(dir string) (*Manifest, error) {
 func (p *Partition) same(got *Partition) error {
 	switch {
 	case p.Bytes != got.Bytes:
-		return fmt.Errorf("%d bytes in %d chunks are there, the manifest says %d in %d", got.Bytes, got.Chunks, p.Bytes, p.Chunks)
+		return fmt.Errorf("found %d bytes in %d chunks, but the manifest says %d in %d", got.Bytes, got.Chunks, p.Bytes, p.Chunks)
 	case p.SHA256 != got.SHA256:
 		return fmt.Errorf("its SHA-256 is %s, the manifest says %s", got.SHA256, p.SHA256)
 	case p.Records != got.Records || p.Chunks != got.Chunks || !slices.Equal(p.Gaps, got.Gaps):
-		return fmt.Errorf("%d records in %d chunks with gaps %v are there, the manifest says %d in %d with %v",
+		return fmt.Errorf("found %d records in %d chunks with gaps %v, but the manifest says %d in %d with %v",
 			got.Records, got.Chunks, got.Gaps, p.Records, p.Chunks, p.Gaps)
 	}
 	return nil

@@ -90,7 +90,7 @@ func tryPlan(ctx context.Context, c *client.Client, topic string, o ExportOption
 		if until, ok := o.Until[p.Partition]; ok {
 			if until > p.End || until < p.Start {
 				return nil, protocol.Errorf(protocol.CodeOffsetOutOfRange,
-					"partition %d has the offsets %d to %d, it cannot be exported until %d", p.Partition, p.Start, p.End, until)
+					"partition %d has offsets %d to %d, so it cannot be exported up to %d", p.Partition, p.Start, p.End, until)
 			}
 			p.End = until
 		}
@@ -120,7 +120,7 @@ func (m *Manifest) asked(o ExportOptions) error {
 	}
 	for _, p := range asked {
 		if int64(p) >= int64(m.Topic.Partitions) {
-			return protocol.Errorf(protocol.CodePartitionUnknown, "partition %d of a topic with %d", p, m.Topic.Partitions)
+			return protocol.Errorf(protocol.CodePartitionUnknown, "partition %d does not exist: the topic has %d", p, m.Topic.Partitions)
 		}
 	}
 	return nil
@@ -156,7 +156,7 @@ func extent(d *client.PartitionDescription, salvage bool) (Partition, error) {
 		return p, nil
 	case salvage && starting != nil:
 		return p, protocol.Errorf(protocol.CodeUnavailable, "partition %d: the replica on broker %d is not ready and may have the "+
-			"most: wait until it has started, or, if it cannot start, stop that broker to do without it", d.Partition, starting.Broker)
+			"most records: wait until it has started or, if it cannot start, stop that broker to skip it", d.Partition, starting.Broker)
 	case salvage && best != nil:
 		p.Start = best.Start
 		p.Salvaged = &Salvage{Broker: best.Broker, Epoch: best.Epoch, Applied: best.Applied}
@@ -164,7 +164,7 @@ func extent(d *client.PartitionDescription, salvage bool) (Partition, error) {
 	case salvage:
 		return p, protocol.Errorf(protocol.CodeUnavailable, "partition %d: no replica answers", d.Partition)
 	}
-	return p, protocol.Errorf(protocol.CodeUnavailable, "partition %d has no leader that answers", d.Partition)
+	return p, protocol.Errorf(protocol.CodeUnavailable, "partition %d has no reachable leader", d.Partition)
 }
 
 // replicaExtent is what the replica on one broker holds now.

@@ -78,7 +78,7 @@ func (in *reader) chunk() (*chunk, error) {
 	}
 	h, err := parseChunkHeader(head[:])
 	if err == nil && h.first < in.next {
-		err = fmt.Errorf("chunk begins at offset %d, below %d where the one before it ends", h.first, in.next)
+		err = fmt.Errorf("chunk begins at offset %d, but the previous one ends at %d", h.first, in.next)
 	}
 	if err != nil {
 		return nil, &DamageError{File: in.file, Byte: in.pos, Err: err}

@@ -76,7 +76,7 @@ func (w *writer) add(h *batch.Header, b []byte) error {
 	case h.Next() <= w.next:
 		return nil
 	case h.BaseOffset < w.next && !w.empty:
-		return fmt.Errorf("the batch at offset %d overlaps what is there up to %d", h.BaseOffset, w.next)
+		return fmt.Errorf("the batch at offset %d overlaps the existing records, which end at %d", h.BaseOffset, w.next)
 	case h.BaseOffset > w.next || len(w.buf)+len(b) > w.fill:
 		if err := w.flush(); err != nil {
 			return err

@@ -112,8 +112,8 @@ func TestPubRefusesWhatNoWorkerCouldGet(t *testing.T) {
 	for want, f := range map[string]pubFlags{
 		"--deliver-in -1m0s is negative":                 {deliverIn: longDuration(-time.Minute)},
 		"would expire before --deliver-in 10m0s is over": {deliverIn: longDuration(10 * time.Minute), expiresIn: longDuration(time.Minute)},
-		"priority 40, allowed are 0 (most urgent) to 31": {priority: 40},
-		`invalid_name: topic for receipts "to whom?"`:    {receiptTo: "to whom?"},
+		"priority 40: must be 0 (most urgent) to 31":     {priority: 40},
+		`invalid_name: invalid receipt topic "to whom?"`: {receiptTo: "to whom?"},
 	} {
 		f.compression = "none"
 		_, err := f.options()

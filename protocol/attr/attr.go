@@ -89,18 +89,18 @@ func Parse(headers []batch.HeaderField) Attributes {
 func (a Attributes) Check() error {
 	switch {
 	case a.DeliverAt < 0 || a.ExpiresAt < 0:
-		return protocol.Errorf(protocol.CodeInvalidRequest, "a record cannot be delivered or expire at a time before 1970")
+		return protocol.Errorf(protocol.CodeInvalidRequest, "a record's delivery or expiry time cannot be before 1970")
 	case OtherUnit(a.DeliverAt) != "":
 		return unitError("delivery", a.DeliverAt)
 	case OtherUnit(a.ExpiresAt) != "":
 		return unitError("expiry", a.ExpiresAt)
 	case a.ExpiresAt != 0 && a.ExpiresAt <= a.DeliverAt:
-		return protocol.Errorf(protocol.CodeInvalidRequest, "no worker would get the record: it expires at %v and may be delivered from %v on",
+		return protocol.Errorf(protocol.CodeInvalidRequest, "no worker would get the record: it expires at %v but is not due until %v",
 			time.UnixMilli(a.ExpiresAt).UTC(), time.UnixMilli(a.DeliverAt).UTC())
 	case a.Priority > LeastPriority:
-		return protocol.Errorf(protocol.CodeInvalidRequest, "priority %d, allowed are 0 (most urgent) to %d", a.Priority, LeastPriority)
+		return protocol.Errorf(protocol.CodeInvalidRequest, "priority %d: must be 0 (most urgent) to %d", a.Priority, LeastPriority)
 	case a.ReceiptTo != "" && !protocol.ValidName(a.ReceiptTo):
-		return protocol.Errorf(protocol.CodeInvalidName, "topic for receipts %q", a.ReceiptTo)
+		return protocol.Errorf(protocol.CodeInvalidName, "invalid receipt topic %q", a.ReceiptTo)
 	}
 	return nil
 }

@@ -54,7 +54,7 @@ func (b *Builder) Add(r Record) error {
 	}
 	size := EncodedSize(&r)
 	if HeaderSize+size > protocol.MaxBatchBytesLimit {
-		return protocol.Errorf(protocol.CodeRecordTooLarge, "record of %d bytes, at most %d are possible",
+		return protocol.Errorf(protocol.CodeRecordTooLarge, "record of %d bytes exceeds the limit of %d",
 			size, protocol.MaxBatchBytesLimit-HeaderSize)
 	}
 	if b.count == protocol.MaxBatchRecords || b.Size()+size > protocol.MaxBatchBytesLimit {

@@ -108,7 +108,7 @@ func (r *Reader) header() (Header, error) {
 	}
 	if r.only != nil && !slices.Contains(r.only, h.Kind) {
 		return Header{}, r.fail(protocol.Errorf(protocol.CodeUnexpectedFrame,
-			"a %s frame where only %v may come", h.Kind, r.only))
+			"got a %s frame, expected one of %v", h.Kind, r.only))
 	}
 	if limit, ok := r.limits[h.Kind]; ok && h.Length > limit {
 		return Header{}, r.fail(tooLarge(h.Kind, uint64(h.Length), limit))

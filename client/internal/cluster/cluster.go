@@ -154,8 +154,8 @@ func unopened(image *Image) error {
 	if image == nil {
 		return ErrNoBroker
 	}
-	return fmt.Errorf("%w that knows the cluster: those that answer have just started, or their cluster has not "+
-		"formed; bring up a majority of its members, their /readyz says what they wait for", ErrNoBroker)
+	return fmt.Errorf("%w that knows the cluster: those that respond have just started, or their cluster has not "+
+		"formed; start a majority of its members, and check their /readyz for what they are waiting for", ErrNoBroker)
 }
 
 // Close ends all connections and waits for every goroutine. Sessions in Follow must have ended.

@@ -84,7 +84,7 @@ func TestAnEmptyImageIsNoCluster(t *testing.T) {
 	i, _ = c.Image()
 	require.False(t, i.formed())
 	require.ErrorIs(t, unopened(i), ErrNoBroker)
-	require.ErrorContains(t, unopened(i), "bring up a majority of its members")
+	require.ErrorContains(t, unopened(i), "start a majority of its members")
 	c.apply(&wire.Metadata{Version: 1, Brokers: []wire.BrokerInfo{{ID: 7}}})
 	i, _ = c.Image()
 	require.True(t, i.formed())

@@ -366,7 +366,7 @@ func (c *Cluster) dialPeer(ctx context.Context, p *peer) (*conn.Conn, error) {
 		tries[i] = func(ctx context.Context, heard func()) (*conn.Conn, error) {
 			cn, err := c.dial(ctx, addr, dialTimeout(len(addrs)), heard)
 			if err == nil && cn.Broker() != p.id {
-				err = fmt.Errorf("dial %s: broker %d answers there, not %d", addr, cn.Broker(), p.id)
+				err = fmt.Errorf("dial %s: found broker %d there, expected %d", addr, cn.Broker(), p.id)
 				c.adopt(cn)
 			}
 			return cn, err

@@ -234,7 +234,7 @@ func (c *Cluster) query(ctx context.Context, cn *conn.Conn, q *wire.Request) (*w
 		resp, _, err = c.Do(ctx, q)
 	}
 	if err == nil && resp.Metadata == nil {
-		err = errors.New("the broker's response lacks the metadata")
+		err = errors.New("the broker's response has no metadata")
 	}
 	if err != nil {
 		return nil, err

@@ -45,7 +45,7 @@ func TestFullBrokerIsNamed(t *testing.T) {
 
 		at := socket.LocalAddr().String()
 		_, err = conn.Dial(t.Context(), conn.Target{Addr: at, At: netip.MustParseAddrPort(at)}, &conn.Config{TLS: &tls.Config{MinVersion: tls.VersionTLS13}, Name: "test"})
-		require.ErrorContains(t, err, "takes no more connections")
+		require.ErrorContains(t, err, "not accepting more connections")
 		require.False(t, conn.Permanent(err))
 	})
 }

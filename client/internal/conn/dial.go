@@ -31,12 +31,12 @@ const (
 
 // Errors that end a connection from this side.
 var (
-	ErrRefused  = errors.New("nobody listens at the broker's address")
+	ErrRefused  = errors.New("nothing is listening at the broker's address")
 	ErrSilent   = errors.New("the broker does not answer pings")
 	ErrReplaced = errors.New("connection not needed any more")
 )
 
-var errFull = errors.New("the broker takes no more connections now (limits.max_connections, limits.handshake_rate)")
+var errFull = errors.New("the broker is not accepting more connections (limits.max_connections, limits.handshake_rate)")
 
 // Events receives what a broker pushes. Calls come from the connection's goroutine in the order of the
 // frames and must not block.
