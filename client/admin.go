@@ -37,13 +37,13 @@ func invalidName(what, name string) error {
 		what, name, protocol.MaxNameBytes)
 }
 
-// brokerResponse is what one broker said.
+// brokerResponse is one broker's response or error.
 type brokerResponse struct {
 	resp *wire.Response
 	err  error
 }
 
-// broadcast sends a request to several brokers at once and waits for each at most askTimeout.
+// broadcast sends a request to several brokers in parallel and waits at most brokerTimeout for each.
 func (a *Admin) broadcast(
 	ctx context.Context, brokers []protocol.BrokerID, req *wire.Request,
 ) map[protocol.BrokerID]brokerResponse {
@@ -54,12 +54,12 @@ func (a *Admin) broadcast(
 	return a.requestEach(ctx, requests)
 }
 
-// requestEach is ask with a request for each broker.
+// requestEach is like broadcast but with a request for each broker.
 func (a *Admin) requestEach(ctx context.Context, requests map[protocol.BrokerID]*wire.Request) map[protocol.BrokerID]brokerResponse {
 	return a.requestEachWithin(ctx, brokerTimeout, requests)
 }
 
-// requestEachWithin is askEach with another limit than askTimeout.
+// requestEachWithin is like requestEach but uses limit instead of brokerTimeout.
 func (a *Admin) requestEachWithin(ctx context.Context, limit time.Duration, requests map[protocol.BrokerID]*wire.Request) map[protocol.BrokerID]brokerResponse {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

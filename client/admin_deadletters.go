@@ -16,7 +16,8 @@ import (
 const (
 	// resendSubscription is the shared subscription under which dead letters are sent back. It knows which ones were.
 	resendSubscription = protocol.ResendSubscription
-	// resendPrefetch is how many dead letters are looked at at once, resendQuiet how long none may come before it is asked whether there are more.
+	// resendPrefetch is how many dead letters are fetched at once. After resendIdleTimeout without one, the pass asks
+	// the brokers whether more remain.
 	resendPrefetch    = 1000
 	resendIdleTimeout = 500 * time.Millisecond
 	// resendTimeout is how long a pass may look at dead letters that stay.
@@ -97,7 +98,7 @@ func (a *Admin) ResendDeadLetters(ctx context.Context, topic string, choose func
 			return sent, errors.Join(err, r.missed, w.Commit(ctx))
 		}
 		d, receipt := deadLetter(&j.Message)
-		if receipt { // acknowledged, so that it counts neither as a dead letter nor against resendMostKept
+		if receipt { // acknowledged, so that it counts neither as a dead letter nor against resendMaxHeld
 			if err := w.Ack(j); err != nil {
 				return sent, err
 			}
@@ -213,7 +214,7 @@ func (r *resendPass) done() bool {
 	return !slices.ContainsFunc(r.partitions, func(p resendPartition) bool { return p.left > 0 })
 }
 
-// receive returns the next message that is due, nil if none has come for resendQuiet.
+// receive returns the next due message, or nil if none arrives within resendIdleTimeout.
 func (r *resendPass) receive(ctx context.Context, w *Worker) (*Job, error) {
 	quiet, cancel := context.WithTimeout(ctx, resendIdleTimeout)
 	defer cancel()

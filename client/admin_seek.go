@@ -99,7 +99,7 @@ func (a *Admin) UnshareSubscription(ctx context.Context, topic, subscription str
 	return moves, nil
 }
 
-// cursorEditor are those of one subscription while it is changed.
+// cursorEditor changes the cursors of one subscription.
 type cursorEditor struct {
 	a    *Admin
 	ctx  context.Context
@@ -197,8 +197,8 @@ func (c *cursorEditor) changeAll(of func(CursorMove) wire.AlterCursor) (done []C
 	return done, nil
 }
 
-// change asks the leaders of some partitions for a change each, and goes on with those that could not be asked, since leaders come and go,
-// until ctx ends or nobody has led them for changePatience. It returns what was done, by partition, also with an error.
+// change asks each partition's leader for a change. Leaders come and go, so it retries until ctx is done or
+// alterLeaderWait has passed. It returns the completed moves, sorted by partition, even with an error.
 func (c *cursorEditor) change(on []CursorMove, dry bool, of func(CursorMove) wire.AlterCursor) (done []CursorMove, err error) {
 	left := make(map[protocol.Partition]wire.AlterCursor, len(on))
 	for _, m := range on {

@@ -321,7 +321,8 @@ func (a *Admin) Quarters(ctx context.Context) ([]Quarter, error) {
 	return mergeQuarters(slices.Sorted(maps.Keys(answers)), books), nil
 }
 
-// mergeQuarters merges what brokers counted. One that has a quarter before, and not this one, did not run; one whose book begins later is new.
+// mergeQuarters combines the brokers' counters. A broker that reports an earlier interval but not this one was not
+// running; one whose intervals begin later is new.
 func mergeQuarters(brokers []protocol.BrokerID, books map[protocol.BrokerID][]wire.Quarter) (all []Quarter) {
 	sums := map[uint64]*Quarter{}
 	oldest, newest := uint64(math.MaxUint64), uint64(0)

@@ -158,13 +158,13 @@ func (s *strictMode) on(ctx context.Context, c *Client) bool {
 	return on
 }
 
-// notifier wakes those who wait for the next of something.
+// notifier wakes all goroutines that are waiting for the next event.
 type notifier struct {
 	mu   sync.Mutex
 	wake chan struct{} // nil while nobody waits; guarded by mu
 }
 
-// next returns a channel that is closed at the next tell.
+// next returns a channel that is closed by the next notify.
 func (n *notifier) next() <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -14,9 +14,8 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// consumer is what a Subscription and a Reader have in common: a feed per partition, and handing out
-// what the feeds have buffered. One lock guards it and its feeds: everything under it is short, unpacking
-// of batches is done outside.
+// consumer is the core of Subscription and Reader. It has a partitionConsumer for each partition and delivers what they
+// have buffered. One lock guards all of them, so work under it is short and batches are decoded outside it.
 type consumer struct {
 	c       *Client
 	topic   string
@@ -40,12 +39,12 @@ type consumer struct {
 	partitions  map[protocol.Partition]*partitionConsumer
 	members     map[protocol.BrokerID]*membership // of a subscription, with each leader; nil until they are known
 	first       int                               // of a subscription: partitions that there were when it began
-	ready       []*partitionConsumer              // that have something to hand out, in turn
+	ready       []*partitionConsumer              // those with something to deliver, in round-robin order
 	err         error                             // ends Receive
 	errs        []error                           // for Receive to tell, one each
 	closing     bool                              // nothing is handed out any more
 	leaving     bool                              // streams are to end in good order
-	changed     chan struct{}                     // closed and replaced when commits, turns or streams move on
+	changed     chan struct{}                     // closed and replaced when commits, assignments or streams change
 	callbacks   []func()                          // callbacks to be made, in order
 	inCallbacks bool                              // somebody makes them
 	closed      chan struct{}                     // not nil once Close has begun; closed when it is done
@@ -65,7 +64,7 @@ func newConsumer(c *Client, topic string, id protocol.TopicID, name string, cfg 
 // subscribes reports whether there are activations and acknowledgements.
 func (s *consumer) subscribes() bool { return s.name != "" }
 
-// read starts the feeds of a reader's partitions.
+// read starts consuming a reader's partitions.
 func (s *consumer) read(partitions []protocol.Partition) []*partitionConsumer {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -78,7 +77,7 @@ func (s *consumer) read(partitions []protocol.Partition) []*partitionConsumer {
 	return parts
 }
 
-// partition returns the feed of a partition. Called with mu held.
+// partition returns the partitionConsumer for p, creating it if necessary. Called with mu held.
 func (s *consumer) partition(p protocol.Partition) *partitionConsumer {
 	if f, ok := s.partitions[p]; ok {
 		return f
@@ -101,7 +100,7 @@ func (s *consumer) partition(p protocol.Partition) *partitionConsumer {
 	return f
 }
 
-// awaitOpened waits until the positions of the feeds are fixed.
+// awaitOpened waits until the start positions of the given partitions are known.
 func (s *consumer) awaitOpened(ctx context.Context, parts []*partitionConsumer) error {
 	for _, f := range parts {
 		select {
@@ -137,7 +136,7 @@ func (s *consumer) notifyChanged() {
 	s.changed = make(chan struct{})
 }
 
-// queueCallback queues a callback. Called with mu held; tell follows without it.
+// queueCallback queues a callback. Called with mu held; the caller must call runCallbacks after unlocking.
 func (s *consumer) queueCallback(f func()) { s.callbacks = append(s.callbacks, f) }
 
 // startCallbacks has the callbacks made without waiting for them: a stream goes on while one of them commits, which takes the stream.
@@ -170,7 +169,7 @@ func (s *consumer) runCallbacks() {
 	s.inCallbacks = false
 }
 
-// offer puts a feed into the queue if it may hand something out. Called with mu held.
+// offer adds a partition to the ready queue if it has something to deliver. Called with mu held.
 func (s *consumer) offer(f *partitionConsumer) {
 	if f.queued || !f.hasRecords() {
 		return
@@ -231,7 +230,7 @@ func await[T any](ctx context.Context, s *consumer, take func() (*T, error)) (*T
 // take returns a message if there is one now, or why there will be none.
 func (s *consumer) take() (*Message, error) { return takeBy(s, (*partitionConsumer).pop) }
 
-// takeBy returns what pop finds in one of the feeds if there is something now, or why there will be nothing.
+// takeBy returns what pop finds in a ready partition, if any, or the error that prevents further delivery.
 func takeBy[T any](s *consumer, pop func(*partitionConsumer) (*T, popResult)) (*T, error) {
 	s.mu.Lock()
 	defer func() {
@@ -268,7 +267,7 @@ func takeBy[T any](s *consumer, pop func(*partitionConsumer) (*T, popResult)) (*
 		case gotBatch:
 			s.ready = append(s.ready[1:], f)
 			return m, nil
-		case gotBatchEnd: // the next partition's turn
+		case gotBatchEnd: // move on to the next partition
 			s.ready = append(s.ready[1:], f)
 		case gotNothing:
 			s.ready = s.ready[1:]
@@ -341,7 +340,7 @@ func (s *consumer) close(ctx context.Context, commit func(context.Context) error
 	return err
 }
 
-// leave ends the streams of the feeds and memberships, and waits until the brokers have ended them too.
+// leave ends the partition and membership streams, and waits until the brokers have ended them too.
 func (s *consumer) leave(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, closeGrace)
 	defer cancel()

@@ -18,18 +18,19 @@ const (
 	ackDelay = 5 * time.Millisecond
 	// ackRecords is how many do not wait.
 	ackRecords = 1000
-	// reactivation is how long an interrupted turn waits, on a new stream, to be continued. After it
-	// somebody else must have the partition.
+	// reactivation is how long an interrupted assignment waits to be resumed on a new stream. After that, another
+	// consumer must have the partition.
 	reactivation = 3 * time.Second
 	// revokeMargin is the part of the grace that is kept for the way of the Release, at most a quarter.
 	revokeMargin = 100 * time.Millisecond
 )
 
-// subscriptionPartition is the feed of a subscription that hands a partition out to one consumer at a time. Guarded by consumer.mu.
+// subscriptionPartition is the consumeMode of an exclusive subscription, which assigns a partition to one consumer at a
+// time. Guarded by consumer.mu.
 type subscriptionPartition struct {
-	*partitionConsumer                     // its turn is the present one, or the one interrupted by a lost stream
+	*partitionConsumer                     // its assignment is current, or was interrupted by a lost stream
 	last               *assignment         // released, but its last acknowledgement may still be committed
-	lost               protocol.Activation // newest turn with acknowledgements that were dropped, until a Commit has told it; 0: none
+	lost               protocol.Activation // latest assignment with dropped acks that Commit has not reported; 0 if none
 
 	joined           bool            // the broker ends the stream when the partition is not of the consumer's share
 	since            time.Time       // when the stream was opened
@@ -43,13 +44,13 @@ type subscriptionPartition struct {
 
 	ackSent  protocol.Offset // newest acknowledgement on this stream
 	ackSince time.Time       // when the oldest unsent one came
-	ackNow   bool            // somebody waits for the commit, also on the next stream of the turn
+	ackNow   bool            // a caller awaits the commit; carries over to the assignment's next stream
 	released bool            // Release was sent on leaving
 }
 
-// assignment is one time of a consumer being the active one of a partition. It goes on through reconnects and
-// leader changes: until it is told otherwise the consumer keeps what it handed out, and acknowledges it
-// under whatever activation it gets next. Guarded by consumer.mu.
+// assignment is a period during which a consumer is the active one on a partition. It survives reconnects and leader
+// changes: until it is told otherwise, the consumer keeps what it has delivered and acknowledges it under its next
+// activation. Guarded by consumer.mu.
 type assignment struct {
 	f          *subscriptionPartition
 	assigned   protocol.Activation // that Rebalance told; never changes
@@ -59,14 +60,14 @@ type assignment struct {
 	committed  protocol.Offset // the broker's cursor
 	ended      bool            // acknowledgements are dropped
 	final      bool            // committed will not grow any more
-	stall      stallState      // by consumer.stalled
+	stall      stallState      // updated by consumer.checkStalls
 
 	ctx    context.Context // of the handlers of Run, nil without
 	cancel context.CancelCauseFunc
 }
 
-// close notes that the broker commits nothing more of the turn. What is missing then, the next Commit tells. Called with mu
-// held, move follows.
+// close records that the broker will commit nothing more for this assignment. The next Commit reports anything that is
+// missing. Called with mu held; the caller must call notifyChanged.
 func (t *assignment) close() {
 	t.final = true
 	if t.win.Prefix() > t.committed {
@@ -85,7 +86,7 @@ func (f *subscriptionPartition) attach(ok *wire.ConsumeOpenOK) error {
 	return nil
 }
 
-// detach leaves the turn to the next stream, unless it was being revoked.
+// detach leaves the assignment to the next stream, unless it was being revoked.
 func (f *subscriptionPartition) detach() {
 	f.live = false
 	if f.revoking {
@@ -148,8 +149,8 @@ func (f *subscriptionPartition) delivered(h wire.DeliverHeader, list []fetched) 
 	return nil
 }
 
-// activated begins a turn, or continues the one that a lost stream interrupted: every record below its
-// position is with the application already, acknowledged or not, so none is handed out twice.
+// activated begins an assignment, or resumes one that a lost stream interrupted. The application already has every
+// record below its position, acknowledged or not, so none is delivered twice.
 func (f *subscriptionPartition) activated(m *wire.Activate) {
 	f.s.mu.Lock()
 	defer f.s.mu.Unlock()
@@ -213,7 +214,7 @@ func (f *subscriptionPartition) revoked(m *wire.Revoke) {
 	f.wakeWriter()
 }
 
-// deactivated ends the turn. If it was released before, its last acknowledgement was answered before this.
+// deactivated ends the assignment. If it was released, its last acknowledgement has already been answered.
 func (f *subscriptionPartition) deactivated(m *wire.Deactivated) {
 	f.s.mu.Lock()
 	defer f.s.mu.Unlock()
@@ -312,7 +313,7 @@ func (f *subscriptionPartition) appendAck(out []byte, o protocol.Offset) []byte 
 	return wire.AppendFrame(out, protocol.KindAck, &ack)
 }
 
-// release appends the last acknowledgement and the release, and ends the turn.
+// release appends the last acknowledgement and the release, and ends the assignment.
 func (f *subscriptionPartition) release(out []byte) []byte {
 	if f.live {
 		if o := f.ackable(); o > f.ackSent {
@@ -324,8 +325,8 @@ func (f *subscriptionPartition) release(out []byte) []byte {
 	return out
 }
 
-// endAssignment ends the present turn; what was handed out under it can not be acknowledged any more. Called
-// with mu held, tell follows.
+// endAssignment ends the current assignment, whose records can then no longer be acknowledged. Called with mu held; the
+// caller must run the callbacks.
 func (f *subscriptionPartition) endAssignment(kind RebalanceKind) {
 	t := f.assignment
 	if t == nil {
@@ -349,7 +350,8 @@ func (f *subscriptionPartition) endAssignment(kind RebalanceKind) {
 	})
 }
 
-// closeLast ends the wait for the last acknowledgement of the turn before. Called with mu held, move follows.
+// closeLast stops waiting for the previous assignment's last acknowledgement. Called with mu held; the caller must call
+// notifyChanged.
 func (f *subscriptionPartition) closeLast() {
 	if f.last != nil {
 		f.last.close()
@@ -363,8 +365,8 @@ func (f *subscriptionPartition) rebalanced(r Rebalance) {
 	}
 }
 
-// activation tells of a turn that begins or goes on, and lets its records out then. Another partition's callback may take its time. Called with
-// mu held, tell follows.
+// activation reports a new or resumed assignment and holds its records back until then, because another partition's
+// callback may be slow. Called with mu held; the caller must run the callbacks.
 func (f *subscriptionPartition) activation(r Rebalance) {
 	if f.s.cfg.rebalance == nil {
 		return

@@ -34,7 +34,7 @@ type membership struct {
 // come late through a relay.
 const duplicateNameAfter = 3
 
-// subscribe begins to join brokers and returns the feeds of the partitions that there are.
+// subscribe starts joining brokers and returns the partitionConsumers of the existing partitions.
 func (s *consumer) subscribe(partitions int) []*partitionConsumer {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -34,7 +34,7 @@ const (
 	startLatest
 	startOffset
 	startTime
-	startOffsets // never on the wire: each feed has its own offset
+	startOffsets // never on the wire, because each partition is opened with its own offset
 )
 
 // fixed reports whether opening waits until every partition's position is fixed.

@@ -14,8 +14,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// consumeMode is what a way of consuming adds to a feed: a reader's in consumer_reader.go, that of a subscription in consumer_assignment.go.
-// consumer.feed chooses. All is called with consumer.mu held, but handle.
+// consumeMode is the part of a partitionConsumer that differs between readers (readerPartition) and subscriptions
+// (subscriptionPartition). All methods except handle are called with consumer.mu held.
 type consumeMode interface {
 	// request completes the opening frame; shares: the broker knows memberships.
 	request(o *wire.ConsumeOpen, shares bool)
@@ -41,10 +41,10 @@ type fetched struct {
 	gap    *Gap
 }
 
-// noEnd is where a feed ends that goes on.
+// noEnd is the end offset of a partition that is read indefinitely.
 const noEnd = protocol.Offset(math.MaxUint64)
 
-// partitionConsumer is a consumer's way from one partition. Everything below mode is guarded by consumer.mu.
+// partitionConsumer fetches and buffers one partition. The fields below mode are guarded by consumer.mu.
 type partitionConsumer struct {
 	s         *consumer
 	partition protocol.Partition
@@ -160,7 +160,7 @@ type popResult uint8
 const (
 	gotNothing popResult = iota // and will not before offer
 	gotMessage
-	gotBatch    // as it is; the next partition's turn
+	gotBatch    // a whole batch; move on to the next partition
 	gotBatchEnd // a batch is used up, there may be more
 	gotEncoded  // the next batch must be unpacked
 )
@@ -218,7 +218,7 @@ func (f *partitionConsumer) nextBatch() popResult {
 	return gotEncoded
 }
 
-// decodeNext opens the next batch, with mu released meanwhile. The feed is not in the queue.
+// decodeNext decodes the next batch, releasing mu meanwhile. The partition is not in the ready queue.
 func (f *partitionConsumer) decodeNext() {
 	next, gen := f.buf[0], f.gen
 	f.decoding = true
@@ -243,8 +243,8 @@ func (f *partitionConsumer) decodeNext() {
 	f.s.offer(f)
 }
 
-// unreadable passes the rest of a batch whose records cannot be read, and has the application told. It passed its checksum: nothing will make it
-// readable. Called with mu held, tell follows.
+// unreadable skips the rest of a batch that cannot be decoded and reports it to the application. Its checksum is valid,
+// so fetching it again would not help. Called with mu held; the caller must run the callbacks.
 func (f *partitionConsumer) unreadable(h batch.Header, err error) {
 	e := &UnreadableError{Topic: f.s.topic, Partition: f.partition, From: max(f.pos, h.BaseOffset), To: h.Next(), Producer: h.Producer, Err: err}
 	if f.pos = max(f.pos, h.Next()); f.assignment != nil {

@@ -120,7 +120,7 @@ func (r *BatchReader) Receive(ctx context.Context) (*Batch, error) {
 // Close closes the reader.
 func (r *BatchReader) Close(ctx context.Context) error { return r.r.Close(ctx) }
 
-// popBatch returns the next batch as it is. Called with mu held, of a feed whose batches are never unpacked.
+// popBatch returns the next batch without decoding it. Called with mu held, and never mixed with pop.
 func (f *partitionConsumer) popBatch() (*Batch, popResult) {
 	if !f.hasRecords() {
 		return nil, gotNothing
@@ -140,7 +140,7 @@ func (f *partitionConsumer) popBatch() (*Batch, popResult) {
 	return &Batch{Topic: f.s.topicID, Partition: f.partition, Header: next.header, Bytes: next.bytes}, gotBatch
 }
 
-// readerPartition is the feed of a reader, which remembers its position itself. Guarded by consumer.mu.
+// readerPartition is the consumeMode of a reader, which tracks its own position. Guarded by consumer.mu.
 type readerPartition struct {
 	*partitionConsumer
 	epoch      protocol.Epoch // of the newest batch that was received
@@ -148,7 +148,8 @@ type readerPartition struct {
 	truncation truncation
 }
 
-// truncation tells what a reader had of a log that lost its end: batches of no newer epoch that end no higher. The zero value is nothing.
+// truncation describes what a reader had already read from a log that lost its end: the batches up to this epoch and
+// end offset. The zero value means nothing.
 type truncation struct {
 	epoch protocol.Epoch
 	end   protocol.Offset

@@ -169,7 +169,7 @@ func (r *runner) handleOne(m *Message) {
 	}
 }
 
-// context returns one that ends with the turn, or with parent if it is the first that asks.
+// context returns a context that ends with the assignment, or with the parent passed by the first caller.
 func (t *assignment) context(parent context.Context) context.Context {
 	t.f.s.mu.Lock()
 	defer t.f.s.mu.Unlock()

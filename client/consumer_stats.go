@@ -40,7 +40,7 @@ func (s *Subscription) Stats() SubscriptionStats {
 	return out
 }
 
-// stats is of a feed that has a turn. Called with mu held.
+// stats requires that the partition is assigned. Called with mu held.
 func (f *partitionConsumer) stats() PartitionStats {
 	w := &f.assignment.win
 	return PartitionStats{
@@ -115,7 +115,7 @@ func (s *consumer) checkStalls() {
 	}
 }
 
-// stallState is what stalled found last.
+// stallState is the result of the last call to checkStalls.
 type stallState struct {
 	oldest   protocol.Offset
 	held     bool

@@ -213,7 +213,7 @@ type pendingCommit struct {
 	lost    bool           // something was acknowledged and will not be committed
 }
 
-// commitTarget is how far a turn is to be committed.
+// commitTarget is the offset up to which an assignment must be committed.
 type commitTarget struct {
 	t  *assignment
 	to protocol.Offset

@@ -99,8 +99,8 @@ func randomID() protocol.ProducerID {
 	return protocol.ProducerID(rand.Uint64()) &^ protocol.NamedProducerBit
 }
 
-// grow adds lanes up to n partitions. A named producer opens them at once, so that its predecessor is
-// fenced everywhere; an anonymous one when they are used.
+// grow adds partition producers up to n. A named producer opens them immediately, so that its predecessor is fenced
+// everywhere; an anonymous one opens them on first use.
 func (p *Producer) grow(n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -121,7 +121,7 @@ func (p *Producer) grow(n int) {
 	p.partitions.Store(&parts)
 }
 
-// start runs a lane if it does not run. Called with mu held.
+// start runs a partition producer unless it is already running. Called with mu held.
 func (p *Producer) start(l *partitionProducer) bool {
 	if l.running.Load() {
 		return true
@@ -134,7 +134,7 @@ func (p *Producer) start(l *partitionProducer) bool {
 	return true
 }
 
-// openAll waits until every lane was accepted by its leader.
+// openAll waits until every partition's leader has accepted the producer.
 func (p *Producer) openAll(ctx context.Context) error {
 	for _, l := range *p.partitions.Load() {
 		select {
@@ -150,8 +150,8 @@ func (p *Producer) openAll(ctx context.Context) error {
 	return nil
 }
 
-// watchTopic follows the number of partitions. That the topic is gone is noticed by the lanes; lanes
-// that do not run yet notice it when they start.
+// watchTopic follows the number of partitions. Each partition producer detects a deleted topic itself, once it has
+// started.
 func (p *Producer) watchTopic() {
 	for {
 		_, changed := p.c.cluster.Image()
@@ -172,10 +172,11 @@ func (p *Producer) refreshPartitions() {
 	}
 }
 
-// fenced ends all lanes.
+// fenced stops all partition producers.
 func (p *Producer) fenced(err error) { p.cancel(err) }
 
-// failure is what the end of a lane means for its records. Of an anonymous producer a lane that was refused for want of a right begins anew.
+// failure returns the error for the records of a partition producer that has stopped. If an anonymous producer lacked
+// permission, checkDenied restarts that partition later.
 func (p *Producer) failure(l *partitionProducer, err error) error {
 	if cause := context.Cause(p.ctx); cause != nil {
 		return cause
@@ -243,8 +244,8 @@ func (p *Producer) Send(ctx context.Context, r Record, done func(Receipt, error)
 	return err
 }
 
-// enqueue gives a record to its lane. Only hooks and partitioners of the user's own see the record by
-// address, as copies, so that it need not be on the heap otherwise. Once it has succeeded, a call of Send is the lane's.
+// enqueue passes a record to its partition producer. Only hooks and custom partitioners see the record by address, and
+// they get copies, so it otherwise stays off the heap. On success, the partition producer owns c for Send.
 func (p *Producer) enqueue(ctx context.Context, r Record, c *pendingRecord) (*partitionProducer, error) {
 	if p.c.hooks.record != nil {
 		c.record = new(r)
@@ -427,7 +428,7 @@ func (p *Producer) Close(ctx context.Context) error {
 	}
 	defer close(closed)
 	err := p.Flush(ctx)
-	if err == nil && errors.Is(context.Cause(p.ctx), ErrClosed) { // by another call: the lanes ended, and with them the wait
+	if err == nil && errors.Is(context.Cause(p.ctx), ErrClosed) { // another Close aborted the flush
 		err = fmt.Errorf("trunkline: flush: %w", ErrClosed)
 	}
 	p.cancel(ErrClosed)
@@ -460,13 +461,14 @@ func (p *Producer) Partitions() int { return len(*p.partitions.Load()) }
 // denialTTL is how long a producer that has no right to publish refuses records by itself, before a broker is asked again: it may have got one.
 const denialTTL = time.Second
 
-// publishDenial is why an anonymous producer may not publish.
+// publishDenial records why an anonymous producer may not publish.
 type publishDenial struct {
 	err   error
 	until time.Time
 }
 
-// checkDenied returns why the producer may not publish now. One caller finds out when it is time to ask again; then the lanes that have ended begin anew.
+// checkDenied returns why the producer may not publish now. When the denial expires, one caller checks again and
+// restarts the partition producers that have stopped.
 func (p *Producer) checkDenied(ctx context.Context) error {
 	b := p.denial.Load()
 	if b == nil {
@@ -476,7 +478,7 @@ func (p *Producer) checkDenied(ctx context.Context) error {
 	if time.Now().Before(b.until) || !p.denial.CompareAndSwap(b, next) {
 		return b.err
 	}
-	if _, err := p.c.cluster.Topic(ctx, p.topic); err != nil { // who has a right sees it, and the lanes need what the client knows of it
+	if _, err := p.c.cluster.Topic(ctx, p.topic); err != nil { // visible only with a permission; also loads its metadata
 		return p.c.explainNotFound(ctx, err, protocol.RolePublish, p.topic, "")
 	}
 	p.c.cluster.Release(p.topic)
@@ -496,7 +498,7 @@ func (p *Producer) checkDenied(ctx context.Context) error {
 	return nil
 }
 
-// unreportedErrors counts the failures of records that were sent without a callback, until Flush or Close tells of them.
+// unreportedErrors counts the failures of records sent without a callback, until Flush or Close reports them.
 type unreportedErrors struct {
 	mu    sync.Mutex
 	n     int

@@ -90,7 +90,8 @@ func (l *partitionProducer) tryReserve(size int, stalled bool) (took, moves bool
 	return true, moves
 }
 
-// awaitSpace waits for size bytes of the buffer. A record larger than the whole buffer needs all of it. It returns errElsewhere when again ticks.
+// awaitSpace waits for size bytes of the buffer. A record larger than the buffer needs all of it. It returns errRepick
+// when again ticks.
 func (l *partitionProducer) awaitSpace(ctx context.Context, size int, blocked, again <-chan time.Time) error {
 	l.mu.Lock()
 	if l.dead != nil {
@@ -133,7 +134,7 @@ func (l *partitionProducer) busy() error {
 	return fmt.Errorf("%w: no room in the buffer of %d bytes for %v", ErrBusy, l.p.cfg.bufferBytes, max(0, l.p.cfg.maxBlock))
 }
 
-// withdraw takes a ticket back, or the space it was granted meanwhile. Called with mu held.
+// withdraw removes a waiter, or frees the space that it was granted meanwhile. Called with mu held.
 func (l *partitionProducer) withdraw(t *waiter, cause error) error {
 	for i, q := range l.waiters {
 		if q == t {
@@ -160,7 +161,7 @@ func (l *partitionProducer) grant(bytes int) {
 	}
 }
 
-// failWaiters ends the wait of those who want room in the buffer of a lane that is dead. Called with mu held.
+// failWaiters wakes the callers that are waiting for buffer space after the partition has failed. Called with mu held.
 func (l *partitionProducer) failWaiters() {
 	for _, t := range l.waiters {
 		close(t.granted)

@@ -26,7 +26,7 @@ const (
 	maxSkippedBatches = 256
 )
 
-// compressor decides whether a batch is packed. Of records that do not get smaller it tries few batches, and fewer the longer that goes on.
+// compressor decides whether to compress a batch. It backs off exponentially while records are incompressible.
 type compressor struct {
 	kind Compression
 	skip int // batches that are still sent as they are

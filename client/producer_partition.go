@@ -16,10 +16,9 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// partitionProducer is a producer's way to one partition: the queue, and the goroutine that keeps a stream on the
-// leader while the producer is open.
+// partitionProducer publishes to one partition. It has a queue and a goroutine that keeps a stream open to the leader.
 //
-// Results of Send are handed out in order by whoever finds nobody else doing it (deliver), without mu.
+// The results of Send are reported in order, without mu, by one goroutine at a time; see deliver.
 type partitionProducer struct {
 	p         *Producer
 	partition protocol.Partition
@@ -37,7 +36,7 @@ type partitionProducer struct {
 	dead          error     // lastErr nothing is accepted any more
 	lastErr       error     // why nothing moves at the moment
 	failingSince  time.Time // since when there is a reason
-	used          time.Time // when the last stream that was accepted had traffic last; zero once hold has seen it
+	used          time.Time // last traffic on the last accepted stream; cleared by delayReopen
 	oldest        time.Time // when the oldest pending item came
 	urgent        uint64    // items below this index do not linger
 	quotaSize     batchSize // what the leader asks for
@@ -45,7 +44,7 @@ type partitionProducer struct {
 	waiters       []*waiter // callers that wait for them, first come first served
 	watches       map[<-chan struct{}]*contextWatch
 	results       []*outbox.Item // to be handed out
-	spareResults  []*outbox.Item // empty; takes turns with results
+	spareResults  []*outbox.Item // empty; swapped with results
 	completing    bool           // somebody does
 	flushes       []flushWaiter
 	deliveryTimer *time.Timer             // of the delivery timeout, nil without one
@@ -56,7 +55,7 @@ type partitionProducer struct {
 	compressor compressor
 }
 
-// maxIdleResults is for how many results a lane keeps room: those of a full batch of small records.
+// maxIdleResults bounds the capacity kept for results. It suffices for a full batch of small records.
 const maxIdleResults = 4096
 
 // batchSize is up to which size batches suit the client's quota; 0: any.
@@ -73,7 +72,7 @@ func (s batchSize) within(bytes, records int) (int, int) {
 	return lower(bytes, s.bytes), lower(records, s.records)
 }
 
-// contextWatch ends the items of one caller's context. Guarded by lane.mu.
+// contextWatch cancels the items that share one caller's context. Guarded by partitionProducer.mu.
 type contextWatch struct {
 	items int
 	stop  func() bool
@@ -85,7 +84,7 @@ type flushWaiter struct {
 	done  chan struct{}
 }
 
-// pendingRecord is a record on its way and what a lane knows of its caller; it is the item's Tag.
+// pendingRecord is a queued record with its caller's callbacks. It is the item's Tag.
 type pendingRecord struct {
 	item     outbox.Item
 	record   *Record              // for hooks; nil without
@@ -132,14 +131,15 @@ func (l *partitionProducer) run(ctx context.Context) {
 	l.kill(l.p.failure(l, err))
 }
 
-// minHold and maxHold bound how long a lane without records goes without a stream.
+// minReopenDelay and maxReopenDelay bound how long an idle partition goes without a stream.
 const (
 	minReopenDelay = 2 * time.Second
 	maxReopenDelay = time.Minute
 )
 
-// delayReopen waits, after a stream has ended, for the next record or for about as long as the lane has had none. A broker's death ends the streams of a
-// whole fleet at once, and those who have something to publish come first. The others follow so as to know whether their partitions move.
+// delayReopen waits, after a stream has ended, for the next record or for about as long as the partition has been idle.
+// A broker's death ends the streams of a whole fleet at once, and producers with records go first. The others reconnect
+// later, to learn whether their partitions move.
 func (l *partitionProducer) delayReopen(ctx context.Context) {
 	l.mu.Lock()
 	idle := min(max(time.Since(l.used), minReopenDelay), maxReopenDelay)
@@ -175,7 +175,7 @@ func (l *partitionProducer) setLastErr(err error) {
 	l.lastErr = err
 }
 
-// kill ends the lane: everything fails, now and later.
+// kill fails all current and future records of the partition.
 func (l *partitionProducer) kill(err error) {
 	l.mu.Lock()
 	if l.dead == nil {
@@ -190,7 +190,7 @@ func (l *partitionProducer) kill(err error) {
 	l.deliver()
 }
 
-// fail is a *PublishError of this lane.
+// fail returns a *PublishError for this partition.
 func (l *partitionProducer) fail(o Outcome, err error) error {
 	return &PublishError{Outcome: o, Topic: l.p.topic, Partition: l.partition, Err: err}
 }
@@ -273,7 +273,7 @@ func (l *partitionProducer) cancel(it *outbox.Item, cause error) {
 	l.deliver()
 }
 
-// settled is called by the box, with mu held, for every item that has its result.
+// settled is called by the queue, with mu held, for every item that has its result.
 func (l *partitionProducer) settled(it *outbox.Item) {
 	if l.dead == nil {
 		l.grant(l.cost(it.Size))
@@ -431,8 +431,8 @@ func (l *partitionProducer) armDeliveryTimer() {
 
 var errDeliveryTimeout = errors.New("delivery timeout")
 
-// giveUp fails what is sealed, and returns what a session ends with then. The place in the sequence stays open, so an anonymous
-// lane goes on under a new identity and a named one ends. Called with mu held.
+// giveUp fails the sealed batches and returns the error that ends the session. This leaves a gap in the sequence, so an
+// anonymous producer continues under a new identity and a named one stops. Called with mu held.
 func (l *partitionProducer) giveUp(definite bool, err error) error {
 	l.box.FailSealed(definite, err)
 	l.stream = nil
@@ -447,7 +447,7 @@ func (l *partitionProducer) giveUp(definite bool, err error) error {
 	return cluster.Retry(err)
 }
 
-// reason is why a lane ended.
+// reason returns why the partition producer stopped.
 func (l *partitionProducer) reason() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -6,8 +6,8 @@ import "sync"
 // partitions-1, and must be safe for concurrent use.
 type Partitioner func(r *Record, partitions int) int
 
-// stickyBytes is how much of records without a key goes to one partition before the next one's turn:
-// enough to fill a packet train, little enough to spread a trickle.
+// stickyBytes is how many bytes of unkeyed records go to one partition before switching to the next. It is large enough
+// to fill a packet train and small enough to spread a trickle.
 const stickyBytes = 16 << 10
 
 // HashPartition is the default partitioner for records with a key. It computes the 64-bit FNV-1a hash of the key, XORs
@@ -23,7 +23,7 @@ func HashPartition(key []byte, partitions int) int {
 	return int(h % uint64(partitions))
 }
 
-// stickyPartitioner deals out partitions for records without a key.
+// stickyPartitioner chooses partitions for records without a key.
 type stickyPartitioner struct {
 	mu   sync.Mutex
 	at   int

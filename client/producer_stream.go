@@ -17,10 +17,10 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// inlineSendBytes is up to which size a lone record is sent by its caller, who holds the lane's lock while it is encoded.
+// inlineSendBytes is the largest lone record that its caller sends itself, holding the partition's lock to encode it.
 const inlineSendBytes = 2 << 10
 
-// produceStream is a produce stream that was accepted.
+// produceStream is a stream that the leader has accepted.
 type produceStream struct {
 	ctxErr   func() error // not nil once the session is to end
 	cn       *conn.Conn
@@ -28,7 +28,7 @@ type produceStream struct {
 	used     func(bytes int) // tells the cluster what was written
 	answered bool            // a batch was; of the reader's goroutine
 
-	// Guarded by lane.mu.
+	// Guarded by partitionProducer.mu.
 	idle         bool          // the writer has found nothing to write
 	writing      *outbox.Batch // whose frame QUIC may still read
 	lastProgress time.Time     // when a write ended or an answer came
@@ -60,8 +60,8 @@ func (l *partitionProducer) clearStream(s *produceStream) {
 	s.watch(false)
 }
 
-// sendInline sends a small record that is all the lane has, and spares it the way through the writer's goroutine. It returns the line and what
-// it has written there; nil: the record is left to the writer. Called with mu held.
+// sendInline sends a small record that is alone in the queue, bypassing the writer's goroutine. It returns the stream
+// and the bytes written, or nil if it left the record to the writer. Called with mu held.
 func (l *partitionProducer) sendInline() (*produceStream, int) {
 	s := l.stream
 	if s == nil || !s.idle || s.ctxErr() != nil || l.box.InFlight() > 0 || l.box.Pending() != 1 || l.box.PendingBytes() > inlineSendBytes {
@@ -137,7 +137,7 @@ func (l *partitionProducer) session(ctx context.Context, cn *conn.Conn, leader c
 	return s.answered, context.Cause(ctx)
 }
 
-// attach lets expire end the session that begins. A lane that was given up between two sessions has no other.
+// attach lets expire end the new session. It fails if the partition was given up between two sessions.
 func (l *partitionProducer) attach(end context.CancelCauseFunc) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -202,7 +202,7 @@ const (
 	refusedBatch                 // the oldest batch in flight
 )
 
-// refused decides what a broker's refusal means for the lane.
+// refused decides what a broker's refusal means for the partition.
 func (l *partitionProducer) refused(err error, what refusal) error {
 	var pe *protocol.Error
 	isCode := errors.As(err, &pe)
@@ -221,8 +221,8 @@ func (l *partitionProducer) refused(err error, what refusal) error {
 	return err
 }
 
-// isPermanent reports whether the oldest batch in flight would be refused by whomever it is sent to, so that only without it the
-// lane can go on. Whether a topic is gone, and how often a defect is met that a stream ended by, is for cluster.Run to say.
+// isPermanent reports whether any broker would refuse the oldest batch in flight, so that the partition can only
+// continue without it. Deleted topics and repeated internal errors are left to cluster.Run.
 func (l *partitionProducer) isPermanent(code protocol.Code, what refusal) bool {
 	switch {
 	case what == refusedStream, code.Retryable(), code == protocol.CodeTopicNotFound, code == protocol.CodeUnauthorized:
@@ -235,7 +235,7 @@ func (l *partitionProducer) isPermanent(code protocol.Code, what refusal) bool {
 	return l.box.InFlight() > 0
 }
 
-// resetSequence gives up what is sealed and lets an anonymous lane go on.
+// resetSequence fails the sealed batches and lets an anonymous producer continue.
 func (l *partitionProducer) resetSequence(definite bool, err error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -140,8 +140,8 @@ func millis(t time.Time) int64 {
 	return -1
 }
 
-// decodeRecord returns a record as the application gets it; it shares the memory of b. Attributes that this package would refuse stay headers,
-// which encodable does not look at: whatever was received can be published again.
+// decodeRecord converts b for the application, sharing its memory. Attributes that this package would reject remain
+// headers, which encodeRecord does not check, so anything received can be published again.
 func decodeRecord(b *batch.Record) Record {
 	r := Record{Key: b.Key, Value: b.Value, Timestamp: time.UnixMilli(b.Timestamp)}
 	headers := b.Headers

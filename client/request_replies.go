@@ -25,7 +25,7 @@ const (
 	replySegment = 4 << 20
 )
 
-// replyInbox is where a client gets its replies. It costs nothing before the first request.
+// replyInbox receives a client's replies. It costs nothing before the first request.
 type replyInbox struct {
 	topic string
 	lock  chan struct{} // held while it has a value; guards now

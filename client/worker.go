@@ -34,10 +34,10 @@ type Worker struct {
 	wake    chan struct{} // holds one; passed on by who takes it while there is more
 	changed notifier      // verdicts were settled, or streams came or went
 
-	mu       sync.Mutex // guards the following, its links and leases
+	mu       sync.Mutex // guards the following, its streams and leases
 	streams  map[protocol.BrokerID]*workStream
 	leaders  map[protocol.Partition]*workStream
-	ready    []*Job                      // that wait for the application, in turn
+	ready    []*Job                      // waiting for the application, in order
 	bytes    int                         // of them
 	first    int                         // partitions that there were when it began
 	known    bool                        // a broker has accepted it

@@ -38,7 +38,7 @@ func Park(atMost time.Duration, err error) error {
 	return &verdictError{wire.VerdictPark, max(0, atMost), orDefaultReason(err)}
 }
 
-// verdictError is an error that says what becomes of the message.
+// verdictError is an error that selects the verdict for a message.
 type verdictError struct {
 	verdict wire.Verdict
 	after   time.Duration
@@ -58,7 +58,7 @@ func orDefaultReason(err error) error {
 	return err
 }
 
-// heldJob is what a worker knows of one message that it has. Guarded by Worker.mu.
+// heldJob is the state of one message that a worker holds. Guarded by Worker.mu.
 type heldJob struct {
 	l      *lease
 	link   *workStream // that brought it

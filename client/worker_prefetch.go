@@ -9,8 +9,9 @@ import (
 const (
 	// maxPrefetch bounds the messages of one broker that wait for the application.
 	maxPrefetch = 10_000
-	// prefetchHorizon is for how long the messages that wait should last. It must be well above the time that brokers take to hand some out, or a
-	// worker that waits for them seems to be slow, and is given few. supplyLook is how long it is counted how fast they go.
+	// prefetchHorizon is how long the prefetched messages should last. It must be well above the brokers' delivery
+	// latency, or a waiting worker would seem slow and be given few. The consumption rate is measured over
+	// prefetchSampleTime.
 	prefetchHorizon    = 500 * time.Millisecond
 	prefetchSampleTime = 100 * time.Millisecond
 	// busyAfter is how long all handlers may be busy before prefetched messages go back to the brokers.
@@ -22,7 +23,7 @@ const (
 	jobOverhead = 400
 )
 
-// prefetcher is how many messages one broker may hand out ahead. Guarded by Worker.mu.
+// prefetcher decides how many messages one broker may deliver ahead. Guarded by Worker.mu.
 type prefetcher struct {
 	fixed    bool
 	ahead    int // as many are to wait for the application

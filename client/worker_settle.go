@@ -177,7 +177,7 @@ func (w *Worker) addVerdict(h *heldJob, v wire.Verdict, millis uint64, text stri
 	}
 }
 
-// staleJobs collects messages whose verdicts came too late, until Commit tells them.
+// staleJobs collects messages whose verdicts came too late, until Commit reports them.
 type staleJobs struct {
 	count int
 	first []StaleJob

@@ -24,7 +24,8 @@ const (
 	verdictRetryDelay = 20 * time.Millisecond
 )
 
-// workStream is a worker's stream to one broker, which hands out messages of all partitions that it leads. Guarded by Worker.mu, but what never changes.
+// workStream is a worker's stream to one broker, which delivers messages from all partitions that it leads. Its mutable
+// fields are guarded by Worker.mu.
 type workStream struct {
 	w      *Worker
 	broker protocol.BrokerID

@@ -89,7 +89,7 @@ func (c *Client) wake(ctx context.Context, topic string, r *wire.WakeKeys) error
 	}
 }
 
-// wakeProgress is how far a request to wake keys is.
+// wakeProgress tracks a request to wake keys.
 type wakeProgress struct {
 	*wire.WakeKeys
 	done   map[protocol.TopicPartition]protocol.Epoch // by the leader of which epoch

@@ -38,8 +38,8 @@ func (b *backoff) next() time.Duration {
 	return d/2 + rand.N(d/2)
 }
 
-// crowdPause and crowdPauseMax are between attempts where brokers refuse for the crowd that waits: an attempt costs about as much as half a
-// connection.
+// overloadBackoff and maxOverloadBackoff bound the delay after a broker refuses a connection because too many are
+// waiting. An attempt costs about half as much as a connection.
 const (
 	overloadBackoff    = time.Second
 	maxOverloadBackoff = 15 * time.Second

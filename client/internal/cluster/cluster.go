@@ -21,9 +21,9 @@ var (
 	ErrNoBroker = errors.New("no broker reachable")
 )
 
-// A broker that says nothing at all is given up after lonePatience, or crowdPatience if there are others, which are tried beside it: where thousands
-// connect at once packets are lost, and QUIC sends them again for a small part of what a new attempt costs. A port that is closed ends an attempt at
-// once.
+// A silent broker is abandoned after singleDialTimeout, or parallelDialTimeout if others are dialled beside it. When
+// thousands of clients connect at once, packets are lost, and QUIC resends them for a fraction of the cost of a new
+// attempt. A closed port ends an attempt immediately.
 const (
 	singleDialTimeout   = 6 * time.Second
 	parallelDialTimeout = 20 * time.Second

@@ -25,7 +25,7 @@ const (
 // dialFunc makes one connection. It calls heard when packets of the other side have come.
 type dialFunc func(ctx context.Context, heard func()) (*conn.Conn, error)
 
-// dialAttempt is one time of making an attempt.
+// dialAttempt is one call of a dialFunc.
 type dialAttempt struct {
 	dialFunc
 	repeated bool // it has failed before in this race
@@ -98,14 +98,14 @@ func (c *Cluster) race(ctx context.Context, head time.Duration, left []dialFunc,
 	return nil, failed
 }
 
-// limitedRace is a race between brokers when it is this client's turn. Which to try is asked then.
+// limitedRace races brokers once the dial limiter admits this client, and only then asks which to try.
 func (c *Cluster) limitedRace(ctx context.Context, tries func() []dialFunc) (*conn.Conn, error) {
 	heard, over := connecting.await(ctx)
 	defer over()
 	return c.race(ctx, c.brokerHead, tries(), heard)
 }
 
-// dialAttempts are those under way.
+// dialAttempts is the set of attempts in progress.
 type dialAttempts map[*dialAttempt]struct{}
 
 // answered reports whether any of them has heard something.

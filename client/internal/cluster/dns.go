@@ -29,7 +29,7 @@ type dnsCache struct {
 	known map[string]*dnsEntry // by host and port
 }
 
-// dnsEntry is what is known of one name. Guarded by names.mu.
+// dnsEntry holds the addresses of one name. Guarded by dnsCache.mu.
 type dnsEntry struct {
 	at     []netip.AddrPort // none: it never had any
 	err    error            // of the last question

@@ -44,8 +44,8 @@ type Follow struct {
 	Broker    protocol.BrokerID // likewise, but another broker may relay the session to it
 	// Unlisted says that Partition is from the metadata of Replica, which may differ from the image.
 	Unlisted bool
-	// Stay is for sessions that should not be moved: a consumer's turn may end by it. They begin on the leader if it can be reached soon, and
-	// are relayed otherwise, for as long as that goes on.
+	// Stay is for sessions that should not be moved, since that may end a consumer's assignment. They begin on the
+	// leader if it can be reached soon, and otherwise stay relayed for as long as that works.
 	Stay bool
 	// May is what the sessions need a right to: if the topic is not there any more, that may have been taken away. nil: it was deleted.
 	May *wire.ExplainAccess

@@ -18,7 +18,8 @@ func (c *Cluster) WatchLeaders() (free func()) {
 	return func() { c.stuck.Add(-1) }
 }
 
-// LeaderUnknown is Stuck for who heard from a broker that it does not lead, and not who does: the others are asked at once.
+// LeaderUnknown is like WatchLeaders but queries the brokers immediately. It is for callers whom a broker refused
+// without naming the leader.
 func (c *Cluster) LeaderUnknown() (free func()) {
 	free = c.WatchLeaders()
 	signal(c.lost)

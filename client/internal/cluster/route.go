@@ -13,12 +13,12 @@ import (
 
 // A session reaches its leader in one of two ways:
 //
-//	client ───────────────────────────────▶ leader     a connection to it, where there is one
-//	client ──▶ any broker that relays ─────▶ leader     else: it follows changes of the leader by itself
+//	client ───────────────────────────────▶ leader     directly, if there is a connection
+//	client ──▶ any broker that relays ─────▶ leader     otherwise; the relay follows leader changes
 //
-// So one connection is enough. Who has much to say gets one to the leader, and moves to it when it is up. Who has little moves to one that is there
-// anyway, at leisure: all of a fleet learn at once that a broker is back. A consumer, which must not be moved in the middle of a turn, begins on
-// the leader if it can (Follow.Stay).
+// One connection is therefore enough. A busy session dials the leader and moves when the connection is up. A quiet one
+// moves only to an existing connection, and after a delay, because a whole fleet learns at once that a broker is back.
+// A consumer must not be moved during an assignment, so it begins on the leader if it can (Follow.Stay).
 
 const (
 	// heavyFrames and heavyBytes are from where on, in a second of relayed traffic with one leader, a connection to it is worth its price.

@@ -58,7 +58,7 @@ func (b *Batch) End() protocol.Sequence { return b.Base + protocol.Sequence(len(
 // keptItems is for how many items an empty queue keeps room: those of a full batch of small records.
 const keptItems = 4096
 
-// Queue is the queue.
+// Queue holds one partition's pending records and batches in flight.
 type Queue struct {
 	done    func(*Item)
 	added   uint64  // items so far; the index of the next
@@ -74,8 +74,8 @@ type Queue struct {
 	waiting int  // items without a result
 }
 
-// New returns an empty box. done is called with every item that has its result. Unless known, the first
-// sequence is what the first Accepted says; else it is 0.
+// New returns an empty Queue, which calls done with every item that has its result. If known is set, the first sequence
+// number is 0; otherwise the first call to Accepted supplies it.
 func New(known bool, done func(*Item)) *Queue { return &Queue{known: known, done: done} }
 
 // Add queues an item and returns its index.

@@ -44,7 +44,7 @@ type Tracker struct {
 	open    map[uint64]int // messages that are not settled, by round
 }
 
-// Add adds a verdict. until is how long the lease holds at least.
+// Add records a verdict on messages whose lease is valid at least until the given time.
 func (b *Tracker) Add(s wire.Settlement, until time.Time) {
 	if b.open == nil {
 		b.open, b.waiting = make(map[uint64]int), make(map[protocol.Partition][]Item)
