@@ -35,9 +35,9 @@ func run(ctx context.Context) error {
 	}
 	return w.Run(ctx, func(ctx context.Context, j *client.Job) error {
 		if len(j.Key) == 0 {
-			return client.Reject(errors.New("no number")) // a dead letter at once
+			return client.Reject(errors.New("no number")) // goes straight to the dead-letter topic
 		}
 		fmt.Printf("%s to %s, attempt %d\n", j.Value, j.Key, j.Attempt)
-		return nil // done; after an error it is tried again
+		return nil // nil acknowledges; an error causes a retry
 	})
 }
