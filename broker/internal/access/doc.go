@@ -1,6 +1,6 @@
 // Package access decides who a client is and what it may do.
 //
-// It owns the meaning of identities, credentials, rules and quotas. The metadata keeps them (Record), the session asks: Gate.Examine once for
+// It owns the meaning of identities, credentials, rules and quotas. The metadata keeps them (Record), the backend asks: Gate.Examine once for
 // each connection, which may cost a signature, and Gate.Admit then and after each change, which costs a look-up.
 //
 // Invariants:

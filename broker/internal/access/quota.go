@@ -159,9 +159,9 @@ func (m *Meter) Consumed(q *wire.Quota, bytes, _ int, now time.Time) time.Durati
 	return m.consumed.use(bytes, q.BytesPerSecond, now)
 }
 
-// LockTopics waits until no other topic of the account is being created or grows here, for what that takes of the quota is not known before. grown must be
-// called, unless ctx has ended.
-func (m *Meter) LockTopics(ctx context.Context) (grown func(), err error) {
+// LockTopics waits until no other topic of the account is being created or enlarged on this broker, because its share
+// of the quota is not known until then. Unless there is an error, the caller must call unlock.
+func (m *Meter) LockTopics(ctx context.Context) (unlock func(), err error) {
 	select {
 	case m.growing <- struct{}{}:
 		return func() { <-m.growing }, nil

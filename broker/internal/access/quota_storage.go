@@ -5,13 +5,13 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// Space is what topics take of a quota.
+// Space is the share of a quota that topics use.
 type Space struct {
 	Partitions uint64
 	Bytes      float64 // that they can grow to, on each replica; topics without retention bytes are left out
 }
 
-// Inventory is the topics that there are.
+// Inventory lists the existing topics.
 type Inventory struct {
 	Topics []wire.TopicInfo
 	// Footprint returns the disk space to which one replica of a partition with retention bytes can grow.
@@ -25,7 +25,7 @@ func (s Inventory) space(partitions int, c wire.TopicConfig) Space {
 	return Space{uint64(partitions), float64(partitions) * s.Footprint(c)}
 }
 
-// UsedBy returns what the topics that an account manages take, also while it is suspended.
+// UsedBy returns the space of the topics that an account manages, even while the account is suspended.
 func (s Inventory) UsedBy(account *Record) (all Space) {
 	rights := newRights(account.Rules)
 	for i := range s.Topics {
@@ -37,9 +37,10 @@ func (s Inventory) UsedBy(account *Record) (all Space) {
 	return all
 }
 
-// CheckQuota refuses a new topic, or a changed one, for which the quota of a client's account has no room. old is the topic as it is, nil if there is
-// none. What does not grow is never refused: an account whose quota was lowered gets below it step by step.
-func (t *Table) CheckQuota(who *Caller, stock Inventory, old *wire.TopicInfo, partitions int, config wire.TopicConfig) error {
+// CheckQuota refuses a new or altered topic that exceeds the quota of the client's account. old is the existing topic,
+// or nil. A topic that does not grow is never refused, so that an account whose quota was lowered can shrink step by
+// step.
+func (t *Table) CheckQuota(who *Caller, inventory Inventory, old *wire.TopicInfo, partitions int, config wire.TopicConfig) error {
 	q := who.Quota
 	account, ok := t.Find(who.Account)
 	if !ok || q.Partitions == 0 && q.StoredBytes == 0 {
@@ -47,9 +48,9 @@ func (t *Table) CheckQuota(who *Caller, stock Inventory, old *wire.TopicInfo, pa
 	}
 	var before Space
 	if old != nil {
-		before = stock.space(len(old.Partitions), old.Config)
+		before = inventory.space(len(old.Partitions), old.Config)
 	}
-	after, all := stock.space(partitions, config), stock.UsedBy(account)
+	after, all := inventory.space(partitions, config), inventory.UsedBy(account)
 	all.Partitions, all.Bytes = all.Partitions+after.Partitions-min(before.Partitions, all.Partitions), all.Bytes+after.Bytes-before.Bytes
 	wider, wasUnbounded := after.Partitions > before.Partitions, old != nil && old.Config.RetentionBytes == 0
 	switch {
@@ -60,7 +61,7 @@ func (t *Table) CheckQuota(who *Caller, stock Inventory, old *wire.TopicInfo, pa
 	case q.StoredBytes > 0 && after.Bytes > before.Bytes && (wider || !wasUnbounded) && all.Bytes > float64(q.StoredBytes):
 		return protocol.Errorf(protocol.CodeLimitExceeded, "the topics of %s could store %.0f bytes on each replica, its quota is %d: use fewer partitions, "+
 			"or lower retention bytes or segment bytes; each partition of this topic counts as %.0f bytes, with an extra segment and its Raft log",
-			who.Account, all.Bytes, q.StoredBytes, stock.Footprint(config))
+			who.Account, all.Bytes, q.StoredBytes, inventory.Footprint(config))
 	}
 	return nil
 }

@@ -35,7 +35,7 @@ func NewRecord(name string, revision uint64, encoded []byte) *Record {
 	return r
 }
 
-// TableCache has the table of the newest state. It must not be copied.
+// TableCache holds the table of the newest state, and rebuilds it when the state changes. It must not be copied.
 type TableCache struct {
 	newest func() *State
 	mu     sync.Mutex // held while a table is made
@@ -47,7 +47,7 @@ type cachedTable struct {
 	table *Table
 }
 
-// NewTableCache returns the book of what newest returns, which must be quick.
+// NewTableCache returns a cache for the state that newest returns. newest must be fast.
 func NewTableCache(newest func() *State) *TableCache { return &TableCache{newest: newest} }
 
 // Table returns the table of the newest state.
@@ -58,7 +58,7 @@ func (b *TableCache) Table() *Table {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	s = b.newest() // not the older one of somebody who waited here
+	s = b.newest() // the state may have changed while this call waited
 	before := b.cached.Load()
 	if before != nil && before.of == s {
 		return before.table

@@ -59,7 +59,7 @@ type Config struct {
 
 	// Subscriptions stores the policies and start positions of subscriptions. Without it only the partitions do.
 	Subscriptions registry.Store
-	Feed          feed.Config  // New sets the functions, Log and Registerer
+	Feed          feed.Config  // New sets the callbacks, Log and Registerer
 	Queue         queue.Config // New sets everything but CheckEnabled, Publisher and OnReceiptsDropped
 
 	Log        *slog.Logger

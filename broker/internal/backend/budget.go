@@ -6,15 +6,15 @@ import (
 	"sync"
 )
 
-// HardFactor is how far beyond its bound a budget goes for takers that hold nothing else.
+// HardFactor is how far a budget exceeds its limit for callers that hold nothing else.
 const HardFactor = 4
 
-// Budget bounds bytes in memory. Takers that hold something already wait at limit. Takers that hold nothing
-// go on up to HardFactor times limit, so that those who are stuck with what they hold (a stalled partition, a
-// stalled consumer) do not stall the others. A budget that nobody uses grants any size.
+// Budget bounds bytes in memory. Callers that already hold some wait at the limit. Callers that hold none may go up to
+// HardFactor times the limit, so that a stalled partition or consumer does not stall the others. An unused budget
+// grants any size.
 //
-// A taker says by a channel which it is: closed once it holds nothing else, nil if that is never so. It may be closed
-// while the taker waits. Waiters of each kind are served in their order.
+// A caller passes a channel that is closed once it holds nothing else, which may happen while it waits, or nil if that
+// never happens. The waiters of each kind are served in order.
 type Budget struct {
 	limit int
 
@@ -25,18 +25,18 @@ type Budget struct {
 
 type waiter struct {
 	n       int
-	first   bool // its taker holds nothing else; guarded by the budget's mu
+	first   bool // its caller holds nothing else; guarded by the budget's mu
 	granted chan struct{}
 }
 
-// AlwaysIdle is the channel of takers that never hold anything else.
+// AlwaysIdle is the idle channel of callers that never hold anything else.
 var AlwaysIdle = func() chan struct{} { ch := make(chan struct{}); close(ch); return ch }()
 
 // NewBudget returns a budget of limit bytes.
 func NewBudget(limit int) *Budget { return &Budget{limit: limit} }
 
-// Acquire waits until n bytes may be used. The taker holds nothing else once idle is closed. An error is that of ctx,
-// and then nothing was taken.
+// Acquire blocks until n bytes may be used. The caller holds nothing else once idle is closed. If ctx ends first,
+// Acquire returns its cause and has acquired nothing.
 func (b *Budget) Acquire(ctx context.Context, n int, idle <-chan struct{}) error {
 	w := &waiter{n: n}
 	select {
@@ -61,7 +61,7 @@ func (b *Budget) Acquire(ctx context.Context, n int, idle <-chan struct{}) error
 	}
 }
 
-// enter takes what w wants, or queues it and reports false.
+// enter grants the request of w, or queues it and reports false.
 func (b *Budget) enter(w *waiter) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -75,7 +75,7 @@ func (b *Budget) enter(w *waiter) bool {
 	return false
 }
 
-// promote notes that the taker of w, which waits, holds nothing else any more.
+// promote records that the waiting caller no longer holds anything else.
 func (b *Budget) promote(w *waiter) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -83,7 +83,7 @@ func (b *Budget) promote(w *waiter) {
 	b.grant()
 }
 
-// leave ends the wait of w without what it wanted.
+// leave cancels the request of w.
 func (b *Budget) leave(w *waiter) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -103,7 +103,7 @@ func (b *Budget) Release(n int) {
 	b.grant()
 }
 
-// ForceAcquire takes n bytes whatever the bound says, for memory that is there already.
+// ForceAcquire acquires n bytes regardless of the limit, for memory that is already allocated.
 func (b *Budget) ForceAcquire(n int) {
 	b.mu.Lock()
 	b.used += n
@@ -137,14 +137,14 @@ func (b *Budget) grant() {
 	})
 }
 
-// InUse returns the bytes taken.
+// InUse returns how many bytes are acquired.
 func (b *Budget) InUse() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.used
 }
 
-// Waiting returns how many takers wait.
+// Waiting returns how many callers wait.
 func (b *Budget) Waiting() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -13,7 +13,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// Cluster is what protocols serve.
+// Cluster is this broker's view of the metadata, the leaders and its own replicas. It checks no rights, so listeners do
+// not get it.
 type Cluster struct {
 	Self       protocol.BrokerID
 	Meta       Meta
@@ -33,7 +34,7 @@ func (b *Cluster) Topic(id protocol.TopicID) (wire.TopicInfo, error) {
 	return topic, protocol.Errorf(protocol.CodeUnavailable, "topic %d is not known here yet", id)
 }
 
-// Find finds the local replica of tp or says where else to go.
+// Find returns the local replica of tp, or an error that names the leader if it is known.
 func (b *Cluster) Find(tp protocol.TopicPartition) (Partition, error) {
 	topic, err := b.Topic(tp.Topic)
 	if err != nil {
@@ -53,7 +54,7 @@ func (b *Cluster) Find(tp protocol.TopicPartition) (Partition, error) {
 	return nil, protocol.Errorf(protocol.CodeUnavailable, "this broker has no replica of partition %s now", tp)
 }
 
-// Hinted returns err as what the client is told, and adds to CodeNotLeader who leads.
+// Hinted converts err for a client, and adds the current leader to CodeNotLeader.
 func (b *Cluster) Hinted(tp protocol.TopicPartition, err error) *protocol.Error {
 	e := AsError(err)
 	if e.Code != protocol.CodeNotLeader {
@@ -77,7 +78,7 @@ func (b *Cluster) leaderOf(tp protocol.TopicPartition) (protocol.BrokerID, proto
 	return leader, epoch
 }
 
-// AsError returns err as what the client is told.
+// AsError converts err for a client.
 func AsError(err error) *protocol.Error {
 	e := wire.ErrorFrom(err)
 	return e.Err()

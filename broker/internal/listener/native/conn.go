@@ -314,8 +314,8 @@ func (c *conn) dispatch(st *stream, kind protocol.Kind, body []byte) error {
 	}
 }
 
-// openContext returns a context for what is done before a stream is answered. It also ends when the client does not wait any more: who has
-// given up a consume stream may rest, and would be taken for dead as long as that is counted here.
+// openContext returns a context for the work before a stream is answered. It also ends when the client abandons the
+// stream: such a client may slow its pings, and would be declared dead while the stream still counted as a consumer.
 func (c *conn) openContext(st *stream, most time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(c.ctx, most)
 	unlink := context.AfterFunc(st.Context(), cancel)

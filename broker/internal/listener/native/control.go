@@ -19,7 +19,7 @@ const (
 	// maxPendingControl bounds pongs and go-aways that were not sent yet: about a hundred pongs. More
 	// are dropped; a peer that does not read them gains nothing by them.
 	maxPendingControl = 16 << 10
-	// maxUpdates bounds the frames of the metadata hub that a client has not taken. One that is slower is told everything again.
+	// maxUpdates bounds the frames of the metadata hub that wait for a client. A slower client gets a new snapshot.
 	maxUpdates = 256
 	// maxWriteBytes is how much is written at once.
 	maxWriteBytes = 16 << 10
@@ -32,17 +32,17 @@ const (
 type control struct {
 	c    *conn
 	st   *stream
-	view func() (sees func(topic string) bool) // which topics the client sees now, nil: all; nil itself: always all
+	view func() (sees func(topic string) bool) // Principal.TopicFilter; if nil, the client sees all topics
 
 	topics []*watchedTopic // that the client named, by name; guarded by metadataHub.mu
 
 	mu          sync.Mutex // guards the following
 	pending     []byte     // frames to send
 	updates     [][]byte   // frames of the metadata hub, shared
-	snapshotDue bool       // the client is to be told everything, and then news
-	scheduled   bool       // it waits for its turn in rounds
-	writing     bool       // write runs, or has said the last
-	ending      bool       // the connection is
+	snapshotDue bool       // a snapshot must precede the updates
+	scheduled   bool       // it waits in the pushPacer
+	writing     bool       // write is running, or has sent the last frame
+	ending      bool       // the connection is ending
 }
 
 // admit reads the hello on the connection's first stream and answers it.
@@ -139,7 +139,7 @@ func (c *conn) goAway(reason string, grace time.Duration) {
 	}
 }
 
-// topicFilter returns which topics the client sees; nil: all.
+// topicFilter returns the client's current filter, or nil if it sees all topics.
 func (s *control) topicFilter() func(topic string) bool {
 	if s.view == nil {
 		return nil
@@ -147,7 +147,7 @@ func (s *control) topicFilter() func(topic string) bool {
 	return s.view()
 }
 
-// sees reports whether a topic is there for the client.
+// sees reports whether the client may see a topic.
 func (s *control) sees(topic string) bool {
 	sees := s.topicFilter()
 	return sees == nil || sees(topic)
@@ -163,7 +163,7 @@ func (s *control) send(k protocol.Kind, m interface{ Append([]byte) []byte }) {
 	s.flush()
 }
 
-// push queues a frame of the metadata hub. It does not keep up with who does not read.
+// push queues a frame of the metadata hub. If the client does not keep up, a snapshot replaces the queue.
 func (s *control) push(frame []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -175,7 +175,7 @@ func (s *control) push(frame []byte) {
 	s.schedule()
 }
 
-// pushSnapshot has the client told everything that it subscribed to.
+// pushSnapshot queues a snapshot of everything that the client subscribed to.
 func (s *control) pushSnapshot() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -183,8 +183,8 @@ func (s *control) pushSnapshot() {
 	s.schedule()
 }
 
-// flush sees to it that what is queued is written, and reports whether there is anything. The writer runs only that long, since most
-// connections are idle. Called with mu held.
+// flush starts the writer if frames are queued, and reports whether any are. The writer exits when the queue is empty,
+// because most connections are idle. Called with mu held.
 func (s *control) flush() bool {
 	queued := len(s.pending) > 0 || len(s.updates) > 0 || s.snapshotDue
 	if (queued || s.ending) && !s.writing {
@@ -194,7 +194,7 @@ func (s *control) flush() bool {
 	return queued
 }
 
-// end has the last written. No writer is started after it has returned.
+// end sends the last frames. No writer starts after it has returned.
 func (s *control) end() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -228,7 +228,7 @@ func (s *control) read() {
 	}
 }
 
-// handle serves one frame. The reader lets none pass but those of the kinds here.
+// handle serves one frame. The reader passes only the kinds that are listed here.
 func (s *control) handle(k protocol.Kind, body []byte) error {
 	switch k {
 	case protocol.KindPing:
@@ -284,7 +284,7 @@ func (s *control) queued() [][]byte {
 		frames = append(frames, pending)
 	}
 	if begin {
-		frames = append(frames, s.c.srv.metadata.first(s)...) // later than begin was set, so that nothing is missing
+		frames = append(frames, s.c.srv.metadata.first(s)...) // after snapshotDue was set, so that nothing is missing
 	}
 	return append(frames, news...)
 }

@@ -1,9 +1,8 @@
-// Package native serves client connections.
+// Package native is the listener for Trunkline's own protocol.
 //
-// It owns what a connection may do after its handshake: the hello and its credential, heartbeats, the
-// metadata pushed to clients, produce, consume and request streams, and how errors are told. It never
-// decides what is in a log (package partition) or who consumes (package feed), and it knows QUIC only as
-// transport.Conn and transport.Stream.
+// It handles what follows a connection's handshake: the hello, heartbeats, metadata pushes, the frames of produce,
+// consume, work and request streams, and relaying to other brokers. It translates all of them into calls of a
+// [backend.Principal], which makes every decision. It knows QUIC only as transport.Conn and transport.Stream.
 //
 // Every connection has one goroutine that accepts streams, one for each stream, and a second one that
 // writes for each produce and consume stream, and for the control stream while it has something. They all end with

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// silentChecks is how many times silence must be seen before a connection is given up. Looks are counted, not
-	// time: when this process was stopped or starved, what the client sent meanwhile is heard before it is blamed.
+	// silentChecks is how many checks must find silence before a connection is closed. Checks are counted instead of
+	// time, so that after a pause of this process it reads what the client has sent before it blames the client.
 	silentChecks = 6
 	// framelessChecks is the same for frames, while packets come: on a narrow link a ping that is lost or waits behind others takes its time.
 	framelessChecks = 6 * silentChecks
@@ -24,13 +24,13 @@ const (
 
 // heartbeat is what has been heard of a client.
 type heartbeat struct {
-	heard     atomic.Bool  // a frame came since the last look
+	heard     atomic.Bool  // a frame came since the last check
 	consuming atomic.Int64 // consume streams
 	stretched atomic.Int64 // by how many usual pauses the client was told to lengthen its own
 
-	// Of watchHeartbeats alone.
-	packets           uint64 // at the last look
-	silent, frameless int    // looks since a packet came, and a frame
+	// Only watchHeartbeats uses these.
+	packets           uint64 // at the last check
+	silent, frameless int    // checks since the last packet, and since the last frame
 }
 
 // watchHeartbeats ends the connections of which nothing was heard for long. One goroutine does it for all: a timer for each would wake an idle
@@ -105,7 +105,7 @@ func (s *control) adjustHeartbeat() {
 	}
 }
 
-// idle reports whether the client may ping seldom.
+// idle reports whether the client may use the long ping interval.
 func (c *conn) idle() bool {
 	return c.consuming.Load() == 0 && slices.Contains(c.features, protocol.FeatureRest)
 }
@@ -120,7 +120,8 @@ func (c *conn) dropSilent() {
 	c.srv.cfg.Log.Info("client lost", "remote", c.tc.RemoteAddr(), "client", c.client)
 }
 
-// trackConsumer counts a consume stream until the returned function is called: who consumes must not be dead for long, nor miss news.
+// trackConsumer counts a consume stream until the returned function is called. The failure of a consumer must be
+// detected quickly, and its metadata must not be paced.
 func (c *conn) trackConsumer() (left func()) {
 	c.heard.Store(true) // its pings come more often from now on
 	if c.consuming.Add(1) == 1 && !c.relayed {

@@ -11,7 +11,7 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// fullMetadata is the metadata of the whole cluster in one frame. It is encoded when a client wants it, and shared by all who do.
+// fullMetadata is the metadata of the whole cluster in one frame. It is encoded on demand, and shared by all clients.
 type fullMetadata struct {
 	cfg   Config
 	stale atomic.Bool
@@ -87,7 +87,7 @@ func changedTopics(old, next []wire.TopicInfo, f func(name string, t *wire.Topic
 	}
 }
 
-// sameShape compares topics without where their partitions are. nil is like no other.
+// sameShape compares topics without the placement of their partitions. A nil topic differs from every topic.
 func sameShape(a, b *wire.TopicInfo) bool {
 	return a != nil && b != nil && a.ID == b.ID && a.Config == b.Config && a.Replicas == b.Replicas && len(a.Partitions) == len(b.Partitions)
 }

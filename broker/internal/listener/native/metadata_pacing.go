@@ -12,21 +12,22 @@ import (
 )
 
 const (
-	// pacingThreshold is how many clients a broker may have and tell all of them news at once.
+	// pacingThreshold is the number of clients above which pushes to idle clients are paced.
 	pacingThreshold = 100
-	// roundDelay is how long news waits for a round: the elections that come with it are over then.
+	// roundDelay is how long an update waits for a round of pushes, so that the related elections finish first.
 	roundDelay = time.Second
-	// pushesPerSecond is the pace of a round.
+	// pushesPerSecond is the rate within a round.
 	pushesPerSecond = 200
 )
 
-// pushPacer tells news to the resting clients of a crowd one after the other.
+// pushPacer spreads metadata pushes to idle clients over time when a broker has many clients.
 //
-// A broker's death is several pieces of news, and each costs every client a packet and its acknowledgement. Told to thousands at once, they
-// would take the processors for seconds from those who wait for a new leader. A resting client needs none of them soon, since its streams
-// are relayed; whose turn comes late is told all in one packet, and who cannot wait gets it with the answer to a ping.
+// A broker's failure causes several updates, and each costs every client a packet and its acknowledgement. Pushing them
+// to thousands of clients at once would take the processors for seconds from those that wait for a new leader. An idle
+// client needs none of them soon, because its streams are relayed. A client that is served late gets all updates in one
+// packet, and one that cannot wait gets them with the reply to a ping.
 type pushPacer struct {
-	more chan struct{} // holds one: somebody waits
+	more chan struct{} // capacity 1; signals that waiting is not empty
 
 	mu      sync.Mutex
 	waiting []*control // each at most once, see control.scheduled; guarded by mu
@@ -44,7 +45,7 @@ func (r *pushPacer) add(s *control) {
 	}
 }
 
-// run tells until ctx ends.
+// run performs rounds of pushes until ctx ends.
 func (r *pushPacer) run(ctx context.Context) {
 	pace := rate.NewLimiter(pushesPerSecond, 1)
 	for {
@@ -66,21 +67,21 @@ func (r *pushPacer) run(ctx context.Context) {
 	}
 }
 
-// flushControl has the client told what waits for it, if it is connected to this broker.
+// flushControl sends the pending updates of a client that is connected to this broker.
 func (c *conn) flushControl() {
 	if ctl := c.control.Load(); ctl != nil {
 		ctl.flushNow()
 	}
 }
 
-// flushNow has what is queued sent out of turn.
+// flushNow sends the queued frames without waiting for a round.
 func (s *control) flushNow() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.flush()
 }
 
-// schedule has what is queued sent at once, or in the client's turn. Called with mu held.
+// schedule sends the queued frames at once, or in the next round if the client is paced. Called with mu held.
 func (s *control) schedule() {
 	switch {
 	case !s.c.srv.pacing.Load() || !s.c.idle() || !slices.Contains(s.c.features, protocol.FeatureRelay):
@@ -91,7 +92,7 @@ func (s *control) schedule() {
 	}
 }
 
-// flushScheduled has what is queued sent, and reports whether there was anything.
+// flushScheduled sends the queued frames in a round, and reports whether there were any.
 func (s *control) flushScheduled() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -10,11 +10,12 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// maxNamed bounds the topics that a client may name. Who names more is told of all.
+// maxNamed bounds the topics that a client may subscribe to by name. A client that subscribes to more receives metadata
+// for all topics.
 const maxNamed = 4096
 
-// metadataHub tells clients of brokers, topics and leaders. It wakes only those that asked for what has changed, and whatever it tells is
-// encoded once for all of them.
+// metadataHub pushes brokers, topics and leaders to clients. It wakes only the clients that subscribed to what has
+// changed, and encodes each change once for all of them.
 type metadataHub struct {
 	cfg      Config
 	again    chan struct{} // capacity 1
@@ -36,7 +37,7 @@ type metadataHub struct {
 type watchedTopic struct {
 	name        string
 	info        *wire.TopicInfo // nil: there is none
-	frame       []byte          // what is to be told of it; nil: to be encoded
+	frame       []byte          // its encoded metadata, or nil if that is stale
 	subscribers map[*control]struct{}
 }
 
@@ -50,7 +51,7 @@ func newMetadataHub(cfg Config) *metadataHub {
 	}
 	changes, leaders := cfg.Metadata.Changed(), cfg.Leaders.Follow()
 	h.now = cfg.Metadata.Current()
-	leaders.Take() // nobody has subscribed yet
+	leaders.Take() // no client has subscribed yet
 	go h.run(changes, leaders)
 	return h
 }
@@ -86,7 +87,7 @@ func (h *metadataHub) run(changes <-chan struct{}, leaders backend.LeaderChanges
 			continue
 		case <-delay.C:
 			waits = false
-			changes = h.cfg.Metadata.Changed() // before the look, so that no change falls between
+			changes = h.cfg.Metadata.Changed() // before reading, so that no change is missed
 			h.update()
 			continue
 		case <-changes:
@@ -102,7 +103,7 @@ func (h *metadataHub) run(changes <-chan struct{}, leaders backend.LeaderChanges
 	}
 }
 
-// pushLeaders passes leaders on.
+// pushLeaders pushes leader changes.
 func (h *metadataHub) pushLeaders(news []wire.Leader) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -128,7 +129,7 @@ func (h *metadataHub) pushLeaders(news []wire.Leader) {
 	}
 }
 
-// update tells what is new in the metadata.
+// update pushes what has changed in the metadata.
 func (h *metadataHub) update() {
 	next := h.cfg.Metadata.Current()
 	h.mu.Lock()
@@ -170,8 +171,8 @@ func (h *metadataHub) update() {
 	h.mu.Unlock()
 }
 
-// flushUrgent lets nobody wait for a round who was told of these topics. No relay makes up for that news: without it a client gives keys to the wrong
-// partitions, or opens a topic that was deleted in place of the one that has its name. Called with mu held.
+// flushUrgent sends changes to these topics without pacing. Relaying cannot make up for a late one: the client would
+// route keys to the wrong partitions, or open a deleted topic instead of its successor. Called with mu held.
 func (h *metadataHub) flushUrgent(topics []*watchedTopic) {
 	if len(topics) == 0 {
 		return
@@ -194,7 +195,8 @@ func (h *metadataHub) visibleLeaders(news []wire.Leader, sees func(topic string)
 	})
 }
 
-// pushAll tells those who subscribed to changes of everything; of a topic, if it is one, only those who see it. Called with mu held.
+// pushAll pushes a frame to the clients that subscribed to all changes. If the frame is about a topic, only the clients
+// that may see that topic get it. Called with mu held.
 func (h *metadataHub) pushAll(frame []byte, of *watchedTopic) {
 	for s, changes := range h.all {
 		if changes && (of == nil || s.sees(of.name)) {
@@ -210,7 +212,7 @@ func (t *watchedTopic) push(frame []byte) {
 	}
 }
 
-// set notes what a topic is now. Called with mu held.
+// set records the current state of a topic. Called with mu held.
 func (h *metadataHub) set(t *watchedTopic, info *wire.TopicInfo) {
 	if t.info != nil {
 		delete(h.byID, t.info.ID)
@@ -221,7 +223,7 @@ func (h *metadataHub) set(t *watchedTopic, info *wire.TopicInfo) {
 	t.info, t.frame = info, nil
 }
 
-// frame returns what is to be told of a topic. Called with mu held.
+// frame returns the encoded metadata of a topic. Called with mu held.
 func (h *metadataHub) frame(t *watchedTopic) []byte {
 	if t.frame == nil {
 		m := wire.MetadataChange{Version: h.now.Version}
@@ -235,7 +237,7 @@ func (h *metadataHub) frame(t *watchedTopic) []byte {
 	return t.frame
 }
 
-// subscribe notes what a client wants to be told from now on, and has it told what is new to it.
+// subscribe replaces a client's subscription, and pushes what the client does not have yet.
 func (h *metadataHub) subscribe(s *control, m *wire.MetadataSubscribe) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -255,15 +257,15 @@ func (h *metadataHub) subscribe(s *control, m *wire.MetadataSubscribe) {
 	h.follow(s, slices.Compact(m.Topics), more)
 }
 
-// follow has a client told of the topics with these names, which are in order, from now on. more: it has been told of others before. Called
-// with mu held.
+// follow subscribes a client to the named topics, which must be sorted. more is true if the client has subscribed by
+// name before. Called with mu held.
 func (h *metadataHub) follow(s *control, names []string, more bool) {
 	before := s.topics
 	s.topics = make([]*watchedTopic, len(names))
 	for i, name := range names {
 		t, known := h.topics[name]
 		switch {
-		case !s.sees(name): // as if there were none
+		case !s.sees(name): // as if the topic did not exist
 			t = &watchedTopic{name: name, subscribers: make(map[*control]struct{})}
 		case !known:
 			t = &watchedTopic{name: name, subscribers: make(map[*control]struct{})}
@@ -286,7 +288,7 @@ func (h *metadataHub) follow(s *control, names []string, more bool) {
 	}
 }
 
-// resync has a client told everything again that it sees now: its rights have changed.
+// resync pushes a new snapshot to a client whose rights have changed.
 func (h *metadataHub) resync(s *control) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -328,7 +330,7 @@ func (h *metadataHub) leave(t *watchedTopic, s *control) {
 	}
 }
 
-// first returns the frames that a client is told at the beginning.
+// first returns the frames of a client's initial snapshot.
 func (h *metadataHub) first(s *control) [][]byte {
 	if frames := h.firstNamed(s); frames != nil {
 		return frames

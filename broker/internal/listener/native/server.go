@@ -20,12 +20,12 @@ type Server struct {
 	metadata *metadataHub
 	pacer    *pushPacer
 
-	followers sync.WaitGroup     // the goroutines that serve all connections
-	unfollow  context.CancelFunc // ends them
-	draining  atomic.Bool
-	pacing    atomic.Bool
-	consumers atomic.Int64   // connections that must ping often
-	wg        sync.WaitGroup // connections
+	background sync.WaitGroup     // the goroutines that serve all connections
+	stop       context.CancelFunc // ends them
+	draining   atomic.Bool
+	pacing     atomic.Bool
+	consumers  atomic.Int64   // connections that must ping often
+	wg         sync.WaitGroup // connections
 
 	mu     sync.Mutex
 	closed chan struct{}      // closed by Close; guarded by mu for closing
@@ -54,9 +54,9 @@ func NewServer(cfg Config) (*Server, error) {
 		live:     make(map[*conn]struct{}),
 	}
 	var ctx context.Context
-	ctx, s.unfollow = context.WithCancel(context.Background())
-	s.followers.Go(func() { s.watchHeartbeats(ctx) })
-	s.followers.Go(func() { s.pacer.run(ctx) })
+	ctx, s.stop = context.WithCancel(context.Background())
+	s.background.Go(func() { s.watchHeartbeats(ctx) })
+	s.background.Go(func() { s.pacer.run(ctx) })
 	return s, nil
 }
 
@@ -118,11 +118,10 @@ func (s *Server) removeConn(c *conn) {
 	s.mu.Unlock()
 }
 
-// Refresh pushes a new image to subscribed clients although the metadata did not change: somebody died or came
-// back.
+// Refresh pushes the list of brokers again, because one has failed or returned.
 func (s *Server) Refresh() { s.metadata.refresh() }
 
-// Advertises reports whether a client that connects now is told of a broker. That follows the metadata by a moment.
+// Advertises reports whether the metadata for new clients includes a broker. It lags the metadata slightly.
 func (s *Server) Advertises(id protocol.BrokerID) bool { return s.metadata.hasBroker(id) }
 
 // Drain tells all clients that this broker leaves after grace and refuses new ones.
@@ -133,7 +132,7 @@ func (s *Server) Drain(grace time.Duration) {
 	}
 }
 
-// Connections returns how many clients are connected.
+// Connections returns how many clients are connected to this listener.
 func (s *Server) Connections() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -161,7 +160,7 @@ func (s *Server) addLive(c *conn) {
 	s.updateLive()
 }
 
-// removeLive takes back an enter.
+// removeLive undoes addLive.
 func (s *Server) removeLive(c *conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -190,8 +189,8 @@ func (s *Server) Close() {
 		c.Disconnect(errShuttingDown())
 	}
 	s.wg.Wait()
-	s.unfollow()
-	s.followers.Wait()
+	s.stop()
+	s.background.Wait()
 	s.metadata.close()
 }
 
