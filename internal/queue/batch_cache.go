@@ -3,11 +3,9 @@ package queue
 import (
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
-	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 const (
@@ -127,59 +125,4 @@ func decode(raw []byte) *page {
 		p.records = records
 	}
 	return p
-}
-
-// parcel is messages of one partition that were handed out by one lease to one worker, in the order of their offsets.
-type parcel struct {
-	q        *queue
-	lease    protocol.Lease
-	offsets  []protocol.Offset
-	attempts []uint32
-	confirm  bool        // a lease of its messages has lapsed, so their starts must be confirmed
-	sent     atomic.Bool // set before stale or never, so it is final when the lease ends
-	stale    int64       // when it is too late to send it, ms of the queue's own time: the worker must have half of the lease
-}
-
-// append passes the messages of a parcel to sink.
-func (p *parcel) append(sink Sink, w *Worker) error {
-	for first := 0; first < len(p.offsets); {
-		from, err := p.q.pages.at(p.offsets[first])
-		if err == nil && (from == nil || from.records == nil) {
-			err = protocol.Errorf(protocol.CodeInternal, "offset %d is not in the log", p.offsets[first])
-		}
-		if err != nil {
-			return err
-		}
-		end := first
-		for end < len(p.offsets) && p.offsets[end] < from.header.Next() {
-			end++
-		}
-		jobs := wire.Jobs{Partition: p.q.tp.Partition, Lease: p.lease, Offsets: p.offsets[first:end], Attempts: p.attempts[first:end]}
-		jobs.Confirm = p.confirm && w.starts
-		if jobs.Batch, err = from.pick(jobs.Offsets, w.builder); err != nil {
-			return err
-		}
-		sink.Jobs(&jobs)
-		first = end
-	}
-	return nil
-}
-
-// pick returns a batch of some records: the whole one as it is, or a new one.
-func (p *page) pick(offsets []protocol.Offset, b *batch.Builder) ([]byte, error) {
-	if len(offsets) == len(p.records) {
-		return p.raw, nil
-	}
-	b.Reset()
-	for _, o := range offsets {
-		if err := b.Add(p.records[o-p.header.BaseOffset]); err != nil {
-			return nil, err
-		}
-	}
-	raw, err := b.Build(nil, 0, 0, 0)
-	if err != nil {
-		return nil, err
-	}
-	batch.Stamp(raw, offsets[0], p.header.Epoch, p.header.AppendTime)
-	return raw, nil
 }

@@ -1,13 +1,11 @@
 package queue
 
 import (
-	"context"
 	"crypto/rand"
 	"encoding/binary"
-	"errors"
 	"slices"
+	"strconv"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -66,35 +65,6 @@ func TestLettersFitTheirTopic(t *testing.T) {
 	}
 }
 
-// TestForwardedWholeOrNotAtAll: the limit was lowered since the message was published.
-func TestForwardedWholeOrNotAtAll(t *testing.T) {
-	c, p := smallPost(t)
-	c.publish(0, text("", noise(2*smallBatch)))
-	w := c.worker(1, nil)
-	w.say(wire.VerdictForward, wire.NoMillis, "further", w.next(1)...)
-	require.Eventually(t, func() bool {
-		o, _ := c.m.Status(protocol.TopicPartition{Topic: topic}, "work")
-		return strings.Contains(o.PublishError, "raise limits.max_batch")
-	}, time.Minute, time.Millisecond)
-	require.Empty(t, p.letters(t, "further"))
-	q, _ := c.partitions[0].Queue("work")
-	require.Zero(t, q.InFlight.Kind, "other letters can take off")
-}
-
-// TestLettersPassAllThatWait, however many topics these are for.
-func TestLettersPassAllThatWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c, p := smallPost(t)
-		c.publish(0, text("", "a"), text("", "b"), text("", "c"), text("", "d"))
-		w := c.worker(4, nil)
-		for n, j := range w.next(4) {
-			w.say(wire.VerdictForward, wire.NoMillis, []string{"gone/0", "gone/1", "lost", "further"}[n], j)
-		}
-		time.Sleep(time.Minute)
-		require.Len(t, p.letters(t, "further"), 1)
-	})
-}
-
 // TestUnreadableMessages hold up no others, and leave dead letters that say where they are, under whichever leader.
 func TestUnreadableMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -121,45 +91,73 @@ func TestUnreadableMessages(t *testing.T) {
 	})
 }
 
-// cut is a courier whose batches do not arrive while it is down.
-type cut struct {
-	*post
-	down *atomic.Bool
+// TestLettersOfAnySize: what the letter adds to a message may be more than fits.
+func TestLettersOfAnySize(t *testing.T) {
+	p := &post{topics: map[string]*feedtest.Partition{"dead": feedtest.New(), "receipts": feedtest.New()}}
+	c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
+	headers := []string{attr.ReceiptTo, "receipts"}
+	for i := range protocol.MaxRecordHeaders - 1 {
+		headers = append(headers, strconv.Itoa(i), "")
+	}
+	c.publish(0, text("k", "a", headers...))
+	w := c.worker(1, &wire.Policy{DeadLetterTo: "dead"})
+	w.say(wire.VerdictReject, wire.NoMillis, "no", w.next(1)...)
+	require.Eventually(t, func() bool { cur, _ := c.partitions[0].Cursor("work"); return cur.Offset == 1 }, 3*time.Second, time.Millisecond)
+	require.Equal(t, "rejected", p.letters(t, "dead")[0][attr.Outcome])
 }
 
-func (c cut) Append(ctx context.Context, to protocol.TopicPartition, b []byte) error {
-	if c.down.Load() {
-		return errors.New("nobody leads")
+// TestLargeLettersGoAlone: a batch of letters is never larger than their topic takes.
+func TestLargeLettersGoAlone(t *testing.T) {
+	q := newCluster(t, 1, func(cfg *Config) { cfg.MaxBatchBytes = 1 << 20 })
+	q.publish(0, text("", "small"), text("", string(make([]byte, 1<<20-batch.HeaderSize-30))), text("", "small"))
+	w := q.worker(3, nil)
+	w.next(3)
+	all := make([]ending, 3)
+	for i := range all {
+		all[i].offset = protocol.Offset(i)
 	}
-	return c.post.Append(ctx, to, b)
+	p := q.m.subscriptions[key{topic, "work"}].queues[0]
+	for sent := 0; sent < len(all); {
+		raw, n, err := p.letters(sender{}, &state.OutboxBatch{Kind: state.DeadLetter}, all[sent:], maxLetterBytes)
+		require.NoError(t, err)
+		_, err = batch.Check(raw, 1<<20)
+		require.NoError(t, err)
+		sent += n
+	}
 }
 
-// TestRetentionPassesAFlight: nothing empty is sent in place of a message. The leader that may have sent it sends the same again; the next one does without.
-func TestRetentionPassesAFlight(t *testing.T) {
-	for elect, want := range map[bool][]string{false: {"a", "b"}, true: {"b"}} {
-		synctest.Test(t, func(t *testing.T) {
-			p := cut{&post{topics: map[string]*feedtest.Partition{"further": feedtest.New()}}, new(atomic.Bool)}
-			p.down.Store(true)
-			c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
-			c.publish(0, text("", "a"))
-			c.publish(0, text("", "b"))
-			w := c.worker(2, nil)
-			w.say(wire.VerdictForward, wire.NoMillis, "further", w.next(2)...)
-			synctest.Wait()
-			c.partitions[0].SetStart(1)
-			if elect {
-				c.elect()
-			}
-			time.Sleep(5 * mailPause)
-			p.down.Store(false)
-			time.Sleep(5 * mailPause)
-			var got []string
-			for _, l := range p.letters(t, "further") {
-				got = append(got, l[""])
-			}
-			require.Equal(t, want, got)
-			cur, _ := c.partitions[0].Cursor("work")
-			require.EqualValues(t, 2, cur.Offset)
-		})
+// TestDeadLettersDoNotGoInCircles: two topics may each be the dead-letter topic of the other.
+func TestDeadLettersDoNotGoInCircles(t *testing.T) {
+	p := &post{topics: map[string]*feedtest.Partition{"dead": feedtest.New()}}
+	c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
+	c.publish(0, text("", "a", attr.OriginTopic, "dead", attr.OriginTopic, "between"), text("", "b", attr.OriginTopic, "another"))
+	w := c.worker(2, &wire.Policy{DeadLetterTo: "dead"})
+	w.say(wire.VerdictReject, wire.NoMillis, "", w.next(2)...)
+	require.Eventually(t, func() bool { cur, _ := c.partitions[0].Cursor("work"); return cur.Offset == 2 }, 5*time.Second, time.Millisecond)
+	all := p.letters(t, "dead")
+	require.Len(t, all, 1)
+	require.Equal(t, "b", all[0][""])
+}
+
+func TestDeadLettersWaitForTheirTopic(t *testing.T) {
+	p := &post{topics: map[string]*feedtest.Partition{}}
+	c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
+	c.publish(0, text("", "a"), text("", "b"))
+	w := c.worker(10, &wire.Policy{DeadLetterTo: "dead"})
+	jobs := w.next(2)
+	w.say(wire.VerdictReject, wire.NoMillis, "", jobs[0])
+	w.say(wire.VerdictAck, wire.NoMillis, "no answer", jobs[1])
+	cur, _ := c.partitions[0].Cursor("work")
+	require.Zero(t, cur.Offset, "nothing is lost meanwhile")
+	refused := func() string {
+		o, _ := c.m.Status(protocol.TopicPartition{Topic: topic}, "work")
+		return o.PublishError
 	}
+	require.Eventually(t, func() bool { return refused() != "" }, 5*time.Second, time.Millisecond)
+	p.mu.Lock()
+	p.topics["dead"] = feedtest.New()
+	p.mu.Unlock()
+	require.Eventually(t, func() bool { cur, _ = c.partitions[0].Cursor("work"); return cur.Offset == 2 }, 5*time.Second, time.Millisecond)
+	require.Len(t, p.letters(t, "dead"), 1)
+	require.Empty(t, refused())
 }

@@ -3,6 +3,7 @@ package queue
 import (
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,36 +16,6 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-func TestMessagesDueTogetherKeepTheirOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
-		w := c.worker(1, &wire.Policy{Ordered: true})
-		for i := range 10 {
-			c.publish(0, text("k", fmt.Sprint(i), attr.DeliverAt, after(time.Second)))
-		}
-		for i := range 10 {
-			jobs := w.next(1)
-			require.Equal(t, fmt.Sprint(i), jobs[0].value)
-			w.say(wire.VerdictAck, wire.NoMillis, "", jobs...)
-		}
-	})
-}
-
-func TestLateVerdictOnAFinishedMessageIsStale(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
-		c.publish(0, text("", "a"))
-		stalled := c.worker(1, &wire.Policy{LeaseMillis: 1000})
-		jobs := stalled.next(1)
-		other := c.worker(1, nil)
-		other.say(wire.VerdictAck, wire.NoMillis, "", other.next(1)...)
-		stalled.say(wire.VerdictExtend, wire.NoMillis, "", jobs...)
-		require.Len(t, stalled.stale, 1)
-		stalled.say(wire.VerdictAck, wire.NoMillis, "", jobs...)
-		require.Len(t, stalled.stale, 2)
-	})
-}
-
 // TestUnsentMessageKeepsItsAttempt uses a stream that sends nothing, as during a quota pause.
 func TestUnsentMessageKeepsItsAttempt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -56,33 +27,148 @@ func TestUnsentMessageKeepsItsAttempt(t *testing.T) {
 	})
 }
 
-func TestParkedKeyThatFillsTheWindow(t *testing.T) {
+func TestMessagesGoToOneWorkerEach(t *testing.T) {
+	c := newCluster(t, 3)
+	for i := range 90 {
+		c.publish(i%3, text("", fmt.Sprint(i)))
+	}
+	a, b := c.worker(10, nil), c.worker(10, nil)
+	seen := map[string]int{}
+	for len(seen) < 90 {
+		for _, w := range []*worker{a, b} {
+			jobs := w.next(1)
+			w.say(wire.VerdictAck, wire.NoMillis, "", jobs...)
+			for _, j := range jobs {
+				require.EqualValues(t, 1, j.attempt)
+				seen[j.value]++
+			}
+		}
+	}
+	for v, n := range seen {
+		require.Equal(t, 1, n, v)
+	}
+	require.Empty(t, append(a.stale, b.stale...))
+	for _, p := range c.partitions {
+		cur, _ := p.Cursor("work")
+		require.EqualValues(t, 30, cur.Offset)
+	}
+}
+
+func TestPriority(t *testing.T) {
+	c := newCluster(t, 1)
+	for i := range 40 {
+		c.publish(0, text("", fmt.Sprintf("low%d", i), attr.Priority, "20"))
+	}
+	for i := range 40 {
+		c.publish(0, text("", fmt.Sprintf("high%d", i), attr.Priority, "3"))
+	}
+	w := c.worker(1, nil)
+	low := 0
+	for i := range 40 {
+		j := w.next(1)
+		if j[0].value[:3] == "low" {
+			require.Equal(t, fmt.Sprintf("low%d", low), j[0].value)
+			low++
+			require.Equal(t, oldestEvery-1, i%oldestEvery)
+		}
+		w.say(wire.VerdictAck, wire.NoMillis, "", j...)
+	}
+	require.Equal(t, 2, low, "the oldest gets its turn now and then")
+}
+
+// TestPriorityBehindABacklog: an urgent message passes any number of others, which take no memory as long as there is none.
+func TestPriorityBehindABacklog(t *testing.T) {
+	c, q, w := byHand(t)
+	for range 100 {
+		c.publish(0, slices.Repeat([]batch.Record{text("", "bulk")}, 500)...)
+	}
+	for range 5 {
+		require.True(t, q.serve())
+	}
+	require.Less(t, len(q.items), 3*window)
+	require.NotEmpty(t, w.out)
+
+	c.publish(0, text("", "urgent", attr.Priority, "0"))
+	for range 5 {
+		q.scan()
+	}
+	require.True(t, q.atEnd)
+	q.shelf.handed = 0 // it is not the turn of the oldest
+	require.EqualValues(t, 50_000, q.shelf.next().offset)
+}
+
+func TestOrderByKey(t *testing.T) { synctest.Test(t, testOrderByKey) }
+
+func testOrderByKey(t *testing.T) {
+	c := newCluster(t, 1)
+	w := c.worker(10, &wire.Policy{Ordered: true, MinDelayMillis: 50})
+	c.publish(0, text("x", "x1"), text("x", "x2"), text("y", "y1"), text("x", "x3"), text("y", "y2"), text("", "free"))
+	jobs := w.next(3)
+	require.Equal(t, []string{"x1", "y1", "free"}, values(jobs))
+	w.say(wire.VerdictNack, 80, "", jobs[0])
+	w.say(wire.VerdictAck, wire.NoMillis, "", jobs[1])
+	next := w.next(1)
+	require.Equal(t, []string{"y2"}, values(next), "a slow key holds up no other")
+	again := w.next(1)
+	require.Equal(t, []string{"x1"}, values(again), "and keeps its order")
+	w.say(wire.VerdictAck, wire.NoMillis, "", again...)
+	require.Equal(t, []string{"x2"}, values(w.next(1)))
+}
+
+// TestOrderByKeyUnderTheNextLeader: a message published for later, whose time has come, still waits for the one of its key that somebody has.
+func TestOrderByKeyUnderTheNextLeader(t *testing.T) {
+	synctest.Test(t, testOrderByKeyUnderTheNextLeader)
+}
+
+func testOrderByKeyUnderTheNextLeader(t *testing.T) {
+	c := newCluster(t, 1)
+	c.publish(0, text("x", "x2", attr.DeliverAt, fmt.Sprint(time.Now().Add(time.Second).UnixMilli())), text("x", "x1"), text("x", "x3"))
+	jobs := c.worker(10, &wire.Policy{Ordered: true}).next(1)
+	require.Equal(t, []string{"x1"}, values(jobs))
+	time.Sleep(2 * time.Second)
+	c.elect()
+	w := c.worker(10, nil)
+	w.none(time.Second)
+	w.say(wire.VerdictAck, wire.NoMillis, "", jobs...)
+	for _, value := range []string{"x2", "x3"} {
+		next := w.next(1)
+		require.Equal(t, []string{value}, values(next))
+		w.none(time.Second)
+		w.say(wire.VerdictAck, wire.NoMillis, "", next...)
+	}
+}
+
+// TestAParcelThatCannotBeRead costs no attempt either, and is not tried again at once.
+func TestAParcelThatCannotBeRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
-		c.publish(0, slices.Repeat([]batch.Record{text("down", "")}, 2*window)...)
-		c.publish(0, text("up", "a"))
-		w := c.worker(1, nil)
-		w.leaving = true // its verdict asks for no further message
-		w.say(wire.VerdictPark, wire.NoMillis, "down", w.next(1)...)
+		var p failingReads
+		c := newCluster(t, 1, func(cfg *Config) {
+			cfg.Partition = func(protocol.TopicPartition) (Partition, bool) { return &p, p.Partition != nil }
+			cfg.ResolveOffset = func(Partition, wire.From) (protocol.Offset, error) { return 0, nil }
+		})
+		p.Partition = c.partitions[0]
+		c.publish(0, text("", "a"))
+		w := c.worker(1, &wire.Policy{MaxAttempts: 1})
 		time.Sleep(time.Second)
-		w.s.wants(w.Worker, 1)
-		require.Equal(t, []string{"a"}, values(w.next(1)))
+		p.fail.Store(true)
+		c.m.queue(protocol.TopicPartition{Topic: topic}, "work").pages.forget()
+		w.none(time.Second)
+		p.fail.Store(false)
+		w.none(time.Second)
+		time.Sleep(defaultLease)
+		require.EqualValues(t, 1, w.next(1)[0].attempt)
 	})
 }
 
-func TestWorkerHearsOfTheLeaderBeforeTheManager(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
-		w := c.worker(1, nil)
-		c.publish(0, text("", "a"))
-		w.next(1) // stands for a frame that is lost with the leader
-		c.partitions[0].Lose()
-		c.m = New(c.cfg)
-		t.Cleanup(c.m.Close)
-		w = c.join(1, nil, w.instance)
-		c.partitions[0].Lead()
-		require.NoError(t, w.Settle(t.Context(), &wire.Settle{Named: []protocol.Partition{0}}))
-		c.m.BecameLeader(protocol.TopicPartition{Topic: topic})
-		require.EqualValues(t, 1, w.next(1)[0].attempt)
-	})
+// failingReads is a partition whose log cannot be read for a while, as while it is repaired.
+type failingReads struct {
+	Partition
+	fail atomic.Bool
+}
+
+func (p *failingReads) Read(from protocol.Offset, maxBytes int, dst []byte) ([]byte, error) {
+	if p.fail.Load() {
+		return dst, protocol.Errorf(protocol.CodeUnavailable, "the log cannot be read")
+	}
+	return p.Partition.Read(from, maxBytes, dst)
 }

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,6 +11,8 @@ import (
 	"github.com/trunkline/trunkline/internal/feed/feedtest"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
+	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -43,21 +46,172 @@ func TestStepOfALeadershipBefore(t *testing.T) {
 	require.Empty(t, w.out, "another worker has it")
 }
 
-// TestVerdictSaidAgain: who repeats a verdict on another stream is not told that it is committed while it is not.
-func TestVerdictSaidAgain(t *testing.T) {
+func TestNextLeaderKnowsAll(t *testing.T) { synctest.Test(t, testNextLeaderKnowsAll) }
+
+func testNextLeaderKnowsAll(t *testing.T) {
+	c := newCluster(t, 1)
+	policy := &wire.Policy{LeaseMillis: 60_000, MinDelayMillis: 1, MaxAttempts: 5}
+	w := c.worker(10, policy)
+	c.publish(0, text("", "0"), text("", "1"), text("", "2"), text("", "3"), text("", "4"))
+	jobs := w.next(5)
+	w.say(wire.VerdictAck, wire.NoMillis, "", jobs[2])
+	w.say(wire.VerdictNack, 0, "", jobs[0])
+	again := w.next(1)
+	require.Equal(t, "0", again[0].value)
+	require.EqualValues(t, 2, again[0].attempt)
+	w.say(wire.VerdictNack, 200, "", again[0])
+
+	w.Close()
+	c.partitions[0].Lose()
+	c.partitions[0].Lead()
+	c.m.BecameLeader(protocol.TopicPartition{Topic: topic})
+	next := c.worker(10, nil)
+	j := next.next(1)
+	require.Equal(t, "0", j[0].value)
+	require.EqualValues(t, 3, j[0].attempt, "no attempt is forgotten")
+	next.none(50 * time.Millisecond) // the others are still held
+	next.say(wire.VerdictAck, wire.NoMillis, "", jobs[1], jobs[3], jobs[4], j[0])
+	require.Empty(t, next.stale, "leases go on under the next leader")
+	cur, _ := c.partitions[0].Cursor("work")
+	require.EqualValues(t, 5, cur.Offset)
+}
+
+func TestWhatNeverArrivedGoesToOthers(t *testing.T) {
+	synctest.Test(t, testWhatNeverArrivedGoesToOthers)
+}
+
+func testWhatNeverArrivedGoesToOthers(t *testing.T) {
+	c := newCluster(t, 1)
+	w := c.worker(4, nil)
+	c.publish(0, text("", "0"), text("", "1"), text("", "2"), text("", "3"))
+	jobs := w.next(4)
+	c.elect()
+	other := c.worker(4, nil)
+	w = c.join(0, nil, w.instance)
+	other.none(30 * time.Millisecond)
+	// The worker has got only two of them.
+	w.say(wire.VerdictExtend, wire.NoMillis, "", jobs[1], jobs[3])
+	require.NoError(t, w.Settle(t.Context(), &wire.Settle{Named: []protocol.Partition{0}}))
+	lost := other.next(2)
+	require.Equal(t, []string{"0", "2"}, values(lost))
+	require.EqualValues(t, 1, lost[0].attempt)
+	other.none(30 * time.Millisecond)
+	w.say(wire.VerdictAck, wire.NoMillis, "", jobs[1], jobs[3])
+	require.Empty(t, w.stale)
+}
+
+// TestNamedToAnotherLeadership: who has named messages to a leadership that is over has named nothing to the next one, though it is of the same broker.
+func TestNamedToAnotherLeadership(t *testing.T) { synctest.Test(t, testNamedToAnotherLeadership) }
+
+func testNamedToAnotherLeadership(t *testing.T) {
+	c := newCluster(t, 1)
+	c.publish(0, text("", "a"))
+	lost := c.worker(1, nil)
+	jobs := lost.next(1)
+	lost.Close()
+	back, other := c.join(0, nil, lost.instance), c.worker(1, nil)
+	back.say(wire.VerdictExtend, wire.NoMillis, "", jobs...)
+	c.partitions[0].Lose()
+	c.partitions[0].Lead()
+	c.m.BecameLeader(protocol.TopicPartition{Topic: topic})
+	require.NoError(t, back.Settle(t.Context(), &wire.Settle{Named: []protocol.Partition{0}}))
+	other.none(50 * time.Millisecond)
+	back.say(wire.VerdictAck, wire.NoMillis, "", jobs...)
+	require.Empty(t, back.stale)
+}
+
+// TestALeaderMovesWhileASubscriptionBegins at the end of the log: the next leader does not begin with the oldest message.
+func TestALeaderMovesWhileASubscriptionBegins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		c.publish(0, text("", "a"))
-		w := c.worker(1, nil)
-		jobs := w.next(1)
-		c.partitions[0].Delay(func() time.Duration { return time.Minute })
-		ack := wire.Settle{Items: []wire.Settlement{{Count: 1, Lease: jobs[0].lease, Verdict: wire.VerdictAck}}}
-		for _, said := range []*worker{w, c.join(0, nil, w.instance)} {
-			require.NoError(t, said.Settle(t.Context(), &ack))
-			synctest.Wait()
-			require.Zero(t, said.settledCount())
-		}
+		c.publish(0, text("", "old"))
+		time.Sleep(time.Second)
 		c.partitions[0].Lose()
-		c.m.Close()
+		c.instance++
+		w, _, err := c.m.Open(t.Context(), &wire.WorkOpen{
+			Topic: topic, Subscription: "work", Worker: "w", Want: 9, Instance: c.instance, From: wire.From{Kind: wire.FromLatest},
+		})
+		require.NoError(t, err)
+		t.Cleanup(w.Close)
+		time.Sleep(time.Second)
+		c.partitions[0].Lead()
+		c.partitions[0].SetTime(time.Now().UnixMilli())
+		c.publish(0, text("", "new"))
+		c.m.BecameLeader(protocol.TopicPartition{Topic: topic})
+		got := (&worker{t: t, Worker: w}).next(1)
+		require.Equal(t, []string{"new"}, values(got))
 	})
+}
+
+func TestWorkerHearsOfTheLeaderBeforeTheManager(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		w := c.worker(1, nil)
+		c.publish(0, text("", "a"))
+		w.next(1) // stands for a frame that is lost with the leader
+		c.partitions[0].Lose()
+		c.m = New(c.cfg)
+		t.Cleanup(c.m.Close)
+		w = c.join(1, nil, w.instance)
+		c.partitions[0].Lead()
+		require.NoError(t, w.Settle(t.Context(), &wire.Settle{Named: []protocol.Partition{0}}))
+		c.m.BecameLeader(protocol.TopicPartition{Topic: topic})
+		require.EqualValues(t, 1, w.next(1)[0].attempt)
+	})
+}
+
+// TestAckSaidAgainToTheNextLeader, who has not read the message yet whose receipt is due: it is not late. Workers take one that is for not done.
+func TestAckSaidAgainToTheNextLeader(t *testing.T) {
+	c, q, w := byHand(t)
+	c.publish(0, text("", "a", attr.ReceiptTo, "receipts"))
+	require.True(t, q.serve())
+	ack := &wire.Settlement{Count: 1, Lease: w.out[0].lease, Verdict: wire.VerdictAck}
+	for range 2 {
+		said := &ticket{w: w, open: 1}
+		q.judge(verdict{ticket: said, item: ack})
+		require.True(t, q.propose())
+		require.Empty(t, said.stale)
+		require.True(t, q.begin())
+	}
+}
+
+// BenchmarkNextLeader measures from the beginning of a leadership to the first message at a worker, beside messages that wait for another attempt.
+func BenchmarkNextLeader(b *testing.B) {
+	for _, open := range []int{0, state.MaxOpenJobs} {
+		b.Run(fmt.Sprint(open), func(b *testing.B) {
+			p := feedtest.New()
+			records := make([]batch.Record, 1000)
+			for i := range records {
+				records[i] = text("", string(make([]byte, 256)))
+			}
+			c := &cluster{t: &testing.T{}, partitions: []*feedtest.Partition{p}}
+			for n := range open/1000 + 1 {
+				for i := range records {
+					records[i].Key = fmt.Append(nil, "key", n*1000+i)
+				}
+				c.publish(0, records...)
+			}
+			later := time.Now().Add(time.Hour).UnixMilli()
+			_, err := p.Do(b.Context(), state.QueueOpen("work", 0, (&wire.Policy{Ordered: true}).Append(nil)))
+			require.NoError(b, err)
+			for number, from := protocol.Lease(1), 0; from < open; number, from = number+1, from+1000 {
+				step := state.Step{Number: number, Previous: number - 1, Changes: []state.Change{
+					{Kind: state.Grant, From: protocol.Offset(from), Count: 1000},
+					{Kind: state.Retry, From: protocol.Offset(from), Count: 1000, Held: number, At: later},
+				}}
+				r, err := p.Do(b.Context(), state.QueueStep("work", &step))
+				require.NoError(b, err)
+				require.Zero(b, r.B)
+			}
+			for b.Loop() {
+				q := &queue{m: New(Config{}), s: &subscription{key: key{topic, "work"}, queues: map[protocol.Partition]*queue{}}, p: p, pages: pages{p: p}, lost: make(chan struct{})}
+				if !q.begin() {
+					b.Fatal("nothing to serve")
+				}
+				for q.shelf.count == 0 {
+					q.scan()
+				}
+			}
+		})
+	}
 }

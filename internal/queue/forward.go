@@ -70,3 +70,10 @@ func (q *queue) destination(to string) (topic string, partition uint64) {
 	topic, partition = target(to)
 	return expand(topic, q.m.cfg.TopicsWithPrefix), partition
 }
+
+// target splits TOPIC/PARTITION; the partition may be missing.
+func target(to string) (topic string, partition uint64) {
+	topic, number, _ := strings.Cut(to, "/")
+	partition, _ = strconv.ParseUint(number, 10, 32)
+	return topic, partition
+}

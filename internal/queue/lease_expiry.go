@@ -1,6 +1,10 @@
 package queue
 
 import (
+	"cmp"
+	"slices"
+
+	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -79,4 +83,57 @@ func (q *queue) restore(i *item) {
 	if j, _ := q.st.Job(i.offset); j.Lease == h.lease {
 		i.progress = h.progress
 	}
+}
+
+// sweepEvery bounds how often all messages are looked at.
+const (
+	sweepSoonest = 50   // ms
+	sweepLatest  = 1000 // ms
+)
+
+// sweep ends leases and messages whose time is over. Most are settled long before, so an alarm for each would be waste.
+func (q *queue) sweep() {
+	own, now := q.m.now(), q.m.wall()
+	if q.held+q.valid == 0 || own < q.sweeps {
+		return
+	}
+	next := own + sweepLatest
+	var over []*item
+	for _, i := range q.items {
+		switch {
+		case i.place == held && i.until > own:
+			next = min(next, i.until)
+		case i.place == held || i.expired(now) && i.place != ended:
+			over = append(over, i)
+		}
+	}
+	slices.SortFunc(over, func(a, b *item) int { return cmp.Compare(a.offset, b.offset) })
+	for _, i := range over {
+		if i.place != held {
+			q.end(i, state.Expired, "")
+			continue
+		}
+		q.lapse(i, now)
+	}
+	q.sweeps = max(next, own+sweepSoonest)
+}
+
+// leased names one delivery of a message.
+type leased struct {
+	offset protocol.Offset
+	lease  protocol.Lease
+}
+
+// revoke records that the lease of a message has lapsed. The state keeps no lease of a finished message, so only this record tells a late verdict from
+// a repeated one.
+func (q *queue) revoke(i *item) {
+	if q.revoked == nil || len(q.revoked) >= state.MaxOpenJobs {
+		q.revoked = map[leased]struct{}{}
+	}
+	q.revoked[leased{i.offset, i.lease}] = struct{}{}
+}
+
+func (q *queue) wasRevoked(o protocol.Offset, lease protocol.Lease) bool {
+	_, ok := q.revoked[leased{o, lease}]
+	return ok
 }

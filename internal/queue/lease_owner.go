@@ -1,34 +1,11 @@
 package queue
 
-import (
-	"github.com/trunkline/trunkline/internal/state"
-	"github.com/trunkline/trunkline/protocol"
-)
+import "github.com/trunkline/trunkline/protocol"
 
 // claim is who has a message under a lease.
 type claim struct {
 	lease protocol.Lease
 	by    *Worker
-}
-
-// leased names one delivery of a message.
-type leased struct {
-	offset protocol.Offset
-	lease  protocol.Lease
-}
-
-// revoke records that the lease of a message has lapsed. The state keeps no lease of a finished message, so only this record tells a late verdict from
-// a repeated one.
-func (q *queue) revoke(i *item) {
-	if q.revoked == nil || len(q.revoked) >= state.MaxOpenJobs {
-		q.revoked = map[leased]struct{}{}
-	}
-	q.revoked[leased{i.offset, i.lease}] = struct{}{}
-}
-
-func (q *queue) wasRevoked(o protocol.Offset, lease protocol.Lease) bool {
-	_, ok := q.revoked[leased{o, lease}]
-	return ok
 }
 
 // remember keeps who has which message for the queue's new beginning.

@@ -1,14 +1,15 @@
 package queue
 
 import (
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -40,52 +41,64 @@ func TestLeaseThatIsTold(t *testing.T) {
 	}
 }
 
-// TestWorkerThatDiesOnce: what it had goes out together again. One by one that would take all other workers for a long time.
-func TestWorkerThatDiesOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
-		c.publish(0, slices.Repeat([]batch.Record{text("", "a")}, 100)...)
-		dies := c.worker(100, &wire.Policy{LeaseMillis: 1000})
-		dies.next(100)
-		dies.Close()
-		died := time.Now()
-		c.worker(100, nil).next(100)
-		require.Less(t, time.Since(died), 2*time.Second)
-	})
+func TestLeaseEnds(t *testing.T) { synctest.Test(t, testLeaseEnds) }
+
+func testLeaseEnds(t *testing.T) {
+	c := newCluster(t, 1)
+	p := &wire.Policy{LeaseMillis: 150, MaxAttempts: 2}
+	c.publish(0, text("", "a"), text("", "b"), text("", "c"))
+	lost := c.worker(3, p)
+	jobs := lost.next(3)
+	lost.leaving = true // or its late verdict would ask for the second suspect
+	lost.say(wire.VerdictExtend, 10_000, "", jobs[2])
+	w := c.worker(3, p)
+	first := w.next(1)
+	require.Equal(t, "a", first[0].value)
+	require.EqualValues(t, 2, first[0].attempt)
+	w.none(50 * time.Millisecond) // a worker gets one suspect at a time
+	lost.say(wire.VerdictAck, wire.NoMillis, "", jobs[0])
+	require.Len(t, lost.stale, 1)
+	require.Equal(t, protocol.CodeStaleActivation, lost.stale[0].Code)
+	w.say(wire.VerdictAck, wire.NoMillis, "", first...)
+	second := w.next(1)
+	require.Equal(t, "b", second[0].value)
+	w.say(wire.VerdictAck, wire.NoMillis, "", second...)
+	lost.say(wire.VerdictAck, wire.NoMillis, "", jobs[2])
+	require.Len(t, lost.stale, 1)
+	cur, _ := c.partitions[0].Cursor("work")
+	require.EqualValues(t, 3, cur.Offset)
 }
 
-// TestMessageThatKillsWorkers does not use up the attempts of others, and does not keep them waiting for ever.
-func TestMessageThatKillsWorkers(t *testing.T) {
-	for _, attempts := range []uint32{0, 2, 3, 10} {
-		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t, 1)
-			c.publish(0, text("", "a"), text("", "poison"), text("", "b"))
-			var done []string
-			for range 5 {
-				w := c.worker(3, &wire.Policy{LeaseMillis: 1000, MaxAttempts: attempts})
-				for w.read(2*time.Second, func() bool { return len(w.got) > 0 }) == nil && !slices.Contains(values(w.got), "poison") {
-					jobs := w.next(len(w.got))
-					done = append(done, values(jobs)...)
-					w.say(wire.VerdictAck, wire.NoMillis, "", jobs...)
-				}
-				w.Close()
-			}
-			require.ElementsMatch(t, []string{"a", "b"}, done, "with at most %d attempts", attempts)
-		})
-	}
+// TestLeasesOfASubscriptionBefore: a verdict on a message of a subscription that was deleted says nothing of its successor's.
+func TestLeasesOfASubscriptionBefore(t *testing.T) {
+	c := newCluster(t, 1)
+	c.publish(0, text("", "a"))
+	gone := c.worker(1, nil)
+	old := gone.next(1)
+	gone.Close()
+	_, err := c.partitions[0].DoAtomic(t.Context(), state.CursorSeek("work", 0)...)
+	require.NoError(t, err)
+	c.elect()
+	w := c.worker(1, nil)
+	w.next(1)
+	back := c.join(0, nil, gone.instance)
+	back.say(wire.VerdictAck, wire.NoMillis, "", old...)
+	require.Len(t, back.stale, 1)
 }
 
-// TestAloneUntilAWorkerSurvives: a message that fails like any other takes no worker for itself.
-func TestAloneUntilAWorkerSurvives(t *testing.T) {
+// TestLeaseEndsAfterAReceiptOfTheLeaderBefore, which is of a message with a validity.
+func TestLeaseEndsAfterAReceiptOfTheLeaderBefore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		c.publish(0, text("", "a"))
-		for range 2 {
-			c.worker(1, &wire.Policy{LeaseMillis: 1000}).next(1)
-		}
-		w := c.worker(2, nil)
-		w.say(wire.VerdictNack, 0, "", w.next(1)...)
+		c.publish(0, text("", "a", attr.ExpiresAt, after(time.Hour), attr.ReceiptTo, "receipts"))
+		w := c.worker(1, &wire.Policy{LeaseMillis: 1000})
+		w.leaving = true
+		w.say(wire.VerdictAck, wire.NoMillis, "", w.next(1)...)
+		c.cfg.Publisher = &post{}
+		c.elect()
 		c.publish(0, text("", "b"))
-		require.ElementsMatch(t, []string{"a", "b"}, values(w.next(2)))
+		synctest.Wait()
+		c.worker(1, nil).next(1)
+		require.Equal(t, []string{"b"}, values(c.worker(1, nil).next(1)))
 	})
 }

@@ -3,9 +3,196 @@ package queue
 import (
 	"slices"
 
+	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
+
+const (
+	// window is how many ready messages are read ahead of the workers, unless some message has a priority: then all are, up to maxItems.
+	window = 1000
+	// maxScan and maxScanBytes bound what is read in one turn.
+	maxScan      = 20_000
+	maxScanBytes = 8 << 20
+)
+
+// scan reads on in the log until enough messages are ready.
+func (q *queue) scan() {
+	now := q.m.wall()
+	q.ring(now) // or a message that is read now could overtake an earlier one with the same due time
+	// At the bounds those that leave wake the queue. What was granted ahead is read all the same, to be handed out or taken back.
+	room := func() bool {
+		if len(q.items) >= maxItems {
+			return false
+		}
+		if q.shelf.count < window {
+			return true
+		}
+		q.urgent = q.urgent || q.scout()
+		return q.urgent
+	}
+	q.atEnd, q.unread = false, false
+	for scanned, size := 0, 0; room() || q.grantedAhead(q.read); {
+		if scanned >= maxScan || size >= maxScanBytes {
+			signal(q.wake)
+			return
+		}
+		from := q.st.NextOpen(q.read)
+		p, err := q.pages.at(from)
+		if err != nil { // retention passed it, or the log is closed: the next turn sees that
+			q.unread = true
+			return
+		}
+		if p == nil {
+			q.atEnd, q.read = true, from
+			if len(q.items) == 0 {
+				q.pages.forget()
+			}
+			return
+		}
+		if p.records == nil {
+			q.unreadable(p, from)
+		}
+		for n := range p.records {
+			if o := p.header.BaseOffset + protocol.Offset(n); o >= from && !q.st.Final(o) && q.items[o] == nil {
+				q.learn(o, p, now)
+			}
+		}
+		scanned, size = scanned+int(p.header.Count), size+p.size()
+		q.read = p.header.Next()
+	}
+}
+
+// unreadable ends the messages of a batch that nobody can read: they must not hold up others. Their dead letters tell only where they are.
+func (q *queue) unreadable(p *page, from protocol.Offset) {
+	q.m.cfg.Log.Error("skipping unreadable messages", "partition", q.tp, "subscription", q.s.key.name, "from", from,
+		"to", p.header.Next()-1)
+	for o := from; o < p.header.Next(); o++ {
+		if q.st.Final(o) {
+			continue
+		}
+		j, _ := q.st.Job(o)
+		i := &item{offset: o, lease: j.Lease, place: delayed}
+		q.items[o] = i
+		if j.Outcome != 0 {
+			q.mail.add(i, j.Outputs)
+			continue
+		}
+		q.conclude(i, state.Rejected, q.lettersOf(i, state.Rejected), "its batch cannot be read")
+		q.m.metrics.ended.WithLabelValues("unreadable").Inc()
+	}
+}
+
+// learn takes in a message that is not final, with what the state has of it.
+func (q *queue) learn(o protocol.Offset, p *page, now int64) *item {
+	r := &p.records[o-p.header.BaseOffset]
+	i := &item{offset: o, key: string(r.Key), keyed: r.Key != nil, priority: attr.DefaultPriority, place: delayed}
+	if len(r.Headers) > 0 {
+		a := attr.Parse(r.Headers)
+		i.due, i.deliverAt, i.expires, i.priority, i.receiptTo = a.DeliverAt, a.DeliverAt, a.ExpiresAt, a.Priority, a.ReceiptTo
+		if i.receiptTo != "" {
+			i.publisher = attr.PublisherOf(r.Headers)
+		}
+		i.comesBack = attr.DiedIn(r.Headers, q.policy.DeadLetterTo)
+		q.urgent = q.urgent || a.Priority != attr.DefaultPriority
+	}
+	q.items[o] = i
+	q.restore(i)
+	if i.expires != 0 {
+		q.valid++
+		q.sweeps = min(q.sweeps, q.m.now()+sweepLatest)
+	}
+	j, tried := q.st.Job(o)
+	if tried && q.grantedAhead(o) {
+		if q.arriveEarly(i, p.header.Epoch, now) {
+			return i
+		}
+		j, tried = state.Job{}, false
+	}
+	if tried {
+		i.attempts, i.due = j.Attempts, j.At
+	}
+	switch {
+	case j.Outcome != 0:
+		q.mail.add(i, j.Outputs)
+		return i
+	case j.Lease != 0:
+		q.shelf.claim(i)
+		q.hold(i, j.Lease, q.claimed(o))
+		i.woken = true // nobody knows that here: rather hand it out once more than let it wait for a wake-up that has been
+	case tried:
+		q.shelf.claim(i)
+	}
+	if i.place == delayed {
+		q.arrive(i, now)
+	}
+	return i
+}
+
+// learnTried takes in the messages that were handed out before. If order counts they are the first of their keys, even if there are older ones, which
+// were published for later.
+func (q *queue) learnTried() {
+	if !q.policy.Ordered {
+		return
+	}
+	tried, now := q.jobsFrom(0), q.m.wall()
+	q.shelf.lines, q.clock = make(map[string]*line, len(tried)), slices.Grow(q.clock, len(tried))
+	var p *page
+	for _, o := range tried {
+		if p == nil || o >= p.header.Next() {
+			var err error
+			if p, err = q.pages.at(o); q.ended() {
+				return
+			} else if err != nil || p == nil {
+				continue // scan will meet it
+			}
+		}
+		if p.records == nil {
+			continue
+		}
+		q.learn(o, p, now)
+		if q.st.NextOpen(q.read) == o { // scan need not read it again
+			q.read = o + 1
+		}
+	}
+}
+
+// jobsFrom returns where messages are of which the state has more than that they are not final.
+func (q *queue) jobsFrom(from protocol.Offset) (all []protocol.Offset) {
+	_, jobs := q.st.Jobs()
+	for o := range jobs {
+		if o >= from {
+			all = append(all, o)
+		}
+	}
+	slices.Sort(all)
+	return all
+}
+
+// find returns what is known of a message that is not final, nil if it cannot be read.
+func (q *queue) find(o protocol.Offset) *item {
+	if i := q.items[o]; i != nil || o < q.read || q.grantedAhead(o) {
+		return i
+	}
+	p, err := q.pages.at(o)
+	if err != nil || p == nil || p.records == nil {
+		return nil
+	}
+	return q.learn(o, p, q.m.wall())
+}
+
+// retain ends what retention has removed from the log.
+func (q *queue) retain() {
+	start, _ := q.p.Bounds()
+	if start <= q.st.Floor {
+		return
+	}
+	floor, ended := q.st.Floor, q.st.FinalCount()
+	q.skip(start)
+	// Everything that the floor has passed is lost unless it was final, whether or not it was in memory.
+	q.countRemoved(uint64(q.st.Floor-floor) - (ended - q.st.FinalCount()))
+}
 
 // scout looks for a message with a priority behind those that scan has read, as far as scan could read, and reports whether it has found one.
 // It keeps nothing: a backlog without priorities takes no memory, and an urgent message at its end is found all the same.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
 	"github.com/trunkline/trunkline/internal/state"
@@ -352,4 +353,40 @@ func (m *Manager) Close() {
 
 func errClosed() *protocol.Error {
 	return protocol.Errorf(protocol.CodeShuttingDown, "the broker is shutting down")
+}
+
+// openAll opens a worker's subscription on all partitions that are led here. A new policy goes into the record first, because partitions
+// follow the record. A subscription that is not shared yet is recorded last, because a partition may refuse it.
+func (m *Manager) openAll(ctx context.Context, o *wire.WorkOpen) error {
+	var unrecorded *wire.Policy
+	if m.cfg.Registry != nil && o.Policy != nil && !o.Again {
+		shared, err := m.cfg.Registry.SetPolicy(ctx, o.Topic, o.Subscription, o.Policy)
+		if err != nil {
+			return err
+		}
+		if !shared {
+			unrecorded = o.Policy
+		}
+	}
+	if m.cfg.Registry != nil && m.cfg.Authorize != nil && o.Again && o.Policy != nil && o.Policy.DeadLetterTo != "" {
+		m.cfg.Registry.ReplaceAuthor(ctx, o.Topic, o.Subscription, o.Policy, func(author string) bool {
+			_, err := m.cfg.Authorize(PublishRequest{state.DeadLetter, author, m.cfg.TopicName(o.Topic), o.Subscription, o.Policy.DeadLetterTo})
+			return err != nil
+		})
+	}
+	var group errgroup.Group
+	group.SetLimit(openings)
+	for p := range protocol.Partition(m.cfg.Partitions(o.Topic)) {
+		group.Go(func() error { return m.open(ctx, protocol.TopicPartition{Topic: o.Topic, Partition: p}, o) })
+	}
+	err := group.Wait()
+	if err == nil && m.cfg.Registry != nil {
+		m.cfg.Registry.Register(ctx, o.Topic, o.Subscription, true, unrecorded)
+	}
+	return err
+}
+
+// Share serves a subscription on a partition that is led here, with a policy unless that is nil. A new cursor starts at the first record.
+func (m *Manager) Share(ctx context.Context, tp protocol.TopicPartition, name string, policy *wire.Policy) error {
+	return m.open(ctx, tp, &wire.WorkOpen{Topic: tp.Topic, Subscription: name, From: wire.From{Kind: wire.FromEarliest}, Policy: policy})
 }

@@ -45,3 +45,16 @@ func TestPartitionThatRefusesAtFirst(t *testing.T) {
 		require.Equal(t, []string{"a"}, values(w.next(1)))
 	})
 }
+
+// TestWorkerThatComesDuringAChange has a subscription that was made exclusive, or deleted, in that moment.
+func TestWorkerThatComesDuringAChange(t *testing.T) {
+	for _, change := range []state.Op{state.QueueClose("work"), state.CursorDelete("work")} {
+		c := newCluster(t, 1)
+		w := c.worker(1, nil)
+		_, err := c.partitions[0].Do(t.Context(), change)
+		require.NoError(t, err)
+		c.m.Reload(protocol.TopicPartition{Topic: topic}, "work")
+		c.publish(0, text("", "a"))
+		require.Equal(t, "a", w.next(1)[0].value)
+	}
+}

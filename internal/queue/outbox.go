@@ -1,10 +1,12 @@
 package queue
 
 import (
+	"context"
 	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 // route is a kind of record and its destination. Dead letters have none here: they follow the policy.
@@ -112,4 +114,25 @@ func (q *queue) delayed(err error) {
 	q.m.delayed.Do(func() {
 		q.m.cfg.Log.Warn("dead letters or receipts are delayed", "partition", q.tp, "subscription", q.s.key.name, "error", err)
 	})
+}
+
+// mail is the letters of messages that have ended. One flight is under way at a time: it is in the state before it is sent, with the sequence
+// under which it is sent, and sent until it arrived, by this leader or the next one. So it arrives once.
+type mail struct {
+	due       []*item // have ended, and are in no outbox yet
+	outboxes  map[route]*outbox
+	ready     []*outbox            // those that are not paused, in the order of their turns
+	throttled map[string]time.Time // until when an identity waits for its quota
+	refusals  map[route]error
+
+	busy bool                // a goroutine is at work on some
+	of   protocol.Activation // of the subscription: one that was moved or deleted begins new sequences
+	life context.Context
+	end  context.CancelFunc
+}
+
+// add takes in a message that has ended.
+func (m *mail) add(i *item, letters state.Outputs) {
+	i.place, i.letters = ended, letters
+	m.due = append(m.due, i)
 }

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/trunkline/trunkline/internal/state"
@@ -34,27 +32,6 @@ const (
 	mailPatience = 5 * time.Second
 )
 
-// mail is the letters of messages that have ended. One flight is under way at a time: it is in the state before it is sent, with the sequence
-// under which it is sent, and sent until it arrived, by this leader or the next one. So it arrives once.
-type mail struct {
-	due       []*item // have ended, and are in no outbox yet
-	outboxes  map[route]*outbox
-	ready     []*outbox            // those that are not paused, in the order of their turns
-	throttled map[string]time.Time // until when an identity waits for its quota
-	refusals  map[route]error
-
-	busy bool                // a goroutine is at work on some
-	of   protocol.Activation // of the subscription: one that was moved or deleted begins new sequences
-	life context.Context
-	end  context.CancelFunc
-}
-
-// add takes in a message that has ended.
-func (m *mail) add(i *item, letters state.Outputs) {
-	i.place, i.letters = ended, letters
-	m.due = append(m.due, i)
-}
-
 // post begins to send letters that are due.
 func (q *queue) post() {
 	m := &q.mail
@@ -77,13 +54,6 @@ func (q *queue) post() {
 		m.busy = true
 		q.m.wg.Go(func() { q.dispatch(life, by, box, a) })
 	}
-}
-
-// target splits TOPIC/PARTITION; the partition may be missing.
-func target(to string) (topic string, partition uint64) {
-	topic, number, _ := strings.Cut(to, "/")
-	partition, _ = strconv.ParseUint(number, 10, 32)
-	return topic, partition
 }
 
 // ending is a message and how it ended.

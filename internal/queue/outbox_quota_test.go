@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -85,22 +84,6 @@ func TestARefusedIdentityHoldsUpOnlyItsOwnKeys(t *testing.T) {
 	})
 }
 
-func TestKilledResendPassesLeaveNothingToHandOutAlone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
-		c.publish(0, text("", "a"), text("", "b"), text("", "c"))
-		for pass := range uint64(4) {
-			w, _, err := c.m.Open(t.Context(), &wire.WorkOpen{
-				Topic: topic, Subscription: protocol.ResendSubscription, Worker: "pass", Want: 3, Instance: pass + 1,
-			})
-			require.NoError(t, err)
-			(&worker{t: t, Worker: w}).next(3)
-			w.Close()
-			time.Sleep(2 * defaultLease)
-		}
-	})
-}
-
 func TestTheAuthorTakesOverOnlyForwardsOfADeletedIdentity(t *testing.T) {
 	for author, want := range map[string]int{"ann": 2, "": 0, "suspended": 0, "deleted": 0} {
 		synctest.Test(t, func(t *testing.T) {
@@ -125,34 +108,4 @@ func TestTheAuthorTakesOverOnlyForwardsOfADeletedIdentity(t *testing.T) {
 			require.Len(t, p.letters(t, "next"), want, author)
 		})
 	}
-}
-
-func TestForwardsHaveRoomForTheLongestNames(t *testing.T) {
-	long := func(last string) string { return strings.Repeat("n", protocol.MaxNameBytes-1) + last }
-	for _, names := range [][2]string{{long("t"), long("w")}, {long("t"), "ann"}, {"next", long("w")}} {
-		to, who := names[0], names[1]
-		synctest.Test(t, func(t *testing.T) {
-			var granted atomic.Bool
-			p := &post{topics: map[string]*feedtest.Partition{to: feedtest.New()}}
-			c := newCluster(t, 1, func(cfg *Config) {
-				cfg.Publisher = p
-				cfg.TopicsWithPrefix = func(string) []string { return []string{long("a"), to} }
-				cfg.IdentitiesWithPrefix = func(string) []string { return []string{long("a"), who} }
-				cfg.Authorize = func(w PublishRequest) (Quota, error) {
-					if w.Identity != who || w.To != to || !granted.Load() {
-						return Quota{}, protocol.ErrForbidden
-					}
-					return Quota{}, nil
-				}
-			})
-			c.publish(0, text("", "a"))
-			w := c.worker(1, nil)
-			w.say(wire.VerdictForward, wire.NoMillis, EncodeForward(to+"/0/forged", who), w.next(1)...)
-			c.elect()
-			granted.Store(true)
-			time.Sleep(time.Minute)
-			require.Len(t, p.letters(t, to), 1)
-		})
-	}
-	require.LessOrEqual(t, len(EncodeForward(long("t")+"/99999999999", long("w"))), wire.MaxVerdictText)
 }

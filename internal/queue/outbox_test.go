@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"runtime"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -18,79 +17,8 @@ import (
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
-	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
-
-// post is a courier to topics of one partition.
-type post struct {
-	mu     sync.Mutex
-	topics map[string]*feedtest.Partition
-	lose   int // so many answers of Append
-	most   int // bytes of a batch; 0: any
-}
-
-func (p *post) Find(topic string, _ uint64) (protocol.TopicPartition, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.topics[topic] == nil {
-		return protocol.TopicPartition{}, protocol.ErrTopicNotFound
-	}
-	return protocol.TopicPartition{Topic: protocol.TopicID(len(topic))}, nil
-}
-
-func (p *post) at(to protocol.TopicPartition) *feedtest.Partition {
-	for name, log := range p.topics {
-		if protocol.TopicID(len(name)) == to.Topic {
-			return log
-		}
-	}
-	return nil
-}
-
-func (p *post) Open(ctx context.Context, to protocol.TopicPartition, id protocol.ProducerID, epoch protocol.ProducerEpoch) (protocol.Sequence, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	r, err := p.at(to).Do(ctx, state.ProducerOpen(id, epoch))
-	return protocol.Sequence(r.A), err
-}
-
-func (p *post) Append(_ context.Context, to protocol.TopicPartition, b []byte) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.most > 0 && len(b) > p.most {
-		return protocol.Errorf(protocol.CodeBatchTooLarge, "%d bytes", len(b))
-	}
-	_, _, err := p.at(to).Put(b)
-	if p.lose > 0 && err == nil {
-		p.lose--
-		return errors.New("the answer was lost")
-	}
-	return err
-}
-
-// letters returns the records of a topic, with their headers as a map.
-func (p *post) letters(t *testing.T, topic string) (all []map[string]string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	raw, err := p.topics[topic].Read(0, 1<<20, nil)
-	require.NoError(t, err)
-	for len(raw) > 0 {
-		var one []byte
-		one, raw, err = batch.Split(raw)
-		require.NoError(t, err)
-		it, err := batch.Records(one, batch.ReadOptions{})
-		require.NoError(t, err)
-		for r, ok := it.Next(); ok; r, ok = it.Next() {
-			m := map[string]string{"": string(r.Value)}
-			for _, h := range r.Headers {
-				m[h.Key] = string(h.Value)
-			}
-			all = append(all, m)
-		}
-	}
-	return all
-}
 
 func TestLettersArriveOnce(t *testing.T) {
 	p := &post{topics: map[string]*feedtest.Partition{"dead": feedtest.New(), "receipts": feedtest.New()}, lose: 1}
@@ -172,61 +100,6 @@ func TestLettersKeepTheOrder(t *testing.T) {
 	ended(3)
 }
 
-func TestForward(t *testing.T) {
-	p := &post{topics: map[string]*feedtest.Partition{"next": feedtest.New()}, lose: 1}
-	c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
-	c.publish(0, text("k", "a", attr.ReceiptTo, "receipts", attr.Reason, "broken", attr.Forwarded, "1"), text("k", "b"))
-	w := c.worker(10, nil)
-	jobs := w.next(2)
-	w.say(wire.VerdictForward, wire.NoMillis, "nowhere/3", jobs[1])
-	w.say(wire.VerdictForward, wire.NoMillis, "next/0", jobs[0])
-	require.Eventually(t, func() bool { return len(p.letters(t, "next")) == 1 }, 5*time.Second, time.Millisecond, "another topic holds up nothing")
-	require.Equal(t, map[string]string{"": "a", attr.ReceiptTo: "receipts", attr.Forwarded: "2"}, p.letters(t, "next")[0])
-	p.mu.Lock()
-	p.topics["nowhere"] = feedtest.New()
-	p.mu.Unlock()
-	require.Eventually(t, func() bool { cur, _ := c.partitions[0].Cursor("work"); return cur.Offset == 2 }, 5*time.Second, time.Millisecond)
-	require.Len(t, p.letters(t, "next"), 1)
-	require.Len(t, p.letters(t, "nowhere"), 1)
-	require.Error(t, w.Settle(t.Context(), &wire.Settle{Items: []wire.Settlement{{Count: 1, Verdict: wire.VerdictForward, Text: "/"}}}))
-}
-
-// TestDeadLettersDoNotGoInCircles: two topics may each be the dead-letter topic of the other.
-func TestDeadLettersDoNotGoInCircles(t *testing.T) {
-	p := &post{topics: map[string]*feedtest.Partition{"dead": feedtest.New()}}
-	c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
-	c.publish(0, text("", "a", attr.OriginTopic, "dead", attr.OriginTopic, "between"), text("", "b", attr.OriginTopic, "another"))
-	w := c.worker(2, &wire.Policy{DeadLetterTo: "dead"})
-	w.say(wire.VerdictReject, wire.NoMillis, "", w.next(2)...)
-	require.Eventually(t, func() bool { cur, _ := c.partitions[0].Cursor("work"); return cur.Offset == 2 }, 5*time.Second, time.Millisecond)
-	all := p.letters(t, "dead")
-	require.Len(t, all, 1)
-	require.Equal(t, "b", all[0][""])
-}
-
-func TestDeadLettersWaitForTheirTopic(t *testing.T) {
-	p := &post{topics: map[string]*feedtest.Partition{}}
-	c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
-	c.publish(0, text("", "a"), text("", "b"))
-	w := c.worker(10, &wire.Policy{DeadLetterTo: "dead"})
-	jobs := w.next(2)
-	w.say(wire.VerdictReject, wire.NoMillis, "", jobs[0])
-	w.say(wire.VerdictAck, wire.NoMillis, "no answer", jobs[1])
-	cur, _ := c.partitions[0].Cursor("work")
-	require.Zero(t, cur.Offset, "nothing is lost meanwhile")
-	refused := func() string {
-		o, _ := c.m.Status(protocol.TopicPartition{Topic: topic}, "work")
-		return o.PublishError
-	}
-	require.Eventually(t, func() bool { return refused() != "" }, 5*time.Second, time.Millisecond)
-	p.mu.Lock()
-	p.topics["dead"] = feedtest.New()
-	p.mu.Unlock()
-	require.Eventually(t, func() bool { cur, _ = c.partitions[0].Cursor("work"); return cur.Offset == 2 }, 5*time.Second, time.Millisecond)
-	require.Len(t, p.letters(t, "dead"), 1)
-	require.Empty(t, refused())
-}
-
 // late is a courier that notes whether a call came without a context.
 type late struct {
 	*post
@@ -259,4 +132,48 @@ func TestLettersOfALeadershipThatEnds(t *testing.T) {
 		m.Close()
 	}
 	require.False(t, l.lost.Load())
+}
+
+// deaf is a courier that waits for a leader of one topic.
+type deaf struct {
+	*post
+	topic string
+}
+
+func (d deaf) Open(ctx context.Context, to protocol.TopicPartition, id protocol.ProducerID, epoch protocol.ProducerEpoch) (protocol.Sequence, error) {
+	if to.Topic == protocol.TopicID(len(d.topic)) {
+		<-ctx.Done()
+		return 0, ctx.Err()
+	}
+	return d.post.Open(ctx, to, id, epoch)
+}
+
+// TestLettersWaitForNoOtherTopic: dead letters whose topic has no leader hold up no receipts.
+func TestLettersWaitForNoOtherTopic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &post{topics: map[string]*feedtest.Partition{"dead": feedtest.New(), "receipts": feedtest.New()}}
+		c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = deaf{p, "dead"} })
+		c.publish(0, text("", "a"), text("", "b", attr.ReceiptTo, "receipts"))
+		w := c.worker(2, &wire.Policy{DeadLetterTo: "dead"})
+		jobs := w.next(2)
+		w.say(wire.VerdictReject, wire.NoMillis, "", jobs[0])
+		w.say(wire.VerdictAck, wire.NoMillis, "", jobs[1])
+		time.Sleep(time.Minute)
+		require.Len(t, p.letters(t, "receipts"), 1)
+		c.m.Close()
+	})
+}
+
+// TestLettersPassAllThatWait, however many topics these are for.
+func TestLettersPassAllThatWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, p := smallPost(t)
+		c.publish(0, text("", "a"), text("", "b"), text("", "c"), text("", "d"))
+		w := c.worker(4, nil)
+		for n, j := range w.next(4) {
+			w.say(wire.VerdictForward, wire.NoMillis, []string{"gone/0", "gone/1", "lost", "further"}[n], j)
+		}
+		time.Sleep(time.Minute)
+		require.Len(t, p.letters(t, "further"), 1)
+	})
 }

@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -81,4 +82,55 @@ func (q *queue) wakeKeys(ctx context.Context, keys []string) (woken uint32, err 
 	case <-ctx.Done():
 		return 0, context.Cause(ctx)
 	}
+}
+
+// park has the key of a message wait, unless somebody woke it since the message was handed out: that may be news which the worker did not have.
+func (q *queue) park(i *item, now int64, most uint64) {
+	if !i.keyed || len(i.key) > state.MaxParkedKeyBytes {
+		q.retry(i, now, min(most, uint64(q.policy.MaxDelayMillis)), "")
+		return
+	}
+	n, _ := q.st.ParkedKeys()
+	_, parked := q.st.Parked(i.key)
+	woken, due := i.woken || i.lease < q.keys[i.key].woken, int64(0)
+	switch {
+	case woken, parked && q.rests:
+	case !parked && n >= state.MaxOpenJobs || q.rests: // no more can be parked: this one comes again after a while, or it would go to and fro
+		due = now + int64(min(most, uint64(q.policy.MaxDelayMillis)))
+	default:
+		var until int64
+		if most != wire.NoMillis {
+			until = now + int64(min(most, 1<<50))
+		}
+		q.change(state.Change{Kind: state.Park, Text: i.key, At: until})
+		q.pen(i.key, until)
+	}
+	q.release(i, now, due)
+}
+
+// pen parks a key here.
+func (q *queue) pen(key string, until int64) {
+	q.shelf.park(key, until)
+	if until != 0 {
+		q.clock.set(alarm{at: until, key: key})
+	}
+}
+
+// awake makes the messages of a key ready, and reports whether it was parked.
+func (q *queue) awake(key string) bool {
+	if h := q.keys[key]; h != nil {
+		h.woken = q.number
+	}
+	if !q.shelf.wake(key) {
+		return false
+	}
+	q.change(state.Change{Kind: state.Wake, Text: key})
+	q.litter++
+	return true
+}
+
+// hands is of a key some of whose messages are held.
+type hands struct {
+	held  int
+	woken protocol.Lease // the key was woken since messages with a lower lease were handed out
 }

@@ -1,12 +1,15 @@
 package queue
 
 import (
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -102,5 +105,88 @@ func TestPoisonMessageEndsAfterBoundedCrashes(t *testing.T) {
 		w := c.worker(2, nil)
 		require.Equal(t, map[string]uint32{"prefetched": 1}, attemptsOf(w.next(1)))
 		w.none(time.Second / 2)
+	})
+}
+
+// TestWorkerThatDiesOnce: what it had goes out together again. One by one that would take all other workers for a long time.
+func TestWorkerThatDiesOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.publish(0, slices.Repeat([]batch.Record{text("", "a")}, 100)...)
+		dies := c.worker(100, &wire.Policy{LeaseMillis: 1000})
+		dies.next(100)
+		dies.Close()
+		died := time.Now()
+		c.worker(100, nil).next(100)
+		require.Less(t, time.Since(died), 2*time.Second)
+	})
+}
+
+// TestMessageThatKillsWorkers does not use up the attempts of others, and does not keep them waiting for ever.
+func TestMessageThatKillsWorkers(t *testing.T) {
+	for _, attempts := range []uint32{0, 2, 3, 10} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, 1)
+			c.publish(0, text("", "a"), text("", "poison"), text("", "b"))
+			var done []string
+			for range 5 {
+				w := c.worker(3, &wire.Policy{LeaseMillis: 1000, MaxAttempts: attempts})
+				for w.read(2*time.Second, func() bool { return len(w.got) > 0 }) == nil && !slices.Contains(values(w.got), "poison") {
+					jobs := w.next(len(w.got))
+					done = append(done, values(jobs)...)
+					w.say(wire.VerdictAck, wire.NoMillis, "", jobs...)
+				}
+				w.Close()
+			}
+			require.ElementsMatch(t, []string{"a", "b"}, done, "with at most %d attempts", attempts)
+		})
+	}
+}
+
+// TestAloneUntilAWorkerSurvives: a message that fails like any other takes no worker for itself.
+func TestAloneUntilAWorkerSurvives(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.publish(0, text("", "a"))
+		for range 2 {
+			c.worker(1, &wire.Policy{LeaseMillis: 1000}).next(1)
+		}
+		w := c.worker(2, nil)
+		w.say(wire.VerdictNack, 0, "", w.next(1)...)
+		c.publish(0, text("", "b"))
+		require.ElementsMatch(t, []string{"a", "b"}, values(w.next(2)))
+	})
+}
+
+// TestSuspectBesideOthers checks that a suspect does not wait until a worker is empty.
+func TestSuspectBesideOthers(t *testing.T) { synctest.Test(t, testSuspectBesideOthers) }
+
+func testSuspectBesideOthers(t *testing.T) {
+	c := newCluster(t, 2)
+	p := &wire.Policy{LeaseMillis: 100, MaxAttempts: 2}
+	c.publish(0, text("", "a"))
+	c.worker(1, p).next(1)
+	c.publish(1, text("", "b"))
+	busy := c.worker(1, p)
+	b := busy.next(1)
+	busy.say(wire.VerdictExtend, 10_000, "", b...)
+	busy.none(250 * time.Millisecond) // the other lease ends
+	busy.s.wants(busy.Worker, 1)
+	require.Equal(t, []string{"a"}, values(busy.next(1)))
+}
+
+func TestKilledResendPassesLeaveNothingToHandOutAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.publish(0, text("", "a"), text("", "b"), text("", "c"))
+		for pass := range uint64(4) {
+			w, _, err := c.m.Open(t.Context(), &wire.WorkOpen{
+				Topic: topic, Subscription: protocol.ResendSubscription, Worker: "pass", Want: 3, Instance: pass + 1,
+			})
+			require.NoError(t, err)
+			(&worker{t: t, Worker: w}).next(3)
+			w.Close()
+			time.Sleep(2 * defaultLease)
+		}
 	})
 }

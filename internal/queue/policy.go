@@ -2,8 +2,7 @@ package queue
 
 import (
 	"context"
-
-	"golang.org/x/sync/errgroup"
+	"time"
 
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
@@ -28,37 +27,6 @@ func (m *Manager) CheckPolicy(topic protocol.TopicID, name string, p *wire.Polic
 	return nil
 }
 
-// openAll opens a worker's subscription on all partitions that are led here. A new policy goes into the record first, because partitions
-// follow the record. A subscription that is not shared yet is recorded last, because a partition may refuse it.
-func (m *Manager) openAll(ctx context.Context, o *wire.WorkOpen) error {
-	var unrecorded *wire.Policy
-	if m.cfg.Registry != nil && o.Policy != nil && !o.Again {
-		shared, err := m.cfg.Registry.SetPolicy(ctx, o.Topic, o.Subscription, o.Policy)
-		if err != nil {
-			return err
-		}
-		if !shared {
-			unrecorded = o.Policy
-		}
-	}
-	if m.cfg.Registry != nil && m.cfg.Authorize != nil && o.Again && o.Policy != nil && o.Policy.DeadLetterTo != "" {
-		m.cfg.Registry.ReplaceAuthor(ctx, o.Topic, o.Subscription, o.Policy, func(author string) bool {
-			_, err := m.cfg.Authorize(PublishRequest{state.DeadLetter, author, m.cfg.TopicName(o.Topic), o.Subscription, o.Policy.DeadLetterTo})
-			return err != nil
-		})
-	}
-	var group errgroup.Group
-	group.SetLimit(openings)
-	for p := range protocol.Partition(m.cfg.Partitions(o.Topic)) {
-		group.Go(func() error { return m.open(ctx, protocol.TopicPartition{Topic: o.Topic, Partition: p}, o) })
-	}
-	err := group.Wait()
-	if err == nil && m.cfg.Registry != nil {
-		m.cfg.Registry.Register(ctx, o.Topic, o.Subscription, true, unrecorded)
-	}
-	return err
-}
-
 // inherit returns o with the start position and the policy that the subscription's record has for a partition without a policy.
 func (m *Manager) inherit(ctx context.Context, tp protocol.TopicPartition, c state.Cursor, o *wire.WorkOpen) *wire.WorkOpen {
 	if m.cfg.Registry == nil || c.Policy != "" {
@@ -75,7 +43,24 @@ func (m *Manager) inherit(ctx context.Context, tp protocol.TopicPartition, c sta
 	return &out
 }
 
-// Share serves a subscription on a partition that is led here, with a policy unless that is nil. A new cursor starts at the first record.
-func (m *Manager) Share(ctx context.Context, tp protocol.TopicPartition, name string, policy *wire.Policy) error {
-	return m.open(ctx, tp, &wire.WorkOpen{Topic: tp.Topic, Subscription: name, From: wire.From{Kind: wire.FromEarliest}, Policy: policy})
+// Defaults of a policy.
+const (
+	defaultLease    = 30 * time.Second
+	defaultMinDelay = time.Second
+	defaultMaxDelay = 10 * time.Minute
+	// MaxLease bounds a lease and what extends it.
+	MaxLease = time.Hour
+)
+
+func withDefaults(p wire.Policy) wire.Policy {
+	ms := func(v uint32, d time.Duration) uint32 {
+		if v == 0 {
+			return uint32(d.Milliseconds())
+		}
+		return v
+	}
+	p.LeaseMillis = min(ms(p.LeaseMillis, defaultLease), uint32(MaxLease.Milliseconds()))
+	p.MinDelayMillis = ms(p.MinDelayMillis, defaultMinDelay)
+	p.MaxDelayMillis = max(ms(p.MaxDelayMillis, defaultMaxDelay), p.MinDelayMillis)
+	return p
 }

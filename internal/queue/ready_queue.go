@@ -5,55 +5,12 @@ import (
 	"math"
 	"slices"
 
-	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 )
 
 // oldestEvery is how often the oldest message goes out although more urgent ones wait, so that urgent ones never starve the rest.
 const oldestEvery = 16
-
-// place says where a message is.
-type place uint8
-
-const (
-	waiting place = iota // on the shelf, ready to be handed out
-	delayed              // until its alarm, or on its way to another place
-	lined                // behind another message of its key
-	penned               // its key is parked
-	held                 // by a worker
-	ended                // and its letters are still to be sent
-	gone                 // final
-)
-
-// item is what the leader knows of a message that it has read and that is not final.
-type item struct {
-	offset    protocol.Offset
-	key       string
-	expires   int64          // Unix ms, 0: never
-	lease     protocol.Lease // by which it is held
-	until     int64          // when the lease ends, ms of the queue's own time
-	due       int64          // not before, Unix ms
-	deliverAt int64          // what its publisher said: due is never less
-	attempts  uint32
-	priority  uint8
-	place     place
-	keyed     bool // it has a key
-	first     bool // of its key, if they are ordered: others wait behind it
-	receiptTo string
-	parcel    *parcel       // that carries it while it is held, nil if that is not known
-	publisher string        // identity that asked for the receipt; "": not recorded
-	comesBack bool          // its dead letter would go to where it has died before
-	woken     bool          // while it is held: its key may have been woken under the leader before
-	progress  progress      // while it is held: what its worker has reported of this attempt
-	lapsed    bool          // the worker of its last attempt vanished
-	alone     bool          // it may crash workers, so it never shares one with another such message
-	isolated  *Worker       // whose place for such a message it occupies
-	by        *Worker       // whose stream it was handed out on, nil: of before
-	letters   state.Outputs // that are still to be sent, since it has ended
-}
-
-func (i *item) expired(now int64) bool { return i.expires != 0 && i.expires <= now }
 
 // shelf orders the messages that nobody holds: by priority, then by age; of a key one after the other, if ordered. Messages of a parked key
 // wait in its pen.
@@ -266,48 +223,4 @@ func (h *offsets) Pop() any {
 	(*h)[last] = nil
 	*h = (*h)[:last]
 	return i
-}
-
-// alarm wakes a message, or a key, at a time.
-type alarm struct {
-	at  int64
-	i   *item
-	key string // of a pen, if i is nil
-}
-
-// alarms is a heap of alarms by time.
-type alarms []alarm
-
-func (h alarms) Len() int      { return len(h) }
-func (h alarms) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
-func (h *alarms) Push(x any)   { *h = append(*h, x.(alarm)) }
-func (h *alarms) Pop() any {
-	last := len(*h) - 1
-	a := (*h)[last]
-	(*h)[last] = alarm{}
-	*h = (*h)[:last]
-	return a
-}
-
-// Less breaks ties by offset, so that messages which are due together keep the order of the log. Keys come before messages.
-func (h alarms) Less(i, j int) bool {
-	a, b := &h[i], &h[j]
-	switch {
-	case a.at != b.at:
-		return a.at < b.at
-	case a.i == nil || b.i == nil:
-		return b.i != nil
-	}
-	return a.i.offset < b.i.offset
-}
-
-// set adds an alarm.
-func (h *alarms) set(a alarm) { heap.Push(h, a) }
-
-// due takes out the first alarm if its time has come.
-func (h *alarms) due(now int64) (alarm, bool) {
-	if len(*h) == 0 || (*h)[0].at > now {
-		return alarm{}, false
-	}
-	return heap.Pop(h).(alarm), true
 }

@@ -1,36 +1,10 @@
 package queue
 
 import (
-	"cmp"
-	"slices"
-	"time"
-
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
-
-// Defaults of a policy.
-const (
-	defaultLease    = 30 * time.Second
-	defaultMinDelay = time.Second
-	defaultMaxDelay = 10 * time.Minute
-	// MaxLease bounds a lease and what extends it.
-	MaxLease = time.Hour
-)
-
-func withDefaults(p wire.Policy) wire.Policy {
-	ms := func(v uint32, d time.Duration) uint32 {
-		if v == 0 {
-			return uint32(d.Milliseconds())
-		}
-		return v
-	}
-	p.LeaseMillis = min(ms(p.LeaseMillis, defaultLease), uint32(MaxLease.Milliseconds()))
-	p.MinDelayMillis = ms(p.MinDelayMillis, defaultMinDelay)
-	p.MaxDelayMillis = max(ms(p.MaxDelayMillis, defaultMaxDelay), p.MinDelayMillis)
-	return p
-}
 
 // check refuses a settlement that makes no sense.
 func check(s *wire.Settlement) error {
@@ -86,18 +60,6 @@ func (q *queue) judge(v verdict) {
 	}
 	q.verdicts = append(q.verdicts, v)
 	q.hurry = q.hurry || v.hurry
-}
-
-// find returns what is known of a message that is not final, nil if it cannot be read.
-func (q *queue) find(o protocol.Offset) *item {
-	if i := q.items[o]; i != nil || o < q.read || q.grantedAhead(o) {
-		return i
-	}
-	p, err := q.pages.at(o)
-	if err != nil || p == nil || p.records == nil {
-		return nil
-	}
-	return q.learn(o, p, q.m.wall())
 }
 
 func (q *queue) apply(i *item, s *wire.Settlement, by *Worker) {
@@ -205,119 +167,4 @@ func (q *queue) release(i *item, now, due int64) {
 		q.shelf.drop(i)
 	}
 	q.arrive(i, now)
-}
-
-// takeBack gives messages to others that were not sent to their worker, so that the attempt does not count. With later they wait for the
-// length of a lease first.
-func (p *parcel) takeBack(later bool) {
-	q := p.q
-	q.do(func() {
-		now, due := q.m.wall(), int64(0)
-		if later {
-			due = now + q.leaseOf(nil)
-		}
-		for _, o := range p.offsets {
-			if i := q.items[o]; i != nil && i.place == held && i.lease == p.lease {
-				q.release(i, now, due)
-			}
-		}
-	})
-}
-
-// park has the key of a message wait, unless somebody woke it since the message was handed out: that may be news which the worker did not have.
-func (q *queue) park(i *item, now int64, most uint64) {
-	if !i.keyed || len(i.key) > state.MaxParkedKeyBytes {
-		q.retry(i, now, min(most, uint64(q.policy.MaxDelayMillis)), "")
-		return
-	}
-	n, _ := q.st.ParkedKeys()
-	_, parked := q.st.Parked(i.key)
-	woken, due := i.woken || i.lease < q.keys[i.key].woken, int64(0)
-	switch {
-	case woken, parked && q.rests:
-	case !parked && n >= state.MaxOpenJobs || q.rests: // no more can be parked: this one comes again after a while, or it would go to and fro
-		due = now + int64(min(most, uint64(q.policy.MaxDelayMillis)))
-	default:
-		var until int64
-		if most != wire.NoMillis {
-			until = now + int64(min(most, 1<<50))
-		}
-		q.change(state.Change{Kind: state.Park, Text: i.key, At: until})
-		q.pen(i.key, until)
-	}
-	q.release(i, now, due)
-}
-
-// pen parks a key here.
-func (q *queue) pen(key string, until int64) {
-	q.shelf.park(key, until)
-	if until != 0 {
-		q.clock.set(alarm{at: until, key: key})
-	}
-}
-
-// awake makes the messages of a key ready, and reports whether it was parked.
-func (q *queue) awake(key string) bool {
-	if h := q.keys[key]; h != nil {
-		h.woken = q.number
-	}
-	if !q.shelf.wake(key) {
-		return false
-	}
-	q.change(state.Change{Kind: state.Wake, Text: key})
-	q.litter++
-	return true
-}
-
-// hands is of a key some of whose messages are held.
-type hands struct {
-	held  int
-	woken protocol.Lease // the key was woken since messages with a lower lease were handed out
-}
-
-// ring wakes what waited for this time.
-func (q *queue) ring(now int64) {
-	for a, ok := q.clock.due(now); ok; a, ok = q.clock.due(now) {
-		switch {
-		case a.i == nil:
-			if p := q.shelf.pens[a.key]; p != nil && p.until != 0 && p.until <= now {
-				q.awake(a.key)
-			}
-		case a.i.place == delayed && a.i.due <= now:
-			q.arrive(a.i, now)
-		}
-	}
-}
-
-// sweepEvery bounds how often all messages are looked at.
-const (
-	sweepSoonest = 50   // ms
-	sweepLatest  = 1000 // ms
-)
-
-// sweep ends leases and messages whose time is over. Most are settled long before, so an alarm for each would be waste.
-func (q *queue) sweep() {
-	own, now := q.m.now(), q.m.wall()
-	if q.held+q.valid == 0 || own < q.sweeps {
-		return
-	}
-	next := own + sweepLatest
-	var over []*item
-	for _, i := range q.items {
-		switch {
-		case i.place == held && i.until > own:
-			next = min(next, i.until)
-		case i.place == held || i.expired(now) && i.place != ended:
-			over = append(over, i)
-		}
-	}
-	slices.SortFunc(over, func(a, b *item) int { return cmp.Compare(a.offset, b.offset) })
-	for _, i := range over {
-		if i.place != held {
-			q.end(i, state.Expired, "")
-			continue
-		}
-		q.lapse(i, now)
-	}
-	q.sweeps = max(next, own+sweepSoonest)
 }

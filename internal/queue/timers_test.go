@@ -2,6 +2,7 @@ package queue
 
 import (
 	"fmt"
+	"math"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,8 +12,6 @@ import (
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
-
-func after(d time.Duration) string { return fmt.Sprint(time.Now().Add(d).UnixMilli()) }
 
 // TestClockOfTheCluster: a leader whose own clock is a day ahead lets nothing expire, and delivers nothing early.
 func TestClockOfTheCluster(t *testing.T) {
@@ -51,34 +50,48 @@ func TestExpiredMessageThatGoesOutAlone(t *testing.T) {
 	})
 }
 
-// TestWakeBetweenTwoParks: two workers find a phone off. It is back after the first has said so, and before the second does.
-func TestWakeBetweenTwoParks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
-		c.publish(0, text("phone", "1"), text("phone", "2"))
-		w := c.worker(2, nil)
-		jobs := w.next(2)
-		w.say(wire.VerdictPark, wire.NoMillis, "phone", jobs[0])
-		_, err := c.m.Wake(t.Context(), &wire.WakeKeys{Topic: topic, Subscription: "work", Keys: []string{"phone"}})
-		require.NoError(t, err)
-		w.say(wire.VerdictPark, wire.NoMillis, "phone", jobs[1])
-		require.ElementsMatch(t, []string{"1", "2"}, values(w.next(2)))
-	})
+func TestDelayAndValidity(t *testing.T) { synctest.Test(t, testDelayAndValidity) }
+
+func testDelayAndValidity(t *testing.T) {
+	c := newCluster(t, 1)
+	now := time.Now().UnixMilli()
+	at := func(ms int64) string { return fmt.Sprint(now + ms) }
+	c.publish(0, text("", "later", attr.DeliverAt, at(300)), text("", "over", attr.ExpiresAt, at(-1)), text("", "now"),
+		text("", "soon over", attr.ExpiresAt, at(100)))
+	time.Sleep(120 * time.Millisecond)
+	w := c.worker(10, nil)
+	j := w.next(1)
+	require.Equal(t, "now", j[0].value)
+	w.say(wire.VerdictAck, wire.NoMillis, "", j...)
+	j = w.next(1)
+	require.Equal(t, "later", j[0].value)
+	require.GreaterOrEqual(t, time.Now().UnixMilli(), now+300)
+	w.say(wire.VerdictAck, wire.NoMillis, "", j...)
+	cur, _ := c.partitions[0].Cursor("work")
+	require.EqualValues(t, 4, cur.Offset)
 }
 
-// TestLeaseEndsAfterAReceiptOfTheLeaderBefore, which is of a message with a validity.
-func TestLeaseEndsAfterAReceiptOfTheLeaderBefore(t *testing.T) {
+// TestFarTimes: a queue rests although somebody gave a time in the wrong unit.
+func TestFarTimes(t *testing.T) {
+	for _, at := range []int64{math.MaxInt64, math.MaxInt64 / 2, time.Now().UnixNano(), 1 << 50} {
+		q := &queue{m: New(Config{})}
+		q.clock.set(alarm{at: at})
+		wait, _ := q.patience()
+		require.Equal(t, longest, wait, at)
+	}
+}
+
+func TestMessagesDueTogetherKeepTheirOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		c.publish(0, text("", "a", attr.ExpiresAt, after(time.Hour), attr.ReceiptTo, "receipts"))
-		w := c.worker(1, &wire.Policy{LeaseMillis: 1000})
-		w.leaving = true
-		w.say(wire.VerdictAck, wire.NoMillis, "", w.next(1)...)
-		c.cfg.Publisher = &post{}
-		c.elect()
-		c.publish(0, text("", "b"))
-		synctest.Wait()
-		c.worker(1, nil).next(1)
-		require.Equal(t, []string{"b"}, values(c.worker(1, nil).next(1)))
+		w := c.worker(1, &wire.Policy{Ordered: true})
+		for i := range 10 {
+			c.publish(0, text("k", fmt.Sprint(i), attr.DeliverAt, after(time.Second)))
+		}
+		for i := range 10 {
+			jobs := w.next(1)
+			require.Equal(t, fmt.Sprint(i), jobs[0].value)
+			w.say(wire.VerdictAck, wire.NoMillis, "", jobs...)
+		}
 	})
 }

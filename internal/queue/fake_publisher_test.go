@@ -1,0 +1,85 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+// post is a courier to topics of one partition.
+type post struct {
+	mu     sync.Mutex
+	topics map[string]*feedtest.Partition
+	lose   int // so many answers of Append
+	most   int // bytes of a batch; 0: any
+}
+
+func (p *post) Find(topic string, _ uint64) (protocol.TopicPartition, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.topics[topic] == nil {
+		return protocol.TopicPartition{}, protocol.ErrTopicNotFound
+	}
+	return protocol.TopicPartition{Topic: protocol.TopicID(len(topic))}, nil
+}
+
+func (p *post) at(to protocol.TopicPartition) *feedtest.Partition {
+	for name, log := range p.topics {
+		if protocol.TopicID(len(name)) == to.Topic {
+			return log
+		}
+	}
+	return nil
+}
+
+func (p *post) Open(ctx context.Context, to protocol.TopicPartition, id protocol.ProducerID, epoch protocol.ProducerEpoch) (protocol.Sequence, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	r, err := p.at(to).Do(ctx, state.ProducerOpen(id, epoch))
+	return protocol.Sequence(r.A), err
+}
+
+func (p *post) Append(_ context.Context, to protocol.TopicPartition, b []byte) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.most > 0 && len(b) > p.most {
+		return protocol.Errorf(protocol.CodeBatchTooLarge, "%d bytes", len(b))
+	}
+	_, _, err := p.at(to).Put(b)
+	if p.lose > 0 && err == nil {
+		p.lose--
+		return errors.New("the answer was lost")
+	}
+	return err
+}
+
+// letters returns the records of a topic, with their headers as a map.
+func (p *post) letters(t *testing.T, topic string) (all []map[string]string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	raw, err := p.topics[topic].Read(0, 1<<20, nil)
+	require.NoError(t, err)
+	for len(raw) > 0 {
+		var one []byte
+		one, raw, err = batch.Split(raw)
+		require.NoError(t, err)
+		it, err := batch.Records(one, batch.ReadOptions{})
+		require.NoError(t, err)
+		for r, ok := it.Next(); ok; r, ok = it.Next() {
+			m := map[string]string{"": string(r.Value)}
+			for _, h := range r.Headers {
+				m[h.Key] = string(h.Value)
+			}
+			all = append(all, m)
+		}
+	}
+	return all
+}

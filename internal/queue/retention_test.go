@@ -1,0 +1,115 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// TestRetentionMakesRoom in a queue that knows as many parked messages as it can, and in which nothing else happens.
+func TestRetentionMakesRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.publish(0, text("k", ""))
+		w := c.worker(1, nil)
+		w.say(wire.VerdictPark, wire.NoMillis, "k", w.next(1)...)
+		for range 4 {
+			c.publish(0, slices.Repeat([]batch.Record{text("k", "")}, maxItems/4)...)
+		}
+		c.publish(0, text("", "next"))
+		w.none(time.Minute)
+		o, _ := c.m.Status(protocol.TopicPartition{Topic: topic}, "work")
+		require.Contains(t, o.Blocked, "look-ahead window")
+		c.partitions[0].SetStart(maxItems + 1)
+		time.Sleep(longest)
+		require.Equal(t, []string{"next"}, values(w.next(1)))
+	})
+}
+
+// TestRemovedMessagesAreCounted, also those that the leader has never read.
+func TestRemovedMessagesAreCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		for range 5 {
+			c.publish(0, slices.Repeat([]batch.Record{text("", "")}, window)...)
+		}
+		c.worker(0, nil)
+		synctest.Wait()
+		c.partitions[0].SetStart(4 * window)
+		tp := protocol.TopicPartition{Topic: topic}
+		signal(c.m.queue(tp, "work").wake)
+		synctest.Wait()
+		o, _ := c.m.Status(tp, "work")
+		require.EqualValues(t, 4*window, o.Removed)
+	})
+}
+
+// TestRetentionPassesAParcel on its way to a worker: the messages that are left were not tried, and must not lose their only attempt.
+func TestRetentionPassesAParcel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.publish(0, text("", "old"))
+		c.publish(0, text("", "young"))
+		w := c.worker(2, &wire.Policy{MaxAttempts: 1})
+		time.Sleep(time.Second)
+		c.partitions[0].SetStart(1)
+		c.m.queue(protocol.TopicPartition{Topic: topic}, "work").pages.forget() // as after more was read
+		got := w.next(1)
+		require.Equal(t, []string{"young"}, values(got))
+		require.EqualValues(t, 1, got[0].attempt)
+	})
+}
+
+// TestRetentionPassesAFlight: nothing empty is sent in place of a message. The leader that may have sent it sends the same again; the next one does without.
+func TestRetentionPassesAFlight(t *testing.T) {
+	for elect, want := range map[bool][]string{false: {"a", "b"}, true: {"b"}} {
+		synctest.Test(t, func(t *testing.T) {
+			p := cut{&post{topics: map[string]*feedtest.Partition{"further": feedtest.New()}}, new(atomic.Bool)}
+			p.down.Store(true)
+			c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
+			c.publish(0, text("", "a"))
+			c.publish(0, text("", "b"))
+			w := c.worker(2, nil)
+			w.say(wire.VerdictForward, wire.NoMillis, "further", w.next(2)...)
+			synctest.Wait()
+			c.partitions[0].SetStart(1)
+			if elect {
+				c.elect()
+			}
+			time.Sleep(5 * mailPause)
+			p.down.Store(false)
+			time.Sleep(5 * mailPause)
+			var got []string
+			for _, l := range p.letters(t, "further") {
+				got = append(got, l[""])
+			}
+			require.Equal(t, want, got)
+			cur, _ := c.partitions[0].Cursor("work")
+			require.EqualValues(t, 2, cur.Offset)
+		})
+	}
+}
+
+// cut is a courier whose batches do not arrive while it is down.
+type cut struct {
+	*post
+	down *atomic.Bool
+}
+
+func (c cut) Append(ctx context.Context, to protocol.TopicPartition, b []byte) error {
+	if c.down.Load() {
+		return errors.New("nobody leads")
+	}
+	return c.post.Append(ctx, to, b)
+}
