@@ -11,36 +11,36 @@ import (
 const (
 	// readBytes is what is read from the log at once, keptPages how many batches stay decoded: those that are being scanned are handed out
 	// a moment later, to several workers.
-	readBytes = 128 << 10
-	keptPages = 1024
-	keptBytes = 1 << 20
+	readBytes        = 128 << 10
+	maxCachedBatches = 1024
+	maxCachedBytes   = 1 << 20
 )
 
-// page is one batch of the log, decoded. It never changes.
-type page struct {
+// decodedBatch is one batch of the log, decoded. It never changes.
+type decodedBatch struct {
 	header  batch.Header
 	raw     []byte
 	records []batch.Record // nil if they cannot be read
 }
 
 // size is about what a page takes in memory.
-func (p *page) size() int { return batch.HeaderSize + int(p.header.Unpacked(p.raw)) }
+func (p *decodedBatch) size() int { return batch.HeaderSize + int(p.header.Unpacked(p.raw)) }
 
-// pages reads the partition's log batch by batch. It may be used from any goroutine.
-type pages struct {
+// batchCache reads the partition's log batch by batch. It may be used from any goroutine.
+type batchCache struct {
 	p Partition
 
-	mu    sync.Mutex
-	kept  []*page // by offset
-	bytes int
+	mu      sync.Mutex
+	batches []*decodedBatch // by offset
+	bytes   int
 }
 
-// at returns the batch that has an offset, nil if the log ends before.
-func (r *pages) at(o protocol.Offset) (*page, error) {
+// get returns the batch that has an offset, nil if the log ends before.
+func (r *batchCache) get(o protocol.Offset) (*decodedBatch, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if i := r.find(o); i < len(r.kept) && r.kept[i].header.BaseOffset <= o {
-		return r.kept[i], nil
+	if i := r.find(o); i < len(r.batches) && r.batches[i].header.BaseOffset <= o {
+		return r.batches[i], nil
 	}
 	if _, next := r.p.Bounds(); o >= next {
 		return nil, nil
@@ -49,26 +49,26 @@ func (r *pages) at(o protocol.Offset) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	var found *page
+	var found *decodedBatch
 	for size := 0; len(raw) > 0 && size < readBytes; { // compressed batches are larger than what was read
 		var one []byte
 		if one, raw, err = batch.Split(raw); err != nil {
 			return nil, err
 		}
-		p := decode(one)
+		p := decodeBatch(one)
 		if found == nil {
 			found = p
 		}
 		size += p.size()
-		r.keep(p)
+		r.insert(p)
 	}
-	r.trim(o)
+	r.evict(o)
 	return found, nil
 }
 
 // find returns the first kept page that ends above o.
-func (r *pages) find(o protocol.Offset) int {
-	i, _ := slices.BinarySearchFunc(r.kept, o, func(p *page, o protocol.Offset) int {
+func (r *batchCache) find(o protocol.Offset) int {
+	i, _ := slices.BinarySearchFunc(r.batches, o, func(p *decodedBatch, o protocol.Offset) int {
 		if p.header.Next() > o {
 			return 1
 		}
@@ -77,41 +77,41 @@ func (r *pages) find(o protocol.Offset) int {
 	return i
 }
 
-// keep keeps a page, once.
-func (r *pages) keep(p *page) {
+// insert keeps a page, once.
+func (r *batchCache) insert(p *decodedBatch) {
 	i := r.find(p.header.BaseOffset)
-	if i < len(r.kept) && r.kept[i].header.BaseOffset <= p.header.BaseOffset {
+	if i < len(r.batches) && r.batches[i].header.BaseOffset <= p.header.BaseOffset {
 		return
 	}
-	r.kept = slices.Insert(r.kept, i, p)
+	r.batches = slices.Insert(r.batches, i, p)
 	r.bytes += p.size()
 }
 
-// trim lets go of pages beyond the bounds: of the oldest ones, but not of the one that has an offset.
-func (r *pages) trim(o protocol.Offset) {
-	for len(r.kept) > 1 && (len(r.kept) > keptPages || r.bytes > keptBytes) {
-		if first := r.kept[0]; first.header.Next() <= o {
+// evict lets go of pages beyond the bounds: of the oldest ones, but not of the one that has an offset.
+func (r *batchCache) evict(o protocol.Offset) {
+	for len(r.batches) > 1 && (len(r.batches) > maxCachedBatches || r.bytes > maxCachedBytes) {
+		if first := r.batches[0]; first.header.Next() <= o {
 			r.bytes -= first.size()
-			r.kept[0] = nil
-			r.kept = r.kept[1:]
+			r.batches[0] = nil
+			r.batches = r.batches[1:]
 			continue
 		}
-		last := len(r.kept) - 1
-		r.bytes -= r.kept[last].size()
-		r.kept = slices.Delete(r.kept, last, last+1)
+		last := len(r.batches) - 1
+		r.bytes -= r.batches[last].size()
+		r.batches = slices.Delete(r.batches, last, last+1)
 	}
 }
 
-// forget lets go of all pages: nothing waits.
-func (r *pages) forget() {
+// clear lets go of all pages: nothing waits.
+func (r *batchCache) clear() {
 	r.mu.Lock()
-	r.kept, r.bytes = nil, 0
+	r.batches, r.bytes = nil, 0
 	r.mu.Unlock()
 }
 
-// decode reads a batch whose header is right.
-func decode(raw []byte) *page {
-	p := &page{raw: raw}
+// decodeBatch reads a batch whose header is right.
+func decodeBatch(raw []byte) *decodedBatch {
+	p := &decodedBatch{raw: raw}
 	p.header, _ = batch.ParseHeader(raw) // batch.Split has checked it
 	it, err := batch.Records(raw, batch.ReadOptions{Checked: true})
 	if err != nil {

@@ -11,19 +11,19 @@ import (
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
-// letters writes the batch of a flight, and returns of how many of its messages it is: as many as make it no longer than most, but at least one. A batch
+// buildBatch writes the batch of a flight, and returns of how many of its messages it is: as many as make it no longer than most, but at least one. A batch
 // that is too large must not take off: it would be refused for ever, and hold up all other letters.
-func (q *queue) letters(by sender, f *state.OutboxBatch, of []ending, most int) (raw []byte, n int, err error) {
+func (q *queue) buildBatch(by producer, f *state.OutboxBatch, of []outboxEntry, most int) (raw []byte, n int, err error) {
 	b := batch.NewBuilder(batch.None)
 	for ; n < len(of); n++ {
-		r, err := q.letter(f.Kind, &of[n])
+		r, err := q.buildRecord(f.Kind, &of[n])
 		if err != nil {
 			return nil, 0, err
 		}
 		r.Headers = r.Headers[max(0, len(r.Headers)-protocol.MaxRecordHeaders):] // the publisher's are first
 		size := b.Size() + batch.EncodedSize(&r)
 		if n == 0 && size > q.m.cfg.MaxBatchBytes {
-			raw, err := q.squeeze(by, f, of[0].offset, r)
+			raw, err := q.buildOversizedBatch(by, f, of[0].offset, r)
 			return raw, 1, err
 		}
 		if n > 0 && size > most {
@@ -37,9 +37,9 @@ func (q *queue) letters(by sender, f *state.OutboxBatch, of []ending, most int) 
 	return raw, n, err
 }
 
-// squeeze writes the batch of one letter that is too large as it is: compressed, and if that is not enough, with less in it.
-func (q *queue) squeeze(by sender, f *state.OutboxBatch, o protocol.Offset, whole batch.Record) ([]byte, error) {
-	for n, r := range lessAndLess(f.Kind, whole) {
+// buildOversizedBatch writes the batch of one letter that is too large as it is: compressed, and if that is not enough, with less in it.
+func (q *queue) buildOversizedBatch(by producer, f *state.OutboxBatch, o protocol.Offset, whole batch.Record) ([]byte, error) {
+	for n, r := range truncations(f.Kind, whole) {
 		b := batch.NewBuilder(batch.Zstd)
 		if b.Add(r) != nil { // no batch is that large
 			continue
@@ -61,9 +61,9 @@ func (q *queue) squeeze(by sender, f *state.OutboxBatch, o protocol.Offset, whol
 		q.m.cfg.MaxBatchBytes)
 }
 
-// lessAndLess returns a letter, and what may be sent in its place. A dead letter or receipt tells where the whole message is. One that is forwarded does not,
+// truncations returns a letter, and what may be sent in its place. A dead letter or receipt tells where the whole message is. One that is forwarded does not,
 // and can only do without the header that counts how often that happened.
-func lessAndLess(kind state.Outputs, whole batch.Record) []batch.Record {
+func truncations(kind state.Outputs, whole batch.Record) []batch.Record {
 	less := whole
 	if kind == state.Forward {
 		less.Headers = whole.Headers[:len(whole.Headers)-1]
@@ -87,12 +87,12 @@ func lessAndLess(kind state.Outputs, whole batch.Record) []batch.Record {
 // errRemoved says that a letter cannot be written any more.
 var errRemoved = errors.New("retention has removed the message")
 
-// letter writes one. Of a message that cannot be read only its place is told.
-func (q *queue) letter(kind state.Outputs, e *ending) (r batch.Record, err error) {
+// buildRecord writes one. Of a message that cannot be read only its place is told.
+func (q *queue) buildRecord(kind state.Outputs, e *outboxEntry) (r batch.Record, err error) {
 	if start, _ := q.p.Bounds(); e.offset < start {
 		return r, errRemoved
 	}
-	p, err := q.pages.at(e.offset)
+	p, err := q.cache.get(e.offset)
 	if err != nil {
 		return r, err
 	}

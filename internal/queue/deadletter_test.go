@@ -22,9 +22,9 @@ import (
 
 const smallBatch = 4096
 
-// smallPost returns a cluster that takes batches of smallBatch, with the topics "dead" and "further".
-func smallPost(t *testing.T) (*cluster, *post) {
-	p := &post{topics: map[string]*feedtest.Partition{"dead": feedtest.New(), "further": feedtest.New()}, most: smallBatch}
+// smallPublisher returns a cluster that takes batches of smallBatch, with the topics "dead" and "further".
+func smallPublisher(t *testing.T) (*cluster, *fakePublisher) {
+	p := &fakePublisher{topics: map[string]*feedtest.Partition{"dead": feedtest.New(), "further": feedtest.New()}, maxBatchBytes: smallBatch}
 	return newCluster(t, 1, func(cfg *Config) { cfg.Publisher, cfg.MaxBatchBytes = p, smallBatch }), p
 }
 
@@ -36,7 +36,7 @@ func noise(n int) string {
 }
 
 // TestLettersFitTheirTopic: a batch that is refused for its size would be sent again for ever, and no other one.
-func TestLettersFitTheirTopic(t *testing.T) {
+func TestDeadLettersFitBatchLimit(t *testing.T) {
 	const full = smallBatch - batch.HeaderSize - 20
 	packed := strings.Repeat("a", 10*smallBatch)
 	for name, c := range map[string]struct {
@@ -52,12 +52,12 @@ func TestLettersFitTheirTopic(t *testing.T) {
 		"forward compressed": {[]batch.Record{text("", packed)}, wire.VerdictForward, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cl, p := smallPost(t)
+			cl, p := smallPublisher(t)
 			cl.publish(0, c.records...)
 			w := cl.worker(len(c.records), &wire.Policy{DeadLetterTo: "dead"})
-			w.say(c.verdict, wire.NoMillis, "dead", w.next(len(c.records))...)
-			require.Eventually(t, func() bool { return len(p.letters(t, "dead")) == len(c.records) }, time.Minute, time.Millisecond)
-			first := p.letters(t, "dead")[0]
+			w.settle(c.verdict, wire.NoMillis, "dead", w.next(len(c.records))...)
+			require.Eventually(t, func() bool { return len(p.records(t, "dead")) == len(c.records) }, time.Minute, time.Millisecond)
+			first := p.records(t, "dead")[0]
 			require.True(t, !c.whole || first[""] == string(c.records[0].Value), "the value is lost")
 			require.Equal(t, !c.whole, first[attr.Kind] == attr.KindTruncated)
 			require.True(t, c.verdict == wire.VerdictForward || first[attr.OriginOffset] == "0", "the origin is lost")
@@ -68,7 +68,7 @@ func TestLettersFitTheirTopic(t *testing.T) {
 // TestUnreadableMessages hold up no others, and leave dead letters that say where they are, under whichever leader.
 func TestUnreadableMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &post{topics: map[string]*feedtest.Partition{}}
+		p := &fakePublisher{topics: map[string]*feedtest.Partition{}}
 		c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
 		raw := feedtest.MakeBatch(2, 0, 2, 10)
 		binary.BigEndian.PutUint32(raw[batch.HeaderSize:], 0xc1c1c1c1) // not msgpack
@@ -76,13 +76,13 @@ func TestUnreadableMessages(t *testing.T) {
 		require.NoError(t, err)
 		c.publish(0, text("", "next"))
 		w := c.worker(3, &wire.Policy{DeadLetterTo: "dead"})
-		w.say(wire.VerdictAck, wire.NoMillis, "", w.next(1)...)
+		w.settle(wire.VerdictAck, wire.NoMillis, "", w.next(1)...)
 		c.elect()
 		p.mu.Lock()
 		p.topics["dead"] = feedtest.New()
 		p.mu.Unlock()
 		time.Sleep(time.Minute)
-		letters := p.letters(t, "dead")
+		letters := p.records(t, "dead")
 		require.Len(t, letters, 2)
 		require.Equal(t, "1", letters[1][attr.OriginOffset])
 		require.Contains(t, letters[1][attr.Reason], "cannot be read")
@@ -92,8 +92,8 @@ func TestUnreadableMessages(t *testing.T) {
 }
 
 // TestLettersOfAnySize: what the letter adds to a message may be more than fits.
-func TestLettersOfAnySize(t *testing.T) {
-	p := &post{topics: map[string]*feedtest.Partition{"dead": feedtest.New(), "receipts": feedtest.New()}}
+func TestDeadLettersOfAnySize(t *testing.T) {
+	p := &fakePublisher{topics: map[string]*feedtest.Partition{"dead": feedtest.New(), "receipts": feedtest.New()}}
 	c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
 	headers := []string{attr.ReceiptTo, "receipts"}
 	for i := range protocol.MaxRecordHeaders - 1 {
@@ -101,24 +101,24 @@ func TestLettersOfAnySize(t *testing.T) {
 	}
 	c.publish(0, text("k", "a", headers...))
 	w := c.worker(1, &wire.Policy{DeadLetterTo: "dead"})
-	w.say(wire.VerdictReject, wire.NoMillis, "no", w.next(1)...)
+	w.settle(wire.VerdictReject, wire.NoMillis, "no", w.next(1)...)
 	require.Eventually(t, func() bool { cur, _ := c.partitions[0].Cursor("work"); return cur.Offset == 1 }, 3*time.Second, time.Millisecond)
-	require.Equal(t, "rejected", p.letters(t, "dead")[0][attr.Outcome])
+	require.Equal(t, "rejected", p.records(t, "dead")[0][attr.Outcome])
 }
 
 // TestLargeLettersGoAlone: a batch of letters is never larger than their topic takes.
-func TestLargeLettersGoAlone(t *testing.T) {
+func TestLargeDeadLettersGetOwnBatch(t *testing.T) {
 	q := newCluster(t, 1, func(cfg *Config) { cfg.MaxBatchBytes = 1 << 20 })
 	q.publish(0, text("", "small"), text("", string(make([]byte, 1<<20-batch.HeaderSize-30))), text("", "small"))
 	w := q.worker(3, nil)
 	w.next(3)
-	all := make([]ending, 3)
+	all := make([]outboxEntry, 3)
 	for i := range all {
 		all[i].offset = protocol.Offset(i)
 	}
-	p := q.m.subscriptions[key{topic, "work"}].queues[0]
+	p := q.m.subscriptions[subscriptionKey{topic, "work"}].queues[0]
 	for sent := 0; sent < len(all); {
-		raw, n, err := p.letters(sender{}, &state.OutboxBatch{Kind: state.DeadLetter}, all[sent:], maxLetterBytes)
+		raw, n, err := p.buildBatch(producer{}, &state.OutboxBatch{Kind: state.DeadLetter}, all[sent:], maxOutboxBytes)
 		require.NoError(t, err)
 		_, err = batch.Check(raw, 1<<20)
 		require.NoError(t, err)
@@ -127,26 +127,26 @@ func TestLargeLettersGoAlone(t *testing.T) {
 }
 
 // TestDeadLettersDoNotGoInCircles: two topics may each be the dead-letter topic of the other.
-func TestDeadLettersDoNotGoInCircles(t *testing.T) {
-	p := &post{topics: map[string]*feedtest.Partition{"dead": feedtest.New()}}
+func TestDeadLettersDoNotLoop(t *testing.T) {
+	p := &fakePublisher{topics: map[string]*feedtest.Partition{"dead": feedtest.New()}}
 	c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
 	c.publish(0, text("", "a", attr.OriginTopic, "dead", attr.OriginTopic, "between"), text("", "b", attr.OriginTopic, "another"))
 	w := c.worker(2, &wire.Policy{DeadLetterTo: "dead"})
-	w.say(wire.VerdictReject, wire.NoMillis, "", w.next(2)...)
+	w.settle(wire.VerdictReject, wire.NoMillis, "", w.next(2)...)
 	require.Eventually(t, func() bool { cur, _ := c.partitions[0].Cursor("work"); return cur.Offset == 2 }, 5*time.Second, time.Millisecond)
-	all := p.letters(t, "dead")
+	all := p.records(t, "dead")
 	require.Len(t, all, 1)
 	require.Equal(t, "b", all[0][""])
 }
 
 func TestDeadLettersWaitForTheirTopic(t *testing.T) {
-	p := &post{topics: map[string]*feedtest.Partition{}}
+	p := &fakePublisher{topics: map[string]*feedtest.Partition{}}
 	c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
 	c.publish(0, text("", "a"), text("", "b"))
 	w := c.worker(10, &wire.Policy{DeadLetterTo: "dead"})
 	jobs := w.next(2)
-	w.say(wire.VerdictReject, wire.NoMillis, "", jobs[0])
-	w.say(wire.VerdictAck, wire.NoMillis, "no answer", jobs[1])
+	w.settle(wire.VerdictReject, wire.NoMillis, "", jobs[0])
+	w.settle(wire.VerdictAck, wire.NoMillis, "no answer", jobs[1])
 	cur, _ := c.partitions[0].Cursor("work")
 	require.Zero(t, cur.Offset, "nothing is lost meanwhile")
 	refused := func() string {
@@ -158,6 +158,6 @@ func TestDeadLettersWaitForTheirTopic(t *testing.T) {
 	p.topics["dead"] = feedtest.New()
 	p.mu.Unlock()
 	require.Eventually(t, func() bool { cur, _ = c.partitions[0].Cursor("work"); return cur.Offset == 2 }, 5*time.Second, time.Millisecond)
-	require.Len(t, p.letters(t, "dead"), 1)
+	require.Len(t, p.records(t, "dead"), 1)
 	require.Empty(t, refused())
 }

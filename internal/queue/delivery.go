@@ -8,36 +8,36 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// parcel is messages of one partition that were handed out by one lease to one worker, in the order of their offsets.
-type parcel struct {
-	q        *queue
-	lease    protocol.Lease
-	offsets  []protocol.Offset
-	attempts []uint32
-	confirm  bool        // a lease of its messages has lapsed, so their starts must be confirmed
-	sent     atomic.Bool // set before stale or never, so it is final when the lease ends
-	stale    int64       // when it is too late to send it, ms of the queue's own time: the worker must have half of the lease
+// delivery is messages of one partition that were handed out by one lease to one worker, in the order of their offsets.
+type delivery struct {
+	q            *queue
+	lease        protocol.Lease
+	offsets      []protocol.Offset
+	attempts     []uint32
+	confirm      bool        // a lease of its messages has lapsed, so their starts must be confirmed
+	sent         atomic.Bool // set before stale or never, so it is final when the lease ends
+	sendDeadline int64       // when it is too late to send it, ms of the queue's own time: the worker must have half of the lease
 }
 
-// parcel returns a new one with one message.
-func (q *queue) parcel(i *item) *parcel {
-	i.parcel = &parcel{
-		q: q, lease: i.lease, stale: q.m.now() + int64(q.policy.LeaseMillis)/2, offsets: []protocol.Offset{i.offset}, attempts: []uint32{i.attempts},
-		confirm: i.lapsed,
+// newDelivery returns a new one with one message.
+func (q *queue) newDelivery(i *item) *delivery {
+	i.delivery = &delivery{
+		q: q, lease: i.lease, sendDeadline: q.m.monotonicMillis() + int64(q.policy.LeaseMillis)/2, offsets: []protocol.Offset{i.offset}, attempts: []uint32{i.attempts},
+		confirm: i.leaseExpired,
 	}
-	return i.parcel
+	return i.delivery
 }
 
-func (p *parcel) add(i *item) {
-	i.parcel = p
+func (p *delivery) add(i *item) {
+	i.delivery = p
 	p.offsets = append(p.offsets, i.offset)
 	p.attempts = append(p.attempts, i.attempts)
 }
 
-// append passes the messages of a parcel to sink.
-func (p *parcel) append(sink Sink, w *Worker) error {
+// writeTo passes the messages of a parcel to sink.
+func (p *delivery) writeTo(sink Sink, w *Worker) error {
 	for first := 0; first < len(p.offsets); {
-		from, err := p.q.pages.at(p.offsets[first])
+		from, err := p.q.cache.get(p.offsets[first])
 		if err == nil && (from == nil || from.records == nil) {
 			err = protocol.Errorf(protocol.CodeInternal, "offset %d is not in the log", p.offsets[first])
 		}
@@ -49,8 +49,8 @@ func (p *parcel) append(sink Sink, w *Worker) error {
 			end++
 		}
 		jobs := wire.Jobs{Partition: p.q.tp.Partition, Lease: p.lease, Offsets: p.offsets[first:end], Attempts: p.attempts[first:end]}
-		jobs.Confirm = p.confirm && w.starts
-		if jobs.Batch, err = from.pick(jobs.Offsets, w.builder); err != nil {
+		jobs.Confirm = p.confirm && w.reportsStarts
+		if jobs.Batch, err = from.subset(jobs.Offsets, w.builder); err != nil {
 			return err
 		}
 		sink.Jobs(&jobs)
@@ -59,8 +59,8 @@ func (p *parcel) append(sink Sink, w *Worker) error {
 	return nil
 }
 
-// pick returns a batch of some records: the whole one as it is, or a new one.
-func (p *page) pick(offsets []protocol.Offset, b *batch.Builder) ([]byte, error) {
+// subset returns a batch of some records: the whole one as it is, or a new one.
+func (p *decodedBatch) subset(offsets []protocol.Offset, b *batch.Builder) ([]byte, error) {
 	if len(offsets) == len(p.records) {
 		return p.raw, nil
 	}
@@ -78,34 +78,34 @@ func (p *page) pick(offsets []protocol.Offset, b *batch.Builder) ([]byte, error)
 	return raw, nil
 }
 
-// takeBack gives messages to others that were not sent to their worker, so that the attempt does not count. With later they wait for the
+// requeue gives messages to others that were not sent to their worker, so that the attempt does not count. With later they wait for the
 // length of a lease first.
-func (p *parcel) takeBack(later bool) {
+func (p *delivery) requeue(later bool) {
 	q := p.q
-	q.do(func() {
-		now, due := q.m.wall(), int64(0)
+	q.submit(func() {
+		now, due := q.m.wallMillis(), int64(0)
 		if later {
-			due = now + q.leaseOf(nil)
+			due = now + q.leaseMillis(nil)
 		}
 		for _, o := range p.offsets {
-			if i := q.items[o]; i != nil && i.place == held && i.lease == p.lease {
+			if i := q.items[o]; i != nil && i.state == stateLeased && i.lease == p.lease {
 				q.release(i, now, due)
 			}
 		}
 	})
 }
 
-// handed is a parcel and who gets it once the step is committed.
-type handed struct {
+// pendingDelivery is a parcel and who gets it once the step is committed.
+type pendingDelivery struct {
 	w *Worker
-	p *parcel
+	d *delivery
 }
 
-// settle hands a parcel over, or gives up.
-func (h handed) settle(ok bool) {
+// complete hands a parcel over, or gives up.
+func (h pendingDelivery) complete(ok bool) {
 	if ok {
-		h.w.hand(h.p)
+		h.w.enqueue(h.d)
 		return
 	}
-	h.w.s.wants(h.w, len(h.p.offsets))
+	h.w.s.addCredit(h.w, len(h.d.offsets))
 }

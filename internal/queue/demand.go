@@ -2,84 +2,84 @@ package queue
 
 import "slices"
 
-// needs is what a worker wants and has, as far as its stream knows.
-type needs struct {
-	want    int  // so many more messages may be handed out
-	has     int  // handed out by this stream and not settled
-	suspect bool // it has a message that may crash workers, and gets no second one
-	queued  bool // it is in subscription.hungry
-	gone    bool
+// demand is what a worker wants and has, as far as its stream knows.
+type demand struct {
+	credit      int  // so many more messages may be handed out
+	outstanding int  // handed out by this stream and not settled
+	hasSuspect  bool // it has a message that may crash workers, and gets no second one
+	queued      bool // it is in subscription.hungry
+	removed     bool
 }
 
-// wants notes that a worker wants n more messages, or that n which were on their way to it do not come.
-func (s *subscription) wants(w *Worker, n int) {
+// addCredit notes that a worker wants n more messages, or that n which were on their way to it do not come.
+func (s *subscription) addCredit(w *Worker, n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	w.want = min(w.want+n, maxWant)
-	s.enlist(w)
+	w.credit = min(w.credit+n, maxCredit)
+	s.enqueueWaiter(w)
 }
 
-// enlist gives a worker its turn, and wakes a queue that waits for one; mu is held.
-func (s *subscription) enlist(w *Worker) {
-	if w.want == 0 || w.gone {
+// enqueueWaiter gives a worker its turn, and wakes a queue that waits for one; mu is held.
+func (s *subscription) enqueueWaiter(w *Worker) {
+	if w.credit == 0 || w.removed {
 		return
 	}
 	if !w.queued {
 		w.queued = true
-		s.hungry = append(s.hungry, w)
+		s.waiters = append(s.waiters, w)
 	}
-	s.rouse()
-	if !w.suspect {
-		s.cheer()
+	s.wakeStarvedLocked()
+	if !w.hasSuspect {
+		s.wakeStarvedSuspects()
 	}
 }
 
-// rouse wakes one of the queues that found nobody, if somebody wants messages; mu is held. Each passes that on at the end of its turn, so that one message
+// wakeStarvedLocked wakes one of the queues that found nobody, if somebody wants messages; mu is held. Each passes that on at the end of its turn, so that one message
 // wanted does not wake hundreds of partitions.
-func (s *subscription) rouse() {
-	if len(s.short) == 0 || s.first() == nil {
+func (s *subscription) wakeStarvedLocked() {
+	if len(s.starved) == 0 || s.nextWaiter() == nil {
 		return
 	}
-	for q := range s.short {
-		delete(s.short, q)
+	for q := range s.starved {
+		delete(s.starved, q)
 		signal(q.wake)
 		return
 	}
 }
 
-func (s *subscription) passOn() {
+func (s *subscription) wakeStarved() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.rouse()
+	s.wakeStarvedLocked()
 }
 
-// cheer wakes the queues that wait for a worker without a suspect; mu is held.
-func (s *subscription) cheer() {
-	for q := range s.lonely {
+// wakeStarvedSuspects wakes the queues that wait for a worker without a suspect; mu is held.
+func (s *subscription) wakeStarvedSuspects() {
+	for q := range s.starvedSuspects {
 		signal(q.wake)
 	}
-	clear(s.lonely)
+	clear(s.starvedSuspects)
 }
 
-// first returns the worker whose turn it is, nil if nobody wants messages; mu is held.
-func (s *subscription) first() *Worker {
-	for len(s.hungry) > 0 {
-		if w := s.hungry[0]; w.want > 0 && !w.gone {
+// nextWaiter returns the worker whose turn it is, nil if nobody wants messages; mu is held.
+func (s *subscription) nextWaiter() *Worker {
+	for len(s.waiters) > 0 {
+		if w := s.waiters[0]; w.credit > 0 && !w.removed {
 			return w
 		}
-		s.strike(0)
+		s.removeWaiter(0)
 	}
 	return nil
 }
 
-func (s *subscription) strike(i int) {
-	s.hungry[i].queued = false
+func (s *subscription) removeWaiter(i int) {
+	s.waiters[i].queued = false
 	if i == 0 {
-		s.hungry[0] = nil
-		s.hungry = s.hungry[1:]
+		s.waiters[0] = nil
+		s.waiters = s.waiters[1:]
 		return
 	}
-	s.hungry = slices.Delete(s.hungry, i, i+1)
+	s.waiters = slices.Delete(s.waiters, i, i+1)
 }
 
 // reserve finds a worker for up to n of the messages that are ready in q, and takes its share from what it wants, so that all work. nil: nobody wants
@@ -87,18 +87,18 @@ func (s *subscription) strike(i int) {
 func (s *subscription) reserve(q *queue, n int) (*Worker, int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	w := s.first()
+	w := s.nextWaiter()
 	if w == nil {
-		s.short[q] = struct{}{}
+		s.starved[q] = struct{}{}
 		return nil, 0
 	}
-	n = min((n+len(s.hungry)-1)/len(s.hungry), w.want)
-	w.want -= n
-	w.has += n
-	s.strike(0)
-	if w.want > 0 { // its next turn is behind the others
+	n = min((n+len(s.waiters)-1)/len(s.waiters), w.credit)
+	w.credit -= n
+	w.outstanding += n
+	s.removeWaiter(0)
+	if w.credit > 0 { // its next turn is behind the others
 		w.queued = true
-		s.hungry = append(s.hungry, w)
+		s.waiters = append(s.waiters, w)
 	}
 	return w, n
 }
@@ -107,39 +107,39 @@ func (s *subscription) reserve(q *queue, n int) (*Worker, int) {
 func (s *subscription) reserveFrom(w *Worker) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if w.want == 0 || w.gone {
+	if w.credit == 0 || w.removed {
 		return false
 	}
-	w.want--
-	w.has++
+	w.credit--
+	w.outstanding++
 	return true
 }
 
-// claim notes that a message which the stream before had is now the worker's on this one.
-func (s *subscription) claim(w, before *Worker) {
+// transferLease notes that a message which the stream before had is now the worker's on this one.
+func (s *subscription) transferLease(w, before *Worker) {
 	if before != nil {
-		s.returned(before, 1)
+		s.leasesEnded(before, 1)
 	}
 	s.mu.Lock()
-	w.has++
+	w.outstanding++
 	s.mu.Unlock()
 }
 
-// share is how many messages a worker may get.
-type share struct {
+// allotment is how many messages a worker may get.
+type allotment struct {
 	w *Worker
 	n int
 }
 
-// waiting shares up to n messages among the workers that wait for some: first one each, then more, so that few messages go to many. It reserves nothing.
-func (s *subscription) waiting(n int) (all []share) {
+// allot shares up to n messages among the workers that wait for some: first one each, then more, so that few messages go to many. It reserves nothing.
+func (s *subscription) allot(n int) (all []allotment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for each, given := 1, 0; n > 0; given, each = given+each, 2*each {
 		before := n
-		for _, w := range s.hungry {
-			if m := min(each, w.want-given, n); m > 0 && !w.gone {
-				all = append(all, share{w, m})
+		for _, w := range s.waiters {
+			if m := min(each, w.credit-given, n); m > 0 && !w.removed {
+				all = append(all, allotment{w, m})
 				n -= m
 			}
 		}
@@ -150,22 +150,22 @@ func (s *subscription) waiting(n int) (all []share) {
 	return all
 }
 
-// reserveAlone finds a worker for a suspect: one that has no other suspect, so that a crash tells them apart. The worker keeps getting ordinary
+// reserveForSuspect finds a worker for a suspect: one that has no other suspect, so that a crash tells them apart. The worker keeps getting ordinary
 // messages. If the result is nil, q is woken when there may be such a worker.
-func (s *subscription) reserveAlone(q *queue) *Worker {
+func (s *subscription) reserveForSuspect(q *queue) *Worker {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var best *Worker
-	for _, w := range s.hungry {
-		if w.want > 0 && !w.suspect && !w.gone && (best == nil || w.has < best.has) {
+	for _, w := range s.waiters {
+		if w.credit > 0 && !w.hasSuspect && !w.removed && (best == nil || w.outstanding < best.outstanding) {
 			best = w
 		}
 	}
 	if best == nil {
-		s.lonely[q] = struct{}{}
+		s.starvedSuspects[q] = struct{}{}
 		return nil
 	}
-	best.want, best.has, best.suspect = best.want-1, best.has+1, true
+	best.credit, best.outstanding, best.hasSuspect = best.credit-1, best.outstanding+1, true
 	return best
 }
 
@@ -173,22 +173,22 @@ func (s *subscription) reserveAlone(q *queue) *Worker {
 func (s *subscription) clearSuspect(w *Worker) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	w.suspect = false
-	s.enlist(w)
+	w.hasSuspect = false
+	s.enqueueWaiter(w)
 }
 
-// unused gives back what was reserved and not handed out.
-func (s *subscription) unused(w *Worker, n int) {
+// unreserve gives back what was reserved and not handed out.
+func (s *subscription) unreserve(w *Worker, n int) {
 	if n == 0 {
 		return
 	}
-	s.returned(w, n)
-	s.wants(w, n)
+	s.leasesEnded(w, n)
+	s.addCredit(w, n)
 }
 
-// returned notes that n messages which the worker had were settled, or are given to somebody else.
-func (s *subscription) returned(w *Worker, n int) {
+// leasesEnded notes that n messages which the worker had were settled, or are given to somebody else.
+func (s *subscription) leasesEnded(w *Worker, n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	w.has = max(0, w.has-n)
+	w.outstanding = max(0, w.outstanding-n)
 }

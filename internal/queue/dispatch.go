@@ -2,49 +2,49 @@ package queue
 
 import "github.com/trunkline/trunkline/internal/state"
 
-// arrive puts a message on the shelf when its time has come.
-func (q *queue) arrive(i *item, now int64) {
+// schedule puts a message on the shelf when its time has come.
+func (q *queue) schedule(i *item, now int64) {
 	i.due = max(i.due, i.deliverAt) // the leader before may have granted it ahead, without having read it
 	switch {
 	case i.due > now:
-		i.place = delayed
-		q.clock.set(alarm{at: i.due, i: i})
-	case i.first:
-		q.shelf.back(i)
+		i.state = stateDelayed
+		q.timers.add(timer{at: i.due, i: i})
+	case i.headOfKey:
+		q.ready.addHead(i)
 	default:
-		q.shelf.put(i)
+		q.ready.add(i)
 	}
 }
 
-// handOut gives what is ready to workers that want it.
-func (q *queue) handOut() {
-	now := q.m.wall()
-	for q.shelf.lone > 0 {
-		w := q.s.reserveAlone(q)
+// dispatch gives what is ready to workers that want it.
+func (q *queue) dispatch() {
+	now := q.m.wallMillis()
+	for q.ready.suspectCount > 0 {
+		w := q.s.reserveForSuspect(q)
 		if w == nil {
 			break
 		}
-		i := q.shelf.nextAlone()
+		i := q.ready.nextSuspect()
 		switch {
 		case i == nil:
 			q.s.clearSuspect(w)
-			q.s.unused(w, 1)
+			q.s.unreserve(w, 1)
 		case i.expired(now):
 			q.s.clearSuspect(w)
-			q.s.unused(w, 1)
-			q.end(i, state.Expired, "")
+			q.s.unreserve(w, 1)
+			q.finish(i, state.Expired, "")
 		default:
-			i.isolated = w
+			i.isolatedOn = w
 			q.grant(w, []*item{i})
 		}
 	}
-	for left := maxStep; left > 0 && q.shelf.count > 0; {
-		w, n := q.s.reserve(q, min(left, q.shelf.count))
+	for left := maxGrantsPerStep; left > 0 && q.ready.count > 0; {
+		w, n := q.s.reserve(q, min(left, q.ready.count))
 		if w == nil {
 			return
 		}
-		all := q.ready(n, now)
-		q.s.unused(w, n-len(all))
+		all := q.takeReady(n, now)
+		q.s.unreserve(w, n-len(all))
 		if len(all) == 0 {
 			return
 		}
@@ -53,18 +53,18 @@ func (q *queue) handOut() {
 	}
 }
 
-// ready takes up to n messages from the shelf.
-func (q *queue) ready(n int, now int64) (all []*item) {
+// takeReady takes up to n messages from the shelf.
+func (q *queue) takeReady(n int, now int64) (all []*item) {
 	open, _ := q.st.Jobs()
 	fresh := state.MaxOpenJobs - open // so many may be tried for the first time
 	var over []*item
 	for len(all) < n {
-		i := q.shelf.next()
+		i := q.ready.next()
 		switch {
 		case i == nil:
 			n = 0
 		case i.expired(now):
-			q.end(i, state.Expired, "")
+			q.finish(i, state.Expired, "")
 		case i.attempts == 0 && fresh <= 0:
 			over = append(over, i)
 		default:
@@ -75,25 +75,25 @@ func (q *queue) ready(n int, now int64) (all []*item) {
 		}
 	}
 	for _, i := range over {
-		q.shelf.back(i)
+		q.ready.addHead(i)
 	}
 	return all
 }
 
 // grant hands messages to a worker, once that is committed: in the order given, a parcel for each row of rising offsets.
 func (q *queue) grant(w *Worker, all []*item) {
-	q.hurry = true
-	var p *parcel
+	q.flush = true
+	var p *delivery
 	for _, i := range all {
 		i.attempts++
-		q.hold(i, q.number, w)
-		q.change(state.Change{Kind: state.Grant, From: i.offset, Count: 1, Holder: w.holder})
-		if p == nil || i.offset < p.offsets[len(p.offsets)-1] || i.lapsed != p.confirm {
-			p = q.parcel(i)
-			q.parcels = append(q.parcels, handed{w, p})
+		q.startLease(i, q.stepNumber, w)
+		q.addChange(state.Change{Kind: state.Grant, From: i.offset, Count: 1, Holder: w.holder})
+		if p == nil || i.offset < p.offsets[len(p.offsets)-1] || i.leaseExpired != p.confirm {
+			p = q.newDelivery(i)
+			q.deliveries = append(q.deliveries, pendingDelivery{w, p})
 			continue
 		}
 		p.add(i)
 	}
-	q.m.metrics.handed.Add(float64(len(all)))
+	q.m.metrics.delivered.Add(float64(len(all)))
 }

@@ -37,7 +37,7 @@ func TestMessagesGoToOneWorkerEach(t *testing.T) {
 	for len(seen) < 90 {
 		for _, w := range []*worker{a, b} {
 			jobs := w.next(1)
-			w.say(wire.VerdictAck, wire.NoMillis, "", jobs...)
+			w.settle(wire.VerdictAck, wire.NoMillis, "", jobs...)
 			for _, j := range jobs {
 				require.EqualValues(t, 1, j.attempt)
 				seen[j.value]++
@@ -71,30 +71,30 @@ func TestPriority(t *testing.T) {
 			low++
 			require.Equal(t, oldestEvery-1, i%oldestEvery)
 		}
-		w.say(wire.VerdictAck, wire.NoMillis, "", j...)
+		w.settle(wire.VerdictAck, wire.NoMillis, "", j...)
 	}
 	require.Equal(t, 2, low, "the oldest gets its turn now and then")
 }
 
 // TestPriorityBehindABacklog: an urgent message passes any number of others, which take no memory as long as there is none.
 func TestPriorityBehindABacklog(t *testing.T) {
-	c, q, w := byHand(t)
+	c, q, w := newManualQueue(t)
 	for range 100 {
 		c.publish(0, slices.Repeat([]batch.Record{text("", "bulk")}, 500)...)
 	}
 	for range 5 {
-		require.True(t, q.serve())
+		require.True(t, q.runOnce())
 	}
-	require.Less(t, len(q.items), 3*window)
-	require.NotEmpty(t, w.out)
+	require.Less(t, len(q.items), 3*readAhead)
+	require.NotEmpty(t, w.deliveries)
 
 	c.publish(0, text("", "urgent", attr.Priority, "0"))
 	for range 5 {
 		q.scan()
 	}
 	require.True(t, q.atEnd)
-	q.shelf.handed = 0 // it is not the turn of the oldest
-	require.EqualValues(t, 50_000, q.shelf.next().offset)
+	q.ready.dispatched = 0 // it is not the turn of the oldest
+	require.EqualValues(t, 50_000, q.ready.next().offset)
 }
 
 func TestOrderByKey(t *testing.T) { synctest.Test(t, testOrderByKey) }
@@ -105,13 +105,13 @@ func testOrderByKey(t *testing.T) {
 	c.publish(0, text("x", "x1"), text("x", "x2"), text("y", "y1"), text("x", "x3"), text("y", "y2"), text("", "free"))
 	jobs := w.next(3)
 	require.Equal(t, []string{"x1", "y1", "free"}, values(jobs))
-	w.say(wire.VerdictNack, 80, "", jobs[0])
-	w.say(wire.VerdictAck, wire.NoMillis, "", jobs[1])
+	w.settle(wire.VerdictNack, 80, "", jobs[0])
+	w.settle(wire.VerdictAck, wire.NoMillis, "", jobs[1])
 	next := w.next(1)
 	require.Equal(t, []string{"y2"}, values(next), "a slow key holds up no other")
 	again := w.next(1)
 	require.Equal(t, []string{"x1"}, values(again), "and keeps its order")
-	w.say(wire.VerdictAck, wire.NoMillis, "", again...)
+	w.settle(wire.VerdictAck, wire.NoMillis, "", again...)
 	require.Equal(t, []string{"x2"}, values(w.next(1)))
 }
 
@@ -128,18 +128,18 @@ func testOrderByKeyUnderTheNextLeader(t *testing.T) {
 	time.Sleep(2 * time.Second)
 	c.elect()
 	w := c.worker(10, nil)
-	w.none(time.Second)
-	w.say(wire.VerdictAck, wire.NoMillis, "", jobs...)
+	w.expectNone(time.Second)
+	w.settle(wire.VerdictAck, wire.NoMillis, "", jobs...)
 	for _, value := range []string{"x2", "x3"} {
 		next := w.next(1)
 		require.Equal(t, []string{value}, values(next))
-		w.none(time.Second)
-		w.say(wire.VerdictAck, wire.NoMillis, "", next...)
+		w.expectNone(time.Second)
+		w.settle(wire.VerdictAck, wire.NoMillis, "", next...)
 	}
 }
 
-// TestAParcelThatCannotBeRead costs no attempt either, and is not tried again at once.
-func TestAParcelThatCannotBeRead(t *testing.T) {
+// TestUnreadableDelivery costs no attempt either, and is not tried again at once.
+func TestUnreadableDelivery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var p failingReads
 		c := newCluster(t, 1, func(cfg *Config) {
@@ -151,10 +151,10 @@ func TestAParcelThatCannotBeRead(t *testing.T) {
 		w := c.worker(1, &wire.Policy{MaxAttempts: 1})
 		time.Sleep(time.Second)
 		p.fail.Store(true)
-		c.m.queue(protocol.TopicPartition{Topic: topic}, "work").pages.forget()
-		w.none(time.Second)
+		c.m.queue(protocol.TopicPartition{Topic: topic}, "work").cache.clear()
+		w.expectNone(time.Second)
 		p.fail.Store(false)
-		w.none(time.Second)
+		w.expectNone(time.Second)
 		time.Sleep(defaultLease)
 		require.EqualValues(t, 1, w.next(1)[0].attempt)
 	})

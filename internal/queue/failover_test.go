@@ -18,7 +18,7 @@ import (
 
 // TestStepOfALeadershipBefore: while a queue prepares a step, another broker leads for a moment and hands the same message out. The step has the number of
 // one that was taken meanwhile, and must not pass for it when this broker leads again.
-func TestStepOfALeadershipBefore(t *testing.T) {
+func TestStepOfPreviousLeadership(t *testing.T) {
 	p := feedtest.New()
 	c := &cluster{t: t, partitions: []*feedtest.Partition{p}}
 	c.publish(0, text("", "a"))
@@ -27,39 +27,39 @@ func TestStepOfALeadershipBefore(t *testing.T) {
 	m := New(Config{})
 	defer m.Close()
 	_, lost, _ := p.Leading()
-	s := &subscription{m: m, key: key{topic, "work"}, queues: map[protocol.Partition]*queue{}, short: map[*queue]struct{}{}}
-	q := &queue{m: m, s: s, p: p, lost: lost, wake: make(chan struct{}, 1), pages: pages{p: p}}
+	s := &subscription{m: m, key: subscriptionKey{topic, "work"}, queues: map[protocol.Partition]*queue{}, starved: map[*queue]struct{}{}}
+	q := &queue{m: m, s: s, p: p, lost: lost, wake: make(chan struct{}, 1), cache: batchCache{p: p}}
 	w := &Worker{s: s, wake: make(chan struct{}, 1)}
-	s.wants(w, 1)
-	require.True(t, q.begin())
+	s.addCredit(w, 1)
+	require.True(t, q.load())
 	q.scan()
-	q.handOut()
+	q.dispatch()
 
 	p.Lose()
 	p.Lead()
-	step := state.Step{Number: q.number, Previous: q.st.LastStep, Changes: []state.Change{{Kind: state.Grant, Count: 1, Holder: 7}}}
+	step := state.Step{Number: q.stepNumber, Previous: q.st.LastStep, Changes: []state.Change{{Kind: state.Grant, Count: 1, Holder: 7}}}
 	_, err = p.Do(t.Context(), state.QueueStep("work", &step))
 	require.NoError(t, err)
 	p.Lose()
 	p.Lead()
 	q.propose()
-	require.Empty(t, w.out, "another worker has it")
+	require.Empty(t, w.deliveries, "another worker has it")
 }
 
-func TestNextLeaderKnowsAll(t *testing.T) { synctest.Test(t, testNextLeaderKnowsAll) }
+func TestStateSurvivesFailover(t *testing.T) { synctest.Test(t, testStateSurvivesFailover) }
 
-func testNextLeaderKnowsAll(t *testing.T) {
+func testStateSurvivesFailover(t *testing.T) {
 	c := newCluster(t, 1)
 	policy := &wire.Policy{LeaseMillis: 60_000, MinDelayMillis: 1, MaxAttempts: 5}
 	w := c.worker(10, policy)
 	c.publish(0, text("", "0"), text("", "1"), text("", "2"), text("", "3"), text("", "4"))
 	jobs := w.next(5)
-	w.say(wire.VerdictAck, wire.NoMillis, "", jobs[2])
-	w.say(wire.VerdictNack, 0, "", jobs[0])
+	w.settle(wire.VerdictAck, wire.NoMillis, "", jobs[2])
+	w.settle(wire.VerdictNack, 0, "", jobs[0])
 	again := w.next(1)
 	require.Equal(t, "0", again[0].value)
 	require.EqualValues(t, 2, again[0].attempt)
-	w.say(wire.VerdictNack, 200, "", again[0])
+	w.settle(wire.VerdictNack, 200, "", again[0])
 
 	w.Close()
 	c.partitions[0].Lose()
@@ -69,18 +69,18 @@ func testNextLeaderKnowsAll(t *testing.T) {
 	j := next.next(1)
 	require.Equal(t, "0", j[0].value)
 	require.EqualValues(t, 3, j[0].attempt, "no attempt is forgotten")
-	next.none(50 * time.Millisecond) // the others are still held
-	next.say(wire.VerdictAck, wire.NoMillis, "", jobs[1], jobs[3], jobs[4], j[0])
+	next.expectNone(50 * time.Millisecond) // the others are still held
+	next.settle(wire.VerdictAck, wire.NoMillis, "", jobs[1], jobs[3], jobs[4], j[0])
 	require.Empty(t, next.stale, "leases go on under the next leader")
 	cur, _ := c.partitions[0].Cursor("work")
 	require.EqualValues(t, 5, cur.Offset)
 }
 
-func TestWhatNeverArrivedGoesToOthers(t *testing.T) {
-	synctest.Test(t, testWhatNeverArrivedGoesToOthers)
+func TestUnreceivedMessagesAreRedelivered(t *testing.T) {
+	synctest.Test(t, testUnreceivedMessagesAreRedelivered)
 }
 
-func testWhatNeverArrivedGoesToOthers(t *testing.T) {
+func testUnreceivedMessagesAreRedelivered(t *testing.T) {
 	c := newCluster(t, 1)
 	w := c.worker(4, nil)
 	c.publish(0, text("", "0"), text("", "1"), text("", "2"), text("", "3"))
@@ -88,35 +88,37 @@ func testWhatNeverArrivedGoesToOthers(t *testing.T) {
 	c.elect()
 	other := c.worker(4, nil)
 	w = c.join(0, nil, w.instance)
-	other.none(30 * time.Millisecond)
+	other.expectNone(30 * time.Millisecond)
 	// The worker has got only two of them.
-	w.say(wire.VerdictExtend, wire.NoMillis, "", jobs[1], jobs[3])
+	w.settle(wire.VerdictExtend, wire.NoMillis, "", jobs[1], jobs[3])
 	require.NoError(t, w.Settle(t.Context(), &wire.Settle{Named: []protocol.Partition{0}}))
 	lost := other.next(2)
 	require.Equal(t, []string{"0", "2"}, values(lost))
 	require.EqualValues(t, 1, lost[0].attempt)
-	other.none(30 * time.Millisecond)
-	w.say(wire.VerdictAck, wire.NoMillis, "", jobs[1], jobs[3])
+	other.expectNone(30 * time.Millisecond)
+	w.settle(wire.VerdictAck, wire.NoMillis, "", jobs[1], jobs[3])
 	require.Empty(t, w.stale)
 }
 
 // TestNamedToAnotherLeadership: who has named messages to a leadership that is over has named nothing to the next one, though it is of the same broker.
-func TestNamedToAnotherLeadership(t *testing.T) { synctest.Test(t, testNamedToAnotherLeadership) }
+func TestRenewalsDoneUnderPreviousLeadership(t *testing.T) {
+	synctest.Test(t, testRenewalsDoneUnderPreviousLeadership)
+}
 
-func testNamedToAnotherLeadership(t *testing.T) {
+func testRenewalsDoneUnderPreviousLeadership(t *testing.T) {
 	c := newCluster(t, 1)
 	c.publish(0, text("", "a"))
 	lost := c.worker(1, nil)
 	jobs := lost.next(1)
 	lost.Close()
 	back, other := c.join(0, nil, lost.instance), c.worker(1, nil)
-	back.say(wire.VerdictExtend, wire.NoMillis, "", jobs...)
+	back.settle(wire.VerdictExtend, wire.NoMillis, "", jobs...)
 	c.partitions[0].Lose()
 	c.partitions[0].Lead()
 	c.m.BecameLeader(protocol.TopicPartition{Topic: topic})
 	require.NoError(t, back.Settle(t.Context(), &wire.Settle{Named: []protocol.Partition{0}}))
-	other.none(50 * time.Millisecond)
-	back.say(wire.VerdictAck, wire.NoMillis, "", jobs...)
+	other.expectNone(50 * time.Millisecond)
+	back.settle(wire.VerdictAck, wire.NoMillis, "", jobs...)
 	require.Empty(t, back.stale)
 }
 
@@ -161,17 +163,17 @@ func TestWorkerHearsOfTheLeaderBeforeTheManager(t *testing.T) {
 }
 
 // TestAckSaidAgainToTheNextLeader, who has not read the message yet whose receipt is due: it is not late. Workers take one that is for not done.
-func TestAckSaidAgainToTheNextLeader(t *testing.T) {
-	c, q, w := byHand(t)
+func TestAckRepeatedToNextLeader(t *testing.T) {
+	c, q, w := newManualQueue(t)
 	c.publish(0, text("", "a", attr.ReceiptTo, "receipts"))
-	require.True(t, q.serve())
-	ack := &wire.Settlement{Count: 1, Lease: w.out[0].lease, Verdict: wire.VerdictAck}
+	require.True(t, q.runOnce())
+	ack := &wire.Settlement{Count: 1, Lease: w.deliveries[0].lease, Verdict: wire.VerdictAck}
 	for range 2 {
-		said := &ticket{w: w, open: 1}
-		q.judge(verdict{ticket: said, item: ack})
+		said := &settleRequest{w: w, pending: 1}
+		q.settle(verdict{settleRequest: said, item: ack})
 		require.True(t, q.propose())
 		require.Empty(t, said.stale)
-		require.True(t, q.begin())
+		require.True(t, q.load())
 	}
 }
 
@@ -204,11 +206,11 @@ func BenchmarkNextLeader(b *testing.B) {
 				require.Zero(b, r.B)
 			}
 			for b.Loop() {
-				q := &queue{m: New(Config{}), s: &subscription{key: key{topic, "work"}, queues: map[protocol.Partition]*queue{}}, p: p, pages: pages{p: p}, lost: make(chan struct{})}
-				if !q.begin() {
+				q := &queue{m: New(Config{}), s: &subscription{key: subscriptionKey{topic, "work"}, queues: map[protocol.Partition]*queue{}}, p: p, cache: batchCache{p: p}, lost: make(chan struct{})}
+				if !q.load() {
 					b.Fatal("nothing to serve")
 				}
-				for q.shelf.count == 0 {
+				for q.ready.count == 0 {
 					q.scan()
 				}
 			}

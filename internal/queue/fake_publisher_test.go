@@ -14,15 +14,15 @@ import (
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
-// post is a courier to topics of one partition.
-type post struct {
-	mu     sync.Mutex
-	topics map[string]*feedtest.Partition
-	lose   int // so many answers of Append
-	most   int // bytes of a batch; 0: any
+// fakePublisher is a courier to topics of one partition.
+type fakePublisher struct {
+	mu            sync.Mutex
+	topics        map[string]*feedtest.Partition
+	lostReplies   int // so many answers of Append
+	maxBatchBytes int // bytes of a batch; 0: any
 }
 
-func (p *post) Find(topic string, _ uint64) (protocol.TopicPartition, error) {
+func (p *fakePublisher) Find(topic string, _ uint64) (protocol.TopicPartition, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.topics[topic] == nil {
@@ -31,7 +31,7 @@ func (p *post) Find(topic string, _ uint64) (protocol.TopicPartition, error) {
 	return protocol.TopicPartition{Topic: protocol.TopicID(len(topic))}, nil
 }
 
-func (p *post) at(to protocol.TopicPartition) *feedtest.Partition {
+func (p *fakePublisher) at(to protocol.TopicPartition) *feedtest.Partition {
 	for name, log := range p.topics {
 		if protocol.TopicID(len(name)) == to.Topic {
 			return log
@@ -40,29 +40,29 @@ func (p *post) at(to protocol.TopicPartition) *feedtest.Partition {
 	return nil
 }
 
-func (p *post) Open(ctx context.Context, to protocol.TopicPartition, id protocol.ProducerID, epoch protocol.ProducerEpoch) (protocol.Sequence, error) {
+func (p *fakePublisher) Open(ctx context.Context, to protocol.TopicPartition, id protocol.ProducerID, epoch protocol.ProducerEpoch) (protocol.Sequence, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r, err := p.at(to).Do(ctx, state.ProducerOpen(id, epoch))
 	return protocol.Sequence(r.A), err
 }
 
-func (p *post) Append(_ context.Context, to protocol.TopicPartition, b []byte) error {
+func (p *fakePublisher) Append(_ context.Context, to protocol.TopicPartition, b []byte) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.most > 0 && len(b) > p.most {
+	if p.maxBatchBytes > 0 && len(b) > p.maxBatchBytes {
 		return protocol.Errorf(protocol.CodeBatchTooLarge, "%d bytes", len(b))
 	}
 	_, _, err := p.at(to).Put(b)
-	if p.lose > 0 && err == nil {
-		p.lose--
+	if p.lostReplies > 0 && err == nil {
+		p.lostReplies--
 		return errors.New("the answer was lost")
 	}
 	return err
 }
 
-// letters returns the records of a topic, with their headers as a map.
-func (p *post) letters(t *testing.T, topic string) (all []map[string]string) {
+// records returns the records of a topic, with their headers as a map.
+func (p *fakePublisher) records(t *testing.T, topic string) (all []map[string]string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	raw, err := p.topics[topic].Read(0, 1<<20, nil)

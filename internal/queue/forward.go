@@ -22,7 +22,7 @@ const (
 // EncodeForward returns the text to store for a forward by an identity. to is the worker's TOPIC[/PARTITION]; anything after that is ignored.
 func EncodeForward(to, identity string) string {
 	to, _ = splitForward(to)
-	topic, partition := target(to)
+	topic, partition := parseTarget(to)
 	between := "/" + strconv.FormatUint(partition, 10) + "/"
 	if len(topic)+len(between)+len(identity) > state.MaxReasonBytes {
 		topic, identity = abbreviate(topic), abbreviate(identity)
@@ -53,7 +53,7 @@ func expand(text string, namesWithPrefix func(string) []string) string {
 
 // forwardable reports whether the text of a forward begins with the name of a topic, or with its abbreviation.
 func forwardable(to string) bool {
-	topic, _ := target(to)
+	topic, _ := parseTarget(to)
 	return protocol.ValidName(strings.Replace(topic, abbreviationMark, "", 1))
 }
 
@@ -67,12 +67,12 @@ func splitForward(text string) (to, identity string) {
 
 // destination is target with the full name of the topic.
 func (q *queue) destination(to string) (topic string, partition uint64) {
-	topic, partition = target(to)
+	topic, partition = parseTarget(to)
 	return expand(topic, q.m.cfg.TopicsWithPrefix), partition
 }
 
-// target splits TOPIC/PARTITION; the partition may be missing.
-func target(to string) (topic string, partition uint64) {
+// parseTarget splits TOPIC/PARTITION; the partition may be missing.
+func parseTarget(to string) (topic string, partition uint64) {
 	topic, number, _ := strings.Cut(to, "/")
 	partition, _ = strconv.ParseUint(number, 10, 32)
 	return topic, partition

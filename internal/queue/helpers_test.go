@@ -20,25 +20,27 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// strict is a log that fails the test when a queue says that it was wrong.
-type strict struct {
+// failOnErrorHandler is a log that fails the test when a queue says that it was wrong.
+type failOnErrorHandler struct {
 	slog.Handler
 	t *testing.T
 }
 
-func strictly(t *testing.T) func(*Config) {
-	return func(cfg *Config) { cfg.Log = slog.New(strict{slog.DiscardHandler, t}) }
+func failOnErrorLog(t *testing.T) func(*Config) {
+	return func(cfg *Config) { cfg.Log = slog.New(failOnErrorHandler{slog.DiscardHandler, t}) }
 }
 
-func (s strict) Enabled(_ context.Context, l slog.Level) bool { return l >= slog.LevelError }
+func (s failOnErrorHandler) Enabled(_ context.Context, l slog.Level) bool {
+	return l >= slog.LevelError
+}
 
-func (s strict) Handle(_ context.Context, r slog.Record) error {
+func (s failOnErrorHandler) Handle(_ context.Context, r slog.Record) error {
 	s.t.Errorf("%s", r.Message)
 	return nil
 }
 
-func (s strict) WithAttrs([]slog.Attr) slog.Handler { return s }
-func (s strict) WithGroup(string) slog.Handler      { return s }
+func (s failOnErrorHandler) WithAttrs([]slog.Attr) slog.Handler { return s }
+func (s failOnErrorHandler) WithGroup(string) slog.Handler      { return s }
 
 const topic = 7
 
@@ -161,7 +163,7 @@ func (w *worker) read(patience time.Duration, done func() bool) error {
 			return err
 		}
 		b, err := fill(w.Worker)
-		w.take(b)
+		w.decode(b)
 		if err != nil {
 			return err
 		}
@@ -176,7 +178,7 @@ func fill(w *Worker) ([]byte, error) {
 	return sink.Frames, err
 }
 
-func (w *worker) take(b []byte) {
+func (w *worker) decode(b []byte) {
 	for len(b) > 0 {
 		n := binary.BigEndian.Uint32(b)
 		body := b[frame.HeaderSize : frame.HeaderSize+int(n)]
@@ -212,15 +214,15 @@ func (w *worker) next(n int) []job {
 	return all
 }
 
-// none checks that nothing comes for a while.
-func (w *worker) none(d time.Duration) {
+// expectNone checks that nothing comes for a while.
+func (w *worker) expectNone(d time.Duration) {
 	w.t.Helper()
 	err := w.read(d, func() bool { return len(w.got) > 0 })
 	require.ErrorIs(w.t, err, context.DeadlineExceeded, "%v came", w.got)
 }
 
-// say settles messages and waits until that is committed.
-func (w *worker) say(v wire.Verdict, millis uint64, text string, jobs ...job) {
+// settle settles messages and waits until that is committed.
+func (w *worker) settle(v wire.Verdict, millis uint64, text string, jobs ...job) {
 	w.t.Helper()
 	m := wire.Settle{}
 	for _, j := range jobs {
@@ -243,22 +245,22 @@ func values(jobs []job) (all []string) {
 	return all
 }
 
-// byHand returns a queue whose turns the test takes, with a worker that wants one message.
-func byHand(t *testing.T) (*cluster, *queue, *Worker) {
+// newManualQueue returns a queue whose turns the test takes, with a worker that wants one message.
+func newManualQueue(t *testing.T) (*cluster, *queue, *Worker) {
 	c := newCluster(t, 1)
 	p := c.partitions[0]
 	_, err := p.Do(t.Context(), state.QueueOpen("work", 0, nil))
 	require.NoError(t, err)
 	_, lost, _ := p.Leading()
-	s := c.m.subscription(key{topic, "work"})
-	q := &queue{m: c.m, s: s, p: p, lost: lost, wake: make(chan struct{}, 1), pages: pages{p: p}}
+	s := c.m.subscription(subscriptionKey{topic, "work"})
+	q := &queue{m: c.m, s: s, p: p, lost: lost, wake: make(chan struct{}, 1), cache: batchCache{p: p}}
 	w := &Worker{s: s, wake: make(chan struct{}, 1)}
-	s.wants(w, 1)
-	require.True(t, q.begin())
+	s.addCredit(w, 1)
+	require.True(t, q.load())
 	return c, q, w
 }
 
-func refuseSteps(op string) error {
+func rejectSteps(op string) error {
 	if op == "queue-step" {
 		return protocol.Errorf(protocol.CodeOverloaded, "busy")
 	}

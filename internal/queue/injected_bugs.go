@@ -4,7 +4,7 @@ package queue
 
 import "github.com/trunkline/trunkline/protocol"
 
-// plantedTwice and plantedAfresh are where builds with the tag faults break a promise.
-func (*queue) plantedTwice([]handed) {}
+// injectDoubleLease and injectNewSequence are where builds with the tag faults break a promise.
+func (*queue) injectDoubleLease([]pendingDelivery) {}
 
-func plantedAfresh(sent, _ protocol.Sequence) protocol.Sequence { return sent }
+func injectNewSequence(sent, _ protocol.Sequence) protocol.Sequence { return sent }

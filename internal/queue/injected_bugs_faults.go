@@ -9,8 +9,8 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// plantedTwice is bug.lease-twice: another worker gets the same messages under the same lease.
-func (q *queue) plantedTwice(all []handed) {
+// injectDoubleLease is bug.lease-twice: another worker gets the same messages under the same lease.
+func (q *queue) injectDoubleLease(all []pendingDelivery) {
 	if !failpoint.Bug("bug.lease-twice") {
 		return
 	}
@@ -18,13 +18,13 @@ func (q *queue) plantedTwice(all []handed) {
 	defer q.s.mu.Unlock()
 	for _, h := range all {
 		if i := slices.IndexFunc(q.s.workers, func(w *Worker) bool { return w != h.w }); i >= 0 {
-			q.s.workers[i].hand(h.p)
+			q.s.workers[i].enqueue(h.d)
 		}
 	}
 }
 
-// plantedAfresh is bug.letters-again: a new leader sends the letters that were on their way under a new sequence, though they may have arrived.
-func plantedAfresh(sent, next protocol.Sequence) protocol.Sequence {
+// injectNewSequence is bug.letters-again: a new leader sends the letters that were on their way under a new sequence, though they may have arrived.
+func injectNewSequence(sent, next protocol.Sequence) protocol.Sequence {
 	if failpoint.Bug("bug.letters-again") {
 		return next
 	}

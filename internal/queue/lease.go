@@ -2,60 +2,60 @@ package queue
 
 import "github.com/trunkline/trunkline/protocol"
 
-// hold notes that a message is held under a lease which begins now.
-func (q *queue) hold(i *item, lease protocol.Lease, by *Worker) {
-	i.place, i.lease, i.by, i.woken = held, lease, by, false
-	q.held++
+// startLease notes that a message is held under a lease which begins now.
+func (q *queue) startLease(i *item, lease protocol.Lease, by *Worker) {
+	i.state, i.lease, i.owner, i.woken = stateLeased, lease, by, false
+	q.leased++
 	if i.keyed {
-		h := q.keys[i.key]
+		h := q.leasesByKey[i.key]
 		if h == nil {
-			h = new(hands)
-			q.keys[i.key] = h
+			h = new(keyLeases)
+			q.leasesByKey[i.key] = h
 		}
-		h.held++
+		h.count++
 	}
-	q.extend(i, q.leaseOf(by))
+	q.extendLease(i, q.leaseMillis(by))
 }
 
-// leaseOf returns how long the leases of a worker last, in ms. It renews them by the length that it was told, also if the policy has a shorter one since.
-func (q *queue) leaseOf(w *Worker) int64 {
+// leaseMillis returns how long the leases of a worker last, in ms. It renews them by the length that it was told, also if the policy has a shorter one since.
+func (q *queue) leaseMillis(w *Worker) int64 {
 	if w == nil {
 		return int64(q.policy.LeaseMillis)
 	}
-	return int64(max(q.policy.LeaseMillis, w.lease))
+	return int64(max(q.policy.LeaseMillis, w.leaseMillis))
 }
 
-// extend lets the lease of a message end in ms milliseconds.
-func (q *queue) extend(i *item, ms int64) {
-	i.until = q.m.now() + ms
-	if q.held == 1 && q.valid == 0 || i.until < q.sweeps {
-		q.sweeps = i.until
+// extendLease lets the lease of a message end in ms milliseconds.
+func (q *queue) extendLease(i *item, ms int64) {
+	i.leaseEnd = q.m.monotonicMillis() + ms
+	if q.leased == 1 && q.expiring == 0 || i.leaseEnd < q.nextSweep {
+		q.nextSweep = i.leaseEnd
 	}
 }
 
-// free takes a message from who has it.
-func (q *queue) free(i *item) {
-	if i.place != held {
+// endLease takes a message from who has it.
+func (q *queue) endLease(i *item) {
+	if i.state != stateLeased {
 		return
 	}
 	q.endIsolation(i)
-	if i.by != nil {
-		q.s.returned(i.by, 1)
+	if i.owner != nil {
+		q.s.leasesEnded(i.owner, 1)
 	}
-	q.held--
+	q.leased--
 	if i.keyed {
-		h := q.keys[i.key]
-		if h.held--; h.held == 0 {
-			delete(q.keys, i.key)
+		h := q.leasesByKey[i.key]
+		if h.count--; h.count == 0 {
+			delete(q.leasesByKey, i.key)
 		}
 	}
-	i.place, i.lease, i.by, i.parcel, i.progress = delayed, 0, nil, nil, notBegun
+	i.state, i.lease, i.owner, i.delivery, i.progress = stateDelayed, 0, nil, nil, notStarted
 }
 
 // endIsolation lets the worker that had a suspect take the next one.
 func (q *queue) endIsolation(i *item) {
-	if i.isolated != nil {
-		q.s.clearSuspect(i.isolated)
-		i.isolated = nil
+	if i.isolatedOn != nil {
+		q.s.clearSuspect(i.isolatedOn)
+		i.isolatedOn = nil
 	}
 }

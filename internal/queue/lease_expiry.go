@@ -13,22 +13,22 @@ import (
 type progress uint8
 
 const (
-	notBegun  progress = iota
-	confirmed          // the worker was allowed to begin, and may have crashed before or after it did
-	begun
+	notStarted     progress = iota
+	startConfirmed          // the worker was allowed to begin, and may have crashed before or after it did
+	started
 )
 
 func progressOf(text string) progress {
 	switch text {
 	case wire.StartText:
-		return confirmed
+		return startConfirmed
 	case wire.BegunText:
-		return begun
+		return started
 	}
-	return notBegun
+	return notStarted
 }
 
-// lapse takes back a message whose lease has ended, and refunds the attempt unless it is known to have begun.
+// expireLease takes back a message whose lease has ended, and refunds the attempt unless it is known to have begun.
 //
 // A poison message can crash its worker before the report is sent, so each refund narrows the search. After the first, the start of the message
 // must be confirmed, which clears the thousands that were only prefetched. If it lapses after a confirmation, it becomes a suspect. A worker has
@@ -36,50 +36,50 @@ func progressOf(text string) progress {
 //
 // An attempt counts if the worker reports no starts or is unknown to this leader. A message whose attempt counts becomes a suspect the
 // second time in a row, or for its last attempt.
-func (q *queue) lapse(i *item, now int64) {
-	if i.parcel != nil && !i.parcel.sent.Load() {
+func (q *queue) expireLease(i *item, now int64) {
+	if i.delivery != nil && !i.delivery.sent.Load() {
 		q.release(i, now, 0)
 		return
 	}
 	q.revoke(i)
-	q.m.metrics.lapsed.Inc()
-	if i.by != nil && i.by.starts && (i.progress == notBegun || i.progress == confirmed && !i.alone) {
-		i.alone, i.lapsed = i.alone || i.progress == confirmed, true
+	q.m.metrics.expiredLeases.Inc()
+	if i.owner != nil && i.owner.reportsStarts && (i.progress == notStarted || i.progress == startConfirmed && !i.suspect) {
+		i.suspect, i.leaseExpired = i.suspect || i.progress == startConfirmed, true
 		q.release(i, now, 0)
 		return
 	}
-	i.alone, i.lapsed = i.lapsed || i.attempts+1 == q.policy.MaxAttempts, true
+	i.suspect, i.leaseExpired = i.leaseExpired || i.attempts+1 == q.policy.MaxAttempts, true
 	// A pass through dead letters holds all that it does not resend, so it would wait for ever for one that is handed out alone.
-	i.alone = i.alone && q.s.key.name != protocol.ResendSubscription
+	i.suspect = i.suspect && q.s.key.name != protocol.ResendSubscription
 	q.retry(i, now, 0, "its worker did not answer within the lease")
 }
 
-// lapseState is what lapse needs to know of a message beyond the replicated state.
-type lapseState struct {
-	lease         protocol.Lease // to which progress belongs
-	progress      progress
-	lapsed, alone bool
+// expiryState is what lapse needs to know of a message beyond the replicated state.
+type expiryState struct {
+	lease                 protocol.Lease // to which progress belongs
+	progress              progress
+	leaseExpired, suspect bool
 }
 
-// keepLapseStates saves each lapseState before the queue reloads its state. Otherwise workers that bring different policies at each restart would
+// saveExpiryStates saves each lapseState before the queue reloads its state. Otherwise workers that bring different policies at each restart would
 // earn a poison message refunds without end.
-func (q *queue) keepLapseStates() {
-	q.lapseStates = map[protocol.Offset]lapseState{}
+func (q *queue) saveExpiryStates() {
+	q.expiryStates = map[protocol.Offset]expiryState{}
 	for o, i := range q.items {
-		if i.lapsed || i.progress != notBegun {
-			q.lapseStates[o] = lapseState{i.lease, i.progress, i.lapsed, i.alone}
+		if i.leaseExpired || i.progress != notStarted {
+			q.expiryStates[o] = expiryState{i.lease, i.progress, i.leaseExpired, i.suspect}
 		}
 	}
 }
 
-// restore gives a message the lapseState that it had before the reload.
-func (q *queue) restore(i *item) {
-	h, ok := q.lapseStates[i.offset]
+// restoreExpiryState gives a message the lapseState that it had before the reload.
+func (q *queue) restoreExpiryState(i *item) {
+	h, ok := q.expiryStates[i.offset]
 	if !ok {
 		return
 	}
-	delete(q.lapseStates, i.offset)
-	i.lapsed, i.alone = h.lapsed, h.alone
+	delete(q.expiryStates, i.offset)
+	i.leaseExpired, i.suspect = h.leaseExpired, h.suspect
 	if j, _ := q.st.Job(i.offset); j.Lease == h.lease {
 		i.progress = h.progress
 	}
@@ -87,39 +87,39 @@ func (q *queue) restore(i *item) {
 
 // sweepEvery bounds how often all messages are looked at.
 const (
-	sweepSoonest = 50   // ms
-	sweepLatest  = 1000 // ms
+	minSweepInterval = 50   // ms
+	maxSweepInterval = 1000 // ms
 )
 
 // sweep ends leases and messages whose time is over. Most are settled long before, so an alarm for each would be waste.
 func (q *queue) sweep() {
-	own, now := q.m.now(), q.m.wall()
-	if q.held+q.valid == 0 || own < q.sweeps {
+	own, now := q.m.monotonicMillis(), q.m.wallMillis()
+	if q.leased+q.expiring == 0 || own < q.nextSweep {
 		return
 	}
-	next := own + sweepLatest
+	next := own + maxSweepInterval
 	var over []*item
 	for _, i := range q.items {
 		switch {
-		case i.place == held && i.until > own:
-			next = min(next, i.until)
-		case i.place == held || i.expired(now) && i.place != ended:
+		case i.state == stateLeased && i.leaseEnd > own:
+			next = min(next, i.leaseEnd)
+		case i.state == stateLeased || i.expired(now) && i.state != statePublishing:
 			over = append(over, i)
 		}
 	}
 	slices.SortFunc(over, func(a, b *item) int { return cmp.Compare(a.offset, b.offset) })
 	for _, i := range over {
-		if i.place != held {
-			q.end(i, state.Expired, "")
+		if i.state != stateLeased {
+			q.finish(i, state.Expired, "")
 			continue
 		}
-		q.lapse(i, now)
+		q.expireLease(i, now)
 	}
-	q.sweeps = max(next, own+sweepSoonest)
+	q.nextSweep = max(next, own+minSweepInterval)
 }
 
-// leased names one delivery of a message.
-type leased struct {
+// leaseKey names one delivery of a message.
+type leaseKey struct {
 	offset protocol.Offset
 	lease  protocol.Lease
 }
@@ -128,12 +128,12 @@ type leased struct {
 // a repeated one.
 func (q *queue) revoke(i *item) {
 	if q.revoked == nil || len(q.revoked) >= state.MaxOpenJobs {
-		q.revoked = map[leased]struct{}{}
+		q.revoked = map[leaseKey]struct{}{}
 	}
-	q.revoked[leased{i.offset, i.lease}] = struct{}{}
+	q.revoked[leaseKey{i.offset, i.lease}] = struct{}{}
 }
 
 func (q *queue) wasRevoked(o protocol.Offset, lease protocol.Lease) bool {
-	_, ok := q.revoked[leased{o, lease}]
+	_, ok := q.revoked[leaseKey{o, lease}]
 	return ok
 }

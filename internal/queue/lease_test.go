@@ -14,7 +14,7 @@ import (
 )
 
 // TestWorkersKeepTheLeaseThatTheyWereTold: they renew by it, and do not hear of a newer policy.
-func TestWorkersKeepTheLeaseThatTheyWereTold(t *testing.T) {
+func TestWorkersKeepTheirLeaseDuration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.publish(0, text("", "a"))
@@ -22,15 +22,15 @@ func TestWorkersKeepTheLeaseThatTheyWereTold(t *testing.T) {
 		jobs := old.next(1)
 		newer := c.worker(1, &wire.Policy{LeaseMillis: 1000})
 		for range 2 {
-			newer.none(20 * time.Second)
-			old.say(wire.VerdictExtend, wire.NoMillis, "", jobs...)
+			newer.expectNone(20 * time.Second)
+			old.settle(wire.VerdictExtend, wire.NoMillis, "", jobs...)
 		}
 		require.Empty(t, old.stale)
 	})
 }
 
-// TestLeaseThatIsTold is that of the subscription, not of a policy that does not count.
-func TestLeaseThatIsTold(t *testing.T) {
+// TestOpenReturnsEffectiveLease is that of the subscription, not of a policy that does not count.
+func TestOpenReturnsEffectiveLease(t *testing.T) {
 	c := newCluster(t, 1)
 	c.worker(0, &wire.Policy{LeaseMillis: 1000})
 	for _, p := range []*wire.Policy{nil, {LeaseMillis: 60_000}} {
@@ -50,27 +50,27 @@ func testLeaseEnds(t *testing.T) {
 	lost := c.worker(3, p)
 	jobs := lost.next(3)
 	lost.leaving = true // or its late verdict would ask for the second suspect
-	lost.say(wire.VerdictExtend, 10_000, "", jobs[2])
+	lost.settle(wire.VerdictExtend, 10_000, "", jobs[2])
 	w := c.worker(3, p)
 	first := w.next(1)
 	require.Equal(t, "a", first[0].value)
 	require.EqualValues(t, 2, first[0].attempt)
-	w.none(50 * time.Millisecond) // a worker gets one suspect at a time
-	lost.say(wire.VerdictAck, wire.NoMillis, "", jobs[0])
+	w.expectNone(50 * time.Millisecond) // a worker gets one suspect at a time
+	lost.settle(wire.VerdictAck, wire.NoMillis, "", jobs[0])
 	require.Len(t, lost.stale, 1)
 	require.Equal(t, protocol.CodeStaleActivation, lost.stale[0].Code)
-	w.say(wire.VerdictAck, wire.NoMillis, "", first...)
+	w.settle(wire.VerdictAck, wire.NoMillis, "", first...)
 	second := w.next(1)
 	require.Equal(t, "b", second[0].value)
-	w.say(wire.VerdictAck, wire.NoMillis, "", second...)
-	lost.say(wire.VerdictAck, wire.NoMillis, "", jobs[2])
+	w.settle(wire.VerdictAck, wire.NoMillis, "", second...)
+	lost.settle(wire.VerdictAck, wire.NoMillis, "", jobs[2])
 	require.Len(t, lost.stale, 1)
 	cur, _ := c.partitions[0].Cursor("work")
 	require.EqualValues(t, 3, cur.Offset)
 }
 
 // TestLeasesOfASubscriptionBefore: a verdict on a message of a subscription that was deleted says nothing of its successor's.
-func TestLeasesOfASubscriptionBefore(t *testing.T) {
+func TestLeasesOfDeletedSubscription(t *testing.T) {
 	c := newCluster(t, 1)
 	c.publish(0, text("", "a"))
 	gone := c.worker(1, nil)
@@ -82,19 +82,19 @@ func TestLeasesOfASubscriptionBefore(t *testing.T) {
 	w := c.worker(1, nil)
 	w.next(1)
 	back := c.join(0, nil, gone.instance)
-	back.say(wire.VerdictAck, wire.NoMillis, "", old...)
+	back.settle(wire.VerdictAck, wire.NoMillis, "", old...)
 	require.Len(t, back.stale, 1)
 }
 
 // TestLeaseEndsAfterAReceiptOfTheLeaderBefore, which is of a message with a validity.
-func TestLeaseEndsAfterAReceiptOfTheLeaderBefore(t *testing.T) {
+func TestLeaseExpiresAfterInheritedReceipt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.publish(0, text("", "a", attr.ExpiresAt, after(time.Hour), attr.ReceiptTo, "receipts"))
 		w := c.worker(1, &wire.Policy{LeaseMillis: 1000})
 		w.leaving = true
-		w.say(wire.VerdictAck, wire.NoMillis, "", w.next(1)...)
-		c.cfg.Publisher = &post{}
+		w.settle(wire.VerdictAck, wire.NoMillis, "", w.next(1)...)
+		c.cfg.Publisher = &fakePublisher{}
 		c.elect()
 		c.publish(0, text("", "b"))
 		synctest.Wait()

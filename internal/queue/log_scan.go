@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// window is how many ready messages are read ahead of the workers, unless some message has a priority: then all are, up to maxItems.
-	window = 1000
+	// readAhead is how many ready messages are read ahead of the workers, unless some message has a priority: then all are, up to maxItems.
+	readAhead = 1000
 	// maxScan and maxScanBytes bound what is read in one turn.
 	maxScan      = 20_000
 	maxScanBytes = 8 << 20
@@ -19,53 +19,53 @@ const (
 
 // scan reads on in the log until enough messages are ready.
 func (q *queue) scan() {
-	now := q.m.wall()
-	q.ring(now) // or a message that is read now could overtake an earlier one with the same due time
+	now := q.m.wallMillis()
+	q.fireTimers(now) // or a message that is read now could overtake an earlier one with the same due time
 	// At the bounds those that leave wake the queue. What was granted ahead is read all the same, to be handed out or taken back.
 	room := func() bool {
 		if len(q.items) >= maxItems {
 			return false
 		}
-		if q.shelf.count < window {
+		if q.ready.count < readAhead {
 			return true
 		}
-		q.urgent = q.urgent || q.scout()
-		return q.urgent
+		q.hasPriorities = q.hasPriorities || q.scanForPriority()
+		return q.hasPriorities
 	}
-	q.atEnd, q.unread = false, false
-	for scanned, size := 0, 0; room() || q.grantedAhead(q.read); {
+	q.atEnd, q.readFailed = false, false
+	for scanned, size := 0, 0; room() || q.isPregranted(q.scanPos); {
 		if scanned >= maxScan || size >= maxScanBytes {
 			signal(q.wake)
 			return
 		}
-		from := q.st.NextOpen(q.read)
-		p, err := q.pages.at(from)
+		from := q.st.NextOpen(q.scanPos)
+		p, err := q.cache.get(from)
 		if err != nil { // retention passed it, or the log is closed: the next turn sees that
-			q.unread = true
+			q.readFailed = true
 			return
 		}
 		if p == nil {
-			q.atEnd, q.read = true, from
+			q.atEnd, q.scanPos = true, from
 			if len(q.items) == 0 {
-				q.pages.forget()
+				q.cache.clear()
 			}
 			return
 		}
 		if p.records == nil {
-			q.unreadable(p, from)
+			q.rejectUnreadable(p, from)
 		}
 		for n := range p.records {
 			if o := p.header.BaseOffset + protocol.Offset(n); o >= from && !q.st.Final(o) && q.items[o] == nil {
-				q.learn(o, p, now)
+				q.loadItem(o, p, now)
 			}
 		}
 		scanned, size = scanned+int(p.header.Count), size+p.size()
-		q.read = p.header.Next()
+		q.scanPos = p.header.Next()
 	}
 }
 
-// unreadable ends the messages of a batch that nobody can read: they must not hold up others. Their dead letters tell only where they are.
-func (q *queue) unreadable(p *page, from protocol.Offset) {
+// rejectUnreadable ends the messages of a batch that nobody can read: they must not hold up others. Their dead letters tell only where they are.
+func (q *queue) rejectUnreadable(p *decodedBatch, from protocol.Offset) {
 	q.m.cfg.Log.Error("skipping unreadable messages", "partition", q.tp, "subscription", q.s.key.name, "from", from,
 		"to", p.header.Next()-1)
 	for o := from; o < p.header.Next(); o++ {
@@ -73,39 +73,39 @@ func (q *queue) unreadable(p *page, from protocol.Offset) {
 			continue
 		}
 		j, _ := q.st.Job(o)
-		i := &item{offset: o, lease: j.Lease, place: delayed}
+		i := &item{offset: o, lease: j.Lease, state: stateDelayed}
 		q.items[o] = i
 		if j.Outcome != 0 {
-			q.mail.add(i, j.Outputs)
+			q.outboxes.add(i, j.Outputs)
 			continue
 		}
-		q.conclude(i, state.Rejected, q.lettersOf(i, state.Rejected), "its batch cannot be read")
+		q.finishWithOutputs(i, state.Rejected, q.outputsFor(i, state.Rejected), "its batch cannot be read")
 		q.m.metrics.ended.WithLabelValues("unreadable").Inc()
 	}
 }
 
-// learn takes in a message that is not final, with what the state has of it.
-func (q *queue) learn(o protocol.Offset, p *page, now int64) *item {
+// loadItem takes in a message that is not final, with what the state has of it.
+func (q *queue) loadItem(o protocol.Offset, p *decodedBatch, now int64) *item {
 	r := &p.records[o-p.header.BaseOffset]
-	i := &item{offset: o, key: string(r.Key), keyed: r.Key != nil, priority: attr.DefaultPriority, place: delayed}
+	i := &item{offset: o, key: string(r.Key), keyed: r.Key != nil, priority: attr.DefaultPriority, state: stateDelayed}
 	if len(r.Headers) > 0 {
 		a := attr.Parse(r.Headers)
 		i.due, i.deliverAt, i.expires, i.priority, i.receiptTo = a.DeliverAt, a.DeliverAt, a.ExpiresAt, a.Priority, a.ReceiptTo
 		if i.receiptTo != "" {
 			i.publisher = attr.PublisherOf(r.Headers)
 		}
-		i.comesBack = attr.DiedIn(r.Headers, q.policy.DeadLetterTo)
-		q.urgent = q.urgent || a.Priority != attr.DefaultPriority
+		i.wouldLoop = attr.DiedIn(r.Headers, q.policy.DeadLetterTo)
+		q.hasPriorities = q.hasPriorities || a.Priority != attr.DefaultPriority
 	}
 	q.items[o] = i
-	q.restore(i)
+	q.restoreExpiryState(i)
 	if i.expires != 0 {
-		q.valid++
-		q.sweeps = min(q.sweeps, q.m.now()+sweepLatest)
+		q.expiring++
+		q.nextSweep = min(q.nextSweep, q.m.monotonicMillis()+maxSweepInterval)
 	}
 	j, tried := q.st.Job(o)
-	if tried && q.grantedAhead(o) {
-		if q.arriveEarly(i, p.header.Epoch, now) {
+	if tried && q.isPregranted(o) {
+		if q.usePregrant(i, p.header.Epoch, now) {
 			return i
 		}
 		j, tried = state.Job{}, false
@@ -115,34 +115,34 @@ func (q *queue) learn(o protocol.Offset, p *page, now int64) *item {
 	}
 	switch {
 	case j.Outcome != 0:
-		q.mail.add(i, j.Outputs)
+		q.outboxes.add(i, j.Outputs)
 		return i
 	case j.Lease != 0:
-		q.shelf.claim(i)
-		q.hold(i, j.Lease, q.claimed(o))
+		q.ready.markHead(i)
+		q.startLease(i, j.Lease, q.takeOwner(o))
 		i.woken = true // nobody knows that here: rather hand it out once more than let it wait for a wake-up that has been
 	case tried:
-		q.shelf.claim(i)
+		q.ready.markHead(i)
 	}
-	if i.place == delayed {
-		q.arrive(i, now)
+	if i.state == stateDelayed {
+		q.schedule(i, now)
 	}
 	return i
 }
 
-// learnTried takes in the messages that were handed out before. If order counts they are the first of their keys, even if there are older ones, which
+// loadAttempted takes in the messages that were handed out before. If order counts they are the first of their keys, even if there are older ones, which
 // were published for later.
-func (q *queue) learnTried() {
+func (q *queue) loadAttempted() {
 	if !q.policy.Ordered {
 		return
 	}
-	tried, now := q.jobsFrom(0), q.m.wall()
-	q.shelf.lines, q.clock = make(map[string]*line, len(tried)), slices.Grow(q.clock, len(tried))
-	var p *page
+	tried, now := q.openOffsetsFrom(0), q.m.wallMillis()
+	q.ready.keys, q.timers = make(map[string]*keyQueue, len(tried)), slices.Grow(q.timers, len(tried))
+	var p *decodedBatch
 	for _, o := range tried {
 		if p == nil || o >= p.header.Next() {
 			var err error
-			if p, err = q.pages.at(o); q.ended() {
+			if p, err = q.cache.get(o); q.stopped() {
 				return
 			} else if err != nil || p == nil {
 				continue // scan will meet it
@@ -151,15 +151,15 @@ func (q *queue) learnTried() {
 		if p.records == nil {
 			continue
 		}
-		q.learn(o, p, now)
-		if q.st.NextOpen(q.read) == o { // scan need not read it again
-			q.read = o + 1
+		q.loadItem(o, p, now)
+		if q.st.NextOpen(q.scanPos) == o { // scan need not read it again
+			q.scanPos = o + 1
 		}
 	}
 }
 
-// jobsFrom returns where messages are of which the state has more than that they are not final.
-func (q *queue) jobsFrom(from protocol.Offset) (all []protocol.Offset) {
+// openOffsetsFrom returns where messages are of which the state has more than that they are not final.
+func (q *queue) openOffsetsFrom(from protocol.Offset) (all []protocol.Offset) {
 	_, jobs := q.st.Jobs()
 	for o := range jobs {
 		if o >= from {
@@ -170,20 +170,20 @@ func (q *queue) jobsFrom(from protocol.Offset) (all []protocol.Offset) {
 	return all
 }
 
-// find returns what is known of a message that is not final, nil if it cannot be read.
-func (q *queue) find(o protocol.Offset) *item {
-	if i := q.items[o]; i != nil || o < q.read || q.grantedAhead(o) {
+// findItem returns what is known of a message that is not final, nil if it cannot be read.
+func (q *queue) findItem(o protocol.Offset) *item {
+	if i := q.items[o]; i != nil || o < q.scanPos || q.isPregranted(o) {
 		return i
 	}
-	p, err := q.pages.at(o)
+	p, err := q.cache.get(o)
 	if err != nil || p == nil || p.records == nil {
 		return nil
 	}
-	return q.learn(o, p, q.m.wall())
+	return q.loadItem(o, p, q.m.wallMillis())
 }
 
-// retain ends what retention has removed from the log.
-func (q *queue) retain() {
+// applyRetention ends what retention has removed from the log.
+func (q *queue) applyRetention() {
 	start, _ := q.p.Bounds()
 	if start <= q.st.Floor {
 		return
@@ -194,19 +194,19 @@ func (q *queue) retain() {
 	q.countRemoved(uint64(q.st.Floor-floor) - (ended - q.st.FinalCount()))
 }
 
-// scout looks for a message with a priority behind those that scan has read, as far as scan could read, and reports whether it has found one.
+// scanForPriority looks for a message with a priority behind those that scan has read, as far as scan could read, and reports whether it has found one.
 // It keeps nothing: a backlog without priorities takes no memory, and an urgent message at its end is found all the same.
-func (q *queue) scout() bool {
-	q.scouted = max(q.scouted, q.read)
+func (q *queue) scanForPriority() bool {
+	q.priorityScanPos = max(q.priorityScanPos, q.scanPos)
 	_, end := q.p.Bounds()
 	var raw []byte
-	for size := 0; q.scouted < min(end, q.read+maxItems); {
+	for size := 0; q.priorityScanPos < min(end, q.scanPos+maxItems); {
 		if size >= maxScanBytes {
 			signal(q.wake)
 			return false
 		}
 		var err error
-		if raw, err = q.p.Read(q.scouted, readBytes, raw[:0]); err != nil || len(raw) == 0 {
+		if raw, err = q.p.Read(q.priorityScanPos, readBytes, raw[:0]); err != nil || len(raw) == 0 {
 			return false // scan will meet it
 		}
 		for rest := raw; len(rest) > 0 && size < maxScanBytes; {
@@ -214,11 +214,11 @@ func (q *queue) scout() bool {
 			if one, rest, err = batch.Split(rest); err != nil {
 				return false
 			}
-			p := decode(one)
+			p := decodeBatch(one)
 			if slices.ContainsFunc(p.records, hasPriority) {
 				return true
 			}
-			q.scouted, size = p.header.Next(), size+p.size()
+			q.priorityScanPos, size = p.header.Next(), size+p.size()
 		}
 	}
 	return false

@@ -72,26 +72,26 @@ type Config struct {
 }
 
 const (
-	// openings is how many partitions are opened for a worker at once.
-	openings = 32
-	// reopenPause is before a partition that has refused a subscription is asked again.
-	reopenPause = time.Second
+	// openConcurrency is how many partitions are opened for a worker at once.
+	openConcurrency = 32
+	// reopenBackoff is before a partition that has refused a subscription is asked again.
+	reopenBackoff = time.Second
 )
 
 // Manager has the shared subscriptions of a broker. It may be used from any goroutine.
 type Manager struct {
-	cfg     Config
-	metrics *metrics
-	started time.Time
-	ctx     context.Context // ends with Close
-	cancel  context.CancelFunc
-	wg      sync.WaitGroup
-	dropped rate.Sometimes // bounds what is logged of receipts that are dropped
-	delayed rate.Sometimes // likewise of writes that are delayed
+	cfg        Config
+	metrics    *metrics
+	started    time.Time
+	ctx        context.Context // ends with Close
+	cancel     context.CancelFunc
+	wg         sync.WaitGroup
+	droppedLog rate.Sometimes // bounds what is logged of receipts that are dropped
+	delayedLog rate.Sometimes // likewise of writes that are delayed
 
 	mu            sync.Mutex // guards everything below
 	closed        bool
-	subscriptions map[key]*subscription
+	subscriptions map[subscriptionKey]*subscription
 }
 
 // New returns a Manager that must be closed.
@@ -104,17 +104,17 @@ func New(cfg Config) *Manager {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	m := &Manager{cfg: cfg, metrics: newMetrics(cfg.Registerer), started: time.Now(), subscriptions: map[key]*subscription{}}
-	m.dropped.Interval, m.delayed.Interval = time.Minute, time.Second
+	m := &Manager{cfg: cfg, metrics: newMetrics(cfg.Registerer), started: time.Now(), subscriptions: map[subscriptionKey]*subscription{}}
+	m.droppedLog.Interval, m.delayedLog.Interval = time.Minute, time.Second
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	return m
 }
 
-// now is the time by which leases are counted, in ms.
-func (m *Manager) now() int64 { return time.Since(m.started).Milliseconds() }
+// monotonicMillis is the time by which leases are counted, in ms.
+func (m *Manager) monotonicMillis() int64 { return time.Since(m.started).Milliseconds() }
 
-// wall is the time by which messages are due and expire, Unix ms.
-func (m *Manager) wall() int64 { return m.cfg.Now().UnixMilli() }
+// wallMillis is the time by which messages are due and expire, Unix ms.
+func (m *Manager) wallMillis() int64 { return m.cfg.Now().UnixMilli() }
 
 // Open takes a worker in once the subscription has its place on all partitions that are led here. The caller must Close the worker.
 func (m *Manager) Open(ctx context.Context, o *wire.WorkOpen) (*Worker, wire.WorkOpenOK, error) {
@@ -130,10 +130,10 @@ func (m *Manager) Open(ctx context.Context, o *wire.WorkOpen) (*Worker, wire.Wor
 			return nil, wire.WorkOpenOK{}, err
 		}
 	}
-	k := key{o.Topic, o.Subscription}
+	k := subscriptionKey{o.Topic, o.Subscription}
 	w := &Worker{
-		name: o.Worker, starts: o.Starts && o.Subscription != protocol.ResendSubscription, // that one has no suspects: see lapse
-		from: m.fromNowOn(o.From), holder: uint32(o.Instance ^ o.Instance>>32), wake: make(chan struct{}, 1), room: make(chan struct{}, 1),
+		name: o.Worker, reportsStarts: o.Starts && o.Subscription != protocol.ResendSubscription, // that one has no suspects: see lapse
+		from: m.stableStart(o.From), holder: uint32(o.Instance ^ o.Instance>>32), wake: make(chan struct{}, 1), settleSpace: make(chan struct{}, 1),
 		policy: o.Policy, builder: batch.NewBuilder(batch.None),
 	}
 	// It is taken in first: partitions whose leadership begins meanwhile find it.
@@ -144,24 +144,24 @@ func (m *Manager) Open(ctx context.Context, o *wire.WorkOpen) (*Worker, wire.Wor
 		w.Close()
 		return nil, wire.WorkOpenOK{}, err
 	}
-	w.lease = withDefaults(*cmp.Or(w.s.policy(), o.Policy, &wire.Policy{})).LeaseMillis
-	w.s.wants(w, int(min(o.Want, maxWant)))
-	w.s.poke()
-	return w, wire.WorkOpenOK{LeaseMillis: w.lease}, nil
+	w.leaseMillis = withDefaults(*cmp.Or(w.s.policy(), o.Policy, &wire.Policy{})).LeaseMillis
+	w.s.addCredit(w, int(min(o.Want, maxCredit)))
+	w.s.wakeQueues()
+	return w, wire.WorkOpenOK{LeaseMillis: w.leaseMillis}, nil
 }
 
-// fromNowOn returns a place that stays the same while a worker opens partitions one after the other, and while these move.
-func (m *Manager) fromNowOn(f wire.From) wire.From {
+// stableStart returns a place that stays the same while a worker opens partitions one after the other, and while these move.
+func (m *Manager) stableStart(f wire.From) wire.From {
 	switch f.Kind {
 	case wire.FromLatest:
-		return wire.From{Kind: wire.FromTime, Value: uint64(m.wall())}
+		return wire.From{Kind: wire.FromTime, Value: uint64(m.wallMillis())}
 	case wire.FromOffset: // which a partition that is new may not have
 		return wire.From{Kind: wire.FromEarliest}
 	}
 	return f
 }
 
-func (m *Manager) join(k key, w *Worker) error {
+func (m *Manager) join(k subscriptionKey, w *Worker) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.closed {
@@ -232,16 +232,16 @@ func (m *Manager) serve(tp protocol.TopicPartition, name string, p Partition, lo
 	if m.closed || isClosed(lost) {
 		return
 	}
-	s := m.subscription(key{tp.Topic, name})
+	s := m.subscription(subscriptionKey{tp.Topic, name})
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if q := s.queues[tp.Partition]; q != nil && q.lost == lost {
-		q.adopt(policy)
+		q.updatePolicy(policy)
 		return
 	}
-	q := &queue{m: m, s: s, p: p, tp: tp, lost: lost, wake: make(chan struct{}, 1), pages: pages{p: p}}
+	q := &queue{m: m, s: s, p: p, tp: tp, lost: lost, wake: make(chan struct{}, 1), cache: batchCache{p: p}}
 	if policy != nil {
-		q.kept = *policy
+		q.storedPolicy = *policy
 	}
 	s.queues[tp.Partition] = q
 	m.metrics.queues.Inc()
@@ -252,10 +252,10 @@ func (m *Manager) serve(tp protocol.TopicPartition, name string, p Partition, lo
 }
 
 // subscription returns one, a new one if there is none; mu is held.
-func (m *Manager) subscription(k key) *subscription {
+func (m *Manager) subscription(k subscriptionKey) *subscription {
 	s := m.subscriptions[k]
 	if s == nil {
-		s = &subscription{m: m, key: k, queues: map[protocol.Partition]*queue{}, short: map[*queue]struct{}{}, lonely: map[*queue]struct{}{}}
+		s = &subscription{m: m, key: k, queues: map[protocol.Partition]*queue{}, starved: map[*queue]struct{}{}, starvedSuspects: map[*queue]struct{}{}}
 		m.subscriptions[k] = s
 	}
 	return s
@@ -264,7 +264,7 @@ func (m *Manager) subscription(k key) *subscription {
 // queue returns the one that serves a subscription on a partition, nil if there is none here.
 func (m *Manager) queue(tp protocol.TopicPartition, subscription string) *queue {
 	m.mu.Lock()
-	s := m.subscriptions[key{tp.Topic, subscription}]
+	s := m.subscriptions[subscriptionKey{tp.Topic, subscription}]
 	m.mu.Unlock()
 	if s == nil {
 		return nil
@@ -274,8 +274,8 @@ func (m *Manager) queue(tp protocol.TopicPartition, subscription string) *queue 
 	return s.queues[tp.Partition]
 }
 
-// drop forgets a subscription that nobody uses; mu and its mu are held.
-func (m *Manager) drop(s *subscription) {
+// removeIfUnused forgets a subscription that nobody uses; mu and its mu are held.
+func (m *Manager) removeIfUnused(s *subscription) {
 	if len(s.workers)+len(s.queues) == 0 && m.subscriptions[s.key] == s {
 		delete(m.subscriptions, s.key)
 	}
@@ -315,18 +315,18 @@ func (m *Manager) BecameLeader(tp protocol.TopicPartition) {
 func (m *Manager) reopen(tp protocol.TopicPartition, name string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	s := m.subscriptions[key{tp.Topic, name}]
+	s := m.subscriptions[subscriptionKey{tp.Topic, name}]
 	if m.closed || s == nil {
 		return
 	}
 	m.wg.Go(func() {
-		for o := s.opening(); o != nil; o = s.opening() {
+		for o := s.openRequest(); o != nil; o = s.openRequest() {
 			err := m.open(m.ctx, tp, o)
 			if err == nil {
 				return
 			}
 			m.cfg.Log.Debug("a shared subscription is not on a partition yet", "partition", tp, "subscription", name, "error", err)
-			if !wait.For(m.ctx, reopenPause) {
+			if !wait.For(m.ctx, reopenBackoff) {
 				return
 			}
 		}
@@ -346,7 +346,7 @@ func (m *Manager) Close() {
 			w.End(errClosed())
 		}
 		s.mu.Unlock()
-		s.poke()
+		s.wakeQueues()
 	}
 	m.wg.Wait()
 }
@@ -375,7 +375,7 @@ func (m *Manager) openAll(ctx context.Context, o *wire.WorkOpen) error {
 		})
 	}
 	var group errgroup.Group
-	group.SetLimit(openings)
+	group.SetLimit(openConcurrency)
 	for p := range protocol.Partition(m.cfg.Partitions(o.Topic)) {
 		group.Go(func() error { return m.open(ctx, protocol.TopicPartition{Topic: o.Topic, Partition: p}, o) })
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // TestExclusiveWhereNobodyLed: a partition that had no leader when the first worker came becomes shared when it has one, with its place and the worker's policy.
-func TestExclusiveWhereNobodyLed(t *testing.T) {
+func TestLeaderlessPartitionBecomesShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		p := c.partitions[0]
@@ -25,7 +25,7 @@ func TestExclusiveWhereNobodyLed(t *testing.T) {
 		p.Lead()
 		c.m.BecameLeader(protocol.TopicPartition{Topic: topic})
 		require.Equal(t, []string{"a"}, values(w.next(1)))
-		w.none(time.Second)
+		w.expectNone(time.Second)
 	})
 }
 
@@ -40,7 +40,7 @@ func TestPartitionThatRefusesAtFirst(t *testing.T) {
 		p.Lead()
 		p.FailWith(func(string) error { return protocol.Errorf(protocol.CodeOverloaded, "busy") })
 		c.m.BecameLeader(protocol.TopicPartition{Topic: topic})
-		w.none(time.Second)
+		w.expectNone(time.Second)
 		p.FailWith(func(string) error { return nil })
 		require.Equal(t, []string{"a"}, values(w.next(1)))
 	})

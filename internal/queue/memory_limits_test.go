@@ -23,7 +23,7 @@ func TestWorkersThatLeftAreForgotten(t *testing.T) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	require.Len(t, s.hungry, 1)
+	require.Len(t, s.waiters, 1)
 }
 
 // TestExpiredMessagesAreForgotten wherever they waited, though no worker ever looks there.
@@ -33,7 +33,7 @@ func TestExpiredMessagesAreForgotten(t *testing.T) {
 		c.publish(0, text("parked", "a"), text("held", "b"))
 		w := c.worker(2, &wire.Policy{Ordered: true, LeaseMillis: 3_600_000})
 		w.leaving = true
-		w.say(wire.VerdictPark, wire.NoMillis, "parked", w.next(2)[0])
+		w.settle(wire.VerdictPark, wire.NoMillis, "parked", w.next(2)[0])
 		const rounds, each = 20, 500
 		for range rounds {
 			for _, key := range []string{"parked", "held", ""} {
@@ -44,24 +44,24 @@ func TestExpiredMessagesAreForgotten(t *testing.T) {
 		}
 		synctest.Wait()
 		q := c.m.queue(protocol.TopicPartition{Topic: topic}, "work")
-		for _, kept := range []int{len(q.shelf.ready[attr.DefaultPriority]), len(q.shelf.pens["parked"].items), len(q.shelf.lines["held"].behind), len(q.clock)} {
+		for _, kept := range []int{len(q.ready.byPriority[attr.DefaultPriority]), len(q.ready.parked["parked"].items), len(q.ready.keys["held"].blocked), len(q.timers)} {
 			require.Less(t, kept, rounds*each/4)
 		}
 	})
 }
 
 // TestPagesAreBoundedAsUnpacked, and the one that was asked for is kept: more of its messages are handed out in a moment.
-func TestPagesAreBoundedAsUnpacked(t *testing.T) {
+func TestBatchCacheCountsUncompressedBytes(t *testing.T) {
 	c := newCluster(t, 1)
 	for range 8 {
-		c.publishAs(batch.Zstd, 0, text("", string(make([]byte, keptBytes))))
+		c.publishAs(batch.Zstd, 0, text("", string(make([]byte, maxCachedBytes))))
 	}
-	r := pages{p: c.partitions[0]}
+	r := batchCache{p: c.partitions[0]}
 	for _, o := range []protocol.Offset{3, 7, 0} {
-		p, err := r.at(o)
+		p, err := r.get(o)
 		require.NoError(t, err)
 		require.Equal(t, o, p.header.BaseOffset)
-		require.Len(t, r.kept, 1)
-		require.True(t, r.kept[0] == p)
+		require.Len(t, r.batches, 1)
+		require.True(t, r.batches[0] == p)
 	}
 }

@@ -25,53 +25,53 @@ type outbox struct {
 // routeOf returns the route of the next record that a message needs.
 func (q *queue) routeOf(i *item) route {
 	switch {
-	case i.letters&state.DeadLetter != 0:
+	case i.outputs&state.DeadLetter != 0:
 		return route{kind: state.DeadLetter}
-	case i.letters&state.Forward != 0:
+	case i.outputs&state.Forward != 0:
 		to, _ := splitForward(q.st.Reason(i.offset))
 		return route{state.Forward, to}
 	}
 	return route{state.Receipt, i.receiptTo}
 }
 
-// sortMail moves the messages that have ended into their outboxes.
-func (q *queue) sortMail() {
-	m := &q.mail
-	if m.outboxes == nil {
-		m.outboxes, m.throttled = map[route]*outbox{}, map[string]time.Time{}
+// fillOutboxes moves the messages that have ended into their outboxes.
+func (q *queue) fillOutboxes() {
+	m := &q.outboxes
+	if m.byRoute == nil {
+		m.byRoute, m.throttled = map[route]*outbox{}, map[string]time.Time{}
 	}
-	for _, i := range m.due {
+	for _, i := range m.unrouted {
 		r := q.routeOf(i)
-		if m.outboxes[r] == nil {
-			m.outboxes[r] = &outbox{route: r}
-			m.ready = append(m.ready, m.outboxes[r])
+		if m.byRoute[r] == nil {
+			m.byRoute[r] = &outbox{route: r}
+			m.ready = append(m.ready, m.byRoute[r])
 		}
-		m.outboxes[r].items = append(m.outboxes[r].items, i)
+		m.byRoute[r].items = append(m.byRoute[r].items, i)
 	}
-	m.due = nil
+	m.unrouted = nil
 }
 
-// pick returns the next outbox of which something may be written or dropped, nil if there is none.
-func (q *queue) pick() (*outbox, *admitted) {
-	m := &q.mail
+// nextOutbox returns the next outbox of which something may be written or dropped, nil if there is none.
+func (q *queue) nextOutbox() (*outbox, *admission) {
+	m := &q.outboxes
 	for len(m.ready) > 0 {
 		box := m.ready[0]
 		m.ready = m.ready[1:]
-		box.items = slices.DeleteFunc(box.items, func(i *item) bool { return i.place != ended || i.letters&box.kind == 0 })
+		box.items = slices.DeleteFunc(box.items, func(i *item) bool { return i.state != statePublishing || i.outputs&box.kind == 0 })
 		if len(box.items) == 0 {
-			q.noteRefusal(box.route, nil)
-			if delete(m.outboxes, box.route); len(m.outboxes) == 0 {
+			q.setRouteError(box.route, nil)
+			if delete(m.byRoute, box.route); len(m.byRoute) == 0 {
 				clear(m.throttled)
 			}
 			continue
 		}
 		a := q.admit(box)
-		if len(a.of)+len(a.dropped) > 0 {
+		if len(a.entries)+len(a.dropped) > 0 {
 			m.ready = append(m.ready, box)
 			return box, a
 		}
-		if q.noteRefusal(box.route, a.refused); a.refused != nil {
-			q.delayed(a.refused)
+		if q.setRouteError(box.route, a.refused); a.refused != nil {
+			q.reportDelay(a.refused)
 		}
 		q.pauseOutbox(box, a.retry)
 	}
@@ -80,59 +80,59 @@ func (q *queue) pick() (*outbox, *admitted) {
 
 // pauseOutbox gives an outbox that is not in ready its next turn after a while.
 func (q *queue) pauseOutbox(box *outbox, d time.Duration) {
-	life := q.mail.life
+	life := q.outboxes.ctx
 	time.AfterFunc(d, func() {
-		q.do(func() {
+		q.submit(func() {
 			if life.Err() == nil {
-				q.mail.ready = append(q.mail.ready, box)
+				q.outboxes.ready = append(q.outboxes.ready, box)
 			}
 		})
 	})
 }
 
-// noteRefusal records why a route cannot be written to, or with nil that it can. The zero route stands for the batch in flight. Health
+// setRouteError records why a route cannot be written to, or with nil that it can. The zero route stands for the batch in flight. Health
 // gets one reason for as long as any route has one, so that success on another route does not hide it.
-func (q *queue) noteRefusal(r route, err error) {
-	m := &q.mail
+func (q *queue) setRouteError(r route, err error) {
+	m := &q.outboxes
 	if err == nil {
-		delete(m.refusals, r)
+		delete(m.errors, r)
 	} else {
-		if m.refusals == nil {
-			m.refusals = map[route]error{}
+		if m.errors == nil {
+			m.errors = map[route]error{}
 		}
-		m.refusals[r] = err
+		m.errors[r] = err
 	}
-	for _, err = range m.refusals {
+	for _, err = range m.errors {
 		break
 	}
-	q.mailed(err)
+	q.setPublishError(err)
 }
 
-// delayed counts and logs a failed attempt to write.
-func (q *queue) delayed(err error) {
-	q.m.metrics.letters.WithLabelValues("delayed").Inc()
-	q.m.delayed.Do(func() {
+// reportDelay counts and logs a failed attempt to write.
+func (q *queue) reportDelay(err error) {
+	q.m.metrics.outputs.WithLabelValues("delayed").Inc()
+	q.m.delayedLog.Do(func() {
 		q.m.cfg.Log.Warn("dead letters or receipts are delayed", "partition", q.tp, "subscription", q.s.key.name, "error", err)
 	})
 }
 
-// mail is the letters of messages that have ended. One flight is under way at a time: it is in the state before it is sent, with the sequence
+// outboxSet is the letters of messages that have ended. One flight is under way at a time: it is in the state before it is sent, with the sequence
 // under which it is sent, and sent until it arrived, by this leader or the next one. So it arrives once.
-type mail struct {
-	due       []*item // have ended, and are in no outbox yet
-	outboxes  map[route]*outbox
+type outboxSet struct {
+	unrouted  []*item // have ended, and are in no outbox yet
+	byRoute   map[route]*outbox
 	ready     []*outbox            // those that are not paused, in the order of their turns
 	throttled map[string]time.Time // until when an identity waits for its quota
-	refusals  map[route]error
+	errors    map[route]error
 
-	busy bool                // a goroutine is at work on some
-	of   protocol.Activation // of the subscription: one that was moved or deleted begins new sequences
-	life context.Context
-	end  context.CancelFunc
+	busy       bool                // a goroutine is at work on some
+	activation protocol.Activation // of the subscription: one that was moved or deleted begins new sequences
+	ctx        context.Context
+	cancel     context.CancelFunc
 }
 
 // add takes in a message that has ended.
-func (m *mail) add(i *item, letters state.Outputs) {
-	i.place, i.letters = ended, letters
-	m.due = append(m.due, i)
+func (m *outboxSet) add(i *item, letters state.Outputs) {
+	i.state, i.outputs = statePublishing, letters
+	m.unrouted = append(m.unrouted, i)
 }

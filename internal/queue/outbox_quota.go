@@ -46,21 +46,21 @@ type allowance struct {
 	refused error
 }
 
-// admitted is the messages of an outbox that may be written now.
-type admitted struct {
+// admission is the messages of an outbox that may be written now.
+type admission struct {
 	route
-	of       []ending
+	entries  []outboxEntry
 	payers   []*allowance // payers[n] pays for of[n]
 	maxBytes int
-	dropped  []ending      // receipts that are refused
+	dropped  []outboxEntry // receipts that are refused
 	refused  error         // why some dead letters or forwards wait
 	retry    time.Duration // when to look again if none may be written
 }
 
 // admit selects the next batch of an outbox. An identity that is refused or throttled holds up only its own messages, and later forwards
 // of their keys. A refused receipt is dropped, because a publisher must not be able to stop a subscription.
-func (q *queue) admit(box *outbox) *admitted {
-	a := &admitted{route: box.route, maxBytes: min(maxLetterBytes, q.m.cfg.MaxBatchBytes), retry: mailPause}
+func (q *queue) admit(box *outbox) *admission {
+	a := &admission{route: box.route, maxBytes: min(maxOutboxBytes, q.m.cfg.MaxBatchBytes), retry: publishBackoff}
 	if a.kind == state.DeadLetter {
 		a.to = q.policy.DeadLetterTo
 	}
@@ -82,10 +82,10 @@ func (q *queue) admit(box *outbox) *admitted {
 		}
 		switch {
 		case may.refused != nil && a.kind == state.Receipt:
-			a.dropped = append(a.dropped, q.ending(i.offset))
+			a.dropped = append(a.dropped, q.outboxEntry(i.offset))
 		case may.left > 0 && (!i.keyed || !skipped[i.key]):
 			may.left--
-			a.of, a.payers = append(a.of, q.ending(i.offset)), append(a.payers, may)
+			a.entries, a.payers = append(a.entries, q.outboxEntry(i.offset)), append(a.payers, may)
 			a.maxBytes = min(a.maxBytes, cmp.Or(may.Bytes, a.maxBytes))
 		default:
 			a.refused = cmp.Or(a.refused, may.refused)
@@ -93,7 +93,7 @@ func (q *queue) admit(box *outbox) *admitted {
 				skipped[i.key] = true
 			}
 		}
-		if len(a.of) == maxLetters || len(a.dropped) == maxLetters {
+		if len(a.entries) == maxOutboxRecords || len(a.dropped) == maxOutboxRecords {
 			break
 		}
 	}
@@ -102,9 +102,9 @@ func (q *queue) admit(box *outbox) *admitted {
 
 // allow asks for the rights and the quota of an identity. Like a produce stream, a queue waits only for the debt that it finds first:
 // the identity's publishers may keep it in debt for ever.
-func (q *queue) allow(a *admitted, identity string) *allowance {
+func (q *queue) allow(a *admission, identity string) *allowance {
 	may := &allowance{}
-	if topic, _ := target(a.to); q.m.cfg.Authorize != nil && topic != "" {
+	if topic, _ := parseTarget(a.to); q.m.cfg.Authorize != nil && topic != "" {
 		name := identity
 		if a.kind == state.Forward {
 			topic, name = expand(topic, q.m.cfg.TopicsWithPrefix), expand(identity, q.m.cfg.IdentitiesWithPrefix)
@@ -116,21 +116,21 @@ func (q *queue) allow(a *admitted, identity string) *allowance {
 	}
 	if may.Charge != nil {
 		debt := may.Charge(0, 0)
-		if _, waits := q.mail.throttled[identity]; !waits {
-			q.mail.throttled[identity] = time.Now().Add(debt)
+		if _, waits := q.outboxes.throttled[identity]; !waits {
+			q.outboxes.throttled[identity] = time.Now().Add(debt)
 		}
-		if left := min(debt, time.Until(q.mail.throttled[identity])); left > 0 {
+		if left := min(debt, time.Until(q.outboxes.throttled[identity])); left > 0 {
 			a.retry = min(a.retry, left)
 			return may
 		}
-		delete(q.mail.throttled, identity)
+		delete(q.outboxes.throttled, identity)
 	}
-	may.left = cmp.Or(may.Records, maxLetters)
+	may.left = cmp.Or(may.Records, maxOutboxRecords)
 	return may
 }
 
 // charge counts the batch of the first n messages against the quotas, its bytes in equal shares.
-func (a *admitted) charge(n, bytes int) {
+func (a *admission) charge(n, bytes int) {
 	records := map[*allowance]int{}
 	for _, payer := range a.payers[:n] {
 		records[payer]++

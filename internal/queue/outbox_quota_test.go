@@ -22,7 +22,7 @@ func TestWritesNeedRightAndQuotaUnderAnyLeader(t *testing.T) {
 func testPermit(t *testing.T, policy *wire.Policy, verdict wire.Verdict, said string) {
 	synctest.Test(t, func(t *testing.T) {
 		var granted atomic.Bool
-		p := &post{topics: map[string]*feedtest.Partition{"next": feedtest.New()}}
+		p := &fakePublisher{topics: map[string]*feedtest.Partition{"next": feedtest.New()}}
 		c := newCluster(t, 1, func(cfg *Config) {
 			cfg.Publisher = p
 			var paid time.Time // a record a minute
@@ -40,23 +40,23 @@ func testPermit(t *testing.T, policy *wire.Policy, verdict wire.Verdict, said st
 		})
 		c.publish(0, text("", "a"), text("", "b"))
 		w := c.worker(2, policy)
-		w.say(verdict, wire.NoMillis, said, w.next(2)...)
+		w.settle(verdict, wire.NoMillis, said, w.next(2)...)
 		c.elect()
 		time.Sleep(time.Minute)
 		o, _ := c.m.Status(protocol.TopicPartition{Topic: topic}, "work")
 		require.NotEmpty(t, o.PublishError)
-		require.Empty(t, p.letters(t, "next"))
+		require.Empty(t, p.records(t, "next"))
 		granted.Store(true)
 		time.Sleep(30 * time.Second)
-		require.Len(t, p.letters(t, "next"), 1)
+		require.Len(t, p.records(t, "next"), 1)
 		time.Sleep(time.Minute)
-		require.Len(t, p.letters(t, "next"), 2)
+		require.Len(t, p.records(t, "next"), 2)
 	})
 }
 
 func TestARefusedIdentityHoldsUpOnlyItsOwnKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &post{topics: map[string]*feedtest.Partition{"next": feedtest.New(), "receipts": feedtest.New()}}
+		p := &fakePublisher{topics: map[string]*feedtest.Partition{"next": feedtest.New(), "receipts": feedtest.New()}}
 		c := newCluster(t, 1, func(cfg *Config) {
 			cfg.Publisher = p
 			cfg.Authorize = func(w PublishRequest) (Quota, error) {
@@ -70,13 +70,13 @@ func TestARefusedIdentityHoldsUpOnlyItsOwnKeys(t *testing.T) {
 			text("k", "c"), text("k", "d"), text("other", "e"))
 		w := c.worker(5, nil)
 		jobs := w.next(5)
-		w.say(wire.VerdictForward, wire.NoMillis, "next/0/gone", jobs[2])
-		w.say(wire.VerdictForward, wire.NoMillis, "next/0/ann", jobs[3:]...)
-		w.say(wire.VerdictAck, wire.NoMillis, "", jobs[:2]...)
+		w.settle(wire.VerdictForward, wire.NoMillis, "next/0/gone", jobs[2])
+		w.settle(wire.VerdictForward, wire.NoMillis, "next/0/ann", jobs[3:]...)
+		w.settle(wire.VerdictAck, wire.NoMillis, "", jobs[:2]...)
 		time.Sleep(time.Minute)
-		require.Len(t, p.letters(t, "next"), 1)
-		require.Equal(t, "e", p.letters(t, "next")[0][""])
-		require.Len(t, p.letters(t, "receipts"), 1)
+		require.Len(t, p.records(t, "next"), 1)
+		require.Equal(t, "e", p.records(t, "next")[0][""])
+		require.Len(t, p.records(t, "receipts"), 1)
 		cur, _ := c.partitions[0].Cursor("work")
 		require.EqualValues(t, 2, cur.Offset, "the refused receipt is dropped, and the refused forward waits")
 		o, _ := c.m.Status(protocol.TopicPartition{Topic: topic}, "work")
@@ -87,7 +87,7 @@ func TestARefusedIdentityHoldsUpOnlyItsOwnKeys(t *testing.T) {
 func TestTheAuthorTakesOverOnlyForwardsOfADeletedIdentity(t *testing.T) {
 	for author, want := range map[string]int{"ann": 2, "": 0, "suspended": 0, "deleted": 0} {
 		synctest.Test(t, func(t *testing.T) {
-			p := &post{topics: map[string]*feedtest.Partition{"next": feedtest.New()}}
+			p := &fakePublisher{topics: map[string]*feedtest.Partition{"next": feedtest.New()}}
 			c := newCluster(t, 1, func(cfg *Config) {
 				cfg.Publisher = p
 				cfg.Authorize = func(w PublishRequest) (Quota, error) {
@@ -97,15 +97,15 @@ func TestTheAuthorTakesOverOnlyForwardsOfADeletedIdentity(t *testing.T) {
 			c.publish(0, text("k", "a"), text("k", "b"), text("", "c"))
 			w := c.worker(3, nil)
 			jobs := w.next(3)
-			w.say(wire.VerdictForward, wire.NoMillis, "next/0/deleted", jobs[:2]...)
-			w.say(wire.VerdictForward, wire.NoMillis, "next/0/suspended", jobs[2])
+			w.settle(wire.VerdictForward, wire.NoMillis, "next/0/deleted", jobs[:2]...)
+			w.settle(wire.VerdictForward, wire.NoMillis, "next/0/suspended", jobs[2])
 			time.Sleep(time.Minute)
-			require.Empty(t, p.letters(t, "next"))
+			require.Empty(t, p.records(t, "next"))
 			require.NoError(t, c.m.Share(t.Context(), protocol.TopicPartition{Topic: topic}, "work", &wire.Policy{Author: author}))
 			time.Sleep(time.Minute)
 			c.elect()
 			time.Sleep(time.Minute)
-			require.Len(t, p.letters(t, "next"), want, author)
+			require.Len(t, p.records(t, "next"), want, author)
 		})
 	}
 }

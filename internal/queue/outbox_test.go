@@ -20,19 +20,19 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-func TestLettersArriveOnce(t *testing.T) {
-	p := &post{topics: map[string]*feedtest.Partition{"dead": feedtest.New(), "receipts": feedtest.New()}, lose: 1}
+func TestOutputsArriveOnce(t *testing.T) {
+	p := &fakePublisher{topics: map[string]*feedtest.Partition{"dead": feedtest.New(), "receipts": feedtest.New()}, lostReplies: 1}
 	c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
 	c.publish(0, text("k", "a", attr.ReceiptTo, "receipts", "mine", "1"), text("", "b"), text("", "c", attr.ReceiptTo, "nowhere"),
 		text("", "d", attr.ReceiptTo, "receipts"))
 	w := c.worker(10, &wire.Policy{DeadLetterTo: "dead", MaxAttempts: 1})
 	jobs := w.next(4)
-	w.say(wire.VerdictReject, wire.NoMillis, "no such number", jobs[0])
-	w.say(wire.VerdictNack, wire.NoMillis, "no answer", jobs[1])
-	w.say(wire.VerdictAck, wire.NoMillis, "", jobs[2], jobs[3])
+	w.settle(wire.VerdictReject, wire.NoMillis, "no such number", jobs[0])
+	w.settle(wire.VerdictNack, wire.NoMillis, "no answer", jobs[1])
+	w.settle(wire.VerdictAck, wire.NoMillis, "", jobs[2], jobs[3])
 
 	// The leader changes while an answer is outstanding.
-	require.Eventually(t, func() bool { return len(p.letters(t, "dead")) > 0 }, 3*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return len(p.records(t, "dead")) > 0 }, 3*time.Second, time.Millisecond)
 	c.partitions[0].Lose()
 	c.partitions[0].Lead()
 	c.m.BecameLeader(protocol.TopicPartition{Topic: topic})
@@ -44,8 +44,8 @@ func TestLettersArriveOnce(t *testing.T) {
 			attr.Outcome: "rejected", attr.Attempts: "1", attr.Reason: "no such number", attr.OriginReceiptTo: "receipts"},
 		{"": "b", attr.OriginTopic: "jobs", attr.OriginPartition: "0", attr.OriginOffset: "1", attr.Subscription: "work",
 			attr.Outcome: "exhausted", attr.Attempts: "1", attr.Reason: "no answer"},
-	}, p.letters(t, "dead"))
-	receipts := p.letters(t, "receipts")
+	}, p.records(t, "dead"))
+	receipts := p.records(t, "receipts")
 	require.Len(t, receipts, 2)
 	outcomes := map[string]string{}
 	for _, r := range receipts {
@@ -61,7 +61,7 @@ func TestDroppedReceiptsAreReported(t *testing.T) {
 	var log strings.Builder
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, func(cfg *Config) {
-			cfg.Publisher = &post{topics: map[string]*feedtest.Partition{"closed": feedtest.New()}}
+			cfg.Publisher = &fakePublisher{topics: map[string]*feedtest.Partition{"closed": feedtest.New()}}
 			cfg.AcceptsReceipts = func(string) bool { return false }
 			cfg.OnReceiptsDropped = func(_ protocol.TopicPartition, subscription string, n int, why string) {
 				require.Equal(t, 1, n)
@@ -72,7 +72,7 @@ func TestDroppedReceiptsAreReported(t *testing.T) {
 		w := c.worker(2, nil)
 		for _, to := range []string{"closed", "mistyped"} {
 			c.publish(0, text("", "a", attr.ReceiptTo, to))
-			w.say(wire.VerdictAck, wire.NoMillis, "", w.next(1)...)
+			w.settle(wire.VerdictAck, wire.NoMillis, "", w.next(1)...)
 			synctest.Wait()
 		}
 	})
@@ -82,8 +82,8 @@ func TestDroppedReceiptsAreReported(t *testing.T) {
 }
 
 // TestLettersKeepTheOrder: a message leaves the line of its key when it ends, and not again when its letters have arrived.
-func TestLettersKeepTheOrder(t *testing.T) {
-	p := &post{topics: map[string]*feedtest.Partition{"receipts": feedtest.New()}}
+func TestOutputsKeepKeyOrder(t *testing.T) {
+	p := &fakePublisher{topics: map[string]*feedtest.Partition{"receipts": feedtest.New()}}
 	c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
 	c.publish(0, text("k", "a", attr.ReceiptTo, "receipts"), text("k", "b", attr.ReceiptTo, "receipts"), text("k", "c"))
 	w := c.worker(3, &wire.Policy{Ordered: true})
@@ -94,86 +94,86 @@ func TestLettersKeepTheOrder(t *testing.T) {
 		j := w.next(1)
 		require.Equal(t, value, j[0].value)
 		ended(uint64(n)) // the letters of those before have arrived
-		w.none(30 * time.Millisecond)
-		w.say(wire.VerdictAck, wire.NoMillis, "", j[0])
+		w.expectNone(30 * time.Millisecond)
+		w.settle(wire.VerdictAck, wire.NoMillis, "", j[0])
 	}
 	ended(3)
 }
 
-// late is a courier that notes whether a call came without a context.
-type late struct {
-	*post
+// contextCheckingPublisher is a courier that notes whether a call came without a context.
+type contextCheckingPublisher struct {
+	*fakePublisher
 	lost atomic.Bool
 }
 
-func (l *late) Open(ctx context.Context, _ protocol.TopicPartition, _ protocol.ProducerID, _ protocol.ProducerEpoch) (protocol.Sequence, error) {
+func (l *contextCheckingPublisher) Open(ctx context.Context, _ protocol.TopicPartition, _ protocol.ProducerID, _ protocol.ProducerEpoch) (protocol.Sequence, error) {
 	l.lost.CompareAndSwap(false, ctx == nil)
 	return 0, errors.New("nobody leads")
 }
 
 // TestLettersOfALeadershipThatEnds: the queue may be over before somebody takes its letters up.
-func TestLettersOfALeadershipThatEnds(t *testing.T) {
+func TestPublishAfterLeadershipEnds(t *testing.T) {
 	p := feedtest.New()
 	step := state.Step{Number: 1, Changes: []state.Change{{Kind: state.BeginPublish, Batch: state.OutboxBatch{Kind: state.Receipt, Offsets: []protocol.Offset{0}}}}}
 	for _, o := range []state.Op{state.QueueOpen("work", 0, nil), state.QueueStep("work", &step)} {
 		_, err := p.Do(t.Context(), o)
 		require.NoError(t, err)
 	}
-	l := &late{}
+	l := &contextCheckingPublisher{}
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for range 100 {
 		m := New(Config{Publisher: l})
 		_, lost, _ := p.Leading()
-		q := &queue{m: m, s: &subscription{m: m, key: key{topic, "work"}, queues: map[protocol.Partition]*queue{}}, p: p, lost: lost, pages: pages{p: p}}
-		require.True(t, q.begin())
-		q.post()
-		q.mail.end()
+		q := &queue{m: m, s: &subscription{m: m, key: subscriptionKey{topic, "work"}, queues: map[protocol.Partition]*queue{}}, p: p, lost: lost, cache: batchCache{p: p}}
+		require.True(t, q.load())
+		q.startPublish()
+		q.outboxes.cancel()
 		q.close()
 		m.Close()
 	}
 	require.False(t, l.lost.Load())
 }
 
-// deaf is a courier that waits for a leader of one topic.
-type deaf struct {
-	*post
+// leaderlessPublisher is a courier that waits for a leader of one topic.
+type leaderlessPublisher struct {
+	*fakePublisher
 	topic string
 }
 
-func (d deaf) Open(ctx context.Context, to protocol.TopicPartition, id protocol.ProducerID, epoch protocol.ProducerEpoch) (protocol.Sequence, error) {
+func (d leaderlessPublisher) Open(ctx context.Context, to protocol.TopicPartition, id protocol.ProducerID, epoch protocol.ProducerEpoch) (protocol.Sequence, error) {
 	if to.Topic == protocol.TopicID(len(d.topic)) {
 		<-ctx.Done()
 		return 0, ctx.Err()
 	}
-	return d.post.Open(ctx, to, id, epoch)
+	return d.fakePublisher.Open(ctx, to, id, epoch)
 }
 
 // TestLettersWaitForNoOtherTopic: dead letters whose topic has no leader hold up no receipts.
-func TestLettersWaitForNoOtherTopic(t *testing.T) {
+func TestLeaderlessTopicBlocksNoOtherOutbox(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &post{topics: map[string]*feedtest.Partition{"dead": feedtest.New(), "receipts": feedtest.New()}}
-		c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = deaf{p, "dead"} })
+		p := &fakePublisher{topics: map[string]*feedtest.Partition{"dead": feedtest.New(), "receipts": feedtest.New()}}
+		c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = leaderlessPublisher{p, "dead"} })
 		c.publish(0, text("", "a"), text("", "b", attr.ReceiptTo, "receipts"))
 		w := c.worker(2, &wire.Policy{DeadLetterTo: "dead"})
 		jobs := w.next(2)
-		w.say(wire.VerdictReject, wire.NoMillis, "", jobs[0])
-		w.say(wire.VerdictAck, wire.NoMillis, "", jobs[1])
+		w.settle(wire.VerdictReject, wire.NoMillis, "", jobs[0])
+		w.settle(wire.VerdictAck, wire.NoMillis, "", jobs[1])
 		time.Sleep(time.Minute)
-		require.Len(t, p.letters(t, "receipts"), 1)
+		require.Len(t, p.records(t, "receipts"), 1)
 		c.m.Close()
 	})
 }
 
 // TestLettersPassAllThatWait, however many topics these are for.
-func TestLettersPassAllThatWait(t *testing.T) {
+func TestBlockedOutboxesDelayNoOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, p := smallPost(t)
+		c, p := smallPublisher(t)
 		c.publish(0, text("", "a"), text("", "b"), text("", "c"), text("", "d"))
 		w := c.worker(4, nil)
 		for n, j := range w.next(4) {
-			w.say(wire.VerdictForward, wire.NoMillis, []string{"gone/0", "gone/1", "lost", "further"}[n], j)
+			w.settle(wire.VerdictForward, wire.NoMillis, []string{"gone/0", "gone/1", "lost", "further"}[n], j)
 		}
 		time.Sleep(time.Minute)
-		require.Len(t, p.letters(t, "further"), 1)
+		require.Len(t, p.records(t, "further"), 1)
 	})
 }

@@ -13,7 +13,7 @@ import (
 
 // Wake makes the messages of parked keys ready on all partitions that are led here, and answers once that is committed.
 func (m *Manager) Wake(ctx context.Context, r *wire.WakeKeys) (*wire.WakeKeysOK, error) {
-	queues, leads, err := m.serving(r.Topic, r.Subscription)
+	queues, leads, err := m.ledQueues(r.Topic, r.Subscription)
 	if err != nil {
 		return nil, err
 	}
@@ -32,8 +32,8 @@ func (m *Manager) Wake(ctx context.Context, r *wire.WakeKeys) (*wire.WakeKeysOK,
 	return &wire.WakeKeysOK{Woken: n.Load(), Partitions: leads, Shared: len(queues) > 0}, nil
 }
 
-// serving returns the partitions of a topic that are led here, and the queues of a subscription on them, also of leaderships that have just begun.
-func (m *Manager) serving(topic protocol.TopicID, name string) (queues []*queue, leads []protocol.Partition, err error) {
+// ledQueues returns the partitions of a topic that are led here, and the queues of a subscription on them, also of leaderships that have just begun.
+func (m *Manager) ledQueues(topic protocol.TopicID, name string) (queues []*queue, leads []protocol.Partition, err error) {
 	for n := range protocol.Partition(m.cfg.Partitions(topic)) {
 		tp := protocol.TopicPartition{Topic: topic, Partition: n}
 		p, ok := m.cfg.Partition(tp)
@@ -60,14 +60,14 @@ func (m *Manager) serving(topic protocol.TopicID, name string) (queues []*queue,
 
 func (q *queue) wakeKeys(ctx context.Context, keys []string) (woken uint32, err error) {
 	committed := make(chan bool, 1)
-	queued := q.do(func() {
+	queued := q.submit(func() {
 		for _, k := range keys {
-			if q.awake(k) {
+			if q.wakeKey(k) {
 				woken++
 			}
 		}
-		q.hurry = true
-		q.after = append(q.after, func(ok bool) { committed <- ok })
+		q.flush = true
+		q.callbacks = append(q.callbacks, func(ok bool) { committed <- ok })
 	})
 	failed := protocol.Errorf(protocol.CodeUnavailable, "partition %s has another leader now: wake the keys again", q.tp)
 	if !queued {
@@ -92,45 +92,45 @@ func (q *queue) park(i *item, now int64, most uint64) {
 	}
 	n, _ := q.st.ParkedKeys()
 	_, parked := q.st.Parked(i.key)
-	woken, due := i.woken || i.lease < q.keys[i.key].woken, int64(0)
+	woken, due := i.woken || i.lease < q.leasesByKey[i.key].wokenAt, int64(0)
 	switch {
-	case woken, parked && q.rests:
-	case !parked && n >= state.MaxOpenJobs || q.rests: // no more can be parked: this one comes again after a while, or it would go to and fro
+	case woken, parked && q.paused:
+	case !parked && n >= state.MaxOpenJobs || q.paused: // no more can be parked: this one comes again after a while, or it would go to and fro
 		due = now + int64(min(most, uint64(q.policy.MaxDelayMillis)))
 	default:
 		var until int64
 		if most != wire.NoMillis {
 			until = now + int64(min(most, 1<<50))
 		}
-		q.change(state.Change{Kind: state.Park, Text: i.key, At: until})
-		q.pen(i.key, until)
+		q.addChange(state.Change{Kind: state.Park, Text: i.key, At: until})
+		q.parkKey(i.key, until)
 	}
 	q.release(i, now, due)
 }
 
-// pen parks a key here.
-func (q *queue) pen(key string, until int64) {
-	q.shelf.park(key, until)
+// parkKey parks a key here.
+func (q *queue) parkKey(key string, until int64) {
+	q.ready.park(key, until)
 	if until != 0 {
-		q.clock.set(alarm{at: until, key: key})
+		q.timers.add(timer{at: until, key: key})
 	}
 }
 
-// awake makes the messages of a key ready, and reports whether it was parked.
-func (q *queue) awake(key string) bool {
-	if h := q.keys[key]; h != nil {
-		h.woken = q.number
+// wakeKey makes the messages of a key ready, and reports whether it was parked.
+func (q *queue) wakeKey(key string) bool {
+	if h := q.leasesByKey[key]; h != nil {
+		h.wokenAt = q.stepNumber
 	}
-	if !q.shelf.wake(key) {
+	if !q.ready.wake(key) {
 		return false
 	}
-	q.change(state.Change{Kind: state.Wake, Text: key})
-	q.litter++
+	q.addChange(state.Change{Kind: state.Wake, Text: key})
+	q.garbage++
 	return true
 }
 
-// hands is of a key some of whose messages are held.
-type hands struct {
-	held  int
-	woken protocol.Lease // the key was woken since messages with a lower lease were handed out
+// keyLeases is of a key some of whose messages are held.
+type keyLeases struct {
+	count   int
+	wokenAt protocol.Lease // the key was woken since messages with a lower lease were handed out
 }

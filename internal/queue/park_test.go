@@ -25,11 +25,11 @@ func testPark(t *testing.T) {
 	w := c.worker(10, nil)
 	c.publish(0, text("phone", "1"), text("phone", "2"), text("other", "3"))
 	jobs := w.next(3)
-	w.say(wire.VerdictPark, wire.NoMillis, "phone", jobs[0])
-	w.say(wire.VerdictPark, wire.NoMillis, "phone", jobs[1])
-	w.say(wire.VerdictAck, wire.NoMillis, "", jobs[2])
+	w.settle(wire.VerdictPark, wire.NoMillis, "phone", jobs[0])
+	w.settle(wire.VerdictPark, wire.NoMillis, "phone", jobs[1])
+	w.settle(wire.VerdictAck, wire.NoMillis, "", jobs[2])
 	c.publish(0, text("phone", "4"))
-	w.none(50 * time.Millisecond)
+	w.expectNone(50 * time.Millisecond)
 	woken, err := c.m.Wake(t.Context(), &wire.WakeKeys{Topic: topic, Subscription: "work", Keys: []string{"phone", "nobody"}})
 	require.NoError(t, err)
 	require.EqualValues(t, 1, woken.Woken)
@@ -40,7 +40,7 @@ func testPark(t *testing.T) {
 	// The phone comes back while a worker is finding out that it is off.
 	_, err = c.m.Wake(t.Context(), &wire.WakeKeys{Topic: topic, Subscription: "work", Keys: []string{"phone"}})
 	require.NoError(t, err)
-	w.say(wire.VerdictPark, wire.NoMillis, "phone", jobs[0])
+	w.settle(wire.VerdictPark, wire.NoMillis, "phone", jobs[0])
 	again := w.next(1)
 	require.Equal(t, []string{"1"}, values(again))
 
@@ -50,7 +50,7 @@ func testPark(t *testing.T) {
 	c.partitions[0].Lose()
 	c.partitions[0].Lead()
 	c.m.BecameLeader(protocol.TopicPartition{Topic: topic})
-	w.say(wire.VerdictPark, wire.NoMillis, "phone", again[0])
+	w.settle(wire.VerdictPark, wire.NoMillis, "phone", again[0])
 	require.Equal(t, []string{"1"}, values(w.next(1)))
 }
 
@@ -69,26 +69,26 @@ func testParkedKeysAreBounded(t *testing.T) {
 	require.NoError(t, err)
 	c.publish(0, text("k", "a"))
 	w := c.worker(1, nil)
-	w.say(wire.VerdictPark, wire.NoMillis, "k", w.next(1)...)
-	w.none(100 * time.Millisecond)
+	w.settle(wire.VerdictPark, wire.NoMillis, "k", w.next(1)...)
+	w.expectNone(100 * time.Millisecond)
 }
 
 func TestParkedKeyThatFillsTheWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		c.publish(0, slices.Repeat([]batch.Record{text("down", "")}, 2*window)...)
+		c.publish(0, slices.Repeat([]batch.Record{text("down", "")}, 2*readAhead)...)
 		c.publish(0, text("up", "a"))
 		w := c.worker(1, nil)
 		w.leaving = true // its verdict asks for no further message
-		w.say(wire.VerdictPark, wire.NoMillis, "down", w.next(1)...)
+		w.settle(wire.VerdictPark, wire.NoMillis, "down", w.next(1)...)
 		time.Sleep(time.Second)
-		w.s.wants(w.Worker, 1)
+		w.s.addCredit(w.Worker, 1)
 		require.Equal(t, []string{"a"}, values(w.next(1)))
 	})
 }
 
 // TestWakeTellsWhere: who wakes keys must know of partitions that have another leader, and of a subscription that there is not.
-func TestWakeTellsWhere(t *testing.T) {
+func TestWakeReportsPartitions(t *testing.T) {
 	c := newCluster(t, 3)
 	c.worker(1, nil)
 	c.partitions[1].Lose()
@@ -126,16 +126,16 @@ func TestWakeBetweenTwoParks(t *testing.T) {
 		c.publish(0, text("phone", "1"), text("phone", "2"))
 		w := c.worker(2, nil)
 		jobs := w.next(2)
-		w.say(wire.VerdictPark, wire.NoMillis, "phone", jobs[0])
+		w.settle(wire.VerdictPark, wire.NoMillis, "phone", jobs[0])
 		_, err := c.m.Wake(t.Context(), &wire.WakeKeys{Topic: topic, Subscription: "work", Keys: []string{"phone"}})
 		require.NoError(t, err)
-		w.say(wire.VerdictPark, wire.NoMillis, "phone", jobs[1])
+		w.settle(wire.VerdictPark, wire.NoMillis, "phone", jobs[1])
 		require.ElementsMatch(t, []string{"1", "2"}, values(w.next(2)))
 	})
 }
 
 // TestWakeThatGaveUp: a leader that is cut off ends its queue, also if somebody asked it to wake a key and waits no more.
-func TestWakeThatGaveUp(t *testing.T) {
+func TestCancelledWake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.partitions[0].Delay(func() time.Duration { return time.Minute })

@@ -16,13 +16,13 @@ import (
 // reporting makes the worker one that reports its starts.
 func (w *worker) reporting() *worker {
 	synctest.Wait()
-	w.starts = true
+	w.reportsStarts = true
 	return w
 }
 
 func (w *worker) extend(text string, jobs ...job) {
 	w.t.Helper()
-	w.say(wire.VerdictExtend, wire.NoMillis, text, jobs...)
+	w.settle(wire.VerdictExtend, wire.NoMillis, text, jobs...)
 }
 
 // crash ends the stream and waits until the leases have ended.
@@ -104,7 +104,7 @@ func TestPoisonMessageEndsAfterBoundedCrashes(t *testing.T) {
 		}
 		w := c.worker(2, nil)
 		require.Equal(t, map[string]uint32{"prefetched": 1}, attemptsOf(w.next(1)))
-		w.none(time.Second / 2)
+		w.expectNone(time.Second / 2)
 	})
 }
 
@@ -134,7 +134,7 @@ func TestMessageThatKillsWorkers(t *testing.T) {
 				for w.read(2*time.Second, func() bool { return len(w.got) > 0 }) == nil && !slices.Contains(values(w.got), "poison") {
 					jobs := w.next(len(w.got))
 					done = append(done, values(jobs)...)
-					w.say(wire.VerdictAck, wire.NoMillis, "", jobs...)
+					w.settle(wire.VerdictAck, wire.NoMillis, "", jobs...)
 				}
 				w.Close()
 			}
@@ -144,7 +144,7 @@ func TestMessageThatKillsWorkers(t *testing.T) {
 }
 
 // TestAloneUntilAWorkerSurvives: a message that fails like any other takes no worker for itself.
-func TestAloneUntilAWorkerSurvives(t *testing.T) {
+func TestSuspectIsClearedWhenWorkerSurvives(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.publish(0, text("", "a"))
@@ -152,7 +152,7 @@ func TestAloneUntilAWorkerSurvives(t *testing.T) {
 			c.worker(1, &wire.Policy{LeaseMillis: 1000}).next(1)
 		}
 		w := c.worker(2, nil)
-		w.say(wire.VerdictNack, 0, "", w.next(1)...)
+		w.settle(wire.VerdictNack, 0, "", w.next(1)...)
 		c.publish(0, text("", "b"))
 		require.ElementsMatch(t, []string{"a", "b"}, values(w.next(2)))
 	})
@@ -169,13 +169,13 @@ func testSuspectBesideOthers(t *testing.T) {
 	c.publish(1, text("", "b"))
 	busy := c.worker(1, p)
 	b := busy.next(1)
-	busy.say(wire.VerdictExtend, 10_000, "", b...)
-	busy.none(250 * time.Millisecond) // the other lease ends
-	busy.s.wants(busy.Worker, 1)
+	busy.settle(wire.VerdictExtend, 10_000, "", b...)
+	busy.expectNone(250 * time.Millisecond) // the other lease ends
+	busy.s.addCredit(busy.Worker, 1)
 	require.Equal(t, []string{"a"}, values(busy.next(1)))
 }
 
-func TestKilledResendPassesLeaveNothingToHandOutAlone(t *testing.T) {
+func TestKilledResendLeavesNoSuspects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.publish(0, text("", "a"), text("", "b"), text("", "c"))

@@ -13,7 +13,7 @@ import (
 )
 
 // TestPolicyOfAWorkerThatIsKnown: it comes to a new leader with what it asked for at first. That counts only where nothing is kept yet.
-func TestPolicyOfAWorkerThatIsKnown(t *testing.T) {
+func TestPolicyOfReconnectingWorker(t *testing.T) {
 	c := newCluster(t, 1)
 	kept := func(name string) wire.Policy {
 		_, _, err := c.m.Open(t.Context(), &wire.WorkOpen{
@@ -45,7 +45,7 @@ func TestNewPartitionsHaveThePolicy(t *testing.T) {
 	c.m.BecameLeader(protocol.TopicPartition{Topic: topic, Partition: 1})
 	c.publish(1, text("k", "a"), text("k", "b"))
 	require.Equal(t, []string{"a"}, values(w.next(1)))
-	w.none(30 * time.Millisecond)
+	w.expectNone(30 * time.Millisecond)
 	q, _ := c.partitions[1].Queue("work")
 	require.Equal(t, policy.Append(nil), q.Policy)
 }

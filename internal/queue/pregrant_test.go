@@ -14,59 +14,59 @@ import (
 )
 
 // TestWhatWasGrantedAheadIsCounted: the worker waits before each message comes.
-func TestWhatWasGrantedAheadIsCounted(t *testing.T) {
-	c, q, w := byHand(t)
-	require.True(t, q.serve())
+func TestPregrantedDeliveryIsCounted(t *testing.T) {
+	c, q, w := newManualQueue(t)
+	require.True(t, q.runOnce())
 	c.publish(0, text("", "a"))
-	require.True(t, q.serve())
-	require.Len(t, w.out, 1)
-	require.EqualValues(t, 1, testutil.ToFloat64(c.m.metrics.handed))
+	require.True(t, q.runOnce())
+	require.Len(t, w.deliveries, 1)
+	require.EqualValues(t, 1, testutil.ToFloat64(c.m.metrics.delivered))
 }
 
-// TestGrantsAheadAreTakenBack from a worker that has left, all of them: the next leader would count an attempt.
-func TestGrantsAheadAreTakenBack(t *testing.T) {
-	c, q, w := byHand(t)
-	q.s.wants(w, maxAhead)
-	require.True(t, q.serve())
-	w.gone = true
-	for range maxAhead {
+// TestPregrantsAreReleased from a worker that has left, all of them: the next leader would count an attempt.
+func TestPregrantsAreReleased(t *testing.T) {
+	c, q, w := newManualQueue(t)
+	q.s.addCredit(w, maxPregrants)
+	require.True(t, q.runOnce())
+	w.removed = true
+	for range maxPregrants {
 		c.publish(0, text("", ""))
 	}
-	require.True(t, q.serve())
+	require.True(t, q.runOnce())
 	tally, _ := c.partitions[0].QueueStats("work")
 	require.Zero(t, tally.Held)
 }
 
 // TestGrantAheadFailsWithinATurn: the worker still wants the message that it did not get. It would not ask again.
-func TestGrantAheadFailsWithinATurn(t *testing.T) {
-	c, q, w := byHand(t)
-	c.partitions[0].FailWith(refuseSteps)
+func TestPregrantFailsWithinIteration(t *testing.T) {
+	c, q, w := newManualQueue(t)
+	c.partitions[0].FailWith(rejectSteps)
 	q.scan()
-	q.grantAhead()
+	q.pregrant()
 	require.True(t, q.propose())
 	c.publish(0, text("", "a"))
 	q.scan()
-	q.handEarly()
-	require.Empty(t, w.out)
-	require.Equal(t, 1, w.want)
+	q.deliverPregranted()
+	require.Empty(t, w.deliveries)
+	require.Equal(t, 1, w.credit)
 }
 
 // TestGrantedAheadForLater: the leader dies before it has read that a message which it granted ahead is for later. Under the next one the
 // message waits for its time all the same, and holds up no other of its key.
-func TestGrantedAheadForLater(t *testing.T) {
-	c, q, w := byHand(t)
+func TestPregrantedMessageWithDelay(t *testing.T) {
+	c, q, w := newManualQueue(t)
 	w.holder = 7
-	require.True(t, q.serve())
+	require.True(t, q.runOnce())
 	c.publish(0, text("k", "later", attr.DeliverAt, fmt.Sprint(time.Now().Add(time.Hour).UnixMilli())), text("k", "now"))
 	_, granted := q.st.Job(0)
 	require.True(t, granted)
 
 	_, err := q.p.Do(t.Context(), state.QueueOpen("work", 0, (&wire.Policy{Ordered: true}).Append(nil)))
 	require.NoError(t, err)
-	next := &queue{m: c.m, s: q.s, p: q.p, lost: q.lost, wake: make(chan struct{}, 1), pages: pages{p: q.p}}
-	require.True(t, next.begin())
+	next := &queue{m: c.m, s: q.s, p: q.p, lost: q.lost, wake: make(chan struct{}, 1), cache: batchCache{p: q.p}}
+	require.True(t, next.load())
 	next.scan()
-	next.unclaimed(w)
-	require.EqualValues(t, 1, next.shelf.next().offset)
-	require.Nil(t, next.shelf.next())
+	next.releaseUnreceived(w)
+	require.EqualValues(t, 1, next.ready.next().offset)
+	require.Nil(t, next.ready.next())
 }

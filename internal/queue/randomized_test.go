@@ -41,12 +41,12 @@ type history struct {
 // done, none was with two workers in one lease, no attempt was forgotten, and messages of a key went out in their order.
 func TestHistory(t *testing.T) {
 	for seed := range uint64(40) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { play(t, seed) }) })
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { runHistory(t, seed) }) })
 	}
 }
 
-func play(t *testing.T, seed uint64) {
-	h := &history{cluster: newCluster(t, 1, strictly(t)), rng: rand.New(rand.NewPCG(seed, 1)), busy: map[string]protocol.Offset{}}
+func runHistory(t *testing.T, seed uint64) {
+	h := &history{cluster: newCluster(t, 1, failOnErrorLog(t)), rng: rand.New(rand.NewPCG(seed, 1)), busy: map[string]protocol.Offset{}}
 	h.policy = wire.Policy{LeaseMillis: 1000, Ordered: seed%2 == 0, MinDelayMillis: 10, MaxDelayMillis: 100}
 	for range 3 {
 		h.workers = append(h.workers, h.begin())
@@ -108,7 +108,7 @@ func (h *history) step() {
 		for i, w := range h.workers { // what still comes from the leader before is dropped
 			h.workers[i] = h.join(1+h.rng.IntN(20), &h.policy, w.instance)
 			h.workers[i].got = w.got
-			h.name(h.workers[i])
+			h.renewAll(h.workers[i])
 		}
 	case n < 94:
 		h.partitions[0].Repeat(h.rng.IntN(2) == 0)
@@ -127,8 +127,8 @@ func (h *history) step() {
 	}
 }
 
-// name has a worker tell the next leader what it has.
-func (h *history) name(w *worker) {
+// renewAll has a worker tell the next leader what it has.
+func (h *history) renewAll(w *worker) {
 	h.receive(w)
 	m := wire.Settle{Named: []protocol.Partition{0}}
 	for _, j := range w.got {
@@ -140,14 +140,14 @@ func (h *history) name(w *worker) {
 // serve takes in what a worker was sent, and settles some of what it has.
 func (h *history) serve(w *worker, moody bool) {
 	h.receive(w)
-	h.judge(w, moody)
+	h.settleSome(w, moody)
 }
 
 func (h *history) receive(w *worker) {
 	for {
 		synctest.Wait()
 		w.mu.Lock()
-		ready := len(w.out) > 0 || w.settledCount() > 0
+		ready := len(w.deliveries) > 0 || w.settledCount() > 0
 		w.mu.Unlock()
 		if !ready {
 			break
@@ -155,15 +155,15 @@ func (h *history) receive(w *worker) {
 		before := len(w.got)
 		b, err := fill(w.Worker)
 		require.NoError(h.t, err)
-		w.take(b)
+		w.decode(b)
 		for _, j := range w.got[before:] {
-			h.handed(j)
+			h.recordDelivery(j)
 		}
 	}
 }
 
-// judge settles some of what a worker has.
-func (h *history) judge(w *worker, moody bool) {
+// settleSome settles some of what a worker has.
+func (h *history) settleSome(w *worker, moody bool) {
 	var keep, said []job
 	m := wire.Settle{}
 	for _, j := range w.got {
@@ -191,7 +191,7 @@ func (h *history) judge(w *worker, moody bool) {
 func (h *history) settle(w *worker, items []wire.Settlement, said []job) {
 	w.stale = nil
 	w.mu.Lock()
-	open := len(w.frames)
+	open := len(w.pending)
 	w.mu.Unlock()
 	if open > 0 { // steps fail now: the answer follows, and says that nothing counted
 		time.Sleep(200 * time.Millisecond)
@@ -200,9 +200,9 @@ func (h *history) settle(w *worker, items []wire.Settlement, said []job) {
 	b, err := fill(w.Worker)
 	require.NoError(h.t, err)
 	before := len(w.got)
-	w.take(b)
+	w.decode(b)
 	for _, j := range w.got[before:] {
-		defer h.handed(j)
+		defer h.recordDelivery(j)
 	}
 	type under struct {
 		offset protocol.Offset
@@ -233,8 +233,8 @@ func (h *history) settle(w *worker, items []wire.Settlement, said []job) {
 	}
 }
 
-// handed checks a message that a worker got.
-func (h *history) handed(j job) {
+// recordDelivery checks a message that a worker got.
+func (h *history) recordDelivery(j job) {
 	r := &h.all[j.offset]
 	require.False(h.t, r.done, "message %d was done", j.offset)
 	require.Greater(h.t, j.lease, r.lease)

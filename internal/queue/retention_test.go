@@ -23,16 +23,16 @@ func TestRetentionMakesRoom(t *testing.T) {
 		c := newCluster(t, 1)
 		c.publish(0, text("k", ""))
 		w := c.worker(1, nil)
-		w.say(wire.VerdictPark, wire.NoMillis, "k", w.next(1)...)
+		w.settle(wire.VerdictPark, wire.NoMillis, "k", w.next(1)...)
 		for range 4 {
 			c.publish(0, slices.Repeat([]batch.Record{text("k", "")}, maxItems/4)...)
 		}
 		c.publish(0, text("", "next"))
-		w.none(time.Minute)
+		w.expectNone(time.Minute)
 		o, _ := c.m.Status(protocol.TopicPartition{Topic: topic}, "work")
 		require.Contains(t, o.Blocked, "look-ahead window")
 		c.partitions[0].SetStart(maxItems + 1)
-		time.Sleep(longest)
+		time.Sleep(maxSleep)
 		require.Equal(t, []string{"next"}, values(w.next(1)))
 	})
 }
@@ -42,21 +42,21 @@ func TestRemovedMessagesAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		for range 5 {
-			c.publish(0, slices.Repeat([]batch.Record{text("", "")}, window)...)
+			c.publish(0, slices.Repeat([]batch.Record{text("", "")}, readAhead)...)
 		}
 		c.worker(0, nil)
 		synctest.Wait()
-		c.partitions[0].SetStart(4 * window)
+		c.partitions[0].SetStart(4 * readAhead)
 		tp := protocol.TopicPartition{Topic: topic}
 		signal(c.m.queue(tp, "work").wake)
 		synctest.Wait()
 		o, _ := c.m.Status(tp, "work")
-		require.EqualValues(t, 4*window, o.Removed)
+		require.EqualValues(t, 4*readAhead, o.Removed)
 	})
 }
 
-// TestRetentionPassesAParcel on its way to a worker: the messages that are left were not tried, and must not lose their only attempt.
-func TestRetentionPassesAParcel(t *testing.T) {
+// TestRetentionDuringDelivery on its way to a worker: the messages that are left were not tried, and must not lose their only attempt.
+func TestRetentionDuringDelivery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.publish(0, text("", "old"))
@@ -64,7 +64,7 @@ func TestRetentionPassesAParcel(t *testing.T) {
 		w := c.worker(2, &wire.Policy{MaxAttempts: 1})
 		time.Sleep(time.Second)
 		c.partitions[0].SetStart(1)
-		c.m.queue(protocol.TopicPartition{Topic: topic}, "work").pages.forget() // as after more was read
+		c.m.queue(protocol.TopicPartition{Topic: topic}, "work").cache.clear() // as after more was read
 		got := w.next(1)
 		require.Equal(t, []string{"young"}, values(got))
 		require.EqualValues(t, 1, got[0].attempt)
@@ -72,26 +72,26 @@ func TestRetentionPassesAParcel(t *testing.T) {
 }
 
 // TestRetentionPassesAFlight: nothing empty is sent in place of a message. The leader that may have sent it sends the same again; the next one does without.
-func TestRetentionPassesAFlight(t *testing.T) {
+func TestRetentionDuringPublish(t *testing.T) {
 	for elect, want := range map[bool][]string{false: {"a", "b"}, true: {"b"}} {
 		synctest.Test(t, func(t *testing.T) {
-			p := cut{&post{topics: map[string]*feedtest.Partition{"further": feedtest.New()}}, new(atomic.Bool)}
+			p := unreachablePublisher{&fakePublisher{topics: map[string]*feedtest.Partition{"further": feedtest.New()}}, new(atomic.Bool)}
 			p.down.Store(true)
 			c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
 			c.publish(0, text("", "a"))
 			c.publish(0, text("", "b"))
 			w := c.worker(2, nil)
-			w.say(wire.VerdictForward, wire.NoMillis, "further", w.next(2)...)
+			w.settle(wire.VerdictForward, wire.NoMillis, "further", w.next(2)...)
 			synctest.Wait()
 			c.partitions[0].SetStart(1)
 			if elect {
 				c.elect()
 			}
-			time.Sleep(5 * mailPause)
+			time.Sleep(5 * publishBackoff)
 			p.down.Store(false)
-			time.Sleep(5 * mailPause)
+			time.Sleep(5 * publishBackoff)
 			var got []string
-			for _, l := range p.letters(t, "further") {
+			for _, l := range p.records(t, "further") {
 				got = append(got, l[""])
 			}
 			require.Equal(t, want, got)
@@ -101,15 +101,15 @@ func TestRetentionPassesAFlight(t *testing.T) {
 	}
 }
 
-// cut is a courier whose batches do not arrive while it is down.
-type cut struct {
-	*post
+// unreachablePublisher is a courier whose batches do not arrive while it is down.
+type unreachablePublisher struct {
+	*fakePublisher
 	down *atomic.Bool
 }
 
-func (c cut) Append(ctx context.Context, to protocol.TopicPartition, b []byte) error {
+func (c unreachablePublisher) Append(ctx context.Context, to protocol.TopicPartition, b []byte) error {
 	if c.down.Load() {
 		return errors.New("nobody leads")
 	}
-	return c.post.Append(ctx, to, b)
+	return c.fakePublisher.Append(ctx, to, b)
 }

@@ -22,12 +22,12 @@ func (m *Manager) SkipTo(ctx context.Context, tp protocol.TopicPartition, subscr
 	m.serve(tp, subscription, p, lost, nil)
 	q := m.queue(tp, subscription)
 	committed := make(chan bool, 1)
-	queued := q != nil && q.do(func() {
+	queued := q != nil && q.submit(func() {
 		if q.st != nil && to > q.st.Floor { // a queue that is closing has no state
 			q.skip(to)
 		}
-		q.hurry = true
-		q.after = append(q.after, func(ok bool) { committed <- ok })
+		q.flush = true
+		q.callbacks = append(q.callbacks, func(ok bool) { committed <- ok })
 	})
 	if !queued {
 		return 0, failed
@@ -48,16 +48,16 @@ func (m *Manager) SkipTo(ctx context.Context, tp protocol.TopicPartition, subscr
 func (q *queue) skip(to protocol.Offset) {
 	for o, i := range q.items {
 		if o < to {
-			q.free(i)
-			q.forget(i)
+			q.endLease(i)
+			q.removeItem(i)
 		}
 	}
-	for o, c := range q.claims {
+	for o, c := range q.owners {
 		if o < to {
-			q.s.returned(c.by, 1)
-			delete(q.claims, o)
+			q.s.leasesEnded(c.worker, 1)
+			delete(q.owners, o)
 		}
 	}
-	q.read = max(q.read, to)
-	q.change(state.Change{Kind: state.Skip, From: to})
+	q.scanPos = max(q.scanPos, to)
+	q.addChange(state.Change{Kind: state.Skip, From: to})
 }

@@ -6,10 +6,10 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// check refuses a settlement that makes no sense.
-func check(s *wire.Settlement) error {
+// validateSettlement refuses a settlement that makes no sense.
+func validateSettlement(s *wire.Settlement) error {
 	switch {
-	case s.Count == 0 || s.Count > maxWant || s.From+protocol.Offset(s.Count) < s.From:
+	case s.Count == 0 || s.Count > maxCredit || s.From+protocol.Offset(s.Count) < s.From:
 		return protocol.Errorf(protocol.CodeInvalidRequest, "a settlement of %d messages from %d on", s.Count, s.From)
 	case s.Verdict < wire.VerdictAck || s.Verdict > wire.VerdictForward:
 		return protocol.Errorf(protocol.CodeInvalidRequest, "verdict %d is not known", s.Verdict)
@@ -21,8 +21,8 @@ func check(s *wire.Settlement) error {
 	return nil
 }
 
-// judge does what a worker says. Messages that it does not have, or has no more, are told as stale.
-func (q *queue) judge(v verdict) {
+// settle does what a worker says. Messages that it does not have, or has no more, are told as stale.
+func (q *queue) settle(v verdict) {
 	s := v.item
 	start, _ := q.p.Bounds()
 	stale := wire.StaleJobs{Partition: s.Partition, Lease: s.Lease, Code: protocol.CodeStaleActivation}
@@ -35,14 +35,14 @@ func (q *queue) judge(v verdict) {
 		}
 		var i *item
 		if q.items[o] != nil || j.Lease == s.Lease && s.Lease != 0 {
-			i = q.find(o)
+			i = q.findItem(o)
 		}
-		if i != nil && i.place == held && i.lease == s.Lease {
-			q.apply(i, s, v.w)
+		if i != nil && i.state == stateLeased && i.lease == s.Lease {
+			q.applyVerdict(i, s, v.w)
 			continue
 		}
 		if stale.Count > 0 && stale.From+protocol.Offset(stale.Count) != o {
-			v.late(stale)
+			v.addStale(stale)
 			stale.Count = 0
 		}
 		if stale.Count == 0 {
@@ -51,61 +51,61 @@ func (q *queue) judge(v verdict) {
 		stale.Count++
 	}
 	if stale.Count > 0 {
-		v.late(stale)
+		v.addStale(stale)
 		q.m.metrics.stale.Inc()
 	}
 	if s.Verdict == wire.VerdictExtend { // nothing is kept of it
-		v.done(s, 0)
+		v.complete(s, 0)
 		return
 	}
 	q.verdicts = append(q.verdicts, v)
-	q.hurry = q.hurry || v.hurry
+	q.flush = q.flush || v.flush
 }
 
-func (q *queue) apply(i *item, s *wire.Settlement, by *Worker) {
-	now := q.m.wall()
+func (q *queue) applyVerdict(i *item, s *wire.Settlement, by *Worker) {
+	now := q.m.wallMillis()
 	switch s.Verdict {
 	case wire.VerdictAck:
-		q.end(i, state.Done, "")
+		q.finish(i, state.Done, "")
 	case wire.VerdictNack:
-		i.lapsed, i.alone = false, false
+		i.leaseExpired, i.suspect = false, false
 		q.retry(i, now, s.Millis, s.Text)
 	case wire.VerdictReturn:
 		q.release(i, now, 0)
 	case wire.VerdictReject:
-		q.end(i, state.Rejected, s.Text)
+		q.finish(i, state.Rejected, s.Text)
 	case wire.VerdictForward:
-		q.conclude(i, state.Done, state.Forward, s.Text) // a receipt is for who has it next to give
+		q.finishWithOutputs(i, state.Done, state.Forward, s.Text) // a receipt is for who has it next to give
 		q.m.metrics.ended.WithLabelValues(state.Done.String()).Inc()
 	case wire.VerdictExtend:
-		ms := q.leaseOf(by)
+		ms := q.leaseMillis(by)
 		if s.Millis != wire.NoMillis {
 			ms = int64(min(s.Millis, uint64(MaxLease.Milliseconds())))
 		}
-		q.extend(i, ms)
+		q.extendLease(i, ms)
 		i.progress = max(i.progress, progressOf(s.Text))
-		if i.by != by { // it came back, by a new stream or to a new leader
-			q.s.claim(by, i.by)
-			i.by = by
+		if i.owner != by { // it came back, by a new stream or to a new leader
+			q.s.transferLease(by, i.owner)
+			i.owner = by
 		}
 	case wire.VerdictPark:
-		i.lapsed, i.alone = false, false
+		i.leaseExpired, i.suspect = false, false
 		q.park(i, now, s.Millis)
 	}
 }
 
-// end ends a message. With letters to send it is not final yet, but the next of its key follows.
-func (q *queue) end(i *item, outcome state.Outcome, reason string) {
-	q.conclude(i, outcome, q.lettersOf(i, outcome), reason)
+// finish ends a message. With letters to send it is not final yet, but the next of its key follows.
+func (q *queue) finish(i *item, outcome state.Outcome, reason string) {
+	q.finishWithOutputs(i, outcome, q.outputsFor(i, outcome), reason)
 	q.m.metrics.ended.WithLabelValues(outcome.String()).Inc()
 }
 
-// lettersOf returns the letters that a message needs if it ends in a way.
-func (q *queue) lettersOf(i *item, outcome state.Outcome) (letters state.Outputs) {
+// outputsFor returns the letters that a message needs if it ends in a way.
+func (q *queue) outputsFor(i *item, outcome state.Outcome) (letters state.Outputs) {
 	switch {
 	case q.policy.DeadLetterTo == "" || outcome != state.Rejected && outcome != state.Exhausted:
-	case i.comesBack: // or topics that are each other's dead-letter topic would send it to and fro for ever
-		q.m.metrics.letters.WithLabelValues("circle").Inc()
+	case i.wouldLoop: // or topics that are each other's dead-letter topic would send it to and fro for ever
+		q.m.metrics.outputs.WithLabelValues("circle").Inc()
 	default:
 		letters |= state.DeadLetter
 	}
@@ -115,56 +115,56 @@ func (q *queue) lettersOf(i *item, outcome state.Outcome) (letters state.Outputs
 	return letters
 }
 
-// conclude ends a message with the letters that it needs.
-func (q *queue) conclude(i *item, outcome state.Outcome, letters state.Outputs, text string) {
+// finishWithOutputs ends a message with the letters that it needs.
+func (q *queue) finishWithOutputs(i *item, outcome state.Outcome, letters state.Outputs, text string) {
 	c := state.Change{Kind: state.End, From: i.offset, Count: 1, Held: i.lease, Outcome: outcome, Outputs: letters}
 	if letters != 0 {
 		c.Text = text
 	}
-	q.change(c)
-	q.free(i)
+	q.addChange(c)
+	q.endLease(i)
 	if letters == 0 {
-		q.forget(i)
+		q.removeItem(i)
 		return
 	}
-	q.shelf.drop(i)
-	q.mail.add(i, letters)
+	q.ready.remove(i)
+	q.outboxes.add(i, letters)
 }
 
 // retry gives a message back after an attempt, for another one if there may be one. If not, it ends with the reason why this one failed.
 func (q *queue) retry(i *item, now int64, after uint64, reason string) {
 	if q.policy.MaxAttempts > 0 && i.attempts >= q.policy.MaxAttempts {
-		q.end(i, state.Exhausted, reason)
+		q.finish(i, state.Exhausted, reason)
 		return
 	}
 	if i.expired(now) {
-		q.end(i, state.Expired, "")
+		q.finish(i, state.Expired, "")
 		return
 	}
 	if after == wire.NoMillis {
-		after = q.delay(i.attempts)
+		after = q.backoff(i.attempts)
 	}
 	i.due = now + int64(min(after, 1<<50)) // some thousand years
-	q.change(state.Change{Kind: state.Retry, From: i.offset, Count: 1, Held: i.lease, At: i.due})
+	q.addChange(state.Change{Kind: state.Retry, From: i.offset, Count: 1, Held: i.lease, At: i.due})
 	q.m.metrics.retried.Inc()
-	q.free(i)
-	q.arrive(i, now)
+	q.endLease(i)
+	q.schedule(i, now)
 }
 
-// delay returns how long a message waits after so many attempts.
-func (q *queue) delay(attempts uint32) uint64 {
+// backoff returns how long a message waits after so many attempts.
+func (q *queue) backoff(attempts uint32) uint64 {
 	d, most := uint64(q.policy.MinDelayMillis), uint64(q.policy.MaxDelayMillis)
 	return min(d<<min(attempts-1, 31), most)
 }
 
 // release gives a message back as if it had not been handed out. It goes out again from due on, Unix ms, if this leader lasts; 0: at once.
 func (q *queue) release(i *item, now, due int64) {
-	q.change(state.Change{Kind: state.Release, From: i.offset, Count: 1, Held: i.lease})
+	q.addChange(state.Change{Kind: state.Release, From: i.offset, Count: 1, Held: i.lease})
 	i.attempts--
 	i.due = due
-	q.free(i)
+	q.endLease(i)
 	if i.deliverAt > now { // it was granted ahead, and does not hold up its key
-		q.shelf.drop(i)
+		q.ready.remove(i)
 	}
-	q.arrive(i, now)
+	q.schedule(i, now)
 }

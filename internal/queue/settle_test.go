@@ -23,23 +23,23 @@ func testAttempts(t *testing.T) {
 		j := w.next(1)
 		require.Equal(t, "a", j[0].value)
 		require.Equal(t, attempt+1, j[0].attempt)
-		w.say(wire.VerdictNack, wire.NoMillis, "", j...)
+		w.settle(wire.VerdictNack, wire.NoMillis, "", j...)
 		if attempt < 2 { // another one takes its place meanwhile
 			other := w.next(1)
 			require.Equal(t, "b", other[0].value)
-			w.say(wire.VerdictReturn, wire.NoMillis, "", other...)
+			w.settle(wire.VerdictReturn, wire.NoMillis, "", other...)
 			// b is ready at once, a after its delay
 			again := w.next(1)
 			require.Equal(t, "b", again[0].value)
 			require.EqualValues(t, 1, again[0].attempt, "an attempt that was not begun does not count")
 			time.Sleep(310 * time.Millisecond)
-			w.say(wire.VerdictReturn, wire.NoMillis, "", again...)
+			w.settle(wire.VerdictReturn, wire.NoMillis, "", again...)
 		}
 	}
 	j := w.next(1)
 	require.Equal(t, "b", j[0].value)
-	w.say(wire.VerdictAck, wire.NoMillis, "", j...)
-	w.none(50 * time.Millisecond)
+	w.settle(wire.VerdictAck, wire.NoMillis, "", j...)
+	w.expectNone(50 * time.Millisecond)
 	cur, _ := c.partitions[0].Cursor("work")
 	require.EqualValues(t, 2, cur.Offset)
 }
@@ -50,7 +50,7 @@ func TestLeaving(t *testing.T) {
 	c.publish(0, text("", "a"), text("", "b"))
 	jobs := w.next(2)
 	w.leaving = true
-	w.say(wire.VerdictReturn, wire.NoMillis, "", jobs[1])
+	w.settle(wire.VerdictReturn, wire.NoMillis, "", jobs[1])
 	w.Leave()
 	require.ErrorIs(t, w.read(time.Second, func() bool { return false }), io.EOF)
 	other := c.worker(2, nil)
@@ -59,7 +59,7 @@ func TestLeaving(t *testing.T) {
 	require.EqualValues(t, 1, both[0].attempt)
 }
 
-func TestNonsenseEndsTheStream(t *testing.T) {
+func TestInvalidSettlementEndsTheStream(t *testing.T) {
 	c := newCluster(t, 1)
 	w := c.worker(1, nil)
 	for _, s := range []wire.Settlement{{Count: 0, Verdict: 1}, {Count: 1}, {Count: 1, Verdict: 9}, {From: 1<<64 - 1, Count: 5, Verdict: 1}} {
@@ -79,16 +79,16 @@ func TestLateVerdictOnAFinishedMessageIsStale(t *testing.T) {
 		stalled := c.worker(1, &wire.Policy{LeaseMillis: 1000})
 		jobs := stalled.next(1)
 		other := c.worker(1, nil)
-		other.say(wire.VerdictAck, wire.NoMillis, "", other.next(1)...)
-		stalled.say(wire.VerdictExtend, wire.NoMillis, "", jobs...)
+		other.settle(wire.VerdictAck, wire.NoMillis, "", other.next(1)...)
+		stalled.settle(wire.VerdictExtend, wire.NoMillis, "", jobs...)
 		require.Len(t, stalled.stale, 1)
-		stalled.say(wire.VerdictAck, wire.NoMillis, "", jobs...)
+		stalled.settle(wire.VerdictAck, wire.NoMillis, "", jobs...)
 		require.Len(t, stalled.stale, 2)
 	})
 }
 
 // TestVerdictSaidAgain: who repeats a verdict on another stream is not told that it is committed while it is not.
-func TestVerdictSaidAgain(t *testing.T) {
+func TestRepeatedVerdictWaitsForCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.publish(0, text("", "a"))
@@ -108,8 +108,8 @@ func TestVerdictSaidAgain(t *testing.T) {
 
 // TestVerdictWithoutALease on a message that was not read yet does not let it overtake others of its key.
 func TestVerdictWithoutALease(t *testing.T) {
-	c, q, w := byHand(t)
+	c, q, w := newManualQueue(t)
 	c.publish(0, text("k", "a"), text("k", "b"))
-	q.judge(verdict{ticket: &ticket{w: w, open: 1}, item: &wire.Settlement{From: 1, Count: 1, Verdict: wire.VerdictAck}})
+	q.settle(verdict{settleRequest: &settleRequest{w: w, pending: 1}, item: &wire.Settlement{From: 1, Count: 1, Verdict: wire.VerdictAck}})
 	require.Empty(t, q.items)
 }

@@ -17,33 +17,33 @@ type Status struct {
 	Blocked      string // which limit keeps messages from being handed out; "": none
 }
 
-// outlook is what a queue shows of itself.
-type outlook struct {
-	mu  sync.Mutex // the last to be taken
-	now Status
+// statusSnapshot is what a queue shows of itself.
+type statusSnapshot struct {
+	mu      sync.Mutex // the last to be taken
+	current Status
 }
 
-// show tells what this turn has done.
-func (q *queue) show() {
-	blocked := q.blocked()
-	o := &q.outlook
+// updateStatus tells what this turn has done.
+func (q *queue) updateStatus() {
+	blocked := q.blockedReason()
+	o := &q.status
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.now.Ready, o.now.Suspects, o.now.Blocked = q.shelf.count, q.shelf.lone, blocked
-	for i := range q.parcels {
-		o.now.Delivered += uint64(len(q.parcels[i].p.offsets))
+	o.current.Ready, o.current.Suspects, o.current.Blocked = q.ready.count, q.ready.suspectCount, blocked
+	for i := range q.deliveries {
+		o.current.Delivered += uint64(len(q.deliveries[i].d.offsets))
 	}
 }
 
-// blocked returns which limit keeps messages from being handed out, "" if none does.
-func (q *queue) blocked() string {
-	if q.rests {
+// blockedReason returns which limit keeps messages from being handed out, "" if none does.
+func (q *queue) blockedReason() string {
+	if q.paused {
 		return "the shared subscriptions of the partition together have reached the limit of open messages and parked keys"
 	}
-	if len(q.items) < maxItems || q.shelf.count+q.shelf.lone > 0 {
+	if len(q.items) < maxItems || q.ready.count+q.ready.suspectCount > 0 {
 		return ""
 	}
-	if _, next := q.p.Bounds(); next <= q.read {
+	if _, next := q.p.Bounds(); next <= q.scanPos {
 		return ""
 	}
 	return fmt.Sprintf("the look-ahead window of %d messages is full and none of them is ready, so later messages are not delivered even if they are due", maxItems)
@@ -52,18 +52,18 @@ func (q *queue) blocked() string {
 // countRemoved counts messages that retention removed before they were final.
 func (q *queue) countRemoved(n uint64) {
 	q.m.metrics.ended.WithLabelValues("removed").Add(float64(n))
-	q.outlook.mu.Lock()
-	defer q.outlook.mu.Unlock()
-	q.outlook.now.Removed += n
+	q.status.mu.Lock()
+	defer q.status.mu.Unlock()
+	q.status.current.Removed += n
 }
 
-// mailed notes whether letters could be sent.
-func (q *queue) mailed(err error) {
-	q.outlook.mu.Lock()
-	defer q.outlook.mu.Unlock()
-	q.outlook.now.PublishError = ""
+// setPublishError notes whether letters could be sent.
+func (q *queue) setPublishError(err error) {
+	q.status.mu.Lock()
+	defer q.status.mu.Unlock()
+	q.status.current.PublishError = ""
 	if err != nil {
-		q.outlook.now.PublishError = err.Error()
+		q.status.current.PublishError = err.Error()
 	}
 }
 
@@ -73,7 +73,7 @@ func (m *Manager) Status(tp protocol.TopicPartition, subscription string) (Statu
 	if q == nil {
 		return Status{}, false
 	}
-	q.outlook.mu.Lock()
-	defer q.outlook.mu.Unlock()
-	return q.outlook.now, true
+	q.status.mu.Lock()
+	defer q.status.mu.Unlock()
+	return q.status.current, true
 }

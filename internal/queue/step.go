@@ -8,32 +8,32 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// result is what a turn has to tell once it is known whether its step is committed.
-type result struct {
-	parcels  []handed
-	verdicts []verdict
-	after    []func(ok bool)
+// completions is what a turn has to tell once it is known whether its step is committed.
+type completions struct {
+	deliveries []pendingDelivery
+	verdicts   []verdict
+	callbacks  []func(ok bool)
 }
 
-func (r *result) tell(ok bool) {
-	for _, h := range r.parcels {
-		h.settle(ok)
+func (r *completions) complete(ok bool) {
+	for _, h := range r.deliveries {
+		h.complete(ok)
 	}
 	code := protocol.Code(0)
 	if !ok {
 		code = protocol.CodeUnavailable
 	}
 	for _, v := range r.verdicts {
-		v.done(v.item, code)
+		v.complete(v.item, code)
 	}
-	for _, f := range r.after {
+	for _, f := range r.callbacks {
 		f(ok)
 	}
 }
 
-// change makes a change here at once, and adds it to this turn's step, to the last one if they are alike and in a row.
-func (q *queue) change(c state.Change) {
-	q.missed += q.st.ApplyChange(q.number, &c)
+// addChange makes a change here at once, and adds it to this turn's step, to the last one if they are alike and in a row.
+func (q *queue) addChange(c state.Change) {
+	q.missed += q.st.ApplyChange(q.stepNumber, &c)
 	if n := len(q.step.Changes); n > 0 && c.Count > 0 {
 		last := &q.step.Changes[n-1]
 		same := last.Kind == c.Kind && last.Held == c.Held && last.Holder == c.Holder && last.At == c.At && last.Outcome == c.Outcome && last.Outputs == c.Outputs &&
@@ -50,9 +50,9 @@ func (q *queue) change(c state.Change) {
 // said: it is told with the next step, or when those are committed.
 func (q *queue) propose() bool {
 	if len(q.step.Changes) == 0 {
-		if q.committed() {
-			q.tell(true)
-			q.result = result{}
+		if q.allCommitted() {
+			q.complete(true)
+			q.completions = completions{}
 		}
 		return true
 	}
@@ -61,68 +61,68 @@ func (q *queue) propose() bool {
 			"subscription", q.s.key.name, "messages", q.missed)
 		return false
 	}
-	patient := !q.hurry
-	if !q.board(patient) {
+	patient := !q.flush
+	if !q.reserveStep(patient) {
 		return true
 	}
-	step, told := q.step, q.result
-	q.step, q.result, q.hurry = state.Step{}, result{}, false
-	step.Number, step.Previous, q.st.LastStep = q.number, q.st.LastStep, q.number
-	q.number++
+	step, told := q.step, q.completions
+	q.step, q.completions, q.flush = state.Step{}, completions{}, false
+	step.Number, step.Previous, q.st.LastStep = q.stepNumber, q.st.LastStep, q.stepNumber
+	q.stepNumber++
 	q.m.metrics.steps.Inc()
 	q.p.ProposeIn(q.lost, state.QueueStep(q.s.key.name, &step), patient, func(r state.Result, err error) {
 		ok := err == nil && r.B == 0
-		told.tell(ok)
+		told.complete(ok)
 		if ok {
-			q.plantedTwice(told.parcels)
+			q.injectDoubleLease(told.deliveries)
 		}
-		if errors.Is(err, errFull) {
-			q.rest(err)
+		if errors.Is(err, errPartitionFull) {
+			q.pauseDelivery(err)
 		}
 		q.mu.Lock()
-		q.flying--
-		q.riding = q.riding && !patient
-		q.anew = q.anew || !ok
+		q.stepsInFlight--
+		q.lazyStepInFlight = q.lazyStepInFlight && !patient
+		q.needsReload = q.needsReload || !ok
 		q.mu.Unlock()
 		signal(q.wake)
 	})
 	return true
 }
 
-// board notes that a step is about to be proposed. false: it is patient, and another such one is under way.
-func (q *queue) board(patient bool) bool {
+// reserveStep notes that a step is about to be proposed. false: it is patient, and another such one is under way.
+func (q *queue) reserveStep(patient bool) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if patient && q.riding {
+	if patient && q.lazyStepInFlight {
 		return false
 	}
-	q.flying++
-	q.riding = q.riding || patient
+	q.stepsInFlight++
+	q.lazyStepInFlight = q.lazyStepInFlight || patient
 	return true
 }
 
-// errFull is the partition's answer when all its shared subscriptions together keep too much.
-var errFull error = &protocol.Error{Code: protocol.CodeLimitExceeded}
+// errPartitionFull is the partition's answer when all its shared subscriptions together keep too much.
+var errPartitionFull error = &protocol.Error{Code: protocol.CodeLimitExceeded}
 
-// rest has nothing handed out for a while.
-func (q *queue) rest(why error) {
+// pauseDelivery has nothing handed out for a while.
+func (q *queue) pauseDelivery(why error) {
 	q.m.cfg.Log.Warn("delivery of a shared subscription is paused briefly", "partition", q.tp, "subscription", q.s.key.name, "error", why)
 	q.mu.Lock()
-	q.paused = time.Now().Add(fullPause)
+	q.pausedUntil = time.Now().Add(fullBackoff)
 	q.mu.Unlock()
-	time.AfterFunc(fullPause, func() { signal(q.wake) })
+	time.AfterFunc(fullBackoff, func() { signal(q.wake) })
 }
 
-// quiet reports whether no step is under way.
-func (q *queue) quiet() bool {
+// noStepsInFlight reports whether no step is under way.
+func (q *queue) noStepsInFlight() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.flying == 0
+	return q.stepsInFlight == 0
 }
 
-// committed reports whether all steps are committed: none is under way, and none has failed.
-func (q *queue) committed() bool {
+// allCommitted reports whether all steps are committed: none is under way, and none has failed.
+func (q *queue) allCommitted() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.flying == 0 && !q.anew
+	return q.stepsInFlight == 0 && !q.needsReload
 }

@@ -12,19 +12,19 @@ import (
 )
 
 // TestStepFailsWithinATurn: a verdict that is said again is not told as committed when the step of the first one has just failed.
-func TestStepFailsWithinATurn(t *testing.T) {
-	c, q, w := byHand(t)
+func TestStepFailsWithinIteration(t *testing.T) {
+	c, q, w := newManualQueue(t)
 	c.publish(0, text("", "a"))
-	require.True(t, q.serve())
-	ack := &wire.Settlement{Count: 1, Lease: w.out[0].lease, Verdict: wire.VerdictAck}
-	c.partitions[0].FailWith(refuseSteps)
-	var again *ticket
+	require.True(t, q.runOnce())
+	ack := &wire.Settlement{Count: 1, Lease: w.deliveries[0].lease, Verdict: wire.VerdictAck}
+	c.partitions[0].FailWith(rejectSteps)
+	var again *settleRequest
 	for range 2 {
-		again = &ticket{w: w, open: 1}
-		q.judge(verdict{ticket: again, item: ack})
+		again = &settleRequest{w: w, pending: 1}
+		q.settle(verdict{settleRequest: again, item: ack})
 		q.propose()
 	}
-	q.tell(false)
+	q.complete(false)
 	require.Len(t, again.stale, 1)
 	require.Equal(t, protocol.CodeUnavailable, again.stale[0].Code)
 }
@@ -46,11 +46,11 @@ func TestFailedSteps(t *testing.T) {
 	for len(seen) < 50 {
 		w.stale = nil
 		jobs := w.next(1)
-		w.say(wire.VerdictAck, wire.NoMillis, "", jobs...)
+		w.settle(wire.VerdictAck, wire.NoMillis, "", jobs...)
 		for len(w.stale) > 0 { // said again until it counts
 			require.Equal(t, protocol.CodeUnavailable, w.stale[0].Code)
 			w.stale = nil
-			w.say(wire.VerdictAck, wire.NoMillis, "", jobs...)
+			w.settle(wire.VerdictAck, wire.NoMillis, "", jobs...)
 		}
 		require.False(t, seen[jobs[0].value], "twice: %s", jobs[0].value)
 		seen[jobs[0].value] = true
@@ -73,13 +73,13 @@ func testFullPartition(t *testing.T) {
 		return nil
 	})
 	c.publish(0, text("", "b"))
-	w.say(wire.VerdictAck, wire.NoMillis, "", jobs...)
+	w.settle(wire.VerdictAck, wire.NoMillis, "", jobs...)
 	require.Equal(t, protocol.CodeUnavailable, w.stale[0].Code)
 	synctest.Wait() // the worker is told first: until the queue has begun anew, it refuses verdicts
 	c.partitions[0].FailWith(func(string) error { return nil })
 	w.stale = nil
-	w.say(wire.VerdictAck, wire.NoMillis, "", jobs...)
+	w.settle(wire.VerdictAck, wire.NoMillis, "", jobs...)
 	require.Empty(t, w.stale)
-	w.none(fullPause / 2)
+	w.expectNone(fullBackoff / 2)
 	require.Equal(t, []string{"b"}, values(w.next(1)))
 }

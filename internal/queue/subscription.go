@@ -10,7 +10,7 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-type key struct {
+type subscriptionKey struct {
 	topic protocol.TopicID
 	name  string
 }
@@ -18,14 +18,14 @@ type key struct {
 // subscription is a shared subscription on this broker: its workers, and its queues on the partitions that are led here.
 type subscription struct {
 	m   *Manager
-	key key
+	key subscriptionKey
 
-	mu      sync.Mutex // after Manager.mu; guards everything below, and the needs of the workers
-	workers []*Worker
-	queues  map[protocol.Partition]*queue
-	hungry  []*Worker           // those who may want messages, in the order of their turns
-	short   map[*queue]struct{} // queues that found nobody who does
-	lonely  map[*queue]struct{} // queues that found no worker for a suspect
+	mu              sync.Mutex // after Manager.mu; guards everything below, and the needs of the workers
+	workers         []*Worker
+	queues          map[protocol.Partition]*queue
+	waiters         []*Worker           // those who may want messages, in the order of their turns
+	starved         map[*queue]struct{} // queues that found nobody who does
+	starvedSuspects map[*queue]struct{} // queues that found no worker for a suspect
 }
 
 func (s *subscription) remove(w *Worker) {
@@ -35,13 +35,13 @@ func (s *subscription) remove(w *Worker) {
 	defer s.mu.Unlock()
 	if i := slices.Index(s.workers, w); i >= 0 {
 		s.workers = slices.Delete(s.workers, i, i+1)
-		w.gone = true
-		if i := slices.Index(s.hungry, w); i >= 0 {
-			s.strike(i)
+		w.removed = true
+		if i := slices.Index(s.waiters, w); i >= 0 {
+			s.removeWaiter(i)
 		}
 		s.m.metrics.workers.Dec()
 	}
-	s.m.drop(s)
+	s.m.removeIfUnused(s)
 }
 
 // policy returns the one that is committed on a partition: they are all the same but for a moment. nil: there is none.
@@ -58,9 +58,9 @@ func (s *subscription) policy() *wire.Policy {
 	return nil
 }
 
-// opening returns how the subscription begins on a partition on which it is not shared yet, nil if it has no workers: where the worker said that has been there
+// openRequest returns how the subscription begins on a partition on which it is not shared yet, nil if it has no workers: where the worker said that has been there
 // for the longest, with the policy of other partitions, or else of the newest worker that brought one.
-func (s *subscription) opening() *wire.WorkOpen {
+func (s *subscription) openRequest() *wire.WorkOpen {
 	policy := s.policy()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -76,7 +76,7 @@ func (s *subscription) opening() *wire.WorkOpen {
 // Workers names the workers of a subscription that are connected here.
 func (m *Manager) Workers(topic protocol.TopicID, subscription string) []string {
 	m.mu.Lock()
-	s := m.subscriptions[key{topic, subscription}]
+	s := m.subscriptions[subscriptionKey{topic, subscription}]
 	m.mu.Unlock()
 	if s == nil {
 		return nil
@@ -99,13 +99,13 @@ func (m *Manager) DeadLetterTo(tp protocol.TopicPartition, subscription string) 
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.kept.DeadLetterTo
+	return q.storedPolicy.DeadLetterTo
 }
 
 // Reload tells that the state of a subscription on a partition was changed by somebody else.
 func (m *Manager) Reload(tp protocol.TopicPartition, subscription string) {
 	m.mu.Lock()
-	s := m.subscriptions[key{tp.Topic, subscription}]
+	s := m.subscriptions[subscriptionKey{tp.Topic, subscription}]
 	m.mu.Unlock()
 	if s == nil {
 		return
@@ -113,7 +113,7 @@ func (m *Manager) Reload(tp protocol.TopicPartition, subscription string) {
 	s.mu.Lock()
 	joined := len(s.workers) > 0
 	if q := s.queues[tp.Partition]; q != nil {
-		q.renew()
+		q.requestReload()
 	}
 	s.mu.Unlock()
 	if joined { // while it was changed: it may be deleted, or exclusive, and these workers would never get a message
@@ -121,15 +121,15 @@ func (m *Manager) Reload(tp protocol.TopicPartition, subscription string) {
 	}
 }
 
-// leave gives what a worker has not settled to others.
-func (s *subscription) leave(w *Worker) {
+// releaseAll gives what a worker has not settled to others.
+func (s *subscription) releaseAll(w *Worker) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, q := range s.queues {
-		q.do(func() {
-			now := q.m.wall()
+		q.submit(func() {
+			now := q.m.wallMillis()
 			for _, i := range q.items {
-				if i.place == held && i.by == w {
+				if i.state == stateLeased && i.owner == w {
 					q.release(i, now, 0)
 				}
 			}
@@ -137,15 +137,15 @@ func (s *subscription) leave(w *Worker) {
 	}
 }
 
-// named tells a queue that a worker has named all messages of its partition that it has.
-func (s *subscription) named(w *Worker, p protocol.Partition) {
+// renewalsDone tells a queue that a worker has named all messages of its partition that it has.
+func (s *subscription) renewalsDone(w *Worker, p protocol.Partition) {
 	q := s.queueOf(p)
 	if q == nil { // the worker may have heard of this leadership before the manager, and it says this only once
 		s.serveIfLed(p)
 		q = s.queueOf(p)
 	}
 	if q != nil {
-		q.named(w)
+		q.submitRenewalsDone(w)
 	}
 }
 
@@ -169,19 +169,19 @@ func (s *subscription) queueOf(p protocol.Partition) *queue {
 }
 
 // settle gives the verdict on messages to their queue.
-func (s *subscription) settle(t *ticket, item *wire.Settlement) {
+func (s *subscription) settle(t *settleRequest, item *wire.Settlement) {
 	q := s.queueOf(item.Partition)
-	if q == nil || !q.take(t, item) {
-		t.done(item, protocol.CodeNotLeader)
+	if q == nil || !q.submitVerdict(t, item) {
+		t.complete(item, protocol.CodeNotLeader)
 		return
 	}
 	t.w.mu.Lock()
-	t.w.deal(q)
+	t.w.noteQueue(q)
 	t.w.mu.Unlock()
 }
 
-// poke has all queues look around.
-func (s *subscription) poke() {
+// wakeQueues has all queues look around.
+func (s *subscription) wakeQueues() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, q := range s.queues {

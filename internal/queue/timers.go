@@ -2,32 +2,32 @@ package queue
 
 import "container/heap"
 
-// alarm wakes a message, or a key, at a time.
-type alarm struct {
+// timer wakes a message, or a key, at a time.
+type timer struct {
 	at  int64
 	i   *item
 	key string // of a pen, if i is nil
 }
 
-// alarms is a heap of alarms by time.
-type alarms []alarm
+// timerHeap is a heap of alarms by time.
+type timerHeap []timer
 
-func (h alarms) Len() int { return len(h) }
+func (h timerHeap) Len() int { return len(h) }
 
-func (h alarms) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
+func (h timerHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
 
-func (h *alarms) Push(x any) { *h = append(*h, x.(alarm)) }
+func (h *timerHeap) Push(x any) { *h = append(*h, x.(timer)) }
 
-func (h *alarms) Pop() any {
+func (h *timerHeap) Pop() any {
 	last := len(*h) - 1
 	a := (*h)[last]
-	(*h)[last] = alarm{}
+	(*h)[last] = timer{}
 	*h = (*h)[:last]
 	return a
 }
 
 // Less breaks ties by offset, so that messages which are due together keep the order of the log. Keys come before messages.
-func (h alarms) Less(i, j int) bool {
+func (h timerHeap) Less(i, j int) bool {
 	a, b := &h[i], &h[j]
 	switch {
 	case a.at != b.at:
@@ -38,27 +38,27 @@ func (h alarms) Less(i, j int) bool {
 	return a.i.offset < b.i.offset
 }
 
-// set adds an alarm.
-func (h *alarms) set(a alarm) { heap.Push(h, a) }
+// add adds an alarm.
+func (h *timerHeap) add(a timer) { heap.Push(h, a) }
 
-// due takes out the first alarm if its time has come.
-func (h *alarms) due(now int64) (alarm, bool) {
+// popDue takes out the first alarm if its time has come.
+func (h *timerHeap) popDue(now int64) (timer, bool) {
 	if len(*h) == 0 || (*h)[0].at > now {
-		return alarm{}, false
+		return timer{}, false
 	}
-	return heap.Pop(h).(alarm), true
+	return heap.Pop(h).(timer), true
 }
 
-// ring wakes what waited for this time.
-func (q *queue) ring(now int64) {
-	for a, ok := q.clock.due(now); ok; a, ok = q.clock.due(now) {
+// fireTimers wakes what waited for this time.
+func (q *queue) fireTimers(now int64) {
+	for a, ok := q.timers.popDue(now); ok; a, ok = q.timers.popDue(now) {
 		switch {
 		case a.i == nil:
-			if p := q.shelf.pens[a.key]; p != nil && p.until != 0 && p.until <= now {
-				q.awake(a.key)
+			if p := q.ready.parked[a.key]; p != nil && p.until != 0 && p.until <= now {
+				q.wakeKey(a.key)
 			}
-		case a.i.place == delayed && a.i.due <= now:
-			q.arrive(a.i, now)
+		case a.i.state == stateDelayed && a.i.due <= now:
+			q.schedule(a.i, now)
 		}
 	}
 }

@@ -21,7 +21,7 @@ func TestClockOfTheCluster(t *testing.T) {
 		c.publish(0, text("", "later", attr.DeliverAt, after(off+2*time.Second)), text("", "valid", attr.ExpiresAt, after(off+time.Hour)))
 		w := c.worker(2, nil)
 		require.Equal(t, []string{"valid"}, values(w.next(1)))
-		w.none(time.Second)
+		w.expectNone(time.Second)
 		require.Equal(t, []string{"later"}, values(w.next(1)))
 	})
 }
@@ -39,20 +39,20 @@ func TestExpiryBesideALongLease(t *testing.T) {
 	})
 }
 
-// TestExpiredMessageThatGoesOutAlone does not go out.
-func TestExpiredMessageThatGoesOutAlone(t *testing.T) {
+// TestExpiredSuspectIsNotDelivered does not go out.
+func TestExpiredSuspectIsNotDelivered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.publish(0, text("", "a", attr.ExpiresAt, after(1100*time.Millisecond)))
 		c.worker(1, &wire.Policy{LeaseMillis: 1000, MaxAttempts: 2}).next(1)
 		time.Sleep(1200 * time.Millisecond)
-		c.worker(1, nil).none(time.Second)
+		c.worker(1, nil).expectNone(time.Second)
 	})
 }
 
-func TestDelayAndValidity(t *testing.T) { synctest.Test(t, testDelayAndValidity) }
+func TestDelayAndExpiry(t *testing.T) { synctest.Test(t, testDelayAndExpiry) }
 
-func testDelayAndValidity(t *testing.T) {
+func testDelayAndExpiry(t *testing.T) {
 	c := newCluster(t, 1)
 	now := time.Now().UnixMilli()
 	at := func(ms int64) string { return fmt.Sprint(now + ms) }
@@ -62,22 +62,22 @@ func testDelayAndValidity(t *testing.T) {
 	w := c.worker(10, nil)
 	j := w.next(1)
 	require.Equal(t, "now", j[0].value)
-	w.say(wire.VerdictAck, wire.NoMillis, "", j...)
+	w.settle(wire.VerdictAck, wire.NoMillis, "", j...)
 	j = w.next(1)
 	require.Equal(t, "later", j[0].value)
 	require.GreaterOrEqual(t, time.Now().UnixMilli(), now+300)
-	w.say(wire.VerdictAck, wire.NoMillis, "", j...)
+	w.settle(wire.VerdictAck, wire.NoMillis, "", j...)
 	cur, _ := c.partitions[0].Cursor("work")
 	require.EqualValues(t, 4, cur.Offset)
 }
 
 // TestFarTimes: a queue rests although somebody gave a time in the wrong unit.
-func TestFarTimes(t *testing.T) {
+func TestFarFutureTimestamps(t *testing.T) {
 	for _, at := range []int64{math.MaxInt64, math.MaxInt64 / 2, time.Now().UnixNano(), 1 << 50} {
 		q := &queue{m: New(Config{})}
-		q.clock.set(alarm{at: at})
-		wait, _ := q.patience()
-		require.Equal(t, longest, wait, at)
+		q.timers.add(timer{at: at})
+		wait, _ := q.nextTimeout()
+		require.Equal(t, maxSleep, wait, at)
 	}
 }
 
@@ -91,7 +91,7 @@ func TestMessagesDueTogetherKeepTheirOrder(t *testing.T) {
 		for i := range 10 {
 			jobs := w.next(1)
 			require.Equal(t, fmt.Sprint(i), jobs[0].value)
-			w.say(wire.VerdictAck, wire.NoMillis, "", jobs...)
+			w.settle(wire.VerdictAck, wire.NoMillis, "", jobs...)
 		}
 	})
 }

@@ -11,52 +11,52 @@ import (
 )
 
 const (
-	// maxWant bounds what one worker may have asked for; more is not counted.
-	maxWant = 1 << 16
+	// maxCredit bounds what one worker may have asked for; more is not counted.
+	maxCredit = 1 << 16
 	// fillBytes is about how much one Fill returns.
 	fillBytes = 128 << 10
-	// maxFrames bounds the Settle frames of a worker that are not committed yet: beyond, the stream waits.
-	maxFrames = 4096
+	// maxPendingSettles bounds the Settle frames of a worker that are not committed yet: beyond, the stream waits.
+	maxPendingSettles = 4096
 )
 
 // Worker is one work stream. One goroutine calls Wait and Fill, and one, not necessarily another, Settle and Leave.
 type Worker struct {
-	s       *subscription
-	name    string
-	from    wire.From     // where a new subscription begins
-	policy  *wire.Policy  // that it brought, nil: none
-	holder  uint32        // names the worker in the state, on all its streams; 0: not known
-	starts  bool          // it reports which attempts have begun
-	lease   uint32        // what it was told, in ms; set before it wants messages
-	wake    chan struct{} // capacity 1: something for Fill
-	room    chan struct{} // capacity 1: fewer frames wait
-	builder *batch.Builder
+	s             *subscription
+	name          string
+	from          wire.From     // where a new subscription begins
+	policy        *wire.Policy  // that it brought, nil: none
+	holder        uint32        // names the worker in the state, on all its streams; 0: not known
+	reportsStarts bool          // it reports which attempts have begun
+	leaseMillis   uint32        // what it was told, in ms; set before it wants messages
+	wake          chan struct{} // capacity 1: something for Fill
+	settleSpace   chan struct{} // capacity 1: fewer frames wait
+	builder       *batch.Builder
 
-	needs // guarded by subscription.mu
+	demand // guarded by subscription.mu
 
-	mu      sync.Mutex                    // after subscription.mu; guards everything below
-	out     []*parcel                     // committed and not sent yet
-	frames  []*ticket                     // Settle frames in their order, from the first that is not committed
-	settled uint32                        // frames that are committed, to be told
-	stale   []wire.StaleJobs              // of these
-	dealt   map[protocol.Partition]*queue // who had to do with each partition; nil: several, one after the other
-	left    bool                          // it will say no more
-	err     *protocol.Error
+	mu         sync.Mutex                    // after subscription.mu; guards everything below
+	deliveries []*delivery                   // committed and not sent yet
+	pending    []*settleRequest              // Settle frames in their order, from the first that is not committed
+	settled    uint32                        // frames that are committed, to be told
+	stale      []wire.StaleJobs              // of these
+	servedBy   map[protocol.Partition]*queue // who had to do with each partition; nil: several, one after the other
+	left       bool                          // it will say no more
+	err        *protocol.Error
 }
 
-// ticket counts what is open of one Settle frame.
-type ticket struct {
-	w     *Worker
-	hurry bool             // somebody waits until it is committed
-	open  int              // guarded by w.mu, as is stale
-	stale []wire.StaleJobs // what does not count
+// settleRequest counts what is open of one Settle frame.
+type settleRequest struct {
+	w       *Worker
+	flush   bool             // somebody waits until it is committed
+	pending int              // guarded by w.mu, as is stale
+	stale   []wire.StaleJobs // what does not count
 }
 
 // Wait returns nil as soon as Fill has something to return.
 func (w *Worker) Wait(ctx context.Context) error {
 	for {
 		w.mu.Lock()
-		ready := len(w.out) > 0 || w.settled > 0 || w.err != nil || w.finished()
+		ready := len(w.deliveries) > 0 || w.settled > 0 || w.err != nil || w.finished()
 		w.mu.Unlock()
 		if ready {
 			return nil
@@ -70,15 +70,15 @@ func (w *Worker) Wait(ctx context.Context) error {
 }
 
 // finished says that nothing more will come, in good order; mu is held.
-func (w *Worker) finished() bool { return w.left && len(w.frames) == 0 }
+func (w *Worker) finished() bool { return w.left && len(w.pending) == 0 }
 
 // Fill passes what is due to sink. With the last output of a stream it returns io.EOF after a clean end, and a
 // *protocol.Error otherwise.
 func (w *Worker) Fill(sink Sink) error {
 	w.mu.Lock()
-	w.tell(sink)
-	err, finished, out := w.err, w.finished(), w.out
-	w.out = nil
+	w.flushSettled(sink)
+	err, finished, out := w.err, w.finished(), w.deliveries
+	w.deliveries = nil
 	w.mu.Unlock()
 	switch {
 	case err != nil:
@@ -89,19 +89,19 @@ func (w *Worker) Fill(sink Sink) error {
 	for n, p := range out {
 		if sink.Len() >= fillBytes {
 			w.mu.Lock()
-			w.out = append(out[n:], w.out...)
+			w.deliveries = append(out[n:], w.deliveries...)
 			w.mu.Unlock()
 			break
 		}
 		p.sent.Store(true) // before the clock is read, or the lease could end in between
-		if p.q.m.now() > p.stale {
+		if p.q.m.monotonicMillis() > p.sendDeadline {
 			p.sent.Store(false)
-			p.takeBack(false)
-			w.s.wants(w, len(p.offsets))
+			p.requeue(false)
+			w.s.addCredit(w, len(p.offsets))
 			continue
 		}
 		mark := sink.Len()
-		if err := p.append(sink, w); err != nil {
+		if err := p.writeTo(sink, w); err != nil {
 			sink.Truncate(mark)
 			start, _ := p.q.p.Bounds()
 			removed := p.offsets[0] < start // what retention has left can be read at once
@@ -109,23 +109,23 @@ func (w *Worker) Fill(sink Sink) error {
 				p.q.m.cfg.Log.Warn("messages could not be read for a worker", "partition", p.q.tp, "subscription", p.q.s.key.name, "error", err)
 			}
 			p.sent.Store(false)
-			p.takeBack(!removed)
-			w.s.wants(w, len(p.offsets))
+			p.requeue(!removed)
+			w.s.addCredit(w, len(p.offsets))
 		}
 	}
 	return nil
 }
 
-// staleInFrame is how many always fit one frame.
-const staleInFrame = 1000
+// maxStalePerMessage is how many always fit one frame.
+const maxStalePerMessage = 1000
 
-// tell appends what is committed, and before what did not count; mu is held.
-func (w *Worker) tell(sink Sink) {
+// flushSettled appends what is committed, and before what did not count; mu is held.
+func (w *Worker) flushSettled(sink Sink) {
 	if w.settled == 0 {
 		return
 	}
 	for len(w.stale) > 0 {
-		n := min(staleInFrame, len(w.stale))
+		n := min(maxStalePerMessage, len(w.stale))
 		sink.Settled(&wire.Settled{Stale: w.stale[:n]})
 		w.stale = w.stale[n:]
 	}
@@ -136,72 +136,72 @@ func (w *Worker) tell(sink Sink) {
 // Settle takes a frame of the worker.
 func (w *Worker) Settle(ctx context.Context, m *wire.Settle) error {
 	for i := range m.Items {
-		if err := check(&m.Items[i]); err != nil {
+		if err := validateSettlement(&m.Items[i]); err != nil {
 			return err
 		}
 	}
-	t := &ticket{w: w, open: len(m.Items), hurry: m.Commit}
+	t := &settleRequest{w: w, pending: len(m.Items), flush: m.Commit}
 	w.mu.Lock()
-	for len(w.frames) >= maxFrames && w.err == nil {
+	for len(w.pending) >= maxPendingSettles && w.err == nil {
 		w.mu.Unlock()
 		select {
-		case <-w.room:
+		case <-w.settleSpace:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 		w.mu.Lock()
 	}
 	if len(m.Items) > 0 {
-		w.frames = append(w.frames, t)
+		w.pending = append(w.pending, t)
 	}
 	w.mu.Unlock()
 	for i := range m.Items {
 		w.s.settle(t, &m.Items[i])
 	}
 	for _, p := range m.Named {
-		w.s.named(w, p)
+		w.s.renewalsDone(w, p)
 	}
 	if m.Want > 0 {
-		w.s.wants(w, int(min(m.Want, maxWant)))
+		w.s.addCredit(w, int(min(m.Want, maxCredit)))
 	}
 	return nil
 }
 
-// done notes that an item of the frame is committed, or why it did not count.
-func (t *ticket) done(item *wire.Settlement, code protocol.Code) {
+// complete notes that an item of the frame is committed, or why it did not count.
+func (t *settleRequest) complete(item *wire.Settlement, code protocol.Code) {
 	w := t.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	t.open--
+	t.pending--
 	if code != 0 {
 		t.stale = append(t.stale, wire.StaleJobs{
 			Partition: item.Partition, From: item.From, Count: item.Count, Lease: item.Lease, Code: code,
 		})
 	}
-	for len(w.frames) > 0 && w.frames[0].open == 0 {
-		w.stale = append(w.stale, w.frames[0].stale...)
-		w.frames[0] = nil
-		w.frames = w.frames[1:]
+	for len(w.pending) > 0 && w.pending[0].pending == 0 {
+		w.stale = append(w.stale, w.pending[0].stale...)
+		w.pending[0] = nil
+		w.pending = w.pending[1:]
 		w.settled++
 	}
 	if w.settled > 0 || w.finished() {
 		signal(w.wake)
-		signal(w.room)
+		signal(w.settleSpace)
 	}
 }
 
-// late notes messages on which an item of the frame does not count.
-func (t *ticket) late(s wire.StaleJobs) {
+// addStale notes messages on which an item of the frame does not count.
+func (t *settleRequest) addStale(s wire.StaleJobs) {
 	t.w.mu.Lock()
 	t.stale = append(t.stale, s)
 	t.w.mu.Unlock()
 }
 
-// hand gives the worker messages whose lease is committed. They are lost if its stream is over: then their lease ends.
-func (w *Worker) hand(p *parcel) {
+// enqueue gives the worker messages whose lease is committed. They are lost if its stream is over: then their lease ends.
+func (w *Worker) enqueue(p *delivery) {
 	w.mu.Lock()
-	w.out = append(w.out, p)
-	w.deal(p.q)
+	w.deliveries = append(w.deliveries, p)
+	w.noteQueue(p.q)
 	w.mu.Unlock()
 	signal(w.wake)
 }
@@ -210,7 +210,7 @@ func (w *Worker) hand(p *parcel) {
 // others.
 func (w *Worker) Leave() {
 	w.s.remove(w)
-	w.s.leave(w)
+	w.s.releaseAll(w)
 	w.mu.Lock()
 	w.left = true
 	w.mu.Unlock()
@@ -225,7 +225,7 @@ func (w *Worker) End(err *protocol.Error) {
 	}
 	w.mu.Unlock()
 	signal(w.wake)
-	signal(w.room)
+	signal(w.settleSpace)
 }
 
 // Close takes the worker out. What it has stays with it until the leases end: it may come back.
