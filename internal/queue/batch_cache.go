@@ -9,24 +9,24 @@ import (
 )
 
 const (
-	// readBytes is what is read from the log at once, keptPages how many batches stay decoded: those that are being scanned are handed out
-	// a moment later, to several workers.
+	// readBytes is the size of one read from the log. maxCachedBatches and maxCachedBytes bound the batches that stay
+	// decoded, because a batch that was just scanned is delivered a moment later, to several workers.
 	readBytes        = 128 << 10
 	maxCachedBatches = 1024
 	maxCachedBytes   = 1 << 20
 )
 
-// decodedBatch is one batch of the log, decoded. It never changes.
+// decodedBatch is one batch of the log with its records. It is immutable.
 type decodedBatch struct {
 	header  batch.Header
 	raw     []byte
 	records []batch.Record // nil if they cannot be read
 }
 
-// size is about what a page takes in memory.
+// size estimates the memory that the batch takes.
 func (p *decodedBatch) size() int { return batch.HeaderSize + int(p.header.Unpacked(p.raw)) }
 
-// batchCache reads the partition's log batch by batch. It may be used from any goroutine.
+// batchCache reads the partition's log and caches decoded batches. It is safe for concurrent use.
 type batchCache struct {
 	p Partition
 
@@ -35,17 +35,17 @@ type batchCache struct {
 	bytes   int
 }
 
-// get returns the batch that has an offset, nil if the log ends before.
-func (r *batchCache) get(o protocol.Offset) (*decodedBatch, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if i := r.find(o); i < len(r.batches) && r.batches[i].header.BaseOffset <= o {
-		return r.batches[i], nil
+// get returns the batch that contains offset o, or nil if the log ends before it.
+func (c *batchCache) get(o protocol.Offset) (*decodedBatch, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if i := c.find(o); i < len(c.batches) && c.batches[i].header.BaseOffset <= o {
+		return c.batches[i], nil
 	}
-	if _, next := r.p.Bounds(); o >= next {
+	if _, next := c.p.Bounds(); o >= next {
 		return nil, nil
 	}
-	raw, err := r.p.Read(o, readBytes, nil)
+	raw, err := c.p.Read(o, readBytes, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -60,15 +60,15 @@ func (r *batchCache) get(o protocol.Offset) (*decodedBatch, error) {
 			found = p
 		}
 		size += p.size()
-		r.insert(p)
+		c.insert(p)
 	}
-	r.evict(o)
+	c.evict(o)
 	return found, nil
 }
 
-// find returns the first kept page that ends above o.
-func (r *batchCache) find(o protocol.Offset) int {
-	i, _ := slices.BinarySearchFunc(r.batches, o, func(p *decodedBatch, o protocol.Offset) int {
+// find returns the index of the first cached batch that ends above o.
+func (c *batchCache) find(o protocol.Offset) int {
+	i, _ := slices.BinarySearchFunc(c.batches, o, func(p *decodedBatch, o protocol.Offset) int {
 		if p.header.Next() > o {
 			return 1
 		}
@@ -77,39 +77,39 @@ func (r *batchCache) find(o protocol.Offset) int {
 	return i
 }
 
-// insert keeps a page, once.
-func (r *batchCache) insert(p *decodedBatch) {
-	i := r.find(p.header.BaseOffset)
-	if i < len(r.batches) && r.batches[i].header.BaseOffset <= p.header.BaseOffset {
+// insert caches a batch unless it is cached already.
+func (c *batchCache) insert(p *decodedBatch) {
+	i := c.find(p.header.BaseOffset)
+	if i < len(c.batches) && c.batches[i].header.BaseOffset <= p.header.BaseOffset {
 		return
 	}
-	r.batches = slices.Insert(r.batches, i, p)
-	r.bytes += p.size()
+	c.batches = slices.Insert(c.batches, i, p)
+	c.bytes += p.size()
 }
 
-// evict lets go of pages beyond the bounds: of the oldest ones, but not of the one that has an offset.
-func (r *batchCache) evict(o protocol.Offset) {
-	for len(r.batches) > 1 && (len(r.batches) > maxCachedBatches || r.bytes > maxCachedBytes) {
-		if first := r.batches[0]; first.header.Next() <= o {
-			r.bytes -= first.size()
-			r.batches[0] = nil
-			r.batches = r.batches[1:]
+// evict drops batches until the cache is within its bounds, oldest first. It keeps the one that contains o.
+func (c *batchCache) evict(o protocol.Offset) {
+	for len(c.batches) > 1 && (len(c.batches) > maxCachedBatches || c.bytes > maxCachedBytes) {
+		if first := c.batches[0]; first.header.Next() <= o {
+			c.bytes -= first.size()
+			c.batches[0] = nil
+			c.batches = c.batches[1:]
 			continue
 		}
-		last := len(r.batches) - 1
-		r.bytes -= r.batches[last].size()
-		r.batches = slices.Delete(r.batches, last, last+1)
+		last := len(c.batches) - 1
+		c.bytes -= c.batches[last].size()
+		c.batches = slices.Delete(c.batches, last, last+1)
 	}
 }
 
-// clear lets go of all pages: nothing waits.
-func (r *batchCache) clear() {
-	r.mu.Lock()
-	r.batches, r.bytes = nil, 0
-	r.mu.Unlock()
+// clear empties the cache.
+func (c *batchCache) clear() {
+	c.mu.Lock()
+	c.batches, c.bytes = nil, 0
+	c.mu.Unlock()
 }
 
-// decodeBatch reads a batch whose header is right.
+// decodeBatch decodes a batch whose header is valid.
 func decodeBatch(raw []byte) *decodedBatch {
 	p := &decodedBatch{raw: raw}
 	p.header, _ = batch.ParseHeader(raw) // batch.Split has checked it

@@ -11,8 +11,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
-// buildBatch writes the batch of a flight, and returns of how many of its messages it is: as many as make it no longer than most, but at least one. A batch
-// that is too large must not take off: it would be refused for ever, and hold up all other letters.
+// buildBatch encodes the outputs of the first n entries: as many as fit in most bytes, but at least one. An oversized
+// batch must never be put in flight, because it would be refused for ever and block all other outputs.
 func (q *queue) buildBatch(by producer, f *state.OutboxBatch, of []outboxEntry, most int) (raw []byte, n int, err error) {
 	b := batch.NewBuilder(batch.None)
 	for ; n < len(of); n++ {
@@ -37,7 +37,8 @@ func (q *queue) buildBatch(by producer, f *state.OutboxBatch, of []outboxEntry, 
 	return raw, n, err
 }
 
-// buildOversizedBatch writes the batch of one letter that is too large as it is: compressed, and if that is not enough, with less in it.
+// buildOversizedBatch encodes one record that exceeds the batch limit. It compresses the record and, if that is not
+// enough, truncates it.
 func (q *queue) buildOversizedBatch(by producer, f *state.OutboxBatch, o protocol.Offset, whole batch.Record) ([]byte, error) {
 	for n, r := range truncations(f.Kind, whole) {
 		b := batch.NewBuilder(batch.Zstd)
@@ -61,8 +62,8 @@ func (q *queue) buildOversizedBatch(by producer, f *state.OutboxBatch, o protoco
 		q.m.cfg.MaxBatchBytes)
 }
 
-// truncations returns a letter, and what may be sent in its place. A dead letter or receipt tells where the whole message is. One that is forwarded does not,
-// and can only do without the header that counts how often that happened.
+// truncations returns a record followed by ever smaller substitutes. A dead letter or receipt can be truncated because
+// it points to the original message. A forward does not, so it can lose only the header that counts its hops.
 func truncations(kind state.Outputs, whole batch.Record) []batch.Record {
 	less := whole
 	if kind == state.Forward {
@@ -76,7 +77,7 @@ func truncations(kind state.Outputs, whole batch.Record) []batch.Record {
 	less.Value = nil
 	least := batch.Record{Timestamp: whole.Timestamp}
 	for n, h := range slices.Backward(less.Headers) {
-		if h.Key == attr.OriginTopic { // the first that letter has added
+		if h.Key == attr.OriginTopic { // the first that buildRecord added
 			least.Headers = less.Headers[n:]
 			break
 		}
@@ -84,10 +85,10 @@ func truncations(kind state.Outputs, whole batch.Record) []batch.Record {
 	return []batch.Record{whole, less, least}
 }
 
-// errRemoved says that a letter cannot be written any more.
+// errRemoved means that an output can no longer be built.
 var errRemoved = errors.New("retention has removed the message")
 
-// buildRecord writes one. Of a message that cannot be read only its place is told.
+// buildRecord builds one output. For an unreadable message it records only the position.
 func (q *queue) buildRecord(kind state.Outputs, e *outboxEntry) (r batch.Record, err error) {
 	if start, _ := q.p.Bounds(); e.offset < start {
 		return r, errRemoved

@@ -35,7 +35,7 @@ func noise(n int) string {
 	return string(b)
 }
 
-// TestLettersFitTheirTopic: a batch that is refused for its size would be sent again for ever, and no other one.
+// TestDeadLettersFitBatchLimit guards against a batch that is refused for its size and resent for ever.
 func TestDeadLettersFitBatchLimit(t *testing.T) {
 	const full = smallBatch - batch.HeaderSize - 20
 	packed := strings.Repeat("a", 10*smallBatch)
@@ -91,7 +91,7 @@ func TestUnreadableMessages(t *testing.T) {
 	})
 }
 
-// TestLettersOfAnySize: what the letter adds to a message may be more than fits.
+// TestDeadLettersOfAnySize covers a message that fits in a batch only without the headers of its dead letter.
 func TestDeadLettersOfAnySize(t *testing.T) {
 	p := &fakePublisher{topics: map[string]*feedtest.Partition{"dead": feedtest.New(), "receipts": feedtest.New()}}
 	c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
@@ -106,7 +106,7 @@ func TestDeadLettersOfAnySize(t *testing.T) {
 	require.Equal(t, "rejected", p.records(t, "dead")[0][attr.Outcome])
 }
 
-// TestLargeLettersGoAlone: a batch of letters is never larger than their topic takes.
+// TestLargeDeadLettersGetOwnBatch checks that a batch of dead letters never exceeds the batch limit.
 func TestLargeDeadLettersGetOwnBatch(t *testing.T) {
 	q := newCluster(t, 1, func(cfg *Config) { cfg.MaxBatchBytes = 1 << 20 })
 	q.publish(0, text("", "small"), text("", string(make([]byte, 1<<20-batch.HeaderSize-30))), text("", "small"))
@@ -126,7 +126,7 @@ func TestLargeDeadLettersGetOwnBatch(t *testing.T) {
 	}
 }
 
-// TestDeadLettersDoNotGoInCircles: two topics may each be the dead-letter topic of the other.
+// TestDeadLettersDoNotLoop: two topics may each be the dead-letter topic of the other.
 func TestDeadLettersDoNotLoop(t *testing.T) {
 	p := &fakePublisher{topics: map[string]*feedtest.Partition{"dead": feedtest.New()}}
 	c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })

@@ -8,18 +8,18 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// delivery is messages of one partition that were handed out by one lease to one worker, in the order of their offsets.
+// delivery is a set of messages of one partition, in offset order, that are granted to one worker under one lease.
 type delivery struct {
 	q            *queue
 	lease        protocol.Lease
 	offsets      []protocol.Offset
 	attempts     []uint32
-	confirm      bool        // a lease of its messages has lapsed, so their starts must be confirmed
-	sent         atomic.Bool // set before stale or never, so it is final when the lease ends
-	sendDeadline int64       // when it is too late to send it, ms of the queue's own time: the worker must have half of the lease
+	confirm      bool        // a lease of its messages has expired, so their starts must be confirmed
+	sent         atomic.Bool // set before sendDeadline or never, so it is final when the lease expires
+	sendDeadline int64       // monotonic ms; leaves the worker at least half of the lease
 }
 
-// newDelivery returns a new one with one message.
+// newDelivery returns a delivery of one message.
 func (q *queue) newDelivery(i *item) *delivery {
 	i.delivery = &delivery{
 		q: q, lease: i.lease, sendDeadline: q.m.monotonicMillis() + int64(q.policy.LeaseMillis)/2, offsets: []protocol.Offset{i.offset}, attempts: []uint32{i.attempts},
@@ -28,28 +28,28 @@ func (q *queue) newDelivery(i *item) *delivery {
 	return i.delivery
 }
 
-func (p *delivery) add(i *item) {
-	i.delivery = p
-	p.offsets = append(p.offsets, i.offset)
-	p.attempts = append(p.attempts, i.attempts)
+func (d *delivery) add(i *item) {
+	i.delivery = d
+	d.offsets = append(d.offsets, i.offset)
+	d.attempts = append(d.attempts, i.attempts)
 }
 
-// writeTo passes the messages of a parcel to sink.
-func (p *delivery) writeTo(sink Sink, w *Worker) error {
-	for first := 0; first < len(p.offsets); {
-		from, err := p.q.cache.get(p.offsets[first])
+// writeTo passes the messages to sink.
+func (d *delivery) writeTo(sink Sink, w *Worker) error {
+	for first := 0; first < len(d.offsets); {
+		from, err := d.q.cache.get(d.offsets[first])
 		if err == nil && (from == nil || from.records == nil) {
-			err = protocol.Errorf(protocol.CodeInternal, "offset %d is not in the log", p.offsets[first])
+			err = protocol.Errorf(protocol.CodeInternal, "offset %d is not in the log", d.offsets[first])
 		}
 		if err != nil {
 			return err
 		}
 		end := first
-		for end < len(p.offsets) && p.offsets[end] < from.header.Next() {
+		for end < len(d.offsets) && d.offsets[end] < from.header.Next() {
 			end++
 		}
-		jobs := wire.Jobs{Partition: p.q.tp.Partition, Lease: p.lease, Offsets: p.offsets[first:end], Attempts: p.attempts[first:end]}
-		jobs.Confirm = p.confirm && w.reportsStarts
+		jobs := wire.Jobs{Partition: d.q.tp.Partition, Lease: d.lease, Offsets: d.offsets[first:end], Attempts: d.attempts[first:end]}
+		jobs.Confirm = d.confirm && w.reportsStarts
 		if jobs.Batch, err = from.subset(jobs.Offsets, w.builder); err != nil {
 			return err
 		}
@@ -59,7 +59,7 @@ func (p *delivery) writeTo(sink Sink, w *Worker) error {
 	return nil
 }
 
-// subset returns a batch of some records: the whole one as it is, or a new one.
+// subset returns a batch of the records at offsets. It builds a new one unless these are all the records.
 func (p *decodedBatch) subset(offsets []protocol.Offset, b *batch.Builder) ([]byte, error) {
 	if len(offsets) == len(p.records) {
 		return p.raw, nil
@@ -78,30 +78,30 @@ func (p *decodedBatch) subset(offsets []protocol.Offset, b *batch.Builder) ([]by
 	return raw, nil
 }
 
-// requeue gives messages to others that were not sent to their worker, so that the attempt does not count. With later they wait for the
-// length of a lease first.
-func (p *delivery) requeue(later bool) {
-	q := p.q
+// requeue releases messages that were never sent to their worker, so that the attempt does not count. If later is set,
+// they wait for the duration of a lease first.
+func (d *delivery) requeue(later bool) {
+	q := d.q
 	q.submit(func() {
 		now, due := q.m.wallMillis(), int64(0)
 		if later {
 			due = now + q.leaseMillis(nil)
 		}
-		for _, o := range p.offsets {
-			if i := q.items[o]; i != nil && i.state == stateLeased && i.lease == p.lease {
+		for _, o := range d.offsets {
+			if i := q.items[o]; i != nil && i.state == stateLeased && i.lease == d.lease {
 				q.release(i, now, due)
 			}
 		}
 	})
 }
 
-// pendingDelivery is a parcel and who gets it once the step is committed.
+// pendingDelivery is a delivery that goes to its worker once the step that grants it is committed.
 type pendingDelivery struct {
 	w *Worker
 	d *delivery
 }
 
-// complete hands a parcel over, or gives up.
+// complete passes the delivery to the worker if the step was committed, and refunds the worker's credit if not.
 func (h pendingDelivery) complete(ok bool) {
 	if ok {
 		h.w.enqueue(h.d)

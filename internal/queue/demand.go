@@ -2,16 +2,16 @@ package queue
 
 import "slices"
 
-// demand is what a worker wants and has, as far as its stream knows.
+// demand is a worker's flow-control state on its current stream.
 type demand struct {
-	credit      int  // so many more messages may be handed out
-	outstanding int  // handed out by this stream and not settled
-	hasSuspect  bool // it has a message that may crash workers, and gets no second one
-	queued      bool // it is in subscription.hungry
+	credit      int  // how many more messages may be delivered
+	outstanding int  // delivered on this stream and not settled
+	hasSuspect  bool // it holds a message that may crash workers, and gets no second one
+	queued      bool // it is in subscription.waiters
 	removed     bool
 }
 
-// addCredit notes that a worker wants n more messages, or that n which were on their way to it do not come.
+// addCredit lets a worker receive n more messages, because it asked for them or because n reserved ones were not sent.
 func (s *subscription) addCredit(w *Worker, n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -19,7 +19,7 @@ func (s *subscription) addCredit(w *Worker, n int) {
 	s.enqueueWaiter(w)
 }
 
-// enqueueWaiter gives a worker its turn, and wakes a queue that waits for one; mu is held.
+// enqueueWaiter adds a worker that has credit to the waiters and wakes a starved queue; mu is held.
 func (s *subscription) enqueueWaiter(w *Worker) {
 	if w.credit == 0 || w.removed {
 		return
@@ -34,8 +34,8 @@ func (s *subscription) enqueueWaiter(w *Worker) {
 	}
 }
 
-// wakeStarvedLocked wakes one of the queues that found nobody, if somebody wants messages; mu is held. Each passes that on at the end of its turn, so that one message
-// wanted does not wake hundreds of partitions.
+// wakeStarvedLocked wakes one starved queue if a worker has credit; mu is held. Each queue wakes the next at the end of
+// its iteration, so that credit for one message does not wake hundreds of partitions.
 func (s *subscription) wakeStarvedLocked() {
 	if len(s.starved) == 0 || s.nextWaiter() == nil {
 		return
@@ -61,7 +61,7 @@ func (s *subscription) wakeStarvedSuspects() {
 	clear(s.starvedSuspects)
 }
 
-// nextWaiter returns the worker whose turn it is, nil if nobody wants messages; mu is held.
+// nextWaiter returns the next worker that has credit, or nil; mu is held.
 func (s *subscription) nextWaiter() *Worker {
 	for len(s.waiters) > 0 {
 		if w := s.waiters[0]; w.credit > 0 && !w.removed {
@@ -82,8 +82,8 @@ func (s *subscription) removeWaiter(i int) {
 	s.waiters = slices.Delete(s.waiters, i, i+1)
 }
 
-// reserve finds a worker for up to n of the messages that are ready in q, and takes its share from what it wants, so that all work. nil: nobody wants
-// more, and q is woken when somebody does.
+// reserve picks a worker for up to n ready messages of q and debits its credit by a fair share, so that all workers
+// stay busy. If no worker has credit, it returns nil, and q is woken when one does.
 func (s *subscription) reserve(q *queue, n int) (*Worker, int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -103,7 +103,7 @@ func (s *subscription) reserve(q *queue, n int) (*Worker, int) {
 	return w, n
 }
 
-// reserveFrom takes one from what a worker wants, if it does.
+// reserveFrom debits a worker's credit by one, and reports whether it had any.
 func (s *subscription) reserveFrom(w *Worker) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -115,7 +115,7 @@ func (s *subscription) reserveFrom(w *Worker) bool {
 	return true
 }
 
-// transferLease notes that a message which the stream before had is now the worker's on this one.
+// transferLease counts a message for w that was delivered on an earlier stream.
 func (s *subscription) transferLease(w, before *Worker) {
 	if before != nil {
 		s.leasesEnded(before, 1)
@@ -131,7 +131,8 @@ type allotment struct {
 	n int
 }
 
-// allot shares up to n messages among the workers that wait for some: first one each, then more, so that few messages go to many. It reserves nothing.
+// allot divides up to n messages among the waiters: one each at first and then more, so that a few messages spread over
+// many workers. It reserves nothing.
 func (s *subscription) allot(n int) (all []allotment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -150,8 +151,8 @@ func (s *subscription) allot(n int) (all []allotment) {
 	return all
 }
 
-// reserveForSuspect finds a worker for a suspect: one that has no other suspect, so that a crash tells them apart. The worker keeps getting ordinary
-// messages. If the result is nil, q is woken when there may be such a worker.
+// reserveForSuspect picks a worker that holds no other suspect, so that a crash identifies the message. The worker
+// keeps getting ordinary messages. If the result is nil, q is woken when there may be such a worker.
 func (s *subscription) reserveForSuspect(q *queue) *Worker {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -177,7 +178,7 @@ func (s *subscription) clearSuspect(w *Worker) {
 	s.enqueueWaiter(w)
 }
 
-// unreserve gives back what was reserved and not handed out.
+// unreserve refunds credit that was reserved and not used.
 func (s *subscription) unreserve(w *Worker, n int) {
 	if n == 0 {
 		return
@@ -186,7 +187,7 @@ func (s *subscription) unreserve(w *Worker, n int) {
 	s.addCredit(w, n)
 }
 
-// leasesEnded notes that n messages which the worker had were settled, or are given to somebody else.
+// leasesEnded records that a worker no longer holds n messages.
 func (s *subscription) leasesEnded(w *Worker, n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -2,9 +2,9 @@ package queue
 
 import "github.com/trunkline/trunkline/internal/state"
 
-// schedule puts a message on the shelf when its time has come.
+// schedule adds a message to the ready queue if it is due, and sets a timer for it if not.
 func (q *queue) schedule(i *item, now int64) {
-	i.due = max(i.due, i.deliverAt) // the leader before may have granted it ahead, without having read it
+	i.due = max(i.due, i.deliverAt) // the previous leader may have pregranted it without reading it
 	switch {
 	case i.due > now:
 		i.state = stateDelayed
@@ -16,7 +16,7 @@ func (q *queue) schedule(i *item, now int64) {
 	}
 }
 
-// dispatch gives what is ready to workers that want it.
+// dispatch grants ready messages to workers that have credit.
 func (q *queue) dispatch() {
 	now := q.m.wallMillis()
 	for q.ready.suspectCount > 0 {
@@ -53,10 +53,10 @@ func (q *queue) dispatch() {
 	}
 }
 
-// takeReady takes up to n messages from the shelf.
+// takeReady removes up to n messages from the ready queue.
 func (q *queue) takeReady(n int, now int64) (all []*item) {
 	open, _ := q.st.Jobs()
-	fresh := state.MaxOpenJobs - open // so many may be tried for the first time
+	fresh := state.MaxOpenJobs - open // how many may have their first attempt
 	var over []*item
 	for len(all) < n {
 		i := q.ready.next()
@@ -80,20 +80,21 @@ func (q *queue) takeReady(n int, now int64) (all []*item) {
 	return all
 }
 
-// grant hands messages to a worker, once that is committed: in the order given, a parcel for each row of rising offsets.
+// grant leases messages to a worker, which receives them in the given order once the step is committed. Each run of
+// ascending offsets is one delivery.
 func (q *queue) grant(w *Worker, all []*item) {
 	q.flush = true
-	var p *delivery
+	var d *delivery
 	for _, i := range all {
 		i.attempts++
 		q.startLease(i, q.stepNumber, w)
 		q.addChange(state.Change{Kind: state.Grant, From: i.offset, Count: 1, Holder: w.holder})
-		if p == nil || i.offset < p.offsets[len(p.offsets)-1] || i.leaseExpired != p.confirm {
-			p = q.newDelivery(i)
-			q.deliveries = append(q.deliveries, pendingDelivery{w, p})
+		if d == nil || i.offset < d.offsets[len(d.offsets)-1] || i.leaseExpired != d.confirm {
+			d = q.newDelivery(i)
+			q.deliveries = append(q.deliveries, pendingDelivery{w, d})
 			continue
 		}
-		p.add(i)
+		d.add(i)
 	}
 	q.m.metrics.delivered.Add(float64(len(all)))
 }

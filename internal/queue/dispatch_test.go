@@ -138,7 +138,7 @@ func testOrderByKeyUnderTheNextLeader(t *testing.T) {
 	}
 }
 
-// TestUnreadableDelivery costs no attempt either, and is not tried again at once.
+// TestUnreadableDelivery checks that a read error costs no attempt and is not retried at once.
 func TestUnreadableDelivery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var p failingReads

@@ -1,28 +1,43 @@
-// Package queue hands the messages of shared subscriptions to workers, one by one.
+// Package queue implements shared subscriptions (work queues), which lease individual messages to workers.
 //
-// It owns, on the leader of a partition, which worker has which message and which one is next. What must outlive the leader is in the
-// partition's state (state.Queue) before anybody is told: that a message was handed out before the worker has it, that it is done before the worker
-// hears so. Package native moves the frames.
+// On the leader of a partition, the package decides which worker holds which message and which message goes next.
+// Whatever must survive the leader is committed to the partition's state ([state.Queue]) before anyone learns of it: a
+// grant before the worker receives the message, and a verdict before the worker is told that it counts. Output goes to
+// a [Sink], which the listener implements.
 //
-//	Manager --> subscription: the workers that are connected here
+//	Manager --> subscription: the workers that are connected to this broker
 //	                 |
-//	                 +--> queue, one for each partition that is led here; its goroutine takes turns:
-//	                          verdicts, alarms, new messages --> changes --> one step --> committed --> workers are told
+//	                 +--> queue: one for each partition led here, each with an event loop:
+//	                          verdicts, timers, new messages --> changes --> one step --> commit --> workers
 //
-// A queue works on a copy of the state that is ahead by the steps under way. If one of these fails, or did something else than foreseen, the
-// queue begins anew from what is committed, as the next leader would (queue.begin).
+// A queue works on a copy of the state that already includes the steps in flight. If a step fails or has an unexpected
+// result, the queue reloads the committed state, as a new leader would (queue.load).
 //
-// A message costs one fsync from its publisher to its worker. The grant is there before the message (ahead.go), and a step for which nobody waits goes
-// into the log together with the next append: verdicts, and grants of what comes next.
+// A message costs one fsync between its publisher and its worker. Offsets are granted before their messages are
+// published (pregrant.go), and a step that nobody waits for, such as verdicts and pregrants, is written together with
+// the next append.
 //
-// Invariants:
+// # Terms
 //
-//  1. A worker gets a message only after a Grant for it was committed, perhaps before the message was there, which nobody else has until the lease ends or the worker gives it back.
-//  2. A lease ends by this broker's monotonic clock alone. After a change of the leader, or a new beginning, all leases are given their whole
-//     length again. A message is sent to its worker in the first half of its lease, or not at all.
-//  3. What a worker says counts only under the lease by which it has the message.
-//  4. Of messages with one key, if ordered, only the first that is not final is ever handed out.
+//   - A step is a list of changes that are committed atomically. Its number is the lease of the messages it grants.
+//   - A verdict is a worker's decision on a message, such as ack, nack or reject.
+//   - An output is a dead letter, a receipt or a forwarded message. A message that has ended becomes final once its
+//     outputs are published (outbox.go).
+//   - A suspect is a message that may crash workers. A worker holds at most one at a time (lease_expiry.go).
+//   - The messages of a parked key wait until the key is woken (park.go).
 //
-// Bounds: maxItems messages of a queue known in memory, state.MaxOpenJobs of them tried or held; maxSteps steps under way; window messages
-// kept ahead of the workers unless one has a priority (scout.go); maxWant and maxFrames of each worker.
+// # Invariants
+//
+//  1. A worker receives a message only after its grant is committed, which may precede the message itself. No other
+//     worker receives the message until the lease expires or the worker gives it back.
+//  2. Leases expire by this broker's monotonic clock alone. After a leader change or a reload, every lease gets its
+//     full duration again. A message is sent to its worker in the first half of its lease or not at all.
+//  3. A verdict counts only under the lease by which the worker holds the message.
+//  4. In an ordered subscription, only the first message of a key that is not final is ever delivered.
+//
+// # Bounds
+//
+// A queue keeps at most maxItems messages in memory, of which state.MaxOpenJobs may be leased or attempted, and has at
+// most maxStepsInFlight steps in flight. It reads readAhead messages ahead of the workers unless a message has a
+// priority (log_scan.go). Each worker is limited by maxCredit and maxPendingSettles.
 package queue

@@ -16,8 +16,9 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// TestStepOfALeadershipBefore: while a queue prepares a step, another broker leads for a moment and hands the same message out. The step has the number of
-// one that was taken meanwhile, and must not pass for it when this broker leads again.
+// TestStepOfPreviousLeadership lets another broker lead briefly and deliver a message while a queue prepares a step for
+// the same message. The step's number has been used meanwhile, and it must not pass for a repeat when this broker leads
+// again.
 func TestStepOfPreviousLeadership(t *testing.T) {
 	p := feedtest.New()
 	c := &cluster{t: t, partitions: []*feedtest.Partition{p}}
@@ -100,7 +101,8 @@ func testUnreceivedMessagesAreRedelivered(t *testing.T) {
 	require.Empty(t, w.stale)
 }
 
-// TestNamedToAnotherLeadership: who has named messages to a leadership that is over has named nothing to the next one, though it is of the same broker.
+// TestRenewalsDoneUnderPreviousLeadership checks that renewals sent to one leadership do not count for the next, even
+// on the same broker.
 func TestRenewalsDoneUnderPreviousLeadership(t *testing.T) {
 	synctest.Test(t, testRenewalsDoneUnderPreviousLeadership)
 }
@@ -162,7 +164,8 @@ func TestWorkerHearsOfTheLeaderBeforeTheManager(t *testing.T) {
 	})
 }
 
-// TestAckSaidAgainToTheNextLeader, who has not read the message yet whose receipt is due: it is not late. Workers take one that is for not done.
+// TestAckRepeatedToNextLeader repeats an ack to a leader that has not yet read the message, whose receipt is pending.
+// The ack must not be reported as stale, which a worker takes to mean not done.
 func TestAckRepeatedToNextLeader(t *testing.T) {
 	c, q, w := newManualQueue(t)
 	c.publish(0, text("", "a", attr.ReceiptTo, "receipts"))

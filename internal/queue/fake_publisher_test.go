@@ -14,7 +14,7 @@ import (
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
-// fakePublisher is a courier to topics of one partition.
+// fakePublisher is a Publisher for topics with one partition.
 type fakePublisher struct {
 	mu            sync.Mutex
 	topics        map[string]*feedtest.Partition

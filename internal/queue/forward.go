@@ -65,13 +65,13 @@ func splitForward(text string) (to, identity string) {
 	return text, ""
 }
 
-// destination is target with the full name of the topic.
+// destination is parseTarget with the topic's full name.
 func (q *queue) destination(to string) (topic string, partition uint64) {
 	topic, partition = parseTarget(to)
 	return expand(topic, q.m.cfg.TopicsWithPrefix), partition
 }
 
-// parseTarget splits TOPIC/PARTITION; the partition may be missing.
+// parseTarget splits TOPIC/PARTITION. The partition may be missing.
 func parseTarget(to string) (topic string, partition uint64) {
 	topic, number, _ := strings.Cut(to, "/")
 	partition, _ = strconv.ParseUint(number, 10, 32)

@@ -46,7 +46,7 @@ func TestForwardedWholeOrNotAtAll(t *testing.T) {
 	}, time.Minute, time.Millisecond)
 	require.Empty(t, p.records(t, "further"))
 	q, _ := c.partitions[0].Queue("work")
-	require.Zero(t, q.InFlight.Kind, "other letters can take off")
+	require.Zero(t, q.InFlight.Kind, "other outputs can be published")
 }
 
 func TestForwardsHaveRoomForTheLongestNames(t *testing.T) {

@@ -20,7 +20,7 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// failOnErrorHandler is a log that fails the test when a queue says that it was wrong.
+// failOnErrorHandler is a log handler that fails the test when a queue logs an error.
 type failOnErrorHandler struct {
 	slog.Handler
 	t *testing.T
@@ -245,7 +245,7 @@ func values(jobs []job) (all []string) {
 	return all
 }
 
-// newManualQueue returns a queue whose turns the test takes, with a worker that wants one message.
+// newManualQueue returns a queue whose event loop the test drives, and a worker with credit for one message.
 func newManualQueue(t *testing.T) (*cluster, *queue, *Worker) {
 	c := newCluster(t, 1)
 	p := c.partitions[0]

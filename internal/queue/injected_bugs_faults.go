@@ -23,7 +23,7 @@ func (q *queue) injectDoubleLease(all []pendingDelivery) {
 	}
 }
 
-// injectNewSequence is bug.letters-again: a new leader sends the letters that were on their way under a new sequence, though they may have arrived.
+// injectNewSequence is bug.letters-again: a new leader resends the batch in flight under a new sequence.
 func injectNewSequence(sent, next protocol.Sequence) protocol.Sequence {
 	if failpoint.Bug("bug.letters-again") {
 		return next

@@ -8,49 +8,49 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// itemState says where a message is.
+// itemState is where a message is in its life cycle.
 type itemState uint8
 
 const (
-	stateReady      itemState = iota // on the shelf, ready to be handed out
-	stateDelayed                     // until its alarm, or on its way to another place
-	stateBlocked                     // behind another message of its key
+	stateReady      itemState = iota // in the ready queue
+	stateDelayed                     // waits for its timer, or is between two other states
+	stateBlocked                     // waits behind another message of its key
 	stateParked                      // its key is parked
-	stateLeased                      // by a worker
-	statePublishing                  // and its letters are still to be sent
-	stateFinal                       // final
+	stateLeased                      // a worker holds it
+	statePublishing                  // has ended, and its outputs are not published yet
+	stateFinal                       // needs nothing more
 )
 
-// item is what the leader knows of a message that it has read and that is not final.
+// item is the leader's in-memory state of a message that it has read and that is not final.
 type item struct {
 	offset       protocol.Offset
 	key          string
 	expires      int64          // Unix ms, 0: never
-	lease        protocol.Lease // by which it is held
-	leaseEnd     int64          // when the lease ends, ms of the queue's own time
+	lease        protocol.Lease // under which it is held
+	leaseEnd     int64          // monotonic ms
 	due          int64          // not before, Unix ms
-	deliverAt    int64          // what its publisher said: due is never less
+	deliverAt    int64          // set by the publisher; a lower bound for due
 	attempts     uint32
 	priority     uint8
 	state        itemState
 	keyed        bool // it has a key
-	headOfKey    bool // of its key, if they are ordered: others wait behind it
+	headOfKey    bool // in an ordered subscription: later messages of its key wait for it
 	receiptTo    string
-	delivery     *delivery     // that carries it while it is held, nil if that is not known
+	delivery     *delivery     // carries it while it is leased; nil if unknown
 	publisher    string        // identity that asked for the receipt; "": not recorded
-	wouldLoop    bool          // its dead letter would go to where it has died before
-	woken        bool          // while it is held: its key may have been woken under the leader before
-	progress     progress      // while it is held: what its worker has reported of this attempt
-	leaseExpired bool          // the worker of its last attempt vanished
-	suspect      bool          // it may crash workers, so it never shares one with another such message
-	isolatedOn   *Worker       // whose place for such a message it occupies
-	owner        *Worker       // whose stream it was handed out on, nil: of before
-	outputs      state.Outputs // that are still to be sent, since it has ended
+	wouldLoop    bool          // its dead letter would go to a topic where it has already failed
+	woken        bool          // while leased: its key may have been woken under the previous leader
+	progress     progress      // while leased: what the worker has reported of this attempt
+	leaseExpired bool          // the lease of its last attempt expired
+	suspect      bool          // it may crash workers, so it never shares one with another suspect
+	isolatedOn   *Worker       // the worker whose slot for a suspect it occupies
+	owner        *Worker       // the stream on which it was delivered; nil if unknown
+	outputs      state.Outputs // still to be published, once it has ended
 }
 
 func (i *item) expired(now int64) bool { return i.expires != 0 && i.expires <= now }
 
-// removeItem drops a message that is final.
+// removeItem drops a final message from memory.
 func (q *queue) removeItem(i *item) {
 	q.ready.remove(i)
 	if i.expires != 0 {
@@ -60,8 +60,9 @@ func (q *queue) removeItem(i *item) {
 	q.garbage++
 }
 
-// compact lets go of messages that ended where they waited, and of their alarms and those of woken keys. Whoever comes to them passes over them, but nobody
-// may come. It costs as much as there is, so it waits until as much may be gone.
+// compact purges messages that ended while they waited, with their timers and those of woken keys. Such entries are
+// skipped when they are reached, but they may never be reached. The cost is linear, so compact waits until there is a
+// proportional amount of garbage.
 func (q *queue) compact() {
 	if q.garbage < readAhead+len(q.items)+len(q.ready.parked) {
 		return

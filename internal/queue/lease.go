@@ -2,7 +2,7 @@ package queue
 
 import "github.com/trunkline/trunkline/protocol"
 
-// startLease notes that a message is held under a lease which begins now.
+// startLease marks a message as held under a lease that starts now.
 func (q *queue) startLease(i *item, lease protocol.Lease, by *Worker) {
 	i.state, i.lease, i.owner, i.woken = stateLeased, lease, by, false
 	q.leased++
@@ -17,7 +17,8 @@ func (q *queue) startLease(i *item, lease protocol.Lease, by *Worker) {
 	q.extendLease(i, q.leaseMillis(by))
 }
 
-// leaseMillis returns how long the leases of a worker last, in ms. It renews them by the length that it was told, also if the policy has a shorter one since.
+// leaseMillis returns the duration of a worker's leases. A worker renews by the duration that it was given when it
+// connected, even if the policy has since shortened it.
 func (q *queue) leaseMillis(w *Worker) int64 {
 	if w == nil {
 		return int64(q.policy.LeaseMillis)
@@ -25,7 +26,7 @@ func (q *queue) leaseMillis(w *Worker) int64 {
 	return int64(max(q.policy.LeaseMillis, w.leaseMillis))
 }
 
-// extendLease lets the lease of a message end in ms milliseconds.
+// extendLease makes the lease of a message expire ms milliseconds from now.
 func (q *queue) extendLease(i *item, ms int64) {
 	i.leaseEnd = q.m.monotonicMillis() + ms
 	if q.leased == 1 && q.expiring == 0 || i.leaseEnd < q.nextSweep {
@@ -33,7 +34,7 @@ func (q *queue) extendLease(i *item, ms int64) {
 	}
 }
 
-// endLease takes a message from who has it.
+// endLease takes a message away from the worker that holds it.
 func (q *queue) endLease(i *item) {
 	if i.state != stateLeased {
 		return

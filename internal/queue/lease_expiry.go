@@ -28,10 +28,10 @@ func progressOf(text string) progress {
 	return notStarted
 }
 
-// expireLease takes back a message whose lease has ended, and refunds the attempt unless it is known to have begun.
+// expireLease releases a message whose lease has expired, and refunds the attempt unless it is known to have begun.
 //
 // A poison message can crash its worker before the report is sent, so each refund narrows the search. After the first, the start of the message
-// must be confirmed, which clears the thousands that were only prefetched. If it lapses after a confirmation, it becomes a suspect. A worker has
+// must be confirmed, which clears the thousands that were only prefetched. If its lease expires after a confirmation, it becomes a suspect. A worker has
 // one suspect at a time, and a suspect's confirmed start counts. A poison message thus gets at most two refunds in a row from one leader.
 //
 // An attempt counts if the worker reports no starts or is unknown to this leader. A message whose attempt counts becomes a suspect the
@@ -49,20 +49,20 @@ func (q *queue) expireLease(i *item, now int64) {
 		return
 	}
 	i.suspect, i.leaseExpired = i.leaseExpired || i.attempts+1 == q.policy.MaxAttempts, true
-	// A pass through dead letters holds all that it does not resend, so it would wait for ever for one that is handed out alone.
+	// A pass through dead letters holds all that it does not resend, so it would wait for ever for a suspect.
 	i.suspect = i.suspect && q.s.key.name != protocol.ResendSubscription
 	q.retry(i, now, 0, "its worker did not answer within the lease")
 }
 
-// expiryState is what lapse needs to know of a message beyond the replicated state.
+// expiryState is what expireLease needs to know about a message beyond the replicated state.
 type expiryState struct {
 	lease                 protocol.Lease // to which progress belongs
 	progress              progress
 	leaseExpired, suspect bool
 }
 
-// saveExpiryStates saves each lapseState before the queue reloads its state. Otherwise workers that bring different policies at each restart would
-// earn a poison message refunds without end.
+// saveExpiryStates saves each expiryState before a reload. Otherwise workers that bring a different policy at each
+// restart would earn a poison message unlimited refunds.
 func (q *queue) saveExpiryStates() {
 	q.expiryStates = map[protocol.Offset]expiryState{}
 	for o, i := range q.items {
@@ -72,7 +72,7 @@ func (q *queue) saveExpiryStates() {
 	}
 }
 
-// restoreExpiryState gives a message the lapseState that it had before the reload.
+// restoreExpiryState gives a message the expiryState that it had before the reload.
 func (q *queue) restoreExpiryState(i *item) {
 	h, ok := q.expiryStates[i.offset]
 	if !ok {
@@ -85,13 +85,13 @@ func (q *queue) restoreExpiryState(i *item) {
 	}
 }
 
-// sweepEvery bounds how often all messages are looked at.
+// minSweepInterval and maxSweepInterval bound how often sweep visits all messages.
 const (
 	minSweepInterval = 50   // ms
 	maxSweepInterval = 1000 // ms
 )
 
-// sweep ends leases and messages whose time is over. Most are settled long before, so an alarm for each would be waste.
+// sweep expires leases and messages. Most are settled long before they expire, so a timer for each would be wasteful.
 func (q *queue) sweep() {
 	own, now := q.m.monotonicMillis(), q.m.wallMillis()
 	if q.leased+q.expiring == 0 || own < q.nextSweep {
@@ -118,14 +118,14 @@ func (q *queue) sweep() {
 	q.nextSweep = max(next, own+minSweepInterval)
 }
 
-// leaseKey names one delivery of a message.
+// leaseKey identifies one delivery of a message.
 type leaseKey struct {
 	offset protocol.Offset
 	lease  protocol.Lease
 }
 
-// revoke records that the lease of a message has lapsed. The state keeps no lease of a finished message, so only this record tells a late verdict from
-// a repeated one.
+// revoke records that the lease of a message has expired. The state keeps no lease of a finished message, so only this
+// record distinguishes a late verdict from a repeated one.
 func (q *queue) revoke(i *item) {
 	if q.revoked == nil || len(q.revoked) >= state.MaxOpenJobs {
 		q.revoked = map[leaseKey]struct{}{}

@@ -2,13 +2,13 @@ package queue
 
 import "github.com/trunkline/trunkline/protocol"
 
-// leaseOwner is who has a message under a lease.
+// leaseOwner is the worker that holds a message, and its lease.
 type leaseOwner struct {
 	lease  protocol.Lease
 	worker *Worker
 }
 
-// saveOwners keeps who has which message for the queue's new beginning.
+// saveOwners saves which worker holds which message, for use after a reload.
 func (q *queue) saveOwners() {
 	if q.owners == nil {
 		q.owners = map[protocol.Offset]leaseOwner{}
@@ -22,7 +22,7 @@ func (q *queue) saveOwners() {
 	}
 }
 
-// pruneOwners forgets claims that are over, as the state says.
+// pruneOwners drops the saved owners whose lease has ended according to the state.
 func (q *queue) pruneOwners() {
 	for o, c := range q.owners {
 		if j, _ := q.st.Job(o); j.Lease != c.lease {
@@ -32,14 +32,14 @@ func (q *queue) pruneOwners() {
 	}
 }
 
-// takeOwner returns the worker that is known to have a message, and forgets it here.
+// takeOwner removes and returns the saved owner of a message.
 func (q *queue) takeOwner(o protocol.Offset) *Worker {
 	c := q.owners[o]
 	delete(q.owners, o)
 	return c.worker
 }
 
-// noteQueue notes that a queue has handed the worker messages on this stream, or has heard of some; w.mu is held.
+// noteQueue records that q has delivered messages or received verdicts on this stream; w.mu is held.
 func (w *Worker) noteQueue(q *queue) {
 	if before, known := w.servedBy[q.tp.Partition]; !known {
 		if w.servedBy == nil {
@@ -51,8 +51,8 @@ func (w *Worker) noteQueue(q *queue) {
 	}
 }
 
-// servedOnlyBy reports whether no other queue had to do with the partition on this stream. If this broker has led it before, the worker may have named its
-// messages to the queue of then, and others may be on their way to it.
+// servedOnlyBy reports whether no other queue has served q's partition on this stream. If this broker led the partition
+// before, the worker may have renewed its leases with the earlier queue, and more messages may be in transit.
 func (w *Worker) servedOnlyBy(q *queue) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -60,7 +60,8 @@ func (w *Worker) servedOnlyBy(q *queue) bool {
 	return !known || before == q
 }
 
-// releaseUnreceived gives messages to others that were on their way to a worker and did not arrive: it has named all that it has.
+// releaseUnreceived releases the messages that were granted to a worker and never reached it. The worker has just
+// renewed all leases that it knows of.
 func (q *queue) releaseUnreceived(w *Worker) {
 	if w.holder == 0 {
 		return

@@ -13,7 +13,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// TestWorkersKeepTheLeaseThatTheyWereTold: they renew by it, and do not hear of a newer policy.
+// TestWorkersKeepTheirLeaseDuration checks that a new policy does not shorten the leases of workers, which never learn
+// of it.
 func TestWorkersKeepTheirLeaseDuration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
@@ -29,7 +30,8 @@ func TestWorkersKeepTheirLeaseDuration(t *testing.T) {
 	})
 }
 
-// TestOpenReturnsEffectiveLease is that of the subscription, not of a policy that does not count.
+// TestOpenReturnsEffectiveLease checks that a worker is told the subscription's lease, not that of a policy which was
+// ignored.
 func TestOpenReturnsEffectiveLease(t *testing.T) {
 	c := newCluster(t, 1)
 	c.worker(0, &wire.Policy{LeaseMillis: 1000})
@@ -69,7 +71,7 @@ func testLeaseEnds(t *testing.T) {
 	require.EqualValues(t, 3, cur.Offset)
 }
 
-// TestLeasesOfASubscriptionBefore: a verdict on a message of a subscription that was deleted says nothing of its successor's.
+// TestLeasesOfDeletedSubscription checks that a verdict for a deleted subscription does not affect its successor.
 func TestLeasesOfDeletedSubscription(t *testing.T) {
 	c := newCluster(t, 1)
 	c.publish(0, text("", "a"))
@@ -86,7 +88,8 @@ func TestLeasesOfDeletedSubscription(t *testing.T) {
 	require.Len(t, back.stale, 1)
 }
 
-// TestLeaseEndsAfterAReceiptOfTheLeaderBefore, which is of a message with a validity.
+// TestLeaseExpiresAfterInheritedReceipt inherits from the previous leader the receipt of a message that has an expiry
+// time.
 func TestLeaseExpiresAfterInheritedReceipt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)

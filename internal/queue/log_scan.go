@@ -10,18 +10,19 @@ import (
 )
 
 const (
-	// readAhead is how many ready messages are read ahead of the workers, unless some message has a priority: then all are, up to maxItems.
+	// readAhead is how many ready messages are read ahead of the workers. If any message has a priority, all are read,
+	// up to maxItems.
 	readAhead = 1000
-	// maxScan and maxScanBytes bound what is read in one turn.
+	// maxScan and maxScanBytes bound what one iteration reads.
 	maxScan      = 20_000
 	maxScanBytes = 8 << 20
 )
 
-// scan reads on in the log until enough messages are ready.
+// scan reads the log until enough messages are ready.
 func (q *queue) scan() {
 	now := q.m.wallMillis()
 	q.fireTimers(now) // or a message that is read now could overtake an earlier one with the same due time
-	// At the bounds those that leave wake the queue. What was granted ahead is read all the same, to be handed out or taken back.
+	// At the bounds, messages that leave wake the queue. Pregranted ones are always read, to be delivered or released.
 	room := func() bool {
 		if len(q.items) >= maxItems {
 			return false
@@ -40,7 +41,7 @@ func (q *queue) scan() {
 		}
 		from := q.st.NextOpen(q.scanPos)
 		p, err := q.cache.get(from)
-		if err != nil { // retention passed it, or the log is closed: the next turn sees that
+		if err != nil { // retention passed it, or the log is closed: the next iteration sees that
 			q.readFailed = true
 			return
 		}
@@ -64,7 +65,8 @@ func (q *queue) scan() {
 	}
 }
 
-// rejectUnreadable ends the messages of a batch that nobody can read: they must not hold up others. Their dead letters tell only where they are.
+// rejectUnreadable rejects the messages of a batch that cannot be decoded, so that they block no others. Their dead
+// letters record only their position.
 func (q *queue) rejectUnreadable(p *decodedBatch, from protocol.Offset) {
 	q.m.cfg.Log.Error("skipping unreadable messages", "partition", q.tp, "subscription", q.s.key.name, "from", from,
 		"to", p.header.Next()-1)
@@ -84,7 +86,7 @@ func (q *queue) rejectUnreadable(p *decodedBatch, from protocol.Offset) {
 	}
 }
 
-// loadItem takes in a message that is not final, with what the state has of it.
+// loadItem creates the item of a message that is not final, from its record and the replicated state.
 func (q *queue) loadItem(o protocol.Offset, p *decodedBatch, now int64) *item {
 	r := &p.records[o-p.header.BaseOffset]
 	i := &item{offset: o, key: string(r.Key), keyed: r.Key != nil, priority: attr.DefaultPriority, state: stateDelayed}
@@ -120,7 +122,7 @@ func (q *queue) loadItem(o protocol.Offset, p *decodedBatch, now int64) *item {
 	case j.Lease != 0:
 		q.ready.markHead(i)
 		q.startLease(i, j.Lease, q.takeOwner(o))
-		i.woken = true // nobody knows that here: rather hand it out once more than let it wait for a wake-up that has been
+		i.woken = true // unknown here; an extra delivery is better than a missed wake-up
 	case tried:
 		q.ready.markHead(i)
 	}
@@ -130,8 +132,8 @@ func (q *queue) loadItem(o protocol.Offset, p *decodedBatch, now int64) *item {
 	return i
 }
 
-// loadAttempted takes in the messages that were handed out before. If order counts they are the first of their keys, even if there are older ones, which
-// were published for later.
+// loadAttempted loads the messages that were delivered before. In an ordered subscription they are the heads of their
+// keys, even if older messages were published with a delay.
 func (q *queue) loadAttempted() {
 	if !q.policy.Ordered {
 		return
@@ -145,7 +147,7 @@ func (q *queue) loadAttempted() {
 			if p, err = q.cache.get(o); q.stopped() {
 				return
 			} else if err != nil || p == nil {
-				continue // scan will meet it
+				continue // scan will handle it
 			}
 		}
 		if p.records == nil {
@@ -158,7 +160,7 @@ func (q *queue) loadAttempted() {
 	}
 }
 
-// openOffsetsFrom returns where messages are of which the state has more than that they are not final.
+// openOffsetsFrom returns the sorted offsets, starting at from, for which the state has a job.
 func (q *queue) openOffsetsFrom(from protocol.Offset) (all []protocol.Offset) {
 	_, jobs := q.st.Jobs()
 	for o := range jobs {
@@ -170,7 +172,7 @@ func (q *queue) openOffsetsFrom(from protocol.Offset) (all []protocol.Offset) {
 	return all
 }
 
-// findItem returns what is known of a message that is not final, nil if it cannot be read.
+// findItem returns the item of a message that is not final, or nil if the message cannot be read.
 func (q *queue) findItem(o protocol.Offset) *item {
 	if i := q.items[o]; i != nil || o < q.scanPos || q.isPregranted(o) {
 		return i
@@ -182,7 +184,7 @@ func (q *queue) findItem(o protocol.Offset) *item {
 	return q.loadItem(o, p, q.m.wallMillis())
 }
 
-// applyRetention ends what retention has removed from the log.
+// applyRetention skips the messages that retention has removed from the log.
 func (q *queue) applyRetention() {
 	start, _ := q.p.Bounds()
 	if start <= q.st.Floor {
@@ -194,8 +196,9 @@ func (q *queue) applyRetention() {
 	q.countRemoved(uint64(q.st.Floor-floor) - (ended - q.st.FinalCount()))
 }
 
-// scanForPriority looks for a message with a priority behind those that scan has read, as far as scan could read, and reports whether it has found one.
-// It keeps nothing: a backlog without priorities takes no memory, and an urgent message at its end is found all the same.
+// scanForPriority reports whether a message with a priority lies beyond the scan position, within the range that scan
+// could load. It keeps nothing, so a backlog without priorities takes no memory, yet an urgent message at its end is
+// found.
 func (q *queue) scanForPriority() bool {
 	q.priorityScanPos = max(q.priorityScanPos, q.scanPos)
 	_, end := q.p.Bounds()
@@ -207,7 +210,7 @@ func (q *queue) scanForPriority() bool {
 		}
 		var err error
 		if raw, err = q.p.Read(q.priorityScanPos, readBytes, raw[:0]); err != nil || len(raw) == 0 {
-			return false // scan will meet it
+			return false // scan will handle it
 		}
 		for rest := raw; len(rest) > 0 && size < maxScanBytes; {
 			var one []byte

@@ -20,13 +20,13 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// Partition is what a queue needs of the local replica of a partition. Package feed says more of each method.
+// Partition is what a queue needs from the local replica of a partition. Package feed documents the common methods.
 type Partition interface {
 	Leading() (epoch protocol.Epoch, lost <-chan struct{}, ok bool)
 	Do(ctx context.Context, o state.Op) (state.Result, error)
-	// ProposeIn proposes an operation under the leadership that ends with lost. Another one refuses it. A patient one may wait a moment, to be
-	// written with others.
-	ProposeIn(lost <-chan struct{}, o state.Op, patient bool, done func(state.Result, error))
+	// ProposeIn proposes an operation under the leadership that ends with lost; any other leadership refuses it. A lazy
+	// operation may wait briefly to be written together with others.
+	ProposeIn(lost <-chan struct{}, o state.Op, lazy bool, done func(state.Result, error))
 	Cursor(subscription string) (state.Cursor, bool)
 	Cursors() map[string]state.Cursor
 	Bounds() (start, next protocol.Offset)
@@ -44,13 +44,14 @@ type Config struct {
 	Partition func(protocol.TopicPartition) (Partition, bool)
 	// TopicName returns the name of a topic. Required.
 	TopicName func(protocol.TopicID) string
-	// ResolveOffset finds the offset that from means on a partition now. Required.
+	// ResolveOffset returns the offset that from currently denotes on a partition. Required.
 	ResolveOffset func(p Partition, from wire.From) (protocol.Offset, error)
-	// Consumers names who consumes a subscription on a partition by itself: workers cannot share it then. Optional.
+	// Consumers lists the exclusive consumers of a subscription on a partition. While there are any, workers cannot
+	// share it. Optional.
 	Consumers func(protocol.TopicPartition, string) []string
-	// Registry keeps what holds for a subscription on all its partitions. Optional.
+	// Registry stores the settings that apply to all partitions of a subscription. Optional.
 	Registry Registry
-	// CheckEnabled returns why the cluster cannot have shared subscriptions yet. Optional.
+	// CheckEnabled returns an error while the cluster does not support shared subscriptions. Optional.
 	CheckEnabled func() error
 	// AcceptsReceipts reports whether a topic may get the receipts that publishers ask for. Optional.
 	AcceptsReceipts func(topic string) bool
@@ -60,7 +61,7 @@ type Config struct {
 	Authorize func(PublishRequest) (Quota, error)
 	// TopicsWithPrefix and IdentitiesWithPrefix list the names that an abbreviation in a forward may stand for. Optional.
 	TopicsWithPrefix, IdentitiesWithPrefix func(prefix string) []string
-	// Publisher takes dead letters and receipts to other partitions; without one they wait. Optional.
+	// Publisher writes outputs to other partitions. Without one, they wait. Optional.
 	Publisher Publisher
 	// Now is the time that the brokers agree on, by which messages are due and expire. Default time.Now.
 	Now func() time.Time
@@ -74,11 +75,11 @@ type Config struct {
 const (
 	// openConcurrency is how many partitions are opened for a worker at once.
 	openConcurrency = 32
-	// reopenBackoff is before a partition that has refused a subscription is asked again.
+	// reopenBackoff is the wait before retrying a partition that refused a subscription.
 	reopenBackoff = time.Second
 )
 
-// Manager has the shared subscriptions of a broker. It may be used from any goroutine.
+// Manager runs the shared subscriptions of a broker. It is safe for concurrent use.
 type Manager struct {
 	cfg        Config
 	metrics    *metrics
@@ -86,8 +87,8 @@ type Manager struct {
 	ctx        context.Context // ends with Close
 	cancel     context.CancelFunc
 	wg         sync.WaitGroup
-	droppedLog rate.Sometimes // bounds what is logged of receipts that are dropped
-	delayedLog rate.Sometimes // likewise of writes that are delayed
+	droppedLog rate.Sometimes // limits the log lines about dropped receipts
+	delayedLog rate.Sometimes // limits those about delayed outputs
 
 	mu            sync.Mutex // guards everything below
 	closed        bool
@@ -110,13 +111,13 @@ func New(cfg Config) *Manager {
 	return m
 }
 
-// monotonicMillis is the time by which leases are counted, in ms.
+// monotonicMillis returns the clock by which leases expire.
 func (m *Manager) monotonicMillis() int64 { return time.Since(m.started).Milliseconds() }
 
-// wallMillis is the time by which messages are due and expire, Unix ms.
+// wallMillis returns the clock by which messages become due and expire, in Unix ms.
 func (m *Manager) wallMillis() int64 { return m.cfg.Now().UnixMilli() }
 
-// Open takes a worker in once the subscription has its place on all partitions that are led here. The caller must Close the worker.
+// Open adds a worker and opens its subscription on all partitions led here. The caller must Close the worker.
 func (m *Manager) Open(ctx context.Context, o *wire.WorkOpen) (*Worker, wire.WorkOpenOK, error) {
 	if !protocol.ValidName(o.Subscription) || !protocol.ValidName(o.Worker) {
 		return nil, wire.WorkOpenOK{}, protocol.Errorf(protocol.CodeInvalidName, "subscription %.64q of worker %.64q: names are 1 to %d "+
@@ -132,7 +133,7 @@ func (m *Manager) Open(ctx context.Context, o *wire.WorkOpen) (*Worker, wire.Wor
 	}
 	k := subscriptionKey{o.Topic, o.Subscription}
 	w := &Worker{
-		name: o.Worker, reportsStarts: o.Starts && o.Subscription != protocol.ResendSubscription, // that one has no suspects: see lapse
+		name: o.Worker, reportsStarts: o.Starts && o.Subscription != protocol.ResendSubscription, // that one has no suspects: see expireLease
 		from: m.stableStart(o.From), holder: uint32(o.Instance ^ o.Instance>>32), wake: make(chan struct{}, 1), settleSpace: make(chan struct{}, 1),
 		policy: o.Policy, builder: batch.NewBuilder(batch.None),
 	}
@@ -150,7 +151,8 @@ func (m *Manager) Open(ctx context.Context, o *wire.WorkOpen) (*Worker, wire.Wor
 	return w, wire.WorkOpenOK{LeaseMillis: w.leaseMillis}, nil
 }
 
-// stableStart returns a place that stays the same while a worker opens partitions one after the other, and while these move.
+// stableStart returns a start position that stays the same while a worker opens one partition after another and while
+// their leaders change.
 func (m *Manager) stableStart(f wire.From) wire.From {
 	switch f.Kind {
 	case wire.FromLatest:
@@ -179,7 +181,7 @@ func (m *Manager) join(k subscriptionKey, w *Worker) error {
 	return nil
 }
 
-// open gives the subscription its place on a partition, if it is led here, and serves it.
+// open opens the subscription on a partition and serves it, if this broker leads the partition.
 func (m *Manager) open(ctx context.Context, tp protocol.TopicPartition, o *wire.WorkOpen) error {
 	p, ok := m.cfg.Partition(tp)
 	if !ok {
@@ -225,7 +227,7 @@ func (m *Manager) open(ctx context.Context, tp protocol.TopicPartition, o *wire.
 	return nil
 }
 
-// serve begins to hand out messages of a partition, or brings a new policy to who does.
+// serve starts the queue of a partition, or passes a new policy to the running queue.
 func (m *Manager) serve(tp protocol.TopicPartition, name string, p Partition, lost <-chan struct{}, policy *wire.Policy) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -251,7 +253,7 @@ func (m *Manager) serve(tp protocol.TopicPartition, name string, p Partition, lo
 	})
 }
 
-// subscription returns one, a new one if there is none; mu is held.
+// subscription returns the subscription for k, creating it if necessary; mu is held.
 func (m *Manager) subscription(k subscriptionKey) *subscription {
 	s := m.subscriptions[k]
 	if s == nil {
@@ -261,7 +263,7 @@ func (m *Manager) subscription(k subscriptionKey) *subscription {
 	return s
 }
 
-// queue returns the one that serves a subscription on a partition, nil if there is none here.
+// queue returns the queue of a subscription on a partition, or nil if this broker has none.
 func (m *Manager) queue(tp protocol.TopicPartition, subscription string) *queue {
 	m.mu.Lock()
 	s := m.subscriptions[subscriptionKey{tp.Topic, subscription}]
@@ -274,14 +276,14 @@ func (m *Manager) queue(tp protocol.TopicPartition, subscription string) *queue 
 	return s.queues[tp.Partition]
 }
 
-// removeIfUnused forgets a subscription that nobody uses; mu and its mu are held.
+// removeIfUnused drops a subscription that has no workers and no queues; m.mu and s.mu are held.
 func (m *Manager) removeIfUnused(s *subscription) {
 	if len(s.workers)+len(s.queues) == 0 && m.subscriptions[s.key] == s {
 		delete(m.subscriptions, s.key)
 	}
 }
 
-// BecameLeader tells that this broker has begun to lead a partition.
+// BecameLeader starts the queues of a partition that this broker has begun to lead.
 func (m *Manager) BecameLeader(tp protocol.TopicPartition) {
 	p, ok := m.cfg.Partition(tp)
 	if !ok {
@@ -311,7 +313,8 @@ func (m *Manager) BecameLeader(tp protocol.TopicPartition) {
 	}
 }
 
-// reopen gives a subscription that has workers its place on a partition. They do not ask again, so it tries for as long as they are there.
+// reopen opens a subscription that has workers on a partition. The workers do not ask again, so it retries for as long
+// as they are connected.
 func (m *Manager) reopen(tp protocol.TopicPartition, name string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

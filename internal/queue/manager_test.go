@@ -12,7 +12,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// TestExclusiveWhereNobodyLed: a partition that had no leader when the first worker came becomes shared when it has one, with its place and the worker's policy.
+// TestLeaderlessPartitionBecomesShared covers a partition that had no leader when the first worker connected. It gets
+// the worker's start position and policy.
 func TestLeaderlessPartitionBecomesShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)

@@ -50,7 +50,8 @@ func TestExpiredMessagesAreForgotten(t *testing.T) {
 	})
 }
 
-// TestPagesAreBoundedAsUnpacked, and the one that was asked for is kept: more of its messages are handed out in a moment.
+// TestBatchCacheCountsUncompressedBytes also checks that the requested batch stays cached, because more of its messages
+// are about to be delivered.
 func TestBatchCacheCountsUncompressedBytes(t *testing.T) {
 	c := newCluster(t, 1)
 	for range 8 {

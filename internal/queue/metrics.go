@@ -36,7 +36,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		unreceived:    counter("unclaimed_total", "Messages on their way to a worker that did not arrive, because its stream or the leader was lost."),
 		steps:         counter("steps_total", "Changes of shared subscriptions that were proposed, each of many messages."),
 		ended:         vector("ended_total", "Messages that ended, by outcome.", "outcome"),
-		outputs:       vector("letters_total", "Dead letters and receipts, by result; circle: none was sent, for the message has died in that topic before.", "result"),
+		outputs:       vector("letters_total", "Dead outputs and receipts, by result; circle: none was sent, for the message has died in that topic before.", "result"),
 	}
 	if r != nil {
 		r.MustRegister(m.workers, m.queues, m.delivered, m.retried, m.expiredLeases, m.stale, m.unreceived, m.steps, m.ended, m.outputs)

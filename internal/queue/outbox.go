@@ -9,7 +9,7 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// route is a kind of record and its destination. Dead letters have none here: they follow the policy.
+// route is a kind of output and its destination. Dead letters have no destination here, because they follow the policy.
 type route struct {
 	kind state.Outputs
 	to   string
@@ -22,7 +22,7 @@ type outbox struct {
 	items []*item
 }
 
-// routeOf returns the route of the next record that a message needs.
+// routeOf returns the route of a message's next output.
 func (q *queue) routeOf(i *item) route {
 	switch {
 	case i.outputs&state.DeadLetter != 0:
@@ -51,7 +51,7 @@ func (q *queue) fillOutboxes() {
 	m.unrouted = nil
 }
 
-// nextOutbox returns the next outbox of which something may be written or dropped, nil if there is none.
+// nextOutbox returns the next outbox that has something to publish or to drop, or nil.
 func (q *queue) nextOutbox() (*outbox, *admission) {
 	m := &q.outboxes
 	for len(m.ready) > 0 {
@@ -80,18 +80,19 @@ func (q *queue) nextOutbox() (*outbox, *admission) {
 
 // pauseOutbox gives an outbox that is not in ready its next turn after a while.
 func (q *queue) pauseOutbox(box *outbox, d time.Duration) {
-	life := q.outboxes.ctx
+	ctx := q.outboxes.ctx
 	time.AfterFunc(d, func() {
 		q.submit(func() {
-			if life.Err() == nil {
+			if ctx.Err() == nil {
 				q.outboxes.ready = append(q.outboxes.ready, box)
 			}
 		})
 	})
 }
 
-// setRouteError records why a route cannot be written to, or with nil that it can. The zero route stands for the batch in flight. Health
-// gets one reason for as long as any route has one, so that success on another route does not hide it.
+// setRouteError records why a route cannot be published to, or clears that if err is nil. The zero route stands for the
+// batch in flight. The status shows an error for as long as any route has one, so that success on another route does
+// not hide it.
 func (q *queue) setRouteError(r route, err error) {
 	m := &q.outboxes
 	if err == nil {
@@ -108,7 +109,7 @@ func (q *queue) setRouteError(r route, err error) {
 	q.setPublishError(err)
 }
 
-// reportDelay counts and logs a failed attempt to write.
+// reportDelay counts and logs a failed attempt to publish.
 func (q *queue) reportDelay(err error) {
 	q.m.metrics.outputs.WithLabelValues("delayed").Inc()
 	q.m.delayedLog.Do(func() {
@@ -116,8 +117,9 @@ func (q *queue) reportDelay(err error) {
 	})
 }
 
-// outboxSet is the letters of messages that have ended. One flight is under way at a time: it is in the state before it is sent, with the sequence
-// under which it is sent, and sent until it arrived, by this leader or the next one. So it arrives once.
+// outboxSet holds the outputs of messages that have ended. One batch is in flight at a time. It is committed to the
+// state with its sequence number before it is sent, and this leader or the next resends it until it is acknowledged, so
+// it arrives exactly once.
 type outboxSet struct {
 	unrouted  []*item // have ended, and are in no outbox yet
 	byRoute   map[route]*outbox
@@ -125,14 +127,14 @@ type outboxSet struct {
 	throttled map[string]time.Time // until when an identity waits for its quota
 	errors    map[route]error
 
-	busy       bool                // a goroutine is at work on some
-	activation protocol.Activation // of the subscription: one that was moved or deleted begins new sequences
+	busy       bool                // a goroutine is publishing
+	activation protocol.Activation // of the subscription; a seek or a deletion starts new sequences
 	ctx        context.Context
 	cancel     context.CancelFunc
 }
 
-// add takes in a message that has ended.
-func (m *outboxSet) add(i *item, letters state.Outputs) {
-	i.state, i.outputs = statePublishing, letters
+// add queues the outputs of a message that has ended.
+func (m *outboxSet) add(i *item, outputs state.Outputs) {
+	i.state, i.outputs = statePublishing, outputs
 	m.unrouted = append(m.unrouted, i)
 }

@@ -23,16 +23,16 @@ type Publisher interface {
 }
 
 const (
-	// maxOutboxRecords and maxLetterBytes bound the letters that are sent together.
+	// maxOutboxRecords and maxOutboxBytes bound one batch of outputs.
 	maxOutboxRecords = 1000
 	maxOutboxBytes   = 512 << 10
-	// publishBackoff is before another attempt at letters that could not be sent.
+	// publishBackoff is the wait before retrying outputs that could not be published.
 	publishBackoff = time.Second
-	// producerOpenTimeout is how long a partition may have no leader before letters to other topics go first.
+	// producerOpenTimeout is how long a destination may lack a leader before other outboxes go first.
 	producerOpenTimeout = 5 * time.Second
 )
 
-// startPublish begins to send letters that are due.
+// startPublish starts a goroutine that publishes pending outputs, unless one is running.
 func (q *queue) startPublish() {
 	m := &q.outboxes
 	if m.busy || q.m.cfg.Publisher == nil || len(m.unrouted)+len(m.ready) == 0 && q.st.InFlight.Kind == 0 {
@@ -43,16 +43,16 @@ func (q *queue) startPublish() {
 		return
 	}
 	q.fillOutboxes()
-	life := m.ctx                        // the queue may be over when the goroutine begins
-	if f := q.st.InFlight; f.Kind != 0 { // of the leader before, or from before a new beginning
+	ctx := m.ctx                         // the queue may be over when the goroutine begins
+	if f := q.st.InFlight; f.Kind != 0 { // from the previous leader, or from before a reload
 		m.busy = true
 		of := q.outboxEntries(f.Offsets)
-		q.m.wg.Go(func() { q.resumeBatch(life, by, f, of) })
+		q.m.wg.Go(func() { q.resumeBatch(ctx, by, f, of) })
 		return
 	}
 	if box, a := q.nextOutbox(); box != nil {
 		m.busy = true
-		q.m.wg.Go(func() { q.publishNext(life, by, box, a) })
+		q.m.wg.Go(func() { q.publishNext(ctx, by, box, a) })
 	}
 }
 
@@ -84,20 +84,20 @@ func offsetsOf(all []outboxEntry) []protocol.Offset {
 	return offsets
 }
 
-// producer is the producer of all letters of the subscription from this partition, in the epoch of a leadership.
+// producer is the identity under which a queue publishes all its outputs. Its epoch is the leader epoch.
 type producer struct {
 	id    protocol.ProducerID
 	epoch protocol.ProducerEpoch
 }
 
-// producer returns that of this leadership. false: it is over.
+// producer returns the producer of this leadership. ok is false if the leadership has ended.
 func (q *queue) producer() (by producer, ok bool) {
 	epoch, lost, leads := q.p.Leading()
 	id := protocol.InternalProducer(fmt.Sprintf("queue/%s/%s/%d", q.tp, q.s.key.name, q.outboxes.activation))
 	return producer{id, protocol.ProducerEpoch(epoch)}, leads && lost == q.lost
 }
 
-// publishNext sends the next batch of an outbox.
+// publishNext publishes the next batch of an outbox.
 func (q *queue) publishNext(ctx context.Context, by producer, box *outbox, a *admission) {
 	if len(a.dropped) > 0 {
 		q.discard(ctx, a.route, a.dropped, "refused", "their publisher may not use it any more")
@@ -119,8 +119,8 @@ func (q *queue) publishNext(ctx context.Context, by producer, box *outbox, a *ad
 	}
 	f := state.OutboxBatch{Kind: a.kind, To: to, Offsets: offsetsOf(a.entries)}
 	if err == nil {
-		opening, cancel := context.WithTimeout(ctx, producerOpenTimeout)
-		f.Sequence, err = q.m.cfg.Publisher.Open(opening, to, by.id, by.epoch)
+		openCtx, cancel := context.WithTimeout(ctx, producerOpenTimeout)
+		f.Sequence, err = q.m.cfg.Publisher.Open(openCtx, to, by.id, by.epoch)
 		cancel()
 	}
 	var raw []byte
@@ -154,12 +154,12 @@ func (q *queue) discard(ctx context.Context, r route, of []outboxEntry, result, 
 	q.completeBatch(ctx, f, state.Change{Kind: state.BeginPublish, Batch: f}, state.Change{Kind: state.EndPublish})
 }
 
-// resumeBatch goes on with a flight that may have arrived or not.
+// resumeBatch continues with a batch in flight that may or may not have arrived.
 func (q *queue) resumeBatch(ctx context.Context, by producer, f state.OutboxBatch, of []outboxEntry) {
 	next, err := q.m.cfg.Publisher.Open(ctx, f.To, by.id, by.epoch)
 	f.Sequence = injectNewSequence(f.Sequence, next)
 	switch {
-	case errors.Is(err, protocol.ErrTopicNotFound): // it was deleted: the letters go to the one that has the name now
+	case errors.Is(err, protocol.ErrTopicNotFound): // it was deleted: the outputs go to the one that has the name now
 		q.abandonBatch(ctx)
 		return
 	case err != nil:
@@ -196,7 +196,7 @@ func (q *queue) resumeBatch(ctx context.Context, by producer, f state.OutboxBatc
 	q.sendBatch(ctx, by, f, raw)
 }
 
-// abandonBatch gives up a flight that will never arrive. Its letters are due again.
+// abandonBatch gives up a batch in flight that will never arrive. Its outputs become pending again.
 func (q *queue) abandonBatch(ctx context.Context) {
 	q.commit(ctx, []state.Change{{Kind: state.BeginPublish}}, func() {
 		q.outboxes.busy = false
@@ -205,14 +205,14 @@ func (q *queue) abandonBatch(ctx context.Context) {
 	})
 }
 
-// sentBatch is a flight and its batch.
+// sentBatch is the batch in flight with its encoding.
 type sentBatch struct {
 	state.OutboxBatch
 	producer producer
 	raw      []byte
 }
 
-// sendBatch sends a flight that is in the state.
+// sendBatch sends a batch that the state records as in flight.
 func (q *queue) sendBatch(ctx context.Context, by producer, f state.OutboxBatch, raw []byte) {
 	q.lastSent.Store(&sentBatch{f, by, raw})
 	if err := q.m.cfg.Publisher.Append(ctx, f.To, raw); err != nil {
@@ -223,10 +223,11 @@ func (q *queue) sendBatch(ctx context.Context, by producer, f state.OutboxBatch,
 	q.completeBatch(ctx, f, state.Change{Kind: state.EndPublish})
 }
 
-// completeBatch ends messages whose last letter has arrived, with the changes that say so.
+// completeBatch commits changes, which record that a batch has arrived, and drops the messages that have no outputs
+// left.
 func (q *queue) completeBatch(ctx context.Context, f state.OutboxBatch, changes ...state.Change) {
 	q.commit(ctx, changes, func() {
-		q.fillOutboxes() // or a message could be in due twice
+		q.fillOutboxes() // or a message could be in unrouted twice
 		for _, o := range f.Offsets {
 			if i := q.items[o]; i != nil && i.state == statePublishing && i.outputs&f.Kind != 0 {
 				if i.outputs &^= f.Kind; i.outputs == 0 {
@@ -242,7 +243,7 @@ func (q *queue) completeBatch(ctx context.Context, f state.OutboxBatch, changes 
 	})
 }
 
-// retryOutbox tries an outbox again in a moment. The others go on meanwhile.
+// retryOutbox retries an outbox after a backoff. The other outboxes continue meanwhile.
 func (q *queue) retryOutbox(ctx context.Context, box *outbox, err error) {
 	q.submit(func() {
 		if ctx.Err() != nil {
@@ -256,7 +257,7 @@ func (q *queue) retryOutbox(ctx context.Context, box *outbox, err error) {
 	})
 }
 
-// retryBatch tries the batch in flight again in a moment. Nothing else can be sent before it.
+// retryBatch retries the batch in flight after a backoff. Nothing else can be sent before it.
 func (q *queue) retryBatch(ctx context.Context, err error) {
 	q.submit(func() {
 		if ctx.Err() == nil {
@@ -274,8 +275,8 @@ func (q *queue) retryBatch(ctx context.Context, err error) {
 	})
 }
 
-// commit makes changes in the queue's turn, where then runs as well, and waits until they are committed. false: the queue has begun anew, and goes on
-// with the mail by itself.
+// commit applies changes and calls then in the event loop, and waits for the commit. It returns false if the queue has
+// reloaded, in which case the queue resumes publishing by itself.
 func (q *queue) commit(ctx context.Context, changes []state.Change, then func()) bool {
 	committed := make(chan bool, 1)
 	queued := q.submit(func() {

@@ -8,7 +8,7 @@ import (
 	"github.com/trunkline/trunkline/internal/state"
 )
 
-// PublishRequest describes what the broker is about to write on somebody's behalf.
+// PublishRequest describes what the broker is about to publish on behalf of an identity.
 type PublishRequest struct {
 	Kind                state.Outputs
 	Identity            string // "" if none is recorded
@@ -16,10 +16,11 @@ type PublishRequest struct {
 	To                  string // destination topic
 }
 
-// ErrIdentityDeleted is wrapped by Config.Authorize if the identity of a Write does not exist, as opposed to being suspended or lacking a right.
+// ErrIdentityDeleted is wrapped by Config.Authorize if the identity of a PublishRequest does not exist, as opposed to
+// being suspended or lacking a right.
 var ErrIdentityDeleted = errors.New("which is deleted")
 
-// Quota allows one batch to be written. The zero value sets no limits.
+// Quota limits one batch of outputs. The zero value sets no limits.
 type Quota struct {
 	Bytes, Records int // largest batch that suits the quota; 0: any
 	// Charge counts a write against the quota and returns how long it takes to pay all that is owed. It may be nil.
@@ -46,11 +47,11 @@ type allowance struct {
 	refused error
 }
 
-// admission is the messages of an outbox that may be written now.
+// admission is the part of an outbox that may be published now.
 type admission struct {
 	route
 	entries  []outboxEntry
-	payers   []*allowance // payers[n] pays for of[n]
+	payers   []*allowance // payers[n] pays for entries[n]
 	maxBytes int
 	dropped  []outboxEntry // receipts that are refused
 	refused  error         // why some dead letters or forwards wait

@@ -38,7 +38,7 @@ func TestOutputsArriveOnce(t *testing.T) {
 	c.m.BecameLeader(protocol.TopicPartition{Topic: topic})
 
 	done := func() bool { cur, _ := c.partitions[0].Cursor("work"); return cur.Offset == 4 }
-	require.Eventually(t, done, 5*time.Second, time.Millisecond, "a message is final once its letters have arrived")
+	require.Eventually(t, done, 5*time.Second, time.Millisecond, "a message is final once its outputs have arrived")
 	require.Equal(t, []map[string]string{
 		{"": "a", "mine": "1", attr.OriginTopic: "jobs", attr.OriginPartition: "0", attr.OriginOffset: "0", attr.Subscription: "work",
 			attr.Outcome: "rejected", attr.Attempts: "1", attr.Reason: "no such number", attr.OriginReceiptTo: "receipts"},
@@ -55,7 +55,8 @@ func TestOutputsArriveOnce(t *testing.T) {
 	require.Equal(t, map[string]string{"0": "rejected", "3": "done"}, outcomes)
 }
 
-// TestDroppedReceiptsAreLogged, but not each: nothing else tells why none come.
+// TestDroppedReceiptsAreReported checks that dropped receipts are logged, with a rate limit, because nothing else
+// explains their absence.
 func TestDroppedReceiptsAreReported(t *testing.T) {
 	var reports []string
 	var log strings.Builder
@@ -81,7 +82,7 @@ func TestDroppedReceiptsAreReported(t *testing.T) {
 	require.Equal(t, []string{`work: topic "closed": the identity receipts may not publish to it`, `work: topic "mistyped": it does not exist`}, reports)
 }
 
-// TestLettersKeepTheOrder: a message leaves the line of its key when it ends, and not again when its letters have arrived.
+// TestOutputsKeepKeyOrder checks that a message unblocks its key when it ends, and not again when its outputs arrive.
 func TestOutputsKeepKeyOrder(t *testing.T) {
 	p := &fakePublisher{topics: map[string]*feedtest.Partition{"receipts": feedtest.New()}}
 	c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
@@ -93,14 +94,14 @@ func TestOutputsKeepKeyOrder(t *testing.T) {
 	for n, value := range []string{"a", "b", "c"} {
 		j := w.next(1)
 		require.Equal(t, value, j[0].value)
-		ended(uint64(n)) // the letters of those before have arrived
+		ended(uint64(n)) // the outputs of earlier messages have arrived
 		w.expectNone(30 * time.Millisecond)
 		w.settle(wire.VerdictAck, wire.NoMillis, "", j[0])
 	}
 	ended(3)
 }
 
-// contextCheckingPublisher is a courier that notes whether a call came without a context.
+// contextCheckingPublisher is a Publisher that records whether it was called without a context.
 type contextCheckingPublisher struct {
 	*fakePublisher
 	lost atomic.Bool
@@ -111,7 +112,7 @@ func (l *contextCheckingPublisher) Open(ctx context.Context, _ protocol.TopicPar
 	return 0, errors.New("nobody leads")
 }
 
-// TestLettersOfALeadershipThatEnds: the queue may be over before somebody takes its letters up.
+// TestPublishAfterLeadershipEnds covers a queue that closes before its publishing goroutine starts.
 func TestPublishAfterLeadershipEnds(t *testing.T) {
 	p := feedtest.New()
 	step := state.Step{Number: 1, Changes: []state.Change{{Kind: state.BeginPublish, Batch: state.OutboxBatch{Kind: state.Receipt, Offsets: []protocol.Offset{0}}}}}
@@ -134,7 +135,7 @@ func TestPublishAfterLeadershipEnds(t *testing.T) {
 	require.False(t, l.lost.Load())
 }
 
-// leaderlessPublisher is a courier that waits for a leader of one topic.
+// leaderlessPublisher is a Publisher for which one topic has no leader.
 type leaderlessPublisher struct {
 	*fakePublisher
 	topic string
@@ -148,7 +149,7 @@ func (d leaderlessPublisher) Open(ctx context.Context, to protocol.TopicPartitio
 	return d.fakePublisher.Open(ctx, to, id, epoch)
 }
 
-// TestLettersWaitForNoOtherTopic: dead letters whose topic has no leader hold up no receipts.
+// TestLeaderlessTopicBlocksNoOtherOutbox checks that dead letters for a topic without a leader delay no receipts.
 func TestLeaderlessTopicBlocksNoOtherOutbox(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &fakePublisher{topics: map[string]*feedtest.Partition{"dead": feedtest.New(), "receipts": feedtest.New()}}
@@ -164,7 +165,7 @@ func TestLeaderlessTopicBlocksNoOtherOutbox(t *testing.T) {
 	})
 }
 
-// TestLettersPassAllThatWait, however many topics these are for.
+// TestBlockedOutboxesDelayNoOthers holds however many outboxes are blocked.
 func TestBlockedOutboxesDelayNoOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, p := smallPublisher(t)

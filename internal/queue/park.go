@@ -11,7 +11,7 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// Wake makes the messages of parked keys ready on all partitions that are led here, and answers once that is committed.
+// Wake makes the messages of parked keys ready on all partitions led here, and returns once that is committed.
 func (m *Manager) Wake(ctx context.Context, r *wire.WakeKeys) (*wire.WakeKeysOK, error) {
 	queues, leads, err := m.ledQueues(r.Topic, r.Subscription)
 	if err != nil {
@@ -32,7 +32,8 @@ func (m *Manager) Wake(ctx context.Context, r *wire.WakeKeys) (*wire.WakeKeysOK,
 	return &wire.WakeKeysOK{Woken: n.Load(), Partitions: leads, Shared: len(queues) > 0}, nil
 }
 
-// ledQueues returns the partitions of a topic that are led here, and the queues of a subscription on them, also of leaderships that have just begun.
+// ledQueues returns the partitions of a topic that are led here and the subscription's queues on them. It starts the
+// queues of leaderships that have just begun.
 func (m *Manager) ledQueues(topic protocol.TopicID, name string) (queues []*queue, leads []protocol.Partition, err error) {
 	for n := range protocol.Partition(m.cfg.Partitions(topic)) {
 		tp := protocol.TopicPartition{Topic: topic, Partition: n}
@@ -84,7 +85,8 @@ func (q *queue) wakeKeys(ctx context.Context, keys []string) (woken uint32, err 
 	}
 }
 
-// park has the key of a message wait, unless somebody woke it since the message was handed out: that may be news which the worker did not have.
+// park parks the key of a message, unless the key was woken after the message was delivered: the worker may not have
+// known of that.
 func (q *queue) park(i *item, now int64, most uint64) {
 	if !i.keyed || len(i.key) > state.MaxParkedKeyBytes {
 		q.retry(i, now, min(most, uint64(q.policy.MaxDelayMillis)), "")
@@ -95,7 +97,7 @@ func (q *queue) park(i *item, now int64, most uint64) {
 	woken, due := i.woken || i.lease < q.leasesByKey[i.key].wokenAt, int64(0)
 	switch {
 	case woken, parked && q.paused:
-	case !parked && n >= state.MaxOpenJobs || q.paused: // no more can be parked: this one comes again after a while, or it would go to and fro
+	case !parked && n >= state.MaxOpenJobs || q.paused: // no more can be parked: this one comes again after a while, or it would be redelivered in a loop
 		due = now + int64(min(most, uint64(q.policy.MaxDelayMillis)))
 	default:
 		var until int64
@@ -108,7 +110,7 @@ func (q *queue) park(i *item, now int64, most uint64) {
 	q.release(i, now, due)
 }
 
-// parkKey parks a key here.
+// parkKey parks a key in memory.
 func (q *queue) parkKey(key string, until int64) {
 	q.ready.park(key, until)
 	if until != 0 {
@@ -116,7 +118,7 @@ func (q *queue) parkKey(key string, until int64) {
 	}
 }
 
-// wakeKey makes the messages of a key ready, and reports whether it was parked.
+// wakeKey makes the messages of a key ready, and reports whether the key was parked.
 func (q *queue) wakeKey(key string) bool {
 	if h := q.leasesByKey[key]; h != nil {
 		h.wokenAt = q.stepNumber
@@ -129,8 +131,8 @@ func (q *queue) wakeKey(key string) bool {
 	return true
 }
 
-// keyLeases is of a key some of whose messages are held.
+// keyLeases tracks a key that has leased messages.
 type keyLeases struct {
 	count   int
-	wokenAt protocol.Lease // the key was woken since messages with a lower lease were handed out
+	wokenAt protocol.Lease // the key was woken after the messages with a lower lease were delivered
 }

@@ -87,7 +87,8 @@ func TestParkedKeyThatFillsTheWindow(t *testing.T) {
 	})
 }
 
-// TestWakeTellsWhere: who wakes keys must know of partitions that have another leader, and of a subscription that there is not.
+// TestWakeReportsPartitions checks that the caller learns of partitions with another leader and of a missing
+// subscription.
 func TestWakeReportsPartitions(t *testing.T) {
 	c := newCluster(t, 3)
 	c.worker(1, nil)
@@ -134,7 +135,7 @@ func TestWakeBetweenTwoParks(t *testing.T) {
 	})
 }
 
-// TestWakeThatGaveUp: a leader that is cut off ends its queue, also if somebody asked it to wake a key and waits no more.
+// TestCancelledWake checks that an isolated leader closes its queue even after a caller of Wake has given up.
 func TestCancelledWake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)

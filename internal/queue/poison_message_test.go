@@ -143,7 +143,7 @@ func TestMessageThatKillsWorkers(t *testing.T) {
 	}
 }
 
-// TestAloneUntilAWorkerSurvives: a message that fails like any other takes no worker for itself.
+// TestSuspectIsClearedWhenWorkerSurvives checks that a message which fails in the ordinary way is no longer isolated.
 func TestSuspectIsClearedWhenWorkerSurvives(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)

@@ -9,7 +9,7 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// Registry holds the policy and the start position of each subscription. Package registry documents the methods.
+// Registry stores the policy and the start position of each subscription. Package registry documents the methods.
 type Registry interface {
 	Inherited(ctx context.Context, tp protocol.TopicPartition, name string) (added bool, policy *wire.Policy)
 	SetPolicy(ctx context.Context, topic protocol.TopicID, name string, policy *wire.Policy) (shared bool, err error)

@@ -12,7 +12,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// TestPolicyOfAWorkerThatIsKnown: it comes to a new leader with what it asked for at first. That counts only where nothing is kept yet.
+// TestPolicyOfReconnectingWorker checks that the policy which a reconnecting worker brings applies only where none is
+// stored.
 func TestPolicyOfReconnectingWorker(t *testing.T) {
 	c := newCluster(t, 1)
 	kept := func(name string) wire.Policy {

@@ -5,12 +5,12 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// maxPregrants bounds the messages that are granted before they are there.
+// maxPregrants bounds the offsets that are granted before their messages exist.
 const maxPregrants = 1024
 
-// pregrant is messages behind the end of the log that were granted to a worker already, because it waits for some. What is published there goes out
-// as soon as it is committed, without waiting for another commit. Ordered subscriptions do without: only the first message of a key may ever be
-// granted, and nobody knows yet which that will be.
+// pregrant is a range of offsets beyond the end of the log that is already granted to a waiting worker. A message
+// published there is delivered as soon as it is committed, without waiting for another commit. Ordered subscriptions
+// use no pregrants, because only the head of a key may be granted and the keys are not known yet.
 type pregrant struct {
 	from, to protocol.Offset
 	w        *Worker
@@ -18,15 +18,15 @@ type pregrant struct {
 	step     *pregrantStep
 }
 
-// pregrantStep is the step that grants ahead.
+// pregrantStep tracks the step that commits pregrants.
 type pregrantStep struct {
 	done      bool              // guarded by queue.mu, as is the rest
-	committed bool              // else it has failed, if it is over
-	waiting   []pendingDelivery // what was handed out before that
+	committed bool              // valid once done is set
+	waiting   []pendingDelivery // deliveries that wait for the step
 }
 
-// pregrant grants what will be published next, if workers wait for it. It joins the steps that there are: one of its own is only made when nothing is
-// granted ahead any more.
+// pregrant grants the next offsets of the log to waiting workers. It adds to a step that is being prepared anyway, and
+// causes one of its own only when no pregrants are left.
 func (q *queue) pregrant() {
 	q.trimPregrants(q.scanPos)
 	if q.policy.Ordered || !q.atEnd || q.ready.count+q.ready.suspectCount > 0 || len(q.pregrants) > 0 && len(q.step.Changes) == 0 {
@@ -37,22 +37,22 @@ func (q *queue) pregrant() {
 		next = q.pregrants[n-1].to
 	}
 	open, _ := q.st.Jobs()
-	shares := q.s.allot(min(maxPregrants, state.MaxOpenJobs-open) - int(next-q.scanPos))
-	if len(shares) == 0 {
+	allotments := q.s.allot(min(maxPregrants, state.MaxOpenJobs-open) - int(next-q.scanPos))
+	if len(allotments) == 0 {
 		return
 	}
 	q.flush = q.flush || len(q.pregrants) == 0
-	in := new(pregrantStep)
-	for _, s := range shares {
+	step := new(pregrantStep)
+	for _, s := range allotments {
 		to := next + protocol.Offset(s.n)
 		q.addChange(state.Change{Kind: state.Grant, From: next, Count: uint32(s.n), Holder: s.w.holder})
-		q.pregrants = append(q.pregrants, pregrant{next, to, s.w, q.stepNumber, in})
+		q.pregrants = append(q.pregrants, pregrant{next, to, s.w, q.stepNumber, step})
 		next = to
 	}
-	q.callbacks = append(q.callbacks, func(ok bool) { q.pregrantDone(in, ok) })
+	q.callbacks = append(q.callbacks, func(ok bool) { q.pregrantDone(step, ok) })
 }
 
-// trimPregrants forgets grants of messages below o.
+// trimPregrants drops the pregrants below o.
 func (q *queue) trimPregrants(o protocol.Offset) {
 	for len(q.pregrants) > 0 && q.pregrants[0].to <= o {
 		q.pregrants = q.pregrants[1:]
@@ -62,25 +62,26 @@ func (q *queue) trimPregrants(o protocol.Offset) {
 	}
 }
 
-// isPregranted reports whether a message that was not read yet was granted ahead.
+// isPregranted reports whether an offset that has not been scanned yet is pregranted.
 func (q *queue) isPregranted(o protocol.Offset) bool {
 	n := len(q.pregrants)
 	return n > 0 && q.pregrants[0].from <= o && o < q.pregrants[n-1].to
 }
 
-// pregrantDone hands out what waited for the commit of its grant.
-func (q *queue) pregrantDone(in *pregrantStep, ok bool) {
+// pregrantDone completes the deliveries that waited for a step of pregrants.
+func (q *queue) pregrantDone(step *pregrantStep, ok bool) {
 	q.mu.Lock()
-	waiting := in.waiting
-	in.done, in.committed, in.waiting = true, ok, nil
+	waiting := step.waiting
+	step.done, step.committed, step.waiting = true, ok, nil
 	q.mu.Unlock()
 	for _, h := range waiting {
 		h.complete(ok)
 	}
 }
 
-// usePregrant hands out a message that was granted ahead, if it may go out now and its worker still wants one. Else it takes the grant back, and returns
-// false. A message of another epoch was published under the next leader, who has ended the grant: this broker was deposed and has not heard of it yet.
+// usePregrant delivers a pregranted message if it is deliverable now and its worker still has credit. Otherwise it
+// releases the grant and returns false. A message of a later epoch was published under the next leader, which has
+// dropped the grant: this broker is deposed and does not know it yet.
 func (q *queue) usePregrant(i *item, epoch protocol.Epoch, now int64) bool {
 	q.trimPregrants(i.offset)
 	a := q.pregrants[0]
@@ -104,13 +105,13 @@ func (q *queue) usePregrant(i *item, epoch protocol.Epoch, now int64) bool {
 	return true
 }
 
-// pregrantedDelivery is what goes out as soon as the step has landed by which it was granted ahead.
+// pregrantedDelivery is a delivery that goes out as soon as the step with its pregrant is committed.
 type pregrantedDelivery struct {
 	pendingDelivery
 	step *pregrantStep
 }
 
-// deliverPregranted hands over what arrived early in this turn.
+// deliverPregranted passes on the pregranted deliveries of this iteration.
 func (q *queue) deliverPregranted() {
 	for _, e := range q.pregranted {
 		q.mu.Lock()
@@ -127,8 +128,8 @@ func (q *queue) deliverPregranted() {
 	q.pregranted = q.pregranted[:0]
 }
 
-// releasePregrants takes back what was granted ahead before the queue began anew. What leaders before granted ahead has ended with their term
-// (state.Queue.Disown).
+// releasePregrants releases the pregrants made before a reload. Those of earlier leaders ended with their term
+// (state.Queue.DropPregrants).
 func (q *queue) releasePregrants() {
 	for _, o := range q.openOffsetsFrom(q.undeliveredFrom) {
 		j, _ := q.st.Job(o)

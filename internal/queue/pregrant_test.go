@@ -13,7 +13,7 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// TestWhatWasGrantedAheadIsCounted: the worker waits before each message comes.
+// TestPregrantedDeliveryIsCounted has the worker wait before the message is published.
 func TestPregrantedDeliveryIsCounted(t *testing.T) {
 	c, q, w := newManualQueue(t)
 	require.True(t, q.runOnce())
@@ -23,7 +23,8 @@ func TestPregrantedDeliveryIsCounted(t *testing.T) {
 	require.EqualValues(t, 1, testutil.ToFloat64(c.m.metrics.delivered))
 }
 
-// TestPregrantsAreReleased from a worker that has left, all of them: the next leader would count an attempt.
+// TestPregrantsAreReleased checks that all pregrants of a worker that has left are released, because the next leader
+// would count them as attempts.
 func TestPregrantsAreReleased(t *testing.T) {
 	c, q, w := newManualQueue(t)
 	q.s.addCredit(w, maxPregrants)
@@ -37,7 +38,7 @@ func TestPregrantsAreReleased(t *testing.T) {
 	require.Zero(t, tally.Held)
 }
 
-// TestGrantAheadFailsWithinATurn: the worker still wants the message that it did not get. It would not ask again.
+// TestPregrantFailsWithinIteration checks that the worker's credit is refunded, because it would not ask again.
 func TestPregrantFailsWithinIteration(t *testing.T) {
 	c, q, w := newManualQueue(t)
 	c.partitions[0].FailWith(rejectSteps)
@@ -51,8 +52,8 @@ func TestPregrantFailsWithinIteration(t *testing.T) {
 	require.Equal(t, 1, w.credit)
 }
 
-// TestGrantedAheadForLater: the leader dies before it has read that a message which it granted ahead is for later. Under the next one the
-// message waits for its time all the same, and holds up no other of its key.
+// TestPregrantedMessageWithDelay loses the leader before it has read that a pregranted message is delayed. Under the
+// next leader the message still waits until it is due, and blocks no other message of its key.
 func TestPregrantedMessageWithDelay(t *testing.T) {
 	c, q, w := newManualQueue(t)
 	w.holder = 7

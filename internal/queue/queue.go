@@ -12,20 +12,21 @@ import (
 )
 
 const (
-	// maxStepsInFlight is how many steps may be under way: the next one is prepared while one is being written.
+	// maxStepsInFlight bounds the uncommitted steps. The next step is prepared while one is being written.
 	maxStepsInFlight = 4
-	// maxGrantsPerStep bounds the messages that one step hands out.
+	// maxGrantsPerStep bounds the messages that one step grants.
 	maxGrantsPerStep = 4096
-	// maxItems bounds the messages that are known in memory, about 200 bytes and the key each. At the bound nothing more is read until some are final.
+	// maxItems bounds the messages in memory, which take about 200 bytes and their key each. At the bound, the scan
+	// stops until some are final.
 	maxItems = 2 * state.MaxOpenJobs
-	// reloadBackoff is before a queue begins anew.
+	// reloadBackoff is the wait before a reload.
 	reloadBackoff = 50 * time.Millisecond
-	// stepNumberBits is how many steps a subscription has numbers for, in bits. Above them is its activation, so that leases of one that was deleted are
-	// never those of its successor.
+	// stepNumberBits is the width of a subscription's step counter. The bits above it hold the activation, so that a
+	// deleted subscription and its successor never share a lease.
 	stepNumberBits = 40
-	// fullBackoff is how long a queue hands nothing out after the partition had no room for more.
+	// fullBackoff is how long delivery pauses after the partition has refused more open messages.
 	fullBackoff = time.Second
-	// maxSleep is how long a queue sleeps although an alarm by the clock on the wall is set, for that may be put forward.
+	// maxSleep bounds the wait for a timer, because the wall clock may jump forward.
 	maxSleep = 10 * time.Second
 )
 
@@ -38,66 +39,67 @@ type queue struct {
 	lost  <-chan struct{}
 	wake  chan struct{} // capacity 1
 	cache batchCache
-	// undeliveredFrom is where the messages begin that nobody can have been handed under this leadership, or before. Owned by the queue's goroutine.
+	// undeliveredFrom is the offset from which no message can have been delivered, under this leadership or an earlier
+	// one. The event loop owns it and the three fields below.
 	undeliveredFrom protocol.Offset
-	revoked         map[leaseKey]struct{}           // leases that lapsed under this leadership, at most state.MaxOpenJobs; owned likewise
-	owners          map[protocol.Offset]leaseOwner  // of the beginning before, that are not in items yet; owned likewise
+	revoked         map[leaseKey]struct{}           // leases that expired under this leadership, at most state.MaxOpenJobs
+	owners          map[protocol.Offset]leaseOwner  // saved before the last reload, and not in items yet
 	expiryStates    map[protocol.Offset]expiryState // likewise
 
-	mu               sync.Mutex // guards what others say; after subscription.mu
+	mu               sync.Mutex // after subscription.mu; guards the fields of this group
 	inbox            []verdict
-	calls            []func()    // run in the queue's turn
-	stepsInFlight    int         // steps under way
-	needsReload      bool        // begin anew: a step failed, or the policy is another one
-	closed           bool        // nobody listens any more
-	storedPolicy     wire.Policy // as it is in the state
-	pausedUntil      time.Time   // until then nothing is handed out
-	lazyStepInFlight bool        // a patient step is under way: changes for which nobody waits go with the next one
+	calls            []func()    // to be run in the event loop
+	stepsInFlight    int         // proposed and not answered
+	needsReload      bool        // a step failed, or the policy has changed
+	closed           bool        // the event loop has ended
+	storedPolicy     wire.Policy // as in the state, without defaults
+	pausedUntil      time.Time   // nothing is delivered before then
+	lazyStepInFlight bool        // changes that nobody waits for go with the next step
 
 	status   statusSnapshot
-	lastSent atomic.Pointer[sentBatch] // the flight that this leadership has sent, until it has arrived
+	lastSent atomic.Pointer[sentBatch] // the batch in flight, if this leadership has sent it
 
-	loopState // of the queue's goroutine
+	loopState // owned by the event loop
 }
 
-// verdict is what a worker says of messages.
+// verdict is a worker's decision on a range of messages.
 type verdict struct {
 	*settleRequest
 	item         *wire.Settlement
-	renewalsDone *Worker // instead: it has named all that it has
+	renewalsDone *Worker // instead of an item: this worker has renewed all its leases
 }
 
-// loopState is what the queue's goroutine knows, from begin on.
+// loopState is the state of the event loop. Each load resets it.
 type loopState struct {
-	st              *state.Queue // ahead of what is committed by the steps under way, and by this turn's changes
+	st              *state.Queue // the committed state plus the steps in flight and this iteration's changes
 	policy          wire.Policy
 	ready           readyQueue
 	items           map[protocol.Offset]*item
-	scanPos         protocol.Offset       // items has everything below that is not final
-	priorityScanPos protocol.Offset       // no message from read up to here has a priority
-	pregrants       []pregrant            // granted from read on
-	pregranted      []pregrantedDelivery  // of this turn
+	scanPos         protocol.Offset       // items has every message below it that is not final
+	priorityScanPos protocol.Offset       // no message from scanPos up to here has a priority
+	pregrants       []pregrant            // from scanPos on
+	pregranted      []pregrantedDelivery  // of this iteration
 	atEnd           bool                  // the log has nothing more to read
 	readFailed      bool                  // the log could not be read
-	pipelineFull    bool                  // maxSteps are under way: the end of one is what the queue waits for
-	paused          bool                  // the partition had no room for more open messages a moment ago
-	hasPriorities   bool                  // some message has a priority: all are read, to be handed out by it
+	pipelineFull    bool                  // maxStepsInFlight is reached, and the queue waits for a step to finish
+	paused          bool                  // the partition has recently refused more open messages
+	hasPriorities   bool                  // some message has a priority, so all are read
 	timers          timerHeap             // of messages that are delayed and keys that are parked
 	leased          int                   // messages that workers have
-	leasesByKey     map[string]*keyLeases // of these
-	expiring        int                   // messages that expire
-	nextSweep       int64                 // when to look for leases and messages that have ended, ms of the queue's own time
-	garbage         int                   // messages that ended and keys that were woken, since tidy
+	leasesByKey     map[string]*keyLeases // of the leased messages
+	expiring        int                   // messages that have an expiry time
+	nextSweep       int64                 // monotonic ms
+	garbage         int                   // messages that ended and keys that were woken since compact
 	outboxes        outboxSet
 
 	step       state.Step
-	flush      bool           // somebody waits for it
+	flush      bool           // somebody waits for the step
 	missed     uint64         // messages to which its changes did not apply: 0, or items are wrong
-	stepNumber protocol.Lease // of this turn's step: greater than any that was ever proposed
+	stepNumber protocol.Lease // of this iteration's step; greater than any proposed before
 	completions
 }
 
-// run takes turns until the leadership or the subscription ends.
+// run is the event loop. It ends with the leadership or the subscription.
 func (q *queue) run() {
 	defer q.close()
 	for q.load() {
@@ -114,13 +116,13 @@ func (q *queue) run() {
 	}
 }
 
-// runOnce takes one turn, and reports whether another one follows on the same state.
+// runOnce runs one iteration of the event loop. It returns false if the queue must reload or stop.
 func (q *queue) runOnce() bool {
-	verdicts, calls, room, anew := q.drainInbox()
-	if anew || q.stopped() {
+	verdicts, calls, room, reload := q.drainInbox()
+	if reload || q.stopped() {
 		q.rejectVerdicts(verdicts)
 		q.mu.Lock()
-		q.calls = append(calls, q.calls...) // for the next beginning
+		q.calls = append(calls, q.calls...) // for after the reload
 		q.mu.Unlock()
 		return false
 	}
@@ -148,7 +150,7 @@ func (q *queue) runOnce() bool {
 		q.deliverPregranted()
 		q.dispatch()
 		if !q.atEnd && !q.readFailed && q.ready.count < readAhead && len(q.items) < maxItems {
-			signal(q.wake) // parked or expired messages left the window without a step, so nothing else would resume the scan
+			signal(q.wake) // parked or expired messages left the read-ahead without a step, so nothing else would resume the scan
 		}
 		q.pregrant()
 	}
@@ -160,8 +162,9 @@ func (q *queue) runOnce() bool {
 	return true
 }
 
-// drainInbox takes what others have said. While maxSteps are under way nothing new is begun: their end wakes the queue.
-func (q *queue) drainInbox() (verdicts []verdict, calls []func(), room, anew bool) {
+// drainInbox takes the submitted verdicts and calls. While the pipeline is full it takes nothing; the end of a step
+// wakes the queue.
+func (q *queue) drainInbox() (verdicts []verdict, calls []func(), room, reload bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	room = q.stepsInFlight < maxStepsInFlight
@@ -173,7 +176,7 @@ func (q *queue) drainInbox() (verdicts []verdict, calls []func(), room, anew boo
 	return verdicts, calls, room, q.needsReload
 }
 
-// submitVerdict queues a verdict. false: the queue is over.
+// submitVerdict passes a verdict to the event loop. It returns false if the queue is closed.
 func (q *queue) submitVerdict(t *settleRequest, item *wire.Settlement) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -185,7 +188,7 @@ func (q *queue) submitVerdict(t *settleRequest, item *wire.Settlement) bool {
 	return true
 }
 
-// submitRenewalsDone notes that a worker has named all messages that it has.
+// submitRenewalsDone tells the event loop that a worker has renewed all its leases.
 func (q *queue) submitRenewalsDone(w *Worker) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -193,7 +196,7 @@ func (q *queue) submitRenewalsDone(w *Worker) {
 	signal(q.wake)
 }
 
-// submit has f run in the queue's turn. false: the queue is over.
+// submit schedules f to run in the event loop. It returns false if the queue is closed.
 func (q *queue) submit(f func()) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -204,7 +207,7 @@ func (q *queue) submit(f func()) bool {
 	return !q.closed
 }
 
-// updatePolicy has the queue begin anew if the policy is another one than before.
+// updatePolicy requests a reload if policy differs from the stored one.
 func (q *queue) updatePolicy(policy *wire.Policy) {
 	q.mu.Lock()
 	q.needsReload = q.needsReload || policy != nil && *policy != q.storedPolicy
@@ -212,7 +215,7 @@ func (q *queue) updatePolicy(policy *wire.Policy) {
 	signal(q.wake)
 }
 
-// requestReload has the queue begin anew.
+// requestReload makes the queue reload the committed state.
 func (q *queue) requestReload() {
 	q.mu.Lock()
 	q.needsReload = true
@@ -220,7 +223,7 @@ func (q *queue) requestReload() {
 	signal(q.wake)
 }
 
-// rejectVerdicts has verdicts given again: to this queue after its new beginning, or to the next leader.
+// rejectVerdicts makes the workers repeat verdicts, to this queue after its reload or to the next leader.
 func (q *queue) rejectVerdicts(verdicts []verdict) {
 	for _, v := range verdicts {
 		if v.renewalsDone == nil {
@@ -229,7 +232,7 @@ func (q *queue) rejectVerdicts(verdicts []verdict) {
 	}
 }
 
-// drainSteps waits for the steps under way, and a moment, for what has failed would fail again.
+// drainSteps waits for the steps in flight. It backs off first, because an immediate retry would fail again.
 func (q *queue) drainSteps() {
 	select {
 	case <-time.After(reloadBackoff):
@@ -276,7 +279,7 @@ func (q *queue) close() {
 	}
 }
 
-// load takes the state as it is committed. false: there is nothing to serve.
+// load resets the queue to the committed state. It returns false if there is nothing to serve.
 func (q *queue) load() bool {
 	if q.stopped() {
 		return false
@@ -306,9 +309,9 @@ func (q *queue) load() bool {
 	q.storedPolicy = q.policy
 	q.mu.Unlock()
 	q.policy = withDefaults(q.policy)
-	life, end := context.WithCancel(q.m.ctx)
+	ctx, end := context.WithCancel(q.m.ctx)
 	cur, _ := q.p.Cursor(q.s.key.name)
-	q.outboxes = outboxSet{activation: cur.Activation, ctx: life, cancel: end}
+	q.outboxes = outboxSet{activation: cur.Activation, ctx: ctx, cancel: end}
 	q.ready = newReadyQueue(q.policy.Ordered)
 	_, parked := st.ParkedKeys()
 	for k, until := range parked {
@@ -344,7 +347,7 @@ func (q *queue) sleep() {
 	}
 }
 
-// nextTimeout returns how long it is until the next alarm.
+// nextTimeout returns how long the event loop may sleep.
 func (q *queue) nextTimeout() (wait time.Duration, set bool) {
 	ms := maxSleep.Milliseconds() // a time that a publisher gave may be too far for a time.Duration
 	if q.leased+q.expiring > 0 {
@@ -362,7 +365,7 @@ func (q *queue) nextTimeout() (wait time.Duration, set bool) {
 	return time.Duration(max(ms, 1)) * time.Millisecond, set
 }
 
-// stopped reports whether the leadership or the broker's work is over.
+// stopped reports whether the leadership has ended or the Manager is closed.
 func (q *queue) stopped() bool { return isClosed(q.lost) || q.m.ctx.Err() != nil }
 
 func isClosed(ch <-chan struct{}) bool {

@@ -9,26 +9,27 @@ import (
 	"github.com/trunkline/trunkline/protocol/attr"
 )
 
-// oldestEvery is how often the oldest message goes out although more urgent ones wait, so that urgent ones never starve the rest.
+// oldestEvery is how often the oldest message is delivered regardless of priority, so that urgent messages never starve
+// the rest.
 const oldestEvery = 16
 
-// readyQueue orders the messages that nobody holds: by priority, then by age; of a key one after the other, if ordered. Messages of a parked key
-// wait in its pen.
+// readyQueue orders the messages that no worker holds by priority and then by age. In an ordered subscription it offers
+// one message of a key at a time. It holds back the messages of parked keys.
 type readyQueue struct {
 	ordered      bool
 	byPriority   [attr.LeastPriority + 1]offsetHeap
-	count        int     // of those in ready
-	suspects     []*item // ready, too, but each worker gets only one of them at a time
-	suspectCount int     // of these
+	count        int     // messages in byPriority
+	suspects     []*item // also ready, but each worker gets only one at a time
+	suspectCount int     // entries of suspects that are still ready
 	keys         map[string]*keyQueue
 	parked       map[string]*parkedKey
 	dispatched   int // counts towards oldestEvery
 }
 
-// keyQueue is the messages of one key, if they are ordered. It is there while one of them is ready, held or delayed.
+// keyQueue holds the messages that wait behind the head of a key. It exists while the head is ready, leased or delayed.
 type keyQueue struct{ blocked []*item }
 
-// parkedKey is the messages of a parked key that would be ready.
+// parkedKey holds the messages of a parked key that would otherwise be ready.
 type parkedKey struct {
 	until int64 // Unix ms, 0: until somebody wakes the key
 	items []*item
@@ -38,179 +39,179 @@ func newReadyQueue(ordered bool) readyQueue {
 	return readyQueue{ordered: ordered, keys: map[string]*keyQueue{}, parked: map[string]*parkedKey{}}
 }
 
-// add takes a message in that nobody had yet.
-func (s *readyQueue) add(i *item) {
-	if s.ordered && i.keyed {
-		if l := s.keys[i.key]; l != nil {
+// add adds a message that has never been delivered.
+func (r *readyQueue) add(i *item) {
+	if r.ordered && i.keyed {
+		if l := r.keys[i.key]; l != nil {
 			i.state = stateBlocked
 			l.blocked = append(l.blocked, i)
 			return
 		}
-		s.keys[i.key], i.headOfKey = &keyQueue{}, true
+		r.keys[i.key], i.headOfKey = &keyQueue{}, true
 	}
-	s.addHead(i)
+	r.addHead(i)
 }
 
-// markHead notes that a message which is held or delayed is the first of its key.
-func (s *readyQueue) markHead(i *item) {
-	if s.ordered && i.keyed && s.keys[i.key] == nil {
-		s.keys[i.key], i.headOfKey = &keyQueue{}, true
+// markHead records that a leased or delayed message is the head of its key.
+func (r *readyQueue) markHead(i *item) {
+	if r.ordered && i.keyed && r.keys[i.key] == nil {
+		r.keys[i.key], i.headOfKey = &keyQueue{}, true
 	}
 }
 
-// addHead takes a message in that is the first of its key.
-func (s *readyQueue) addHead(i *item) {
-	if p := s.parked[i.key]; p != nil && i.keyed {
+// addHead adds a message that waits for no other message of its key.
+func (r *readyQueue) addHead(i *item) {
+	if p := r.parked[i.key]; p != nil && i.keyed {
 		i.state = stateParked
 		p.items = append(p.items, i)
 		return
 	}
 	i.state = stateReady
 	if i.suspect {
-		s.suspectCount++
-		s.suspects = append(s.suspects, i)
+		r.suspectCount++
+		r.suspects = append(r.suspects, i)
 		return
 	}
-	s.count++
-	heap.Push(&s.byPriority[i.priority], i)
+	r.count++
+	heap.Push(&r.byPriority[i.priority], i)
 }
 
-// next takes out the message to hand out next, nil if there is none.
-func (s *readyQueue) next() *item {
+// next removes and returns the next message to deliver, or nil.
+func (r *readyQueue) next() *item {
 	for {
-		i := s.pop()
+		i := r.pop()
 		if i == nil {
 			return nil
 		}
-		if s.parked[i.key] == nil || !i.keyed {
-			s.dispatched++
+		if r.parked[i.key] == nil || !i.keyed {
+			r.dispatched++
 			return i
 		}
-		s.addHead(i) // its key was parked since
+		r.addHead(i) // its key was parked since
 	}
 }
 
-// nextSuspect takes out one that must be handed out alone.
-func (s *readyQueue) nextSuspect() *item {
-	for len(s.suspects) > 0 {
-		i := s.suspects[0]
-		s.suspects[0] = nil
-		s.suspects = s.suspects[1:]
+// nextSuspect removes and returns the next suspect, or nil.
+func (r *readyQueue) nextSuspect() *item {
+	for len(r.suspects) > 0 {
+		i := r.suspects[0]
+		r.suspects[0] = nil
+		r.suspects = r.suspects[1:]
 		if i.state != stateReady {
 			continue
 		}
-		s.suspectCount--
+		r.suspectCount--
 		i.state = stateDelayed
-		if s.parked[i.key] == nil || !i.keyed {
+		if r.parked[i.key] == nil || !i.keyed {
 			return i
 		}
-		s.addHead(i)
+		r.addHead(i)
 	}
 	return nil
 }
 
-// pop takes the first of the heaps' messages that still waits.
-func (s *readyQueue) pop() *item {
+// pop removes and returns the first message of the heaps that is still ready.
+func (r *readyQueue) pop() *item {
 	for {
-		from := s.nextPriority()
+		from := r.nextPriority()
 		if from < 0 {
 			return nil
 		}
-		if i := heap.Pop(&s.byPriority[from]).(*item); i.state == stateReady {
-			s.count--
+		if i := heap.Pop(&r.byPriority[from]).(*item); i.state == stateReady {
+			r.count--
 			i.state = stateDelayed
 			return i
 		}
 	}
 }
 
-// nextPriority returns the priority whose first message is next, -1 if there is none.
-func (s *readyQueue) nextPriority() int {
-	oldest := s.dispatched%oldestEvery == oldestEvery-1
+// nextPriority returns the priority to deliver from next, or -1 if all heaps are empty.
+func (r *readyQueue) nextPriority() int {
+	oldest := r.dispatched%oldestEvery == oldestEvery-1
 	chosen, age := -1, protocol.Offset(math.MaxUint64)
-	for p := range s.byPriority {
-		if len(s.byPriority[p]) == 0 {
+	for p := range r.byPriority {
+		if len(r.byPriority[p]) == 0 {
 			continue
 		}
 		if !oldest {
 			return p
 		}
-		if o := s.byPriority[p][0].offset; o < age {
+		if o := r.byPriority[p][0].offset; o < age {
 			chosen, age = p, o
 		}
 	}
 	return chosen
 }
 
-// remove forgets a message that has ended, wherever it is, and lets the next one of its key follow, once.
-func (s *readyQueue) remove(i *item) {
+// remove marks a message as final, whatever its state, and unblocks the next message of its key. It is idempotent.
+func (r *readyQueue) remove(i *item) {
 	switch {
 	case i.state == stateReady && i.suspect:
-		s.suspectCount--
+		r.suspectCount--
 	case i.state == stateReady:
-		s.count--
+		r.count--
 	}
 	i.state = stateFinal
 	if !i.headOfKey {
 		return
 	}
 	i.headOfKey = false
-	l := s.keys[i.key]
+	l := r.keys[i.key]
 	for len(l.blocked) > 0 {
 		next := l.blocked[0]
 		l.blocked[0] = nil
 		if l.blocked = l.blocked[1:]; next.state == stateBlocked {
 			next.headOfKey = true
-			s.addHead(next)
+			r.addHead(next)
 			return
 		}
 	}
-	delete(s.keys, i.key)
+	delete(r.keys, i.key)
 }
 
-// compact takes out what was dropped.
-func (s *readyQueue) compact() {
+// compact purges the entries of removed messages.
+func (r *readyQueue) compact() {
 	keep := func(all []*item, at itemState) []*item {
 		return slices.DeleteFunc(all, func(i *item) bool { return i.state != at })
 	}
-	for p := range s.byPriority {
-		s.byPriority[p] = keep(s.byPriority[p], stateReady)
-		heap.Init(&s.byPriority[p])
+	for p := range r.byPriority {
+		r.byPriority[p] = keep(r.byPriority[p], stateReady)
+		heap.Init(&r.byPriority[p])
 	}
-	s.suspects = keep(s.suspects, stateReady)
-	for _, l := range s.keys {
+	r.suspects = keep(r.suspects, stateReady)
+	for _, l := range r.keys {
 		l.blocked = keep(l.blocked, stateBlocked)
 	}
-	for _, p := range s.parked {
+	for _, p := range r.parked {
 		p.items = keep(p.items, stateParked)
 	}
 }
 
 // park makes the messages of a key wait.
-func (s *readyQueue) park(key string, until int64) {
-	if p := s.parked[key]; p != nil {
+func (r *readyQueue) park(key string, until int64) {
+	if p := r.parked[key]; p != nil {
 		p.until = until
 		return
 	}
-	s.parked[key] = &parkedKey{until: until}
+	r.parked[key] = &parkedKey{until: until}
 }
 
 // wake makes them ready again. It reports whether the key was parked.
-func (s *readyQueue) wake(key string) bool {
-	p := s.parked[key]
+func (r *readyQueue) wake(key string) bool {
+	p := r.parked[key]
 	if p == nil {
 		return false
 	}
-	delete(s.parked, key)
+	delete(r.parked, key)
 	for _, i := range p.items {
 		if i.state == stateParked {
-			s.addHead(i)
+			r.addHead(i)
 		}
 	}
 	return true
 }
 
-// offsetHeap is a heap of messages by age.
+// offsetHeap is a min-heap of messages by offset.
 type offsetHeap []*item
 
 func (h offsetHeap) Len() int           { return len(h) }

@@ -55,7 +55,8 @@ func TestRemovedMessagesAreCounted(t *testing.T) {
 	})
 }
 
-// TestRetentionDuringDelivery on its way to a worker: the messages that are left were not tried, and must not lose their only attempt.
+// TestRetentionDuringDelivery removes part of a delivery before it is sent. The remaining messages must not lose their
+// only attempt.
 func TestRetentionDuringDelivery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
@@ -71,7 +72,8 @@ func TestRetentionDuringDelivery(t *testing.T) {
 	})
 }
 
-// TestRetentionPassesAFlight: nothing empty is sent in place of a message. The leader that may have sent it sends the same again; the next one does without.
+// TestRetentionDuringPublish checks that no empty record replaces a removed message. The leader that may have sent the
+// batch resends it unchanged, and the next leader drops it.
 func TestRetentionDuringPublish(t *testing.T) {
 	for elect, want := range map[bool][]string{false: {"a", "b"}, true: {"b"}} {
 		synctest.Test(t, func(t *testing.T) {
@@ -101,7 +103,7 @@ func TestRetentionDuringPublish(t *testing.T) {
 	}
 }
 
-// unreachablePublisher is a courier whose batches do not arrive while it is down.
+// unreachablePublisher is a Publisher whose batches do not arrive while it is down.
 type unreachablePublisher struct {
 	*fakePublisher
 	down *atomic.Bool

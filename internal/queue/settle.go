@@ -6,7 +6,7 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// validateSettlement refuses a settlement that makes no sense.
+// validateSettlement returns an error for a malformed settlement.
 func validateSettlement(s *wire.Settlement) error {
 	switch {
 	case s.Count == 0 || s.Count > maxCredit || s.From+protocol.Offset(s.Count) < s.From:
@@ -21,7 +21,7 @@ func validateSettlement(s *wire.Settlement) error {
 	return nil
 }
 
-// settle does what a worker says. Messages that it does not have, or has no more, are told as stale.
+// settle applies a worker's verdict. Messages that the worker does not hold are reported to it as stale.
 func (q *queue) settle(v verdict) {
 	s := v.item
 	start, _ := q.p.Bounds()
@@ -75,7 +75,7 @@ func (q *queue) applyVerdict(i *item, s *wire.Settlement, by *Worker) {
 	case wire.VerdictReject:
 		q.finish(i, state.Rejected, s.Text)
 	case wire.VerdictForward:
-		q.finishWithOutputs(i, state.Done, state.Forward, s.Text) // a receipt is for who has it next to give
+		q.finishWithOutputs(i, state.Done, state.Forward, s.Text) // the next subscription sends the receipt
 		q.m.metrics.ended.WithLabelValues(state.Done.String()).Inc()
 	case wire.VerdictExtend:
 		ms := q.leaseMillis(by)
@@ -94,44 +94,44 @@ func (q *queue) applyVerdict(i *item, s *wire.Settlement, by *Worker) {
 	}
 }
 
-// finish ends a message. With letters to send it is not final yet, but the next of its key follows.
+// finish ends a message. If it has outputs it is not final yet, but the next message of its key is unblocked.
 func (q *queue) finish(i *item, outcome state.Outcome, reason string) {
 	q.finishWithOutputs(i, outcome, q.outputsFor(i, outcome), reason)
 	q.m.metrics.ended.WithLabelValues(outcome.String()).Inc()
 }
 
-// outputsFor returns the letters that a message needs if it ends in a way.
-func (q *queue) outputsFor(i *item, outcome state.Outcome) (letters state.Outputs) {
+// outputsFor returns the outputs that a message needs for an outcome.
+func (q *queue) outputsFor(i *item, outcome state.Outcome) (outputs state.Outputs) {
 	switch {
 	case q.policy.DeadLetterTo == "" || outcome != state.Rejected && outcome != state.Exhausted:
-	case i.wouldLoop: // or topics that are each other's dead-letter topic would send it to and fro for ever
+	case i.wouldLoop: // or topics that are each other's dead-letter topic would exchange it for ever
 		q.m.metrics.outputs.WithLabelValues("circle").Inc()
 	default:
-		letters |= state.DeadLetter
+		outputs |= state.DeadLetter
 	}
 	if i.receiptTo != "" {
-		letters |= state.Receipt
+		outputs |= state.Receipt
 	}
-	return letters
+	return outputs
 }
 
-// finishWithOutputs ends a message with the letters that it needs.
-func (q *queue) finishWithOutputs(i *item, outcome state.Outcome, letters state.Outputs, text string) {
-	c := state.Change{Kind: state.End, From: i.offset, Count: 1, Held: i.lease, Outcome: outcome, Outputs: letters}
-	if letters != 0 {
+// finishWithOutputs ends a message with the given outputs.
+func (q *queue) finishWithOutputs(i *item, outcome state.Outcome, outputs state.Outputs, text string) {
+	c := state.Change{Kind: state.End, From: i.offset, Count: 1, Held: i.lease, Outcome: outcome, Outputs: outputs}
+	if outputs != 0 {
 		c.Text = text
 	}
 	q.addChange(c)
 	q.endLease(i)
-	if letters == 0 {
+	if outputs == 0 {
 		q.removeItem(i)
 		return
 	}
 	q.ready.remove(i)
-	q.outboxes.add(i, letters)
+	q.outboxes.add(i, outputs)
 }
 
-// retry gives a message back after an attempt, for another one if there may be one. If not, it ends with the reason why this one failed.
+// retry schedules another attempt of a message if the policy allows one. Otherwise the message ends with reason.
 func (q *queue) retry(i *item, now int64, after uint64, reason string) {
 	if q.policy.MaxAttempts > 0 && i.attempts >= q.policy.MaxAttempts {
 		q.finish(i, state.Exhausted, reason)
@@ -151,19 +151,20 @@ func (q *queue) retry(i *item, now int64, after uint64, reason string) {
 	q.schedule(i, now)
 }
 
-// backoff returns how long a message waits after so many attempts.
+// backoff returns how many milliseconds a message waits after a number of attempts.
 func (q *queue) backoff(attempts uint32) uint64 {
 	d, most := uint64(q.policy.MinDelayMillis), uint64(q.policy.MaxDelayMillis)
 	return min(d<<min(attempts-1, 31), most)
 }
 
-// release gives a message back as if it had not been handed out. It goes out again from due on, Unix ms, if this leader lasts; 0: at once.
+// release gives a message back without counting the attempt. Under this leader it is not delivered again before due, in
+// Unix ms.
 func (q *queue) release(i *item, now, due int64) {
 	q.addChange(state.Change{Kind: state.Release, From: i.offset, Count: 1, Held: i.lease})
 	i.attempts--
 	i.due = due
 	q.endLease(i)
-	if i.deliverAt > now { // it was granted ahead, and does not hold up its key
+	if i.deliverAt > now { // it was pregranted, and does not hold up its key
 		q.ready.remove(i)
 	}
 	q.schedule(i, now)

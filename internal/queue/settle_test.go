@@ -87,7 +87,8 @@ func TestLateVerdictOnAFinishedMessageIsStale(t *testing.T) {
 	})
 }
 
-// TestVerdictSaidAgain: who repeats a verdict on another stream is not told that it is committed while it is not.
+// TestRepeatedVerdictWaitsForCommit checks that a verdict repeated on another stream is not confirmed before it is
+// committed.
 func TestRepeatedVerdictWaitsForCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)

@@ -7,23 +7,23 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// Status says whether a queue gets on.
+// Status reports the progress of a queue.
 type Status struct {
-	Ready        int    // messages that a worker could have now, of those looked at ahead
-	Suspects     int    // messages that are ready too, but of which a worker gets one at a time
-	Delivered    uint64 // messages handed out under this leadership
-	PublishError string // why dead letters or receipts cannot be sent; "": they can, as far as is known
+	Ready        int    // messages within the read-ahead that a worker could receive now
+	Suspects     int    // also ready, but a worker gets only one at a time
+	Delivered    uint64 // messages delivered under this leadership
+	PublishError string // why outputs cannot be published; "" if no failure is known
 	Removed      uint64 // messages that retention removed before they were final, under this leadership
-	Blocked      string // which limit keeps messages from being handed out; "": none
+	Blocked      string // the limit that prevents delivery; "" if none
 }
 
-// statusSnapshot is what a queue shows of itself.
+// statusSnapshot makes a queue's Status available to other goroutines.
 type statusSnapshot struct {
 	mu      sync.Mutex // the last to be taken
 	current Status
 }
 
-// updateStatus tells what this turn has done.
+// updateStatus records the result of this iteration in the status.
 func (q *queue) updateStatus() {
 	blocked := q.blockedReason()
 	o := &q.status
@@ -35,7 +35,7 @@ func (q *queue) updateStatus() {
 	}
 }
 
-// blockedReason returns which limit keeps messages from being handed out, "" if none does.
+// blockedReason describes the limit that prevents delivery, or returns "".
 func (q *queue) blockedReason() string {
 	if q.paused {
 		return "the shared subscriptions of the partition together have reached the limit of open messages and parked keys"
@@ -57,7 +57,7 @@ func (q *queue) countRemoved(n uint64) {
 	q.status.current.Removed += n
 }
 
-// setPublishError notes whether letters could be sent.
+// setPublishError records in the status whether outputs could be published.
 func (q *queue) setPublishError(err error) {
 	q.status.mu.Lock()
 	defer q.status.mu.Unlock()
@@ -67,7 +67,7 @@ func (q *queue) setPublishError(err error) {
 	}
 }
 
-// Status tells of a shared subscription on a partition that is led here.
+// Status returns the status of a shared subscription on a partition led here.
 func (m *Manager) Status(tp protocol.TopicPartition, subscription string) (Status, bool) {
 	q := m.queue(tp, subscription)
 	if q == nil {

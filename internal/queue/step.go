@@ -8,7 +8,7 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// completions is what a turn has to tell once it is known whether its step is committed.
+// completions is the work that waits for the outcome of an iteration's step.
 type completions struct {
 	deliveries []pendingDelivery
 	verdicts   []verdict
@@ -31,7 +31,8 @@ func (r *completions) complete(ok bool) {
 	}
 }
 
-// addChange makes a change here at once, and adds it to this turn's step, to the last one if they are alike and in a row.
+// addChange applies a change to the queue's copy of the state and adds it to this iteration's step. It merges adjacent
+// changes that are alike.
 func (q *queue) addChange(c state.Change) {
 	q.missed += q.st.ApplyChange(q.stepNumber, &c)
 	if n := len(q.step.Changes); n > 0 && c.Count > 0 {
@@ -46,8 +47,8 @@ func (q *queue) addChange(c state.Change) {
 	q.step.Changes = append(q.step.Changes, c)
 }
 
-// propose has the changes of this turn committed. What a turn without any has to tell may rest on steps under way, as when a worker says again what it has
-// said: it is told with the next step, or when those are committed.
+// propose proposes the changes of this iteration. The completions of an iteration without changes may depend on steps
+// in flight, as when a worker repeats a verdict, so they run with the next step or once those steps are committed.
 func (q *queue) propose() bool {
 	if len(q.step.Changes) == 0 {
 		if q.allCommitted() {
@@ -61,27 +62,27 @@ func (q *queue) propose() bool {
 			"subscription", q.s.key.name, "messages", q.missed)
 		return false
 	}
-	patient := !q.flush
-	if !q.reserveStep(patient) {
+	lazy := !q.flush
+	if !q.reserveStep(lazy) {
 		return true
 	}
-	step, told := q.step, q.completions
+	step, done := q.step, q.completions
 	q.step, q.completions, q.flush = state.Step{}, completions{}, false
 	step.Number, step.Previous, q.st.LastStep = q.stepNumber, q.st.LastStep, q.stepNumber
 	q.stepNumber++
 	q.m.metrics.steps.Inc()
-	q.p.ProposeIn(q.lost, state.QueueStep(q.s.key.name, &step), patient, func(r state.Result, err error) {
+	q.p.ProposeIn(q.lost, state.QueueStep(q.s.key.name, &step), lazy, func(r state.Result, err error) {
 		ok := err == nil && r.B == 0
-		told.complete(ok)
+		done.complete(ok)
 		if ok {
-			q.injectDoubleLease(told.deliveries)
+			q.injectDoubleLease(done.deliveries)
 		}
 		if errors.Is(err, errPartitionFull) {
 			q.pauseDelivery(err)
 		}
 		q.mu.Lock()
 		q.stepsInFlight--
-		q.lazyStepInFlight = q.lazyStepInFlight && !patient
+		q.lazyStepInFlight = q.lazyStepInFlight && !lazy
 		q.needsReload = q.needsReload || !ok
 		q.mu.Unlock()
 		signal(q.wake)
@@ -89,22 +90,23 @@ func (q *queue) propose() bool {
 	return true
 }
 
-// reserveStep notes that a step is about to be proposed. false: it is patient, and another such one is under way.
-func (q *queue) reserveStep(patient bool) bool {
+// reserveStep counts a step that is about to be proposed. It returns false for a lazy step while another lazy step is
+// in flight.
+func (q *queue) reserveStep(lazy bool) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if patient && q.lazyStepInFlight {
+	if lazy && q.lazyStepInFlight {
 		return false
 	}
 	q.stepsInFlight++
-	q.lazyStepInFlight = q.lazyStepInFlight || patient
+	q.lazyStepInFlight = q.lazyStepInFlight || lazy
 	return true
 }
 
-// errPartitionFull is the partition's answer when all its shared subscriptions together keep too much.
+// errPartitionFull is the partition's answer when its shared subscriptions together have too much state.
 var errPartitionFull error = &protocol.Error{Code: protocol.CodeLimitExceeded}
 
-// pauseDelivery has nothing handed out for a while.
+// pauseDelivery stops delivery for fullBackoff.
 func (q *queue) pauseDelivery(why error) {
 	q.m.cfg.Log.Warn("delivery of a shared subscription is paused briefly", "partition", q.tp, "subscription", q.s.key.name, "error", why)
 	q.mu.Lock()
@@ -113,14 +115,14 @@ func (q *queue) pauseDelivery(why error) {
 	time.AfterFunc(fullBackoff, func() { signal(q.wake) })
 }
 
-// noStepsInFlight reports whether no step is under way.
+// noStepsInFlight reports whether every proposed step has been answered.
 func (q *queue) noStepsInFlight() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.stepsInFlight == 0
 }
 
-// allCommitted reports whether all steps are committed: none is under way, and none has failed.
+// allCommitted reports whether no step is in flight and none has failed.
 func (q *queue) allCommitted() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -11,7 +11,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// TestStepFailsWithinATurn: a verdict that is said again is not told as committed when the step of the first one has just failed.
+// TestStepFailsWithinIteration checks that a repeated verdict is not confirmed when the step of the original has just
+// failed.
 func TestStepFailsWithinIteration(t *testing.T) {
 	c, q, w := newManualQueue(t)
 	c.publish(0, text("", "a"))
@@ -75,7 +76,7 @@ func testFullPartition(t *testing.T) {
 	c.publish(0, text("", "b"))
 	w.settle(wire.VerdictAck, wire.NoMillis, "", jobs...)
 	require.Equal(t, protocol.CodeUnavailable, w.stale[0].Code)
-	synctest.Wait() // the worker is told first: until the queue has begun anew, it refuses verdicts
+	synctest.Wait() // the worker is told first: until the queue has reloaded, it refuses verdicts
 	c.partitions[0].FailWith(func(string) error { return nil })
 	w.stale = nil
 	w.settle(wire.VerdictAck, wire.NoMillis, "", jobs...)

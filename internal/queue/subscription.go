@@ -20,11 +20,11 @@ type subscription struct {
 	m   *Manager
 	key subscriptionKey
 
-	mu              sync.Mutex // after Manager.mu; guards everything below, and the needs of the workers
+	mu              sync.Mutex // after Manager.mu; guards everything below, and the demand of the workers
 	workers         []*Worker
 	queues          map[protocol.Partition]*queue
-	waiters         []*Worker           // those who may want messages, in the order of their turns
-	starved         map[*queue]struct{} // queues that found nobody who does
+	waiters         []*Worker           // workers that may have credit, in round-robin order
+	starved         map[*queue]struct{} // queues that found no worker with credit
 	starvedSuspects map[*queue]struct{} // queues that found no worker for a suspect
 }
 
@@ -44,7 +44,7 @@ func (s *subscription) remove(w *Worker) {
 	s.m.removeIfUnused(s)
 }
 
-// policy returns the one that is committed on a partition: they are all the same but for a moment. nil: there is none.
+// policy returns the policy committed on any partition, or nil. The partitions differ only briefly.
 func (s *subscription) policy() *wire.Policy {
 	s.mu.Lock()
 	queues := slices.Collect(maps.Values(s.queues))
@@ -58,8 +58,9 @@ func (s *subscription) policy() *wire.Policy {
 	return nil
 }
 
-// openRequest returns how the subscription begins on a partition on which it is not shared yet, nil if it has no workers: where the worker said that has been there
-// for the longest, with the policy of other partitions, or else of the newest worker that brought one.
+// openRequest returns the request that opens the subscription on a partition where it is not shared yet, or nil if
+// there are no workers. It has the start position of the oldest worker, and the policy of the other partitions or else
+// of the newest worker that brought one.
 func (s *subscription) openRequest() *wire.WorkOpen {
 	policy := s.policy()
 	s.mu.Lock()
@@ -102,7 +103,7 @@ func (m *Manager) DeadLetterTo(tp protocol.TopicPartition, subscription string) 
 	return q.storedPolicy.DeadLetterTo
 }
 
-// Reload tells that the state of a subscription on a partition was changed by somebody else.
+// Reload makes a queue reload its state after something else has changed it.
 func (m *Manager) Reload(tp protocol.TopicPartition, subscription string) {
 	m.mu.Lock()
 	s := m.subscriptions[subscriptionKey{tp.Topic, subscription}]
@@ -121,7 +122,7 @@ func (m *Manager) Reload(tp protocol.TopicPartition, subscription string) {
 	}
 }
 
-// releaseAll gives what a worker has not settled to others.
+// releaseAll releases the messages that a worker has not settled.
 func (s *subscription) releaseAll(w *Worker) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -137,7 +138,7 @@ func (s *subscription) releaseAll(w *Worker) {
 	}
 }
 
-// renewalsDone tells a queue that a worker has named all messages of its partition that it has.
+// renewalsDone tells a partition's queue that a worker has renewed all its leases there.
 func (s *subscription) renewalsDone(w *Worker, p protocol.Partition) {
 	q := s.queueOf(p)
 	if q == nil { // the worker may have heard of this leadership before the manager, and it says this only once
@@ -180,7 +181,7 @@ func (s *subscription) settle(t *settleRequest, item *wire.Settlement) {
 	t.w.mu.Unlock()
 }
 
-// wakeQueues has all queues look around.
+// wakeQueues wakes all queues of the subscription.
 func (s *subscription) wakeQueues() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

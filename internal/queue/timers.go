@@ -2,14 +2,14 @@ package queue
 
 import "container/heap"
 
-// timer wakes a message, or a key, at a time.
+// timer makes a delayed message ready, or wakes a parked key, at a given time.
 type timer struct {
 	at  int64
 	i   *item
-	key string // of a pen, if i is nil
+	key string // the parked key, if i is nil
 }
 
-// timerHeap is a heap of alarms by time.
+// timerHeap is a min-heap of timers by time.
 type timerHeap []timer
 
 func (h timerHeap) Len() int { return len(h) }
@@ -38,10 +38,10 @@ func (h timerHeap) Less(i, j int) bool {
 	return a.i.offset < b.i.offset
 }
 
-// add adds an alarm.
+// add adds a timer.
 func (h *timerHeap) add(a timer) { heap.Push(h, a) }
 
-// popDue takes out the first alarm if its time has come.
+// popDue removes and returns the first timer if it is due.
 func (h *timerHeap) popDue(now int64) (timer, bool) {
 	if len(*h) == 0 || (*h)[0].at > now {
 		return timer{}, false
@@ -49,7 +49,7 @@ func (h *timerHeap) popDue(now int64) (timer, bool) {
 	return heap.Pop(h).(timer), true
 }
 
-// fireTimers wakes what waited for this time.
+// fireTimers handles the timers that are due.
 func (q *queue) fireTimers(now int64) {
 	for a, ok := q.timers.popDue(now); ok; a, ok = q.timers.popDue(now) {
 		switch {

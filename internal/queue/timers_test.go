@@ -39,7 +39,7 @@ func TestExpiryBesideALongLease(t *testing.T) {
 	})
 }
 
-// TestExpiredSuspectIsNotDelivered does not go out.
+// TestExpiredSuspectIsNotDelivered covers a message that expires while it waits as a suspect.
 func TestExpiredSuspectIsNotDelivered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
@@ -71,7 +71,7 @@ func testDelayAndExpiry(t *testing.T) {
 	require.EqualValues(t, 4, cur.Offset)
 }
 
-// TestFarTimes: a queue rests although somebody gave a time in the wrong unit.
+// TestFarFutureTimestamps checks that a queue does not spin when a publisher gives a time in the wrong unit.
 func TestFarFutureTimestamps(t *testing.T) {
 	for _, at := range []int64{math.MaxInt64, math.MaxInt64 / 2, time.Now().UnixNano(), 1 << 50} {
 		q := &queue{m: New(Config{})}

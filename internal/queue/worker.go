@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	// maxCredit bounds what one worker may have asked for; more is not counted.
+	// maxCredit bounds the messages that a worker may have requested. Credit beyond it is ignored.
 	maxCredit = 1 << 16
-	// fillBytes is about how much one Fill returns.
+	// fillBytes is roughly how much one Fill delivers.
 	fillBytes = 128 << 10
-	// maxPendingSettles bounds the Settle frames of a worker that are not committed yet: beyond, the stream waits.
+	// maxPendingSettles bounds a worker's uncommitted calls of Settle. At the bound, Settle blocks.
 	maxPendingSettles = 4096
 )
 
@@ -27,32 +27,32 @@ type Worker struct {
 	policy        *wire.Policy  // that it brought, nil: none
 	holder        uint32        // names the worker in the state, on all its streams; 0: not known
 	reportsStarts bool          // it reports which attempts have begun
-	leaseMillis   uint32        // what it was told, in ms; set before it wants messages
+	leaseMillis   uint32        // as told to the worker; set before it has credit
 	wake          chan struct{} // capacity 1: something for Fill
-	settleSpace   chan struct{} // capacity 1: fewer frames wait
+	settleSpace   chan struct{} // capacity 1: pending has shrunk
 	builder       *batch.Builder
 
 	demand // guarded by subscription.mu
 
 	mu         sync.Mutex                    // after subscription.mu; guards everything below
 	deliveries []*delivery                   // committed and not sent yet
-	pending    []*settleRequest              // Settle frames in their order, from the first that is not committed
-	settled    uint32                        // frames that are committed, to be told
+	pending    []*settleRequest              // in order, from the first that is not committed
+	settled    uint32                        // committed requests that the worker has not been told of
 	stale      []wire.StaleJobs              // of these
-	servedBy   map[protocol.Partition]*queue // who had to do with each partition; nil: several, one after the other
-	left       bool                          // it will say no more
+	servedBy   map[protocol.Partition]*queue // the queue that has served each partition; nil if several have
+	left       bool                          // it will send nothing more
 	err        *protocol.Error
 }
 
-// settleRequest counts what is open of one Settle frame.
+// settleRequest tracks one call of Settle until all its items are committed.
 type settleRequest struct {
 	w       *Worker
 	flush   bool             // somebody waits until it is committed
 	pending int              // guarded by w.mu, as is stale
-	stale   []wire.StaleJobs // what does not count
+	stale   []wire.StaleJobs // verdicts that did not count
 }
 
-// Wait returns nil as soon as Fill has something to return.
+// Wait blocks until Fill has something to deliver.
 func (w *Worker) Wait(ctx context.Context) error {
 	for {
 		w.mu.Lock()
@@ -69,7 +69,7 @@ func (w *Worker) Wait(ctx context.Context) error {
 	}
 }
 
-// finished says that nothing more will come, in good order; mu is held.
+// finished reports whether the stream has ended cleanly; mu is held.
 func (w *Worker) finished() bool { return w.left && len(w.pending) == 0 }
 
 // Fill passes what is due to sink. With the last output of a stream it returns io.EOF after a clean end, and a
@@ -86,40 +86,40 @@ func (w *Worker) Fill(sink Sink) error {
 	case finished:
 		return io.EOF
 	}
-	for n, p := range out {
+	for n, d := range out {
 		if sink.Len() >= fillBytes {
 			w.mu.Lock()
 			w.deliveries = append(out[n:], w.deliveries...)
 			w.mu.Unlock()
 			break
 		}
-		p.sent.Store(true) // before the clock is read, or the lease could end in between
-		if p.q.m.monotonicMillis() > p.sendDeadline {
-			p.sent.Store(false)
-			p.requeue(false)
-			w.s.addCredit(w, len(p.offsets))
+		d.sent.Store(true) // before the clock is read, or the lease could end in between
+		if d.q.m.monotonicMillis() > d.sendDeadline {
+			d.sent.Store(false)
+			d.requeue(false)
+			w.s.addCredit(w, len(d.offsets))
 			continue
 		}
 		mark := sink.Len()
-		if err := p.writeTo(sink, w); err != nil {
+		if err := d.writeTo(sink, w); err != nil {
 			sink.Truncate(mark)
-			start, _ := p.q.p.Bounds()
-			removed := p.offsets[0] < start // what retention has left can be read at once
+			start, _ := d.q.p.Bounds()
+			removed := d.offsets[0] < start // what retention has left can be read at once
 			if !removed {
-				p.q.m.cfg.Log.Warn("messages could not be read for a worker", "partition", p.q.tp, "subscription", p.q.s.key.name, "error", err)
+				d.q.m.cfg.Log.Warn("messages could not be read for a worker", "partition", d.q.tp, "subscription", d.q.s.key.name, "error", err)
 			}
-			p.sent.Store(false)
-			p.requeue(!removed)
-			w.s.addCredit(w, len(p.offsets))
+			d.sent.Store(false)
+			d.requeue(!removed)
+			w.s.addCredit(w, len(d.offsets))
 		}
 	}
 	return nil
 }
 
-// maxStalePerMessage is how many always fit one frame.
+// maxStalePerMessage is how many stale ranges always fit in one wire.Settled.
 const maxStalePerMessage = 1000
 
-// flushSettled appends what is committed, and before what did not count; mu is held.
+// flushSettled passes the stale verdicts and then the count of committed requests to sink; mu is held.
 func (w *Worker) flushSettled(sink Sink) {
 	if w.settled == 0 {
 		return
@@ -133,7 +133,7 @@ func (w *Worker) flushSettled(sink Sink) {
 	w.stale, w.settled = nil, 0
 }
 
-// Settle takes a frame of the worker.
+// Settle accepts a worker's verdicts and credit.
 func (w *Worker) Settle(ctx context.Context, m *wire.Settle) error {
 	for i := range m.Items {
 		if err := validateSettlement(&m.Items[i]); err != nil {
@@ -167,7 +167,7 @@ func (w *Worker) Settle(ctx context.Context, m *wire.Settle) error {
 	return nil
 }
 
-// complete notes that an item of the frame is committed, or why it did not count.
+// complete records that an item is committed or, if code is not 0, why it did not count.
 func (t *settleRequest) complete(item *wire.Settlement, code protocol.Code) {
 	w := t.w
 	w.mu.Lock()
@@ -190,24 +190,24 @@ func (t *settleRequest) complete(item *wire.Settlement, code protocol.Code) {
 	}
 }
 
-// addStale notes messages on which an item of the frame does not count.
+// addStale records messages for which a verdict does not count.
 func (t *settleRequest) addStale(s wire.StaleJobs) {
 	t.w.mu.Lock()
 	t.stale = append(t.stale, s)
 	t.w.mu.Unlock()
 }
 
-// enqueue gives the worker messages whose lease is committed. They are lost if its stream is over: then their lease ends.
-func (w *Worker) enqueue(p *delivery) {
+// enqueue queues messages whose lease is committed. If the stream has ended, they are not sent and their lease expires.
+func (w *Worker) enqueue(d *delivery) {
 	w.mu.Lock()
-	w.deliveries = append(w.deliveries, p)
-	w.noteQueue(p.q)
+	w.deliveries = append(w.deliveries, d)
+	w.noteQueue(d.q)
 	w.mu.Unlock()
 	signal(w.wake)
 }
 
-// Leave says that the worker will say no more, but wants to hear what is committed. It has settled all that it got: what was on its way goes to
-// others.
+// Leave reports that the worker will send nothing more but still wants to learn what is committed. It has settled all
+// that it received, so the messages in transit are released.
 func (w *Worker) Leave() {
 	w.s.remove(w)
 	w.s.releaseAll(w)
@@ -228,7 +228,7 @@ func (w *Worker) End(err *protocol.Error) {
 	signal(w.settleSpace)
 }
 
-// Close takes the worker out. What it has stays with it until the leases end: it may come back.
+// Close removes the worker. It keeps its messages until their leases expire, because it may reconnect.
 func (w *Worker) Close() { w.s.remove(w) }
 
 func signal(ch chan struct{}) {
