@@ -8,7 +8,7 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// LeaderWatcher tells who waits for a newer leader of a partition. One goroutine follows all of them, however many wait.
+// LeaderWatcher notifies callers that wait for a newer leader of a partition. One goroutine serves all of them.
 type LeaderWatcher struct {
 	leaders Leaders
 
@@ -22,7 +22,7 @@ type leaderWatch struct {
 	moved func()
 }
 
-// NewLeaderWatcher returns Moves that tell of changes while Run runs.
+// NewLeaderWatcher returns a watcher that reports changes while Run runs.
 func NewLeaderWatcher(l Leaders) *LeaderWatcher {
 	return &LeaderWatcher{leaders: l, waiting: map[protocol.TopicPartition]map[*leaderWatch]struct{}{}}
 }

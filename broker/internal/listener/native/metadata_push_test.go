@@ -189,7 +189,7 @@ func TestBrokersAreToldAsChanges(t *testing.T) {
 	require.Equal(t, []protocol.BrokerID{2}, m.GoneBrokers)
 }
 
-// TestWhoReadsSlowlyBeginsAgain: no more than maxNews frames are kept for a client, and then the newest of everything.
+// TestWhoReadsSlowlyBeginsAgain: no more than maxUpdates frames are kept for a client, and then the newest of everything.
 func TestWhoReadsSlowlyBeginsAgain(t *testing.T) {
 	w := newWorld(t, nil)
 	s := &control{c: &conn{srv: w.srv}, writing: true}
