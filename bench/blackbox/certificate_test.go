@@ -125,7 +125,7 @@ func TestClientCertificates(t *testing.T) {
 		require.Contains(t, errs, why)
 	}
 
-	refused("certificate")
+	refused("cert and key in the context file must name a certificate of that CA")
 	brokers, err := os.ReadFile(filepath.Join(c.Dir(), "pki", "ca.pem"))
 	require.NoError(t, err)
 	as("pki/broker-1.pem")
@@ -154,6 +154,7 @@ func TestClientCertificates(t *testing.T) {
 	require.NoError(t, consumer.Process.Kill())
 	require.Error(t, consumer.Wait())
 	refused("was revoked")
+	refused("set cert and key in the context file to a new one")
 	s.progress(t, 20)
 	e.requireKept(t, "t", s.finish(t))
 }

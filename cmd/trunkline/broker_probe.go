@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -61,8 +62,8 @@ The exit code is 0 if so. Otherwise it is 1, and the reason is printed.`,
 	return cmd
 }
 
-// speaksTLS is what a broker with admin_tls answers to plain HTTP.
-const speaksTLS = "HTTP request to an HTTPS server"
+// errBadRequest marks status 400. A broker answers a probe with it only if it has admin_tls and was sent plain HTTP.
+var errBadRequest = errors.New("bad request")
 
 // probeAdmin asks over HTTP, or HTTPS where the broker speaks that.
 func probeAdmin(ctx context.Context, admin, path, contextFile string) (string, error) {
@@ -70,7 +71,7 @@ func probeAdmin(ctx context.Context, admin, path, contextFile string) (string, e
 	address = strings.TrimPrefix(address, "http://")
 	if !secure {
 		answer, err := probe(ctx, http.DefaultClient, "http://"+address+path)
-		if err == nil || !strings.Contains(err.Error(), speaksTLS) {
+		if !errors.Is(err, errBadRequest) {
 			return answer, err
 		}
 	}
@@ -124,6 +125,9 @@ func probe(ctx context.Context, c *http.Client, url string) (string, error) {
 		return "", fmt.Errorf("the broker's answer was cut short: %w", err)
 	}
 	answer := strings.TrimSpace(string(text))
+	if resp.StatusCode == http.StatusBadRequest {
+		return "", fmt.Errorf("%s: %w: %s", url, errBadRequest, answer)
+	}
 	if resp.StatusCode != http.StatusOK {
 		return "", fmt.Errorf("%s: %s", url, answer)
 	}

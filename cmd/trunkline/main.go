@@ -6,16 +6,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
 
-	"github.com/trunkline/trunkline/client"
-	"github.com/trunkline/trunkline/cmd/internal/phrase"
 	"github.com/trunkline/trunkline/cmd/internal/program"
 )
 
@@ -36,44 +32,13 @@ func main() {
 		os.Exit(int(code))
 	default:
 		if !errors.Is(err, errReported) {
-			printError(cmd.ErrOrStderr(), err)
+			printError(cmd.ErrOrStderr(), err, cmd.Flag("context").Value.String())
 		}
 		os.Exit(1)
 	}
 }
 
-// printError writes an error with the program's name, once, and the next step where the error names only the cause.
-func printError(w io.Writer, err error) {
-	text := phrase.Error(err)
-	switch {
-	case errors.Is(err, client.ErrTopicNotFound):
-		text += "; `trunkline topic list` lists the topics"
-	case errors.Is(err, client.ErrUnauthorized):
-		text += "; " + howToGetIn(text)
-	case strings.Contains(text, "tls: certificate required"):
-		text += "; the brokers have tls.client_ca: cert and key in the context file must name a certificate of that CA"
-	case strings.Contains(text, "certificate signed by unknown authority"):
-		text += "; ca in the context file must name the file of this cluster's CA"
-	}
-	fmt.Fprintln(w, "trunkline:", text)
-}
-
-// howToGetIn is the next step for a client that a broker has refused in these words.
-func howToGetIn(refusal string) string {
-	switch {
-	case strings.Contains(refusal, "is suspended"):
-		return "`trunkline access resume` lets it in again"
-	case strings.Contains(refusal, "no identity has a certificate"):
-		return "`trunkline access add-certificate IDENTITY --name NAME` gives it to one"
-	case strings.Contains(refusal, "no identity has the claim"):
-		return "`trunkline access add-claim IDENTITY --claim NAME=VALUE` gives it to one"
-	case strings.Contains(refusal, "was revoked"):
-		return "cert and key in the context file must name a new certificate"
-	}
-	return "token_file in the context file names the token: `trunkline access add-token` makes one, and DATA_DIR/context.json of each broker has one"
-}
-
-// exitCode ends the program with a code other than 1, which stands for a command that did not succeed. Everything was said.
+// exitCode is an error that sets the exit code of the program. The command has already printed its result.
 type exitCode int
 
 func (c exitCode) Error() string { return fmt.Sprintf("exit code %d", int(c)) }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/clienttest"
-	"github.com/trunkline/trunkline/protocol"
 )
 
 // TestHelpShowsTypes: pflag takes what stands in backquotes for the type of a flag.
@@ -44,30 +43,15 @@ func TestErrorsNameTheNextStep(t *testing.T) {
 		_, _, err := command(t, "", strings.Fields(args)...)
 		require.Error(t, err, args)
 		var said strings.Builder
-		printError(&said, err)
+		printError(&said, err, "")
 		require.Contains(t, said.String(), want)
 	}
 	var said strings.Builder
-	printError(&said, fmt.Errorf("trunkline: publish: %w: no record was acknowledged (trunkline: %w)", context.Canceled, context.DeadlineExceeded))
+	printError(&said, fmt.Errorf("trunkline: publish: %w: no record was acknowledged (trunkline: %w)", context.Canceled, context.DeadlineExceeded), "")
 	require.Equal(t, "trunkline: publish: no record was acknowledged (trunkline: timed out)\n", said.String())
 	said.Reset()
-	printError(&said, errors.Join(client.ErrClosed, client.ErrClosed, client.ErrBusy))
+	printError(&said, errors.Join(client.ErrClosed, client.ErrClosed, client.ErrBusy), "")
 	require.Equal(t, "trunkline: closed\nbusy\n", said.String(), "nothing twice")
-}
-
-// TestWhoIsNotLetInIsToldOnceWhatToDo, though each broker has refused.
-func TestWhoIsNotLetInIsToldOnceWhatToDo(t *testing.T) {
-	for why, want := range map[string]string{
-		"the client's token is not one of this cluster's":     "trunkline access add-token",
-		"billing is suspended":                                "trunkline access resume",
-		"no identity has a certificate with the name billing": "trunkline access add-certificate",
-	} {
-		refused := protocol.Errorf(protocol.CodeUnauthorized, "%s", why)
-		var said strings.Builder
-		printError(&said, unwrapUnauthorized(fmt.Errorf("%w; hello to a: %w; hello to b: %[2]w", client.ErrNoBroker, refused)))
-		require.Equal(t, 1, strings.Count(said.String(), why))
-		require.Contains(t, said.String(), want)
-	}
 }
 
 // TestKeysMoveOnlyIfPartitionsAreAdded: a warning that is wrong is not read the next time.

@@ -253,13 +253,13 @@ func (r *pubResult) watch(ctx context.Context, patience time.Duration) (context.
 }
 
 // report writes the JSON line and returns an error unless everything was acknowledged.
-func (r *pubResult) report(w io.Writer, took time.Duration, err error) error {
+func (r *pubResult) report(w io.Writer, took time.Duration, err error, contextFile string) error {
 	err = r.firstError(err)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.failed = r.published - r.acked
 	if err != nil {
-		printError(w, err)
+		printError(w, err, contextFile)
 	}
 	r.writeNotes(w)
 	text, jerr := json.Marshal(map[string]any{"published": r.published, "acked": r.acked, "failed": r.failed, "seconds": took.Seconds()})
@@ -294,7 +294,7 @@ func publish(ctx context.Context, contextFile, topic string, f pubFlags, in io.R
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
 	err = errors.Join(err, c.Close(closing))
-	return res.report(complaints, time.Since(start), err)
+	return res.report(complaints, time.Since(start), err, contextFile)
 }
 
 func pubLines(ctx context.Context, c *client.Client, topic string, f pubFlags, opts []client.ProducerOption, in io.Reader, res *pubResult) error {

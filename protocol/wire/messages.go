@@ -425,6 +425,9 @@ type PartitionStates struct {
 // a different data directory.
 const PeerRival = "rival"
 
+// ReasonDiscarded begins the reason of a replica that is recovering because an operator chose another copy.
+const ReasonDiscarded = "an operator has discarded this copy"
+
 // PeerView is one broker's view of another.
 type PeerView struct {
 	Broker       protocol.BrokerID

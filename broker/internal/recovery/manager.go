@@ -16,6 +16,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // offlineAfter is how long a replica may fail to find a leader before it counts as offline. It is longer than an election takes.
@@ -309,7 +310,7 @@ func (m *Manager) discard(ctx context.Context, r *replica, keep protocol.BrokerI
 	m.mu.Unlock()
 	r.terms = nil
 	err := m.fence(r, func(k *mark) {
-		k.Source, k.Reason = keep, "an operator has discarded this copy"
+		k.Source, k.Reason = keep, wire.ReasonDiscarded
 		k.Reset = r.Shard == raftnode.MetaShard
 	})
 	if err != nil || r.Shard == raftnode.MetaShard {

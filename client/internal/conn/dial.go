@@ -102,6 +102,15 @@ func Permanent(err error) bool {
 	return errors.As(err, &pe) && !pe.Code.Retryable()
 }
 
+// withAlert lets errors.Is find the [tls.AlertError] with which a broker ended the handshake. The text is unchanged.
+func withAlert(err error) error {
+	te, ok := errors.AsType[*quic.TransportError](err)
+	if !ok || !te.Remote || !te.ErrorCode.IsCryptoError() {
+		return err
+	}
+	return fmt.Errorf("%w%.0w", err, tls.AlertError(te.ErrorCode-0x100)) // RFC 9001, section 4.8
+}
+
 // Target is where to connect.
 type Target struct {
 	Addr     string                  // host and port, as they were given
@@ -143,13 +152,13 @@ func Dial(ctx context.Context, to Target, cfg *Config) (*Conn, error) {
 	if err != nil {
 		c.release()
 		c.tickets.after(err)
-		return nil, fmt.Errorf("dial %s: %w", where, err)
+		return nil, fmt.Errorf("dial %s: %w", where, withAlert(err))
 	}
 	if err := c.hello(ctx, now); err != nil {
 		_ = c.qc.CloseWithError(quic.ApplicationErrorCode(protocol.CodeClosing), "hello failed")
 		c.release()
 		c.tickets.after(err)
-		return nil, fmt.Errorf("hello to %s: %w", where, err)
+		return nil, fmt.Errorf("hello to %s: %w", where, withAlert(err))
 	}
 	c.sock.connected.Store(true)
 	c.mu.Lock()

@@ -9,10 +9,8 @@ import (
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
-
-// discarded is the reason that a broker gives for a replica after `cluster keep`.
-const discarded = "an operator has discarded this copy"
 
 // diverged finds partitions whose replicas differ. One broker's word is enough, because it reports only what was proved.
 func (c *Snapshot) diverged() []Finding {
@@ -67,7 +65,7 @@ func (c *Snapshot) recovering() []Finding {
 		}
 		if n := b.RecoveringTotal - b.OfflineTotal; n > 0 {
 			toDo := "This ends by itself. Do not stop other brokers until then"
-			if slices.ContainsFunc(b.Recovering, func(r client.RecoveringReplica) bool { return !r.Offline && !strings.HasPrefix(r.Reason, discarded) }) {
+			if slices.ContainsFunc(b.Recovering, func(r client.RecoveringReplica) bool { return !r.Offline && !strings.HasPrefix(r.Reason, wire.ReasonDiscarded) }) {
 				toDo += ", and check the disk of this one"
 			}
 			found = append(found, brokerFinding(b.ID, Warning, "replica_recovering",
