@@ -236,7 +236,7 @@ func TestArchiveMistakes(t *testing.T) {
 		"topic export t --out %s --partitions 1":             "holds another export",
 		"topic verify %s-2":                                  "no such file",
 		"topic import %s-2":                                  "nothing was written",
-		"topic import %s --compression gzip --topic u":       "none of auto, none, zstd, s2",
+		"topic import %s --compression gzip --topic u":       "must be auto, none, zstd or s2",
 		"topic import %s --replicas 3 --topic u":             "replicas",
 		"cluster backup":                                     "out",
 		"cluster backup --out %s":                            "is a directory: name a file in it",

@@ -20,7 +20,7 @@ func TestWhatCannotComeIsTold(t *testing.T) {
 	for _, command := range [][]string{{"sub", "calls", "--subscription", "s"}, {"read", "calls", "--stop-at-end"}} {
 		_, errs, err = e.cli(t, "", append(command, "--idle-exit", "500ms")...)
 		require.Error(t, err)
-		require.Equal(t, "trunkline: no record came for 500ms, but there may be more: "+missing, errs)
+		require.Equal(t, "trunkline: no record arrived for 500ms, but there may be more: "+missing, errs)
 	}
 	out, errs, err := e.cli(t, "", "topic", "describe", "calls")
 	require.Error(t, err)

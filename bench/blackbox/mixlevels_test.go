@@ -64,7 +64,7 @@ func (m *mix) finalise(t *testing.T) (requireShutOut func(*testing.T)) {
 	unmarked, err := os.ReadFile(m.identityFile(3))
 	require.NoError(t, err)
 	out := m.tool(t, m.now, "", "cluster", "finalize")
-	require.Contains(t, out, fmt.Sprintf("Raised from level %d to level %d", l.Level, l.Newest))
+	require.Contains(t, out, fmt.Sprintf("raised from level %d to level %d", l.Level, l.Newest))
 	t.Log(out)
 	out = m.tool(t, m.now, "", "cluster", "finalize")
 	require.Contains(t, out, fmt.Sprintf("\nThe cluster is at level %d, the highest that its brokers understand.", l.Newest))

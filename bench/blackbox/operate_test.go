@@ -121,7 +121,7 @@ func TestMistakesGetOneLine(t *testing.T) {
 		{"topic alter t", "nothing to alter"},
 		{"topic alter t --partitions 0", "partitions"},
 		{"pub nope", "topic_not_found"},
-		{"pub t --compression gzip", "none of auto, none, zstd, s2"},
+		{"pub t --compression gzip", "must be auto, none, zstd or s2"},
 		{"pub t --key-field -1", "counted from 1"},
 		{"sub t", "subscription"},
 		{"sub t --subscription s --from yesterday", "neither earliest"},

@@ -147,7 +147,7 @@ func (s *site) upgrade(t *testing.T) {
 	p := s.open(t, "upgrading")
 	p.through(t, "apt-get install")
 	out, _ := s.operator.run(t, "trunkline cluster finalize")
-	require.Contains(t, out, "restart them: `trunkline cluster roll`", "the roll was forgotten")
+	require.Contains(t, out, "restart them with `trunkline cluster roll`", "the roll was forgotten")
 	p.through(t, "cluster roll")
 	p.through(t, "finalize --dry-run")
 	p.through(t, "finalize")
@@ -241,12 +241,12 @@ func (s *site) operateBrokers(t *testing.T) {
 	p := s.openFrom(t, "brokers", "broker list") // operateLocal does what stands before
 	p.through(t, "cluster plan")
 	p.through(t, "cluster roll --dry-run")
-	require.Contains(t, p.through(t, "cluster roll"), "all brokers are restarted")
+	require.Contains(t, p.through(t, "cluster roll"), "all brokers have been restarted")
 
 	p.through(t, "broker drain 2")
 	p.through(t, "cluster health")
 	require.NoError(t, s.Stop(deadline(t, 30*time.Second), 2))
-	s.wrong(t, "trunkline cluster roll --restart-cmd true", "broker 2 is drained and does not answer; if it does not run, start it")
+	s.wrong(t, "trunkline cluster roll --restart-cmd true", "broker 2 is drained and is not responding; if it is not running, start it")
 	require.NoError(t, s.Start(deadline(t, 30*time.Second), 2))
 	p.through(t, "broker undrain 2")
 	s.settled(t)

@@ -114,7 +114,7 @@ func (s *site) operateSubscriptions(t *testing.T) {
 func (s *site) admitAnonymous(t *testing.T) {
 	p := s.openFrom(t, "security", "create anonymous")
 	p.through(t, "grant anonymous")
-	require.Contains(t, p.confirmed(t, "access on"), "Nobody would be cut off")
+	require.Contains(t, p.confirmed(t, "access on"), "No client would be cut off")
 	s.sent.progress(t, 50)
 	s.must(t, "echo one | trunkline --context steady.json pub calls")
 	s.must(t, `echo stale >stale.token; jq '.token_file = "stale.token"' steady.json >stale.json`)

@@ -33,7 +33,7 @@ func TestRollIsInvisible(t *testing.T) {
 	}
 	out, errs, err := e.cli(t, "", "cluster", "roll", "--restart-cmd", "echo {id} > "+e.restarter(t))
 	require.NoError(t, err, "%s%s", out, errs)
-	require.Contains(t, out, "all brokers are restarted")
+	require.Contains(t, out, "all brokers have been restarted")
 	for _, b := range e.Brokers() {
 		require.NotEqual(t, before[b.ID], b.PID, "broker %d is the old process", b.ID)
 		eventually(t, 20*time.Second, func() error { return getOK("http://" + b.Admin + "/readyz?caught-up") })

@@ -19,7 +19,7 @@ import (
 func accessCommand(contextFile *string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "access",
-		Short: "Manage access control: identities, their credentials, rights and quotas",
+		Short: "Manage identities and their credentials, rights and quotas",
 		Example: `  trunkline access create billing
   trunkline access add-token billing >billing.token
   trunkline access grant billing consume 'calls.*' --subscription billing
@@ -65,7 +65,7 @@ func withIdentity(ctx context.Context, contextFile, name string, do func(context
 			return err
 		}
 		if name == protocol.Anonymous || name == protocol.Receipts { // which the manual speaks of as if they were there
-			return fmt.Errorf("there is no identity %s yet; `trunkline access create %[1]s` makes it", name)
+			return fmt.Errorf("there is no identity %s yet; `trunkline access create %[1]s` creates it", name)
 		}
 		return fmt.Errorf("there is no identity %s%s", name, suggestOr(name, names, "`trunkline access list` lists them"))
 	})
@@ -91,7 +91,7 @@ func accessCreate(contextFile *string) *cobra.Command {
 }
 
 func accessDelete(contextFile *string) *cobra.Command {
-	return changeCommand(contextFile, "delete IDENTITY", "Delete an identity and end its connections", "deleted %s\n",
+	return changeCommand(contextFile, "delete IDENTITY", "Delete an identity and close its connections", "deleted %s\n",
 		func(ctx context.Context, a *client.Admin, name string) error { return a.DeleteIdentity(ctx, name) })
 }
 
@@ -124,7 +124,7 @@ func noteOwned(w io.Writer, all []client.Identity, owner string) error {
 	if len(owned) == 0 {
 		return nil
 	}
-	_, err := fmt.Fprintf(w, "identities that belong to it are not suspended: %s\n", strings.Join(owned, ", "))
+	_, err := fmt.Fprintf(w, "the identities that it owns are not suspended: %s\n", strings.Join(owned, ", "))
 	return err
 }
 
@@ -303,7 +303,7 @@ func printIdentity(w io.Writer, id *client.Identity) error {
 	var text strings.Builder
 	text.WriteString(id.Name)
 	if id.Owner != "" {
-		fmt.Fprintf(&text, ", of %s", id.Owner)
+		fmt.Fprintf(&text, ", owned by %s", id.Owner)
 	}
 	if id.Suspended {
 		text.WriteString(", suspended")

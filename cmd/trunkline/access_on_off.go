@@ -24,9 +24,9 @@ func accessOn(contextFile *string) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use: "on", Short: "Turn access control on, after showing which clients would be cut off", Args: cobra.NoArgs,
-		Long: `Turn access control on: from then on clients must authenticate, and may do only what their rules allow.
+		Long: `Turn access control on. Clients must then authenticate, and may do only what their rules allow.
 
-It shows first which of the clients that are connected now would be cut off, and asks for confirmation.`,
+The command first lists the connected clients that would be cut off, and asks for confirmation.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return switchAccess(cmd, *contextFile, true, yes, func(ctx context.Context, a *client.Admin) error {
 				if err := printCutOff(ctx, cmd.OutOrStdout(), a); err != nil {
@@ -36,7 +36,7 @@ It shows first which of the clients that are connected now would be cut off, and
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return cmd
 }
 
@@ -46,13 +46,13 @@ func accessOff(contextFile *string) *cobra.Command {
 		Use: "off", Short: "Turn access control off: every connected client may do everything", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return switchAccess(cmd, *contextFile, false, yes, func(context.Context, *client.Admin) error {
-				_, err := fmt.Fprintln(cmd.OutOrStdout(), "Without access control every client that the brokers let in may do everything, also delete topics.\n"+
-					"Brokers without auth.tokens_file and tls.client_ca let everybody in.")
+				_, err := fmt.Fprintln(cmd.OutOrStdout(), "Without access control, every client that can connect may do everything, including deleting topics.\n"+
+					"Brokers without auth.tokens_file and tls.client_ca accept every client.")
 				return err
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return cmd
 }
 
@@ -66,7 +66,7 @@ func switchAccess(cmd *cobra.Command, contextFile string, on, yes bool, tell fun
 			return err
 		}
 		if already = access.On == on; already {
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "access control is %s already\n", state)
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "access control is already %s\n", state)
 			return err
 		}
 		if err := a.SwitchAccess(ctx, on, true); err != nil { // whoever would lock themselves out need not read on
@@ -95,7 +95,7 @@ func switchAccess(cmd *cobra.Command, contextFile string, on, yes bool, tell fun
 func confirm(cmd *cobra.Command, question string) error {
 	if f, ok := cmd.InOrStdin().(*os.File); ok {
 		if info, err := f.Stat(); err != nil || info.Mode()&os.ModeCharDevice == 0 {
-			return errors.New("nothing was changed: give --yes, since there is no terminal on which to ask")
+			return errors.New("nothing was changed: there is no terminal to confirm on, so use --yes")
 		}
 	}
 	if _, err := fmt.Fprintf(cmd.ErrOrStderr(), "%s [y/N] ", question); err != nil {
@@ -104,7 +104,7 @@ func confirm(cmd *cobra.Command, question string) error {
 	answer, err := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
 	switch {
 	case errors.Is(err, io.EOF) && answer == "": // as from /dev/null, which cron gives
-		return errors.New("nothing was changed: no answer came; --yes does not ask")
+		return errors.New("nothing was changed: there was no answer; use --yes to skip the confirmation")
 	case err != nil && !errors.Is(err, io.EOF):
 		return err
 	}
@@ -138,7 +138,7 @@ func printCutOff(ctx context.Context, w io.Writer, a *client.Admin) error {
 	}
 	groups := cutOff(cut)
 	if len(groups) == 0 {
-		fmt.Fprintf(&text, "Nobody would be cut off: the %s of clients may go on with what they do now.\n", phrase.Plural(total, "connection"))
+		fmt.Fprintf(&text, "No client would be cut off (%s checked).\n", phrase.Plural(total, "connection"))
 	} else {
 		text.WriteString("These clients would be cut off:\n\n")
 		if err := table(&text, "CLIENT\tADDRESS\tCONNECTIONS\tWHY", groups, func(g clientGroup) string {
@@ -154,7 +154,7 @@ func printCutOff(ctx context.Context, w io.Writer, a *client.Admin) error {
 
 // noteQueues names the rights that work queues need and that no connection shows.
 func noteQueues(ctx context.Context, w io.Writer, a *client.Admin) error {
-	text := "Not checked: workers need publish on the topics that they forward or reply to.\n"
+	text := "This check does not cover workers, which need publish on the topics that they forward or reply to.\n"
 	if _, err := a.Identity(ctx, protocol.Receipts); errors.Is(err, client.ErrNotFound) {
 		text += "Receipts will be dropped: create the identity receipts and grant it publish on their topics, if publishers ask for any.\n"
 	}
@@ -203,7 +203,7 @@ type clientRow struct {
 func accessClients(contextFile *string) *cobra.Command {
 	var unknown bool
 	cmd := &cobra.Command{
-		Use: "clients", Short: "List the clients that are connected, and who they are", Args: cobra.NoArgs,
+		Use: "clients", Short: "List the connected clients and their identities", Args: cobra.NoArgs,
 		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
 			brokers, err := a.ConnectedClients(ctx)
 			if err != nil {
@@ -223,7 +223,7 @@ func accessClients(contextFile *string) *cobra.Command {
 			return errors.Join(list(cmd, "CLIENT\tIDENTITY\tCREDENTIAL\tADDRESS\tBROKER\tSINCE\tPUBLISHES\tCONSUMES", rows, clientRow.line), err)
 		}),
 	}
-	cmd.Flags().BoolVar(&unknown, "unknown", false, "only clients without a credential that the cluster knows, also those let in as anonymous")
+	cmd.Flags().BoolVar(&unknown, "unknown", false, "list only clients without a known credential, including anonymous ones")
 	return withJSON(cmd)
 }
 

@@ -19,12 +19,14 @@ func accessQuota(contextFile *string) *cobra.Command {
 	var records uint64
 	var connections, partitions uint32
 	cmd := &cobra.Command{
-		Use: "quota IDENTITY", Short: "Limit an identity and those that belong to it, or show its limits", Args: cobra.ExactArgs(1),
-		Long: `Limit an identity and those that belong to it. Limits that are not given stay as they are; 0 is no limit. Without any, show them.
+		Use: "quota IDENTITY", Short: "Show or set the quota of an identity and the identities it owns", Args: cobra.ExactArgs(1),
+		Long: `Set the quota of an identity and the identities it owns. Limits that you omit stay unchanged, and 0
+means no limit. Without flags, the command shows the quota.
 
-A client that publishes or consumes too fast is throttled, and loses nothing. With a limit on stored bytes each topic needs --retention-bytes, and
-their sum must fit, with a segment more and the Raft log for each partition (see docs/limits.md). Topics and connections beyond the limit
-are refused; a program has one to each broker that it uses.`,
+A client that publishes or consumes too fast is throttled and loses no records. With a limit on stored bytes, each
+topic needs --retention-bytes, and their sum must fit in the limit, plus one segment and the Raft log for each
+partition (see docs/limits.md). Brokers refuse topics and connections beyond the limit. A client has one connection
+to each broker that it uses.`,
 		Example: "  trunkline access quota acme.admin --bytes 10MiB --records 5000 --connections 200 --partitions 64 --stored 100GiB",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			perSecond, err := bytesize.Parse(bytes)
@@ -55,10 +57,10 @@ are refused; a program has one to each broker that it uses.`,
 		},
 	}
 	cmd.Flags().StringVar(&bytes, "bytes", "0", "bytes per second on each broker, like 10MiB, for publishing and for consuming")
-	cmd.Flags().Uint64Var(&records, "records", 0, "records per second that are published on each broker")
+	cmd.Flags().Uint64Var(&records, "records", 0, "records published per second on each broker")
 	cmd.Flags().Uint32Var(&connections, "connections", 0, "connections to each broker")
-	cmd.Flags().Uint32Var(&partitions, "partitions", 0, "partitions of all topics that it manages")
-	cmd.Flags().StringVar(&stored, "stored", "0", "total retention size of all topics that it manages, per replica, like 100GiB")
+	cmd.Flags().Uint32Var(&partitions, "partitions", 0, "total partitions of the topics that the identity manages")
+	cmd.Flags().StringVar(&stored, "stored", "0", "total retention size of the topics that the identity manages, per replica, like 100GiB")
 	return cmd
 }
 
@@ -90,7 +92,7 @@ func addQuotaHint(ctx context.Context, a *client.Admin, topic string, err error)
 	if unknown != nil || id.Owner == "" && id.Quota.BytesPerSecond == 0 && id.Quota.RecordsPerSecond == 0 {
 		return err
 	}
-	return fmt.Errorf("%w; a quota may be slowing it down (%s: %s): --timeout 0 waits for that", err, id.Name, quotaOf(id))
+	return fmt.Errorf("%w; a quota may be throttling this client (%s: %s): use --timeout 0 to keep waiting", err, id.Name, quotaOf(id))
 }
 
 func quotaText(q client.Quota) string {

@@ -19,13 +19,13 @@ var roles = []string{
 }
 
 const rolesText = `The roles are:
-  publish TOPICS                          append to the topics
-  consume TOPICS [--subscription NAMES]   read them, and use, move and delete these subscriptions
-  manage TOPICS                           both, create, change and delete the topics, and let others do so
-  observe                                 see everything but records
+  publish TOPICS                          publish to the topics
+  consume TOPICS [--subscription NAMES]   read the topics, and use, move and delete these subscriptions
+  manage TOPICS                           publish and consume; create, alter and delete the topics; grant these rights
+  observe                                 see everything except records
   administer                              do everything
 
-TOPICS and NAMES are a name, or a prefix followed by *, in quotes.
+TOPICS and NAMES are each a name, or a quoted prefix followed by *.
 
 A worker also needs publish on its dead-letter topic, and on topics that it forwards or replies to. A client that makes requests needs consume on the topic replies.
 Receipts go only to topics to which the identity receipts may publish.`
@@ -41,12 +41,12 @@ func ruleCommand(contextFile *string, use, short string, run func(*cobra.Command
 				return err
 			}
 			if rule.Subscription = subscription; subscription != "" && rule.Role != protocol.RoleConsume {
-				return fmt.Errorf("--subscription is for the role consume, not for %s", rule.Role)
+				return fmt.Errorf("--subscription applies to the role consume, not to %s", rule.Role)
 			}
 			return run(cmd, args[0], rule)
 		},
 	}
-	cmd.Flags().StringVar(&subscription, "subscription", "", "with consume: only these subscriptions, a name or a prefix followed by * (default: all)")
+	cmd.Flags().StringVar(&subscription, "subscription", "", "limit the role consume to these subscriptions: a name or a prefix followed by * (default: all)")
 	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		switch len(args) {
 		case 0:
@@ -75,17 +75,17 @@ func parseRule(command string, args []string) (client.Rule, error) {
 	case len(args) > 3 && allFilesExist(args[2:]):
 		return client.Rule{}, fmt.Errorf("the shell expanded a * into %d file names: write it in quotes, like 'calls.*'", len(args)-2)
 	case len(args) > 3:
-		text := fmt.Sprintf("%s takes one topic name, or a quoted prefix followed by *, like 'calls.*'; not %d", command, len(args)-2)
+		text := fmt.Sprintf("%s takes one topic name, or a quoted prefix followed by *, like 'calls.*', but got %d", command, len(args)-2)
 		if role == protocol.RoleConsume {
-			text += ". A subscription is named by --subscription"
+			text += ". Use --subscription to name a subscription"
 		}
 		return client.Rule{}, errors.New(text)
 	case role.OnCluster() && len(args) > 2:
-		return client.Rule{}, fmt.Errorf("%s is on the whole cluster: it takes no topics", role)
+		return client.Rule{}, fmt.Errorf("%s applies to the whole cluster and takes no topics", role)
 	case role.OnCluster():
 		return client.Rule{Role: role}, nil
 	case len(args) < 3 || args[2] == "":
-		return client.Rule{}, fmt.Errorf("%s what? Name a topic, a quoted prefix followed by *, like 'calls.*', or '*' for all", role)
+		return client.Rule{}, fmt.Errorf("%s needs topics: give a name, a quoted prefix followed by *, like 'calls.*', or '*' for all", role)
 	case !protocol.ValidPattern(args[2]):
 		return client.Rule{}, fmt.Errorf("%q is not a topic pattern: give one name, or a prefix followed by *, like 'calls.*'", args[2])
 	}
@@ -119,12 +119,12 @@ func checkTopics(ctx context.Context, cmd *cobra.Command, a *client.Admin, patte
 		return err
 	}
 	if allFilesExist([]string{pattern}) {
-		return fmt.Errorf("%s is a file here, not a topic: if you wrote a star, the shell has replaced it, so write it in quotes, like 'calls.*'. "+
+		return fmt.Errorf("%s is a local file, not a topic: if you typed a *, the shell expanded it, so write it in quotes, like 'calls.*'. "+
 			"If you mean a topic that does not exist yet, create it first", pattern)
 	}
 	text := "no topic is named " + pattern + " yet"
 	if strings.HasSuffix(pattern, "*") {
-		text = "no topic's name begins with " + strings.TrimSuffix(pattern, "*") + " yet"
+		text = "no topic name begins with " + strings.TrimSuffix(pattern, "*") + " yet"
 	}
 	if near, ok := nearestPattern(pattern, topics); ok {
 		text += ": did you mean " + quotePattern(near) + "?"
@@ -176,7 +176,7 @@ func noteOverlappingRules(ctx context.Context, cmd *cobra.Command, a *client.Adm
 	if err != nil || !still.Allowed {
 		return err
 	}
-	_, err = fmt.Fprintf(cmd.ErrOrStderr(), "it still may, by other rules: %s\n", still.Reason)
+	_, err = fmt.Fprintf(cmd.ErrOrStderr(), "other rules still allow this: %s\n", still.Reason)
 	return err
 }
 
@@ -202,7 +202,7 @@ func noSuchRule(ctx context.Context, a *client.Admin, identity string, rule clie
 func accessExplain(contextFile *string) *cobra.Command {
 	cmd := ruleCommand(contextFile, "explain", "Show whether an identity may do something, and why", func(cmd *cobra.Command, identity string, rule client.Rule) error {
 		if strings.Contains(rule.Topics+rule.Subscription, "*") {
-			return errors.New("ask about one topic and one subscription, without a star")
+			return errors.New("explain takes one topic and one subscription, without a *")
 		}
 		allowed := false
 		err := withIdentity(cmd.Context(), *contextFile, identity, func(ctx context.Context, a *client.Admin) error {

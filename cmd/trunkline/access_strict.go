@@ -13,7 +13,7 @@ import (
 
 func accessStrict(contextFile *string) *cobra.Command {
 	return &cobra.Command{
-		Use: "strict [on|off]", Short: "Show or change strict mode, the safer defaults of access control",
+		Use: "strict [on|off]", Short: "Show or change strict mode, which tightens access control",
 		Long: "Show or change strict mode. New clusters start with it on, and upgraded clusters with it off.\n\n" +
 			"While access control is on, strict mode refuses:\n  - " + strings.Join(health.StrictRefuses, "\n  - "),
 		Args: cobra.MatchAll(cobra.MaximumNArgs(1), cobra.OnlyValidArgs), ValidArgs: []cobra.Completion{"on", "off"},

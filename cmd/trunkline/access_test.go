@@ -88,7 +88,7 @@ func TestAccessOfAnApplication(t *testing.T) {
 	require.Empty(t, notes)
 	mustRun(t, "access grant billing manage '*'")
 	_, notes = mustRun(t, "access revoke billing consume 'calls.*' --subscription billing")
-	require.Contains(t, notes, "it still may, by other rules")
+	require.Contains(t, notes, "other rules still allow this")
 	mustRun(t, "access delete billing")
 	_, _, err = command(t, "", "access", "show", "billing")
 	require.ErrorContains(t, err, "there is no identity billing; `trunkline access list` lists them")
@@ -106,29 +106,29 @@ func TestMistakesOfAccessAreNamed(t *testing.T) {
 		"access grant biling publish invoices":                     "there is no identity biling: did you mean billing?",
 		"access suspend blling":                                    "there is no identity blling: did you mean billing?",
 		"access grant billing publsh invoices":                     "did you mean publish?",
-		"access grant billing consume":                             "consume what? Name a topic",
+		"access grant billing consume":                             "consume needs topics: give a name",
 		"access grant publish billing invoices":                    "the identity comes before the role: trunkline access grant billing publish invoices",
 		"access grant billing 'calls.*' consume":                   "the role comes before the topics: trunkline access grant billing consume 'calls.*'",
 		"access grant billing consume calls.csv notes.txt":         "the shell expanded a * into 2 file names",
-		"access grant billing consume calls.csv":                   "calls.csv is a file here, not a topic",
+		"access grant billing consume calls.csv":                   "calls.csv is a local file, not a topic",
 		"access grant billing consume calls.eu calls.us":           "takes one topic name",
-		"access grant billing observe invoices":                    "observe is on the whole cluster: it takes no topics",
-		"access grant billing publish invoices --subscription x":   "--subscription is for the role consume",
+		"access grant billing observe invoices":                    "observe applies to the whole cluster and takes no topics",
+		"access grant billing publish invoices --subscription x":   "--subscription applies to the role consume",
 		"access revoke billing consume 'calls.*'":                  "billing has no rule consume 'calls.*'; it has: consume 'calls.*' --subscription billing",
 		"access revoke billing publish invoices":                   "billing has no rule publish invoices; it has: consume",
-		"access explain billing consume 'calls.*'":                 "ask about one topic",
+		"access explain billing consume 'calls.*'":                 "explain takes one topic",
 		"access drop-credential billing token-1":                   "billing has no credential token-1; `trunkline access show billing` lists them",
 		"access add-token billing --expires 0d":                    "would expire immediately",
 		"access add-token billing --from-file invoices":            "invoices is empty",
-		"access add-certificate billing --name /O=Acme/CN=billing": `takes the name alone: --name "billing"`,
-		"access add-certificate billing --name CN=billing,O=Acme":  `takes the name alone: --name "billing"`,
-		"access add-certificate billing --name DNS:b.example":      `takes the name alone: --name "b.example"`,
-		"access add-claim billing --claim noc":                     "write NAME=VALUE",
-		"access add-token billing --from-file=":                    "the name of the file is empty",
-		"access grant billing consume invoices billing":            "A subscription is named by --subscription",
+		"access add-certificate billing --name /O=Acme/CN=billing": `takes the name without a label: --name "billing"`,
+		"access add-certificate billing --name CN=billing,O=Acme":  `takes the name without a label: --name "billing"`,
+		"access add-certificate billing --name DNS:b.example":      `takes the name without a label: --name "b.example"`,
+		"access add-claim billing --claim noc":                     "expected NAME=VALUE",
+		"access add-token billing --from-file=":                    "the file name is empty",
+		"access grant billing consume invoices billing":            "Use --subscription to name a subscription",
 		"access grant billing consume calls.eu,calls.us":           "is not a topic pattern: give one name",
-		"access grant receipts publish invoices":                   "`trunkline access create receipts` makes it",
-		"access on":                                                "no answer came; --yes does not ask",
+		"access grant receipts publish invoices":                   "`trunkline access create receipts` creates it",
+		"access on":                                                "there was no answer; use --yes to skip the confirmation",
 		"access add-certificate billing":                           "--name is missing",
 	} {
 		_, _, err := command(t, "", arguments(line)...)
@@ -137,8 +137,8 @@ func TestMistakesOfAccessAreNamed(t *testing.T) {
 	for line, want := range map[string]string{
 		"access grant billing publish invoices":  "", // a file, and a topic
 		"access grant billing publish invocies":  "no topic is named invocies yet: did you mean invoices?\n",
-		"access grant billing publish 'cals.*'":  "no topic's name begins with cals. yet: did you mean 'calls.*'?\n",
-		"access grant billing publish 'texts.*'": "no topic's name begins with texts. yet\n",
+		"access grant billing publish 'cals.*'":  "no topic name begins with cals. yet: did you mean 'calls.*'?\n",
+		"access grant billing publish 'texts.*'": "no topic name begins with texts. yet\n",
 	} {
 		_, notes := mustRun(t, line)
 		require.Equal(t, want, notes, line)
@@ -150,7 +150,7 @@ func TestWhoIsCutOffIsShownFirst(t *testing.T) {
 	a := newAccessFixture(t)
 	out, _, err := command(t, "\n", "access", "on")
 	require.ErrorContains(t, err, "nothing was changed")
-	require.Contains(t, out, "Nobody would be cut off")
+	require.Contains(t, out, "No client would be cut off")
 	require.Contains(t, out, "Receipts will be dropped")
 	for _, tc := range []struct {
 		in, state string
@@ -164,7 +164,7 @@ func TestWhoIsCutOffIsShownFirst(t *testing.T) {
 		require.Equal(t, tc.state == "on", access.On)
 	}
 	out, _ = mustRun(t, "access off")
-	require.Equal(t, "access control is off already\n", out)
+	require.Equal(t, "access control is already off\n", out)
 	out, _ = mustRun(t, "access clients")
 	require.Contains(t, out, "trunkline-cli")
 
@@ -185,7 +185,7 @@ func TestATenantIsMoreThanItsAdministrator(t *testing.T) {
 	require.NoError(t, noteOwned(&out, all, "acme.app"))
 	require.Empty(t, out.String())
 	require.NoError(t, noteOwned(&out, all, "acme.admin"))
-	require.Equal(t, "identities that belong to it are not suspended: acme.app\n", out.String())
+	require.Equal(t, "the identities that it owns are not suspended: acme.app\n", out.String())
 }
 
 // TestNamesOfCertificatesThatLookLabelled are taken.
@@ -202,5 +202,5 @@ func TestAQuotaIsNamedWhereItCounts(t *testing.T) {
 	mustRun(t, "access create me") // who clients of this broker are
 	require.Equal(t, errStuck, addQuotaHint(t.Context(), a, "invoices", errStuck))
 	mustRun(t, "access quota me --records 50")
-	require.ErrorContains(t, addQuotaHint(t.Context(), a, "invoices", errStuck), "a quota may be slowing it down (me: 50 records/s)")
+	require.ErrorContains(t, addQuotaHint(t.Context(), a, "invoices", errStuck), "a quota may be throttling this client (me: 50 records/s)")
 }

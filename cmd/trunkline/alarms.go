@@ -33,9 +33,9 @@ func alarmsCommand(contextFile *string) *cobra.Command {
   trunkline alarms ack broker/3/broker_unreachable --comment "new disk on its way"
   trunkline alarms shelve cluster/fragile_topics --for 7d`,
 	}
-	cmd.PersistentFlags().StringVar(&f.topic, "alarms-topic", alarm.DefaultTopic, "alarms.topic of the brokers")
+	cmd.PersistentFlags().StringVar(&f.topic, "alarms-topic", alarm.DefaultTopic, "topic that the brokers write alarms to (their alarms.topic)")
 	cmd.AddCommand(alarmsList(f), alarmsHistory(f),
-		alarmsAction(f, alarm.Acknowledged, "ack", "Acknowledge alarms: somebody is handling them"),
+		alarmsAction(f, alarm.Acknowledged, "ack", "Acknowledge alarms to show that you are handling them"),
 		alarmsAction(f, alarm.Shelved, "shelve", "Silence alarms for a time"),
 		alarmsAction(f, alarm.Unshelved, "unshelve", "Stop silencing shelved alarms"))
 	return cmd
@@ -97,7 +97,7 @@ func printAlarms(w io.Writer, standing []alarm.Alarm) error {
 			fmt.Fprintf(&text, "  - %s\n", c.Text)
 		}
 		if a.Returns > 0 {
-			fmt.Fprintf(&text, "  Flapping: it has returned %s.\n", phrase.Plural(a.Returns, "time"))
+			fmt.Fprintf(&text, "  This alarm is flapping: it has returned %s.\n", phrase.Plural(a.Returns, "time"))
 		}
 		if m := a.Acknowledged; m != nil {
 			fmt.Fprintf(&text, "  acknowledged by %s\n", formatAnnotation(m))
@@ -123,7 +123,7 @@ func alarmsHistory(f *alarmFlags) *cobra.Command {
 		Use: "history", Short: "Show alarm events, newest first", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if limit < 1 || limit > alarm.MaxHistory {
-				return fmt.Errorf("--limit %d: 1 to %d; `trunkline read %s` shows every event", limit, alarm.MaxHistory, f.topic)
+				return fmt.Errorf("--limit %d is not between 1 and %d; `trunkline read %s` shows every event", limit, alarm.MaxHistory, f.topic)
 			}
 			return f.with(cmd.Context(), func(_ context.Context, _ *client.Client, v *alarm.View) error {
 				var events []alarm.Event
@@ -188,9 +188,9 @@ func alarmsAction(f *alarmFlags, kind alarm.Kind, verb, short string) *cobra.Com
 			return ids, cobra.ShellCompDirectiveNoFileComp
 		},
 	}
-	cmd.Flags().StringVar(&comment, "comment", "", "why, for others")
+	cmd.Flags().StringVar(&comment, "comment", "", "comment for other operators")
 	if kind == alarm.Shelved {
-		cmd.Flags().Var(&span, "for", "how long, like 2h or 7d")
+		cmd.Flags().Var(&span, "for", "how long to shelve the alarms, like 2h or 7d")
 	}
 	return cmd
 }

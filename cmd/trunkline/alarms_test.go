@@ -33,7 +33,7 @@ func TestAlarms(t *testing.T) {
 	_, err = c.Publish(t.Context(), "alarms", client.Record{Value: []byte("of an application")})
 	require.NoError(t, err)
 	_, err = run("list")
-	require.ErrorContains(t, err, "has other records in it", "no broker watches, so that no alarms means nothing")
+	require.ErrorContains(t, err, "contains other records", "no broker watches, so that no alarms means nothing")
 
 	const id = "broker/3/disk_space"
 	raised := alarm.Event{Kind: alarm.Raised, Time: time.Now(), Alarm: alarm.Alarm{
@@ -69,7 +69,7 @@ func TestAlarms(t *testing.T) {
 	require.NotContains(t, out, "raised")
 
 	for args, want := range map[string]string{
-		"unshelve " + id: "is not shelved", "ack broker/3/disk": "trunkline alarms list", "shelve " + id + " --for 0s": "at most a year", "history --limit 0": "1 to 300",
+		"unshelve " + id: "is not shelved", "ack broker/3/disk": "trunkline alarms list", "shelve " + id + " --for 0s": "at most a year", "history --limit 0": "between 1 and 300",
 	} {
 		_, err = run(args)
 		require.ErrorContains(t, err, want, args)

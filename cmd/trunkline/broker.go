@@ -16,11 +16,11 @@ func brokerCommand(contextFile *string) *cobra.Command {
 		Use:   "broker",
 		Short: "Show, drain, decommission and replace brokers",
 		Example: `  trunkline broker list
-  trunkline broker drain 2          # before its machine is restarted: it leads nothing and gets nothing new
+  trunkline broker drain 2          # before maintenance
   trunkline broker undrain 2
-  trunkline broker decommission 2   # for good: its replicas move away first
+  trunkline broker decommission 2   # remove it permanently
   trunkline broker replace 2 --with 4
-  trunkline broker probe            # is the one on this machine alive?`,
+  trunkline broker probe            # check the local broker`,
 	}
 	cmd.AddCommand(brokerList(contextFile),
 		complete(brokerDrain(contextFile), contextFile, listBrokers), complete(brokerUndrain(contextFile), contextFile, listBrokers), complete(brokerDecommission(contextFile), contextFile, listBrokers),
@@ -78,7 +78,7 @@ type moveRow struct {
 
 func brokerMoves(contextFile *string) *cobra.Command {
 	return withJSON(&cobra.Command{
-		Use: "moves", Short: "List the moves of replicas that are under way; `cluster plan` says how far they are", Args: cobra.NoArgs,
+		Use: "moves", Short: "List replica moves in progress; `cluster plan` shows their progress", Args: cobra.NoArgs,
 		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
 			moves, err := a.Moves(ctx)
 			if err != nil {

@@ -30,10 +30,12 @@ func brokerProbe(contextFile *string) *cobra.Command {
 	var ready, caughtUp bool
 	var limit time.Duration
 	cmd := &cobra.Command{
-		Use: "probe", Short: "Ask one broker, at its admin address, whether it is alive or serves", Args: cobra.NoArgs,
-		Long: `Ask one broker, at its admin address, whether it is alive; with --ready whether it serves; with --caught-up whether
-its replicas have everything too, and no broker that they need is down. If all brokers say so, one may be restarted.
-The exit code is 0 if so. Otherwise it is 1, and the reason is printed.`,
+		Use: "probe", Short: "Check whether one broker is alive or ready, using its admin address", Args: cobra.NoArgs,
+		Long: `Check whether one broker is alive, using its admin address. With --ready, check that it is serving.
+With --caught-up, also check that its replicas have caught up and that no broker they need is down. If all brokers
+pass that check, it is safe to restart one.
+
+The exit code is 0 if the check passes. Otherwise it is 1, and the reason is printed.`,
 		Example: `  trunkline broker probe
   trunkline broker probe --ready --admin 10.0.0.7:7402`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -56,8 +58,8 @@ The exit code is 0 if so. Otherwise it is 1, and the reason is printed.`,
 	}
 	f := cmd.Flags()
 	f.StringVar(&admin, "admin", defaultAdmin, "the broker's admin address")
-	f.BoolVar(&ready, "ready", false, "ask whether it serves")
-	f.BoolVar(&caughtUp, "caught-up", false, "ask whether it serves and its replicas have caught up")
+	f.BoolVar(&ready, "ready", false, "check that the broker is serving")
+	f.BoolVar(&caughtUp, "caught-up", false, "check that the broker is serving and its replicas have caught up")
 	f.DurationVar(&limit, "timeout", 10*time.Second, "maximum wait for the answer")
 	return cmd
 }
@@ -117,7 +119,7 @@ func probe(ctx context.Context, c *http.Client, url string) (string, error) {
 	}
 	resp, err := c.Do(req)
 	if err != nil {
-		return "", fmt.Errorf("the broker does not answer at --admin, its admin_listen: %w", err)
+		return "", fmt.Errorf("the broker is not responding at --admin, which must be its admin_listen: %w", err)
 	}
 	defer resp.Body.Close()
 	text, err := io.ReadAll(io.LimitReader(resp.Body, maxProbeResponse))

@@ -41,7 +41,7 @@ func TestProbe(t *testing.T) {
 	require.ErrorContains(t, err, "1 of 3 replicas are behind")
 	broker.Close()
 	_, err = run()
-	require.ErrorContains(t, err, "does not answer")
+	require.ErrorContains(t, err, "is not responding")
 }
 
 // TestProbeOfHTTPS: a health check goes on when somebody sets admin_tls.

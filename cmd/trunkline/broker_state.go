@@ -51,7 +51,7 @@ func (c brokerChange) command(contextFile *string) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().DurationVar(&wait, "wait", time.Hour, "maximum wait (0: none); the work continues in the background")
+	cmd.Flags().DurationVar(&wait, "wait", time.Hour, "maximum wait (0: do not wait); the work continues in the background")
 	return cmd
 }
 
@@ -79,7 +79,7 @@ func (c brokerChange) change(ctx context.Context, a clusterAdmin, id protocol.Br
 }
 
 // errDecommissionCancelled ends the wait for a broker that was to leave.
-var errDecommissionCancelled = errors.New("it does not leave: it was drained or made active again meanwhile, and keeps the replicas that it has")
+var errDecommissionCancelled = errors.New("decommissioning was cancelled: the broker was drained or made active again, and keeps its remaining replicas")
 
 // watch prints what is left whenever that changes, until nothing is.
 func (c brokerChange) watch(ctx context.Context, out io.Writer, a clusterAdmin, id protocol.BrokerID, wait time.Duration) error {
@@ -94,8 +94,8 @@ func (c brokerChange) watch(ctx context.Context, out io.Writer, a clusterAdmin, 
 		case errors.Is(err, errDecommissionCancelled):
 			return fmt.Errorf("broker %d: %w", id, err)
 		case errors.Is(err, protocol.ErrUnauthorized):
-			return fmt.Errorf("broker %d: this client is not let in any more, and the work continues: "+
-				"`trunkline broker list` with another context shows how far it is", id)
+			return fmt.Errorf("broker %d: the brokers no longer accept this client, but the work continues: "+
+				"`trunkline broker list` with another context shows the progress", id)
 		case err != nil && ctx.Err() == nil:
 			left = err.Error()
 		case err == nil && left == "":
@@ -110,7 +110,7 @@ func (c brokerChange) watch(ctx context.Context, out io.Writer, a clusterAdmin, 
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("broker %d: %s, and the work continues: %s; `trunkline cluster plan` shows the progress, or what blocks it", id, describeTimeout(ctx, wait), said)
+			return fmt.Errorf("broker %d: %s, but the work continues: %s; `trunkline cluster plan` shows the progress, or what blocks it", id, describeTimeout(ctx, wait), said)
 		case <-time.After(pollInterval):
 		}
 	}
@@ -126,7 +126,7 @@ func describeTimeout(ctx context.Context, limit time.Duration) string {
 
 func brokerDrain(contextFile *string) *cobra.Command {
 	return brokerChange{
-		use: "drain ID", short: "Hand over the partitions that a broker leads and give it no new ones", to: protocol.BrokerDrained, progress: drainProgress,
+		use: "drain ID", short: "Move all leaderships off a broker and assign it no new partitions", to: protocol.BrokerDrained, progress: drainProgress,
 	}.command(contextFile)
 }
 
@@ -143,18 +143,18 @@ func drainProgress(ctx context.Context, a clusterAdmin, id protocol.BrokerID) (l
 		return "", "", err
 	}
 	left, stay := facts.DrainStatus(id)
-	done = "drained: it leads nothing"
+	done = "drained: it leads no partitions"
 	if len(stay) > 0 {
 		done += " that others can lead,"
 	}
 	if risks := slices.DeleteFunc([]string{facts.PauseWarning(id), facts.OtherDrainedWarning(id)}, func(s string) bool { return s == "" }); len(risks) > 0 {
 		return left, done + " but " + strings.Join(risks, "; "), nil
 	}
-	return left, done + " and can be stopped, if `trunkline cluster health` finds no replica elsewhere that lacks records", nil
+	return left, done + " and can be stopped, if `trunkline cluster health` reports no lagging replicas on other brokers", nil
 }
 
 // retiredMessage is what is said of a broker that has left.
-const retiredMessage = "retired: its process can be stopped and its data_dir deleted; its ID is never used again"
+const retiredMessage = "retired: its process can be stopped and its data_dir deleted; its ID is never reused"
 
 // decommissionProgress says what keeps a broker that leaves. That it is gone is the word of the metadata, not of the list, which is that of a broker
 // that may lag: what is done to the broker then cannot be undone.
@@ -176,7 +176,7 @@ func decommissionProgress(ctx context.Context, a clusterAdmin, id protocol.Broke
 	case err != nil:
 		return "", "", err
 	}
-	return "the brokers that answer do not know of it yet", "", nil
+	return "the responding brokers have not learned of the change yet", "", nil
 }
 
 // hasContextOf reports whether the client is known to be let in by the token in a broker's data_dir.
@@ -206,26 +206,26 @@ func selfDecommissionProgress(ctx context.Context, a clusterAdmin, id protocol.B
 		doubtful = doubtful || b.ID == id && refuses || b.ID != id && b.Err == nil
 	}
 	if refused && !doubtful {
-		return "", retiredMessage + ". This context was its own and has ended with it", nil
+		return "", retiredMessage + ". This context belonged to that broker and is no longer valid", nil
 	}
 	if !refused {
 		if left, done, err = decommissionProgress(ctx, a, id); !errors.Is(err, protocol.ErrUnauthorized) {
 			return left, done, err
 		}
 	}
-	return "brokers refuse this client; whether that is because it is retired is not known yet", "", nil
+	return "brokers refuse this client, but it is not yet known whether the broker is retired", "", nil
 }
 
 func brokerDecommission(contextFile *string) *cobra.Command {
 	return brokerChange{
-		use: "decommission ID", short: "Move all replicas off a broker, running or lost, and retire it for good", to: protocol.BrokerLeaving, progress: decommissionProgress,
+		use: "decommission ID", short: "Move all replicas off a running or lost broker and remove it permanently", to: protocol.BrokerLeaving, progress: decommissionProgress,
 	}.command(contextFile)
 }
 
 func brokerReplace(contextFile *string) *cobra.Command {
 	var with string
 	change := brokerChange{
-		use: "replace ID --with ID", short: "Replace a broker by one that has joined, and retire it", to: protocol.BrokerLeaving, progress: decommissionProgress,
+		use: "replace ID --with ID", short: "Replace a broker with one that has already joined", to: protocol.BrokerLeaving, progress: decommissionProgress,
 		check: func(ctx context.Context, a clusterAdmin, id protocol.BrokerID) error {
 			heir, err := brokerID(with)
 			if err != nil {
@@ -235,7 +235,7 @@ func brokerReplace(contextFile *string) *cobra.Command {
 		},
 	}
 	cmd := change.command(contextFile)
-	cmd.Flags().StringVar(&with, "with", "", "ID of the new broker, which has joined (required)")
+	cmd.Flags().StringVar(&with, "with", "", "ID of the new broker, which must have joined (required)")
 	if err := cmd.MarkFlagRequired("with"); err != nil {
 		panic(err) // the flag is defined one line above
 	}
@@ -249,13 +249,13 @@ func checkReplacement(ctx context.Context, a clusterAdmin, id, heir protocol.Bro
 	}
 	switch b := health.Find(brokers, heir); {
 	case heir == id:
-		return fmt.Errorf("--with %d: a broker cannot replace itself: an ID whose data are lost is never used again", heir)
+		return fmt.Errorf("--with %d: a broker cannot replace itself: the ID of a broker that lost its data is never reused", heir)
 	case b == nil:
-		return fmt.Errorf("--with %d: there is no such broker yet: start it with an empty data_dir and `join`, then ask again", heir)
+		return fmt.Errorf("--with %d: there is no such broker yet: start it with an empty data_dir and `join`, then try again", heir)
 	case b.Err != nil:
-		return fmt.Errorf("--with %d: it does not answer (%w): start it, then ask again", heir, b.Err)
+		return fmt.Errorf("--with %d: the broker is not responding (%w): start it, then try again", heir, b.Err)
 	case b.State != protocol.BrokerActive:
-		return fmt.Errorf("--with %d: it is %s, and must be active: `trunkline broker undrain %[1]d`", heir, b.State)
+		return fmt.Errorf("--with %d: the broker is %s, but must be active: run `trunkline broker undrain %[1]d`", heir, b.State)
 	}
 	return nil
 }

@@ -60,7 +60,7 @@ func TestABrokerIsRetiredByTheWordOfTheMetadata(t *testing.T) {
 
 func TestWhatKeepsABrokerThatLeaves(t *testing.T) {
 	c, gone := healthtest.Healthy(), client.Broker{State: protocol.BrokerLeaving}
-	require.Equal(t, "2 replicas to be moved away", c.DecommissionStatus(&client.BrokerStatus{Broker: gone, Replicas: 2}))
+	require.Equal(t, "it has 2 replicas left to move", c.DecommissionStatus(&client.BrokerStatus{Broker: gone, Replicas: 2}))
 	require.Contains(t, c.DecommissionStatus(&client.BrokerStatus{Broker: gone}), "about to be retired")
 	healthtest.Kill(c, 3, time.Second)
 	require.Contains(t, c.DecommissionStatus(&c.Brokers[2]), "4 of its 4 replicas cannot be re-replicated")
@@ -80,17 +80,17 @@ func TestASilentBrokerIsNotDrained(t *testing.T) {
 	b.State, b.Leading = protocol.BrokerDrained, 1
 	require.Equal(t, "it leads 1 partition", left(2))
 	b.Err = errors.New("deadline exceeded")
-	const hint = "; other brokers hear from it, but drain and roll need a connection from this machine to each broker, this one at h:1"
-	require.Equal(t, "it does not answer: deadline exceeded"+hint, left(2))
-	require.Equal(t, "broker 2 does not answer: deadline exceeded"+hint, c.StopBlocker(1, false))
+	const hint = "; other brokers can reach it, but drain and roll need a connection from this machine to each broker, including this one at h:1"
+	require.Equal(t, "it is not responding: deadline exceeded"+hint, left(2))
+	require.Equal(t, "broker 2 is not responding: deadline exceeded"+hint, c.StopBlocker(1, false))
 	dead := healthtest.Healthy()
 	healthtest.Kill(dead, 2, time.Minute)
 	said, _ := dead.DrainStatus(2)
-	require.Equal(t, "it does not answer: no connection", said)
+	require.Equal(t, "it is not responding: no connection", said)
 	b.Err, b.Leading = nil, 0
 	require.Empty(t, left(2))
 	require.Equal(t, "it is active", left(1))
-	require.Contains(t, left(4), "not in the cluster")
+	require.Contains(t, left(4), "no longer in the cluster")
 }
 
 // TestWhatNobodyElseCanLeadStays: partitions with one replica, or whose others are drained too.
@@ -105,7 +105,7 @@ func TestWhatNobodyElseCanLeadStays(t *testing.T) {
 	left, stay := c.DrainStatus(2)
 	require.Empty(t, left)
 	require.Equal(t, []protocol.TopicPartition{{Topic: 1, Partition: 3}}, stay)
-	require.Equal(t, "1 partition will pause while it is down, since the other replicas that answer are no majority: calls/3", c.PauseWarning(2))
+	require.Equal(t, "1 partition will pause while it is down, because the other responding replicas are not a majority: calls/3", c.PauseWarning(2))
 
 	b.Leading, c.Brokers[0].State, c.Brokers[2].State = 2, protocol.BrokerDrained, protocol.BrokerLeaving
 	left, stay = c.DrainStatus(2)
@@ -170,7 +170,7 @@ func TestDrainSaysWhatStopsWithTheBroker(t *testing.T) {
 	require.Equal(t, "calls/3", c.Names(c.QuorumDependents(2)))
 	require.Empty(t, c.QuorumDependents(3))
 	healthtest.Kill(c, 1, time.Minute)
-	require.Len(t, c.QuorumDependents(2), 5, "the metadata and all partitions")
+	require.Len(t, c.QuorumDependents(2), 5, "select the metadata and all partitions")
 }
 
 func TestDrainEndsWhenNothingIsLed(t *testing.T) {
@@ -178,19 +178,19 @@ func TestDrainEndsWhenNothingIsLed(t *testing.T) {
 	f.Brokers[1].Leading = 0
 	var out bytes.Buffer
 	require.NoError(t, brokerChange{to: protocol.BrokerDrained, progress: drainProgress}.run(t.Context(), &out, f, 2, time.Minute))
-	require.Contains(t, out.String(), "broker 2: drained: it leads nothing and can be stopped")
+	require.Contains(t, out.String(), "broker 2: drained: it leads no partitions and can be stopped")
 	require.Equal(t, []string{"2 drained"}, f.log)
 
 	out.Reset()
 	f.Brokers[1].Leading, f.Topics[0].Partitions[1].Replicas = 1, []protocol.BrokerID{2}
 	require.NoError(t, brokerChange{to: protocol.BrokerDrained, progress: drainProgress}.run(t.Context(), &out, f, 2, time.Minute))
-	require.Contains(t, out.String(), "1 partition will pause while it is down, since the other replicas that answer are no majority: calls/1")
+	require.Contains(t, out.String(), "1 partition will pause while it is down, because the other responding replicas are not a majority: calls/1")
 
 	f.Brokers[1].Err = errors.New("deadline exceeded")
 	err := brokerChange{to: protocol.BrokerDrained, progress: drainProgress}.run(t.Context(), &out, f, 2, time.Millisecond)
-	require.ErrorContains(t, err, "broker 2: not done after 1ms, and the work continues: it does not answer")
+	require.ErrorContains(t, err, "broker 2: not done after 1ms, but the work continues: it is not responding")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	err = brokerChange{to: protocol.BrokerDrained, progress: drainProgress}.run(ctx, &out, f, 2, time.Minute)
-	require.ErrorContains(t, err, "broker 2: interrupted, and the work continues: it does not answer")
+	require.ErrorContains(t, err, "broker 2: interrupted, but the work continues: it is not responding")
 }

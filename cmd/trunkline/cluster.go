@@ -45,7 +45,7 @@ func clusterCommand(contextFile *string) *cobra.Command {
   trunkline cluster health      # exit code 0 healthy, 2 warnings, 3 critical
   trunkline cluster verify      # compare all replicas now
   trunkline cluster quarters    # what happened in the last day
-  trunkline cluster plan        # what moves, what comes next, and what waits
+  trunkline cluster plan        # current and planned replica moves
   trunkline cluster finalize    # after an upgrade: enable its features
   trunkline cluster roll --restart-cmd 'ssh {host} systemctl restart trunklined'`,
 	}

@@ -26,9 +26,9 @@ type selection struct {
 }
 
 func (s *selection) addFlags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&s.topic, "topic", "", "only this topic")
-	cmd.Flags().UintSliceVar(&s.partitions, "partitions", nil, "only these partitions of --topic")
-	cmd.Flags().BoolVar(&s.metadata, "metadata", false, "only the metadata of the cluster")
+	cmd.Flags().StringVar(&s.topic, "topic", "", "select only this topic")
+	cmd.Flags().UintSliceVar(&s.partitions, "partitions", nil, "select only these partitions of --topic")
+	cmd.Flags().BoolVar(&s.metadata, "metadata", false, "select only the cluster metadata")
 	cmd.MarkFlagsMutuallyExclusive("topic", "metadata")
 }
 
@@ -47,7 +47,7 @@ func (s *selection) conflicts(ctx context.Context, a replicaAdmin) (*client.Veri
 		return s.metadata && p.Topic != 0 || s.topic != "" && !named || len(s.partitions) > 0 && !slices.Contains(s.partitions, uint(p.Partition))
 	})
 	if len(selected) == 0 {
-		return nil, protocol.Errorf(protocol.CodeTopicNotFound, "no broker that answers has such a partition of topic %q", s.topic)
+		return nil, protocol.Errorf(protocol.CodeTopicNotFound, "no responding broker has such a partition of topic %q", s.topic)
 	}
 	v.Partitions = slices.DeleteFunc(selected, func(p client.VerifiedPartition) bool {
 		result, _ := worstResult(&p)
@@ -59,7 +59,7 @@ func (s *selection) conflicts(ctx context.Context, a replicaAdmin) (*client.Veri
 // checkBroker refuses a --broker that the cluster does not have.
 func checkBroker(brokers []client.Broker, id uint64) error {
 	if !slices.ContainsFunc(brokers, func(b client.Broker) bool { return uint64(b.ID) == id }) {
-		return fmt.Errorf("--broker %d: there is no such broker; `trunkline broker list` shows all that there are", id)
+		return fmt.Errorf("--broker %d: there is no such broker; `trunkline broker list` lists the brokers", id)
 	}
 	return nil
 }
@@ -122,8 +122,9 @@ func clusterDiff(contextFile *string) *cobra.Command {
 	var reference uint64
 	cmd := &cobra.Command{
 		Use: "diff", Short: "Show where the copies of diverged partitions differ", Args: cobra.NoArgs,
-		Long: `Show where the copies differ, for each partition whose replicas differ or that has an offline replica. Each copy is
-compared with that of one broker, so the last column says what "trunkline cluster keep" would discard in favour of that broker.
+		Long: `Show where the copies differ, for each partition that has diverged or has an offline replica. Each copy
+is compared with the copy on one broker, so the last column shows what "trunkline cluster keep" would discard in favour
+of that broker.
 For the metadata, --json lists the topics of each copy.`,
 		Example: `  trunkline cluster diff
   trunkline cluster diff --topic calls --broker 2`,
@@ -299,7 +300,7 @@ func (cp *copyPair) compare(ctx context.Context, from, to protocol.Offset) (prot
 		case err != nil:
 			return 0, err
 		case x.Topic != cp.p.Topic:
-			return 0, fmt.Errorf("the name %s belongs to another topic now", cp.name)
+			return 0, fmt.Errorf("the name %s now belongs to another topic", cp.name)
 		case !bytes.Equal(x.Bytes, y.Bytes):
 			return from, nil
 		}
@@ -339,7 +340,7 @@ func printDiffs(w io.Writer, diffs []partitionDiff) error {
 			return err
 		}
 		if len(d.Silent) > 0 {
-			fmt.Fprintf(text, "No answer from %s, which may have records that no other has.\n", phrase.Brokers(d.Silent))
+			fmt.Fprintf(text, "There is no answer from %s, which may have records that no other broker has.\n", phrase.Brokers(d.Silent))
 		}
 		text.WriteString("\n")
 	}
@@ -359,7 +360,7 @@ func (d *partitionDiff) extraContent(c *copyDiff) string {
 	case len(c.OwnTopics) > 0:
 		return "these topics or their settings: " + strings.Join(c.OwnTopics, ", ")
 	case d.Topic == phrase.Metadata:
-		return "no topic; perhaps brokers, identities or producer names"
+		return "no topics; possibly brokers, identities or producer names"
 	}
-	return "no record; perhaps positions of subscriptions"
+	return "no records; possibly subscription positions"
 }

@@ -30,7 +30,7 @@ func printLevels(w io.Writer, r health.Levels) error {
 	return err
 }
 
-var errHeldBack = errors.New("nothing was changed: upgrade the brokers that hold it back, start what is down or decommission it, and run this again")
+var errHeldBack = errors.New("nothing was changed: upgrade the brokers that hold the cluster back, start or decommission any that are down, and run this again")
 
 func clusterFinalize(contextFile *string) *cobra.Command {
 	var dryRun bool
@@ -38,9 +38,9 @@ func clusterFinalize(contextFile *string) *cobra.Command {
 		Use: "finalize", Short: "Finish an upgrade: enable the new release's features", Args: cobra.NoArgs,
 		Long: `Finish an upgrade: raise the level of the cluster to the highest that all brokers understand.
 
-A new release writes and sends what the one before understands until this is run; until then every broker can be put back
-to the release before. Afterwards there is no way back, and brokers of the release before are refused. Every broker must
-run. The level is never lowered, and the command may be repeated.
+Until you run this command, a new release writes and sends only what the previous release understands, so every broker
+can be rolled back. Afterwards no rollback is possible, and brokers of the previous release are refused. All brokers
+must be running. The level is never lowered, and the command is safe to repeat.
 
 The exit code is 0 if the cluster is at the highest level that any of its brokers understands, or could be in a dry run,
 and 1 otherwise.`,
@@ -62,7 +62,7 @@ and 1 otherwise.`,
 			return err
 		}),
 	}
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "change nothing: show each broker's levels, and what holds the cluster back")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show each broker's levels and what holds the cluster back")
 	return withJSON(cmd)
 }
 

@@ -50,11 +50,11 @@ func TestFinalize(t *testing.T) {
 		asked   []protocol.Level
 		says    string
 	}{
-		"due":       {cluster: levelsOf(1, 2, 2, 2), asked: []protocol.Level{2}, says: "Raised from level 1 to level 2"},
+		"due":       {cluster: levelsOf(1, 2, 2, 2), asked: []protocol.Level{2}, says: "raised from level 1 to level 2"},
 		"dry":       {cluster: levelsOf(1, 2, 2, 2), dryRun: true, says: "The cluster is at level 1; all brokers understand level 2."},
 		"done":      {cluster: levelsOf(2, 2, 2, 2), says: "The cluster is at level 2, the highest that its brokers understand."},
 		"held back": {cluster: levelsOf(1, 2, 1, 2), says: "The cluster stays at level 1. Level 2 is held back: broker 2 runs release v1, which understands level 1."},
-		"silent":    {cluster: levelsOf(1, 2, 0, 2), says: "Level 2 is held back: broker 2 does not answer."},
+		"silent":    {cluster: levelsOf(1, 2, 0, 2), says: "Level 2 is held back: broker 2 is not responding."},
 		"half way": {cluster: levelsOf(1, 3, 2, 3), asked: []protocol.Level{2},
 			says: "Level 3 is held back: broker 2 runs release v2, which understands levels 1 to 2."},
 	} {

@@ -18,7 +18,7 @@ func clusterHealth(contextFile *string) *cobra.Command {
 		Use: "health", Short: "Show problems of the cluster and what to do about them", Args: cobra.NoArgs,
 		Long: `Show problems of the cluster and what to do about them.
 
-The exit code is 0 if there is none, 2 for warnings, 3 if something does not work, and 1 if the cluster did not answer.`,
+The exit code is 0 if there are no problems, 2 for warnings, 3 for critical problems, and 1 if the cluster did not respond.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			worst := health.Info
 			err := withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {

@@ -25,9 +25,9 @@ func clusterKeep(contextFile *string) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use: "keep --broker ID", Short: "Resolve replicas that differ by choosing the copy to keep", Args: cobra.NoArgs,
-		Long: `Keep the copy on one broker, for partitions whose replicas differ or that have an offline replica. Every other broker moves its
-copy into quarantine and re-creates it from that one. Acknowledged records that only the other copies have are no longer served:
-save them first with "trunkline topic export --replica", and stop the publishers.
+		Long: `Keep the copy on one broker for partitions that have diverged or have an offline replica. Every other
+broker moves its copy into quarantine and re-creates it from the kept one. Acknowledged records that only the other
+copies have are no longer served, so first save them with "trunkline topic export --replica" and stop the publishers.
 
 Brokers that discard their metadata restart. The command shows what it would discard and asks before it changes anything. If
 it is interrupted, run it again with the same broker.`,
@@ -65,8 +65,8 @@ it is interrupted, run it again with the same broker.`,
 	}
 	s.addFlags(cmd)
 	cmd.Flags().Uint64Var(&broker, "broker", 0, "broker whose copy is kept (required)")
-	cmd.Flags().Bool("all", false, "the metadata and all partitions that differ or have an offline replica")
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().Bool("all", false, "select the metadata and all partitions that differ or have an offline replica")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	cmd.MarkFlagsOneRequired("topic", "metadata", "all")
 	cmd.MarkFlagsMutuallyExclusive("topic", "metadata", "all")
 	if err := cmd.MarkFlagRequired("broker"); err != nil {
@@ -116,7 +116,7 @@ func (k *conflictResolver) checkKeepable(p *client.VerifiedPartition, old []prot
 	}
 	switch r := replicaOn(p, k.broker); {
 	case r == nil:
-		return fmt.Sprintf("broker %d has no copy of it or does not answer", k.broker)
+		return fmt.Sprintf("broker %d has no copy of it or is not responding", k.broker)
 	case !r.Ready && r.Offline != "" && len(p.Replicas) == 1:
 		return "" // nothing is discarded, and only its broker knows whether a stopped copy is damaged or just outdated
 	case unreadable(r) != "":

@@ -112,9 +112,9 @@ func newPlanReport(p *client.Plan, names map[protocol.TopicID]string) planReport
 // print writes the report for people.
 func (r planReport) print(w io.Writer) error {
 	var text strings.Builder
-	text.WriteString("Under way: ")
+	text.WriteString("In progress: ")
 	if len(r.Moves) == 0 {
-		text.WriteString("nothing moves.\n")
+		text.WriteString("no moves.\n")
 	} else {
 		fmt.Fprintf(&text, "%s.\n", phrase.Plural(len(r.Moves), "move"))
 		if err := table(&text, "MOVE\tPARTITION\tTO\tFROM\tENTRIES\tBYTES\tFOR\tSTEP", r.Moves, movingRow.line); err != nil {
@@ -123,7 +123,7 @@ func (r planReport) print(w io.Writer) error {
 	}
 	text.WriteString("\nNext: ")
 	if len(r.Next) == 0 {
-		text.WriteString("nothing is to be done.\n")
+		text.WriteString("nothing is planned.\n")
 	}
 	for i, s := range r.Next {
 		if i == 0 {
@@ -140,17 +140,17 @@ func (r planReport) print(w io.Writer) error {
 		fmt.Fprintf(&text, "\n%s\n", n)
 	}
 	if r.Guessed {
-		fmt.Fprintf(&text, "\nThe leader of the metadata, which decides, did not answer: what comes next is the guess of broker %d.\n", r.Planner)
+		fmt.Fprintf(&text, "\nThe metadata leader, which plans the moves, did not respond: the next steps are an estimate by broker %d.\n", r.Planner)
 	}
 	if len(r.Silent) > 0 {
-		fmt.Fprintf(&text, "\nNo answer from %s: the progress of the moves that they lead is not known.\n", phrase.Brokers(r.Silent))
+		fmt.Fprintf(&text, "\nThere is no answer from %s, so the progress of moves led from there is unknown.\n", phrase.Brokers(r.Silent))
 	}
 	_, err := io.WriteString(w, text.String())
 	return err
 }
 
 func (r movingRow) line() string {
-	entries, bytes, since, step := "?", "?", "?", "its leader did not answer"
+	entries, bytes, since, step := "?", "?", "?", "its leader did not respond"
 	if r.Leader != 0 {
 		entries, bytes = "-", "-"
 		if r.Add != 0 {
@@ -160,7 +160,7 @@ func (r movingRow) line() string {
 		since, step = (time.Duration(r.SinceMS) * time.Millisecond).Round(time.Second).String(), r.Step
 	}
 	if r.Undo {
-		step = "is cancelled: " + step
+		step = "being cancelled: " + step
 	}
 	return fmt.Sprintf("%d\t%s\t%s\t%s\t%s\t%s\t%s\t%s", r.ID, phrase.Partition(r.Topic, r.Partition), orNone(r.Add), orNone(r.Remove), entries, bytes, since, step)
 }

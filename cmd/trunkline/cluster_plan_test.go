@@ -34,11 +34,11 @@ func TestPlanIsPrinted(t *testing.T) {
 	}, names)
 	var out bytes.Buffer
 	require.NoError(t, r.print(&out))
-	require.Equal(t, `Under way: 3 moves.
+	require.Equal(t, `In progress: 3 moves.
 MOVE  PARTITION   TO  FROM  ENTRIES      BYTES             FOR  STEP
 7     calls/3     4   2     500 of 2000  15 MiB of 64 MiB  12s  the replica on broker 4 catches up
 8     (metadata)  -   2     -            -                 0s   yield
-9     calls/0     4   -     ?            ?                 ?    its leader did not answer
+9     calls/0     4   -     ?            ?                 ?    its leader did not respond
 
 Next: in this order, a few at a time (moves.concurrent, moves.per_broker):
   calls/1 moves from broker 2 to broker 4, because broker 2 leaves
@@ -52,9 +52,9 @@ Next: in this order, a few at a time (moves.concurrent, moves.per_broker):
 
 Broker 9 waits.
 
-The leader of the metadata, which decides, did not answer: what comes next is the guess of broker 1.
+The metadata leader, which plans the moves, did not respond: the next steps are an estimate by broker 1.
 
-No answer from broker 2: the progress of the moves that they lead is not known.
+There is no answer from broker 2, so the progress of moves led from there is unknown.
 `, out.String())
 }
 

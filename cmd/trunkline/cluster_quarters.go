@@ -20,7 +20,7 @@ func clusterQuarters(contextFile *string) *cobra.Command {
 		Long: `Show the last day's activity in 15-minute intervals. The last interval is still in progress.
 
 A star marks intervals in which a broker was down or its clock was changed: their counts may be incomplete.
-Brokers that did not answer, or did not run for a whole interval, are named below the table.
+Brokers that did not respond, or were down for a whole interval, are named below the table.
 
 Columns:
   PUBLISHED    records published
@@ -28,7 +28,7 @@ Columns:
   SLOW         batches acknowledged after more than a second
   REFUSED      batches, requests and connections, except for leader changes
   REDELIVERED  messages of shared subscriptions returned for another attempt
-  FAILED       such messages that expired, were rejected or ran out of attempts
+  FAILED       shared-subscription messages that expired, were rejected or ran out of attempts
   LAG          peak number of records that subscriptions had not acknowledged
   TAKEOVERS    partitions taken over from a failed leader`,
 		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
@@ -56,9 +56,9 @@ func printQuarters(w io.Writer, quarters []client.Quarter) error {
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(lacking)) {
-		why := "did not run in " + phrase.Plural(lacking[id], "interval")
+		why := "was not running in " + phrase.Plural(lacking[id], "interval")
 		if lacking[id] == len(quarters) { // one that answers has counted in some
-			why = "did not answer: all counts lack its part"
+			why = "did not respond, so it is missing from all counts"
 		}
 		if _, err := fmt.Fprintf(w, "* broker %d %s\n", id, why); err != nil {
 			return err

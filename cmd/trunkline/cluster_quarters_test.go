@@ -18,6 +18,6 @@ func TestQuartersNameWhoIsMissing(t *testing.T) {
 		return strings.Split(strings.TrimSpace(out.String()), "\n")[1+len(quarters):]
 	}
 	require.Empty(t, below(client.Quarter{}))
-	require.Equal(t, []string{"* broker 2 did not run in 1 interval", "* broker 3 did not answer: all counts lack its part"},
+	require.Equal(t, []string{"* broker 2 was not running in 1 interval", "* broker 3 did not respond, so it is missing from all counts"},
 		below(client.Quarter{Missing: []protocol.BrokerID{2, 3}}, client.Quarter{Missing: []protocol.BrokerID{3}}))
 }

@@ -31,22 +31,23 @@ type rollFlags struct {
 func clusterRoll(contextFile *string) *cobra.Command {
 	var f rollFlags
 	cmd := &cobra.Command{
-		Use: "roll", Short: "Restart the brokers one by one while records flow", Args: cobra.NoArgs,
-		Long: `Restart the brokers one by one: for an upgrade, a new configuration, or maintenance of their machines.
+		Use: "roll", Short: "Restart the brokers one by one without downtime", Args: cobra.NoArgs,
+		Long: `Restart the brokers one by one, for an upgrade, a configuration change or machine maintenance.
 
-For each broker, the leader of the metadata last: wait until all others serve and all replicas have caught up,
-drain it, run the command that restarts it, wait until its new process serves and has caught up, undrain it. It stops
-at the first problem, leaves the broker as it is, and says how to continue.
+For each broker, the roll waits until all others are serving and all replicas have caught up. It then drains the
+broker, runs the restart command, waits until the new process is serving and has caught up, and undrains the broker.
+The metadata leader is restarted last. At the first problem the roll stops, leaves the broker as it is, and prints how
+to continue.
 
 Clients see a short pause on a partition each time its leader changes. This machine needs a connection to each broker:
 one address for the whole cluster is not enough.
 
-In the command, {id}, {listen}, {admin} and {host} (of listen) stand for the broker's. It runs under sh -c, must be done
-within --command-timeout, and must return when the restart has begun, not before: a broker whose process is the old one
-is waited for until --wait is over.`,
+In the restart command, {id}, {listen}, {admin} and {host} (the host of {listen}) are replaced with the broker's
+values. The command runs under sh -c, must finish within --command-timeout, and must not return before the restart has
+begun. While the old process is still running, the roll waits for up to --wait.`,
 		Example: `  trunkline cluster roll --restart-cmd 'ssh {host} systemctl restart trunklined'
   trunkline cluster roll --restart-cmd 'systemctl restart trunklined@{id}' --dry-run
-  trunkline cluster roll --local /tmp/tl   # then runs the trunklined beside this program`,
+  trunkline cluster roll --local /tmp/tl   # uses the adjacent trunklined`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return withClient(cmd.Context(), *contextFile, func(c *client.Client) error {
 				r, err := f.roller(c.Admin(), cmd.OutOrStdout())
@@ -61,10 +62,10 @@ is waited for until --wait is over.`,
 		},
 	}
 	cmd.Flags().StringVar(&f.command, "restart-cmd", "", "command that restarts a broker")
-	cmd.Flags().StringVar(&f.local, "local", "", "directory of a cluster of 'trunkline local', whose brokers are stopped and started")
-	cmd.Flags().UintSliceVar(&f.skip, "skip", nil, "IDs of brokers to leave out, for instance because they were restarted already")
-	cmd.Flags().DurationVar(&f.commandTimeout, "command-timeout", 2*time.Minute, "limit for one run of the command")
-	cmd.Flags().DurationVar(&f.wait, "wait", 10*time.Minute, "limit for each wait: until the cluster is healthy, the broker is drained, and back")
+	cmd.Flags().StringVar(&f.local, "local", "", "restart the brokers of the 'trunkline local' cluster in this directory")
+	cmd.Flags().UintSliceVar(&f.skip, "skip", nil, "IDs of brokers to leave out, for instance because they have already been restarted")
+	cmd.Flags().DurationVar(&f.commandTimeout, "command-timeout", 2*time.Minute, "time limit for one run of the restart command")
+	cmd.Flags().DurationVar(&f.wait, "wait", 10*time.Minute, "time limit for each wait: for a healthy cluster, for the drain, and for the broker to return")
 	cmd.Flags().BoolVar(&f.pauses, "accept-pauses", false, "restart brokers even if partitions with fewer than 3 replicas are unavailable meanwhile")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "show what would be done, and what prevents it")
 	cmd.MarkFlagsMutuallyExclusive("restart-cmd", "local")
@@ -121,7 +122,7 @@ func (r *roller) roll(ctx context.Context) error {
 		}
 		b, ok := r.next(facts)
 		if !ok {
-			r.logf("all brokers are restarted, and run %s", facts.Releases())
+			r.logf("all brokers have been restarted and run %s", facts.Releases())
 			return nil
 		}
 		if err := r.restartBroker(ctx, b); err != nil {
@@ -135,7 +136,7 @@ func (r *roller) roll(ctx context.Context) error {
 func (r *roller) checkSkipped(facts *health.Snapshot) error {
 	for _, id := range slices.Sorted(maps.Keys(r.skip)) {
 		if health.Find(facts.Brokers, id) == nil {
-			return fmt.Errorf("--skip %d: there is no such broker; `trunkline broker list` shows all that there are", id)
+			return fmt.Errorf("--skip %d: there is no such broker; `trunkline broker list` lists the brokers", id)
 		}
 	}
 	return nil
@@ -178,7 +179,7 @@ func (r *roller) restartBroker(ctx context.Context, b client.BrokerStatus) error
 	}
 	calm := func(facts *health.Snapshot) string { return facts.StopBlocker(b.ID, r.pauses) }
 	if err := r.waitUntil(ctx, patience, b.ID, calm); err != nil {
-		return r.abortError(b.ID, "nothing was done to it", err)
+		return r.abortError(b.ID, "it was not changed", err)
 	}
 	if err := r.setState(ctx, b.ID, protocol.BrokerDrained); err != nil {
 		return r.abortError(b.ID, "it may be drained", err)
@@ -189,7 +190,7 @@ func (r *roller) restartBroker(ctx context.Context, b client.BrokerStatus) error
 	r.logf("broker %d: drained; %s", b.ID, r.describeRestart(b))
 	began := time.Now()
 	if err := r.restart(ctx, b); err != nil {
-		return r.abortError(b.ID, "it is drained, and the command that restarts it did not succeed", err)
+		return r.abortError(b.ID, "it is drained, and the restart command failed", err)
 	}
 	back := func(facts *health.Snapshot) string {
 		if left := facts.RestartStatus(b.ID, time.Since(began)); left != "" {
@@ -198,15 +199,15 @@ func (r *roller) restartBroker(ctx context.Context, b client.BrokerStatus) error
 		return facts.StopBlocker(b.ID, true)
 	}
 	if err := r.waitUntil(ctx, r.wait, b.ID, back); err != nil {
-		return r.abortError(b.ID, "it is drained, and the command that restarts it was run", err)
+		return r.abortError(b.ID, "it is drained, and the restart command was run", err)
 	}
 	if err := r.setState(ctx, b.ID, protocol.BrokerActive); err != nil {
-		return r.abortError(b.ID, "it was restarted, and is drained still", err)
+		return r.abortError(b.ID, "it was restarted, but is still drained", err)
 	}
 	if err := r.waitUntil(ctx, r.wait, b.ID, func(facts *health.Snapshot) string { return facts.StopBlocker(0, true) }); err != nil {
 		return r.abortError(b.ID, "it was restarted and is active again", err)
 	}
-	r.logf("broker %d: serves and has caught up after %v", b.ID, time.Since(began).Round(100*time.Millisecond))
+	r.logf("broker %d: serving and caught up after %v", b.ID, time.Since(began).Round(100*time.Millisecond))
 	return nil
 }
 
@@ -255,7 +256,7 @@ func (r *roller) abortError(id protocol.BrokerID, state string, err error) error
 		done = append(done, id)
 	}
 	slices.Sort(done)
-	again := "give the same command again"
+	again := "run the same command again"
 	if len(done) > 0 {
 		words := make([]string, 0, len(done))
 		for _, d := range done {
@@ -263,7 +264,7 @@ func (r *roller) abortError(id protocol.BrokerID, state string, err error) error
 		}
 		again += " with --skip " + strings.Join(words, ",")
 	}
-	return fmt.Errorf("the roll stopped at broker %d (%s): %w\nTo go on, %s; if broker %[1]d is drained and you do not: `trunkline broker undrain %[1]d`",
+	return fmt.Errorf("the roll stopped at broker %d (%s): %w\nTo continue, %s. Otherwise, if broker %[1]d is drained, run `trunkline broker undrain %[1]d`",
 		id, state, err, again)
 }
 
@@ -286,7 +287,7 @@ func (r *roller) dryRun(ctx context.Context) error {
 		if !ok {
 			break
 		}
-		_, _ = fmt.Fprintf(r.out, "%d. broker %d: drain, `%s`, wait until it serves and has caught up, undrain\n", i, b.ID, r.describeRestart(b))
+		_, _ = fmt.Fprintf(r.out, "%d. broker %d: drain, `%s`, wait until it is serving and has caught up, undrain\n", i, b.ID, r.describeRestart(b))
 		if way := facts.StopBlocker(b.ID, r.pauses); way != "" {
 			blocked = true
 			_, _ = fmt.Fprintf(r.out, "   blocked now: %s\n", way)
@@ -294,7 +295,7 @@ func (r *roller) dryRun(ctx context.Context) error {
 		r.done = append(r.done, b.ID)
 	}
 	if blocked {
-		return errors.New("the roll would not begin now")
+		return errors.New("the roll cannot begin now")
 	}
 	return nil
 }

@@ -100,7 +100,7 @@ func TestRollGoesOneByOneAndTheMetadataLeaderLast(t *testing.T) {
 		require.Equal(t, []string{
 			"2 drained", "2 restart", "2 active", "3 drained", "3 restart", "3 active", "1 drained", "1 restart", "1 active",
 		}, f.log)
-		require.Contains(t, out.String(), "all brokers are restarted")
+		require.Contains(t, out.String(), "all brokers have been restarted")
 		require.Contains(t, out.String(), "broker 2: waiting: it leads")
 	})
 }
@@ -108,14 +108,14 @@ func TestRollGoesOneByOneAndTheMetadataLeaderLast(t *testing.T) {
 // TestRollRefuses: something is in the way before anything was touched.
 func TestRollRefuses(t *testing.T) {
 	for says, change := range map[string]func(*fakeCluster){
-		"broker 3 does not answer": func(f *fakeCluster) { healthtest.Kill(f.Snapshot, 3, time.Second) },
-		"broker 3 is drained":      func(f *fakeCluster) { f.Brokers[2].State = protocol.BrokerDrained },
-		"if it does not run, start it": func(f *fakeCluster) { // a roll ended between its stop and its start
+		"broker 3 is not responding": func(f *fakeCluster) { healthtest.Kill(f.Snapshot, 3, time.Second) },
+		"broker 3 is drained":        func(f *fakeCluster) { f.Brokers[2].State = protocol.BrokerDrained },
+		"if it is not running, start it": func(f *fakeCluster) { // a roll ended between its stop and its start
 			healthtest.Kill(f.Snapshot, 3, time.Second)
 			f.Brokers[2].State = protocol.BrokerDrained
 		},
-		"broker 1 does not serve: starting": func(f *fakeCluster) { f.Brokers[0].NotReady = "starting" },
-		"2 moves of replicas under way":     func(f *fakeCluster) { f.Moving = 2 },
+		"broker 1 is not serving: starting": func(f *fakeCluster) { f.Brokers[0].NotReady = "starting" },
+		"2 replica moves in progress":       func(f *fakeCluster) { f.Moving = 2 },
 		"for example (metadata) on broker 2": func(f *fakeCluster) {
 			f.Brokers[0].BehindTotal, f.Brokers[0].Behind = 1, []client.UnhealthyPartition{{Brokers: []protocol.BrokerID{2}}}
 		},
@@ -136,12 +136,12 @@ func TestRollRefuses(t *testing.T) {
 		change(f)
 		err := r.roll(t.Context())
 		require.ErrorContains(t, err, says)
-		require.ErrorContains(t, err, "nothing was done to it")
+		require.ErrorContains(t, err, "it was not changed")
 		require.Empty(t, f.log)
 
 		f, r, out := newRoll(t)
 		change(f)
-		require.ErrorContains(t, r.dryRun(t.Context()), "would not begin now")
+		require.ErrorContains(t, r.dryRun(t.Context()), "cannot begin now")
 		require.Contains(t, out.String(), says)
 		require.Empty(t, f.log)
 	}
@@ -154,7 +154,7 @@ func TestRollMayAcceptPauses(t *testing.T) {
 		f.Topics[0].Partitions[3].Replicas = []protocol.BrokerID{1}
 		r.pauses = true
 		require.NoError(t, r.roll(t.Context()))
-		require.Contains(t, out.String(), "broker 1: 1 partition will pause while it is down, since the other replicas that answer are no majority: calls/3")
+		require.Contains(t, out.String(), "broker 1: 1 partition will pause while it is down, because the other responding replicas are not a majority: calls/3")
 		require.NotContains(t, out.String(), "broker 2: 1 partition will pause")
 	})
 }
@@ -193,8 +193,8 @@ func TestRollStopsAndGoesOn(t *testing.T) {
 			return f.restart(ctx, b)
 		}
 		err := r.roll(t.Context())
-		require.ErrorContains(t, err, "the roll stopped at broker 3 (it is drained, and the command that restarts it did not succeed): unit not found")
-		require.ErrorContains(t, err, "with --skip 2;")
+		require.ErrorContains(t, err, "the roll stopped at broker 3 (it is drained, and the restart command failed): unit not found")
+		require.ErrorContains(t, err, "with --skip 2.")
 		require.ErrorContains(t, err, "trunkline broker undrain 3")
 		require.Equal(t, protocol.BrokerDrained, f.broker(3).State)
 
@@ -210,7 +210,7 @@ func TestRollWaitsForTheNewProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, r, _ := newRoll(t)
 		f.stays = true
-		require.ErrorContains(t, r.roll(t.Context()), "its process is the old one")
+		require.ErrorContains(t, r.roll(t.Context()), "its old process is still running")
 		require.Equal(t, []string{"2 drained", "2 restart"}, f.log)
 		require.Contains(t, healthtest.Healthy().RestartStatus(2, time.Minute), "check that the command restarts this broker")
 	})
@@ -239,7 +239,7 @@ func TestRehearsalChangesNothing(t *testing.T) {
 	require.NoError(t, r.dryRun(t.Context()))
 	require.Empty(t, f.log)
 	require.Equal(t, 3, strings.Count(out.String(), "\n"))
-	require.Contains(t, out.String(), "3. broker 1: drain, `restart 1`, wait until it serves and has caught up, undrain")
+	require.Contains(t, out.String(), "3. broker 1: drain, `restart 1`, wait until it is serving and has caught up, undrain")
 }
 
 // TestCommandsAreNotInjected: a broker chooses its addresses.

@@ -37,10 +37,10 @@ func clusterVerify(contextFile *string) *cobra.Command {
 	var topic string
 	cmd := &cobra.Command{
 		Use: "verify", Short: "Compare the replicas of all partitions and of the metadata now", Args: cobra.NoArgs,
-		Long: `Compare the replicas of all partitions and of the metadata now. Brokers compare hashes, so this takes little time however
-much is stored. A replica that only lags is equal.
+		Long: `Compare the replicas of all partitions and of the metadata now. Brokers compare hashes, so this is fast regardless
+of how much is stored. A replica that only lags counts as equal.
 
-The exit code is 0 if all replicas are equal, 2 if some could not be compared, 3 if some differ, and 1 if the cluster did not answer.`,
+The exit code is 0 if all replicas are equal, 2 if some could not be compared, 3 if some differ, and 1 if the cluster did not respond.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var r verifyReport
 			err := withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
@@ -62,7 +62,7 @@ The exit code is 0 if all replicas are equal, 2 if some could not be compared, 3
 			return err
 		},
 	}
-	cmd.Flags().StringVar(&topic, "topic", "", "only this topic")
+	cmd.Flags().StringVar(&topic, "topic", "", "compare only this topic")
 	return withJSON(cmd)
 }
 
@@ -124,7 +124,7 @@ func worstResult(p *client.VerifiedPartition) (result, detail string) {
 	}
 	for _, r := range p.Replicas {
 		if r.Diverged && result != client.ReplicasEqual {
-			return client.ReplicasDiffer, fmt.Sprintf("broker %d was told of a difference by a broker that does not answer now", r.Broker)
+			return client.ReplicasDiffer, fmt.Sprintf("broker %d learned of a difference from a broker that is no longer responding", r.Broker)
 		}
 	}
 	return result, detail

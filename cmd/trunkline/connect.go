@@ -73,7 +73,7 @@ const dialReportDelay = 2 * time.Second
 // OnDialFailed implements client.HookDialFailed.
 func (d *dialReporter) OnDialFailed(_ string, err error) {
 	if time.Since(d.since) > dialReportDelay && !d.done.Swap(true) {
-		_, _ = fmt.Fprintf(d.to, "no broker answers yet, trying for %v: %v\n", callTimeout, err)
+		_, _ = fmt.Fprintf(d.to, "no broker has answered yet; trying for up to %v: %v\n", callTimeout, err)
 	}
 }
 
@@ -134,7 +134,7 @@ func addTimeoutCause(ctx context.Context, a clusterAdmin, err error) error {
 		causes = append(causes, "no answer from "+phrase.Brokers(silent))
 	}
 	if (&health.Snapshot{Brokers: brokers}).MetadataLeader() == 0 {
-		causes = append(causes, "the cluster's metadata has no leader, so a change may still be made later")
+		causes = append(causes, "the cluster's metadata has no leader, so the change may still be applied later")
 	}
 	if len(causes) == 0 {
 		return err

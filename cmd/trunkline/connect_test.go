@@ -30,7 +30,7 @@ func TestATimeoutNamesWhoIsSilent(t *testing.T) {
 	cancel()
 	err := addTimeoutCause(ended, f, late)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
-	require.ErrorContains(t, err, "no answer from brokers 2, 3, and the cluster's metadata has no leader, so a change may still be made later; see `trunkline cluster health`")
+	require.ErrorContains(t, err, "no answer from brokers 2, 3, and the cluster's metadata has no leader, so the change may still be applied later; see `trunkline cluster health`")
 	require.NoError(t, addTimeoutCause(ended, f, nil))
 	other := errors.New("topic_exists")
 	require.Equal(t, other, addTimeoutCause(ended, f, other))
@@ -47,6 +47,6 @@ func TestWhoWaitsForABrokerIsTold(t *testing.T) {
 		time.Sleep(dialReportDelay + time.Second)
 		d.OnDialFailed("", refused)
 		d.OnDialFailed("", refused)
-		require.Equal(t, "no broker answers yet, trying for 15s: nobody listens\n", out.String())
+		require.Equal(t, "no broker has answered yet; trying for up to 15s: nobody listens\n", out.String())
 	})
 }

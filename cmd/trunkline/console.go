@@ -23,10 +23,10 @@ func consoleCommand(contextFile *string) *cobra.Command {
 	var listen, alarms string
 	cmd := &cobra.Command{
 		Use: "console", Short: "Serve the web console on this machine", Args: cobra.NoArgs,
-		Long: `Serve the web console on this machine, with the rights of the context file, and print its address.
+		Long: `Serve the web console on this machine with the rights of the context file, and print its address.
 
-The address has a secret in it: other users of this machine cannot do anything without it. Every broker serves the same
-console on its admin port, where people log in with their own tokens.`,
+The address contains a secret, without which other users of this machine have no access. Every broker serves the same
+console on its admin port, where users log in with their own tokens.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := connect(cmd.Context(), *contextFile) // so that mistakes show here, and not in the browser
 			if err != nil {
@@ -40,7 +40,7 @@ console on its admin port, where people log in with their own tokens.`,
 				return fmt.Errorf("--listen: %w", err)
 			}
 			if addr, ok := ln.Addr().(*net.TCPAddr); !ok || !addr.IP.IsLoopback() {
-				return errors.Join(errors.New("--listen: only addresses of this machine, as 127.0.0.1:8080: for others, each broker serves the console"), ln.Close())
+				return errors.Join(errors.New("--listen must be a loopback address, like 127.0.0.1:8080; for remote access, use the console that each broker serves"), ln.Close())
 			}
 			var raw [24]byte
 			_, _ = rand.Read(raw[:]) // never fails: crypto/rand
@@ -51,8 +51,8 @@ console on its admin port, where people log in with their own tokens.`,
 			return serveConsole(cmd.Context(), ln, *contextFile, alarms, secret)
 		},
 	}
-	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:0", "TCP address on this machine; port 0: a free one")
-	cmd.Flags().StringVar(&alarms, "alarms-topic", alarm.DefaultTopic, "alarms.topic of the brokers")
+	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:0", "loopback TCP address to listen on; port 0 picks a free port")
+	cmd.Flags().StringVar(&alarms, "alarms-topic", alarm.DefaultTopic, "topic that the brokers write alarms to (their alarms.topic)")
 	return cmd
 }
 
@@ -60,7 +60,7 @@ console on its admin port, where people log in with their own tokens.`,
 func serveConsole(ctx context.Context, ln net.Listener, contextFile, alarms, secret string) error {
 	pages := console.New(console.Config{Trusted: true, AlarmsTopic: alarms, Connect: func(ctx context.Context, token string, more ...client.Option) (*client.Client, error) {
 		if subtle.ConstantTimeCompare([]byte(token), []byte(secret)) != 1 {
-			return nil, protocol.Errorf(protocol.CodeUnauthorized, "use the address that `trunkline console` has printed")
+			return nil, protocol.Errorf(protocol.CodeUnauthorized, "use the address that `trunkline console` printed")
 		}
 		return connect(ctx, contextFile, more...)
 	}})

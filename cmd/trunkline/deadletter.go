@@ -21,7 +21,7 @@ import (
 func deadLetterCommand(contextFile *string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dead-letter",
-		Short: "Show messages that workers could not process, and send them back",
+		Short: "List and resend messages that workers could not process",
 		Example: `  trunkline dead-letter list calls.dead
   trunkline dead-letter resend calls.dead --subscription billing --reason "no rate"`,
 	}
@@ -66,7 +66,7 @@ func hasDeadLetters(ctx context.Context, c *client.Client, topic string) (err er
 	if n == 0 {
 		return nil
 	}
-	return fmt.Errorf("the records of %s are not dead letters: name the topic that the workers' policy names as DeadLetterTopic", topic)
+	return fmt.Errorf("the records of %s are not dead letters: give the DeadLetterTopic of the workers' policy", topic)
 }
 
 // deadLetterFilter says which dead letters are meant; empty fields do not matter.
@@ -77,16 +77,16 @@ type deadLetterFilter struct {
 }
 
 func (f *deadLetterFilter) flags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.subscription, "subscription", "", "only those of this subscription")
-	cmd.Flags().StringVar(&f.outcome, "outcome", "", "only those with this outcome: rejected or exhausted")
+	cmd.Flags().StringVar(&f.subscription, "subscription", "", "select only dead letters of this subscription")
+	cmd.Flags().StringVar(&f.outcome, "outcome", "", "select only dead letters with this outcome: rejected or exhausted")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if !slices.Contains([]string{"", "rejected", "exhausted"}, f.outcome) {
 			return fmt.Errorf("--outcome %q is neither rejected nor exhausted", f.outcome)
 		}
 		return nil
 	}
-	cmd.Flags().StringVar(&f.reason, "reason", "", "only those whose reason has this text")
-	cmd.Flags().Var(&f.since, "since", "only those newer than this, like 2h or 7d (0s: all)")
+	cmd.Flags().StringVar(&f.reason, "reason", "", "select only dead letters whose reason contains this text")
+	cmd.Flags().Var(&f.since, "since", "select only dead letters newer than this, like 2h or 7d (0s: all)")
 }
 
 // matches reports whether a dead letter is meant, and counts it.
@@ -118,7 +118,7 @@ type deadLetterRow struct {
 func deadLetterList(contextFile *string) *cobra.Command {
 	var filter deadLetterFilter
 	cmd := &cobra.Command{
-		Use: "list TOPIC", Short: "Count the dead letters of a topic that were not sent back, by where they came from and why", Args: cobra.ExactArgs(1),
+		Use: "list TOPIC", Short: "Count the dead letters that have not been resent, by origin and reason", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withDeadLetters(cmd.Context(), *contextFile, args[0], func(ctx context.Context, a *client.Admin) error {
 				counts := map[deadLetterRow]int{}
@@ -162,12 +162,15 @@ func cell(text string) string { return cmp.Or(printable(text), "-") }
 func deadLetterResend(contextFile *string) *cobra.Command {
 	var filter deadLetterFilter
 	cmd := &cobra.Command{
-		Use: "resend TOPIC", Short: "Send dead letters back to the topics that they came from", Args: cobra.ExactArgs(1),
-		Long: `Send dead letters back to the topics that they came from.
+		Use: "resend TOPIC", Short: "Send dead letters back to their original topics", Args: cobra.ExactArgs(1),
+		Long: `Send dead letters back to their original topics.
 
-All subscriptions of that topic get them, not only the one whose workers rejected them. Each is sent back once, also if the command is ended and run again.
-Those that arrive meanwhile stay for the next run. list with the same flags shows what would be sent.
-Whatever the flags are, the command also takes over what a deleted identity has sent back and the brokers have not written yet.`,
+All subscriptions of the original topic receive them, not only the one whose workers rejected them. Each dead letter is
+resent once, even if you interrupt the command and run it again. Dead letters that arrive during a run are left for the
+next one. To see what would be resent, run "list" with the same flags.
+
+Regardless of the flags, the command also takes over the resends of deleted identities that the brokers have not
+written yet.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withDeadLetters(cmd.Context(), *contextFile, args[0], func(ctx context.Context, a *client.Admin) error {
 				pending, resumeErr := a.ResumeResends(ctx, args[0]) // its failure must not keep the other dead letters back
@@ -185,7 +188,7 @@ Whatever the flags are, the command also takes over what a deleted identity has 
 					return meant, nil
 				})
 				if stay > 0 {
-					_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "%s cannot be sent back: truncated, or without a valid origin\n", phrase.Plural(stay, "record"))
+					_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "%s cannot be sent back because of truncation or an invalid origin\n", phrase.Plural(stay, "record"))
 				}
 				filter.noteNoMatch(cmd.ErrOrStderr(), args[0])
 				if _, failed := fmt.Fprintf(cmd.OutOrStdout(), "%s sent back\n", phrase.Plural(sent, "message")); err == nil {

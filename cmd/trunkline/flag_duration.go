@@ -26,11 +26,11 @@ func (d *longDuration) Set(text string) error {
 	if parts[3] != "" || len(parts[1])+len(parts[2]) == 0 {
 		var err error
 		if rest, err = time.ParseDuration(parts[3]); err != nil {
-			return fmt.Errorf("write a number and one of s, m, h, d, w, like 7d")
+			return fmt.Errorf("expected a number and a unit (s, m, h, d or w), like 7d")
 		}
 	}
 	if long+float64(rest) >= math.MaxInt64 {
-		return fmt.Errorf("it is longer than 292 years")
+		return fmt.Errorf("the duration is longer than 292 years")
 	}
 	*d = longDuration(time.Duration(long) + rest)
 	return nil

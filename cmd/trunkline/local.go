@@ -96,7 +96,7 @@ func localUp(dir *string) *cobra.Command {
 	var brokers int
 	var set []string
 	cmd := &cobra.Command{
-		Use: "up", Short: "Start a cluster, a new one or one that was stopped, and wait until it is ready", Args: cobra.NoArgs,
+		Use: "up", Short: "Start a new or stopped cluster and wait until it is ready", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			binary, err := daemonBinary()
 			if err != nil {
@@ -106,7 +106,7 @@ func localUp(dir *string) *cobra.Command {
 			for _, kv := range set {
 				key, value, ok := strings.Cut(kv, "=")
 				if !ok {
-					return fmt.Errorf("--set %q: write key=value", kv)
+					return fmt.Errorf("--set %q: expected key=value", kv)
 				}
 				config[key] = value
 			}
@@ -121,12 +121,12 @@ func localUp(dir *string) *cobra.Command {
 				return err
 			}
 			if has := len(c.Brokers()); cmd.Flags().Changed("brokers") && has != brokers {
-				fmt.Fprintf(cmd.ErrOrStderr(), "the cluster that was there has %s, not %d: `trunkline local join` adds one\n", phrase.Plural(has, "broker"), brokers)
+				fmt.Fprintf(cmd.ErrOrStderr(), "the existing cluster has %s, not %d: `trunkline local join` adds one\n", phrase.Plural(has, "broker"), brokers)
 			}
 			return printLocal(cmd.OutOrStdout(), c)
 		},
 	}
-	cmd.Flags().IntVar(&brokers, "brokers", 3, "number of brokers of a new cluster")
+	cmd.Flags().IntVar(&brokers, "brokers", 3, "number of brokers in a new cluster")
 	cmd.Flags().StringArrayVar(&set, "set", nil, "key=value for the configuration of every broker (repeatable)")
 	return cmd
 }
@@ -151,7 +151,7 @@ func localJoin(dir *string) *cobra.Command {
 
 func localStatus(dir *string) *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "Show the cluster's processes as JSON (pid 0: does not run)", Args: cobra.NoArgs,
+		Use: "status", Short: "Show the cluster's processes as JSON (pid 0: not running)", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := cluster.Open(*dir)
 			if err != nil {
@@ -176,7 +176,7 @@ func localDown(dir *string) *cobra.Command {
 				return err
 			}
 			if _, err := os.Stat(c.Dir()); err == nil {
-				fmt.Fprintf(cmd.ErrOrStderr(), "%s stays: it holds files that are not the cluster's\n", c.Dir())
+				fmt.Fprintf(cmd.ErrOrStderr(), "%s was kept, because it contains files that do not belong to the cluster\n", c.Dir())
 			}
 			return nil
 		},
@@ -220,7 +220,7 @@ func daemonBinary() (string, error) {
 	}
 	path, err := exec.LookPath("trunklined")
 	if err != nil {
-		return "", fmt.Errorf("trunklined is neither beside this program nor in PATH: build it with `make build`")
+		return "", fmt.Errorf("trunklined is neither in the directory of this program nor in PATH: build it with `make build`")
 	}
 	return path, nil
 }
@@ -233,7 +233,7 @@ func (f *rollFlags) restartLocally(r *roller) error {
 	}
 	binary := siblingDaemon()
 	if binary != "" && binary != c.Binary() {
-		r.logf("the restart puts %s in the place of %s", binary, c.Binary())
+		r.logf("the restart uses %s instead of %s", binary, c.Binary())
 	}
 	r.describeRestart = func(b client.BrokerStatus) string {
 		return fmt.Sprintf("trunkline local stop %d --dir %s && trunkline local start %[1]d --dir %[2]s", b.ID, f.local)

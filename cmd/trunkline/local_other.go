@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-var errNoBrokersHere = errors.New("brokers run on Linux: run this there, or start brokers in containers and name them in a context file")
+var errNoBrokersHere = errors.New("brokers run only on Linux: run this command there, or start brokers in containers and name them in a context file")
 
 func localCommand() *cobra.Command {
 	return &cobra.Command{

@@ -37,7 +37,7 @@ func TestErrorsNameTheNextStep(t *testing.T) {
 		"topic describe call":               "trunkline: describe topic \"call\": topic_not_found: no topic \"call\"; `trunkline topic list` lists the topics\n",
 		"subscription delete calls billing": "`trunkline subscription list calls` lists them\n",
 		"producer delete gateway":           "`trunkline producer list` lists them\n",
-		"topic verify " + t.TempDir():       "; give a directory that `trunkline topic export NAME --out DIR` has filled\n",
+		"topic verify " + t.TempDir():       "; give a directory written by `trunkline topic export NAME --out DIR`\n",
 		"sub calls":                         "--subscription is missing: name of the subscription; usage: trunkline sub TOPIC --subscription NAME [flags]\n",
 	} {
 		_, _, err := command(t, "", strings.Fields(args)...)

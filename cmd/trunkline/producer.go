@@ -14,7 +14,7 @@ import (
 func producerCommand(contextFile *string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "producer",
-		Short: "Show and delete the names of producers",
+		Short: "List and delete producer names",
 		Example: `  trunkline producer list --idle 30d
   trunkline producer delete gateway-7`,
 	}
@@ -39,7 +39,7 @@ type producerRow struct {
 func producerList(contextFile *string) *cobra.Command {
 	var idle longDuration
 	cmd := &cobra.Command{
-		Use: "list", Short: "List the names of producers that the cluster knows", Args: cobra.NoArgs,
+		Use: "list", Short: "List the producer names that the cluster knows", Args: cobra.NoArgs,
 		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
 			all, err := a.Producers(ctx)
 			if err != nil {
@@ -56,16 +56,16 @@ func producerList(contextFile *string) *cobra.Command {
 			})
 		}),
 	}
-	cmd.Flags().Var(&idle, "idle", "only those not opened for this long, like 30d")
+	cmd.Flags().Var(&idle, "idle", "list only names that have not been opened for this long, like 30d")
 	return withJSON(cmd)
 }
 
 func producerDelete(contextFile *string) *cobra.Command {
 	return &cobra.Command{
-		Use: "delete NAME...", Short: "Forget names of producers that are not in use", Args: cobra.MinimumNArgs(1),
-		Long: `Forget names of producers that are not in use.
+		Use: "delete NAME...", Short: "Delete producer names that are not in use", Args: cobra.MinimumNArgs(1),
+		Long: `Delete producer names that are not in use.
 
-Whoever opens such a name again is a new producer, which does not stop an older process of that name.
+A client that opens a deleted name is a new producer, and does not fence an older process with that name.
 If several identities use a name, the later ones are listed and deleted as IDENTITY/NAME.`,
 		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
 			var failed error

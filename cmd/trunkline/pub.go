@@ -36,11 +36,12 @@ func pubCommand(contextFile *string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pub TOPIC [flags] < FILE",
 		Short: "Publish the lines of standard input",
-		Long: `pub publishes each line of standard input as one record and waits until all are acknowledged: fsynced on a majority.
-It exits with 0 only if every line was. The last line on standard error is JSON: published, acked, failed, seconds.
+		Long: `Publish each line of standard input as one record, and wait until all records are acknowledged, which
+means fsynced on a majority of the replicas. The exit code is 0 only if every record was acknowledged. The last line on
+standard error is a JSON object with the keys published, acked, failed and seconds.
 
-With --format json the lines are what sub and read write in that format. Keys, values and headers of any bytes, timestamps, and the attributes
-for workers are published unchanged.`,
+With --format json, each line is a record as sub and read write it in that format. Keys, values and headers (which may
+be binary), timestamps and the attributes for workers are published unchanged.`,
 		Example: `  seq 1 1000 | trunkline pub calls
   trunkline pub calls --key-field 2 --field-sep , < calls.csv
   trunkline pub calls --producer exchange-7 < calls.csv  # fences an older one
@@ -56,18 +57,18 @@ for workers are published unchanged.`,
 		},
 	}
 	complete(cmd, contextFile, listTopics)
-	cmd.Flags().StringVar(&f.format, "format", "value", "what a line is: value, or json with key, value, headers and more")
-	cmd.Flags().BoolVar(&f.keepPartitions, "keep-partitions", false, "with --format json: publish to the partition that the line names (default: by key)")
+	cmd.Flags().StringVar(&f.format, "format", "value", "input format: value, or json with key, value, headers and more")
+	cmd.Flags().BoolVar(&f.keepPartitions, "keep-partitions", false, "with --format json: publish each record to the partition in its line (default: by key)")
 	cmd.Flags().IntVar(&f.keyField, "key-field", 0, "field of the line that is the record's key, counted from 1 (0: no key)")
-	cmd.Flags().StringVar(&f.fieldSep, "field-sep", "", "what separates fields, \\t for a tab; a field may be in quotes (default: white space)")
-	cmd.Flags().BoolVar(&f.keepCR, "keep-cr", false, "a carriage return at the end of a line belongs to the record")
-	cmd.Flags().StringVar(&f.producer, "producer", "", "publish as this named producer, fencing an older one of the name")
-	cmd.Flags().StringVar(&f.compression, "compression", "auto", "auto, none, zstd or s2")
-	cmd.Flags().DurationVar(&f.timeout, "timeout", time.Minute, "give up when records wait and none is acknowledged for this long (0: never)")
-	cmd.Flags().Var(&f.deliverIn, "deliver-in", "workers get each record this long after it was published, like 10m or 2d (0s: at once)")
-	cmd.Flags().Var(&f.expiresIn, "expires-in", "records expire for workers this long after they were published (0s: never)")
-	cmd.Flags().Uint8Var(&f.priority, "priority", attr.DefaultPriority, "workers get urgent records first: 0 (most urgent) to 31")
-	cmd.Flags().StringVar(&f.receiptTo, "receipt-to", "", "topic that gets a record when workers are done with one, saying how it ended")
+	cmd.Flags().StringVar(&f.fieldSep, "field-sep", "", "field separator, \\t for a tab; fields may be quoted (default: white space)")
+	cmd.Flags().BoolVar(&f.keepCR, "keep-cr", false, "keep a carriage return at the end of a line as part of the record")
+	cmd.Flags().StringVar(&f.producer, "producer", "", "publish as this named producer, fencing any older producer with that name")
+	cmd.Flags().StringVar(&f.compression, "compression", "auto", "compression: auto, none, zstd or s2")
+	cmd.Flags().DurationVar(&f.timeout, "timeout", time.Minute, "give up if records are pending and none is acknowledged for this long (0: never)")
+	cmd.Flags().Var(&f.deliverIn, "deliver-in", "deliver each record to workers this long after it is published, like 10m or 2d (0s: at once)")
+	cmd.Flags().Var(&f.expiresIn, "expires-in", "records expire for workers this long after they are published (0s: never)")
+	cmd.Flags().Uint8Var(&f.priority, "priority", attr.DefaultPriority, "priority of delivery to workers, from 0 (most urgent) to 31")
+	cmd.Flags().StringVar(&f.receiptTo, "receipt-to", "", "topic that receives a receipt with the outcome when workers finish a record")
 	return cmd
 }
 
@@ -80,7 +81,7 @@ func (f pubFlags) options() ([]client.ProducerOption, error) {
 	}
 	kind, ok := compressions[f.compression]
 	if !ok {
-		return nil, fmt.Errorf("--compression %q is none of auto, none, zstd, s2", f.compression)
+		return nil, fmt.Errorf("--compression %q must be auto, none, zstd or s2", f.compression)
 	}
 	for flag, d := range map[string]longDuration{"deliver-in": f.deliverIn, "expires-in": f.expiresIn} {
 		if d < 0 {
@@ -88,7 +89,7 @@ func (f pubFlags) options() ([]client.ProducerOption, error) {
 		}
 	}
 	if f.expiresIn != 0 && f.expiresIn <= f.deliverIn {
-		return nil, fmt.Errorf("--expires-in %v: the records would expire before --deliver-in %v is over", &f.expiresIn, &f.deliverIn)
+		return nil, fmt.Errorf("--expires-in %v: the records would expire before --deliver-in %v has passed", &f.expiresIn, &f.deliverIn)
 	}
 	if err := (attr.Attributes{Priority: f.priority, ReceiptTo: f.receiptTo}).Check(); err != nil {
 		return nil, err
@@ -105,7 +106,7 @@ func (f pubFlags) checkFormat(given func(flag string) bool) error {
 	switch f.format {
 	case "value":
 		if f.keepPartitions {
-			return errors.New("--keep-partitions needs --format json: plain lines name no partition")
+			return errors.New("--keep-partitions needs --format json: plain lines have no partition")
 		}
 		return nil
 	case "json":
@@ -154,8 +155,8 @@ func (r *pubResult) note(what, line int) {
 // writeNotes says what people should know of their lines. r.mu is held.
 func (r *pubResult) writeNotes(w io.Writer) {
 	for what, text := range [notes]string{
-		noKey:          "records without a key: %d, first line %d: --field-sep does not give them the field of --key-field\n",
-		wholeLine:      "the whole line is the key: --field-sep separates nothing in it\n",
+		noKey:          "records without a key: %d, first line %d: with this --field-sep, they lack the field given by --key-field\n",
+		wholeLine:      "the whole line is the key: it does not contain the separator of --field-sep\n",
 		splitRecord:    "lines that end within quotes: %d, first line %d: each line was sent as a record of its own\n",
 		carriageReturn: "line %[2]d ended with a carriage return, which was removed, and others do not: --keep-cr keeps them\n",
 		innerReturn:    "records with carriage returns in them: %d, first line %d: only line feeds end a line\n",
@@ -341,9 +342,9 @@ func (r *pubResult) interrupted(cause error) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.line == 0 {
-		return fmt.Errorf("%w before the first line came", cause)
+		return fmt.Errorf("%w before the first line was read", cause)
 	}
-	return fmt.Errorf("%w after line %d; all up to it were published: `tail -n +%d FILE` gives the others", cause, r.line, r.line+1)
+	return fmt.Errorf("%w after line %d; all lines up to it were published: `tail -n +%d FILE` prints the rest", cause, r.line, r.line+1)
 }
 
 // canceled returns a context that has ended, for closing without waiting.

@@ -34,7 +34,7 @@ func (f pubFlags) checkSeparator(lines [][]byte, res *pubResult) error {
 			res.note(wholeLine, 1)
 			return nil
 		default:
-			return fmt.Errorf("%d of the first %d lines have no field %d when %s separates fields, and all have one when %s does: give --field-sep %s; nothing was sent",
+			return fmt.Errorf("%d of the first %d lines have no field %d with %s as the separator, but all have one with %s: use --field-sep %s; nothing was sent",
 				len(lines)-fit, len(lines), f.keyField, separatorName(f.fieldSep), separatorName(other), separatorFlag(other))
 		}
 	}

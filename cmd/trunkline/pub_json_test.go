@@ -127,7 +127,7 @@ func TestRecordsThatPeopleWrite(t *testing.T) {
 		`{"vlaue":"ring"}`:           `unknown field "vlaue"; a record is`,
 		`{"value":{"to":"+41"}}`:     `value cannot be a JSON object`,
 		`[{"value":"a"}]`:            `a record cannot be a JSON array`,
-		`{"value":"a"}{"value":"b"}`: `something follows the record`,
+		`{"value":"a"}{"value":"b"}`: `there is extra data after the record`,
 		`{"key":"+41"}`:              `there is no value; if that is intended, set "no_value":true`,
 		`{"value":"changed","value_base64":"/w=="}`:                                 `value and value_base64 differ`,
 		`{"value":"a","timestamp":1700000000}`:                                      `looks like seconds`,

@@ -59,7 +59,7 @@ func sendLines(ctx, sending context.Context, p *client.Producer, f pubFlags, in 
 		res.note(carriageReturn, lines.mixed)
 	}
 	if errors.Is(lines.scanner.Err(), bufio.ErrTooLong) {
-		return fmt.Errorf("line %d has more than %d MiB; %s", lines.number+1, limit>>20, resumeHint(lines.number+1))
+		return fmt.Errorf("line %d is longer than %d MiB; %s", lines.number+1, limit>>20, resumeHint(lines.number+1))
 	}
 	return lines.scanner.Err()
 }
@@ -89,14 +89,14 @@ func (f pubFlags) readJSON(text []byte, _ int, _ *pubResult) (client.Record, err
 	case !f.keepPartitions:
 		rec.Partition = nil
 	case rec.Partition == nil && err == nil:
-		err = errors.New("it names no partition, which --keep-partitions needs")
+		err = errors.New("the record has no partition, which --keep-partitions requires")
 	}
 	return rec, err
 }
 
 // resumeHint says how to publish what follows a line that cannot be sent.
 func resumeHint(line int) string {
-	return fmt.Sprintf("nothing from it on was sent: `tail -n +%d FILE` gives the lines after it", line+1)
+	return fmt.Sprintf("this line and the rest were not sent: `tail -n +%d FILE` prints the lines after it", line+1)
 }
 
 // lineReader reads lines as editors of any system end them.

@@ -96,9 +96,9 @@ func TestAWrongSeparatorIsNoticedBeforeAnythingIsSent(t *testing.T) {
 		return res.notes[wholeLine].lines, err
 	}
 	_, err := check("1;+41;a\n2;+42;b\n", ",", 2)
-	require.EqualError(t, err, "2 of the first 2 lines have no field 2 when ',' separates fields, and all have one when ';' does: give --field-sep ';'; nothing was sent")
+	require.EqualError(t, err, "2 of the first 2 lines have no field 2 with ',' as the separator, but all have one with ';': use --field-sep ';'; nothing was sent")
 	_, err = check("1\t+41\n", ";", 2)
-	require.ErrorContains(t, err, `give --field-sep '\t'`)
+	require.ErrorContains(t, err, `use --field-sep '\t'`)
 	_, err = check("1;+41;a\n2;+42;b\n3;+43;so, so\n", ",", 2)
 	require.ErrorContains(t, err, "2 of the first 3 lines")
 	whole, err := check("+41;a\n+42;b\n", ",", 1)

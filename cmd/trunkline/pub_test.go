@@ -79,7 +79,7 @@ func TestAnInterruptedPubSaysWhereToGoOn(t *testing.T) {
 	in := stopAtEnd{strings.NewReader(strings.Repeat("ring\n", lines)), func() { interrupt(errors.New("interrupt signal received")) }, t.Context().Done()}
 	var r pubResult
 	err = pubLines(ctx, c, "calls", pubFlags{timeout: time.Minute}, nil, in, &r)
-	require.EqualError(t, err, "interrupt signal received after line 20000; all up to it were published: `tail -n +20001 FILE` gives the others")
+	require.EqualError(t, err, "interrupt signal received after line 20000; all lines up to it were published: `tail -n +20001 FILE` prints the rest")
 	require.Equal(t, []int{lines, lines, 0}, []int{r.published, r.acked, r.failed})
 }
 
@@ -110,10 +110,10 @@ func TestPubSaysWhenWorkersGetRecords(t *testing.T) {
 
 func TestPubRefusesWhatNoWorkerCouldGet(t *testing.T) {
 	for want, f := range map[string]pubFlags{
-		"--deliver-in -1m0s is negative":                 {deliverIn: longDuration(-time.Minute)},
-		"would expire before --deliver-in 10m0s is over": {deliverIn: longDuration(10 * time.Minute), expiresIn: longDuration(time.Minute)},
-		"priority 40: must be 0 (most urgent) to 31":     {priority: 40},
-		`invalid_name: invalid receipt topic "to whom?"`: {receiptTo: "to whom?"},
+		"--deliver-in -1m0s is negative":                    {deliverIn: longDuration(-time.Minute)},
+		"would expire before --deliver-in 10m0s has passed": {deliverIn: longDuration(10 * time.Minute), expiresIn: longDuration(time.Minute)},
+		"priority 40: must be 0 (most urgent) to 31":        {priority: 40},
+		`invalid_name: invalid receipt topic "to whom?"`:    {receiptTo: "to whom?"},
 	} {
 		f.compression = "none"
 		_, err := f.options()
@@ -134,13 +134,13 @@ func TestADelayBeyondTheRetentionIsRefused(t *testing.T) {
 	_, err = c.Publish(t.Context(), "jobs", client.Record{DeliverAfter: time.Hour})
 	require.ErrorContains(t, err, "due in 1h0m0s, but the topic's retention of 1h0m0s")
 
-	_, complaints, err := command(t, "a\n", "pub", "jobs", "--deliver-in", "2h")
+	_, stderr, err := command(t, "a\n", "pub", "jobs", "--deliver-in", "2h")
 	require.Error(t, err)
-	require.Contains(t, complaints, "retention of 1h0m0s")
+	require.Contains(t, stderr, "retention of 1h0m0s")
 	line := fmt.Sprintf(`{"value":"a","headers":{"trunkline-deliver-at":"%d"}}`, time.Now().Add(2*time.Hour).UnixMilli())
-	_, complaints, err = command(t, line, "pub", "jobs", "--format", "json")
+	_, stderr, err = command(t, line, "pub", "jobs", "--format", "json")
 	require.Error(t, err)
-	require.Contains(t, complaints, "retention of 1h0m0s")
-	_, complaints, err = command(t, "a\n", "pub", "jobs", "--deliver-in", "59m")
-	require.NoError(t, err, complaints)
+	require.Contains(t, stderr, "retention of 1h0m0s")
+	_, stderr, err = command(t, "a\n", "pub", "jobs", "--deliver-in", "59m")
+	require.NoError(t, err, stderr)
 }

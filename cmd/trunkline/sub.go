@@ -32,25 +32,26 @@ type subFlags struct {
 }
 
 func (f *subFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.from, "from", "earliest", "where to start: earliest, latest, an offset, a time like 2026-03-01T08:00:00Z, or how long ago, like 2h")
+	cmd.Flags().StringVar(&f.from, "from", "earliest", "where to start: earliest, latest, an offset, a time like 2026-03-01T08:00:00Z, or an age, like 2h")
 	cmd.Flags().IntVar(&f.count, "count", 0, "exit after this many records (0: no limit)")
-	cmd.Flags().DurationVar(&f.idleExit, "idle-exit", 0, "exit after this long without a record (0: never); with an error if partitions cannot be read")
-	cmd.Flags().StringVar(&f.format, "format", "value", "value (one line each) or json, with all that 'trunkline pub --format json' needs to publish the same again")
+	cmd.Flags().DurationVar(&f.idleExit, "idle-exit", 0, "exit after this long without a record (0: never); the exit is an error if some partitions cannot be read")
+	cmd.Flags().StringVar(&f.format, "format", "value", "output format: value (one per line), or json, which 'trunkline pub --format json' can republish without loss")
 }
 
 // outputHelp is what the help of sub and read says of their output.
-const outputHelp = `In JSON, header_list has the headers in their order, and what is not UTF-8 is in value_base64 and key_base64 too. headers has one value
-for each name.
+const outputHelp = `In JSON output, header_list contains the headers in order, and headers contains one value for
+each name. Keys and values that are not UTF-8 also appear in key_base64 and value_base64.
 
-On a terminal, control characters show as escapes like \x1b. Files and pipes get every byte as it is.`
+On a terminal, control characters are shown as escapes like \x1b. Files and pipes receive every byte unchanged.`
 
 func subCommand(contextFile *string) *cobra.Command {
 	var f subFlags
 	cmd := &cobra.Command{
 		Use:   "sub TOPIC --subscription NAME",
 		Short: "Receive the records of a durable subscription",
-		Long: `sub joins a durable subscription and writes its records to standard output. A record is acknowledged after it was
-written out. Several sub processes on one subscription share its partitions. --from applies only to a new subscription.
+		Long: `Join a durable subscription and write its records to standard output. Each record is acknowledged after
+it has been written. Several sub processes on one subscription share its partitions. --from applies only to a new
+subscription.
 
 ` + outputHelp,
 		Example: `  trunkline sub calls --subscription billing --from earliest
@@ -76,7 +77,7 @@ func readCommand(contextFile *string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "read TOPIC",
 		Short: "Read records without a subscription",
-		Long:  "read writes the records of a topic to standard output, and changes nothing.\n\n" + outputHelp,
+		Long:  "Write the records of a topic to standard output without changing anything.\n\n" + outputHelp,
 		Example: `  trunkline read calls --stop-at-end
   trunkline read calls --replica 2 --stop-at-end   # what broker 2 holds`,
 		Args: cobra.ExactArgs(1),
@@ -86,7 +87,7 @@ func readCommand(contextFile *string) *cobra.Command {
 	}
 	f.add(cmd)
 	complete(cmd, contextFile, listTopics)
-	cmd.Flags().Uint64Var(&f.replica, "replica", 0, "read from this broker's replicas, whether or not they are leaders; needs a connection to it")
+	cmd.Flags().Uint64Var(&f.replica, "replica", 0, "read from this broker's replicas, whether or not they are leaders; needs a connection to that broker")
 	cmd.Flags().BoolVar(&f.stopAtEnd, "stop-at-end", false, "exit after the last record that existed at the start")
 	return cmd
 }
@@ -205,13 +206,13 @@ func (f subFlags) idle(ctx context.Context, c *client.Client, topic string, shut
 	}
 	switch {
 	case len(missing) > 0:
-		return fmt.Errorf("no record came for %v, but there may be more: %s", f.idleExit, joinReasons(missing))
+		return fmt.Errorf("no record arrived for %v, but there may be more: %s", f.idleExit, joinReasons(missing))
 	case why != nil:
-		return fmt.Errorf("no record came for %v, but there may be more: %w", f.idleExit, why)
+		return fmt.Errorf("no record arrived for %v, but there may be more: %w", f.idleExit, why)
 	case err != nil:
-		return fmt.Errorf("no record came for %v, and whether all partitions have a leader is not known: %w", f.idleExit, err)
+		return fmt.Errorf("no record arrived for %v, and it is unknown whether all partitions have a leader: %w", f.idleExit, err)
 	case f.stopAtEnd:
-		return fmt.Errorf("no record came for %v, and the end was not reached", f.idleExit)
+		return fmt.Errorf("no record arrived for %v, and the end was not reached", f.idleExit)
 	}
 	return nil
 }
@@ -219,7 +220,7 @@ func (f subFlags) idle(ctx context.Context, c *client.Client, topic string, shut
 // reportGaps writes a line for each range of records that retention removed before they came.
 func reportGaps(to io.Writer) client.ConsumeOption {
 	return client.OnGap(func(g client.Gap) {
-		_, _ = fmt.Fprintf(to, "partition %d: skipped offsets %d to %d, retention has removed them\n", g.Partition, g.From, g.To-1)
+		_, _ = fmt.Fprintf(to, "partition %d: skipped offsets %d to %d, which retention has removed\n", g.Partition, g.From, g.To-1)
 	})
 }
 

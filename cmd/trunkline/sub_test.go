@@ -133,7 +133,7 @@ func TestAReplicaThatCannotBeReachedIsGivenUp(t *testing.T) {
 		began := time.Now()
 		said, err := watch(false, shut)
 		require.Equal(t, callTimeout, time.Since(began))
-		require.Equal(t, "broker 2 does not answer yet, trying for 15s: 1 partition could not be opened: no route\n", said)
+		require.Equal(t, "broker 2 has not answered yet; trying for up to 15s: 1 partition could not be opened: no route\n", said)
 		require.ErrorContains(t, err, "--replica 2: no connection")
 		require.ErrorContains(t, err, "no route")
 		for connected, shut := range map[bool]unopened{true: shut, false: allOpen} {

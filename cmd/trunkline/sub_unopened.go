@@ -44,10 +44,10 @@ func watchReplica(ctx context.Context, id protocol.BrokerID, brokers func() []cl
 		case why == nil || slices.ContainsFunc(brokers(), func(b client.Broker) bool { return b.ID == id && b.Connected }):
 			reached, said = time.Now(), false
 		case time.Since(reached) >= callTimeout:
-			return fmt.Errorf("--replica %d: no connection to this broker for %v, and no other can answer for it: %w", id, callTimeout, why)
+			return fmt.Errorf("--replica %d: no connection to this broker for %v, and no other broker can serve its replicas: %w", id, callTimeout, why)
 		case time.Since(reached) >= dialReportDelay && !said:
 			said = true
-			_, _ = fmt.Fprintf(complaints, "broker %d does not answer yet, trying for %v: %v\n", id, callTimeout, why)
+			_, _ = fmt.Fprintf(complaints, "broker %d has not answered yet; trying for up to %v: %v\n", id, callTimeout, why)
 		}
 	}
 	return nil
@@ -69,7 +69,7 @@ type limitReporter struct {
 // OnRetry implements client.HookRetry.
 func (l *limitReporter) OnRetry(e client.RetryEvent) {
 	if errors.Is(e.Err, protocol.ErrOverloaded) {
-		l.once.Do(func() { _, _ = fmt.Fprintf(l.to, "some partitions deliver no records: %v\n", e.Err) })
+		l.once.Do(func() { _, _ = fmt.Fprintf(l.to, "some partitions are not delivering records: %v\n", e.Err) })
 	}
 }
 

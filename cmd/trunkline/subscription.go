@@ -75,7 +75,7 @@ func formatAge(records uint64, ms int64) string {
 
 func subscriptionList(contextFile *string) *cobra.Command {
 	return withJSON(&cobra.Command{
-		Use: "list [TOPIC]", Short: "List the subscriptions of a topic, or of all, and how far they are behind", Args: cobra.MaximumNArgs(1),
+		Use: "list [TOPIC]", Short: "List the subscriptions of one or all topics, with their lag", Args: cobra.MaximumNArgs(1),
 		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
 			topics, all := args, len(args) == 0
 			if all {

@@ -29,7 +29,7 @@ func subscriptionPolicy(contextFile *string) *cobra.Command {
 		Use: "policy TOPIC SUBSCRIPTION", Short: "Show or change the policy of a shared subscription", Args: cobra.ExactArgs(2),
 		Long: `Show or change the policy of a shared subscription.
 
-Only the settings that are given change, and workers may keep running. A worker that starts later with a policy of its own replaces the whole policy.`,
+Only the settings that you give are changed, and workers may keep running. A worker that starts later with a policy of its own replaces the whole policy.`,
 		Example: `  trunkline subscription policy texts delivery
   trunkline subscription policy texts delivery --max-attempts 5 --dead-letter-topic texts-dead`,
 		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
@@ -46,7 +46,7 @@ Only the settings that are given change, and workers may keep running. A worker 
 	f := cmd.Flags()
 	f.DurationVar(&given.Lease, "lease", 0, "how long an unreachable worker keeps a message; 0: the default")
 	f.BoolVar(&given.Ordered, "ordered", false, "deliver the messages of a key one at a time; --ordered=false turns it off")
-	f.IntVar(&given.MaxAttempts, "max-attempts", 0, "end a message after this many attempts; 0: no limit")
+	f.IntVar(&given.MaxAttempts, "max-attempts", 0, "give up on a message after this many attempts; 0: no limit")
 	f.DurationVar(&given.MinDelay, "min-delay", 0, "delay before the second attempt; 0: the default")
 	f.DurationVar(&given.MaxDelay, "max-delay", 0, "longest delay between attempts; 0: the default")
 	f.StringVar(&given.DeadLetterTopic, "dead-letter-topic", "", `topic for rejected and exhausted messages; "": drop them`)

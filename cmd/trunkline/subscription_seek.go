@@ -27,10 +27,10 @@ type seekFlags struct {
 func subscriptionSeek(contextFile *string) *cobra.Command {
 	var flags seekFlags
 	cmd := &cobra.Command{
-		Use: "seek TOPIC SUBSCRIPTION", Short: "Move a subscription to another position, while it has no consumers", Args: cobra.ExactArgs(2),
+		Use: "seek TOPIC SUBSCRIPTION", Short: "Move a subscription that has no consumers to another position", Args: cobra.ExactArgs(2),
 		Example: `  trunkline subscription seek calls billing --to-earliest --dry-run
   trunkline subscription seek calls billing --to-time 2026-03-01T08:00:00Z
-  trunkline subscription seek calls billing --to-time 90m            # what was published in the last 90 minutes
+  trunkline subscription seek calls billing --to-time 90m            # go back 90 minutes
   trunkline subscription seek calls billing --partitions 3 --shift 1 # skip one record`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			seek, err := flags.parse(time.Now(), cmd.Flags().Changed)
@@ -50,12 +50,12 @@ func subscriptionSeek(contextFile *string) *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.BoolVar(&flags.earliest, "to-earliest", false, "to the oldest record there is")
-	f.BoolVar(&flags.latest, "to-latest", false, "to the end: only what is published from now on")
-	f.Uint64Var(&flags.offset, "to-offset", 0, "to this offset on each partition")
-	f.StringVar(&flags.time, "to-time", "", "to what was published since a time, like 2026-03-01T08:00:00Z or '2026-03-01 08:00' (local), or in the last 90m or 7d")
+	f.BoolVar(&flags.earliest, "to-earliest", false, "move to the oldest record")
+	f.BoolVar(&flags.latest, "to-latest", false, "move to the end, to receive only new records")
+	f.Uint64Var(&flags.offset, "to-offset", 0, "move to this offset on each partition")
+	f.StringVar(&flags.time, "to-time", "", "move to a time, like 2026-03-01T08:00:00Z or '2026-03-01 08:00' (local), or to an age, like 90m or 7d")
 	f.Int64Var(&flags.shift, "shift", 0, "move forward by this many records, or back if negative")
-	f.UintSliceVar(&flags.partitions, "partitions", nil, "only these, like 0,3 (default all)")
+	f.UintSliceVar(&flags.partitions, "partitions", nil, "move only on these partitions, like 0,3 (default: all)")
 	f.BoolVar(&flags.dryRun, "dry-run", false, "only show what would change")
 	targets := []string{"to-earliest", "to-latest", "to-offset", "to-time", "shift"}
 	cmd.MarkFlagsMutuallyExclusive(targets...)
@@ -81,7 +81,7 @@ func (f *seekFlags) parse(now time.Time, given func(flag string) bool) (client.S
 		case err != nil:
 			return seek, fmt.Errorf("--to-time %w", err)
 		case t.After(now): // a slip in the date or the zone would skip everything
-			return seek, fmt.Errorf("--to-time %q is in the future, it is %s: --to-latest goes to the end", f.time, now.Format(time.RFC3339))
+			return seek, fmt.Errorf("--to-time %q is in the future (it is now %s): use --to-latest to move to the end", f.time, now.Format(time.RFC3339))
 		}
 		seek.To = client.AtTime(t)
 	case f.shift == 0:
@@ -95,7 +95,7 @@ func subscriptionDelete(contextFile *string) *cobra.Command {
 		Use: "delete TOPIC SUBSCRIPTION", Short: "Delete a subscription that has no consumers", Args: cobra.ExactArgs(2),
 		Long: `Delete a subscription that has no consumers.
 
-Its name is free on all partitions. Whoever uses it again begins a new subscription.`,
+Its name is released on all partitions. A consumer that uses the name again starts a new subscription.`,
 		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
 			if _, err := a.DeleteSubscription(ctx, args[0], args[1]); err != nil {
 				return addListHint("trunkline subscription list "+args[0], err)

@@ -56,11 +56,12 @@ func printQueues(w io.Writer, l *client.SubscriptionLag) error {
 func subscriptionUnshare(contextFile *string) *cobra.Command {
 	var dryRun bool
 	cmd := &cobra.Command{
-		Use: "unshare TOPIC SUBSCRIPTION", Short: "Give a shared subscription back to consumers, while it has no workers", Args: cobra.ExactArgs(2),
-		Long: `Give a shared subscription back to consumers, while it has no workers.
+		Use: "unshare TOPIC SUBSCRIPTION", Short: "Make a shared subscription that has no workers exclusive again", Args: cobra.ExactArgs(2),
+		Long: `Make a shared subscription that has no workers exclusive again.
 
-Consumers start at the first unfinished message, and receive finished messages after it again: AGAIN counts them. How often messages were tried, their
-delays and the parked keys are forgotten. The other way round needs no command: the first worker makes a subscription shared.`,
+Consumers start at the first unfinished message, and receive the finished messages after it again; the AGAIN column
+counts them. Attempt counts, delays and parked keys are discarded. The reverse needs no command: the first worker makes
+a subscription shared.`,
 		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
 			moves, err := a.UnshareSubscription(ctx, args[0], args[1], dryRun)
 			if err != nil && len(moves) == 0 {
@@ -85,7 +86,7 @@ func printUnshared(w io.Writer, moves []client.CursorMove, dryRun bool) error {
 
 func subscriptionWake(contextFile *string) *cobra.Command {
 	return &cobra.Command{
-		Use: "wake TOPIC SUBSCRIPTION KEY...", Short: "Make the messages of parked keys ready", Args: cobra.MinimumNArgs(3),
+		Use: "wake TOPIC SUBSCRIPTION KEY...", Short: "Wake parked keys, so that their messages are delivered", Args: cobra.MinimumNArgs(3),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withClient(cmd.Context(), *contextFile, func(c *client.Client) error {
 				ctx, cancel := context.WithTimeout(cmd.Context(), callTimeout)

@@ -42,7 +42,7 @@ type topicFlags struct {
 
 func (f *topicFlags) add(cmd *cobra.Command) {
 	cmd.Flags().Var(&f.retention, "retention", "remove segments whose records are all older than this, like 12h or 7d (0: keep)")
-	cmd.Flags().StringVar(&f.retentionBytes, "retention-bytes", "0", "remove the oldest segments of a partition above this size (0: keep)")
+	cmd.Flags().StringVar(&f.retentionBytes, "retention-bytes", "0", "remove the oldest segments when a partition exceeds this size (0: keep)")
 	cmd.Flags().StringVar(&f.segmentBytes, "segment-bytes", "0", "size of a segment file; retention removes whole segments (0: the broker's default)")
 }
 
@@ -85,7 +85,7 @@ func topicCreate(contextFile *string) *cobra.Command {
 				}
 				_, err = fmt.Fprintf(cmd.OutOrStdout(), "created %s: %s, %s of each\n", t.Name, phrase.Plural(len(t.Partitions), "partition"), phrase.Plural(replicas, "replica"))
 				if err == nil && !chosen && replicas == 2 {
-					_, err = fmt.Fprintf(cmd.ErrOrStderr(), "warning: only 2 brokers are active, so %s stops with either. Once there are 3: "+
+					_, err = fmt.Fprintf(cmd.ErrOrStderr(), "warning: only 2 brokers are active, so %s is unavailable if either stops. Once there are 3, run "+
 						"trunkline topic alter %[1]s --replicas 3\n", t.Name)
 				}
 				return err
@@ -140,8 +140,8 @@ func topicAlter(contextFile *string) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().IntVar(&partitions, "partitions", 0, "new number of partitions; only more than now; keys move, so their newer records may overtake older ones")
-	cmd.Flags().IntVar(&replicas, "replicas", 0, "replicas wanted of each partition; they are added or removed one by one, see 'trunkline cluster plan'")
+	cmd.Flags().IntVar(&partitions, "partitions", 0, "new number of partitions, which can only increase; keys move, so their newer records may overtake older ones")
+	cmd.Flags().IntVar(&replicas, "replicas", 0, "new number of replicas per partition; they are added or removed one by one (see 'trunkline cluster plan')")
 	flags.add(cmd)
 	return cmd
 }
@@ -160,7 +160,7 @@ func altered(t *client.Topic) string {
 	text := fmt.Sprintf("altered %s: %s, %s of each\n", t.Name, phrase.Plural(len(t.Partitions), "partition"), phrase.Plural(t.Replicas, "replica"))
 	for _, p := range t.Partitions {
 		if len(p.Replicas) != t.Replicas {
-			return text + "they are added or removed one by one, without a pause: `trunkline cluster plan` shows how far that is\n"
+			return text + "replicas are added or removed one by one, without downtime: `trunkline cluster plan` shows the progress\n"
 		}
 	}
 	return text

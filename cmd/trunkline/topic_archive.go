@@ -38,13 +38,15 @@ func topicExport(contextFile *string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "export NAME --out DIR",
 		Short: "Copy the records of a topic into a directory",
-		Long: `export copies each partition's batches, from the oldest record to the current end, exactly as they are stored, and
-the positions of all subscriptions. If interrupted, it resumes when it is run again with the same directory. The export is complete
-when the directory holds manifest.json. An end given with --until that lies within a batch takes the whole batch.
+		Long: `Copy the batches of each partition exactly as they are stored, from the oldest record to the current
+end, together with the positions of all subscriptions. An interrupted export resumes when you run it again with the
+same directory. The export is complete when the directory contains manifest.json. If an offset given with --until lies
+within a batch, the whole batch is exported.
 
---salvage is for partitions whose majority is gone for good, so that they have no leader: they are copied from the replica that has
-most of them. What the lost replicas had acknowledged beyond that is lost; the manifest says for each partition where it ends. Do not
-use it while the other brokers may come back: start them instead.`,
+Use --salvage for partitions that have no leader because they have permanently lost a majority of their replicas. Each
+is copied from its most complete replica. Later records that only the lost replicas had are lost, even if they were
+acknowledged; the manifest records where each partition ends. Do not use --salvage if the other brokers can come back:
+start them instead.`,
 		Example: `  trunkline topic export calls --out /backup/calls
   trunkline topic export calls --out /backup/x --partitions 0,3 --throttle 20MiB`,
 		Args: cobra.ExactArgs(1),
@@ -78,14 +80,14 @@ use it while the other brokers may come back: start them instead.`,
 			})
 		},
 	}
-	cmd.Flags().StringVar(&out, "out", "", "directory, made if missing (required)")
-	cmd.Flags().UintSliceVar(&partitions, "partitions", nil, "only these partitions (default: all)")
+	cmd.Flags().StringVar(&out, "out", "", "output directory, created if it is missing (required)")
+	cmd.Flags().UintSliceVar(&partitions, "partitions", nil, "export only these partitions (default: all)")
 	cmd.Flags().StringVar(&until, "until", "now", "where to end: now, or offsets like 0=1200,3=800 for those partitions")
 	cmd.Flags().BoolVar(&pack, "compress", false, "compress with zstd")
-	cmd.Flags().BoolVar(&salvage, "salvage", false, "copy partitions without a leader from the best replica that is left; records may be lost")
-	cmd.Flags().Uint64Var(&replica, "replica", 0, "copy the replicas on this broker, to save one side of replicas that differ")
+	cmd.Flags().BoolVar(&salvage, "salvage", false, "copy partitions without a leader from the most complete remaining replica; records may be lost")
+	cmd.Flags().Uint64Var(&replica, "replica", 0, "copy the replicas on this broker, to save one copy of a diverged partition")
 	cmd.MarkFlagsMutuallyExclusive("salvage", "replica")
-	cmd.Flags().StringVar(&throttle, "throttle", "0", "bytes per second, like 20MiB (0: no limit)")
+	cmd.Flags().StringVar(&throttle, "throttle", "0", "maximum bytes per second, like 20MiB (0: no limit)")
 	if err := cmd.MarkFlagRequired("out"); err != nil {
 		panic(err) // the flag is defined above
 	}
@@ -126,8 +128,8 @@ func printManifest(w io.Writer, what string, m *archive.Manifest) error {
 		err = errors.Join(err, werr)
 	}
 	if m.CursorsLost {
-		_, werr := fmt.Fprintln(w, "positions of subscriptions are missing in it: a broker of an older release stood in for a leader. "+
-			"If you have a backup of the cluster, give it to `trunkline topic import` with --cursors")
+		_, werr := fmt.Fprintln(w, "The export lacks the positions of subscriptions, because a broker of an older release stood in for a leader. "+
+			"If you have a backup of the cluster, pass it to `trunkline topic import` with --cursors.")
 		err = errors.Join(err, werr)
 	}
 	for _, p := range m.Partitions {
@@ -136,10 +138,10 @@ func printManifest(w io.Writer, what string, m *archive.Manifest) error {
 			err = errors.Join(err, werr)
 			continue
 		} else if s != nil && s.Selected {
-			_, werr := fmt.Fprintf(w, "partition %d: the copy on broker %d, which ends at offset %d\n", p.Partition, s.Broker, p.End)
+			_, werr := fmt.Fprintf(w, "partition %d: exported the copy on broker %d, which ends at offset %d\n", p.Partition, s.Broker, p.End)
 			err = errors.Join(err, werr)
 		} else if s != nil {
-			_, werr := fmt.Fprintf(w, "partition %d: salvaged from broker %d, which had applied index %d of epoch %d; records from offset %d on that were acknowledged are lost\n",
+			_, werr := fmt.Fprintf(w, "partition %d: salvaged from broker %d, which had applied index %d of epoch %d; any acknowledged records from offset %d on are lost\n",
 				p.Partition, s.Broker, s.Applied, s.Epoch, p.End)
 			err = errors.Join(err, werr)
 		}
@@ -165,7 +167,7 @@ func printAge(w io.Writer, m *archive.Manifest, started time.Time) error {
 // addExportHint says what a directory should be that is no export.
 func addExportHint(err error) error {
 	if missing, ok := errors.AsType[*fs.PathError](err); ok && filepath.Base(missing.Path) == "manifest.json" && errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%w; give a directory that `trunkline topic export NAME --out DIR` has filled", err)
+		return fmt.Errorf("%w; give a directory written by `trunkline topic export NAME --out DIR`", err)
 	}
 	return err
 }
@@ -189,9 +191,10 @@ func topicImport(contextFile *string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "import DIR",
 		Short: "Write the records of an export into a topic",
-		Long: `import checks the whole export, creates the topic with its original settings if it does not exist, and writes every record to the
-partition that it was in, in order and once: an interrupted import resumes when it is run again, and one that is complete
-does nothing. Offsets, append times and producers are new; keys, values, headers and timestamps are kept.`,
+		Long: `Check the whole export, create the topic with its original settings if it does not exist, and write
+every record to its original partition, in order and exactly once. An interrupted import resumes when you run it again,
+and repeating a complete import does nothing. Records get new offsets, append times and producers, and keep their keys,
+values, headers and timestamps.`,
 		Example: `  trunkline topic import /backup/calls
   trunkline topic import /backup/calls --topic calls-restored --subscriptions
   trunkline topic import /backup/calls --cursors /backup/cluster.json`,
@@ -199,7 +202,7 @@ does nothing. Offsets, append times and producers are new; keys, values, headers
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var ok bool
 			if o.Compression, ok = compressions[compression]; !ok {
-				return fmt.Errorf("--compression %q is none of auto, none, zstd, s2", compression)
+				return fmt.Errorf("--compression %q must be auto, none, zstd or s2", compression)
 			}
 			var err error
 			if o.BytesPerSecond, err = parseThrottle(throttle); err != nil {
@@ -215,18 +218,18 @@ does nothing. Offsets, append times and producers are new; keys, values, headers
 					r.Topic, r.Records, r.Before, r.Cursors)
 				if err == nil && r.Others > 0 {
 					_, err = fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s has %d other records too. If they are from another export of the same topic, "+
-						"they are there twice now: delete the topic and import one export\n", r.Topic, r.Others)
+						"they are now duplicated: delete the topic and import one export\n", r.Topic, r.Others)
 				}
 				return err
 			})
 		},
 	}
-	cmd.Flags().StringVar(&o.Topic, "topic", "", "topic to write to (default: the name it had)")
-	cmd.Flags().IntVar(&o.Replicas, "replicas", 0, "replicas of a topic that is created (default: as many as it had)")
+	cmd.Flags().StringVar(&o.Topic, "topic", "", "topic to write to (default: the original name)")
+	cmd.Flags().IntVar(&o.Replicas, "replicas", 0, "number of replicas if the topic is created (default: the original number)")
 	cmd.Flags().BoolVar(&o.Subscriptions, "subscriptions", false, "create the subscriptions, positioned after the records that they had acknowledged; needs a topic without other records")
 	cmd.Flags().BoolVar(&o.AllowRenamedHeaders, "allow-renamed-headers", false, "import even if brokers will rename headers that name topics on which you lack the right")
-	cmd.Flags().StringVar(&o.Cursors, "cursors", "", "as --subscriptions, and take positions that the export lacks from this file of 'trunkline cluster backup'")
+	cmd.Flags().StringVar(&o.Cursors, "cursors", "", "like --subscriptions, but take positions that the export lacks from this file, written by 'trunkline cluster backup'")
 	cmd.Flags().StringVar(&compression, "compression", "auto", "compression of the written batches: auto, none, zstd or s2")
-	cmd.Flags().StringVar(&throttle, "throttle", "0", "bytes per second, like 20MiB (0: no limit)")
+	cmd.Flags().StringVar(&throttle, "throttle", "0", "maximum bytes per second, like 20MiB (0: no limit)")
 	return cmd
 }

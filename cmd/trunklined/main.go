@@ -46,15 +46,15 @@ func command() *cobra.Command {
 	values := map[string]*string{}
 	cmd := &cobra.Command{
 		Use:   "trunklined",
-		Short: "A broker of a Trunkline cluster",
-		Long: `trunklined runs one broker. Without any configuration it forms a cluster of its own in ./trunkline-data.
+		Short: "Run a broker of a Trunkline cluster",
+		Long: `trunklined runs one broker. Without any configuration, it forms a single-broker cluster in ./trunkline-data.
 
-Keys are set by a YAML file, then by environment variables (log.level is TRUNKLINE_LOG_LEVEL), then by
-flags (--log-level). SIGTERM drains: clients are told where to go, leaderships are handed over, then it exits.
+Settings come from a YAML file, environment variables (log.level is TRUNKLINE_LOG_LEVEL) and flags (--log-level), each
+overriding the one before. On SIGTERM the broker redirects its clients, hands over its leaderships and exits.
 
-The exit code is 0 after SIGTERM, 78 if the configuration cannot be used, the data is outdated or the broker was
-decommissioned, so that starting it again will not help, and 1 after anything else. A service manager that speaks sd_notify(3)
-is told when the broker serves, why it does not, and that it is alive.`,
+The exit code is 0 after SIGTERM. It is 78 if a restart will not help, because the configuration is invalid, the data
+is outdated or the broker was decommissioned. It is 1 after any other failure. The broker reports its readiness, the
+reason if it is not ready, and its liveness to a service manager that supports sd_notify(3).`,
 		Example: `  trunklined
   trunklined --config /etc/trunkline/trunkline.yaml
   trunklined --config trunkline.yaml --log-format json --print-config`,
@@ -88,7 +88,7 @@ is told when the broker serves, why it does not, and that it is alive.`,
 			}
 		},
 	}
-	cmd.Flags().StringVar(&file, "config", "", "YAML file")
+	cmd.Flags().StringVar(&file, "config", "", "YAML configuration file")
 	cmd.Flags().BoolVar(&printConfig, "print-config", false, "print the effective configuration and exit")
 	for _, k := range broker.Keys() {
 		values[k.Name] = cmd.Flags().String(k.Flag(), "", k.Doc)

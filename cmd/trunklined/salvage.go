@@ -31,11 +31,12 @@ func salvageCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "salvage DIR --out DIR",
 		Short: "Copy the intact records of a damaged data directory into exports",
-		Long: `salvage reads the data directory of a stopped broker, or one partition directory, which may be quarantined or offline in a
-running broker. It changes nothing there. For each topic it writes an export to OUT/TOPIC, for 'trunkline topic import'. If that
-directory holds an export of the topic already, salvage adds the partitions that the export lacks.
+		Long: `Read the data directory of a stopped broker, or one partition directory, which may be quarantined or
+offline in a running broker. The command changes nothing there. For each topic it writes an export to OUT/TOPIC, for
+'trunkline topic import'. If that directory already holds an export of the topic, the missing partitions are added.
 
-salvage copies every intact batch from the segments and the journal, skips damage, and prints which offsets are missing. The exit code
+The command copies every intact batch from the segments and the journal, skips damage, and prints which offsets are
+missing. The exit code
 is 0 if the exports were written, even if records are missing.`,
 		Example: `  trunklined salvage /var/lib/trunkline --out /backup/salvaged
   trunklined salvage /var/lib/trunkline/partitions/17 --out /backup/salvaged`,
@@ -46,7 +47,7 @@ is 0 if the exports were written, even if records are missing.`,
 		},
 	}
 	cmd.Flags().StringVar(&s.out, "out", "", "directory for the exports, outside the data directory (required)")
-	cmd.Flags().StringVar(&s.topic, "topic", "", "only this topic (default: all)")
+	cmd.Flags().StringVar(&s.topic, "topic", "", "salvage only this topic (default: all)")
 	cmd.Flags().IntVar(&s.partitions, "partitions", 0, "partition count of topics whose metadata is lost (default: up to the highest partition found)")
 	if err := cmd.MarkFlagRequired("out"); err != nil {
 		panic(err) // the flag is defined above
@@ -110,19 +111,19 @@ func (s *salvager) copyTopic(ctx context.Context, source *salvage.Source, t *sal
 	guessed := t.Partitions == 0 && len(b.Manifest.Partitions) == 0
 	for _, r := range t.Replicas {
 		if b.Has(r.Partition) {
-			s.printf("partition %d: %s is skipped, because the export has this partition already\n", r.Partition, r.Dir)
+			s.printf("partition %d: %s is skipped, because the export already has this partition\n", r.Partition, r.Dir)
 		} else if err := s.copyReplica(ctx, b, source.Broker, r); err != nil {
 			return fmt.Errorf("salvage %s: %w", r.Dir, err)
 		}
 	}
 	m := b.Manifest
 	if guessed {
-		s.printf("warning: the settings of %s are lost, so the export says %s, 1 replica and no retention limit; see --partitions\n",
+		s.printf("warning: the settings of %s are lost, so the export assumes %s, 1 replica and no retention limit; see --partitions\n",
 			t.Name, phrase.Plural(m.Topic.Partitions, "partition"))
 	}
 	s.printf("%s holds %s in %d of %s\n", dir, phrase.Plural(int(m.Records()), "record"), len(m.Partitions), phrase.Plural(m.Topic.Partitions, "partition"))
 	if guessed || len(m.Partitions) < m.Topic.Partitions {
-		s.printf("warning: other brokers may hold more partitions of %s. Save them before you delete the topic: docs/recovery.md\n", t.Name)
+		s.printf("warning: other brokers may hold more partitions of %s. Save them before you delete the topic (see docs/recovery.md)\n", t.Name)
 	}
 	return nil
 }

@@ -54,7 +54,7 @@ func supervise(ctx context.Context, b supervised) (wait func()) {
 	log := func(line string) { fmt.Fprintln(broker.Stderr, "trunklined:", line) }
 	watchdog, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
-		log("there is no watchdog: " + err.Error())
+		log("the watchdog is disabled: " + err.Error())
 	}
 	n := &notifier{broker: b, log: log, watchdog: watchdog, notify: func(state string) error {
 		_, err := daemon.SdNotify(false, state)
@@ -101,13 +101,13 @@ func (n *notifier) heartbeat(ctx context.Context) {
 		n.send("not alive: " + alive.Error())
 	case ready == nil && !n.ready:
 		n.ready = true
-		n.send("serves", daemon.SdNotifyReady, daemon.SdNotifyWatchdog)
+		n.send("serving", daemon.SdNotifyReady, daemon.SdNotifyWatchdog)
 	case ready == nil:
-		n.send("serves", daemon.SdNotifyWatchdog)
+		n.send("serving", daemon.SdNotifyWatchdog)
 	case n.ready:
-		n.send("does not serve: "+ready.Error(), daemon.SdNotifyWatchdog)
+		n.send("not serving: "+ready.Error(), daemon.SdNotifyWatchdog)
 	default:
-		n.send("waits: "+ready.Error(), fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", startupExtension.Microseconds()))
+		n.send("waiting: "+ready.Error(), fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", startupExtension.Microseconds()))
 	}
 }
 
@@ -115,7 +115,7 @@ func (n *notifier) heartbeat(ctx context.Context) {
 func (n *notifier) send(status string, states ...string) {
 	status = strings.ReplaceAll(status, "\n", "; ")
 	if err := n.notify(strings.Join(append(states, "STATUS="+status), "\n")); err != nil {
-		status += " (the service manager was not told: " + err.Error() + ")"
+		status += " (the service manager was not notified: " + err.Error() + ")"
 	}
 	if status != n.lastStatus {
 		n.lastStatus = status

@@ -84,25 +84,25 @@ func TestTheLifeOfABroker(t *testing.T) {
 		wait := w.watch(ctx, 30*time.Second)
 
 		waiting := w.during(time.Hour) // the others are started an hour later
-		require.GreaterOrEqual(t, strings.Count(waiting, "EXTEND_TIMEOUT_USEC=60000000\nSTATUS=waits: the metadata shard has no leader"), 3600)
+		require.GreaterOrEqual(t, strings.Count(waiting, "EXTEND_TIMEOUT_USEC=60000000\nSTATUS=waiting: the metadata shard has no leader"), 3600)
 		require.NotContains(t, waiting, "READY")
 		require.NotContains(t, waiting, "WATCHDOG")
 
 		w.set(func(p *fakeBroker) { p.ready = nil })
-		require.Contains(t, w.during(2*time.Second), "READY=1\nWATCHDOG=1\nSTATUS=serves")
+		require.Contains(t, w.during(2*time.Second), "READY=1\nWATCHDOG=1\nSTATUS=serving")
 		serving := w.during(time.Minute)
 		require.GreaterOrEqual(t, strings.Count(serving, "WATCHDOG=1"), 5)
 		require.NotContains(t, serving, "READY")
 		require.NotContains(t, serving, "EXTEND_TIMEOUT")
 
 		w.set(func(p *fakeBroker) { p.ready = errors.New("the metadata shard has no leader") })
-		require.Contains(t, w.during(time.Minute), "WATCHDOG=1\nSTATUS=does not serve: the metadata shard has no leader", "it is alive")
+		require.Contains(t, w.during(time.Minute), "WATCHDOG=1\nSTATUS=not serving: the metadata shard has no leader", "it is alive")
 
 		cancel()
 		wait()
 		require.Equal(t, "STOPPING=1\nSTATUS=draining, then closing", w.told[len(w.told)-1])
 		require.Equal(t, []string{
-			"waits: the metadata shard has no leader", "serves", "does not serve: the metadata shard has no leader", "draining, then closing",
+			"waiting: the metadata shard has no leader", "serving", "not serving: the metadata shard has no leader", "draining, then closing",
 		}, w.logs, "each change once")
 	})
 }
@@ -148,7 +148,7 @@ func TestSuperviseSpeaksToTheSocket(t *testing.T) {
 	t.Setenv("WATCHDOG_PID", "")
 	ctx, cancel := context.WithCancel(t.Context())
 	wait := supervise(ctx, &fakeBroker{})
-	require.Equal(t, "READY=1\nWATCHDOG=1\nSTATUS=serves", receive(t, socket))
+	require.Equal(t, "READY=1\nWATCHDOG=1\nSTATUS=serving", receive(t, socket))
 	cancel()
 	wait()
 	require.Equal(t, "STOPPING=1\nSTATUS=draining, then closing", receive(t, socket))

@@ -20,7 +20,7 @@ func ignoreSignals() {
 	signal.Notify(hangups, syscall.SIGHUP)
 	go func() {
 		for range hangups {
-			fmt.Fprintln(broker.Stderr, "trunklined: SIGHUP changes nothing: renewed certificates are reloaded automatically, other settings need a restart")
+			fmt.Fprintln(broker.Stderr, "trunklined: SIGHUP is ignored: renewed certificates are reloaded automatically, and other settings need a restart")
 		}
 	}()
 }

@@ -77,7 +77,7 @@ var ignored = regexp.MustCompile(`Unknown key '(RestartSteps|RestartMaxDelaySec)
 func runsConfined(t *testing.T, m *machine) {
 	unit := m.unit()
 	require.Equal(t, "active", unit["ActiveState"], "systemctl came back when the broker was ready")
-	require.Equal(t, "serves", unit["StatusText"])
+	require.Equal(t, "serving", unit["StatusText"])
 	status := m.run("cat", "/proc/"+unit["MainPID"]+"/status")
 	for _, line := range []string{`CapEff:\t0+\n`, `CapBnd:\t0+\n`, `NoNewPrivs:\t1\n`, `Seccomp:\t2\n`} {
 		require.Regexp(t, line, status)

@@ -37,7 +37,7 @@ func (b *State) Act(now time.Time, do Action) (Event, error) {
 	mark := Annotation{do.By, now, do.Comment}
 	switch {
 	case len(do.Comment) > maxComment:
-		return Event{}, protocol.Errorf(protocol.CodeInvalidRequest, "the comment has more than %d bytes", maxComment)
+		return Event{}, protocol.Errorf(protocol.CodeInvalidRequest, "the comment is longer than %d bytes", maxComment)
 	case do.Kind == Acknowledged && !a.Active():
 		return Event{}, protocol.Errorf(protocol.CodeInvalidRequest, "the alarm %s was cleared", do.Alarm)
 	case do.Kind == Acknowledged:
@@ -49,7 +49,7 @@ func (b *State) Act(now time.Time, do Action) (Event, error) {
 	case do.Kind != Shelved:
 		return Event{}, protocol.Errorf(protocol.CodeInvalidRequest, "%q: alarms can be acknowledged, shelved and unshelved", do.Kind)
 	case do.For <= 0 || do.For > maxShelveDuration:
-		return Event{}, protocol.Errorf(protocol.CodeInvalidRequest, "an alarm is shelved for more than 0 s and at most a year, not %v", do.For)
+		return Event{}, protocol.Errorf(protocol.CodeInvalidRequest, "an alarm must be shelved for more than 0 s and at most a year, not %v", do.For)
 	default:
 		e.Alarm.Shelved = &Suppression{mark, now.Add(do.For)}
 	}

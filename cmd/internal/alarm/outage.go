@@ -29,7 +29,7 @@ func (o *outage) observe(now time.Time, led bool) {
 	}
 	if long := now.Sub(o.since); !o.since.IsZero() && long >= outageAfter {
 		c := Condition{Resource: "cluster", Type: "majority_lost", Severity: Critical,
-			Text: fmt.Sprintf("A broker could not reach a majority of the metadata's voters for %v, from %s. This is over.",
+			Text: fmt.Sprintf("A broker could not reach a majority of the metadata's voters for %v, from %s. The outage has ended.",
 				long.Round(time.Second), o.since.Format(time.RFC3339)),
 			ToDo: "Unless that broker alone was cut off, the cluster had no majority and raised no alarms meanwhile. The brokers' logs show the cause."}
 		o.pending = &Event{Kind: Raised, Time: now, Alarm: Alarm{ID: c.ID(), Condition: c, Raised: o.since}}
@@ -47,7 +47,7 @@ func (w *Watcher) reportOutages(ctx context.Context) {
 			continue
 		}
 		if err := w.raise(ctx, *o.pending); err != nil {
-			w.cfg.Log.Debug("a loss of the majority is not reported yet", "error", err)
+			w.cfg.Log.Debug("a loss of quorum could not be reported yet", "error", err)
 			wait.For(ctx, retryDelay)
 			continue
 		}

@@ -19,7 +19,7 @@ const partition protocol.Partition = 0
 const DefaultTopic = "alarms"
 
 // NotWatchedWarning says why alarms may be out of date.
-const NotWatchedWarning = "Nobody watches the cluster now, since its metadata has no leader: `trunkline cluster health` shows what is wrong."
+const NotWatchedWarning = "Alarms are not being updated, because the cluster metadata has no leader: `trunkline cluster health` shows what is wrong."
 
 // openError explains why there is no topic.
 func openError(topic string, err error) error {
@@ -56,7 +56,7 @@ func Open(ctx context.Context, c *client.Client, topic string) (*View, error) {
 		return nil, fmt.Errorf("alarms: %w", err)
 	}
 	if v.hasOtherRecords && !v.hasEvents { // somebody uses it for something else
-		return nil, fmt.Errorf("the topic %s has other records in it, so alarms are off: delete it, or set alarms.topic to another name on all brokers", topic)
+		return nil, fmt.Errorf("the topic %s contains other records, so alarms are off: delete it, or set alarms.topic to another name on all brokers", topic)
 	}
 	from := client.Earliest()
 	if v.next > 0 {

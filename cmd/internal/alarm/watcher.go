@@ -62,9 +62,9 @@ type Watcher struct {
 // NewWatcher returns a watcher that does nothing before Run.
 func NewWatcher(cfg Config) (*Watcher, error) {
 	w := &Watcher{cfg: cfg, active: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-		Name: "trunkline_alarms", Help: "Alarms that stand and are not shelved. Only the broker that watches the cluster has any.",
+		Name: "trunkline_alarms", Help: "Active alarms that are not shelved. Only the broker that watches the cluster reports any.",
 	}, []string{"severity"}), watching: prometheus.NewGauge(prometheus.GaugeOpts{
-		Name: "trunkline_alarms_watching", Help: "1 on the broker that keeps the alarms up to date. While it is 0 on all, no alarm is raised.",
+		Name: "trunkline_alarms_watching", Help: "1 on the broker that keeps the alarms up to date. While it is 0 on all brokers, no alarm is raised.",
 	})}
 	w.setMetrics(nil)
 	if err := errors.Join(cfg.Registerer.Register(w.active), cfg.Registerer.Register(w.watching)); err != nil {
@@ -104,7 +104,7 @@ func (w *Watcher) Run(ctx context.Context) {
 		}
 		if text := err.Error(); text != said {
 			said = text
-			w.cfg.Log.Warn("alarms are not kept up to date; trying again", "topic", w.cfg.Topic, "error", err)
+			w.cfg.Log.Warn("alarms are not kept up to date; retrying", "topic", w.cfg.Topic, "error", err)
 		}
 		wait.For(ctx, retryDelay)
 	}

@@ -221,7 +221,7 @@ func (s *sender) post(ctx context.Context, text []byte) error {
 	case code == http.StatusBadRequest, code == http.StatusRequestEntityTooLarge, code == http.StatusUnprocessableEntity:
 		return fmt.Errorf("%w with %s: %q", errRejected, resp.Status, reason)
 	}
-	return fmt.Errorf("it answers %s: %q", resp.Status, reason)
+	return fmt.Errorf("the webhook answered %s: %q", resp.Status, reason)
 }
 
 // errRejected marks an answer that refuses the event itself, so a retry would not change it. Alertmanager retries only after 5xx, but it

@@ -39,7 +39,7 @@ func (f brokerForm) check(broker string, brokers []client.BrokerStatus) (protoco
 	case to != protocol.BrokerLeaving:
 		return 0, 0, badRequestf("with: only a leaving broker can be replaced")
 	case f.With == id:
-		return 0, 0, badRequestf("a broker cannot replace itself: an ID whose data are lost is never used again")
+		return 0, 0, badRequestf("a broker cannot replace itself: the ID of a broker that lost its data is never reused")
 	case heir == nil:
 		return 0, 0, badRequestf("there is no broker %d yet: start it with an empty `data_dir` and `join`", f.With)
 	case heir.Err != nil || heir.State != protocol.BrokerActive:
@@ -164,5 +164,5 @@ func moveReason(m client.Move, brokers []client.Broker) string {
 	case m.Add == 0:
 		return "it has too many replicas"
 	}
-	return "that spreads replicas better over brokers and zones"
+	return "that balances replicas across brokers and zones"
 }

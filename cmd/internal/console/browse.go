@@ -114,7 +114,7 @@ func narrow(all []*partitionCursor, list string) (some []*partitionCursor, _ err
 		partition, offset, placed := strings.Cut(item, ":")
 		p, err := strconv.Atoi(partition)
 		if err != nil || p < 0 || p >= len(all) {
-			return nil, protocol.Errorf(protocol.CodePartitionUnknown, "there is no partition %.40s, the topic has %d", partition, len(all))
+			return nil, protocol.Errorf(protocol.CodePartitionUnknown, "there is no partition %.40s: the topic has %d", partition, len(all))
 		}
 		if placed {
 			at, err := strconv.ParseUint(offset, 10, 64)

@@ -92,7 +92,7 @@ func (c *Console) routes() {
 		c.mux.Handle(pattern, c.serve(serve))
 	}
 	c.mux.HandleFunc("/api/", func(w http.ResponseWriter, r *http.Request) {
-		writeProblem(w, http.StatusNotFound, "not_found", "there is no "+r.Method+" "+r.URL.Path+": docs/console.md has the API")
+		writeProblem(w, http.StatusNotFound, "not_found", "there is no "+r.Method+" "+r.URL.Path+": docs/console.md describes the API")
 	})
 }
 

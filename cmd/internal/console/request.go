@@ -25,7 +25,7 @@ func decodeBody(r *http.Request, into any) error {
 	case errors.As(err, &kind):
 		return badRequestf("the body must be one JSON object, not a JSON %s", kind.Value)
 	case err != nil:
-		return badRequestf("the body: %w", err)
+		return badRequestf("invalid body: %w", err)
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
 		return badRequestf("the body has extra data after the JSON object")

@@ -104,7 +104,7 @@ func writeError(w http.ResponseWriter, err error) {
 	case errors.As(err, &pe):
 		writeProblem(w, statusOf(pe.Code), pe.Code.String(), withoutCode(text, pe.Code))
 	case errors.Is(err, context.DeadlineExceeded):
-		writeProblem(w, http.StatusGatewayTimeout, "timeout", "the cluster did not answer in time: "+text)
+		writeProblem(w, http.StatusGatewayTimeout, "timeout", "the cluster did not respond in time: "+text)
 	default:
 		writeProblem(w, http.StatusBadGateway, "unavailable", text)
 	}

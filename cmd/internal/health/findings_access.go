@@ -19,18 +19,18 @@ func (c *Snapshot) unauthenticated() []Finding {
 	if len(open) == 0 {
 		return nil
 	}
-	return []Finding{clusterFinding(Warning, "open_to_all", fmt.Sprintf("Everybody who reaches %s may do everything, also delete topics.", phrase.Brokers(open)),
-		"Turn access control on: docs/security.md, \"Who may do what\". If this is intended, set auth.anonymous: true on all brokers.")}
+	return []Finding{clusterFinding(Warning, "open_to_all", fmt.Sprintf("Any client that can reach %s may do everything, including deleting topics.", phrase.Brokers(open)),
+		"Turn access control on (see docs/security.md). If open access is intended, set auth.anonymous: true on all brokers.")}
 }
 
 // StrictRefuses lists what strict mode refuses while access control is on.
 var StrictRefuses = []string{
-	"identities, tokens and rules that came from a tenant's administrator, beyond that one's suspension, expiry, deletion, rights or quota",
+	"identities, tokens and rules that came from a tenant's administrator, beyond that administrator's suspension, expiry, deletion, rights or quota",
 	"records that clients publish to the audit topic",
 	"receipt, reply and origin headers that name a topic on which their publisher has no right",
 	"dead letters, forwards and receipts that their originator may not publish",
 	"names of topics, subscriptions and accounts in /metrics for scrapes without a token",
-	"the last 10 000 producer names of the cluster to identities that have 1000 already",
+	"the last 10 000 producer names of the cluster to identities that already have 1000",
 }
 
 // notStrict finds a cluster that has access control without strict mode. It is no warning, because an upgrade must not make a healthy
@@ -40,7 +40,7 @@ func (c *Snapshot) notStrict() []Finding {
 		if b.NotStrict {
 			return []Finding{clusterFinding(Info, "access_not_strict",
 				"Access control is on, but strict mode is off. Strict mode would refuse: "+strings.Join(StrictRefuses, "; ")+".",
-				"Finalise the upgrade, and run `trunkline access strict on`: docs/security.md, \"Strict mode\".")}
+				"Finalise the upgrade, and run `trunkline access strict on` (see docs/security.md, \"Strict mode\").")}
 		}
 	}
 	return nil

@@ -75,18 +75,18 @@ func (c *Snapshot) unreachableBrokers() []Finding {
 		long := o.since.Round(time.Second)
 		switch {
 		case b.Err != nil && 2*o.missing > o.observers:
-			found = append(found, brokerFinding(b.ID, Warning, "broker_dead", fmt.Sprintf("Broker %d (%s) does not answer, and %d of %d other brokers "+
+			found = append(found, brokerFinding(b.ID, Warning, "broker_dead", fmt.Sprintf("Broker %d (%s) is not responding, and %d of %d other brokers "+
 				"have not heard from it for %v.", b.ID, b.Listen, o.missing, o.observers, long), c.deadBrokerAdvice(b, o.since)))
 		case b.Err != nil:
-			found = append(found, brokerFinding(b.ID, Warning, "broker_no_answer", fmt.Sprintf("Broker %d (%s) does not answer this client (%v), but %d of %d other brokers hear from it.",
+			found = append(found, brokerFinding(b.ID, Warning, "broker_no_answer", fmt.Sprintf("Broker %d (%s) is not responding to this client (%v), but %d of %d other brokers can reach it.",
 				b.ID, b.Listen, b.Err, o.observers-o.missing, o.observers), connectionAdvice(b.Err)))
 		case 2*o.missing > o.observers:
-			found = append(found, brokerFinding(b.ID, Critical, "broker_cut_off", fmt.Sprintf("Broker %d answers this client, but %d of %d other brokers have not heard from it for %v.",
-				b.ID, o.missing, o.observers, long), "Look at the network between the brokers, raft_listen, and its certificate. If they refuse it, as after a lost data_dir, their logs say so."))
+			found = append(found, brokerFinding(b.ID, Critical, "broker_cut_off", fmt.Sprintf("Broker %d responds to this client, but %d of %d other brokers have not heard from it for %v.",
+				b.ID, o.missing, o.observers, long), "Check the network between the brokers, and this broker's raft_listen and certificate. If the others refuse it, as they do after it lost its data_dir, their logs say so."))
 		}
 		if o.stalled > 0 && 2*o.stalled > o.observers {
 			found = append(found, brokerFinding(b.ID, Critical, "disk_hangs", fmt.Sprintf("Broker %d reports that writes to its Raft log hang.", b.ID),
-				"Look at its disk. It has handed over its partitions; if the disk does not recover, stop the broker."))
+				"Check its disk. The broker has handed over its partitions; if the disk does not recover, stop the broker."))
 		}
 		if o.starved > 0 && 2*o.starved > o.observers {
 			found = append(found, brokerFinding(b.ID, Warning, "broker_starved", fmt.Sprintf("Broker %d reports that it gets too little CPU time; other brokers have taken over its partitions.", b.ID),
@@ -108,8 +108,8 @@ func (c *Snapshot) brokenLinks() []Finding {
 			}
 		}
 		if o := c.peerViewOf(b.ID); len(unheard) > 0 && 2*o.missing <= o.observers {
-			found = append(found, brokerFinding(b.ID, Warning, "link_down", fmt.Sprintf("Broker %d does not hear from %s, although others do.", b.ID, phrase.Brokers(unheard)),
-				"Look at the network between them, and whether each has the CA of the other's certificate: their logs say why they do not connect."))
+			found = append(found, brokerFinding(b.ID, Warning, "link_down", fmt.Sprintf("Broker %d cannot reach %s, although other brokers can.", b.ID, phrase.Brokers(unheard)),
+				"Check the network between them, and that each trusts the CA of the other's certificate. Their logs say why they cannot connect."))
 		}
 	}
 	return found
@@ -120,12 +120,12 @@ func connectionAdvice(err error) string {
 	var mistrusted *tls.CertificateVerificationError
 	switch {
 	case errors.As(err, &mistrusted):
-		return "Its certificate does not fit this client's CA file or its address: put back the one before, or give all clients and brokers its CA " +
+		return "Its certificate does not match this client's CA file or the broker's address. Restore the previous certificate, or give all clients and brokers its CA " +
 			"(docs/security.md#certificates)."
 	case errors.Is(err, protocol.ErrUnauthorized):
-		return "It does not take this client's token or certificate: auth.* and tls.* must say the same on all brokers."
+		return "It does not accept this client's token or certificate. The auth.* and tls.* settings must be the same on all brokers."
 	}
-	return "Look at the network between this machine and its listen address."
+	return "Check the network between this machine and its listen address."
 }
 
 // deadBrokerAdvice says what is done about a broker that is dead.
@@ -192,14 +192,14 @@ func (c *Snapshot) unready() []Finding {
 		if b.NotReady == "" {
 			continue
 		}
-		text := fmt.Sprintf("Broker %d does not serve: %s", b.ID, b.NotReady)
+		text := fmt.Sprintf("Broker %d is not serving: %s", b.ID, b.NotReady)
 		if !strings.HasSuffix(text, "?") {
 			text += "."
 		}
 		if b.Missing > 0 {
-			text += fmt.Sprintf(" Not running there: %s.", phrase.Plural(b.Missing, "replica"))
+			text += fmt.Sprintf(" It is not running %s that it should host.", phrase.Plural(b.Missing, "replica"))
 		}
-		found = append(found, brokerFinding(b.ID, Warning, "broker_not_ready", text, "If that lasts, its log says why."))
+		found = append(found, brokerFinding(b.ID, Warning, "broker_not_ready", text, "If this persists, check its log for the cause."))
 	}
 	return found
 }
@@ -231,26 +231,26 @@ func (c *Snapshot) metadata() []Finding {
 	dead := slices.DeleteFunc(slices.Clone(voters), c.alive)
 	leader := c.MetadataLeader() != 0 && c.hasQuorum(voters) // who is left believes in a leader for some seconds
 	if !leader {
-		found = append(found, clusterFinding(Critical, "metadata_leaderless", fmt.Sprintf("The cluster's metadata has no leader: partitions that have one go on, but topics, "+
+		found = append(found, clusterFinding(Critical, "metadata_leaderless", fmt.Sprintf("The cluster's metadata has no leader: partitions that have a leader keep working, but topics, "+
 			"brokers and replicas cannot be changed. %s", describeUnreachable(dead)),
-			fmt.Sprintf("A majority of its voters, which are %s, must run and hear each other.", phrase.Brokers(voters))).causedBy(dead))
+			fmt.Sprintf("A majority of its voters, which are %s, must be running and able to reach each other.", phrase.Brokers(voters))).causedBy(dead))
 	}
 	for _, id := range voters {
 		if Find(c.Brokers, id) == nil {
-			found = append(found, brokerFinding(id, Warning, "founder_missing", fmt.Sprintf("Broker %d is a founder of the cluster and has never connected.", id),
-				"Start it. If it runs, its address in `members` may be wrong: its log says whom it does not reach."))
+			found = append(found, brokerFinding(id, Warning, "founder_missing", fmt.Sprintf("Broker %d is a founding member of the cluster but has never connected.", id),
+				"Start it. If it is running, its address in `members` may be wrong. Its log says which brokers it cannot reach."))
 		}
 	}
 	switch {
 	case len(voters) == 1 && len(c.Brokers) > 2:
 		found = append(found, clusterFinding(Warning, "metadata_single_voter", fmt.Sprintf("The cluster's metadata is on broker %d alone: "+
-			"if that is lost, topics, brokers and replicas can never be changed again.", voters[0]), "Create clusters with at least three brokers."))
+			"if that broker is lost, topics, brokers and replicas can never be changed again.", voters[0]), "Create clusters with at least three brokers."))
 	case len(voters)%2 == 0:
 		found = append(found, clusterFinding(Info, "metadata_even_voters", fmt.Sprintf("The cluster's metadata has %d voters: it tolerates no more failures "+
 			"than with %d.", len(voters), len(voters)-1), ""))
 	}
 	if leader && len(dead) > 0 && len(voters)-len(dead)-1 <= len(voters)/2 {
-		found = append(found, clusterFinding(Warning, "metadata_last_straw", fmt.Sprintf("No answer from %s, of %d voters on the cluster's metadata: if "+
+		found = append(found, clusterFinding(Warning, "metadata_last_straw", fmt.Sprintf("There is no answer from %s, out of %d metadata voters. If "+
 			"one more fails, topics, brokers and replicas cannot be changed.", phrase.Brokers(dead), len(voters)), fmt.Sprintf("Bring back %s.", phrase.Brokers(dead))).causedBy(dead))
 	}
 	return found
@@ -258,9 +258,9 @@ func (c *Snapshot) metadata() []Finding {
 
 func describeUnreachable(ids []protocol.BrokerID) string {
 	if len(ids) == 0 {
-		return "All voters answer this client."
+		return "All voters are responding to this client."
 	}
-	return "No answer from " + phrase.Brokers(ids) + "."
+	return "There is no answer from " + phrase.Brokers(ids) + "."
 }
 
 // unavailablePartitions finds partitions that take no publishes.
@@ -290,14 +290,14 @@ func (c *Snapshot) unavailablePartitions() []Finding {
 	var found []Finding
 	if len(lost) > 0 {
 		absent := slices.Sorted(maps.Keys(missing))
-		found = append(found, clusterFinding(Critical, "partitions_stopped", fmt.Sprintf("%s without a quorum, which accept no publishes: %s. Most of their replicas are on "+
-			"brokers that do not answer.", phrase.Plural(len(lost), "partition"), c.Names(lost)), fmt.Sprintf("Bring back %s. Nothing that was acknowledged is lost as long as "+
-			"their data is there. If it is gone for good: docs/backup.md#a-majority-is-gone-for-good.", phrase.Brokers(absent))).
+		found = append(found, clusterFinding(Critical, "partitions_stopped", fmt.Sprintf("Quorum is lost on %s, so publishing fails there: %s. Most of their replicas are on "+
+			"brokers that are not responding.", phrase.Plural(len(lost), "partition"), c.Names(lost)), fmt.Sprintf("Bring back %s. No acknowledged record is lost as long as "+
+			"their data is intact. If the data is permanently lost, see docs/backup.md#a-majority-is-gone-for-good.", phrase.Brokers(absent))).
 			causedBy(absent).affecting(c.topicsOf(lost)))
 	}
 	if len(leaderless) > 0 {
-		found = append(found, clusterFinding(Critical, "partitions_leaderless", fmt.Sprintf("%s without a leader, although most of their brokers answer: %s.",
-			phrase.Plural(len(leaderless), "partition"), c.Names(leaderless)), "That should end within seconds; if not, check the logs of these brokers.").
+		found = append(found, clusterFinding(Critical, "partitions_leaderless", fmt.Sprintf("There is no leader for %s, although most of the brokers involved are responding: %s.",
+			phrase.Plural(len(leaderless), "partition"), c.Names(leaderless)), "An election should finish within seconds. If it does not, check the logs of these brokers.").
 			causedBy(c.absentFrom(leaderless)).affecting(c.topicsOf(leaderless)))
 	}
 	return found
@@ -382,12 +382,12 @@ func (c *Snapshot) underReplicated() []Finding {
 		return nil
 	}
 	lagging := slices.Sorted(maps.Keys(on))
-	text := fmt.Sprintf("%s under-replicated: replicas on %s are more than 1 s behind or do not answer: %s.",
-		phrase.Plural(total, "partition"), phrase.Brokers(lagging), c.namesOf(named, total))
+	text := fmt.Sprintf("The cluster has %s. Replicas on %s are more than 1 s behind or are not responding: %s.",
+		phrase.Plural(total, "under-replicated partition"), phrase.Brokers(lagging), c.namesOf(named, total))
 	if straw > 0 {
 		text += fmt.Sprintf(" %d of them lose quorum if another replica fails.", straw)
 	}
-	return []Finding{clusterFinding(Warning, "under_replicated", text, "Do not stop any other broker now. Replicas on brokers that run and hear the leader catch up by themselves.").causedBy(lagging)}
+	return []Finding{clusterFinding(Warning, "under_replicated", text, "Do not stop any other broker now. Replicas catch up automatically if their broker is running and can reach the leader.").causedBy(lagging)}
 }
 
 // tooFewReplicas finds topics whose partitions have fewer replicas than wanted.
@@ -409,5 +409,5 @@ func (c *Snapshot) tooFewReplicas() []Finding {
 		return nil
 	}
 	return []Finding{clusterFinding(Warning, "too_few_replicas", "Partitions have fewer replicas than configured: "+firstFew(words)+".",
-		"They are added as soon as brokers are available: `trunkline cluster plan`.").affecting(topics)}
+		"Replicas are added as soon as brokers are available. `trunkline cluster plan` shows the progress.").affecting(topics)}
 }

@@ -20,9 +20,9 @@ func (c *Snapshot) duplicateClusters() []Finding {
 	for _, b := range c.responding() {
 		for _, p := range b.Peers {
 			if p.State == wire.PeerRival {
-				found = append(found, brokerFinding(b.ID, Critical, "two_clusters", fmt.Sprintf("There are two clusters of this name: broker %d of the other one "+
+				found = append(found, brokerFinding(b.ID, Critical, "two_clusters", fmt.Sprintf("There are two clusters with this name: broker %d of the other one "+
 					"knows broker %d with another data directory. Clients may reach either.", p.Broker, b.ID),
-					fmt.Sprintf("Stop one of them. If the other one counts, export the topics of this one, stop broker %d, and replace it there: "+
+					fmt.Sprintf("Stop one of them. To keep the other one, export the topics of this one, stop broker %d, and replace it in the other cluster. See "+
 						"docs/brokers.md, \"When a broker dies\".", b.ID)))
 			}
 		}
@@ -39,10 +39,10 @@ func (c *Snapshot) disks() []Finding {
 		case b.DiskTotal == 0:
 		case b.DiskFree < b.DiskReserve:
 			found = append(found, brokerFinding(b.ID, Critical, "disk_full", fmt.Sprintf("Broker %d refuses publishes: %s.", b.ID, room),
-				"Add disk, or shorten the retention of topics. Other brokers with free disk take over its partitions, if there are any."))
+				"Add disk space, or shorten the retention of topics. Other brokers with free space take over its partitions, if there are any."))
 		case b.DiskFree < 2*b.DiskReserve:
 			found = append(found, brokerFinding(b.ID, Warning, "disk_filling", fmt.Sprintf("Broker %d will soon refuse publishes: %s.", b.ID, room),
-				"Add disk, or shorten the retention of topics."))
+				"Add disk space, or shorten the retention of topics."))
 		}
 	}
 	return found
@@ -53,9 +53,9 @@ func (c *Snapshot) clients() []Finding {
 	var found []Finding
 	for _, b := range c.responding() {
 		if b.MaxClients > 0 && b.Clients >= b.MaxClients-b.MaxClients/10 {
-			found = append(found, brokerFinding(b.ID, Warning, "many_clients", fmt.Sprintf("Broker %d has %s, and refuses those above its limits.max_connections, %d.",
+			found = append(found, brokerFinding(b.ID, Warning, "many_clients", fmt.Sprintf("Broker %d has %s, and refuses any beyond its limits.max_connections of %d.",
 				b.ID, phrase.Plural(b.Clients, "client"), b.MaxClients),
-				"Raise it, or add brokers; refused clients go on trying."))
+				"Raise the limit, or add brokers. Refused clients keep retrying."))
 		}
 	}
 	return found
@@ -80,7 +80,7 @@ func (c *Snapshot) damage() []Finding {
 			}
 			example = cmp.Or(example, place)
 		}
-		places := phrase.Plural(b.DamagedTotal, "damaged place")
+		places := phrase.Plural(b.DamagedTotal, "damaged region")
 		if len(only) > 0 {
 			found = append(found, brokerFinding(b.ID, Critical, "damaged", fmt.Sprintf("Broker %d has damaged records in the only copy of %s. Its logs have %s, for example %s.",
 				b.ID, c.Names(only), places, example), "No other replica can repair an only copy, and consumers stop at the damage. `trunklined salvage` copies "+
@@ -88,7 +88,7 @@ func (c *Snapshot) damage() []Finding {
 			continue
 		}
 		found = append(found, brokerFinding(b.ID, Warning, "damaged", fmt.Sprintf("Broker %d has %s in its logs that could not be repaired yet, for example %s.",
-			b.ID, places, example), "It is repaired as soon as another replica with good data answers. Check its disk."))
+			b.ID, places, example), "The damage is repaired as soon as a replica with intact data answers. Check the broker's disk."))
 	}
 	return found
 }
@@ -102,12 +102,12 @@ func (c *Snapshot) states() []Finding {
 			found = append(found, brokerFinding(b.ID, Info, "broker_stopping", fmt.Sprintf("Broker %d is stopping.", b.ID), ""))
 		case b.State == protocol.BrokerDrained && c.remainingLeaderships(b.ID) > 0:
 			found = append(found, brokerFinding(b.ID, Warning, "broker_drained", fmt.Sprintf("Broker %d is being drained and still leads %s.", b.ID,
-				phrase.Plural(c.remainingLeaderships(b.ID), "partition")), fmt.Sprintf("Do not stop it before `trunkline broker drain %d` says so; `trunkline broker undrain %[1]d` cancels it.", b.ID)))
+				phrase.Plural(c.remainingLeaderships(b.ID), "partition")), fmt.Sprintf("Do not stop it before `trunkline broker drain %d` has finished; `trunkline broker undrain %[1]d` cancels it.", b.ID)))
 		case b.State == protocol.BrokerDrained:
 			found = append(found, brokerFinding(b.ID, Warning, "broker_drained", fmt.Sprintf("Broker %d is drained: it leads no partition that another broker could lead, and gets no new ones.", b.ID),
-				fmt.Sprintf("When its maintenance is over: `trunkline broker undrain %d`.", b.ID)))
+				fmt.Sprintf("When its maintenance is over, run `trunkline broker undrain %d`.", b.ID)))
 		case b.State == protocol.BrokerLeaving && c.stuck(&b):
-			found = append(found, brokerFinding(b.ID, Warning, "broker_leaving", fmt.Sprintf("The decommissioning of broker %d makes no progress: %s, and nothing moves.", b.ID,
+			found = append(found, brokerFinding(b.ID, Warning, "broker_leaving", fmt.Sprintf("The decommissioning of broker %d is making no progress: %s, and no replica is moving.", b.ID,
 				c.DecommissionStatus(&b)), fmt.Sprintf("`trunkline cluster plan` says what blocks it; `trunkline broker undrain %d` cancels it.", b.ID)))
 		case b.State == protocol.BrokerLeaving:
 			found = append(found, brokerFinding(b.ID, Info, "broker_leaving", fmt.Sprintf("Broker %d is being decommissioned: %s.", b.ID, c.DecommissionStatus(&b)),
@@ -147,8 +147,8 @@ func (c *Snapshot) level() []Finding {
 	if len(r.Versions) > 1 {
 		release = "The brokers run releases " + strings.Join(r.Versions, ", ")
 	}
-	return []Finding{clusterFinding(Info, "finalize_due", fmt.Sprintf("%s, which understand level %d; the cluster is still at level %d, and can go back to the release "+
-		"before.", release, r.Shared, r.Level), "When you are sure that you will not go back, run `trunkline cluster finalize`.")}
+	return []Finding{clusterFinding(Info, "finalize_due", fmt.Sprintf("%s, which understand level %d; the cluster is still at level %d, and can be rolled back to the "+
+		"previous release.", release, r.Shared, r.Level), "When you are sure that you will not roll back, run `trunkline cluster finalize`.")}
 }
 
 func (c *Snapshot) versions() []Finding {
@@ -180,8 +180,8 @@ func (c *Snapshot) clocks() []Finding {
 		if b.ClockAhead < 0 {
 			side = "behind"
 		}
-		found = append(found, brokerFinding(b.ID, Warning, "clock_wrong", fmt.Sprintf("The clock of broker %d is %v %s the time that the brokers agree on. It uses that time.",
-			b.ID, b.ClockAhead.Abs().Round(time.Second), side), "Correct it, and check the time service of its machine."))
+		found = append(found, brokerFinding(b.ID, Warning, "clock_wrong", fmt.Sprintf("The clock of broker %d is %v %s the time that the brokers agree on. The broker uses the agreed time.",
+			b.ID, b.ClockAhead.Abs().Round(time.Second), side), "Correct the clock, and check the time service of its machine."))
 	}
 	if apart > 0 {
 		found = append(found, clusterFinding(Warning, "clocks_differ", fmt.Sprintf("The clocks of the brokers are up to %v apart, and no majority agrees on "+
@@ -194,7 +194,7 @@ func (c *Snapshot) clocks() []Finding {
 // balance says whether active brokers that answer carry very different numbers of replicas or leaderships. Both even out by themselves.
 func (c *Snapshot) balance() []Finding {
 	if c.Moving > 0 {
-		return []Finding{clusterFinding(Info, "moves", phrase.Plural(c.Moving, "move")+" of replicas under way.", "`trunkline cluster plan` shows how far they are.")}
+		return []Finding{clusterFinding(Info, "moves", "The cluster has "+phrase.Plural(c.Moving, "replica move")+" in progress.", "`trunkline cluster plan` shows the progress.")}
 	}
 	replicas, leaders := map[protocol.BrokerID]int{}, map[protocol.BrokerID]int{}
 	for _, b := range c.responding() {
@@ -218,11 +218,11 @@ func (c *Snapshot) balance() []Finding {
 	var found []Finding
 	if uneven(replicas) {
 		found = append(found, clusterFinding(Info, "replicas_unbalanced", "Replicas are unevenly spread: "+counts(replicas)+".",
-			"They are balanced once all brokers have been alive for a while, as far as zones allow: `trunkline cluster plan`."))
+			"They are balanced once all brokers have been alive for a while, as far as zones allow. `trunkline cluster plan` shows the planned moves."))
 	}
 	if uneven(leaders) {
 		found = append(found, clusterFinding(Info, "leaders_unbalanced", "Leaderships are unevenly spread: "+counts(leaders)+".",
-			"They return to their preferred brokers some seconds after those are back."))
+			"They return to their preferred brokers a few seconds after those brokers are back."))
 	}
 	return found
 }

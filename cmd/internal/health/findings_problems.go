@@ -52,7 +52,7 @@ func (c *Snapshot) problems() []Finding {
 	for _, kind := range slices.Sorted(maps.Keys(cases)) {
 		t, known := problemTexts[kind]
 		if !known {
-			t = problemText{severity: Warning, text: "A broker reports a problem that this tool does not know: ", toDo: "Use the tool of the brokers' release."}
+			t = problemText{severity: Warning, text: "A broker reports a problem that this tool does not know: ", toDo: "Use the release of trunkline that the brokers run."}
 		}
 		found = append(found, c.perSubscription(cases[kind], clusterFinding(t.severity, string(kind), t.text, t.toDo), func(h client.StalledSubscription) string {
 			place := strings.TrimPrefix(h.Subscription+" on "+c.placeOf(h), " on ")

@@ -56,7 +56,7 @@ func (c *Snapshot) recovering() []Finding {
 			if len(tps) == 0 {
 				return "."
 			}
-			return fmt.Sprintf(": %s. The reason for the first: %s.", c.Names(tps), strings.TrimSuffix(reason, "."))
+			return fmt.Sprintf(": %s. The reason for the first is: %s.", c.Names(tps), strings.TrimSuffix(reason, "."))
 		}
 		if b.OfflineTotal > 0 {
 			found = append(found, brokerFinding(b.ID, Critical, "replica_offline",
@@ -64,9 +64,11 @@ func (c *Snapshot) recovering() []Finding {
 				c.offlineAdvice(&b)))
 		}
 		if n := b.RecoveringTotal - b.OfflineTotal; n > 0 {
-			toDo := "This ends by itself. Do not stop other brokers until then"
-			if slices.ContainsFunc(b.Recovering, func(r client.RecoveringReplica) bool { return !r.Offline && !strings.HasPrefix(r.Reason, wire.ReasonDiscarded) }) {
-				toDo += ", and check the disk of this one"
+			toDo := "Recovery is automatic. Do not stop other brokers until it has finished"
+			if slices.ContainsFunc(b.Recovering, func(r client.RecoveringReplica) bool {
+				return !r.Offline && !strings.HasPrefix(r.Reason, wire.ReasonDiscarded)
+			}) {
+				toDo += ", and check this broker's disk"
 			}
 			found = append(found, brokerFinding(b.ID, Warning, "replica_recovering",
 				fmt.Sprintf("Broker %d is re-creating %s from other brokers%s", b.ID, phrase.Plural(n, "replica"), describe(false)), toDo+"."))
@@ -97,7 +99,7 @@ func (c *Snapshot) offlineAdvice(b *client.BrokerStatus) string {
 		advice += " Where the other brokers are running, `trunkline cluster diff` shows the copies, and `trunkline cluster keep` chooses an intact one."
 	}
 	if only {
-		advice += " Salvage an only copy that is damaged; `trunkline cluster keep` accepts one that is outdated."
+		advice += " If the only copy is damaged, salvage it. If it is outdated, `trunkline cluster keep` accepts it."
 	}
 	return advice + " See docs/recovery.md."
 }

@@ -48,7 +48,7 @@ func TestAdviceForAnOfflineReplica(t *testing.T) {
 	require.Contains(t, advice(), "Start the brokers")
 	require.NotContains(t, advice(), "keep")
 	c.Topics[0].Partitions[0].Replicas = []protocol.BrokerID{1}
-	require.Contains(t, advice(), "Salvage")
+	require.Contains(t, advice(), "salvage it")
 }
 
 func TestADiscardedCopyIsNoSignOfABadDisk(t *testing.T) {
@@ -57,7 +57,7 @@ func TestADiscardedCopyIsNoSignOfABadDisk(t *testing.T) {
 	b.Recovering, b.RecoveringTotal = []client.RecoveringReplica{{Topic: 1, Reason: "an operator has discarded this copy"}}, 1
 	require.NotContains(t, findingOf(t, c, "replica_recovering").ToDo, "disk")
 	b.Recovering[0].Reason = "bad checkpoint"
-	require.Contains(t, findingOf(t, c, "replica_recovering").ToDo, "check the disk")
+	require.Contains(t, findingOf(t, c, "replica_recovering").ToDo, "check this broker's disk")
 }
 
 func TestReplicasThatDifferStopARoll(t *testing.T) {

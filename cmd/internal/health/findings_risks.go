@@ -40,18 +40,18 @@ func (c *Snapshot) fragileTopics() []Finding {
 	}
 	var words []string
 	if len(lost) > 0 {
-		words = append(words, fmt.Sprintf("%s with one replica: unavailable while that broker is down, and lost with its disk (%s).", phrase.Plural(len(lost), "topic"), firstFew(lost)))
+		words = append(words, fmt.Sprintf("The cluster has %s with one replica (%s). Such a topic is unavailable while its broker is down, and is lost if that disk fails.", phrase.Plural(len(lost), "topic"), firstFew(lost)))
 	}
 	if len(stop) > 0 {
-		words = append(words, fmt.Sprintf("%s with two replicas: unavailable while either broker is down (%s).", phrase.Plural(len(stop), "topic"), firstFew(stop)))
+		words = append(words, fmt.Sprintf("The cluster has %s with two replicas (%s). Such a topic is unavailable while either broker is down.", phrase.Plural(len(stop), "topic"), firstFew(stop)))
 	}
 	switch {
 	case len(words) == 0:
 		return nil
 	case active < MinSafeReplicas:
-		return []Finding{clusterFinding(Info, "fragile_topics", strings.Join(words, " "), "Three replicas need three brokers: `trunkline topic alter NAME --replicas 3` then.")}
+		return []Finding{clusterFinding(Info, "fragile_topics", strings.Join(words, " "), "Once three brokers are active, run `trunkline topic alter NAME --replicas 3`.")}
 	}
-	return []Finding{clusterFinding(Warning, "fragile_topics", strings.Join(words, " "), "`trunkline topic alter NAME --replicas 3`.").affecting(slices.Concat(lost, stop))}
+	return []Finding{clusterFinding(Warning, "fragile_topics", strings.Join(words, " "), "Run `trunkline topic alter NAME --replicas 3`.").affecting(slices.Concat(lost, stop))}
 }
 
 // firstFew names the first five.
@@ -78,7 +78,7 @@ func (c *Snapshot) crashLoops() []Finding {
 		}
 		if starts >= crashLoopStarts {
 			found = append(found, brokerFinding(b.ID, Warning, "broker_restarts", fmt.Sprintf("Broker %d was started %d times in the last ten minutes.", b.ID, starts),
-				"If nobody restarts it on purpose, it crashes: the end of its log says why."))
+				"Unless these restarts were deliberate, the broker is crashing. The end of its log says why."))
 		}
 	}
 	return found
@@ -90,11 +90,11 @@ func (c *Snapshot) credentials() []Finding {
 	for _, b := range c.responding() {
 		if b.Mistrusted > 0 {
 			found = append(found, brokerFinding(b.ID, Warning, "clients_mistrust", fmt.Sprintf("Clients failed to connect to broker %d because of certificates, %s in the last ten minutes.",
-				b.ID, phrase.Plural(b.Mistrusted, "time")), "Its log names an address and whose certificate it is. Give these clients the current CA file, or a new certificate."))
+				b.ID, phrase.Plural(b.Mistrusted, "time")), "Its log gives the client's address and says whose certificate was refused. Give these clients the current CA file, or a new certificate."))
 		}
 		if b.WrongTokens > 0 {
-			found = append(found, brokerFinding(b.ID, Warning, "clients_wrong_token", fmt.Sprintf("Broker %d refused clients for their token, %s in the last ten minutes.",
-				b.ID, phrase.Plural(b.WrongTokens, "time")), "`trunkline access add-token` makes one, and their token_file takes it without a restart."))
+			found = append(found, brokerFinding(b.ID, Warning, "clients_wrong_token", fmt.Sprintf("Broker %d refused clients because of their token, %s in the last ten minutes.",
+				b.ID, phrase.Plural(b.WrongTokens, "time")), "Create a token with `trunkline access add-token` and put it in their token_file. Clients reload it without a restart."))
 		}
 		found = append(found, certificate(&b)...)
 	}
@@ -102,7 +102,7 @@ func (c *Snapshot) credentials() []Finding {
 }
 
 func certificate(b *client.BrokerStatus) []Finding {
-	const todo = "Replace it: the broker reads the new file by itself."
+	const todo = "Replace the certificate. The broker reloads the file automatically."
 	on := b.CertificateEnds.UTC().Format(time.DateTime)
 	switch left := time.Until(b.CertificateEnds); {
 	case b.CertificateEnds.IsZero() || left > expiryWarning:
@@ -124,10 +124,10 @@ func (c *Snapshot) certificatesWithoutBrokerURI() []Finding {
 	if len(unnamed) == 0 {
 		return nil
 	}
-	return []Finding{clusterFinding(Warning, "certificates_unnamed", fmt.Sprintf("The certificates of %s do not say that they are brokers'. An application with a "+
+	return []Finding{clusterFinding(Warning, "certificates_unnamed", fmt.Sprintf("The certificates of %s lack the URI that identifies a broker. An application with a "+
 		"certificate of the same CA could register as a broker and receive replicas.", phrase.Brokers(slices.Sorted(maps.Keys(unnamed)))),
-		"Replace them by ones with the URI trunkline://broker-N: docs/security.md#certificates. The brokers read them by themselves, and refuse "+
-			"others from a day later on.")}
+		"Replace them with certificates that have the URI trunkline://broker-N (see docs/security.md#certificates). "+
+			"The brokers reload them automatically, and start to refuse certificates without the URI a day later.")}
 }
 
 // expiryTexts say what the end of a certificate means, before and after it, by its role.
@@ -138,13 +138,13 @@ var expiryTexts = []struct {
 	todo       string
 }{
 	{"ca", "ca_certificate", "The CA of the brokers' certificates expires within 30 days", "The CA of the brokers' certificates has expired, and no client can connect any more", Critical,
-		"Replace it in the three rounds of docs/security.md#certificates."},
+		"Replace it in the three rounds described in docs/security.md#certificates."},
 	{"client_ca", "client_ca_certificate", "The CA of clients' certificates expires within 30 days", "The CA of clients' certificates has expired, and these clients cannot connect any more", Critical,
 		"Add its successor to the file of tls.client_ca, then give the clients new certificates."},
-	{"client", "client_certificate", "The certificates of clients expire within 30 days", "The certificates of clients have expired; they stay connected, but cannot connect again", Warning,
-		"Give them new ones: clients read changed files by themselves."},
+	{"client", "client_certificate", "The certificates of clients expire within 30 days", "The certificates of clients have expired; these clients stay connected, but cannot connect again", Warning,
+		"Give the clients new certificates. They reload changed files automatically."},
 	{"credential", "credential", "Tokens that clients use expire within 30 days", "Tokens that clients use have expired and are no longer accepted", Warning,
-		"Add others with `trunkline access add-token`, and put them into the clients' token files."},
+		"Create new tokens with `trunkline access add-token`, and put them into the clients' token files."},
 }
 
 // expiring finds certificates that end, other than the brokers' own. Several brokers need the same CA and know the same clients.

@@ -30,22 +30,22 @@ func (c *Snapshot) stalledSubscriptions() []Finding {
 		}
 	}
 	found := slices.Concat(
-		c.perSubscription(exclusive, clusterFinding(Warning, "subscriptions_held", "Subscriptions have consumers and acknowledge nothing: ",
-			"The record at that offset was not acknowledged, so the subscription would begin again with it: look at what the consumer does with it. "+
+		c.perSubscription(exclusive, clusterFinding(Warning, "subscriptions_held", "Subscriptions have consumers but are not acknowledging records: ",
+			"The record at that offset was not acknowledged, so the subscription would restart from it. Check how the consumer handles that record. "+
 				"To skip it, stop the consumers and run `trunkline subscription seek TOPIC SUBSCRIPTION --partitions N --shift 1`."),
 			func(h client.StalledSubscription) string {
 				return fmt.Sprintf("%s on %s at offset %d for %v, with %s waiting (%s)", h.Subscription, c.placeOf(h), h.Cursor,
 					h.For.Round(time.Second), phrase.Plural(int(h.Records), "record"), consumerOf(h))
 			}),
-		c.perSubscription(shared, clusterFinding(Warning, "shared_subscriptions_held", "Shared subscriptions make no progress: ",
-			"`trunkline subscription describe TOPIC SUBSCRIPTION` shows what its messages wait for."),
+		c.perSubscription(shared, clusterFinding(Warning, "shared_subscriptions_held", "Shared subscriptions are making no progress: ",
+			"`trunkline subscription describe TOPIC SUBSCRIPTION` shows what the messages are waiting for."),
 			func(h client.StalledSubscription) string {
 				return fmt.Sprintf("%s on %s for %v: %s", h.Subscription, c.placeOf(h), h.For.Round(time.Second), h.Why)
 			}),
 		c.problems())
 	if unnamed > 0 {
 		found = append(found, clusterFinding(Warning, "subscriptions_unlisted", fmt.Sprintf("Subscriptions are stuck in %s that the brokers "+
-			"do not list.", phrase.Plural(unnamed, "more case")), "`trunkline subscription list` shows how far each subscription is behind."))
+			"do not list.", phrase.Plural(unnamed, "more case")), "`trunkline subscription list` shows the lag of each subscription."))
 	}
 	return found
 }
@@ -101,7 +101,7 @@ func (c *Snapshot) placeOf(h client.StalledSubscription) string {
 
 func consumerOf(h client.StalledSubscription) string {
 	if h.Consumer == "" {
-		return "its consumers come and go"
+		return "its consumers keep reconnecting"
 	}
 	return "consumer " + h.Consumer
 }

@@ -60,6 +60,6 @@ func TestASecondDrainedBrokerIsNamed(t *testing.T) {
 func TestNamedAndCountedPartitionsAddUp(t *testing.T) {
 	b := client.BrokerStatus{Behind: make([]client.UnhealthyPartition, 100), BehindTotal: 250}
 	text := (&Snapshot{Brokers: []client.BrokerStatus{b}}).underReplicated()[0].Text
-	require.Contains(t, text, "250 partitions")
+	require.Contains(t, text, "250 under-replicated partitions")
 	require.Contains(t, text, "and 245 more")
 }

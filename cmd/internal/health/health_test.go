@@ -83,9 +83,9 @@ func TestFindings(t *testing.T) {
 		says     string
 	}{
 		{"dead", func(c *health.Snapshot) { healthtest.Kill(c, 3, 41*time.Second) }, "broker_dead", health.Warning,
-			"Broker 3 (h:1) does not answer, and 2 of 2 other brokers have not heard from it for 41s."},
+			"Broker 3 (h:1) is not responding, and 2 of 2 other brokers have not heard from it for 41s."},
 		{"not strict", func(c *health.Snapshot) { c.Brokers[1].NotStrict = true }, "access_not_strict", health.Info, "strict mode is off"},
-		{"open", func(c *health.Snapshot) { c.Brokers[0].Open, c.Brokers[2].Open = true, true }, "open_to_all", health.Warning, "Everybody who reaches brokers 1, 3 may do everything"},
+		{"open", func(c *health.Snapshot) { c.Brokers[0].Open, c.Brokers[2].Open = true, true }, "open_to_all", health.Warning, "Any client that can reach brokers 1, 3 may do everything"},
 		{"provider down", func(c *health.Snapshot) { c.Brokers[0].ProviderError, c.Brokers[0].ProviderKeys = "refused", 2 }, "identity_provider_unusable",
 			health.Warning, `cannot be fetched by broker 1 ("refused"). Tokens signed by a known key`},
 		{"provider never reached", func(c *health.Snapshot) { c.Brokers[1].ProviderError = "refused" }, "identity_provider_unusable",
@@ -97,11 +97,11 @@ func TestFindings(t *testing.T) {
 			c.Brokers[0].HeldTotal = 1
 			c.Brokers[0].Held = []client.StalledSubscription{{Topic: 1, Partition: 2, Subscription: "billing", Cursor: 41, Records: 9, For: 2 * time.Minute, Consumer: "a"}}
 		}, "subscriptions_held", health.Warning,
-			"Subscriptions have consumers and acknowledge nothing: billing on calls/2 at offset 41 for 2m0s, with 9 records waiting (consumer a)."},
+			"Subscriptions have consumers but are not acknowledging records: billing on calls/2 at offset 41 for 2m0s, with 9 records waiting (consumer a)."},
 		{"shared, held up", func(c *health.Snapshot) {
 			c.Brokers[0].HeldTotal = 1
 			c.Brokers[0].Held = []client.StalledSubscription{{Topic: 1, Partition: 2, Subscription: "sms", For: time.Minute, Why: "there is no topic dead"}}
-		}, "shared_subscriptions_held", health.Warning, "Shared subscriptions make no progress: sms on calls/2 for 1m0s: there is no topic dead."},
+		}, "shared_subscriptions_held", health.Warning, "Shared subscriptions are making no progress: sms on calls/2 for 1m0s: there is no topic dead."},
 		{"dead, no other broker", func(c *health.Snapshot) { healthtest.Kill(c, 3, 41*time.Second) }, "broker_dead", health.Warning,
 			"Start it again. 4 of its 4 replicas cannot be re-replicated: there is no active broker to take them"},
 		{"dead, no majority", func(c *health.Snapshot) {
@@ -113,12 +113,12 @@ func TestFindings(t *testing.T) {
 		{"dead, to do", func(c *health.Snapshot) { healthtest.Join(c, 4); healthtest.Kill(c, 3, 41*time.Second) }, "broker_dead", health.Warning,
 			"its 4 replicas will be re-replicated to other brokers in 9m19s (moves.repair_after is 10m0s)"},
 		{"dead for long", func(c *health.Snapshot) { healthtest.Join(c, 4); healthtest.Kill(c, 3, time.Hour) }, "broker_dead", health.Warning, "Its 4 replicas are being re-replicated"},
-		{"out of reach", func(c *health.Snapshot) { c.Brokers[2].Err = errors.New("refused") }, "broker_no_answer", health.Warning, "2 of 2 other brokers hear from it"},
+		{"out of reach", func(c *health.Snapshot) { c.Brokers[2].Err = errors.New("refused") }, "broker_no_answer", health.Warning, "2 of 2 other brokers can reach it"},
 		{"of another CA", func(c *health.Snapshot) {
 			c.Brokers[2].Err = fmt.Errorf("dial: %w", &tls.CertificateVerificationError{Err: errors.New("unknown authority")})
-		}, "broker_no_answer", health.Warning, "Its certificate does not fit"},
+		}, "broker_no_answer", health.Warning, "Its certificate does not match"},
 		{"with other tokens", func(c *health.Snapshot) { c.Brokers[2].Err = protocol.Errorf(protocol.CodeUnauthorized, "no") }, "broker_no_answer", health.Warning,
-			"It does not take this client's token"},
+			"It does not accept this client's token"},
 		{"dead, leaving", func(c *health.Snapshot) {
 			healthtest.Join(c, 4)
 			healthtest.Kill(c, 3, time.Second)
@@ -128,17 +128,17 @@ func TestFindings(t *testing.T) {
 			healthtest.Kill(c, 3, time.Second)
 			c.Brokers[2].State = protocol.BrokerLeaving
 		}, "broker_leaving", health.Warning,
-			"makes no progress: does not answer; 4 of its 4 replicas cannot be re-replicated before a broker is added"},
+			"is making no progress: it is not responding; 4 of its 4 replicas cannot be re-replicated before a broker is added"},
 		{"cut off", func(c *health.Snapshot) {
 			c.Brokers[0].Peers[1].State, c.Brokers[1].Peers[1].State = "dead", "dead"
-		}, "broker_cut_off", health.Critical, "Broker 3 answers this client, but 2 of 2 other brokers have not heard from it"},
+		}, "broker_cut_off", health.Critical, "Broker 3 responds to this client, but 2 of 2 other brokers have not heard from it"},
 		{"no power", func(c *health.Snapshot) { healthtest.PowerOff(c, 3, 41*time.Second) }, "broker_dead", health.Warning,
-			"Broker 3 (h:1) does not answer, and 2 of 2 other brokers have not heard from it for 41s."},
+			"Broker 3 (h:1) is not responding, and 2 of 2 other brokers have not heard from it for 41s."},
 		{"no power, to do", func(c *health.Snapshot) { healthtest.Join(c, 4); healthtest.PowerOff(c, 3, 41*time.Second) }, "broker_dead", health.Warning, "will be re-replicated to other brokers in 9m19s"},
 		{"no power when they started", func(c *health.Snapshot) {
 			healthtest.Disconnect(c, 3, client.PeerStatus{Broker: 3, State: "unknown", Since: 41 * time.Second})
 		}, "broker_dead", health.Warning, "have not heard from it for 41s"},
-		{"no power, metadata", func(c *health.Snapshot) { healthtest.PowerOff(c, 3, time.Minute) }, "metadata_last_straw", health.Warning, "No answer from broker 3"},
+		{"no power, metadata", func(c *health.Snapshot) { healthtest.PowerOff(c, 3, time.Minute) }, "metadata_last_straw", health.Warning, "no answer from broker 3"},
 		{"no power, no majority", func(c *health.Snapshot) {
 			healthtest.PowerOff(c, 2, time.Minute)
 			healthtest.PowerOff(c, 3, time.Minute)
@@ -160,25 +160,25 @@ func TestFindings(t *testing.T) {
 			c.Brokers[0].Peers[1].Starved, c.Brokers[1].Peers[1].Starved = true, true
 		}, "broker_starved", health.Warning, "Broker 3 reports that it gets too little CPU time"},
 		{"not ready", func(c *health.Snapshot) { c.Brokers[1].NotReady, c.Brokers[1].Missing = "replicas are starting", 2 }, "broker_not_ready", health.Warning,
-			"Not running there: 2 replicas"},
+			"It is not running 2 replicas"},
 		{"no majority", func(c *health.Snapshot) { healthtest.Kill(c, 2, time.Second); healthtest.Kill(c, 3, time.Second) }, "partitions_stopped", health.Critical,
-			"4 partitions without a quorum, which accept no publishes: calls/0, calls/1, calls/2, calls/3."},
+			"Quorum is lost on 4 partitions, so publishing fails there: calls/0, calls/1, calls/2, calls/3."},
 		{"no majority, to do", func(c *health.Snapshot) { healthtest.Kill(c, 2, time.Second); healthtest.Kill(c, 3, time.Second) }, "partitions_stopped", health.Critical, "Bring back brokers 2, 3."},
 		{"no leader", func(c *health.Snapshot) { c.Brokers[0].Leaderless, c.Brokers[1].Leaderless = ailing, ailing }, "partitions_leaderless", health.Critical,
-			"1 partition without a leader, although most of their brokers answer: calls/2."},
+			"There is no leader for 1 partition, although most of the brokers involved are responding: calls/2."},
 		{"behind", func(c *health.Snapshot) { b := &c.Brokers[0]; b.Behind, b.BehindTotal, b.LastStraw = ailing, 7, 7 }, "under_replicated", health.Warning,
-			"7 partitions under-replicated: replicas on broker 3 are more than 1 s behind or do not answer: calls/2 and 6 more. 7 of them lose quorum if another"},
+			"7 under-replicated partitions. Replicas on broker 3 are more than 1 s behind or are not responding: calls/2 and 6 more. 7 of them lose quorum if another"},
 		{"too few replicas", func(c *health.Snapshot) { c.Topics[0].Replicas = 5 }, "too_few_replicas", health.Warning, "4 of topic calls, configured for 5"},
 		{"no metadata leader", func(c *health.Snapshot) {
 			for i := range c.Brokers {
 				c.Brokers[i].MetadataLeader = 0
 			}
 		}, "metadata_leaderless", health.Critical, "topics, brokers and replicas cannot be changed"},
-		{"metadata", func(c *health.Snapshot) { healthtest.Kill(c, 3, time.Second) }, "metadata_last_straw", health.Warning, "No answer from broker 3, of 3 voters on the cluster's metadata"},
+		{"metadata", func(c *health.Snapshot) { healthtest.Kill(c, 3, time.Second) }, "metadata_last_straw", health.Warning, "no answer from broker 3, out of 3 metadata voters"},
 		{"a founder never came", func(c *health.Snapshot) {
 			c.Brokers[0].MetadataVersion, c.Brokers[0].MetadataVoters = 10, []protocol.BrokerID{1, 2, 9}
 		},
-			"founder_missing", health.Warning, "Broker 9 is a founder of the cluster and has never connected."},
+			"founder_missing", health.Warning, "Broker 9 is a founding member of the cluster but has never connected."},
 		{"even voters", func(c *health.Snapshot) {
 			c.Brokers[0].MetadataVersion, c.Brokers[0].MetadataVoters = 10, []protocol.BrokerID{1, 2}
 		},
@@ -193,7 +193,7 @@ func TestFindings(t *testing.T) {
 		{"damaged", func(c *health.Snapshot) {
 			c.Brokers[1].Damaged, c.Brokers[1].DamagedTotal = []string{"calls/1: crc"}, 3
 		}, "damaged", health.Warning,
-			"Broker 2 has 3 damaged places in its logs that could not be repaired yet, for example calls/1: crc."},
+			"Broker 2 has 3 damaged regions in its logs that could not be repaired yet, for example calls/1: crc."},
 		{"clock ahead", func(c *health.Snapshot) { c.Brokers[1].ClockAhead = 720 * time.Hour }, "clock_wrong", health.Warning,
 			"The clock of broker 2 is 720h0m0s ahead of the time that"},
 		{"clock behind", func(c *health.Snapshot) { c.Brokers[1].ClockAhead = -time.Minute }, "clock_wrong", health.Warning, "broker 2 is 1m0s behind the time"},
@@ -202,17 +202,17 @@ func TestFindings(t *testing.T) {
 		{"drained", func(c *health.Snapshot) { c.Brokers[1].State = protocol.BrokerDrained }, "broker_drained", health.Warning, "trunkline broker undrain 2"},
 		{"leaving", func(c *health.Snapshot) {
 			c.Brokers[1].State, c.Brokers[1].Replicas, c.Moving = protocol.BrokerLeaving, 3, 1
-		}, "broker_leaving", health.Info, "3 replicas to be moved away"},
+		}, "broker_leaving", health.Info, "3 replicas left to move"},
 		{"leaving, stuck", func(c *health.Snapshot) { c.Brokers[1].State, c.Brokers[1].Replicas = protocol.BrokerLeaving, 3 }, "broker_leaving", health.Warning,
-			"makes no progress: 3 replicas to be moved away, and nothing moves"},
+			"is making no progress: it has 3 replicas left to move, and no replica is moving"},
 		{"half drained", func(c *health.Snapshot) { c.Brokers[1].State, c.Brokers[1].Leading = protocol.BrokerDrained, 2 }, "broker_drained", health.Warning,
 			"Broker 2 is being drained and still leads 2 partitions."},
-		{"one replica", func(c *health.Snapshot) { c.Topics[0].Replicas = 1 }, "fragile_topics", health.Warning, "1 topic with one replica: unavailable while that broker is down"},
-		{"two replicas", func(c *health.Snapshot) { c.Topics[0].Replicas = 2 }, "fragile_topics", health.Warning, "(calls). `trunkline topic alter NAME --replicas 3`"},
-		{"one replica, one broker", func(c *health.Snapshot) { c.Topics[0].Replicas, c.Brokers = 1, c.Brokers[:1] }, "fragile_topics", health.Info, "Three replicas need three brokers"},
+		{"one replica", func(c *health.Snapshot) { c.Topics[0].Replicas = 1 }, "fragile_topics", health.Warning, "1 topic with one replica (calls). Such a topic is unavailable while its broker is down"},
+		{"two replicas", func(c *health.Snapshot) { c.Topics[0].Replicas = 2 }, "fragile_topics", health.Warning, "(calls). Such a topic is unavailable while either broker is down. Run `trunkline topic alter NAME --replicas 3`"},
+		{"one replica, one broker", func(c *health.Snapshot) { c.Topics[0].Replicas, c.Brokers = 1, c.Brokers[:1] }, "fragile_topics", health.Info, "Once three brokers are active"},
 		{"crash loop", func(c *health.Snapshot) { c.Brokers[0].Peers[1].Starts = 9 }, "broker_restarts", health.Warning, "Broker 3 was started 9 times in the last ten minutes."},
 		{"an old CA", func(c *health.Snapshot) { c.Brokers[0].Mistrusted = 9 }, "clients_mistrust", health.Warning, "because of certificates, 9 times"},
-		{"an old token", func(c *health.Snapshot) { c.Brokers[0].WrongTokens = 1 }, "clients_wrong_token", health.Warning, "refused clients for their token, 1 time"},
+		{"an old token", func(c *health.Snapshot) { c.Brokers[0].WrongTokens = 1 }, "clients_wrong_token", health.Warning, "refused clients because of their token, 1 time"},
 		{"certificate ends", func(c *health.Snapshot) { c.Brokers[0].CertificateEnds = time.Now().Add(time.Hour) }, "certificate_ends", health.Warning, "The certificate of broker 1 expires on"},
 		{"certificate ended", func(c *health.Snapshot) { c.Brokers[0].CertificateEnds = time.Unix(1, 0) }, "certificate_ended", health.Critical, "expired on 1970-01-01 00:00:01"},
 		{"certificate ends in a month", func(c *health.Snapshot) { c.Brokers[0].CertificateEnds = time.Now().Add(29 * 24 * time.Hour) }, "certificate_ends", health.Warning,
@@ -234,7 +234,7 @@ func TestFindings(t *testing.T) {
 		{"unnamed", func(c *health.Snapshot) {
 			c.Brokers[0].Unnamed, c.Brokers[1].Unnamed = []protocol.BrokerID{2}, []protocol.BrokerID{1, 2}
 		}, "certificates_unnamed", health.Warning,
-			"The certificates of brokers 1, 2 do not say that they are brokers'. An application"},
+			"The certificates of brokers 1, 2 lack the URI that identifies a broker. An application"},
 		{"versions", func(c *health.Snapshot) { c.Brokers[1].Version = "v2" }, "versions_differ", health.Warning, "v1 on brokers 1, 3; v2 on broker 2"},
 		{"finalize", func(c *health.Snapshot) {
 			for i := range c.Brokers {
@@ -246,7 +246,7 @@ func TestFindings(t *testing.T) {
 				c.Topics[0].Partitions[i].Leader = 2
 			}
 		}, "leaders_unbalanced", health.Info, "broker 1 has 0, broker 2 has 4, broker 3 has 0"},
-		{"moves", func(c *health.Snapshot) { c.Moving = 1 }, "moves", health.Info, "1 move of replicas under way."},
+		{"moves", func(c *health.Snapshot) { c.Moving = 1 }, "moves", health.Info, "1 replica move in progress."},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			c := healthtest.Healthy()
@@ -344,7 +344,7 @@ func TestOfflineReplicasAreCriticalAndRecoveringOnesAWarning(t *testing.T) {
 	found := c.Diagnose()
 	require.Len(t, found, 2)
 	require.Equal(t, []health.Severity{health.Critical, health.Warning}, []health.Severity{found[0].Severity, found[1].Severity})
-	require.Contains(t, found[0].Text, "calls/0. The reason for the first: it is the only copy.")
+	require.Contains(t, found[0].Text, "calls/0. The reason for the first is: it is the only copy.")
 	require.Contains(t, found[0].ToDo, "docs/recovery.md")
-	require.Contains(t, found[1].Text, "calls/3. The reason for the first: bad checksum.")
+	require.Contains(t, found[1].Text, "calls/3. The reason for the first is: bad checksum.")
 }

@@ -39,7 +39,7 @@ func LevelsOf(brokers []client.BrokerStatus) Levels {
 		row := BrokerLevels{Broker: uint64(b.ID), Version: b.Version, Lowest: uint8(b.Levels.Lowest), Highest: uint8(b.Levels.Highest)}
 		if b.Err != nil {
 			row.Error, r.Silent = b.Err.Error(), true
-			r.Holding = append(r.Holding, fmt.Sprintf("broker %d does not answer", b.ID))
+			r.Holding = append(r.Holding, fmt.Sprintf("broker %d is not responding", b.ID))
 		} else {
 			by[b.Version] = append(by[b.Version], b.ID)
 			r.Level, r.Newest = max(r.Level, uint8(b.Level)), max(r.Newest, row.Highest)
@@ -65,7 +65,7 @@ func (r Levels) CanRaise() bool { return !r.Silent && r.Shared > r.Level }
 func (r Levels) Summary() string {
 	raised := ""
 	if r.Raised != 0 {
-		raised = fmt.Sprintf("Raised from level %d to level %d: brokers of a release that does not understand it are refused from now on. ", r.Raised, r.Level)
+		raised = fmt.Sprintf("The cluster was raised from level %d to level %d. Brokers whose release does not understand that level are now refused. ", r.Raised, r.Level)
 	}
 	switch {
 	case r.CanRaise() && r.Shared < r.Newest:
@@ -86,5 +86,5 @@ func (r Levels) RestartReminder(installed string) string {
 	if len(r.Versions) == 0 || slices.Contains(r.Versions, installed) {
 		return ""
 	}
-	return fmt.Sprintf("No broker runs release %s, that of this program. If it is installed on their machines, restart them: `trunkline cluster roll`.\n", installed)
+	return fmt.Sprintf("No broker runs release %s, which is the release of this program. If it is installed on their machines, restart them with `trunkline cluster roll`.\n", installed)
 }

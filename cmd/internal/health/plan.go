@@ -56,16 +56,16 @@ func (c *Snapshot) Consequences(id protocol.BrokerID, to protocol.BrokerState) [
 		return []string{fmt.Sprintf("Broker %d gets replicas and leaderships again.", id)}
 	case protocol.BrokerLeaving:
 		if held := after.tooFewBrokers(); held != "" {
-			return []string{"Careful: the cluster will refuse that. " + held}
+			return []string{"Warning: the cluster will refuse this change. " + held}
 		}
 		return append([]string{
-			fmt.Sprintf("%s of broker %d are copied to other brokers, a few at a time, and removed here.", phrase.Plural(replicas, "replica"), id),
-			"Then the broker is retired for good: its ID can never be used again. Until then this can be cancelled.",
+			fmt.Sprintf("The cluster moves %s from broker %d to other brokers, a few at a time.", phrase.Plural(replicas, "replica"), id),
+			"Then the broker is retired permanently, and its ID can never be reused. Until then, you can cancel the change.",
 		}, after.stopWarning(id)...)
 	}
 	stay := after.WithoutSuccessor(id)
 	return append([]string{
-		fmt.Sprintf("Other brokers take over %s that broker %d leads. That pauses each of them for some milliseconds.", phrase.Plural(leads-len(stay), "partition"), id),
+		fmt.Sprintf("Other brokers take over %s that broker %d leads. Each partition pauses for a few milliseconds.", phrase.Plural(leads-len(stay), "partition"), id),
 		fmt.Sprintf("It keeps its %s and gets no new ones, until it is made active again.", phrase.Plural(replicas, "replica")),
 	}, after.stopWarning(id)...)
 }
@@ -80,7 +80,7 @@ func (c *Snapshot) tooFewBrokers() string {
 	}
 	for _, t := range c.Topics {
 		if t.Replicas > active {
-			return fmt.Sprintf("Topic %s wants %d replicas, and only %s would be left: add a broker first.", t.Name, t.Replicas, phrase.Plural(active, "active broker"))
+			return fmt.Sprintf("Topic %s needs %d replicas, and only %s would be left: add a broker first.", t.Name, t.Replicas, phrase.Plural(active, "active broker"))
 		}
 	}
 	return ""
@@ -89,7 +89,7 @@ func (c *Snapshot) tooFewBrokers() string {
 // stopWarning warns of what happens if the broker is stopped afterwards.
 func (c *Snapshot) stopWarning(id protocol.BrokerID) []string {
 	if pausing := c.PauseWarning(id); pausing != "" {
-		return []string{"Careful: " + pausing + "."}
+		return []string{"Warning: " + pausing + "."}
 	}
 	return nil
 }

@@ -16,17 +16,17 @@ func (c *Snapshot) StopBlocker(id protocol.BrokerID, pauses bool) string {
 	for _, b := range c.Brokers {
 		switch {
 		case b.Err != nil && c.reachabilityHint(b) != "":
-			return fmt.Sprintf("broker %d does not answer: %v%s", b.ID, b.Err, c.reachabilityHint(b))
+			return fmt.Sprintf("broker %d is not responding: %v%s", b.ID, b.Err, c.reachabilityHint(b))
 		case b.Err != nil && b.State == protocol.BrokerDrained:
-			return fmt.Sprintf("broker %d is drained and does not answer; if it does not run, start it: %v", b.ID, b.Err)
+			return fmt.Sprintf("broker %d is drained and is not responding; if it is not running, start it: %v", b.ID, b.Err)
 		case b.Err != nil:
-			return fmt.Sprintf("broker %d does not answer; if it does not run, start it or decommission it: %v", b.ID, b.Err)
+			return fmt.Sprintf("broker %d is not responding; if it is not running, start it or decommission it: %v", b.ID, b.Err)
 		case b.DivergedTotal > 0:
-			return fmt.Sprintf("broker %d has replicas that differ from others: resolve that first, see `trunkline cluster diff`", b.ID)
+			return fmt.Sprintf("broker %d has replicas that differ from others: resolve that first (see `trunkline cluster diff`)", b.ID)
 		case b.NotReady != "":
-			return fmt.Sprintf("broker %d does not serve: %s", b.ID, b.NotReady)
+			return fmt.Sprintf("broker %d is not serving: %s", b.ID, b.NotReady)
 		case b.State != protocol.BrokerActive && b.ID != id:
-			return fmt.Sprintf("broker %d is %s: `trunkline broker undrain %[1]d`, or wait until it has left", b.ID, b.State)
+			return fmt.Sprintf("broker %d is %s: run `trunkline broker undrain %[1]d`, or wait until it has left", b.ID, b.State)
 		}
 	}
 	for _, b := range c.Brokers {
@@ -45,7 +45,7 @@ func (c *Snapshot) StopBlocker(id protocol.BrokerID, pauses bool) string {
 	case c.MetadataLeader() == 0:
 		return "the metadata has no leader"
 	case c.Moving > 0:
-		return phrase.Plural(c.Moving, "move") + " of replicas under way: `trunkline cluster plan`"
+		return "the cluster has " + phrase.Plural(c.Moving, "replica move") + " in progress (see `trunkline cluster plan`)"
 	case !pauses:
 		return c.quorumBlocker(id)
 	}
@@ -57,7 +57,7 @@ func (c *Snapshot) reachabilityHint(b client.BrokerStatus) string {
 	if o := c.peerViewOf(b.ID); o.observers == 0 || 2*o.missing > o.observers {
 		return ""
 	}
-	return "; other brokers hear from it, but drain and roll need a connection from this machine to each broker, this one at " + b.Listen
+	return "; other brokers can reach it, but drain and roll need a connection from this machine to each broker, including this one at " + b.Listen
 }
 
 // quorumBlocker names the partitions that cannot do without a broker, and the metadata if it cannot, while all brokers answer.
@@ -76,9 +76,9 @@ func (c *Snapshot) DrainStatus(id protocol.BrokerID) (left string, stay []protoc
 	b := Find(c.Brokers, id)
 	switch {
 	case b == nil:
-		return "it is not in the cluster any more", nil
+		return "it is no longer in the cluster", nil
 	case b.Err != nil:
-		return fmt.Sprintf("it does not answer: %v%s", b.Err, c.reachabilityHint(*b)), nil
+		return fmt.Sprintf("it is not responding: %v%s", b.Err, c.reachabilityHint(*b)), nil
 	case b.State != protocol.BrokerDrained:
 		return fmt.Sprintf("it is %s", b.State), nil
 	}
@@ -124,7 +124,7 @@ func (c *Snapshot) OtherDrainedWarning(id protocol.BrokerID) string {
 	if len(lost) == len(c.QuorumDependents(id)) {
 		return ""
 	}
-	return fmt.Sprintf("with %s also drained, stop only one at a time: stopping them together costs the majority of %s", phrase.Brokers(others), c.Names(lost))
+	return fmt.Sprintf("with %s also drained, stop only one at a time: stopping them together loses quorum on %s", phrase.Brokers(others), c.Names(lost))
 }
 
 // quorumDependentsWith is Outvoted if some other brokers are stopped too.
@@ -158,7 +158,7 @@ func (c *Snapshot) PauseWarning(id protocol.BrokerID) string {
 	if len(lost) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s will pause while it is down, since the other replicas that answer are no majority: %s", phrase.Plural(len(lost), "partition"), c.Names(lost))
+	return fmt.Sprintf("%s will pause while it is down, because the other responding replicas are not a majority: %s", phrase.Plural(len(lost), "partition"), c.Names(lost))
 }
 
 // restartGrace is within which a restart has ended the old process, unless the command does something else.
@@ -169,16 +169,16 @@ func (c *Snapshot) RestartStatus(id protocol.BrokerID, since time.Duration) stri
 	b := Find(c.Brokers, id)
 	switch {
 	case b == nil:
-		return "it is not in the cluster any more"
+		return "it is no longer in the cluster"
 	case b.Err != nil:
-		return fmt.Sprintf("it does not answer: %v", b.Err)
+		return fmt.Sprintf("it is not responding: %v", b.Err)
 	case b.Uptime >= since:
 		if since < restartGrace {
-			return "its process is the old one"
+			return "its old process is still running"
 		}
-		return "its process is the old one: check that the command restarts this broker"
+		return "its old process is still running: check that the command restarts this broker"
 	case b.NotReady != "":
-		return "it does not serve: " + b.NotReady
+		return "it is not serving: " + b.NotReady
 	}
 	return ""
 }
@@ -187,11 +187,11 @@ func (c *Snapshot) RestartStatus(id protocol.BrokerID, since time.Duration) stri
 func (c *Snapshot) DecommissionStatus(b *client.BrokerStatus) string {
 	switch held, able := c.replicasOn(b.ID); {
 	case b.Err != nil && able < held:
-		return fmt.Sprintf("does not answer; %d of its %s cannot be re-replicated before a broker is added or comes back", held-able, phrase.Plural(held, "replica"))
+		return fmt.Sprintf("it is not responding; %d of its %s cannot be re-replicated before a broker is added or comes back", held-able, phrase.Plural(held, "replica"))
 	case b.Err != nil:
-		return "does not answer; its replicas are re-replicated to other brokers"
+		return "it is not responding; its replicas are re-replicated to other brokers"
 	case b.Replicas > 0:
-		return phrase.Plural(b.Replicas, "replica") + " to be moved away"
+		return "it has " + phrase.Plural(b.Replicas, "replica") + " left to move"
 	}
 	return "its replicas are gone; it is about to be retired"
 }

@@ -106,7 +106,7 @@ const recordForm = "a record is one line with a JSON object, as `trunkline sub -
 // is a slip, or from a newer release.
 func Read(line []byte) (client.Record, error) {
 	if !utf8.Valid(line) {
-		return client.Record{}, errors.New("bytes that are not UTF-8 belong into value_base64, key_base64 or header_list; " + recordForm)
+		return client.Record{}, errors.New("bytes that are not UTF-8 belong in value_base64, key_base64 or header_list; " + recordForm)
 	}
 	var row messageRow
 	var other *json.UnmarshalTypeError
@@ -119,7 +119,7 @@ func Read(line []byte) (client.Record, error) {
 		return client.Record{}, fmt.Errorf("%s; %s", strings.TrimPrefix(err.Error(), "json: "), recordForm)
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return client.Record{}, errors.New("something follows the record; " + recordForm)
+		return client.Record{}, errors.New("there is extra data after the record; " + recordForm)
 	}
 	return row.record()
 }
@@ -186,7 +186,7 @@ func (r *messageRow) headers() ([]client.Header, error) {
 	var same messageRow
 	same.setHeaders(headers)
 	if r.HeaderList != nil && r.Headers != nil && !maps.EqualFunc(r.Headers, same.Headers, func(text, raw string) bool { return text == asText(raw) }) {
-		return nil, errors.New("headers and header_list differ: delete the one that is not meant")
+		return nil, errors.New("headers and header_list differ: remove one of them")
 	}
 	return headers, nil
 }
@@ -215,7 +215,7 @@ func decodeBytes(field string, text *string, raw []byte) ([]byte, error) {
 	case raw == nil:
 		return []byte(*text), nil
 	case text != nil && *text != asText(string(raw)):
-		return nil, fmt.Errorf("%s and %[1]s_base64 differ: delete the one that is not meant", field)
+		return nil, fmt.Errorf("%s and %[1]s_base64 differ: remove one of them", field)
 	}
 	return raw, nil
 }

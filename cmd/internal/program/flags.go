@@ -37,9 +37,9 @@ func flagError(cmd *cobra.Command, err error) error {
 		if errors.Is(err, strconv.ErrRange) {
 			return fmt.Errorf("--%s %s is out of range", value.GetFlag().Name, value.GetValue())
 		}
-		return fmt.Errorf("--%s %q: it takes %s", value.GetFlag().Name, value.GetValue(), expectedValues[value.GetFlag().Value.Type()])
+		return fmt.Errorf("--%s %q: expected %s", value.GetFlag().Name, value.GetValue(), expectedValues[value.GetFlag().Value.Type()])
 	case errors.As(err, &value) && strings.HasPrefix(value.Unwrap().Error(), "time: "):
-		return fmt.Errorf("--%s %q: it takes a number and its unit, like 500ms, 30s or 5m", value.GetFlag().Name, value.GetValue())
+		return fmt.Errorf("--%s %q: expected a number and its unit, like 500ms, 30s or 5m", value.GetFlag().Name, value.GetValue())
 	case errors.As(err, &value):
 		return fmt.Errorf("--%s %q: %w", value.GetFlag().Name, value.GetValue(), value.Unwrap())
 	case errors.As(err, &unknown) && !cmd.HasSubCommands():

@@ -260,7 +260,7 @@ step("a broker is replaced by one that has joined", async () => {
   await button("Replace broker 3").click()
   assert.ok(await button("Replace", dialog()).isDisabled(), "before it is known what that does")
   await page.getByLabel("With").selectOption("4")
-  await dialog().getByText(/retired for good/).waitFor()
+  await dialog().getByText(/retired permanently/).waitFor()
   await confirm("Replace")
   await broker(3).waitFor({ state: "detached" })
 })

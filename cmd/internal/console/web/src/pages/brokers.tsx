@@ -89,7 +89,7 @@ function Confirm({ id, change, brokers, close, done }: { id: number; change: Cha
         </label>
       )}
       <Trouble problem={problem} />
-      {says && <ul class="says">{says.map((s) => <li key={s} class={s.startsWith("Careful") ? "warn" : ""}><Prose text={s} /></li>)}</ul>}
+      {says && <ul class="says">{says.map((s) => <li key={s} class={s.startsWith("Warning") ? "warn" : ""}><Prose text={s} /></li>)}</ul>}
       {!says && !problem && !lacking && <p class="empty">Checking the impact …</p>}
     </Dialog>
   )
