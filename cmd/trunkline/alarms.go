@@ -62,17 +62,17 @@ func alarmsList(f *alarmFlags) *cobra.Command {
 		Use: "list", Short: "Show active alarms, most severe first", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return f.with(cmd.Context(), func(ctx context.Context, c *client.Client, v *alarm.View) error {
-				var standing []alarm.Alarm
-				if err := v.WithState(func(b *alarm.State) { standing = b.Active() }); err != nil {
+				var active []alarm.Alarm
+				if err := v.WithState(func(b *alarm.State) { active = b.Active() }); err != nil {
 					return err
 				}
 				if brokers, err := c.Admin().ClusterStatus(ctx); err == nil && (&health.Snapshot{Brokers: brokers}).MetadataLeader() == 0 {
 					fmt.Fprintln(cmd.ErrOrStderr(), alarm.NotWatchedWarning)
 				}
 				if f.json {
-					return printJSON(cmd.OutOrStdout(), map[string]any{"alarms": standing})
+					return printJSON(cmd.OutOrStdout(), map[string]any{"alarms": active})
 				}
-				return printAlarms(cmd.OutOrStdout(), standing)
+				return printAlarms(cmd.OutOrStdout(), active)
 			})
 		},
 	}
@@ -80,12 +80,12 @@ func alarmsList(f *alarmFlags) *cobra.Command {
 	return cmd
 }
 
-func printAlarms(w io.Writer, standing []alarm.Alarm) error {
+func printAlarms(w io.Writer, active []alarm.Alarm) error {
 	var text strings.Builder
-	if len(standing) == 0 {
+	if len(active) == 0 {
 		text.WriteString("No alarms.\n")
 	}
-	for i, a := range standing {
+	for i, a := range active {
 		if i > 0 {
 			text.WriteString("\n")
 		}

@@ -25,7 +25,7 @@ type clusterAdmin interface {
 	SetBrokerState(context.Context, protocol.BrokerID, protocol.BrokerState) error
 }
 
-// brokerChange is a command that changes the state of the broker named by its argument, and then waits until look says that it is done.
+// brokerChange is a command that changes the state of a broker and then waits until progress reports that it is done.
 type brokerChange struct {
 	use, short string
 	to         protocol.BrokerState
@@ -191,9 +191,9 @@ func hasContextOf(ctx context.Context, a *client.Admin, id protocol.BrokerID) bo
 	return err == nil && self.Identity == fmt.Sprintf("$broker-%d", id)
 }
 
-// selfDecommissionProgress is lookRetired for a client with the context of the broker that leaves. The metadata drop that identity in the step that retires
-// the broker, and nobody else can: so their word is that the other brokers refuse the client. If the broker itself does too, it is the client's
-// token or certificate that was replaced.
+// selfDecommissionProgress is decommissionProgress for a client that uses the context of the leaving broker. Only the
+// metadata step that retires the broker drops that identity, so a refusal by the other brokers proves the retirement.
+// If the leaving broker refuses the client too, the client's token or certificate was replaced instead.
 func selfDecommissionProgress(ctx context.Context, a clusterAdmin, id protocol.BrokerID) (left, done string, err error) {
 	brokers, err := a.ClusterStatus(ctx)
 	if err != nil {
@@ -227,11 +227,11 @@ func brokerReplace(contextFile *string) *cobra.Command {
 	change := brokerChange{
 		use: "replace ID --with ID", short: "Replace a broker with one that has already joined", to: protocol.BrokerLeaving, progress: decommissionProgress,
 		check: func(ctx context.Context, a clusterAdmin, id protocol.BrokerID) error {
-			heir, err := brokerID(with)
+			successor, err := brokerID(with)
 			if err != nil {
 				return fmt.Errorf("--with: %w", err)
 			}
-			return checkReplacement(ctx, a, id, heir)
+			return checkReplacement(ctx, a, id, successor)
 		},
 	}
 	cmd := change.command(contextFile)
@@ -242,20 +242,20 @@ func brokerReplace(contextFile *string) *cobra.Command {
 	return cmd
 }
 
-func checkReplacement(ctx context.Context, a clusterAdmin, id, heir protocol.BrokerID) error {
+func checkReplacement(ctx context.Context, a clusterAdmin, id, successor protocol.BrokerID) error {
 	brokers, err := a.ClusterStatus(ctx)
 	if err != nil {
 		return err
 	}
-	switch b := health.Find(brokers, heir); {
-	case heir == id:
-		return fmt.Errorf("--with %d: a broker cannot replace itself: the ID of a broker that lost its data is never reused", heir)
+	switch b := health.Find(brokers, successor); {
+	case successor == id:
+		return fmt.Errorf("--with %d: a broker cannot replace itself: the ID of a broker that lost its data is never reused", successor)
 	case b == nil:
-		return fmt.Errorf("--with %d: there is no such broker yet: start it with an empty data_dir and `join`, then try again", heir)
+		return fmt.Errorf("--with %d: there is no such broker yet: start it with an empty data_dir and `join`, then try again", successor)
 	case b.Err != nil:
-		return fmt.Errorf("--with %d: the broker is not responding (%w): start it, then try again", heir, b.Err)
+		return fmt.Errorf("--with %d: the broker is not responding (%w): start it, then try again", successor, b.Err)
 	case b.State != protocol.BrokerActive:
-		return fmt.Errorf("--with %d: the broker is %s, but must be active: run `trunkline broker undrain %[1]d`", heir, b.State)
+		return fmt.Errorf("--with %d: the broker is %s, but must be active: run `trunkline broker undrain %[1]d`", successor, b.State)
 	}
 	return nil
 }

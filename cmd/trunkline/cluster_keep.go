@@ -75,7 +75,7 @@ it is interrupted, run it again with the same broker.`,
 	return cmd
 }
 
-// replicaAdmin is the part of client.Admin that a keeper uses.
+// replicaAdmin is the part of client.Admin that a conflictResolver uses.
 type replicaAdmin interface {
 	VerifyReplicas(ctx context.Context, topic string) (*client.Verification, error)
 	KeepReplica(ctx context.Context, on protocol.BrokerID, tp protocol.TopicPartition, keep protocol.BrokerID) error

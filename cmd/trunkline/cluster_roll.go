@@ -177,8 +177,8 @@ func (r *roller) restartBroker(ctx context.Context, b client.BrokerStatus) error
 	if len(r.done) == 0 {
 		patience = r.firstWait // who begins wants to know at once
 	}
-	calm := func(facts *health.Snapshot) string { return facts.StopBlocker(b.ID, r.pauses) }
-	if err := r.waitUntil(ctx, patience, b.ID, calm); err != nil {
+	blocker := func(facts *health.Snapshot) string { return facts.StopBlocker(b.ID, r.pauses) }
+	if err := r.waitUntil(ctx, patience, b.ID, blocker); err != nil {
 		return r.abortError(b.ID, "it was not changed", err)
 	}
 	if err := r.setState(ctx, b.ID, protocol.BrokerDrained); err != nil {

@@ -21,8 +21,8 @@ func TestTheShellProposesWhatFits(t *testing.T) {
 	}
 	_, err := c.Publish(t.Context(), "calls", client.Record{Value: []byte("ring")})
 	require.NoError(t, err)
-	_, complaints, err := command(t, "", "sub", "calls", "--subscription", "billing", "--count", "1")
-	require.NoError(t, err, complaints)
+	_, stderr, err := command(t, "", "sub", "calls", "--subscription", "billing", "--count", "1")
+	require.NoError(t, err, stderr)
 	const files, noFiles = ":0", ":4"
 	for args, want := range map[string]string{
 		"topic describe":              "calls texts " + noFiles,

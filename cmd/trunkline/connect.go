@@ -102,7 +102,7 @@ func withBoundedClient(ctx context.Context, file string, do func(context.Context
 	return addTimeoutCause(ctx, c.Admin(), do(ctx, c))
 }
 
-// adminRunE makes a command of one bounded administrative call.
+// adminRunE returns a RunE function that makes one administrative call with a deadline.
 func adminRunE(contextFile *string, run func(context.Context, *client.Admin, *cobra.Command, []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error { return run(ctx, a, cmd, args) })

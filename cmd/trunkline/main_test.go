@@ -64,8 +64,8 @@ func TestKeysMoveOnlyIfPartitionsAreAdded(t *testing.T) {
 		partitions string
 		warned     bool
 	}{{"2", false}, {"3", true}, {"3", false}} {
-		_, complaints, err := command(t, "", "topic", "alter", "calls", "--partitions", tc.partitions)
+		_, stderr, err := command(t, "", "topic", "alter", "calls", "--partitions", tc.partitions)
 		require.NoError(t, err)
-		require.Equal(t, tc.warned, strings.Contains(complaints, "keys have moved"), complaints)
+		require.Equal(t, tc.warned, strings.Contains(stderr, "keys have moved"), stderr)
 	}
 }

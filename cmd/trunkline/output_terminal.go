@@ -12,8 +12,8 @@ import (
 	"unicode/utf8"
 )
 
-// escapeIfTerminal returns f, or what makes text harmless for the terminal that f is: records, and names and errors of others, may hold sequences
-// that a terminal obeys. Files and pipes get every byte as it is.
+// escapeIfTerminal returns f, wrapped in an escapingWriter if it is a terminal: records, names and errors come from
+// other users and may contain control sequences. Files and pipes get every byte unchanged.
 func escapeIfTerminal(f *os.File) io.Writer {
 	if info, err := f.Stat(); err != nil || info.Mode()&os.ModeCharDevice == 0 {
 		return f

@@ -277,7 +277,7 @@ func (r *pubResult) report(w io.Writer, took time.Duration, err error, contextFi
 // errReported ends the program with a failure that was told already.
 var errReported = errors.New("")
 
-func publish(ctx context.Context, contextFile, topic string, f pubFlags, in io.Reader, complaints io.Writer) error {
+func publish(ctx context.Context, contextFile, topic string, f pubFlags, in io.Reader, stderr io.Writer) error {
 	opts, err := f.options()
 	if err != nil {
 		return err
@@ -295,7 +295,7 @@ func publish(ctx context.Context, contextFile, topic string, f pubFlags, in io.R
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
 	err = errors.Join(err, c.Close(closing))
-	return res.report(complaints, time.Since(start), err, contextFile)
+	return res.report(stderr, time.Since(start), err, contextFile)
 }
 
 func pubLines(ctx context.Context, c *client.Client, topic string, f pubFlags, opts []client.ProducerOption, in io.Reader, res *pubResult) error {

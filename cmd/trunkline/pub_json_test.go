@@ -15,7 +15,7 @@ import (
 )
 
 // command runs the program's command line, which is to end by itself.
-func command(t *testing.T, in string, args ...string) (out, complaints string, err error) {
+func command(t *testing.T, in string, args ...string) (out, errOut string, err error) {
 	t.Helper()
 	var stdout, stderr strings.Builder
 	cmd := root()
@@ -72,17 +72,17 @@ func TestATopicCanBeCopiedByAPipe(t *testing.T) {
 	}
 	require.NoError(t, p.PublishAll(t.Context(), want...).FirstErr())
 
-	text, complaints, err := command(t, "", "read", "calls", "--stop-at-end", "--format", "json")
-	require.NoError(t, err, complaints)
+	text, stderr, err := command(t, "", "read", "calls", "--stop-at-end", "--format", "json")
+	require.NoError(t, err, stderr)
 	require.Equal(t, len(want), strings.Count(text, "\n"))
-	_, complaints, err = command(t, text, "pub", "copy", "--format", "json", "--keep-partitions")
-	require.NoError(t, err, complaints)
+	_, stderr, err = command(t, text, "pub", "copy", "--format", "json", "--keep-partitions")
+	require.NoError(t, err, stderr)
 	require.Equal(t, recordsOf(t, c, "calls"), recordsOf(t, c, "copy"))
 
 	saved := "\xef\xbb\xbf" + strings.ReplaceAll(text, "\n", "\r\n") + "\r\n" // by an editor
-	_, complaints, err = command(t, saved, "pub", "copy", "--format", "json")
-	require.NoError(t, err, complaints)
-	require.Contains(t, complaints, `"published":25`)
+	_, stderr, err = command(t, saved, "pub", "copy", "--format", "json")
+	require.NoError(t, err, stderr)
+	require.Contains(t, stderr, `"published":25`)
 }
 
 // recordsOf returns the records of a topic by partition.

@@ -120,16 +120,16 @@ func (f subFlags) check() error {
 	return nil
 }
 
-func subscribe(ctx context.Context, contextFile, topic string, f subFlags, out, complaints io.Writer) (err error) {
+func subscribe(ctx context.Context, contextFile, topic string, f subFlags, out, stderr io.Writer) (err error) {
 	start, err := f.start()
 	if err = errors.Join(err, f.check()); err != nil {
 		return err
 	}
-	c, err := connect(ctx, contextFile, reportLimits(complaints)...)
+	c, err := connect(ctx, contextFile, reportLimits(stderr)...)
 	if err != nil {
 		return err
 	}
-	opts := []client.SubscribeOption{client.StartAt(start), reportGaps(complaints)}
+	opts := []client.SubscribeOption{client.StartAt(start), reportGaps(stderr)}
 	if f.consumer != "" {
 		opts = append(opts, client.WithConsumerName(f.consumer))
 	}
@@ -150,20 +150,20 @@ func subscribe(ctx context.Context, contextFile, topic string, f subFlags, out, 
 	}()
 	looking, stop := context.WithCancel(ctx)
 	defer stop()
-	go watchLeaders(looking, c.Admin(), topic, complaints)
+	go watchLeaders(looking, c.Admin(), topic, stderr)
 	return f.idle(ctx, c, topic, sub.Unopened, copyOut(ctx, sub.Receive, sub.Ack, sub.Unopened, f, out))
 }
 
-func read(ctx context.Context, contextFile, topic string, f subFlags, out, complaints io.Writer) (err error) {
+func read(ctx context.Context, contextFile, topic string, f subFlags, out, stderr io.Writer) (err error) {
 	start, err := f.start()
 	if err = errors.Join(err, f.check()); err != nil {
 		return err
 	}
-	c, err := connect(ctx, contextFile, reportLimits(complaints)...)
+	c, err := connect(ctx, contextFile, reportLimits(stderr)...)
 	if err != nil {
 		return err
 	}
-	opts := []client.ReaderOption{client.StartAt(start), reportGaps(complaints)}
+	opts := []client.ReaderOption{client.StartAt(start), reportGaps(stderr)}
 	if f.replica != 0 {
 		opts = append(opts, client.FromReplica(protocol.BrokerID(f.replica)))
 	}
@@ -179,12 +179,12 @@ func read(ctx context.Context, contextFile, topic string, f subFlags, out, compl
 	defer func() { err = errors.Join(err, r.Close(canceled()), c.Close(canceled())) }()
 	reading, stop := context.WithCancel(ctx)
 	defer stop()
-	go watchLeaders(reading, c.Admin(), topic, complaints)
+	go watchLeaders(reading, c.Admin(), topic, stderr)
 	var watch sync.WaitGroup
 	var unreached error
 	if f.replica != 0 {
 		watch.Go(func() {
-			unreached = watchReplica(reading, protocol.BrokerID(f.replica), c.Brokers, r.Unopened, complaints)
+			unreached = watchReplica(reading, protocol.BrokerID(f.replica), c.Brokers, r.Unopened, stderr)
 			stop()
 		})
 	}
@@ -195,11 +195,11 @@ func read(ctx context.Context, contextFile, topic string, f subFlags, out, compl
 }
 
 // idle decides what it means if no record came for --idle-exit. Records of partitions without a leader or a stream are there, but cannot come.
-func (f subFlags) idle(ctx context.Context, c *client.Client, topic string, shut unopened, err error) error {
+func (f subFlags) idle(ctx context.Context, c *client.Client, topic string, closed unopened, err error) error {
 	if !errors.Is(err, errIdle) {
 		return err
 	}
-	why := shut.err()
+	why := closed.err()
 	var missing map[protocol.Partition]string
 	if !errors.Is(why, protocol.ErrOverloaded) { // asking takes streams too
 		missing, err = leaderless(ctx, c.Admin(), topic)
@@ -226,7 +226,7 @@ func reportGaps(to io.Writer) client.ConsumeOption {
 
 // copyOut writes records until count, the end or the context says stop, or idle time, which is errIdle, and acknowledges what was written.
 func copyOut(
-	ctx context.Context, receive func(context.Context) (*client.Message, error), ack func(...*client.Message) error, shut unopened, f subFlags, out io.Writer,
+	ctx context.Context, receive func(context.Context) (*client.Message, error), ack func(...*client.Message) error, closed unopened, f subFlags, out io.Writer,
 ) error {
 	w := bufio.NewWriterSize(out, 64<<10)
 	var written []*client.Message
@@ -248,14 +248,14 @@ func copyOut(
 	}
 	for n := 0; f.count == 0 || n < f.count; n++ {
 		m, err := receiveNext(ctx, receive, f.idleExit, flush)
-		for errors.Is(err, errIdle) && shut.pending() {
+		for errors.Is(err, errIdle) && closed.pending() {
 			m, err = receiveNext(ctx, receive, f.idleExit, flush)
 		}
 		switch {
 		case errors.Is(err, io.EOF), ctx.Err() != nil:
 			return flush()
 		case errors.Is(err, errIdle):
-			return err // next has written everything out
+			return err // receiveNext has written everything out
 		case err != nil:
 			if also := flush(); also != nil && !errors.Is(err, also) {
 				err = errors.Join(err, also)

@@ -96,10 +96,16 @@ func TestPartitionsWithoutAStreamAreNoIdleness(t *testing.T) {
 			b := clienttest.New(t)
 			_, err := b.Connect(t).Admin().CreateTopic(t.Context(), "big", client.TopicSpec{Partitions: protocol.MaxPartitions})
 			require.NoError(t, err)
-			_, complaints, err := command(t, "", append(args, "--idle-exit", "100ms", "--context", b.ContextFile(t))...)
+			var stderr string
+			for range 5 { // opening the streams on a starved machine can cost the connection, which is then the reported cause
+				_, stderr, err = command(t, "", append(args, "--idle-exit", "100ms", "--context", b.ContextFile(t))...)
+				if errors.Is(err, protocol.ErrOverloaded) || !errors.Is(err, protocol.ErrUnavailable) {
+					break
+				}
+			}
 			require.ErrorContains(t, err, "could not be opened")
 			require.ErrorContains(t, err, "limits.max_streams")
-			require.Equal(t, 1, strings.Count(complaints, "\n"), complaints)
+			require.Equal(t, 1, strings.Count(stderr, "\n"), stderr)
 		})
 	}
 }
@@ -119,25 +125,25 @@ func TestIdlenessIsNoError(t *testing.T) {
 // TestAReplicaThatCannotBeReachedIsGivenUp after the limit of other commands. One that is connected, or not needed any more, is not.
 func TestAReplicaThatCannotBeReachedIsGivenUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		shut := func() map[protocol.Partition]error { return map[protocol.Partition]error{0: errors.New("no route")} }
-		watch := func(connected bool, shut unopened) (string, error) {
+		closed := func() map[protocol.Partition]error { return map[protocol.Partition]error{0: errors.New("no route")} }
+		watch := func(connected bool, closed unopened) (string, error) {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*callTimeout)
 			defer cancel()
 			var said strings.Builder
 			brokers := func() []client.Broker {
 				return []client.Broker{{ID: 1, Connected: true}, {ID: 2, Connected: connected}}
 			}
-			err := watchReplica(ctx, 2, brokers, shut, &said)
+			err := watchReplica(ctx, 2, brokers, closed, &said)
 			return said.String(), err
 		}
 		began := time.Now()
-		said, err := watch(false, shut)
+		said, err := watch(false, closed)
 		require.Equal(t, callTimeout, time.Since(began))
 		require.Equal(t, "broker 2 has not answered yet; trying for up to 15s: 1 partition could not be opened: no route\n", said)
 		require.ErrorContains(t, err, "--replica 2: no connection")
 		require.ErrorContains(t, err, "no route")
-		for connected, shut := range map[bool]unopened{true: shut, false: allOpen} {
-			said, err = watch(connected, shut)
+		for connected, closed := range map[bool]unopened{true: closed, false: allOpen} {
+			said, err = watch(connected, closed)
 			require.NoError(t, err)
 			require.Empty(t, said)
 		}

@@ -34,12 +34,12 @@ func (u unopened) err() error {
 // pending reports whether partitions are being opened and none has failed: it is too early to say that they have no records, or why none come.
 func (u unopened) pending() bool { return len(u()) > 0 && u.err() == nil }
 
-// watchReplica returns an error once a reader has waited callLimit for a connection to the one broker that it reads from, and writes a line
-// before that. It returns nil when ctx ends.
-func watchReplica(ctx context.Context, id protocol.BrokerID, brokers func() []client.Broker, shut unopened, complaints io.Writer) error {
+// watchReplica returns an error once a reader has waited callTimeout for a connection to the one broker that it reads
+// from, and prints a note before that. It returns nil when ctx ends.
+func watchReplica(ctx context.Context, id protocol.BrokerID, brokers func() []client.Broker, closed unopened, stderr io.Writer) error {
 	reached, said := time.Now(), false
 	for wait.For(ctx, time.Second) {
-		why := shut.err()
+		why := closed.err()
 		switch {
 		case why == nil || slices.ContainsFunc(brokers(), func(b client.Broker) bool { return b.ID == id && b.Connected }):
 			reached, said = time.Now(), false
@@ -47,7 +47,7 @@ func watchReplica(ctx context.Context, id protocol.BrokerID, brokers func() []cl
 			return fmt.Errorf("--replica %d: no connection to this broker for %v, and no other broker can serve its replicas: %w", id, callTimeout, why)
 		case time.Since(reached) >= dialReportDelay && !said:
 			said = true
-			_, _ = fmt.Fprintf(complaints, "broker %d has not answered yet; trying for up to %v: %v\n", id, callTimeout, why)
+			_, _ = fmt.Fprintf(stderr, "broker %d has not answered yet; trying for up to %v: %v\n", id, callTimeout, why)
 		}
 	}
 	return nil

@@ -285,12 +285,12 @@ const firstElectionTimeout = 5 * time.Second
 
 // describeAfterElection gives a topic that was just created the moment that its first elections take: that is no fault to report.
 func describeAfterElection(ctx context.Context, describe func(context.Context, string) (*client.TopicDescription, error), name string) (*client.TopicDescription, error) {
-	unborn := func(p client.PartitionDescription) bool {
+	neverLed := func(p client.PartitionDescription) bool {
 		return p.Epoch == 0 && !slices.ContainsFunc(p.States, func(s client.ReplicaState) bool { return s.Epoch > 0 })
 	}
 	for end := time.Now().Add(firstElectionTimeout); ; {
 		t, err := describe(ctx, name)
-		if err != nil || !slices.ContainsFunc(t.Partitions, unborn) || time.Now().After(end) || !wait.For(ctx, 50*time.Millisecond) {
+		if err != nil || !slices.ContainsFunc(t.Partitions, neverLed) || time.Now().After(end) || !wait.For(ctx, 50*time.Millisecond) {
 			return t, err
 		}
 	}

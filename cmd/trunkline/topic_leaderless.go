@@ -59,7 +59,7 @@ func leaderlessReason(p client.PartitionDescription) string {
 
 // watchLeaders writes a line for each partition whose records do not come because nobody leads it, until ctx ends. If only is not
 // empty, it ignores the other partitions.
-func watchLeaders(ctx context.Context, a *client.Admin, topic string, complaints io.Writer, only ...protocol.Partition) {
+func watchLeaders(ctx context.Context, a *client.Admin, topic string, stderr io.Writer, only ...protocol.Partition) {
 	said := map[protocol.Partition]string{}
 	for pause := leaderCheckDelay; ; pause = leaderCheckInterval {
 		if !wait.For(ctx, pause) {
@@ -79,7 +79,7 @@ func watchLeaders(ctx context.Context, a *client.Admin, topic string, complaints
 		}
 		for p, why := range still {
 			if first[p] != "" && said[p] == "" && (len(only) == 0 || slices.Contains(only, p)) {
-				_, _ = fmt.Fprintf(complaints, "%s: its records are not available yet\n", why)
+				_, _ = fmt.Fprintf(stderr, "%s: its records are not available yet\n", why)
 			}
 		}
 		said = still

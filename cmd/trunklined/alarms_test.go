@@ -126,12 +126,12 @@ func TestADeadBrokerIsOneAlarm(t *testing.T) {
 	c.kill(dead)
 	require.Eventually(t, func() bool { return len(history()) > 0 }, time.Minute, 100*time.Millisecond)
 	require.NoError(t, v.WithState(func(b *alarm.State) {
-		standing := b.Active()
-		for _, a := range standing {
+		active := b.Active()
+		for _, a := range active {
 			require.NotEqual(t, "cluster", a.Resource, "it follows from the broker's death: %+v", a)
 		}
-		i := slices.IndexFunc(standing, func(a alarm.Alarm) bool { return a.ID == id })
-		require.NotEmpty(t, standing[i].Consequences)
+		i := slices.IndexFunc(active, func(a alarm.Alarm) bool { return a.ID == id })
+		require.NotEmpty(t, active[i].Consequences)
 	}))
 	require.Eventually(t, func() bool { return c.watcher() != 0 }, 30*time.Second, 100*time.Millisecond)
 	c.start(dead)

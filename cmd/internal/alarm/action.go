@@ -56,7 +56,7 @@ func (b *State) Act(now time.Time, do Action) (Event, error) {
 	return e, nil
 }
 
-// IdentityOf returns the identity that a client has, "" while the cluster asks nobody.
+// IdentityOf returns the identity of a client, or "" while access control is off.
 func IdentityOf(ctx context.Context, c *client.Client) string {
 	who, err := c.Admin().ExplainAccess(ctx, "", client.Rule{Role: protocol.RoleObserve})
 	if err != nil || !who.On {

@@ -17,10 +17,10 @@ func TestAnAlarmReportsEachNewTopic(t *testing.T) {
 	}
 	p := newScenario(t)
 	require.Equal(t, "raised "+id+" critical", p.see(time.Minute, differ("a")))
-	require.True(t, p.tell(Event{Kind: Acknowledged, By: "noc", Time: p.now, Alarm: p.book.Active()[0]}))
+	require.True(t, p.tell(Event{Kind: Acknowledged, By: "noc", Time: p.now, Alarm: p.state.Active()[0]}))
 	require.Empty(t, p.see(time.Minute, differ("a", "a")))
 	require.Equal(t, "changed "+id+" critical", p.see(time.Minute, differ("b", "a")))
-	require.Nil(t, p.book.Active()[0].Acknowledged)
+	require.Nil(t, p.state.Active()[0].Acknowledged)
 	require.Empty(t, p.see(time.Minute, differ("b")), "a recovery is no news")
 	require.Equal(t, "changed "+id+" critical", p.see(time.Minute, differ("c")))
 
@@ -29,7 +29,7 @@ func TestAnAlarmReportsEachNewTopic(t *testing.T) {
 		many = append(many, fmt.Sprint("t", n))
 	}
 	require.NotEmpty(t, p.see(time.Minute, differ(many...)))
-	require.Len(t, p.book.Active()[0].Affected.Names, maxAffected)
+	require.Len(t, p.state.Active()[0].Affected.Names, maxAffected)
 	require.NotEmpty(t, p.see(time.Minute, differ(append(many, "z")...)))
 	require.Empty(t, p.see(time.Minute, differ(many[1:]...)))
 }

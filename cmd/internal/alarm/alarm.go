@@ -65,20 +65,20 @@ type Alarm struct {
 	Consequences []Condition  `json:"consequences,omitempty"`
 	Affected     Affected     `json:"affected,omitzero"`
 	Raised       time.Time    `json:"raised"`
-	Cleared      time.Time    `json:"cleared,omitzero"`  // zero: it stands
+	Cleared      time.Time    `json:"cleared,omitzero"`  // zero while the alarm is active
 	Returns      int          `json:"returns,omitempty"` // how often in a row it came back soon after it was cleared
 	Acknowledged *Annotation  `json:"acknowledged,omitempty"`
 	Shelved      *Suppression `json:"shelved,omitempty"`
 }
 
-// Annotation says who did something with an alarm.
+// Annotation records who acknowledged or shelved an alarm, when, and why.
 type Annotation struct {
 	By      string    `json:"by,omitempty"`
 	Time    time.Time `json:"time"`
 	Comment string    `json:"comment,omitempty"`
 }
 
-// Suppression keeps an alarm from bothering people for a time, also if it is cleared and raised again.
+// Suppression silences an alarm until a given time, even if it is cleared and raised again.
 type Suppression struct {
 	Annotation
 	Until time.Time `json:"until"`

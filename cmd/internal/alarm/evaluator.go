@@ -9,17 +9,21 @@ import (
 )
 
 const (
-	// raiseDelay is how long something must be wrong before it is an alarm; settleInfo, if it is only worth knowing and mostly passes.
+	// raiseDelay is how long a condition must hold before it raises an alarm. raiseDelayInfo applies to informational
+	// findings, which are usually transient.
 	raiseDelay, raiseDelayInfo = 3 * time.Second, 10 * time.Minute
-	// clearDelay is how long it must be gone before the alarm is cleared. Each return within soon of that doubles it, up to maxHold.
+	// clearDelay is how long a condition must be gone before its alarm is cleared. Each return within flapWindow
+	// doubles the delay, up to maxClearDelay.
 	clearDelay, maxClearDelay, flapWindow = 10 * time.Second, 5 * time.Minute, 10 * time.Minute
-	// renewFirst is how old an alarm is at least before it is written again in newer words; from then on it is each time twice as old.
+	// renewFirst is the minimum age at which an alarm is written again with an updated text. Each further update waits
+	// until the alarm is twice as old.
 	renewFirst = 10 * time.Second
-	// renewAfter and renewEvents are after how much time, and how many other events, an alarm that stands is written again in any case.
+	// An active alarm is always written again after renewAfter, or after renewEvents other events.
 	renewAfter, renewEvents = 24 * time.Hour, 2000
 )
 
-// evaluator decides which events follow from looks at the cluster. It remembers for how long something has been so; everything else is in the book.
+// evaluator derives alarm events from the findings of successive polls. It remembers only how long each condition has
+// held; everything else is in the [State].
 type evaluator struct {
 	pending      map[string]time.Time // conditions without an alarm: since when they are true
 	resolving    map[string]time.Time // alarms: since when their conditions are not
@@ -32,7 +36,8 @@ func newEvaluator() *evaluator {
 	return &evaluator{pending: map[string]time.Time{}, resolving: map[string]time.Time{}, escalating: map[string]time.Time{}, deescalating: map[string]time.Time{}, renew: renewAfter}
 }
 
-// evaluate returns the events that follow from what is found now. The caller sees to it that they are in the book before the next look.
+// evaluate returns the events that follow from the current findings. The caller must apply them to the state before the
+// next call.
 func (j *evaluator) evaluate(now time.Time, b *State, found []health.Finding) []Event {
 	var events []Event
 	there := map[string]bool{}
@@ -88,7 +93,7 @@ func (j *evaluator) raise(now time.Time, old *entry, c *cause) (Event, bool) {
 	return Event{Kind: Raised, Time: now, Alarm: a}, true
 }
 
-// compare returns what is to be said of an alarm that stands and whose condition is there.
+// compare returns the events for an active alarm whose condition still holds.
 func (j *evaluator) compare(now time.Time, b *State, a *entry, c *cause) []Event {
 	next := a.Alarm
 	next.Condition, next.Consequences, next.Affected = c.Condition, c.consequences, newAffected(c.affected)
@@ -118,7 +123,8 @@ func (j *evaluator) compare(now time.Time, b *State, a *entry, c *cause) []Event
 	return []Event{{Kind: Changed, Time: now, Alarm: next}}
 }
 
-// heldFor notes that something is so, and reports whether it has been for long enough; then it is forgotten.
+// heldFor records that a condition holds and reports whether it has held for long enough. If so, it forgets the
+// condition.
 func heldFor(since map[string]time.Time, id string, now time.Time, enough time.Duration) bool {
 	if since[id].IsZero() || since[id].After(now) { // or the clock was set back
 		since[id] = now
@@ -134,12 +140,12 @@ func sameContent(a, b *Alarm) bool {
 	return a.Condition == b.Condition && slices.Equal(a.Consequences, b.Consequences) && a.Affected.Total == b.Affected.Total
 }
 
-// needsRenewal reports whether retention may soon remove the last event that tells of an alarm.
+// needsRenewal reports whether retention may soon remove the last event of an alarm.
 func (j *evaluator) needsRenewal(now time.Time, b *State, a *entry) bool {
 	return now.Sub(a.written) >= j.renew || b.events-a.number >= renewEvents
 }
 
-// unverifiable reports whether nobody can tell if the condition of an alarm is gone: only its broker could, which does not answer.
+// unverifiable reports whether only a broker that is not responding could tell that the alarm's condition is gone.
 func (j *evaluator) unverifiable(a *entry, there map[string]bool) bool {
 	away := Condition{Resource: a.Resource, Type: unreachable}
 	if !there[away.ID()] || !slices.Contains(selfReported, a.Type) {

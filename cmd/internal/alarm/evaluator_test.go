@@ -24,13 +24,13 @@ import (
 type scenario struct {
 	t     *testing.T
 	now   time.Time
-	book  State
-	judge *evaluator
+	state State
+	eval  *evaluator
 	said  []string // events, without renewals
 }
 
 func newScenario(t *testing.T) *scenario {
-	return &scenario{t: t, now: time.Date(2026, 3, 1, 8, 0, 0, 0, time.UTC), judge: newEvaluator()}
+	return &scenario{t: t, now: time.Date(2026, 3, 1, 8, 0, 0, 0, time.UTC), eval: newEvaluator()}
 }
 
 // tell appends an event to the topic, as JSON.
@@ -39,11 +39,11 @@ func (p *scenario) tell(e Event) bool {
 	require.NoError(p.t, err)
 	var read Event
 	require.NoError(p.t, json.Unmarshal(text, &read))
-	return p.book.Apply(read)
+	return p.state.Apply(read)
 }
 
 func (p *scenario) act(do Action) {
-	e, err := p.book.Act(p.now, do)
+	e, err := p.state.Act(p.now, do)
 	require.NoError(p.t, err)
 	require.True(p.t, p.tell(e))
 }
@@ -52,7 +52,7 @@ func (p *scenario) act(do Action) {
 func (p *scenario) see(span time.Duration, found ...health.Finding) string {
 	p.said = nil
 	for end := p.now.Add(span); p.now.Before(end); p.now = p.now.Add(max(time.Second, span/500)) {
-		for _, e := range p.judge.evaluate(p.now, &p.book, found) {
+		for _, e := range p.eval.evaluate(p.now, &p.state, found) {
 			require.Equal(p.t, e.Kind != Renewed, p.tell(e), "%s %s", e.Kind, e.Alarm.ID)
 			if e.Kind != Renewed {
 				p.said = append(p.said, fmt.Sprintf("%s %s %s", e.Kind, e.Alarm.ID, e.Alarm.Severity))
@@ -82,25 +82,25 @@ func TestADeadBrokerIsOneAlarm(t *testing.T) {
 	found := dead(3)
 	require.Greater(t, len(found), 2)
 	require.Equal(t, "raised broker/3/broker_unreachable major", p.see(time.Hour, found...))
-	standing := p.book.Active()
-	require.Len(t, standing, 1)
-	require.Len(t, standing[0].Consequences, len(found)-1)
+	active := p.state.Active()
+	require.Len(t, active, 1)
+	require.Len(t, active[0].Consequences, len(found)-1)
 
 	c := healthtest.Healthy() // it is back, and its replicas catch up
 	c.Brokers[0].Behind, c.Brokers[0].BehindTotal = []client.UnhealthyPartition{{Topic: 1, Partition: 1, Brokers: []protocol.BrokerID{3}}}, 1
 	require.Equal(t, "", p.see(8*time.Second, c.Diagnose()...))
 	require.Equal(t, "cleared broker/3/broker_unreachable major", p.see(time.Hour))
-	require.Empty(t, p.book.Active())
+	require.Empty(t, p.state.Active())
 }
 
 func TestTheWorstConsequenceCounts(t *testing.T) {
 	p := newScenario(t)
 	p.see(time.Minute, dead(3)...)
 	p.act(Action{Kind: Acknowledged, Alarm: "broker/3/broker_unreachable", By: "eve"})
-	require.Equal(t, "eve", p.book.Active()[0].Acknowledged.By)
+	require.Equal(t, "eve", p.state.Active()[0].Acknowledged.By)
 	require.Equal(t, "raised broker/2/broker_unreachable critical", p.see(time.Minute, dead(2, 3)...))
-	require.Equal(t, []string{"broker/2/broker_unreachable", "broker/3/broker_unreachable"}, ids(p.book.Active()))
-	require.NotNil(t, p.book.Active()[1].Acknowledged)
+	require.Equal(t, []string{"broker/2/broker_unreachable", "broker/3/broker_unreachable"}, ids(p.state.Active()))
+	require.NotNil(t, p.state.Active()[1].Acknowledged)
 	require.Equal(t, "changed broker/3/broker_unreachable critical; cleared broker/2/broker_unreachable critical", p.see(time.Minute, func() []health.Finding {
 		found := dead(3)
 		for i := range found {
@@ -110,7 +110,7 @@ func TestTheWorstConsequenceCounts(t *testing.T) {
 		}
 		return found
 	}()...))
-	require.Nil(t, p.book.Active()[0].Acknowledged, "it was acknowledged when it was less bad")
+	require.Nil(t, p.state.Active()[0].Acknowledged, "it was acknowledged when it was less bad")
 }
 
 func ids(all []Alarm) (out []string) {
@@ -133,9 +133,9 @@ func TestWhatComesAndGoes(t *testing.T) {
 		events += len(p.said)
 	}
 	require.LessOrEqual(t, events, 7)
-	require.NotZero(t, p.book.alarms["broker/3/broker_unreachable"].Returns)
+	require.NotZero(t, p.state.alarms["broker/3/broker_unreachable"].Returns)
 	p.see(time.Hour)
-	require.Empty(t, p.book.Active())
+	require.Empty(t, p.state.Active())
 }
 
 func TestSeveritySettles(t *testing.T) {
@@ -166,26 +166,26 @@ func TestShelved(t *testing.T) {
 	p := newScenario(t)
 	const id = "broker/3/broker_unreachable"
 	p.see(time.Minute, dead(3)...)
-	require.Equal(t, 1, p.book.Count()["major"])
+	require.Equal(t, 1, p.state.Count()["major"])
 	p.act(Action{Kind: Shelved, Alarm: id, By: "eve", Comment: "new disk", For: time.Hour})
-	require.Zero(t, p.book.Count()["major"])
+	require.Zero(t, p.state.Count()["major"])
 	p.see(20 * time.Minute)
 	require.Equal(t, "raised "+id+" major", p.see(20*time.Minute, dead(3)...))
-	require.Equal(t, "new disk", p.book.Active()[0].Shelved.Comment, "it is shelved although it was cleared")
+	require.Equal(t, "new disk", p.state.Active()[0].Shelved.Comment, "it is shelved although it was cleared")
 	require.Equal(t, "unshelved "+id+" major", p.see(time.Hour, dead(3)...))
-	require.Equal(t, 1, p.book.Count()["major"])
+	require.Equal(t, 1, p.state.Count()["major"])
 }
 
 // TestWhatStandsOutlivesRetention: whoever reads only the last events knows every alarm that stands or is shelved.
 func TestWhatStandsOutlivesRetention(t *testing.T) {
 	p := newScenario(t)
-	p.judge.renew = time.Hour
+	p.eval.renew = time.Hour
 	p.see(time.Minute, dead(3)...)
 	p.act(Action{Kind: Acknowledged, Alarm: "broker/3/broker_unreachable", By: "eve"})
 	var late State
 	found := dead(3)
 	for i := range 2 * 360 {
-		for _, e := range p.judge.evaluate(p.now, &p.book, found) {
+		for _, e := range p.eval.evaluate(p.now, &p.state, found) {
 			p.tell(e)
 			if i > 360 {
 				late.Apply(e)
@@ -193,8 +193,8 @@ func TestWhatStandsOutlivesRetention(t *testing.T) {
 		}
 		p.now = p.now.Add(10 * time.Second)
 	}
-	require.Equal(t, p.book.Active()[0].Acknowledged, late.Active()[0].Acknowledged)
-	require.Len(t, p.book.History(10), 2, "history says nothing twice")
+	require.Equal(t, p.state.Active()[0].Acknowledged, late.Active()[0].Acknowledged)
+	require.Len(t, p.state.History(10), 2, "history says nothing twice")
 }
 
 // TestAnySequence: whatever comes and goes, and however often the watcher is replaced, nothing is raised that stands, and in the end exactly that
@@ -220,7 +220,7 @@ func TestAnySequence(t *testing.T) {
 			}
 			now = c.Diagnose()
 			if r.IntN(5) == 0 {
-				p.judge = newEvaluator() // of another broker
+				p.eval = newEvaluator() // of another broker
 			}
 			p.see(time.Duration(r.IntN(40))*time.Second, now...) // fails if an event does not fit
 		}
@@ -230,8 +230,8 @@ func TestAnySequence(t *testing.T) {
 			want = append(want, c.ID()+" "+c.severity().String())
 		}
 		got := []string{}
-		for _, a := range p.book.Active() {
-			away := p.book.alarms[a.Resource+"/"+unreachable]
+		for _, a := range p.state.Active() {
+			away := p.state.alarms[a.Resource+"/"+unreachable]
 			if away != nil && away.Active() && slices.Contains(selfReported, a.Type) {
 				continue // nobody knows
 			}
@@ -249,10 +249,10 @@ func TestHistoryIsBounded(t *testing.T) {
 	for i := range 2 * MaxHistory {
 		p.act(Action{Kind: Acknowledged, Alarm: "broker/3/broker_unreachable", Comment: fmt.Sprint(i)})
 	}
-	history := p.book.History(MaxHistory + 1)
+	history := p.state.History(MaxHistory + 1)
 	require.Len(t, history, MaxHistory)
 	require.Equal(t, fmt.Sprint(2*MaxHistory-1), history[0].Comment)
-	require.Less(t, len(p.book.history), 2*MaxHistory)
+	require.Less(t, len(p.state.history), 2*MaxHistory)
 }
 
 // TestTwoWatchers at once do no harm: what the second says again changes nothing.
@@ -260,14 +260,14 @@ func TestTwoWatchers(t *testing.T) {
 	p := newScenario(t)
 	other, found := newEvaluator(), dead(3)
 	for range 60 {
-		both := append(p.judge.evaluate(p.now, &p.book, found), other.evaluate(p.now, &p.book, found)...)
+		both := append(p.eval.evaluate(p.now, &p.state, found), other.evaluate(p.now, &p.state, found)...)
 		for _, e := range both {
 			p.tell(e)
 		}
 		p.now = p.now.Add(time.Second)
 	}
-	require.Len(t, p.book.History(10), 1)
-	require.Len(t, p.book.Active(), 1)
+	require.Len(t, p.state.History(10), 1)
+	require.Len(t, p.state.Active(), 1)
 }
 
 func TestSeveritiesAreText(t *testing.T) {
@@ -338,9 +338,9 @@ func TestEventsOfOtherPrograms(t *testing.T) {
 	} {
 		p := newScenario(t)
 		if e, ok := parse(&client.Message{Record: client.Record{Value: []byte(text)}}); ok {
-			p.book.Apply(e)
+			p.state.Apply(e)
 		}
 		p.see(time.Minute)
-		require.Empty(t, p.book.Active(), text)
+		require.Empty(t, p.state.Active(), text)
 	}
 }

@@ -7,10 +7,11 @@ import (
 	"time"
 )
 
-// MaxHistory is how many events a Book remembers: everybody who looks at the console has one. The topic has them all.
+// MaxHistory is the number of events that a [State] keeps in memory. Every console user has a State; the topic has all
+// events.
 const MaxHistory = 300
 
-// State is what the events of the topic say, in their order. The zero value is that of an empty topic.
+// State is the result of applying the topic's events in order. The zero value is the state of an empty topic.
 type State struct {
 	alarms  map[string]*entry
 	history []Event // the newest last
@@ -135,7 +136,7 @@ func (b *State) History(most int) []Event {
 	return newest
 }
 
-// Count counts the alarms that stand and are not shelved by the names of their severities, also those of which there are none.
+// Count returns the number of active alarms that are not shelved for each severity name, including zeros.
 func (b *State) Count() map[string]int {
 	n := map[string]int{}
 	for _, s := range Severities {

@@ -36,7 +36,7 @@ type View struct {
 
 	mu              sync.Mutex // guards the following
 	state           State
-	next            protocol.Offset // behind the last event in book
+	next            protocol.Offset // behind the last event in state
 	hasEvents       bool            // some record is an event
 	hasOtherRecords bool            // some record is none
 	advanced        chan struct{}   // closed and replaced when next has changed
@@ -109,7 +109,7 @@ func parse(m *client.Message) (Event, bool) {
 	return e, err == nil && e.Kind != "" && e.Alarm.ID != ""
 }
 
-// WithState lets look into the state, which may change later. It returns an error if the view does not follow the topic any more.
+// WithState calls a function with the state locked. It returns an error if the view no longer follows the topic.
 func (v *View) WithState(look func(*State)) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -127,7 +127,7 @@ func (v *View) end() protocol.Offset {
 	return v.next
 }
 
-// await returns when the event at an offset is in the book.
+// await returns when the event at an offset has been applied to the state.
 func (v *View) await(ctx context.Context, o protocol.Offset) error {
 	for {
 		v.mu.Lock()

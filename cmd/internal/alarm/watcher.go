@@ -17,17 +17,17 @@ import (
 )
 
 const (
-	// roleCheckInterval is how often a broker looks whether it is its turn to watch.
+	// roleCheckInterval is how often a broker checks whether it should be the watcher.
 	roleCheckInterval = time.Second
-	// idleInterval and lookBusy are the pauses between two looks at the cluster: while nothing changes, and while something may be decided.
+	// idleInterval is the time between polls while nothing changes, and busyInterval while an alarm may soon change.
 	idleInterval, busyInterval = 5 * time.Second, time.Second
 	// retryDelay is the pause after something failed, as without a majority.
 	retryDelay = 3 * time.Second
-	// callTimeout bounds one look, and one event.
+	// callTimeout bounds one poll, and the publishing of one event.
 	callTimeout = 15 * time.Second
 	// foundersTimeout is how long the watch waits for founders that have never been there.
 	foundersTimeout = 10 * time.Second
-	// retention and keptBytes are how much the topic keeps.
+	// These are the retention settings of the topic.
 	retention, retentionBytes, segmentBytes = 90 * 24 * time.Hour, 64 << 20, 16 << 20
 	// producerName is the one of the watcher: a new one fences the one before.
 	producerName = "trunkline-alarms"
@@ -85,7 +85,7 @@ func (w *Watcher) setMetrics(count map[string]int) {
 	}
 }
 
-// Run watches whenever it is this process's turn, until ctx ends.
+// Run watches the cluster whenever Config.ShouldWatch says so, until ctx ends.
 func (w *Watcher) Run(ctx context.Context) {
 	if w.cfg.HasLeader != nil {
 		var outages sync.WaitGroup
@@ -110,7 +110,8 @@ func (w *Watcher) Run(ctx context.Context) {
 	}
 }
 
-// watch watches for as long as it is this process's turn and nothing fails. begun is called when it does.
+// watch polls the cluster until Config.ShouldWatch returns false or something fails. It calls begun once it has
+// started.
 func (w *Watcher) watch(ctx context.Context, begun func()) (err error) {
 	c, err := w.cfg.Connect(ctx)
 	if err != nil {
@@ -200,7 +201,7 @@ func wantedReplicas(facts *health.Snapshot) int {
 	return client.DefaultReplicas(brokers)
 }
 
-// poll looks at the cluster once.
+// poll reads the cluster's health once and publishes the resulting events.
 func (w *Watcher) poll(ctx context.Context, c *client.Client, p *client.Producer, v *View, j *evaluator) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()

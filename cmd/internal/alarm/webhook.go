@@ -25,7 +25,7 @@ import (
 const (
 	// webhookSubscription remembers how far the receiver is, also when another broker watches.
 	webhookSubscription = "webhook"
-	// postTimeout bounds one attempt; between attempts are pauses from postPause to maxPostPause.
+	// postTimeout bounds one attempt. The delay between attempts grows from minPostBackoff to maxPostBackoff.
 	postTimeout, minPostBackoff, maxPostBackoff = 10 * time.Second, time.Second, 5 * time.Minute
 	// maxReason bounds the bytes of an answer that are logged.
 	maxReason = 512
@@ -176,7 +176,7 @@ func (s *sender) remind(ctx context.Context) {
 	}
 }
 
-// suppressed reports whether nobody is to be bothered with an alarm: it was cleared, or is shelved.
+// suppressed reports whether an alarm needs no notification, because it is cleared or shelved.
 func (s *sender) suppressed(id string) bool {
 	a := s.state.alarms[id]
 	return a == nil || !a.Active() || a.Shelved != nil

@@ -13,7 +13,7 @@ import (
 // alarmsRetryDelay is after how long somebody who could not see the alarms may try again: open pages ask all the time.
 const alarmsRetryDelay = 5 * time.Second
 
-// alarms is what a seat knows of the alarms.
+// alarms is a pooled client's view of the alarms.
 type alarms struct {
 	lock   chan struct{} // held while the following is used; capacity 1
 	view   *alarm.View   // nil: nobody asked yet, or it ended
@@ -21,7 +21,7 @@ type alarms struct {
 	failed time.Time
 }
 
-// alarms opens a view of the alarms with the rights of the seat, or returns the one that is open.
+// alarms returns the pooled client's view of the alarms, and opens it with that client's rights if necessary.
 func (c *Console) alarms(ctx context.Context, s *pooledClient) (*alarm.View, error) {
 	if c.cfg.AlarmsTopic == "" {
 		return nil, protocol.Errorf(protocol.CodeNotFound, "alarms are off: set alarms.topic on all brokers")
@@ -51,7 +51,7 @@ func (c *Console) alarms(ctx context.Context, s *pooledClient) (*alarm.View, err
 }
 
 type alarmList struct {
-	Alarms []alarm.Alarm `json:"alarms"` // that stand, the worst first, the shelved ones last
+	Alarms []alarm.Alarm `json:"alarms"` // active alarms, most severe first and shelved ones last
 }
 
 func (c *Console) listAlarms(ctx context.Context, s *pooledClient, _ *http.Request) (any, error) {

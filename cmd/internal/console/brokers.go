@@ -28,7 +28,7 @@ func (f brokerForm) check(broker string, brokers []client.BrokerStatus) (protoco
 	n, err := strconv.ParseUint(broker, 10, 32)
 	id := protocol.BrokerID(n)
 	to, known := brokerStates[f.State]
-	switch heir := health.Find(brokers, f.With); {
+	switch successor := health.Find(brokers, f.With); {
 	case err != nil || id == 0:
 		return 0, 0, badRequestf("%q is not a broker ID", broker)
 	case !known:
@@ -40,9 +40,9 @@ func (f brokerForm) check(broker string, brokers []client.BrokerStatus) (protoco
 		return 0, 0, badRequestf("with: only a leaving broker can be replaced")
 	case f.With == id:
 		return 0, 0, badRequestf("a broker cannot replace itself: the ID of a broker that lost its data is never reused")
-	case heir == nil:
+	case successor == nil:
 		return 0, 0, badRequestf("there is no broker %d yet: start it with an empty `data_dir` and `join`", f.With)
-	case heir.Err != nil || heir.State != protocol.BrokerActive:
+	case successor.Err != nil || successor.State != protocol.BrokerActive:
 		return 0, 0, badRequestf("broker %d must be active and responding to replace another", f.With)
 	}
 	return id, to, nil

@@ -42,13 +42,13 @@ type browser struct {
 	limit    int
 	key      []byte // nil: any
 	backward bool
-	since    time.Time // where strands begin that are not placed
+	since    time.Time // start time for cursors without an offset
 
 	mu  sync.Mutex // guards out
 	out records
 }
 
-// partitionCursor is the way through one partition.
+// partitionCursor is the read position in one partition.
 type partitionCursor struct {
 	*client.PartitionDescription
 	at     protocol.Offset   // what is left begins here or, backward, ends before it
@@ -70,21 +70,21 @@ func browse(ctx context.Context, s *pooledClient, r *http.Request) (any, error) 
 	if err != nil {
 		return nil, err
 	}
-	strands, err := b.begin(d, cmp.Or(r.FormValue("from"), "end"))
+	cursors, err := b.begin(d, cmp.Or(r.FormValue("from"), "end"))
 	if err != nil {
 		return nil, err
 	}
-	if strands, err = narrow(strands, cmp.Or(r.FormValue("resume"), r.FormValue("partition"))); err != nil {
+	if cursors, err = narrow(cursors, cmp.Or(r.FormValue("resume"), r.FormValue("partition"))); err != nil {
 		return nil, err
 	}
-	if err := b.read(ctx, strands); err != nil {
+	if err := b.read(ctx, cursors); err != nil {
 		return nil, err
 	}
-	b.out.Next = b.resumeToken(strands)
+	b.out.Next = b.resumeToken(cursors)
 	return &b.out, nil
 }
 
-// begin returns a strand for each partition.
+// begin returns a cursor for each partition.
 func (b *browser) begin(d *client.TopicDescription, from string) ([]*partitionCursor, error) {
 	at, err := strconv.ParseUint(from, 10, 64)
 	switch {
@@ -97,11 +97,11 @@ func (b *browser) begin(d *client.TopicDescription, from string) ([]*partitionCu
 			return nil, badRequestf("from: %q is neither start, end, an offset nor a time like 2026-03-01T08:00:00Z", from)
 		}
 	}
-	strands := make([]*partitionCursor, len(d.Partitions))
-	for i := range strands {
-		strands[i] = &partitionCursor{PartitionDescription: &d.Partitions[i], at: protocol.Offset(at), placed: b.since.IsZero()}
+	cursors := make([]*partitionCursor, len(d.Partitions))
+	for i := range cursors {
+		cursors[i] = &partitionCursor{PartitionDescription: &d.Partitions[i], at: protocol.Offset(at), placed: b.since.IsZero()}
 	}
-	return strands, nil
+	return cursors, nil
 }
 
 // narrow leaves the partitions of a list like "0:17,2", and puts each at its offset, if it has one. An empty list leaves all.
@@ -130,14 +130,14 @@ func narrow(all []*partitionCursor, list string) (some []*partitionCursor, _ err
 	return some, nil
 }
 
-// read follows all strands until each has limit records or no more, or the time is over.
-func (b *browser) read(ctx context.Context, strands []*partitionCursor) error {
+// read advances all cursors until each has found limit records or reached its end, or the search times out.
+func (b *browser) read(ctx context.Context, cursors []*partitionCursor) error {
 	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
 	defer cancel()
-	errs := make([]error, len(strands))
+	errs := make([]error, len(cursors))
 	var all sync.WaitGroup
 	room := make(chan struct{}, maxConcurrentReads)
-	for i, s := range strands {
+	for i, s := range cursors {
 		if s.Leader == 0 { // it would be waited for
 			b.out.Leaderless = append(b.out.Leaderless, s.Partition)
 			continue
@@ -251,7 +251,8 @@ func (b *browser) take(rows []recordRow, m *client.Message) []recordRow {
 	return append(rows, newRecordRow(m, maxShown))
 }
 
-// merge adds the next rows of a strand by their time of appending. Those of one partition keep their order whatever the clocks did.
+// merge adds the next rows of a partition in order of append time. The rows of one partition keep their order even if
+// the clocks jumped.
 func (b *browser) merge(s *partitionCursor, rows []recordRow) {
 	for _, r := range rows {
 		s.found = append(s.found, r.Offset)
@@ -259,7 +260,7 @@ func (b *browser) merge(s *partitionCursor, rows []recordRow) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	old := b.out.Records
-	last := len(old) // behind the strand's rows from before
+	last := len(old) // behind this partition's earlier rows
 	for last > 0 && old[last-1].Partition != s.Partition {
 		last--
 	}
@@ -281,14 +282,15 @@ func (b *browser) before(x, y *recordRow) bool {
 	return b.backward == (cmp.Or(x.Appended.Compare(y.Appended), cmp.Compare(x.Partition, y.Partition)) > 0)
 }
 
-// resumeToken says where each strand goes on that has more: at its first record that was not among the first of all, or where reading ended.
-func (b *browser) resumeToken(strands []*partitionCursor) string {
+// resumeToken encodes where each partition with more records continues: at its first record that was not returned, or
+// where reading ended.
+func (b *browser) resumeToken(cursors []*partitionCursor) string {
 	shown := map[protocol.Partition]int{}
 	for _, r := range b.out.Records {
 		shown[r.Partition]++
 	}
 	var list []string
-	for _, s := range strands {
+	for _, s := range cursors {
 		if n := shown[s.Partition]; n < len(s.found) && b.backward {
 			s.at = s.found[n] + 1
 		} else if n < len(s.found) {

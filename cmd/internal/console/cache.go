@@ -10,13 +10,14 @@ import (
 const (
 	// cacheTTL is for how long after it was asked for an answer is good for everybody who asks the same, however long it takes.
 	cacheTTL = 200 * time.Millisecond
-	// A rate is the average over about rateOver, and over rateOverLeast to rateOverMost for somebody who asks now and then.
+	// A rate is averaged over about rateWindow. For infrequent requests, the window is between minRateWindow and
+	// maxRateWindow.
 	minRateWindow, rateWindow, maxRateWindow = 500 * time.Millisecond, 4 * time.Second, 90 * time.Second
 	// maxCounters bounds the counters of which rates are known.
 	maxCounters = 20_000
 )
 
-// responseCache is what a seat remembers between requests, so that many open pages cost the cluster no more than one.
+// responseCache holds a pooled client's recent responses, so that many open pages cost the cluster no more than one.
 type responseCache struct {
 	mu       sync.Mutex
 	entries  map[string]*cacheEntry // that are fresh
@@ -36,7 +37,8 @@ type sample struct {
 	counts []uint64
 }
 
-// cached returns an answer that is fresh, or has one made. Whoever has it made may leave: it is made all the same.
+// cached returns a fresh response from the cache, or computes one. The computation finishes even if its caller gives
+// up.
 func cached[T any](ctx context.Context, m *responseCache, name string, look func(context.Context) (T, error)) (T, error) {
 	m.mu.Lock()
 	v := m.entries[name]

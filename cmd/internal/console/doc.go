@@ -8,9 +8,9 @@
 //	Inv1  no request is served with another one's rights: a client is opened for one token and used for that alone.
 //	Inv2  whoever has shown nothing is let in only on the machine itself, and only while the cluster asks nobody for anything.
 //	Inv3  a change needs a header that a page of another site cannot send.
-//	Inv4  a cluster is asked only while somebody looks: clients end when they were idle for idleLimit.
+//	Inv4  a cluster is asked only while somebody looks: clients end when they were idle for idleTimeout.
 //
-// Bounds: maxSeats clients, maxSessions sessions, maxLogins tokens that are tried at once; of an answer pageSize topics or
+// Bounds: maxPooledClients clients, maxSessions sessions, maxLogins tokens that are tried at once; of an answer pageSize topics or
 // subscriptions, maxClients connections, maxRecords records.
 //
 // The sources of the pages are in web/src, what is served in static. `make console` builds one from the other. The built files are

@@ -11,14 +11,15 @@ import (
 )
 
 const (
-	// backgroundRefreshes is how many topics that are not on somebody's page are asked again with each request, surveying how many at a time.
+	// backgroundRefreshes is how many topics that are not on screen are refreshed with each request, and
+	// maxConcurrentFetches how many at a time.
 	backgroundRefreshes, maxConcurrentFetches = 20, 32
 	// lagTimeout is how long a topic is waited for: one that lacks a leader takes seconds, and must not hold up the others.
 	lagTimeout = time.Second
 )
 
-// lagPoller knows the subscriptions of all topics. Brokers tell them topic by topic, so it keeps the last answers, and has the topics that
-// somebody looks at asked each time and the others in turn.
+// lagPoller caches the subscriptions of all topics, because brokers report them one topic at a time. Topics that are on
+// screen are refreshed with every request, and the others round-robin.
 type lagPoller struct {
 	lag   func(ctx context.Context, topic string) ([]subscriptionRow, error)
 	slots chan struct{} // one element for each topic that is being asked in turn
@@ -27,7 +28,7 @@ type lagPoller struct {
 	topics map[protocol.TopicID]*topicLag
 }
 
-// topicLag is one topic. Its fields are guarded by survey.mu.
+// topicLag is one topic. Its fields are guarded by lagPoller.mu.
 type topicLag struct {
 	name  string
 	asked time.Time     // last; zero: never

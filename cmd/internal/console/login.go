@@ -12,7 +12,7 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// httpError is why somebody is not let in.
+// httpError is an error with the HTTP status and code to respond with.
 type httpError struct {
 	status int
 	code   string
@@ -30,7 +30,7 @@ var (
 		"`trunkline console` on your own machine."}
 )
 
-// authenticate finds out who sends a request and returns their seat, which the caller must leave.
+// authenticate identifies the sender of a request and returns their pooled client, which the caller must release.
 func (c *Console) authenticate(r *http.Request) (*pooledClient, error) {
 	token, bearer := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
 	var secret string
@@ -55,7 +55,7 @@ func (c *Console) authenticate(r *http.Request) (*pooledClient, error) {
 	return s, err
 }
 
-// clientFor lets the holder of a token in, or somebody without one where nobody is asked.
+// clientFor returns the pooled client of a token. It accepts an empty token only where no authentication is required.
 func (c *Console) clientFor(r *http.Request, token string) (*pooledClient, error) {
 	s, err := c.pool.acquire(r.Context(), token)
 	if err != nil {
@@ -76,7 +76,7 @@ func (c *Console) clientFor(r *http.Request, token string) (*pooledClient, error
 		err = errOpen
 	}
 	if errors.Is(err, errOpen) && token != "" {
-		c.pool.evict(s) // such a cluster takes any token, and each would keep a seat
+		c.pool.evict(s) // such a cluster takes any token, and each would occupy a pooled client
 	}
 	c.pool.release(s)
 	return nil, err

@@ -15,11 +15,11 @@ import (
 const (
 	// maxPooledClients bounds the clients that are open at once.
 	maxPooledClients = 100
-	// maxLogins bounds the tokens that are tried at once, and wrongDelay is how long the answer to a wrong one takes: together they bound
-	// how many somebody can guess.
+	// maxLogins bounds the concurrent login attempts, and wrongTokenDelay delays the response to a wrong token.
+	// Together they limit the rate at which tokens can be guessed.
 	maxLogins       = 4
 	wrongTokenDelay = time.Second
-	// idleTimeout is how long a client stays open that nobody uses, sweepEvery how often that is looked at.
+	// idleTimeout is how long an unused client stays open, and sweepInterval how often that is checked.
 	idleTimeout   = time.Minute
 	sweepInterval = 15 * time.Second
 	// connectTimeout bounds how long somebody waits to be let in.
@@ -29,7 +29,7 @@ const (
 // secretHash is the SHA-256 of a secret: the secret itself is no key of a map.
 type secretHash [sha256.Size]byte
 
-// pooledClient is the client of everybody who has shown the same token.
+// pooledClient is the client that all requests with the same token share.
 type pooledClient struct {
 	tokenHash secretHash
 	ready     chan struct{} // closed when client or err is there
@@ -41,13 +41,13 @@ type pooledClient struct {
 
 	refused chan struct{} // closed when a broker does not take the token any more
 	once    sync.Once     // guards the closing of refused
-	evict   func()        // ends the seat once nobody uses it
+	evict   func()        // closes the client once it is unused
 
-	users int       // requests that are being served; guarded by seats.mu
-	idle  time.Time // since when users is 0; guarded by seats.mu
+	users int       // requests that are being served; guarded by clientPool.mu
+	idle  time.Time // since when users is 0; guarded by clientPool.mu
 }
 
-// clientPool are the clients that are open.
+// clientPool holds the open clients, one for each token.
 type clientPool struct {
 	connect func(context.Context, string, ...client.Option) (*client.Client, error)
 	logins  chan struct{}
@@ -61,7 +61,7 @@ type clientPool struct {
 
 var errOverloaded = &httpError{http.StatusTooManyRequests, "overloaded", "too many console sessions or login attempts: try again in a moment"}
 
-// acquire returns the seat of a token, which the caller must leave.
+// acquire returns the pooled client of a token, which the caller must release.
 func (s *clientPool) acquire(ctx context.Context, token string) (*pooledClient, error) {
 	key := secretHash(sha256.Sum256([]byte(token)))
 	s.mu.Lock()
@@ -96,7 +96,7 @@ func (s *clientPool) acquire(ctx context.Context, token string) (*pooledClient, 
 	return st, nil
 }
 
-// evictIdlest ends the seat that was idle for longest, and reports whether there was one. The caller holds mu.
+// evictIdlest closes the client that has been idle longest, and reports whether there was one. The caller holds mu.
 func (s *clientPool) evictIdlest() bool {
 	var last *pooledClient
 	for _, st := range s.open {
@@ -168,7 +168,7 @@ func (st *pooledClient) untilRefused(ctx context.Context) (context.Context, cont
 	return ctx, cancel
 }
 
-// identity asks the cluster who has the seat: rights change while it is used.
+// identity asks the cluster for the client's identity and rights, which can change while the client is open.
 func (st *pooledClient) identity(ctx context.Context) (client.AccessAnswer, error) {
 	return cached(ctx, &st.cache, "who", func(ctx context.Context) (client.AccessAnswer, error) {
 		ctx, cancel := st.untilRefused(ctx)
@@ -186,7 +186,7 @@ func (st *pooledClient) identity(ctx context.Context) (client.AccessAnswer, erro
 	})
 }
 
-// release ends the use of a seat.
+// release ends one use of a pooled client.
 func (s *clientPool) release(st *pooledClient) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -199,7 +199,7 @@ func (s *clientPool) release(st *pooledClient) {
 	}
 }
 
-// evict has the next one with this token connect again.
+// evict removes a client from the pool, so that the next request with its token connects again.
 func (s *clientPool) evict(st *pooledClient) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -212,7 +212,7 @@ func (s *clientPool) evict(st *pooledClient) {
 	}
 }
 
-// closeClient closes the client of a seat that nobody uses and nobody can find any more. The caller holds mu.
+// closeClient closes a client that is unused and no longer in the pool. The caller holds mu.
 func (s *clientPool) closeClient(st *pooledClient) {
 	s.background.Go(func() {
 		if <-st.ready; st.err != nil { // nobody may have waited for it

@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// maxSessions bounds the sessions in memory; see makeRoom.
+	// maxSessions bounds the sessions in memory; see evictOne.
 	maxSessions = 1000
-	// sessionLifetime ends a session in any case, sessionIdle one that is not used.
+	// sessionLifetime is the maximum age of a session, and sessionIdleTimeout ends one that is not used.
 	sessionLifetime    = 12 * time.Hour
 	sessionIdleTimeout = time.Hour
 	// storeTimeout bounds the wait for the SessionStore. It outlasts an election, and keeps the console usable without a quorum.

@@ -75,17 +75,17 @@ func listSubscriptions(ctx context.Context, s *pooledClient, r *http.Request) (a
 	for _, row := range before.Subscriptions {
 		watched[row.Topic] = true
 	}
-	letters := map[string]*uint64{}
+	deadLetters := map[string]*uint64{}
 	var both sync.WaitGroup // each waits for a broker that is dead
-	both.Go(func() { s.countDeadLetters(ctx, before.Subscriptions, letters) })
+	both.Go(func() { s.countDeadLetters(ctx, before.Subscriptions, deadLetters) })
 	s.lagPoller.refresh(ctx, topics, watched)
 	both.Wait()
 
 	out := newSubscriptionList(s.lagPoller.read(topics), searchMatcher(r), from)
-	s.countDeadLetters(ctx, out.Subscriptions, letters)
+	s.countDeadLetters(ctx, out.Subscriptions, deadLetters)
 	for i := range out.Subscriptions {
 		row := &out.Subscriptions[i]
-		if row.DeadLetters = letters[row.DeadLetterTopic]; one == "" {
+		if row.DeadLetters = deadLetters[row.DeadLetterTopic]; one == "" {
 			row.Partitions = nil
 		}
 	}
@@ -112,18 +112,18 @@ func newSubscriptionList(topics []topicLag, matches func(...string) bool, from i
 	return out
 }
 
-// countDeadLetters adds to letters the dead-letter topics of rows that it lacks.
-func (s *pooledClient) countDeadLetters(ctx context.Context, rows []subscriptionRow, letters map[string]*uint64) {
+// countDeadLetters adds to deadLetters the counts that it lacks for the dead-letter topics of rows.
+func (s *pooledClient) countDeadLetters(ctx context.Context, rows []subscriptionRow, deadLetters map[string]*uint64) {
 	missing := map[string]bool{}
 	for _, row := range rows {
-		if _, counted := letters[row.DeadLetterTopic]; !counted && row.DeadLetterTopic != "" {
+		if _, counted := deadLetters[row.DeadLetterTopic]; !counted && row.DeadLetterTopic != "" {
 			missing[row.DeadLetterTopic] = true
 		}
 	}
 	var all sync.WaitGroup
 	for _, t := range s.topicRows(ctx, slices.Collect(maps.Keys(missing))) {
-		if letters[t.Name] = nil; t.Error == "" {
-			letters[t.Name] = &t.Records
+		if deadLetters[t.Name] = nil; t.Error == "" {
+			deadLetters[t.Name] = &t.Records
 			all.Go(func() { t.Records -= min(t.Records, s.resent(ctx, &t)) })
 		}
 	}

@@ -143,7 +143,8 @@ func (v *topicView) add(p *client.PartitionDescription) {
 	v.Parts = append(v.Parts, row)
 }
 
-// addRates counts anew when a partition loses or gets its leader: its offsets are missing meanwhile, and would then look like a burst.
+// addRates starts a new counter when a partition loses or gains its leader. Its offsets are missing meanwhile, and
+// their return would look like a burst.
 func (v *topicView) addRates(m *responseCache, id protocol.TopicID) {
 	counter := fmt.Sprintln(id, v.Leaderless)
 	next := make([]uint64, len(v.Parts))

@@ -157,7 +157,7 @@ func (c *Snapshot) deadBrokerAdvice(b client.BrokerStatus, dead time.Duration) s
 		phrase.Plural(able, "replica"), (after-dead).Round(time.Second), after) + rest
 }
 
-// replicasOn counts the replicas of a broker that is dead, and those of them that can be made anew elsewhere.
+// replicasOn counts the replicas of a dead broker, and those among them that can be re-replicated elsewhere.
 func (c *Snapshot) replicasOn(dead protocol.BrokerID) (held, able int) {
 	for _, t := range c.Topics {
 		for _, p := range t.Partitions {
@@ -360,16 +360,16 @@ func (c *Snapshot) outOfQuorum() map[protocol.TopicPartition]bool {
 // underReplicated finds partitions with replicas that lack records, as their leaders say. One that has lost its majority is led for some seconds more,
 // and is worse off than that.
 func (c *Snapshot) underReplicated() []Finding {
-	total, straw := 0, 0
+	total, atRisk := 0, 0
 	var named []protocol.TopicPartition
 	on, lost := map[protocol.BrokerID]bool{}, c.outOfQuorum()
 	for _, b := range c.responding() {
 		total += b.BehindTotal
-		straw += b.LastStraw
+		atRisk += b.LastStraw
 		for _, p := range b.Behind {
 			tp := protocol.TopicPartition{Topic: p.Topic, Partition: p.Partition}
 			if lost[tp] {
-				total, straw = total-1, straw-1
+				total, atRisk = total-1, atRisk-1
 				continue
 			}
 			named = append(named, tp)
@@ -384,8 +384,8 @@ func (c *Snapshot) underReplicated() []Finding {
 	lagging := slices.Sorted(maps.Keys(on))
 	text := fmt.Sprintf("The cluster has %s. Replicas on %s are more than 1 s behind or are not responding: %s.",
 		phrase.Plural(total, "under-replicated partition"), phrase.Brokers(lagging), c.namesOf(named, total))
-	if straw > 0 {
-		text += fmt.Sprintf(" %d of them lose quorum if another replica fails.", straw)
+	if atRisk > 0 {
+		text += fmt.Sprintf(" %d of them lose quorum if another replica fails.", atRisk)
 	}
 	return []Finding{clusterFinding(Warning, "under_replicated", text, "Do not stop any other broker now. Replicas catch up automatically if their broker is running and can reach the leader.").causedBy(lagging)}
 }

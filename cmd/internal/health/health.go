@@ -77,7 +77,7 @@ func (c *Snapshot) topicsOf(partitions []protocol.TopicPartition) []string {
 	return names
 }
 
-// Snapshot is what the findings are made of.
+// Snapshot is the state of a cluster from which the findings are derived.
 type Snapshot struct {
 	Brokers []client.BrokerStatus
 	Topics  []client.Topic

@@ -10,8 +10,9 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// StopBlocker says what speaks against stopping a broker, "" if nothing does. With id 0 it says why the cluster is not whole. The broker
-// itself may be drained already; pauses accepts that partitions stop for want of replicas.
+// StopBlocker returns the reason why a broker must not be stopped, or "". With id 0 it returns why the cluster is not
+// fully healthy. The broker itself may already be drained. If pauses is set, partitions with too few replicas may
+// become unavailable.
 func (c *Snapshot) StopBlocker(id protocol.BrokerID, pauses bool) string {
 	for _, b := range c.Brokers {
 		switch {
@@ -89,17 +90,18 @@ func (c *Snapshot) DrainStatus(id protocol.BrokerID) (left string, stay []protoc
 	return "", stay
 }
 
-// WithoutSuccessor returns the partitions led by a broker of which no other active broker that is there has a replica: only such a one is handed
-// leaderships. Whether they stop with the broker is for Outvoted to say: a drained one leads too, when the leader is gone.
+// WithoutSuccessor returns the partitions led by a broker that have no replica on another live, active broker, so their
+// leadership cannot be handed over. They need not stop with the broker, because a drained broker can still be elected;
+// see [Snapshot.QuorumDependents].
 func (c *Snapshot) WithoutSuccessor(id protocol.BrokerID) []protocol.TopicPartition {
 	var stay []protocol.TopicPartition
 	for _, t := range c.Topics {
 		for _, p := range t.Partitions {
-			heir := slices.ContainsFunc(p.Replicas, func(r protocol.BrokerID) bool {
+			successor := slices.ContainsFunc(p.Replicas, func(r protocol.BrokerID) bool {
 				b := Find(c.Brokers, r)
 				return r != id && b != nil && b.State == protocol.BrokerActive && c.alive(r)
 			})
-			if p.Leader == id && !heir {
+			if p.Leader == id && !successor {
 				stay = append(stay, protocol.TopicPartition{Topic: t.ID, Partition: p.Partition})
 			}
 		}
@@ -107,7 +109,7 @@ func (c *Snapshot) WithoutSuccessor(id protocol.BrokerID) []protocol.TopicPartit
 	return stay
 }
 
-// QuorumDependents returns the partitions, and the metadata as one, whose other replicas that answer are no majority.
+// QuorumDependents returns the partitions, including the metadata, that lose quorum if a broker stops.
 func (c *Snapshot) QuorumDependents(id protocol.BrokerID) []protocol.TopicPartition {
 	return c.quorumDependentsWith(id, nil)
 }
@@ -127,7 +129,7 @@ func (c *Snapshot) OtherDrainedWarning(id protocol.BrokerID) string {
 	return fmt.Sprintf("with %s also drained, stop only one at a time: stopping them together loses quorum on %s", phrase.Brokers(others), c.Names(lost))
 }
 
-// quorumDependentsWith is Outvoted if some other brokers are stopped too.
+// quorumDependentsWith is like QuorumDependents, but assumes that other brokers are stopped too.
 func (c *Snapshot) quorumDependentsWith(id protocol.BrokerID, stopped []protocol.BrokerID) []protocol.TopicPartition {
 	lost := func(replicas []protocol.BrokerID) bool {
 		others := 0
