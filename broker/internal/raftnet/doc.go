@@ -49,5 +49,5 @@
 // counted, and its leader is told.
 //
 // All methods may be called from any goroutine. Each connection has one reader and, if it was dialled, one writer.
-// Bounds are constants in config.go, book.go (256 peers), fetch.go and join.go (8 joins at work, 10 s and 256 KiB each).
+// Bounds are constants in config.go, addresses.go (256 peers), fetch.go and join.go (8 joins at work, 10 s and 256 KiB each).
 package raftnet

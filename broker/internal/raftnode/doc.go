@@ -106,6 +106,6 @@
 //
 // Bounds: two goroutines of our own for the whole node, and one while a removed replica is stopped; per shard one small struct, and one for each replica that spoke
 // to it. At most MaxStreams snapshots are sent at a time. One change of members per shard is under way. Dragonboat itself takes about
-// 90 KB for each idle replica (soft.go). Proposals are bounded by their callers (Dragonboat refuses more than 64 per
+// 90 KB for each idle replica (queue_sizes.go). Proposals are bounded by their callers (Dragonboat refuses more than 64 per
 // shard and step with ErrBusy).
 package raftnode
