@@ -89,7 +89,7 @@ type Broker struct {
 	listener   *transport.Listener
 	audit      *audit.Trail
 	provider   *oidc.Verifier // nil: there is no identity provider
-	quarters   *intervalstats.Book
+	quarters   *intervalstats.Recorder
 	admin      *admin.Server
 	adminPort  net.Listener
 

@@ -61,7 +61,7 @@ func (b *Broker) openNetwork(ctx context.Context) error {
 		ClusterID: clusterID(b.cfg.Cluster), Self: b.cfg.Broker, BootID: b.boot, DirID: b.dir.ID, Levels: b.cfg.levels,
 		Founders: b.dir.HelloFounders(), Listen: b.cfg.RaftListen, Addr: advertised(b.self.Raft), Peers: b.dir.Addresses(), TLS: b.certs.Source,
 		CheckPeer: b.dir.CheckPeer, OnRejected: b.members.OnRejected, OnPeerDown: b.onPeerDown, OnPeerUp: b.onPeerUp,
-		OnJoin: b.members.OnJoin, OnRelay: b.relay.Serve, OnStranger: b.members.OnUnknownPeer,
+		OnJoin: b.members.OnJoin, OnRelay: b.relay.Serve, OnUnknownPeer: b.members.OnUnknownPeer,
 		OnFetch:                b.onFetch,
 		OnPeerLost:             func(id protocol.BrokerID, boot [16]byte) { b.detector.PeerLost(id, boot) },
 		HoldFrom:               raftnode.FirstPartitionShard, // the metadata is read on every broker
@@ -235,7 +235,7 @@ func (b *Broker) openController(context.Context) error {
 			Log: b.log, Metrics: partition.NewMetrics(b.reg),
 		},
 		FetchFrom: b.net.Fetch, ScrubEvery: b.cfg.Topics.ScrubEvery, ScrubRate: int(b.cfg.Topics.ScrubRate), MoveRate: int(b.cfg.Moves.Rate),
-		Broadcast: b.detector.Broadcast, Alive: b.detector.Alive, Heir: b.heir, Roomy: b.roomy, Steady: steady, Aside: b.aside,
+		Broadcast: b.detector.Broadcast, Alive: b.detector.Alive, CanLead: b.heir, CanServe: b.roomy, Steady: steady, Aside: b.aside,
 		ScrubFirst: scrubFirst, Diverged: b.comparer.Diverged, Compare: b.comparer.confirm, OnLeader: b.comparer.Trigger,
 		OnFatal: b.fail, OnFault: b.recovery.Wake, Log: b.log, Registerer: b.reg,
 	})
@@ -252,7 +252,7 @@ func (b *Broker) openController(context.Context) error {
 	})
 	b.planner = planner.New(planner.Config{
 		Meta: b.meta, Leads: func() bool { return b.meta.Leader() == b.cfg.Broker && !b.comparer.Diverged(meta.Metadata) },
-		DeadFor: b.deadFor, Roomy: b.detector.Roomy, Starved: b.onlyStarved, Full: b.full,
+		DeadFor: b.deadFor, CanServe: b.detector.CanServe, Starved: b.onlyStarved, Full: b.full,
 		Limits: b.cfg.Moves.limits(), Log: b.log, Registerer: b.reg,
 	})
 	b.takeover = liveness.NewTakeover(liveness.TakeoverConfig{Detector: b.detector, Shards: c, Log: b.log, Registerer: b.reg})

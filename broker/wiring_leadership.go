@@ -34,7 +34,7 @@ func (b *Broker) standAside() {
 
 // relieve makes one round of leadership transfers to brokers that are active and have disk space.
 func (b *Broker) relieve(ctx context.Context, why string) {
-	if err := b.controller.Relieve(ctx); err != nil && b.ctx.Err() == nil {
+	if err := b.controller.ShedLeaderships(ctx); err != nil && b.ctx.Err() == nil {
 		b.log.Warn("leadership transfer failed; retrying", "why", why, "error", err)
 	}
 }
@@ -53,7 +53,7 @@ func (b *Broker) aside(id protocol.BrokerID) bool {
 // roomy reports whether a broker would take publishes and may have leaderships.
 func (b *Broker) roomy(id protocol.BrokerID) bool {
 	m, known := b.meta.Image().Broker(id)
-	return known && m.State == meta.Active && b.detector.Roomy(id)
+	return known && m.State == meta.Active && b.detector.CanServe(id)
 }
 
 // full reports whether a broker says that its disk is nearly full.

@@ -49,7 +49,7 @@ type Config struct {
 // Checker compares the replicas of one broker with those of its peers. Its methods may be called from any goroutine.
 type Checker struct {
 	cfg         Config
-	ledger      *ledger
+	ledger      *divergenceStore
 	triggered   chan struct{}
 	comparisons map[Result]prometheus.Counter
 
@@ -60,7 +60,7 @@ type Checker struct {
 // New returns a checker with the divergences that were recorded earlier. It answers at once, and starts rounds with Run.
 func New(cfg Config) *Checker {
 	c := &Checker{
-		cfg: cfg, ledger: openLedger(cfg.Path, cfg.Log), triggered: make(chan struct{}, 1),
+		cfg: cfg, ledger: openDivergenceStore(cfg.Path, cfg.Log), triggered: make(chan struct{}, 1),
 		peers: map[protocol.BrokerID]*peerState{}, comparisons: map[Result]prometheus.Counter{},
 	}
 	metrics := promauto.With(cfg.Registerer)

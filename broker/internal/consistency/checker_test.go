@@ -73,7 +73,7 @@ func (m *model) Summary(tables bool) Summary {
 
 func judgeBoth(a, b *model) outcome {
 	x, y := a.Summary(true), b.Summary(true)
-	return stronger(judge(a, &x, &y, true), judge(b, &y, &x, true)).Outcome
+	return stronger(compareSummaries(a, &x, &y, true), compareSummaries(b, &y, &x, true)).Outcome
 }
 
 func TestEachKindOfProof(t *testing.T) {

@@ -82,9 +82,9 @@ func (v verdict) reason(tp protocol.TopicPartition) string {
 	return fmt.Sprintf("they applied different commands at or before Raft index %d", v.Index)
 }
 
-// judge compares a peer's summary with the local replica r, whose summary is own. If chained is set, an equal hash proves that all
+// compareSummaries compares a peer's summary with the local replica r, whose summary is own. If chained is set, an equal hash proves that all
 // earlier commands were equal too.
-func judge(r Replica, own, peer *Summary, chained bool) verdict {
+func compareSummaries(r Replica, own, peer *Summary, chained bool) verdict {
 	if own.empty() || peer.empty() {
 		return verdict{Outcome: samePrefix}
 	}

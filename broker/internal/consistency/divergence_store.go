@@ -36,8 +36,8 @@ type Divergence struct {
 	Reason  string
 }
 
-// ledger holds the evidence. It is safe for concurrent use, and only save waits for the disk.
-type ledger struct {
+// divergenceStore holds the evidence. It is safe for concurrent use, and only save waits for the disk.
+type divergenceStore struct {
 	path    string
 	log     *slog.Logger
 	changed chan struct{} // has a token while the file is out of date
@@ -49,9 +49,9 @@ type ledger struct {
 	saving sync.Mutex
 }
 
-// openLedger reads the file. One that is damaged does not keep the broker down: the next comparison finds the evidence again.
-func openLedger(path string, log *slog.Logger) *ledger {
-	l := &ledger{
+// openDivergenceStore reads the file. One that is damaged does not keep the broker down: the next comparison finds the evidence again.
+func openDivergenceStore(path string, log *slog.Logger) *divergenceStore {
+	l := &divergenceStore{
 		path: path, log: log, changed: make(chan struct{}, 1),
 		of: map[protocol.TopicPartition]map[protocol.BrokerID]evidence{}, forgotten: map[protocol.TopicPartition]time.Time{},
 	}
@@ -70,7 +70,7 @@ func openLedger(path string, log *slog.Logger) *ledger {
 	return l
 }
 
-func (l *ledger) save() error {
+func (l *divergenceStore) save() error {
 	l.saving.Lock()
 	defer l.saving.Unlock()
 	all := []evidence{}
@@ -87,7 +87,7 @@ func (l *ledger) save() error {
 }
 
 // record takes in the result of a comparison that began at the given time, and reports whether that changed anything.
-func (l *ledger) record(tp protocol.TopicPartition, peer protocol.BrokerID, v verdict, reported bool, applied uint64, began time.Time) bool {
+func (l *divergenceStore) record(tp protocol.TopicPartition, peer protocol.BrokerID, v verdict, reported bool, applied uint64, began time.Time) bool {
 	if v.Outcome.differs() {
 		return l.prove(tp, peer, v.reason(tp), applied, began)
 	}
@@ -113,7 +113,7 @@ func (l *ledger) record(tp protocol.TopicPartition, peer protocol.BrokerID, v ve
 }
 
 // prove records a proof that was obtained from the given time on, and reports whether it is news.
-func (l *ledger) prove(tp protocol.TopicPartition, peer protocol.BrokerID, reason string, applied uint64, began time.Time) bool {
+func (l *divergenceStore) prove(tp protocol.TopicPartition, peer protocol.BrokerID, reason string, applied uint64, began time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if old, had := l.of[tp][peer]; had && !old.Reported || began.Before(l.forgotten[tp]) {
@@ -126,7 +126,7 @@ func (l *ledger) prove(tp protocol.TopicPartition, peer protocol.BrokerID, reaso
 }
 
 // put and drop are called with mu held.
-func (l *ledger) put(e evidence) {
+func (l *divergenceStore) put(e evidence) {
 	tp := protocol.TopicPartition{Topic: e.Topic, Partition: e.Partition}
 	if l.of[tp] == nil {
 		l.of[tp] = map[protocol.BrokerID]evidence{}
@@ -134,7 +134,7 @@ func (l *ledger) put(e evidence) {
 	l.of[tp][e.Peer] = e
 }
 
-func (l *ledger) drop(tp protocol.TopicPartition, peer protocol.BrokerID) {
+func (l *divergenceStore) drop(tp protocol.TopicPartition, peer protocol.BrokerID) {
 	if delete(l.of[tp], peer); len(l.of[tp]) == 0 {
 		delete(l.of, tp)
 		l.log.Info("replicas no longer differ", "partition", tp.String())
@@ -142,7 +142,7 @@ func (l *ledger) drop(tp protocol.TopicPartition, peer protocol.BrokerID) {
 }
 
 // retain drops the evidence about replicas that no longer exist.
-func (l *ledger) retain(exists func(protocol.TopicPartition, protocol.BrokerID) bool) {
+func (l *divergenceStore) retain(exists func(protocol.TopicPartition, protocol.BrokerID) bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for tp, peers := range l.of {
@@ -155,7 +155,7 @@ func (l *ledger) retain(exists func(protocol.TopicPartition, protocol.BrokerID) 
 	}
 }
 
-func (l *ledger) forget(tp protocol.TopicPartition) {
+func (l *divergenceStore) forget(tp protocol.TopicPartition) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.of, tp)
@@ -163,14 +163,14 @@ func (l *ledger) forget(tp protocol.TopicPartition) {
 	signal(l.changed)
 }
 
-func (l *ledger) holds(tp protocol.TopicPartition) bool {
+func (l *divergenceStore) holds(tp protocol.TopicPartition) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.of[tp] != nil
 }
 
 // proved reports whether this broker has a proof of its own (Inv4).
-func (l *ledger) proved(tp protocol.TopicPartition) bool {
+func (l *divergenceStore) proved(tp protocol.TopicPartition) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	for _, e := range l.of[tp] {
@@ -182,7 +182,7 @@ func (l *ledger) proved(tp protocol.TopicPartition) bool {
 }
 
 // proof returns the reason if the replica of a peer is proved to differ.
-func (l *ledger) proof(tp protocol.TopicPartition, peer protocol.BrokerID) (reason string, ok bool) {
+func (l *divergenceStore) proof(tp protocol.TopicPartition, peer protocol.BrokerID) (reason string, ok bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	e, ok := l.of[tp][peer]
@@ -190,7 +190,7 @@ func (l *ledger) proof(tp protocol.TopicPartition, peer protocol.BrokerID) (reas
 }
 
 // list returns the divergences in the order of their partitions, so the metadata comes first.
-func (l *ledger) list() []Divergence {
+func (l *divergenceStore) list() []Divergence {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	out := make([]Divergence, 0, len(l.of))

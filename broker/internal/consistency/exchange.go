@@ -93,7 +93,7 @@ func (c *Checker) Answer(from protocol.BrokerID, request []byte) []byte {
 func (c *Checker) conclude(peer protocol.BrokerID, r Replica, own, theirs *entry, began time.Time) verdict {
 	tp, v := own.tp(), theirs.Verdict
 	if own.Ready && theirs.Ready {
-		v = stronger(v, judge(r, &own.Summary, &theirs.Summary, tp.Topic != 0))
+		v = stronger(v, compareSummaries(r, &own.Summary, &theirs.Summary, tp.Topic != 0))
 	}
 	if (v.Outcome.differs() || theirs.Diverged) && !c.shares(tp, peer) {
 		return v // a replica that was moved away must not hold up the others

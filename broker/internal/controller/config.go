@@ -42,12 +42,12 @@ type Config struct {
 
 	Broadcast func([]byte)                 // at most meta.MaxAnnounceBytes to all other brokers; must not block
 	Alive     func(protocol.BrokerID) bool // nil: all
-	Heir      func(protocol.BrokerID) bool // candidates for Drain: alive, and do not stop themselves; nil: as Alive
-	Roomy     func(protocol.BrokerID) bool // candidates for Relieve: of Heir, and would take publishes; nil: as Heir
+	CanLead   func(protocol.BrokerID) bool // candidates for Drain: alive, and do not stop themselves; nil: as Alive
+	CanServe  func(protocol.BrokerID) bool // candidates for ShedLeaderships: of CanLead, and would take publishes; nil: as CanLead
 	// Aside tells which brokers would hand on at once what they lead, because they stop or are drained: they stand for election last, this
 	// one too. nil: none.
 	Aside func(protocol.BrokerID) bool
-	// Steady tells which brokers may be given the leaderships that they are preferred for: those of Roomy that have been alive for a
+	// Steady tells which brokers may be given the leaderships that they are preferred for: those of CanServe that have been alive for a
 	// while. nil: none, leaderships stay where they are.
 	Steady       func(protocol.BrokerID) bool
 	Parallel     int           // replicas started at one time. Default 16.
@@ -95,11 +95,11 @@ func (c Config) withDefaults() Config {
 	if c.Alive == nil {
 		c.Alive = func(protocol.BrokerID) bool { return true }
 	}
-	if c.Heir == nil {
-		c.Heir = c.Alive
+	if c.CanLead == nil {
+		c.CanLead = c.Alive
 	}
-	if c.Roomy == nil {
-		c.Roomy = c.Heir
+	if c.CanServe == nil {
+		c.CanServe = c.CanLead
 	}
 	if c.Aside == nil {
 		c.Aside = func(protocol.BrokerID) bool { return false }

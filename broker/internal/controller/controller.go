@@ -40,7 +40,7 @@ type Controller struct {
 	ready    atomic.Bool   // see Ready
 	missing  atomic.Int64  // replicas placed here that do not run
 	metaMark atomic.Uint64 // as replica.mark, of the metadata shard
-	patience atomic.Int64  // of the next Relieve, nanoseconds; 0: the last one did not fail
+	patience atomic.Int64  // of the next ShedLeaderships, nanoseconds; 0: the last one did not fail
 	fatal    sync.Once
 	pending  announcements
 
@@ -56,12 +56,12 @@ type Controller struct {
 // replica is one running replica.
 type replica struct {
 	running
-	placed atomic.Pointer[spec]                // as the newest image has it; see spec
-	lead   atomic.Pointer[raftnode.Leadership] // newest news; nil before the first
-	mark   atomic.Uint64                       // last index at the last look of follow while it led, or 0
-	lost   atomic.Pointer[time.Time]           // since when each look of follow has found no leader; nil: the last one found one
-	vain   atomic.Pointer[failures]            // hand-overs to the preferred leader that failed since one succeeded; nil: none
-	given  atomic.Pointer[gift]                // the newest; nil: none
+	placed  atomic.Pointer[spec]                // as the newest image has it; see spec
+	lead    atomic.Pointer[raftnode.Leadership] // newest news; nil before the first
+	mark    atomic.Uint64                       // last index at the last look of follow while it led, or 0
+	lost    atomic.Pointer[time.Time]           // since when each look of follow has found no leader; nil: the last one found one
+	backoff atomic.Pointer[backoff]             // hand-overs to the preferred leader that failed since one succeeded; nil: none
+	given   atomic.Pointer[receivedLeadership]  // the newest; nil: none
 }
 
 // spec returns what the metadata says of the replica and of the others of its partition. Only the latter changes in its life.
@@ -288,7 +288,7 @@ func (c *Controller) Leads(shard uint64) (replica uint64, ok bool) {
 // HandOver hands the leadership of a shard that this broker leads to one of the brokers, the first that takes it. They are asked in their
 // order, but those that are fit to lead first, and those that stop not at all.
 func (c *Controller) HandOver(ctx context.Context, shard uint64, to []protocol.BrokerID) error {
-	to = slices.DeleteFunc(slices.Clone(to), func(b protocol.BrokerID) bool { return !c.cfg.Heir(b) })
+	to = slices.DeleteFunc(slices.Clone(to), func(b protocol.BrokerID) bool { return !c.cfg.CanLead(b) })
 	c.rank(shard, to, 0)
 	if shard == raftnode.MetaShard {
 		return c.handOverMeta(ctx, to)

@@ -766,15 +766,15 @@ func TestControllerRelieves(t *testing.T) {
 		shard := r.meta.create("a", 1, 3).Partitions[0].Shard
 		r.host.moves = func(shard uint64, to protocol.BrokerID) error { r.host.lead(shard, 2, to); return nil }
 		cfg := r.config()
-		roomy := map[protocol.BrokerID]bool{}
-		cfg.Roomy = func(b protocol.BrokerID) bool { return roomy[b] }
+		canServe := map[protocol.BrokerID]bool{}
+		cfg.CanServe = func(b protocol.BrokerID) bool { return canServe[b] }
 		r.start(cfg)
 		r.host.lead(raftnode.MetaShard, 1, 1)
 		r.host.lead(shard, 1, 1)
-		require.NoError(t, r.c.Relieve(t.Context()))
+		require.NoError(t, r.c.ShedLeaderships(t.Context()))
 		require.Empty(t, r.host.replica(shard).tried, "nobody would do better")
-		roomy[3] = true
-		require.NoError(t, r.c.Relieve(t.Context()))
+		canServe[3] = true
+		require.NoError(t, r.c.ShedLeaderships(t.Context()))
 		require.Equal(t, protocol.BrokerID(3), r.host.leaders[shard].Leader)
 		require.Equal(t, []protocol.BrokerID{3}, r.host.replica(shard).tried)
 		require.Equal(t, protocol.BrokerID(1), r.host.leaders[raftnode.MetaShard].Leader, "the metadata stays")
@@ -792,8 +792,8 @@ func TestRelieveOverLongRoundTrips(t *testing.T) {
 		r.host.handOverTakes = 3 * 400 * time.Millisecond
 		r.start(r.config())
 		r.host.lead(shard, 1, 1)
-		require.Error(t, r.c.Relieve(t.Context()))
-		require.NoError(t, r.c.Relieve(t.Context()))
+		require.Error(t, r.c.ShedLeaderships(t.Context()))
+		require.NoError(t, r.c.ShedLeaderships(t.Context()))
 		require.NotEqual(t, protocol.BrokerID(1), r.host.leaders[shard].Leader)
 		r.c.Close()
 	})
@@ -813,7 +813,7 @@ func TestSuccessors(t *testing.T) {
 	require.Equal(t, map[protocol.BrokerID]int{2: 5, 3: 5}, first, "the leaderships of a leaving broker spread")
 	require.Equal(t, protocol.BrokerID(3), c.successors([]protocol.BrokerID{3, 2, 1}, 1, c.cfg.Alive)[0], "the preferred leader first")
 	require.Empty(t, c.successors([]protocol.BrokerID{1}, 1, c.cfg.Alive))
-	c.cfg.Roomy = func(b protocol.BrokerID) bool { return b == 2 }
+	c.cfg.CanServe = func(b protocol.BrokerID) bool { return b == 2 }
 	require.Equal(t, []protocol.BrokerID{2, 3}, c.successors([]protocol.BrokerID{3, 2, 1}, 1, c.cfg.Alive), "room before preference")
 }
 

@@ -192,8 +192,8 @@ func (d *directory) move(shard uint64, to string) error {
 	return errors.Join(d.fs.SyncDir(filepath.Dir(to)), d.fs.SyncDir(d.root))
 }
 
-// condemn marks a shard for removal.
-func (d *directory) condemn(shard uint64) error {
+// markDeleted marks a shard for removal.
+func (d *directory) markDeleted(shard uint64) error {
 	f, err := d.fs.Create(d.mark(shard))
 	if err != nil {
 		return err

@@ -29,7 +29,7 @@ func TestRemovalGoesOnAfterCrashes(t *testing.T) {
 			}
 			return nil
 		})
-		require.Error(t, d.condemn(s.shard))
+		require.Error(t, d.markDeleted(s.shard))
 		d.fs = mem
 		found, err := d.scan()
 		require.NoError(t, err)

@@ -44,7 +44,7 @@ func TestDivergedReplicasAreNeitherRepairedNorPromoted(t *testing.T) {
 	cfg.Compare = func(context.Context, uint64, protocol.BrokerID) error { return differs }
 	c, err := newController(cfg)
 	require.NoError(t, err)
-	require.ErrorIs(t, c.Shows(t.Context(), 1, 2), differs)
+	require.ErrorIs(t, c.VerifyReplica(t.Context(), 1, 2), differs)
 
 	_, err = parseAnswer(c.AnswerFetch(2, appendFetch(nil, tp, 0, 1)))
 	require.ErrorContains(t, err, "differ")

@@ -13,7 +13,7 @@
 // it; announce broadcasts leaderships at once and repeats them every RefreshEvery; scrub looks for damage; prefer gives
 // leaderships back to preferred brokers, if Config.Steady names any; follow marks what Health tells. All end with Close. A replica that found
 // damage asks the other ones through here (fetcher), and answers them (AnswerFetch); so does a leader whose new replica has to show what
-// it has before it votes (Shows).
+// it has before it votes (VerifyReplica).
 //
 // Invariants:
 //

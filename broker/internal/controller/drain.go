@@ -18,8 +18,8 @@ import (
 const (
 	// drainPause is the pause between two rounds of transfers, and how often the metadata shard's leader is looked at.
 	drainPause = 25 * time.Millisecond
-	// handOverTime is what the heirs of one partition get together to take it, at first. A hand-over takes three round trips, so
-	// Drain gives more the longer it lasts, and Relieve four times as much after each round that failed, up to handOverMax.
+	// handOverTime is what the successors of one partition get together to take it, at first. A hand-over takes three round trips, so
+	// Drain gives more the longer it lasts, and ShedLeaderships four times as much after each round that failed, up to handOverMax.
 	handOverTime = time.Second
 	handOverMax  = 16 * time.Second
 	// maxLeft bounds the partitions that the error of Drain names; the others are counted.
@@ -32,8 +32,8 @@ const (
 func (c *Controller) Drain(ctx context.Context) error {
 	for begun := time.Now(); ; {
 		g := errgroup.Group{}
-		g.Go(func() error { return c.handOverMeta(ctx, c.metaHeirs()) })
-		g.Go(func() error { return c.handOverAll(ctx, c.cfg.Heir, handOverTime+time.Since(begun)) })
+		g.Go(func() error { return c.handOverMeta(ctx, c.eligibleMetaLeaders()) })
+		g.Go(func() error { return c.handOverAll(ctx, c.cfg.CanLead, handOverTime+time.Since(begun)) })
 		err := g.Wait()
 		left := c.left()
 		if len(left) == 0 {
@@ -50,17 +50,17 @@ func (c *Controller) left() (all []string) {
 	if c.leadsMeta() {
 		all = append(all, "the metadata shard is still led here")
 	}
-	if left := c.transferable(c.cfg.Heir); len(left) > 0 {
+	if left := c.transferable(c.cfg.CanLead); len(left) > 0 {
 		all = append(all, fmt.Sprintf("%d partitions are still led here: %s", len(left), names(left)))
 	}
 	return all
 }
 
-// Sole names the partitions that are led here and that no other living broker can lead, "" if there are none: they stop with this broker.
-func (c *Controller) Sole() string {
+// WithoutSuccessor names the partitions that are led here and that no other living broker can lead, "" if there are none: they stop with this broker.
+func (c *Controller) WithoutSuccessor() string {
 	return names(slices.DeleteFunc(c.running(), func(r *replica) bool {
 		l := r.lead.Load()
-		return l == nil || !l.Self || len(c.heirs(r, c.cfg.Heir)) > 0
+		return l == nil || !l.Self || len(c.eligibleLeaders(r, c.cfg.CanLead)) > 0
 	}))
 }
 
@@ -77,21 +77,21 @@ func names(replicas []*replica) string {
 	return strings.Join(all, " ")
 }
 
-// Relieve hands leaderships over to brokers that would take publishes, one round of transfers. A
+// ShedLeaderships hands leaderships over to brokers that would take publishes, one round of transfers. A
 // broker whose disk is nearly full refuses publishes, so it calls this for as long as that lasts: an election may make it a
 // leader again. What nobody else can lead stays here, and so does the metadata shard, which a reserve is kept for.
-func (c *Controller) Relieve(ctx context.Context) error {
+func (c *Controller) ShedLeaderships(ctx context.Context) error {
 	patience := max(handOverTime, time.Duration(c.patience.Swap(0)))
 	ctx, cancel := context.WithTimeout(ctx, 2*patience) // the reason may pass
 	defer cancel()
-	err := c.handOverAll(ctx, c.cfg.Roomy, patience)
+	err := c.handOverAll(ctx, c.cfg.CanServe, patience)
 	if err != nil {
 		c.patience.Store(int64(min(4*patience, handOverMax)))
 	}
 	return err
 }
 
-// handOverAll hands every leadership to a broker that is fit, transferParallel at a time. The heirs of each have patience to take it.
+// handOverAll hands every leadership to a broker that is fit, transferParallel at a time. The successors of each have patience to take it.
 func (c *Controller) handOverAll(ctx context.Context, fit func(protocol.BrokerID) bool, patience time.Duration) error {
 	g := errgroup.Group{}
 	g.SetLimit(transferParallel)
@@ -99,13 +99,13 @@ func (c *Controller) handOverAll(ctx context.Context, fit func(protocol.BrokerID
 		g.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, patience)
 			defer cancel()
-			return c.handOver(ctx, r, c.heirs(r, fit))
+			return c.handOver(ctx, r, c.eligibleLeaders(r, fit))
 		})
 	}
 	return g.Wait()
 }
 
-// transferable returns the replicas that lead and that a broker which is fit can relieve. Those whose best heir has to catch up come last:
+// transferable returns the replicas that lead and that a broker which is fit can relieve. Those whose best successor has to catch up come last:
 // they hold up nobody.
 func (c *Controller) transferable(fit func(protocol.BrokerID) bool) []*replica {
 	var ready, late []*replica
@@ -113,9 +113,9 @@ func (c *Controller) transferable(fit func(protocol.BrokerID) bool) []*replica {
 		if l := r.lead.Load(); l == nil || !l.Self {
 			continue
 		}
-		switch heirs := c.heirs(r, fit); {
-		case len(heirs) == 0:
-		case c.follows(r.spec().shard, heirs[0]):
+		switch targets := c.eligibleLeaders(r, fit); {
+		case len(targets) == 0:
+		case c.follows(r.spec().shard, targets[0]):
 			ready = append(ready, r)
 		default:
 			late = append(late, r)
@@ -124,14 +124,14 @@ func (c *Controller) transferable(fit func(protocol.BrokerID) bool) []*replica {
 	return append(ready, late...)
 }
 
-// heirs returns the other brokers that are fit to lead in the place of r, best first.
-func (c *Controller) heirs(r *replica, fit func(protocol.BrokerID) bool) []protocol.BrokerID {
+// eligibleLeaders returns the other brokers that are fit to lead in the place of r, best first.
+func (c *Controller) eligibleLeaders(r *replica, fit func(protocol.BrokerID) bool) []protocol.BrokerID {
 	return c.successors(r.spec().brokers(), r.spec().shard, fit)
 }
 
-// metaHeirs returns the other brokers that are fit to lead the metadata shard, best first.
-func (c *Controller) metaHeirs() []protocol.BrokerID {
-	return c.successors(c.metaVoters(), raftnode.MetaShard, c.cfg.Heir)
+// eligibleMetaLeaders returns the other brokers that are fit to lead the metadata shard, best first.
+func (c *Controller) eligibleMetaLeaders() []protocol.BrokerID {
+	return c.successors(c.metaVoters(), raftnode.MetaShard, c.cfg.CanLead)
 }
 
 // successors returns the other brokers that are fit to take over, best first: see rank, and then in turn, so that the leaderships of this
@@ -149,37 +149,37 @@ func (c *Controller) successors(brokers []protocol.BrokerID, shard uint64, fit f
 	return others
 }
 
-// rank sorts the heirs of a shard led here, best first: those that follow its log before those that would have to catch up, then those that
+// rank sorts the successors of a shard led here, best first: those that follow its log before those that would have to catch up, then those that
 // would take publishes, then the preferred one.
-func (c *Controller) rank(shard uint64, heirs []protocol.BrokerID, preferred protocol.BrokerID) {
-	worth := make(map[protocol.BrokerID]int, len(heirs))
-	for _, b := range heirs {
+func (c *Controller) rank(shard uint64, targets []protocol.BrokerID, preferred protocol.BrokerID) {
+	worth := make(map[protocol.BrokerID]int, len(targets))
+	for _, b := range targets {
 		if c.follows(shard, b) {
 			worth[b] += 4
 		}
-		if c.cfg.Roomy(b) {
+		if c.cfg.CanServe(b) {
 			worth[b] += 2
 		}
 		if b == preferred {
 			worth[b]++
 		}
 	}
-	slices.SortStableFunc(heirs, func(a, b protocol.BrokerID) int { return worth[b] - worth[a] })
+	slices.SortStableFunc(targets, func(a, b protocol.BrokerID) int { return worth[b] - worth[a] })
 }
 
 // follows reports whether a broker has nearly all of the log of a shard led here.
 func (c *Controller) follows(shard uint64, b protocol.BrokerID) bool {
 	match, known := c.host.match(shard, b)
 	last, _ := c.host.last(shard)
-	return known && match+heirLag >= last
+	return known && match+successorLag >= last
 }
 
-// heirLag is how many entries an heir may lack: it gets them before the old leader falls silent.
-const heirLag = 1000
+// successorLag is how many entries a successor may lack: it gets them before the old leader falls silent.
+const successorLag = 1000
 
 // handOver hands a leadership to one of the brokers, the first that takes it.
-func (c *Controller) handOver(ctx context.Context, r *replica, heirs []protocol.BrokerID) error {
-	return offer(ctx, heirs, func(ctx context.Context, to protocol.BrokerID) error {
+func (c *Controller) handOver(ctx context.Context, r *replica, targets []protocol.BrokerID) error {
+	return offer(ctx, targets, func(ctx context.Context, to protocol.BrokerID) error {
 		err := r.transfer(ctx, to, 0)
 		if l := r.lead.Load(); err == nil || l != nil && !l.Self {
 			return nil // it may have gone elsewhere
@@ -192,14 +192,14 @@ func (c *Controller) handOver(ctx context.Context, r *replica, heirs []protocol.
 	})
 }
 
-// offer asks the heirs to take a leadership, one after the other, until one does. Each gets an equal share of the time that is left: one that
+// offer asks the successors to take a leadership, one after the other, until one does. Each gets an equal share of the time that is left: one that
 // has to catch up, or does not answer, leaves the others theirs.
-func offer(ctx context.Context, heirs []protocol.BrokerID, ask func(context.Context, protocol.BrokerID) error) error {
-	err := errNoHeir
-	for i, to := range heirs {
+func offer(ctx context.Context, targets []protocol.BrokerID, ask func(context.Context, protocol.BrokerID) error) error {
+	err := errNoSuccessor
+	for i, to := range targets {
 		share, cancel := context.WithCancel(ctx)
 		if end, ok := ctx.Deadline(); ok {
-			share, cancel = context.WithTimeout(ctx, time.Until(end)/time.Duration(len(heirs)-i))
+			share, cancel = context.WithTimeout(ctx, time.Until(end)/time.Duration(len(targets)-i))
 		}
 		err = ask(share, to)
 		cancel()
@@ -212,12 +212,12 @@ func offer(ctx context.Context, heirs []protocol.BrokerID, ask func(context.Cont
 
 // Errors of hand-overs.
 var (
-	errNoHeir   = errors.New("no other broker can take the leadership")
-	errNotTaken = errors.New("another election was won here")
+	errNoSuccessor = errors.New("no other broker can take the leadership")
+	errNotTaken    = errors.New("another election was won here")
 )
 
 func (c *Controller) leadsMeta() bool {
-	if !c.hasMeta() || len(c.metaHeirs()) == 0 {
+	if !c.hasMeta() || len(c.eligibleMetaLeaders()) == 0 {
 		return false
 	}
 	l, _ := c.host.leader(raftnode.MetaShard)
@@ -225,13 +225,13 @@ func (c *Controller) leadsMeta() bool {
 }
 
 // handOverMeta hands the metadata shard to one of the brokers, the first that takes it, within transferWait for each.
-func (c *Controller) handOverMeta(ctx context.Context, heirs []protocol.BrokerID) error {
+func (c *Controller) handOverMeta(ctx context.Context, targets []protocol.BrokerID) error {
 	if !c.leadsMeta() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(len(heirs))*transferWait)
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(len(targets))*transferWait)
 	defer cancel()
-	return offer(ctx, heirs, func(ctx context.Context, to protocol.BrokerID) error {
+	return offer(ctx, targets, func(ctx context.Context, to protocol.BrokerID) error {
 		err := c.host.transfer(ctx, raftnode.MetaShard, to)
 		if !c.leadsMeta() {
 			return nil
@@ -244,5 +244,5 @@ func (c *Controller) handOverMeta(ctx context.Context, heirs []protocol.BrokerID
 	})
 }
 
-// transferWait is what each heir of the metadata shard gets to take it.
+// transferWait is what each successor of the metadata shard gets to take it.
 const transferWait = time.Second

@@ -35,9 +35,9 @@ func TestDrainDoesNotWaitForWhoLags(t *testing.T) {
 			for _, p := range r.leadAll("a", 90) {
 				p.lags = 2
 			}
-			r.host.length = 10 * heirLag
+			r.host.length = 10 * successorLag
 			if known {
-				r.host.matches = map[protocol.BrokerID]uint64{2: heirLag, 3: 10 * heirLag}
+				r.host.matches = map[protocol.BrokerID]uint64{2: successorLag, 3: 10 * successorLag}
 			}
 			begun := time.Now()
 			require.NoError(t, r.c.Drain(t.Context()))
@@ -51,14 +51,14 @@ func TestDrainDoesNotWaitForWhoLags(t *testing.T) {
 	}
 }
 
-// TestWhoLagsHoldsUpNobody: some partitions have no heir that has their log.
+// TestWhoLagsHoldsUpNobody: some partitions have no successor that has their log.
 func TestWhoLagsHoldsUpNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.meta.catchUp()
 		r.meta.register(3)
 		cfg := r.config()
-		cfg.Heir = func(b protocol.BrokerID) bool { return b == 2 }
+		cfg.CanLead = func(b protocol.BrokerID) bool { return b == 2 }
 		r.start(cfg)
 		for i, p := range r.leadAll("a", 60) {
 			if i < 40 {
@@ -80,16 +80,16 @@ func TestDrainNamesWhatNobodyElseLeads(t *testing.T) {
 		r.meta.catchUp()
 		r.meta.register(3)
 		cfg := r.config()
-		cfg.Heir = func(b protocol.BrokerID) bool { return false }
+		cfg.CanLead = func(b protocol.BrokerID) bool { return false }
 		r.start(cfg)
 		r.leadAll("a", 2)
 		require.NoError(t, r.c.Drain(t.Context()), "nobody stays: there is nothing to wait for")
-		require.Equal(t, "a/0 a/1", r.c.Sole())
+		require.Equal(t, "a/0 a/1", r.c.WithoutSuccessor())
 		r.c.Close()
 	})
 }
 
-// TestTheMetadataIsOfferedToAll: the first heir is alive and does not take it.
+// TestTheMetadataIsOfferedToAll: the first successor is alive and does not take it.
 func TestTheMetadataIsOfferedToAll(t *testing.T) {
 	for _, refusal := range []error{nil, context.DeadlineExceeded} {
 		synctest.Test(t, func(t *testing.T) {
@@ -120,14 +120,14 @@ func TestHandOverAsksTheFitFirst(t *testing.T) {
 		r.meta.catchUp()
 		r.meta.register(3)
 		cfg := r.config()
-		cfg.Heir = func(b protocol.BrokerID) bool { return b != 4 }
-		cfg.Roomy = func(b protocol.BrokerID) bool { return b == 3 }
+		cfg.CanLead = func(b protocol.BrokerID) bool { return b != 4 }
+		cfg.CanServe = func(b protocol.BrokerID) bool { return b == 3 }
 		r.start(cfg)
 		p := r.leadAll("a", 1)[0]
 		p.refuse(2, 3, 4)
 		require.Error(t, r.c.HandOver(t.Context(), p.spec.shard, []protocol.BrokerID{4, 2, 3}))
 		require.Equal(t, []protocol.BrokerID{3, 2}, p.attempts())
-		require.ErrorIs(t, r.c.HandOver(t.Context(), p.spec.shard, []protocol.BrokerID{4}), errNoHeir)
+		require.ErrorIs(t, r.c.HandOver(t.Context(), p.spec.shard, []protocol.BrokerID{4}), errNoSuccessor)
 		r.c.Close()
 	})
 }

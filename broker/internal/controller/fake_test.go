@@ -283,7 +283,7 @@ func (h *fakeHost) campaign(shard uint64) {
 	h.asked = append(h.asked, shard)
 }
 
-func (h *fakeHost) petition(shard uint64, _ []protocol.BrokerID, _ protocol.BrokerID) {
+func (h *fakeHost) preVote(shard uint64, _ []protocol.BrokerID, _ protocol.BrokerID) {
 	h.campaign(shard)
 }
 

@@ -19,28 +19,28 @@ const (
 	markEvery = time.Second
 	// silentFor is how long a follower may give no answer; heartbeats ask it each second.
 	silentFor = 3 * time.Second
-	// maxAiling bounds the partitions that Health names; the others are counted.
-	maxAiling = 100
+	// maxUnhealthy bounds the partitions that Health names; the others are counted.
+	maxUnhealthy = 100
 	// syncParallel bounds the replicas that CaughtUp asks for at one time.
 	syncParallel = 16
 )
 
-// Ailing is a partition in trouble, meta.Metadata for the metadata shard.
-type Ailing struct {
+// UnhealthyPartition is a partition in trouble, meta.Metadata for the metadata shard.
+type UnhealthyPartition struct {
 	TP      protocol.TopicPartition
 	Brokers []protocol.BrokerID // of the voters that lack something
 }
 
 // Health is what this broker knows of the partitions that it has a replica of. Lists are in the order of partitions and hold at most
-// maxAiling; totals count all.
+// maxUnhealthy; totals count all.
 type Health struct {
 	Missing int // replicas placed here that do not run
-	// Behind are led here, and some voters lack what this leader had a second ago or are silent. LastStraw counts those of them that
+	// Behind are led here, and some voters lack what this leader had a second ago or are silent. AtMinQuorum counts those of them that
 	// stop when one more voter is lost.
-	Behind                 []Ailing
-	BehindTotal, LastStraw int
+	Behind                   []UnhealthyPartition
+	BehindTotal, AtMinQuorum int
 	// Leaderless have had no leader for silentFor, as the replica here knows: one that starts hears of it with the next heartbeat.
-	Leaderless      []Ailing
+	Leaderless      []UnhealthyPartition
 	LeaderlessTotal int
 }
 
@@ -53,10 +53,10 @@ func (c *Controller) Health() Health {
 		l, _ := c.host.leader(s.shard)
 		switch {
 		case l.Self:
-			h.behind(s.tp, c.lacking(s.shard, s.replicas[:s.voters], r.mark.Load(), now), s.voters)
+			h.behind(s.tp, c.laggingVoters(s.shard, s.replicas[:s.voters], r.mark.Load(), now), s.voters)
 		case l.Leader == 0 && r.lostFor(now) >= silentFor && slices.Contains(s.brokers(), c.cfg.Self):
 			h.LeaderlessTotal++
-			h.Leaderless = append(h.Leaderless, Ailing{TP: s.tp})
+			h.Leaderless = append(h.Leaderless, UnhealthyPartition{TP: s.tp})
 		}
 	}
 	if l, _ := c.host.leader(raftnode.MetaShard); l.Self {
@@ -64,7 +64,7 @@ func (c *Controller) Health() Health {
 		for _, b := range c.metaVoters() {
 			voters = append(voters, raftnode.Replica{Broker: b, ReplicaID: uint64(b)})
 		}
-		h.behind(protocol.TopicPartition{}, c.lacking(raftnode.MetaShard, voters, c.metaMark.Load(), now), len(voters))
+		h.behind(protocol.TopicPartition{}, c.laggingVoters(raftnode.MetaShard, voters, c.metaMark.Load(), now), len(voters))
 	}
 	h.Behind, h.Leaderless = first(h.Behind), first(h.Leaderless)
 	return h
@@ -77,21 +77,21 @@ func (h *Health) behind(tp protocol.TopicPartition, lacking []protocol.BrokerID,
 	}
 	h.BehindTotal++
 	if voters-len(lacking)-1 <= voters/2 {
-		h.LastStraw++
+		h.AtMinQuorum++
 	}
-	h.Behind = append(h.Behind, Ailing{TP: tp, Brokers: lacking})
+	h.Behind = append(h.Behind, UnhealthyPartition{TP: tp, Brokers: lacking})
 }
 
 // first sorts what is in trouble and keeps the first of it.
-func first(all []Ailing) []Ailing {
-	slices.SortFunc(all, func(a, b Ailing) int {
+func first(all []UnhealthyPartition) []UnhealthyPartition {
+	slices.SortFunc(all, func(a, b UnhealthyPartition) int {
 		return cmp.Or(cmp.Compare(a.TP.Topic, b.TP.Topic), cmp.Compare(a.TP.Partition, b.TP.Partition))
 	})
-	return all[:min(len(all), maxAiling)]
+	return all[:min(len(all), maxUnhealthy)]
 }
 
-// lacking returns the brokers of the voters of a shard led here that do not have its log up to mark, or are silent.
-func (c *Controller) lacking(shard uint64, voters []raftnode.Replica, mark uint64, now time.Time) []protocol.BrokerID {
+// laggingVoters returns the brokers of the voters of a shard led here that do not have its log up to mark, or are silent.
+func (c *Controller) laggingVoters(shard uint64, voters []raftnode.Replica, mark uint64, now time.Time) []protocol.BrokerID {
 	var out []protocol.BrokerID
 	for _, v := range voters {
 		if v.Broker == c.cfg.Self {

@@ -43,24 +43,24 @@ func TestHealth(t *testing.T) {
 		h := r.c.Health()
 		require.Empty(t, h.Behind, "both have what there was a second ago")
 		require.Zero(t, h.Missing)
-		require.Equal(t, []Ailing{{TP: tp(3)}}, h.Leaderless)
+		require.Equal(t, []UnhealthyPartition{{TP: tp(3)}}, h.Leaderless)
 		require.Equal(t, 1, h.LeaderlessTotal)
 
 		time.Sleep(2 * markEvery)
 		answers(700, map[protocol.BrokerID]uint64{2: 600, 3: 400})
 		h = r.c.Health()
-		require.Equal(t, []Ailing{{tp(0), []protocol.BrokerID{3}}, {tp(1), []protocol.BrokerID{3}}}, h.Behind)
+		require.Equal(t, []UnhealthyPartition{{tp(0), []protocol.BrokerID{3}}, {tp(1), []protocol.BrokerID{3}}}, h.Behind)
 		require.Equal(t, 2, h.BehindTotal)
-		require.Equal(t, 2, h.LastStraw, "of two that are left both are needed")
+		require.Equal(t, 2, h.AtMinQuorum, "of two that are left both are needed")
 
 		answers(700, map[protocol.BrokerID]uint64{2: 700, 3: 700})
 		require.Empty(t, r.c.Health().Behind)
 		time.Sleep(silentFor + time.Millisecond)
-		require.Equal(t, []Ailing{{tp(0), []protocol.BrokerID{2, 3}}, {tp(1), []protocol.BrokerID{2, 3}}}, r.c.Health().Behind, "silent")
+		require.Equal(t, []UnhealthyPartition{{tp(0), []protocol.BrokerID{2, 3}}, {tp(1), []protocol.BrokerID{2, 3}}}, r.c.Health().Behind, "silent")
 
 		answers(700, map[protocol.BrokerID]uint64{2: 700})
 		r.host.lead(raftnode.MetaShard, 6, 1)
-		require.Equal(t, Ailing{Brokers: []protocol.BrokerID{3}}, r.c.Health().Behind[0], "who never answered, of the metadata too")
+		require.Equal(t, UnhealthyPartition{Brokers: []protocol.BrokerID{3}}, r.c.Health().Behind[0], "who never answered, of the metadata too")
 	})
 }
 
@@ -78,14 +78,14 @@ func TestLostForIsMonotonic(t *testing.T) {
 
 func TestHealthIsBounded(t *testing.T) {
 	h := Health{}
-	for i := range protocol.Partition(maxAiling + 20) {
-		h.behind(protocol.TopicPartition{Topic: 1, Partition: maxAiling + 19 - i}, []protocol.BrokerID{2}, 5)
+	for i := range protocol.Partition(maxUnhealthy + 20) {
+		h.behind(protocol.TopicPartition{Topic: 1, Partition: maxUnhealthy + 19 - i}, []protocol.BrokerID{2}, 5)
 	}
-	require.Equal(t, maxAiling+20, h.BehindTotal)
-	require.Zero(t, h.LastStraw, "four of five are left")
+	require.Equal(t, maxUnhealthy+20, h.BehindTotal)
+	require.Zero(t, h.AtMinQuorum, "four of five are left")
 	kept := first(h.Behind)
-	require.Len(t, kept, maxAiling)
-	require.Equal(t, protocol.Partition(maxAiling-1), kept[maxAiling-1].TP.Partition)
+	require.Len(t, kept, maxUnhealthy)
+	require.Equal(t, protocol.Partition(maxUnhealthy-1), kept[maxUnhealthy-1].TP.Partition)
 }
 
 func TestCaughtUp(t *testing.T) {

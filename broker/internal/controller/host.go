@@ -85,7 +85,7 @@ type host interface {
 	removeData(ctx context.Context, shard uint64) error
 	leader(shard uint64) (raftnode.Leadership, bool)
 	campaign(shard uint64)
-	petition(shard uint64, voters []protocol.BrokerID, deposed protocol.BrokerID)
+	preVote(shard uint64, voters []protocol.BrokerID, deposed protocol.BrokerID)
 	// match returns how much of the log a follower of a shard led here has.
 	match(shard uint64, follower protocol.BrokerID) (index uint64, ok bool)
 	// progress is match of one replica, and when it last answered. last returns the last index of the log here.
@@ -147,7 +147,7 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 	r := &raftReplica{node: h.node}
 	r.place(s)
 	machineConfig.Fetch = h.fetch.of(s.tp, func() []protocol.BrokerID { return r.placed.Load().others(h.cfg.Self) })
-	machineConfig.Gentle, machineConfig.Sending = func() *rate.Limiter { return h.gentle(r.placed.Load()) }, &h.sending
+	machineConfig.MoveLimiter, machineConfig.Sending = func() *rate.Limiter { return h.moveLimiter(r.placed.Load()) }, &h.sending
 	machineConfig.Seglog.Resized = func() int64 { return int64(r.placed.Load().config.SegmentBytes) }
 	shard, replica := s.shard, s.replica
 	machineConfig.Locate = func(index uint64) (storefs.Extent, bool) { return h.node.Locate(shard, replica, index) }
@@ -214,12 +214,12 @@ func (h *raftHost) allPresent(s *spec) bool {
 	})
 }
 
-// gentle returns the limit for snapshots of a partition while a move copies it that takes a replica from nobody, or from a broker that is alive.
+// moveLimiter returns the limit for snapshots of a partition while a move copies it that takes a replica from nobody, or from a broker that is alive.
 // What replaces a lost replica, or brings one up that fell behind, is not delayed; and nothing is when as many are being sent as can be, because
 // one of those may wait for the end of another.
-func (h *raftHost) gentle(s *spec) *rate.Limiter {
-	comfort := s.moves && (s.parting == 0 || s.parting == h.cfg.Self || h.cfg.Alive(s.parting))
-	if !comfort || h.sending.Load() >= raftnode.MaxStreams {
+func (h *raftHost) moveLimiter(s *spec) *rate.Limiter {
+	rebalancing := s.moves && (s.parting == 0 || s.parting == h.cfg.Self || h.cfg.Alive(s.parting))
+	if !rebalancing || h.sending.Load() >= raftnode.MaxStreams {
 		return nil
 	}
 	return h.moves
@@ -263,8 +263,8 @@ func (h *raftHost) sync(ctx context.Context, shard uint64) error {
 
 func (h *raftHost) campaign(shard uint64) { h.node.Campaign(shard) }
 
-func (h *raftHost) petition(shard uint64, voters []protocol.BrokerID, deposed protocol.BrokerID) {
-	h.node.Petition(shard, voters, deposed)
+func (h *raftHost) preVote(shard uint64, voters []protocol.BrokerID, deposed protocol.BrokerID) {
+	h.node.PreVote(shard, voters, deposed)
 }
 
 func (h *raftHost) transfer(ctx context.Context, shard uint64, to protocol.BrokerID) error {

@@ -25,35 +25,37 @@ const (
 	// after each that follows, up to preferPauseMax.
 	preferPause    = 5 * time.Second
 	preferPauseMax = time.Minute
-	// giftPause is how long who gave a leadership away does not get it back: it may be stopping, which takes less, and a broker of an older
-	// release does not say so. It is twice as long each time that he lost it again within giftMemory, up to giftPauseMax: a broker may have
+	// handBackPause is how long who gave a leadership away does not get it back: it may be stopping, which takes less, and a broker of an older
+	// release does not say so. It is twice as long each time that he lost it again within handBackMemory, up to handBackPauseMax: a broker may have
 	// the processors, or the disk, only for as long as it leads nothing, and each turn costs publishers a pause.
-	giftPause    = 10 * time.Second
-	giftPauseMax = 10 * time.Minute
-	giftMemory   = 5 * time.Minute
+	handBackPause    = 10 * time.Second
+	handBackPauseMax = 10 * time.Minute
+	handBackMemory   = 5 * time.Minute
 )
 
-// gift is a leadership that another broker gave away.
-type gift struct {
+// receivedLeadership is a leadership that another broker gave away.
+type receivedLeadership struct {
 	from protocol.BrokerID
 	at   time.Time
 	n    int // of those in a row
 }
 
-// next returns the gift that follows g, which may be nil. Who stops has not lost anything.
-func (g *gift) next(from protocol.BrokerID, now time.Time, stops bool) *gift {
+// next returns the receivedLeadership that follows g, which may be nil. Who stops has not lost anything.
+func (g *receivedLeadership) next(from protocol.BrokerID, now time.Time, stops bool) *receivedLeadership {
 	n := 1
-	if g != nil && g.from == from && !stops && now.Sub(g.at) < g.pause()+giftMemory {
+	if g != nil && g.from == from && !stops && now.Sub(g.at) < g.pause()+handBackMemory {
 		n = g.n + 1
 	}
-	return &gift{from, now, n}
+	return &receivedLeadership{from, now, n}
 }
 
 // pause is how long the leadership is not given back.
-func (g *gift) pause() time.Duration { return min(giftPause<<min(g.n-1, 8), giftPauseMax) }
+func (g *receivedLeadership) pause() time.Duration {
+	return min(handBackPause<<min(g.n-1, 8), handBackPauseMax)
+}
 
-// hear takes in who leads the partition of r. If the leader before this broker is alive, it gave the leadership away.
-func (c *Controller) hear(r *replica, l raftnode.Leadership) {
+// observeLeader takes in who leads the partition of r. If the leader before this broker is alive, it gave the leadership away.
+func (c *Controller) observeLeader(r *replica, l raftnode.Leadership) {
 	if was := r.lead.Load(); was != nil && l.Self && !was.Self {
 		if from := cmp.Or(was.Leader, was.Last); from != 0 && c.cfg.Alive(from) {
 			r.given.Store(r.given.Load().next(from, time.Now(), c.cfg.Aside(from)))
@@ -63,22 +65,22 @@ func (c *Controller) hear(r *replica, l raftnode.Leadership) {
 	c.cfg.OnLeader()
 }
 
-// failures are some in a row.
-type failures struct {
+// backoff are some in a row.
+type backoff struct {
 	n    int
 	last time.Time
 }
 
 // again returns f, which may be nil, with one more.
-func (f *failures) again(now time.Time) *failures {
+func (f *backoff) again(now time.Time) *backoff {
 	if f == nil {
-		return &failures{1, now}
+		return &backoff{1, now}
 	}
-	return &failures{f.n + 1, now}
+	return &backoff{f.n + 1, now}
 }
 
 // over reports whether the pause after them is over.
-func (f *failures) over(now time.Time) bool {
+func (f *backoff) over(now time.Time) bool {
 	if f == nil {
 		return true
 	}
@@ -112,12 +114,12 @@ func (c *Controller) preferOnce(ctx context.Context) {
 			ctx, cancel := context.WithTimeout(ctx, preferTime)
 			defer cancel()
 			if err := r.transfer(ctx, to, preferSilence); err != nil {
-				r.vain.Store(r.vain.Load().again(time.Now()))
+				r.backoff.Store(r.backoff.Load().again(time.Now()))
 				c.log.Warn("leadership was not handed to its preferred broker", "topic", r.spec().topic,
 					"partition", r.spec().tp.Partition, "to", to, "err", err)
 				return nil
 			}
-			r.vain.Store(nil)
+			r.backoff.Store(nil)
 			return nil
 		})
 	}
@@ -129,7 +131,7 @@ func (c *Controller) preferOnce(ctx context.Context) {
 func (c *Controller) preferred(r *replica) (to protocol.BrokerID, ok bool) {
 	s := r.spec()
 	to = s.replicas[0].Broker
-	if !r.vain.Load().over(time.Now()) {
+	if !r.backoff.Load().over(time.Now()) {
 		return 0, false
 	}
 	if g := r.given.Load(); g != nil && g.from == to && time.Since(g.at) < g.pause() {

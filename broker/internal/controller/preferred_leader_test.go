@@ -39,8 +39,8 @@ func TestNothingGoesBackToAReplicaThatIsTakenAway(t *testing.T) {
 	})
 }
 
-// TestAHandOverInVainIsNotTriedAtOnce: each attempt makes the partition's publishers wait.
-func TestAHandOverInVainIsNotTriedAtOnce(t *testing.T) {
+// TestAFailedHandOverIsNotRetriedAtOnce: each attempt makes the partition's publishers wait.
+func TestAFailedHandOverIsNotRetriedAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.meta.catchUp()
@@ -85,7 +85,7 @@ func TestWhoGaveALeadershipAwayDoesNotGetItBackAtOnce(t *testing.T) {
 			r.host.matches = map[protocol.BrokerID]uint64{2: 1 << 40}
 			r.host.lead(p.Shard, 1, 2)
 			r.host.lead(p.Shard, 2, 1)
-			time.Sleep(giftPause - time.Millisecond)
+			time.Sleep(handBackPause - time.Millisecond)
 			require.Equal(t, died, len(r.host.replica(p.Shard).attempts()) > 0)
 			time.Sleep(2 * preferEvery)
 			require.NotEmpty(t, r.host.replica(p.Shard).attempts())
@@ -129,14 +129,14 @@ func TestALeadershipDoesNotGoToAndFro(t *testing.T) {
 			return len(shard.attempts()) - before
 		}
 		require.LessOrEqual(t, within(time.Hour, 5*time.Second), 12)
-		require.GreaterOrEqual(t, within(10*time.Hour, time.Hour-giftPause), 9, "one that led for long gets it back soon")
+		require.GreaterOrEqual(t, within(10*time.Hour, time.Hour-handBackPause), 9, "one that led for long gets it back soon")
 		r.c.Close()
 	})
 }
 
-// TestPausesAfterVainHandOvers: one failure holds nothing up for long, those that go on cost publishers less and less.
-func TestPausesAfterVainHandOvers(t *testing.T) {
-	var f *failures
+// TestFailedHandOversBackOff: one failure holds nothing up for long, those that go on cost publishers less and less.
+func TestFailedHandOversBackOff(t *testing.T) {
+	var f *backoff
 	now := time.Now()
 	require.True(t, f.over(now))
 	for _, pause := range []time.Duration{5 * time.Second, 10 * time.Second, 20 * time.Second, 40 * time.Second, time.Minute, time.Minute} {
@@ -144,5 +144,5 @@ func TestPausesAfterVainHandOvers(t *testing.T) {
 		require.False(t, f.over(now.Add(pause-1)))
 		require.True(t, f.over(now.Add(pause)))
 	}
-	require.True(t, (&failures{n: 1000, last: now}).over(now.Add(time.Minute)))
+	require.True(t, (&backoff{n: 1000, last: now}).over(now.Add(time.Minute)))
 }

@@ -252,7 +252,7 @@ func (r *reconciler) consider(ctx context.Context) {
 			again = r.pump(ctx, a, removeParallel) || again
 		}
 	}
-	r.judge()
+	r.updateReady()
 }
 
 func (r *reconciler) enqueue(s *slot) {
@@ -340,7 +340,7 @@ func (r *reconciler) startJob(_ context.Context, s *slot) outcome {
 	started := &replica{}
 	started.placed.Store(s.spec)
 	run, err := c.host.start(s.spec, c.dirs.data(s.shard),
-		func(l raftnode.Leadership) { c.hear(started, l) },
+		func(l raftnode.Leadership) { c.observeLeader(started, l) },
 		func(e protocol.Epoch) { c.leading(s.spec.tp, e) })
 	if err != nil {
 		return outcome{err: err}
@@ -353,7 +353,7 @@ func (r *reconciler) startJob(_ context.Context, s *slot) outcome {
 // eraseJob stops a replica and removes all its data.
 func (r *reconciler) eraseJob(ctx context.Context, s *slot) outcome {
 	c := r.c
-	if err := c.dirs.condemn(s.shard); err != nil {
+	if err := c.dirs.markDeleted(s.shard); err != nil {
 		return outcome{replica: s.replica, err: err}
 	}
 	if s.replica != nil {
@@ -455,8 +455,8 @@ func (r *reconciler) wake(now time.Time) {
 	}
 }
 
-// judge publishes whether the broker is ready.
-func (r *reconciler) judge() {
+// updateReady publishes whether the broker is ready.
+func (r *reconciler) updateReady() {
 	r.latched = r.latched || r.current && len(r.missing) == len(r.faulty)
 	fails := false // to start; a removal that fails keeps nobody from being served
 	for s := range r.failing {

@@ -76,10 +76,10 @@ func (c *Controller) Campaign(shard uint64) {
 	}
 }
 
-// Petition implements liveness.Shards.
-func (c *Controller) Petition(shard uint64, voters []protocol.BrokerID, deposed protocol.BrokerID) {
+// PreVote implements liveness.Shards.
+func (c *Controller) PreVote(shard uint64, voters []protocol.BrokerID, deposed protocol.BrokerID) {
 	if c.has(shard) {
-		c.host.petition(shard, voters, deposed)
+		c.host.preVote(shard, voters, deposed)
 	}
 }
 

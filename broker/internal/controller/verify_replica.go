@@ -12,25 +12,25 @@ import (
 // Sending reports whether this broker sends snapshots of partitions.
 func (c *Controller) Sending() bool { return c.host.sends() }
 
-// showEvery is how long Shows waits before it asks a replica again, at first, and twice as long each time up to showMost: a large snapshot takes
+// showEvery is how long VerifyReplica waits before it asks a replica again, at first, and twice as long each time up to showMost: a large snapshot takes
 // minutes to apply, and each question is a connection of its own.
 const (
 	showEvery = 50 * time.Millisecond
 	showMost  = time.Second
 )
 
-// Shows waits until the replica of a shard on another broker has shown, by reading it from its own log, the last record that the replica
+// VerifyReplica waits until the replica of a shard on another broker has shown, by reading it from its own log, the last record that the replica
 // here has when it is called. What a replica acknowledges to Raft is safe with it, but a snapshot is acknowledged as a whole and
 // applied later; until then the replica could not lead. Nobody has to show anything of a shard without records, of the metadata, or of
 // one that is not here. The two replicas are then compared, so that one that differs never gets a vote. ctx bounds it.
-func (c *Controller) Shows(ctx context.Context, shard uint64, on protocol.BrokerID) error {
-	if err := c.showsLastRecord(ctx, shard, on); err != nil {
+func (c *Controller) VerifyReplica(ctx context.Context, shard uint64, on protocol.BrokerID) error {
+	if err := c.verifyLastRecord(ctx, shard, on); err != nil {
 		return err
 	}
 	return c.cfg.Compare(ctx, shard, on)
 }
 
-func (c *Controller) showsLastRecord(ctx context.Context, shard uint64, on protocol.BrokerID) error {
+func (c *Controller) verifyLastRecord(ctx context.Context, shard uint64, on protocol.BrokerID) error {
 	c.mu.RLock()
 	r := c.byShard[shard]
 	c.mu.RUnlock()
@@ -41,11 +41,11 @@ func (c *Controller) showsLastRecord(ctx context.Context, shard uint64, on proto
 	if start == next {
 		return nil
 	}
-	return awaitShown(ctx, c.cfg.FetchFrom, on, r.spec().tp, next-1)
+	return awaitRecord(ctx, c.cfg.FetchFrom, on, r.spec().tp, next-1)
 }
 
-// awaitShown asks a broker for a record until it has it.
-func awaitShown(ctx context.Context, ask FetchFrom, on protocol.BrokerID, tp protocol.TopicPartition, last protocol.Offset) error {
+// awaitRecord asks a broker for a record until it has it.
+func awaitRecord(ctx context.Context, ask FetchFrom, on protocol.BrokerID, tp protocol.TopicPartition, last protocol.Offset) error {
 	for pause := showEvery; ; pause = min(2*pause, showMost) {
 		answer, err := ask(ctx, on, appendFetch(nil, tp, last, 1))
 		if err == nil {

@@ -27,14 +27,14 @@ func TestAReplicaIsAskedUntilItShowsTheRecord(t *testing.T) {
 			return make([]byte, 2, 64), nil
 		}
 		begun := time.Now()
-		require.NoError(t, awaitShown(t.Context(), ask, 5, tp, 41))
+		require.NoError(t, awaitRecord(t.Context(), ask, 5, tp, 41))
 		require.Equal(t, 3, asked)
 		require.Equal(t, 3*showEvery, time.Since(begun))
 
 		asked, from = 0, 1<<30
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		err := awaitShown(ctx, ask, 5, tp, 41)
+		err := awaitRecord(ctx, ask, 5, tp, 41)
 		require.ErrorIs(t, err, &protocol.Error{Code: protocol.CodeUnavailable})
 		require.ErrorContains(t, err, "broker 5 does not show record 41")
 		require.Less(t, asked, 70, "each time over a new connection")

@@ -54,12 +54,12 @@ func (a *applier) apply(e *sm.Entry) error {
 		e.Result = sm.Result{Value: state.ValueMalformed}
 	case c.BeginsEpoch():
 		e.Result.Value, e.Result.Data = a.st.BeginEpoch(&c)
-		if err := a.plantedReuse(); err != nil {
+		if err := a.injectedReuse(); err != nil {
 			return err
 		}
 	case c.Epoch != a.st.Epoch:
 		e.Result.Value, e.Result.Data = a.st.Fenced()
-		if err := a.plantedOldEpoch(c); err != nil {
+		if err := a.injectedOldEpoch(c); err != nil {
 			return err
 		}
 	default:

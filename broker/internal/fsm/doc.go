@@ -19,14 +19,14 @@
 //	Inv5  A segment is deleted only after the durable checkpoint says that it lies below the start, and no snapshot in
 //	      progress still needs it.
 //
-//	Inv6  No damaged batch leaves the machine. What is damaged is repaired from another replica or refused (healer).
+//	Inv6  No damaged batch leaves the machine. What is damaged is repaired from another replica or refused (repairer).
 //	Inv7  Open validates the whole directory before it changes anything in it.
 //
 // Dragonboat calls Open, Update, Sync, PrepareSnapshot, RecoverFromSnapshot and Close one at a time and SaveSnapshot
 // beside them. Every other method may be called from any goroutine at any time, also before Open and after Close.
 //
 // Bounds: those of package state, and one stamping buffer per goroutine that applies, of the size of its greatest batch; of repairs
-// see healer. Damage that Open
+// see repairer. Damage that Open
 // finds in the checkpoint or the last segment is a *seglog.CorruptionError with file and position; the replica must not run
 // (Config.OnUnopened).
 package fsm

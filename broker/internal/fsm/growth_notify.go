@@ -1,7 +1,7 @@
 package fsm
 
-// growthAlarm is what NotifyGrowth was given.
-type growthAlarm struct {
+// growthWatch is what NotifyGrowth was given.
+type growthWatch struct {
 	appliedBytes uint64
 	notify       func()
 }
@@ -9,7 +9,7 @@ type growthAlarm struct {
 // NotifyGrowth calls notify once, in a goroutine of its own, after an Update that takes AppliedBytes to appliedBytes or beyond, or that
 // moves the start. Either may leave files to delete. A later call replaces an earlier one.
 func (m *Machine) NotifyGrowth(appliedBytes uint64, notify func()) {
-	m.growth.Store(&growthAlarm{appliedBytes, notify})
+	m.growth.Store(&growthWatch{appliedBytes, notify})
 }
 
 func (m *Machine) checkGrowth(startMoved bool) {

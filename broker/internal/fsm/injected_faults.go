@@ -11,9 +11,9 @@ import (
 
 func init() { state.Bug = failpoint.Bug }
 
-// plantedReuse is bug.reuse-offset: as an epoch begins, the newest batch is cut off, and the next one gets its offsets. All replicas
+// injectedReuse is bug.reuse-offset: as an epoch begins, the newest batch is cut off, and the next one gets its offsets. All replicas
 // do the same.
-func (a *applier) plantedReuse() error {
+func (a *applier) injectedReuse() error {
 	if !failpoint.Bug("bug.reuse-offset") || a.st.Next == a.st.Start {
 		return nil
 	}
@@ -36,9 +36,9 @@ func (a *applier) plantedReuse() error {
 	return nil
 }
 
-// plantedOldEpoch is bug.old-epoch-writes: batches of an epoch that is over are appended as they come. Their producers' sequences
+// injectedOldEpoch is bug.old-epoch-writes: batches of an epoch that is over are appended as they come. Their producers' sequences
 // are not moved: the leader of the old epoch has no say in those of the new one.
-func (a *applier) plantedOldEpoch(c state.Command) error {
+func (a *applier) injectedOldEpoch(c state.Command) error {
 	if !failpoint.Bug("bug.old-epoch-writes") {
 		return nil
 	}

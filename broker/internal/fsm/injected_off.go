@@ -6,7 +6,7 @@ import (
 	"github.com/trunkline/trunkline/internal/state"
 )
 
-// plantedReuse and plantedOldEpoch are where builds with the tag faults break a promise.
-func (a *applier) plantedReuse() error { return nil }
+// injectedReuse and injectedOldEpoch are where builds with the tag faults break a promise.
+func (a *applier) injectedReuse() error { return nil }
 
-func (a *applier) plantedOldEpoch(state.Command) error { return nil }
+func (a *applier) injectedOldEpoch(state.Command) error { return nil }

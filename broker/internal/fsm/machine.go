@@ -44,9 +44,9 @@ type Config struct {
 	Seglog    seglog.Options
 	// SnapshotBytesPerSecond throttles each snapshot stream; 0 means the default, negative no limit.
 	SnapshotBytesPerSecond int
-	// Gentle returns what a stream waits for as well, a token for each byte; nil: nothing. The goroutine of the stream asks again for
+	// MoveLimiter returns what a stream waits for as well, a token for each byte; nil: nothing. The goroutine of the stream asks again for
 	// each piece of at most ThrottlePiece bytes, unless the stream is slower than twice what is applied meanwhile (throttle). Optional.
-	Gentle func() *rate.Limiter
+	MoveLimiter func() *rate.Limiter
 	// Sending counts the streams being sent, of all machines that have the same. Optional.
 	Sending *atomic.Int32
 	// Room is asked before this many more bytes of a received snapshot are written. If it returns an error, it must also have the
@@ -83,8 +83,8 @@ func (c Config) withDefaults() Config {
 	if c.MaxSubscriptions <= 0 {
 		c.MaxSubscriptions = DefaultMaxSubscriptions
 	}
-	if c.Gentle == nil {
-		c.Gentle = func() *rate.Limiter { return nil }
+	if c.MoveLimiter == nil {
+		c.MoveLimiter = func() *rate.Limiter { return nil }
 	}
 	if c.Locate == nil {
 		c.Locate = func(uint64) (storefs.Extent, bool) { return storefs.Extent{}, false }
@@ -143,10 +143,10 @@ type Machine struct {
 
 	damages atomic.Uint64 // see Damages
 
-	growth atomic.Pointer[growthAlarm] // see NotifyGrowth
+	growth atomic.Pointer[growthWatch] // see NotifyGrowth
 
 	streams streams
-	heal    healer
+	repair  repairer
 }
 
 type leadership struct {
@@ -160,7 +160,7 @@ type extent struct{ start, next protocol.Offset }
 func New(cfg Config) *Machine {
 	m := &Machine{cfg: cfg.withDefaults(), chain: sha256.New(), done: make(chan struct{})}
 	m.st = m.newState()
-	m.heal.init(m)
+	m.repair.init(m)
 	m.leader.Store(&leadership{})
 	return m
 }
@@ -200,7 +200,7 @@ func (m *Machine) open() (uint64, error) {
 	m.cfg.Log.Info("partition opened", "applied", st.Applied, "start", st.Start, "next", st.Next,
 		"epoch", st.Epoch, "generation", generation)
 	for _, found := range log.Damage() {
-		m.heal.report(log, found)
+		m.repair.report(log, found)
 	}
 	return st.Applied, nil
 }
@@ -286,7 +286,7 @@ func (m *Machine) Close() error {
 		}
 	}
 	m.closed = true
-	m.heal.close()
+	m.repair.close()
 	if log := m.log.Load(); log != nil {
 		m.last.Store(&extent{log.Start(), log.Next()})
 		m.log.Store(nil)
@@ -337,7 +337,7 @@ func (m *Machine) PrepareSnapshot() (any, error) {
 	defer m.serial.Unlock()
 	err := m.usable()
 	if err == nil {
-		var f *frozenState
+		var f *snapshotState
 		if f, err = m.freeze(); err == nil {
 			return f, nil
 		}
@@ -352,7 +352,7 @@ func (m *Machine) SaveSnapshot(frozen any, w io.Writer, stopc <-chan struct{}) e
 		m.cfg.Log.Warn("no snapshot", "error", err)
 		return sm.ErrSnapshotStopped // as it is: see frozenState.save
 	}
-	f, ok := frozen.(*frozenState)
+	f, ok := frozen.(*snapshotState)
 	if !ok {
 		return fmt.Errorf("fsm: SaveSnapshot was given a %T", frozen)
 	}

@@ -294,7 +294,7 @@ func TestSnapshotThrottle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		m := &Machine{cfg: Config{SnapshotBytesPerSecond: 1 << 20}.withDefaults()}
-		moment := &frozenState{}
+		moment := &snapshotState{}
 		w := m.throttled(moment, io.Discard, nil)
 		_, err := w.Write(make([]byte, 5<<20))
 		require.NoError(t, err)
@@ -311,7 +311,7 @@ func TestSnapshotThrottle(t *testing.T) {
 
 		m.cfg.SnapshotBytesPerSecond = 4 << 20
 		gentle := rate.NewLimiter(1<<20, ThrottlePiece)
-		m.cfg.Gentle = func() *rate.Limiter {
+		m.cfg.MoveLimiter = func() *rate.Limiter {
 			if time.Since(began) < 2*time.Second {
 				return gentle
 			}
@@ -323,7 +323,7 @@ func TestSnapshotThrottle(t *testing.T) {
 		require.InDelta(t, 2+1, time.Since(began).Seconds(), 0.2)
 
 		// 1.5 MiB a second are applied meanwhile: twice as much is sent, not what is gentle.
-		m.cfg.Gentle = func() *rate.Limiter { return gentle }
+		m.cfg.MoveLimiter = func() *rate.Limiter { return gentle }
 		w, began = m.throttled(moment, io.Discard, nil), time.Now()
 		ctx, cancel := context.WithCancel(t.Context())
 		var applying sync.WaitGroup

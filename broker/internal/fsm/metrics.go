@@ -13,8 +13,8 @@ type Metrics struct {
 	linkedBytes prometheus.Counter
 	unlinkable  sync.Once // the log says it once for all partitions
 
-	found, repaired, repairFailures, mendedBytes prometheus.Counter
-	damaged                                      prometheus.Gauge
+	found, repaired, repairFailures, repairedBytes prometheus.Counter
+	damaged                                        prometheus.Gauge
 }
 
 // NewMetrics returns metrics registered with reg, or with nobody if it is nil.
@@ -29,13 +29,13 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		found:          counter("segments_damaged", "Segments of which damage was found, by a read, a scrub or a start."),
 		repaired:       counter("segments_repaired", "Damaged segments that were repaired from another replica."),
 		repairFailures: counter("repair_failures", "Tries to repair a damaged segment that failed."),
-		mendedBytes:    counter("repaired_bytes", "Bytes of segments written anew from another replica's."),
+		repairedBytes:  counter("repaired_bytes", "Bytes of segments written anew from another replica's."),
 		damaged: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "trunkline_fsm_damaged_segments", Help: "Segments that are damaged and not repaired yet.",
 		}),
 	}
 	if reg != nil {
-		reg.MustRegister(m.sent, m.installed, m.linkedBytes, m.found, m.repaired, m.repairFailures, m.mendedBytes, m.damaged)
+		reg.MustRegister(m.sent, m.installed, m.linkedBytes, m.found, m.repaired, m.repairFailures, m.repairedBytes, m.damaged)
 	}
 	return m
 }

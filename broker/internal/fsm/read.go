@@ -126,7 +126,7 @@ func (m *Machine) Cursors() map[string]state.Cursor {
 }
 
 // Read appends whole batches to dst, beginning with the one that contains from; see seglog.Log.Read. All of them are
-// committed. What is damaged is repaired first, see healer.
+// committed. What is damaged is repaired first, see repairer.
 func (m *Machine) Read(from protocol.Offset, maxBytes int, dst []byte) ([]byte, error) {
 	var out []byte
 	err := m.withLog(func(l *seglog.Log) (err error) {
@@ -201,7 +201,7 @@ func (m *Machine) withLog(read func(*seglog.Log) error) error {
 		if l == nil {
 			return ErrClosed
 		}
-		err := m.healed(l, func() error { return read(l) })
+		err := m.readWithRepair(l, func() error { return read(l) })
 		if errors.Is(err, seglog.ErrClosed) && m.log.Load() != l {
 			continue
 		}

@@ -15,11 +15,11 @@ import (
 
 // Times of repairs.
 const (
-	// healWait bounds how long a read waits for the repair of what it met.
-	healWait = 3 * time.Second
-	// A repair that failed is tried again after healRetryMin, and twice as long after each further failure.
-	healRetryMin = time.Second
-	healRetryMax = time.Minute
+	// repairWait bounds how long a read waits for the repair of what it met.
+	repairWait = 3 * time.Second
+	// A repair that failed is tried again after repairRetryMin, and twice as long after each further failure.
+	repairRetryMin = time.Second
+	repairRetryMax = time.Minute
 )
 
 // Fetch returns whole batches of the partition from another replica: the first one contains from, and all of them have
@@ -29,65 +29,65 @@ type Fetch func(ctx context.Context, from protocol.Offset, maxBytes int) ([]byte
 
 var errNoReplica = protocol.Errorf(protocol.CodeCorruptLog, "there is no other replica to repair it from")
 
-// healer repairs the damaged segments of one machine from other replicas. Of each segment it knows one of these states:
+// repairer repairs the damaged segments of one machine from other replicas. Of each segment it knows one of these states:
 //
 //	good -- a read, Scrub or Open meets damage --> damaged -- repaired, or gone from the log --> good
 //
 // While there are damaged ones, one goroutine goes from one to the next, and begins again after a pause if any is left.
-// Bounds: a wound for each segment of the log, one repair at a time, healWait for a read.
-type healer struct {
+// Bounds: a record for each segment of the log, one repair at a time, repairWait for a read.
+type repairer struct {
 	m      *Machine
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
-	fresh  chan struct{} // capacity 1: there is a new wound
+	fresh  chan struct{} // capacity 1: there is a newly damaged segment
 
 	mu      sync.Mutex
-	wounds  map[protocol.Offset]*wound // by the segment's first offset; guarded by mu, like the following
+	damaged map[protocol.Offset]*damagedSegment // by the segment's first offset; guarded by mu, like the following
 	running bool
 	closed  bool
 }
 
-// wound is a damaged segment.
-type wound struct {
+// damagedSegment is a damaged segment.
+type damagedSegment struct {
 	log     *seglog.Log
 	segment protocol.Offset
 	found   *seglog.CorruptionError
 	tried   chan struct{} // closed when the first try has ended
-	err     error         // of the last try; guarded by healer.mu
+	err     error         // of the last try; guarded by repairer.mu
 }
 
-func (h *healer) init(m *Machine) {
-	h.m, h.fresh, h.wounds = m, make(chan struct{}, 1), map[protocol.Offset]*wound{}
+func (h *repairer) init(m *Machine) {
+	h.m, h.fresh, h.damaged = m, make(chan struct{}, 1), map[protocol.Offset]*damagedSegment{}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 }
 
 // close ends a repair under way and waits for that. What is damaged stays so.
-func (h *healer) close() {
+func (h *repairer) close() {
 	h.cancel()
 	h.mu.Lock()
 	h.closed = true
-	h.m.cfg.Metrics.damaged.Sub(float64(len(h.wounds)))
-	clear(h.wounds)
+	h.m.cfg.Metrics.damaged.Sub(float64(len(h.damaged)))
+	clear(h.damaged)
 	h.mu.Unlock()
 	h.wg.Wait()
 }
 
 // report takes in that a log is damaged and sees to its repair. It returns nil when that is not this machine's any more, or
 // is no segment's damage.
-func (h *healer) report(log *seglog.Log, found *seglog.CorruptionError) *wound {
+func (h *repairer) report(log *seglog.Log, found *seglog.CorruptionError) *damagedSegment {
 	segment, ok := found.Segment()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !ok || h.closed || h.m.log.Load() != log {
 		return nil
 	}
-	w, known := h.wounds[segment]
+	w, known := h.damaged[segment]
 	if known && w.log == log {
 		return w
 	}
-	w = &wound{log: log, segment: segment, found: found, tried: make(chan struct{})}
-	h.wounds[segment] = w
+	w = &damagedSegment{log: log, segment: segment, found: found, tried: make(chan struct{})}
+	h.damaged[segment] = w
 	h.m.cfg.Metrics.found.Inc()
 	h.m.damages.Add(1)
 	if !known {
@@ -107,12 +107,12 @@ func (h *healer) report(log *seglog.Log, found *seglog.CorruptionError) *wound {
 }
 
 // run repairs until nothing is damaged.
-func (h *healer) run() {
-	for wait := healRetryMin; ; wait = min(2*wait, healRetryMax) {
+func (h *repairer) run() {
+	for wait := repairRetryMin; ; wait = min(2*wait, repairRetryMax) {
 		for _, w := range h.open() {
 			h.try(w)
 		}
-		if h.rest() {
+		if h.stopIfIdle() {
 			return
 		}
 		pause := time.NewTimer(wait)
@@ -126,22 +126,22 @@ func (h *healer) run() {
 }
 
 // open returns what is damaged, in order of offsets.
-func (h *healer) open() []*wound {
+func (h *repairer) open() []*damagedSegment {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	var all []*wound
-	for _, w := range h.wounds {
+	var all []*damagedSegment
+	for _, w := range h.damaged {
 		all = append(all, w)
 	}
-	slices.SortFunc(all, func(a, b *wound) int { return cmp.Compare(a.segment, b.segment) })
+	slices.SortFunc(all, func(a, b *damagedSegment) int { return cmp.Compare(a.segment, b.segment) })
 	return all
 }
 
-// rest reports that there is nothing left to do; then the next report begins anew.
-func (h *healer) rest() bool {
+// stopIfIdle reports that there is nothing left to do; then the next report begins anew.
+func (h *repairer) stopIfIdle() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if len(h.wounds) > 0 && h.ctx.Err() == nil {
+	if len(h.damaged) > 0 && h.ctx.Err() == nil {
 		return false
 	}
 	h.running = false
@@ -149,9 +149,9 @@ func (h *healer) rest() bool {
 }
 
 // try repairs one segment.
-func (h *healer) try(w *wound) {
+func (h *repairer) try(w *damagedSegment) {
 	var fetchErr error
-	done, err := w.log.Mend(w.segment, func(from protocol.Offset, maxBytes int) ([]byte, error) {
+	done, err := w.log.Repair(w.segment, func(from protocol.Offset, maxBytes int) ([]byte, error) {
 		if h.m.cfg.Fetch == nil {
 			fetchErr = errNoReplica
 			return nil, fetchErr
@@ -162,7 +162,7 @@ func (h *healer) try(w *wound) {
 	})
 	gone := h.m.log.Load() != w.log || fetchErr == nil && errors.Is(err, protocol.ErrOffsetOutOfRange)
 	log := h.m.cfg.Log.With("file", w.found.File, "batches", done.Batches, "bytes", done.Bytes)
-	h.m.cfg.Metrics.mendedBytes.Add(float64(done.Bytes))
+	h.m.cfg.Metrics.repairedBytes.Add(float64(done.Bytes))
 	switch {
 	case gone: // retention or a snapshot took it away
 		log.Info("damaged segment is gone")
@@ -175,8 +175,8 @@ func (h *healer) try(w *wound) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if (gone || err == nil) && h.wounds[w.segment] == w {
-		delete(h.wounds, w.segment)
+	if (gone || err == nil) && h.damaged[w.segment] == w {
+		delete(h.damaged, w.segment)
 		h.m.cfg.Metrics.damaged.Dec()
 	}
 	w.err = err
@@ -187,9 +187,9 @@ func (h *healer) try(w *wound) {
 	}
 }
 
-// await waits for the repair of what a read met, at most for healWait and not at all where it was tried in vain. It
+// await waits for the repair of what a read met, at most for repairWait and not at all where it was tried in vain. It
 // returns nil when the read can be made again. Its error is for clients: unavailable while there is hope, else corrupt_log.
-func (h *healer) await(ctx context.Context, log *seglog.Log, found *seglog.CorruptionError) error {
+func (h *repairer) await(ctx context.Context, log *seglog.Log, found *seglog.CorruptionError) error {
 	w := h.report(log, found)
 	switch {
 	case w != nil:
@@ -200,7 +200,7 @@ func (h *healer) await(ctx context.Context, log *seglog.Log, found *seglog.Corru
 	default:
 		return found
 	}
-	timer := time.NewTimer(healWait)
+	timer := time.NewTimer(repairWait)
 	defer timer.Stop()
 	select {
 	case <-w.tried:
@@ -211,14 +211,14 @@ func (h *healer) await(ctx context.Context, log *seglog.Log, found *seglog.Corru
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.wounds[w.segment] != w {
+	if h.damaged[w.segment] != w {
 		return nil
 	}
 	return w.refusal()
 }
 
-// refusal is what a client is told. healer.mu is held.
-func (w *wound) refusal() error {
+// refusal is what a client is told. repairer.mu is held.
+func (w *damagedSegment) refusal() error {
 	var differ *seglog.MismatchError
 	code, reason := protocol.CodeUnavailable, "its repair from another replica is under way"
 	if w.err != nil {
@@ -230,14 +230,14 @@ func (w *wound) refusal() error {
 	return protocol.Errorf(code, "%v: %s", w.found, reason)
 }
 
-// healed runs a read of a log and, when it meets damage that can be repaired soon, runs it again.
-func (m *Machine) healed(log *seglog.Log, read func() error) error {
+// readWithRepair runs a read of a log and, when it meets damage that can be repaired soon, runs it again.
+func (m *Machine) readWithRepair(log *seglog.Log, read func() error) error {
 	err := read()
 	var found *seglog.CorruptionError
 	if !errors.As(err, &found) {
 		return err
 	}
-	if err := m.heal.await(context.Background(), log, found); err != nil {
+	if err := m.repair.await(context.Background(), log, found); err != nil {
 		return err
 	}
 	return read()
@@ -253,14 +253,14 @@ func (m *Machine) ReadOwn(from protocol.Offset, maxBytes int, dst []byte) ([]byt
 	dst, err := log.Read(from, maxBytes, dst)
 	var found *seglog.CorruptionError
 	if errors.As(err, &found) {
-		m.heal.report(log, found)
+		m.repair.report(log, found)
 		err = protocol.Errorf(protocol.CodeCorruptLog, "%v", found)
 	}
 	return dst, err
 }
 
 // Scrub checks all segments on the disk, and has repaired what it finds damaged, without waiting for more than
-// healWait each. pace is asked before each read of so many bytes; its error ends Scrub, as the end of ctx does.
+// repairWait each. pace is asked before each read of so many bytes; its error ends Scrub, as the end of ctx does.
 func (m *Machine) Scrub(ctx context.Context, pace func(bytes int) error) error {
 	log := m.log.Load()
 	if log == nil {
@@ -271,7 +271,7 @@ func (m *Machine) Scrub(ctx context.Context, pace func(bytes int) error) error {
 		var found *seglog.CorruptionError
 		switch {
 		case errors.As(err, &found):
-			_ = m.heal.await(ctx, log, found) // the healer tells
+			_ = m.repair.await(ctx, log, found) // the repairer tells
 		case errors.Is(err, protocol.ErrOffsetOutOfRange) && from < log.Start():
 			next = log.Start() // retention was faster
 		case errors.Is(err, seglog.ErrClosed):
@@ -290,10 +290,10 @@ func (m *Machine) Damages() uint64 { return m.damages.Load() }
 // Damage returns what is damaged and why it is not repaired yet, by offset.
 func (m *Machine) Damage() []error {
 	var all []error
-	for _, w := range m.heal.open() {
-		m.heal.mu.Lock()
+	for _, w := range m.repair.open() {
+		m.repair.mu.Lock()
 		all = append(all, w.refusal())
-		m.heal.mu.Unlock()
+		m.repair.mu.Unlock()
 	}
 	return all
 }

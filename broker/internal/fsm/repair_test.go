@@ -231,7 +231,7 @@ func TestRepairIsTriedAgain(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		require.Less(t, tries.Load(), int32(20))
 		up.Store(true)
-		time.Sleep(healRetryMax + time.Second)
+		time.Sleep(repairRetryMax + time.Second)
 		require.Empty(t, other.m.Damage())
 		want, err := everything(good.m)
 		require.NoError(t, err)

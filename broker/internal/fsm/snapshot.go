@@ -35,8 +35,8 @@ const (
 	streamName = "snapshot stream"
 )
 
-// frozenState is one moment of a machine.
-type frozenState struct {
+// snapshotState is one moment of a machine.
+type snapshotState struct {
 	applied uint64
 	bytes   uint64 // Machine.AppliedBytes then
 	head    []byte // the encoded state
@@ -85,7 +85,7 @@ func (m *Machine) Streaming(grace time.Duration) (applied uint64, ok bool) {
 	return applied, ok
 }
 
-func (m *Machine) freeze() (*frozenState, error) {
+func (m *Machine) freeze() (*snapshotState, error) {
 	log := m.log.Load()
 	view, err := log.View()
 	if err != nil {
@@ -97,18 +97,18 @@ func (m *Machine) freeze() (*frozenState, error) {
 		return nil, fmt.Errorf("the log holds [%d, %d), the state says [%d, %d)", view.Start(), view.Next(), m.st.Start, m.st.Next)
 	}
 	m.streams.begin(m.st.Applied)
-	return &frozenState{applied: m.st.Applied, bytes: m.AppliedBytes(), head: head, log: log, view: view}, nil
+	return &snapshotState{applied: m.st.Applied, bytes: m.AppliedBytes(), head: head, log: log, view: view}, nil
 }
 
 // save writes the stream to w.
-func (f *frozenState) save(m *Machine, w io.Writer) error {
+func (f *snapshotState) save(m *Machine, w io.Writer) error {
 	if _, err := w.Write(f.head); err != nil {
 		return err
 	}
 	var buf []byte
 	for from := f.view.Start(); from < f.view.Next(); {
 		var next protocol.Offset
-		err := m.healed(f.log, func() (err error) {
+		err := m.readWithRepair(f.log, func() (err error) {
 			buf, next, err = f.read(from, buf)
 			return err
 		})
@@ -129,7 +129,7 @@ func (f *frozenState) save(m *Machine, w io.Writer) error {
 }
 
 // read returns the batches from an offset on, in buf, and the offset after them.
-func (f *frozenState) read(from protocol.Offset, buf []byte) ([]byte, protocol.Offset, error) {
+func (f *snapshotState) read(from protocol.Offset, buf []byte) ([]byte, protocol.Offset, error) {
 	buf, err := f.view.Read(from, snapshotChunk, buf[:0])
 	if err != nil {
 		return buf, from, err
@@ -363,8 +363,8 @@ type throttle struct {
 }
 
 // throttled returns a writer at the speed of Config for the stream of a state.
-func (m *Machine) throttled(f *frozenState, w io.Writer, stopc <-chan struct{}) *throttle {
-	t := &throttle{w: w, gentle: m.cfg.Gentle, applied: func() uint64 { return m.AppliedBytes() - f.bytes }, stopc: stopc}
+func (m *Machine) throttled(f *snapshotState, w io.Writer, stopc <-chan struct{}) *throttle {
+	t := &throttle{w: w, gentle: m.cfg.MoveLimiter, applied: func() uint64 { return m.AppliedBytes() - f.bytes }, stopc: stopc}
 	if n := m.cfg.SnapshotBytesPerSecond; n > 0 {
 		t.limit = rate.NewLimiter(rate.Limit(n), ThrottlePiece)
 	}

@@ -58,11 +58,11 @@ type cluster struct {
 	opts    options
 	net     *network
 	clocks  map[protocol.BrokerID]*clock
-	onChunk func(l *life, c pb.Chunk)
+	onChunk func(l *incarnation, c pb.Chunk)
 
 	mu     sync.Mutex
-	lives  map[protocol.BrokerID]*life // newest of each; guarded by mu
-	count  int                         // of lives; guarded by mu
+	lives  map[protocol.BrokerID]*incarnation // newest of each; guarded by mu
+	count  int                                // of lives; guarded by mu
 	buried sync.WaitGroup
 }
 
@@ -78,7 +78,7 @@ func newCluster(t *testing.T, seed uint64, opts options) *cluster {
 	opts.compactEntries = cmp.Or(opts.compactEntries, 1<<40)
 	c := &cluster{
 		t: t, seed: seed, random: rand.New(rand.NewPCG(seed, 1)), opts: opts, net: newNetwork(brokers, seed),
-		clocks: map[protocol.BrokerID]*clock{}, lives: map[protocol.BrokerID]*life{}, onChunk: func(*life, pb.Chunk) {},
+		clocks: map[protocol.BrokerID]*clock{}, lives: map[protocol.BrokerID]*incarnation{}, onChunk: func(*incarnation, pb.Chunk) {},
 	}
 	dir := t.TempDir() // before the cleanup below: it is removed after it
 	t.Cleanup(func() {
@@ -95,18 +95,18 @@ func newCluster(t *testing.T, seed uint64, opts options) *cluster {
 		}
 		require.NoError(t, disk.SyncDir("/"))
 		c.clocks[id] = &clock{}
-		c.start(id, remains{disk, filepath.Join(dir, fmt.Sprint("b", id))})
+		c.start(id, diskImage{disk, filepath.Join(dir, fmt.Sprint("b", id))})
 	}
 	return c
 }
 
-// start begins a life of a broker.
-func (c *cluster) start(id protocol.BrokerID, has remains) *life {
+// start begins an incarnation of a broker.
+func (c *cluster) start(id protocol.BrokerID, has diskImage) *incarnation {
 	c.mu.Lock()
 	c.count++
 	next := fmt.Sprintf("%s-%d", filepath.Join(filepath.Dir(has.dir), fmt.Sprint("b", id)), c.count)
 	c.mu.Unlock()
-	l := &life{id: id, has: has, ended: make(chan struct{}), onEnd: powerCut(c.seed), next: next}
+	l := &incarnation{id: id, has: has, ended: make(chan struct{}), onEnd: powerCut(c.seed), next: next}
 	l.port = &port{n: c.net, self: id, dead: &l.dead, chunk: func(chunk pb.Chunk) { c.onChunk(l, chunk) }}
 	disk := storefs.Faulty(has.disk, l.onFile)
 	var err error
@@ -123,7 +123,7 @@ func (c *cluster) start(id protocol.BrokerID, has remains) *life {
 	l.p, err = partition.New(partition.Config{
 		TP: testTP, Topic: "t", Shard: shard, Self: id, Node: proposer{l.node, l}, FSM: l.m,
 		ProposalTimeout: time.Second, PendingTimeout: 3 * time.Second, Now: c.clocks[id].now,
-		UpkeepEvery: 20 * time.Millisecond, RetentionEvery: 20 * time.Millisecond, CompactEntries: c.opts.compactEntries,
+		MaintenanceEvery: 20 * time.Millisecond, RetentionEvery: 20 * time.Millisecond, CompactEntries: c.opts.compactEntries,
 	})
 	require.NoError(c.t, err)
 	l.p.SetRetention(uint64(c.opts.retain.Milliseconds()), 0)
@@ -143,14 +143,14 @@ func replicas() (out []raftnode.Replica) {
 	return out
 }
 
-func (c *cluster) life(id protocol.BrokerID) *life {
+func (c *cluster) life(id protocol.BrokerID) *incarnation {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.lives[id]
 }
 
 // running returns the lives that have not ended.
-func (c *cluster) running() (out []*life) {
+func (c *cluster) running() (out []*incarnation) {
 	for _, id := range brokers {
 		if l := c.life(id); l != nil && !l.dead.Load() {
 			out = append(out, l)
@@ -159,18 +159,18 @@ func (c *cluster) running() (out []*life) {
 	return out
 }
 
-// end ends the life of a broker, if it runs, and returns what is left.
-func (c *cluster) end(id protocol.BrokerID, how ending) remains {
+// end ends the incarnation of a broker, if it runs, and returns what is left.
+func (c *cluster) end(id protocol.BrokerID, how crashMode) diskImage {
 	l := c.life(id)
 	if l == nil {
-		return remains{}
+		return diskImage{}
 	}
 	l.end(how, nil)
 	return c.bury(l)
 }
 
-// bury waits until a life has ended and closes what goes on of it in the background.
-func (c *cluster) bury(l *life) remains {
+// bury waits until an incarnation has ended and closes what goes on of it in the background.
+func (c *cluster) bury(l *incarnation) diskImage {
 	c.t.Helper()
 	select {
 	case <-l.ended:
@@ -193,13 +193,15 @@ func (c *cluster) bury(l *life) remains {
 	return l.left
 }
 
-// again ends the life of a broker and begins the next one.
-func (c *cluster) again(id protocol.BrokerID, how ending) *life { return c.start(id, c.end(id, how)) }
+// again ends the incarnation of a broker and begins the next one.
+func (c *cluster) again(id protocol.BrokerID, how crashMode) *incarnation {
+	return c.start(id, c.end(id, how))
+}
 
 // leader waits until a broker serves.
-func (c *cluster) leader() *life {
+func (c *cluster) leader() *incarnation {
 	c.t.Helper()
-	var found *life
+	var found *incarnation
 	c.eventually("no broker serves", func() bool {
 		found = c.serving(0)
 		return found != nil
@@ -208,7 +210,7 @@ func (c *cluster) leader() *life {
 }
 
 // serving returns the broker with the highest epoch of those that serve, but for one; nil if there is none.
-func (c *cluster) serving(but protocol.BrokerID) (best *life) {
+func (c *cluster) serving(but protocol.BrokerID) (best *incarnation) {
 	newest := protocol.Epoch(0)
 	for _, l := range c.running() {
 		if epoch, _, ok := l.p.Leading(); ok && epoch > newest && l.id != but {
@@ -219,7 +221,7 @@ func (c *cluster) serving(but protocol.BrokerID) (best *life) {
 }
 
 // follower returns a broker that does not lead.
-func (c *cluster) follower() *life {
+func (c *cluster) follower() *incarnation {
 	lead := c.leader()
 	for _, l := range c.running() {
 		if l != lead {

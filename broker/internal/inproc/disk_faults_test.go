@@ -26,10 +26,10 @@ func of(op storefs.Op, name string, want storefs.Op, contains string) bool {
 	return op == want && strings.Contains(name, contains)
 }
 
-// failOnce makes the n-th of some operations of a life fail.
+// failOnce makes the n-th of some operations of an incarnation fail.
 func failOnce(n int, errno syscall.Errno, want storefs.Op, contains string) *spy {
 	var count atomic.Int32
-	return &spy{file: func(_ *life, op storefs.Op, name string) error {
+	return &spy{file: func(_ *incarnation, op storefs.Op, name string) error {
 		if of(op, name, want, contains) && count.Add(1) == int32(n) {
 			return fmt.Errorf("%s %s: %w", op, name, errno)
 		}
@@ -58,9 +58,9 @@ func (c *cluster) failures(u *load, want storefs.Op, contains string) {
 	}
 }
 
-// TestRow18FailedSync makes one fsync fail, of the Raft log and of a segment: the broker ends and comes back without what was not
+// TestFailedSync makes one fsync fail, of the Raft log and of a segment: the broker ends and comes back without what was not
 // synced.
-func TestRow18FailedSync(t *testing.T) {
+func TestFailedSync(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 18, options{})
 	u := c.publish(100)
@@ -70,8 +70,8 @@ func TestRow18FailedSync(t *testing.T) {
 	c.check(u)
 }
 
-// TestRow19FailedWrite makes one write to a segment or its index fail after half of its bytes.
-func TestRow19FailedWrite(t *testing.T) {
+// TestFailedWrite makes one write to a segment or its index fail after half of its bytes.
+func TestFailedWrite(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 19, options{segmentBytes: 8 << 10})
 	u := c.publish(100)
@@ -81,9 +81,9 @@ func TestRow19FailedWrite(t *testing.T) {
 	c.check(u)
 }
 
-// at is one moment of a record's road at which a life may end.
+// at is one step of the publish path at which an incarnation may end.
 type at struct {
-	point    string // of life.pass, or
+	point    string // of incarnation.pass, or
 	op       storefs.Op
 	contains string
 	leads    bool // only leaders pass it
@@ -103,21 +103,21 @@ var road = []at{
 
 func (a at) String() string { return fmt.Sprint(a.point, a.op, a.contains) }
 
-// endAt ends a life when it passes the moment for the n-th time.
-func endAt(a at, n int, how ending) *spy {
+// endAt ends an incarnation when it passes the moment for the n-th time.
+func endAt(a at, n int, how crashMode) *spy {
 	var count atomic.Int32
-	hit := func(l *life) {
+	hit := func(l *incarnation) {
 		if count.Add(1) == int32(n) {
 			l.end(how, nil)
 		}
 	}
 	return &spy{
-		point: func(l *life, name string) {
+		point: func(l *incarnation, name string) {
 			if name == a.point {
 				hit(l)
 			}
 		},
-		file: func(l *life, op storefs.Op, name string) error {
+		file: func(l *incarnation, op storefs.Op, name string) error {
 			if a.point == "" && of(op, name, a.op, a.contains) {
 				hit(l)
 			}
@@ -126,8 +126,8 @@ func endAt(a at, n int, how ending) *spy {
 	}
 }
 
-// TestRow30EveryMoment ends a leader, and then a follower, at every moment of a record's road, by a kill or a power cut.
-func TestRow30EveryMoment(t *testing.T) {
+// TestCrashAtEveryStepOfAPublish ends a leader, and then a follower, at every step of the publish path, by a kill or a power cut.
+func TestCrashAtEveryStepOfAPublish(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 30, options{segmentBytes: 4 << 10})
 	u := c.publish(100)
@@ -161,9 +161,9 @@ type image struct {
 	saved uint64 // Raft index that is durable
 }
 
-// TestRow23Images opens what power cuts at hundreds of moments would have left of a broker, after more harm to what was never
+// TestRecoveryFromCrashImages opens what power cuts at hundreds of moments would have left of a broker, after more harm to what was never
 // vouched for: no index, an empty one, one of garbage, and garbage behind the end of the log.
-func TestRow23Images(t *testing.T) {
+func TestRecoveryFromCrashImages(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 23, options{compactEntries: 50, segmentBytes: 8 << 10})
 	const wanted = 200
@@ -173,7 +173,7 @@ func TestRow23Images(t *testing.T) {
 	u := c.publish(100)
 	u.progress(20)
 	l := c.leader()
-	l.spy.Store(&spy{file: func(l *life, op storefs.Op, _ string) error {
+	l.spy.Store(&spy{file: func(l *incarnation, op storefs.Op, _ string) error {
 		mu.Lock()
 		defer mu.Unlock()
 		if op != storefs.OpRead && len(images) < wanted && random.IntN(4) == 0 {

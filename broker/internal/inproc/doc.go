@@ -3,17 +3,17 @@
 // has nothing but tests: the fault scenarios of bench/chaos that a process of the test's own can show within seconds, on every
 // commit. What needs a real kernel, QUIC, or package liveness is bench/chaos's.
 //
-// # A broker's life
+// # A broker's incarnation
 //
 //	running --kill, power cut, failed write--> ended: nothing that it does is seen any more --> its remains are another disk
 //	   ^                                                                                              |
-//	   +-------------------------------- a new life on the remains <----------------------------------+
+//	   +-------------------------------- a new incarnation on the remains <----------------------------------+
 //
-// An ended life goes on in the background, on a disk that nobody looks at any more, until its goroutines are closed. A kill leaves
+// An ended incarnation goes on in the background, on a disk that nobody looks at any more, until its goroutines are closed. A kill leaves
 // the disk as it was at that moment, a power cut what was synced and of the rest what the seed says. A write that fails makes
-// Dragonboat end the process; here the storage ends the life in its place and hides the error, with the moment of the failure for
+// Dragonboat end the process; here the storage ends the incarnation in its place and hides the error, with the moment of the failure for
 // its end. What Dragonboat itself keeps beside the Raft log, the files of snapshots, is on the real disk and is copied at the end of
-// a life: a power cut takes nothing of it.
+// an incarnation: a power cut takes nothing of it.
 //
 // Links between brokers are one queue for each direction, which may lose, delay or hold what is sent, as the seed says. A stopped
 // broker is one whose links hold everything and whose Raft log writes wait: its clock goes on, unlike that of a stopped process.

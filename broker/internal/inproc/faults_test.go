@@ -13,26 +13,26 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// TestRow03KilledAtOnce kills all brokers at once, again and again.
-func TestRow03KilledAtOnce(t *testing.T) {
+// TestAllBrokersKilled kills all brokers at once, again and again.
+func TestAllBrokersKilled(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, options{})
-	c.allEnd(func(int) ending { return killed })
+	c.allEnd(func(int) crashMode { return killed })
 }
 
-// TestRow06PowerCutAtOnce takes the power from all brokers at once, again and again.
-func TestRow06PowerCutAtOnce(t *testing.T) {
+// TestPowerCutOfAllBrokers takes the power from all brokers at once, again and again.
+func TestPowerCutOfAllBrokers(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 6, options{compactEntries: 100})
-	c.allEnd(func(i int) ending { return powerCut(c.seed + uint64(i)) })
+	c.allEnd(func(i int) crashMode { return powerCut(c.seed + uint64(i)) })
 }
 
-func (c *cluster) allEnd(how func(int) ending) {
+func (c *cluster) allEnd(how func(int) crashMode) {
 	u := c.publish(100)
 	for i := range 6 {
 		u.progress(40)
 		c.pause(0, 20*time.Millisecond)
-		var left []remains
+		var left []diskImage
 		for j, id := range brokers {
 			left = append(left, c.end(id, how(i*len(brokers)+j)))
 		}
@@ -61,15 +61,15 @@ func TestLostSyncsAreFound(t *testing.T) {
 		c.end(id, killed)
 	}
 	for _, id := range brokers {
-		c.start(id, remains{old[id], t.TempDir()})
+		c.start(id, diskImage{old[id], t.TempDir()})
 	}
 	c.settle()
 	require.Contains(t, c.findings(u)[0], "is lost (I1)")
 }
 
-// TestRow08StoppedLeader stops the leader in the middle of its work, until another one has begun an epoch and acknowledged, and
+// TestPausedLeader stops the leader in the middle of its work, until another one has begun an epoch and acknowledged, and
 // lets it go on: what it says then of its own epoch must be true in the new one.
-func TestRow08StoppedLeader(t *testing.T) {
+func TestPausedLeader(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 8, options{})
 	u := c.publish(100)
@@ -78,12 +78,12 @@ func TestRow08StoppedLeader(t *testing.T) {
 		old := c.leader()
 		epoch, _ := old.m.Leader()
 		both := append(c.net.into(old.id), c.net.outOf(old.id)...)
-		c.net.set(weather{hold: true}, both...)
+		c.net.set(netConditions{hold: true}, both...)
 		old.held.close()
 		c.eventually("nobody takes over from a stopped leader", func() bool { return c.serving(old.id) != nil })
 		u.progress(40)
 		pending := old.p.Status().Pending
-		c.net.set(weather{}, both...)
+		c.net.set(netConditions{}, both...)
 		old.held.open()
 		c.eventually("a woken leader learns nothing of its successor", func() bool {
 			now, _ := old.m.Leader()
@@ -95,8 +95,8 @@ func TestRow08StoppedLeader(t *testing.T) {
 	c.check(u)
 }
 
-// TestRow11OneWay makes the leader deaf and then mute.
-func TestRow11OneWay(t *testing.T) {
+// TestOneWayPartition makes the leader deaf and then mute.
+func TestOneWayPartition(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 11, options{})
 	u := c.publish(100)
@@ -109,25 +109,25 @@ func TestRow11OneWay(t *testing.T) {
 		}
 		before := c.net.lost(links)
 		term := old.p.Status().Term
-		c.net.set(weather{cut: true}, links...)
+		c.net.set(netConditions{cut: true}, links...)
 		c.eventually("nobody takes over from a leader that is deaf or mute", func() bool { return c.serving(old.id) != nil })
 		u.progress(40)
 		require.Greater(t, c.net.lost(links), before)
-		c.net.set(weather{}, links...)
+		c.net.set(netConditions{}, links...)
 		t.Logf("%d terms later", c.leader().p.Status().Term-term)
 	}
 	u.progress(40)
 	c.check(u)
 }
 
-// TestWeather publishes while every link loses, delays and stands still as the seed says, and brokers are killed.
-func TestWeather(t *testing.T) {
+// TestLossyNetwork publishes while every link loses, delays and stands still as the seed says, and brokers are killed.
+func TestLossyNetwork(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 13, options{compactEntries: 200})
 	u := c.publish(100)
 	for i := range 12 {
 		for _, d := range c.net.all() {
-			w := weather{loss: c.random.Float64() * 0.1, jitter: time.Duration(1 + c.random.IntN(10e6))}
+			w := netConditions{loss: c.random.Float64() * 0.1, jitter: time.Duration(1 + c.random.IntN(10e6))}
 			w.hold = c.random.IntN(6) == 0
 			c.net.set(w, d)
 		}
@@ -137,7 +137,7 @@ func TestWeather(t *testing.T) {
 		c.pause(50*time.Millisecond, 200*time.Millisecond)
 	}
 	require.Positive(t, c.net.lost(c.net.all()))
-	c.net.set(weather{}, c.net.all()...)
+	c.net.set(netConditions{}, c.net.all()...)
 	u.progress(100)
 	c.check(u)
 }
@@ -151,7 +151,7 @@ func TestHandOverOfFarBrokers(t *testing.T) {
 	u.progress(40)
 	old, to := c.leader(), c.follower().id
 	term := old.p.Status().Term
-	c.net.set(weather{delay: 300 * time.Millisecond}, c.net.all()...)
+	c.net.set(netConditions{delay: 300 * time.Millisecond}, c.net.all()...)
 
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 	defer cancel()
@@ -163,19 +163,19 @@ func TestHandOverOfFarBrokers(t *testing.T) {
 	require.NoError(t, old.p.Transfer(t.Context(), to, 0))
 	require.Equal(t, to, c.leader().id)
 	require.Equal(t, term+1, c.leader().p.Status().Term, "nobody else stood")
-	c.net.set(weather{}, c.net.all()...)
+	c.net.set(netConditions{}, c.net.all()...)
 	u.progress(40)
 	c.check(u)
 }
 
-// TestRow26Lagging keeps a follower away until the Raft log that it needs is compacted, so that it must be sent a snapshot, and
+// TestLaggingFollowerGetsASnapshot keeps a follower away until the Raft log that it needs is compacted, so that it must be sent a snapshot, and
 // kills the sender in the middle of that and the receiver before it installs it.
-func TestRow26Lagging(t *testing.T) {
+func TestLaggingFollowerGetsASnapshot(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 26, options{segmentBytes: 256 << 10})
 	const kills = 2
 	var killedSenders, installs atomic.Int32
-	c.onChunk = func(l *life, chunk pb.Chunk) {
+	c.onChunk = func(l *incarnation, chunk pb.Chunk) {
 		if chunk.ChunkId == 1 && killedSenders.Load() < kills {
 			killedSenders.Add(1)
 			l.end(killed, nil)
@@ -189,8 +189,8 @@ func TestRow26Lagging(t *testing.T) {
 	for _, l := range c.running() {
 		require.NoError(t, l.node.Compact(t.Context(), shard, l.m.Applied()))
 	}
-	watch := func(l *life) {
-		l.spy.Store(&spy{point: func(l *life, name string) {
+	watch := func(l *incarnation) {
+		l.spy.Store(&spy{point: func(l *incarnation, name string) {
 			switch {
 			case name == "beforeInstall" && installs.Add(1) == 1:
 				l.end(killed, nil)
@@ -216,9 +216,9 @@ func TestRow26Lagging(t *testing.T) {
 	c.check(u)
 }
 
-// TestRow36Clocks sets the leader's wall clock an hour ahead and back, with a retention of half an hour: order, offsets and what is deleted
+// TestClockJumps sets the leader's wall clock an hour ahead and back, with a retention of half an hour: order, offsets and what is deleted
 // do not follow it.
-func TestRow36Clocks(t *testing.T) {
+func TestClockJumps(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 36, options{segmentBytes: 8 << 10, retain: 30 * time.Minute})
 	u := c.publish(100)

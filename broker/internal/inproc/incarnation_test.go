@@ -31,26 +31,26 @@ const (
 	dataDir    = "/data"
 )
 
-// ending makes of a disk what a life leaves of it.
-type ending func(*storefs.Mem) *storefs.Mem
+// crashMode makes of a disk what an incarnation leaves of it.
+type crashMode func(*storefs.Mem) *storefs.Mem
 
 func killed(m *storefs.Mem) *storefs.Mem { return m.Clone() }
 
 // powerCut keeps of what was not synced what the seed says.
-func powerCut(seed uint64) ending {
+func powerCut(seed uint64) crashMode {
 	return func(m *storefs.Mem) *storefs.Mem { return m.CrashClone(rand.New(rand.NewPCG(seed, 5))) }
 }
 
-// remains are what the next life of a broker begins with.
-type remains struct {
+// diskImage are what the next incarnation of a broker begins with.
+type diskImage struct {
 	disk *storefs.Mem
 	dir  string // on the real disk: Dragonboat's own files
 }
 
-// life is a broker from one start to its end.
-type life struct {
+// incarnation is a broker from one start to its end.
+type incarnation struct {
 	id   protocol.BrokerID
-	has  remains
+	has  diskImage
 	node *raftnode.Node
 	m    *fsm.Machine
 	p    *partition.Partition
@@ -62,33 +62,33 @@ type life struct {
 	dead  atomic.Bool // nothing that it says or did after this counts
 	once  sync.Once
 	ended chan struct{}
-	left  remains // after ended
-	cause error   // after ended; nil if the test ended it
-	onEnd ending  // by a failure
-	next  string  // directory for left.dir
+	left  diskImage // after ended
+	cause error     // after ended; nil if the test ended it
+	onEnd crashMode // by a failure
+	next  string    // directory for left.dir
 }
 
-// spy is told each point that a life passes, and may fail a file operation or end the life there.
+// spy is told each point that an incarnation passes, and may fail a file operation or end the incarnation there.
 type spy struct {
-	point func(l *life, name string)
-	file  func(l *life, op storefs.Op, name string) error
+	point func(l *incarnation, name string)
+	file  func(l *incarnation, op storefs.Op, name string) error
 }
 
-func (l *life) pass(name string) {
+func (l *incarnation) pass(name string) {
 	if s := l.spy.Load(); s != nil && s.point != nil && !l.dead.Load() {
 		s.point(l, name)
 	}
 }
 
-func (l *life) onFile(op storefs.Op, name string) error {
+func (l *incarnation) onFile(op storefs.Op, name string) error {
 	if s := l.spy.Load(); s != nil && s.file != nil && !l.dead.Load() {
 		return s.file(l, op, name)
 	}
 	return nil
 }
 
-// end ends the life at this moment, whatever it is doing, and keeps what it leaves.
-func (l *life) end(how ending, cause error) {
+// end ends the incarnation at this moment, whatever it is doing, and keeps what it leaves.
+func (l *incarnation) end(how crashMode, cause error) {
 	l.once.Do(func() {
 		l.dead.Store(true)
 		l.cause = cause
@@ -105,22 +105,22 @@ func (l *life) end(how ending, cause error) {
 	})
 }
 
-// survive ends the life if a write failed, as Dragonboat would end the process, and hides the error from it.
-func (l *life) survive(err error) error {
+// survive ends the incarnation if a write failed, as Dragonboat would end the process, and hides the error from it.
+func (l *incarnation) survive(err error) error {
 	if err != nil {
 		l.end(l.onEnd, err)
 	}
 	return nil
 }
 
-// close waits for the goroutines of an ended life.
-func (l *life) close() error {
+// close waits for the goroutines of an ended incarnation.
+func (l *incarnation) close() error {
 	l.p.Close()
 	return l.node.Close()
 }
 
-// compact syncs the partition and compacts the Raft log again and again until the life ends of it.
-func (l *life) compact() {
+// compact syncs the partition and compacts the Raft log again and again until the incarnation ends of it.
+func (l *incarnation) compact() {
 	for end := time.Now().Add(soon); !l.dead.Load() && time.Now().Before(end); {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		_ = l.node.Compact(ctx, shard, l.m.Applied()/2) // there may be nothing to compact yet
@@ -160,10 +160,10 @@ func copyTree(from, to string) error {
 	})
 }
 
-// storage makes the life's Raft log: a journal on its disk.
+// storage makes the incarnation's Raft log: a journal on its disk.
 type storage struct {
 	journal.Factory
-	l *life
+	l *incarnation
 }
 
 func (s storage) Create(cfg config.NodeHostConfig, cb config.LogDBCallback, _, _ []string) (raftio.ILogDB, error) {
@@ -171,10 +171,10 @@ func (s storage) Create(cfg config.NodeHostConfig, cb config.LogDBCallback, _, _
 	return raftLog{db, s.l}, err
 }
 
-// raftLog is a journal whose failed writes end the life.
+// raftLog is a journal whose failed writes end the incarnation.
 type raftLog struct {
 	raftio.ILogDB
-	l *life
+	l *incarnation
 }
 
 func (r raftLog) SaveRaftState(u []pb.Update, worker uint64) error {
@@ -197,10 +197,10 @@ func (r raftLog) SaveBootstrapInfo(shard, replica uint64, b pb.Bootstrap) error 
 
 func (r raftLog) Close() error { return r.l.survive(r.ILogDB.Close()) }
 
-// machine is a state machine whose failed writes end the life.
+// machine is a state machine whose failed writes end the incarnation.
 type machine struct {
 	*fsm.Machine
-	l *life
+	l *incarnation
 }
 
 func (s machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
@@ -247,7 +247,7 @@ func (s machine) RecoverFromSnapshot(r io.Reader, stop <-chan struct{}) error {
 // proposer is a node whose proposals are points.
 type proposer struct {
 	*raftnode.Node
-	l *life
+	l *incarnation
 }
 
 func (p proposer) Propose(shard uint64, cmd []byte) (*raftnode.Proposal, error) {

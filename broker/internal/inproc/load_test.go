@@ -21,7 +21,7 @@ const (
 	answerTime = 400 * time.Millisecond // until a producer takes an answer for lost and sends again
 )
 
-// sent is one batch of a producer's life.
+// sent is one batch of a producer's incarnation.
 type sent struct {
 	seq   protocol.Sequence
 	count int
@@ -89,7 +89,7 @@ func (u *load) play(ctx context.Context, id protocol.ProducerID, random *rand.Ra
 }
 
 // send sends the batches from one on and reports whether all were acknowledged in time.
-func (u *load) send(l *life, id protocol.ProducerID, epoch protocol.ProducerEpoch, from int) bool {
+func (u *load) send(l *incarnation, id protocol.ProducerID, epoch protocol.ProducerEpoch, from int) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), answerTime)
 	defer cancel()
 	var answers []chan bool
@@ -114,7 +114,7 @@ func (u *load) send(l *life, id protocol.ProducerID, epoch protocol.ProducerEpoc
 }
 
 // answered notes an answer, also one that nobody waits for any more. What a broker says after its end is heard by nobody.
-func (u *load) answered(l *life, id protocol.ProducerID, b *sent, a partition.Ack) bool {
+func (u *load) answered(l *incarnation, id protocol.ProducerID, b *sent, a partition.Ack) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if l.dead.Load() || a.Err != nil {

@@ -23,8 +23,8 @@ const linkQueue = 4096
 
 var errCut = errors.New("inproc: the link is cut")
 
-// weather is what a link does to what is sent on it. The zero value delivers at once.
-type weather struct {
+// netConditions is what a link does to what is sent on it. The zero value delivers at once.
+type netConditions struct {
 	cut    bool
 	hold   bool    // nothing arrives until it ends; then all of it does
 	loss   float64 // share of the batches
@@ -49,16 +49,16 @@ type network struct {
 type link struct {
 	n     *network
 	to    string
-	queue chan parcel
+	queue chan packet
 
 	mu      sync.Mutex
-	now     weather
+	now     netConditions
 	changed chan struct{} // closed with each change of now
 	random  *rand.Rand
 	lost    int // batches
 }
 
-type parcel struct {
+type packet struct {
 	due  time.Time
 	body []byte
 }
@@ -71,7 +71,7 @@ func newNetwork(ids []protocol.BrokerID, seed uint64) *network {
 				continue
 			}
 			l := &link{
-				n: n, to: raftnet.Target(to), queue: make(chan parcel, linkQueue), changed: make(chan struct{}),
+				n: n, to: raftnet.Target(to), queue: make(chan packet, linkQueue), changed: make(chan struct{}),
 				random: rand.New(rand.NewPCG(seed, uint64(from)<<8|uint64(to))),
 			}
 			n.links[direction{from, to}] = l
@@ -87,7 +87,7 @@ func (n *network) close() {
 }
 
 // set changes the weather of links.
-func (n *network) set(w weather, links ...direction) {
+func (n *network) set(w netConditions, links ...direction) {
 	for _, d := range links {
 		l := n.links[d]
 		l.mu.Lock()
@@ -139,7 +139,7 @@ func (n *network) port(addr string) *port {
 func (l *link) send(body []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	p := parcel{due: time.Now().Add(l.now.delay), body: body}
+	p := packet{due: time.Now().Add(l.now.delay), body: body}
 	if l.now.jitter > 0 {
 		p.due = p.due.Add(time.Duration(l.random.Int64N(int64(l.now.jitter))))
 	}
@@ -195,7 +195,7 @@ func (l *link) await(due time.Time) bool {
 	}
 }
 
-// port is one life's end of the network: a raftnode.Network.
+// port is one incarnation's end of the network: a raftnode.Network.
 type port struct {
 	n    *network
 	self protocol.BrokerID
@@ -256,7 +256,7 @@ func (t transport) Start() error {
 
 func (t transport) Close() error {
 	t.p.n.mu.Lock()
-	if t.p.n.ports[raftnet.Target(t.p.self)] == t.p { // not the next life
+	if t.p.n.ports[raftnet.Target(t.p.self)] == t.p { // not the next incarnation
 		delete(t.p.n.ports, raftnet.Target(t.p.self))
 	}
 	t.p.n.mu.Unlock()

@@ -36,8 +36,8 @@ type Config struct {
 	Log    *slog.Logger
 }
 
-// Book counts. It is safe for concurrent use.
-type Book struct {
+// Recorder counts. It is safe for concurrent use.
+type Recorder struct {
 	cfg Config
 
 	mu     sync.Mutex
@@ -55,8 +55,8 @@ type file struct {
 }
 
 // Open reads what was counted before. A file that cannot be read is only told of: what it held is history.
-func Open(cfg Config) *Book {
-	b := &Book{cfg: cfg}
+func Open(cfg Config) *Recorder {
+	b := &Recorder{cfg: cfg}
 	text, err := storefs.ReadFile(cfg.FS, cfg.Path, maxFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return b
@@ -81,15 +81,15 @@ func Open(cfg Config) *Book {
 }
 
 // Run counts until ctx ends.
-func (b *Book) Run(ctx context.Context) {
+func (b *Recorder) Run(ctx context.Context) {
 	for {
-		b.look(time.Now)
+		b.sample(time.Now)
 		b.save()
 		now := time.Now()
 		select {
 		case <-time.After(now.Truncate(every).Add(every).Sub(now)):
 		case <-ctx.Done():
-			b.look(time.Now)
+			b.sample(time.Now)
 			b.save()
 			return
 		}
@@ -97,16 +97,16 @@ func (b *Book) Run(ctx context.Context) {
 }
 
 // Quarters returns the last day, the oldest first. The last one goes on.
-func (b *Book) Quarters() []wire.Quarter {
-	b.look(time.Now)
+func (b *Recorder) Quarters() []wire.Quarter {
+	b.sample(time.Now)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return slices.Clone(b.all)
 }
 
-// look adds what was counted since the last look to the quarter in which that began. The time is read under the lock: a look that overtook
+// sample adds what was counted since the last look to the quarter in which that began. The time is read under the lock: a look that overtook
 // another one would seem to have set the clock.
-func (b *Book) look(readClock func() time.Time) {
+func (b *Recorder) sample(readClock func() time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now, totals := readClock(), b.cfg.Totals()
@@ -128,7 +128,7 @@ func (b *Book) look(readClock func() time.Time) {
 }
 
 // open begins the quarter of a time if it has not begun. Called with mu held.
-func (b *Book) open(now time.Time, suspect bool) {
+func (b *Recorder) open(now time.Time, suspect bool) {
 	start := uint64(now.Truncate(Length).Unix())
 	for len(b.all) > 0 && b.all[len(b.all)-1].Start > start { // the clock was ahead
 		b.all, suspect = b.all[:len(b.all)-1], true
@@ -148,7 +148,7 @@ func counts(q *wire.Quarter) [8]*uint64 {
 }
 
 // count adds to a quarter what happened since the last look. A total that is lower than before could not be read this time. Called with mu held.
-func (b *Book) count(q *wire.Quarter, totals *wire.Quarter) {
+func (b *Recorder) count(q *wire.Quarter, totals *wire.Quarter) {
 	now, before := counts(totals), counts(&b.before)
 	for i, n := range counts(q) {
 		if *now[i] > *before[i] {
@@ -160,7 +160,7 @@ func (b *Book) count(q *wire.Quarter, totals *wire.Quarter) {
 }
 
 // save writes the file if it would change by more than the time that has passed.
-func (b *Book) save() {
+func (b *Recorder) save() {
 	b.mu.Lock()
 	last := b.all[len(b.all)-1]
 	last.Seconds = 0

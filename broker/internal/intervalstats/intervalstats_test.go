@@ -14,7 +14,7 @@ import (
 )
 
 // run has a broker publish a record a second from now on, with a lag of as many, for some time.
-func run(cfg Config, d time.Duration) *Book {
+func run(cfg Config, d time.Duration) *Recorder {
 	began := time.Now()
 	cfg.Log = slog.New(slog.DiscardHandler)
 	cfg.Totals = func() wire.Quarter {
@@ -66,15 +66,15 @@ func TestTheClockWasAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := run(Config{FS: storefs.NewMem(), Path: "/quarters.json"}, 2*time.Hour)
 		before := time.Now().Add(-time.Hour).Round(0)
-		b.look(func() time.Time { return before })
+		b.sample(func() time.Time { return before })
 		last := b.all[len(b.all)-1]
 		require.EqualValues(t, before.Unix(), last.Start)
 		require.True(t, last.Suspect)
 	})
 }
 
-// TestAFileThatIsNoBook is told of, and replaced.
-func TestAFileThatIsNoBook(t *testing.T) {
+// TestAnUnreadableFile is told of, and replaced.
+func TestAnUnreadableFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := Config{FS: storefs.NewMem(), Path: "/quarters.json"}
 		for _, text := range []string{"", "{", `{"version":7}`, "[]"} {

@@ -202,7 +202,7 @@ func (j *Journal) RemoveEntriesTo(shard, replicaID, index uint64) error {
 		r.compactTo(index)
 	}
 	w.index.mu.Unlock()
-	w.tidy()
+	w.wakeCleaner()
 	return nil
 }
 
@@ -223,7 +223,7 @@ func (j *Journal) RemoveNodeData(shard, replicaID uint64) error {
 		}
 		return nil
 	})
-	w.tidy()
+	w.wakeCleaner()
 	return err
 }
 

@@ -14,9 +14,9 @@ const (
 	joinedBytes = 64 << 10
 )
 
-// joinAll joins the short extents of all replicas, if there are many: Inv10. Their files die of it, mostly in whole.
-func (w *wal) joinAll() error {
-	for _, node := range w.crowded() {
+// mergeExtents joins the short extents of all replicas, if there are many: Inv10. Their files die of it, mostly in whole.
+func (w *wal) mergeExtents() error {
+	for _, node := range w.fragmented() {
 		work := w.shortRuns(node)
 		if len(work) == 0 {
 			continue
@@ -27,8 +27,8 @@ func (w *wal) joinAll() error {
 		if err := w.reclaimAll(); err != nil {
 			return err
 		}
-		w.tidy() // what came meanwhile may be worth another round
-		select { // each flush of the disk waits for what was written before it
+		w.wakeCleaner() // what came meanwhile may be worth another round
+		select {        // each flush of the disk waits for what was written before it
 		case <-w.j.stopCleaning:
 			return ErrClosed
 		case <-time.After(fillPause):
@@ -37,8 +37,8 @@ func (w *wal) joinAll() error {
 	return nil
 }
 
-// crowded returns all replicas if their logs have too many extents together.
-func (w *wal) crowded() []nodeID {
+// fragmented returns all replicas if their logs have too many extents together.
+func (w *wal) fragmented() []nodeID {
 	w.index.mu.RLock()
 	defer w.index.mu.RUnlock()
 	extents := 0

@@ -38,7 +38,7 @@ func TestQuietPartitions(t *testing.T) {
 	few := func(j *Journal) {
 		t.Helper()
 		require.Eventually(t, func() bool {
-			j.wals[0].tidy()
+			j.wals[0].wakeCleaner()
 			used, room := extentsOf(j)
 			return used <= opts.joinAbove && room <= 4*opts.joinAbove
 		}, 10*time.Second, time.Millisecond)

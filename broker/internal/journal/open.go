@@ -100,7 +100,7 @@ func (j *Journal) Start() error {
 		go w.prepare()
 		j.cleaners.Add(1)
 		go w.cleanUp()
-		w.tidy()
+		w.wakeCleaner()
 	}
 	j.metrics.register()
 	return nil
@@ -158,7 +158,7 @@ func (r *recovery) start() (err error) {
 	if err := r.removeLeftovers(); err != nil {
 		return err
 	}
-	if err := r.renew(); err != nil {
+	if err := r.rewriteUnconfirmed(); err != nil {
 		return err
 	}
 	w.epoch, w.start, w.lastID = r.epoch+1, r.expected, r.lastID

@@ -17,8 +17,8 @@ const manyFiles = 8
 // errUnreadable ends one pass of reclaiming at the damaged entries of a replica. The other replicas are not affected.
 var errUnreadable = errors.New("journal: entries to be copied forward are damaged")
 
-// tidy has the cleaning goroutine look.
-func (w *wal) tidy() {
+// wakeCleaner has the cleaning goroutine look.
+func (w *wal) wakeCleaner() {
 	select {
 	case w.clean <- struct{}{}:
 	default: // it will look anyway
@@ -42,7 +42,7 @@ func (w *wal) cleanUp() {
 			err = w.reclaimAll()
 		}
 		if err == nil {
-			err = w.joinAll()
+			err = w.mergeExtents()
 		}
 		if err != nil && !errors.Is(err, errUnreadable) {
 			if !errors.Is(err, ErrClosed) {
@@ -54,7 +54,7 @@ func (w *wal) cleanUp() {
 }
 
 func (w *wal) reclaimAll() error {
-	for w.untidy() && !w.stopping() {
+	for w.worthReclaiming() && !w.stopping() {
 		if err := w.reclaim(); err != nil {
 			return err
 		}
@@ -71,9 +71,9 @@ func (w *wal) stopping() bool {
 	}
 }
 
-// untidy reports whether the oldest file is worth reclaiming. The WAL is locked because records that were written and
+// worthReclaiming reports whether the oldest file is worth reclaiming. The WAL is locked because records that were written and
 // are not in the index yet, in a file that is not the current one any more, must not be taken for dead.
-func (w *wal) untidy() bool {
+func (w *wal) worthReclaiming() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.index.mu.RLock()

@@ -28,7 +28,7 @@ func diskUse(t testing.TB, fs storefs.FS) (sum int64) {
 // settled waits until there is nothing to be reclaimed.
 func settled(t testing.TB, j *Journal) {
 	t.Helper()
-	require.Eventually(t, func() bool { return !j.wals[0].untidy() }, 10*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return !j.wals[0].worthReclaiming() }, 10*time.Second, time.Millisecond)
 }
 
 // TestIdleReplicasDoNotPinTheLog: replicas whose newest records are old, with entries, state, snapshot and bootstrap,

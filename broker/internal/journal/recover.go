@@ -14,7 +14,7 @@ import (
 // recovery reads a WAL and fills its index. run changes nothing on the disk; start does.
 type recovery struct {
 	w        *wal
-	files    []found
+	files    []foundFile
 	expected uint64 // sequence number of the next round
 	oldest   uint64 // file that the newest round needs
 	epoch    uint64 // newest
@@ -25,11 +25,11 @@ type recovery struct {
 	bulk     []uint64 // ids of the bulk files that are there
 	buf      []byte
 
-	unpromised []unpromised // the newest rounds
+	unpromised []unconfirmedRound // the newest rounds
 }
 
-// found is a file with its header. end is where its rounds end.
-type found struct {
+// foundFile is a file with its header. end is where its rounds end.
+type foundFile struct {
 	*file
 	header fileHeader
 	end    int64
@@ -89,7 +89,7 @@ func (r *recovery) list() error {
 			return err
 		}
 	}
-	slices.SortFunc(r.files, func(a, b found) int { return cmp.Compare(a.id, b.id) })
+	slices.SortFunc(r.files, func(a, b foundFile) int { return cmp.Compare(a.id, b.id) })
 	return nil
 }
 
@@ -116,7 +116,7 @@ func (r *recovery) removeLeftovers() error {
 // addSpare keeps f for later use, or takes its name away. A crash in the middle of a renaming may have left a file under
 // its old and its new name, on file systems that do not do it in one step; a spare name must not be one of them.
 func (r *recovery) addSpare(f *file) error {
-	if !slices.ContainsFunc(r.files, func(other found) bool { return other.id == f.id }) {
+	if !slices.ContainsFunc(r.files, func(other foundFile) bool { return other.id == f.id }) {
 		file, err := r.w.fs.Open(f.path)
 		if err != nil {
 			return err
@@ -169,7 +169,7 @@ func (r *recovery) add(f *file) error {
 	case s.size < cmp.Or(h.size, min(firstBytes, r.w.j.opts.FileBytes)):
 		return s.damage(s.size, "it was longer: what follows is lost")
 	}
-	r.files = append(r.files, found{file: f, header: h, end: blockBytes})
+	r.files = append(r.files, foundFile{file: f, header: h, end: blockBytes})
 	return nil
 }
 
@@ -265,7 +265,7 @@ func (r *recovery) replay() error {
 
 // replayEpoch reads one epoch's rounds below limit. Without a limit it is the last epoch, and it ends at the first round
 // that is not there, unless that one was promised.
-func (r *recovery) replayEpoch(files []found, limit uint64) error {
+func (r *recovery) replayEpoch(files []foundFile, limit uint64) error {
 	cut := 0
 	for i := range files {
 		before := r.expected
@@ -285,7 +285,7 @@ func (r *recovery) replayEpoch(files []found, limit uint64) error {
 			Reason: fmt.Sprintf("round %d is missing, %d were read before", r.expected, limit)}
 	}
 	for i := cut; i < len(files); i++ {
-		promised, off, err := r.promised(&files[i])
+		promised, off, err := r.lastConfirmed(&files[i])
 		if err != nil {
 			return err
 		}
@@ -298,7 +298,7 @@ func (r *recovery) replayEpoch(files []found, limit uint64) error {
 }
 
 // replayFile reads the rounds of one file as long as they continue the log.
-func (r *recovery) replayFile(f *found, limit uint64) error {
+func (r *recovery) replayFile(f *foundFile, limit uint64) error {
 	s, err := newScanner(f.file, r.buf)
 	if err != nil {
 		return fmt.Errorf("journal: open: %w", err)
@@ -326,9 +326,9 @@ func (r *recovery) replayFile(f *found, limit uint64) error {
 	return nil
 }
 
-// promised returns the highest round that a round behind f's end says is durable, and where that one is. It looks wherever
+// lastConfirmed returns the highest round that a round behind f's end says is durable, and where that one is. It looks wherever
 // one can begin.
-func (r *recovery) promised(f *found) (highest uint64, at int64, err error) {
+func (r *recovery) lastConfirmed(f *foundFile) (highest uint64, at int64, err error) {
 	s, err := newScanner(f.file, r.buf)
 	if err != nil {
 		return 0, 0, fmt.Errorf("journal: open: %w", err)

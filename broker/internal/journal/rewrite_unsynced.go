@@ -2,8 +2,8 @@ package journal
 
 import "errors"
 
-// unpromised is a round that none behind it says is durable.
-type unpromised struct {
+// unconfirmedRound is a round that none behind it says is durable.
+type unconfirmedRound struct {
 	file      *file
 	epoch     uint64
 	seq       uint64
@@ -11,19 +11,19 @@ type unpromised struct {
 }
 
 // note takes note of what the round at f's end promises, and of the round itself.
-func (r *recovery) note(f *found, h *roundHeader) {
+func (r *recovery) note(f *foundFile, h *roundHeader) {
 	r.w.durable = max(r.w.durable, h.durable)
 	kept := 0
 	for kept < len(r.unpromised) && r.unpromised[kept].seq <= r.w.durable {
 		kept++
 	}
-	r.unpromised = append(r.unpromised[kept:], unpromised{f.file, h.epoch, h.seq, f.end, h.size()})
+	r.unpromised = append(r.unpromised[kept:], unconfirmedRound{f.file, h.epoch, h.seq, f.end, h.size()})
 }
 
-// renew makes the unpromised rounds durable. They may be in the page cache only, where a sync that failed has left them as
+// rewriteUnconfirmed makes the unpromised rounds durable. They may be in the page cache only, where a sync that failed has left them as
 // if they had been written: another sync would do nothing. So they are written again, each to its own place. Nothing
 // that was promised is in the blocks of one.
-func (r *recovery) renew() error {
+func (r *recovery) rewriteUnconfirmed() error {
 	for i := range r.unpromised {
 		u := &r.unpromised[i]
 		err := u.rewrite()
@@ -39,7 +39,7 @@ func (r *recovery) renew() error {
 
 // rewrite writes the round's own bytes again, after it checked them: the page cache may have dropped what it had since they
 // were read.
-func (u *unpromised) rewrite() error {
+func (u *unconfirmedRound) rewrite() error {
 	s, err := newScanner(u.file, make([]byte, 0, u.size)) // holds all of the round
 	if err != nil {
 		return err

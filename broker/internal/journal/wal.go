@@ -156,7 +156,7 @@ func (w *wal) room(size int64) error {
 	w.files = append(w.files, f)
 	w.index.mu.Unlock()
 	w.off = blockBytes
-	w.tidy()
+	w.wakeCleaner()
 	return nil
 }
 
@@ -214,7 +214,7 @@ func (w *wal) sync() error {
 func (w *wal) finish() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	err := w.farewell()
+	err := w.writeFinalRound()
 	w.index.mu.Lock()
 	defer w.index.mu.Unlock()
 	for _, f := range w.files {
@@ -239,9 +239,9 @@ func (w *wal) discard() {
 	}
 }
 
-// farewell writes a last round, even without records, if it has something to say: after an orderly end every round
+// writeFinalRound writes a last round, even without records, if it has something to say: after an orderly end every round
 // but this one is known to be durable, and the loss of one of them is noticed.
-func (w *wal) farewell() error {
+func (w *wal) writeFinalRound() error {
 	if w.j.broken() != nil {
 		return nil // said already
 	}

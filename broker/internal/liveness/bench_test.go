@@ -48,7 +48,7 @@ func BenchmarkInterval(b *testing.B) {
 			for b.Loop() {
 				at, seq = at.Add(time.Microsecond), seq+1
 				c.tick(at, condition{})
-				c.troubled(at)
+				c.suspects(at)
 				m := c.next(at)
 				pings[1] = m.append(pings[1][:0])
 				for id := 2; id <= n; id++ {

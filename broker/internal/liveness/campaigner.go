@@ -43,7 +43,7 @@ const (
 	newShardGrace = 100 * time.Millisecond
 	newShardTurn  = 1100 * time.Millisecond
 	// lostGrace is what a leader that lost its term without being deposed leaves to whoever took it, beside the way. Others wait twice
-	// as long. Who was just started, or cut off, is told by a leader that it asks, at the latest when it claims (Shards.Petition).
+	// as long. Who was just started, or cut off, is told by a leader that it asks, at the latest when it claims (Shards.PreVote).
 	lostGrace = 300 * time.Millisecond
 	// scanNew and scanOld are how often shards are looked for: without a leader, and led by a broker that has been
 	// in trouble for longer than scanFast.
@@ -56,8 +56,8 @@ const (
 	firstTerm = 1
 )
 
-// judge is what the planner asks of the detector.
-type judge interface {
+// detectorView is what the campaigner asks of the detector.
+type detectorView interface {
 	deposed(leader protocol.BrokerID, replicas []protocol.BrokerID) (cause string, ok bool)
 	incarnationGone(b protocol.BrokerID, boot [16]byte) bool
 	HearsMajority(replicas []protocol.BrokerID) bool
@@ -85,9 +85,9 @@ type claim struct {
 	way time.Duration
 }
 
-// turn is the head start of each candidate over the next one, election what a campaign gets before the next one.
-func (c *claim) turn() time.Duration     { return turn + c.way }
-func (c *claim) election() time.Duration { return electionTime + 2*c.way }
+// headStart is the head start of each candidate over the next one, election what a campaign gets before the next one.
+func (c *claim) headStart() time.Duration { return turn + c.way }
+func (c *claim) election() time.Duration  { return electionTime + 2*c.way }
 
 // outcome is what became of a claim, for the log.
 type outcome struct {
@@ -95,20 +95,20 @@ type outcome struct {
 	leader protocol.BrokerID // 0: withdrawn
 }
 
-// planner decides when to campaign for what. It has no goroutine and no clock; one goroutine uses it.
-type planner struct {
+// campaigner decides when to campaign for what. It has no goroutine and no clock; one goroutine uses it.
+type campaigner struct {
 	self   protocol.BrokerID
-	judge  judge
+	judge  detectorView
 	shards Shards
 	jitter func(max time.Duration) time.Duration
 
 	claims   map[uint64]*claim // at most one per local shard
 	trouble  map[protocol.BrokerID]*scan
 	newScan  time.Time
-	lost     map[uint64]time.Time // since when shards that are not new have been found without a leader
-	vain     map[uint64]vain      // what came of takeovers, by shard
-	outcomes []outcome            // since the last step
-	begun    []*claim             // since the last step
+	lost     map[uint64]time.Time       // since when shards that are not new have been found without a leader
+	backoffs map[uint64]takeoverBackoff // what came of takeovers, by shard
+	outcomes []outcome                  // since the last step
+	begun    []*claim                   // since the last step
 	asks     int
 }
 
@@ -117,18 +117,18 @@ type scan struct {
 	since, last time.Time
 }
 
-func newPlanner(self protocol.BrokerID, j judge, s Shards) *planner {
-	return &planner{
+func newCampaigner(self protocol.BrokerID, j detectorView, s Shards) *campaigner {
+	return &campaigner{
 		self: self, judge: j, shards: s,
-		jitter:  func(max time.Duration) time.Duration { return rand.N(max) },
-		claims:  make(map[uint64]*claim),
-		trouble: make(map[protocol.BrokerID]*scan),
-		vain:    make(map[uint64]vain),
+		jitter:   func(max time.Duration) time.Duration { return rand.N(max) },
+		claims:   make(map[uint64]*claim),
+		trouble:  make(map[protocol.BrokerID]*scan),
+		backoffs: make(map[uint64]takeoverBackoff),
 	}
 }
 
 // step does what is due and returns when the next step is due (zero: whenever something changes).
-func (p *planner) step(now time.Time, deaths []death) time.Time {
+func (p *campaigner) step(now time.Time, deaths []death) time.Time {
 	p.outcomes, p.begun, p.asks = p.outcomes[:0], p.begun[:0], 0
 	for _, d := range deaths {
 		if !p.judge.incarnationGone(d.broker, d.boot) {
@@ -142,7 +142,7 @@ func (p *planner) step(now time.Time, deaths []death) time.Time {
 	if now.Sub(p.newScan) >= scanNew {
 		p.newScan = now
 		p.scanLeaderless(now)
-		p.forgetVain(now)
+		p.pruneBackoffs(now)
 	}
 	for _, c := range p.begun {
 		c.next = c.next.Add(time.Duration(c.rank*(len(p.claims)-1)) * perClaim)
@@ -156,8 +156,8 @@ func (p *planner) step(now time.Time, deaths []death) time.Time {
 
 // scanLeaderless claims shards without a leader that nobody was deposed from. Those that had one once lost it to a candidate that died or
 // lacks what others have, or all brokers were down; without a claim all would wait for Raft's own timers. That there is no leader is then
-// only believed, so who is asked first are the others (Shards.Petition).
-func (p *planner) scanLeaderless(now time.Time) {
+// only believed, so who is asked first are the others (Shards.PreVote).
+func (p *campaigner) scanLeaderless(now time.Time) {
 	lost := make(map[uint64]time.Time)
 	for _, s := range p.shards.Led(0) {
 		switch {
@@ -178,7 +178,7 @@ func (p *planner) scanLeaderless(now time.Time) {
 }
 
 // grace is how long a shard that had a leader once may have none before this broker claims it.
-func (p *planner) grace(s Shard) time.Duration {
+func (p *campaigner) grace(s Shard) time.Duration {
 	grace := lostGrace + p.way(&claim{shard: s})
 	if s.Last != p.self {
 		grace *= 2
@@ -186,7 +186,7 @@ func (p *planner) grace(s Shard) time.Duration {
 	return grace
 }
 
-func (p *planner) scanTroubled(now time.Time) {
+func (p *campaigner) scanTroubled(now time.Time) {
 	troubled := p.judge.troubled()
 	for id := range p.trouble {
 		if !slices.Contains(troubled, id) {
@@ -204,7 +204,7 @@ func (p *planner) scanTroubled(now time.Time) {
 		}
 		sc.last = now
 		for _, s := range p.shards.Led(id) {
-			if cause, ok := p.judge.deposed(id, s.Replicas); ok && !p.leaves(now, s.ID, cause) {
+			if cause, ok := p.judge.deposed(id, s.Replicas); ok && !p.inBackoff(now, s.ID, cause) {
 				p.add(now, claim{shard: s, from: id, cause: cause, next: now})
 			}
 		}
@@ -212,7 +212,7 @@ func (p *planner) scanTroubled(now time.Time) {
 }
 
 // add takes up a claim unless the shard has one. c.next is when the first candidate acts.
-func (p *planner) add(now time.Time, c claim) {
+func (p *campaigner) add(now time.Time, c claim) {
 	if p.claims[c.shard.ID] != nil || !slices.Contains(c.shard.Replicas, p.self) {
 		return
 	}
@@ -225,17 +225,17 @@ func (p *planner) add(now time.Time, c claim) {
 	if c.cause == causeNew {
 		c.next = c.next.Add(time.Duration(c.rank) * newShardTurn)
 	} else {
-		c.next = c.next.Add(time.Duration(c.rank) * c.turn())
+		c.next = c.next.Add(time.Duration(c.rank) * c.headStart())
 	}
 	if c.shard.Yields {
-		c.next = c.next.Add(c.turn() / 2)
+		c.next = c.next.Add(c.headStart() / 2)
 	}
 	p.claims[c.shard.ID] = &c
 	p.begun = append(p.begun, &c)
 }
 
 // rank counts the candidates that come before this broker: in the order of the replicas, but of a shard that was lost the last leader first.
-func (p *planner) rank(c *claim) (rank int) {
+func (p *campaigner) rank(c *claim) (rank int) {
 	first := protocol.BrokerID(0)
 	if c.cause == causeLost {
 		first = c.shard.Last
@@ -258,7 +258,7 @@ func (p *planner) rank(c *claim) (rank int) {
 }
 
 // way measures how far the other candidates of a claim are.
-func (p *planner) way(c *claim) (most time.Duration) {
+func (p *campaigner) way(c *claim) (most time.Duration) {
 	for _, r := range c.shard.Replicas {
 		if r != p.self && r != c.from && p.judge.candidate(r) {
 			most = max(most, p.judge.roundTrip(r))
@@ -268,7 +268,7 @@ func (p *planner) way(c *claim) (most time.Duration) {
 }
 
 // act goes through the claims in the order of shards.
-func (p *planner) act(now time.Time) (next time.Time) {
+func (p *campaigner) act(now time.Time) (next time.Time) {
 	for _, id := range slices.Sorted(maps.Keys(p.claims)) {
 		c := p.claims[id]
 		leader, term, ok := p.shards.Leader(id)
@@ -287,7 +287,7 @@ func (p *planner) act(now time.Time) (next time.Time) {
 }
 
 // settled reports whether nothing is left to do: there is a new leader (by), or no reason any more (by is 0).
-func (p *planner) settled(c *claim, leader protocol.BrokerID, term uint64, ok bool) (done bool, by protocol.BrokerID) {
+func (p *campaigner) settled(c *claim, leader protocol.BrokerID, term uint64, ok bool) (done bool, by protocol.BrokerID) {
 	switch {
 	case !ok:
 		return true, 0
@@ -318,11 +318,11 @@ func (c *claim) begins() {
 	c.place = max(len(c.shard.Replicas)-2, 0) // the deposed leader is none of them
 }
 
-// patience is how long this broker leaves alone an election that has just begun, here or elsewhere: the time of that one and
+// electionGrace is how long this broker leaves alone an election that has just begun, here or elsewhere: the time of that one and
 // of those that are to pass. Those who stood at the same time each voted for themselves; the time of an election
 // between their ranks keeps them from doing so again. All of it grows with the elections that this broker lost, as the
 // others' votes may be slow.
-func (p *planner) patience(c *claim) time.Duration {
+func (p *campaigner) electionGrace(c *claim) time.Duration {
 	step := turn/2 + c.way
 	if c.place > 0 && c.stood > 0 {
 		step = c.election()
@@ -332,12 +332,12 @@ func (p *planner) patience(c *claim) time.Duration {
 	return d << min(max(c.stood-1, 0), maxDoublings)
 }
 
-func (p *planner) claimOne(now time.Time, c *claim, leader protocol.BrokerID, term uint64) {
+func (p *campaigner) claimOne(now time.Time, c *claim, leader protocol.BrokerID, term uint64) {
 	if term > c.term {
 		// Somebody campaigns, this broker or another one: give it the time an election takes.
 		c.begins()
 		c.term, c.asked = term, 0
-		c.next = now.Add(p.patience(c))
+		c.next = now.Add(p.electionGrace(c))
 		return
 	}
 	if now.Before(c.next) {
@@ -349,7 +349,7 @@ func (p *planner) claimOne(now time.Time, c *claim, leader protocol.BrokerID, te
 	}
 	c.asked++
 	if c.cause == causeLost || c.cause == causeStarved && leader != 0 || c.stood > boldElections {
-		p.shards.Petition(c.shard.ID, c.shard.Replicas, leader)
+		p.shards.PreVote(c.shard.ID, c.shard.Replicas, leader)
 		c.next = now.Add(askSlowly)
 		if c.cause == causeStarved {
 			c.next = now.Add(min(time.Duration(c.asked)*askSlowly, askStarved))

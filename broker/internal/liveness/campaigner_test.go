@@ -80,7 +80,7 @@ func (f *fakeShards) Campaign(id uint64) {
 	}
 }
 
-func (f *fakeShards) Petition(uint64, []protocol.BrokerID, protocol.BrokerID) {
+func (f *fakeShards) PreVote(uint64, []protocol.BrokerID, protocol.BrokerID) {
 	f.prayed = append(f.prayed, f.now().Sub(f.started))
 	if f.onPray != nil {
 		f.onPray()
@@ -88,7 +88,7 @@ func (f *fakeShards) Petition(uint64, []protocol.BrokerID, protocol.BrokerID) {
 }
 
 type planned struct {
-	*planner
+	*campaigner
 	judge  *fakeJudge
 	shards *fakeShards
 	now    time.Time
@@ -102,7 +102,7 @@ func newPlanned(self protocol.BrokerID, shards map[uint64]*fakeShard) *planned {
 	p.shards = &fakeShards{
 		shards: shards, asked: map[uint64][]time.Duration{}, now: func() time.Time { return p.now }, started: p.now,
 	}
-	p.planner = newPlanner(self, p.judge, p.shards)
+	p.campaigner = newCampaigner(self, p.judge, p.shards)
 	p.jitter = func(time.Duration) time.Duration { return 0 }
 	return p
 }
@@ -206,7 +206,7 @@ func TestAQuestionIsNoTakeover(t *testing.T) {
 		to := NewTakeover(TakeoverConfig{Detector: &Detector{cfg: Config{Self: 2}, events: make(chan event, 1)}, Shards: p.shards, Registerer: prometheus.NewRegistry()})
 		p.run(400 * time.Millisecond)
 		require.Len(t, p.claims, 1)
-		to.planner = p.planner
+		to.campaigner = p.campaigner
 		p.shards.shards[7].leader, p.shards.shards[7].term = leader, 5
 		p.step(p.now, nil)
 		require.Len(t, p.outcomes, 1)

@@ -18,9 +18,9 @@ const (
 	maxWall = 1 << 43
 )
 
-// reading is what a wall clock shows, in Unix nanoseconds, less the monotonic time since core.zero. It stays the same until somebody
+// clockReading is what a wall clock shows, in Unix nanoseconds, less the monotonic time since core.zero. It stays the same until somebody
 // sets the clock.
-type reading int64
+type clockReading int64
 
 // Clocks is how the wall clock of this broker compares with those of the others.
 type Clocks struct {
@@ -28,13 +28,13 @@ type Clocks struct {
 	Apart time.Duration // between the first and the last clock, while no majority agrees; else 0
 	// Known: a majority agrees on the time, or did, and this broker has gone by its monotonic clock since.
 	Known  bool
-	agreed reading
+	agreed clockReading
 }
 
 // agree returns the time to go by: this broker's own if that is near the middle one of all, else the middle one. Of an even number the
 // two in the middle and all between them are as good. Who has left its own clock returns to it at half of ClockTolerance: readings differ by
 // what pings took, and near one limit for both the time would jump to and fro.
-func agree(own reading, others []reading, left bool) Clocks {
+func agree(own clockReading, others []clockReading, left bool) Clocks {
 	tolerance := ClockTolerance
 	if left {
 		tolerance /= 2
@@ -60,7 +60,7 @@ func agree(own reading, others []reading, left bool) Clocks {
 }
 
 // keep goes on with a time that was agreed on earlier.
-func (c *Clocks) keep(own, agreed reading) {
+func (c *Clocks) keep(own, agreed clockReading) {
 	c.Known, c.agreed = true, own
 	if ahead := time.Duration(own - agreed); ahead.Abs() > ClockTolerance {
 		c.Ahead, c.agreed = ahead, agreed
@@ -68,13 +68,13 @@ func (c *Clocks) keep(own, agreed reading) {
 }
 
 // read returns the reading of a clock that shows wall now.
-func (c *core) read(now, wall time.Time) reading {
-	return reading(wall.UnixNano() - int64(now.Sub(c.zero)))
+func (c *core) read(now, wall time.Time) clockReading {
+	return clockReading(wall.UnixNano() - int64(now.Sub(c.zero)))
 }
 
 // compare compares this broker's clock with what the others said of theirs, and returns a line for the log when that has changed.
 func (c *core) compare(now, wall time.Time, log *slog.Logger) (Clocks, []event) {
-	others := make([]reading, 0, len(c.peers))
+	others := make([]clockReading, 0, len(c.peers))
 	for _, p := range c.peers {
 		if !p.told.IsZero() && now.Sub(p.told) < clockMemory {
 			others = append(others, p.wall)

@@ -34,12 +34,12 @@ func TestAgree(t *testing.T) {
 		{"one of four", day, []time.Duration{0, 0, 0}, 0, day, 0},
 		{"three differ", day, []time.Duration{0, -day}, 0, 0, 2 * day}, // the middle one, and nobody is sure
 	} {
-		others := make([]reading, 0, len(c.others))
+		others := make([]clockReading, 0, len(c.others))
 		for _, o := range c.others {
-			others = append(others, reading(o))
+			others = append(others, clockReading(o))
 		}
-		got := agree(reading(c.own), others, false)
-		require.Equal(t, Clocks{Ahead: c.ahead, Apart: c.apart, Known: c.apart == 0, agreed: reading(c.agreed)}, got, c.name)
+		got := agree(clockReading(c.own), others, false)
+		require.Equal(t, Clocks{Ahead: c.ahead, Apart: c.apart, Known: c.apart == 0, agreed: clockReading(c.agreed)}, got, c.name)
 	}
 }
 
@@ -47,16 +47,16 @@ func TestAgree(t *testing.T) {
 func TestAgreeIsNearTheMajority(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		n := rapid.IntRange(3, 9).Draw(rt, "brokers")
-		all := make([]reading, n)
+		all := make([]clockReading, n)
 		for i := range all {
-			all[i] = reading(rapid.Int64Range(0, int64(time.Second)).Draw(rt, "right"))
+			all[i] = clockReading(rapid.Int64Range(0, int64(time.Second)).Draw(rt, "right"))
 		}
 		for i := range rapid.IntRange(0, (n-1)/2).Draw(rt, "wrong") {
-			all[i] = reading(rapid.Int64Range(-int64(1000*day), int64(1000*day)).Draw(rt, "clock"))
+			all[i] = clockReading(rapid.Int64Range(-int64(1000*day), int64(1000*day)).Draw(rt, "clock"))
 		}
 		for i := range all {
 			got := agree(all[i], slices.Delete(slices.Clone(all), i, i+1), rapid.Bool().Draw(rt, "left"))
-			if got.agreed < -reading(ClockTolerance) || got.agreed > reading(ClockTolerance+time.Second) || got.Apart != 0 {
+			if got.agreed < -clockReading(ClockTolerance) || got.agreed > clockReading(ClockTolerance+time.Second) || got.Apart != 0 {
 				rt.Fatalf("broker %d of %v: %+v", i, all, got)
 			}
 		}

@@ -60,23 +60,23 @@ type peer struct {
 	downAt time.Time  // when it became Dead
 	seq    uint64
 	report report
-	wall   reading   // of its wall clock
-	told   time.Time // when it told wall; zero: never
+	wall   clockReading // of its wall clock
+	told   time.Time    // when it told wall; zero: never
 	condition
 }
 
 // report is how a broker saw the others when it sent its last ping.
 type report struct {
-	at     time.Time // zero: none that counts
-	sights []sight   // by broker
-	quiet  []sight   // those of them that count as silent, or will if c.silent falls: none, most of the time
+	at     time.Time         // zero: none that counts
+	sights []peerObservation // by broker
+	quiet  []peerObservation // those of them that count as silent, or will if c.silent falls: none, most of the time
 }
 
 // of returns how the broker saw b.
-func (r *report) of(b protocol.BrokerID) (sight, bool) {
-	i, ok := slices.BinarySearchFunc(r.sights, b, func(s sight, b protocol.BrokerID) int { return cmp.Compare(s.broker, b) })
+func (r *report) of(b protocol.BrokerID) (peerObservation, bool) {
+	i, ok := slices.BinarySearchFunc(r.sights, b, func(s peerObservation, b protocol.BrokerID) int { return cmp.Compare(s.broker, b) })
 	if !ok {
-		return sight{}, false
+		return peerObservation{}, false
 	}
 	return r.sights[i], true
 }
@@ -380,10 +380,10 @@ func (c *core) up(now time.Time, b protocol.BrokerID, boot [16]byte) []event {
 // next builds the ping to send now.
 func (c *core) next(now time.Time) ping {
 	c.seq++
-	m := ping{seq: c.seq, boot: c.boot, condition: c.condition, sights: make([]sight, 0, len(c.ids))}
+	m := ping{seq: c.seq, boot: c.boot, condition: c.condition, sights: make([]peerObservation, 0, len(c.ids))}
 	for _, id := range c.ids {
 		p := c.peers[id]
-		m.sights = append(m.sights, sight{
+		m.sights = append(m.sights, peerObservation{
 			broker: id, silent: c.silence(now, p), age: now.Sub(p.heard), boot: bootHead(p.boot),
 			heard: !p.heard.IsZero(), dead: p.state == Dead,
 		})
@@ -399,7 +399,7 @@ const (
 	causeStarved  = "starvation"
 	causeDeafness = "deafness"
 	causeNew      = "new"  // nobody was deposed: it never had a leader
-	causeLost     = "lost" // nobody was deposed: see planner.scanLeaderless
+	causeLost     = "lost" // nobody was deposed: see campaigner.scanLeaderless
 )
 
 // deposed reports whether leadership may be taken from leader, and why.
@@ -416,7 +416,7 @@ func (c *core) deposed(now time.Time, leader protocol.BrokerID, replicas []proto
 		return causeStarved, true
 	case c.silence(now, p) >= c.silent:
 		return causeSilence, c.silenceAgreed(now, leader, replicas)
-	case c.deaf(now, p, replicas):
+	case c.lacksQuorum(now, p, replicas):
 		return causeDeafness, true
 	}
 	return "", false
@@ -436,9 +436,9 @@ func (c *core) contradicted(now time.Time, p *peer) bool {
 }
 
 // sees returns how q saw b, if q's last report is fresh.
-func (c *core) sees(now time.Time, q *peer, b protocol.BrokerID) (sight, bool) {
+func (c *core) sees(now time.Time, q *peer, b protocol.BrokerID) (peerObservation, bool) {
 	if !c.fresh(now, q) {
-		return sight{}, false
+		return peerObservation{}, false
 	}
 	return q.report.of(b)
 }
@@ -466,10 +466,10 @@ func (c *core) silenceAgreed(now time.Time, leader protocol.BrokerID, replicas [
 	return n > len(replicas)/2
 }
 
-// deaf reports whether p says that it does not hear a majority of replicas: it cannot commit anything. A replica that p
+// lacksQuorum reports whether p says that it does not hear a majority of replicas: it cannot commit anything. A replica that p
 // does not know, it does not hear, though this broker may; one that only p knows counts as p says. While this broker did not run
 // there was nothing to hear of it, and perhaps of others neither: what p says counts again after SilentAfter.
-func (c *core) deaf(now time.Time, p *peer, replicas []protocol.BrokerID) bool {
+func (c *core) lacksQuorum(now time.Time, p *peer, replicas []protocol.BrokerID) bool {
 	if !c.fresh(now, p) || now.Sub(c.clocks) < c.silent {
 		return false // it said nothing, or not lately
 	}
@@ -513,8 +513,8 @@ func (c *core) candidate(now time.Time, b protocol.BrokerID) bool {
 	return c.alive(now, b) && !c.peers[b].stalled
 }
 
-// roomy reports whether b would take publishes if it led, has the processors for it and does not stop.
-func (c *core) roomy(now time.Time, b protocol.BrokerID) bool {
+// canServe reports whether b would take publishes if it led, has the processors for it and does not stop.
+func (c *core) canServe(now time.Time, b protocol.BrokerID) bool {
 	if b == c.self {
 		return !c.stalled && !c.short && !c.starved && !c.stops
 	}
@@ -540,8 +540,8 @@ func (c *core) incarnationGone(now time.Time, b protocol.BrokerID, boot [16]byte
 	return p.boot != boot || p.state == Dead && !c.contradicted(now, p)
 }
 
-// troubled returns the brokers that may be deposed in some shard.
-func (c *core) troubled(now time.Time) []protocol.BrokerID {
+// suspects returns the brokers that may be deposed in some shard.
+func (c *core) suspects(now time.Time) []protocol.BrokerID {
 	var out []protocol.BrokerID
 	for _, id := range c.ids {
 		p := c.peers[id]

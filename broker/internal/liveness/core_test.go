@@ -520,12 +520,12 @@ func TestAStalledDiskIsTold(t *testing.T) {
 func TestAFullDiskAndHungerAreTold(t *testing.T) {
 	s := newSim(3)
 	s.run(time.Second)
-	require.True(t, s.cores[1].roomy(s.now, 1))
-	require.True(t, s.cores[2].roomy(s.now, 1))
+	require.True(t, s.cores[1].canServe(s.now, 1))
+	require.True(t, s.cores[2].canServe(s.now, 1))
 	s.cores[1].starved = true
 	s.run(100 * time.Millisecond)
-	require.False(t, s.cores[1].roomy(s.now, 1))
-	require.False(t, s.cores[2].roomy(s.now, 1))
+	require.False(t, s.cores[1].canServe(s.now, 1))
+	require.False(t, s.cores[2].canServe(s.now, 1))
 	require.True(t, s.cores[2].candidate(s.now, 1), "it may still be the only one")
 	require.Equal(t, ids(2, 3), s.deposers(1, s.ids))
 	s.cores[2].starved, s.cores[3].starved = true, true
@@ -538,15 +538,15 @@ func TestAFullDiskAndHungerAreTold(t *testing.T) {
 	s.cores[2].busy, s.cores[3].busy = false, false
 	s.cores[1].starved = false
 	s.run(100 * time.Millisecond)
-	require.True(t, s.cores[2].roomy(s.now, 1))
+	require.True(t, s.cores[2].canServe(s.now, 1))
 	s.cores[1].short = true
 	s.run(100 * time.Millisecond)
-	require.False(t, s.cores[1].roomy(s.now, 1))
-	require.False(t, s.cores[2].roomy(s.now, 1))
+	require.False(t, s.cores[1].canServe(s.now, 1))
+	require.False(t, s.cores[2].canServe(s.now, 1))
 	require.Empty(t, s.deposers(1, s.ids), "it hands over by itself, and reads are served meanwhile")
 	s.cores[1].short = false
 	s.run(100 * time.Millisecond)
-	require.True(t, s.cores[2].roomy(s.now, 1))
+	require.True(t, s.cores[2].canServe(s.now, 1))
 }
 
 func TestAnUnknownBrokerIsIgnored(t *testing.T) {
@@ -616,7 +616,7 @@ func TestABrokerThatJoins(t *testing.T) {
 	require.False(t, s.cores[1].alive(s.now, 4))
 	for range 2 * int(testSilent/simStep) {
 		require.Less(t, s.cores[1].silence(s.now, s.cores[1].peers[4]), testSilent, "nobody could hear it yet")
-		require.Empty(t, s.cores[1].troubled(s.now))
+		require.Empty(t, s.cores[1].suspects(s.now))
 		s.run(simStep)
 	}
 	s.run(2 * testInterval) // until the others have said so
@@ -630,7 +630,7 @@ func TestABrokerThatJoins(t *testing.T) {
 	for _, id := range s.ids {
 		require.True(t, s.cores[id].hearsMajority(s.now, ids(1, 2, 4)))
 		require.True(t, s.cores[id].alive(s.now, 4))
-		require.Empty(t, s.cores[id].troubled(s.now))
+		require.Empty(t, s.cores[id].suspects(s.now))
 	}
 }
 
@@ -645,7 +645,7 @@ func TestABrokerThatIsForgotten(t *testing.T) {
 	require.Nil(t, s.cores[1].down(s.now, 4, bootOf(4, 1), "refused"))
 	s.cores[4] = nil
 	s.run(time.Second)
-	require.Empty(t, s.cores[1].troubled(s.now), "that others do not hear 4 is nothing to 1")
+	require.Empty(t, s.cores[1].suspects(s.now), "that others do not hear 4 is nothing to 1")
 	require.False(t, s.cores[1].candidate(s.now, 4))
 	require.False(t, s.cores[1].hearsMajority(s.now, ids(1, 3, 4)))
 	_, ok := s.cores[1].deposed(s.now, 4, ids(1, 2, 4))

@@ -228,14 +228,14 @@ func TestAStalledDiskTravels(t *testing.T) {
 			d.Start(context.Background())
 		}
 		time.Sleep(200 * time.Millisecond)
-		require.True(t, ds[1].Roomy(1))
+		require.True(t, ds[1].CanServe(1))
 		short.Store(true)
 		time.Sleep(110 * time.Millisecond)
 		synctest.Wait()
 		require.True(t, ds[1].Views()[0].ShortDisk)
-		require.False(t, ds[1].Roomy(1))
-		require.False(t, ds[0].Roomy(1))
-		require.True(t, ds[1].Roomy(3))
+		require.False(t, ds[1].CanServe(1))
+		require.False(t, ds[0].CanServe(1))
+		require.True(t, ds[1].CanServe(3))
 		require.False(t, deposes(ds[1], 1, ids(1, 2, 3)))
 		stalled.Store(true)
 		time.Sleep(110 * time.Millisecond)
@@ -280,7 +280,7 @@ func (r raftView) Leader(id uint64) (protocol.BrokerID, uint64, bool) {
 	return s.leader, s.term, true
 }
 
-func (r raftView) Petition(id uint64, _ []protocol.BrokerID, _ protocol.BrokerID) { r.Campaign(id) }
+func (r raftView) PreVote(id uint64, _ []protocol.BrokerID, _ protocol.BrokerID) { r.Campaign(id) }
 
 func (r raftView) Campaign(id uint64) {
 	r.mu.Lock()

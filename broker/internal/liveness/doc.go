@@ -51,7 +51,7 @@
 // Who is watched changes with SetPeers. Replicas may name brokers that are not watched, here or at the one who reports:
 // they are not heard there, never more than that.
 //
-// The judgement (core, planner) is pure: values and a now parameter in, values out. Detector and Takeover are
+// The judgement (core, campaigner) is pure: values and a now parameter in, values out. Detector and Takeover are
 // shells around it; all their methods may be called from any goroutine. Bounds: MaxPeers brokers, MaxPayload
 // bytes per broadcast, maxEvents changes waiting for the log (more are counted and dropped).
 package liveness

@@ -18,10 +18,10 @@ const (
 // is half of SilentAfter late counts already: when thousands of clients begin at the same moment, the next silence is the one that deposes.
 type lateness struct {
 	least time.Duration // Config.SilentAfter
-	seen  []late
+	seen  []lateArrival
 }
 
-type late struct {
+type lateArrival struct {
 	at time.Time
 	by time.Duration
 }
@@ -31,7 +31,7 @@ func (l *lateness) came(now time.Time, silence time.Duration) {
 	if silence < l.least/2 || silence > lateHang*l.least {
 		return
 	}
-	l.seen = append(l.seen, late{now, silence})
+	l.seen = append(l.seen, lateArrival{now, silence})
 	if len(l.seen) > 4*lateOnes {
 		l.seen = l.seen[1:]
 	}

@@ -389,12 +389,12 @@ func (d *Detector) Alive(b protocol.BrokerID) bool {
 	return d.core.alive(time.Now(), b)
 }
 
-// Roomy reports whether b is alive and does not stop, its disk neither hangs nor is nearly full, and it gets its share of the processors: it
+// CanServe reports whether b is alive and does not stop, its disk neither hangs nor is nearly full, and it gets its share of the processors: it
 // would take publishes if it led, and answer them in time.
-func (d *Detector) Roomy(b protocol.BrokerID) bool {
+func (d *Detector) CanServe(b protocol.BrokerID) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.core.roomy(time.Now(), b)
+	return d.core.canServe(time.Now(), b)
 }
 
 // Stopping reports whether b says that it stops: whatever it leads, it hands over.

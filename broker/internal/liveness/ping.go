@@ -37,12 +37,12 @@ type ping struct {
 	seq  uint64
 	boot [16]byte
 	condition
-	sights []sight // by broker, each once
-	wall   int64   // Unix milliseconds, 0: not told
+	sights []peerObservation // by broker, each once
+	wall   int64             // Unix milliseconds, 0: not told
 }
 
-// sight is how a broker sees another one.
-type sight struct {
+// peerObservation is how a broker sees another one.
+type peerObservation struct {
 	broker protocol.BrokerID
 	silent time.Duration // since it was heard, or since the clocks were started if that is later
 	age    time.Duration // since it was heard, if ever
@@ -52,7 +52,7 @@ type sight struct {
 }
 
 // missing reports whether the broker was not heard for that long.
-func (s sight) missing(silent time.Duration) bool { return s.dead || s.silent >= silent }
+func (s peerObservation) missing(silent time.Duration) bool { return s.dead || s.silent >= silent }
 
 func bootHead(boot [16]byte) uint64 { return binary.BigEndian.Uint64(boot[:8]) }
 
@@ -86,10 +86,10 @@ func parsePing(b []byte) (ping, error) {
 	if n > MaxPeers || len(b) < n*sightSize {
 		return ping{}, errBadPing
 	}
-	p.sights = make([]sight, n)
+	p.sights = make([]peerObservation, n)
 	for i := range p.sights {
 		r := b[i*sightSize:]
-		p.sights[i] = sight{
+		p.sights[i] = peerObservation{
 			broker: protocol.BrokerID(binary.BigEndian.Uint64(r)),
 			silent: time.Duration(binary.BigEndian.Uint32(r[8:])) * time.Millisecond,
 			age:    time.Duration(binary.BigEndian.Uint32(r[12:])) * time.Millisecond,

@@ -10,7 +10,7 @@ import (
 )
 
 func TestPingRoundTrip(t *testing.T) {
-	p := ping{seq: 7, boot: [16]byte{1, 2, 3}, condition: condition{stalled: true, short: true, starved: true}, sights: []sight{
+	p := ping{seq: 7, boot: [16]byte{1, 2, 3}, condition: condition{stalled: true, short: true, starved: true}, sights: []peerObservation{
 		{broker: 2, silent: 35 * time.Millisecond, age: time.Hour, heard: true, boot: 9},
 		{broker: 3, silent: 400 * time.Millisecond, dead: true},
 	}, wall: 1_800_000_000_000}
@@ -43,21 +43,21 @@ func TestWhoStopsIsLeftAlone(t *testing.T) {
 	now := time.Now()
 	c := newCore(&Config{Self: 1, Peers: []protocol.BrokerID{2}, SilentAfter: time.Minute}, now)
 	c.ping(now, 2, ping{seq: 1, boot: [16]byte{2}})
-	require.True(t, c.roomy(now, 2))
+	require.True(t, c.canServe(now, 2))
 	require.False(t, c.stopping(2))
 	c.ping(now, 2, ping{seq: 2, boot: [16]byte{2}, condition: got.condition})
-	require.False(t, c.roomy(now, 2))
+	require.False(t, c.canServe(now, 2))
 	require.True(t, c.stopping(2))
 	require.True(t, c.candidate(now, 2), "it votes, and stands if nobody else can")
 	c.ping(now, 2, ping{seq: 1, boot: [16]byte{3}})
 	require.False(t, c.stopping(2), "it was started again")
 	c.tick(now, condition{stops: true})
 	require.True(t, c.stopping(1))
-	require.False(t, c.roomy(now, 1))
+	require.False(t, c.canServe(now, 1))
 }
 
 func FuzzParsePing(f *testing.F) {
-	p := ping{seq: 1, sights: []sight{{broker: 2}}}
+	p := ping{seq: 1, sights: []peerObservation{{broker: 2}}}
 	f.Add(p.append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		p, err := parsePing(b)

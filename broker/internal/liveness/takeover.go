@@ -31,9 +31,9 @@ type Shards interface {
 	Leader(shard uint64) (leader protocol.BrokerID, term uint64, ok bool)
 	// Campaign asks the local replica to campaign at once. It may be skipped in silence and is then asked again.
 	Campaign(shard uint64)
-	// Petition does so if a majority of the voters knows no leader; if deposed, which is not 0, leads, it does so if they would vote for
+	// PreVote does so if a majority of the voters knows no leader; if deposed, which is not 0, leads, it does so if they would vote for
 	// the local replica. It may be in vain and is then asked again.
-	Petition(shard uint64, voters []protocol.BrokerID, deposed protocol.BrokerID)
+	PreVote(shard uint64, voters []protocol.BrokerID, deposed protocol.BrokerID)
 }
 
 // TakeoverConfig describes a Takeover. Detector and Shards are required.
@@ -49,13 +49,13 @@ type TakeoverConfig struct {
 // never had a leader is claimed by its preferred one, so that its first election is fast. One that has none though nobody was deposed is
 // claimed by its last leader and then by the others, who first ask whether anybody knows a leader. One Takeover per Detector.
 type Takeover struct {
-	d       *Detector
-	log     *slog.Logger
-	planner *planner // owned by run
-	asks    prometheus.Counter
-	claims  *prometheus.CounterVec
-	won     prometheus.Counter
-	pause   prometheus.Histogram
+	d          *Detector
+	log        *slog.Logger
+	campaigner *campaigner // owned by run
+	asks       prometheus.Counter
+	claims     *prometheus.CounterVec
+	won        prometheus.Counter
+	pause      prometheus.Histogram
 
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
@@ -70,7 +70,7 @@ func NewTakeover(cfg TakeoverConfig) *Takeover {
 	f := promauto.With(cfg.Registerer)
 	return &Takeover{
 		d: cfg.Detector, log: cfg.Log,
-		planner: newPlanner(cfg.Detector.cfg.Self, cfg.Detector, cfg.Shards),
+		campaigner: newCampaigner(cfg.Detector.cfg.Self, cfg.Detector, cfg.Shards),
 		asks: f.NewCounter(prometheus.CounterOpts{
 			Name: "trunkline_liveness_campaigns_asked_total", Help: "Times a local replica was asked to campaign.",
 		}),
@@ -113,7 +113,7 @@ func (t *Takeover) run(ctx context.Context) {
 		case <-t.d.changed: // also each PingInterval
 		case <-timer.C:
 		}
-		next := t.planner.step(time.Now(), t.d.takeDeaths())
+		next := t.campaigner.step(time.Now(), t.d.takeDeaths())
 		if !next.IsZero() {
 			timer.Reset(max(time.Until(next), time.Millisecond))
 		}
@@ -129,9 +129,9 @@ type group struct {
 
 // report counts and logs: one line per broker and cause, not per shard, written by the detector's notifyLoop.
 func (t *Takeover) report() {
-	t.asks.Add(float64(t.planner.asks))
+	t.asks.Add(float64(t.campaigner.asks))
 	begun, ended := make(map[group]int), make(map[group]int)
-	for _, c := range t.planner.begun {
+	for _, c := range t.campaigner.begun {
 		if c.cause == causeLost {
 			continue // only a question so far
 		}
@@ -139,7 +139,7 @@ func (t *Takeover) report() {
 		t.claims.WithLabelValues(c.cause).Inc()
 	}
 	var longest time.Duration
-	for _, o := range t.planner.outcomes {
+	for _, o := range t.campaigner.outcomes {
 		if o.claim.cause == causeLost && !t.regained(o) {
 			continue
 		}
@@ -149,7 +149,7 @@ func (t *Takeover) report() {
 			continue
 		}
 		ended[group{o.claim.from, "new leader"}]++
-		if o.leader == t.planner.self && o.claim.cause != causeNew {
+		if o.leader == t.campaigner.self && o.claim.cause != causeNew {
 			t.won.Inc()
 		}
 		t.pause.Observe(took.Seconds())
@@ -163,7 +163,7 @@ func (t *Takeover) report() {
 
 // regained counts a shard that nobody led and this broker took up. Whoever else leads it may have done so all along.
 func (t *Takeover) regained(o outcome) bool {
-	if o.leader != t.planner.self {
+	if o.leader != t.campaigner.self {
 		return false
 	}
 	t.claims.WithLabelValues(causeLost).Inc()
@@ -205,5 +205,5 @@ func (d *Detector) roundTrip(b protocol.BrokerID) time.Duration { return d.cfg.P
 func (d *Detector) troubled() []protocol.BrokerID {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.core.troubled(time.Now())
+	return d.core.suspects(time.Now())
 }

@@ -7,42 +7,42 @@ import (
 )
 
 const (
-	// vainPause is how long a living leader is left alone after a takeover in vain. It doubles with each further one, up to vainPauseMax. If
+	// backoffMin is how long a living leader is left alone after a takeover in vain. It doubles with each further one, up to backoffMax. If
 	// the leader is silent, stalled or deaf for good, Raft's own timers end its term meanwhile.
-	vainPause    = time.Second
-	vainPauseMax = 32 * time.Second
+	backoffMin = time.Second
+	backoffMax = 32 * time.Second
 )
 
-// vain is what came of the takeovers of a shard that changed nothing: the deposed leader lives, and was elected again because its log is
+// takeoverBackoff is what came of the takeovers of a shard that changed nothing: the deposed leader lives, and was elected again because its log is
 // the longest, or another one was that is to be deposed as well. Each costs the publishers an election, so they become rare.
-type vain struct {
+type takeoverBackoff struct {
 	pause time.Duration
 	until time.Time
 }
 
 // over reports whether the shard was left alone for as long again as it had to be: the next takeover in vain counts as the first.
-func (v vain) over(now time.Time) bool { return now.Sub(v.until) > v.pause }
+func (v takeoverBackoff) over(now time.Time) bool { return now.Sub(v.until) > v.pause }
 
 // learn takes in that a claim ended with a leader.
-func (p *planner) learn(now time.Time, c *claim, leader protocol.BrokerID) {
+func (p *campaigner) learn(now time.Time, c *claim, leader protocol.BrokerID) {
 	if leader == 0 || c.from == 0 || c.cause == causeDeath {
 		return
 	}
 	if _, again := p.judge.deposed(leader, c.shard.Replicas); !again && leader != c.from {
-		delete(p.vain, c.shard.ID)
+		delete(p.backoffs, c.shard.ID)
 		return
 	}
-	pause := vainPause
-	if v, ok := p.vain[c.shard.ID]; ok && !v.over(now) {
-		pause = min(2*v.pause, vainPauseMax)
+	pause := backoffMin
+	if v, ok := p.backoffs[c.shard.ID]; ok && !v.over(now) {
+		pause = min(2*v.pause, backoffMax)
 	}
-	p.vain[c.shard.ID] = vain{pause, now.Add(pause)}
+	p.backoffs[c.shard.ID] = takeoverBackoff{pause, now.Add(pause)}
 }
 
-// leaves reports whether the leader of a shard is left alone though it is to be deposed. One that is dead never is, and without a leader
+// inBackoff reports whether the leader of a shard is left alone though it is to be deposed. One that is dead never is, and without a leader
 // there is nothing to lose.
-func (p *planner) leaves(now time.Time, shard uint64, cause string) bool {
-	v, failed := p.vain[shard]
+func (p *campaigner) inBackoff(now time.Time, shard uint64, cause string) bool {
+	v, failed := p.backoffs[shard]
 	if !failed || cause == causeDeath || !now.Before(v.until) {
 		return false
 	}
@@ -50,11 +50,11 @@ func (p *planner) leaves(now time.Time, shard uint64, cause string) bool {
 	return ok && leader != 0
 }
 
-// forgetVain forgets what is over.
-func (p *planner) forgetVain(now time.Time) {
-	for id, v := range p.vain {
+// pruneBackoffs forgets what is over.
+func (p *campaigner) pruneBackoffs(now time.Time) {
+	for id, v := range p.backoffs {
 		if v.over(now) {
-			delete(p.vain, id)
+			delete(p.backoffs, id)
 		}
 	}
 }

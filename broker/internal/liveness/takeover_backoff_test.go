@@ -24,18 +24,18 @@ func stubborn(cause string) (p *planned, run func(time.Duration)) {
 	}
 }
 
-// TestVainTakeoversBecomeRare: each costs an election, and the leader is the same as before.
-func TestVainTakeoversBecomeRare(t *testing.T) {
+// TestFailedTakeoversBackOff: each costs an election, and the leader is the same as before.
+func TestFailedTakeoversBackOff(t *testing.T) {
 	for _, cause := range []string{causeSilence, causeStall, causeDeafness} {
 		p, run := stubborn(cause)
 		run(15 * time.Second)
 		require.Len(t, p.shards.asked[7], 4, cause)
 		require.InDeltaSlice(t, []float64{0, 1.1, 3.2, 7.3}, seconds(p.shards.asked[7]), 0.5, cause)
-		run(3 * vainPauseMax)
+		run(3 * backoffMax)
 		require.InDelta(t, 4+2+2, len(p.shards.asked[7]), 1, "%s: half a minute apart at last", cause)
 		delete(p.judge.bad, 1)
-		run(2*vainPauseMax + time.Second)
-		require.Empty(t, p.vain, "it was well for long")
+		run(2*backoffMax + time.Second)
+		require.Empty(t, p.backoffs, "it was well for long")
 	}
 }
 
@@ -46,8 +46,8 @@ func seconds(ds []time.Duration) (out []float64) {
 	return out
 }
 
-// TestAfterAVainTakeoverADeathIsActedOnAtOnce, and so is a shard without a leader.
-func TestAfterAVainTakeoverADeathIsActedOnAtOnce(t *testing.T) {
+// TestADeathOverridesTheBackoff, and so is a shard without a leader.
+func TestADeathOverridesTheBackoff(t *testing.T) {
 	for _, told := range []bool{true, false} {
 		p, run := stubborn(causeSilence)
 		run(4 * time.Second)
@@ -73,14 +73,14 @@ func TestAfterAVainTakeoverADeathIsActedOnAtOnce(t *testing.T) {
 func TestATakeoverThatHelpedDelaysNone(t *testing.T) {
 	p, run := stubborn(causeSilence)
 	run(200 * time.Millisecond)
-	require.Len(t, p.vain, 1)
-	run(vainPause)
+	require.Len(t, p.backoffs, 1)
+	run(backoffMin)
 	require.Len(t, p.shards.asked[7], 2)
 	delete(p.judge.bad, 1)
 	s := p.shards.shards[7]
 	s.term, s.leader = s.term+1, 3
 	p.run(10 * time.Millisecond)
-	require.Empty(t, p.vain)
+	require.Empty(t, p.backoffs)
 	p.judge.bad[3] = causeSilence
 	p.run(turn + 10*time.Millisecond)
 	require.Len(t, p.shards.asked[7], 3)

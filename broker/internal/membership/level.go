@@ -29,7 +29,7 @@ func (m *Manager) RaiseLevel(ctx context.Context, level protocol.Level) (protoco
 }
 
 func (m *Manager) raiseLevel(ctx context.Context, level protocol.Level,
-	propose func(context.Context, protocol.Level, []meta.Word) (protocol.Level, error),
+	propose func(context.Context, protocol.Level, []meta.SupportedLevels) (protocol.Level, error),
 ) (protocol.Level, error) {
 	if err := m.Meta.Sync(ctx); err != nil {
 		return 0, err
@@ -56,7 +56,7 @@ func (m *Manager) raiseLevel(ctx context.Context, level protocol.Level,
 }
 
 // supportedLevels returns the levels that each broker of an image supports, and a message for each unreachable broker.
-func (m *Manager) supportedLevels(im *meta.Image) (supported []meta.Word, unreachable []string) {
+func (m *Manager) supportedLevels(im *meta.Image) (supported []meta.SupportedLevels, unreachable []string) {
 	for _, b := range im.Brokers() {
 		levels, known := m.cfg.Levels, true
 		if b.ID != m.cfg.Self {
@@ -67,7 +67,7 @@ func (m *Manager) supportedLevels(im *meta.Image) (supported []meta.Word, unreac
 			unreachable = append(unreachable, fmt.Sprintf("broker %d is not heard by broker %d, so what it understands is not known", b.ID, m.cfg.Self))
 			continue
 		}
-		supported = append(supported, meta.Word{Broker: b.ID, Levels: levels})
+		supported = append(supported, meta.SupportedLevels{Broker: b.ID, Levels: levels})
 	}
 	return supported, unreachable
 }
@@ -123,7 +123,7 @@ func (m *Manager) finaliseNewCluster(ctx context.Context) {
 	}
 }
 
-func highestCommonLevel(supported []meta.Word) protocol.Level {
+func highestCommonLevel(supported []meta.SupportedLevels) protocol.Level {
 	level := supported[0].Levels.Stated().Highest
 	for _, s := range supported {
 		level = min(level, s.Levels.Stated().Highest)

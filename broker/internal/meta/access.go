@@ -90,7 +90,7 @@ const changeAttempts = 10
 
 // ChangeIdentity replaces the identity with a name by what change makes of the newest one, nil for none; change may be called several times.
 func (s *Service) ChangeIdentity(ctx context.Context, name string, change func() (*wire.Identity, error)) error {
-	if err := s.governed(); err != nil {
+	if err := s.requireAccessLevel(); err != nil {
 		return err
 	}
 	for attempt := 1; ; attempt++ {
@@ -118,7 +118,7 @@ func (s *Service) ChangeIdentity(ctx context.Context, name string, change func()
 
 // SwitchAccess turns access control on or off.
 func (s *Service) SwitchAccess(ctx context.Context, on bool) error {
-	if err := s.governed(); err != nil {
+	if err := s.requireAccessLevel(); err != nil {
 		return err
 	}
 	_, err := s.change(ctx, &command{access: &switchAccess{on: on}})
@@ -127,7 +127,7 @@ func (s *Service) SwitchAccess(ctx context.Context, on bool) error {
 
 // FoundAccess turns access control on in a cluster where nobody has turned it on or off yet.
 func (s *Service) FoundAccess(ctx context.Context) error {
-	if err := s.governed(); err != nil {
+	if err := s.requireAccessLevel(); err != nil {
 		return err
 	}
 	_, err := s.change(ctx, &command{access: &switchAccess{on: true, founding: true}})
@@ -143,8 +143,8 @@ func (s *Service) SetStrict(ctx context.Context, on bool) error {
 	return err
 }
 
-// governed refuses what brokers of before LevelAccessControl do not understand.
-func (s *Service) governed() error { return s.Require(LevelAccessControl, "identities") }
+// requireAccessLevel refuses what brokers of before LevelAccessControl do not understand.
+func (s *Service) requireAccessLevel() error { return s.Require(LevelAccessControl, "identities") }
 
 // identityFields and switchFields are what the commands have.
 const (
@@ -152,7 +152,7 @@ const (
 	switchFields   = 1
 )
 
-func (e *encoder) governs(c *command) {
+func (e *encoder) accessCommand(c *command) {
 	if r := c.identity; r != nil {
 		e.head(kindSetIdentity, identityFields)
 		e.uint(r.request)

@@ -14,10 +14,10 @@ import (
 // governedState has brokers 1 to 3 and is at the newest level.
 func governedState() *state {
 	s := newState()
-	var words []Word
+	var words []SupportedLevels
 	for i := range 3 {
 		s.apply(&command{broker: testBroker(i + 1)})
-		words = append(words, Word{Broker: protocol.BrokerID(i + 1), Levels: Understood()})
+		words = append(words, SupportedLevels{Broker: protocol.BrokerID(i + 1), Levels: Understood()})
 	}
 	s.apply(&command{raise: &raiseLevel{level: LevelAccessControl, words: words}})
 	return s
@@ -116,7 +116,7 @@ func TestStrictMode(t *testing.T) {
 			require.NoError(t, err)
 			require.Zero(t, s.apply(decoded).code)
 		}
-		words := []Word{{1, Understood()}, {2, Understood()}, {3, Understood()}}
+		words := []SupportedLevels{{1, Understood()}, {2, Understood()}, {3, Understood()}}
 		apply(&command{raise: &raiseLevel{level: LevelPolicies, words: words, strict: founding}})
 		require.Equal(t, founding, s.image.Access.Strict)
 

@@ -16,10 +16,10 @@ func avoiding(t *testing.T, level protocol.Level, avoid ...protocol.BrokerID) *S
 	m := NewMachine()
 	lost := map[protocol.BrokerID]bool{}
 	s := New(Config{Self: 1, Node: localNode{m}, Machine: m, Avoid: func(b protocol.BrokerID) bool { return lost[b] }})
-	var words []Word
+	var words []SupportedLevels
 	for id := protocol.BrokerID(1); id <= 5; id++ {
 		require.NoError(t, s.RegisterBroker(t.Context(), *testBroker(int(id))))
-		words = append(words, Word{Broker: id, Levels: Understood()})
+		words = append(words, SupportedLevels{Broker: id, Levels: Understood()})
 	}
 	_, err := s.RaiseLevel(t.Context(), level, words)
 	require.NoError(t, err)

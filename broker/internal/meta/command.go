@@ -120,7 +120,7 @@ func (c *command) encode() []byte {
 	case c.broker != nil:
 		e.register(c.broker)
 	case c.identity != nil || c.access != nil || c.strict != nil:
-		e.governs(c)
+		e.accessCommand(c)
 	case c.subscription != nil:
 		e.setSubscription(c.subscription)
 	case c.session != nil:

@@ -87,7 +87,7 @@ func (im *Image) topicDigest(id protocol.TopicID) consistency.Digest {
 // digest hashes the snapshot encoding without the remembered answers. Those hold error messages, which differ between releases.
 func (s *state) digest() (d consistency.Digest) {
 	bare := *s
-	bare.answers = answers{}
+	bare.answers = resultCache{}
 	h := sha256.New()
 	_ = saveSnapshot(h, &bare, nil) // writing to a hash never fails
 	h.Sum(d[:0])

@@ -34,7 +34,7 @@ func TestTheSummaryIsFrozen(t *testing.T) {
 
 func TestTheDigestIgnoresTheWordingOfRefusals(t *testing.T) {
 	a, b := machineWith(t, creation("calls", 7), creation("calls", 8)), machineWith(t, creation("calls", 7), creation("calls", 8))
-	b.state.answers.each(func(a *answer) { a.result.message += " in the words of another release" })
+	b.state.answers.each(func(a *cachedResult) { a.result.message += " in the words of another release" })
 	require.Equal(t, a.Summary(true), b.Summary(true))
 }
 

@@ -1,31 +1,31 @@
 package meta
 
-// answers remembers the answers of the last rememberedRequests requests in the order of the log, so that a request
+// resultCache remembers the answers of the last rememberedRequests requests in the order of the log, so that a request
 // that was proposed twice is answered twice and executed once. At the bound the oldest is forgotten. The zero value
 // is empty.
-type answers struct {
-	ring []answer // oldest at head once it is full
+type resultCache struct {
+	ring []cachedResult // oldest at head once it is full
 	head int
 	by   map[uint64]int // request -> index in ring
 }
 
-type answer struct {
+type cachedResult struct {
 	request uint64
 	kind    commandKind
 	name    string
 	result  result
 }
 
-func (a *answers) get(request uint64) (answer, bool) {
+func (a *resultCache) get(request uint64) (cachedResult, bool) {
 	i, ok := a.by[request]
 	if !ok {
-		return answer{}, false
+		return cachedResult{}, false
 	}
 	return a.ring[i], true
 }
 
 // put remembers an answer to a request that get does not know.
-func (a *answers) put(x answer) {
+func (a *resultCache) put(x cachedResult) {
 	if a.by == nil {
 		a.by = make(map[uint64]int)
 	}
@@ -41,7 +41,7 @@ func (a *answers) put(x answer) {
 }
 
 // each calls f for every remembered answer, oldest first.
-func (a *answers) each(f func(*answer)) {
+func (a *resultCache) each(f func(*cachedResult)) {
 	for i := range a.ring {
 		f(&a.ring[(a.head+i)%len(a.ring)])
 	}

@@ -53,8 +53,8 @@ func (s *state) checkLevel() error {
 	return nil
 }
 
-// Word is what a broker of the cluster said that it understands.
-type Word struct {
+// SupportedLevels is what a broker of the cluster said that it understands.
+type SupportedLevels struct {
 	Broker protocol.BrokerID
 	Levels protocol.Levels
 }
@@ -63,7 +63,7 @@ type Word struct {
 // keep it: brokers of before there were levels could not.
 type raiseLevel struct {
 	level protocol.Level
-	words []Word
+	words []SupportedLevels
 	// strict turns strict mode on in the same step, so that no client sees a new cluster at its level without it. It is written only
 	// with a level of LevelPolicies or above.
 	strict bool
@@ -146,13 +146,13 @@ func Refusal(level protocol.Level, id protocol.BrokerID, levels protocol.Levels)
 
 // RaiseLevel raises the cluster's level and returns what it is. words is what every broker said that it understands. It is refused
 // (CodeInvalidRequest) if one is missing or does not understand the level; a level that the cluster has, or is past, succeeds.
-func (s *Service) RaiseLevel(ctx context.Context, level protocol.Level, words []Word) (protocol.Level, error) {
+func (s *Service) RaiseLevel(ctx context.Context, level protocol.Level, words []SupportedLevels) (protocol.Level, error) {
 	res, err := s.change(ctx, &command{raise: &raiseLevel{level: level, words: words}})
 	return protocol.Level(res.a), err
 }
 
 // FoundLevel is RaiseLevel for a cluster that is being founded, which starts in strict mode if the level has that.
-func (s *Service) FoundLevel(ctx context.Context, level protocol.Level, words []Word) (protocol.Level, error) {
+func (s *Service) FoundLevel(ctx context.Context, level protocol.Level, words []SupportedLevels) (protocol.Level, error) {
 	res, err := s.change(ctx, &command{raise: &raiseLevel{level: level, words: words, strict: level >= LevelPolicies}})
 	return protocol.Level(res.a), err
 }
@@ -205,7 +205,7 @@ func (d *decoder) raise() *raiseLevel {
 		d.fail("what brokers understand has %d fields: three for each are needed", n)
 	}
 	for range n / 3 {
-		r.words = append(r.words, Word{Broker: protocol.BrokerID(d.uint()), Levels: d.levels()})
+		r.words = append(r.words, SupportedLevels{Broker: protocol.BrokerID(d.uint()), Levels: d.levels()})
 	}
 	return r
 }

@@ -18,12 +18,12 @@ func stating(id int, lowest, highest protocol.Level) *Broker {
 	return b
 }
 
-func raise(level protocol.Level, words ...Word) *command {
+func raise(level protocol.Level, words ...SupportedLevels) *command {
 	return &command{raise: &raiseLevel{level: level, words: words}}
 }
 
-func word(b protocol.BrokerID, lowest, highest protocol.Level) Word {
-	return Word{b, protocol.Levels{Lowest: lowest, Highest: highest}}
+func word(b protocol.BrokerID, lowest, highest protocol.Level) SupportedLevels {
+	return SupportedLevels{b, protocol.Levels{Lowest: lowest, Highest: highest}}
 }
 
 // The bytes are in logs on disk: they never change. A registration that states levels is the one of before with two numbers more.
@@ -72,7 +72,7 @@ func TestLevelIsRaisedWhenAllUnderstandIt(t *testing.T) {
 		require.Same(t, before, s.image)
 	}
 	refused("broker 3 did not say", raise(2, word(1, 1, 2), word(2, 1, 2)))
-	refused("the cluster stays at level 1, and cannot have level 2: broker 2 understands level 1", raise(2, word(1, 1, 2), Word{Broker: 2}, word(3, 1, 2)))
+	refused("the cluster stays at level 1, and cannot have level 2: broker 2 understands level 1", raise(2, word(1, 1, 2), SupportedLevels{Broker: 2}, word(3, 1, 2)))
 	refused("broker 2 understands levels 3 to 4", raise(2, word(1, 1, 2), word(2, 3, 4), word(3, 1, 2)))
 	require.Zero(t, s.apply(raise(1)).code, "it has that")
 

@@ -165,7 +165,7 @@ func (s *Service) attached() Node {
 // Sync returns once the image holds every change that was committed anywhere before the call. It needs a metadata
 // leader and retries until ctx ends.
 func (s *Service) Sync(ctx context.Context) error {
-	attempts := patience{attemptTimeout}
+	attempts := retryTimeout{attemptTimeout}
 	for pause := retryMin; ; pause = min(2*pause, retryMax) {
 		var err error
 		if n := s.attached(); n != nil {
@@ -179,10 +179,10 @@ func (s *Service) Sync(ctx context.Context) error {
 	}
 }
 
-// patience is how long the next attempt of a call may take.
-type patience struct{ next time.Duration }
+// retryTimeout is how long the next attempt of a call may take.
+type retryTimeout struct{ next time.Duration }
 
-func (p *patience) try(ctx context.Context, do func(context.Context) error) error {
+func (p *retryTimeout) try(ctx context.Context, do func(context.Context) error) error {
 	limited, cancel := context.WithTimeout(ctx, p.next)
 	defer cancel()
 	err := do(limited)
@@ -221,7 +221,7 @@ func (s *Service) change(ctx context.Context, c *command) (result, error) {
 func (s *Service) propose(ctx context.Context, cmd []byte) (result, error) {
 	maybe := false // some attempt may be in the log
 	var last error
-	attempts := patience{attemptTimeout}
+	attempts := retryTimeout{attemptTimeout}
 	for pause := retryMin; ; pause = min(2*pause, retryMax) {
 		var data []byte
 		err := attempts.try(ctx, func(ctx context.Context) (err error) {

@@ -73,7 +73,7 @@ func saveSnapshot(to io.Writer, s *state, stop <-chan struct{}) error {
 		w.piece(false)
 	}
 	w.array(len(s.answers.ring))
-	s.answers.each(func(a *answer) {
+	s.answers.each(func(a *cachedResult) {
 		w.answer(a)
 		w.piece(false)
 	})
@@ -256,7 +256,7 @@ func (w *snapshotWriter) producer(name string, p *producer) {
 
 const answerFields = 8
 
-func (e *encoder) answer(a *answer) {
+func (e *encoder) answer(a *cachedResult) {
 	e.array(answerFields)
 	e.uint(a.request)
 	e.uint(uint64(a.kind))

@@ -210,7 +210,7 @@ func (d *snapshotReader) addProducer(s *state) {
 
 func (d *snapshotReader) addAnswer(s *state) {
 	extra := d.fields(answerFields)
-	a := answer{request: d.uint(), kind: commandKind(d.uintMax(255)), name: d.str(maxProducerKeyBytes)}
+	a := cachedResult{request: d.uint(), kind: commandKind(d.uintMax(255)), name: d.str(maxProducerKeyBytes)}
 	a.result = result{code: protocol.Code(d.uintMax(1<<16 - 1)), message: d.str(maxMessageBytes)}
 	a.result.version, a.result.a, a.result.b = d.uint(), d.uint(), d.uint()
 	d.rest(extra)

@@ -15,7 +15,7 @@ type state struct {
 	nextProducer uint64                            // number of the next named producer
 	dated        bool                              // no producer was opened at an unknown time
 	openedSince  int64                             // no producer was opened last before; a lower bound, Unix ms
-	answers      answers
+	answers      resultCache
 	sessions     []session // of the console, in the order of their logins
 
 	loads map[protocol.BrokerID]*Load // derived from image: what each registered broker carries
@@ -113,7 +113,7 @@ func (s *state) once(request uint64, kind commandKind, name string, run func() r
 		return a.result
 	}
 	r := run()
-	s.answers.put(answer{request: request, kind: kind, name: name, result: r})
+	s.answers.put(cachedResult{request: request, kind: kind, name: name, result: r})
 	return r
 }
 

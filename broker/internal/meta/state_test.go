@@ -387,14 +387,14 @@ func TestBounds(t *testing.T) {
 }
 
 func TestAnswersAreForgottenInOrder(t *testing.T) {
-	var a answers
+	var a resultCache
 	for i := range uint64(3 * rememberedRequests) {
-		a.put(answer{request: i + 1})
+		a.put(cachedResult{request: i + 1})
 	}
 	require.Len(t, a.ring, rememberedRequests)
 	require.Len(t, a.by, rememberedRequests)
 	next := uint64(2*rememberedRequests) + 1
-	a.each(func(x *answer) {
+	a.each(func(x *cachedResult) {
 		require.Equal(t, next, x.request)
 		next++
 	})

@@ -13,7 +13,7 @@ import (
 
 func TestSubscriptionsAreReplicatedAndBounded(t *testing.T) {
 	s := governedState()
-	s.apply(&command{raise: &raiseLevel{level: LevelPolicies, words: []Word{{1, Understood()}, {2, Understood()}, {3, Understood()}}}})
+	s.apply(&command{raise: &raiseLevel{level: LevelPolicies, words: []SupportedLevels{{1, Understood()}, {2, Understood()}, {3, Understood()}}}})
 	create := &command{create: &wire.CreateTopic{Name: "jobs", Partitions: 2, Replicas: 1}}
 	topic := protocol.TopicID(s.apply(create).a)
 	set := func(request uint64, remove bool, sub Subscription) protocol.Code {

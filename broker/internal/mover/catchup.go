@@ -9,10 +9,10 @@ import (
 // that time.
 const roundLimit = time.Second
 
-// rounds tells which replicas have caught up. In a round a replica gets what the leader had when the round began (Raft thesis, 4.2.1);
+// catchUpTracker tells which replicas have caught up. In a round a replica gets what the leader had when the round began (Raft thesis, 4.2.1);
 // who ends one within roundLimit has caught up. A round that takes longer is followed by the next, which is shorter as there is less to
 // send. One entry for each replica asked about, until keep drops it. Safe for concurrent use.
-type rounds struct {
+type catchUpTracker struct {
 	mu   sync.Mutex
 	open map[replicaKey]*round // guarded by mu
 }
@@ -25,10 +25,10 @@ type round struct {
 	done   time.Time // when a round was last ended in time, zero: never
 }
 
-func newRounds() *rounds { return &rounds{open: make(map[replicaKey]*round)} }
+func newCatchUpTracker() *catchUpTracker { return &catchUpTracker{open: make(map[replicaKey]*round)} }
 
-// look takes in how far a replica is and reports whether it has caught up: it ended a round in time, not more than two roundLimits ago.
-func (r *rounds) look(k replicaKey, match, last uint64, now time.Time) bool {
+// observe takes in how far a replica is and reports whether it has caught up: it ended a round in time, not more than two roundLimits ago.
+func (r *catchUpTracker) observe(k replicaKey, match, last uint64, now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	o, ok := r.open[k]
@@ -46,7 +46,7 @@ func (r *rounds) look(k replicaKey, match, last uint64, now time.Time) bool {
 }
 
 // keep drops the replicas of shards that have no move here any more.
-func (r *rounds) keep(wanted func(shard uint64) bool) {
+func (r *catchUpTracker) keep(wanted func(shard uint64) bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for k := range r.open {

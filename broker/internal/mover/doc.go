@@ -30,7 +30,7 @@
 //	Inv1  a Raft change is proposed only by the shard's leader and carries the ID of the membership it was decided on: if another
 //	      change came between, Raft refuses it and the next look decides anew.
 //	Inv2  a replica is promoted only after a round (see rounds) and when it has shown that it applied what the leader had then
-//	      (Shards.Shows: to Raft a snapshot is there when it was received), and removed only if, without it, a majority of the voters is
+//	      (Shards.VerifyReplica: to Raft a snapshot is there when it was received), and removed only if, without it, a majority of the voters is
 //	      alive and the replica in its place has done a round too, unless that one is to be undone and cannot be.
 //	Inv3  undone is asked only when the fence is in the membership, and who sees it there does nothing for the move but
 //	      undo it; finish is asked only when the move has happened, and nothing takes that back. So whatever old image another leader

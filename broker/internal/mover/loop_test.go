@@ -210,8 +210,8 @@ func (f *fake) HandOver(_ context.Context, shard uint64, to []protocol.BrokerID)
 
 func (f *fake) Sending() bool { return f.sending.Load() }
 
-// Shows fails while the test says so of "show".
-func (f *fake) Shows(context.Context, uint64, protocol.BrokerID) error {
+// VerifyReplica fails while the test says so of "show".
+func (f *fake) VerifyReplica(context.Context, uint64, protocol.BrokerID) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.fail("show")

@@ -65,8 +65,8 @@ type Shards interface {
 	HandOver(ctx context.Context, shard uint64, to []protocol.BrokerID) error
 	// Sending reports whether snapshots are being sent from here, so that a new replica may be waiting for its own.
 	Sending() bool
-	// Shows waits until the replica of a shard led here that is on another broker has shown that it has applied what this one has.
-	Shows(ctx context.Context, shard uint64, on protocol.BrokerID) error
+	// VerifyReplica waits until the replica of a shard led here that is on another broker has shown that it has applied what this one has.
+	VerifyReplica(ctx context.Context, shard uint64, on protocol.BrokerID) error
 }
 
 // Config describes a Mover. Frozen, Every, Patience, Log and Registerer are optional.
@@ -88,8 +88,8 @@ type Config struct {
 // Mover makes the moves of the shards that this broker leads.
 type Mover struct {
 	cfg     Config
-	rounds  *rounds
-	notes   *notes
+	rounds  *catchUpTracker
+	notes   *progressTable
 	metrics *metrics
 
 	mu   sync.Mutex
@@ -114,7 +114,7 @@ func New(cfg Config) *Mover {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	return &Mover{
-		cfg: cfg, rounds: newRounds(), notes: newNotes(), metrics: newMetrics(cfg.Registerer),
+		cfg: cfg, rounds: newCatchUpTracker(), notes: newProgressTable(), metrics: newMetrics(cfg.Registerer),
 		busy: make(map[uint64]bool), rest: make(map[uint64]time.Time),
 	}
 }
@@ -124,7 +124,7 @@ func (m *Mover) Run(ctx context.Context) {
 	tick := time.NewTicker(m.cfg.Every)
 	defer tick.Stop()
 	for {
-		m.look(ctx)
+		m.startJobs(ctx)
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -134,8 +134,8 @@ func (m *Mover) Run(ctx context.Context) {
 	}
 }
 
-// look begins a job for each shard that has a move and is led here.
-func (m *Mover) look(ctx context.Context) {
+// startJobs begins a job for each shard that has a move and is led here.
+func (m *Mover) startJobs(ctx context.Context) {
 	m.wake(time.Now())
 	im := m.cfg.Meta.Image()
 	moving, moves := make(map[uint64]bool), make(map[uint64]bool)
@@ -172,7 +172,7 @@ func (m *Mover) begin(ctx context.Context, shard uint64, job func(context.Contex
 		limited, cancel := context.WithTimeout(ctx, stepTimeout)
 		defer cancel()
 		err := job(limited)
-		failed := err != nil && ctx.Err() == nil && !passing(err)
+		failed := err != nil && ctx.Err() == nil && !isTransient(err)
 		if failed {
 			m.metrics.failures.Inc()
 			m.cfg.Log.Warn("membership change failed; retrying", "shard", shard, "err", err)
@@ -186,8 +186,8 @@ func (m *Mover) begin(ctx context.Context, shard uint64, job func(context.Contex
 	})
 }
 
-// passing reports whether an error comes and goes with other changes and elections, and the next look is likely to do better.
-func passing(err error) bool {
+// isTransient reports whether an error comes and goes with other changes and elections, and the next look is likely to do better.
+func isTransient(err error) bool {
 	return errors.Is(err, raftnode.ErrChanged) || errors.Is(err, raftnode.ErrNotLeader) || errors.Is(err, raftnode.ErrNotReady)
 }
 
@@ -203,7 +203,7 @@ func (m *Mover) move(ctx context.Context, mv meta.Moving, self uint64) error {
 	}
 	s := next(is, mv.Move, facts{
 		self: self, alive: m.cfg.Alive, everywhere: mv.Shard == raftnode.MetaShard,
-		parts: func() bool { return m.parts(mv, is.Voters[self], is) },
+		parts: func() bool { return m.aboutToHandOver(mv, is.Voters[self], is) },
 		lost: func(replica uint64) bool {
 			_, at, ok := m.cfg.Raft.Progress(mv.Shard, replica)
 			return !ok || time.Since(at) > lostAfter
@@ -241,14 +241,14 @@ func (m *Mover) do(ctx context.Context, mv meta.Moving, is raftnode.Membership, 
 	case add:
 		return m.cfg.Raft.AddLearner(ctx, mv.Shard, r, is.ConfigChangeID)
 	case promote:
-		if err := m.cfg.Shards.Shows(ctx, mv.Shard, r.Broker); err != nil {
+		if err := m.cfg.Shards.VerifyReplica(ctx, mv.Shard, r.Broker); err != nil {
 			return err
 		}
 		return m.cfg.Raft.Promote(ctx, mv.Shard, r, is.ConfigChangeID)
 	case remove, bar:
 		return m.cfg.Raft.RemoveReplica(ctx, mv.Shard, r.ReplicaID, is.ConfigChangeID)
 	case yield:
-		return m.cfg.Shards.HandOver(ctx, mv.Shard, m.heirs(mv, is, s.replica.Broker))
+		return m.cfg.Shards.HandOver(ctx, mv.Shard, m.successors(mv, is, s.replica.Broker))
 	case finish:
 		return m.cfg.Meta.FinishMove(ctx, mv.ID)
 	case giveUp:
@@ -260,21 +260,21 @@ func (m *Mover) do(ctx context.Context, mv meta.Moving, is raftnode.Membership, 
 	return nil
 }
 
-// parts reports whether this broker leaves or is drained and took a move up less than partingTime ago, so that it is about to hand the
+// aboutToHandOver reports whether this broker leaves or is drained and took a move up less than partingTime ago, so that it is about to hand the
 // leadership of the shard over to an active voter. Later the move goes on without: it must not depend on that.
-func (m *Mover) parts(mv meta.Moving, here protocol.BrokerID, is raftnode.Membership) bool {
+func (m *Mover) aboutToHandOver(mv meta.Moving, here protocol.BrokerID, is raftnode.Membership) bool {
 	im := m.cfg.Meta.Image()
 	active := func(b protocol.BrokerID) bool {
 		known, ok := im.Broker(b)
 		return !ok || known.State == meta.Active
 	}
 	n, taken := m.notes.get(mv.ID)
-	return taken && time.Since(n.since) < partingTime && !active(here) && slices.ContainsFunc(m.heirs(mv, is, here), active)
+	return taken && time.Since(n.since) < partingTime && !active(here) && slices.ContainsFunc(m.successors(mv, is, here), active)
 }
 
-// heirs returns the brokers of the other voters that are alive. First comes the preferred leader, or who takes its place: from there the
+// successors returns the brokers of the other voters that are alive. First comes the preferred leader, or who takes its place: from there the
 // leadership need not be handed on.
-func (m *Mover) heirs(mv meta.Moving, is raftnode.Membership, leaving protocol.BrokerID) []protocol.BrokerID {
+func (m *Mover) successors(mv meta.Moving, is raftnode.Membership, leaving protocol.BrokerID) []protocol.BrokerID {
 	best := mv.Add.Broker
 	if p, ok := m.cfg.Meta.Image().Placement(mv.TP); ok && len(p.Replicas) > 0 && p.Replicas[0].Broker != leaving {
 		best = p.Replicas[0].Broker
@@ -312,5 +312,5 @@ const lostAfter = 3 * time.Second
 func (m *Mover) caughtUp(mv meta.Moving, replica uint64) bool {
 	match, _, ok := m.cfg.Raft.Progress(mv.Shard, replica)
 	last, known := m.cfg.Raft.LastIndex(mv.Shard)
-	return ok && known && m.cfg.Alive(mv.Add.Broker) && m.rounds.look(replicaKey{mv.Shard, replica}, match, last, time.Now())
+	return ok && known && m.cfg.Alive(mv.Add.Broker) && m.rounds.observe(replicaKey{mv.Shard, replica}, match, last, time.Now())
 }

@@ -15,32 +15,32 @@ type Progress struct {
 	Match uint64        // up to which the new replica says it has the log; 0: it has not said, or there is none
 }
 
-// notes are what can be told of the moves that this broker makes: one entry for each, until keep drops it. Safe for concurrent use.
-type notes struct {
+// progressTable are what can be told of the moves that this broker makes: one entry for each, until keep drops it. Safe for concurrent use.
+type progressTable struct {
 	mu sync.Mutex
-	of map[uint64]*note // by move; guarded by mu
+	of map[uint64]*progressEntry // by move; guarded by mu
 }
 
-type note struct {
+type progressEntry struct {
 	since time.Time
 	step  string
 	match uint64    // of the new replica, when it last grew
 	moved time.Time // then, or when a snapshot was last being sent; zero: neither was seen
 }
 
-func newNotes() *notes { return &notes{of: make(map[uint64]*note)} }
+func newProgressTable() *progressTable { return &progressTable{of: make(map[uint64]*progressEntry)} }
 
 // take notes that a move is made here from now on.
-func (n *notes) take(move uint64, now time.Time) {
+func (n *progressTable) take(move uint64, now time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.of[move] == nil {
-		n.of[move] = &note{since: now, step: "taken up"}
+		n.of[move] = &progressEntry{since: now, step: "taken up"}
 	}
 }
 
 // step notes what a move that was taken waits for or got.
-func (n *notes) step(move uint64, step string) {
+func (n *progressTable) step(move uint64, step string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if o := n.of[move]; o != nil {
@@ -50,7 +50,7 @@ func (n *notes) step(move uint64, step string) {
 
 // idle takes in how much of the log the new replica of a move has, and whether snapshots are being sent, and returns for how long
 // neither has changed anything.
-func (n *notes) idle(move, match uint64, sending bool, now time.Time) time.Duration {
+func (n *progressTable) idle(move, match uint64, sending bool, now time.Time) time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	o := n.of[move]
@@ -64,17 +64,17 @@ func (n *notes) idle(move, match uint64, sending bool, now time.Time) time.Durat
 }
 
 // get returns what is known of a move.
-func (n *notes) get(move uint64) (note, bool) {
+func (n *progressTable) get(move uint64) (progressEntry, bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if o := n.of[move]; o != nil {
 		return *o, true
 	}
-	return note{}, false
+	return progressEntry{}, false
 }
 
 // keep drops the moves that are not made here any more.
-func (n *notes) keep(wanted func(move uint64) bool) {
+func (n *progressTable) keep(wanted func(move uint64) bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for m := range n.of {

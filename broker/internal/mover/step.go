@@ -71,21 +71,21 @@ func next(m raftnode.Membership, mv meta.Move, f facts) step {
 	_, promoted := m.Voters[mv.Add.ReplicaID]
 	over := mv.Undo && f.everywhere && promoted // it cannot become a learner again: the move goes on, whether or not it lives
 	if (mv.Undo || barred) && !over {
-		return back(m, mv, barred, f)
+		return rollBack(m, mv, barred, f)
 	}
 	if mv.Add.Broker != 0 && !over {
-		if s, arrived := bring(m, mv.Add, f); !arrived {
+		if s, arrived := addVoter(m, mv.Add, f); !arrived {
 			return s
 		}
 	}
 	if _, in := m.Voters[mv.Remove.ReplicaID]; in {
-		return oust(m, mv.Remove, f)
+		return removeVoter(m, mv.Remove, f)
 	}
 	return step{do: finish}
 }
 
-// bring takes a replica from nothing to a voter. arrived: it is one, and has what the leader has.
-func bring(m raftnode.Membership, r meta.Replica, f facts) (s step, arrived bool) {
+// addVoter takes a replica from nothing to a voter. arrived: it is one, and has what the leader has.
+func addVoter(m raftnode.Membership, r meta.Replica, f facts) (s step, arrived bool) {
 	if _, gone := m.Removed[r.ReplicaID]; gone {
 		return step{do: giveUp, why: fmt.Sprintf("replica %d was removed and cannot return", r.ReplicaID)}, false
 	}
@@ -104,8 +104,8 @@ func bring(m raftnode.Membership, r meta.Replica, f facts) (s step, arrived bool
 	return step{}, true
 }
 
-// oust takes a voter out, if the others can do without it.
-func oust(m raftnode.Membership, r meta.Replica, f facts) step {
+// removeVoter takes a voter out, if the others can do without it.
+func removeVoter(m raftnode.Membership, r meta.Replica, f facts) step {
 	alive, voters := 0, 0
 	for id, b := range m.Voters {
 		if id == r.ReplicaID {
@@ -127,9 +127,9 @@ func oust(m raftnode.Membership, r meta.Replica, f facts) step {
 	return step{do: remove, replica: r}
 }
 
-// back undoes a move, unless it has happened: the old replica is out, or the new one votes and takes nobody's place. Somebody may be about to
+// rollBack undoes a move, unless it has happened: the old replica is out, or the new one votes and takes nobody's place. Somebody may be about to
 // say so to the metadata, so it stays true.
-func back(m raftnode.Membership, mv meta.Move, barred bool, f facts) step {
+func rollBack(m raftnode.Membership, mv meta.Move, barred bool, f facts) step {
 	_, added := m.Voters[mv.Add.ReplicaID]
 	_, kept := m.Voters[mv.Remove.ReplicaID]
 	switch {
@@ -140,7 +140,7 @@ func back(m raftnode.Membership, mv meta.Move, barred bool, f facts) step {
 	case mv.Remove.Broker != 0 && !kept, mv.Remove.Broker == 0 && added:
 		return step{do: finish}
 	case added:
-		return oust(m, mv.Add, f)
+		return removeVoter(m, mv.Add, f)
 	}
 	return step{do: bar, replica: meta.Replica{Broker: mv.Add.Broker, ReplicaID: fence(mv, f.everywhere)}}
 }

@@ -27,7 +27,7 @@ type Ack struct {
 // much is pending; an error means that nothing was queued and done will not be called. done is called exactly once, in
 // the order in which batches were queued, and must not block nor call the partition's waiting methods.
 func (p *Partition) Append(ctx context.Context, b []byte, done func(Ack)) error {
-	weight := p.weigh(len(b) + opOverhead)
+	weight := p.pendingCost(len(b) + opOverhead)
 	if !p.space.TryAcquire(weight) {
 		if err := p.admit(); err != nil { // who is refused should not wait first
 			return err
@@ -37,7 +37,7 @@ func (p *Partition) Append(ctx context.Context, b []byte, done func(Ack)) error 
 			return overdue(ctx)
 		}
 	}
-	err := p.awaitUpkeep(ctx)
+	err := p.awaitMaintenance(ctx)
 	if err == nil {
 		err = p.push(op{Op: state.Append(b), weight: weight, acked: done})
 	}
@@ -101,13 +101,13 @@ func (p *Partition) enqueue(o op) error {
 		t.signal()
 	case !t.pressing && !t.timed:
 		t.timed = true
-		time.AfterFunc(patience, func() { p.press(t) })
+		time.AfterFunc(patience, func() { p.proposeNow(t) })
 	}
 	return nil
 }
 
-// press has what waits patiently proposed.
-func (p *Partition) press(t *term) {
+// proposeNow has what waits patiently proposed.
+func (p *Partition) proposeNow(t *term) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	t.timed, t.pressing = false, t.queue.len() > 0

@@ -18,7 +18,7 @@ func (p *Partition) DoAtomic(ctx context.Context, ops ...state.Op) (state.Result
 		err error
 	}
 	ch := make(chan answer, len(ops))
-	if err := p.pushTied(ops, func(r state.Result, err error) { ch <- answer{r, err} }); err != nil {
+	if err := p.pushAtomic(ops, func(r state.Result, err error) { ch <- answer{r, err} }); err != nil {
 		return state.Result{}, err
 	}
 	var last answer
@@ -32,8 +32,8 @@ func (p *Partition) DoAtomic(ctx context.Context, ops ...state.Op) (state.Result
 	return last.r, last.err
 }
 
-// pushTied queues operations for one command. An error means that none was queued.
-func (p *Partition) pushTied(ops []state.Op, reply func(state.Result, error)) error {
+// pushAtomic queues operations for one command. An error means that none was queued.
+func (p *Partition) pushAtomic(ops []state.Op, reply func(state.Result, error)) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.controls+len(ops) > maxControls {

@@ -39,8 +39,8 @@ func TestCursorSeek(t *testing.T) {
 	})
 }
 
-// TestTogetherIsOneCommand: wherever a proposal ends, no replica is ever without the cursor.
-func TestTogetherIsOneCommand(t *testing.T) {
+// TestDoAtomicIsOneCommand: wherever a proposal ends, no replica is ever without the cursor.
+func TestDoAtomicIsOneCommand(t *testing.T) {
 	within(t, nil, func(c *Config) { c.MaxProposalBytes, c.MaxProposals = 60, 1 }, func(t *testing.T, r *rig, _ *acks) {
 		r.raft.elect()
 		_, err := r.Do(t.Context(), state.CursorOpen("s", 0))

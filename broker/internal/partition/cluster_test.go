@@ -85,7 +85,7 @@ func (c *cluster) start(id protocol.BrokerID) *testBroker {
 	m := fsm.New(fsm.Config{FS: storefs.OS, Dir: filepath.Join(c.dir, fmt.Sprint("data", id)), Partition: testTP})
 	p, err := New(Config{
 		TP: testTP, Topic: "calls", Shard: testShard, Self: id, Node: node, FSM: m,
-		UpkeepEvery: 50 * time.Millisecond, CompactEntries: 200,
+		MaintenanceEvery: 50 * time.Millisecond, CompactEntries: 200,
 	})
 	require.NoError(t, err)
 	require.NoError(t, node.StartPartition(raftnode.Start{

@@ -54,8 +54,8 @@ type Config struct {
 	// Defaults: 10 min, and always.
 	CompactAfter time.Duration
 	AllPresent   func() bool
-	// UpkeepEvery is how often retention and compaction are looked at if little is published. Default 2 s.
-	UpkeepEvery time.Duration
+	// MaintenanceEvery is how often retention and compaction are looked at if little is published. Default 2 s.
+	MaintenanceEvery time.Duration
 
 	// Now is the time that the brokers agree on, for stamps and for the age of records; default time.Now. TimeKnown reports whether they
 	// do; nil: always.
@@ -88,7 +88,7 @@ func (c Config) withDefaults() Config {
 	c.CompactBytes = cmp.Or(c.CompactBytes, 64<<20)
 	c.CompactEntries = cmp.Or(c.CompactEntries, 20_000)
 	c.CompactAfter = cmp.Or(c.CompactAfter, 10*time.Minute)
-	c.UpkeepEvery = cmp.Or(c.UpkeepEvery, 2*time.Second)
+	c.MaintenanceEvery = cmp.Or(c.MaintenanceEvery, 2*time.Second)
 	if c.Now == nil {
 		c.Now = time.Now
 	}
@@ -128,7 +128,7 @@ func (c Config) validate() error {
 		return errors.New("partition: config: no broker ID or shard")
 	case c.MaxPendingBytes < 1 || c.MaxProposalBytes < 1 || c.MaxProposals < 1:
 		return errors.New("partition: config: a bound is not positive")
-	case c.ProposalTimeout <= 0 || c.PendingTimeout <= 0 || c.UpkeepEvery <= 0 || c.RetentionEvery <= 0:
+	case c.ProposalTimeout <= 0 || c.PendingTimeout <= 0 || c.MaintenanceEvery <= 0 || c.RetentionEvery <= 0:
 		return errors.New("partition: config: a duration is not positive")
 	}
 	return nil

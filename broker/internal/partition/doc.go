@@ -2,7 +2,7 @@
 // and answers each operation exactly once, in order.
 //
 // It owns the pipeline between sessions and raftnode, the claim of leader epochs, the answers when leadership is lost,
-// and the upkeep of one replica (retention, compaction of its Raft log). It never decides who leads, never looks inside
+// and the maintenance of one replica (retention, compaction of its Raft log). It never decides who leads, never looks inside
 // a batch and keeps no state of its own about the log: that is fsm's, and fsm is where order and exactly-once are
 // decided. This package only has to bring operations to it so that its rules give the right answers.
 //
@@ -71,5 +71,5 @@
 // Bounds: Footprint on the disk and MaxPendingBytes of batches (Append waits for both),
 // maxControls other operations (CodeOverloaded), MaxProposals
 // proposals of MaxProposalBytes (one batch may exceed it). A follower has no goroutine, a leader two, and either one
-// more while its upkeep does something. An idle partition holds no buffers.
+// more while its maintenance does something. An idle partition holds no buffers.
 package partition

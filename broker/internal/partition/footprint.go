@@ -21,18 +21,18 @@ func logLimit(retentionBytes, segmentBytes, compactBytes uint64) uint64 {
 //   - the records: retention removes only whole segments, so one segment more than the limit;
 //   - a sixteenth of that for indexes and padding;
 //   - twice the limit of the Raft log, since the journal reclaims a file only when half of its bytes are dead;
-//   - that limit once more, for what arrives between two turns of upkeep and for expired records in the oldest bulk file. A bulk file
+//   - that limit once more, for what arrives between two maintenance runs and for expired records in the oldest bulk file. A bulk file
 //     ends at each compaction, so it holds about half the limit.
 func Footprint(retentionBytes, segmentBytes, compactBytes uint64) float64 {
 	return (float64(retentionBytes)+float64(segmentBytes))*17/16 + 3*float64(logLimit(retentionBytes, segmentBytes, compactBytes))
 }
 
 func (p *Partition) logLimit() uint64 {
-	return logLimit(p.upkeep.maxBytes.Load(), p.fsm.SegmentBytes(), p.cfg.CompactBytes)
+	return logLimit(p.maintenance.maxBytes.Load(), p.fsm.SegmentBytes(), p.cfg.CompactBytes)
 }
 
-// pass is a finished turn of upkeep.
-type pass struct {
+// maintenancePass is a finished maintenance run.
+type maintenancePass struct {
 	appliedBytes uint64        // when it began
 	superseded   chan struct{} // closed when the next turn has ended
 }
@@ -40,14 +40,14 @@ type pass struct {
 // pace returns how many bytes may be pending in a partition with a size limit, 0 if it has none. Producers would otherwise outrun
 // retention and compaction, and Footprint would not hold.
 func (p *Partition) pace() uint64 {
-	if p.upkeep.maxBytes.Load() == 0 {
+	if p.maintenance.maxBytes.Load() == 0 {
 		return 0
 	}
 	return max(p.logLimit(), minLogLimit) / 2
 }
 
-// weigh returns how much of MaxPendingBytes a batch takes: more than its size where the pace is lower.
-func (p *Partition) weigh(size int) int64 {
+// pendingCost returns how much of MaxPendingBytes a batch takes: more than its size where the pace is lower.
+func (p *Partition) pendingCost(size int) int64 {
 	weight, most := int64(size), int64(p.cfg.MaxPendingBytes)
 	if pace := int64(p.pace()); pace > 0 && pace < most {
 		weight = weight * most / pace
@@ -55,10 +55,10 @@ func (p *Partition) weigh(size int) int64 {
 	return min(weight, most)
 }
 
-// awaitUpkeep waits while half the pace or more was applied since the last finished turn began.
-func (p *Partition) awaitUpkeep(ctx context.Context) error {
+// awaitMaintenance waits while half the pace or more was applied since the last finished turn began.
+func (p *Partition) awaitMaintenance(ctx context.Context) error {
 	for {
-		last, pace := p.upkeep.last.Load(), p.pace()
+		last, pace := p.maintenance.last.Load(), p.pace()
 		if pace == 0 || p.fsm.AppliedBytes()-last.appliedBytes < pace/2 {
 			return nil
 		}
@@ -66,7 +66,7 @@ func (p *Partition) awaitUpkeep(ctx context.Context) error {
 		if !leading {
 			return nil // push refuses the batch, or the epoch has not begun and the pace bounds what is queued
 		}
-		p.hurry()
+		p.maintainNow()
 		select {
 		case <-last.superseded:
 		case <-lost:

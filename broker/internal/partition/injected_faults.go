@@ -9,13 +9,13 @@ import (
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
-// planted is bug.ack-before-apply for one epoch: the reaper answers proposals of appends alone as soon as Raft has taken them, with
+// injectedBug is bug.ack-before-apply for one epoch: the reaper answers proposals of appends alone as soon as Raft has taken them, with
 // the offsets that they will have if all goes well, and forgets them.
-type planted struct {
+type injectedBug struct {
 	next protocol.Offset // that the next batch will have; 0: nothing was guessed since somebody waited
 }
 
-func (b *planted) acks(p *Partition, f *flight, s sent) bool {
+func (b *injectedBug) acks(p *Partition, f *epochPipeline, s pendingProposal) bool {
 	ops := *s.ops
 	early := failpoint.Bug("bug.ack-before-apply")
 	for i := range ops {

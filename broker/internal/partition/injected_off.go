@@ -2,7 +2,7 @@
 
 package partition
 
-// planted is where builds with the tag faults break a promise.
-type planted struct{}
+// injectedBug is where builds with the tag faults break a promise.
+type injectedBug struct{}
 
-func (planted) acks(*Partition, *flight, sent) bool { return false }
+func (injectedBug) acks(*Partition, *epochPipeline, pendingProposal) bool { return false }

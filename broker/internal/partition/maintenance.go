@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// upkeepMoments is at how many moments of Config.UpkeepEvery partitions take their turns.
-	upkeepMoments = 4
+	// maintenanceMoments is at how many moments of Config.MaintenanceEvery partitions take their turns.
+	maintenanceMoments = 4
 	// turnsPerLog is how many turns a replica takes while the limit of its Raft log is applied. By the timer alone, a fast producer
 	// would write many times that limit, or a small retention, between two turns.
 	turnsPerLog = 8
@@ -30,14 +30,14 @@ const (
 	minAged = 64 << 10
 )
 
-// upkeep is the background work of a replica: retention while it leads, checkpoints and compaction of its Raft log always.
+// maintenance is the background work of a replica: retention while it leads, checkpoints and compaction of its Raft log always.
 // It has no goroutine between its turns, only a timer.
-type upkeep struct {
+type maintenance struct {
 	maxAgeMs atomic.Uint64 // retention, 0: no limit
 	maxBytes atomic.Uint64
 
-	timer *time.Timer          // guarded by Partition.mu
-	last  atomic.Pointer[pass] // the turn that ended last
+	timer *time.Timer                     // guarded by Partition.mu
+	last  atomic.Pointer[maintenancePass] // the turn that ended last
 
 	// Owned by the turn.
 	base     uint64          // what had been applied at the last compaction
@@ -46,7 +46,7 @@ type upkeep struct {
 	dropped  protocol.Offset // below which segments were dropped
 	due      time.Duration   // Partition.age of the next checkpoint
 	retained time.Duration   // Partition.age of the last retention
-	dates    dates
+	dates    segmentClocks
 }
 
 // mark is what had been applied at a moment since which no replica was away.
@@ -56,26 +56,26 @@ type mark struct {
 }
 
 // start is called with Partition.mu held, as is stop.
-func (u *upkeep) start(p *Partition) {
+func (u *maintenance) start(p *Partition) {
 	u.due = rand.N(checkpointEvery)
-	u.last.Store(&pass{p.fsm.AppliedBytes(), make(chan struct{})})
-	u.timer = time.AfterFunc(u.interval(p), p.turn)
-	p.fsm.NotifyGrowth(min(minLogLimit, p.cfg.CompactBytes)/turnsPerLog, p.hurry)
+	u.last.Store(&maintenancePass{p.fsm.AppliedBytes(), make(chan struct{})})
+	u.timer = time.AfterFunc(u.interval(p), p.maintain)
+	p.fsm.NotifyGrowth(min(minLogLimit, p.cfg.CompactBytes)/turnsPerLog, p.maintainNow)
 }
 
 // stop lets a turn under way end by itself: it sees that the partition is closed.
-func (u *upkeep) stop() { u.timer.Stop() }
+func (u *maintenance) stop() { u.timer.Stop() }
 
 // interval spreads the turns of many partitions, but over few moments, the same for all of them: waking the process costs
 // far more than a turn that finds nothing to do.
-func (u *upkeep) interval(p *Partition) time.Duration {
-	every := p.cfg.UpkeepEvery
+func (u *maintenance) interval(p *Partition) time.Duration {
+	every := p.cfg.MaintenanceEvery
 	now := time.Now()
-	return now.Add(every/2 + rand.N(every)).Truncate(every / upkeepMoments).Sub(now)
+	return now.Add(every/2 + rand.N(every)).Truncate(every / maintenanceMoments).Sub(now)
 }
 
-// turn runs in the timer's goroutine; the next one is armed when it ends.
-func (p *Partition) turn() {
+// maintain runs in the timer's goroutine; the next one is armed when it ends.
+func (p *Partition) maintain() {
 	p.mu.Lock()
 	if p.closed {
 		p.mu.Unlock()
@@ -86,11 +86,11 @@ func (p *Partition) turn() {
 	defer p.wg.Done()
 
 	limit, begun := p.logLimit(), p.fsm.AppliedBytes()
-	if !p.upkeep.dates.open || p.age()-p.upkeep.retained >= p.cfg.RetentionEvery {
-		p.upkeep.retained = p.age()
+	if !p.maintenance.dates.open || p.age()-p.maintenance.retained >= p.cfg.RetentionEvery {
+		p.maintenance.retained = p.age()
 		p.date()
 		p.seal()
-		p.retain(p.upkeep.maxAgeMs.Load())
+		p.retain(p.maintenance.maxAgeMs.Load())
 	} else {
 		p.retain(0) // ages are not up to date
 	}
@@ -100,29 +100,29 @@ func (p *Partition) turn() {
 
 	p.mu.Lock()
 	if !p.closed {
-		p.upkeep.timer.Reset(p.upkeep.interval(p))
+		p.maintenance.timer.Reset(p.maintenance.interval(p))
 	}
 	p.mu.Unlock()
-	close(p.upkeep.last.Swap(&pass{begun, make(chan struct{})}).superseded)
+	close(p.maintenance.last.Swap(&maintenancePass{begun, make(chan struct{})}).superseded)
 	next := begun + max(1, limit/turnsPerLog)
-	p.fsm.NotifyGrowth(next, p.hurry)
+	p.fsm.NotifyGrowth(next, p.maintainNow)
 	if p.fsm.AppliedBytes() >= next {
-		p.hurry()
+		p.maintainNow()
 	}
 }
 
-// hurry begins the next turn now, unless one is under way.
-func (p *Partition) hurry() {
+// maintainNow begins the next turn now, unless one is under way.
+func (p *Partition) maintainNow() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.upkeep.timer.Stop() {
-		p.upkeep.timer.Reset(0)
+	if p.maintenance.timer.Stop() {
+		p.maintenance.timer.Reset(0)
 	}
 }
 
 // checkpoint has the state machine sync when that is due, or when there are segments below the start: it deletes them then.
 func (p *Partition) checkpoint() {
-	u := &p.upkeep
+	u := &p.maintenance
 	start, _ := p.fsm.Bounds()
 	if start <= u.dropped && p.age() < u.due {
 		return
@@ -142,7 +142,7 @@ func (p *Partition) checkpoint() {
 // compact drops the older half of the Raft log once it has reached limit bytes or CompactEntries, and the part that is old. It goes by
 // what the journal holds, so neither restarts nor entries of mixed sizes mislead it.
 func (p *Partition) compact(limit uint64) {
-	u, index := &p.upkeep, p.fsm.Applied()
+	u, index := &p.maintenance, p.fsm.Applied()
 	if index == u.base || errors.Is(p.fsm.Ready(), fsm.ErrClosed) {
 		return // Dragonboat compacts only with a new snapshot, which needs a new entry
 	}
@@ -170,14 +170,14 @@ func (p *Partition) compact(limit uint64) {
 }
 
 // passDamage takes a snapshot after a segment was found damaged, and drops no log. The Raft log may share the damaged file, and a repair
-// mends only the records in it: the broker would not start again while it has to replay from there.
+// repairs only the records in it: the broker would not start again while it has to replay from there.
 func (p *Partition) passDamage() {
 	damages := p.fsm.Damages()
-	if damages == p.upkeep.damages {
+	if damages == p.maintenance.damages {
 		return
 	}
 	if err := p.cfg.Node.Compact(p.ctx, p.cfg.Shard, 1); err == nil || errors.Is(err, raftnode.ErrNothingToCompact) {
-		p.upkeep.damages = damages
+		p.maintenance.damages = damages
 	}
 }
 
@@ -185,7 +185,7 @@ func (p *Partition) passDamage() {
 // partitions would keep hours of log: gigabytes that a broker reads at its start. While a replica is away the log is worth that, since
 // without it the replica has to be sent the whole partition.
 func (p *Partition) aged(index, bytes uint64) bool {
-	u := &p.upkeep
+	u := &p.maintenance
 	switch {
 	case bytes < minAged || !p.cfg.AllPresent():
 		u.mark = mark{}

@@ -25,7 +25,7 @@ import (
 func TestLogLimitHoldsWithMixedSizes(t *testing.T) {
 	const limit, largest = 100_000, 20_000
 	var cfg Config
-	change := func(c *Config) { c.UpkeepEvery, c.CompactBytes = time.Hour, limit; cfg = *c }
+	change := func(c *Config) { c.MaintenanceEvery, c.CompactBytes = time.Hour, limit; cfg = *c }
 	within(t, nil, change, func(t *testing.T, r *rig, _ *acks) {
 		for range 5 {
 			for _, size := range append(slices.Repeat([]int{10}, 500), slices.Repeat([]int{largest}, 13)...) {
@@ -52,7 +52,7 @@ func (s slowCompactor) Compact(ctx context.Context, shard, keepFrom uint64) erro
 	return s.Node.Compact(ctx, shard, keepFrom)
 }
 
-func TestAppendsWaitForUpkeepOnlyWithASizeLimit(t *testing.T) {
+func TestAppendsWaitForMaintenanceOnlyWithASizeLimit(t *testing.T) {
 	release := func() {}
 	change := func(c *Config) {
 		slow := slowCompactor{c.Node, make(chan struct{})}
@@ -89,7 +89,7 @@ func TestLogLimitFollowsTheTopicSize(t *testing.T) {
 }
 
 func TestCompaction(t *testing.T) {
-	change := func(c *Config) { c.UpkeepEvery, c.CompactBytes = time.Second, 10_000 }
+	change := func(c *Config) { c.MaintenanceEvery, c.CompactBytes = time.Second, 10_000 }
 	within(t, nil, change, func(t *testing.T, r *rig, a *acks) {
 		r.raft.elect()
 		time.Sleep(2 * time.Second)
@@ -113,7 +113,7 @@ func TestCompaction(t *testing.T) {
 func TestCompactionByAge(t *testing.T) {
 	var away atomic.Bool
 	change := func(c *Config) {
-		c.UpkeepEvery, c.CompactAfter, c.AllPresent = time.Second, time.Minute, func() bool { return !away.Load() }
+		c.MaintenanceEvery, c.CompactAfter, c.AllPresent = time.Second, time.Minute, func() bool { return !away.Load() }
 	}
 	within(t, nil, change, func(t *testing.T, r *rig, a *acks) {
 		sent := 0
@@ -150,7 +150,7 @@ func TestCompactionByAge(t *testing.T) {
 func TestNoCompactionForWhatWasThere(t *testing.T) {
 	var cfg Config
 	change := func(c *Config) {
-		c.UpkeepEvery, c.CompactEntries = time.Second, 20
+		c.MaintenanceEvery, c.CompactEntries = time.Second, 20
 		cfg = *c
 	}
 	within(t, nil, change, func(t *testing.T, r *rig, a *acks) {
@@ -182,7 +182,7 @@ func TestNoCompactionForWhatWasThere(t *testing.T) {
 // While a replica is brought up with a snapshot, the log behind the snapshot stays: or it would never catch up under
 // load.
 func TestCompactionWaitsForSnapshotStreams(t *testing.T) {
-	change := func(c *Config) { c.UpkeepEvery, c.CompactBytes = time.Second, 10_000 }
+	change := func(c *Config) { c.MaintenanceEvery, c.CompactBytes = time.Second, 10_000 }
 	within(t, nil, change, func(t *testing.T, r *rig, a *acks) {
 		write := func(from, to int) {
 			for n := from; n < to; n++ {
@@ -229,7 +229,7 @@ func TestCompactionWaitsForSnapshotStreams(t *testing.T) {
 
 // An idle partition does not keep what retention dropped: Dragonboat may not sync it for a long time.
 func TestDroppedSegmentsAreDeleted(t *testing.T) {
-	change := func(c *Config) { c.UpkeepEvery = time.Second }
+	change := func(c *Config) { c.MaintenanceEvery = time.Second }
 	within(t, nil, change, func(t *testing.T, r *rig, a *acks) {
 		files := func() int {
 			entries, err := r.fs.ReadDir("p/log.00000001")
@@ -251,7 +251,7 @@ func TestDroppedSegmentsAreDeleted(t *testing.T) {
 }
 
 func TestRetention(t *testing.T) {
-	change := func(c *Config) { c.UpkeepEvery, c.RetentionEvery = time.Second, time.Minute }
+	change := func(c *Config) { c.MaintenanceEvery, c.RetentionEvery = time.Second, time.Minute }
 	within(t, nil, change, func(t *testing.T, r *rig, a *acks) {
 		r.raft.elect()
 		raw := makeBatch(t, 5, 0, 1, 1)
@@ -281,7 +281,7 @@ func (r *rig) restart(t *testing.T, cfg Config) {
 func TestWhatWasThereIsCompactedByAge(t *testing.T) {
 	var cfg Config
 	change := func(c *Config) {
-		c.UpkeepEvery, c.CompactAfter = time.Second, time.Minute
+		c.MaintenanceEvery, c.CompactAfter = time.Second, time.Minute
 		cfg = *c
 	}
 	within(t, nil, change, func(t *testing.T, r *rig, a *acks) {
@@ -305,7 +305,7 @@ func TestRestartsDoNotPutCompactionOff(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var cfg Config
-			change := func(c *Config) { c.UpkeepEvery = time.Second; bound(c); cfg = *c }
+			change := func(c *Config) { c.MaintenanceEvery = time.Second; bound(c); cfg = *c }
 			within(t, nil, change, func(t *testing.T, r *rig, _ *acks) {
 				for range 20 {
 					r.restart(t, cfg)
@@ -324,7 +324,7 @@ func TestRestartsDoNotPutCompactionOff(t *testing.T) {
 
 // The Raft log may share a file with a damaged segment.
 func TestDamageIsPassedByASnapshot(t *testing.T) {
-	within(t, nil, func(c *Config) { c.UpkeepEvery = time.Second }, func(t *testing.T, r *rig, a *acks) {
+	within(t, nil, func(c *Config) { c.MaintenanceEvery = time.Second }, func(t *testing.T, r *rig, a *acks) {
 		r.raft.elect()
 		for n := 0; r.m.LogBytes() < 10<<10; n++ {
 			r.send(t, a, 5, n)
@@ -344,7 +344,7 @@ func TestDamageIsPassedByASnapshot(t *testing.T) {
 // TestAFailedCheckpointIsTold at once: the next command of a quiet partition may be the one with which it takes over from a dead leader.
 func TestAFailedCheckpointIsTold(t *testing.T) {
 	var failed atomic.Pointer[error]
-	change := func(c *Config) { c.UpkeepEvery, c.OnFailed = time.Second, func(err error) { failed.Store(&err) } }
+	change := func(c *Config) { c.MaintenanceEvery, c.OnFailed = time.Second, func(err error) { failed.Store(&err) } }
 	within(t, nil, change, func(t *testing.T, r *rig, _ *acks) {
 		require.NoError(t, r.fs.RemoveAll("p"))
 		r.raft.elect()
@@ -364,7 +364,7 @@ func TestAFailedCheckpointIsTold(t *testing.T) {
 func TestCheckpoints(t *testing.T) {
 	moments := map[time.Duration]bool{}
 	for range 8 {
-		within(t, nil, func(c *Config) { c.UpkeepEvery = time.Second }, func(t *testing.T, r *rig, a *acks) {
+		within(t, nil, func(c *Config) { c.MaintenanceEvery = time.Second }, func(t *testing.T, r *rig, a *acks) {
 			checkpoint := func() []byte {
 				f, err := r.fs.Open("p/checkpoint")
 				if errors.Is(err, os.ErrNotExist) {

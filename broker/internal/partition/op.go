@@ -25,7 +25,7 @@ type op struct {
 // answer calls the operation's callback: with err, or with what the state machine said in epoch.
 func (o *op) answer(r state.Result, epoch protocol.Epoch, err *protocol.Error) {
 	if err == nil && r.Code != 0 {
-		err = o.doubt(r.Err(o.Op))
+		err = o.markUncertain(r.Err(o.Op))
 	}
 	switch {
 	case o.IsAppend() && err != nil:
@@ -39,9 +39,9 @@ func (o *op) answer(r state.Result, epoch protocol.Epoch, err *protocol.Error) {
 	}
 }
 
-// doubt makes the refusal of a repeated append what is certain about it: the batch may be in the log by an earlier
+// markUncertain makes the refusal of a repeated append what is certain about it: the batch may be in the log by an earlier
 // proposal, behind which came what refused the newest.
-func (o *op) doubt(err *protocol.Error) *protocol.Error {
+func (o *op) markUncertain(err *protocol.Error) *protocol.Error {
 	if !o.IsAppend() || !o.repeated || err.Code.Outcome() != protocol.NotAppended {
 		return err
 	}

@@ -16,17 +16,17 @@ import (
 // Partition is one replica of one partition: on its leader the append pipeline, on the others what reads need. Its
 // methods may be called from any goroutine, also after Close.
 type Partition struct {
-	cfg     Config
-	log     *slog.Logger
-	fsm     *fsm.Machine
-	metrics *Metrics
-	started time.Time           // ages are counted from here
-	space   *semaphore.Weighted // bytes of batches accepted and not yet answered
-	upkeep  upkeep
+	cfg         Config
+	log         *slog.Logger
+	fsm         *fsm.Machine
+	metrics     *Metrics
+	started     time.Time           // ages are counted from here
+	space       *semaphore.Weighted // bytes of batches accepted and not yet answered
+	maintenance maintenance
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
-	wg     sync.WaitGroup // term and upkeep goroutines
+	wg     sync.WaitGroup // term and maintenance goroutines
 
 	mu sync.Mutex // guards the following
 	// lead is the newest news of Raft; changed is closed, and made anew, with each.
@@ -64,7 +64,7 @@ func New(cfg Config) (*Partition, error) {
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.mu.Lock()
-	p.upkeep.start(p)
+	p.maintenance.start(p)
 	p.mu.Unlock()
 	return p, nil
 }
@@ -76,7 +76,7 @@ func (p *Partition) Close() {
 		p.closed = true
 		p.endTerm()
 		p.cancel()
-		p.upkeep.stop()
+		p.maintenance.stop()
 	}
 	p.mu.Unlock()
 	p.wg.Wait()

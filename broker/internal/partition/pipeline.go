@@ -20,8 +20,8 @@ var builders = sync.Pool{New: func() any { return new(state.Builder) }}
 // opLists are the []op of proposals.
 var opLists = sync.Pool{New: func() any { return new([]op) }}
 
-// flight is the pipeline of one epoch. The proposer (the term's goroutine) fills it, the reaper empties it in order.
-type flight struct {
+// epochPipeline is the pipeline of one epoch. The proposer (the term's goroutine) fills it, the reaper empties it in order.
+type epochPipeline struct {
 	t     *term
 	epoch protocol.Epoch
 	halt  <-chan struct{} // the epoch is over: leadership or the majority was lost
@@ -30,14 +30,14 @@ type flight struct {
 	// arrives while all are taken is merged.
 	slots chan struct{}
 	// proposals are outstanding, in order. It never blocks: it has room for as many as there are slots.
-	proposals chan sent
+	proposals chan pendingProposal
 	failed    chan struct{} // closed by the reaper at the first proposal that did not do what it should
 
 	left []op // of the proposals from the first failed one on; the reaper's, then the proposer's
 }
 
-// sent is one proposal outstanding.
-type sent struct {
+// pendingProposal is one proposal outstanding.
+type pendingProposal struct {
 	proposal *raftnode.Proposal
 	ops      *[]op // operation i has result i
 	at       time.Time
@@ -46,10 +46,10 @@ type sent struct {
 // serve proposes what is queued until the epoch ends. What was proposed and not answered by then is in the queue
 // again, in its order and before everything else.
 func (p *Partition) serve(t *term, epoch protocol.Epoch, halt <-chan struct{}) {
-	f := &flight{
+	f := &epochPipeline{
 		t: t, epoch: epoch, halt: halt,
 		slots:     make(chan struct{}, p.cfg.MaxProposals),
-		proposals: make(chan sent, p.cfg.MaxProposals),
+		proposals: make(chan pendingProposal, p.cfg.MaxProposals),
 		failed:    make(chan struct{}),
 	}
 	reaped := make(chan struct{})
@@ -63,12 +63,12 @@ func (p *Partition) serve(t *term, epoch protocol.Epoch, halt <-chan struct{}) {
 	p.requeue(t, f.left)
 	p.mu.Lock()
 	t.serving = false
-	t.hush()
+	t.signalIdle()
 	p.mu.Unlock()
 }
 
 // propose merges what is queued into proposals until the epoch ends.
-func (p *Partition) propose(f *flight) {
+func (p *Partition) propose(f *epochPipeline) {
 	for {
 		select {
 		case f.slots <- struct{}{}:
@@ -93,13 +93,13 @@ func (p *Partition) propose(f *flight) {
 			o := &(*ops)[i]
 			o.proposed, o.repeated = true, o.proposed
 		}
-		f.proposals <- sent{proposal: proposal, ops: ops, at: time.Now()}
+		f.proposals <- pendingProposal{proposal: proposal, ops: ops, at: time.Now()}
 	}
 }
 
 // next waits for operations and takes as many as fit into one proposal, at least one. It returns nil when the epoch
 // ends.
-func (p *Partition) next(f *flight) *[]op {
+func (p *Partition) next(f *epochPipeline) *[]op {
 	for {
 		if ops := p.takeOps(f.t); ops != nil {
 			return ops
@@ -145,7 +145,7 @@ func putOps(ops *[]op) {
 // offer proposes operations. While Raft refuses, which means that they are certainly not in the log, it offers the
 // same again before anything else: that keeps the order. It reports false when the epoch ended meanwhile, or when it
 // is time to tell somebody.
-func (p *Partition) offer(f *flight, ops []op) (*raftnode.Proposal, bool) {
+func (p *Partition) offer(f *epochPipeline, ops []op) (*raftnode.Proposal, bool) {
 	b := builders.Get().(*state.Builder)
 	b.Reset(p.cfg.Version(), f.epoch, p.cfg.Now().UnixMilli())
 	for i := range ops {
@@ -180,11 +180,11 @@ func (p *Partition) offer(f *flight, ops []op) (*raftnode.Proposal, bool) {
 
 // reap answers the operations of completed proposals, in order. At the first one that failed, or when the epoch is
 // halted, it answers nothing more: an operation behind a failed one may have been refused only because of the gap.
-func (p *Partition) reap(f *flight) {
+func (p *Partition) reap(f *epochPipeline) {
 	expire := time.NewTimer(p.cfg.ProposalTimeout)
 	defer expire.Stop()
 	broken := false
-	var bug planted
+	var bug injectedBug
 	for s := range f.proposals {
 		if !broken && bug.acks(p, f, s) {
 			continue
@@ -192,7 +192,7 @@ func (p *Partition) reap(f *flight) {
 		if !broken {
 			expire.Reset(p.cfg.ProposalTimeout - time.Since(s.at))
 			r, ok := s.proposal.Wait(f.halt, expire.C)
-			if p.judge(f, s, r, ok) {
+			if p.appliedInEpoch(f, s, r, ok) {
 				p.reply(f, s, r)
 				putOps(s.ops)
 				<-f.slots
@@ -206,8 +206,8 @@ func (p *Partition) reap(f *flight) {
 	}
 }
 
-// judge reports whether a proposal was applied in its epoch.
-func (p *Partition) judge(f *flight, s sent, r raftnode.Result, ended bool) bool {
+// appliedInEpoch reports whether a proposal was applied in its epoch.
+func (p *Partition) appliedInEpoch(f *epochPipeline, s pendingProposal, r raftnode.Result, ended bool) bool {
 	if ended && r.Outcome == raftnode.Committed && r.Value != state.ValueFenced {
 		p.metrics.commitTime.Observe(time.Since(s.at).Seconds())
 		return true
@@ -224,7 +224,7 @@ func (p *Partition) judge(f *flight, s sent, r raftnode.Result, ended bool) bool
 	return false
 }
 
-func (p *Partition) reply(f *flight, s sent, r raftnode.Result) {
+func (p *Partition) reply(f *epochPipeline, s pendingProposal, r raftnode.Result) {
 	ops := *s.ops
 	p.releaseAll(f.t, ops)
 	if r.Value != state.ValueOK {

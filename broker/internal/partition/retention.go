@@ -16,13 +16,13 @@ const (
 	settleTime = 10 * time.Minute
 )
 
-// dates is what a replica knows of the clocks by which it dates its segments. A clock can be wrong, and what it deletes is gone on every
+// segmentClocks is what a replica knows of the clocks by which it dates its segments. A clock can be wrong, and what it deletes is gone on every
 // replica. So it is asked for the age of a segment only when the segment's newest records have just come; from then on the age grows by
 // the monotonic clock, whether the replica leads or not. Records of which a running broker knows that they are young are never too old.
 //
 // What was there at the start can be dated by the wall clock alone. It is dated again until the clock has had settleTime to be set right
 // and a majority of the brokers agrees on the time, and none of it is deleted for its age before.
-type dates struct {
+type segmentClocks struct {
 	open  bool            // found was taken
 	found protocol.Offset // where the log ended at the first look, in the first turn
 	final bool            // what was found is dated for good
@@ -36,7 +36,7 @@ func (p *Partition) date() {
 	if p.fsm.Ready() != nil {
 		return // the log looks shorter than it is
 	}
-	d, up, wall, agree := &p.upkeep.dates, p.age(), p.cfg.Now().Round(0), p.cfg.TimeKnown()
+	d, up, wall, agree := &p.maintenance.dates, p.age(), p.cfg.Now().Round(0), p.cfg.TimeKnown()
 	if !d.open {
 		d.open, d.up, d.wall = true, up, wall
 		_, d.found = p.fsm.Bounds()
@@ -55,7 +55,7 @@ func (p *Partition) date() {
 // older can be lost.
 func (p *Partition) settled() bool {
 	limit := uint64(settleTime.Milliseconds())
-	if maxAge := p.upkeep.maxAgeMs.Load(); maxAge > 0 {
+	if maxAge := p.maintenance.maxAgeMs.Load(); maxAge > 0 {
 		limit = min(limit, maxAge)
 	}
 	return uint64(p.age().Milliseconds()) >= limit
@@ -64,8 +64,8 @@ func (p *Partition) settled() bool {
 // SetRetention says what the leader drops: records older than maxAge milliseconds and those beyond the newest maxBytes
 // bytes. 0 is no limit. It takes effect at the next turn.
 func (p *Partition) SetRetention(maxAgeMs, maxBytes uint64) {
-	p.upkeep.maxAgeMs.Store(maxAgeMs)
-	p.upkeep.maxBytes.Store(maxBytes)
+	p.maintenance.maxAgeMs.Store(maxAgeMs)
+	p.maintenance.maxBytes.Store(maxBytes)
 }
 
 // seal closes a newest segment that holds records beyond the retention: in a quiet partition it would never fill. Followers do it too, or
@@ -77,23 +77,23 @@ func (p *Partition) seal() {
 	if p.cfg.Version() < state.VersionQueued {
 		return
 	}
-	sealed, err := p.fsm.SealOld(p.age().Milliseconds(), p.upkeep.maxAgeMs.Load())
+	sealed, err := p.fsm.SealOld(p.age().Milliseconds(), p.maintenance.maxAgeMs.Load())
 	if err != nil {
 		p.log.Error("sealing a segment for retention failed", "err", err)
 	}
 	if sealed {
-		p.upkeep.dropped = 0 // the leader may have moved the start past it already
+		p.maintenance.dropped = 0 // the leader may have moved the start past it already
 	}
 }
 
 // retain proposes a new start if this replica leads and whole segments are beyond the size limit, or older than maxAge milliseconds.
 func (p *Partition) retain(maxAge uint64) {
-	maxBytes := p.upkeep.maxBytes.Load()
+	maxBytes := p.maintenance.maxBytes.Load()
 	if _, _, leading := p.Leading(); !leading || maxAge == 0 && maxBytes == 0 {
 		return
 	}
 	start, _ := p.fsm.Bounds()
-	if d := &p.upkeep.dates; !d.final && start < d.found || !d.open {
+	if d := &p.maintenance.dates; !d.final && start < d.found || !d.open {
 		maxAge = 0
 	}
 	to := p.fsm.RetentionPoint(p.age().Milliseconds(), maxAge, maxBytes)

@@ -17,7 +17,7 @@ const day = 24 * time.Hour
 func clocked(off *atomic.Int64) func(*Config) {
 	return func(c *Config) {
 		c.Now = func() time.Time { return time.Now().Add(time.Duration(off.Load())) }
-		c.RetentionEvery, c.UpkeepEvery = time.Second, time.Second
+		c.RetentionEvery, c.MaintenanceEvery = time.Second, time.Second
 	}
 }
 
@@ -110,7 +110,7 @@ func TestRetentionAfterAStart(t *testing.T) {
 // quiet runs a test on a leader at a version that looks at its retention every minute.
 func quiet(t *testing.T, v state.Version, f func(*testing.T, *rig, *acks)) {
 	within(t, nil, func(c *Config) {
-		c.RetentionEvery, c.UpkeepEvery = time.Minute, 10*time.Second
+		c.RetentionEvery, c.MaintenanceEvery = time.Minute, 10*time.Second
 		c.Version = func() state.Version { return v }
 	}, func(t *testing.T, r *rig, a *acks) {
 		r.raft.elect()

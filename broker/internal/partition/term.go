@@ -38,7 +38,7 @@ type term struct {
 	pending         int           // accepted, not answered: in queue or in a proposal
 	hold            bool          // a transfer wants silence: what is queued waits
 	quiet           chan struct{} // not nil: it waits until no proposal is outstanding, or serving ends; closed then
-	vain            map[protocol.BrokerID]vain
+	backoffs        map[protocol.BrokerID]transferBackoff
 	halt            chan struct{} // ends the current claim or serve; nil between them
 }
 
@@ -63,8 +63,8 @@ func (t *term) signal() {
 // outstanding returns how many operations are in proposals. Partition.mu is held.
 func (t *term) outstanding() int { return t.pending - t.queue.len() }
 
-// hush ends the wait for silence. Partition.mu is held.
-func (t *term) hush() {
+// signalIdle ends the wait for silence. Partition.mu is held.
+func (t *term) signalIdle() {
 	if t.quiet != nil {
 		close(t.quiet)
 		t.quiet = nil
@@ -249,7 +249,7 @@ func (p *Partition) releaseAll(t *term, ops []op) {
 	p.controls -= controls
 	t.pending -= len(ops)
 	if t.outstanding() == 0 {
-		t.hush()
+		t.signalIdle()
 	}
 	p.mu.Unlock()
 	p.metrics.pending.Sub(float64(len(ops)))

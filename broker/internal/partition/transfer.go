@@ -20,7 +20,7 @@ const transferTimeout = 3 * time.Second
 // answered as not proposed, and its clients go there. When it fails this replica serves on at once, first what waited. silent is how long
 // operations may wait until the target is told, 0: as raftnode.Handover has it.
 //
-// A transfer that fails after operations waited for it makes the next one to the same broker fail with CodeOverloaded for a while, see vain.
+// A transfer that fails after operations waited for it makes the next one to the same broker fail with CodeOverloaded for a while, see transferBackoff.
 func (p *Partition) Transfer(ctx context.Context, to protocol.BrokerID, silent time.Duration) (err error) {
 	t, err := p.beginTransfer(to)
 	if err != nil {
@@ -53,7 +53,7 @@ func (p *Partition) beginTransfer(to protocol.BrokerID) (*term, error) {
 	if p.term.epoch == 0 || p.transferring {
 		return nil, protocol.Errorf(protocol.CodeOverloaded, "partition %s is changing its leader already", p.cfg.TP)
 	}
-	if v := p.term.vain[to]; p.age() < v.until {
+	if v := p.term.backoffs[to]; p.age() < v.until {
 		return nil, protocol.Errorf(protocol.CodeOverloaded, "partition %s is not handed to broker %d for another %v: operations were held up by a failed transfer",
 			p.cfg.TP, to, v.until-p.age())
 	}
@@ -68,27 +68,27 @@ func (p *Partition) endTransfer(t *term, to protocol.BrokerID, held time.Duratio
 	p.transferring, t.hold = false, false
 	t.signal()
 	if err != nil && held >= 0 {
-		if t.vain == nil {
-			t.vain = make(map[protocol.BrokerID]vain)
+		if t.backoffs == nil {
+			t.backoffs = make(map[protocol.BrokerID]transferBackoff)
 		}
-		t.vain[to] = t.vain[to].again(held, p.age())
+		t.backoffs[to] = t.backoffs[to].again(held, p.age())
 	}
 }
 
-// vain are transfers to one broker that failed in a row, within a term, after operations had waited for them. Whoever asks for a transfer
+// transferBackoff are transfers to one broker that failed in a row, within a term, after operations had waited for them. Whoever asks for a transfer
 // asks again: without a pause, operations would do nothing but wait.
-type vain struct {
+type transferBackoff struct {
 	n     int
 	until time.Duration // Partition.age before which there is no other
 }
 
-// vainMax bounds the pause after a transfer in vain.
-const vainMax = time.Minute
+// backoffMax bounds the pause after a transfer in vain.
+const backoffMax = time.Minute
 
 // again returns v with one more, for which operations waited from held until now. The pause is four times as long as that, and twice as
 // long after each that follows.
-func (v vain) again(held, now time.Duration) vain {
-	return vain{v.n + 1, now + min((now-held)*4<<min(v.n, 8), vainMax)}
+func (v transferBackoff) again(held, now time.Duration) transferBackoff {
+	return transferBackoff{v.n + 1, now + min((now-held)*4<<min(v.n, 8), backoffMax)}
 }
 
 // silence holds every operation that is not proposed yet, until endTransfer, and returns once no proposal is outstanding. It fails if one

@@ -74,7 +74,7 @@ func TestTransferFails(t *testing.T) {
 			synctest.Wait()
 			go r.send(t, a, 5, n)
 			require.ErrorIs(t, <-result, want)
-			time.Sleep(vainMax)
+			time.Sleep(backoffMax)
 			require.Len(t, a.got(), n+1)
 		}
 		r.raft.script(lose)
@@ -183,8 +183,8 @@ func TestTransferHoldsEverything(t *testing.T) {
 	}
 }
 
-// TestTransfersInVain: a broker that does not take the leadership is asked again and again. Publishers lose little.
-func TestTransfersInVain(t *testing.T) {
+// TestFailedTransfersBackOff: a broker that does not take the leadership is asked again and again. Publishers lose little.
+func TestFailedTransfersBackOff(t *testing.T) {
 	within(t, nil, nil, func(t *testing.T, r *rig, a *acks) {
 		r.raft.elect()
 		time.Sleep(5 * roundTrip)

@@ -3,7 +3,7 @@
 // (docs/decisions.md, 12).
 //
 // Plan is pure: the same image and the same Facts give the same actions. It wants, in this order, because what comes first is about
-// safety and what comes last about comfort:
+// safety and what comes last about rebalancing:
 //
 //	undo     a move whose new replica's broker died, leaves, was drained or has a nearly full disk goes back, if it can, and so does one
 //	         that only removes a replica without which, since another is lost, no majority would be alive
@@ -14,12 +14,12 @@
 //	balance  the numbers of replicas of any two active brokers come to differ by at most one, of a topic's as well if that costs no more
 //	prefer   the numbers of preferred leaders come to differ by at most one
 //
-// Replicas and preferred leaderships go to active brokers that are alive and roomy (Facts.Roomy), and replicas to zones that their partitions do
-// not have. Only a lost replica does not wait for a broker of such a zone that takes few moves at a time: spread mends that. A replica of which
-// the topic wants one fewer is taken away and not replaced. A replica that no roomy broker can have goes to a starved one.
+// Replicas and preferred leaderships go to active brokers that are alive and able to serve (Facts.CanServe), and replicas to zones that their partitions do
+// not have. Only a lost replica does not wait for a broker of such a zone that takes few moves at a time: spread corrects that. A replica of which
+// the topic wants one fewer is taken away and not replaced. A replica that no such broker can have goes to a starved one.
 //
 // Where a replica could not be brought, though the broker is alive, is no choice for it for Limits.RepairAfter, and after two of them in a row
-// no choice for any (trials).
+// no choice for any (failedMoves).
 //
 // A broker that crashes at every start is as good as dead: short lives do not end its absence, and once its replicas are made anew elsewhere it
 // gets none until it has lived for a while (absences).
@@ -33,7 +33,7 @@
 // Invariants:
 //
 //	Inv1  at most Limits.Concurrent moves are under way, and at most Limits.PerBroker of them into and as many out of one broker;
-//	      moves that replace what is lost, or silent and leaving, may be twice as many, so that comfort never delays safety.
+//	      moves that replace what is lost, or silent and leaving, may be twice as many, so that rebalancing never delays safety.
 //	Inv2  no two actions of one plan are about the same partition.
 //	Inv3  every move of spread and balance lowers (zones lacking, sum of squares of counts) in lexical order, so they end.
 //	Inv4  a partition is moved only if a majority of its voters is alive: otherwise nothing could be changed, and nothing is begun.

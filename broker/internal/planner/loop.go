@@ -29,28 +29,28 @@ type Meta interface {
 	PreferLeader(ctx context.Context, tp protocol.TopicPartition, b protocol.BrokerID) error
 }
 
-// Config describes a Planner. Roomy, Starved, Full, Every, Log and Registerer are optional.
+// Config describes a Planner. CanServe, Starved, Full, Every, Log and Registerer are optional.
 type Config struct {
-	Meta    Meta
-	Leads   func() bool                           // this broker leads the metadata shard
-	DeadFor func(protocol.BrokerID) time.Duration // see Facts
-	Roomy   func(protocol.BrokerID) bool          // see Facts
-	Starved func(protocol.BrokerID) bool          // see Facts
-	Full    func(protocol.BrokerID) bool          // see Facts
-	Limits  Limits
-	Every   time.Duration // between two plans; default 500 ms
-	Log     *slog.Logger
+	Meta     Meta
+	Leads    func() bool                           // this broker leads the metadata shard
+	DeadFor  func(protocol.BrokerID) time.Duration // see Facts
+	CanServe func(protocol.BrokerID) bool          // see Facts
+	Starved  func(protocol.BrokerID) bool          // see Facts
+	Full     func(protocol.BrokerID) bool          // see Facts
+	Limits   Limits
+	Every    time.Duration // between two plans; default 500 ms
+	Log      *slog.Logger
 	// Registerer: nil means no metrics.
 	Registerer prometheus.Registerer
 }
 
 // Planner asks for what Plan says while this broker leads the metadata shard.
 type Planner struct {
-	cfg     Config
-	metrics *metrics
-	gone    *absences
-	trials  *trials
-	calm    atomic.Pointer[time.Time] // since when no broker is awaited, nil: one is; set by Run
+	cfg      Config
+	metrics  *metrics
+	gone     *downtimes
+	failures *failedMoves
+	calm     atomic.Pointer[time.Time] // since when no broker is awaited, nil: one is; set by Run
 }
 
 // New returns a planner that does nothing until Run.
@@ -61,7 +61,7 @@ func New(cfg Config) *Planner {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	return &Planner{cfg: cfg, metrics: newMetrics(cfg.Registerer), gone: newAbsences(cfg.Limits), trials: newTrials(cfg.Limits)}
+	return &Planner{cfg: cfg, metrics: newMetrics(cfg.Registerer), gone: newDowntimes(cfg.Limits), failures: newFailedMoves(cfg.Limits)}
 }
 
 // Run plans until ctx ends.
@@ -71,20 +71,20 @@ func (p *Planner) Run(ctx context.Context) {
 	for {
 		select {
 		case now := <-tick.C:
-			p.look(ctx, now)
+			p.planOnce(ctx, now)
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// look asks for one plan. A plan is made of one image, and what it asks for names what it expects there: of two leaders that plan at the
+// planOnce asks for one plan. A plan is made of one image, and what it asks for names what it expects there: of two leaders that plan at the
 // same time only one is heard.
-func (p *Planner) look(ctx context.Context, now time.Time) {
+func (p *Planner) planOnce(ctx context.Context, now time.Time) {
 	im := p.cfg.Meta.Image()
-	p.gone.look(now, im.Brokers(), p.cfg.DeadFor)
+	p.gone.observe(now, im.Brokers(), p.cfg.DeadFor)
 	facts := p.facts(now)
-	p.trials.look(now, im, func(b protocol.BrokerID) bool {
+	p.failures.observe(now, im, func(b protocol.BrokerID) bool {
 		known, _ := im.Broker(b)
 		return known.State == meta.Active && facts.DeadFor(b) == 0
 	})
@@ -101,7 +101,7 @@ func (p *Planner) look(ctx context.Context, now time.Time) {
 	}
 	for _, a := range Plan(im, facts, p.cfg.Limits) {
 		failpoint.Step("beforePlanStep", a.Kind.String())
-		if err := p.ask(ctx, im, a); err != nil {
+		if err := p.submit(ctx, im, a); err != nil {
 			p.metrics.refused.Inc()
 			p.cfg.Log.Warn("plan was not accepted", "action", a.Kind.String(), "shard", a.Shard, "reason", a.Reason, "err", err)
 			return // the image is not what the plan was made of
@@ -124,16 +124,16 @@ func (p *Planner) facts(now time.Time) Facts {
 			}
 			return max(dead, p.gone.length(b, now))
 		},
-		Roomy: func(b protocol.BrokerID) bool {
-			return (p.cfg.Roomy == nil || p.cfg.Roomy(b)) && settled(b)
+		CanServe: func(b protocol.BrokerID) bool {
+			return (p.cfg.CanServe == nil || p.cfg.CanServe(b)) && settled(b)
 		},
-		Starved: func(b protocol.BrokerID) bool { return p.cfg.Starved != nil && p.cfg.Starved(b) && settled(b) },
-		Full:    p.cfg.Full,
-		Vain:    p.trials.vain,
+		Starved:      func(b protocol.BrokerID) bool { return p.cfg.Starved != nil && p.cfg.Starved(b) && settled(b) },
+		Full:         p.cfg.Full,
+		FailedBefore: p.failures.failedBefore,
 	}
 }
 
-func (p *Planner) ask(ctx context.Context, im *meta.Image, a Action) error {
+func (p *Planner) submit(ctx context.Context, im *meta.Image, a Action) error {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	switch a.Kind {
@@ -141,7 +141,7 @@ func (p *Planner) ask(ctx context.Context, im *meta.Image, a Action) error {
 		x, _ := im.Placement(a.TP)
 		id, err := p.cfg.Meta.BeginMove(ctx, meta.MoveSpec{TP: a.TP, Add: a.Add, Remove: a.Remove, Brokers: x.Brokers()})
 		if err == nil && a.Add != 0 {
-			p.trials.begin(id, a)
+			p.failures.begin(id, a)
 		}
 		return err
 	case Undo:

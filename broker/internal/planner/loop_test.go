@@ -238,21 +238,21 @@ func TestABrokerThatGetsNoReplicaIsLeftAlone(t *testing.T) {
 		s := grown(t)
 		k := look(t, s, calmLimits)
 		in(12)
-		require.Len(t, k.moves(), fewTrials)
+		require.Len(t, k.moves(), maxFailureStreak)
 		for _, m := range s.meta.Image().Moves() {
 			require.NoError(t, s.meta.UndoMove(t.Context(), m.ID))
 		}
 		s.finish()
 		in(55)
-		require.Len(t, k.moves(), fewTrials, "it would get the other partitions no more than these")
+		require.Len(t, k.moves(), maxFailureStreak, "it would get the other partitions no more than these")
 		require.Equal(t, []string{
 			"Broker 4 gets no replicas for up to 1m0s: the last 2 moves to it failed. Look for the reason in its log.",
 		}, k.Preview().Notes)
 		in(10)
-		require.Len(t, k.moves(), 2*fewTrials, "after a while it may have been mended")
+		require.Len(t, k.moves(), 2*maxFailureStreak, "after a while it may have been mended")
 		s.finish()
 		in(2)
-		require.Len(t, k.moves(), 3*fewTrials, "and was")
+		require.Len(t, k.moves(), 3*maxFailureStreak, "and was")
 	})
 }
 
@@ -312,16 +312,16 @@ func TestTwoPlannersAreHarmless(t *testing.T) {
 	require.Greater(t, len(actions), 1)
 	p := New(Config{Meta: s.meta})
 	for _, a := range actions {
-		require.NoError(t, p.ask(t.Context(), im, a))
+		require.NoError(t, p.submit(t.Context(), im, a))
 		version := s.meta.Image().Version
-		require.Error(t, p.ask(t.Context(), im, a))
+		require.Error(t, p.submit(t.Context(), im, a))
 		require.Equal(t, version, s.meta.Image().Version)
 	}
 	require.Len(t, s.meta.Image().Moves(), len(actions))
 	s.finish()
 	moved := s.meta.Image()
 	for _, a := range actions {
-		require.Error(t, p.ask(t.Context(), im, a), "also when it is over")
+		require.Error(t, p.submit(t.Context(), im, a), "also when it is over")
 	}
 	require.Equal(t, moved, s.meta.Image())
 }

@@ -37,16 +37,16 @@ type Action struct {
 type Facts struct {
 	// DeadFor returns how long a broker has not been heard, 0 for one that is alive.
 	DeadFor func(protocol.BrokerID) time.Duration
-	// Roomy tells which brokers would take publishes: the others, whose disks are nearly full or hang, or that get too little of the
+	// CanServe tells which brokers would take publishes: the others, whose disks are nearly full or hang, or that get too little of the
 	// processors, get neither replicas nor leaderships. nil: all.
-	Roomy func(protocol.BrokerID) bool
+	CanServe func(protocol.BrokerID) bool
 	// Starved tells which of the others only lack processors: they get a replica that nobody else can have, or a cluster whose brokers
 	// all have too little would repair nothing. nil: none.
 	Starved func(protocol.BrokerID) bool
 	// Full tells which brokers have nearly full disks, so that moves to them are undone. nil: none.
 	Full func(protocol.BrokerID) bool
-	// Vain tells where a replica of a shard could not be brought lately. nil: nowhere.
-	Vain func(shard uint64, to protocol.BrokerID) bool
+	// FailedBefore tells where a replica of a shard could not be brought lately. nil: nowhere.
+	FailedBefore func(shard uint64, to protocol.BrokerID) bool
 	// Calm is how long all brokers that were not given up have been alive; spread, balance and prefer wait for Limits.CalmAfter of it.
 	Calm time.Duration
 }
@@ -85,17 +85,17 @@ type plan struct {
 	limits  Limits
 	actions []Action
 
-	parts   []part          // the metadata shard first
+	parts   []partition     // the metadata shard first
 	touched map[uint64]bool // shards with a move or an action
-	fit     []meta.Broker   // active, alive and roomy: may get replicas
+	fit     []meta.Broker   // active, alive and able to serve: may get replicas
 	starved []meta.Broker   // active and alive, but starved: may get those that no fit one can have
 	loads   map[protocol.BrokerID]*load
 	moves   int  // under way or asked for
 	leaving bool // a broker that leaves has a replica that moves, or can move
 }
 
-// part is one partition, or the metadata shard, whose topic is nil.
-type part struct {
+// partition is one partition, or the metadata shard, whose topic is nil.
+type partition struct {
 	*meta.Partition
 	topic  *meta.Topic
 	number protocol.Partition
@@ -114,16 +114,16 @@ func newPlan(im *meta.Image, f Facts, l Limits) *plan {
 		p.loads[b.ID] = &load{topic: map[protocol.TopicID]int{}}
 		switch {
 		case b.State != meta.Active || f.DeadFor(b.ID) != 0:
-		case f.Roomy == nil || f.Roomy(b.ID):
+		case f.CanServe == nil || f.CanServe(b.ID):
 			p.fit = append(p.fit, b)
 		case f.Starved != nil && f.Starved(b.ID):
 			p.starved = append(p.starved, b)
 		}
 	}
-	p.parts = append(p.parts, part{Partition: &im.Meta})
+	p.parts = append(p.parts, partition{Partition: &im.Meta})
 	for _, t := range im.Topics() {
 		for i := range t.Partitions {
-			p.parts = append(p.parts, part{Partition: &t.Partitions[i], topic: t, number: protocol.Partition(i)})
+			p.parts = append(p.parts, partition{Partition: &t.Partitions[i], topic: t, number: protocol.Partition(i)})
 		}
 	}
 	for _, x := range p.parts {
@@ -133,7 +133,7 @@ func newPlan(im *meta.Image, f Facts, l Limits) *plan {
 }
 
 // count takes a partition into the loads, as it will be after its move.
-func (p *plan) count(x part) {
+func (p *plan) count(x partition) {
 	for i, r := range x.Replicas {
 		p.carry(x, r.Broker, 1)
 		if i == 0 && x.topic != nil {
@@ -149,7 +149,7 @@ func (p *plan) count(x part) {
 }
 
 // shift counts a move of x. The metadata shard is everywhere and weighs nothing.
-func (p *plan) shift(x part, add, remove protocol.BrokerID) {
+func (p *plan) shift(x partition, add, remove protocol.BrokerID) {
 	if add != 0 {
 		p.carry(x, add, 1)
 		p.of(add).into++
@@ -160,7 +160,7 @@ func (p *plan) shift(x part, add, remove protocol.BrokerID) {
 	}
 }
 
-func (p *plan) carry(x part, b protocol.BrokerID, by int) {
+func (p *plan) carry(x partition, b protocol.BrokerID, by int) {
 	if x.topic != nil {
 		l := p.of(b)
 		l.replicas += by
@@ -179,7 +179,7 @@ func (p *plan) of(b protocol.BrokerID) *load {
 }
 
 // begin asks for a move of x, if the bounds allow and it can be made; factor relaxes the bounds.
-func (p *plan) begin(x part, add, remove protocol.BrokerID, factor int, reason string, args ...any) bool {
+func (p *plan) begin(x partition, add, remove protocol.BrokerID, factor int, reason string, args ...any) bool {
 	switch {
 	case p.touched[x.Shard] || !p.movable(x) || p.moves >= factor*p.limits.Concurrent:
 		return false
@@ -196,7 +196,7 @@ func (p *plan) begin(x part, add, remove protocol.BrokerID, factor int, reason s
 }
 
 // act adds an action about x.
-func (p *plan) act(x part, a Action) {
+func (p *plan) act(x partition, a Action) {
 	a.Shard = x.Shard
 	if x.topic != nil {
 		a.Topic, a.TP = x.topic.Name, protocol.TopicPartition{Topic: x.topic.ID, Partition: x.number}
@@ -205,7 +205,7 @@ func (p *plan) act(x part, a Action) {
 }
 
 // movable reports whether a majority of the voters is alive.
-func (p *plan) movable(x part) bool {
+func (p *plan) movable(x partition) bool {
 	alive := 0
 	for _, r := range x.Replicas {
 		if p.alive(r.Broker) {
@@ -243,8 +243,8 @@ func (p *plan) alive(b protocol.BrokerID) bool { return p.facts.DeadFor(b) == 0 
 // target returns the best broker for a new replica of x that takes the place of the one on leaving (0: none): a zone that
 // the others do not have, then the fewest replicas. ok is false if there is none with room for a move. What is not urgent waits until a broker
 // of the best zone has room: elsewhere it would have to be copied a second time.
-func (p *plan) target(x part, leaving protocol.BrokerID, factor int) (best protocol.BrokerID, ok bool) {
-	candidates := p.strangers(x)
+func (p *plan) target(x partition, leaving protocol.BrokerID, factor int) (best protocol.BrokerID, ok bool) {
+	candidates := p.candidates(x)
 	if factor == patient {
 		least := p.fewestSharers(x, candidates, leaving)
 		candidates = slices.DeleteFunc(candidates, func(b meta.Broker) bool { return p.sharers(x, b.Zone, leaving) > least })
@@ -261,7 +261,7 @@ func (p *plan) target(x part, leaving protocol.BrokerID, factor int) (best proto
 }
 
 // fewestSharers returns how many other replicas of x there are in the zone of the candidate that shares its zone with the fewest.
-func (p *plan) fewestSharers(x part, candidates []meta.Broker, leaving protocol.BrokerID) int {
+func (p *plan) fewestSharers(x partition, candidates []meta.Broker, leaving protocol.BrokerID) int {
 	least := len(x.Replicas)
 	for _, b := range candidates {
 		least = min(least, p.sharers(x, b.Zone, leaving))
@@ -270,16 +270,16 @@ func (p *plan) fewestSharers(x part, candidates []meta.Broker, leaving protocol.
 }
 
 // dispensable reports whether x has more replicas than its topic wants.
-func (x part) dispensable() bool { return x.topic != nil && len(x.Replicas) > x.topic.Replicas }
+func (x partition) dispensable() bool { return x.topic != nil && len(x.Replicas) > x.topic.Replicas }
 
-// leavable reports whether a broker can do without its replica of x: another one may get it, or none is needed in its place.
-func (p *plan) leavable(x part) bool { return x.dispensable() || len(p.strangers(x)) > 0 }
+// removable reports whether a broker can do without its replica of x: another one may get it, or none is needed in its place.
+func (p *plan) removable(x partition) bool { return x.dispensable() || len(p.candidates(x)) > 0 }
 
-// strangers returns the brokers that may get a replica of x: those without one that were not tried in vain.
-func (p *plan) strangers(x part) []meta.Broker {
+// candidates returns the brokers that may get a replica of x: those without one that were not tried in vain.
+func (p *plan) candidates(x partition) []meta.Broker {
 	unable := func(b meta.Broker) bool {
 		_, _, there := x.Placed(b.ID)
-		return there || p.vain(x, b.ID)
+		return there || p.failedBefore(x, b.ID)
 	}
 	if able := slices.DeleteFunc(slices.Clone(p.fit), unable); len(able) > 0 {
 		return able
@@ -287,12 +287,12 @@ func (p *plan) strangers(x part) []meta.Broker {
 	return slices.DeleteFunc(slices.Clone(p.starved), unable)
 }
 
-func (p *plan) vain(x part, to protocol.BrokerID) bool {
-	return p.facts.Vain != nil && p.facts.Vain(x.Shard, to)
+func (p *plan) failedBefore(x partition, to protocol.BrokerID) bool {
+	return p.facts.FailedBefore != nil && p.facts.FailedBefore(x.Shard, to)
 }
 
 // sharers counts the replicas of x in a zone, but for the one on leaving.
-func (p *plan) sharers(x part, zone string, leaving protocol.BrokerID) int {
+func (p *plan) sharers(x partition, zone string, leaving protocol.BrokerID) int {
 	n := 0
 	for _, r := range x.Replicas {
 		if b, _ := p.im.Broker(r.Broker); r.Broker != leaving && b.Zone == zone {

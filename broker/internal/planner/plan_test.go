@@ -58,11 +58,11 @@ func (s *sim) set(id protocol.BrokerID, state meta.BrokerState) {
 
 func (s *sim) facts() Facts {
 	return Facts{
-		DeadFor: func(b protocol.BrokerID) time.Duration { return s.dead[b] },
-		Roomy:   func(b protocol.BrokerID) bool { return !s.poor[b] && !s.full[b] },
-		Starved: func(b protocol.BrokerID) bool { return s.poor[b] && !s.full[b] },
-		Full:    func(b protocol.BrokerID) bool { return s.full[b] },
-		Calm:    time.Hour,
+		DeadFor:  func(b protocol.BrokerID) time.Duration { return s.dead[b] },
+		CanServe: func(b protocol.BrokerID) bool { return !s.poor[b] && !s.full[b] },
+		Starved:  func(b protocol.BrokerID) bool { return s.poor[b] && !s.full[b] },
+		Full:     func(b protocol.BrokerID) bool { return s.full[b] },
+		Calm:     time.Hour,
 	}
 }
 
@@ -73,7 +73,7 @@ func (s *sim) plan() []Action {
 	s.check(im, actions)
 	p := New(Config{Meta: s.meta})
 	for _, a := range actions {
-		require.NoError(s.t, p.ask(context.Background(), im, a), "%+v", a)
+		require.NoError(s.t, p.submit(context.Background(), im, a), "%+v", a)
 		im = s.meta.Image()
 	}
 	return actions

@@ -19,22 +19,22 @@ type Preview struct {
 }
 
 // Preview returns what would be asked for next, here and now. Only the leader of the metadata shard knows for how long all brokers have
-// been alive; the others tell of what is done for comfort that it waits. It may be called from any goroutine and takes as long as a plan.
+// been alive; the others tell of what is done for rebalancing that it waits. It may be called from any goroutine and takes as long as a plan.
 func (p *Planner) Preview() Preview {
 	f := p.facts(time.Now())
 	if since := p.calm.Load(); since != nil {
 		f.Calm = time.Since(*since)
 	}
-	v := foresee(p.cfg.Meta.Image(), f, p.cfg.Limits)
-	for _, b := range p.trials.useless() {
+	v := simulate(p.cfg.Meta.Image(), f, p.cfg.Limits)
+	for _, b := range p.failures.failingBrokers() {
 		v.note("Broker %d gets no replicas for up to %v: the last %d moves to it failed. Look for the reason in its log.",
-			b, p.cfg.Limits.RepairAfter, fewTrials)
+			b, p.cfg.Limits.RepairAfter, maxFailureStreak)
 	}
 	return v
 }
 
-// foresee makes a preview. It is pure.
-func foresee(im *meta.Image, f Facts, l Limits) Preview {
+// simulate makes a preview. It is pure.
+func simulate(im *meta.Image, f Facts, l Limits) Preview {
 	wide := l
 	wide.Concurrent, wide.PerBroker = len(im.Moves())+2*previewLimit, meta.MaxMoves
 	now := decide(im, f, wide)
@@ -82,7 +82,7 @@ func (p *plan) held(b protocol.BrokerID) (held, stuck int) {
 			continue
 		}
 		held++
-		if !p.touched[x.Shard] && (!p.movable(x) || !p.leavable(x)) {
+		if !p.touched[x.Shard] && (!p.movable(x) || !p.removable(x)) {
 			stuck++
 		}
 	}

@@ -14,7 +14,7 @@ import (
 func (s *sim) preview(calm time.Duration) Preview {
 	f := s.facts()
 	f.Calm = calm
-	return foresee(s.meta.Image(), f, testLimits)
+	return simulate(s.meta.Image(), f, testLimits)
 }
 
 func TestPreviewShowsEverythingThatIsPending(t *testing.T) {

@@ -37,7 +37,7 @@ func (p *plan) spread() {
 }
 
 // lacksOne reports whether x has no replica in one of the zones.
-func (p *plan) lacksOne(x part, zones map[string]bool) bool {
+func (p *plan) lacksOne(x partition, zones map[string]bool) bool {
 	for zone := range zones {
 		if p.sharers(x, zone, 0) == 0 {
 			return true
@@ -96,10 +96,10 @@ func (p *plan) moveOne(from, to meta.Broker) bool {
 }
 
 // fits reports whether x has a replica on from and may have it on to instead.
-func (p *plan) fits(x part, from, to meta.Broker) bool {
+func (p *plan) fits(x partition, from, to meta.Broker) bool {
 	_, has := x.On(from.ID)
 	_, _, there := x.Placed(to.ID)
-	return has && !there && !p.vain(x, to.ID) && p.sharers(x, to.Zone, from.ID) <= p.sharers(x, from.Zone, from.ID)
+	return has && !there && !p.failedBefore(x, to.ID) && p.sharers(x, to.Zone, from.ID) <= p.sharers(x, from.Zone, from.ID)
 }
 
 // prefer makes other replicas the preferred leaders of some partitions, along a chain of partitions from the broker that leads most to one
@@ -132,7 +132,7 @@ func (p *plan) preferOnce() bool {
 
 // handover is one link of a chain: the partition gets the preferred leader to.
 type handover struct {
-	part part
+	part partition
 	to   protocol.BrokerID
 	prev protocol.BrokerID // who gives it
 }

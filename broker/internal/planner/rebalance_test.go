@@ -16,7 +16,7 @@ func TestNobodyLooksForMovesThatMustWait(t *testing.T) {
 	s.register(5, "e", false)
 	looked := 0
 	facts := s.facts()
-	facts.Vain = func(uint64, protocol.BrokerID) bool {
+	facts.FailedBefore = func(uint64, protocol.BrokerID) bool {
 		looked++
 		return false
 	}

@@ -33,7 +33,7 @@ func (p *plan) undo() {
 }
 
 // misplaces says why the broker to which a replica of x moves should not have it, "" if it may.
-func (p *plan) misplaces(x part) string {
+func (p *plan) misplaces(x partition) string {
 	to := x.Move.Add.Broker
 	b, known := p.im.Broker(to)
 	switch {
@@ -50,7 +50,7 @@ func (p *plan) misplaces(x part) string {
 // waitsForLost says why a move that only removes a replica of x does not get on, "" if it may: package mover takes a voter out only if a
 // majority of the others is alive, and one of them is lost. Repair makes that one anew, or resize removes it instead, which leaves a
 // majority wherever there is one now.
-func (p *plan) waitsForLost(x part) string {
+func (p *plan) waitsForLost(x partition) string {
 	stay, alive, lost := 0, 0, protocol.BrokerID(0)
 	for _, r := range x.Replicas {
 		if r == x.Move.Remove {
@@ -85,7 +85,7 @@ func (p *plan) repair() {
 }
 
 // replace moves a replica from a broker to the best other one, or only takes it away if the partition has more than its topic wants.
-func (p *plan) replace(x part, from protocol.BrokerID, factor int, reason string, args ...any) {
+func (p *plan) replace(x partition, from protocol.BrokerID, factor int, reason string, args ...any) {
 	if x.dispensable() {
 		p.begin(x, 0, from, factor, reason, args...)
 		return
@@ -112,7 +112,7 @@ func (p *plan) leave() {
 				continue
 			}
 			empty = false
-			p.leaving = p.leaving || x.Move != nil || p.leavable(x)
+			p.leaving = p.leaving || x.Move != nil || p.removable(x)
 			if _, voter := x.On(b.ID); voter {
 				p.replace(x, b.ID, factor, "broker %d leaves", b.ID)
 			}
@@ -149,7 +149,7 @@ func (p *plan) resize() {
 // spare returns the replica of x that is missed least: of a dead broker, of one that leaves, of a zone that others of x share, of a broker with
 // much.
 // The preferred leader stays if another can go.
-func (p *plan) spare(x part) protocol.BrokerID {
+func (p *plan) spare(x partition) protocol.BrokerID {
 	worst, score := x.Replicas[0].Broker, -1
 	for i, r := range x.Replicas {
 		b, _ := p.im.Broker(r.Broker)

@@ -58,9 +58,9 @@ func (n *Network) inbound(raw net.Conn, slots chan struct{}) {
 		n.log.warn("no certificate for an inbound connection", "err", err.Error())
 		return
 	}
-	steady := newSteadyConn(raw)
+	steady := newStallConn(raw)
 	conn := tls.Server(steady, tlsConfig)
-	h, err := n.greet(conn)
+	h, err := n.acceptHandshake(conn)
 	<-slots
 	if err != nil {
 		n.met.rejects.WithLabelValues("handshake").Inc()
@@ -74,8 +74,8 @@ func (n *Network) inbound(raw net.Conn, slots chan struct{}) {
 	n.admit(steady, conn, h, began)
 }
 
-// greet does the TLS handshake and reads the dialer's hello.
-func (n *Network) greet(conn *tls.Conn) (hello, error) {
+// acceptHandshake does the TLS handshake and reads the dialer's hello.
+func (n *Network) acceptHandshake(conn *tls.Conn) (hello, error) {
 	if err := conn.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return hello{}, err
 	}
@@ -88,7 +88,7 @@ func (n *Network) greet(conn *tls.Conn) (hello, error) {
 }
 
 // admit answers the hello and serves the connection if it is accepted.
-func (n *Network) admit(raw *steadyConn, conn *tls.Conn, h hello, began time.Time) {
+func (n *Network) admit(raw *stallConn, conn *tls.Conn, h hello, began time.Time) {
 	r := n.check(h, conn)
 	if r == nil && h.kind != kindProbe {
 		r = n.waitStarted()
@@ -115,7 +115,7 @@ func (n *Network) admit(raw *steadyConn, conn *tls.Conn, h hello, began time.Tim
 	// A snapshot's reader may be busy with its disk, so the end of its connection is no timely sign of anything; that of a
 	// fetch or a relay is no sign at all.
 	counts := h.kind != kindSnapshot && h.kind != kindFetch && h.kind != kindRelay
-	if !p.meet(h.PeerHello, false, began, counts) {
+	if !p.observeIncarnation(h.PeerHello, false, began, counts) {
 		p.kick()
 		n.refuse(conn, answer, &Reject{RejectBusy, "an earlier incarnation is not yet gone"}, h)
 		return
@@ -141,7 +141,7 @@ func (n *Network) admit(raw *steadyConn, conn *tls.Conn, h hello, began time.Tim
 		return
 	}
 	err := n.serve(conn, p, h)
-	if n.ctx.Err() == nil && !vanished(err) && !errors.Is(err, net.ErrClosed) {
+	if n.ctx.Err() == nil && !diedInHandshake(err) && !errors.Is(err, net.ErrClosed) {
 		n.log.warn("inbound connection ended", "peer", uint64(p.id), "err", err.Error())
 	}
 }
@@ -158,7 +158,7 @@ func (n *Network) check(h hello, conn *tls.Conn) *Reject {
 	case h.ClusterID == n.cfg.ClusterID && h.meant != 0 && h.meant != n.cfg.Self:
 		return &Reject{RejectWrongBroker, fmt.Sprintf("this is broker %d, not broker %d", n.cfg.Self, h.meant)}
 	}
-	return n.judge(h.PeerHello, h.kind, 0, n.proved(conn, h.Broker))
+	return n.checkHello(h.PeerHello, h.kind, 0, n.recordCertificate(conn, h.Broker))
 }
 
 func (n *Network) waitStarted() *Reject {
@@ -176,8 +176,8 @@ func (n *Network) waitStarted() *Reject {
 func (n *Network) refuse(conn *tls.Conn, answer hello, r *Reject, h hello) {
 	answer.code, answer.reason = r.Code, r.Reason
 	n.met.rejects.WithLabelValues(r.Code.String()).Inc()
-	if r.Code == RejectUnknownBroker && h.meant == n.cfg.Self && n.cfg.OnStranger != nil {
-		n.cfg.OnStranger(h.PeerHello)
+	if r.Code == RejectUnknownBroker && h.meant == n.cfg.Self && n.cfg.OnUnknownPeer != nil {
+		n.cfg.OnUnknownPeer(h.PeerHello)
 	}
 	if r.Code != RejectBusy {
 		n.log.warnOnce(h.Addr, "inbound handshake refused", "peer", uint64(h.Broker), "addr", h.Addr,

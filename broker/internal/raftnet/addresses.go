@@ -11,11 +11,11 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// MaxPeers bounds the book: what SetPeers and Config.Peers may hold.
+// MaxPeers bounds the address table: what SetPeers and Config.Peers may hold.
 const MaxPeers = 256
 
-// checkBook refuses a book that is too long or holds what cannot be dialled.
-func checkBook(peers map[protocol.BrokerID]string) error {
+// checkPeers refuses a table that is too long or holds what cannot be dialled.
+func checkPeers(peers map[protocol.BrokerID]string) error {
 	if len(peers) > MaxPeers {
 		return fmt.Errorf("raftnet: %d peers, limit %d", len(peers), MaxPeers)
 	}
@@ -27,19 +27,19 @@ func checkBook(peers map[protocol.BrokerID]string) error {
 	return nil
 }
 
-// SetPeers replaces the book of who is a peer and where, its host:port; the own entry is ignored. It may be called
-// from any goroutine, at any time, as often as one likes, but not from a hook; a book that is refused changes nothing.
+// SetPeers replaces the address table of who is a peer and where, its host:port; the own entry is ignored. It may be called
+// from any goroutine, at any time, as often as one likes, but not from a hook; a table that is refused changes nothing.
 //
 // A broker that is new gets links, from Start on. One whose address is another is dialled there from the next dial on;
-// connections that stand have proved whose they are, and stay. One that is not in the book any more is forgotten: its
+// connections that stand have proved whose they are, and stay. One that is not in the address table any more is forgotten: its
 // connections are closed in both directions, no hook is told of it again, and its metrics end.
 func (n *Network) SetPeers(peers map[protocol.BrokerID]string) error {
-	if err := checkBook(peers); err != nil {
+	if err := checkPeers(peers); err != nil {
 		return err
 	}
-	n.booking.Lock()
-	defer n.booking.Unlock()
-	old := *n.book.Load()
+	n.peersMu.Lock()
+	defer n.peersMu.Unlock()
+	old := *n.peers.Load()
 	next := make(map[protocol.BrokerID]*peer, len(peers))
 	for id, addr := range peers {
 		switch p := old[id]; {
@@ -51,7 +51,7 @@ func (n *Network) SetPeers(peers map[protocol.BrokerID]string) error {
 			next[id] = p
 		}
 	}
-	n.book.Store(&next)
+	n.peers.Store(&next)
 	n.launch()
 	gone := maps.Clone(old)
 	maps.DeleteFunc(gone, func(id protocol.BrokerID, _ *peer) bool { return next[id] != nil })
@@ -61,7 +61,7 @@ func (n *Network) SetPeers(peers map[protocol.BrokerID]string) error {
 	return nil
 }
 
-// forget ends a peer that is not in the book any more, and its metrics once its links have counted their last.
+// forget ends a peer that is not in the address table any more, and its metrics once its links have counted their last.
 func (n *Network) forget(p *peer) {
 	p.remove()
 	n.mu.Lock()
@@ -77,8 +77,8 @@ func (n *Network) forget(p *peer) {
 	})
 }
 
-// peer returns a peer of the book, nil if there is none.
-func (n *Network) peer(id protocol.BrokerID) *peer { return (*n.book.Load())[id] }
+// peer returns a peer of the address table, nil if there is none.
+func (n *Network) peer(id protocol.BrokerID) *peer { return (*n.peers.Load())[id] }
 
 // launch starts the links of the peers that have none running, from Start on.
 func (n *Network) launch() {
@@ -87,7 +87,7 @@ func (n *Network) launch() {
 	if n.closed || !n.running {
 		return
 	}
-	for _, p := range *n.book.Load() {
+	for _, p := range *n.peers.Load() {
 		if p.launched {
 			continue
 		}

@@ -17,7 +17,7 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// book is what is known of some brokers of the cluster.
+// address table is what is known of some brokers of the cluster.
 func (c *cluster) book(ids ...protocol.BrokerID) map[protocol.BrokerID]string {
 	out := map[protocol.BrokerID]string{}
 	for _, id := range ids {
@@ -187,7 +187,7 @@ func TestAPeerMoves(t *testing.T) {
 	c.waitLinks(one)
 }
 
-func TestBooksAreChecked(t *testing.T) {
+func TestPeerAddressesAreChecked(t *testing.T) {
 	c := newCluster(t, 1)
 	cfg := c.config(1, 1)
 	big := map[protocol.BrokerID]string{}

@@ -27,13 +27,13 @@ type backlog struct {
 	active atomic.Int32 // stretches; spares the lock while nobody lags
 
 	mu    sync.Mutex
-	of    map[flow]*stretch
-	turns []*stretch // the first is next
+	of    map[flow]*logRange
+	turns []*logRange // the first is next
 	bytes int
 }
 
-// stretch is the part of one shard's log that is under way to one replica.
-type stretch struct {
+// logRange is the part of one shard's log that is under way to one replica.
+type logRange struct {
 	flow   flow
 	term   uint64 // of the leader
 	from   uint64 // the index before the first entry
@@ -48,7 +48,7 @@ type piece struct {
 	frame func(pb.Message) []byte
 }
 
-func newBacklog(max int) *backlog { return &backlog{max: max, of: make(map[flow]*stretch)} }
+func newBacklog(max int) *backlog { return &backlog{max: max, of: make(map[flow]*logRange)} }
 
 // concerns reports whether m is for add: it is large, or its shard has a backlog.
 func (b *backlog) concerns(m *pb.Message) bool {
@@ -90,7 +90,7 @@ func (b *backlog) add(m pb.Message, frame func(pb.Message) []byte) bool {
 		return false
 	}
 	if s == nil {
-		s = &stretch{flow: key, term: m.Term, from: m.LogIndex}
+		s = &logRange{flow: key, term: m.Term, from: m.LogIndex}
 		b.of[key] = s
 		b.active.Add(1)
 		b.turns = append(b.turns, s)
@@ -168,14 +168,14 @@ func (b *backlog) take() (p piece, ok bool) {
 }
 
 // end forgets a stretch that is not in turns. b.mu is held.
-func (b *backlog) end(s *stretch) {
+func (b *backlog) end(s *logRange) {
 	delete(b.of, s.flow)
 	b.active.Add(-1)
 }
 
 // drop forgets a stretch and what of it waits. b.mu is held.
-func (b *backlog) drop(s *stretch) {
-	b.turns = slices.DeleteFunc(b.turns, func(t *stretch) bool { return t == s })
+func (b *backlog) drop(s *logRange) {
+	b.turns = slices.DeleteFunc(b.turns, func(t *logRange) bool { return t == s })
 	for i := range s.pieces {
 		b.bytes -= s.pieces[i].size
 	}

@@ -15,11 +15,11 @@ type identity struct {
 	broker protocol.BrokerID
 }
 
-// proved remembers the certificate of a connection after its handshake, and returns it. It comes before the certificate is judged: one that is
+// recordCertificate remembers the certificate of a connection after its handshake, and returns it. It comes before the certificate is judged: one that is
 // revoked meanwhile is found by Recheck or then.
-func (n *Network) proved(conn *tls.Conn, by protocol.BrokerID) *x509.Certificate {
+func (n *Network) recordCertificate(conn *tls.Conn, by protocol.BrokerID) *x509.Certificate {
 	cert := conn.ConnectionState().PeerCertificates[0]
-	if steady, ok := conn.NetConn().(*steadyConn); ok {
+	if steady, ok := conn.NetConn().(*stallConn); ok {
 		n.mu.Lock()
 		if _, open := n.conns[steady.Conn]; open {
 			n.conns[steady.Conn] = identity{cert, by}

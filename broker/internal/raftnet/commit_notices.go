@@ -12,14 +12,14 @@ import (
 // what it has.
 const holdWait = 10 * time.Millisecond
 
-// holder keeps back commit notices: Replicate messages without entries, which a leader sends to each follower
+// noticeBuffer keeps back commit notices: Replicate messages without entries, which a leader sends to each follower
 // whenever its commit index grew. The next Replicate of the same shard to the same replica says the same and more, so
 // under load nearly every notice is superseded, and with it go its answer and two wake-ups at either end. With one
 // record in flight that is half of all Raft messages.
 //
 // Raft allows any message to be late or lost. A notice is not lost: it is sent after at most 2 x holdWait.
 // The bound is one message per shard and follower.
-type holder struct {
+type noticeBuffer struct {
 	from uint64                // first shard whose notices are held, 0: none
 	send func(pb.MessageBatch) // of notices; called from the timer's goroutine
 
@@ -35,12 +35,12 @@ type holder struct {
 // flow is what a later Replicate must have in common with an earlier one to supersede it.
 type flow struct{ shard, to uint64 }
 
-func newHolder(from uint64, send func(pb.MessageBatch)) *holder {
-	return &holder{from: from, send: send, newer: make(map[flow]pb.Message), older: make(map[flow]pb.Message)}
+func newNoticeBuffer(from uint64, send func(pb.MessageBatch)) *noticeBuffer {
+	return &noticeBuffer{from: from, send: send, newer: make(map[flow]pb.Message), older: make(map[flow]pb.Message)}
 }
 
 // hold takes over a commit notice, and reports false for a message that has to be sent: it supersedes what is held.
-func (h *holder) hold(m *pb.Message, batch *pb.MessageBatch) bool {
+func (h *noticeBuffer) hold(m *pb.Message, batch *pb.MessageBatch) bool {
 	if m.Type != pb.Replicate || h.from == 0 || m.ShardID < h.from {
 		return false
 	}
@@ -60,7 +60,7 @@ func (h *holder) hold(m *pb.Message, batch *pb.MessageBatch) bool {
 }
 
 // arm lets the timer run. h.mu is held.
-func (h *holder) arm() {
+func (h *noticeBuffer) arm() {
 	switch {
 	case h.armed:
 		return
@@ -73,7 +73,7 @@ func (h *holder) arm() {
 }
 
 // expire sends the notices that have waited for a whole turn of the timer, and lets the others wait for another.
-func (h *holder) expire() {
+func (h *noticeBuffer) expire() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.armed = false
@@ -95,7 +95,7 @@ func (h *holder) expire() {
 }
 
 // close drops what is held.
-func (h *holder) close() {
+func (h *noticeBuffer) close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.closed = true

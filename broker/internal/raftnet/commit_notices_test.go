@@ -24,10 +24,10 @@ type delivery struct {
 }
 
 // holding runs fn with a holder in a bubble of simulated time. sent returns what it sent by the end of a wait.
-func holding(t *testing.T, fn func(h *holder, sent func(wait time.Duration) []delivery)) {
+func holding(t *testing.T, fn func(h *noticeBuffer, sent func(wait time.Duration) []delivery)) {
 	synctest.Test(t, func(*testing.T) {
 		var all []delivery
-		h := newHolder(1, func(b pb.MessageBatch) {
+		h := newNoticeBuffer(1, func(b pb.MessageBatch) {
 			for _, m := range b.Requests {
 				require.Equal(t, "me", b.SourceAddress)
 				all = append(all, delivery{m.Commit, time.Now()})
@@ -52,7 +52,7 @@ func commits(sent []delivery) (c []uint64) {
 var holdBatch = pb.MessageBatch{SourceAddress: "me", Requests: []pb.Message{{Type: pb.Heartbeat}}}
 
 func TestCommitNoticeIsSentInTime(t *testing.T) {
-	holding(t, func(h *holder, sent func(time.Duration) []delivery) {
+	holding(t, func(h *noticeBuffer, sent func(time.Duration) []delivery) {
 		var came []time.Time
 		for i := range uint64(20) { // the timer is somewhere in its turn when a notice comes
 			time.Sleep(holdWait / 3)
@@ -70,7 +70,7 @@ func TestCommitNoticeIsSentInTime(t *testing.T) {
 }
 
 func TestCommitNoticeIsSupersededByItsOwnShardAndReplicaOnly(t *testing.T) {
-	holding(t, func(h *holder, sent func(time.Duration) []delivery) {
+	holding(t, func(h *noticeBuffer, sent func(time.Duration) []delivery) {
 		require.True(t, h.hold(notice(1, 2, 10), &holdBatch))
 		require.True(t, h.hold(notice(1, 3, 11), &holdBatch))
 		require.True(t, h.hold(notice(2, 2, 12), &holdBatch))
@@ -81,7 +81,7 @@ func TestCommitNoticeIsSupersededByItsOwnShardAndReplicaOnly(t *testing.T) {
 }
 
 func TestNewestCommitNoticeIsSent(t *testing.T) {
-	holding(t, func(h *holder, sent func(time.Duration) []delivery) {
+	holding(t, func(h *noticeBuffer, sent func(time.Duration) []delivery) {
 		require.True(t, h.hold(notice(1, 2, 10), &holdBatch))
 		time.Sleep(holdWait + holdWait/2) // it waits for its second turn
 		require.True(t, h.hold(notice(1, 2, 11), &holdBatch))
@@ -92,14 +92,14 @@ func TestNewestCommitNoticeIsSent(t *testing.T) {
 // TestHoldFrom: brokers serve the metadata from their own replicas, so a topic that was made must be known everywhere soon.
 func TestHoldFrom(t *testing.T) {
 	for from, held := range map[uint64]bool{0: false, 5: true, 6: true, 7: false} {
-		h := newHolder(from, func(pb.MessageBatch) {})
+		h := newNoticeBuffer(from, func(pb.MessageBatch) {})
 		require.Equal(t, held, h.hold(notice(6, 2, 1), &holdBatch), "from %d", from)
 		h.close()
 	}
 }
 
 func TestNothingIsHeldAfterClose(t *testing.T) {
-	holding(t, func(h *holder, sent func(time.Duration) []delivery) {
+	holding(t, func(h *noticeBuffer, sent func(time.Duration) []delivery) {
 		require.True(t, h.hold(notice(1, 2, 10), &holdBatch))
 		h.close()
 		require.Empty(t, sent(3*holdWait))

@@ -61,7 +61,7 @@ type Config struct {
 	Listener net.Listener
 	// Addr is where the peers reach this broker; "" means the bound address. It only stands in handshakes, for people.
 	Addr string
-	// Peers is the first book, see SetPeers.
+	// Peers is the first address table, see SetPeers.
 	Peers map[protocol.BrokerID]string
 	TLS   TLSSource
 	// CheckPeer may refuse a broker, peer or not, after its handshake message was read and its certificate was found to be
@@ -78,8 +78,8 @@ type Config struct {
 	// OnPeerLost is told of each connection with the incarnation boot that ended while the incarnation is not known to be gone.
 	OnPeerLost func(b protocol.BrokerID, boot [16]byte)
 
-	// OnStranger is told of a broker that is no peer and dialled this one, by its ID, before it is refused. It must not block. nil: nobody is.
-	OnStranger func(PeerHello)
+	// OnUnknownPeer is told of a broker that is no peer and dialled this one, by its ID, before it is refused. It must not block. nil: nobody is.
+	OnUnknownPeer func(PeerHello)
 
 	// OnFetch answers what a peer asks with Fetch, with at most MaxFetchBytes. It is called from many goroutines, from
 	// Start on, may read from a disk and must not keep the request. nil: nothing is answered.
@@ -117,7 +117,7 @@ func (c *Config) validate() error {
 	case c.Listener == nil && c.Listen == "":
 		return errors.New("raftnet: config: neither Listen nor Listener")
 	}
-	if err := checkBook(c.Peers); err != nil {
+	if err := checkPeers(c.Peers); err != nil {
 		return err
 	}
 	if c.SnapshotBytesPerSecond <= 0 {
@@ -151,7 +151,7 @@ type RejectCode uint16
 const (
 	RejectVersion        RejectCode = 1 // the handshake version is not spoken here, or CheckPeer says that the level of the cluster is not understood there
 	RejectForeignCluster RejectCode = 2 // the cluster ID differs
-	RejectUnknownBroker  RejectCode = 3 // the broker is not in the book of peers, or not yet
+	RejectUnknownBroker  RejectCode = 3 // the broker is not in the address table, or not yet
 	RejectWrongBroker    RejectCode = 4 // the connection reached another broker than it was meant for
 	RejectCertificate    RejectCode = 5 // the certificate was issued to another broker
 	RejectWipedDirectory RejectCode = 6 // the data directory is not the one the broker registered with

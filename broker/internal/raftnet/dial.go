@@ -81,12 +81,12 @@ func (n *Network) dial(ctx context.Context, addr string, meant protocol.BrokerID
 		return dialled{}, net.ErrClosed
 	}
 	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
-	steady := newSteadyConn(raw)
+	steady := newStallConn(raw)
 	if p := n.peer(meant); k == kindSnapshot && p != nil {
 		steady.busy = p.answers
 	}
 	conn := tls.Client(steady, tlsConfig)
-	h, err := n.shake(ctx, conn, meant, k, l)
+	h, err := n.handshake(ctx, conn, meant, k, l)
 	if err == nil {
 		err = steady.limit(limits(k, true))
 	}
@@ -97,7 +97,7 @@ func (n *Network) dial(ctx context.Context, addr string, meant protocol.BrokerID
 	return dialled{conn: &trackedConn{Conn: conn, n: n, raw: raw}, hello: h, cert: conn.ConnectionState().PeerCertificates[0]}, nil
 }
 
-func (n *Network) shake(
+func (n *Network) handshake(
 	ctx context.Context, conn *tls.Conn, meant protocol.BrokerID, k kind, l lane,
 ) (PeerHello, error) {
 	deadline := time.Now().Add(handshakeTimeout)
@@ -121,8 +121,8 @@ func (n *Network) shake(
 	if err != nil {
 		return PeerHello{}, err
 	}
-	cert := n.proved(conn, h.Broker)
-	if err := n.strange(h.PeerHello, meant, cert); h.code != 0 && err != nil {
+	cert := n.recordCertificate(conn, h.Broker)
+	if err := n.checkResponder(h.PeerHello, meant, cert); h.code != 0 && err != nil {
 		return h.PeerHello, refusal{&Reject{h.code, fmt.Sprintf("%v: %s", err, h.reason)}}
 	}
 	switch {
@@ -136,25 +136,25 @@ func (n *Network) shake(
 		return h.PeerHello, &Reject{h.code, h.reason}
 	}
 	if k != kindProbe {
-		if r := n.judge(h.PeerHello, k, meant, cert); r != nil {
+		if r := n.checkHello(h.PeerHello, k, meant, cert); r != nil {
 			return h.PeerHello, refusal{r}
 		}
 	}
 	return h.PeerHello, nil
 }
 
-// strange returns why somebody else answers than who was meant, or no broker at all. What he thinks of this broker says nothing about it: a new
+// checkResponder returns why somebody else answers than who was meant, or no broker at all. What he thinks of this broker says nothing about it: a new
 // broker may live where a dead one did, whom the others still look for there.
-func (n *Network) strange(h PeerHello, meant protocol.BrokerID, cert *x509.Certificate) error {
+func (n *Network) checkResponder(h PeerHello, meant protocol.BrokerID, cert *x509.Certificate) error {
 	if meant != 0 && h.Broker != meant {
 		return fmt.Errorf("broker %d answers where broker %d was expected", h.Broker, meant)
 	}
 	return n.cfg.TLS.CheckBroker(cert, h.Broker)
 }
 
-// judge decides whether this broker talks to the peer that says it is h over a connection of kind k (Inv2). meant is
+// checkHello decides whether this broker talks to the peer that says it is h over a connection of kind k (Inv2). meant is
 // whom we dialled, 0 if it dialled us or we do not know. That h is no peer is only said to who is neither forged nor retired.
-func (n *Network) judge(h PeerHello, k kind, meant protocol.BrokerID, cert *x509.Certificate) *Reject {
+func (n *Network) checkHello(h PeerHello, k kind, meant protocol.BrokerID, cert *x509.Certificate) *Reject {
 	switch {
 	case h.ClusterID != n.cfg.ClusterID:
 		return &Reject{RejectForeignCluster, fmt.Sprintf("broker %d belongs to cluster %016x, this broker (%d) to %016x: their `cluster` names differ",
@@ -197,9 +197,9 @@ func (n *Network) Probe(ctx context.Context, addr string) (PeerHello, *Reject, e
 	return d.hello, nil, nil
 }
 
-// vanished reports whether err looks like a process that died during the handshake: its kernel had accepted the
+// diedInHandshake reports whether err looks like a process that died during the handshake: its kernel had accepted the
 // connection, nobody will answer it.
-func vanished(err error) bool {
+func diedInHandshake(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
 		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }

@@ -34,18 +34,18 @@
 //	      are removed, and a batch that does not parse ends its connection.
 //	Inv4  OnPeerDown means: the incarnation's connections are all closed and a redial was refused, or its address
 //	      answered as a new incarnation. A reset with a successful redial is nothing, a timeout proves nothing.
-//	Inv5  per broker, OnPeerDown and OnPeerUp alternate and come in order, from its place in the book on until it is
+//	Inv5  per broker, OnPeerDown and OnPeerUp alternate and come in order, from its place in the address table on until it is
 //	      taken out: of who is no peer nothing is told, not even its death, which nobody has seen.
 //	Inv6  after its handshake no connection has a deadline for a message, only for silence (steadyConn): a message that is
 //	      too slow for a deadline would be sent again for ever.
 //	Inv7  nothing here waits for a disk on the path of pings: logs are written by a goroutine of their own.
 //
-// Who is a peer and where is the book; SetPeers replaces it while everything runs. Dragonboat knows brokers by name only
+// Who is a peer and where is the address table; SetPeers replaces it while everything runs. Dragonboat knows brokers by name only
 // (Target), so a broker may move: the next dial goes to its new address, and what is connected stays, for a handshake proved
-// whose it is. A refused dial proves death only at the address that counts now. States of a peer: in the book,
+// whose it is. A refused dial proves death only at the address that counts now. States of a peer: in the address table,
 // launched (its links dial), removed (its context ended, and with it links, inbound connections, streams and fetches). A
 // broker that its peers do not know yet is refused, and asks each again every one to two seconds; whoever learns of it
-// dials it, and that connection makes it dial at once. A message to a broker that is not in the book is dropped and
+// dials it, and that connection makes it dial at once. A message to a broker that is not in the address table is dropped and
 // counted, and its leader is told.
 //
 // All methods may be called from any goroutine. Each connection has one reader and, if it was dialled, one writer.

@@ -91,8 +91,8 @@ func (b *raftBroker) Leader(id uint64) (protocol.BrokerID, uint64, bool) {
 	return protocol.BrokerID(info.LeaderID), info.Term, true
 }
 
-// Petition asks the others as raftnode.Node.Petition does, but without a network.
-func (b *raftBroker) Petition(id uint64, voters []protocol.BrokerID, deposed protocol.BrokerID) {
+// PreVote asks the others as raftnode.Node.PreVote does, but without a network.
+func (b *raftBroker) PreVote(id uint64, voters []protocol.BrokerID, deposed protocol.BrokerID) {
 	without := 0
 	b.running.Range(func(peer, _ any) bool {
 		if leader, _, _ := peer.(*raftBroker).Leader(id); leader == 0 || leader == deposed {

@@ -22,7 +22,7 @@ const (
 	fetchTimeout = 10 * time.Second
 )
 
-// ErrUnknownPeer says that a broker is not in the book of peers.
+// ErrUnknownPeer says that a broker is not in the address table.
 var ErrUnknownPeer = errors.New("raftnet: not a peer")
 
 // Fetch asks a broker's Config.OnFetch and returns what it answers, over a connection of its own. It ends when
@@ -51,7 +51,7 @@ func (n *Network) fetch(ctx context.Context, p *peer, request []byte) ([]byte, e
 		return nil, err
 	}
 	defer func() { _ = d.conn.Close() }()
-	if !p.meet(d.hello, true, began, false) {
+	if !p.observeIncarnation(d.hello, true, began, false) {
 		return nil, errStale
 	}
 	return exchange(ctx, d.conn, frameFetch, request, frameFetched, MaxFetchBytes)

@@ -46,7 +46,7 @@ func (n *Network) join(ctx context.Context, addr string, request []byte) ([]byte
 }
 
 // admitJoin serves one join, of a peer or of a stranger that passed all checks but that one.
-func (n *Network) admitJoin(raw *steadyConn, conn *tls.Conn, h, answer hello) {
+func (n *Network) admitJoin(raw *stallConn, conn *tls.Conn, h, answer hello) {
 	if n.cfg.OnJoin == nil {
 		n.refuse(conn, answer, &Reject{RejectOther, "this broker does not accept joins"}, h)
 		return
@@ -61,7 +61,7 @@ func (n *Network) admitJoin(raw *steadyConn, conn *tls.Conn, h, answer hello) {
 	if writeHello(conn, answer) != nil || raw.limit(limits(kindJoin, false)) != nil {
 		return
 	}
-	if err := n.serveJoin(conn, h.PeerHello); err != nil && n.ctx.Err() == nil && !vanished(err) {
+	if err := n.serveJoin(conn, h.PeerHello); err != nil && n.ctx.Err() == nil && !diedInHandshake(err) {
 		n.log.warnOnce(h.Addr, "join failed", "peer", uint64(h.Broker), "addr", h.Addr, "err", err.Error())
 	}
 }

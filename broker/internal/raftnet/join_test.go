@@ -12,7 +12,7 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// stranger is a broker that no other has in its book, changed; it is not started.
+// stranger is a broker that no other has in its address table, changed; it is not started.
 func (c *cluster) stranger(change func(*Config)) *Network {
 	c.t.Helper()
 	cfg := c.config(9, 1)

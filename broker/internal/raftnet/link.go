@@ -67,7 +67,7 @@ func (l *link) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		began, addr := time.Now(), l.p.address()
 		d, err := n.dial(ctx, addr, l.p.id, l.kind, l.lane)
-		if err == nil && !l.p.meet(d.hello, true, began, true) {
+		if err == nil && !l.p.observeIncarnation(d.hello, true, began, true) {
 			_ = d.conn.Close()
 			err = errStale
 		}
@@ -113,7 +113,7 @@ func (l *link) disconnected(boot [16]byte, err error) {
 		l.queue.purge(true) // what is said of now is worthless later
 	}
 	l.p.lost(boot)
-	l.say("connection lost", err)
+	l.logOnce("connection lost", err)
 }
 
 // failed draws the conclusions from a dial that did not succeed, and waits for the next.
@@ -141,9 +141,9 @@ func (l *link) failed(ctx context.Context, addr string, err error) {
 			lo, hi = redialFatal/2, redialFatal
 		}
 		if !reject.Code.Retryable() {
-			l.tellRejected(*reject)
+			l.reportRejected(*reject)
 		}
-	case vanished(err) && l.vanished < vanishTries:
+	case diedInHandshake(err) && l.vanished < vanishTries:
 		result = "vanished"
 		l.vanished++
 		lo, hi = vanishWait, vanishWait
@@ -153,7 +153,7 @@ func (l *link) failed(ctx context.Context, addr string, err error) {
 	l.fails++
 	n.met.dials.WithLabelValues(label(l.p.id), result).Inc()
 	if l.vanished == 0 || result != "vanished" {
-		l.say("dial failed", err)
+		l.logOnce("dial failed", err)
 	}
 	// Bulk to a peer that is not there is not worth keeping; votes and answers are, for the length of one wait.
 	if dropped := l.queue.purge(l.lane != laneUrgent) + l.late.purge(); dropped > 0 {
@@ -162,7 +162,7 @@ func (l *link) failed(ctx context.Context, addr string, err error) {
 	l.wait(ctx, lo, hi)
 }
 
-func (l *link) tellRejected(r Reject) {
+func (l *link) reportRejected(r Reject) {
 	if l.rejected == r.Code {
 		return
 	}
@@ -177,8 +177,8 @@ func isTimeout(err error) bool {
 	return errors.As(err, &ne) && ne.Timeout()
 }
 
-// say logs a trouble once.
-func (l *link) say(what string, err error) {
+// logOnce logs a trouble once.
+func (l *link) logOnce(what string, err error) {
 	text := what
 	if err != nil {
 		text = err.Error()
@@ -187,7 +187,7 @@ func (l *link) say(what string, err error) {
 		text = op.Op + ": " + op.Err.Error() // without the local port, which differs each time
 	}
 	addr := l.p.address()
-	if other := l.p.elsewhere(addr); other != "" {
+	if other := l.p.announcedAddress(addr); other != "" {
 		text += "; the broker says that it is at " + other
 	}
 	if text == l.said {

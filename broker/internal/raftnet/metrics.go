@@ -69,7 +69,7 @@ func (g linkGauges) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (g linkGauges) Collect(ch chan<- prometheus.Metric) {
-	for id, p := range *g.n.book.Load() {
+	for id, p := range *g.n.peers.Load() {
 		for _, l := range p.links {
 			up := 0.0
 			if l.up.Load() {

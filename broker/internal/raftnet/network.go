@@ -17,8 +17,8 @@ import (
 type Network struct {
 	cfg      Config
 	listener net.Listener
-	book     atomic.Pointer[map[protocol.BrokerID]*peer] // replaced as a whole, by SetPeers
-	booking  sync.Mutex                                  // one SetPeers at a time
+	peers    atomic.Pointer[map[protocol.BrokerID]*peer] // replaced as a whole, by SetPeers
+	peersMu  sync.Mutex                                  // one SetPeers at a time
 	port     *Port
 	met      *metrics
 	log      *logger
@@ -66,7 +66,7 @@ func New(cfg Config) (*Network, error) {
 	}
 	n.port = &Port{n: n}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
-	n.book.Store(&map[protocol.BrokerID]*peer{})
+	n.peers.Store(&map[protocol.BrokerID]*peer{})
 	if err := n.SetPeers(cfg.Peers); err != nil { // validated above
 		return nil, err
 	}

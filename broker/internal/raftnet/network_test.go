@@ -40,8 +40,8 @@ func TestMessagesTravelOnTwoLanes(t *testing.T) {
 	require.NoError(t, bs[0].conn(t, Target(9)).SendMessageBatch(batch), "an unknown broker is no error")
 }
 
-// TestABrokerIsNoStrangerToItself: what a replica answers itself is no loss, neither for the log nor for the dashboards.
-func TestABrokerIsNoStrangerToItself(t *testing.T) {
+// TestABrokerIsNotItsOwnUnknownPeer: what a replica answers itself is no loss, neither for the log nor for the dashboards.
+func TestABrokerIsNotItsOwnUnknownPeer(t *testing.T) {
 	c := newCluster(t, 1)
 	cfg := c.config(1, 1)
 	b := c.start(cfg)
@@ -424,7 +424,7 @@ func TestConfigIsChecked(t *testing.T) {
 	}
 }
 
-func TestStrangersAreHarmless(t *testing.T) {
+func TestUnknownPeersAreHarmless(t *testing.T) {
 	c := newCluster(t, 2)
 	bs := c.startAll()
 	for range 2 * maxHandshakes {

@@ -24,7 +24,7 @@ type peer struct {
 	mu      sync.Mutex // guards the fields below; hooks are called under it, so that they come in order (Inv5)
 	addr    string
 	claimed string          // the address that boot said
-	removed bool            // from the book: no hook is told of it any more
+	removed bool            // from the address table: no hook is told of it any more
 	boot    [16]byte        // the incarnation last met; zero if none
 	levels  protocol.Levels // that boot said
 	relays  bool            // likewise
@@ -54,9 +54,9 @@ func newPeer(n *Network, id protocol.BrokerID, addr string) *peer {
 	return p
 }
 
-// meet takes in that a handshake met an incarnation, and reports whether the connection may be used. A
+// observeIncarnation takes in that a handshake met an incarnation, and reports whether the connection may be used. A
 // connection that counts must be given back with lost. began is when the dial or accept began.
-func (p *peer) meet(h PeerHello, dialled bool, began time.Time, counts bool) bool {
+func (p *peer) observeIncarnation(h PeerHello, dialled bool, began time.Time, counts bool) bool {
 	boot := h.BootID
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -98,7 +98,7 @@ func (p *peer) lost(boot [16]byte) {
 	p.mu.Lock()
 	if boot == p.boot {
 		p.live--
-		p.judgeLocked()
+		p.updateStateLocked()
 		if !p.down && !p.removed && p.n.cfg.OnPeerLost != nil {
 			p.n.cfg.OnPeerLost(p.id, boot)
 		}
@@ -113,13 +113,13 @@ func (p *peer) dialRefused(addr string) {
 	defer p.mu.Unlock()
 	if addr == p.addr {
 		p.refused = true
-		p.judgeLocked()
+		p.updateStateLocked()
 	}
 }
 
-// elsewhere returns where the peer says that it is, if it is connected and that is not addr: whoever mistyped an address in members sees
+// announcedAddress returns where the peer says that it is, if it is connected and that is not addr: whoever mistyped an address in members sees
 // nothing else of it, since the peer reaches this broker.
-func (p *peer) elsewhere(addr string) string {
+func (p *peer) announcedAddress(addr string) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.live == 0 || p.claimed == addr {
@@ -128,8 +128,8 @@ func (p *peer) elsewhere(addr string) string {
 	return p.claimed
 }
 
-// judgeLocked draws the conclusion of Inv4.
-func (p *peer) judgeLocked() {
+// updateStateLocked draws the conclusion of Inv4.
+func (p *peer) updateStateLocked() {
 	if !p.refused || p.live > 0 || p.down || p.removed {
 		return
 	}

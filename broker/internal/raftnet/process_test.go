@@ -46,7 +46,7 @@ func runHelper(text string) {
 	n.Start()
 	for range time.Tick(time.Millisecond) {
 		up := true
-		for _, p := range *n.book.Load() {
+		for _, p := range *n.peers.Load() {
 			for _, l := range p.links {
 				up = up && l.up.Load()
 			}

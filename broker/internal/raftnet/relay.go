@@ -30,7 +30,7 @@ func (n *Network) Relay(ctx context.Context, to protocol.BrokerID) (net.Conn, er
 	if err != nil {
 		return nil, fmt.Errorf("raftnet: relay to broker %d: %w", to, err)
 	}
-	if !p.meet(d.hello, true, began, false) {
+	if !p.observeIncarnation(d.hello, true, began, false) {
 		_ = d.conn.Close()
 		return nil, fmt.Errorf("raftnet: relay to broker %d: %w", to, errStale)
 	}

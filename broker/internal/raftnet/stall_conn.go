@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// steadyConn lies between TCP and TLS and gives a connection up once nothing moves on it. How long a message takes is no
+// stallConn lies between TCP and TLS and gives a connection up once nothing moves on it. How long a message takes is no
 // sign of trouble: one of many megabytes takes minutes over a slow link, and would be sent again, and again in vain, if it
 // had a deadline. Until its limits are set it does nothing, and deadlines are the caller's.
 //
 // TLS has one reader and one writer at a time, so each direction has its own fields and needs no lock.
-type steadyConn struct {
+type stallConn struct {
 	net.Conn
 	raw syscall.RawConn // nil if the kernel cannot be asked
 
@@ -21,8 +21,8 @@ type steadyConn struct {
 	readMark, writeMark   uint64        // what the peer's kernel had acknowledged at the last look
 }
 
-func newSteadyConn(c net.Conn) *steadyConn {
-	s := &steadyConn{Conn: c}
+func newStallConn(c net.Conn) *stallConn {
+	s := &stallConn{Conn: c}
 	if t, ok := c.(*net.TCPConn); ok {
 		s.raw, _ = t.SyscallConn() // fails only if c is closed
 	}
@@ -31,13 +31,13 @@ func newSteadyConn(c net.Conn) *steadyConn {
 
 // limit sets how long nothing may move while a read or a write waits. It replaces the deadlines, and comes before the
 // connection has several users.
-func (s *steadyConn) limit(read, write time.Duration) error {
+func (s *stallConn) limit(read, write time.Duration) error {
 	s.readLimit, s.writeLimit = read, write
 	return s.SetDeadline(time.Time{})
 }
 
 // Read implements net.Conn. While the peer takes what is sent to it, it is not silent: what it would answer may be behind that.
-func (s *steadyConn) Read(b []byte) (int, error) {
+func (s *stallConn) Read(b []byte) (int, error) {
 	for still := 0; s.readLimit > 0; {
 		if err := s.SetReadDeadline(time.Now().Add(s.readLimit / 2)); err != nil {
 			return 0, err
@@ -56,7 +56,7 @@ func (s *steadyConn) Read(b []byte) (int, error) {
 }
 
 // Write implements net.Conn.
-func (s *steadyConn) Write(b []byte) (n int, err error) {
+func (s *stallConn) Write(b []byte) (n int, err error) {
 	for still := 0; s.writeLimit > 0; {
 		if err := s.SetWriteDeadline(time.Now().Add(s.writeLimit / 2)); err != nil {
 			return n, err
@@ -77,7 +77,7 @@ func (s *steadyConn) Write(b []byte) (n int, err error) {
 
 // moved reports whether the peer's kernel took some of what waits since the last look. The kernel lets a writer go on only
 // after a good part of its buffer, which may have megabytes, is free: that alone can take longer than the limit.
-func (s *steadyConn) moved(mark *uint64) bool {
+func (s *stallConn) moved(mark *uint64) bool {
 	if s.raw == nil {
 		return false
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // steadyPair returns both ends of a connection through small buffers, the first with its limits set.
-func steadyPair(t *testing.T, limit time.Duration) (*steadyConn, *net.TCPConn) {
+func steadyPair(t *testing.T, limit time.Duration) (*stallConn, *net.TCPConn) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer l.Close()
@@ -23,7 +23,7 @@ func steadyPair(t *testing.T, limit time.Duration) (*steadyConn, *net.TCPConn) {
 	require.NoError(t, err)
 	t.Cleanup(func() { _, _ = near.Close(), far.Close() })
 	require.NoError(t, far.(*net.TCPConn).SetReadBuffer(16<<10))
-	s := newSteadyConn(near)
+	s := newStallConn(near)
 	require.NoError(t, s.limit(limit, limit))
 	return s, far.(*net.TCPConn)
 }
@@ -106,7 +106,7 @@ func TestABusyPeerIsNotSilent(t *testing.T) {
 	conn, err := bs[0].tr.GetSnapshotConnection(t.Context(), Target(2))
 	require.NoError(t, err)
 	defer conn.Close()
-	steady := conn.(*snapshotConn).d.conn.(*trackedConn).Conn.(*tls.Conn).NetConn().(*steadyConn)
+	steady := conn.(*snapshotConn).d.conn.(*trackedConn).Conn.(*tls.Conn).NetConn().(*stallConn)
 	require.True(t, steady.busy())
 	require.NoError(t, bs[1].Close())
 	require.Eventually(t, func() bool { return !steady.busy() }, soon, time.Millisecond)

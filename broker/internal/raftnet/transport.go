@@ -14,7 +14,7 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// noPeer stands for the peer and its lane in the count of what was dropped because its target is not in the book.
+// noPeer stands for the peer and its lane in the count of what was dropped because its target is not in the address table.
 const noPeer = "none"
 
 // Factory is for config.NodeHostConfig.Expert.TransportFactory.
@@ -110,11 +110,11 @@ func (n *Network) Deliver(batch pb.MessageBatch) {
 }
 
 // GetConnection returns at once: the links to a peer are there whether it is reachable or not. The connection outlives
-// its target's place in the book: what is sent while the target is no peer is dropped.
+// its target's place in the address table: what is sent while the target is no peer is dropped.
 func (t *transport) GetConnection(_ context.Context, target string) (raftio.IConnection, error) {
 	id, _ := ParseTarget(target)
 	c := &connection{n: t.n, to: id}
-	c.notices = newHolder(t.n.cfg.HoldFrom, func(b pb.MessageBatch) {
+	c.notices = newNoticeBuffer(t.n.cfg.HoldFrom, func(b pb.MessageBatch) {
 		if p := c.n.peer(c.to); p != nil {
 			bulk := p.links[laneBulk]
 			c.send(bulk, slices.DeleteFunc(b.Requests, func(m pb.Message) bool { return bulk.late.concerns(&m) }), b)
@@ -127,7 +127,7 @@ func (t *transport) GetConnection(_ context.Context, target string) (raftio.ICon
 type connection struct {
 	n       *Network
 	to      protocol.BrokerID
-	notices *holder
+	notices *noticeBuffer
 	urgent  []pb.Message
 	bulk    []pb.Message
 }

@@ -49,14 +49,14 @@ func (b *breakers) hold(target string) {
 	}
 }
 
-// steadfastTransport holds the breaker of every broker that a snapshot is sent to.
-type steadfastTransport struct {
+// breakerTransport holds the breaker of every broker that a snapshot is sent to.
+type breakerTransport struct {
 	raftio.ITransport
 	breakers *breakers
 }
 
 // GetSnapshotConnection implements raftio.ITransport.
-func (t steadfastTransport) GetSnapshotConnection(ctx context.Context, target string) (raftio.ISnapshotConnection, error) {
+func (t breakerTransport) GetSnapshotConnection(ctx context.Context, target string) (raftio.ISnapshotConnection, error) {
 	t.breakers.hold(target)
 	return t.ITransport.GetSnapshotConnection(ctx, target)
 }

@@ -11,24 +11,24 @@ import (
 // broker wait.
 const partBytes = 2 << 20
 
-// parts has leaders send what followers lack part by part without a pause. After a part Dragonboat itself goes on only with the next proposal,
+// catchUp has leaders send what followers lack part by part without a pause. After a part Dragonboat itself goes on only with the next proposal,
 // or the answer to a heartbeat, of which there is one a second. So once a follower has acknowledged half of the newest part, its leader is
 // given such an answer again: Raft allows any message to come twice.
 //
 //	leader ──part──▶ follower ──acknowledges half of it──▶ leader, and the same answer to a heartbeat ──▶ the next part
 //
 // Whatever is lost costs a pause until the next heartbeat. Memory: one entry for each follower that lags. Safe for concurrent use.
-type parts struct {
+type catchUp struct {
 	active atomic.Int32 // len(half); spares the lock while nobody lags
 
 	mu   sync.Mutex
 	half map[watched]uint64 // index at which the next part is due, by follower; guarded by mu
 }
 
-func newParts() *parts { return &parts{half: map[watched]uint64{}} }
+func newCatchUp() *catchUp { return &catchUp{half: map[watched]uint64{}} }
 
 // sent notes the parts among the messages of a batch.
-func (p *parts) sent(batch *pb.MessageBatch) {
+func (p *catchUp) sent(batch *pb.MessageBatch) {
 	for i := range batch.Requests {
 		m := &batch.Requests[i]
 		if m.Type != pb.Replicate || len(m.Entries) == 0 || !isPart(m.Entries) {
@@ -53,7 +53,7 @@ func isPart(entries []pb.Entry) bool {
 }
 
 // due returns answers to heartbeats of the followers that have acknowledged half of a part in a batch.
-func (p *parts) due(batch *pb.MessageBatch) (answers []pb.Message) {
+func (p *catchUp) due(batch *pb.MessageBatch) (answers []pb.Message) {
 	if p.active.Load() == 0 {
 		return nil
 	}

@@ -5,9 +5,9 @@ import (
 	"sync"
 )
 
-// gate counts the calls that are inside the NodeHost. NodeHost.Close sets fields to nil that its other methods use
+// closeGuard counts the calls that are inside the NodeHost. NodeHost.Close sets fields to nil that its other methods use
 // without a lock, so Close must not begin before the last of them has returned, and none may begin after.
-type gate struct {
+type closeGuard struct {
 	mu     sync.RWMutex // held for reading by whoever is inside
 	closed bool         // guarded by mu
 
@@ -16,10 +16,10 @@ type gate struct {
 	cancel context.CancelFunc
 }
 
-func (g *gate) init() { g.ctx, g.cancel = context.WithCancel(context.Background()) }
+func (g *closeGuard) init() { g.ctx, g.cancel = context.WithCancel(context.Background()) }
 
 // enter reports whether the caller may use the NodeHost until leave.
-func (g *gate) enter() bool {
+func (g *closeGuard) enter() bool {
 	g.mu.RLock()
 	if g.closed {
 		g.mu.RUnlock()
@@ -28,9 +28,9 @@ func (g *gate) enter() bool {
 	return true
 }
 
-func (g *gate) leave() { g.mu.RUnlock() }
+func (g *closeGuard) leave() { g.mu.RUnlock() }
 
-func (g *gate) close() {
+func (g *closeGuard) close() {
 	g.cancel()
 	g.mu.Lock()
 	g.closed = true
@@ -38,7 +38,7 @@ func (g *gate) close() {
 }
 
 // bound returns a context that ends with ctx or with the gate.
-func (g *gate) bound(ctx context.Context) (context.Context, context.CancelFunc) {
+func (g *closeGuard) bound(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	stop := context.AfterFunc(g.ctx, cancel)
 	return ctx, func() { stop(); cancel() }

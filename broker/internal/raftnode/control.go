@@ -24,8 +24,8 @@ const (
 	// tried meanwhile costs the worker that all of them wait for.
 	campaignPart = 4
 	campaignRest = 250 * time.Millisecond
-	// campaignPatience is how long the local replica may ignore a campaign before it is taken for a candidate that lost.
-	campaignPatience = 30 * time.Millisecond
+	// campaignTimeout is how long the local replica may ignore a campaign before it is taken for a candidate that lost.
+	campaignTimeout = 30 * time.Millisecond
 	// firstTerm is the term of a shard that was bootstrapped: nobody was a candidate in it.
 	firstTerm = 1
 	// compactTimeout bounds one snapshot.
@@ -79,7 +79,7 @@ func (n *Node) repeats(now time.Time) []pb.Message {
 			n.campaigns.end(id)
 			continue
 		}
-		if l.Leader == 0 && l.Term > firstTerm && now.Sub(c.begun) > campaignPatience {
+		if l.Leader == 0 && l.Term > firstTerm && now.Sub(c.begun) > campaignTimeout {
 			msgs = append(msgs, n.stepDown(id, c.term+1), n.timeoutNow(id, c.term+1))
 			continue
 		}
@@ -238,8 +238,8 @@ func (n *Node) firstIndex(id uint64) (uint64, error) {
 	return first, nil
 }
 
-// open is one campaign.
-type open struct {
+// openCampaign is one campaign.
+type openCampaign struct {
 	term  uint64 // the term it wants to end
 	begun time.Time
 	until time.Time
@@ -251,11 +251,11 @@ type campaigns struct {
 	ready chan struct{} // has a token after a campaign began where none was open
 
 	mu   sync.Mutex
-	open map[uint64]open // guarded by mu
+	open map[uint64]openCampaign // guarded by mu
 }
 
 func newCampaigns() *campaigns {
-	return &campaigns{ready: make(chan struct{}, 1), open: map[uint64]open{}}
+	return &campaigns{ready: make(chan struct{}, 1), open: map[uint64]openCampaign{}}
 }
 
 // begin opens a campaign and reports whether its first message is due: one that is open goes on.
@@ -271,7 +271,7 @@ func (c *campaigns) begin(id, term uint64, now time.Time) bool {
 		}
 	}
 	if !goesOn {
-		old = open{term: term, begun: now, next: now.Add(campaignEvery)}
+		old = openCampaign{term: term, begun: now, next: now.Add(campaignEvery)}
 	}
 	old.until = now.Add(campaignWindow)
 	c.open[id] = old
@@ -291,10 +291,10 @@ func (c *campaigns) empty() bool {
 }
 
 // due returns the campaigns to try again, or to end.
-func (c *campaigns) due(now time.Time) map[uint64]open {
+func (c *campaigns) due(now time.Time) map[uint64]openCampaign {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	out := map[uint64]open{}
+	out := map[uint64]openCampaign{}
 	for id, o := range c.open {
 		if now.Before(o.next) && now.Before(o.until) {
 			continue

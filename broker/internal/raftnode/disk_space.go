@@ -6,15 +6,15 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 )
 
-// roomFactory refuses snapshot chunks for which the disk has no room. Dragonboat would delete the partial file and panic, and the same
+// diskSpaceFactory refuses snapshot chunks for which the disk has no room. Dragonboat would delete the partial file and panic, and the same
 // would happen after every restart.
-type roomFactory struct {
+type diskSpaceFactory struct {
 	config.TransportFactory
 	room func(bytes uint64) error // Config.Room
 }
 
 // Create implements config.TransportFactory.
-func (f roomFactory) Create(cfg config.NodeHostConfig, h raftio.MessageHandler, c raftio.ChunkHandler) raftio.ITransport {
+func (f diskSpaceFactory) Create(cfg config.NodeHostConfig, h raftio.MessageHandler, c raftio.ChunkHandler) raftio.ITransport {
 	return f.TransportFactory.Create(cfg, h, func(chunk pb.Chunk) bool {
 		return (f.room == nil || f.room(uint64(len(chunk.Data))) == nil) && c(chunk)
 	})

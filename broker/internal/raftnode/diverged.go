@@ -124,7 +124,7 @@ func (n *Node) committedBefore(s *shard, term uint64) uint64 {
 	return c.index
 }
 
-func (a *agreement) get() (term, index uint64) {
+func (a *matchPoint) get() (term, index uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.term, a.index

@@ -82,12 +82,12 @@
 // Campaign delivers the TimeoutNow message of a leadership transfer to the local replica; by Raft's own argument that
 // is only the clock moving forward. Dragonboat ignores it while the replica has not applied all it knows to be
 // committed, and says nothing, so one goroutine repeats it every few milliseconds until the term moves or the campaign
-// is campaignWindow old. A candidate that lost ignores it too; after campaignPatience it is made a follower of the next
+// is campaignWindow old. A candidate that lost ignores it too; after campaignTimeout it is made a follower of the next
 // term first.
 //
-// A replica that refuses a vote which only it can win is made to stand by ballots, with the same message, once the candidate
-// agrees that there is no leader; Petition asks all others that (petitions). A replica that starts asks who leads, and the leader answers
-// with a heartbeat before Raft would send one (Node.Greet).
+// A replica that refuses a vote which only it can win is made to stand by voteTracker, with the same message, once the candidate
+// agrees that there is no leader; PreVote asks all others that (preVotes). A replica that starts asks who leads, and the leader answers
+// with a heartbeat before Raft would send one (Node.DiscoverLeader).
 //
 // Transfer is made of the same message, see there.
 //

@@ -7,10 +7,10 @@ import (
 	"github.com/lni/dragonboat/v4/raftio"
 )
 
-// inbox takes events from Raft's workers without ever making them wait: they hold locks of the NodeHost meanwhile. It holds the
+// eventQueue takes events from Raft's workers without ever making them wait: they hold locks of the NodeHost meanwhile. It holds the
 // newest leadership of each shard, the order in which shards got news, and what the dispatch goroutine has to do besides.
-type inbox struct {
-	unheard
+type eventQueue struct {
+	ignoredEvents
 	ready chan struct{} // has a token when there is news
 
 	mu      sync.Mutex
@@ -22,8 +22,8 @@ type inbox struct {
 	changed bool                         // the members of some shard are others; guarded by mu
 }
 
-func newInbox() *inbox {
-	return &inbox{
+func newEventQueue() *eventQueue {
+	return &eventQueue{
 		ready:  make(chan struct{}, 1),
 		events: map[uint64]raftio.LeaderInfo{},
 		last:   map[uint64]uint64{},
@@ -32,7 +32,7 @@ func newInbox() *inbox {
 }
 
 // LeaderUpdated implements raftio.IRaftEventListener.
-func (b *inbox) LeaderUpdated(e raftio.LeaderInfo) {
+func (b *eventQueue) LeaderUpdated(e raftio.LeaderInfo) {
 	b.put(func() {
 		b.events[e.ShardID] = e
 		if e.LeaderID != raftio.NoLeader {
@@ -43,7 +43,7 @@ func (b *inbox) LeaderUpdated(e raftio.LeaderInfo) {
 }
 
 // renew makes news of a shard's leadership again if replica leads: what is known of it is new.
-func (b *inbox) renew(id, replica uint64) {
+func (b *eventQueue) renew(id, replica uint64) {
 	b.put(func() {
 		if e, ok := b.events[id]; ok && e.LeaderID == replica {
 			b.announce(id)
@@ -52,7 +52,7 @@ func (b *inbox) renew(id, replica uint64) {
 }
 
 // announce makes a shard's newest leadership news. Called with mu held.
-func (b *inbox) announce(id uint64) {
+func (b *eventQueue) announce(id uint64) {
 	if !b.isNews[id] {
 		b.isNews[id] = true
 		b.news = append(b.news, id)
@@ -60,12 +60,14 @@ func (b *inbox) announce(id uint64) {
 }
 
 // NodeDeleted implements raftio.ISystemEventListener: the local replica applied its own removal.
-func (b *inbox) NodeDeleted(r raftio.NodeInfo) { b.put(func() { b.removed = append(b.removed, r) }) }
+func (b *eventQueue) NodeDeleted(r raftio.NodeInfo) {
+	b.put(func() { b.removed = append(b.removed, r) })
+}
 
 // MembershipChanged implements raftio.ISystemEventListener.
-func (b *inbox) MembershipChanged(raftio.NodeInfo) { b.put(func() { b.changed = true }) }
+func (b *eventQueue) MembershipChanged(raftio.NodeInfo) { b.put(func() { b.changed = true }) }
 
-func (b *inbox) put(store func()) {
+func (b *eventQueue) put(store func()) {
 	b.mu.Lock()
 	store()
 	b.mu.Unlock()
@@ -75,7 +77,7 @@ func (b *inbox) put(store func()) {
 	}
 }
 
-func (b *inbox) take() []raftio.LeaderInfo {
+func (b *eventQueue) take() []raftio.LeaderInfo {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	out := make([]raftio.LeaderInfo, 0, len(b.news))
@@ -90,7 +92,7 @@ func (b *inbox) take() []raftio.LeaderInfo {
 }
 
 // takeMembers returns which replicas were removed, and whether members changed, since it was last called.
-func (b *inbox) takeMembers() (removed []raftio.NodeInfo, changed bool) {
+func (b *eventQueue) takeMembers() (removed []raftio.NodeInfo, changed bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	removed, changed = b.removed, b.changed
@@ -98,7 +100,7 @@ func (b *inbox) takeMembers() (removed []raftio.NodeInfo, changed bool) {
 	return removed, changed
 }
 
-func (b *inbox) newest(id uint64) (raftio.LeaderInfo, bool) {
+func (b *eventQueue) newest(id uint64) (raftio.LeaderInfo, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	e, ok := b.events[id]
@@ -106,14 +108,14 @@ func (b *inbox) newest(id uint64) (raftio.LeaderInfo, bool) {
 }
 
 // lastLeader returns the newest leader that a shard ever had, 0 if none was known.
-func (b *inbox) lastLeader(id uint64) uint64 {
+func (b *eventQueue) lastLeader(id uint64) uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.last[id]
 }
 
 // forget drops what is known of a stopped shard.
-func (b *inbox) forget(id uint64) {
+func (b *eventQueue) forget(id uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	delete(b.events, id)
@@ -121,25 +123,25 @@ func (b *inbox) forget(id uint64) {
 	delete(b.isNews, id)
 }
 
-// unheard are the events of a NodeHost that nobody here listens to.
-type unheard struct{}
+// ignoredEvents are the events of a NodeHost that nobody here listens to.
+type ignoredEvents struct{}
 
-var _ raftio.ISystemEventListener = (*inbox)(nil)
+var _ raftio.ISystemEventListener = (*eventQueue)(nil)
 
-func (unheard) NodeHostShuttingDown()                       {}
-func (unheard) NodeUnloaded(raftio.NodeInfo)                {}
-func (unheard) NodeReady(raftio.NodeInfo)                   {}
-func (unheard) ConnectionEstablished(raftio.ConnectionInfo) {}
-func (unheard) ConnectionFailed(raftio.ConnectionInfo)      {}
-func (unheard) SendSnapshotStarted(raftio.SnapshotInfo)     {}
-func (unheard) SendSnapshotCompleted(raftio.SnapshotInfo)   {}
-func (unheard) SendSnapshotAborted(raftio.SnapshotInfo)     {}
-func (unheard) SnapshotReceived(raftio.SnapshotInfo)        {}
-func (unheard) SnapshotRecovered(raftio.SnapshotInfo)       {}
-func (unheard) SnapshotCreated(raftio.SnapshotInfo)         {}
-func (unheard) SnapshotCompacted(raftio.SnapshotInfo)       {}
-func (unheard) LogCompacted(raftio.EntryInfo)               {}
-func (unheard) LogDBCompacted(raftio.EntryInfo)             {}
+func (ignoredEvents) NodeHostShuttingDown()                       {}
+func (ignoredEvents) NodeUnloaded(raftio.NodeInfo)                {}
+func (ignoredEvents) NodeReady(raftio.NodeInfo)                   {}
+func (ignoredEvents) ConnectionEstablished(raftio.ConnectionInfo) {}
+func (ignoredEvents) ConnectionFailed(raftio.ConnectionInfo)      {}
+func (ignoredEvents) SendSnapshotStarted(raftio.SnapshotInfo)     {}
+func (ignoredEvents) SendSnapshotCompleted(raftio.SnapshotInfo)   {}
+func (ignoredEvents) SendSnapshotAborted(raftio.SnapshotInfo)     {}
+func (ignoredEvents) SnapshotReceived(raftio.SnapshotInfo)        {}
+func (ignoredEvents) SnapshotRecovered(raftio.SnapshotInfo)       {}
+func (ignoredEvents) SnapshotCreated(raftio.SnapshotInfo)         {}
+func (ignoredEvents) SnapshotCompacted(raftio.SnapshotInfo)       {}
+func (ignoredEvents) LogCompacted(raftio.EntryInfo)               {}
+func (ignoredEvents) LogDBCompacted(raftio.EntryInfo)             {}
 
 // dispatch calls the shards' callbacks with what arrives in the inbox, until Close.
 func (n *Node) dispatch() {

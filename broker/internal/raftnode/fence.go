@@ -247,7 +247,7 @@ func (n *Node) reelect(ctx context.Context, id, term uint64) Leadership {
 	n.deliver([]pb.Message{n.stepDown(id, term), n.timeoutNow(id, term)})
 	for begun := time.Now(); ; {
 		l, known := n.Leader(id)
-		if known && l.Term > term || time.Since(begun) > heirLimit || !wait.For(ctx, transferLook) {
+		if known && l.Term > term || time.Since(begun) > successorLimit || !wait.For(ctx, transferLook) {
 			return l
 		}
 		if l.Term == term { // Dragonboat ignores the first attempt while committed entries wait to be applied

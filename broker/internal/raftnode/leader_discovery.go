@@ -22,26 +22,26 @@ import (
 // The heartbeat is one that the leader's Raft may send at any time: it tells of a term that this replica was elected in, and of no commit.
 // Either message may be lost, late or repeated: then the next heartbeat of Raft does it.
 
-// Greet asks the other replicas of a shard, as far as they are known, for their leader. It must not be called inside the gate.
-func (n *Node) Greet(id uint64) {
+// DiscoverLeader asks the other replicas of a shard, as far as they are known, for their leader. It must not be called inside the gate.
+func (n *Node) DiscoverLeader(id uint64) {
 	if s, ok := n.shard(id); ok {
-		n.ask(s, func(protocol.BrokerID) bool { return true })
+		n.askForLeader(s, func(protocol.BrokerID) bool { return true })
 	}
 }
 
-// meet asks a broker for the leaders that are not known here. It is called when the broker can be reached: one that has just started may be
+// onBrokerReachable asks a broker for the leaders that are not known here. It is called when the broker can be reached: one that has just started may be
 // refused for a moment, and what was asked then is lost.
-func (n *Node) meet(b protocol.BrokerID) {
+func (n *Node) onBrokerReachable(b protocol.BrokerID) {
 	n.mu.RLock()
 	shards := slices.Collect(maps.Values(n.shards))
 	n.mu.RUnlock()
 	for _, s := range shards {
-		n.ask(s, func(on protocol.BrokerID) bool { return on == b })
+		n.askForLeader(s, func(on protocol.BrokerID) bool { return on == b })
 	}
 }
 
-// ask asks the replicas of a shard on some brokers for their leader, unless it is known.
-func (n *Node) ask(s *shard, whom func(protocol.BrokerID) bool) {
+// askForLeader asks the replicas of a shard on some brokers for their leader, unless it is known.
+func (n *Node) askForLeader(s *shard, whom func(protocol.BrokerID) bool) {
 	l, known := n.Leader(s.id)
 	if known {
 		return
@@ -54,8 +54,8 @@ func (n *Node) ask(s *shard, whom func(protocol.BrokerID) bool) {
 	}
 }
 
-// answer sends a heartbeat of the shards led here to whoever asks in a batch who leads. It must not be called inside the gate.
-func (n *Node) answer(batch *pb.MessageBatch) {
+// answerLeaderQuery sends a heartbeat of the shards led here to whoever asks in a batch who leads. It must not be called inside the gate.
+func (n *Node) answerLeaderQuery(batch *pb.MessageBatch) {
 	for i := range batch.Requests {
 		m := &batch.Requests[i]
 		if m.Type != pb.RequestPreVote {

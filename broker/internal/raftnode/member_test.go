@@ -315,10 +315,10 @@ func TestRestartsOfAJoinedReplica(t *testing.T) {
 // candidacyOf asks a replica to stand for election for a while and returns the term before.
 func (c *cluster) candidacyOf(b *testBroker) uint64 {
 	l, _ := b.node.Leader(testShard)
-	for begun := time.Now(); time.Since(begun) < 2*campaignPatience; time.Sleep(campaignEvery) {
+	for begun := time.Now(); time.Since(begun) < 2*campaignTimeout; time.Sleep(campaignEvery) {
 		b.node.Campaign(testShard)
 		b.node.refused(testShard, l.Term, 1)
-		b.node.deliver(b.node.standing(granted{testShard, l.Term, 0}))
+		b.node.deliver(b.node.campaignMessages(grantedPreVote{testShard, l.Term, 0}))
 	}
 	return l.Term
 }

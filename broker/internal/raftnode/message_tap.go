@@ -46,24 +46,24 @@ func (f tapFactory) Create(cfg config.NodeHostConfig, h raftio.MessageHandler,
 		}
 		f.node.dropConflicts(&batch)
 		f.node.hear(&batch)
-		f.node.ballots.received(&batch)
+		f.node.voteTracker.received(&batch)
 		if f.node.tap.active.Load() > 0 {
 			f.node.tap.see(batch)
 		}
-		due := f.node.petitions.received(&batch)
+		due := f.node.preVotes.received(&batch)
 		h(batch)
-		f.node.answer(&batch)
+		f.node.answerLeaderQuery(&batch)
 		if next := f.node.ownBatch(f.node.parts.due(&batch)); len(next.Requests) > 0 {
 			h(next)
 		}
 		for _, g := range due {
-			if own := f.node.ownBatch(f.node.standing(g)); len(own.Requests) > 0 {
+			if own := f.node.ownBatch(f.node.campaignMessages(g)); len(own.Requests) > 0 {
 				h(own)
 			}
 		}
 	}
-	steadfast := steadfastTransport{f.TransportFactory.Create(cfg, handler, f.node.fenceChunks(f.node.guardChunks(c))), &f.node.breakers}
-	f.node.tap.transport = tappedTransport{barrierTransport{steadfast, f.node}, f.node}
+	guarded := breakerTransport{f.TransportFactory.Create(cfg, handler, f.node.fenceChunks(f.node.guardChunks(c))), &f.node.breakers}
+	f.node.tap.transport = tappedTransport{barrierTransport{guarded, f.node}, f.node}
 	return f.node.tap.transport
 }
 
@@ -94,7 +94,7 @@ func (c tappedConnection) SendMessageBatch(batch pb.MessageBatch) error {
 	if len(batch.Requests) == 0 {
 		return nil
 	}
-	c.node.ballots.sent(&batch)
+	c.node.voteTracker.sent(&batch)
 	c.node.parts.sent(&batch)
 	c.node.sent(&batch)
 	c.node.noteOffers(&batch)

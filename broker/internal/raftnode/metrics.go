@@ -13,7 +13,7 @@ type metrics struct {
 	saveBytes  prometheus.Counter
 	snapshots  prometheus.Histogram
 	campaigns  prometheus.Counter
-	petitions  prometheus.Counter
+	preVotes   prometheus.Counter
 	granted    prometheus.Counter
 	greeted    prometheus.Counter
 	elected    prometheus.Counter
@@ -37,7 +37,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 			"Time that one log compaction took, with the sync of the state machine.",
 			prometheus.ExponentialBuckets(0.001, 2, 16)),
 		campaigns:  counter("trunkline_raft_campaigns_total", "Elections asked for because a leader was gone."),
-		petitions:  counter("trunkline_raft_petitions_total", "Elections that others were asked for first, as there might be a leader."),
+		preVotes:   counter("trunkline_raft_petitions_total", "Elections that others were asked for first, as there might be a leader."),
 		granted:    counter("trunkline_raft_petitions_granted_total", "Those that a replica here stood for, as enough others knew none."),
 		greeted:    counter("trunkline_raft_greetings_answered_total", "Replicas that asked for a leader and were told by one here."),
 		elected:    counter("trunkline_raft_leader_changes_total", "Times that a replica here learned of a leader."),
@@ -70,7 +70,7 @@ func (m *metrics) unwatch() {
 
 func (m *metrics) all() []prometheus.Collector {
 	return []prometheus.Collector{
-		m.saveTime, m.saveBytes, m.snapshots, m.campaigns, m.petitions, m.granted, m.greeted, m.elected,
+		m.saveTime, m.saveBytes, m.snapshots, m.campaigns, m.preVotes, m.granted, m.greeted, m.elected,
 		m.leaderless, m.stalled,
 	}
 }

@@ -59,8 +59,8 @@ type Network interface {
 	Deliver(pb.MessageBatch)
 }
 
-// reacher is a Network that tells when a broker can be reached again.
-type reacher interface {
+// reachabilityNotifier is a Network that tells when a broker can be reached again.
+type reachabilityNotifier interface {
 	OnReached(func(protocol.BrokerID))
 }
 
@@ -158,24 +158,24 @@ type Node struct {
 	nh      *dragonboat.NodeHost
 	logs    *timedLogDB // of nh
 	log     *slog.Logger
-	gate    gate
+	gate    closeGuard
 	saves   *saveTimes
 	metrics *metrics
 
-	inbox     *inbox
-	campaigns *campaigns
-	tap       *tap
-	ballots   *ballots
-	petitions *petitions
-	parts     *parts
-	breakers  breakers
-	compact   chan struct{} // one token per running Compact
+	inbox       *eventQueue
+	campaigns   *campaigns
+	tap         *tap
+	voteTracker *voteTracker
+	preVotes    *preVotes
+	parts       *catchUp
+	breakers    breakers
+	compact     chan struct{} // one token per running Compact
 
 	mu     sync.RWMutex
 	shards map[uint64]*shard // guarded by mu
 
 	learners atomic.Int64 // shards whose replica here is a learner
-	muted    muted
+	muted    failedShards
 
 	stop    chan struct{}
 	wg      sync.WaitGroup // dispatch, campaign and retire goroutines
@@ -193,10 +193,10 @@ type shard struct {
 	onRemoved func()
 
 	log    atomic.Pointer[dragonboat.ReadonlyLogReader] // nil while the replica starts
-	agreed agreement
+	agreed matchPoint
 
 	barrier   commitBarrier
-	offered   agreement // how far this replica has sent its log as the leader of a term
+	offered   matchPoint // how far this replica has sent its log as the leader of a term
 	committed committed
 
 	failed  atomic.Bool   // its log cannot be read
@@ -240,19 +240,19 @@ func openNode(cfg Config, storage *Storage) (*Node, error) {
 		log:     cfg.Log,
 		saves:   newSaveTimes(execShards),
 		metrics: newMetrics(cfg.Registerer),
-		inbox:   newInbox(),
+		inbox:   newEventQueue(),
 		tap:     &tap{watches: map[watched]*watch{}},
 		compact: make(chan struct{}, cfg.CompactWorkers),
 		shards:  map[uint64]*shard{},
 		stop:    make(chan struct{}),
 	}
 	n.campaigns = newCampaigns()
-	n.ballots = newBallots(n.refused)
-	n.petitions = newPetitions()
-	n.parts = newParts()
+	n.voteTracker = newVoteTracker(n.refused)
+	n.preVotes = newPreVotes()
+	n.parts = newCatchUp()
 	n.gate.init()
-	if r, ok := cfg.Net.(reacher); ok {
-		r.OnReached(n.meet)
+	if r, ok := cfg.Net.(reachabilityNotifier); ok {
+		r.OnReached(n.onBrokerReachable)
 	}
 	logs := cfg.LogDB
 	if storage != nil {
@@ -263,7 +263,7 @@ func openNode(cfg Config, storage *Storage) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(n.breakers.watch(nh), restMonitor(nh)); err != nil {
+	if err := errors.Join(n.breakers.watch(nh), disableMonitor(nh)); err != nil {
 		nh.Close()
 		return nil, err
 	}
@@ -288,7 +288,7 @@ func (n *Node) hostConfig(logs config.LogDBFactory) config.NodeHostConfig {
 		MaxReceiveQueueSize: queueBytesMax,
 		Expert: config.ExpertConfig{
 			LogDBFactory:     barrierFactory{timedFactory{logs, n}, n},
-			TransportFactory: tapFactory{roomFactory{n.cfg.Net.Factory(), n.cfg.Room}, n},
+			TransportFactory: tapFactory{diskSpaceFactory{n.cfg.Net.Factory(), n.cfg.Room}, n},
 			LogDB:            logdb,
 			Engine: config.EngineConfig{
 				ExecShards: execShards, CommitShards: 1, ApplyShards: applyShards,

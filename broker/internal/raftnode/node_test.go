@@ -272,7 +272,7 @@ func TestConfigIsChecked(t *testing.T) {
 type fakeNet struct{ Network }
 
 func TestInboxCoalesces(t *testing.T) {
-	b := newInbox()
+	b := newEventQueue()
 	for term := uint64(1); term <= 3; term++ {
 		b.LeaderUpdated(raftio.LeaderInfo{ShardID: 20, Term: term})
 		b.LeaderUpdated(raftio.LeaderInfo{ShardID: 21, Term: term + 10})

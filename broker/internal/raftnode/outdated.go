@@ -11,7 +11,7 @@ import (
 // fsynced. Dragonboat would panic. The node isolates all replicas instead, since it may have forgotten votes and records of every shard.
 //
 // This does not find every old copy: a leader that was elected while the node was away knows of no acknowledgement, and one that has
-// written meanwhile may refill the log before its next heartbeat, which mends that replica.
+// written meanwhile may refill the log before its next heartbeat, which repairs that replica.
 
 // Outdated is the proof that a replica has lost entries which it had acknowledged.
 type Outdated struct {
@@ -20,14 +20,14 @@ type Outdated struct {
 	Acknowledged uint64 // at least up to this index
 }
 
-// agreement says up to which index a replica's log is known to be that of the leader of a term, the newest that it is known of. It spares
+// matchPoint says up to which index a replica's log is known to be that of the leader of a term, the newest that it is known of. It spares
 // heartbeats the lock of the log, which may be held while the disk is read. Safe for concurrent use.
-type agreement struct {
+type matchPoint struct {
 	mu          sync.Mutex
 	term, index uint64 // guarded by mu
 }
 
-func (a *agreement) note(term, index uint64) {
+func (a *matchPoint) note(term, index uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if term > a.term || term == a.term && index > a.index {
@@ -36,7 +36,7 @@ func (a *agreement) note(term, index uint64) {
 }
 
 // settles reports whether a heartbeat needs no look at the log: it commits what is agreed, or Raft drops it for its term.
-func (a *agreement) settles(m *pb.Message) bool {
+func (a *matchPoint) settles(m *pb.Message) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return m.Term < a.term || m.Term == a.term && m.Commit <= a.index

@@ -9,10 +9,10 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// petitionWindow is how long the answers to a petition count: one that takes longer tells of the past.
-const petitionWindow = time.Second
+// pre-voteWindow is how long the answers to a pre-vote count: one that takes longer tells of the past.
+const preVoteWindow = time.Second
 
-// petitions are the elections that local replicas want to begin and ask others for first. An election that nobody needs costs a leader
+// preVotes are the elections that local replicas want to begin and ask others for first. An election that nobody needs costs a leader
 // its term, and everybody the time until there is the next one, so whoever cannot know that there is no leader sends a pre-vote of
 // Raft: a leader answers it with a heartbeat (Node.answer), others that know one not at all, and one whose log is longer refuses it.
 // Raft's own pre-votes come with its own timers only.
@@ -20,47 +20,47 @@ const petitionWindow = time.Second
 // Against a leader that still serves the same question is whether an election can be won. It is marked as Raft marks the votes of a
 // transfer, so that those who know the leader answer it too.
 //
-//	idle ──Petition, refused──▶ open ──enough grants──▶ the replica stands (Node.standing)
-//	                             └────petitionWindow, a newer petition, the replica's stop──▶ idle
+//	idle ──PreVote, refused──▶ open ──enough grants──▶ the replica stands (Node.standing)
+//	                             └────pre-voteWindow, a newer pre-vote, the replica's stop──▶ idle
 //
 // A request or an answer that is lost costs nothing: whoever wanted the election asks again, or Raft's timers do.
 //
-// Memory: one petition a shard, with one entry for each replica that grants it. Safe for concurrent use.
-type petitions struct {
+// Memory: one pre-vote a shard, with one entry for each replica that grants it. Safe for concurrent use.
+type preVotes struct {
 	mu   sync.Mutex
-	open map[uint64]*petition // by shard; guarded by mu
+	open map[uint64]*preVote // by shard; guarded by mu
 }
 
-// petition asks for an election in the term after term.
-type petition struct {
-	granted
+// preVote asks for an election in the term after term.
+type preVote struct {
+	grantedPreVote
 	need   int             // grants of others
 	grants map[uint64]bool // by replica
 	until  time.Time
 }
 
-// granted is a petition that enough others agreed to.
-type granted struct {
+// grantedPreVote is a pre-vote that enough others agreed to.
+type grantedPreVote struct {
 	shard, term uint64
 	deposed     protocol.BrokerID // who leads; 0: nobody
 }
 
-// holds reports whether the term goes on, and who leads in it is who the petition is about.
-func (g granted) holds(l Leadership, known bool) bool {
+// holds reports whether the term goes on, and who leads in it is who the pre-vote is about.
+func (g grantedPreVote) holds(l Leadership, known bool) bool {
 	return l.Term == g.term && known == (g.deposed != 0) && l.Leader == g.deposed
 }
 
-func newPetitions() *petitions { return &petitions{open: map[uint64]*petition{}} }
+func newPreVotes() *preVotes { return &preVotes{open: map[uint64]*preVote{}} }
 
-// begin opens a petition in place of an older one of its shard.
-func (p *petitions) begin(g granted, need int, now time.Time) {
+// begin opens a pre-vote in place of an older one of its shard.
+func (p *preVotes) begin(g grantedPreVote, need int, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.open[g.shard] = &petition{granted: g, need: need, grants: map[uint64]bool{}, until: now.Add(petitionWindow)}
+	p.open[g.shard] = &preVote{grantedPreVote: g, need: need, grants: map[uint64]bool{}, until: now.Add(preVoteWindow)}
 }
 
-// received counts the grants among the messages of a batch and returns the petitions that have enough now.
-func (p *petitions) received(batch *pb.MessageBatch) (due []granted) {
+// received counts the grants among the messages of a batch and returns the pre-votes that have enough now.
+func (p *preVotes) received(batch *pb.MessageBatch) (due []grantedPreVote) {
 	for i := range batch.Requests {
 		m := &batch.Requests[i]
 		if m.Type != pb.RequestPreVoteResp || m.Reject {
@@ -74,38 +74,38 @@ func (p *petitions) received(batch *pb.MessageBatch) (due []granted) {
 }
 
 // count takes a grant and reports whether it is the last one that was needed.
-func (p *petitions) count(m *pb.Message, now time.Time) (g granted, enough bool) {
+func (p *preVotes) count(m *pb.Message, now time.Time) (g grantedPreVote, enough bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	o := p.open[m.ShardID]
 	if o == nil || m.Term != o.term+1 || now.After(o.until) {
-		return granted{}, false
+		return grantedPreVote{}, false
 	}
 	o.grants[m.From] = true
 	if len(o.grants) < o.need {
-		return granted{}, false
+		return grantedPreVote{}, false
 	}
 	delete(p.open, m.ShardID)
-	return o.granted, true
+	return o.grantedPreVote, true
 }
 
-func (p *petitions) forget(shard uint64) {
+func (p *preVotes) forget(shard uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.open, shard)
 }
 
-// Petition makes the local replica of a shard stand for election if a majority of the voters, which are on these brokers, knows no leader and
+// PreVote makes the local replica of a shard stand for election if a majority of the voters, which are on these brokers, knows no leader and
 // lacks nothing that it has. It returns at once and promises nothing: whoever still wants an election later asks again. With a leader
 // known here, and on a learner, it does nothing. If deposed is not 0, that broker has to be the leader that is known here, and what the
 // majority knows does not count: a leader that serves is to lose an election that can be won, and no other.
-func (n *Node) Petition(id uint64, voters []protocol.BrokerID, deposed protocol.BrokerID) {
+func (n *Node) PreVote(id uint64, voters []protocol.BrokerID, deposed protocol.BrokerID) {
 	s, ok := n.shard(id)
 	if !ok {
 		return
 	}
 	l, known := n.Leader(id)
-	g := granted{id, l.Term, deposed}
+	g := grantedPreVote{id, l.Term, deposed}
 	if !g.holds(l, known) || l.Term <= firstTerm {
 		return
 	}
@@ -115,25 +115,25 @@ func (n *Node) Petition(id uint64, voters []protocol.BrokerID, deposed protocol.
 			others = append(others, r)
 		}
 	}
-	n.petition(s, g, others, len(voters)/2)
+	n.onPreVote(s, g, others, len(voters)/2)
 }
 
 // refused asks the candidate that the local replica refused its vote in a term whether it could stand in its place. A candidate that was
 // elected without that vote does not answer: its request had waited on the way, or for this replica to start.
 func (n *Node) refused(id, term, candidate uint64) {
 	if s, ok := n.shard(id); ok {
-		n.petition(s, granted{id, term, 0}, []uint64{candidate}, 1)
+		n.onPreVote(s, grantedPreVote{id, term, 0}, []uint64{candidate}, 1)
 	}
 }
 
-// petition asks the replicas for an election in the term after that of g, which needs so many of them.
-func (n *Node) petition(s *shard, g granted, of []uint64, need int) {
+// onPreVote asks the replicas for an election in the term after that of g, which needs so many of them.
+func (n *Node) onPreVote(s *shard, g grantedPreVote, of []uint64, need int) {
 	end, ok := n.logEnd(s.id)
 	if !ok || s.learner.Load() || len(of) < need {
 		return
 	}
-	n.metrics.petitions.Inc()
-	n.petitions.begin(g, need, time.Now())
+	n.metrics.preVotes.Inc()
+	n.preVotes.begin(g, need, time.Now())
 	for _, r := range of {
 		m := pb.Message{
 			Type: pb.RequestPreVote, ShardID: s.id, From: s.self, To: r, Term: g.term + 1, LogIndex: end.index, LogTerm: end.term,
@@ -147,15 +147,15 @@ func (n *Node) petition(s *shard, g granted, of []uint64, need int) {
 	}
 }
 
-// standing returns the messages that make the local replica a candidate of the term after that of g. They are none if somebody else leads by
+// campaignMessages returns the messages that make the local replica a candidate of the term after that of g. They are none if somebody else leads by
 // now, or the term is over. It must not be called inside the gate.
-func (n *Node) standing(g granted) []pb.Message {
+func (n *Node) campaignMessages(g grantedPreVote) []pb.Message {
 	id, term := g.shard, g.term
 	if l, known := n.Leader(id); !g.holds(l, known) || n.isLearner(id) {
 		return nil
 	}
 	n.metrics.granted.Inc()
-	if !n.ballots.stands(id, term) {
+	if !n.voteTracker.isCandidate(id, term) {
 		n.campaigns.begin(id, term, time.Now())
 		return []pb.Message{n.timeoutNow(id, term)}
 	}

@@ -14,14 +14,14 @@ func grant(from, term uint64, reject bool) pb.Message {
 	return pb.Message{Type: pb.RequestPreVoteResp, ShardID: testShard, From: from, To: 1, Term: term, Reject: reject}
 }
 
-func TestGrantsOfAPetition(t *testing.T) {
+func TestPreVoteGrants(t *testing.T) {
 	now := time.Now()
-	fresh := func(need int) *petitions {
-		p := newPetitions()
-		p.begin(granted{testShard, 7, 0}, need, now)
+	fresh := func(need int) *preVotes {
+		p := newPreVotes()
+		p.begin(grantedPreVote{testShard, 7, 0}, need, now)
 		return p
 	}
-	due := []granted{{testShard, 7, 0}}
+	due := []grantedPreVote{{testShard, 7, 0}}
 
 	p := fresh(1)
 	require.Empty(t, p.received(batchOf(grant(2, 7, false), grant(2, 9, false))), "they are about other terms")
@@ -33,8 +33,8 @@ func TestGrantsOfAPetition(t *testing.T) {
 	require.Empty(t, p.received(batchOf(grant(2, 8, false), grant(2, 8, false))), "twice the same")
 	require.Equal(t, due, p.received(batchOf(grant(3, 8, false))))
 
-	p = newPetitions()
-	p.begin(granted{testShard, 7, 0}, 1, now.Add(-petitionWindow-time.Millisecond))
+	p = newPreVotes()
+	p.begin(grantedPreVote{testShard, 7, 0}, 1, now.Add(-preVoteWindow-time.Millisecond))
 	require.Empty(t, p.received(batchOf(grant(2, 8, false))), "too late")
 
 	p = fresh(1)
@@ -46,8 +46,8 @@ func TestGrantsOfAPetition(t *testing.T) {
 // everybody is the brokers of a cluster of three.
 var everybody = []protocol.BrokerID{1, 2, 3}
 
-// TestPetitionWhereNobodyLeads: the leader has lost its term to a candidate that is dead. Who has led stands again when it asks to.
-func TestPetitionWhereNobodyLeads(t *testing.T) {
+// TestPreVoteWithoutALeader: the leader has lost its term to a candidate that is dead. Who has led stands again when it asks to.
+func TestPreVoteWithoutALeader(t *testing.T) {
 	c := newCluster(t)
 	one, two, three := c.start(1), c.start(2), c.start(3)
 	l, _ := c.elect(one)
@@ -65,7 +65,7 @@ func TestPetitionWhereNobodyLeads(t *testing.T) {
 	}
 	begun := time.Now()
 	for {
-		one.node.Petition(testShard, everybody, 0)
+		one.node.PreVote(testShard, everybody, 0)
 		if now, known := one.node.Leader(testShard); known && now.Self {
 			break
 		}
@@ -74,9 +74,9 @@ func TestPetitionWhereNobodyLeads(t *testing.T) {
 	}
 }
 
-// TestPetitionWhereSomebodyLeads: a replica that just started knows no leader, and has a longer log than the leader had when it asked for
+// TestPreVoteWithALeader: a replica that just started knows no leader, and has a longer log than the leader had when it asked for
 // votes. The request that reaches it only now must not cost the leader its term, nor may its own wish to lead.
-func TestPetitionWhereSomebodyLeads(t *testing.T) {
+func TestPreVoteWithALeader(t *testing.T) {
 	c := newCluster(t)
 	one, two := c.start(1), c.start(2)
 	c.start(3)
@@ -88,7 +88,7 @@ func TestPetitionWhereSomebodyLeads(t *testing.T) {
 	for begun := time.Now(); time.Since(begun) < 300*time.Millisecond; time.Sleep(campaignEvery) {
 		late := ask(1, 2, l.Term, logEnd{1, 1})
 		two.node.deliver([]pb.Message{late})
-		two.node.Petition(testShard, everybody, 0)
+		two.node.PreVote(testShard, everybody, 0)
 	}
 	now, known := one.node.Leader(testShard)
 	require.True(t, known)
@@ -96,9 +96,9 @@ func TestPetitionWhereSomebodyLeads(t *testing.T) {
 	require.True(t, now.Self)
 }
 
-// TestPetitionAgainstALeader: the leader serves, and is to lose its term to a replica that has yet to get what it missed. There is one
+// TestPreVoteAgainstALeader: the leader serves, and is to lose its term to a replica that has yet to get what it missed. There is one
 // election, when that replica can win it; and none against a broker that does not lead.
-func TestPetitionAgainstALeader(t *testing.T) {
+func TestPreVoteAgainstALeader(t *testing.T) {
 	c := newCluster(t)
 	one, two, three := c.start(1), c.start(2), c.start(3)
 	l, epoch := c.elect(one)
@@ -112,14 +112,14 @@ func TestPetitionAgainstALeader(t *testing.T) {
 	c.publish(one, epoch, 9, 100, 10_000)
 	two = c.start(2)
 	for range 10 {
-		two.node.Petition(testShard, everybody, three.id)
-		three.node.Petition(testShard, everybody, two.id)
+		two.node.PreVote(testShard, everybody, three.id)
+		three.node.PreVote(testShard, everybody, two.id)
 		time.Sleep(campaignEvery)
 	}
 	now, _ := one.node.Leader(testShard)
 	require.Equal(t, l.Term, now.Term)
 	for begun := time.Now(); now.Term == l.Term; now, _ = one.node.Leader(testShard) {
-		two.node.Petition(testShard, everybody, one.id)
+		two.node.PreVote(testShard, everybody, one.id)
 		require.Less(t, time.Since(begun), soon)
 		time.Sleep(campaignEvery)
 	}

@@ -102,7 +102,7 @@ func (n *Node) start(cfg config.Config, r Start, run runFunc) error {
 	if err := n.launch(cfg, r, run); err != nil {
 		return err
 	}
-	n.Greet(r.Shard)
+	n.DiscoverLeader(r.Shard)
 	return nil
 }
 
@@ -207,8 +207,8 @@ func (n *Node) unregister(id uint64) *shard {
 	}
 	n.inbox.forget(id)
 	n.campaigns.end(id)
-	n.ballots.forget(id)
-	n.petitions.forget(id)
+	n.voteTracker.forget(id)
+	n.preVotes.forget(id)
 	return s
 }
 

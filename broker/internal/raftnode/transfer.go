@@ -24,8 +24,8 @@ const (
 	transferEvery  = 20 * time.Millisecond
 	transferWindow = 500 * time.Millisecond
 	transferLook   = 2 * time.Millisecond
-	// heirLimit bounds how long the new leader is awaited.
-	heirLimit = 5 * time.Second
+	// successorLimit bounds how long the new leader is awaited.
+	successorLimit = 5 * time.Second
 )
 
 // Errors of Transfer, which change nothing.
@@ -98,18 +98,18 @@ func (n *Node) Transfer(ctx context.Context, id uint64, to protocol.BrokerID, h 
 		told, done := n.gate.bound(context.WithoutCancel(ctx))
 		defer done()
 		m := pb.Message{Type: pb.TimeoutNow, ShardID: id, From: s.self, To: replica, Term: l.Term}
-		if err = n.press(told, m, to, transferWindow+2*way); err == nil {
-			n.awaitHeir(told, id, l.Term)
+		if err = n.resend(told, m, to, transferWindow+2*way); err == nil {
+			n.awaitSuccessor(told, id, l.Term)
 			return nil
 		}
 	}
 	return fmt.Errorf("raftnode: transfer shard %d to broker %d: %w", id, to, err)
 }
 
-// awaitHeir returns when somebody leads after a term, after heirLimit, or when ctx ends. A target that dies while it stands has cost this
+// awaitSuccessor returns when somebody leads after a term, after successorLimit, or when ctx ends. A target that dies while it stands has cost this
 // leader its term, and nobody died who led: package liveness lets who has led last stand again.
-func (n *Node) awaitHeir(ctx context.Context, id, term uint64) {
-	ctx, cancel := context.WithTimeout(ctx, heirLimit)
+func (n *Node) awaitSuccessor(ctx context.Context, id, term uint64) {
+	ctx, cancel := context.WithTimeout(ctx, successorLimit)
 	defer cancel()
 	look := time.NewTicker(transferLook)
 	defer look.Stop()
@@ -173,8 +173,8 @@ func (n *Node) unsilenced(id uint64) Handover {
 	}
 }
 
-// press sends m until the term it bears is over, at most for the window.
-func (n *Node) press(ctx context.Context, m pb.Message, to protocol.BrokerID, window time.Duration) error {
+// resend sends m until the term it bears is over, at most for the window.
+func (n *Node) resend(ctx context.Context, m pb.Message, to protocol.BrokerID, window time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, window)
 	defer cancel()
 	look := time.NewTicker(transferLook)

@@ -82,19 +82,19 @@ func (t *timedLogDB) termAfter(shard, replica, index uint64) uint64 {
 	return max(state.State.Term, firstTerm)
 }
 
-// muted holds the shards whose replica has failed and was not started again. Dragonboat may still send what it made of placeholders.
-type muted struct {
+// failedShards holds the shards whose replica has failed and was not started again. Dragonboat may still send what it made of placeholders.
+type failedShards struct {
 	ever   atomic.Bool
 	shards sync.Map // of struct{}, by shard
 }
 
-func (m *muted) add(shard uint64) {
+func (m *failedShards) add(shard uint64) {
 	m.shards.Store(shard, struct{}{})
 	m.ever.Store(true)
 }
 
 // filter removes the messages of failed replicas from an outgoing batch.
-func (m *muted) filter(batch *pb.MessageBatch) {
+func (m *failedShards) filter(batch *pb.MessageBatch) {
 	if !m.ever.Load() {
 		return
 	}

@@ -71,7 +71,7 @@ type replica struct {
 	moved     time.Time                    // when its files last went into quarantine; guarded by work
 
 	// Guarded by Manager.mu:
-	mark
+	fenceRecord
 	fenced     bool          // the mark is in the file
 	fault      error         // why the replica is stopped; nil: it is not
 	expendable bool          // a majority of the other replicas has elected a leader, so the copy in quarantine is not needed
@@ -186,12 +186,12 @@ func (m *Manager) Status() []Status {
 }
 
 // fence makes the fence of a replica durable, and isolates it.
-func (m *Manager) fence(r *replica, change func(*mark)) error {
+func (m *Manager) fence(r *replica, change func(*fenceRecord)) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.fences.Set(r.Shard, raftnode.Fence{})
-	before := r.mark
-	if change(&r.mark); r.fenced && r.mark == before {
+	before := r.fenceRecord
+	if change(&r.fenceRecord); r.fenced && r.fenceRecord == before {
 		return nil
 	}
 	r.fenced = true
@@ -219,7 +219,7 @@ func (m *Manager) forget(r *replica) bool {
 func (m *Manager) replica(shard uint64, tp protocol.TopicPartition, reason string) *replica {
 	r := m.replicas[shard]
 	if r == nil {
-		r = &replica{mark: mark{Shard: shard, TP: tp}}
+		r = &replica{fenceRecord: fenceRecord{Shard: shard, TP: tp}}
 		m.replicas[shard] = r
 	}
 	r.Reason = cmp.Or(reason, r.Reason)
@@ -309,7 +309,7 @@ func (m *Manager) discard(ctx context.Context, r *replica, keep protocol.BrokerI
 	r.due, r.problem = time.Time{}, nil
 	m.mu.Unlock()
 	r.terms = nil
-	err := m.fence(r, func(k *mark) {
+	err := m.fence(r, func(k *fenceRecord) {
 		k.Source, k.Reason = keep, wire.ReasonDiscarded
 		k.Reset = r.Shard == raftnode.MetaShard
 	})

@@ -46,7 +46,7 @@ func TestFencesSurviveARestart(t *testing.T) {
 		require.True(t, m.forget(r))
 	}
 	require.NoError(t, m.flush())
-	require.NoFileExists(t, m.markPath(), "the previous release would refuse the directory")
+	require.NoFileExists(t, m.fencePath(), "the previous release would refuse the directory")
 }
 
 func TestAnUnreadableFileFencesEverything(t *testing.T) {

@@ -134,7 +134,7 @@ func (m *Manager) answerState(ctx context.Context, from protocol.BrokerID, r req
 	}
 	l, _ := node.Leader(r.Shard)
 	if p, ok := m.parts.Meta.Image().Placement(r.TP); ok && !a.Diverged && slices.Contains(r.Incapable, l.Leader) {
-		node.Petition(r.Shard, p.Brokers(), l.Leader)
+		node.PreVote(r.Shard, p.Brokers(), l.Leader)
 	}
 	a.Leads, a.Votes, a.Empty = l.Self, node.Votes(r.Shard), node.Empty(r.Shard)
 	a.Term, a.Running = node.Term(r.Shard)

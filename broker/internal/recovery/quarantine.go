@@ -132,7 +132,7 @@ func (m *Manager) ReplaceMetadata(ctx context.Context, damage error) error {
 	if _, err := m.awaitPlaced(ctx, damage); err != nil {
 		return err
 	}
-	return m.fence(r, func(k *mark) { k.Reason, k.Reset = damage.Error(), true })
+	return m.fence(r, func(k *fenceRecord) { k.Reason, k.Reset = damage.Error(), true })
 }
 
 // ResetMetadata removes the local replica of the metadata if it is marked for that. It is called before that replica starts. If an
@@ -159,7 +159,7 @@ func (m *Manager) ResetMetadata(ctx context.Context, node *raftnode.Node, onDisc
 	if err := node.RemoveData(ctx, raftnode.MetaShard, self); err != nil {
 		return err
 	}
-	return m.fence(r, func(k *mark) { k.Reset = false })
+	return m.fence(r, func(k *fenceRecord) { k.Reset = false })
 }
 
 // discardForeign moves the replicas into quarantine that only the discarded metadata knows: the chosen one gives the same IDs to other

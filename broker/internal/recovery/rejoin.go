@@ -186,7 +186,7 @@ func (m *Manager) attempt(ctx context.Context, r *replica) error {
 	r.work.Lock()
 	defer r.work.Unlock()
 	m.mu.Lock()
-	k, fenced, fault, current := r.mark, r.fenced, r.fault, m.replicas[r.Shard] == r
+	k, fenced, fault, current := r.fenceRecord, r.fenced, r.fault, m.replicas[r.Shard] == r
 	if r.stale {
 		r.terms, r.stale = nil, false
 	}
@@ -234,7 +234,7 @@ type group struct {
 }
 
 // group returns no brokers while the replica has to wait for the metadata, and forgets a replica that is no longer placed here.
-func (m *Manager) group(ctx context.Context, r *replica, k mark) (group, error) {
+func (m *Manager) group(ctx context.Context, r *replica, k fenceRecord) (group, error) {
 	if k.Shard == raftnode.MetaShard {
 		return group{others: m.cfg.Peers(), source: k.Source, unsure: k.Source == 0}, nil
 	}
@@ -270,7 +270,7 @@ func (m *Manager) group(ctx context.Context, r *replica, k mark) (group, error) 
 }
 
 // placement returns the partition of a mark, if the local metadata places a replica of it here.
-func (m *Manager) placement(k mark) (*meta.Partition, bool) {
+func (m *Manager) placement(k fenceRecord) (*meta.Partition, bool) {
 	p, ok := m.parts.Meta.Image().Partition(k.TP)
 	if !ok || p.Shard != k.Shard {
 		return nil, false
@@ -349,7 +349,7 @@ func (m *Manager) replace(ctx context.Context, r *replica, discarded bool) error
 	if time.Since(r.moved) < recreateEvery {
 		return errRepeated
 	}
-	if err := m.fence(r, func(*mark) {}); err != nil {
+	if err := m.fence(r, func(*fenceRecord) {}); err != nil {
 		return err
 	}
 	return m.recreate(ctx, r, discarded)
@@ -375,7 +375,7 @@ func (m *Manager) catchUp(ctx context.Context, shard uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	return wait.Until(ctx, catchUpEvery, func() error {
-		m.parts.Node.Greet(shard)
+		m.parts.Node.DiscoverLeader(shard)
 		return m.parts.Node.Barrier(ctx, shard)
 	}) == nil
 }

@@ -54,7 +54,7 @@ func parseRef(b []byte) (r ref, ok bool) {
 }
 
 // readRefs returns, of so many of the newest refs in a file, those of a segment's first size bytes, and where they end in the file. One that is
-// damaged is left out: its batch then reads as the hole that it has in the .log file, which is damage that Mend puts right.
+// damaged is left out: its batch then reads as the hole that it has in the .log file, which is damage that Repair puts right.
 func readRefs(fsys storefs.FS, name string, newest, size int64) (refs []ref, end int64, err error) {
 	b, begin, err := readEnd(fsys, name, newest)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -122,7 +122,7 @@ func TestAFileThatCannotBeLinkedIsLeftToAppend(t *testing.T) {
 	require.Equal(t, raw, readAll(t, l, 0, 1))
 }
 
-func TestMendLinkedBatches(t *testing.T) {
+func TestRepairLinkedBatches(t *testing.T) {
 	linked, refs := linkName(testDir, 0, 0), fileName(testDir, 0, refSuffix)
 	flip := func(at int) func([]byte) []byte { return func(b []byte) []byte { b[at] ^= 1; return b } }
 	cut := func(n int) func([]byte) []byte { return func(b []byte) []byte { return b[:n] } }
@@ -160,9 +160,9 @@ func TestMendLinkedBatches(t *testing.T) {
 			_, err = l.Verify(0, unpaced)
 			require.ErrorAs(t, err, &damage)
 			require.Contains(t, damage.Reason, c.says)
-			mended, err := l.Mend(0, func(from protocol.Offset, n int) ([]byte, error) { return other.Read(from, n, nil) })
+			repaired, err := l.Repair(0, func(from protocol.Offset, n int) ([]byte, error) { return other.Read(from, n, nil) })
 			require.NoError(t, err)
-			require.Equal(t, c.batches, mended.Batches)
+			require.Equal(t, c.batches, repaired.Batches)
 			require.Equal(t, all, readAll(t, l, 0, 2500))
 
 			l = open(t, fs.CrashClone(nil), other.Next(), tenBatches)
@@ -177,8 +177,8 @@ func TestMendLinkedBatches(t *testing.T) {
 	}
 }
 
-// A linked file that was missing at Open is made again by Mend.
-func TestAMendedLinkGoesWithItsSegment(t *testing.T) {
+// A linked file that was missing at Open is made again by Repair.
+func TestARepairedLinkGoesWithItsSegment(t *testing.T) {
 	fs := newDir(t)
 	l := create(t, fs, 0, tenBatches)
 	mixed(t, l, fs)
@@ -187,7 +187,7 @@ func TestAMendedLinkGoesWithItsSegment(t *testing.T) {
 	require.NoError(t, fs.Remove(linkName(testDir, 0, 1)))
 
 	l = open(t, fs, good.Next(), tenBatches)
-	_, err := l.Mend(0, fetchFrom(good))
+	_, err := l.Repair(0, fetchFrom(good))
 	require.NoError(t, err)
 	require.Contains(t, names(t, fs), filepath.Base(linkName(testDir, 0, 1)))
 	require.NoError(t, l.SetStart(l.SealedEnd()))
@@ -225,8 +225,8 @@ func unreadable(fs storefs.FS, file string, bad *bool) storefs.FS {
 	})
 }
 
-func TestUnreadableRefsAreMended(t *testing.T) {
-	for name, c := range map[string]struct{ atOpen, atMend bool }{
+func TestUnreadableRefsAreRepaired(t *testing.T) {
+	for name, c := range map[string]struct{ atOpen, atRepair bool }{
 		"from the start": {true, true}, "later": {false, true}, "for one read": {false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -243,8 +243,8 @@ func TestUnreadableRefsAreMended(t *testing.T) {
 			_, err = l.Verify(0, unpaced)
 			require.ErrorAs(t, err, &damage)
 
-			bad = c.atMend
-			_, err = l.Mend(0, fetchFrom(good))
+			bad = c.atRepair
+			_, err = l.Repair(0, fetchFrom(good))
 			require.NoError(t, err)
 			require.Equal(t, all, readAll(t, l, 0, 2500))
 			require.NoError(t, l.Close())
@@ -302,8 +302,8 @@ func TestVerifyReadsTheRefsOffTheDisk(t *testing.T) {
 	require.ErrorAs(t, err, &damage)
 }
 
-// A segment may have hundreds of linked files, and all replicas of a broker may be mended at once.
-func TestMendKeepsOneLinkedFileOpenAndSyncsEachOnce(t *testing.T) {
+// A segment may have hundreds of linked files, and all replicas of a broker may be repaired at once.
+func TestRepairKeepsOneLinkedFileOpenAndSyncsEachOnce(t *testing.T) {
 	const links = 8
 	mem := newDir(t)
 	good := create(t, mem, 0, noCache)
@@ -332,9 +332,9 @@ func TestMendKeepsOneLinkedFileOpenAndSyncsEachOnce(t *testing.T) {
 	}
 
 	most, syncs = 0, 0
-	mended, err := l.Mend(0, fetchFrom(good))
+	repaired, err := l.Repair(0, fetchFrom(good))
 	require.NoError(t, err)
-	require.Equal(t, 3*links, mended.Batches)
+	require.Equal(t, 3*links, repaired.Batches)
 	require.LessOrEqual(t, most, 2, "one is written, one is read")
 	require.Zero(t, opened)
 	require.Equal(t, links, syncs)

@@ -40,7 +40,7 @@ type Log struct {
 	scratch   []byte
 
 	// mu guards the following, and the fields of segments. It is never held during I/O, except to close a file. The
-	// writer alone changes them and may read them without it; but Mend sets size and lastTime of a sealed segment.
+	// writer alone changes them and may read them without it; but Repair sets size and lastTime of a sealed segment.
 	mu       sync.RWMutex
 	segments []*segment // by offset, dense; the last one is active; never empty
 	pending  []entry    // newest index entries of the active segment

@@ -309,7 +309,7 @@ func (m *machine) ruinIndex(t *rapid.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	indexes := slices.DeleteFunc(files.companions, func(c companion) bool { return !strings.HasSuffix(c.name, indexSuffix) })
+	indexes := slices.DeleteFunc(files.companions, func(c sidecarFile) bool { return !strings.HasSuffix(c.name, indexSuffix) })
 	if len(indexes) == 0 {
 		t.Skip("no index yet")
 	}

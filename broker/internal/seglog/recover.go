@@ -15,25 +15,25 @@ import (
 // files is what a log's directory holds.
 type files struct {
 	segments   []foundSegment // by base
-	companions []companion
+	companions []sidecarFile
 }
 
-// companion is a file that is of use only beside its segment's .log file: an index, refs or a linked file.
-type companion struct {
+// sidecarFile is a file that is of use only beside its segment's .log file: an index, refs or a linked file.
+type sidecarFile struct {
 	name  string
 	base  protocol.Offset
 	links uint32 // a linked file's number plus 1
 }
 
-func parseCompanion(name string) (companion, bool) {
+func parseSidecar(name string) (sidecarFile, bool) {
 	if base, link, ok := parseLinkName(name); ok {
-		return companion{name, base, link + 1}, true
+		return sidecarFile{name, base, link + 1}, true
 	}
 	base, ok := parseFileName(name, indexSuffix)
 	if !ok {
 		base, ok = parseFileName(name, refSuffix)
 	}
-	return companion{name: name, base: base}, ok
+	return sidecarFile{name: name, base: base}, ok
 }
 
 type foundSegment struct {
@@ -49,7 +49,7 @@ func listFiles(fs storefs.FS, dir string) (files, error) {
 	}
 	var found files
 	for _, e := range entries { // sorted by name, so by offset
-		if c, ok := parseCompanion(e.Name()); ok {
+		if c, ok := parseSidecar(e.Name()); ok {
 			found.companions = append(found.companions, c)
 		}
 		base, ok := parseFileName(e.Name(), logSuffix)
@@ -87,7 +87,7 @@ type Inspection struct {
 // Inspect validates the log in dir without changing it. keepBelow is the end of the log in the owner's checkpoint: everything
 // below it was synced, so if it is damaged or missing in the last segment or in front of the first one, that is a *CorruptionError.
 // With All, where nothing is known to have been synced, the last segment counts up to its first invalid batch. Damage in
-// sealed segments is reported by Damage, for Mend: the rest of the log can be read.
+// sealed segments is reported by Damage, for Repair: the rest of the log can be read.
 //
 // Of each segment, Inspect reads only the batches behind its last index entry (with All, the whole last segment). Damage in
 // the middle of a segment is found when it is read, or by Verify.
@@ -113,7 +113,7 @@ func Inspect(fs storefs.FS, dir string, keepBelow protocol.Offset, opts Options)
 		seg, err := in.r.sealed(s, kept[i+1].base)
 		var damage *CorruptionError
 		switch {
-		case errors.As(err, &damage): // Mend can put it right, and what lies in other places is readable
+		case errors.As(err, &damage): // Repair can put it right, and what lies in other places is readable
 			l.damage = append(l.damage, damage)
 		case err != nil:
 			return nil, err
@@ -240,7 +240,7 @@ func (l *Log) adopt(last *lastSegment) {
 // claim tells the segments of their linked files, and returns the companions that retention or a crash left behind. unlinks
 // reports that linked files of the active segment are among them. The companions of a segment that is missing between two
 // others may hold the only copy of its records, so they stay until retention passes them.
-func (l *Log) claim(companions []companion) (orphans []string, unlinks bool) {
+func (l *Log) claim(companions []sidecarFile) (orphans []string, unlinks bool) {
 	for _, c := range companions {
 		name := filepath.Join(l.dir, c.name)
 		i, ok := slices.BinarySearchFunc(l.segments, c.base, func(s *segment, base protocol.Offset) int { return cmp.Compare(s.base, base) })
@@ -300,7 +300,7 @@ func (r *recovery) sealed(s foundSegment, next protocol.Offset) (*segment, error
 	}
 	defer func() { _ = f.Close() }() // it is only read
 	sc := scanner{f: f, dir: r.dir, base: s.base, end: s.size, buf: r.buf}
-	links := linksOf(*f.refs.Load()) // also those that are missing: Mend makes them again
+	links := linksOf(*f.refs.Load()) // also those that are missing: Repair makes them again
 	whole := func(p progress) bool { return p.pos == s.size && p.next == next && p.pos > 0 }
 
 	ix := indexBuilder{every: r.every, last: -1}

@@ -11,14 +11,14 @@ import (
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
-// mendBytes is how much is asked of another replica at once.
-const mendBytes = 1 << 20
+// repairBytes is how much is asked of another replica at once.
+const repairBytes = 1 << 20
 
 // Fetch returns whole batches from another replica of the log as Log.Read does: the first one contains from.
 type Fetch func(from protocol.Offset, maxBytes int) ([]byte, error)
 
-// Mended says what Mend wrote anew.
-type Mended struct {
+// Repaired says what Repair wrote anew.
+type Repaired struct {
 	Batches int
 	Bytes   int64
 }
@@ -45,7 +45,7 @@ func (l *Log) Verify(from protocol.Offset, pace func(bytes int) error) (protocol
 	}
 	defer t.seg.pins.Add(-1)
 	dropRefs(l.fs, fileName(l.dir, t.seg.base, refSuffix))
-	f, err := l.openApart(&t, os.O_RDONLY)
+	f, err := l.openUncached(&t, os.O_RDONLY)
 	if err != nil {
 		return t.next, l.openError(&t, err)
 	}
@@ -72,8 +72,8 @@ func (l *Log) Verify(from protocol.Offset, pace func(bytes int) error) (protocol
 	return t.next, err
 }
 
-// openApart opens a pinned segment anew, for somebody who needs to see what the disk has. The refs of the active one are not all there yet.
-func (l *Log) openApart(t *target, flag int) (*segmentFile, error) {
+// openUncached opens a pinned segment anew, for somebody who needs to see what the disk has. The refs of the active one are not all there yet.
+func (l *Log) openUncached(t *target, flag int) (*segmentFile, error) {
 	f, err := openSegment(l.fs, l.dir, t.seg.base, flag, allRefs)
 	if err != nil || !t.active {
 		return f, err
@@ -145,23 +145,23 @@ func (l *Log) openError(t *target, err error) error {
 	return fmt.Errorf("seglog: open segment: %w", err)
 }
 
-// Mend replaces every damaged batch of the segment that holds from by that of another replica, in its place, and makes it
+// Repair replaces every damaged batch of the segment that holds from by that of another replica, in its place, and makes it
 // durable. Batches that are good are not touched, so that at any moment, also after a crash, the segment is at least as
-// good as before. fetch is called without any lock, any number of times, each for more of the segment. What was mended
-// before an error stays. Readers go on meanwhile: they see a batch as good or as damaged. One Mend at a time; it must
+// good as before. fetch is called without any lock, any number of times, each for more of the segment. What was repaired
+// before an error stays. Readers go on meanwhile: they see a batch as good or as damaged. One Repair at a time; it must
 // have returned before the same directory is opened again.
-func (l *Log) Mend(from protocol.Offset, fetch Fetch) (Mended, error) {
+func (l *Log) Repair(from protocol.Offset, fetch Fetch) (Repaired, error) {
 	t, err := l.pin(from)
 	if err != nil {
-		return Mended{}, err
+		return Repaired{}, err
 	}
 	defer t.seg.pins.Add(-1)
-	f, err := l.openApart(&t, os.O_RDWR|os.O_CREATE)
+	f, err := l.openUncached(&t, os.O_RDWR|os.O_CREATE)
 	if err != nil {
-		return Mended{}, l.openError(&t, err)
+		return Repaired{}, l.openError(&t, err)
 	}
-	m := mender{l: l, t: &t, f: f, fetch: fetch, s: l.scanner(f, &t, make([]byte, recoveryBufferBytes))}
-	err = m.mend()
+	m := repairer{l: l, t: &t, f: f, fetch: fetch, s: l.scanner(f, &t, make([]byte, recoveryBufferBytes))}
+	err = m.repair()
 	if m.changed {
 		err = errors.Join(err, m.settle())
 	}
@@ -180,8 +180,8 @@ func (s *segment) readBy(refs *[]ref) {
 	}
 }
 
-// mender is one Mend.
-type mender struct {
+// repairer is one Repair.
+type repairer struct {
 	l       *Log
 	t       *target
 	f       storefs.File
@@ -189,14 +189,14 @@ type mender struct {
 	fetch   Fetch
 	changed bool
 	at      progress // how far the segment is good
-	done    Mended
+	done    Repaired
 }
 
-// mend makes the segment good up to its end.
-func (m *mender) mend() error {
+// repair makes the segment good up to its end.
+func (m *repairer) repair() error {
 	size, err := m.f.Size()
 	if err != nil {
-		return fmt.Errorf("seglog: mend: %w", err)
+		return fmt.Errorf("seglog: repair: %w", err)
 	}
 	if !m.t.active {
 		m.s.end = size
@@ -213,7 +213,7 @@ func (m *mender) mend() error {
 		if m.at.next == m.t.next {
 			break
 		}
-		batches, err := m.fetch(m.at.next, mendBytes)
+		batches, err := m.fetch(m.at.next, repairBytes)
 		if err != nil {
 			return err
 		}
@@ -229,7 +229,7 @@ func (m *mender) mend() error {
 }
 
 // replace goes on over another replica's batches and writes those that are damaged here.
-func (m *mender) replace(batches []byte) error {
+func (m *repairer) replace(batches []byte) error {
 	if len(batches) == 0 {
 		return m.mismatch("the other replica has nothing at offset %d", m.at.next)
 	}
@@ -257,7 +257,7 @@ func (m *mender) replace(batches []byte) error {
 }
 
 // replaceOne writes b, which is good and belongs here, unless what is here is good.
-func (m *mender) replaceOne(b []byte, h *batch.Header) error {
+func (m *repairer) replaceOne(b []byte, h *batch.Header) error {
 	own, err := m.s.header(m.at.pos, m.at.next)
 	if err == nil {
 		err = m.s.body(m.at.pos, &own)
@@ -281,13 +281,13 @@ func (m *mender) replaceOne(b []byte, h *batch.Header) error {
 	return nil
 }
 
-func (m *mender) mismatch(format string, args ...any) error {
+func (m *repairer) mismatch(format string, args ...any) error {
 	return &MismatchError{fileName(m.l.dir, m.t.seg.base, logSuffix), m.at.pos, fmt.Sprintf(format, args...)}
 }
 
 // write puts b in its place.
-func (m *mender) write(b []byte) error {
-	return m.exclusively("mend", func() error {
+func (m *repairer) write(b []byte) error {
+	return m.exclusively("repair", func() error {
 		_, err := m.f.WriteAt(b, m.at.pos)
 		return err
 	})
@@ -295,7 +295,7 @@ func (m *mender) write(b []byte) error {
 
 // exclusively runs a write or sync. That of an active segment excludes the log's writer and fails the log as its own does:
 // a failed fsync of one file is reported once, to whoever asks first.
-func (m *mender) exclusively(op string, do func() error) error {
+func (m *repairer) exclusively(op string, do func() error) error {
 	m.l.writer.Lock()
 	defer m.l.writer.Unlock()
 	if err := m.l.usable(); err != nil {
@@ -311,10 +311,10 @@ func (m *mender) exclusively(op string, do func() error) error {
 }
 
 // settle makes what was written durable and tells the log what a damaged segment could not.
-func (m *mender) settle() error {
+func (m *repairer) settle() error {
 	sync := m.f.Sync
 	if m.t.active {
-		sync = func() error { return m.exclusively("sync what was mended", m.f.Sync) }
+		sync = func() error { return m.exclusively("sync what was repaired", m.f.Sync) }
 	}
 	err := sync()
 	if err == nil {

@@ -52,9 +52,9 @@ func segmentBytes(t require.TestingT, fs storefs.FS) map[string]string {
 	return all
 }
 
-// TestMendPutsRightWhatOpenFound damages a sealed segment so that Open sees it: the log opens, tells, serves the rest, and
-// is whole after Mend and after another Open.
-func TestMendPutsRightWhatOpenFound(t *testing.T) {
+// TestRepairPutsRightWhatOpenFound damages a sealed segment so that Open sees it: the log opens, tells, serves the rest, and
+// is whole after Repair and after another Open.
+func TestRepairPutsRightWhatOpenFound(t *testing.T) {
 	base := newDir(t)
 	good := twelve(t, base, noCache)
 	require.NoError(t, good.Sync())
@@ -95,7 +95,7 @@ func TestMendPutsRightWhatOpenFound(t *testing.T) {
 			}
 			segment, ok := l.Damage()[0].Segment()
 			require.True(t, ok)
-			_, err = l.Mend(segment, fetchFrom(good))
+			_, err = l.Repair(segment, fetchFrom(good))
 			require.NoError(t, err)
 			require.Empty(t, verifyAll(t, l))
 			require.Equal(t, readAll(t, good, 0, 1<<20), readAll(t, l, 0, 1<<20))
@@ -111,8 +111,8 @@ func TestMendPutsRightWhatOpenFound(t *testing.T) {
 	}
 }
 
-// TestMendNeedsWhatFits gives Mend batches that do not belong: nothing of them may be written.
-func TestMendNeedsWhatFits(t *testing.T) {
+// TestRepairNeedsWhatFits gives Repair batches that do not belong: nothing of them may be written.
+func TestRepairNeedsWhatFits(t *testing.T) {
 	base := newDir(t)
 	good := twelve(t, base, noCache)
 	require.NoError(t, good.Sync())
@@ -136,32 +136,32 @@ func TestMendNeedsWhatFits(t *testing.T) {
 		"other offset": changed(func([]byte) []byte { return buildBatch(t, 41, 10, 1000, 5000) }),
 		"overlong":     changed(func([]byte) []byte { return buildBatch(t, 40, 21, 1000, 5000) }),
 	} {
-		done, err := l.Mend(30, fetch)
+		done, err := l.Repair(30, fetch)
 		var mismatch *MismatchError
 		require.ErrorAs(t, err, &mismatch, name)
 		require.Equal(t, file, mismatch.File)
-		require.Equal(t, Mended{}, done, name)
+		require.Equal(t, Repaired{}, done, name)
 	}
 	errDown := errors.New("no replica answers")
-	_, err = l.Mend(30, func(protocol.Offset, int) ([]byte, error) { return nil, errDown })
+	_, err = l.Repair(30, func(protocol.Offset, int) ([]byte, error) { return nil, errDown })
 	require.ErrorIs(t, err, errDown)
 	require.Equal(t, before, segmentBytes(t, m))
 	// The first one is right, and stays; the second one is not what is here.
-	done, err := l.Mend(30, changed(func(b []byte) []byte { return append(b, buildBatch(t, 50, 10, 900, 6000)...) }))
+	done, err := l.Repair(30, changed(func(b []byte) []byte { return append(b, buildBatch(t, 50, 10, 900, 6000)...) }))
 	require.ErrorContains(t, err, "the replicas differ")
-	require.Equal(t, Mended{1, int64(size)}, done)
-	_, err = l.Mend(120, fetchFrom(good))
+	require.Equal(t, Repaired{1, int64(size)}, done)
+	_, err = l.Repair(120, fetchFrom(good))
 	require.ErrorIs(t, err, protocol.ErrOffsetOutOfRange)
 	require.NoError(t, l.Close())
-	_, err = l.Mend(30, fetchFrom(good))
+	_, err = l.Repair(30, fetchFrom(good))
 	require.ErrorIs(t, err, ErrClosed)
 	_, err = l.Verify(30, unpaced)
 	require.ErrorIs(t, err, ErrClosed)
 }
 
-// TestMendCrashes cuts the power before every file operation of a Mend: what is left is at least as good as before, and
-// the next Mend ends the work.
-func TestMendCrashes(t *testing.T) {
+// TestRepairCrashes cuts the power before every file operation of a Repair: what is left is at least as good as before, and
+// the next Repair ends the work.
+func TestRepairCrashes(t *testing.T) {
 	base := newDir(t)
 	good := twelve(t, base, noCache)
 	require.NoError(t, good.Sync())
@@ -187,7 +187,7 @@ func TestMendCrashes(t *testing.T) {
 		}), testDir, 120, noCache)
 		require.NoError(t, err)
 		count = 0
-		done, err := l.Mend(30, fetchFrom(good))
+		done, err := l.Repair(30, fetchFrom(good))
 		require.NoError(t, err)
 		require.Equal(t, 3, done.Batches)
 		require.NoError(t, l.Close())
@@ -206,15 +206,15 @@ func TestMendCrashes(t *testing.T) {
 				require.Equal(t, want, got)
 			}
 		}
-		_, err = l.Mend(30, fetchFrom(good))
+		_, err = l.Repair(30, fetchFrom(good))
 		require.NoError(t, err)
 		require.Equal(t, whole, segmentBytes(t, left))
 	}
 	require.Greater(t, points, 8)
 }
 
-// TestUnreadableSectorIsMended is a disk that cannot read what it stored until it is written again.
-func TestUnreadableSectorIsMended(t *testing.T) {
+// TestUnreadableSectorIsRepaired is a disk that cannot read what it stored until it is written again.
+func TestUnreadableSectorIsRepaired(t *testing.T) {
 	m := newDir(t)
 	good := twelve(t, m, noCache)
 	require.NoError(t, good.Sync())
@@ -232,14 +232,14 @@ func TestUnreadableSectorIsMended(t *testing.T) {
 	}), 120, noCache)
 	_, err := l.Read(35, 1, nil)
 	requireDamage(t, err, file, 0)
-	done, err := l.Mend(30, fetchFrom(good))
+	done, err := l.Repair(30, fetchFrom(good))
 	require.NoError(t, err)
 	require.Positive(t, done.Batches)
 	require.Empty(t, verifyAll(t, l))
 }
 
-// TestMendOfTheActiveSegment mends what lies below the end of the log while more is appended.
-func TestMendOfTheActiveSegment(t *testing.T) {
+// TestRepairOfTheActiveSegment repairs what lies below the end of the log while more is appended.
+func TestRepairOfTheActiveSegment(t *testing.T) {
 	m, other := newDir(t), newDir(t)
 	l, good := create(t, m, 0, noCache), create(t, other, 0, noCache)
 	defer l.Close()
@@ -256,7 +256,7 @@ func TestMendOfTheActiveSegment(t *testing.T) {
 	require.NoError(t, f.Close())
 	_, err = l.Read(15, 1, nil)
 	requireDamage(t, err, file, l.Bytes()/3)
-	done, err := l.Mend(15, func(from protocol.Offset, maxBytes int) ([]byte, error) {
+	done, err := l.Repair(15, func(from protocol.Offset, maxBytes int) ([]byte, error) {
 		add(t, l, 10, 1000, 1000)
 		return good.Read(from, maxBytes, nil)
 	})
@@ -266,9 +266,9 @@ func TestMendOfTheActiveSegment(t *testing.T) {
 	require.Equal(t, readAll(t, good, 0, 1<<20), readAll(t, l, 0, 1<<20))
 }
 
-// TestMendProperty damages sealed segments at random, of this replica and of the other: no read ever returns a byte that
+// TestRepairProperty damages sealed segments at random, of this replica and of the other: no read ever returns a byte that
 // was not appended, Verify finds each segment that is not what it was, and a whole replica makes it so again.
-func TestMendProperty(t *testing.T) {
+func TestRepairProperty(t *testing.T) {
 	base := newDir(t)
 	good := twelve(t, base, noCache)
 	require.NoError(t, good.Sync())
@@ -310,7 +310,7 @@ func TestMendProperty(t *testing.T) {
 			return // below the start the other replica may have nothing
 		}
 		for _, o := range []protocol.Offset{max(start, 0), 30, 60} {
-			_, err := l.Mend(o, fetchFrom(good))
+			_, err := l.Repair(o, fetchFrom(good))
 			if start > 0 && o == start && err != nil {
 				continue // the way to the start leads over what is damaged below it
 			}

@@ -24,7 +24,7 @@ const (
 // maxOpenSealed bounds the files of sealed segments that a log keeps open between reads.
 const maxOpenSealed = 4
 
-// segment is one file of batches. A sealed one never changes, but for what Mend puts right.
+// segment is one file of batches. A sealed one never changes, but for what Repair puts right.
 type segment struct {
 	base protocol.Offset
 
@@ -32,8 +32,8 @@ type segment struct {
 	size     int64
 	lastTime int64 // append time of the last batch; meaningless while size is 0
 
-	firstTime int64  // append time of the first batch, 0 if not known; guarded by Log.mu
-	dating    dating // guarded by Log.mu
+	firstTime int64      // append time of the first batch, 0 if not known; guarded by Log.mu
+	dating    segmentAge // guarded by Log.mu
 
 	links uint32 // its linked files have numbers below this; guarded by Log.writer
 	// strays are the companions of missing segments behind this one. They are deleted with it.

@@ -12,8 +12,8 @@ import (
 // maxAhead is how far a time may be ahead of a clock and still be believed, in milliseconds. Clocks of brokers differ by less.
 const maxAhead = int64(10 * time.Second / time.Millisecond)
 
-// dating is what Date found out about a segment.
-type dating struct {
+// segmentAge is what Date found out about a segment.
+type segmentAge struct {
 	next protocol.Offset // where the segment ended then; what came later is not dated
 	born int64           // when its last batch was appended, by the monotonic clock of Date
 	last int64           // the same, by the wall clock
@@ -67,7 +67,7 @@ func (l *Log) Date(nowMs, upMs int64, arrived bool, again protocol.Offset) {
 		if arrived && s.next > again {
 			age = 0
 		}
-		s.dating = dating{next: s.next, born: upMs - age, last: newest[i]}
+		s.dating = segmentAge{next: s.next, born: upMs - age, last: newest[i]}
 	}
 }
 

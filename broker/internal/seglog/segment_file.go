@@ -14,7 +14,7 @@ import (
 )
 
 // segmentFile is the bytes of a segment as if all were in its .log file: ReadAt, WriteAt and DropCache go to the linked files where
-// that has holes. So nothing that scans, searches or mends a segment needs to know of links.
+// that has holes. So nothing that scans, searches or repairs a segment needs to know of links.
 type segmentFile struct {
 	storefs.File // the .log file
 	fs           storefs.FS
@@ -24,7 +24,7 @@ type segmentFile struct {
 	// refs is sorted and never nil. The log's writer appends to it; what a reader has loaded never changes.
 	refs atomic.Pointer[[]ref]
 
-	mended linkedFile // the one that was written to last; only Mend does that, in order and with a segmentFile of its own
+	repaired linkedFile // the one that was written to last; only Repair does that, in order and with a segmentFile of its own
 }
 
 // openSegment opens a segment's file with at most so many of the newest refs that are on the disk.
@@ -56,25 +56,25 @@ func (f *segmentFile) add(r ref) {
 	f.refs.Store(&refs)
 }
 
-// part is a piece of a segment that lies in one place.
-type part struct {
+// fileRange is a piece of a segment that lies in one place.
+type fileRange struct {
 	b   []byte
 	pos int64 // in the segment
 	ref *ref  // nil: in the .log file
 }
 
 // skip is how much of the ref's batch lies before the part.
-func (p *part) skip() int64 { return p.pos - int64(p.ref.pos) }
+func (p *fileRange) skip() int64 { return p.pos - int64(p.ref.pos) }
 
 // firstPart returns the beginning of b, which is at pos, as far as it lies in one place. refs are those that end above pos.
-func firstPart(b []byte, pos int64, refs []ref) part {
+func firstPart(b []byte, pos int64, refs []ref) fileRange {
 	switch {
 	case len(refs) == 0:
-		return part{b: b, pos: pos}
+		return fileRange{b: b, pos: pos}
 	case int64(refs[0].pos) > pos:
-		return part{b: b[:min(int64(len(b)), int64(refs[0].pos)-pos)], pos: pos}
+		return fileRange{b: b[:min(int64(len(b)), int64(refs[0].pos)-pos)], pos: pos}
 	}
-	return part{b: b[:min(int64(len(b)), refs[0].end()-pos)], pos: pos, ref: &refs[0]}
+	return fileRange{b: b[:min(int64(len(b)), refs[0].end()-pos)], pos: pos, ref: &refs[0]}
 }
 
 // ReadAt implements io.ReaderAt.
@@ -98,8 +98,8 @@ func (f *segmentFile) ReadAt(b []byte, pos int64) (n int, err error) {
 	return n, nil
 }
 
-// whereIs ends a sentence on damage at pos with the file to look at, if that may be another than the .log file.
-func (f *segmentFile) whereIs(pos int64) string {
+// locate ends a sentence on damage at pos with the file to look at, if that may be another than the .log file.
+func (f *segmentFile) locate(pos int64) string {
 	if refs := refsFrom(*f.refs.Load(), pos); len(refs) > 0 && int64(refs[0].pos) <= pos {
 		name := linkName(f.dir, f.base, refs[0].link)
 		if _, err := f.fs.Stat(name); errors.Is(err, fs.ErrNotExist) {
@@ -114,14 +114,14 @@ func (f *segmentFile) whereIs(pos int64) string {
 	return ""
 }
 
-// linkedFile is the linked file that one read, or one Mend, has open. None stays open between reads: a segment may have hundreds.
+// linkedFile is the linked file that one read, or one Repair, has open. None stays open between reads: a segment may have hundreds.
 type linkedFile struct {
 	f    storefs.File
 	link uint32
 }
 
 // read reads a part that has a ref. What is missing reads as zeros, like a hole: so exactly the batches that are lost are damaged.
-func (l *linkedFile) read(of *segmentFile, p *part) error {
+func (l *linkedFile) read(of *segmentFile, p *fileRange) error {
 	n, err := 0, error(nil)
 	if l.f == nil || l.link != p.ref.link {
 		l.close()
@@ -164,37 +164,37 @@ func (f *segmentFile) WriteAt(b []byte, pos int64) (n int, err error) {
 }
 
 // writeLinked writes a part that has a ref, without the stamp: the file's other owner needs its bytes as they were.
-func (f *segmentFile) writeLinked(p *part) error {
-	if f.mended.f == nil || f.mended.link != p.ref.link {
-		if err := f.leaveMended(); err != nil {
+func (f *segmentFile) writeLinked(p *fileRange) error {
+	if f.repaired.f == nil || f.repaired.link != p.ref.link {
+		if err := f.closeRepaired(); err != nil {
 			return err
 		}
 		linked, err := f.fs.OpenFile(linkName(f.dir, f.base, p.ref.link), os.O_RDWR|os.O_CREATE)
 		if err != nil {
 			return err
 		}
-		f.mended = linkedFile{linked, p.ref.link}
+		f.repaired = linkedFile{linked, p.ref.link}
 	}
 	stamped := min(max(0, stampSize-p.skip()), int64(len(p.b)))
-	_, err := f.mended.f.WriteAt(p.b[stamped:], p.ref.offset+p.skip()+stamped)
+	_, err := f.repaired.f.WriteAt(p.b[stamped:], p.ref.offset+p.skip()+stamped)
 	return err
 }
 
-// leaveMended syncs and closes the linked file that was written to last, if there is one.
-func (f *segmentFile) leaveMended() error {
-	linked := f.mended.f
+// closeRepaired syncs and closes the linked file that was written to last, if there is one.
+func (f *segmentFile) closeRepaired() error {
+	linked := f.repaired.f
 	if linked == nil {
 		return nil
 	}
-	f.mended.f = nil
+	f.repaired.f = nil
 	return errors.Join(linked.Sync(), linked.Close())
 }
 
 // Sync implements storefs.File.
-func (f *segmentFile) Sync() error { return errors.Join(f.File.Sync(), f.leaveMended()) }
+func (f *segmentFile) Sync() error { return errors.Join(f.File.Sync(), f.closeRepaired()) }
 
 // Close implements io.Closer.
-func (f *segmentFile) Close() error { return errors.Join(f.leaveMended(), f.File.Close()) }
+func (f *segmentFile) Close() error { return errors.Join(f.closeRepaired(), f.File.Close()) }
 
 // DropCache implements storefs.File. Of the linked files it drops all that the segment has.
 func (f *segmentFile) DropCache(pos, n int64) error {

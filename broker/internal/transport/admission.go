@@ -35,14 +35,14 @@ const restAge = 50 * time.Millisecond
 // tellRefusals is the least time between two lines of the log about refused clients: they may be thousands a second.
 const tellRefusals = 10 * time.Second
 
-// gate counts connections, handshakes included, and decides who may begin one, and in which line of the queue.
+// admission counts connections, handshakes included, and decides who may begin one, and in which line of the queue.
 //
 // A known client shows a token of this broker: it was connected within a day, from the same address. A storm of strangers does not
 // keep it out after a restart. Senders of forged addresses get a small part of the processors and half of the table, at most: above that
 // a stranger has to answer a Retry, which such a sender never sees.
-type gate struct {
+type admission struct {
 	max, maxPerIP int
-	queue         *queue
+	queue         *handshakeQueue
 	unproven      *rate.Limiter  // strangers that were not asked for a Retry
 	tell          func(net.Addr) // sends an empty datagram
 
@@ -60,18 +60,18 @@ type gate struct {
 	mu    sync.Mutex
 	total int                // guarded by mu
 	perIP map[netip.Addr]int // guarded by mu; sum of values == total
-	asked *recent            // guarded by mu; who was sent a Retry: its token is that of a stranger
-	sent  *recent            // guarded by mu; who was sent away a moment ago
+	asked *recentAddrs       // guarded by mu; who was sent a Retry: its token is that of a stranger
+	sent  *recentAddrs       // guarded by mu; who was sent away a moment ago
 }
 
-func newGate(cfg Config) *gate {
-	g := &gate{
+func newAdmission(cfg Config) *admission {
+	g := &admission{
 		max: cfg.MaxConnections, maxPerIP: cfg.MaxPerIP,
-		queue:    newQueue(cfg.Processors, cfg.HandshakesPerSecond),
+		queue:    newHandshakeQueue(cfg.Processors, cfg.HandshakesPerSecond),
 		unproven: rate.NewLimiter(rate.Limit(unprovenPerProcessor*cfg.Processors), max(1, cfg.MaxConnections/2)),
 		perIP:    make(map[netip.Addr]int),
-		asked:    newRecent(retryAge * (cfg.HandshakeTimeout + patience)),
-		sent:     newRecent(restAge),
+		asked:    newRecentAddrs(retryAge * (cfg.HandshakeTimeout + patience)),
+		sent:     newRecentAddrs(restAge),
 		log:      cfg.Log, often: rate.Sometimes{Interval: tellRefusals}, mistrust: rate.Sometimes{Interval: tellRefusals},
 		refused: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "trunkline_transport_refused_connections_total",
@@ -103,7 +103,7 @@ func newGate(cfg Config) *gate {
 
 // mustProve asks a stranger for a Retry while half of the table, or all that may come unproven, is in use. quic-go has a place for eight
 // Retries and drops the others, so that a crowd is quicker without.
-func (g *gate) mustProve(a net.Addr) bool {
+func (g *admission) mustProve(a net.Addr) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.total < g.max/2 && g.unproven.Tokens() >= 1 {
@@ -118,7 +118,7 @@ func (g *gate) mustProve(a net.Addr) bool {
 type lineKey struct{}
 
 // admit counts a new connection until ctx, which quic-go ends with the connection, is done.
-func (g *gate) admit(ctx context.Context, info *quic.ClientInfo) (context.Context, error) {
+func (g *admission) admit(ctx context.Context, info *quic.ClientInfo) (context.Context, error) {
 	l := g.lineOf(info)
 	if g.queue.long(l) {
 		g.refuse(info.RemoteAddr, "fast", errFast)
@@ -140,7 +140,7 @@ func (g *gate) admit(ctx context.Context, info *quic.ClientInfo) (context.Contex
 }
 
 // lineOf tells strangers from known clients. A token does not say whether it came with a Retry: that follows from whom one was sent to.
-func (g *gate) lineOf(info *quic.ClientInfo) line {
+func (g *admission) lineOf(info *quic.ClientInfo) line {
 	if !info.AddrVerified {
 		g.unproven.Allow()
 		return strangers
@@ -153,8 +153,8 @@ func (g *gate) lineOf(info *quic.ClientInfo) line {
 	return known
 }
 
-// inTurn returns c with a wait for the queue before any cryptography that a client asks for.
-func (g *gate) inTurn(c *tls.Config) *tls.Config {
+// queued returns c with a wait for the queue before any cryptography that a client asks for.
+func (g *admission) queued(c *tls.Config) *tls.Config {
 	perClient := c.GetConfigForClient
 	c.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		l, _ := hello.Context().Value(lineKey{}).(line)
@@ -168,7 +168,7 @@ func (g *gate) inTurn(c *tls.Config) *tls.Config {
 }
 
 // refuse counts a refusal, and logs one of many.
-func (g *gate) refuse(from net.Addr, reason string, why error) {
+func (g *admission) refuse(from net.Addr, reason string, why error) {
 	g.refused.WithLabelValues(reason).Inc()
 	g.often.Do(func() {
 		g.log.Warn("clients are refused; trunkline_transport_refused_connections_total counts them", "reason", reason, "err", why, "remote", from, "limit", g.max)
@@ -183,7 +183,7 @@ const (
 )
 
 // broken takes in why a handshake ended, and tells of certificates that are not trusted: such a client comes again and again, and stands still.
-func (g *gate) broken(from net.Addr, why error) {
+func (g *admission) broken(from net.Addr, why error) {
 	var te *quic.TransportError
 	if !errors.As(why, &te) || !te.ErrorCode.IsCryptoError() {
 		return
@@ -199,7 +199,7 @@ func (g *gate) broken(from net.Addr, why error) {
 }
 
 // mistrusted counts a client that cannot connect over a certificate, and logs one of many.
-func (g *gate) mistrusted(from net.Addr, whose string, why error) {
+func (g *admission) mistrusted(from net.Addr, whose string, why error) {
 	g.broke.WithLabelValues(whose).Inc()
 	if g.onMistrust != nil {
 		g.onMistrust()
@@ -217,7 +217,7 @@ func (g *gate) mistrusted(from net.Addr, whose string, why error) {
 }
 
 // enter takes a place, or returns the reason, for the metric, why there is none.
-func (g *gate) enter(from netip.AddrPort) (string, error) {
+func (g *admission) enter(from netip.AddrPort) (string, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	ip, now := from.Addr(), time.Now()
@@ -237,7 +237,7 @@ func (g *gate) enter(from netip.AddrPort) (string, error) {
 	return "", nil
 }
 
-func (g *gate) leave(ip netip.Addr) {
+func (g *admission) leave(ip netip.Addr) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.total--

@@ -11,10 +11,10 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// certified are the open connections of clients that showed a certificate, and its chain.
-type certified struct {
+// certifiedConns are the open connections of clients that showed a certificate, and its chain.
+type certifiedConns struct {
 	check func([]*x509.Certificate) error // Config.CheckClient
-	gate  *gate
+	gate  *admission
 
 	mu    sync.Mutex
 	conns map[*quic.Conn][]*x509.Certificate // guarded by mu
@@ -22,7 +22,7 @@ type certified struct {
 
 // admit reports whether a client may stay. It is remembered before it is checked: a certificate that is refused from now on is found here or
 // by recheck.
-func (o *certified) admit(c *quic.Conn, chains [][]*x509.Certificate) bool {
+func (o *certifiedConns) admit(c *quic.Conn, chains [][]*x509.Certificate) bool {
 	if len(chains) == 0 {
 		return true
 	}
@@ -35,11 +35,11 @@ func (o *certified) admit(c *quic.Conn, chains [][]*x509.Certificate) bool {
 		defer o.mu.Unlock()
 		delete(o.conns, c)
 	})
-	return o.judge(c, chain)
+	return o.recheck(c, chain)
 }
 
-// judge closes the connection if its certificates are refused. The client is told why.
-func (o *certified) judge(c *quic.Conn, chain []*x509.Certificate) bool {
+// recheck closes the connection if its certificates are refused. The client is told why.
+func (o *certifiedConns) recheck(c *quic.Conn, chain []*x509.Certificate) bool {
 	if o.check == nil {
 		return true
 	}
@@ -52,7 +52,7 @@ func (o *certified) judge(c *quic.Conn, chain []*x509.Certificate) bool {
 	return false
 }
 
-func (o *certified) open() map[*quic.Conn][]*x509.Certificate {
+func (o *certifiedConns) open() map[*quic.Conn][]*x509.Certificate {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return maps.Clone(o.conns)
@@ -61,7 +61,7 @@ func (o *certified) open() map[*quic.Conn][]*x509.Certificate {
 // Recheck asks Config.CheckClient again about every client that is connected, and closes the connections that it refuses now.
 func (l *Listener) Recheck() {
 	for c, chain := range l.certified.open() {
-		l.certified.judge(c, chain)
+		l.certified.recheck(c, chain)
 	}
 }
 

@@ -29,13 +29,13 @@ const (
 	lines
 )
 
-// queue lets handshakes begin one after the other, as the processors have time for them.
+// handshakeQueue lets handshakes begin one after the other, as the processors have time for them.
 //
 // A handshake costs about a millisecond of a processor, whoever asks for it. All at once, those of a thousand clients would stand before
 // each message of those who are connected, and end after their clients have given up. So in one turn no more begin than there are
 // processors, and between two turns the queue sleeps: who sleeps is woken late where much is to be done, in this process or in another
 // one. So the queue moves as fast as the machine can take, and it always moves.
-type queue struct {
+type handshakeQueue struct {
 	atOnce int           // handshakes that begin in one turn
 	ration *rate.Limiter // of strangers; nil: none
 	closed chan struct{}
@@ -48,9 +48,9 @@ type queue struct {
 	turn    int
 }
 
-// newQueue returns a queue that lets at most ration strangers begin in a second, after a quiet second as many at once; 0: no ration.
-func newQueue(atOnce, ration int) *queue {
-	q := &queue{atOnce: atOnce, closed: make(chan struct{})}
+// newHandshakeQueue returns a queue that lets at most ration strangers begin in a second, after a quiet second as many at once; 0: no ration.
+func newHandshakeQueue(atOnce, ration int) *handshakeQueue {
+	q := &handshakeQueue{atOnce: atOnce, closed: make(chan struct{})}
 	if ration > 0 {
 		q.ration = rate.NewLimiter(rate.Limit(ration), ration)
 	}
@@ -58,7 +58,7 @@ func newQueue(atOnce, ration int) *queue {
 }
 
 // wait returns when it is the caller's turn, or when the queue was closed. Meanwhile it calls remind now and then.
-func (q *queue) wait(l line, remind func()) {
+func (q *handshakeQueue) wait(l line, remind func()) {
 	turn := make(chan struct{})
 	q.mu.Lock()
 	q.waiting[l] = append(q.waiting[l], turn)
@@ -81,7 +81,7 @@ func (q *queue) wait(l line, remind func()) {
 	}
 }
 
-func (q *queue) run() {
+func (q *handshakeQueue) run() {
 	for q.next() {
 		select {
 		case <-q.closed:
@@ -92,7 +92,7 @@ func (q *queue) run() {
 }
 
 // next lets as many begin as there are processors. It returns false if nobody waits.
-func (q *queue) next() bool {
+func (q *handshakeQueue) next() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.length() == 0 {
@@ -108,7 +108,7 @@ func (q *queue) next() bool {
 }
 
 // first returns the line whose turn it is.
-func (q *queue) first() line {
+func (q *handshakeQueue) first() line {
 	if q.turn%strangersTurn == 0 {
 		return strangers
 	}
@@ -116,7 +116,7 @@ func (q *queue) first() line {
 }
 
 // begin lets the first of a line begin, if there is one that may.
-func (q *queue) begin(l line) bool {
+func (q *handshakeQueue) begin(l line) bool {
 	if len(q.waiting[l]) == 0 || l == strangers && q.ration != nil && !q.ration.Allow() {
 		return false
 	}
@@ -126,10 +126,10 @@ func (q *queue) begin(l line) bool {
 	return true
 }
 
-func (q *queue) length() int { return len(q.waiting[strangers]) + len(q.waiting[known]) }
+func (q *handshakeQueue) length() int { return len(q.waiting[strangers]) + len(q.waiting[known]) }
 
 // long reports whether a client that came now would have to wait for more than patience.
-func (q *queue) long(l line) bool {
+func (q *handshakeQueue) long(l line) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	ahead := len(q.waiting[l])
@@ -146,7 +146,7 @@ func (q *queue) long(l line) bool {
 }
 
 // busy reports whether anybody waits.
-func (q *queue) busy() bool {
+func (q *handshakeQueue) busy() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.length() > 0

@@ -10,7 +10,7 @@ import (
 )
 
 // crowd has n wait in a line and returns when the last one's turn has come.
-func crowd(q *queue, l line, n int) time.Duration {
+func crowd(q *handshakeQueue, l line, n int) time.Duration {
 	began := time.Now()
 	var all sync.WaitGroup
 	for range n {
@@ -24,7 +24,7 @@ func crowd(q *queue, l line, n int) time.Duration {
 // TestACrowdGoesOneAfterTheOther: as many at once as there are processors.
 func TestACrowdGoesOneAfterTheOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := newQueue(4, 0)
+		q := newHandshakeQueue(4, 0)
 		require.Zero(t, crowd(q, strangers, 1), "who comes alone does not wait")
 		time.Sleep(time.Second)
 		require.InDelta(t, 100*napTime, crowd(q, strangers, 400), float64(napTime))
@@ -35,7 +35,7 @@ func TestACrowdGoesOneAfterTheOther(t *testing.T) {
 // TestKnownClientsGoFirst, and strangers do not wait for all of them.
 func TestKnownClientsGoFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := newQueue(1, 0)
+		q := newHandshakeQueue(1, 0)
 		var stranger, last time.Duration
 		var all sync.WaitGroup
 		all.Go(func() { last = crowd(q, known, 300) })
@@ -50,7 +50,7 @@ func TestKnownClientsGoFirst(t *testing.T) {
 // TestALongQueueIsClosed to those who would not come to their turn in time.
 func TestALongQueueIsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := newQueue(1, 100)
+		q := newHandshakeQueue(1, 100)
 		var all sync.WaitGroup
 		for !q.long(strangers) {
 			all.Go(func() { q.wait(strangers, func() {}) })
@@ -66,7 +66,7 @@ func TestALongQueueIsClosed(t *testing.T) {
 }
 
 func TestAClosedQueueHoldsNobody(t *testing.T) {
-	q := newQueue(1, 1)
+	q := newHandshakeQueue(1, 1)
 	close(q.closed)
 	require.Less(t, crowd(q, strangers, 1000), patience)
 }

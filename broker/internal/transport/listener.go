@@ -32,10 +32,10 @@ type Listener struct {
 	quic   *quic.Transport
 	early  *quic.EarlyListener // gives a connection when its turn has come
 	ready  chan *quic.Conn     // those that are connected; closed when there will be no more
-	gate   *gate
+	gate   *admission
 	growth atomic.Int64 // bytes that may still be given to growing windows
 
-	certified certified
+	certified certifiedConns
 	close     func() error // once
 }
 
@@ -53,8 +53,8 @@ func Listen(cfg Config) (*Listener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("transport: listen on %q: %w", cfg.Listen, err)
 	}
-	l := &Listener{socket: socket, gate: newGate(cfg), ready: make(chan *quic.Conn)}
-	l.certified = certified{check: cfg.CheckClient, gate: l.gate, conns: map[*quic.Conn][]*x509.Certificate{}}
+	l := &Listener{socket: socket, gate: newAdmission(cfg), ready: make(chan *quic.Conn)}
+	l.certified = certifiedConns{check: cfg.CheckClient, gate: l.gate, conns: map[*quic.Conn][]*x509.Certificate{}}
 	l.gate.tell = func(to net.Addr) { _, _ = socket.WriteTo(nil, to) }
 	l.growth.Store(int64(cfg.GrowBudget))
 	l.quic = &quic.Transport{
@@ -68,7 +68,7 @@ func Listen(cfg Config) (*Listener, error) {
 	if cfg.TokenKey != nil {
 		l.quic.TokenGeneratorKey = (*quic.TokenGeneratorKey)(cfg.TokenKey)
 	}
-	l.early, err = l.quic.ListenEarly(l.gate.inTurn(serverTLS(cfg.TLS)), l.quicConfig(cfg))
+	l.early, err = l.quic.ListenEarly(l.gate.queued(serverTLS(cfg.TLS)), l.quicConfig(cfg))
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("transport: listen: %w", err), socket.Close())
 	}

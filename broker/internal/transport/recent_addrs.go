@@ -12,16 +12,16 @@ const (
 	maxRecent = 1 << 16
 )
 
-// recent remembers addresses for at least age, or until maxRecent others have come. It is not safe for concurrent use.
-type recent struct {
+// recentAddrs remembers addresses for at least age, or until maxRecent others have come. It is not safe for concurrent use.
+type recentAddrs struct {
 	age       time.Duration
 	since     time.Time // when now began
 	now, last map[netip.AddrPort]struct{}
 }
 
-func newRecent(age time.Duration) *recent { return &recent{age: age} }
+func newRecentAddrs(age time.Duration) *recentAddrs { return &recentAddrs{age: age} }
 
-func (r *recent) add(a netip.AddrPort, at time.Time) {
+func (r *recentAddrs) add(a netip.AddrPort, at time.Time) {
 	if r.now == nil || at.Sub(r.since) >= r.age || len(r.now) == maxRecent {
 		r.now, r.last, r.since = make(map[netip.AddrPort]struct{}), r.now, at
 	}
@@ -29,11 +29,11 @@ func (r *recent) add(a netip.AddrPort, at time.Time) {
 }
 
 // fresh is has for an address that was added a few ages ago at most.
-func (r *recent) fresh(a netip.AddrPort, at time.Time) bool {
+func (r *recentAddrs) fresh(a netip.AddrPort, at time.Time) bool {
 	return at.Sub(r.since) < 2*r.age && r.has(a)
 }
 
-func (r *recent) has(a netip.AddrPort) bool {
+func (r *recentAddrs) has(a netip.AddrPort) bool {
 	_, now := r.now[a]
 	_, last := r.last[a]
 	return now || last

@@ -14,7 +14,7 @@ func TestRecentForgets(t *testing.T) {
 		return netip.AddrPortFrom(netip.AddrFrom4([4]byte(binary.BigEndian.AppendUint32(nil, n))), 1)
 	}
 	begun := time.Now()
-	r := newRecent(time.Second)
+	r := newRecentAddrs(time.Second)
 	require.False(t, r.has(of(1)))
 	r.add(of(1), begun)
 	r.add(of(2), begun.Add(1900*time.Millisecond))

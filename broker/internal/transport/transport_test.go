@@ -114,8 +114,8 @@ func TestConnectionLimits(t *testing.T) {
 	require.Eventually(t, func() bool { return comeAndGo(l, client) == nil }, 5*time.Second, 10*time.Millisecond, "a place is free again")
 }
 
-// TestStrangersAreRationed: they wait for their turn, and those who were connected before do not wait for them.
-func TestStrangersAreRationed(t *testing.T) {
+// TestHandshakesWithoutATokenAreRateLimited: they wait for their turn, and those who were connected before do not wait for them.
+func TestHandshakesWithoutATokenAreRateLimited(t *testing.T) {
 	server, client := transporttest.Certificates(t)
 	l := transporttest.Listen(t, transport.Config{TLS: server, HandshakesPerSecond: 1})
 	echo(t, l)
