@@ -18,8 +18,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// knock connects to a broker with a token and returns the client, or why it is not let in. It rests: it need not ping while a test waits.
-func (p *party) knock(id protocol.BrokerID, token []byte) (*lineClient, error) {
+// login connects to a broker with a token and returns the client, or why it is not let in. It rests: it need not ping while a test waits.
+func (p *testCluster) login(id protocol.BrokerID, token []byte) (*lineClient, error) {
 	c := p.dial(id)
 	hello := &wire.Hello{ClientName: "one", MinVersion: 1, MaxVersion: 1, Token: token, Features: []string{protocol.FeatureRelay, protocol.FeatureRest}}
 	return c, ask(c.control, protocol.KindHello, hello, new(wire.HelloOK))
@@ -39,14 +39,14 @@ func sumOf(token []byte) []byte {
 }
 
 // localTokenOf returns the token in a broker's data directory.
-func (p *party) localTokenOf(id protocol.BrokerID) []byte {
+func (p *testCluster) localTokenOf(id protocol.BrokerID) []byte {
 	text, err := os.ReadFile(filepath.Join(p.brokers[id].cfg.DataDir, datadir.OperatorTokenFile))
 	require.NoError(p.t, err)
 	return bytes.TrimSpace(text)
 }
 
 // awaitIdentities waits until each broker has access control on and knows n identities: each judges by its own copy of the metadata.
-func (p *party) awaitIdentities(n int) {
+func (p *testCluster) awaitIdentities(n int) {
 	p.t.Helper()
 	for _, b := range p.brokers {
 		p.await("all know the identities", func() bool { a := b.meta.Image().Access; return a.On && len(a.Records) == n })
@@ -56,20 +56,20 @@ func (p *party) awaitIdentities(n int) {
 // TestAccessControlFromTheBeginning: nobody comes in without a word of who they are, neither at the founding nor after a restart of all; who can
 // read a data directory has a way in everywhere; and rights hold where another broker leads.
 func TestAccessControlFromTheBeginning(t *testing.T) {
-	p := newPartyOf(t, 3, func(c Config) Config {
+	p := newClusterWith(t, 3, func(c Config) Config {
 		c.Auth.AccessControl, c.Auth.AuditTopic = true, "audit"
 		return c
 	})
 	defer p.closeAll()
-	_, err := p.knock(1, nil)
+	_, err := p.login(1, nil)
 	require.Error(t, err)
 	p.awaitIdentities(3)
-	_, err = p.knock(1, nil)
+	_, err = p.login(1, nil)
 	require.ErrorIs(t, err, protocol.ErrUnauthorized)
 
 	require.True(t, p.any().meta.Image().Access.Strict, "a new cluster starts in strict mode")
 
-	operator, err := p.knock(2, p.localTokenOf(1))
+	operator, err := p.login(2, p.localTokenOf(1))
 	require.NoError(t, err)
 	p.topic("calls", 6, 1)
 	secret := []byte("tl_billing")
@@ -77,7 +77,7 @@ func TestAccessControlFromTheBeginning(t *testing.T) {
 		Add:   []wire.Credential{{Name: "one", Proof: protocol.ProofToken, Hash: sumOf(secret)}},
 		Grant: []wire.Rule{{Role: protocol.RolePublish, Topics: "calls"}}}}).Error)
 	var billing *lineClient
-	p.await("the broker knows the identity", func() bool { billing, err = p.knock(3, secret); return err == nil })
+	p.await("the broker knows the identity", func() bool { billing, err = p.login(3, secret); return err == nil })
 	require.Equal(t, protocol.CodeForbidden, billing.demand(&wire.Request{CreateTopic: &wire.CreateTopic{Name: "mine", Partitions: 1, Replicas: 1}}).Error.Code)
 	calls, _ := p.any().meta.Image().TopicNamed("calls")
 	for i := range protocol.Partition(6) { // some are led elsewhere
@@ -105,17 +105,17 @@ func TestAccessControlFromTheBeginning(t *testing.T) {
 	p.close(ids...)
 	for _, id := range ids {
 		p.open(p.founder(id))
-		_, err := p.knock(id, nil)
+		_, err := p.login(id, nil)
 		require.Error(t, err, "the metadata may not be there yet")
 	}
 	p.await("all serve", p.ready)
-	_, err = p.knock(2, secret)
+	_, err = p.login(2, secret)
 	require.NoError(t, err)
 }
 
 // TestAccessControlIsNotForgotten: founders that are restarted before the last one has come let nobody in, and access control comes with that one.
 func TestAccessControlIsNotForgotten(t *testing.T) {
-	p := newPartyOf(t, 0, nil)
+	p := newClusterWith(t, 0, nil)
 	p.found(3)
 	begin := func(id protocol.BrokerID) {
 		cfg := p.founder(id)
@@ -130,19 +130,19 @@ func TestAccessControlIsNotForgotten(t *testing.T) {
 	begin(1)
 	begin(2)
 	p.await("both are back", registered)
-	_, err := p.knock(1, nil)
+	_, err := p.login(1, nil)
 	require.ErrorIs(t, err, protocol.ErrUnavailable)
 	p.await("the log says whom they wait for", func() bool { return p.log.count("missing=[3]") > 0 })
 	begin(3)
 	p.await("access control is on", func() bool { return p.any().meta.Image().Access.On })
-	_, err = p.knock(1, nil)
+	_, err = p.login(1, nil)
 	require.ErrorIs(t, err, protocol.ErrUnauthorized)
-	p.await("the local operator is known", func() bool { _, err := p.knock(2, p.localTokenOf(1)); return err == nil })
+	p.await("the local operator is known", func() bool { _, err := p.login(2, p.localTokenOf(1)); return err == nil })
 }
 
 // TestWhileAFounderIsMissing the status counts it among the voters, and the cluster stays at a level at which the local token is worth nothing.
 func TestWhileAFounderIsMissing(t *testing.T) {
-	p := newPartyOf(t, 0, nil)
+	p := newClusterWith(t, 0, nil)
 	defer p.closeAll()
 	tokens := filepath.Join(p.dir, "tokens")
 	require.NoError(t, os.WriteFile(tokens, []byte("secret"), 0o600))
@@ -167,14 +167,14 @@ func TestWhileAFounderIsMissing(t *testing.T) {
 		return err == nil
 	})
 	p.await("the token counts", func() bool { return first.CheckLocalToken() == nil })
-	_, err := p.knock(1, p.localTokenOf(1))
+	_, err := p.login(1, p.localTokenOf(1))
 	require.NoError(t, err)
 	require.ElementsMatch(t, []protocol.BrokerID{1, 2, 3}, first.status().MetadataVoters)
 }
 
-// TestAFounderOfBefore: one whose release knows no access control holds it up, and it comes when that one is upgraded. Nobody could ask for it.
-func TestAFounderOfBefore(t *testing.T) {
-	p := newPartyOf(t, 0, nil)
+// TestAFounderWithAnOldRelease: one whose release knows no access control holds it up, and it comes when that one is upgraded. Nobody could ask for it.
+func TestAFounderWithAnOldRelease(t *testing.T) {
+	p := newClusterWith(t, 0, nil)
 	defer p.closeAll()
 	begin := func(id protocol.BrokerID, highest protocol.Level) {
 		cfg := p.founder(id)
@@ -189,7 +189,7 @@ func TestAFounderOfBefore(t *testing.T) {
 	begin(2, meta.LevelAccessControl)
 	begin(3, meta.LevelWorkQueues)
 	p.await("the level is what all understand", func() bool { return p.any().meta.Image().Level == meta.LevelWorkQueues })
-	_, err := p.knock(1, nil)
+	_, err := p.login(1, nil)
 	require.ErrorIs(t, err, protocol.ErrUnavailable)
 	p.close(3)
 	begin(3, meta.LevelAccessControl)
@@ -198,7 +198,7 @@ func TestAFounderOfBefore(t *testing.T) {
 
 // TestAFounderThatWasAway does not begin anew what was decided meanwhile: it was there until access control was turned on, and comes back when it is off.
 func TestAFounderThatWasAway(t *testing.T) {
-	p := newPartyOf(t, 3, func(c Config) Config { c.Auth.AccessControl = true; return c })
+	p := newClusterWith(t, 3, func(c Config) Config { c.Auth.AccessControl = true; return c })
 	defer p.closeAll()
 	p.await("access control is on", func() bool { return p.any().meta.Image().Access.On })
 	p.close(3)
@@ -209,12 +209,12 @@ func TestAFounderThatWasAway(t *testing.T) {
 	})
 	require.NoError(t, p.any().meta.SwitchAccess(t.Context(), false))
 	p.open(p.founder(3))
-	p.await("it lets clients in", func() bool { _, err := p.knock(3, nil); return err == nil })
+	p.await("it lets clients in", func() bool { _, err := p.login(3, nil); return err == nil })
 	require.False(t, p.any().meta.Image().Access.On)
 }
 
 // recordsOf returns how many records the leader of a partition has.
-func (p *party) recordsOf(tp protocol.TopicPartition) protocol.Offset {
+func (p *testCluster) recordsOf(tp protocol.TopicPartition) protocol.Offset {
 	for _, b := range p.brokers {
 		if part, ok := b.controller.Get(tp); ok && part.Status().Leading {
 			_, next := part.FSM().Bounds()
@@ -268,14 +268,14 @@ func TestTokensAreReadAgain(t *testing.T) {
 		require.NoError(t, os.WriteFile(file, []byte(strings.Join(tokens, "\r\n")), 0o600))
 	}
 	write("old")
-	p := newPartyOf(t, 1, func(c Config) Config { c.Auth.TokensFile = file; return c })
+	p := newClusterWith(t, 1, func(c Config) Config { c.Auth.TokensFile = file; return c })
 	defer p.closeAll()
-	old, err := p.knock(1, []byte("old"))
+	old, err := p.login(1, []byte("old"))
 	require.NoError(t, err)
-	_, err = p.knock(1, []byte("new"))
+	_, err = p.login(1, []byte("new"))
 	require.ErrorIs(t, err, protocol.ErrUnauthorized)
 	write("# rotated", "new")
-	p.await("the new token is known", func() bool { _, err := p.knock(1, []byte("new")); return err == nil })
+	p.await("the new token is known", func() bool { _, err := p.login(1, []byte("new")); return err == nil })
 	select {
 	case <-old.Context().Done():
 	case <-time.After(5 * time.Second):
@@ -283,7 +283,7 @@ func TestTokensAreReadAgain(t *testing.T) {
 	}
 	write("")
 	time.Sleep(2 * access.TokenFilePoll)
-	_, err = p.knock(1, []byte("new"))
+	_, err = p.login(1, []byte("new"))
 	require.NoError(t, err, "an empty file leaves the tokens as they are")
 }
 

@@ -42,23 +42,24 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// Version is the version of this software; the build sets it.
+// Version is the version of this release. The build sets it.
 var Version = "dev"
 
-// ErrDecommissioned is in the error of Open and Run of a broker whose ID was taken out of the cluster: there is no way back.
+// ErrDecommissioned is wrapped by the error of [Open] or [Broker.Run] if the broker's ID was removed from the cluster.
+// The ID cannot be used again.
 var ErrDecommissioned = membership.ErrDecommissioned
 
-// ErrRestart is in the error of Run when the broker has closed in order to replace its copy of the metadata or its journal. Open it again
-// with the same configuration, as trunklined does.
-var ErrRestart = errors.New("the broker restarts")
+// ErrRestart is wrapped by the error of [Broker.Run] if the broker has closed in order to replace its journal or its
+// copy of the metadata. Open it again with the same configuration, as trunklined does.
+var ErrRestart = errors.New("the broker must restart")
 
-// Broker is one running broker.
+// Broker is a running broker. It is safe for concurrent use.
 type Broker struct {
 	cfg     Config
 	self    Member // addresses as bound: port 0 is resolved
 	log     *slog.Logger
 	metrics *prometheus.Registry
-	reg     *scope // of metrics
+	reg     *scopedRegisterer // of metrics
 	boot    [16]byte
 	started time.Time
 
@@ -97,9 +98,9 @@ type Broker struct {
 	cancel      context.CancelFunc
 	wg          sync.WaitGroup
 	draining    atomic.Bool
-	diskChanged chan struct{} // wakes standAside
+	diskChanged chan struct{} // wakes stepDownWhenUnfit
 	refused     refusals
-	pulse       pulse
+	probe       livenessProbe
 	planMu      sync.Mutex // one preview at a time
 	restarts    intervalstats.RestartTracker
 	mistrusted  intervalstats.WindowCounter // client handshakes that failed because of a certificate
@@ -111,8 +112,8 @@ type Broker struct {
 	undo      []func() error // reverse order of start; guarded by start being over
 }
 
-// Open starts a broker. It returns when the broker serves clients, which may be before a majority of the cluster is there: Ready
-// tells. ctx bounds the start only.
+// Open starts a broker and returns once it accepts clients. A majority of the cluster may not be running yet; use
+// [Broker.Ready] to find out. The context applies only to the start.
 func Open(ctx context.Context, cfg Config) (*Broker, error) {
 	cfg = cfg.WithDefaults()
 	if err := cfg.Validate(); err != nil {
@@ -130,8 +131,8 @@ func Open(ctx context.Context, cfg Config) (*Broker, error) {
 		b.metrics = prometheus.NewRegistry()
 		b.metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	}
-	b.reg = &scope{Registerer: b.metrics}
-	b.closing("metrics", b.reg.close)
+	b.reg = &scopedRegisterer{Registerer: b.metrics}
+	b.onClose("metrics", b.reg.close)
 	b.log = cfg.newLogger(Stderr).With("broker", uint64(cfg.Broker))
 	_, _ = rand.Read(b.boot[:]) // never fails: crypto/rand
 	b.ctx, b.cancel = context.WithCancel(context.Background())
@@ -149,8 +150,8 @@ func Open(ctx context.Context, cfg Config) (*Broker, error) {
 	return b, nil
 }
 
-// closing registers what undoes a step of the start.
-func (b *Broker) closing(what string, undo func() error) {
+// onClose registers the function that undoes a step of the start.
+func (b *Broker) onClose(what string, undo func() error) {
 	b.undo = append(b.undo, func() error {
 		if err := undo(); err != nil {
 			return fmt.Errorf("close %s: %w", what, err)
@@ -167,7 +168,7 @@ func (b *Broker) openDir(context.Context) (err error) {
 	} else if err != nil {
 		return err
 	}
-	b.closing("data directory", b.dir.Close)
+	b.onClose("data directory", b.dir.Close)
 	if b.dir.Founding {
 		if err := c.checkOpen(); err != nil {
 			return err
@@ -192,7 +193,7 @@ func (b *Broker) background() {
 	} {
 		b.wg.Go(func() { run(b.ctx) })
 	}
-	b.wg.Go(b.standAside)
+	b.wg.Go(b.stepDownWhenUnfit)
 	b.wg.Go(b.watchDisk)
 	b.wg.Go(func() { b.cpu.Run(b.ctx, b.log, b.reg) })
 	b.wg.Go(func() { b.certs.WatchRevocations(b.ctx, func() { b.listener.Recheck(); b.net.Recheck() }) })
@@ -206,32 +207,14 @@ func (b *Broker) background() {
 		b.wg.Go(func() { b.provider.Run(b.ctx) })
 	}
 	b.wg.Go(func() { b.audit.Run(b.ctx, b.courier, b.createAuditTopic) })
-	b.warnOfOpen()
+	b.warnIfOpen()
 }
 
 // age is the time since the start.
 func (b *Broker) age() time.Duration { return time.Since(b.started) }
 
-// Addr returns where clients reach this broker.
-func (b *Broker) Addr() string { return b.self.Listen }
-
-// AdminAddr returns the address of the admin HTTP endpoints.
-func (b *Broker) AdminAddr() string { return b.self.Admin }
-
-// CAFile returns the PEM file that clients need to trust.
-func (b *Broker) CAFile() string { return b.certs.Files.CA }
-
-// Welcome says for people how to reach the broker.
-func (b *Broker) Welcome() string {
-	scheme := "http"
-	if b.cfg.AdminTLS {
-		scheme = "https"
-	}
-	return fmt.Sprintf("broker %d of cluster %q serves clients at %s; CA %s; admin %s://%s/readyz\ntry: trunkline --context %s topic create hello",
-		b.cfg.Broker, b.cfg.Cluster, b.self.Listen, b.CAFile(), scheme, b.self.Admin, b.dir.File("context.json"))
-}
-
-// Run runs until ctx ends and then drains and closes; or until the broker cannot go on, and returns why.
+// Run blocks until ctx is done, and then drains and closes the broker. If the broker fails first, Run closes it and
+// returns the cause.
 func (b *Broker) Run(ctx context.Context) error {
 	select {
 	case err := <-b.fatal:
@@ -247,7 +230,7 @@ func (b *Broker) Run(ctx context.Context) error {
 	return b.Close()
 }
 
-// fail makes Run return err, unless it has a reason already.
+// fail makes Run return err, unless it already has an error to return.
 func (b *Broker) fail(err error) {
 	select {
 	case b.fatal <- err:
@@ -255,7 +238,8 @@ func (b *Broker) fail(err error) {
 	}
 }
 
-// Close stops everything in reverse order of the start and waits. It is idempotent.
+// Close stops the broker's parts in the reverse order of their start, and waits for all of its goroutines. It is safe
+// to call Close more than once.
 func (b *Broker) Close() error {
 	b.closeOnce.Do(func() {
 		b.cancel()
@@ -272,7 +256,7 @@ func (b *Broker) Close() error {
 	return b.closeErr
 }
 
-// writeContext leaves a file in the data directory that clients on this machine can use.
+// writeContext writes a context file for clients on this machine to the data directory.
 func (b *Broker) writeContext() error {
 	ca, err := filepath.Abs(b.CAFile())
 	if err != nil {

@@ -208,7 +208,7 @@ func layout(t *testing.T, c *Config, version int) {
 // Peers announce leaders as soon as Raft is started, long before the broker serves.
 func TestAnnouncementsMayComeEarly(t *testing.T) {
 	defer goleak.VerifyNone(t)
-	b := &Broker{cfg: alone(t.TempDir()).WithDefaults(), reg: &scope{Registerer: prometheus.NewRegistry()}, log: slog.New(slog.DiscardHandler)}
+	b := &Broker{cfg: alone(t.TempDir()).WithDefaults(), reg: &scopedRegisterer{Registerer: prometheus.NewRegistry()}, log: slog.New(slog.DiscardHandler)}
 	b.ctx, b.cancel = context.WithCancel(t.Context())
 	b.self, _ = b.cfg.Self()
 	b.boot[0] = 1

@@ -170,8 +170,8 @@ func TestARevokedClientIsDisconnected(t *testing.T) {
 	require.Positive(t, log.count(`action=connect target="" result=`+protocol.CodeUnauthorized.String()+` reason="certificate \"billing\" was revoked`))
 }
 
-// own has the brokers of a party use certificates of a CA, that of broker N with the name that name returns.
-func (p *party) own(ca issuer, at time.Time, name func(protocol.BrokerID) string) func(Config) Config {
+// own has the brokers of a testCluster use certificates of a CA, that of broker N with the name that name returns.
+func (p *testCluster) own(ca issuer, at time.Time, name func(protocol.BrokerID) string) func(Config) Config {
 	return func(cfg Config) Config {
 		cfg.TLS = ca.broker(ca.issue(name(cfg.Broker), pki.Peer, at))
 		return cfg
@@ -181,8 +181,8 @@ func (p *party) own(ca issuer, at time.Time, name func(protocol.BrokerID) string
 // TestAnApplicationCannotJoin a new cluster, nor can such brokers found one.
 func TestAnApplicationCannotJoin(t *testing.T) {
 	ca := newIssuer(t)
-	own := (*party)(nil).own(ca, time.Now(), pki.BrokerName)
-	p := newPartyOf(t, 2, own)
+	own := (*testCluster)(nil).own(ca, time.Now(), pki.BrokerName)
+	p := newClusterWith(t, 2, own)
 	cfg := p.joiner(3)
 	cfg.TLS = ca.broker(ca.issue("billing", pki.Peer, time.Now()))
 	_, err := Open(t.Context(), cfg)
@@ -200,7 +200,7 @@ func TestAnApplicationCannotJoin(t *testing.T) {
 }
 
 // forgetSeparation makes data directories those of a cluster that a release founded which did not tell certificates apart.
-func (p *party) forgetSeparation() {
+func (p *testCluster) forgetSeparation() {
 	p.t.Helper()
 	for _, m := range p.members {
 		p.editIdentity(m.ID, func(id map[string]any) { delete(id, "certificates") })
@@ -208,7 +208,7 @@ func (p *party) forgetSeparation() {
 }
 
 // editIdentity changes the marker of a data directory whose broker is closed.
-func (p *party) editIdentity(broker protocol.BrokerID, edit func(map[string]any)) {
+func (p *testCluster) editIdentity(broker protocol.BrokerID, edit func(map[string]any)) {
 	p.t.Helper()
 	file := filepath.Join(p.config(broker).DataDir, "identity.json")
 	text, err := os.ReadFile(file)
@@ -224,7 +224,7 @@ func (p *party) editIdentity(broker protocol.BrokerID, edit func(map[string]any)
 // TestAnOldClusterKeepsItsCertificates, although they do not name the brokers, and says which they are.
 func TestAnOldClusterKeepsItsCertificates(t *testing.T) {
 	ca := newIssuer(t)
-	p := newPartyOf(t, 3, (*party)(nil).own(ca, time.Now(), pki.BrokerName))
+	p := newClusterWith(t, 3, (*testCluster)(nil).own(ca, time.Now(), pki.BrokerName))
 	p.closeAll()
 	p.forgetSeparation()
 	names := map[protocol.BrokerID]string{1: "b1", 2: "b2", 3: pki.BrokerName(3)}
@@ -257,7 +257,7 @@ func TestAnOldClusterKeepsItsCertificates(t *testing.T) {
 // TestAClusterOutlivesItsCertificates: all of them have expired, and all brokers are restarted.
 func TestAClusterOutlivesItsCertificates(t *testing.T) {
 	ca := newIssuer(t)
-	p := newPartyOf(t, 3, (*party)(nil).own(ca, time.Now(), pki.BrokerName))
+	p := newClusterWith(t, 3, (*testCluster)(nil).own(ca, time.Now(), pki.BrokerName))
 	p.topic("calls", 1, 3)
 	p.publish(1)
 	p.closeAll()

@@ -28,8 +28,8 @@ import (
 // soon is how long the tests of whole clusters wait for what must happen.
 const soon = 60 * time.Second
 
-// party is a cluster of whole brokers in this process.
-type party struct {
+// testCluster is a cluster of whole brokers in this process.
+type testCluster struct {
 	t       *testing.T
 	dir     string
 	members []Member // founders
@@ -57,14 +57,14 @@ func (l *lines) count(what string) int {
 	return strings.Count(l.text.String(), what)
 }
 
-// newParty starts a cluster of n founders.
-func newParty(t *testing.T, n int) *party {
-	return newPartyOf(t, n, func(cfg Config) Config { return cfg })
+// newCluster starts a cluster of n founders.
+func newCluster(t *testing.T, n int) *testCluster {
+	return newClusterWith(t, n, func(cfg Config) Config { return cfg })
 }
 
-// newPartyOf starts n founders, each with its configuration changed.
-func newPartyOf(t *testing.T, n int, change func(Config) Config) *party {
-	p := &party{
+// newClusterWith starts n founders, each with its configuration changed.
+func newClusterWith(t *testing.T, n int, change func(Config) Config) *testCluster {
+	p := &testCluster{
 		t: t, dir: t.TempDir(), brokers: map[protocol.BrokerID]*Broker{}, sent: map[protocol.TopicPartition]protocol.Sequence{},
 	}
 	t.Cleanup(func() {
@@ -84,7 +84,7 @@ func newPartyOf(t *testing.T, n int, change func(Config) Config) *party {
 }
 
 // found names n founders, and starts none.
-func (p *party) found(n int) {
+func (p *testCluster) found(n int) {
 	for id := 1; id <= n; id++ {
 		p.members = append(p.members, Member{ID: protocol.BrokerID(id), Listen: free(p.t), Raft: free(p.t), Admin: free(p.t)})
 	}
@@ -98,7 +98,7 @@ func free(t *testing.T) string {
 	return addrs[0].String()
 }
 
-func (p *party) config(id protocol.BrokerID) Config {
+func (p *testCluster) config(id protocol.BrokerID) Config {
 	return Config{
 		Broker: id, DataDir: filepath.Join(p.dir, fmt.Sprint("b", id)), TLS: TLSConfig{DevDir: filepath.Join(p.dir, "ca")},
 		Limits: LimitsConfig{DiskReserve: 1}, Moves: MovesConfig{CalmAfter: time.Millisecond},
@@ -106,14 +106,14 @@ func (p *party) config(id protocol.BrokerID) Config {
 	}
 }
 
-func (p *party) founder(id protocol.BrokerID) Config {
+func (p *testCluster) founder(id protocol.BrokerID) Config {
 	cfg := p.config(id)
 	cfg.Members = p.members
 	return cfg
 }
 
 // joiner is the configuration of a broker that asks those that run to let it join.
-func (p *party) joiner(id protocol.BrokerID) Config {
+func (p *testCluster) joiner(id protocol.BrokerID) Config {
 	cfg := p.config(id)
 	cfg.Members = []Member{{ID: id, Listen: free(p.t), Raft: free(p.t), Admin: free(p.t)}}
 	for _, b := range p.brokers {
@@ -122,7 +122,7 @@ func (p *party) joiner(id protocol.BrokerID) Config {
 	return cfg
 }
 
-func (p *party) open(cfg Config) *Broker {
+func (p *testCluster) open(cfg Config) *Broker {
 	p.t.Helper()
 	cfg.Registerer = prometheus.NewRegistry()
 	b, err := Open(p.t.Context(), cfg)
@@ -132,7 +132,7 @@ func (p *party) open(cfg Config) *Broker {
 }
 
 // close closes a broker without a word to the others.
-func (p *party) close(ids ...protocol.BrokerID) {
+func (p *testCluster) close(ids ...protocol.BrokerID) {
 	p.t.Helper()
 	for _, id := range ids {
 		require.NoError(p.t, p.brokers[id].Close())
@@ -140,14 +140,14 @@ func (p *party) close(ids ...protocol.BrokerID) {
 	}
 }
 
-func (p *party) closeAll() { p.close(slices.Collect(maps.Keys(p.brokers))...) }
+func (p *testCluster) closeAll() { p.close(slices.Collect(maps.Keys(p.brokers))...) }
 
-func (p *party) await(what string, ok func() bool) {
+func (p *testCluster) await(what string, ok func() bool) {
 	p.t.Helper()
 	require.Eventually(p.t, ok, soon, 10*time.Millisecond, what)
 }
 
-func (p *party) ready() bool {
+func (p *testCluster) ready() bool {
 	for _, b := range p.brokers {
 		if b.Ready() != nil {
 			return false
@@ -157,16 +157,18 @@ func (p *party) ready() bool {
 }
 
 // any returns a broker that runs.
-func (p *party) any() *Broker { return p.brokers[slices.Min(slices.Collect(maps.Keys(p.brokers)))] }
+func (p *testCluster) any() *Broker {
+	return p.brokers[slices.Min(slices.Collect(maps.Keys(p.brokers)))]
+}
 
-func (p *party) topic(name string, partitions, replicas uint32) {
+func (p *testCluster) topic(name string, partitions, replicas uint32) {
 	p.t.Helper()
 	_, err := p.any().meta.CreateTopic(p.t.Context(), wire.CreateTopic{Name: name, Partitions: partitions, Replicas: replicas})
 	require.NoError(p.t, err)
 }
 
 // publish appends records to every partition, each once whatever happens to its leader.
-func (p *party) publish(n int) {
+func (p *testCluster) publish(n int) {
 	p.t.Helper()
 	for _, t := range p.any().meta.Image().Topics() {
 		for i := range t.Partitions {
@@ -179,7 +181,7 @@ func (p *party) publish(n int) {
 	}
 }
 
-func (p *party) append(tp protocol.TopicPartition, seq protocol.Sequence) {
+func (p *testCluster) append(tp protocol.TopicPartition, seq protocol.Sequence) {
 	p.t.Helper()
 	builder := batch.NewBuilder(batch.None)
 	builder.Add(batch.Record{Value: fmt.Appendf(nil, "record %d of %v", seq, tp)})
@@ -205,7 +207,7 @@ func (p *party) append(tp protocol.TopicPartition, seq protocol.Sequence) {
 }
 
 // settled reports whether no move is under way, everybody knows the same, and every replica is where the metadata has it, equal to the others.
-func (p *party) settled() bool {
+func (p *testCluster) settled() bool {
 	newest := p.any().meta.Image()
 	for id, b := range p.brokers {
 		if im := b.meta.Image(); im.Version != newest.Version || len(im.Moves()) > 0 || b.Ready() != nil {
@@ -229,7 +231,7 @@ func (p *party) settled() bool {
 }
 
 // isMeta reports whether the metadata shard has the voters that the metadata names and a learner on every other broker.
-func (p *party) isMeta(im *meta.Image) bool {
+func (p *testCluster) isMeta(im *meta.Image) bool {
 	is, err := p.any().node.Membership(p.t.Context(), raftnode.MetaShard)
 	if err != nil || len(is.Voters)+len(is.Learners) != len(im.Brokers()) {
 		return false
@@ -237,7 +239,7 @@ func (p *party) isMeta(im *meta.Image) bool {
 	return slices.Equal(slices.Sorted(maps.Values(is.Voters)), slices.Sorted(slices.Values(im.Meta.Brokers())))
 }
 
-func (p *party) isPlaced(t *meta.Topic, n protocol.Partition) bool {
+func (p *testCluster) isPlaced(t *meta.Topic, n protocol.Partition) bool {
 	placed := &t.Partitions[n]
 	tp := protocol.TopicPartition{Topic: t.ID, Partition: n}
 	want := map[uint64]protocol.BrokerID{}
@@ -268,7 +270,7 @@ func (p *party) isPlaced(t *meta.Topic, n protocol.Partition) bool {
 }
 
 // even reports whether the brokers have the same number of replicas, give or take one.
-func (p *party) even() bool {
+func (p *testCluster) even() bool {
 	counts := map[protocol.BrokerID]int{}
 	for id := range p.brokers {
 		counts[id] = 0
@@ -285,7 +287,7 @@ func (p *party) even() bool {
 }
 
 // retire decommissions a broker, waits until it stops by itself and until the others know.
-func (p *party) retire(id protocol.BrokerID) {
+func (p *testCluster) retire(id protocol.BrokerID) {
 	p.t.Helper()
 	leaver := p.brokers[id]
 	delete(p.brokers, id)
@@ -310,7 +312,7 @@ func TestMembershipChanges(t *testing.T) {
 		t.Skip("starts five brokers")
 	}
 	defer goleak.VerifyNone(t)
-	p := newParty(t, 3)
+	p := newCluster(t, 3)
 	p.topic("calls", 3, 3)
 	p.topic("solo", 3, 1)
 	p.publish(5)

@@ -30,11 +30,14 @@ const (
 	DefaultAdminPort = 7402 // TCP: admin HTTP
 )
 
-// MaxMembers bounds the initial members of a cluster: each of them votes in the metadata shard.
+// MaxMembers is the maximum number of founders of a cluster. Each of them votes in the metadata shard.
 const MaxMembers = 7
 
-// Config is everything a broker can be told. The zero value of a field means its default, which
-// WithDefaults fills in, unless Load read it. Keys of the YAML file are the yaml tags; see Load for environment and flags.
+// Config is the configuration of a broker. A zero field stands for its default, which [Config.WithDefaults] fills in.
+// The exception is a Config returned by [Load], in which a zero number means zero.
+//
+// The yaml tags are the keys of the configuration file, and the doc tags describe them. See [Key] for the corresponding
+// environment variables and flags.
 type Config struct {
 	Cluster string            `yaml:"cluster" doc:"cluster name; brokers with a different cluster name are refused"`
 	Broker  protocol.BrokerID `yaml:"broker" doc:"ID of this broker, unique in the cluster, at least 1"`
@@ -52,9 +55,9 @@ type Config struct {
 	AdminLogin    bool `yaml:"admin_login" doc:"/metrics and /debug/pprof need a token whose identity may observe or administer the cluster"`
 	AdminProfiles bool `yaml:"admin_profiles" doc:"also serve /debug/pprof to other machines, for identities that may administer the cluster"`
 
-	AdminPublicMetrics bool `yaml:"admin_public_metrics" doc:"in strict mode too, /metrics names topics, subscriptions and accounts without a token"`
+	AdminPublicMetrics bool `yaml:"admin_public_metrics" doc:"show the names of topics, subscriptions and accounts in /metrics without a token, even in strict mode"`
 
-	AdminTrustedProxies string `yaml:"admin_trusted_proxies" doc:"address blocks, separated by commas, of proxies whose X-Forwarded-For the audit believes"`
+	AdminTrustedProxies string `yaml:"admin_trusted_proxies" doc:"address blocks, separated by commas, of proxies whose X-Forwarded-For header is trusted in audit events"`
 
 	TLS    TLSConfig    `yaml:"tls"`
 	Auth   AuthConfig   `yaml:"auth"`
@@ -65,9 +68,11 @@ type Config struct {
 	Moves  MovesConfig  `yaml:"moves"`
 	Alarms AlarmsConfig `yaml:"alarms"`
 
-	// Logger, Registerer and Console are for programs that embed a broker; they have no key. nil means: made from Log,
-	// a registry of the broker's own, and no console. A Registerer is for one broker at a time. The admin port serves
-	// Console for every path that is not its own.
+	// The following fields are for programs that embed a broker, and have no configuration key.
+	//
+	// If Logger is nil, the broker creates one from Log. Console, if set, handles the requests to the admin port that
+	// the broker does not handle itself. If Registerer is nil, the broker creates a registry; a registry can be used by
+	// only one broker at a time.
 	Logger     *slog.Logger         `yaml:"-"`
 	Console    http.Handler         `yaml:"-"`
 	Registerer *prometheus.Registry `yaml:"-"`
@@ -76,7 +81,7 @@ type Config struct {
 	levels protocol.Levels `yaml:"-"` // that the broker understands; only tests set others than meta.Understood
 }
 
-// Member is one initial member, by the addresses at which others reach it.
+// Member is a founder of a cluster, with the addresses at which clients and other brokers reach it.
 type Member struct {
 	ID     protocol.BrokerID `yaml:"id"`
 	Listen string            `yaml:"listen"` // host:port, UDP
@@ -84,7 +89,7 @@ type Member struct {
 	Admin  string            `yaml:"admin"`  // host:port, TCP
 }
 
-// TLSConfig names certificates. With everything empty a development CA is made in DevDir.
+// TLSConfig names the certificate files. Without CA, Cert and Key, the broker creates a development CA in DevDir.
 type TLSConfig struct {
 	DevDir   string `yaml:"dev_dir" doc:"directory of the development CA, shared by local brokers; default: DATA_DIR/pki"`
 	CA       string `yaml:"ca" doc:"PEM file of the CA that signed the certificates of all brokers"`
@@ -94,7 +99,7 @@ type TLSConfig struct {
 	CRL      string `yaml:"crl" doc:"PEM or DER file of revocation lists; certificates of clients and brokers in them are refused"`
 }
 
-// AuthConfig says who may connect.
+// AuthConfig controls how clients are authenticated and audited.
 type AuthConfig struct {
 	TokensFile    string `yaml:"tokens_file" doc:"file with one token per line; each grants full access; if set, clients must send one of these or another token that the cluster knows"`
 	AccessControl bool   `yaml:"access_control" doc:"start a new cluster with access control on; change it later with 'trunkline access on' or 'off'"`
@@ -105,9 +110,9 @@ type AuthConfig struct {
 	AuditTopic    string `yaml:"audit_topic" doc:"topic for audit events (changes and denied requests), in addition to the log; created if missing"`
 }
 
-// LimitsConfig bounds what clients may ask for.
+// LimitsConfig limits the resources that clients can use.
 type LimitsConfig struct {
-	MaxRecord        Bytes         `yaml:"max_record" doc:"largest record"`
+	MaxRecord        Bytes         `yaml:"max_record" doc:"maximum size of a record"`
 	MaxBatch         Bytes         `yaml:"max_batch" doc:"maximum size of a record batch"`
 	MaxConnections   int           `yaml:"max_connections" doc:"maximum client connections to this broker"`
 	ForgetProducers  time.Duration `yaml:"forget_producers" doc:"a producer name unused for this long may be evicted to make room for a new one; 0: never"`
@@ -119,7 +124,7 @@ type LimitsConfig struct {
 	DiskReserve      Bytes         `yaml:"disk_reserve" doc:"publishes are refused when free disk space falls below this"`
 }
 
-// LogConfig shapes the log on standard error.
+// LogConfig configures the log, which is written to standard error.
 type LogConfig struct {
 	Level  string `yaml:"level" doc:"debug, info, warn or error"`
 	Format string `yaml:"format" doc:"text or json"`
@@ -127,16 +132,16 @@ type LogConfig struct {
 
 // RaftConfig tunes replication. The defaults suit a local network.
 type RaftConfig struct {
-	Tick         time.Duration     `yaml:"tick" doc:"Raft clock; elections time out after 5 ticks, only a backstop for liveness"`
+	Tick         time.Duration     `yaml:"tick" doc:"Raft tick; the election timeout of 5 ticks is only a fallback for the failure detector"`
 	SilentAfter  time.Duration     `yaml:"silent_after" doc:"a broker that a majority has not heard from for this long loses its leaderships"`
-	BulkBytes    Bytes             `yaml:"bulk_bytes" doc:"large batches of one partition that come at once are written once, not twice, from this size on"`
+	BulkBytes    Bytes             `yaml:"bulk_bytes" doc:"large batches of a partition are written to disk once instead of twice if one commit has this many bytes of them"`
 	CompactBytes Bytes             `yaml:"compact_bytes" doc:"size at which the Raft log of one partition is compacted to half"`
-	CompactAfter time.Duration     `yaml:"compact_after" doc:"Raft log that is older goes, unless a replica was away meanwhile"`
+	CompactAfter time.Duration     `yaml:"compact_after" doc:"age at which Raft log entries are discarded, unless a replica was offline in that time"`
 	SnapshotRate Bytes             `yaml:"snapshot_rate" doc:"bytes per second sent to new replicas and to those that lag"`
-	RestoreFrom  protocol.BrokerID `yaml:"restore_from" doc:"broker whose copies replace a damaged journal although the others have no majority; 0: none"`
+	RestoreFrom  protocol.BrokerID `yaml:"restore_from" doc:"broker whose copies replace a damaged journal even if the other brokers have no majority; 0: none"`
 }
 
-// TopicsConfig has the defaults of new topics, and how their records are kept.
+// TopicsConfig holds the defaults for new topics and controls how records are stored.
 type TopicsConfig struct {
 	SegmentBytes        Bytes         `yaml:"segment_bytes" doc:"size of a log segment file"`
 	RetainEvery         time.Duration `yaml:"retain_every" doc:"how often leaders apply retention by age"`
@@ -146,7 +151,8 @@ type TopicsConfig struct {
 	SkipDamaged         bool          `yaml:"skip_damaged" doc:"start even if the only copy of a partition is damaged; that partition may stay offline"`
 }
 
-// MovesConfig bounds how replicas are moved. The broker that leads the metadata decides, so all should have the same.
+// MovesConfig limits how replicas move between brokers. The settings of the metadata leader apply, so they should be
+// the same on all brokers.
 type MovesConfig struct {
 	Concurrent  int           `yaml:"concurrent" doc:"maximum concurrent replica moves in the cluster"`
 	PerBroker   int           `yaml:"per_broker" doc:"maximum concurrent replica moves into, and out of, one broker"`
@@ -156,7 +162,8 @@ type MovesConfig struct {
 	CalmAfter   time.Duration `yaml:"calm_after" doc:"rebalancing waits until all brokers have been alive for this long"`
 }
 
-// AlarmsConfig says where alarms go. The broker that leads the metadata watches the cluster, so all should have the same.
+// AlarmsConfig says where alarms are sent. The metadata leader monitors the cluster, so the settings should be the same
+// on all brokers.
 type AlarmsConfig struct {
 	Topic   string `yaml:"topic" doc:"topic for the cluster's alarms, created if missing; empty: alarms are off"`
 	Context string `yaml:"context" doc:"context file that the broker uses to monitor the cluster; default: context.json in data_dir"`
@@ -169,7 +176,7 @@ func (m *MovesConfig) limits() planner.Limits {
 	return planner.Limits{Concurrent: m.Concurrent, PerBroker: m.PerBroker, RepairAfter: m.RepairAfter, CalmAfter: m.CalmAfter}
 }
 
-// WithDefaults returns c with every unset field set.
+// WithDefaults returns a copy of c in which every unset field has its default.
 func (c Config) WithDefaults() Config {
 	if !c.loaded {
 		c.setNumbers()
@@ -230,7 +237,7 @@ func (c *Config) setNumbers() {
 
 func hostPort(host string, port int) string { return net.JoinHostPort(host, strconv.Itoa(port)) }
 
-// Self returns the member entry of this broker.
+// Self returns this broker's entry in Members and reports whether there is one.
 func (c Config) Self() (Member, bool) {
 	for _, m := range c.Members {
 		if m.ID == c.Broker {
@@ -254,7 +261,7 @@ func (c Config) newLogger(w io.Writer) *slog.Logger {
 	return slog.New(slog.NewTextHandler(w, opts))
 }
 
-// TrustedProxies returns the address blocks of AdminTrustedProxies.
+// TrustedProxies parses AdminTrustedProxies.
 func (c Config) TrustedProxies() ([]netip.Prefix, error) {
 	var blocks []netip.Prefix
 	for text := range strings.FieldsSeq(strings.ReplaceAll(c.AdminTrustedProxies, ",", " ")) {

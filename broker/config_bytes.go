@@ -6,10 +6,11 @@ import (
 	"github.com/trunkline/trunkline/internal/bytesize"
 )
 
-// Bytes is a number of bytes. In configuration it may have a unit: KiB, MiB, GiB, TiB (1024) or kB, MB, GB, TB (1000).
+// Bytes is a size in bytes. In a configuration it may have a binary unit (KiB, MiB, GiB, TiB) or a decimal unit (kB,
+// MB, GB, TB).
 type Bytes int64
 
-// ParseBytes reads a number with an optional unit.
+// ParseBytes parses a size with an optional unit, such as "64MiB".
 func ParseBytes(s string) (Bytes, error) {
 	n, err := bytesize.Parse(s)
 	return Bytes(n), err
@@ -34,5 +35,5 @@ func (b Bytes) String() string {
 	return strconv.FormatInt(int64(b), 10)
 }
 
-// MarshalYAML writes the size with its unit.
+// MarshalYAML encodes the size with its unit.
 func (b Bytes) MarshalYAML() (any, error) { return b.String(), nil }

@@ -16,8 +16,9 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// EnvPrefix starts every environment variable that sets a key: data_dir is TRUNKLINE_DATA_DIR and log.level is
-// TRUNKLINE_LOG_LEVEL. Values are YAML, so TRUNKLINE_MEMBERS takes a flow list. An empty variable is as good as none.
+// EnvPrefix is the prefix of the environment variables that set configuration keys. For example, TRUNKLINE_DATA_DIR
+// sets data_dir and TRUNKLINE_LOG_LEVEL sets log.level. Values are YAML, so TRUNKLINE_MEMBERS takes a flow sequence. An
+// empty variable is ignored.
 const EnvPrefix = "TRUNKLINE_"
 
 // foreignEnv are variables with the prefix that belong to other programs of Trunkline.
@@ -27,21 +28,21 @@ var foreignEnv = []string{"TRUNKLINE_CONTEXT"}
 // "trunkline".
 var serviceEnv = regexp.MustCompile(`^TRUNKLINE_(\w+_)?(SERVICE_(HOST|PORT(_\w+)?)|PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)$`)
 
-// Key is one leaf of the configuration.
+// Key describes one configuration key.
 type Key struct {
 	Name string // "log.level"
 	Doc  string
 }
 
-// Flag returns the key's command-line flag without dashes: "log-level".
+// Flag returns the name of the key's command-line flag, such as "log-level".
 func (k Key) Flag() string { return strings.NewReplacer(".", "-", "_", "-").Replace(k.Name) }
 
-// Env returns the key's environment variable.
+// Env returns the name of the key's environment variable, such as "TRUNKLINE_LOG_LEVEL".
 func (k Key) Env() string {
 	return EnvPrefix + strings.ToUpper(strings.NewReplacer(".", "_").Replace(k.Name))
 }
 
-// Type names the kind of value that the key takes, for help texts: "duration".
+// Type returns the type of the key's value for help texts, such as "duration".
 func (k Key) Type() string {
 	name := "string"
 	walkKeys(reflect.ValueOf(&Config{}).Elem(), "", func(other Key, field reflect.Value) {
@@ -64,7 +65,7 @@ func (k Key) Type() string {
 	return name
 }
 
-// Keys lists every leaf in the order of the struct.
+// Keys returns all configuration keys, in the order of the fields of [Config].
 func Keys() []Key {
 	var keys []Key
 	walkKeys(reflect.ValueOf(&Config{}).Elem(), "", func(k Key, _ reflect.Value) { keys = append(keys, k) })
@@ -87,7 +88,7 @@ func walkKeys(v reflect.Value, prefix string, visit func(Key, reflect.Value)) {
 	}
 }
 
-// Set sets one key from its text.
+// Set parses text and assigns it to the named key.
 func (c *Config) Set(key, text string) error {
 	err := keyErrorf(key, "there is no such key")
 	walkKeys(reflect.ValueOf(c).Elem(), "", func(k Key, field reflect.Value) {
@@ -107,8 +108,9 @@ func (c *Config) Set(key, text string) error {
 	return err
 }
 
-// Load builds a configuration: defaults, then the YAML file (if path is not ""), then the environment, then flags
-// (key to text). The result is validated. A 0 that somebody wrote is 0 and not the default.
+// Load builds and validates a configuration. It starts from the defaults and applies the YAML file at path (unless path
+// is empty), then the variables in environ, and then flags, which maps key names to values. An explicit 0 means zero,
+// not the default.
 func Load(path string, environ []string, flags map[string]string) (Config, error) {
 	c := Config{loaded: true}
 	c.setNumbers()
@@ -148,7 +150,7 @@ func (c *Config) setFromEnv(environ []string) error {
 		}
 		key, ok := byEnv[name]
 		if !ok {
-			return fmt.Errorf("configuration: environment variable %s names no key (trunklined --help lists them)", name)
+			return fmt.Errorf("configuration: environment variable %s does not match a configuration key (see trunklined --help)", name)
 		}
 		if text == "" {
 			continue
@@ -169,7 +171,7 @@ func (c *Config) setFromFlags(flags map[string]string) error {
 		switch {
 		case err != nil || !given:
 		case text == "" && field.Kind() == reflect.String && !field.IsZero():
-			err = keyErrorf(k.Name, "--%s is empty, and would override %q: leave the flag out", k.Flag(), field.Interface())
+			err = keyErrorf(k.Name, "--%s is empty and would override %q: omit the flag", k.Flag(), field.Interface())
 		default:
 			err = c.Set(k.Name, text)
 		}
@@ -182,5 +184,5 @@ func (c *Config) setFromFlags(flags map[string]string) error {
 	return err
 }
 
-// YAML returns the configuration as a file that Load reads back.
+// YAML encodes the configuration in the format that [Load] reads.
 func (c Config) YAML() ([]byte, error) { return yaml.Marshal(c) }

@@ -82,8 +82,8 @@ func TestAZeroIsNotTheDefault(t *testing.T) {
 	require.Equal(t, 10*time.Second, Config{}.WithDefaults().Moves.CalmAfter, "programs that embed a broker leave out what they do not set")
 }
 
-// TestWhatIsEmptySaysNothing: a template without a value must not switch authentication off.
-func TestWhatIsEmptySaysNothing(t *testing.T) {
+// TestEmptyValuesAreIgnored: a template without a value must not switch authentication off.
+func TestEmptyValuesAreIgnored(t *testing.T) {
 	file := writeConfig(t, "data_dir: /var/lib/t\nauth: {tokens_file: tokens}\nzone:\nlog:\n")
 	c, err := Load(file, []string{"TRUNKLINE_AUTH_TOKENS_FILE=", "TRUNKLINE_DATA_DIR=", "TRUNKLINE_BROKER=", "TRUNKLINE_JOIN="},
 		map[string]string{"zone": "", "broker": "", "join": ""})
@@ -91,7 +91,7 @@ func TestWhatIsEmptySaysNothing(t *testing.T) {
 	require.Equal(t, "tokens", c.Auth.TokensFile)
 	require.Equal(t, "/var/lib/t", c.DataDir)
 	_, err = Load(file, nil, map[string]string{"auth.tokens_file": ""})
-	require.ErrorContains(t, err, `auth.tokens_file: --auth-tokens-file is empty, and would override "tokens"`)
+	require.ErrorContains(t, err, `auth.tokens_file: --auth-tokens-file is empty and would override "tokens"`)
 }
 
 // TestServicesOfKubernetes: containers get variables for each service of their namespace.
@@ -152,19 +152,19 @@ func TestMistakesNameTheKeyAndTheReason(t *testing.T) {
 		"unknown nested key":      {file: "log: {levle: x}", want: []string{"log.levle", "no such key"}},
 		"wrong type":              {file: "broker: many", want: []string{"broker: \"many\" is not a whole number", "line 1"}},
 		"not yaml":                {file: "a: [", want: []string{"yaml"}},
-		"unknown variable":        {env: "TRUNKLINE_DATADIR=x", want: []string{"TRUNKLINE_DATADIR", "names no key"}},
+		"unknown variable":        {env: "TRUNKLINE_DATADIR=x", want: []string{"TRUNKLINE_DATADIR", "does not match a configuration key"}},
 		"bad variable":            {env: "TRUNKLINE_BROKER=x", want: []string{"TRUNKLINE_BROKER", "broker: \"x\" is not"}},
 		"bad level":               {file: "log: {level: loud}", want: []string{"log.level", "loud"}},
 		"bad format":              {file: "log: {format: xml}", want: []string{"log.format", "xml"}},
 		"bad size":                {file: "limits: {max_batch: big}", want: []string{"limits.max_batch", "big", "not a size"}},
 		"record above batch":      {file: "limits: {max_record: 8MiB}", want: []string{"limits.max_record", "limits.max_batch"}},
-		"self is no member":       {file: two + "\nbroker: 3", want: []string{"members", "broker 3 is not among them"}},
+		"self is no member":       {file: two + "\nbroker: 3", want: []string{"members", "broker 3 is not listed"}},
 		"same ID twice":           {file: strings.Replace(two, "id: 2", "id: 1", 1), want: []string{"members[1].id", "twice"}},
 		"same address twice":      {file: strings.Replace(two, `"b:2"`, `"a:2"`, 1), want: []string{"members[1].raft", "also an address of broker 1"}},
 		"address without port":    {file: strings.Replace(two, `"b:2"`, `"b"`, 1), want: []string{"members[1].raft", "host:port"}},
 		"wildcard is advertised":  {file: strings.Replace(two, `"b:2"`, `"0.0.0.0:2"`, 1), want: []string{"members[1].raft", "cannot be dialled"}},
-		"certificate without key": {file: "tls: {ca: a, cert: b}", want: []string{"tls", "belong together"}},
-		"own and development":     {file: "tls: {ca: a, cert: b, key: c, dev_dir: d}", want: []string{"tls.dev_dir", "contradicts"}},
+		"certificate without key": {file: "tls: {ca: a, cert: b}", want: []string{"tls", "set all three"}},
+		"own and development":     {file: "tls: {ca: a, cert: b, key: c, dev_dir: d}", want: []string{"tls.dev_dir", "conflicts with tls.ca"}},
 		"silent after election":   {file: "raft: {silent_after: 3s}", want: []string{"raft.silent_after", "election"}},
 		"negative handshakes":     {file: "limits: {handshake_rate: -1}", want: []string{"limits.handshake_rate", "negative"}},
 		"bad duration":            {file: "raft: {tick: fast}", want: []string{"raft.tick: \"fast\" is not a duration"}},
@@ -172,7 +172,7 @@ func TestMistakesNameTheKeyAndTheReason(t *testing.T) {
 		"join at port 0":          {file: "join: [\"a:0\"]", want: []string{"join[0]", "port 0"}},
 		"join without a port":     {file: "join: [a]", want: []string{"join[0]", "host:port"}},
 		"joiner at port 0":        {file: "members: [{id: 1, listen: \"a:1\", raft: \"a:0\", admin: \"a:3\"}]\njoin: [\"c:2\"]", want: []string{"members[0].raft", "port 0"}},
-		"join and members":        {file: two + "\njoin: [\"c:2\"]", want: []string{"join", "contradicts members"}},
+		"join and members":        {file: two + "\njoin: [\"c:2\"]", want: []string{"join", "conflicts with members"}},
 		"long zone":               {file: "zone: " + strings.Repeat("z", 65), want: []string{"zone", "64 bytes"}},
 		"negative moves":          {file: "moves: {concurrent: -1}", want: []string{"moves.concurrent", "-1"}},
 		"too many moves":          {file: "moves: {concurrent: 513}", want: []string{"moves.concurrent", "1 to 512"}},
@@ -181,25 +181,25 @@ func TestMistakesNameTheKeyAndTheReason(t *testing.T) {
 		"negative calm":           {file: "moves: {calm_after: -1s}", want: []string{"moves.calm_after", "negative"}},
 		"slow moves":              {file: "moves: {rate: 1KiB}", want: []string{"moves.rate", "below 1MiB"}},
 		"number as duration":      {file: "moves:\n  calm_after: 10", want: []string{"moves.calm_after: \"10\" is not a duration", "line 2"}},
-		"forgets who runs":        {file: "limits: {forget_producers: 30s}", want: []string{"limits.forget_producers", "30s is below 1h; 0s is never"}},
+		"forgets who runs":        {file: "limits: {forget_producers: 30s}", want: []string{"limits.forget_producers", "30s is below 1h; 0s means never"}},
 		"text as a switch":        {file: "moves: {keep_leaders: perhaps}", want: []string{"moves.keep_leaders", "true or false"}},
 		"wrong member":            {file: "members: [{id: one, listen: \"a:1\"}]", want: []string{"members[0].id: \"one\""}},
 		"unknown key of a member": {file: "members: [{id: 1, port: 7}]", want: []string{"members[0].port", "no such key"}},
 		"text as a group":         {file: "log: debug", want: []string{"log: \"debug\" is not a group of keys"}},
 		"no group at all":         {file: "trunkline", want: []string{"is not a group of keys"}},
-		"list as a text":          {file: "cluster: [a]", want: []string{"cluster: a list is not a text"}},
-		"key twice":               {file: "zone: a\nzone: b", want: []string{"configuration: zone: already defined in line 1 (", "line 2)"}},
-		"key of a group twice":    {file: "log:\n  level: info\n  level: warn", want: []string{"log.level: already defined in line 2 (", "line 3)"}},
+		"list as a text":          {file: "cluster: [a]", want: []string{"cluster: a list is not a string"}},
+		"key twice":               {file: "zone: a\nzone: b", want: []string{"configuration: zone: already defined on line 1 (", "line 2)"}},
+		"key of a group twice":    {file: "log:\n  level: info\n  level: warn", want: []string{"log.level: already defined on line 2 (", "line 3)"}},
 		"two mistakes":            {file: "broker: x\nraft: {tick: y}", want: []string{"broker:", "raft.tick:"}},
-		"second document":         {file: "cluster: a\n---\nlog: {level: warn}", want: []string{"second document", "line 3"}},
+		"second YAML document":    {file: "cluster: a\n---\nlog: {level: warn}", want: []string{"second YAML document", "line 3"}},
 		"no room":                 {file: "limits: {disk_reserve: 0}", want: []string{"limits.disk_reserve", "above 0"}},
 		"no connections":          {file: "limits: {max_connections: 0}", want: []string{"limits.max_connections", "above 0"}},
 		"broker 0":                {file: "broker: 0", want: []string{"broker: must be at least 1"}},
-		"webhook without alarms":  {file: "alarms: {webhook: \"https://a/b\"}", want: []string{"alarms.webhook", "needs alarms.topic"}},
+		"webhook without alarms":  {file: "alarms: {webhook: \"https://a/b\"}", want: []string{"alarms.webhook", "requires alarms.topic"}},
 		"webhook without scheme":  {file: "alarms: {topic: a, webhook: a/b}", want: []string{"alarms.webhook", "not an http://"}},
 		"webhook without a port":  {file: "alarms: {topic: a, webhook: \"http://b:/c\"}", want: []string{"alarms.webhook", "no port"}},
-		"alarms into no topic":    {file: "alarms: {topic: a b}", want: []string{"alarms.topic", "not a name"}},
-		"bad cluster name":        {file: "cluster: a b", want: []string{"cluster", "not a name"}},
+		"alarms into no topic":    {file: "alarms: {topic: a b}", want: []string{"alarms.topic", "not a valid name"}},
+		"bad cluster name":        {file: "cluster: a b", want: []string{"cluster", "not a valid name"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var env []string

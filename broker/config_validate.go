@@ -16,7 +16,7 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// KeyError says which key of the configuration is wrong and why.
+// KeyError reports an invalid configuration key or value.
 type KeyError struct {
 	Key    string
 	Reason string
@@ -28,7 +28,7 @@ func keyErrorf(key, format string, args ...any) error {
 	return &KeyError{Key: key, Reason: fmt.Sprintf(format, args...)}
 }
 
-// Validate reports everything that is wrong with a configuration that has its defaults.
+// Validate checks a configuration whose defaults have been filled in. Its error lists the problems that it found.
 func (c Config) Validate() error {
 	if _, err := c.TrustedProxies(); err != nil {
 		return err
@@ -39,7 +39,7 @@ func (c Config) Validate() error {
 			errs = append(errs, keyErrorf(key, format, args...))
 		}
 	}
-	check(protocol.ValidName(c.Cluster), "cluster", "%q is not a name (letters, digits, '.', '_', '-')", c.Cluster)
+	check(protocol.ValidName(c.Cluster), "cluster", "%q is not a valid name (use letters, digits, '.', '_' and '-')", c.Cluster)
 	check(c.Broker > 0, "broker", "must be at least 1")
 	errs = append(errs, c.validateMembers()...)
 	for _, a := range []struct{ key, addr string }{
@@ -51,27 +51,27 @@ func (c Config) Validate() error {
 	}
 	t := c.TLS
 	own := t.CA != "" || t.Cert != "" || t.Key != ""
-	check(!own || (t.CA != "" && t.Cert != "" && t.Key != ""), "tls", "ca, cert and key belong together: set all three or none")
-	check(!own || t.DevDir == "", "tls.dev_dir", "contradicts tls.ca: development certificates are not generated when you configure your own")
+	check(!own || (t.CA != "" && t.Cert != "" && t.Key != ""), "tls", "set all three of ca, cert and key, or none of them")
+	check(!own || t.DevDir == "", "tls.dev_dir", "conflicts with tls.ca: development certificates are not generated when you configure your own")
 	l := c.Limits
 	check(l.MaxRecord > 0 && l.MaxRecord <= l.MaxBatch, "limits.max_record", "%v must be above 0 and at most limits.max_batch (%v)", l.MaxRecord, l.MaxBatch)
-	check(l.MaxBatch <= protocol.MaxBatchBytesLimit, "limits.max_batch", "%v is above the protocol's %v", l.MaxBatch, Bytes(protocol.MaxBatchBytesLimit))
+	check(l.MaxBatch <= protocol.MaxBatchBytesLimit, "limits.max_batch", "%v exceeds the protocol's limit of %v", l.MaxBatch, Bytes(protocol.MaxBatchBytesLimit))
 	check(l.MaxConnections > 0, "limits.max_connections", "must be above 0")
-	check(l.ForgetProducers == 0 || l.ForgetProducers >= time.Hour, "limits.forget_producers", "%v is below 1h; 0s is never", l.ForgetProducers)
+	check(l.ForgetProducers == 0 || l.ForgetProducers >= time.Hour, "limits.forget_producers", "%v is below 1h; 0s means never", l.ForgetProducers)
 	check(l.HandshakeRate >= 0, "limits.handshake_rate", "must not be negative; 0 means no limit")
-	check(l.MaxStreams > 1, "limits.max_streams", "must be above 1: the control stream counts")
+	check(l.MaxStreams > 1, "limits.max_streams", "must be above 1, because the control stream uses one")
 	check(l.ConnInFlight >= l.MaxBatch, "limits.connection_in_flight", "%v must be at least limits.max_batch (%v)", l.ConnInFlight, l.MaxBatch)
 	check(l.PartitionPending >= l.MaxBatch, "limits.partition_pending", "%v must be at least limits.max_batch (%v)", l.PartitionPending, l.MaxBatch)
 	check(l.TailCache > 0, "limits.tail_cache", "must be above 0")
 	check(l.DiskReserve > 0, "limits.disk_reserve", "must be above 0: a full disk stops every partition of the broker")
-	check(c.Auth.AuditTopic == "" || protocol.ValidName(c.Auth.AuditTopic), "auth.audit_topic", "%q is not a name (letters, digits, '.', '_', '-')", c.Auth.AuditTopic)
-	check(c.Alarms.Topic == "" || protocol.ValidName(c.Alarms.Topic), "alarms.topic", "%q is not a name (letters, digits, '.', '_', '-')", c.Alarms.Topic)
-	check(c.Alarms.Topic == "" || c.Alarms.Topic != c.Auth.AuditTopic, "alarms.topic", "%q is auth.audit_topic too: each needs a topic of its own", c.Alarms.Topic)
+	check(c.Auth.AuditTopic == "" || protocol.ValidName(c.Auth.AuditTopic), "auth.audit_topic", "%q is not a valid name (use letters, digits, '.', '_' and '-')", c.Auth.AuditTopic)
+	check(c.Alarms.Topic == "" || protocol.ValidName(c.Alarms.Topic), "alarms.topic", "%q is not a valid name (use letters, digits, '.', '_' and '-')", c.Alarms.Topic)
+	check(c.Alarms.Topic == "" || c.Alarms.Topic != c.Auth.AuditTopic, "alarms.topic", "%q is also auth.audit_topic: alarms and audit events need separate topics", c.Alarms.Topic)
 	if err := c.Alarms.checkWebhook(); err != nil {
 		errs = append(errs, err)
 	}
 	var level slog.Level
-	check(level.UnmarshalText([]byte(c.Log.Level)) == nil, "log.level", "%q is none of debug, info, warn, error", c.Log.Level)
+	check(level.UnmarshalText([]byte(c.Log.Level)) == nil, "log.level", "%q is not one of debug, info, warn or error", c.Log.Level)
 	check(c.Log.Format == "text" || c.Log.Format == "json", "log.format", "%q is neither text nor json", c.Log.Format)
 	check(c.Raft.Tick >= 10*time.Millisecond && c.Raft.Tick <= time.Second, "raft.tick", "%v is outside 10ms to 1s", c.Raft.Tick)
 	check(c.Raft.SilentAfter >= 100*time.Millisecond && c.Raft.SilentAfter < 5*c.Raft.Tick, "raft.silent_after",
@@ -79,26 +79,26 @@ func (c Config) Validate() error {
 	check(c.Raft.BulkBytes >= 1<<10, "raft.bulk_bytes", "%v is below 1KiB", c.Raft.BulkBytes)
 	check(c.Raft.CompactBytes >= 1<<20, "raft.compact_bytes", "%v is below 1MiB", c.Raft.CompactBytes)
 	check(c.Raft.CompactAfter >= time.Second, "raft.compact_after", "%v is below 1s", c.Raft.CompactAfter)
-	check(c.Raft.SnapshotRate >= 1<<20, "raft.snapshot_rate", "%v is below 1MiB a second", c.Raft.SnapshotRate)
+	check(c.Raft.SnapshotRate >= 1<<20, "raft.snapshot_rate", "%v is below 1MiB per second", c.Raft.SnapshotRate)
 	check(c.Topics.SegmentBytes >= l.MaxBatch, "topics.segment_bytes", "%v is below limits.max_batch (%v): a batch never crosses a segment", c.Topics.SegmentBytes, l.MaxBatch)
 	check(c.Topics.RetainEvery >= 100*time.Millisecond, "topics.retain_every", "%v is below 100ms", c.Topics.RetainEvery)
 	check(c.Topics.ForgetSubscriptions == 0 || c.Topics.ForgetSubscriptions >= time.Hour, "topics.forget_subscriptions",
-		"%v is below 1h; 0s is never", c.Topics.ForgetSubscriptions)
+		"%v is below 1h; 0s means never", c.Topics.ForgetSubscriptions)
 	check(c.Topics.ScrubEvery >= time.Second, "topics.scrub_every", "%v is below 1s", c.Topics.ScrubEvery)
 	check(c.Moves.Concurrent > 0 && c.Moves.Concurrent <= planner.MaxConcurrent, "moves.concurrent", "%d is outside 1 to %d", c.Moves.Concurrent, planner.MaxConcurrent)
 	check(c.Moves.PerBroker > 0, "moves.per_broker", "must be above 0")
-	check(c.Moves.Rate >= 1<<20, "moves.rate", "%v is below 1MiB a second", c.Moves.Rate)
+	check(c.Moves.Rate >= 1<<20, "moves.rate", "%v is below 1MiB per second", c.Moves.Rate)
 	check(c.Moves.RepairAfter >= time.Second, "moves.repair_after", "%v is below 1s: every restart would move replicas", c.Moves.RepairAfter)
 	check(c.Moves.CalmAfter >= 0, "moves.calm_after", "must not be negative")
 	check(len(c.Zone) <= meta.MaxZoneBytes, "zone", "is longer than %d bytes", meta.MaxZoneBytes)
-	check(c.Topics.ScrubRate >= 1<<20, "topics.scrub_rate", "%v is below 1MiB a second", c.Topics.ScrubRate)
+	check(c.Topics.ScrubRate >= 1<<20, "topics.scrub_rate", "%v is below 1MiB per second", c.Topics.ScrubRate)
 	return errors.Join(errs...)
 }
 
 func (c Config) validateMembers() []error {
 	var errs []error
 	if len(c.Members) > MaxMembers {
-		errs = append(errs, keyErrorf("members", "%d is above %d: each initial member votes in the metadata shard", len(c.Members), MaxMembers))
+		errs = append(errs, keyErrorf("members", "%d members exceed the limit of %d: each initial member votes in the metadata shard", len(c.Members), MaxMembers))
 	}
 	for i, addr := range c.Join {
 		if err := raftnet.CheckAdvertised(addr, true); err != nil {
@@ -106,10 +106,10 @@ func (c Config) validateMembers() []error {
 		}
 	}
 	if len(c.Join) > 0 && len(c.Members) > 1 {
-		errs = append(errs, keyErrorf("join", "contradicts members: a broker that joins knows no other member than itself; the cluster tells it the others"))
+		errs = append(errs, keyErrorf("join", "conflicts with members: a broker that joins lists only itself there, and learns the other members from the cluster"))
 	}
 	if _, ok := c.Self(); !ok && c.Broker > 0 {
-		errs = append(errs, keyErrorf("members", "broker %d is not among them", c.Broker))
+		errs = append(errs, keyErrorf("members", "broker %d is not listed", c.Broker))
 	}
 	var ids []protocol.BrokerID
 	seen := map[string]protocol.BrokerID{}
@@ -149,7 +149,7 @@ func (a *AlarmsConfig) checkWebhook() error {
 		return keyErrorf("alarms.webhook", "%q has no port after the colon", a.Webhook)
 	}
 	if a.Topic == "" {
-		return keyErrorf("alarms.webhook", "needs alarms.topic, without which there are no alarms")
+		return keyErrorf("alarms.webhook", "requires alarms.topic, which turns alarms on")
 	}
 	return nil
 }

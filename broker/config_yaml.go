@@ -24,7 +24,7 @@ func decode(text []byte, key, where string, target any) error {
 	}
 	r := yamlReader{where: where}
 	r.read(key, doc, reflect.ValueOf(target).Elem())
-	slices.SortStableFunc(r.mistakes, func(a, b mistake) int { return cmp.Compare(a.line, b.line) })
+	slices.SortStableFunc(r.mistakes, func(a, b lineError) int { return cmp.Compare(a.line, b.line) })
 	errs := make([]error, 0, len(r.mistakes))
 	for _, m := range r.mistakes {
 		errs = append(errs, m)
@@ -46,30 +46,30 @@ func onlyDocument(text []byte) (*yaml.Node, error) {
 	case err != nil:
 		return nil, err
 	case second.Content[0].ShortTag() != "!!null":
-		return nil, fmt.Errorf("a second document begins before line %d, after ---: put everything into one", second.Content[0].Line)
+		return nil, fmt.Errorf("a second YAML document (after ---) begins before line %d: use a single document", second.Content[0].Line)
 	}
 	return first.Content[0], nil
 }
 
-// mistake is a KeyError and its line.
-type mistake struct {
+// lineError is a KeyError and its line.
+type lineError struct {
 	error
 	line int
 }
 
-func (m mistake) Unwrap() error { return m.error }
+func (m lineError) Unwrap() error { return m.error }
 
 // yamlReader reads YAML into the fields of a configuration and notes what does not fit.
 type yamlReader struct {
 	where    string
-	mistakes []mistake
+	mistakes []lineError
 }
 
 func (r *yamlReader) wrong(key string, n *yaml.Node, format string, args ...any) {
 	if r.where != "" {
 		format, args = format+" (%s, line %d)", append(args, r.where, n.Line)
 	}
-	r.mistakes = append(r.mistakes, mistake{keyErrorf(key, format, args...), n.Line})
+	r.mistakes = append(r.mistakes, lineError{keyErrorf(key, format, args...), n.Line})
 }
 
 // read sets out from n. A key without a value says nothing.
@@ -144,7 +144,7 @@ func (r *yamlReader) twice(prefix string, n *yaml.Node) (found bool) {
 	for i := 0; i < len(n.Content); i += 2 {
 		name := n.Content[i]
 		if first, ok := lines[name.Value]; ok {
-			r.wrong(prefix+name.Value, name, "already defined in line %d", first)
+			r.wrong(prefix+name.Value, name, "already defined on line %d", first)
 			found = true
 			continue
 		}
@@ -190,9 +190,9 @@ func wanted(v reflect.Value) string {
 	case bool:
 		return "true or false"
 	case string:
-		return "a text"
+		return "a string"
 	case Bytes:
 		return "a size like 64MiB"
 	}
-	return "a whole number in this key's range"
+	return "a whole number in the range of this key"
 }

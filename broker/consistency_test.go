@@ -17,7 +17,7 @@ import (
 )
 
 // forkMajority runs lost on all three brokers, and then puts brokers 2 and 3 back to the time before. Broker 1 stays down.
-func (p *party) forkMajority(lost func()) {
+func (p *testCluster) forkMajority(lost func()) {
 	p.await("settled", p.settled)
 	p.closeAll()
 	old, sent := p.t.TempDir(), maps.Clone(p.sent)
@@ -38,7 +38,7 @@ func (p *party) forkMajority(lost func()) {
 	p.await("ready", p.ready)
 }
 
-func (p *party) allHold(tp protocol.TopicPartition) func() bool {
+func (p *testCluster) allHold(tp protocol.TopicPartition) func() bool {
 	return func() bool {
 		return !slices.ContainsFunc(slices.Collect(maps.Values(p.brokers)), func(b *Broker) bool { return !b.comparer.Diverged(tp) })
 	}
@@ -46,7 +46,7 @@ func (p *party) allHold(tp protocol.TopicPartition) func() bool {
 
 // TestASnapshotNeverReplacesTheIntactCopy: the restored majority has compacted its log, so Raft has only a snapshot for broker 1.
 func TestASnapshotNeverReplacesTheIntactCopy(t *testing.T) {
-	p := newParty(t, 3)
+	p := newCluster(t, 3)
 	p.topic("calls", 1, 3)
 	p.publish(2)
 	p.forkMajority(func() { p.publish(3) })
@@ -76,7 +76,7 @@ func TestASnapshotNeverReplacesTheIntactCopy(t *testing.T) {
 }
 
 func TestDivergedMetadataFreezesEveryPartition(t *testing.T) {
-	p := newParty(t, 3)
+	p := newCluster(t, 3)
 	p.topic("calls", 1, 3)
 	p.forkMajority(func() { p.topic("lost", 1, 3) })
 	p.topic("new", 1, 3)

@@ -1,25 +1,33 @@
-// Package broker assembles one Trunkline broker: configuration, start, drain and stop.
+// Package broker runs a Trunkline broker inside the calling process.
 //
-// It owns the order in which parts start and stop and nothing else; every mechanism lives in a package
-// under internal. Open runs a whole broker inside the calling process, so a test or an embedding
-// program gets exactly what the daemon runs.
+// A test or an embedding program gets exactly what the trunklined daemon runs:
 //
-// Start order (stop is the reverse):
+//	b, err := broker.Open(ctx, broker.Config{DataDir: "data"})
+//	if err != nil {
+//		return err
+//	}
+//	return b.Run(ctx)
 //
-//	identity    data directory locked, its marker checked, and the free disk
-//	storage     the journal is read and validated, and all partitions if the broker is alone
-//	pki         certificates found or, for development, made
-//	raftnet     Raft listener bound; at a first start peers are asked whether they refuse this broker, or it joins their cluster
-//	liveness    made, silent yet
-//	ports       credentials read, admin port bound
-//	recovery    a damaged journal is replaced, if the other brokers can restore it
-//	transport   QUIC listener bound
-//	raftnode    Dragonboat; a start that is refused before this step has changed no stored data
-//	meta        metadata shard
-//	controller  made, with mover and planner; nothing runs yet
-//	session     the network and liveness begin to talk, the replicas that metadata places here start, and clients are served
-//	admin       HTTP: health, metrics, profiles
-//	background  this broker registers in the metadata and follows it; moves, planning, watching disk and processors
+// This package only assembles a broker. It reads the configuration, connects the parts, starts and stops them, and
+// reports their status. The parts themselves are internal packages.
 //
-// A Broker is safe for concurrent use. Close is idempotent and returns when every goroutine ended.
+// # Start and stop
+//
+// [Open] performs these steps in order, and [Broker.Close] undoes them in reverse. A start that fails before the
+// raftnode step has changed no stored data, unless it has begun to replace a damaged journal.
+//
+//	datadir     Lock the data directory, and check its identity and the free space.
+//	storage     Validate the journal and, in a single-broker cluster, all partitions.
+//	certs       Load the certificates, or issue development ones.
+//	raftnet     Bind the Raft port. At the first start, probe the other founders or join a cluster.
+//	liveness    Create the failure detector.
+//	ports       Read the credentials and bind the admin port.
+//	recovery    Replace a damaged journal, if the other brokers can restore it.
+//	transport   Bind the client port.
+//	raftnode    Start Raft.
+//	meta        Start the metadata shard.
+//	controller  Create the controller, the mover and the planner.
+//	backend     Start the network, the failure detector and this broker's replicas, and serve clients.
+//	admin       Serve health checks, metrics and profiles over HTTP.
+//	background  Register in the metadata and follow it, move replicas, and watch the disk and the CPU.
 package broker

@@ -8,11 +8,13 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/meta"
 )
 
-// DrainLimit bounds Drain: after it the broker stops whatever is left to hand over.
+// DrainLimit is how long [Broker.Run] drains before it closes the broker, even if some leaderships have not moved. It
+// also applies to a [Broker.Drain] whose context has no deadline, as the time that clients are given to leave.
 const DrainLimit = 8 * time.Second
 
-// Drain tells clients to move and hands over every leadership, until ctx ends. The broker still serves afterwards what cannot be
-// handed over; Close stops it. The other brokers give it none back: they are told that it stops.
+// Drain asks clients to move to other brokers and transfers all leaderships, until ctx is done. The other brokers learn
+// that this one is stopping and transfer none back. The broker keeps serving the partitions that it could not transfer
+// until [Broker.Close] is called.
 func (b *Broker) Drain(ctx context.Context) error {
 	if b.draining.Swap(true) {
 		return nil
@@ -31,17 +33,18 @@ func (b *Broker) Drain(ctx context.Context) error {
 	return err
 }
 
-// untilHeard is how long a broker stays after its hand-overs: others hear by a ping that it stops, and may have begun before to hand it something.
-const untilHeard = 300 * time.Millisecond
+// drainNoticeDelay is how long a broker stays up after its transfers. Other brokers learn from a ping that it is
+// stopping, and may have begun a transfer to it before then.
+const drainNoticeDelay = 300 * time.Millisecond
 
-// linger gives clients a moment to leave by themselves, and other brokers that stop too to hand over what they began to hand to this one
-// before they heard that it stops. What comes here meanwhile is handed over again.
+// linger gives clients a moment to disconnect, and lets other brokers finish the transfers that they began before they
+// learned that this one is stopping. Leaderships that arrive meanwhile are transferred again.
 func (b *Broker) linger(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
-	for begun := time.Now(); b.server.Connections() > 0 || b.mayGet(time.Since(begun) < untilHeard); {
+	for begun := time.Now(); b.server.Connections() > 0 || b.mayReceiveLeadership(time.Since(begun) < drainNoticeDelay); {
 		select {
 		case <-ctx.Done():
 			return
@@ -51,9 +54,9 @@ func (b *Broker) linger(ctx context.Context) {
 	}
 }
 
-// mayGet reports whether another broker that lives may still hand this one a leadership: it stops too, or perhaps has not heard yet that this
-// one does.
-func (b *Broker) mayGet(unheard bool) bool {
+// mayReceiveLeadership reports whether a live broker may still transfer a leadership to this one, because it is
+// stopping too or may not have heard yet that this one is.
+func (b *Broker) mayReceiveLeadership(unheard bool) bool {
 	return slices.ContainsFunc(b.meta.Image().Brokers(), func(m meta.Broker) bool {
 		return m.ID != b.cfg.Broker && b.detector.Alive(m.ID) && (unheard || b.detector.Stopping(m.ID))
 	})

@@ -13,7 +13,7 @@ import (
 )
 
 // leading returns how many partitions a broker leads.
-func (p *party) leading(id protocol.BrokerID) int {
+func (p *testCluster) leading(id protocol.BrokerID) int {
 	_, n := p.brokers[id].controller.Counts()
 	return n
 }
@@ -25,7 +25,7 @@ func TestAStoppingBrokerGetsNothingBack(t *testing.T) {
 	}
 	defer goleak.VerifyNone(t)
 	const partitions = 24
-	p := newParty(t, 3)
+	p := newCluster(t, 3)
 	p.topic("calls", partitions, 3)
 	p.await("leaders spread", func() bool {
 		return p.leading(1) == partitions/3 && p.leading(2) == partitions/3 && p.leading(3) == partitions/3
@@ -49,7 +49,7 @@ func TestTwoStopAtOnce(t *testing.T) {
 	}
 	defer goleak.VerifyNone(t)
 	const partitions = 12
-	p := newParty(t, 3)
+	p := newCluster(t, 3)
 	p.topic("calls", partitions, 3)
 	p.topic("alone", 3, 1)
 	p.await("all have leaders", func() bool { return p.leading(1)+p.leading(2)+p.leading(3) == partitions+3 })

@@ -1,10 +1,12 @@
 package broker
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -12,19 +14,20 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/meta"
 )
 
-// What follows is for what a program runs beside its broker.
+// Accessors for programs that embed a broker.
 
-// LeadsMetadata reports whether this broker leads the cluster's metadata, as far as it knows: for work that one broker does for all.
+// LeadsMetadata reports whether this broker believes that it leads the cluster's metadata. Use it to select the one
+// broker that does a job for the whole cluster.
 func (b *Broker) LeadsMetadata() bool {
 	return !b.draining.Load() && b.members.Registered() && b.meta.Leader() == b.cfg.Broker
 }
 
-// AsksForToken reports whether a client that shows neither token nor certificate is refused for that. A program that finds this out by
-// connecting is counted among the clients with a wrong token, of which health warns.
+// AsksForToken reports whether the broker refuses clients that present neither a token nor a certificate. Finding that
+// out by connecting would count as a failed login and trigger a health warning.
 func (b *Broker) AsksForToken() bool { return b.backend.AsksForToken() }
 
-// CheckLocalToken returns why a client with the context file of the data directory would be refused for its token, likewise without
-// connecting.
+// CheckLocalToken returns an error if the broker would refuse the token in its data directory's context file. Like
+// [Broker.AsksForToken], it does not connect.
 func (b *Broker) CheckLocalToken() error {
 	im := b.meta.Image()
 	known := slices.ContainsFunc(im.Access.Records, func(r *access.Record) bool { return r.Name == access.Local(b.cfg.Broker) })
@@ -32,13 +35,50 @@ func (b *Broker) CheckLocalToken() error {
 	case known || b.cfg.Auth.TokensFile == "" && !im.Access.On:
 		return nil
 	case im.Level < meta.LevelAccessControl:
-		return fmt.Errorf("the token in data_dir counts from level %d on, and the cluster is at level %d: see `trunkline cluster finalize`", meta.LevelAccessControl, im.Level)
+		return fmt.Errorf("the token in data_dir requires level %d, but the cluster is at level %d: see `trunkline cluster finalize`", meta.LevelAccessControl, im.Level)
 	}
 	return errors.New("the cluster does not know the token in data_dir yet")
 }
 
-// Logger returns where the broker logs.
+// Logger returns the broker's logger.
 func (b *Broker) Logger() *slog.Logger { return b.log }
 
-// Registerer returns where the broker's metrics are registered. What others add is taken back by Close.
+// Registerer returns the registerer of the broker's metrics. [Broker.Close] unregisters everything that was registered
+// through it.
 func (b *Broker) Registerer() prometheus.Registerer { return b.reg }
+
+// Addr returns the address at which clients reach the broker.
+func (b *Broker) Addr() string { return b.self.Listen }
+
+// AdminAddr returns the address of the admin HTTP server.
+func (b *Broker) AdminAddr() string { return b.self.Admin }
+
+// CAFile returns the path of the PEM file with the CA that clients must trust.
+func (b *Broker) CAFile() string { return b.certs.Files.CA }
+
+// Welcome returns a message that tells a user how to connect to the broker.
+func (b *Broker) Welcome() string {
+	scheme := "http"
+	if b.cfg.AdminTLS {
+		scheme = "https"
+	}
+	return fmt.Sprintf("broker %d of cluster %q serves clients at %s; CA %s; admin %s://%s/readyz\ntry: trunkline --context %s topic create hello",
+		b.cfg.Broker, b.cfg.Cluster, b.self.Listen, b.CAFile(), scheme, b.self.Admin, b.dir.File("context.json"))
+}
+
+// BeginConsoleSession stores a login to [Config.Console] in the metadata, where every broker can find it. The session
+// expires when it has been unused for idle, or at the latest after lifetime. The data is written to the brokers' disks,
+// so the caller must encrypt it. The call fails if the cluster is below level 8 or the metadata has no leader.
+func (b *Broker) BeginConsoleSession(ctx context.Context, id [32]byte, identity string, data []byte, idle, lifetime time.Duration) error {
+	return b.meta.BeginSession(ctx, id, identity, data, idle, lifetime)
+}
+
+// UseConsoleSession returns the data of a session and restarts its idle timeout. The caller must not modify the data.
+func (b *Broker) UseConsoleSession(ctx context.Context, id [32]byte, idle time.Duration) ([]byte, bool) {
+	return b.meta.UseSession(ctx, id, idle)
+}
+
+// EndConsoleSession ends a session on all brokers.
+func (b *Broker) EndConsoleSession(ctx context.Context, id [32]byte) error {
+	return b.meta.EndSession(ctx, id)
+}

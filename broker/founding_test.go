@@ -23,8 +23,8 @@ func brokersSeen(ctx context.Context, b *Broker) (int, error) {
 	return len(c.Brokers()), nil
 }
 
-func twoOfThree(t *testing.T) *party {
-	p := newParty(t, 0)
+func twoOfThree(t *testing.T) *testCluster {
+	p := newCluster(t, 0)
 	p.found(3)
 	p.open(p.founder(1))
 	p.open(p.founder(2))
@@ -37,7 +37,7 @@ func TestTheFirstClientSeesAllFounders(t *testing.T) {
 	p := twoOfThree(t)
 	first := p.brokers[1]
 	p.await("the third is missed", func() bool { return first.server.Advertises(1) && first.server.Advertises(2) })
-	require.ErrorContains(t, first.members.CheckFounded(), "waits for brokers [3]")
+	require.ErrorContains(t, first.members.CheckFounded(), "is waiting for brokers [3]")
 	require.Error(t, first.Ready())
 
 	seen := make(chan int, 1)
@@ -63,17 +63,17 @@ func TestAMajorityOfTheFoundersServesInTheEnd(t *testing.T) {
 // TestAFounderAloneAsksForAMajority: to wait is of no use there, and it is not for itself that it waits.
 func TestAFounderAloneAsksForAMajority(t *testing.T) {
 	t.Parallel()
-	p := newParty(t, 0)
+	p := newCluster(t, 0)
 	p.found(3)
 	p.open(p.founder(1))
-	_, err := p.knock(1, nil)
+	_, err := p.login(1, nil)
 	require.ErrorIs(t, err, protocol.ErrUnavailable)
-	require.ErrorContains(t, err, "bring up a majority of its founders [1 2 3]")
+	require.ErrorContains(t, err, "start a majority of its founders [1 2 3]")
 }
 
 func TestAClusterThatLetsNobodyInIsNotReady(t *testing.T) {
 	t.Parallel()
-	p := newParty(t, 0)
+	p := newCluster(t, 0)
 	p.found(3)
 	start := func(id protocol.BrokerID) *Broker {
 		cfg := p.founder(id)
@@ -94,7 +94,7 @@ func TestFoundersAgreeOnWhoTheyAre(t *testing.T) {
 	t.Parallel()
 	for _, named := range []int{2, 4} {
 		for _, slipFirst := range []bool{true, false} {
-			p := newParty(t, 0)
+			p := newCluster(t, 0)
 			p.found(4)
 			first, second := p.founder(1), p.founder(2)
 			first.Members, second.Members = p.members[:3], p.members[:named]

@@ -23,13 +23,14 @@ const (
 	diskHangs = time.Minute
 )
 
-// Ready returns nil when this broker serves: the metadata has a leader, this broker is registered, and the replicas placed here run.
+// Ready returns nil if the broker can serve clients: the metadata has a leader, the broker is registered, and its
+// replicas are running. Otherwise the error says what is missing.
 func (b *Broker) Ready() error {
 	switch {
 	case b.draining.Load():
 		return errors.New("draining")
 	case b.meta.Leader() == 0:
-		return fmt.Errorf("the metadata shard has no leader: is a majority of the members up, and do they reach this broker at %s?", b.self.Raft)
+		return fmt.Errorf("the metadata shard has no leader: check that a majority of the members are running and can reach this broker at %s", b.self.Raft)
 	case !b.members.Registered():
 		return errors.New("not registered in the cluster's metadata yet")
 	}
@@ -42,13 +43,13 @@ func (b *Broker) Ready() error {
 	return b.certs.CheckExpiry()
 }
 
-// CaughtUp returns nil if the broker is Ready and every replica on it has, by the word of its partition's leader, everything that was
-// committed before the call, and no broker that is down leaves one of them without a voter to spare: another broker may be restarted
-// now as far as this one is concerned. It takes a round to the leaders, at the
-// latest until ctx ends.
+// CaughtUp returns nil if, as far as this broker is concerned, it is safe to restart another broker. That requires
+// three things: the broker is ready, the leader of each of its partitions confirms that the replica has everything
+// committed before the call, and no broker that is down leaves one of those partitions without a spare voter. CaughtUp
+// waits for the leaders until ctx is done.
 //
-// Ready does not ask for that. It steers clients and supervisors: a broker that lags on a few partitions serves all others, and to take
-// it out would make the lag worse.
+// [Broker.Ready] does not require this, because it steers clients and supervisors. A broker that lags on a few
+// partitions still serves all the others, and taking it out of service would make the lag worse.
 func (b *Broker) CaughtUp(ctx context.Context) error {
 	if err := b.Ready(); err != nil {
 		return err
@@ -68,20 +69,20 @@ func (b *Broker) CaughtUp(ctx context.Context) error {
 	return b.controller.Redundant(down)
 }
 
-// HasMetadataLeader reports whether this broker knows a leader of the metadata.
+// HasMetadataLeader reports whether this broker knows which broker leads the metadata.
 func (b *Broker) HasMetadataLeader() bool { return b.meta.Leader() != 0 }
 
-// Alive returns nil if every part of the broker that must never stop answers. Otherwise it says which part does not, and only a new
-// process helps; ctx bounds how long it waits for an answer. It is what a watchdog wants to know, as Ready is what a load balancer does: a
-// broker that cannot serve because the others are down, or because its disk is full or slow, is alive. What it does not see is a
-// network that no packet gets through: a new process would not mend that.
+// Alive returns nil if every essential part of the broker responds before ctx is done. Otherwise the error names the
+// part that does not, and only restarting the process helps. Use Alive for a watchdog and [Broker.Ready] for a load
+// balancer. A broker is alive even if it cannot serve because other brokers are down or its disk is full or slow. Alive
+// does not check the network, which a restart would not repair.
 //
-// It may be called from any goroutine, and from many: they share one round of questions. A round that hangs outlives ctx and Close.
-func (b *Broker) Alive(ctx context.Context) error { return b.pulse.feel(ctx) }
+// Concurrent calls share one check. A check that hangs outlives both ctx and [Broker.Close].
+func (b *Broker) Alive(ctx context.Context) error { return b.probe.check(ctx) }
 
-// vitalParts lists what is asked. Each question takes the locks that the part's work takes.
-func (b *Broker) vitalParts() []vitalPart {
-	return []vitalPart{
+// probeTargets lists the parts that Alive checks. Each check takes the locks that the part's work takes.
+func (b *Broker) probeTargets() []probeTarget {
+	return []probeTarget{
 		{"liveness", func() error { return notOlder("ping", b.detector.SincePing(), pingsLate) }},
 		{"the metadata", func() error { b.meta.Image(); b.meta.Leader(); return nil }},
 		{"the controller", func() error { b.controller.Health(); return nil }}, // asks Raft about each replica
@@ -97,25 +98,26 @@ func notOlder(what string, age, limit time.Duration) error {
 	return fmt.Errorf("its %s is %v old, and %v is the limit", what, age.Round(time.Second), limit)
 }
 
-// vitalPart is one part that must answer. ask may hang.
-type vitalPart struct {
+// probeTarget is a part that must respond. ask may hang.
+type probeTarget struct {
 	name string
 	ask  func() error
 }
 
-// pulse asks the parts one after the other. At most one goroutine does, however many feel it and however long a part hangs.
-type pulse struct {
-	parts  []vitalPart
+// livenessProbe checks the parts in turn. It uses at most one goroutine, however many callers wait and however long a
+// part hangs.
+type livenessProbe struct {
+	parts  []probeTarget
 	rounds singleflight.Group
-	asked  atomic.Pointer[question] // the newest one
+	asked  atomic.Pointer[probeStep] // the newest one
 }
 
-type question struct {
+type probeStep struct {
 	part string
 	at   time.Time
 }
 
-func (p *pulse) feel(ctx context.Context) error {
+func (p *livenessProbe) check(ctx context.Context) error {
 	select {
 	case res := <-p.rounds.DoChan("", p.round):
 		return res.Err
@@ -128,9 +130,9 @@ func (p *pulse) feel(ctx context.Context) error {
 	}
 }
 
-func (p *pulse) round() (any, error) {
+func (p *livenessProbe) round() (any, error) {
 	for _, part := range p.parts {
-		p.asked.Store(&question{part.name, time.Now()})
+		p.asked.Store(&probeStep{part.name, time.Now()})
 		if err := part.ask(); err != nil {
 			return nil, fmt.Errorf("%s: %w", part.name, err)
 		}

@@ -19,7 +19,7 @@ func TestCourierAppendsOnce(t *testing.T) {
 		t.Skip("starts three brokers")
 	}
 	defer goleak.VerifyNone(t)
-	p := newParty(t, 3)
+	p := newCluster(t, 3)
 	defer p.closeAll()
 	p.topic("letters", 1, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), soon)
@@ -32,7 +32,7 @@ func TestCourierAppendsOnce(t *testing.T) {
 		return leader != 0
 	})
 	last := p.brokers[(leader+1)%3+1]
-	from, heir := p.brokers[leader%3+1].courier, last.courier
+	from, canLead := p.brokers[leader%3+1].courier, last.courier
 	id := protocol.InternalProducer("queue/1/0/billing")
 	_, err = from.Open(ctx, tp, id, 1)
 	require.NoError(t, err)
@@ -43,11 +43,11 @@ func TestCourierAppendsOnce(t *testing.T) {
 		require.NoError(t, from.Append(ctx, tp, letter(t, id, 1, 1)))
 	}
 
-	next, err := heir.Open(ctx, tp, id, 2)
+	next, err := canLead.Open(ctx, tp, id, 2)
 	require.NoError(t, err)
 	require.EqualValues(t, 2, next)
 	require.ErrorIs(t, from.Append(ctx, tp, letter(t, id, 1, 2)), protocol.ErrProducerFenced)
-	require.NoError(t, heir.Append(ctx, tp, letter(t, id, 2, 2)))
+	require.NoError(t, canLead.Append(ctx, tp, letter(t, id, 2, 2)))
 	for _, b := range p.brokers {
 		p.await("each replica has three records", func() bool {
 			replica, ok := b.controller.Get(tp)
@@ -61,7 +61,7 @@ func TestCourierAppendsOnce(t *testing.T) {
 	// Only the broker that answers a deletion is sure to know of it by then.
 	_, err = last.meta.DeleteTopic(ctx, wire.DeleteTopic{Name: "letters", ID: tp.Topic})
 	require.NoError(t, err)
-	require.ErrorIs(t, heir.Append(ctx, tp, letter(t, id, 2, 3)), protocol.ErrTopicNotFound)
+	require.ErrorIs(t, canLead.Append(ctx, tp, letter(t, id, 2, 3)), protocol.ErrTopicNotFound)
 }
 
 // letter returns a batch of one record.

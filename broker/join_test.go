@@ -31,7 +31,7 @@ func ended(t *testing.T, b *Broker) error {
 }
 
 // refused opens a broker that must not come up and returns why.
-func (p *party) refused(cfg Config) error {
+func (p *testCluster) refused(cfg Config) error {
 	p.t.Helper()
 	ctx, cancel := context.WithTimeout(p.t.Context(), soon)
 	defer cancel()
@@ -47,7 +47,7 @@ func (p *party) refused(cfg Config) error {
 // TestWhoMayNotJoin: each refusal says why, at once, and changes nothing.
 func TestWhoMayNotJoin(t *testing.T) {
 	defer goleak.VerifyNone(t)
-	p := newParty(t, 1)
+	p := newCluster(t, 1)
 	p.open(p.joiner(2))
 	p.await("settled", p.settled)
 	p.retire(2)
@@ -72,7 +72,7 @@ func TestWhoMayNotJoin(t *testing.T) {
 }
 
 // impostor is the configuration of a broker whose certificate names another one.
-func (p *party) impostor(id protocol.BrokerID) Config {
+func (p *testCluster) impostor(id protocol.BrokerID) Config {
 	p.t.Helper()
 	cfg := p.joiner(id)
 	ca, err := pki.EnsureCA(cfg.TLS.DevDir)
@@ -86,7 +86,7 @@ func (p *party) impostor(id protocol.BrokerID) Config {
 // TestJoinWithoutAnAnswerEndsWithItsContext, and a later try, of the same directory, joins.
 func TestJoinWithoutAnAnswerEndsWithItsContext(t *testing.T) {
 	defer goleak.VerifyNone(t)
-	p := newParty(t, 1)
+	p := newCluster(t, 1)
 	cfg := p.joiner(2)
 	there := cfg.Join
 	cfg.Join = []string{free(t)}
@@ -104,7 +104,7 @@ func TestJoinWithoutAnAnswerEndsWithItsContext(t *testing.T) {
 // TestJoinAfterACrash: the broker was registered, and died before it had written that down.
 func TestJoinAfterACrash(t *testing.T) {
 	defer goleak.VerifyNone(t)
-	p := newParty(t, 1)
+	p := newCluster(t, 1)
 	cfg := p.joiner(2)
 	dir, err := datadir.Open(cfg.WithDefaults().dataDirConfig())
 	require.NoError(t, err)
@@ -124,7 +124,7 @@ func TestJoinAfterACrash(t *testing.T) {
 // TestABrokerKnowsTheClusterByItself: after it has joined, or founded it, the configuration of the others does not count.
 func TestABrokerKnowsTheClusterByItself(t *testing.T) {
 	defer goleak.VerifyNone(t)
-	p := newParty(t, 2)
+	p := newCluster(t, 2)
 	joiner, founder := p.joiner(3), p.founder(1)
 	p.open(joiner)
 	p.topic("calls", 1, 3)
@@ -149,7 +149,7 @@ func TestABrokerKnowsTheClusterByItself(t *testing.T) {
 // TestABrokerMoves: all others learn where it is from its handshakes, also when the metadata has no majority without those that moved.
 func TestABrokerMoves(t *testing.T) {
 	defer goleak.VerifyNone(t)
-	p := newParty(t, 3)
+	p := newCluster(t, 3)
 	p.topic("calls", 1, 3)
 	p.publish(3)
 	p.await("settled", p.settled)
@@ -179,7 +179,7 @@ func TestABrokerMoves(t *testing.T) {
 // TestABrokerMovesAfterTheLeaderHas: neither knows where the other one is.
 func TestABrokerMovesAfterTheLeaderHas(t *testing.T) {
 	defer goleak.VerifyNone(t)
-	p := newParty(t, 3)
+	p := newCluster(t, 3)
 	p.await("settled", p.settled)
 	move := func(id protocol.BrokerID) *Broker {
 		p.members[id-1].Raft = free(t)
@@ -199,8 +199,8 @@ func TestABrokerMovesAfterTheLeaderHas(t *testing.T) {
 	p.closeAll()
 }
 
-// goOn checks that no broker has found that it cannot go on.
-func (p *party) goOn() {
+// requireRunning checks that no broker has found that it cannot go on.
+func (p *testCluster) requireRunning() {
 	p.t.Helper()
 	for id, b := range p.brokers {
 		select {
@@ -215,32 +215,32 @@ func (p *party) goOn() {
 // it is missed nor, at a start with the configuration of long ago, when it has left for good.
 func TestANewBrokerWhereADeadOneWas(t *testing.T) {
 	defer goleak.VerifyNone(t)
-	p := newParty(t, 3)
+	p := newCluster(t, 3)
 	p.topic("calls", 1, 3)
 	p.publish(3)
 	p.await("settled", p.settled)
 	p.close(2)
-	heir := p.joiner(4)
-	heir.Members = []Member{{ID: 4, Listen: p.members[1].Listen, Raft: p.members[1].Raft, Admin: p.members[1].Admin}}
-	p.open(heir)
+	canLead := p.joiner(4)
+	canLead.Members = []Member{{ID: 4, Listen: p.members[1].Listen, Raft: p.members[1].Raft, Admin: p.members[1].Admin}}
+	p.open(canLead)
 	require.NoError(t, p.brokers[1].meta.SetBrokerState(t.Context(), 2, 0, meta.Leaving))
 	p.await("2 is replaced", func() bool { return p.any().meta.Image().Retired(2) && p.settled() })
 	p.publish(3)
-	p.goOn()
+	p.requireRunning()
 
 	p.close(1)
 	again := p.open(p.founder(1)) // whose members still name 2
 	p.await("it is back", p.settled)
 	require.NotContains(t, again.dir.Addresses(), protocol.BrokerID(2))
 	p.publish(3)
-	p.goOn()
+	p.requireRunning()
 	p.closeAll()
 }
 
 // TestARetiredBrokerStops, when it happens and at every start after it.
 func TestARetiredBrokerStops(t *testing.T) {
 	defer goleak.VerifyNone(t)
-	p := newParty(t, 1)
+	p := newCluster(t, 1)
 	cfg := p.joiner(2)
 	p.open(cfg)
 	p.await("settled", p.settled)

@@ -25,7 +25,7 @@ func of(cfg Config, lowest, highest protocol.Level) Config {
 // TestLevelOfAMixedCluster founds a cluster of which one broker holds the level back, raises it when that one was replaced, and then lets
 // nobody in who does not understand it.
 func TestLevelOfAMixedCluster(t *testing.T) {
-	p := newPartyOf(t, 3, func(cfg Config) Config {
+	p := newClusterWith(t, 3, func(cfg Config) Config {
 		if cfg.Broker == 2 {
 			return of(cfg, 1, 1)
 		}
@@ -52,7 +52,7 @@ func TestLevelOfAMixedCluster(t *testing.T) {
 		_, err = raise(2)
 		return err != nil && strings.Contains(err.Error(), "broker 2 is not heard by broker 1")
 	})
-	require.ErrorContains(t, err, "decommission it")
+	require.ErrorContains(t, err, "decommission them")
 	p.open(p.founder(2))
 	p.await("raised", func() bool {
 		level, err := raise(2)
@@ -123,14 +123,14 @@ func TestWrittenOnceFromItsLevelOn(t *testing.T) {
 
 // TestNewClusterHasTheHighestLevel: there is no release to go back to.
 func TestNewClusterHasTheHighestLevel(t *testing.T) {
-	p := newParty(t, 3)
+	p := newCluster(t, 3)
 	p.await("raised", func() bool { return p.brokers[1].meta.Image().Level == meta.Understood().Highest })
 	p.closeAll()
 }
 
-// TestNobodyIsToldToFinaliseANewCluster: programs that start together with the brokers wait for the level, also after a restart.
-func TestNobodyIsToldToFinaliseANewCluster(t *testing.T) {
-	p := newParty(t, 0)
+// TestANewClusterNeedsNoFinalising: programs that start together with the brokers wait for the level, also after a restart.
+func TestANewClusterNeedsNoFinalising(t *testing.T) {
+	p := newCluster(t, 0)
 	for id := range protocol.BrokerID(3) {
 		p.members = append(p.members, Member{ID: id + 1, Listen: free(t), Raft: free(t), Admin: free(t)})
 	}

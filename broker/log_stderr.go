@@ -9,16 +9,16 @@ import (
 	"time"
 )
 
-// Stderr is standard error for a log: if its reader hangs, as a pager that was paused or a log driver in trouble, lines are dropped
-// instead of the whole broker waiting for it. It says how many, once the reader goes on.
-var Stderr io.Writer = newPatient(os.Stderr)
+// Stderr writes to standard error without blocking the broker. If the reader hangs, as a paused pager or a stuck log
+// driver may, lines are dropped. Their number is reported when the reader resumes.
+var Stderr io.Writer = newTimeoutWriter(os.Stderr)
 
-// logPatience is how long a writer of a log waits for the reader: less than it takes others to miss this broker.
-const logPatience = 100 * time.Millisecond
+// logWriteTimeout is how long a log write waits for the reader. It is shorter than the failure detector's timeout.
+const logWriteTimeout = 100 * time.Millisecond
 
-// patient is a writer that gives up on a slow one. Unless out hangs, a line is written when Write returns: the last ones before the
-// process ends are there.
-type patient struct {
+// timeoutWriter drops lines while the underlying writer is blocked. Otherwise a line has been written when Write
+// returns, so that the last lines before an exit are not lost.
+type timeoutWriter struct {
 	out  io.Writer
 	free chan struct{} // holds something while a write is under way
 
@@ -26,10 +26,12 @@ type patient struct {
 	lost int // lines since the last write; guarded by mu
 }
 
-func newPatient(out io.Writer) *patient { return &patient{out: out, free: make(chan struct{}, 1)} }
+func newTimeoutWriter(out io.Writer) *timeoutWriter {
+	return &timeoutWriter{out: out, free: make(chan struct{}, 1)}
+}
 
 // Write never fails: nobody could be told.
-func (p *patient) Write(line []byte) (int, error) {
+func (p *timeoutWriter) Write(line []byte) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	select {
@@ -40,7 +42,7 @@ func (p *patient) Write(line []byte) (int, error) {
 	}
 	text := slices.Clone(line) // it may be written after Write returned
 	if p.lost > 0 {
-		text = append(fmt.Appendf(nil, "trunkline: %d log lines were dropped, nobody read them\n", p.lost), text...)
+		text = append(fmt.Appendf(nil, "trunkline: %d log lines were dropped because standard error was blocked\n", p.lost), text...)
 		p.lost = 0
 	}
 	done := make(chan struct{})
@@ -51,7 +53,7 @@ func (p *patient) Write(line []byte) (int, error) {
 	}()
 	select {
 	case <-done:
-	case <-time.After(logPatience):
+	case <-time.After(logWriteTimeout):
 	}
 	return len(line), nil
 }

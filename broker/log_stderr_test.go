@@ -14,7 +14,7 @@ import (
 func TestALogReaderThatHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, w := io.Pipe()
-		log := newPatient(w)
+		log := newTimeoutWriter(w)
 		for i := range 5 {
 			_, err := fmt.Fprintln(log, "line", i)
 			require.NoError(t, err)
@@ -28,7 +28,7 @@ func TestALogReaderThatHangs(t *testing.T) {
 		require.Equal(t, "line 0\n", next())
 		synctest.Wait()
 		go fmt.Fprintln(log, "line 5")
-		require.Equal(t, "trunkline: 4 log lines were dropped, nobody read them\n", next())
+		require.Equal(t, "trunkline: 4 log lines were dropped because standard error was blocked\n", next())
 		require.Equal(t, "line 5\n", next())
 	})
 }

@@ -6,9 +6,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// scope is a registerer that takes back what it registered. The registry may be that of a program which goes on, and opens
-// the broker again.
-type scope struct {
+// scopedRegisterer unregisters its collectors when it is closed. The registry may belong to a program that keeps
+// running and opens the broker again.
+type scopedRegisterer struct {
 	prometheus.Registerer
 
 	mu   sync.Mutex
@@ -16,7 +16,7 @@ type scope struct {
 }
 
 // Register implements prometheus.Registerer.
-func (s *scope) Register(c prometheus.Collector) error {
+func (s *scopedRegisterer) Register(c prometheus.Collector) error {
 	if err := s.Registerer.Register(c); err != nil {
 		return err
 	}
@@ -27,7 +27,7 @@ func (s *scope) Register(c prometheus.Collector) error {
 }
 
 // MustRegister implements prometheus.Registerer.
-func (s *scope) MustRegister(cs ...prometheus.Collector) {
+func (s *scopedRegisterer) MustRegister(cs ...prometheus.Collector) {
 	for _, c := range cs {
 		if err := s.Register(c); err != nil {
 			panic(err)
@@ -35,7 +35,7 @@ func (s *scope) MustRegister(cs ...prometheus.Collector) {
 	}
 }
 
-func (s *scope) close() error {
+func (s *scopedRegisterer) close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range s.mine {

@@ -33,7 +33,7 @@ func failpoints(t *testing.T, method, plan string) []byte {
 }
 
 // stall has whoever does the next step of a kind wait there, which is long enough to end it.
-func (p *party) stall(point, kind string) (stalled func() bool) {
+func (p *testCluster) stall(point, kind string) (stalled func() bool) {
 	p.t.Helper()
 	acted := func() int64 {
 		var r struct {
@@ -49,7 +49,7 @@ func (p *party) stall(point, kind string) (stalled func() bool) {
 }
 
 // leads returns which broker leads a shard, 0 for none.
-func (p *party) leads(shard uint64) protocol.BrokerID {
+func (p *testCluster) leads(shard uint64) protocol.BrokerID {
 	for id, b := range p.brokers {
 		if _, ok := b.controller.Leads(shard); ok {
 			return id
@@ -65,7 +65,7 @@ func idle(cfg Config) Config {
 }
 
 // endLeader ends a broker in the middle of a step, lets the others go on, and starts it again.
-func (p *party) endLeader(id protocol.BrokerID, goesOn func() bool) {
+func (p *testCluster) endLeader(id protocol.BrokerID, goesOn func() bool) {
 	p.t.Helper()
 	cfg := p.brokers[id].cfg
 	p.close(id)
@@ -80,7 +80,7 @@ var points = []string{"beforeMoveStep", "afterMoveStep"}
 // are undone: the move ends, and Raft's members are those of the metadata.
 func TestLeadersEndAtEveryStepOfAMove(t *testing.T) {
 	defer goleak.VerifyNone(t)
-	p := newPartyOf(t, 3, idle)
+	p := newClusterWith(t, 3, idle)
 	p.open(idle(p.joiner(4)))
 	p.topic("calls", 1, 3)
 	p.topic("solo", 1, 1)
@@ -100,7 +100,7 @@ func TestLeadersEndAtEveryStepOfAMove(t *testing.T) {
 }
 
 // moveLeader begins to move the leading replica of a topic's only partition to a broker that has none, ends the leader at a step, and checks.
-func (p *party) moveLeader(topic, point, kind string) {
+func (p *testCluster) moveLeader(topic, point, kind string) {
 	p.t.Helper()
 	ctx := p.t.Context()
 	im := p.any().meta.Image()
@@ -141,7 +141,7 @@ func (p *party) moveLeader(topic, point, kind string) {
 // the planner.
 func TestLeadersEndAtEveryStepOfADecommission(t *testing.T) {
 	defer goleak.VerifyNone(t)
-	p := newPartyOf(t, 3, idle)
+	p := newClusterWith(t, 3, idle)
 	next := protocol.BrokerID(4)
 	for _, c := range []struct{ point, kind string }{
 		{"beforePlanStep", "begin"},
@@ -165,7 +165,7 @@ func TestLeadersEndAtEveryStepOfADecommission(t *testing.T) {
 }
 
 // replaceVoter decommissions a voter of the metadata, the leader where it has to hand over, and ends the leader at a step.
-func (p *party) replaceVoter(point, kind string) {
+func (p *testCluster) replaceVoter(point, kind string) {
 	p.t.Helper()
 	im := p.any().meta.Image()
 	leader := p.leads(raftnode.MetaShard)
@@ -196,7 +196,7 @@ func (p *party) replaceVoter(point, kind string) {
 }
 
 // retiredBut reports whether all but one know that this one was retired: it has no metadata any more.
-func (p *party) retiredBut(id protocol.BrokerID) bool {
+func (p *testCluster) retiredBut(id protocol.BrokerID) bool {
 	for other, b := range p.brokers {
 		if other != id && !b.meta.Image().Retired(id) {
 			return false

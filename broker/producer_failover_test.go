@@ -17,20 +17,20 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// crowdSize is above the number of clients from which a broker tells its news in rounds.
-const crowdSize = 110
+// producerCount exceeds the number of clients above which a broker paces its metadata pushes.
+const producerCount = 110
 
-// crowd is clients that came through one broker and seldom publish to one topic.
-type crowd struct {
+// producerGroup is clients that came through one broker and seldom publish to one topic.
+type producerGroup struct {
 	t         *testing.T
 	topic     string
-	clients   [crowdSize]*client.Client
-	producers [crowdSize]*client.Producer
+	clients   [producerCount]*client.Client
+	producers [producerCount]*client.Producer
 	sent      map[protocol.Partition]int // by each of them
 }
 
-func newCrowd(ctx context.Context, t *testing.T, b *Broker, topic string) *crowd {
-	c := &crowd{t: t, topic: topic, sent: map[protocol.Partition]int{}}
+func newProducerGroup(ctx context.Context, t *testing.T, b *Broker, topic string) *producerGroup {
+	c := &producerGroup{t: t, topic: topic, sent: map[protocol.Partition]int{}}
 	t.Cleanup(func() { c.close(ctx) })
 	c.each(func(i int) (err error) {
 		if c.clients[i], err = client.Connect(ctx, []string{b.Addr()}, client.WithCA(b.CAFile())); err == nil {
@@ -42,16 +42,16 @@ func newCrowd(ctx context.Context, t *testing.T, b *Broker, topic string) *crowd
 }
 
 // each calls f for all clients at once.
-func (c *crowd) each(f func(i int) error) {
+func (c *producerGroup) each(f func(i int) error) {
 	c.t.Helper()
 	var all errgroup.Group
-	for i := range crowdSize {
+	for i := range producerCount {
 		all.Go(func() error { return f(i) })
 	}
 	require.NoError(c.t, all.Wait())
 }
 
-func (c *crowd) close(ctx context.Context) {
+func (c *producerGroup) close(ctx context.Context) {
 	c.each(func(i int) error {
 		if c.clients[i] != nil {
 			_ = c.clients[i].Close(ctx) // every publish was waited for
@@ -61,7 +61,7 @@ func (c *crowd) close(ctx context.Context) {
 }
 
 // publish has every client append its next two records to a partition.
-func (c *crowd) publish(ctx context.Context, to protocol.Partition) {
+func (c *producerGroup) publish(ctx context.Context, to protocol.Partition) {
 	c.t.Helper()
 	n := c.sent[to]
 	c.sent[to] += 2
@@ -77,7 +77,7 @@ func (c *crowd) publish(ctx context.Context, to protocol.Partition) {
 }
 
 // requireLog asks that a partition has what was published to it, once and in each client's order.
-func (c *crowd) requireLog(ctx context.Context, of protocol.Partition) {
+func (c *producerGroup) requireLog(ctx context.Context, of protocol.Partition) {
 	c.t.Helper()
 	r, err := c.clients[0].Reader(ctx, c.topic, client.ReadPartitions(of), client.StartAt(client.Earliest()), client.StopAtEnd())
 	require.NoError(c.t, err)
@@ -92,7 +92,7 @@ func (c *crowd) requireLog(ctx context.Context, of protocol.Partition) {
 		read[string(m.Key)]++
 	}
 	require.NoError(c.t, r.Close(ctx))
-	for i := range crowdSize {
+	for i := range producerCount {
 		require.Equal(c.t, c.sent[of], read[fmt.Sprint(i)], "records of client %d", i)
 	}
 }
@@ -111,13 +111,13 @@ func toldUnknown(t *testing.T, b *Broker) float64 {
 	return 0
 }
 
-// TestACrowdOutlivesItsLeader: a broker with so many clients holds news back, and their idle streams find the next leader without them.
-func TestACrowdOutlivesItsLeader(t *testing.T) {
+// TestManyProducersSurviveALeaderFailure: a broker with so many clients holds news back, and their idle streams find the next leader without them.
+func TestManyProducersSurviveALeaderFailure(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts three brokers")
 	}
 	defer goleak.VerifyNone(t)
-	p := newParty(t, 3)
+	p := newCluster(t, 3)
 	p.topic("calls", 1, 3)
 	leads := func(id protocol.BrokerID) bool { return p.brokers[id] != nil && p.leading(id) == 1 }
 	var victim protocol.BrokerID
@@ -129,9 +129,9 @@ func TestACrowdOutlivesItsLeader(t *testing.T) {
 	p.await("their broker knows the topic", func() bool { _, known := home.meta.Image().TopicNamed("calls"); return known })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*soon)
 	defer cancel()
-	c := newCrowd(ctx, t, home, "calls")
+	c := newProducerGroup(ctx, t, home, "calls")
 	c.publish(ctx, 0)
-	require.GreaterOrEqual(t, home.server.Connections(), crowdSize)
+	require.GreaterOrEqual(t, home.server.Connections(), producerCount)
 
 	before := toldUnknown(t, home)
 	require.NoError(t, p.brokers[victim].net.Close()) // first, or it would end the relayed streams in good order

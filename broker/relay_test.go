@@ -32,7 +32,7 @@ type lineClient struct {
 }
 
 // connect connects to one broker and names features.
-func (p *party) connect(id protocol.BrokerID, features ...string) *lineClient {
+func (p *testCluster) connect(id protocol.BrokerID, features ...string) *lineClient {
 	p.t.Helper()
 	c := p.dial(id)
 	var ok wire.HelloOK
@@ -42,7 +42,7 @@ func (p *party) connect(id protocol.BrokerID, features ...string) *lineClient {
 }
 
 // dial connects to one broker, which is told nothing yet.
-func (p *party) dial(id protocol.BrokerID) *lineClient {
+func (p *testCluster) dial(id protocol.BrokerID) *lineClient {
 	p.t.Helper()
 	pem, err := os.ReadFile(filepath.Join(p.dir, "ca", "ca.pem"))
 	require.NoError(p.t, err)
@@ -227,7 +227,7 @@ func TestOneConnectionReachesAllPartitions(t *testing.T) {
 	}
 	defer goleak.VerifyNone(t)
 	const partitions, records = 6, 1500
-	p := newParty(t, 3)
+	p := newCluster(t, 3)
 	p.topic("calls", partitions, 3)
 	p.await("leaders spread", func() bool { return p.leading(1) == 2 && p.leading(2) == 2 && p.leading(3) == 2 })
 	c := p.connect(1, protocol.FeatureRelay, protocol.FeatureShares)

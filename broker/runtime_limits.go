@@ -12,9 +12,9 @@ import (
 // processors is how many this process may use, as it was before RaiseProcs.
 var processors = runtime.GOMAXPROCS(0)
 
-// RaiseProcs sets GOMAXPROCS to at least 8 unless the user chose a value: blocking fsyncs hold Ps, and on
-// two cores throughput doubles when there are Ps left for the rest (docs/decisions.md, 7).
-// Under a CPU limit it changes nothing.
+// RaiseProcs sets GOMAXPROCS to at least 8, unless the environment variable is set or the process has a CPU limit. A
+// blocking fsync occupies one of Go's processors, and on two cores the additional ones double the throughput (see
+// docs/decisions.md).
 func RaiseProcs() {
 	if procs := raisedProcs(processors, runtime.NumCPU()); os.Getenv("GOMAXPROCS") == "" && procs != processors {
 		runtime.GOMAXPROCS(procs)
@@ -30,9 +30,10 @@ func raisedProcs(procs, cores int) int {
 	return max(procs, 8)
 }
 
-// LimitMemory makes Go's memory limit three quarters of what this process may use, unless the user set GOMEMLIMIT: its control group's
-// limit, or the machine's memory if that is less. The rest is for buffers of the kernel and what Go does not count. A broker shares what
-// Go may use among its caches and the requests that it takes at once; see ofMemory.
+// LimitMemory sets Go's memory limit to three quarters of the available memory, unless GOMEMLIMIT is set. The available
+// memory is the limit of the process's control group, or the machine's memory if that is less. The remaining quarter is
+// for kernel buffers and for memory that Go does not count. A broker sizes its caches and its in-flight requests
+// according to Go's limit.
 func LimitMemory() {
 	if os.Getenv("GOMEMLIMIT") == "" {
 		if limit := pressure.UsableMemory(os.DirFS("/")); limit < math.MaxInt64 {
@@ -50,7 +51,7 @@ const (
 	connDelivery   Bytes = 32 << 20  // batches on their way to one connection
 )
 
-// ofMemory returns n, or that part of Go's memory limit if it is less.
-func ofMemory(part, n Bytes) Bytes {
+// capToMemory returns n, or Go's memory limit divided by part if that is less.
+func capToMemory(part, n Bytes) Bytes {
 	return min(n, Bytes(debug.SetMemoryLimit(-1))/part)
 }

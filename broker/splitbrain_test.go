@@ -15,7 +15,7 @@ import (
 // TestALostDiskFoundsNoSecondCluster, though the configuration names no other broker any more: those that live still look for this one.
 func TestALostDiskFoundsNoSecondCluster(t *testing.T) {
 	defer goleak.VerifyNone(t)
-	p := newParty(t, 3)
+	p := newCluster(t, 3)
 	p.topic("calls", 1, 3)
 	p.await("settled", p.settled)
 	p.close(3)
@@ -43,7 +43,7 @@ func TestALostDiskFoundsNoSecondCluster(t *testing.T) {
 
 // TestASecondClusterWithTopicsSaysSo in its status and metrics, for as long as the first one runs.
 func TestASecondClusterWithTopicsSaysSo(t *testing.T) {
-	p := newParty(t, 2)
+	p := newCluster(t, 2)
 	p.await("settled", p.settled)
 	p.closeAll()
 	defer p.closeAll()
@@ -71,16 +71,16 @@ func TestASecondClusterWithTopicsSaysSo(t *testing.T) {
 	})
 }
 
-// TestASlipAtTheFirstStartIsNamed when the configuration is right at last: the data directory remembers it.
-func TestASlipAtTheFirstStartIsNamed(t *testing.T) {
-	p := newParty(t, 1)
+// TestAMistakeAtTheFirstStartIsReported when the configuration is right at last: the data directory remembers it.
+func TestAMistakeAtTheFirstStartIsReported(t *testing.T) {
+	p := newCluster(t, 1)
 	defer p.closeAll()
 	mistyped := p.joiner(2)
 	mistyped.Cluster = "trunklime"
 	require.Error(t, p.refused(mistyped))
-	require.ErrorContains(t, p.refused(p.joiner(2)), "delete data_dir, which was in no cluster yet")
+	require.ErrorContains(t, p.refused(p.joiner(2)), "delete data_dir, which has never been part of a cluster")
 
-	const alone = "stays a cluster of its own"
+	const alone = "remains in the single-broker cluster"
 	right := p.joiner(3)
 	forgetful := right
 	forgetful.Join = nil

@@ -65,11 +65,11 @@ func (b *Broker) fillDisk(s *wire.ClusterStatus) {
 
 func fillHealth(s *wire.ClusterStatus, h controller.Health) {
 	s.Missing = uint32(h.Missing)
-	s.Behind, s.BehindTotal, s.LastStraw = ailing(h.Behind), uint32(h.BehindTotal), uint32(h.AtMinQuorum)
-	s.Leaderless, s.LeaderlessTotal = ailing(h.Leaderless), uint32(h.LeaderlessTotal)
+	s.Behind, s.BehindTotal, s.LastStraw = unhealthyOnWire(h.Behind), uint32(h.BehindTotal), uint32(h.AtMinQuorum)
+	s.Leaderless, s.LeaderlessTotal = unhealthyOnWire(h.Leaderless), uint32(h.LeaderlessTotal)
 }
 
-func ailing(all []controller.UnhealthyPartition) []wire.AilingPartition {
+func unhealthyOnWire(all []controller.UnhealthyPartition) []wire.AilingPartition {
 	out := make([]wire.AilingPartition, 0, len(all))
 	for _, a := range all {
 		out = append(out, wire.AilingPartition{Topic: a.TP.Topic, Partition: a.TP.Partition, Brokers: a.Brokers})

@@ -22,7 +22,7 @@ import (
 )
 
 // recovered reports whether the cluster is settled and no replica is damaged or fenced.
-func (p *party) recovered() bool {
+func (p *testCluster) recovered() bool {
 	for _, b := range p.brokers {
 		if _, err := os.Stat(b.dir.File("outdated")); err == nil || len(b.recovering()) > 0 {
 			return false
@@ -32,14 +32,14 @@ func (p *party) recovered() bool {
 }
 
 // partition returns the first partition of a topic and its placement.
-func (p *party) partition(topic string) (protocol.TopicPartition, *meta.Partition) {
+func (p *testCluster) partition(topic string) (protocol.TopicPartition, *meta.Partition) {
 	t, ok := p.any().meta.Image().TopicNamed(topic)
 	require.True(p.t, ok)
 	return protocol.TopicPartition{Topic: t.ID}, &t.Partitions[0]
 }
 
 // glob returns the files of a broker's data directory that match, at least one.
-func (p *party) glob(id protocol.BrokerID, pattern string) []string {
+func (p *testCluster) glob(id protocol.BrokerID, pattern string) []string {
 	p.t.Helper()
 	files, err := filepath.Glob(filepath.Join(p.config(id).DataDir, pattern))
 	require.NoError(p.t, err)
@@ -48,7 +48,7 @@ func (p *party) glob(id protocol.BrokerID, pattern string) []string {
 }
 
 // corrupt overwrites the beginning of the matching files.
-func (p *party) corrupt(id protocol.BrokerID, pattern string) {
+func (p *testCluster) corrupt(id protocol.BrokerID, pattern string) {
 	p.t.Helper()
 	for _, name := range p.glob(id, pattern) {
 		b, err := os.ReadFile(name)
@@ -79,7 +79,7 @@ func fingerprint(t *testing.T, dir string) map[string][32]byte {
 }
 
 // refusedUnchanged opens a broker that must refuse to start without changing its data directory.
-func (p *party) refusedUnchanged(cfg Config) error {
+func (p *testCluster) refusedUnchanged(cfg Config) error {
 	p.t.Helper()
 	before := fingerprint(p.t, cfg.DataDir)
 	cfg.Registerer = prometheus.NewRegistry()
@@ -89,7 +89,7 @@ func (p *party) refusedUnchanged(cfg Config) error {
 }
 
 // provesItVotes publishes while another broker is away, which needs the vote and the log of this one.
-func (p *party) provesItVotes(id protocol.BrokerID) {
+func (p *testCluster) provesItVotes(id protocol.BrokerID) {
 	p.t.Helper()
 	other := id%3 + 1
 	p.close(other)
@@ -100,7 +100,7 @@ func (p *party) provesItVotes(id protocol.BrokerID) {
 
 func TestDamageIsRestoredFromTheOthers(t *testing.T) {
 	t.Parallel()
-	p := newParty(t, 3)
+	p := newCluster(t, 3)
 	p.topic("calls", 6, 3)
 	for _, c := range []struct {
 		name, quarantine string
@@ -130,7 +130,7 @@ func TestDamageIsRestoredFromTheOthers(t *testing.T) {
 // A replica that founded its shard alone must not elect itself when it begins again, and a learner of the metadata recovers like a voter.
 func TestAGrownClusterIsRestored(t *testing.T) {
 	t.Parallel()
-	p := newParty(t, 1)
+	p := newCluster(t, 1)
 	p.topic("calls", 4, 1)
 	p.publish(3)
 	p.open(p.joiner(2))
@@ -156,7 +156,7 @@ func TestAGrownClusterIsRestored(t *testing.T) {
 // Files that vanish under a running replica cost that replica, at the first write that misses them.
 func TestDamageWhileRunning(t *testing.T) {
 	t.Parallel()
-	p := newParty(t, 3)
+	p := newCluster(t, 3)
 	p.topic("calls", 2, 3)
 	p.publish(2)
 	p.await("settled", p.settled)
@@ -171,7 +171,7 @@ func TestDamageWhileRunning(t *testing.T) {
 // An outdated broker keeps its files, and votes again only after it has caught up.
 func TestAnOldCopyOfTheDataCatchesUp(t *testing.T) {
 	t.Parallel()
-	p := newParty(t, 3)
+	p := newCluster(t, 3)
 	p.topic("calls", 6, 3)
 	p.publish(2)
 	p.await("settled", p.settled)
@@ -196,7 +196,7 @@ func TestAnOldCopyOfTheDataCatchesUp(t *testing.T) {
 // While the broker with the newest records is away, a broker that has lost them must not elect one that never had them.
 func TestAnOutdatedBrokerDoesNotVote(t *testing.T) {
 	t.Parallel()
-	p := newParty(t, 3)
+	p := newCluster(t, 3)
 	p.topic("calls", 1, 3)
 	p.publish(1)
 	p.await("settled", p.settled)
@@ -225,7 +225,7 @@ func TestAnOutdatedBrokerDoesNotVote(t *testing.T) {
 // Of two replicas, the other one has every acknowledged record. Of one, nothing is moved, and the broker serves the rest.
 func TestDamageWithFewReplicas(t *testing.T) {
 	t.Parallel()
-	p := newParty(t, 3)
+	p := newCluster(t, 3)
 	p.topic("pair", 3, 2)
 	p.topic("single", 1, 1)
 	p.publish(3)
@@ -258,7 +258,7 @@ func TestDamageWithFewReplicas(t *testing.T) {
 // Two damaged replicas of three stay as they are, until an operator chooses the third.
 func TestDamageWithoutAHealthyMajority(t *testing.T) {
 	t.Parallel()
-	p := newParty(t, 3)
+	p := newCluster(t, 3)
 	p.topic("calls", 1, 3)
 	p.publish(3)
 	p.await("settled", p.settled)
@@ -288,12 +288,12 @@ func TestDamageWithoutAHealthyMajority(t *testing.T) {
 // The chosen metadata assigns the IDs of the discarded topics again, and new topics must not inherit their records.
 func TestKeepTheMetadataOfOneBroker(t *testing.T) {
 	t.Parallel()
-	p := newParty(t, 3)
+	p := newCluster(t, 3)
 	p.topic("calls", 2, 3)
 	p.publish(2)
 	p.await("settled", p.settled)
 	p.close(1)
-	p.await("broker 1 gets no new replicas", func() bool { return p.brokers[2].unfit(1) && p.brokers[3].unfit(1) })
+	p.await("broker 1 gets no new replicas", func() bool { return p.brokers[2].avoidForPlacement(1) && p.brokers[3].avoidForPlacement(1) })
 	p.topic("discarded", 1, 2)
 	p.topic("deleted", 1, 2)
 	p.publish(1)
@@ -331,7 +331,7 @@ func TestKeepTheMetadataOfOneBroker(t *testing.T) {
 // The other one of two brokers has every committed entry, also of the metadata.
 func TestOneOfTwoBrokersIsRestored(t *testing.T) {
 	t.Parallel()
-	p := newParty(t, 2)
+	p := newCluster(t, 2)
 	p.topic("calls", 2, 2)
 	p.publish(2)
 	p.close(2)
@@ -343,7 +343,7 @@ func TestOneOfTwoBrokersIsRestored(t *testing.T) {
 
 func TestTwoDamagedJournalsAreRestoredFromTheThird(t *testing.T) {
 	t.Parallel()
-	p := newParty(t, 3)
+	p := newCluster(t, 3)
 	p.topic("calls", 2, 3)
 	p.publish(2)
 	p.await("settled", p.settled)
@@ -366,7 +366,7 @@ func TestTwoDamagedJournalsAreRestoredFromTheThird(t *testing.T) {
 // A start that is refused, for whatever reason, changes nothing.
 func TestARefusedStartChangesNothing(t *testing.T) {
 	t.Parallel()
-	p := newParty(t, 1)
+	p := newCluster(t, 1)
 	p.topic("calls", 3, 1)
 	p.publish(3)
 	p.closeAll()

@@ -16,7 +16,7 @@ func TestOneAddressIsEnoughToManageSubscriptions(t *testing.T) {
 		t.Skip("starts three brokers")
 	}
 	const partitions = 3
-	p := newPartyOf(t, 3, func(cfg Config) Config {
+	p := newClusterWith(t, 3, func(cfg Config) Config {
 		cfg.Listen = free(t) // not where clients are told to find it
 		return cfg
 	})

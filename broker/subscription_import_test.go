@@ -15,7 +15,7 @@ import (
 )
 
 func TestOnlyAnAdministratorsImportKeepsThePolicysAuthor(t *testing.T) {
-	p := newPartyOf(t, 1, func(c Config) Config {
+	p := newClusterWith(t, 1, func(c Config) Config {
 		c.Auth.AccessControl = true
 		return c
 	})

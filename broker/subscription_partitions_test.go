@@ -15,7 +15,7 @@ func TestSubscriptionsExtendToAddedPartitions(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts three brokers")
 	}
-	p := newPartyOf(t, 3, func(cfg Config) Config { return cfg })
+	p := newClusterWith(t, 3, func(cfg Config) Config { return cfg })
 	defer p.closeAll()
 	p.topic("jobs", 1, 3)
 	p.await("the level", func() bool {

@@ -56,7 +56,7 @@ func (f failedDials) OnDialFailed(string, error) {
 func TestAClientResumesItsSession(t *testing.T) {
 	ca := newIssuer(t)
 	own := ca.issue("billing", pki.Client, time.Now())
-	p := newPartyOf(t, 1, func(cfg Config) Config {
+	p := newClusterWith(t, 1, func(cfg Config) Config {
 		cfg.TLS = ca.broker(ca.withRSA(ca.issue(pki.BrokerName(1), pki.Peer, time.Now())))
 		cfg.TLS.ClientCA = ca.ca
 		return cfg
@@ -193,7 +193,7 @@ func TestARefusedSessionIsNotResumed(t *testing.T) {
 	require.NoError(t, err)
 	roots := filepath.Join(t.TempDir(), "clients.pem")
 	require.NoError(t, os.WriteFile(roots, slices.Concat(oldRoot, nextRoot), 0o600))
-	p := newPartyOf(t, 1, func(cfg Config) Config {
+	p := newClusterWith(t, 1, func(cfg Config) Config {
 		cfg.TLS = next.broker(next.withRSA(next.issue(pki.BrokerName(1), pki.Peer, time.Now())))
 		cfg.TLS.ClientCA = roots
 		return cfg

@@ -65,15 +65,15 @@ func (b *Broker) openNetwork(ctx context.Context) error {
 		OnFetch:                b.onFetch,
 		OnPeerLost:             func(id protocol.BrokerID, boot [16]byte) { b.detector.PeerLost(id, boot) },
 		HoldFrom:               raftnode.FirstPartitionShard, // the metadata is read on every broker
-		QueueBytes:             int(ofMemory(16, raftnet.DefaultQueueBytes)),
+		QueueBytes:             int(capToMemory(16, raftnet.DefaultQueueBytes)),
 		SnapshotBytesPerSecond: int(b.cfg.Raft.SnapshotRate), Log: b.log, Registerer: b.reg,
 	})
 	if err != nil {
 		return fmt.Errorf("raft_listen: %w", err)
 	}
 	b.net, b.members.Net = n, n
-	b.closing("raft network", n.Close)
-	b.closing("relay", b.relay.Close)
+	b.onClose("raft network", n.Close)
+	b.onClose("relay", b.relay.Close)
 	fixedPort := !portZero(b.self.Raft)
 	if !fixedPort {
 		b.self.Raft = n.Addr()
@@ -128,9 +128,9 @@ func (b *Broker) onPeerUp(id protocol.BrokerID, boot [16]byte) {
 // openLiveness makes the detector, and the metadata service before it: once Raft is started peers may announce leaders, which go
 // into its table.
 func (b *Broker) openLiveness(context.Context) error {
-	b.meta = meta.New(meta.Config{Self: b.cfg.Broker, Avoid: b.unfit, ForgetProducers: b.cfg.Limits.ForgetProducers,
+	b.meta = meta.New(meta.Config{Self: b.cfg.Broker, Avoid: b.avoidForPlacement, ForgetProducers: b.cfg.Limits.ForgetProducers,
 		Now: func() time.Time { return b.detector.Now() }, LevelComing: b.members.LevelComing, Log: b.log, Registerer: b.reg})
-	b.closing("metadata", func() error { b.meta.Close(); return nil })
+	b.onClose("metadata", func() error { b.meta.Close(); return nil })
 	b.dir.SetRetired(func(id protocol.BrokerID) bool { return b.meta.Image().Retired(id) })
 	if err := b.net.SetPeers(b.dir.Addresses()); err != nil {
 		return fmt.Errorf("brokers remembered in %s: %w", b.dir.File("identity.json"), err)
@@ -224,7 +224,7 @@ func (b *Broker) openController(context.Context) error {
 		Self: b.cfg.Broker, Dir: b.dir.File("partitions"), DirID: meta.DirID(b.dir.ID), Meta: b.meta, Leaders: b.meta.Leaders(),
 		Node: b.node, Founders: b.dir.Founders,
 		Machine: fsm.Config{
-			Seglog:                 seglog.Options{SegmentBytes: int64(b.cfg.Topics.SegmentBytes), Cache: seglog.NewCache(int64(ofMemory(8, b.cfg.Limits.TailCache)))},
+			Seglog:                 seglog.Options{SegmentBytes: int64(b.cfg.Topics.SegmentBytes), Cache: seglog.NewCache(int64(capToMemory(8, b.cfg.Limits.TailCache)))},
 			SnapshotBytesPerSecond: int(b.cfg.Raft.SnapshotRate), Room: b.roomForSnapshot, Log: b.log, Metrics: fsm.NewMetrics(b.reg),
 		},
 		Partition: partition.Config{
@@ -235,7 +235,7 @@ func (b *Broker) openController(context.Context) error {
 			Log: b.log, Metrics: partition.NewMetrics(b.reg),
 		},
 		FetchFrom: b.net.Fetch, ScrubEvery: b.cfg.Topics.ScrubEvery, ScrubRate: int(b.cfg.Topics.ScrubRate), MoveRate: int(b.cfg.Moves.Rate),
-		Broadcast: b.detector.Broadcast, Alive: b.detector.Alive, CanLead: b.heir, CanServe: b.roomy, Steady: steady, Aside: b.aside,
+		Broadcast: b.detector.Broadcast, Alive: b.detector.Alive, CanLead: b.canLead, CanServe: b.canServe, Steady: steady, Aside: b.steppingDown,
 		ScrubFirst: scrubFirst, Diverged: b.comparer.Diverged, Compare: b.comparer.confirm, OnLeader: b.comparer.Trigger,
 		OnFatal: b.fail, OnFault: b.recovery.Wake, Log: b.log, Registerer: b.reg,
 	})
@@ -245,14 +245,14 @@ func (b *Broker) openController(context.Context) error {
 	b.controller = c
 	b.recovery.Attach(recovery.Parts{Node: b.node, Meta: b.meta, Controller: c, Replayed: func() bool { return b.comparer.replayed(b.meta.Machine()) }})
 	b.comparer.started.Store(true)
-	b.closing("controller", func() error { c.Close(); return nil })
+	b.onClose("controller", func() error { c.Close(); return nil })
 	alive := func(id protocol.BrokerID) bool { return b.deadFor(id) == 0 }
 	b.mover = mover.New(mover.Config{
 		Meta: b.meta, Raft: b.node, Shards: c, Alive: alive, Frozen: b.comparer.frozen, Patience: b.cfg.Moves.RepairAfter, Log: b.log, Registerer: b.reg,
 	})
 	b.planner = planner.New(planner.Config{
 		Meta: b.meta, Leads: func() bool { return b.meta.Leader() == b.cfg.Broker && !b.comparer.Diverged(meta.Metadata) },
-		DeadFor: b.deadFor, CanServe: b.detector.CanServe, Starved: b.onlyStarved, Full: b.full,
+		DeadFor: b.deadFor, CanServe: b.detector.CanServe, Starved: b.onlyStarved, Full: b.diskLow,
 		Limits: b.cfg.Moves.limits(), Log: b.log, Registerer: b.reg,
 	})
 	b.takeover = liveness.NewTakeover(liveness.TakeoverConfig{Detector: b.detector, Shards: c, Log: b.log, Registerer: b.reg})
@@ -276,21 +276,21 @@ func (b *Broker) openBackend(context.Context) (err error) {
 	b.courier = courier.New(courier.Config{
 		Cluster: parts, Relay: b.relay, Tokens: b.tokenFile.Tokens, Version: Version, MaxBatchBytes: int(l.MaxBatch), Log: b.log,
 	})
-	b.closing("courier", func() error { b.courier.Close(); return nil })
+	b.onClose("courier", func() error { b.courier.Close(); return nil })
 	b.backend, err = backend.New(backend.Config{
 		Cluster: parts, Subscriptions: b.meta, Alive: b.aliveOrSelf, Now: b.detector.Now, Footprint: b.footprint,
 		Tokens: b.tokenFile.Tokens, Verifier: verifier, Ready: b.members.CheckFounded, Unsure: b.members.AccessUnknown,
 		OnWrongToken: func() { b.wrongTokens.Add(b.age()) }, Audit: b.audit.Record, AuditTopic: b.cfg.Auth.AuditTopic,
 		Status: b.status, Plan: b.plan, RaiseLevel: b.members.RaiseLevel, Quarters: b.quarters.Quarters,
 		VerifyReplicas: b.verifyReplicas, KeepReplica: b.keepReplica,
-		MaxRecordBytes: int(l.MaxRecord), MaxBatchBytes: int(l.MaxBatch), MaxInFlight: int(max(ofMemory(16, serverInFlight), ofMemory(16, l.ConnInFlight))),
+		MaxRecordBytes: int(l.MaxRecord), MaxBatchBytes: int(l.MaxBatch), MaxInFlight: int(max(capToMemory(16, serverInFlight), capToMemory(16, l.ConnInFlight))),
 		Queue: queue.Config{CheckEnabled: b.members.CheckWorkQueues, Publisher: b.courier, OnReceiptsDropped: b.receiptsDropped},
 		Log:   b.log, Registerer: b.reg,
 	})
 	if err != nil {
 		return err
 	}
-	b.closing("backend", func() error { b.backend.Close(); return nil })
+	b.onClose("backend", func() error { b.backend.Close(); return nil })
 	b.reg.MustRegister(newUsage(b), prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "trunkline_client_expiry_timestamp_seconds", Help: "When the first certificate or credential of a connected client ends, in Unix time; +Inf: none does.",
 	}, b.certs.FirstClientExpiry))
@@ -303,7 +303,7 @@ func (b *Broker) openNative(ctx context.Context) (err error) {
 	b.server, err = native.NewServer(native.Config{
 		API: b.backend.API(), Metadata: b.backend.MetadataView(), Relay: b.relay, ClusterName: b.cfg.Cluster, Version: Version,
 		Limits: native.Limits{
-			InFlightBytes: int(ofMemory(16, b.cfg.Limits.ConnInFlight)), DeliverBytes: int(ofMemory(16, connDelivery)),
+			InFlightBytes: int(capToMemory(16, b.cfg.Limits.ConnInFlight)), DeliverBytes: int(capToMemory(16, connDelivery)),
 			HeartbeatConsumers: consumersPerProcessor * processors,
 		},
 		Log: b.log, Registerer: b.reg,
@@ -311,9 +311,9 @@ func (b *Broker) openNative(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	b.closing("sessions", func() error { b.server.Close(); return nil })
+	b.onClose("sessions", func() error { b.server.Close(); return nil })
 	// Everything that the callbacks of network and detector use is there now.
-	b.closing("liveness", func() error { b.takeover.Close(); b.detector.Close(); return nil })
+	b.onClose("liveness", func() error { b.takeover.Close(); b.detector.Close(); return nil })
 	b.net.Start()
 	b.detector.Start(b.ctx)
 	b.takeover.Start(b.ctx)
@@ -350,7 +350,7 @@ func (b *Broker) openListener(context.Context) error {
 	if portZero(b.self.Listen) {
 		b.self.Listen = b.listener.Addr().String()
 	}
-	b.closing("client listener", b.listener.Close)
+	b.onClose("client listener", b.listener.Close)
 	return nil
 }
 
@@ -359,12 +359,12 @@ func (b *Broker) bindAdmin(ctx context.Context) (err error) {
 	if b.adminPort, err = new(net.ListenConfig).Listen(ctx, "tcp", b.cfg.AdminListen); err != nil {
 		return fmt.Errorf("admin_listen: %w", err)
 	}
-	b.closing("admin port", func() error { _ = b.adminPort.Close(); return nil }) // the server may have closed it
+	b.onClose("admin port", func() error { _ = b.adminPort.Close(); return nil }) // the server may have closed it
 	return nil
 }
 
 func (b *Broker) openAdmin(context.Context) error {
-	b.pulse.parts = b.vitalParts()
+	b.probe.parts = b.probeTargets()
 	var secure *tls.Config
 	if b.cfg.AdminTLS {
 		secure = b.certs.Source.Public("h2", "http/1.1")
@@ -377,7 +377,7 @@ func (b *Broker) openAdmin(context.Context) error {
 		Gatherer: b.metrics, HideNames: b.hidesMetricNames, Register: b.reg, Log: b.log, TrustedProxies: proxies,
 	})
 	b.admin = s
-	b.closing("admin", s.Close)
+	b.onClose("admin", s.Close)
 	if portZero(b.self.Admin) {
 		b.self.Admin = s.Addr()
 	}

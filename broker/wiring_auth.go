@@ -54,15 +54,16 @@ func (b *Broker) readCredentials(context.Context) (err error) {
 	return nil
 }
 
-// warnOfOpen says at each start of a cluster that runs already what a new one would be refused for.
-func (b *Broker) warnOfOpen() {
+// warnIfOpen warns, at each start of an existing cluster, about what a new cluster would be refused for.
+func (b *Broker) warnIfOpen() {
 	if b.openToAll() {
-		b.log.Warn("everybody who reaches this broker may do everything: run `trunkline access on` (docs/security.md), or confirm that this is intended with "+
+		b.log.Warn("anyone who can reach this broker has full access: run `trunkline access on` (docs/security.md), or confirm that this is intended with "+
 			"auth.anonymous: true", "listen", b.cfg.Listen)
 	}
 }
 
-// openToAll reports whether clients on other machines may do everything without showing anything, and nobody has said that this is meant.
+// openToAll reports whether unauthenticated clients on other machines have full access without auth.anonymous
+// confirming it.
 func (b *Broker) openToAll() bool {
 	return b.cfg.open() && !b.cfg.Auth.Anonymous && !b.meta.Image().Access.On && !b.members.AccessUnknown()
 }

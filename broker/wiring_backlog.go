@@ -38,8 +38,8 @@ func (b *Broker) receiptsDropped(tp protocol.TopicPartition, subscription string
 	b.problems.Add(protocol.ProblemReceiptsDropped, tp, subscription, uint64(receipts), why)
 }
 
-// ReportSkippedAlarms makes the broker's status say, for ten minutes, that a subscription of the alarm topic has skipped events. A call
-// with 0 events extends that time.
+// ReportSkippedAlarms records that a subscription of the alarm topic has skipped events. The broker's status reports
+// this for ten minutes; a call with 0 events extends that time.
 func (b *Broker) ReportSkippedAlarms(subscription string, events int, why string) {
 	if t, ok := b.meta.Image().TopicNamed(b.cfg.Alarms.Topic); ok {
 		b.problems.Add(protocol.ProblemAlarmsSkipped, protocol.TopicPartition{Topic: t.ID}, subscription, uint64(events), why)

@@ -23,7 +23,7 @@ type DiskFullError struct {
 }
 
 func (e *DiskFullError) Error() string {
-	return fmt.Sprintf("disk full: %s has %v free, a broker does not run with less than %v: free or add disk and start it again; nothing is lost",
+	return fmt.Sprintf("disk full: %s has %v free, but a broker needs at least %v: free or add disk space and restart the broker; no data was lost",
 		e.Dir, Bytes(e.Free), Bytes(e.Floor))
 }
 
@@ -52,7 +52,7 @@ func (b *Broker) watchDisk() {
 	if err != nil {
 		ctx, cancel := context.WithTimeout(b.ctx, fullDiskHandover)
 		defer cancel()
-		b.relieve(ctx, "the disk is full")
+		b.shedLeaderships(ctx, "the disk is full")
 		b.fail(err)
 	}
 }
@@ -64,7 +64,7 @@ func (b *Broker) roomForSnapshot(bytes uint64) error {
 		err = b.disk.CheckWrite(bytes)
 	}
 	if err != nil {
-		b.fail(fmt.Errorf("receiving a snapshot, which needs room for two more copies of its partition: %w", err))
+		b.fail(fmt.Errorf("receiving a snapshot needs room for two more copies of its partition: %w", err))
 	}
 	return err
 }

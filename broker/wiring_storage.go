@@ -17,11 +17,11 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// ErrOutdated is in the error of Open when the data directory lacks what the broker had acknowledged to others, and there is no other broker
-// to restore it from. Starting it again does not help.
+// ErrOutdated is wrapped by the error of [Open] if the data directory is missing data that the broker had acknowledged,
+// and there is no other broker to restore it from. Restarting does not help.
 var ErrOutdated = errors.New("lacks what this broker had acknowledged")
 
-// restartDelay lets the answer to an operator's request leave before the broker restarts.
+// restartDelay lets the answer to an operator's request leave before the broker must restart.
 const restartDelay = 500 * time.Millisecond
 
 // loadStorage validates the data directory without changing it. A broker that is alone refuses to start on any damage. In a larger
@@ -42,7 +42,7 @@ func (b *Broker) loadStorage(context.Context) (err error) {
 	if err := b.dir.CheckMounts(); err != nil {
 		return err
 	}
-	b.closing("storage", b.closeStorage)
+	b.onClose("storage", b.closeStorage)
 	logs, err := b.loadJournal()
 	if log, stored := logs[raftnode.MetaShard]; stored {
 		err = log.Check()
@@ -60,7 +60,7 @@ func (b *Broker) loadStorage(context.Context) (err error) {
 
 // checkOnlyCopies refuses the damaged data directory of a broker that is alone.
 func (b *Broker) checkOnlyCopies(logs map[uint64]*raftnode.ReplicaLog) error {
-	const advice = "nothing was changed, and there is no other copy: put back what was removed or damaged, or see `trunklined salvage --help`"
+	const advice = "nothing was changed, and there is no other copy: restore the missing or damaged files, or see `trunklined salvage --help`"
 	switch {
 	case b.damage != nil:
 		return fmt.Errorf("%w; %s", b.damage, advice)
@@ -70,7 +70,7 @@ func (b *Broker) checkOnlyCopies(logs map[uint64]*raftnode.ReplicaLog) error {
 		return nil
 	}
 	if err := controller.Check(controller.Config{Self: b.cfg.Broker, Dir: b.dir.File("partitions"), DirID: meta.DirID(b.dir.ID)}, logs); err != nil {
-		return fmt.Errorf("%w; %s. To serve everything else meanwhile, set topics.skip_damaged", err, advice)
+		return fmt.Errorf("%w; %s. To serve the other partitions in the meantime, set topics.skip_damaged", err, advice)
 	}
 	return nil
 }
@@ -137,7 +137,7 @@ func (b *Broker) openRaft(ctx context.Context) error {
 		return fmt.Errorf("raft: %w", err)
 	}
 	b.node = node
-	b.closing("raft", node.Close)
+	b.onClose("raft", node.Close)
 	if b.dir.Restored != nil {
 		b.log.Warn("identity.json is restored from its copy", "error", b.dir.Restored)
 	}
@@ -156,7 +156,7 @@ func (b *Broker) onOutdated(proof raftnode.Outdated) {
 }
 
 // onUnreadable is told of a replica that Raft has stopped because its log cannot be read. The metadata cannot be replaced while the
-// broker runs, so the broker restarts, and finds the damage when it loads the journal.
+// broker runs, so the broker must restart, and finds the damage when it loads the journal.
 func (b *Broker) onUnreadable(shard uint64, err error) {
 	if shard == raftnode.MetaShard {
 		b.fail(fmt.Errorf("%w: the Raft log of the metadata cannot be read: %w", ErrRestart, err))

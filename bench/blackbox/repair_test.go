@@ -111,7 +111,7 @@ func TestDamageThatIsNotRepairedEndsInASentence(t *testing.T) {
 	log, err := os.ReadFile(e.Log(1))
 	require.NoError(t, err)
 	require.NotContains(t, string(log), "goroutine ")
-	require.Contains(t, string(log), filepath.Base(linked[0])+", which is missing; nothing was changed, and there is no other copy: put back")
+	require.Contains(t, string(log), filepath.Base(linked[0])+", which is missing; nothing was changed, and there is no other copy: restore")
 
 	require.NoError(t, os.Rename(linked[0]+".away", linked[0]))
 	require.NoError(t, e.Start(deadline(t, 20*time.Second), 1))

@@ -64,7 +64,7 @@ func readTokens(path string) (tokens [][]byte, err error) {
 		}
 	}
 	if len(tokens) == 0 {
-		return nil, fmt.Errorf("auth.tokens_file: %s holds no token", path)
+		return nil, fmt.Errorf("auth.tokens_file: %s contains no token", path)
 	}
 	return tokens, nil
 }

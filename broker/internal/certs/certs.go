@@ -182,7 +182,7 @@ func (m *Manager) Run(ctx context.Context) error {
 		}
 		if ids := m.unnamed(); len(ids) > 0 && m.warnings.due(fmt.Sprint("unnamed", ids)) {
 			m.cfg.Log.Warn("certificates of brokers do not name them: an application with a certificate of the same CA could register as a broker. "+
-				"Replace them by ones with the URI trunkline://broker-N", "brokers", ids)
+				"Replace them with certificates that have the URI trunkline://broker-N", "brokers", ids)
 		}
 		m.warnings.warn(slices.Concat(m.ownExpiries(), m.cfg.ClientExpiries(), m.peers.expiries()), m.Source.Now())
 		if !wait.For(ctx, pause) {

@@ -116,7 +116,7 @@ func (d *Dir) CheckMounts() error {
 		if storefs.OtherDevice(d.cfg.Path, path) {
 			mounts = append(mounts, name)
 		} else if entries, err := os.ReadDir(path); err == nil && len(entries) == 0 && slices.Contains(d.id.Mounts, name) {
-			return fmt.Errorf("%s was a volume of its own and is now an empty directory; nothing was changed: mount the volume, or remove the "+
+			return fmt.Errorf("%s was a separate volume and is now an empty directory; nothing was changed: mount the volume, or remove the "+
 				"directory if the volume is lost", path)
 		}
 	}

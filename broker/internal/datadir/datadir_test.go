@@ -52,7 +52,7 @@ func TestForeignDataDirectoryIsRefused(t *testing.T) {
 	other = c
 	other.Founders = map[protocol.BrokerID]string{1: "a:1", 2: "b:1"}
 	_, err = Open(other)
-	require.ErrorContains(t, err, "made to found a cluster of [1], the configuration says to found a cluster of [1 2]")
+	require.ErrorContains(t, err, "made to found a cluster of [1], but the configuration says to found a cluster of [1 2]")
 
 	require.NoError(t, os.MkdirAll(filepath.Join(c.Path, "raft", "host"), 0o700)) // an empty one may be a new volume
 	require.NoError(t, os.Remove(filepath.Join(c.Path, "identity.json")))

@@ -129,7 +129,7 @@ func (d *Dir) loadIdentity() (err error) {
 	}
 	hint := ""
 	if !d.id.Registered() { // the first start may have had the wrong configuration
-		hint = "; if both are, delete data_dir, which was in no cluster yet"
+		hint = ". If both are correct, delete data_dir, which has never been part of a cluster"
 	}
 	switch {
 	case errors.Is(err, os.ErrNotExist):
@@ -137,20 +137,20 @@ func (d *Dir) loadIdentity() (err error) {
 	case errors.Is(err, os.ErrPermission):
 		return fmt.Errorf("data_dir: %w", err)
 	case err != nil:
-		return fmt.Errorf("%s is damaged (%w): restore it from a backup, or replace this broker: start one with an empty data_dir, `join` and an ID that was never used, then "+
+		return fmt.Errorf("%s is damaged (%w): restore it from a backup, or replace this broker: start a new one with an empty data_dir, `join` and an unused ID, then run "+
 			"`trunkline broker replace %d --with NEW_ID`", path, err, cfg.Broker)
 	case d.id.Version < layoutFirst || d.id.Version > layoutLevels:
-		return fmt.Errorf("%s has layout version %d and this trunklined knows %d to %d: run the version that wrote it",
+		return fmt.Errorf("%s has layout version %d, but this trunklined supports versions %d to %d: run the version that wrote it",
 			path, d.id.Version, layoutFirst, layoutLevels)
 	case d.id.Cluster != cfg.Cluster:
-		return MismatchError(fmt.Sprintf("%s belongs to cluster %q, the configuration says %q: correct data_dir or cluster%s", cfg.Path, d.id.Cluster, cfg.Cluster, hint))
+		return MismatchError(fmt.Sprintf("%s belongs to cluster %q, but the configuration says %q: correct data_dir or cluster%s", cfg.Path, d.id.Cluster, cfg.Cluster, hint))
 	case d.id.Broker != cfg.Broker:
-		return MismatchError(fmt.Sprintf("%s belongs to broker %d, the configuration says %d: correct data_dir or broker%s", cfg.Path, d.id.Broker, cfg.Broker, hint))
+		return MismatchError(fmt.Sprintf("%s belongs to broker %d, but the configuration says %d: correct data_dir or broker%s", cfg.Path, d.id.Broker, cfg.Broker, hint))
 	case d.id.Registered():
 		return checkLevel(path, max(d.id.Level, meta.LevelFirst), cfg.Levels)
 	case !slices.Equal(d.id.Founders, founders):
-		return fmt.Errorf("members, join: data_dir %s was made to %s, the configuration says to %s. If that is right, delete this data_dir, which was "+
-			"in no cluster yet; if not, put the configuration back", cfg.Path, purpose(d.id.Founders), purpose(founders))
+		return fmt.Errorf("members, join: data_dir %s was made to %s, but the configuration says to %s. If the configuration is right, delete this data_dir, which has "+
+			"never been part of a cluster; otherwise restore the previous configuration", cfg.Path, purpose(d.id.Founders), purpose(founders))
 	}
 	return nil
 }
@@ -162,9 +162,9 @@ func checkLevel(path string, level protocol.Level, supported protocol.Levels) er
 		return nil
 	case supported.Highest < level:
 		return fmt.Errorf("%s: the cluster was finalised at level %d and this trunklined understands %s: there is no way back to this "+
-			"release, install the one that the other brokers run", path, level, supported)
+			"release, so install the one that the other brokers run", path, level, supported)
 	}
-	return fmt.Errorf("%s: the cluster is at level %d and this trunklined understands %s: it is too new. Put the release from before back, "+
+	return fmt.Errorf("%s: the cluster is at level %d and this trunklined understands %s: it is too new. Reinstall the previous release, "+
 		"upgrade all brokers to one that understands both levels, run `trunkline cluster finalize`, and upgrade again", path, level, supported)
 }
 

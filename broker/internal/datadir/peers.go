@@ -37,7 +37,7 @@ func (d *Dir) CheckPeer(h raftnet.PeerHello) *raftnet.Reject {
 	switch {
 	case d.retired(h.Broker):
 		return &raftnet.Reject{Code: raftnet.RejectRetired, Reason: fmt.Sprintf("broker ID %d was retired: its data_dir can be deleted. "+
-			"To add this machine again, join with an empty data_dir under an ID that was never used", h.Broker)}
+			"To add this machine again, join with an empty data_dir and an unused ID", h.Broker)}
 	case !ok:
 		return d.checkFounders(h)
 	case known.Dir == ID(h.DirID):
@@ -45,8 +45,8 @@ func (d *Dir) CheckPeer(h raftnet.PeerHello) *raftnet.Reject {
 		return nil
 	}
 	return &raftnet.Reject{Code: raftnet.RejectWipedDirectory, Reason: fmt.Sprintf("the cluster knows this broker with another data directory: "+
-		"its records and votes were in it. Put the old data_dir back. If it is lost, join with an empty data_dir under an ID that was never "+
-		"used, then run `trunkline broker replace %d --with NEW_ID`", h.Broker)}
+		"that directory holds its records and votes. Put the old data_dir back. If it is lost, join with an empty data_dir and an unused "+
+		"ID, then run `trunkline broker replace %d --with NEW_ID`", h.Broker)}
 }
 
 // HelloFounders returns the founders that this broker's handshakes ask peers to compare with their own, or "" if there
@@ -66,8 +66,8 @@ func (d *Dir) checkFounders(h raftnet.PeerHello) *raftnet.Reject {
 	if h.Founders == "" || len(d.Founders) == 0 || h.Founders == ours {
 		return nil
 	}
-	return &raftnet.Reject{Code: raftnet.RejectOther, Reason: fmt.Sprintf("members differ: broker %d has the founders %s, broker %d has %s. They must be "+
-		"the same on all: correct the wrong ones, and delete the data_dir that was made with them. To add a broker to a cluster that runs, delete its "+
+	return &raftnet.Reject{Code: raftnet.RejectOther, Reason: fmt.Sprintf("members differ: broker %d has the founders %s, but broker %d has %s. The list must be "+
+		"the same on all brokers: correct it, and delete any data_dir that was created with the wrong list. To add a broker to a running cluster, delete its "+
 		"data_dir and set join", h.Broker, h.Founders, d.id.Broker, ours)}
 }
 
@@ -81,7 +81,7 @@ func (d *Dir) checkLevels(h raftnet.PeerHello) *raftnet.Reject {
 		return &raftnet.Reject{Code: raftnet.RejectVersion, Reason: meta.Refusal(d.id.Level, h.Broker, h.Levels)}
 	case max(theirs.Lowest, ours.Lowest) > min(theirs.Highest, ours.Highest):
 		return &raftnet.Reject{Code: raftnet.RejectVersion, Reason: fmt.Sprintf("broker %d understands %s and this broker %s: their releases "+
-			"are too far apart. Upgrade one release after the other, with `trunkline cluster finalize` in between", h.Broker, theirs, ours)}
+			"are too far apart. Upgrade one release at a time, and run `trunkline cluster finalize` in between", h.Broker, theirs, ours)}
 	}
 	return nil
 }

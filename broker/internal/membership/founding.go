@@ -65,11 +65,11 @@ func (m *Manager) CheckFounded() error {
 	case len(missing) == 0:
 		return nil
 	case !m.Registered(): // missing includes founders that run, and no timeout ends this state
-		return fmt.Errorf("this broker is in no cluster yet: bring up a majority of its founders %v, their /readyz says what they wait for",
+		return fmt.Errorf("this broker is not part of a cluster yet: start a majority of its founders %v; their /readyz shows what they are waiting for",
 			m.dir.Founders)
 	case accessPending:
-		return fmt.Errorf("the cluster is being founded with access control, which takes all founders once: start brokers %v", missing)
+		return fmt.Errorf("the cluster is being founded with access control, which requires every founder to start once: start brokers %v", missing)
 	default:
-		return fmt.Errorf("the cluster is being founded and waits for brokers %v", missing)
+		return fmt.Errorf("the cluster is being founded and is waiting for brokers %v", missing)
 	}
 }

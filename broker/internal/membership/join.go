@@ -77,7 +77,7 @@ func (m *Manager) requestJoin(ctx context.Context, addr string) (*joinResponse, 
 	}
 	var resp joinResponse
 	if err := json.Unmarshal(text, &resp); err != nil {
-		return nil, fmt.Errorf("the answer is not understood: %w", err)
+		return nil, fmt.Errorf("cannot decode the response: %w", err)
 	}
 	if resp.Code != 0 {
 		return nil, protocol.Errorf(resp.Code, "%s", resp.Message)
@@ -104,7 +104,7 @@ func (m *Manager) OnJoin(ctx context.Context, from raftnet.PeerHello, request []
 func (m *Manager) admit(ctx context.Context, from raftnet.PeerHello, request []byte) error {
 	var r joinRequest
 	if err := json.Unmarshal(request, &r); err != nil {
-		return protocol.Errorf(protocol.CodeInvalidRequest, "the request to join is not understood: %v", err)
+		return protocol.Errorf(protocol.CodeInvalidRequest, "cannot decode the join request: %v", err)
 	}
 	if err := raftnet.CheckAdvertised(r.Raft, true); err != nil { // one bad address invalidates the whole address table
 		return protocol.Errorf(protocol.CodeInvalidConfig, "members: raft: %v", err)
@@ -113,7 +113,7 @@ func (m *Manager) admit(ctx context.Context, from raftnet.PeerHello, request []b
 		return protocol.Errorf(protocol.CodeInvalidConfig, "%s", meta.Refusal(level, from.Broker, from.Levels))
 	}
 	if err := m.Certs.CheckOwn(); err != nil { // a single broker may have started with any certificate
-		return protocol.Errorf(protocol.CodeUnavailable, "replace the certificate of broker %d first, which reads the new one by itself: %v", m.cfg.Self, err)
+		return protocol.Errorf(protocol.CodeUnavailable, "replace the certificate of broker %d first (it reloads the file automatically): %v", m.cfg.Self, err)
 	}
 	return m.Meta.RegisterBroker(ctx, meta.Broker{
 		Levels: from.Levels, ID: from.Broker, Listen: r.Listen, Admin: r.Admin, RaftAddr: r.Raft, Zone: r.Zone, DirID: meta.DirID(from.DirID), State: meta.Active,

@@ -12,7 +12,7 @@ import (
 func TestRequestsToJoinAreChecked(t *testing.T) {
 	m := &Manager{}
 	for text, want := range map[string]string{
-		"nonsense":               "not understood",
+		"nonsense":               "cannot decode",
 		`{"raft": "nowhere"}`:    "host:port",
 		`{"raft": "0.0.0.0:17"}`: "cannot be dialled",
 		`{"raft": "host:0"}`:     "port 0",

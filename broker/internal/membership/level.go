@@ -40,8 +40,8 @@ func (m *Manager) raiseLevel(ctx context.Context, level protocol.Level,
 	}
 	supported, unreachable := m.supportedLevels(im)
 	if len(unreachable) > 0 {
-		return im.Level, protocol.Errorf(protocol.CodeInvalidRequest, "the cluster stays at level %d: %s: start what is down, or "+
-			"decommission it, and ask again", im.Level, strings.Join(unreachable, "; "))
+		return im.Level, protocol.Errorf(protocol.CodeInvalidRequest, "the cluster stays at level %d: %s: start the brokers that are down, or "+
+			"decommission them, and try again", im.Level, strings.Join(unreachable, "; "))
 	}
 	if !m.cfg.Levels.Has(level) {
 		return im.Level, protocol.Errorf(protocol.CodeInvalidRequest, "the cluster stays at level %d: broker %d understands %s, and was "+
@@ -92,7 +92,7 @@ func (m *Manager) finaliseNewCluster(ctx context.Context) {
 		}
 		if absent := slices.DeleteFunc(m.AbsentFounders(im), m.Detector.Alive); accessPending && !warnedAbsent && len(absent) > 0 {
 			warnedAbsent = true
-			m.log.Warn("nobody is let in before access control is on, which takes all founders once: start them, or correct members on all and "+
+			m.log.Warn("clients are refused until access control is on, which requires every founder to start once: start them, or correct members on all brokers and "+
 				"begin again with empty data directories", "missing", absent)
 		}
 		supported, unreachable := m.supportedLevels(im)

@@ -173,11 +173,11 @@ func (m *Manager) warnAboutConfig() {
 	slices.Sort(others)
 	switch namesOthers := len(m.cfg.Join) > 0 || len(m.cfg.Founders) > 1; {
 	case namesOthers && id.Registered() && len(id.Founders) == 1 && len(others) == 0: // no error: the others may have left
-		m.log.Warn("this broker stays a cluster of its own, which it founded at its first start: members and join count only then. To make it one of "+
-			"those brokers, stop it and delete data_dir, with all its topics", "data_dir", m.cfg.DataDir)
+		m.log.Warn("this broker remains in the single-broker cluster that it founded, because members and join apply only to the first start. To add it to "+
+			"the configured cluster, stop it and delete data_dir, which deletes all its topics", "data_dir", m.cfg.DataDir)
 	case namesOthers:
 	case len(others) > 0:
-		m.log.Warn("members names this broker alone: if data_dir is ever lost, it will found a second, empty cluster. Set join to the Raft addresses of others",
+		m.log.Warn("members lists only this broker: if data_dir is ever lost, it will found a second, empty cluster. Set join to the Raft addresses of the other brokers",
 			"join", others)
 	case m.dir.Founding && m.cfg.Self > 1:
 		m.log.Warn("this broker founds a cluster of its own, since join is not set. To add it to a running one, stop it, delete data_dir and set join",

@@ -74,7 +74,7 @@ func (d *Disk) CheckStart() error {
 	d.findVolumes()
 	v, err := d.Fullest()
 	if err != nil {
-		return fmt.Errorf("free disk of %s: %w", d.Dir, err)
+		return fmt.Errorf("cannot determine the free space of %s: %w", d.Dir, err)
 	}
 	return d.require(v, max(d.floor(), headroom))
 }

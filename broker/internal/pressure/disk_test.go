@@ -16,5 +16,5 @@ func TestDiskFloor(t *testing.T) {
 	d.Reserve = 1 << 50 // more than any disk: the broker refuses publishes, but runs
 	require.NoError(t, d.CheckStart())
 	d.Dir = "/does/not/exist"
-	require.ErrorContains(t, d.CheckStart(), "free disk of /does/not/exist")
+	require.ErrorContains(t, d.CheckStart(), "free space of /does/not/exist")
 }

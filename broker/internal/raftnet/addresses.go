@@ -160,7 +160,7 @@ func CheckAdvertised(addr string, others bool) error {
 	}
 	host, port, _ := net.SplitHostPort(addr)
 	if ip := net.ParseIP(host); host == "" || (ip != nil && ip.IsUnspecified()) {
-		return fmt.Errorf("%q cannot be dialled by others: name a host, and bind elsewhere with listen, raft_listen or admin_listen", addr)
+		return fmt.Errorf("%q cannot be dialled from other machines: name a host here, and set the address to bind with listen, raft_listen or admin_listen", addr)
 	}
 	if others && port == "0" {
 		return fmt.Errorf("%q has port 0, which only a single-broker cluster may have", addr)
