@@ -1,4 +1,4 @@
-// Package clienttest runs a broker inside a test, for programs that use package client:
+// Package clienttest runs an in-memory broker for the tests of programs that use package client:
 //
 //	func TestBilling(t *testing.T) {
 //		c := clienttest.New(t).Connect(t)
@@ -6,8 +6,12 @@
 //		...
 //	}
 //
-// The broker speaks the real protocol over QUIC on 127.0.0.1 and keeps the rules of a cluster: of producers' sequences, subscriptions and cursors.
-// It keeps records in memory, has no replicas, and removes nothing by retention.
+// The broker speaks the real protocol over QUIC on 127.0.0.1. It runs the same code as a real broker to deduplicate
+// records, assign partitions to consumers and schedule jobs, so ordering, delays, priorities, retries and dead letters
+// behave as they do in production.
+//
+// The broker has no replicas and does not apply retention or quotas. It implements only the common administrative
+// calls; the others, such as [client.Admin.SetSubscriptionPolicy], return an error.
 package clienttest
 
 import (
@@ -21,7 +25,7 @@ import (
 	"github.com/trunkline/trunkline/client/internal/fakebroker"
 )
 
-// TB is what this package needs of a *testing.T, *testing.B or *testing.F.
+// TB is the subset of [testing.TB] that this package uses.
 type TB interface {
 	Helper()
 	Cleanup(f func())
@@ -29,13 +33,13 @@ type TB interface {
 	TempDir() string
 }
 
-// closeTimeout bounds the Close of a client at the end of its test.
+// closeTimeout limits how long a client may take to close at the end of its test.
 const closeTimeout = 5 * time.Second
 
-// Broker is a cluster of one broker.
+// Broker is an in-memory cluster that consists of one broker.
 type Broker struct{ cluster *fakebroker.Cluster }
 
-// New starts a broker that ends with the test.
+// New starts a broker and stops it when the test ends.
 func New(t TB) *Broker {
 	t.Helper()
 	c, err := fakebroker.New(fakebroker.Config{Nodes: 1})
@@ -47,7 +51,7 @@ func New(t TB) *Broker {
 	return &Broker{c}
 }
 
-// Connect returns a client that is closed with the test.
+// Connect returns a client that is connected to the broker. The client is closed when the test ends.
 func (b *Broker) Connect(t TB, opts ...client.Option) *client.Client {
 	t.Helper()
 	c, err := client.Connect(context.Background(), b.cluster.Addrs(), append([]client.Option{client.WithTLSConfig(b.cluster.TLS())}, opts...)...)
@@ -63,7 +67,8 @@ func (b *Broker) Connect(t TB, opts ...client.Option) *client.Client {
 	return c
 }
 
-// ContextFile writes a context file for the broker and returns its path, for programs that connect by themselves:
+// ContextFile writes a context file for the broker and returns its path. Use it to test a program that calls
+// [client.ConnectFromEnv]:
 //
 //	t.Setenv("TRUNKLINE_CONTEXT", broker.ContextFile(t))
 func (b *Broker) ContextFile(t TB) string {
@@ -83,13 +88,13 @@ func (b *Broker) ContextFile(t TB) string {
 	return path
 }
 
-// Stop makes the broker unreachable, as a process that is killed. Its records stay.
+// Stop makes the broker unreachable, as if its process had been killed. It keeps its topics, records and subscriptions.
 func (b *Broker) Stop() { b.cluster.Kill(1) }
 
-// Start lets it serve again.
+// Start restarts a stopped broker at the same address.
 func (b *Broker) Start(t TB) {
 	t.Helper()
 	if err := b.cluster.Restart(1); err != nil {
-		t.Fatalf("start the broker again: %v", err)
+		t.Fatalf("restart the broker: %v", err)
 	}
 }

@@ -135,7 +135,7 @@ func TestGoLibrary(t *testing.T) {
 func TestWrongClients(t *testing.T) {
 	for _, c := range []struct{ how, scenario, want string }{
 		{"twice", "publish", `"record 0007" is in the log twice`},
-		{"boasts", "refused", `is not in the log, and the client said "ok 0 0"`},
+		{"boasts", "refused", `is not in the log, but the client printed "ok 0 0"`},
 		{"forgets", "consume", "acknowledged only up to 0"},
 		{"forgets", "consume-again", `the client printed "0 0 record 0000" a second time`},
 	} {
@@ -145,7 +145,7 @@ func TestWrongClients(t *testing.T) {
 	}
 	failed, out := play(t, "sleeps", options{only: "publish", patience: 100 * time.Millisecond})
 	require.Equal(t, 1, failed, out)
-	require.Contains(t, out, "0 of 40 results of records came")
+	require.Contains(t, out, "printed only 0 of 40 results")
 }
 
 // TestSectionsExist: each scenario names a heading of the specification.

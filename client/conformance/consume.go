@@ -66,9 +66,9 @@ func (w *world) receive(consumers ...*process) error {
 		case lines >= w.records:
 			return nil
 		case over && len(consumers) == 1:
-			return fmt.Errorf("the client ended after %d of %d records", lines, w.records)
+			return fmt.Errorf("the client exited after printing %d of %d records", lines, w.records)
 		case time.Now().After(deadline):
-			return fmt.Errorf("%d of %d records came, and no more within %v", lines, w.records, w.patience)
+			return fmt.Errorf("the client printed only %d of %d records within %v", lines, w.records, w.patience)
 		}
 	}
 }
@@ -90,7 +90,7 @@ func (w *world) finish(consumers ...*process) error {
 		}
 	}
 	if len(seen) != w.records {
-		return fmt.Errorf("%d of %d records were received", len(seen), w.records)
+		return fmt.Errorf("the client printed %d of %d records", len(seen), w.records)
 	}
 	return w.unacknowledged()
 }
@@ -100,7 +100,7 @@ func (w *world) unacknowledged() error {
 	for p := range w.partitions {
 		log := w.cluster.Log(topic, p)
 		if cursor, _ := w.cluster.Cursor(topic, p, subscription); cursor <= log[len(log)-1].Offset {
-			return fmt.Errorf("the client received offset %d of partition %d and ended, but acknowledged only up to %d", log[len(log)-1].Offset, p, cursor)
+			return fmt.Errorf("the client received offset %d of partition %d and exited, but acknowledged only up to %d", log[len(log)-1].Offset, p, cursor)
 		}
 	}
 	return nil
@@ -112,15 +112,15 @@ func (w *world) consumed(lines []string, seen map[place]bool) error {
 	for _, line := range lines {
 		var at place
 		if _, err := fmt.Sscanf(line, "%d %d", &at.partition, &at.offset); err != nil || at.partition >= w.partitions {
-			return fmt.Errorf("the client printed %q, not: PARTITION OFFSET VALUE", line)
+			return fmt.Errorf("the client printed %q, which does not have the form PARTITION OFFSET VALUE", line)
 		}
 		switch value, there := w.value(at); {
 		case !there || !strings.HasSuffix(line, " "+value):
-			return fmt.Errorf("the client printed %q, and the log has %q there", line, value)
+			return fmt.Errorf("the client printed %q, but the log has %q at that offset", line, value)
 		case seen[at]:
 			return fmt.Errorf("the client printed %q a second time", line)
 		case at.offset < next[at.partition]:
-			return fmt.Errorf("the client printed %q behind offset %d", line, next[at.partition]-1)
+			return fmt.Errorf("the client printed %q after offset %d", line, next[at.partition]-1)
 		}
 		seen[at], next[at.partition] = true, at.offset+1
 	}
@@ -206,12 +206,12 @@ func consumeBehindGap(ctx context.Context, w *world) error {
 		return err
 	}
 	defer c.kill()
-	lines, err := c.await(group-2*perBatch, "records behind the gap")
+	lines, err := c.await(group-2*perBatch, "records after the gap")
 	if err != nil {
 		return err
 	}
 	if want := fmt.Sprintf("0 %d ", gone); !strings.HasPrefix(lines[0], want) {
-		return fmt.Errorf("the client printed %q first, and offset %d is the first that is there", lines[0], gone)
+		return fmt.Errorf("the client printed %q first, but the log begins at offset %d", lines[0], gone)
 	}
 	_, err = c.end()
 	return err
@@ -257,7 +257,7 @@ func consumeTogether(ctx context.Context, w *world) error {
 			break
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("the second consumer got nothing within %v", w.patience)
+			return fmt.Errorf("the second consumer received nothing within %v", w.patience)
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
@@ -265,7 +265,7 @@ func consumeTogether(ctx context.Context, w *world) error {
 		return err
 	}
 	if err := errors.Join(w.put(group), w.receive(second, first)); err != nil {
-		return fmt.Errorf("after the first of two consumers had ended: %w", err)
+		return fmt.Errorf("after the first of two consumers had exited: %w", err)
 	}
 	return w.finish(first, second)
 }

@@ -1,9 +1,11 @@
-// Command conformance tests a client of the Trunkline protocol that was written in any language. It plays a cluster of three brokers in which
-// leaders move, answers are lost and connections are cut, starts the client's program in it, and compares what that did with what it should do:
+// Command conformance tests a Trunkline client written in any language. It simulates a cluster of three brokers in
+// which leaders move, responses are lost and connections break. It runs the client against that cluster and checks the
+// client's output against the brokers' logs:
 //
 //	go run ./client/conformance python3 my_client.py
 //
-// protocol/CLIENTS.md says what the program must understand. Each scenario is a function in publish.go or consume.go and has a cluster of its own.
+// protocol/CLIENTS.md describes the commands that the client must implement. The scenarios are listed in scenarios.go,
+// and each runs on its own cluster.
 package main
 
 import (
@@ -30,13 +32,13 @@ type options struct {
 
 func main() {
 	var o options
-	flag.StringVar(&o.only, "only", "", "`names` of the scenarios to play, separated by commas (default all)")
-	flag.BoolVar(&o.direct, "direct", false, "brokers do not relay: the client must go to the leaders itself")
-	flag.IntVar(&o.parallel, "parallel", 4, "how many scenarios to play at once")
-	flag.DurationVar(&o.patience, "patience", 30*time.Second, "how long the client may take for a step")
-	flag.BoolVar(&o.verbose, "v", false, "show what the client writes to its standard error also when it passes")
+	flag.StringVar(&o.only, "only", "", "comma-separated `names` of the scenarios to run (default all)")
+	flag.BoolVar(&o.direct, "direct", false, "disable relaying, so that the client must connect to each leader")
+	flag.IntVar(&o.parallel, "parallel", 4, "number of scenarios to run in parallel")
+	flag.DurationVar(&o.patience, "patience", 30*time.Second, "timeout for each step of a scenario")
+	flag.BoolVar(&o.verbose, "v", false, "show the client's standard error even if the scenario passes")
 	flag.Usage = func() {
-		fmt.Fprintf(flag.CommandLine.Output(), "Usage: conformance [flags] COMMAND [ARGUMENT...]\n\nCOMMAND is the client; protocol/CLIENTS.md says how it is called.\n\n")
+		fmt.Fprintf(flag.CommandLine.Output(), "Usage: conformance [flags] COMMAND [ARGUMENT...]\n\nCOMMAND runs the client. protocol/CLIENTS.md describes how it is called.\n\n")
 		flag.PrintDefaults()
 		fmt.Fprintln(flag.CommandLine.Output(), "\nScenarios:")
 		for _, s := range scenarios {
@@ -57,10 +59,10 @@ func main() {
 	}
 }
 
-// run plays the scenarios and reports each in their order.
+// run runs the scenarios and reports their results in order.
 func run(ctx context.Context, out io.Writer, o options, command []string) (failed int, err error) {
 	if len(command) == 0 {
-		return 0, fmt.Errorf("name the command that runs your client; -help tells more")
+		return 0, fmt.Errorf("specify the command that runs your client; see -help")
 	}
 	chosen, err := choose(o.only)
 	if err != nil {
@@ -86,7 +88,7 @@ func run(ctx context.Context, out io.Writer, o options, command []string) (faile
 				strings.ReplaceAll(r.err.Error(), "\n", "\n        "), s.section)
 		}
 		if r.said != "" && (r.err != nil || o.verbose) {
-			fmt.Fprintf(out, "        the client's last words:\n          %s\n", strings.ReplaceAll(r.said, "\n", "\n          "))
+			fmt.Fprintf(out, "        the client's standard error ended with:\n          %s\n", strings.ReplaceAll(r.said, "\n", "\n          "))
 		}
 	}
 	fmt.Fprintf(out, "%d passed, %d failed\n", len(chosen)-failed, failed)

@@ -84,12 +84,12 @@ func (p *process) await(n int, what string) ([]string, error) {
 		case len(lines) >= n:
 			return lines, nil
 		case over:
-			return lines, fmt.Errorf("the client ended after %d of %d %s", len(lines), n, what)
+			return lines, fmt.Errorf("the client exited after printing %d of %d %s", len(lines), n, what)
 		}
 		select {
 		case <-news:
 		case <-late.C:
-			return lines, fmt.Errorf("%d of %d %s came, and no more within %v", len(lines), n, what, p.patience)
+			return lines, fmt.Errorf("the client printed only %d of %d %s within %v", len(lines), n, what, p.patience)
 		}
 	}
 }
@@ -111,10 +111,10 @@ func (p *process) end() ([]string, error) {
 	err := p.cmd.Wait()
 	lines, _, _ := p.heard()
 	if !late.Stop() {
-		return lines, fmt.Errorf("the client did not end within %v after its standard input", p.patience)
+		return lines, fmt.Errorf("the client did not exit within %v after its standard input was closed", p.patience)
 	}
 	if err != nil {
-		return lines, fmt.Errorf("the client ended badly: %w", err)
+		return lines, fmt.Errorf("the client exited with an error: %w", err)
 	}
 	return lines, nil
 }
@@ -130,7 +130,7 @@ func (p *process) kill() {
 // say writes lines to the standard input.
 func (p *process) say(lines ...string) error {
 	if _, err := io.WriteString(p.stdin, strings.Join(lines, "\n")+"\n"); err != nil {
-		return errors.New("the client reads its standard input no more")
+		return errors.New("the client has stopped reading its standard input")
 	}
 	return nil
 }

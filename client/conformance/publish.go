@@ -41,7 +41,7 @@ func (p *publisher) feed(n int, pause time.Duration) error {
 
 // settle waits until the client has said of each record what became of it.
 func (p *publisher) settle() error {
-	_, err := p.await(len(p.sent), "results of records")
+	_, err := p.await(len(p.sent), "results")
 	return err
 }
 
@@ -72,7 +72,7 @@ func amid(event func(w *world), mayFail bool) func(context.Context, *world) erro
 // check compares what the client said of its records with the log.
 func (p *publisher) check(lines []string, mayFail func(i int) bool) error {
 	if len(lines) != len(p.sent) {
-		return fmt.Errorf("%d records were given to the client, and it told %d results", len(p.sent), len(lines))
+		return fmt.Errorf("the client was given %d records, but printed %d results", len(p.sent), len(lines))
 	}
 	places, err := p.w.readLogs()
 	if err != nil {
@@ -86,16 +86,16 @@ func (p *publisher) check(lines []string, mayFail func(i int) bool) error {
 		_, scanErr := fmt.Sscanf(line, "ok %d %d", &partition, &offset)
 		switch {
 		case scanErr == nil && !there:
-			return fmt.Errorf("%q is not in the log, and the client said %q", value, line)
+			return fmt.Errorf("%q is not in the log, but the client printed %q", value, line)
 		case scanErr == nil && at != place{partition, offset}:
-			return fmt.Errorf("%q is at partition %d offset %d, and the client said %q", value, at.partition, at.offset, line)
+			return fmt.Errorf("%q is at partition %d offset %d, but the client printed %q", value, at.partition, at.offset, line)
 		case scanErr == nil:
 		case !strings.HasPrefix(line, "failed not-appended") && !strings.HasPrefix(line, "failed unknown"):
-			return fmt.Errorf("the client's result %q is none of: ok PARTITION OFFSET, failed not-appended, failed unknown", line)
+			return fmt.Errorf("the client's result %q must be one of: ok PARTITION OFFSET, failed not-appended, failed unknown", line)
 		case !mayFail(i):
-			return fmt.Errorf("%q should have been published, and the client said %q", value, line)
+			return fmt.Errorf("%q should have been published, but the client printed %q", value, line)
 		case strings.HasPrefix(line, "failed not-appended") && there:
-			return fmt.Errorf("%q is in the log, and the client said %q", value, line)
+			return fmt.Errorf("%q is in the log, but the client printed %q", value, line)
 		}
 	}
 	return nil
@@ -118,7 +118,7 @@ func (w *world) readLogs() (map[string]place, error) {
 				return places, fmt.Errorf("%q is in the log twice, at %v and %v (partition and offset)", e.Value, was, at)
 			}
 			if e.Value < last {
-				return places, fmt.Errorf("%q comes behind %q in partition %d, and was published before it", e.Value, last, partition)
+				return places, fmt.Errorf("%q follows %q in partition %d, but was published before it", e.Value, last, partition)
 			}
 			places[e.Value], last = at, e.Value
 		}

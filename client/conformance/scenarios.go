@@ -9,20 +9,20 @@ import (
 )
 
 var scenarios = []scenario{
-	{name: "publish", about: "records of one producer on three partitions", section: "5 Producing", partitions: 3, play: amid(func(*world) {}, false)},
-	{name: "leader-moved", about: "another broker leads, and the clients are told", section: "10 Leaders and retries", play: amid(func(w *world) {
+	{name: "publish", about: "one producer publishes to three partitions", section: "5 Producing", partitions: 3, play: amid(func(*world) {}, false)},
+	{name: "leader-moved", about: "the leader changes, and clients are notified", section: "10 Leaders and retries", play: amid(func(w *world) {
 		_, other := w.leader()
 		w.cluster.Move(topic, 0, other, true)
 	}, false)},
 	{
-		name: "leader-unheard", about: "another broker leads, and nobody says so", section: "10 Leaders and retries",
+		name: "leader-unheard", about: "the leader changes, and clients are not notified", section: "10 Leaders and retries",
 		config: func(c *fakebroker.Config) { c.Lagging = true },
 		play: amid(func(w *world) {
 			_, other := w.leader()
 			w.cluster.Move(topic, 0, other, false)
 		}, false),
 	},
-	{name: "new-epoch", about: "the same broker leads again, in a new epoch", section: "10 Leaders and retries", play: amid(func(w *world) {
+	{name: "new-epoch", about: "the same broker is elected again in a new epoch", section: "10 Leaders and retries", play: amid(func(w *world) {
 		leads, _ := w.leader()
 		w.cluster.Move(topic, 0, leads, true)
 	}, false)},
@@ -31,29 +31,29 @@ var scenarios = []scenario{
 		w.cluster.Kill(leads)
 		time.AfterFunc(300*time.Millisecond, func() { w.cluster.FailOver(leads) })
 	}, false)},
-	{name: "not-now", about: "a batch is refused with a retryable code", section: "9 Errors", play: faulty(fakebroker.Refuse, protocol.CodeNoQuorum, false)},
-	{name: "refused", about: "a batch is refused for good", section: "5 Producing", play: faulty(fakebroker.Refuse, protocol.CodeRecordTooLarge, true)},
-	{name: "answer-lost", about: "a batch is appended, and the stream is reset instead of an answer", section: "Reopening", play: faulty(fakebroker.LoseAck, 0, false)},
-	{name: "outcome-unknown", about: "a batch is appended, and its outcome is told to be unknown", section: "Reopening", play: faulty(fakebroker.AppendRefuse, protocol.CodeOutcomeUnknown, false)},
-	{name: "connection-cut", about: "a batch is appended, and the connection ends", section: "Reopening", play: faulty(fakebroker.LoseConn, 0, false)},
-	{name: "forgotten", about: "the partition has forgotten the producer", section: "Reopening", play: amid(func(w *world) {
+	{name: "not-now", about: "a batch is rejected with a retryable error", section: "9 Errors", play: faulty(fakebroker.Refuse, protocol.CodeNoQuorum, false)},
+	{name: "refused", about: "a batch is rejected with a permanent error", section: "5 Producing", play: faulty(fakebroker.Refuse, protocol.CodeRecordTooLarge, true)},
+	{name: "answer-lost", about: "a batch is appended, and the stream is reset before the response", section: "Reopening", play: faulty(fakebroker.LoseAck, 0, false)},
+	{name: "outcome-unknown", about: "a batch is appended, but the response is outcome_unknown", section: "Reopening", play: faulty(fakebroker.AppendRefuse, protocol.CodeOutcomeUnknown, false)},
+	{name: "connection-cut", about: "a batch is appended, and the connection is closed before the response", section: "Reopening", play: faulty(fakebroker.LoseConn, 0, false)},
+	{name: "forgotten", about: "the partition has lost the producer's state", section: "Reopening", play: amid(func(w *world) {
 		w.cluster.Forget(topic, 0)
 		w.dropConns()
 	}, true)},
-	{name: "go-away", about: "a broker leaves in good order, and leads on for a while", section: "4 Control stream", play: publishThroughGoAway},
+	{name: "go-away", about: "a broker announces its shutdown and remains the leader for a while", section: "4 Control stream", play: publishThroughGoAway},
 	{
-		name: "silence", about: "nothing to publish for four seconds; silent clients are given up after three", section: "4 Control stream",
+		name: "silence", about: "the producer is idle for 4 s, and brokers disconnect silent clients after 3 s", section: "4 Control stream",
 		config: func(c *fakebroker.Config) { c.Heartbeat, c.HeartbeatLost = 200*time.Millisecond, 3*time.Second },
 		play:   amid(func(*world) { time.Sleep(4 * time.Second) }, false),
 	},
 
-	{name: "consume", about: "records of three partitions", section: "6 Consuming", partitions: 3, play: between(func(*world) error { return nil })},
-	{name: "consume-again", about: "a new process goes on where the last one ended", section: "6 Consuming", play: consumeAgain},
+	{name: "consume", about: "one consumer reads three partitions", section: "6 Consuming", partitions: 3, play: between(func(*world) error { return nil })},
+	{name: "consume-again", about: "a new process resumes where the previous one stopped", section: "6 Consuming", play: consumeAgain},
 	{
-		name: "redelivered", about: "a new leader delivers again what was not committed", section: "6 Consuming",
+		name: "redelivered", about: "a new leader redelivers records whose acknowledgements were not committed", section: "6 Consuming",
 		config: func(c *fakebroker.Config) { c.DeliverAfter = 100 * time.Millisecond }, play: between(redeliver),
 	},
-	{name: "consumer-cut", about: "all connections end", section: "6 Consuming", partitions: 2, play: between(func(w *world) error {
+	{name: "consumer-cut", about: "all connections are closed while records are consumed", section: "6 Consuming", partitions: 2, play: between(func(w *world) error {
 		w.dropConns()
 		return nil
 	})},
@@ -63,9 +63,9 @@ var scenarios = []scenario{
 		w.cluster.FailOver(leads)
 		return nil
 	})},
-	{name: "gap", about: "retention took records that were not delivered", section: "6 Consuming", play: consumeBehindGap},
-	{name: "unreadable", about: "a batch that passed the broker cannot be read", section: "8 Record batches", play: between(putUnreadable)},
-	{name: "handover", about: "two consumers share four partitions, then one ends", section: "6 Consuming", partitions: 4, play: consumeTogether},
+	{name: "gap", about: "retention removes records before they are delivered", section: "6 Consuming", play: consumeBehindGap},
+	{name: "unreadable", about: "a batch that the broker accepted cannot be decoded", section: "8 Record batches", play: between(putUnreadable)},
+	{name: "handover", about: "two consumers share four partitions, and then one exits", section: "6 Consuming", partitions: 4, play: consumeTogether},
 }
 
 // faulty has a fault happen to a batch.

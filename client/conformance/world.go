@@ -137,7 +137,7 @@ func (w *world) refused(e *protocol.Error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.broken == nil {
-		w.broken = fmt.Errorf("a broker refused the client: %w", e)
+		w.broken = fmt.Errorf("a broker rejected the client: %w", e)
 	}
 }
 
