@@ -292,11 +292,11 @@ func TestVerdictsOutliveStreams(t *testing.T) {
 	})
 }
 
-// TestLeasesAreRenewed in time, one after the other, for who takes longer than a lease. A busy machine may make one late now and then.
+// TestLeasesAreRenewed in time, one after the other, for who takes longer than a lease.
 func TestLeasesAreRenewed(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		var inARow atomic.Int32
-		_, c := works(t, fakebroker.Config{LeasesStay: true, Renewed: func(inTime bool) {
+		_, c := works(t, fakebroker.Config{Renewed: func(inTime bool) {
 			if inARow.Add(1); !inTime {
 				inARow.Store(0)
 			}
@@ -313,7 +313,7 @@ func TestLeasesAreRenewed(t *testing.T) {
 func TestTheApplicationsTimeEnds(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		ctx := within(t)
-		_, c := works(t, fakebroker.Config{LeasesStay: true}, 1, 1)
+		_, c := works(t, fakebroker.Config{}, 1, 1)
 		policy := client.WithPolicy(client.JobPolicy{Lease: 600 * time.Millisecond, MinDelay: time.Millisecond})
 		slow := worker(t, c, policy, client.WithJobTimeout(1500*time.Millisecond))
 		began := time.Now()

@@ -89,13 +89,11 @@ type Config struct {
 	ClockAhead time.Duration
 	// Altering is called before a node changes cursors for a request. It may call the Cluster. May be nil.
 	Altering func()
-	// LeasesStay makes leases end by verdicts only, not by time.
-	LeasesStay bool
-	// Renewed is told of every renewal of a lease, and whether it came before the end. It must not call the Cluster. May be nil.
+	// Renewed is called for every renewal of a lease, with whether it came before the lease ended. It may be nil.
 	Renewed func(inTime bool)
-	// Confirm says whether the starts of a frame's messages must be confirmed. It must not call the Cluster. May be nil.
+	// Confirm overrides whether the starts of a frame's messages must be confirmed. It may be nil.
 	Confirm func(*wire.Jobs) bool
-	// Reported is called with the text of each extend that has one. It must not call the Cluster. May be nil.
+	// Reported is called for every message whose renewal carries a text. It may be nil.
 	Reported func(o protocol.Offset, text string)
 	// HeartbeatLost is the silence after which a node gives a client up; 0: it does not.
 	HeartbeatLost time.Duration
@@ -263,7 +261,7 @@ func (c *Cluster) Restart(id protocol.BrokerID) error {
 	return n.listen(n.addr)
 }
 
-// Stop makes a node deaf and dumb, as SIGSTOP does.
+// Stop makes a node drop all packets, as after SIGSTOP. Its managers keep running.
 func (c *Cluster) Stop(id protocol.BrokerID) {
 	c.node(id).stopped.Store(true)
 	c.endBrokenRelays()

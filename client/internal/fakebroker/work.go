@@ -1,7 +1,6 @@
 package fakebroker
 
 import (
-	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -25,18 +24,12 @@ func (s *session) work(ctx context.Context, st *quic.Stream, r *frame.Reader, bo
 	if err != nil {
 		return err
 	}
-	cfg := &s.n.c.cfg
-	var asked uint32
-	if cfg.LeasesStay && open.Policy != nil { // only the worker believes in the lease that it asked for
-		asked, open.Policy.LeaseMillis = open.Policy.LeaseMillis, uint32(queue.MaxLease.Milliseconds())
-	}
 	worker, ok, err := m.queues.Open(ctx, &open)
 	if err != nil {
 		return err
 	}
 	defer worker.Close()
-	ok.LeaseMillis = cmp.Or(asked, ok.LeaseMillis)
-	f := &workFilter{cfg: cfg, worker: worker, starts: open.Starts, lease: time.Duration(ok.LeaseMillis) * time.Millisecond}
+	f := &workFilter{cfg: &s.n.c.cfg, worker: worker, starts: open.Starts, lease: time.Duration(ok.LeaseMillis) * time.Millisecond}
 	return s.run(ctx, st, r, &stream{
 		recipient: worker, filter: f, kind: protocol.KindWorkOpen, broker: open.Broker, topic: open.Topic, subscription: open.Subscription,
 	}, wire.AppendFrame(nil, protocol.KindWorkOpenOK, &ok))
@@ -82,16 +75,16 @@ func (f *workFilter) handle(ctx context.Context, kind protocol.Kind, body []byte
 	if err := m.Decode(body); err != nil {
 		return err
 	}
-	for i := range m.Items {
-		if m.Items[i].Verdict == wire.VerdictExtend {
-			f.extend(&m.Items[i])
+	for _, item := range m.Items {
+		if item.Verdict == wire.VerdictExtend {
+			f.observeRenewal(&item)
 		}
 	}
 	return f.worker.Settle(ctx, &m)
 }
 
-// extend passes the renewal of a lease to the hooks.
-func (f *workFilter) extend(s *wire.Settlement) {
+// observeRenewal passes the renewal of a lease to the hooks.
+func (f *workFilter) observeRenewal(s *wire.Settlement) {
 	if f.cfg.Reported != nil && s.Text != "" {
 		for i := range protocol.Offset(s.Count) {
 			f.cfg.Reported(s.From+i, s.Text)
@@ -104,8 +97,5 @@ func (f *workFilter) extend(s *wire.Settlement) {
 		}
 		end, known := f.leaseEnds.Swap(leaseKey{s.Partition, s.Lease}, time.Now().Add(lease))
 		f.cfg.Renewed(known && time.Now().Before(end.(time.Time)))
-	}
-	if f.cfg.LeasesStay {
-		s.Millis = wire.NoMillis
 	}
 }
