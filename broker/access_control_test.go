@@ -142,6 +142,7 @@ func TestAccessControlIsNotForgotten(t *testing.T) {
 
 // TestWhileAFounderIsMissing the status counts it among the voters, and the cluster stays at a level at which the local token is worth nothing.
 func TestWhileAFounderIsMissing(t *testing.T) {
+	skipIfShort(t)
 	p := newClusterWith(t, 0, nil)
 	defer p.closeAll()
 	tokens := filepath.Join(p.dir, "tokens")
@@ -263,6 +264,7 @@ func TestNewClustersAreNotOpen(t *testing.T) {
 
 // TestTokensAreReadAgain: who has a new one is let in, and who has one that is gone is sent away, without a restart.
 func TestTokensAreReadAgain(t *testing.T) {
+	skipIfShort(t)
 	file := filepath.Join(t.TempDir(), "tokens")
 	write := func(tokens ...string) {
 		require.NoError(t, os.WriteFile(file, []byte(strings.Join(tokens, "\r\n")), 0o600))

@@ -25,6 +25,14 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
+// skipIfShort leaves a test to `make test-all`.
+func skipIfShort(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("long test")
+	}
+}
+
 // alone is the configuration of a single broker on ports that the system chooses.
 func alone(dir string) Config {
 	return Config{

@@ -308,9 +308,7 @@ func (p *testCluster) retire(id protocol.BrokerID) {
 // TestMembershipChanges takes a cluster through what an operator does with it: it grows, loses founders, and its topics change the number of
 // replicas, also to one and back. Partitions of one replica are there all the time: their only leader is moved.
 func TestMembershipChanges(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts five brokers")
-	}
+	skipIfShort(t)
 	defer goleak.VerifyNone(t)
 	p := newCluster(t, 3)
 	p.topic("calls", 3, 3)

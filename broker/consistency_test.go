@@ -46,6 +46,7 @@ func (p *testCluster) allHold(tp protocol.TopicPartition) func() bool {
 
 // TestASnapshotNeverReplacesTheIntactCopy: the restored majority has compacted its log, so Raft has only a snapshot for broker 1.
 func TestASnapshotNeverReplacesTheIntactCopy(t *testing.T) {
+	skipIfShort(t)
 	p := newCluster(t, 3)
 	p.topic("calls", 1, 3)
 	p.publish(2)
@@ -76,6 +77,7 @@ func TestASnapshotNeverReplacesTheIntactCopy(t *testing.T) {
 }
 
 func TestDivergedMetadataFreezesEveryPartition(t *testing.T) {
+	skipIfShort(t)
 	p := newCluster(t, 3)
 	p.topic("calls", 1, 3)
 	p.forkMajority(func() { p.topic("lost", 1, 3) })

@@ -20,9 +20,7 @@ func (p *testCluster) leading(id protocol.BrokerID) int {
 
 // TestAStoppingBrokerGetsNothingBack: it is preferred for a third of the partitions, is alive, and takes part when another broker dies.
 func TestAStoppingBrokerGetsNothingBack(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts three brokers")
-	}
+	skipIfShort(t)
 	defer goleak.VerifyNone(t)
 	const partitions = 24
 	p := newCluster(t, 3)
@@ -44,9 +42,7 @@ func TestAStoppingBrokerGetsNothingBack(t *testing.T) {
 
 // TestTwoStopAtOnce: neither burdens the other, and what has a single replica holds nobody up.
 func TestTwoStopAtOnce(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts three brokers")
-	}
+	skipIfShort(t)
 	defer goleak.VerifyNone(t)
 	const partitions = 12
 	p := newCluster(t, 3)

@@ -52,6 +52,7 @@ func TestTheFirstClientSeesAllFounders(t *testing.T) {
 }
 
 func TestAMajorityOfTheFoundersServesInTheEnd(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	p := twoOfThree(t)
 	n, err := brokersSeen(t.Context(), p.brokers[1])
@@ -72,6 +73,7 @@ func TestAFounderAloneAsksForAMajority(t *testing.T) {
 }
 
 func TestAClusterThatLetsNobodyInIsNotReady(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	p := newCluster(t, 0)
 	p.found(3)

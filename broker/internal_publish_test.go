@@ -15,9 +15,7 @@ import (
 
 // TestCourierAppendsOnce: a broker appends through others, while the leader between its opening and its batches dies.
 func TestCourierAppendsOnce(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts three brokers")
-	}
+	skipIfShort(t)
 	defer goleak.VerifyNone(t)
 	p := newCluster(t, 3)
 	defer p.closeAll()

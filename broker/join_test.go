@@ -46,6 +46,7 @@ func (p *testCluster) refused(cfg Config) error {
 
 // TestWhoMayNotJoin: each refusal says why, at once, and changes nothing.
 func TestWhoMayNotJoin(t *testing.T) {
+	skipIfShort(t)
 	defer goleak.VerifyNone(t)
 	p := newCluster(t, 1)
 	p.open(p.joiner(2))
@@ -85,6 +86,7 @@ func (p *testCluster) impostor(id protocol.BrokerID) Config {
 
 // TestJoinWithoutAnAnswerEndsWithItsContext, and a later try, of the same directory, joins.
 func TestJoinWithoutAnAnswerEndsWithItsContext(t *testing.T) {
+	skipIfShort(t)
 	defer goleak.VerifyNone(t)
 	p := newCluster(t, 1)
 	cfg := p.joiner(2)
@@ -123,6 +125,7 @@ func TestJoinAfterACrash(t *testing.T) {
 
 // TestABrokerKnowsTheClusterByItself: after it has joined, or founded it, the configuration of the others does not count.
 func TestABrokerKnowsTheClusterByItself(t *testing.T) {
+	skipIfShort(t)
 	defer goleak.VerifyNone(t)
 	p := newCluster(t, 2)
 	joiner, founder := p.joiner(3), p.founder(1)
@@ -148,6 +151,7 @@ func TestABrokerKnowsTheClusterByItself(t *testing.T) {
 
 // TestABrokerMoves: all others learn where it is from its handshakes, also when the metadata has no majority without those that moved.
 func TestABrokerMoves(t *testing.T) {
+	skipIfShort(t)
 	defer goleak.VerifyNone(t)
 	p := newCluster(t, 3)
 	p.topic("calls", 1, 3)
@@ -178,6 +182,7 @@ func TestABrokerMoves(t *testing.T) {
 
 // TestABrokerMovesAfterTheLeaderHas: neither knows where the other one is.
 func TestABrokerMovesAfterTheLeaderHas(t *testing.T) {
+	skipIfShort(t)
 	defer goleak.VerifyNone(t)
 	p := newCluster(t, 3)
 	p.await("settled", p.settled)
@@ -214,6 +219,7 @@ func (p *testCluster) requireRunning() {
 // TestANewBrokerWhereADeadOneWas: the others look for the dead one there, and are told whom they meet. That is no reason to stop, neither while
 // it is missed nor, at a start with the configuration of long ago, when it has left for good.
 func TestANewBrokerWhereADeadOneWas(t *testing.T) {
+	skipIfShort(t)
 	defer goleak.VerifyNone(t)
 	p := newCluster(t, 3)
 	p.topic("calls", 1, 3)
@@ -239,6 +245,7 @@ func TestANewBrokerWhereADeadOneWas(t *testing.T) {
 
 // TestARetiredBrokerStops, when it happens and at every start after it.
 func TestARetiredBrokerStops(t *testing.T) {
+	skipIfShort(t)
 	defer goleak.VerifyNone(t)
 	p := newCluster(t, 1)
 	cfg := p.joiner(2)

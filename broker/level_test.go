@@ -25,6 +25,7 @@ func of(cfg Config, lowest, highest protocol.Level) Config {
 // TestLevelOfAMixedCluster founds a cluster of which one broker holds the level back, raises it when that one was replaced, and then lets
 // nobody in who does not understand it.
 func TestLevelOfAMixedCluster(t *testing.T) {
+	skipIfShort(t)
 	p := newClusterWith(t, 3, func(cfg Config) Config {
 		if cfg.Broker == 2 {
 			return of(cfg, 1, 1)
@@ -130,6 +131,7 @@ func TestNewClusterHasTheHighestLevel(t *testing.T) {
 
 // TestANewClusterNeedsNoFinalising: programs that start together with the brokers wait for the level, also after a restart.
 func TestANewClusterNeedsNoFinalising(t *testing.T) {
+	skipIfShort(t)
 	p := newCluster(t, 0)
 	for id := range protocol.BrokerID(3) {
 		p.members = append(p.members, Member{ID: id + 1, Listen: free(t), Raft: free(t), Admin: free(t)})

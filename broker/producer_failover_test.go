@@ -113,9 +113,7 @@ func toldUnknown(t *testing.T, b *Broker) float64 {
 
 // TestManyProducersSurviveALeaderFailure: a broker with so many clients holds news back, and their idle streams find the next leader without them.
 func TestManyProducersSurviveALeaderFailure(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts three brokers")
-	}
+	skipIfShort(t)
 	defer goleak.VerifyNone(t)
 	p := newCluster(t, 3)
 	p.topic("calls", 1, 3)

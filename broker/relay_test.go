@@ -222,9 +222,7 @@ func read(batches []byte, at *protocol.Offset) error {
 
 // TestOneConnectionReachesAllPartitions: through one broker, while the leaders behind it die.
 func TestOneConnectionReachesAllPartitions(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts three brokers")
-	}
+	skipIfShort(t)
 	defer goleak.VerifyNone(t)
 	const partitions, records = 6, 1500
 	p := newCluster(t, 3)

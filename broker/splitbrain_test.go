@@ -14,6 +14,7 @@ import (
 
 // TestALostDiskFoundsNoSecondCluster, though the configuration names no other broker any more: those that live still look for this one.
 func TestALostDiskFoundsNoSecondCluster(t *testing.T) {
+	skipIfShort(t)
 	defer goleak.VerifyNone(t)
 	p := newCluster(t, 3)
 	p.topic("calls", 1, 3)
@@ -43,6 +44,7 @@ func TestALostDiskFoundsNoSecondCluster(t *testing.T) {
 
 // TestASecondClusterWithTopicsSaysSo in its status and metrics, for as long as the first one runs.
 func TestASecondClusterWithTopicsSaysSo(t *testing.T) {
+	skipIfShort(t)
 	p := newCluster(t, 2)
 	p.await("settled", p.settled)
 	p.closeAll()
@@ -73,6 +75,7 @@ func TestASecondClusterWithTopicsSaysSo(t *testing.T) {
 
 // TestAMistakeAtTheFirstStartIsReported when the configuration is right at last: the data directory remembers it.
 func TestAMistakeAtTheFirstStartIsReported(t *testing.T) {
+	skipIfShort(t)
 	p := newCluster(t, 1)
 	defer p.closeAll()
 	mistyped := p.joiner(2)

@@ -99,6 +99,7 @@ func (p *testCluster) provesItVotes(id protocol.BrokerID) {
 }
 
 func TestDamageIsRestoredFromTheOthers(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	p := newCluster(t, 3)
 	p.topic("calls", 6, 3)
@@ -129,6 +130,7 @@ func TestDamageIsRestoredFromTheOthers(t *testing.T) {
 
 // A replica that founded its shard alone must not elect itself when it begins again, and a learner of the metadata recovers like a voter.
 func TestAGrownClusterIsRestored(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	p := newCluster(t, 1)
 	p.topic("calls", 4, 1)
@@ -155,6 +157,7 @@ func TestAGrownClusterIsRestored(t *testing.T) {
 
 // Files that vanish under a running replica cost that replica, at the first write that misses them.
 func TestDamageWhileRunning(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	p := newCluster(t, 3)
 	p.topic("calls", 2, 3)
@@ -170,6 +173,7 @@ func TestDamageWhileRunning(t *testing.T) {
 
 // An outdated broker keeps its files, and votes again only after it has caught up.
 func TestAnOldCopyOfTheDataCatchesUp(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	p := newCluster(t, 3)
 	p.topic("calls", 6, 3)
@@ -195,6 +199,7 @@ func TestAnOldCopyOfTheDataCatchesUp(t *testing.T) {
 
 // While the broker with the newest records is away, a broker that has lost them must not elect one that never had them.
 func TestAnOutdatedBrokerDoesNotVote(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	p := newCluster(t, 3)
 	p.topic("calls", 1, 3)
@@ -224,6 +229,7 @@ func TestAnOutdatedBrokerDoesNotVote(t *testing.T) {
 
 // Of two replicas, the other one has every acknowledged record. Of one, nothing is moved, and the broker serves the rest.
 func TestDamageWithFewReplicas(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	p := newCluster(t, 3)
 	p.topic("pair", 3, 2)
@@ -257,6 +263,7 @@ func TestDamageWithFewReplicas(t *testing.T) {
 
 // Two damaged replicas of three stay as they are, until an operator chooses the third.
 func TestDamageWithoutAHealthyMajority(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	p := newCluster(t, 3)
 	p.topic("calls", 1, 3)
@@ -287,6 +294,7 @@ func TestDamageWithoutAHealthyMajority(t *testing.T) {
 
 // The chosen metadata assigns the IDs of the discarded topics again, and new topics must not inherit their records.
 func TestKeepTheMetadataOfOneBroker(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	p := newCluster(t, 3)
 	p.topic("calls", 2, 3)
@@ -330,6 +338,7 @@ func TestKeepTheMetadataOfOneBroker(t *testing.T) {
 
 // The other one of two brokers has every committed entry, also of the metadata.
 func TestOneOfTwoBrokersIsRestored(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	p := newCluster(t, 2)
 	p.topic("calls", 2, 2)
@@ -342,6 +351,7 @@ func TestOneOfTwoBrokersIsRestored(t *testing.T) {
 }
 
 func TestTwoDamagedJournalsAreRestoredFromTheThird(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	p := newCluster(t, 3)
 	p.topic("calls", 2, 3)
@@ -365,6 +375,7 @@ func TestTwoDamagedJournalsAreRestoredFromTheThird(t *testing.T) {
 
 // A start that is refused, for whatever reason, changes nothing.
 func TestARefusedStartChangesNothing(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	p := newCluster(t, 1)
 	p.topic("calls", 3, 1)

@@ -12,9 +12,7 @@ import (
 
 // TestOneAddressIsEnoughToManageSubscriptions: what only a partition's leader knows or does is forwarded to it.
 func TestOneAddressIsEnoughToManageSubscriptions(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts three brokers")
-	}
+	skipIfShort(t)
 	const partitions = 3
 	p := newClusterWith(t, 3, func(cfg Config) Config {
 		cfg.Listen = free(t) // not where clients are told to find it

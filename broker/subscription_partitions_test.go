@@ -12,9 +12,7 @@ import (
 )
 
 func TestSubscriptionsExtendToAddedPartitions(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts three brokers")
-	}
+	skipIfShort(t)
 	p := newClusterWith(t, 3, func(cfg Config) Config { return cfg })
 	defer p.closeAll()
 	p.topic("jobs", 1, 3)

@@ -54,6 +54,7 @@ func (f failedDials) OnDialFailed(string, error) {
 
 // TestAClientResumesItsSession with a broker that was restarted, unless either of them has another certificate by then.
 func TestAClientResumesItsSession(t *testing.T) {
+	skipIfShort(t)
 	ca := newIssuer(t)
 	own := ca.issue("billing", pki.Client, time.Now())
 	p := newClusterWith(t, 1, func(cfg Config) Config {
@@ -186,6 +187,7 @@ func TestALongChainGetsNoTicket(t *testing.T) {
 
 // TestARefusedSessionIsNotResumed: the CA of a client was signed by an old and a new root, and the old one is removed. A ticket names both.
 func TestARefusedSessionIsNotResumed(t *testing.T) {
+	skipIfShort(t)
 	old, next := newRoot(t), newRoot(t)
 	oldRoot, err := os.ReadFile(old.ca)
 	require.NoError(t, err)

@@ -41,6 +41,9 @@ func table(t *testing.T) []string {
 // TestNormalBuildHoldsNoFailpoint looks for the names of all points in the daemon as people build it, and in the one that can be
 // made to fail.
 func TestNormalBuildHoldsNoFailpoint(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test")
+	}
 	dir := t.TempDir()
 	build := func(name string, args ...string) []byte {
 		out, err := exec.CommandContext(t.Context(), "go", append(append([]string{"build", "-ldflags", "-s -w", "-o", filepath.Join(dir, name)}, args...),

@@ -188,6 +188,9 @@ func (c *crasher) appendTo(shard uint64, m *modelReplica) pb.Update {
 // TestCrashes runs random calls, cuts the power at random operations inside of them, those of the goroutines in the
 // background included, and checks that what a call left is all of it or nothing, for each replica. Odd seeds have bulk files and shared blocks.
 func TestCrashes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test")
+	}
 	for seed := range *crashSeeds {
 		if *crashSeed != 0 {
 			seed = *crashSeed

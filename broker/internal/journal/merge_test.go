@@ -25,6 +25,9 @@ func extentsOf(j *Journal) (used, room int) {
 
 // TestQuietPartitions have a log of single entries, each in a round of its own: what the index keeps of them does not grow with it.
 func TestQuietPartitions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test")
+	}
 	const partitions, records = 5, 400
 	fs := newMem(t)
 	opts := Options{FS: fs, FileBytes: 1 << 20, CacheBytes: minCacheBytes, joinAbove: 200, joinRun: 16}
@@ -53,6 +56,9 @@ func TestQuietPartitions(t *testing.T) {
 
 // TestCrashesWhileJoining: joined entries are those that were saved, whatever is cut.
 func TestCrashesWhileJoining(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test")
+	}
 	open := func(fs storefs.FS) (raftio.ILogDB, error) {
 		opts := small(fs)
 		opts.joinAbove, opts.joinRun = 1, 2

@@ -150,6 +150,9 @@ func TestRestartsDoNotPileUpFiles(t *testing.T) {
 
 // TestReadersSurviveReclaiming reads old entries while their file is given up and written again.
 func TestReadersSurviveReclaiming(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test")
+	}
 	dir := t.TempDir()
 	reg := prometheus.NewRegistry()
 	j, err := Open(filepath.Join(dir, "journal"), 1, Options{FileBytes: minFileBytes, CacheBytes: minCacheBytes, Registerer: reg})

@@ -56,6 +56,9 @@ func TestForgetProducer(t *testing.T) {
 // TestOldNamesMakeRoom: with a setting, and only when there is no room, the names go that were not opened for long. A replica that was started
 // from a snapshot in between does the same.
 func TestOldNamesMakeRoom(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test")
+	}
 	s := newState()
 	require.Zero(t, s.apply(raise(LevelSubscriptionExpiry)).code)
 	for i := range MaxNamedProducers {

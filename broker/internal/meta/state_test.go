@@ -363,6 +363,9 @@ func TestRegisterBroker(t *testing.T) {
 }
 
 func TestBounds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test")
+	}
 	s := brokers(t, 1)
 	n := uint64(100)
 	for s.image.Partitions+protocol.MaxPartitions <= MaxTotalPartitions {

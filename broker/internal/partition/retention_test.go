@@ -32,6 +32,9 @@ func (r *rig) fill(t *testing.T, from, n int) {
 
 // Records of which the leader knows that they are young stay, wherever somebody sets its wall clock, and go when they are old.
 func TestRetentionWhenTheClockIsSet(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test")
+	}
 	for name, step := range map[string]time.Duration{"ahead": 30 * day, "back": -30 * day} {
 		t.Run(name, func(t *testing.T) {
 			var off atomic.Int64

@@ -23,6 +23,9 @@ const historyTime = 8 * time.Second
 // TestHistoriesOfMembers: whatever the order of changes, restarts and changes of the leader, while records are published, nothing
 // acknowledged is lost and all replicas are equal in the end.
 func TestHistoriesOfMembers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test")
+	}
 	until := time.Now().Add(historyTime)
 	rapid.Check(t, func(r *rapid.T) {
 		if time.Now().After(until) {

@@ -180,6 +180,9 @@ func (c *cluster) try(b *testBroker, cmd []byte) (Result, bool) {
 
 // TestGrowReplaceShrink: from one replica to three and back to one, with a dead one replaced, and restarts between.
 func TestGrowReplaceShrink(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test")
+	}
 	c := newClusterOf(t, t.TempDir(), 4, 1)
 	one := c.start(1)
 	c.write(1, 5)

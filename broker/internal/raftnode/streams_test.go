@@ -76,6 +76,9 @@ func (c *cluster) touch(b *testBroker, shard uint64) {
 // TestStreamsLeaveWorkers: while all snapshots that may be sent at a time take long, other partitions that need one wait, and
 // compaction and opening do not.
 func TestStreamsLeaveWorkers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test")
+	}
 	const shards = MaxStreams + 2
 	c := newClusterOf(t, t.TempDir(), 2, 1)
 	one, two := c.open(1), c.open(2)

@@ -48,6 +48,9 @@ const (
 // TestMessageCentre: a broker and a process with workers are killed while texts flow. Each phone gets its texts in order, and each text one charging record
 // if it was delivered, none otherwise.
 func TestMessageCentre(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test")
+	}
 	bin, err := commands.Build(t.TempDir(), "trunklined") // takes what it takes
 	require.NoError(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*soon)

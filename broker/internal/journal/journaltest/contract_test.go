@@ -22,6 +22,9 @@ func TestModelKeepsTheContract(t *testing.T) {
 }
 
 func TestTanKeepsTheContract(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test")
+	}
 	t.Parallel()
 	journaltest.Run(t, journaltest.Tan())
 }

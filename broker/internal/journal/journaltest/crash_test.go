@@ -35,6 +35,9 @@ func seeds(t *testing.T, n int, test func(t *testing.T, seed uint64, thorough bo
 }
 
 func TestJournalCrashes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test")
+	}
 	t.Parallel()
 	seeds(t, 1, func(t *testing.T, seed uint64, thorough bool) {
 		plan := journaltest.CrashPlan{Seed: seed, Steps: 20, Every: 1, Sparse: 40}
@@ -48,6 +51,9 @@ func TestJournalCrashes(t *testing.T) {
 // TestJournalCrashesWhileReclaiming has histories so long that files are reclaimed and used again. It found that a file
 // under two names, as a rename may leave it, was written as a spare one while it was read as another.
 func TestJournalCrashesWhileReclaiming(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test")
+	}
 	t.Parallel()
 	seeds(t, 3, func(t *testing.T, seed uint64, thorough bool) {
 		plan := journaltest.CrashPlan{Seed: seed, Steps: 250, Every: 20, Sparse: 60}

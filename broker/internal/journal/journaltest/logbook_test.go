@@ -263,6 +263,9 @@ func (l *logbook) Close() error {
 
 // TestCrashFaultsAreFound shows that the crash tests pass what is right and find what is wrong.
 func TestCrashFaultsAreFound(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test")
+	}
 	t.Parallel()
 	plan := CrashPlan{Steps: 20, Every: 1, Sparse: 40}
 	crashes := func(f logbookFault) (err error) {

@@ -230,6 +230,9 @@ func (f fault) subject() Subject {
 
 // TestPlantedRaceIsFound: a fault that one caller alone cannot see.
 func TestPlantedRaceIsFound(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test")
+	}
 	t.Parallel()
 	torn := Subject{Fresh: func() Open {
 		m := &Model{}
@@ -262,6 +265,9 @@ func (c *careless) SaveSnapshots(updates []pb.Update) error {
 
 // TestPlantedFaultsAreFound: each is found by the contract, and by histories. A test that cannot fail proves nothing.
 func TestPlantedFaultsAreFound(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test")
+	}
 	t.Parallel()
 	require.Empty(t, Failing(fault{}.subject()), "no fault, none found")
 	require.NoError(t, playSome(fault{}.subject()))
