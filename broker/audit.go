@@ -8,8 +8,9 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// AuditHTTP adds a request to a handler of the admin port, such as the console, to the audit. The client through which the
-// handler acts has the broker's own address, so only this entry names the user's. err is nil if the request succeeded.
+// AuditHTTP records an audit event for a request to a handler of the admin port, such as the console. The handler acts
+// through a client that has the broker's own address, so only this event shows the user's address. Pass a nil err if
+// the request succeeded.
 func (b *Broker) AuditHTTP(identity, remote, request string, err error) {
 	e := &audit.Event{Time: b.detector.Now(), Identity: identity, Remote: remote, Action: "http", Target: fmt.Sprintf("%.512s", request), Result: audit.OK}
 	if err != nil {

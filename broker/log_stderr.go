@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// Stderr writes to standard error without blocking the broker. If the reader hangs, as a paused pager or a stuck log
-// driver may, lines are dropped. Their number is reported when the reader resumes.
+// Stderr writes to standard error, but waits only briefly for the reader. If the reader hangs, as a paused pager or a
+// stuck log driver may, lines are dropped so that the broker keeps running. Their number is reported when the reader
+// resumes.
 var Stderr io.Writer = newTimeoutWriter(os.Stderr)
 
 // logWriteTimeout is how long a log write waits for the reader. It is shorter than the failure detector's timeout.

@@ -12,7 +12,7 @@ import (
 // maxDamages bounds the damaged places that a status names; the others are counted.
 const maxDamages = 100
 
-// status answers what this broker knows of itself and its partitions, and believes about the others.
+// status returns the state of this broker and its partitions, and its view of the other brokers.
 func (b *Broker) status() wire.ClusterStatus {
 	replicas, leading := b.controller.Counts()
 	im := b.meta.Image()
@@ -77,8 +77,8 @@ func unhealthyOnWire(all []controller.UnhealthyPartition) []wire.AilingPartition
 	return out
 }
 
-// plan answers what this broker knows of moves under way, and what would be planned next. One answer is made at a time: it costs as much as
-// a plan.
+// plan returns the moves under way and those that would be planned next. Calls are serialised, because each costs as
+// much as planning.
 func (b *Broker) plan() wire.ClusterPlan {
 	b.planMu.Lock()
 	defer b.planMu.Unlock()

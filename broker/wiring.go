@@ -41,17 +41,16 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// Limits of the start.
 const (
 	// stalledDisk is how long one write to the Raft log may take before this broker gives its leaderships up.
 	stalledDisk = time.Second
-	// quorumEvery is how often partitions are told of their quorum without any change.
+	// quorumEvery is how often partitions are updated about their quorum even if nothing has changed.
 	quorumEvery = 250 * time.Millisecond
-	// refusalsEvery is how often refused announcements are worth a line.
+	// refusalsEvery is how often refused announcements are logged.
 	refusalsEvery = 10 * time.Second
 )
 
-// openNetwork binds the Raft listener and asks the peers whether they would have this broker.
+// openNetwork binds the Raft listener and checks that the peers do not refuse this broker.
 func (b *Broker) openNetwork(ctx context.Context) error {
 	b.relay = relay.New(relay.Config{
 		Named: func() bool { return b.meta.Image().Level >= meta.LevelAccessControl },
@@ -105,7 +104,7 @@ func (b *Broker) dialRelay(ctx context.Context, to protocol.BrokerID) (net.Conn,
 	return conn, err
 }
 
-// advertised returns an address that others may be told, "" if it has no port yet.
+// advertised returns the address to give to other brokers, or "" if it has no port yet.
 func advertised(addr string) string {
 	if portZero(addr) {
 		return ""
@@ -113,7 +112,7 @@ func advertised(addr string) string {
 	return addr
 }
 
-// The network meets peers from its Start on, which is after the detector was made.
+// The network reports peers only after its Start, when the detector exists.
 func (b *Broker) onPeerDown(id protocol.BrokerID, boot [16]byte, cause string) {
 	b.detector.PeerDown(id, boot, cause)
 }
@@ -125,8 +124,8 @@ func (b *Broker) onPeerUp(id protocol.BrokerID, boot [16]byte) {
 	b.comparer.PeerUp(id)
 }
 
-// openLiveness makes the detector, and the metadata service before it: once Raft is started peers may announce leaders, which go
-// into its table.
+// openLiveness creates the failure detector and the metadata service. The service is needed this early because peers
+// may announce leaders as soon as Raft has started.
 func (b *Broker) openLiveness(context.Context) error {
 	b.meta = meta.New(meta.Config{Self: b.cfg.Broker, Avoid: b.avoidForPlacement, ForgetProducers: b.cfg.Limits.ForgetProducers,
 		Now: func() time.Time { return b.detector.Now() }, LevelComing: b.members.LevelComing, Log: b.log, Registerer: b.reg})
@@ -153,8 +152,8 @@ func (b *Broker) openLiveness(context.Context) error {
 	return nil
 }
 
-// onTick returns what is called with each ping. Changes of belief reach the partitions through OnChange; the repetition is
-// for partitions that started since.
+// onTick returns the function to call with each ping. Changes reach the partitions through OnChange; the repetition is
+// for partitions that have started since.
 func (b *Broker) onTick() func(time.Time) {
 	var last time.Time
 	return func(now time.Time) {
@@ -169,14 +168,15 @@ func (b *Broker) onTick() func(time.Time) {
 // updateQuorum tells every partition whether this broker hears a majority of its replicas.
 func (b *Broker) updateQuorum() { b.controller.UpdateQuorum(b.detector.HearsMajority) }
 
-// onPayload gets what other brokers announce about leaders. It runs where their pings are read, which must not wait for a log.
+// onPayload receives other brokers' leader announcements. It runs in the goroutine that reads pings, so it must not
+// log.
 func (b *Broker) onPayload(from protocol.BrokerID, payload []byte) {
 	if err := b.meta.Leaders().Receive(from, payload); err != nil {
 		b.refused.note(err)
 	}
 }
 
-// refusals are announcements that were refused, for a line in the log now and then.
+// refusals counts refused announcements, so that they can be logged periodically.
 type refusals struct {
 	count  atomic.Int64 // since the last line
 	newest atomic.Pointer[error]

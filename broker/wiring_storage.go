@@ -21,7 +21,7 @@ import (
 // and there is no other broker to restore it from. Restarting does not help.
 var ErrOutdated = errors.New("lacks what this broker had acknowledged")
 
-// restartDelay lets the answer to an operator's request leave before the broker must restart.
+// restartDelay lets the answer to an operator's request leave before the broker restarts.
 const restartDelay = 500 * time.Millisecond
 
 // loadStorage validates the data directory without changing it. A broker that is alone refuses to start on any damage. In a larger
@@ -155,8 +155,8 @@ func (b *Broker) onOutdated(proof raftnode.Outdated) {
 	}
 }
 
-// onUnreadable is told of a replica that Raft has stopped because its log cannot be read. The metadata cannot be replaced while the
-// broker runs, so the broker must restart, and finds the damage when it loads the journal.
+// onUnreadable handles a replica that Raft has stopped because its log cannot be read. The metadata cannot be replaced
+// while the broker runs, so the broker restarts and finds the damage when it loads the journal.
 func (b *Broker) onUnreadable(shard uint64, err error) {
 	if shard == raftnode.MetaShard {
 		b.fail(fmt.Errorf("%w: the Raft log of the metadata cannot be read: %w", ErrRestart, err))

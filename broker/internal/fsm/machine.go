@@ -350,7 +350,7 @@ func (m *Machine) PrepareSnapshot() (any, error) {
 func (m *Machine) SaveSnapshot(frozen any, w io.Writer, stopc <-chan struct{}) error {
 	if err, failed := frozen.(error); failed {
 		m.cfg.Log.Warn("no snapshot", "error", err)
-		return sm.ErrSnapshotStopped // as it is: see frozenState.save
+		return sm.ErrSnapshotStopped // as it is: see snapshotState.save
 	}
 	f, ok := frozen.(*snapshotState)
 	if !ok {

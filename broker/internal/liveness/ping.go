@@ -23,7 +23,7 @@ const MaxPeers = 256
 //	u8 framePing | u64 seq | 16 boot ID | u8 flags | u16 n | n sights, by broker
 //	flags: bit 0: my disk stalls, bit 1: it is nearly full, bit 2: I get too little of the processors, bit 3: I stop. Bit 1 comes with
 //	       bit 3: releases that do not know the latter hand no leadership to such a broker either
-//	sight: u64 broker | u32 silence in ms | u32 age in ms | u8 flags (bit 0: ever heard, bit 1: dead)
+//	observation: u64 broker | u32 silence in ms | u32 age in ms | u8 flags (bit 0: ever heard, bit 1: dead)
 //	       | u64 head of its boot ID
 //	then   u64 my wall clock, Unix ms; pings of the first release end before it
 const (

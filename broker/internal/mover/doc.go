@@ -7,7 +7,7 @@
 //	add      the log's beginning is dropped, so that the new replica is sent a snapshot, whose rate is limited: log entries would compete
 //	         with the records of clients; it becomes a learner. A leader that is about to hand
 //	         its leaderships over waits for that first, at most partingTime: its successor would send a second snapshot
-//	         ... it catches up; see rounds
+//	         ... it catches up; see catchUpTracker
 //	promote  it becomes a voter
 //	yield    the replica to be removed leads: it hands over, and the next leader goes on
 //	remove   the old replica is out
@@ -29,7 +29,7 @@
 //
 //	Inv1  a Raft change is proposed only by the shard's leader and carries the ID of the membership it was decided on: if another
 //	      change came between, Raft refuses it and the next look decides anew.
-//	Inv2  a replica is promoted only after a round (see rounds) and when it has shown that it applied what the leader had then
+//	Inv2  a replica is promoted only after a round (see catchUpTracker) and when it has shown that it applied what the leader had then
 //	      (Shards.VerifyReplica: to Raft a snapshot is there when it was received), and removed only if, without it, a majority of the voters is
 //	      alive and the replica in its place has done a round too, unless that one is to be undone and cannot be.
 //	Inv3  undone is asked only when the fence is in the membership, and who sees it there does nothing for the move but

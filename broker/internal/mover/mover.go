@@ -32,7 +32,7 @@ const (
 	leastPatience = time.Minute
 	// lookEvery is the default of Config.Every.
 	lookEvery = 100 * time.Millisecond
-	// partingTime is how long a move waits for another leader if this broker is about to hand its leaderships over; see Mover.parts.
+	// partingTime is how long a move waits for another leader if this broker is about to hand its leaderships over; see Mover.aboutToHandOver.
 	partingTime = 3 * time.Second
 )
 

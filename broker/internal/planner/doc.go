@@ -22,7 +22,7 @@
 // no choice for any (failedMoves).
 //
 // A broker that crashes at every start is as good as dead: short lives do not end its absence, and once its replicas are made anew elsewhere it
-// gets none until it has lived for a while (absences).
+// gets none until it has lived for a while (downtimes).
 //
 // spread, balance and prefer rest while a broker is dead or has just come back: what a restart unbalances, its end balances. A broker whose
 // replicas were all made anew is given up: balance goes on without it. spread and balance also rest while a broker that leaves can give a

@@ -129,7 +129,7 @@ func cut(entries []pb.Entry) (n, size int) {
 	return n, size
 }
 
-// next returns the frame whose turn it is, nil if there is none. A stretch ends when it is asked for more than it has: then its
+// next returns the frame whose turn it is, nil if there is none. A logRange ends when it is asked for more than it has: then its
 // last piece was written.
 func (b *backlog) next() []byte {
 	for {
@@ -167,13 +167,13 @@ func (b *backlog) take() (p piece, ok bool) {
 	return piece{}, false
 }
 
-// end forgets a stretch that is not in turns. b.mu is held.
+// end forgets a logRange that is not in turns. b.mu is held.
 func (b *backlog) end(s *logRange) {
 	delete(b.of, s.flow)
 	b.active.Add(-1)
 }
 
-// drop forgets a stretch and what of it waits. b.mu is held.
+// drop forgets a logRange and what of it waits. b.mu is held.
 func (b *backlog) drop(s *logRange) {
 	b.turns = slices.DeleteFunc(b.turns, func(t *logRange) bool { return t == s })
 	for i := range s.pieces {

@@ -94,7 +94,7 @@ type Config struct {
 	// know no relays.
 	OnRelay func(from protocol.BrokerID, conn net.Conn)
 
-	// HoldFrom is the first shard whose commit notices may wait, see holder: of such shards nobody reads a follower.
+	// HoldFrom is the first shard whose commit notices may wait, see noticeBuffer: of such shards nobody reads a follower.
 	// 0 means that none may.
 	HoldFrom               uint64
 	SnapshotBytesPerSecond int // 0 means DefaultSnapshotBytesPerSecond

@@ -18,7 +18,7 @@ import (
 const (
 	dialTimeout      = time.Second
 	handshakeTimeout = 3 * time.Second
-	// writeTimeout and readTimeout are how long nothing may move while a write or a read waits, see steadyConn.
+	// writeTimeout and readTimeout are how long nothing may move while a write or a read waits, see stallConn.
 	writeTimeout = 5 * time.Second
 	readTimeout  = 10 * time.Second
 	// echoEvery keeps both directions of a dialled connection busy. On the liveness connection, where echoes tell how far the

@@ -6,7 +6,7 @@
 // up to a second after a peer restarted, therefore never trips on messages.
 //
 // Commit notices of the shards from Config.HoldFrom on wait for a moment, since nearly each is superseded by the next
-// entries; see holder.
+// entries; see noticeBuffer.
 //
 // A broker dials three connections to each peer: urgent (heartbeats, votes, answers), bulk (entries) and liveness,
 // and one more per snapshot stream, for each Fetch, by which a replica repairs itself, for each Join, and, while streams of clients are
@@ -36,7 +36,7 @@
 //	      answered as a new incarnation. A reset with a successful redial is nothing, a timeout proves nothing.
 //	Inv5  per broker, OnPeerDown and OnPeerUp alternate and come in order, from its place in the address table on until it is
 //	      taken out: of who is no peer nothing is told, not even its death, which nobody has seen.
-//	Inv6  after its handshake no connection has a deadline for a message, only for silence (steadyConn): a message that is
+//	Inv6  after its handshake no connection has a deadline for a message, only for silence (stallConn): a message that is
 //	      too slow for a deadline would be sent again for ever.
 //	Inv7  nothing here waits for a disk on the path of pings: logs are written by a goroutine of their own.
 //

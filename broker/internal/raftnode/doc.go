@@ -17,7 +17,7 @@
 //
 // # Leadership
 //
-//	raft step worker -> LeaderUpdated -> inbox (newest per shard) -> dispatch goroutine -> the shard's callback
+//	raft step worker -> LeaderUpdated -> eventQueue (newest per shard) -> dispatch goroutine -> the shard's callback
 //
 // The callback of Dragonboat runs in a goroutine on which Raft's workers wait, so it only stores and signals. One
 // dispatch goroutine calls the shards' callbacks, each shard's events in order. Events that came while a callback

@@ -143,7 +143,7 @@ func (ignoredEvents) SnapshotCompacted(raftio.SnapshotInfo)       {}
 func (ignoredEvents) LogCompacted(raftio.EntryInfo)               {}
 func (ignoredEvents) LogDBCompacted(raftio.EntryInfo)             {}
 
-// dispatch calls the shards' callbacks with what arrives in the inbox, until Close.
+// dispatch calls the shards' callbacks with what arrives in the eventQueue, until Close.
 func (n *Node) dispatch() {
 	defer n.wg.Done()
 	for {

@@ -14,13 +14,13 @@ const preVoteWindow = time.Second
 
 // preVotes are the elections that local replicas want to begin and ask others for first. An election that nobody needs costs a leader
 // its term, and everybody the time until there is the next one, so whoever cannot know that there is no leader sends a pre-vote of
-// Raft: a leader answers it with a heartbeat (Node.answer), others that know one not at all, and one whose log is longer refuses it.
+// Raft: a leader answers it with a heartbeat (Node.answerLeaderQuery), others that know one not at all, and one whose log is longer refuses it.
 // Raft's own pre-votes come with its own timers only.
 //
 // Against a leader that still serves the same question is whether an election can be won. It is marked as Raft marks the votes of a
 // transfer, so that those who know the leader answer it too.
 //
-//	idle ──PreVote, refused──▶ open ──enough grants──▶ the replica stands (Node.standing)
+//	idle ──PreVote, refused──▶ open ──enough grants──▶ the replica stands (Node.campaignMessages)
 //	                             └────pre-voteWindow, a newer pre-vote, the replica's stop──▶ idle
 //
 // A request or an answer that is lost costs nothing: whoever wanted the election asks again, or Raft's timers do.

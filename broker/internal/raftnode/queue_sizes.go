@@ -22,7 +22,7 @@ import (
 //	entries kept in memory      512       64       allocated anew with nearly every step of a quiet shard
 //	free ones before it grows   96        16
 //	snapshots being sent        64        4        MaxStreams: fewer than the workers that could send them
-//	bytes for a follower        64 MiB    2 MiB    partBytes: read by a step worker, see parts
+//	bytes for a follower        64 MiB    2 MiB    partBytes: read by a step worker, see catchUp
 //
 // An apply worker fills the same two slices again and again and clears them only after 200 reloads. What does not fit is in memory
 // of its own, which is free after the call. So a backlog of 512 commands, applied once, would be kept for minutes by each worker, with

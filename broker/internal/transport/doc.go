@@ -19,7 +19,7 @@
 // Bounds: MaxConnections and MaxPerIP connections (handshakes included; more are refused with the
 // transport error CONNECTION_REFUSED), MaxStreams streams of a connection (the peer's open waits),
 // ConnWindow bytes unread on a connection (the peer's writes wait), GrowBudget bytes by which all
-// windows together may have grown. Handshakes begin in turns, see queue; who would wait for longer than
+// windows together may have grown. Handshakes begin in turns, see handshakeQueue; who would wait for longer than
 // patience is refused. With half of the connections in use strangers prove their address with a Retry first;
 // maxRecent of them twice are remembered.
 package transport
