@@ -126,8 +126,8 @@ type LimitsConfig struct {
 
 // LogConfig configures the log, which is written to standard error.
 type LogConfig struct {
-	Level  string `yaml:"level" doc:"debug, info, warn or error"`
-	Format string `yaml:"format" doc:"text or json"`
+	Level  string `yaml:"level" doc:"log level: debug, info, warn or error"`
+	Format string `yaml:"format" doc:"log format: text or json"`
 }
 
 // RaftConfig tunes replication. The defaults suit a local network.
@@ -137,7 +137,7 @@ type RaftConfig struct {
 	BulkBytes    Bytes             `yaml:"bulk_bytes" doc:"large batches of a partition are written to disk once instead of twice if one commit has this many bytes of them"`
 	CompactBytes Bytes             `yaml:"compact_bytes" doc:"size at which the Raft log of one partition is compacted to half"`
 	CompactAfter time.Duration     `yaml:"compact_after" doc:"age at which Raft log entries are discarded, unless a replica was offline in that time"`
-	SnapshotRate Bytes             `yaml:"snapshot_rate" doc:"bytes per second sent to new replicas and to those that lag"`
+	SnapshotRate Bytes             `yaml:"snapshot_rate" doc:"bytes per second sent to new and lagging replicas"`
 	RestoreFrom  protocol.BrokerID `yaml:"restore_from" doc:"broker whose copies replace a damaged journal even if the other brokers have no majority; 0: none"`
 }
 
@@ -157,7 +157,7 @@ type MovesConfig struct {
 	Concurrent  int           `yaml:"concurrent" doc:"maximum concurrent replica moves in the cluster"`
 	PerBroker   int           `yaml:"per_broker" doc:"maximum concurrent replica moves into, and out of, one broker"`
 	Rate        Bytes         `yaml:"rate" doc:"bytes per second that a broker sends for rebalancing"`
-	RepairAfter time.Duration `yaml:"repair_after" doc:"the replicas of a broker that is dead for this long are re-created on others"`
+	RepairAfter time.Duration `yaml:"repair_after" doc:"the replicas of a broker that has been down for this long are re-created on other brokers"`
 	KeepLeaders bool          `yaml:"keep_leaders" doc:"do not move leaderships back to their preferred brokers"`
 	CalmAfter   time.Duration `yaml:"calm_after" doc:"rebalancing waits until all brokers have been alive for this long"`
 }

@@ -94,8 +94,8 @@ func TestAccessOfAnApplication(t *testing.T) {
 	require.ErrorContains(t, err, "there is no identity billing; `trunkline access list` lists them")
 }
 
-// TestMistakesOfAccessAreNamed: a rule that means something else than its author would be found out by nobody.
-func TestMistakesOfAccessAreNamed(t *testing.T) {
+// TestAccessUsageErrors: a rule that means something else than its author would be found out by nobody.
+func TestAccessUsageErrors(t *testing.T) {
 	newAccessFixture(t)
 	t.Chdir(t.TempDir())
 	for _, name := range []string{"notes.txt", "calls.csv", "invoices"} {
@@ -145,8 +145,8 @@ func TestMistakesOfAccessAreNamed(t *testing.T) {
 	}
 }
 
-// TestWhoIsCutOffIsShownFirst, and nothing happens without consent.
-func TestWhoIsCutOffIsShownFirst(t *testing.T) {
+// TestAccessOnListsAffectedClients and changes nothing without confirmation.
+func TestAccessOnListsAffectedClients(t *testing.T) {
 	a := newAccessFixture(t)
 	out, _, err := command(t, "\n", "access", "on")
 	require.ErrorContains(t, err, "nothing was changed")
@@ -178,8 +178,8 @@ func TestWhoIsCutOffIsShownFirst(t *testing.T) {
 	}, cutOff(clients))
 }
 
-// TestATenantIsMoreThanItsAdministrator: who suspends one is told who is let in still.
-func TestATenantIsMoreThanItsAdministrator(t *testing.T) {
+// TestSuspendNamesOwnedIdentities: who suspends one is told who is let in still.
+func TestSuspendNamesOwnedIdentities(t *testing.T) {
 	all := []client.Identity{{Name: "acme.admin"}, {Name: "acme.app", Owner: "acme.admin"}, {Name: "acme.old", Owner: "acme.admin", Suspended: true}, {Name: "eu", Owner: "us"}}
 	var out strings.Builder
 	require.NoError(t, noteOwned(&out, all, "acme.app"))
@@ -195,8 +195,8 @@ func TestNamesOfCertificatesThatLookLabelled(t *testing.T) {
 	}
 }
 
-// TestAQuotaIsNamedWhereItCounts: to who is slowed down, and to who shares that of a tenant.
-func TestAQuotaIsNamedWhereItCounts(t *testing.T) {
+// TestQuotaHint checks that a throttled client is told about its own quota or that of its tenant.
+func TestQuotaHint(t *testing.T) {
 	require.Equal(t, "shares the limits of acme.admin", quotaOf(&client.Identity{Name: "acme.app", Owner: "acme.admin"}))
 	a := newAccessFixture(t)
 	mustRun(t, "access create me") // who clients of this broker are

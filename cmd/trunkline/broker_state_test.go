@@ -35,8 +35,8 @@ func (l *lagging) SetBrokerState(_ context.Context, _ protocol.BrokerID, s proto
 	return l.err
 }
 
-// TestABrokerIsRetiredByTheWordOfTheMetadata: a list without it may be that of a broker that has just started.
-func TestABrokerIsRetiredByTheWordOfTheMetadata(t *testing.T) {
+// TestMetadataConfirmsRetirement: a list without it may be that of a broker that has just started.
+func TestMetadataConfirmsRetirement(t *testing.T) {
 	a := &lagging{Snapshot: &health.Snapshot{Brokers: healthtest.Healthy().Brokers[:2]}}
 	for _, err := range []error{nil, protocol.Errorf(protocol.CodeUnavailable, "no leader")} {
 		a.err = err
@@ -58,7 +58,7 @@ func TestABrokerIsRetiredByTheWordOfTheMetadata(t *testing.T) {
 	require.Empty(t, a.asked, "it is listed")
 }
 
-func TestWhatKeepsABrokerThatLeaves(t *testing.T) {
+func TestDecommissionStatus(t *testing.T) {
 	c, gone := healthtest.Healthy(), client.Broker{State: protocol.BrokerLeaving}
 	require.Equal(t, "it has 2 replicas left to move", c.DecommissionStatus(&client.BrokerStatus{Broker: gone, Replicas: 2}))
 	require.Contains(t, c.DecommissionStatus(&client.BrokerStatus{Broker: gone}), "about to be retired")
@@ -93,8 +93,8 @@ func TestASilentBrokerIsNotDrained(t *testing.T) {
 	require.Contains(t, left(4), "no longer in the cluster")
 }
 
-// TestWhatNobodyElseCanLeadStays: partitions with one replica, or whose others are drained too.
-func TestWhatNobodyElseCanLeadStays(t *testing.T) {
+// TestDrainKeepsPartitionsWithoutSuccessor: partitions with one replica, or whose others are drained too.
+func TestDrainKeepsPartitionsWithoutSuccessor(t *testing.T) {
 	c := healthtest.Healthy() // broker 2 leads calls/1
 	b := &c.Brokers[1]
 	b.State, b.Leading = protocol.BrokerDrained, 2
@@ -119,8 +119,8 @@ func TestWhatNobodyElseCanLeadStays(t *testing.T) {
 	require.Empty(t, left, "a broker that is dead takes nothing over")
 }
 
-// TestWhoWaitsForABrokerToLeaveIsToldThatItStays, at once and not after an hour, and who mistypes an ID where the right ones are.
-func TestWhoWaitsForABrokerToLeaveIsToldThatItStays(t *testing.T) {
+// TestCancelledDecommissionEndsTheWait at once. A mistyped ID gets a hint to list the brokers.
+func TestCancelledDecommissionEndsTheWait(t *testing.T) {
 	a := &lagging{Snapshot: healthtest.Healthy()} // in which somebody makes the broker active as soon as it leaves
 	leave := brokerChange{to: protocol.BrokerLeaving, progress: decommissionProgress}
 	require.ErrorIs(t, leave.run(t.Context(), io.Discard, a, 2, time.Minute), errDecommissionCancelled)
@@ -128,14 +128,14 @@ func TestWhoWaitsForABrokerToLeaveIsToldThatItStays(t *testing.T) {
 	require.ErrorContains(t, leave.run(t.Context(), io.Discard, a, 9, time.Minute), "`trunkline broker list`")
 }
 
-func TestWhoIsNotLetInAnyMoreStopsWaiting(t *testing.T) {
+func TestRefusedClientStopsWaiting(t *testing.T) {
 	a := &lagging{Snapshot: &health.Snapshot{}, err: protocol.Errorf(protocol.CodeUnauthorized, "unknown token")}
 	err := brokerChange{progress: decommissionProgress}.watch(t.Context(), io.Discard, a, 1, time.Hour)
 	require.ErrorContains(t, err, "`trunkline broker list` with another context")
 }
 
-// TestTheEndOfItsOwnContextSaysThatABrokerIsRetired: the token in a broker's data_dir ends with the broker. No other refusal says so.
-func TestTheEndOfItsOwnContextSaysThatABrokerIsRetired(t *testing.T) {
+// TestDecommissionWithTheBrokersOwnContext: the token in a broker's data_dir ends with the broker. No other refusal says so.
+func TestDecommissionWithTheBrokersOwnContext(t *testing.T) {
 	refuses, silent := protocol.Errorf(protocol.CodeUnauthorized, "unknown token"), context.DeadlineExceeded
 	for name, c := range map[string]struct {
 		answers [3]error // of brokers 1, which leaves, to 3

@@ -80,7 +80,7 @@ func (k *keepRecorder) KeepReplica(_ context.Context, on protocol.BrokerID, tp p
 	return nil
 }
 
-func TestKeepTellsTheKeeperLastAndTheMetadataFirst(t *testing.T) {
+func TestKeepOrder(t *testing.T) {
 	a := &keepRecorder{}
 	k := conflictResolver{a: a, out: io.Discard, broker: 1}
 	chosen, skipped := k.choose(&client.Verification{

@@ -10,8 +10,8 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// TestQuartersNameWhoIsMissing: counts that are too low look like a quiet day.
-func TestQuartersNameWhoIsMissing(t *testing.T) {
+// TestQuartersNameMissingBrokers: counts that are too low look like a quiet day.
+func TestQuartersNameMissingBrokers(t *testing.T) {
 	below := func(quarters ...client.Quarter) []string {
 		var out strings.Builder
 		require.NoError(t, printQuarters(&out, quarters))

@@ -159,8 +159,8 @@ func TestRollMayAcceptPauses(t *testing.T) {
 	})
 }
 
-// TestRollRefusesSlips before it touches anything: an ID that was mistyped, and a variable of the shell that was not set.
-func TestRollRefusesSlips(t *testing.T) {
+// TestRollRefusesInvalidFlags before it touches anything: an ID that was mistyped, and a variable of the shell that was not set.
+func TestRollRefusesInvalidFlags(t *testing.T) {
 	f, r, _ := newRoll(t)
 	r.skip[22] = true
 	require.ErrorContains(t, r.roll(t.Context()), "--skip 22: there is no such broker")
@@ -182,8 +182,8 @@ func TestRollDoesNotPauseUnasked(t *testing.T) {
 	})
 }
 
-// TestRollStopsAndGoesOn: at the first problem the broker stays as it is, and a roll that leaves the others out ends the work.
-func TestRollStopsAndGoesOn(t *testing.T) {
+// TestRollStopsAndResumes: at the first problem the broker stays as it is, and a roll that leaves the others out ends the work.
+func TestRollStopsAndResumes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, r, _ := newRoll(t)
 		r.restart = func(ctx context.Context, b client.BrokerStatus) error {
@@ -216,7 +216,7 @@ func TestRollWaitsForTheNewProcess(t *testing.T) {
 	})
 }
 
-func TestRollWaitsForWhatIsLacking(t *testing.T) {
+func TestRollWaitsForLaggingReplicas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, r, _ := newRoll(t)
 		f.lags = true
@@ -234,7 +234,7 @@ func TestRollIsInterrupted(t *testing.T) {
 	require.ErrorContains(t, r.roll(ctx), "interrupted")
 }
 
-func TestRehearsalChangesNothing(t *testing.T) {
+func TestRollDryRunChangesNothing(t *testing.T) {
 	f, r, out := newRoll(t)
 	require.NoError(t, r.dryRun(t.Context()))
 	require.Empty(t, f.log)

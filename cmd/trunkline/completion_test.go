@@ -10,8 +10,8 @@ import (
 	"github.com/trunkline/trunkline/client/clienttest"
 )
 
-// TestTheShellProposesWhatFits: names of the cluster and values of flags, and files only where one is taken.
-func TestTheShellProposesWhatFits(t *testing.T) {
+// TestShellCompletion: names of the cluster and values of flags, and files only where one is taken.
+func TestShellCompletion(t *testing.T) {
 	b := clienttest.New(t)
 	t.Setenv("TRUNKLINE_CONTEXT", b.ContextFile(t))
 	c := b.Connect(t)

@@ -14,8 +14,8 @@ import (
 	"github.com/trunkline/trunkline/cmd/internal/health/healthtest"
 )
 
-// TestATimeoutNamesWhoIsSilent: a change waits for the majority of the metadata's voters, and a deadline alone tells nobody that.
-func TestATimeoutNamesWhoIsSilent(t *testing.T) {
+// TestTimeoutNamesUnreachableBrokers: a change waits for the majority of the metadata's voters, and a deadline alone tells nobody that.
+func TestTimeoutNamesUnreachableBrokers(t *testing.T) {
 	f, _, _ := newRoll(t)
 	late := fmt.Errorf("create topic: %w", context.DeadlineExceeded)
 	require.Equal(t, late, addTimeoutCause(t.Context(), f, late), "nothing is wrong with the cluster")
@@ -36,8 +36,8 @@ func TestATimeoutNamesWhoIsSilent(t *testing.T) {
 	require.Equal(t, other, addTimeoutCause(ended, f, other))
 }
 
-// TestWhoWaitsForABrokerIsTold, once, and not of failures that others make good.
-func TestWhoWaitsForABrokerIsTold(t *testing.T) {
+// TestSlowDialIsReported once, and not if another broker responds in time.
+func TestSlowDialIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
 		d := &dialReporter{to: &out, since: time.Now()}

@@ -41,8 +41,8 @@ func openTerminal(t *testing.T) (screen, tty *os.File) {
 	return screen, tty
 }
 
-// TestNoRecordSteersATerminal, and a pipe gets its bytes.
-func TestNoRecordSteersATerminal(t *testing.T) {
+// TestRecordsAreEscapedOnARealTerminal, and a pipe gets its bytes.
+func TestRecordsAreEscapedOnARealTerminal(t *testing.T) {
 	b := clienttest.New(t)
 	c := b.Connect(t)
 	_, err := c.Admin().CreateTopic(t.Context(), "calls", client.TopicSpec{Partitions: 1, Replicas: 1})

@@ -26,8 +26,8 @@ func TestPrintable(t *testing.T) {
 	}
 }
 
-// TestATerminalObeysNoRecord however its text is cut into writes.
-func TestATerminalObeysNoRecord(t *testing.T) {
+// TestControlCharactersAreEscaped however the text is split into writes.
+func TestControlCharactersAreEscaped(t *testing.T) {
 	const text = "tab\tZürich 👩‍🚒\n\x1b]0;title\x07\x1b[2J over\rwritten \x7f \u009b31m \u202egnirts \xff\xf0\x9f\n"
 	const want = "tab\tZürich 👩‍🚒\n" + `\x1b]0;title\a\x1b[2J over\rwritten \u007f \u009b31m \u202egnirts \xff\xf0\x9f` + "\n"
 	for size := 1; size <= len(text); size++ {
@@ -42,7 +42,7 @@ func TestATerminalObeysNoRecord(t *testing.T) {
 	}
 }
 
-func TestNobodyAddsRowsToATable(t *testing.T) {
+func TestNewlinesInCellsAreEscaped(t *testing.T) {
 	var out strings.Builder
 	require.NoError(t, table(&out, "BROKER\tZONE", []string{"1\ta\n2\tb"}, func(row string) string { return row }))
 	require.Equal(t, 2, strings.Count(out.String(), "\n"), out.String())

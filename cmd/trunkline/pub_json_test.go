@@ -101,8 +101,8 @@ func recordsOf(t *testing.T, c *client.Client, topic string) map[int][]client.Re
 	}
 }
 
-// TestFieldsOfOldStay: scripts read them.
-func TestFieldsOfOldStay(t *testing.T) {
+// TestReleasedJSONFieldsStay: scripts read them.
+func TestReleasedJSONFieldsStay(t *testing.T) {
 	var out bytes.Buffer
 	m := &client.Message{Record: client.Record{Key: []byte("k"), Value: []byte("<v>"), Timestamp: time.UnixMilli(1_700_000_000_120), Headers: []client.Header{
 		{Key: "a", Value: []byte("1")}, {Key: "b", Value: []byte("\xff")}, {Key: "a", Value: []byte("2")},

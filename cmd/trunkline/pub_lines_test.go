@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestAMarkIsNoPartOfTheFirstRecord: nor of its key, or one sender would have two.
-func TestAMarkIsNoPartOfTheFirstRecord(t *testing.T) {
+// TestByteOrderMarkIsRemoved from the first record and its key; otherwise one sender would have two keys.
+func TestByteOrderMarkIsRemoved(t *testing.T) {
 	for saved, want := range map[string]string{
 		"": "", "a\n": "a\n", "\xef\xbb\xbf+41,x\n": "+41,x\n", "\xef\xbb\xbf": "", "\xef\xbb": "\xef\xbb", "\xff\x00": "\xff\x00", "\xfcber": "\xfcber",
 	} {
@@ -111,8 +111,8 @@ func TestAWrongSeparatorIsNoticedBeforeAnythingIsSent(t *testing.T) {
 	}
 }
 
-// TestAPackedFileHasNoLines: what is between its line feeds would be published as records.
-func TestAPackedFileHasNoLines(t *testing.T) {
+// TestCompressedInputIsRefused: what is between its line feeds would be published as records.
+func TestCompressedInputIsRefused(t *testing.T) {
 	for text, want := range map[string]string{
 		"\x1f\x8b\x08\x00\n": "compressed with gzip", "PK\x03\x04\n": "a ZIP file or a spreadsheet", "(\n": "", "PKW\n": "", "": "",
 	} {

@@ -17,8 +17,8 @@ import (
 	"github.com/trunkline/trunkline/cmd/internal/jsonrecord"
 )
 
-// TestPubIsPatientWhileRecordsAreAcknowledged: on a narrow link the buffered records take longer than any of them may wait alone.
-func TestPubIsPatientWhileRecordsAreAcknowledged(t *testing.T) {
+// TestPubTimeoutResetsOnAcknowledgement: on a narrow link the buffered records take longer than any of them may wait alone.
+func TestPubTimeoutResetsOnAcknowledgement(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const patience = time.Minute
 		var r pubResult
@@ -69,8 +69,8 @@ func (r stopAtEnd) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// TestAnInterruptedPubSaysWhereToGoOn: who cannot know that publishes thousands of lines twice.
-func TestAnInterruptedPubSaysWhereToGoOn(t *testing.T) {
+// TestInterruptedPubPrintsResumeHint because otherwise the user would publish thousands of lines twice.
+func TestInterruptedPubPrintsResumeHint(t *testing.T) {
 	c := clienttest.New(t).Connect(t)
 	_, err := c.Admin().CreateTopic(t.Context(), "calls", client.TopicSpec{Partitions: 4, Replicas: 1})
 	require.NoError(t, err)

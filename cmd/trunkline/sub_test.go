@@ -30,8 +30,8 @@ func (w *writes) Write(p []byte) (int, error) {
 
 func allOpen() map[protocol.Partition]error { return nil }
 
-// TestWhatIsAtHandIsWrittenTogether, and acknowledged, before anybody waits for more.
-func TestWhatIsAtHandIsWrittenTogether(t *testing.T) {
+// TestAvailableRecordsAreWrittenTogether, and acknowledged, before anybody waits for more.
+func TestAvailableRecordsAreWrittenTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const each = 100
 		var out writes
@@ -67,8 +67,8 @@ func TestJSONKeepsAllBytes(t *testing.T) {
 	}
 }
 
-// TestAFullDiskIsSaidOnce, and what was not written is not acknowledged.
-func TestAFullDiskIsSaidOnce(t *testing.T) {
+// TestWriteErrorIsReportedOnce, and what was not written is not acknowledged.
+func TestWriteErrorIsReportedOnce(t *testing.T) {
 	full := errors.New("no space left on device")
 	out := writer(func([]byte) (int, error) { return 0, full })
 	left := 1
@@ -87,9 +87,9 @@ type writer func([]byte) (int, error)
 
 func (w writer) Write(p []byte) (int, error) { return w(p) }
 
-// TestPartitionsWithoutAStreamAreNoIdleness: a connection has fewer streams than a topic can have partitions. The cause is known only after
+// TestIdleExitFailsForUnopenedPartitions: a connection has fewer streams than a topic can have partitions. The cause is known only after
 // --idle-exit.
-func TestPartitionsWithoutAStreamAreNoIdleness(t *testing.T) {
+func TestIdleExitFailsForUnopenedPartitions(t *testing.T) {
 	for _, args := range [][]string{{"sub", "big", "--subscription", "s"}, {"read", "big"}} {
 		t.Run(args[0], func(t *testing.T) {
 			t.Parallel()
@@ -110,8 +110,8 @@ func TestPartitionsWithoutAStreamAreNoIdleness(t *testing.T) {
 	}
 }
 
-// TestIdlenessIsNoError where all partitions are open.
-func TestIdlenessIsNoError(t *testing.T) {
+// TestIdleExitSucceeds where all partitions are open.
+func TestIdleExitSucceeds(t *testing.T) {
 	b := clienttest.New(t)
 	t.Setenv("TRUNKLINE_CONTEXT", b.ContextFile(t))
 	_, err := b.Connect(t).Admin().CreateTopic(t.Context(), "calls", client.TopicSpec{Partitions: 4})

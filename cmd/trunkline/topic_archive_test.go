@@ -10,8 +10,8 @@ import (
 	"github.com/trunkline/trunkline/client/archive"
 )
 
-// TestAnOldExportIsNoNewBackup: the same command every night succeeds, and copies nothing from the second night on.
-func TestAnOldExportIsNoNewBackup(t *testing.T) {
+// TestResumedExportWarnsOfItsAge: the same command every night succeeds, and copies nothing from the second night on.
+func TestResumedExportWarnsOfItsAge(t *testing.T) {
 	started := time.Date(2026, 1, 2, 3, 0, 0, 9e8, time.UTC)
 	for begun, want := range map[time.Time]string{
 		started.Truncate(time.Second): "",

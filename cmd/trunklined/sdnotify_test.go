@@ -77,7 +77,7 @@ func (w *fakeServiceManager) during(d time.Duration) string {
 	return strings.Join(w.told, "\n")
 }
 
-func TestTheLifeOfABroker(t *testing.T) {
+func TestNotifierLifecycle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		w := &fakeServiceManager{fakeBroker: fakeBroker{ready: errors.New("the metadata shard has no leader")}}

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestOutlive: a process whose log reader has ended, and that is sent SIGHUP, goes on.
-func TestOutlive(t *testing.T) {
+// TestIgnoreSignals: a process whose log reader has ended, and that is sent SIGHUP, goes on.
+func TestIgnoreSignals(t *testing.T) {
 	if os.Getenv("OUTLIVE") != "" {
 		ignoreSignals()
 		_, err := fmt.Fprintln(os.Stderr, "nobody reads this")

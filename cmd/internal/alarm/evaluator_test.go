@@ -120,8 +120,8 @@ func ids(all []Alarm) (out []string) {
 	return out
 }
 
-// TestWhatComesAndGoes stays raised, for longer each time.
-func TestWhatComesAndGoes(t *testing.T) {
+// TestFlapping checks that a flapping alarm stays raised for longer each time.
+func TestFlapping(t *testing.T) {
 	p := newScenario(t)
 	require.Empty(t, p.see(raiseDelay-time.Second, dead(3)...), "a restart")
 	require.Empty(t, p.see(time.Hour))
@@ -153,8 +153,8 @@ func TestSeveritySettles(t *testing.T) {
 	require.Equal(t, "changed broker/2/disk_space major", p.see(time.Minute, filling...))
 }
 
-// TestWhatIsWorthKnowing is an alarm only if it lasts.
-func TestWhatIsWorthKnowing(t *testing.T) {
+// TestInformationalFindings checks that they raise an alarm only if they last.
+func TestInformationalFindings(t *testing.T) {
 	p := newScenario(t)
 	c := healthtest.Healthy()
 	c.Moving = 1
@@ -176,8 +176,8 @@ func TestShelved(t *testing.T) {
 	require.Equal(t, 1, p.state.Count()["major"])
 }
 
-// TestWhatStandsOutlivesRetention: whoever reads only the last events knows every alarm that stands or is shelved.
-func TestWhatStandsOutlivesRetention(t *testing.T) {
+// TestActiveAlarmsOutliveRetention: whoever reads only the last events knows every alarm that stands or is shelved.
+func TestActiveAlarmsOutliveRetention(t *testing.T) {
 	p := newScenario(t)
 	p.eval.renew = time.Hour
 	p.see(time.Minute, dead(3)...)

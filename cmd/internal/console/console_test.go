@@ -152,8 +152,8 @@ func TestAlarms(t *testing.T) {
 	require.Equal(t, 400, v.ask("GET", "/api/v1/alarms/history?limit=no", "", nil))
 }
 
-// TestWhoIsLetIn without a token: programs on this machine, and nobody who comes from elsewhere or is sent by another site.
-func TestWhoIsLetIn(t *testing.T) {
+// TestAuthentication checks that without a token only local programs get in, not remote or cross-site requests.
+func TestAuthentication(t *testing.T) {
 	v := open(t, Config{Local: true})
 	with := func(name, value string) int {
 		o := testUser{t, v.c, http.Header{name: {value}}}
@@ -205,8 +205,8 @@ func TestSessionsAreBounded(t *testing.T) {
 	require.Len(t, s.all, maxSessions)
 }
 
-// TestIdleSeatsMakeRoom: tokens that were used a moment ago do not keep others out.
-func TestIdleSeatsMakeRoom(t *testing.T) {
+// TestIdleClientsAreEvicted: tokens that were used a moment ago do not keep others out.
+func TestIdleClientsAreEvicted(t *testing.T) {
 	v := open(t, Config{Local: true})
 	for i := range maxPooledClients {
 		idle := &pooledClient{tokenHash: secretHash{byte(i)}, ready: make(chan struct{}), err: errRefused}
@@ -276,7 +276,7 @@ func TestSubscriptionsOfManyTopics(t *testing.T) {
 	require.Equal(t, []string{"t1"}, list.Incomplete)
 }
 
-func TestWhoReplacesABroker(t *testing.T) {
+func TestBrokerReplacement(t *testing.T) {
 	active := func(id protocol.BrokerID) client.Broker { return client.Broker{ID: id, State: protocol.BrokerActive} }
 	brokers := []client.BrokerStatus{
 		{Broker: active(1)}, {Broker: active(2)}, {Broker: active(3), Err: protocol.ErrUnavailable},

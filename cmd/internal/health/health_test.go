@@ -263,8 +263,8 @@ func TestFindings(t *testing.T) {
 	}
 }
 
-// TestStoppedIsNotSaidOfWhatOnlyWeDoNotReach: brokers that the others hear serve, whatever this program sees.
-func TestStoppedIsNotSaidOfWhatOnlyWeDoNotReach(t *testing.T) {
+// TestBrokersUnreachableOnlyFromTheClientKeepQuorum: brokers that the others hear serve, whatever this program sees.
+func TestBrokersUnreachableOnlyFromTheClientKeepQuorum(t *testing.T) {
 	c := healthtest.Healthy()
 	c.Brokers[1].Err, c.Brokers[2].Err = errors.New("refused"), errors.New("refused")
 	for _, f := range c.Diagnose() {
@@ -272,8 +272,8 @@ func TestStoppedIsNotSaidOfWhatOnlyWeDoNotReach(t *testing.T) {
 	}
 }
 
-// TestWhatIsLostIsNotSaidToBeAtRisk: the last broker believes for some seconds that it leads.
-func TestWhatIsLostIsNotSaidToBeAtRisk(t *testing.T) {
+// TestLostQuorumIsNotReportedAsAtRisk: the last broker believes for some seconds that it leads.
+func TestLostQuorumIsNotReportedAsAtRisk(t *testing.T) {
 	c := healthtest.Healthy()
 	healthtest.Kill(c, 2, time.Second)
 	healthtest.Kill(c, 3, time.Second)
