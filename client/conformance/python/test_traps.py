@@ -79,7 +79,7 @@ TRAPS: dict[str, tuple[type, str, str, str]] = {
     "go-away": (PausesAtGoAway, "Cluster", "go-away", "after GoAway"),
     "silent": (NeverPings, "Cluster", "silence", "heartbeat_lost"),
     "sequences": (TrustsSequences, "Publisher", "forgotten", "40 of 80 results"),
-    "early": (AcknowledgesEarly, "Consumer", "redelivered", "ack of 40, delivered"),
+    "early": (AcknowledgesEarly, "Consumer", "redelivered", "acknowledged up to offset 40, but only"),
 }
 
 
