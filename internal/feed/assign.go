@@ -23,19 +23,19 @@ func Assign(topic protocol.TopicID, subscription string, partitions int, consume
 	if len(consumers) == 0 || partitions <= 0 {
 		return nil
 	}
-	a := auction{
+	a := assigner{
 		seeds: seeds(topic, subscription, consumers), load: make([]int, len(consumers)),
-		base: partitions / len(consumers), extras: partitions % len(consumers), bids: make([]bid, partitions),
+		base: partitions / len(consumers), extras: partitions % len(consumers), pairs: make([]pair, partitions),
 	}
-	for p := range a.bids {
-		a.bids[p] = a.best(p)
+	for p := range a.pairs {
+		a.pairs[p] = a.best(p)
 	}
 	heap.Init(&a)
 	owner := make([]int, partitions)
 	for a.Len() > 0 {
-		top := a.bids[0]
+		top := a.pairs[0]
 		if a.full(top.consumer) {
-			a.bids[0] = a.best(top.partition)
+			a.pairs[0] = a.best(top.partition)
 			heap.Fix(&a, 0)
 			continue
 		}
@@ -49,27 +49,27 @@ func Assign(topic protocol.TopicID, subscription string, partitions int, consume
 	return owner
 }
 
-// auction is a heap of the free partitions, each with its best pair, the best of all first. A consumer that is full stays so: the pair at
+// assigner is a heap of the free partitions, each with its best pair, the best of all first. A consumer that is full stays so: the pair at
 // the top is the next to be taken, unless its consumer was filled meanwhile.
-type auction struct {
+type assigner struct {
 	seeds        []uint64 // of the consumers
 	load         []int    // partitions that each consumer has
 	base, extras int      // all may have base partitions, so many may have one more
-	bids         []bid
+	pairs        []pair
 }
 
-type bid struct {
+type pair struct {
 	score               uint64
 	partition, consumer int
 }
 
-func (a *auction) full(consumer int) bool {
+func (a *assigner) full(consumer int) bool {
 	return a.load[consumer] > a.base || a.load[consumer] == a.base && a.extras == 0
 }
 
 // best returns the best pair of a partition with a consumer that is not full, the first one of equals.
-func (a *auction) best(partition int) bid {
-	b := bid{partition: partition, consumer: -1}
+func (a *assigner) best(partition int) pair {
+	b := pair{partition: partition, consumer: -1}
 	for c, seed := range a.seeds {
 		if score := mix(seed + uint64(partition)); (score > b.score || b.consumer < 0) && !a.full(c) {
 			b.score, b.consumer = score, c
@@ -78,16 +78,16 @@ func (a *auction) best(partition int) bid {
 	return b
 }
 
-func (a *auction) Len() int { return len(a.bids) }
-func (a *auction) Less(i, j int) bool {
-	x, y := &a.bids[i], &a.bids[j]
+func (a *assigner) Len() int { return len(a.pairs) }
+func (a *assigner) Less(i, j int) bool {
+	x, y := &a.pairs[i], &a.pairs[j]
 	return x.score > y.score || x.score == y.score && x.partition < y.partition
 }
-func (a *auction) Swap(i, j int) { a.bids[i], a.bids[j] = a.bids[j], a.bids[i] }
-func (a *auction) Push(x any)    { a.bids = append(a.bids, x.(bid)) }
-func (a *auction) Pop() any {
-	last := a.bids[len(a.bids)-1]
-	a.bids = a.bids[:len(a.bids)-1]
+func (a *assigner) Swap(i, j int) { a.pairs[i], a.pairs[j] = a.pairs[j], a.pairs[i] }
+func (a *assigner) Push(x any)    { a.pairs = append(a.pairs, x.(pair)) }
+func (a *assigner) Pop() any {
+	last := a.pairs[len(a.pairs)-1]
+	a.pairs = a.pairs[:len(a.pairs)-1]
 	return last
 }
 

@@ -89,13 +89,13 @@ func TestAssignDependsOnTopicAndSubscription(t *testing.T) {
 
 // assignBySorting takes all pairs in the order of their scores: what Assign is defined to return, at the price of sorting them.
 func assignBySorting(topic protocol.TopicID, subscription string, partitions int, consumers []string) []int {
-	var pairs []bid
+	var pairs []pair
 	for c, seed := range seeds(topic, subscription, consumers) {
 		for p := range partitions {
-			pairs = append(pairs, bid{mix(seed + uint64(p)), p, c})
+			pairs = append(pairs, pair{mix(seed + uint64(p)), p, c})
 		}
 	}
-	slices.SortFunc(pairs, func(a, b bid) int {
+	slices.SortFunc(pairs, func(a, b pair) int {
 		return cmp.Or(cmp.Compare(b.score, a.score), cmp.Compare(a.partition, b.partition), cmp.Compare(a.consumer, b.consumer))
 	})
 	base, extras := partitions/len(consumers), partitions%len(consumers)

@@ -34,24 +34,24 @@ type Consumer struct {
 	gauge  prometheus.Gauge
 	once   sync.Once // counts Close
 	// positions: the member wants to know where the subscription has a cursor.
-	positions bool
-	instance  uint64    // of a member: tells processes with the same name apart; 0: not known
-	since     time.Time // the instance is a member
+	wantsCursors bool
+	instance     uint64    // of a member: tells processes with the same name apart; 0: not known
+	joinedAt     time.Time // the instance is a member
 
-	mu         sync.Mutex   // after group.mu, if both; guards everything below
-	control    []func(Sink) // control messages not yet taken by Fill
-	share      wire.Share   // of a membership: not yet taken by Fill
-	ackOK      wire.AckOK   // newest committed acknowledgement
-	ackOKDue   bool         // and it was not yet told
-	acksOpen   int          // acknowledgements proposed and not yet answered
-	credit     int64        // bytes that may be delivered; one batch may overdraw it
-	active     bool
-	activation protocol.Activation
-	pos        protocol.Offset     // next to deliver
-	end        protocol.Offset     // where a reader stops, else noEnd
-	stopped    protocol.Activation // is over, and the peer was not told yet; 0: none
-	left       bool                // the peer will say no more and its acknowledgements are proposed
-	err        *protocol.Error     // the stream ends with this once control is taken
+	mu           sync.Mutex   // after group.mu, if both; guards everything below
+	control      []func(Sink) // control messages not yet taken by Fill
+	share        wire.Share   // of a membership: not yet taken by Fill
+	ackOK        wire.AckOK   // newest committed acknowledgement
+	ackOKDue     bool         // and it was not yet told
+	acksInFlight int          // acknowledgements proposed and not yet answered
+	credit       int64        // bytes that may be delivered; one batch may overdraw it
+	active       bool
+	activation   protocol.Activation
+	pos          protocol.Offset     // next to deliver
+	end          protocol.Offset     // where a reader stops, else noEnd
+	deactivated  protocol.Activation // is over, and the peer was not told yet; 0: none
+	left         bool                // the peer will say no more and its acknowledgements are proposed
+	err          *protocol.Error     // the stream ends with this once control is taken
 }
 
 // Wait returns nil as soon as Fill has something to return.
@@ -105,7 +105,7 @@ func (c *Consumer) poll() (ready, hungry bool, pos protocol.Offset) {
 
 // finished says that nothing more will come, in good order.
 func (c *Consumer) finished() bool {
-	return c.pos >= c.end || c.left && c.acksOpen == 0
+	return c.pos >= c.end || c.left && c.acksInFlight == 0
 }
 
 // Fill passes what is due to sink: control messages first, then at most one delivery of batches. It blocks only to read
@@ -207,8 +207,8 @@ func (c *Consumer) push(emit func(Sink)) {
 	}
 }
 
-// tell adds to the member's next Share message. Each partition is listed once, which bounds the message.
-func (c *Consumer) tell(s wire.Share) {
+// sendShare adds to the member's next Share message. Each partition is listed once, which bounds the message.
+func (c *Consumer) sendShare(s wire.Share) {
 	c.mu.Lock()
 	c.share.Partitions = union(c.share.Partitions, s.Partitions)
 	c.share.Positioned = union(c.share.Positioned, s.Positioned)
@@ -226,10 +226,10 @@ func union(sorted, more []protocol.Partition) []protocol.Partition {
 	return sorted
 }
 
-// begin makes the consumer the active one. removed is a gap to tell first, if any.
-func (c *Consumer) begin(cur state.Cursor, removed wire.Gap) {
+// activate makes the consumer the active one. removed is a gap to tell first, if any.
+func (c *Consumer) activate(cur state.Cursor, removed wire.Gap) {
 	c.mu.Lock()
-	c.flushStop()
+	c.flushDeactivated()
 	c.push(func(s Sink) { s.Activate(&wire.Activate{Activation: cur.Activation, From: cur.Offset}) })
 	if removed.To > 0 {
 		c.push(func(s Sink) { s.Gap(&removed) })
@@ -247,23 +247,23 @@ func (c *Consumer) pause() {
 	c.mu.Unlock()
 }
 
-// stop ends the consumer's activation. leaving says that the peer will say no more. The peer is told once
+// deactivate ends the consumer's activation. leaving says that the peer will say no more. The peer is told once
 // its last acknowledgement is answered, so that it hears of that first; meanwhile the next consumer may begin.
-func (c *Consumer) stop(a protocol.Activation, leaving bool) {
+func (c *Consumer) deactivate(a protocol.Activation, leaving bool) {
 	c.mu.Lock()
 	c.active = false
 	c.left = c.left || leaving
-	c.stopped = a
-	if c.acksOpen == 0 {
-		c.flushStop()
+	c.deactivated = a
+	if c.acksInFlight == 0 {
+		c.flushDeactivated()
 	}
 	c.mu.Unlock()
 	c.signal()
 }
 
-// flushStop tells the peer of an activation that is over, if it was not told yet; mu is held.
-func (c *Consumer) flushStop() {
-	if c.stopped == 0 {
+// flushDeactivated tells the peer of an activation that is over, if it was not told yet; mu is held.
+func (c *Consumer) flushDeactivated() {
+	if c.deactivated == 0 {
 		return
 	}
 	if c.ackOKDue {
@@ -271,9 +271,9 @@ func (c *Consumer) flushStop() {
 		ok := c.ackOK
 		c.push(func(s Sink) { s.AckOK(&ok) })
 	}
-	m := &wire.Deactivated{Activation: c.stopped}
+	m := &wire.Deactivated{Activation: c.deactivated}
 	c.push(func(s Sink) { s.Deactivated(m) })
-	c.stopped = 0
+	c.deactivated = 0
 }
 
 // leave lets the stream end once all proposed acknowledgements are answered.
@@ -294,18 +294,18 @@ func (c *Consumer) delivered() protocol.Offset {
 // ackProposed and ackDone count acknowledgements under way, so that Leave can wait for their answers.
 func (c *Consumer) ackProposed() {
 	c.mu.Lock()
-	c.acksOpen++
+	c.acksInFlight++
 	c.mu.Unlock()
 }
 
 func (c *Consumer) ackDone(ok *wire.AckOK) {
 	c.mu.Lock()
-	c.acksOpen--
+	c.acksInFlight--
 	if ok != nil {
 		c.ackOK, c.ackOKDue = *ok, true
 	}
-	if c.acksOpen == 0 {
-		c.flushStop()
+	if c.acksInFlight == 0 {
+		c.flushDeactivated()
 	}
 	c.mu.Unlock()
 	c.signal()

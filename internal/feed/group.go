@@ -14,13 +14,13 @@ import (
 const (
 	// activateTimeout bounds one CursorActivate; retryAfter is the pause after one that failed, or an acknowledgement.
 	activateTimeout = 5 * time.Second
-	retryAfter      = 100 * time.Millisecond
-	// settleMost is how many times Settle can be begun again.
-	settleMost = 5
-	// callTimeout is how long the owner may take to open its stream after it was told; absence is how long others may have the
+	retryBackoff    = 100 * time.Millisecond
+	// maxRebalanceDelays is how many times Settle can be begun again.
+	maxRebalanceDelays = 5
+	// streamOpenTimeout is how long the owner may take to open its stream after it was told; absence is how long others may have the
 	// partition then, before the absent are candidates again.
-	callTimeout = 2 * time.Second
-	absence     = 10 * time.Second
+	streamOpenTimeout = 2 * time.Second
+	absentTimeout     = 10 * time.Second
 )
 
 type groupKey struct {
@@ -36,40 +36,40 @@ type groupKey struct {
 //
 // An owner without a stream is on the roster and is called. While it comes, the active one stays.
 type group struct {
-	m      *Manager
-	p      Partition
-	key    groupKey
-	roster *roster         // members that need no stream here to be candidates
-	lost   <-chan struct{} // of the leadership; one leadership, one channel
-	wake   chan struct{}   // capacity 1
+	m       *Manager
+	p       Partition
+	key     groupKey
+	members *memberList     // members that need no stream here to be candidates
+	lost    <-chan struct{} // of the leadership; one leadership, one channel
+	wake    chan struct{}   // capacity 1
 
-	mu       sync.Mutex           // before Consumer.mu, after Manager.mu; guards everything below
-	members  map[string]*Consumer // with a stream here
-	changed  bool                 // candidates or the number of partitions changed since owner was decided
-	owner    string               // who should be active
-	settle   time.Time            // more consumers may come until then
-	settleBy time.Time            // and not longer
-	retryAt  time.Time
-	callBy   time.Time           // when the owner must have opened its stream; zero: it was not called
-	absent   map[string]struct{} // members that were called and did not come, or withdrew
-	recallAt time.Time           // when they are candidates again
-	ended    bool                // no longer in the manager's table
+	mu                sync.Mutex           // before Consumer.mu, after Manager.mu; guards everything below
+	streams           map[string]*Consumer // with a stream here
+	changed           bool                 // candidates or the number of partitions changed since owner was decided
+	owner             string               // who should be active
+	rebalanceAt       time.Time            // more consumers may come until then
+	rebalanceDeadline time.Time            // and not longer
+	retryAt           time.Time
+	openDeadline      time.Time           // when the owner must have opened its stream; zero: it was not called
+	absent            map[string]struct{} // members that were called and did not come, or withdrew
+	absentUntil       time.Time           // when they are candidates again
+	ended             bool                // no longer in the manager's table
 	// positioned: those on the roster were told that there is a cursor.
-	positioned bool
-	removed    wire.Gap // what a new subscription was to begin with, until somebody is told; To 0: nothing
+	cursorAnnounced bool
+	initialGap      wire.Gap // what a new subscription was to begin with, until somebody is told; To 0: nothing
 
-	active     *Consumer // holder of activation, nil between activations
-	activation protocol.Activation
-	gone       bool      // its stream is over
-	released   bool      // it let go
-	revokeBy   time.Time // when it must have, zero while it need not
-	acked      ackState
+	active          *Consumer // holder of activation, nil between activations
+	activation      protocol.Activation
+	disconnected    bool      // its stream is over
+	released        bool      // it let go
+	releaseDeadline time.Time // when it must have, zero while it need not
+	acks            ackState
 }
 
 // ackState is the progress of the current activation: committed <= proposed <= wanted, and hurried <= wanted.
 type ackState struct {
-	wanted    protocol.Offset // acknowledged by the consumer
-	hurried   protocol.Offset // somebody waits for the commit of this; what is above may wait for company
+	received  protocol.Offset // acknowledged by the consumer
+	awaited   protocol.Offset // somebody waits for the commit of this; what is above may wait for company
 	proposed  protocol.Offset
 	committed protocol.Offset
 	inFlight  bool
@@ -104,7 +104,7 @@ func (g *group) run() {
 		case stepEnd:
 			return
 		case stepAssign:
-			g.decide(s.names)
+			g.assign(s.names)
 		case stepActivate:
 			g.activate(s.to)
 		case stepAck:
@@ -144,17 +144,17 @@ func (g *group) next(now time.Time) step {
 	g.mu.Lock()
 	if g.idle() {
 		g.mu.Unlock()
-		if g.m.retire(g) {
+		if g.m.removeIfIdle(g) {
 			return step{kind: stepEnd}
 		}
 		g.mu.Lock()
 	}
 	defer g.mu.Unlock()
-	if len(g.absent) > 0 && !now.Before(g.recallAt) {
+	if len(g.absent) > 0 && !now.Before(g.absentUntil) {
 		clear(g.absent)
 		g.changed = true
 	}
-	if g.changed && g.settled(now) {
+	if g.changed && g.rebalanceDue(now) {
 		g.changed = false
 		if names := g.candidates(); len(names) > 0 {
 			return step{kind: stepAssign, names: names}
@@ -163,53 +163,53 @@ func (g *group) next(now time.Time) step {
 	}
 	var s step
 	if g.active != nil {
-		s = g.watchActive(now)
+		s = g.nextWhileActive(now)
 	} else {
-		s = g.findActive(now)
+		s = g.nextWhileInactive(now)
 	}
 	if s.kind == stepWait && g.changed {
-		s.wakeAt = sooner(s.wakeAt, g.settle)
+		s.wakeAt = earliest(s.wakeAt, g.rebalanceAt)
 	}
 	if s.kind == stepWait && len(g.absent) > 0 {
-		s.wakeAt = sooner(s.wakeAt, g.recallAt)
+		s.wakeAt = earliest(s.wakeAt, g.absentUntil)
 	}
 	return s
 }
 
 // idle reports whether nobody needs the group; g.mu is held.
 func (g *group) idle() bool {
-	return len(g.members) == 0 && g.active == nil && (isClosed(g.lost) || g.roster.empty())
+	return len(g.streams) == 0 && g.active == nil && (isClosed(g.lost) || g.members.empty())
 }
 
-// settled reports whether there is no reason to wait for more consumers: a partition that has lost its consumer does not; g.mu is held.
-func (g *group) settled(now time.Time) bool {
-	return !now.Before(g.settle) || g.active == nil && g.activation != 0
+// rebalanceDue reports whether there is no reason to wait for more consumers: a partition that has lost its consumer does not; g.mu is held.
+func (g *group) rebalanceDue(now time.Time) bool {
+	return !now.Before(g.rebalanceAt) || g.active == nil && g.activation != 0
 }
 
-// findActive decides the next step while nobody is active; g.mu is held.
-func (g *group) findActive(now time.Time) step {
-	to := g.members[g.owner]
+// nextWhileInactive decides the next step while nobody is active; g.mu is held.
+func (g *group) nextWhileInactive(now time.Time) step {
+	to := g.streams[g.owner]
 	switch {
 	case g.owner == "":
 		return step{}
-	case !g.settled(now):
-		return step{wakeAt: g.settle}
+	case !g.rebalanceDue(now):
+		return step{wakeAt: g.rebalanceAt}
 	case to == nil:
-		return step{wakeAt: g.call(now)}
+		return step{wakeAt: g.requestStream(now)}
 	case now.Before(g.retryAt):
 		return step{wakeAt: g.retryAt}
 	}
 	return step{kind: stepActivate, to: to}
 }
 
-// watchActive decides the next step while a consumer is active; g.mu is held.
-func (g *group) watchActive(now time.Time) step {
-	over := g.gone || g.released || !g.revokeBy.IsZero() && !now.Before(g.revokeBy)
+// nextWhileActive decides the next step while a consumer is active; g.mu is held.
+func (g *group) nextWhileActive(now time.Time) step {
+	over := g.disconnected || g.released || !g.releaseDeadline.IsZero() && !now.Before(g.releaseDeadline)
 	if over {
 		switch {
-		case g.acked.wanted <= g.acked.proposed:
-		case now.Before(g.acked.retryAt):
-			return step{wakeAt: g.acked.retryAt}
+		case g.acks.received <= g.acks.proposed:
+		case now.Before(g.acks.retryAt):
+			return step{wakeAt: g.acks.retryAt}
 		default:
 			return g.nextAck(now)
 		}
@@ -217,33 +217,33 @@ func (g *group) watchActive(now time.Time) step {
 		return step{wakeAt: now}
 	}
 	var wakeAt time.Time
-	if g.owner != g.active.name && g.owner != "" && g.revokeBy.IsZero() {
-		if g.members[g.owner] != nil {
+	if g.owner != g.active.name && g.owner != "" && g.releaseDeadline.IsZero() {
+		if g.streams[g.owner] != nil {
 			g.revoke(now)
 		} else {
-			wakeAt = g.call(now)
+			wakeAt = g.requestStream(now)
 		}
 	}
-	wakeAt = sooner(wakeAt, g.revokeBy)
-	if g.acked.wanted > g.acked.proposed && !g.acked.inFlight {
-		due := g.acked.last.Add(g.m.cfg.AckInterval)
-		if !now.Before(due) || g.acked.hurried > g.acked.proposed {
+	wakeAt = earliest(wakeAt, g.releaseDeadline)
+	if g.acks.received > g.acks.proposed && !g.acks.inFlight {
+		due := g.acks.last.Add(g.m.cfg.AckInterval)
+		if !now.Before(due) || g.acks.awaited > g.acks.proposed {
 			return g.nextAck(now)
 		}
-		wakeAt = sooner(wakeAt, due)
+		wakeAt = earliest(wakeAt, due)
 	}
 	return step{wakeAt: wakeAt}
 }
 
 func (g *group) nextAck(now time.Time) step {
-	g.acked.proposed, g.acked.inFlight, g.acked.last = g.acked.wanted, true, now
+	g.acks.proposed, g.acks.inFlight, g.acks.last = g.acks.received, true, now
 	g.active.ackProposed()
-	return step{kind: stepAck, to: g.active, ack: wire.Ack{Activation: g.activation, Offset: g.acked.wanted}}
+	return step{kind: stepAck, to: g.active, ack: wire.Ack{Activation: g.activation, Offset: g.acks.received}}
 }
 
 // revoke asks the active consumer to let go; g.mu is held.
 func (g *group) revoke(now time.Time) {
-	g.revokeBy = now.Add(g.active.grace)
+	g.releaseDeadline = now.Add(g.active.grace)
 	g.m.metrics.revoked.Inc()
 	m := &wire.Revoke{Activation: g.activation, GraceMillis: uint32(g.active.grace.Milliseconds())}
 	g.active.send(func(s Sink) { s.Revoke(m) })
@@ -251,14 +251,14 @@ func (g *group) revoke(now time.Time) {
 
 // deactivate ends the activation and tells the consumer; g.mu is held.
 func (g *group) deactivate() {
-	g.active.stop(g.activation, g.gone)
-	g.vacate()
+	g.active.deactivate(g.activation, g.disconnected)
+	g.clearActive()
 	g.changed = true // its stream may not be needed any more
 }
 
-// vacate leaves the partition without an active consumer; g.mu is held.
-func (g *group) vacate() {
-	g.active, g.gone, g.released, g.revokeBy = nil, false, false, time.Time{}
+// clearActive leaves the partition without an active consumer; g.mu is held.
+func (g *group) clearActive() {
+	g.active, g.disconnected, g.released, g.releaseDeadline = nil, false, false, time.Time{}
 	g.m.metrics.active.Dec()
 }
 
@@ -267,13 +267,13 @@ func (g *group) vacate() {
 func (g *group) endAll(err *protocol.Error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for _, c := range g.members {
+	for _, c := range g.streams {
 		c.End(err)
 	}
-	clear(g.members)
+	clear(g.streams)
 	if g.active != nil {
 		g.active.End(err)
-		g.vacate()
+		g.clearActive()
 	}
 }
 
@@ -291,14 +291,14 @@ func (g *group) activate(c *Consumer) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.m.metrics.activations.Inc()
-	if g.members[c.name] != c {
+	if g.streams[c.name] != c {
 		return
 	}
 	g.active, g.activation = c, cur.Activation
-	g.acked = ackState{wanted: cur.Offset, proposed: cur.Offset, committed: cur.Offset}
+	g.acks = ackState{received: cur.Offset, proposed: cur.Offset, committed: cur.Offset}
 	g.m.metrics.active.Inc()
-	c.begin(cur, g.removed)
-	g.removed = wire.Gap{}
+	c.activate(cur, g.initialGap)
+	g.initialGap = wire.Gap{}
 }
 
 func (g *group) activateFailed(err error) {
@@ -310,7 +310,7 @@ func (g *group) activateFailed(err error) {
 	g.m.cfg.Log.Debug("activation failed, trying again",
 		"partition", g.key.tp, "subscription", g.key.subscription, "err", err)
 	g.mu.Lock()
-	g.retryAt = time.Now().Add(retryAfter)
+	g.retryAt = time.Now().Add(retryBackoff)
 	g.mu.Unlock()
 }
 
@@ -329,21 +329,21 @@ func (g *group) ackDone(c *Consumer, a wire.Ack, committed protocol.Offset, err 
 	defer g.mu.Unlock()
 	current := g.active == c && g.activation == a.Activation
 	if current {
-		g.acked.inFlight = false
+		g.acks.inFlight = false
 	}
 	var pe *protocol.Error
 	switch {
 	case err == nil:
 		if current {
-			g.acked.committed = max(g.acked.committed, committed)
+			g.acks.committed = max(g.acks.committed, committed)
 		}
 		c.ackDone(&wire.AckOK{Activation: a.Activation, Offset: committed})
 		return
 	case current && (!errors.As(err, &pe) || pe.Code.Retryable()):
 		// It may or may not have happened: acknowledging is idempotent, so propose it again, after a pause also if somebody waits
 		// or the activation is over: what failed at once would fail at once again.
-		g.acked.proposed, g.acked.hurried = g.acked.committed, 0
-		g.acked.retryAt = time.Now().Add(retryAfter)
+		g.acks.proposed, g.acks.awaited = g.acks.committed, 0
+		g.acks.retryAt = time.Now().Add(retryBackoff)
 	case current:
 		c.End(pe)
 	}
@@ -359,8 +359,8 @@ func isClosed(ch <-chan struct{}) bool {
 	}
 }
 
-// sooner returns the earlier of two times of which zero means never.
-func sooner(a, b time.Time) time.Time {
+// earliest returns the earlier of two times of which zero means never.
+func earliest(a, b time.Time) time.Time {
 	if a.IsZero() || !b.IsZero() && b.Before(a) {
 		return b
 	}

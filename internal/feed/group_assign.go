@@ -5,28 +5,28 @@ import (
 	"time"
 )
 
-// welcome notes that a member came to the roster; c is nil if it left, or if all on it are new to the group.
-func (g *group) welcome(c *Consumer, now time.Time) {
+// membersChanged notes that a member came to the roster; c is nil if it left, or if all on it are new to the group.
+func (g *group) membersChanged(c *Consumer, now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if c != nil {
 		delete(g.absent, c.name)
 		if c.name == g.owner {
-			g.callBy = time.Time{} // who was called may have been an older stream, which told nobody
+			g.openDeadline = time.Time{} // who was called may have been an older stream, which told nobody
 		}
-		if g.members[c.name] != nil { // perhaps of a process that is gone: c takes over, unless the stream is its own
-			g.roster.call(c.name, g.key.tp.Partition)
+		if g.streams[c.name] != nil { // perhaps of a process that is gone: c takes over, unless the stream is its own
+			g.members.requestStream(c.name, g.key.tp.Partition)
 		}
 	}
-	g.stir(now)
+	g.scheduleRebalance(now)
 }
 
-// stir notes that a consumer came or went: others may follow. Before anything moves the group waits for them, but not for ever; g.mu is held.
-func (g *group) stir(now time.Time) {
-	if now.After(g.settleBy) {
-		g.settleBy = now.Add(settleMost * g.m.cfg.RebalanceDelay)
+// scheduleRebalance notes that a consumer came or went: others may follow. Before anything moves the group waits for them, but not for ever; g.mu is held.
+func (g *group) scheduleRebalance(now time.Time) {
+	if now.After(g.rebalanceDeadline) {
+		g.rebalanceDeadline = now.Add(maxRebalanceDelays * g.m.cfg.RebalanceDelay)
 	}
-	g.settle = sooner(g.settleBy, now.Add(g.m.cfg.RebalanceDelay))
+	g.rebalanceAt = earliest(g.rebalanceDeadline, now.Add(g.m.cfg.RebalanceDelay))
 	g.changed = true
 	g.signal()
 }
@@ -34,9 +34,9 @@ func (g *group) stir(now time.Time) {
 // candidates returns the names of those who may be active, in order: members with a stream here and those on the roster. The absent are
 // none unless nobody else is there. g.mu is held, and the caller must not change the result.
 func (g *group) candidates() []string {
-	joined := g.roster.all()
+	joined := g.members.sortedNames()
 	names := joined
-	for n := range g.members {
+	for n := range g.streams {
 		if _, found := slices.BinarySearch(joined, n); !found {
 			names = append(slices.Clip(names), n)
 		}
@@ -54,44 +54,44 @@ func (g *group) candidates() []string {
 	return present
 }
 
-// decide computes who should be active, and ends the streams of members on the roster that are not needed for that. It may take long for large groups, so it
+// assign computes who should be active, and ends the streams of members on the roster that are not needed for that. It may take long for large groups, so it
 // computes without a lock of the group.
-func (g *group) decide(names []string) {
+func (g *group) assign(names []string) {
 	owner := g.m.cache.owner(g.key.tp, g.key.subscription, g.m.cfg.Partitions(g.key.tp.Topic), names)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.owner != owner {
-		g.owner, g.callBy = owner, time.Time{}
+		g.owner, g.openDeadline = owner, time.Time{}
 	}
-	joined := g.roster.all()
-	for name, c := range g.members {
+	joined := g.members.sortedNames()
+	for name, c := range g.streams {
 		if _, can := slices.BinarySearch(joined, name); can && c.joined && name != owner && c != g.active {
-			delete(g.members, name)
+			delete(g.streams, name)
 			c.leave()
 		}
 	}
 }
 
-// call asks the owner, which is on the roster, for its stream, and returns when to look again. One that does not come in time, as when
+// requestStream asks the owner, which is on the roster, for its stream, and returns when to look again. One that does not come in time, as when
 // it has used up its streams, is absent; g.mu is held.
-func (g *group) call(now time.Time) time.Time {
+func (g *group) requestStream(now time.Time) time.Time {
 	switch {
-	case g.callBy.IsZero():
-		g.callBy = now.Add(callTimeout)
-		g.roster.call(g.owner, g.key.tp.Partition)
-	case !now.Before(g.callBy):
-		g.miss(g.owner, now)
+	case g.openDeadline.IsZero():
+		g.openDeadline = now.Add(streamOpenTimeout)
+		g.members.requestStream(g.owner, g.key.tp.Partition)
+	case !now.Before(g.openDeadline):
+		g.markAbsent(g.owner, now)
 		return now
 	}
-	return g.callBy
+	return g.openDeadline
 }
 
-// miss takes a member for absent; g.mu is held.
-func (g *group) miss(name string, now time.Time) {
+// markAbsent takes a member for absent; g.mu is held.
+func (g *group) markAbsent(name string, now time.Time) {
 	if len(g.absent) == 0 {
-		g.recallAt = now.Add(absence)
+		g.absentUntil = now.Add(absentTimeout)
 	}
 	g.absent[name] = struct{}{}
-	g.callBy = time.Time{}
+	g.openDeadline = time.Time{}
 	g.changed = true
 }

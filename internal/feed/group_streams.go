@@ -16,32 +16,32 @@ func (g *group) join(c *Consumer, removed wire.Gap, now time.Time) (ok bool, err
 	if g.ended || isClosed(g.lost) {
 		return false, nil
 	}
-	old := g.members[c.name]
-	if old == nil && len(g.members) >= g.m.cfg.MaxConsumers {
+	old := g.streams[c.name]
+	if old == nil && len(g.streams) >= g.m.cfg.MaxConsumers {
 		return true, protocol.Errorf(protocol.CodeLimitExceeded, "subscription %q has %d consumers on partition %s already",
-			g.key.subscription, len(g.members), g.key.tp)
+			g.key.subscription, len(g.streams), g.key.tp)
 	}
 	if old != nil {
 		old.End(errTakenOver(c.name))
-		g.gone = g.gone || g.active == old
+		g.disconnected = g.disconnected || g.active == old
 	}
-	g.members[c.name] = c
+	g.streams[c.name] = c
 	delete(g.absent, c.name)
 	if removed.To > 0 {
-		g.removed = removed
+		g.initialGap = removed
 	}
-	if !g.positioned {
-		g.positioned = true
-		g.roster.positioned(g.key.tp.Partition, nil)
+	if !g.cursorAnnounced {
+		g.cursorAnnounced = true
+		g.members.announceCursor(g.key.tp.Partition, nil)
 	}
 	if c.name == g.owner {
-		g.callBy = time.Time{}
+		g.openDeadline = time.Time{}
 	}
-	if _, known := slices.BinarySearch(g.roster.all(), c.name); known {
+	if _, known := slices.BinarySearch(g.members.sortedNames(), c.name); known {
 		g.changed = true // nobody is new: it was called, though perhaps not for long
 		g.signal()
 	} else {
-		g.stir(now)
+		g.scheduleRebalance(now)
 	}
 	return true, nil
 }
@@ -50,8 +50,8 @@ func (g *group) join(c *Consumer, removed wire.Gap, now time.Time) (ok bool, err
 func (g *group) leave(c *Consumer) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.members[c.name] == c {
-		delete(g.members, c.name)
+	if g.streams[c.name] == c {
+		delete(g.streams, c.name)
 		g.changed = true
 		g.signal()
 	}
@@ -60,7 +60,7 @@ func (g *group) leave(c *Consumer) {
 		return
 	}
 	c.pause()
-	g.gone = true
+	g.disconnected = true
 	g.signal()
 }
 
@@ -74,9 +74,9 @@ func (g *group) release(c *Consumer, a protocol.Activation) error {
 	}
 	c.pause()
 	g.released = true
-	if g.revokeBy.IsZero() && g.members[c.name] == c {
-		delete(g.members, c.name)
-		g.miss(c.name, time.Now())
+	if g.releaseDeadline.IsZero() && g.streams[c.name] == c {
+		delete(g.streams, c.name)
+		g.markAbsent(c.name, time.Now())
 	}
 	g.signal()
 	return nil
@@ -86,12 +86,12 @@ func (g *group) release(c *Consumer, a protocol.Activation) error {
 func (g *group) extend(c *Consumer, e wire.Extend) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.active != c || g.activation != e.Activation || g.revokeBy.IsZero() {
+	if g.active != c || g.activation != e.Activation || g.releaseDeadline.IsZero() {
 		return nil // it came too late, and Deactivated tells
 	}
 	more := min(time.Duration(e.GraceMillis)*time.Millisecond, protocol.MaxExtension)
-	if by := time.Now().Add(more); by.After(g.revokeBy) {
-		g.revokeBy = by
+	if by := time.Now().Add(more); by.After(g.releaseDeadline) {
+		g.releaseDeadline = by
 		g.signal()
 	}
 	return nil
@@ -110,12 +110,12 @@ func (g *group) ack(c *Consumer, a wire.Ack) error {
 		return protocol.Errorf(protocol.CodeInvalidRequest,
 			"acknowledged up to offset %d, but only %d was delivered", a.Offset, most)
 	}
-	if a.Offset <= g.acked.wanted && (!a.Commit || a.Offset <= g.acked.hurried) {
+	if a.Offset <= g.acks.received && (!a.Commit || a.Offset <= g.acks.awaited) {
 		return nil
 	}
-	g.acked.wanted = max(g.acked.wanted, a.Offset)
+	g.acks.received = max(g.acks.received, a.Offset)
 	if a.Commit {
-		g.acked.hurried = a.Offset
+		g.acks.awaited = a.Offset
 	}
 	g.signal()
 	return nil
@@ -129,8 +129,8 @@ func (g *group) reassign() {
 	g.signal()
 }
 
-// view returns who is active and all members.
-func (g *group) view() (active string, consumers []string) {
+// consumers returns who is active and all members.
+func (g *group) consumers() (active string, consumers []string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.active != nil {

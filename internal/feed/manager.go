@@ -23,10 +23,10 @@ type Manager struct {
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup // groups' goroutines
 
-	mu      sync.Mutex
-	closed  bool                                    // guarded by mu
-	groups  map[groupKey]*group                     // guarded by mu
-	rosters map[protocol.TopicID]map[string]*roster // by subscription; guarded by mu
+	mu          sync.Mutex
+	closed      bool                                        // guarded by mu
+	groups      map[groupKey]*group                         // guarded by mu
+	memberLists map[protocol.TopicID]map[string]*memberList // by subscription; guarded by mu
 	// reserved are closed to consumers while their cursor is changed; guarded by mu.
 	reserved map[groupKey]struct{}
 }
@@ -37,7 +37,7 @@ func New(cfg Config) *Manager {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &Manager{
 		cfg: cfg, metrics: newMetrics(cfg.Registerer), ctx: ctx, cancel: cancel,
-		groups: make(map[groupKey]*group), rosters: make(map[protocol.TopicID]map[string]*roster), reserved: make(map[groupKey]struct{}),
+		groups: make(map[groupKey]*group), memberLists: make(map[protocol.TopicID]map[string]*memberList), reserved: make(map[groupKey]struct{}),
 	}
 }
 
@@ -194,10 +194,10 @@ func (m *Manager) group(key groupKey, p Partition, lost <-chan struct{}, now tim
 		return g
 	}
 	g := &group{
-		m: m, p: p, key: key, lost: lost, wake: make(chan struct{}, 1), roster: m.roster(rosterKey{key.tp.Topic, key.subscription}),
-		members: make(map[string]*Consumer), absent: make(map[string]struct{}), settleBy: now.Add(settleMost * m.cfg.RebalanceDelay),
+		m: m, p: p, key: key, lost: lost, wake: make(chan struct{}, 1), members: m.memberList(subscriptionKey{key.tp.Topic, key.subscription}),
+		streams: make(map[string]*Consumer), absent: make(map[string]struct{}), rebalanceDeadline: now.Add(maxRebalanceDelays * m.cfg.RebalanceDelay),
 	}
-	g.roster.groups++
+	g.members.groups++
 	m.groups[key] = g
 	m.metrics.groups.Inc()
 	m.wg.Add(1)
@@ -209,8 +209,8 @@ func (m *Manager) group(key groupKey, p Partition, lost <-chan struct{}, now tim
 	return g
 }
 
-// retire takes a group that nobody may need out of the table, and reports whether it has ended.
-func (m *Manager) retire(g *group) bool {
+// removeIfIdle takes a group that nobody may need out of the table, and reports whether it has ended.
+func (m *Manager) removeIfIdle(g *group) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	g.mu.Lock()
@@ -219,8 +219,8 @@ func (m *Manager) retire(g *group) bool {
 		return false
 	}
 	g.ended = true
-	g.roster.groups--
-	m.dropRoster(g.roster)
+	g.members.groups--
+	m.removeMemberList(g.members)
 	if m.groups[g.key] == g {
 		delete(m.groups, g.key)
 	}
@@ -230,14 +230,14 @@ func (m *Manager) retire(g *group) bool {
 // Reassign has every group look at the number of partitions again, and ends the memberships of topics that were deleted.
 func (m *Manager) Reassign() {
 	m.mu.Lock()
-	joined := slices.Collect(maps.Keys(m.rosters))
+	joined := slices.Collect(maps.Keys(m.memberLists))
 	m.mu.Unlock()
 	for _, topic := range joined {
 		if m.cfg.Partitions(topic) == 0 {
-			m.disband(topic)
+			m.endMemberships(topic)
 		}
 	}
-	for _, g := range m.all() {
+	for _, g := range m.allGroups() {
 		g.reassign()
 	}
 }
@@ -250,10 +250,10 @@ func (m *Manager) Consumers(tp protocol.TopicPartition, subscription string) (ac
 	if g == nil {
 		return "", nil
 	}
-	return g.view()
+	return g.consumers()
 }
 
-func (m *Manager) all() []*group {
+func (m *Manager) allGroups() []*group {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Collect(maps.Values(m.groups))
@@ -263,14 +263,14 @@ func (m *Manager) all() []*group {
 func (m *Manager) Close() {
 	m.mu.Lock()
 	m.closed = true
-	for _, rosters := range m.rosters {
+	for _, rosters := range m.memberLists {
 		for _, r := range rosters {
-			r.end(errClosed())
+			r.endAll(errClosed())
 		}
 	}
 	m.mu.Unlock()
 	m.cancel()
-	for _, g := range m.all() {
+	for _, g := range m.allGroups() {
 		g.endAll(errClosed())
 		g.signal()
 	}

@@ -9,16 +9,16 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// rosterKey names a subscription on all partitions of its topic.
-type rosterKey struct {
+// subscriptionKey names a subscription on all partitions of its topic.
+type subscriptionKey struct {
 	topic        protocol.TopicID
 	subscription string
 }
 
-// roster holds the consumers of a subscription that joined this broker: each is a candidate for every partition of the
+// memberList holds the consumers of a subscription that joined this broker: each is a candidate for every partition of the
 // topic that is led here. The groups of these partitions share it.
-type roster struct {
-	key    rosterKey
+type memberList struct {
+	key    subscriptionKey
 	groups int // that use it; guarded by Manager.mu
 
 	mu     sync.Mutex // after group.mu, before Consumer.mu; guards everything below
@@ -26,22 +26,22 @@ type roster struct {
 	names  []string // of joined, in order; replaced at each change, so that everybody may keep it
 }
 
-// sameMoment is how long after a consumer has joined another one of its name, whose instance is lower, is the older of the two: processes that start
+// concurrentJoinWindow is how long after a consumer has joined another one of its name, whose instance is lower, is the older of the two: processes that start
 // together reach the brokers in different orders, and each would lose its place somewhere.
-const sameMoment = 5 * time.Second
+const concurrentJoinWindow = 5 * time.Second
 
 // add takes c in, in place of an older stream of the same consumer, or of another process with its name. That one has c's place already if c was
 // there before: again. Who loses its place is told for good, or they would take it from each other for ever.
-func (r *roster) add(c *Consumer, again bool, most int) error {
+func (r *memberList) add(c *Consumer, again bool, most int) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	old := r.joined[c.name]
 	other := old != nil && old.instance != c.instance && old.instance != 0 && c.instance != 0
 	if old != nil && !other {
-		c.since = old.since
+		c.joinedAt = old.joinedAt
 	}
 	switch {
-	case other && (again || c.instance < old.instance && time.Since(old.since) < sameMoment):
+	case other && (again || c.instance < old.instance && time.Since(old.joinedAt) < concurrentJoinWindow):
 		return errFenced(c.name)
 	case other:
 		old.End(errFenced(c.name))
@@ -58,7 +58,7 @@ func (r *roster) add(c *Consumer, again bool, most int) error {
 }
 
 // remove takes c out. It reports false if a newer stream has its place.
-func (r *roster) remove(c *Consumer) bool {
+func (r *memberList) remove(c *Consumer) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.joined[c.name] != c {
@@ -70,37 +70,37 @@ func (r *roster) remove(c *Consumer) bool {
 	return true
 }
 
-// all returns the names of the members, in order. The caller must not change them.
-func (r *roster) all() []string {
+// sortedNames returns the names of the members, in order. The caller must not change them.
+func (r *memberList) sortedNames() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.names
 }
 
-func (r *roster) empty() bool { return len(r.all()) == 0 }
+func (r *memberList) empty() bool { return len(r.sortedNames()) == 0 }
 
-// call asks a member for its stream to a partition.
-func (r *roster) call(name string, p protocol.Partition) {
+// requestStream asks a member for its stream to a partition.
+func (r *memberList) requestStream(name string, p protocol.Partition) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if c := r.joined[name]; c != nil {
-		c.tell(wire.Share{Partitions: []protocol.Partition{p}})
+		c.sendShare(wire.Share{Partitions: []protocol.Partition{p}})
 	}
 }
 
-// positioned tells a member, or all of them if that is nil, that the subscription has a cursor on a partition, if it wants to know.
-func (r *roster) positioned(p protocol.Partition, only *Consumer) {
+// announceCursor tells a member, or all of them if that is nil, that the subscription has a cursor on a partition, if it wants to know.
+func (r *memberList) announceCursor(p protocol.Partition, only *Consumer) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, c := range r.joined {
-		if c.positions && (only == nil || only == c) {
-			c.tell(wire.Share{Positioned: []protocol.Partition{p}})
+		if c.wantsCursors && (only == nil || only == c) {
+			c.sendShare(wire.Share{Positioned: []protocol.Partition{p}})
 		}
 	}
 }
 
-// end ends all membership streams.
-func (r *roster) end(err *protocol.Error) {
+// endAll ends all membership streams.
+func (r *memberList) endAll(err *protocol.Error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, c := range r.joined {

@@ -14,19 +14,19 @@ func (m *Manager) Join(j *wire.Join) (*Consumer, error) {
 		return nil, err
 	}
 	c := &Consumer{
-		m: m, name: j.Consumer, end: noEnd, positions: j.Positions, instance: j.Instance, since: time.Now(),
+		m: m, name: j.Consumer, end: noEnd, wantsCursors: j.Positions, instance: j.Instance, joinedAt: time.Now(),
 		wake: make(chan struct{}, 1), gauge: m.metrics.members,
 	}
-	key := rosterKey{j.Topic, j.Subscription}
+	key := subscriptionKey{j.Topic, j.Subscription}
 	m.mu.Lock()
 	if m.closed {
 		m.mu.Unlock()
 		return nil, errClosed()
 	}
-	r := m.roster(key)
-	c.mode = membership{roster: r}
+	r := m.memberList(key)
+	c.mode = membership{members: r}
 	err := r.add(c, j.Again, m.cfg.MaxConsumers)
-	m.dropRoster(r)
+	m.removeMemberList(r)
 	m.mu.Unlock()
 	if err != nil {
 		return nil, err
@@ -35,7 +35,7 @@ func (m *Manager) Join(j *wire.Join) (*Consumer, error) {
 	c.send(func(s Sink) { s.Share(&wire.Share{}) }) // it is accepted
 	// Whatever begins to be led from here on finds c on the roster.
 	for p := range m.cfg.Partitions(j.Topic) {
-		m.gather(r, protocol.Partition(p), c)
+		m.notifyGroup(r, protocol.Partition(p), c)
 	}
 	return c, nil
 }
@@ -43,19 +43,19 @@ func (m *Manager) Join(j *wire.Join) (*Consumer, error) {
 // BecameLeader tells that this broker has begun to lead a partition: the members of its topic's subscriptions are candidates for it.
 func (m *Manager) BecameLeader(tp protocol.TopicPartition) {
 	m.mu.Lock()
-	rosters := make([]*roster, 0, len(m.rosters[tp.Topic]))
-	for _, r := range m.rosters[tp.Topic] {
+	rosters := make([]*memberList, 0, len(m.memberLists[tp.Topic]))
+	for _, r := range m.memberLists[tp.Topic] {
 		rosters = append(rosters, r)
 	}
 	m.mu.Unlock()
 	for _, r := range rosters {
-		m.gather(r, tp.Partition, nil)
+		m.notifyGroup(r, tp.Partition, nil)
 	}
 }
 
-// gather has the group of a partition that is led here look at the members again, and begins it if there is none. It tells c, or
+// notifyGroup has the group of a partition that is led here look at the members again, and begins it if there is none. It tells c, or
 // all members if that is nil, whether the subscription has a cursor.
-func (m *Manager) gather(r *roster, n protocol.Partition, c *Consumer) {
+func (m *Manager) notifyGroup(r *memberList, n protocol.Partition, c *Consumer) {
 	tp := protocol.TopicPartition{Topic: r.key.topic, Partition: n}
 	p, ok := m.cfg.Partition(tp)
 	if !ok {
@@ -66,7 +66,7 @@ func (m *Manager) gather(r *roster, n protocol.Partition, c *Consumer) {
 		return
 	}
 	if _, known := p.Cursor(r.key.subscription); known {
-		r.positioned(n, c)
+		r.announceCursor(n, c)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -75,22 +75,22 @@ func (m *Manager) gather(r *roster, n protocol.Partition, c *Consumer) {
 		return
 	}
 	now := time.Now()
-	m.group(key, p, lost, now).welcome(c, now)
+	m.group(key, p, lost, now).membersChanged(c, now)
 }
 
 // membership is told of its share of a subscription.
 type membership struct {
 	noCursor
-	roster *roster
+	members *memberList
 }
 
 func (s membership) leave(c *Consumer) {
-	c.m.quit(s.roster, c)
+	c.m.removeMember(s.members, c)
 	c.leave()
 }
 
-// quit ends a membership.
-func (m *Manager) quit(r *roster, c *Consumer) {
+// removeMember ends a membership.
+func (m *Manager) removeMember(r *memberList, c *Consumer) {
 	if !r.remove(c) {
 		return
 	}
@@ -100,42 +100,42 @@ func (m *Manager) quit(r *roster, c *Consumer) {
 	defer m.mu.Unlock()
 	for p := range partitions {
 		if g := m.groups[groupKey{protocol.TopicPartition{Topic: key.topic, Partition: protocol.Partition(p)}, key.subscription}]; g != nil {
-			g.welcome(nil, now) // it may come back at once: then nobody else's partitions were moved
+			g.membersChanged(nil, now) // it may come back at once: then nobody else's partitions were moved
 		}
 	}
-	m.dropRoster(r)
+	m.removeMemberList(r)
 }
 
-// disband ends the memberships of a topic that was deleted. Whoever has no partition would not hear of it otherwise.
-func (m *Manager) disband(topic protocol.TopicID) {
+// endMemberships ends the memberships of a topic that was deleted. Whoever has no partition would not hear of it otherwise.
+func (m *Manager) endMemberships(topic protocol.TopicID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, r := range m.rosters[topic] {
-		r.end(protocol.Errorf(protocol.CodeTopicNotFound, "topic %d was deleted", topic))
-		m.dropRoster(r)
+	for _, r := range m.memberLists[topic] {
+		r.endAll(protocol.Errorf(protocol.CodeTopicNotFound, "topic %d was deleted", topic))
+		m.removeMemberList(r)
 	}
 }
 
-// roster returns that of a subscription, a new one if there is none; mu is held.
-func (m *Manager) roster(key rosterKey) *roster {
-	r := m.rosters[key.topic][key.subscription]
+// memberList returns that of a subscription, a new one if there is none; mu is held.
+func (m *Manager) memberList(key subscriptionKey) *memberList {
+	r := m.memberLists[key.topic][key.subscription]
 	if r == nil {
-		r = &roster{key: key, joined: make(map[string]*Consumer)}
-		if m.rosters[key.topic] == nil {
-			m.rosters[key.topic] = make(map[string]*roster)
+		r = &memberList{key: key, joined: make(map[string]*Consumer)}
+		if m.memberLists[key.topic] == nil {
+			m.memberLists[key.topic] = make(map[string]*memberList)
 		}
-		m.rosters[key.topic][key.subscription] = r
+		m.memberLists[key.topic][key.subscription] = r
 	}
 	return r
 }
 
-// dropRoster forgets a roster that nobody uses; mu is held.
-func (m *Manager) dropRoster(r *roster) {
-	if r.groups > 0 || !r.empty() || m.rosters[r.key.topic][r.key.subscription] != r {
+// removeMemberList forgets a roster that nobody uses; mu is held.
+func (m *Manager) removeMemberList(r *memberList) {
+	if r.groups > 0 || !r.empty() || m.memberLists[r.key.topic][r.key.subscription] != r {
 		return
 	}
-	delete(m.rosters[r.key.topic], r.key.subscription)
-	if len(m.rosters[r.key.topic]) == 0 {
-		delete(m.rosters, r.key.topic)
+	delete(m.memberLists[r.key.topic], r.key.subscription)
+	if len(m.memberLists[r.key.topic]) == 0 {
+		delete(m.memberLists, r.key.topic)
 	}
 }

@@ -16,12 +16,12 @@ func (m *Manager) Reserve(tp protocol.TopicPartition, subscription string) (rele
 	defer m.mu.Unlock()
 	_, taken := m.reserved[key]
 	var names []string
-	if r := m.rosters[tp.Topic][subscription]; r != nil {
-		names = r.all()
+	if r := m.memberLists[tp.Topic][subscription]; r != nil {
+		names = r.sortedNames()
 	}
 	if g := m.groups[key]; g != nil && len(names) == 0 {
-		_, names = g.view()
-		taken = taken || !g.over()
+		_, names = g.consumers()
+		taken = taken || !g.isIdle()
 	}
 	switch {
 	case len(names) > 0:
@@ -38,8 +38,8 @@ func (m *Manager) Reserve(tp protocol.TopicPartition, subscription string) (rele
 	}, nil
 }
 
-// over reports whether the group's last consumer is gone and what it acknowledged is proposed.
-func (g *group) over() bool {
+// isIdle reports whether the group's last consumer is gone and what it acknowledged is proposed.
+func (g *group) isIdle() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.idle()

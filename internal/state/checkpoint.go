@@ -27,12 +27,12 @@ import (
 // every broker reads it. The same goes for version 3 and the cursors
 // (cursorTable). Version 4 is written while a subscription is shared.
 const (
-	CheckpointMagic = 0x544c4350 // "TLCP"
-	SnapshotMagic   = 0x544c5353 // "TLSS"
-	checkpointFirst = 1
-	checkpointDated = 2
-	checkpointUsed  = 3
-	checkpointQueue = 4
+	CheckpointMagic              = 0x544c4350 // "TLCP"
+	SnapshotMagic                = 0x544c5353 // "TLSS"
+	checkpointFirst              = 1
+	checkpointProducerExpiry     = 2
+	checkpointSubscriptionExpiry = 3
+	checkpointWorkQueues         = 4
 
 	CheckpointPrefix = 12
 	minCheckpoint    = 148 // no producers, no cursors
@@ -55,11 +55,11 @@ func (s *State) AppendCheckpoint(dst []byte, magic uint32, tp protocol.TopicPart
 	version := uint16(checkpointFirst)
 	switch {
 	case len(s.cursors.queues) > 0:
-		version = checkpointQueue
-	case s.cursors.dated: // the producers are, too
-		version = checkpointUsed
-	case s.producers.dated:
-		version = checkpointDated
+		version = checkpointWorkQueues
+	case s.cursors.tracksUse: // the producers are, too
+		version = checkpointSubscriptionExpiry
+	case s.producers.tracksUse:
+		version = checkpointProducerExpiry
 	}
 	dst = be.AppendUint16(dst, version)
 	dst = be.AppendUint16(dst, 0)
@@ -73,7 +73,7 @@ func (s *State) AppendCheckpoint(dst []byte, magic uint32, tp protocol.TopicPart
 		dst = be.AppendUint64(dst, v)
 	}
 	dst = append(dst, s.Hash[:]...)
-	dst = be.AppendUint64(dst, uint64(s.cursors.retired))
+	dst = be.AppendUint64(dst, uint64(s.cursors.maxDeletedActivation))
 	dst = appendProducers(dst, &s.producers)
 	dst = appendCursors(dst, &s.cursors)
 	be.PutUint32(dst[at+8:], uint32(len(dst)-at+4))
@@ -93,7 +93,7 @@ func appendProducers(dst []byte, t *producerTable) []byte {
 			dst = be.AppendUint64(dst, uint64(r.offset))
 			dst = be.AppendUint64(dst, r.count)
 		}
-		if t.dated {
+		if t.tracksUse {
 			dst = be.AppendUint64(dst, uint64(p.used))
 		}
 	}
@@ -109,7 +109,7 @@ func appendCursors(dst []byte, t *cursorTable) []byte {
 		dst = append(dst, name...)
 		dst = be.AppendUint64(dst, uint64(c.Offset))
 		dst = be.AppendUint64(dst, uint64(c.Activation))
-		if t.dated {
+		if t.tracksUse {
 			dst = be.AppendUint64(dst, uint64(c.Used))
 		}
 		switch q := t.queues[name]; {
@@ -133,14 +133,14 @@ func (d *Damage) Error() string { return fmt.Sprintf("at byte %d: %s", d.Positio
 // CheckpointLength checks the first CheckpointPrefix bytes and returns the length of the whole.
 func CheckpointLength(b []byte, magic uint32) (int, error) {
 	be := binary.BigEndian
-	known := func(version uint16) bool { return checkpointFirst <= version && version <= checkpointQueue }
+	known := func(version uint16) bool { return checkpointFirst <= version && version <= checkpointWorkQueues }
 	switch {
 	case len(b) < CheckpointPrefix:
 		return 0, &Damage{len(b), "shorter than its prefix"}
 	case be.Uint32(b) != magic:
 		return 0, &Damage{0, fmt.Sprintf("magic is %08x, not %08x", be.Uint32(b), magic)}
 	case !known(be.Uint16(b[4:])) || be.Uint16(b[6:]) != 0:
-		return 0, &Damage{4, fmt.Sprintf("version is %d, this broker reads up to %d", be.Uint16(b[4:]), checkpointQueue)}
+		return 0, &Damage{4, fmt.Sprintf("version is %d, this broker reads up to %d", be.Uint16(b[4:]), checkpointWorkQueues)}
 	}
 	n := be.Uint32(b[8:])
 	if n < minCheckpoint || n > MaxCheckpointBytes {
@@ -173,14 +173,14 @@ func (s *State) DecodeCheckpoint(b []byte, magic uint32, tp protocol.TopicPartit
 	s.term, s.attempt = d.u64(), d.u64()
 	s.Start, s.Next, s.LastAppend = protocol.Offset(d.u64()), protocol.Offset(d.u64()), int64(d.u64())
 	copy(s.Hash[:], d.bytes(len(s.Hash)))
-	s.cursors.retired = protocol.Activation(d.u64())
+	s.cursors.maxDeletedActivation = protocol.Activation(d.u64())
 	if s.Start > s.Next {
 		d.fail("start %d is above next %d", s.Start, s.Next)
 	}
 	version := binary.BigEndian.Uint16(b[4:])
-	s.producers.dated, s.cursors.dated = version >= checkpointDated, version >= checkpointUsed
+	s.producers.tracksUse, s.cursors.tracksUse = version >= checkpointProducerExpiry, version >= checkpointSubscriptionExpiry
 	d.producers(s)
-	d.cursors(s, version >= checkpointQueue)
+	d.cursors(s, version >= checkpointWorkQueues)
 	if d.err == nil && d.at != len(d.b) {
 		d.fail("%d bytes too many", len(d.b)-d.at)
 	}
@@ -250,11 +250,11 @@ func (d *decoder) producers(s *State) {
 		p := &producer{id: protocol.ProducerID(d.u64()), epoch: protocol.ProducerEpoch(d.u32())}
 		p.next = protocol.Sequence(d.u64())
 		p.runs = d.runs(p.next, s.Next)
-		if s.producers.dated {
+		if s.producers.tracksUse {
 			p.used = int64(d.u64())
 		}
 		_, twice := s.producers.byID[p.id]
-		misplaced := last != nil && p.id.Named() && (!last.id.Named() || !s.producers.dated && last.id >= p.id)
+		misplaced := last != nil && p.id.Named() && (!last.id.Named() || !s.producers.tracksUse && last.id >= p.id)
 		if twice || misplaced {
 			d.fail("producer %s is out of order", p.id)
 		}
@@ -303,7 +303,7 @@ func (d *decoder) cursors(s *State, queues bool) {
 	for range d.count(cursorFixed) {
 		name := string(d.bytes(int(d.u8())))
 		c := &Cursor{Offset: protocol.Offset(d.u64()), Activation: protocol.Activation(d.u64())}
-		if s.cursors.dated {
+		if s.cursors.tracksUse {
 			c.Used = int64(d.u64())
 		}
 		switch {

@@ -28,7 +28,7 @@ func goldenState() State {
 	busy.record(50, 3)
 	s.producers.admit(77, 0).record(40, 10)
 	s.producers.admit(33, 0).record(53, 47)
-	s.cursors.retired = 4
+	s.cursors.maxDeletedActivation = 4
 	s.cursors.byName["orders"] = &Cursor{Offset: 60, Activation: 2}
 	s.cursors.byName["billing"] = &Cursor{Offset: 10, Activation: 5}
 	return s
@@ -47,7 +47,7 @@ func TestCheckpointVector(t *testing.T) {
 func datedState() State {
 	s := goldenState()
 	s.producers.now = 1_700_000_000_000
-	s.producers.date()
+	s.producers.startTrackingUse()
 	s.producers.now += 5000
 	s.producers.touch(s.producers.byID[protocol.NamedProducerBit|4])
 	return s

@@ -22,27 +22,27 @@ type cursorTable struct {
 	limit  int
 	byName map[string]*Cursor
 	queues map[string]*Queue // of those that are shared
-	// retired is the greatest activation of a deleted subscription. A new one goes on from there, so that a consumer of
+	// maxDeletedActivation is the greatest activation of a deleted subscription. A new one goes on from there, so that a consumer of
 	// a deleted subscription cannot acknowledge on its successor of the same name.
-	retired protocol.Activation
-	dated   bool  // a command of VersionUsed was applied
-	now     int64 // leader's time of the command that is being applied, Unix ms
+	maxDeletedActivation protocol.Activation
+	tracksUse            bool  // a command of VersionUsed was applied
+	now                  int64 // leader's time of the command that is being applied, Unix ms
 }
 
-// date begins to keep when cursors are used. Those that are known are taken for used now.
-func (t *cursorTable) date() {
-	if t.dated {
+// startTrackingUse begins to keep when cursors are used. Those that are known are taken for used now.
+func (t *cursorTable) startTrackingUse() {
+	if t.tracksUse {
 		return
 	}
-	t.dated = true
+	t.tracksUse = true
 	for _, c := range t.byName {
-		t.use(c)
+		t.touch(c)
 	}
 }
 
-// use notes a use in the command that is being applied.
-func (t *cursorTable) use(c *Cursor) {
-	if t.dated {
+// touch notes a use in the command that is being applied.
+func (t *cursorTable) touch(c *Cursor) {
+	if t.tracksUse {
 		c.Used = max(c.Used, t.now)
 	}
 }
@@ -100,7 +100,7 @@ func (s *State) cursorOpen(payload []byte) Result {
 		return Result{Code: protocol.CodeInvalidRequest}
 	}
 	if r, ok := s.cursorOpened(payload); ok {
-		s.cursors.use(s.cursors.byName[string(payload[8:])])
+		s.cursors.touch(s.cursors.byName[string(payload[8:])])
 		return r
 	}
 	t, ifNew, name := &s.cursors, protocol.Offset(binary.BigEndian.Uint64(payload)), string(payload[8:])
@@ -110,8 +110,8 @@ func (s *State) cursorOpen(payload []byte) Result {
 	if len(t.byName) >= t.limit {
 		return Result{Code: protocol.CodeLimitExceeded}
 	}
-	c := &Cursor{Offset: min(max(ifNew, s.Start), s.Next), Activation: t.retired}
-	t.use(c)
+	c := &Cursor{Offset: min(max(ifNew, s.Start), s.Next), Activation: t.maxDeletedActivation}
+	t.touch(c)
 	t.byName[name] = c
 	return Result{A: uint64(c.Offset), B: uint64(c.Activation)}
 }
@@ -136,7 +136,7 @@ func (s *State) cursorActivate(name []byte) Result {
 		return Result{Code: protocol.CodeInvalidRequest}
 	}
 	c.Activation++
-	s.cursors.use(c)
+	s.cursors.touch(c)
 	return Result{A: uint64(c.Activation), B: uint64(c.Offset)}
 }
 
@@ -158,7 +158,7 @@ func (s *State) cursorAck(payload []byte) Result {
 	a, offset := protocol.Activation(binary.BigEndian.Uint64(payload)), protocol.Offset(binary.BigEndian.Uint64(payload[8:]))
 	r := Result{B: uint64(c.Activation)}
 	if a == c.Activation {
-		s.cursors.use(c)
+		s.cursors.touch(c)
 	}
 	switch {
 	case a != c.Activation:
@@ -181,7 +181,7 @@ func (s *State) cursorDelete(name []byte) Result {
 	if !ok {
 		return Result{}
 	}
-	s.cursors.retired = max(s.cursors.retired, c.Activation)
+	s.cursors.maxDeletedActivation = max(s.cursors.maxDeletedActivation, c.Activation)
 	delete(s.cursors.byName, string(name))
 	delete(s.cursors.queues, string(name))
 	return Result{A: 1}
@@ -194,7 +194,7 @@ func CursorForget(subscription string, since int64) Op {
 }
 
 func (s *State) cursorForget(payload []byte) Result {
-	if len(payload) < 8 || !s.cursors.dated {
+	if len(payload) < 8 || !s.cursors.tracksUse {
 		return Result{Code: protocol.CodeInvalidRequest}
 	}
 	name := payload[8:]

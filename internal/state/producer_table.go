@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// namedIdle is how long a named producer must not have been used before its place may go to another one.
-	namedIdle = int64(24 * time.Hour / time.Millisecond)
+	// namedProducerExpiry is how long a named producer must not have been used before its place may go to another one.
+	namedProducerExpiry = int64(24 * time.Hour / time.Millisecond)
 	// anonymousShare of the table's limit is how many anonymous producers there is room for however many named ones there are.
 	anonymousShare = 10
 )
@@ -25,7 +25,7 @@ type producerTable struct {
 	names     int // how many are named
 	anonymous usageList
 	named     usageList // empty until dated
-	dated     bool      // a command of VersionDated was applied
+	tracksUse bool      // a command of VersionDated was applied
 	now       int64     // leader's time of the command that is being applied, Unix ms
 }
 
@@ -33,13 +33,13 @@ func newProducerTable(limit int) producerTable {
 	return producerTable{limit: limit, byID: make(map[protocol.ProducerID]*producer)}
 }
 
-// date begins to count how long producers were not used. Those that are known are taken for used now.
-func (t *producerTable) date() {
-	if t.dated {
+// startTrackingUse begins to count how long producers were not used. Those that are known are taken for used now.
+func (t *producerTable) startTrackingUse() {
+	if t.tracksUse {
 		return
 	}
 	all := t.ordered()
-	t.dated = true
+	t.tracksUse = true
 	for _, p := range all {
 		p.used = t.now
 		if p.id.Named() {
@@ -54,41 +54,41 @@ func (t *producerTable) date() {
 func (t *producerTable) admit(id protocol.ProducerID, epoch protocol.ProducerEpoch) *producer {
 	names, others := t.names, 1
 	if id.Named() {
-		if t.names >= t.limit && !t.forgetIdle() {
+		if t.names >= t.limit && !t.evictIdle() {
 			return nil
 		}
 		names, others = t.names+1, 0
 	}
 	room := t.limit - names
-	if t.dated {
+	if t.tracksUse {
 		room = max(room, t.limit/anonymousShare, 1)
 	}
 	if others > room {
 		return nil
 	}
 	for len(t.byID)-t.names+others > room {
-		t.forget(t.anonymous.oldest)
+		t.remove(t.anonymous.oldest)
 	}
-	return t.insert(&producer{id: id, epoch: epoch, used: t.used()})
+	return t.insert(&producer{id: id, epoch: epoch, used: t.useTime()})
 }
 
-// forgetIdle forgets the named producer that was least recently used if it was idle for long enough.
-func (t *producerTable) forgetIdle() bool {
+// evictIdle forgets the named producer that was least recently used if it was idle for long enough.
+func (t *producerTable) evictIdle() bool {
 	p := t.named.oldest
 	if p == nil {
 		return false
 	}
 	p.used = min(p.used, t.now) // a leader's clock was ahead: it must not keep the place for ever
-	if t.now-p.used < namedIdle {
+	if t.now-p.used < namedProducerExpiry {
 		return false
 	}
-	t.forget(p)
+	t.remove(p)
 	return true
 }
 
-// used returns the time of a use in the command that is being applied.
-func (t *producerTable) used() int64 {
-	if !t.dated {
+// useTime returns the time of a use in the command that is being applied.
+func (t *producerTable) useTime() int64 {
+	if !t.tracksUse {
 		return 0
 	}
 	return t.now
@@ -99,7 +99,7 @@ func (t *producerTable) listOf(p *producer) *usageList {
 	switch {
 	case !p.id.Named():
 		return &t.anonymous
-	case t.dated:
+	case t.tracksUse:
 		return &t.named
 	}
 	return nil
@@ -117,7 +117,7 @@ func (t *producerTable) insert(p *producer) *producer {
 	return p
 }
 
-func (t *producerTable) forget(p *producer) {
+func (t *producerTable) remove(p *producer) {
 	delete(t.byID, p.id)
 	if p.id.Named() {
 		t.names--
@@ -127,7 +127,7 @@ func (t *producerTable) forget(p *producer) {
 
 // touch makes p the most recently used one.
 func (t *producerTable) touch(p *producer) {
-	p.used = t.used()
+	p.used = t.useTime()
 	if l := t.listOf(p); l != nil && l.newest != p {
 		l.remove(p)
 		l.push(p)
@@ -138,7 +138,7 @@ func (t *producerTable) touch(p *producer) {
 // first. Before the table is dated, named ones come by ID.
 func (t *producerTable) ordered() []*producer {
 	all := make([]*producer, 0, len(t.byID))
-	if t.dated {
+	if t.tracksUse {
 		all = t.named.appendTo(all)
 		return t.anonymous.appendTo(all)
 	}

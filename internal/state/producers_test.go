@@ -78,14 +78,14 @@ func TestNamedProducersLeaveRoom(t *testing.T) {
 	}
 	require.Nil(t, tab.admit(1, 0))
 	tab.now = 1_000_000
-	tab.date()
+	tab.startTrackingUse()
 	for id := range protocol.ProducerID(3) {
 		require.NotNil(t, tab.admit(id+1, 0))
 	}
 	require.NotContains(t, tab.byID, protocol.ProducerID(1), "there is room for a tenth")
 	require.Len(t, tab.byID, 22)
 
-	tab.now += namedIdle - 1
+	tab.now += namedProducerExpiry - 1
 	tab.touch(tab.byID[named|1])
 	require.Nil(t, tab.admit(named|21, 0))
 	tab.now++
@@ -99,12 +99,12 @@ func TestNamedProducersLeaveRoom(t *testing.T) {
 func TestClockAheadKeepsNoName(t *testing.T) {
 	const named = protocol.NamedProducerBit
 	tab := newProducerTable(1)
-	tab.now = 100 * namedIdle
-	tab.date()
+	tab.now = 100 * namedProducerExpiry
+	tab.startTrackingUse()
 	require.NotNil(t, tab.admit(named|1, 0))
-	tab.now = namedIdle
+	tab.now = namedProducerExpiry
 	require.Nil(t, tab.admit(named|2, 0))
-	tab.now += namedIdle
+	tab.now += namedProducerExpiry
 	require.NotNil(t, tab.admit(named|2, 0))
 }
 

@@ -140,8 +140,8 @@ func (q *Queue) DropPregrants(end protocol.Offset) {
 	maps.DeleteFunc(q.open, func(o protocol.Offset, _ Job) bool { return o >= end })
 }
 
-// held reports whether a message is held under a lease, or by nobody if that is 0, and has not ended.
-func (q *Queue) held(o protocol.Offset, lease protocol.Lease) bool {
+// heldUnder reports whether a message is held under a lease, or by nobody if that is 0, and has not ended.
+func (q *Queue) heldUnder(o protocol.Offset, lease protocol.Lease) bool {
 	return !q.Final(o) && q.open[o].Lease == lease && q.open[o].Outcome == 0
 }
 
@@ -156,6 +156,6 @@ func (q *Queue) finish(from, to protocol.Offset) {
 	q.final.add(from, to)
 	if first := q.final.next(q.Floor); first > q.Floor {
 		q.Floor = first
-		q.final.below(first)
+		q.final.removeBelow(first)
 	}
 }

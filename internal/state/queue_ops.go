@@ -11,8 +11,8 @@ import (
 // any number that keep less. It leaves room for one more step, and for what else there is.
 const maxQueuesBytes = MaxCheckpointBytes - 100<<20
 
-// weight is what the queue may come to take in a checkpoint, if all open messages are rejected for long reasons.
-func (q *Queue) weight() int {
+// maxCheckpointSize is what the queue may come to take in a checkpoint, if all open messages are rejected for long reasons.
+func (q *Queue) maxCheckpointSize() int {
 	return len(q.open)*(minJobSize+MaxReasonBytes) + len(q.final)*spanSize + len(q.parked)*(minParkedSize+MaxParkedKeyBytes)
 }
 
@@ -20,7 +20,7 @@ func (q *Queue) weight() int {
 func (t *cursorTable) full() bool {
 	sum := 0
 	for _, q := range t.queues {
-		sum += q.weight()
+		sum += q.maxCheckpointSize()
 	}
 	return sum > maxQueuesBytes
 }
@@ -64,7 +64,7 @@ func QueueOpen(subscription string, ifNew protocol.Offset, policy []byte) Op {
 
 func (s *State) queueOpen(payload []byte) Result {
 	if r, ok := s.queueOpened(payload); ok {
-		s.cursors.use(s.cursors.byName[string(payload[1:1+payload[0]])])
+		s.cursors.touch(s.cursors.byName[string(payload[1:1+payload[0]])])
 		return r
 	}
 	name, rest, ok := splitName(payload)
@@ -127,7 +127,7 @@ func (s *State) queueStep(payload []byte) Result {
 	c := s.cursors.byName[string(name)]
 	c.Offset = q.Floor
 	if slices.ContainsFunc(step.Changes, func(c Change) bool { return c.Kind == Grant }) { // messages also end without any worker
-		s.cursors.use(c)
+		s.cursors.touch(c)
 	}
 	return Result{A: uint64(q.Floor), B: missed}
 }

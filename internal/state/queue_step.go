@@ -90,7 +90,7 @@ func (q *Queue) ApplyChange(lease protocol.Lease, c *Change) (missed uint64) {
 	case BeginPublish:
 		q.InFlight = c.Batch
 	case EndPublish:
-		q.posted()
+		q.endPublish()
 	case Skip:
 		if c.From > q.Floor {
 			q.skip(c.From)
@@ -109,7 +109,7 @@ func (q *Queue) grant(o protocol.Offset, lease protocol.Lease, holder uint32) bo
 }
 
 func (q *Queue) retry(o protocol.Offset, c *Change) bool {
-	if c.Held == 0 || !q.held(o, c.Held) {
+	if c.Held == 0 || !q.heldUnder(o, c.Held) {
 		return false
 	}
 	attempts := q.open[o].Attempts
@@ -121,7 +121,7 @@ func (q *Queue) retry(o protocol.Offset, c *Change) bool {
 }
 
 func (q *Queue) release(o protocol.Offset, held protocol.Lease) bool {
-	if held == 0 || !q.held(o, held) {
+	if held == 0 || !q.heldUnder(o, held) {
 		return false
 	}
 	j := q.open[o]
@@ -138,7 +138,7 @@ func (q *Queue) release(o protocol.Offset, held protocol.Lease) bool {
 func (q *Queue) end(c *Change, to protocol.Offset) (missed uint64) {
 	from := c.From // of the row
 	for o := c.From; o < to; o++ {
-		if q.held(o, c.Held) {
+		if q.heldUnder(o, c.Held) {
 			if c.Outputs == 0 {
 				continue
 			}
@@ -156,8 +156,8 @@ func (q *Queue) end(c *Change, to protocol.Offset) (missed uint64) {
 	return missed
 }
 
-// posted notes that the letters of the flight have arrived. Messages without another letter are final.
-func (q *Queue) posted() {
+// endPublish notes that the letters of the flight have arrived. Messages without another letter are final.
+func (q *Queue) endPublish() {
 	for _, o := range q.InFlight.Offsets {
 		j, ok := q.open[o]
 		if !ok || j.Outcome == 0 {
@@ -180,7 +180,7 @@ func (q *Queue) skip(to protocol.Offset) {
 		}
 	}
 	q.Floor = to
-	q.final.below(to)
+	q.final.removeBelow(to)
 	q.finish(to, to) // the next ones may be final already
 }
 
@@ -196,7 +196,7 @@ func appendStep(dst []byte, s *Step) []byte {
 		c := &s.Changes[i]
 		dst = append(dst, byte(c.Kind))
 		if c.Kind == BeginPublish {
-			dst = appendFlight(dst, &c.Batch)
+			dst = appendOutboxBatch(dst, &c.Batch)
 			continue
 		}
 		c.fields(func(v uint64) uint64 {
@@ -238,7 +238,7 @@ func (c *Change) fields(f func(uint64) uint64, text func(string) string) {
 	}
 }
 
-func appendFlight(dst []byte, f *OutboxBatch) []byte {
+func appendOutboxBatch(dst []byte, f *OutboxBatch) []byte {
 	for _, v := range [...]uint64{
 		uint64(f.Kind), uint64(f.To.Topic), uint64(f.To.Partition), uint64(f.Sequence), uint64(len(f.Offsets)),
 	} {
@@ -290,7 +290,7 @@ func parseStep(b []byte) (s Step, ok bool) {
 		r.b = r.b[1:]
 		switch {
 		case c.Kind == BeginPublish:
-			c.Batch = r.flight()
+			c.Batch = r.outboxBatch()
 		case c.Kind == 0 || c.Kind > Skip:
 			r.bad = true
 		default:
@@ -304,7 +304,7 @@ func parseStep(b []byte) (s Step, ok bool) {
 	return s, !r.bad
 }
 
-func (r *stepReader) flight() (f OutboxBatch) {
+func (r *stepReader) outboxBatch() (f OutboxBatch) {
 	const all = 1<<64 - 1
 	f.Kind = Outputs(r.uint(uint64(DeadLetter | Receipt | Forward)))
 	f.To = protocol.TopicPartition{Topic: protocol.TopicID(r.uint(all)), Partition: protocol.Partition(r.uint(protocol.MaxPartitions))}

@@ -19,7 +19,7 @@ func TestSpans(t *testing.T) {
 		for range rapid.IntRange(1, 30).Draw(t, "steps") {
 			from := offset("from")
 			if rapid.IntRange(0, 9).Draw(t, "cut") == 0 {
-				s.below(from)
+				s.removeBelow(from)
 				for o := range from {
 					delete(want, o)
 				}
@@ -123,7 +123,7 @@ func TestQueueModel(t *testing.T) {
 		s, replica := New(4, 4), New(4, 4)
 		s.Next, replica.Next = 30, 30
 		for _, r := range []*State{&s, &replica} {
-			r.cursors.dated, r.producers.dated = true, true
+			r.cursors.tracksUse, r.producers.tracksUse = true, true
 			require.Zero(t, r.Apply(QueueOpen("jobs", 0, []byte("policy"))).Code)
 		}
 		all := make([]fate, 30)
@@ -354,7 +354,7 @@ func TestCheckpointsHoldFullQueues(t *testing.T) {
 		q.final = append(q.final, span{2*o + 1, 2*o + 2})
 		q.parked[fmt.Sprintf("%06d%s", o, text)] = 1
 	}
-	require.LessOrEqual(t, len(appendQueue(nil, q)), q.weight()+100)
+	require.LessOrEqual(t, len(appendQueue(nil, q)), q.maxCheckpointSize()+100)
 }
 
 // TestOnlyWorkersUseAQueue: one whose messages expire or are removed, and that nobody works on, can be forgotten.

@@ -53,8 +53,8 @@ func (s *spans) add(from, to protocol.Offset) {
 	*s = slices.Replace(*s, i, end, span{from, to})
 }
 
-// below takes out everything below o.
-func (s *spans) below(o protocol.Offset) {
+// removeBelow takes out everything below o.
+func (s *spans) removeBelow(o protocol.Offset) {
 	i := s.find(o)
 	*s = slices.Delete(*s, 0, i)
 	if len(*s) > 0 {

@@ -84,11 +84,11 @@ func ParseFenced(data []byte) (protocol.Epoch, protocol.BrokerID) {
 func (s *State) BeginOps(c *Command) {
 	s.producers.now = c.TimeMs
 	if c.version >= VersionDated {
-		s.producers.date()
+		s.producers.startTrackingUse()
 	}
 	s.cursors.now = c.TimeMs
 	if c.version >= VersionUsed {
-		s.cursors.date()
+		s.cursors.startTrackingUse()
 	}
 }
 

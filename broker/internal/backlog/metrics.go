@@ -24,25 +24,25 @@ var (
 		"Parked keys of a shared subscription, on the partitions led here.", []string{"topic", "subscription"}, nil)
 	descAttempts = prometheus.NewDesc("trunkline_subscription_shared_most_attempts",
 		"The most attempts that one of these messages has had.", []string{"topic", "subscription"}, nil)
-	descHeld = prometheus.NewDesc("trunkline_subscription_held_partitions",
+	descStalled = prometheus.NewDesc("trunkline_subscription_held_partitions",
 		"Partitions led here on which a subscription has consumers and records, and has not got on for a minute.", nil, nil)
 )
 
-// total is a subscription on all partitions led here.
-type total struct {
+// subscriptionLag is a subscription on all partitions led here.
+type subscriptionLag struct {
 	topic, subscription string
 	records             uint64
 	oldest              int64             // Unix ms, 0: none, or not known
 	shared              *state.QueueStats // nil: it is exclusive
 }
 
-type sums map[[2]string]*total
+type lagTotals map[[2]string]*subscriptionLag
 
-func (s sums) add(topic, subscription string, records uint64, appended int64) *total {
+func (s lagTotals) add(topic, subscription string, records uint64, appended int64) *subscriptionLag {
 	key := [2]string{topic, subscription}
 	t := s[key]
 	if t == nil {
-		t = &total{topic: topic, subscription: subscription}
+		t = &subscriptionLag{topic: topic, subscription: subscription}
 		s[key] = t
 	}
 	t.records += records
@@ -52,8 +52,8 @@ func (s sums) add(topic, subscription string, records uint64, appended int64) *t
 	return t
 }
 
-// share adds the messages of a partition on which the subscription is shared.
-func (t *total) share(p state.QueueStats) {
+// addQueue adds the messages of a partition on which the subscription is shared.
+func (t *subscriptionLag) addQueue(p state.QueueStats) {
 	if t.shared == nil {
 		t.shared = new(state.QueueStats)
 	}
@@ -67,12 +67,12 @@ func (t *total) share(p state.QueueStats) {
 }
 
 // worst returns the n subscriptions that have waited the longest.
-func (s sums) worst(n int) []total {
-	all := make([]total, 0, len(s))
+func (s lagTotals) worst(n int) []subscriptionLag {
+	all := make([]subscriptionLag, 0, len(s))
 	for _, t := range s {
 		all = append(all, *t)
 	}
-	slices.SortFunc(all, func(a, b total) int {
+	slices.SortFunc(all, func(a, b subscriptionLag) int {
 		return cmp.Or(cmp.Compare(uint64(a.oldest-1), uint64(b.oldest-1)), // 0 comes last
 			cmp.Compare(b.records, a.records), cmp.Compare(a.topic, b.topic), cmp.Compare(a.subscription, b.subscription))
 	})
@@ -86,13 +86,13 @@ func (w *Watcher) Describe(ch chan<- *prometheus.Desc) {
 	ch <- descShared
 	ch <- descParked
 	ch <- descAttempts
-	ch <- descHeld
+	ch <- descStalled
 }
 
 // Collect implements prometheus.Collector. It tells what the last look found.
 func (w *Watcher) Collect(ch chan<- prometheus.Metric) {
 	_, held := w.Held()
-	ch <- prometheus.MustNewConstMetric(descHeld, prometheus.GaugeValue, float64(held))
+	ch <- prometheus.MustNewConstMetric(descStalled, prometheus.GaugeValue, float64(held))
 	w.mu.Lock()
 	totals := w.totals
 	w.mu.Unlock()
@@ -110,7 +110,7 @@ func (w *Watcher) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-func (t *total) collectShared(ch chan<- prometheus.Metric) {
+func (t *subscriptionLag) collectShared(ch chan<- prometheus.Metric) {
 	s := t.shared
 	for name, n := range map[string]uint64{"waiting": s.Waiting, "held": s.Held, "delayed": s.Delayed, "letters": s.Letters} {
 		ch <- prometheus.MustNewConstMetric(descShared, prometheus.GaugeValue, float64(n), t.topic, t.subscription, name)

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// problemMemory is how long a problem is still reported after it last occurred.
-	problemMemory = 10 * time.Minute
+	// problemRetention is how long a problem is still reported after it last occurred.
+	problemRetention = 10 * time.Minute
 	// noWorkersAfter is how long messages are ready without a worker before that is reported. A deployment takes less.
 	noWorkersAfter = 5 * time.Minute
 )
@@ -64,7 +64,7 @@ func (p *Problems) add(k problemKey, next problem) {
 func (p *Problems) expire(now time.Time, over func(problemKey) bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	maps.DeleteFunc(p.all, func(k problemKey, v problem) bool { return now.Sub(v.last) >= problemMemory || over(k) })
+	maps.DeleteFunc(p.all, func(k problemKey, v problem) bool { return now.Sub(v.last) >= problemRetention || over(k) })
 }
 
 // List returns the problems by kind. Each kind has its own bound, so that a harmless one cannot hide a loss.
@@ -77,7 +77,7 @@ func (p *Problems) List(now time.Time) []ProblemList {
 	p.mu.Unlock()
 	var lists []ProblemList
 	for _, kind := range slices.Sorted(maps.Keys(byKind)) {
-		lists = append(lists, ProblemList{kind, longest(byKind[kind]), len(byKind[kind])})
+		lists = append(lists, ProblemList{kind, longestFirst(byKind[kind]), len(byKind[kind])})
 	}
 	return lists
 }
@@ -93,22 +93,22 @@ func (w *Watcher) watchRetention(k cursorKey, removed uint64, cursor, start prot
 	return q.Removed
 }
 
-// watchUnattended counts how long a shared subscription has had ready messages and no workers. Messages that were handed out show a worker
+// watchMissingWorkers counts how long a shared subscription has had ready messages and no workers. Messages that were handed out show a worker
 // that came and went between two looks. The subscription that resends dead letters has workers only while an operator resends.
-func (w *Watcher) watchUnattended(k cursorKey, n, old *waiting, q Queue, now time.Time) {
+func (w *Watcher) watchMissingWorkers(k cursorKey, n, old *cursorLag, q Queue, now time.Time) {
 	if q.Ready+q.Suspects == 0 || k.subscription == protocol.ResendSubscription || w.consumer(k) != "" {
 		return
 	}
-	n.unattended = now
-	if old != nil && !old.unattended.IsZero() && old.handed == q.Delivered {
-		n.unattended = old.unattended
+	n.noWorkersSince = now
+	if old != nil && !old.noWorkersSince.IsZero() && old.delivered == q.Delivered {
+		n.noWorkersSince = old.noWorkersSince
 	}
 	if n.lacksWorkers(now) {
 		why := fmt.Sprintf("%d messages are not done", n.records)
-		w.cfg.Problems.add(problemKey{protocol.ProblemNoWorkers, k}, problem{first: n.unattended, last: now, why: why})
+		w.cfg.Problems.add(problemKey{protocol.ProblemNoWorkers, k}, problem{first: n.noWorkersSince, last: now, why: why})
 	}
 }
 
-func (n *waiting) lacksWorkers(now time.Time) bool {
-	return n != nil && !n.unattended.IsZero() && now.Sub(n.unattended) >= noWorkersAfter
+func (n *cursorLag) lacksWorkers(now time.Time) bool {
+	return n != nil && !n.noWorkersSince.IsZero() && now.Sub(n.noWorkersSince) >= noWorkersAfter
 }

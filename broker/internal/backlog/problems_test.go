@@ -47,17 +47,17 @@ func TestProblemsAddUpAndExpire(t *testing.T) {
 		pass := func(d time.Duration) { time.Sleep(d); x.look(d) }
 		p, tp := x.w.cfg.Problems, protocol.TopicPartition{Topic: 2}
 		p.Add(protocol.ProblemAlarmsSkipped, tp, "webhook", 1, "first")
-		for i := range maxNamed + 1 {
+		for i := range maxListed + 1 {
 			p.Add(protocol.ProblemReceiptsDropped, tp, fmt.Sprint(i), 1, "no topic")
 		}
-		pass(problemMemory - time.Second)
-		require.Len(t, x.problems(protocol.ProblemReceiptsDropped).Cases, maxNamed)
-		require.Equal(t, maxNamed+1, x.problems(protocol.ProblemReceiptsDropped).Total)
+		pass(problemRetention - time.Second)
+		require.Len(t, x.problems(protocol.ProblemReceiptsDropped).Cases, maxListed)
+		require.Equal(t, maxListed+1, x.problems(protocol.ProblemReceiptsDropped).Total)
 		p.Add(protocol.ProblemAlarmsSkipped, tp, "webhook", 2, "second")
 		pass(time.Second)
-		require.Equal(t, []ProblemList{{protocol.ProblemAlarmsSkipped, []Held{{TP: tp, Subscription: "webhook", Records: 3, For: problemMemory, Why: "second"}}, 1}},
+		require.Equal(t, []ProblemList{{protocol.ProblemAlarmsSkipped, []Held{{TP: tp, Subscription: "webhook", Records: 3, For: problemRetention, Why: "second"}}, 1}},
 			p.List(x.now))
-		pass(problemMemory)
+		pass(problemRetention)
 		require.Empty(t, p.List(x.now))
 	})
 }

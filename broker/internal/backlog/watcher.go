@@ -16,8 +16,8 @@ import (
 const (
 	// HeldAfter is how long a subscription with consumers acknowledges nothing before it counts as held up.
 	HeldAfter = time.Minute
-	// maxNamed bounds the subscriptions that Held names; the others are counted.
-	maxNamed = 100
+	// maxListed bounds the subscriptions that Held names; the others are counted.
+	maxListed = 100
 )
 
 // Log is what is read of a partition: an fsm.Machine.
@@ -72,30 +72,30 @@ type cursorKey struct {
 	subscription string
 }
 
-// waiting is a cursor with records behind it.
-type waiting struct {
-	offset     protocol.Offset
-	activation protocol.Activation
-	appended   int64 // when the record at offset was, Unix ms; 0: not known
-	records    uint64
-	held       time.Duration
-	consumer   string
-	handed     uint64    // of a shared subscription: Queue.Delivered
-	why        string    // it does not get on
-	blocked    bool      // it has reached a limit, which is reported without waiting for HeldAfter
-	unattended time.Time // since when it has had ready messages and no workers; zero: it has not
+// cursorLag is a cursor with records behind it.
+type cursorLag struct {
+	offset         protocol.Offset
+	activation     protocol.Activation
+	appended       int64 // when the record at offset was, Unix ms; 0: not known
+	records        uint64
+	stalledFor     time.Duration
+	consumer       string
+	delivered      uint64    // of a shared subscription: Queue.Delivered
+	reason         string    // it does not get on
+	blocked        bool      // it has reached a limit, which is reported without waiting for HeldAfter
+	noWorkersSince time.Time // since when it has had ready messages and no workers; zero: it has not
 }
 
 // Watcher looks at all cursors now and then.
 type Watcher struct {
-	cfg   Config
-	began time.Time // what the wall clock showed when Run began, as steady believes it; Run's
+	cfg       Config
+	startTime time.Time // what the wall clock showed when Run began, as steady believes it; Run's
 
-	mu      sync.Mutex // guards the following; what they point to does not change
-	looked  time.Time
-	waiting map[cursorKey]*waiting
-	removed map[cursorKey]uint64 // Queue.Removed of every cursor
-	totals  []total
+	mu       sync.Mutex // guards the following; what they point to does not change
+	lastPoll time.Time
+	lags     map[cursorKey]*cursorLag
+	removed  map[cursorKey]uint64 // Queue.Removed of every cursor
+	totals   []subscriptionLag
 }
 
 // New returns a Watcher, which has not looked yet.
@@ -113,8 +113,8 @@ func (w *Watcher) Run(ctx context.Context) {
 	tick := time.NewTicker(w.cfg.Every)
 	defer tick.Stop()
 	for began := time.Now(); ctx.Err() == nil; {
-		w.look(time.Now())
-		w.forget(ctx, time.Since(began))
+		w.poll(time.Now())
+		w.expireIdle(ctx, time.Since(began))
 		select {
 		case <-ctx.Done():
 		case <-tick.C:
@@ -122,24 +122,24 @@ func (w *Watcher) Run(ctx context.Context) {
 	}
 }
 
-// look goes over the cursors of all partitions that are led here. One goroutine calls it.
-func (w *Watcher) look(now time.Time) {
+// poll goes over the cursors of all partitions that are led here. One goroutine calls it.
+func (w *Watcher) poll(now time.Time) {
 	w.mu.Lock()
-	before, removedBefore, elapsed := w.waiting, w.removed, now.Sub(w.looked)
+	before, removedBefore, elapsed := w.lags, w.removed, now.Sub(w.lastPoll)
 	w.mu.Unlock()
-	found, removed, sums := make(map[cursorKey]*waiting), make(map[cursorKey]uint64), make(sums)
+	found, removed, sums := make(map[cursorKey]*cursorLag), make(map[cursorKey]uint64), make(lagTotals)
 	for _, p := range w.cfg.Led() {
 		start, next := p.Log.Bounds()
 		dates := Dates{Log: p.Log}
 		for name, c := range p.Log.Cursors() {
 			key := cursorKey{p.TP, name}
-			n := &waiting{offset: max(c.Offset, start), activation: c.Activation}
+			n := &cursorLag{offset: max(c.Offset, start), activation: c.Activation}
 			old := before[key]
 			tally, shared := p.Log.QueueStats(name)
 			removed[key] = w.watchRetention(key, removedBefore[key], c.Offset, start, now)
 			if shared {
 				n.records = tally.Open()
-				sums.add(p.Topic, name, 0, 0).share(tally)
+				sums.add(p.Topic, name, 0, 0).addQueue(tally)
 			} else if n.offset < next {
 				n.records = uint64(next - n.offset)
 			}
@@ -155,7 +155,7 @@ func (w *Watcher) look(now time.Time) {
 			if shared {
 				q, _ := w.cfg.Queue(p.TP, name)
 				w.watchWorkers(key, n, old, q, tally, elapsed)
-				w.watchUnattended(key, n, old, q, now)
+				w.watchMissingWorkers(key, n, old, q, now)
 			} else {
 				w.watchConsumer(key, n, old, elapsed)
 			}
@@ -170,17 +170,17 @@ func (w *Watcher) look(now time.Time) {
 	totals := sums.worst(MaxSeries)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.looked, w.waiting, w.removed, w.totals = now, found, removed, totals
+	w.lastPoll, w.lags, w.removed, w.totals = now, found, removed, totals
 }
 
 // watchConsumer counts how long an exclusive subscription has been where it is although it had a consumer.
-func (w *Watcher) watchConsumer(k cursorKey, n, old *waiting, elapsed time.Duration) {
+func (w *Watcher) watchConsumer(k cursorKey, n, old *cursorLag, elapsed time.Duration) {
 	if old == nil || old.offset != n.offset {
 		return
 	}
-	n.held = old.held
+	n.stalledFor = old.stalledFor
 	if n.consumer = w.consumer(k); n.consumer != "" || old.activation != n.activation { // or it came, and is gone again
-		n.held += elapsed
+		n.stalledFor += elapsed
 	}
 }
 
@@ -197,22 +197,22 @@ func (w *Watcher) consumer(k cursorKey) string {
 func (w *Watcher) Held() (worst []Held, total int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for k, c := range w.waiting {
-		if c.held >= HeldAfter || c.blocked {
-			worst = append(worst, Held{TP: k.tp, Subscription: k.subscription, Cursor: c.offset, Records: c.records, For: c.held, Consumer: c.consumer,
-				Why: c.why})
+	for k, c := range w.lags {
+		if c.stalledFor >= HeldAfter || c.blocked {
+			worst = append(worst, Held{TP: k.tp, Subscription: k.subscription, Cursor: c.offset, Records: c.records, For: c.stalledFor, Consumer: c.consumer,
+				Why: c.reason})
 		}
 	}
-	return longest(worst), len(worst)
+	return longestFirst(worst), len(worst)
 }
 
-// longest sorts cases by their duration, and returns the first maxNamed.
-func longest(all []Held) []Held {
+// longestFirst sorts cases by their duration, and returns the first maxNamed.
+func longestFirst(all []Held) []Held {
 	slices.SortFunc(all, func(a, b Held) int {
 		return cmp.Or(cmp.Compare(b.For, a.For), cmp.Compare(a.Subscription, b.Subscription),
 			cmp.Compare(a.TP.Topic, b.TP.Topic), cmp.Compare(a.TP.Partition, b.TP.Partition))
 	})
-	return all[:min(len(all), maxNamed)]
+	return all[:min(len(all), maxListed)]
 }
 
 // Dates finds when records were appended. It remembers the answers: the cursors of many subscriptions are often at the same place.

@@ -62,7 +62,7 @@ func newWorld() *world {
 
 func (x *world) look(after time.Duration) {
 	x.now = x.now.Add(after)
-	x.w.look(x.now)
+	x.w.poll(x.now)
 }
 
 func (x *world) held() string {
@@ -100,15 +100,15 @@ func TestHeld(t *testing.T) {
 // TestHeldNamesTheFirst bounds what a status names.
 func TestHeldNamesTheFirst(t *testing.T) {
 	x := newWorld()
-	for i := range maxNamed + 5 {
+	for i := range maxListed + 5 {
 		name := fmt.Sprintf("s%03d", i)
 		x.log.cursors[name], x.here[name] = state.Cursor{Offset: 7}, "c"
 	}
 	x.look(0)
 	x.look(time.Minute)
 	worst, total := x.w.Held()
-	require.Len(t, worst, maxNamed)
-	require.Equal(t, maxNamed+5, total)
+	require.Len(t, worst, maxListed)
+	require.Equal(t, maxListed+5, total)
 	require.Equal(t, 1, x.log.asked, "the cursors are at one place")
 }
 
@@ -162,13 +162,13 @@ func TestMetricsOfSharedSubscriptions(t *testing.T) {
 
 // TestMetricsAreBounded: the subscriptions that wait the longest are named.
 func TestMetricsAreBounded(t *testing.T) {
-	s := make(sums)
+	s := make(lagTotals)
 	for i := range 20 {
 		s.add("calls", fmt.Sprint("done", i), 0, 0)
 		s.add("calls", "behind", 1, int64(1000-i))
 	}
 	s.add("calls", "older", 1, 5)
-	require.Equal(t, []total{{"calls", "older", 1, 5, nil}, {"calls", "behind", 20, 981, nil}}, s.worst(2))
+	require.Equal(t, []subscriptionLag{{"calls", "older", 1, 5, nil}, {"calls", "behind", 20, 981, nil}}, s.worst(2))
 }
 
 // TestForget: a subscription that nobody uses is forgotten, one with idle consumers is not.
@@ -185,10 +185,10 @@ func TestForget(t *testing.T) {
 	x.log.cursors = map[string]state.Cursor{
 		"gone": {Used: ago(9 * time.Hour)}, "idle": {Used: ago(9 * time.Hour)}, "busy": {Used: ago(time.Minute)}, "night": {Used: ago(7 * time.Hour)}, "undated": {},
 	}
-	x.w.forget(t.Context(), time.Hour)
+	x.w.expireIdle(t.Context(), time.Hour)
 	require.Empty(t, calls, "it is off")
 	x.w.cfg.ForgetAfter = 8 * time.Hour
-	x.w.forget(t.Context(), time.Hour)
+	x.w.expireIdle(t.Context(), time.Hour)
 	require.ElementsMatch(t, []string{"use idle", "forget gone 8h0m0s"}, calls)
 }
 
@@ -207,11 +207,11 @@ func TestForgetByAWrongClock(t *testing.T) {
 		{0, 1000 * time.Hour}, {time.Minute, 1000 * time.Hour}, {time.Hour, 0}, {2 * time.Hour, 1000 * time.Hour}, {7 * time.Hour, -time.Hour},
 	} {
 		x.now = right.Add(at.up + at.ahead)
-		x.w.forget(t.Context(), at.up)
+		x.w.expireIdle(t.Context(), at.up)
 		require.Empty(t, forgotten, "%+v", at)
 	}
 	x.now = right.Add(9 * time.Hour)
-	x.w.forget(t.Context(), 9*time.Hour)
+	x.w.expireIdle(t.Context(), 9*time.Hour)
 	require.Equal(t, []string{"restarts"}, forgotten)
 }
 
@@ -235,7 +235,7 @@ func TestSharedHeld(t *testing.T) {
 	require.Contains(t, worst[0].Why, "at 100000 no new ones")
 	require.Contains(t, worst[1].Why, "take no messages")
 	require.Contains(t, worst[2].Why, "there is no topic dead")
-	require.Contains(t, x.w.totals, total{"calls", "delayed", 1, 0, &state.QueueStats{Delayed: 1}})
+	require.Contains(t, x.w.totals, subscriptionLag{"calls", "delayed", 1, 0, &state.QueueStats{Delayed: 1}})
 }
 
 func TestLossesAndLimitsAreReported(t *testing.T) {
@@ -254,7 +254,7 @@ func TestLossesAndLimitsAreReported(t *testing.T) {
 	require.Equal(t, "work at 50, 50 records, 0s, ", x.held())
 	x.look(time.Minute)
 	require.Equal(t, []string{"dead", "work"}, lost())
-	x.look(problemMemory)
+	x.look(problemRetention)
 	x.look(time.Minute)
 	require.Equal(t, []string{"dead"}, lost(), "its cursor is still below the start")
 	delete(x.log.cursors, "dead")

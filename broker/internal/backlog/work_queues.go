@@ -22,24 +22,24 @@ type Queue struct {
 
 // watchWorkers counts how long a shared subscription has not got on. That its oldest message waits says nothing: it may be delayed or parked,
 // and does not hold up others.
-func (w *Watcher) watchWorkers(k cursorKey, n, old *waiting, q Queue, t state.QueueStats, elapsed time.Duration) {
-	n.handed = q.Delivered
+func (w *Watcher) watchWorkers(k cursorKey, n, old *cursorLag, q Queue, t state.QueueStats, elapsed time.Duration) {
+	n.delivered = q.Delivered
 	open := t.Held + t.Delayed + t.Letters
 	switch {
 	case q.PublishError != "" && t.Letters > 0:
-		n.why = fmt.Sprintf("%d messages have ended, and their dead letters or receipts cannot be sent: %s", t.Letters, q.PublishError)
+		n.reason = fmt.Sprintf("%d messages have ended, and their dead letters or receipts cannot be sent: %s", t.Letters, q.PublishError)
 	case q.Blocked != "":
-		n.why, n.blocked = q.Blocked, true
+		n.reason, n.blocked = q.Blocked, true
 	case t.ParkedKeys >= nearlyFull:
-		n.why = fmt.Sprintf("%d keys are parked; at %d no more can be", t.ParkedKeys, state.MaxOpenJobs)
+		n.reason = fmt.Sprintf("%d keys are parked; at %d no more can be", t.ParkedKeys, state.MaxOpenJobs)
 	case open >= nearlyFull:
-		n.why = fmt.Sprintf("%d messages were tried and are not done; at %d no new ones are handed out", open, state.MaxOpenJobs)
-	case q.Ready > 0 && old != nil && old.handed == q.Delivered:
+		n.reason = fmt.Sprintf("%d messages were tried and are not done; at %d no new ones are handed out", open, state.MaxOpenJobs)
+	case q.Ready > 0 && old != nil && old.delivered == q.Delivered:
 		if n.consumer = w.consumer(k); n.consumer != "" {
-			n.why = "its workers take no messages, although some are ready"
+			n.reason = "its workers take no messages, although some are ready"
 		}
 	}
-	if n.why != "" && old != nil {
-		n.held = old.held + elapsed
+	if n.reason != "" && old != nil {
+		n.stalledFor = old.stalledFor + elapsed
 	}
 }

@@ -36,18 +36,18 @@ type Config struct {
 // Courier appends to partitions of the whole cluster. Its methods may be called from any goroutine. It must be closed.
 type Courier struct {
 	cfg     Config
-	moves   *backend.LeaderWatcher
-	rooms   *rooms
-	streams *streams
+	leaders *backend.LeaderWatcher
+	limiter *limiter
+	streams *streamPool
 
-	complained atomic.Pointer[time.Time] // when a line was logged about an errand that takes long
+	lastWarning atomic.Pointer[time.Time] // when a line was logged about an errand that takes long
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelCauseFunc
 
-	mu    sync.Mutex
-	ended bool           // guarded by mu
-	wg    sync.WaitGroup // calls, and the goroutine that follows the leaders
+	mu     sync.Mutex
+	closed bool           // guarded by mu
+	wg     sync.WaitGroup // calls, and the goroutine that follows the leaders
 }
 
 // ErrClosed is the cause when a call ended because the courier was closed.
@@ -59,16 +59,16 @@ func New(cfg Config) *Courier {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	c := &Courier{cfg: cfg, moves: backend.NewLeaderWatcher(cfg.Leaders), rooms: newRooms(), streams: newStreams(&cfg)}
+	c := &Courier{cfg: cfg, leaders: backend.NewLeaderWatcher(cfg.Leaders), limiter: newLimiter(), streams: newStreamPool(&cfg)}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
-	c.wg.Go(func() { c.moves.Run(c.ctx) })
+	c.wg.Go(func() { c.leaders.Run(c.ctx) })
 	return c
 }
 
 // Close ends all calls and streams, and waits for them. It is idempotent.
 func (c *Courier) Close() {
 	c.mu.Lock()
-	c.ended = true
+	c.closed = true
 	c.mu.Unlock()
 	c.cancel(ErrClosed)
 	c.wg.Wait()
@@ -79,7 +79,7 @@ func (c *Courier) Close() {
 func (c *Courier) begin(ctx context.Context) (context.Context, func(), error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.ended {
+	if c.closed {
 		return nil, nil, ErrClosed
 	}
 	c.wg.Add(1)
@@ -107,18 +107,18 @@ func (c *Courier) Find(topic string, hint uint64) (protocol.TopicPartition, erro
 // fenced. It tries until ctx ends, as Append does.
 func (c *Courier) Open(ctx context.Context, to protocol.TopicPartition, id protocol.ProducerID, epoch protocol.ProducerEpoch) (
 	next protocol.Sequence, err error) {
-	at := route{to, id, epoch}
-	err = c.carry(ctx, &errand{
+	at := streamKey{to, id, epoch}
+	err = c.callLeader(ctx, &leaderCall{
 		to: to,
-		here: func(ctx context.Context, p backend.Partition) error {
+		local: func(ctx context.Context, p backend.Partition) error {
 			seq, _, err := p.OpenProducer(ctx, id, epoch)
 			next = seq
 			return err
 		},
-		there: func(ctx context.Context, leader protocol.BrokerID) error {
+		remote: func(ctx context.Context, leader protocol.BrokerID) error {
 			s, seq, err := c.streams.open(ctx, leader, at)
 			if err == nil {
-				c.streams.keep(at, s)
+				c.streams.put(at, s)
 			}
 			next = seq
 			return err
@@ -140,17 +140,17 @@ func (c *Courier) Append(ctx context.Context, to protocol.TopicPartition, b []by
 	if err != nil {
 		return err
 	}
-	return c.carry(ctx, &errand{
+	return c.callLeader(ctx, &leaderCall{
 		to: to, size: len(b),
-		here: func(ctx context.Context, p backend.Partition) error { return appendHere(ctx, p, b) },
-		there: func(ctx context.Context, leader protocol.BrokerID) error {
-			return c.streams.append(ctx, leader, route{to, h.Producer, h.ProducerEpoch}, h.BaseSequence, b)
+		local: func(ctx context.Context, p backend.Partition) error { return appendLocal(ctx, p, b) },
+		remote: func(ctx context.Context, leader protocol.BrokerID) error {
+			return c.streams.append(ctx, leader, streamKey{to, h.Producer, h.ProducerEpoch}, h.BaseSequence, b)
 		},
 	})
 }
 
-// appendHere appends a copy of a batch: the partition may have it for longer than the caller waits.
-func appendHere(ctx context.Context, p backend.Partition, b []byte) error {
+// appendLocal appends a copy of a batch: the partition may have it for longer than the caller waits.
+func appendLocal(ctx context.Context, p backend.Partition, b []byte) error {
 	acks := make(chan backend.Ack, 1)
 	if err := p.Append(ctx, bytes.Clone(b), func(a backend.Ack) { acks <- a }); err != nil {
 		return err

@@ -16,12 +16,12 @@ import (
 )
 
 const (
-	idleFor     = 10 * time.Second
-	idleStreams = 1024
+	idleTimeout    = 10 * time.Second
+	maxIdleStreams = 1024
 )
 
-// route is what a produce stream is for.
-type route struct {
+// streamKey is what a produce stream is for.
+type streamKey struct {
 	to    protocol.TopicPartition
 	id    protocol.ProducerID
 	epoch protocol.ProducerEpoch
@@ -30,23 +30,23 @@ type route struct {
 // stream is an open produce stream without unanswered batches. One call at a time has it.
 type stream struct {
 	*relay.Stream
-	answers *frame.Reader
+	replies *frame.Reader
 	leader  protocol.BrokerID
 	idle    *time.Timer // runs while it is kept
 }
 
-// streams are the produce streams to other brokers.
-type streams struct {
+// streamPool are the produce streams to other brokers.
+type streamPool struct {
 	clients []*relay.Client // one for each token
 	token   atomic.Uint32   // of the client that is let in, as far as is known
 
 	mu     sync.Mutex
-	closed bool              // guarded by mu
-	kept   map[route]*stream // that nobody uses; guarded by mu
+	closed bool                  // guarded by mu
+	idle   map[streamKey]*stream // that nobody uses; guarded by mu
 }
 
-func newStreams(cfg *Config) *streams {
-	s := &streams{kept: map[route]*stream{}}
+func newStreamPool(cfg *Config) *streamPool {
+	s := &streamPool{idle: map[streamKey]*stream{}}
 	hello := wire.Hello{
 		ClientName: fmt.Sprintf("broker %d", cfg.Self), ClientVersion: cfg.Version, MinVersion: protocol.MaxVersion, MaxVersion: protocol.MaxVersion,
 	}
@@ -61,7 +61,7 @@ func newStreams(cfg *Config) *streams {
 }
 
 // open opens a stream to a leader and returns the producer's next sequence.
-func (s *streams) open(ctx context.Context, leader protocol.BrokerID, at route) (*stream, protocol.Sequence, error) {
+func (s *streamPool) open(ctx context.Context, leader protocol.BrokerID, at streamKey) (*stream, protocol.Sequence, error) {
 	msg := &wire.ProduceOpen{Topic: at.to.Topic, Partition: at.to.Partition, Producer: at.id, ProducerEpoch: at.epoch}
 	token := s.token.Load()
 	up, first, err := s.clients[token].Open(ctx, leader, wire.AppendFrame(nil, protocol.KindProduceOpen, msg))
@@ -81,14 +81,14 @@ func (s *streams) open(ctx context.Context, leader protocol.BrokerID, at route) 
 		up.Release()
 		return nil, 0, err
 	}
-	st := &stream{Stream: up, answers: frame.NewReader(up), leader: leader}
-	st.answers.Only(protocol.KindProduceAck, protocol.KindError)
+	st := &stream{Stream: up, replies: frame.NewReader(up), leader: leader}
+	st.replies.Only(protocol.KindProduceAck, protocol.KindError)
 	return st, ok.NextSequence, nil
 }
 
 // append sends a batch to a leader and waits for its answer.
-func (s *streams) append(ctx context.Context, leader protocol.BrokerID, at route, base protocol.Sequence, b []byte) error {
-	if st := s.take(at, leader); st != nil {
+func (s *streamPool) append(ctx context.Context, leader protocol.BrokerID, at streamKey, base protocol.Sequence, b []byte) error {
+	if st := s.get(at, leader); st != nil {
 		err := s.send(ctx, at, st, b)
 		var pe *protocol.Error
 		if err == nil || errors.As(err, &pe) || ctx.Err() != nil {
@@ -107,25 +107,25 @@ func (s *streams) append(ctx context.Context, leader protocol.BrokerID, at route
 }
 
 // send sends a batch on a stream, which is kept if it can be used again.
-func (s *streams) send(ctx context.Context, at route, st *stream, b []byte) error {
+func (s *streamPool) send(ctx context.Context, at streamKey, st *stream, b []byte) error {
 	unlink := context.AfterFunc(ctx, func() { st.Reset(protocol.CodeClosing) })
 	_, unsent := st.Write(frame.Append(nil, protocol.KindProduce, b))
-	err := st.answer() // a refusal tells more than that nobody read on
+	err := st.readAck() // a refusal tells more than that nobody read on
 	var pe *protocol.Error
 	if unsent != nil && !errors.As(err, &pe) {
 		err = unsent
 	}
 	if unlink() && err == nil {
-		s.keep(at, st)
+		s.put(at, st)
 	} else {
 		st.Release()
 	}
 	return err
 }
 
-// answer reads the answer to a batch.
-func (st *stream) answer() error {
-	kind, body, err := st.answers.Next()
+// readAck reads the answer to a batch.
+func (st *stream) readAck() error {
+	kind, body, err := st.replies.Next()
 	if err != nil {
 		return fmt.Errorf("broker %d has not answered: %w", st.leader, err)
 	}
@@ -146,11 +146,11 @@ func (st *stream) answer() error {
 	return nil
 }
 
-// take returns the stream that is kept for a route, nil if there is none to this leader.
-func (s *streams) take(at route, leader protocol.BrokerID) *stream {
+// get returns the stream that is kept for a route, nil if there is none to this leader.
+func (s *streamPool) get(at streamKey, leader protocol.BrokerID) *stream {
 	s.mu.Lock()
-	st := s.kept[at]
-	delete(s.kept, at)
+	st := s.idle[at]
+	delete(s.idle, at)
 	s.mu.Unlock()
 	if st == nil {
 		return nil
@@ -163,15 +163,15 @@ func (s *streams) take(at route, leader protocol.BrokerID) *stream {
 	return st
 }
 
-// keep keeps a stream for the next call on its route.
-func (s *streams) keep(at route, st *stream) {
+// put keeps a stream for the next call on its route.
+func (s *streamPool) put(at streamKey, st *stream) {
 	s.mu.Lock()
-	old := s.kept[at]
-	if s.closed || old == nil && len(s.kept) >= idleStreams {
+	old := s.idle[at]
+	if s.closed || old == nil && len(s.idle) >= maxIdleStreams {
 		old = st
 	} else {
-		st.idle = time.AfterFunc(idleFor, func() { s.expire(at, st) })
-		s.kept[at] = st
+		st.idle = time.AfterFunc(idleTimeout, func() { s.expire(at, st) })
+		s.idle[at] = st
 	}
 	s.mu.Unlock()
 	if old != nil {
@@ -179,11 +179,11 @@ func (s *streams) keep(at route, st *stream) {
 	}
 }
 
-func (s *streams) expire(at route, st *stream) {
+func (s *streamPool) expire(at streamKey, st *stream) {
 	s.mu.Lock()
-	unused := s.kept[at] == st
+	unused := s.idle[at] == st
 	if unused {
-		delete(s.kept, at)
+		delete(s.idle, at)
 	}
 	s.mu.Unlock()
 	if unused {
@@ -192,10 +192,10 @@ func (s *streams) expire(at route, st *stream) {
 }
 
 // close ends all streams. Nobody may use one.
-func (s *streams) close() {
+func (s *streamPool) close() {
 	s.mu.Lock()
-	all := s.kept
-	s.kept, s.closed = nil, true
+	all := s.idle
+	s.idle, s.closed = nil, true
 	s.mu.Unlock()
 	for _, st := range all {
 		st.idle.Stop()

@@ -48,7 +48,7 @@ func (r *Registry) Run(ctx context.Context) {
 		changed := r.cfg.Store.Changed()
 		pause := passPause
 		if im := r.cfg.Store.Image(); im.Level >= meta.LevelPolicies {
-			if !r.pass(ctx, seen, im) {
+			if !r.reconcileChanged(ctx, seen, im) {
 				pause = retryPause
 			}
 			seen = im
@@ -65,8 +65,8 @@ func (r *Registry) Run(ctx context.Context) {
 	}
 }
 
-// pass reconciles the topics that were scheduled or that differ between two images. It schedules again those that fail.
-func (r *Registry) pass(ctx context.Context, old, im *meta.Image) (ok bool) {
+// reconcileChanged reconciles the topics that were scheduled or that differ between two images. It schedules again those that fail.
+func (r *Registry) reconcileChanged(ctx context.Context, old, im *meta.Image) (ok bool) {
 	r.mu.Lock()
 	dirty := r.dirty
 	r.dirty = map[protocol.TopicID]struct{}{}
@@ -90,8 +90,8 @@ func (r *Registry) pass(ctx context.Context, old, im *meta.Image) (ok bool) {
 	return g.Wait() == nil
 }
 
-// led iterates over the partitions of a topic that this broker leads.
-func (r *Registry) led(topic protocol.TopicID) iter.Seq2[protocol.TopicPartition, Partition] {
+// ledPartitions iterates over the partitions of a topic that this broker leads.
+func (r *Registry) ledPartitions(topic protocol.TopicID) iter.Seq2[protocol.TopicPartition, Partition] {
 	return func(yield func(protocol.TopicPartition, Partition) bool) {
 		t, ok := r.cfg.Store.Image().Topic(topic)
 		for i := 0; ok && i < len(t.Partitions); i++ {
@@ -108,7 +108,7 @@ func (r *Registry) reconcileTopic(ctx context.Context, topic protocol.TopicID) (
 	ctx, cancel := context.WithTimeout(ctx, topicTimeout)
 	defer cancel()
 	im, names := r.cfg.Store.Image(), map[string]struct{}{}
-	for tp, p := range r.led(topic) {
+	for tp, p := range r.ledPartitions(topic) {
 		cursors := p.Cursors()
 		for name, c := range cursors {
 			if rec, found := im.Subscription(topic, name); !found || c.Shared && (!rec.Shared || rec.Policy == "" && c.Policy != "") {
@@ -124,7 +124,7 @@ func (r *Registry) reconcileTopic(ctx context.Context, topic protocol.TopicID) (
 	for name := range names {
 		err := r.reconcile(ctx, key{topic, name})
 		if e := (*protocol.Error)(nil); errors.As(err, &e) && e.Code == protocol.CodeLimitExceeded { // only a deletion helps
-			r.full.Do(func() {
+			r.fullLog.Do(func() {
 				r.cfg.Log.Warn("a subscription does not extend to added partitions", "topic", topic, "subscription", name, "err", err)
 			})
 			continue
@@ -142,8 +142,8 @@ func outdated(rec meta.Subscription, tp protocol.TopicPartition, c state.Cursor,
 	if !c.Shared || c.Policy == rec.Policy {
 		return false
 	}
-	policy := decode(rec.Policy)
-	return policy != nil && !same(c.Policy, policy)
+	policy := decodePolicy(rec.Policy)
+	return policy != nil && !samePolicy(c.Policy, policy)
 }
 
 func (r *Registry) reconcile(ctx context.Context, k key) error {
@@ -166,13 +166,13 @@ func (r *Registry) reconcile(ctx context.Context, k key) error {
 func (r *Registry) apply(ctx context.Context, topic protocol.TopicID, rec meta.Subscription) error {
 	var g errgroup.Group
 	g.SetLimit(parallel)
-	for tp, p := range r.led(topic) {
+	for tp, p := range r.ledPartitions(topic) {
 		if c, exists := p.Cursor(rec.Name); !outdated(rec, tp, c, exists) {
 			continue
 		}
 		g.Go(func() error {
 			if rec.Shared {
-				return r.cfg.Share(ctx, tp, rec.Name, decode(rec.Policy))
+				return r.cfg.Share(ctx, tp, rec.Name, decodePolicy(rec.Policy))
 			}
 			_, err := p.Do(ctx, state.CursorOpen(rec.Name, 0))
 			return err
@@ -185,12 +185,12 @@ func (r *Registry) apply(ctx context.Context, topic protocol.TopicID, rec meta.S
 // holds the lock.
 func (r *Registry) adopt(ctx context.Context, k key, policy *wire.Policy) error {
 	return r.cfg.Store.ChangeSubscription(ctx, k.topic, k.name, func(rec *meta.Subscription, found bool) bool {
-		for _, p := range r.led(k.topic) {
+		for _, p := range r.ledPartitions(k.topic) {
 			c, exists := p.Cursor(k.name)
 			found = found || exists
 			rec.Shared, rec.Policy = rec.Shared || c.Shared, cmp.Or(rec.Policy, c.Policy)
 		}
-		if rec.Shared && policy != nil && !same(rec.Policy, policy) {
+		if rec.Shared && policy != nil && !samePolicy(rec.Policy, policy) {
 			rec.Policy = string(policy.Append(nil))
 		}
 		return found

@@ -44,8 +44,8 @@ type Config struct {
 	Log   *slog.Logger
 }
 
-// optionalWait bounds the wait for the metadata where a consumer can go on without it.
-const optionalWait = time.Second
+// bestEffortTimeout bounds the wait for the metadata where a consumer can go on without it.
+const bestEffortTimeout = time.Second
 
 type key struct {
 	topic protocol.TopicID
@@ -54,9 +54,9 @@ type key struct {
 
 // Registry is one broker's access to the records of subscriptions.
 type Registry struct {
-	cfg  Config
-	wake chan struct{}
-	full rate.Sometimes // bounds the warnings that the metadata has no room
+	cfg     Config
+	wake    chan struct{}
+	fullLog rate.Sometimes // bounds the warnings that the metadata has no room
 
 	mu    sync.Mutex
 	locks map[key]chan struct{}         // each is closed at its release; guarded by mu
@@ -66,7 +66,7 @@ type Registry struct {
 // New returns a Registry. The caller must call Run.
 func New(cfg Config) *Registry {
 	return &Registry{
-		cfg: cfg, wake: make(chan struct{}, 1), full: rate.Sometimes{Interval: time.Minute},
+		cfg: cfg, wake: make(chan struct{}, 1), fullLog: rate.Sometimes{Interval: time.Minute},
 		locks: map[key]chan struct{}{}, dirty: map[protocol.TopicID]struct{}{},
 	}
 }
@@ -91,12 +91,12 @@ func (r *Registry) record(k key) (meta.Subscription, bool) {
 	return r.cfg.Store.Image().Subscription(k.topic, k.name)
 }
 
-// optional runs f for a limited time, and only if the metadata has a leader. The caller goes on whatever the outcome.
-func (r *Registry) optional(ctx context.Context, f func(context.Context) error) {
+// bestEffort runs f for a limited time, and only if the metadata has a leader. The caller goes on whatever the outcome.
+func (r *Registry) bestEffort(ctx context.Context, f func(context.Context) error) {
 	if !r.enabled() || r.cfg.Store.Leader() == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, optionalWait)
+	ctx, cancel := context.WithTimeout(ctx, bestEffortTimeout)
 	defer cancel()
 	if err := f(ctx); err != nil {
 		r.cfg.Log.Debug("a subscription goes on with this broker's copy of the metadata", "err", err)
@@ -138,10 +138,10 @@ func (r *Registry) Inherited(ctx context.Context, tp protocol.TopicPartition, na
 	// A copy that has the partition has every record that is older. But the record may have been deleted or changed since.
 	rec, found := r.record(k)
 	if found && (int(tp.Partition) >= rec.Partitions || rec.Policy != "") {
-		r.optional(ctx, r.sync)
+		r.bestEffort(ctx, r.sync)
 		rec, found = r.record(k)
 	}
-	return found && int(tp.Partition) >= rec.Partitions, decode(rec.Policy)
+	return found && int(tp.Partition) >= rec.Partitions, decodePolicy(rec.Policy)
 }
 
 // Register records a subscription that has got a cursor here, with the policy that its worker brought, if any. It writes nothing if the
@@ -150,13 +150,13 @@ func (r *Registry) Register(ctx context.Context, topic protocol.TopicID, name st
 	k := key{topic, name}
 	known := func() bool {
 		rec, found := r.record(k)
-		return found && (rec.Shared || !shared) && (policy == nil || same(rec.Policy, policy))
+		return found && (rec.Shared || !shared) && (policy == nil || samePolicy(rec.Policy, policy))
 	}
 	if known() {
 		return
 	}
 	defer r.Check(topic)
-	r.optional(ctx, func(ctx context.Context) error {
+	r.bestEffort(ctx, func(ctx context.Context) error {
 		unlock, err := r.Lock(ctx, topic, name)
 		if err != nil {
 			return err
@@ -171,9 +171,9 @@ func (r *Registry) Register(ctx context.Context, topic protocol.TopicID, name st
 
 // Policy returns the policy of a shared subscription, nil if none was set. shared is false if there is no such record.
 func (r *Registry) Policy(ctx context.Context, topic protocol.TopicID, name string) (policy *wire.Policy, shared bool) {
-	r.optional(ctx, r.sync)
+	r.bestEffort(ctx, r.sync)
 	rec, _ := r.record(key{topic, name})
-	return decode(rec.Policy), rec.Shared
+	return decodePolicy(rec.Policy), rec.Shared
 }
 
 // SetPolicy replaces the policy of a shared subscription. shared is false, and nothing changes, if there is no such record.
@@ -195,7 +195,7 @@ func (r *Registry) SetPolicy(ctx context.Context, topic protocol.TopicID, name s
 		return false, err
 	}
 	defer unlock()
-	if rec, _ := r.record(key{topic, name}); same(rec.Policy, policy) { // another worker brought it meanwhile
+	if rec, _ := r.record(key{topic, name}); samePolicy(rec.Policy, policy) { // another worker brought it meanwhile
 		return true, nil
 	}
 	err = r.cfg.Store.ChangeSubscription(ctx, topic, name, func(rec *meta.Subscription, found bool) bool {
@@ -211,7 +211,7 @@ func (r *Registry) SetPolicy(ctx context.Context, topic protocol.TopicID, name s
 // worker's is not. It waits for the metadata only in that case, and never overwrites a policy that was changed meanwhile.
 func (r *Registry) ReplaceAuthor(ctx context.Context, topic protocol.TopicID, name string, policy *wire.Policy, refused func(author string) bool) {
 	rec, _ := r.record(key{topic, name})
-	old := decode(rec.Policy)
+	old := decodePolicy(rec.Policy)
 	if old == nil || policy.Author == "" || old.Author == policy.Author {
 		return
 	}
@@ -219,14 +219,14 @@ func (r *Registry) ReplaceAuthor(ctx context.Context, topic protocol.TopicID, na
 	if signed.Author = policy.Author; signed != *policy || !refused(old.Author) || refused(policy.Author) {
 		return
 	}
-	r.optional(ctx, func(ctx context.Context) error {
+	r.bestEffort(ctx, func(ctx context.Context) error {
 		unlock, err := r.Lock(ctx, topic, name)
 		if err != nil {
 			return err
 		}
 		defer unlock()
 		return r.cfg.Store.ChangeSubscription(ctx, topic, name, func(rec *meta.Subscription, found bool) bool {
-			if same(rec.Policy, old) {
+			if samePolicy(rec.Policy, old) {
 				rec.Policy = string(policy.Append(nil))
 			}
 			return found
@@ -271,15 +271,15 @@ func retriable(err error) error {
 	return err
 }
 
-// decode returns nil for no policy. Policies are compared decoded, because releases encode the same one differently.
-func decode(encoded string) *wire.Policy {
+// decodePolicy returns nil for no policy. Policies are compared decoded, because releases encode the same one differently.
+func decodePolicy(encoded string) *wire.Policy {
 	if p := new(wire.Policy); encoded != "" && p.Decode([]byte(encoded)) == nil {
 		return p
 	}
 	return nil
 }
 
-func same(encoded string, policy *wire.Policy) bool {
-	p := decode(encoded)
+func samePolicy(encoded string, policy *wire.Policy) bool {
+	p := decodePolicy(encoded)
 	return p != nil && *p == *policy
 }

@@ -161,7 +161,7 @@ func (w *world) wantEverywhere(shared bool, policy *wire.Policy) {
 		c, ok := p.Cursor(name)
 		require.True(w.t, ok, "partition %d", i)
 		require.Equal(w.t, shared, c.Shared, "partition %d", i)
-		require.Equal(w.t, policy, decode(c.Policy), "partition %d", i)
+		require.Equal(w.t, policy, decodePolicy(c.Policy), "partition %d", i)
 	}
 }
 
@@ -291,7 +291,7 @@ func TestAReconnectingWorkerReplacesOnlyARefusedAuthor(t *testing.T) {
 			w.settle()
 			for _, p := range w.partitions[:2] {
 				cursor, _ := p.Cursor(name)
-				require.Equal(t, by(c.want), decode(cursor.Policy))
+				require.Equal(t, by(c.want), decodePolicy(cursor.Policy))
 			}
 		}
 	})

@@ -32,21 +32,21 @@ const (
 
 // Client is a client of this broker, some of whose streams are relayed. It costs nothing until the first one.
 type Client struct {
-	r      *Relay
-	hello  wire.Hello
-	remote string
-	who    func() string
+	r        *Relay
+	hello    wire.Hello
+	remote   string
+	identity func() string
 
-	mu    sync.Mutex
-	ended bool                             // guarded by mu
-	at    map[protocol.BrokerID]*residence // guarded by mu
+	mu       sync.Mutex
+	closed   bool                                 // guarded by mu
+	sessions map[protocol.BrokerID]*remoteSession // guarded by mu
 }
 
-// residence is a client on another broker, once it was greeted there, or why it was not.
-type residence struct {
-	greeted chan struct{} // closed once the fields below are set
-	link    *link
-	err     error
+// remoteSession is a client on another broker, once it was greeted there, or why it was not.
+type remoteSession struct {
+	ready chan struct{} // closed once the fields below are set
+	link  *link
+	err   error
 
 	id      uint64      // on that connection: another one each time, for a goodbye may overtake a greeting
 	streams int         // guarded by Client.mu
@@ -56,7 +56,7 @@ type residence struct {
 // Client returns a client with its Hello, whose versions and features must be those in use. It must be closed.
 // who returns the client's identity, which other brokers take from this one.
 func (r *Relay) Client(hello wire.Hello, remote string, who func() string) *Client {
-	return &Client{r: r, hello: hello, remote: remote[:min(len(remote), maxAddr)], who: who}
+	return &Client{r: r, hello: hello, remote: remote[:min(len(remote), maxAddr)], identity: who}
 }
 
 // Open begins a stream on another broker with the frame open, and returns it with the frame that the broker answered. An error says that
@@ -64,7 +64,7 @@ func (r *Relay) Client(hello wire.Hello, remote string, who func() string) *Clie
 func (c *Client) Open(ctx context.Context, to protocol.BrokerID, open []byte) (*Stream, []byte, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	c.r.whileAlive(ctx, to, 0, cancel)
+	c.r.cancelWhenDead(ctx, to, 0, cancel)
 	st, first, err := c.open(ctx, to, open)
 	result := "ok"
 	var pe *protocol.Error
@@ -81,50 +81,50 @@ func (c *Client) Open(ctx context.Context, to protocol.BrokerID, open []byte) (*
 }
 
 func (c *Client) open(ctx context.Context, to protocol.BrokerID, open []byte) (*Stream, []byte, error) {
-	at, err := c.reside(ctx, to)
+	at, err := c.acquireSession(ctx, to)
 	if err != nil {
 		return nil, nil, err
 	}
-	st, err := c.r.begin(ctx, at.link, typeOpened, at.id, open)
+	st, err := c.r.openStream(ctx, at.link, typeOpened, at.id, open)
 	if err != nil {
-		c.left(to, at)
+		c.releaseSession(to, at)
 		return nil, nil, err
 	}
 	c.r.metrics.streams.Inc()
-	st.over = func() {
+	st.onRelease = func() {
 		c.r.metrics.streams.Dec()
-		c.left(to, at)
+		c.releaseSession(to, at)
 	}
-	first, err := answer(ctx, st)
+	first, err := readReply(ctx, st)
 	if err == nil {
 		return st, first, nil
 	}
 	st.Release()
 	var pe *protocol.Error
 	if !errors.As(err, &pe) && ctx.Err() == nil {
-		c.forget(to, at) // the broker may have ended the client there: the next stream greets it again
+		c.dropSession(to, at) // the broker may have ended the client there: the next stream greets it again
 	}
 	return nil, nil, err
 }
 
-// whileAlive cancels ctx when a broker was not alive at two looks in a row: no answer will come. dead are those before this one.
-func (r *Relay) whileAlive(ctx context.Context, id protocol.BrokerID, dead int, cancel context.CancelFunc) {
-	time.AfterFunc(lookEvery, func() {
+// cancelWhenDead cancels ctx when a broker was not alive at two looks in a row: no answer will come. dead are those before this one.
+func (r *Relay) cancelWhenDead(ctx context.Context, id protocol.BrokerID, dead int, cancel context.CancelFunc) {
+	time.AfterFunc(livenessInterval, func() {
 		switch {
 		case ctx.Err() != nil:
 		case r.cfg.Alive(id):
-			r.whileAlive(ctx, id, 0, cancel)
+			r.cancelWhenDead(ctx, id, 0, cancel)
 		case dead == 0:
-			r.whileAlive(ctx, id, 1, cancel)
+			r.cancelWhenDead(ctx, id, 1, cancel)
 		default:
 			cancel()
 		}
 	})
 }
 
-// begin opens a stream between brokers and writes its beginning. The multiplexer knows no deadline for that, and a broker that hangs may
+// openStream opens a stream between brokers and writes its beginning. The multiplexer knows no deadline for that, and a broker that hangs may
 // hold it up until the connection is given up: then only the goroutine here waits.
-func (r *Relay) begin(ctx context.Context, l *link, typ byte, id uint64, rest []byte) (*Stream, error) {
+func (r *Relay) openStream(ctx context.Context, l *link, typ byte, id uint64, rest []byte) (*Stream, error) {
 	b := make([]byte, 0, prefixSize+len(rest))
 	b = append(binary.BigEndian.AppendUint64(append(b, typ), id), rest...)
 	begun := make(chan *Stream) // nil if the connection is lost
@@ -163,8 +163,8 @@ func (r *Relay) write(l *link, b []byte) *Stream {
 	return st
 }
 
-// answer reads the first frame of the other broker. An Error frame comes back as an error.
-func answer(ctx context.Context, st *Stream) ([]byte, error) {
+// readReply reads the first frame of the other broker. An Error frame comes back as an error.
+func readReply(ctx context.Context, st *Stream) ([]byte, error) {
 	defer context.AfterFunc(ctx, func() { st.Reset(protocol.CodeClosing) })()
 	b := make([]byte, frame.HeaderSize)
 	if _, err := io.ReadFull(st, b); err != nil {
@@ -191,20 +191,20 @@ func answer(ctx context.Context, st *Stream) ([]byte, error) {
 	return nil, e.Err()
 }
 
-// reside returns where the client is on a broker, for one more stream, which must be taken back with left.
-func (c *Client) reside(ctx context.Context, to protocol.BrokerID) (*residence, error) {
+// acquireSession returns where the client is on a broker, for one more stream, which must be taken back with left.
+func (c *Client) acquireSession(ctx context.Context, to protocol.BrokerID) (*remoteSession, error) {
 	c.mu.Lock()
-	at := c.at[to]
-	if at == nil || at.over() {
-		at = &residence{greeted: make(chan struct{}), id: c.r.clients.Add(1)}
-		if c.ended || !c.r.spawn(func() { c.greet(to, at) }) {
+	at := c.sessions[to]
+	if at == nil || at.expired() {
+		at = &remoteSession{ready: make(chan struct{}), id: c.r.clients.Add(1)}
+		if c.closed || !c.r.spawn(func() { c.handshake(to, at) }) {
 			c.mu.Unlock()
 			return nil, context.Canceled
 		}
-		if c.at == nil {
-			c.at = map[protocol.BrokerID]*residence{}
+		if c.sessions == nil {
+			c.sessions = map[protocol.BrokerID]*remoteSession{}
 		}
-		c.at[to] = at
+		c.sessions[to] = at
 	}
 	at.streams++
 	if at.idle != nil {
@@ -213,61 +213,61 @@ func (c *Client) reside(ctx context.Context, to protocol.BrokerID) (*residence, 
 	c.mu.Unlock()
 	var err error
 	select {
-	case <-at.greeted:
+	case <-at.ready:
 		err = at.err
 	case <-ctx.Done():
 		err = ctx.Err()
 	}
 	if err != nil {
-		c.left(to, at)
+		c.releaseSession(to, at)
 		return nil, err
 	}
 	return at, nil
 }
 
-// over reports whether the client must be greeted again.
-func (at *residence) over() bool {
+// expired reports whether the client must be greeted again.
+func (at *remoteSession) expired() bool {
 	select {
-	case <-at.greeted:
+	case <-at.ready:
 		return at.err != nil || at.link.mux.IsClosed()
 	default:
 		return false
 	}
 }
 
-// greet makes the client known to a broker.
-func (c *Client) greet(to protocol.BrokerID, at *residence) {
-	defer close(at.greeted)
-	ctx, cancel := context.WithTimeout(c.r.ctx, greetTimeout)
+// handshake makes the client known to a broker.
+func (c *Client) handshake(to protocol.BrokerID, at *remoteSession) {
+	defer close(at.ready)
+	ctx, cancel := context.WithTimeout(c.r.ctx, handshakeTimeout)
 	defer cancel()
-	l, err := c.r.join(ctx, to)
+	l, err := c.r.acquireLink(ctx, to)
 	if err != nil {
 		at.err = err
 		return
 	}
-	if at.err = c.introduce(ctx, l, at.id); at.err != nil {
-		c.r.goodbye(l, at.id)
+	if at.err = c.sendHello(ctx, l, at.id); at.err != nil {
+		c.r.sendGoodbye(l, at.id)
 		return
 	}
 	at.link = l
 }
 
-func (c *Client) introduce(ctx context.Context, l *link, id uint64) error {
+func (c *Client) sendHello(ctx context.Context, l *link, id uint64) error {
 	typ, rest := byte(typeGreeting), append([]byte{byte(len(c.remote))}, c.remote...)
 	if c.r.cfg.Named() {
-		who := c.who()
+		who := c.identity()
 		if len(who) <= math.MaxUint8 {
 			typ, rest = typeNamed, append(append(rest, byte(len(who))), who...)
 		} else {
 			typ, rest = typeListed, append(binary.BigEndian.AppendUint16(rest, uint16(len(who))), who...)
 		}
 	}
-	st, err := c.r.begin(ctx, l, typ, id, wire.AppendFrame(rest, protocol.KindHello, &c.hello))
+	st, err := c.r.openStream(ctx, l, typ, id, wire.AppendFrame(rest, protocol.KindHello, &c.hello))
 	if err != nil {
 		return err
 	}
 	defer st.Release()
-	first, err := answer(ctx, st)
+	first, err := readReply(ctx, st)
 	if err != nil {
 		return err
 	}
@@ -283,67 +283,67 @@ func (c *Client) introduce(ctx context.Context, l *link, id uint64) error {
 	return nil
 }
 
-// left takes back a reside.
-func (c *Client) left(to protocol.BrokerID, at *residence) {
+// releaseSession takes back a reside.
+func (c *Client) releaseSession(to protocol.BrokerID, at *remoteSession) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if at.streams--; at.streams == 0 && !c.ended && c.at[to] == at {
-		at.idle = time.AfterFunc(clientIdle, func() { c.leaveIdle(to, at) })
+	if at.streams--; at.streams == 0 && !c.closed && c.sessions[to] == at {
+		at.idle = time.AfterFunc(clientIdle, func() { c.closeIdleSession(to, at) })
 	}
 }
 
-func (c *Client) leaveIdle(to protocol.BrokerID, at *residence) {
+func (c *Client) closeIdleSession(to protocol.BrokerID, at *remoteSession) {
 	c.mu.Lock()
-	unused := at.streams == 0 && c.at[to] == at
+	unused := at.streams == 0 && c.sessions[to] == at
 	if unused {
-		delete(c.at, to)
+		delete(c.sessions, to)
 	}
 	c.mu.Unlock()
 	if unused {
-		c.depart(at)
+		c.closeSession(at)
 	}
 }
 
-// forget makes the next stream greet the client again.
-func (c *Client) forget(to protocol.BrokerID, at *residence) {
+// dropSession makes the next stream greet the client again.
+func (c *Client) dropSession(to protocol.BrokerID, at *remoteSession) {
 	c.mu.Lock()
-	known := c.at[to] == at
+	known := c.sessions[to] == at
 	if known {
-		delete(c.at, to)
+		delete(c.sessions, to)
 	}
 	c.mu.Unlock()
 	if known {
-		c.depart(at)
+		c.closeSession(at)
 	}
 }
 
 // Close ends the client on all other brokers. Its streams must be over.
 func (c *Client) Close() {
 	c.mu.Lock()
-	all := c.at
-	c.at, c.ended = nil, true
+	all := c.sessions
+	c.sessions, c.closed = nil, true
 	c.mu.Unlock()
 	for _, at := range all {
 		if at.idle != nil {
 			at.idle.Stop()
 		}
-		c.r.spawn(func() { c.depart(at) })
+		c.r.spawn(func() { c.closeSession(at) })
 	}
 }
 
-// depart ends the client on a broker, once it has no streams there.
-func (c *Client) depart(at *residence) {
-	<-at.greeted
+// closeSession ends the client on a broker, once it has no streams there.
+func (c *Client) closeSession(at *remoteSession) {
+	<-at.ready
 	if at.err == nil {
-		c.r.goodbye(at.link, at.id)
+		c.r.sendGoodbye(at.link, at.id)
 	}
 }
 
-// goodbye ends a client on a connection and its use of that.
-func (r *Relay) goodbye(l *link, id uint64) {
-	if st, err := r.begin(r.ctx, l, typeGoodbye, id, nil); err == nil { // else the connection has ended, and the client with it
+// sendGoodbye ends a client on a connection and its use of that.
+func (r *Relay) sendGoodbye(l *link, id uint64) {
+	if st, err := r.openStream(r.ctx, l, typeGoodbye, id, nil); err == nil { // else the connection has ended, and the client with it
 		_ = st.Close()
 		st.Release()
 	}
-	r.leave(l)
+	r.releaseLink(l)
 }

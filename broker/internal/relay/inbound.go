@@ -58,7 +58,7 @@ func (c *Conn) Identity() string { return c.identity }
 
 // Close implements transport.Conn. The other broker hears of it at the next stream.
 func (c *Conn) Close(protocol.Code, string) error {
-	c.in.forget(c)
+	c.in.removeClient(c)
 	return nil
 }
 
@@ -86,7 +86,7 @@ func (r *Relay) Serve(from protocol.BrokerID, conn net.Conn) {
 	defer wg.Wait()
 	defer cancel() // ends the clients, too
 	defer func() { _ = mux.Close() }()
-	if !r.spawn(func() { r.guard(mux, from) }) {
+	if !r.spawn(func() { r.monitor(mux, from) }) {
 		return
 	}
 	for {
@@ -94,13 +94,13 @@ func (r *Relay) Serve(from protocol.BrokerID, conn net.Conn) {
 		if err != nil {
 			return
 		}
-		wg.Go(func() { in.take(s) })
+		wg.Go(func() { in.handleStream(s) })
 	}
 }
 
-// take reads what a stream is and hands it over.
-func (in *inbound) take(s *yamux.Stream) {
-	_ = s.SetReadDeadline(time.Now().Add(greetTimeout)) // fails never
+// handleStream reads what a stream is and hands it over.
+func (in *inbound) handleStream(s *yamux.Stream) {
+	_ = s.SetReadDeadline(time.Now().Add(handshakeTimeout)) // fails never
 	var head [prefixSize]byte
 	_, err := io.ReadFull(s, head[:])
 	var c *Conn
@@ -130,20 +130,20 @@ func (in *inbound) client(s *yamux.Stream, typ byte, id uint64) (*Conn, error) {
 	in.mu.Unlock()
 	switch {
 	case (typ == typeGreeting || typ == typeNamed || typ == typeListed) && c == nil:
-		return in.greet(s, id, typ)
+		return in.acceptClient(s, id, typ)
 	case typ == typeOpened && c != nil:
 		return c, nil
 	case typ == typeGoodbye:
 		if c != nil {
-			in.forget(c)
+			in.removeClient(c)
 		}
 		return nil, nil
 	}
 	return nil, fmt.Errorf("type %d of client %d, known: %t", typ, id, c != nil)
 }
 
-// greet makes a connection for a client that comes first.
-func (in *inbound) greet(s *yamux.Stream, id uint64, typ byte) (*Conn, error) {
+// acceptClient makes a connection for a client that comes first.
+func (in *inbound) acceptClient(s *yamux.Stream, id uint64, typ byte) (*Conn, error) {
 	remote, err := readText(s, 1)
 	if err != nil {
 		return nil, err
@@ -165,7 +165,7 @@ func (in *inbound) greet(s *yamux.Stream, id uint64, typ byte) (*Conn, error) {
 	in.r.metrics.clients.Inc()
 	context.AfterFunc(c.ctx, in.r.metrics.clients.Dec)
 	select {
-	case in.r.arrived <- c:
+	case in.r.accepted <- c:
 		return c, nil
 	case <-c.ctx.Done():
 		return nil, ErrLost
@@ -183,8 +183,8 @@ func readText(r io.Reader, lengthBytes int) (string, error) {
 	return string(text), err
 }
 
-// forget ends a client and its streams.
-func (in *inbound) forget(c *Conn) {
+// removeClient ends a client and its streams.
+func (in *inbound) removeClient(c *Conn) {
 	in.mu.Lock()
 	delete(in.clients, c.id)
 	in.mu.Unlock()

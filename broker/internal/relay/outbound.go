@@ -23,8 +23,8 @@ type link struct {
 	idle  *time.Timer // runs while there is none; guarded by Relay.mu
 }
 
-// over reports whether another link is needed.
-func (l *link) over() bool {
+// expired reports whether another link is needed.
+func (l *link) expired() bool {
 	select {
 	case <-l.done:
 	default:
@@ -51,12 +51,12 @@ func (r *Relay) Started(id protocol.BrokerID) {
 	}
 }
 
-// join returns the connection to a broker for one more client, who must leave it.
-func (r *Relay) join(ctx context.Context, to protocol.BrokerID) (*link, error) {
+// acquireLink returns the connection to a broker for one more client, who must leave it.
+func (r *Relay) acquireLink(ctx context.Context, to protocol.BrokerID) (*link, error) {
 	r.mu.Lock()
 	l := r.links[to]
-	if l == nil || l.over() {
-		if r.ended {
+	if l == nil || l.expired() {
+		if r.closed {
 			r.mu.Unlock()
 			return nil, context.Canceled
 		}
@@ -77,17 +77,17 @@ func (r *Relay) join(ctx context.Context, to protocol.BrokerID) (*link, error) {
 		err = ctx.Err()
 	}
 	if err != nil {
-		r.leave(l)
+		r.releaseLink(l)
 		return nil, err
 	}
 	return l, nil
 }
 
-// leave takes back a join.
-func (r *Relay) leave(l *link) {
+// releaseLink takes back a join.
+func (r *Relay) releaseLink(l *link) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if l.users--; l.users > 0 || r.ended {
+	if l.users--; l.users > 0 || r.closed {
 		return
 	}
 	l.idle = time.AfterFunc(linkIdle, func() { r.closeIdle(l) })
@@ -128,6 +128,6 @@ func (r *Relay) run(l *link) {
 	}
 	close(l.done)
 	if l.mux != nil {
-		r.guard(l.mux, l.to)
+		r.monitor(l.mux, l.to)
 	}
 }

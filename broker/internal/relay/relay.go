@@ -24,8 +24,8 @@ const (
 	messageBytes = 16 << 10
 	// maxStreams bounds the streams of one connection between brokers; more are reset.
 	maxStreams = 1 << 17
-	// maxBegun bounds those that the other broker has not taken yet; more wait.
-	maxBegun = 1 << 10
+	// acceptBacklog bounds those that the other broker has not taken yet; more wait.
+	acceptBacklog = 1 << 10
 )
 
 // Times.
@@ -34,18 +34,18 @@ const (
 	linkIdle    = 30 * time.Second
 	clientIdle  = 5 * time.Second
 	dialTimeout = 3 * time.Second
-	// greetTimeout is a backstop for greeting a client. Nobody waits that long for a broker that is lost, and a slow one would be greeted again.
-	greetTimeout = 30 * time.Second
+	// handshakeTimeout is a backstop for greeting a client. Nobody waits that long for a broker that is lost, and a slow one would be greeted again.
+	handshakeTimeout = 30 * time.Second
 	// A broker that could not be reached is dialled again after redialAfter, one that knows no relays after unsupportedFor.
 	redialAfter    = 50 * time.Millisecond
 	unsupportedFor = time.Minute
 	// keepAlive is how often both ends of an idle connection say something, writeStuck how long one write may take.
-	keepAlive  = 2 * time.Second
-	writeStuck = 5 * time.Second
+	keepAlive    = 2 * time.Second
+	writeTimeout = 5 * time.Second
 	// lostAfter is how long a broker must be believed dead until its connections are closed. Looks are counted, as with the silence of
 	// clients: a pause of this process is not the other's.
-	lostAfter = 3 * lookEvery
-	lookEvery = 500 * time.Millisecond
+	lostAfter        = 3 * livenessInterval
+	livenessInterval = 500 * time.Millisecond
 )
 
 // ErrUnsupported is returned by Config.Dial for a broker whose release knows no relays.
@@ -65,17 +65,17 @@ type Config struct {
 // Relay is one broker's end of all relayed streams. It is a transport.Source of the clients that other brokers relay to this one. It must
 // be closed.
 type Relay struct {
-	cfg     Config
-	metrics *metrics
-	clients atomic.Uint64 // numbered so far
-	arrived chan *Conn
-	ctx     context.Context
-	cancel  context.CancelFunc
-	wg      sync.WaitGroup
+	cfg      Config
+	metrics  *metrics
+	clients  atomic.Uint64 // numbered so far
+	accepted chan *Conn
+	ctx      context.Context
+	cancel   context.CancelFunc
+	wg       sync.WaitGroup
 
-	mu    sync.Mutex
-	ended bool                        // guarded by mu
-	links map[protocol.BrokerID]*link // the newest to each broker; guarded by mu
+	mu     sync.Mutex
+	closed bool                        // guarded by mu
+	links  map[protocol.BrokerID]*link // the newest to each broker; guarded by mu
 }
 
 var _ transport.Source = (*Relay)(nil)
@@ -91,7 +91,7 @@ func New(cfg Config) *Relay {
 	if cfg.Named == nil {
 		cfg.Named = func() bool { return false }
 	}
-	r := &Relay{cfg: cfg, metrics: newMetrics(cfg.Registerer), arrived: make(chan *Conn), links: map[protocol.BrokerID]*link{}}
+	r := &Relay{cfg: cfg, metrics: newMetrics(cfg.Registerer), accepted: make(chan *Conn), links: map[protocol.BrokerID]*link{}}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
 }
@@ -99,7 +99,7 @@ func New(cfg Config) *Relay {
 // Accept returns the next client of another broker.
 func (r *Relay) Accept(ctx context.Context) (transport.Conn, error) {
 	select {
-	case c := <-r.arrived:
+	case c := <-r.accepted:
 		return c, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
@@ -114,7 +114,7 @@ func (r *Relay) Addr() net.Addr { return addr("other brokers") }
 // Close ends all streams and connections and waits for their goroutines. It is idempotent.
 func (r *Relay) Close() error {
 	r.mu.Lock()
-	r.ended = true
+	r.closed = true
 	r.mu.Unlock()
 	r.cancel()
 	r.wg.Wait()
@@ -125,19 +125,19 @@ func (r *Relay) Close() error {
 func (r *Relay) spawn(f func()) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.ended {
+	if r.closed {
 		return false
 	}
 	r.wg.Go(f)
 	return true
 }
 
-// guard closes a connection when the relay ends or the other broker is lost. It returns when the connection has ended.
-func (r *Relay) guard(mux *yamux.Session, other protocol.BrokerID) {
+// monitor closes a connection when the relay ends or the other broker is lost. It returns when the connection has ended.
+func (r *Relay) monitor(mux *yamux.Session, other protocol.BrokerID) {
 	defer func() { _ = mux.Close() }()
-	look := time.NewTicker(lookEvery)
+	look := time.NewTicker(livenessInterval)
 	defer look.Stop()
-	for dead := time.Duration(0); dead < lostAfter; dead += lookEvery {
+	for dead := time.Duration(0); dead < lostAfter; dead += livenessInterval {
 		select {
 		case <-mux.CloseChan():
 			return
@@ -146,7 +146,7 @@ func (r *Relay) guard(mux *yamux.Session, other protocol.BrokerID) {
 		case <-look.C:
 		}
 		if r.cfg.Alive(other) {
-			dead = -lookEvery
+			dead = -livenessInterval
 		}
 	}
 	r.cfg.Log.Info("relay connection closed: the broker is not alive", "peer", uint64(other))
@@ -154,8 +154,8 @@ func (r *Relay) guard(mux *yamux.Session, other protocol.BrokerID) {
 
 func (r *Relay) muxConfig() *yamux.Config {
 	return &yamux.Config{
-		AcceptBacklog: maxBegun, PingBacklog: 8, EnableKeepAlive: true, KeepAliveInterval: keepAlive, MeasureRTTInterval: time.Hour,
-		ConnectionWriteTimeout: writeStuck, MaxIncomingStreams: maxStreams,
+		AcceptBacklog: acceptBacklog, PingBacklog: 8, EnableKeepAlive: true, KeepAliveInterval: keepAlive, MeasureRTTInterval: time.Hour,
+		ConnectionWriteTimeout: writeTimeout, MaxIncomingStreams: maxStreams,
 		InitialStreamWindowSize: windowBytes, MaxStreamWindowSize: windowBytes, // the windows never grow
 		LogOutput: logWriter{r.cfg.Log}, ReadBufSize: 64 << 10, MaxMessageSize: messageBytes,
 	}

@@ -192,7 +192,7 @@ func TestBrokersThatCannotServe(t *testing.T) {
 		begun = time.Now()
 		_, err = io.ReadAll(s)
 		require.ErrorIs(t, err, ErrLost)
-		require.LessOrEqual(t, time.Since(begun), lostAfter+lookEvery)
+		require.LessOrEqual(t, time.Since(begun), lostAfter+livenessInterval)
 		s.Release()
 		synctest.Wait()
 		require.Error(t, b.conn.Context().Err(), "both ends look")
@@ -200,7 +200,7 @@ func TestBrokersThatCannotServe(t *testing.T) {
 		begun = time.Now()
 		_, _, err = c.Open(t.Context(), 4, opening)
 		require.Error(t, err)
-		require.Equal(t, 2*lookEvery, time.Since(begun), "who is not alive is not waited for")
+		require.Equal(t, 2*livenessInterval, time.Since(begun), "who is not alive is not waited for")
 	})
 }
 

@@ -23,12 +23,12 @@ var ErrLost = errors.New("relay: the connection to the other broker is lost")
 
 // Stream is one end of a relayed stream. Unlike a client's, it is reset in both directions at once; what was sent before its Close arrives.
 type Stream struct {
-	mux    *yamux.Stream
-	ctx    context.Context
-	cancel context.CancelFunc
-	unlink func() bool // from what ends it
-	over   func()      // called by Release; may be nil
-	once   sync.Once   // for both
+	mux       *yamux.Stream
+	ctx       context.Context
+	cancel    context.CancelFunc
+	unlink    func() bool // from what ends it
+	onRelease func()      // called by Release; may be nil
+	once      sync.Once   // for both
 
 	mu      sync.Mutex
 	written bool           // guarded by mu, as what follows
@@ -52,18 +52,18 @@ func (s *Stream) Read(b []byte) (int, error) {
 		// A deadline that passed just now kept the multiplexer from telling the sender of the room that it made. It never makes up for it.
 		s.Reset(protocol.CodeTimeout)
 	}
-	return n, s.judge(err)
+	return n, s.translateError(err)
 }
 
 // Write implements transport.Stream.
 func (s *Stream) Write(b []byte) (int, error) {
 	n, err := s.mux.Write(b)
-	return n, s.judge(err)
+	return n, s.translateError(err)
 }
 
-// judge translates an error of the multiplexer. Its errors of a lost connection may wrap an EOF or a timeout, which mean something
+// translateError translates an error of the multiplexer. Its errors of a lost connection may wrap an EOF or a timeout, which mean something
 // else to a stream.
-func (s *Stream) judge(err error) error {
+func (s *Stream) translateError(err error) error {
 	var reset *yamux.StreamError
 	switch {
 	case err == nil || err == io.EOF || err == yamux.ErrTimeout: //nolint:errorlint // those of a lost connection wrap what ended it
@@ -118,8 +118,8 @@ func (s *Stream) Release() {
 	s.once.Do(func() {
 		s.Reset(protocol.CodeClosing)
 		s.unlink()
-		if s.over != nil {
-			s.over()
+		if s.onRelease != nil {
+			s.onRelease()
 		}
 	})
 }
