@@ -49,8 +49,8 @@ func Assign(topic protocol.TopicID, subscription string, partitions int, consume
 	return owner
 }
 
-// assigner is a heap of the free partitions, each with its best pair, the best of all first. A consumer that is full stays so: the pair at
-// the top is the next to be taken, unless its consumer was filled meanwhile.
+// assigner is a heap of the unassigned partitions, each with its best pair, ordered by score. A consumer that is full
+// stays full, so the top pair is assigned next unless its consumer has filled up meanwhile.
 type assigner struct {
 	seeds        []uint64 // of the consumers
 	load         []int    // partitions that each consumer has

@@ -44,16 +44,17 @@ type Config struct {
 	// Partition finds the local replica of a partition. Required for Join.
 	Partition func(protocol.TopicPartition) (Partition, bool)
 
-	// OnCursorCreated is called when a consumer has created a cursor, before the consumer counts as connected. It may block. Optional.
+	// OnCursorCreated is called after a consumer has created a cursor and before it counts as connected. It may block.
+	// Optional.
 	OnCursorCreated func(ctx context.Context, topic protocol.TopicID, subscription string)
 
 	MaxGrace time.Duration // cap on what a consumer may take to release, default 1 s
 	// AckInterval is how long an acknowledgement that nobody waits for may wait for more of its group, counted from the last
 	// proposal of one; default 200 ms. A broker that dies loses what waits: it is delivered again where another consumer takes over.
 	AckInterval time.Duration
-	// RebalanceDelay is how long a group that just began waits for more consumers before it activates one, so
-	// that after a leader change the first to arrive does not get what it must release at once.
-	// Each arrival begins it again, five times at most. Default 20 ms.
+	// RebalanceDelay is how long a group waits for more consumers before it assigns the partition, so that after a
+	// leader change the first to arrive does not get what it must release at once. Each arrival restarts the delay, up
+	// to five times its length in total. The default is 20 ms.
 	RebalanceDelay time.Duration
 	MaxConsumers   int // default 256
 	ChunkBytes     int // of batches in one Fill, default 128 KiB

@@ -33,10 +33,10 @@ type Consumer struct {
 	wake   chan struct{}   // capacity 1: something below changed
 	gauge  prometheus.Gauge
 	once   sync.Once // counts Close
-	// positions: the member wants to know where the subscription has a cursor.
+	// wantsCursors is set for a member that asked on which partitions the subscription has a cursor.
 	wantsCursors bool
 	instance     uint64    // of a member: tells processes with the same name apart; 0: not known
-	joinedAt     time.Time // the instance is a member
+	joinedAt     time.Time // when this instance first joined
 
 	mu           sync.Mutex   // after group.mu, if both; guards everything below
 	control      []func(Sink) // control messages not yet taken by Fill
@@ -49,7 +49,7 @@ type Consumer struct {
 	activation   protocol.Activation
 	pos          protocol.Offset     // next to deliver
 	end          protocol.Offset     // where a reader stops, else noEnd
-	deactivated  protocol.Activation // is over, and the peer was not told yet; 0: none
+	deactivated  protocol.Activation // an ended activation that the peer has not been told of; 0: none
 	left         bool                // the peer will say no more and its acknowledgements are proposed
 	err          *protocol.Error     // the stream ends with this once control is taken
 }
@@ -207,7 +207,7 @@ func (c *Consumer) push(emit func(Sink)) {
 	}
 }
 
-// sendShare adds to the member's next Share message. Each partition is listed once, which bounds the message.
+// sendShare adds to the member's next share. If the member does not read its shares, the stream ends.
 func (c *Consumer) sendShare(s wire.Share) {
 	c.mu.Lock()
 	c.share.Partitions = union(c.share.Partitions, s.Partitions)
@@ -226,7 +226,7 @@ func union(sorted, more []protocol.Partition) []protocol.Partition {
 	return sorted
 }
 
-// activate makes the consumer the active one. removed is a gap to tell first, if any.
+// activate makes the consumer the active one. removed is a gap to report first, if any.
 func (c *Consumer) activate(cur state.Cursor, removed wire.Gap) {
 	c.mu.Lock()
 	c.flushDeactivated()
@@ -247,8 +247,8 @@ func (c *Consumer) pause() {
 	c.mu.Unlock()
 }
 
-// deactivate ends the consumer's activation. leaving says that the peer will say no more. The peer is told once
-// its last acknowledgement is answered, so that it hears of that first; meanwhile the next consumer may begin.
+// deactivate ends the consumer's activation. leaving means that the peer will send nothing more. The peer is told only
+// after its last acknowledgement is answered, but the next consumer may start meanwhile.
 func (c *Consumer) deactivate(a protocol.Activation, leaving bool) {
 	c.mu.Lock()
 	c.active = false
@@ -261,7 +261,7 @@ func (c *Consumer) deactivate(a protocol.Activation, leaving bool) {
 	c.signal()
 }
 
-// flushDeactivated tells the peer of an activation that is over, if it was not told yet; mu is held.
+// flushDeactivated reports an ended activation to the peer, if that is still pending; mu is held.
 func (c *Consumer) flushDeactivated() {
 	if c.deactivated == 0 {
 		return

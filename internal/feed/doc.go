@@ -1,34 +1,37 @@
-// Package feed hands the records of a partition to consumers.
+// Package feed delivers the records of a partition to consumers.
 //
-// It owns, on the leader of a partition, which consumer of a durable subscription is the active one, what
-// was delivered to it and which acknowledgements are under way; and it turns all that into frames. It
-// never stores a cursor itself (the partition's state machine does), never reads or writes a network
-// stream (package native does) and never talks to another broker: leaders agree on who gets which
-// partition because Assign is a pure function of the consumers they see.
+// On the leader of a partition, the package tracks which consumer of a durable subscription is active, what was
+// delivered to it and which acknowledgements are in flight. Output goes to a [Sink], which the listener implements. The
+// package stores no cursors (the partition's state machine does), touches no network stream and never talks to another
+// broker: leaders agree on who gets which partition because [Assign] is a pure function of the consumers they see.
 //
-// A Manager may be used from any goroutine. Of a Consumer, one goroutine calls Wait and Fill and one, not
-// necessarily another, calls Credit, Ack, Extend, Release and Leave.
+// A consumer joins each broker once ([Manager.Join]) and is then a candidate for every partition that the broker leads.
+// The group of a partition asks the assigned consumer, its owner, to open a stream. Consumers of older releases open a
+// stream to every partition instead. When the owner changes, the active consumer continues until the new owner's stream
+// is open, and then finishes its work and releases the partition.
 //
-// A consumer joins each broker once (Manager.Join) and is then a candidate for every partition that the broker leads. The group of a
-// partition calls its owner, and only that opens a stream there. Consumers of older releases have a stream to every partition instead.
-// When another consumer is to take over, the active one goes on until that stream is open, then finishes and releases the partition.
+// # Invariants
 //
-// Invariants:
+//  1. At most one consumer of a subscription is active on a partition. Another is activated only after a CursorActivate
+//     is committed, which makes every older activation stale for ever.
+//  2. Acknowledgements that arrive before an activation ends are proposed before the next activation begins. Later ones
+//     are refused with CodeStaleActivation.
+//  3. Records are delivered in offset order and without holes, starting at the committed cursor. Records that retention
+//     has removed are reported as a gap.
+//  4. An AckOK is sent only for a committed cursor.
+//  5. A goroutine that serves several consumers never waits for one of them. It only records a change and signals.
 //
-//  1. At most one consumer of a subscription is active on a partition: another one is activated only
-//     after a CursorActivate was committed, which makes every older activation stale for ever.
-//  2. Acknowledgements that arrived before the end of an activation are proposed before the next one
-//     begins; those that arrive later are refused with CodeStaleActivation.
-//  3. Records are delivered in offset order without holes, from the committed cursor on; records that
-//     retention removed are told as a gap.
-//  4. An AckOK is sent only for a cursor that is committed.
-//  5. No goroutine that several consumers share ever waits for one of them: it marks and wakes.
+// # Concurrency
 //
-// One goroutine per (partition, subscription) with consumers decides and proposes; it ends with the last
-// consumer or with the leadership. Delivery runs in the goroutine that calls Fill.
+// A Manager is safe for concurrent use. One goroutine calls a Consumer's Wait and Fill, and one, possibly the same,
+// calls its Credit, Ack, Extend, Release and Leave. Delivery runs in the goroutine that calls Fill. Each subscription
+// that has consumers on a partition has one goroutine there, which makes all decisions and proposals and ends with the
+// last consumer or with the leadership.
 //
-// Bounds: MaxConsumers members of one subscription, and streams of it on one partition (CodeLimitExceeded beyond),
-// maxControlMessages not yet taken by Fill (the stream ends with CodeOverloaded),
-// ChunkBytes of batches per Fill but always one whole batch, one acknowledgement proposal in flight per
-// group and one more at a handover, assignCacheSize remembered assignments.
+// # Bounds
+//
+// A subscription has at most MaxConsumers members, and as many streams on one partition (CodeLimitExceeded). A stream
+// with maxControlMessages that Fill has not taken ends with CodeOverloaded. One Fill delivers at most ChunkBytes, but
+// always a whole batch. A group has one acknowledgement in flight, and a second during a handover. A Manager caches
+// assignCacheSize assignments.
 package feed

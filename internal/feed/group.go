@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	// activateTimeout bounds one CursorActivate; retryAfter is the pause after one that failed, or an acknowledgement.
+	// activateTimeout bounds one CursorActivate. retryBackoff is the wait after a failed activation or acknowledgement.
 	activateTimeout = 5 * time.Second
 	retryBackoff    = 100 * time.Millisecond
-	// maxRebalanceDelays is how many times Settle can be begun again.
+	// maxRebalanceDelays bounds the total wait for more consumers, in multiples of Config.RebalanceDelay.
 	maxRebalanceDelays = 5
-	// streamOpenTimeout is how long the owner may take to open its stream after it was told; absence is how long others may have the
-	// partition then, before the absent are candidates again.
+	// streamOpenTimeout is how long the owner may take to open its stream when asked. After that it is absent, and
+	// becomes a candidate again after absentTimeout.
 	streamOpenTimeout = 2 * time.Second
 	absentTimeout     = 10 * time.Second
 )
@@ -31,45 +31,45 @@ type groupKey struct {
 // group is one subscription on one partition under one leadership. Streams mark what happened; the group's own
 // goroutine (run) compares that with what should be and takes one step after the other.
 //
-//	no active --settled, the owner's stream is here--> CursorActivate --committed--> active
+//	no active --rebalance due, the owner's stream is here--> CursorActivate --committed--> active
 //	active --another owner's stream is here--> revoked --released, grace over or gone--> acks proposed --> no active
 //
-// An owner without a stream is on the roster and is called. While it comes, the active one stays.
+// An owner without a stream is asked to open one. The active consumer continues meanwhile.
 type group struct {
 	m       *Manager
 	p       Partition
 	key     groupKey
-	members *memberList     // members that need no stream here to be candidates
+	members *memberList     // candidates that need no stream to this partition
 	lost    <-chan struct{} // of the leadership; one leadership, one channel
 	wake    chan struct{}   // capacity 1
 
 	mu                sync.Mutex           // before Consumer.mu, after Manager.mu; guards everything below
-	streams           map[string]*Consumer // with a stream here
+	streams           map[string]*Consumer // consumers with a stream to this partition
 	changed           bool                 // candidates or the number of partitions changed since owner was decided
 	owner             string               // who should be active
-	rebalanceAt       time.Time            // more consumers may come until then
-	rebalanceDeadline time.Time            // and not longer
+	rebalanceAt       time.Time            // the group waits for more consumers until then
+	rebalanceDeadline time.Time            // the latest value of rebalanceAt
 	retryAt           time.Time
-	openDeadline      time.Time           // when the owner must have opened its stream; zero: it was not called
-	absent            map[string]struct{} // members that were called and did not come, or withdrew
+	openDeadline      time.Time           // for the owner's stream; zero if none was requested
+	absent            map[string]struct{} // members that withdrew, or did not open a requested stream
 	absentUntil       time.Time           // when they are candidates again
 	ended             bool                // no longer in the manager's table
-	// positioned: those on the roster were told that there is a cursor.
+	// cursorAnnounced is set once the members have been told that there is a cursor.
 	cursorAnnounced bool
-	initialGap      wire.Gap // what a new subscription was to begin with, until somebody is told; To 0: nothing
+	initialGap      wire.Gap // removed records at a new subscription's start, until reported; To 0: none
 
 	active          *Consumer // holder of activation, nil between activations
 	activation      protocol.Activation
-	disconnected    bool      // its stream is over
+	disconnected    bool      // its stream has ended
 	released        bool      // it let go
-	releaseDeadline time.Time // when it must have, zero while it need not
+	releaseDeadline time.Time // zero unless it was revoked
 	acks            ackState
 }
 
-// ackState is the progress of the current activation: committed <= proposed <= wanted, and hurried <= wanted.
+// ackState is the progress of the current activation: committed <= proposed <= received, and awaited <= received.
 type ackState struct {
 	received  protocol.Offset // acknowledged by the consumer
-	awaited   protocol.Offset // somebody waits for the commit of this; what is above may wait for company
+	awaited   protocol.Offset // the consumer waits for this to commit; later offsets may be coalesced
 	proposed  protocol.Offset
 	committed protocol.Offset
 	inFlight  bool
@@ -181,7 +181,8 @@ func (g *group) idle() bool {
 	return len(g.streams) == 0 && g.active == nil && (isClosed(g.lost) || g.members.empty())
 }
 
-// rebalanceDue reports whether there is no reason to wait for more consumers: a partition that has lost its consumer does not; g.mu is held.
+// rebalanceDue reports whether the wait for more consumers is over. A partition that has lost its consumer does not
+// wait; g.mu is held.
 func (g *group) rebalanceDue(now time.Time) bool {
 	return !now.Before(g.rebalanceAt) || g.active == nil && g.activation != 0
 }

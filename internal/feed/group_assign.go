@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// membersChanged notes that a member came to the roster; c is nil if it left, or if all on it are new to the group.
+// membersChanged handles a change of the member list. c is the new member, or nil if one has left or all are new to the
+// group.
 func (g *group) membersChanged(c *Consumer, now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -21,7 +22,8 @@ func (g *group) membersChanged(c *Consumer, now time.Time) {
 	g.scheduleRebalance(now)
 }
 
-// scheduleRebalance notes that a consumer came or went: others may follow. Before anything moves the group waits for them, but not for ever; g.mu is held.
+// scheduleRebalance delays the next assignment for a bounded time, because more consumers may follow one that came or
+// went; g.mu is held.
 func (g *group) scheduleRebalance(now time.Time) {
 	if now.After(g.rebalanceDeadline) {
 		g.rebalanceDeadline = now.Add(maxRebalanceDelays * g.m.cfg.RebalanceDelay)
@@ -31,8 +33,8 @@ func (g *group) scheduleRebalance(now time.Time) {
 	g.signal()
 }
 
-// candidates returns the names of those who may be active, in order: members with a stream here and those on the roster. The absent are
-// none unless nobody else is there. g.mu is held, and the caller must not change the result.
+// candidates returns the sorted names of the members and of the consumers with a stream here. Absent ones are left out
+// unless there are no others. g.mu is held, and the caller must not modify the result.
 func (g *group) candidates() []string {
 	joined := g.members.sortedNames()
 	names := joined
@@ -54,8 +56,8 @@ func (g *group) candidates() []string {
 	return present
 }
 
-// assign computes who should be active, and ends the streams of members on the roster that are not needed for that. It may take long for large groups, so it
-// computes without a lock of the group.
+// assign computes the owner and ends the streams of members that are no longer needed. The computation may be slow for
+// large groups, so it runs without the group's lock.
 func (g *group) assign(names []string) {
 	owner := g.m.cache.owner(g.key.tp, g.key.subscription, g.m.cfg.Partitions(g.key.tp.Topic), names)
 	g.mu.Lock()
@@ -72,8 +74,8 @@ func (g *group) assign(names []string) {
 	}
 }
 
-// requestStream asks the owner, which is on the roster, for its stream, and returns when to look again. One that does not come in time, as when
-// it has used up its streams, is absent; g.mu is held.
+// requestStream asks the owner to open its stream and returns when to check again. An owner that misses the deadline,
+// for example because it has used up its streams, is marked absent; g.mu is held.
 func (g *group) requestStream(now time.Time) time.Time {
 	switch {
 	case g.openDeadline.IsZero():
@@ -86,7 +88,7 @@ func (g *group) requestStream(now time.Time) time.Time {
 	return g.openDeadline
 }
 
-// markAbsent takes a member for absent; g.mu is held.
+// markAbsent removes a member from the candidates for a while; g.mu is held.
 func (g *group) markAbsent(name string, now time.Time) {
 	if len(g.absent) == 0 {
 		g.absentUntil = now.Add(absentTimeout)

@@ -129,7 +129,7 @@ func (g *group) reassign() {
 	g.signal()
 }
 
-// consumers returns who is active and all members.
+// consumers returns the active consumer and all candidates.
 func (g *group) consumers() (active string, consumers []string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

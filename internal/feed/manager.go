@@ -138,7 +138,8 @@ func checkNames(subscription, consumer string) error {
 		"letters, digits, '.', '_' and '-'", subscription, consumer, protocol.MaxNameBytes)
 }
 
-// ResolveOffset finds the offset that from means on p now. An offset beyond the end is refused, one below the start stays.
+// ResolveOffset returns the offset that from currently denotes on p. An offset beyond the end is an error; one below
+// the start is returned unchanged.
 func ResolveOffset(p Partition, from wire.From) (protocol.Offset, error) {
 	start, next := p.Bounds()
 	switch from.Kind {
@@ -209,7 +210,7 @@ func (m *Manager) group(key groupKey, p Partition, lost <-chan struct{}, now tim
 	return g
 }
 
-// removeIfIdle takes a group that nobody may need out of the table, and reports whether it has ended.
+// removeIfIdle removes a group that is not needed, and reports whether it did.
 func (m *Manager) removeIfIdle(g *group) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -242,7 +243,7 @@ func (m *Manager) Reassign() {
 	}
 }
 
-// Consumers returns who is active on a partition of a subscription and who is connected to it here.
+// Consumers returns the active consumer of a subscription on a partition, and all that are connected here.
 func (m *Manager) Consumers(tp protocol.TopicPartition, subscription string) (active string, consumers []string) {
 	m.mu.Lock()
 	g := m.groups[groupKey{tp, subscription}]

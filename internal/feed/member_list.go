@@ -9,14 +9,14 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// subscriptionKey names a subscription on all partitions of its topic.
+// subscriptionKey identifies a subscription across all partitions of its topic.
 type subscriptionKey struct {
 	topic        protocol.TopicID
 	subscription string
 }
 
-// memberList holds the consumers of a subscription that joined this broker: each is a candidate for every partition of the
-// topic that is led here. The groups of these partitions share it.
+// memberList holds the consumers of a subscription that have joined this broker. Each is a candidate for every
+// partition of the topic that is led here, and the groups of those partitions share the list.
 type memberList struct {
 	key    subscriptionKey
 	groups int // that use it; guarded by Manager.mu
@@ -26,12 +26,14 @@ type memberList struct {
 	names  []string // of joined, in order; replaced at each change, so that everybody may keep it
 }
 
-// concurrentJoinWindow is how long after a consumer has joined another one of its name, whose instance is lower, is the older of the two: processes that start
-// together reach the brokers in different orders, and each would lose its place somewhere.
+// concurrentJoinWindow is how long after a join another process with the same name and a lower instance counts as the
+// older one. Processes that start together reach the brokers in different orders, and each would otherwise be fenced
+// somewhere.
 const concurrentJoinWindow = 5 * time.Second
 
-// add takes c in, in place of an older stream of the same consumer, or of another process with its name. That one has c's place already if c was
-// there before: again. Who loses its place is told for good, or they would take it from each other for ever.
+// add adds c, replacing an older stream of the same consumer or another process with the same name. If c is rejoining
+// (again), the other process has replaced it and stays. The loser is fenced permanently, or the two would replace each
+// other for ever.
 func (r *memberList) add(c *Consumer, again bool, most int) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -70,7 +72,7 @@ func (r *memberList) remove(c *Consumer) bool {
 	return true
 }
 
-// sortedNames returns the names of the members, in order. The caller must not change them.
+// sortedNames returns the names of the members. The caller must not modify the result.
 func (r *memberList) sortedNames() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -79,7 +81,7 @@ func (r *memberList) sortedNames() []string {
 
 func (r *memberList) empty() bool { return len(r.sortedNames()) == 0 }
 
-// requestStream asks a member for its stream to a partition.
+// requestStream asks a member to open its stream to a partition.
 func (r *memberList) requestStream(name string, p protocol.Partition) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -88,7 +90,8 @@ func (r *memberList) requestStream(name string, p protocol.Partition) {
 	}
 }
 
-// announceCursor tells a member, or all of them if that is nil, that the subscription has a cursor on a partition, if it wants to know.
+// announceCursor reports that the subscription has a cursor on a partition to the members that asked for this, or just
+// to only if it is not nil.
 func (r *memberList) announceCursor(p protocol.Partition, only *Consumer) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -33,14 +33,15 @@ func (m *Manager) Join(j *wire.Join) (*Consumer, error) {
 	}
 	c.gauge.Inc()
 	c.send(func(s Sink) { s.Share(&wire.Share{}) }) // it is accepted
-	// Whatever begins to be led from here on finds c on the roster.
+	// Whatever begins to be led from here on finds c in the member list.
 	for p := range m.cfg.Partitions(j.Topic) {
 		m.notifyGroup(r, protocol.Partition(p), c)
 	}
 	return c, nil
 }
 
-// BecameLeader tells that this broker has begun to lead a partition: the members of its topic's subscriptions are candidates for it.
+// BecameLeader makes the members of a topic's subscriptions candidates for a partition that this broker has begun to
+// lead.
 func (m *Manager) BecameLeader(tp protocol.TopicPartition) {
 	m.mu.Lock()
 	rosters := make([]*memberList, 0, len(m.memberLists[tp.Topic]))
@@ -53,8 +54,8 @@ func (m *Manager) BecameLeader(tp protocol.TopicPartition) {
 	}
 }
 
-// notifyGroup has the group of a partition that is led here look at the members again, and begins it if there is none. It tells c, or
-// all members if that is nil, whether the subscription has a cursor.
+// notifyGroup reports a change of the members to the group of a partition led here, creating the group if necessary. If
+// the subscription has a cursor, it announces that to c, or to all members if c is nil.
 func (m *Manager) notifyGroup(r *memberList, n protocol.Partition, c *Consumer) {
 	tp := protocol.TopicPartition{Topic: r.key.topic, Partition: n}
 	p, ok := m.cfg.Partition(tp)
@@ -106,7 +107,8 @@ func (m *Manager) removeMember(r *memberList, c *Consumer) {
 	m.removeMemberList(r)
 }
 
-// endMemberships ends the memberships of a topic that was deleted. Whoever has no partition would not hear of it otherwise.
+// endMemberships ends the memberships of a deleted topic. A member without a partition would not learn of the deletion
+// otherwise.
 func (m *Manager) endMemberships(topic protocol.TopicID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -116,7 +118,7 @@ func (m *Manager) endMemberships(topic protocol.TopicID) {
 	}
 }
 
-// memberList returns that of a subscription, a new one if there is none; mu is held.
+// memberList returns the member list of a subscription, creating it if necessary; mu is held.
 func (m *Manager) memberList(key subscriptionKey) *memberList {
 	r := m.memberLists[key.topic][key.subscription]
 	if r == nil {
@@ -129,7 +131,7 @@ func (m *Manager) memberList(key subscriptionKey) *memberList {
 	return r
 }
 
-// removeMemberList forgets a roster that nobody uses; mu is held.
+// removeMemberList drops a member list if it is unused; mu is held.
 func (m *Manager) removeMemberList(r *memberList) {
 	if r.groups > 0 || !r.empty() || m.memberLists[r.key.topic][r.key.subscription] != r {
 		return

@@ -38,7 +38,7 @@ func (m *Manager) Reserve(tp protocol.TopicPartition, subscription string) (rele
 	}, nil
 }
 
-// isIdle reports whether the group's last consumer is gone and what it acknowledged is proposed.
+// isIdle reports whether the last consumer has left and its acknowledgements are proposed.
 func (g *group) isIdle() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -23,7 +23,7 @@ import (
 //	    version 4: and u8 1 if it is shared, followed by its queue (appendQueue), else 0
 //	 ... u32 CRC32C over all before
 //
-// The layouts are frozen: a change is a new version. Version 2 is written once the producers are dated (producerTable): then
+// The layouts are frozen: a change is a new version. Version 2 is written once the use of producers is tracked (producerTable): then
 // every broker reads it. The same goes for version 3 and the cursors
 // (cursorTable). Version 4 is written while a subscription is shared.
 const (

@@ -29,7 +29,7 @@ type cursorTable struct {
 	now                  int64 // leader's time of the command that is being applied, Unix ms
 }
 
-// startTrackingUse begins to keep when cursors are used. Those that are known are taken for used now.
+// startTrackingUse starts to record when cursors are used. Existing cursors count as used now.
 func (t *cursorTable) startTrackingUse() {
 	if t.tracksUse {
 		return
@@ -40,7 +40,7 @@ func (t *cursorTable) startTrackingUse() {
 	}
 }
 
-// touch notes a use in the command that is being applied.
+// touch records that the current command uses c.
 func (t *cursorTable) touch(c *Cursor) {
 	if t.tracksUse {
 		c.Used = max(c.Used, t.now)

@@ -24,7 +24,7 @@ type producerTable struct {
 	byID      map[protocol.ProducerID]*producer
 	names     int // how many are named
 	anonymous usageList
-	named     usageList // empty until dated
+	named     usageList // empty until tracksUse is set
 	tracksUse bool      // a command of VersionDated was applied
 	now       int64     // leader's time of the command that is being applied, Unix ms
 }
@@ -33,7 +33,7 @@ func newProducerTable(limit int) producerTable {
 	return producerTable{limit: limit, byID: make(map[protocol.ProducerID]*producer)}
 }
 
-// startTrackingUse begins to count how long producers were not used. Those that are known are taken for used now.
+// startTrackingUse starts to record when producers are used. Existing producers count as used now.
 func (t *producerTable) startTrackingUse() {
 	if t.tracksUse {
 		return
@@ -50,7 +50,7 @@ func (t *producerTable) startTrackingUse() {
 
 // admit adds a producer that is not there yet, or returns nil if there is no room. Room is made by forgetting the anonymous
 // producer that was least recently used, and for a named one, if all places for names are taken, the named one that was
-// least recently used, if that is namedIdle ago.
+// least recently used, if that was namedProducerExpiry ago.
 func (t *producerTable) admit(id protocol.ProducerID, epoch protocol.ProducerEpoch) *producer {
 	names, others := t.names, 1
 	if id.Named() {
@@ -72,7 +72,7 @@ func (t *producerTable) admit(id protocol.ProducerID, epoch protocol.ProducerEpo
 	return t.insert(&producer{id: id, epoch: epoch, used: t.useTime()})
 }
 
-// evictIdle forgets the named producer that was least recently used if it was idle for long enough.
+// evictIdle removes the least recently used named producer if it has been idle for long enough.
 func (t *producerTable) evictIdle() bool {
 	p := t.named.oldest
 	if p == nil {
@@ -135,7 +135,7 @@ func (t *producerTable) touch(p *producer) {
 }
 
 // ordered returns all producers in the order of the checkpoint: named ones, then anonymous ones, least recently used
-// first. Before the table is dated, named ones come by ID.
+// first. Before the table tracks use, named ones come by ID.
 func (t *producerTable) ordered() []*producer {
 	all := make([]*producer, 0, len(t.byID))
 	if t.tracksUse {

@@ -25,7 +25,7 @@ type producer struct {
 	epoch protocol.ProducerEpoch
 	next  protocol.Sequence // sequences below are in the log
 	runs  []run             // oldest first, at most runsPerProducer
-	used  int64             // leader's time of the last use, Unix ms; 0 until the table is dated
+	used  int64             // leader's time of the last use, Unix ms; 0 until the table tracks use
 
 	older, newer *producer // in its usage list
 }

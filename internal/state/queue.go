@@ -39,10 +39,10 @@ func (o Outcome) String() string {
 	return "unknown"
 }
 
-// Outputs are the messages that are sent when a message has ended, before it is final.
+// Outputs is the set of records that must be published for a message that has ended, before it is final.
 type Outputs uint8
 
-// The letters: bits, never renumber.
+// The outputs: bits, never renumber.
 const (
 	DeadLetter Outputs = 1 // a copy to the subscription's dead-letter topic
 	Receipt    Outputs = 2 // a receipt to the topic that the publisher named
@@ -55,17 +55,17 @@ type Job struct {
 	At       int64          // without a lease: when it may be handed out again, Unix ms
 	Attempts uint32         // how often it was handed out
 	Holder   uint32         // which worker has it, as leaders name them; 0: not known
-	Outcome  Outcome        // not 0: it has ended, and the Letters are still to be sent
+	Outcome  Outcome        // not 0: it has ended, and its Outputs are not published yet
 	Outputs  Outputs
 }
 
-// OutboxBatch is letters of one kind on their way to one partition. They are sent under the same sequence again until it is known that they
-// arrived, so that they arrive once.
+// OutboxBatch is a batch of outputs of one kind in flight to one partition. It is resent under the same sequence until
+// it is known to have arrived, so that it arrives exactly once.
 type OutboxBatch struct {
-	Kind     Outputs // which kind; 0: there is no flight
+	Kind     Outputs // 0 if no batch is in flight
 	To       protocol.TopicPartition
-	Sequence protocol.Sequence // of the first
-	Offsets  []protocol.Offset // the messages that they tell of
+	Sequence protocol.Sequence // of the first record
+	Offsets  []protocol.Offset // of the source messages
 }
 
 // Queue is what a partition keeps of a shared subscription. A message at or above Floor that is neither open nor final was never handed out:
@@ -113,7 +113,7 @@ func (q *Queue) NextOpen(o protocol.Offset) protocol.Offset { return q.final.nex
 // FinalCount returns how many messages above Floor are final.
 func (q *Queue) FinalCount() uint64 { return q.FinalCountFrom(0) }
 
-// FinalCountFrom returns how many messages above Floor are final, counting from an offset on.
+// FinalCountFrom returns how many messages above Floor are final, starting at offset o.
 func (q *Queue) FinalCountFrom(o protocol.Offset) (n uint64) {
 	for _, s := range q.final {
 		n += uint64(max(s.to, o) - max(s.from, o))
@@ -135,7 +135,8 @@ func (q *Queue) ParkedKeys() (int, func(yield func(string, int64) bool)) {
 	return len(q.parked), maps.All(q.parked)
 }
 
-// DropPregrants forgets what was granted ahead, from the end of the log on: its leader had nobody to hand it to.
+// DropPregrants drops the grants from the end of the log on, which a previous leader made for messages that did not
+// exist yet.
 func (q *Queue) DropPregrants(end protocol.Offset) {
 	maps.DeleteFunc(q.open, func(o protocol.Offset, _ Job) bool { return o >= end })
 }

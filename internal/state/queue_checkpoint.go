@@ -12,9 +12,9 @@ import (
 //
 //	u16 length | policy | u64 newest step
 //	u32 final spans, each: u64 from | u64 to
-//	u32 open messages by offset, each: u64 offset | u64 lease | i64 at | u32 attempts | u32 holder | u8 outcome | u8 letters | u8 length | reason
+//	u32 open messages by offset, each: u64 offset | u64 lease | i64 at | u32 attempts | u32 holder | u8 outcome | u8 outputs | u8 length | reason
 //	u32 parked keys in order, each: u8 length | key | i64 until
-//	u8 letters of the flight, and if not 0: u64 topic | u32 partition | u64 sequence | u32 offsets, each u64
+//	u8 kind of the batch in flight, and if not 0: u64 topic | u32 partition | u64 sequence | u32 offsets, each u64
 const (
 	spanSize      = 16
 	minJobSize    = 35

@@ -11,7 +11,8 @@ import (
 // any number that keep less. It leaves room for one more step, and for what else there is.
 const maxQueuesBytes = MaxCheckpointBytes - 100<<20
 
-// maxCheckpointSize is what the queue may come to take in a checkpoint, if all open messages are rejected for long reasons.
+// maxCheckpointSize returns what the queue would take in a checkpoint if all open messages were rejected with long
+// reasons.
 func (q *Queue) maxCheckpointSize() int {
 	return len(q.open)*(minJobSize+MaxReasonBytes) + len(q.final)*spanSize + len(q.parked)*(minParkedSize+MaxParkedKeyBytes)
 }
@@ -102,7 +103,7 @@ func (s *State) queueOpened(payload []byte) (Result, bool) {
 }
 
 // QueueStep takes a step of a shared subscription. Needs VersionQueued. Result: the floor | how many messages
-// it did not apply to (Queue.Take). CodeLimitExceeded: the partition's shared subscriptions keep too much to hand out more.
+// it did not apply to (Queue.ApplyStep). CodeLimitExceeded: the partition's shared subscriptions keep too much to hand out more.
 func QueueStep(subscription string, step *Step) Op {
 	return Op{codeQueueStep, appendStep(appendName(make([]byte, 0, 64), subscription), step)}
 }

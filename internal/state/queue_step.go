@@ -21,13 +21,13 @@ type ChangeKind uint8
 // The kinds, and what they use beside From and Count.
 const (
 	Grant        ChangeKind = 1 // hands messages out, an attempt of each begins: Holder
-	End          ChangeKind = 2 // ends messages: Held, Outcome, Letters, Text (a reason)
+	End          ChangeKind = 2 // ends messages: Held, Outcome, Outputs, Text (a reason)
 	Retry        ChangeKind = 3 // gives messages back for another attempt: Held, At
 	Release      ChangeKind = 4 // gives messages back that were not tried, so that the attempt does not count: Held
 	Park         ChangeKind = 5 // makes the messages of a key wait: Text (the key), At; no messages
 	Wake         ChangeKind = 6 // ends a Park: Text; no messages
-	BeginPublish ChangeKind = 7 // puts letters on their way: Flight; no messages
-	EndPublish   ChangeKind = 8 // they have arrived: no messages
+	BeginPublish ChangeKind = 7 // puts a batch of outputs in flight: Batch; no messages
+	EndPublish   ChangeKind = 8 // the batch has arrived: no messages
 	Skip         ChangeKind = 9 // ends everything below From, which is gone from the log
 )
 
@@ -40,13 +40,13 @@ type Change struct {
 	At      int64          // Unix ms
 	Holder  uint32
 	Outcome Outcome
-	Outputs Outputs // what has to be sent before the messages are final
+	Outputs Outputs // what must be published before the messages are final
 	Text    string
 	Batch   OutboxBatch
 }
 
-// ApplyStep takes a step, and returns of how many messages it did not apply to: 0, or the leader's copy was not right. A step whose After is not the one taken
-// last is not taken, and counts as one message.
+// ApplyStep applies a step and returns how many of its messages it did not apply to, which is 0 unless the leader's
+// copy was wrong. A step whose Previous is not the last step is not applied, and counts as one message.
 func (q *Queue) ApplyStep(s *Step) (missed uint64) {
 	switch {
 	case s.Number <= q.LastStep:
@@ -61,8 +61,9 @@ func (q *Queue) ApplyStep(s *Step) (missed uint64) {
 	return missed
 }
 
-// ApplyChange makes one change of the step with a number, and returns of how many messages it did not apply to. Leaders use it on their copy while they
-// prepare the step, so that each change sees what those before it do; Taken is theirs to set when the step is complete.
+// ApplyChange applies one change of the step numbered lease, and returns how many of its messages it did not apply to.
+// A leader calls it on its copy while it prepares the step, so that each change sees the earlier ones, and sets
+// LastStep when the step is complete.
 func (q *Queue) ApplyChange(lease protocol.Lease, c *Change) (missed uint64) {
 	to := c.From + protocol.Offset(c.Count)
 	each := func(apply func(protocol.Offset) bool) {
@@ -156,7 +157,7 @@ func (q *Queue) end(c *Change, to protocol.Offset) (missed uint64) {
 	return missed
 }
 
-// endPublish notes that the letters of the flight have arrived. Messages without another letter are final.
+// endPublish records that the batch in flight has arrived. Messages without further outputs become final.
 func (q *Queue) endPublish() {
 	for _, o := range q.InFlight.Offsets {
 		j, ok := q.open[o]
@@ -186,8 +187,8 @@ func (q *Queue) skip(to protocol.Offset) {
 
 // appendStep encodes s, as uvarints but where a length stands before text:
 //
-//	number | distance to the number before | changes, each: kind | from | count | holder | held | at | outcome | letters | length, text
-//	Post, after its kind: letters | topic | partition | sequence | offsets | each as the distance to the one before
+//	number | distance to the number before | changes, each: kind | from | count | holder | held | at | outcome | outputs | length, text
+//	BeginPublish, after its kind: outputs | topic | partition | sequence | offsets | each as the distance to the one before
 //
 // Fields that a kind does not use are left out.
 func appendStep(dst []byte, s *Step) []byte {

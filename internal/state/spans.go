@@ -53,7 +53,7 @@ func (s *spans) add(from, to protocol.Offset) {
 	*s = slices.Replace(*s, i, end, span{from, to})
 }
 
-// removeBelow takes out everything below o.
+// removeBelow removes all offsets below o.
 func (s *spans) removeBelow(o protocol.Offset) {
 	i := s.find(o)
 	*s = slices.Delete(*s, 0, i)

@@ -6,6 +6,6 @@
 //
 // Problems holds what else health must know of subscriptions: lost records, dropped receipts, skipped alarm events and missing workers.
 //
-// Bounds: one entry for each cursor, MaxSeries subscriptions in the metrics, maxNamed in
+// Bounds: one entry for each cursor, MaxSeries subscriptions in the metrics, maxListed in
 // Watcher.Held.
 package backlog

@@ -12,8 +12,9 @@ const (
 	clockSyncTime = 10 * time.Minute
 )
 
-// trustedNow returns the time by which subscriptions are old, when the Watcher has run for up. A clock can be set wrong, also on all brokers at
-// once, and a cursor that was deleted is gone. So the wall clock is believed once, after settleTime; later it may only turn out to be ahead.
+// trustedNow returns the time against which subscriptions expire, given the Watcher's uptime. A clock can be wrong,
+// even on all brokers at once, and a deleted cursor cannot be restored. The wall clock is therefore trusted once, after
+// clockSyncTime, and can later only move the result back.
 func (w *Watcher) trustedNow(now time.Time, up time.Duration) (t time.Time, ok bool) {
 	if up < clockSyncTime {
 		return t, false
@@ -28,8 +29,8 @@ func (w *Watcher) trustedNow(now time.Time, up time.Duration) (t time.Time, ok b
 	return t, true
 }
 
-// expireIdle has subscriptions forgotten that nobody has used for long. When they were used is in the state of the partition, so that it
-// survives leaders. Below the level that keeps it, it is 0.
+// expireIdle deletes subscriptions that have been idle for too long. The time of last use is in the partition's state,
+// so it survives leaders. It is 0 below the level that tracks it.
 func (w *Watcher) expireIdle(ctx context.Context, up time.Duration) {
 	after := w.cfg.ForgetAfter
 	if after <= 0 {

@@ -28,7 +28,7 @@ var (
 		"Partitions led here on which a subscription has consumers and records, and has not got on for a minute.", nil, nil)
 )
 
-// subscriptionLag is a subscription on all partitions led here.
+// subscriptionLag sums a subscription's lag over all partitions led here.
 type subscriptionLag struct {
 	topic, subscription string
 	records             uint64

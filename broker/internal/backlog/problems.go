@@ -35,7 +35,7 @@ type problem struct {
 	why         string // of the last occurrence
 }
 
-// ProblemList is the cases of one kind, the oldest first: at most maxNamed of Total.
+// ProblemList is the cases of one kind, the oldest first: at most maxListed of Total.
 type ProblemList struct {
 	Kind  protocol.Problem
 	Cases []Held

@@ -72,7 +72,7 @@ type cursorKey struct {
 	subscription string
 }
 
-// cursorLag is a cursor with records behind it.
+// cursorLag is a cursor that has unacknowledged records.
 type cursorLag struct {
 	offset         protocol.Offset
 	activation     protocol.Activation
@@ -81,7 +81,7 @@ type cursorLag struct {
 	stalledFor     time.Duration
 	consumer       string
 	delivered      uint64    // of a shared subscription: Queue.Delivered
-	reason         string    // it does not get on
+	reason         string    // why it is stalled
 	blocked        bool      // it has reached a limit, which is reported without waiting for HeldAfter
 	noWorkersSince time.Time // since when it has had ready messages and no workers; zero: it has not
 }
@@ -89,7 +89,7 @@ type cursorLag struct {
 // Watcher looks at all cursors now and then.
 type Watcher struct {
 	cfg       Config
-	startTime time.Time // what the wall clock showed when Run began, as steady believes it; Run's
+	startTime time.Time // what the wall clock showed when Run began, according to trustedNow; owned by Run
 
 	mu       sync.Mutex // guards the following; what they point to does not change
 	lastPoll time.Time
@@ -122,7 +122,7 @@ func (w *Watcher) Run(ctx context.Context) {
 	}
 }
 
-// poll goes over the cursors of all partitions that are led here. One goroutine calls it.
+// poll examines the cursors of all partitions led here. Only one goroutine calls it.
 func (w *Watcher) poll(now time.Time) {
 	w.mu.Lock()
 	before, removedBefore, elapsed := w.lags, w.removed, now.Sub(w.lastPoll)
@@ -206,7 +206,7 @@ func (w *Watcher) Held() (worst []Held, total int) {
 	return longestFirst(worst), len(worst)
 }
 
-// longestFirst sorts cases by their duration, and returns the first maxNamed.
+// longestFirst sorts cases by their duration, and returns the first maxListed.
 func longestFirst(all []Held) []Held {
 	slices.SortFunc(all, func(a, b Held) int {
 		return cmp.Or(cmp.Compare(b.For, a.For), cmp.Compare(a.Subscription, b.Subscription),

@@ -40,7 +40,7 @@ type Courier struct {
 	limiter *limiter
 	streams *streamPool
 
-	lastWarning atomic.Pointer[time.Time] // when a line was logged about an errand that takes long
+	lastWarning atomic.Pointer[time.Time] // when a line was logged about a slow call
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelCauseFunc

@@ -16,7 +16,7 @@
 //
 // Bounds:
 //
-//   - To one partition, targetCalls calls and targetBytes are tried at the same time, to all of them together totalBytes. More wait. A call
-//     counts only while a leader is being asked, for attemptLimit at most: who waits for an election holds up nobody else.
-//   - Streams that nobody uses are kept for idleFor, and idleStreams at most.
+//   - To one partition, partitionCalls calls and partitionBytes are tried at the same time, to all of them together totalBytes. More wait. A call
+//     counts only while a leader is being asked, for attemptTimeout at most: who waits for an election holds up nobody else.
+//   - Streams that nobody uses are kept for idleTimeout, and maxIdleStreams at most.
 package courier

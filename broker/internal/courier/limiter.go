@@ -14,7 +14,8 @@ const (
 	totalBytes     = 64 << 20
 )
 
-// limiter bound what is being tried. A call takes room of its partition first, so that one that is slow leaves room to the others.
+// limiter bounds the bytes and calls in flight. A call acquires from its partition's budget first, so that a slow
+// partition cannot use up the total.
 type limiter struct {
 	total *backend.Budget
 
@@ -24,14 +25,14 @@ type limiter struct {
 
 type partitionLimit struct {
 	*backend.Budget
-	users int // guarded by rooms.mu
+	users int // guarded by limiter.mu
 }
 
 func newLimiter() *limiter {
 	return &limiter{total: backend.NewBudget(totalBytes), partitions: map[protocol.TopicPartition]*partitionLimit{}}
 }
 
-// acquire waits for room for size bytes to a partition, until leave is called.
+// acquire waits until size bytes may be sent to a partition. The caller must call leave.
 func (r *limiter) acquire(ctx context.Context, to protocol.TopicPartition, size int) (leave func(), err error) {
 	r.mu.Lock()
 	own := r.partitions[to]

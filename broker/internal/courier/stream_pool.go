@@ -20,7 +20,7 @@ const (
 	maxIdleStreams = 1024
 )
 
-// streamKey is what a produce stream is for.
+// streamKey identifies the partition and the producer of a produce stream.
 type streamKey struct {
 	to    protocol.TopicPartition
 	id    protocol.ProducerID
@@ -35,7 +35,7 @@ type stream struct {
 	idle    *time.Timer // runs while it is kept
 }
 
-// streamPool are the produce streams to other brokers.
+// streamPool holds the produce streams to other brokers.
 type streamPool struct {
 	clients []*relay.Client // one for each token
 	token   atomic.Uint32   // of the client that is let in, as far as is known
@@ -146,7 +146,7 @@ func (st *stream) readAck() error {
 	return nil
 }
 
-// get returns the stream that is kept for a route, nil if there is none to this leader.
+// get removes and returns the idle stream for a key, or nil if there is none to this leader.
 func (s *streamPool) get(at streamKey, leader protocol.BrokerID) *stream {
 	s.mu.Lock()
 	st := s.idle[at]
@@ -163,7 +163,7 @@ func (s *streamPool) get(at streamKey, leader protocol.BrokerID) *stream {
 	return st
 }
 
-// put keeps a stream for the next call on its route.
+// put keeps a stream for the next call with the same key.
 func (s *streamPool) put(at streamKey, st *stream) {
 	s.mu.Lock()
 	old := s.idle[at]

@@ -42,7 +42,7 @@ type Client struct {
 	sessions map[protocol.BrokerID]*remoteSession // guarded by mu
 }
 
-// remoteSession is a client on another broker, once it was greeted there, or why it was not.
+// remoteSession is a client's session on another broker, or the error of its handshake.
 type remoteSession struct {
 	ready chan struct{} // closed once the fields below are set
 	link  *link
@@ -107,7 +107,8 @@ func (c *Client) open(ctx context.Context, to protocol.BrokerID, open []byte) (*
 	return nil, nil, err
 }
 
-// cancelWhenDead cancels ctx when a broker was not alive at two looks in a row: no answer will come. dead are those before this one.
+// cancelWhenDead calls cancel once a broker has failed two liveness checks in a row, because no answer will come. dead
+// counts the failed checks so far.
 func (r *Relay) cancelWhenDead(ctx context.Context, id protocol.BrokerID, dead int, cancel context.CancelFunc) {
 	time.AfterFunc(livenessInterval, func() {
 		switch {
@@ -122,8 +123,8 @@ func (r *Relay) cancelWhenDead(ctx context.Context, id protocol.BrokerID, dead i
 	})
 }
 
-// openStream opens a stream between brokers and writes its beginning. The multiplexer knows no deadline for that, and a broker that hangs may
-// hold it up until the connection is given up: then only the goroutine here waits.
+// openStream opens a stream between brokers and writes its prefix. The multiplexer has no deadline for that, and a hung
+// broker can block it until the connection is given up, so a separate goroutine does the waiting.
 func (r *Relay) openStream(ctx context.Context, l *link, typ byte, id uint64, rest []byte) (*Stream, error) {
 	b := make([]byte, 0, prefixSize+len(rest))
 	b = append(binary.BigEndian.AppendUint64(append(b, typ), id), rest...)
@@ -191,7 +192,7 @@ func readReply(ctx context.Context, st *Stream) ([]byte, error) {
 	return nil, e.Err()
 }
 
-// acquireSession returns where the client is on a broker, for one more stream, which must be taken back with left.
+// acquireSession returns the client's session on a broker for one more stream. The caller must call releaseSession.
 func (c *Client) acquireSession(ctx context.Context, to protocol.BrokerID) (*remoteSession, error) {
 	c.mu.Lock()
 	at := c.sessions[to]
@@ -225,7 +226,7 @@ func (c *Client) acquireSession(ctx context.Context, to protocol.BrokerID) (*rem
 	return at, nil
 }
 
-// expired reports whether the client must be greeted again.
+// expired reports whether the client needs a new handshake.
 func (at *remoteSession) expired() bool {
 	select {
 	case <-at.ready:
@@ -235,7 +236,7 @@ func (at *remoteSession) expired() bool {
 	}
 }
 
-// handshake makes the client known to a broker.
+// handshake opens the client's session on a broker.
 func (c *Client) handshake(to protocol.BrokerID, at *remoteSession) {
 	defer close(at.ready)
 	ctx, cancel := context.WithTimeout(c.r.ctx, handshakeTimeout)
@@ -283,7 +284,7 @@ func (c *Client) sendHello(ctx context.Context, l *link, id uint64) error {
 	return nil
 }
 
-// releaseSession takes back a reside.
+// releaseSession undoes acquireSession.
 func (c *Client) releaseSession(to protocol.BrokerID, at *remoteSession) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -304,7 +305,7 @@ func (c *Client) closeIdleSession(to protocol.BrokerID, at *remoteSession) {
 	}
 }
 
-// dropSession makes the next stream greet the client again.
+// dropSession makes the next stream start with a new handshake.
 func (c *Client) dropSession(to protocol.BrokerID, at *remoteSession) {
 	c.mu.Lock()
 	known := c.sessions[to] == at
@@ -331,7 +332,7 @@ func (c *Client) Close() {
 	}
 }
 
-// closeSession ends the client on a broker, once it has no streams there.
+// closeSession ends a session that has no streams.
 func (c *Client) closeSession(at *remoteSession) {
 	<-at.ready
 	if at.err == nil {
@@ -339,7 +340,7 @@ func (c *Client) closeSession(at *remoteSession) {
 	}
 }
 
-// sendGoodbye ends a client on a connection and its use of that.
+// sendGoodbye ends a client on a link and releases the link.
 func (r *Relay) sendGoodbye(l *link, id uint64) {
 	if st, err := r.openStream(r.ctx, l, typeGoodbye, id, nil); err == nil { // else the connection has ended, and the client with it
 		_ = st.Close()

@@ -98,7 +98,7 @@ func (r *Relay) Serve(from protocol.BrokerID, conn net.Conn) {
 	}
 }
 
-// handleStream reads what a stream is and hands it over.
+// handleStream reads the prefix of a stream and passes the stream to its client.
 func (in *inbound) handleStream(s *yamux.Stream) {
 	_ = s.SetReadDeadline(time.Now().Add(handshakeTimeout)) // fails never
 	var head [prefixSize]byte
@@ -142,7 +142,7 @@ func (in *inbound) client(s *yamux.Stream, typ byte, id uint64) (*Conn, error) {
 	return nil, fmt.Errorf("type %d of client %d, known: %t", typ, id, c != nil)
 }
 
-// acceptClient makes a connection for a client that comes first.
+// acceptClient creates the Conn of a new client.
 func (in *inbound) acceptClient(s *yamux.Stream, id uint64, typ byte) (*Conn, error) {
 	remote, err := readText(s, 1)
 	if err != nil {

@@ -23,7 +23,7 @@ type link struct {
 	idle  *time.Timer // runs while there is none; guarded by Relay.mu
 }
 
-// expired reports whether another link is needed.
+// expired reports whether a new link is needed.
 func (l *link) expired() bool {
 	select {
 	case <-l.done:
@@ -51,7 +51,7 @@ func (r *Relay) Started(id protocol.BrokerID) {
 	}
 }
 
-// acquireLink returns the connection to a broker for one more client, who must leave it.
+// acquireLink returns the connection to a broker for one more client. The caller must call releaseLink.
 func (r *Relay) acquireLink(ctx context.Context, to protocol.BrokerID) (*link, error) {
 	r.mu.Lock()
 	l := r.links[to]
@@ -83,7 +83,7 @@ func (r *Relay) acquireLink(ctx context.Context, to protocol.BrokerID) (*link, e
 	return l, nil
 }
 
-// releaseLink takes back a join.
+// releaseLink undoes acquireLink.
 func (r *Relay) releaseLink(l *link) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -39,7 +39,7 @@ const (
 	// A broker that could not be reached is dialled again after redialAfter, one that knows no relays after unsupportedFor.
 	redialAfter    = 50 * time.Millisecond
 	unsupportedFor = time.Minute
-	// keepAlive is how often both ends of an idle connection say something, writeStuck how long one write may take.
+	// keepAlive is how often both ends of an idle connection say something, writeTimeout how long one write may take.
 	keepAlive    = 2 * time.Second
 	writeTimeout = 5 * time.Second
 	// lostAfter is how long a broker must be believed dead until its connections are closed. Looks are counted, as with the silence of
