@@ -60,7 +60,7 @@ func (p *Problems) add(k problemKey, next problem) {
 	p.all[k] = next
 }
 
-// expire removes the problems that last occurred problemMemory ago, and those that are known to be over.
+// expire removes the problems that last occurred problemRetention ago, and those that are known to be over.
 func (p *Problems) expire(now time.Time, over func(problemKey) bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

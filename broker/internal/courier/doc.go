@@ -1,8 +1,9 @@
-// Package courier appends batches to partitions that any broker leads, each once: what the broker itself has to say, not its clients.
+// Package courier publishes the broker's own records, such as dead letters, exactly once to partitions that any broker
+// leads.
 //
-// It owns the way to the leader: finding it, trying again, and the produce streams to other brokers, on which it speaks the protocol as
-// a client does (protocol/SPEC.md, sections 5 and 10), by package relay. What is appended, and under which sequence, is its users' affair;
-// that a repeat counts once is decided by the partition (package state).
+// It finds the leader, retries, and keeps produce streams to other brokers, on which it speaks the protocol as a client
+// does (protocol/SPEC.md, sections 5 and 10) through package relay. Its callers choose the batches and their sequences,
+// and the partition discards duplicates (package state).
 //
 // Rules for users:
 //

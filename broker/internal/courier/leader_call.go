@@ -13,31 +13,31 @@ import (
 )
 
 const (
-	// retryMin and retryMax are between attempts while no newer leader is known.
+	// retryMin and retryMax bound the backoff between attempts while no newer leader is known.
 	retryMin = 10 * time.Millisecond
 	retryMax = time.Second
-	// attemptTimeout is how long a leader may take to answer. It is a backstop: one that is lost is known sooner.
+	// attemptTimeout is how long a leader may take to answer. It is a backstop, because a lost leader is detected
+	// sooner.
 	attemptTimeout = 30 * time.Second
-	// deposedGrace is how long a leader that was replaced may still answer what it had.
+	// deposedGrace is how long a replaced leader may still answer.
 	deposedGrace = 20 * time.Millisecond
-	// warnAfter is when an errand that does not succeed is worth a line in the log, complainEvery how often there is one.
+	// A call that has not succeeded after warnAfter is logged, at most once per warnInterval.
 	warnAfter    = 10 * time.Second
 	warnInterval = time.Minute
 )
 
-// leaderCall is one thing to be done by the leader of a partition, whoever that is.
+// leaderCall is an operation for the leader of a partition, whichever broker that is.
 type leaderCall struct {
 	to     protocol.TopicPartition
-	size   int // bytes that it takes while it is tried
+	size   int // bytes in flight during an attempt
 	local  func(context.Context, backend.Partition) error
 	remote func(context.Context, protocol.BrokerID) error
 
 	started time.Time
-	asked   wire.Leader // whom it was tried on last
-	hint    wire.Leader // the newest leader that another broker named
+	tried   wire.Leader // the leader of the last attempt
 }
 
-// callLeader tries an errand until there is an answer that lasts, or ctx ends.
+// callLeader retries a call until it succeeds, fails permanently or ctx ends.
 func (c *Courier) callLeader(ctx context.Context, e *leaderCall) error {
 	ctx, done, err := c.begin(ctx)
 	if err != nil {
@@ -45,8 +45,9 @@ func (c *Courier) callLeader(ctx context.Context, e *leaderCall) error {
 	}
 	defer done()
 	e.started = time.Now()
+	finder := c.leaders.Finder(e.to)
 	for pause := retryMin; ; pause = min(2*pause, retryMax) {
-		err := c.try(ctx, e)
+		err := c.try(ctx, e, finder)
 		switch {
 		case err == nil:
 			return nil
@@ -56,13 +57,16 @@ func (c *Courier) callLeader(ctx context.Context, e *leaderCall) error {
 			return fmt.Errorf("courier: partition %s: %w; the last attempt: %v", e.to, context.Cause(ctx), err) //nolint:errorlint // not an answer
 		}
 		c.warnSlow(e, err)
-		if e.learn(err) || c.await(ctx, e, pause) {
+		if errors.Is(err, protocol.ErrNotLeader) {
+			finder.Redirect(err)
+		}
+		if finder.Await(ctx, pause/2+rand.N(pause/2)) {
 			pause = retryMin
 		}
 	}
 }
 
-// warnSlow logs why an errand takes long, for one of all that do.
+// warnSlow logs why a call is slow. The rate limit is shared by all calls.
 func (c *Courier) warnSlow(e *leaderCall, err error) {
 	now, last := time.Now(), c.lastWarning.Load()
 	if now.Sub(e.started) < warnAfter || last != nil && now.Sub(*last) < warnInterval || !c.lastWarning.CompareAndSwap(last, &now) {
@@ -70,10 +74,10 @@ func (c *Courier) warnSlow(e *leaderCall, err error) {
 	}
 	topic, _ := c.cfg.Meta.Topic(e.to.Topic)
 	c.cfg.Log.Warn("cannot append to a partition; retrying", "topic", topic.Name, "partition", uint32(e.to.Partition),
-		"leader", uint64(e.asked.Leader), "for", now.Sub(e.started), "err", err)
+		"leader", uint64(e.tried.Leader), "for", now.Sub(e.started), "err", err)
 }
 
-// permanentError returns the answer that another attempt would get as well, nil if err is none.
+// permanentError returns the error that another attempt would get as well, or nil if a retry may succeed.
 func permanentError(err error) error {
 	var pe *protocol.Error
 	if !errors.As(err, &pe) {
@@ -93,8 +97,8 @@ func permanentError(err error) error {
 	return pe
 }
 
-// try asks whoever leads now.
-func (c *Courier) try(ctx context.Context, e *leaderCall) error {
+// try makes one attempt on the current leader.
+func (c *Courier) try(ctx context.Context, e *leaderCall, finder *backend.LeaderFinder) error {
 	leave, err := c.limiter.acquire(ctx, e.to, e.size)
 	if err != nil {
 		return err
@@ -103,15 +107,11 @@ func (c *Courier) try(ctx context.Context, e *leaderCall) error {
 	if _, known := c.cfg.Meta.Topic(e.to.Topic); !known && c.cfg.Meta.Deleted(e.to.Topic) {
 		return protocol.Errorf(protocol.CodeTopicNotFound, "topic %d was deleted", e.to.Topic)
 	}
-	e.asked = wire.Leader{Topic: e.to.Topic, Partition: e.to.Partition}
-	e.asked.Leader, e.asked.Epoch = c.cfg.Leaders.Leader(e.to)
-	if e.hint.Epoch > e.asked.Epoch {
-		e.asked.Leader, e.asked.Epoch = e.hint.Leader, e.hint.Epoch
-	}
+	e.tried = finder.Next()
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	defer c.leaders.After(e.asked, func() { time.AfterFunc(deposedGrace, cancel) })()
-	switch e.asked.Leader {
+	defer c.leaders.After(e.tried, func() { time.AfterFunc(deposedGrace, cancel) })()
+	switch e.tried.Leader {
 	case 0:
 		return protocol.Errorf(protocol.CodeUnavailable, "no known leader")
 	case c.cfg.Self:
@@ -121,30 +121,5 @@ func (c *Courier) try(ctx context.Context, e *leaderCall) error {
 		}
 		return e.local(ctx, p)
 	}
-	return e.remote(ctx, e.asked.Leader)
-}
-
-// learn reports whether a broker that does not lead has named a newer leader than the one that was asked.
-func (e *leaderCall) learn(err error) bool {
-	var pe *protocol.Error
-	if !errors.As(err, &pe) || pe.Code != protocol.CodeNotLeader || pe.Leader == 0 || pe.Epoch <= e.asked.Epoch {
-		return false
-	}
-	e.hint.Leader, e.hint.Epoch = pe.Leader, pe.Epoch
-	return true
-}
-
-// await waits until there is a newer leader than the one that was asked, which it reports, or until pause is over.
-func (c *Courier) await(ctx context.Context, e *leaderCall, pause time.Duration) bool {
-	moved := make(chan struct{})
-	defer c.leaders.After(wire.Leader{Topic: e.to.Topic, Partition: e.to.Partition, Epoch: e.asked.Epoch}, func() { close(moved) })()
-	timer := time.NewTimer(pause/2 + rand.N(pause/2))
-	defer timer.Stop()
-	select {
-	case <-moved:
-		return true
-	case <-timer.C:
-	case <-ctx.Done():
-	}
-	return false
+	return e.remote(ctx, e.tried.Leader)
 }

@@ -51,16 +51,6 @@ func streamFeatures(all []string) []string {
 	})
 }
 
-// opening is a stream that was refused here and is to be served by the leader of its partition.
-type opening struct {
-	c     *conn
-	tp    protocol.TopicPartition
-	frame []byte
-	asked protocol.BrokerID // whom it was tried on last
-	epoch protocol.Epoch    // in which that leads
-	hint  protocol.Error    // the newest leader that another broker named
-}
-
 // onLeader serves a stream here if this broker leads its partition, and otherwise relays it to the leader if the client
 // wants that. It retries authorize until this broker knows the topic. serve returns an error only if it has not answered.
 func onLeader[T any](c *conn, st *stream, kind protocol.Kind, body []byte, authorize func() (*backend.Grant[T], error), serve func(T) error) (err error) {
@@ -110,18 +100,27 @@ func (c *conn) route(st *stream, kind protocol.Kind, body []byte, here func() er
 	if !ok {
 		return refused
 	}
-	o := &opening{c: c, tp: tp, frame: frame.Append(nil, kind, body)}
+	open, finder := frame.Append(nil, kind, body), c.srv.cfg.Watcher.Finder(tp)
 	ctx, cancel := c.openContext(st, leaderWait)
 	defer cancel()
 	until := time.Now().Add(relayWait)
 	for pause := relayRetryMin; ; pause = min(2*pause, relayRetryMax) {
-		up, first, err := o.try(ctx, pause)
-		if o.outdated() {
+		leader := finder.Next()
+		attempt, stop := finder.WithCancelOnChange(ctx)
+		up, first, err := c.openOnLeader(attempt, leader.Leader, open)
+		stop()
+		if err == nil {
+			leader.Epoch = epochOf(first)
+			return c.pipe(st, up, first, leader)
+		}
+		finder.Redirect(err)
+		if again(err) {
+			finder.Await(ctx, pause)
+		}
+		if finder.Outdated() {
 			until = time.Now().Add(relayWait)
 		}
 		switch {
-		case err == nil:
-			return c.pipe(st, up, first, wire.Leader{Topic: tp.Topic, Partition: tp.Partition, Leader: o.asked, Epoch: epochOf(first)})
 		case errors.Is(err, relay.ErrUnsupported) || ctx.Err() != nil || time.Now().After(until):
 			return refused // the client may reach the leader itself
 		case !again(err):
@@ -133,39 +132,13 @@ func (c *conn) route(st *stream, kind protocol.Kind, body []byte, here func() er
 	}
 }
 
-// try opens the stream on whoever leads now. After a failure that may pass it returns when there is a newer leader or pause is over.
-func (o *opening) try(ctx context.Context, pause time.Duration) (*relay.Stream, []byte, error) {
-	leader, epoch := o.c.srv.cfg.Leaders.Leader(o.tp) // it may still say that this broker leads, which is no news to wait for
-	if o.hint.Epoch > epoch {
-		leader, epoch = o.hint.Leader, o.hint.Epoch
+// openOnLeader opens a stream on the leader if that is another broker. This broker has refused the stream already, but
+// may still be listed as the leader.
+func (c *conn) openOnLeader(ctx context.Context, leader protocol.BrokerID, open []byte) (*relay.Stream, []byte, error) {
+	if leader == 0 || leader == c.srv.cfg.Self {
+		return nil, nil, protocol.Errorf(protocol.CodeNotLeader, "no other broker is known to lead")
 	}
-	o.asked, o.epoch = leader, epoch
-	ctx, moved := context.WithCancel(ctx)
-	defer moved()
-	defer o.c.srv.cfg.Watcher.After(wire.Leader{Topic: o.tp.Topic, Partition: o.tp.Partition, Epoch: epoch}, moved)()
-	var err error = protocol.Errorf(protocol.CodeNotLeader, "no other broker is known to lead")
-	if leader != 0 && leader != o.c.srv.cfg.Self {
-		var up *relay.Stream
-		var first []byte
-		if up, first, err = o.c.away.Open(ctx, leader, o.frame); err == nil {
-			return up, first, nil
-		}
-	}
-	var pe *protocol.Error
-	if errors.As(err, &pe) && pe.Leader != 0 && pe.Epoch > max(epoch, o.hint.Epoch) {
-		o.hint = *pe
-		return nil, nil, err
-	}
-	if again(err) {
-		wait(ctx.Done(), pause)
-	}
-	return nil, nil, err
-}
-
-// outdated reports whether there is a newer leader than the one that the stream was tried on.
-func (o *opening) outdated() bool {
-	_, epoch := o.c.srv.cfg.Leaders.Leader(o.tp)
-	return max(epoch, o.hint.Epoch) > o.epoch
+	return c.away.Open(ctx, leader, open)
 }
 
 // again reports whether another attempt to relay an opening may succeed soon.
