@@ -29,9 +29,9 @@ func (b *Broker) openBacklog() {
 	})
 }
 
-func (b *Broker) outlook(tp protocol.TopicPartition, subscription string) (backlog.Queue, bool) {
+func (b *Broker) outlook(tp protocol.TopicPartition, subscription string) (backlog.QueueStatus, bool) {
 	o, ok := b.backend.QueueStatus(tp, subscription)
-	return backlog.Queue(o), ok
+	return backlog.QueueStatus(o), ok
 }
 
 func (b *Broker) receiptsDropped(tp protocol.TopicPartition, subscription string, receipts int, why string) {
@@ -47,14 +47,14 @@ func (b *Broker) ReportSkippedAlarms(subscription string, events int, why string
 }
 
 func (b *Broker) fillHeld(s *wire.ClusterStatus) {
-	held, total := b.backlog.Held()
+	held, total := b.backlog.Stalled()
 	s.Held, s.HeldTotal = heldOnWire(held), uint32(total)
 	for _, l := range b.problems.List(time.Now()) {
 		s.Problems = append(s.Problems, wire.ProblemList{Kind: string(l.Kind), Cases: heldOnWire(l.Cases), Total: uint32(l.Total)})
 	}
 }
 
-func heldOnWire(all []backlog.Held) (out []wire.HeldSubscription) {
+func heldOnWire(all []backlog.Stall) (out []wire.HeldSubscription) {
 	for _, h := range all {
 		out = append(out, wire.HeldSubscription{
 			Topic: h.TP.Topic, Partition: h.TP.Partition, Subscription: h.Subscription, Cursor: h.Cursor, Records: h.Records,

@@ -15,18 +15,18 @@ type Version uint8
 
 const (
 	VersionFirst Version = 1
-	// VersionDated has the same layout. From the first such command on the partition dates its producers and forgets named ones
-	// that are idle (producerTable).
-	VersionDated Version = 2
+	// VersionProducerExpiry has the same layout. From the first such command on, the partition records when producers
+	// are used and evicts named ones that are idle (producerTable).
+	VersionProducerExpiry Version = 2
 
-	// VersionUsed has the same layout. From the first such command on the partition keeps when subscriptions were used, and can forget
-	// them for that (CursorForget).
-	VersionUsed Version = 3
+	// VersionSubscriptionExpiry has the same layout. From the first such command on, the partition records when
+	// subscriptions are used, so that idle ones can be deleted (CursorForget).
+	VersionSubscriptionExpiry Version = 3
 
-	// VersionQueued has the same layout. It brings shared subscriptions (QueueOpen and others).
-	VersionQueued Version = 4
+	// VersionWorkQueues has the same layout. It brings shared subscriptions (QueueOpen and others).
+	VersionWorkQueues Version = 4
 
-	newestVersion = VersionQueued
+	newestVersion = VersionWorkQueues
 )
 
 // The kinds of commands. Never renumber.

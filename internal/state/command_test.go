@@ -96,7 +96,7 @@ func TestCommandParse(t *testing.T) {
 func TestCommandBuilderReuse(t *testing.T) {
 	b := goldenOps()
 	first := bytes.Clone(b.Bytes())
-	b.Reset(VersionDated, 8, 1)
+	b.Reset(VersionProducerExpiry, 8, 1)
 	require.Zero(t, b.Len())
 	require.Equal(t, CommandHeaderSize, b.Size())
 	b.Add(SetStart(1))

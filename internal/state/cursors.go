@@ -12,7 +12,7 @@ import (
 type Cursor struct {
 	Offset     protocol.Offset     // records below are acknowledged; retention does not move it, the consumer is told of the gap
 	Activation protocol.Activation // the current turn; 0: no consumer was active yet
-	Used       int64               // leader's time of the last use, Unix ms; 0 before the first command of VersionUsed
+	Used       int64               // leader's time of the last use, Unix ms; 0 before the first command of VersionSubscriptionExpiry
 	Shared     bool                // workers share its messages (Queue): no consumer can be active
 	Policy     string              // Queue.Policy, if it is shared
 }
@@ -25,7 +25,7 @@ type cursorTable struct {
 	// maxDeletedActivation is the greatest activation of a deleted subscription. A new one goes on from there, so that a consumer of
 	// a deleted subscription cannot acknowledge on its successor of the same name.
 	maxDeletedActivation protocol.Activation
-	tracksUse            bool  // a command of VersionUsed was applied
+	tracksUse            bool  // a command of VersionSubscriptionExpiry was applied
 	now                  int64 // leader's time of the command that is being applied, Unix ms
 }
 
@@ -187,7 +187,7 @@ func (s *State) cursorDelete(name []byte) Result {
 	return Result{A: 1}
 }
 
-// CursorForget deletes a subscription that was not used since a time, Unix ms. It needs VersionUsed. Result: 1 if it was deleted | 0.
+// CursorForget deletes a subscription that was not used since a time, Unix ms. It needs VersionSubscriptionExpiry. Result: 1 if it was deleted | 0.
 func CursorForget(subscription string, since int64) Op {
 	b := make([]byte, 0, 8+len(subscription))
 	return Op{codeCursorForget, append(binary.BigEndian.AppendUint64(b, uint64(since)), subscription...)}

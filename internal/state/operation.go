@@ -16,8 +16,8 @@ const (
 	codeCursorAck      = 5
 	codeCursorDelete   = 6
 	codeSetStart       = 7
-	codeCursorForget   = 8 // from VersionUsed on
-	codeQueueOpen      = 9 // these from VersionQueued on
+	codeCursorForget   = 8 // from VersionSubscriptionExpiry on
+	codeQueueOpen      = 9 // these from VersionWorkQueues on
 	codeQueueStep      = 10
 	codeQueueClose     = 11
 )

@@ -18,14 +18,14 @@ const (
 // that of a map, because every replica must forget the same one.
 //
 // Brokers that know only commands of version 1 never forget a named producer, and refuse everybody new once all are named.
-// All replicas must do the same, so that is the rule until the first command of VersionDated.
+// All replicas must do the same, so that is the rule until the first command of VersionProducerExpiry.
 type producerTable struct {
 	limit     int
 	byID      map[protocol.ProducerID]*producer
 	names     int // how many are named
 	anonymous usageList
 	named     usageList // empty until tracksUse is set
-	tracksUse bool      // a command of VersionDated was applied
+	tracksUse bool      // a command of VersionProducerExpiry was applied
 	now       int64     // leader's time of the command that is being applied, Unix ms
 }
 

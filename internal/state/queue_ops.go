@@ -52,7 +52,7 @@ func splitName(payload []byte) (name, rest []byte, ok bool) {
 }
 
 // QueueOpen makes a subscription shared, and creates it at ifNew, brought into the log, when there is none. One that was exclusive goes on
-// from its cursor, and what its consumers still acknowledge is stale. A policy replaces the one before; nil keeps it. Needs VersionQueued.
+// from its cursor, and what its consumers still acknowledge is stale. A policy replaces the one before; nil keeps it. Needs VersionWorkQueues.
 // Result.Cursor reads the answer.
 func QueueOpen(subscription string, ifNew protocol.Offset, policy []byte) Op {
 	b := appendName(make([]byte, 0, 10+len(subscription)+len(policy)), subscription)
@@ -102,7 +102,7 @@ func (s *State) queueOpened(payload []byte) (Result, bool) {
 	return Result{A: uint64(c.Offset), B: uint64(c.Activation)}, true
 }
 
-// QueueStep takes a step of a shared subscription. Needs VersionQueued. Result: the floor | how many messages
+// QueueStep takes a step of a shared subscription. Needs VersionWorkQueues. Result: the floor | how many messages
 // it did not apply to (Queue.ApplyStep). CodeLimitExceeded: the partition's shared subscriptions keep too much to hand out more.
 func QueueStep(subscription string, step *Step) Op {
 	return Op{codeQueueStep, appendStep(appendName(make([]byte, 0, 64), subscription), step)}
@@ -134,7 +134,7 @@ func (s *State) queueStep(payload []byte) Result {
 }
 
 // QueueClose makes a shared subscription exclusive. Its consumers begin at the floor, and get again what was final above. Needs
-// VersionQueued. Result: 1 if it was shared | how many messages that are.
+// VersionWorkQueues. Result: 1 if it was shared | how many messages that are.
 func QueueClose(subscription string) Op { return Op{codeQueueClose, []byte(subscription)} }
 
 func (s *State) queueClose(name []byte) Result {

@@ -83,11 +83,11 @@ func ParseFenced(data []byte) (protocol.Epoch, protocol.BrokerID) {
 // BeginOps takes the time, and what its version brings, from a command whose operations are applied next.
 func (s *State) BeginOps(c *Command) {
 	s.producers.now = c.TimeMs
-	if c.version >= VersionDated {
+	if c.version >= VersionProducerExpiry {
 		s.producers.startTrackingUse()
 	}
 	s.cursors.now = c.TimeMs
-	if c.version >= VersionUsed {
+	if c.version >= VersionSubscriptionExpiry {
 		s.cursors.startTrackingUse()
 	}
 }

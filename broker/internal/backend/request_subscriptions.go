@@ -19,7 +19,7 @@ func (p *Principal) listSubscriptions(r *wire.SubscriptionsRequest) (*wire.Subsc
 			return
 		}
 		start, next := part.Bounds()
-		dates := backlog.Dates{Log: part}
+		dates := backlog.AppendTimes{Log: part}
 		for name, cur := range part.Cursors() {
 			s := wire.SubscriptionState{
 				Partition: tp.Partition, Subscription: name, Cursor: cur.Offset, Activation: cur.Activation,

@@ -13,12 +13,12 @@ import (
 func TestForgetSubscription(t *testing.T) {
 	w := newWorld(t, nil)
 	p := w.Partitions[tp1]
-	p.SetVersion(state.VersionUsed, 5000)
+	p.SetVersion(state.VersionSubscriptionExpiry, 5000)
 	for _, name := range []string{"gone", "used"} {
 		_, err := p.Do(t.Context(), state.CursorOpen(name, 0))
 		require.NoError(t, err)
 	}
-	p.SetVersion(state.VersionUsed, 9000)
+	p.SetVersion(state.VersionSubscriptionExpiry, 9000)
 	w.backend.UseSubscription(tp1, "used")
 	w.backend.UseSubscription(tp1, "deleted")
 	require.NotContains(t, p.Cursors(), "deleted")

@@ -91,7 +91,7 @@ func (w *Watcher) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector. It tells what the last look found.
 func (w *Watcher) Collect(ch chan<- prometheus.Metric) {
-	_, held := w.Held()
+	_, held := w.Stalled()
 	ch <- prometheus.MustNewConstMetric(descStalled, prometheus.GaugeValue, float64(held))
 	w.mu.Lock()
 	totals := w.totals

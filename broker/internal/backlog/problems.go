@@ -38,7 +38,7 @@ type problem struct {
 // ProblemList is the cases of one kind, the oldest first: at most maxListed of Total.
 type ProblemList struct {
 	Kind  protocol.Problem
-	Cases []Held
+	Cases []Stall
 	Total int
 }
 
@@ -69,10 +69,10 @@ func (p *Problems) expire(now time.Time, over func(problemKey) bool) {
 
 // List returns the problems by kind. Each kind has its own bound, so that a harmless one cannot hide a loss.
 func (p *Problems) List(now time.Time) []ProblemList {
-	byKind := map[protocol.Problem][]Held{}
+	byKind := map[protocol.Problem][]Stall{}
 	p.mu.Lock()
 	for k, v := range p.all {
-		byKind[k.kind] = append(byKind[k.kind], Held{TP: k.tp, Subscription: k.subscription, Records: v.records, For: now.Sub(v.first), Why: v.why})
+		byKind[k.kind] = append(byKind[k.kind], Stall{TP: k.tp, Subscription: k.subscription, Records: v.records, For: now.Sub(v.first), Why: v.why})
 	}
 	p.mu.Unlock()
 	var lists []ProblemList
@@ -95,7 +95,7 @@ func (w *Watcher) watchRetention(k cursorKey, removed uint64, cursor, start prot
 
 // watchMissingWorkers counts how long a shared subscription has had ready messages and no workers. Messages that were handed out show a worker
 // that came and went between two looks. The subscription that resends dead letters has workers only while an operator resends.
-func (w *Watcher) watchMissingWorkers(k cursorKey, n, old *cursorLag, q Queue, now time.Time) {
+func (w *Watcher) watchMissingWorkers(k cursorKey, n, old *cursorLag, q QueueStatus, now time.Time) {
 	if q.Ready+q.Suspects == 0 || k.subscription == protocol.ResendSubscription || w.consumer(k) != "" {
 		return
 	}

@@ -25,15 +25,15 @@ func TestReadyMessagesWithoutWorkersAreReported(t *testing.T) {
 	x := newWorld()
 	x.log.queues = map[string]state.QueueStats{}
 	for _, name := range []string{"alone", "attended", "visited", "delayed", protocol.ResendSubscription} {
-		x.log.cursors[name], x.log.queues[name], x.queues[name] = state.Cursor{}, state.QueueStats{Waiting: 100}, Queue{Ready: 100}
+		x.log.cursors[name], x.log.queues[name], x.queues[name] = state.Cursor{}, state.QueueStats{Waiting: 100}, QueueStatus{Ready: 100}
 	}
-	x.here["attended"], x.queues["delayed"], x.queues["alone"] = "w", Queue{}, Queue{Suspects: 1}
+	x.here["attended"], x.queues["delayed"], x.queues["alone"] = "w", QueueStatus{}, QueueStatus{Suspects: 1}
 	x.look(0)
-	x.queues["visited"] = Queue{Ready: 100, Delivered: 1}
+	x.queues["visited"] = QueueStatus{Ready: 100, Delivered: 1}
 	x.look(noWorkersAfter - time.Second)
 	require.Zero(t, x.problems(protocol.ProblemNoWorkers))
 	x.look(time.Second)
-	require.Equal(t, []Held{{TP: protocol.TopicPartition{Topic: 1, Partition: 3}, Subscription: "alone", For: noWorkersAfter, Why: "100 messages are not done"}},
+	require.Equal(t, []Stall{{TP: protocol.TopicPartition{Topic: 1, Partition: 3}, Subscription: "alone", For: noWorkersAfter, Why: "100 messages are not done"}},
 		x.problems(protocol.ProblemNoWorkers).Cases)
 	x.here["alone"] = "w"
 	x.look(time.Second)
@@ -55,7 +55,7 @@ func TestProblemsAddUpAndExpire(t *testing.T) {
 		require.Equal(t, maxListed+1, x.problems(protocol.ProblemReceiptsDropped).Total)
 		p.Add(protocol.ProblemAlarmsSkipped, tp, "webhook", 2, "second")
 		pass(time.Second)
-		require.Equal(t, []ProblemList{{protocol.ProblemAlarmsSkipped, []Held{{TP: tp, Subscription: "webhook", Records: 3, For: problemRetention, Why: "second"}}, 1}},
+		require.Equal(t, []ProblemList{{protocol.ProblemAlarmsSkipped, []Stall{{TP: tp, Subscription: "webhook", Records: 3, For: problemRetention, Why: "second"}}, 1}},
 			p.List(x.now))
 		pass(problemRetention)
 		require.Empty(t, p.List(x.now))

@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// HeldAfter is how long a subscription with consumers acknowledges nothing before it counts as held up.
-	HeldAfter = time.Minute
-	// maxListed bounds the subscriptions that Held names; the others are counted.
+	// StalledAfter is how long a subscription with consumers acknowledges nothing before it counts as stalled.
+	StalledAfter = time.Minute
+	// maxListed bounds the subscriptions that Stalled lists; the others are counted.
 	maxListed = 100
 )
 
@@ -41,7 +41,7 @@ type Config struct {
 	// Consumers returns who is active on a partition of a subscription and who is connected to it.
 	Consumers func(tp protocol.TopicPartition, subscription string) (active string, connected []string)
 	// Queue tells of a shared subscription on a partition.
-	Queue func(tp protocol.TopicPartition, subscription string) (Queue, bool)
+	Queue func(tp protocol.TopicPartition, subscription string) (QueueStatus, bool)
 	// Problems gets the losses and the missing workers that the Watcher finds.
 	Problems *Problems
 	Now      func() time.Time // that the brokers agree on
@@ -56,8 +56,8 @@ type Config struct {
 	Registerer prometheus.Registerer // nil: none
 }
 
-// Held is a subscription that does not get on with a partition.
-type Held struct {
+// Stall describes a subscription that makes no progress on a partition.
+type Stall struct {
 	TP           protocol.TopicPartition
 	Subscription string
 	Cursor       protocol.Offset // of the first record that is not acknowledged
@@ -80,9 +80,9 @@ type cursorLag struct {
 	records        uint64
 	stalledFor     time.Duration
 	consumer       string
-	delivered      uint64    // of a shared subscription: Queue.Delivered
+	delivered      uint64    // of a shared subscription: QueueStatus.Delivered
 	reason         string    // why it is stalled
-	blocked        bool      // it has reached a limit, which is reported without waiting for HeldAfter
+	blocked        bool      // it has reached a limit, which is reported without waiting for StalledAfter
 	noWorkersSince time.Time // since when it has had ready messages and no workers; zero: it has not
 }
 
@@ -94,7 +94,7 @@ type Watcher struct {
 	mu       sync.Mutex // guards the following; what they point to does not change
 	lastPoll time.Time
 	lags     map[cursorKey]*cursorLag
-	removed  map[cursorKey]uint64 // Queue.Removed of every cursor
+	removed  map[cursorKey]uint64 // QueueStatus.Removed of every cursor
 	totals   []subscriptionLag
 }
 
@@ -130,7 +130,7 @@ func (w *Watcher) poll(now time.Time) {
 	found, removed, sums := make(map[cursorKey]*cursorLag), make(map[cursorKey]uint64), make(lagTotals)
 	for _, p := range w.cfg.Led() {
 		start, next := p.Log.Bounds()
-		dates := Dates{Log: p.Log}
+		dates := AppendTimes{Log: p.Log}
 		for name, c := range p.Log.Cursors() {
 			key := cursorKey{p.TP, name}
 			n := &cursorLag{offset: max(c.Offset, start), activation: c.Activation}
@@ -193,13 +193,13 @@ func (w *Watcher) consumer(k cursorKey) string {
 	return active
 }
 
-// Held returns the subscriptions that have been held up for HeldAfter, the longest first, and how many there are.
-func (w *Watcher) Held() (worst []Held, total int) {
+// Stalled returns the subscriptions that have been stalled for StalledAfter, the longest first, and how many there are.
+func (w *Watcher) Stalled() (worst []Stall, total int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for k, c := range w.lags {
-		if c.stalledFor >= HeldAfter || c.blocked {
-			worst = append(worst, Held{TP: k.tp, Subscription: k.subscription, Cursor: c.offset, Records: c.records, For: c.stalledFor, Consumer: c.consumer,
+		if c.stalledFor >= StalledAfter || c.blocked {
+			worst = append(worst, Stall{TP: k.tp, Subscription: k.subscription, Cursor: c.offset, Records: c.records, For: c.stalledFor, Consumer: c.consumer,
 				Why: c.reason})
 		}
 	}
@@ -207,16 +207,16 @@ func (w *Watcher) Held() (worst []Held, total int) {
 }
 
 // longestFirst sorts cases by their duration, and returns the first maxListed.
-func longestFirst(all []Held) []Held {
-	slices.SortFunc(all, func(a, b Held) int {
+func longestFirst(all []Stall) []Stall {
+	slices.SortFunc(all, func(a, b Stall) int {
 		return cmp.Or(cmp.Compare(b.For, a.For), cmp.Compare(a.Subscription, b.Subscription),
 			cmp.Compare(a.TP.Topic, b.TP.Topic), cmp.Compare(a.TP.Partition, b.TP.Partition))
 	})
 	return all[:min(len(all), maxListed)]
 }
 
-// Dates finds when records were appended. It remembers the answers: the cursors of many subscriptions are often at the same place.
-type Dates struct {
+// AppendTimes finds when records were appended. It remembers the answers: the cursors of many subscriptions are often at the same place.
+type AppendTimes struct {
 	Log interface {
 		AppendTime(protocol.Offset) (int64, error)
 	}
@@ -224,7 +224,7 @@ type Dates struct {
 }
 
 // Of returns when the record at an offset was appended, Unix ms, 0 if that cannot be read.
-func (d *Dates) Of(o protocol.Offset) int64 {
+func (d *AppendTimes) Of(o protocol.Offset) int64 {
 	ms, ok := d.known[o]
 	if !ok {
 		ms, _ = d.Log.AppendTime(o) // retention has passed it, or it is damaged, which whoever reads it reports

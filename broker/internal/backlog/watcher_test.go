@@ -41,17 +41,17 @@ type world struct {
 	now  time.Time
 	here map[string]string // consumers by subscription
 
-	queues map[string]Queue
+	queues map[string]QueueStatus
 }
 
 func newWorld() *world {
-	x := &world{log: &fakeLog{next: 100, cursors: map[string]state.Cursor{}}, now: time.Unix(100, 0), here: map[string]string{}, queues: map[string]Queue{}}
+	x := &world{log: &fakeLog{next: 100, cursors: map[string]state.Cursor{}}, now: time.Unix(100, 0), here: map[string]string{}, queues: map[string]QueueStatus{}}
 	x.w = New(Config{
 		Led: func() []Partition {
 			return []Partition{{TP: protocol.TopicPartition{Topic: 1, Partition: 3}, Topic: "calls", Log: x.log}}
 		},
 		Consumers: func(_ protocol.TopicPartition, s string) (string, []string) { return x.here[s], nil },
-		Queue: func(_ protocol.TopicPartition, s string) (Queue, bool) {
+		Queue: func(_ protocol.TopicPartition, s string) (QueueStatus, bool) {
 			q, ok := x.queues[s]
 			return q, ok
 		},
@@ -66,7 +66,7 @@ func (x *world) look(after time.Duration) {
 }
 
 func (x *world) held() string {
-	worst, total := x.w.Held()
+	worst, total := x.w.Stalled()
 	var names []string
 	for _, h := range worst {
 		names = append(names, fmt.Sprintf("%s at %d, %d records, %v, %s", h.Subscription, h.Cursor, h.Records, h.For, h.Consumer))
@@ -106,7 +106,7 @@ func TestHeldNamesTheFirst(t *testing.T) {
 	}
 	x.look(0)
 	x.look(time.Minute)
-	worst, total := x.w.Held()
+	worst, total := x.w.Stalled()
 	require.Len(t, worst, maxListed)
 	require.Equal(t, maxListed+5, total)
 	require.Equal(t, 1, x.log.asked, "the cursors are at one place")
@@ -224,14 +224,14 @@ func TestSharedHeld(t *testing.T) {
 		"letters": {Letters: 2, Final: 98}, "full": {Delayed: 90_000},
 	}
 	x.here = map[string]string{"delayed": "w", "idle": "w", "busy": "w"}
-	x.queues = map[string]Queue{"idle": {Ready: 100, Delivered: 5}, "alone": {Ready: 100}, "letters": {PublishError: "there is no topic dead"}}
+	x.queues = map[string]QueueStatus{"idle": {Ready: 100, Delivered: 5}, "alone": {Ready: 100}, "letters": {PublishError: "there is no topic dead"}}
 	for i := range 7 {
 		require.Empty(t, x.held())
-		x.queues["busy"] = Queue{Ready: 50, Delivered: uint64(i)}
+		x.queues["busy"] = QueueStatus{Ready: 50, Delivered: uint64(i)}
 		x.look(10 * time.Second)
 	}
 	require.Equal(t, "full at 0, 90000 records, 1m0s, ; idle at 0, 100 records, 1m0s, w; letters at 0, 2 records, 1m0s, ", x.held())
-	worst, _ := x.w.Held()
+	worst, _ := x.w.Stalled()
 	require.Contains(t, worst[0].Why, "at 100000 no new ones")
 	require.Contains(t, worst[1].Why, "take no messages")
 	require.Contains(t, worst[2].Why, "there is no topic dead")
@@ -243,7 +243,7 @@ func TestLossesAndLimitsAreReported(t *testing.T) {
 	x.log.start = 50
 	x.log.cursors = map[string]state.Cursor{"dead": {Offset: 1}, "fine": {Offset: 50}, "work": {Offset: 50}}
 	x.log.queues = map[string]state.QueueStats{"work": {Waiting: 50}}
-	x.queues["work"] = Queue{Removed: 7, Blocked: "the window is full"}
+	x.queues["work"] = QueueStatus{Removed: 7, Blocked: "the window is full"}
 	lost := func() (names []string) {
 		for _, h := range x.problems(protocol.ProblemRecordsLost).Cases {
 			names = append(names, h.Subscription)

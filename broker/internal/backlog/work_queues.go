@@ -10,8 +10,8 @@ import (
 // nearlyFull is how many messages may be open before that is a trouble: at state.MaxOpenJobs no other ones are handed out.
 const nearlyFull = state.MaxOpenJobs / 10 * 9
 
-// Queue is what the leader of a partition knows of a shared subscription beside its state.
-type Queue struct {
+// QueueStatus is what the leader of a partition knows of a shared subscription beside its state.
+type QueueStatus struct {
 	Ready        int    // messages that a worker could have now
 	Suspects     int    // messages that are ready too, but of which a worker gets one at a time
 	Delivered    uint64 // messages handed out under this leadership
@@ -22,7 +22,7 @@ type Queue struct {
 
 // watchWorkers counts how long a shared subscription has not got on. That its oldest message waits says nothing: it may be delayed or parked,
 // and does not hold up others.
-func (w *Watcher) watchWorkers(k cursorKey, n, old *cursorLag, q Queue, t state.QueueStats, elapsed time.Duration) {
+func (w *Watcher) watchWorkers(k cursorKey, n, old *cursorLag, q QueueStatus, t state.QueueStats, elapsed time.Duration) {
 	n.delivered = q.Delivered
 	open := t.Held + t.Delayed + t.Letters
 	switch {

@@ -52,7 +52,7 @@ func TestFrozenLogReplays(t *testing.T) {
 		versions[e.cmd[0]] = true
 		log = append(log, e)
 	}
-	for v := byte(state.VersionFirst); v <= byte(state.VersionQueued); v++ {
+	for v := byte(state.VersionFirst); v <= byte(state.VersionWorkQueues); v++ {
 		require.True(t, versions[v], "no command of version %d", v)
 	}
 	for _, sizes := range [][]int{{0}, {len(log)}} {
@@ -73,7 +73,7 @@ func writeFrozenLog(t *testing.T) {
 	b := state.NewOps(1, 1300)        // of an epoch that is over
 	b.Add(state.SetStart(60))
 	add(b.Bytes())
-	for i, version := range []state.Version{state.VersionFirst, state.VersionDated} {
+	for i, version := range []state.Version{state.VersionFirst, state.VersionProducerExpiry} {
 		b.Reset(version, 2, 1400+int64(i)*(100+idle))
 		b.Add(state.Append(makeBatch(1, 0, 44, 4))) // twice
 		b.Add(state.Append(makeBatch(1, 0, 99, 1))) // a gap
@@ -89,20 +89,20 @@ func writeFrozenLog(t *testing.T) {
 		add(b.Bytes())
 	}
 	const used = 1500 + 100 + idle
-	b.Reset(state.VersionUsed, 2, used) // what is there counts as used now
+	b.Reset(state.VersionSubscriptionExpiry, 2, used) // what is there counts as used now
 	b.Add(state.CursorForget("b", used))
 	b.Add(state.CursorActivate("a"))
 	add(b.Bytes())
-	b.Reset(state.VersionUsed, 2, used-50) // a clock that was set back
+	b.Reset(state.VersionSubscriptionExpiry, 2, used-50) // a clock that was set back
 	b.Add(state.CursorOpen("b", 0))
 	add(b.Bytes())
-	b.Reset(state.VersionUsed, 2, used+100)
+	b.Reset(state.VersionSubscriptionExpiry, 2, used+100)
 	b.Add(state.CursorOpen("a", 0))
 	b.Add(state.CursorForget("a", used+50))
 	b.Add(state.CursorForget("b", used+50))
 	b.Add(state.CursorForget("b", used+50)) // again
 	add(b.Bytes())
-	b.Reset(state.VersionQueued, 2, used+200)
+	b.Reset(state.VersionWorkQueues, 2, used+200)
 	b.Add(state.QueueOpen("a", 0, []byte("policy")))
 	step := state.Step{Number: 1, Changes: []state.Change{
 		{Kind: state.Grant, From: 46, Count: 9}, {Kind: state.End, From: 46, Count: 1, Held: 1, Outcome: state.Done},

@@ -22,7 +22,7 @@ type partitionTest struct {
 	log           []logged
 	index         uint64
 	named         int  // how many of the producers drawn are named
-	dates         bool // leaders write commands of state.VersionDated
+	dates         bool // leaders write commands of state.VersionProducerExpiry
 }
 
 var drawRand = rapid.Custom(func(t *rapid.T) *rand.Rand {
@@ -154,7 +154,7 @@ func (p *partitionTest) newOps(timeMs int64) *state.Builder {
 	p.model.now = timeMs
 	version := state.VersionFirst
 	if p.dates {
-		version = state.VersionDated
+		version = state.VersionProducerExpiry
 		p.model.date()
 	}
 	b := new(state.Builder)

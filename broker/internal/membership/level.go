@@ -159,11 +159,11 @@ func (m *Manager) CheckWorkQueues() error {
 func (m *Manager) CommandVersion() state.Version {
 	switch level := m.Level(); {
 	case level >= meta.LevelWorkQueues:
-		return state.VersionQueued
+		return state.VersionWorkQueues
 	case level >= meta.LevelSubscriptionExpiry:
-		return state.VersionUsed
+		return state.VersionSubscriptionExpiry
 	case level >= meta.LevelProducerExpiry:
-		return state.VersionDated
+		return state.VersionProducerExpiry
 	}
 	return state.VersionFirst
 }

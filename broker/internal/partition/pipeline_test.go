@@ -450,7 +450,7 @@ func TestNamesDoNotCloseAPartition(t *testing.T) {
 		require.NoError(t, r.Append(t.Context(), makeBatch(t, 5, 0, 1, 1), func(a Ack) { refused <- a }))
 		require.ErrorContains(t, (<-refused).Err, "cluster finalize")
 
-		version.Store(uint32(state.VersionDated))
+		version.Store(uint32(state.VersionProducerExpiry))
 		r.send(t, a, 5, 0)
 		time.Sleep(time.Second)
 		require.Equal(t, []string{"5/0:0"}, a.got())

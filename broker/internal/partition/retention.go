@@ -71,10 +71,10 @@ func (p *Partition) SetRetention(maxAgeMs, maxBytes uint64) {
 // seal closes a newest segment that holds records beyond the retention: in a quiet partition it would never fill. Followers do it too, or
 // they could not delete the file. A record is thus kept for at most twice the retention.
 //
-// The start can then reach the end of the log. Releases that do not know state.VersionQueued count the size of such a log too low once it
+// The start can then reach the end of the log. Releases that do not know state.VersionWorkQueues count the size of such a log too low once it
 // grows again, and retention by size would take fresh records. So nothing is sealed while one of them may still run here.
 func (p *Partition) seal() {
-	if p.cfg.Version() < state.VersionQueued {
+	if p.cfg.Version() < state.VersionWorkQueues {
 		return
 	}
 	sealed, err := p.fsm.SealOld(p.age().Milliseconds(), p.maintenance.maxAgeMs.Load())

@@ -136,7 +136,7 @@ func (r *rig) stored(t *testing.T) (sum int64) {
 
 // Records of a segment that never fills go too, and the partition goes on behind them.
 func TestRetentionOfAQuietPartition(t *testing.T) {
-	quiet(t, state.VersionQueued, func(t *testing.T, r *rig, a *acks) {
+	quiet(t, state.VersionWorkQueues, func(t *testing.T, r *rig, a *acks) {
 		r.SetRetention(uint64(time.Hour.Milliseconds()), 0)
 		for n := range 2 {
 			r.send(t, a, 5, n)
@@ -154,7 +154,7 @@ func TestRetentionOfAQuietPartition(t *testing.T) {
 
 // Records that keep coming, too few to fill a segment, stay for their retention and at most twice as long.
 func TestRetentionOfATrickle(t *testing.T) {
-	quiet(t, state.VersionQueued, func(t *testing.T, r *rig, a *acks) {
+	quiet(t, state.VersionWorkQueues, func(t *testing.T, r *rig, a *acks) {
 		r.SetRetention(uint64(time.Hour.Milliseconds()), 0)
 		for n := range 20 {
 			r.send(t, a, 5, n)
@@ -168,7 +168,7 @@ func TestRetentionOfATrickle(t *testing.T) {
 
 // A replica may seal its segment after the leader has moved the start past it.
 func TestASegmentThatIsSealedLateIsDeleted(t *testing.T) {
-	quiet(t, state.VersionQueued, func(t *testing.T, r *rig, a *acks) {
+	quiet(t, state.VersionWorkQueues, func(t *testing.T, r *rig, a *acks) {
 		r.SetRetention(uint64(time.Hour.Milliseconds()), 0)
 		r.send(t, a, 5, 0)
 		_, err := r.Do(t.Context(), state.SetStart(1))
@@ -179,7 +179,7 @@ func TestASegmentThatIsSealedLateIsDeleted(t *testing.T) {
 }
 
 func TestOlderReleasesKeepTheNewestSegment(t *testing.T) {
-	quiet(t, state.VersionUsed, func(t *testing.T, r *rig, a *acks) {
+	quiet(t, state.VersionSubscriptionExpiry, func(t *testing.T, r *rig, a *acks) {
 		r.SetRetention(uint64(time.Minute.Milliseconds()), 0)
 		r.send(t, a, 5, 0)
 		time.Sleep(time.Hour)

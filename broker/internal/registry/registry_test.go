@@ -82,7 +82,7 @@ func simulate(t *testing.T, level protocol.Level, test func(*testing.T, *world))
 		require.NoError(t, err)
 		for i := range w.partitions {
 			w.partitions[i] = feedtest.New()
-			w.partitions[i].SetVersion(state.VersionQueued, 1)
+			w.partitions[i].SetVersion(state.VersionWorkQueues, 1)
 		}
 		for i := range w.brokers {
 			w.brokers[i] = New(Config{
@@ -103,7 +103,7 @@ func simulate(t *testing.T, level protocol.Level, test func(*testing.T, *world))
 }
 
 func (w *world) raise(level protocol.Level) {
-	_, err := w.RaiseLevel(w.t.Context(), level, []meta.Word{{Broker: 1, Levels: meta.Understood()}})
+	_, err := w.RaiseLevel(w.t.Context(), level, []meta.SupportedLevels{{Broker: 1, Levels: meta.Understood()}})
 	require.NoError(w.t, err)
 }
 
