@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -62,23 +63,27 @@ func (c *cluster) failures(u *load, want storefs.Op, contains string) {
 // synced.
 func TestFailedSync(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 18, options{})
-	u := c.publish(100)
-	c.failures(u, storefs.OpDatasync, journalDir)
-	c.failures(u, storefs.OpSync, dataDir)
-	u.progress(20)
-	c.check(u)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 18, options{})
+		u := c.publish(100)
+		c.failures(u, storefs.OpDatasync, journalDir)
+		c.failures(u, storefs.OpSync, dataDir)
+		u.progress(20)
+		c.check(u)
+	})
 }
 
 // TestFailedWrite makes one write to a segment or its index fail after half of its bytes.
 func TestFailedWrite(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 19, options{segmentBytes: 8 << 10})
-	u := c.publish(100)
-	c.failures(u, storefs.OpWrite, ".log")
-	c.failures(u, storefs.OpWrite, ".idx")
-	u.progress(20)
-	c.check(u)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 19, options{segmentBytes: 8 << 10})
+		u := c.publish(100)
+		c.failures(u, storefs.OpWrite, ".log")
+		c.failures(u, storefs.OpWrite, ".idx")
+		u.progress(20)
+		c.check(u)
+	})
 }
 
 // at is one step of the publish path at which an incarnation may end.
@@ -129,30 +134,32 @@ func endAt(a at, n int, how crashMode) *spy {
 // TestCrashAtEveryStepOfAPublish ends a leader, and then a follower, at every step of the publish path, by a kill or a power cut.
 func TestCrashAtEveryStepOfAPublish(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 30, options{segmentBytes: 4 << 10})
-	u := c.publish(100)
-	for _, a := range road {
-		for _, leads := range []bool{true, false} {
-			if a.leads && !leads {
-				continue
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 30, options{segmentBytes: 4 << 10})
+		u := c.publish(100)
+		for _, a := range road {
+			for _, leads := range []bool{true, false} {
+				if a.leads && !leads {
+					continue
+				}
+				l := c.leader()
+				if !leads {
+					l = c.follower()
+				}
+				how := killed
+				if c.random.IntN(2) == 0 {
+					how = powerCut(c.random.Uint64())
+				}
+				l.spy.Store(endAt(a, 1+c.random.IntN(4), how))
+				if a.syncs {
+					l.compact()
+				}
+				c.start(l.id, c.bury(l))
 			}
-			l := c.leader()
-			if !leads {
-				l = c.follower()
-			}
-			how := killed
-			if c.random.IntN(2) == 0 {
-				how = powerCut(c.random.Uint64())
-			}
-			l.spy.Store(endAt(a, 1+c.random.IntN(4), how))
-			if a.syncs {
-				l.compact()
-			}
-			c.start(l.id, c.bury(l))
 		}
-	}
-	u.progress(40)
-	c.check(u)
+		u.progress(40)
+		c.check(u)
+	})
 }
 
 // image is what a power cut would have left of a broker at some moment, and what must be in it.
@@ -165,33 +172,35 @@ type image struct {
 // vouched for: no index, an empty one, one of garbage, and garbage behind the end of the log.
 func TestRecoveryFromCrashImages(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 23, options{compactEntries: 50, segmentBytes: 8 << 10})
-	const wanted = 200
-	var mu sync.Mutex
-	var images []image
-	random := rand.New(rand.NewPCG(c.seed, 23))
-	u := c.publish(100)
-	u.progress(20)
-	l := c.leader()
-	l.spy.Store(&spy{file: func(l *incarnation, op storefs.Op, _ string) error {
-		mu.Lock()
-		defer mu.Unlock()
-		if op != storefs.OpRead && len(images) < wanted && random.IntN(4) == 0 {
-			saved := l.m.Applied() // applied here: committed, and so in the Raft log
-			images = append(images, image{l.has.disk.CrashClone(random), saved})
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 23, options{compactEntries: 50, segmentBytes: 8 << 10})
+		const wanted = 200
+		var mu sync.Mutex
+		var images []image
+		random := rand.New(rand.NewPCG(c.seed, 23))
+		u := c.publish(100)
+		u.progress(20)
+		l := c.leader()
+		l.spy.Store(&spy{file: func(l *incarnation, op storefs.Op, _ string) error {
+			mu.Lock()
+			defer mu.Unlock()
+			if op != storefs.OpRead && len(images) < wanted && random.IntN(4) == 0 {
+				saved := l.m.Applied() // applied here: committed, and so in the Raft log
+				images = append(images, image{l.has.disk.CrashClone(random), saved})
+			}
+			return nil
+		}})
+		c.eventually("not enough happens on the disk", func() bool {
+			mu.Lock()
+			defer mu.Unlock()
+			return len(images) == wanted
+		})
+		c.check(u)
+		for i, img := range images {
+			harm(t, img.disk, random)
+			require.NoError(t, img.open(uint64(l.id)), "seed %d image %d", c.seed, i)
 		}
-		return nil
-	}})
-	c.eventually("not enough happens on the disk", func() bool {
-		mu.Lock()
-		defer mu.Unlock()
-		return len(images) == wanted
 	})
-	c.check(u)
-	for i, img := range images {
-		harm(t, img.disk, random)
-		require.NoError(t, img.open(uint64(l.id)), "seed %d image %d", c.seed, i)
-	}
 }
 
 // harm damages what a restart must not rely on.

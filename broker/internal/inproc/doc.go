@@ -38,5 +38,5 @@
 //
 // Each test prints its seed, which TRUNKLINE_SEED replaces. What is drawn follows from it; when things happen is up to the
 // scheduler, so that a seed makes a failure likely again, not certain. Every wait ends after soon. A link's queue holds linkQueue
-// batches and loses more. All tests together take less than 30 s on two cores.
+// batches and loses more. The tests run in simulated time, so a pause of the machine cannot fail them.
 package inproc

@@ -21,9 +21,12 @@ import (
 // linkQueue bounds the batches under way on a link.
 const linkQueue = 4096
 
+// minDelay is the delay of a healthy link. Without one, the simulated clock would stand still while producers publish.
+const minDelay = 5 * time.Millisecond
+
 var errCut = errors.New("inproc: the link is cut")
 
-// netConditions is what a link does to what is sent on it. The zero value delivers at once.
+// netConditions is what a link does to what is sent on it. The zero value delivers after minDelay.
 type netConditions struct {
 	cut    bool
 	hold   bool    // nothing arrives until it ends; then all of it does
@@ -139,7 +142,7 @@ func (n *network) port(addr string) *port {
 func (l *link) send(body []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	p := packet{due: time.Now().Add(l.now.delay), body: body}
+	p := packet{due: time.Now().Add(minDelay + l.now.delay), body: body}
 	if l.now.jitter > 0 {
 		p.due = p.due.Add(time.Duration(l.random.Int64N(int64(l.now.jitter))))
 	}
