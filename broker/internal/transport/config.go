@@ -21,6 +21,8 @@ type Key [32]byte
 type Config struct {
 	// Listen is the host:port to bind; port 0 picks one.
 	Listen string
+	// Socket, if set, is used instead of binding Listen, and is closed with the listener. Tests pass a simulated one.
+	Socket net.PacketConn
 	// TLS has the certificates. The application protocol and TLS 1.3 are set here.
 	TLS *tls.Config
 	// ResetKey lets a restarted broker tell clients at once that it lost their connections. It is

@@ -28,7 +28,7 @@ type received struct {
 
 // Listener accepts client connections on one UDP socket.
 type Listener struct {
-	socket *net.UDPConn
+	socket net.PacketConn
 	quic   *quic.Transport
 	early  *quic.EarlyListener // gives a connection when its turn has come
 	ready  chan *quic.Conn     // those that are connected; closed when there will be no more
@@ -45,20 +45,16 @@ func Listen(cfg Config) (*Listener, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	addr, err := net.ResolveUDPAddr("udp", cfg.Listen)
+	socket, err := openSocket(cfg)
 	if err != nil {
-		return nil, fmt.Errorf("transport: resolve %q: %w", cfg.Listen, err)
-	}
-	socket, err := net.ListenUDP("udp", addr)
-	if err != nil {
-		return nil, fmt.Errorf("transport: listen on %q: %w", cfg.Listen, err)
+		return nil, err
 	}
 	l := &Listener{socket: socket, gate: newAdmission(cfg), ready: make(chan *quic.Conn)}
 	l.certified = certifiedConns{check: cfg.CheckClient, gate: l.gate, conns: map[*quic.Conn][]*x509.Certificate{}}
 	l.gate.tell = func(to net.Addr) { _, _ = socket.WriteTo(nil, to) }
 	l.growth.Store(int64(cfg.GrowBudget))
 	l.quic = &quic.Transport{
-		Conn:                received{socket, udp.NewReceiver(socket)},
+		Conn:                socket,
 		ConnContext:         l.gate.admit,
 		VerifySourceAddress: l.gate.mustProve,
 	}
@@ -75,6 +71,21 @@ func Listen(cfg Config) (*Listener, error) {
 	l.close = sync.OnceValue(l.shut)
 	go l.run(cfg.HandshakeTimeout)
 	return l, nil
+}
+
+func openSocket(cfg Config) (net.PacketConn, error) {
+	if cfg.Socket != nil {
+		return cfg.Socket, nil
+	}
+	addr, err := net.ResolveUDPAddr("udp", cfg.Listen)
+	if err != nil {
+		return nil, fmt.Errorf("transport: resolve %q: %w", cfg.Listen, err)
+	}
+	socket, err := net.ListenUDP("udp", addr)
+	if err != nil {
+		return nil, fmt.Errorf("transport: listen on %q: %w", cfg.Listen, err)
+	}
+	return received{socket, udp.NewReceiver(socket)}, nil
 }
 
 // run waits for the rest of each handshake whose turn has come, until Close.

@@ -52,15 +52,17 @@ func TestAbandonedStreamsMakeRoom(t *testing.T) {
 		"nothing yet": func(w *world, c *transporttest.Client) *lane { return w.lane(c) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorldBehind(t, transport.Config{MaxStreams: streams}, nil)
-			w.Partitions[tp0].Fill(40, 1, 256<<10)
-			c, _ := w.connect()
-			for n := range rounds {
-				l := open(w, c)
-				[]func(*lane){hearNoMore, sayNoMore, bothAtOnce}[n%3](l)
-			}
-			resp := w.request(c, &wire.Request{Metadata: &wire.MetadataRequest{}})
-			require.NotNil(t, resp.Metadata)
+			simulate(t, func(t *testing.T) {
+				w := newWorldBehind(t, transport.Config{MaxStreams: streams}, nil)
+				w.Partitions[tp0].Fill(40, 1, 256<<10)
+				c, _ := w.connect()
+				for n := range rounds {
+					l := open(w, c)
+					[]func(*lane){hearNoMore, sayNoMore, bothAtOnce}[n%3](l)
+				}
+				resp := w.request(c, &wire.Request{Metadata: &wire.MetadataRequest{}})
+				require.NotNil(t, resp.Metadata)
+			})
 		})
 	}
 }

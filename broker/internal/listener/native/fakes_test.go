@@ -3,8 +3,11 @@ package native
 import (
 	"context"
 	"io"
-	"sync"
+	"net"
+	"runtime"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
@@ -17,6 +20,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/broker/internal/transport/transporttest"
 	"github.com/trunkline/trunkline/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/internal/simnet"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -26,6 +30,15 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const patience = 10 * time.Second
 
+// simulate runs test in simulated time. Then it empties every [sync.Pool], which takes two collections: pooled zstd
+// coders contain channels, and it is a fatal error to use a channel outside the synctest bubble that made it.
+func simulate(t *testing.T, test func(*testing.T)) {
+	t.Helper()
+	defer runtime.GC()
+	defer runtime.GC()
+	synctest.Test(t, test)
+}
+
 // world is a server with its backend and cluster.
 type world struct {
 	*backendtest.Cluster
@@ -33,7 +46,7 @@ type world struct {
 	backend *backend.Backend
 	srv     *Server
 	dial    func() *transporttest.Client
-	hangUps sync.RWMutex // see holdHangUps
+	hangUps atomic.Pointer[chan struct{}] // see holdHangUps
 }
 
 // config holds the settings of a world that tests change.
@@ -56,7 +69,8 @@ func (c config) start(t testing.TB) (*Server, *backend.Backend) {
 
 var tp0, tp1 = protocol.TopicPartition{Topic: 1}, protocol.TopicPartition{Topic: 1, Partition: 1}
 
-// newWorld serves topic 1, of which partitions 0 to 2 are here and 3 is elsewhere.
+// newWorld serves topic 1, of which partitions 0 to 2 are here and 3 is elsewhere. It uses a simulated network, so
+// the test must run in [simulate].
 func newWorld(t *testing.T, change func(*config)) *world {
 	return newWorldBehind(t, transport.Config{}, change)
 }
@@ -71,7 +85,13 @@ func newWorldBehind(t *testing.T, listen transport.Config, change func(*config))
 	srv, b := cfg.start(t)
 	w.srv, w.backend = srv, b
 	server, client := transporttest.Certificates(t)
-	listen.TLS = server
+	var network simnet.Network
+	socket := func() net.PacketConn {
+		s, err := network.ListenPacket("udp", "127.0.0.1:0")
+		require.NoError(t, err)
+		return s
+	}
+	listen.TLS, listen.Socket = server, socket()
 	l := transporttest.Listen(t, listen)
 	served := make(chan struct{})
 	go func() {
@@ -79,7 +99,7 @@ func newWorldBehind(t *testing.T, listen transport.Config, change func(*config))
 		require.NoError(t, srv.Serve(context.Background(), heldSource{l, &w.hangUps}))
 	}()
 	t.Cleanup(func() { srv.Close(); <-served })
-	w.dial = func() *transporttest.Client { return transporttest.Dial(t, l.Addr(), client) }
+	w.dial = func() *transporttest.Client { return transporttest.DialFrom(t, socket(), l.Addr(), client) }
 	return w
 }
 

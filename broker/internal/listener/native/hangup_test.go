@@ -18,16 +18,17 @@ import (
 // holdHangUps keeps from clients that the broker has hung up, until release is called or the test ends. A hang-up discards what they have not
 // read, and the broker waits only a moment for that.
 func (w *world) holdHangUps() (release func()) {
-	w.hangUps.Lock()
-	release = sync.OnceFunc(w.hangUps.Unlock)
+	released := make(chan struct{})
+	w.hangUps.Store(&released)
+	release = sync.OnceFunc(func() { close(released) })
 	w.t.Cleanup(release)
 	return release
 }
 
-// heldSource gives connections whose hang-ups wait for a lock.
+// heldSource gives connections whose hang-ups wait until a channel is closed. A lock would stop the simulated clock.
 type heldSource struct {
 	transport.Source
-	hangUps *sync.RWMutex
+	hangUps *atomic.Pointer[chan struct{}]
 }
 
 func (s heldSource) Accept(ctx context.Context) (transport.Conn, error) {
@@ -40,7 +41,7 @@ func (s heldSource) Accept(ctx context.Context) (transport.Conn, error) {
 
 type heldConn struct {
 	transport.Conn
-	hangUps *sync.RWMutex
+	hangUps *atomic.Pointer[chan struct{}]
 	closed  atomic.Bool
 }
 
@@ -54,8 +55,9 @@ func (c *heldConn) AcceptStream(ctx context.Context) (transport.Stream, error) {
 
 func (c *heldConn) Close(code protocol.Code, reason string) error {
 	c.closed.Store(true)
-	c.hangUps.RLock()
-	defer c.hangUps.RUnlock()
+	if released := c.hangUps.Load(); released != nil {
+		<-*released
+	}
 	return c.Conn.Close(code, reason)
 }
 
@@ -74,15 +76,17 @@ func (s heldStream) Write(b []byte) (int, error) {
 
 // TestClientsHaveTimeToReadTheLastWords, after a refusal and at the broker's end.
 func TestClientsHaveTimeToReadTheLastWords(t *testing.T) {
-	w := newWorld(t, nil)
-	refused := w.dial()
-	began := time.Now()
-	w.lane(refused).send(protocol.KindHello, &wire.Hello{}) // of no version
-	<-refused.Context().Done()
-	require.GreaterOrEqual(t, time.Since(began), refusedGrace)
+	simulate(t, func(t *testing.T) {
+		w := newWorld(t, nil)
+		refused := w.dial()
+		began := time.Now()
+		w.lane(refused).send(protocol.KindHello, &wire.Hello{}) // of no version
+		<-refused.Context().Done()
+		require.GreaterOrEqual(t, time.Since(began), refusedGrace)
 
-	w.connect()
-	began = time.Now()
-	w.srv.Close()
-	require.GreaterOrEqual(t, time.Since(began), hangUpGrace)
+		w.connect()
+		began = time.Now()
+		w.srv.Close()
+		require.GreaterOrEqual(t, time.Since(began), hangUpGrace)
+	})
 }

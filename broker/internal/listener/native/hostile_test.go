@@ -233,29 +233,31 @@ func mutate(rnd *rand.Rand, b []byte) []byte {
 }
 
 func TestHostileFrames(t *testing.T) {
-	srv := hostileServer(t)
-	rounds := 40_000
-	if testing.Short() {
-		rounds = 2000
-	}
-	rnd := rand.New(rand.NewPCG(1, 2))
-	good := honest()
-	for range rounds {
-		var streams [][]byte
-		for range 1 + rnd.IntN(3) {
-			streams = append(streams, mutate(rnd, good[rnd.IntN(len(good))]))
+	simulate(t, func(t *testing.T) {
+		srv := hostileServer(t)
+		rounds := 40_000
+		if testing.Short() {
+			rounds = 2000
 		}
-		control := honestControl()
-		if rnd.IntN(4) == 0 {
-			control = mutate(rnd, control)
+		rnd := rand.New(rand.NewPCG(1, 2))
+		good := honest()
+		for range rounds {
+			var streams [][]byte
+			for range 1 + rnd.IntN(3) {
+				streams = append(streams, mutate(rnd, good[rnd.IntN(len(good))]))
+			}
+			control := honestControl()
+			if rnd.IntN(4) == 0 {
+				control = mutate(rnd, control)
+			}
+			play(srv, control, streams...)
 		}
-		play(srv, control, streams...)
-	}
-	require.Zero(t, testutil.ToFloat64(srv.metrics.panics))
-	require.Eventually(t, func() bool { return srv.cfg.InFlight.InUse() == 0 }, patience, time.Millisecond)
-	require.Zero(t, srv.Connections())
-	play(srv, honestControl(), good...)
-	require.NotZero(t, testutil.ToFloat64(srv.metrics.inBatches), "still serving")
+		require.Zero(t, testutil.ToFloat64(srv.metrics.panics))
+		require.Eventually(t, func() bool { return srv.cfg.InFlight.InUse() == 0 }, patience, time.Millisecond)
+		require.Zero(t, srv.Connections())
+		play(srv, honestControl(), good...)
+		require.NotZero(t, testutil.ToFloat64(srv.metrics.inBatches), "still serving")
+	})
 }
 
 func FuzzStream(f *testing.F) {

@@ -34,19 +34,21 @@ func (w *world) open(c *transporttest.Client, kind protocol.Kind, body []byte) *
 
 // TestTheMatrixHasEveryOpeningFrame fails when a frame opens a stream and has no row in the access matrix.
 func TestTheMatrixHasEveryOpeningFrame(t *testing.T) {
-	named := []protocol.Kind{protocol.KindRequest, protocol.KindForward}
-	for _, o := range backendtest.Streams(tp0, 1) {
-		named = append(named, o.Kind)
-	}
-	w := newWorld(t, nil)
-	c, _ := w.connect()
-	for n := range math.MaxUint8 + 1 {
-		if kind := protocol.Kind(n); !slices.Contains(named, kind) {
-			e := w.open(c, kind, nil)
-			require.NotNil(t, e, "who may begin a stream with %s?", kind)
-			require.Equal(t, protocol.CodeUnexpectedFrame, e.Code, "who may begin a stream with %s? %s", kind, e.Message)
+	simulate(t, func(t *testing.T) {
+		named := []protocol.Kind{protocol.KindRequest, protocol.KindForward}
+		for _, o := range backendtest.Streams(tp0, 1) {
+			named = append(named, o.Kind)
 		}
-	}
+		w := newWorld(t, nil)
+		c, _ := w.connect()
+		for n := range math.MaxUint8 + 1 {
+			if kind := protocol.Kind(n); !slices.Contains(named, kind) {
+				e := w.open(c, kind, nil)
+				require.NotNil(t, e, "who may begin a stream with %s?", kind)
+				require.Equal(t, protocol.CodeUnexpectedFrame, e.Code, "who may begin a stream with %s? %s", kind, e.Message)
+			}
+		}
+	})
 }
 
 // outdatedPair returns two brokers of which the near one takes everybody for an administrator.
@@ -64,23 +66,25 @@ func outdatedPair(t *testing.T, audit *backendtest.AuditLog, named bool) *pair {
 
 // TestWhoMayAskAnotherBrokerForWhat: that one decides, whatever the broker that forwards believes.
 func TestWhoMayAskAnotherBrokerForWhat(t *testing.T) {
-	for _, named := range []bool{true, false} {
-		var audit backendtest.AuditLog
-		p := outdatedPair(t, &audit, named)
-		for _, who := range backendtest.Everybody {
-			c := p.near.dial()
-			p.near.lane(c).greet(who, protocol.FeatureRelay)
-			for name, d := range backendtest.Requests() {
-				l := p.near.lane(c)
-				l.send(protocol.KindForward, &wire.Forward{Broker: 2, Request: d.Request.Append(nil)})
-				var resp wire.Response
-				l.want(protocol.KindResponse, &resp)
-				l.half()
-				require.Equal(t, !slices.Contains(d.By, who), backendtest.Refused(resp.Error), "%s asks for %s: %v", who, name, resp.Error)
-				audit.RequireRefusal(t, backendtest.Refused(resp.Error), who, name)
+	simulate(t, func(t *testing.T) {
+		for _, named := range []bool{true, false} {
+			var audit backendtest.AuditLog
+			p := outdatedPair(t, &audit, named)
+			for _, who := range backendtest.Everybody {
+				c := p.near.dial()
+				p.near.lane(c).greet(who, protocol.FeatureRelay)
+				for name, d := range backendtest.Requests() {
+					l := p.near.lane(c)
+					l.send(protocol.KindForward, &wire.Forward{Broker: 2, Request: d.Request.Append(nil)})
+					var resp wire.Response
+					l.want(protocol.KindResponse, &resp)
+					l.half()
+					require.Equal(t, !slices.Contains(d.By, who), backendtest.Refused(resp.Error), "%s asks for %s: %v", who, name, resp.Error)
+					audit.RequireRefusal(t, backendtest.Refused(resp.Error), who, name)
+				}
 			}
 		}
-	}
+	})
 }
 
 // openEverything opens each kind of stream as everybody.
@@ -98,31 +102,37 @@ func (w *world) openEverything(audit *backendtest.AuditLog, tp protocol.TopicPar
 }
 
 func TestWhoMayOpenWhat(t *testing.T) {
-	var audit backendtest.AuditLog
-	w := newWorld(t, func(c *config) { c.Audit = audit.Record })
-	w.Govern(backendtest.EveryRole())
-	w.openEverything(&audit, tp0, 1)
+	simulate(t, func(t *testing.T) {
+		var audit backendtest.AuditLog
+		w := newWorld(t, func(c *config) { c.Audit = audit.Record })
+		w.Govern(backendtest.EveryRole())
+		w.openEverything(&audit, tp0, 1)
+	})
 }
 
 // TestWhoMayOpenWhatOnAnotherBroker: the leader decides, whatever the broker that relays believes. That one has its own say, which is
 // TestWhoMayOpenWhat.
 func TestWhoMayOpenWhatOnAnotherBroker(t *testing.T) {
-	for _, named := range []bool{true, false} { // the leader is told the identity, or finds it by the token
-		var audit backendtest.AuditLog
-		p := outdatedPair(t, &audit, named)
-		p.near.openEverything(&audit, tp3, 2)
-	}
+	simulate(t, func(t *testing.T) {
+		for _, named := range []bool{true, false} { // the leader is told the identity, or finds it by the token
+			var audit backendtest.AuditLog
+			p := outdatedPair(t, &audit, named)
+			p.near.openEverything(&audit, tp3, 2)
+		}
+	})
 }
 
 // TestRevocationEndsRelayedStreams as soon as the leader knows of it.
 func TestRevocationEndsRelayedStreams(t *testing.T) {
-	p := newPair(t, nil)
-	p.named.Store(true)
-	p.near.Govern(backendtest.EveryRole())
-	p.far.Govern(backendtest.EveryRole())
-	c := p.near.dial()
-	p.near.lane(c).greet("publish", protocol.FeatureRelay)
-	l := p.near.produce(c, tp3, 7)
-	p.far.Govern(map[string][]wire.Rule{"publish": nil})
-	l.wantError(protocol.CodeClosing)
+	simulate(t, func(t *testing.T) {
+		p := newPair(t, nil)
+		p.named.Store(true)
+		p.near.Govern(backendtest.EveryRole())
+		p.far.Govern(backendtest.EveryRole())
+		c := p.near.dial()
+		p.near.lane(c).greet("publish", protocol.FeatureRelay)
+		l := p.near.produce(c, tp3, 7)
+		p.far.Govern(map[string][]wire.Rule{"publish": nil})
+		l.wantError(protocol.CodeClosing)
+	})
 }

@@ -75,47 +75,49 @@ func TestACrowdIsToldInRounds(t *testing.T) {
 // TestWhatCannotWaitForARound: who has not heard that a topic has more partitions, or is another one, sends records to the wrong place; and a consumer
 // needs to know of leaders, also of those that came while it rested.
 func TestWhatCannotWaitForARound(t *testing.T) {
-	r := relay.New(relay.Config{})
-	t.Cleanup(func() { _ = r.Close() })
-	w := newWorld(t, func(c *config) { manyTopics(c); c.Relay = r })
-	const name = "calls.region-1000"
-	c := w.dial()
-	ctl := w.lane(c)
-	h := hello
-	h.Features = []string{protocol.FeatureMetadataChanges, protocol.FeatureRest, protocol.FeatureRelay}
-	ctl.send(protocol.KindHello, &h)
-	ctl.want(protocol.KindHelloOK, new(wire.HelloOK))
-	ctl.uses(name)
-	ctl.wantChange()
-	s := w.srv.all()[0].control.Load()
-	s.mu.Lock()
-	s.scheduled = true // for a turn that never comes
-	s.mu.Unlock()
-	w.srv.pacing.Store(true)
-	holds := func(news int) func() bool {
-		return func() bool {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			return len(s.updates) == news && !s.writing
+	simulate(t, func(t *testing.T) {
+		r := relay.New(relay.Config{})
+		t.Cleanup(func() { _ = r.Close() })
+		w := newWorld(t, func(c *config) { manyTopics(c); c.Relay = r })
+		const name = "calls.region-1000"
+		c := w.dial()
+		ctl := w.lane(c)
+		h := hello
+		h.Features = []string{protocol.FeatureMetadataChanges, protocol.FeatureRest, protocol.FeatureRelay}
+		ctl.send(protocol.KindHello, &h)
+		ctl.want(protocol.KindHelloOK, new(wire.HelloOK))
+		ctl.uses(name)
+		ctl.wantChange()
+		s := w.srv.all()[0].control.Load()
+		s.mu.Lock()
+		s.scheduled = true // for a turn that never comes
+		s.mu.Unlock()
+		w.srv.pacing.Store(true)
+		holds := func(news int) func() bool {
+			return func() bool {
+				s.mu.Lock()
+				defer s.mu.Unlock()
+				return len(s.updates) == news && !s.writing
+			}
 		}
-	}
 
-	w.alter(name, func(t *wire.TopicInfo) {
-		t.Partitions = append(slices.Clone(t.Partitions), wire.PartitionInfo{Partition: 4})
+		w.alter(name, func(t *wire.TopicInfo) {
+			t.Partitions = append(slices.Clone(t.Partitions), wire.PartitionInfo{Partition: 4})
+		})
+		require.Len(t, ctl.wantChange().Topics[0].Partitions, 5)
+		require.Eventually(t, holds(0), patience, time.Millisecond)
+
+		w.alter(name, func(t *wire.TopicInfo) {
+			t.Partitions = slices.Clone(t.Partitions)
+			t.Partitions[4].Replicas = []protocol.BrokerID{2}
+		})
+		require.Eventually(t, holds(1), patience, time.Millisecond, "replicas move when a broker is lost: that waits")
+		reader := w.lane(c)
+		reader.send(protocol.KindConsumeOpen, &wire.ConsumeOpen{Topic: 1, Partition: 3, CreditBytes: 1, AnyReplica: true})
+		reader.wantError(protocol.CodeNotLeader)
+		ctl.wantChange()
+
+		w.alter(name, nil)
+		require.Equal(t, []string{name}, ctl.wantChange().GoneTopics)
 	})
-	require.Len(t, ctl.wantChange().Topics[0].Partitions, 5)
-	require.Eventually(t, holds(0), patience, time.Millisecond)
-
-	w.alter(name, func(t *wire.TopicInfo) {
-		t.Partitions = slices.Clone(t.Partitions)
-		t.Partitions[4].Replicas = []protocol.BrokerID{2}
-	})
-	require.Eventually(t, holds(1), patience, time.Millisecond, "replicas move when a broker is lost: that waits")
-	reader := w.lane(c)
-	reader.send(protocol.KindConsumeOpen, &wire.ConsumeOpen{Topic: 1, Partition: 3, CreditBytes: 1, AnyReplica: true})
-	reader.wantError(protocol.CodeNotLeader)
-	ctl.wantChange()
-
-	w.alter(name, nil)
-	require.Equal(t, []string{name}, ctl.wantChange().GoneTopics)
 }

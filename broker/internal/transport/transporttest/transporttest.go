@@ -58,7 +58,7 @@ func Listen(t testing.TB, cfg transport.Config) *transport.Listener {
 type Client struct {
 	*quic.Conn
 	tr     *quic.Transport
-	socket *net.UDPConn
+	socket net.PacketConn
 }
 
 // Stream is a client's stream.
@@ -73,6 +73,15 @@ func Dial(t testing.TB, addr net.Addr, conf *tls.Config) *Client {
 	return c
 }
 
+// DialFrom is [Dial] from the given socket, which it closes with the connection.
+func DialFrom(t testing.TB, socket net.PacketConn, addr net.Addr, conf *tls.Config) *Client {
+	t.Helper()
+	c, err := dial(socket, addr, conf, nil)
+	require.NoError(t, err)
+	t.Cleanup(c.Hangup)
+	return c
+}
+
 // TryDial connects as a stranger.
 func TryDial(addr net.Addr, conf *tls.Config) (*Client, error) { return TryDialKnown(addr, conf, nil) }
 
@@ -82,7 +91,11 @@ func TryDialKnown(addr net.Addr, conf *tls.Config, tokens quic.TokenStore) (*Cli
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{tr: &quic.Transport{Conn: socket}, socket: socket}
+	return dial(socket, addr, conf, tokens)
+}
+
+func dial(socket net.PacketConn, addr net.Addr, conf *tls.Config, tokens quic.TokenStore) (c *Client, err error) {
+	c = &Client{tr: &quic.Transport{Conn: socket}, socket: socket}
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	c.Conn, err = c.tr.Dial(ctx, addr, conf, &quic.Config{
