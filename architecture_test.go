@@ -28,15 +28,16 @@ var allowed = []struct {
 }{
 	{"protocol", []string{"protocol"}},
 	{"client/internal/fakebroker", []string{"protocol", "client", "internal"}}, // tests only
-	{"client", []string{"protocol", "client", "internal/textfile"}},
+	{"client", []string{"protocol", "client", "internal/textfile", "internal/wait"}},
 	{"internal/forwarded", nil},
 	{"internal/state", []string{"protocol"}},
 	{"internal", []string{"protocol", "internal"}},
 	// A listener only translates. It imports nothing below backend, so it cannot bypass a check.
 	{"broker/internal/listener/native", []string{
 		"protocol", "broker/internal/backend", "broker/internal/transport", "broker/internal/relay", "internal/failpoint", "internal/framesink",
+		"internal/metric", "internal/wait",
 	}},
-	{"broker/internal/listener", []string{"protocol", "broker/internal/backend", "internal/failpoint"}},
+	{"broker/internal/listener", []string{"protocol", "broker/internal/backend", "internal/failpoint", "internal/metric", "internal/wait"}},
 	{"broker", []string{"protocol", "broker", "internal"}},
 	{"bench/cluster", []string{"internal/ports", "internal/wait"}}, // the operator's tool has it in it
 	{"bench", []string{"protocol", "client", "bench", "internal/ports", "internal/wait"}},

@@ -1,4 +1,4 @@
-// Package wait lets time pass, but never beyond the end of a context.
+// Package wait has helpers for goroutines that wait: pauses that end with a context, and signals on channels.
 package wait
 
 import (
@@ -29,5 +29,24 @@ func Until(ctx context.Context, pause time.Duration, ask func() error) error {
 		if !For(ctx, pause) {
 			return fmt.Errorf("%w: %w", last, ctx.Err())
 		}
+	}
+}
+
+// Signal wakes the goroutine that waits for ch, which must have a buffer of one. It never blocks: signals that have not
+// been received yet merge into one.
+func Signal(ch chan<- struct{}) {
+	select {
+	case ch <- struct{}{}:
+	default:
+	}
+}
+
+// IsClosed reports, without blocking, whether ch is closed. Nothing may be sent on ch.
+func IsClosed(ch <-chan struct{}) bool {
+	select {
+	case <-ch:
+		return true
+	default:
+		return false
 	}
 }

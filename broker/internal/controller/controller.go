@@ -152,7 +152,7 @@ func (c *Controller) Close() {
 		})
 	}
 	_ = g.Wait() // the functions return nil
-	c.metrics.unregister()
+	c.metrics.Unregister()
 }
 
 // Get returns the local replica of a partition, if it runs.

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/trunkline/trunkline/broker/internal/fsm"
+	"github.com/trunkline/trunkline/internal/metric"
 )
 
 // scrubber reads all segments of this broker, again and again, to find damage before a consumer does; machines
@@ -33,23 +34,13 @@ const (
 )
 
 func newScrubber(c *Controller) *scrubber {
-	name := func(n string) string { return "trunkline_scrub_" + n }
+	set := &metric.Set{Prefix: "trunkline_scrub_"} // newMetrics registers its members
 	return &scrubber{
 		c: c, limit: rate.NewLimiter(rate.Limit(c.cfg.ScrubRate), scrubBurst),
-		passes: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: name("passes_total"), Help: "Times that all segments of this broker were read and checked.",
-		}),
-		bytes: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: name("bytes_total"), Help: "Bytes of segments that were read and checked.",
-		}),
-		progress: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: name("progress_ratio"), Help: "How much of the present pass is done, 0 to 1, by replicas.",
-		}),
+		passes:   set.Counter("passes_total", "Times that all segments of this broker were read and checked."),
+		bytes:    set.Counter("bytes_total", "Bytes of segments that were read and checked."),
+		progress: set.Gauge("progress_ratio", "How much of the present pass is done, 0 to 1, by replicas."),
 	}
-}
-
-func (s *scrubber) collectors() []prometheus.Collector {
-	return []prometheus.Collector{s.passes, s.bytes, s.progress}
 }
 
 // run scrubs until ctx ends.

@@ -4,6 +4,8 @@ import (
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/trunkline/trunkline/internal/metric"
 )
 
 // Metrics counts for all partitions of a broker; there is nothing per partition.
@@ -19,23 +21,17 @@ type Metrics struct {
 
 // NewMetrics returns metrics registered with reg, or with nobody if it is nil.
 func NewMetrics(reg prometheus.Registerer) *Metrics {
-	counter := func(name, help string) prometheus.Counter {
-		return prometheus.NewCounter(prometheus.CounterOpts{Name: "trunkline_fsm_" + name + "_total", Help: help})
-	}
+	set := &metric.Set{Prefix: "trunkline_fsm_"}
 	m := &Metrics{
-		sent:           counter("snapshots_sent", "Partitions streamed whole to a replica that lagged."),
-		installed:      counter("snapshots_installed", "Partitions replaced by a snapshot that was received."),
-		linkedBytes:    counter("linked_bytes", "Bytes of records that were written once: segments have them where the Raft log wrote them."),
-		found:          counter("segments_damaged", "Segments of which damage was found, by a read, a scrub or a start."),
-		repaired:       counter("segments_repaired", "Damaged segments that were repaired from another replica."),
-		repairFailures: counter("repair_failures", "Tries to repair a damaged segment that failed."),
-		repairedBytes:  counter("repaired_bytes", "Bytes of segments written anew from another replica's."),
-		damaged: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "trunkline_fsm_damaged_segments", Help: "Segments that are damaged and not repaired yet.",
-		}),
+		sent:           set.Counter("snapshots_sent_total", "Partitions streamed whole to a replica that lagged."),
+		installed:      set.Counter("snapshots_installed_total", "Partitions replaced by a snapshot that was received."),
+		linkedBytes:    set.Counter("linked_bytes_total", "Bytes of records that were written once: segments have them where the Raft log wrote them."),
+		found:          set.Counter("segments_damaged_total", "Segments of which damage was found, by a read, a scrub or a start."),
+		repaired:       set.Counter("segments_repaired_total", "Damaged segments that were repaired from another replica."),
+		repairFailures: set.Counter("repair_failures_total", "Tries to repair a damaged segment that failed."),
+		repairedBytes:  set.Counter("repaired_bytes_total", "Bytes of segments written anew from another replica's."),
+		damaged:        set.Gauge("damaged_segments", "Segments that are damaged and not repaired yet."),
 	}
-	if reg != nil {
-		reg.MustRegister(m.sent, m.installed, m.linkedBytes, m.found, m.repaired, m.repairFailures, m.repairedBytes, m.damaged)
-	}
+	set.Register(reg)
 	return m
 }

@@ -92,7 +92,7 @@ func (j *Journal) Close() error {
 		for _, w := range j.wals {
 			w.discard()
 		}
-		j.metrics.unregister()
+		j.metrics.Unregister()
 		j.closeErr = errors.Join(errs...)
 	})
 	return j.closeErr

@@ -63,7 +63,7 @@ func Load(dir string, workers int, opts Options) (*Journal, error) {
 		dir: dir, opts: opts, log: opts.Log, id: m.id, maxPayload: opts.FileBytes - blockBytes - roundHeaderBytes,
 		stopCleaning: make(chan struct{}), stopPreparing: make(chan struct{}), exists: found,
 	}
-	j.metrics = newMetrics(opts.Registerer, j)
+	j.metrics = newMetrics(j)
 	for i := range workers {
 		w := &wal{
 			j: j, worker: uint32(i), dir: filepath.Join(j.dir, fmt.Sprintf("wal-%d", i)), fs: j.opts.FS,
@@ -102,7 +102,7 @@ func (j *Journal) Start() error {
 		go w.cleanUp()
 		w.wakeCleaner()
 	}
-	j.metrics.register()
+	j.metrics.Register(j.opts.Registerer)
 	return nil
 }
 

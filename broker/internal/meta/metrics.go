@@ -6,50 +6,41 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/trunkline/trunkline/internal/metric"
 	"github.com/trunkline/trunkline/protocol"
 )
 
 // metrics are the service's; without a registerer they count for nobody.
 type metrics struct {
-	reg     prometheus.Registerer
-	all     []prometheus.Collector
+	*metric.Set
 	retries prometheus.Counter
 	changes *prometheus.HistogramVec // seconds by kind and code
 }
 
 func newMetrics(reg prometheus.Registerer, m *Machine) *metrics {
-	gauge := func(name, help string, f func(*Image) int) prometheus.Collector {
-		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "trunkline_meta_" + name, Help: help},
-			func() float64 { return float64(f(m.Image())) })
+	set := &metric.Set{Prefix: "trunkline_meta_"}
+	gauge := func(name, help string, f func(*Image) int) {
+		set.GaugeFunc(name, help, func() float64 { return float64(f(m.Image())) })
 	}
 	ms := &metrics{
-		reg: reg,
-		retries: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "trunkline_meta_proposal_retries_total", Help: "Metadata proposals that were made again.",
-		}),
-		changes: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "trunkline_meta_change_duration_seconds", Help: "Time of a metadata change asked on this broker.",
-			Buckets: []float64{.001, .002, .005, .01, .02, .05, .1, .2, .5, 1, 2, 5, 10},
-		}, []string{"kind", "code"}),
+		Set:     set,
+		retries: set.Counter("proposal_retries_total", "Metadata proposals that were made again."),
+		changes: set.HistogramVec("change_duration_seconds", "Time of a metadata change asked on this broker.",
+			[]float64{.001, .002, .005, .01, .02, .05, .1, .2, .5, 1, 2, 5, 10}, "kind", "code"),
 	}
-	ms.all = []prometheus.Collector{
-		ms.retries, ms.changes,
-		gauge("version", "Version of the metadata image.", func(im *Image) int { return int(im.Version) }),
-		gauge("brokers", "Registered brokers.", func(im *Image) int { return len(im.brokers) }),
-		gauge("topics", "Topics of the cluster.", func(im *Image) int { return len(im.byID) }),
-		gauge("partitions", "Partitions of the cluster.", func(im *Image) int { return im.Partitions }),
-		gauge("fragile_topics", "Topics with fewer than 3 replicas: their partitions stop with a broker.", func(im *Image) int {
-			return count(im.byID, func(t *Topic) bool { return t.Replicas < 3 })
-		}),
-		gauge("inactive_brokers", "Brokers that are drained or leaving.", func(im *Image) int {
-			return count(im.brokers, func(b Broker) bool { return b.State != Active })
-		}),
-		gauge("moves", "Moves of replicas under way.", func(im *Image) int { return len(im.moves) }),
-		gauge("level", "Level of the cluster: what its brokers may write and send.", func(im *Image) int { return int(im.Level) }),
-	}
-	if reg != nil {
-		reg.MustRegister(ms.all...)
-	}
+	gauge("version", "Version of the metadata image.", func(im *Image) int { return int(im.Version) })
+	gauge("brokers", "Registered brokers.", func(im *Image) int { return len(im.brokers) })
+	gauge("topics", "Topics of the cluster.", func(im *Image) int { return len(im.byID) })
+	gauge("partitions", "Partitions of the cluster.", func(im *Image) int { return im.Partitions })
+	gauge("fragile_topics", "Topics with fewer than 3 replicas: their partitions stop with a broker.", func(im *Image) int {
+		return count(im.byID, func(t *Topic) bool { return t.Replicas < 3 })
+	})
+	gauge("inactive_brokers", "Brokers that are drained or leaving.", func(im *Image) int {
+		return count(im.brokers, func(b Broker) bool { return b.State != Active })
+	})
+	gauge("moves", "Moves of replicas under way.", func(im *Image) int { return len(im.moves) })
+	gauge("level", "Level of the cluster: what its brokers may write and send.", func(im *Image) int { return int(im.Level) })
+	set.Register(reg)
 	return ms
 }
 
@@ -60,15 +51,6 @@ func count[T any](all []T, counts func(T) bool) (n int) {
 		}
 	}
 	return n
-}
-
-func (m *metrics) unregister() {
-	if m.reg == nil {
-		return
-	}
-	for _, c := range m.all {
-		m.reg.Unregister(c)
-	}
 }
 
 func (m *metrics) observe(c *command, started time.Time, err error) {

@@ -121,7 +121,7 @@ func (s *Service) Close() {
 	}
 	s.mu.Unlock()
 	s.done.Wait()
-	s.metrics.unregister()
+	s.metrics.Unregister()
 }
 
 func (s *Service) follow(ctx context.Context) {

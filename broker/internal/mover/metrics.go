@@ -2,6 +2,8 @@ package mover
 
 import (
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/trunkline/trunkline/internal/metric"
 )
 
 // String returns the action in one word.
@@ -15,16 +17,11 @@ type metrics struct {
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
+	set := &metric.Set{Prefix: "trunkline_mover_"}
 	m := &metrics{
-		steps: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "trunkline_mover_steps_total", Help: "Steps of replica moves that this broker did.",
-		}, []string{"step"}),
-		failures: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "trunkline_mover_failures_total", Help: "Steps of replica moves that did not succeed and were tried again.",
-		}),
+		steps:    set.CounterVec("steps_total", "Steps of replica moves that this broker did.", "step"),
+		failures: set.Counter("failures_total", "Steps of replica moves that did not succeed and were tried again."),
 	}
-	if reg != nil {
-		reg.MustRegister(m.steps, m.failures)
-	}
+	set.Register(reg)
 	return m
 }

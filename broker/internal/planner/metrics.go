@@ -1,6 +1,10 @@
 package planner
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/trunkline/trunkline/internal/metric"
+)
 
 // String returns the kind in one word.
 func (k Kind) String() string { return [...]string{"begin", "undo", "retire", "prefer"}[k] }
@@ -11,16 +15,11 @@ type metrics struct {
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
+	set := &metric.Set{Prefix: "trunkline_planner_"}
 	m := &metrics{
-		asked: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "trunkline_planner_actions_total", Help: "Actions that this broker asked of the metadata.",
-		}, []string{"action"}),
-		refused: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "trunkline_planner_refused_total", Help: "Actions that the metadata did not accept.",
-		}),
+		asked:   set.CounterVec("actions_total", "Actions that this broker asked of the metadata.", "action"),
+		refused: set.Counter("refused_total", "Actions that the metadata did not accept."),
 	}
-	if reg != nil {
-		reg.MustRegister(m.asked, m.refused)
-	}
+	set.Register(reg)
 	return m
 }

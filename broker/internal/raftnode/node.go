@@ -239,7 +239,7 @@ func openNode(cfg Config, storage *Storage) (*Node, error) {
 		cfg:     cfg,
 		log:     cfg.Log,
 		saves:   newSaveTimes(execShards),
-		metrics: newMetrics(cfg.Registerer),
+		metrics: newMetrics(),
 		inbox:   newEventQueue(),
 		tap:     &tap{watches: map[watched]*watch{}},
 		compact: make(chan struct{}, cfg.CompactWorkers),
@@ -332,7 +332,7 @@ func (n *Node) Close() error {
 		close(n.stop)
 		n.wg.Wait()
 		n.nh.Close()
-		n.metrics.unwatch()
+		n.metrics.Unregister()
 	})
 	return nil
 }

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/trunkline/trunkline/broker/internal/pki"
+	"github.com/trunkline/trunkline/internal/metric"
 )
 
 var (
@@ -65,6 +66,7 @@ type admission struct {
 }
 
 func newAdmission(cfg Config) *admission {
+	set := &metric.Set{Prefix: "trunkline_transport_"}
 	g := &admission{
 		max: cfg.MaxConnections, maxPerIP: cfg.MaxPerIP,
 		queue:    newHandshakeQueue(cfg.Processors, cfg.HandshakesPerSecond),
@@ -73,31 +75,14 @@ func newAdmission(cfg Config) *admission {
 		asked:    newRecentAddrs(retryAge * (cfg.HandshakeTimeout + patience)),
 		sent:     newRecentAddrs(restAge),
 		log:      cfg.Log, often: rate.Sometimes{Interval: tellRefusals}, mistrust: rate.Sometimes{Interval: tellRefusals},
-		refused: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "trunkline_transport_refused_connections_total",
-			Help: "Connections refused before their handshake, by reason.",
-		}, []string{"reason"}),
-		broke: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "trunkline_transport_mistrusted_handshakes_total",
-			Help: "Handshakes that ended over a certificate, by whose it was: broker or client.",
-		}, []string{"certificate"}),
+		refused:    set.CounterVec("refused_connections_total", "Connections refused before their handshake, by reason.", "reason"),
+		broke:      set.CounterVec("mistrusted_handshakes_total", "Handshakes that ended over a certificate, by whose it was: broker or client.", "certificate"),
 		onMistrust: cfg.OnMistrust, onRefused: cfg.OnRefused,
-		retries: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "trunkline_transport_retries_total",
-			Help: "Handshakes that had to prove their address first.",
-		}),
-		resumed: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "trunkline_transport_resumed_handshakes_total",
-			Help: "Handshakes that resumed a TLS session.",
-		}),
-		open: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "trunkline_transport_connections",
-			Help: "QUIC connections, handshakes included.",
-		}),
+		retries: set.Counter("retries_total", "Handshakes that had to prove their address first."),
+		resumed: set.Counter("resumed_handshakes_total", "Handshakes that resumed a TLS session."),
+		open:    set.Gauge("connections", "QUIC connections, handshakes included."),
 	}
-	if cfg.Registerer != nil {
-		cfg.Registerer.MustRegister(g.refused, g.broke, g.retries, g.resumed, g.open)
-	}
+	set.Register(cfg.Registerer)
 	return g
 }
 

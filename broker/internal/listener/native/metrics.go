@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 
+	"github.com/trunkline/trunkline/internal/metric"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -26,42 +27,24 @@ type metrics struct {
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
-	counter := func(name, help string) prometheus.Counter {
-		return prometheus.NewCounter(prometheus.CounterOpts{Name: "trunkline_session_" + name + "_total", Help: help})
-	}
+	set := &metric.Set{Prefix: "trunkline_session_"}
 	m := &metrics{
-		connections: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "trunkline_session_connections", Help: "Clients whose hello was accepted.",
-		}),
-		streams: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "trunkline_session_streams", Help: "Streams being served, by kind.",
-		}, []string{"kind"}),
-		inBytes:    counter("published_bytes", "Bytes of record batches committed, duplicates included."),
-		inUnpacked: counter("published_uncompressed_bytes", "Bytes that these batches would have had without compression."),
-		inRecords:  counter("published_records", "Records committed, duplicates included."),
-		inBatches:  counter("published_batches", "Record batches committed, duplicates included."),
-		duplicates: counter("duplicate_batches", "Record batches that were in the log already."),
-		publish: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name:    "trunkline_session_publish_seconds",
-			Help:    "From a batch being read to its ack being due.",
-			Buckets: prometheus.ExponentialBuckets(0.00025, 2, 16),
-		}),
-		requests: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name:    "trunkline_session_request_seconds",
-			Help:    "Time to answer a request, by kind.",
-			Buckets: prometheus.ExponentialBuckets(0.0005, 4, 9),
-		}, []string{"kind"}),
-		errors: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "trunkline_session_errors_total",
-			Help: "Batches, streams, requests and connections refused or ended, by code.",
-		}, []string{"code"}),
-		lost:   counter("heartbeats_lost", "Connections ended because their client was silent."),
-		panics: counter("panics", "Panics that ended a connection."),
+		connections: set.Gauge("connections", "Clients whose hello was accepted."),
+		streams:     set.GaugeVec("streams", "Streams being served, by kind.", "kind"),
+		inBytes:     set.Counter("published_bytes_total", "Bytes of record batches committed, duplicates included."),
+		inUnpacked:  set.Counter("published_uncompressed_bytes_total", "Bytes that these batches would have had without compression."),
+		inRecords:   set.Counter("published_records_total", "Records committed, duplicates included."),
+		inBatches:   set.Counter("published_batches_total", "Record batches committed, duplicates included."),
+		duplicates:  set.Counter("duplicate_batches_total", "Record batches that were in the log already."),
+		publish: set.Histogram("publish_seconds", "From a batch being read to its ack being due.",
+			prometheus.ExponentialBuckets(0.00025, 2, 16)),
+		requests: set.HistogramVec("request_seconds", "Time to answer a request, by kind.",
+			prometheus.ExponentialBuckets(0.0005, 4, 9), "kind"),
+		errors: set.CounterVec("errors_total", "Batches, streams, requests and connections refused or ended, by code.", "code"),
+		lost:   set.Counter("heartbeats_lost_total", "Connections ended because their client was silent."),
+		panics: set.Counter("panics_total", "Panics that ended a connection."),
 	}
-	if reg != nil {
-		reg.MustRegister(m.connections, m.streams, m.inBytes, m.inUnpacked, m.inRecords, m.inBatches, m.duplicates, m.publish,
-			m.requests, m.errors, m.lost, m.panics)
-	}
+	set.Register(reg)
 	return m
 }
 
