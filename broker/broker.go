@@ -16,7 +16,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/trunkline/trunkline/broker/internal/access"
-	"github.com/trunkline/trunkline/broker/internal/admin"
 	"github.com/trunkline/trunkline/broker/internal/audit"
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/backlog"
@@ -91,7 +90,6 @@ type Broker struct {
 	audit      *audit.Trail
 	provider   *oidc.Verifier // nil: there is no identity provider
 	quarters   *intervalstats.Recorder
-	admin      *admin.Server
 	adminPort  net.Listener
 
 	ctx         context.Context // of background work; ends with Close

@@ -97,8 +97,7 @@ func (b *Broker) onFetch(from protocol.BrokerID, request []byte) []byte {
 // dialRelay connects to another broker for streams of clients.
 func (b *Broker) dialRelay(ctx context.Context, to protocol.BrokerID) (net.Conn, error) {
 	conn, err := b.net.Relay(ctx, to)
-	var refused *raftnet.Reject
-	if errors.As(err, &refused) && refused.Code == raftnet.RejectVersion {
+	if refused, ok := errors.AsType[*raftnet.Reject](err); ok && refused.Code == raftnet.RejectVersion {
 		return nil, fmt.Errorf("%w: %w", relay.ErrUnsupported, err)
 	}
 	return conn, err
@@ -376,7 +375,6 @@ func (b *Broker) openAdmin(context.Context) error {
 		Alive:    b.Alive, Ready: b.Ready, CaughtUp: b.CaughtUp, Damage: b.controller.Damage,
 		Gatherer: b.metrics, HideNames: b.hidesMetricNames, Register: b.reg, Log: b.log, TrustedProxies: proxies,
 	})
-	b.admin = s
 	b.onClose("admin", s.Close)
 	if portZero(b.self.Admin) {
 		b.self.Admin = s.Addr()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/pressure"
 	"github.com/trunkline/trunkline/broker/internal/storefs"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // fullDiskHandover is how long a broker with a full disk spends on transferring leaderships before it stops.
@@ -43,10 +44,7 @@ func (b *Broker) watchDisk() {
 	err := b.disk.Run(b.ctx, b.reg, func(low, changed bool) {
 		b.controller.SetDiskReserve(low) // every time, because a replica that starts during a change can miss it
 		if changed {
-			select {
-			case b.diskChanged <- struct{}{}:
-			default:
-			}
+			wait.Signal(b.diskChanged)
 		}
 	})
 	if err != nil {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/trunkline/trunkline/client/internal/cluster"
 	"github.com/trunkline/trunkline/client/internal/conn"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -62,9 +64,7 @@ func Connect(ctx context.Context, addrs []string, opts ...Option) (*Client, erro
 	for _, o := range opts {
 		o(&cfg)
 	}
-	if cfg.log == nil {
-		cfg.log = discard
-	}
+	cfg.log = cmp.Or(cfg.log, discard)
 	if err := validate(addrs, &cfg); err != nil {
 		return nil, fmt.Errorf("trunkline: connect: %w", err)
 	}
@@ -157,10 +157,8 @@ func (c *Client) Close(ctx context.Context) error {
 // awaitClosed waits for the Close of a producer, subscription or reader that began before. When ctx ends it has end cut that
 // one short.
 func awaitClosed(ctx context.Context, closed <-chan struct{}, end context.CancelCauseFunc) error {
-	select {
-	case <-closed:
+	if wait.IsClosed(closed) {
 		return nil
-	default:
 	}
 	select {
 	case <-closed:

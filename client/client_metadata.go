@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -56,12 +57,7 @@ func (c *Client) Leader(topic string, p protocol.Partition) (protocol.BrokerID, 
 
 // hasBroker reports whether the broker is in the newest image.
 func (c *Client) hasBroker(id protocol.BrokerID) bool {
-	for _, b := range c.Brokers() {
-		if b.ID == id {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(c.Brokers(), func(b Broker) bool { return b.ID == id })
 }
 
 // followLeaders calls join with the brokers that lead partitions of a topic, and which, now and whenever that may have changed. It calls look every

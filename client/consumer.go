@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -176,14 +177,7 @@ func (s *consumer) offer(f *partitionConsumer) {
 	}
 	f.queued = true
 	s.ready = append(s.ready, f)
-	s.signal()
-}
-
-func (s *consumer) signal() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(s.wake)
 }
 
 // receive returns the next message to an application that asks for it.
@@ -208,7 +202,7 @@ func (s *consumer) next(ctx context.Context) (*Message, error) {
 func await[T any](ctx context.Context, s *consumer, take func() (*T, error)) (*T, error) {
 	for {
 		if ctx.Err() != nil {
-			s.signal() // it may have been woken for what another one can have
+			wait.Signal(s.wake) // it may have been woken for what another one can have
 			return nil, contextErr(ctx)
 		}
 		m, err := take()
@@ -216,7 +210,7 @@ func await[T any](ctx context.Context, s *consumer, take func() (*T, error)) (*T
 			return m, nil
 		}
 		if err != nil {
-			s.signal() // for the others
+			wait.Signal(s.wake) // for the others
 			return nil, err
 		}
 		select {
@@ -235,7 +229,7 @@ func takeBy[T any](s *consumer, pop func(*partitionConsumer) (*T, popResult)) (*
 	s.mu.Lock()
 	defer func() {
 		if len(s.ready) > 0 {
-			s.signal()
+			wait.Signal(s.wake)
 		}
 		told := len(s.callbacks) > 0
 		s.mu.Unlock()
@@ -326,7 +320,7 @@ func (s *consumer) close(ctx context.Context, commit func(context.Context) error
 		return awaitClosed(ctx, closed, s.cancel)
 	}
 	defer close(closed)
-	s.signal()
+	wait.Signal(s.wake)
 	var err error
 	if commit != nil {
 		err = commit(ctx)
@@ -415,5 +409,5 @@ func (s *consumer) postpone(err error) {
 	if _, passes := err.(*UnreadableError); passes { //nolint:errorlint // take returns it as it is
 		s.errs = append([]error{err}, s.errs...)
 	}
-	s.signal()
+	wait.Signal(s.wake)
 }

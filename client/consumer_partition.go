@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/client/internal/cluster"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -138,12 +139,7 @@ func (f *partitionConsumer) run(ctx context.Context) (again bool) {
 	return false
 }
 
-func (f *partitionConsumer) wakeWriter() {
-	select {
-	case f.kick <- struct{}{}:
-	default:
-	}
-}
+func (f *partitionConsumer) wakeWriter() { wait.Signal(f.kick) }
 
 // hasRecords reports whether pop may return something.
 func (f *partitionConsumer) hasRecords() bool {
@@ -260,7 +256,7 @@ func (f *partitionConsumer) unreadable(h batch.Header, err error) {
 		return
 	}
 	f.s.errs = append(f.s.errs, e)
-	f.s.signal()
+	wait.Signal(f.s.wake)
 }
 
 // returnCredit wakes the writer when there is enough to give back, or nothing else to wait for.

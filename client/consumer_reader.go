@@ -10,6 +10,7 @@ import (
 
 	"github.com/trunkline/trunkline/client/internal/cluster"
 	"github.com/trunkline/trunkline/client/internal/conn"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -212,7 +213,7 @@ func (f *readerPartition) refused(err error, opening bool) error {
 	}
 	f.complete = true
 	f.s.offer(f.partitionConsumer)
-	f.s.signal()
+	wait.Signal(f.s.wake)
 	return cluster.Stop(io.EOF)
 }
 

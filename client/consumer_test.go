@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // TestAWakeUpIsPassedOn by a receiver whose time is over: it was for a record that another one may be waiting for.
@@ -13,7 +15,7 @@ func TestAWakeUpIsPassedOn(t *testing.T) {
 	for range 50 { // whether it sees the wake-up first is chance
 		ctx, cancel := context.WithCancel(t.Context())
 		_, err := await(ctx, s, func() (*Message, error) {
-			s.signal()
+			wait.Signal(s.wake)
 			cancel()
 			return nil, nil
 		})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/trunkline/trunkline/client/internal/cluster"
 	"github.com/trunkline/trunkline/client/internal/outbox"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -243,12 +244,7 @@ func (l *partitionProducer) add(ctx context.Context, it *outbox.Item) error {
 	return nil
 }
 
-func (l *partitionProducer) wakeWriter() {
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
-}
+func (l *partitionProducer) wakeWriter() { wait.Signal(l.wake) }
 
 // watch sees to it that items end with their caller's context. Items of the same context share one
 // watch, which is what makes it cheap. Called with mu held.

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 )
@@ -40,7 +41,7 @@ func (b *replyInbox) open(ctx context.Context, c *Client) (*replyReader, error) 
 	case <-ctx.Done():
 		return nil, contextErr(ctx)
 	}
-	if b.now != nil && !b.now.hasEnded() {
+	if b.now != nil && !wait.IsClosed(b.now.ended) {
 		return b.now, nil
 	}
 	in, err := openReplies(ctx, c, b.topic)
@@ -147,15 +148,6 @@ func (in *replyReader) forget(id string) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	delete(in.waiting, id)
-}
-
-func (in *replyReader) hasEnded() bool {
-	select {
-	case <-in.ended:
-		return true
-	default:
-		return false
-	}
 }
 
 // Close ends the requests that wait, with ErrClosed.

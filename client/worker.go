@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/client/internal/verdicts"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -196,7 +197,7 @@ func (w *Worker) receive(ctx context.Context, begins bool) (*Job, error) {
 		case <-w.wake:
 		case <-w.ctx.Done():
 		case <-ctx.Done():
-			w.signal() // it may have been woken for what another one can have
+			wait.Signal(w.wake) // it may have been woken for what another one can have
 			return nil, contextErr(ctx)
 		}
 	}
@@ -233,16 +234,16 @@ func (w *Worker) take(begins bool) (*Job, error) {
 		}
 		w.watchBusy(now)
 		if len(w.ready) > 0 {
-			w.signal()
+			wait.Signal(w.wake)
 		}
 		return j, nil
 	}
 	switch {
 	case w.err != nil:
-		w.signal() // for the others
+		wait.Signal(w.wake) // for the others
 		return nil, w.err
 	case w.stopped:
-		w.signal()
+		wait.Signal(w.wake)
 		return nil, ErrClosed
 	}
 	return nil, nil
@@ -265,13 +266,6 @@ func (w *Worker) pop(now time.Time) *Job {
 		return nil
 	}
 	return j
-}
-
-func (w *Worker) signal() {
-	select {
-	case w.wake <- struct{}{}:
-	default:
-	}
 }
 
 // fail ends the worker for a reason that will not pass.
@@ -313,7 +307,7 @@ func (w *Worker) Close(ctx context.Context) error {
 func (w *Worker) stopDelivery() {
 	w.stopped = true
 	w.returnBuffered()
-	w.signal()
+	wait.Signal(w.wake)
 }
 
 // returnBuffered gives back what waits for the application. Called with mu held.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/client/internal/verdicts"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -89,7 +90,7 @@ func (l *workStream) renewals(now time.Time) (items []verdicts.Item) {
 	}
 	l.renewAt = now.Add(l.lease / leaseChecks)
 	if len(l.w.ready) > 0 { // a message that waits for its start may have another leader now, or its lease may have ended
-		l.w.signal()
+		wait.Signal(l.w.wake)
 	}
 	for id, lease := range l.w.leases {
 		if l.w.leaders[id.partition] != l || !all && lease.until.Sub(now) >= l.lease/leaseRenewDivisor {
@@ -164,7 +165,7 @@ func (w *Worker) renewed(i *verdicts.Item, code protocol.Code, until time.Time) 
 				h.start = startConfirmed
 			}
 		}
-		w.signal()
+		wait.Signal(w.wake)
 	case code == 0:
 		if !i.Partial && until.After(l.until) {
 			l.until = until
@@ -179,7 +180,7 @@ func (w *Worker) renewed(i *verdicts.Item, code protocol.Code, until time.Time) 
 				}
 			}
 		}
-		w.signal() // a call may wait for the start of one of them
+		wait.Signal(w.wake) // a call may wait for the start of one of them
 	}
 }
 

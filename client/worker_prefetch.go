@@ -3,6 +3,7 @@ package client
 import (
 	"time"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -159,7 +160,7 @@ func (l *workStream) keep(m *wire.Jobs, jobs []Job, damaged error) {
 	if bytes > 0 {
 		w.bytes += bytes
 		l.size = max(bytes/len(jobs), (l.size+bytes/len(jobs))/2)
-		w.signal()
+		wait.Signal(w.wake)
 	}
 }
 
@@ -180,12 +181,7 @@ func (l *workStream) unreadable(m *wire.Jobs, all []heldJob, why error) {
 // reset forgets what the broker was asked for: it has a new stream. Called with mu held.
 func (l *workStream) reset() { l.asked = 0 }
 
-func (l *workStream) wakeWriter() {
-	select {
-	case l.kick <- struct{}{}:
-	default:
-	}
-}
+func (l *workStream) wakeWriter() { wait.Signal(l.kick) }
 
 // markDue tells the writer that there are verdicts. Called with mu held.
 func (l *workStream) markDue() {

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -37,9 +39,7 @@ func insist[T any](ctx context.Context, ask func(context.Context) (T, error)) (T
 		if reason == nil || ctx.Err() == nil { // an attempt that was cut short says only that time ran out
 			reason = err
 		}
-		select {
-		case <-time.After(retryAfter):
-		case <-ctx.Done():
+		if !wait.For(ctx, retryAfter) {
 			return v, fmt.Errorf("%w: %w", context.Cause(ctx), reason)
 		}
 	}
@@ -114,10 +114,7 @@ func tryPlan(ctx context.Context, c *client.Client, topic string, o ExportOption
 
 // asked refuses partitions that the topic does not have.
 func (m *Manifest) asked(o ExportOptions) error {
-	asked := slices.Clone(o.Partitions)
-	for p := range o.Until {
-		asked = append(asked, p)
-	}
+	asked := slices.AppendSeq(slices.Clone(o.Partitions), maps.Keys(o.Until))
 	for _, p := range asked {
 		if int64(p) >= int64(m.Topic.Partitions) {
 			return protocol.Errorf(protocol.CodePartitionUnknown, "partition %d does not exist: the topic has %d", p, m.Topic.Partitions)

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"sync"
 	"time"
@@ -121,11 +122,7 @@ func (t *Trail) repeated(e *Event) bool {
 	defer t.mu.Unlock()
 	now := time.Now()
 	if len(t.refused) >= maxPending {
-		for r, at := range t.refused {
-			if now.Sub(at) >= repeatAfter {
-				delete(t.refused, r)
-			}
-		}
+		maps.DeleteFunc(t.refused, func(_ refusal, at time.Time) bool { return now.Sub(at) >= repeatAfter })
 		if len(t.refused) >= maxPending {
 			clear(t.refused)
 		}

@@ -71,9 +71,7 @@ func (c Config) withDefaults() Config {
 	c.MaxBatchBytes = cmp.Or(c.MaxBatchBytes, protocol.DefaultMaxBatchBytes)
 	c.MaxInFlight = max(cmp.Or(c.MaxInFlight, 256<<20), c.MaxBatchBytes)
 	c.Feed.ChunkBytes = cmp.Or(c.Feed.ChunkBytes, 128<<10)
-	if c.Log == nil {
-		c.Log = slog.New(slog.DiscardHandler)
-	}
+	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	if c.Audit == nil {
 		c.Audit = func(*audit.Event) {}
 	}

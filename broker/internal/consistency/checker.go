@@ -103,7 +103,7 @@ func (c *Checker) persist(ctx context.Context) {
 			if err := c.ledger.save(); err != nil {
 				c.cfg.Log.Error("the list of diverged replicas was not saved", "error", err)
 				if wait.For(ctx, roundEvery) {
-					signal(c.ledger.changed)
+					wait.Signal(c.ledger.changed)
 				}
 			}
 		}
@@ -111,7 +111,7 @@ func (c *Checker) persist(ctx context.Context) {
 }
 
 // Trigger asks for a round soon. It never blocks.
-func (c *Checker) Trigger() { signal(c.triggered) }
+func (c *Checker) Trigger() { wait.Signal(c.triggered) }
 
 // PeerUp has all replicas compared with a peer that has connected: it may have other data or another release now.
 func (c *Checker) PeerUp(peer protocol.BrokerID) {

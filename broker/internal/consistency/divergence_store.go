@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/storefs"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -108,7 +109,7 @@ func (l *divergenceStore) record(tp protocol.TopicPartition, peer protocol.Broke
 	default:
 		l.drop(tp, peer)
 	}
-	signal(l.changed)
+	wait.Signal(l.changed)
 	return true
 }
 
@@ -121,7 +122,7 @@ func (l *divergenceStore) prove(tp protocol.TopicPartition, peer protocol.Broker
 	}
 	l.put(evidence{Topic: tp.Topic, Partition: tp.Partition, Peer: peer, Applied: applied, Reason: reason, Since: time.Now()})
 	l.log.Error("replicas differ; run `trunkline cluster diff`", "partition", tp.String(), "peer", uint64(peer), "reason", reason)
-	signal(l.changed)
+	wait.Signal(l.changed)
 	return true
 }
 
@@ -149,7 +150,7 @@ func (l *divergenceStore) retain(exists func(protocol.TopicPartition, protocol.B
 		for peer := range peers {
 			if !exists(tp, peer) {
 				l.drop(tp, peer)
-				signal(l.changed)
+				wait.Signal(l.changed)
 			}
 		}
 	}
@@ -160,7 +161,7 @@ func (l *divergenceStore) forget(tp protocol.TopicPartition) {
 	defer l.mu.Unlock()
 	delete(l.of, tp)
 	l.forgotten[tp] = time.Now()
-	signal(l.changed)
+	wait.Signal(l.changed)
 }
 
 func (l *divergenceStore) holds(tp protocol.TopicPartition) bool {
@@ -212,11 +213,4 @@ func (l *divergenceStore) list() []Divergence {
 
 func comparePartitions(a, b protocol.TopicPartition) int {
 	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
-}
-
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

@@ -2,10 +2,13 @@ package controller
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/meta"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -27,19 +30,13 @@ func (a *announcements) add(l wire.Leader) {
 	a.mu.Lock()
 	a.leaders[protocol.TopicPartition{Topic: l.Topic, Partition: l.Partition}] = l
 	a.mu.Unlock()
-	select {
-	case a.ready <- struct{}{}:
-	default:
-	}
+	wait.Signal(a.ready)
 }
 
 func (a *announcements) take() []wire.Leader {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	out := make([]wire.Leader, 0, len(a.leaders))
-	for _, l := range a.leaders {
-		out = append(out, l)
-	}
+	out := slices.Collect(maps.Values(a.leaders))
 	clear(a.leaders)
 	return out
 }

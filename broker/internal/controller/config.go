@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -140,12 +141,8 @@ func (c Config) withDefaults() Config {
 	if c.OnFault == nil {
 		c.OnFault = func() {}
 	}
-	if c.FS == nil {
-		c.FS = storefs.OS
-	}
-	if c.Log == nil {
-		c.Log = slog.New(slog.DiscardHandler)
-	}
+	c.FS = cmp.Or(c.FS, storefs.OS)
+	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	return c
 }
 

@@ -630,10 +630,10 @@ func TestControllerAnnounces(t *testing.T) {
 		want := []wire.Leader{{Topic: 1, Partition: 0, Leader: 1, Epoch: 5}, {Topic: 1, Partition: 3, Leader: 1, Epoch: 5}}
 		require.ElementsMatch(t, want, r.announced(), "at once")
 		leaders := r.meta.service.Leaders()
-		require.Len(t, leaders.All(), 2)
+		require.Len(t, leaders.Follow().Take(), 2)
 		time.Sleep(1100 * time.Millisecond)
 		require.ElementsMatch(t, want, r.announced(), "and again")
-		require.Len(t, leaders.All(), 4, "followers learn from their logs")
+		require.Len(t, leaders.Follow().Take(), 4, "followers learn from their logs")
 		_, n := r.c.Counts()
 		require.Equal(t, 2, n)
 		require.Empty(t, r.c.followerLag(), "nobody has answered yet")

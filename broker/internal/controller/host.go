@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -153,9 +154,7 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 	machineConfig.Locate = func(index uint64) (storefs.Extent, bool) { return h.node.Locate(shard, replica, index) }
 	machineConfig.RaftLog, machineConfig.OnlyCopy = h.node.Log(shard, replica), sole
 	machineConfig.OnUnopened = h.onError(shard, isFault)
-	if machineConfig.Log == nil {
-		machineConfig.Log = h.cfg.Log
-	}
+	machineConfig.Log = cmp.Or(machineConfig.Log, h.cfg.Log)
 	machine := fsm.New(machineConfig)
 
 	partitionConfig := h.cfg.Partition
@@ -163,9 +162,7 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 	partitionConfig.Self, partitionConfig.OnFailed = h.cfg.Self, h.onError(shard, lostFiles)
 	partitionConfig.AllPresent = func() bool { return h.allPresent(r.placed.Load()) }
 	partitionConfig.Node, partitionConfig.FSM, partitionConfig.OnLeading = h.node, machine, onLeading
-	if partitionConfig.Log == nil {
-		partitionConfig.Log = h.cfg.Log
-	}
+	partitionConfig.Log = cmp.Or(partitionConfig.Log, h.cfg.Log)
 	p, err := partition.New(partitionConfig)
 	if err != nil {
 		return nil, err

@@ -7,6 +7,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/raftnet"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -99,10 +100,7 @@ func (d *Dir) recordAddress(id protocol.BrokerID, addr, registered string) {
 	if d.announced[id] == before {
 		return
 	}
-	select {
-	case d.moved <- struct{}{}:
-	default:
-	}
+	wait.Signal(d.moved)
 }
 
 // PeerMoved returns a channel that is signalled when a handshake has changed the result of [Dir.Addresses].

@@ -148,8 +148,7 @@ func (a *applier) op(o state.Op, leaderMs int64, disk storefs.Extent) (r state.R
 
 // codeOf returns the code for a batch that was refused.
 func codeOf(err error) protocol.Code {
-	var perr *protocol.Error
-	if errors.As(err, &perr) {
+	if perr, ok := errors.AsType[*protocol.Error](err); ok {
 		return perr.Code
 	}
 	return protocol.CodeCorruptBatch

@@ -197,8 +197,7 @@ func (m *Machine) writeCheckpoint(generation uint64, st *state.State) error {
 
 // corruption names the file in which a decoder found damage.
 func corruption(file string, err error) error {
-	var d *state.Damage
-	if errors.As(err, &d) {
+	if d, ok := errors.AsType[*state.Damage](err); ok {
 		return &seglog.CorruptionError{File: file, Position: int64(d.Position), Reason: d.Reason}
 	}
 	return err

@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"cmp"
+
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -18,6 +20,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/storefs"
 	"github.com/trunkline/trunkline/internal/failpoint"
 	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -71,12 +74,8 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	if c.FS == nil {
-		c.FS = storefs.OS
-	}
-	if c.SnapshotBytesPerSecond == 0 {
-		c.SnapshotBytesPerSecond = DefaultSnapshotBytesPerSecond
-	}
+	c.FS = cmp.Or(c.FS, storefs.OS)
+	c.SnapshotBytesPerSecond = cmp.Or(c.SnapshotBytesPerSecond, DefaultSnapshotBytesPerSecond)
 	if c.MaxProducers <= 0 {
 		c.MaxProducers = DefaultMaxProducers
 	}
@@ -98,9 +97,7 @@ func (c Config) withDefaults() Config {
 	if c.Metrics == nil {
 		c.Metrics = NewMetrics(nil)
 	}
-	if c.Log == nil {
-		c.Log = slog.New(slog.DiscardHandler)
-	}
+	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	c.Log = c.Log.With("partition", c.Partition.String())
 	return c
 }
@@ -172,10 +169,8 @@ func (m *Machine) newState() state.State {
 // Open loads the checkpoint and the log as far as the checkpoint vouches for it, and returns the Raft index from which
 // Raft must replay.
 func (m *Machine) Open(stopc <-chan struct{}) (uint64, error) {
-	select {
-	case <-stopc:
+	if wait.IsClosed(stopc) {
 		return 0, sm.ErrOpenStopped
-	default:
 	}
 	applied, err := m.open()
 	if err != nil && m.cfg.OnUnopened != nil {

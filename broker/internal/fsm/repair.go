@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/seglog"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -99,10 +101,7 @@ func (h *repairer) report(log *seglog.Log, found *seglog.CorruptionError) *damag
 		h.wg.Go(h.run)
 		return w
 	}
-	select {
-	case h.fresh <- struct{}{}:
-	default:
-	}
+	wait.Signal(h.fresh)
 	return w
 }
 
@@ -129,12 +128,7 @@ func (h *repairer) run() {
 func (h *repairer) open() []*damagedSegment {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	var all []*damagedSegment
-	for _, w := range h.damaged {
-		all = append(all, w)
-	}
-	slices.SortFunc(all, func(a, b *damagedSegment) int { return cmp.Compare(a.segment, b.segment) })
-	return all
+	return slices.SortedFunc(maps.Values(h.damaged), func(a, b *damagedSegment) int { return cmp.Compare(a.segment, b.segment) })
 }
 
 // stopIfIdle reports that there is nothing left to do; then the next report begins anew.
@@ -251,8 +245,7 @@ func (m *Machine) ReadOwn(from protocol.Offset, maxBytes int, dst []byte) ([]byt
 		return dst, ErrClosed
 	}
 	dst, err := log.Read(from, maxBytes, dst)
-	var found *seglog.CorruptionError
-	if errors.As(err, &found) {
+	if found, ok := errors.AsType[*seglog.CorruptionError](err); ok {
 		m.repair.report(log, found)
 		err = protocol.Errorf(protocol.CodeCorruptLog, "%v", found)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/seglog"
 	"github.com/trunkline/trunkline/internal/failpoint"
 	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
@@ -220,10 +221,8 @@ func (m *Machine) receive(r io.Reader, generation uint64, stopc <-chan struct{})
 	}()
 	next, granted := st.Start, int64(0) // Config.Room has allowed the stream up to granted
 	for {
-		select {
-		case <-stopc:
+		if wait.IsClosed(stopc) {
 			return st, log, sm.ErrSnapshotStopped
-		default:
 		}
 		b, h, err := in.batch()
 		if err != nil {
@@ -396,10 +395,8 @@ func (t *throttle) Write(b []byte) (int, error) {
 
 // await waits until a limit allows n more bytes, at most its burst; nil allows all. The only error is sm.ErrSnapshotStopped, once stopc is closed.
 func await(limit *rate.Limiter, n int, stopc <-chan struct{}) error {
-	select {
-	case <-stopc:
+	if wait.IsClosed(stopc) {
 		return sm.ErrSnapshotStopped
-	default:
 	}
 	if limit == nil {
 		return nil

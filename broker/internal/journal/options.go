@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -66,15 +67,9 @@ const (
 )
 
 func (o Options) withDefaults() (Options, error) {
-	if o.FS == nil {
-		o.FS = storefs.OS
-	}
-	if o.FileBytes == 0 {
-		o.FileBytes = 64 << 20
-	}
-	if o.CacheBytes == 0 {
-		o.CacheBytes = 8 << 20
-	}
+	o.FS = cmp.Or(o.FS, storefs.OS)
+	o.FileBytes = cmp.Or(o.FileBytes, 64<<20)
+	o.CacheBytes = cmp.Or(o.CacheBytes, 8<<20)
 	if o.Packs == nil {
 		o.Packs = func() bool { return false }
 	}
@@ -84,9 +79,7 @@ func (o Options) withDefaults() (Options, error) {
 	if o.joinAbove == 0 {
 		o.joinAbove, o.joinRun = joinAbove, joinRun
 	}
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	if o.FileBytes < minFileBytes || o.FileBytes > maxFileBytes || o.FileBytes%blockBytes != 0 {
 		return o, fmt.Errorf("journal: FileBytes is %d, a multiple of %d from %d to %d is needed",
 			o.FileBytes, blockBytes, minFileBytes, maxFileBytes)

@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
+
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // reclaimBytes is about how much is copied forward in one round.
@@ -18,12 +20,7 @@ const manyFiles = 8
 var errUnreadable = errors.New("journal: entries to be copied forward are damaged")
 
 // wakeCleaner has the cleaning goroutine look.
-func (w *wal) wakeCleaner() {
-	select {
-	case w.clean <- struct{}{}:
-	default: // it will look anyway
-	}
-}
+func (w *wal) wakeCleaner() { wait.Signal(w.clean) }
 
 // cleanUp is the goroutine that reclaims files.
 func (w *wal) cleanUp() {
@@ -62,14 +59,7 @@ func (w *wal) reclaimAll() error {
 	return nil
 }
 
-func (w *wal) stopping() bool {
-	select {
-	case <-w.j.stopCleaning:
-		return true
-	default:
-		return false
-	}
-}
+func (w *wal) stopping() bool { return wait.IsClosed(w.j.stopCleaning) }
 
 // worthReclaiming reports whether the oldest file is worth reclaiming. The WAL is locked because records that were written and
 // are not in the index yet, in a file that is not the current one any more, must not be taken for dead.

@@ -382,8 +382,7 @@ func (r *recovery) discard() error {
 }
 
 func (r *recovery) wrap(err error) error {
-	var damage *CorruptionError
-	if errors.As(err, &damage) {
+	if damage, ok := errors.AsType[*CorruptionError](err); ok {
 		return damage
 	}
 	return fmt.Errorf("journal: open: %w", err)

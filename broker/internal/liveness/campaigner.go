@@ -188,11 +188,7 @@ func (p *campaigner) grace(s Shard) time.Duration {
 
 func (p *campaigner) scanTroubled(now time.Time) {
 	troubled := p.judge.troubled()
-	for id := range p.trouble {
-		if !slices.Contains(troubled, id) {
-			delete(p.trouble, id)
-		}
-	}
+	maps.DeleteFunc(p.trouble, func(id protocol.BrokerID, _ *scan) bool { return !slices.Contains(troubled, id) })
 	for _, id := range troubled {
 		sc := p.trouble[id]
 		if sc == nil {

@@ -1,6 +1,7 @@
 package liveness
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -130,9 +132,7 @@ func New(cfg Config) *Detector {
 		cfg.SilentAfter = DefaultSilentAfter
 	}
 	cfg.SilentAfter = max(cfg.SilentAfter, 4*cfg.PingInterval)
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
-	}
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	if cfg.Starved == nil {
 		cfg.Starved = func() bool { return false }
 	}
@@ -201,7 +201,7 @@ func (d *Detector) pingLoop(ctx context.Context) {
 		case <-t.C:
 			is := condition{stalled: d.cfg.DiskStalled(), short: d.cfg.DiskShort(), starved: d.cfg.Starved(), busy: d.cfg.Busy(), stops: d.cfg.Stops()}
 			d.update(func(now time.Time) []event { return append(d.core.tick(now, is), d.compareClocks(now)...) })
-			poke(d.changed)
+			wait.Signal(d.changed)
 		}
 		d.mu.Lock()
 		m, ids := d.core.next(time.Now()), d.core.ids
@@ -301,8 +301,8 @@ func (d *Detector) update(fn func(now time.Time) []event) {
 	}
 	d.mu.Unlock()
 	if len(evs) > 0 {
-		poke(d.urgent)
-		poke(d.changed)
+		wait.Signal(d.urgent)
+		wait.Signal(d.changed)
 	}
 }
 
@@ -312,13 +312,6 @@ func (d *Detector) push(ev event) {
 	case d.events <- ev:
 	default:
 		d.met.dropped.Inc()
-	}
-}
-
-func poke(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
 	}
 }
 

@@ -1,6 +1,7 @@
 package liveness
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -64,9 +65,7 @@ type Takeover struct {
 
 // NewTakeover returns a Takeover that does nothing until Start.
 func NewTakeover(cfg TakeoverConfig) *Takeover {
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
-	}
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	f := promauto.With(cfg.Registerer)
 	return &Takeover{
 		d: cfg.Detector, log: cfg.Log,

@@ -1,6 +1,7 @@
 package liveness
 
 import (
+	"maps"
 	"time"
 
 	"github.com/trunkline/trunkline/protocol"
@@ -52,9 +53,5 @@ func (p *campaigner) inBackoff(now time.Time, shard uint64, cause string) bool {
 
 // pruneBackoffs forgets what is over.
 func (p *campaigner) pruneBackoffs(now time.Time) {
-	for id, v := range p.backoffs {
-		if v.over(now) {
-			delete(p.backoffs, id)
-		}
-	}
+	maps.DeleteFunc(p.backoffs, func(_ uint64, v takeoverBackoff) bool { return v.over(now) })
 }

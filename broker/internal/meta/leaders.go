@@ -108,17 +108,6 @@ func (l *Leaders) Leader(tp protocol.TopicPartition) (protocol.BrokerID, protoco
 	return w.Leader, w.Epoch
 }
 
-// All returns every known leader, the one that changed longest ago first.
-func (l *Leaders) All() []wire.Leader {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	out := make([]wire.Leader, 0, len(l.entries))
-	for el := l.order.Front(); el != nil; el = el.Next() {
-		out = append(out, el.Value.(*leaderEntry).Leader)
-	}
-	return out
-}
-
 // Retain drops the partitions of topics that img says were deleted and refuses them from now on. An image older than
 // the one already seen is ignored.
 func (l *Leaders) Retain(img *Image) {

@@ -58,7 +58,7 @@ func TestLeadersFollowersConverge(t *testing.T) {
 		}
 		take()
 		require.Nil(t, sub.Take())
-		all := l.All()
+		all := l.Follow().Take()
 		require.Len(t, all, len(seen))
 		for _, w := range all {
 			require.Equal(t, w, seen[protocol.TopicPartition{Topic: w.Topic, Partition: w.Partition}])
@@ -146,7 +146,7 @@ func TestReceiveTakesOnlyTheSendersOwn(t *testing.T) {
 		{Topic: 1, Partition: 0, Leader: 2, Epoch: 1}, {Topic: 1, Partition: 1, Leader: 3, Epoch: 1},
 	})[0]
 	require.NoError(t, l.Receive(2, payload))
-	require.Len(t, l.All(), 1)
+	require.Len(t, l.Follow().Take(), 1)
 	require.ErrorContains(t, l.Receive(2, payload[:9]), "broker 2")
 }
 

@@ -55,8 +55,7 @@ func count[T any](all []T, counts func(T) bool) (n int) {
 
 func (m *metrics) observe(c *command, started time.Time, err error) {
 	code := "ok"
-	var pe *protocol.Error
-	if errors.As(err, &pe) {
+	if pe, ok := errors.AsType[*protocol.Error](err); ok {
 		code = pe.Code.String()
 	} else if err != nil {
 		code = protocol.CodeInternal.String()

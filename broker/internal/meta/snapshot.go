@@ -9,6 +9,7 @@ import (
 
 	"github.com/lni/dragonboat/v4/statemachine"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -48,11 +49,9 @@ func (w *snapshotWriter) piece(all bool) bool {
 	if w.err != nil || !all && w.buf.Len() < snapshotPiece {
 		return w.err == nil
 	}
-	select {
-	case <-w.stop:
+	if wait.IsClosed(w.stop) {
 		w.err = statemachine.ErrSnapshotStopped
 		return false
-	default:
 	}
 	w.sum = crc32.Update(w.sum, castagnoli, w.buf.Bytes())
 	if _, err := w.to.Write(w.buf.Bytes()); err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lni/dragonboat/v4/statemachine"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -82,11 +83,9 @@ type snapshotReader struct {
 // list reads an array of at most max elements with one call of each.
 func (d *snapshotReader) list(max int, each func()) {
 	for n := d.array(max); n > 0 && d.err == nil; n-- {
-		select {
-		case <-d.stop:
+		if wait.IsClosed(d.stop) {
 			d.err = statemachine.ErrSnapshotStopped
 			return
-		default:
 		}
 		each()
 	}

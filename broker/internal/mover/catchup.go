@@ -1,6 +1,7 @@
 package mover
 
 import (
+	"maps"
 	"sync"
 	"time"
 )
@@ -49,9 +50,5 @@ func (r *catchUpTracker) observe(k replicaKey, match, last uint64, now time.Time
 func (r *catchUpTracker) keep(wanted func(shard uint64) bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for k := range r.open {
-		if !wanted(k.shard) {
-			delete(r.open, k)
-		}
-	}
+	maps.DeleteFunc(r.open, func(k replicaKey, _ *round) bool { return !wanted(k.shard) })
 }

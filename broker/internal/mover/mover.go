@@ -1,6 +1,7 @@
 package mover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -110,9 +111,7 @@ func New(cfg Config) *Mover {
 		cfg.Patience = patience
 	}
 	cfg.Patience = max(cfg.Patience, leastPatience)
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
-	}
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	return &Mover{
 		cfg: cfg, rounds: newCatchUpTracker(), notes: newProgressTable(), metrics: newMetrics(cfg.Registerer),
 		busy: make(map[uint64]bool), rest: make(map[uint64]time.Time),

@@ -1,6 +1,7 @@
 package mover
 
 import (
+	"maps"
 	"sync"
 	"time"
 
@@ -77,11 +78,7 @@ func (n *progressTable) get(move uint64) (progressEntry, bool) {
 func (n *progressTable) keep(wanted func(move uint64) bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for m := range n.of {
-		if !wanted(m) {
-			delete(n.of, m)
-		}
-	}
+	maps.DeleteFunc(n.of, func(m uint64, _ *progressEntry) bool { return !wanted(m) })
 }
 
 // Progress tells how far a move is. ok is false if it is not made here, or was not looked at yet. It may be called from any goroutine.

@@ -7,6 +7,7 @@
 package oidc
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -69,9 +70,7 @@ func New(cfg Config) (*Verifier, error) {
 		}
 		transport.TLSClientConfig.RootCAs = pool
 	}
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
-	}
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	if cfg.OnWithdrawn == nil {
 		cfg.OnWithdrawn = func() {}
 	}

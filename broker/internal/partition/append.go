@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -98,7 +99,7 @@ func (p *Partition) enqueue(o op) error {
 	switch {
 	case !o.patient:
 		t.pressing = true
-		t.signal()
+		wait.Signal(t.wake)
 	case !t.pressing && !t.timed:
 		t.timed = true
 		time.AfterFunc(patience, func() { p.proposeNow(t) })
@@ -111,7 +112,7 @@ func (p *Partition) proposeNow(t *term) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	t.timed, t.pressing = false, t.queue.len() > 0
-	t.signal()
+	wait.Signal(t.wake)
 }
 
 func (p *Partition) tooMany() error {

@@ -110,9 +110,7 @@ func (c Config) withDefaults() Config {
 	if c.OnFailed == nil {
 		c.OnFailed = func(error) {}
 	}
-	if c.Log == nil {
-		c.Log = slog.New(slog.DiscardHandler)
-	}
+	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	if c.Metrics == nil {
 		c.Metrics = NewMetrics(nil)
 	}

@@ -53,13 +53,6 @@ func newTerm(number uint64, last *term) *term {
 	}
 }
 
-func (t *term) signal() {
-	select {
-	case t.wake <- struct{}{}:
-	default:
-	}
-}
-
 // outstanding returns how many operations are in proposals. Partition.mu is held.
 func (t *term) outstanding() int { return t.pending - t.queue.len() }
 

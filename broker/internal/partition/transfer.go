@@ -8,6 +8,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
 	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -66,7 +67,7 @@ func (p *Partition) endTransfer(t *term, to protocol.BrokerID, held time.Duratio
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.transferring, t.hold = false, false
-	t.signal()
+	wait.Signal(t.wake)
 	if err != nil && held >= 0 {
 		if t.backoffs == nil {
 			t.backoffs = make(map[protocol.BrokerID]transferBackoff)

@@ -2,6 +2,7 @@ package pki
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
@@ -42,17 +43,16 @@ func readAuthorities(file string) (authorities, error) {
 
 // Clients are the CAs whose certificates let clients in. It follows its file.
 type Clients struct {
-	file string
-	cas  *watched[authorities]
+	cas *watched[authorities]
 }
 
 // NewClients loads the file once, so that mistakes show at start.
 func NewClients(file string, log *slog.Logger) (*Clients, error) {
-	cas, err := watch(orDiscard(log), func() (authorities, error) { return readAuthorities(file) }, file)
+	cas, err := watch(cmp.Or(log, slog.New(slog.DiscardHandler)), func() (authorities, error) { return readAuthorities(file) }, file)
 	if err != nil {
 		return nil, err
 	}
-	return &Clients{file: file, cas: cas}, nil
+	return &Clients{cas: cas}, nil
 }
 
 // Require returns the configuration of a server that asks each client for a certificate of the CAs that are in the file then.
@@ -87,11 +87,4 @@ func (c *Clients) Version() int {
 	}
 	_, version := c.cas.latest()
 	return version
-}
-
-func orDiscard(log *slog.Logger) *slog.Logger {
-	if log == nil {
-		return slog.New(slog.DiscardHandler)
-	}
-	return log
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -32,12 +33,7 @@ func brokerURI(name string) []*url.URL {
 // NamesBroker reports whether a certificate says that it is a broker's. One that does not may be an application's: its CA's signature alone
 // would make it a broker.
 func NamesBroker(cert *x509.Certificate) bool {
-	for _, u := range cert.URIs {
-		if u.Scheme == uriScheme {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(cert.URIs, func(u *url.URL) bool { return u.Scheme == uriScheme })
 }
 
 // CheckBroker refuses a certificate that is bound to another broker. strict also refuses one without any binding.

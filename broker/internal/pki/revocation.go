@@ -2,12 +2,12 @@ package pki
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
 	"fmt"
 	"log/slog"
-	"time"
 
 	"github.com/trunkline/trunkline/internal/textfile"
 )
@@ -21,14 +21,13 @@ type Revocations struct {
 type revocationList struct {
 	issuer  []byte // its subject
 	name    string
-	next    time.Time // when the CA wants to have made another; zero: it does not say
 	serials map[string]bool
 }
 
 // NewRevocations loads the file once, so that mistakes show at start. cas are the files of the CAs: a list that none of them has signed says
 // nothing about certificates that count here.
 func NewRevocations(file string, cas []string, log *slog.Logger) (*Revocations, error) {
-	log = orDiscard(log)
+	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	lists, err := watch(log, func() ([]revocationList, error) { return readRevocations(file, cas, log) }, append([]string{file}, cas...)...)
 	if err != nil {
 		return nil, err
@@ -129,7 +128,7 @@ func parseRevocations(der []byte, issuers []*x509.Certificate) (revocationList, 
 	if err != nil {
 		return revocationList{}, err
 	}
-	l := revocationList{issuer: list.RawIssuer, name: list.Issuer.String(), next: list.NextUpdate, serials: map[string]bool{}}
+	l := revocationList{issuer: list.RawIssuer, name: list.Issuer.String(), serials: map[string]bool{}}
 	signed := fmt.Errorf("the list of %q %w", l.name, errForeignList)
 	for _, ca := range issuers {
 		if !bytes.Equal(ca.RawSubject, list.RawIssuer) {

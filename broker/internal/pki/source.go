@@ -1,6 +1,7 @@
 package pki
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -56,7 +57,7 @@ type loaded struct {
 func NewSource(cfg SourceConfig) (*Source, error) { return newSource(cfg, time.Now) }
 
 func newSource(cfg SourceConfig, now func() time.Time) (*Source, error) {
-	cfg.Log = orDiscard(cfg.Log)
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	s := &Source{cfg: cfg}
 	s.Follow(now)
 	var err error

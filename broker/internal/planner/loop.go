@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync/atomic"
@@ -58,9 +59,7 @@ func New(cfg Config) *Planner {
 	if cfg.Every <= 0 {
 		cfg.Every = lookEvery
 	}
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
-	}
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	return &Planner{cfg: cfg, metrics: newMetrics(cfg.Registerer), gone: newDowntimes(cfg.Limits), failures: newFailedMoves(cfg.Limits)}
 }
 

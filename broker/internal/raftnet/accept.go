@@ -11,6 +11,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/trunkline/trunkline/broker/internal/pki"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // startWait is how long an inbound connection waits for Start before it is told to try again.
@@ -27,10 +28,8 @@ func (n *Network) acceptLoop() {
 			}
 			// Out of file descriptors, most likely: others may be freed.
 			n.log.warn("accept failed", "err", err.Error())
-			select {
-			case <-n.ctx.Done():
+			if !wait.For(n.ctx, redialMax) {
 				return
-			case <-time.After(redialMax):
 			}
 			continue
 		}

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // Waits between dials.
@@ -50,13 +52,6 @@ func newLink(p *peer, k kind, l lane, bytes int) *link {
 	q := newQueue(bytes)
 	q.closed = l == laneLiveness
 	return &link{p: p, kind: k, lane: l, queue: q, late: newBacklog(bytes), kick: make(chan struct{}, 1)}
-}
-
-func (l *link) kickNow() {
-	select {
-	case l.kick <- struct{}{}:
-	default:
-	}
 }
 
 // run dials, serves and dials again. It is the one goroutine that knows about waiting; nothing waits for it.
@@ -263,7 +258,7 @@ func (l *link) write(ctx context.Context, conn net.Conn, ended <-chan struct{}) 
 			frames = l.queue.take(frames)
 			if f != nil {
 				frames = append(frames, f)
-				l.queue.signal() // for the one after it
+				wait.Signal(l.queue.wake) // for the one after it
 			}
 			if err := l.writeFrames(w, frames); err != nil {
 				return err

@@ -1,6 +1,7 @@
 package raftnet
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -55,9 +56,7 @@ func New(cfg Config) (*Network, error) {
 			return nil, fmt.Errorf("raftnet: %w", err)
 		}
 	}
-	if cfg.Addr == "" {
-		cfg.Addr = listener.Addr().String()
-	}
+	cfg.Addr = cmp.Or(cfg.Addr, listener.Addr().String())
 	n := &Network{
 		cfg: cfg, listener: listener, started: time.Now(),
 		met: newMetrics(cfg.Registerer), log: newLogger(cfg.Log),

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -199,7 +200,7 @@ func (p *peer) mayRelay() error {
 // kick makes links that wait for their next dial dial now.
 func (p *peer) kick() {
 	for _, l := range p.links {
-		l.kickNow()
+		wait.Signal(l.kick)
 	}
 }
 

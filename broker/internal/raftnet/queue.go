@@ -3,6 +3,8 @@ package raftnet
 import (
 	"sync"
 	"time"
+
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // idleWait is how long heartbeats may wait for more of their kind. The shards of a NodeHost tick together, so one
@@ -41,7 +43,7 @@ func (q *queue) put(frame []byte, mayWait bool) bool {
 	}
 	q.mu.Unlock()
 	if !mayWait {
-		q.signal()
+		wait.Signal(q.wake)
 	}
 	return true
 }
@@ -52,18 +54,11 @@ func (q *queue) arm() {
 	case q.armed:
 		return
 	case q.timer == nil:
-		q.timer = time.AfterFunc(idleWait, q.signal)
+		q.timer = time.AfterFunc(idleWait, func() { wait.Signal(q.wake) })
 	default:
 		q.timer.Reset(idleWait)
 	}
 	q.armed = true
-}
-
-func (q *queue) signal() {
-	select {
-	case q.wake <- struct{}{}:
-	default:
-	}
 }
 
 // take returns all frames. The caller gives the slice back as spare the next time.

@@ -11,6 +11,7 @@ import (
 	"github.com/lni/dragonboat/v4/raftio"
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -193,7 +194,7 @@ func (c *connection) sendLate(l *link, m *pb.Message, batch pb.MessageBatch) {
 		return c.encode(one)
 	}
 	if l.queue.accepts() && l.late.add(*m, frame) {
-		l.queue.signal()
+		wait.Signal(l.queue.wake)
 		return
 	}
 	batch.Requests = []pb.Message{*m}

@@ -293,3 +293,35 @@ func (c *cluster) same(a, b *testBroker) {
 	_, has := b.machine.Bounds()
 	require.Equal(c.t, next, has)
 }
+
+// ProposeWait proposes cmd and waits for the result or the end of ctx, which leaves the outcome Unknown.
+func (n *Node) ProposeWait(ctx context.Context, id uint64, cmd []byte) (Result, error) {
+	p, err := n.Propose(id, cmd)
+	if err != nil {
+		return Result{}, fmt.Errorf("raftnode: propose to shard %d: %w", id, err)
+	}
+	r, ok := p.Wait(ctx.Done(), nil)
+	if !ok {
+		return Result{}, fmt.Errorf("raftnode: propose to shard %d: %w", id, ctx.Err())
+	}
+	return r, nil
+}
+
+// StaleRead asks the local state machine of a shard as it is.
+func (n *Node) StaleRead(id uint64, query any) (any, error) {
+	if !n.gate.enter() {
+		return nil, ErrStopped
+	}
+	defer n.gate.leave()
+	v, err := n.nh.StaleRead(id, query)
+	if err != nil {
+		return nil, fmt.Errorf("raftnode: read shard %d: %w", id, refusal(err))
+	}
+	return v, nil
+}
+
+// outcome waits for the end of a proposal.
+func outcome(p *Proposal) Outcome {
+	r, _ := p.Wait(nil, nil)
+	return r.Outcome
+}

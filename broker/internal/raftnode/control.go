@@ -12,6 +12,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/trunkline/trunkline/broker/internal/journal"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 const (
@@ -265,10 +266,7 @@ func (c *campaigns) begin(id, term uint64, now time.Time) bool {
 	old, ok := c.open[id]
 	goesOn := ok && old.term == term
 	if len(c.open) == 0 { // else they are being repeated, and a token would put that off
-		select {
-		case c.ready <- struct{}{}:
-		default:
-		}
+		wait.Signal(c.ready)
 	}
 	if !goesOn {
 		old = openCampaign{term: term, begun: now, next: now.Add(campaignEvery)}

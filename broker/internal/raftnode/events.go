@@ -5,6 +5,8 @@ import (
 
 	"github.com/lni/dragonboat/v4"
 	"github.com/lni/dragonboat/v4/raftio"
+
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // eventQueue takes events from Raft's workers without ever making them wait: they hold locks of the NodeHost meanwhile. It holds the
@@ -71,10 +73,7 @@ func (b *eventQueue) put(store func()) {
 	b.mu.Lock()
 	store()
 	b.mu.Unlock()
-	select {
-	case b.ready <- struct{}{}:
-	default:
-	}
+	wait.Signal(b.ready)
 }
 
 func (b *eventQueue) take() []raftio.LeaderInfo {

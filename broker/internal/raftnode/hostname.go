@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
+
+	"github.com/trunkline/trunkline/broker/internal/storefs"
 )
 
 // Dragonboat puts everything below a directory named after the host and refuses to start when the host's name has
@@ -82,16 +84,7 @@ func replaceFile(file string, b []byte) error {
 	if err := os.Rename(tmp, file); err != nil {
 		return err
 	}
-	return syncDir(filepath.Dir(file))
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-	return d.Sync()
+	return storefs.OS.SyncDir(filepath.Dir(file))
 }
 
 // snapshotParts is over how many directories Dragonboat spreads the replicas' snapshots.
@@ -108,7 +101,7 @@ func makeSnapshotDir(dir string, deployment, shard, replica uint64) error {
 	if err := os.MkdirAll(own, 0o755); err != nil {
 		return err
 	}
-	return errors.Join(syncDir(part), syncDir(filepath.Dir(part)))
+	return errors.Join(storefs.OS.SyncDir(part), storefs.OS.SyncDir(filepath.Dir(part)))
 }
 
 // restoreSnapshotDir makes the snapshot directory of a running replica again. It is empty until the first snapshot, so jobs that delete

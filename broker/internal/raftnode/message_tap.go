@@ -9,6 +9,8 @@ import (
 	"github.com/lni/dragonboat/v4/config"
 	"github.com/lni/dragonboat/v4/raftio"
 	pb "github.com/lni/dragonboat/v4/raftpb"
+
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // tap sees the messages that arrive for the NodeHost, and holds the transport to send one. While nothing is watched it
@@ -119,10 +121,7 @@ func (t *tap) see(batch pb.MessageBatch) {
 func (w *watch) saw(match uint64) {
 	for old := w.match.Load(); match > old; old = w.match.Load() {
 		if w.match.CompareAndSwap(old, match) {
-			select {
-			case w.news <- struct{}{}:
-			default:
-			}
+			wait.Signal(w.news)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -108,27 +109,13 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	if c.Tick == 0 {
-		c.Tick = 500 * time.Millisecond
-	}
-	if c.ElectionTicks == 0 {
-		c.ElectionTicks = 5
-	}
-	if c.HeartbeatTicks == 0 {
-		c.HeartbeatTicks = 2
-	}
-	if c.ProposalTimeout == 0 {
-		c.ProposalTimeout = 5 * time.Second
-	}
-	if c.CompactWorkers == 0 {
-		c.CompactWorkers = 2
-	}
-	if c.Log == nil {
-		c.Log = slog.New(slog.DiscardHandler)
-	}
-	if c.Fences == nil {
-		c.Fences = &Fences{}
-	}
+	c.Tick = cmp.Or(c.Tick, 500*time.Millisecond)
+	c.ElectionTicks = cmp.Or(c.ElectionTicks, 5)
+	c.HeartbeatTicks = cmp.Or(c.HeartbeatTicks, 2)
+	c.ProposalTimeout = cmp.Or(c.ProposalTimeout, 5*time.Second)
+	c.CompactWorkers = cmp.Or(c.CompactWorkers, 2)
+	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
+	c.Fences = cmp.Or(c.Fences, &Fences{})
 	return c
 }
 
@@ -157,7 +144,6 @@ type Node struct {
 	cfg     Config
 	nh      *dragonboat.NodeHost
 	logs    *timedLogDB // of nh
-	log     *slog.Logger
 	gate    closeGuard
 	saves   *saveTimes
 	metrics *metrics
@@ -237,7 +223,6 @@ func openNode(cfg Config, storage *Storage) (*Node, error) {
 	routeLogs(cfg.Log)
 	n := &Node{
 		cfg:     cfg,
-		log:     cfg.Log,
 		saves:   newSaveTimes(execShards),
 		metrics: newMetrics(),
 		inbox:   newEventQueue(),

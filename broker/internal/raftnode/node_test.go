@@ -6,7 +6,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"sync"
 	"testing"
 	"time"
 
@@ -160,7 +159,7 @@ func TestClosedNode(t *testing.T) {
 	b := c.start(1)
 	p, err := b.node.Propose(testShard, []byte("x"))
 	if err == nil { // one of three: it cannot commit
-		defer func() { require.NotEqual(t, Committed, p.Result().Outcome) }()
+		defer func() { require.NotEqual(t, Committed, outcome(p)) }()
 	}
 	c.kill(1)
 	_, err = b.node.Propose(testShard, []byte("x"))
@@ -322,13 +321,4 @@ func TestProposal(t *testing.T) {
 	r, ok := p.Wait(stop, nil) // a result that is there wins
 	require.True(t, ok)
 	require.EqualValues(t, 7, r.Value)
-
-	p = NewProposal(ch)
-	var all sync.WaitGroup
-	for range 3 {
-		all.Go(func() { require.Equal(t, Dropped, p.Result().Outcome) })
-	}
-	ch <- Result{Outcome: Dropped}
-	all.Wait()
-	<-p.Done()
 }

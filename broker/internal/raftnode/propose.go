@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/lni/dragonboat/v4"
@@ -39,15 +38,11 @@ type Result struct {
 	Data    []byte
 }
 
-// Proposal is one command on its way. One goroutine waits for it, with Wait or with Done and Result.
+// Proposal is one command on its way. One goroutine waits for it.
 type Proposal struct {
 	rs      *dragonboat.RequestState // nil: see direct
 	direct  <-chan Result
 	applied chan dragonboat.RequestResult // rs.AppliedC(), nil without rs
-
-	once   sync.Once
-	done   chan struct{}
-	result Result
 }
 
 // NewProposal returns a proposal that ends when a result is sent. It is for proposers other than Node: simulated ones.
@@ -72,25 +67,6 @@ func (p *Proposal) Wait(stop <-chan struct{}, expire <-chan time.Time) (Result, 
 	case <-expire:
 	}
 	return Result{}, false
-}
-
-// Done returns a channel that closes when Result can be called. It costs a goroutine until then, so it is not for
-// proposals made often. Not to be mixed with Wait.
-func (p *Proposal) Done() <-chan struct{} {
-	p.once.Do(func() {
-		p.done = make(chan struct{})
-		go func() { // ends with the proposal, at the latest at its timeout
-			p.result, _ = p.Wait(nil, nil)
-			close(p.done)
-		}()
-	})
-	return p.done
-}
-
-// Result returns the result, after Done closed.
-func (p *Proposal) Result() Result {
-	<-p.Done()
-	return p.result
 }
 
 func (p *Proposal) take(r dragonboat.RequestResult) Result {
@@ -123,19 +99,6 @@ func (n *Node) Propose(id uint64, cmd []byte) (*Proposal, error) {
 	return &Proposal{rs: rs, applied: rs.AppliedC()}, nil
 }
 
-// ProposeWait proposes cmd and waits for the result or the end of ctx, which leaves the outcome Unknown.
-func (n *Node) ProposeWait(ctx context.Context, id uint64, cmd []byte) (Result, error) {
-	p, err := n.Propose(id, cmd)
-	if err != nil {
-		return Result{}, fmt.Errorf("raftnode: propose to shard %d: %w", id, err)
-	}
-	r, ok := p.Wait(ctx.Done(), nil)
-	if !ok {
-		return Result{}, fmt.Errorf("raftnode: propose to shard %d: %w", id, ctx.Err())
-	}
-	return r, nil
-}
-
 // refusal maps Dragonboat's errors of a call that was not accepted to ours.
 func refusal(err error) error {
 	switch {
@@ -162,19 +125,6 @@ func (n *Node) Read(ctx context.Context, id uint64, query any) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.ProposalTimeout) // SyncRead insists on a deadline
 	defer cancel()
 	v, err := n.nh.SyncRead(ctx, id, query)
-	if err != nil {
-		return nil, fmt.Errorf("raftnode: read shard %d: %w", id, refusal(err))
-	}
-	return v, nil
-}
-
-// StaleRead asks the local state machine of a shard as it is.
-func (n *Node) StaleRead(id uint64, query any) (any, error) {
-	if !n.gate.enter() {
-		return nil, ErrStopped
-	}
-	defer n.gate.leave()
-	v, err := n.nh.StaleRead(id, query)
 	if err != nil {
 		return nil, fmt.Errorf("raftnode: read shard %d: %w", id, refusal(err))
 	}

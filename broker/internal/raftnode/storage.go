@@ -13,6 +13,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/trunkline/trunkline/broker/internal/journal"
+	"github.com/trunkline/trunkline/broker/internal/storefs"
 )
 
 // Errors that say that stored data cannot be trusted; see IsDamage.
@@ -103,7 +104,7 @@ func moveInto(path, dir string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(syncDir(dir), syncDir(filepath.Dir(path)))
+	return errors.Join(storefs.OS.SyncDir(dir), storefs.OS.SyncDir(filepath.Dir(path)))
 }
 
 // ReplicaLog is what Raft has stored of one replica: its entries, its state and its snapshot. It implements fsm.RaftLog.

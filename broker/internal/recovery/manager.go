@@ -15,6 +15,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/controller"
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -115,12 +116,7 @@ func (m *Manager) Attach(p Parts) {
 }
 
 // Wake makes Run look for faults. It does not block.
-func (m *Manager) Wake() {
-	select {
-	case m.wake <- struct{}{}:
-	default:
-	}
-}
+func (m *Manager) Wake() { wait.Signal(m.wake) }
 
 // Isolated reports whether every replica is isolated until other brokers have listed them.
 func (m *Manager) Isolated() bool {

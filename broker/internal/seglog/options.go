@@ -1,6 +1,7 @@
 package seglog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -69,18 +70,10 @@ func (o *Options) segmentBytes() int64 {
 
 // withDefaults returns o with zero fields replaced.
 func (o Options) withDefaults() (Options, error) {
-	if o.SegmentBytes == 0 {
-		o.SegmentBytes = 64 << 20
-	}
-	if o.IndexEveryBytes == 0 {
-		o.IndexEveryBytes = 4 << 10
-	}
-	if o.TailCacheBytes == 0 {
-		o.TailCacheBytes = 1 << 20
-	}
-	if o.WritebackBytes == 0 {
-		o.WritebackBytes = 1 << 20
-	}
+	o.SegmentBytes = cmp.Or(o.SegmentBytes, 64<<20)
+	o.IndexEveryBytes = cmp.Or(o.IndexEveryBytes, 4<<10)
+	o.TailCacheBytes = cmp.Or(o.TailCacheBytes, 1<<20)
+	o.WritebackBytes = cmp.Or(o.WritebackBytes, 1<<20)
 	if o.SegmentBytes < 1 || o.SegmentBytes > maxSegmentBytes {
 		return o, fmt.Errorf("seglog: SegmentBytes is %d, 1 to %d are allowed", o.SegmentBytes, maxSegmentBytes)
 	}

@@ -374,8 +374,7 @@ func (r *recovery) last(s foundSegment, keepBelow protocol.Offset) (lastSegment,
 	if keepBelow == All {
 		out.ix = indexBuilder{every: r.every, last: -1}
 		p, err = sc.scan(progress{next: s.base}, All, true, &out.ix)
-		var torn *CorruptionError
-		if errors.As(err, &torn) {
+		if _, ok := errors.AsType[*CorruptionError](err); ok {
 			err = nil // not known to have been synced: it ends here
 		}
 	} else {

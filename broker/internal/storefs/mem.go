@@ -292,10 +292,7 @@ func (m *Mem) Clone() *Mem {
 
 // allPaths returns every path that exists or is durable, parents first. mu is held.
 func (m *Mem) allPaths() []string {
-	var paths []string
-	for p := range m.names {
-		paths = append(paths, p)
-	}
+	paths := slices.Collect(maps.Keys(m.names))
 	for p := range m.durable {
 		if m.names[p] == nil {
 			paths = append(paths, p)

@@ -69,9 +69,7 @@ func (c Config) withDefaults() Config {
 	c.GrowBudget = cmp.Or(c.GrowBudget, 1<<30)
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, time.Minute)
 	c.HandshakeTimeout = cmp.Or(c.HandshakeTimeout, 3*time.Second)
-	if c.Log == nil {
-		c.Log = slog.New(slog.DiscardHandler)
-	}
+	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	return c
 }
 

@@ -55,8 +55,8 @@ func (b *backoff) after(err error) time.Duration {
 	return d
 }
 
-// wait sleeps for d or until a channel closes. It returns the context's error if that ended it.
-func wait(ctx context.Context, d time.Duration, wake ...<-chan struct{}) error {
+// sleep waits for d or until a channel closes. It returns the context's error if that ended it.
+func sleep(ctx context.Context, d time.Duration, wake ...<-chan struct{}) error {
 	if d <= 0 {
 		return context.Cause(ctx)
 	}
@@ -72,12 +72,4 @@ func wait(ctx context.Context, d time.Duration, wake ...<-chan struct{}) error {
 		return context.Cause(ctx)
 	}
 	return nil
-}
-
-// signal wakes who receives from a channel that holds one.
-func signal(ch chan<- struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
 }

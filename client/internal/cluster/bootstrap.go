@@ -36,7 +36,7 @@ func (c *Cluster) runBootstrap() {
 			continue
 		}
 		if live > 0 { // those that answer may come to know the cluster
-			_ = wait(c.ctx, time.Second, newer, changed)
+			_ = sleep(c.ctx, time.Second, newer, changed)
 			if image, _ := c.Image(); image.formed() {
 				continue
 			}
@@ -61,7 +61,7 @@ func (c *Cluster) runBootstrap() {
 		} else if refused++; refused > 1 {
 			c.awaitCredentials(shown, refusedPause<<min(refused-2, 4))
 		}
-		_ = wait(c.ctx, max(b.after(err), firstDelay))
+		_ = sleep(c.ctx, max(b.after(err), firstDelay))
 	}
 }
 
@@ -76,7 +76,7 @@ const (
 func (c *Cluster) awaitCredentials(refused uint64, most time.Duration) {
 	end := time.Now().Add(most/2 + rand.N(most/2))
 	for c.ctx.Err() == nil && time.Now().Before(end) && c.cfg.Conn.Shown() == refused {
-		_ = wait(c.ctx, credentialsEvery)
+		_ = sleep(c.ctx, credentialsEvery)
 	}
 }
 
@@ -97,7 +97,7 @@ func (c *Cluster) pauseIfAllSilent(changed <-chan struct{}) bool {
 	if silent < 2 {
 		return false
 	}
-	_ = wait(c.ctx, allSilent/2+rand.N(allSilent/2), changed)
+	_ = sleep(c.ctx, allSilent/2+rand.N(allSilent/2), changed)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.live() > 0

@@ -164,9 +164,6 @@ func (c *Cluster) Close() {
 	c.wg.Wait()
 }
 
-// Done is closed when Close has begun.
-func (c *Cluster) Done() <-chan struct{} { return c.ctx.Done() }
-
 // Limits returns the lowest limits that any broker met so far gave.
 func (c *Cluster) Limits() Limits {
 	c.mu.Lock()
@@ -208,7 +205,7 @@ func (c *Cluster) runRefresh() {
 			}
 			continue
 		}
-		if wait(c.ctx, rand.N(refreshEvery), c.lost) != nil || c.stuck.Load() == 0 { // thousands of clients may be stuck by the same event
+		if sleep(c.ctx, rand.N(refreshEvery), c.lost) != nil || c.stuck.Load() == 0 { // thousands of clients may be stuck by the same event
 			continue
 		}
 		ctx, cancel := context.WithTimeout(c.ctx, attemptTimeout)
@@ -218,7 +215,7 @@ func (c *Cluster) runRefresh() {
 		}
 		cancel()
 		certain := min(pause, 2*refreshEvery) // the rest ends when a broker refuses
-		if wait(c.ctx, certain) != nil || wait(c.ctx, pause-certain, c.lost) != nil {
+		if sleep(c.ctx, certain) != nil || sleep(c.ctx, pause-certain, c.lost) != nil {
 			return
 		}
 		pause = min(2*pause, refreshPauseMax)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/client/internal/conn"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 const (
@@ -69,7 +70,7 @@ func (c *Cluster) race(ctx context.Context, head time.Duration, left []dialFunc,
 			go func() {
 				t.conn, t.err = t.dialFunc(ctx, func() {
 					t.heard.Store(true)
-					signal(answers)
+					wait.Signal(answers)
 				})
 				results <- t
 			}()

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 const (
@@ -63,7 +65,7 @@ func (t *dialLimiter) await(ctx context.Context) (heard, over func()) {
 
 func (t *dialLimiter) dequeue() {
 	t.queued.Add(-1)
-	signal(t.fewer)
+	wait.Signal(t.fewer)
 }
 
 // next ends a turn.

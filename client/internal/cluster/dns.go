@@ -61,7 +61,7 @@ func (c *Cluster) resolve(ctx context.Context, addr string) ([]netip.AddrPort, e
 		patience = nameFresh
 	}
 	n.mu.Unlock()
-	if err := wait(ctx, patience, asking); err != nil {
+	if err := sleep(ctx, patience, asking); err != nil {
 		return nil, err
 	}
 	n.mu.Lock()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/client/internal/conn"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -80,12 +81,10 @@ func Retry(err error) error { return &retryError{err} }
 
 // terminal is the one place that decides whether a session may be tried again.
 func terminal(err error) bool {
-	var stop *stopError
-	if errors.As(err, &stop) {
+	if _, ok := errors.AsType[*stopError](err); ok {
 		return true
 	}
-	var again *retryError
-	if errors.As(err, &again) {
+	if _, ok := errors.AsType[*retryError](err); ok {
 		return false
 	}
 	var pe *protocol.Error
@@ -130,8 +129,7 @@ func (c *Cluster) Run(ctx context.Context, f Follow, session Session) error {
 			c.recheck(ctx, cn)
 			denied++
 		} else if terminal(err) && (!isInternal(err) || defects > internalAttempts) {
-			var stop *stopError
-			if errors.As(err, &stop) {
+			if stop, ok := errors.AsType[*stopError](err); ok {
 				return stop.err
 			}
 			return err
@@ -146,7 +144,7 @@ func (c *Cluster) Run(ctx context.Context, f Follow, session Session) error {
 			f.OnRetry(b.attempts, err)
 		}
 		free := c.WatchLeaders()
-		err = wait(ctx, delay, changed, dialled)
+		err = sleep(ctx, delay, changed, dialled)
 		free()
 		if err != nil {
 			return err
@@ -274,7 +272,7 @@ func (c *Cluster) learn(tp protocol.TopicPartition, err error) {
 	before, _ := c.Leader(tp)
 	c.Observe(tp, Leader{Broker: pe.Leader, Epoch: pe.Epoch})
 	if now, _ := c.Leader(tp); now == before {
-		signal(c.lost)
+		wait.Signal(c.lost)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/trunkline/trunkline/client/internal/conn"
 	"github.com/trunkline/trunkline/client/internal/fakebroker"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -106,7 +107,7 @@ func twoRelays(t *testing.T) (fc *fakebroker.Cluster, c *Cluster, pinged chan st
 	pinged = make(chan struct{}, 1)
 	fc = startBrokers(t, fakebroker.Config{Nodes: 2, Relays: true, Rests: true, Pinged: func(id protocol.BrokerID) {
 		if id == 1 {
-			signal(pinged)
+			wait.Signal(pinged)
 		}
 	}})
 	c, err := Open(t.Context(), Config{Seeds: fc.Addrs(), Log: slog.New(slog.DiscardHandler), Conn: conn.Config{TLS: fc.TLS()}})

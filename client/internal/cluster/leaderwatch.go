@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/client/internal/conn"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -13,7 +14,7 @@ import (
 // WatchLeaders says that somebody waits for news of a leader until free is called: the brokers are asked for it, in case it got lost.
 func (c *Cluster) WatchLeaders() (free func()) {
 	if c.stuck.Add(1) == 1 {
-		signal(c.held)
+		wait.Signal(c.held)
 	}
 	return func() { c.stuck.Add(-1) }
 }
@@ -22,7 +23,7 @@ func (c *Cluster) WatchLeaders() (free func()) {
 // without naming the leader.
 func (c *Cluster) LeaderUnknown() (free func()) {
 	free = c.WatchLeaders()
-	signal(c.lost)
+	wait.Signal(c.lost)
 	return free
 }
 

@@ -33,7 +33,7 @@ func TestASlowNameServerIsWaitedFor(t *testing.T) {
 		after.Store(int64(3 * time.Second))
 		c.names.ask = func(ctx context.Context, addr string) ([]netip.AddrPort, error) {
 			require.Equal(t, broker, addr)
-			return []netip.AddrPort{v4}, wait(ctx, time.Duration(after.Load()))
+			return []netip.AddrPort{v4}, sleep(ctx, time.Duration(after.Load()))
 		}
 		is := func(took time.Duration) {
 			t.Helper()
@@ -150,7 +150,7 @@ func TestANameIsAskedForAgain(t *testing.T) {
 		c.names.ask = func(context.Context, string) ([]netip.AddrPort, error) { return []netip.AddrPort{v6, v4, v6, v4}, nil }
 		began := time.Now()
 		_, err := c.connect(ctx, broker, func() {}, func(ctx context.Context, _ netip.AddrPort, _ func()) (*conn.Conn, error) {
-			return nil, cmp.Or(wait(ctx, singleDialTimeout), errNoAnswer)
+			return nil, cmp.Or(sleep(ctx, singleDialTimeout), errNoAnswer)
 		})
 		require.Equal(t, (1+2+4)*headStart+singleDialTimeout, time.Since(began))
 		require.ErrorIs(t, err, errNoAnswer)

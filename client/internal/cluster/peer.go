@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/client/internal/conn"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -90,7 +91,7 @@ func (c *Cluster) Conn(id protocol.BrokerID) (*conn.Conn, <-chan struct{}, error
 		return nil, c.imageChanged, err
 	}
 	if p.conn == nil {
-		signal(p.needed)
+		wait.Signal(p.needed)
 	}
 	return p.conn, p.changed, p.lastErr
 }

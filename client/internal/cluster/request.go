@@ -67,7 +67,7 @@ func (c *Cluster) Do(ctx context.Context, req *wire.Request) (resp *wire.Respons
 			}
 			last = cmp.Or(last, c.unreachable())
 		}
-		if wait(ctx, max(b.next(), firstDelay), c.ctx.Done()) != nil {
+		if sleep(ctx, max(b.next(), firstDelay), c.ctx.Done()) != nil {
 			return nil, unknown, withLastErr(ctx, last)
 		}
 		if c.ctx.Err() != nil {
@@ -189,7 +189,7 @@ func (c *Cluster) DoOn(
 		if ctx.Err() != nil || cn.Err() == nil {
 			return nil, fmt.Errorf("broker %d: %w", id, ended(ctx, err))
 		}
-		_ = wait(ctx, firstDelay) // for its successor to be looked for
+		_ = sleep(ctx, firstDelay) // for its successor to be looked for
 	}
 }
 
@@ -200,7 +200,7 @@ const reachSoon = 250 * time.Millisecond
 func (c *Cluster) outOfReach(ctx context.Context, id protocol.BrokerID) bool {
 	cn, changed, err := c.Conn(id)
 	if cn == nil && err == nil {
-		_ = wait(ctx, reachSoon, changed)
+		_ = sleep(ctx, reachSoon, changed)
 		cn, _, err = c.Conn(id)
 	}
 	return cn == nil && !conn.Permanent(err)

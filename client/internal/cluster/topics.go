@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -98,7 +99,7 @@ func (c *Cluster) Release(name string) {
 }
 
 func (c *Cluster) usageChanged() {
-	signal(c.usage)
+	wait.Signal(c.usage)
 }
 
 // runUsage tells the brokers which topics are in use. Each tells what it hears of them: a broker that is cut off from the others, or dies, keeps
@@ -110,7 +111,7 @@ func (c *Cluster) runUsage() {
 		case <-c.ctx.Done():
 			return
 		}
-		if wait(c.ctx, usageDelay) != nil {
+		if sleep(c.ctx, usageDelay) != nil {
 			return
 		}
 		c.sendUsage()

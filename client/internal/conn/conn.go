@@ -292,8 +292,7 @@ func isEnd(err error) bool {
 
 // translate turns a close with one of our codes into a *protocol.Error.
 func translate(err error) error {
-	var ae *quic.ApplicationError
-	if errors.As(err, &ae) && ae.Remote && ae.ErrorCode > 0 && ae.ErrorCode < 1<<16 {
+	if ae, ok := errors.AsType[*quic.ApplicationError](err); ok && ae.Remote && ae.ErrorCode > 0 && ae.ErrorCode < 1<<16 {
 		return &protocol.Error{Code: protocol.Code(ae.ErrorCode), Message: ae.ErrorMessage}
 	}
 	return err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -23,10 +24,7 @@ const (
 
 func (c *Conn) nudge(why uint32) {
 	c.nudges.Or(why)
-	select {
-	case c.nudged <- struct{}{}:
-	default:
-	}
+	wait.Signal(c.nudged)
 }
 
 // AskForNews has the broker tell what it holds back from a client that rests. It does not block.

@@ -90,12 +90,10 @@ func Crowded(err error) bool {
 
 // Permanent reports whether a failed dial would fail again: certificates, versions, credentials.
 func Permanent(err error) bool {
-	var te *quic.TransportError
-	if errors.As(err, &te) && te.ErrorCode.IsCryptoError() {
+	if te, ok := errors.AsType[*quic.TransportError](err); ok && te.ErrorCode.IsCryptoError() {
 		return true
 	}
-	var ve *quic.VersionNegotiationError
-	if errors.As(err, &ve) {
+	if _, ok := errors.AsType[*quic.VersionNegotiationError](err); ok {
 		return true
 	}
 	var pe *protocol.Error
@@ -207,8 +205,7 @@ func (c *Conn) dial(ctx context.Context, cfg *Config) error {
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	var te *quic.TransportError
-	if errors.As(err, &te) && te.Remote && te.ErrorCode == quic.ConnectionRefused {
+	if te, ok := errors.AsType[*quic.TransportError](err); ok && te.Remote && te.ErrorCode == quic.ConnectionRefused {
 		return fmt.Errorf("%w: %w", errFull, err)
 	}
 	if err != nil {

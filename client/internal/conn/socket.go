@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/net/ipv4"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol/udp"
 )
 
@@ -89,10 +90,8 @@ func (s *socket) watchSilence(ctx context.Context, end context.CancelCauseFunc, 
 	case <-s.sent:
 	}
 	for patience, before := first, uint64(0); ; patience = turnPatience {
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, patience) {
 			return
-		case <-time.After(patience):
 		}
 		now := s.reads.Load()
 		if now == before {

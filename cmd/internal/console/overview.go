@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"time"
@@ -69,9 +70,7 @@ func (s *pooledClient) overview(ctx context.Context) (*overview, error) {
 	var all trafficRates
 	for _, b := range facts.Brokers {
 		o.Clients += b.Clients
-		if o.Cluster == "" {
-			o.Cluster = b.Cluster
-		}
+		o.Cluster = cmp.Or(o.Cluster, b.Cluster)
 		f := s.cache.trafficRatesOf(&b)
 		all.add(f)
 		o.Brokers = append(o.Brokers, newBrokerRow(&b, leader, f))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -128,7 +129,7 @@ func (s *clientPool) dial(st *pooledClient, token string) {
 			_ = st.client.Close(ctx)
 		}
 	}
-	if st.err != nil && st.isRefused() {
+	if st.err != nil && wait.IsClosed(st.refused) {
 		st.err = errRefused
 	}
 	if errors.Is(st.err, client.ErrUnauthorized) && token != "" {
@@ -143,15 +144,6 @@ var errRefused = protocol.Errorf(protocol.CodeUnauthorized, "the cluster does no
 func (st *pooledClient) OnDialFailed(_ string, err error) {
 	if errors.Is(err, client.ErrUnauthorized) {
 		st.once.Do(func() { close(st.refused); st.evict() })
-	}
-}
-
-func (st *pooledClient) isRefused() bool {
-	select {
-	case <-st.refused:
-		return true
-	default:
-		return false
 	}
 }
 
@@ -177,7 +169,7 @@ func (st *pooledClient) identity(ctx context.Context) (client.AccessAnswer, erro
 		switch {
 		case errors.Is(err, client.ErrUnsupported): // a release that has no identities
 			return client.AccessAnswer{Allowed: true}, nil
-		case err != nil && st.isRefused():
+		case err != nil && wait.IsClosed(st.refused):
 			return client.AccessAnswer{}, errRefused
 		case err != nil:
 			return client.AccessAnswer{}, err

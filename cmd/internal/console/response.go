@@ -12,6 +12,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -50,7 +51,7 @@ func (c *Console) serve(do apiHandler) http.Handler {
 		if isMutation(r) {
 			s.cache.invalidate()
 		}
-		if err != nil && s.isRefused() {
+		if err != nil && wait.IsClosed(s.refused) {
 			err = errRefused
 		}
 		if errors.Is(err, client.ErrUnauthorized) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/internal/feed/feedtest"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
@@ -35,9 +36,10 @@ type Cluster struct {
 
 // NewCluster returns a cluster whose partitions stop when the test ends.
 func NewCluster(t testing.TB) *Cluster {
+	leaders := meta.NewLeaders()
 	c := &Cluster{
 		t: t, Meta: &Meta{changed: make(chan struct{}), access: &access.State{}},
-		Leaders:    &Leaders{known: map[protocol.TopicPartition]wire.Leader{}, wake: make(chan struct{})},
+		Leaders:    &Leaders{backend.FromLeaders(leaders), leaders},
 		Partitions: map[protocol.TopicPartition]*Partition{},
 	}
 	c.Meta.meta.Brokers = []wire.BrokerInfo{{ID: 1, Listen: "here", Alive: true}, {ID: 2, Listen: "there", Alive: true}}
@@ -386,51 +388,11 @@ func (m *Meta) Moves() []wire.Move {
 	return []wire.Move{{Topic: 1, Partition: 2, Shard: 18, ID: 7, Add: 2}}
 }
 
-// Leaders is a [backend.Leaders] in memory.
+// Leaders is the broker's own table of leaders.
 type Leaders struct {
-	mu    sync.Mutex
-	known map[protocol.TopicPartition]wire.Leader
-	log   []wire.Leader
-	wake  chan struct{}
+	backend.Leaders
+	table *meta.Leaders
 }
 
-func (l *Leaders) Leader(tp protocol.TopicPartition) (protocol.BrokerID, protocol.Epoch) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.known[tp].Leader, l.known[tp].Epoch
-}
-
-func (l *Leaders) Observe(w wire.Leader) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.known[protocol.TopicPartition{Topic: w.Topic, Partition: w.Partition}] = w
-	l.log = append(l.log, w)
-	close(l.wake)
-	l.wake = make(chan struct{})
-}
-
-func (l *Leaders) Follow() backend.LeaderChanges { return &fakeFollower{l: l} }
-
-type fakeFollower struct {
-	l  *Leaders
-	at int
-}
-
-func (f *fakeFollower) Ready() <-chan struct{} {
-	f.l.mu.Lock()
-	defer f.l.mu.Unlock()
-	if f.at < len(f.l.log) {
-		ch := make(chan struct{})
-		close(ch)
-		return ch
-	}
-	return f.l.wake
-}
-
-func (f *fakeFollower) Take() []wire.Leader {
-	f.l.mu.Lock()
-	defer f.l.mu.Unlock()
-	out := f.l.log[f.at:]
-	f.at = len(f.l.log)
-	return out
-}
+// Observe records a leader, unless one with the same or a higher epoch is known.
+func (l *Leaders) Observe(w wire.Leader) { l.table.ObserveAll([]wire.Leader{w}) }

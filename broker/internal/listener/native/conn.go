@@ -107,8 +107,7 @@ func (c *conn) RightsChanged() {
 
 // why returns what ended the connection.
 func (c *conn) why() *protocol.Error {
-	var pe *protocol.Error
-	if errors.As(context.Cause(c.ctx), &pe) {
+	if pe, ok := errors.AsType[*protocol.Error](context.Cause(c.ctx)); ok {
 		return pe
 	}
 	return errGone
@@ -172,8 +171,8 @@ func (c *conn) finish() {
 	}()
 	why := c.why()
 	if c.graceful.Load() {
-		wait(quiet, closeGrace)
-		wait(c.tc.Context().Done(), hangUpGrace)
+		waitAtMost(quiet, closeGrace)
+		waitAtMost(c.tc.Context().Done(), hangUpGrace)
 	}
 	c.hangUp(why)
 	<-quiet
@@ -183,7 +182,7 @@ func (c *conn) finish() {
 	c.srv.cfg.Log.Debug("client disconnected", "remote", c.tc.RemoteAddr(), "client", c.client, "cause", why)
 }
 
-func wait(done <-chan struct{}, most time.Duration) {
+func waitAtMost(done <-chan struct{}, most time.Duration) {
 	t := time.NewTimer(most)
 	defer t.Stop()
 	select {

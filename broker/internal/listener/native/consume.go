@@ -178,8 +178,7 @@ func (c *conn) deliverOnce(st *stream, member recipient) (last bool) {
 		c.delivery.ForceAcquire(more)
 		held += more
 	}
-	var pe *protocol.Error
-	if errors.As(err, &pe) {
+	if pe, ok := errors.AsType[*protocol.Error](err); ok {
 		c.srv.metrics.refused(pe.Code)
 		b = appendError(b, pe)
 	}

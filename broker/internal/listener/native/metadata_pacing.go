@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -39,10 +40,7 @@ func (r *pushPacer) add(s *control) {
 	r.mu.Lock()
 	r.waiting = append(r.waiting, s)
 	r.mu.Unlock()
-	select {
-	case r.more <- struct{}{}:
-	default:
-	}
+	wait.Signal(r.more)
 }
 
 // run performs rounds of pushes until ctx ends.
@@ -54,7 +52,7 @@ func (r *pushPacer) run(ctx context.Context) {
 			return
 		case <-r.more:
 		}
-		wait(ctx.Done(), roundDelay)
+		wait.For(ctx, roundDelay)
 		r.mu.Lock()
 		round := r.waiting
 		r.waiting = nil

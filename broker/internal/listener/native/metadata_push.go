@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -56,12 +57,7 @@ func newMetadataHub(cfg Config) *metadataHub {
 	return h
 }
 
-func (h *metadataHub) refresh() {
-	select {
-	case h.again <- struct{}{}:
-	default:
-	}
-}
+func (h *metadataHub) refresh() { wait.Signal(h.again) }
 
 func (h *metadataHub) hasBroker(id protocol.BrokerID) bool {
 	h.mu.Lock()

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/frame"
@@ -40,13 +41,6 @@ type ackEntry struct {
 }
 
 func newAckRing() *ackRing { return &ackRing{wake: make(chan struct{}, 1)} }
-
-func (r *ackRing) signal() {
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
-}
 
 // hasSpace reports whether a batch may be pushed, and returns a channel that is closed as soon as none waits for the
 // partition.
@@ -87,7 +81,7 @@ func (r *ackRing) complete(a backend.Ack) ackEntry {
 		close(r.drained)
 		r.drained = nil
 	}
-	r.signal()
+	wait.Signal(r.wake)
 	return *e
 }
 
@@ -101,7 +95,7 @@ func (r *ackRing) refuse(a backend.Ack) ackEntry {
 	if r.done == r.tail-1 {
 		r.done++
 	}
-	r.signal()
+	wait.Signal(r.wake)
 	return *e
 }
 
@@ -112,7 +106,7 @@ func (r *ackRing) finish(err *protocol.Error) {
 	if !r.finished {
 		r.finished, r.err = true, err
 	}
-	r.signal()
+	wait.Signal(r.wake)
 }
 
 // take appends the acks that are due, in order and with the batch size that the client should use. It reports whether

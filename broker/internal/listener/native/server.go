@@ -1,15 +1,19 @@
 package native
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/transport"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -41,9 +45,7 @@ func NewServer(cfg Config) (*Server, error) {
 	if cfg.Limits.HeartbeatLost < 2*cfg.Limits.Heartbeat {
 		return nil, errors.New("session: HeartbeatLost must be at least twice Heartbeat")
 	}
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
-	}
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	s := &Server{
 		cfg:      cfg,
 		metrics:  newMetrics(cfg.Registerer),
@@ -102,10 +104,8 @@ func (s *Server) start(tc transport.Conn) {
 func (s *Server) addConn(c *conn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	select {
-	case <-s.closed:
+	if wait.IsClosed(s.closed) {
 		return false
-	default:
 	}
 	s.conns[c] = struct{}{}
 	s.wg.Add(1)
@@ -142,11 +142,7 @@ func (s *Server) Connections() int {
 func (s *Server) all() []*conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all := make([]*conn, 0, len(s.conns))
-	for c := range s.conns {
-		all = append(all, c)
-	}
-	return all
+	return slices.Collect(maps.Keys(s.conns))
 }
 
 // addLive notes that the hello of c was accepted. A relayed client is counted and watched by the broker that it is connected to.
