@@ -27,8 +27,8 @@ type scanner struct {
 // damage returns the error for what is wrong at pos.
 func (s *scanner) damage(pos int64, format string, args ...any) error {
 	reason := fmt.Sprintf(format, args...)
-	if f, ok := s.f.(interface{ whereIs(pos int64) string }); ok {
-		reason += f.whereIs(pos)
+	if f, ok := s.f.(interface{ locate(pos int64) string }); ok {
+		reason += f.locate(pos)
 	}
 	return &CorruptionError{File: fileName(s.dir, s.base, logSuffix), Position: pos, Reason: reason}
 }
