@@ -69,8 +69,6 @@ func (c Config) withDefaults() Config {
 	c.RebalanceDelay = cmp.Or(c.RebalanceDelay, 20*time.Millisecond)
 	c.MaxConsumers = cmp.Or(c.MaxConsumers, 256)
 	c.ChunkBytes = cmp.Or(c.ChunkBytes, 128<<10)
-	if c.Log == nil {
-		c.Log = slog.New(slog.DiscardHandler)
-	}
+	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	return c
 }

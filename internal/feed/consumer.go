@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -57,7 +58,7 @@ type Consumer struct {
 // Wait returns nil as soon as Fill has something to return.
 func (c *Consumer) Wait(ctx context.Context) error {
 	for {
-		if isClosed(c.lost) {
+		if wait.IsClosed(c.lost) {
 			c.End(errNotLeading())
 		}
 		ready, hungry, pos := c.poll()
@@ -148,7 +149,7 @@ func (c *Consumer) Credit(n uint32) {
 	c.mu.Lock()
 	c.credit = min(c.credit+int64(n), maxCredit)
 	c.mu.Unlock()
-	c.signal()
+	wait.Signal(c.wake)
 }
 
 // Ack records that everything below a.Offset is done. An error ends the stream.
@@ -179,14 +180,7 @@ func (c *Consumer) End(err *protocol.Error) {
 	}
 	c.active = false
 	c.mu.Unlock()
-	c.signal()
-}
-
-func (c *Consumer) signal() {
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(c.wake)
 }
 
 // send queues a control message.
@@ -194,7 +188,7 @@ func (c *Consumer) send(emit func(Sink)) {
 	c.mu.Lock()
 	c.push(emit)
 	c.mu.Unlock()
-	c.signal()
+	wait.Signal(c.wake)
 }
 
 // push queues a control message; mu is held. At the bound the stream ends: its peer does not read.
@@ -213,7 +207,7 @@ func (c *Consumer) sendShare(s wire.Share) {
 	c.share.Partitions = union(c.share.Partitions, s.Partitions)
 	c.share.Positioned = union(c.share.Positioned, s.Positioned)
 	c.mu.Unlock()
-	c.signal()
+	wait.Signal(c.wake)
 }
 
 // union inserts into a sorted list the partitions that it lacks.
@@ -237,7 +231,7 @@ func (c *Consumer) activate(cur state.Cursor, removed wire.Gap) {
 	c.active = c.err == nil
 	c.activation, c.pos = cur.Activation, cur.Offset
 	c.mu.Unlock()
-	c.signal()
+	wait.Signal(c.wake)
 }
 
 // pause stops delivery under the current activation.
@@ -258,7 +252,7 @@ func (c *Consumer) deactivate(a protocol.Activation, leaving bool) {
 		c.flushDeactivated()
 	}
 	c.mu.Unlock()
-	c.signal()
+	wait.Signal(c.wake)
 }
 
 // flushDeactivated reports an ended activation to the peer, if that is still pending; mu is held.
@@ -281,7 +275,7 @@ func (c *Consumer) leave() {
 	c.mu.Lock()
 	c.left = true
 	c.mu.Unlock()
-	c.signal()
+	wait.Signal(c.wake)
 }
 
 // delivered returns the offset after the last record delivered under the current activation.
@@ -308,5 +302,5 @@ func (c *Consumer) ackDone(ok *wire.AckOK) {
 		c.flushDeactivated()
 	}
 	c.mu.Unlock()
-	c.signal()
+	wait.Signal(c.wake)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -129,16 +130,9 @@ func (g *group) wait(until time.Time) {
 	}
 }
 
-func (g *group) signal() {
-	select {
-	case g.wake <- struct{}{}:
-	default:
-	}
-}
-
 // next decides the next step.
 func (g *group) next(now time.Time) step {
-	if isClosed(g.lost) {
+	if wait.IsClosed(g.lost) {
 		g.endAll(errNotLeading())
 	}
 	g.mu.Lock()
@@ -178,7 +172,7 @@ func (g *group) next(now time.Time) step {
 
 // idle reports whether nobody needs the group; g.mu is held.
 func (g *group) idle() bool {
-	return len(g.streams) == 0 && g.active == nil && (isClosed(g.lost) || g.members.empty())
+	return len(g.streams) == 0 && g.active == nil && (wait.IsClosed(g.lost) || g.members.empty())
 }
 
 // rebalanceDue reports whether the wait for more consumers is over. A partition that has lost its consumer does not
@@ -303,8 +297,7 @@ func (g *group) activate(c *Consumer) {
 }
 
 func (g *group) activateFailed(err error) {
-	var pe *protocol.Error
-	if errors.As(err, &pe) && !pe.Code.Retryable() {
+	if pe, ok := errors.AsType[*protocol.Error](err); ok && !pe.Code.Retryable() {
 		g.endAll(pe)
 		return
 	}
@@ -325,7 +318,7 @@ func (g *group) propose(c *Consumer, a wire.Ack) {
 
 // ackDone is called by the partition when an acknowledgement is committed or failed.
 func (g *group) ackDone(c *Consumer, a wire.Ack, committed protocol.Offset, err error) {
-	defer g.signal()
+	defer wait.Signal(g.wake)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	current := g.active == c && g.activation == a.Activation
@@ -349,15 +342,6 @@ func (g *group) ackDone(c *Consumer, a wire.Ack, committed protocol.Offset, err 
 		c.End(pe)
 	}
 	c.ackDone(nil)
-}
-
-func isClosed(ch <-chan struct{}) bool {
-	select {
-	case <-ch:
-		return true
-	default:
-		return false
-	}
 }
 
 // earliest returns the earlier of two times of which zero means never.

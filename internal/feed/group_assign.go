@@ -3,6 +3,8 @@ package feed
 import (
 	"slices"
 	"time"
+
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // membersChanged handles a change of the member list. c is the new member, or nil if one has left or all are new to the
@@ -30,7 +32,7 @@ func (g *group) scheduleRebalance(now time.Time) {
 	}
 	g.rebalanceAt = earliest(g.rebalanceDeadline, now.Add(g.m.cfg.RebalanceDelay))
 	g.changed = true
-	g.signal()
+	wait.Signal(g.wake)
 }
 
 // candidates returns the sorted names of the members and of the consumers with a stream here. Absent ones are left out

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -13,7 +14,7 @@ import (
 func (g *group) join(c *Consumer, removed wire.Gap, now time.Time) (ok bool, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.ended || isClosed(g.lost) {
+	if g.ended || wait.IsClosed(g.lost) {
 		return false, nil
 	}
 	old := g.streams[c.name]
@@ -39,7 +40,7 @@ func (g *group) join(c *Consumer, removed wire.Gap, now time.Time) (ok bool, err
 	}
 	if _, known := slices.BinarySearch(g.members.sortedNames(), c.name); known {
 		g.changed = true // nobody is new: it was called, though perhaps not for long
-		g.signal()
+		wait.Signal(g.wake)
 	} else {
 		g.scheduleRebalance(now)
 	}
@@ -53,7 +54,7 @@ func (g *group) leave(c *Consumer) {
 	if g.streams[c.name] == c {
 		delete(g.streams, c.name)
 		g.changed = true
-		g.signal()
+		wait.Signal(g.wake)
 	}
 	if g.active != c {
 		c.leave()
@@ -61,7 +62,7 @@ func (g *group) leave(c *Consumer) {
 	}
 	c.pause()
 	g.disconnected = true
-	g.signal()
+	wait.Signal(g.wake)
 }
 
 // release ends c's activation on its own word. An older activation is over anyway, and a newer stream of the same consumer, which may
@@ -78,7 +79,7 @@ func (g *group) release(c *Consumer, a protocol.Activation) error {
 		delete(g.streams, c.name)
 		g.markAbsent(c.name, time.Now())
 	}
-	g.signal()
+	wait.Signal(g.wake)
 	return nil
 }
 
@@ -92,7 +93,7 @@ func (g *group) extend(c *Consumer, e wire.Extend) error {
 	more := min(time.Duration(e.GraceMillis)*time.Millisecond, protocol.MaxExtension)
 	if by := time.Now().Add(more); by.After(g.releaseDeadline) {
 		g.releaseDeadline = by
-		g.signal()
+		wait.Signal(g.wake)
 	}
 	return nil
 }
@@ -117,7 +118,7 @@ func (g *group) ack(c *Consumer, a wire.Ack) error {
 	if a.Commit {
 		g.acks.awaited = a.Offset
 	}
-	g.signal()
+	wait.Signal(g.wake)
 	return nil
 }
 
@@ -126,7 +127,7 @@ func (g *group) reassign() {
 	g.mu.Lock()
 	g.changed = true
 	g.mu.Unlock()
-	g.signal()
+	wait.Signal(g.wake)
 }
 
 // consumers returns the active consumer and all candidates.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -172,7 +173,7 @@ func (m *Manager) join(c *Consumer, key groupKey, removed wire.Gap) error {
 	}
 	// The channel of a leadership is closed before the next one begins: one that is open here is the newest, and a group
 	// of another one in the table is older.
-	if isClosed(c.lost) {
+	if wait.IsClosed(c.lost) {
 		return errNotLeading()
 	}
 	if _, taken := m.reserved[key]; taken {
@@ -273,7 +274,7 @@ func (m *Manager) Close() {
 	m.cancel()
 	for _, g := range m.allGroups() {
 		g.endAll(errClosed())
-		g.signal()
+		wait.Signal(g.wake)
 	}
 	m.wg.Wait()
 }

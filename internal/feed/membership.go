@@ -1,8 +1,11 @@
 package feed
 
 import (
+	"maps"
+	"slices"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -44,12 +47,9 @@ func (m *Manager) Join(j *wire.Join) (*Consumer, error) {
 // lead.
 func (m *Manager) BecameLeader(tp protocol.TopicPartition) {
 	m.mu.Lock()
-	rosters := make([]*memberList, 0, len(m.memberLists[tp.Topic]))
-	for _, r := range m.memberLists[tp.Topic] {
-		rosters = append(rosters, r)
-	}
+	lists := slices.Collect(maps.Values(m.memberLists[tp.Topic]))
 	m.mu.Unlock()
-	for _, r := range rosters {
+	for _, r := range lists {
 		m.notifyGroup(r, tp.Partition, nil)
 	}
 }
@@ -72,7 +72,7 @@ func (m *Manager) notifyGroup(r *memberList, n protocol.Partition, c *Consumer) 
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	key := groupKey{tp, r.key.subscription}
-	if _, taken := m.reserved[key]; taken || m.closed || isClosed(lost) || r.empty() {
+	if _, taken := m.reserved[key]; taken || m.closed || wait.IsClosed(lost) || r.empty() {
 		return
 	}
 	now := time.Now()

@@ -1,6 +1,10 @@
 package feed
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/trunkline/trunkline/internal/metric"
+)
 
 type metrics struct {
 	consumers   prometheus.Gauge
@@ -18,30 +22,22 @@ type metrics struct {
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
-	gauge := func(name, help string) prometheus.Gauge {
-		return prometheus.NewGauge(prometheus.GaugeOpts{Name: "trunkline_feed_" + name, Help: help})
-	}
-	counter := func(name, help string) prometheus.Counter {
-		return prometheus.NewCounter(prometheus.CounterOpts{Name: "trunkline_feed_" + name + "_total", Help: help})
-	}
+	set := &metric.Set{Prefix: "trunkline_feed_"}
 	m := &metrics{
-		consumers:   gauge("consumers", "Consume streams, readers included."),
-		members:     gauge("members", "Consumers that joined a subscription here; they open only the partitions of their share."),
-		groups:      gauge("groups", "Subscriptions with consumers, counted once for each partition led here."),
-		active:      gauge("active_consumers", "Consumers that are the active one of their partition."),
-		activations: counter("activations", "Activations that were committed."),
-		revoked:     counter("revokes", "Active consumers asked to release."),
-		acks:        counter("ack_proposals", "Acknowledgements proposed, after coalescing."),
-		stale:       counter("stale_acks", "Acknowledgements refused because their activation was over."),
-		gaps:        counter("gaps", "Deliveries that began after records removed by retention."),
-		bytes:       counter("delivered_bytes", "Bytes of record batches delivered."),
-		records:     counter("delivered_records", "Records delivered; the first batch may hold some from before the cursor."),
-		frames:      counter("delivered_frames", "Deliver frames."),
+		consumers:   set.Gauge("consumers", "Consume streams, readers included."),
+		members:     set.Gauge("members", "Consumers that joined a subscription here; they open only the partitions of their share."),
+		groups:      set.Gauge("groups", "Subscriptions with consumers, counted once for each partition led here."),
+		active:      set.Gauge("active_consumers", "Consumers that are the active one of their partition."),
+		activations: set.Counter("activations_total", "Activations that were committed."),
+		revoked:     set.Counter("revokes_total", "Active consumers asked to release."),
+		acks:        set.Counter("ack_proposals_total", "Acknowledgements proposed, after coalescing."),
+		stale:       set.Counter("stale_acks_total", "Acknowledgements refused because their activation was over."),
+		gaps:        set.Counter("gaps_total", "Deliveries that began after records removed by retention."),
+		bytes:       set.Counter("delivered_bytes_total", "Bytes of record batches delivered."),
+		records:     set.Counter("delivered_records_total", "Records delivered; the first batch may hold some from before the cursor."),
+		frames:      set.Counter("delivered_frames_total", "Deliver frames."),
 	}
-	if reg != nil {
-		reg.MustRegister(m.consumers, m.members, m.groups, m.active, m.activations, m.revoked, m.acks, m.stale, m.gaps,
-			m.bytes, m.records, m.frames)
-	}
+	set.Register(reg)
 	return m
 }
 

@@ -1,6 +1,10 @@
 package queue
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/trunkline/trunkline/internal/wait"
+)
 
 // demand is a worker's flow-control state on its current stream.
 type demand struct {
@@ -42,7 +46,7 @@ func (s *subscription) wakeStarvedLocked() {
 	}
 	for q := range s.starved {
 		delete(s.starved, q)
-		signal(q.wake)
+		wait.Signal(q.wake)
 		return
 	}
 }
@@ -56,7 +60,7 @@ func (s *subscription) wakeStarved() {
 // wakeStarvedSuspects wakes the queues that wait for a worker without a suspect; mu is held.
 func (s *subscription) wakeStarvedSuspects() {
 	for q := range s.starvedSuspects {
-		signal(q.wake)
+		wait.Signal(q.wake)
 	}
 	clear(s.starvedSuspects)
 }

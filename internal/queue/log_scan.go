@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -36,7 +37,7 @@ func (q *queue) scan() {
 	q.atEnd, q.readFailed = false, false
 	for scanned, size := 0, 0; room() || q.isPregranted(q.scanPos); {
 		if scanned >= maxScan || size >= maxScanBytes {
-			signal(q.wake)
+			wait.Signal(q.wake)
 			return
 		}
 		from := q.st.NextOpen(q.scanPos)
@@ -205,7 +206,7 @@ func (q *queue) scanForPriority() bool {
 	var raw []byte
 	for size := 0; q.priorityScanPos < min(end, q.scanPos+maxItems); {
 		if size >= maxScanBytes {
-			signal(q.wake)
+			wait.Signal(q.wake)
 			return false
 		}
 		var err error

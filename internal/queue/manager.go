@@ -102,9 +102,7 @@ func New(cfg Config) *Manager {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
-	}
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	m := &Manager{cfg: cfg, metrics: newMetrics(cfg.Registerer), started: time.Now(), subscriptions: map[subscriptionKey]*subscription{}}
 	m.droppedLog.Interval, m.delayedLog.Interval = time.Minute, time.Second
 	m.ctx, m.cancel = context.WithCancel(context.Background())
@@ -215,7 +213,7 @@ func (m *Manager) open(ctx context.Context, tp protocol.TopicPartition, o *wire.
 		policy = o.Policy.Append([]byte{})
 	}
 	if _, err := p.Do(ctx, state.QueueOpen(o.Subscription, ifNew, policy)); err != nil {
-		if isClosed(lost) {
+		if wait.IsClosed(lost) {
 			return nil // the worker hears of the next leader, and opens it there
 		}
 		return err
@@ -231,7 +229,7 @@ func (m *Manager) open(ctx context.Context, tp protocol.TopicPartition, o *wire.
 func (m *Manager) serve(tp protocol.TopicPartition, name string, p Partition, lost <-chan struct{}, policy *wire.Policy) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.closed || isClosed(lost) {
+	if m.closed || wait.IsClosed(lost) {
 		return
 	}
 	s := m.subscription(subscriptionKey{tp.Topic, name})

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -85,7 +86,7 @@ func (q *queue) propose() bool {
 		q.lazyStepInFlight = q.lazyStepInFlight && !lazy
 		q.needsReload = q.needsReload || !ok
 		q.mu.Unlock()
-		signal(q.wake)
+		wait.Signal(q.wake)
 	})
 	return true
 }
@@ -112,7 +113,7 @@ func (q *queue) pauseDelivery(why error) {
 	q.mu.Lock()
 	q.pausedUntil = time.Now().Add(fullBackoff)
 	q.mu.Unlock()
-	time.AfterFunc(fullBackoff, func() { signal(q.wake) })
+	time.AfterFunc(fullBackoff, func() { wait.Signal(q.wake) })
 }
 
 // noStepsInFlight reports whether every proposed step has been answered.

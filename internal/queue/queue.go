@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -150,7 +151,7 @@ func (q *queue) runOnce() bool {
 		q.deliverPregranted()
 		q.dispatch()
 		if !q.atEnd && !q.readFailed && q.ready.count < readAhead && len(q.items) < maxItems {
-			signal(q.wake) // parked or expired messages left the read-ahead without a step, so nothing else would resume the scan
+			wait.Signal(q.wake) // parked or expired messages left the read-ahead without a step, so nothing else would resume the scan
 		}
 		q.pregrant()
 	}
@@ -184,7 +185,7 @@ func (q *queue) submitVerdict(t *settleRequest, item *wire.Settlement) bool {
 		return false
 	}
 	q.inbox = append(q.inbox, verdict{settleRequest: t, item: item})
-	signal(q.wake)
+	wait.Signal(q.wake)
 	return true
 }
 
@@ -193,7 +194,7 @@ func (q *queue) submitRenewalsDone(w *Worker) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.inbox = append(q.inbox, verdict{renewalsDone: w})
-	signal(q.wake)
+	wait.Signal(q.wake)
 }
 
 // submit schedules f to run in the event loop. It returns false if the queue is closed.
@@ -202,7 +203,7 @@ func (q *queue) submit(f func()) bool {
 	defer q.mu.Unlock()
 	if !q.closed {
 		q.calls = append(q.calls, f)
-		signal(q.wake)
+		wait.Signal(q.wake)
 	}
 	return !q.closed
 }
@@ -212,7 +213,7 @@ func (q *queue) updatePolicy(policy *wire.Policy) {
 	q.mu.Lock()
 	q.needsReload = q.needsReload || policy != nil && *policy != q.storedPolicy
 	q.mu.Unlock()
-	signal(q.wake)
+	wait.Signal(q.wake)
 }
 
 // requestReload makes the queue reload the committed state.
@@ -220,7 +221,7 @@ func (q *queue) requestReload() {
 	q.mu.Lock()
 	q.needsReload = true
 	q.mu.Unlock()
-	signal(q.wake)
+	wait.Signal(q.wake)
 }
 
 // rejectVerdicts makes the workers repeat verdicts, to this queue after its reload or to the next leader.
@@ -366,13 +367,4 @@ func (q *queue) nextTimeout() (wait time.Duration, set bool) {
 }
 
 // stopped reports whether the leadership has ended or the Manager is closed.
-func (q *queue) stopped() bool { return isClosed(q.lost) || q.m.ctx.Err() != nil }
-
-func isClosed(ch <-chan struct{}) bool {
-	select {
-	case <-ch:
-		return true
-	default:
-		return false
-	}
-}
+func (q *queue) stopped() bool { return wait.IsClosed(q.lost) || q.m.ctx.Err() != nil }

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -48,7 +49,7 @@ func TestRemovedMessagesAreCounted(t *testing.T) {
 		synctest.Wait()
 		c.partitions[0].SetStart(4 * readAhead)
 		tp := protocol.TopicPartition{Topic: topic}
-		signal(c.m.queue(tp, "work").wake)
+		wait.Signal(c.m.queue(tp, "work").wake)
 		synctest.Wait()
 		o, _ := c.m.Status(tp, "work")
 		require.EqualValues(t, 4*readAhead, o.Removed)

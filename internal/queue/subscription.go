@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -186,6 +187,6 @@ func (s *subscription) wakeQueues() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, q := range s.queues {
-		signal(q.wake)
+		wait.Signal(q.wake)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"io"
 	"sync"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -185,8 +186,8 @@ func (t *settleRequest) complete(item *wire.Settlement, code protocol.Code) {
 		w.settled++
 	}
 	if w.settled > 0 || w.finished() {
-		signal(w.wake)
-		signal(w.settleSpace)
+		wait.Signal(w.wake)
+		wait.Signal(w.settleSpace)
 	}
 }
 
@@ -203,7 +204,7 @@ func (w *Worker) enqueue(d *delivery) {
 	w.deliveries = append(w.deliveries, d)
 	w.noteQueue(d.q)
 	w.mu.Unlock()
-	signal(w.wake)
+	wait.Signal(w.wake)
 }
 
 // Leave reports that the worker will send nothing more but still wants to learn what is committed. It has settled all
@@ -214,7 +215,7 @@ func (w *Worker) Leave() {
 	w.mu.Lock()
 	w.left = true
 	w.mu.Unlock()
-	signal(w.wake)
+	wait.Signal(w.wake)
 }
 
 // End ends the stream with err.
@@ -224,16 +225,9 @@ func (w *Worker) End(err *protocol.Error) {
 		w.err = err
 	}
 	w.mu.Unlock()
-	signal(w.wake)
-	signal(w.settleSpace)
+	wait.Signal(w.wake)
+	wait.Signal(w.settleSpace)
 }
 
 // Close removes the worker. It keeps its messages until their leases expire, because it may reconnect.
 func (w *Worker) Close() { w.s.remove(w) }
-
-func signal(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
-}

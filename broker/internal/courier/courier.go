@@ -56,9 +56,7 @@ var ErrClosed = errors.New("courier: closed")
 // New returns a courier that connects to other brokers when it must.
 func New(cfg Config) *Courier {
 	cfg.MaxBatchBytes = cmp.Or(cfg.MaxBatchBytes, protocol.DefaultMaxBatchBytes)
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
-	}
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	c := &Courier{cfg: cfg, leaders: backend.NewLeaderWatcher(cfg.Leaders), limiter: newLimiter(), streams: newStreamPool(&cfg)}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.wg.Go(func() { c.leaders.Run(c.ctx) })

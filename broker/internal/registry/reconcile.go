@@ -33,10 +33,7 @@ func (r *Registry) Check(topic protocol.TopicID) {
 	r.mu.Lock()
 	r.dirty[topic] = struct{}{}
 	r.mu.Unlock()
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(r.wake)
 }
 
 // Run maintains the package's invariants until ctx ends.

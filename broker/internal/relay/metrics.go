@@ -1,6 +1,10 @@
 package relay
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/trunkline/trunkline/internal/metric"
+)
 
 // metrics count streams and clients; the bytes are in trunkline_raftnet_sent_bytes_total and its sibling, with lane "relay".
 type metrics struct {
@@ -10,19 +14,12 @@ type metrics struct {
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
+	set := &metric.Set{Prefix: "trunkline_relay_"}
 	m := &metrics{
-		streams: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "trunkline_relay_streams", Help: "Streams of clients of this broker that are relayed to the leaders of their partitions.",
-		}),
-		clients: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "trunkline_relay_clients", Help: "Clients of other brokers that have streams here.",
-		}),
-		opened: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "trunkline_relay_openings_total", Help: "Attempts to relay a stream, by result.",
-		}, []string{"result"}),
+		streams: set.Gauge("streams", "Streams of clients of this broker that are relayed to the leaders of their partitions."),
+		clients: set.Gauge("clients", "Clients of other brokers that have streams here."),
+		opened:  set.CounterVec("openings_total", "Attempts to relay a stream, by result.", "result"),
 	}
-	if reg != nil {
-		reg.MustRegister(m.streams, m.clients, m.opened)
-	}
+	set.Register(reg)
 	return m
 }

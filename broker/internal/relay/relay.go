@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -82,9 +83,7 @@ var _ transport.Source = (*Relay)(nil)
 
 // New returns a relay that connects when it is first asked to.
 func New(cfg Config) *Relay {
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
-	}
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	if cfg.Alive == nil {
 		cfg.Alive = func(protocol.BrokerID) bool { return true }
 	}
