@@ -11,7 +11,6 @@ import (
 
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
-	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 const (
@@ -139,16 +138,12 @@ func (a *Admin) ResumeResends(ctx context.Context, topic string) (pending int, e
 	if pending == 0 {
 		return 0, nil
 	}
-	// Nothing waits outside strict mode, and an older broker would refuse and audit the requests that follow.
-	switch list, err := a.identities(ctx, &wire.Access{Identity: "$"}); { // no identity has this name
-	case errors.Is(err, ErrUnsupported), err == nil && !list.Strict:
-		return pending, nil
-	case err != nil:
-		return pending, err
-	}
 	info, err := a.SubscriptionPolicy(ctx, topic, resendSubscription)
 	if err == nil { // the author of a policy takes over the forwards of deleted identities
 		_, err = a.SetSubscriptionPolicy(ctx, topic, resendSubscription, info.JobPolicy)
+	}
+	if e := (*protocol.Error)(nil); errors.As(err, &e) && e.Code == protocol.CodeUnsupported {
+		err = nil // such a cluster has no strict mode
 	}
 	return pending, err
 }

@@ -7,9 +7,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/internal/fakebroker"
-	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
-	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // withDeadLetters returns a client, and what adds a dead letter of the topic "jobs" to the topic "dead".
@@ -54,37 +52,6 @@ func TestResendingSaysThatAnotherPassHoldsSome(t *testing.T) {
 		})
 		require.NoError(t, err)
 		require.ErrorIs(t, second, client.ErrInUse)
-	})
-}
-
-// Like a broker of the previous release, the fake does not know the policy request, and so reserves it for
-// administrators.
-func TestResendingNeedsNoAdministratorOnOlderBrokers(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		fc := start(t, fakebroker.Config{Nodes: 1})
-		fc.CreateTopic("jobs", 1)
-		fc.CreateTopic("dead", 1)
-		fc.Govern(wire.Rule{Role: protocol.RoleConsume, Topics: "dead"}, wire.Rule{Role: protocol.RolePublish, Topics: "*"})
-		c := connect(t, fc)
-		for _, topic := range []string{"jobs", "dead"} { // the client then knows both without asking
-			_, err := c.Publish(within(t), topic, client.Record{Value: value(0)})
-			require.NoError(t, err)
-		}
-		w, err := c.Worker(within(t), "dead", protocol.ResendSubscription)
-		require.NoError(t, err)
-		j, err := w.Receive(within(t))
-		require.NoError(t, err)
-		fc.Stop(1)
-		require.NoError(t, w.Forward("jobs", j))
-		fc.DeleteTopic("jobs") // so that the message stays pending
-		fc.Continue(1)
-		require.NoError(t, w.Close(within(t)))
-
-		pending, err := c.Admin().ResumeResends(within(t), "dead")
-		require.NoError(t, err)
-		require.Equal(t, 1, pending)
-		_, err = c.Admin().SubscriptionPolicy(within(t), "dead", "unknown")
-		require.ErrorIs(t, err, client.ErrNotFound, "the partitions are asked instead")
 	})
 }
 

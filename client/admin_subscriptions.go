@@ -337,9 +337,6 @@ func (a *Admin) policy(ctx context.Context, topic, subscription string, set *wir
 	}
 	defer a.c.cluster.Release(topic)
 	resp, _, err := a.c.cluster.Do(ctx, &wire.Request{SubscriptionPolicy: &wire.SubscriptionPolicy{Topic: t.ID, Subscription: subscription, Set: set}})
-	if set == nil && errors.Is(err, ErrForbidden) { // reading needs no role, but brokers reserve unknown requests for administrators
-		err = protocol.Errorf(protocol.CodeUnsupported, "the broker's release does not report policies: upgrade all brokers")
-	}
 	if err != nil {
 		return PolicyInfo{}, err
 	}

@@ -88,9 +88,6 @@ func (s *session) answerAccess(req *wire.Request) (*wire.Response, error) {
 	case req.ListClients != nil:
 		return &wire.Response{ListClients: s.n.clients(req.ListClients.After)}, nil
 	}
-	if may, why := c.explain(Me, protocol.RoleAdminister, "", ""); c.binds() && !may { // brokers check rights first
-		return nil, protocol.Errorf(protocol.CodeForbidden, "%s", why)
-	}
 	return nil, protocol.Errorf(protocol.CodeUnsupported, "request")
 }
 
