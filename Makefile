@@ -29,40 +29,40 @@ build: ## build trunklined, trunkline and trunkbench into bin/
 	@mkdir -p $(BIN)
 	$(GO) build -ldflags '$(LDFLAGS)' -o $(BIN)/ $(addprefix ./cmd/,$(COMMANDS))
 
-tool-everywhere: ## the operator's tool, the client library and its tests for others compile for macOS and Windows
+tool-everywhere: ## check that the CLI, the client library and its test kit compile for macOS and Windows
 	GOOS=darwin CGO_ENABLED=0 $(GO) build ./client/examples/hello ./client/clienttest ./client/conformance ./cmd/trunkline
 	GOOS=windows CGO_ENABLED=0 $(GO) build ./client/examples/hello ./client/clienttest ./client/conformance ./cmd/trunkline
 
-faults: ## build bin/faults/trunklined, whose failpoints a test can set (tag faults)
+faults: ## build bin/faults/trunklined, with failpoints that tests can set (build tag faults)
 	@mkdir -p $(BIN)/faults
 	$(GO) build -tags faults -ldflags '$(LDFLAGS)' -o $(BIN)/faults/ ./cmd/trunklined
 
-planted: ## the chaos run must find each injected bug within two minutes; root and loop devices (SEED)
+planted: ## check that the chaos run finds each injected bug within two minutes; needs root and loop devices (SEED)
 	SEED=$(SEED) $(GO) test -tags faults -count 1 -timeout 20m -v -run TestPlanted ./bench/chaos
 
-mix: ## the release before (bench/blackbox/PREVIOUS) and this one in one cluster: rolled there, back, there, finalised; its data and those of bench/blackbox/OLDEST opened whole; two minutes
+mix: ## upgrade a cluster from bench/blackbox/PREVIOUS, roll back, upgrade again and finalise; also open the data of that release and of bench/blackbox/OLDEST; two minutes
 	$(GO) test -tags mix -count 1 -timeout 8m -v -run TestMixed ./bench/blackbox
 
-procedures: ## the commands of docs/ on installing, upgrading, certificates, monitoring, brokers and backup, run as they are written while records flow; five minutes
+procedures: ## run the manual's commands for installation, upgrades, certificates, monitoring, brokers and backup verbatim, under load; five minutes
 	$(GO) test -tags mix -count 1 -timeout 12m -v -run TestProcedures ./bench/blackbox
 
-sweep: ## damage every kind of file in a data directory in every way: three brokers heal, one serves all or refuses unchanged (SEED, CASE=3-killed/checkpoint)
+sweep: ## damage each kind of data file in every way: three brokers must recover, and a single one must serve everything or refuse to start and change nothing (SEED, CASE=3-killed/checkpoint)
 	SWEEP=all SEED=$(SEED) $(GO) test -count 1 -timeout 3h -parallel 4 -v -run 'TestSweep/$(CASE)' ./bench/blackbox
 
 KEYCLOAK := 26.4.0
 
-keycloak: ## log in with the tokens of a real Keycloak, which comes from Maven Central; two minutes
+keycloak: ## log in with tokens from a real Keycloak, downloaded from Maven Central; two minutes
 	@command -v java >/dev/null && command -v mvn >/dev/null || { apt-get update && apt-get install -y --no-install-recommends openjdk-17-jre-headless maven; }
 	@test -f $(PEERS)/keycloak-quarkus-dist-$(KEYCLOAK).tar.gz || mvn -q dependency:copy -Dartifact=org.keycloak:keycloak-quarkus-dist:$(KEYCLOAK):tar.gz -DoutputDirectory=$(abspath $(PEERS))
 	KEYCLOAK=$(abspath $(PEERS))/keycloak-quarkus-dist-$(KEYCLOAK).tar.gz $(GO) test -count 1 -timeout 15m -v -run TestKeycloak ./bench/blackbox
 
-compat: ## what users of the release before rely on is still there: exported API, commands, flags, configuration keys, environment variables, metrics
+compat: ## check that the previous release's exported API, commands, flags, configuration keys, environment variables and metrics still exist
 	$(GO) test -tags mix -count 1 -timeout 8m -v -run TestReleased ./bench/blackbox
 
 PYTHON        := $(BIN)/python
 PYTHON_CLIENT := client/conformance/python
 
-conformance: build $(PYTHON)/installed ## a small client in Python, written from protocol/SPEC.md alone: types, vectors, the kit, and a cluster whose leader is killed; one minute
+conformance: build $(PYTHON)/installed ## test a small Python client, written only from protocol/SPEC.md, against the types, the vectors, the conformance kit and a cluster whose leader is killed; one minute
 	$(PYTHON)/bin/python -m mypy --strict --cache-dir $(PYTHON)/mypy $(PYTHON_CLIENT)
 	$(GO) build -o $(BIN)/conformance ./client/conformance
 	PYTHONDONTWRITEBYTECODE=1 $(PYTHON)/bin/python -m unittest discover -s $(PYTHON_CLIENT)
@@ -74,56 +74,56 @@ $(PYTHON)/installed: $(PYTHON_CLIENT)/requirements.txt
 	python3 -m pip --python $(PYTHON)/bin/python install -q -r $<
 	@touch $@
 
-steps: ## end the leader at every step of a move and of a decommission, with real Raft, about two minutes
+steps: ## stop the leader at every step of a replica move and of a decommission, with real Raft; two minutes
 	$(GO) test -tags faults -count 1 -timeout 10m -v -run TestLeadersEnd ./broker
 
-demo: build ## three brokers, a real file, leaders killed while it streams: nothing lost, repeated or reordered (INPUT=file)
+demo: build ## stream a file through three brokers while leaders are killed, and check that nothing is lost, repeated or reordered (INPUT=file)
 	$(BIN)/trunkbench demo $(if $(INPUT),--input '$(INPUT)') $(DEMO_FLAGS)
 
-hostile: build ## ten million random and mutated frames at three brokers, which go on serving (HOSTILE_FLAGS='--frames N --seed S')
+hostile: build ## send ten million random and mutated frames to three brokers, which must keep serving (HOSTILE_FLAGS='--frames N --seed S')
 	$(BIN)/trunkbench hostile $(HOSTILE_FLAGS)
 
-chaos: build faults ## faults against whole brokers under full load, every message checked (ROW, SEED, TIME, CHAOS_FLAGS)
+chaos: build faults ## inject faults into real brokers under full load, and check every message (ROW, SEED, TIME, CHAOS_FLAGS)
 	$(BIN)/trunkbench chaos --row '$(ROW)' --seed $(SEED) $(if $(TIME),--count 10000 --time $(TIME),--count 50) $(CHAOS_FLAGS)
 
-chaos-smoke: build faults ## a short run of each kind of fault, one after the other; report in chaos-out/ (SEED, CHAOS_FLAGS)
+chaos-smoke: build faults ## run each kind of fault briefly, one at a time, and write a report to chaos-out/ (SEED, CHAOS_FLAGS)
 	$(BIN)/trunkbench chaos --each --row $(CHAOS_SMOKE) --count 2 --seed $(SEED) --slack 2 --html chaos-out $(CHAOS_FLAGS)
 
-chaos-power: build ## 50 power cuts, of one broker and of all at once; needs root and loop devices (SEED, CHAOS_FLAGS)
+chaos-power: build ## cut the power 50 times, to one broker or to all; needs root and loop devices (SEED, CHAOS_FLAGS)
 	$(BIN)/trunkbench chaos --row powercut,powercut-all --count 50 --seed $(SEED) $(CHAOS_FLAGS)
 
-chaos-peers: build ## leaders killed, then all power cut, Trunkline and its peers interleaved, about 45 minutes; `make peers` first (SEED, CHAOS_FLAGS)
+chaos-peers: build ## kill leaders and cut all power, on Trunkline and the other systems; 45 minutes; run `make peers` first (SEED, CHAOS_FLAGS)
 	$(BIN)/trunkbench chaos --system $(CHAOS_PEERS) --row leader --count 5 --rounds 4 --rate 300 --partitions 3 --seed $(SEED) $(CHAOS_FLAGS)
 	$(BIN)/trunkbench chaos --system $(CHAOS_PEERS) --row powercut-all --count 1 --warm-up 125s --rounds 5 --rate 300 --partitions 3 --seed $(SEED) $(CHAOS_FLAGS)
 
-scale: build ## 200 partitions on three brokers: idle cost of each, restart of all, and the pause of a kill (SCALE_FLAGS, as --topics 200,2000 to compare what a topic costs)
+scale: build ## measure idle cost, restart time and failover pause with 200 partitions on three brokers (SCALE_FLAGS; --topics 200,2000 compares the cost per topic)
 	$(BIN)/trunkbench scale $(SCALE_FLAGS)
 
-fleet: build peer-nats ## 2 000 clients connect at once, then a broker is killed; JetStream over TLS beside it (FLEET_FLAGS='--clients N --scenario NAMES')
+fleet: build peer-nats ## connect 2000 clients at once and then kill a broker, on Trunkline and on JetStream with TLS (FLEET_FLAGS='--clients N --scenario NAMES')
 	$(BIN)/trunkbench fleet --clients 2000 --scenario connect,kill --drivers trunkline,jetstream --out $(OUT) $(FLEET_FLAGS)
 
-members: build ## grow, shrink, roll and repair at half load, asked beside measured, about 15 minutes (MEMBERS_FLAGS='--scenario roll')
+members: build ## grow, shrink, roll and repair a cluster at half load, and compare the results with their targets; 15 minutes (MEMBERS_FLAGS='--scenario roll')
 	$(BIN)/trunkbench members $(MEMBERS_FLAGS)
 
-bench: build peer-nats ## Trunkline and JetStream interleaved, at most 6 minutes: table, results.json, report.html (BENCH_FLAGS)
+bench: build peer-nats ## compare Trunkline with JetStream, print a table, and write results.json and report.html; at most 6 minutes (BENCH_FLAGS)
 	$(BIN)/trunkbench compare --drivers trunkline,jetstream --workload $(BENCH_SHORT) --rounds 2 --duration 8s --out $(OUT) $(BENCH_FLAGS)
 
-bench-peers: build ## every installed system and every workload, a long run; `make peers` first (BENCH_FLAGS, BENCH_PEERS, BENCH_ALL)
+bench-peers: build ## run every workload on every installed system, which takes long; run `make peers` first (BENCH_FLAGS, BENCH_PEERS, BENCH_ALL)
 	$(BIN)/trunkbench compare --drivers '$(BENCH_PEERS)' --workload $(BENCH_ALL) --out $(OUT) $(BENCH_FLAGS)
 
-costs: build ## what access control, quotas, console and tracing, open messages, relays and many consumers cost real brokers, about 15 minutes (COSTS=name)
+costs: build ## measure the overhead of access control, quotas, the console, tracing, open messages, relays and many consumers; 15 minutes (COSTS=name)
 	BUILT_COMMANDS=$(abspath $(BIN)) $(GO) test -run '^$$' -bench '$(or $(COSTS),.)' -benchtime 1x -timeout 30m ./bench/blackbox
 
-floor: ## what 2000 connections cost with quic-go alone, in time and memory
+floor: ## measure the time and memory that 2000 connections cost in quic-go alone
 	$(GO) test -run '^$$' -bench Floor -benchtime 1x ./broker/internal/transport
 
-stages: ## what each stage of the publish path costs by itself, about a minute
+stages: ## measure each stage of the publish path separately; one minute
 	$(GO) test -run '^$$' -bench . -benchtime 500ms $(STAGES)
 
-bench-readme: build ## the figures in docs/benchmarks.md from a results file (RESULTS, default that of the last bench)
+bench-readme: build ## update the figures in docs/benchmarks.md from a results file (RESULTS; default: that of the last `make bench`)
 	$(BIN)/trunkbench report $(or $(RESULTS),$(OUT)/results.json) --readme docs/benchmarks.md
 
-peers: peer-nats peer-kafka peer-rabbitmq ## install the peers' servers: NATS from its Go module, Kafka from Maven Central, RabbitMQ from conda-forge or Debian
+peers: peer-nats peer-kafka peer-rabbitmq ## install the other systems: NATS from its Go module, Kafka from Maven Central, RabbitMQ from conda-forge or Debian
 
 peer-nats:
 	@mkdir -p $(PEERS)
@@ -150,7 +150,7 @@ test-long: build faults
 	BUILT_COMMANDS=$(abspath $(BIN)) $(GO) test -timeout 15m $(TEST_FLAGS) $(LONG)
 	$(GO) test -tags faults -timeout 2m ./internal/failpoint
 
-test-peers: ## the drivers of other systems with real clusters of these; `make peers` first
+test-peers: ## test the drivers of the other systems against real clusters; run `make peers` first
 	TEST_PEERS=1 $(GO) test -count 1 -timeout 10m ./bench/driver/...
 
 RACE       := ./broker/... ./client/... ./internal/...
@@ -159,14 +159,14 @@ RACE_FLAGS := -short
 race: build ## the short tests of broker and SDK with the race detector (RACE=./... RACE_FLAGS= for all tests)
 	BUILT_COMMANDS=$(abspath $(BIN)) $(GO) test -race -timeout 30m $(RACE_FLAGS) $(RACE)
 
-lint: ## vet, format and golangci-lint
+lint: ## run go vet, the format check and golangci-lint
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo 'run gofmt -w on these'; exit 1; }
 	$(GO) vet $(PKGS)
 	@tool=$$(command -v golangci-lint || echo "$$($(GO) env GOPATH)/bin/golangci-lint"); \
 	if ! "$$tool" version 2>/dev/null | grep -q 'version 2.15.0'; then $(GO) install $(GOLANGCI) && tool="$$($(GO) env GOPATH)/bin/golangci-lint"; fi; \
 	"$$tool" run --timeout 10m
 
-fuzz: ## every fuzz test for TIME (default 10s)
+fuzz: ## run every fuzz test for TIME (default 10s)
 	@for pkg in $$($(GO) list $(PKGS)); do \
 	  for f in $$($(GO) test -list '^Fuzz' $$pkg | grep '^Fuzz'); do \
 	    echo "$$pkg $$f"; $(GO) test -run '^$$' -fuzz "^$$f\$$" -fuzztime $(or $(TIME),10s) $$pkg || exit 1; \

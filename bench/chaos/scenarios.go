@@ -82,9 +82,9 @@ func scenarioNames() []string {
 
 // Words are names of many rows at once, for --row.
 var Words = []struct{ Name, Doc string }{
-	{"all", "every scenario; with --each, as not all of them can run beside each other"},
-	{"everything", "all scenarios that can share brokers, disks, proxies and full load, mixed, in part two at a time; memory must stay level"},
-	{"members", "the same with brokers that join and leave: all scenarios that change members, apart from lost-broker, and all that need nothing prepared for a broker, mixed"},
+	{"all", "every scenario; use it with --each, because some cannot run together"},
+	{"everything", "a mix of all scenarios that can share brokers, disks, proxies and full load, some two at a time; memory must not grow"},
+	{"members", "a mix of the membership scenarios (except lost-broker) and all scenarios that need no special broker setup"},
 }
 
 // expand replaces a word by its rows; pairs says whether faults of it are made two at a time.

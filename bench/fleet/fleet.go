@@ -28,13 +28,13 @@ type Scenario struct {
 
 // Scenarios are all of them.
 var Scenarios = []Scenario{
-	{"connect", "all clients connect at the same moment, beside the steady small traffic of one that is connected", storm, 0, false},
-	{"steady", "connected clients publish, each at its own beat", live(nil), 0, true},
-	{"kill", "the same, and the broker that leads most partitions is killed (SIGKILL) and stays away", live(kill), 3, true},
-	{"hang", "the same, and it stands still for some seconds (SIGSTOP)", live(hang), 2, true},
-	{"restart", "the same, and all brokers are killed and started again", live(restart), 0, true},
-	{"roll", "the same, and the brokers are stopped (SIGTERM) and started one by one", live(roll), 2, true},
-	{"idle", "connected clients do nothing: memory and processor time of the brokers", rest, 0, false},
+	{"connect", "all clients connect at once, while one connected client publishes at a low, steady rate", storm, 0, false},
+	{"steady", "connected clients publish, each on its own schedule", live(nil), 0, true},
+	{"kill", "clients publish while the broker that leads the most partitions is killed (SIGKILL) and stays down", live(kill), 3, true},
+	{"hang", "clients publish while the broker that leads the most partitions is paused (SIGSTOP) for a few seconds", live(hang), 2, true},
+	{"restart", "clients publish while all brokers are killed and restarted", live(restart), 0, true},
+	{"roll", "clients publish while the brokers are stopped (SIGTERM) and restarted one at a time", live(roll), 2, true},
+	{"idle", "connected clients stay idle while the brokers' memory and CPU time are measured", rest, 0, false},
 }
 
 // scenario returns the one with a name.

@@ -24,20 +24,20 @@ func chaosCommand() *cobra.Command {
 	for _, r := range chaos.Scenarios {
 		fmt.Fprintf(&rows, "\n  %-18s %s", r.Name, r.Doc)
 	}
-	rows.WriteString("\n\nSeveral at once:\n")
+	rows.WriteString("\n\nGroups of scenarios:\n")
 	for _, w := range chaos.Words {
 		fmt.Fprintf(&rows, "\n  %-18s %s", w.Name, w.Doc)
 	}
 	cmd := &cobra.Command{
 		Use:   "chaos",
-		Short: "Kill brokers and cut their power under full load, and prove that nothing was lost, repeated or reordered",
-		Long: `Kill brokers and cut their power under full load, and prove that nothing was lost, repeated or reordered.
+		Short: "Kill brokers and cut their power under full load, and verify that nothing was lost, repeated or reordered",
+		Long: `Kill brokers and cut their power under full load, and verify that nothing was lost, repeated or reordered.
 
 Fault scenarios, for --row:
 ` + rows.String() + `
 
-Power cuts need root and loop devices: each broker's data lies on an ext4 image that is mounted for the run. Faults of the network
-need root, nft and ip (Debian: nftables, iproute2): the run and each broker get network namespaces of their own.
+Power cuts need root and loop devices: each broker's data is on an ext4 image that is mounted for the run. Network faults
+need root, nft and ip (Debian: nftables, iproute2): the harness and each broker run in separate network namespaces.
 
 ` + besidesHelp(),
 		Example: `  trunkbench chaos --row sigkill --count 50 --seed 7
@@ -73,7 +73,7 @@ need root, nft and ip (Debian: nftables, iproute2): the run and each broker get 
 	chaosFlags(cmd, &o)
 	others.flags(cmd)
 	f := cmd.Flags()
-	f.StringVar(&pages, "html", "", "write the run's page and an overview into this directory")
+	f.StringVar(&pages, "html", "", "write an HTML report of each run, and an index, to this directory")
 	f.BoolVar(&each, "each", false, "run each scenario separately instead of mixing them")
 	return cmd
 }
@@ -81,28 +81,28 @@ need root, nft and ip (Debian: nftables, iproute2): the run and each broker get 
 // chaosFlags are those of the options themselves.
 func chaosFlags(cmd *cobra.Command, o *chaos.Options) {
 	f := cmd.Flags()
-	f.StringVar(&o.Binary, "trunklined", "", "path of the daemon (default: beside this program)")
-	f.StringSliceVar(&o.Rows, "row", o.Rows, "fault scenarios; several are mixed by the seed")
+	f.StringVar(&o.Binary, "trunklined", "", "path to trunklined (default: in this program's directory)")
+	f.StringSliceVar(&o.Rows, "row", o.Rows, "fault scenarios to run; the seed determines how several are mixed")
 	f.BoolVar(&o.Pairs, "pairs", false, "inject some broker faults during network faults")
-	f.BoolVar(&o.Alarms, "alarms", false, "turn the brokers' alarms on and check them: none missed, none doubled, none active at the end")
-	f.Float64Var(&o.Load, "load", 0, "run at this fraction of the saturation rate, like 0.5, and compare publish latency with that before the faults")
-	f.Float64Var(&o.Rate, "load-rate", 0, "with --load: maximum messages a second (default: no limit)")
+	f.BoolVar(&o.Alarms, "alarms", false, "enable the brokers' alarms and check that none is missed, duplicated or still active at the end")
+	f.Float64Var(&o.Load, "load", 0, "run at this fraction of the saturation rate, such as 0.5, and compare publish latency before and during the faults")
+	f.Float64Var(&o.Rate, "load-rate", 0, "with --load: maximum messages per second (default: no limit)")
 	f.IntVar(&o.CargoMB, "cargo-mb", o.CargoMB, "MiB of records that the lost-broker scenario preloads")
-	f.IntVar(&o.Count, "count", o.Count, "faults, at most")
-	f.DurationVar(&o.Time, "time", 0, "start no fault after this long (default: --count alone decides)")
-	f.DurationVar(&o.Every, "every", 0, "interval between the starts of faults (default: the schedule's times)")
+	f.IntVar(&o.Count, "count", o.Count, "maximum number of faults")
+	f.DurationVar(&o.Time, "time", 0, "stop injecting faults after this long (default: only --count limits the run)")
+	f.DurationVar(&o.Every, "every", 0, "interval between the starts of faults (default: set by the schedule)")
 	f.Float64Var(&o.Slack, "slack", 1, "multiply the publish pauses that scenarios allow by this factor")
 	f.Uint64Var(&o.Seed, "seed", o.Seed, "random seed of the fault schedule")
-	f.IntVar(&o.Brokers, "brokers", 0, "brokers (default: as many as the scenarios need, at least 3)")
-	f.IntVar(&o.Replicas, "replicas", 0, "replicas of each partition (default: one on every broker); fewer only with scenarios that hit no broker")
-	f.IntVar(&o.Partitions, "partitions", o.Partitions, "partitions of the topic")
-	f.IntVar(&o.Producers, "producers", o.Producers, "producers, each on every partition")
-	f.IntVar(&o.Subscriptions, "subscriptions", o.Subscriptions, "subscriptions, each reading all records")
+	f.IntVar(&o.Brokers, "brokers", 0, "number of brokers (default: as many as the scenarios need, at least 3)")
+	f.IntVar(&o.Replicas, "replicas", 0, "replicas per partition (default: one on every broker); fewer are allowed only in scenarios that target no broker")
+	f.IntVar(&o.Partitions, "partitions", o.Partitions, "number of partitions in the topic")
+	f.IntVar(&o.Producers, "producers", o.Producers, "number of producers; each publishes to every partition")
+	f.IntVar(&o.Subscriptions, "subscriptions", o.Subscriptions, "number of subscriptions; each reads all records")
 	f.IntVar(&o.InFlight, "in-flight", o.InFlight, "maximum unacknowledged messages per producer and partition")
-	f.StringVar(&o.Dir, "dir", o.Dir, "where the run makes its directory")
-	f.StringVar(&o.Images, "images", "", "where the brokers' disks are made, for power cuts (default: --dir)")
+	f.StringVar(&o.Dir, "dir", o.Dir, "parent of the run's working directory")
+	f.StringVar(&o.Images, "images", "", "directory for the disk images that power cuts need (default: --dir)")
 	f.IntVar(&o.ImageMB, "image-mb", o.ImageMB, "size of a broker's disk in MiB")
-	f.StringToStringVar(&o.Config, "set", nil, "additional broker configuration keys, like raft.tick=200ms")
+	f.StringToStringVar(&o.Config, "set", nil, "additional broker configuration keys, such as raft.tick=200ms")
 	f.BoolVar(&o.Keep, "keep", false, "keep logs and data even if the run passes")
 }
 

@@ -12,7 +12,7 @@ import (
 func chaosClientCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "chaos-client", Hidden: true, Args: cobra.NoArgs,
-		Short: "A client of a chaos run: its task comes on standard input, its reports go to descriptor 3",
+		Short: "Run a client for the chaos command, which reads its task from standard input and reports on descriptor 3",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return worker.Main(cmd.Context(), os.Stdin, os.NewFile(worker.ReportsFD, "reports"))
 		},

@@ -23,15 +23,15 @@ type besides struct {
 }
 
 func besidesHelp() string {
-	return `With --system the scenarios ` + strings.Join(peers.Rows(), ", ") + ` run on Trunkline and its peers interleaved, each with what
-its driver sets (see ` + "`trunkbench drivers`" + `): the same schedule, the same faults, a fixed rate in an open loop, and everything that was
-acknowledged read back at the end. --count, --every, --seed, --partitions, --producers, --dir, --images and --image-mb mean the same there.`
+	return `With --system, the scenarios ` + strings.Join(peers.Rows(), ", ") + ` run interleaved on the named systems, each configured by
+its driver (see ` + "`trunkbench drivers`" + `). All get the same fault schedule and a fixed, open-loop rate, and every acknowledged
+message is read back at the end. --count, --every, --seed, --partitions, --producers, --dir, --images and --image-mb still apply.`
 }
 
 func (b *besides) flags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringSliceVar(&b.systems, "system", nil, "run on these, each DRIVER, DRIVER:PROFILE or DRIVER:* (see trunkbench drivers), instead of Trunkline's own harness")
-	f.IntVar(&b.rate, "rate", 1000, "with --system: messages a second")
+	f.StringSliceVar(&b.systems, "system", nil, "systems to test instead of using Trunkline's own harness, as DRIVER, DRIVER:PROFILE or DRIVER:* (see trunkbench drivers)")
+	f.IntVar(&b.rate, "rate", 1000, "with --system: messages per second")
 	f.DurationVar(&b.warmUp, "warm-up", time.Second, "with --system: time under load before the first fault")
 	f.IntVar(&b.rounds, "rounds", 1, "with --system: number of rounds, each with the next seed")
 }

@@ -21,7 +21,7 @@ func fleetCommand() *cobra.Command {
 	systems, out := []string{"trunkline"}, ""
 	cmd := &cobra.Command{
 		Use:   "fleet",
-		Short: "Measure what a cluster does for thousands of clients from several processes",
+		Short: "Measure how a cluster serves thousands of clients, which run in several processes",
 		Long:  fleetHelp(),
 		Example: `  trunkbench fleet --clients 2000 --drivers trunkline,jetstream
   trunkbench fleet --clients 400 --trunklined ../old/trunklined`,
@@ -55,39 +55,39 @@ func fleetCommand() *cobra.Command {
 	f := cmd.Flags()
 	f.StringSliceVar(&systems, "drivers", systems, "systems to interleave, as DRIVER or DRIVER:PROFILE: trunkline, jetstream (over TLS; 'make peer-nats' installs it)")
 	f.StringSliceVar(&o.Scenarios, "scenario", o.Scenarios, "scenarios to run, from "+strings.Join(fleet.Names(), ", "))
-	f.IntVar(&o.Clients, "clients", o.Clients, "clients")
-	f.IntVar(&o.Processes, "processes", 0, "client processes (default: one for each 1000 clients)")
+	f.IntVar(&o.Clients, "clients", o.Clients, "number of clients")
+	f.IntVar(&o.Processes, "processes", 0, "number of client processes (default: one per 1000 clients)")
 	f.IntVar(&o.Rounds, "rounds", o.Rounds, "number of interleaved rounds per system; the table shows medians")
-	f.IntVar(&o.Nodes, "brokers", o.Nodes, "brokers")
-	f.IntVar(&o.Partitions, "partitions", o.Partitions, "partitions of the topic")
-	f.IntVar(&o.Bytes, "bytes", o.Bytes, "size of a message")
+	f.IntVar(&o.Nodes, "brokers", o.Nodes, "number of brokers")
+	f.IntVar(&o.Partitions, "partitions", o.Partitions, "number of partitions in the topic")
+	f.IntVar(&o.Bytes, "bytes", o.Bytes, "message size in bytes")
 	f.DurationVar(&o.Deadline, "deadline", o.Deadline, "connect timeout; the run continues without clients that miss it")
 	f.DurationVar(&o.Every, "every", o.Every, "interval between a client's publishes")
 	f.DurationVar(&o.Patience, "patience", o.Patience, "a publish that is not acknowledged within this time counts as failed")
 	f.DurationVar(&o.Warmup, "warmup", o.Warmup, "warm-up time before measuring")
 	f.DurationVar(&o.Quiet, "quiet", o.Quiet, "how long publishing is measured before clients connect all at once, or before a fault")
-	f.DurationVar(&o.Duration, "duration", o.Duration, "how long publishing, or idling, is measured, after the fault if there is one")
+	f.DurationVar(&o.Duration, "duration", o.Duration, "how long to measure publishing or idling; starts after the fault, if there is one")
 	f.DurationVar(&o.Hang, "hang", o.Hang, "how long a broker hangs")
-	f.StringVar(&o.Binary, "trunklined", "", "path of the daemon (default: beside this program)")
-	f.StringToStringVar(&o.Config, "set", nil, "additional broker configuration keys, like limits.handshake_rate=5000")
+	f.StringVar(&o.Binary, "trunklined", "", "path to trunklined (default: in this program's directory)")
+	f.StringToStringVar(&o.Config, "set", nil, "additional broker configuration keys, such as limits.handshake_rate=5000")
 	f.StringVar(&o.Dir, "dir", "", "where the clusters keep their data while they run (default: the system's temporary directory)")
-	f.StringVar(&out, "out", "trunkbench-out", "directory for fleet.json, fleet.html and plots/; files of these names are replaced")
+	f.StringVar(&out, "out", "trunkbench-out", "directory for fleet.json, fleet.html and plots/; existing files are overwritten")
 	return cmd
 }
 
 func fleetHelp() string {
 	var b strings.Builder
-	b.WriteString(`Measure what a cluster does for thousands of clients from several processes.
+	b.WriteString(`Measure how a cluster serves thousands of clients, which run in several processes.
 
-The command starts the cluster itself, a new one for each scenario. Each client is set up as in an application: the library's defaults and
-a list of all brokers. Clients and brokers share this machine, so the processor time of both is printed.
+The command starts a new cluster for each scenario. Each client is configured as in an application, with the library's defaults and
+a list of all brokers. Clients and brokers share this machine, so the report shows the CPU time of both.
 
 Scenarios:
 `)
 	for _, s := range fleet.Scenarios {
 		fmt.Fprintf(&b, "  %-9s %s\n", s.Name, s.Doc)
 	}
-	b.WriteString("\nThe exit code is not 0 when a guarantee was violated; missed performance targets are only reported.")
+	b.WriteString("\nThe command fails if a guarantee is violated. Missed performance targets are only reported.")
 	return b.String()
 }
 
@@ -128,7 +128,7 @@ func brokenFleet(res *fleet.Result) error {
 func fleetClientCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "fleet-client", Hidden: true, Args: cobra.NoArgs,
-		Short: "Clients of a fleet: orders come on standard input, reports go to standard output",
+		Short: "Run clients for the fleet command, which read commands from standard input and report on standard output",
 		RunE:  func(cmd *cobra.Command, _ []string) error { return fleet.Main(cmd.Context(), os.Stdin, os.Stdout) },
 	}
 }

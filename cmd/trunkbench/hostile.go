@@ -16,10 +16,10 @@ func hostileCommand() *cobra.Command {
 	o := hostile.Options{}.WithDefaults()
 	cmd := &cobra.Command{
 		Use:   "hostile",
-		Short: "Throw random and mutated frames at a cluster, and prove that it goes on serving",
+		Short: "Send random and mutated frames to a cluster, and verify that it keeps serving",
 		Example: `  trunkbench hostile
   trunkbench hostile --frames 100000 --seed 7
-  trunkbench hostile --seed 7 --shot 41       # replay only that shot`,
+  trunkbench hostile --seed 7 --shot 41       # replay only that test case`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if o.Binary == "" {
@@ -44,14 +44,14 @@ func hostileCommand() *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&o.Binary, "trunklined", "", "path of the daemon (default: beside this program)")
-	f.Int64Var(&o.Frames, "frames", o.Frames, "frames to throw")
+	f.StringVar(&o.Binary, "trunklined", "", "path to trunklined (default: in this program's directory)")
+	f.Int64Var(&o.Frames, "frames", o.Frames, "number of frames to send")
 	f.Uint64Var(&o.Seed, "seed", o.Seed, "random seed of the frames")
-	f.Uint64Var(&o.Shot, "shot", 0, "fire only this shot, counted from 1 (default: all)")
-	f.IntVar(&o.Lanes, "lanes", o.Lanes, "shots at a time")
-	f.IntVar(&o.Brokers, "brokers", o.Brokers, "brokers")
-	f.IntVar(&o.Rate, "rate", o.Rate, "records a second of the well-behaved producer")
-	f.Int64Var(&o.MaxRSS, "max-rss", o.MaxRSS, "fail if a broker takes more MiB")
+	f.Uint64Var(&o.Shot, "shot", 0, "run only this test case (shot), counted from 1 (default: all)")
+	f.IntVar(&o.Lanes, "lanes", o.Lanes, "number of concurrent test cases")
+	f.IntVar(&o.Brokers, "brokers", o.Brokers, "number of brokers")
+	f.IntVar(&o.Rate, "rate", o.Rate, "records per second that a well-behaved producer publishes meanwhile")
+	f.Int64Var(&o.MaxRSS, "max-rss", o.MaxRSS, "fail if a broker's resident memory exceeds this many MiB")
 	f.BoolVar(&o.Keep, "keep", false, "keep the brokers' logs and data")
 	return cmd
 }

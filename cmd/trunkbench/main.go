@@ -1,4 +1,4 @@
-// Command trunkbench measures and proves what a Trunkline cluster does, beside its peers.
+// Command trunkbench benchmarks Trunkline, compares it with other systems and tests it under faults.
 package main
 
 import (
@@ -29,7 +29,7 @@ func main() {
 }
 
 func root() *cobra.Command {
-	cmd := &cobra.Command{Use: "trunkbench", Short: "Measure and prove what a Trunkline cluster does", SilenceUsage: true, SilenceErrors: true, Version: program.Version(version())}
+	cmd := &cobra.Command{Use: "trunkbench", Short: "Benchmark a Trunkline cluster and test it under faults", SilenceUsage: true, SilenceErrors: true, Version: program.Version(version())}
 	cmd.AddCommand(
 		demoCommand(), scaleCommand(), membersCommand(), hostileCommand(), chaosCommand(), chaosClientCommand(), fleetCommand(), fleetClientCommand(),
 		runCommand(), compareCommand(), failoverCommand(), reportCommand(), workloadsCommand(), driversCommand(), program.ManualCommand("1"),
@@ -42,7 +42,7 @@ func demoCommand() *cobra.Command {
 	var o demo.Options
 	cmd := &cobra.Command{
 		Use:   "demo",
-		Short: "Kill leaders while a file streams through a cluster, and prove that nothing was lost, repeated or reordered",
+		Short: "Kill leaders while a file streams through a cluster, and verify that nothing was lost, repeated or reordered",
 		Example: `  trunkbench demo
   trunkbench demo --input calls.csv --key-field 3 --field-sep , --kills 20
   trunkbench demo --hang          # leaders are stopped (SIGSTOP), not killed`,
@@ -69,15 +69,15 @@ func demoCommand() *cobra.Command {
 	}
 	o = demo.Options{}.WithDefaults()
 	f := cmd.Flags()
-	f.StringVar(&o.Binary, "trunklined", "", "path of the daemon (default: beside this program)")
-	f.StringVar(&o.Input, "input", "", "line file to stream (default: the Go distribution's api/*.txt)")
-	f.IntVar(&o.KeyField, "key-field", o.KeyField, "field that keys a line, counted from 1")
-	f.StringVar(&o.FieldSep, "field-sep", "", "what separates fields (default: white space)")
-	f.IntVar(&o.Brokers, "brokers", o.Brokers, "brokers")
-	f.IntVar(&o.Partitions, "partitions", o.Partitions, "partitions of the topic")
-	f.IntVar(&o.Replicas, "replicas", o.Replicas, "replicas of each partition")
-	f.IntVar(&o.Kills, "kills", o.Kills, "leaders to kill")
-	f.IntVar(&o.Rate, "rate", o.Rate, "records a second")
+	f.StringVar(&o.Binary, "trunklined", "", "path to trunklined (default: in this program's directory)")
+	f.StringVar(&o.Input, "input", "", "text file to stream, one record per line (default: the Go distribution's api/*.txt)")
+	f.IntVar(&o.KeyField, "key-field", o.KeyField, "field to use as a line's key, counted from 1")
+	f.StringVar(&o.FieldSep, "field-sep", "", "field separator (default: white space)")
+	f.IntVar(&o.Brokers, "brokers", o.Brokers, "number of brokers")
+	f.IntVar(&o.Partitions, "partitions", o.Partitions, "number of partitions in the topic")
+	f.IntVar(&o.Replicas, "replicas", o.Replicas, "replicas per partition")
+	f.IntVar(&o.Kills, "kills", o.Kills, "number of leaders to kill")
+	f.IntVar(&o.Rate, "rate", o.Rate, "records per second")
 	f.BoolVar(&o.Hang, "hang", false, "stop leaders with SIGSTOP instead of killing them")
 	f.DurationVar(&o.Hold, "hold", o.Hold, "how long a killed or stopped broker stays down")
 	f.BoolVar(&o.Keep, "keep", false, "keep the brokers' logs and data")

@@ -35,9 +35,9 @@ type measuring struct {
 func (m *measuring) flags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.IntVar(&m.rounds, "rounds", m.rounds, "number of interleaved rounds per system")
-	f.DurationVar(&m.duration, "duration", 0, "measured time of each workload without faults (default: its own)")
-	f.DurationVar(&m.warmup, "warmup", -1, "time before measuring (default: the workload's own)")
-	f.StringVar(&m.out, "out", "trunkbench-out", "directory for results.json, report.html and plots/; files of these names are replaced")
+	f.DurationVar(&m.duration, "duration", 0, "how long to measure each workload that has no faults (default: set by the workload)")
+	f.DurationVar(&m.warmup, "warmup", -1, "warm-up time before measuring (default: set by the workload)")
+	f.StringVar(&m.out, "out", "trunkbench-out", "directory for results.json, report.html and plots/; existing files are overwritten")
 	f.StringVar(&m.dir, "dir", "", "where the clusters keep their data while they run (default: the system's temporary directory)")
 }
 
@@ -59,7 +59,7 @@ func runCommand() *cobra.Command {
 	}
 	m.flags(cmd)
 	cmd.Flags().StringVar(&system, "driver", "trunkline", "system as DRIVER or DRIVER:PROFILE (see 'trunkbench drivers')")
-	cmd.Flags().StringSliceVar(&m.workloads, "workload", []string{"publish-256b-4p"}, "names (see 'trunkbench workloads') or files")
+	cmd.Flags().StringSliceVar(&m.workloads, "workload", []string{"publish-256b-4p"}, "workload names (see 'trunkbench workloads') or files")
 	cmd.Flags().StringSliceVar(&m.addrs, "addrs", nil, "measure a running cluster at these addresses")
 	return cmd
 }
@@ -76,7 +76,7 @@ func compareCommand() *cobra.Command {
 	}
 	m.flags(cmd)
 	cmd.Flags().StringSliceVar(&m.systems, "drivers", []string{"trunkline", "jetstream"}, "systems as DRIVER, DRIVER:PROFILE or DRIVER:*")
-	cmd.Flags().StringSliceVar(&m.workloads, "workload", []string{"publish-256b-4p"}, "names (see 'trunkbench workloads') or files")
+	cmd.Flags().StringSliceVar(&m.workloads, "workload", []string{"publish-256b-4p"}, "workload names (see 'trunkbench workloads') or files")
 	return cmd
 }
 
@@ -111,7 +111,7 @@ func failoverCommand() *cobra.Command {
 	m.flags(cmd)
 	f := cmd.Flags()
 	f.StringSliceVar(&m.systems, "drivers", []string{"trunkline"}, "systems as DRIVER, DRIVER:PROFILE or DRIVER:*")
-	f.IntVar(&kills, "kills", kills, "nodes to kill")
+	f.IntVar(&kills, "kills", kills, "number of nodes to kill")
 	f.BoolVar(&hang, "hang", false, "stop nodes with SIGSTOP instead of killing them")
 	return cmd
 }

@@ -20,7 +20,7 @@ func membersCommand() *cobra.Command {
 		Short: "Grow, shrink, roll and repair a cluster at half load, and compare the results with their targets",
 		Long: `Grow, shrink, roll and repair a cluster at half load, and compare the results with their targets.
 
-The exit code is not 0 when a guarantee was violated; missed performance targets are only reported.`,
+The command fails if a guarantee is violated. Missed performance targets are only reported.`,
 		Example: `  trunkbench members
   trunkbench members --scenario roll --rounds 3`,
 		Args: cobra.NoArgs,
@@ -44,16 +44,16 @@ The exit code is not 0 when a guarantee was violated; missed performance targets
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&o.Binary, "trunklined", "", "path of the daemon (default: beside this program)")
+	f.StringVar(&o.Binary, "trunklined", "", "path to trunklined (default: in this program's directory)")
 	f.StringSliceVar(&o.Scenarios, "scenario", o.Scenarios, "scenarios to run, from "+strings.Join(members.Scenarios, ", "))
 	f.Uint64Var(&o.Seed, "seed", o.Seed, "random seed of the schedules")
-	f.IntVar(&o.Rounds, "rounds", o.Rounds, "how often roll restarts all brokers")
+	f.IntVar(&o.Rounds, "rounds", o.Rounds, "number of times that the scenario 'roll' restarts all brokers")
 	f.Float64Var(&o.Load, "load", o.Load, "run at this fraction of the saturation rate")
 	f.IntVar(&o.CargoMB, "cargo-mb", o.CargoMB, "MiB of records per replica that the scenario 'lost' preloads")
 	f.IntVar(&o.Many.Partitions, "partitions", o.Many.Partitions, "partitions in the scenario 'many'")
 	f.IntVar(&o.Many.FillMB, "fill-mb", o.Many.FillMB, "MiB of records per replica in the scenario 'many'")
-	f.IntVar(&o.Many.RateMB, "rate-mb", o.Many.RateMB, "raft.snapshot_rate in the scenario 'many', MiB a second")
-	f.StringVar(&o.Dir, "dir", "", "where runs make their directories")
-	f.StringToStringVar(&o.Config, "set", nil, "additional broker configuration keys, like raft.snapshot_rate=16MiB")
+	f.IntVar(&o.Many.RateMB, "rate-mb", o.Many.RateMB, "raft.snapshot_rate in the scenario 'many', in MiB per second")
+	f.StringVar(&o.Dir, "dir", "", "parent of the runs' working directories")
+	f.StringToStringVar(&o.Config, "set", nil, "additional broker configuration keys, such as raft.snapshot_rate=16MiB")
 	return cmd
 }

@@ -18,11 +18,11 @@ func reportCommand() *cobra.Command {
 	var page, plots, readme string
 	cmd := &cobra.Command{
 		Use:   "report RESULTS.json...",
-		Short: "Print stored results as a table, and make the HTML report, the plots, or the figures in docs/benchmarks.md from them",
-		Long: `Print stored results as a table, and make the HTML report, the plots, or the figures in docs/benchmarks.md from them.
+		Short: "Print stored results as a table, or generate the HTML report, the plots or the figures in docs/benchmarks.md",
+		Long: `Print stored results as a table, or generate the HTML report, the plots or the figures in docs/benchmarks.md.
 
-Ratios are valid within one file, where systems were interleaved. Figures of several files stand side by side and are marked: they were
-taken at different times.`,
+Ratios are valid only within one file, whose systems ran interleaved. Figures from several files are shown side by side and marked,
+because they were measured at different times.`,
 		Example: `  trunkbench report trunkbench-out/results.json --html report.html --plots plots
   trunkbench report before.json after.json
   trunkbench report trunkbench-out/results.json --readme docs/benchmarks.md`,
@@ -47,7 +47,7 @@ taken at different times.`,
 	}
 	cmd.Flags().StringVar(&page, "html", "", "write the report to this file")
 	cmd.Flags().StringVar(&plots, "plots", "", "write each plot as PNG into this directory")
-	cmd.Flags().StringVar(&readme, "readme", "", "replace the figures in this file, between its how-fast marks")
+	cmd.Flags().StringVar(&readme, "readme", "", "replace the figures between the how-fast markers in this file")
 	return cmd
 }
 
@@ -68,7 +68,7 @@ func spliceReadme(path string, files []*results.File) error {
 func workloadsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "workloads",
-		Short: "List the named workloads; OMB's workload files can be given by path",
+		Short: "List the named workloads; OpenMessaging Benchmark workload files can also be given by path",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			w := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 4, 2, ' ', 0)

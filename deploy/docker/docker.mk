@@ -5,7 +5,7 @@ ROOTFS := $(BIN)/image
 
 .PHONY: image image-rootfs
 
-image: image-rootfs ## the image of the programs in dist/, for this machine's architecture (DOCKER=docker or podman, IMAGE=name)
+image: image-rootfs ## build a container image from the programs in dist/, for this machine's architecture (DOCKER=docker or podman, IMAGE=name)
 	BUILDAH_FORMAT=docker $(DOCKER) build -t $(IMAGE) --build-arg TARGETARCH=$$($(GO) env GOARCH) -f deploy/docker/Dockerfile $(ROOTFS)
 
 image-rootfs: dist

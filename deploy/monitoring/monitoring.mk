@@ -3,7 +3,7 @@ PROMTOOL = $(firstword $(shell command -v promtool) $(BIN)/tools/promtool)
 
 .PHONY: deploy-monitoring
 
-deploy-monitoring: ## check the alert rules, and which of them fire when something breaks (takes promtool from Debian if it is missing)
+deploy-monitoring: ## check the alert rules, and test which of them fire for each failure (fetches promtool from Debian if it is missing)
 	@test -x $(PROMTOOL) || { mkdir -p $(BIN)/tools && cd $(BIN)/tools && apt-get update -qq && apt-get download -qq prometheus && \
 	  dpkg-deb --fsys-tarfile prometheus_*.deb | tar -x --strip-components=3 ./usr/bin/promtool && rm prometheus_*.deb; }
 	$(PROMTOOL) check rules deploy/monitoring/alerts.yaml

@@ -7,10 +7,10 @@ CYCLONEDX   := github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
 
 .PHONY: dist dist-verify dist-tools deploy-packages machine-tools
 
-dist: dist-tools ## reproducible packages, tarballs, SBOMs and SHA256SUMS in dist/ (DIST_ARCHS)
+dist: dist-tools ## build reproducible packages, tarballs, SBOMs and SHA256SUMS in dist/ (DIST_ARCHS)
 	TOOLS=$(abspath $(DIST_TOOLS)) deploy/packages/dist.sh $(DIST) $(DIST_ARCHS)
 
-dist-verify: dist ## build dist/ a second time elsewhere, with an empty build cache, and compare every byte
+dist-verify: dist ## rebuild dist/ in another directory with an empty build cache, and compare every byte
 	TOOLS=$(abspath $(DIST_TOOLS)) deploy/packages/reproducible.sh $(DIST) $(DIST_ARCHS)
 
 dist-tools: # without names of this machine in them, because the SBOMs name their checksum
@@ -23,7 +23,7 @@ DEBIAN_ROOT  := $(DEBIAN_CACHE)/debian-bookworm.tar
 CLOUD_ROOT   := $(DEBIAN_CACHE)/debian-bookworm-cloud.tar
 
 deploy-packages: DIST_ARCHS := $(shell $(GO) env GOARCH)
-deploy-packages: dist machine-tools terraform $(DEBIAN_ROOT) $(CLOUD_ROOT) ## install the packages on Debian machines with a systemd of their own; root (installs what it lacks)
+deploy-packages: dist machine-tools terraform $(DEBIAN_ROOT) $(CLOUD_ROOT) ## install the packages on Debian machines that run their own systemd; needs root (installs missing tools)
 	DIST=$(abspath $(DIST)) DEBIAN_ROOT=$(DEBIAN_ROOT) CLOUD_ROOT=$(CLOUD_ROOT) $(GO) test -tags packages -count 1 -timeout 10m -v ./deploy/packages
 
 machine-tools:

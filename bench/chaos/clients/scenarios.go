@@ -30,12 +30,12 @@ var Scenarios = []fault.Scenario{
 	{
 		Name: "transfers", Matrix: "28", Fault: fault.Kind{Name: "transfers", New: newTransfers}, Target: fault.Nobody, Steady: true, Pace: calmPace, Hold: fault.Seconds(12, 14),
 		Must: []fault.Evidence{fault.AtLeast(8, "transfers_rounds"), fault.AtLeast(20, "transfers_leaders_moved"), fault.Never("transfers_broken"), fault.Never("transfers_turns_lost"), fault.Never("takeovers_death")},
-		Doc:  "every second another broker leads everything: the others are drained",
+		Doc:  "leadership of every partition moves to another broker each second, because the others are drained",
 	},
 	{
 		Name: "group-storm", Matrix: "32", Fault: fault.Kind{Name: "group", New: newGroup}, Target: fault.Nobody, Steady: true, Hold: fault.Seconds(20, 30),
 		Must: []fault.Evidence{fault.Some("group_kills"), fault.Some("group_mid_batch"), fault.Some("group_handovers")},
-		Doc:  "consumers are killed in the middle of a batch, join and leave, every few seconds",
+		Doc:  "every few seconds, consumers join, leave or are killed in the middle of a batch",
 	},
 	{
 		Name: "work-storm", Matrix: "39", Fault: fault.Kind{Name: "work", New: newWork, Traits: fault.Proxies}, Target: fault.Nobody, Steady: true, Hold: fault.Seconds(15, 18), Pace: workPace, Patience: workLimit,
@@ -43,7 +43,7 @@ var Scenarios = []fault.Scenario{
 			fault.Some("work_kills"), fault.Some("work_leader_kills"), fault.Some("work_leader_stops"), fault.Some("work_leader_cuts"), fault.AtLeast(20, "work_retried"),
 			fault.AtLeast(5, "work_park"), fault.AtLeast(5, "work_dead_letters"), fault.AtLeast(100, "work_receipts"),
 		},
-		Doc: "workers of a shared subscription are killed and stand still, and the leaders are killed, stand still and are cut off: each message ends once",
+		Doc: "workers of a shared subscription are killed or paused, and leaders are killed, paused or isolated: each message must end once",
 	},
 	operationScenario("partitions", addingPartitions, "partitions are added while a leader is down, with and without workers: the policy applies to them, and nothing is skipped",
 		map[string]float64{"added": addedPartitions, "rejected_on_added": 1}),
@@ -56,27 +56,27 @@ var Scenarios = []fault.Scenario{
 	{
 		Name: "churn", Matrix: "38", Fault: fault.Kind{Name: "churn", New: newChurning}, Target: fault.Anyone, Steady: true, Hold: fault.Seconds(3, 6),
 		Must: []fault.Evidence{fault.Some("churn_topic_create"), fault.Some("churn_topic_delete"), fault.Some("churn_records_reads"), fault.Some("churn_records_answered_ok")},
-		Doc:  "topics are made, published to, read, deleted and made again under the same names, and a broker is killed meanwhile",
+		Doc:  "topics are created, written, read, deleted and re-created under the same names while a broker is killed",
 	},
 	{
 		Name: "named-producer", Matrix: "33", Fault: fault.Kind{Name: "named", New: newNamed}, Target: fault.Nobody, Steady: true, Hold: fault.Seconds(20, 30),
 		Must: []fault.Evidence{fault.Some("named_kills"), fault.Some("named_zombie_fenced"), fault.Some("named_impostor_fenced")},
-		Doc:  "a named producer is killed and goes on in another process, beside zombies that send with the epoch that is over",
+		Doc:  "a named producer is killed and resumes in another process, while zombies keep sending with the old epoch",
 	},
 	{
 		Name: "never-read", Matrix: "31", Fault: fault.Kind{Name: "never-read", New: newNeverRead}, Target: fault.Nobody, Steady: true, Pace: calmPace, Hold: fault.Seconds(24, 26),
 		Must: []fault.Evidence{fault.Some("never_read_came"), fault.Some("never_read_paused"), fault.Some("never_read_ended"), fault.Some("never_read_woken"), fault.Never("never_read_broken")},
-		Doc:  "100 subscribers that never read, 10 of them not even their streams, beside one fast, compared with the same clients connected only",
+		Doc:  "one fast subscriber runs beside 100 that never consume (10 do not even read their streams); the baseline has them only connected",
 	},
 	{
 		Name: "overload", Matrix: "34", Fault: fault.Kind{Name: "overload", New: newOverload}, Target: fault.Nobody, Steady: true, Pace: calmPace, Hold: fault.Seconds(10, 12),
 		Must: []fault.Evidence{fault.Some("overload_shed"), fault.Some("overload_waits"), fault.Never("overload_raft_refusals"), fault.Never("overload_broken")},
-		Doc:  "three times as much is offered as the cluster carries, and then little",
+		Doc:  "clients offer three times the load that the cluster can handle, and then a light load",
 	},
 	{
 		Name: "handshakes", Matrix: "35", Fault: fault.Kind{Name: "handshakes", New: newHandshakes}, Target: fault.Nobody, Steady: true, Pace: calmPace, Hold: fault.Seconds(12, 14),
 		Must: []fault.Evidence{fault.Some("handshakes_done"), fault.Some("handshakes_half"), fault.Some("handshakes_frames"), fault.Never("handshakes_broken")},
-		Doc:  "a storm of handshakes, half-open streams and malformed frames, of attackers that leave the processors to others, beside steady traffic",
+		Doc:  "low-priority attackers flood the brokers with handshakes, half-open streams and malformed frames during steady traffic",
 	},
 }
 

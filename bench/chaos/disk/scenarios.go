@@ -17,57 +17,57 @@ import (
 
 // Scenarios are the scenarios of this package.
 var Scenarios = []fault.Scenario{
-	{Name: "powercut", Matrix: "5", Fault: PowerCut, Target: fault.Anyone, Doc: "take the power from a broker and its disk"},
-	{Name: "powercut-all", Matrix: "6", Fault: PowerCut, Target: fault.Everyone, Doc: "take the power from all brokers and disks at once"},
+	{Name: "powercut", Matrix: "5", Fault: PowerCut, Target: fault.Anyone, Doc: "one broker and its disk lose power"},
+	{Name: "powercut-all", Matrix: "6", Fault: PowerCut, Target: fault.Everyone, Doc: "all brokers and disks lose power at once"},
 	{
 		Name: "diskfull-follower", Matrix: "17", Fault: fullToReserve, Target: fault.Follower, Steady: true, Hold: fault.Seconds(4, 6),
 		Limit: fault.SilentLimit, Must: []fault.Evidence{fault.Some("short_of_disk")},
-		Doc: "a follower's disk is full up to its reserve",
+		Doc: "a follower's disk fills up to its reserve",
 	},
 	{
 		Name: "diskfull-leader", Matrix: "17", Fault: fullToReserve, Target: fault.Leader, Steady: true, Hold: fault.Seconds(4, 6),
 		Limit: fault.SilentLimit, Must: []fault.Evidence{fault.Some("short_of_disk")},
-		Doc: "a leader's disk is full up to its reserve: it hands its leaderships over",
+		Doc: "a leader's disk fills up to its reserve: the broker must hand over its leaderships",
 	},
 	{
 		Name: "diskfull-stop", Matrix: "17", Fault: fullToFloor, Target: fault.Anyone, Steady: true, Hold: fault.Seconds(3, 5),
 		Limit: fault.SilentLimit, Must: []fault.Evidence{fault.Some("disk_full_stops")},
-		Doc: "a broker's disk is full but for a few MiB: it stops before a write fails, says why, and comes back when there is room",
+		Doc: "a disk has only a few MiB left: the broker must stop before a write fails, say why, and return when there is space",
 	},
 	{
 		Name: "diskfreeze", Matrix: "20", Fault: freezeKind, Target: fault.Leader, Steady: true, Hold: fault.Seconds(4, 8),
 		Limit: fault.Limit{Max: 3 * time.Second}, Must: []fault.Evidence{fault.Some("frozen_writes")},
-		Doc: "fsfreeze of the leader's disk: writes hang",
+		Doc: "a leader's disk is frozen with fsfreeze, so writes hang",
 	},
 	{
 		Name: "segmentflip-follower", Matrix: "22", Fault: segmentFlipKind, Target: fault.Follower, Steady: true, Wait: fault.AWhile,
 		Must: []fault.Evidence{fault.Some("segments_put_right"), fault.Never("takeovers")},
-		Doc:  "a bit in sealed segments of a follower changes while it runs: it must find and repair it from the others",
+		Doc:  "a bit flips in the sealed segments of a running follower: it must find the damage and repair it from other replicas",
 	},
 	{
 		Name: "segmentflip-leader", Matrix: "22", Fault: segmentFlipKind, Target: fault.Leader, Steady: true, Wait: fault.AWhile,
 		Must: []fault.Evidence{fault.Some("segments_put_right"), fault.Never("takeovers")},
-		Doc:  "the same of a leader, which goes on leading",
+		Doc:  "like segmentflip-follower, but on a leader, which must keep leading",
 	},
 	{
 		Name: "journalflip", Matrix: "24", Fault: journalFlipKind, Target: fault.Anyone, Steady: true, Must: []fault.Evidence{fault.Some("damage_found")},
-		Doc: "a bit in the middle of a broker's journal changes while it is down: it must quarantine the journal and restore all its replicas",
+		Doc: "a bit flips in the middle of a stopped broker's journal: it must quarantine the journal and restore all its replicas",
 	},
 	{
 		Name: "checkpointflip", Matrix: "23", Fault: checkpointFlipKind, Target: fault.Anyone, Steady: true, Must: []fault.Evidence{fault.Some("damage_found")},
-		Doc: "a bit in the checkpoint of one replica changes while its broker is down: the broker must restore that replica and no other",
+		Doc: "a bit flips in one replica's checkpoint on a stopped broker: the broker must restore only that replica",
 	},
 	{
 		Name: "tailflip", Matrix: "23", Fault: tailFlipKind, Target: fault.Anyone, Steady: true, Must: []fault.Evidence{fault.Some("damage_found")},
-		Doc: "the same with the last segment",
+		Doc: "like checkpointflip, but in the last segment",
 	},
 	{
 		Name: "bulkflip", Matrix: "23", Fault: bulkFlipKind, Target: fault.Anyone, Steady: true, Must: []fault.Evidence{fault.Some("damage_found")},
-		Doc: "the same with the newest bulk file, which the segment shares with the Raft log",
+		Doc: "like checkpointflip, but in the newest bulk file, which the segment shares with the Raft log",
 	},
 	{
 		Name: "restore-one", Matrix: "29", Fault: restoreOneKind, Target: fault.Anyone, Steady: true, Must: []fault.Evidence{fault.Some("restore-one_restored")},
-		Doc: "a broker is restored from a snapshot of its machine and forgets what it acknowledged since: it must catch up by itself",
+		Doc: "a broker is restored from a machine snapshot and loses what it has acknowledged since: it must catch up by itself",
 	},
 	{
 		Name: "restore-two", Matrix: "29", Fault: restoreMajorityKind, Target: fault.Everyone, Steady: true, Stalls: true, Patience: 4 * time.Minute,

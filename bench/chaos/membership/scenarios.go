@@ -35,62 +35,62 @@ var Scenarios = []fault.Scenario{
 	{
 		Name: "roll", Matrix: "4", Fault: rollKind, Target: fault.Nobody, Steady: true, Limit: gracefulLimit,
 		Must: fault.Undeposed(fault.AtLeast(3, "roll_restarts"), fault.Never("roll_broken")),
-		Doc:  "all brokers are restarted in order, one after the other: drained, SIGTERM, start, caught up, active",
+		Doc:  "rolling restart: each broker is drained, stopped with SIGTERM, started, left to catch up and reactivated",
 	},
 	{
 		Name: "drain", Matrix: "28", Fault: drainKind, Target: fault.Nobody, Steady: true, Pace: fault.FivePace, Limit: gracefulLimit,
 		Must: []fault.Evidence{fault.AtLeast(3*drainRounds, "drain_drains"), fault.Never("commits_one_sided"), fault.Never("drain_broken"), fault.Never("takeovers")},
-		Doc:  "each broker is drained and made active again, three times, while consumers commit record by record: it must lead nothing soon, and publishing goes on",
+		Doc:  "each broker is drained and reactivated three times while consumers commit every record: it must soon lead nothing, and publishing must continue",
 	},
 	{
 		Name: "grow-shrink", Matrix: "27", Fault: growShrinkKind("grow-shrink", growShrink{by: 1}), Target: fault.Nobody, Steady: true, Limit: fault.SilentLimit,
 		Must: []fault.Evidence{fault.Some("grow_shrink_joined"), fault.Some("grow_shrink_left"), fault.AtLeast(4, "grow_shrink_moves"), fault.AtLeast(4, "moves_finish"), fault.AtLeast(4, "planned_begin"), fault.AtLeast(4, "grow_shrink_newcomers"), fault.Never("grow_shrink_broken")},
-		Doc:  "a broker joins and gets its share of the replicas, then one is decommissioned, a founder or one that joined",
+		Doc:  "a broker joins and receives its share of the replicas; then a founder or a broker that joined is decommissioned",
 	},
 	{
 		Name: "grow-shrink-kill", Matrix: "27", Fault: growShrinkKind("grow-shrink-kill", growShrink{by: 1, kills: betweenKills}), Target: fault.Nobody, Steady: true, Limit: fault.StarvedLimit,
 		Must: []fault.Evidence{fault.Some("grow_shrink_kill_joined"), fault.Some("grow_shrink_kill_left"), fault.AtLeast(4, "grow_shrink_kill_moves"), fault.AtLeast(4, "moves_finish"), fault.AtLeast(4, "planned_begin"), fault.Some("grow_shrink_kill_kills"), fault.Never("grow_shrink_kill_broken")},
-		Doc:  "the same, and meanwhile the leader of a partition is killed every few seconds",
+		Doc:  "like grow-shrink, while a partition leader is killed every few seconds",
 	},
 	{
 		Name: "decommission-kill", Matrix: "27", Fault: growShrinkKind("decommission-kill", growShrink{by: 1, outage: true}), Target: fault.Nobody, Steady: true, Stalls: true,
 		Must: []fault.Evidence{fault.Some("decommission_kill_left"), fault.Some("decommission_kill_outages"), fault.AtLeast(4, "decommission_kill_moves"), fault.Never("decommission_kill_broken")},
-		Doc:  "a broker joins, one is decommissioned, and SIGKILL of all others follows at once: the partitions that moved must lead again",
+		Doc:  "a broker joins, one is decommissioned, and all others are killed at once: the moved partitions must elect leaders again",
 	},
 	{
 		Name: "move-kill", Matrix: "27", Fault: moveKill, Target: fault.Everyone, Brokers: 4, Steady: true, Pace: fault.FivePace,
 		Must: []fault.Evidence{fault.Some("move_kill_outages"), fault.Never("move_kill_broken")},
-		Doc:  "replicas move to another broker and SIGKILL of all follows at once; one broker stays away until the others lead every partition",
+		Doc:  "all brokers are killed right after replicas have moved; one stays down until the others lead every partition",
 	},
 	{
 		Name: "move-powercut", Matrix: "27", Fault: movePowerCut, Target: fault.Everyone, Brokers: 4, Steady: true, Pace: fault.FivePace,
 		Must: []fault.Evidence{fault.Some("move_powercut_outages"), fault.Never("move_powercut_broken")},
-		Doc:  "the same with a power cut of all",
+		Doc:  "like move-kill, but all brokers lose power",
 	},
 	{
 		Name: "sole-voter-kill", Matrix: "27", Fault: soleVoterKind, Target: fault.Nobody, Steady: true, Patience: memberPatience, Limit: fault.StarvedLimit,
 		Must: []fault.Evidence{fault.Some("sole_voter_kill_kills_during_move"), fault.Some("sole_voter_kill_records"), fault.Never("sole_voter_kill_broken")},
-		Doc:  "SIGKILL of a broker while a one-replica partition that takes records moves or gains a replica: nothing is lost, and the replicas are equal",
+		Doc:  "a broker is killed while a single-replica partition under load moves or gains a replica: nothing may be lost, and the replicas must match",
 	},
 	{
 		Name: "two-more", Matrix: "27", Fault: growShrinkKind("two-more", growShrink{by: 2}), Target: fault.Nobody, Steady: true, Patience: memberPatience, Limit: fault.SilentLimit,
 		Must: []fault.Evidence{fault.AtLeast(2, "two_more_joined"), fault.AtLeast(2, "two_more_left"), fault.AtLeast(8, "two_more_moves"), fault.AtLeast(8, "two_more_newcomers"), fault.Never("two_more_broken")},
-		Doc:  "two brokers join and get their share of the replicas, then two are decommissioned, one after the other",
+		Doc:  "two brokers join and receive their share of the replicas; then two are decommissioned, one at a time",
 	},
 	{
 		Name: "two-more-kill", Matrix: "27", Fault: growShrinkKind("two-more-kill", growShrink{by: 2, kills: everyTen}), Target: fault.Nobody, Steady: true, Patience: memberPatience, Limit: fault.StarvedLimit,
 		Must: []fault.Evidence{fault.AtLeast(2, "two_more_kill_joined"), fault.AtLeast(2, "two_more_kill_left"), fault.AtLeast(8, "two_more_kill_moves"), fault.Some("two_more_kill_kills"), fault.Never("two_more_kill_broken")},
-		Doc:  "the same, and meanwhile the leader of a partition is killed every ten seconds",
+		Doc:  "like two-more, while a partition leader is killed every ten seconds",
 	},
 	{
 		Name: "lost-broker", Matrix: "25", Fault: lostKind, Target: fault.Nobody, Steady: true, Patience: lostPatience, Limit: fault.SilentLimit,
 		Must: []fault.Evidence{fault.Some("lost_broker_lost"), fault.AtLeast(8, "lost_broker_repaired"), fault.Never("lost_broker_broken")},
-		Doc:  "a broker is killed for good: the others make its replicas anew by themselves, with stored records in them",
+		Doc:  "a broker is killed permanently: the others must re-replicate its partitions, with their records, by themselves",
 	},
 	{
 		Name: "replace", Matrix: "25", Fault: replaceKind, Target: fault.Nobody, Steady: true, Limit: fault.LeaderLimit,
 		Must: []fault.Evidence{fault.Some("replace_wiped"), fault.AtLeast(2, "replace_refused"), fault.Some("replace_replaced"), fault.AtLeast(4, "replace_newcomers"), fault.Never("replace_broken")},
-		Doc:  "the disk of a broker is lost: it is refused under its ID, another one joins and takes its place",
+		Doc:  "a broker loses its disk: its ID must be refused, and a new broker joins to replace it",
 	},
 }
 

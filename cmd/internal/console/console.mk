@@ -5,7 +5,7 @@ CONSOLE_KIT := $(CONSOLE)/web/node_modules/.package-lock.json
 
 .PHONY: console console-check console-test
 
-console: $(CONSOLE_KIT) ## build the pages of the web console from their sources; needs Node.js 20
+console: $(CONSOLE_KIT) ## build the web console's pages from source; needs Node.js 20
 	$(CONSOLE_NPM) run --silent check
 	$(CONSOLE_NPM) run --silent build
 
@@ -14,13 +14,13 @@ $(CONSOLE_KIT): $(CONSOLE)/web/package-lock.json
 	$(CONSOLE_NPM) ci --include=dev --no-audit --no-fund --loglevel=error
 	@touch $@
 
-console-check: $(CONSOLE_KIT) ## the pages that are in the repository are those of their sources
+console-check: $(CONSOLE_KIT) ## check that the console's committed pages match their sources
 	$(CONSOLE_NPM) run --silent check
 	@rm -rf $(BIN)/console
 	CONSOLE_OUT='$(abspath $(BIN))/console' $(CONSOLE_NPM) run --silent build
 	@diff -rq $(BIN)/console $(CONSOLE)/static || { echo 'run make console and commit what it changes'; exit 1; }
 
-console-test: build $(CONSOLE_KIT) ## the web console in Chromium, while a broker is killed and comes back; one minute (SHOTS=directory for pictures)
+console-test: build $(CONSOLE_KIT) ## test the web console in Chromium while a broker is killed and restarted; one minute (SHOTS=directory for screenshots)
 	@command -v chromium >/dev/null || test -n "$$CHROMIUM" || { apt-get update -qq && apt-get install -y -qq --no-install-recommends chromium; }
 	$(GO) build -o $(BIN)/examples/ ./client/examples/worker
 	BIN='$(abspath $(BIN))' $(if $(SHOTS),SHOTS='$(abspath $(SHOTS))') $(CONSOLE_NPM) run --silent test
