@@ -39,7 +39,8 @@ var allowed = []struct {
 	}},
 	{"broker/internal/listener", []string{"protocol", "broker/internal/backend", "internal/failpoint", "internal/metric", "internal/wait"}},
 	{"broker", []string{"protocol", "broker", "internal"}},
-	{"bench/cluster", []string{"internal/ports", "internal/wait"}}, // the operator's tool has it in it
+	{"bench/internal", nil},
+	{"bench/cluster", []string{"bench/internal", "internal/ports", "internal/wait"}}, // the operator's tool has it in it
 	{"bench", []string{"protocol", "client", "bench", "internal/ports", "internal/wait"}},
 	// Whoever installs the operator's tool gets neither a broker nor benchmarks with it.
 	{"cmd/trunkline", []string{"protocol", "client", "bench/cluster", "cmd/internal", "internal/textfile", "internal/bytesize", "internal/wait"}},

@@ -25,6 +25,7 @@ import (
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/client"
@@ -350,7 +351,7 @@ func (s *sweep) startAndServe(t *testing.T) error {
 	}
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	go testbed.Every(ctx, 20*time.Millisecond, func() {
+	go background.Every(ctx, 20*time.Millisecond, func() {
 		if i := slices.IndexFunc(s.Brokers(), func(b cluster.Broker) bool { return b.PID == 0 }); i >= 0 {
 			end(fmt.Errorf("%w: broker %d", errBrokerEnded, i+1))
 		}

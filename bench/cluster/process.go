@@ -18,6 +18,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/internal/wait"
 )
 
@@ -73,7 +74,11 @@ func (c *Cluster) spawn(id int) (pid int, startTime uint64, err error) {
 		cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
 	}
 	closeOnExec()
-	if err := c.run(cmd); err != nil {
+	reap := func() { // callers read the state of the process from /proc
+		_ = cmd.Wait() // Exit tells how it ended
+		c.ended(cmd)
+	}
+	if err := background.Process(cmd, reap); err != nil {
 		return 0, 0, fmt.Errorf("broker %d: start %s: %w", id, argv[0], err)
 	}
 
@@ -93,25 +98,6 @@ func closeOnExec() {
 			syscall.CloseOnExec(fd)
 		}
 	}
-}
-
-// run starts a process. A goroutine reaps it and ends with it; callers read the state of the process from /proc. With a death
-// signal the goroutine stays on its thread: the kernel sends the signal when the thread that forked ends.
-func (c *Cluster) run(cmd *exec.Cmd) error {
-	started := make(chan error, 1)
-	go func() {
-		if c.tied {
-			runtime.LockOSThread()
-			defer runtime.UnlockOSThread()
-		}
-		err := cmd.Start()
-		started <- err
-		if err == nil {
-			_ = cmd.Wait() // Exit tells how it ended
-			c.ended(cmd)
-		}
-	}()
-	return <-started
 }
 
 // Processors is the GOMAXPROCS that each of so many brokers on this machine gets: its share, at least 1. With more, a broker wakes

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/trial"
 	"github.com/trunkline/trunkline/client"
@@ -107,12 +108,9 @@ func (r *run) demonstrate(ctx context.Context) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	progress, stopProgress := context.WithCancel(ctx)
-	ticking := make(chan struct{})
-	go func() { defer close(ticking); t.Progress(progress) }()
+	stopProgress := background.Go(ctx, t.Progress)
 	kills, err := r.injectFaults(ctx, t)
 	stopProgress()
-	<-ticking
 	if err != nil {
 		return nil, errors.Join(err, t.Abandon(ctx))
 	}

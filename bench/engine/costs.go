@@ -1,12 +1,14 @@
 package engine
 
 import (
+	"context"
 	"slices"
 	"sync"
 	"syscall"
 	"time"
 
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/bench/results"
 	"github.com/trunkline/trunkline/bench/vitals"
 )
@@ -23,8 +25,7 @@ type costs struct {
 	before vitals.Machine    // when begin was called
 	busy   float64           // share of the machine's processor time from begin to end that was spent on anything
 	stolen float64           // share that the host of this virtual machine spent on something else
-	done   chan struct{}     // closed by end
-	wg     sync.WaitGroup
+	stop   func()            // ends the sampling
 }
 
 // nodeCost is one node, as the sum of its processes.
@@ -41,23 +42,11 @@ func newCosts(sys driver.System) *costs { return &costs{sys: sys, nodes: map[int
 func (c *costs) begin() {
 	c.loader = -ownCPU()
 	c.before, _ = vitals.ReadMachine() // without /proc/stat there would be no costs of nodes either
-	c.done = make(chan struct{})
 	c.sample()
 	for _, n := range c.nodes {
 		n.first = n.last // what was used before does not count; a process that appears later counts from its start
 	}
-	c.wg.Go(func() {
-		tick := time.NewTicker(time.Second)
-		defer tick.Stop()
-		for {
-			select {
-			case <-tick.C:
-				c.sample()
-			case <-c.done:
-				return
-			}
-		}
-	})
+	c.stop = background.Go(context.Background(), func(ctx context.Context) { background.Every(ctx, time.Second, c.sample) })
 }
 
 // end takes the last sample.
@@ -66,8 +55,7 @@ func (c *costs) end() {
 	if now, err := vitals.ReadMachine(); err == nil {
 		c.busy, c.stolen = now.Since(c.before)
 	}
-	close(c.done)
-	c.wg.Wait()
+	c.stop()
 	c.sample()
 }
 

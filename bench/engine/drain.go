@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // Bounds of waiting for what is under way.
@@ -25,8 +27,6 @@ type patience struct {
 
 // await waits until done, or until patience or ctx ends, and reports which. Progress is any number that changes.
 func (r *run) await(ctx context.Context, p patience, done func() bool, progress func() int64) bool {
-	tick := time.NewTicker(poll)
-	defer tick.Stop()
 	begin := r.now()
 	last, changed := progress(), begin
 	for !done() {
@@ -34,13 +34,8 @@ func (r *run) await(ctx context.Context, p patience, done func() bool, progress 
 		if p2 != last {
 			last, changed = p2, now
 		}
-		if now-begin > p.most || now-changed > p.quiet {
+		if now-begin > p.most || now-changed > p.quiet || !wait.For(ctx, poll) {
 			return false
-		}
-		select {
-		case <-ctx.Done():
-			return false
-		case <-tick.C:
 		}
 	}
 	return true

@@ -83,7 +83,6 @@ type run struct {
 
 	id      uint32    // tells the messages of this run from others
 	start   time.Time // all times count from here
-	began   time.Time // wall clock of the same
 	sending context.Context
 	cancel  context.CancelFunc // ends Sends that block
 
@@ -130,9 +129,8 @@ func newRun(ctx context.Context, sys driver.System, w *workload.Workload, opts O
 	for _, note := range w.Notes {
 		opts.Log("%s", note)
 	}
-	now := time.Now()
 	r := &run{
-		sys: sys, w: w, opts: opts, id: rand.Uint32(), start: now, began: now, payloads: bodies, keys: makeKeys(),
+		sys: sys, w: w, opts: opts, id: rand.Uint32(), start: time.Now(), payloads: bodies, keys: makeKeys(),
 		meter: newMeter(w.Topics*w.ProducersPerTopic, w.Topics*w.SubscriptionsPerTopic*w.ConsumerPerSubscription),
 		costs: newCosts(sys), tempo: tempo{saturate: 4 * time.Second, step: 3 * time.Second, settle: time.Second},
 		drainIn: patience{drainMax, drainQuiet},

@@ -3,6 +3,8 @@ package engine
 import (
 	"context"
 	"time"
+
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // primeMax is how long new topics may take until every partition acknowledges.
@@ -24,16 +26,12 @@ func (r *run) prime(ctx context.Context) {
 			}
 		}
 	}
-	poll := time.NewTicker(10 * time.Millisecond)
-	defer poll.Stop()
 	for r.waiting() > 0 {
 		if r.now()-began > primeMax {
 			r.notes.doubt("%d partitions acknowledged nothing within %v", r.waiting(), primeMax)
 			return
 		}
-		select {
-		case <-poll.C:
-		case <-ctx.Done():
+		if !wait.For(ctx, 10*time.Millisecond) {
 			return
 		}
 	}

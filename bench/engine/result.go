@@ -16,7 +16,7 @@ func (r *run) results() *results.Run {
 	seconds := r.meter.window.length().Seconds()
 	out := &results.Run{
 		System: r.opts.System, Workload: r.w.Name, Round: r.opts.Round, About: r.sys.About(), Spec: r.w,
-		Start: r.began, Seconds: seconds, Offered: r.offered, Maximum: r.maximum, Failures: published.failed,
+		Start: r.start, Seconds: seconds, Offered: r.offered, Maximum: r.maximum, Failures: published.failed,
 		DrainRate: r.drained.perSecond(), Timeline: r.timeline, Cost: r.costs.list(),
 	}
 	if seconds > 0 {

@@ -2,9 +2,9 @@ package engine
 
 import (
 	"context"
-	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/bench/results"
 )
 
@@ -18,8 +18,7 @@ type observer struct {
 	of       time.Duration
 	timeline *[]results.Point // nil: only progress
 	begin    time.Duration
-	end      context.CancelFunc
-	wg       sync.WaitGroup
+	stop     func() // ends the observer after a last look
 
 	last             time.Duration
 	acked, delivered int64
@@ -29,35 +28,19 @@ type observer struct {
 
 // observe starts an observer. The owner stops it, and touches the timeline only then.
 func (r *run) observe(ctx context.Context, phase string, of time.Duration, timeline *[]results.Point) *observer {
-	ctx, end := context.WithCancel(ctx)
 	o := &observer{
-		run: r, phase: phase, of: of, timeline: timeline, begin: r.now(), end: end,
+		run: r, phase: phase, of: of, timeline: timeline, begin: r.now(),
 		publish: newDistribution(coarseDigits), deliver: newDistribution(coarseDigits),
 	}
 	o.look() // forget what came before
-	o.wg.Go(func() { o.watch(ctx) })
+	o.stop = background.Go(ctx, o.watch)
 	return o
 }
 
-// stop ends the observer after a last look.
-func (o *observer) stop() {
-	o.end()
-	o.wg.Wait()
-}
-
 func (o *observer) watch(ctx context.Context) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			o.tell(o.look())
-		case <-ctx.Done():
-			if o.run.now()-o.last >= shortPoint {
-				o.tell(o.look())
-			}
-			return
-		}
+	background.Every(ctx, time.Second, func() { o.tell(o.look()) })
+	if o.run.now()-o.last >= shortPoint {
+		o.tell(o.look())
 	}
 }
 

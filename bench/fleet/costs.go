@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/bench/vitals"
 )
 
@@ -16,10 +17,6 @@ type costs struct {
 	used    map[int]time.Duration
 	first   map[int]time.Duration // of processes that ran when begin was called
 	began   time.Time
-}
-
-func newCosts(system driver.System, clients []int) *costs {
-	return &costs{system: system, clients: clients}
 }
 
 // begin counts from now on.
@@ -59,15 +56,11 @@ func (c *costs) end() (nodes, clients, lasted time.Duration) {
 
 // follow looks and says every second how it goes until the returned function is called.
 func (p *play) follow(ctx context.Context) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
+	return background.Go(ctx, func(ctx context.Context) {
 		for begun := time.Now(); sleepUntil(ctx, time.Now().Add(time.Second)); {
 			l := p.crew.live()
 			p.Say("  %3.0fs  connected %6d of %d   published %8d   failed %d   waiting %d", time.Since(begun).Seconds(), l.Connected, p.Clients,
 				l.Published, l.Failed, l.Waiting)
 		}
-	}()
-	return func() { cancel(); <-done }
+	})
 }

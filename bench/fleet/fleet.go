@@ -129,7 +129,7 @@ func (o *Options) play(ctx context.Context, base string, sel drivers.Selection, 
 		return err
 	}
 	defer func() { err = errors.Join(err, p.crew.dismiss(ctx)) }()
-	p.costs = newCosts(p.system, p.crew.pids())
+	p.costs = &costs{system: p.system, clients: p.crew.pids()}
 	s, _ := scenario(run.Scenario) // Check has found it
 	return s.play(ctx, p)
 }

@@ -8,10 +8,11 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"runtime"
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/trunkline/trunkline/bench/internal/background"
 )
 
 // answerLimit is how much longer than asked a client process may take to answer.
@@ -63,30 +64,16 @@ func start(command []string, t Task) (*worker, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := w.run(stdout); err != nil {
+	err = background.Process(w.cmd, func() {
+		w.listen(gob.NewDecoder(stdout)) // Wait closes the pipe
+		_ = w.cmd.Wait()                 // the end of its answers says enough
+		close(w.gone)
+	})
+	if err != nil {
 		return nil, err
 	}
 	w.orders = gob.NewEncoder(w.stdin)
 	return w, w.orders.Encode(t)
-}
-
-// run starts the process. The goroutine that reaps it stays on its thread: the kernel sends the death signal when the thread that forked
-// ends.
-func (w *worker) run(stdout io.Reader) error {
-	started := make(chan error, 1)
-	go func() {
-		runtime.LockOSThread()
-		defer runtime.UnlockOSThread()
-		err := w.cmd.Start()
-		started <- err
-		if err != nil {
-			return
-		}
-		w.listen(gob.NewDecoder(stdout)) // Wait closes the pipe
-		_ = w.cmd.Wait()                 // the end of its answers says enough
-		close(w.gone)
-	}()
-	return <-started
 }
 
 func (w *worker) listen(reports *gob.Decoder) {
@@ -153,22 +140,19 @@ func (c *supervisor) pids() []int {
 	return pids
 }
 
-// dismiss lets the clients close, and ends processes that take too long, or at once if ctx has ended. It may be called again.
+// dismiss lets the clients close, and kills processes that take too long or outlast ctx. It may be called again.
 func (c *supervisor) dismiss(ctx context.Context) error {
 	for _, w := range c.workers {
 		_ = w.stdin.Close() // ends it
 	}
-	late := time.After(leaving + time.Second)
-	if ctx.Err() != nil {
-		late = closed
-	}
+	ctx, cancel := context.WithTimeout(ctx, leaving+time.Second)
+	defer cancel()
 	var errs []error
 	for _, w := range c.workers {
 		select {
 		case <-w.gone:
 			continue
-		case <-late:
-			late = closed
+		case <-ctx.Done():
 		}
 		if err := w.cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
 			errs = append(errs, err)
@@ -178,6 +162,3 @@ func (c *supervisor) dismiss(ctx context.Context) error {
 	c.workers = nil
 	return errors.Join(errs...)
 }
-
-// closed is a time that has come.
-var closed = func() <-chan time.Time { c := make(chan time.Time); close(c); return c }()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/trunkline/trunkline/bench/driver"
 	"github.com/trunkline/trunkline/bench/drivers"
+	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/internal/wait"
 )
 
@@ -59,7 +60,7 @@ func Main(ctx context.Context, in io.Reader, out io.Writer) error {
 		return fmt.Errorf("%s makes no fleet", p.task.Driver)
 	}
 	p.clients = make([]driver.Application, p.task.Count)
-	go p.tell(ctx)
+	go background.Every(ctx, time.Second, p.tell)
 	for {
 		var o Order
 		if err := orders.Decode(&o); errors.Is(err, io.EOF) {
@@ -95,21 +96,10 @@ func (p *process) say(r Report) error {
 	return p.out.Encode(r)
 }
 
-// tell reports every second how it goes.
-func (p *process) tell(ctx context.Context) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-		live := Live{Connected: int(p.connected.Load()), Published: p.published.Load(), Failed: p.failed.Load(), Waiting: p.waiting.Load()}
-		if p.say(Report{Live: &live}) != nil {
-			return // nobody listens any more
-		}
-	}
+// tell reports the progress of the process.
+func (p *process) tell() {
+	live := Live{Connected: int(p.connected.Load()), Published: p.published.Load(), Failed: p.failed.Load(), Waiting: p.waiting.Load()}
+	_ = p.say(Report{Live: &live}) // fails only when the parent is gone, which ends Main
 }
 
 // connect lets every client of the process begin at its time.

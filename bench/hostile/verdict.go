@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/payload"
+	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/trial"
 	"github.com/trunkline/trunkline/bench/vitals"
@@ -60,16 +61,13 @@ func (r *run) fire(ctx context.Context, t *trial.Trial) error {
 	defer r.watch.close()
 	a := &attack{seed: r.opts.Seed, aims: r.aims, tally: r.tally, fresh: topicShots}
 	began := time.Now()
-	saying, stopSaying := context.WithCancel(ctx)
-	said := make(chan struct{})
-	go func() { defer close(said); r.sayProgress(saying, t) }()
+	stopSaying := background.Go(ctx, func(ctx context.Context) { r.sayProgress(ctx, t) })
 	if r.opts.Shot > 0 {
 		a.shot(ctx, r.opts.Shot)
 	} else {
 		a.run(ctx, r.opts.Lanes, r.opts.Frames)
 	}
 	stopSaying()
-	<-said
 	r.res.Seconds = time.Since(began).Seconds()
 	r.res.Shots = a.next.Load()
 	r.res.FramesPerS = float64(r.tally.frames.Load()) / r.res.Seconds
@@ -78,7 +76,7 @@ func (r *run) fire(ctx context.Context, t *trial.Trial) error {
 
 func (r *run) sayProgress(ctx context.Context, t *trial.Trial) {
 	last := int64(0)
-	testbed.Every(ctx, sayEvery, func() {
+	background.Every(ctx, sayEvery, func() {
 		now := r.tally.frames.Load()
 		r.Say("%9d frames (%6.0f/s), %7d streams, %5d connections; checked: %d sent, %d acked, %d delivered; rss max %s MiB",
 			now, float64(now-last)/sayEvery.Seconds(), r.tally.streams.Load(), r.tally.connections.Load(), t.Sent(), t.Acked(), t.Received(), r.watch)

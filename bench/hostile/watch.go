@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/cluster"
-	"github.com/trunkline/trunkline/bench/testbed"
+	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/bench/vitals"
 )
 
@@ -40,8 +40,8 @@ func startWatch(ctx context.Context, c *cluster.Cluster) (*watch, error) {
 		}
 	}
 	ctx, w.cancel = context.WithCancel(ctx)
-	w.wg.Go(func() { testbed.Every(ctx, lookRSS, w.lookRSS) })
-	w.wg.Go(func() { testbed.Every(ctx, lookGoroutines, func() { w.lookGoroutines(ctx) }) })
+	w.wg.Go(func() { background.Every(ctx, lookRSS, w.lookRSS) })
+	w.wg.Go(func() { background.Every(ctx, lookGoroutines, func() { w.lookGoroutines(ctx) }) })
 	return w, nil
 }
 

@@ -2,10 +2,12 @@ package observe
 
 import (
 	"context"
+	"maps"
 	"net/http"
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/bench/pause"
 )
 
@@ -91,18 +93,10 @@ func (o *Observer) follow(ctx context.Context) {
 	}
 }
 
-// repeat calls f at once and at each Interval until ctx ends. A call that takes longer skips those that it missed.
+// repeat calls f at once and at each Interval until ctx ends.
 func repeat(ctx context.Context, f func()) {
-	tick := time.NewTicker(Interval)
-	defer tick.Stop()
-	for {
-		f()
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-	}
+	f()
+	background.Every(ctx, Interval, f)
 }
 
 func (o *Observer) poll(ctx context.Context, id int, admin string) {
@@ -146,11 +140,7 @@ func (o *Observer) sample() {
 func (o *Observer) Totals() map[string]int64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	out := make(map[string]int64, len(o.totals))
-	for name, n := range o.totals {
-		out[name] = n
-	}
-	return out
+	return maps.Clone(o.totals)
 }
 
 // Since returns what later has more than earlier. Names that are only in later count in full.

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/bench/observe"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/client"
@@ -194,13 +195,10 @@ func (r *run) grow(ctx context.Context, g *Growth) error {
 		return err
 	}
 	ready := time.Now()
-	watching, still := context.WithCancel(ctx)
-	var watch sync.WaitGroup
 	flow := newFlow(id)
-	watch.Go(func() { r.watchFlow(watching, flow) })
+	stop := background.Go(ctx, func(ctx context.Context) { r.watchFlow(ctx, flow) })
 	err = r.until(ctx, func(ctx context.Context) error { return r.sharedWith(ctx, id, g) })
-	still()
-	watch.Wait()
+	stop()
 	g.GrowSeconds, g.Sent, g.Most = time.Since(ready).Seconds(), flow.sent, flow.most
 	r.Say("broker %d has its %d replicas after %.1f s; it was sent %v bytes, by one broker at most %.0f a second", id, g.Moved, g.GrowSeconds, g.Sent, g.Most)
 	return err

@@ -101,17 +101,3 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	wait.For(ctx, d)
 	return ctx.Err()
 }
-
-// Every calls f at each interval until ctx ends.
-func Every(ctx context.Context, interval time.Duration, f func()) {
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			f()
-		}
-	}
-}

@@ -49,7 +49,7 @@ func (t *Trial) Strike(ctx context.Context) (Kill, error) {
 	if err != nil {
 		return k, fmt.Errorf("after the fault of broker %d: %w", k.Broker, err)
 	}
-	k.Pause = t.pub.pauses.Longest(k.Partitions, k.at, k.end())
+	k.Pause = t.publishPauses.Longest(k.Partitions, k.at, k.end())
 	if err := t.Failure(); err != nil {
 		return k, fmt.Errorf("subscriber: %w", err)
 	}

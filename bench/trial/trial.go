@@ -3,10 +3,13 @@ package trial
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/trunkline/trunkline/bench/cluster"
-	"github.com/trunkline/trunkline/bench/testbed"
+	"github.com/trunkline/trunkline/bench/internal/background"
+	"github.com/trunkline/trunkline/bench/pause"
+	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/client"
 )
 
@@ -32,44 +35,80 @@ type Trial struct {
 	opts    Options
 	cluster *cluster.Cluster
 	client  *client.Client
-	pub     *publisher
-	sub     *subscriber
+
+	producer                      *client.Producer
+	sub                           *client.Subscription
+	stopPublishing, stopConsuming func()
+	publishPauses, deliveryPauses *pause.Meter
+
+	mu            sync.Mutex    // guards all below
+	history       []verify.Sent // by the record's number
+	acked, failed int
+	publishErr    error // the first
+	delivered     map[int32][]verify.Entry
+	received      int
+	consumeErr    error
 }
 
 // Start begins to publish and to consume. Judge or Abandon ends it.
 func Start(ctx context.Context, cl *cluster.Cluster, c *client.Client, opts Options) (*Trial, error) {
-	t := &Trial{opts: opts, cluster: cl, client: c}
+	t := &Trial{
+		opts: opts, cluster: cl, client: c,
+		publishPauses: pause.New(), deliveryPauses: pause.New(), delivered: map[int32][]verify.Entry{},
+	}
+	open, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
 	var err error
-	if t.sub, err = subscribe(ctx, c, opts.Topic); err != nil {
+	if t.sub, err = c.Subscribe(open, opts.Topic, Subscription, client.StartAt(client.Earliest())); err != nil {
 		return nil, err
 	}
-	if t.pub, err = publish(ctx, c, opts, t.sub.pauses); err != nil {
-		return nil, errors.Join(err, t.sub.stop(ctx))
+	t.stopConsuming = background.Go(ctx, t.consume)
+	if t.producer, err = c.Producer(open, opts.Topic); err != nil {
+		return nil, errors.Join(err, t.closeSubscription(ctx))
 	}
+	t.stopPublishing = background.Go(ctx, func(ctx context.Context) {
+		background.OpenLoop(ctx, float64(opts.Rate), func(n int) { t.send(ctx, n) })
+	})
 	return t, nil
 }
 
 // Abandon stops everything without a verdict.
 func (t *Trial) Abandon(ctx context.Context) error {
-	return errors.Join(t.pub.stop(ctx), t.sub.stop(ctx))
+	return errors.Join(t.closeProducer(ctx), t.closeSubscription(ctx))
 }
 
 // Sent returns how many records were sent.
-func (t *Trial) Sent() int { return t.pub.sent() }
+func (t *Trial) Sent() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.history)
+}
 
 // Acked returns how many records were acknowledged.
-func (t *Trial) Acked() int { return t.pub.acked() }
+func (t *Trial) Acked() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.acked
+}
 
 // Received returns how many records the subscriber was given.
-func (t *Trial) Received() int { return t.sub.received() }
+func (t *Trial) Received() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.received
+}
 
 // Failure returns what ended the subscriber, nil while it runs.
-func (t *Trial) Failure() error { return t.sub.failure() }
+func (t *Trial) Failure() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.consumeErr
+}
 
 // Progress says once a second how it goes, until ctx ends.
 func (t *Trial) Progress(ctx context.Context) {
 	var sent, acked, got int
-	testbed.Every(ctx, time.Second, func() {
+	background.Every(ctx, time.Second, func() {
 		s, a, g := t.Sent(), t.Acked(), t.Received()
 		t.opts.Say("published %7d (%5d/s)   acked %7d (%5d/s)   delivered %7d (%5d/s)   waiting %d", s, s-sent, a, a-acked, g, g-got, s-a)
 		sent, acked, got = s, a, g

@@ -43,15 +43,15 @@ func (v *Verdict) OK() bool {
 // Judge ends publishing, reads everything back and compares it with what senders and consumers were told. An error means that this could
 // not be done; whether the promises held is in the Verdict.
 func (t *Trial) Judge(ctx context.Context, kills []Kill) (*Verdict, error) {
-	if err := t.pub.stop(ctx); err != nil {
-		return nil, errors.Join(err, t.sub.stop(ctx))
+	if err := t.closeProducer(ctx); err != nil {
+		return nil, errors.Join(err, t.closeSubscription(ctx))
 	}
 	ends, err := t.awaitQuiet(ctx)
 	if err != nil {
-		return nil, errors.Join(err, t.sub.stop(ctx))
+		return nil, errors.Join(err, t.closeSubscription(ctx))
 	}
 	t.awaitDelivery(ctx, ends)
-	if err := errors.Join(t.sub.stop(ctx), t.sub.failure()); err != nil {
+	if err := errors.Join(t.closeSubscription(ctx), t.Failure()); err != nil {
 		return nil, fmt.Errorf("subscriber: %w", err)
 	}
 	var names []string
@@ -65,13 +65,13 @@ func (t *Trial) Judge(ctx context.Context, kills []Kill) (*Verdict, error) {
 		names = append(names, fmt.Sprintf("broker %d", b.ID))
 		replicas = append(replicas, rep)
 	}
-	stored := verify.Replicas(verify.History{t.pub.history}, names, replicas)
-	delivered := verify.Delivery(t.sub.delivered, ends)
+	stored := verify.Replicas(verify.History{t.history}, names, replicas)
+	delivered := verify.Delivery(t.delivered, ends)
 	for _, e := range append(stored.Examples, delivered.Examples...) {
 		t.opts.Say("VIOLATION: %s", e)
 	}
-	if t.pub.err != nil {
-		t.opts.Say("first publish that failed: %v", t.pub.err)
+	if t.publishErr != nil {
+		t.opts.Say("first publish that failed: %v", t.publishErr)
 	}
 	return t.verdict(kills, stored, delivered), nil
 }
@@ -83,12 +83,12 @@ func (t *Trial) verdict(kills []Kill, stored, delivered *verify.Report) *Verdict
 		every[i] = int32(i)
 	}
 	for _, k := range kills {
-		back = append(back, t.pub.pauses.Longest(every, k.back, k.recovered))
-		publish = append(publish, t.pub.pauses.Longest(k.Partitions, k.at, k.end()))
-		delivery = append(delivery, t.sub.pauses.Longest(k.Partitions, k.at, k.end()))
+		back = append(back, t.publishPauses.Longest(every, k.back, k.recovered))
+		publish = append(publish, t.publishPauses.Longest(k.Partitions, k.at, k.end()))
+		delivery = append(delivery, t.deliveryPauses.Longest(k.Partitions, k.at, k.end()))
 	}
 	v := &Verdict{
-		Published: len(t.pub.history), Acked: t.pub.ackedN, Delivered: t.sub.count, Failed: t.pub.failed,
+		Published: len(t.history), Acked: t.acked, Delivered: t.received, Failed: t.failed,
 		Lost: stored.Lost + delivered.Lost, Duplicated: stored.Duplicated + delivered.Duplicated,
 		Reordered: stored.Reordered + delivered.Reordered, Phantom: stored.Phantom, Diverged: stored.Diverged + stored.Gaps,
 		LeaderKills: len(kills), PublishPause: pause.Of(publish), DeliveryPause: pause.Of(delivery), ReturnPause: pause.Of(back),
@@ -124,7 +124,7 @@ func (t *Trial) awaitDelivery(ctx context.Context, ends map[int32]uint64) {
 	for _, end := range ends {
 		total += int(end)
 	}
-	for t.sub.received() < total && testbed.Sleep(ctx, 20*time.Millisecond) == nil {
+	for t.Received() < total && testbed.Sleep(ctx, 20*time.Millisecond) == nil {
 	}
 }
 

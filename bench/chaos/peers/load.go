@@ -12,6 +12,7 @@ import (
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/bench/pause"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
@@ -22,7 +23,6 @@ const (
 	// inFlight is how many messages of a producer may wait for an answer: so many that the rates of a run go on through
 	// pauses of several seconds, and a partition that stands still holds up no other.
 	inFlight  = 16 << 10
-	sendEvery = time.Millisecond
 	readPoll  = 50 * time.Millisecond
 	readQuiet = time.Second // without any delivery when nothing is missing: what is stored twice has come by then
 )
@@ -69,23 +69,12 @@ func startLoad(ctx context.Context, system driver.System, o *Options) (*load, er
 
 // publish sends what is due, the partitions in turns, until ctx ends.
 func (l *load) publish(ctx context.Context, p driver.Producer, id int, rate float64) {
-	tick := time.NewTicker(sendEvery)
-	defer tick.Stop()
-	begin, due := time.Now(), 0
-	for n := 0; ; {
-		for ; n < due && ctx.Err() == nil; n++ {
-			part := (n + id) % l.partitions
-			// A message that was begun is never given up: what becomes of it must be known in the end.
-			l.send(context.WithoutCancel(ctx), p, verify.ID{Producer: uint32(id*l.partitions + part), Seq: uint64(n / l.partitions)}, int32(part))
-		}
-		select {
-		case <-ctx.Done():
-			l.offered.Add(int64(due))
-			return
-		case <-tick.C:
-			due = int(time.Since(begin).Seconds() * rate)
-		}
-	}
+	due := background.OpenLoop(ctx, rate, func(n int) {
+		part := (n + id) % l.partitions
+		// A message that was begun is never given up: what becomes of it must be known in the end.
+		l.send(context.WithoutCancel(ctx), p, verify.ID{Producer: uint32(id*l.partitions + part), Seq: uint64(n / l.partitions)}, int32(part))
+	})
+	l.offered.Add(int64(due))
 }
 
 func (l *load) send(ctx context.Context, p driver.Producer, id verify.ID, part int32) {

@@ -7,11 +7,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
-	"runtime"
+	"slices"
 	"sync"
 	"syscall"
+
+	"github.com/trunkline/trunkline/bench/internal/background"
 )
 
 // Crew is a set of client processes and what they report. Its methods may be called from any goroutine, but not from the function
@@ -98,7 +101,7 @@ func (c *Crew) Start(t Task) (*Client, error) {
 	c.mu.Lock()
 	c.clients[t.Number] = cl
 	c.mu.Unlock()
-	if err := cl.run(); err != nil {
+	if err := background.Process(cmd, cl.reap); err != nil {
 		c.mu.Lock()
 		delete(c.clients, t.Number)
 		c.mu.Unlock()
@@ -110,28 +113,15 @@ func (c *Crew) Start(t Task) (*Client, error) {
 	return cl, nil
 }
 
-// run starts the process. The goroutine that reaps it stays on its thread: the kernel sends the death signal when the thread that
-// forked ends.
-func (cl *Client) run() error {
-	started := make(chan error, 1)
-	go func() {
-		runtime.LockOSThread()
-		defer runtime.UnlockOSThread()
-		err := cl.cmd.Start()
-		started <- err
-		if err != nil {
-			return
-		}
-		err = cl.cmd.Wait()
-		r := Report{Client: cl.number, What: Gone}
-		if err != nil {
-			r.Text = err.Error()
-		}
-		if report(cl.crew.write, r) != nil {
-			close(cl.gone) // nobody listens
-		}
-	}()
-	return <-started
+// reap waits for the process and reports its end.
+func (cl *Client) reap() {
+	r := Report{Client: cl.number, What: Gone}
+	if err := cl.cmd.Wait(); err != nil {
+		r.Text = err.Error()
+	}
+	if report(cl.crew.write, r) != nil {
+		close(cl.gone) // nobody listens
+	}
 }
 
 // Number is what the client's reports say in Report.Client.
@@ -171,10 +161,7 @@ func (cl *Client) Leave(ctx context.Context) error {
 // Close kills all clients and returns why reports could not be read, if they could not.
 func (c *Crew) Close() error {
 	c.mu.Lock()
-	var left []*Client
-	for _, cl := range c.clients {
-		left = append(left, cl)
-	}
+	left := slices.Collect(maps.Values(c.clients))
 	c.mu.Unlock()
 	var errs []error
 	for _, cl := range left {

@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/bench/internal/background"
 )
 
 const (
@@ -130,16 +131,9 @@ func (f *feed) end(ctx context.Context) error {
 
 // ackLate acknowledges batches that do not fill up, until ctx ends.
 func (c *consumer) ackLate(ctx context.Context) {
-	tick := time.NewTicker(ackDelay)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
+	background.Every(ctx, ackDelay, func() {
 		for _, f := range c.feeds { // all were there before this began
 			f.ack()
 		}
-	}
+	})
 }

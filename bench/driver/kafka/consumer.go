@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/bench/internal/background"
 )
 
 const (
@@ -22,8 +23,7 @@ const (
 type consumer struct {
 	opts   driver.ConsumerOptions
 	client *kgo.Client
-	stop   context.CancelFunc
-	done   chan struct{} // closed when the goroutine has ended
+	stop   func() // ends the goroutine
 }
 
 // Consumer joins the group of a subscription, which starts at the first message.
@@ -47,15 +47,13 @@ func (s *system) Consumer(ctx context.Context, opts driver.ConsumerOptions) (dri
 		client.CloseAllowingRebalance()
 		return nil, fmt.Errorf("kafka %s of %s: %w", name, opts.Topic, err)
 	}
-	run, stop := context.WithCancel(context.Background())
-	c := &consumer{opts: opts, client: client, stop: stop, done: make(chan struct{})}
-	go c.poll(run)
+	c := &consumer{opts: opts, client: client}
+	c.stop = background.Go(context.Background(), c.poll)
 	return c, nil
 }
 
 // poll delivers until ctx ends or the consumer failed.
 func (c *consumer) poll(ctx context.Context) {
-	defer close(c.done)
 	var d driver.Delivery
 	for {
 		fetches := c.client.PollFetches(ctx)
@@ -93,7 +91,6 @@ func fatal(fetches kgo.Fetches) error {
 // Close commits what was delivered and leaves the group.
 func (c *consumer) Close(ctx context.Context) error {
 	c.stop()
-	<-c.done
 	ctx, cancel := context.WithTimeout(ctx, leaveWithin)
 	defer cancel()
 	err := errors.Join(c.client.CommitMarkedOffsets(ctx), c.client.LeaveGroupContext(ctx))

@@ -13,12 +13,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"sync"
 	"syscall"
 	"time"
 
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/internal/ports"
 	"github.com/trunkline/trunkline/internal/wait"
 )
@@ -174,8 +174,7 @@ func (n *Set) end(ctx context.Context, id int, sig syscall.Signal) error {
 	}
 }
 
-// spawn starts the process of a node. The goroutine that forks stays on its thread until the process is gone: the kernel
-// sends the death signal when that thread ends, not when the bench does.
+// spawn starts the process of a node.
 func (n *Set) spawn(s Spec) error {
 	if err := os.MkdirAll(s.Dir, 0o700); err != nil {
 		return fmt.Errorf("node %d: %w", s.ID, err)
@@ -188,19 +187,13 @@ func (n *Set) spawn(s Spec) error {
 	cmd.Dir, cmd.Env = s.Dir, append(os.Environ(), s.Env...)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	started, gone := make(chan error, 1), make(chan struct{})
-	go func() {
-		runtime.LockOSThread()
-		defer runtime.UnlockOSThread()
-		defer close(gone)
-		err := cmd.Start()
-		_ = log.Close() // the child has its own descriptor
-		started <- err
-		if err == nil {
-			_ = cmd.Wait() // how it ended is in its log
-		}
-	}()
-	if err := <-started; err != nil {
+	gone := make(chan struct{})
+	err = background.Process(cmd, func() {
+		_ = cmd.Wait() // how it ended is in its log
+		close(gone)
+	})
+	_ = log.Close() // the child has its own descriptor
+	if err != nil {
 		return fmt.Errorf("node %d: start %s: %w", s.ID, s.Args[0], err)
 	}
 	n.mu.Lock()
