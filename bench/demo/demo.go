@@ -5,11 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/fnv"
 	"io"
 	"time"
 
 	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/bench/driver"
 	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/trial"
@@ -124,14 +124,7 @@ func (r *run) demonstrate(ctx context.Context) (*Result, error) {
 // record makes record n of the input, which is sent again and again.
 func (r *run) record(n int) client.Record {
 	l := r.input.lines[n%len(r.input.lines)]
-	return client.Record{Key: l.key, Value: l.value, Partition: client.OnPartition(keyPartition(l.key, r.opts.Partitions))}
-}
-
-// keyPartition spreads keys over partitions.
-func keyPartition(key []byte, partitions int) int {
-	h := fnv.New32a()
-	_, _ = h.Write(key) // a hash never fails
-	return int(h.Sum32() % uint32(partitions))
+	return client.Record{Key: l.key, Value: l.value, Partition: client.OnPartition(driver.KeyPartition(l.key, r.opts.Partitions))}
 }
 
 // injectFaults kills (or stops) the busiest leader opts.Kills times, one at a time, and goes on until the whole input was published

@@ -3,9 +3,13 @@ package driver
 import (
 	"context"
 	"errors"
+	"fmt"
+	"hash/fnv"
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/trunkline/trunkline/bench/verify"
 )
 
 // Errors of drivers. Wrapped errors say more.
@@ -210,6 +214,33 @@ type Ack struct {
 	Err       error // nil: acknowledged; wraps ErrNotAppended: definitely not; otherwise nobody knows
 	Partition int32 // where it is; AnyPartition if not known
 	Offset    int64 // NoOffset if not known
+}
+
+// Outcome returns what the answer says about the message.
+func (a Ack) Outcome() verify.Outcome {
+	switch {
+	case a.Err == nil:
+		return verify.Acked
+	case errors.Is(a.Err, ErrNotAppended):
+		return verify.NotAppended
+	}
+	return verify.Unknown
+}
+
+// Failed returns the answer to a publish that failed with err.
+func Failed(err error) Ack { return Ack{Err: err, Partition: AnyPartition, Offset: NoOffset} }
+
+// NotAppended wraps err together with [ErrNotAppended].
+func NotAppended(err error) error { return fmt.Errorf("%w: %w", ErrNotAppended, err) }
+
+// Refuse answers a message that was never sent.
+func (m *Message) Refuse(err error) { m.Done(m, Failed(NotAppended(err))) }
+
+// KeyPartition returns the partition of a key, for clients that have no partitioner.
+func KeyPartition(key []byte, partitions int) int {
+	h := fnv.New32a()
+	_, _ = h.Write(key) // a hash never fails
+	return int(h.Sum32() % uint32(partitions))
 }
 
 // ConsumerOptions say how to join a subscription.

@@ -215,22 +215,15 @@ func (p *producer) take() *driver.Message {
 // done takes the answer to one message, from any goroutine.
 func (p *producer) done(m *driver.Message, a driver.Ack) {
 	r, now := p.run, p.run.now()
-	outcome := verify.Acked
-	switch {
-	case a.Err == nil:
+	if a.Err == nil {
 		p.shard.record(&r.meter.window, now, m.Intended, m.Sent)
-	case errors.Is(a.Err, driver.ErrNotAppended):
-		outcome = verify.NotAppended
-	default:
-		outcome = verify.Unknown
-	}
-	if a.Err != nil {
+	} else {
 		p.shard.fail()
 		p.failures.Add(1)
 		r.notes.firstError(a.Err)
 	}
 	over := a.Err != nil || !r.w.Workers // else it is in flight until a worker has it
-	r.answered(p, m, a, outcome, now)
+	r.answered(p, m, a, a.Outcome(), now)
 	p.mu.Lock()
 	p.free = append(p.free, m)
 	p.mu.Unlock()

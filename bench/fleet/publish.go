@@ -2,7 +2,6 @@ package fleet
 
 import (
 	"context"
-	"errors"
 	"strconv"
 	"time"
 
@@ -54,12 +53,8 @@ func send(ctx context.Context, c driver.Application, id verify.ID, o *Publish) v
 	partition := int32(int(id.Producer) % o.Partitions)
 	name := strconv.Itoa(int(id.Producer)) + "-" + strconv.FormatUint(id.Seq, 10)
 	a := c.Publish(ctx, partition, name, payload.Sized(id, o.Bytes))
-	switch {
-	case a.Err == nil:
-		return verify.Sent{Outcome: verify.Acked, Partition: a.Partition, Offset: uint64(a.Offset)}
-	case errors.Is(a.Err, driver.ErrNotAppended):
-		return verify.Sent{Outcome: verify.NotAppended}
-	default:
-		return verify.Sent{Outcome: verify.Unknown}
+	if a.Err != nil {
+		return verify.Sent{Outcome: a.Outcome()}
 	}
+	return verify.Sent{Outcome: verify.Acked, Partition: a.Partition, Offset: uint64(a.Offset)}
 }

@@ -85,18 +85,14 @@ func (l *load) send(ctx context.Context, p driver.Producer, id verify.ID, part i
 
 // answered takes the answer to a message. Only an acknowledgement ends a pause.
 func (l *load) answered(m *driver.Message, a driver.Ack) {
-	switch {
-	case a.Err == nil:
-		l.pauses.Answered(m.Partition, time.Now())
-		l.ledger.Answered(m.Producer, m.Seq, verify.Acked, a.Partition, a.Offset)
-		l.acked[m.Partition].Add(1)
+	if a.Err != nil {
+		l.ledger.Answered(m.Producer, m.Seq, a.Outcome(), -1, -1)
+		l.failed.CompareAndSwap(nil, a.Err.Error())
 		return
-	case errors.Is(a.Err, driver.ErrNotAppended):
-		l.ledger.Answered(m.Producer, m.Seq, verify.NotAppended, -1, -1)
-	default:
-		l.ledger.Answered(m.Producer, m.Seq, verify.Unknown, -1, -1)
 	}
-	l.failed.CompareAndSwap(nil, a.Err.Error())
+	l.pauses.Answered(m.Partition, time.Now())
+	l.ledger.Answered(m.Producer, m.Seq, verify.Acked, a.Partition, a.Offset)
+	l.acked[m.Partition].Add(1)
 }
 
 // close stops publishing and waits until every message is answered, at most until ctx ends. The second call does nothing.

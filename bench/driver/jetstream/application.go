@@ -22,17 +22,14 @@ var (
 	_ driver.Host         = (*system)(nil)
 )
 
-// access is where the system says how applications connect.
-func (s *system) access() string { return filepath.Join(s.dir, "access.json") }
-
-// entrance is what that file holds.
+// entrance is what the file at Access holds.
 type entrance struct {
 	Servers []string `json:"servers"`
 	CA      string   `json:"ca,omitempty"`
 }
 
 // Access returns the path of the file that names the servers.
-func (s *system) Access() string { return s.access() }
+func (s *system) Access() string { return filepath.Join(s.dir, "access.json") }
 
 // admit writes the file that names the servers.
 func (s *system) admit() error {
@@ -44,7 +41,7 @@ func (s *system) admit() error {
 	if err != nil {
 		return fmt.Errorf("access: %w", err)
 	}
-	if err := os.WriteFile(s.access(), text, 0o600); err != nil {
+	if err := os.WriteFile(s.Access(), text, 0o600); err != nil {
 		return fmt.Errorf("access: %w", err)
 	}
 	return nil

@@ -205,7 +205,7 @@ func (at site) ask(ctx context.Context, path string, answer any) error {
 
 // clear removes what the servers stored.
 func (s *system) clear() error {
-	errs := []error{os.RemoveAll(filepath.Join(s.dir, "ports")), os.RemoveAll(s.access()), os.RemoveAll(filepath.Join(s.dir, certificateFile))}
+	errs := []error{os.RemoveAll(filepath.Join(s.dir, "ports")), os.RemoveAll(s.Access()), os.RemoveAll(filepath.Join(s.dir, certificateFile))}
 	for i := range s.servers {
 		errs = append(errs, os.RemoveAll(filepath.Join(s.dir, fmt.Sprintf("n%d", i+1))))
 	}

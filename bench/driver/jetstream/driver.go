@@ -42,10 +42,7 @@ func (Driver) Profiles() []driver.Profile {
 func (Driver) Installed() error { return installed(serverBinary("")) }
 
 func serverBinary(chosen string) string {
-	if chosen != "" {
-		return chosen
-	}
-	return filepath.Join(driver.PeersDir(), "nats-server")
+	return cmp.Or(chosen, filepath.Join(driver.PeersDir(), "nats-server"))
 }
 
 func installed(binary string) error {

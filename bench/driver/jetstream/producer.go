@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"hash/fnv"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -126,7 +125,7 @@ func (p *producer) dial(bound int) error {
 // Send publishes one message.
 func (p *producer) Send(ctx context.Context, m *driver.Message) {
 	if err := p.room(ctx); err != nil {
-		m.Done(m, driver.Ack{Err: notSent(err), Partition: m.Partition, Offset: driver.NoOffset})
+		m.Done(m, driver.Ack{Err: driver.NotAppended(err), Partition: m.Partition, Offset: driver.NoOffset})
 		return
 	}
 	p.slots <- struct{}{} // only Send fills slots
@@ -151,8 +150,6 @@ func (p *producer) room(ctx context.Context) error {
 	return nil
 }
 
-func notSent(err error) error { return fmt.Errorf("%w: %w", driver.ErrNotAppended, err) }
-
 func (p *producer) prepare(ctx context.Context, m *driver.Message) *publish {
 	p.seq++
 	to := &publish{m: m, ctx: ctx, seq: p.seq, partition: p.partition(m)}
@@ -172,9 +169,7 @@ func (p *producer) partition(m *driver.Message) int {
 	if m.Key == nil {
 		return int(p.seq % uint64(len(p.leaders)))
 	}
-	h := fnv.New32a()
-	_, _ = h.Write(m.Key)
-	return int(h.Sum32() % uint32(len(p.leaders)))
+	return driver.KeyPartition(m.Key, len(p.leaders))
 }
 
 // publish gives a message to nats.go, which answers to acked or refused, perhaps before publish returns.
@@ -183,7 +178,7 @@ func (p *producer) publish(to *publish) {
 	p.flying[&to.msg] = to
 	p.mu.Unlock()
 	if _, err := p.lane(to.partition).PublishMsgAsync(&to.msg, once); err != nil {
-		p.refused(nil, &to.msg, notSent(err))
+		p.refused(nil, &to.msg, driver.NotAppended(err))
 	}
 }
 
@@ -248,7 +243,7 @@ func (p *producer) answer(to *publish, a driver.Ack) {
 func classify(err error) error {
 	var api *jetstream.APIError
 	if errors.Is(err, jetstream.ErrNoStreamResponse) || errors.As(err, &api) && api.Code == tooManyRequests {
-		return notSent(err)
+		return driver.NotAppended(err)
 	}
 	return fmt.Errorf("publish: %w", err)
 }

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -34,12 +35,7 @@ func (Driver) Name() string { return "kafka" }
 // Installed reports whether the jars and a Java runtime are there.
 func (Driver) Installed() error { return installed(jarDir("")) }
 
-func jarDir(chosen string) string {
-	if chosen != "" {
-		return chosen
-	}
-	return filepath.Join(driver.PeersDir(), "kafka")
-}
+func jarDir(chosen string) string { return cmp.Or(chosen, filepath.Join(driver.PeersDir(), "kafka")) }
 
 func installed(jars string) error {
 	if _, err := exec.LookPath("java"); err != nil {

@@ -113,11 +113,11 @@ func (s *system) producerOptions(opts driver.ProducerOptions) []kgo.Opt {
 // Send hands m to the client, which blocks while its buffer is full.
 func (p *producer) Send(ctx context.Context, m *driver.Message) {
 	if !p.enter() {
-		refuse(m, kgo.ErrClientClosed)
+		m.Refuse(kgo.ErrClientClosed)
 		return
 	}
 	if err := ctx.Err(); err != nil {
-		refuse(m, err)
+		m.Refuse(err)
 		p.waiting.Done()
 		return
 	}
@@ -138,22 +138,15 @@ func (p *producer) enter() bool {
 	return true
 }
 
-// refuse answers a message that the client never took.
-func refuse(m *driver.Message, err error) {
-	m.Done(m, driver.Ack{
-		Err: fmt.Errorf("%w: %w", driver.ErrNotAppended, err), Partition: driver.AnyPartition, Offset: driver.NoOffset,
-	})
-}
-
 func (p *producer) answer(t *send, r *kgo.Record, err error) {
 	m := t.m
 	ack := driver.Ack{Partition: r.Partition, Offset: r.Offset}
 	if err != nil {
-		ack = driver.Ack{Err: err, Partition: driver.AnyPartition, Offset: driver.NoOffset}
+		ack = driver.Failed(err)
 	}
 	// The client retries by itself, and the last error says nothing of the tries before; only this one is found before any.
 	if errors.Is(err, kerr.MessageTooLarge) {
-		ack.Err = fmt.Errorf("%w: %w", driver.ErrNotAppended, err)
+		ack.Err = driver.NotAppended(err)
 	}
 	t.m, t.record = nil, kgo.Record{}
 	p.sends.Put(t)

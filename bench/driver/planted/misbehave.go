@@ -34,7 +34,7 @@ func (p *partition) store(batch []item, acks []driver.Ack) []driver.Ack {
 // append keeps the promises.
 func (p *partition) append(it item) driver.Ack {
 	if p.system.bytes.Load() >= maxBytes {
-		return failed(errFull)
+		return driver.Failed(errFull)
 	}
 	return driver.Ack{Partition: p.id, Offset: p.log.append(it.m.Payload)}
 }
@@ -53,7 +53,7 @@ func (p *partition) spoil(it item) driver.Ack {
 	case damages:
 		p.log.damage(ack.Offset, p.seen/period)
 	case refuses:
-		return failed(fmt.Errorf("%w: planted, it is in the log", driver.ErrNotAppended))
+		return driver.Failed(fmt.Errorf("%w: planted, it is in the log", driver.ErrNotAppended))
 	}
 	return ack
 }

@@ -33,17 +33,16 @@ func (s *system) Producer(_ context.Context, opts driver.ProducerOptions) (drive
 
 // Send queues a message for the leader of its partition.
 func (p *producer) Send(ctx context.Context, m *driver.Message) {
-	refuse := func(err error) { m.Done(m, failed(fmt.Errorf("%w: %w", driver.ErrNotAppended, err))) }
 	n := p.choose(m)
 	if n < 0 || int(n) >= len(p.topic.partitions) {
-		refuse(fmt.Errorf("there is no partition %d", n))
+		m.Refuse(fmt.Errorf("there is no partition %d", n))
 		return
 	}
 	if p.window != nil {
 		select {
 		case p.window <- struct{}{}:
 		case <-ctx.Done():
-			refuse(ctx.Err())
+			m.Refuse(ctx.Err())
 			return
 		}
 	}
@@ -58,10 +57,10 @@ func (p *producer) Send(ctx context.Context, m *driver.Message) {
 			case <-room:
 				continue
 			case <-ctx.Done():
-				err = fmt.Errorf("%w: %w", driver.ErrNotAppended, ctx.Err())
+				err = driver.NotAppended(ctx.Err())
 			}
 		}
-		it.answer(failed(err))
+		it.answer(driver.Failed(err))
 		return
 	}
 }
@@ -97,7 +96,7 @@ func (p *producer) Close(ctx context.Context) error {
 	}
 	for _, part := range p.topic.partitions {
 		for _, it := range part.abandon(p) {
-			it.answer(failed(errClosed))
+			it.answer(driver.Failed(errClosed))
 		}
 	}
 	<-answered // a batch that a leader has in its hands is answered at once

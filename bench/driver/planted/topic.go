@@ -78,7 +78,7 @@ func (t *topic) close(s *system) {
 	t.wg.Wait()
 	for _, p := range t.partitions {
 		for _, it := range p.close() {
-			it.answer(failed(errClosed))
+			it.answer(driver.Failed(errClosed))
 		}
 		p.log.clear()
 	}
@@ -232,8 +232,4 @@ func poke(ch chan struct{}) {
 	case ch <- struct{}{}:
 	default:
 	}
-}
-
-func failed(err error) driver.Ack {
-	return driver.Ack{Err: err, Partition: driver.AnyPartition, Offset: driver.NoOffset}
 }

@@ -96,7 +96,7 @@ func (l *lane) settle(why error) {
 // answer ends a message. It may be used again before that returns.
 func (l *lane) answer(e entry, err error) {
 	if err != nil && !e.tried {
-		err = fmt.Errorf("%w: %w", driver.ErrNotAppended, err)
+		err = driver.NotAppended(err)
 	}
 	e.m.Done(e.m, driver.Ack{Err: err, Partition: int32(l.partition), Offset: driver.NoOffset})
 	<-l.p.window

@@ -3,7 +3,6 @@ package rabbitmq
 import (
 	"context"
 	"fmt"
-	"hash/fnv"
 	"sync"
 
 	"github.com/trunkline/trunkline/bench/driver"
@@ -58,17 +57,17 @@ func (p *producer) Send(ctx context.Context, m *driver.Message) {
 	select {
 	case p.window <- struct{}{}:
 	case <-ctx.Done():
-		refuse(m, ctx.Err())
+		m.Refuse(ctx.Err())
 		return
 	case <-p.ctx.Done():
-		refuse(m, errClosed)
+		m.Refuse(errClosed)
 		return
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
 		<-p.window
-		refuse(m, errClosed)
+		m.Refuse(errClosed)
 		return
 	}
 	p.lanes[p.partition(m)].in <- entry{ctx: ctx, m: m} // it has room for the whole window
@@ -80,9 +79,7 @@ func (p *producer) partition(m *driver.Message) int {
 	case m.Partition >= 0:
 		return int(m.Partition) % len(p.lanes)
 	case m.Key != nil:
-		h := fnv.New32a()
-		_, _ = h.Write(m.Key)
-		return int(h.Sum32() % uint32(len(p.lanes)))
+		return driver.KeyPartition(m.Key, len(p.lanes))
 	default:
 		p.next++
 		return int(p.next % uint32(len(p.lanes)))
@@ -115,11 +112,4 @@ func (p *producer) Close(ctx context.Context) error {
 	p.pool.close(ctx)
 	p.sys.closed(p)
 	return err
-}
-
-// refuse answers a message that never left.
-func refuse(m *driver.Message, why error) {
-	m.Done(m, driver.Ack{
-		Err: fmt.Errorf("%w: %w", driver.ErrNotAppended, why), Partition: driver.AnyPartition, Offset: driver.NoOffset,
-	})
 }

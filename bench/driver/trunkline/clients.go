@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/client"
 )
 
@@ -57,7 +58,7 @@ func (s *system) Producer(ctx context.Context, opts driver.ProducerOptions) (dri
 func (p *producer) Send(ctx context.Context, m *driver.Message) {
 	s := p.slot(ctx)
 	if s == nil {
-		m.Done(m, failed(fmt.Errorf("%w: %w", driver.ErrNotAppended, context.Cause(ctx))))
+		m.Refuse(context.Cause(ctx))
 		return
 	}
 	s.m = m
@@ -105,13 +106,9 @@ func ack(r client.Receipt, err error) driver.Ack {
 		return driver.Ack{Partition: int32(r.Partition), Offset: int64(r.Offset)}
 	}
 	if perr, ok := errors.AsType[*client.PublishError](err); ok && perr.Outcome == client.NotAppended {
-		err = fmt.Errorf("%w: %w", driver.ErrNotAppended, err)
+		err = driver.NotAppended(err)
 	}
-	return failed(err)
-}
-
-func failed(err error) driver.Ack {
-	return driver.Ack{Err: err, Partition: driver.AnyPartition, Offset: driver.NoOffset}
+	return driver.Failed(err)
 }
 
 // Close flushes and closes the client.
@@ -119,56 +116,81 @@ func (p *producer) Close(ctx context.Context) error {
 	return errors.Join(p.producer.Close(ctx), p.client.Close(ctx))
 }
 
-// consumer is one consumer of a subscription, with a client of its own.
+// consumer is one consumer or worker of a subscription, with a client of its own.
 type consumer struct {
 	client *client.Client
-	sub    *client.Subscription
-	cancel context.CancelFunc // ends the loop
-	done   chan struct{}      // closed when the loop ended
+	sub    *client.Subscription // nil for a worker
+	worker *client.Worker       // nil for a consumer
+	stop   func()               // ends the deliveries
 }
 
 // Consumer joins a subscription with a client of its own.
 func (s *system) Consumer(ctx context.Context, opts driver.ConsumerOptions) (driver.Consumer, error) {
+	k := new(consumer)
+	kind, loop := "consumer", k.consume
 	if opts.Worker {
-		return s.worker(ctx, opts)
+		kind, loop = "worker", k.work
 	}
-	name := fmt.Sprintf("trunkbench consumer %d of %s", opts.ID, opts.Subscription)
-	c, err := s.connect(ctx, name)
-	if err != nil {
+	name := fmt.Sprintf("%s %d of %s", kind, opts.ID, opts.Subscription)
+	var err error
+	if k.client, err = s.connect(ctx, "trunkbench "+name); err != nil {
 		return nil, err
 	}
-	sub, err := c.Subscribe(ctx, opts.Topic, opts.Subscription, client.StartAt(client.Earliest()))
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("%s: %w", name, err), c.Close(ctx))
+	start := client.StartAt(client.Earliest())
+	if opts.Worker {
+		k.worker, err = k.client.Worker(ctx, opts.Topic, opts.Subscription, start, client.WithPrefetch(driver.Prefetch))
+	} else {
+		k.sub, err = k.client.Subscribe(ctx, opts.Topic, opts.Subscription, start)
 	}
-	loop, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	k := &consumer{client: c, sub: sub, cancel: cancel, done: make(chan struct{})}
-	go func() { defer close(k.done); k.loop(loop, opts) }()
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("trunkbench %s: %w", name, err), k.client.Close(ctx))
+	}
+	k.stop = background.Go(context.WithoutCancel(ctx), func(ctx context.Context) {
+		if err := loop(ctx, opts.Deliver); err != nil && ctx.Err() == nil && opts.Failed != nil {
+			opts.Failed(fmt.Errorf("%s: %w", name, err))
+		}
+	})
 	return k, nil
 }
 
-// loop hands out and acknowledges messages until the consumer is closed.
-func (k *consumer) loop(ctx context.Context, opts driver.ConsumerOptions) {
+// consume hands out and acknowledges messages until the consumer is closed.
+func (k *consumer) consume(ctx context.Context, deliver func(*driver.Delivery)) error {
 	var d driver.Delivery
 	for m, err := range k.sub.Messages(ctx) {
 		if err == nil {
 			d = driver.Delivery{Partition: int32(m.Partition), Offset: int64(m.Offset), Payload: m.Value}
-			opts.Deliver(&d)
+			deliver(&d)
 			err = k.sub.Ack(m)
 		}
 		if err != nil {
-			if ctx.Err() == nil && opts.Failed != nil {
-				opts.Failed(fmt.Errorf("consumer %d of %s: %w", opts.ID, opts.Subscription, err))
-			}
-			return
+			return err
 		}
 	}
+	return nil
 }
 
-// Close ends delivery, commits what was acknowledged and closes the client.
+// work does the same for a worker.
+func (k *consumer) work(ctx context.Context, deliver func(*driver.Delivery)) error {
+	for job, err := range k.worker.Jobs(ctx) {
+		if err == nil {
+			deliver(&driver.Delivery{
+				Partition: int32(job.Partition), Offset: int64(job.Offset), Payload: job.Value, Redelivered: job.Attempt > 1,
+			})
+			err = k.worker.Ack(job)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Close ends delivery, gives back what waits for a worker, commits what was acknowledged and closes the client.
 func (k *consumer) Close(ctx context.Context) error {
-	k.cancel()
-	<-k.done
+	k.stop()
+	if k.worker != nil {
+		return errors.Join(k.worker.Close(ctx), k.client.Close(ctx))
+	}
 	err := k.sub.Close(ctx)
 	if errors.Is(err, client.ErrPartitionLost) {
 		err = nil // another consumer has, or had, these records again
