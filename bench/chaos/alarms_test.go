@@ -8,13 +8,15 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/bench/pause"
 )
 
 func TestAlarmsAreJudged(t *testing.T) {
 	begin := time.Date(2026, 3, 1, 8, 0, 0, 0, time.UTC)
 	away := func(broker int, from, lasts int) Injected {
 		e := Event{Row: "long-kill", Fault: "kill", Victims: []int{broker}, Hold: time.Duration(lasts) * time.Second}
-		return Injected{Event: e, at: begin.Add(time.Duration(from) * time.Second), Lasted: millis(e.Hold)}
+		return Injected{Event: e, at: begin.Add(time.Duration(from) * time.Second), Lasted: pause.Millis(e.Hold)}
 	}
 	twice := []Injected{away(2, 0, 20), away(2, 60, 20)}
 	short := []Injected{away(2, 0, 1)}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -177,10 +178,7 @@ func (l *load) publish(ctx context.Context, p *client.Producer, lane uint32, par
 			<-window
 		}
 		rec := client.Record{Value: payload.Encode(verify.ID{Producer: lane, Seq: seq}), Partition: client.OnPartition(int(part))}
-		// A message that was begun is never given up: what becomes of it must be known in the end.
-		if err := p.Send(context.WithoutCancel(ctx), rec, answered); err != nil {
-			answered(client.Receipt{}, err)
-		}
+		payload.Send(ctx, p, rec, answered)
 	}
 }
 
@@ -239,15 +237,13 @@ func (l *load) consume(ctx context.Context, s int, sub *client.Subscription) {
 }
 
 func (l *load) take(s int, m *client.Message) {
-	id, ok := payload.Decode(m.Value)
+	id, ok := payload.Delivered(l.ledger, s, strconv.Itoa(s), m)
 	if !ok {
-		l.ledger.Foreign(fmt.Sprintf("subscription %d partition %d offset %d: damaged", s, m.Partition, m.Offset))
 		return
 	}
 	part := int32(m.Partition)
 	l.books[s].delivered(m)
 	l.received(s, id, part, int64(m.Offset))
-	l.ledger.Delivered(s, verify.Arrival{Producer: id.Producer, Seq: id.Seq, Partition: part, Offset: int64(m.Offset)})
 	l.trail.Delivered(part, uint64(m.Offset), id)
 	l.delivered[s][part].Add(1)
 }

@@ -78,9 +78,7 @@ func (o Options) WithDefaults() Options {
 	o.Pairs = o.Pairs || pairs
 	o.Brokers = cmp.Or(o.Brokers, neededBrokers(o.Rows))
 	o.Replicas = cmp.Or(o.Replicas, o.Brokers)
-	if o.Progress == nil {
-		o.Progress = io.Discard
-	}
+	o.Progress = cmp.Or(o.Progress, io.Discard)
 	return o
 }
 

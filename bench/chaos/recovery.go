@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
+	"github.com/trunkline/trunkline/bench/pause"
 	"github.com/trunkline/trunkline/client"
 )
 
@@ -27,13 +28,13 @@ func (r *run) awaitRecovery(ctx context.Context, f *Injected, started time.Time)
 		return err
 	}
 	ready := time.Now()
-	f.Restart = millis(ready.Sub(started))
+	f.Restart = pause.Millis(ready.Sub(started))
 	var idleErr error
 	var reading sync.WaitGroup
 	reading.Go(func() {
 		var took time.Duration
 		took, idleErr = r.idle.Leads(ctx, ready, 1)
-		f.Idle = millis(took)
+		f.Idle = pause.Millis(took)
 	})
 	err := r.awaitLoad(ctx, ready)
 	now := time.Now()
@@ -44,8 +45,8 @@ func (r *run) awaitRecovery(ctx context.Context, f *Injected, started time.Time)
 	if err = errors.Join(err, idleErr); err != nil {
 		return err
 	}
-	f.CatchUp = millis(now.Sub(ready))
-	f.Pause = millis(max(r.load.pauses.Longest(r.load.acked.Partitions(), f.at, now), r.commits.pauses.Longest([]int32{0}, f.at, now)))
+	f.CatchUp = pause.Millis(now.Sub(ready))
+	f.Pause = pause.Millis(max(r.load.pauses.Longest(r.load.acked.Partitions(), f.at, now), r.commits.pauses.Longest([]int32{0}, f.at, now)))
 	f.Pauses = r.stepPauses(now)
 	return nil
 }
@@ -80,7 +81,7 @@ func (r *run) stepPauses(end time.Time) (all []float64) {
 	steps := append(r.stage.Steps, end)
 	for i, from := range steps[:len(steps)-1] {
 		for part := range int32(r.opts.Partitions) {
-			all = append(all, millis(r.load.pauses.Longest([]int32{part}, from, steps[i+1])))
+			all = append(all, pause.Millis(r.load.pauses.Longest([]int32{part}, from, steps[i+1])))
 		}
 	}
 	return all

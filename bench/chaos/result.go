@@ -169,8 +169,6 @@ func Times(faults []Injected) (paused, restart, catchUp, idle pause.Stats) {
 	return pause.Of(pauses), pause.Of(restarts), pause.Of(catchUps), pause.Of(idles)
 }
 
-func millis(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
-
 func duration(ms float64) time.Duration { return time.Duration(ms * float64(time.Millisecond)) }
 
 // Print writes the table of faults and the verdict.

@@ -74,7 +74,7 @@ func (r *Result) checkScenario(row *fault.Scenario, mixed bool, slack float64) S
 		{"p99", out.Pause.P99, row.Limit.P99, &out.Limit.P99, enoughForP99},
 		{"max", out.Pause.Max, row.Limit.Max, &out.Limit.Max, 0},
 	} {
-		*l.to = millis(l.limit) * slack
+		*l.to = pause.Millis(l.limit) * slack
 		if l.limit > 0 && len(pauses) >= l.enough && l.is > *l.to {
 			out.Slow = append(out.Slow, fmt.Sprintf("publish pause %s %.0f ms, allowed are %.0f", l.what, l.is, *l.to))
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/observe"
+	"github.com/trunkline/trunkline/bench/pause"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/client"
 )
@@ -221,7 +222,7 @@ func (r *run) injectAll(ctx context.Context) error {
 		if ended, err = r.inject(ctx, e); err != nil {
 			return fmt.Errorf("fault %d, %v: %w", i+1, e, err)
 		}
-		f.Lasted = millis(ended.Sub(f.at))
+		f.Lasted = pause.Millis(ended.Sub(f.at))
 		r.res.Faults = append(r.res.Faults, f)
 		if !r.keepsRecords() {
 			r.allRun(i + 2)

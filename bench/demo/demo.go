@@ -54,9 +54,7 @@ func (o Options) WithDefaults() Options {
 	o.Kills = cmp.Or(o.Kills, 5)
 	o.Rate = cmp.Or(o.Rate, 4000)
 	o.Hold = cmp.Or(o.Hold, 1500*time.Millisecond)
-	if o.Progress == nil {
-		o.Progress = io.Discard
-	}
+	o.Progress = cmp.Or(o.Progress, io.Discard)
 	return o
 }
 

@@ -58,3 +58,15 @@ func profiles(d driver.Driver, wanted string) ([]Selection, error) {
 	}
 	return found, nil
 }
+
+// ParseAll calls [Parse] for each spec and concatenates the results.
+func ParseAll(specs []string) (all []Selection, err error) {
+	for _, spec := range specs {
+		found, err := Parse(spec)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, found...)
+	}
+	return all, nil
+}

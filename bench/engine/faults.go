@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/trunkline/trunkline/bench/pause"
 	"github.com/trunkline/trunkline/bench/results"
 	"github.com/trunkline/trunkline/bench/workload"
 )
@@ -134,12 +135,10 @@ func (r *run) measured() []results.Fault {
 		}
 		list = append(list, results.Fault{
 			Kind: string(s.kind), Node: s.node, At: (s.at - from).Seconds(), Back: (s.back - from).Seconds(), Led: len(s.led),
-			PublishPause:  milliseconds(r.pauses.publishing(hit, gap{s.at, s.back}, now)),
-			DeliveryPause: milliseconds(r.pauses.delivering(hit, gap{s.at, s.back}, now)),
-			ReturnPause:   milliseconds(r.pauses.within(gap{s.back, next}, now)),
+			PublishPause:  pause.Millis(r.pauses.publishing(hit, gap{s.at, s.back}, now)),
+			DeliveryPause: pause.Millis(r.pauses.delivering(hit, gap{s.at, s.back}, now)),
+			ReturnPause:   pause.Millis(r.pauses.within(gap{s.back, next}, now)),
 		})
 	}
 	return list
 }
-
-func milliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/bench/driver"
@@ -136,10 +137,7 @@ func (o *Options) play(ctx context.Context, base string, sel drivers.Selection, 
 
 // introduce notes what a system says of itself, once.
 func (r *Result) introduce(a driver.About) {
-	for i := range r.Abouts {
-		if r.Abouts[i].System == a.System && r.Abouts[i].Profile == a.Profile {
-			return
-		}
+	if !slices.ContainsFunc(r.Abouts, func(b driver.About) bool { return b.System == a.System && b.Profile == a.Profile }) {
+		r.Abouts = append(r.Abouts, a)
 	}
-	r.Abouts = append(r.Abouts, a)
 }

@@ -36,18 +36,20 @@ func decimal(v float64) string { return fmt.Sprintf("%.1f", v) }
 
 // spreadOf makes the three figures of a spread.
 func spreadOf(name, last string, of func(r *Measured) *Spread) []figure {
-	at := func(value func(s *Spread) float64) func(r *Measured) (float64, bool) {
-		return func(r *Measured) (float64, bool) {
-			if s := of(r); s != nil {
-				return value(s), true
-			}
-			return 0, false
-		}
-	}
 	return []figure{
-		{name + " p50", at(func(s *Spread) float64 { return s.P50 }), millis},
-		{name + " p99", at(func(s *Spread) float64 { return s.P99 }), millis},
-		{name + " " + last, at(func(s *Spread) float64 { return s.Max }), millis},
+		{name + " p50", within(of, func(s *Spread) float64 { return s.P50 }), millis},
+		{name + " p99", within(of, func(s *Spread) float64 { return s.P99 }), millis},
+		{name + " " + last, within(of, func(s *Spread) float64 { return s.Max }), millis},
+	}
+}
+
+// within reads a value from a part of a run. A run whose part is nil does not have the value.
+func within[P any, V int | float64](part func(*Measured) *P, value func(*P) V) func(*Measured) (float64, bool) {
+	return func(r *Measured) (float64, bool) {
+		if p := part(r); p != nil {
+			return float64(value(p)), true
+		}
+		return 0, false
 	}
 }
 
@@ -83,10 +85,10 @@ var figures = slices.Concat(
 )
 
 var besides = []figure{
-	{"steady client p99: quiet", beside99(func(b *Bystander) float64 { return b.Quiet.P99 }), millis},
-	{"steady client p99: meanwhile", beside99(func(b *Bystander) float64 { return b.Storm.P99 }), millis},
-	{"steady client p99: times the quiet one", beside99(func(b *Bystander) float64 { return b.Storm.P99 / b.Quiet.P99 }), decimal},
-	{"steady client: failed publishes", beside99(func(b *Bystander) float64 { return float64(b.Failed) }), whole},
+	{"steady client p99: quiet", within(measuredBystander, func(b *Bystander) float64 { return b.Quiet.P99 }), millis},
+	{"steady client p99: meanwhile", within(measuredBystander, func(b *Bystander) float64 { return b.Storm.P99 }), millis},
+	{"steady client p99: times the quiet one", within(measuredBystander, func(b *Bystander) float64 { return b.Storm.P99 / b.Quiet.P99 }), decimal},
+	{"steady client: failed publishes", within(measuredBystander, func(b *Bystander) float64 { return float64(b.Failed) }), whole},
 }
 
 var publishes = []figure{
@@ -94,48 +96,32 @@ var publishes = []figure{
 	{"clients silent since the fault", func(r *Measured) (float64, bool) { return float64(r.Silent), r.Longest != nil }, whole},
 	{"published", lived(func(r *Measured) int { return r.Published }), whole},
 	{"failed publishes", lived(func(r *Measured) int { return r.Failed }), whole},
-	{"lost", checked(func(v *verify.Report) int { return v.Lost }), whole},
-	{"repeated", checked(func(v *verify.Report) int { return v.Duplicated }), whole},
-	{"reordered", checked(func(v *verify.Report) int { return v.Reordered }), whole},
-	{"other broken promises", checked(func(v *verify.Report) int { return v.Phantom + v.Gaps + v.Diverged }), whole},
+	{"lost", within(checked, func(v *verify.Report) int { return v.Lost }), whole},
+	{"repeated", within(checked, func(v *verify.Report) int { return v.Duplicated }), whole},
+	{"reordered", within(checked, func(v *verify.Report) int { return v.Reordered }), whole},
+	{"other broken promises", within(checked, func(v *verify.Report) int { return v.Phantom + v.Gaps + v.Diverged }), whole},
 }
 
 func lived(of func(r *Measured) int) func(r *Measured) (float64, bool) {
 	return func(r *Measured) (float64, bool) { return float64(of(r)), r.Publish != nil }
 }
 
-func checked(of func(v *verify.Report) int) func(r *Measured) (float64, bool) {
-	return func(r *Measured) (float64, bool) {
-		if r.Checked == nil {
-			return 0, false
-		}
-		return float64(of(r.Checked)), true
-	}
-}
+func checked(r *Measured) *verify.Report { return r.Checked }
 
 var idles = []figure{
-	{"brokers: KiB for each client", idle(func(i *Idle) float64 { return i.KiBPerClient }), decimal},
-	{"brokers: % of one core", idle(func(i *Idle) float64 { return i.CPUPercent }), decimal},
-	{"brokers: % of one core without clients", idle(func(i *Idle) float64 { return i.EmptyPercent }), decimal},
-	{"clients: KiB for each", idle(func(i *Idle) float64 { return i.ClientsKiB }), decimal},
+	{"brokers: KiB for each client", within(idle, func(i *Idle) float64 { return i.KiBPerClient }), decimal},
+	{"brokers: % of one core", within(idle, func(i *Idle) float64 { return i.CPUPercent }), decimal},
+	{"brokers: % of one core without clients", within(idle, func(i *Idle) float64 { return i.EmptyPercent }), decimal},
+	{"clients: KiB for each", within(idle, func(i *Idle) float64 { return i.ClientsKiB }), decimal},
 }
 
-func idle(of func(i *Idle) float64) func(r *Measured) (float64, bool) {
-	return func(r *Measured) (float64, bool) {
-		if r.Idle == nil {
-			return 0, false
-		}
-		return of(r.Idle), true
-	}
-}
+func idle(r *Measured) *Idle { return r.Idle }
 
-func beside99(of func(b *Bystander) float64) func(r *Measured) (float64, bool) {
-	return func(r *Measured) (float64, bool) {
-		if r.Bystander == nil || r.Bystander.Quiet == nil || r.Bystander.Storm == nil {
-			return 0, false
-		}
-		return of(r.Bystander), true
+func measuredBystander(r *Measured) *Bystander {
+	if r.Bystander == nil || r.Bystander.Quiet == nil || r.Bystander.Storm == nil {
+		return nil
 	}
+	return r.Bystander
 }
 
 // Table is a scenario on all systems: medians over the rounds.

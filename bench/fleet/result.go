@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/bench/pause"
 	"github.com/trunkline/trunkline/bench/results"
 	"github.com/trunkline/trunkline/bench/verify"
 )
@@ -84,7 +85,7 @@ func spread(times []time.Duration) *Spread {
 	slices.Sort(times)
 	at := func(share float64) float64 {
 		i := int(math.Ceil(share*float64(len(times)))) - 1
-		return milliseconds(times[min(max(i, 0), len(times)-1)])
+		return pause.Millis(times[min(max(i, 0), len(times)-1)])
 	}
 	s := &Spread{Count: len(times), P50: at(0.5), P99: at(0.99), Max: at(1)}
 	for i := range curvePoints + 1 {
@@ -93,8 +94,6 @@ func spread(times []time.Duration) *Spread {
 	}
 	return s
 }
-
-func milliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
 // Bystander is a client that was connected before the others and publishes small messages at a steady rate.
 type Bystander struct {

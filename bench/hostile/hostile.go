@@ -39,9 +39,7 @@ func (o Options) WithDefaults() Options {
 	o.Brokers = cmp.Or(o.Brokers, 3)
 	o.Rate = cmp.Or(o.Rate, 200)
 	o.MaxRSS = cmp.Or(o.MaxRSS, 1024)
-	if o.Progress == nil {
-		o.Progress = io.Discard
-	}
+	o.Progress = cmp.Or(o.Progress, io.Discard)
 	return o
 }
 
@@ -120,26 +118,15 @@ func (r *run) violation(format string, args ...any) {
 }
 
 // aim creates the two topics and learns what the attacker must know.
-func (r *run) aim(ctx context.Context) error {
-	r.aims = &targets{brokers: r.Cluster.Brokers(), partitions: partitions}
-	var err error
-	if r.aims.bombs, err = makeBombs(); err != nil {
-		return fmt.Errorf("bombs: %w", err)
-	}
-	replicas := min(3, r.opts.Brokers)
-	for name, spec := range map[string]client.TopicSpec{
-		checkedName: {Partitions: partitions, Replicas: replicas},
-		targetName: {Partitions: partitions, Replicas: replicas,
-			TopicConfig: client.TopicConfig{RetentionBytes: keepBytes, SegmentBytes: keepBytes / 2}},
-	} {
-		if _, err := r.Client.Admin().CreateTopic(ctx, name, spec); err != nil {
-			return err
-		}
-	}
-	if r.aims.checked, r.aims.ledChecked, err = leaders(ctx, r.Client, checkedName); err != nil {
+func (r *run) aim(ctx context.Context) (err error) {
+	spec := client.TopicSpec{Partitions: partitions, Replicas: min(3, r.opts.Brokers)}
+	if _, err := r.Client.Admin().CreateTopic(ctx, checkedName, spec); err != nil {
 		return err
 	}
-	r.aims.target, r.aims.led, err = leaders(ctx, r.Client, targetName)
+	if r.aims, err = createTarget(ctx, r.Client, r.Cluster.Brokers()); err != nil {
+		return err
+	}
+	r.aims.checked, r.aims.ledChecked, err = leaders(ctx, r.Client, checkedName)
 	return err
 }
 

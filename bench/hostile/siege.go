@@ -32,10 +32,11 @@ const endSiege = 5 * time.Second // bound on removing the topic
 // Run attacks until ctx ends. Once a second, and at last, it tells how much was thrown since the beginning: offered, done, half (open),
 // refused and failed (handshakes of the storm), frames, cut (streams), missed (shots that did not get in).
 func (s *Siege) Run(ctx context.Context, c *client.Client, tell func(map[string]int64)) error {
-	a, err := s.aim(ctx, c)
+	a, err := createTarget(ctx, c, s.Brokers)
 	if err != nil {
 		return err
 	}
+	a.spared = s.Spared
 	st := &storm{limit: rate.NewLimiter(rate.Limit(s.Handshakes), s.Lanes)}
 	for _, b := range s.Brokers {
 		st.addrs = append(st.addrs, b.Listen)
@@ -61,14 +62,14 @@ func (s *Siege) Run(ctx context.Context, c *client.Client, tell func(map[string]
 	return errors.Join(err, c.Admin().DeleteTopic(end, targetName))
 }
 
-// aim makes the target and learns who leads it.
-func (s *Siege) aim(ctx context.Context, c *client.Client) (*targets, error) {
-	a := &targets{brokers: s.Brokers, partitions: partitions, spared: s.Spared}
+// createTarget creates the target topic and learns who leads it.
+func createTarget(ctx context.Context, c *client.Client, brokers []cluster.Broker) (*targets, error) {
+	a := &targets{brokers: brokers, partitions: partitions}
 	var err error
 	if a.bombs, err = makeBombs(); err != nil {
 		return nil, fmt.Errorf("bombs: %w", err)
 	}
-	spec := client.TopicSpec{Partitions: partitions, Replicas: min(3, len(s.Brokers))}
+	spec := client.TopicSpec{Partitions: partitions, Replicas: min(3, len(brokers))}
 	spec.RetentionBytes, spec.SegmentBytes = keepBytes, keepBytes/2
 	if _, err := c.Admin().CreateTopic(ctx, targetName, spec); err != nil {
 		return nil, err

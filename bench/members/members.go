@@ -60,9 +60,7 @@ func (o Options) WithDefaults() Options {
 	o.Load = cmp.Or(o.Load, 0.5)
 	o.CargoMB = cmp.Or(o.CargoMB, 2048)
 	o.Many = o.Many.WithDefaults()
-	if o.Progress == nil {
-		o.Progress = io.Discard
-	}
+	o.Progress = cmp.Or(o.Progress, io.Discard)
 	return o
 }
 

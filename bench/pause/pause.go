@@ -107,8 +107,10 @@ func Of(values []time.Duration) Stats {
 	slices.Sort(sorted)
 	rank := func(q float64) float64 {
 		i := int(q*float64(len(sorted))+0.999999) - 1
-		d := sorted[min(max(i, 0), len(sorted)-1)]
-		return float64(d.Microseconds()) / 1000
+		return Millis(sorted[min(max(i, 0), len(sorted)-1)])
 	}
 	return Stats{P50: rank(0.50), P99: rank(0.99), Max: rank(1)}
 }
+
+// Millis returns d in milliseconds, as results report it: with a precision of one microsecond.
+func Millis(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"slices"
 
 	"gonum.org/v1/plot"
@@ -96,12 +97,7 @@ func curve(l *results.Latency) plotter.XYs {
 	for _, pt := range points {
 		all = append(all, plotter.XY{X: nines(pt[0], l.Count), Y: pt[1]})
 	}
-	slices.SortStableFunc(all, func(a, b plotter.XY) int {
-		if a.X < b.X || a.X == b.X && a.Y < b.Y {
-			return -1
-		}
-		return 1
-	})
+	slices.SortStableFunc(all, func(a, b plotter.XY) int { return cmp.Or(cmp.Compare(a.X, b.X), cmp.Compare(a.Y, b.Y)) })
 	return thin(all)
 }
 

@@ -49,9 +49,7 @@ func (o DayOptions) WithDefaults() DayOptions {
 	o.Every = cmp.Or(o.Every, 5*time.Second)
 	o.Time = cmp.Or(o.Time, time.Hour)
 	o.MaxGrowth = cmp.Or(o.MaxGrowth, 1.5)
-	if o.Progress == nil {
-		o.Progress = io.Discard
-	}
+	o.Progress = cmp.Or(o.Progress, io.Discard)
 	return o
 }
 

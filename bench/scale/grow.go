@@ -16,6 +16,7 @@ import (
 	"github.com/trunkline/trunkline/bench/observe"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -44,9 +45,7 @@ func (o GrowOptions) WithDefaults() GrowOptions {
 	o.Partitions = cmp.Or(o.Partitions, 1000)
 	o.FillMB = cmp.Or(o.FillMB, 256)
 	o.RateMB = cmp.Or(o.RateMB, 2)
-	if o.Progress == nil {
-		o.Progress = io.Discard
-	}
+	o.Progress = cmp.Or(o.Progress, io.Discard)
 	return o
 }
 
@@ -175,15 +174,7 @@ func (r *run) leadersHome(ctx context.Context) error {
 
 // until waits until something holds, and says what it was waiting for if ctx ends.
 func (r *run) until(ctx context.Context, what func(context.Context) error) error {
-	for {
-		err := what(ctx)
-		if err == nil {
-			return nil
-		}
-		if serr := testbed.Sleep(ctx, 100*time.Millisecond); serr != nil {
-			return fmt.Errorf("%w: %w", serr, err)
-		}
-	}
+	return wait.Until(ctx, 100*time.Millisecond, func() error { return what(ctx) })
 }
 
 // grow lets a broker join and waits until it has its share.
@@ -266,9 +257,6 @@ func (r *run) watchFlow(ctx context.Context, f *flow) {
 func (f *flow) add(sender string, now look) {
 	last, seen := f.last[sender]
 	f.last[sender] = now
-	if !seen {
-		last.lanes = map[string]float64{}
-	}
 	speed := 0.0
 	for lane, n := range now.lanes {
 		f.sent[lane] += n - last.lanes[lane]

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/bench/chaos/payload"
@@ -14,6 +15,7 @@ import (
 	"github.com/trunkline/trunkline/bench/trial"
 	"github.com/trunkline/trunkline/bench/vitals"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // Options say what to do. Zero fields take the defaults of WithDefaults.
@@ -49,9 +51,7 @@ func (o Options) WithDefaults() Options {
 	o.MaxPause = cmp.Or(o.MaxPause, 500*time.Millisecond)
 	o.MaxMemory = cmp.Or(o.MaxMemory, 1.5)
 	o.MaxRestart = cmp.Or(o.MaxRestart, 20*time.Second)
-	if o.Progress == nil {
-		o.Progress = io.Discard
-	}
+	o.Progress = cmp.Or(o.Progress, io.Discard)
 	return o
 }
 
@@ -164,32 +164,23 @@ func (r *run) createTopic(ctx context.Context) (created time.Duration, err error
 		return 0, err
 	}
 	created = time.Since(began)
-	for {
-		without, err := r.leaderless(ctx)
-		if err == nil && without == 0 {
-			return created, nil
-		}
-		if serr := testbed.Sleep(ctx, 20*time.Millisecond); serr != nil {
-			return 0, fmt.Errorf("%d of %d partitions have no leader: %w", without, r.opts.Partitions, errors.Join(serr, err))
-		}
-	}
+	return created, wait.Until(ctx, 20*time.Millisecond, func() error { return r.leaderless(ctx) })
 }
 
-// leaderless counts partitions for which no broker says that it leads and serves.
-func (r *run) leaderless(ctx context.Context) (int, error) {
+// leaderless returns an error while there are partitions for which no broker says that it leads and serves.
+func (r *run) leaderless(ctx context.Context) error {
 	d, err := r.Client.Admin().DescribeTopic(ctx, topic)
 	if err != nil {
-		return r.opts.Partitions, err
+		return err
 	}
 	n := 0
 	for _, p := range d.Partitions {
-		leads := false
-		for _, s := range p.States {
-			leads = leads || (s.Err == nil && s.Leading)
-		}
-		if !leads {
+		if !slices.ContainsFunc(p.States, func(s client.ReplicaState) bool { return s.Err == nil && s.Leading }) {
 			n++
 		}
 	}
-	return n, nil
+	if n > 0 {
+		return fmt.Errorf("%d of %d partitions have no leader", n, r.opts.Partitions)
+	}
+	return nil
 }

@@ -36,9 +36,7 @@ func (o SizesOptions) WithDefaults() SizesOptions {
 	o.Rounds = max(cmp.Or(o.Rounds, 3), 1)
 	o.Idle = cmp.Or(o.Idle, 10*time.Second)
 	o.MaxGrowth = cmp.Or(o.MaxGrowth, 1.5)
-	if o.Progress == nil {
-		o.Progress = io.Discard
-	}
+	o.Progress = cmp.Or(o.Progress, io.Discard)
 	return o
 }
 

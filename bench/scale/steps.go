@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/trial"
 	"github.com/trunkline/trunkline/bench/vitals"
@@ -92,15 +93,11 @@ func (r *run) restartAll(ctx context.Context, how string, end func(context.Conte
 		}
 	}
 	began := time.Now()
-	for _, b := range brokers {
-		if err := r.Cluster.Spawn(b.ID); err != nil {
-			return 0, 0, err
-		}
+	if err := fault.Spawn(r.Cluster, fault.IDs(brokers)); err != nil {
+		return 0, 0, err
 	}
-	for _, b := range brokers {
-		if err := r.Cluster.WaitReady(ctx, b.ID); err != nil {
-			return 0, 0, err
-		}
+	if err := fault.Ready(ctx, r.Cluster, fault.IDs(brokers)); err != nil {
+		return 0, 0, err
 	}
 	ready = time.Since(began)
 	if err := r.numbers.Extend(ctx, r.Client); err != nil {

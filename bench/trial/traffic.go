@@ -25,10 +25,7 @@ func (t *Trial) send(ctx context.Context, n int) {
 	t.history = append(t.history, verify.Sent{Outcome: verify.Pending})
 	t.mu.Unlock()
 	t.publishPauses.Sent(part, time.Now())
-	err := t.producer.Send(context.WithoutCancel(ctx), rec, func(rc client.Receipt, err error) { t.answered(n, part, rc, err) })
-	if err != nil {
-		t.answered(n, part, client.Receipt{}, err)
-	}
+	payload.Send(ctx, t.producer, rec, func(rc client.Receipt, err error) { t.answered(n, part, rc, err) })
 }
 
 func (t *Trial) answered(n int, part int32, rc client.Receipt, err error) {

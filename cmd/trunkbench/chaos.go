@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -55,12 +54,8 @@ need root, nft and ip (Debian: nftables, iproute2): the harness and each broker 
 			if err := isolate(o.WithDefaults().Rows); err != nil {
 				return err
 			}
-			if o.Binary == "" {
-				self, err := os.Executable()
-				if err != nil {
-					return err
-				}
-				o.Binary = filepath.Join(filepath.Dir(self), "trunklined")
+			if err := findDaemon(&o.Binary); err != nil {
+				return err
 			}
 			runs := []chaos.Options{o}
 			if each {

@@ -39,13 +39,9 @@ func (b *besides) flags(cmd *cobra.Command) {
 // run runs the rows on the systems in turns: a row on every system, then the next row, and all of it again with the next seed, so
 // that all of a round get the same schedule. Each result is a line of JSON; a table of all comes at the end.
 func (b *besides) run(cmd *cobra.Command, o *chaos.Options) error {
-	var systems []drivers.Selection
-	for _, spec := range b.systems {
-		found, err := drivers.Parse(spec)
-		if err != nil {
-			return err
-		}
-		systems = append(systems, found...)
+	systems, err := drivers.ParseAll(b.systems)
+	if err != nil {
+		return err
 	}
 	one := peers.Options{WarmUp: b.warmUp, Rate: b.rate, Options: chaos.Options{
 		Count: o.Count, Every: o.Every, Seed: o.Seed, Partitions: o.Partitions, Producers: o.Producers,

@@ -31,12 +31,8 @@ func fleetCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			for _, spec := range systems {
-				found, err := drivers.Parse(spec)
-				if err != nil {
-					return err
-				}
-				o.Systems = append(o.Systems, found...)
+			if o.Systems, err = drivers.ParseAll(systems); err != nil {
+				return err
 			}
 			o.Command, o.Typed, o.Say = []string{self, "fleet-client"}, commandLine(cmd), newLive(cmd.ErrOrStderr()).say
 			if err := o.Check(); err != nil {

@@ -3,8 +3,6 @@ package main
 import (
 	"encoding/json"
 	"errors"
-	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -22,12 +20,8 @@ func hostileCommand() *cobra.Command {
   trunkbench hostile --seed 7 --shot 41       # replay only that test case`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if o.Binary == "" {
-				self, err := os.Executable()
-				if err != nil {
-					return err
-				}
-				o.Binary = filepath.Join(filepath.Dir(self), "trunklined")
+			if err := findDaemon(&o.Binary); err != nil {
+				return err
 			}
 			o.Progress = cmd.ErrOrStderr()
 			res, err := hostile.Run(cmd.Context(), o)

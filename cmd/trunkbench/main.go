@@ -2,7 +2,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -48,11 +47,9 @@ func demoCommand() *cobra.Command {
   trunkbench demo --hang          # leaders are stopped (SIGSTOP), not killed`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			self, err := os.Executable()
-			if err != nil {
+			if err := findDaemon(&o.Binary); err != nil {
 				return err
 			}
-			o.Binary = cmp.Or(o.Binary, filepath.Join(filepath.Dir(self), "trunklined"))
 			o.Progress = cmd.ErrOrStderr()
 			res, err := demo.Run(cmd.Context(), o)
 			if err != nil {
@@ -82,4 +79,14 @@ func demoCommand() *cobra.Command {
 	f.DurationVar(&o.Hold, "hold", o.Hold, "how long a killed or stopped broker stays down")
 	f.BoolVar(&o.Keep, "keep", false, "keep the brokers' logs and data")
 	return cmd
+}
+
+// findDaemon sets an empty path to the trunklined beside this program.
+func findDaemon(path *string) error {
+	if *path != "" {
+		return nil
+	}
+	self, err := os.Executable()
+	*path = filepath.Join(filepath.Dir(self), "trunklined")
+	return err
 }

@@ -122,12 +122,9 @@ func (m *measuring) measure(cmd *cobra.Command, list ...*workload.Workload) erro
 	if m.rounds < 1 || m.rounds > 100 {
 		return fmt.Errorf("--rounds %d is outside 1 to 100", m.rounds)
 	}
-	for _, spec := range m.systems {
-		found, err := drivers.Parse(spec)
-		if err != nil {
-			return err
-		}
-		opts.Systems = append(opts.Systems, found...)
+	var err error
+	if opts.Systems, err = drivers.ParseAll(m.systems); err != nil {
+		return err
 	}
 	if len(list) == 0 {
 		for _, name := range m.workloads {

@@ -4,8 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -25,12 +23,8 @@ The command fails if a guarantee is violated. Missed performance targets are onl
   trunkbench members --scenario roll --rounds 3`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if o.Binary == "" {
-				self, err := os.Executable()
-				if err != nil {
-					return err
-				}
-				o.Binary = filepath.Join(filepath.Dir(self), "trunklined")
+			if err := findDaemon(&o.Binary); err != nil {
+				return err
 			}
 			o.Progress = cmd.ErrOrStderr()
 			points, err := members.Run(cmd.Context(), o)

@@ -3,8 +3,6 @@ package main
 import (
 	"encoding/json"
 	"errors"
-	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -25,12 +23,8 @@ func scaleCommand() *cobra.Command {
   trunkbench scale --day 1h`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if o.Binary == "" {
-				self, err := os.Executable()
-				if err != nil {
-					return err
-				}
-				o.Binary = filepath.Join(filepath.Dir(self), "trunklined")
+			if err := findDaemon(&o.Binary); err != nil {
+				return err
 			}
 			o.Progress = cmd.ErrOrStderr()
 			switch {

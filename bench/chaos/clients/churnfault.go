@@ -121,10 +121,7 @@ func (c churnClient) Publish(
 	}
 	opened()
 	for i, v := range values {
-		done := func(r client.Receipt, err error) { answered(i, r, err) }
-		if err := p.Send(context.WithoutCancel(ctx), client.Record{Value: v}, done); err != nil {
-			answered(i, client.Receipt{}, err)
-		}
+		payload.Send(ctx, p, client.Record{Value: v}, func(r client.Receipt, err error) { answered(i, r, err) })
 	}
 	return p.Close(ctx)
 }

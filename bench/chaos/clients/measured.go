@@ -108,10 +108,7 @@ func (m *measured) publish(ctx context.Context, p *client.Producer, part int, id
 		payload.Answered(m.ledger, id, r, err)
 		done(err)
 	}
-	rec := client.Record{Value: value, Partition: client.OnPartition(part)}
-	if err := p.Send(context.WithoutCancel(ctx), rec, answered); err != nil {
-		answered(client.Receipt{}, err)
-	}
+	payload.Send(ctx, p, client.Record{Value: value, Partition: client.OnPartition(part)}, answered)
 }
 
 // take is the fast subscription.

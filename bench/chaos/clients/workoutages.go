@@ -92,12 +92,9 @@ func (o *workOutages) without(ctx context.Context, id int, do func() error) erro
 	}
 	o.Count("leader_kills", 1)
 	failed := do()
-	if err := o.Cluster.Spawn(id); err != nil {
-		return errors.Join(failed, err)
-	}
 	starting, cancelStart := context.WithTimeout(context.WithoutCancel(ctx), fault.RecoverLimit)
 	defer cancelStart()
-	return errors.Join(failed, o.Cluster.WaitReady(starting, id))
+	return errors.Join(failed, o.Cluster.Start(starting, id))
 }
 
 func (o *workOutages) stop(ctx context.Context, id int) error {

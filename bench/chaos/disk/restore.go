@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"time"
@@ -63,12 +62,10 @@ func snapshotOf(c *cluster.Cluster, id int) string {
 
 // copyInto copies the content of a directory into another, with its hard links and holes. The copy is durable, since a power cut may follow.
 func copyInto(ctx context.Context, from, to string) error {
-	for _, args := range [][]string{{"cp", "-a", "--sparse=always", from + "/.", to}, {"sync", "--file-system", to}} {
-		if out, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput(); err != nil {
-			return fmt.Errorf("%s: %w: %s", strings.Join(args, " "), err, out)
-		}
+	if err := command(ctx, "cp", "-a", "--sparse=always", from+"/.", to); err != nil {
+		return err
 	}
-	return nil
+	return command(ctx, "sync", "--file-system", to)
 }
 
 // snapshot copies the data directories of brokers at one instant, and then publishes records until every broker has them.

@@ -197,10 +197,7 @@ func (g *growShrink) killOne(ctx context.Context, id int, down time.Duration) er
 	if err := testbed.Sleep(ctx, down); err != nil {
 		return err
 	}
-	if err := g.Cluster.Spawn(id); err != nil {
-		return err
-	}
-	if err := g.Cluster.WaitReady(ctx, id); err != nil {
+	if err := g.Cluster.Start(ctx, id); err != nil {
 		return err
 	}
 	return g.caughtUp(ctx)

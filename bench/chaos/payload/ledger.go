@@ -1,6 +1,7 @@
 package payload
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
@@ -25,6 +26,14 @@ func Outcome(err error) verify.Outcome {
 func Class(err error) history.Class { return classes[Outcome(err)] }
 
 var classes = map[verify.Outcome]history.Class{verify.Acked: history.OK, verify.NotAppended: history.Fail, verify.Unknown: history.Unknown}
+
+// Send publishes a record and calls answered exactly once, also if the producer refuses it. The end of ctx does not
+// abandon the record, because checkers must know the outcome of every publish that began.
+func Send(ctx context.Context, p *client.Producer, r client.Record, answered func(client.Receipt, error)) {
+	if err := p.Send(context.WithoutCancel(ctx), r, answered); err != nil {
+		answered(client.Receipt{}, err)
+	}
+}
 
 // Answered enters the answer to a publish into a ledger.
 func Answered(l *verify.Ledger, id verify.ID, r client.Receipt, err error) {

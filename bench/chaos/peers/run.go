@@ -16,6 +16,7 @@ import (
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/bench/pause"
 	"github.com/trunkline/trunkline/bench/testbed"
 )
 
@@ -249,21 +250,21 @@ func (r *run) inject(ctx context.Context, f *chaos.Injected, begun time.Time) er
 		return err
 	}
 	back := time.Now()
-	f.Lasted = millis(back.Sub(begun))
+	f.Lasted = pause.Millis(back.Sub(begun))
 	starting, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
 	if err := fault.Each(f.Victims, func(id int) error { return r.system.Start(starting, id) }); err != nil {
 		return fmt.Errorf("did not come back: %w", err)
 	}
 	healthy := time.Now()
-	f.Restart = millis(healthy.Sub(back))
+	f.Restart = pause.Millis(healthy.Sub(back))
 	acked := r.load.acked.Now()
 	if err := fault.Within(ctx, fault.RecoverLimit, func(context.Context) error { return r.load.acked.Since(acked) }); err != nil {
 		return fmt.Errorf("healthy, but not recovered: %w", err)
 	}
 	now := time.Now()
-	f.CatchUp = millis(now.Sub(healthy))
-	f.Pause = millis(r.load.pauses.Longest(r.load.acked.Partitions(), begun, now))
+	f.CatchUp = pause.Millis(now.Sub(healthy))
+	f.Pause = pause.Millis(r.load.pauses.Longest(r.load.acked.Partitions(), begun, now))
 	return nil
 }
 
@@ -328,5 +329,3 @@ func (r *run) cleanUp(ctx context.Context) error {
 	}
 	return errors.Join(append(errs, r.lock.Close())...)
 }
-
-func millis(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }

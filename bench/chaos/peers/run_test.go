@@ -18,6 +18,7 @@ import (
 	"github.com/trunkline/trunkline/bench/driver"
 	"github.com/trunkline/trunkline/bench/driver/jetstream"
 	"github.com/trunkline/trunkline/bench/driver/planted"
+	"github.com/trunkline/trunkline/bench/pause"
 )
 
 func TestSystemsGetTheSameScheduleAndNobodyIsHitWhileStarting(t *testing.T) {
@@ -73,7 +74,7 @@ func killALeader(t *testing.T, profile string, found func(*Result) int64) {
 	f := res.Faults[0]
 	require.Len(t, f.Victims, 1)
 	// A pause begins with the first message that waits: a partition's come 0.75 ms apart.
-	require.Greater(t, f.Pause, 0.9*millis(f.Hold)-5, "nobody takes over from an imaginary node")
+	require.Greater(t, f.Pause, 0.9*pause.Millis(f.Hold)-5, "nobody takes over from an imaginary node")
 	require.Positive(t, res.Acked)
 	if profile == "sound" {
 		require.Empty(t, res.Broken, "%v", res.Examples)

@@ -20,7 +20,7 @@ func faultPanel(r *Run, looks map[string]drawing.Look) panel {
 	l := lanes{run: r, looks: looks, n: n}
 	var names drawing.Ticks
 	for b := range n {
-		names = append(names, plot.Tick{Value: l.y(b + 1), Label: "broker " + itoa(b+1)})
+		names = append(names, plot.Tick{Value: l.y(b + 1), Label: "broker " + strconv.Itoa(b+1)})
 	}
 	for _, f := range r.Faults {
 		l.others = l.others || len(f.Victims) == 0
@@ -67,7 +67,7 @@ func (l lanes) Plot(c draw.Canvas, p *plot.Plot) {
 			mid := y(l.y(v))
 			drawing.Fill(c, drawing.Lighter(look.Color, 1), from, mid-6, max(back, from+1.5), mid+6)
 			drawing.Fill(c, look.Color, from, mid-6, max(let, from+1.5), mid+6)
-			number := itoa(i + 1)
+			number := strconv.Itoa(i + 1)
 			at := max(back, let, from+1.5) + 2
 			next := c.Max.X
 			if i+1 < len(l.run.Faults) {
@@ -124,5 +124,3 @@ func (m marks) Plot(c draw.Canvas, p *plot.Plot) {
 		c.DrawGlyph(d.style, vg.Point{X: x(d.at), Y: y(m.y.At(d.ms))})
 	}
 }
-
-func itoa(n int) string { return strconv.Itoa(n) }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"image/color"
 	"slices"
+	"strconv"
 
 	"gonum.org/v1/plot"
 	"gonum.org/v1/plot/plotter"
@@ -39,7 +40,7 @@ func overTime(r *Run) (drawing.Drawing, bool) {
 		d.AddKey(drawing.Key{Label: "acknowledged", Look: ackedLook, Shape: drawing.Stroke})
 		d.AddKey(drawing.Key{Label: "delivered", Look: deliveredLook, Shape: drawing.Stroke})
 		for b := range brokers(r) {
-			d.AddKey(drawing.Key{Label: "broker " + itoa(b+1), Look: drawing.Look{Color: brokerHue(b)}, Shape: drawing.Stroke})
+			d.AddKey(drawing.Key{Label: "broker " + strconv.Itoa(b+1), Look: drawing.Look{Color: brokerHue(b)}, Shape: drawing.Stroke})
 		}
 		all = append(all,
 			brokerPanel(r, "resident memory, MiB", func(s observe.State) float64 { return float64(s.RSS) / (1 << 20) }),

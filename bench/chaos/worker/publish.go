@@ -97,10 +97,7 @@ func (p *publisher) send(ctx context.Context, part int32, seq uint64, done func(
 	}
 	r := client.Record{Value: payload.Encode(verify.ID{Producer: uint32(part), Seq: seq}), Partition: client.OnPartition(int(part))}
 	p.task.Wishes.of(&r, seq, time.Now())
-	// A message that was begun is never given up: what becomes of it must be known in the end.
-	if err := p.producer.Send(context.WithoutCancel(ctx), r, answered); err != nil {
-		answered(client.Receipt{}, err)
-	}
+	payload.Send(ctx, p.producer, r, answered)
 }
 
 func (p *publisher) answered(part int32, seq uint64, rc client.Receipt, err error) {
