@@ -16,6 +16,9 @@ import (
 // Subscription is the name of the subscription that receives everything.
 const Subscription = "trial"
 
+// openLimit bounds the opening of the subscription, and that of the producer.
+const openLimit = 30 * time.Second
+
 // Options say what to do.
 type Options struct {
 	Topic      string // exists, is empty, and nobody else writes to it
@@ -56,13 +59,15 @@ func Start(ctx context.Context, cl *cluster.Cluster, c *client.Client, opts Opti
 		opts: opts, cluster: cl, client: c,
 		publishPauses: pause.New(), deliveryPauses: pause.New(), delivered: map[int32][]verify.Entry{},
 	}
-	open, cancel := context.WithTimeout(ctx, time.Minute)
+	open, cancel := context.WithTimeout(ctx, openLimit)
 	defer cancel()
 	var err error
 	if t.sub, err = c.Subscribe(open, opts.Topic, Subscription, client.StartAt(client.Earliest())); err != nil {
 		return nil, err
 	}
 	t.stopConsuming = background.Go(ctx, t.consume)
+	open, cancel = context.WithTimeout(ctx, openLimit)
+	defer cancel()
 	if t.producer, err = c.Producer(open, opts.Topic); err != nil {
 		return nil, errors.Join(err, t.closeSubscription(ctx))
 	}
