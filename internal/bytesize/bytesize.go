@@ -1,4 +1,4 @@
-// Package bytesize reads sizes as people write them: a number with an optional unit, like 64MiB.
+// Package bytesize parses sizes that consist of a number and an optional unit, such as 64MiB.
 package bytesize
 
 import (

@@ -1,4 +1,4 @@
-// Package commands gives the commands of this repository to tests that run them. It has no code that they run themselves.
+// Package commands provides this repository's executables to tests. The executables do not import it.
 package commands
 
 import (

@@ -1,41 +1,42 @@
-// Package failpoint names the places in a broker where a test may make it fail, and, in builds with the tag "faults" alone, makes
-// it fail there. Without the tag every function here is empty or returns a constant, so that the compiler removes the call and the
-// name, and nothing can be switched on (TestNormalBuildHoldsNoFailpoint).
+// Package failpoint lets tests inject failures at named points in a broker. It works only in builds with the tag
+// "faults". Otherwise every function is empty or returns a constant, so the compiler removes the calls and the names,
+// and nothing can be enabled (TestNormalBuildHoldsNoFailpoint).
 //
-// A plan is a text that names what is to happen, all of it; the next plan replaces it and counts its passes anew. An empty one is
-// no harm:
+// A plan lists all active rules. A new plan replaces the old one and restarts its counts, and an empty plan does
+// nothing:
 //
 //	plan   = [ rule { ";" rule } ]
-//	rule   = point "=" action { "," option }          each point at most once
-//	action = "panic" | "delay:" DURATION              at every point but clock and bug.*
-//	       | "error:EIO" | "error:ENOSPC"             at fs.* only: the operation fails; a write has written half
-//	       | "offset:" DURATION                       at clock only: the wall clock that the broker tells the others and goes by
-//	       | "on"                                     at bug.* only: the broker breaks that promise
-//	option = "after=" N                               the first N passes are spared
-//	       | "count=" N                               at most N passes are hit
-//	       | "match=" TEXT                            at fs.* only: paths that contain TEXT; at *Step: kinds of steps
+//	rule   = point "=" action { "," option }   each point at most once
+//	action = "panic" | "delay:" DURATION       any point except clock and bug.*
+//	       | "error:EIO" | "error:ENOSPC"      fs.* only: the operation fails; a write first writes half its bytes
+//	       | "offset:" DURATION                clock only: shifts the wall clock that the broker uses and reports
+//	       | "on"                              bug.* only: the broker violates that guarantee
+//	option = "after=" N                        skips the first N passes
+//	       | "count=" N                        acts on at most N passes
+//	       | "match=" TEXT                     fs.*: paths that contain TEXT; *Step: kinds of steps
 //
-// For example fs.datasync=error:EIO,count=1,match=/wal-;clock=offset:-1h. A mistake is refused with a sentence that says where it
-// is, and nothing changes.
+// An example is fs.datasync=error:EIO,count=1,match=/wal-;clock=offset:-1h. An invalid plan changes nothing, and the
+// error says where the mistake is.
 //
-// A plan comes from the environment variable TRUNKLINE_FAILPOINTS at the start, and over HTTP while the broker runs:
+// The broker reads a plan from the environment variable TRUNKLINE_FAILPOINTS at startup, and accepts new ones over
+// HTTP:
 //
-//	PUT /debug/failpoints   the plan is the body; 204, or 400 with the sentence
-//	GET /debug/failpoints   JSON: the plan, and for each point how often it was passed since the start and how often it acted
+//	PUT /debug/failpoints   takes the plan as the body; returns 204, or 400 with the error
+//	GET /debug/failpoints   returns JSON with the plan, and how often each point was passed and has acted since startup
 //
-// It is served to callers on the loopback interface; also to those with private addresses if the variable is set, which is how a
-// harness with network namespaces says that they are its own.
+// The endpoint serves loopback callers. If the variable is set, it also serves private addresses, which lets a harness
+// reach brokers in its own network namespaces.
 //
 // # Points
 //
-// One pass of a point is one record batch, one file operation or whatever passes that place once (see points). A panic in a
-// goroutine that serves a client ends that connection only, anywhere else it ends the process: that is what the product does with
-// panics, and is not changed for the test's sake. Points of planted bugs begin with "bug."; each makes one line of the product lie.
+// A pass is one record batch, one file operation or whatever else goes through the point once (see points). A panic
+// behaves as in production: it closes only the connection if its goroutine serves a client, and otherwise ends the
+// process. Points that start with "bug." are injected bugs, each of which makes one line of the product misbehave.
 //
-// # Bounds, failure and concurrency
+// # Bounds and concurrency
 //
-// A plan has at most 4 KiB and one rule for each point; a delay lasts at most a minute, an offset is at most 1000 hours. The
-// counters are one pair for each point. A delay holds the caller with whatever locks it has, as a slow disk would. Everything may be
-// called from any goroutine; a plan takes effect at the next pass of each point. An unknown name at a Hit is a mistake in the
-// product and panics.
+// A plan has at most 4 KiB, a delay lasts at most a minute, and an offset is at most 1000 hours. Each point has one
+// pair of counters. A delay blocks the caller with all its locks held, as a slow disk would. All functions are safe for
+// concurrent use, and a plan takes effect at each point's next pass. Hit panics on an unknown name, which is a product
+// bug.
 package failpoint

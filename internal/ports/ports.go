@@ -1,12 +1,12 @@
-// Package ports reserves ports of 127.0.0.1 for the clusters that tests, benchmarks and `trunkline local` run on this machine.
+// Package ports reserves ports on 127.0.0.1 for the clusters that tests, benchmarks and `trunkline local` run.
 //
-// A port that was merely free a moment ago may be somebody else's when it is used: another call or another process finds it
-// free too, and the kernel gives it to an outgoing connection. A reserved port is given to nobody else:
+// A port that was free a moment ago may be taken by the time it is used: another call or process may find it too, or
+// the kernel may assign it to an outgoing connection. Reserved ports avoid that:
 //
-//   - It is outside the range from which the kernel takes ports itself.
-//   - It belongs to a directory, in which a file has its number, and is free again when that file is gone. So brokers may end
-//     and start again, and whoever removes the directory releases the port, a test that panics excepted.
-//   - All processes look at the same links to these files, in trunkline-ports of the directory for temporary files.
+//   - They are outside the kernel's ephemeral range.
+//   - Each stays reserved while a file with its number exists in the owner's directory. Brokers can therefore restart,
+//     and removing the directory releases the port (which a test that panics does not do).
+//   - All processes share the links to these files, in trunkline-ports under the temporary directory.
 package ports
 
 import (

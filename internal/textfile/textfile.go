@@ -1,5 +1,5 @@
-// Package textfile reads the text files that people write, however their editor saved them: Windows tools put a byte-order mark before
-// UTF-8, and PowerShell's > writes UTF-16.
+// Package textfile reads user-written text files in UTF-8 or UTF-16. Windows tools put a byte-order mark before UTF-8,
+// and PowerShell's > operator writes UTF-16.
 package textfile
 
 import (

@@ -1,4 +1,4 @@
-// Package wait has helpers for goroutines that wait: pauses that end with a context, and signals on channels.
+// Package wait provides waits that end early when a context is done.
 package wait
 
 import (

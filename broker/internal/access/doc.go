@@ -1,16 +1,18 @@
-// Package access decides who a client is and what it may do.
+// Package access authenticates clients and decides what they may do.
 //
-// It owns the meaning of identities, credentials, rules and quotas. The metadata keeps them (Record), the backend asks: Gate.Examine once for
-// each connection, which may cost a signature, and Gate.Admit then and after each change, which costs a look-up.
+// It defines identities, credentials, rules and quotas, which the metadata stores (Record). The backend calls
+// [Gate.Examine], which may verify a signature, once per connection. It calls [Gate.Admit], which is only a lookup,
+// then and after each change.
 //
 // Invariants:
 //
-//	Inv1  a Table and everything reachable from it never changes; a change makes another one.
-//	Inv2  while access control is on, what no rule allows is refused. While it is off, everybody who is let in may do everything.
-//	Inv3  nobody gives away what they do not have: a change by who manages topics is refused as a whole if any part of it goes beyond these.
-//	Inv4  tokens are kept and compared as SHA-256 alone, so that neither the metadata nor the time of an answer tells one.
-//	Inv5  in strict mode, what a tenant's identity has created, issued or granted is valid only as far and as long as that identity is.
+//	Inv1  A Table and everything reachable from it are immutable. A change creates a new Table.
+//	Inv2  With access control on, whatever no rule allows is refused. With it off, admitted clients may do anything.
+//	Inv3  No client can grant rights that it lacks. A change that goes beyond the caller's topics is refused as a whole.
+//	Inv4  Tokens are stored and compared only as SHA-256 hashes, so neither the metadata nor timing reveals them.
+//	Inv5  In strict mode, whatever a tenant's identity has created, issued or granted is limited to that identity's
+//	      current rights and lifetime.
 //
-// Names that begin with a dollar sign are those of the cluster itself, and nobody can create them: Operators have a token of
-// auth.tokens_file, and Local one that a broker left in its data directory. Both may do everything, so that nobody can lock themselves out.
+// Names that start with a dollar sign are reserved. Operators hold a token from auth.tokens_file, and Local holds one
+// that a broker wrote to its data directory. Both may do anything, so administrators cannot lock themselves out.
 package access

@@ -1,18 +1,18 @@
 // Package admin serves a broker's HTTP endpoints for operators:
 //
-//	/livez        200 when every part of the broker answers; 503 with the part that does not, within aliveLimit: only a new process helps
-//	/readyz       200 when the broker serves, and a line for each damaged segment; 503 with the reason when it does not
-//	/readyz?caught-up
-//	              200 when it serves and every replica on it has all that was committed before the question: then another broker may be
-//	              restarted as far as this one is concerned. Plain /readyz does not wait for that, because it steers clients: a broker
-//	              that lags on a few partitions serves the others. It asks the leaders and takes up to caughtUpLimit
-//	/metrics      Prometheus; the series that name topics, subscriptions or accounts may need a login
-//	/debug/pprof  profiles, only to callers on this machine unless the configuration says more; with access control on, only to administrators
+//	/livez             200 if every part of the broker answers within aliveLimit. Otherwise 503 with the part that does
+//	                   not, in which case only a restart helps.
+//	/readyz            200 if the broker serves, with a line per damaged segment. Otherwise 503 with the reason.
+//	/readyz?caught-up  200 if the broker serves and every local replica has all that was committed before the request,
+//	                   so that another broker may be restarted. It asks the leaders, for up to caughtUpLimit. Plain
+//	                   /readyz does not, because it steers clients, and a broker that lags on a few partitions still
+//	                   serves the others.
+//	/metrics           Prometheus metrics. Series that name topics, subscriptions or accounts may require a login.
+//	/debug/pprof       Profiles, by default only for local callers, and with access control only for administrators.
+//	/debug/failpoints  Exists only in builds with the tag faults (see package failpoint).
 //
-// in builds with the tag faults alone, /debug/failpoints (package failpoint), and everywhere else the console, if there is one.
-//
-// It reads state through the functions in Config and changes nothing. Requests are bounded by read, write
-// and header limits; it holds no queue.
+// All other paths go to the console, if there is one. The package only reads state, through the functions in [Config].
+// Read, write and header limits bound each request, and nothing is queued.
 package admin
 
 import (

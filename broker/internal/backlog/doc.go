@@ -1,11 +1,11 @@
 // Package backlog measures how far subscriptions are behind on the partitions that this broker leads.
 //
-// It exports the metrics of subscriptions and detects stalled ones, which have consumers and records but acknowledge
-// nothing, for example because one record is never acknowledged. It also expires subscriptions that have been idle for
-// long. Only the leader that observed a stall knows its duration, so a failover resets it.
+// It exports subscription metrics, expires long-idle subscriptions, and detects stalled ones, which have consumers and
+// records but acknowledge nothing, for example because one record is never acknowledged. Only the leader that observed
+// a stall knows its duration, so a failover resets it.
 //
-// Problems holds what else health must know of subscriptions: lost records, dropped receipts, skipped alarm events and missing workers.
+// [Problems] reports the other subscription failures that affect health: lost records, dropped receipts, skipped alarm
+// events and missing workers.
 //
-// Bounds: one entry for each cursor, MaxSeries subscriptions in the metrics, maxListed in
-// Watcher.Stalled.
+// Bounds: there is one entry per cursor, at most MaxSeries subscriptions in metrics, and maxListed in Watcher.Stalled.
 package backlog

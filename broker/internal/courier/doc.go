@@ -1,23 +1,18 @@
-// Package courier publishes the broker's own records, such as dead letters, exactly once to partitions that any broker
-// leads.
+// Package courier publishes the broker's own records, such as dead letters, exactly once to any partition.
 //
-// It finds the leader, retries, and keeps produce streams to other brokers, on which it speaks the protocol as a client
-// does (protocol/SPEC.md, sections 5 and 10) through package relay. Its callers choose the batches and their sequences,
-// and the partition discards duplicates (package state).
+// It finds the leader, retries, and keeps relayed produce streams to other brokers, on which it acts as a client
+// (protocol/SPEC.md, sections 5 and 10). Callers choose the batches and their sequence numbers, and the partition
+// discards duplicates (package state). Callers must follow two rules:
 //
-// Rules for users:
+//  1. Each source of records has one producer name (protocol.InternalProducer). A broker that takes the source over
+//     opens a higher epoch ([Courier.Open]), after which nothing from its predecessor is appended.
+//  2. A producer appends one batch at a time to a partition. If the outcome is unknown, it must append the same batch
+//     again or open a higher epoch.
 //
-//  1. A producer has one name for each place that sends (protocol.InternalProducer), and whoever takes over there opens a higher epoch
-//     (Courier.Open): nothing of its predecessor is appended from then on.
-//  2. A producer appends to a partition one batch after the other. If it does not know how one ended, it appends the same batch again, or
-//     opens a higher epoch.
+// The courier has one goroutine, which follows leader changes. Everything else runs in the caller's goroutine, and
+// waits only for that caller's partition.
 //
-// The courier has one goroutine, which follows the leaders. All else runs in those of its callers, and waits for nobody but their own
-// partition.
-//
-// Bounds:
-//
-//   - To one partition, partitionCalls calls and partitionBytes are tried at the same time, to all of them together totalBytes. More wait. A call
-//     counts only while a leader is being asked, for attemptTimeout at most: who waits for an election holds up nobody else.
-//   - Streams that nobody uses are kept for idleTimeout, and maxIdleStreams at most.
+// Bounds: at most partitionCalls calls and partitionBytes are in flight per partition, and totalBytes overall; further
+// calls wait. A call counts only while it waits for a leader's answer, for at most attemptTimeout, so a call that waits
+// for an election blocks no others. At most maxIdleStreams unused streams are kept, each for idleTimeout.
 package courier

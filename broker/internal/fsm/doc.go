@@ -1,32 +1,31 @@
-// Package fsm is the state machine of one partition: what every replica computes from the committed Raft commands.
+// Package fsm is the replicated state machine of one partition.
 //
-// What a command means, and its bytes, are in package state. This package has the disk and the other replicas: it puts the records
-// into the log (package seglog), by a link where the Raft log has them in a file that can be shared, keeps the checkpoint that survives a restart, and sends and takes the stream that brings up a
-// replica that lags. It never reads a clock, never fsyncs while it applies commands and never keeps bytes of an entry it was
-// given. It is the only writer of its directory:
+// Package state defines the commands. This package appends their records to the log (package seglog), or links them if
+// the Raft log has them in a shareable file. It also keeps the checkpoint, and sends and receives the snapshots that
+// bring a lagging replica up to date. It never reads a clock, never fsyncs while applying commands, and never retains
+// the bytes of an entry. It is the only writer of its directory:
 //
-//	checkpoint       what Open starts from; replaced whole, by rename
-//	log.00000001     segments of one generation (package seglog); a received snapshot builds the next generation
+//	checkpoint       the state that Open starts from; replaced atomically by a rename
+//	log.00000001     one generation of segments; a received snapshot builds the next generation
 //
 // Invariants:
 //
-//	Inv1  An entry's effect is a function of the state and the entry's bytes and index: replicas that applied the same
-//	      entries have the same state, results, batches and Hash.
-//	Inv2  A batch enters the log only under the current leader epoch and only at its producer's next sequence.
-//	Inv3  Offsets are dense: next grows by exactly the records of each appended batch.
-//	Inv4  The checkpoint never says more than is durable in the log. Whatever the log holds beyond it is cut by Open and
-//	      comes again from Raft.
-//	Inv5  A segment is deleted only after the durable checkpoint says that it lies below the start, and no snapshot in
-//	      progress still needs it.
+//	Inv1  An entry's effect depends only on the state and on the entry's bytes and index. Replicas that have applied the
+//	      same entries have the same state, results, batches and Hash.
+//	Inv2  A batch is appended only under the current leader epoch, and only at its producer's next sequence number.
+//	Inv3  Offsets are dense: the next offset grows by exactly the number of records in each appended batch.
+//	Inv4  The checkpoint covers only what is durable in the log. Open truncates the rest, and Raft replays it.
+//	Inv5  A segment is deleted only when the durable checkpoint puts it below the start of the log, and no snapshot in
+//	      progress needs it.
+//	Inv6  A damaged batch is never returned. It is repaired from another replica, or the read fails (see repairer).
+//	Inv7  Open validates the whole directory before it changes anything.
 //
-//	Inv6  No damaged batch leaves the machine. What is damaged is repaired from another replica or refused (repairer).
-//	Inv7  Open validates the whole directory before it changes anything in it.
+// Dragonboat calls Open, Update, Sync, PrepareSnapshot, RecoverFromSnapshot and Close one at a time, and SaveSnapshot
+// concurrently with them. All other methods are safe to call at any time, even before Open and after Close.
 //
-// Dragonboat calls Open, Update, Sync, PrepareSnapshot, RecoverFromSnapshot and Close one at a time and SaveSnapshot
-// beside them. Every other method may be called from any goroutine at any time, also before Open and after Close.
+// If Open finds damage in the checkpoint or the last segment, it returns a *seglog.CorruptionError with the file and
+// position, and the replica must not run (Config.OnUnopened).
 //
-// Bounds: those of package state, and one stamping buffer per goroutine that applies, of the size of its greatest batch; of repairs
-// see repairer. Damage that Open
-// finds in the checkpoint or the last segment is a *seglog.CorruptionError with file and position; the replica must not run
-// (Config.OnUnopened).
+// Bounds: those of package state and of repairer apply. Each applying goroutine also keeps one buffer for stamping,
+// which is as large as its largest batch.
 package fsm

@@ -1,42 +1,40 @@
-// Package inproc tests three brokers' replicas of one partition in one process: package partition on raftnode, Dragonboat, the
-// journal and fsm, all real, on a disk in memory that forgets what was not synced (storefs.Mem), and on a network of its own. It
-// has nothing but tests: the fault scenarios of bench/chaos that a process of the test's own can show within seconds, on every
-// commit. What needs a real kernel, QUIC, or package liveness is bench/chaos's.
+// Package inproc tests three replicas of one partition in a single process. It runs the real partition, raftnode,
+// Dragonboat, journal and fsm on a simulated network and an in-memory disk that loses unsynced data (storefs.Mem).
 //
-// # A broker's incarnation
+// The package contains only tests. They cover the fault scenarios of bench/chaos that can run within seconds, on every
+// commit. Scenarios that need a real kernel, QUIC or package liveness exist only in bench/chaos.
 //
-//	running --kill, power cut, failed write--> ended: nothing that it does is seen any more --> its remains are another disk
-//	   ^                                                                                              |
-//	   +-------------------------------- a new incarnation on the remains <----------------------------------+
+// # Simulated faults
 //
-// An ended incarnation goes on in the background, on a disk that nobody looks at any more, until its goroutines are closed. A kill leaves
-// the disk as it was at that moment, a power cut what was synced and of the rest what the seed says. A write that fails makes
-// Dragonboat end the process; here the storage ends the incarnation in its place and hides the error, with the moment of the failure for
-// its end. What Dragonboat itself keeps beside the Raft log, the files of snapshots, is on the real disk and is copied at the end of
-// an incarnation: a power cut takes nothing of it.
+// A kill, a power cut or a failed write ends a broker's incarnation, and the next one starts on a copy of its disk. The
+// old incarnation keeps running, unobserved, until its goroutines are closed. A kill preserves the disk as it was. A
+// power cut preserves what was synced, and a random part of the rest. A failed write would make Dragonboat exit the
+// process, so the storage hides the error and ends the incarnation at that moment instead. Dragonboat's own snapshot
+// files are on the real disk and are copied when an incarnation ends, so a power cut does not affect them.
 //
-// Links between brokers are one queue for each direction, which may lose, delay or hold what is sent, as the seed says. A stopped
-// broker is one whose links hold everything and whose Raft log writes wait: its clock goes on, unlike that of a stopped process.
+// Each link between brokers has one queue per direction, which may randomly drop, delay or hold messages. A paused
+// broker's links hold everything and its Raft log writes block, but unlike in a stopped process, its clock keeps
+// running.
 //
 // # What is checked
 //
-// Producers send batches in a window and send them again under the same sequence until they are acknowledged, now and then under a
-// new epoch. After every fault is healed all replicas must have applied the same and then:
+// Producers keep a window of batches in flight, and resend each with the same sequence number, sometimes in a new
+// epoch, until it is acknowledged. After all faults are healed, the replicas must have applied the same entries, and:
 //
-//	I1   what was acknowledged is in every replica at the offset that was told
-//	I2   nothing else is in it than what was sent
-//	I3   an offset has the same value on every replica, and a batch was never told two offsets
-//	I4   the sequences of a producer grow with the offsets
-//	I5   none of them is there twice
-//	I6   offsets are dense
-//	I8   what was sent after an acknowledgement is behind it
-//	I10  replicas that have applied the same have the same chain hash
+//	I1   Every acknowledged batch is in every replica, at the acknowledged offset.
+//	I2   The replicas contain only what was sent.
+//	I3   An offset has the same value on every replica, and no batch was acknowledged with two offsets.
+//	I4   A producer's sequence numbers increase with the offsets.
+//	I5   No sequence number appears twice.
+//	I6   Offsets are dense.
+//	I8   A batch that was sent after an acknowledgement is stored after the acknowledged batch.
+//	I10  Replicas that have applied the same entries have the same chain hash.
+//	I16  The events that the test depends on really occurred.
 //
-// and each test says what must have happened for it to mean anything (I16).
+// # Seeds and bounds
 //
-// # Seed, bounds
-//
-// Each test prints its seed, which TRUNKLINE_SEED replaces. What is drawn follows from it; when things happen is up to the
-// scheduler, so that a seed makes a failure likely again, not certain. Every wait ends after soon. A link's queue holds linkQueue
-// batches and loses more. The tests run in simulated time, so a pause of the machine cannot fail them.
+// Each test prints its seed, and TRUNKLINE_SEED overrides it. The seed determines the random choices but not the
+// scheduling, so it makes a failure likely, but not certain, to recur. Every wait is limited by the constant soon. A
+// link queues linkQueue batches and drops the rest. The tests run in simulated time, so a machine pause cannot fail
+// them.
 package inproc

@@ -1,8 +1,6 @@
-// Package intervalstats counts what a broker does by quarter of an hour, and keeps the last day.
+// Package intervalstats counts a broker's activity in 15-minute intervals, and keeps the last day in one file.
 //
-// It reads the totals of the broker's metrics once a minute, and owns one file with the quarters. A broker that crashes loses the counts of up to a
-// minute; the quarter is suspect then, as it is when the clock was set or the process missed a reading.
-// Quarters in which the broker did not run are missing.
-//
-// Bounds: kept quarters.
+// It reads the totals of the broker's metrics once a minute, so a crash loses up to a minute of counts. An interval is
+// marked as suspect after a crash, a change of the clock or a missed reading. Intervals in which the broker did not run
+// are absent.
 package intervalstats

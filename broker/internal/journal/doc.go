@@ -1,30 +1,25 @@
-// Package journal is the broker's Raft log storage: the logs of all replicas on one disk, in one write-ahead log (WAL)
-// for each of Raft's step workers. It implements Dragonboat's raftio.ILogDB.
+// Package journal stores the Raft logs of all replicas of a broker, in one write-ahead log (WAL) per Raft step worker.
+// It implements Dragonboat's raftio.ILogDB, and inspects entries only to recognise membership changes.
 //
-// It owns the files below its directory and what of them is in memory. It never retries a failed write or sync. Of an entry's
-// meaning it knows only whether it changes a shard's members.
-//
-// What one step of a worker has to save, for all its shards, is a round: one write and one fdatasync of bytes that
-// were there before, so that the file system has nothing to note in its own journal.
+// A round is what one step of a worker saves for all its shards. It costs one write and one fdatasync of preallocated
+// bytes, so the file system has no metadata to journal. Large commands first go to their replica's bulk file, with a
+// separate sync, and the round refers to them. The state machine hard-links that file (Locate) instead of copying it.
 //
 //	SaveRaftState --> [ plan | encode in the arena | pwrite | fdatasync | index ] --> returns
 //	                      mu is held throughout; index.mu only for memory
 //
-// Large commands are not in the round. They go to a bulk file of their replica first, which takes a sync of its own, and the round
-// says where they are. The state machine keeps that file by a hard link (Locate), so its records are written once.
-//
 // # Files
 //
-//	DIR/journal.meta                   workers, journal id; written last at the first start, never changed
-//	DIR/wal-W/0000000000000007.wal     files in the order of their ids; only the newest is written
-//	DIR/wal-W/spare-0000000000000005   full ones that are not needed, to be used again under a new id
-//	DIR/wal-W/new-0000000000000008     one that is being prepared
-//	DIR/wal-W/newest-0000000000000007  empty; it names the newest file
-//	DIR/wal-W/0000000300000012.bulk    commands of one replica and nothing else; those of each round begin on a block
+//	DIR/journal.meta                   worker count and journal ID; written last at the first start, and never changed
+//	DIR/wal-W/0000000000000007.wal     log files, ordered by ID; only the newest is written
+//	DIR/wal-W/spare-0000000000000005   an obsolete file, kept for reuse under a new ID
+//	DIR/wal-W/new-0000000000000008     a file that is being prepared
+//	DIR/wal-W/newest-0000000000000007  an empty marker that names the newest file
+//	DIR/wal-W/0000000300000012.bulk    raw commands of one replica; each round's commands start at a block boundary
 //
-// All numbers are big-endian. A file is a header block and rounds. A round is filled up with zeros to the end of a block of
-// 4096 bytes, and the next one begins there: a sector that was acknowledged is never written again. Only behind a round that is not
-// synced, as that of a commit index alone, the next one may begin in the same block, on a multiple of 512 (Options.Packs).
+// All numbers are big-endian. A file is a header block followed by rounds. Rounds are padded with zeros to 4096-byte
+// blocks, so an acknowledged sector is never rewritten. Only after an unsynced round, such as a lone commit index, may
+// the next round start in the same block, at a multiple of 512 bytes (Options.Packs).
 //
 //	+-----------------------------+   +------------------------------+   +------------------------------+
 //	|  0 u64 magic                |   |  0 u32 magic                 |   |  0 u8  type | u8 flags | 0 0 |
@@ -44,89 +39,83 @@
 //	                                  +------------------------------+
 //	                                    round
 //
-// Bodies: a state is term, vote and commit, u64 each; entries are entryHeaderBytes and the command, each (entry.go);
-// snapshot and bootstrap are Dragonboat's protobuf; compacted and removed have none. A record with flagBulk has one entry, and in
-// place of its command u64 bulk file, u64 offset, u32 length and u32 CRC32C.
+// The body of a state record is term, vote and commit, each a u64. Each entry is entryHeaderBytes and the command
+// (entry.go). Snapshot and bootstrap records hold Dragonboat's protobuf; compacted and removed records have no body. A
+// record with flagBulk has one entry, whose command is replaced by u64 bulk file, u64 offset, u32 length, u32 CRC32C.
 //
 // # Recovery
 //
-// An epoch is what was written between one Open and the next; it begins with a file of its own. seq counts rounds over
-// all files and epochs of a WAL. Let start(e) be the first seq of epoch e, as all its file headers say.
+// An epoch is everything written between one Open and the next, and starts a new file. seq numbers the rounds across
+// all files and epochs of a WAL. Let start(e) be the first seq of epoch e, which all its file headers record.
 //
-//	Inv1  The log is the rounds start .. last without a hole. An epoch e that e' follows has exactly its rounds with
-//	      start(e) <= seq < start(e'), and they are durable: Open made them so before it began e'.
-//	Inv2  In the newest epoch, round s is durable if a valid round of it says durable >= s.
-//	Inv3  A round counts only with its file's id, the epoch of that file and a fitting CRC. Ids and epochs grow, and
-//	      none is given twice: what else is in a recycled file is never taken for a round.
-//	Inv4  A file gets its name after its header and its size are durable, and loses it after nothing in it is needed: a
-//	      file with a bad header or shorter than it was, or a missing one that the newest round's "oldest" still names,
-//	      is damage.
-//	Inv14 There is a file whose id is that of the mark, or higher if a release without marks ran since; and the ids of the
-//	      newest epoch have no hole. Anything else is damage.
+//	Inv1  The log is the rounds from start to last, without holes. If epoch e' follows e, then e consists of exactly its
+//	      rounds with start(e) <= seq < start(e'). Open made them durable before it started e'.
+//	Inv2  In the newest epoch, round s is durable if a valid round of that epoch records durable >= s.
+//	Inv3  A round is valid only if its file ID, epoch and CRC match. IDs and epochs increase and are never reused, so
+//	      stale data in a recycled file is never mistaken for a round.
+//	Inv4  A file is named only after its header and size are durable, and removed only when nothing in it is needed. A
+//	      bad header, a truncated file, or a missing file that the newest round's "oldest" still covers is damage.
+//	Inv14 The file that the marker names exists, or a later one if a release without markers has run since, and the file
+//	      IDs of the newest epoch are consecutive. Anything else is damage.
 //
-// In an old epoch anything missing is damage. In the newest one, rounds are read until one is not valid; say s is the
-// first that is missing. If some round behind it, in this file or a later one of the epoch, has durable >= s, then s
-// was acknowledged: a *CorruptionError. Else s was never acknowledged, whatever may have reached the disk of it and of
-// later ones, and the log ends at s-1. Then the next epoch begins with start = s, and by Inv1 no later recovery ever
-// looks at s in the old epoch again: the verdict stands, whatever the new epoch promises about its own round s. If the
-// crash comes before the new epoch's first file is durable, nothing has changed and the verdict is found again.
+// Anything missing from an old epoch is damage. In the newest epoch, recovery reads up to the first invalid round, s.
+// If a later round in any file of the epoch records durable >= s, then s was acknowledged, and the result is a
+// *CorruptionError. Otherwise the log ends at s-1, whatever else reached the disk, and the next epoch starts at s. By
+// Inv1, no later recovery looks at the old round s again, so the new epoch's own round s cannot change that decision. A
+// crash before the new epoch's first file is durable changes nothing, and leads to the same decision.
 //
-// Open reads through the page cache. After a failed sync the cache may hold pages that never reached the disk but that the kernel
-// considers clean, so no later sync writes them. Open therefore rewrites, in place, the rounds that no later round promises, and
-// syncs them, before it relies on them. These are the last few; all others were synced without an error.
+// Open reads through the page cache. After a failed sync, the cache may hold pages that never reached the disk but that
+// the kernel considers clean, so no later sync writes them. Open therefore rewrites in place, and syncs, the last few
+// rounds, which no later round records as durable. All other rounds were synced without an error.
 //
-// Damage to the newest rounds of a crashed broker cannot be told from a torn write. After an orderly Close only a round
-// without acknowledged content is in that position.
+// After a crash, damage to the newest rounds is indistinguishable from a torn write. After a clean Close, that applies
+// only to a round without acknowledged content.
 //
 // # Index
 //
-//	Inv5  A replica's log is a dense run of extents, each the entries of one record: ext[i].last+1 = ext[i+1].first.
-//	      Entries [a..b] void what is known from a on. Relocated [a..b] void nothing: they only replace the place.
-//	      In replay a relocated run may come before its neighbours; at the end only the dense run at the top counts,
-//	      for live entries are dense and below a hole there are none.
-//	Inv6  After a failed write or sync nothing is written any more; every call that would returns the first failure.
-//	Inv7  What a snapshot holds is committed: a replica's commit is at least the index of its snapshot, whatever its
-//	      newest state record says. Dragonboat panics at a lower one, and makes it possible: what a step commits is
-//	      applied, and may be in a snapshot that is saved, before the step's own state is. Beyond that, a round that
-//	      mentions a replica carries the newest state that is known.
-//	Inv8  live(file) = bytes of the records in it that the index points to. A file goes only as the oldest, when live = 0
-//	      and a durable round names a later one as oldest.
-//	Inv9  Every state is written before SaveRaftState returns: kill -9 loses none. A commit index that moves alone is not
-//	      synced, so a power cut may take it back, unless the log has a membership change that is not known to be
-//	      committed: then it is synced.
-//	Inv10 Entries that are copied forward share a record with their neighbours, up to joinedBytes, so that the extents of
-//	      a log that grows by single entries are few. Where a WAL has many, short ones are copied just for that.
-//	Inv11 A round is written after the commands that it refers to are durable, and their file's name. So whether a round
-//	      counts is decided by its own bytes, and a command that it misses is damage. A bulk file is written in one epoch only.
-//	Inv12 A bulk file loses its name when none of its entries is live, and durable rounds say so.
-//	Inv13 An entry below the snapshot that is the last live one of a bulk file is copied forward with its command.
+//	Inv5  A replica's log is a dense run of extents, each holding one record's entries: ext[i].last+1 = ext[i+1].first.
+//	      New entries [a..b] invalidate everything from a on; relocated ones only change the location. During replay, a
+//	      relocated run may precede its neighbours. At the end only the highest dense run counts, because live entries
+//	      are dense and so none lies below a hole.
+//	Inv6  After a failed write or sync, nothing is retried or written. Every writing call returns the first failure.
+//	Inv7  A replica's commit index is at least its snapshot's index, whatever its newest state record says. Dragonboat
+//	      panics at a lower one, yet can cause it: a step's commits may be applied and snapshotted before the step's
+//	      state is saved. Beyond that, every round that mentions a replica carries its newest known state.
+//	Inv8  live(file) is the size of the file's records that the index points to. Only the oldest file can be removed,
+//	      and only when live = 0 and a durable round names a later file as the oldest.
+//	Inv9  Every state is written before SaveRaftState returns, so kill -9 loses none. A change of only the commit index
+//	      may be lost in a power cut: it is synced only if the log has a membership change not known to be committed.
+//	Inv10 Entries that are copied forward share a record with their neighbours, up to joinedBytes, so a log that grows
+//	      by single entries has few extents. If a WAL has many extents, short ones are copied just to merge them.
+//	Inv11 A round is written only after its bulk commands and their file's name are durable. Its validity thus depends
+//	      only on its own bytes, and a missing command is damage. A bulk file is written in only one epoch.
+//	Inv12 A bulk file is unlinked when durable rounds show that none of its entries is live.
+//	Inv13 If the last live entry of a bulk file is below the snapshot, it is copied forward with its command.
 //
-// Raft itself finds out again what was committed. But Dragonboat takes a shard's members from its newest snapshot and the
-// committed entries behind it. A replica that forgets that a removal was committed waits for the vote of a replica whose data
-// are gone; a majority of such replicas never elects a leader.
+//	Inv9  has an exception because Dragonboat derives a shard's members from its snapshot and the committed entries
+//	      after it. A replica that forgets that a removal was committed waits for the vote of a replica whose data is
+//	      gone, and a majority of such replicas never elects a leader. Raft rediscovers all other commits by itself.
 //
 // # Bounds
 //
-//	a round            the updates of one call, as many as fit into a file; one above that gets a larger file
-//	files              total <= 2 x live + 2 x FileBytes, and spares; a reclaiming goroutine copies forward behind it
-//	waiting            a writer waits only for the disk: filling a file with zeros gives way to it
-//	memory             CacheBytes a WAL, each newest snapshot and bootstrap, 64 bytes for each extent, and 140 more for
-//	                   one in a bulk file
-//	bulk files         what is live, and less than FileBytes/bulkFiles a replica; one is open for each replica that fills one
-//	extents            of short records: joinAbove a WAL, or 5/4 x joinRun a replica if that is more
-//	in memory only     what RemoveEntriesTo named, until the replica's next round
-//	goroutines         two a WAL: one prepares files, one reclaims them; maxSpilling during a save
+//	round        the updates of one call, as many as fit in a file; a larger update gets a larger file
+//	files        at most 2 x live + 2 x FileBytes, plus spares; a background goroutine copies live entries forward
+//	waiting      a writer waits only for the disk; preallocation yields to it
+//	memory       CacheBytes per WAL, the newest snapshot and bootstrap records, 64 bytes per extent (140 more in a bulk
+//	             file), and the index passed to RemoveEntriesTo, which is written with the replica's next round
+//	bulk files   live data plus less than FileBytes/bulkFiles per replica; one open file per writing replica
+//	extents      for short records, joinAbove per WAL or 5/4 x joinRun per replica, whichever is more
+//	goroutines   two per WAL, to prepare and to reclaim files, and up to maxSpilling during a save
 //
-// # What fails, and what then
+// # Failures
 //
-//	no room for the next file                         it gets firstBytes instead
-//	write, sync, no room even for that                final: Inv6; Dragonboat stops the process
-//	the same, and the next process reads the bytes    it rewrites and syncs them first
-//	crash during a round                              the round is not there; it was not acknowledged
-//	crash between bulk file and round                 bytes that no round names; they go with their file
-//	damage of a bulk file above a replica's snapshot  ReadRaftState of that replica fails; below it only a leader reads
-//	crash during reclaiming                           the old file is there still, or a durable round does not need it
-//	damage where Inv1, Inv2, Inv4 or Inv14 see it     Load refuses with a *CorruptionError
-//	a replica's log, state and snapshot do not fit    ReadRaftState of that replica fails, the others go on
-//	damage of entries, seen when they are read        IterateEntries fails with a *CorruptionError; reclaiming calls Options.OnDamage
+//	no space for the next file                     The file gets firstBytes instead.
+//	failed write or sync, or no space at all       The failure is final (Inv6), and Dragonboat stops the process.
+//	crash during a round                           The round is lost, but it was not acknowledged.
+//	crash between bulk file and round              The unreferenced bytes are removed with their file.
+//	crash during reclaiming                        The old file still exists, or a durable round has released it.
+//	bulk file damaged above a replica's snapshot   Its ReadRaftState fails. Only a leader reads below the snapshot.
+//	Inv1, Inv2, Inv4 or Inv14 is violated          Load returns a *CorruptionError.
+//	a replica's log, state and snapshot disagree   Its ReadRaftState fails, and the other replicas continue.
+//	a read finds damaged entries                   IterateEntries: *CorruptionError. Reclaiming: Options.OnDamage.
 package journal

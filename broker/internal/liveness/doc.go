@@ -1,57 +1,50 @@
-// Package liveness knows which brokers are alive, and lets local replicas campaign for the shards of leaders that
-// are not.
+// Package liveness detects failed brokers, and makes local replicas campaign for the shards that those brokers led.
 //
-// It owns beliefs about brokers and the pings they rest on. It knows no Raft and no sockets: pings travel over a
-// Port, campaigns are asked through Shards. One detector per broker watches every other broker; its cost does
-// not depend on the number of partitions.
+// Each broker has one [Detector], which watches all others at a cost that does not depend on the number of partitions.
+// The package uses neither Raft nor sockets: it pings through a [Port] and starts campaigns through [Shards].
 //
-// A leader loses its shards (is deposed) for one of five causes:
+// A leader is deposed, which means that it loses its shards, for one of five reasons:
 //
-//	death    its process is gone: connections closed and a redial refused, or a new incarnation was met
-//	silence  a majority of the shard's replicas, this broker included, have not heard it for SilentAfter
-//	stall    it says itself that its disk hangs
-//	deafness it says itself that it does not hear a majority of the shard's replicas
-//	starvation  it says itself that it gets too little of the processors, and this broker need not wait for them
+//	death       Its connections closed and a redial was refused, or a new incarnation of the broker appeared.
+//	silence     A majority of the shard's replicas, including this broker, has not heard it for SilentAfter.
+//	stall       It reports that its disk hangs.
+//	deafness    It reports that it cannot hear a majority of the shard's replicas.
+//	starvation  It reports that it gets too little CPU time, while this broker gets enough.
 //
-// A shard may be without a leader though none was deposed: it is new, or it was lost, to a candidate that did not win or because all
-// brokers were down.
+// A shard may also be leaderless because it is new, because a candidate failed to win, or because all brokers were
+// down.
 //
 // Invariants:
 //
-//	Inv1  one broker's view alone never deposes by silence: a one-way cut moves no leader.
-//	Inv2  a death is delivered once per incarnation, even if the next incarnation is met before anybody asked.
-//	Inv3  a death that another broker plainly contradicts (it heard the same incarnation later) deposes nobody.
-//	Inv4  a broker that was itself paused starts its silence clocks anew: it never takes its own pause for theirs, nor for the deafness of
-//	      a leader that could not hear it.
-//	Inv5  only a broker that hears a majority of a shard and whose disk works campaigns for it.
-//	Inv6  the pinging goroutine does nothing but ping: logs, hooks and campaigns have goroutines of their own,
-//	      so a stalled disk under the log stops no ping.
-//	Inv7  candidates go round: whoever stood in vain first leaves each other candidate the time of an election, so that
-//	      one whose log is too short to win cannot keep the others from it.
-//	Inv8  an election that was begun is followed by others until somebody leads, though the old leader is heard again.
-//	Inv9  connections that break and are made again move no leader: what broke says that somebody lives there to make it
-//	      anew, and gets SilentAfter for the handshake before silence counts. At most once for each time that it was heard,
-//	      so that 2 SilentAfter bound the time until a silence is found.
+//	Inv1  One broker's view alone never deposes a leader for silence, so a one-way cut moves no leader.
+//	Inv2  A death is delivered once per incarnation, even if the next incarnation appears before anyone has asked.
+//	Inv3  A death deposes no leader if another broker has heard the same incarnation later.
+//	Inv4  A broker that was itself paused resets its silence timers. It never mistakes its own pause for the silence of
+//	      others, or for the deafness of a leader that could not hear it.
+//	Inv5  A broker campaigns for a shard only if it hears a majority of the replicas and its own disk works.
+//	Inv6  Logging, hooks and campaigns run outside the pinging goroutine, so a stalled log disk delays no ping.
+//	Inv7  A candidate that has lost gives every other candidate time for an election before it tries again. A replica
+//	      whose log is too short to win therefore cannot block the others.
+//	Inv8  Once an election has started, elections continue until there is a leader, even if the old one is heard again.
+//	Inv9  Reconnecting moves no leader. A broken connection suggests a live peer, which gets SilentAfter for a new
+//	      handshake. That happens once each time the peer is heard, so silence is detected within 2 SilentAfter.
+//	Inv10 A campaign for a shard that has lost its leader starts only after a majority reports that it knows none,
+//	      because a broker that was cut off or has just started does not yet know who leads.
+//	Inv11 A broker that joins while this one runs is not considered silent for 2 SilentAfter. A broker that is no longer
+//	      watched is forgotten, and its last known status deposes no leader.
+//	Inv12 If a live leader is re-elected although it should be deposed, further takeovers back off exponentially. A
+//	      starved leader keeps serving until a majority would vote for another replica.
+//	Inv13 If several brokers are late in turn, the silence threshold rises to three times the longest delay, up to 4
+//	      SilentAfter, so overloaded machines keep their leaders. A delay above 2 SilentAfter counts as a hang and does
+//	      not raise the threshold. Deaths are detected as quickly as before.
 //
-//	Inv10 a campaign for what was lost begins only after a majority said that it knows no leader: a broker that was cut off or
-//	      has just started does not know yet who leads.
+// Pings also carry each broker's wall-clock time. [Detector.Now] is the time that a majority agrees on, so one wrong
+// clock does no harm; releases that send no time are ignored. Failure detection uses only the monotonic clock.
 //
-//	Inv11 a broker that joins while this one runs is not silent before 2 SilentAfter; of one that is no longer watched
-//	      nothing is believed, and nothing that was believed of it deposes anybody.
+// SetPeers changes which brokers are watched. If a replica's broker is not watched, here or by the broker that reports
+// on it, it merely counts as not heard there.
 //
-//	Inv12 takeovers from living leaders that change nothing become rare: who is elected again, though it is to be deposed, is left alone
-//	      for a time that doubles. A starved leader goes on serving until a majority would vote for another one.
-//
-//	Inv13 where brokers come late, one after the other, silence counts from three times the longest such time on, at most 4 SilentAfter. Who
-//	      is silent for longer than 2 SilentAfter hangs, which says nothing of the others. Machines that have too much to do keep their leaders. A death is not found any later.
-//
-// Pings also tell what the wall clocks of the brokers show. Detector.Now is the time that a majority agrees on, so that one wrong clock
-// harms nothing; releases that tell no clock do not count. No judgement above rests on it: silence is measured by the monotonic clock.
-//
-// Who is watched changes with SetPeers. Replicas may name brokers that are not watched, here or at the one who reports:
-// they are not heard there, never more than that.
-//
-// The judgement (core, campaigner) is pure: values and a now parameter in, values out. Detector and Takeover are
-// shells around it; all their methods may be called from any goroutine. Bounds: MaxPeers brokers, MaxPayload
-// bytes per broadcast, maxEvents changes waiting for the log (more are counted and dropped).
+// The decision logic (core, campaigner) is pure, and takes the time as a parameter. Detector and [Takeover] wrap it and
+// are safe for concurrent use. The bounds are MaxPeers brokers, MaxPayload bytes per broadcast, and maxEvents changes
+// waiting to be logged (further ones are counted and dropped).
 package liveness

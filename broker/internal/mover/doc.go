@@ -1,45 +1,44 @@
-// Package mover makes the moves that the metadata wants: it takes the shards that this broker leads from the membership that Raft
-// has to the one that the metadata names, one Raft change at a time (docs/decisions.md, 12).
+// Package mover carries out the replica moves that the metadata requests. It changes the Raft membership of the shards
+// that this broker leads to match the metadata, one change at a time (docs/decisions.md, decision 12).
 //
-// It owns no state that matters. Each look reads the move from the image and the membership from Raft and does the one step that next
-// gives for them; a step that was done already, by this broker or by the leader before it, is found done. Steps for a move, in order:
+// The mover keeps no essential state. Each pass reads the move from the image and the membership from Raft, and
+// performs the one step that the function next selects, so a new leader continues where the last one stopped. The steps
+// are:
 //
-//	add      the log's beginning is dropped, so that the new replica is sent a snapshot, whose rate is limited: log entries would compete
-//	         with the records of clients; it becomes a learner. A leader that is about to hand
-//	         its leaderships over waits for that first, at most partingTime: its successor would send a second snapshot
-//	         ... it catches up; see catchUpTracker
-//	promote  it becomes a voter
-//	yield    the replica to be removed leads: it hands over, and the next leader goes on
-//	remove   the old replica is out
-//	finish   the metadata names the new replicas
+//	add      The new replica becomes a learner and catches up (see catchUpTracker). The log is compacted first, so that
+//	         the replica receives a rate-limited snapshot instead of entries that compete with client traffic. A leader
+//	         that is about to hand over waits up to partingTime, or its successor would send a second snapshot.
+//	promote  The new replica becomes a voter.
+//	yield    If the old replica is the leader, it transfers leadership, and the next leader continues.
+//	remove   The old replica is removed.
+//	finish   The metadata records the new replicas.
 //
-// A move to be undone goes back as long as it has not happened, that is, the old replica votes or the new one does not:
+// A move can be undone as long as the old replica still votes or the new one does not yet:
 //
-//	remove   the new replica, if it votes
-//	bar      the move's fence is removed: a replica ID, the new one's if it is to go, that Raft takes for ever as a sign
-//	undone   the metadata forgets the move
+//	remove   The new replica is removed, if it votes.
+//	bar      The move's fence, a replica ID (the new replica's, if that is to go), is removed. Raft never forgets that.
+//	undone   The metadata forgets the move.
 //
-// A move whose new replica gets nothing for Config.Patience, though it lacks something and no snapshot is being sent from here, is given up: it
-// cannot start there, and its move would keep others from beginning. Package planner then chooses another broker.
+// A move is abandoned if its new replica is behind and receives nothing for Config.Patience while this broker sends no
+// snapshot. Such a replica cannot start, and would block other moves. Package planner then chooses another broker.
 //
-// Of the metadata shard every broker has a learner, so what is added there is one already, stays one when the move is undone, and
-// cannot become one again once it votes: from then on the move goes on.
+// Every broker already has a learner of the metadata shard, which it keeps if a move is undone. A voter cannot become a
+// learner again, so a metadata move always continues after the promotion. The metadata's leader also adds the learners
+// of registered brokers and removes those of retired ones. A leaving broker whose replica was removed gets no new one.
 //
 // Invariants:
 //
-//	Inv1  a Raft change is proposed only by the shard's leader and carries the ID of the membership it was decided on: if another
-//	      change came between, Raft refuses it and the next look decides anew.
-//	Inv2  a replica is promoted only after a round (see catchUpTracker) and when it has shown that it applied what the leader had then
-//	      (Shards.VerifyReplica: to Raft a snapshot is there when it was received), and removed only if, without it, a majority of the voters is
-//	      alive and the replica in its place has done a round too, unless that one is to be undone and cannot be.
-//	Inv3  undone is asked only when the fence is in the membership, and who sees it there does nothing for the move but
-//	      undo it; finish is asked only when the move has happened, and nothing takes that back. So whatever old image another leader
-//	      has, and however late its words reach the metadata, what Raft has and what the metadata says come out the same.
+//	Inv1  Only the shard's leader proposes a Raft change, and the change carries the ID of the membership that it is
+//	      based on. If another change came in between, Raft refuses it, and the next pass decides again.
+//	Inv2  A replica is promoted only after a catch-up round, and after it has shown that it applied what the leader had
+//	      then (Shards.VerifyReplica; Raft counts a snapshot as soon as it is received). A replica is removed only if a
+//	      majority of the other voters is alive and its replacement has completed a round too, unless the replacement
+//	      should be undone and cannot be.
+//	Inv3  The step undone is requested only when the fence is in the membership, and a leader that sees the fence only
+//	      undoes the move. The step finish is requested only when the move has irreversibly happened. Raft and the
+//	      metadata therefore end up in agreement, however stale another leader's image or late its commands.
 //
-// On the leader of the metadata shard it also gives each registered broker a learner there, and takes those of retired brokers away. A
-// leaving broker whose replica of the metadata was removed gets none again.
-//
-// Bounds: one job per shard, maxJobs at a time; each ends by stepTimeout. Looks come every Config.Every; a shard whose job failed rests for
-// failPause. A membership that changed meanwhile, and a leadership that was lost or has just begun, are no failures. One note for
-// each move that is made here says how far it is (Progress), until it ends or another broker leads.
+// Bounds: there is one job per shard and at most maxJobs in all, each limited by stepTimeout. A pass runs every
+// Config.Every, and skips a shard for failPause after a failure. A concurrent change of membership or leadership is not
+// a failure. Each move made here has one Progress entry, until the move ends or another broker leads.
 package mover

@@ -1,9 +1,9 @@
-// Package oidc checks tokens of a company's identity provider (OpenID Connect).
+// Package oidc verifies tokens from an OpenID Connect identity provider. Package access maps them to identities.
 //
-// It owns the provider's keys. They are fetched at each Refresh and when a token is signed by an unknown key, and are saved in a
-// file. Known keys stay valid while the provider is down, also across a restart. Package access decides whose a token is.
+// The provider's keys are fetched at each Refresh and when a token is signed by an unknown key. They are saved in a
+// file, so known keys stay valid while the provider is down, even across a restart.
 //
-// Bounds: after the first few, tokens cause one fetch a second. Each request ends within fetchLimit.
+// Bounds: after a short burst, tokens trigger at most one fetch per second. Each request ends within fetchLimit.
 package oidc
 
 import (

@@ -1,18 +1,19 @@
-// Package pki makes the certificates of a development cluster, loads certificates of any origin for TLS, and decides about those of others.
+// Package pki creates the certificates of a development cluster, loads certificates for TLS, and verifies those of
+// peers.
 //
-// It owns the files of a certificate directory (ca.pem, ca-key.pem, NAME.pem, .lock) and what TLS configurations say.
-// It never dials or listens, and never overwrites an authority that exists.
+// It owns the files of a certificate directory (ca.pem, ca-key.pem, NAME.pem, .lock) and builds the TLS configurations.
+// It never dials or listens, and never overwrites an existing CA.
 //
-// A Source has a broker's own certificate and judges those of other brokers, Clients has the CAs of clients, and Revocations what CAs took back.
-// All three look at their files at each handshake.
+// A [Source] holds a broker's certificate and verifies those of other brokers, [Clients] holds the client CAs, and
+// [Revocations] holds the revoked certificates. All three check their files for changes at each handshake.
 //
 // Invariants:
 //
-//	Inv1  a directory gets one authority in its life, however many processes start at once on it.
-//	Inv2  NAME.pem holds certificate and key together and is replaced by a rename: a reader sees a pair that fits.
-//	Inv3  ca.pem appears after ca-key.pem; an authority cut short by a crash is made anew, nobody has seen it.
-//	Inv4  what is loaded is usable: files that are not leave in place what was loaded before.
-//	Inv5  what has expired counts for nobody, except that brokers whose certificates name them grant each other Grace.
+//	Inv1  A directory only ever gets one CA, however many processes start on it at once.
+//	Inv2  NAME.pem holds both certificate and key and is replaced by a rename, so readers always see a matching pair.
+//	Inv3  ca.pem is written after ca-key.pem. A CA that a crash left incomplete was never used, and is created again.
+//	Inv4  Only usable files are loaded. Otherwise, the previously loaded version stays in use.
+//	Inv5  Expired certificates are refused, except that brokers whose certificates name them allow each other Grace.
 //
-// EnsureCA and Issue may be called from any number of goroutines and processes; all else from any goroutine.
+// Everything is safe for concurrent use, and EnsureCA and Issue are also safe across processes.
 package pki

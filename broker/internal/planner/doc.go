@@ -1,45 +1,43 @@
-// Package planner decides which replica moves the cluster needs and asks the metadata for them, a few at a time. It runs on every broker and
-// acts only on the leader of the metadata shard; the moves themselves are made by package mover
-// (docs/decisions.md, 12).
+// Package planner decides which replica moves the cluster needs, and requests them in the metadata, a few at a time. It
+// acts only on the leader of the metadata shard. Package mover carries the moves out (docs/decisions.md, decision 12).
 //
-// Plan is pure: the same image and the same Facts give the same actions. It wants, in this order, because what comes first is about
-// safety and what comes last about rebalancing:
+// [Plan] is a pure function of the image and the [Facts]. It ranks actions from safety down to rebalancing:
 //
-//	undo     a move whose new replica's broker died, leaves, was drained or has a nearly full disk goes back, if it can, and so does one
-//	         that only removes a replica without which, since another is lost, no majority would be alive
-//	repair   a replica whose broker has been dead for Limits.RepairAfter is replaced
-//	leave    a broker that leaves gives its replicas away, and is retired when it has none
-//	resize   a partition gets as many replicas as its topic wants
-//	spread   a replica moves to another zone if its partition then spans one more
-//	balance  the numbers of replicas of any two active brokers come to differ by at most one, of a topic's as well if that costs no more
-//	prefer   the numbers of preferred leaders come to differ by at most one
+//	undo     Undo a move, if possible, whose target broker is dead, leaving, drained or nearly out of disk space. Also
+//	         undo a pure removal if another replica has been lost and no majority would remain alive.
+//	repair   Replace a replica whose broker has been dead for Limits.RepairAfter.
+//	leave    Move the replicas off a leaving broker, and retire it when it has none.
+//	resize   Give a partition as many replicas as its topic specifies.
+//	spread   Move a replica to another zone if its partition then spans one more zone.
+//	balance  Make the replica counts of active brokers differ by at most one; per topic too, if that costs no more.
+//	prefer   Make the counts of preferred leaders differ by at most one.
 //
-// Replicas and preferred leaderships go to active brokers that are alive and able to serve (Facts.CanServe), and replicas to zones that their partitions do
-// not have. Only a lost replica does not wait for a broker of such a zone that takes few moves at a time: spread corrects that. A replica of which
-// the topic wants one fewer is taken away and not replaced. A replica that no such broker can have goes to a starved one.
+// Replicas and preferred leaderships go to active, live brokers that can serve (Facts.CanServe), and replicas go to
+// zones that their partition lacks. Only a repair does not wait for a busy broker in such a zone; spread corrects that
+// later. A surplus replica is removed without replacement. A starved broker gets a replica only if no other can take
+// it.
 //
-// Where a replica could not be brought, though the broker is alive, is no choice for it for Limits.RepairAfter, and after two of them in a row
-// no choice for any (failedMoves).
+// If a move to a live broker fails, that replica avoids the broker for Limits.RepairAfter. After two failures in a row,
+// all replicas do (failedMoves). A broker in a crash loop counts as dead: short runs do not end its downtime, and once
+// its replicas are re-replicated, it gets none until it has stayed up for a while (downtimes).
 //
-// A broker that crashes at every start is as good as dead: short lives do not end its absence, and once its replicas are made anew elsewhere it
-// gets none until it has lived for a while (downtimes).
-//
-// spread, balance and prefer rest while a broker is dead or has just come back: what a restart unbalances, its end balances. A broker whose
-// replicas were all made anew is given up: balance goes on without it. spread and balance also rest while a broker that leaves can give a
-// replica away, since each of those changes what is even; prefer rests during all moves. A replica of the metadata shard is only replaced when its
-// broker leaves, and after everything else there: one that was taken away could never come back (package meta), and a broker without one learns
-// of no move of what it leads.
+// The actions spread, balance and prefer pause while a broker is dead or has just returned, because the imbalance of a
+// restart corrects itself. Once all of a dead broker's replicas are re-replicated, balancing continues without it. Both
+// spread and balance also pause while a leaving broker can give up a replica, which changes what is balanced, and
+// prefer pauses during any move. A metadata replica is replaced only when its broker leaves, and last of all: it could
+// never come back (see package meta), and a broker without one would not learn of moves of the shards that it leads.
 //
 // Invariants:
 //
-//	Inv1  at most Limits.Concurrent moves are under way, and at most Limits.PerBroker of them into and as many out of one broker;
-//	      moves that replace what is lost, or silent and leaving, may be twice as many, so that rebalancing never delays safety.
-//	Inv2  no two actions of one plan are about the same partition.
-//	Inv3  every move of spread and balance lowers (zones lacking, sum of squares of counts) in lexical order, so they end.
-//	Inv4  a partition is moved only if a majority of its voters is alive: otherwise nothing could be changed, and nothing is begun.
+//	Inv1  At most Limits.Concurrent moves are in progress, with at most Limits.PerBroker into and as many out of each
+//	      broker. The limits double for replacing replicas that are lost, or silent and leaving, so that rebalancing
+//	      never delays safety.
+//	Inv2  A plan has at most one action per partition.
+//	Inv3  Each spread or balance move lowers (missing zones, sum of squared counts) lexically, so these moves terminate.
+//	Inv4  A partition is moved only if a majority of its voters is alive, because Raft could change nothing otherwise.
 //
-// Preview tells people what is going to happen and what waits; it decides nothing.
+// Preview shows operators which actions are coming and which are waiting. It decides nothing.
 //
-// Bounds: a plan looks at each partition once per kind of action; it keeps counts per broker and per topic and broker; a
-// preview makes two plans of at most 1 200 moves more and lists 300 actions.
+// Bounds: a plan visits each partition once per kind of action, and keeps counts per broker and per topic and broker. A
+// preview makes two plans of at most 1200 additional moves, and lists 300 actions.
 package planner

@@ -1,111 +1,107 @@
-// Package raftnode runs the Raft shards of one broker: it wraps one Dragonboat NodeHost and is, with raftnet, fsm
-// and meta, the only package that knows Dragonboat.
+// Package raftnode runs a broker's Raft shards on one Dragonboat NodeHost.
 //
-// It owns the NodeHost, the leadership events, changes of a shard's members, the classification of outcomes and the bound on
-// background snapshots. It never decides who should lead or be a member, never retries a proposal or change and knows
-// nothing of what commands mean.
+// It reports leadership events, changes the members of shards, classifies the outcomes of proposals and limits
+// background snapshots. It never decides who should lead or be a member, never retries a proposal or a change, and does
+// not interpret commands. Together with raftnet, journal, fsm and meta, it hides Dragonboat from the broker.
 //
 // # Outcomes
 //
-//	Propose returns an error     definitely not proposed
-//	Dropped                      definitely not in any log
-//	Committed                    committed by a majority and applied here; Value and Data are the state machine's
-//	Unknown                      timed out, or the shard was stopped: may be in the log now or later
+//	Propose returns an error     The command was definitely not proposed.
+//	Dropped                      It is definitely not in any log.
+//	Committed                    It is committed and applied here. Value and Data come from the state machine.
+//	Unknown                      It timed out or the shard stopped. It may be in the log, now or later.
 //
-// A proposal that a later leader cut off the log is never reported by Dragonboat: it stays open until its timeout.
-// So nobody who needs an answer soon may wait for Unknown; the signal is Leadership.
+// Dragonboat does not report a proposal that a later leader has truncated, so that proposal stays open until it times
+// out. Callers that need a prompt answer must watch Leadership instead of waiting for Unknown.
 //
 // # Leadership
 //
 //	raft step worker -> LeaderUpdated -> eventQueue (newest per shard) -> dispatch goroutine -> the shard's callback
 //
-// The callback of Dragonboat runs in a goroutine on which Raft's workers wait, so it only stores and signals. One
-// dispatch goroutine calls the shards' callbacks, each shard's events in order. Events that came while a callback
-// ran are coalesced: only the newest survives, so a callback that sees (term 7, self) after (term 5, self) must
-// conclude that leadership was lost in between. Callbacks must not block: they delay those of all other shards.
+// Raft's workers wait for Dragonboat's callback, so it only stores the event and signals. One goroutine calls the
+// callbacks of all shards, in order, so they must not block. Events that arrive meanwhile are coalesced, and only the
+// newest survives: a callback that sees (term 7, self) after (term 5, self) must assume that leadership was lost in
+// between.
 //
 // # Members
 //
-// What a replica is to its shard, by what the leader's log says; each arrow is one change, made by the shard's leader:
+// The leader's log determines a replica's role. Each arrow is one membership change, made by the shard's leader:
 //
 //	               AddLearner             Promote             RemoveReplica
-//	unknown ──────────────────▶ learner ───────────▶ voter ────────────────▶ removed, for ever
-//	(started or not)               └─────────────────────────────────────────▶ (its data are erased by RemoveData)
+//	unknown ──────────────────▶ learner ───────────▶ voter ────────────────▶ removed permanently
+//	(started or not)               └───────────────────────────────────────▶ (RemoveData erases its data)
 //
-// A replica that joins starts with an empty log, before or after it was added; until then nobody speaks to it. At every start
-// it is configured as a learner, and becomes a voter when a snapshot, its own or one that it gets, lists it as one, or when
-// it applies its promotion, both before it may stand for election. A founder never is a learner. Which of the two a
-// replica is stays in the log storage, from its first start on. A learner is no candidate: Campaign, a transfer to it and
-// its own refusal of a vote do nothing. Asked for its vote, it gives it as a voter would: whoever asks knows of its promotion.
+// A joining replica starts with an empty log, before or after it is added, and receives no messages until it is added.
+// It always starts as a learner. It becomes a voter, before it may campaign, when its own or a received snapshot lists
+// it as one or when it applies its promotion. A founder is never a learner, and the log store records which of the two
+// a replica is from its first start. A learner never campaigns, whether because of Campaign, a transfer or a vote that
+// it refuses. It does answer vote requests as a voter would, because a candidate that asks knows of its promotion.
 //
-// A change carries the ConfigChangeID of the membership that it was decided on, and Raft refuses it once that is not the
-// newest. So who reads the Membership, decides and makes a change never makes it twice, whoever else does, and after a
-// failure anywhere does the same again:
+// A change carries the ConfigChangeID of the membership that it is based on, and Raft refuses it if that ID is stale. A
+// caller that reads the Membership, decides and makes a change thus never applies it twice, even if other callers
+// compete, and can repeat those steps after any failure:
 //
-//	nil             committed and applied here
-//	ErrChanged      refused for good: read the membership again
-//	ErrUndecided    may happen or not: ctx or Config.ProposalTimeout is over, or the replica stopped
-//	ErrNotLeader, ErrNotReady, ErrBusy, ErrStopped   did not happen
-//	ErrSelf         a leader does not remove itself
+//	nil             The change is committed and applied here.
+//	ErrChanged      It is refused permanently. Read the membership again.
+//	ErrUndecided    It may still happen: ctx or Config.ProposalTimeout expired, or the replica stopped.
+//	ErrNotLeader, ErrNotReady, ErrBusy, ErrStopped   It did not happen.
+//	ErrSelf         A leader cannot remove itself.
 //
-//	the leader dies before the change is committed    the next one commits it or not; the membership says which
-//	a learner dies, or never starts                   no voter waits for it
-//	a replica is down or cut off while it is removed  it may never hear of it: OnRemoved is only the fast way, the caller
-//	                                                  learns of it from the metadata. It wins no election meanwhile: the
-//	                                                  others do not vote for a log without the removal
-//	a crash within RemoveData                         it is called again with the same ID, though Stored may not list it
+// If the leader dies before a change is committed, the membership shows whether the next leader committed it. No voter
+// waits for a learner that dies or never starts. A replica that is removed while it is down or cut off may never be
+// notified, so OnRemoved is only a fast path and the caller must also follow the metadata. That replica wins no
+// election meanwhile, because its log lacks the removal. After a crash during RemoveData, the caller must call it again
+// with the same ID, even if Stored no longer lists the replica.
 //
-// Raft applies a change when it is committed. From one voter to two or from two to three, the old voters decide, so for a
-// moment the shard still needs all of the old ones, as before.
+// Raft applies a change when it is committed. While a shard grows from one voter to two, or from two to three, the old
+// voters decide, so the shard briefly still needs all of them.
 //
-// The broker of a replica is learned from the replica's own messages, see peers: the caller's picture of the members may be
-// behind Raft's own without a leader being unknown.
+// The node learns each replica's broker from the replica's messages (see peers), so it can identify the leader even if
+// the caller's view of the members lags behind Raft's.
 //
 // # Commit barrier
 //
-// Dragonboat counts a leader's own entries towards the quorum when it appends them, before they are saved. Each step of its worker
-// does this, in order:
+// Dragonboat counts a leader's own entries towards the quorum when it appends them, before they are saved. Each step of
+// its worker does the following, in order:
 //
 //	handle messages and proposals -> send Replicate messages -> save -> apply -> send all other messages
 //
-// With two or more voters that is safe. A commit needs a follower's acknowledgement, which answers a message of an earlier step, and
-// the leader has saved that step. A sole voter commits what it appends at once, so its Replicate messages would tell a learner
-// to apply entries that a crash can still take from the voter. commitBarrier holds those messages until the save returns. It compares
-// indexes and does not count voters, so it also covers the metadata shard and a shard that has just shrunk to one voter.
+// That is safe with two or more voters, because a commit needs a follower's acknowledgement of a message from an
+// earlier step, which the leader has saved. A sole voter, however, commits immediately, so its Replicate messages would
+// tell a learner to apply entries that the voter can still lose in a crash. commitBarrier holds those messages until
+// the save returns. It compares indexes instead of counting voters, so it also covers the metadata shard and a shard
+// that has just shrunk to one voter.
 //
-// No other path is ahead of the save. Dragonboat applies early (FastApply) only what earlier steps saved. Proposals and reads are
-// answered, and snapshots are taken, from what is applied. Heartbeats, snapshots and answers to ReadIndex leave after the save. A commit
-// that the removal of a voter causes during a save takes effect in the next step.
+// Nothing else runs ahead of the save. Dragonboat's FastApply applies only what earlier steps saved. Proposal results,
+// reads and snapshots come from applied state. Heartbeats, snapshots and ReadIndex responses are sent after the save.
+// If the removal of a voter causes a commit during a save, that commit takes effect in the next step.
 //
-// # Campaign
+// # Campaigns
 //
-// Campaign delivers the TimeoutNow message of a leadership transfer to the local replica; by Raft's own argument that
-// is only the clock moving forward. Dragonboat ignores it while the replica has not applied all it knows to be
-// committed, and says nothing, so one goroutine repeats it every few milliseconds until the term moves or the campaign
-// is campaignWindow old. A candidate that lost ignores it too; after campaignTimeout it is made a follower of the next
-// term first.
+// Campaign delivers TimeoutNow, the message behind Transfer, to the local replica. That is safe in Raft because it is
+// equivalent to the clock jumping forward. Dragonboat silently ignores the message until the replica has applied all
+// known commits, so a goroutine repeats it every few milliseconds until the term changes or campaignWindow has passed.
+// A candidate that has lost ignores it too, so after campaignTimeout it is first made a follower of the next term.
 //
-// A replica that refuses a vote which only it can win is made to stand by voteTracker, with the same message, once the candidate
-// agrees that there is no leader; PreVote asks all others that (preVotes). A replica that starts asks who leads, and the leader answers
-// with a heartbeat before Raft would send one (Node.DiscoverLeader).
-//
-// Transfer is made of the same message, see there.
+// If a replica refuses its vote in an election that only it could win, voteTracker makes it campaign once the candidate
+// agrees that there is no leader. PreVote asks all other replicas that question (preVotes). A starting replica asks who
+// leads, and the leader answers with an early heartbeat (Node.DiscoverLeader).
 //
 // Invariants:
 //
-//	Inv1  Nothing calls the NodeHost after its Close began: every call passes the gate, and Close waits for the gate.
-//	Inv2  The callback of a shard is called by one goroutine only, with terms that never fall.
-//	Inv3  At most Config.CompactWorkers snapshots requested here run at a time, so that their fsyncs do not add up.
-//	Inv4  A replica is bootstrapped at most once: StartPartition asks the log storage, not its caller.
-//	Inv5  Dragonboat's circuit breakers never trip: a snapshot stream that fails stops nothing else (breakers).
-//	Inv6  At most one replica of a shard is stored here, and after RemoveData it runs here again only behind a Fence.
-//	Inv7  Once a leader has proved that a replica lost what it acknowledged, every replica is fenced (Outdated).
-//	Inv8  No replica applies an entry that a majority of the voters has not saved: no message carries a term or a commit index
-//	      that its sender has not saved (commitBarrier).
-//	Inv9  A replica whose log cannot be read is stopped, and from the failed read on it sends and applies nothing (failShard).
+//	Inv1  Nothing calls the NodeHost once its Close has begun: every call passes a gate, and Close waits for the gate.
+//	Inv2  Only one goroutine calls a shard's callback, and the terms never decrease.
+//	Inv3  At most Config.CompactWorkers snapshots requested here run at a time, so that their fsyncs do not pile up.
+//	Inv4  A replica is bootstrapped at most once, because StartPartition consults the log store and not its caller.
+//	Inv5  Dragonboat's circuit breakers never trip, so a failed snapshot stream stops nothing else (see breakers).
+//	Inv6  A broker stores at most one replica of a shard. After RemoveData, it runs here again only behind a Fence.
+//	Inv7  Once a leader proves that a replica has lost acknowledged entries, every replica is fenced (Outdated).
+//	Inv8  No replica applies an entry before a majority of the voters has saved it, because no message carries a term or
+//	      a commit index that its sender has not saved (commitBarrier).
+//	Inv9  A replica whose log is unreadable is stopped, and sends and applies nothing after the failed read (failShard).
 //
-// Bounds: two goroutines of our own for the whole node, and one while a removed replica is stopped; per shard one small struct, and one for each replica that spoke
-// to it. At most MaxStreams snapshots are sent at a time. One change of members per shard is under way. Dragonboat itself takes about
-// 90 KB for each idle replica (queue_sizes.go). Proposals are bounded by their callers (Dragonboat refuses more than 64 per
-// shard and step with ErrBusy).
+// Bounds: the node has two goroutines of its own, and a third while it stops a removed replica. It keeps a small struct
+// per shard and per replica that has contacted the shard, and Dragonboat takes about 90 KB per idle replica
+// (queue_sizes.go). At most MaxStreams snapshots, and one membership change per shard, are in progress. Callers must
+// limit their proposals; Dragonboat refuses more than 64 per shard and step with ErrBusy.
 package raftnode

@@ -1,19 +1,19 @@
-// Package registry keeps the record of each subscription in the metadata (meta.Subscription) and the cursors on the partitions in agreement.
-// The record says which partitions were added after the subscription began, and holds its policy. Each partition keeps a copy of the
-// policy, so that delivery does not depend on the metadata having a leader.
+// Package registry keeps each subscription's record in the metadata (meta.Subscription) consistent with its cursors on
+// the partitions. The record holds the policy and says which partitions were added after the subscription began. Each
+// partition has a copy of the policy, so that delivery does not depend on the metadata having a leader.
 //
-// The leader of a partition maintains these invariants in the background, from meta.LevelPolicies on:
+// From meta.LevelPolicies on, each partition's leader maintains these invariants in the background:
 //
-//  1. A cursor has a record. The record is written after the first cursor, so a refused consumer leaves nothing behind, and the
-//     subscriptions of an upgraded cluster are adopted in the same way.
-//  2. A shared cursor makes the record shared, and gives it its policy if the record has none.
+//  1. Every cursor has a record. The record is written after the first cursor, so a refused consumer leaves nothing
+//     behind, and the subscriptions of an upgraded cluster are adopted in the same way.
+//  2. A shared cursor makes the record shared, and supplies the policy if the record has none.
 //  3. A shared cursor has the record's policy.
 //  4. A partition that was added later has a cursor, which starts at the first record.
 //
-// To delete or unshare a subscription, each leader changes the record first and its cursors second, under the subscription's lock.
-// Another leader may restore the record from its own cursors in between, but changes it again with those. So the record is gone with the
-// last cursor. The background work takes the same lock and reads current metadata before it writes, so it revives nothing.
-// The client must address every partition, including those without a cursor and those that are added meanwhile.
+// To delete or unshare a subscription, each leader changes the record and then its cursors, under the subscription's
+// lock. Another leader may restore the record from its own cursors meanwhile, but changes it again along with them, so
+// the record disappears with the last cursor. Background work takes the same lock and reads current metadata first, so
+// it revives nothing. The client must address every partition, even those without a cursor or added meanwhile.
 //
-// A Registry may be used from any goroutine.
+// A [Registry] is safe for concurrent use.
 package registry

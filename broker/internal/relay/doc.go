@@ -1,27 +1,26 @@
-// Package relay carries streams of clients from the broker that a client reached to the broker that leads, or that a request is for.
+// Package relay forwards a client's streams to the broker that leads their partition, or that a request is meant for.
 //
-// It owns the connections between brokers that are made for this, and who is at the other end of a stream. It knows neither
-// partitions nor frames behind the first one: package native opens a stream with Client.Open, copies its bytes, and serves the clients
-// of other brokers, which come out of Relay.Accept as connections of their own.
+// It identifies the client of each stream, but knows nothing of partitions or later frames. Package native opens a
+// stream with [Client.Open] and copies its bytes, and [Relay.Accept] presents the clients of other brokers as
+// connections.
 //
-// A broker has at most one such connection to each other broker, and one from it. It is dialled for the first stream and closed when it
-// was not used for linkIdle. Each stream on it has flow control of its own (go-yamux): windowBytes unread on a stream stop that stream
-// only, and what is unread reaches back to whoever writes it.
+// A broker has at most one relay connection to each peer and one from it. The first stream dials it, and it closes
+// after linkIdle without use. Flow control is per stream (go-yamux): windowBytes of unread data block only that
+// stream's writer.
 //
-//	stream:   u8 type | u64 client | rest        the relaying broker begins each
-//	greeting: u8 n, n bytes address of the client | a Hello frame; the answer is a HelloOK or Error frame
-//	named:    the same, with u8 n, n bytes identity of the client before the Hello; from level 8 on, several with commas between them
-//	listed:   as named, with u16 n; from level 8 on
-//	opened:   the client's stream from its first frame on; answers likewise
-//	goodbye:  nothing: the client has no streams here any more
+//	stream:   u8 type | u64 client | rest        always opened by the relaying broker
+//	greeting: u8 n, n bytes client address | Hello frame; answered by a HelloOK or Error frame
+//	named:    a greeting with u8 n, n bytes client identity before the Hello; from level 8, a comma-separated list
+//	listed:   like named, but with u16 n; from level 8
+//	opened:   the client's stream, starting with its first frame, and the answers in the other direction
+//	goodbye:  empty; the client has no more streams here
 //
 // Invariants:
 //
-//  1. A client is greeted with its own Hello before it has a stream. Who it is has been found by the broker that it reached, and the leader
-//     decides what it may do. It has the features that the client and the relaying broker agreed on, and a leader that lacks one of them gets
-//     no streams.
-//  2. A client of another broker ends with its goodbye, with the connection that it came by, or when the other broker is not alive for
-//     lostAfter: nobody here watches its heartbeat.
-//  3. Nothing is sent on a stream but its first frame until Client.Open has returned: an error of Open says that nothing was appended.
-//  4. No stream, and no connection of this package, is in the way of Raft's messages: they have connections of their own.
+//  1. A client's own Hello precedes its streams. The relaying broker authenticates it, and the leader authorises it. A
+//     leader that lacks a feature that the client negotiated with the relaying broker receives no streams.
+//  2. A relayed client ends with its goodbye, with its relay connection, or when the relaying broker has not been alive
+//     for lostAfter. The receiving broker does not watch the client's heartbeat.
+//  3. Only the first frame is sent before Client.Open returns, so an error from Open means that nothing was appended.
+//  4. Relayed streams never block Raft messages, which use separate connections.
 package relay

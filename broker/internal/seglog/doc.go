@@ -1,19 +1,18 @@
 // Package seglog stores one partition's record batches in append-only segment files.
 //
-// It owns bytes and offsets, nothing else: it knows no Raft, no network and no clock, and it never decodes a record.
-// A batch is stored as it came over the wire (protocol/batch); whole batches go in and whole batches come out.
+// It stores and returns whole batches in their wire format (protocol/batch). It never decodes a record, and uses
+// neither Raft, the network nor a clock. The number in a file name is the offset of the segment's first record:
 //
-// Files of a log's directory; the number in a name is the offset of the segment's first record:
-//
-//	00000000000000000000.log   sealed     batch | batch | ... | batch        nothing between, before or after
+//	00000000000000000000.log   sealed     batch | batch | ... | batch        no header, padding or trailer
 //	00000000000000000000.idx   sealed     entry | entry | ...
-//	00000000000000052107.log   active     batch | batch | ... (torn tail)    the one that grows
-//	00000000000000052107.idx   active     entry | ...                        its newest entries are still in memory
-//	00000000000000052107.ref   either     ref | ref | ...                    only if batches are linked
+//	00000000000000052107.log   active     batch | batch | ... (torn tail)    receives the appends
+//	00000000000000052107.idx   active     entry | ...                        the newest entries are still in memory
+//	00000000000000052107.ref   either     ref | ref | ...                    exists only if batches are linked
 //	00000000000000052107.0.bulk           a hard link to a file of the Raft log; numbered from 0
 //
-// An index entry, 24 bytes, big-endian; the first names the segment's first batch, each other one the first batch
-// at least Options.IndexEveryBytes behind its predecessor's. Never renumber; another layout is another file extension.
+// The index has an entry for the segment's first batch, and for each first batch that is at least
+// Options.IndexEveryBytes after the previous entry. An entry is 24 bytes, big-endian. A different layout would need a
+// new file extension.
 //
 //	+--------+-----------------------------------------------+
 //	|  0  u64| offset of the batch's first record             |
@@ -22,8 +21,8 @@
 //	| 20  u32| CRC32C over [0:20)                            |
 //	+--------+-----------------------------------------------+
 //
-// A batch that the Raft log has written to a bulk file is not written again (Link). It keeps its place in the .log file, as a hole, so
-// positions, sizes and the index are those of a segment without links. A ref, 64 bytes, says where its bytes are:
+// [Log.Link] adds a batch that the Raft log already has in a bulk file. The batch leaves a hole in the .log file, so
+// positions, sizes and the index are the same as without links. A 64-byte ref locates its bytes:
 //
 //	+--------+-----------------------------------------------+
 //	|  0  u32| position of the batch in the .log file        |
@@ -34,43 +33,37 @@
 //	| 60  u32| CRC32C over [0:60)                            |
 //	+--------+-----------------------------------------------+
 //
-// The file system counts the names of a linked file, so neither the Raft log nor any segment needs to know who else has it.
+// The file system counts a file's links, so neither the Raft log nor a segment needs to know who else uses it.
 //
-// Append times never go back, so that after a leader's clock was ahead they stand still for a while. The index then has an entry for
-// each batch, with the time of the leader's clock.
+// Append times never decrease, so they stand still for a while after a leader's clock was ahead. During that time, the
+// index has an entry for every batch, with the time of the leader's clock.
 //
 // Invariants:
 //
-//	Inv1  Offsets are dense: each batch begins at the offset where the one before it, or the segment before it, ended.
-//	Inv2  A batch never crosses a segment, so whole files can be dropped.
-//	Inv3  A sealed segment was fsynced, and its name too, before the next one was created: only the last can be torn.
-//	Inv4  After Sync everything appended before it survives a crash. Open proves that the log reaches keepBelow or fails.
-//	Inv5  An index is a hint. An entry counts only when its CRC fits and the batch it points at says the same offset; a
+//	Inv1  Offsets are dense: each batch starts where the previous batch or segment ended.
+//	Inv2  A batch never spans segments, so whole files can be deleted.
+//	Inv3  A sealed segment and its name are fsynced before the next segment is created, so only the last can be torn.
+//	Inv4  Everything appended before a Sync survives a crash. Open fails unless the log reaches keepBelow.
+//	Inv5  The index is only a hint. An entry is used only if its CRC matches and its batch has the same offset. A
 //	      missing or wrong index is rebuilt from the batches.
-//	Inv6  Bytes from disk are returned only after both CRCs of each batch and Inv1 were checked; damage is a
-//	      *CorruptionError.
-//	Inv7  A file is deleted only by DropBelow, which never passes Start, an open View or a read in progress.
-//	Inv8  After a failed write or fsync nothing is written any more (fsyncgate); reads go on.
-//	Inv9  Repair writes only checked batches of another replica, each to where its own bytes are damaged.
-//	Inv10 Refs are written by Sync, and Open cuts them with the segment. A ref or linked file that is lost reads as zeros: it is
-//	      damage of exactly its batches.
-//	Inv11 Inspect changes nothing, and Open never deletes a file with records below keepBelow because another file is missing.
+//	Inv6  A read from disk checks Inv1 and both CRCs of each batch, and reports damage as a *CorruptionError.
+//	Inv7  Only DropBelow deletes files, and it never passes Start, an open View or a read in progress.
+//	Inv8  After a failed write or fsync, nothing more is written (see storefs). Reads continue.
+//	Inv9  Repair writes only verified batches from another replica, and only over their damaged copies.
+//	Inv10 Sync writes the refs, and Open truncates them with the segment. A lost ref or linked file reads as zeros,
+//	      which damages exactly its own batches.
+//	Inv11 Inspect changes nothing. Open never deletes a file with records below keepBelow because another is missing.
 //
-// A sealed segment is good or damaged. Damage is found by Open (the end of each segment), by a read (what it returns), or
-// by Verify (all). It harms nobody who reads elsewhere. Repair makes it good in place: a replica's batches have the same
-// bytes at the same offsets, so that each belongs to one place of the file. No name changes and no good byte is written
-// to; a crash between any two steps leaves some batches repaired and the others damaged as they were, and the next Repair goes
-// on from there. A segment file that is missing is damage at the end of the one before it.
+// Open finds damage at the end of each segment, a read finds it in what it returns, and Verify finds it anywhere. Reads
+// of other ranges are unaffected. Repair works in place, because all replicas have the same bytes at the same offsets.
+// It renames no file and overwrites no good byte, so after a crash each batch is either repaired or as it was, and the
+// next Repair continues from there. A missing segment file counts as damage at the end of the previous segment. Bytes
+// at or above keepBelow are not damage, and neither are those after the log's last valid batch when Open keeps All.
 //
-// Not damage: bytes behind the last valid batch of the last segment when Open keeps All, and everything at and above
-// keepBelow.
+// A mutex serialises Append, Link, SealOld, SetStart, DropBelow, Sync and Close. One Repair may run alongside them. All
+// other methods are safe to call at any time, even during Close, and never wait for a disk write.
 //
-// Concurrency: Append, Link, SealOld, SetStart, DropBelow, Sync and Close are for one goroutine at a time (a mutex makes sure), and so
-// is Repair, beside them; all other methods are for any number, at any time, also while Close runs. Readers never wait for a disk write: mu is
-// held only for memory.
-//
-// Bounds: an idle log takes less than 8 KiB of memory, plus about 150 bytes for each segment; what its tail holds is
-// for the Cache to take. At most 64 index entries wait in memory; then they are written. Open files are the active
-// segment and at most 4 sealed ones, the longest unused is closed, and none is open before the first use; an open one has its refs in
-// memory. A linked file is open only during a read.
+// Bounds: an idle log takes less than 8 KiB of memory plus about 150 bytes per segment, and the Cache may reclaim its
+// tail. At most 64 index entries are buffered. Files are opened on first use. The active segment and the 4 most
+// recently used sealed ones stay open, with their refs in memory. A linked file is open only during a read.
 package seglog

@@ -1,19 +1,20 @@
-// Package storefs is the seam between Trunkline's storage packages and the file system.
+// Package storefs abstracts the file system for Trunkline's storage packages.
 //
-// It owns the two interfaces FS and File, their implementation on the operating system (OS), and the two
-// that tests put in its place: Mem, which forgets what was not synced when its power is cut, or what a failed sync
-// left as if it were, and Faulty,
-// which makes chosen operations fail; in builds with the tag faults OS is one that failpoints control. It never buffers, retries or hides an error: above it a failed write or sync
-// is final (fsyncgate: after a failed fsync the kernel may have dropped the dirty pages and report success next time).
+// It defines the interfaces [FS] and [File], and implements them on the operating system ([OS], which failpoints
+// control in builds with the tag faults). Tests use [Faulty], which makes chosen operations fail, and [Mem], which
+// loses data that was not synced, or whose sync failed, in a simulated power cut.
 //
-// What is durable, on a real disk and in Mem alike:
+// The package never buffers, retries or hides an error. Callers must treat a failed write or sync as final, because the
+// kernel may have dropped the dirty pages and may report success next time ("fsyncgate").
 //
-//	Inv1  the bytes of a file, and its length, once its Sync or Datasync returned without error;
-//	Inv2  the names in a directory (created, linked, renamed, removed) once SyncDir of that directory did;
-//	Inv3  everything else may be there after a crash, in whole or in part, in any order.
+// A real disk and Mem give the same durability guarantees:
 //
-// A rename is atomic: after a crash the new name shows the old file or the new one, never a mixture.
+//	Inv1  A file's contents and length are durable once its Sync or Datasync has succeeded.
+//	Inv2  Names that were created, linked, renamed or removed are durable once SyncDir of their directory has succeeded.
+//	Inv3  Any other change may survive a crash fully, partly or not at all, and in any order.
 //
-// Concurrency: an FS and its Files may be used by any number of goroutines, except that Write (which moves the
-// file's position) and Close belong to the goroutine that owns the File.
+// A rename is atomic: after a crash, the new name refers to the old file or the new one, never a mixture.
+//
+// An FS and its Files are safe for concurrent use, except that only a File's owner may call Write (which moves the
+// file's position) and Close.
 package storefs

@@ -1,30 +1,25 @@
-// Package cluster is what a client knows of a cluster, and its connections: the brokers, the topics in use
-// and the leaders of their partitions, one connection per broker it needs, and the loop that keeps a stream
-// on a partition's leader (Follow).
-//
-// It knows nothing of producers and subscriptions; those run as sessions inside Follow.
-// All methods of Cluster may be called from any goroutine.
+// Package cluster maintains a client's view of the cluster (brokers, topics in use and partition leaders) and one
+// connection to each broker that it needs. Follow keeps a stream on a partition's leader. Producers and subscriptions
+// run as sessions inside it, so this package knows nothing about them. A [Cluster] is safe for concurrent use.
 //
 // Invariants:
 //
-//  1. What is known of a topic, or of the brokers, is replaced only by what has a higher version; a leader
-//     only by one of a higher epoch. So it does not matter which broker a piece of news came from, or when. Who is alive
-//     is each broker's own belief: a change of that counts whatever its version.
-//  2. Nobody waits for a connection without also hearing of a change of leader: a dead broker holds up
-//     nothing that has moved away from it.
-//  3. A connection that was made once is made again for ever, with jittered backoff, at leisure unless somebody
-//     needs it, until its broker leaves the image or the cluster is closed.
-//  4. One connection is looked for first, at the seeds. While nothing is connected, or no broker is known yet, the
-//     brokers that were only heard of are tried as well.
-//  5. Sessions leave a broker that is about to stop, or silent, only where there is another way: nobody relays to brokers
-//     of the first release, and there may be no other broker. The connection to a silent one is kept for a while.
-//  6. News of the topics in use is pushed by every connected broker, so that one that dies or is cut off from
-//     the others holds nothing back; while a partition is stuck they are asked as well. One with many clients takes
-//     its time with news of leaders unless it is pinged, so who waits for such news pings it.
+//  1. Topic and broker metadata is replaced only by a higher version, and a leader only by one with a higher epoch, so
+//     the source and order of updates do not matter. Liveness is each broker's own view, and applies at any version.
+//  2. A wait for a connection also watches for leader changes, so a dead broker blocks nothing that has moved away.
+//  3. A lost connection is redialled with jittered backoff, slowly unless it is needed, until its broker leaves the
+//     metadata or the Cluster is closed.
+//  4. The first connection is to a seed. While nothing is connected or no broker is known, brokers that the client has
+//     only heard of are tried too.
+//  5. Sessions leave a stopping or silent broker only if there is another route. There may be no other broker, and
+//     brokers of the first release accept no relayed streams. The connection to a silent broker is kept for a while.
+//  6. Every connected broker pushes updates for the topics in use, so a dead or isolated broker withholds nothing.
+//     While a partition is stuck, the brokers are polled too. A broker with many clients delays leader updates unless
+//     it is pinged, so a client that waits for one pings it.
 //
-// A host name is dialled at all its addresses, one after the other with a head start; see connect.
+// All addresses of a host name are dialled, each with a head start over the next (see connect).
 //
-// Bounds: one goroutine per broker, one for refreshing, one that tells which topics are in use, and one that looks for a first
-// broker, with one beside it that ends the search when a connection comes from elsewhere; while they dial one per address and
-// one per name; retry delays first 0, then 10 ms growing to 250 ms, 1 s in long outages.
+// Bounds: there is one goroutine per broker, one that refreshes metadata, one that reports the topics in use, and two
+// that run and cancel the search for a first broker. Dialling adds one per address and one per name. The first retry is
+// immediate; later delays grow from 10 ms to 250 ms, and to 1 s in long outages.
 package cluster

@@ -1,15 +1,14 @@
-// Package inbox keeps the books of one consumer on one partition as a value: which records were handed
-// out, which of them are acknowledged, and up to where everything is (the committed position to be).
+// Package inbox tracks one consumer's progress on one partition: which records were delivered, which of them are
+// acknowledged, and the position that can be committed.
 //
-// It does no I/O, reads no clock and starts no goroutine. A Window belongs to whoever holds its owner's
-// lock.
+// It does no I/O, reads no clock and starts no goroutine. The owner of a [Window] must synchronise access to it.
 //
 // Invariants:
 //
-//  1. Prefix() <= Position(). Every record below Prefix was acknowledged, or skipped (gaps, and records
-//     that another consumer has acknowledged); every one in [Prefix, Position) was handed out or skipped.
-//  2. No offset is handed out twice: Deliver only takes offsets at Position or above.
-//  3. Prefix and Position never go back, until Reset.
+//  1. Prefix() <= Position(). Every record below Prefix was acknowledged or skipped (because of a gap, or because
+//     another consumer acknowledged it). Every record in [Prefix, Position) was delivered or skipped.
+//  2. No offset is delivered twice, because Deliver accepts only offsets at or above Position.
+//  3. Prefix and Position never decrease, except by Reset.
 //
-// Bounds: 8 bytes per record that is handed out and not acknowledged; the owner bounds Unacked.
+// Bounds: each delivered, unacknowledged record takes 8 bytes. The owner must limit Unacked.
 package inbox

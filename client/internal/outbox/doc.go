@@ -1,8 +1,7 @@
-// Package outbox is the queue of one producer on one partition as a value: records wait, are sealed
-// into batches with a fixed place in the producer's sequence, are in flight, and get a result.
+// Package outbox queues one producer's records for one partition. Records wait, are sealed into batches with fixed
+// sequence numbers, stay in flight, and finally get a result.
 //
-// It does no I/O, reads no clock and starts no goroutine. A Queue belongs to whoever holds its owner's
-// lock.
+// It does no I/O, reads no clock and starts no goroutine. The owner of a [Queue] must synchronise access to it.
 //
 //	Add -> pending -> Take -> (the owner encodes) -> Push -> in flight -> Ack
 //	          |                                              |   ^
@@ -10,11 +9,11 @@
 //
 // Invariants:
 //
-//  1. In-flight batches are dense: batch i+1 begins where batch i ends, and the next one at Next.
-//  2. A batch that was pushed is never changed, and leaves only by Ack or FailSealed.
-//  3. Every item is given to the done function exactly once. A cancelled item of a sealed batch has its
-//     result (Unknown) while the batch keeps its place.
-//  4. Batches are sent in order; after Reopen from the oldest one on.
+//  1. In-flight batches are dense: batch i+1 starts where batch i ends, and the next batch starts at Next.
+//  2. A pushed batch never changes, and only Ack or FailSealed removes it.
+//  3. Every item is passed to the done function exactly once. A cancelled item of a sealed batch gets the result
+//     Unknown, while the batch keeps its place.
+//  4. Batches are sent in order. After Reopen, sending restarts at the oldest.
 //
-// Bounds: none of its own; the owner bounds bytes before Add and batches before Take.
+// The queue is unbounded. The owner must limit bytes before Add, and batches before Take.
 package outbox

@@ -1,12 +1,12 @@
-// Package verdicts keeps what a worker has said of its messages until brokers have committed it.
+// Package verdicts tracks a worker's verdicts on its messages, such as acks, until brokers have committed them.
 //
-// It does no I/O, reads no clock and starts no goroutine. A Tracker belongs to whoever holds its owner's lock.
+// It does no I/O, reads no clock and starts no goroutine. The owner of a [Tracker] must synchronise access to it.
 //
 // Invariants:
 //
-//  1. Every verdict that was said is waiting, or taken and owed an answer, or settled: none is dropped, and none waits twice.
-//  2. Messages in a row with the same verdict are one item, in whatever order they were said.
-//  3. A round is over when everything that was said before its end is settled.
+//  1. Every verdict is queued, sent and awaiting an answer, or settled. None is dropped or queued twice.
+//  2. Consecutive messages with the same verdict form one item, in whatever order the verdicts were given.
+//  3. A round is complete when every verdict that was given before its end is settled.
 //
-// Bounds: one item per message that was handed out and is not settled; the owner bounds those.
+// Bounds: there is at most one item per delivered, unsettled message. The owner must limit those.
 package verdicts

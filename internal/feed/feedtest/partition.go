@@ -1,7 +1,7 @@
-// Package feedtest has a partition in memory for tests of packages feed and session.
+// Package feedtest provides an in-memory partition for testing subscriptions, the backend and its listeners.
 //
-// It commits at once, alone and without a disk. Its state is the real one (package state); it keeps the other rules that its users rely
-// on: whole batches, answers in order, and the loss of leadership.
+// It commits immediately, without replicas or a disk, and uses the real package state. Like a real partition, it
+// returns whole batches, answers in order, and can lose its leadership.
 package feedtest
 
 import (

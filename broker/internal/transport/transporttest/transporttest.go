@@ -1,4 +1,4 @@
-// Package transporttest has what tests need at the other end of package transport: certificates and a client.
+// Package transporttest provides certificates and a client for tests that connect to package transport.
 package transporttest
 
 import (
