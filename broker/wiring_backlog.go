@@ -24,14 +24,9 @@ func (b *Broker) led() []backlog.Partition {
 // openBacklog watches the subscriptions.
 func (b *Broker) openBacklog() {
 	b.backlog = backlog.New(backlog.Config{
-		Led: b.led, Consumers: b.backend.Consumers, Queue: b.outlook, Now: b.detector.Now, Registerer: b.reg, Problems: &b.problems,
+		Led: b.led, Consumers: b.backend.Consumers, Queue: b.backend.QueueStatus, Now: b.detector.Now, Registerer: b.reg, Problems: &b.problems,
 		ForgetAfter: b.cfg.Topics.ForgetSubscriptions, Use: b.backend.UseSubscription, Forget: b.backend.ForgetSubscription,
 	})
-}
-
-func (b *Broker) outlook(tp protocol.TopicPartition, subscription string) (backlog.QueueStatus, bool) {
-	o, ok := b.backend.QueueStatus(tp, subscription)
-	return backlog.QueueStatus(o), ok
 }
 
 func (b *Broker) receiptsDropped(tp protocol.TopicPartition, subscription string, receipts int, why string) {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os/user"
@@ -42,19 +41,14 @@ func alarmsCommand(contextFile *string) *cobra.Command {
 }
 
 // with opens the alarms for a command.
-func (f *alarmFlags) with(ctx context.Context, do func(context.Context, *client.Client, *alarm.View) error) (err error) {
-	c, err := connect(ctx, *f.contextFile)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	defer func() { err = errors.Join(err, c.Close(ctx)) }()
-	v, err := alarm.Open(ctx, c, f.topic)
-	if err == nil {
-		err = do(ctx, c, v)
-	}
-	return addTimeoutCause(ctx, c.Admin(), err)
+func (f *alarmFlags) with(ctx context.Context, do func(context.Context, *client.Client, *alarm.View) error) error {
+	return withBoundedClient(ctx, *f.contextFile, func(ctx context.Context, c *client.Client) error {
+		v, err := alarm.Open(ctx, c, f.topic)
+		if err != nil {
+			return err
+		}
+		return do(ctx, c, v)
+	})
 }
 
 func alarmsList(f *alarmFlags) *cobra.Command {

@@ -251,10 +251,7 @@ func (r *roller) remaining(ctx context.Context, remaining func(*health.Snapshot)
 
 // abortError is the error of a roll that ends, with what to do.
 func (r *roller) abortError(id protocol.BrokerID, state string, err error) error {
-	done := slices.Clone(r.done)
-	for id := range r.skip {
-		done = append(done, id)
-	}
+	done := slices.AppendSeq(slices.Clone(r.done), maps.Keys(r.skip))
 	slices.Sort(done)
 	again := "run the same command again"
 	if len(done) > 0 {

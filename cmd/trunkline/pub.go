@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol/attr"
 )
 
@@ -233,23 +234,14 @@ func (r *pubResult) watch(ctx context.Context, patience time.Duration) (context.
 	if patience <= 0 {
 		return ctx, cancel
 	}
-	go func() {
-		look := time.NewTicker(max(patience/20, time.Millisecond))
-		defer look.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-look.C:
-			}
-			r.mu.Lock()
-			stuck := r.published > r.acked+r.failed && time.Since(r.since) > patience
-			r.mu.Unlock()
-			if stuck {
-				cancel(fmt.Errorf("%w for %v", errStuck, patience))
-			}
+	go wait.Every(ctx, max(patience/20, time.Millisecond), func(time.Time) {
+		r.mu.Lock()
+		stuck := r.published > r.acked+r.failed && time.Since(r.since) > patience
+		r.mu.Unlock()
+		if stuck {
+			cancel(fmt.Errorf("%w for %v", errStuck, patience))
 		}
-	}()
+	})
 	return ctx, cancel
 }
 

@@ -1,5 +1,5 @@
-// Package framesink encodes the output of consumers and workers as frames of the native protocol. The native listener
-// and the fake broker share it.
+// Package framesink encodes the output of consumers and workers as frames of the native protocol, and decodes the
+// input of consumers. The native listener and the fake broker share it.
 package framesink
 
 import (
@@ -57,3 +57,43 @@ func (s *Sink) Len() int { return len(s.Frames) }
 
 // Truncate discards all but the first n bytes of Frames.
 func (s *Sink) Truncate(n int) { s.Frames = s.Frames[:n] }
+
+// Consumer is the part of a feed.Consumer that acts on the frames of its client.
+type Consumer interface {
+	Credit(bytes uint32)
+	Ack(wire.Ack) error
+	Extend(wire.Extend) error
+	Release(protocol.Activation) error
+}
+
+// Dispatch decodes a frame from a consumer's client, and passes it to c.
+func Dispatch(c Consumer, k protocol.Kind, body []byte) error {
+	switch k {
+	case protocol.KindCredit:
+		var m wire.Credit
+		if err := m.Decode(body); err != nil {
+			return err
+		}
+		c.Credit(m.Bytes)
+		return nil
+	case protocol.KindAck:
+		var m wire.Ack
+		if err := m.Decode(body); err != nil {
+			return err
+		}
+		return c.Ack(m)
+	case protocol.KindExtend:
+		var m wire.Extend
+		if err := m.Decode(body); err != nil {
+			return err
+		}
+		return c.Extend(m)
+	case protocol.KindRelease:
+		var m wire.Release
+		if err := m.Decode(body); err != nil {
+			return err
+		}
+		return c.Release(m.Activation)
+	}
+	return protocol.Errorf(protocol.CodeUnexpectedFrame, "%s", k)
+}

@@ -50,3 +50,17 @@ func IsClosed(ch <-chan struct{}) bool {
 		return false
 	}
 }
+
+// Every calls f at each tick of a ticker, the first time after one period, until ctx ends.
+func Every(ctx context.Context, period time.Duration, f func(now time.Time)) {
+	tick := time.NewTicker(period)
+	defer tick.Stop()
+	for {
+		select {
+		case now := <-tick.C:
+			f(now)
+		case <-ctx.Done():
+			return
+		}
+	}
+}

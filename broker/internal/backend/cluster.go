@@ -8,6 +8,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/partition"
 	"github.com/trunkline/trunkline/internal/feed"
+	"github.com/trunkline/trunkline/internal/queue"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -149,6 +150,7 @@ type Ack = partition.Ack
 // Partition is one replica on this broker.
 type Partition interface {
 	feed.Partition
+	queue.Partition
 
 	// Append queues one checked batch, which belongs to the partition until done. It blocks while
 	// the partition has too much to do. An error means that nothing was queued and done is not called;
@@ -158,15 +160,8 @@ type Partition interface {
 	OpenProducer(context.Context, protocol.ProducerID, protocol.ProducerEpoch) (protocol.Sequence, protocol.Epoch, error)
 	// State describes the replica. Its Partition is filled in by the caller.
 	State() wire.PartitionState
-	// ProposeIn proposes an operation under the leadership that ends with lost (Leading). Another one refuses it. A patient one may wait a moment, to be
-	// written with others.
-	ProposeIn(lost <-chan struct{}, o state.Op, patient bool, done func(state.Result, error))
-	// Queue returns a copy of what is kept of a shared subscription.
-	Queue(subscription string) (*state.Queue, bool)
 	// QueueStats counts the messages of a shared subscription, as far as they are applied here.
 	QueueStats(subscription string) (state.QueueStats, bool)
-	// Cursors returns all cursors of the partition.
-	Cursors() map[string]state.Cursor
 	// DoAtomic is Do for operations of which no replica may have only some. It returns the last result.
 	DoAtomic(ctx context.Context, ops ...state.Op) (state.Result, error)
 	// LedFor returns how long this broker has led the partition, 0 if it does not.

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/queue"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -95,7 +96,7 @@ func (w *Watcher) watchRetention(k cursorKey, removed uint64, cursor, start prot
 
 // watchMissingWorkers counts how long a shared subscription has had ready messages and no workers. Messages that were handed out show a worker
 // that came and went between two looks. The subscription that resends dead letters has workers only while an operator resends.
-func (w *Watcher) watchMissingWorkers(k cursorKey, n, old *cursorLag, q QueueStatus, now time.Time) {
+func (w *Watcher) watchMissingWorkers(k cursorKey, n, old *cursorLag, q queue.Status, now time.Time) {
 	if q.Ready+q.Suspects == 0 || k.subscription == protocol.ResendSubscription || w.consumer(k) != "" {
 		return
 	}

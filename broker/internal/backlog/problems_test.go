@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/internal/queue"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -25,11 +26,11 @@ func TestReadyMessagesWithoutWorkersAreReported(t *testing.T) {
 	x := newWorld()
 	x.log.queues = map[string]state.QueueStats{}
 	for _, name := range []string{"alone", "attended", "visited", "delayed", protocol.ResendSubscription} {
-		x.log.cursors[name], x.log.queues[name], x.queues[name] = state.Cursor{}, state.QueueStats{Waiting: 100}, QueueStatus{Ready: 100}
+		x.log.cursors[name], x.log.queues[name], x.queues[name] = state.Cursor{}, state.QueueStats{Waiting: 100}, queue.Status{Ready: 100}
 	}
-	x.here["attended"], x.queues["delayed"], x.queues["alone"] = "w", QueueStatus{}, QueueStatus{Suspects: 1}
+	x.here["attended"], x.queues["delayed"], x.queues["alone"] = "w", queue.Status{}, queue.Status{Suspects: 1}
 	x.look(0)
-	x.queues["visited"] = QueueStatus{Ready: 100, Delivered: 1}
+	x.queues["visited"] = queue.Status{Ready: 100, Delivered: 1}
 	x.look(noWorkersAfter - time.Second)
 	require.Zero(t, x.problems(protocol.ProblemNoWorkers))
 	x.look(time.Second)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/trunkline/trunkline/internal/queue"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -41,7 +42,7 @@ type Config struct {
 	// Consumers returns who is active on a partition of a subscription and who is connected to it.
 	Consumers func(tp protocol.TopicPartition, subscription string) (active string, connected []string)
 	// Queue tells of a shared subscription on a partition.
-	Queue func(tp protocol.TopicPartition, subscription string) (QueueStatus, bool)
+	Queue func(tp protocol.TopicPartition, subscription string) (queue.Status, bool)
 	// Problems gets the losses and the missing workers that the Watcher finds.
 	Problems *Problems
 	Now      func() time.Time // that the brokers agree on
@@ -80,7 +81,7 @@ type cursorLag struct {
 	records        uint64
 	stalledFor     time.Duration
 	consumer       string
-	delivered      uint64    // of a shared subscription: QueueStatus.Delivered
+	delivered      uint64    // of a shared subscription: queue.Status.Delivered
 	reason         string    // why it is stalled
 	blocked        bool      // it has reached a limit, which is reported without waiting for StalledAfter
 	noWorkersSince time.Time // since when it has had ready messages and no workers; zero: it has not
@@ -94,7 +95,7 @@ type Watcher struct {
 	mu       sync.Mutex // guards the following; what they point to does not change
 	lastPoll time.Time
 	lags     map[cursorKey]*cursorLag
-	removed  map[cursorKey]uint64 // QueueStatus.Removed of every cursor
+	removed  map[cursorKey]uint64 // queue.Status.Removed of every cursor
 	totals   []subscriptionLag
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/internal/queue"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -41,17 +42,17 @@ type world struct {
 	now  time.Time
 	here map[string]string // consumers by subscription
 
-	queues map[string]QueueStatus
+	queues map[string]queue.Status
 }
 
 func newWorld() *world {
-	x := &world{log: &fakeLog{next: 100, cursors: map[string]state.Cursor{}}, now: time.Unix(100, 0), here: map[string]string{}, queues: map[string]QueueStatus{}}
+	x := &world{log: &fakeLog{next: 100, cursors: map[string]state.Cursor{}}, now: time.Unix(100, 0), here: map[string]string{}, queues: map[string]queue.Status{}}
 	x.w = New(Config{
 		Led: func() []Partition {
 			return []Partition{{TP: protocol.TopicPartition{Topic: 1, Partition: 3}, Topic: "calls", Log: x.log}}
 		},
 		Consumers: func(_ protocol.TopicPartition, s string) (string, []string) { return x.here[s], nil },
-		Queue: func(_ protocol.TopicPartition, s string) (QueueStatus, bool) {
+		Queue: func(_ protocol.TopicPartition, s string) (queue.Status, bool) {
 			q, ok := x.queues[s]
 			return q, ok
 		},
@@ -224,10 +225,10 @@ func TestSharedHeld(t *testing.T) {
 		"letters": {Letters: 2, Final: 98}, "full": {Delayed: 90_000},
 	}
 	x.here = map[string]string{"delayed": "w", "idle": "w", "busy": "w"}
-	x.queues = map[string]QueueStatus{"idle": {Ready: 100, Delivered: 5}, "alone": {Ready: 100}, "letters": {PublishError: "there is no topic dead"}}
+	x.queues = map[string]queue.Status{"idle": {Ready: 100, Delivered: 5}, "alone": {Ready: 100}, "letters": {PublishError: "there is no topic dead"}}
 	for i := range 7 {
 		require.Empty(t, x.held())
-		x.queues["busy"] = QueueStatus{Ready: 50, Delivered: uint64(i)}
+		x.queues["busy"] = queue.Status{Ready: 50, Delivered: uint64(i)}
 		x.look(10 * time.Second)
 	}
 	require.Equal(t, "full at 0, 90000 records, 1m0s, ; idle at 0, 100 records, 1m0s, w; letters at 0, 2 records, 1m0s, ", x.held())
@@ -243,7 +244,7 @@ func TestLossesAndLimitsAreReported(t *testing.T) {
 	x.log.start = 50
 	x.log.cursors = map[string]state.Cursor{"dead": {Offset: 1}, "fine": {Offset: 50}, "work": {Offset: 50}}
 	x.log.queues = map[string]state.QueueStats{"work": {Waiting: 50}}
-	x.queues["work"] = QueueStatus{Removed: 7, Blocked: "the window is full"}
+	x.queues["work"] = queue.Status{Removed: 7, Blocked: "the window is full"}
 	lost := func() (names []string) {
 		for _, h := range x.problems(protocol.ProblemRecordsLost).Cases {
 			names = append(names, h.Subscription)

@@ -4,25 +4,16 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/queue"
 	"github.com/trunkline/trunkline/internal/state"
 )
 
 // nearlyFull is how many messages may be open before that is a trouble: at state.MaxOpenJobs no other ones are handed out.
 const nearlyFull = state.MaxOpenJobs / 10 * 9
 
-// QueueStatus is what the leader of a partition knows of a shared subscription beside its state.
-type QueueStatus struct {
-	Ready        int    // messages that a worker could have now
-	Suspects     int    // messages that are ready too, but of which a worker gets one at a time
-	Delivered    uint64 // messages handed out under this leadership
-	PublishError string // why dead letters or receipts cannot be sent; "": they can
-	Removed      uint64 // messages that retention removed before they were final, under this leadership
-	Blocked      string // which limit keeps messages from being handed out; "": none
-}
-
 // watchWorkers counts how long a shared subscription has not got on. That its oldest message waits says nothing: it may be delayed or parked,
 // and does not hold up others.
-func (w *Watcher) watchWorkers(k cursorKey, n, old *cursorLag, q QueueStatus, t state.QueueStats, elapsed time.Duration) {
+func (w *Watcher) watchWorkers(k cursorKey, n, old *cursorLag, q queue.Status, t state.QueueStats, elapsed time.Duration) {
 	n.delivered = q.Delivered
 	open := t.Held + t.Delayed + t.Letters
 	switch {

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -90,16 +91,7 @@ func (f *backoff) over(now time.Time) bool {
 // prefer hands leaderships to their preferred brokers as soon as these are fit, until ctx ends. A broker that came back is not fit for a
 // while (Config.Steady): it has logs to read and clients to take, and it may go again.
 func (c *Controller) prefer(ctx context.Context) {
-	tick := time.NewTicker(preferEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			c.preferOnce(ctx)
-		case <-ctx.Done():
-			return
-		}
-	}
+	wait.Every(ctx, preferEvery, func(time.Time) { c.preferOnce(ctx) })
 }
 
 func (c *Controller) preferOnce(ctx context.Context) {

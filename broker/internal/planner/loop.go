@@ -11,6 +11,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/internal/failpoint"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -65,16 +66,7 @@ func New(cfg Config) *Planner {
 
 // Run plans until ctx ends.
 func (p *Planner) Run(ctx context.Context) {
-	tick := time.NewTicker(p.cfg.Every)
-	defer tick.Stop()
-	for {
-		select {
-		case now := <-tick.C:
-			p.planOnce(ctx, now)
-		case <-ctx.Done():
-			return
-		}
-	}
+	wait.Every(ctx, p.cfg.Every, func(now time.Time) { p.planOnce(ctx, now) })
 }
 
 // planOnce asks for one plan. A plan is made of one image, and what it asks for names what it expects there: of two leaders that plan at the

@@ -103,39 +103,9 @@ func (c *conn) readConsumer(st *stream, member *backend.Consumer) error {
 			return err
 		}
 		c.heard.Store(true)
-		if err := handleConsumerFrame(member, k, body); err != nil {
+		if err := framesink.Dispatch(member, k, body); err != nil {
 			return err
 		}
-	}
-}
-
-func handleConsumerFrame(member *backend.Consumer, k protocol.Kind, body []byte) error {
-	switch k {
-	case protocol.KindCredit:
-		var m wire.Credit
-		if err := m.Decode(body); err != nil {
-			return err
-		}
-		member.Credit(m.Bytes)
-		return nil
-	case protocol.KindAck:
-		var m wire.Ack
-		if err := m.Decode(body); err != nil {
-			return err
-		}
-		return member.Ack(m)
-	case protocol.KindExtend:
-		var m wire.Extend
-		if err := m.Decode(body); err != nil {
-			return err
-		}
-		return member.Extend(m)
-	default: // KindRelease: the reader lets no other kind pass
-		var m wire.Release
-		if err := m.Decode(body); err != nil {
-			return err
-		}
-		return member.Release(m.Activation)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -38,18 +39,13 @@ type heartbeat struct {
 func (s *Server) watchHeartbeats(ctx context.Context) {
 	lost := s.cfg.Limits.HeartbeatLost
 	restTurns := int((restLost + lost - 1) / lost)
-	look := time.NewTicker(lost / silentChecks)
-	defer look.Stop()
-	for turn := 1; ; turn++ {
-		select {
-		case <-ctx.Done():
-			return
-		case <-look.C:
-		}
+	turn := 0
+	wait.Every(ctx, lost/silentChecks, func(time.Time) {
+		turn++
 		for _, c := range s.silent(turn%restTurns == 0) {
 			c.dropSilent()
 		}
-	}
+	})
 }
 
 // silent looks at the clients that must ping often, or at all, and returns those that are to be given up.
