@@ -51,7 +51,7 @@ func NewCluster(t testing.TB) *Cluster {
 		}
 	}
 	c.Meta.Add(info)
-	c.Leaders.Observe(wire.Leader{Topic: 1, Partition: 3, Leader: 2, Epoch: 9})
+	c.Leaders.Observe(wire.Leader{Topic: 1, Partition: 3, Leader: 2, Epoch: 1})
 	return c
 }
 

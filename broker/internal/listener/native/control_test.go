@@ -146,7 +146,7 @@ func TestMetadataAndLeadersArePushed(t *testing.T) {
 		require.True(t, m.Brokers[0].Alive)
 		require.False(t, m.Brokers[1].Alive)
 		require.EqualValues(t, 2, m.Topics[0].Partitions[3].Leader)
-		require.EqualValues(t, 9, m.Topics[0].Partitions[3].Epoch)
+		require.EqualValues(t, 1, m.Topics[0].Partitions[3].Epoch)
 
 		var lc wire.LeaderChange
 		w.Leaders.Observe(wire.Leader{Topic: 1, Partition: 0, Leader: 1, Epoch: 2})

@@ -115,7 +115,7 @@ func TestMetadataCostsWhatIsUsed(t *testing.T) {
 		require.Less(t, received(func() {
 			ctl.uses("t", "calls.region-0007")
 			require.Equal(t, "calls.region-0007", ctl.wantChange().Topics[0].Name)
-			require.EqualValues(t, 9, ctl.wantChange().Topics[0].Partitions[3].Epoch)
+			require.EqualValues(t, 1, ctl.wantChange().Topics[0].Partitions[3].Epoch)
 		}), 300, "subscribing")
 		require.Less(t, received(func() {
 			w.alter("t", func(t *wire.TopicInfo) { t.Config.RetentionMillis = 5 })
@@ -245,7 +245,7 @@ func TestMetadataOfSomeTopics(t *testing.T) {
 		require.True(t, m.Named)
 		require.Len(t, m.Brokers, 2)
 		require.Len(t, m.Topics, 1)
-		require.EqualValues(t, 9, m.Topics[0].Partitions[3].Epoch)
+		require.EqualValues(t, 1, m.Topics[0].Partitions[3].Epoch)
 		require.Equal(t, []string{"no"}, m.Missing)
 	})
 }

@@ -69,7 +69,6 @@ func newPairOf(t *testing.T, changeNear, change func(*config)) *pair {
 	})
 	p.led = backendtest.NewPartition(t)
 	p.far.Host(tp3, p.led)
-	p.near.Leaders.Observe(wire.Leader{Topic: 1, Partition: 3, Leader: 2, Epoch: p.led.Epoch()})
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
