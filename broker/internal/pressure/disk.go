@@ -97,7 +97,7 @@ func (d *Disk) Run(ctx context.Context, reg prometheus.Registerer, report func(l
 	})
 	reg.MustRegister(gauge)
 	found := time.Now()
-	for pause := time.Duration(0); ctx.Err() == nil; wait.For(ctx, pause) {
+	for ctx.Err() == nil {
 		if time.Since(found) >= findVolumesEvery {
 			d.findVolumes()
 			found = time.Now()
@@ -105,7 +105,7 @@ func (d *Disk) Run(ctx context.Context, reg prometheus.Registerer, report func(l
 		v, err := d.Fullest()
 		if err != nil {
 			d.Log.Warn("cannot determine free disk space", "error", err)
-			pause = maxDiskCheck
+			wait.For(ctx, maxDiskCheck)
 			continue
 		}
 		gauge.Set(float64(v.Free))
@@ -119,7 +119,7 @@ func (d *Disk) Run(ctx context.Context, reg prometheus.Registerer, report func(l
 		if changed {
 			d.Log.Warn("disk reserve", "refusing_publishes", low, "path", v.Path, "free_bytes", v.Free, "reserve_bytes", d.Reserve)
 		}
-		pause = max(minDiskCheck, maxDiskCheck*time.Duration(min(v.Free-d.floor(), fastestFill))/fastestFill)
+		wait.For(ctx, max(minDiskCheck, maxDiskCheck*time.Duration(min(v.Free-d.floor(), fastestFill))/fastestFill))
 	}
 	return nil
 }
