@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/cluster"
+	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/wait"
 )
@@ -101,3 +102,6 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	wait.For(ctx, d)
 	return ctx.Err()
 }
+
+// Every calls f at each interval until ctx ends.
+func Every(ctx context.Context, interval time.Duration, f func()) { background.Every(ctx, interval, f) }

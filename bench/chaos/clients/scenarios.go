@@ -79,3 +79,8 @@ var Scenarios = []fault.Scenario{
 		Doc:  "low-priority attackers flood the brokers with handshakes, half-open streams and malformed frames during steady traffic",
 	},
 }
+
+// Rows is the former name of Scenarios.
+//
+// Deprecated: Use Scenarios.
+var Rows = Scenarios

@@ -75,3 +75,8 @@ var Scenarios = []fault.Scenario{
 		Doc:  "all brokers but one are restored from snapshots and reuse acknowledged offsets: the cluster must raise an alarm; the run ends there",
 	},
 }
+
+// Rows is the former name of Scenarios.
+//
+// Deprecated: Use Scenarios.
+var Rows = Scenarios

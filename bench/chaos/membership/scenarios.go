@@ -93,3 +93,8 @@ var Scenarios = []fault.Scenario{
 		Doc:  "a broker loses its disk: its ID must be refused, and a new broker joins to replace it",
 	},
 }
+
+// Rows is the former name of Scenarios.
+//
+// Deprecated: Use Scenarios.
+var Rows = Scenarios

@@ -112,3 +112,8 @@ var Scenarios = []fault.Scenario{
 		Doc:  "from Jepsen: the broker that two majorities share loses power, and the second majority continues without the up-to-date replica",
 	},
 }
+
+// Rows is the former name of Scenarios.
+//
+// Deprecated: Use Scenarios.
+var Rows = Scenarios

@@ -95,3 +95,8 @@ var Scenarios = []fault.Scenario{
 		Doc: "the kernel's OOM killer ends a partition leader",
 	},
 }
+
+// Rows is the former name of Scenarios.
+//
+// Deprecated: Use Scenarios.
+var Rows = Scenarios
