@@ -65,19 +65,23 @@ func (g *Grant[T]) authorize() error {
 	if err != nil {
 		return err
 	}
-	g.track(use{role: g.role, topic: t.Name, subscription: g.subscription})
-	return g.p.checkTopicByID(g.role, &t, g.subscription)
+	u := use{role: g.role, topic: t.Name, subscription: g.subscription}
+	return g.track(u, func() error { return g.p.checkTopicByID(g.role, &t, g.subscription) })
 }
 
-// track records a use until the grant is closed. It must precede the check of the right; see invariant 2.
-func (g *Grant[T]) track(u use) {
-	g.uses = append(g.uses, u)
+// track records a use until the grant is closed, if check allows it. It calls check with p.mu held; see invariant 2.
+func (g *Grant[T]) track(u use, check func() error) error {
 	g.p.mu.Lock()
 	defer g.p.mu.Unlock()
+	if err := check(); err != nil {
+		return err
+	}
+	g.uses = append(g.uses, u)
 	if g.p.uses == nil {
 		g.p.uses = map[use]int{}
 	}
 	g.p.uses[u]++
+	return nil
 }
 
 // unless returns the grant, or closes it if its checks ended with an error.

@@ -150,8 +150,8 @@ func (p *Principal) Work(o wire.WorkOpen) (*Grant[*Worker], error) {
 	}
 	o.Policy = new(*o.Policy) // the listener's copy is not the one that is checked
 	if to := o.Policy.DeadLetterTo; to != "" {
-		g.track(use{role: protocol.RolePublish, topic: to, deadLetters: true})
-		err = p.checkTopic(protocol.RolePublish, to, "")
+		u := use{role: protocol.RolePublish, topic: to, deadLetters: true}
+		err = g.track(u, func() error { return p.checkTopic(protocol.RolePublish, to, "") })
 	}
 	p.setAuthor(o.Policy, o.Topic, o.Subscription, false)
 	return g.unless(err)

@@ -9,8 +9,8 @@
 //
 //  1. A listener reaches partitions, subscriptions and administration only through a Principal, which checks the
 //     client's current rights first.
-//  2. A principal records what a stream does before it checks the right to do it. A concurrent revocation therefore
-//     either refuses the stream or finds it and disconnects the client.
+//  2. A principal checks the right to a stream and records the stream in one step. A concurrent revocation therefore
+//     either refuses the stream or finds it and disconnects the client, and a refused stream disconnects nobody.
 //  3. Every refusal and every change to the cluster is audited before the call returns.
 //
 // Methods may be called from any goroutine unless their type says otherwise.

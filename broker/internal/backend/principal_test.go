@@ -8,6 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/broker/internal/audit"
+	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
 	"github.com/trunkline/trunkline/internal/feed/feedtest"
 	"github.com/trunkline/trunkline/internal/framesink"
@@ -64,4 +66,17 @@ func TestRevocationStopsOpenStreams(t *testing.T) {
 	var sink framesink.Sink
 	require.ErrorContains(t, reader.Fill(&sink), why.Message)
 	require.Empty(t, sink.Frames)
+}
+
+// A change to any identity rechecks all clients. One that coincides with a refusal must not end the client's other streams.
+func TestARefusedStreamDisconnectsNobody(t *testing.T) {
+	var w *world
+	w = newWorld(t, func(c *backend.Config) { c.Audit = func(*audit.Event) { w.backend.Recheck() } })
+	w.Govern(map[string][]wire.Rule{"worker": {{Role: protocol.RoleConsume, Topics: "t"}}})
+	c := w.connect("worker")
+	_, err := c.Produce(t.Context(), wire.ProduceOpen{Topic: 1, Producer: 7})
+	require.ErrorIs(t, err, protocol.ErrForbidden)
+	_, err = c.Work(wire.WorkOpen{Topic: 1, Subscription: "s", Policy: &wire.Policy{DeadLetterTo: "dead"}})
+	require.ErrorIs(t, err, protocol.ErrForbidden)
+	require.Empty(t, c.disconnected)
 }
