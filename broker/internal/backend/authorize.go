@@ -36,6 +36,9 @@ func (g *Grant[T]) Open(ctx context.Context) (stream T, err error) {
 	if err := g.p.revokedErr(); err != nil {
 		return stream, err
 	}
+	if g.open == nil { // a revocation would not find this stream
+		return stream, protocol.Errorf(protocol.CodeInternal, "the grant is closed")
+	}
 	return g.open(ctx)
 }
 
@@ -52,7 +55,7 @@ func (g *Grant[T]) Close(err error) {
 			delete(g.p.uses, u)
 		}
 	}
-	g.uses = nil
+	g.uses, g.open = nil, nil
 }
 
 // authorize checks the client's role on the grant's topic. It refuses a topic that this broker does not know yet,

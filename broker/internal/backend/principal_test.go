@@ -80,3 +80,13 @@ func TestARefusedStreamDisconnectsNobody(t *testing.T) {
 	require.ErrorIs(t, err, protocol.ErrForbidden)
 	require.Empty(t, c.disconnected)
 }
+
+func TestAClosedGrantOpensNothing(t *testing.T) {
+	w := newWorld(t, nil)
+	w.Govern(map[string][]wire.Rule{"producer": {{Role: protocol.RolePublish, Topics: "t"}}})
+	g, err := w.connect("producer").Produce(t.Context(), wire.ProduceOpen{Topic: 1, Producer: 7})
+	require.NoError(t, err)
+	g.Close(nil)
+	_, err = g.Open(t.Context())
+	require.ErrorContains(t, err, "the grant is closed")
+}
