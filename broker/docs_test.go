@@ -118,7 +118,7 @@ func metricsInSources(t *testing.T) map[string]bool {
 		}
 		return nil
 	}
-	for _, dir := range []string{".", "../cmd/internal/alarm"} {
+	for _, dir := range []string{".", "../internal", "../cmd/internal/alarm"} {
 		require.NoError(t, filepath.WalkDir(dir, look))
 	}
 	return known
