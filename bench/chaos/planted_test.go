@@ -46,7 +46,7 @@ func TestPlanted(t *testing.T) {
 	} {
 		t.Run("bug."+bug.name, func(t *testing.T) {
 			for _, row := range bug.rows {
-				if !slices.Contains(rowNames(), row) {
+				if !slices.Contains(scenarioNames(), row) {
 					t.Skipf("there is no row %s", row)
 				}
 			}
