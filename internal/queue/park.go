@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
@@ -135,4 +136,33 @@ func (q *queue) wakeKey(key string) bool {
 type keyLeases struct {
 	count   int
 	wokenAt protocol.Lease // the key was woken after the messages with a lower lease were delivered
+}
+
+// ListParked returns one page of the parked keys of a shared subscription.
+func (m *Manager) ListParked(part Partition, r *wire.ListParked) (*wire.ParkedKeys, error) {
+	if _, _, leads := part.Leading(); !leads {
+		return nil, protocol.Errorf(protocol.CodeNotLeader, "this broker does not lead the partition")
+	}
+	q, shared := part.Queue(r.Subscription)
+	if !shared {
+		return nil, protocol.Errorf(protocol.CodeNotFound, "the partition has no shared subscription %.64q", r.Subscription)
+	}
+	var keys []string
+	_, parked := q.ParkedKeys()
+	for k := range parked {
+		if k > r.After {
+			keys = append(keys, k)
+		}
+	}
+	slices.Sort(keys)
+	out := &wire.ParkedKeys{More: len(keys) > wire.MaxParkedKeys}
+	now := m.cfg.Now().UnixMilli()
+	for _, k := range keys[:min(len(keys), wire.MaxParkedKeys)] {
+		key := wire.ParkedKey{Key: k}
+		if until, _ := q.Parked(k); until != 0 {
+			key.LeftMillis = uint64(max(1, until-now))
+		}
+		out.Keys = append(out.Keys, key)
+	}
+	return out, nil
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/partition"
 	"github.com/trunkline/trunkline/internal/feed"
 	"github.com/trunkline/trunkline/internal/queue"
-	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -150,7 +149,7 @@ type Ack = partition.Ack
 // Partition is one replica on this broker.
 type Partition interface {
 	feed.Partition
-	queue.Partition
+	queue.AtomicPartition
 
 	// Append queues one checked batch, which belongs to the partition until done. It blocks while
 	// the partition has too much to do. An error means that nothing was queued and done is not called;
@@ -160,10 +159,6 @@ type Partition interface {
 	OpenProducer(context.Context, protocol.ProducerID, protocol.ProducerEpoch) (protocol.Sequence, protocol.Epoch, error)
 	// State describes the replica. Its Partition is filled in by the caller.
 	State() wire.PartitionState
-	// QueueStats counts the messages of a shared subscription, as far as they are applied here.
-	QueueStats(subscription string) (state.QueueStats, bool)
-	// DoAtomic is Do for operations of which no replica may have only some. It returns the last result.
-	DoAtomic(ctx context.Context, ops ...state.Op) (state.Result, error)
 	// LedFor returns how long this broker has led the partition, 0 if it does not.
 	LedFor() time.Duration
 	// AppendTime returns when the record at an offset was appended, Unix ms.

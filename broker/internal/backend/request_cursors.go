@@ -7,8 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/trunkline/trunkline/internal/feed"
-	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/internal/queue"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -36,9 +35,9 @@ func (b *Backend) alterSubscription(ctx context.Context, r *wire.AlterSubscripti
 		defer unlock()
 		defer b.registry.Check(r.Topic) // a seek may create cursors
 	}
-	record := recordChanges{
-		remove:  sync.OnceValue(func() error { return b.registry.Remove(ctx, r.Topic, r.Subscription) }),
-		unshare: sync.OnceValue(func() error { return b.registry.Unshare(ctx, r.Topic, r.Subscription) }),
+	record := queue.RecordChanges{
+		Remove:  sync.OnceValue(func() error { return b.registry.Remove(ctx, r.Topic, r.Subscription) }),
+		Unshare: sync.OnceValue(func() error { return b.registry.Unshare(ctx, r.Topic, r.Subscription) }),
 	}
 	out := &wire.AlteredSubscription{Cursors: make([]wire.AlteredCursor, len(r.Cursors))}
 	var g errgroup.Group
@@ -59,11 +58,8 @@ func (b *Backend) alterSubscription(ctx context.Context, r *wire.AlterSubscripti
 	return out, nil
 }
 
-// recordChanges change the subscription's record once for a request, before the first cursor changes.
-type recordChanges struct{ remove, unshare func() error }
-
 // alterCursor changes one cursor while consumers are kept off the partition.
-func (b *Backend) alterCursor(ctx context.Context, r *wire.AlterSubscription, record recordChanges, change *wire.AlterCursor, done *wire.AlteredCursor) error {
+func (b *Backend) alterCursor(ctx context.Context, r *wire.AlterSubscription, record queue.RecordChanges, change *wire.AlterCursor, done *wire.AlteredCursor) error {
 	tp := protocol.TopicPartition{Topic: r.Topic, Partition: change.Partition}
 	part, err := b.cfg.Find(tp)
 	if err != nil {
@@ -85,68 +81,5 @@ func (b *Backend) alterCursor(ctx context.Context, r *wire.AlterSubscription, re
 	case epoch > 1 && part.LedFor() < reconnectGrace:
 		return protocol.Errorf(protocol.CodeUnavailable, "the partition has a new leader, and consumers of the subscription may be on their way to it")
 	}
-	start, _ := part.Bounds()
-	cur, existed := part.Cursor(r.Subscription)
-	if done.Existed = existed; existed {
-		done.From = max(cur.Offset, start)
-	}
-	if change.Delete {
-		if r.DryRun {
-			return nil
-		}
-		if err := record.remove(); err != nil || !existed {
-			return err
-		}
-		_, err := part.Do(ctx, state.CursorDelete(r.Subscription))
-		return err
-	}
-	tally, shared := part.QueueStats(r.Subscription)
-	if change.Exclusive {
-		done.To, done.Again = done.From, tally.Final
-		if r.DryRun {
-			return nil
-		}
-		if err := record.unshare(); err != nil || !shared {
-			return err
-		}
-		closed, err := part.Do(ctx, state.QueueClose(r.Subscription))
-		done.Again = closed.B
-		return err
-	}
-	return b.seekCursor(ctx, part, r, change, done)
-}
-
-// seekCursor moves a cursor that the caller has reserved. With Skip, a shared subscription keeps the state of the messages after the new
-// position, so a repeat changes nothing. Any other seek resets it, and finished messages are delivered again.
-func (b *Backend) seekCursor(ctx context.Context, part Partition, r *wire.AlterSubscription, change *wire.AlterCursor, done *wire.AlteredCursor) (err error) {
-	start, next := part.Bounds()
-	to := min(protocol.Offset(change.To.Value), next)
-	if change.To.Kind != wire.FromOffset {
-		if to, err = feed.ResolveOffset(part, change.To); err != nil {
-			return err
-		}
-	}
-	done.To = max(to, start)
-	q, shared := part.Queue(r.Subscription)
-	if shared && change.Skip {
-		if done.To = q.NextOpen(max(done.To, done.From)); !r.DryRun && done.To > done.From {
-			done.To, err = b.queues.SkipTo(ctx, protocol.TopicPartition{Topic: r.Topic, Partition: change.Partition}, r.Subscription, done.To)
-		}
-		return err
-	}
-	if shared {
-		done.Again = uint64(max(done.From, done.To)-done.To) + q.FinalCountFrom(done.To)
-	}
-	if cur, existed := part.Cursor(r.Subscription); r.DryRun || existed && done.To == cur.Offset && done.Again == 0 {
-		return nil
-	}
-	ops := state.CursorSeek(r.Subscription, to)
-	if shared {
-		ops = append(ops, state.QueueOpen(r.Subscription, to, q.Policy))
-	}
-	moved, err := part.DoAtomic(ctx, ops...)
-	if done.To = moved.Activated().Offset; shared {
-		done.To = moved.Cursor().Offset
-	}
-	return err
+	return b.queues.AlterCursor(ctx, part, r, record, change, done)
 }

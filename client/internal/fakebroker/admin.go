@@ -29,7 +29,7 @@ func (s *session) request(ctx context.Context, st *quic.Stream, body []byte) err
 	case req.AlterSubscription != nil:
 		resp.AlterSubscription = s.alterSubscription(ctx, m, req.AlterSubscription)
 	case req.ListParked != nil:
-		resp.ListParked, err = s.parked(req.ListParked)
+		resp.ListParked, err = s.parked(m, req.ListParked)
 	case req.Subscriptions != nil:
 		resp.Subscriptions = s.subscriptions(m, req.Subscriptions.Topic)
 	default:

@@ -2,11 +2,9 @@ package fakebroker
 
 import (
 	"context"
-	"slices"
 	"strings"
-	"time"
 
-	"github.com/trunkline/trunkline/internal/feed"
+	"github.com/trunkline/trunkline/internal/queue"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -49,45 +47,9 @@ func (s *session) alterCursor(
 	}
 	defer m.queues.Reload(tp, name)
 	defer release()
-
-	start, next := p.Bounds()
-	if c, ok := p.Cursor(name); ok {
-		done.Existed, done.From = true, max(c.Offset, start)
-	}
-	q, shared := p.Queue(name)
-	var ops []state.Op
-	switch {
-	case change.Delete:
-		ops = append(ops, state.CursorDelete(name))
-	case change.Exclusive:
-		if done.To = done.From; shared {
-			done.Again, ops = q.FinalCount(), append(ops, state.QueueClose(name))
-		}
-	default:
-		to := min(protocol.Offset(change.To.Value), next)
-		if change.To.Kind != wire.FromOffset {
-			if to, err = feed.ResolveOffset(p, change.To); err != nil {
-				return done, err
-			}
-		}
-		if done.To = max(to, start); shared && change.Skip {
-			if done.To = q.NextOpen(max(done.To, done.From)); !r.DryRun && done.To > done.From {
-				done.To, err = m.queues.SkipTo(ctx, tp, name, done.To)
-			}
-			return done, err
-		}
-		if ops = state.CursorSeek(name, done.To); shared {
-			done.Again = uint64(max(done.From, done.To)-done.To) + q.FinalCountFrom(done.To)
-			ops = append(ops, state.QueueOpen(name, done.To, q.Policy))
-		}
-	}
-	if !r.DryRun {
-		defer p.lock()()
-		for _, o := range ops {
-			p.p.st.Apply(o)
-		}
-	}
-	return done, nil
+	noRegistry := func() error { return nil }
+	err = m.queues.AlterCursor(ctx, p, r, queue.RecordChanges{Remove: noRegistry, Unshare: noRegistry}, change, &done)
+	return done, err
 }
 
 // leaderReplica returns this node's replica of a partition that it leads.
@@ -141,27 +103,11 @@ func (p *partition) describe(name string, c state.Cursor) wire.SubscriptionState
 	return sub
 }
 
-// parked lists all parked keys of a partition in one answer.
-func (s *session) parked(r *wire.ListParked) (*wire.ParkedKeys, error) {
+// parked returns one page of the parked keys of a partition.
+func (s *session) parked(m *managers, r *wire.ListParked) (*wire.ParkedKeys, error) {
 	p, err := s.leaderReplica(protocol.TopicPartition{Topic: r.Topic, Partition: r.Partition})
 	if err != nil {
 		return nil, err
 	}
-	q, shared := p.Queue(r.Subscription)
-	if !shared {
-		return nil, protocol.Errorf(protocol.CodeNotFound, "the partition has no shared subscription %q", r.Subscription)
-	}
-	out := &wire.ParkedKeys{}
-	_, keys := q.ParkedKeys()
-	for k, until := range keys {
-		key := wire.ParkedKey{Key: k}
-		if until != 0 {
-			key.LeftMillis = uint64(max(1, until-time.Now().UnixMilli()))
-		}
-		if k > r.After {
-			out.Keys = append(out.Keys, key)
-		}
-	}
-	slices.SortFunc(out.Keys, func(a, b wire.ParkedKey) int { return strings.Compare(a.Key, b.Key) })
-	return out, nil
+	return m.queues.ListParked(p, r)
 }

@@ -43,6 +43,21 @@ func (r replica) commit(lost <-chan struct{}, o state.Op) (state.Result, error) 
 // Do implements feed.Partition.
 func (r replica) Do(_ context.Context, o state.Op) (state.Result, error) { return r.commit(nil, o) }
 
+// DoAtomic implements queue.AtomicPartition.
+func (r replica) DoAtomic(_ context.Context, ops ...state.Op) (last state.Result, err error) {
+	defer r.lock()()
+	for _, o := range ops {
+		last, err = r.p.do(o)
+	}
+	return last, err
+}
+
+// QueueStats implements queue.AtomicPartition.
+func (r replica) QueueStats(subscription string) (state.QueueStats, bool) {
+	defer r.lock()()
+	return r.p.st.QueueStats(subscription)
+}
+
 // Propose implements feed.Partition.
 func (r replica) Propose(o state.Op, done func(state.Result, error)) { done(r.commit(nil, o)) }
 
