@@ -234,10 +234,8 @@ func closeContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	out, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	earliest := time.Now().Add(minCloseTime)
 	stop := context.AfterFunc(ctx, func() {
-		t := time.NewTimer(time.Until(earliest))
-		defer t.Stop()
 		select {
-		case <-t.C:
+		case <-time.After(time.Until(earliest)):
 			cancel(contextErr(ctx))
 		case <-out.Done():
 		}

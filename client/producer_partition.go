@@ -152,11 +152,9 @@ func (l *partitionProducer) delayReopen(ctx context.Context) {
 	if hurry {
 		return
 	}
-	over := time.NewTimer(idle/2 + rand.N(idle/2+1))
-	defer over.Stop()
 	select {
 	case <-l.wake:
-	case <-over.C:
+	case <-time.After(idle/2 + rand.N(idle/2+1)):
 	case <-ctx.Done():
 	}
 }

@@ -25,11 +25,11 @@ import (
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/bench/cluster"
-	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/archive"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -351,7 +351,7 @@ func (s *sweep) startAndServe(t *testing.T) error {
 	}
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	go background.Every(ctx, 20*time.Millisecond, func() {
+	go wait.Every(ctx, 20*time.Millisecond, func() {
 		if i := slices.IndexFunc(s.Brokers(), func(b cluster.Broker) bool { return b.PID == 0 }); i >= 0 {
 			end(fmt.Errorf("%w: broker %d", errBrokerEnded, i+1))
 		}

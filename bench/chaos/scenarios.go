@@ -133,8 +133,7 @@ func Isolate(rows []string) (code int, inside bool, err error) {
 		return 0, true, nil
 	}
 	code, inside, err = netlab.Isolate()
-	var reason *netlab.UnavailableError
-	if errors.As(err, &reason) {
+	if _, ok := errors.AsType[*netlab.UnavailableError](err); ok {
 		return 0, true, nil // Run says it
 	}
 	return code, inside, err

@@ -11,6 +11,7 @@ import (
 	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/bench/results"
 	"github.com/trunkline/trunkline/bench/vitals"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // costs add up what the nodes use between begin and end, in samples of a second. A node that is killed and started again is
@@ -46,7 +47,7 @@ func (c *costs) begin() {
 	for _, n := range c.nodes {
 		n.first = n.last // what was used before does not count; a process that appears later counts from its start
 	}
-	c.stop = background.Go(context.Background(), func(ctx context.Context) { background.Every(ctx, time.Second, c.sample) })
+	c.stop = background.Go(context.Background(), func(ctx context.Context) { wait.Every(ctx, time.Second, c.sample) })
 }
 
 // end takes the last sample.

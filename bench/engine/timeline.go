@@ -6,6 +6,7 @@ import (
 
 	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/bench/results"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // shortPoint is the shortest last interval of a phase that is a point of the timeline.
@@ -38,7 +39,7 @@ func (r *run) observe(ctx context.Context, phase string, of time.Duration, timel
 }
 
 func (o *observer) watch(ctx context.Context) {
-	background.Every(ctx, time.Second, func() { o.tell(o.look()) })
+	wait.Every(ctx, time.Second, func() { o.tell(o.look()) })
 	if o.run.now()-o.last >= shortPoint {
 		o.tell(o.look())
 	}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/trunkline/trunkline/bench/driver"
 	"github.com/trunkline/trunkline/bench/drivers"
-	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/internal/wait"
 )
 
@@ -60,7 +59,7 @@ func Main(ctx context.Context, in io.Reader, out io.Writer) error {
 		return fmt.Errorf("%s makes no fleet", p.task.Driver)
 	}
 	p.clients = make([]driver.Application, p.task.Count)
-	go background.Every(ctx, time.Second, p.tell)
+	go wait.Every(ctx, time.Second, p.tell)
 	for {
 		var o Order
 		if err := orders.Decode(&o); errors.Is(err, io.EOF) {

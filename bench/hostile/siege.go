@@ -10,8 +10,8 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/trunkline/trunkline/bench/cluster"
-	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -49,7 +49,7 @@ func (s *Siege) Run(ctx context.Context, c *client.Client, tell func(map[string]
 		})
 	}
 	var wg sync.WaitGroup
-	wg.Go(func() { background.Every(ctx, time.Second, count) })
+	wg.Go(func() { wait.Every(ctx, time.Second, count) })
 	wg.Go(func() { shots.run(ctx, s.Shots, 1<<62) })
 	wg.Go(func() { err = st.run(ctx, s.Lanes) })
 	wg.Wait()

@@ -13,6 +13,7 @@ import (
 	"github.com/trunkline/trunkline/bench/trial"
 	"github.com/trunkline/trunkline/bench/vitals"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 const (
@@ -76,7 +77,7 @@ func (r *run) fire(ctx context.Context, t *trial.Trial) error {
 
 func (r *run) sayProgress(ctx context.Context, t *trial.Trial) {
 	last := int64(0)
-	background.Every(ctx, sayEvery, func() {
+	wait.Every(ctx, sayEvery, func() {
 		now := r.tally.frames.Load()
 		r.Say("%9d frames (%6.0f/s), %7d streams, %5d connections; checked: %d sent, %d acked, %d delivered; rss max %s MiB",
 			now, float64(now-last)/sayEvery.Seconds(), r.tally.streams.Load(), r.tally.connections.Load(), t.Sent(), t.Acked(), t.Received(), r.watch)

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/cluster"
-	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/bench/vitals"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // How often memory and goroutines are looked at.
@@ -40,8 +40,8 @@ func startWatch(ctx context.Context, c *cluster.Cluster) (*watch, error) {
 		}
 	}
 	ctx, w.cancel = context.WithCancel(ctx)
-	w.wg.Go(func() { background.Every(ctx, lookRSS, w.lookRSS) })
-	w.wg.Go(func() { background.Every(ctx, lookGoroutines, func() { w.lookGoroutines(ctx) }) })
+	w.wg.Go(func() { wait.Every(ctx, lookRSS, w.lookRSS) })
+	w.wg.Go(func() { wait.Every(ctx, lookGoroutines, func() { w.lookGoroutines(ctx) }) })
 	return w, nil
 }
 

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/bench/pause"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 const (
@@ -96,7 +96,7 @@ func (o *Observer) follow(ctx context.Context) {
 // repeat calls f at once and at each Interval until ctx ends.
 func repeat(ctx context.Context, f func()) {
 	f()
-	background.Every(ctx, Interval, f)
+	wait.Every(ctx, Interval, f)
 }
 
 func (o *Observer) poll(ctx context.Context, id int, admin string) {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // delayed is a datagram that is not due yet.
@@ -39,10 +41,7 @@ func (q *delayQueue) put(d delayed) bool {
 	q.bytes += len(d.data)
 	q.held = append(q.held, d)
 	if len(q.held) == 1 {
-		select {
-		case q.wake <- struct{}{}:
-		default:
-		}
+		wait.Signal(q.wake)
 	}
 	return true
 }

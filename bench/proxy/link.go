@@ -222,13 +222,11 @@ func (p *pipe) hold(c chunk) bool {
 
 // sleep waits for d or until something is closed; false if that is the link.
 func (p *pipe) sleep(d time.Duration, woken <-chan struct{}) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
 	case <-p.gone:
 		return false
 	case <-woken:
-	case <-timer.C:
+	case <-time.After(d):
 	}
 	return true
 }

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/cluster"
-	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/wait"
 )
@@ -104,4 +103,4 @@ func Sleep(ctx context.Context, d time.Duration) error {
 }
 
 // Every calls f at each interval until ctx ends.
-func Every(ctx context.Context, interval time.Duration, f func()) { background.Every(ctx, interval, f) }
+func Every(ctx context.Context, interval time.Duration, f func()) { wait.Every(ctx, interval, f) }

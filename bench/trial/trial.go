@@ -11,6 +11,7 @@ import (
 	"github.com/trunkline/trunkline/bench/pause"
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // Subscription is the name of the subscription that receives everything.
@@ -113,7 +114,7 @@ func (t *Trial) Failure() error {
 // Progress says once a second how it goes, until ctx ends.
 func (t *Trial) Progress(ctx context.Context) {
 	var sent, acked, got int
-	background.Every(ctx, time.Second, func() {
+	wait.Every(ctx, time.Second, func() {
 		s, a, g := t.Sent(), t.Acked(), t.Received()
 		t.opts.Say("published %7d (%5d/s)   acked %7d (%5d/s)   delivered %7d (%5d/s)   waiting %d", s, s-sent, a, a-acked, g, g-got, s-a)
 		sent, acked, got = s, a, g

@@ -108,8 +108,7 @@ func runChaos(cmd *cobra.Command, runs []chaos.Options) ([]*chaos.Result, error)
 	var failed []error
 	for _, o := range runs {
 		res, err := chaos.Run(cmd.Context(), o)
-		var unavailable *fault.UnavailableError
-		if errors.As(err, &unavailable) && len(runs) > 1 {
+		if _, ok := errors.AsType[*fault.UnavailableError](err); ok && len(runs) > 1 {
 			fmt.Fprintf(cmd.ErrOrStderr(), "NOT RUN: %s: %v\n", strings.Join(o.Rows, ","), err)
 			continue
 		}

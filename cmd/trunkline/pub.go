@@ -234,7 +234,7 @@ func (r *pubResult) watch(ctx context.Context, patience time.Duration) (context.
 	if patience <= 0 {
 		return ctx, cancel
 	}
-	go wait.Every(ctx, max(patience/20, time.Millisecond), func(time.Time) {
+	go wait.Every(ctx, max(patience/20, time.Millisecond), func() {
 		r.mu.Lock()
 		stuck := r.published > r.acked+r.failed && time.Since(r.since) > patience
 		r.mu.Unlock()

@@ -9,10 +9,8 @@ import (
 
 // For waits for d, or until ctx ends, and reports whether ctx goes on.
 func For(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(d):
 	case <-ctx.Done():
 	}
 	return ctx.Err() == nil
@@ -52,13 +50,13 @@ func IsClosed(ch <-chan struct{}) bool {
 }
 
 // Every calls f at each tick of a ticker, the first time after one period, until ctx ends.
-func Every(ctx context.Context, period time.Duration, f func(now time.Time)) {
+func Every(ctx context.Context, period time.Duration, f func()) {
 	tick := time.NewTicker(period)
 	defer tick.Stop()
 	for {
 		select {
-		case now := <-tick.C:
-			f(now)
+		case <-tick.C:
+			f()
 		case <-ctx.Done():
 			return
 		}

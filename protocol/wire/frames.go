@@ -49,8 +49,7 @@ func (e *Error) Err() *protocol.Error {
 // expired context becomes CodeTimeout, and anything else becomes CodeInternal. The message covers the whole chain, so
 // it still names the operation.
 func ErrorFrom(err error) Error {
-	var pe *protocol.Error
-	if errors.As(err, &pe) {
+	if pe, ok := errors.AsType[*protocol.Error](err); ok {
 		msg := pe.Message
 		if whole := err.Error(); whole != pe.Error() {
 			msg = whole

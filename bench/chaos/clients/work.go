@@ -16,9 +16,9 @@ import (
 	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/bench/chaos/worker"
 	"github.com/trunkline/trunkline/bench/cluster"
-	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 const (
@@ -114,7 +114,7 @@ func (w *work) Inject(ctx context.Context, cl *cluster.Cluster, _ []int) error {
 	started()
 	w.outages = &workOutages{clients: w.clients, fronts: w.fronts, random: rand.New(rand.NewPCG(w.random.Uint64(), 1)), timeline: &w.books.timeline}
 	w.Go(func() { w.wakeUp(acting) })
-	w.Go(func() { background.Every(acting, wakeEach, func() { _, _ = w.observeLeaders(acting) }) })
+	w.Go(func() { wait.Every(acting, wakeEach, func() { _, _ = w.observeLeaders(acting) }) })
 	if w.operation.run != nil {
 		w.operated = make(chan error, 1)
 		w.Go(func() { w.operated <- w.operate(acting) })

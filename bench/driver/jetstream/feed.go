@@ -9,7 +9,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/trunkline/trunkline/bench/driver"
-	"github.com/trunkline/trunkline/bench/internal/background"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 const (
@@ -131,7 +131,7 @@ func (f *feed) end(ctx context.Context) error {
 
 // ackLate acknowledges batches that do not fill up, until ctx ends.
 func (c *consumer) ackLate(ctx context.Context) {
-	background.Every(ctx, ackDelay, func() {
+	wait.Every(ctx, ackDelay, func() {
 		for _, f := range c.feeds { // all were there before this began
 			f.ack()
 		}

@@ -20,10 +20,7 @@ const (
 
 // nudge tells the mender that something failed. It never blocks.
 func (p *producer) nudge() {
-	select {
-	case p.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(p.wake)
 }
 
 // mend looks for the new leaders after a failure and publishes again what is to be retried, until the producer ends.

@@ -51,12 +51,7 @@ func (p *process) running() bool {
 	if p == nil {
 		return false
 	}
-	select {
-	case <-p.gone:
-		return false
-	default:
-		return true
-	}
+	return !wait.IsClosed(p.gone)
 }
 
 // Up starts all nodes side by side and waits until all are healthy. If that fails they are gone again.

@@ -6,6 +6,8 @@ import (
 	"os/exec"
 	"runtime"
 	"time"
+
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // Go runs f in a goroutine. The returned function cancels f's context and waits for f; it may be called repeatedly.
@@ -16,25 +18,11 @@ func Go(ctx context.Context, f func(context.Context)) (stop func()) {
 	return func() { cancel(); <-done }
 }
 
-// Every calls f at each interval until ctx ends. A call that takes longer skips the intervals that it missed.
-func Every(ctx context.Context, interval time.Duration, f func()) {
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			f()
-		}
-	}
-}
-
 // OpenLoop calls send for messages 0, 1, 2 and so on, at rate messages a second, until ctx ends. It catches up after a
 // call that blocked. It returns how many messages were due when it last read the clock.
 func OpenLoop(ctx context.Context, rate float64, send func(n int)) (due int) {
 	begin, n := time.Now(), 0
-	Every(ctx, time.Millisecond, func() {
+	wait.Every(ctx, time.Millisecond, func() {
 		for due = int(time.Since(begin).Seconds() * rate); n < due && ctx.Err() == nil; n++ {
 			send(n)
 		}

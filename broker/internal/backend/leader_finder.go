@@ -42,8 +42,7 @@ func (f *LeaderFinder) newest() wire.Leader {
 // Redirect records the leader that err names, if it is newer than the one that was tried. Another broker may know of an
 // election before this one does.
 func (f *LeaderFinder) Redirect(err error) {
-	var pe *protocol.Error
-	if errors.As(err, &pe) && pe.Leader != 0 && pe.Epoch > f.tried.Epoch {
+	if pe, ok := errors.AsType[*protocol.Error](err); ok && pe.Leader != 0 && pe.Epoch > f.tried.Epoch {
 		f.hint = wire.Leader{Leader: pe.Leader, Epoch: pe.Epoch}
 	}
 }

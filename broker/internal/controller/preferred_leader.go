@@ -91,7 +91,7 @@ func (f *backoff) over(now time.Time) bool {
 // prefer hands leaderships to their preferred brokers as soon as these are fit, until ctx ends. A broker that came back is not fit for a
 // while (Config.Steady): it has logs to read and clients to take, and it may go again.
 func (c *Controller) prefer(ctx context.Context) {
-	wait.Every(ctx, preferEvery, func(time.Time) { c.preferOnce(ctx) })
+	wait.Every(ctx, preferEvery, func() { c.preferOnce(ctx) })
 }
 
 func (c *Controller) preferOnce(ctx context.Context) {

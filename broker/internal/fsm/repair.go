@@ -194,11 +194,9 @@ func (h *repairer) await(ctx context.Context, log *seglog.Log, found *seglog.Cor
 	default:
 		return found
 	}
-	timer := time.NewTimer(repairWait)
-	defer timer.Stop()
 	select {
 	case <-w.tried:
-	case <-timer.C:
+	case <-time.After(repairWait):
 	case <-ctx.Done():
 	case <-h.ctx.Done():
 		return ErrClosed

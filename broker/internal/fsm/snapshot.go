@@ -405,12 +405,10 @@ func await(limit *rate.Limiter, n int, stopc <-chan struct{}) error {
 	if delay <= 0 {
 		return nil
 	}
-	timer := time.NewTimer(delay)
-	defer timer.Stop()
 	select {
 	case <-stopc:
 		return sm.ErrSnapshotStopped
-	case <-timer.C:
+	case <-time.After(delay):
 		return nil
 	}
 }

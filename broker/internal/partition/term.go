@@ -253,10 +253,8 @@ func (p *Partition) releaseAll(t *term, ops []op) {
 
 // sleep waits about d, less if halt closes.
 func (p *Partition) sleep(d time.Duration, halt <-chan struct{}) {
-	timer := time.NewTimer(d/2 + rand.N(d))
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(d/2 + rand.N(d)):
 	case <-halt:
 	}
 }

@@ -66,7 +66,7 @@ func New(cfg Config) *Planner {
 
 // Run plans until ctx ends.
 func (p *Planner) Run(ctx context.Context) {
-	wait.Every(ctx, p.cfg.Every, func(now time.Time) { p.planOnce(ctx, now) })
+	wait.Every(ctx, p.cfg.Every, func() { p.planOnce(ctx, time.Now()) })
 }
 
 // planOnce asks for one plan. A plan is made of one image, and what it asks for names what it expects there: of two leaders that plan at the

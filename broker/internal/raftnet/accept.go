@@ -161,13 +161,11 @@ func (n *Network) check(h hello, conn *tls.Conn) *Reject {
 }
 
 func (n *Network) waitStarted() *Reject {
-	t := time.NewTimer(startWait)
-	defer t.Stop()
 	select {
 	case <-n.begun:
 		return nil
 	case <-n.ctx.Done():
-	case <-t.C:
+	case <-time.After(startWait):
 	}
 	return &Reject{RejectBusy, "this broker is starting"}
 }

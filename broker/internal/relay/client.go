@@ -14,6 +14,8 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/wire"
+
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // What a stream between brokers is. Never renumber.
@@ -228,12 +230,7 @@ func (c *Client) acquireSession(ctx context.Context, to protocol.BrokerID) (*rem
 
 // expired reports whether the client needs a new handshake.
 func (at *remoteSession) expired() bool {
-	select {
-	case <-at.ready:
-		return at.err != nil || at.link.mux.IsClosed()
-	default:
-		return false
-	}
+	return wait.IsClosed(at.ready) && (at.err != nil || at.link.mux.IsClosed())
 }
 
 // handshake opens the client's session on a broker.

@@ -62,10 +62,8 @@ func sleep(ctx context.Context, d time.Duration, wake ...<-chan struct{}) error 
 	}
 	var w [2]<-chan struct{}
 	copy(w[:], wake)
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(d):
 	case <-w[0]:
 	case <-w[1]:
 	case <-ctx.Done():

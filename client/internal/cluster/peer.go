@@ -265,12 +265,10 @@ func (c *Cluster) runPeer(ctx context.Context, p *peer, cn *conn.Conn) {
 
 // pause waits, at most until a connection is found, which it returns.
 func (p *peer) pause(ctx context.Context, d time.Duration) *conn.Conn {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
 	case cn := <-p.found:
 		return cn
-	case <-t.C:
+	case <-time.After(d):
 	case <-ctx.Done():
 	}
 	return nil

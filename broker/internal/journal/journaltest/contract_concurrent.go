@@ -10,6 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lni/dragonboat/v4/raftio"
+
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 var concurrentCases = []contractCase{
@@ -147,10 +149,8 @@ func (r *rig) observe(info raftio.NodeInfo, before uint64) (uint64, error) {
 
 func (r *rig) keepReading(info raftio.NodeInfo, stop <-chan struct{}) error {
 	for last := uint64(0); ; {
-		select {
-		case <-stop:
+		if wait.IsClosed(stop) {
 			return nil
-		default:
 		}
 		var err error
 		if last, err = r.observe(info, last); err != nil {
@@ -162,10 +162,8 @@ func (r *rig) keepReading(info raftio.NodeInfo, stop <-chan struct{}) error {
 // keepSnapshotting does what a snapshot worker does: it saves what is applied, which is less than what is there.
 func (r *rig) keepSnapshotting(info raftio.NodeInfo, stop <-chan struct{}) error {
 	for last, taken := uint64(0), uint64(0); ; {
-		select {
-		case <-stop:
+		if wait.IsClosed(stop) {
 			return nil
-		default:
 		}
 		var err error
 		if last, err = r.observe(info, last); err != nil {
@@ -190,10 +188,8 @@ func (r *rig) keepSnapshotting(info raftio.NodeInfo, stop <-chan struct{}) error
 func (r *rig) comeAndGo(stop <-chan struct{}) error {
 	info := raftio.GetNodeInfo(2, 77)
 	for {
-		select {
-		case <-stop:
+		if wait.IsClosed(stop) {
 			return r.db.RemoveNodeData(info.ShardID, info.ReplicaID)
-		default:
 		}
 		if err := r.db.SaveBootstrapInfo(info.ShardID, info.ReplicaID, pb.Bootstrap{Join: true}); err != nil {
 			return err

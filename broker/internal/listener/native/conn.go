@@ -183,11 +183,9 @@ func (c *conn) finish() {
 }
 
 func waitAtMost(done <-chan struct{}, most time.Duration) {
-	t := time.NewTimer(most)
-	defer t.Stop()
 	select {
 	case <-done:
-	case <-t.C:
+	case <-time.After(most):
 	}
 }
 

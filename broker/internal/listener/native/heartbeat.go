@@ -40,7 +40,7 @@ func (s *Server) watchHeartbeats(ctx context.Context) {
 	lost := s.cfg.Limits.HeartbeatLost
 	restTurns := int((restLost + lost - 1) / lost)
 	turn := 0
-	wait.Every(ctx, lost/silentChecks, func(time.Time) {
+	wait.Every(ctx, lost/silentChecks, func() {
 		turn++
 		for _, c := range s.silent(turn%restTurns == 0) {
 			c.dropSilent()

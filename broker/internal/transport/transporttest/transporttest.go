@@ -178,8 +178,7 @@ func (s *Stream) Reset() {
 
 // CloseCode returns the code with which the peer closed the connection.
 func CloseCode(err error) (protocol.Code, bool) {
-	var ae *quic.ApplicationError
-	if errors.As(err, &ae) && ae.Remote {
+	if ae, ok := errors.AsType[*quic.ApplicationError](err); ok && ae.Remote {
 		return protocol.Code(ae.ErrorCode), true
 	}
 	return 0, false
@@ -187,8 +186,7 @@ func CloseCode(err error) (protocol.Code, bool) {
 
 // ResetCode returns the code with which the peer reset a stream.
 func ResetCode(err error) (protocol.Code, bool) {
-	var se *quic.StreamError
-	if errors.As(err, &se) && se.Remote {
+	if se, ok := errors.AsType[*quic.StreamError](err); ok && se.Remote {
 		return protocol.Code(se.ErrorCode), true
 	}
 	return 0, false
