@@ -42,13 +42,12 @@ const drainNoticeDelay = 300 * time.Millisecond
 func (b *Broker) linger(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
+	tick := time.Tick(10 * time.Millisecond)
 	for begun := time.Now(); b.server.Connections() > 0 || b.mayReceiveLeadership(time.Since(begun) < drainNoticeDelay); {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-tick:
 			_ = b.controller.Drain(ctx)
 		}
 	}

@@ -146,12 +146,7 @@ func (a *Admin) BrokerTopics(ctx context.Context, broker protocol.BrokerID) ([]T
 	if err != nil {
 		return nil, fmt.Errorf("trunkline: list topics: %w", a.c.closedOr(err))
 	}
-	list := make([]Topic, 0, len(resp.Metadata.Topics))
-	for i := range resp.Metadata.Topics {
-		list = append(list, a.topic(&resp.Metadata.Topics[i]))
-	}
-	slices.SortFunc(list, func(x, y Topic) int { return cmp.Compare(x.Name, y.Name) })
-	return list, nil
+	return a.sortedTopics(resp.Metadata.Topics), nil
 }
 
 // ViewOf returns an Admin whose DescribeTopic and ReplicaSubscriptions look up topics in one broker's metadata, and

@@ -196,12 +196,16 @@ func (a *Admin) ListTopics(ctx context.Context) ([]Topic, error) {
 	if err != nil {
 		return nil, fmt.Errorf("trunkline: list topics: %w", a.c.closedOr(err))
 	}
+	return a.sortedTopics(topics), nil
+}
+
+func (a *Admin) sortedTopics(topics []wire.TopicInfo) []Topic {
 	list := make([]Topic, 0, len(topics))
 	for i := range topics {
 		list = append(list, a.topic(&topics[i]))
 	}
 	slices.SortFunc(list, func(x, y Topic) int { return cmp.Compare(x.Name, y.Name) })
-	return list, nil
+	return list
 }
 
 // topic converts metadata, with the newest leaders.

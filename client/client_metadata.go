@@ -65,8 +65,7 @@ func (c *Client) hasBroker(id protocol.BrokerID) bool {
 func (c *Client) followLeaders(
 	ctx context.Context, topic string, id protocol.TopicID, look func(), join func(led map[protocol.BrokerID][]protocol.Partition),
 ) error {
-	ticker := time.NewTicker(stallCheck)
-	defer ticker.Stop()
+	ticker := time.Tick(stallCheck)
 	for {
 		image, changed := c.cluster.Image()
 		moved := c.leaderChanges.next()
@@ -96,7 +95,7 @@ func (c *Client) followLeaders(
 		select {
 		case <-changed:
 		case <-moved:
-		case <-ticker.C:
+		case <-ticker:
 			look()
 		case <-ctx.Done():
 		}

@@ -239,13 +239,21 @@ func (f *partitionConsumer) gap(m *wire.Gap) {
 
 // write sends acknowledgements, credit and releases until the session ends.
 func (f *partitionConsumer) write(ctx context.Context, st *conn.Stream) error {
+	return writeFrames(ctx, st, f.kick, func(buf []byte) ([]byte, time.Duration, bool) {
+		defer f.s.startCallbacks()
+		return f.toSend(buf)
+	})
+}
+
+// writeFrames writes what next returns, and calls it again when kick is signalled or the returned time has passed. It
+// closes its side of the stream when next first reports fin, and returns when ctx ends or a write fails.
+func writeFrames(ctx context.Context, st *conn.Stream, kick <-chan struct{}, next func(buf []byte) ([]byte, time.Duration, bool)) error {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	var buf []byte
 	closed := false
 	for {
-		out, again, fin := f.toSend(buf[:0])
-		f.s.startCallbacks()
+		out, again, fin := next(buf[:0])
 		if len(out) > 0 {
 			if err := st.Write(out); err != nil {
 				return writeFailure(ctx, err)
@@ -258,7 +266,7 @@ func (f *partitionConsumer) write(ctx context.Context, st *conn.Stream) error {
 		}
 		timer.Reset(again)
 		select {
-		case <-f.kick:
+		case <-kick:
 		case <-timer.C:
 		case <-ctx.Done():
 			return context.Cause(ctx)

@@ -43,9 +43,8 @@ func (p *Producer) reserve(ctx context.Context, parts []*partitionProducer, n, s
 		blocked = timer.C
 	}
 	if anywhere {
-		ticker := time.NewTicker(repickInterval)
-		defer ticker.Stop()
-		again = ticker.C
+		ticker := time.Tick(repickInterval)
+		again = ticker
 	}
 	for {
 		if err := l.awaitSpace(ctx, size, blocked, again); !errors.Is(err, errRepick) {

@@ -380,30 +380,14 @@ func (w *Worker) unpack(m *wire.Jobs) ([]Job, error) {
 
 // write sends verdicts, renewals and wishes for more messages until the session ends.
 func (l *workStream) write(ctx context.Context, st *conn.Stream) error {
-	timer := time.NewTimer(time.Hour)
-	defer timer.Stop()
-	var buf []byte
-	for {
-		out, again, fin := l.toSend(buf[:0])
-		if len(out) > 0 {
-			if err := st.Write(out); err != nil {
-				return writeFailure(ctx, err)
-			}
+	fin := false
+	return writeFrames(ctx, st, l.kick, func(buf []byte) ([]byte, time.Duration, bool) {
+		again := time.Hour
+		if !fin { // afterwards the broker answers, and ends its side
+			buf, again, fin = l.toSend(buf)
 		}
-		buf = out
-		if fin {
-			st.CloseWrite()
-			<-ctx.Done() // the broker answers, and ends its side
-			return context.Cause(ctx)
-		}
-		timer.Reset(again)
-		select {
-		case <-l.kick:
-		case <-timer.C:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
+		return buf, again, fin
+	})
 }
 
 // toSend appends the frames that are due and says when to look again. fin: these are the last ones.

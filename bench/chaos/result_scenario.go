@@ -111,7 +111,5 @@ func (row *ScenarioResult) seen() string {
 	return "; " + strings.Join(words, ", ")
 }
 
-// RowResult is the former name of ScenarioResult.
-//
 // Deprecated: Use ScenarioResult.
 type RowResult = ScenarioResult

@@ -139,7 +139,5 @@ func Isolate(rows []string) (code int, inside bool, err error) {
 	return code, inside, err
 }
 
-// Rows and RowOf are the former names of Scenarios and ScenarioOf.
-//
 // Deprecated: Use Scenarios and ScenarioOf.
 var Rows, RowOf = Scenarios, ScenarioOf

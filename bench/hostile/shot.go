@@ -106,13 +106,12 @@ func (l *link) keepAlive(control *quic.Stream) {
 	l.wg.Go(func() { _, _ = io.Copy(io.Discard, control) }) // ends with the connection
 	l.wg.Go(func() {
 		ping := wire.AppendFrame(nil, protocol.KindPing, &wire.Ping{Payload: make([]byte, protocol.MinPingBytes)})
-		tick := time.NewTicker(pingEvery)
-		defer tick.Stop()
+		tick := time.Tick(pingEvery)
 		for {
 			select {
 			case <-l.Context().Done():
 				return
-			case <-tick.C:
+			case <-tick:
 			}
 			if _, err := control.Write(ping); err != nil {
 				return

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 const (
@@ -172,10 +174,7 @@ func (p *pipe) write() {
 			p.t.ways[p.way].add("bytes", len(c.data))
 		}
 		p.held.Add(-int64(len(c.data)))
-		select {
-		case p.room <- struct{}{}:
-		default:
-		}
+		wait.Signal(p.room)
 		switch {
 		case errors.Is(c.end, io.EOF):
 			_ = p.to.CloseWrite()

@@ -241,13 +241,12 @@ func (t *TCP) dial() (*net.TCPConn, error) {
 
 // awaitTarget opens the front again when the target listens again.
 func (t *TCP) awaitTarget() {
-	look := time.NewTicker(lookAgain)
-	defer look.Stop()
+	look := time.Tick(lookAgain)
 	for {
 		select {
 		case <-t.ctx.Done():
 			return
-		case <-look.C:
+		case <-look:
 		}
 		conn, err := (&net.Dialer{Timeout: dialLimit}).DialContext(t.ctx, "tcp4", t.cfg.Target)
 		if err != nil {

@@ -123,8 +123,8 @@ func checkTopics(ctx context.Context, cmd *cobra.Command, a *client.Admin, patte
 			"If you mean a topic that does not exist yet, create it first", pattern)
 	}
 	text := "no topic is named " + pattern + " yet"
-	if strings.HasSuffix(pattern, "*") {
-		text = "no topic name begins with " + strings.TrimSuffix(pattern, "*") + " yet"
+	if before, ok := strings.CutSuffix(pattern, "*"); ok {
+		text = "no topic name begins with " + before + " yet"
 	}
 	if near, ok := nearestPattern(pattern, topics); ok {
 		text += ": did you mean " + quotePattern(near) + "?"

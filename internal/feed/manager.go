@@ -202,12 +202,10 @@ func (m *Manager) group(key groupKey, p Partition, lost <-chan struct{}, now tim
 	g.members.groups++
 	m.groups[key] = g
 	m.metrics.groups.Inc()
-	m.wg.Add(1)
-	go func() {
-		defer m.wg.Done()
+	m.wg.Go(func() {
 		defer m.metrics.groups.Dec()
 		g.run()
-	}()
+	})
 	return g
 }
 

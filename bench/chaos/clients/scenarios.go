@@ -80,7 +80,5 @@ var Scenarios = []fault.Scenario{
 	},
 }
 
-// Rows is the former name of Scenarios.
-//
 // Deprecated: Use Scenarios.
 var Rows = Scenarios

@@ -110,7 +110,5 @@ const (
 	AlarmWithin = 15 * time.Second
 )
 
-// Row is the former name of Scenario.
-//
 // Deprecated: Use Scenario.
 type Row = Scenario

@@ -113,7 +113,5 @@ var Scenarios = []fault.Scenario{
 	},
 }
 
-// Rows is the former name of Scenarios.
-//
 // Deprecated: Use Scenarios.
 var Rows = Scenarios

@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 const (
@@ -232,10 +233,7 @@ func (p *producer) answer(to *publish, a driver.Ack) {
 	to.m.Done(to.m, a)
 	<-p.slots
 	if len(p.slots) <= p.resume {
-		select {
-		case p.roomy <- struct{}{}:
-		default:
-		}
+		wait.Signal(p.roomy)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // subscription is a cursor on each partition, shared by its consumers.
@@ -24,12 +25,12 @@ type cursor struct {
 	next atomic.Int64 // offset; written with mu held
 }
 
-// poke tells all consumers that there is something to deliver.
-func (s *subscription) poke() {
+// notify tells all consumers that there is something to deliver.
+func (s *subscription) notify() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c := range s.members {
-		poke(c.wake)
+		wait.Signal(c.wake)
 	}
 }
 
@@ -62,7 +63,7 @@ func (s *system) Consumer(_ context.Context, opts driver.ConsumerOptions) (drive
 	}
 	sub.members[c] = true
 	sub.mu.Unlock()
-	poke(c.wake)
+	wait.Signal(c.wake)
 	s.wg.Go(func() { c.run(ctx, s) })
 	return c, nil
 }
@@ -145,6 +146,6 @@ func (c *consumer) Close(context.Context) error {
 	c.sub.mu.Unlock()
 	c.stop()
 	<-c.done
-	c.sub.poke() // for what was left
+	c.sub.notify() // for what was left
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -145,13 +146,11 @@ func (s *system) become(node int, to state, from ...state) error {
 	if node < 1 || node > len(s.nodes) {
 		return fmt.Errorf("there is no node %d: there are 1 to %d", node, len(s.nodes))
 	}
-	for _, f := range from {
-		if s.nodes[node-1] == f {
-			s.nodes[node-1] = to
-			close(s.changed)
-			s.changed = make(chan struct{})
-			return nil
-		}
+	if slices.Contains(from, s.nodes[node-1]) {
+		s.nodes[node-1] = to
+		close(s.changed)
+		s.changed = make(chan struct{})
+		return nil
 	}
 	return fmt.Errorf("node %d is %s", node, s.nodes[node-1])
 }

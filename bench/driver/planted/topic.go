@@ -130,7 +130,7 @@ func (p *partition) offer(it item) (bool, <-chan struct{}, error) {
 	}
 	p.waiting = append(p.waiting, it)
 	if len(p.waiting) == 1 {
-		poke(p.wake)
+		wait.Signal(p.wake)
 	}
 	return true, nil, nil
 }
@@ -185,7 +185,7 @@ func (p *partition) lead() {
 		acks = p.store(batch, acks[:0])
 		p.log.publish()
 		for _, sub := range p.topic.subscriptions {
-			sub.poke()
+			sub.notify()
 		}
 		for i, it := range batch {
 			it.answer(acks[i])
@@ -224,12 +224,4 @@ func (p *partition) stall() {
 		return
 	}
 	wait.For(p.topic.ctx, left)
-}
-
-// poke wakes whoever waits for a channel with room for one.
-func poke(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
 }

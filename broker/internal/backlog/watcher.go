@@ -111,14 +111,13 @@ func New(cfg Config) *Watcher {
 
 // Run looks until ctx ends.
 func (w *Watcher) Run(ctx context.Context) {
-	tick := time.NewTicker(w.cfg.Every)
-	defer tick.Stop()
+	tick := time.Tick(w.cfg.Every)
 	for began := time.Now(); ctx.Err() == nil; {
 		w.poll(time.Now())
 		w.expireIdle(ctx, time.Since(began))
 		select {
 		case <-ctx.Done():
-		case <-tick.C:
+		case <-tick:
 		}
 	}
 }

@@ -44,13 +44,12 @@ func (a *announcements) take() []wire.Leader {
 // announce broadcasts new leaderships at once, what piled up meanwhile together, and all of them from time to time:
 // broadcasts get lost, and brokers come back.
 func (c *Controller) announce(ctx context.Context) {
-	tick := time.NewTicker(c.cfg.RefreshEvery)
-	defer tick.Stop()
+	tick := time.Tick(c.cfg.RefreshEvery)
 	for {
 		select {
 		case <-c.pending.ready:
 			c.broadcast(c.pending.take())
-		case <-tick.C:
+		case <-tick:
 			c.broadcast(c.refresh())
 		case <-ctx.Done():
 			return

@@ -107,8 +107,7 @@ func (c *Controller) laggingVoters(shard uint64, voters []raftnode.Replica, mark
 
 // follow marks, each markEvery until ctx ends, how long the logs of the leaders here are and which replicas have no leader.
 func (c *Controller) follow(ctx context.Context) {
-	tick := time.NewTicker(markEvery)
-	defer tick.Stop()
+	tick := time.Tick(markEvery)
 	for {
 		now := time.Now()
 		for _, r := range c.running() {
@@ -120,7 +119,7 @@ func (c *Controller) follow(ctx context.Context) {
 		l, _ := c.host.leader(raftnode.MetaShard)
 		c.metaMark.Store(c.lengthIf(l.Self, raftnode.MetaShard))
 		select {
-		case <-tick.C:
+		case <-tick:
 		case <-ctx.Done():
 			return
 		}

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"errors"
+	"maps"
 	"path/filepath"
 	"testing"
 
@@ -40,9 +41,7 @@ func contents(t *testing.T, fs storefs.FS, dir string) map[string]string {
 	for _, e := range entries {
 		name := filepath.Join(dir, e.Name())
 		if e.IsDir() {
-			for name, text := range contents(t, fs, name) {
-				all[name] = text
-			}
+			maps.Copy(all, contents(t, fs, name))
 			continue
 		}
 		b, err := storefs.ReadFile(fs, name, 1<<20)

@@ -190,15 +190,14 @@ func (d *Detector) Close() {
 
 // pingLoop is the goroutine that must never wait (Inv6).
 func (d *Detector) pingLoop(ctx context.Context) {
-	t := time.NewTicker(d.cfg.PingInterval)
-	defer t.Stop()
+	t := time.Tick(d.cfg.PingInterval)
 	var buf []byte
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-d.urgent:
-		case <-t.C:
+		case <-t:
 			is := condition{stalled: d.cfg.DiskStalled(), short: d.cfg.DiskShort(), starved: d.cfg.Starved(), busy: d.cfg.Busy(), stops: d.cfg.Stops()}
 			d.update(func(now time.Time) []event { return append(d.core.tick(now, is), d.compareClocks(now)...) })
 			wait.Signal(d.changed)
@@ -225,15 +224,14 @@ func (d *Detector) SincePing() time.Duration {
 
 // notifyLoop calls the hooks and logs, and may wait for whatever they wait for.
 func (d *Detector) notifyLoop(ctx context.Context) {
-	t := time.NewTicker(d.cfg.PingInterval)
-	defer t.Stop()
+	t := time.Tick(d.cfg.PingInterval)
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case ev := <-d.events:
 			d.notify(ev)
-		case now := <-t.C:
+		case now := <-t:
 			if d.cfg.OnTick != nil {
 				d.cfg.OnTick(now)
 			}

@@ -120,12 +120,11 @@ func New(cfg Config) *Mover {
 
 // Run looks for work until ctx ends, and returns when the jobs have ended.
 func (m *Mover) Run(ctx context.Context) {
-	tick := time.NewTicker(m.cfg.Every)
-	defer tick.Stop()
+	tick := time.Tick(m.cfg.Every)
 	for {
 		m.startJobs(ctx)
 		select {
-		case <-tick.C:
+		case <-tick:
 		case <-ctx.Done():
 			m.wg.Wait()
 			return

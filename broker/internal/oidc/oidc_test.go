@@ -5,6 +5,7 @@ import (
 	"crypto/elliptic"
 	"crypto/rand"
 	"encoding/json"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"sync"
@@ -61,9 +62,7 @@ func (p *provider) key(id string) *ecdsa.PrivateKey {
 
 func (p *provider) token(id string, key *ecdsa.PrivateKey, change map[string]any) string {
 	claims := map[string]any{"iss": p.URL, "aud": "trunkline", "sub": "alice", "exp": 2000, "iat": 1000, "groups": []string{"night", "ops"}, "level": 3}
-	for name, v := range change {
-		claims[name] = v
-	}
+	maps.Copy(claims, change)
 	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: jose.JSONWebKey{KeyID: id, Key: key}}, nil)
 	require.NoError(p.t, err)
 	text, err := json.Marshal(claims)

@@ -111,14 +111,13 @@ func (n *Node) Transfer(ctx context.Context, id uint64, to protocol.BrokerID, h 
 func (n *Node) awaitSuccessor(ctx context.Context, id, term uint64) {
 	ctx, cancel := context.WithTimeout(ctx, successorLimit)
 	defer cancel()
-	look := time.NewTicker(transferLook)
-	defer look.Stop()
+	look := time.Tick(transferLook)
 	for {
 		if l, known := n.Leader(id); known && l.Term > term {
 			return
 		}
 		select {
-		case <-look.C:
+		case <-look:
 		case <-ctx.Done():
 			return
 		}
@@ -177,8 +176,7 @@ func (n *Node) unsilenced(id uint64) Handover {
 func (n *Node) resend(ctx context.Context, m pb.Message, to protocol.BrokerID, window time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, window)
 	defer cancel()
-	look := time.NewTicker(transferLook)
-	defer look.Stop()
+	look := time.Tick(transferLook)
 	for i := 0; ; i++ {
 		if i%int(transferEvery/transferLook) == 0 {
 			if err := n.send(ctx, m, to); err != nil {
@@ -186,7 +184,7 @@ func (n *Node) resend(ctx context.Context, m pb.Message, to protocol.BrokerID, w
 			}
 		}
 		select {
-		case <-look.C:
+		case <-look:
 		case <-ctx.Done():
 			return fmt.Errorf("it did not stand for election: %w", ctx.Err())
 		}

@@ -44,8 +44,7 @@ var (
 
 // Run recovers replicas and cleans the quarantine until ctx ends.
 func (m *Manager) Run(ctx context.Context) {
-	clean := time.NewTicker(cleanEvery)
-	defer clean.Stop()
+	clean := time.Tick(cleanEvery)
 	for {
 		var again <-chan time.Time
 		if m.round(ctx) {
@@ -54,7 +53,7 @@ func (m *Manager) Run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-clean.C:
+		case <-clean:
 			m.cleanQuarantine(time.Now())
 		case <-m.wake:
 		case <-again:

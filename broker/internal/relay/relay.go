@@ -134,15 +134,14 @@ func (r *Relay) spawn(f func()) bool {
 // monitor closes a connection when the relay ends or the other broker is lost. It returns when the connection has ended.
 func (r *Relay) monitor(mux *yamux.Session, other protocol.BrokerID) {
 	defer func() { _ = mux.Close() }()
-	look := time.NewTicker(livenessInterval)
-	defer look.Stop()
+	look := time.Tick(livenessInterval)
 	for dead := time.Duration(0); dead < lostAfter; dead += livenessInterval {
 		select {
 		case <-mux.CloseChan():
 			return
 		case <-r.ctx.Done():
 			return
-		case <-look.C:
+		case <-look:
 		}
 		if r.cfg.Alive(other) {
 			dead = -livenessInterval

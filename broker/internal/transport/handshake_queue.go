@@ -67,15 +67,14 @@ func (q *handshakeQueue) wait(l line, remind func()) {
 		go q.run() // ends when nobody waits
 	}
 	q.mu.Unlock()
-	again := time.NewTicker(remindEvery)
-	defer again.Stop()
+	again := time.Tick(remindEvery)
 	for {
 		select {
 		case <-turn:
 			return
 		case <-q.closed:
 			return
-		case <-again.C:
+		case <-again:
 			remind()
 		}
 	}

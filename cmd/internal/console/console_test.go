@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -33,9 +34,7 @@ func (v testUser) ask(method, path, body string, into any) int {
 	v.t.Helper()
 	r := httptest.NewRequestWithContext(v.t.Context(), method, "http://127.0.0.1:7402"+path, strings.NewReader(body))
 	r.RemoteAddr = "127.0.0.1:5"
-	for name, values := range v.header {
-		r.Header[name] = values
-	}
+	maps.Copy(r.Header, v.header)
 	if host := r.Header.Get("Host"); host != "" {
 		r.Host = host
 	}

@@ -99,10 +99,10 @@ func differ(a, b *Replica) error {
 	switch {
 	case (a.Bootstrap == nil) != (b.Bootstrap == nil):
 		e = fmt.Errorf("bootstrap info %+v and %+v", a.Bootstrap, b.Bootstrap)
-	case a.Bootstrap != nil && differBootstrap(*a.Bootstrap, *b.Bootstrap) != nil:
-		e = differBootstrap(*a.Bootstrap, *b.Bootstrap)
-	case differSnapshot(a.Snapshot, b.Snapshot) != nil:
-		e = differSnapshot(a.Snapshot, b.Snapshot)
+	case a.Bootstrap != nil && differStored(*a.Bootstrap, *b.Bootstrap) != nil:
+		e = differStored(*a.Bootstrap, *b.Bootstrap)
+	case differStored(a.Snapshot, b.Snapshot) != nil:
+		e = differStored(a.Snapshot, b.Snapshot)
 	case a.State != b.State:
 		e = fmt.Errorf("state %+v and %+v", a.State, b.State)
 	default:
@@ -158,22 +158,16 @@ func normal(from, to codec) {
 	}
 }
 
-func differSnapshot(a, b pb.Snapshot) error {
-	var x, y pb.Snapshot
-	normal(&a, &x)
-	normal(&b, &y)
+// differStored compares two snapshots or two bootstrap records in the form in which they come back from a disk.
+func differStored[T any, P interface {
+	*T
+	codec
+}](a, b T) error {
+	var x, y T
+	normal(P(&a), P(&x))
+	normal(P(&b), P(&y))
 	if !reflect.DeepEqual(x, y) {
-		return fmt.Errorf("snapshot %+v and %+v", x, y)
-	}
-	return nil
-}
-
-func differBootstrap(a, b pb.Bootstrap) error {
-	var x, y pb.Bootstrap
-	normal(&a, &x)
-	normal(&b, &y)
-	if !reflect.DeepEqual(x, y) {
-		return fmt.Errorf("bootstrap info %+v and %+v", x, y)
+		return fmt.Errorf("%T %+v and %+v", x, x, y)
 	}
 	return nil
 }

@@ -30,8 +30,8 @@ var snapshotCases = []contractCase{
 		r.saveSnapshots(with(one, pb.State{}, fullSnapshot(5)))
 		r.save(with(two, pb.State{Term: 3, Commit: 8}, fullSnapshot(8)))
 		r.twice(func() {
-			require.NoError(r, differSnapshot(fullSnapshot(5), r.snapshot(one)))
-			require.NoError(r, differSnapshot(fullSnapshot(8), r.snapshot(two)))
+			require.NoError(r, differStored(fullSnapshot(5), r.snapshot(one)))
+			require.NoError(r, differStored(fullSnapshot(8), r.snapshot(two)))
 			require.Zero(r, r.snapshot(three))
 		})
 	}},

@@ -203,12 +203,10 @@ func (c *conn) wrap(ts transport.Stream) *stream {
 
 // spawn runs f in a goroutine of the connection.
 func (c *conn) spawn(what string, f func()) {
-	c.wg.Add(1)
-	go func() {
-		defer c.wg.Done()
+	c.wg.Go(func() {
 		defer c.recoverPanic(what)
 		f()
-	}()
+	})
 }
 
 // recoverPanic turns a panic into the end of this connection.
