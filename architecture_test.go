@@ -39,7 +39,7 @@ var allowed = []struct {
 	}},
 	{"broker/internal/listener", []string{"protocol", "broker/internal/backend", "internal/failpoint", "internal/metric", "internal/wait"}},
 	{"broker", []string{"protocol", "broker", "internal"}},
-	{"bench/internal", nil},
+	{"bench/internal", []string{"internal/wait"}},
 	{"bench/cluster", []string{"bench/internal", "internal/ports", "internal/wait"}}, // the operator's tool has it in it
 	{"bench", []string{"protocol", "client", "bench", "internal/ports", "internal/wait"}},
 	// Whoever installs the operator's tool gets neither a broker nor benchmarks with it.
