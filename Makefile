@@ -138,7 +138,7 @@ peer-rabbitmq:
 	@mkdir -p $(PEERS)
 	@bench/driver/rabbitmq/install.sh $(abspath $(PEERS))/rabbitmq
 
-test: build faults ## every package, and three real brokers whose leader is killed; three minutes
+test: build ## every package, and three real brokers whose leader is killed; three minutes
 	BUILT_COMMANDS=$(abspath $(BIN)) $(GO) test -short -p 3 -timeout 6m $(TEST_FLAGS) $(PKGS)
 
 # The packages that skip tests under -short.

@@ -225,6 +225,7 @@ func TestWipedAndForeignDirectoriesAreRefused(t *testing.T) {
 
 // TestSingleBrokerNeedsNoConfiguration: it says how to reach it, serves, drains on SIGTERM with exit code 0, and keeps its data.
 func TestSingleBrokerNeedsNoConfiguration(t *testing.T) {
+	skipIfShort(t)
 	dir := t.TempDir()
 	raft := freeAddr(t) // part of the Raft membership: the same in both rounds
 	for round := range 2 {

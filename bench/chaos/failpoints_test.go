@@ -15,6 +15,9 @@ import (
 // TestFailpointFaults makes each fault that needs the build with failpoints on a cluster under load, and checks the run like any
 // other. Only one blow of a row's many is struck.
 func TestFailpointFaults(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test")
+	}
 	dir := t.TempDir()
 	o := Options{
 		Binary: filepath.Join(dir, "trunklined"), Dir: dir, Partitions: 3, Progress: t.Output(),

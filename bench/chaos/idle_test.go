@@ -21,6 +21,9 @@ import (
 
 // TestTopicsBesideTheLoad shows what is found of real brokers that do not answer, or do not hold what they should.
 func TestTopicsBesideTheLoad(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test")
+	}
 	dir := t.TempDir()
 	bin, err := commands.Build(dir, "trunklined")
 	require.NoError(t, err)

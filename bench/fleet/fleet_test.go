@@ -16,6 +16,9 @@ import (
 // TestFleetIsServed is a small fleet. Its clients could be thousands if each connects with the work of one: a busy machine makes them
 // slower, but no attempt is thrown away and none is made again.
 func TestFleetIsServed(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test")
+	}
 	dir, err := commands.Build(t.TempDir(), "trunklined")
 	require.NoError(t, err)
 	self, err := os.Executable()

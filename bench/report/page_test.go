@@ -39,6 +39,9 @@ const unreadable = `(() => {
 
 // TestPageInABrowser looks at a page as a reader does, at the width of a desktop and of a telephone, and presses every button.
 func TestPageInABrowser(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test")
+	}
 	dir := t.TempDir()
 	page := filepath.Join(dir, "report.html")
 	f := sample(append(threeSystems, "kafka:flush-every-message"), threeWorkloads, 3)

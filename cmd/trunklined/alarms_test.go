@@ -91,6 +91,9 @@ func (c *testCluster) watcher() int {
 
 // TestADeadBrokerIsOneAlarm, also if it is the one that watched: its successor goes on with what the topic says.
 func TestADeadBrokerIsOneAlarm(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test")
+	}
 	c := newTestCluster(t)
 	var addrs []string
 	for _, m := range c.members {

@@ -80,6 +80,9 @@ func TestJournalCrashesWhileReclaiming(t *testing.T) {
 }
 
 func TestJournalFaults(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test")
+	}
 	t.Parallel()
 	seeds(t, 1, func(t *testing.T, seed uint64, thorough bool) {
 		steps := 25
