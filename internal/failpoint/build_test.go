@@ -54,7 +54,7 @@ func TestNormalBuildHoldsNoFailpoint(t *testing.T) {
 		return binary
 	}
 	normal, faulty := build("normal"), build("faulty", "-tags", "faults")
-	for _, name := range append(table(t), "TRUNKLINE_FAILPOINTS", "/debug/failpoints", "plantedReuse", "plantedOldEpoch") {
+	for _, name := range append(table(t), "TRUNKLINE_FAILPOINTS", "/debug/failpoints", "injectedReuse", "injectedOldEpoch") {
 		require.False(t, bytes.Contains(normal, []byte(name)), "%s is in the normal build", name)
 		require.True(t, bytes.Contains(faulty, []byte(name)), "%s is not in the build with failpoints", name)
 	}
