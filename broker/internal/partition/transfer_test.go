@@ -148,16 +148,15 @@ func TestTransferHoldsEverything(t *testing.T) {
 			go func() { result <- r.Transfer(t.Context(), other, 0) }()
 			time.Sleep(10 * roundTrip)
 			before := r.raft.proposals()
-			var answers []error
-			for _, ask := range []func() error{
+			answers := make([]error, 5)
+			for i, ask := range []func() error{
 				func() error { _, _, err := r.OpenProducer(t.Context(), 9, 1); return err },
 				func() error { _, err := r.Do(t.Context(), state.CursorOpen("new", 0)); return err },
 				func() error { _, err := r.activate(t.Context(), "s"); return err },
 				func() error { _, err := r.Do(t.Context(), state.CursorDelete("gone")); return err },
 				func() error { _, err := r.Do(t.Context(), state.SetStart(0)); return err },
 			} {
-				answers = append(answers, nil)
-				go func(i int) { answers[i] = ask() }(len(answers) - 1)
+				go func() { answers[i] = ask() }()
 			}
 			r.send(t, a, 5, 1)
 			r.send(t, a, 5, 2)
@@ -168,6 +167,7 @@ func TestTransferHoldsEverything(t *testing.T) {
 			if fails {
 				require.Error(t, <-result)
 				time.Sleep(5 * roundTrip)
+				synctest.Wait()
 				require.Equal(t, make([]error, 5), answers)
 				require.Equal(t, []string{"5/0:0", "5/1:1", "5/2:2"}, a.got())
 				return
@@ -175,6 +175,7 @@ func TestTransferHoldsEverything(t *testing.T) {
 			r.raft.lead(other)
 			require.NoError(t, <-result)
 			time.Sleep(time.Second)
+			synctest.Wait()
 			for _, err := range answers {
 				require.ErrorIs(t, err, protocol.ErrNotLeader)
 			}
