@@ -157,7 +157,7 @@ RACE       := ./broker/... ./client/... ./internal/...
 RACE_FLAGS := -short
 
 race: build ## the short tests of broker and SDK with the race detector (RACE=./... RACE_FLAGS= for all tests)
-	BUILT_COMMANDS=$(abspath $(BIN)) $(GO) test -race -timeout 30m $(RACE_FLAGS) $(RACE)
+	GORACE=atexit_sleep_ms=0 BUILT_COMMANDS=$(abspath $(BIN)) $(GO) test -race -timeout 30m $(RACE_FLAGS) $(RACE)
 
 lint: ## run go vet, the format check and golangci-lint
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo 'run gofmt -w on these'; exit 1; }
