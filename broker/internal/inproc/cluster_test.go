@@ -59,6 +59,7 @@ type cluster struct {
 	net     *network
 	clocks  map[protocol.BrokerID]*clock
 	onChunk func(l *incarnation, c pb.Chunk)
+	spies   map[protocol.BrokerID]*spy // watch a broker from its next start on, which may install a snapshot at once
 
 	mu     sync.Mutex
 	lives  map[protocol.BrokerID]*incarnation // newest of each; guarded by mu
@@ -108,6 +109,7 @@ func (c *cluster) start(id protocol.BrokerID, has diskImage) *incarnation {
 	c.mu.Unlock()
 	l := &incarnation{id: id, has: has, ended: make(chan struct{}), onEnd: powerCut(c.seed), next: next}
 	l.port = &port{n: c.net, self: id, dead: &l.dead, chunk: func(chunk pb.Chunk) { c.onChunk(l, chunk) }}
+	l.spy.Store(c.spies[id])
 	disk := storefs.Faulty(has.disk, l.onFile)
 	var err error
 	l.node, err = raftnode.Open(raftnode.Config{

@@ -206,24 +206,21 @@ func TestLaggingFollowerGetsASnapshot(t *testing.T) {
 		for _, l := range c.running() {
 			require.NoError(t, l.node.Compact(t.Context(), shard, l.m.Applied()))
 		}
-		watch := func(l *incarnation) {
-			l.spy.Store(&spy{point: func(l *incarnation, name string) {
+		c.spies = map[protocol.BrokerID]*spy{
+			away: {point: func(l *incarnation, name string) {
 				switch {
 				case name == "beforeInstall" && installs.Add(1) == 1:
 					l.end(killed, nil)
 				case name == "afterInstall":
 					installs.Add(1)
 				}
-			}})
+			}},
 		}
-		watch(c.start(away, left))
+		c.start(away, left)
 		c.eventually("no snapshot is installed", func() bool {
 			for _, id := range brokers {
 				if l := c.life(id); l.dead.Load() {
-					l = c.start(id, c.bury(l))
-					if id == away {
-						watch(l)
-					}
+					c.start(id, c.bury(l))
 				}
 			}
 			return installs.Load() >= 3
