@@ -126,7 +126,8 @@ func (b *workChecker) handed(at spot, r worker.Report) {
 // wrong returns why an attempt cannot follow one that was reported before it, "" if it can. b.mu is held.
 func (b *workChecker) wrong(before, s *stint) string {
 	switch {
-	case before.attempt == s.attempt && before.verdict != worker.Park && s.tardy: // its attempt was refunded while its process stood still
+	case before.attempt == s.attempt && before.verdict != worker.Park && (s.tardy || before.tardy && !before.committed):
+		// The attempt was refunded while one of the two processes was paused, and either may report it first.
 	case before.attempt == s.attempt && before.verdict != worker.Park && !b.refundable(before, s): // parking does not count as an attempt
 		return "and was handed out before"
 	case before.attempt > s.attempt: // it waited in a process that did not run for longer than the lease: its verdict will not count

@@ -62,6 +62,19 @@ func TestWorkThatIsRight(t *testing.T) {
 		handed(1, 0, 2), killed, handed(2, 0, 3), says(2, 0, 3, worker.Ack), handed(3, 1, 1), counts(2, 0, 3), says(3, 1, 1, worker.Ack)))
 }
 
+func TestAPausedWorkerMayReportARefundedAttemptFirst(t *testing.T) {
+	for _, paused := range []bool{true, false} {
+		b := newWorkChecker(time.Second, &fault.Tally{})
+		if paused {
+			b.stands(1, false)
+		}
+		for _, r := range []worker.Report{handed(1, 0, 1), says(1, 0, 1, worker.Ack), handed(2, 0, 1)} {
+			b.take(r)
+		}
+		require.Equal(t, paused, len(b.Violations()) == 0, b.Violations())
+	}
+}
+
 func TestARefundedAttemptIsHandedOutAgain(t *testing.T) {
 	again := handed(2, 0, 1)
 	again.At += 1000
