@@ -33,6 +33,8 @@ type partitionProducer struct {
 	box           *outbox.Queue
 	id            protocol.ProducerID
 	epoch         protocol.ProducerEpoch
+	ackEpoch      protocol.Epoch // of the leader that sent the last acknowledgement
+	deposedSince  time.Time      // since when only leaders of older epochs have answered
 	wasOpened     bool
 	dead          error     // lastErr nothing is accepted any more
 	lastErr       error     // why nothing moves at the moment

@@ -182,6 +182,9 @@ func (l *partitionProducer) open(cn *conn.Conn, st *conn.Stream, cancel context.
 	if l.id != msg.Producer {
 		return cluster.Retry(errors.New("the producer's identity was renewed"))
 	}
+	if l.isDeposed(ok.Epoch) {
+		return protocol.Errorf(protocol.CodeNotLeader, "the broker leads in epoch %d, but epoch %d has acknowledged records", ok.Epoch, l.ackEpoch)
+	}
 	if err := l.box.Accepted(ok.NextSequence); err != nil {
 		return err
 	}
@@ -191,6 +194,23 @@ func (l *partitionProducer) open(cn *conn.Conn, st *conn.Stream, cancel context.
 		close(l.opened)
 	}
 	return nil
+}
+
+// deposedLeaderGrace bounds how long answers of older epochs are ignored. A cut-off leader steps down much sooner, so an
+// epoch that stays lower belongs to a partition that was restored from an older copy.
+const deposedLeaderGrace = 30 * time.Second
+
+// isDeposed reports whether a leader has been replaced by one that has acknowledged records. A leader that is cut off
+// from the other brokers still opens streams, and its next sequence lacks those records. Called with mu held.
+func (l *partitionProducer) isDeposed(epoch protocol.Epoch) bool {
+	if epoch >= l.ackEpoch {
+		l.deposedSince = time.Time{}
+		return false
+	}
+	if l.deposedSince.IsZero() {
+		l.deposedSince = time.Now()
+	}
+	return time.Since(l.deposedSince) < deposedLeaderGrace
 }
 
 // refusal is what a broker refuses.
@@ -274,6 +294,7 @@ func (l *partitionProducer) acknowledge(s *produceStream, ack *wire.ProduceAck) 
 		}, refusedBatch)
 	}
 	wasFull := l.full()
+	l.ackEpoch = ack.Epoch
 	b, err := l.box.Ack(ack.BaseSequence, ack.Count, outbox.Result{
 		Offset: ack.BaseOffset, Epoch: ack.Epoch, Duplicate: ack.Duplicate,
 	})

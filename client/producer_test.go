@@ -17,6 +17,7 @@ import (
 	"github.com/trunkline/trunkline/client/internal/fakebroker"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 func TestPublish(t *testing.T) {
@@ -421,6 +422,31 @@ func TestForgottenProducer(t *testing.T) {
 		lost.await(t, 1)
 		waitFor(t, func() bool { return p.NextSequence(0) == 0 }) // it has a new identity
 		publish(t, p, 0, 5, 5)
+		require.Equal(t, sequence(10), values(fc, "t", 0))
+	})
+}
+
+// TestDeposedLeaderDoesNotResetTheSequence lets a leader of an earlier epoch, which lacks the last records, open a stream.
+func TestDeposedLeaderDoesNotResetTheSequence(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		var stale atomic.Int32
+		fc := start(t, fakebroker.Config{Opened: func(ok *wire.ProduceOpenOK) {
+			if stale.Add(-1) >= 0 {
+				ok.Epoch, ok.NextSequence = ok.Epoch-1, 2
+			}
+		}})
+		fc.CreateTopic("t", 1)
+		fc.Move("t", 0, 1, true)
+		lost := make(disconnects, 10)
+		p, err := connect(t, fc, client.WithHooks(lost)).Producer(within(t), "t")
+		require.NoError(t, err)
+		publish(t, p, 0, 0, 5)
+		stale.Store(2)
+		fc.DropConns(1)
+		lost.await(t, 1)
+		publish(t, p, 0, 5, 5)
+		require.Negative(t, stale.Load())
+		require.EqualValues(t, 10, p.NextSequence(0))
 		require.Equal(t, sequence(10), values(fc, "t", 0))
 	})
 }

@@ -57,6 +57,8 @@ type Config struct {
 	Produce func(tp protocol.TopicPartition, h batch.Header) Fault
 	// Opening is told of every produce stream before it is answered. Called without locks. May be nil.
 	Opening func()
+	// Opened may change the answer to a ProduceOpen.
+	Opened func(*wire.ProduceOpenOK)
 	// Lagging makes NotLeader answers come without a hint.
 	Lagging bool
 	// EndOvertaken ends a stream that retention passes with offset_out_of_range, as older brokers may do, instead of a gap.

@@ -56,6 +56,9 @@ func (s *session) produce(ctx context.Context, st *quic.Stream, r *frame.Reader,
 	if err != nil {
 		return err
 	}
+	if c.cfg.Opened != nil {
+		c.cfg.Opened(ok)
+	}
 	if _, err := st.Write(wire.AppendFrame(nil, protocol.KindProduceOpenOK, ok)); err != nil {
 		return err
 	}
