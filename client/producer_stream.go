@@ -200,8 +200,8 @@ func (l *partitionProducer) open(cn *conn.Conn, st *conn.Stream, cancel context.
 // epoch that stays lower belongs to a partition that was restored from an older copy.
 const deposedLeaderGrace = 30 * time.Second
 
-// isDeposed reports whether a leader has been replaced by one that has acknowledged records. A leader that is cut off
-// from the other brokers still opens streams, and its next sequence lacks those records. Called with mu held.
+// isDeposed reports whether a leader has been replaced by one that has acknowledged records. On older brokers, a leader
+// that is cut off still opens streams, and its next sequence lacks those records. Called with mu held.
 func (l *partitionProducer) isDeposed(epoch protocol.Epoch) bool {
 	if epoch >= l.ackEpoch {
 		l.deposedSince = time.Time{}

@@ -144,14 +144,20 @@ func (p *Partition) ProposeIn(lost <-chan struct{}, o state.Op, patient bool, do
 }
 
 // Do has an operation other than an append committed and applied here, and returns its result. It waits for the first epoch of the
-// term: only then is everything that earlier leaders committed applied here, and what would change nothing can be answered at once.
+// term: only then is everything that earlier leaders committed applied here, and what would change nothing needs no command.
 // The end of ctx leaves the outcome unknown.
 func (p *Partition) Do(ctx context.Context, o state.Op) (state.Result, error) {
 	if _, err := p.await(ctx); err != nil {
 		return state.Result{}, err
 	}
-	if r, ok := p.fsm.Settled(o); ok {
-		return r, nil
+	if _, ok := p.fsm.Settled(o); ok {
+		// A leader that has been replaced would answer from an outdated state.
+		if err := p.ReadIndex(ctx); err != nil {
+			return state.Result{}, err
+		}
+		if r, ok := p.fsm.Settled(o); ok {
+			return r, nil
+		}
 	}
 	type answer struct {
 		r   state.Result

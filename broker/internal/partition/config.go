@@ -16,6 +16,7 @@ import (
 // Node is the part of raftnode.Node that a partition uses.
 type Node interface {
 	Propose(shard uint64, cmd []byte) (*raftnode.Proposal, error)
+	Barrier(ctx context.Context, shard uint64) error
 	Transfer(ctx context.Context, shard uint64, to protocol.BrokerID, h raftnode.Handover) error
 	Compact(ctx context.Context, shard, keepFrom uint64) error
 	LogSize(shard, upTo uint64) (entries, bytes uint64)

@@ -73,6 +73,7 @@ type fakeRaft struct {
 	transfers []protocol.BrokerID
 	compacted []uint64
 	slowest   atomic.Uint64
+	barriers  atomic.Int32
 	sizes     []uint64      // of the applied entries that were not compacted
 	last      uint64        // index of the newest of them
 	busy      int           // proposals outstanding when Transfer was called
@@ -294,6 +295,23 @@ func (f *fakeRaft) KeepFrom(_, upTo, bytes uint64) uint64 {
 		from, bytes = from-1, bytes-f.sizes[i]
 	}
 	return min(from, upTo)
+}
+
+// Barrier waits while the log is blocked, as a leader without a majority does.
+func (f *fakeRaft) Barrier(ctx context.Context, _ uint64) error {
+	f.barriers.Add(1)
+	f.mu.Lock()
+	gate := f.gate
+	f.mu.Unlock()
+	if gate == nil {
+		return nil
+	}
+	select {
+	case <-gate:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 func (f *fakeRaft) SlowestMatch(uint64) uint64 { return f.slowest.Load() }

@@ -29,9 +29,10 @@ type Partition struct {
 	wg     sync.WaitGroup // term and maintenance goroutines
 
 	mu sync.Mutex // guards the following
-	// lead is the newest news of Raft; changed is closed, and made anew, with each.
-	lead    raftnode.Leadership
-	changed chan struct{}
+	// lead is what Raft reported last. leadership ends, and is replaced, with each report and when the majority is lost.
+	lead          raftnode.Leadership
+	leadership    context.Context
+	endLeadership context.CancelFunc
 	// term is the term in which the local replica leads, nil while it does not. Only it accepts operations. newest is
 	// the same or, while there is none, the one before: the next one begins when it is over.
 	term, newest *term
@@ -45,6 +46,9 @@ type Partition struct {
 	controls int
 	// transferring keeps transfers apart.
 	transferring bool
+	// nextRead is the read index request that has not begun yet, and reading reports whether a goroutine will run it.
+	nextRead *readRound
+	reading  bool
 }
 
 // New returns a follower. Wire its Leadership to the node before the shard starts.
@@ -60,9 +64,9 @@ func New(cfg Config) (*Partition, error) {
 		metrics: cfg.Metrics,
 		started: time.Now(),
 		space:   semaphore.NewWeighted(int64(cfg.MaxPendingBytes)),
-		changed: make(chan struct{}),
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p.leadership, p.endLeadership = context.WithCancel(p.ctx)
 	p.mu.Lock()
 	p.maintenance.start(p)
 	p.mu.Unlock()
@@ -90,8 +94,7 @@ func (p *Partition) Leadership(l raftnode.Leadership) {
 		return
 	}
 	p.lead = l
-	close(p.changed)
-	p.changed = make(chan struct{})
+	p.renewLeadership()
 	if p.term != nil && l.Self && p.term.number == l.Term {
 		return
 	}
@@ -104,6 +107,12 @@ func (p *Partition) Leadership(l raftnode.Leadership) {
 		p.wg.Add(1)
 		go p.run(p.term)
 	}
+}
+
+// renewLeadership wakes those who wait for a change of leadership. p.mu is held.
+func (p *Partition) renewLeadership() {
+	p.endLeadership()
+	p.leadership, p.endLeadership = context.WithCancel(p.ctx)
 }
 
 // endTerm ends the current term, if there is one. p.mu is held.
@@ -130,6 +139,7 @@ func (p *Partition) SetQuorum(hears bool) {
 		return
 	}
 	p.quorumBack = make(chan struct{})
+	p.renewLeadership()
 	if p.term != nil {
 		p.term.interrupt()
 	}

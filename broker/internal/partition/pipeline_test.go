@@ -402,12 +402,47 @@ func TestOpenProducer(t *testing.T) {
 
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		defer r.raft.block()()
-		_, _, err = r.OpenProducer(ctx, protocol.NamedProducerBit|6, 0)
-		require.ErrorIs(t, err, protocol.ErrTimeout)
+		n = r.raft.proposals()
 		seq, _, err = r.OpenProducer(ctx, 6, 0) // its first batch makes it known
 		require.NoError(t, err)
 		require.Zero(t, seq)
+		require.Equal(t, n, r.raft.proposals())
+		defer r.raft.block()()
+		_, _, err = r.OpenProducer(ctx, protocol.NamedProducerBit|6, 0)
+		require.ErrorIs(t, err, protocol.ErrTimeout)
+	})
+}
+
+// TestLeaderWithoutMajorityReportsNoSequence covers a leader that is cut off. Its successor may have accepted batches.
+func TestLeaderWithoutMajorityReportsNoSequence(t *testing.T) {
+	within(t, nil, nil, func(t *testing.T, r *rig, _ *acks) {
+		r.raft.elect()
+		_, _, err := r.OpenProducer(t.Context(), 5, 3)
+		require.NoError(t, err)
+		defer r.raft.block()()
+		opened := make(chan error)
+		go func() { _, _, err := r.OpenProducer(t.Context(), 5, 3); opened <- err }()
+		synctest.Wait()
+		r.SetQuorum(false)
+		require.ErrorIs(t, <-opened, protocol.ErrNotLeader)
+	})
+}
+
+// TestReadIndexIsShared checks that callers share a request, but never one that began before they arrived.
+func TestReadIndexIsShared(t *testing.T) {
+	within(t, nil, nil, func(t *testing.T, r *rig, _ *acks) {
+		r.raft.elect()
+		unblock := r.raft.block()
+		done := make(chan error)
+		for range 10 {
+			go func() { done <- r.ReadIndex(t.Context()) }()
+			synctest.Wait()
+		}
+		unblock()
+		for range 10 {
+			require.NoError(t, <-done)
+		}
+		require.EqualValues(t, 2, r.raft.barriers.Load())
 	})
 }
 

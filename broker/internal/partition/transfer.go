@@ -147,7 +147,7 @@ func (p *Partition) awaitLeader(ctx context.Context, t *term, to protocol.Broker
 	defer cancel()
 	for {
 		p.mu.Lock()
-		lead, changed, closed := p.lead, p.changed, p.closed
+		lead, changed, closed := p.lead, p.leadership.Done(), p.closed
 		p.mu.Unlock()
 		switch {
 		case lead.Leader == to:

@@ -1,0 +1,52 @@
+package partition
+
+import (
+	"context"
+
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// readRound is one Raft read index request, which all callers that arrived before it began share.
+type readRound struct {
+	done chan struct{}
+	err  error // set before done is closed
+}
+
+// ReadIndex returns once this replica has applied everything that was committed before the call, so that a read of the
+// state machine is linearizable. It needs a majority: a leader that has been replaced without knowing it gets an error.
+func (p *Partition) ReadIndex(ctx context.Context) error {
+	p.mu.Lock()
+	if p.nextRead == nil {
+		p.nextRead = &readRound{done: make(chan struct{})}
+	}
+	round := p.nextRead
+	if !p.reading {
+		p.reading = true
+		go p.runReadRounds()
+	}
+	p.mu.Unlock()
+	select {
+	case <-round.done:
+		return round.err
+	case <-ctx.Done():
+		return overdue(ctx)
+	}
+}
+
+// runReadRounds runs one round at a time until no caller waits.
+func (p *Partition) runReadRounds() {
+	for {
+		p.mu.Lock()
+		round, leadership := p.nextRead, p.leadership
+		p.nextRead, p.reading = nil, round != nil
+		p.mu.Unlock()
+		if round == nil {
+			return
+		}
+		// Raft drops a request silently when the leader changes, so the round ends with the leadership that it began in.
+		if err := p.cfg.Node.Barrier(leadership, p.cfg.Shard); err != nil {
+			round.err = protocol.Errorf(protocol.CodeNotLeader, "no majority confirmed the leader of partition %s: %v", p.cfg.TP, err)
+		}
+		close(round.done)
+	}
+}
