@@ -61,7 +61,7 @@ func (b *Builder) Add(r Record) error {
 		return protocol.Errorf(protocol.CodeBatchTooLarge, "batch is full with %d records and %d bytes", b.count, b.Size())
 	}
 	b.enc.SetOutput(b.buf)
-	appendRecord(b.enc, &r)
+	appendRecord(b.enc, &r, recordFields)
 	b.buf = b.enc.Output()
 	if b.count == 0 {
 		b.first, b.latest = r.Timestamp, r.Timestamp
@@ -71,8 +71,9 @@ func (b *Builder) Add(r Record) error {
 	return nil
 }
 
-func appendRecord(e *mpack.Encoder, r *Record) {
-	e.Array(recordFields)
+// appendRecord begins an array of so many fields with those of r.
+func appendRecord(e *mpack.Encoder, r *Record, fields int) {
+	e.Array(fields)
 	e.Bytes(r.Key)
 	e.Bytes(r.Value)
 	if len(r.Headers) == 0 {
@@ -158,18 +159,28 @@ func (b *Builder) appendPacked(dst []byte) ([]byte, Compression) {
 
 // putHeader fills in the header of the batch h, which is all zeros.
 func (b *Builder) putHeader(h []byte, used Compression, producer protocol.ProducerID, epoch protocol.ProducerEpoch, base protocol.Sequence) {
+	writeHeader(h, &Header{
+		Compression: used, Producer: producer, ProducerEpoch: epoch, Count: uint32(b.count), BaseSequence: base,
+		FirstTimestamp: b.first, MaxTimestamp: b.latest,
+	})
+}
+
+// writeHeader writes h, the length and both checksums into the batch b, whose header is all zeros.
+func writeHeader(b []byte, h *Header) {
 	be := binary.BigEndian
-	be.PutUint32(h[posLength:], uint32(len(h)))
-	h[posVersion] = version
-	h[posAttributes] = byte(used)
-	be.PutUint64(h[posProducer:], uint64(producer))
-	be.PutUint32(h[posProducerEpoch:], uint32(epoch))
-	be.PutUint32(h[posCount:], uint32(b.count))
-	be.PutUint64(h[posBaseSequence:], uint64(base))
-	be.PutUint64(h[posFirstTime:], uint64(b.first))
-	be.PutUint64(h[posMaxTime:], uint64(b.latest))
-	be.PutUint32(h[posBodyCRC:], crc32.Checksum(h[posProducer:], castagnoli))
-	Stamp(h, 0, 0, 0)
+	be.PutUint32(b[posLength:], uint32(len(b)))
+	b[posVersion], b[posAttributes] = versionDense, byte(h.Compression)
+	if h.Sparse {
+		b[posVersion], b[posAttributes] = versionSparse, byte(h.Compression)|attrSparse
+	}
+	be.PutUint64(b[posProducer:], uint64(h.Producer))
+	be.PutUint32(b[posProducerEpoch:], uint32(h.ProducerEpoch))
+	be.PutUint32(b[posCount:], h.Count)
+	be.PutUint64(b[posBaseSequence:], uint64(h.BaseSequence))
+	be.PutUint64(b[posFirstTime:], uint64(h.FirstTimestamp))
+	be.PutUint64(b[posMaxTime:], uint64(h.MaxTimestamp))
+	be.PutUint32(b[posBodyCRC:], crc32.Checksum(b[posProducer:], castagnoli))
+	Stamp(b, h.BaseOffset, h.Epoch, h.AppendTime)
 }
 
 // Reset discards the records but retains the buffer.

@@ -25,6 +25,16 @@
 //	   +-------+-------+-------+-------+-------+-------+-------+-------+
 //	80 |  payload: records, or u32 unpacked size and packed records    |
 //
+// Bits 0 and 1 of the attributes give the compression. In version 1 all other bits are zero, and there is a record at
+// every offset. In version 2, bits 2 and 3 give the format of the payload:
+//
+//	1  sparse: the count is that of the offsets covered, and each record has its offset delta as a fifth field
+//	2  reserved for a Kafka record batch, stored as it came
+//
+// Bit 4 is reserved for the batches of a transaction, and bit 5 for the marker that ends one. In every format the
+// batches of a partition cover its offsets without holes, so code that moves batches needs only the header. Readers
+// refuse the reserved values. Only brokers write sparse batches, to deliver compacted or filtered records.
+//
 // The package defines the layout, checksums, compression and record encoding. It does no I/O, reads no clock and starts
 // no goroutines. Its functions are safe for concurrent use, but a Builder or Iterator is not.
 //
@@ -34,5 +44,5 @@
 //     has to change a header for access control.
 //  2. Check needs only the bytes it is given, does not allocate unless it fails, and never decompresses.
 //  3. Decompression never yields more than the declared size, which never exceeds MaxBatchBytesLimit.
-//  4. A batch holds at least one record, and exactly as many as its header declares.
+//  4. A batch covers at least one offset. Unless it is sparse, it holds exactly as many records as its header declares.
 package batch

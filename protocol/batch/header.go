@@ -11,8 +11,14 @@ import (
 // HeaderSize is the size of the header of a batch.
 const HeaderSize = 80
 
-// version is the layout this package reads and writes.
-const version = 1
+// The versions of a batch. Both have the same header. Version 2 gives a meaning to more bits of the attributes.
+const (
+	versionDense  = 1
+	versionSparse = 2
+)
+
+// attrSparse is the payload format of a sparse batch, in bits 2 and 3 of the attributes.
+const attrSparse = 1 << 2
 
 // Positions of the header's fields.
 const (
@@ -61,10 +67,12 @@ func (c Compression) String() string {
 	return fmt.Sprintf("compression(%d)", uint8(c))
 }
 
-// Header is the parsed header of a batch. Record i has offset BaseOffset+i and sequence number BaseSequence+i.
+// Header is the parsed header of a batch. The batch covers Count offsets. The record at offset BaseOffset+i has the
+// sequence number BaseSequence+i.
 type Header struct {
 	Length         uint32 // whole batch, header included
 	Compression    Compression
+	Sparse         bool            // some of the offsets, or all of them, may have no record
 	BaseOffset     protocol.Offset // stamped by the broker
 	Epoch          protocol.Epoch  // stamped by the broker
 	AppendTime     int64           // stamped by the broker, Unix milliseconds
@@ -76,7 +84,7 @@ type Header struct {
 	MaxTimestamp   int64 // greatest timestamp, Unix milliseconds
 }
 
-// Next returns the offset after the last record.
+// Next returns the offset after the last one that the batch covers.
 func (h *Header) Next() protocol.Offset { return h.BaseOffset + protocol.Offset(h.Count) }
 
 // NextSequence returns the sequence after the last record.
@@ -98,13 +106,13 @@ func ParseHeader(b []byte) (Header, error) {
 	if want, got := be.Uint32(b[posStampCRC:]), crc32.Checksum(b[:posStampCRC], castagnoli); want != got {
 		return Header{}, corrupt("stamp CRC is %08x, the header says %08x", got, want)
 	}
-	if b[posVersion] != version {
-		return Header{}, protocol.Errorf(protocol.CodeUnsupported, "batch version %d, this is version %d",
-			b[posVersion], version)
+	if v := b[posVersion]; v != versionDense && v != versionSparse {
+		return Header{}, protocol.Errorf(protocol.CodeUnsupported, "batch version %d, this release reads up to version %d", v, versionSparse)
 	}
 	h := Header{
 		Length:         be.Uint32(b[posLength:]),
 		Compression:    Compression(b[posAttributes] & compressionMask),
+		Sparse:         b[posVersion] == versionSparse,
 		BaseOffset:     protocol.Offset(be.Uint64(b[posBaseOffset:])),
 		Epoch:          protocol.Epoch(be.Uint64(b[posEpoch:])),
 		AppendTime:     int64(be.Uint64(b[posAppendTime:])),
@@ -118,14 +126,17 @@ func ParseHeader(b []byte) (Header, error) {
 	return h, h.check(b)
 }
 
-// check refuses what no builder of version 1 writes.
+// check refuses what no builder writes.
 func (h *Header) check(b []byte) error {
-	smallest := HeaderSize + 1
+	smallest, format := HeaderSize+1, byte(0)
+	if h.Sparse {
+		smallest, format = HeaderSize, attrSparse
+	}
 	if h.Compression != None {
 		smallest += sizePrefix
 	}
 	switch {
-	case b[posAttributes]&^compressionMask != 0 || binary.BigEndian.Uint16(b[posReserved:]) != 0:
+	case b[posAttributes]&^compressionMask != format || binary.BigEndian.Uint16(b[posReserved:]) != 0:
 		return protocol.Errorf(protocol.CodeUnsupported, "batch attributes %#02x, reserved %#04x: not known",
 			b[posAttributes], binary.BigEndian.Uint16(b[posReserved:]))
 	case h.Compression > S2:
@@ -135,9 +146,9 @@ func (h *Header) check(b []byte) error {
 	case h.Length > protocol.MaxBatchBytesLimit:
 		return protocol.Errorf(protocol.CodeBatchTooLarge, "batch of %d bytes, at most %d are allowed",
 			h.Length, protocol.MaxBatchBytesLimit)
-	case h.Count == 0 || h.Count > protocol.MaxBatchRecords:
+	case h.Count == 0 || h.Count > protocol.MaxBatchRecords && !h.Sparse:
 		return corrupt("batch of %d records, 1 to %d are allowed", h.Count, protocol.MaxBatchRecords)
-	case uint64(h.BaseSequence)+uint64(h.Count) < uint64(h.BaseSequence):
+	case uint64(h.BaseSequence)+uint64(h.Count) < uint64(h.BaseSequence) && !h.Sparse:
 		return corrupt("sequences from %d on overflow", h.BaseSequence)
 	case uint64(h.BaseOffset)+uint64(h.Count) < uint64(h.BaseOffset):
 		return corrupt("offsets from %d on overflow", h.BaseOffset)

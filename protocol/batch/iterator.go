@@ -20,7 +20,7 @@ type ReadOptions struct {
 type Iterator struct {
 	header Header
 	dec    *mpack.Decoder
-	left   uint32 // records not yielded yet
+	passed uint32 // offsets up to and including that of the last record
 	err    error
 }
 
@@ -41,7 +41,7 @@ func Records(b []byte, opts ReadOptions) (*Iterator, error) {
 			return nil, err
 		}
 	}
-	it := &Iterator{header: h, dec: mpack.NewDecoder(), left: h.Count}
+	it := &Iterator{header: h, dec: mpack.NewDecoder()}
 	it.dec.Reset(payload)
 	return it, nil
 }
@@ -69,7 +69,10 @@ func (it *Iterator) Next() (Record, bool) {
 	if it.err != nil {
 		return Record{}, false
 	}
-	if it.left == 0 {
+	if it.header.Sparse && it.dec.Remaining() == 0 {
+		return Record{}, false
+	}
+	if it.passed == it.header.Count {
 		if n := it.dec.Remaining(); n != 0 {
 			it.err = corrupt("%d bytes after the last of %d records", n, it.header.Count)
 		}
@@ -81,13 +84,26 @@ func (it *Iterator) Next() (Record, bool) {
 	r.Value = f.View()
 	r.Headers = mpack.List(&f, protocol.MaxRecordHeaders, readHeaderField)
 	r.Timestamp = f.Int()
+	delta := uint64(it.passed)
+	if it.header.Sparse {
+		delta = f.Uint64()
+	}
 	f.End()
 	if err := it.dec.Err(); err != nil {
-		it.err = corrupt("record %d of %d: %v", it.header.Count-it.left, it.header.Count, err)
+		it.err = corrupt("record %d of %d: %v", it.passed, it.header.Count, err)
 		return Record{}, false
 	}
-	it.left--
+	if delta < uint64(it.passed) || delta >= uint64(it.header.Count) {
+		it.err = corrupt("a record has the offset delta %d, where %d to %d are possible", delta, it.passed, it.header.Count-1)
+		return Record{}, false
+	}
+	it.passed = uint32(delta) + 1
 	return r, true
+}
+
+// Offset returns the offset of the record that Next returned last.
+func (it *Iterator) Offset() protocol.Offset {
+	return it.header.BaseOffset + protocol.Offset(it.passed) - 1
 }
 
 func readHeaderField(d *mpack.Decoder, h *HeaderField) {
