@@ -45,11 +45,13 @@ const (
 	CodeLimitExceeded    Code = 116 // too many topics, producers, subscriptions or streams
 	CodeInUse            Code = 117 // a subscription that has consumers cannot be moved or deleted
 	CodeForbidden        Code = 118 // the client's identity lacks permission
+	CodeConditionFailed  Code = 119 // a key does not have the revision that a record requires
 	CodeProducerFenced   Code = 200 // a newer process opened the same named producer
 	CodeOutOfSequence    Code = 201 // a sequence gap: an earlier batch was not appended
 	CodeProducerUnknown  Code = 202 // the partition no longer has this producer's state
 	CodeStaleActivation  Code = 203 // another consumer is active now
 	CodeConsumerFenced   Code = 204 // another process has joined under the consumer's name (FeatureHandover)
+	CodeLeaseNotFound    Code = 205 // the lease has expired or was revoked
 	CodeHeartbeatLost    Code = 300 // the client was silent for too long
 	CodeTooManyConns     Code = 301
 	CodeClosing          Code = 302 // the connection is being closed cleanly
@@ -91,11 +93,13 @@ var codeInfos = map[Code]codeInfo{
 	CodeLimitExceeded:    {"limit_exceeded", false, NotAppended},
 	CodeInUse:            {"in_use", false, NotAppended},
 	CodeForbidden:        {"forbidden", false, NotAppended},
+	CodeConditionFailed:  {"condition_failed", false, NotAppended},
 	CodeProducerFenced:   {"producer_fenced", false, NotAppended},
 	CodeOutOfSequence:    {"out_of_sequence", true, NotAppended},
 	CodeProducerUnknown:  {"producer_unknown", false, Unknown},
 	CodeStaleActivation:  {"stale_activation", false, NotAppended},
 	CodeConsumerFenced:   {"consumer_fenced", false, NotAppended},
+	CodeLeaseNotFound:    {"lease_not_found", false, NotAppended},
 	CodeHeartbeatLost:    {"heartbeat_lost", true, Unknown},
 	CodeTooManyConns:     {"too_many_connections", true, NotAppended},
 	CodeClosing:          {"closing", true, Unknown},
@@ -172,6 +176,8 @@ var (
 	ErrOffsetOutOfRange = &Error{Code: CodeOffsetOutOfRange}
 	ErrNotFound         = &Error{Code: CodeNotFound}
 	ErrForbidden        = &Error{Code: CodeForbidden}
+	ErrConditionFailed  = &Error{Code: CodeConditionFailed}
+	ErrLeaseNotFound    = &Error{Code: CodeLeaseNotFound}
 	ErrProducerFenced   = &Error{Code: CodeProducerFenced}
 	ErrOutOfSequence    = &Error{Code: CodeOutOfSequence}
 	ErrProducerUnknown  = &Error{Code: CodeProducerUnknown}

@@ -7,7 +7,7 @@ const FeatureShares = "shares"
 
 // features are the optional parts of the protocol that this release speaks; SPEC.md has the table. Whoever adds one tests that peers
 // without it go on working.
-var features = []string{FeatureMetadataChanges, FeatureRelay, FeatureShares, FeatureRest, FeatureHandover, FeatureQueues, FeatureHeartbeat}
+var features = []string{FeatureMetadataChanges, FeatureRelay, FeatureShares, FeatureRest, FeatureHandover, FeatureQueues, FeatureHeartbeat, FeatureKeys}
 
 // FeatureMetadataChanges lets a client name the topics that it uses. It then receives metadata only for those and,
 // after the first response, only changes (wire.MetadataSubscribe, wire.MetadataRequest).
@@ -29,6 +29,9 @@ const FeatureHandover = "handover"
 
 // FeatureQueues lets workers share the individual messages of a subscription (wire.WorkOpen).
 const FeatureQueues = "queues"
+
+// FeatureKeys covers compacted topics, key streams (wire.KeyOpen), key filters and sparse batches.
+const FeatureKeys = "keys"
 
 // Features returns the names of the optional protocol features that this release supports, for use in Hello.
 func Features() []string { return slices.Clone(features) }

@@ -112,3 +112,13 @@ type Activation uint64
 // Lease numbers the deliveries on one partition of a shared subscription. A worker's verdict on a message is valid only
 // under the lease with which it received the message. Zero means that no worker holds it.
 type Lease uint64
+
+// Revision identifies one version of a key. It is the offset of the record plus one, so it grows with every change of
+// the key, and zero stands for a key without a value.
+type Revision uint64
+
+// RevisionAt returns the revision of the record at an offset.
+func RevisionAt(o Offset) Revision { return Revision(o) + 1 }
+
+// LeaseID identifies a lease on a partition of a compacted topic. The client chooses it at random. Zero means no lease.
+type LeaseID uint64

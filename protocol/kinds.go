@@ -6,7 +6,7 @@ import "fmt"
 type Kind uint8
 
 // The frame kinds. Kinds 1 to 31 belong to all streams or to the control stream, 32 to 63 to produce streams, 64 to 95
-// to consume streams, and 96 to 127 to request streams. Each comment begins with the sender.
+// to consume streams, 96 to 127 to request streams, and 128 to 159 to key streams. Each comment begins with the sender.
 const (
 	KindError Kind = 1 // either side: ends the stream (wire.Error)
 
@@ -45,10 +45,16 @@ const (
 	KindJobs          Kind = 80 // broker: messages to process
 	KindSettle        Kind = 81 // client: verdicts on messages
 	KindSettled       Kind = 82 // broker: the verdicts are committed
+	KindCaughtUp      Kind = 83 // broker: the latest values have been delivered (FeatureKeys)
 
 	KindRequest  Kind = 96 // client: the only frame of a request stream
 	KindResponse Kind = 97
 	KindForward  Kind = 98 // client: a request for another broker (FeatureRelay)
+
+	KindKeyOpen     Kind = 128 // client: first frame of a key stream (this and the next three need FeatureKeys)
+	KindKeyOpenOK   Kind = 129
+	KindKeyRequest  Kind = 130 // client: a read, or an operation on a lease
+	KindKeyResponse Kind = 131
 )
 
 // MaxBody returns the largest body in bytes a frame of this kind may have, or 0 for a kind that does
@@ -64,9 +70,13 @@ func (k Kind) MaxBody() int {
 	case KindMetadata, KindMetadataChange, KindResponse:
 		return MaxMetadataBytes
 	case KindHello, KindHelloOK, KindError, KindGoAway, KindProduceOpen, KindProduceOpenOK,
-		KindConsumeOpen, KindConsumeOpenOK, KindRequest, KindMetadataSubscribe, KindJoin, KindShare,
+		KindKeyOpen, KindKeyOpenOK, KindKeyRequest, KindConsumeOpenOK, KindRequest, KindMetadataSubscribe, KindJoin, KindShare,
 		KindWorkOpen, KindWorkOpenOK, KindSettle, KindSettled:
 		return MaxControlBytes
+	case KindConsumeOpen:
+		return MaxConsumeOpenBytes
+	case KindKeyResponse:
+		return MaxBatchBytesLimit + MaxControlBytes
 	case KindForward:
 		return MaxControlBytes + MaxSmallBytes
 	case KindLeaderChange:
@@ -74,7 +84,7 @@ func (k Kind) MaxBody() int {
 	case KindPing, KindPong:
 		return MaxPingBytes
 	case KindProduceAck, KindActivate, KindCredit, KindAck, KindAckOK, KindRevoke, KindRelease,
-		KindDeactivated, KindGap, KindExtend, KindHeartbeat:
+		KindDeactivated, KindGap, KindExtend, KindHeartbeat, KindCaughtUp:
 		return MaxSmallBytes
 	}
 	return 0
@@ -98,4 +108,5 @@ var kindNames = map[Kind]string{
 	KindRelease: "release", KindDeactivated: "deactivated", KindGap: "gap", KindRequest: "request",
 	KindResponse: "response", KindForward: "forward", KindHeartbeat: "heartbeat", KindJoin: "join", KindShare: "share", KindExtend: "extend",
 	KindWorkOpen: "work-open", KindWorkOpenOK: "work-open-ok", KindJobs: "jobs", KindSettle: "settle", KindSettled: "settled",
+	KindCaughtUp: "caught-up", KindKeyOpen: "key-open", KindKeyOpenOK: "key-open-ok", KindKeyRequest: "key-request", KindKeyResponse: "key-response",
 }

@@ -41,6 +41,17 @@ const (
 	// MaxPartitions bounds the partitions of one topic, MaxReplicas the replicas of one partition.
 	MaxPartitions = 4096
 	MaxReplicas   = 7
+	// MaxKeyBytes bounds a key of a compacted topic, and the text of a key filter.
+	MaxKeyBytes = 8 << 10
+	// MaxKeys bounds the keys that have a value, and MaxLeases the leases, in one partition of a compacted topic.
+	MaxKeys   = 1_000_000_000
+	MaxLeases = 100_000
+	// MinLeaseMillis and MaxLeaseMillis bound a lease's time to live.
+	MinLeaseMillis = 1000
+	MaxLeaseMillis = 3_600_000
+	// MaxKeyFilters bounds the filters of one consume stream, and MaxConsumeOpenBytes the frame that carries them.
+	MaxKeyFilters       = 10_000
+	MaxConsumeOpenBytes = 1 << 20
 )
 
 // MaxExtension bounds how long one Extend lets a consumer keep a partition. The consumer may send another.

@@ -27,6 +27,7 @@ func (m *ConsumeOpen) fields(c *mpack.Codec) {
 	c.Bool(&m.AnyReplica)
 	c.Bool(&m.StopAtEnd)
 	c.Bool(&m.Joined)
+	mpack.Optional(c, &m.Keys, nested)
 }
 
 // Append appends the encoded message to dst.
@@ -44,6 +45,7 @@ func (m *ConsumeOpenOK) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.From)
 	mpack.Uint(c, &m.Next)
 	c.Bool(&m.Extends)
+	c.Bool(&m.Selects)
 }
 
 // Append appends the encoded message to dst.

@@ -50,11 +50,18 @@ type BrokerInfo struct {
 	State  protocol.BrokerState
 }
 
-// TopicConfig holds the topic settings that can be changed. Zero means no limit.
+// TopicConfig holds the settings of a topic. A retention of zero means no limit.
+//
+// A compacted topic never removes the latest value of a key to make room. Its RetentionMillis is the time to live of
+// records that set none, and at its RetentionBytes a partition refuses batches that would make it grow.
 type TopicConfig struct {
 	RetentionMillis uint64
 	RetentionBytes  uint64 // per partition
 	SegmentBytes    uint64 // 0 means the broker's default
+	// Compacted is set when the topic is created, and cannot be changed. The remaining fields apply only if it is set.
+	Compacted           bool
+	CompactionLagMillis uint64 // how long superseded records are kept at least; 0 means the default
+	TombstoneMillis     uint64 // how long a deletion is kept; 0 means the default
 }
 
 // PartitionInfo describes the replicas and leader of one partition.
@@ -125,6 +132,7 @@ type ProduceOpen struct {
 	Partition     protocol.Partition
 	Producer      protocol.ProducerID
 	ProducerEpoch protocol.ProducerEpoch
+	Conditional   bool // the client understands ProduceAck.Rejected, and may send records with conditions or leases
 }
 
 // ProduceOpenOK accepts a produce stream. NextSequence is the first sequence the partition has not
@@ -151,6 +159,9 @@ type ProduceAck struct {
 	// batch is still accepted, but is followed by a long pause.
 	BatchBytes   uint32
 	BatchRecords uint32
+	// Rejected is CodeConditionFailed or CodeLeaseNotFound if none of the records was appended for that reason. Unlike
+	// Code, it uses up the batch's sequence numbers, and the stream continues.
+	Rejected protocol.Code
 }
 
 // FromKind is a kind of start position.
@@ -183,6 +194,8 @@ type ConsumeOpen struct {
 	AnyReplica   bool   // readers only: serve from this broker's replica even if it does not lead
 	StopAtEnd    bool   // readers only: end the stream at the log's end as of opening
 	Joined       bool   // the consumer has joined the broker, so the stream ends when the partition is reassigned
+	// Keys is nil unless the client reads sparse batches. A compacted topic refuses a stream without it.
+	Keys *KeySelection
 }
 
 // Join begins a membership stream, on which the consumer waits to be assigned partitions that the broker leads.
@@ -212,6 +225,8 @@ type ConsumeOpenOK struct {
 	Next  protocol.Offset // end of the log
 	// Extends reports that the leader accepts Extend on this stream, regardless of the relaying broker's features.
 	Extends bool
+	// Selects reports that the serving broker applies ConsumeOpen.Keys.
+	Selects bool
 }
 
 // Activate makes this consumer the active one from offset From on.
@@ -322,12 +337,14 @@ type DeleteTopic struct {
 
 // AlterTopic changes a topic. Nil fields are left unchanged.
 type AlterTopic struct {
-	Name            string
-	Partitions      *uint32 // can only be increased
-	RetentionMillis *uint64
-	RetentionBytes  *uint64
-	SegmentBytes    *uint64
-	Replicas        *uint32 // the desired replication factor; replicas change one at a time
+	Name                string
+	Partitions          *uint32 // can only be increased
+	RetentionMillis     *uint64
+	RetentionBytes      *uint64
+	SegmentBytes        *uint64
+	Replicas            *uint32 // the desired replication factor; replicas change one at a time
+	CompactionLagMillis *uint64
+	TombstoneMillis     *uint64
 }
 
 // MetadataRequest requests one image. Brokers without [protocol.FeatureMetadataChanges] return an image of the whole
@@ -413,6 +430,8 @@ type PartitionState struct {
 	Next      protocol.Offset
 	Bytes     uint64 // size of the segments on disk
 	Applied   uint64 // Raft index
+	Keys      uint64 // keys that have a value, if the topic is compacted
+	KeyBytes  uint64 // size of the latest records of all keys
 }
 
 // PartitionStates is the response to [PartitionStateRequest].

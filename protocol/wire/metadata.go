@@ -18,6 +18,9 @@ func (m *TopicConfig) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.RetentionMillis)
 	mpack.Uint(c, &m.RetentionBytes)
 	mpack.Uint(c, &m.SegmentBytes)
+	c.Bool(&m.Compacted)
+	mpack.Uint(c, &m.CompactionLagMillis)
+	mpack.Uint(c, &m.TombstoneMillis)
 }
 
 func (m *PartitionInfo) fields(c *mpack.Codec) {

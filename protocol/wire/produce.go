@@ -16,6 +16,7 @@ func (m *ProduceOpen) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Partition)
 	mpack.Uint(c, &m.Producer)
 	mpack.Uint(c, &m.ProducerEpoch)
+	c.Bool(&m.Conditional)
 }
 
 // Append appends the encoded message to dst.
@@ -54,4 +55,5 @@ func (m *ProduceAck) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Leader)
 	mpack.Uint(c, &m.BatchBytes)
 	mpack.Uint(c, &m.BatchRecords)
+	mpack.Uint(c, &m.Rejected)
 }

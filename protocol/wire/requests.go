@@ -26,6 +26,8 @@ func (m *AlterTopic) fields(c *mpack.Codec) {
 	mpack.Optional(c, &m.RetentionBytes, mpack.Uint)
 	mpack.Optional(c, &m.SegmentBytes, mpack.Uint)
 	mpack.Optional(c, &m.Replicas, mpack.Uint)
+	mpack.Optional(c, &m.CompactionLagMillis, mpack.Uint)
+	mpack.Optional(c, &m.TombstoneMillis, mpack.Uint)
 }
 
 func (m *MetadataRequest) fields(c *mpack.Codec) {

@@ -23,6 +23,8 @@ func (m *PartitionState) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Next)
 	mpack.Uint(c, &m.Bytes)
 	mpack.Uint(c, &m.Applied)
+	mpack.Uint(c, &m.Keys)
+	mpack.Uint(c, &m.KeyBytes)
 }
 
 func (m *PartitionStates) fields(c *mpack.Codec) {

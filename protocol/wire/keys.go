@@ -1,0 +1,141 @@
+package wire
+
+import (
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/internal/mpack"
+)
+
+// KeyOpen begins a key stream, on which a client reads the keys of one partition of a compacted topic and maintains its
+// leases. Records are written on a produce stream.
+type KeyOpen struct {
+	Topic     protocol.TopicID
+	Partition protocol.Partition
+	// AnyReplica asks the addressed broker to answer from its own replica, which may be outdated. Such a stream serves
+	// only reads.
+	AnyReplica bool
+}
+
+// KeyOpenOK accepts a key stream.
+type KeyOpenOK struct {
+	Epoch protocol.Epoch
+}
+
+// KeyOp says what a [KeyRequest] asks for.
+type KeyOp uint8
+
+// The operations of a key stream. All of them may be repeated safely.
+const (
+	KeyGet      KeyOp = 1 // the entry of Key, or none if the key has no value
+	KeyList     KeyOp = 2 // the entries, without values, whose keys have the prefix Key and are at least From
+	LeaseGrant  KeyOp = 3 // create Lease with TTLMillis
+	LeaseRenew  KeyOp = 4 // restart the time to live of Lease
+	LeaseRevoke KeyOp = 5 // end Lease and delete its keys
+)
+
+// KeyRequest is one request on a key stream. A client may send several without waiting for the responses.
+type KeyRequest struct {
+	ID    uint64 // repeated in the response
+	Op    KeyOp
+	Key   []byte
+	From  []byte
+	Limit uint32 // most entries to list; the broker may return fewer
+	// MinRevision makes a replica wait until it has that revision, so that a client's reads never go back in time.
+	MinRevision protocol.Revision
+	Lease       protocol.LeaseID
+	TTLMillis   uint32
+}
+
+// KeyResponse answers the [KeyRequest] with the same ID. Responses may arrive in any order.
+type KeyResponse struct {
+	ID       uint64
+	Code     protocol.Code // if it is not 0, the request has failed, but the stream continues
+	Message  string
+	Revision protocol.Revision // the partition's latest revision when it was read
+	Entries  []KeyEntry        // ordered by key
+	More     bool              // the list continues after the last entry
+}
+
+// KeyEntry is the latest value of a key.
+type KeyEntry struct {
+	Key        []byte
+	Value      []byte
+	Revision   protocol.Revision
+	AppendTime uint64           // Unix milliseconds
+	ExpiresAt  uint64           // Unix milliseconds; 0 means never
+	Lease      protocol.LeaseID // the key is deleted when this lease ends
+}
+
+// Append appends the encoded message to dst.
+func (m *KeyOpen) Append(dst []byte) []byte { return encode(dst, m.fields) }
+
+// Decode decodes b into m, replacing its contents.
+func (m *KeyOpen) Decode(b []byte) error {
+	*m = KeyOpen{}
+	return decode("KeyOpen", b, m.fields)
+}
+
+func (m *KeyOpen) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Topic)
+	mpack.Uint(c, &m.Partition)
+	c.Bool(&m.AnyReplica)
+}
+
+// Append appends the encoded message to dst.
+func (m *KeyOpenOK) Append(dst []byte) []byte { return encode(dst, m.fields) }
+
+// Decode decodes b into m, replacing its contents.
+func (m *KeyOpenOK) Decode(b []byte) error {
+	*m = KeyOpenOK{}
+	return decode("KeyOpenOK", b, m.fields)
+}
+
+func (m *KeyOpenOK) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Epoch)
+}
+
+// Append appends the encoded message to dst.
+func (m *KeyRequest) Append(dst []byte) []byte { return encode(dst, m.fields) }
+
+// Decode decodes b into m, replacing its contents.
+func (m *KeyRequest) Decode(b []byte) error {
+	*m = KeyRequest{}
+	return decode("KeyRequest", b, m.fields)
+}
+
+func (m *KeyRequest) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.ID)
+	mpack.Uint(c, &m.Op)
+	c.Bytes(&m.Key)
+	c.Bytes(&m.From)
+	mpack.Uint(c, &m.Limit)
+	mpack.Uint(c, &m.MinRevision)
+	mpack.Uint(c, &m.Lease)
+	mpack.Uint(c, &m.TTLMillis)
+}
+
+// Append appends the encoded message to dst.
+func (m *KeyResponse) Append(dst []byte) []byte { return encode(dst, m.fields) }
+
+// Decode decodes b into m, replacing its contents.
+func (m *KeyResponse) Decode(b []byte) error {
+	*m = KeyResponse{}
+	return decode("KeyResponse", b, m.fields)
+}
+
+func (m *KeyResponse) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.ID)
+	mpack.Uint(c, &m.Code)
+	text(c, &m.Message, maxAckText)
+	mpack.Uint(c, &m.Revision)
+	mpack.Slice(c, &m.Entries, unlimited, nested)
+	c.Bool(&m.More)
+}
+
+func (m *KeyEntry) fields(c *mpack.Codec) {
+	c.Bytes(&m.Key)
+	c.Bytes(&m.Value)
+	mpack.Uint(c, &m.Revision)
+	mpack.Uint(c, &m.AppendTime)
+	mpack.Uint(c, &m.ExpiresAt)
+	mpack.Uint(c, &m.Lease)
+}
