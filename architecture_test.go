@@ -30,7 +30,8 @@ var allowed = []struct {
 	{"client/internal/fakebroker", []string{"protocol", "client", "internal"}}, // tests only
 	{"client", []string{"protocol", "client", "internal/textfile", "internal/wait"}},
 	{"internal/forwarded", nil},
-	{"internal/state", []string{"protocol"}},
+	{"internal/keyindex", []string{"protocol"}},
+	{"internal/state", []string{"protocol", "internal/keyindex"}},
 	{"internal", []string{"protocol", "internal"}},
 	// A listener only translates. It imports nothing below backend, so it cannot bypass a check.
 	{"broker/internal/listener/native", []string{

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/crc32"
 
+	"github.com/trunkline/trunkline/internal/keyindex"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -21,11 +22,12 @@ import (
 //	 ... u32 cursors, each: u8 length | name | u64 offset | u64 activation, by name
 //	    version 3: each is followed by i64 last use, Unix ms
 //	    version 4: and u8 1 if it is shared, followed by its queue (appendQueue), else 0
+//	 ... version 5: the summary of the key index (keyindex.Summary.Append)
 //	 ... u32 CRC32C over all before
 //
 // The layouts are frozen: a change is a new version. Version 2 is written once the use of producers is tracked (producerTable): then
 // every broker reads it. The same goes for version 3 and the cursors
-// (cursorTable). Version 4 is written while a subscription is shared.
+// (cursorTable). Version 4 is written while a subscription is shared, and version 5 if the partition is compacted.
 const (
 	CheckpointMagic              = 0x544c4350 // "TLCP"
 	SnapshotMagic                = 0x544c5353 // "TLSS"
@@ -33,6 +35,7 @@ const (
 	checkpointProducerExpiry     = 2
 	checkpointSubscriptionExpiry = 3
 	checkpointWorkQueues         = 4
+	checkpointKeys               = 5
 
 	CheckpointPrefix = 12
 	minCheckpoint    = 148 // no producers, no cursors
@@ -54,6 +57,8 @@ func (s *State) AppendCheckpoint(dst []byte, magic uint32, tp protocol.TopicPart
 	dst = be.AppendUint32(dst, magic)
 	version := uint16(checkpointFirst)
 	switch {
+	case s.Keys.Compacted: // KeysConfigure has made both tables track their use
+		version = checkpointKeys
 	case len(s.cursors.queues) > 0:
 		version = checkpointWorkQueues
 	case s.cursors.tracksUse: // the producers are, too
@@ -75,7 +80,10 @@ func (s *State) AppendCheckpoint(dst []byte, magic uint32, tp protocol.TopicPart
 	dst = append(dst, s.Hash[:]...)
 	dst = be.AppendUint64(dst, uint64(s.cursors.maxDeletedActivation))
 	dst = appendProducers(dst, &s.producers)
-	dst = appendCursors(dst, &s.cursors)
+	dst = appendCursors(dst, &s.cursors, version >= checkpointWorkQueues)
+	if s.Keys.Compacted {
+		dst = s.Keys.Append(dst)
+	}
 	be.PutUint32(dst[at+8:], uint32(len(dst)-at+4))
 	return be.AppendUint32(dst, crc32.Checksum(dst[at:], castagnoli))
 }
@@ -100,7 +108,7 @@ func appendProducers(dst []byte, t *producerTable) []byte {
 	return dst
 }
 
-func appendCursors(dst []byte, t *cursorTable) []byte {
+func appendCursors(dst []byte, t *cursorTable, queues bool) []byte {
 	be := binary.BigEndian
 	dst = be.AppendUint32(dst, uint32(len(t.byName)))
 	for _, name := range t.names() {
@@ -115,7 +123,7 @@ func appendCursors(dst []byte, t *cursorTable) []byte {
 		switch q := t.queues[name]; {
 		case q != nil:
 			dst = appendQueue(append(dst, 1), q)
-		case len(t.queues) > 0:
+		case queues:
 			dst = append(dst, 0)
 		}
 	}
@@ -133,14 +141,14 @@ func (d *Damage) Error() string { return fmt.Sprintf("at byte %d: %s", d.Positio
 // CheckpointLength checks the first CheckpointPrefix bytes and returns the length of the whole.
 func CheckpointLength(b []byte, magic uint32) (int, error) {
 	be := binary.BigEndian
-	known := func(version uint16) bool { return checkpointFirst <= version && version <= checkpointWorkQueues }
+	known := func(version uint16) bool { return checkpointFirst <= version && version <= checkpointKeys }
 	switch {
 	case len(b) < CheckpointPrefix:
 		return 0, &Damage{len(b), "shorter than its prefix"}
 	case be.Uint32(b) != magic:
 		return 0, &Damage{0, fmt.Sprintf("magic is %08x, not %08x", be.Uint32(b), magic)}
 	case !known(be.Uint16(b[4:])) || be.Uint16(b[6:]) != 0:
-		return 0, &Damage{4, fmt.Sprintf("version is %d, this broker reads up to %d", be.Uint16(b[4:]), checkpointWorkQueues)}
+		return 0, &Damage{4, fmt.Sprintf("version is %d, this broker reads up to %d", be.Uint16(b[4:]), checkpointKeys)}
 	}
 	n := be.Uint32(b[8:])
 	if n < minCheckpoint || n > MaxCheckpointBytes {
@@ -181,6 +189,11 @@ func (s *State) DecodeCheckpoint(b []byte, magic uint32, tp protocol.TopicPartit
 	s.producers.tracksUse, s.cursors.tracksUse = version >= checkpointProducerExpiry, version >= checkpointSubscriptionExpiry
 	d.producers(s)
 	d.cursors(s, version >= checkpointWorkQueues)
+	if version >= checkpointKeys {
+		if s.Keys, err = keyindex.ParseSummary(d.bytes(keyindex.SummarySize)); err != nil || s.Keys.Next != s.Next {
+			d.fail("the summary of the key index is impossible")
+		}
+	}
 	if d.err == nil && d.at != len(d.b) {
 		d.fail("%d bytes too many", len(d.b)-d.at)
 	}
@@ -284,13 +297,16 @@ func (d *decoder) runs(next protocol.Sequence, end protocol.Offset) []run {
 		r := run{seq: protocol.Sequence(be.Uint64(b)), offset: protocol.Offset(be.Uint64(b[8:])), count: be.Uint64(b[16:])}
 		contiguous := i == 0 || r.seq == seq
 		fits := r.count > 0 && r.count <= uint64(next) && uint64(r.seq) <= uint64(next)-r.count &&
-			r.count <= uint64(end) && uint64(r.offset) <= uint64(end)-r.count
+			(r.offset >= rejectedBit || r.count <= uint64(end) && uint64(r.offset) <= uint64(end)-r.count)
 		if !contiguous || !fits || r.offset < offset {
 			d.fail("run %d of a producer is impossible", i)
 			return nil
 		}
 		runs[i] = r
-		seq, offset = r.seq+protocol.Sequence(r.count), r.offset+protocol.Offset(r.count)
+		seq = r.seq + protocol.Sequence(r.count)
+		if r.offset < rejectedBit {
+			offset = r.offset + protocol.Offset(r.count)
+		}
 	}
 	if seq != next { // the newest run is always kept
 		d.fail("runs end at sequence %d, not at %d", seq, next)

@@ -26,7 +26,10 @@ const (
 	// VersionWorkQueues has the same layout. It brings shared subscriptions (QueueOpen and others).
 	VersionWorkQueues Version = 4
 
-	newestVersion = VersionWorkQueues
+	// VersionKeys has the same layout. It brings compacted partitions (KeysConfigure and others).
+	VersionKeys Version = 5
+
+	newestVersion = VersionKeys
 )
 
 // The kinds of commands. Never renumber.

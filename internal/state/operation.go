@@ -20,6 +20,10 @@ const (
 	codeQueueOpen      = 9 // these from VersionWorkQueues on
 	codeQueueStep      = 10
 	codeQueueClose     = 11
+	codeKeysConfigure  = 12 // these from VersionKeys on
+	codeKeysExpire     = 13
+	codeLeaseGrant     = 14
+	codeLeaseRevoke    = 15
 )
 
 // OpHeaderSize is what one operation takes in a command beside its payload.
@@ -33,7 +37,7 @@ type Op struct {
 }
 
 // Append appends one whole batch, which must have passed batch.Check and belongs to the operation. Result: the first offset, and 1 if it
-// was a duplicate. State.Append applies it, because it also needs the log.
+// was a duplicate; see also [Result.Rejected]. State.Append applies it, because it also needs the log.
 func Append(batch []byte) Op { return Op{codeAppend, batch} }
 
 // IsAppend tells whether the operation is an Append.
@@ -51,6 +55,7 @@ func (o Op) String() string {
 		codeAppend: "append", codeProducerOpen: "producer-open", codeCursorOpen: "cursor-open",
 		codeCursorActivate: "cursor-activate", codeCursorAck: "cursor-ack", codeCursorDelete: "cursor-delete", codeSetStart: "set-start",
 		codeCursorForget: "cursor-forget", codeQueueOpen: "queue-open", codeQueueStep: "queue-step", codeQueueClose: "queue-close",
+		codeKeysConfigure: "keys-configure", codeKeysExpire: "keys-expire", codeLeaseGrant: "lease-grant", codeLeaseRevoke: "lease-revoke",
 	}
 	if int(o.code) < len(names) && names[o.code] != "" {
 		return names[o.code]
@@ -58,7 +63,7 @@ func (o Op) String() string {
 	return "unknown"
 }
 
-// Apply applies every operation but Append.
+// Apply applies every operation but Append and those for [State.ApplyKeys].
 func (s *State) Apply(o Op) Result {
 	switch o.code {
 	case codeProducerOpen:
@@ -130,6 +135,9 @@ func ParseResult(data []byte, i int) Result {
 
 // Err says in words why an operation was refused, nil if it was not.
 func (r Result) Err(o Op) *protocol.Error {
+	if err := r.keysErr(o); err != nil {
+		return err
+	}
 	switch r.Code {
 	case 0:
 		return nil

@@ -12,12 +12,15 @@ import (
 // unanswered, and each batch makes at most one run, so that every repeat of an unanswered batch is recognised.
 const runsPerProducer = protocol.MaxInFlightBatches
 
-// run says where a stretch of sequences went: sequence seq+i has offset offset+i, for i < count.
+// run says where a stretch of sequences went: sequence seq+i has offset offset+i, for i < count. The run of a
+// rejected batch has rejectedBit and the error code instead of an offset.
 type run struct {
 	seq    protocol.Sequence
 	offset protocol.Offset
 	count  uint64
 }
+
+const rejectedBit protocol.Offset = 1 << 63
 
 // producer is what the partition knows of one producer.
 type producer struct {
@@ -41,7 +44,7 @@ func (p *producer) record(offset protocol.Offset, count uint64) {
 	p.next += protocol.Sequence(count)
 	if n := len(p.runs); n > 0 {
 		last := &p.runs[n-1]
-		if last.seq+protocol.Sequence(last.count) == seq && last.offset+protocol.Offset(last.count) == offset {
+		if last.seq+protocol.Sequence(last.count) == seq && last.offset+protocol.Offset(last.count) == offset && offset < rejectedBit {
 			last.count += count
 			return
 		}
@@ -76,6 +79,9 @@ func (p *producer) find(seq protocol.Sequence, count uint64) (protocol.Offset, b
 	if skip >= r.count || count > r.count-skip {
 		return 0, false
 	}
+	if r.offset >= rejectedBit {
+		return r.offset, true
+	}
 	return r.offset + protocol.Offset(skip), true
 }
 
@@ -90,6 +96,9 @@ func (s *State) Producer(id protocol.ProducerID) (protocol.ProducerEpoch, protoc
 
 // admit decides whether it is a batch's turn. With false the result is the answer.
 func (s *State) admit(h *batch.Header) (*producer, Result, bool) {
+	if h.Sparse {
+		return nil, Result{Code: protocol.CodeUnsupported}, false
+	}
 	p := s.producers.byID[h.Producer]
 	if p == nil {
 		if h.BaseSequence != 0 {
@@ -114,10 +123,14 @@ func (s *State) admit(h *batch.Header) (*producer, Result, bool) {
 	case h.BaseSequence > p.next || h.NextSequence() > p.next:
 		return nil, Result{Code: protocol.CodeOutOfSequence, A: uint64(p.next)}, false
 	}
-	if offset, ok := p.find(h.BaseSequence, uint64(h.Count)); ok {
+	switch offset, ok := p.find(h.BaseSequence, uint64(h.Count)); {
+	case !ok:
+		return nil, Result{Code: protocol.CodeProducerUnknown}, false
+	case offset >= rejectedBit:
+		return nil, rejection(protocol.Code(offset - rejectedBit)), false
+	default:
 		return nil, Result{A: uint64(offset), B: 1}, false
 	}
-	return nil, Result{Code: protocol.CodeProducerUnknown}, false
 }
 
 // ProducerOpen announces an epoch of a producer. Result: its next sequence | 0.

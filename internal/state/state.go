@@ -3,6 +3,7 @@ package state
 import (
 	"encoding/binary"
 
+	"github.com/trunkline/trunkline/internal/keyindex"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
@@ -20,6 +21,10 @@ type State struct {
 	LastAppend int64           // append time of the newest batch, Unix ms
 
 	Hash [32]byte // chain over everything applied
+
+	// Keys summarises the key index. It is zero unless the partition is compacted, and Start is then the offset below
+	// which only the index has records.
+	Keys keyindex.Summary
 
 	producers producerTable
 	cursors   cursorTable
@@ -99,10 +104,15 @@ func (s *State) Append(h *batch.Header, leaderMs int64) (Result, bool) {
 	if !ok {
 		return r, false
 	}
-	h.BaseOffset, h.Epoch, h.AppendTime = s.Next, s.Epoch, max(leaderMs, s.LastAppend)
 	p.record(s.Next, uint64(h.Count))
+	return s.place(h, leaderMs), true
+}
+
+// place gives a batch the next offsets of the log.
+func (s *State) place(h *batch.Header, leaderMs int64) Result {
+	h.BaseOffset, h.Epoch, h.AppendTime = s.Next, s.Epoch, max(leaderMs, s.LastAppend)
 	s.Next, s.LastAppend = h.Next(), h.AppendTime
-	return Result{A: uint64(h.BaseOffset)}, true
+	return Result{A: uint64(h.BaseOffset)}
 }
 
 // SetStart makes offset the first one that is kept. Result: the start | 0.

@@ -1,0 +1,29 @@
+// Package keyindex keeps the latest record of each key of a compacted partition, with its leases and expiry times.
+//
+// The index holds whole records, so it is also the compacted part of the log: a partition is compacted by dropping old
+// segments, and offsets below the first segment are read from here. The package defines the rules and the layout on an
+// ordered key/value [Store]. It uses no clock, file or goroutine. Package state calls [Index] while it applies commands,
+// and readers use a [View].
+//
+// The store has the following rows. Integers in row keys are big-endian and 8 bytes long. The layout is frozen, because
+// snapshots carry the rows as they are.
+//
+//	m                 the Summary
+//	k key             the Entry of a key that has a value or a tombstone
+//	o offset          the latest record of a key
+//	e time offset     a key whose time to live ends then
+//	t offset          the append time and key of a tombstone
+//	l lease           a lease's time to live and owner
+//	b lease offset    a key that was written with the lease
+//	p number          a deletion of many keys that is in progress
+//
+// Invariants:
+//
+//  1. The rows depend only on the commands applied, so all replicas have the same rows at the same Raft index.
+//  2. Every deletion, including those that the broker decides on, is a tombstone in the log.
+//  3. A key has one k row and one o row. Its e, t and b rows are removed together with them.
+//  4. No scan made while applying passes over rows that an earlier one has deleted, which an LSM tree still has to
+//     read. The Summary and the p rows record where to resume.
+//
+// Bounds: one sweep deletes at most maxSweepKeys keys or maxSweepBytes of them, and drops at most maxPurge tombstones.
+package keyindex

@@ -1,0 +1,186 @@
+package keyindex
+
+import (
+	"bytes"
+	"cmp"
+	"hash/crc32"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+// Index changes a store and its summary for one operation. The first error of the store is final: later calls do nothing
+// useful, and Finish returns it. The replica cannot continue after that.
+type Index struct {
+	store   Store
+	summary *Summary
+	err     error
+	buf     []byte
+}
+
+// Begin returns an Index for one operation. The caller must call Finish.
+func Begin(store Store, summary *Summary) *Index { return &Index{store: store, summary: summary} }
+
+// Finish stores the summary and returns the first error.
+func (x *Index) Finish() error {
+	x.set(row(rowSummary), x.summary.Append(x.buf[:0]))
+	return x.err
+}
+
+func (x *Index) fail(err error) { x.err = cmp.Or(x.err, err) }
+
+func (x *Index) set(key, value []byte) { x.fail(x.store.Set(key, value)) }
+
+func (x *Index) delete(key []byte) { x.fail(x.store.Delete(key)) }
+
+func (x *Index) entry(key []byte) *Entry {
+	e, err := readEntry(x.store, key)
+	x.fail(err)
+	return e
+}
+
+// Write is a record with the options from its headers.
+type Write struct {
+	batch.Record
+	attr.KeyOptions
+}
+
+// Decode returns the records of a batch that has passed batch.Check, or the reason why a compacted topic cannot take
+// it. The records alias b or buffer; see batch.ReadOptions.
+func Decode(b, buffer []byte) ([]Write, error) {
+	it, err := batch.Records(b, batch.ReadOptions{Checked: true, Buffer: buffer})
+	if err != nil {
+		return nil, err
+	}
+	writes := make([]Write, 0, min(it.Header().Count, 1024))
+	for r, ok := it.Next(); ok; r, ok = it.Next() {
+		w := Write{Record: r}
+		switch w.KeyOptions, err = attr.ParseKeyOptions(r.Headers); {
+		case err != nil:
+			return nil, err
+		case r.Key == nil:
+			return nil, protocol.Errorf(protocol.CodeInvalidRequest, "the topic is compacted, so every record needs a key")
+		case len(r.Key) > protocol.MaxKeyBytes:
+			return nil, protocol.Errorf(protocol.CodeInvalidRequest, "a key has %d bytes, but a compacted topic allows at most %d", len(r.Key), protocol.MaxKeyBytes)
+		case batch.EncodedSize(&r) > batch.MaxSparseRecordBytes:
+			return nil, protocol.Errorf(protocol.CodeRecordTooLarge, "a compacted topic allows records of at most %d bytes", batch.MaxSparseRecordBytes)
+		}
+		writes = append(writes, w)
+	}
+	return writes, it.Err()
+}
+
+// Rejects returns CodeConditionFailed or CodeLeaseNotFound if a record's requirement does not hold before the batch, and
+// otherwise 0.
+func (x *Index) Rejects(writes []Write) protocol.Code {
+	for i := range writes {
+		w := &writes[i]
+		if w.Lease != 0 && x.lease(w.Lease) == nil || w.ReleaseLease != 0 && x.lease(w.ReleaseLease) == nil {
+			return protocol.CodeLeaseNotFound
+		}
+		if w.Conditional && x.entry(w.Key).Revision() != w.IfRevision {
+			return protocol.CodeConditionFailed
+		}
+	}
+	return 0
+}
+
+// rowOverhead is at least the difference between the size of an o row and the encoded size of its record.
+const rowOverhead = 64
+
+// Fits reports whether the partition stays within its limits after the batch, or at least does not grow. The writes are
+// those of a batch that is appended in the epoch and at the time that h gives.
+func (x *Index) Fits(h *batch.Header, writes []Write) bool {
+	s := x.summary
+	within := func(n, before, limit uint64) bool { return limit == 0 || n <= limit || n <= before }
+	keys, size := s.Keys+uint64(len(writes)), s.Bytes
+	for i := range writes {
+		size += uint64(batch.EncodedSize(&writes[i].Record) + rowOverhead + 2*len(writes[i].Headers))
+	}
+	if within(keys, s.Keys, s.MaxKeys) && within(size, s.Bytes, s.MaxBytes) {
+		return true // this estimate reads no rows
+	}
+	then, seen := *s, map[string]*Entry{}
+	for i := range writes {
+		w := &writes[i]
+		old, again := seen[string(w.Key)]
+		if !again {
+			old = x.entry(w.Key)
+		}
+		if old != nil {
+			then.count(old, -1)
+		}
+		e := x.encode(h, 0, w)
+		then.count(e, 1)
+		seen[string(w.Key)] = e
+	}
+	return within(then.Keys, s.Keys, s.MaxKeys) && within(then.Bytes, s.Bytes, s.MaxBytes)
+}
+
+// encode leaves the o row of a write in x.buf, and returns its entry.
+func (x *Index) encode(h *batch.Header, offset protocol.Offset, w *Write) *Entry {
+	r := Record{Record: w.Record, Epoch: h.Epoch, AppendTime: h.AppendTime}
+	x.buf = r.append(x.buf[:0])
+	e := &Entry{Offset: offset, AppendTime: h.AppendTime, Deleted: w.Value == nil, size: uint64(len(x.buf)), crc: crc32.Checksum(x.buf, castagnoli)}
+	if e.Deleted {
+		return e
+	}
+	e.Lease, e.owns = w.Lease, w.OwnsPrefix
+	if ttl := cmp.Or(w.TTLMillis, int64(min(x.summary.TTLMillis, attr.MaxTTLMillis))); ttl > 0 {
+		e.ExpiresAt = h.AppendTime + ttl
+	}
+	return e
+}
+
+// Append makes the records of a batch the latest of their keys. The header has their place in the log.
+func (x *Index) Append(h *batch.Header, writes []Write) {
+	for i := range writes {
+		w, offset := &writes[i], h.BaseOffset+protocol.Offset(i)
+		e := x.encode(h, offset, w)
+		x.set(row(rowRecord, uint64(offset)), x.buf)
+		if old := x.entry(w.Key); old != nil {
+			x.remove(old)
+			if old.owns != nil && !bytes.Equal(old.owns, e.owns) {
+				x.enqueue(pending{prefix: old.owns, below: offset})
+			}
+		}
+		x.insert(w.Key, e)
+		if w.ReleaseLease != 0 {
+			x.endLease(w.ReleaseLease)
+		}
+	}
+	x.summary.Next = h.Next()
+}
+
+// insert writes the rows of an entry, apart from its record.
+func (x *Index) insert(key []byte, e *Entry) {
+	x.buf = e.append(x.buf[:0])
+	x.set(keyRow(key), x.buf)
+	x.summary.count(e, 1)
+	if e.Deleted {
+		x.set(row(rowTombstone, uint64(e.Offset)), appendBytes(appendVarints(x.buf[:0], uint64(e.AppendTime)), key))
+	}
+	if e.ExpiresAt != 0 {
+		x.set(row(rowExpiry, uint64(e.ExpiresAt), uint64(e.Offset)), appendBytes(x.buf[:0], key))
+		x.summary.expiredTo = min(x.summary.expiredTo, uint64(e.ExpiresAt)) // a leader's clock may have gone back
+	}
+	if e.Lease != 0 {
+		x.set(row(rowBinding, uint64(e.Lease), uint64(e.Offset)), appendBytes(x.buf[:0], key))
+	}
+}
+
+// remove deletes the rows of an entry, apart from its k row.
+func (x *Index) remove(e *Entry) {
+	x.delete(row(rowRecord, uint64(e.Offset)))
+	x.summary.count(e, -1)
+	if e.Deleted {
+		x.delete(row(rowTombstone, uint64(e.Offset)))
+	}
+	if e.ExpiresAt != 0 {
+		x.delete(row(rowExpiry, uint64(e.ExpiresAt), uint64(e.Offset)))
+	}
+	if e.Lease != 0 {
+		x.delete(row(rowBinding, uint64(e.Lease), uint64(e.Offset)))
+	}
+}

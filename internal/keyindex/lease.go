@@ -1,0 +1,55 @@
+package keyindex
+
+import "github.com/trunkline/trunkline/protocol"
+
+func (x *Index) lease(id protocol.LeaseID) *Lease {
+	l, err := readLease(x.store, id)
+	x.fail(err)
+	return l
+}
+
+// Grant creates a lease, and returns 0 or the reason why it cannot. Granting the same lease again does nothing.
+func (x *Index) Grant(l Lease) protocol.Code {
+	s := x.summary
+	if old := x.lease(l.ID); old != nil {
+		if *old != l {
+			return protocol.CodeInUse
+		}
+		return 0
+	}
+	// A delayed grant must not revive a released lease, because its expiry would delete the keys that were kept.
+	ended, bindings := false, row(rowBinding, uint64(l.ID))
+	x.fail(x.store.Scan(bindings, after(bindings), func(_, _ []byte) bool { ended = true; return false }))
+	switch {
+	case ended:
+		return protocol.CodeLeaseNotFound
+	case s.MaxLeases != 0 && s.Leases >= s.MaxLeases:
+		return protocol.CodeLimitExceeded
+	}
+	x.set(row(rowLease, uint64(l.ID)), l.append(nil))
+	s.Leases++
+	return 0
+}
+
+// Revoke ends a lease, and returns tombstones for its keys, which the caller must append. If there are too many keys,
+// later sweeps delete the rest.
+func (x *Index) Revoke(id protocol.LeaseID, nowMs int64) []Write {
+	if !x.endLease(id) {
+		return nil
+	}
+	s, p := sweep{now: nowMs}, pending{lease: id, below: x.summary.Next}
+	if !x.advance(&s, &p) {
+		x.enqueue(p)
+	}
+	return s.tombstones
+}
+
+// endLease reports whether the lease existed. Its keys are unaffected.
+func (x *Index) endLease(id protocol.LeaseID) bool {
+	if x.lease(id) == nil {
+		return false
+	}
+	x.delete(row(rowLease, uint64(id)))
+	x.summary.Leases--
+	return true
+}

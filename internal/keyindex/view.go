@@ -1,0 +1,180 @@
+package keyindex
+
+import (
+	"bytes"
+	"cmp"
+	"hash/crc32"
+	"math"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+// View reads an index at one moment. Its Reader must not change while the View is in use.
+type View struct {
+	Summary
+	r Reader
+}
+
+// NewView returns a view of a store. An empty store is an index without keys.
+func NewView(r Reader) (*View, error) {
+	v := &View{r: r}
+	b, err := r.Get(row(rowSummary))
+	if err == nil && b != nil {
+		v.Summary, err = ParseSummary(b)
+	}
+	return v, err
+}
+
+func readEntry(r Reader, key []byte) (*Entry, error) {
+	b, err := r.Get(keyRow(key))
+	if b == nil {
+		return nil, err
+	}
+	e, err := parseEntry(b)
+	return &e, err
+}
+
+func readLease(r Reader, id protocol.LeaseID) (*Lease, error) {
+	b, err := r.Get(row(rowLease, uint64(id)))
+	if b == nil {
+		return nil, err
+	}
+	l, err := parseLease(id, b)
+	return &l, err
+}
+
+// Entry returns the entry of a key, or nil if it has neither a value nor a tombstone.
+func (v *View) Entry(key []byte) (*Entry, error) { return readEntry(v.r, key) }
+
+// Record returns the record at the offset of an entry.
+func (v *View) Record(offset protocol.Offset) (*Record, error) {
+	b, err := v.r.Get(row(rowRecord, uint64(offset)))
+	if err != nil {
+		return nil, err
+	}
+	r := &Record{}
+	return r, r.parse(offset, b)
+}
+
+// Lease returns a lease, or nil if it has ended.
+func (v *View) Lease(id protocol.LeaseID) (*Lease, error) { return readLease(v.r, id) }
+
+// scan is Reader.Scan for a visit that can fail.
+func (v *View) scan(from, to []byte, visit func(key, value []byte) (bool, error)) error {
+	var failed error
+	err := v.r.Scan(from, to, func(key, value []byte) (more bool) {
+		more, failed = visit(key, value)
+		return more && failed == nil
+	})
+	return cmp.Or(err, failed)
+}
+
+// Entries visits the keys that have a prefix and are at least from, including those with tombstones, in order, until
+// visit returns false. The key is valid only during the call.
+func (v *View) Entries(prefix, from []byte, visit func(key []byte, e Entry) bool) error {
+	if bytes.Compare(from, prefix) < 0 {
+		from = prefix
+	}
+	first, end := keyRow(from), after(keyRow(prefix))
+	if bytes.Compare(first, end) >= 0 {
+		return nil
+	}
+	return v.scan(first, end, func(key, value []byte) (bool, error) {
+		e, err := parseEntry(value)
+		return err == nil && visit(key[1:], e), err
+	})
+}
+
+// Records visits the latest records and tombstones with offsets from from up to, but excluding, until, in order, until
+// visit returns false. The record is valid only during the call.
+func (v *View) Records(from, until protocol.Offset, visit func(*Record) bool) error {
+	if from >= until {
+		return nil
+	}
+	var r Record
+	return v.scan(row(rowRecord, uint64(from)), row(rowRecord, uint64(until)), func(key, value []byte) (bool, error) {
+		err := r.parse(protocol.Offset(be.Uint64(key[1:])), value)
+		return err == nil && visit(&r), err
+	})
+}
+
+// AllLeases visits the leases that have not ended.
+func (v *View) AllLeases(visit func(Lease)) error {
+	return v.scan(row(rowLease), after(row(rowLease)), func(key, value []byte) (bool, error) {
+		l, err := parseLease(protocol.LeaseID(be.Uint64(key[1:])), value)
+		visit(l)
+		return true, err
+	})
+}
+
+// AddTo adds the record to a range of sparse batches.
+func (r *Record) AddTo(w *batch.SparseWriter) error {
+	return w.Add(&batch.Header{Epoch: r.Epoch, AppendTime: r.AppendTime}, r.Offset, &r.Record)
+}
+
+// Read appends sparse batches that begin at from and end at or before until. They hold at least one record if there is
+// one, and further ones only up to about maxBytes.
+func (v *View) Read(from, until protocol.Offset, maxBytes int, dst []byte) ([]byte, error) {
+	var w batch.SparseWriter
+	var failed error
+	w.Reset(dst, from)
+	err := v.Records(from, until, func(r *Record) bool {
+		if size := w.Len() - len(dst); size > 0 && size+2*batch.HeaderSize+batch.EncodedSize(&r.Record) > maxBytes {
+			until = r.Offset
+			return false
+		}
+		failed = r.AddTo(&w)
+		return failed == nil
+	})
+	if err = cmp.Or(err, failed); err != nil {
+		return dst, err
+	}
+	return w.Finish(until), nil
+}
+
+// Never is what NextSweep returns if nothing is waiting to be deleted.
+const Never = math.MaxInt64
+
+// NextSweep returns the earliest time, in Unix milliseconds, at which [Index.Sweep] has something to do.
+func (v *View) NextSweep() (int64, error) {
+	if v.pendingFirst < v.pendingEnd {
+		return 0, nil
+	}
+	due := int64(Never)
+	err := v.r.Scan(row(rowExpiry, v.expiredTo), after(row(rowExpiry)), func(key, _ []byte) bool {
+		due = int64(be.Uint64(key[1:]))
+		return false
+	})
+	if err != nil || v.TombstoneMillis == 0 || v.Tombstones == 0 {
+		return due, err
+	}
+	err = v.scan(row(rowTombstone, uint64(v.Purged)), after(row(rowTombstone)), func(_, value []byte) (bool, error) {
+		d := decoder{b: value}
+		due = min(due, v.purgeTime(int64(d.varint())))
+		return false, d.err
+	})
+	return due, err
+}
+
+// Verify reads all keys and records, and checks them against the summary. It calls progress with the size of each row,
+// and stops with its error.
+func (v *View) Verify(progress func(bytes int) error) error {
+	var byKey, byOffset Summary
+	err := v.scan(row(rowKey), after(row(rowKey)), func(key, value []byte) (bool, error) {
+		e, err := parseEntry(value)
+		byKey.count(&e, 1)
+		return true, cmp.Or(err, progress(len(key)+len(value)))
+	})
+	if err != nil {
+		return err
+	}
+	err = v.scan(row(rowRecord), after(row(rowRecord)), func(key, value []byte) (bool, error) {
+		byOffset.count(&Entry{Offset: protocol.Offset(be.Uint64(key[1:])), size: uint64(len(value)), crc: crc32.Checksum(value, castagnoli)}, 1)
+		return true, progress(len(key) + len(value))
+	})
+	if err == nil && (byKey.Digest != v.Digest || byOffset.Digest != v.Digest || byKey.Keys != v.Keys || byKey.Tombstones != v.Tombstones) {
+		return errDamaged
+	}
+	return err
+}
