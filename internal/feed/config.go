@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/trunkline/trunkline/internal/keyindex"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -35,6 +36,12 @@ type Partition interface {
 	OffsetForTime(ms int64) (protocol.Offset, error)
 	// Appended returns a channel that is closed when the log has grown after the call.
 	Appended() <-chan struct{}
+	// Compacted reports whether the partition keeps the latest record of each key. If so, Bounds starts at 0, and Read
+	// returns sparse batches for the offsets below the tail.
+	Compacted() bool
+	// ViewKeys calls read with a consistent view of a compacted partition's keys, which is valid only during the call.
+	// Bounds may be slightly ahead of the view. The function read must not call the Partition.
+	ViewKeys(read func(*keyindex.View) error) error
 }
 
 // Config tunes a Manager. Zero fields take the default.

@@ -17,6 +17,8 @@ type Sink interface {
 	AckOK(*wire.AckOK)
 	// Gap reports records that retention removed before they were delivered.
 	Gap(*wire.Gap)
+	// CaughtUp reports that the latest value of every matching key has been delivered.
+	CaughtUp(*wire.CaughtUp)
 	// BatchBuffer returns the buffer to which Fill appends batches from the log, so that the sink need not copy them.
 	// The next call, if Fill makes one, is to Deliver.
 	BatchBuffer() []byte

@@ -29,6 +29,9 @@ func (s *Sink) AckOK(m *wire.AckOK) { s.add(protocol.KindAckOK, m) }
 // Gap appends a gap frame.
 func (s *Sink) Gap(m *wire.Gap) { s.add(protocol.KindGap, m) }
 
+// CaughtUp appends a caught-up frame.
+func (s *Sink) CaughtUp(m *wire.CaughtUp) { s.add(protocol.KindCaughtUp, m) }
+
 // Jobs appends a jobs frame.
 func (s *Sink) Jobs(m *wire.Jobs) { s.add(protocol.KindJobs, m) }
 

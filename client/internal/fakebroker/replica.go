@@ -3,6 +3,7 @@ package fakebroker
 import (
 	"context"
 
+	"github.com/trunkline/trunkline/internal/keyindex"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -97,6 +98,17 @@ func (r replica) Bounds() (start, next protocol.Offset) {
 func (r replica) Appended() <-chan struct{} {
 	defer r.lock()()
 	return r.p.appended
+}
+
+// Compacted implements feed.Partition.
+func (r replica) Compacted() bool {
+	defer r.lock()()
+	return r.p.st.Keys.Compacted
+}
+
+// ViewKeys implements feed.Partition.
+func (replica) ViewKeys(func(*keyindex.View) error) error {
+	return protocol.Errorf(protocol.CodeInvalidRequest, "the partition is not compacted")
 }
 
 // Read implements feed.Partition.

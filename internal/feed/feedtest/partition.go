@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/keyindex"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -25,6 +26,7 @@ type Partition struct {
 	appended chan struct{}
 	batches  []entry // in the order of their offsets
 	time     int64   // append time of the next batch
+	keys     keyindex.Memory
 	closed   bool
 	starting error // what Ready answers
 
@@ -184,8 +186,8 @@ func (p *Partition) Put(b []byte) (protocol.Offset, bool, error) {
 	if err := p.refuse(state.Append(b)); err != nil {
 		return 0, false, err
 	}
-	r, ok := p.st.Append(&h, p.time)
-	if err := r.Err(state.Append(b)); err != nil {
+	r, ok, err := p.admit(b, &h)
+	if err != nil {
 		return 0, false, err
 	}
 	if !ok {
@@ -193,10 +195,31 @@ func (p *Partition) Put(b []byte) (protocol.Offset, bool, error) {
 	}
 	b = slices.Clone(b)
 	batch.Stamp(b, h.BaseOffset, h.Epoch, h.AppendTime)
+	p.store(h, b)
+	return h.BaseOffset, false, nil
+}
+
+// admit applies a batch to the state, and reports whether it belongs in the log. A rejection is an error.
+func (p *Partition) admit(b []byte, h *batch.Header) (r state.Result, ok bool, err error) {
+	if p.st.Keys.Compacted {
+		r, ok, err = p.st.AppendKeys(&p.keys, b, h, p.time)
+	} else {
+		r, ok = p.st.Append(h, p.time)
+	}
+	if refused := r.Err(state.Append(b)); refused != nil {
+		return r, false, refused
+	}
+	if code := r.Rejected(); code != 0 {
+		return r, false, protocol.Errorf(code, "the batch was rejected")
+	}
+	return r, ok, err
+}
+
+// store appends a stamped batch to the log.
+func (p *Partition) store(h batch.Header, b []byte) {
 	p.batches = append(p.batches, entry{h, b})
 	close(p.appended)
 	p.appended = make(chan struct{})
-	return h.BaseOffset, false, nil
 }
 
 // nextSequence returns the first sequence of a producer that is not appended.
@@ -254,9 +277,9 @@ func (p *Partition) Do(ctx context.Context, o state.Op) (state.Result, error) {
 	if err := p.refuse(o); err != nil {
 		return state.Result{}, err
 	}
-	r := p.st.Apply(o)
+	r := p.apply(o)
 	if p.repeat {
-		r = p.st.Apply(o)
+		r = p.apply(o)
 	}
 	if err := r.Err(o); err != nil {
 		return r, err
@@ -367,6 +390,9 @@ func (p *Partition) Ready() error {
 func (p *Partition) Bounds() (start, next protocol.Offset) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.st.Keys.Compacted {
+		return 0, p.st.Next
+	}
 	return p.st.Start, p.st.Next
 }
 
@@ -376,6 +402,13 @@ func (p *Partition) Read(from protocol.Offset, most int, dst []byte) ([]byte, er
 	defer p.mu.Unlock()
 	if p.closed {
 		return dst, protocol.Errorf(protocol.CodeUnavailable, "closed")
+	}
+	if from < p.st.Start && p.st.Keys.Compacted {
+		v, err := keyindex.NewView(&p.keys)
+		if err != nil {
+			return dst, err
+		}
+		return v.Read(from, p.st.Start, most, dst)
 	}
 	if from < p.st.Start || from > p.st.Next {
 		return dst, protocol.Errorf(protocol.CodeOffsetOutOfRange, "offset %d outside [%d, %d]", from, p.st.Start, p.st.Next)

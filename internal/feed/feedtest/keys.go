@@ -1,0 +1,70 @@
+package feedtest
+
+import (
+	"github.com/trunkline/trunkline/internal/keyindex"
+	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+// NewCompacted returns an empty compacted partition that is led in epoch 1. SetStart compacts it.
+func NewCompacted(cfg keyindex.Config) *Partition {
+	p := New()
+	p.apply(state.KeysConfigure(cfg))
+	return p
+}
+
+// apply applies any operation but an append, at the time given to SetTime.
+func (p *Partition) apply(o state.Op) state.Result {
+	if !o.ChangesKeys() {
+		return p.st.Apply(o)
+	}
+	r, tombstones, err := p.st.ApplyKeys(&p.keys, o, p.time)
+	if err != nil {
+		panic(err) // a store in memory does not fail
+	}
+	if h, err := batch.ParseHeader(tombstones); err == nil {
+		p.store(h, tombstones)
+	}
+	return r
+}
+
+// Write appends the records as one compressed batch, and returns its first offset.
+func (p *Partition) Write(records ...batch.Record) protocol.Offset {
+	b := batch.NewBuilder(batch.S2)
+	for _, r := range records {
+		if err := b.Add(r); err != nil {
+			panic(err)
+		}
+	}
+	out, err := b.Build(nil, 0, 0, p.nextSequence(0))
+	if err != nil {
+		panic(err)
+	}
+	first, _, err := p.Put(out)
+	if err != nil {
+		panic(err)
+	}
+	return first
+}
+
+// Compacted implements feed.Partition.
+func (p *Partition) Compacted() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.st.Keys.Compacted
+}
+
+// ViewKeys implements feed.Partition. Unlike a real partition, it holds up writers during the call.
+func (p *Partition) ViewKeys(read func(*keyindex.View) error) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.closed {
+		return protocol.Errorf(protocol.CodeUnavailable, "closed")
+	}
+	v, err := keyindex.NewView(&p.keys)
+	if err != nil {
+		return err
+	}
+	return read(v)
+}
