@@ -33,22 +33,63 @@ type TopicSpec struct {
 	TopicConfig
 }
 
-// TopicConfig holds the topic settings that can be changed later. Zero means no limit, or the broker's default.
+// TopicConfig holds the settings of a topic. All but Compacted can be changed later. Zero means no limit, or the
+// broker's default.
 type TopicConfig struct {
-	Retention      time.Duration // remove records older than this
-	RetentionBytes uint64        // per partition
+	// Retention removes records older than this. In a compacted topic it is the time to live of keys that set none, and
+	// a change applies only to later writes.
+	Retention time.Duration
+	// RetentionBytes limits the size of each partition. An ordinary topic removes its oldest records to stay within it.
+	// A compacted topic never drops a value to make room: it refuses writes that would make it grow with
+	// [ErrLimitExceeded], and counts only the latest record of each key.
+	RetentionBytes uint64
 	SegmentBytes   uint64
+
+	// Compacted keeps the latest record of each key, and removes those that it has superseded. Every record needs a key,
+	// and a nil value deletes the key. The topic cannot get more partitions or shared subscriptions. Creating it fails
+	// with [ErrUnsupported] until all brokers support it and the cluster has been finalised.
+	Compacted bool
+	// CompactionLag is how long a compacted topic keeps superseded records, so that a reader that lags by less sees
+	// every change. The default is one minute. They are removed sooner if a partition's recent records exceed 1 GiB or,
+	// if that is less, its RetentionBytes.
+	CompactionLag time.Duration
+	// TombstoneRetention is how long a compacted topic remembers that a key was deleted. A reader that lags by more may
+	// miss the deletion. The default is 24 hours.
+	TombstoneRetention time.Duration
+}
+
+func (c *TopicConfig) toWire() (w wire.TopicConfig, err error) {
+	w = wire.TopicConfig{RetentionBytes: c.RetentionBytes, SegmentBytes: c.SegmentBytes, Compacted: c.Compacted}
+	w.RetentionMillis = *settingMillis("retention", &c.Retention, &err)
+	w.CompactionLagMillis = *settingMillis("compaction lag", &c.CompactionLag, &err)
+	w.TombstoneMillis = *settingMillis("tombstone retention", &c.TombstoneRetention, &err)
+	return w, err
+}
+
+// settingMillis converts an optional duration, and sets *err if it is negative. It rounds up, because zero would turn
+// the setting off.
+func settingMillis(name string, d *time.Duration, err *error) *uint64 {
+	if d == nil {
+		return nil
+	}
+	if *d < 0 {
+		*err = protocol.Errorf(protocol.CodeInvalidConfig, "%s %v is negative", name, *d)
+	}
+	return new(uint64(max(d.Milliseconds(), min(int64(*d), 1))))
 }
 
 // TopicChange describes an update to a topic. Nil fields are left unchanged.
 type TopicChange struct {
-	Partitions     *int // can only be increased
+	Partitions     *int // can only be increased, and only if the topic is not compacted
 	Retention      *time.Duration
 	RetentionBytes *uint64
 	SegmentBytes   *uint64
 	// Replicas is the replication factor, which must not exceed the number of active brokers. Replicas are added or
 	// removed one at a time after the call returns; see [Admin.Moves].
 	Replicas *int
+	// CompactionLag and TombstoneRetention apply only to compacted topics. Zero restores the default.
+	CompactionLag      *time.Duration
+	TombstoneRetention *time.Duration
 }
 
 // Topic is a topic's metadata.
@@ -85,6 +126,9 @@ type PartitionDescription struct {
 	Next   protocol.Offset
 	Bytes  uint64
 	States []ReplicaState // one per replica, in the order of Replicas
+	// Keys and KeyBytes are those of [ReplicaState].
+	Keys     uint64
+	KeyBytes uint64
 }
 
 // ReplicaState is the state of one replica, as reported by its broker.
@@ -99,6 +143,10 @@ type ReplicaState struct {
 	Bytes   uint64
 	Applied uint64         // Raft index
 	Epoch   protocol.Epoch // latest leader epoch applied; read before the offsets
+	// Keys is the number of keys that have a value in a compacted topic, and KeyBytes is the size of their latest
+	// records, which [TopicConfig.RetentionBytes] limits. Start is 0 there, and Bytes includes KeyBytes.
+	Keys     uint64
+	KeyBytes uint64
 }
 
 // CreateTopic creates a topic and returns it. If the client has to repeat the request because a response was lost, the
@@ -113,17 +161,12 @@ func (a *Admin) CreateTopic(ctx context.Context, name string, spec TopicSpec) (*
 			protocol.CodeInvalidConfig, "%d partitions and %d replicas: the limits are %d and %d",
 			partitions, replicas, protocol.MaxPartitions, protocol.MaxReplicas))
 	}
-	if spec.Retention < 0 {
-		return nil, fmt.Errorf("trunkline: create topic %q: %w", name, protocol.Errorf(
-			protocol.CodeInvalidConfig, "retention %v is negative", spec.Retention))
+	config, err := spec.toWire()
+	if err != nil {
+		return nil, fmt.Errorf("trunkline: create topic %q: %w", name, err)
 	}
 	resp, _, err := a.c.cluster.Do(ctx, &wire.Request{CreateTopic: &wire.CreateTopic{
-		Name: name, Partitions: uint32(partitions), Replicas: uint32(replicas),
-		Config: wire.TopicConfig{
-			RetentionMillis: uint64(spec.Retention.Milliseconds()),
-			RetentionBytes:  spec.RetentionBytes, SegmentBytes: spec.SegmentBytes,
-		},
-		RequestID: rand.Uint64(),
+		Name: name, Partitions: uint32(partitions), Replicas: uint32(replicas), Config: config, RequestID: rand.Uint64(),
 	}})
 	if err == nil && resp.CreateTopic == nil {
 		err = errEmptyResponse
@@ -172,12 +215,12 @@ func (a *Admin) AlterTopic(ctx context.Context, name string, change TopicChange)
 		}
 		req.Replicas = new(uint32(*n))
 	}
-	if r := change.Retention; r != nil {
-		if *r < 0 {
-			return nil, fmt.Errorf("trunkline: alter topic %q: %w", name, protocol.Errorf(
-				protocol.CodeInvalidConfig, "retention %v is negative", *r))
-		}
-		req.RetentionMillis = new(uint64(r.Milliseconds()))
+	var err error
+	req.RetentionMillis = settingMillis("retention", change.Retention, &err)
+	req.CompactionLagMillis = settingMillis("compaction lag", change.CompactionLag, &err)
+	req.TombstoneMillis = settingMillis("tombstone retention", change.TombstoneRetention, &err)
+	if err != nil {
+		return nil, fmt.Errorf("trunkline: alter topic %q: %w", name, err)
 	}
 	resp, _, err := a.c.cluster.Do(ctx, &wire.Request{AlterTopic: req})
 	if err == nil && resp.AlterTopic == nil {
@@ -199,6 +242,12 @@ func (a *Admin) ListTopics(ctx context.Context) ([]Topic, error) {
 	return a.sortedTopics(topics), nil
 }
 
+// ListCompactedTopics lists the compacted topics, which are also the buckets, sorted by name.
+func (a *Admin) ListCompactedTopics(ctx context.Context) ([]Topic, error) {
+	topics, err := a.ListTopics(ctx)
+	return slices.DeleteFunc(topics, func(t Topic) bool { return !t.Config.Compacted }), err
+}
+
 func (a *Admin) sortedTopics(topics []wire.TopicInfo) []Topic {
 	list := make([]Topic, 0, len(topics))
 	for i := range topics {
@@ -212,7 +261,9 @@ func (a *Admin) sortedTopics(topics []wire.TopicInfo) []Topic {
 func (a *Admin) topic(t *wire.TopicInfo) Topic {
 	out := Topic{ID: t.ID, Name: t.Name, Config: TopicConfig{
 		Retention:      time.Duration(t.Config.RetentionMillis) * time.Millisecond,
-		RetentionBytes: t.Config.RetentionBytes, SegmentBytes: t.Config.SegmentBytes,
+		RetentionBytes: t.Config.RetentionBytes, SegmentBytes: t.Config.SegmentBytes, Compacted: t.Config.Compacted,
+		CompactionLag:      time.Duration(t.Config.CompactionLagMillis) * time.Millisecond,
+		TombstoneRetention: time.Duration(t.Config.TombstoneMillis) * time.Millisecond,
 	}, Replicas: int(t.Replicas)}
 	for _, p := range t.Partitions {
 		tp := protocol.TopicPartition{Topic: t.ID, Partition: p.Partition}
@@ -281,10 +332,11 @@ func describe(p TopicPartition, answers map[protocol.BrokerID]brokerResponse) Pa
 			r.Err = err
 		} else {
 			r.Leading, r.Start, r.Next, r.Bytes, r.Applied, r.Epoch = s.Leading, s.Start, s.Next, s.Bytes, s.Applied, s.Epoch
+			r.Keys, r.KeyBytes = s.Keys, s.KeyBytes
 		}
 		// The leader's offsets count; without an answer from it, those of the replica that is ahead.
 		if err == nil && (b == p.Leader || (silent != nil && r.Next >= d.Next)) {
-			d.Start, d.Next, d.Bytes = r.Start, r.Next, r.Bytes
+			d.Start, d.Next, d.Bytes, d.Keys, d.KeyBytes = r.Start, r.Next, r.Bytes, r.Keys, r.KeyBytes
 		}
 		d.States = append(d.States, r)
 	}
@@ -316,17 +368,24 @@ func stateOf(p protocol.Partition, ans brokerResponse) (*wire.PartitionState, er
 }
 
 // EnsureTopic returns the named topic, creating it if it does not exist. An existing topic is left unchanged,
-// regardless of spec.
+// regardless of spec. If only one of the two is compacted, the call fails with [ErrTopicExists], because the topic
+// would not keep the records that the caller expects it to.
 func (a *Admin) EnsureTopic(ctx context.Context, name string, spec TopicSpec) (*Topic, error) {
 	t, err := a.existing(ctx, name)
-	if !errors.Is(err, ErrTopicNotFound) {
+	if errors.Is(err, ErrTopicNotFound) {
+		if t, err = a.CreateTopic(ctx, name, spec); errors.Is(err, ErrTopicExists) { // somebody else was faster
+			t, err = a.existing(ctx, name)
+		}
+	}
+	if err != nil || t.Config.Compacted == spec.Compacted {
 		return t, err
 	}
-	t, err = a.CreateTopic(ctx, name, spec)
-	if errors.Is(err, ErrTopicExists) { // somebody else was faster
-		return a.existing(ctx, name)
+	kind := "not compacted"
+	if t.Config.Compacted {
+		kind = "compacted"
 	}
-	return t, err
+	return nil, fmt.Errorf("trunkline: ensure topic %q: %w", name, protocol.Errorf(protocol.CodeTopicExists,
+		"the topic exists and is %s, which cannot be changed: use another name, or delete it first", kind))
 }
 
 func (a *Admin) existing(ctx context.Context, name string) (*Topic, error) {

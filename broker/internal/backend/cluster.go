@@ -8,6 +8,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/partition"
 	"github.com/trunkline/trunkline/internal/feed"
+	"github.com/trunkline/trunkline/internal/keyindex"
 	"github.com/trunkline/trunkline/internal/queue"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -146,7 +147,8 @@ type Partitions interface {
 // Ack is how an append ended.
 type Ack = partition.Ack
 
-// Partition is one replica on this broker.
+// Partition is one replica on this broker, as readers see it. If it is compacted, its Bounds start at 0, and its reads
+// cover the key index as well as the segments.
 type Partition interface {
 	feed.Partition
 	queue.AtomicPartition
@@ -163,4 +165,8 @@ type Partition interface {
 	LedFor() time.Duration
 	// AppendTime returns when the record at an offset was appended, Unix ms.
 	AppendTime(protocol.Offset) (int64, error)
+	// Compacted reports whether the replica has a key index. A leader that serves has one if its topic is compacted.
+	Compacted() bool
+	// ViewKeys calls read with a consistent view of the key index, which covers every append that was acknowledged.
+	ViewKeys(read func(*keyindex.View) error) error
 }

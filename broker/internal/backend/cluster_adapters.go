@@ -46,6 +46,18 @@ type replica struct {
 	*fsm.Machine
 }
 
+// The state machine's methods of the same names cover only the segments.
+
+func (r replica) Bounds() (start, next protocol.Offset) { return r.LogicalBounds() }
+
+func (r replica) Read(from protocol.Offset, maxBytes int, dst []byte) ([]byte, error) {
+	return r.LogicalRead(from, maxBytes, dst)
+}
+
+func (r replica) OffsetForTime(ms int64) (protocol.Offset, error) { return r.LogicalOffsetForTime(ms) }
+
+func (r replica) AppendTime(o protocol.Offset) (int64, error) { return r.LogicalAppendTime(o) }
+
 func (r replica) State() wire.PartitionState {
 	status := r.Status()
 	s := wire.PartitionState{
@@ -53,5 +65,7 @@ func (r replica) State() wire.PartitionState {
 		Bytes: uint64(max(0, r.LogBytes())), Applied: r.Applied(),
 	}
 	s.Start, s.Next = r.Bounds()
+	keys := r.KeySummary()
+	s.Keys, s.KeyBytes, s.Bytes = keys.Keys, keys.Bytes, s.Bytes+keys.Bytes
 	return s
 }

@@ -158,6 +158,8 @@ func (m *Manager) CheckWorkQueues() error {
 // CommandVersion returns the newest version of partition commands that every broker can apply.
 func (m *Manager) CommandVersion() state.Version {
 	switch level := m.Level(); {
+	case level >= meta.LevelPolicies:
+		return state.VersionKeys
 	case level >= meta.LevelWorkQueues:
 		return state.VersionWorkQueues
 	case level >= meta.LevelSubscriptionExpiry:

@@ -30,6 +30,8 @@ func (o *op) answer(r state.Result, epoch protocol.Epoch, err *protocol.Error) {
 	switch {
 	case o.IsAppend() && err != nil:
 		o.acked(Ack{Epoch: epoch, Err: err})
+	case o.IsAppend() && r.Rejected() != 0:
+		o.acked(Ack{Epoch: epoch, Rejected: r.Rejected()})
 	case o.IsAppend():
 		o.acked(Ack{Offset: protocol.Offset(r.A), Epoch: epoch, Duplicate: r.B == 1})
 	case err != nil: // a nil *protocol.Error in an error is not nil

@@ -103,6 +103,11 @@ func ContextErr(ctx context.Context) error {
 
 // try sends a request on one connection. Responses that carry metadata are taken over.
 func (c *Cluster) try(caller context.Context, cn *conn.Conn, req *wire.Request) (*wire.Response, error) {
+	// An older broker would ignore these fields. While it is a member, the other brokers refuse the request too.
+	if setsCompaction(req) && !cn.Speaks(protocol.FeatureKeys) {
+		return nil, protocol.Errorf(protocol.CodeUnsupported, "broker %d runs a release without compacted topics: "+
+			"upgrade all brokers, and run `trunkline cluster finalize`", cn.Broker())
+	}
 	ctx, cancel := context.WithTimeout(caller, attemptTimeout)
 	defer cancel()
 	ctx, giveUp := context.WithCancelCause(ctx)
@@ -125,6 +130,15 @@ func (c *Cluster) try(caller context.Context, cn *conn.Conn, req *wire.Request) 
 		}
 	}
 	return resp, nil
+}
+
+// setsCompaction reports whether a request uses the settings of compacted topics.
+func setsCompaction(req *wire.Request) bool {
+	if r := req.CreateTopic; r != nil {
+		return r.Config.Compacted || r.Config.CompactionLagMillis != 0 || r.Config.TombstoneMillis != 0
+	}
+	r := req.AlterTopic
+	return r != nil && (r.CompactionLagMillis != nil || r.TombstoneMillis != nil)
 }
 
 // awaitSilence returns true when a connection is silent and there are others, or false when ctx has ended.

@@ -56,6 +56,9 @@ func (m *metrics) published(e *ackEntry, seconds float64) {
 		m.refused(e.ack.Err.Code)
 		return
 	}
+	if e.ack.Rejected != 0 { // the partition counts it
+		return
+	}
 	m.inBytes.Add(float64(e.size))
 	m.inUnpacked.Add(float64(e.unpacked))
 	m.inRecords.Add(float64(e.count))

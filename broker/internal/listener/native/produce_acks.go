@@ -118,6 +118,7 @@ func (r *ackRing) take(dst []byte, batchBytes, batchRecords uint32) (_ []byte, l
 		e := &r.entries[r.head%uint64(len(r.entries))]
 		r.ack = wire.ProduceAck{
 			BaseSequence: e.base, Count: e.count, BaseOffset: e.ack.Offset, Epoch: e.ack.Epoch, Duplicate: e.ack.Duplicate,
+			Rejected: e.ack.Rejected,
 		}
 		r.ack.BatchBytes, r.ack.BatchRecords = batchBytes, batchRecords
 		if err := e.ack.Err; err != nil {
