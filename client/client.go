@@ -86,7 +86,7 @@ func Connect(ctx context.Context, addrs []string, opts ...Option) (*Client, erro
 		observe(tp, l)
 	}
 	c.cluster, err = cluster.Open(ctx, cluster.Config{
-		Seeds: addrs, Warm: cfg.warm, Hooks: hooks, Log: cfg.log, RequestTimeout: cfg.requestTimeout,
+		Seeds: addrs, Warm: cfg.warm, Zone: cfg.zone, Hooks: hooks, Log: cfg.log, RequestTimeout: cfg.requestTimeout,
 		Conn: conn.Config{Credentials: creds.current, Replaced: creds.replaced, Name: cfg.name, Version: version, Known: new(conn.Known)},
 	})
 	if err != nil {

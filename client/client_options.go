@@ -23,6 +23,7 @@ type config struct {
 	warm       int
 	warmSet    bool
 	serverName string
+	zone       string
 
 	requestTimeout time.Duration
 	replyTopic     string
@@ -62,6 +63,10 @@ func WithTokenFile(file string) Option {
 
 // WithName sets the client's name in the brokers' logs. The default is the program's name.
 func WithName(name string) Option { return func(c *config) { c.name = name } }
+
+// WithZone names the zone in which the client runs, as the brokers' configuration names theirs. Reads from the nearest
+// replica then prefer brokers in that zone; see [FromNearestReplica]. By default, the lowest round-trip time decides.
+func WithZone(zone string) Option { return func(c *config) { c.zone = zone } }
 
 // WithHooks registers observers; see [Hook].
 func WithHooks(hooks ...Hook) Option {

@@ -56,7 +56,8 @@ type Hooks struct {
 type Config struct {
 	Seeds []string
 	Conn  conn.Config
-	Warm  int // how many brokers to stay connected to without need; 0: as many as it takes
+	Warm  int    // how many brokers to stay connected to without need; 0: as many as it takes
+	Zone  string // the client's failure domain, for Follow.Nearest; may be empty
 	Hooks Hooks
 	Log   *slog.Logger
 	// RequestTimeout bounds each request that any broker may answer; 0: only its context does.

@@ -47,11 +47,11 @@ func TestNewsInAnyOrder(t *testing.T) {
 		return l
 	}
 	c.apply(image(5, 1, 3, 2))
-	require.Equal(t, Leader{1, 3}, leader())
+	require.Equal(t, Leader{Broker: 1, Epoch: 3}, leader())
 	_, changed := c.Leader(first)
 
 	c.apply(image(4, 2, 4, 1)) // an old image may know a newer leader
-	require.Equal(t, Leader{2, 4}, leader())
+	require.Equal(t, Leader{Broker: 2, Epoch: 4}, leader())
 	i, _ := c.Image()
 	require.Equal(t, uint64(5), i.Version)
 	require.True(t, i.Has(protocol.TopicPartition{Topic: 1, Partition: 1}))
@@ -61,12 +61,12 @@ func TestNewsInAnyOrder(t *testing.T) {
 		t.Fatal("nobody was told")
 	}
 
-	c.Observe(first, Leader{3, 4}) // an epoch has one leader
-	c.Observe(first, Leader{3, 3})
-	c.Observe(first, Leader{0, 9}) // that nobody leads helps nobody
-	require.Equal(t, Leader{2, 4}, leader())
-	c.Observe(first, Leader{3, 5})
-	require.Equal(t, Leader{3, 5}, leader())
+	c.Observe(first, Leader{Broker: 3, Epoch: 4}) // an epoch has one leader
+	c.Observe(first, Leader{Broker: 3, Epoch: 3})
+	c.Observe(first, Leader{Broker: 0, Epoch: 9}) // that nobody leads helps nobody
+	require.Equal(t, Leader{Broker: 2, Epoch: 4}, leader())
+	c.Observe(first, Leader{Broker: 3, Epoch: 5})
+	require.Equal(t, Leader{Broker: 3, Epoch: 5}, leader())
 
 	_, changed = c.Leader(first)
 	c.apply(&wire.Metadata{Version: 6})

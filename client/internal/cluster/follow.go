@@ -43,6 +43,11 @@ type Follow struct {
 	Partition protocol.TopicPartition
 	Replica   protocol.BrokerID // stay with this broker, whoever leads
 	Broker    protocol.BrokerID // likewise, but another broker may relay the session to it
+	// Nearest runs the sessions on the nearest usable replica: one in Config.Zone, or else the one with the lowest
+	// round-trip time. A replica that fails a session is avoided for a while, and if none is left, the leader serves.
+	// Leader.AnyReplica tells the session which it is. A replica may be behind the one before it, so a session must say
+	// where it was (an offset or a least revision).
+	Nearest bool
 	// Unlisted says that Partition is from the metadata of Replica, which may differ from the image.
 	Unlisted bool
 	// Stay is for sessions that should not be moved, since that may end a consumer's assignment. They begin on the
@@ -56,9 +61,29 @@ type Follow struct {
 	OnRetry func(attempt int, err error)
 	// OnWait is told why nothing can be tried at the moment; for error texts.
 	OnWait func(reason error)
+
+	choice *replicaChoice // with Nearest; it sets Replica for each session
 }
 
 func (f *Follow) gone(image *Image) bool { return !f.Unlisted && !image.Has(f.Partition) }
+
+// recheck returns a channel for when to choose a replica again although no news has come, or nil without Nearest.
+func (f *Follow) recheck() <-chan time.Time {
+	if f.choice == nil {
+		return nil
+	}
+	return time.After(replicaRetry)
+}
+
+// tryOtherReplica reports whether a session on the nearest replica has failed in a way that another replica might not.
+// Only the leader's refusal is final.
+func (f *Follow) tryOtherReplica(progress bool, err error) bool {
+	if f.choice == nil || f.Replica == 0 || errors.As(err, new(*stopError)) || progress && !terminal(err) {
+		return false
+	}
+	f.choice.avoid(f.Replica)
+	return true
+}
 
 // stopError ends Follow.
 type stopError struct{ err error }
@@ -97,6 +122,9 @@ func (c *Cluster) Run(ctx context.Context, f Follow, session Session) error {
 	var b backoff
 	denied, defects := 0, 0
 	var broken *conn.Conn // met the last defect
+	if f.Nearest {
+		f.choice = &replicaChoice{c: c, tp: f.Partition}
+	}
 	for first := true; ; first = false {
 		if !first && f.Hold != nil {
 			f.Hold(ctx)
@@ -118,7 +146,7 @@ func (c *Cluster) Run(ctx context.Context, f Follow, session Session) error {
 			defects++
 			broken = cn
 		}
-		if errors.Is(err, ErrMoved) {
+		if errors.Is(err, ErrMoved) || f.tryOtherReplica(progress, err) {
 			continue
 		}
 		if isUnauthorized(err) { // the token was revoked, and may be replaced; or the leader takes no more the one that the broker that relays took
@@ -162,10 +190,14 @@ func (c *Cluster) await(ctx context.Context, f *Follow) (*conn.Conn, Leader, <-c
 			}
 			continue
 		}
-		if fixed := cmp.Or(f.Replica, f.Broker); fixed != 0 {
-			l.Broker = fixed
+		var up, live <-chan struct{}
+		if f.choice != nil {
+			_, live = c.connected()
+			f.Replica = f.choice.choose(ctx)
 		}
-		var up <-chan struct{}
+		if fixed := cmp.Or(f.Replica, f.Broker); fixed != 0 {
+			l.Broker, l.AnyReplica = fixed, f.Replica != 0
+		}
 		why := protocol.Errorf(protocol.CodeUnavailable, "partition %s has no leader", f.Partition)
 		if l.Broker != 0 {
 			cn, ch, err := c.path(ctx, f, l.Broker, changed)
@@ -188,6 +220,8 @@ func (c *Cluster) await(ctx context.Context, f *Follow) (*conn.Conn, Leader, <-c
 		select {
 		case <-changed:
 		case <-up:
+		case <-live:
+		case <-f.recheck():
 		case <-ctx.Done():
 		case <-c.ctx.Done():
 		}
@@ -234,9 +268,12 @@ func (c *Cluster) watch(ctx context.Context, cancel context.CancelCauseFunc, f *
 		if fixed := cmp.Or(f.Replica, f.Broker); fixed != 0 {
 			l.Broker = fixed
 		}
-		image, _ := c.Image()
+		image, newImage := c.Image()
+		if f.choice == nil {
+			newImage = nil
+		}
 		better, other := c.better(f, l.Broker, cn)
-		if better == atOnce || (!relayed && l.Broker != to) || f.gone(image) {
+		if better == atOnce || (!relayed && l.Broker != to) || f.gone(image) || f.choice != nil && f.choice.outdated(f.Replica) {
 			cancel(ErrMoved)
 			return
 		}
@@ -251,6 +288,8 @@ func (c *Cluster) watch(ctx context.Context, cancel context.CancelCauseFunc, f *
 			return
 		case <-changed:
 		case <-other:
+		case <-newImage:
+		case <-f.recheck():
 		case <-cn.Done():
 			cancel(fmt.Errorf("connection to broker %d: %w", cn.Broker(), cn.Err()))
 			return

@@ -57,6 +57,8 @@ func (i *Image) lists(addr string) bool {
 type Leader struct {
 	Broker protocol.BrokerID
 	Epoch  protocol.Epoch
+	// AnyReplica is set only for a [Session]. Broker is then to serve it from its own replica, and need not lead.
+	AnyReplica bool
 }
 
 // leaderEntry is one partition's leader and who waits for the next. Guarded by Cluster.mu.

@@ -102,7 +102,7 @@ func TestWhatIsKnownIsNoNews(t *testing.T) {
 	require.True(t, tell(1, same))
 	require.False(t, tell(3, same))
 	l, _ := c.Leader(first)
-	require.Equal(t, Leader{1, 3}, l)
+	require.Equal(t, Leader{Broker: 1, Epoch: 3}, l)
 	require.False(t, tell(2, func(t *wire.TopicInfo) { t.ID = 2 }), "it is older than the last word")
 	for i, change := range []func(*wire.TopicInfo){
 		func(t *wire.TopicInfo) { t.ID = 2 },

@@ -66,6 +66,9 @@ func (c *Conn) Clock() Clock { return Clock{local: c.greeted, brokerMillis: int6
 // Speaks reports whether the broker speaks an optional part of the protocol.
 func (c *Conn) Speaks(feature string) bool { return slices.Contains(c.ok.Features, feature) }
 
+// RoundTrip returns the lowest round-trip time that was measured, which load on either side does not change.
+func (c *Conn) RoundTrip() time.Duration { return c.qc.ConnectionStats().MinRTT }
+
 // Addr returns the host and port that were dialled.
 func (c *Conn) Addr() string { return c.addr }
 
