@@ -50,4 +50,8 @@ var points = []string{
 	"bug.lease-twice",      // messages are handed to two workers under one lease
 	"bug.lost-attempts",    // the attempts at a message are forgotten when it is given back
 	"bug.letters-again",    // a new leader sends dead letters and receipts under a new sequence that may have arrived
+
+	"bug.ignore-conditions",  // a record is appended although its condition or lease fails
+	"bug.stale-read",         // a leader answers reads and renewals without confirming that it still leads
+	"bug.early-lease-expiry", // a lease expires while its client still relies on it
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// Sink implements feed.Sink and queue.Sink by appending frames to Frames. The zero value is ready to use.
+// Sink implements feed.Sink, queue.Sink and keyserver.Sink by appending frames to Frames. The zero value is ready to
+// use.
 type Sink struct{ Frames []byte }
 
 // Share appends a share frame.
@@ -37,6 +38,9 @@ func (s *Sink) Jobs(m *wire.Jobs) { s.add(protocol.KindJobs, m) }
 
 // Settled appends a settled frame.
 func (s *Sink) Settled(m *wire.Settled) { s.add(protocol.KindSettled, m) }
+
+// KeyResponse appends a key-response frame.
+func (s *Sink) KeyResponse(m *wire.KeyResponse) { s.add(protocol.KindKeyResponse, m) }
 
 func (s *Sink) add(k protocol.Kind, m interface{ Append([]byte) []byte }) {
 	s.Frames = wire.AppendFrame(s.Frames, k, m)

@@ -52,7 +52,10 @@ type KeyResponse struct {
 	Message  string
 	Revision protocol.Revision // the partition's latest revision when it was read
 	Entries  []KeyEntry        // ordered by key
-	More     bool              // the list continues after the last entry
+	// More reports that a list continues, and Resume is then the From of the next request. A page may have few entries or
+	// none, because the broker passes over a bounded number of deleted keys.
+	More   bool
+	Resume []byte
 }
 
 // KeyEntry is the latest value of a key.
@@ -129,6 +132,7 @@ func (m *KeyResponse) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Revision)
 	mpack.Slice(c, &m.Entries, unlimited, nested)
 	c.Bool(&m.More)
+	c.Bytes(&m.Resume)
 }
 
 func (m *KeyEntry) fields(c *mpack.Codec) {
