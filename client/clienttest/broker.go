@@ -8,10 +8,12 @@
 //
 // The broker speaks the real protocol over QUIC on 127.0.0.1. It runs the same code as a real broker to deduplicate
 // records, assign partitions to consumers and schedule jobs, so ordering, delays, priorities, retries and dead letters
-// behave as they do in production.
+// behave as they do in production. So do compacted topics and what is built on them: buckets with conditions and times
+// to live, leases, locks, objects and key filters. [Broker.Compact] compacts a topic without waiting for its lag.
 //
-// The broker has no replicas and does not apply retention or quotas. It implements only the common administrative
-// calls; the others, such as [client.Admin.SetSubscriptionPolicy], return an error.
+// The broker has no replicas, and applies no quotas and no retention to topics that are not compacted.
+// It implements only the common administrative calls; the others, such as [client.Admin.SetSubscriptionPolicy], return
+// an error.
 package clienttest
 
 import (
@@ -88,7 +90,17 @@ func (b *Broker) ContextFile(t TB) string {
 	return path
 }
 
-// Stop makes the broker unreachable, as if its process had been killed. It keeps its topics, records and subscriptions.
+// Compact removes the superseded records of a compacted topic now, as a broker does after the topic's compaction lag.
+// Use it to test that a reader copes with the offsets that are then missing.
+func (b *Broker) Compact(t TB, topic string) {
+	t.Helper()
+	if err := b.cluster.Compact(topic); err != nil {
+		t.Fatalf("compact: %v", err)
+	}
+}
+
+// Stop makes the broker unreachable, as if its process had been killed. It keeps its topics, records, subscriptions and
+// leases. The time to live of each lease begins again at [Broker.Start].
 func (b *Broker) Stop() { b.cluster.Kill(1) }
 
 // Start restarts a stopped broker at the same address.

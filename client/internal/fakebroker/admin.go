@@ -110,10 +110,17 @@ func (s *session) createTopic(m *wire.CreateTopic) (*wire.Response, error) {
 	if ok && c.requests[m.RequestID] != m.Name {
 		return nil, protocol.Errorf(protocol.CodeTopicExists, "topic %q exists", m.Name)
 	}
+	if s.n.older() { // it does not know the other fields
+		m.Config = wire.TopicConfig{RetentionMillis: m.Config.RetentionMillis, RetentionBytes: m.Config.RetentionBytes, SegmentBytes: m.Config.SegmentBytes}
+	}
+	if err := c.checkCompaction(m.Config); err != nil {
+		return nil, err
+	}
 	if !ok {
 		c.requests[m.RequestID] = m.Name
 		t = c.createTopic(m.Name, int(m.Partitions))
-		t.config, t.replicas = m.Config, m.Replicas
+		t.replicas = m.Replicas
+		t.configure(m.Config)
 		c.publish()
 	}
 	return &wire.Response{CreateTopic: c.info(t, []protocol.BrokerID{s.n.id})}, nil
@@ -125,9 +132,22 @@ func (s *session) alterTopic(m *wire.AlterTopic) (*wire.Response, error) {
 	if !ok {
 		return nil, protocol.Errorf(protocol.CodeTopicNotFound, "no topic %q", m.Name)
 	}
-	if m.RetentionMillis != nil {
-		t.config.RetentionMillis = *m.RetentionMillis
+	config := t.config
+	for field, value := range map[*uint64]*uint64{
+		&config.RetentionMillis: m.RetentionMillis, &config.RetentionBytes: m.RetentionBytes,
+		&config.CompactionLagMillis: m.CompactionLagMillis, &config.TombstoneMillis: m.TombstoneMillis,
+	} {
+		if value != nil {
+			*field = *value
+		}
 	}
+	if err := c.checkCompaction(config); err != nil {
+		return nil, err
+	}
+	if config.Compacted && m.Partitions != nil && int(*m.Partitions) != len(t.parts) {
+		return nil, protocol.Errorf(protocol.CodeInvalidConfig, "partitions cannot be added to a compacted topic, because its keys would move")
+	}
+	t.configure(config)
 	if m.Replicas != nil {
 		t.replicas = *m.Replicas
 	}
@@ -178,7 +198,7 @@ func (s *session) states(id protocol.TopicID) *wire.PartitionStates {
 	for _, p := range s.n.c.topic(id).parts {
 		out.Partitions = append(out.Partitions, wire.PartitionState{
 			Partition: p.tp.Partition, Leader: p.leader, Epoch: p.st.Epoch,
-			Leading: p.leader == s.n.id, Start: p.st.Start, Next: p.st.Next,
+			Leading: p.leader == s.n.id, Start: p.start(), Next: p.st.Next, Keys: p.st.Keys.Keys, KeyBytes: p.st.Keys.Bytes,
 		})
 	}
 	return out

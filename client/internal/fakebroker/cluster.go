@@ -99,12 +99,15 @@ type Config struct {
 	Reported func(o protocol.Offset, text string)
 	// HeartbeatLost is the silence after which a node gives a client up; 0: it does not.
 	HeartbeatLost time.Duration
-	// Unfinalized makes a cluster that has no shared subscriptions before its level is raised.
+	// Unfinalized makes a cluster that has no shared subscriptions or compacted topics before its level is raised.
 	Unfinalized bool
 	// Refused is told of each stream and batch that a node refused, but for faults, and of clients that it gave up. May be nil.
 	Refused func(*protocol.Error)
 	// Subscribed is told of every client that asked a node for its images. May be nil.
 	Subscribed func(id protocol.BrokerID)
+	// KeyRequest is called for every request on a key stream, with the node that serves it. If it returns false, the
+	// request is never answered. It is called without locks, and may be nil.
+	KeyRequest func(id protocol.BrokerID, r *wire.KeyRequest) bool
 	// Pinged is told of every ping that a node read. May be nil.
 	Pinged func(id protocol.BrokerID)
 }
@@ -129,6 +132,7 @@ type Cluster struct {
 	managers  map[protocol.BrokerID]*managers
 	streams   map[*stream]*session
 	access    governance
+	closed    bool
 }
 
 type topic struct {
@@ -231,6 +235,14 @@ func (c *Cluster) Addrs() []string {
 
 // Close kills all nodes and waits for their goroutines.
 func (c *Cluster) Close() {
+	c.mu.Lock()
+	c.closed = true
+	for _, t := range c.topics {
+		for _, p := range t.parts {
+			p.stopMaintenance()
+		}
+	}
+	c.mu.Unlock()
 	for id := range c.snapshot() {
 		c.Kill(id)
 	}
@@ -345,6 +357,7 @@ func (c *Cluster) deleteTopic(name string) {
 	delete(c.topics, name)
 	for _, p := range t.parts {
 		p.lead(0, p.st.Epoch)
+		p.stopMaintenance()
 		close(p.appended)
 	}
 	c.publish()
@@ -436,7 +449,7 @@ type Entry struct {
 	Value    string
 }
 
-// Log returns the records of a partition.
+// Log returns the records of a partition. Of a compacted one it returns only those that have not been compacted.
 func (c *Cluster) Log(topic string, p protocol.Partition) []Entry {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -469,7 +482,7 @@ func (c *Cluster) Append(topic string, p protocol.Partition, b []byte) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_, _, err = c.topics[topic].parts[p].append(b, h)
+	_, err = c.topics[topic].parts[p].append(b, h)
 	return err
 }
 
@@ -481,7 +494,7 @@ func (c *Cluster) Forget(topic string, p protocol.Partition) {
 	part.rebuildState(part.st.Next, protocol.ProducerID.Named)
 }
 
-// Truncate removes whole batches below an offset, as retention does.
+// Truncate removes whole batches below an offset, as retention does. A compacted topic keeps the latest record of each key.
 func (c *Cluster) Truncate(topic string, p protocol.Partition, below protocol.Offset) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -489,7 +502,7 @@ func (c *Cluster) Truncate(topic string, p protocol.Partition, below protocol.Of
 }
 
 // Lose cuts a partition's log at an offset where a batch begins, cursors included, as when the disks of a majority are lost. The next
-// leader does not know better.
+// leader does not know better. The topic must not be compacted.
 func (c *Cluster) Lose(topic string, p protocol.Partition, from protocol.Offset) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

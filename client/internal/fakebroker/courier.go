@@ -46,7 +46,7 @@ func (k courier) Append(_ context.Context, to protocol.TopicPartition, b []byte)
 	defer k.c.mu.Unlock()
 	p, err := k.c.partition(to)
 	if err == nil {
-		_, _, err = p.append(b, h)
+		_, err = p.append(b, h)
 	}
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/internal/feed"
+	"github.com/trunkline/trunkline/internal/keyserver"
 	"github.com/trunkline/trunkline/internal/queue"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -15,11 +16,12 @@ import (
 // levelWorkQueues is the first cluster level that has shared subscriptions.
 const levelWorkQueues protocol.Level = 5
 
-// managers serve the subscriptions of one node, from its start until it is killed. They lock Cluster.mu to reach the
+// managers serve the subscriptions and key streams of one node, from its start until it is killed. They lock Cluster.mu to reach the
 // partitions, so they must be called without it.
 type managers struct {
 	feed   *feed.Manager
 	queues *queue.Manager
+	keys   *keyserver.Manager
 
 	closed        bool // guarded by Cluster.mu
 	notifications sync.WaitGroup
@@ -33,7 +35,7 @@ func (c *Cluster) startManagers(id protocol.BrokerID) {
 	if m := c.managers[id]; m != nil && !m.closed {
 		return
 	}
-	m := &managers{}
+	m := &managers{keys: keyserver.New(keyserver.Config{})}
 	m.feed = feed.New(feed.Config{
 		Partitions:   c.partitionCount,
 		Partition:    func(tp protocol.TopicPartition) (feed.Partition, bool) { return c.replica(id, tp) },
@@ -75,6 +77,7 @@ func (c *Cluster) stopManagers(id protocol.BrokerID) {
 	m.notifications.Wait()
 	m.feed.Close()
 	m.queues.Close()
+	m.keys.Close()
 }
 
 // notify runs f in the background, because its caller holds Cluster.mu.
@@ -87,7 +90,9 @@ func (m *managers) notify(f func()) {
 // notifyLeader tells the managers of the partition's leader to serve it. The caller holds Cluster.mu.
 func (p *partition) notifyLeader() {
 	if m := p.c.managers[p.leader]; m != nil {
+		r := replica{p, p.leader}
 		m.notify(func() {
+			m.keys.BecameLeader(p.tp, r)
 			m.feed.BecameLeader(p.tp)
 			m.queues.BecameLeader(p.tp)
 		})

@@ -129,7 +129,7 @@ func (n *node) features(named []string) []string {
 	if n.older() {
 		return nil
 	}
-	speaks := []string{protocol.FeatureMetadataChanges, protocol.FeatureShares, protocol.FeatureHandover, protocol.FeatureQueues}
+	speaks := []string{protocol.FeatureMetadataChanges, protocol.FeatureShares, protocol.FeatureHandover, protocol.FeatureQueues, protocol.FeatureKeys}
 	if n.c.cfg.Relays {
 		speaks = append(speaks, protocol.FeatureRelay)
 	}
@@ -257,6 +257,8 @@ func (s *session) stream(ctx context.Context, st *quic.Stream) {
 		err = s.consume(ctx, st, r, body)
 	case protocol.KindWorkOpen:
 		err = s.work(ctx, st, r, body)
+	case protocol.KindKeyOpen:
+		err = s.keys(ctx, st, r, body)
 	case protocol.KindJoin:
 		err = s.join(ctx, st, r, body)
 	default:

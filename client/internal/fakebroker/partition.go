@@ -8,6 +8,7 @@ import (
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // partition is the log and the state machine that all nodes share. It is guarded by Cluster.mu.
@@ -20,6 +21,11 @@ type partition struct {
 	appended  chan struct{} // closed when the log grows or the topic is deleted
 	log       []storedBatch
 	delivered int // bytes of batches sent to consumers
+
+	// The remaining fields are zero unless the partition is compacted.
+	keys        *keyStore
+	lagMillis   int64
+	maintenance *time.Timer
 }
 
 type storedBatch struct {
@@ -57,28 +63,67 @@ func (p *partition) notLeader() *protocol.Error {
 }
 
 // do applies an operation.
-func (p *partition) do(o state.Op) (state.Result, error) {
-	r := p.st.Apply(o)
+func (p *partition) do(o state.Op) (r state.Result, _ error) {
+	if o.ChangesKeys() && p.keys != nil {
+		r = p.applyKeys(o)
+	} else {
+		r = p.st.Apply(o)
+	}
 	if err := r.Err(o); err != nil {
 		return r, err
 	}
 	return r, nil
 }
 
-// append appends a batch if it is the next in its producer's sequence.
-func (p *partition) append(b []byte, h batch.Header) (offset protocol.Offset, duplicate bool, err error) {
-	r, ok := p.st.Append(&h, time.Now().UnixMilli())
-	if err := r.Err(state.Append(b)); err != nil {
-		return 0, false, err
+// append appends a batch if it is the next in its producer's sequence, and returns its acknowledgement.
+func (p *partition) append(b []byte, h batch.Header) (ack wire.ProduceAck, err error) {
+	ack = wire.ProduceAck{BaseSequence: h.BaseSequence, Count: h.Count, Epoch: p.st.Epoch}
+	var r state.Result
+	var appended bool
+	if p.keys == nil {
+		r, appended = p.st.Append(&h, time.Now().UnixMilli())
+	} else {
+		r, appended, err = p.st.AppendKeys(p.writableKeys(), b, &h, time.Now().UnixMilli())
+		must(err)
+		defer p.scheduleMaintenance()
 	}
-	if ok {
+	if err := r.Err(state.Append(b)); err != nil {
+		return ack, err
+	}
+	if appended {
 		stamped := slices.Clone(b)
 		batch.Stamp(stamped, h.BaseOffset, h.Epoch, h.AppendTime)
-		p.log = append(p.log, storedBatch{h, stamped})
-		close(p.appended)
-		p.appended = make(chan struct{})
+		p.store(h, stamped)
 	}
-	return protocol.Offset(r.A), !ok, nil
+	if ack.Rejected = r.Rejected(); ack.Rejected == 0 {
+		ack.BaseOffset, ack.Duplicate = protocol.Offset(r.A), !appended
+	}
+	return ack, nil
+}
+
+// store adds a stamped batch to the log.
+func (p *partition) store(h batch.Header, stamped []byte) {
+	p.log = append(p.log, storedBatch{h, stamped})
+	close(p.appended)
+	p.appended = make(chan struct{})
+}
+
+// start returns the first offset that can be read. The key index of a compacted partition covers all below the log.
+func (p *partition) start() protocol.Offset {
+	if p.keys != nil {
+		return 0
+	}
+	return p.st.Start
+}
+
+// tailOffsetForTime returns the first offset in the log that was appended at or after ms.
+func (p *partition) tailOffsetForTime(ms int64) protocol.Offset {
+	for _, b := range p.log {
+		if b.AppendTime >= ms {
+			return b.BaseOffset
+		}
+	}
+	return p.st.Next
 }
 
 // search returns the index of the first batch that ends after an offset.
@@ -105,7 +150,7 @@ func (p *partition) rebuildState(next protocol.Offset, known func(protocol.Produ
 			p.st.Append(&b.Header, b.AppendTime)
 		}
 	}
-	p.st.Next = next
+	p.st.Next, p.st.Keys = next, old.Keys
 	p.st.Apply(state.SetStart(old.Start))
 	for name, c := range old.Cursors() {
 		p.restoreCursor(name, c)

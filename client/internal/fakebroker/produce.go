@@ -7,8 +7,10 @@ import (
 
 	"github.com/quic-go/quic-go"
 
+	"github.com/trunkline/trunkline/internal/keyindex"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -74,7 +76,7 @@ func (s *session) produce(ctx context.Context, st *quic.Stream, r *frame.Reader,
 		case <-ctx.Done():
 		}
 	}()
-	err = s.batches(st, r, tp)
+	err = s.batches(st, r, tp, open.Conditional)
 	close(stop)
 	<-deposed
 	select {
@@ -90,7 +92,7 @@ func (s *session) produce(ctx context.Context, st *quic.Stream, r *frame.Reader,
 }
 
 // batches appends batches until the stream ends.
-func (s *session) batches(st *quic.Stream, r *frame.Reader, tp protocol.TopicPartition) error {
+func (s *session) batches(st *quic.Stream, r *frame.Reader, tp protocol.TopicPartition, conditional bool) error {
 	for {
 		kind, body, err := r.Next()
 		if errors.Is(err, io.EOF) {
@@ -110,7 +112,7 @@ func (s *session) batches(st *quic.Stream, r *frame.Reader, tp protocol.TopicPar
 		if f := s.n.c.cfg.Produce; f != nil {
 			fault = f(tp, h)
 		}
-		if done, err := s.apply(st, tp, body, h, fault); done {
+		if done, err := s.apply(st, tp, body, h, conditional, fault); done {
 			return err
 		}
 	}
@@ -118,7 +120,7 @@ func (s *session) batches(st *quic.Stream, r *frame.Reader, tp protocol.TopicPar
 
 // apply appends one batch, or not, and answers, or not. It reports whether the stream is over.
 func (s *session) apply(
-	st *quic.Stream, tp protocol.TopicPartition, b []byte, h batch.Header, fault Fault,
+	st *quic.Stream, tp protocol.TopicPartition, b []byte, h batch.Header, conditional bool, fault Fault,
 ) (bool, error) {
 	ack := &wire.ProduceAck{BaseSequence: h.BaseSequence, Count: h.Count}
 	switch fault.Action {
@@ -132,8 +134,10 @@ func (s *session) apply(
 		s.n.c.mu.Lock()
 		var p *partition
 		if p, err = s.led(tp); err == nil {
-			ack.BaseOffset, ack.Duplicate, err = p.append(b, h)
-			ack.Epoch = p.st.Epoch
+			err = p.checkKeyOptions(b, conditional)
+		}
+		if err == nil {
+			*ack, err = p.append(b, h)
 		}
 		s.n.c.mu.Unlock()
 		if err != nil {
@@ -162,4 +166,30 @@ func (s *session) apply(
 		return true, errBreak
 	}
 	return err != nil, nil
+}
+
+// checkKeyOptions refuses a batch whose keys or conditions the topic or the stream does not allow.
+func (p *partition) checkKeyOptions(b []byte, conditional bool) error {
+	if p.keys != nil {
+		writes, err := keyindex.Decode(b, nil)
+		for i := range writes {
+			if writes[i].MayBeRejected() && !conditional {
+				return protocol.Errorf(protocol.CodeInvalidRequest, "a record has a condition or a lease, but its stream was not opened for them")
+			}
+		}
+		return err
+	}
+	if !conditional {
+		return nil
+	}
+	it, err := batch.Records(b, batch.ReadOptions{Checked: true})
+	if err != nil {
+		return err
+	}
+	for r, ok := it.Next(); ok; r, ok = it.Next() {
+		if o, err := attr.ParseKeyOptions(r.Headers); err != nil || o.MayBeRejected() || o.TTLMillis != 0 || o.OwnsPrefix != nil {
+			return protocol.Errorf(protocol.CodeInvalidRequest, "the topic is not compacted, so its records cannot have a condition, lease or time to live")
+		}
+	}
+	return it.Err()
 }

@@ -91,7 +91,7 @@ func (replica) Ready() error { return nil }
 // Bounds implements feed.Partition.
 func (r replica) Bounds() (start, next protocol.Offset) {
 	defer r.lock()()
-	return r.p.st.Start, r.p.st.Next
+	return r.p.start(), r.p.st.Next
 }
 
 // Appended implements feed.Partition.
@@ -107,8 +107,40 @@ func (r replica) Compacted() bool {
 }
 
 // ViewKeys implements feed.Partition.
-func (replica) ViewKeys(func(*keyindex.View) error) error {
-	return protocol.Errorf(protocol.CodeInvalidRequest, "the partition is not compacted")
+func (r replica) ViewKeys(read func(*keyindex.View) error) error {
+	keys, err := r.pinKeys()
+	if err != nil {
+		return err
+	}
+	defer func() {
+		defer r.lock()()
+		keys.views--
+	}()
+	v, err := keyindex.NewView(keys.rows)
+	must(err)
+	return read(v)
+}
+
+// pinKeys returns the key index, which does not change until the caller has decremented its views.
+func (r replica) pinKeys() (*keyStore, error) {
+	defer r.lock()()
+	if _, err := r.p.c.partition(r.p.tp); err != nil {
+		return nil, err
+	}
+	if r.p.keys == nil {
+		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "the partition is not compacted")
+	}
+	r.p.keys.views++
+	return r.p.keys, nil
+}
+
+// ReadIndex implements keyserver.Partition. A node that is stopped or cut off has no majority.
+func (r replica) ReadIndex(context.Context) error {
+	defer r.lock()()
+	if n := r.p.c.nodes[r.node]; r.p.leader != r.node || n.cutOff || n.stopped.Load() {
+		return r.p.notLeader()
+	}
+	return nil
 }
 
 // Read implements feed.Partition.
@@ -117,8 +149,11 @@ func (r replica) Read(from protocol.Offset, maxBytes int, dst []byte) ([]byte, e
 	if _, err := r.p.c.partition(r.p.tp); err != nil {
 		return dst, err
 	}
-	if from < r.p.st.Start || from > r.p.st.Next {
-		return dst, errOutOfRange(from, r.p.st.Start, r.p.st.Next)
+	if from < r.p.start() || from > r.p.st.Next {
+		return dst, errOutOfRange(from, r.p.start(), r.p.st.Next)
+	}
+	if from < r.p.st.Start {
+		return r.p.view().Read(from, r.p.st.Start, maxBytes, dst)
 	}
 	limit := len(dst) + maxBytes
 	for i, b := range r.p.log[r.p.search(from):] {
@@ -133,12 +168,17 @@ func (r replica) Read(from protocol.Offset, maxBytes int, dst []byte) ([]byte, e
 // OffsetForTime implements feed.Partition.
 func (r replica) OffsetForTime(ms int64) (protocol.Offset, error) {
 	defer r.lock()()
-	for _, b := range r.p.log {
-		if b.AppendTime >= ms {
-			return b.BaseOffset, nil
-		}
+	first := r.p.tailOffsetForTime(ms)
+	if r.p.keys == nil {
+		return first, nil
 	}
-	return r.p.st.Next, nil
+	err := r.p.view().Records(0, r.p.st.Start, func(rec *keyindex.Record) bool {
+		if rec.AppendTime >= ms {
+			first = rec.Offset
+		}
+		return rec.AppendTime < ms
+	})
+	return first, err
 }
 
 func errOutOfRange(o, start, next protocol.Offset) error {

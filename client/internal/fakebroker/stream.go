@@ -11,7 +11,7 @@ import (
 	"github.com/trunkline/trunkline/protocol/frame"
 )
 
-// recipient is a consumer of package feed or a worker of package queue.
+// recipient is a consumer of package feed, a worker of package queue or a stream of package keyserver.
 type recipient interface {
 	Wait(context.Context) error
 	Leave()
@@ -26,7 +26,7 @@ type filter interface {
 	handle(ctx context.Context, kind protocol.Kind, body []byte) error
 }
 
-// stream connects a consume, membership or work stream to its recipient.
+// stream connects a consume, membership, work or key stream to its recipient.
 type stream struct {
 	recipient
 	filter

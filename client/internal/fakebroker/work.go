@@ -24,6 +24,9 @@ func (s *session) work(ctx context.Context, st *quic.Stream, r *frame.Reader, bo
 	if err != nil {
 		return err
 	}
+	if p, ok := s.n.c.replica(open.Broker, protocol.TopicPartition{Topic: open.Topic}); ok && p.Compacted() {
+		return protocol.Errorf(protocol.CodeInvalidRequest, "a compacted topic cannot have shared subscriptions")
+	}
 	worker, ok, err := m.queues.Open(ctx, &open)
 	if err != nil {
 		return err
