@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -15,5 +16,35 @@ func TestVerifyNamesAnEarlierRelease(t *testing.T) {
 		_, err := c.Admin().VerifyReplicas(within(t), "")
 		require.ErrorIs(t, err, &protocol.Error{Code: protocol.CodeUnsupported})
 		require.ErrorContains(t, err, "earlier release")
+	})
+}
+
+func TestViewOfOneBroker(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		fc, c, _ := filled(t, 2, 1)
+		fc.CreateTopic("a", 1)
+		topics, err := c.Admin().BrokerTopics(within(t), 2)
+		require.NoError(t, err)
+		require.Len(t, topics, 2)
+		require.Equal(t, []string{"a", "t"}, []string{topics[0].Name, topics[1].Name})
+
+		described, err := c.Admin().ViewOf(2).DescribeTopic(within(t), "t")
+		require.NoError(t, err)
+		require.Len(t, described.Partitions, 2)
+		_, err = c.Admin().ViewOf(2).DescribeTopic(within(t), "missing")
+		require.ErrorIs(t, err, client.ErrTopicNotFound)
+		_, err = c.Admin().ViewOf(9).DescribeTopic(within(t), "t")
+		require.ErrorContains(t, err, "no broker 9")
+	})
+}
+
+// TestAdminCallsThatOlderBrokersLack checks that the caller can tell a missing feature from a failure.
+func TestAdminCallsThatOlderBrokersLack(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		_, c, _ := filled(t, 1, 0)
+		unsupported := &protocol.Error{Code: protocol.CodeUnsupported}
+		require.ErrorIs(t, c.Admin().KeepReplica(within(t), 1, protocol.TopicPartition{}, 2), unsupported)
+		_, err := c.Admin().Quarters(within(t))
+		require.ErrorIs(t, err, unsupported)
 	})
 }

@@ -451,6 +451,53 @@ func TestDeposedLeaderDoesNotResetTheSequence(t *testing.T) {
 	})
 }
 
+// TestLowerEpochIsAcceptedInTheEnd covers a partition that was restored from an older copy, whose epoch stays lower.
+func TestLowerEpochIsAcceptedInTheEnd(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		var restored atomic.Bool
+		fc := start(t, fakebroker.Config{Opened: func(ok *wire.ProduceOpenOK) {
+			if restored.Load() {
+				ok.Epoch--
+			}
+		}})
+		fc.CreateTopic("t", 1)
+		fc.Move("t", 0, 1, true)
+		lost := make(disconnects, 10)
+		p, err := connect(t, fc, client.WithHooks(lost)).Producer(within(t), "t", client.WithDeliveryTimeout(time.Minute))
+		require.NoError(t, err)
+		publish(t, p, 0, 0, 1)
+		restored.Store(true)
+		fc.DropConns(1)
+		lost.await(t, 1)
+		since := time.Now()
+		_, err = p.Publish(t.Context(), record(0, 1))
+		require.NoError(t, err)
+		require.GreaterOrEqual(t, time.Since(since), 30*time.Second)
+		require.Equal(t, sequence(2), values(fc, "t", 0))
+	})
+}
+
+// TestDelayBeyondRetention checks that only strict mode refuses a record that retention may remove before it is due.
+func TestDelayBeyondRetention(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := connect(t, start(t, fakebroker.Config{}))
+		_, err := c.Admin().CreateTopic(within(t), "t", client.TopicSpec{TopicConfig: client.TopicConfig{Retention: time.Hour}})
+		require.NoError(t, err)
+		p, err := c.Producer(within(t), "t")
+		require.NoError(t, err)
+		delay := func(d time.Duration) error {
+			_, err := p.Publish(within(t), client.Record{DeliverAfter: d})
+			return err
+		}
+		require.NoError(t, delay(2*time.Hour))
+		require.NoError(t, c.Admin().SetStrict(within(t), true))
+		require.NoError(t, delay(2*time.Hour), "the client has cached the mode")
+		time.Sleep(10 * time.Second)
+		require.ErrorContains(t, delay(2*time.Hour), "retention of 1h0m0s may remove it")
+		require.NoError(t, delay(time.Minute))
+	})
+}
+
 // disconnects are told of connections that ended: the next one may be there before anybody looks.
 type disconnects chan disconnect
 
