@@ -2,6 +2,7 @@ package queue
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/trunkline/trunkline/internal/state"
@@ -62,9 +63,13 @@ type expiryState struct {
 }
 
 // saveExpiryStates saves each expiryState before a reload. Otherwise workers that bring a different policy at each
-// restart would earn a poison message unlimited refunds.
+// restart would earn a poison message unlimited refunds. The states of messages that have not been read again since the
+// previous reload stay.
 func (q *queue) saveExpiryStates() {
-	q.expiryStates = map[protocol.Offset]expiryState{}
+	if q.expiryStates == nil {
+		q.expiryStates = map[protocol.Offset]expiryState{}
+	}
+	maps.DeleteFunc(q.expiryStates, func(o protocol.Offset, _ expiryState) bool { return q.st.Final(o) })
 	for o, i := range q.items {
 		if i.leaseExpired || i.progress != notStarted {
 			q.expiryStates[o] = expiryState{i.lease, i.progress, i.leaseExpired, i.suspect}

@@ -108,6 +108,27 @@ func TestPoisonMessageEndsAfterBoundedCrashes(t *testing.T) {
 	})
 }
 
+// TestExpiredLeasesAreRememberedBeyondTheReadAhead reloads twice, while the last messages are not in memory.
+func TestExpiredLeasesAreRememberedBeyondTheReadAhead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const total = readAhead + 200
+		c := newCluster(t, 1)
+		for range total / 100 {
+			c.publish(0, slices.Repeat([]batch.Record{text("", "a")}, 100)...)
+		}
+		w := c.worker(total, &wire.Policy{LeaseMillis: 1000}).reporting()
+		w.next(total)
+		w.crash()
+		for reload := range uint32(2) {
+			c.worker(0, &wire.Policy{LeaseMillis: 2000 + reload})
+			time.Sleep(time.Second)
+		}
+		for n, j := range c.worker(total, nil).reporting().next(total) {
+			require.True(t, j.confirm, "message %d", n)
+		}
+	})
+}
+
 // TestWorkerThatDiesOnce: what it had goes out together again. One by one that would take all other workers for a long time.
 func TestWorkerThatDiesOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
