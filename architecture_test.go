@@ -90,7 +90,7 @@ func checkImport(t *testing.T, from, imp string) {
 		}
 	}
 	to, ours := strings.CutPrefix(imp, module)
-	if !ours {
+	if !ours || to == "internal/xslices" { // like the standard library, it is open to all
 		return
 	}
 	for _, rule := range allowed {

@@ -100,8 +100,7 @@ func (c *Config) Set(key, text string) error {
 			field.SetString(text)
 			return
 		}
-		var wrong *KeyError
-		if err = decode([]byte(text), key, "", field.Addr().Interface()); err != nil && !errors.As(err, &wrong) {
+		if err = decode([]byte(text), key, "", field.Addr().Interface()); err != nil && !errors.As(err, new(*KeyError)) {
 			err = keyErrorf(key, "%q: %v", text, err)
 		}
 	})
@@ -119,8 +118,7 @@ func Load(path string, environ []string, flags map[string]string) (Config, error
 		if err != nil {
 			return c, fmt.Errorf("configuration: %w", err)
 		}
-		var wrong *KeyError
-		if err := decode(text, "", path, &c); errors.As(err, &wrong) {
+		if err := decode(text, "", path, &c); errors.As(err, new(*KeyError)) {
 			return c, err
 		} else if err != nil {
 			return c, fmt.Errorf("configuration: %s: %w", path, err)

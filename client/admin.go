@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/client/internal/cluster"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -107,10 +108,7 @@ func (a *Admin) cancelIfDead(ctx context.Context, id protocol.BrokerID) (context
 // brokers lists the brokers of the newest image.
 func (a *Admin) brokers() []protocol.BrokerID {
 	image, _ := a.c.cluster.Image()
-	ids := make([]protocol.BrokerID, 0, len(image.Brokers))
-	for _, b := range image.Brokers {
-		ids = append(ids, b.ID)
-	}
+	ids := xslices.Map(image.Brokers, func(b wire.BrokerInfo) protocol.BrokerID { return b.ID })
 	slices.Sort(ids)
 	return ids
 }

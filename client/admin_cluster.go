@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -58,11 +59,7 @@ func (a *Admin) Moves(ctx context.Context) ([]Move, error) {
 	if err != nil {
 		return nil, fmt.Errorf("trunkline: list moves: %w", a.c.closedOr(err))
 	}
-	out := make([]Move, 0, len(resp.ListMoves.Moves))
-	for _, m := range resp.ListMoves.Moves {
-		out = append(out, moveOf(m))
-	}
-	return out, nil
+	return xslices.Map(resp.ListMoves.Moves, moveOf), nil
 }
 
 // Move is a change in progress to one partition's replicas. The broker Add gains a replica, and the broker Remove loses

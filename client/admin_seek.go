@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -238,10 +239,7 @@ func (c *cursorEditor) change(on []CursorMove, dry bool, of func(CursorMove) wir
 
 // unchanged adds to an error which partitions are as they were, or may be.
 func unchanged(left []protocol.Partition, dry bool, err error) error {
-	var list []string
-	for _, p := range left {
-		list = append(list, strconv.Itoa(int(p)))
-	}
+	list := xslices.Map(left, func(p protocol.Partition) string { return strconv.Itoa(int(p)) })
 	switch {
 	case !dry:
 		return fmt.Errorf("%w; not known to be changed: partitions %s", err, strings.Join(list, ","))

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -231,11 +232,7 @@ func stalledOf(all []wire.HeldSubscription) (out []StalledSubscription) {
 }
 
 func unhealthyOf(all []wire.AilingPartition) []UnhealthyPartition {
-	out := make([]UnhealthyPartition, 0, len(all))
-	for _, p := range all {
-		out = append(out, UnhealthyPartition(p))
-	}
-	return out
+	return xslices.Map(all, func(p wire.AilingPartition) UnhealthyPartition { return UnhealthyPartition(p) })
 }
 
 func (s *BrokerStatus) fillReplicas(w *wire.ClusterStatus) {

@@ -10,6 +10,7 @@ import (
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/payload"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -140,10 +141,7 @@ func (r *run) compare(ctx context.Context) error {
 	if err := fault.Each(ids, func(id int) error { return r.cluster.Stop(ctx, id) }); err != nil {
 		return err
 	}
-	var data []string
-	for _, id := range ids {
-		data = append(data, fault.Data(r.cluster.Dir(), id))
-	}
+	data := xslices.Map(ids, func(id int) string { return fault.Data(r.cluster.Dir(), id) })
 	if r.res.Compared, err = compareReplicas(data, want); err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/trunkline/trunkline/bench/chaos/network"
 	"github.com/trunkline/trunkline/bench/chaos/process"
 	"github.com/trunkline/trunkline/bench/netlab"
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // order is that of the rows in the help and in Words. Schedules are drawn by it, so that a seed means another one if it changes. A row that
@@ -73,11 +74,7 @@ func paceOf(rows []string) rate.Limit {
 }
 
 func scenarioNames() []string {
-	var names []string
-	for _, r := range Scenarios {
-		names = append(names, r.Name)
-	}
-	return names
+	return xslices.Map(Scenarios, func(r fault.Scenario) string { return r.Name })
 }
 
 // Words are names of many rows at once, for --row.

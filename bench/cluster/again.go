@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // UpAgain starts all brokers of a cluster of which none runs, as after a restart of the machine, and waits until all are ready: one
@@ -67,11 +69,7 @@ func (c *Cluster) running() bool {
 
 // ids returns the IDs of all brokers.
 func (c *Cluster) ids() []int {
-	var ids []int
-	for _, b := range c.Brokers() {
-		ids = append(ids, b.ID)
-	}
-	return ids
+	return xslices.Map(c.Brokers(), func(b Broker) int { return b.ID })
 }
 
 func (c *Cluster) waitAllReady(ctx context.Context) error {

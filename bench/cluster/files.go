@@ -17,6 +17,7 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"github.com/trunkline/trunkline/internal/ports"
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // Ports of a broker that has a host for itself.
@@ -88,10 +89,7 @@ func (c *Cluster) writeFiles() error {
 
 // writeContext writes the file for clients, which names all brokers.
 func (c *Cluster) writeContext() error {
-	var addrs []string
-	for _, b := range c.state.Brokers {
-		addrs = append(addrs, cmp.Or(b.FrontListen, b.Listen))
-	}
+	addrs := xslices.Map(c.state.Brokers, func(b Broker) string { return cmp.Or(b.FrontListen, b.Listen) })
 	ca := cmp.Or(c.state.Config["tls.ca"], filepath.Join(c.pki(), "ca.pem"))
 	text, err := json.MarshalIndent(map[string]any{"brokers": addrs, "ca": ca, "token_file": tokenFile}, "", "  ")
 	if err != nil {

@@ -20,6 +20,7 @@ import (
 
 	"github.com/trunkline/trunkline/bench/internal/background"
 	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // ErrEndedAtOnce says that a broker's process was gone before it could be looked at.
@@ -108,12 +109,7 @@ func Processors(brokers int) int { return max(1, runtime.NumCPU()/max(brokers, 1
 // environment does.
 func brokerEnv(environ []string, processors int) []string {
 	out := []string{fmt.Sprintf("GOMAXPROCS=%d", processors)} // of two with the same key the last one counts
-	for _, kv := range environ {
-		if !strings.HasPrefix(kv, "TRUNKLINE_") {
-			out = append(out, kv)
-		}
-	}
-	return out
+	return append(out, xslices.Filter(environ, func(kv string) bool { return !strings.HasPrefix(kv, "TRUNKLINE_") })...)
 }
 
 // WaitReady waits until broker id says that it is ready to serve.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // minGap is the shortest gap that is kept; shorter ones are the ordinary distance between batches.
@@ -100,12 +101,7 @@ func (l *line) advance(offset int64) bool {
 func (l *line) during(t gap, now time.Duration) []gap {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var found []gap
-	for _, g := range l.gaps {
-		if g.to > t.from && g.from < t.to {
-			found = append(found, g)
-		}
-	}
+	found := xslices.Filter(l.gaps, func(g gap) bool { return g.to > t.from && g.from < t.to })
 	if open := (gap{l.last, now}); l.waiting > 0 && open.to > t.from && open.from < t.to {
 		found = append(found, open)
 	}

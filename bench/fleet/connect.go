@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -67,9 +68,7 @@ func (p *play) connect(ctx context.Context, over time.Duration, topic string) er
 	for _, r := range reports {
 		for _, a := range r.Arrivals {
 			p.GaveUp += a.Failed
-			if p.FirstError == "" {
-				p.FirstError = a.Err
-			}
+			p.FirstError = cmp.Or(p.FirstError, a.Err)
 			if a.Came {
 				times = append(times, a.After)
 			}

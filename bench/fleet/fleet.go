@@ -11,6 +11,7 @@ import (
 	"github.com/trunkline/trunkline/bench/driver"
 	"github.com/trunkline/trunkline/bench/drivers"
 	"github.com/trunkline/trunkline/bench/engine"
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // Limits of starting and ending a cluster.
@@ -50,11 +51,7 @@ func scenario(name string) (Scenario, bool) {
 
 // Names returns those of the scenarios.
 func Names() []string {
-	var names []string
-	for _, s := range Scenarios {
-		names = append(names, s.Name)
-	}
-	return names
+	return xslices.Map(Scenarios, func(s Scenario) string { return s.Name })
 }
 
 // Run plays each scenario on each system in turns, on a fresh cluster each time. The result holds what was measured, also if ctx ended,

@@ -4,7 +4,9 @@ import (
 	"context"
 	"time"
 
+	"github.com/trunkline/trunkline/bench/driver"
 	"github.com/trunkline/trunkline/bench/vitals"
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 const (
@@ -51,10 +53,7 @@ func (p *play) level(ctx context.Context) (int64, error) {
 	if err := p.system.Collect(ctx); err != nil {
 		return 0, err
 	}
-	var pids []int
-	for _, n := range p.system.Nodes() {
-		pids = append(pids, n.PID)
-	}
+	pids := xslices.Map(p.system.Nodes(), func(n driver.Node) int { return n.PID })
 	last, err := resident(pids)
 	for end := time.Now().Add(restLimit); err == nil && time.Now().Before(end) && sleepUntil(ctx, time.Now().Add(restTime)); {
 		var now int64

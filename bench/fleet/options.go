@@ -60,9 +60,7 @@ func (o Options) WithDefaults() Options {
 	if len(o.Scenarios) == 0 {
 		o.Scenarios = []string{"connect"}
 	}
-	if o.Processes == 0 {
-		o.Processes = (o.Clients + perProcess - 1) / perProcess
-	}
+	o.Processes = cmp.Or(o.Processes, (o.Clients+perProcess-1)/perProcess)
 	if o.Say == nil {
 		o.Say = func(string, ...any) {}
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/bench/internal/background"
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // answerLimit is how much longer than asked a client process may take to answer.
@@ -133,11 +134,7 @@ func (c *supervisor) live() Live {
 
 // pids are those of the processes.
 func (c *supervisor) pids() []int {
-	pids := make([]int, len(c.workers))
-	for i, w := range c.workers {
-		pids[i] = w.cmd.Process.Pid
-	}
-	return pids
+	return xslices.Map(c.workers, func(w *worker) int { return w.cmd.Process.Pid })
 }
 
 // dismiss lets the clients close, and kills processes that take too long or outlast ctx. It may be called again.

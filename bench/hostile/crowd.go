@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 
 	"github.com/quic-go/quic-go"
+
+	"github.com/trunkline/trunkline/internal/wait"
 )
 
 // Crowd is a number of connections that have made their handshake and say nothing more. A broker does not know who they are, and ends
@@ -99,12 +101,10 @@ func newPass() *pass { return &pass{given: make(chan struct{})} }
 
 // Pop returns the token, if there is one.
 func (p *pass) Pop(string) *quic.ClientToken {
-	select {
-	case <-p.given:
+	if wait.IsClosed(p.given) {
 		return p.token
-	default:
-		return nil
 	}
+	return nil
 }
 
 // Put keeps the first token.

@@ -64,8 +64,7 @@ func (im *Impostor) one(s *quic.Stream, part protocol.Partition, seq protocol.Se
 	open := &wire.ProduceOpen{Topic: im.Topic, Partition: part, Producer: im.Producer, ProducerEpoch: im.Epoch}
 	text := frame.Append(wire.AppendFrame(nil, protocol.KindProduceOpen, open), protocol.KindProduce, b)
 	if _, err := s.Write(text); err != nil {
-		var refused *quic.StreamError
-		if !errors.As(err, &refused) { // the broker may have heard enough already: its answer can be read
+		if _, ok := errors.AsType[*quic.StreamError](err); !ok { // the broker may have heard enough already: its answer can be read
 			return "", err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/vitals"
 	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // How often memory and goroutines are looked at.
@@ -75,10 +76,7 @@ func (w *watch) of(broker int) *Health { return w.health[broker] }
 func (w *watch) String() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	var all []string
-	for _, b := range w.brokers {
-		all = append(all, fmt.Sprintf("%.0f", w.health[b.ID].MaxMiB))
-	}
+	all := xslices.Map(w.brokers, func(b cluster.Broker) string { return fmt.Sprintf("%.0f", w.health[b.ID].MaxMiB) })
 	return strings.Join(all, "/")
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/trunkline/trunkline/bench/chaos"
 	"github.com/trunkline/trunkline/bench/pause"
 	"github.com/trunkline/trunkline/bench/scale"
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // Point is one thing that is asked for.
@@ -110,10 +111,7 @@ func crowd(g *scale.Growth) []Point {
 }
 
 func lanes(sent map[string]float64) string {
-	var words []string
-	for _, lane := range []string{"snapshot", "fetch", "bulk"} {
-		words = append(words, fmt.Sprintf("%s %.0f MB", lane, sent[lane]/1e6))
-	}
+	words := xslices.Map([]string{"snapshot", "fetch", "bulk"}, func(lane string) string { return fmt.Sprintf("%s %.0f MB", lane, sent[lane]/1e6) })
 	return strings.Join(words, ", ")
 }
 
@@ -135,11 +133,6 @@ func Print(w io.Writer, points []Point) error {
 }
 
 // Broken counts the points of safety that do not hold.
-func Broken(points []Point) (n int) {
-	for _, p := range points {
-		if p.Safety && !p.Held {
-			n++
-		}
-	}
-	return n
+func Broken(points []Point) int {
+	return xslices.Count(points, func(p Point) bool { return p.Safety && !p.Held })
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/trunkline/trunkline/bench/report/drawing"
 	"github.com/trunkline/trunkline/bench/results"
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // nines is where a percentile (0 to 100) stands on the scale on which 90, 99 and 99.9 are equally far apart. The 100th stands
@@ -56,11 +57,5 @@ func middle(runs []*results.Run, of func(*results.Run) (float64, bool)) *results
 
 // counting are the runs of a column that are OK.
 func counting(c *results.Column) []*results.Run {
-	var good []*results.Run
-	for _, r := range c.Runs {
-		if r.Verdict == results.OK {
-			good = append(good, r)
-		}
-	}
-	return good
+	return xslices.Filter(c.Runs, func(r *results.Run) bool { return r.Verdict == results.OK })
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // Width is how many columns of a terminal Print fills at most, as long as names are not extremely long.
@@ -86,12 +88,7 @@ func (p *printer) block(b Block) {
 	p.line("%s", title+strings.Repeat("=", max(3, Width-utf8.RuneCountInString(title))))
 	p.wrapped("", b.Doc)
 	p.wrapped("note: ", b.Note)
-	var measured []Column
-	for _, c := range b.Columns {
-		if c.NotMeasured == "" {
-			measured = append(measured, c)
-		}
-	}
+	measured := xslices.Filter(b.Columns, func(c Column) bool { return c.NotMeasured == "" })
 	for i, band := range bands(measured) {
 		if i > 0 {
 			p.line("")

@@ -17,6 +17,7 @@ import (
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -124,17 +125,12 @@ func (r *run) fill(ctx context.Context, bytes int) error {
 }
 
 // astray counts the partitions that another broker leads than the preferred one.
-func (r *run) astray(ctx context.Context) (n int, err error) {
+func (r *run) astray(ctx context.Context) (int, error) {
 	d, err := r.Client.Admin().DescribeTopic(ctx, topic)
 	if err != nil {
 		return 0, err
 	}
-	for _, p := range d.Partitions {
-		if p.Leader != p.Replicas[0] {
-			n++
-		}
-	}
-	return n, nil
+	return xslices.Count(d.Partitions, func(p client.PartitionDescription) bool { return p.Leader != p.Replicas[0] }), nil
 }
 
 // rebalance restarts the first broker and waits until it leads again what it led.

@@ -16,6 +16,7 @@ import (
 	"github.com/trunkline/trunkline/bench/vitals"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // Options say what to do. Zero fields take the defaults of WithDefaults.
@@ -173,12 +174,9 @@ func (r *run) leaderless(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	n := 0
-	for _, p := range d.Partitions {
-		if !slices.ContainsFunc(p.States, func(s client.ReplicaState) bool { return s.Err == nil && s.Leading }) {
-			n++
-		}
-	}
+	n := xslices.Count(d.Partitions, func(p client.PartitionDescription) bool {
+		return !slices.ContainsFunc(p.States, func(s client.ReplicaState) bool { return s.Err == nil && s.Leading })
+	})
 	if n > 0 {
 		return fmt.Errorf("%d of %d partitions have no leader", n, r.opts.Partitions)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/vitals"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // SizesOptions say what Sizes does. Zero fields take the defaults of WithDefaults.
@@ -150,10 +151,7 @@ func median(rounds []Size) Size {
 	}
 	out := rounds[0]
 	for i, figure := range figures(&out) {
-		var values []float64
-		for _, s := range rounds {
-			values = append(values, *figures(&s)[i])
-		}
+		values := xslices.Map(rounds, func(s Size) float64 { return *figures(&s)[i] })
 		*figure = results.Median(values)
 	}
 	return out

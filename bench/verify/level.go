@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // Point is a value at a time since some origin.
@@ -66,11 +68,7 @@ func reduce(points []Point) []Point {
 }
 
 func values(points []Point) []float64 {
-	out := make([]float64, len(points))
-	for i, p := range points {
-		out[i] = p.Value
-	}
-	return out
+	return xslices.Map(points, func(p Point) float64 { return p.Value })
 }
 
 // median returns the middle of the values, 0 of none.

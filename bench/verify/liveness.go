@@ -1,6 +1,7 @@
 package verify
 
 import (
+	"cmp"
 	"sync"
 	"time"
 )
@@ -121,9 +122,7 @@ func (l *Liveness) waited(partition int32, asked, until time.Duration) {
 	}
 	for i := len(l.healthy) - 1; i >= 0; i-- {
 		h := l.healthy[i]
-		if h.end == 0 {
-			h.end = until
-		}
+		h.end = cmp.Or(h.end, until)
 		if h.end < asked {
 			return // and those before it too
 		}

@@ -45,7 +45,6 @@ func openWriter(path string, h fileHeader, from protocol.Offset, pack bool) (*wr
 
 func (w *writer) resume(path string, h fileHeader) error {
 	in, err := newReader(path, w.f, h)
-	var damage *DamageError
 	end := int64(0)
 	for err == nil {
 		end = in.pos
@@ -54,7 +53,7 @@ func (w *writer) resume(path string, h fileHeader) error {
 			w.empty, w.next = false, c.next()
 		}
 	}
-	if !errors.Is(err, io.EOF) && !errors.As(err, &damage) {
+	if !errors.Is(err, io.EOF) && !errors.As(err, new(*DamageError)) {
 		return err
 	}
 	if err := w.f.Truncate(end); err != nil {

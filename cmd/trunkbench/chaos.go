@@ -12,6 +12,7 @@ import (
 	"github.com/trunkline/trunkline/bench/chaos"
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/report"
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 func chaosCommand() *cobra.Command {
@@ -145,12 +146,7 @@ func leavePages(cmd *cobra.Command, dir string, results []*chaos.Result) error {
 
 // verdict returns an error that says what happened, and in how many runs, unless all went well.
 func verdict[R interface{ OK() bool }](what string, results []R) error {
-	broken := 0
-	for _, res := range results {
-		if !res.OK() {
-			broken++
-		}
-	}
+	broken := xslices.Count(results, func(res R) bool { return !res.OK() })
 	if broken > 0 {
 		return fmt.Errorf("%s in %d of %d runs: see above", what, broken, len(results))
 	}

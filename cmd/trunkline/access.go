@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -46,11 +47,7 @@ func listIdentities(ctx context.Context, a *client.Admin) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	names := make([]string, 0, len(access.Identities))
-	for _, id := range access.Identities {
-		names = append(names, id.Name)
-	}
-	return names, nil
+	return xslices.Map(access.Identities, func(id client.Identity) string { return id.Name }), nil
 }
 
 // withIdentity runs a call about an identity. If there is none of the name, the error says which one may be meant.
@@ -211,10 +208,7 @@ func accessList(contextFile *string) *cobra.Command {
 				return err
 			}
 			if wantsJSON(cmd) {
-				rows := make([]identityRow, 0, len(access.Identities))
-				for _, id := range access.Identities {
-					rows = append(rows, newIdentityRow(id))
-				}
+				rows := xslices.Map(access.Identities, newIdentityRow)
 				return printJSON(cmd.OutOrStdout(), map[string]any{"access_control": access.On, "strict": access.Strict, "identities": rows})
 			}
 			now := time.Now()
@@ -231,12 +225,7 @@ func accessList(contextFile *string) *cobra.Command {
 
 // credentialSummary says by how many credentials an identity is let in.
 func credentialSummary(id client.Identity, now time.Time) string {
-	good := 0
-	for _, c := range id.Credentials {
-		if c.Expires.IsZero() || c.Expires.After(now) {
-			good++
-		}
-	}
+	good := xslices.Count(id.Credentials, func(c client.Credential) bool { return c.Expires.IsZero() || c.Expires.After(now) })
 	text := fmt.Sprint(good)
 	if over := len(id.Credentials) - good; over > 0 {
 		text += fmt.Sprintf(" (%d expired)", over)
@@ -250,10 +239,7 @@ func credentialSummary(id client.Identity, now time.Time) string {
 // summariseRules are the first rules in words.
 func summariseRules(rules []client.Rule) string {
 	const most = 3
-	words := make([]string, 0, most)
-	for _, r := range rules[:min(len(rules), most)] {
-		words = append(words, ruleText(r))
-	}
+	words := xslices.Map(rules[:min(len(rules), most)], ruleText)
 	text := cmp.Or(strings.Join(words, ", "), "-")
 	if more := len(rules) - most; more > 0 {
 		text += fmt.Sprintf(" and %d more", more)

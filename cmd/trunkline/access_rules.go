@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -94,10 +95,7 @@ func parseRule(command string, args []string) (client.Rule, error) {
 
 // shellArgs is arguments as one writes them in a shell.
 func shellArgs(args []string) string {
-	words := make([]string, 0, len(args))
-	for _, a := range args {
-		words = append(words, quotePattern(a))
-	}
+	words := xslices.Map(args, quotePattern)
 	return strings.Join(words, " ")
 }
 

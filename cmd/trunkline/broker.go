@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -76,6 +77,10 @@ type moveRow struct {
 	Undo      bool   `json:"undo"`
 }
 
+func newMoveRow(m client.Move, names map[protocol.TopicID]string) moveRow {
+	return moveRow{m.ID, names[m.Topic], uint32(m.Partition), uint64(m.Add), uint64(m.Remove), m.Undo}
+}
+
 func brokerMoves(contextFile *string) *cobra.Command {
 	return withJSON(&cobra.Command{
 		Use: "moves", Short: "List replica moves in progress; `cluster plan` shows their progress", Args: cobra.NoArgs,
@@ -88,10 +93,7 @@ func brokerMoves(contextFile *string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			rows := make([]moveRow, 0, len(moves))
-			for _, m := range moves {
-				rows = append(rows, moveRow{m.ID, names[m.Topic], uint32(m.Partition), uint64(m.Add), uint64(m.Remove), m.Undo})
-			}
+			rows := xslices.Map(moves, func(m client.Move) moveRow { return newMoveRow(m, names) })
 			return list(cmd, "MOVE\tTOPIC\tPARTITION\tTO\tFROM\tUNDONE", rows, func(r moveRow) string {
 				return fmt.Sprintf("%d\t%s\t%d\t%s\t%s\t%t", r.ID, r.Topic, r.Partition, orNone(r.Add), orNone(r.Remove), r.Undo)
 			})

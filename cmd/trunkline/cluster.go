@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 type peerRow struct {
@@ -56,10 +57,7 @@ func clusterCommand(contextFile *string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			rows := make([]brokerRow, 0, len(brokers))
-			for _, b := range brokers {
-				rows = append(rows, newBrokerRow(b))
-			}
+			rows := xslices.Map(brokers, newBrokerRow)
 			if wantsJSON(cmd) {
 				return printJSON(cmd.OutOrStdout(), map[string]any{"brokers": rows})
 			}
@@ -104,9 +102,6 @@ func (r brokerRow) clients() string {
 }
 
 func (r brokerRow) peerStates() string {
-	words := make([]string, 0, len(r.Peers))
-	for _, p := range r.Peers {
-		words = append(words, fmt.Sprintf("%d %s", p.Broker, p.State))
-	}
+	words := xslices.Map(r.Peers, func(p peerRow) string { return fmt.Sprintf("%d %s", p.Broker, p.State) })
 	return strings.Join(words, ", ")
 }

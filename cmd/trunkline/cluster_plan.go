@@ -17,12 +17,7 @@ import (
 
 // movingRow is a move under way.
 type movingRow struct {
-	ID        uint64 `json:"id"`
-	Topic     string `json:"topic"`
-	Partition uint32 `json:"partition"`
-	Add       uint64 `json:"add"`
-	Remove    uint64 `json:"remove"`
-	Undo      bool   `json:"undo"`
+	moveRow
 	Leader    uint64 `json:"leader"`
 	Step      string `json:"step"`
 	SinceMS   int64  `json:"since_ms"`
@@ -91,8 +86,7 @@ func newPlanReport(p *client.Plan, names map[protocol.TopicID]string) planReport
 	r := planReport{Moves: []movingRow{}, Next: []stepRow{}, LeftOut: p.LeftOut, Notes: p.Notes, Planner: uint64(p.Planner), Guessed: p.Guessed}
 	for _, m := range p.Moves {
 		r.Moves = append(r.Moves, movingRow{
-			ID: m.ID, Topic: names[m.Topic], Partition: uint32(m.Partition), Add: uint64(m.Add), Remove: uint64(m.Remove), Undo: m.Undo,
-			Leader: uint64(m.Leader), Step: m.Step, SinceMS: m.Since.Milliseconds(),
+			moveRow: newMoveRow(m.Move, names), Leader: uint64(m.Leader), Step: m.Step, SinceMS: m.Since.Milliseconds(),
 			Entries: m.Last, Copied: m.Match, Bytes: m.Bytes, BytesHere: m.Copied,
 		})
 	}

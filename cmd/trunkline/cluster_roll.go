@@ -14,6 +14,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/cmd/internal/health"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -255,10 +256,7 @@ func (r *roller) abortError(id protocol.BrokerID, state string, err error) error
 	slices.Sort(done)
 	again := "run the same command again"
 	if len(done) > 0 {
-		words := make([]string, 0, len(done))
-		for _, d := range done {
-			words = append(words, fmt.Sprint(uint64(d)))
-		}
+		words := xslices.Map(done, func(d protocol.BrokerID) string { return fmt.Sprint(uint64(d)) })
 		again += " with --skip " + strings.Join(words, ",")
 	}
 	return fmt.Errorf("the roll stopped at broker %d (%s): %w\nTo continue, %s. Otherwise, if broker %[1]d is drained, run `trunkline broker undrain %[1]d`",

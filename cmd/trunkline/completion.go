@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // completionTimeout bounds how long somebody who pressed the tab key waits.
@@ -93,18 +94,10 @@ func subscriptionsOf(topic string) func(context.Context, *client.Admin) ([]strin
 
 func listTopics(ctx context.Context, a *client.Admin) ([]string, error) {
 	topics, err := a.ListTopics(ctx)
-	names := make([]string, 0, len(topics))
-	for _, t := range topics {
-		names = append(names, t.Name)
-	}
-	return names, err
+	return xslices.Map(topics, func(t client.Topic) string { return t.Name }), err
 }
 
 func listBrokers(ctx context.Context, a *client.Admin) ([]string, error) {
 	brokers, err := a.ClusterStatus(ctx)
-	ids := make([]string, 0, len(brokers))
-	for _, b := range brokers {
-		ids = append(ids, strconv.FormatUint(uint64(b.ID), 10))
-	}
-	return ids, err
+	return xslices.Map(brokers, func(b client.BrokerStatus) string { return strconv.FormatUint(uint64(b.ID), 10) }), err
 }

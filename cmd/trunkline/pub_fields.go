@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // checkSeparator refuses a --field-sep with which most lines have no key while another one gives each line one: files with semicolons look
@@ -14,12 +16,7 @@ func (f pubFlags) checkSeparator(lines [][]byte, res *pubResult) error {
 	if len(lines) == 0 {
 		return nil
 	}
-	fit := 0 // the separator may also occur in texts
-	for _, line := range lines {
-		if field(line, max(f.keyField, 2), f.fieldSep) != nil {
-			fit++
-		}
-	}
+	fit := xslices.Count(lines, func(line []byte) bool { return field(line, max(f.keyField, 2), f.fieldSep) != nil }) // the separator may also occur in texts
 	if 2*fit >= len(lines) {
 		return nil
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/cmd/internal/jsonrecord"
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // queueRow is what only shared subscriptions have.
@@ -142,10 +143,7 @@ func subscriptionParked(contextFile *string) *cobra.Command {
 			if err != nil {
 				return addListHint("trunkline subscription list "+args[0], err)
 			}
-			rows := make([]parkedRow, 0, len(keys))
-			for _, k := range keys {
-				rows = append(rows, newParkedRow(k))
-			}
+			rows := xslices.Map(keys, newParkedRow)
 			slices.SortFunc(rows, func(a, b parkedRow) int {
 				return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.Partition, b.Partition))
 			})

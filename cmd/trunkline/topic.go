@@ -14,6 +14,7 @@ import (
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
 	"github.com/trunkline/trunkline/internal/bytesize"
 	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -187,10 +188,7 @@ func topicList(contextFile *string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			rows := make([]topicRow, 0, len(topics))
-			for _, t := range topics {
-				rows = append(rows, newTopicRow(t))
-			}
+			rows := xslices.Map(topics, newTopicRow)
 			return list(cmd, "TOPIC\tPARTITIONS\tREPLICAS\tRETENTION\tRETENTION BYTES", rows, func(r topicRow) string {
 				return fmt.Sprintf("%s\t%d\t%d\t%s\t%d", r.Name, r.Partitions, r.Replicas, r.Retention, r.RetentionBytes)
 			})
@@ -242,10 +240,7 @@ func topicDescribe(contextFile *string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			rows := make([]partitionRow, 0, len(t.Partitions))
-			for _, p := range t.Partitions {
-				rows = append(rows, newPartitionRow(p))
-			}
+			rows := xslices.Map(t.Partitions, newPartitionRow)
 			missing := map[protocol.Partition]string{}
 			for _, p := range t.Partitions {
 				if why := leaderlessReason(p); why != "" {
@@ -256,10 +251,7 @@ func topicDescribe(contextFile *string) *cobra.Command {
 			if len(missing) == 0 && err != nil {
 				return err
 			}
-			subscriptions := make([]subscriptionRow, 0, len(lags))
-			for _, l := range lags {
-				subscriptions = append(subscriptions, newSubscriptionRow(t.Name, l))
-			}
+			subscriptions := xslices.Map(lags, func(l client.SubscriptionLag) subscriptionRow { return newSubscriptionRow(t.Name, l) })
 			if len(missing) > 0 {
 				defer func() {
 					err = errors.Join(err, fmt.Errorf("offsets are unknown or incomplete: %s", joinReasons(missing)))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -69,11 +70,7 @@ func (q *queue) outboxEntry(o protocol.Offset) outboxEntry {
 }
 
 func (q *queue) outboxEntries(offsets []protocol.Offset) []outboxEntry {
-	all := make([]outboxEntry, len(offsets))
-	for n, o := range offsets {
-		all[n] = q.outboxEntry(o)
-	}
-	return all
+	return xslices.Map(offsets, func(o protocol.Offset) outboxEntry { return q.outboxEntry(o) })
 }
 
 func offsetsOf(all []outboxEntry) []protocol.Offset {

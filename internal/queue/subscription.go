@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -85,10 +86,7 @@ func (m *Manager) Workers(topic protocol.TopicID, subscription string) []string 
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	names := make([]string, len(s.workers))
-	for i, w := range s.workers {
-		names[i] = w.name
-	}
+	names := xslices.Map(s.workers, func(w *Worker) string { return w.name })
 	slices.Sort(names)
 	return names
 }

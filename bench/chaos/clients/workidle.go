@@ -11,6 +11,7 @@ import (
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/worker"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // idleLimits are the bounds of the check that no worker is idle while a message is ready.
@@ -69,10 +70,7 @@ func idleTimes(waits []interval, grace int64) []interval {
 
 // excusedTimes returns when a disturbance, or the recovery from it, may have delayed messages.
 func excusedTimes(disturbances []interval, recovery int64) []interval {
-	var excused []interval
-	for _, d := range disturbances {
-		excused = append(excused, interval{d.from, min(d.to, ongoing-recovery) + recovery})
-	}
+	excused := xslices.Map(disturbances, func(d interval) interval { return interval{d.from, min(d.to, ongoing-recovery) + recovery} })
 	return union(excused)
 }
 

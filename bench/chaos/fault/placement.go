@@ -11,6 +11,7 @@ import (
 	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -62,12 +63,7 @@ func spreadOver(topics []client.Topic, brokers []cluster.Broker) error {
 func LedBy(topics []client.Topic, brokers ...int) (n int64) {
 	for _, t := range topics {
 		for _, p := range t.Partitions {
-			there := 0
-			for _, b := range p.Replicas {
-				if slices.Contains(brokers, int(b)) {
-					there++
-				}
-			}
+			there := xslices.Count(p.Replicas, func(b protocol.BrokerID) bool { return slices.Contains(brokers, int(b)) })
 			if there > len(p.Replicas)/2 {
 				n++
 			}

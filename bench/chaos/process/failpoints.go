@@ -10,6 +10,7 @@ import (
 	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/failpoints"
 	"github.com/trunkline/trunkline/bench/testbed"
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // blow is one rule that acts once, and what it is to end.
@@ -74,11 +75,7 @@ func leaderBlows() []blow {
 }
 
 func panics(points ...string) []blow {
-	var blows []blow
-	for _, p := range points {
-		blows = append(blows, blow{point: p, rule: "panic,count=1"})
-	}
-	return blows
+	return xslices.Map(points, func(p string) blow { return blow{point: p, rule: "panic,count=1"} })
 }
 
 func (f *strike) Inject(ctx context.Context, c *cluster.Cluster, victims []int) error {

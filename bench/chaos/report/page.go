@@ -15,6 +15,7 @@ import (
 	"github.com/trunkline/trunkline/bench/observe"
 	"github.com/trunkline/trunkline/bench/pause"
 	"github.com/trunkline/trunkline/bench/report/drawing"
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 var (
@@ -195,10 +196,7 @@ func docOf(name string) string {
 
 // name is that of the rows that were mixed.
 func (r *Run) name() string {
-	var names []string
-	for _, row := range r.Rows {
-		names = append(names, row.Name)
-	}
+	names := xslices.Map(r.Rows, func(row chaos.ScenarioResult) string { return row.Name })
 	if len(names) == 0 {
 		return "no fault"
 	}

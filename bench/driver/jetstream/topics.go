@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -87,12 +88,7 @@ func settled(c *jetstream.ClusterInfo, replicas int) bool {
 	if c == nil || c.Leader == "" || len(c.Replicas) != replicas-1 {
 		return false
 	}
-	for _, r := range c.Replicas {
-		if !r.Current || r.Offline {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(c.Replicas, func(r *jetstream.PeerInfo) bool { return !r.Current || r.Offline })
 }
 
 // DeleteTopic removes the streams, and with them their consumers.

@@ -80,8 +80,7 @@ func (c *consumer) poll(ctx context.Context) {
 // fatal returns the first error that the client does not mend by itself: connections and groups it does.
 func fatal(fetches kgo.Fetches) error {
 	for _, e := range fetches.Errors() {
-		var refused *kerr.Error
-		if errors.As(e.Err, &refused) && !refused.Retriable {
+		if refused, ok := errors.AsType[*kerr.Error](e.Err); ok && !refused.Retriable {
 			return fmt.Errorf("partition %d: %w", e.Partition, e.Err)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // The names of profiles that others refer to.
@@ -33,11 +34,7 @@ var profiles = []profile{
 
 // Profiles returns the ways to run Kafka, the usual one first.
 func (Driver) Profiles() []driver.Profile {
-	var all []driver.Profile
-	for _, p := range profiles {
-		all = append(all, driver.Profile{Name: p.name, Doc: p.doc})
-	}
-	return all
+	return xslices.Map(profiles, func(p profile) driver.Profile { return driver.Profile{Name: p.name, Doc: p.doc} })
 }
 
 func findProfile(name string) (profile, error) {

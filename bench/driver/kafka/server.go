@@ -20,6 +20,7 @@ import (
 
 	"github.com/trunkline/trunkline/bench/driver"
 	"github.com/trunkline/trunkline/bench/driver/nodes"
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // jvm are the options of the distribution's kafka-server-start.sh.
@@ -122,10 +123,7 @@ func (c *cluster) settings() []driver.Setting {
 }
 
 func (c *cluster) properties(n node) string {
-	var voters []string
-	for _, m := range c.nodes {
-		voters = append(voters, fmt.Sprintf("127.0.0.1:%d", m.controller))
-	}
+	voters := xslices.Map(c.nodes, func(m node) string { return fmt.Sprintf("127.0.0.1:%d", m.controller) })
 	var b strings.Builder
 	for _, s := range c.settings() {
 		fmt.Fprintf(&b, "%s=%s\n", s.Key, s.Value)
@@ -149,10 +147,7 @@ func (c *cluster) properties(n node) string {
 
 // format writes the storage of all nodes side by side: each takes a JVM's start.
 func (c *cluster) format(ctx context.Context) error {
-	var voters []string
-	for _, n := range c.nodes {
-		voters = append(voters, fmt.Sprintf("%d@127.0.0.1:%d:%s", n.id, n.controller, n.storage))
-	}
+	voters := xslices.Map(c.nodes, func(n node) string { return fmt.Sprintf("%d@127.0.0.1:%d:%s", n.id, n.controller, n.storage) })
 	done := make(chan error, len(c.nodes))
 	for _, n := range c.nodes {
 		go func() {

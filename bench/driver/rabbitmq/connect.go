@@ -145,24 +145,18 @@ func (p *pool) connection(ctx context.Context, i int) (*connection, error) {
 }
 
 // cut breaks all connections, so that nothing waits for an answer any more.
-func (p *pool) cut() {
-	for i := range p.links {
-		l := &p.links[i]
-		l.mu.Lock()
-		if l.conn != nil {
-			_ = l.conn.raw.Close()
-		}
-		l.mu.Unlock()
-	}
-}
+func (p *pool) cut() { p.each(func(c *connection) { _ = c.raw.Close() }) }
 
 // close ends all connections. Nobody may open channels any more.
-func (p *pool) close(ctx context.Context) {
+func (p *pool) close(ctx context.Context) { p.each(func(c *connection) { c.close(ctx) }) }
+
+// each calls f for every connection, with its link locked.
+func (p *pool) each(f func(*connection)) {
 	for i := range p.links {
 		l := &p.links[i]
 		l.mu.Lock()
 		if l.conn != nil {
-			l.conn.close(ctx)
+			f(l.conn)
 		}
 		l.mu.Unlock()
 	}

@@ -6,6 +6,8 @@ import (
 	"gonum.org/v1/plot"
 	"gonum.org/v1/plot/vg"
 	"gonum.org/v1/plot/vg/draw"
+
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // PanelHeight is the least height of one of several panels.
@@ -26,10 +28,7 @@ func Panel(title string) *plot.Plot {
 
 // Column draws plots below each other with their axes in line. They are equally high, or as the shares are to each other.
 func Column(c draw.Canvas, panels []*plot.Plot, shares ...float64) {
-	rows := make([][]*plot.Plot, len(panels))
-	for i, p := range panels {
-		rows[i] = []*plot.Plot{p}
-	}
+	rows := xslices.Map(panels, func(p *plot.Plot) []*plot.Plot { return []*plot.Plot{p} })
 	tiles := plot.Align(rows, draw.Tiles{Rows: len(panels), Cols: 1, PadY: panelGap}, c)
 	total, top := 0.0, c.Max.Y
 	for _, s := range shares {

@@ -17,6 +17,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/partition"
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -169,11 +170,7 @@ func (c *Controller) Get(tp protocol.TopicPartition) (*partition.Partition, bool
 // All returns every local replica that runs, in no order.
 func (c *Controller) All() []*partition.Partition {
 	running := c.running()
-	out := make([]*partition.Partition, len(running))
-	for i, r := range running {
-		out[i] = r.partition()
-	}
-	return out
+	return xslices.Map(running, func(r *replica) *partition.Partition { return r.partition() })
 }
 
 // Ready reports whether all replicas that the metadata placed here were started, once it was known to be current.

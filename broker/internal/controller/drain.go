@@ -12,6 +12,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
 	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -66,10 +67,7 @@ func (c *Controller) WithoutSuccessor() string {
 
 // names names replicas as topic/partition, at most maxLeft of them.
 func names(replicas []*replica) string {
-	all := make([]string, len(replicas))
-	for i, r := range replicas {
-		all[i] = fmt.Sprintf("%s/%d", r.spec().topic, r.spec().tp.Partition)
-	}
+	all := xslices.Map(replicas, func(r *replica) string { return fmt.Sprintf("%s/%d", r.spec().topic, r.spec().tp.Partition) })
 	slices.Sort(all)
 	if more := len(all) - maxLeft; more > 0 {
 		all = append(all[:maxLeft], fmt.Sprintf("%d more", more))

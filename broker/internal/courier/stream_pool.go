@@ -90,8 +90,7 @@ func (s *streamPool) open(ctx context.Context, leader protocol.BrokerID, at stre
 func (s *streamPool) append(ctx context.Context, leader protocol.BrokerID, at streamKey, base protocol.Sequence, b []byte) error {
 	if st := s.get(at, leader); st != nil {
 		err := s.send(ctx, at, st, b)
-		var pe *protocol.Error
-		if err == nil || errors.As(err, &pe) || ctx.Err() != nil {
+		if err == nil || errors.As(err, new(*protocol.Error)) || ctx.Err() != nil {
 			return err
 		} // else the stream ended while nobody used it
 	}
@@ -111,8 +110,7 @@ func (s *streamPool) send(ctx context.Context, at streamKey, st *stream, b []byt
 	unlink := context.AfterFunc(ctx, func() { st.Reset(protocol.CodeClosing) })
 	_, unsent := st.Write(frame.Append(nil, protocol.KindProduce, b))
 	err := st.readAck() // a refusal tells more than that nobody read on
-	var pe *protocol.Error
-	if unsent != nil && !errors.As(err, &pe) {
+	if unsent != nil && !errors.As(err, new(*protocol.Error)) {
 		err = unsent
 	}
 	if unlink() && err == nil {

@@ -4,6 +4,8 @@ import (
 	"log/slog"
 	"slices"
 	"time"
+
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 const (
@@ -47,12 +49,7 @@ func agree(own clockReading, others []clockReading, left bool) Clocks {
 	if c.Ahead.Abs() <= tolerance {
 		c.Ahead, c.agreed = 0, own
 	}
-	near := 0
-	for _, r := range all {
-		if time.Duration(r-c.agreed).Abs() <= ClockTolerance {
-			near++
-		}
-	}
+	near := xslices.Count(all, func(r clockReading) bool { return time.Duration(r-c.agreed).Abs() <= ClockTolerance })
 	if c.Known = 2*near > n; !c.Known {
 		c.Ahead, c.Apart = 0, time.Duration(all[n-1]-all[0])
 	}

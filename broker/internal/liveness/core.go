@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -496,12 +497,7 @@ func (c *core) alive(now time.Time, b protocol.BrokerID) bool {
 }
 
 func (c *core) hearsMajority(now time.Time, replicas []protocol.BrokerID) bool {
-	n := 0
-	for _, r := range replicas {
-		if c.alive(now, r) {
-			n++
-		}
-	}
+	n := xslices.Count(replicas, func(r protocol.BrokerID) bool { return c.alive(now, r) })
 	return n > len(replicas)/2
 }
 

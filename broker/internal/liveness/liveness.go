@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -355,11 +356,7 @@ func (d *Detector) PeerUp(b protocol.BrokerID, boot [16]byte) {
 func (d *Detector) Views() []View {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	out := make([]View, 0, len(d.core.ids))
-	for _, id := range d.core.ids {
-		out = append(out, d.core.peers[id].view())
-	}
-	return out
+	return xslices.Map(d.core.ids, func(id protocol.BrokerID) View { return d.core.peers[id].view() })
 }
 
 // View returns what is believed of b; ok is false if it is not watched.

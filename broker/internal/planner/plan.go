@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/meta"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -206,12 +207,7 @@ func (p *plan) act(x partition, a Action) {
 
 // movable reports whether a majority of the voters is alive.
 func (p *plan) movable(x partition) bool {
-	alive := 0
-	for _, r := range x.Replicas {
-		if p.alive(r.Broker) {
-			alive++
-		}
-	}
+	alive := xslices.Count(x.Replicas, func(r meta.Replica) bool { return p.alive(r.Broker) })
 	return alive > len(x.Replicas)/2
 }
 

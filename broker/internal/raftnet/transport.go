@@ -1,6 +1,7 @@
 package raftnet
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -101,12 +102,8 @@ func (n *Network) Deliver(batch pb.MessageBatch) {
 	if t == nil {
 		return
 	}
-	if batch.DeploymentId == 0 {
-		batch.DeploymentId = t.deployment
-	}
-	if batch.BinVer == 0 {
-		batch.BinVer = raftio.TransportBinVersion
-	}
+	batch.DeploymentId = cmp.Or(batch.DeploymentId, t.deployment)
+	batch.BinVer = cmp.Or(batch.BinVer, raftio.TransportBinVersion)
 	t.messages(batch)
 }
 

@@ -69,9 +69,8 @@ func (c *Client) Open(ctx context.Context, to protocol.BrokerID, open []byte) (*
 	c.r.cancelWhenDead(ctx, to, 0, cancel)
 	st, first, err := c.open(ctx, to, open)
 	result := "ok"
-	var pe *protocol.Error
 	switch {
-	case errors.As(err, &pe):
+	case errors.As(err, new(*protocol.Error)):
 		result = "refused"
 	case errors.Is(err, ErrUnsupported):
 		result = "unsupported"
@@ -102,8 +101,7 @@ func (c *Client) open(ctx context.Context, to protocol.BrokerID, open []byte) (*
 		return st, first, nil
 	}
 	st.Release()
-	var pe *protocol.Error
-	if !errors.As(err, &pe) && ctx.Err() == nil {
+	if _, ok := errors.AsType[*protocol.Error](err); !ok && ctx.Err() == nil {
 		c.dropSession(to, at) // the broker may have ended the client there: the next stream greets it again
 	}
 	return nil, nil, err

@@ -143,9 +143,8 @@ func (l *Log) locate(f storefs.File, t *target, scratch []byte) (pos int64, h ba
 		e, ierr := l.lookup(t, scratch)
 		if ierr == nil {
 			pos, h, ok, err = s.find(int64(e.pos), e.offset, t.key.from(e))
-			var damage *CorruptionError
 			switch {
-			case err == nil && (ok || t.key.byTime && pos == t.size), err != nil && !errors.As(err, &damage):
+			case err == nil && (ok || t.key.byTime && pos == t.size), err != nil && !errors.As(err, new(*CorruptionError)):
 				return pos, h, ok, err
 			}
 		}

@@ -205,9 +205,8 @@ func (m *repairer) repair() error {
 		return err
 	}
 	for {
-		var damage *CorruptionError
 		m.at, err = m.s.scan(m.at, m.t.next, true, nil)
-		if err != nil && !errors.As(err, &damage) {
+		if err != nil && !errors.As(err, new(*CorruptionError)) {
 			return err
 		}
 		if m.at.next == m.t.next {
@@ -262,13 +261,12 @@ func (m *repairer) replaceOne(b []byte, h *batch.Header) error {
 	if err == nil {
 		err = m.s.body(m.at.pos, &own)
 	}
-	var damage *CorruptionError
 	switch {
 	case err == nil && own.Length != h.Length:
 		return m.mismatch("a good batch of %d bytes is here, the other replica's has %d: the replicas differ", own.Length, h.Length)
 	case err == nil:
 		return nil
-	case !errors.As(err, &damage):
+	case !errors.As(err, new(*CorruptionError)):
 		return err
 	}
 	if err := m.write(b); err != nil {

@@ -117,11 +117,7 @@ func (m *Mem) RemoveAll(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	name = path.Clean(filepath.ToSlash(name))
-	for p := range m.names {
-		if p == name || strings.HasPrefix(p, name+"/") {
-			delete(m.names, p)
-		}
-	}
+	maps.DeleteFunc(m.names, func(p string, _ *node) bool { return p == name || strings.HasPrefix(p, name+"/") })
 	return nil
 }
 
@@ -195,11 +191,7 @@ func (m *Mem) SyncDir(dir string) error {
 	if n, ok := m.names[dir]; !ok || !n.dir {
 		return memError("sync", dir, fs.ErrNotExist)
 	}
-	for p := range m.durable {
-		if path.Dir(p) == dir && p != dir && m.names[p] == nil {
-			delete(m.durable, p)
-		}
-	}
+	maps.DeleteFunc(m.durable, func(p string, _ *node) bool { return path.Dir(p) == dir && p != dir && m.names[p] == nil })
 	for _, p := range m.children(dir) {
 		m.durable[p] = m.names[p]
 	}

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 const (
@@ -104,11 +106,7 @@ func lookUp(ctx context.Context, addr string) ([]netip.AddrPort, error) {
 	if err == nil && len(ips) == 0 {
 		err = errors.New("no such host: " + host)
 	}
-	at := make([]netip.AddrPort, 0, len(ips))
-	for _, ip := range ips {
-		at = append(at, netip.AddrPortFrom(ip.Unmap(), uint16(port)))
-	}
-	return at, err
+	return xslices.Map(ips, func(ip netip.Addr) netip.AddrPort { return netip.AddrPortFrom(ip.Unmap(), uint16(port)) }), err
 }
 
 // connected notes which address of a name led to a broker.

@@ -212,8 +212,7 @@ func (c *Cluster) session(
 		c.watch(ctx, cancel, f, cn, l.Broker)
 	}()
 	progress, err := session(ctx, cn, l)
-	var stop *stopError
-	if cause := context.Cause(ctx); cause != nil && !errors.As(err, &stop) {
+	if cause := context.Cause(ctx); cause != nil && !errors.As(err, new(*stopError)) {
 		err = cause // what the session returned is only its echo
 	}
 	cancel(nil)

@@ -22,6 +22,7 @@ import (
 	"github.com/trunkline/trunkline/internal/ports"
 	"github.com/trunkline/trunkline/internal/simnet"
 	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -222,11 +223,7 @@ func (c *Cluster) TLS() *tls.Config {
 func (c *Cluster) Addrs() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var list []string
-	for _, id := range slices.Sorted(maps.Keys(c.nodes)) {
-		list = append(list, c.nodes[id].addr)
-	}
-	return list
+	return xslices.Map(slices.Sorted(maps.Keys(c.nodes)), func(id protocol.BrokerID) string { return c.nodes[id].addr })
 }
 
 // Close kills all nodes and waits for their goroutines.
@@ -408,12 +405,7 @@ func (c *Cluster) Announce(topic string) {
 func (c *Cluster) FailOver(from protocol.BrokerID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var to []protocol.BrokerID
-	for _, id := range slices.Sorted(maps.Keys(c.nodes)) {
-		if id != from && c.nodes[id].up() {
-			to = append(to, id)
-		}
-	}
+	to := xslices.Filter(slices.Sorted(maps.Keys(c.nodes)), func(id protocol.BrokerID) bool { return id != from && c.nodes[id].up() })
 	var moved []*partition
 	for _, t := range c.topics {
 		for _, p := range t.parts {

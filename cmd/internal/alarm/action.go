@@ -1,6 +1,7 @@
 package alarm
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -30,9 +31,7 @@ func (b *State) Act(now time.Time, do Action) (Event, error) {
 	if a == nil || !a.Active() && a.Shelved == nil {
 		return Event{}, protocol.Errorf(protocol.CodeNotFound, "no alarm %q", do.Alarm)
 	}
-	if do.By == "" {
-		do.By = "somebody" // events of the cluster have no name
-	}
+	do.By = cmp.Or(do.By, "somebody") // events of the cluster have no name
 	e := Event{Kind: do.Kind, Time: now, By: do.By, Comment: do.Comment, Alarm: a.Alarm}
 	mark := Annotation{do.By, now, do.Comment}
 	switch {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -100,9 +101,5 @@ func (s *lagPoller) fetch(ctx context.Context, t *topicLag, atOnce bool) {
 func (s *lagPoller) read(topics []*topicLag) []topicLag {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out := make([]topicLag, len(topics))
-	for i, t := range topics {
-		out[i] = *t
-	}
-	return out
+	return xslices.Map(topics, func(t *topicLag) topicLag { return *t })
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -147,10 +148,7 @@ func (v *topicView) add(p *client.PartitionDescription) {
 // their return would look like a burst.
 func (v *topicView) addRates(m *responseCache, id protocol.TopicID) {
 	counter := fmt.Sprintln(id, v.Leaderless)
-	next := make([]uint64, len(v.Parts))
-	for i, p := range v.Parts {
-		next[i] = uint64(p.Next)
-	}
+	next := xslices.Map(v.Parts, func(p partitionRow) uint64 { return uint64(p.Next) })
 	v.BytesInSecond = m.rate("bytes "+counter, v.Bytes)
 	if rates := m.rates("records "+counter, next...); rates != nil {
 		v.RecordsInSecond = new(0.0)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -117,9 +118,8 @@ func (c *Snapshot) brokenLinks() []Finding {
 
 // connectionAdvice says what to do about a broker that serves, and gives this client an error.
 func connectionAdvice(err error) string {
-	var mistrusted *tls.CertificateVerificationError
 	switch {
-	case errors.As(err, &mistrusted):
+	case errors.As(err, new(*tls.CertificateVerificationError)):
 		return "Its certificate does not match this client's CA file or the broker's address. Restore the previous certificate, or give all clients and brokers its CA " +
 			"(docs/security.md#certificates)."
 	case errors.Is(err, protocol.ErrUnauthorized):
@@ -175,12 +175,7 @@ func (c *Snapshot) replicasOn(dead protocol.BrokerID) (held, able int) {
 // repairable reports whether a partition can get a replica in place of that on a dead broker: a majority of its replicas must be there to
 // decide it, and an active broker without one to take it.
 func (c *Snapshot) repairable(p client.TopicPartition, dead protocol.BrokerID) bool {
-	there := 0
-	for _, r := range p.Replicas {
-		if r != dead && c.alive(r) {
-			there++
-		}
-	}
+	there := xslices.Count(p.Replicas, func(r protocol.BrokerID) bool { return r != dead && c.alive(r) })
 	return there > len(p.Replicas)/2 && slices.ContainsFunc(c.Brokers, func(b client.BrokerStatus) bool {
 		return b.ID != dead && b.State == protocol.BrokerActive && c.alive(b.ID) && !slices.Contains(p.Replicas, b.ID)
 	})
@@ -394,12 +389,7 @@ func (c *Snapshot) underReplicated() []Finding {
 func (c *Snapshot) tooFewReplicas() []Finding {
 	var words, topics []string
 	for _, t := range c.Topics {
-		n := 0
-		for _, p := range t.Partitions {
-			if len(p.Replicas) < t.Replicas {
-				n++
-			}
-		}
+		n := xslices.Count(t.Partitions, func(p client.TopicPartition) bool { return len(p.Replicas) < t.Replicas })
 		if n > 0 {
 			words = append(words, fmt.Sprintf("%d of topic %s, configured for %d", n, t.Name, t.Replicas))
 			topics = append(topics, t.Name)

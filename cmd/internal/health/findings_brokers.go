@@ -10,6 +10,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -159,10 +160,7 @@ func (c *Snapshot) versions() []Finding {
 	if len(by) < 2 {
 		return nil
 	}
-	var words []string
-	for _, v := range slices.Sorted(maps.Keys(by)) {
-		words = append(words, fmt.Sprintf("%s on %s", v, phrase.Brokers(by[v])))
-	}
+	words := xslices.Map(slices.Sorted(maps.Keys(by)), func(v string) string { return fmt.Sprintf("%s on %s", v, phrase.Brokers(by[v])) })
 	return []Finding{clusterFinding(Warning, "versions_differ", "The brokers run different versions: "+strings.Join(words, "; ")+".",
 		"Finish the upgrade, or roll it back.")}
 }
@@ -238,9 +236,6 @@ func uneven(of map[protocol.BrokerID]int) bool {
 }
 
 func counts(of map[protocol.BrokerID]int) string {
-	var words []string
-	for _, b := range slices.Sorted(maps.Keys(of)) {
-		words = append(words, fmt.Sprintf("broker %d has %d", b, of[b]))
-	}
+	words := xslices.Map(slices.Sorted(maps.Keys(of)), func(b protocol.BrokerID) string { return fmt.Sprintf("broker %d has %d", b, of[b]) })
 	return strings.Join(words, ", ")
 }

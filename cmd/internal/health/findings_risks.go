@@ -9,6 +9,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -23,12 +24,7 @@ const (
 
 // fragileTopics finds topics that stop with one broker. Where there are too few brokers for more replicas that is only worth knowing.
 func (c *Snapshot) fragileTopics() []Finding {
-	active := 0
-	for _, b := range c.Brokers {
-		if b.State == protocol.BrokerActive {
-			active++
-		}
-	}
+	active := xslices.Count(c.Brokers, func(b client.BrokerStatus) bool { return b.State == protocol.BrokerActive })
 	var lost, stop []string
 	for _, t := range c.Topics {
 		switch {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -85,10 +86,7 @@ func (c *Snapshot) perSubscription(all []client.StalledSubscription, template Fi
 // describeOldest says of the subscriptions that were held up for longest what of says, and how many others there are.
 func describeOldest(all []client.StalledSubscription, of func(client.StalledSubscription) string) string {
 	const most = 5
-	var words []string
-	for _, h := range all[:min(len(all), most)] {
-		words = append(words, of(h))
-	}
+	words := xslices.Map(all[:min(len(all), most)], of)
 	if left := len(all) - len(words); left > 0 {
 		words = append(words, fmt.Sprintf("and %d more", left))
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
 	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -70,11 +71,7 @@ func (c *Snapshot) topicsOf(partitions []protocol.TopicPartition) []string {
 	for _, t := range c.Topics {
 		byID[t.ID] = t.Name
 	}
-	names := make([]string, len(partitions))
-	for i, tp := range partitions {
-		names[i] = byID[tp.Topic]
-	}
-	return names
+	return xslices.Map(partitions, func(tp protocol.TopicPartition) string { return byID[tp.Topic] })
 }
 
 // Snapshot is the state of a cluster from which the findings are derived.
@@ -181,10 +178,9 @@ func (c *Snapshot) namesOf(all []protocol.TopicPartition, total int) string {
 	for _, t := range c.Topics {
 		topics[t.ID] = t.Name
 	}
-	words := make([]string, 0, most)
-	for _, tp := range all[:min(len(all), most)] {
-		words = append(words, phrase.Partition(topics[tp.Topic], uint32(tp.Partition)))
-	}
+	words := xslices.Map(all[:min(len(all), most)], func(tp protocol.TopicPartition) string {
+		return phrase.Partition(topics[tp.Topic], uint32(tp.Partition))
+	})
 	list := strings.Join(words, ", ")
 	if left := total - len(words); left > 0 {
 		list += fmt.Sprintf(" and %d more", left)
@@ -204,10 +200,7 @@ func (c *Snapshot) MetadataLeader() protocol.BrokerID {
 
 // Releases names what the brokers run.
 func (c *Snapshot) Releases() string {
-	var names []string
-	for _, b := range c.responding() {
-		names = append(names, b.Version)
-	}
+	names := xslices.Map(c.responding(), func(b client.BrokerStatus) string { return b.Version })
 	slices.Sort(names)
 	return "release " + strings.Join(slices.Compact(names), ", ")
 }

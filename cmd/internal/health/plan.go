@@ -6,6 +6,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -72,12 +73,7 @@ func (c *Snapshot) Consequences(id protocol.BrokerID, to protocol.BrokerState) [
 
 // tooFewBrokers says that a topic wants more replicas than there are active brokers, "" if none does.
 func (c *Snapshot) tooFewBrokers() string {
-	active := 0
-	for _, b := range c.Brokers {
-		if b.State == protocol.BrokerActive {
-			active++
-		}
-	}
+	active := xslices.Count(c.Brokers, func(b client.BrokerStatus) bool { return b.State == protocol.BrokerActive })
 	for _, t := range c.Topics {
 		if t.Replicas > active {
 			return fmt.Sprintf("Topic %s needs %d replicas, and only %s would be left: add a broker first.", t.Name, t.Replicas, phrase.Plural(active, "active broker"))

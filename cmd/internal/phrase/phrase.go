@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // Metadata stands for the shard of the cluster's metadata where a topic is named.
@@ -42,10 +44,7 @@ func Size(n uint64) string {
 
 // Brokers names brokers, as in "broker 3" and "brokers 2, 3".
 func Brokers[T ~uint64 | ~uint32](ids []T) string {
-	words := make([]string, 0, len(ids))
-	for _, id := range ids {
-		words = append(words, fmt.Sprint(uint64(id)))
-	}
+	words := xslices.Map(ids, func(id T) string { return fmt.Sprint(uint64(id)) })
 	if len(words) == 1 {
 		return "broker " + words[0]
 	}

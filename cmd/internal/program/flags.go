@@ -29,11 +29,9 @@ var expectedValues = map[string]string{
 
 // flagError says in words what a flag takes, and which flags there are.
 func flagError(cmd *cobra.Command, err error) error {
-	var number *strconv.NumError
 	var value *pflag.InvalidValueError
-	var unknown *pflag.NotExistError
 	switch {
-	case errors.As(err, &value) && errors.As(err, &number) && expectedValues[value.GetFlag().Value.Type()] != "":
+	case errors.As(err, &value) && errors.As(err, new(*strconv.NumError)) && expectedValues[value.GetFlag().Value.Type()] != "":
 		if errors.Is(err, strconv.ErrRange) {
 			return fmt.Errorf("--%s %s is out of range", value.GetFlag().Name, value.GetValue())
 		}
@@ -42,7 +40,7 @@ func flagError(cmd *cobra.Command, err error) error {
 		return fmt.Errorf("--%s %q: expected a number and its unit, like 500ms, 30s or 5m", value.GetFlag().Name, value.GetValue())
 	case errors.As(err, &value):
 		return fmt.Errorf("--%s %q: %w", value.GetFlag().Name, value.GetValue(), value.Unwrap())
-	case errors.As(err, &unknown) && !cmd.HasSubCommands():
+	case errors.As(err, new(*pflag.NotExistError)) && !cmd.HasSubCommands():
 		var names []string
 		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 			if !f.Hidden {

@@ -2,6 +2,7 @@
 package transporttest
 
 import (
+	"cmp"
 	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -45,9 +46,7 @@ func Certificates(t testing.TB) (server, client *tls.Config) {
 // Listen starts a listener on loopback that is closed with the test.
 func Listen(t testing.TB, cfg transport.Config) *transport.Listener {
 	t.Helper()
-	if cfg.Listen == "" {
-		cfg.Listen = "127.0.0.1:0"
-	}
+	cfg.Listen = cmp.Or(cfg.Listen, "127.0.0.1:0")
 	l, err := transport.Listen(cfg)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = l.Close() })
@@ -200,8 +199,7 @@ func Refused(err error) bool {
 
 // IsStatelessReset reports whether the peer said that it does not know the connection.
 func IsStatelessReset(err error) bool {
-	var re *quic.StatelessResetError
-	return errors.As(err, &re)
+	return errors.As(err, new(*quic.StatelessResetError))
 }
 
 // IsTLS reports whether the TLS handshake failed.
