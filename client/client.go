@@ -45,7 +45,8 @@ type Client struct {
 	open map[closer]string // with their topics
 	// producers are those of Publish, by topic.
 	producers map[string]*Producer
-	closed    chan struct{} // not nil once Close has begun; closed when it is done
+	revisions map[string]seenRevisions // by bucket
+	closed    chan struct{}            // not nil once Close has begun; closed when it is done
 }
 
 // closer is a producer, subscription or reader.

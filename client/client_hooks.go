@@ -40,7 +40,7 @@ type HookRetry interface {
 
 // RetryEvent describes a stream that failed.
 type RetryEvent struct {
-	What      string // "produce", "consume", "join" or "work"
+	What      string // "produce", "consume", "join", "work" or "keys"
 	Topic     string
 	Partition protocol.Partition
 	Attempt   int // attempts since the last progress, starting at 1

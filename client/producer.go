@@ -11,6 +11,7 @@ import (
 
 	"github.com/trunkline/trunkline/client/internal/outbox"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -21,6 +22,7 @@ type Producer struct {
 	c          *Client
 	topic      string
 	topicID    protocol.TopicID
+	compacted  bool
 	cfg        producerConfig
 	id         protocol.ProducerID
 	epoch      protocol.ProducerEpoch
@@ -47,6 +49,10 @@ type Producer struct {
 //
 // The producer is bound to the topic that exists now. If the topic is deleted, the producer fails with
 // [ErrTopicNotFound], even if the name is reused.
+//
+// On a compacted topic, every record needs a key of at most [protocol.MaxKeyBytes], and a nil value deletes the key. If
+// the broker refuses a record there, because the partition is full or the key is forbidden, the other records of an
+// anonymous producer are not affected, unless they were in flight during a failover.
 func (c *Client) Producer(ctx context.Context, topic string, opts ...ProducerOption) (*Producer, error) {
 	cfg := producerConfig{
 		linger: time.Millisecond, batchBytes: 256 << 10, maxInFlight: 16, bufferBytes: 8 << 20,
@@ -64,7 +70,7 @@ func (c *Client) Producer(ctx context.Context, topic string, opts ...ProducerOpt
 		return nil, fmt.Errorf("trunkline: producer: %w", c.explainNotFound(ctx, err, protocol.RolePublish, topic, ""))
 	}
 	defer c.cluster.Release(topic)
-	p := &Producer{c: c, topic: topic, topicID: t.ID, cfg: cfg, id: randomID()}
+	p := &Producer{c: c, topic: topic, topicID: t.ID, compacted: t.Config.Compacted, cfg: cfg, id: randomID()}
 	p.sticky.at = rand.IntN(max(1, len(t.Partitions))) // those that publish one record each spread, too
 	if cfg.name != "" {
 		req := &wire.Request{InitProducer: &wire.InitProducer{Name: cfg.name}}
@@ -327,7 +333,28 @@ func (p *Producer) admit(ctx context.Context, it *outbox.Item) error {
 		return protocol.Errorf(protocol.CodeInvalidRequest, "record with %d headers, at most %d are allowed",
 			n, protocol.MaxRecordHeaders)
 	}
+	if p.compacted {
+		return admitKeyed(it)
+	}
 	return nil
+}
+
+// admitKeyed refuses a record that a compacted topic cannot take, and marks one that may be rejected, because a
+// rejection applies to its whole batch.
+func admitKeyed(it *outbox.Item) error {
+	switch key := it.Record.Key; {
+	case key == nil:
+		return protocol.Errorf(protocol.CodeInvalidRequest, "the topic is compacted, so every record needs a key")
+	case len(key) > protocol.MaxKeyBytes:
+		return protocol.Errorf(protocol.CodeInvalidRequest,
+			"the key has %d bytes, but a compacted topic allows at most %d", len(key), protocol.MaxKeyBytes)
+	case it.Size > batch.MaxSparseRecordBytes:
+		return protocol.Errorf(protocol.CodeRecordTooLarge,
+			"the record has %d bytes, but a compacted topic allows at most %d", it.Size, batch.MaxSparseRecordBytes)
+	}
+	o, err := attr.ParseKeyOptions(it.Record.Headers)
+	it.Alone = o.MayBeRejected()
+	return err
 }
 
 // checkDelay refuses a record that retention may remove before it is due. Outside strict mode it only warns: retention removes whole

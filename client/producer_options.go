@@ -19,6 +19,7 @@ type producerConfig struct {
 	compression     Compression
 	partitioner     Partitioner
 	maxInFlight     int
+	maxAlone        int // a higher limit in flight for records that need a batch of their own; 0 means none
 	bufferBytes     int
 	maxBlock        time.Duration
 	deliveryTimeout time.Duration
@@ -99,6 +100,6 @@ func (c *producerConfig) validate(maxBatch, maxInFlight int) error {
 	}
 	// Room for the batch's header and the rounding of its parts.
 	c.batchBytes = min(c.batchBytes, maxBatch-batch.HeaderSize)
-	c.maxInFlight = min(c.maxInFlight, maxInFlight)
+	c.maxInFlight, c.maxAlone = min(c.maxInFlight, maxInFlight), min(c.maxAlone, maxInFlight)
 	return nil
 }

@@ -134,7 +134,8 @@ func (l *partitionProducer) session(ctx context.Context, cn *conn.Conn, leader c
 	}
 	st.Abort()
 	wg.Wait()
-	return s.answered, context.Cause(ctx)
+	err = context.Cause(ctx)
+	return s.answered || errors.As(err, new(*isolatedError)), err
 }
 
 // attach lets expire end the new session. It fails if the partition was given up between two sessions.
@@ -161,7 +162,7 @@ func (l *partitionProducer) open(cn *conn.Conn, st *conn.Stream, cancel context.
 	defer cn.Watch()()
 	l.mu.Lock()
 	msg := &wire.ProduceOpen{
-		Topic: l.tp.Topic, Partition: l.tp.Partition, Producer: l.id, ProducerEpoch: l.epoch,
+		Topic: l.tp.Topic, Partition: l.tp.Partition, Producer: l.id, ProducerEpoch: l.epoch, Conditional: l.p.compacted,
 	}
 	l.box.Reopen()
 	out := l.inFlight(wire.AppendFrame(nil, protocol.KindProduceOpen, msg))
@@ -236,9 +237,32 @@ func (l *partitionProducer) refused(err error, what refusal) error {
 	case errors.Is(err, outbox.ErrForgotten), errors.Is(err, protocol.ErrProducerUnknown):
 		return l.resetSequence(false, err)
 	case isCode && l.isPermanent(pe.Code, what):
-		return l.resetSequence(what == refusedBatch && pe.Code.Outcome() == protocol.NotAppended, err)
+		definite := what == refusedBatch && pe.Code.Outcome() == protocol.NotAppended
+		if definite && l.isolate(err) {
+			return cluster.Retry(&isolatedError{err})
+		}
+		return l.resetSequence(definite, err)
 	}
 	return err
+}
+
+// isolatedError ends a session after isolate. That counts as progress, so the next session begins at once.
+type isolatedError struct{ error }
+
+func (e *isolatedError) Unwrap() error { return e.error }
+
+// isolate confines the refusal of the oldest batch to the records that caused it, and reports whether it could. The
+// callers of a bucket share a producer, and a deletion must get through a partition that is full. The other records are
+// sent again under a new identity, because batches with the old sequence numbers may still reach the partition.
+func (l *partitionProducer) isolate(err error) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.p.compacted || l.p.cfg.name != "" || !l.box.Isolate(err) {
+		return false
+	}
+	l.stream, l.id = nil, randomID()
+	l.armDeliveryTimer()
+	return true
 }
 
 // isPermanent reports whether any broker would refuse the oldest batch in flight, so that the partition can only
@@ -295,9 +319,11 @@ func (l *partitionProducer) acknowledge(s *produceStream, ack *wire.ProduceAck) 
 	}
 	wasFull := l.full()
 	l.ackEpoch = ack.Epoch
-	b, err := l.box.Ack(ack.BaseSequence, ack.Count, outbox.Result{
-		Offset: ack.BaseOffset, Epoch: ack.Epoch, Duplicate: ack.Duplicate,
-	})
+	result := outbox.Result{Offset: ack.BaseOffset, Epoch: ack.Epoch, Duplicate: ack.Duplicate}
+	if ack.Rejected != 0 {
+		result.Outcome, result.Err = NotAppended, &protocol.Error{Code: ack.Rejected, Message: ack.Message}
+	}
+	b, err := l.box.Ack(ack.BaseSequence, ack.Count, result)
 	l.quotaSize = batchSize{ack.BatchBytes, ack.BatchRecords}
 	l.armDeliveryTimer()
 	now := time.Now()
@@ -389,7 +415,7 @@ func (l *partitionProducer) gather(s *produceStream, buf *[]byte) (out []byte, a
 // due returns one large batch as it is, or several small ones copied to buf, and how long what is left lingers. Called with mu held.
 func (l *partitionProducer) due(s *produceStream, buf *[]byte) ([]byte, time.Duration) {
 	out := (*buf)[:0]
-	for {
+	for l.stream == s { // otherwise the identity has changed, and its batches belong on the next stream
 		if b := l.box.PeekUnsent(); b != nil {
 			if len(out) > 0 && len(out)+len(b.Frame) > gatherBytes {
 				return out, time.Hour
@@ -411,10 +437,14 @@ func (l *partitionProducer) due(s *produceStream, buf *[]byte) ([]byte, time.Dur
 		}
 		l.seal()
 	}
+	return out, time.Hour
 }
 
 // full reports whether no more batches may be in flight. Called with mu held.
-func (l *partitionProducer) full() bool { return l.box.InFlight() >= l.p.cfg.maxInFlight }
+func (l *partitionProducer) full() bool {
+	n := l.box.InFlight()
+	return n >= l.p.cfg.maxInFlight && (n >= l.p.cfg.maxAlone || !l.box.NextIsAlone())
+}
 
 // lingers returns how long the pending items shall wait for more. Called with mu held.
 func (l *partitionProducer) lingers() time.Duration {

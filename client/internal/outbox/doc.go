@@ -10,7 +10,7 @@
 // Invariants:
 //
 //  1. In-flight batches are dense: batch i+1 starts where batch i ends, and the next batch starts at Next.
-//  2. A pushed batch never changes, and only Ack or FailSealed removes it.
+//  2. A pushed batch never changes, and only Ack, FailSealed or Isolate removes it.
 //  3. Every item is passed to the done function exactly once. A cancelled item of a sealed batch gets the result
 //     Unknown, while the batch keeps its place.
 //  4. Batches are sent in order. After Reopen, sending restarts at the oldest.

@@ -41,6 +41,7 @@ type Item struct {
 
 	index uint64
 	state state
+	Alone bool // it needs a batch of its own
 }
 
 // Batch is a sealed batch.
@@ -60,18 +61,19 @@ const keptItems = 4096
 
 // Queue holds one partition's pending records and batches in flight.
 type Queue struct {
-	done    func(*Item)
-	added   uint64  // items so far; the index of the next
-	queue   []*Item // pending and cancelled items in order
-	room    int     // for how many its memory is, with what lies before its front
-	dead    int     // of which are cancelled
-	bytes   int     // of which are pending
-	taken   []*Item // between Take and Push
-	flight  []*Batch
-	sent    int // flight[:sent] went out on the present stream
-	next    protocol.Sequence
-	known   bool // next is known
-	waiting int  // items without a result
+	done     func(*Item)
+	added    uint64  // items so far; the index of the next
+	queue    []*Item // pending and cancelled items in order
+	room     int     // for how many its memory is, with what lies before its front
+	dead     int     // of which are cancelled
+	bytes    int     // of which are pending
+	taken    []*Item // between Take and Push
+	returned []*Item // by Isolate while items were taken; they share the fate of those in Untake or Drop
+	flight   []*Batch
+	sent     int // flight[:sent] went out on the present stream
+	next     protocol.Sequence
+	known    bool // next is known
+	waiting  int  // items without a result
 }
 
 // New returns an empty Queue, which calls done with every item that has its result. If known is set, the first sequence
@@ -93,7 +95,7 @@ func (b *Queue) Add(it *Item) uint64 {
 func (b *Queue) Added() uint64 { return b.added }
 
 // Unsealed returns how many items have no place in the sequence yet.
-func (b *Queue) Unsealed() int { return b.Pending() + len(b.taken) }
+func (b *Queue) Unsealed() int { return b.Pending() + len(b.returned) + len(b.taken) }
 
 // PendingBytes returns the size of what is not sealed.
 func (b *Queue) PendingBytes() int { return b.bytes }
@@ -108,6 +110,12 @@ func (b *Queue) FirstPending() (uint64, bool) {
 		return 0, false
 	}
 	return b.queue[0].index, true
+}
+
+// NextIsAlone reports whether the oldest item that is not sealed needs a batch of its own.
+func (b *Queue) NextIsAlone() bool {
+	b.trim()
+	return len(b.queue) > 0 && b.queue[0].Alone
 }
 
 // trim drops cancelled items from the front.
@@ -139,6 +147,8 @@ func (b *Queue) Low() uint64 {
 	switch {
 	case len(b.flight) > 0:
 		return b.flight[0].Items[0].index
+	case len(b.returned) > 0:
+		return b.returned[0].index
 	case len(b.taken) > 0:
 		return b.taken[0].index
 	}
@@ -183,10 +193,12 @@ func (b *Queue) Take(maxBytes, maxRecords int) []*Item {
 func (b *Queue) fit(maxBytes, maxRecords int) (end, count int) {
 	for size := 0; end < len(b.queue) && count < maxRecords; end++ {
 		if it := b.queue[end]; it.state == pending {
-			if size += it.Size; count > 0 && size > maxBytes {
+			if size += it.Size; count > 0 && (size > maxBytes || it.Alone) {
 				break
 			}
-			count++
+			if count++; it.Alone {
+				return end + 1, count
+			}
 		}
 	}
 	return end, count
@@ -201,7 +213,17 @@ func (b *Queue) Push(frame []byte, now time.Time) {
 
 // Untake puts the taken items back to the front of the queue.
 func (b *Queue) Untake() {
-	for _, it := range b.taken {
+	b.requeue(b.taken)
+	b.requeue(b.returned)
+	b.taken, b.returned = nil, nil
+}
+
+// requeue puts sealed items back to the front of the queue.
+func (b *Queue) requeue(items []*Item) {
+	if len(items) == 0 {
+		return
+	}
+	for _, it := range items {
 		if it.state == sealed {
 			it.state = pending
 			b.bytes += it.Size
@@ -209,17 +231,47 @@ func (b *Queue) Untake() {
 			b.dead++
 		}
 	}
-	b.queue = append(b.taken[:len(b.taken):len(b.taken)], b.queue...)
-	b.taken = nil
+	b.queue = append(slices.Clip(items), b.queue...)
+}
+
+// Isolate handles a refusal which proves that the oldest batch in flight was not appended, and so neither were those
+// behind it. If that batch has one item, the item fails with err. Otherwise each of its items gets a batch of its own, so
+// that later refusals find the culprits. All other items are pending again, in order, and the sequence restarts as with
+// Renew. Isolate does nothing and returns false if the batch was sent more than once, because another copy may be appended.
+func (b *Queue) Isolate(err error) bool {
+	oldest := b.Oldest()
+	if oldest == nil || oldest.Attempts > 1 {
+		return false
+	}
+	var items []*Item
+	for _, f := range b.flight {
+		items = append(items, f.Items...)
+	}
+	b.flight, b.sent = nil, 0
+	b.Renew()
+	for _, it := range oldest.Items {
+		it.Alone = true
+	}
+	if len(oldest.Items) == 1 {
+		b.finish(items[0], Result{Outcome: protocol.NotAppended, Err: err})
+		items = items[1:]
+	}
+	if b.taken != nil {
+		b.returned = items // they are older than the taken items, so they go back after those
+	} else {
+		b.requeue(items)
+	}
+	return true
 }
 
 // Drop gives up the taken items; they use no sequence.
 func (b *Queue) Drop(err error) {
 	taken := b.taken
 	b.taken = nil
-	for _, it := range taken {
+	for _, it := range slices.Concat(b.returned, taken) {
 		b.finish(it, Result{Outcome: protocol.NotAppended, Err: err})
 	}
+	b.returned = nil
 }
 
 // Unsent returns the next batch to send on the present stream, nil if there is none, and counts it as
@@ -338,6 +390,7 @@ func (b *Queue) CancelAll(ch <-chan struct{}, err error) {
 	for _, f := range b.flight {
 		b.cancelIn(f.Items, ch, err)
 	}
+	b.cancelIn(b.returned, ch, err)
 	b.cancelIn(b.taken, ch, err)
 	// Cancel may move the queue.
 	b.cancelIn(append([]*Item(nil), b.queue...), ch, err)
