@@ -239,7 +239,8 @@ type PartitionLag struct {
 	Queue     *QueueState     // nil for an exclusive subscription
 }
 
-// Records returns the number of unacknowledged records.
+// Records returns the number of unacknowledged records. It counts offsets, so it is an upper bound on a compacted topic
+// and for consumers with key filters.
 func (l PartitionLag) Records() uint64 {
 	if l.Queue != nil {
 		return l.Queue.Open()

@@ -78,6 +78,10 @@ func (t *assignment) close() {
 func (f *subscriptionPartition) request(o *wire.ConsumeOpen, shares bool) {
 	f.joined, f.extends = shares, false
 	o.Joined = shares
+	if f.s.cfg.start.perKey {
+		// FromEarliest would skip tombstones, although earlier consumers of the subscription may have seen their keys.
+		o.From, o.Keys.Latest = wire.From{Kind: wire.FromOffset}, true
+	}
 }
 
 func (f *subscriptionPartition) attach(ok *wire.ConsumeOpenOK) error {
@@ -123,6 +127,8 @@ func (f *subscriptionPartition) handle(kind protocol.Kind, body []byte) error {
 	case protocol.KindDeactivated:
 		var m wire.Deactivated
 		return decodeThen(&m, body, func() { f.deactivated(&m) })
+	case protocol.KindCaughtUp:
+		return nil
 	}
 	return conn.Unexpected(kind, body, protocol.KindDeliver)
 }
@@ -141,7 +147,11 @@ func (f *subscriptionPartition) delivered(h wire.DeliverHeader, list []fetched) 
 		if err := f.checkNext(&list[i].header); err != nil {
 			return err
 		}
-		f.keep(list[i])
+		if list[i].empty() && len(f.buf) == 0 && f.it == nil { // the cursor moves even if nobody calls Receive
+			f.finishBatch(&list[i].header, len(list[i].bytes))
+		} else {
+			f.keep(list[i])
+		}
 	}
 	if f.assignment.win.Prefix() > f.ackSent {
 		f.wakeWriter() // what was handed out before may be acknowledged now

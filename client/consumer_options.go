@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // Start is a position at which to start reading.
@@ -14,6 +15,8 @@ type Start struct {
 	kind  startKind
 	value uint64
 	each  map[protocol.Partition]protocol.Offset // of startOffsets
+	// perKey, with startEarliest, skips the records that are superseded.
+	perKey bool
 }
 
 // of returns where one partition begins.
@@ -45,6 +48,14 @@ func Earliest() Start { return Start{kind: startEarliest} }
 
 // Latest starts at the next record to be published.
 func Latest() Start { return Start{kind: startLatest} }
+
+// LatestPerKey starts with the latest record of each key, in offset order, and continues with all later records. It needs
+// a compacted topic. A key that changes in the meantime may appear more than once. With [StopAtEnd], a reader ends as
+// soon as it has delivered the latest record of every key.
+//
+// A reader skips the keys that were deleted before it began. A subscription delivers every deletion that the topic
+// still holds, and skips superseded records whenever a consumer with this option has to catch up on a partition.
+func LatestPerKey() Start { return Start{kind: startEarliest, perKey: true} }
 
 // AtOffset starts at the same offset in every partition.
 func AtOffset(o protocol.Offset) Start { return Start{kind: startOffset, value: uint64(o)} }
@@ -97,6 +108,13 @@ type consumeConfig struct {
 	replica     protocol.BrokerID
 	view        protocol.BrokerID // whose metadata names the topic; 0: any broker
 	stopAtEnd   bool
+	nearest     bool
+
+	filters      []wire.KeyFilter // replaced under consumer.mu, and never modified
+	filtered     bool             // WithKeys was given
+	optionalKeys bool             // the filters only save traffic, so brokers that lack them may deliver everything
+	compacted    bool
+	watch        bool // report when all partitions have caught up, and start again if a deletion may have been missed
 }
 
 type consumeOption func(*consumeConfig)
@@ -188,13 +206,28 @@ func FromReplica(b protocol.BrokerID) ReaderOption {
 	return readerOption(func(c *consumeConfig) { c.replica = b })
 }
 
+// ReplicaOption configures a Reader or a Watcher.
+type ReplicaOption interface {
+	ReaderOption
+	WatchOption
+}
+
+// FromNearestReplica reads each partition from its nearest replica: one in the client's zone (see [WithZone]), or else
+// the one with the lowest round-trip time. That replica may lag behind the leader. If its broker fails, or the replica
+// is removed, reading continues on the next nearest one that has reached the same position, so it never goes back. If
+// no replica can be reached directly, the leader serves.
+func FromNearestReplica() ReplicaOption {
+	return consumeOption(func(c *consumeConfig) { c.nearest = true })
+}
+
 // FromViewOf is like [FromReplica] but also looks up the topic in that broker's metadata; see [Admin.ViewOf]. The
 // broker must respond before the reader can open.
 func FromViewOf(b protocol.BrokerID) ReaderOption {
 	return readerOption(func(c *consumeConfig) { c.replica, c.view = b, b })
 }
 
-// StopAtEnd makes a reader return [io.EOF] after the last record that existed when it was opened.
+// StopAtEnd makes a reader return [io.EOF] after the last record that existed when it was opened. On a compacted topic,
+// a key that is written again in the meantime may be missing, unless the reader starts at [LatestPerKey].
 func StopAtEnd() ReaderOption { return readerOption(func(c *consumeConfig) { c.stopAtEnd = true }) }
 
 func defaultConsume() consumeConfig {
@@ -220,6 +253,9 @@ func (c *consumeConfig) validate(subscription string) error {
 func (c *consumeConfig) validateBounds() error {
 	if c.limited && len(c.partitions) == 0 {
 		return errors.New("ReadPartitions was given no partitions; omit the option to read all")
+	}
+	if c.nearest && c.replica != 0 {
+		return errors.New("FromNearestReplica cannot be combined with FromReplica or FromViewOf")
 	}
 	if c.credit < 1 || c.credit > protocol.MaxDeliverBytes {
 		return fmt.Errorf("credit of %d bytes: must be 1 to %d", c.credit, protocol.MaxDeliverBytes)

@@ -35,12 +35,16 @@ type consumeMode interface {
 	compose(out []byte, now time.Time) (_ []byte, again time.Duration, fin bool)
 }
 
-// fetched is a batch, or a gap, that waits to be handed out.
+// fetched is a batch, a gap, or the end of the latest values, that waits to be handed out.
 type fetched struct {
-	header batch.Header
-	bytes  []byte
-	gap    *Gap
+	header   batch.Header
+	bytes    []byte // nil unless it is a batch
+	gap      *Gap
+	caughtUp bool
 }
+
+// empty reports whether it is a batch that only covers offsets. Such a batch has no epoch and no append time.
+func (b *fetched) empty() bool { return b.header.Sparse && len(b.bytes) == batch.HeaderSize }
 
 // noEnd is the end offset of a partition that is read indefinitely.
 const noEnd = protocol.Offset(math.MaxUint64)
@@ -64,13 +68,19 @@ type partitionConsumer struct {
 	gen        uint64      // grows when what was fetched becomes void
 	assignment *assignment // what was handed out and is to be acknowledged; nil: nothing is
 
+	// These describe the latest stream, from the moment at which its opening frame was built.
+	endStream   context.CancelCauseFunc
+	anyReplica  bool // its broker need not lead, and so may be behind
+	selects     bool // it was opened with a key selection
+	outdated    bool // the selection has changed since, so nothing that it brings counts
+	keysRefused bool // an optional selection was refused, so the next stream has none
+
 	pos      protocol.Offset // next to hand out
 	received protocol.Offset // next the broker will deliver
 	end      protocol.Offset // nothing from there on is handed out
 	complete bool            // nothing more will be fetched, up to end
 	buf      []fetched
 	it       *batch.Iterator // of the batch being handed out
-	itIndex  uint32
 	itBytes  int
 	decoding bool
 	queued   bool // in consumer.ready
@@ -118,6 +128,7 @@ func (f *partitionConsumer) run(ctx context.Context) (again bool) {
 	err := f.s.c.cluster.Run(ctx, cluster.Follow{
 		Partition: f.tp,
 		Replica:   f.s.cfg.replica,
+		Nearest:   f.s.cfg.nearest,
 		Unlisted:  f.s.cfg.view != 0,
 		Stay:      true,
 		May:       &wire.ExplainAccess{Role: protocol.RoleConsume, Topic: f.s.topic, Subscription: f.s.name},
@@ -175,16 +186,13 @@ func (f *partitionConsumer) pop() (*Message, popResult) {
 			f.unreadable(f.it.Header(), err)
 			ok = false
 		}
+		h := f.it.Header()
 		if !ok {
-			f.freed += f.itBytes
 			f.it = nil
-			f.returnCredit()
+			f.finishBatch(&h, f.itBytes)
 			return nil, gotBatchEnd
 		}
-		h := f.it.Header()
-		index := f.itIndex
-		f.itIndex++
-		o := h.BaseOffset + protocol.Offset(index)
+		o := f.it.Offset()
 		if o < f.pos || o >= f.end {
 			continue
 		}
@@ -192,7 +200,21 @@ func (f *partitionConsumer) pop() (*Message, popResult) {
 		if f.assignment != nil {
 			f.assignment.win.Deliver(o)
 		}
-		return f.message(&h, index, &r), gotMessage
+		return f.message(&h, o, &r), gotMessage
+	}
+}
+
+// finishBatch frees the credit of a batch, and moves past the offsets after its last record. They count as acknowledged
+// as soon as the records before them are.
+func (f *partitionConsumer) finishBatch(h *batch.Header, size int) {
+	f.freed += size
+	f.returnCredit()
+	if next := min(h.Next(), f.end); next > f.pos {
+		f.pos = next
+		if t := f.assignment; t != nil {
+			t.win.Pass(next)
+			t.f.acked(t.win.Unacked() == 0)
+		}
 	}
 }
 
@@ -211,7 +233,17 @@ func (f *partitionConsumer) nextBatch() popResult {
 		}
 		return gotBatchEnd
 	}
-	return gotEncoded
+	switch {
+	case next.caughtUp:
+		f.mode.(*readerPartition).finishCatchingUp()
+	case next.empty():
+		f.finishBatch(&next.header, len(next.bytes))
+	default:
+		return gotEncoded
+	}
+	f.buf[0] = fetched{}
+	f.buf = f.buf[1:]
+	return gotBatchEnd
 }
 
 // decodeNext decodes the next batch, releasing mu meanwhile. The partition is not in the ready queue.
@@ -235,7 +267,7 @@ func (f *partitionConsumer) decodeNext() {
 		f.s.offer(f)
 		return
 	}
-	f.it, f.itIndex, f.itBytes = it, 0, len(next.bytes)
+	f.it, f.itBytes = it, len(next.bytes)
 	f.s.offer(f)
 }
 
@@ -267,13 +299,17 @@ func (f *partitionConsumer) returnCredit() {
 }
 
 // message builds what the application gets. Each has memory of its own: else one that is kept would keep others, and their batch.
-func (f *partitionConsumer) message(h *batch.Header, index uint32, r *batch.Record) *Message {
+func (f *partitionConsumer) message(h *batch.Header, o protocol.Offset, r *batch.Record) *Message {
+	sequence := h.BaseSequence + protocol.Sequence(o-h.BaseOffset)
+	if h.Sparse && h.Producer == 0 { // the key index does not keep producers
+		sequence = 0
+	}
 	return &Message{
 		Record: decodeRecord(r),
-		Topic:  f.s.topic, Partition: f.partition, Offset: h.BaseOffset + protocol.Offset(index),
+		Topic:  f.s.topic, Partition: f.partition, Offset: o,
 		Epoch: h.Epoch, AppendTime: time.UnixMilli(h.AppendTime),
 		ProducerID: h.Producer, ProducerEpoch: h.ProducerEpoch,
-		Sequence: h.BaseSequence + protocol.Sequence(index), assignment: f.assignment,
+		Sequence: sequence, assignment: f.assignment,
 	}
 }
 

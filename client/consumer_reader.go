@@ -2,18 +2,11 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"iter"
-	"time"
 
-	"github.com/trunkline/trunkline/client/internal/cluster"
-	"github.com/trunkline/trunkline/client/internal/conn"
-	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
-	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // Reader reads a topic without a subscription. Nothing is acknowledged or stored, and every reader receives every
@@ -28,14 +21,25 @@ func (c *Client) Reader(ctx context.Context, topic string, opts ...ReaderOption)
 	for _, o := range opts {
 		o.applyReader(&cfg)
 	}
+	r, err := c.openReader(ctx, topic, cfg)
+	if err != nil && err != ErrClosed { //nolint:errorlint // callers may compare it
+		err = fmt.Errorf("trunkline: reader: %w", err)
+	}
+	return r, err
+}
+
+func (c *Client) openReader(ctx context.Context, topic string, cfg consumeConfig) (*Reader, error) {
 	if err := cfg.validateBounds(); err != nil {
-		return nil, fmt.Errorf("trunkline: reader: %w", err)
+		return nil, err
 	}
 	t, err := c.topicIn(ctx, cfg.view, topic)
 	if err != nil {
-		return nil, fmt.Errorf("trunkline: reader: %w", c.explainNotFound(ctx, err, protocol.RoleConsume, topic, ""))
+		return nil, c.explainNotFound(ctx, err, protocol.RoleConsume, topic, "")
 	}
 	defer c.cluster.Release(topic)
+	if err := cfg.resolveKeys(t); err != nil {
+		return nil, err
+	}
 	if len(cfg.partitions) == 0 {
 		for i := range t.Partitions {
 			cfg.partitions = append(cfg.partitions, protocol.Partition(i))
@@ -43,13 +47,11 @@ func (c *Client) Reader(ctx context.Context, topic string, opts ...ReaderOption)
 	}
 	for _, p := range cfg.partitions {
 		if int64(p) >= int64(len(t.Partitions)) {
-			return nil, fmt.Errorf("trunkline: reader: %w", protocol.Errorf(protocol.CodePartitionUnknown,
-				"partition %d does not exist: the topic has %d", p, len(t.Partitions)))
+			return nil, protocol.Errorf(protocol.CodePartitionUnknown, "partition %d does not exist: the topic has %d", p, len(t.Partitions))
 		}
 	}
 	if cfg.replica != 0 && !c.hasBroker(cfg.replica) {
-		return nil, fmt.Errorf("trunkline: reader: %w", protocol.Errorf(protocol.CodeNotFound,
-			"no broker %d in the cluster", cfg.replica))
+		return nil, protocol.Errorf(protocol.CodeNotFound, "no broker %d in the cluster", cfg.replica)
 	}
 	r := &Reader{newConsumer(c, topic, t.ID, "", cfg)}
 	if !c.register(r, topic) {
@@ -61,7 +63,7 @@ func (c *Client) Reader(ctx context.Context, topic string, opts ...ReaderOption)
 			expired, stop := context.WithCancel(context.Background())
 			stop()
 			_ = r.Close(expired)
-			return nil, fmt.Errorf("trunkline: reader: %w", err)
+			return nil, err
 		}
 	}
 	return r, nil
@@ -92,6 +94,9 @@ func (r *Reader) Fetch(ctx context.Context, most int) ([]*Message, error) {
 // Batch holds the records of one append to a partition, in the encoding of package [batch]. These are the bytes that
 // the producer sealed and that every replica stores. The checksums have been verified, but the records have not been
 // decoded.
+//
+// On a compacted topic, or with [WithKeys], a batch may instead be one that the broker made (Header.Sparse). It covers
+// Header.Count offsets but holds fewer records, or none; [batch.Iterator.Offset] gives their offsets.
 type Batch struct {
 	Topic     protocol.TopicID
 	Partition protocol.Partition
@@ -127,7 +132,7 @@ func (f *partitionConsumer) popBatch() (*Batch, popResult) {
 		return nil, gotNothing
 	}
 	next := f.buf[0]
-	if next.gap != nil {
+	if next.bytes == nil {
 		return nil, f.nextBatch()
 	}
 	f.buf[0] = fetched{}
@@ -139,106 +144,4 @@ func (f *partitionConsumer) popBatch() (*Batch, popResult) {
 	}
 	f.pos = next.header.Next()
 	return &Batch{Topic: f.s.topicID, Partition: f.partition, Header: next.header, Bytes: next.bytes}, gotBatch
-}
-
-// readerPartition is the consumeMode of a reader, which tracks its own position. Guarded by consumer.mu.
-type readerPartition struct {
-	*partitionConsumer
-	epoch      protocol.Epoch // of the newest batch that was received
-	beyond     bool           // the leader's log was found to end below pos
-	truncation truncation
-}
-
-// truncation describes what a reader had already read from a log that lost its end: the batches up to this epoch and
-// end offset. The zero value means nothing.
-type truncation struct {
-	epoch protocol.Epoch
-	end   protocol.Offset
-}
-
-func (f *readerPartition) request(o *wire.ConsumeOpen, _ bool) {
-	switch {
-	case f.beyond:
-		o.From = wire.From{Kind: wire.FromEarliest}
-	case f.wasOpened:
-		o.From = wire.From{Kind: wire.FromOffset, Value: uint64(f.pos)}
-	}
-}
-
-// attach sets where the stream begins. A leader whose log ends below the reader's position has lost committed records, unless it was
-// deposed and does not know it yet. Others take their offsets: the reader goes through the log again for what is new to it.
-func (f *readerPartition) attach(ok *wire.ConsumeOpenOK) error {
-	switch {
-	case !f.wasOpened:
-		f.pos = ok.From
-		if f.s.cfg.stopAtEnd {
-			f.end = ok.Next
-		}
-	case f.beyond && (ok.Next >= f.pos || ok.Epoch < f.epoch):
-		f.beyond = false
-		return cluster.Retry(fmt.Errorf("the log ends at offset %d in epoch %d", ok.Next, ok.Epoch))
-	case f.beyond:
-		f.beyond = false
-		f.truncation = truncation{epoch: f.epoch, end: ok.Next}
-		f.pos = ok.From
-		if f.s.cfg.stopAtEnd {
-			f.end = min(f.end, ok.Next)
-		}
-	case ok.From > f.pos:
-		f.buf = append(f.buf, fetched{gap: &Gap{Partition: f.partition, From: f.pos, To: ok.From}})
-	}
-	f.received, f.live = ok.From, true
-	f.s.offer(f.partitionConsumer)
-	return nil
-}
-
-// alreadyRead reports whether a reader had a batch before the log lost its end. The first one that it did not have ends that.
-func (f *readerPartition) alreadyRead(h *batch.Header) bool {
-	if h.Epoch > f.truncation.epoch || h.Next() > f.truncation.end {
-		f.truncation = truncation{}
-		return false
-	}
-	return true
-}
-
-func (f *readerPartition) detach() { f.live = f.live && f.complete }
-
-// refused notes whether the position that the reader comes back with is refused. Only a leader has all there is: another replica gets there.
-func (f *readerPartition) refused(err error, opening bool) error {
-	if opening {
-		f.beyond = errors.Is(err, ErrOffsetOutOfRange) && f.wasOpened && f.s.cfg.replica == 0
-	}
-	if f.received < f.end {
-		return err
-	}
-	f.complete = true
-	f.s.offer(f.partitionConsumer)
-	wait.Signal(f.s.wake)
-	return cluster.Stop(io.EOF)
-}
-
-func (f *readerPartition) open() bool { return f.live || f.complete }
-
-func (f *readerPartition) handle(kind protocol.Kind, body []byte) error {
-	return conn.Unexpected(kind, body, protocol.KindDeliver)
-}
-
-func (f *readerPartition) delivered(_ wire.DeliverHeader, list []fetched) error {
-	for i := range list {
-		h := &list[i].header
-		if err := f.checkNext(h); err != nil {
-			return err
-		}
-		f.epoch = h.Epoch
-		// A broker resolves a start time in the future to the end of the log, so earlier batches can still arrive.
-		if early := f.start.kind == startTime && h.AppendTime < int64(f.start.value); f.alreadyRead(h) || early {
-			f.pos = h.Next()
-		}
-		f.keep(list[i])
-	}
-	return nil
-}
-
-func (f *readerPartition) compose(out []byte, _ time.Time) ([]byte, time.Duration, bool) {
-	return f.credit(out), time.Hour, false
 }

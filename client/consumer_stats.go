@@ -18,7 +18,7 @@ type SubscriptionStats struct {
 // PartitionStats describes a consumer's progress on one partition.
 type PartitionStats struct {
 	Partition protocol.Partition
-	Position  protocol.Offset // offset of the next record to deliver
+	Position  protocol.Offset // offset from which the next record will be delivered
 	Committed protocol.Offset // offset at which another consumer would resume
 	Unacked   int             // records delivered but not acknowledged
 	Oldest    protocol.Offset // first unacknowledged offset, which holds back commits; Position if none
@@ -101,7 +101,7 @@ func (s *consumer) checkStalls() {
 		}
 		oldest := f.assignment.win.Prefix()
 		looked := &f.assignment.stall
-		held := f.full() || f.assignment.win.Unacked() > 0 && f.assignment.win.Position()-oldest >= protocol.Offset(s.cfg.maxUnacked)
+		held := f.full() || f.assignment.win.SinceOldest() >= uint64(s.cfg.maxUnacked)
 		if oldest != looked.oldest {
 			*looked = stallState{oldest: oldest, held: held}
 			continue

@@ -36,7 +36,7 @@ func (f *partitionConsumer) session(ctx context.Context, cn *conn.Conn, leader c
 		}
 		defer f.s.endJoin()
 	}
-	if err := f.begin(st, cn.Speaks(protocol.FeatureShares), cancel); err != nil {
+	if err := f.begin(st, f.openFrame(cn, leader, cancel), cn, cancel); err != nil {
 		if cause := context.Cause(ctx); cause != nil {
 			err = cause
 		}
@@ -87,6 +87,13 @@ func (f *partitionConsumer) finished() bool {
 func (f *partitionConsumer) ended(err error, opening bool) error {
 	f.s.mu.Lock()
 	defer f.s.mu.Unlock()
+	if f.outdated {
+		return cluster.ErrMoved
+	}
+	if opening && f.selects && f.s.cfg.optionalKeys && !f.keysRefused && errors.Is(err, ErrUnsupported) {
+		f.keysRefused = true
+		return cluster.ErrMoved
+	}
 	err = f.mode.refused(err, opening)
 	// The position was in the log once. Where retention has passed it, the next stream is told the gap: older brokers may end this one
 	// instead.
@@ -97,10 +104,13 @@ func (f *partitionConsumer) ended(err error, opening bool) error {
 }
 
 // begin joins the partition.
-func (f *partitionConsumer) begin(st *conn.Stream, shares bool, cancel context.CancelCauseFunc) error {
+func (f *partitionConsumer) begin(st *conn.Stream, open *wire.ConsumeOpen, cn *conn.Conn, cancel context.CancelCauseFunc) error {
+	if open.Keys != nil && !cn.Speaks(protocol.FeatureKeys) {
+		return errNoKeys()
+	}
 	timeout := time.AfterFunc(openTimeout, func() { cancel(errOpenTimeout) })
 	defer timeout.Stop()
-	if err := st.WriteFrame(protocol.KindConsumeOpen, f.openFrame(shares)); err != nil {
+	if err := st.WriteFrame(protocol.KindConsumeOpen, open); err != nil {
 		return err
 	}
 	body, err := st.Expect(protocol.KindConsumeOpenOK)
@@ -116,7 +126,7 @@ func (f *partitionConsumer) begin(st *conn.Stream, shares bool, cancel context.C
 	return err
 }
 
-func (f *partitionConsumer) openFrame(shares bool) *wire.ConsumeOpen {
+func (f *partitionConsumer) openFrame(cn *conn.Conn, leader cluster.Leader, endStream context.CancelCauseFunc) *wire.ConsumeOpen {
 	f.s.mu.Lock()
 	defer f.s.mu.Unlock()
 	f.wanted = false
@@ -124,9 +134,10 @@ func (f *partitionConsumer) openFrame(shares bool) *wire.ConsumeOpen {
 		Topic: f.tp.Topic, Partition: f.tp.Partition,
 		Subscription: f.s.name, Consumer: f.s.cfg.consumer, From: wire.From{Kind: wire.FromKind(f.start.kind), Value: f.start.value},
 		CreditBytes: uint32(f.s.cfg.credit), GraceMillis: uint32(f.s.cfg.grace.Milliseconds()),
-		AnyReplica: f.s.cfg.replica != 0, StopAtEnd: f.s.cfg.stopAtEnd,
+		AnyReplica: leader.AnyReplica, StopAtEnd: f.s.cfg.stopAtEnd, Keys: f.selection(cn.Speaks(protocol.FeatureKeys)),
 	}
-	f.mode.request(o, shares)
+	f.endStream, f.anyReplica, f.selects, f.outdated = endStream, o.AnyReplica, o.Keys != nil, false
+	f.mode.request(o, cn.Speaks(protocol.FeatureShares))
 	return o
 }
 
@@ -134,11 +145,17 @@ func (f *partitionConsumer) openFrame(shares bool) *wire.ConsumeOpen {
 func (f *partitionConsumer) accepted(ok *wire.ConsumeOpenOK) error {
 	f.s.mu.Lock()
 	defer f.s.mu.Unlock()
+	switch {
+	case f.outdated:
+		return cluster.ErrMoved
+	case f.selects && !ok.Selects: // a newer broker has relayed the stream to an older one
+		return errNoKeys()
+	}
 	f.drop()
 	if err := f.mode.attach(ok); err != nil {
 		return err
 	}
-	f.lastErr, f.freed = nil, 0
+	f.lastErr, f.freed, f.keysRefused = nil, 0, false
 	f.streaming, f.wasOpened = true, true
 	f.markPositioned()
 	return nil
@@ -194,6 +211,9 @@ func (f *partitionConsumer) deliver(body []byte) error {
 	}
 	f.s.mu.Lock()
 	defer f.s.mu.Unlock()
+	if f.outdated {
+		return cluster.ErrMoved
+	}
 	if err := f.mode.delivered(h, list); err != nil {
 		return err
 	}

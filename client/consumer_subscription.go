@@ -97,6 +97,9 @@ func (c *Client) Subscribe(
 		return nil, fmt.Errorf("trunkline: subscribe: %w", c.explainNotFound(ctx, err, protocol.RoleConsume, topic, subscription))
 	}
 	defer c.cluster.Release(topic)
+	if err := cfg.resolveKeys(t); err != nil {
+		return nil, fmt.Errorf("trunkline: subscribe: %w", err)
+	}
 	if err := c.checkStartOffsets(ctx, topic, subscription, len(t.Partitions), cfg.start); err != nil {
 		return nil, fmt.Errorf("trunkline: subscribe: %w", err)
 	}

@@ -62,7 +62,8 @@ type Receipt struct {
 	Duplicate bool           // an earlier attempt had already appended the record, at Offset
 }
 
-// Message is a delivered record.
+// Message is a delivered record. On a compacted topic, a nil Value means that the key was deleted, and a record that has
+// been compacted has no producer and no sequence number.
 type Message struct {
 	Record
 	Topic         string
@@ -141,7 +142,8 @@ func millis(t time.Time) int64 {
 }
 
 // decodeRecord converts b for the application, sharing its memory. Attributes that this package would reject remain
-// headers, which encodeRecord does not check, so anything received can be published again.
+// headers, which encodeRecord does not check, so anything received can be published again. Conditions, leases and
+// ownership concerned only the original write, and are left out.
 func decodeRecord(b *batch.Record) Record {
 	r := Record{Key: b.Key, Value: b.Value, Timestamp: time.UnixMilli(b.Timestamp)}
 	headers := b.Headers
@@ -156,10 +158,14 @@ func decodeRecord(b *batch.Record) Record {
 		r.Priority, r.ReceiptTo = AtPriority(a.Priority), a.ReceiptTo
 	}
 	if len(headers) > 0 {
-		r.Headers = make([]Header, len(headers))
+		r.Headers = make([]Header, 0, len(headers))
 	}
-	for i, h := range headers {
-		r.Headers[i] = Header{Key: h.Key, Value: h.Value}
+	for _, h := range headers {
+		switch h.Key {
+		case attr.IfRevision, attr.Lease, attr.ReleaseLease, attr.OwnsPrefix:
+		default:
+			r.Headers = append(r.Headers, Header{Key: h.Key, Value: h.Value})
+		}
 	}
 	return r
 }

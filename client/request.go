@@ -21,8 +21,8 @@ import (
 //
 // Replies go to a dedicated topic, [DefaultReplyTopic] unless [WithReplyTopic] is given. The first request from any
 // client creates it if necessary, which may take a few seconds. From its first request on, a client reads one partition
-// of that topic, including the replies to other clients on the same partition. With 100 clients and 32 partitions, each
-// client reads about three times as many replies as it receives.
+// of that topic, and the broker sends it only its own replies. That saves traffic, but hides nothing from a client that
+// may read the topic. Below cluster level 8, a client also reads and drops the replies to others on its partition.
 func (c *Client) Request(ctx context.Context, topic string, r Record) (*Message, error) {
 	in, err := c.replies.open(ctx, c)
 	if err != nil {
@@ -32,7 +32,7 @@ func (c *Client) Request(ctx context.Context, topic string, r Record) (*Message,
 	if deadline, ok := ctx.Deadline(); ok && clock.Known() && r.ExpiresAt.IsZero() && r.DeliverAt.IsZero() && r.DeliverAfter == 0 {
 		r.ExpiresAt = clock.Latest(deadline)
 	}
-	id := rand.Text()
+	id := in.id + rand.Text()
 	reply := in.expect(id)
 	defer in.forget(id)
 	r.Headers = append(withoutReplyHeaders(r.Headers),

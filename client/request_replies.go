@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	cryptorand "crypto/rand"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -12,6 +13,7 @@ import (
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // DefaultReplyTopic is the topic for replies unless the requesting client uses [WithReplyTopic].
@@ -56,6 +58,7 @@ func (b *replyInbox) open(ctx context.Context, c *Client) (*replyReader, error) 
 type replyReader struct {
 	reader    *Reader
 	partition protocol.Partition
+	id        string // the beginning of all its correlation IDs
 
 	ended chan struct{} // closed when nothing more is received; err says why
 	err   error
@@ -76,8 +79,11 @@ func openReplies(ctx context.Context, c *Client, topic string) (*replyReader, er
 	if err != nil {
 		return nil, err
 	}
-	in := &replyReader{partition: choosePartition(t), ended: make(chan struct{}), waiting: make(map[string]chan<- *Message)}
-	if in.reader, err = c.Reader(ctx, topic, ReadPartitions(in.partition), StartAt(Latest())); err != nil {
+	in := &replyReader{partition: choosePartition(t), id: cryptorand.Text(), ended: make(chan struct{}), waiting: make(map[string]chan<- *Message)}
+	own := readerOption(func(c *consumeConfig) {
+		c.filters, c.optionalKeys = []wire.KeyFilter{{Kind: wire.FilterReply, Text: []byte(in.id)}}, true
+	})
+	if in.reader, err = c.Reader(ctx, topic, ReadPartitions(in.partition), StartAt(Latest()), own); err != nil {
 		return nil, err
 	}
 	if !c.register(in, topic) {

@@ -146,6 +146,8 @@ func (c *workerConfig) validate() error {
 		return fmt.Errorf("job timeout %v: must be positive", c.timeout)
 	case c.consume.start.kind == startOffsets:
 		return errors.New("a worker cannot start at per-partition offsets: use AtOffset or AtTime")
+	case c.consume.start.perKey:
+		return errors.New("a worker cannot start at LatestPerKey: compacted topics have no shared subscriptions")
 	case c.consume.gap != nil:
 		return errors.New("OnGap is for subscriptions and readers: workers treat messages removed by retention as expired")
 	}

@@ -1,6 +1,7 @@
 package inbox
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/trunkline/trunkline/protocol"
@@ -9,8 +10,21 @@ import (
 // Window is the books of one activation, or of several in a row when the consumer was not told in between that it lost the
 // partition. Others may have had it meanwhile: see SkipTo. It remembers only what is not acknowledged.
 type Window struct {
-	unacked []protocol.Offset // ascending
-	next    protocol.Offset
+	unacked   []delivery // ascending
+	next      protocol.Offset
+	delivered uint64
+}
+
+type delivery struct {
+	offset protocol.Offset
+	before uint64 // records that were delivered earlier
+}
+
+func (w *Window) search(o protocol.Offset) (int, bool) {
+	if len(w.unacked) > 0 && w.unacked[0].offset == o {
+		return 0, true
+	}
+	return slices.BinarySearchFunc(w.unacked, o, func(d delivery, o protocol.Offset) int { return cmp.Compare(d.offset, o) })
 }
 
 // Reset begins anew at from.
@@ -24,7 +38,7 @@ func (w *Window) Position() protocol.Offset { return w.next }
 // Prefix is the end of the contiguous acknowledged prefix.
 func (w *Window) Prefix() protocol.Offset {
 	if len(w.unacked) > 0 {
-		return w.unacked[0]
+		return w.unacked[0].offset
 	}
 	return w.next
 }
@@ -32,20 +46,29 @@ func (w *Window) Prefix() protocol.Offset {
 // Unacked returns how many records are handed out and not acknowledged.
 func (w *Window) Unacked() int { return len(w.unacked) }
 
+// SinceOldest returns how many records were delivered from Prefix on. Offsets without records do not count.
+func (w *Window) SinceOldest() uint64 {
+	if len(w.unacked) == 0 {
+		return 0
+	}
+	return w.delivered - w.unacked[0].before
+}
+
 // Deliver notes that the record at o is handed out. It returns false if it was handed out before.
 func (w *Window) Deliver(o protocol.Offset) bool {
 	if o < w.next {
 		return false
 	}
-	w.unacked = append(w.unacked, o)
+	w.unacked = append(w.unacked, delivery{o, w.delivered})
 	w.next = o + 1
+	w.delivered++
 	return true
 }
 
 // Ack notes that the record at o is done and reports whether the prefix grew. Offsets that are not
 // outstanding are ignored.
 func (w *Window) Ack(o protocol.Offset) bool {
-	i, ok := slices.BinarySearch(w.unacked, o)
+	i, ok := w.search(o)
 	switch {
 	case !ok:
 		return false
@@ -62,7 +85,7 @@ func (w *Window) Ack(o protocol.Offset) bool {
 
 // SkipTo notes that everything below o is done, by others or by nobody.
 func (w *Window) SkipTo(o protocol.Offset) {
-	i, _ := slices.BinarySearch(w.unacked, o)
+	i, _ := w.search(o)
 	w.unacked = w.unacked[i:]
 	w.Pass(o)
 }

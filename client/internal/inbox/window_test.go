@@ -83,6 +83,13 @@ func TestWindow(t *testing.T) {
 				require.Equal(t, m.next, w.Position())
 				require.Equal(t, m.prefix(), w.Prefix())
 				require.Equal(t, m.unacked(), w.Unacked())
+				var since uint64
+				for o := range m.done {
+					if o >= m.prefix() {
+						since++
+					}
+				}
+				require.Equal(t, since, w.SinceOldest())
 			},
 		})
 	})

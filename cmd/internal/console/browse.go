@@ -184,13 +184,14 @@ func (b *browser) scanForward(ctx context.Context, s *partitionCursor) error {
 
 // scanBackward reads windows of offsets, each before the last and larger than it: logs can only be read forward.
 func (b *browser) scanBackward(ctx context.Context, s *partitionCursor) error {
-	for window := protocol.Offset(b.limit); s.at > s.Start && len(s.found) < b.limit; window = min(8*window, maxWindow) {
+	for window := protocol.Offset(b.limit); s.at > s.Start && len(s.found) < b.limit; {
 		from := s.at - min(window, s.at-s.Start)
 		var rows []recordRow
 		left := from
+		window = 8 * (s.at - from) // without a bound while there are no records, as compaction leaves long holes
 		err := b.scan(ctx, s, client.AtOffset(from), func(m *client.Message) bool {
 			if m.Offset < s.at {
-				rows = b.take(rows, m)
+				rows, window = b.take(rows, m), min(window, maxWindow)
 			}
 			if len(rows) > b.limit {
 				left, rows = rows[0].Offset+1, rows[1:]
