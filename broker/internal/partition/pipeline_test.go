@@ -446,6 +446,19 @@ func TestReadIndexIsShared(t *testing.T) {
 	})
 }
 
+// TestReadIndexFailsAfterATakeover checks a leader that has applied its successor's epoch before it hears of the election.
+// Raft then confirms the read, as it does for any follower.
+func TestReadIndexFailsAfterATakeover(t *testing.T) {
+	within(t, nil, nil, func(t *testing.T, r *rig, _ *acks) {
+		r.raft.elect()
+		_, _, err := r.OpenProducer(t.Context(), 5, 0)
+		require.NoError(t, err)
+		require.NoError(t, r.ReadIndex(t.Context()))
+		r.raft.apply(state.EpochBegin(100, other, 1, time.Now().UnixMilli()))
+		require.ErrorIs(t, r.ReadIndex(t.Context()), protocol.ErrNotLeader)
+	})
+}
+
 // TestOpenedAfterItWasForgotten: opening makes a forgotten producer known again, but not what it has sent before. That may be in the log, so it
 // is no gap that sending again would close.
 func TestOpenedAfterItWasForgotten(t *testing.T) {

@@ -46,6 +46,9 @@ func (p *Partition) runReadRounds() {
 		// Raft drops a request silently when the leader changes, so the round ends with the leadership that it began in.
 		if err := p.cfg.Node.Barrier(leadership, p.cfg.Shard); err != nil {
 			round.err = protocol.Errorf(protocol.CodeNotLeader, "no majority confirmed the leader of partition %s: %v", p.cfg.TP, err)
+		} else if _, leader := p.fsm.Leader(); leader != 0 && leader != p.cfg.Self {
+			// Raft forwards the request of a replica that has just become a follower, and the new leader then confirms it.
+			round.err = protocol.Errorf(protocol.CodeNotLeader, "broker %d has taken over partition %s", leader, p.cfg.TP)
 		}
 		close(round.done)
 	}
