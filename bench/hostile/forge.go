@@ -120,7 +120,7 @@ func (f *forge) mutate(b []byte) []byte {
 		case 3:
 			b = append(b, b[at:]...)
 		case 4:
-			b[min(at, 4)] = byte(f.rnd.UintN(130)) // a length or the kind of the first frame
+			b[min(at, 4)] = byte(f.rnd.UintN(134)) // a length or the kind of the first frame
 		case 5:
 			b = append(b[:at:at], append(f.noise(16), b[at:]...)...)
 		}
@@ -147,7 +147,7 @@ func (f *forge) producer() protocol.ProducerID {
 
 // honest is what a client that keeps the rules would send, on the target.
 func (f *forge) honest() text {
-	switch f.rnd.IntN(6) {
+	switch f.rnd.IntN(7) {
 	case 0:
 		return f.produce(f.aims.target, f.partition(), 1+f.rnd.IntN(4))
 	case 1:
@@ -162,9 +162,24 @@ func (f *forge) honest() text {
 		return t
 	case 2:
 		return f.hello()
+	case 3:
+		return f.keyRequests()
 	default:
 		return f.request()
 	}
+}
+
+// keyRequests is a key stream with requests of all operations, and of some that do not exist.
+func (f *forge) keyRequests() text {
+	var t text
+	t.add(protocol.KindKeyOpen, &wire.KeyOpen{Topic: f.aims.target, Partition: f.partition(), AnyReplica: f.chance(30)})
+	for range 1 + f.rnd.IntN(8) {
+		t.add(protocol.KindKeyRequest, &wire.KeyRequest{
+			ID: f.odd(), Op: wire.KeyOp(f.rnd.IntN(8)), Key: f.noise(40), From: f.noise(40), Limit: uint32(f.odd()),
+			MinRevision: protocol.Revision(f.odd()), Lease: protocol.LeaseID(f.odd()), TTLMillis: uint32(f.odd()),
+		})
+	}
+	return t
 }
 
 func (f *forge) hello() text {
@@ -210,8 +225,8 @@ func (f *forge) request() text {
 
 // kinds are all that exist and some that do not.
 var kinds = func() []protocol.Kind {
-	all := []protocol.Kind{0, 10, 31, 36, 75, 98, 128, 255}
-	for k := range protocol.Kind(128) {
+	all := []protocol.Kind{0, 10, 31, 36, 75, 98, 132, 255}
+	for k := range protocol.Kind(math.MaxUint8) {
 		if k.MaxBody() > 0 {
 			all = append(all, k)
 		}
