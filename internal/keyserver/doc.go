@@ -26,9 +26,9 @@
 //
 // # Bounds
 //
-// A stream has at most maxReads unanswered gets and lists with maxReadKeyBytes of keys; further ones fail with
-// CodeOverloaded, so that they do not hold up renewals. At maxOthers unanswered lease operations and refusals, Request
-// waits. One Fill produces ChunkBytes and one more response at most. A list returns at most maxListEntries and
-// maxListBytes, and reads at most maxListRows. A lease table holds at most maxTableSize leases (CodeOverloaded), and
-// revokes maxRevocations at a time.
+// A stream has at most maxReads unanswered gets and lists, and those of a [Budget] take at most maxBudgetBytes. Further
+// ones fail with CodeOverloaded, so that they do not hold up renewals. At maxOthers unanswered lease operations and
+// refusals, Request waits. One Fill produces at most ChunkBytes of reads and one more. A list returns at most
+// maxListEntries and maxListBytes, and reads at most maxListRows. A lease table holds at most maxTableSize leases
+// (CodeOverloaded), and revokes maxRevocations at a time.
 package keyserver

@@ -24,7 +24,7 @@ func (l *leader) grant(s *Stream, r request) {
 
 // revoke proposes the end of a client's lease. If that fails and the client does not retry, the lease expires.
 func (l *leader) revoke(s *Stream, r request) {
-	e, final, err := l.leases.beginRevoke(r.Lease, s.client.Account)
+	e, final, err := l.leases.beginRevoke(r.Lease, &s.client)
 	if e == nil {
 		r.err = err
 		s.awaitRound(&r)

@@ -34,12 +34,12 @@ func (e *lease) ttl() time.Duration {
 	return injectEarlyExpiry(time.Duration(e.TTLMillis) * time.Millisecond)
 }
 
-// usableBy returns why an account may not renew or revoke the lease.
-func (e *lease) usableBy(account string) error {
-	if e.Owner == "" || account == "" || e.Owner == account {
+// usableBy returns why a client may not renew or revoke the lease.
+func (e *lease) usableBy(c *Client) error {
+	if e.Owner == "" || c.AnyLease || e.Owner == c.Account {
 		return nil
 	}
-	return protocol.Errorf(protocol.CodeForbidden, "the lease belongs to another account than %s", account)
+	return protocol.Errorf(protocol.CodeForbidden, "the lease belongs to another account")
 }
 
 // leaseTable holds the timers of one partition's leases.
@@ -93,14 +93,14 @@ func (t *leaseTable) load(leases []keyindex.Lease) {
 }
 
 // renew restarts the timer of a lease. The outcome holds only if the leadership is confirmed afterwards.
-func (t *leaseTable) renew(id protocol.LeaseID, account string) error {
+func (t *leaseTable) renew(id protocol.LeaseID, c *Client) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	e := t.byID[id]
 	if e == nil || e.ending {
 		return errLeaseEnded
 	}
-	if err := e.usableBy(account); err != nil {
+	if err := e.usableBy(c); err != nil {
 		return err
 	}
 	t.restart(e)
@@ -139,13 +139,13 @@ func (t *leaseTable) endGrant(e *lease, uncertain bool) {
 
 // beginRevoke refuses further renewals of a lease, and returns nil if there is none. The revocation is final unless a
 // grant is in flight, which could overtake it.
-func (t *leaseTable) beginRevoke(id protocol.LeaseID, account string) (e *lease, final bool, err error) {
+func (t *leaseTable) beginRevoke(id protocol.LeaseID, c *Client) (e *lease, final bool, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if e = t.byID[id]; e == nil {
 		return nil, false, nil
 	}
-	if err := e.usableBy(account); err != nil {
+	if err := e.usableBy(c); err != nil {
 		return nil, false, err
 	}
 	e.ending = true

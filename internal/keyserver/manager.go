@@ -121,10 +121,14 @@ func (m *Manager) leader(tp protocol.TopicPartition, p Partition, lost <-chan st
 	return l, nil
 }
 
-// Client describes the client of a stream. The zero value may do everything.
+// Client describes the client of a stream. Its functions may be nil.
 type Client struct {
-	// Account owns the leases that the client grants. If it is empty, the client may also use those of all accounts.
+	// Account owns the leases that the client grants. A lease without an owner may be used by every client.
 	Account string
+	// AnyLease lets the client renew and revoke the leases of other accounts.
+	AnyLease bool
+	// Budget bounds the unanswered reads of all streams that share it. If it is nil, the stream has its own.
+	Budget *Budget
 	// Authorize returns why a request is refused, or nil. A read is checked just before its data is read. Both goroutines
 	// of the stream call it.
 	Authorize func(*wire.KeyRequest) error
@@ -135,6 +139,7 @@ type Client struct {
 
 // Open begins a key stream on a partition of a compacted topic. The caller must close the stream.
 func (m *Manager) Open(ctx context.Context, p Partition, o *wire.KeyOpen, c Client) (s *Stream, ok wire.KeyOpenOK, err error) {
+	c.Budget = cmp.Or(c.Budget, &Budget{})
 	s = &Stream{m: m, p: p, client: c, wake: make(chan struct{}, 1), space: make(chan struct{}, 1), indebted: true}
 	if o.AnyReplica {
 		err = p.Ready()
@@ -161,7 +166,8 @@ func (m *Manager) Open(ctx context.Context, p Partition, o *wire.KeyOpen, c Clie
 
 // NotCompacted returns the error for a key stream on a topic that is not compacted.
 func NotCompacted(topic string) error {
-	return protocol.Errorf(protocol.CodeInvalidRequest, "topic %s is not compacted, so it has no keys to read and no leases", topic)
+	return protocol.Errorf(protocol.CodeInvalidRequest,
+		"topic %s is not compacted: gets, lists and leases need a topic that was created as a compacted one or as a bucket", topic)
 }
 
 // RoleFor returns the role on the topic that an operation needs.

@@ -105,7 +105,8 @@ func (s *Stream) release(answered load) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	u := &s.unanswered
-	u.reads, u.keyBytes, u.others = u.reads-answered.reads, u.keyBytes-answered.keyBytes, u.others-answered.others
+	u.reads, u.readBytes, u.others = u.reads-answered.reads, u.readBytes-answered.readBytes, u.others-answered.others
+	s.client.Budget.bytes.Add(-int64(answered.readBytes))
 	if answered.others > 0 {
 		wait.Signal(s.space)
 	}
@@ -219,7 +220,7 @@ func (s *Stream) begin(v *keyindex.View, r *request) {
 // send passes s.response to the sink and resets it. It keeps room for the entry of a get, but none of the data.
 func (s *Stream) send(sink Sink, r *request, answered *load) {
 	sink.KeyResponse(&s.response)
-	answered.count(r, 1)
+	answered.count(r)
 	entries := s.response.Entries
 	if clear(entries); cap(entries) > 1 {
 		entries = nil

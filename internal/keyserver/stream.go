@@ -3,6 +3,7 @@ package keyserver
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/trunkline/trunkline/internal/wait"
@@ -10,15 +11,19 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// The bounds on the unanswered requests of one stream; see the package comment.
+// The bounds on the unanswered requests of one stream and of one Budget; see the package comment.
 const (
-	maxReads        = 4096
-	maxReadKeyBytes = 1 << 20
-	maxOthers       = 1024
+	maxReads       = 4096
+	maxOthers      = 1024
+	maxBudgetBytes = 8 << 20
+	requestBytes   = 160 // about what a request takes in memory without its keys
 )
 
+// Budget counts the memory of unanswered reads. The streams of one connection share it. The zero value is unused.
+type Budget struct{ bytes atomic.Int64 }
+
 var errTooManyReads = protocol.Errorf(protocol.CodeOverloaded,
-	"a key stream may have at most %d unanswered reads with %d bytes of keys", maxReads, maxReadKeyBytes)
+	"too many reads are unanswered: a stream may have %d, and those of a connection may take %d bytes", maxReads, maxBudgetBytes)
 
 // request is a request that has not been answered.
 type request struct {
@@ -27,6 +32,8 @@ type request struct {
 	err      error     // why it fails, if that is known before Fill
 	deadline time.Time // when a read stops waiting for its MinRevision
 }
+
+func (r *request) size() int { return requestBytes + len(r.Key) + len(r.From) }
 
 // Stream is the broker's end of one key stream.
 type Stream struct {
@@ -58,15 +65,15 @@ type Stream struct {
 }
 
 // load counts requests against the bounds of a stream.
-type load struct{ reads, keyBytes, others int }
+type load struct{ reads, readBytes, others int }
 
-func (l *load) count(r *request, sign int) {
+func (l *load) count(r *request) {
 	if !r.read {
-		l.others += sign
+		l.others++
 		return
 	}
-	l.reads += sign
-	l.keyBytes += sign * (len(r.Key) + len(r.From))
+	l.reads++
+	l.readBytes += r.size()
 }
 
 // Request accepts a request, whose keys then belong to the stream. It waits while the client does not take its
@@ -91,7 +98,7 @@ func (s *Stream) Request(ctx context.Context, m *wire.KeyRequest) error {
 	case r.Op == wire.LeaseRevoke:
 		s.leader.revoke(s, r)
 	default:
-		r.err = s.leader.leases.renew(r.Lease, s.client.Account)
+		r.err = s.leader.leases.renew(r.Lease, &s.client)
 		s.awaitRound(&r)
 	}
 	return nil
@@ -134,10 +141,12 @@ func (s *Stream) authorize(m *wire.KeyRequest) error {
 func (s *Stream) admit(ctx context.Context, r *request) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if r.read && (s.unanswered.reads >= maxReads || s.unanswered.keyBytes >= maxReadKeyBytes) {
+	if r.read && (s.unanswered.reads >= maxReads || s.client.Budget.bytes.Load() >= maxBudgetBytes) {
 		r.read, r.err = false, errTooManyReads
 	}
-	if !r.read {
+	if r.read {
+		s.client.Budget.bytes.Add(int64(r.size()))
+	} else {
 		r.Key, r.From = nil, nil
 	}
 	for s.err == nil && !r.read && s.unanswered.others >= maxOthers {
@@ -151,7 +160,7 @@ func (s *Stream) admit(ctx context.Context, r *request) error {
 			return ctx.Err()
 		}
 	}
-	s.unanswered.count(r, 1)
+	s.unanswered.count(r)
 	return s.err
 }
 
@@ -234,8 +243,9 @@ func (s *Stream) end(why error) {
 	wait.Signal(s.space)
 }
 
-// Close releases the stream. Its leases remain until they expire.
+// Close releases the stream, after its other methods have returned. Its leases remain until they expire.
 func (s *Stream) Close() {
 	s.end(errClosed)
+	s.client.Budget.bytes.Add(-int64(s.unanswered.readBytes))
 	s.m.metrics.streams.Dec()
 }

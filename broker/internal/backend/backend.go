@@ -16,6 +16,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/audit"
 	"github.com/trunkline/trunkline/broker/internal/registry"
 	"github.com/trunkline/trunkline/internal/feed"
+	"github.com/trunkline/trunkline/internal/keyserver"
 	"github.com/trunkline/trunkline/internal/queue"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -99,6 +100,7 @@ type Backend struct {
 	watcher   *LeaderWatcher
 	feed      *feed.Manager
 	queues    *queue.Manager
+	keys      *keyserver.Manager
 	registry  *registry.Registry
 	clients   clientSet
 
@@ -131,6 +133,7 @@ func New(cfg Config) (*Backend, error) {
 	b.feed = b.newFeed()
 	b.registry = b.newRegistry()
 	b.queues = b.newQueues()
+	b.keys = keyserver.New(keyserver.Config{ChunkBytes: cfg.Feed.ChunkBytes, Log: cfg.Log, Registerer: cfg.Registerer})
 	var ctx context.Context
 	ctx, b.stop = context.WithCancel(context.Background())
 	for _, run := range []func(context.Context){b.watcher.Run, b.registry.Run, b.followLeaders, b.followTopics, b.followAccess} {
@@ -145,6 +148,7 @@ func (b *Backend) Close() {
 	b.wg.Wait()
 	b.feed.Close()
 	b.queues.Close()
+	b.keys.Close()
 }
 
 // API is the part of a [Backend] that listeners get. Nothing in it reads or changes a topic without a [Principal].

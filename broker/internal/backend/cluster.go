@@ -9,6 +9,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/partition"
 	"github.com/trunkline/trunkline/internal/feed"
 	"github.com/trunkline/trunkline/internal/keyindex"
+	"github.com/trunkline/trunkline/internal/keyserver"
 	"github.com/trunkline/trunkline/internal/queue"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -152,6 +153,7 @@ type Ack = partition.Ack
 type Partition interface {
 	feed.Partition
 	queue.AtomicPartition
+	keyserver.Partition
 
 	// Append queues one checked batch, which belongs to the partition until done. It blocks while
 	// the partition has too much to do. An error means that nothing was queued and done is not called;

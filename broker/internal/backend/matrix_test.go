@@ -23,7 +23,7 @@ type row struct {
 
 // matrix returns the rows by method and name.
 func matrix(t *testing.T) map[string]map[string]row {
-	all := map[string]map[string]row{"Do": {}, "Produce": {}, "Consume": {}, "Join": {}, "Work": {}}
+	all := map[string]map[string]row{"Do": {}, "Produce": {}, "Consume": {}, "Join": {}, "Work": {}, "Keys": {}}
 	for name, r := range backendtest.Requests() {
 		all["Do"][name] = row{func(ctx context.Context, p *backend.Principal) error {
 			_, err := p.Do(ctx, &r.Request)
@@ -40,6 +40,13 @@ func matrix(t *testing.T) map[string]map[string]row {
 			all["Join"][name] = row{func(ctx context.Context, p *backend.Principal) error { return open(p.Join(*m))(ctx) }, s.By}
 		case *wire.WorkOpen:
 			all["Work"][name] = row{func(ctx context.Context, p *backend.Principal) error { return open(p.Work(*m))(ctx) }, s.By}
+		case *wire.KeyOpen:
+			all["Keys"][name] = row{func(ctx context.Context, p *backend.Principal) error {
+				if err := open(p.Keys(*m))(ctx); err != nil && wire.ErrorFrom(err).Code != s.Err() {
+					return err
+				}
+				return nil
+			}, s.By}
 		default:
 			t.Fatalf("no method opens the stream %q", name)
 		}

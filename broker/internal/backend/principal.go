@@ -51,6 +51,8 @@ type Principal struct {
 	meter   *access.Meter // of the client's account
 	unmeter func()
 
+	keyUsage keyUsage
+
 	who     atomic.Pointer[access.Caller]
 	revoked atomic.Pointer[protocol.Error] // why Disconnect was called
 	checkMu sync.Mutex                     // serialises recheck, or a slow one could restore rights that a later one removed

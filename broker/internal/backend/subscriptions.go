@@ -75,7 +75,7 @@ func (b *Backend) newQueues() *queue.Manager {
 	return queue.New(cfg)
 }
 
-// followLeaders notifies the subscription managers of the partitions that this broker begins to lead.
+// followLeaders notifies the managers of subscriptions and leases of the partitions that this broker begins to lead.
 func (b *Backend) followLeaders(ctx context.Context) {
 	changes := b.cfg.Leaders.Follow()
 	for {
@@ -90,6 +90,9 @@ func (b *Backend) followLeaders(ctx context.Context) {
 				b.feed.BecameLeader(tp)
 				b.queues.BecameLeader(tp)
 				b.registry.Check(tp.Topic)
+				if p, ok := b.cfg.Partitions.Partition(tp); ok {
+					b.keys.BecameLeader(tp, p)
+				}
 			}
 		}
 	}

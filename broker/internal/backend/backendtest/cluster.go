@@ -209,6 +209,14 @@ func (p *Partition) OpenProducer(ctx context.Context, id protocol.ProducerID, e 
 	return protocol.Sequence(r.A), p.Epoch(), err
 }
 
+// ReadIndex succeeds while the partition is led here.
+func (p *Partition) ReadIndex(context.Context) error {
+	if _, _, leads := p.Leading(); !leads {
+		return protocol.Errorf(protocol.CodeNotLeader, "lost")
+	}
+	return nil
+}
+
 func (p *Partition) State() wire.PartitionState {
 	s := wire.PartitionState{Leading: true, Epoch: p.Epoch(), Applied: 77}
 	s.Start, s.Next = p.Bounds()

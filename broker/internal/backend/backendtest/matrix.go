@@ -35,6 +35,7 @@ var (
 	managers   = []string{"manage", "administer"}
 	publishers = []string{"publish", "manage", "administer"}
 	consumers  = []string{"consume", "manage", "administer"}
+	keyUsers   = []string{"publish", "consume", "manage", "administer"}
 	seeing     = []string{"publish", "consume", "manage", "observe", "administer"}
 )
 
@@ -98,6 +99,15 @@ type StreamRow struct {
 	By    []string
 }
 
+// Err returns the code with which the stream fails for a client that may open it, or 0. Topic "t" is not compacted,
+// because such a topic cannot have workers.
+func (r StreamRow) Err() protocol.Code {
+	if r.Kind == protocol.KindKeyOpen {
+		return protocol.CodeInvalidRequest
+	}
+	return 0
+}
+
 // Streams has a row for each kind of stream to a partition that the given broker leads.
 func Streams(tp protocol.TopicPartition, broker protocol.BrokerID) map[string]StreamRow {
 	produce := func(id protocol.ProducerID) Message {
@@ -121,6 +131,7 @@ func Streams(tp protocol.TopicPartition, broker protocol.BrokerID) map[string]St
 		"join other":    {protocol.KindJoin, join("other"), managers},
 		"work":          {protocol.KindWorkOpen, work("billing-jobs", nil), consumers},
 		"work other":    {protocol.KindWorkOpen, work("work", nil), managers},
+		"keys":          {protocol.KindKeyOpen, &wire.KeyOpen{Topic: tp.Topic, Partition: tp.Partition}, keyUsers},
 		"dead letters":  {protocol.KindWorkOpen, work("billing-letters", &wire.Policy{DeadLetterTo: "u"}), onlyRoot},
 	}
 }

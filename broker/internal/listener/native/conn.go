@@ -244,7 +244,7 @@ func (c *conn) opening(st *stream, by time.Time) (protocol.Kind, []byte, error) 
 	}
 	switch h.Kind {
 	case protocol.KindHello, protocol.KindProduceOpen, protocol.KindConsumeOpen, protocol.KindJoin,
-		protocol.KindWorkOpen, protocol.KindRequest, protocol.KindForward:
+		protocol.KindWorkOpen, protocol.KindKeyOpen, protocol.KindRequest, protocol.KindForward:
 	default:
 		return 0, nil, protocol.Errorf(protocol.CodeUnexpectedFrame, "a stream cannot begin with a %s frame", h.Kind)
 	}
@@ -296,6 +296,9 @@ func (c *conn) dispatch(st *stream, kind protocol.Kind, body []byte) error {
 		defer c.trackStream("work")()
 		defer c.trackConsumer()()
 		return c.work(st, body)
+	case protocol.KindKeyOpen:
+		defer c.trackStream("keys")()
+		return c.keys(st, body)
 	case protocol.KindRequest:
 		defer c.trackStream("request")()
 		c.flushControl()

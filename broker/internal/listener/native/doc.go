@@ -1,11 +1,11 @@
 // Package native is the listener for Trunkline's own protocol.
 //
 // It handles what follows a connection's handshake: the hello, heartbeats, metadata pushes, the frames of produce,
-// consume, work and request streams, and relaying to other brokers. It translates all of them into calls of a
+// consume, work, key and request streams, and relaying to other brokers. It translates all of them into calls of a
 // [backend.Principal], which makes every decision. It knows QUIC only as transport.Conn and transport.Stream.
 //
-// A connection has one goroutine that accepts streams, and one per stream. Produce and consume streams also have a
-// writer goroutine, as does the control stream while it has output. All end with the connection, and Close waits for
+// A connection has one goroutine that accepts streams, and one per stream. Produce, consume and key streams also have
+// a writer goroutine, as does the control stream while it has output. All end with the connection, and Close waits for
 // them. A panic in one of them closes only its connection.
 //
 // Invariants:

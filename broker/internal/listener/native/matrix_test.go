@@ -95,7 +95,7 @@ func (w *world) openEverything(audit *backendtest.AuditLog, tp protocol.TopicPar
 		for name, o := range backendtest.Streams(tp, broker) {
 			e := w.open(c, o.Kind, o.Frame.Append(nil))
 			require.Equal(w.t, !slices.Contains(o.By, who), backendtest.Refused(e), "%s opens %s: %v", who, name, e)
-			require.Equal(w.t, slices.Contains(o.By, who), e == nil, "%s opens %s: %v", who, name, e)
+			require.Equal(w.t, slices.Contains(o.By, who), e == nil || e.Code == o.Err(), "%s opens %s: %v", who, name, e)
 			audit.RequireRefusal(w.t, backendtest.Refused(e), who, name)
 		}
 	}

@@ -47,7 +47,7 @@ func (c *conn) useRelay(h *wire.Hello, version uint16) {
 func streamFeatures(all []string) []string {
 	return slices.DeleteFunc(slices.Clone(all), func(f string) bool {
 		return f == protocol.FeatureRelay || f == protocol.FeatureMetadataChanges || f == protocol.FeatureRest || f == protocol.FeatureHandover ||
-			f == protocol.FeatureQueues || f == protocol.FeatureHeartbeat
+			f == protocol.FeatureQueues || f == protocol.FeatureHeartbeat || f == protocol.FeatureKeys
 	})
 }
 
@@ -160,6 +160,11 @@ func relayable(kind protocol.Kind, body []byte) (protocol.TopicPartition, bool) 
 		var m wire.ProduceOpen
 		err := m.Decode(body)
 		return protocol.TopicPartition{Topic: m.Topic, Partition: m.Partition}, err == nil
+	}
+	if kind == protocol.KindKeyOpen {
+		var m wire.KeyOpen
+		err := m.Decode(body)
+		return protocol.TopicPartition{Topic: m.Topic, Partition: m.Partition}, err == nil && !m.AnyReplica
 	}
 	var m wire.ConsumeOpen
 	err := m.Decode(body)

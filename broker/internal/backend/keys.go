@@ -1,0 +1,133 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/internal/keyserver"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// KeySink receives the responses of a [KeyStream].
+type KeySink = keyserver.Sink
+
+// keyStream makes the embedded field of KeyStream unexported, like feedConsumer.
+type keyStream = keyserver.Stream
+
+// KeyStream is a [keyserver.Stream] that is held to the client's rights and quota. The listener must close it.
+type KeyStream struct {
+	Opened wire.KeyOpenOK
+
+	*keyStream
+	p     *Principal
+	tp    protocol.TopicPartition
+	topic wire.TopicInfo
+}
+
+// keyUsage is what the key streams of one connection share.
+type keyUsage struct {
+	reads     keyserver.Budget
+	nextGrant atomic.Int64 // the time.Duration after Principal.since before which the quota allows no new lease
+}
+
+// Keys authorises the client to open a key stream, for which it needs the right to read the topic or to publish to it.
+// Each request is checked as well: gets and lists need the former, and operations on leases the latter.
+func (p *Principal) Keys(o wire.KeyOpen) (*Grant[*KeyStream], error) {
+	b, tp := p.b, protocol.TopicPartition{Topic: o.Topic, Partition: o.Partition}
+	g := &Grant[*KeyStream]{p: p, role: protocol.RoleConsume, topic: o.Topic}
+	if rights, name := p.who.Load().Rights, b.topic(o.Topic).Name; !rights.May(protocol.RoleConsume, name, "") && rights.May(protocol.RolePublish, name, "") {
+		g.role = protocol.RolePublish
+	}
+	g.open = func(ctx context.Context) (*KeyStream, error) {
+		part, err := b.cfg.Find(tp)
+		if err != nil {
+			return nil, err
+		}
+		k := &KeyStream{p: p, tp: tp}
+		if k.topic, err = b.cfg.Topic(o.Topic); err != nil {
+			return nil, err
+		}
+		if !k.topic.Config.Compacted { // only a cluster at the level for keys has such topics
+			return nil, keyserver.NotCompacted(k.topic.Name)
+		}
+		who := p.who.Load()
+		client := keyserver.Client{
+			Account: who.Account, AnyLease: who.Rights.All(), Authorize: k.admit, Charge: k.chargeReads, Budget: &p.keyUsage.reads,
+		}
+		if who.Identity == access.Anybody { // its leases must survive when access control is turned on
+			client.Account = ""
+		}
+		if k.keyStream, k.Opened, err = b.keys.Open(ctx, part, &o, client); err != nil {
+			return nil, b.cfg.Hinted(tp, err)
+		}
+		return k, nil
+	}
+	return g.unless(g.authorize())
+}
+
+// admit returns why a request is refused.
+func (k *KeyStream) admit(r *wire.KeyRequest) error {
+	if err := k.p.revokedErr(); err != nil {
+		return err
+	}
+	if err := k.authorize(r); err != nil || r.Op != wire.LeaseGrant {
+		return err
+	}
+	return k.chargeGrant()
+}
+
+// authorize checks the client's current rights for one request. The key of a get and the prefix of a list are in r.Key.
+func (k *KeyStream) authorize(r *wire.KeyRequest) error {
+	return k.p.checkTopicByID(keyserver.RoleFor(r.Op), &k.topic, "")
+}
+
+// chargeGrant counts a new lease as one published record, because it is a durable write. A client that is over its quota
+// is refused instead of delayed, because its renewals would wait behind the grant.
+func (k *KeyStream) chargeGrant() error {
+	p, now := k.p, time.Now()
+	age := now.Sub(p.since)
+	if left := time.Duration(p.keyUsage.nextGrant.Load()) - age; left > 0 {
+		return protocol.Errorf(protocol.CodeOverloaded, "the client's quota allows another lease in %v", left.Round(time.Millisecond))
+	}
+	if left := p.meter.Published(p.who.Load().Quota, 0, 1, now); left > 0 {
+		p.keyUsage.nextGrant.Store(int64(age + min(left, quotaPoll)))
+	}
+	return nil
+}
+
+// chargeReads implements [keyserver.Client.Charge].
+func (k *KeyStream) chargeReads(bytes int) time.Duration {
+	pause := min(k.p.meter.Consumed(k.p.who.Load().Quota, bytes, 0, time.Now()), quotaPoll)
+	if pause > 0 {
+		k.p.meter.Paused(pause)
+	}
+	return pause
+}
+
+// Fill is [keyserver.Stream.Fill]. It audits the requests that were forbidden.
+func (k *KeyStream) Fill(sink KeySink) error {
+	if why := k.p.revoked.Load(); why != nil {
+		k.End(why)
+	}
+	err := k.keyStream.Fill(auditedKeySink{sink, k})
+	if pe, ok := errors.AsType[*protocol.Error](err); ok {
+		return k.p.b.cfg.Hinted(k.tp, pe)
+	}
+	return err
+}
+
+type auditedKeySink struct {
+	next KeySink
+	k    *KeyStream
+}
+
+func (s auditedKeySink) KeyResponse(m *wire.KeyResponse) {
+	if m.Code == protocol.CodeForbidden {
+		s.k.p.audit("key request", describeTopic(s.k.topic.Name, ""), &protocol.Error{Code: m.Code, Message: m.Message})
+	}
+	s.next.KeyResponse(m)
+}
