@@ -5,6 +5,7 @@ import (
 	"container/heap"
 	"context"
 	"iter"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -180,15 +181,13 @@ func (b *Bucket) nextPage(ctx context.Context, page *keyPage, prefix string, c C
 		if err != nil {
 			return err
 		}
-		page.more = resp.More && len(resp.Entries) > 0
-		page.entries = resp.Entries[:0]
-		for _, e := range resp.Entries {
-			page.from = append(append(page.from[:0:0], e.Key...), 0)
-			if hidden := reservedPrefix(string(e.Key)); hidden != "" && !reserved {
-				page.from = []byte(strings.TrimSuffix(hidden, "/") + "0") // "0" follows "/", so this skips the whole range
-			} else {
-				page.entries = append(page.entries, e)
-			}
+		page.entries, page.from, page.more = resp.Entries, resp.Resume, resp.More
+		if reserved {
+			continue
+		}
+		page.entries = slices.DeleteFunc(page.entries, func(e wire.KeyEntry) bool { return reservedPrefix(string(e.Key)) != "" })
+		if hidden := reservedPrefix(string(page.from)); hidden != "" {
+			page.from = []byte(strings.TrimSuffix(hidden, "/") + "0") // "0" follows "/", so this skips the whole range
 		}
 	}
 	return nil

@@ -16,8 +16,13 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// maxKeyCalls bounds the requests that await a response on one key stream. Further callers wait for their turn.
-const maxKeyCalls = 256
+// The bounds on the requests that await a response on one key stream. Further callers wait for their turn. Together the
+// bounds keep the keys below the 1 MiB that a broker accepts.
+const (
+	maxKeyCalls     = 256
+	maxLongKeyCalls = 30 // those whose keys have more than longKeyBytes
+	longKeyBytes    = 2 << 10
+)
 
 var errKeyTimeout = errors.New("the broker did not answer on a key stream in time")
 
@@ -41,6 +46,7 @@ type keyStream struct {
 	keyStreamID
 	b     *Bucket
 	slots chan struct{} // holds one token for each call
+	long  chan struct{} // likewise, for the calls with long keys
 	wake  chan struct{} // for the writer; holds one
 
 	mu      sync.Mutex // guards the following
@@ -68,8 +74,8 @@ func (b *Bucket) keyStream(p protocol.Partition, use keyStreamUse) *keyStream {
 	s := b.streams[id]
 	if s == nil {
 		s = &keyStream{
-			keyStreamID: id, b: b, slots: make(chan struct{}, maxKeyCalls), wake: make(chan struct{}, 1),
-			calls: make(map[uint64]*keyCall),
+			keyStreamID: id, b: b, slots: make(chan struct{}, maxKeyCalls), long: make(chan struct{}, maxLongKeyCalls),
+			wake: make(chan struct{}, 1), calls: make(map[uint64]*keyCall),
 		}
 		b.streams[id] = s
 	}
@@ -82,9 +88,13 @@ func (s *keyStream) call(ctx context.Context, req wire.KeyRequest) (*wire.KeyRes
 		return nil, contextErr(ctx)
 	}
 	c := &keyCall{req: req, done: make(chan struct{})}
-	select {
-	case s.slots <- struct{}{}:
-	case <-ctx.Done():
+	if len(req.Key)+len(req.From) > longKeyBytes {
+		if !putToken(ctx, s.long) {
+			return nil, s.abandon(c, contextErr(ctx))
+		}
+		defer func() { <-s.long }()
+	}
+	if !putToken(ctx, s.slots) {
 		return nil, s.abandon(c, contextErr(ctx))
 	}
 	defer func() { <-s.slots }()
@@ -96,6 +106,16 @@ func (s *keyStream) call(ctx context.Context, req wire.KeyRequest) (*wire.KeyRes
 		return &c.resp, c.err
 	case <-ctx.Done():
 		return nil, s.abandon(c, contextErr(ctx))
+	}
+}
+
+// putToken waits for room in a semaphore, and returns false if ctx ends first.
+func putToken(ctx context.Context, semaphore chan<- struct{}) bool {
+	select {
+	case semaphore <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
 	}
 }
 
