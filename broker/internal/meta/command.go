@@ -19,9 +19,9 @@ const commandVersion = 2
 type commandKind uint8
 
 const (
-	kindCreateTopic     commandKind = 1  // request, name, partitions, replicas, retention ms, retention bytes, segment bytes, [avoid]
+	kindCreateTopic     commandKind = 1  // request, name, partitions, replicas, retention ms, retention bytes, segment bytes, [avoid, [lag ms, tombstone ms]]
 	kindDeleteTopic     commandKind = 2  // request, name, topic id
-	kindAlterTopic      commandKind = 3  // request, name, partitions?, retention ms?, retention bytes?, segment bytes?, replicas?, [avoid]
+	kindAlterTopic      commandKind = 3  // request, name, partitions?, retention ms?, retention bytes?, segment bytes?, replicas?, [avoid, [lag ms?, tombstone ms?]]
 	kindInitProducer    commandKind = 4  // nonce, name, [now ms, forget before ms, [owner]]
 	kindRegisterBroker  commandKind = 5  // id, listen, admin, raft address, directory id, zone, founder, lowest, highest level
 	kindSetBrokerState  commandKind = 6  // request, broker, from (0: any), to
@@ -88,13 +88,13 @@ func (c *command) encode() []byte {
 	switch {
 	case c.create != nil:
 		r := c.create
-		e.head(kindCreateTopic, createFields+c.avoids())
+		e.head(kindCreateTopic, createFields+c.optionalFields())
 		e.uint(r.RequestID)
 		e.str(r.Name)
 		e.uint(uint64(r.Partitions))
 		e.uint(uint64(r.Replicas))
 		e.config(r.Config)
-		e.avoid(c.avoid)
+		c.encodeOptional(e)
 	case c.remove != nil:
 		e.head(kindDeleteTopic, 3)
 		e.uint(c.remove.request)
@@ -102,7 +102,7 @@ func (c *command) encode() []byte {
 		e.uint(uint64(c.remove.ID))
 	case c.alter != nil:
 		r := c.alter
-		e.head(kindAlterTopic, alterFields+c.avoids())
+		e.head(kindAlterTopic, alterFields+c.optionalFields())
 		e.uint(r.request)
 		e.str(r.Name)
 		e.optional(widen(r.Partitions))
@@ -110,7 +110,7 @@ func (c *command) encode() []byte {
 		e.optional(r.RetentionBytes)
 		e.optional(r.SegmentBytes)
 		e.optional(widen(r.Replicas))
-		e.avoid(c.avoid)
+		c.encodeOptional(e)
 	case c.producer != nil:
 		e.producerOpened(c.producer)
 	case c.forget != nil:
@@ -137,12 +137,26 @@ const (
 	alterFields  = 7
 )
 
-// avoids is how many fields avoid takes: none when it is empty, as in all commands below LevelProducerExpiry.
-func (c *command) avoids() int { return min(len(c.avoid), 1) }
+// optionalFields returns how many fields follow those. Commands below LevelProducerExpiry have none, and those below
+// LevelPolicies at most the brokers to avoid.
+func (c *command) optionalFields() int {
+	if c.setsCompaction() {
+		return 1 + compactionFields
+	}
+	return min(len(c.avoid), 1)
+}
 
-func (e *encoder) avoid(brokers []protocol.BrokerID) {
-	if len(brokers) > 0 {
-		e.brokers(brokers)
+func (c *command) encodeOptional(e *encoder) {
+	if c.optionalFields() > 0 {
+		e.brokers(c.avoid)
+	}
+	switch {
+	case !c.setsCompaction():
+	case c.create != nil:
+		e.compaction(c.create.Config)
+	default:
+		e.optional(c.alter.CompactionLagMillis)
+		e.optional(c.alter.TombstoneMillis)
 	}
 }
 
@@ -308,7 +322,7 @@ func (c *command) decodeFields(d *decoder, kind commandKind, n int) int {
 			Replicas:   uint32(d.uintMax(protocol.MaxReplicas)),
 			Config:     d.config(),
 		}
-		return c.decodeAvoid(d, createFields, n)
+		return c.decodeOptional(d, createFields, n)
 	case kindDeleteTopic:
 		c.remove = &removeTopic{request: d.uint()}
 		c.remove.Name, c.remove.ID = d.str(name), protocol.TopicID(d.uint())
@@ -319,7 +333,7 @@ func (c *command) decodeFields(d *decoder, kind commandKind, n int) int {
 		c.alter.Partitions = d.narrow(protocol.MaxPartitions)
 		c.alter.RetentionMillis, c.alter.RetentionBytes = d.optional(), d.optional()
 		c.alter.SegmentBytes, c.alter.Replicas = d.optional(), d.narrow(protocol.MaxReplicas)
-		return c.decodeAvoid(d, alterFields, n)
+		return c.decodeOptional(d, alterFields, n)
 	case kindInitProducer:
 		c.producer = &initProducer{nonce: d.uint(), name: d.str(name)}
 		if n < producerDatedFields {
@@ -343,13 +357,22 @@ func (c *command) decodeFields(d *decoder, kind commandKind, n int) int {
 	return c.decodeMembership(d, kind, n)
 }
 
-// decodeAvoid reads the brokers to avoid, if there are more than the fields before them, and returns how many fields there were with them.
-func (c *command) decodeAvoid(d *decoder, before, n int) int {
+// decodeOptional reads what encodeOptional wrote, given the numbers of fields before it and in all. It returns how many
+// fields have been read in all.
+func (c *command) decodeOptional(d *decoder, before, n int) int {
 	if n <= before {
 		return before
 	}
 	c.avoid = d.brokers()
-	return before + 1
+	switch {
+	case n < before+1+compactionFields:
+		return before + 1
+	case c.create != nil:
+		d.compaction(&c.create.Config)
+	default:
+		c.alter.CompactionLagMillis, c.alter.TombstoneMillis = d.optional(), d.optional()
+	}
+	return before + 1 + compactionFields
 }
 
 func (d *decoder) brokers() (all []protocol.BrokerID) {

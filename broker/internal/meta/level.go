@@ -34,6 +34,8 @@ const (
 	// Accounts get separate producers of the same name; see producerKey.
 	// Identities record who created, granted, issued and suspended what, and a relayed client may have several identities.
 	// Logins to the console hold on all brokers: kindSetSession.
+	// Topics can be compacted: two more fields in kindCreateTopic, kindAlterTopic and a snapshot's topic, partition commands
+	// and checkpoints of version 5, and a key index in the directories and snapshots of their partitions.
 	LevelPolicies protocol.Level = 8
 )
 

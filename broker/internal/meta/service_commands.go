@@ -18,7 +18,11 @@ func (s *Service) CreateTopic(ctx context.Context, r wire.CreateTopic) (*Topic, 
 	if r.RequestID == 0 {
 		r.RequestID = randomID()
 	}
-	res, err := s.change(ctx, &command{create: &r, avoid: s.avoid()})
+	c := &command{create: &r, avoid: s.avoid()}
+	if err := s.requireCompaction(c); err != nil {
+		return nil, err
+	}
+	res, err := s.change(ctx, c)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +61,11 @@ func (s *Service) AlterTopic(ctx context.Context, r wire.AlterTopic) (*Topic, er
 	if err := checkAlter(&r); err != nil {
 		return nil, err
 	}
-	res, err := s.change(ctx, &command{alter: &alterTopic{request: randomID(), AlterTopic: r}, avoid: s.avoid()})
+	c := &command{alter: &alterTopic{request: randomID(), AlterTopic: r}, avoid: s.avoid()}
+	if err := s.requireCompaction(c); err != nil {
+		return nil, err
+	}
+	res, err := s.change(ctx, c)
 	if err != nil {
 		return nil, err
 	}

@@ -26,7 +26,7 @@ const (
 	snapshotStated   = 3 // has level and levels
 	snapshotOpened   = 4 // has when producers were opened
 	snapshotGoverned = 5 // has identities, and who owns producers
-	snapshotPolicies = 6 // from LevelPolicies on: has the adopters of producers, strict mode and, at its end, subscriptions and sessions
+	snapshotPolicies = 6 // from LevelPolicies on: has compacted topics, the adopters of producers, strict mode and, at its end, subscriptions and sessions
 	snapshotHeader   = len(snapshotMagic) + 1
 )
 
@@ -172,8 +172,14 @@ func (e *encoder) topic(t *Topic) {
 	e.str(t.Name)
 	e.uint(t.CreateRequestID)
 	e.uint(uint64(t.Replicas))
-	e.array(configFields)
-	e.config(t.Config)
+	if t.Config.Compacted {
+		e.array(configFields + compactionFields)
+		e.config(t.Config)
+		e.compaction(t.Config)
+	} else {
+		e.array(configFields)
+		e.config(t.Config)
+	}
 	e.array(len(t.Partitions))
 	for i := range t.Partitions {
 		e.placement(&t.Partitions[i])

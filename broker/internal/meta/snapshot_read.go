@@ -176,6 +176,10 @@ func (d *snapshotReader) addTopic(im *Image) {
 	t.Replicas = int(d.uintMax(protocol.MaxReplicas))
 	more := d.fields(configFields)
 	t.Config = d.config()
+	if d.version >= snapshotPolicies && more >= compactionFields {
+		d.compaction(&t.Config)
+		more -= compactionFields
+	}
 	d.rest(more)
 	d.list(protocol.MaxPartitions, func() {
 		tp := protocol.TopicPartition{Topic: t.ID, Partition: protocol.Partition(len(t.Partitions))}

@@ -29,7 +29,7 @@ func (s *state) createTopic(r *wire.CreateTopic, avoid []protocol.BrokerID) resu
 		return refuse(err)
 	}
 	t := &Topic{
-		ID: s.image.NextTopic, Name: r.Name, Config: r.Config, Replicas: int(r.Replicas), CreateRequestID: r.RequestID,
+		ID: s.image.NextTopic, Name: r.Name, Config: WithDefaults(r.Config), Replicas: int(r.Replicas), CreateRequestID: r.RequestID,
 	}
 	t.Partitions = s.place(nil, int(r.Partitions), t.Replicas, avoid)
 	s.image = s.image.withTopic(t)
@@ -139,7 +139,7 @@ func (s *state) alterTopic(r *alterTopic, avoid []protocol.BrokerID) result {
 		return refuse(noTopic(r.Name))
 	}
 	c := *t
-	c.Config = altered(t.Config, &r.AlterTopic)
+	c.Config = WithDefaults(altered(t.Config, &r.AlterTopic))
 	if err := checkConfig(c.Config); err != nil {
 		return refuse(err)
 	}
@@ -170,6 +170,10 @@ func (s *state) grow(t *Topic, partitions int, avoid []protocol.BrokerID) *proto
 		return protocol.Errorf(protocol.CodeInvalidConfig,
 			"topic %q has %d partitions and cannot have fewer: records would be lost; asked for %d",
 			t.Name, len(t.Partitions), partitions)
+	}
+	if t.Config.Compacted {
+		return protocol.Errorf(protocol.CodeInvalidConfig,
+			"topic %q is compacted and cannot get more partitions: keys would map to partitions that do not hold their values", t.Name)
 	}
 	if err := s.roomFor(add); err != nil {
 		return err

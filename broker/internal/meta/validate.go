@@ -62,7 +62,7 @@ func checkConfig(c wire.TopicConfig) *protocol.Error {
 		return protocol.Errorf(protocol.CodeInvalidConfig,
 			"segment size is %d bytes: %d to %d, or 0 for the broker's default", s, MinSegmentBytes, MaxSegmentBytes)
 	}
-	return nil
+	return checkCompaction(c)
 }
 
 func checkAlter(r *wire.AlterTopic) *protocol.Error {
@@ -79,7 +79,7 @@ func checkAlter(r *wire.AlterTopic) *protocol.Error {
 			return err
 		}
 	}
-	return checkConfig(altered(wire.TopicConfig{}, r))
+	return checkConfig(altered(wire.TopicConfig{Compacted: true}, r)) // the kind of the topic is checked when the command is applied
 }
 
 // altered returns c with the fields that r sets.
@@ -91,6 +91,8 @@ func altered(c wire.TopicConfig, r *wire.AlterTopic) wire.TopicConfig {
 		{&c.RetentionMillis, r.RetentionMillis},
 		{&c.RetentionBytes, r.RetentionBytes},
 		{&c.SegmentBytes, r.SegmentBytes},
+		{&c.CompactionLagMillis, r.CompactionLagMillis},
+		{&c.TombstoneMillis, r.TombstoneMillis},
 	} {
 		if f.from != nil {
 			*f.to = *f.from
