@@ -54,7 +54,8 @@ type TopicConfig struct {
 	// if that is less, its RetentionBytes.
 	CompactionLag time.Duration
 	// TombstoneRetention is how long a compacted topic remembers that a key was deleted. A reader that lags by more may
-	// miss the deletion. The default is 24 hours.
+	// miss the deletion. The default is 24 hours. The oldest deletions are forgotten sooner if a partition's tombstones
+	// alone exceed RetentionBytes.
 	TombstoneRetention time.Duration
 }
 

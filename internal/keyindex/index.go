@@ -46,6 +46,21 @@ type Write struct {
 	attr.KeyOptions
 }
 
+// NewWrite returns a record with its options, or the reason why a compacted topic cannot take it.
+func NewWrite(r batch.Record) (w Write, err error) {
+	w.Record = r
+	switch w.KeyOptions, err = attr.ParseKeyOptions(r.Headers); {
+	case err != nil:
+	case r.Key == nil:
+		err = protocol.Errorf(protocol.CodeInvalidRequest, "the topic is compacted, so every record needs a key")
+	case len(r.Key) > protocol.MaxKeyBytes:
+		err = protocol.Errorf(protocol.CodeInvalidRequest, "a key has %d bytes, but a compacted topic allows at most %d", len(r.Key), protocol.MaxKeyBytes)
+	case batch.EncodedSize(&r) > batch.MaxSparseRecordBytes:
+		err = protocol.Errorf(protocol.CodeRecordTooLarge, "a compacted topic allows records of at most %d bytes", batch.MaxSparseRecordBytes)
+	}
+	return w, err
+}
+
 // Decode returns the records of a batch that has passed batch.Check, or the reason why a compacted topic cannot take
 // it. The records alias b or buffer; see batch.ReadOptions.
 func Decode(b, buffer []byte) ([]Write, error) {
@@ -55,16 +70,9 @@ func Decode(b, buffer []byte) ([]Write, error) {
 	}
 	writes := make([]Write, 0, min(it.Header().Count, 1024))
 	for r, ok := it.Next(); ok; r, ok = it.Next() {
-		w := Write{Record: r}
-		switch w.KeyOptions, err = attr.ParseKeyOptions(r.Headers); {
-		case err != nil:
+		w, err := NewWrite(r)
+		if err != nil {
 			return nil, err
-		case r.Key == nil:
-			return nil, protocol.Errorf(protocol.CodeInvalidRequest, "the topic is compacted, so every record needs a key")
-		case len(r.Key) > protocol.MaxKeyBytes:
-			return nil, protocol.Errorf(protocol.CodeInvalidRequest, "a key has %d bytes, but a compacted topic allows at most %d", len(r.Key), protocol.MaxKeyBytes)
-		case batch.EncodedSize(&r) > batch.MaxSparseRecordBytes:
-			return nil, protocol.Errorf(protocol.CodeRecordTooLarge, "a compacted topic allows records of at most %d bytes", batch.MaxSparseRecordBytes)
 		}
 		writes = append(writes, w)
 	}
@@ -135,6 +143,7 @@ func (x *Index) encode(h *batch.Header, offset protocol.Offset, w *Write) *Entry
 
 // Append makes the records of a batch the latest of their keys. The header has their place in the log.
 func (x *Index) Append(h *batch.Header, writes []Write) {
+	tombstoneLimit := max(x.summary.MaxBytes, x.summary.TombstoneBytes) // after MaxBytes was lowered, they only stop growing
 	for i := range writes {
 		w, offset := &writes[i], h.BaseOffset+protocol.Offset(i)
 		e := x.encode(h, offset, w)
@@ -151,6 +160,9 @@ func (x *Index) Append(h *batch.Header, writes []Write) {
 		}
 	}
 	x.summary.Next = h.Next()
+	if x.summary.MaxBytes != 0 {
+		x.trimTombstones(tombstoneLimit)
+	}
 }
 
 // insert writes the rows of an entry, apart from its record.

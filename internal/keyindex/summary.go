@@ -4,7 +4,7 @@ import "github.com/trunkline/trunkline/protocol"
 
 // Config holds the settings that all replicas must apply alike. Zero means no limit.
 type Config struct {
-	MaxBytes        uint64 // bound on Summary.Bytes
+	MaxBytes        uint64 // bound on Summary.Bytes, and separately on Summary.TombstoneBytes
 	MaxKeys         uint64
 	MaxLeases       uint64
 	TTLMillis       uint64 // of the records appended from now on that set none
@@ -38,17 +38,19 @@ type Summary struct {
 	Bytes      uint64 // size of the latest records of all keys that have a value
 	Digest     uint64 // sum of a hash of each latest record, by which replicas are compared
 
+	TombstoneBytes uint64
+
 	expiredTo                uint64 // there are no e rows before this time
 	pendingFirst, pendingEnd uint64 // numbers of the p rows
 }
 
 // SummarySize is the size of an encoded Summary.
-const SummarySize = ConfigSize + 10*8
+const SummarySize = ConfigSize + 11*8
 
 // Append appends the encoding of s.
 func (s *Summary) Append(dst []byte) []byte {
 	return appendNumbers(s.Config.Append(dst), uint64(s.Next), uint64(s.Purged), s.Keys, s.Tombstones, s.Leases, s.Bytes, s.Digest,
-		s.expiredTo, s.pendingFirst, s.pendingEnd)
+		s.expiredTo, s.pendingFirst, s.pendingEnd, s.TombstoneBytes)
 }
 
 // ParseSummary decodes what Append wrote.
@@ -60,6 +62,7 @@ func ParseSummary(b []byte) (Summary, error) {
 	return Summary{
 		Compacted: true, Config: ParseConfig(b), Next: protocol.Offset(n(0)), Purged: protocol.Offset(n(1)),
 		Keys: n(2), Tombstones: n(3), Leases: n(4), Bytes: n(5), Digest: n(6), expiredTo: n(7), pendingFirst: n(8), pendingEnd: n(9),
+		TombstoneBytes: n(10),
 	}, nil
 }
 
@@ -69,6 +72,7 @@ func (s *Summary) count(e *Entry, sign int) {
 	s.Digest += by * (2*uint64(e.Offset) + 1) * (uint64(e.crc)<<32 | e.size)
 	if e.Deleted {
 		s.Tombstones += by
+		s.TombstoneBytes += by * e.size
 		return
 	}
 	s.Keys += by

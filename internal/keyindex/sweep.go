@@ -91,31 +91,54 @@ func (x *Index) keyIn(value []byte) []byte {
 	return key
 }
 
-// purge drops the oldest tombstones. Append times never decrease, so they are in the order of their offsets.
+// purge drops the tombstones that have expired. Append times never decrease, so these are the oldest.
 func (x *Index) purge(nowMs int64) {
-	s := x.summary
+	s, n := x.summary, 0
 	if s.TombstoneMillis == 0 || s.Tombstones == 0 {
 		return
 	}
+	x.dropTombstones(func(e *Entry) bool {
+		n++
+		return n <= maxPurge && s.purgeTime(e.AppendTime) <= nowMs
+	})
+}
+
+// trimTombstones drops the oldest tombstones until the rest fit a limit. Deletions are never refused, so without this
+// they could fill the disk of a partition that has a size limit.
+func (x *Index) trimTombstones(limit uint64) {
+	left := x.summary.TombstoneBytes
+	if left <= limit {
+		return
+	}
+	x.dropTombstones(func(e *Entry) bool {
+		over := left > limit
+		left -= e.size
+		return over
+	})
+}
+
+// dropTombstones drops tombstones in the order of their offsets, until drop returns false.
+func (x *Index) dropTombstones(drop func(*Entry) bool) {
 	var keys [][]byte
-	x.fail(x.store.Scan(row(rowTombstone, uint64(s.Purged)), after(row(rowTombstone)), func(_, value []byte) bool {
+	var entries []*Entry
+	x.fail(x.store.Scan(row(rowTombstone, uint64(x.summary.Purged)), after(row(rowTombstone)), func(_, value []byte) bool {
 		d := decoder{b: value}
-		appended, key := int64(d.varint()), d.bytes()
-		if x.fail(d.err); s.purgeTime(appended) > nowMs {
+		d.varint() // the append time
+		key := d.bytes()
+		e := x.entry(key)
+		if x.fail(d.err); e == nil {
+			x.fail(errDamaged)
+		}
+		if x.err != nil || !drop(e) {
 			return false
 		}
-		keys = append(keys, bytes.Clone(key))
-		return len(keys) < maxPurge
+		keys, entries = append(keys, bytes.Clone(key)), append(entries, e)
+		return true
 	}))
-	for _, key := range keys {
-		e := x.entry(key)
-		if e == nil {
-			x.fail(errDamaged)
-			return
-		}
+	for i, e := range entries {
 		x.remove(e)
-		x.delete(keyRow(key))
-		s.Purged = e.Offset + 1
+		x.delete(keyRow(keys[i]))
+		x.summary.Purged = e.Offset + 1
 	}
 }
 
