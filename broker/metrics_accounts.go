@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/partition"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -90,6 +91,9 @@ func (b *Broker) hidesMetricNames() bool {
 
 // footprint is what one partition of a topic takes of a quota of stored bytes.
 func (b *Broker) footprint(c wire.TopicConfig) float64 {
+	if c = meta.WithDefaults(c); c.Compacted {
+		return partition.CompactedFootprint(c.RetentionBytes, c.SegmentBytes, uint64(b.cfg.Raft.CompactBytes))
+	}
 	return partition.Footprint(c.RetentionBytes, cmp.Or(c.SegmentBytes, uint64(b.cfg.Topics.SegmentBytes)), uint64(b.cfg.Raft.CompactBytes))
 }
 

@@ -89,7 +89,7 @@ func (b *Broker) replicaReport(im *meta.Image, tp protocol.TopicPartition) wire.
 	if tp == meta.Metadata {
 		r.Next = protocol.Offset(im.Version)
 	} else if p, ok := b.controller.Get(tp); ok {
-		r.Start, r.Next = p.FSM().Bounds()
+		r.Start, r.Next = p.FSM().Bounds() // only segments can be compared by offset; a key index changes with later writes
 	}
 	return r
 }

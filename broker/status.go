@@ -110,7 +110,7 @@ func (b *Broker) progress(mv meta.Moving) wire.MoveProgress {
 		out.Leads, out.Step, out.SinceMillis, out.Last, out.Match = true, p.Step, millis(p.Since), p.Last, p.Match
 	}
 	if local, ok := b.controller.Get(mv.TP); ok {
-		out.Bytes = uint64(max(0, local.FSM().LogBytes()))
+		out.Bytes = uint64(max(0, local.FSM().LogBytes())) + local.FSM().KeySummary().Bytes
 	}
 	return out
 }

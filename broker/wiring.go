@@ -294,6 +294,7 @@ func (b *Broker) openBackend(context.Context) (err error) {
 		Name: "trunkline_client_expiry_timestamp_seconds", Help: "When the first certificate or credential of a connected client ends, in Unix time; +Inf: none does.",
 	}, b.certs.FirstClientExpiry))
 	b.openBacklog()
+	b.registerKeyMetrics()
 	return nil
 }
 

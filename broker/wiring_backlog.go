@@ -3,6 +3,7 @@ package broker
 import (
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/backlog"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -15,7 +16,7 @@ func (b *Broker) led() []backlog.Partition {
 	for _, p := range b.controller.All() {
 		t, known := im.Topic(p.TP().Topic)
 		if _, _, leads := p.Leading(); leads && known {
-			out = append(out, backlog.Partition{TP: p.TP(), Topic: t.Name, Log: p.FSM()})
+			out = append(out, backlog.Partition{TP: p.TP(), Topic: t.Name, Log: backend.FromReplica(p), Keys: p.FSM().KeySummary()})
 		}
 	}
 	return out

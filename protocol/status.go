@@ -1,7 +1,7 @@
 package protocol
 
-// Problem is a kind of subscription problem that a broker reports in its status. The values are part of the wire
-// protocol.
+// Problem is a kind of problem with a subscription or partition that a broker reports in its status. The values are
+// part of the wire protocol.
 type Problem string
 
 const (
@@ -13,4 +13,6 @@ const (
 	ProblemAlarmsSkipped Problem = "alarms_skipped"
 	// ProblemNoWorkers means that a shared subscription has had ready messages and no workers for a long time.
 	ProblemNoWorkers Problem = "no_workers"
+	// ProblemPartitionFull means that a compacted partition has reached 90 % of its limit on bytes, keys or leases.
+	ProblemPartitionFull Problem = "partition_full"
 )

@@ -15,7 +15,7 @@ import (
 
 // Publisher appends to partitions that any broker leads.
 type Publisher interface {
-	// Find returns a partition of a topic by its name, CodeTopicNotFound if there is none.
+	// Find returns a partition of a topic by its name, CodeTopicNotFound if there is none, and CodeInvalidRequest if it is compacted.
 	Find(topic string, hint uint64) (protocol.TopicPartition, error)
 	// Open makes an epoch of a producer known and returns the sequence it goes on with. Earlier epochs are refused from then on.
 	Open(context.Context, protocol.TopicPartition, protocol.ProducerID, protocol.ProducerEpoch) (protocol.Sequence, error)
@@ -106,6 +106,9 @@ func (q *queue) publishNext(ctx context.Context, by producer, box *outbox, a *ad
 	}
 	to, err := q.m.cfg.Publisher.Find(name, partition)
 	why := "it does not exist"
+	if a.kind == state.Receipt && errors.Is(err, &protocol.Error{Code: protocol.CodeInvalidRequest}) {
+		err, why = protocol.ErrTopicNotFound, "it is compacted"
+	}
 	if err == nil && a.kind == state.Receipt && q.m.cfg.AcceptsReceipts != nil && !q.m.cfg.AcceptsReceipts(name) {
 		err, why = protocol.ErrTopicNotFound, "the identity "+protocol.Receipts+" may not publish to it"
 	}

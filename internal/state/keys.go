@@ -13,6 +13,7 @@ import (
 func KeysConfigure(c keyindex.Config) Op { return Op{codeKeysConfigure, c.Append(nil)} }
 
 // KeysExpire deletes some of the keys and tombstones that are due at the leader's time; see [keyindex.Index.Sweep].
+// Result: the number of keys deleted | 0.
 func KeysExpire() Op { return Op{code: codeKeysExpire} }
 
 // LeaseGrant creates a lease.
@@ -47,6 +48,7 @@ func (s *State) ApplyKeys(store keyindex.Store, o Op, leaderMs int64) (r Result,
 	switch {
 	case o.code == codeKeysExpire:
 		deleted = x.Sweep(leaderMs)
+		r.A = uint64(len(deleted))
 	case o.code == codeLeaseGrant && len(b) >= 12 && be.Uint64(b) != 0:
 		r.Code = x.Grant(keyindex.Lease{ID: protocol.LeaseID(be.Uint64(b)), TTLMillis: be.Uint32(b[8:]), Owner: string(b[12:])})
 	case o.code == codeLeaseRevoke && len(b) == 8:

@@ -69,7 +69,7 @@ func (s *State) queueOpen(payload []byte) Result {
 		return r
 	}
 	name, rest, ok := splitName(payload)
-	if !ok || len(rest) < 8 || len(rest) > 9+maxPolicyBytes {
+	if !ok || len(rest) < 8 || len(rest) > 9+maxPolicyBytes || s.Keys.Compacted {
 		return Result{Code: protocol.CodeInvalidRequest}
 	}
 	if r := s.cursorOpen(append(rest[:8:8], name...)); r.Code != 0 {

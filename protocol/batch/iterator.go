@@ -61,6 +61,12 @@ func readable(b []byte, checked bool) (Header, error) {
 // Header returns the header of the batch.
 func (it *Iterator) Header() Header { return it.header }
 
+// Rewind makes Next start again at the first record, without decompressing the batch again.
+func (it *Iterator) Rewind() {
+	it.dec.Reset(it.dec.Input())
+	it.passed, it.err = 0, nil
+}
+
 // Contains reports whether text occurs anywhere in the encoded records. It is much faster than decoding them.
 func (it *Iterator) Contains(text string) bool { return bytes.Contains(it.dec.Input(), []byte(text)) }
 

@@ -56,6 +56,16 @@ func (b *Cluster) Find(tp protocol.TopicPartition) (Partition, error) {
 	return nil, protocol.Errorf(protocol.CodeUnavailable, "this broker has no replica of partition %s now", tp)
 }
 
+// CheckDestination refuses a compacted topic as the destination of dead letters, forwards, receipts or audit events. These
+// may lack a key, carry a condition or find the partition full, and the broker could neither append nor skip them.
+func (b *Cluster) CheckDestination(topic string) error {
+	if t := FindTopic(b.Meta.Metadata().Topics, topic); t != nil && t.Config.Compacted {
+		return protocol.Errorf(protocol.CodeInvalidRequest,
+			"topic %q is compacted, so it cannot receive dead letters, forwards, receipts or audit events", topic)
+	}
+	return nil
+}
+
 // Hinted converts err for a client, and adds the current leader to CodeNotLeader.
 func (b *Cluster) Hinted(tp protocol.TopicPartition, err error) *protocol.Error {
 	e := AsError(err)

@@ -37,8 +37,11 @@ func (r replicas) Partition(tp protocol.TopicPartition) (Partition, bool) {
 	if !ok {
 		return nil, false
 	}
-	return replica{p, p.FSM()}, true
+	return FromReplica(p), true
 }
+
+// FromReplica returns a replica as readers see it.
+func FromReplica(p *partition.Partition) Partition { return replica{p, p.FSM()} }
 
 // replica is a partition and the state machine it reads from, as one.
 type replica struct {

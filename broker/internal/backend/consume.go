@@ -138,6 +138,13 @@ func (p *Principal) Work(o wire.WorkOpen) (*Grant[*Worker], error) {
 		if _, err := p.b.cfg.Topic(o.Topic); err != nil {
 			return nil, err
 		}
+		policy := o.Policy
+		if o.Again { // a worker that reconnects keeps running; its dead letters wait, and the health check says why
+			policy = nil
+		}
+		if err := p.b.checkShared(o.Topic, policy); err != nil {
+			return nil, err
+		}
 		w := &Worker{delivery: delivery{p: p, tp: protocol.TopicPartition{Topic: o.Topic}}}
 		if w.queueWorker, w.Opened, err = p.b.queues.Open(ctx, &o); err != nil {
 			return nil, err
@@ -187,6 +194,9 @@ func (w *Worker) Settle(ctx context.Context, m *wire.Settle) error {
 		}
 		if err := w.p.checkTopic(protocol.RolePublish, topic, ""); err != nil {
 			w.p.audit("forward", describeTopic(topic, ""), err)
+			return err
+		}
+		if err := w.p.b.cfg.CheckDestination(topic); err != nil {
 			return err
 		}
 		if identity := w.p.author(hasRole(protocol.RolePublish, topic, "")); identity != "" {

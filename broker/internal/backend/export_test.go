@@ -11,7 +11,11 @@ func (b *Backend) AuthorizeWrite(w queue.PublishRequest) (queue.Quota, error) {
 }
 
 func VetBatch(who *access.Caller, b []byte) ([]byte, error) {
-	return (&headerVetter{who: who}).batch(b, 1<<20)
+	it, err := batch.Records(b, batch.ReadOptions{})
+	if err != nil {
+		return nil, err
+	}
+	return (&headerVetter{who: who}).batch(it, b, 1<<20)
 }
 
 func VetHeaders(who *access.Caller, all []batch.HeaderField) (_ []batch.HeaderField, refusedReceipts int) {

@@ -23,6 +23,9 @@ type Producer struct {
 	id      protocol.ProducerID
 	epoch   protocol.ProducerEpoch
 	started bool // AwaitQuota has run
+
+	compacted   bool // the topic is compacted
+	conditional bool // the client can handle rejected batches
 }
 
 // Produce authorises the client to publish to a partition as a producer.
@@ -32,6 +35,13 @@ func (p *Principal) Produce(ctx context.Context, o wire.ProduceOpen) (*Grant[*Pr
 		pr := &Producer{p: p, tp: protocol.TopicPartition{Topic: o.Topic, Partition: o.Partition}, id: o.Producer, epoch: o.ProducerEpoch}
 		if pr.part, err = p.b.cfg.Find(pr.tp); err != nil {
 			return nil, err
+		}
+		topic, err := p.b.cfg.Topic(o.Topic)
+		if err != nil {
+			return nil, err
+		}
+		if pr.compacted, pr.conditional = topic.Config.Compacted, o.Conditional; pr.conditional && !pr.compacted {
+			return nil, protocol.Errorf(protocol.CodeInvalidRequest, "topic %q is not compacted, so it cannot check conditions or leases", topic.Name)
 		}
 		if pr.Opened.NextSequence, pr.Opened.Epoch, err = pr.part.OpenProducer(ctx, pr.id, pr.epoch); err != nil {
 			return nil, pr.Hinted(err)
@@ -96,6 +106,9 @@ func (pr *Producer) Check(b []byte) (CheckedBatch, error) {
 	if err != nil {
 		return CheckedBatch{}, err
 	}
+	if h.Sparse {
+		return CheckedBatch{}, protocol.Errorf(protocol.CodeUnsupported, "a sparse batch cannot be published: only brokers build them")
+	}
 	// The largest record is at least as long as the mean. This test needs no decompression, and is exact for one record.
 	if n := h.Unpacked(b) / uint64(h.Count); n > uint64(cfg.MaxRecordBytes)+recordOverhead {
 		return CheckedBatch{}, protocol.Errorf(protocol.CodeRecordTooLarge, "a record of %d bytes or more, at most %d are allowed", n, cfg.MaxRecordBytes)
@@ -104,7 +117,7 @@ func (pr *Producer) Check(b []byte) (CheckedBatch, error) {
 		return CheckedBatch{}, protocol.Errorf(protocol.CodeInvalidRequest, "batch of producer %s epoch %d on a stream of %s epoch %d",
 			h.Producer, h.ProducerEpoch, pr.id, pr.epoch)
 	}
-	if b, err = pr.p.vetHeaders(pr.tp, b); err != nil {
+	if b, err = pr.inspect(&h, b); err != nil {
 		return CheckedBatch{}, err
 	}
 	return CheckedBatch{h, b}, nil

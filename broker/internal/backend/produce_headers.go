@@ -2,10 +2,8 @@ package backend
 
 import (
 	"fmt"
-	"runtime"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/protocol"
@@ -16,12 +14,6 @@ import (
 // refusedPrefix replaces attr.Prefix in the name of a header that its publisher had no right to set.
 const refusedPrefix = attr.Prefix + "refused-"
 
-// vetSlots bounds the batches that are being inspected. Each may take protocol.MaxBatchBytesLimit of memory.
-var vetSlots = make(chan struct{}, runtime.GOMAXPROCS(0))
-
-// vetBuffers holds the buffers into which those batches are decompressed.
-var vetBuffers = sync.Pool{New: func() any { return new([]byte) }}
-
 // maySetHeader reports whether a publisher may set a header.
 func maySetHeader(r *access.Rights, h batch.HeaderField) bool {
 	roles := attr.RolesFor(h.Key)
@@ -30,13 +22,9 @@ func maySetHeader(r *access.Rights, h batch.HeaderField) bool {
 
 // vetHeaders returns the batch with the headers renamed that the client may not set, and with its identity on the records that ask for a
 // receipt. Refusing the batch instead would fail its other records, and end a named producer that only passes on what it has received.
-func (p *Principal) vetHeaders(tp protocol.TopicPartition, b []byte) ([]byte, error) {
-	who := p.who.Load()
-	if who.Rights.All() || !p.b.tables.Table().Strict {
-		return b, nil
-	}
+func (p *Principal) vetHeaders(who *access.Caller, tp protocol.TopicPartition, it *batch.Iterator, b []byte) ([]byte, error) {
 	v := headerVetter{who: who}
-	b, err := v.batch(b, p.b.cfg.MaxBatchBytes)
+	b, err := v.batch(it, b, p.b.cfg.MaxBatchBytes)
 	if h := v.refused; h.Key != "" {
 		p.audit("publish", h.Key, protocol.Errorf(protocol.CodeForbidden, "the header is ignored: the client lacks the right on the topic %.255q, or the record has too many headers", h.Value))
 	}
@@ -56,23 +44,12 @@ type headerVetter struct {
 	receiptTo string // the topic of the last one
 }
 
-// batch returns b itself if no record has to change.
-func (v *headerVetter) batch(b []byte, maxBytes int) ([]byte, error) {
-	vetSlots <- struct{}{}
-	defer func() { <-vetSlots }()
-	h, err := batch.ParseHeader(b)
-	if err != nil {
-		return nil, err
+// batch returns b itself if no record has to change. The iterator is at the first record of b.
+func (v *headerVetter) batch(it *batch.Iterator, b []byte, maxBytes int) (_ []byte, err error) {
+	if !it.Contains(attr.Prefix) {
+		return b, nil
 	}
-	buf := vetBuffers.Get().(*[]byte)
-	defer vetBuffers.Put(buf)
-	if h.Compression != batch.None {
-		*buf = slices.Grow(*buf, int(min(h.Unpacked(b), protocol.MaxBatchBytesLimit)))
-	}
-	it, err := batch.Records(b, batch.ReadOptions{Checked: true, Buffer: *buf})
-	if err != nil || !it.Contains(attr.Prefix) {
-		return b, err
-	}
+	h := it.Header()
 	out := batch.NewBuilder(h.Compression)
 	for r, ok := it.Next(); ok; r, ok = it.Next() {
 		r.Headers = v.headers(r.Headers)

@@ -63,6 +63,9 @@ func (p *Principal) subscriptionPolicy(ctx context.Context, r *wire.Subscription
 	if err := p.b.registry.Require(); err != nil {
 		return nil, err
 	}
+	if err := p.b.checkShared(r.Topic, r.Set); err != nil && r.Set != nil {
+		return nil, err
+	}
 	var shared bool
 	policy := r.Set
 	if policy == nil {
@@ -84,6 +87,19 @@ func (p *Principal) subscriptionPolicy(ctx context.Context, r *wire.Subscription
 		return nil, protocol.Errorf(protocol.CodeNotFound, "the topic has no shared subscription %.64q", r.Subscription)
 	}
 	return &wire.SubscriptionPolicyOK{Policy: *cmp.Or(policy, &wire.Policy{})}, nil
+}
+
+// checkShared refuses a shared subscription on a compacted topic, or one whose dead letters would go to a compacted
+// topic. The policy may be nil.
+func (b *Backend) checkShared(id protocol.TopicID, policy *wire.Policy) error {
+	if t := b.topic(id); t.Config.Compacted {
+		return protocol.Errorf(protocol.CodeInvalidRequest, "topic %q is compacted, so it cannot have shared subscriptions: "+
+			"compaction would remove messages that are not done; use an exclusive subscription or a watch", t.Name)
+	}
+	if policy == nil {
+		return nil
+	}
+	return b.cfg.CheckDestination(policy.DeadLetterTo)
 }
 
 // listParked returns one page of the parked keys of a shared subscription.

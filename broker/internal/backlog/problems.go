@@ -16,6 +16,8 @@ const (
 	problemRetention = 10 * time.Minute
 	// noWorkersAfter is how long messages are ready without a worker before that is reported. A deployment takes less.
 	noWorkersAfter = 5 * time.Minute
+	// capacityWarning is the share of a limit from which a compacted partition is reported.
+	capacityWarning = 0.9
 )
 
 // Problems remembers what has recently gone wrong with subscriptions, apart from being held up. The zero value is ready for use, from any
@@ -92,6 +94,22 @@ func (w *Watcher) watchRetention(k cursorKey, removed uint64, cursor, start prot
 		w.cfg.Problems.add(problemKey{protocol.ProblemRecordsLost, k}, problem{first: now, last: now, why: why})
 	}
 	return q.Removed
+}
+
+// watchCapacity reports a compacted partition that is close to one of its limits, and returns whether it is.
+func (w *Watcher) watchCapacity(p *Partition, now time.Time) bool {
+	k := &p.Keys
+	for _, c := range []struct {
+		used, limit uint64
+		unit        string
+	}{{k.Bytes, k.MaxBytes, "bytes"}, {k.Keys, k.MaxKeys, "keys"}, {k.Leases, k.MaxLeases, "leases"}} {
+		if c.limit > 0 && float64(c.used) >= capacityWarning*float64(c.limit) {
+			why := fmt.Sprintf("it holds %d of at most %d %s", c.used, c.limit, c.unit)
+			w.cfg.Problems.add(problemKey{protocol.ProblemPartitionFull, cursorKey{tp: p.TP}}, problem{first: now, last: now, why: why})
+			return true
+		}
+	}
+	return false
 }
 
 // watchMissingWorkers counts how long a shared subscription has had ready messages and no workers. Messages that were handed out show a worker

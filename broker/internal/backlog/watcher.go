@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/trunkline/trunkline/internal/keyindex"
 	"github.com/trunkline/trunkline/internal/queue"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
@@ -21,7 +22,7 @@ const (
 	maxListed = 100
 )
 
-// Log is what is read of a partition: an fsm.Machine.
+// Log is a partition as its readers see it. Compaction does not move its start.
 type Log interface {
 	Bounds() (start, next protocol.Offset)
 	Cursors() map[string]state.Cursor
@@ -34,6 +35,7 @@ type Partition struct {
 	TP    protocol.TopicPartition
 	Topic string // its name
 	Log   Log
+	Keys  keyindex.Summary // zero unless it is compacted
 }
 
 // Config says where a Watcher looks. All functions are required.
@@ -128,7 +130,11 @@ func (w *Watcher) poll(now time.Time) {
 	before, removedBefore, elapsed := w.lags, w.removed, now.Sub(w.lastPoll)
 	w.mu.Unlock()
 	found, removed, sums := make(map[cursorKey]*cursorLag), make(map[cursorKey]uint64), make(lagTotals)
+	full := map[protocol.TopicPartition]bool{}
 	for _, p := range w.cfg.Led() {
+		if w.watchCapacity(&p, now) {
+			full[p.TP] = true
+		}
 		start, next := p.Log.Bounds()
 		dates := AppendTimes{Log: p.Log}
 		for name, c := range p.Log.Cursors() {
@@ -165,7 +171,8 @@ func (w *Watcher) poll(now time.Time) {
 	}
 	w.cfg.Problems.expire(now, func(k problemKey) bool {
 		_, exists := removed[k.cursorKey]
-		return k.kind == protocol.ProblemRecordsLost && !exists || k.kind == protocol.ProblemNoWorkers && !found[k.cursorKey].lacksWorkers(now)
+		return k.kind == protocol.ProblemRecordsLost && !exists || k.kind == protocol.ProblemNoWorkers && !found[k.cursorKey].lacksWorkers(now) ||
+			k.kind == protocol.ProblemPartitionFull && !full[k.tp]
 	})
 	totals := sums.worst(MaxSeries)
 	w.mu.Lock()

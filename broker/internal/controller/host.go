@@ -15,6 +15,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/partition"
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/storefs"
+	"github.com/trunkline/trunkline/internal/keyindex"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -289,7 +290,14 @@ func (r *raftReplica) newest() (protocol.Epoch, protocol.BrokerID) { return r.p.
 func (r *raftReplica) applied() uint64 { return r.p.FSM().Applied() }
 
 func (r *raftReplica) configure(c wire.TopicConfig) {
-	r.p.SetRetention(c.RetentionMillis, c.RetentionBytes)
+	if !c.Compacted {
+		r.p.SetRetention(c.RetentionMillis, c.RetentionBytes)
+		return
+	}
+	r.p.SetCompaction(keyindex.Config{
+		MaxBytes: c.RetentionBytes, MaxKeys: protocol.MaxKeys, MaxLeases: protocol.MaxLeases,
+		TTLMillis: c.RetentionMillis, TombstoneMillis: c.TombstoneMillis,
+	}, c.CompactionLagMillis)
 }
 
 func (r *raftReplica) place(s *spec) { r.placed.Store(s) }

@@ -133,6 +133,9 @@ func (c *Controller) answerFetch(request []byte) ([]byte, error) {
 	if !ok {
 		return nil, protocol.Errorf(protocol.CodeUnavailable, "no replica of %s runs here", tp)
 	}
+	if start, _ := p.FSM().Bounds(); maxBytes == probeBytes && from < start && p.FSM().Compacted() {
+		return make([]byte, 2), nil // the key index covers the offset
+	}
 	b, err := p.FSM().ReadOwn(from, int(min(maxBytes, maxFetchBytes)), make([]byte, 2))
 	if err == nil && len(b) == 2 {
 		err = protocol.Errorf(protocol.CodeUnavailable, "the replica of %s here ends at offset %d", tp, from)

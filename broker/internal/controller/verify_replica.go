@@ -37,17 +37,20 @@ func (c *Controller) verifyLastRecord(ctx context.Context, shard uint64, on prot
 	if r == nil || c.cfg.FetchFrom == nil {
 		return nil
 	}
-	start, next := r.partition().FSM().Bounds()
+	start, next := r.partition().FSM().LogicalBounds() // a compacted partition may have all its records in the key index
 	if start == next {
 		return nil
 	}
 	return awaitRecord(ctx, c.cfg.FetchFrom, on, r.spec().tp, next-1)
 }
 
+// probeBytes is the size of a fetch that only asks whether a replica has reached an offset. No repair asks for so little.
+const probeBytes = 1
+
 // awaitRecord asks a broker for a record until it has it.
 func awaitRecord(ctx context.Context, ask FetchFrom, on protocol.BrokerID, tp protocol.TopicPartition, last protocol.Offset) error {
 	for pause := showEvery; ; pause = min(2*pause, showMost) {
-		answer, err := ask(ctx, on, appendFetch(nil, tp, last, 1))
+		answer, err := ask(ctx, on, appendFetch(nil, tp, last, probeBytes))
 		if err == nil {
 			_, err = parseAnswer(answer)
 		}

@@ -91,14 +91,14 @@ func (c *Courier) begin(ctx context.Context) (context.Context, func(), error) {
 }
 
 // Find returns a partition of the topic that has a name now: the one that hint says, modulo their number. Without such a topic, or before
-// this broker has heard of it, the error is CodeTopicNotFound.
+// this broker has heard of it, the error is CodeTopicNotFound. For a compacted topic it is CodeInvalidRequest.
 func (c *Courier) Find(topic string, hint uint64) (protocol.TopicPartition, error) {
 	all := c.cfg.Meta.Metadata().Topics
 	i, ok := slices.BinarySearchFunc(all, topic, func(t wire.TopicInfo, name string) int { return strings.Compare(t.Name, name) })
 	if !ok || len(all[i].Partitions) == 0 {
 		return protocol.TopicPartition{}, protocol.Errorf(protocol.CodeTopicNotFound, "there is no topic %q", topic)
 	}
-	return protocol.TopicPartition{Topic: all[i].ID, Partition: protocol.Partition(hint % uint64(len(all[i].Partitions)))}, nil
+	return protocol.TopicPartition{Topic: all[i].ID, Partition: protocol.Partition(hint % uint64(len(all[i].Partitions)))}, c.cfg.CheckDestination(topic)
 }
 
 // Open makes an epoch of a producer known at the leader of a partition, and returns the sequence that it goes on with. Lower epochs are

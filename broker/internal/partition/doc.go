@@ -33,6 +33,12 @@
 // During a leadership transfer (Transfer), operations are accepted but held. If the transfer succeeds, they are
 // answered as not proposed, and if it fails, they are proposed. Both happen in order.
 //
+// # Compacted partitions
+//
+// The leader replicates the settings of the key index after its claim and before it serves, so every append reaches
+// the index. Compaction is retention with the lag as the maximum age and tailLimit as the maximum size, since the index
+// keeps the latest records. A sweeper deletes expired keys and tombstones, and replicates changed settings.
+//
 // # Dangerous interleavings
 //
 //  1. A and B are proposals of one epoch. A is dropped because a transfer was pending, and B is appended. If both have
@@ -63,12 +69,13 @@
 //	Inv2  Each operation is answered exactly once, in queue order within a term, and earlier terms are answered first.
 //	Inv3  An operation that was ever proposed is answered with its result or as unknown. An append that was proposed
 //	      more than once is answered only with success or as unknown.
-//	Inv4  Only epoch-begin is proposed until an epoch-begin of this term has been applied here.
+//	Inv4  Only epoch-begin is proposed until an epoch-begin of this term has been applied here. A compacted partition
+//	      proposes nothing but its settings until it has a key index.
 //	Inv5  If nothing completes, an operation waits for at most about PendingTimeout + 2*ProposalTimeout. It does not
 //	      wait at all once leadership or the majority is lost.
 //
 // Bounds: Append blocks at Footprint on disk and at MaxPendingBytes of batches. Other operations beyond maxControls
 // fail with CodeOverloaded. At most MaxProposals proposals of MaxProposalBytes are outstanding, though a single batch
-// may be larger. A follower has no goroutine and a leader has two, plus one during maintenance. Idle partitions hold no
-// buffers.
+// may be larger. A follower has no goroutine and a leader has two, plus one during maintenance and one during a
+// sweep. Idle partitions hold no buffers.
 package partition

@@ -27,6 +27,13 @@ func Footprint(retentionBytes, segmentBytes, compactBytes uint64) float64 {
 	return (float64(retentionBytes)+float64(segmentBytes))*17/16 + 3*float64(logLimit(retentionBytes, segmentBytes, compactBytes))
 }
 
+// CompactedFootprint is Footprint for a compacted partition, whose size limit applies to its values. Its tombstones have
+// a limit of the same size. The estimate doubles both, for the rows that index them and for space that the store has
+// not reclaimed yet.
+func CompactedFootprint(maxKeyBytes, segmentBytes, compactBytes uint64) float64 {
+	return 4*float64(maxKeyBytes) + Footprint(tailLimit(maxKeyBytes), segmentBytes, compactBytes)
+}
+
 func (p *Partition) logLimit() uint64 {
 	return logLimit(p.maintenance.maxBytes.Load(), p.fsm.SegmentBytes(), p.cfg.CompactBytes)
 }

@@ -28,6 +28,8 @@ const (
 	checkpointEvery = 3 * time.Minute
 	// minAged is how many bytes of Raft log are worth the fsyncs of a compaction by age.
 	minAged = 64 << 10
+	// minRaftLogAge is how long a slow follower of a compacted partition has to fetch an entry, however short the lag is.
+	minRaftLogAge = time.Minute
 )
 
 // maintenance is the background work of a replica: retention while it leads, checkpoints and compaction of its Raft log always.
@@ -86,7 +88,7 @@ func (p *Partition) maintain() {
 	defer p.wg.Done()
 
 	limit, begun := p.logLimit(), p.fsm.AppliedBytes()
-	if !p.maintenance.dates.open || p.age()-p.maintenance.retained >= p.cfg.RetentionEvery {
+	if !p.maintenance.dates.open || p.age()-p.maintenance.retained >= p.retentionEvery() {
 		p.maintenance.retained = p.age()
 		p.date()
 		p.seal()
@@ -193,7 +195,16 @@ func (p *Partition) aged(index, bytes uint64) bool {
 	case u.mark.index <= u.base:
 		u.mark = mark{index, p.age()}
 	}
-	return p.age()-u.mark.at >= p.cfg.CompactAfter
+	return p.age()-u.mark.at >= p.raftLogAge()
+}
+
+// raftLogAge returns how long entries stay in the Raft log while all replicas are present. A compacted partition frees
+// the space of deleted values after its lag, and its Raft log holds a copy of them.
+func (p *Partition) raftLogAge() time.Duration {
+	if lag := p.compactionLag(); lag > 0 {
+		return min(p.cfg.CompactAfter, max(lag, minRaftLogAge))
+	}
+	return p.cfg.CompactAfter
 }
 
 // held reports whether the Raft log is to be kept for a replica that is being brought up: streaming a large partition
@@ -204,5 +215,5 @@ func (p *Partition) held(keepFrom, grown uint64) bool {
 	if !ok || keepFrom-1 <= max(streamed, p.cfg.Node.SlowestMatch(p.cfg.Shard)) {
 		return false
 	}
-	return grown < max(maxHeld*p.cfg.CompactBytes, uint64(p.fsm.LogBytes()))
+	return grown < max(maxHeld*p.cfg.CompactBytes, uint64(p.fsm.LogBytes())+p.fsm.KeySummary().Bytes)
 }

@@ -19,6 +19,8 @@ type Metrics struct {
 	requeued   prometheus.Counter
 	unknown    prometheus.Counter
 	waits      prometheus.Counter
+	rejected   prometheus.Counter
+	expired    prometheus.Counter
 	pending    prometheus.Gauge
 	leads      prometheus.Gauge
 }
@@ -40,6 +42,8 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		requeued:   set.Counter("operations_requeued_total", "Operations whose proposal failed, to be proposed again."),
 		unknown:    set.Counter("operations_unknown_total", "Operations answered with an unknown outcome."),
 		waits:      set.Counter("append_waits_total", "Appends that had to wait for space."),
+		rejected:   set.Counter("batches_rejected_total", "Batches left out of a compacted partition because a condition or lease failed."),
+		expired:    set.Counter("keys_expired_total", "Keys deleted in the background, at the end of their time to live or after their owner."),
 		pending:    set.Gauge("pending_operations", "Operations accepted and not yet answered."),
 		leads:      set.Gauge("leading", "Partitions that this broker leads."),
 	}

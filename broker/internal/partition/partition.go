@@ -4,12 +4,14 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
 
 	"github.com/trunkline/trunkline/broker/internal/fsm"
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
+	"github.com/trunkline/trunkline/internal/keyindex"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -23,6 +25,7 @@ type Partition struct {
 	started     time.Time           // ages are counted from here
 	space       *semaphore.Weighted // bytes of batches accepted and not yet answered
 	maintenance maintenance
+	keys        atomic.Pointer[keyindex.Config] // nil unless the topic is compacted
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
@@ -122,6 +125,7 @@ func (p *Partition) endTerm() {
 		t.stopped = true
 		close(t.stop)
 		t.interrupt()
+		t.sweeper.stop()
 	}
 }
 

@@ -232,8 +232,13 @@ func (p *Partition) reply(f *epochPipeline, s pendingProposal, r raftnode.Result
 		r.Data = nil // every operation is answered as CodeInternal
 	}
 	for i := range ops {
-		ops[i].answer(state.ParseResult(r.Data, i), f.epoch, nil)
+		result := state.ParseResult(r.Data, i)
+		if ops[i].IsAppend() && result.Rejected() != 0 {
+			p.metrics.rejected.Inc()
+		}
+		ops[i].answer(result, f.epoch, nil)
 	}
+	p.wakeSweeper()
 }
 
 // requeue puts operations back in front of the queue.

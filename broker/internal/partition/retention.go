@@ -68,6 +68,14 @@ func (p *Partition) SetRetention(maxAgeMs, maxBytes uint64) {
 	p.maintenance.maxBytes.Store(maxBytes)
 }
 
+// retentionEvery returns how often the age of the segments is checked.
+func (p *Partition) retentionEvery() time.Duration {
+	if lag := p.compactionLag(); lag > 0 {
+		return min(p.cfg.RetentionEvery, lag/2)
+	}
+	return p.cfg.RetentionEvery
+}
+
 // seal closes a newest segment that holds records beyond the retention: in a quiet partition it would never fill. Followers do it too, or
 // they could not delete the file. A record is thus kept for at most twice the retention.
 //

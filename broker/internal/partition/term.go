@@ -40,6 +40,7 @@ type term struct {
 	quiet           chan struct{} // not nil: it waits until no proposal is outstanding, or serving ends; closed then
 	backoffs        map[protocol.BrokerID]transferBackoff
 	halt            chan struct{} // ends the current claim or serve; nil between them
+	sweeper         sweeper
 }
 
 func newTerm(number uint64, last *term) *term {
@@ -87,7 +88,7 @@ func (p *Partition) run(t *term) {
 		if !ok {
 			return
 		}
-		if epoch, ok := p.claim(t, attempt, halt); !ok {
+		if epoch, ok := p.claim(t, attempt, halt); !ok || !p.configureKeys(epoch, halt) {
 			p.sleep(wait, halt)
 			wait = min(2*wait, retryMax)
 		} else if p.begin(t, epoch) {
@@ -126,6 +127,9 @@ func (p *Partition) arm(t *term) (<-chan struct{}, bool) {
 // claim proposes the beginning of an epoch and waits until it is applied here. From then on whatever earlier leaders,
 // and earlier epochs of this term, proposed is applied already or never will be.
 func (p *Partition) claim(t *term, attempt uint64, halt <-chan struct{}) (protocol.Epoch, bool) {
+	if p.keys.Load() != nil && p.cfg.Version() < state.VersionKeys {
+		return 0, false // the broker is still writing the cluster's level to its disk
+	}
 	begun := time.Now()
 	p.metrics.claims.Inc()
 	cmd := state.EpochBegin(t.number, p.cfg.Self, attempt, p.cfg.Now().UnixMilli())
@@ -167,6 +171,7 @@ func (p *Partition) begin(t *term, epoch protocol.Epoch) bool {
 	p.log.Info("leading", "term", t.number, "epoch", epoch)
 	p.metrics.leading(first)
 	p.cfg.OnLeading(epoch)
+	p.wakeSweeper()
 	return true
 }
 

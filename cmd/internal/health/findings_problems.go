@@ -33,6 +33,10 @@ var problemTexts = map[protocol.Problem]problemText{
 		Warning, "The webhook rejected alarm events, which are not sent again: ",
 		"Make the receiver accept the format of Alertmanager's webhooks. `trunkline alarms history` shows the events that it missed.", "event",
 	},
+	protocol.ProblemPartitionFull: {
+		Warning, "A compacted partition is nearly full, and refuses to grow beyond its limit: ",
+		"Delete keys, or raise the size limit with `trunkline topic alter --retention-bytes`. For more keys or leases, use a topic with more partitions.", "",
+	},
 	protocol.ProblemNoWorkers: {
 		Info, "A shared subscription has ready messages and no workers: ",
 		"Start its workers, unless they run on a schedule. Delete the subscription if nobody uses it.", "",
