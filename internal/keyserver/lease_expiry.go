@@ -18,8 +18,8 @@ const (
 	probeTimeout = 2 * time.Second
 	// maxRevocations bounds the revocations in flight, which share the partition's queue with other operations.
 	maxRevocations = 512
-	// forever exceeds every time to live, and every time by which a lease can be overdue.
-	forever = 100 * 365 * 24 * time.Hour
+	// forever exceeds every time to live.
+	forever = 365 * 24 * time.Hour
 )
 
 // expireLeases loads the lease table, and then revokes the leases that expire until the leadership ends.
@@ -89,8 +89,6 @@ func (l *leader) sleep(timer *time.Timer, d time.Duration) bool {
 // checkLeases revokes some of the leases that have expired, and returns the time until the next check. The previous
 // check began elapsed before now.
 func (l *leader) checkLeases(now time.Time, elapsed time.Duration) time.Duration {
-	// The timers stand still during a pause. They are not restarted, or frequent short pauses would keep the leases of
-	// vanished clients alive for ever.
 	if elapsed >= minStall {
 		l.extendLeases(elapsed, "the process was paused")
 	}

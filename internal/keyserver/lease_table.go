@@ -188,13 +188,18 @@ func (t *leaseTable) retry(e *lease) {
 	}
 }
 
-// extend adds d to the timers of all leases that are not ending, up to their full time to live.
+// extend makes up for the time d, in which clients could not renew. A lease gets its full time to live if d is at least
+// that long. The others only get d back, or frequent short pauses would keep a vanished client's lease alive for ever.
 func (t *leaseTable) extend(d time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := time.Now()
 	for _, e := range t.byDeadline {
-		if !e.ending {
+		switch {
+		case e.ending:
+		case d >= e.ttl():
+			e.deadline = now.Add(e.ttl())
+		default:
 			e.deadline = now.Add(min(e.deadline.Sub(now)+d, e.ttl()))
 		}
 	}
