@@ -83,3 +83,43 @@ func TestSubscriptionPolicyCanBeRead(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, 3, info.MaxAttempts)
 }
+
+// TestBuckets checks that conditions, sessions and times to live work through a restart and a compaction.
+func TestBuckets(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	b := clienttest.New(t)
+	c := b.Connect(t)
+	_, err := c.Admin().CreateBucket(ctx, "users", client.BucketSpec{})
+	require.NoError(t, err)
+	users, err := c.Bucket(ctx, "users")
+	require.NoError(t, err)
+	first, err := users.Create(ctx, "ann", []byte("1"))
+	require.NoError(t, err)
+	_, err = users.Update(ctx, "ann", []byte("2"), first)
+	require.NoError(t, err)
+	_, err = users.Update(ctx, "ann", []byte("3"), first)
+	require.ErrorIs(t, err, client.ErrRevisionMismatch)
+	session, err := users.NewSession(client.WithSessionTTL(time.Minute))
+	require.NoError(t, err)
+	_, err = users.Put(ctx, "online", []byte("yes"), client.WithSession(session))
+	require.NoError(t, err)
+	_, err = users.Put(ctx, "code", []byte("1234"), client.WithTTL(time.Millisecond))
+	require.NoError(t, err)
+
+	b.Stop()
+	b.Compact(t, "users")
+	b.Start(t)
+	ann, err := users.Get(ctx, "ann")
+	require.NoError(t, err)
+	require.Equal(t, "2", string(ann.Value))
+	_, err = users.Get(ctx, "online")
+	require.NoError(t, err)
+	require.NoError(t, session.Close(ctx))
+	_, err = users.Get(ctx, "online")
+	require.ErrorIs(t, err, client.ErrKeyNotFound)
+	for err = nil; err == nil; time.Sleep(time.Millisecond) {
+		_, err = users.Get(ctx, "code")
+	}
+	require.ErrorIs(t, err, client.ErrKeyNotFound)
+}

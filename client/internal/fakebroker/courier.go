@@ -19,6 +19,9 @@ func (k courier) Find(topic string, hint uint64) (protocol.TopicPartition, error
 	if t == nil || len(t.parts) == 0 {
 		return protocol.TopicPartition{}, protocol.Errorf(protocol.CodeTopicNotFound, "there is no topic %q", topic)
 	}
+	if t.config.Compacted {
+		return protocol.TopicPartition{}, errCompactedDestination(topic)
+	}
 	return t.parts[hint%uint64(len(t.parts))].tp, nil
 }
 
@@ -49,4 +52,8 @@ func (k courier) Append(_ context.Context, to protocol.TopicPartition, b []byte)
 		_, err = p.append(b, h)
 	}
 	return err
+}
+
+func errCompactedDestination(topic string) error {
+	return protocol.Errorf(protocol.CodeInvalidRequest, "topic %q is compacted, so it cannot receive dead letters, forwards or receipts", topic)
 }

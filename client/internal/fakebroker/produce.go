@@ -10,7 +10,6 @@ import (
 	"github.com/trunkline/trunkline/internal/keyindex"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
-	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -47,6 +46,9 @@ func (s *session) produce(ctx context.Context, st *quic.Stream, r *frame.Reader,
 	}
 	c.mu.Lock()
 	p, err := s.led(tp)
+	if err == nil && open.Conditional && p.keys == nil && !s.n.older() {
+		err = protocol.Errorf(protocol.CodeInvalidRequest, "the topic is not compacted, so it cannot check conditions or leases")
+	}
 	if err != nil {
 		c.mu.Unlock()
 		return err
@@ -168,28 +170,16 @@ func (s *session) apply(
 	return err != nil, nil
 }
 
-// checkKeyOptions refuses a batch whose keys or conditions the topic or the stream does not allow.
+// checkKeyOptions refuses a batch whose keys or conditions a compacted topic or the stream does not allow.
 func (p *partition) checkKeyOptions(b []byte, conditional bool) error {
-	if p.keys != nil {
-		writes, err := keyindex.Decode(b, nil)
-		for i := range writes {
-			if writes[i].MayBeRejected() && !conditional {
-				return protocol.Errorf(protocol.CodeInvalidRequest, "a record has a condition or a lease, but its stream was not opened for them")
-			}
-		}
-		return err
-	}
-	if !conditional {
+	if p.keys == nil {
 		return nil
 	}
-	it, err := batch.Records(b, batch.ReadOptions{Checked: true})
-	if err != nil {
-		return err
-	}
-	for r, ok := it.Next(); ok; r, ok = it.Next() {
-		if o, err := attr.ParseKeyOptions(r.Headers); err != nil || o.MayBeRejected() || o.TTLMillis != 0 || o.OwnsPrefix != nil {
-			return protocol.Errorf(protocol.CodeInvalidRequest, "the topic is not compacted, so its records cannot have a condition, lease or time to live")
+	writes, err := keyindex.Decode(b, nil)
+	for i := range writes {
+		if writes[i].MayBeRejected() && !conditional {
+			return protocol.Errorf(protocol.CodeInvalidRequest, "a record has a condition or a lease, but its stream was not opened as conditional")
 		}
 	}
-	return it.Err()
+	return err
 }

@@ -24,8 +24,8 @@ func (s *session) work(ctx context.Context, st *quic.Stream, r *frame.Reader, bo
 	if err != nil {
 		return err
 	}
-	if p, ok := s.n.c.replica(open.Broker, protocol.TopicPartition{Topic: open.Topic}); ok && p.Compacted() {
-		return protocol.Errorf(protocol.CodeInvalidRequest, "a compacted topic cannot have shared subscriptions")
+	if err := s.n.c.checkShared(&open); err != nil {
+		return err
 	}
 	worker, ok, err := m.queues.Open(ctx, &open)
 	if err != nil {
@@ -36,6 +36,21 @@ func (s *session) work(ctx context.Context, st *quic.Stream, r *frame.Reader, bo
 	return s.run(ctx, st, r, &stream{
 		recipient: worker, filter: f, kind: protocol.KindWorkOpen, broker: open.Broker, topic: open.Topic, subscription: open.Subscription,
 	}, wire.AppendFrame(nil, protocol.KindWorkOpenOK, &ok))
+}
+
+// checkShared refuses a worker whose topic or dead-letter topic is compacted.
+func (c *Cluster) checkShared(open *wire.WorkOpen) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if t := c.topic(open.Topic); t.config.Compacted {
+		return protocol.Errorf(protocol.CodeInvalidRequest, "topic %q is compacted, so it cannot have shared subscriptions", t.name)
+	}
+	if open.Policy != nil {
+		if t := c.topics[open.Policy.DeadLetterTo]; t != nil && t.config.Compacted {
+			return errCompactedDestination(t.name)
+		}
+	}
+	return nil
 }
 
 // workFilter stands between a worker and its stream, and calls the hooks of Config.
