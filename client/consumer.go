@@ -96,7 +96,10 @@ func (s *consumer) partition(p protocol.Partition) *partitionConsumer {
 	if s.subscribes() {
 		f.mode = &subscriptionPartition{partitionConsumer: f}
 	} else {
-		f.mode = &readerPartition{partitionConsumer: f, catchingUp: start.perKey}
+		r := &readerPartition{partitionConsumer: f, catchingUp: start.perKey}
+		if f.mode = r; s.cfg.floor != nil {
+			r.floor = s.cfg.floor(p)
+		}
 		if start.perKey {
 			s.catchingUp++
 		}
@@ -292,8 +295,8 @@ func (s *consumer) exhausted() bool {
 }
 
 // messages iterates over receive or next.
-func messages(ctx context.Context, receive func(context.Context) (*Message, error)) iter.Seq2[*Message, error] {
-	return func(yield func(*Message, error) bool) {
+func messages[T any](ctx context.Context, receive func(context.Context) (*T, error)) iter.Seq2[*T, error] {
+	return func(yield func(*T, error) bool) {
 		for {
 			m, err := receive(ctx)
 			if errors.Is(err, ErrClosed) || errors.Is(err, io.EOF) {

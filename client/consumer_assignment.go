@@ -79,8 +79,7 @@ func (f *subscriptionPartition) request(o *wire.ConsumeOpen, shares bool) {
 	f.joined, f.extends = shares, false
 	o.Joined = shares
 	if f.s.cfg.start.perKey {
-		// FromEarliest would skip tombstones, although earlier consumers of the subscription may have seen their keys.
-		o.From, o.Keys.Latest = wire.From{Kind: wire.FromOffset}, true
+		o.Keys.Latest = true
 	}
 }
 

@@ -53,8 +53,9 @@ func Latest() Start { return Start{kind: startLatest} }
 // a compacted topic. A key that changes in the meantime may appear more than once. With [StopAtEnd], a reader ends as
 // soon as it has delivered the latest record of every key.
 //
-// A reader skips the keys that were deleted before it began. A subscription delivers every deletion that the topic
-// still holds, and skips superseded records whenever a consumer with this option has to catch up on a partition.
+// Keys that were deleted before the reader or subscription began are skipped. An existing subscription resumes at its
+// cursor as usual, but a consumer with this option skips superseded records whenever it takes over a partition, and
+// may then receive earlier deletions too.
 func LatestPerKey() Start { return Start{kind: startEarliest, perKey: true} }
 
 // AtOffset starts at the same offset in every partition.
@@ -115,6 +116,8 @@ type consumeConfig struct {
 	optionalKeys bool             // the filters only save traffic, so brokers that lack them may deliver everything
 	compacted    bool
 	watch        bool // report when all partitions have caught up, and start again if a deletion may have been missed
+	// floor, if set, returns the offset that another replica than the leader must have reached.
+	floor func(protocol.Partition) protocol.Offset
 }
 
 type consumeOption func(*consumeConfig)

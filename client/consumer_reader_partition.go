@@ -64,10 +64,7 @@ func (f *readerPartition) attach(ok *wire.ConsumeOpenOK) error {
 	case f.anyReplica && (beyond || ok.Next < f.floor), beyond && (ok.Epoch < f.epoch || ok.Next >= f.pos && !f.s.cfg.watch):
 		return cluster.Retry(fmt.Errorf("the log ends at offset %d in epoch %d", ok.Next, ok.Epoch))
 	case !f.wasOpened:
-		f.pos = ok.From
-		if f.s.cfg.compacted {
-			f.since = ok.Next
-		}
+		f.pos, f.since = ok.From, ok.Next
 		if f.start.perKey {
 			f.floor = ok.Next
 		} else if f.s.cfg.stopAtEnd {
