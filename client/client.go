@@ -37,6 +37,7 @@ type Client struct {
 	leaderChanges notifier // of any leader
 	log           *slog.Logger
 	replies       replyInbox
+	responders    *responderChecks // nil without WithResponderCheck
 	strict        strictMode
 
 	limitWarnedAt atomic.Pointer[time.Time] // when it last warned of a limit
@@ -80,6 +81,9 @@ func Connect(ctx context.Context, addrs []string, opts ...Option) (*Client, erro
 	}
 	c := &Client{hooks: newHookList(cfg.hooks), log: cfg.log, open: make(map[closer]string), producers: make(map[string]*Producer)}
 	c.replies = replyInbox{topic: cfg.replyTopic, lock: make(chan struct{}, 1)}
+	if cfg.responderCheck {
+		c.responders = new(responderChecks)
+	}
 	hooks := c.hooks.cluster()
 	observe := hooks.LeaderChanged
 	hooks.LeaderChanged = func(tp protocol.TopicPartition, l cluster.Leader) {

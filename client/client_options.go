@@ -27,6 +27,7 @@ type config struct {
 
 	requestTimeout time.Duration
 	replyTopic     string
+	responderCheck bool
 }
 
 // WithCA trusts the certificates in a PEM file instead of the system roots. It may be given more than once. The files
@@ -91,3 +92,12 @@ func WithRequestTimeout(d time.Duration) Option { return func(c *config) { c.req
 // WithReplyTopic sets the topic on which the client receives replies; see [Client.Request]. The default is
 // [DefaultReplyTopic].
 func WithReplyTopic(name string) Option { return func(c *config) { c.replyTopic = name } }
+
+// WithResponderCheck makes [Client.Request] fail at once with [ErrNoResponders], and publish nothing, if no consumer of
+// a subscription and no worker is connected to the topic. Readers do not count. The right to publish is enough.
+//
+// The client asks a broker at most four times a second about a topic that is served, so a request in the quarter of a
+// second after the last responder has left is still published. For 5 seconds after that, or after a leader change,
+// responders may be reconnecting, and a request waits for them before it fails. If the broker does not answer within a
+// second, the request is published. Brokers that lack the check make Request fail with [ErrUnsupported].
+func WithResponderCheck() Option { return func(c *config) { c.responderCheck = true } }

@@ -37,6 +37,9 @@ var (
 	// ErrNoReplyAddress means that the message was not published by [Client.Request], so no client is waiting for a
 	// reply.
 	ErrNoReplyAddress = errors.New("trunkline: the message has no reply address")
+	// ErrNoResponders means that no consumer or worker serves the topic of a request, which was therefore not published;
+	// see [WithResponderCheck].
+	ErrNoResponders = errors.New("no consumer or worker serves the topic")
 	// ErrReplicaNotReady means that the broker responded, but its replica is starting or cannot start; see
 	// [ReplicaState].
 	ErrReplicaNotReady = errors.New("trunkline: the broker's replica is not ready")

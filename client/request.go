@@ -13,7 +13,7 @@ import (
 
 // Request publishes a record and returns the reply; see [Client.Reply]. It waits until ctx is done, so ctx should have
 // a deadline. After an error the request may still have been handled, unless the error is a [*PublishError] with the
-// outcome [NotAppended]. Late replies are dropped.
+// outcome [NotAppended]. Late replies are dropped. To fail at once if nobody serves the topic, use [WithResponderCheck].
 //
 // If the record sets no delivery or expiry time, the deadline becomes its ExpiresAt, so that workers do not receive
 // abandoned requests. The deadline is converted to the brokers' clock, erring on the late side. Requests do not expire
@@ -24,6 +24,11 @@ import (
 // of that topic, and the broker sends it only its own replies. That saves traffic, but hides nothing from a client that
 // may read the topic. Below cluster level 8, a client also reads and drops the replies to others on its partition.
 func (c *Client) Request(ctx context.Context, topic string, r Record) (*Message, error) {
+	if c.responders != nil {
+		if err := c.responders.check(ctx, c, topic); err != nil {
+			return nil, &PublishError{Outcome: NotAppended, Topic: topic, Err: err}
+		}
+	}
 	in, err := c.replies.open(ctx, c)
 	if err != nil {
 		return nil, fmt.Errorf("trunkline: request to topic %q: %w", topic, err)

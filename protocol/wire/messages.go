@@ -313,6 +313,7 @@ type Request struct {
 	KeepReplica       *KeepReplica
 
 	SubscriptionPolicy *SubscriptionPolicy
+	Responders         *Responders
 }
 
 // InitProducer opens a named producer and fences the previous one with that name.
@@ -407,6 +408,7 @@ type Response struct {
 	KeepReplica       *KeepReplicaOK
 
 	SubscriptionPolicy *SubscriptionPolicyOK
+	Responders         *RespondersOK
 }
 
 // InitProducerOK holds the producer's identity for use in produce streams.

@@ -35,6 +35,7 @@ const (
 	tagVerifyReplicas     = 23
 	tagKeepReplica        = 24
 	tagSubscriptionPolicy = 25
+	tagResponders         = 26
 )
 
 // Append appends the encoded message to dst. It encodes the first field that is set. If none is set, peers reject the
@@ -91,6 +92,7 @@ func (m *Request) variants(u *union) {
 	variant(u, tagVerifyReplicas, &m.VerifyReplicas)
 	variant(u, tagKeepReplica, &m.KeepReplica)
 	variant(u, tagSubscriptionPolicy, &m.SubscriptionPolicy)
+	variant(u, tagResponders, &m.Responders)
 }
 
 func (m *Response) variants(u *union) {
@@ -120,6 +122,7 @@ func (m *Response) variants(u *union) {
 	variant(u, tagVerifyReplicas, &m.VerifyReplicas)
 	variant(u, tagKeepReplica, &m.KeepReplica)
 	variant(u, tagSubscriptionPolicy, &m.SubscriptionPolicy)
+	variant(u, tagResponders, &m.Responders)
 }
 
 // union looks for one field of a request or response: to write, the first that is set; to read, the one with its tag.

@@ -24,6 +24,8 @@ type Grant[T any] struct {
 	p    *Principal
 	open func(context.Context) (T, error)
 	uses []use
+	// uncount ends the stream's registration as a responder of its topic. It is nil unless one was opened here.
+	uncount func()
 
 	// These fields describe the stream in the audit.
 	role         protocol.Role
@@ -39,7 +41,11 @@ func (g *Grant[T]) Open(ctx context.Context) (stream T, err error) {
 	if g.open == nil { // a revocation would not find this stream
 		return stream, protocol.Errorf(protocol.CodeInternal, "the grant is closed")
 	}
-	return g.open(ctx)
+	stream, err = g.open(ctx)
+	if err == nil && g.subscription != "" && g.uncount == nil {
+		g.uncount = g.p.b.responders.Add(g.topic)
+	}
+	return stream, err
 }
 
 // Close releases the grant. If the stream failed, here or on the broker that it was relayed to, err is the reason, and
@@ -47,6 +53,10 @@ func (g *Grant[T]) Open(ctx context.Context) (stream T, err error) {
 func (g *Grant[T]) Close(err error) {
 	if isRefusal(err) {
 		g.p.audit(g.role.String(), g.p.describeTopicID(g.topic, g.subscription), err)
+	}
+	if g.uncount != nil {
+		g.uncount()
+		g.uncount = nil
 	}
 	g.p.mu.Lock()
 	defer g.p.mu.Unlock()

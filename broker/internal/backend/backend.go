@@ -18,6 +18,7 @@ import (
 	"github.com/trunkline/trunkline/internal/feed"
 	"github.com/trunkline/trunkline/internal/keyserver"
 	"github.com/trunkline/trunkline/internal/queue"
+	"github.com/trunkline/trunkline/internal/responders"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -91,18 +92,19 @@ func (c Config) withDefaults() Config {
 // Backend holds the state that all listeners of a broker share. Its methods check no rights, so only package broker has
 // it; listeners get its [API].
 type Backend struct {
-	cfg       Config
-	tables    *access.TableCache
-	gate      *access.Gate
-	operators atomic.Pointer[[][sha256.Size]byte] // hashes of the tokens that grant every right
-	meters    access.Meters
-	inFlight  *Budget
-	watcher   *LeaderWatcher
-	feed      *feed.Manager
-	queues    *queue.Manager
-	keys      *keyserver.Manager
-	registry  *registry.Registry
-	clients   clientSet
+	cfg        Config
+	tables     *access.TableCache
+	gate       *access.Gate
+	operators  atomic.Pointer[[][sha256.Size]byte] // hashes of the tokens that grant every right
+	meters     access.Meters
+	inFlight   *Budget
+	watcher    *LeaderWatcher
+	feed       *feed.Manager
+	responders responders.Tracker
+	queues     *queue.Manager
+	keys       *keyserver.Manager
+	registry   *registry.Registry
+	clients    clientSet
 
 	stop context.CancelFunc // ends the goroutines of wg
 	wg   sync.WaitGroup

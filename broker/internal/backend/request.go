@@ -169,6 +169,11 @@ func (p *Principal) handleRead(req *wire.Request, resp *wire.Response) (err erro
 		resp.Subscriptions, err = p.listSubscriptions(req.Subscriptions)
 	case req.ListParked != nil:
 		resp.ListParked, err = p.b.listParked(req.ListParked)
+	case req.Responders != nil:
+		var first Partition
+		if first, err = p.b.cfg.Find(protocol.TopicPartition{Topic: req.Responders.Topic}); err == nil {
+			resp.Responders, err = p.b.responders.Answer(req.Responders.Topic, first)
+		}
 	case req.ListProducers != nil:
 		names := p.b.cfg.Meta.Producers(req.ListProducers.After)
 		resp.ListProducers = &names

@@ -39,6 +39,8 @@ func (p *Principal) authorizeRequest(req *wire.Request) error {
 		return p.checkSubscription(req.ListParked.Topic, req.ListParked.Subscription)
 	case req.PartitionState != nil:
 		return p.checkVisible(req, req.PartitionState.Topic)
+	case req.Responders != nil:
+		return p.checkVisible(req, req.Responders.Topic)
 	case req.Subscriptions != nil:
 		return p.checkVisible(req, req.Subscriptions.Topic)
 	case req.ClusterStatus != nil, req.ClusterPlan != nil, req.ListMoves != nil, req.ListProducers != nil, req.ListClients != nil, req.ListQuarters != nil:

@@ -89,6 +89,7 @@ func (b *Backend) followLeaders(ctx context.Context) {
 				tp := protocol.TopicPartition{Topic: l.Topic, Partition: l.Partition}
 				b.feed.BecameLeader(tp)
 				b.queues.BecameLeader(tp)
+				b.responders.BecameLeader(tp, l.Epoch)
 				b.registry.Check(tp.Topic)
 				if p, ok := b.cfg.Partitions.Partition(tp); ok {
 					b.keys.BecameLeader(tp, p)
@@ -103,6 +104,7 @@ func (b *Backend) followTopics(ctx context.Context) {
 	for {
 		changed := b.cfg.Meta.Changed()
 		b.feed.Reassign()
+		b.responders.Prune(func(id protocol.TopicID) bool { return !b.cfg.Meta.Deleted(id) })
 		select {
 		case <-changed:
 		case <-ctx.Done():

@@ -30,6 +30,11 @@ func (s *session) request(ctx context.Context, st *quic.Stream, body []byte) err
 		resp.AlterSubscription = s.alterSubscription(ctx, m, req.AlterSubscription)
 	case req.ListParked != nil:
 		resp.ListParked, err = s.parked(m, req.ListParked)
+	case req.Responders != nil && !s.n.older():
+		var first replica
+		if first, err = s.leaderReplica(protocol.TopicPartition{Topic: req.Responders.Topic}); err == nil {
+			resp.Responders, err = m.responders.Answer(req.Responders.Topic, first)
+		}
 	case req.Subscriptions != nil:
 		resp.Subscriptions = s.subscriptions(m, req.Subscriptions.Topic)
 	default:

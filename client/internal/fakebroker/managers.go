@@ -9,6 +9,7 @@ import (
 	"github.com/trunkline/trunkline/internal/feed"
 	"github.com/trunkline/trunkline/internal/keyserver"
 	"github.com/trunkline/trunkline/internal/queue"
+	"github.com/trunkline/trunkline/internal/responders"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -19,9 +20,10 @@ const levelWorkQueues protocol.Level = 5
 // managers serve the subscriptions and key streams of one node, from its start until it is killed. They lock Cluster.mu to reach the
 // partitions, so they must be called without it.
 type managers struct {
-	feed   *feed.Manager
-	queues *queue.Manager
-	keys   *keyserver.Manager
+	feed       *feed.Manager
+	queues     *queue.Manager
+	responders responders.Tracker
+	keys       *keyserver.Manager
 
 	closed        bool // guarded by Cluster.mu
 	notifications sync.WaitGroup
@@ -90,6 +92,7 @@ func (m *managers) notify(f func()) {
 // notifyLeader tells the managers of the partition's leader to serve it. The caller holds Cluster.mu.
 func (p *partition) notifyLeader() {
 	if m := p.c.managers[p.leader]; m != nil {
+		m.responders.BecameLeader(p.tp, p.st.Epoch)
 		r := replica{p, p.leader}
 		m.notify(func() {
 			m.keys.BecameLeader(p.tp, r)

@@ -32,6 +32,7 @@ func (s *session) work(ctx context.Context, st *quic.Stream, r *frame.Reader, bo
 		return err
 	}
 	defer worker.Close()
+	defer m.responders.Add(open.Topic)()
 	f := &workFilter{cfg: &s.n.c.cfg, worker: worker, starts: open.Starts, lease: time.Duration(ok.LeaseMillis) * time.Millisecond}
 	return s.run(ctx, st, r, &stream{
 		recipient: worker, filter: f, kind: protocol.KindWorkOpen, broker: open.Broker, topic: open.Topic, subscription: open.Subscription,

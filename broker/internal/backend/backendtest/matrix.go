@@ -59,6 +59,7 @@ func Requests() map[string]RequestRow {
 		"PartitionState":           {wire.Request{PartitionState: &wire.PartitionStateRequest{Topic: 1}}, seeing},
 		"ClusterStatus":            {wire.Request{ClusterStatus: &wire.ClusterStatusRequest{}}, watchers},
 		"Subscriptions":            {wire.Request{Subscriptions: &wire.SubscriptionsRequest{Topic: 1}}, seeing},
+		"Responders":               {wire.Request{Responders: &wire.Responders{Topic: 1}}, seeing},
 		"SetBrokerState":           {wire.Request{SetBrokerState: &wire.SetBrokerState{Broker: 2, State: protocol.BrokerDrained}}, onlyRoot},
 		"ListMoves":                {wire.Request{ListMoves: &wire.ListMoves{}}, watchers},
 		"ClusterPlan":              {wire.Request{ClusterPlan: &wire.ClusterPlanRequest{}}, watchers},
