@@ -72,8 +72,8 @@ type JobPolicy struct {
 	// MinDelay is the delay before the second attempt. The delay doubles with each further attempt, up to MaxDelay. The
 	// defaults are 1 second and 10 minutes.
 	MinDelay, MaxDelay time.Duration
-	// DeadLetterTopic receives a copy of each message that is rejected or reaches MaxAttempts. The topic must exist. By
-	// default such messages are dropped.
+	// DeadLetterTopic receives a copy of each message that is rejected or reaches MaxAttempts. The topic must exist and
+	// must not be compacted. By default such messages are dropped.
 	DeadLetterTopic string
 }
 

@@ -39,7 +39,7 @@ const forwardRun = 16
 
 // Forward marks messages as done and has the subscription's broker publish each to another topic, with its headers and
 // attributes. This happens exactly once, regardless of failures. A message goes to the partition of its key, and
-// messages without a key are spread over the partitions.
+// messages without a key are spread over the partitions. The topic must not be compacted, or the worker fails.
 func (w *Worker) Forward(topic string, jobs ...*Job) error {
 	return w.forward(topic, func(j *Job, partitions int) int {
 		if j.Key != nil {

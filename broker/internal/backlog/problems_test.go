@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/internal/keyindex"
 	"github.com/trunkline/trunkline/internal/queue"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
@@ -61,4 +62,21 @@ func TestProblemsAddUpAndExpire(t *testing.T) {
 		pass(problemRetention)
 		require.Empty(t, p.List(x.now))
 	})
+}
+
+func TestNearlyFullPartitionIsReported(t *testing.T) {
+	x := newWorld()
+	keys := keyindex.Summary{Config: keyindex.Config{MaxBytes: 1000, MaxLeases: 10}, Bytes: 899, Keys: 5}
+	x.w.cfg.Led = func() []Partition { return []Partition{{Log: x.log, Keys: keys}} }
+	x.look(0)
+	require.Zero(t, x.problems(protocol.ProblemPartitionFull))
+	keys.Bytes++
+	x.look(time.Second)
+	require.Equal(t, []Stall{{Why: "it holds 900 of at most 1000 bytes"}}, x.problems(protocol.ProblemPartitionFull).Cases)
+	keys.Bytes, keys.Leases = 0, 10
+	x.look(time.Second)
+	require.Equal(t, []Stall{{For: time.Second, Why: "it holds 10 of at most 10 leases"}}, x.problems(protocol.ProblemPartitionFull).Cases)
+	keys.Leases = 0
+	x.look(time.Second)
+	require.Zero(t, x.problems(protocol.ProblemPartitionFull))
 }

@@ -1,0 +1,94 @@
+package backend_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
+	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+func (w *world) compactTopic() {
+	w.Meta.Edit(func(topics []wire.TopicInfo) []wire.TopicInfo {
+		topics[0].Config.Compacted = true
+		return topics
+	})
+}
+
+func (c *client) conditionalProducer() (*backend.Producer, error) {
+	grant, err := c.Produce(c.t.Context(), wire.ProduceOpen{Topic: 1, Producer: 7, Conditional: true})
+	require.NoError(c.t, err)
+	c.t.Cleanup(func() { grant.Close(nil) })
+	return grant.Open(c.t.Context())
+}
+
+// checkAfterValid checks a compressed batch in which r follows a valid record.
+func checkAfterValid(t *testing.T, p *backend.Producer, r batch.Record) error {
+	b := batch.NewBuilder(batch.S2)
+	require.NoError(t, b.Add(batch.Record{Key: []byte("valid"), Value: make([]byte, 1000)}))
+	require.NoError(t, b.Add(r))
+	raw, err := b.Build(nil, 7, 0, 0)
+	require.NoError(t, err)
+	_, err = p.Check(raw)
+	return err
+}
+
+func TestCompactedTopicChecksRecords(t *testing.T) {
+	w := newWorld(t, nil)
+	c := w.connect("")
+	_, err := c.conditionalProducer()
+	require.ErrorContains(t, err, `topic "t" is not compacted`)
+	ordinary := c.producer()
+
+	w.compactTopic()
+	plain := c.producer()
+	conditional, err := c.conditionalProducer()
+	require.NoError(t, err)
+	with := func(header, value string) batch.Record {
+		return batch.Record{Key: []byte("k"), Headers: []batch.HeaderField{{Key: header, Value: []byte(value)}}}
+	}
+	for why, r := range map[string]batch.Record{
+		"every record needs a key": {Value: []byte("v")},
+		"a key has 8193 bytes":     {Key: []byte(strings.Repeat("k", protocol.MaxKeyBytes+1))},
+		`is "soon"`:                with(attr.TTL, "soon"),
+	} {
+		require.ErrorContains(t, checkAfterValid(t, conditional, r), why)
+		require.NoError(t, checkAfterValid(t, ordinary, r))
+	}
+	for _, header := range []string{attr.IfRevision, attr.Lease, attr.ReleaseLease} {
+		require.ErrorContains(t, checkAfterValid(t, plain, with(header, "1")), "not opened as conditional")
+		require.NoError(t, checkAfterValid(t, conditional, with(header, "1")))
+	}
+	require.NoError(t, checkAfterValid(t, plain, with(attr.TTL, "1")))
+}
+
+func TestSparseBatchesCannotBePublished(t *testing.T) {
+	var w batch.SparseWriter
+	w.Reset(nil, 0)
+	_, err := newWorld(t, nil).connect("").producer().Check(w.Finish(5))
+	require.ErrorContains(t, err, "a sparse batch cannot be published")
+}
+
+func TestHeadersAreVettedOnCompactedTopicsToo(t *testing.T) {
+	w := newWorld(t, nil)
+	w.compactTopic()
+	w.Govern(map[string][]wire.Rule{"ann": {{Role: protocol.RolePublish, Topics: "t"}}})
+	require.NoError(t, w.Meta.SetStrict(t.Context(), true))
+	b := batch.NewBuilder(batch.S2)
+	require.NoError(t, b.Add(batch.Record{Key: []byte("k"), Headers: []batch.HeaderField{{Key: attr.ReceiptTo, Value: []byte("secret")}}}))
+	raw, err := b.Build(nil, 7, 0, 0)
+	require.NoError(t, err)
+	require.NoError(t, publish(t.Context(), w.connect("ann").producer(), raw))
+
+	stored, err := w.Partitions[tp0].Read(0, 1<<20, nil)
+	require.NoError(t, err)
+	it, err := batch.Records(stored, batch.ReadOptions{})
+	require.NoError(t, err)
+	r, _ := it.Next()
+	require.Equal(t, []batch.HeaderField{{Key: attr.Prefix + "refused-receipt-to", Value: []byte("secret")}}, r.Headers)
+}
