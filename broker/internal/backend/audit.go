@@ -70,7 +70,7 @@ func (p *Principal) auditTarget(req *wire.Request) (text string, changes bool) {
 	switch {
 	case req.CreateTopic != nil:
 		r := req.CreateTopic
-		return "topic " + r.Name + ":" + describeNumbers(*r) + describeNumbers(r.Config), true
+		return "topic " + r.Name + ":" + describeNumbers(*r) + describeTopicConfig(r.Config), true
 	case req.DeleteTopic != nil && req.DeleteTopic.ID != 0:
 		return p.describeTopicID(req.DeleteTopic.ID, ""), true
 	case req.DeleteTopic != nil:
@@ -134,6 +134,13 @@ func describeNumbers(message any) (text string) {
 		}
 	}
 	return text
+}
+
+func describeTopicConfig(c wire.TopicConfig) string {
+	if c.Compacted {
+		return describeNumbers(c) + " Compacted=true"
+	}
+	return describeNumbers(c)
 }
 
 func describePolicy(p *wire.Policy) string {
