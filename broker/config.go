@@ -121,6 +121,7 @@ type LimitsConfig struct {
 	ConnInFlight     Bytes         `yaml:"connection_in_flight" doc:"maximum unacknowledged publish bytes per connection"`
 	PartitionPending Bytes         `yaml:"partition_pending" doc:"maximum pending publish bytes per partition"`
 	TailCache        Bytes         `yaml:"tail_cache" doc:"cache size for the newest records, shared by all partitions"`
+	KeyCache         Bytes         `yaml:"key_cache" doc:"cache size for the key indexes of all compacted topics"`
 	DiskReserve      Bytes         `yaml:"disk_reserve" doc:"publishes are refused when free disk space falls below this"`
 }
 
@@ -217,6 +218,7 @@ func (c *Config) setNumbers() {
 	c.Limits.ConnInFlight = cmp.Or(c.Limits.ConnInFlight, 32<<20)
 	c.Limits.PartitionPending = cmp.Or(c.Limits.PartitionPending, 8<<20)
 	c.Limits.TailCache = cmp.Or(c.Limits.TailCache, 64<<20)
+	c.Limits.KeyCache = cmp.Or(c.Limits.KeyCache, 64<<20)
 	c.Limits.DiskReserve = cmp.Or(c.Limits.DiskReserve, 512<<20)
 	c.Raft.Tick = cmp.Or(c.Raft.Tick, 500*time.Millisecond)
 	c.Raft.SilentAfter = cmp.Or(c.Raft.SilentAfter, 400*time.Millisecond)

@@ -63,6 +63,7 @@ func (c Config) Validate() error {
 	check(l.ConnInFlight >= l.MaxBatch, "limits.connection_in_flight", "%v must be at least limits.max_batch (%v)", l.ConnInFlight, l.MaxBatch)
 	check(l.PartitionPending >= l.MaxBatch, "limits.partition_pending", "%v must be at least limits.max_batch (%v)", l.PartitionPending, l.MaxBatch)
 	check(l.TailCache > 0, "limits.tail_cache", "must be above 0")
+	check(l.KeyCache > 0, "limits.key_cache", "must be above 0")
 	check(l.DiskReserve > 0, "limits.disk_reserve", "must be above 0: a full disk stops every partition of the broker")
 	check(c.Auth.AuditTopic == "" || protocol.ValidName(c.Auth.AuditTopic), "auth.audit_topic", "%q is not a valid name (use letters, digits, '.', '_' and '-')", c.Auth.AuditTopic)
 	check(c.Alarms.Topic == "" || protocol.ValidName(c.Alarms.Topic), "alarms.topic", "%q is not a valid name (use letters, digits, '.', '_' and '-')", c.Alarms.Topic)

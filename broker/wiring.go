@@ -22,6 +22,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/courier"
 	"github.com/trunkline/trunkline/broker/internal/fsm"
 	"github.com/trunkline/trunkline/broker/internal/intervalstats"
+	"github.com/trunkline/trunkline/broker/internal/keystore"
 	"github.com/trunkline/trunkline/broker/internal/listener/native"
 	"github.com/trunkline/trunkline/broker/internal/liveness"
 	"github.com/trunkline/trunkline/broker/internal/meta"
@@ -224,6 +225,7 @@ func (b *Broker) openController(context.Context) error {
 		Node: b.node, Founders: b.dir.Founders,
 		Machine: fsm.Config{
 			Seglog:                 seglog.Options{SegmentBytes: int64(b.cfg.Topics.SegmentBytes), Cache: seglog.NewCache(int64(capToMemory(8, b.cfg.Limits.TailCache)))},
+			Keys:                   keystore.NewShared(keystore.Options{CacheBytes: int64(capToMemory(8, b.cfg.Limits.KeyCache))}),
 			SnapshotBytesPerSecond: int(b.cfg.Raft.SnapshotRate), Room: b.roomForSnapshot, Log: b.log, Metrics: fsm.NewMetrics(b.reg),
 		},
 		Partition: partition.Config{

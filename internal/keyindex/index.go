@@ -184,7 +184,7 @@ func (x *Index) insert(key []byte, e *Entry) {
 
 // remove deletes the rows of an entry, apart from its k row.
 func (x *Index) remove(e *Entry) {
-	x.delete(row(rowRecord, uint64(e.Offset)))
+	x.fail(x.store.DeleteSized(row(rowRecord, uint64(e.Offset)), e.size))
 	x.summary.count(e, -1)
 	if e.Deleted {
 		x.delete(row(rowTombstone, uint64(e.Offset)))

@@ -2,6 +2,7 @@ package keyindex
 
 import (
 	"encoding/binary"
+	"errors"
 	"hash/crc32"
 	"slices"
 
@@ -24,9 +25,13 @@ const (
 var (
 	be         = binary.BigEndian
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-	errDamaged = protocol.Errorf(protocol.CodeCorruptLog, "the key index is damaged")
 )
+
+// ErrDamaged says that the rows of an index are unreadable or contradict each other.
+var ErrDamaged = errors.New("the key index is damaged")
+
+// IsSummaryRow reports whether a row holds the Summary. An [Index] sets it in every operation, and never reads it.
+func IsSummaryRow(key []byte) bool { return len(key) == 1 && key[0] == rowSummary }
 
 // row returns the key of a row that is identified by numbers.
 func row(kind byte, numbers ...uint64) []byte {
@@ -78,7 +83,7 @@ type decoder struct {
 func (d *decoder) varint() uint64 {
 	v, n := binary.Uvarint(d.b)
 	if n <= 0 {
-		d.b, d.err = nil, errDamaged
+		d.b, d.err = nil, ErrDamaged
 		return 0
 	}
 	d.b = d.b[n:]
@@ -92,7 +97,7 @@ func (d *decoder) bytes() []byte {
 		return nil
 	}
 	if n--; n > uint64(len(d.b)) {
-		d.b, d.err = nil, errDamaged
+		d.b, d.err = nil, ErrDamaged
 		return nil
 	}
 	b := d.b[:n:n]

@@ -20,6 +20,8 @@ type Store interface {
 	Reader
 	Set(key, value []byte) error
 	Delete(key []byte) error
+	// DeleteSized is Delete for a row whose value has a known size, so that the store can tell when to reclaim the space.
+	DeleteSized(key []byte, size uint64) error
 }
 
 // Memory is a Store for tests and fake brokers. The zero value is empty. It is not safe for concurrent use.
@@ -65,3 +67,6 @@ func (m *Memory) Delete(key []byte) error {
 	}
 	return nil
 }
+
+// DeleteSized implements Store.
+func (m *Memory) DeleteSized(key []byte, _ uint64) error { return m.Delete(key) }

@@ -56,7 +56,7 @@ func (s *Summary) Append(dst []byte) []byte {
 // ParseSummary decodes what Append wrote.
 func ParseSummary(b []byte) (Summary, error) {
 	if len(b) != SummarySize {
-		return Summary{}, errDamaged
+		return Summary{}, ErrDamaged
 	}
 	n := func(i int) uint64 { return be.Uint64(b[ConfigSize+8*i:]) }
 	return Summary{

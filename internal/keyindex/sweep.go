@@ -15,6 +15,9 @@ const (
 	maxPurge      = 4096
 )
 
+// MaxTombstoneBytes bounds the size of the batch of tombstones that one operation appends.
+const MaxTombstoneBytes = batch.HeaderSize + maxSweepBytes + protocol.MaxKeyBytes + maxSweepKeys*64
+
 // sweep collects the tombstones of one operation.
 type sweep struct {
 	now        int64
@@ -127,7 +130,7 @@ func (x *Index) dropTombstones(drop func(*Entry) bool) {
 		key := d.bytes()
 		e := x.entry(key)
 		if x.fail(d.err); e == nil {
-			x.fail(errDamaged)
+			x.fail(ErrDamaged)
 		}
 		if x.err != nil || !drop(e) {
 			return false

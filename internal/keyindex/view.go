@@ -157,24 +157,62 @@ func (v *View) NextSweep() (int64, error) {
 	return due, err
 }
 
-// Verify reads all keys and records, and checks them against the summary. It calls progress with the size of each row,
-// and stops with its error.
+// OffsetForTime returns the offset of the first record below until that was appended at ms or later, or until if there
+// is none.
+func (v *View) OffsetForTime(ms int64, until protocol.Offset) (protocol.Offset, error) {
+	found := until
+	for low, high := protocol.Offset(0), until; low < high; {
+		middle, end := low+(high-low)/2, high
+		high = middle
+		err := v.Records(middle, end, func(r *Record) bool {
+			if r.AppendTime >= ms {
+				found = r.Offset
+			} else {
+				low, high = r.Offset+1, end
+			}
+			return false
+		})
+		if err != nil {
+			return 0, err
+		}
+	}
+	return found, nil
+}
+
+// Rows visits the rows from the given row key on, in order, until visit returns false. Setting them all in an empty
+// store copies the index. The arguments of visit are valid only during the call.
+func (v *View) Rows(from []byte, visit func(key, value []byte) bool) error {
+	return v.r.Scan(from, []byte{0xff}, visit)
+}
+
+// Verify reads all rows, and checks them against the summary. It calls progress with the size of each row, and stops
+// with its error.
 func (v *View) Verify(progress func(bytes int) error) error {
 	var byKey, byOffset Summary
-	err := v.scan(row(rowKey), after(row(rowKey)), func(key, value []byte) (bool, error) {
-		e, err := parseEntry(value)
-		byKey.count(&e, 1)
-		return true, cmp.Or(err, progress(len(key)+len(value)))
-	})
-	if err != nil {
-		return err
-	}
-	err = v.scan(row(rowRecord), after(row(rowRecord)), func(key, value []byte) (bool, error) {
-		byOffset.count(&Entry{Offset: protocol.Offset(be.Uint64(key[1:])), size: uint64(len(value)), crc: crc32.Checksum(value, castagnoli)}, 1)
+	var rows, want [256]uint64 // by kind
+	err := v.scan(nil, []byte{0xff}, func(key, value []byte) (bool, error) {
+		if len(key) == 0 || key[0] == rowRecord && len(key) != 9 {
+			return false, ErrDamaged
+		}
+		switch rows[key[0]]++; key[0] {
+		case rowKey:
+			e, err := parseEntry(value)
+			if err != nil {
+				return false, err
+			}
+			byKey.count(&e, 1)
+			want[rowExpiry] += min(1, uint64(e.ExpiresAt))
+			want[rowBinding] += min(1, uint64(e.Lease))
+		case rowRecord:
+			byOffset.count(&Entry{Offset: protocol.Offset(be.Uint64(key[1:])), size: uint64(len(value)), crc: crc32.Checksum(value, castagnoli)}, 1)
+		}
 		return true, progress(len(key) + len(value))
 	})
-	if err == nil && (byKey.Digest != v.Digest || byOffset.Digest != v.Digest || byKey.Keys != v.Keys || byKey.Tombstones != v.Tombstones) {
-		return errDamaged
+	want[rowKey], want[rowRecord], want[rowTombstone] = v.Keys+v.Tombstones, v.Keys+v.Tombstones, v.Tombstones
+	want[rowLease], want[rowPending], want[rowSummary] = v.Leases, v.pendingEnd-v.pendingFirst, rows[rowSummary]
+	if err == nil && (rows != want || byKey.Digest != v.Digest || byOffset.Digest != v.Digest || byKey.Keys != v.Keys ||
+		byKey.Bytes != v.Bytes || byKey.TombstoneBytes != v.TombstoneBytes) {
+		return ErrDamaged
 	}
 	return err
 }

@@ -30,6 +30,9 @@ func LeaseRevoke(id protocol.LeaseID) Op {
 // ChangesKeys reports whether the operation is for [State.ApplyKeys].
 func (o Op) ChangesKeys() bool { return o.code >= codeKeysConfigure && o.code <= codeLeaseRevoke }
 
+// DeletesKeys reports whether the operation may append tombstones.
+func (o Op) DeletesKeys() bool { return o.code == codeKeysExpire || o.code == codeLeaseRevoke }
+
 // ApplyKeys applies an operation for which ChangesKeys is true. If it deletes keys, it returns their tombstones as a
 // stamped batch, which the caller must append to the log. An error comes from the store, and is final for the replica.
 func (s *State) ApplyKeys(store keyindex.Store, o Op, leaderMs int64) (r Result, tombstones []byte, err error) {

@@ -154,7 +154,7 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 	shard, replica := s.shard, s.replica
 	machineConfig.Locate = func(index uint64) (storefs.Extent, bool) { return h.node.Locate(shard, replica, index) }
 	machineConfig.RaftLog, machineConfig.OnlyCopy = h.node.Log(shard, replica), sole
-	machineConfig.OnUnopened = h.onError(shard, isFault)
+	machineConfig.OnUnopened, machineConfig.OnIndexFailed = h.onError(shard, isFault), h.onError(shard, lostFiles)
 	machineConfig.Log = cmp.Or(machineConfig.Log, h.cfg.Log)
 	machine := fsm.New(machineConfig)
 

@@ -8,6 +8,7 @@ import (
 
 	sm "github.com/lni/dragonboat/v4/statemachine"
 
+	"github.com/trunkline/trunkline/broker/internal/keystore"
 	"github.com/trunkline/trunkline/broker/internal/seglog"
 	"github.com/trunkline/trunkline/broker/internal/storefs"
 	"github.com/trunkline/trunkline/internal/state"
@@ -36,6 +37,7 @@ type applier struct {
 	st      *state.State
 	log     *seglog.Log
 	scratch *scratch
+	keys    *keystore.Batch // nil until an operation needs the key index
 }
 
 // apply applies one entry and sets its result. An error is fatal: it means that this replica can not hold the state
@@ -75,6 +77,7 @@ func (a *applier) apply(e *sm.Entry) error {
 // The chain hash: each entry adds a link SHA-256(previous link | index | first bytes of the command | per operation its
 // head and first bytes, for an appended batch its stamped header | value | data). A batch's header holds the CRC of its
 // body, so that the link stands for the whole batch and costs the same for a small one and a large one.
+// An operation that deletes keys adds the stamped header of their tombstones before its head.
 // Brokers of different releases compare it, so its definition is frozen.
 
 func (a *applier) beginLink(e *sm.Entry) {
@@ -123,6 +126,10 @@ func (a *applier) ops(c *state.Command, disk storefs.Extent) (sm.Result, error) 
 func (a *applier) op(o state.Op, leaderMs int64, disk storefs.Extent) (r state.Result, chained []byte, err error) {
 	b := o.Payload()
 	if !o.IsAppend() {
+		if o.ChangesKeys() {
+			r, err = a.changeKeys(o, leaderMs)
+			return r, b, err
+		}
 		return a.st.Apply(o), b, nil
 	}
 	// The brokers' door has checked the batch already. It is checked again because one bad batch in the log would make
@@ -131,9 +138,14 @@ func (a *applier) op(o state.Op, leaderMs int64, disk storefs.Extent) (r state.R
 	if err != nil {
 		return state.Result{Code: codeOf(err)}, b, nil
 	}
-	r, ok := a.st.Append(&h, leaderMs)
-	if !ok {
-		return r, b, nil
+	var ok bool
+	if a.st.Keys.Compacted {
+		r, ok, err = a.appendKeys(b, &h, leaderMs)
+	} else {
+		r, ok = a.st.Append(&h, leaderMs)
+	}
+	if !ok || err != nil {
+		return r, b, err
 	}
 	if header, ok, err := a.link(b, &h, leaderMs, disk); ok || err != nil {
 		return r, header, err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/seglog"
 	"github.com/trunkline/trunkline/broker/internal/storefs"
+	"github.com/trunkline/trunkline/internal/keyindex"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -17,6 +18,7 @@ import (
 const (
 	checkpointName = "checkpoint"
 	logPrefix      = "log."
+	keysPrefix     = "keys."
 )
 
 func (m *Machine) checkpointPath() string { return filepath.Join(m.cfg.Dir, checkpointName) }
@@ -48,7 +50,10 @@ func Check(cfg Config, budget *int64) error {
 	if err != nil || in.log == nil {
 		return err
 	}
-	return in.log.Verify(budget)
+	if err := in.log.Verify(budget); err != nil {
+		return err
+	}
+	return m.verifyKeys(&in, budget)
 }
 
 // inspect reads the checkpoint and validates the log against it, and both against the Raft log. Without a checkpoint nothing
@@ -82,6 +87,9 @@ func (m *Machine) inspect() (inspection, error) {
 		return in, &seglog.CorruptionError{File: dir, Reason: fmt.Sprintf("holds offsets [%d, %d), the checkpoint says [%d, %d)",
 			start, next, in.st.Start, in.st.Next)}
 	}
+	if err := m.inspectKeys(&in, func(*keyindex.View) error { return nil }); err != nil {
+		return in, err
+	}
 	return in, m.checkRaftLog(in.st.Applied, in.log.TailBytes(), fmt.Sprintf("it is of entry %d", in.st.Applied))
 }
 
@@ -100,7 +108,7 @@ func (m *Machine) checkRaftLog(applied uint64, tail int64, checkpoint string) er
 	var replayed int64
 	replays, err := m.cfg.RaftLog.Replay(applied, func(cmd []byte) {
 		if c, err := state.Parse(cmd); err == nil && !c.BeginsEpoch() {
-			replayed += int64(batchBytes(&c))
+			replayed += maxAppendedBytes(&c)
 		}
 	})
 	if err == nil && replays && replayed < tail {
@@ -110,12 +118,24 @@ func (m *Machine) checkRaftLog(applied uint64, tail int64, checkpoint string) er
 	return err
 }
 
+// maxAppendedBytes consumes the operations of a command, and returns how much they can add to the log.
+func maxAppendedBytes(c *state.Command) (bytes int64) {
+	for o, _, ok := c.Next(); ok; o, _, ok = c.Next() {
+		if o.IsAppend() {
+			bytes += int64(len(o.Payload()))
+		} else if o.DeletesKeys() {
+			bytes += keyindex.MaxTombstoneBytes
+		}
+	}
+	return bytes
+}
+
 // load validates the directory and only then changes it (Inv7): it cuts off what the checkpoint does not vouch for, which Raft
 // replays, and deletes other generations and the segments below the start.
-func (m *Machine) load() (st state.State, generation uint64, log *seglog.Log, err error) {
+func (m *Machine) load() (st state.State, generation uint64, log *seglog.Log, keys *keyStore, err error) {
 	in, err := m.inspect()
 	if err != nil {
-		return in.st, 0, nil, err
+		return in.st, 0, nil, nil, err
 	}
 	if in.log == nil {
 		log, err = m.createFirstLog(in.generation)
@@ -123,12 +143,15 @@ func (m *Machine) load() (st state.State, generation uint64, log *seglog.Log, er
 		log, err = m.openLog(&in)
 	}
 	if err != nil {
-		return in.st, 0, nil, err
+		return in.st, 0, nil, nil, err
 	}
-	if err := m.removeLogsExcept(in.generation); err != nil {
-		return in.st, 0, nil, errors.Join(err, log.Close())
+	if err = m.removeOtherGenerations(in.generation, in.st.Keys.Compacted); err == nil && in.st.Keys.Compacted {
+		keys, err = m.openKeys(in.generation, in.st.Applied)
 	}
-	return in.st, in.generation, log, nil
+	if err != nil {
+		return in.st, 0, nil, nil, errors.Join(err, log.Close())
+	}
+	return in.st, in.generation, log, keys, nil
 }
 
 // createFirstLog makes the directory and the empty log of a machine that has no checkpoint.
@@ -172,18 +195,19 @@ func (m *Machine) createLog(generation uint64, start protocol.Offset) (*seglog.L
 	return seglog.Create(m.cfg.FS, dir, start, m.cfg.Seglog)
 }
 
-// removeLogsExcept deletes the logs of other generations.
-func (m *Machine) removeLogsExcept(generation uint64) error {
+// removeOtherGenerations deletes the logs and key indexes that a checkpoint does not name.
+func (m *Machine) removeOtherGenerations(generation uint64, compacted bool) error {
 	entries, err := m.cfg.FS.ReadDir(m.cfg.Dir)
 	if err != nil {
 		return err
 	}
-	keep := filepath.Base(m.logDir(generation))
 	for _, e := range entries {
-		if !strings.HasPrefix(e.Name(), logPrefix) || e.Name() == keep {
+		dir := filepath.Join(m.cfg.Dir, e.Name())
+		ours := strings.HasPrefix(e.Name(), logPrefix) || strings.HasPrefix(e.Name(), keysPrefix)
+		if !ours || dir == m.logDir(generation) || compacted && dir == m.keysDir(generation) {
 			continue
 		}
-		if err := m.cfg.FS.RemoveAll(filepath.Join(m.cfg.Dir, e.Name())); err != nil {
+		if err := m.cfg.FS.RemoveAll(dir); err != nil {
 			return err
 		}
 	}

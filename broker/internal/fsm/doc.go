@@ -7,6 +7,7 @@
 //
 //	checkpoint       the state that Open starts from; replaced atomically by a rename
 //	log.00000001     one generation of segments; a received snapshot builds the next generation
+//	keys.00000001    the key index of that generation, if the partition is compacted (package keystore)
 //
 // Invariants:
 //
@@ -19,11 +20,13 @@
 //	      progress needs it.
 //	Inv6  A damaged batch is never returned. It is repaired from another replica, or the read fails (see repairer).
 //	Inv7  Open validates the whole directory before it changes anything.
+//	Inv8  Open returns to the key index of exactly the checkpoint's Raft index. A damaged index is never repaired: the
+//	      machine fails, and the replica is rebuilt from the others (Config.OnIndexFailed).
 //
 // Dragonboat calls Open, Update, Sync, PrepareSnapshot, RecoverFromSnapshot and Close one at a time, and SaveSnapshot
 // concurrently with them. All other methods are safe to call at any time, even before Open and after Close.
 //
-// If Open finds damage in the checkpoint or the last segment, it returns a *seglog.CorruptionError with the file and
+// If Open finds damage in the checkpoint, the key index or the last segment, it returns a *seglog.CorruptionError with the file and
 // position, and the replica must not run (Config.OnUnopened).
 //
 // Bounds: those of package state and of repairer apply. Each applying goroutine also keeps one buffer for stamping,

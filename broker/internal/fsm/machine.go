@@ -16,9 +16,11 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/trunkline/trunkline/broker/internal/consistency"
+	"github.com/trunkline/trunkline/broker/internal/keystore"
 	"github.com/trunkline/trunkline/broker/internal/seglog"
 	"github.com/trunkline/trunkline/broker/internal/storefs"
 	"github.com/trunkline/trunkline/internal/failpoint"
+	"github.com/trunkline/trunkline/internal/keyindex"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -45,6 +47,8 @@ type Config struct {
 	Dir       string // of this partition alone; created by Open
 	Partition protocol.TopicPartition
 	Seglog    seglog.Options
+	// Keys holds the resources that the key indexes of all machines share; nil: an index has its own.
+	Keys *keystore.Shared
 	// SnapshotBytesPerSecond throttles each snapshot stream; 0 means the default, negative no limit.
 	SnapshotBytesPerSecond int
 	// MoveLimiter returns what a stream waits for as well, a token for each byte; nil: nothing. The goroutine of the stream asks again for
@@ -67,6 +71,9 @@ type Config struct {
 	// OnUnopened is told why Open failed, and has the machine stopped; Open waits for that. nil: Open returns the error, at which
 	// Dragonboat panics.
 	OnUnopened func(error)
+	// OnIndexFailed receives the error that is final for the key index, and must have the machine stopped. Reads and
+	// background work find such errors too. Damage is a *seglog.CorruptionError. Optional.
+	OnIndexFailed func(error)
 	// Fetch repairs damaged segments; nil: there is no other replica.
 	Fetch   Fetch
 	Metrics *Metrics     // nil: nobody counts
@@ -118,6 +125,8 @@ type Machine struct {
 	// log is nil before Open and after Close, and changes when a snapshot is received. Whoever finds it closed looks
 	// again (withLog).
 	log atomic.Pointer[seglog.Log]
+	// keys is nil unless the partition is compacted, and changes with log. After Close it is a closed store.
+	keys atomic.Pointer[keyStore]
 
 	// serial serialises Open, Update, Sync, PrepareSnapshot, RecoverFromSnapshot and Close. Dragonboat does that too; this
 	// also lets a broker that drains call Sync. It guards the following, and is taken before mu.
@@ -131,6 +140,7 @@ type Machine struct {
 	// Copies of st for readers that must not wait for Update; published at its end.
 	applied, appliedBytes atomic.Uint64
 	leader                atomic.Pointer[leadership]
+	keySummary            atomic.Pointer[keyindex.Summary] // nil unless the partition is compacted
 	appended              broadcast
 
 	replaysTo atomic.Uint64          // see ReplaysTo
@@ -187,11 +197,11 @@ func (m *Machine) open() (uint64, error) {
 	if m.closed || m.log.Load() != nil {
 		return 0, errors.New("fsm: a machine is opened once")
 	}
-	st, generation, log, err := m.load()
+	st, generation, log, keys, err := m.load()
 	if err != nil {
 		return 0, fmt.Errorf("fsm: opening partition %s: %w", m.cfg.Partition, err)
 	}
-	m.install(st, generation, log)
+	m.install(st, generation, log, keys)
 	m.cfg.Log.Info("partition opened", "applied", st.Applied, "start", st.Start, "next", st.Next,
 		"epoch", st.Epoch, "generation", generation)
 	for _, found := range log.Damage() {
@@ -200,20 +210,28 @@ func (m *Machine) open() (uint64, error) {
 	return st.Applied, nil
 }
 
-// install makes st and log the current ones and returns the log that was.
-func (m *Machine) install(st state.State, generation uint64, log *seglog.Log) (old *seglog.Log) {
+// install makes st, log and keys the current ones. The caller closes those that they replace.
+func (m *Machine) install(st state.State, generation uint64, log *seglog.Log, keys *keyStore) {
 	m.mu.Lock()
 	m.st = st
 	m.mu.Unlock()
 	m.generation, m.synced = generation, st.Applied
-	old = m.log.Swap(log)
+	// Readers must know that the partition is compacted before they see the log's start, and a view must never be ahead
+	// of the log.
+	if keys != nil {
+		m.keySummary.CompareAndSwap(nil, &keyindex.Summary{Compacted: true})
+	}
+	m.log.Store(log)
+	m.keys.Store(keys)
 	m.publish()
 	m.appended.notify()
-	return old
 }
 
 // publish copies what changes with every Update to where readers find it without a lock.
 func (m *Machine) publish() {
+	if m.st.Keys.Compacted {
+		m.keySummary.Store(new(m.st.Keys))
+	}
 	m.applied.Store(m.st.Applied)
 	if l := m.leader.Load(); l.epoch != m.st.Epoch || l.broker != m.st.Leader {
 		m.leader.Store(&leadership{epoch: m.st.Epoch, broker: m.st.Leader})
@@ -238,8 +256,8 @@ func (m *Machine) fail(operation string, err error) error {
 	return m.failed
 }
 
-// Sync makes everything applied so far durable: first the log, then the checkpoint that vouches for it, and only then
-// are segments below the start deleted (Inv4, Inv5).
+// Sync makes everything applied so far durable: first the key index and the log, then the checkpoint that vouches for them, and
+// only then are segments below the start deleted (Inv4, Inv5).
 func (m *Machine) Sync() error {
 	m.serial.Lock()
 	defer m.serial.Unlock()
@@ -251,6 +269,12 @@ func (m *Machine) sync() error {
 		return err
 	}
 	log := m.log.Load()
+	keys := m.keys.Load()
+	if keys != nil && (m.st.Applied != m.synced || keys.HasObsoleteFiles()) {
+		if err := keys.Checkpoint(m.st.Applied); err != nil {
+			return m.fail("syncing the key index of", keys.describe(err))
+		}
+	}
 	if m.st.Applied != m.synced {
 		if err := log.Sync(); err != nil {
 			return m.fail("syncing", err)
@@ -262,6 +286,11 @@ func (m *Machine) sync() error {
 	}
 	if err := log.DropBelow(m.st.Start); err != nil {
 		return m.fail("deleting old segments of", err)
+	}
+	if keys != nil {
+		if err := errors.Join(keys.Prune(), keys.CloseIfIdle()); err != nil {
+			return m.fail("deleting old files of the key index of", keys.describe(err))
+		}
 	}
 	return nil
 }
@@ -285,7 +314,7 @@ func (m *Machine) Close() error {
 	if log := m.log.Load(); log != nil {
 		m.last.Store(&extent{log.Start(), log.Next()})
 		m.log.Store(nil)
-		err = log.Close()
+		err = errors.Join(log.Close(), m.keys.Load().close())
 	}
 	m.appended.close()
 	close(m.done)
@@ -307,6 +336,7 @@ func (m *Machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 	defer m.mu.Unlock()
 	a := applier{m: m, st: &m.st, log: m.log.Load(), scratch: scratches.Get().(*scratch)}
 	defer scratches.Put(a.scratch)
+	defer a.discardKeys()
 	failpoint.Hit("beforeApply")
 	start, before, bytes := m.st.Start, m.st.Next, uint64(0)
 	for i := range entries {
@@ -314,6 +344,9 @@ func (m *Machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 			return nil, m.fail("applying an entry to", fmt.Errorf("index %d: %w", entries[i].Index, err))
 		}
 		bytes += uint64(len(entries[i].Cmd))
+	}
+	if err := a.commitKeys(); err != nil {
+		return nil, m.fail("applying entries to", err)
 	}
 	m.appliedBytes.Add(bytes)
 	m.publish()
@@ -352,7 +385,7 @@ func (m *Machine) SaveSnapshot(frozen any, w io.Writer, stopc <-chan struct{}) e
 		return fmt.Errorf("fsm: SaveSnapshot was given a %T", frozen)
 	}
 	defer m.streams.end(f.applied)
-	defer f.view.Close()
+	defer f.release()
 	m.cfg.Sending.Add(1)
 	defer m.cfg.Sending.Add(-1)
 	if err := f.save(m, m.throttled(f, w, stopc)); err != nil {

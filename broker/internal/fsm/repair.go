@@ -251,7 +251,8 @@ func (m *Machine) ReadOwn(from protocol.Offset, maxBytes int, dst []byte) ([]byt
 }
 
 // Scrub checks all segments on the disk, and has repaired what it finds damaged, without waiting for more than
-// repairWait each. pace is asked before each read of so many bytes; its error ends Scrub, as the end of ctx does.
+// repairWait each. pace is asked before each read of so many bytes; its error ends Scrub, as the end of ctx does. It then
+// verifies the key index, whose damage goes to Config.OnIndexFailed.
 func (m *Machine) Scrub(ctx context.Context, pace func(bytes int) error) error {
 	log := m.log.Load()
 	if log == nil {
@@ -272,7 +273,7 @@ func (m *Machine) Scrub(ctx context.Context, pace func(bytes int) error) error {
 		}
 		from = next
 	}
-	return nil
+	return m.scrubKeys(ctx, pace)
 }
 
 // Damages counts the segments that were found damaged, repaired or not.

@@ -13,6 +13,7 @@ import (
 	sm "github.com/lni/dragonboat/v4/statemachine"
 	"golang.org/x/time/rate"
 
+	"github.com/trunkline/trunkline/broker/internal/keystore"
 	"github.com/trunkline/trunkline/broker/internal/seglog"
 	"github.com/trunkline/trunkline/internal/failpoint"
 	"github.com/trunkline/trunkline/internal/state"
@@ -26,6 +27,7 @@ import (
 //	the state, laid out as a checkpoint with state.SnapshotMagic and generation 0
 //	the batches of [start, next), whole, one after the other; the first one may begin below start
 //	u32 "TLSE"
+//	if the partition is compacted, the rows of its key index (see saveKeys)
 const (
 	snapshotEnd = 0x544c5345
 	// snapshotChunk is how much is read and written at once; a batch that is longer goes alone.
@@ -42,7 +44,15 @@ type snapshotState struct {
 	bytes   uint64 // Machine.AppliedBytes then
 	head    []byte // the encoded state
 	log     *seglog.Log
-	view    *seglog.View // of log
+	view    *seglog.View       // of log
+	keys    *keystore.Snapshot // nil unless the partition is compacted
+}
+
+func (f *snapshotState) release() {
+	f.view.Close()
+	if f.keys != nil {
+		f.keys.Release()
+	}
 }
 
 // streams are the snapshots that other replicas are being brought up with.
@@ -97,8 +107,15 @@ func (m *Machine) freeze() (*snapshotState, error) {
 		view.Close()
 		return nil, fmt.Errorf("the log holds [%d, %d), the state says [%d, %d)", view.Start(), view.Next(), m.st.Start, m.st.Next)
 	}
+	f := &snapshotState{applied: m.st.Applied, bytes: m.AppliedBytes(), head: head, log: log, view: view}
+	if keys := m.keys.Load(); keys != nil {
+		if f.keys, err = keys.Snapshot(); err != nil {
+			view.Close()
+			return nil, err
+		}
+	}
 	m.streams.begin(m.st.Applied)
-	return &snapshotState{applied: m.st.Applied, bytes: m.AppliedBytes(), head: head, log: log, view: view}, nil
+	return f, nil
 }
 
 // save writes the stream to w.
@@ -125,8 +142,10 @@ func (f *snapshotState) save(m *Machine, w io.Writer) error {
 			return err
 		}
 	}
-	_, err := w.Write(binary.BigEndian.AppendUint32(nil, snapshotEnd))
-	return err
+	if _, err := w.Write(binary.BigEndian.AppendUint32(nil, snapshotEnd)); err != nil || f.keys == nil {
+		return err
+	}
+	return m.saveKeys(f.keys, w)
 }
 
 // read returns the batches from an offset on, in buf, and the offset after them.
@@ -179,7 +198,15 @@ func (m *Machine) replace(r io.Reader, stopc <-chan struct{}) error {
 		return err
 	}
 	began, generation := time.Now(), m.generation+1
-	st, log, err := m.receive(r, generation, stopc)
+	in := &streamReader{r: bufio.NewReaderSize(r, snapshotChunk)}
+	st, log, err := m.receive(in, generation, stopc)
+	var keys *keyStore
+	if err == nil && st.Keys.Compacted {
+		if keys, err = m.receiveKeys(in, &st, generation, stopc); err != nil {
+			_ = log.Close()                              // the first error counts
+			_ = m.cfg.FS.RemoveAll(m.logDir(generation)) // or the next Open does it
+		}
+	}
 	if errors.Is(err, sm.ErrSnapshotStopped) {
 		return sm.ErrSnapshotStopped
 	}
@@ -191,22 +218,22 @@ func (m *Machine) replace(r io.Reader, stopc <-chan struct{}) error {
 	}
 	failpoint.Hit("beforeSnapshotInstall")
 	if err := m.writeCheckpoint(generation, &st); err != nil {
-		_ = log.Close() // the first error counts
+		_, _ = log.Close(), keys.close() // the first error counts
 		return m.fail("switching to a snapshot of", err)
 	}
-	old := m.install(st, generation, log)
+	oldLog, oldKeys := m.log.Load(), m.keys.Load()
+	m.install(st, generation, log, keys)
 	m.cfg.Metrics.installed.Inc()
-	if err := errors.Join(old.Close(), m.removeLogsExcept(generation)); err != nil {
+	if err := errors.Join(oldLog.Close(), oldKeys.close(), m.removeOtherGenerations(generation, keys != nil)); err != nil {
 		m.cfg.Log.Warn("old log not removed; it will be removed at the next start", "error", err) // nobody reads it
 	}
 	m.cfg.Log.Info("partition recovered from a snapshot", "applied", st.Applied, "start", st.Start, "next", st.Next,
-		"generation", generation, "bytes", log.Bytes(), "took", time.Since(began))
+		"generation", generation, "bytes", log.Bytes()+int64(st.Keys.Bytes), "took", time.Since(began))
 	return nil
 }
 
 // receive builds a durable log of a new generation from the stream. On an error nothing of it is left.
-func (m *Machine) receive(r io.Reader, generation uint64, stopc <-chan struct{}) (st state.State, log *seglog.Log, err error) {
-	in := &streamReader{r: bufio.NewReaderSize(r, snapshotChunk)}
+func (m *Machine) receive(in *streamReader, generation uint64, stopc <-chan struct{}) (st state.State, log *seglog.Log, err error) {
 	if st, err = m.receiveState(in); err != nil {
 		return st, nil, err
 	}
@@ -219,7 +246,7 @@ func (m *Machine) receive(r io.Reader, generation uint64, stopc <-chan struct{})
 			log = nil
 		}
 	}()
-	next, granted := st.Start, int64(0) // Config.Room has allowed the stream up to granted
+	next := st.Start
 	for {
 		if wait.IsClosed(stopc) {
 			return st, log, sm.ErrSnapshotStopped
@@ -231,11 +258,8 @@ func (m *Machine) receive(r io.Reader, generation uint64, stopc <-chan struct{})
 		if b == nil {
 			break
 		}
-		if in.at > granted {
-			if m.cfg.Room(uint64(len(b))+snapshotChunk) != nil {
-				return st, log, errNoRoom
-			}
-			granted = in.at + snapshotChunk
+		if err := m.askForRoom(in, len(b)); err != nil {
+			return st, log, err
 		}
 		if log == nil { // the first batch may begin below the start
 			next = min(h.BaseOffset, st.Start)
@@ -266,6 +290,17 @@ func (m *Machine) receive(r io.Reader, generation uint64, stopc <-chan struct{})
 	return st, log, log.Sync()
 }
 
+// askForRoom is called before the last bytes that were read from the stream are written.
+func (m *Machine) askForRoom(in *streamReader, bytes int) error {
+	if in.at > in.granted {
+		if m.cfg.Room(uint64(bytes)+snapshotChunk) != nil {
+			return errNoRoom
+		}
+		in.granted = in.at + snapshotChunk
+	}
+	return nil
+}
+
 func (m *Machine) receiveState(in *streamReader) (state.State, error) {
 	st := m.newState()
 	prefix, err := in.bytes(state.CheckpointPrefix)
@@ -288,9 +323,10 @@ func (m *Machine) receiveState(in *streamReader) (state.State, error) {
 
 // streamReader cuts a stream into its parts.
 type streamReader struct {
-	r   *bufio.Reader
-	at  int64
-	buf []byte // the last batch
+	r       *bufio.Reader
+	at      int64
+	granted int64  // Config.Room has allowed the stream up to here
+	buf     []byte // the last batch
 }
 
 func (s *streamReader) damage(format string, args ...any) error {
@@ -317,7 +353,8 @@ func (s *streamReader) batch() ([]byte, batch.Header, error) {
 		return nil, batch.Header{}, s.ended(err)
 	}
 	if binary.BigEndian.Uint32(mark) == snapshotEnd {
-		return nil, batch.Header{}, nil
+		_, err := s.bytes(len(mark))
+		return nil, batch.Header{}, err
 	}
 	head, err := s.r.Peek(batch.HeaderSize)
 	if err != nil {

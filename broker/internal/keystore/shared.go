@@ -1,0 +1,71 @@
+package keystore
+
+import (
+	"cmp"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"golang.org/x/time/rate"
+)
+
+const (
+	maxOpenFiles    = 1024
+	fileCacheShards = 4
+
+	// compactionBytesPerSecond is lifted for a store whose writes would otherwise have to wait.
+	compactionBytesPerSecond = 64 << 20
+	throttlePiece            = 1 << 20
+)
+
+// Options tunes the stores of a broker. The zero value of a field means its default.
+type Options struct {
+	// CacheBytes is the memory for cached blocks and memtables; default 64 MiB. Memtables stop growing at half of it.
+	CacheBytes int64
+	// ReclaimAfter is how long after deletions their disk space is reclaimed at the earliest; default 10 s.
+	ReclaimAfter time.Duration
+	// IdleAfter is how long a store must be unused before [Store.CloseIfIdle] closes its database; default 1 min.
+	IdleAfter time.Duration
+}
+
+// Shared holds the resources that the stores of a broker have in common. They exist only while a database is open, so
+// it needs no Close.
+type Shared struct {
+	opts      Options
+	throttle  *rate.Limiter
+	scheduler scheduler
+	memTables atomic.Int64 // bytes, as the stores last reported them
+
+	mu     sync.Mutex
+	open   int // databases; guarded by mu, like the following
+	blocks *pebble.Cache
+	files  *pebble.FileCache
+}
+
+// NewShared returns the resources for the stores of one broker.
+func NewShared(opts Options) *Shared {
+	opts.CacheBytes = cmp.Or(opts.CacheBytes, 64<<20)
+	opts.ReclaimAfter = cmp.Or(opts.ReclaimAfter, 10*time.Second)
+	opts.IdleAfter = cmp.Or(opts.IdleAfter, time.Minute)
+	return &Shared{opts: opts, throttle: rate.NewLimiter(compactionBytesPerSecond, throttlePiece)}
+}
+
+func (s *Shared) acquireCaches() (*pebble.Cache, *pebble.FileCache) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.open++; s.open == 1 {
+		s.blocks, s.files = pebble.NewCache(s.opts.CacheBytes), pebble.NewFileCache(fileCacheShards, maxOpenFiles)
+	}
+	return s.blocks, s.files
+}
+
+func (s *Shared) releaseCaches() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.open--; s.open == 0 {
+		s.files.Unref()
+		s.blocks.Unref()
+		s.blocks, s.files = nil, nil
+	}
+}
