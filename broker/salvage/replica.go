@@ -1,13 +1,13 @@
 package salvage
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"iter"
 	"path/filepath"
 
 	"github.com/trunkline/trunkline/broker/internal/fsm"
+	"github.com/trunkline/trunkline/broker/internal/keystore"
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/seglog"
 	"github.com/trunkline/trunkline/broker/internal/storefs"
@@ -30,6 +30,8 @@ type Replica struct {
 // Result says what a replica should have held. Offsets from Start to End that Read did not pass on are lost.
 type Result struct {
 	Start, End protocol.Offset
+	// Compacted says that the partition is compacted. The batches that come from its key index are sparse.
+	Compacted bool
 	// EndKnown says that the Raft log was read to its end, so that the replica had no record from End on.
 	EndKnown bool
 	// Uncommitted is how many of the newest records no Raft log marks as committed. The mark is not synced, so after a power cut
@@ -55,16 +57,29 @@ func (r *Replica) Read(add func(*batch.Header, []byte) error) (Result, error) {
 		r.warn(fmt.Errorf("the checkpoint is not readable: %w", r.checkpointErr))
 	}
 	all, logs := r.segments(&res, st == nil && !whole)
+	keys := r.openKeys()
+	if keys != nil {
+		defer keys.Close()
+	}
+	compacted := keys != nil || st != nil && st.Keys.Compacted
 	var fresh *state.State
 	if whole { // such a log also has the records that are damaged below the checkpoint
 		fresh = fsm.EmptyState()
-		all = merge(r.replay(fresh, &res), all)
+		all = merge(r.replay(fresh, nil, &res), all)
 	}
-	if st != nil && r.log != nil {
-		all = merge(r.replay(st, &res), all)
+	if st != nil && r.log != nil && (keys != nil || !compacted) { // conditions cannot be decided without the index
+		all = merge(r.replay(st, keys, &res), all)
+	} else if fresh != nil {
+		st = fresh
 	}
-	st = cmp.Or(st, fresh)
-	for h, b := range withTails(all, logs, st, &res) {
+	all = withTails(all, logs, st, &res)
+	if keys != nil {
+		all = r.withKeys(all, res.Start)
+	}
+	if compacted {
+		res.Start = 0
+	}
+	for h, b := range all {
 		if h.Next() <= res.Start {
 			continue
 		}
@@ -73,7 +88,7 @@ func (r *Replica) Read(add func(*batch.Header, []byte) error) (Result, error) {
 		}
 		res.End = max(res.End, h.Next())
 	}
-	if st != nil {
+	if res.Compacted = compacted || st != nil && st.Keys.Compacted; st != nil {
 		res.Epoch, res.Cursors = st.Epoch, map[string]protocol.Offset{}
 		for name, c := range st.Cursors() {
 			res.Cursors[name] = c.Offset
@@ -121,14 +136,20 @@ func withTails(all batches, logs []*seglog.Salvage, replayed *state.State, res *
 	}
 }
 
-// replay applies the Raft log to st, and yields what that appends.
-func (r *Replica) replay(st *state.State, res *Result) batches {
+// replay applies the Raft log to st and its key index, which is nil if it has none yet, and yields what that appends.
+func (r *Replica) replay(st *state.State, keys *keystore.Store, res *Result) batches {
 	return func(yield func(batch.Header, []byte) bool) {
+		if keys == nil {
+			keys = keystore.Empty()
+			defer keys.Close()
+		}
+		changes := keys.NewBatch()
+		defer changes.Discard()
 		var refused error
 		var uncommitted uint64
 		err := r.log.Commands(st.Applied, func(cmd []byte, committed bool) bool {
 			var appended [][]byte
-			appended, refused = fsm.Replay(st, cmd)
+			appended, refused = fsm.Replay(st, changes, cmd)
 			for _, b := range appended {
 				h, _ := batch.ParseHeader(b) // Replay has checked it
 				if !committed {

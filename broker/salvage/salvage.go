@@ -2,6 +2,7 @@
 //
 // A replica's records have two sources, which are merged by offset: its segments, and a replay of its Raft log, which alone has the newest
 // records after a crash. The checkpoint, the replica's identity file and the metadata each say which partition it is; one of them is enough.
+// A compacted partition has a third source: its key index supplies the latest records at the offsets that the others lack.
 package salvage
 
 import (

@@ -3,11 +3,14 @@ package fsm
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
 
+	"github.com/trunkline/trunkline/broker/internal/keystore"
 	"github.com/trunkline/trunkline/broker/internal/storefs"
+	"github.com/trunkline/trunkline/internal/keyindex"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -49,9 +52,40 @@ func LogDirs(fsys storefs.FS, dir string) (dirs []string, err error) {
 	return dirs, err
 }
 
-// Replay applies a command to st alone, and returns the stamped batches that a machine would append to its log. It must decide as
-// applier.apply does. It leaves st.Applied and st.Hash as they are.
-func Replay(st *state.State, cmd []byte) (appended [][]byte, err error) {
+// ReadKeys opens the key index of a checkpoint in a machine's directory, read-only. Without a checkpoint it opens the
+// newest one there is, and returns nil if there is none.
+func ReadKeys(fsys storefs.FS, dir string, checkpoint *state.State) (*keystore.Store, error) {
+	if checkpoint != nil && !checkpoint.Keys.Compacted {
+		return nil, nil
+	}
+	newest, newestDir := uint64(0), ""
+	entries, _ := fsys.ReadDir(dir) // LogDirs reports that
+	for _, e := range entries {
+		if !strings.HasPrefix(e.Name(), keysPrefix) {
+			continue
+		}
+		indexes, err := keystore.Checkpoints(fsys, filepath.Join(dir, e.Name()))
+		if err != nil {
+			return nil, err
+		}
+		for _, index := range indexes {
+			if index >= newest && (checkpoint == nil || index == checkpoint.Applied) {
+				newest, newestDir = index, filepath.Join(dir, e.Name())
+			}
+		}
+	}
+	switch {
+	case newestDir != "":
+		return keystore.OpenReadOnly(fsys, newestDir, newest)
+	case checkpoint != nil:
+		return nil, fmt.Errorf("the key index of entry %d is missing", checkpoint.Applied)
+	}
+	return nil, nil
+}
+
+// Replay applies a command to st and its key index alone, and returns the stamped batches that a machine would append to
+// its log. It must decide as applier.apply does. It leaves st.Applied and st.Hash as they are.
+func Replay(st *state.State, keys keyindex.Store, cmd []byte) (appended [][]byte, err error) {
 	c, err := state.Parse(cmd)
 	switch {
 	case errors.Is(err, state.ErrNewerCommand):
@@ -61,16 +95,40 @@ func Replay(st *state.State, cmd []byte) (appended [][]byte, err error) {
 	case err == nil && c.Epoch == st.Epoch:
 		st.BeginOps(&c)
 		for o, _, ok := c.Next(); ok; o, _, ok = c.Next() {
-			if !o.IsAppend() {
-				st.Apply(o)
-			} else if h, err := batch.Check(o.Payload(), protocol.MaxBatchBytesLimit); err == nil {
-				if _, counts := st.Append(&h, c.TimeMs); counts {
-					b := slices.Clone(o.Payload())
-					batch.Stamp(b, h.BaseOffset, h.Epoch, h.AppendTime)
-					appended = append(appended, b)
-				}
+			b, err := replayOp(st, keys, o, c.TimeMs)
+			if err != nil {
+				return appended, err
+			}
+			if b != nil {
+				appended = append(appended, b)
 			}
 		}
 	}
 	return appended, nil
+}
+
+// replayOp returns the stamped batch that an operation appends, or nil.
+func replayOp(st *state.State, keys keyindex.Store, o state.Op, leaderMs int64) (b []byte, err error) {
+	if o.ChangesKeys() {
+		_, b, err = st.ApplyKeys(keys, o, leaderMs)
+		return b, err
+	}
+	if !o.IsAppend() {
+		st.Apply(o)
+		return nil, nil
+	}
+	h, invalid := batch.Check(o.Payload(), protocol.MaxBatchBytesLimit)
+	counts := false
+	switch {
+	case invalid != nil:
+	case st.Keys.Compacted:
+		_, counts, err = st.AppendKeys(keys, o.Payload(), &h, leaderMs)
+	default:
+		_, counts = st.Append(&h, leaderMs)
+	}
+	if counts {
+		b = slices.Clone(o.Payload())
+		batch.Stamp(b, h.BaseOffset, h.Epoch, h.AppendTime)
+	}
+	return b, err
 }

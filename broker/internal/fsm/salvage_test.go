@@ -3,14 +3,15 @@ package fsm
 import (
 	"bytes"
 
+	"github.com/trunkline/trunkline/internal/keyindex"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
 // checkReplay requires that Replay of a log gives the batches and the state that a machine has after applying it.
 func checkReplay(t fataler, m *Machine, log []logged) {
-	st := m.newState()
+	st, keys := m.newState(), &keyindex.Memory{}
 	for _, e := range log {
-		appended, err := Replay(&st, e.cmd)
+		appended, err := Replay(&st, keys, e.cmd)
 		if err != nil {
 			t.Fatalf("Replay of entry %d: %v", e.index, err)
 		}
