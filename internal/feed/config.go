@@ -13,7 +13,8 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// Partition is what a feed needs of the local replica of a partition.
+// Partition is what a feed needs of the local replica of a partition. Values must be comparable, and equal for the
+// same replica.
 type Partition interface {
 	// Leading returns the epoch that this broker leads now and a channel that is closed when that
 	// ends, before it leads again. ok is false if it does not lead and serve.
@@ -39,6 +40,11 @@ type Partition interface {
 	// Compacted reports whether the partition keeps the latest record of each key. If so, Bounds starts at 0, and Read
 	// returns sparse batches for the offsets below the tail.
 	Compacted() bool
+	// TailStart returns the first offset from which the log has every record. It is the start of Bounds unless the
+	// partition is compacted.
+	TailStart() protocol.Offset
+	// ReadIndex returns once this replica, leader or not, has applied everything that was committed before the call.
+	ReadIndex(context.Context) error
 	// ViewKeys calls read with a consistent view of a compacted partition's keys, which is valid only during the call.
 	// Bounds may be slightly ahead of the view. The function read must not call the Partition.
 	ViewKeys(read func(*keyindex.View) error) error
@@ -54,6 +60,8 @@ type Config struct {
 	// OnCursorCreated is called after a consumer has created a cursor and before it counts as connected. It may block.
 	// Optional.
 	OnCursorCreated func(ctx context.Context, topic protocol.TopicID, subscription string)
+	// CheckFilters returns an error while the cluster does not allow key filters. Optional.
+	CheckFilters func() error
 
 	MaxGrace time.Duration // cap on what a consumer may take to release, default 1 s
 	// AckInterval is how long an acknowledgement that nobody waits for may wait for more of its group, counted from the last
@@ -65,6 +73,11 @@ type Config struct {
 	RebalanceDelay time.Duration
 	MaxConsumers   int // default 256
 	ChunkBytes     int // of batches in one Fill, default 128 KiB
+	// ProgressInterval is how often a filtered stream that matches nothing learns that the log has grown, so that its
+	// position and cursor move on. The default is 5 s.
+	ProgressInterval time.Duration
+	QueueBytes       int // of matched records that wait for all filtered streams, default 32 MiB
+	CacheBytes       int // of decoded batches of all partitions, default 32 MiB
 
 	Log        *slog.Logger          // nil: none
 	Registerer prometheus.Registerer // nil: none
@@ -76,6 +89,9 @@ func (c Config) withDefaults() Config {
 	c.RebalanceDelay = cmp.Or(c.RebalanceDelay, 20*time.Millisecond)
 	c.MaxConsumers = cmp.Or(c.MaxConsumers, 256)
 	c.ChunkBytes = cmp.Or(c.ChunkBytes, 128<<10)
+	c.ProgressInterval = cmp.Or(c.ProgressInterval, 5*time.Second)
+	c.QueueBytes = cmp.Or(c.QueueBytes, 32<<20)
+	c.CacheBytes = cmp.Or(c.CacheBytes, 32<<20)
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	return c
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/trunkline/trunkline/internal/failpoint"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -27,6 +28,7 @@ type Consumer struct {
 	m      *Manager
 	p      Partition // nil for a membership
 	mode   mode
+	keys   *selection // nil if the stream receives the log as it is
 	name   string
 	grace  time.Duration
 	joined bool            // the consumer has a membership, too: this stream ends when it is not needed
@@ -75,7 +77,10 @@ func (c *Consumer) Wait(ctx context.Context) error {
 		select {
 		case <-c.wake:
 		case <-appended:
-			c.checkReplica(pos)
+			if err := replicaError(c.p, pos); err != nil {
+				e := wire.ErrorFrom(err)
+				c.End(e.Err())
+			}
 		case <-c.lost:
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -83,25 +88,27 @@ func (c *Consumer) Wait(ctx context.Context) error {
 	}
 }
 
-// checkReplica ends the stream when the replica was closed, which wakes everybody who waits for its log to grow: a
-// reader of any replica has no other news of that.
-func (c *Consumer) checkReplica(pos protocol.Offset) {
-	if _, next := c.p.Bounds(); pos < next {
-		return
+// replicaError returns an error if the replica was closed, which wakes everybody who waits for its log to grow beyond
+// pos. A reader of any replica has no other way to find out.
+func replicaError(p Partition, pos protocol.Offset) error {
+	if _, next := p.Bounds(); pos < next {
+		return nil
 	}
-	if _, err := c.p.Read(pos, 1, nil); err != nil {
-		e := wire.ErrorFrom(err)
-		c.End(e.Err())
-	}
+	_, err := p.Read(pos, 1, nil)
+	return err
 }
 
 // poll reports whether Fill would return something that is already here, and whether and from where it
-// would deliver.
+// would deliver if the log grew. A filtered stream does not watch the log, because its dispatcher wakes it.
 func (c *Consumer) poll() (ready, hungry bool, pos protocol.Offset) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	ready = len(c.control) > 0 || len(c.share.Partitions)+len(c.share.Positioned) > 0 || c.ackOKDue || c.err != nil || c.finished()
-	return ready, c.active && c.credit > 0, c.pos
+	hungry = c.active && c.credit > 0
+	if hungry && c.keys != nil {
+		return ready || c.keys.ready(c.activation), c.keys.queue == nil, c.pos
+	}
+	return ready, hungry, c.pos
 }
 
 // finished says that nothing more will come, in good order.
@@ -115,6 +122,10 @@ func (c *Consumer) Fill(sink Sink) error {
 	d, err := c.flushControl(sink)
 	if err != nil || !d.due {
 		return err
+	}
+	failpoint.Hit("beforeDeliver")
+	if c.keys != nil {
+		return c.keys.deliver(sink, d)
 	}
 	return c.deliver(sink, d)
 }
@@ -169,7 +180,10 @@ func (c *Consumer) Leave() { c.mode.leave(c) }
 // Close takes the consumer out. Its stream is over: what Fill would still say is lost.
 func (c *Consumer) Close() {
 	c.Leave()
-	c.once.Do(c.gauge.Dec)
+	c.once.Do(func() {
+		c.gauge.Dec()
+		c.keys.close()
+	})
 }
 
 // End makes Fill return err after the control frames that wait. Only the first error counts.
@@ -232,6 +246,13 @@ func (c *Consumer) activate(cur state.Cursor, removed wire.Gap) {
 	c.activation, c.pos = cur.Activation, cur.Offset
 	c.mu.Unlock()
 	wait.Signal(c.wake)
+}
+
+// stopAt makes a reader end at an offset.
+func (c *Consumer) stopAt(end protocol.Offset) {
+	c.mu.Lock()
+	c.end = end
+	c.mu.Unlock()
 }
 
 // pause stops delivery under the current activation.

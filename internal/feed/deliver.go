@@ -3,7 +3,6 @@ package feed
 import (
 	"fmt"
 
-	"github.com/trunkline/trunkline/internal/failpoint"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -20,15 +19,12 @@ type delivery struct {
 
 // deliver passes one run of batches to sink, preceded by a gap if retention has removed records meanwhile.
 func (c *Consumer) deliver(sink Sink, d delivery) error {
-	failpoint.Hit("beforeDeliver")
 	start, next := c.p.Bounds()
 	from := d.from
 	if from < start {
-		from = min(start, d.until)
-		if !c.advance(d, from, 0) {
+		if from = min(start, d.until); !c.reportGap(sink, d, start) {
 			return nil
 		}
-		sink.Gap(&wire.Gap{From: d.from, To: from})
 	}
 	if from >= min(next, d.until) {
 		return nil
@@ -39,6 +35,9 @@ func (c *Consumer) deliver(sink Sink, d delivery) error {
 	if err != nil {
 		return c.readFailed(from, err)
 	}
+	if c.keys != nil && from < c.p.TailStart() {
+		return nil // compaction overtook the read, and the selection must check for expired tombstones
+	}
 	upTo, size, err := checkBatches(buf[first:], from, d.until)
 	if err != nil {
 		return err
@@ -47,8 +46,19 @@ func (c *Consumer) deliver(sink Sink, d delivery) error {
 		return nil // the activation ended during the read, so these records belong to another consumer
 	}
 	sink.Deliver(wire.DeliverHeader{Activation: d.activation, Next: upTo}, buf[:first+size])
-	c.m.metrics.delivered(size, uint64(upTo-from), d.from < from)
+	c.m.metrics.delivered(size, uint64(upTo-from))
 	return nil
+}
+
+// reportGap moves the position to the start of the log if the activation still holds, and reports whether it does.
+func (c *Consumer) reportGap(sink Sink, d delivery, start protocol.Offset) bool {
+	to := min(start, d.until)
+	if !c.advance(d, to, 0) {
+		return false
+	}
+	sink.Gap(&wire.Gap{From: d.from, To: to})
+	c.m.metrics.gaps.Inc()
+	return true
 }
 
 // advance moves the position if the activation still holds, and reports that.
@@ -66,9 +76,13 @@ func (c *Consumer) advance(d delivery, to protocol.Offset, size int) bool {
 // readFailed turns an error of the log into the end of the stream, unless retention has passed the position meanwhile: then the next Fill
 // tells the gap, whatever was wrong with the records.
 func (c *Consumer) readFailed(from protocol.Offset, err error) error {
-	if start, _ := c.p.Bounds(); from < start {
+	if from < c.p.TailStart() {
 		return nil
 	}
+	return readError(from, err)
+}
+
+func readError(from protocol.Offset, err error) *protocol.Error {
 	e := wire.ErrorFrom(fmt.Errorf("read at offset %d: %w", from, err))
 	return e.Err()
 }

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/trunkline/trunkline/internal/state"
@@ -22,14 +23,17 @@ type Manager struct {
 	cache   assignCache
 	ctx     context.Context // ends with Close
 	cancel  context.CancelFunc
-	wg      sync.WaitGroup // groups' goroutines
+	wg      sync.WaitGroup // goroutines of groups and dispatchers
+	cached  cachedRuns
+	queued  atomic.Int64 // bytes in all streamQueues
 
 	mu          sync.Mutex
 	closed      bool                                        // guarded by mu
 	groups      map[groupKey]*group                         // guarded by mu
 	memberLists map[protocol.TopicID]map[string]*memberList // by subscription; guarded by mu
 	// reserved are closed to consumers while their cursor is changed; guarded by mu.
-	reserved map[groupKey]struct{}
+	reserved    map[groupKey]struct{}
+	dispatchers map[Partition]*dispatcher // guarded by mu
 }
 
 // New returns a Manager. cfg.Partitions is required.
@@ -39,6 +43,7 @@ func New(cfg Config) *Manager {
 	return &Manager{
 		cfg: cfg, metrics: newMetrics(cfg.Registerer), ctx: ctx, cancel: cancel,
 		groups: make(map[groupKey]*group), memberLists: make(map[protocol.TopicID]map[string]*memberList), reserved: make(map[groupKey]struct{}),
+		dispatchers: make(map[Partition]*dispatcher),
 	}
 }
 
@@ -57,21 +62,27 @@ func (m *Manager) Open(ctx context.Context, p Partition, o *wire.ConsumeOpen) (*
 		joined: o.Joined, end: noEnd, credit: int64(min(o.CreditBytes, maxCredit)),
 	}
 	var ok wire.ConsumeOpenOK
-	var err error
+	err := m.openSelection(ctx, c, o)
+	if err != nil {
+		return nil, ok, err
+	}
 	if o.Subscription == "" {
 		ok, err = m.openReader(c, o)
 	} else {
 		ok, err = m.openMember(ctx, c, o)
 	}
 	if err != nil {
+		c.keys.close()
 		return nil, wire.ConsumeOpenOK{}, err
 	}
 	c.gauge.Inc()
+	ok.Selects = o.Keys != nil
 	return c, ok, nil
 }
 
 // openMember makes sure that the subscription has a cursor and takes the consumer into its group.
 func (m *Manager) openMember(ctx context.Context, c *Consumer, o *wire.ConsumeOpen) (wire.ConsumeOpenOK, error) {
+	_, known := c.p.Cursor(o.Subscription)
 	cur, removed, err := m.openCursor(ctx, c.p, o)
 	if err != nil {
 		return wire.ConsumeOpenOK{}, err
@@ -84,11 +95,13 @@ func (m *Manager) openMember(ctx context.Context, c *Consumer, o *wire.ConsumeOp
 	c.lost, c.name, c.pos = lost, o.Consumer, cur.Offset
 	c.grace = min(time.Duration(o.GraceMillis)*time.Millisecond, m.cfg.MaxGrace)
 	tp := protocol.TopicPartition{Topic: o.Topic, Partition: o.Partition}
-	if err := m.join(c, groupKey{tp, o.Subscription}, removed); err != nil {
-		return wire.ConsumeOpenOK{}, err
-	}
 	start, next := c.p.Bounds()
-	return wire.ConsumeOpenOK{Epoch: epoch, Start: start, From: cur.Offset, Next: next, Extends: true}, nil
+	ok := wire.ConsumeOpenOK{Epoch: epoch, Start: start, From: cur.Offset, Next: next, Extends: true}
+	// Once a consumer has been active, it may have seen keys whose tombstones its successors need, even at offset 0.
+	if err := c.keys.opened(&ok, cur.Offset == 0 && (!known || cur.Activation == 0)); err != nil {
+		return ok, err
+	}
+	return ok, m.join(c, groupKey{tp, o.Subscription}, removed)
 }
 
 // openCursor checks a subscriber's opening and returns the subscription's cursor. removed is what a new subscription was to begin with and

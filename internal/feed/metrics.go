@@ -19,6 +19,11 @@ type metrics struct {
 	bytes       prometheus.Counter
 	records     prometheus.Counter
 	frames      prometheus.Counter
+	dispatched  prometheus.Gauge
+	evictions   prometheus.Counter
+	decoded     prometheus.Counter
+	undecodable prometheus.Counter
+	scanned     prometheus.Counter
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
@@ -36,18 +41,20 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		bytes:       set.Counter("delivered_bytes_total", "Bytes of record batches delivered."),
 		records:     set.Counter("delivered_records_total", "Records delivered; the first batch may hold some from before the cursor."),
 		frames:      set.Counter("delivered_frames_total", "Deliver frames."),
+		dispatched:  set.Gauge("filter_streams", "Streams with key filters that keep up with the log, and so share one pass over it."),
+		evictions:   set.Counter("filter_catch_ups_total", "Times that a stream with key filters fell behind and had to read by itself."),
+		decoded:     set.Counter("filter_decoded_batches_total", "Batches that were read and decoded for streams with key filters."),
+		undecodable: set.Counter("filter_malformed_batches_total", "Batches that streams with key filters skipped because they cannot be decoded."),
+		scanned:     set.Counter("scanned_bytes_total", "Bytes of the log or key index that were examined for a single stream."),
 	}
 	set.Register(reg)
 	return m
 }
 
-func (m *metrics) delivered(bytes int, records uint64, gap bool) {
+func (m *metrics) delivered(bytes int, records uint64) {
 	m.bytes.Add(float64(bytes))
 	m.records.Add(float64(records))
 	m.frames.Inc()
-	if gap {
-		m.gaps.Inc()
-	}
 }
 
 // Delivered returns the counter of records that were delivered.

@@ -28,8 +28,10 @@ func (m *Manager) openReader(c *Consumer, o *wire.ConsumeOpen) (wire.ConsumeOpen
 	}
 	start, next := c.p.Bounds()
 	c.mode, c.active, c.pos = reader{}, true, from
-	if o.StopAtEnd {
+	if o.StopAtEnd && (c.keys == nil || !c.keys.Latest) { // otherwise it stops at CaughtUp
 		c.end = next
 	}
-	return wire.ConsumeOpenOK{Epoch: epoch, Start: start, From: from, Next: next}, nil
+	ok := wire.ConsumeOpenOK{Epoch: epoch, Start: start, From: from, Next: next}
+	err = c.keys.opened(&ok, o.From.Kind == wire.FromEarliest)
+	return ok, err
 }

@@ -68,3 +68,10 @@ func (p *Partition) ViewKeys(read func(*keyindex.View) error) error {
 	}
 	return read(v)
 }
+
+// TailStart implements feed.Partition.
+func (p *Partition) TailStart() protocol.Offset {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.st.Start
+}
