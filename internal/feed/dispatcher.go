@@ -131,8 +131,8 @@ func (d *dispatcher) unlockAndWake() {
 	}
 }
 
-// reportProgress makes the streams that have been idle for an interval send a batch without records. It detaches those
-// that have not taken their queue for as long, and reports whether it must look again.
+// reportProgress makes every stream deliver up to the position, if necessary with a batch without records. It detaches
+// those that have not done so since the last call, and reports whether it must look again.
 func (d *dispatcher) reportProgress() (again bool) {
 	d.mu.Lock()
 	defer d.unlockAndWake()

@@ -82,6 +82,7 @@ func (m *Manager) Open(ctx context.Context, p Partition, o *wire.ConsumeOpen) (*
 
 // openMember makes sure that the subscription has a cursor and takes the consumer into its group.
 func (m *Manager) openMember(ctx context.Context, c *Consumer, o *wire.ConsumeOpen) (wire.ConsumeOpenOK, error) {
+	_, before := c.p.Bounds()
 	_, known := c.p.Cursor(o.Subscription)
 	cur, removed, err := m.openCursor(ctx, c.p, o)
 	if err != nil {
@@ -98,7 +99,12 @@ func (m *Manager) openMember(ctx context.Context, c *Consumer, o *wire.ConsumeOp
 	start, next := c.p.Bounds()
 	ok := wire.ConsumeOpenOK{Epoch: epoch, Start: start, From: cur.Offset, Next: next, Extends: true}
 	// Once a consumer has been active, it may have seen keys whose tombstones its successors need, even at offset 0.
-	if err := c.keys.opened(&ok, cur.Offset == 0 && (!known || cur.Activation == 0)); err != nil {
+	// One may have become active during this call, so only the deletions before the call are certain to be unseen.
+	first := c.keys != nil && c.keys.compacted && cur.Offset == 0 && (!known || cur.Activation == 0)
+	if first {
+		ok.Next = before
+	}
+	if err := c.keys.opened(&ok, first); err != nil {
 		return ok, err
 	}
 	return ok, m.join(c, groupKey{tp, o.Subscription}, removed)

@@ -26,7 +26,8 @@ type selection struct {
 	matcher   keyfilter.Matcher[struct{}]
 	queue     *streamQueue // nil without filters
 	out       output
-	readBytes int // see Consumer.TakeScanned
+	viewed    protocol.Offset // the end of the last view of the index
+	readBytes int             // see Consumer.TakeScanned
 
 	// The following fields begin again with each activation.
 	activation protocol.Activation
@@ -89,16 +90,17 @@ func (s *selection) opened(ok *wire.ConsumeOpenOK, first bool) error {
 		return nil
 	}
 	if s.Latest {
-		// Bounds may be ahead of the index. A key that was deleted in between could be delivered, and its tombstone not.
-		if err := s.c.p.ViewKeys(func(v *keyindex.View) error { ok.Next = max(v.Next, ok.From); return nil }); err != nil {
+		if err := s.c.p.ViewKeys(func(v *keyindex.View) error { s.viewed = v.Next; return nil }); err != nil {
 			return err
 		}
+		// Bounds may be ahead of the index. A key that was deleted in between could be delivered, and its tombstone not.
+		ok.Next = max(min(ok.Next, s.viewed), ok.From)
 	}
 	if first {
 		s.Since = ok.Next
 	}
-	if s.Latest && s.Since > ok.Next {
-		return protocol.Errorf(protocol.CodeOffsetOutOfRange, "the consumer began at offset %d, but the log ends at %d", s.Since, ok.Next)
+	if end := max(s.viewed, ok.From); s.Latest && s.Since > end {
+		return protocol.Errorf(protocol.CodeOffsetOutOfRange, "the consumer began at offset %d, but the log ends at %d", s.Since, end)
 	}
 	return nil
 }

@@ -44,9 +44,10 @@ func (s *selection) deliverIndex(sink Sink, d delivery, tail protocol.Offset) er
 		case s.NeedsTombstones && needed < v.Purged:
 			return protocol.Errorf(protocol.CodeOffsetOutOfRange,
 				"deletions between offsets %d and %d have expired, so the consumer must read the keys again from the beginning", needed, v.Purged)
-		case !s.snapshot && v.Next < tail, s.snapshot && v.Next < s.plan.next:
-			return protocol.Errorf(protocol.CodeUnavailable, "the key index of this replica is being replaced")
+		case v.Next < s.viewed || !s.snapshot && v.Next <= s.scanned:
+			return protocol.Errorf(protocol.CodeUnavailable, "the key index of this replica is catching up")
 		}
+		s.viewed = v.Next
 		err := s.readIndex(v, until)
 		caughtUp = s.snapshot && s.scanned >= until
 		return err

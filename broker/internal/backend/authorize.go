@@ -26,6 +26,8 @@ type Grant[T any] struct {
 	uses []use
 	// uncount ends the stream's registration as a responder of its topic. It is nil unless one was opened here.
 	uncount func()
+	// filterBytes is what the stream's key filters count against the limits.
+	filterBytes int64
 
 	// These fields describe the stream in the audit.
 	role         protocol.Role
@@ -65,7 +67,8 @@ func (g *Grant[T]) Close(err error) {
 			delete(g.p.uses, u)
 		}
 	}
-	g.uses, g.open = nil, nil
+	g.p.countFilters(-g.filterBytes)
+	g.uses, g.open, g.filterBytes = nil, nil, 0
 }
 
 // authorize checks the client's role on the grant's topic. It refuses a topic that this broker does not know yet,

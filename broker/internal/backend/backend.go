@@ -61,7 +61,7 @@ type Config struct {
 
 	// Subscriptions stores the policies and start positions of subscriptions. Without it only the partitions do.
 	Subscriptions registry.Store
-	Feed          feed.Config  // New sets the callbacks, Log and Registerer
+	Feed          feed.Config  // New sets the callbacks other than CheckFilters, and Log and Registerer
 	Queue         queue.Config // New sets everything but CheckEnabled, Publisher and OnReceiptsDropped
 
 	Log        *slog.Logger
@@ -105,6 +105,8 @@ type Backend struct {
 	keys       *keyserver.Manager
 	registry   *registry.Registry
 	clients    clientSet
+
+	filterBytes atomic.Int64 // see reserveFilters
 
 	stop context.CancelFunc // ends the goroutines of wg
 	wg   sync.WaitGroup

@@ -61,6 +61,11 @@ func (r replica) OffsetForTime(ms int64) (protocol.Offset, error) { return r.Log
 
 func (r replica) AppendTime(o protocol.Offset) (int64, error) { return r.LogicalAppendTime(o) }
 
+func (r replica) TailStart() protocol.Offset {
+	start, _ := r.Machine.Bounds()
+	return start
+}
+
 func (r replica) State() wire.PartitionState {
 	status := r.Status()
 	s := wire.PartitionState{

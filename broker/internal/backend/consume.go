@@ -12,6 +12,10 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
+// scanDiscount is how many bytes that the broker examines for a single stream count as one delivered byte in the
+// client's quota. The pass that filtered streams share at the end of the log is free.
+const scanDiscount = 16
+
 // ConsumerSink receives what a [Consumer] delivers.
 type ConsumerSink interface {
 	feed.Sink
@@ -78,7 +82,7 @@ func (c *Consumer) Fill(sink ConsumerSink) error {
 	}
 	before := sink.Len()
 	err := c.feedConsumer.Fill(sink)
-	return c.filled(sink.Len()-before, err)
+	return c.filled(sink.Len()-before+c.TakeScanned()/scanDiscount, err)
 }
 
 // Consume authorises the client to consume a partition in a subscription, or to read it without one.
@@ -89,6 +93,9 @@ func (p *Principal) Consume(o wire.ConsumeOpen) (*Grant[*Consumer], error) {
 		part, err := b.cfg.Find(tp)
 		if err != nil {
 			return nil, err
+		}
+		if b.topic(o.Topic).Config.Compacted && !part.Compacted() {
+			return nil, protocol.Errorf(protocol.CodeUnavailable, "partition %s has not created its key index yet", tp)
 		}
 		open := o
 		if _, known := part.Cursor(o.Subscription); !known && o.Subscription != "" {
@@ -102,7 +109,10 @@ func (p *Principal) Consume(o wire.ConsumeOpen) (*Grant[*Consumer], error) {
 		}
 		return c, nil
 	}
-	return g.unless(g.authorize())
+	if err := g.authorize(); err != nil {
+		return g.unless(err)
+	}
+	return g.unless(g.reserveFilters(o.Keys))
 }
 
 // Join authorises the client to join a subscription. The resulting consumer delivers no records, only the partitions

@@ -57,6 +57,8 @@ type Principal struct {
 	revoked atomic.Pointer[protocol.Error] // why Disconnect was called
 	checkMu sync.Mutex                     // serialises recheck, or a slow one could restore rights that a later one removed
 
+	filterBytes atomic.Int64 // see reserveFilters
+
 	mu     sync.Mutex  // guards the following
 	uses   map[use]int // of the open grants
 	expiry *time.Timer // calls recheck at ends

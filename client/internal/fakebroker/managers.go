@@ -41,6 +41,7 @@ func (c *Cluster) startManagers(id protocol.BrokerID) {
 	m.feed = feed.New(feed.Config{
 		Partitions:   c.partitionCount,
 		Partition:    func(tp protocol.TopicPartition) (feed.Partition, bool) { return c.replica(id, tp) },
+		CheckFilters: c.checkFilters,
 		MaxConsumers: c.cfg.MaxConsumers,
 		MaxGrace:     cmp.Or(c.cfg.MaxGrace, math.MaxInt64),
 		AckInterval:  time.Nanosecond, // a commit costs nothing here, so acknowledgements need no batching
@@ -120,6 +121,15 @@ func (c *Cluster) checkWorkQueues() error {
 	defer c.mu.Unlock()
 	if c.cfg.Unfinalized && c.level < levelWorkQueues {
 		return protocol.Errorf(protocol.CodeUnsupported, "the cluster is at level %d", c.level)
+	}
+	return nil
+}
+
+func (c *Cluster) checkFilters() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.cfg.Unfinalized && c.level < levelKeys {
+		return protocol.Errorf(protocol.CodeUnsupported, "key filters need level %d, but the cluster is at level %d", levelKeys, c.level)
 	}
 	return nil
 }

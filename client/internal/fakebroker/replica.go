@@ -106,6 +106,12 @@ func (r replica) Compacted() bool {
 	return r.p.st.Keys.Compacted
 }
 
+// TailStart implements feed.Partition.
+func (r replica) TailStart() protocol.Offset {
+	defer r.lock()()
+	return r.p.st.Start
+}
+
 // ViewKeys implements feed.Partition.
 func (r replica) ViewKeys(read func(*keyindex.View) error) error {
 	keys, err := r.pinKeys()
@@ -134,10 +140,10 @@ func (r replica) pinKeys() (*keyStore, error) {
 	return r.p.keys, nil
 }
 
-// ReadIndex implements keyserver.Partition. A node that is stopped or cut off has no majority.
+// ReadIndex implements feed.Partition and keyserver.Partition. A node that is stopped or cut off has no majority.
 func (r replica) ReadIndex(context.Context) error {
 	defer r.lock()()
-	if n := r.p.c.nodes[r.node]; r.p.leader != r.node || n.cutOff || n.stopped.Load() {
+	if n := r.p.c.nodes[r.node]; r.p.leader == 0 || n.cutOff || n.stopped.Load() {
 		return r.p.notLeader()
 	}
 	return nil

@@ -1,6 +1,8 @@
 package feedtest
 
 import (
+	"context"
+
 	"github.com/trunkline/trunkline/internal/keyindex"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
@@ -74,4 +76,11 @@ func (p *Partition) TailStart() protocol.Offset {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.st.Start
+}
+
+// ReadIndex implements feed.Partition. It fails as FailWith says for "read-index".
+func (p *Partition) ReadIndex(context.Context) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.fail("read-index")
 }
