@@ -43,8 +43,8 @@ type Partition interface {
 	// TailStart returns the first offset from which the log has every record. It is the start of Bounds unless the
 	// partition is compacted.
 	TailStart() protocol.Offset
-	// ReadIndex returns once this replica, leader or not, has applied everything that was committed before the call.
-	ReadIndex(context.Context) error
+	// Barrier returns once this replica, leader or not, has applied everything that was committed before the call.
+	Barrier(context.Context) error
 	// ViewKeys calls read with a consistent view of a compacted partition's keys, which is valid only during the call.
 	// Bounds may be slightly ahead of the view. The function read must not call the Partition.
 	ViewKeys(read func(*keyindex.View) error) error

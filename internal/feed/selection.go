@@ -67,7 +67,7 @@ func (m *Manager) openSelection(ctx context.Context, c *Consumer, o *wire.Consum
 		if _, _, leads := c.p.Leading(); !leads && !o.AnyReplica {
 			return errNotLeading()
 		}
-		if err := c.p.ReadIndex(ctx); err != nil {
+		if err := c.p.Barrier(ctx); err != nil {
 			return fmt.Errorf("resume reading the latest values: %w", err)
 		}
 	}

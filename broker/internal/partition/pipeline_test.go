@@ -456,6 +456,7 @@ func TestReadIndexFailsAfterATakeover(t *testing.T) {
 		require.NoError(t, r.ReadIndex(t.Context()))
 		r.raft.apply(state.EpochBegin(100, other, 1, time.Now().UnixMilli()))
 		require.ErrorIs(t, r.ReadIndex(t.Context()), protocol.ErrNotLeader)
+		require.NoError(t, r.Barrier(t.Context()))
 	})
 }
 

@@ -15,6 +15,18 @@ type readRound struct {
 // ReadIndex returns once this replica has applied everything that was committed before the call, so that a read of the
 // state machine is linearizable. It needs a majority: a leader that has been replaced without knowing it gets an error.
 func (p *Partition) ReadIndex(ctx context.Context) error {
+	if err := p.Barrier(ctx); err != nil {
+		return err
+	}
+	// Raft forwards the request of a replica that has just become a follower, and the new leader then confirms it.
+	if _, leader := p.fsm.Leader(); leader != 0 && leader != p.cfg.Self {
+		return protocol.Errorf(protocol.CodeNotLeader, "broker %d has taken over partition %s", leader, p.cfg.TP)
+	}
+	return nil
+}
+
+// Barrier is ReadIndex for any replica. It does not confirm that this one leads.
+func (p *Partition) Barrier(ctx context.Context) error {
 	p.mu.Lock()
 	if p.nextRead == nil {
 		p.nextRead = &readRound{done: make(chan struct{})}
@@ -46,9 +58,6 @@ func (p *Partition) runReadRounds() {
 		// Raft drops a request silently when the leader changes, so the round ends with the leadership that it began in.
 		if err := p.cfg.Node.Barrier(leadership, p.cfg.Shard); err != nil {
 			round.err = protocol.Errorf(protocol.CodeNotLeader, "no majority confirmed the leader of partition %s: %v", p.cfg.TP, err)
-		} else if _, leader := p.fsm.Leader(); leader != 0 && leader != p.cfg.Self {
-			// Raft forwards the request of a replica that has just become a follower, and the new leader then confirms it.
-			round.err = protocol.Errorf(protocol.CodeNotLeader, "broker %d has taken over partition %s", leader, p.cfg.TP)
 		}
 		close(round.done)
 	}

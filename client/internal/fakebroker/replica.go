@@ -140,14 +140,17 @@ func (r replica) pinKeys() (*keyStore, error) {
 	return r.p.keys, nil
 }
 
-// ReadIndex implements feed.Partition and keyserver.Partition. A node that is stopped or cut off has no majority.
+// ReadIndex implements keyserver.Partition. A node that is stopped or cut off has no majority.
 func (r replica) ReadIndex(context.Context) error {
 	defer r.lock()()
-	if n := r.p.c.nodes[r.node]; r.p.leader == 0 || n.cutOff || n.stopped.Load() {
+	if n := r.p.c.nodes[r.node]; r.p.leader != r.node || n.cutOff || n.stopped.Load() {
 		return r.p.notLeader()
 	}
 	return nil
 }
+
+// Barrier implements feed.Partition. All nodes share one state, so none of them lags.
+func (replica) Barrier(context.Context) error { return nil }
 
 // Read implements feed.Partition.
 func (r replica) Read(from protocol.Offset, maxBytes int, dst []byte) ([]byte, error) {

@@ -78,9 +78,9 @@ func (p *Partition) TailStart() protocol.Offset {
 	return p.st.Start
 }
 
-// ReadIndex implements feed.Partition. It fails as FailWith says for "read-index".
-func (p *Partition) ReadIndex(context.Context) error {
+// Barrier implements feed.Partition. It fails as FailWith says for "barrier".
+func (p *Partition) Barrier(context.Context) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.fail("read-index")
+	return p.fail("barrier")
 }
