@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -181,10 +182,10 @@ func TestFilteredStreamsEndWithTheirReplica(t *testing.T) {
 func TestBatchOfTinyRecordsIsDecodedInParts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, p := newKeyBroker(t, feed.Config{}), feedtest.New()
-		records := make([]batch.Record, 140_000)
+		records := slices.Repeat([]batch.Record{{Headers: make([]batch.HeaderField, 8)}}, 40_000)
 		var want []keyed
-		for _, i := range []int{0, 65_536, 65_537, 65_538, 139_999} {
-			records[i], want = put("k", "v"), append(want, keyed{protocol.Offset(i), "k", "v"})
+		for _, i := range []int{0, 16_384, 16_385, 16_386, 39_999} { // the first part ends among these
+			records[i].Key, want = []byte("k"), append(want, keyed{protocol.Offset(i), "k", ""})
 		}
 		p.Write(records...)
 		require.Equal(t, want, b.open(p, selecting(openReader(), prefixes("k"))).drain().got)
