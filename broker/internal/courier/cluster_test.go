@@ -75,6 +75,8 @@ func (r replica) OpenProducer(ctx context.Context, id protocol.ProducerID, e pro
 
 func (r replica) State() wire.PartitionState { return wire.PartitionState{} }
 
+func (r replica) ReadIndex(context.Context) error { return r.refusal() }
+
 // catalog is the metadata: all brokers have the same.
 type catalog struct {
 	backend.Meta // what is not used here
