@@ -70,8 +70,8 @@ func (a *Admin) EnsureBucket(ctx context.Context, name string, spec BucketSpec) 
 // Bucket is a key/value store on a compacted topic. It is safe for concurrent use by multiple goroutines, and
 // concurrent calls share batches and round trips, so one Bucket per process is best.
 //
-// A key is any string of 1 to [protocol.MaxKeyBytes] bytes that does not begin with "$object/" or "$chunk/", where
-// objects are stored. A key and its value together must fit in a record. Operations on one key are linearizable, and
+// A key is any string of 1 to [protocol.MaxKeyBytes] bytes that does not begin with "$", which is reserved for
+// objects. A key and its value together must fit in a record. Operations on one key are linearizable, and
 // each write takes effect exactly once, even if the partition's leader fails. Every call retries transient failures
 // until its context is done.
 type Bucket struct {

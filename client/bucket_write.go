@@ -35,6 +35,8 @@ func checkKey(key string) error {
 		return errKeyTooLong(key)
 	case reservedPrefix(key) != "":
 		return fmt.Errorf("%w: the prefix %q is reserved for objects", ErrInvalidKey, reservedPrefix(key))
+	case key[0] == '$': // a watch without filters would miss the key
+		return fmt.Errorf(`%w: keys that begin with "$" are reserved`, ErrInvalidKey)
 	}
 	return nil
 }

@@ -69,8 +69,8 @@ func encodeFilters(filters []KeyFilter) []wire.KeyFilter {
 // new filters is lost or repeated, and Receive returns none that matches only the old ones from now on.
 //
 // Added filters apply from the reader's position in each partition. They match every record published after the call,
-// and may match earlier ones that the reader had not passed yet. They do not go back for the latest values; use
-// [Bucket.Watch] for those.
+// and may match earlier ones: those not received yet, and up to 5 seconds more if nothing matched lately. They do
+// not go back for the latest values; use [Bucket.Watch] for those.
 //
 // SetKeys does not wait for the brokers. If one refuses the filters, for example with [ErrForbidden], the reader ends
 // and Receive returns that error. A reader with [StopAtEnd] cannot change its filters.
