@@ -147,3 +147,54 @@ func TestWorkQueuesAndCompactedTopicsStayApart(t *testing.T) {
 	_, err = w.Receive(ctx)
 	require.ErrorContains(t, err, refused)
 }
+
+// TestFilteredWatchSurvivesItsLeader watches a few keys among many, from the key index and then from the log.
+func TestFilteredWatchSurvivesItsLeader(t *testing.T) {
+	skipIfShort(t)
+	p := newCluster(t, 3)
+	defer p.closeAll()
+	ctx, cancel := context.WithTimeout(t.Context(), 2*soon)
+	defer cancel()
+	c := p.sdk(ctx)
+	defer c.Close(ctx)
+	topic, err := c.Admin().CreateTopic(ctx, "kv", client.TopicSpec{TopicConfig: client.TopicConfig{Compacted: true, CompactionLag: time.Millisecond}})
+	require.NoError(t, err)
+	tp := protocol.TopicPartition{Topic: topic.ID}
+	kv, err := c.Bucket(ctx, "kv")
+	require.NoError(t, err)
+	put := func(key, value string) {
+		_, err := kv.Put(ctx, key, []byte(value))
+		require.NoError(t, err)
+	}
+	for i := range 40 {
+		put(fmt.Sprintf("user/%d/state", i%20), fmt.Sprint(i))
+	}
+	p.sent[tp] = 40
+	p.await("compacted", func() bool { return p.compacted(tp) })
+
+	w, err := kv.Watch(ctx, client.WithKeys(client.KeyPattern("user/1/#")))
+	require.NoError(t, err)
+	requireEvent := func(kind client.WatchKind, value string) {
+		e, err := w.Next(ctx)
+		require.NoError(t, err)
+		require.Equal(t, kind, e.Kind)
+		require.Equal(t, value, string(e.Value))
+	}
+	requireEvent(client.WatchPut, "21")
+	requireEvent(client.WatchCaughtUp, "")
+	put("user/10/state", "other")
+	put("user/1", "live")
+	requireEvent(client.WatchPut, "live")
+
+	var leader protocol.BrokerID
+	for _, b := range p.brokers {
+		replica, _ := b.controller.Get(tp)
+		require.NoError(t, replica.Barrier(ctx), "a snapshot can resume on a follower")
+		_, next := replica.FSM().Bounds()
+		require.EqualValues(t, 42, next)
+		_, leader = replica.FSM().Leader()
+	}
+	p.close(leader)
+	require.NoError(t, kv.Delete(ctx, "user/1/state"))
+	requireEvent(client.WatchDelete, "")
+}

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -20,6 +21,7 @@ import (
 	"github.com/trunkline/trunkline/internal/feed"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
+	"github.com/trunkline/trunkline/protocol/keyfilter"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -430,4 +432,29 @@ func (p *pieces) Read(b []byte) (int, error) {
 // rolling upgrade, that reach one broker only.
 func TestOlderLeadersAreRelayedTo(t *testing.T) {
 	require.Equal(t, []string{protocol.FeatureShares}, streamFeatures(protocol.Features()))
+}
+
+// TestLargestOpeningsAreRelayed opens several streams at once, each of which takes the connection's whole budget for
+// opening frames.
+func TestLargestOpeningsAreRelayed(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		p := newPair(t, nil)
+		p.led.Fill(1, 10, 1)
+		c := p.connect()
+		filters := slices.Repeat([]wire.KeyFilter{{Text: make([]byte, 1016)}}, keyfilter.MaxBytes/1024)
+		open := &wire.ConsumeOpen{Topic: 1, Partition: 3, CreditBytes: 1 << 20, StopAtEnd: true, Keys: &wire.KeySelection{Filters: filters}}
+		lanes := []*lane{p.near.lane(c), p.near.lane(c), p.near.lane(c)}
+		var wg sync.WaitGroup
+		for _, l := range lanes {
+			wg.Go(func() { l.send(protocol.KindConsumeOpen, open) })
+		}
+		wg.Wait()
+		for _, l := range lanes {
+			var ok wire.ConsumeOpenOK
+			l.want(protocol.KindConsumeOpenOK, &ok)
+			require.True(t, ok.Selects)
+			l.receive(0, 10)
+			l.wantEnd()
+		}
+	})
 }

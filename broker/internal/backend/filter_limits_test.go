@@ -1,0 +1,69 @@
+package backend_test
+
+import (
+	"crypto/sha256"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
+	"github.com/trunkline/trunkline/internal/framesink"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+func TestFiltersAreBoundedByConnectionAndByBroker(t *testing.T) {
+	w := newWorld(t, nil)
+	mebibyte := slices.Repeat([]wire.KeyFilter{{Text: make([]byte, 1024-128)}}, 1024)
+	open := wire.ConsumeOpen{Topic: 1, Keys: &wire.KeySelection{Filters: mebibyte}}
+	var last *backend.Grant[*backend.Consumer]
+	var err error
+	for range 4 {
+		c := w.connect("")
+		for range 16 {
+			last, err = c.Consume(open)
+			require.NoError(t, err)
+		}
+		_, err = c.Consume(open)
+		require.Equal(t, protocol.CodeLimitExceeded, wire.ErrorFrom(err).Code)
+	}
+	c := w.connect("")
+	_, err = c.Consume(open)
+	require.ErrorIs(t, err, protocol.ErrOverloaded)
+	_, err = c.Consume(wire.ConsumeOpen{Topic: 1, Keys: &wire.KeySelection{}})
+	require.NoError(t, err, "it has no filters")
+	last.Close(nil)
+	_, err = c.Consume(open)
+	require.NoError(t, err)
+}
+
+func TestScanningCountsAgainstTheQuota(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, nil)
+		w.Govern(backendtest.EveryRole())
+		sum := sha256.Sum256([]byte("acme"))
+		require.NoError(t, w.Meta.ChangeIdentity(t.Context(), "acme", func() (*wire.Identity, error) {
+			return &wire.Identity{
+				Name: "acme", Rules: backendtest.EveryRole()["consume"], Quota: wire.Quota{BytesPerSecond: 1000},
+				Credentials: []wire.Credential{{Name: "one", Proof: protocol.ProofToken, Hash: sum[:]}},
+			}, nil
+		}))
+		w.Partitions[tp0].Fill(16, 1, 11_000)
+		grant, err := w.connect("acme").Consume(wire.ConsumeOpen{
+			Topic: 1, CreditBytes: 1 << 20, StopAtEnd: true, Keys: &wire.KeySelection{Filters: []wire.KeyFilter{{Text: []byte("none")}}},
+		})
+		require.NoError(t, err)
+		defer grant.Close(nil)
+		c, err := grant.Open(t.Context())
+		require.NoError(t, err)
+		defer c.Close()
+		began := time.Now()
+		require.NoError(t, c.Fill(&framesink.Sink{}))
+		require.NoError(t, c.Wait(t.Context()))
+		require.InDelta(t, 10, time.Since(began).Seconds(), 1, "a sixteenth of the log, less the burst")
+	})
+}
