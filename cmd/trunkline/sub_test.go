@@ -97,9 +97,11 @@ func TestIdleExitFailsForUnopenedPartitions(t *testing.T) {
 			_, err := b.Connect(t).Admin().CreateTopic(t.Context(), "big", client.TopicSpec{Partitions: protocol.MaxPartitions})
 			require.NoError(t, err)
 			var stderr string
-			for range 5 { // opening the streams on a starved machine can cost the connection, which is then the reported cause
+			// On a starved machine, opening the streams can cost the connection, which is then the reported cause. The broker's
+			// assignment can also take longer than --idle-exit, and until then the consumer looks like one without partitions.
+			for range 5 {
 				_, stderr, err = command(t, "", append(args, "--idle-exit", "100ms", "--context", b.ContextFile(t))...)
-				if errors.Is(err, protocol.ErrOverloaded) || !errors.Is(err, protocol.ErrUnavailable) {
+				if errors.Is(err, protocol.ErrOverloaded) || err != nil && !errors.Is(err, protocol.ErrUnavailable) {
 					break
 				}
 			}
