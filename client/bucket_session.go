@@ -44,14 +44,13 @@ func WithSessionTTL(d time.Duration) SessionOption { return func(c *sessionConfi
 // If a lease cannot be renewed, the session ends a tenth of its time to live before any broker may delete its keys. A
 // session that has ended stays ended: to continue, create another and write the keys again.
 type Session struct {
-	b      *Bucket
-	ttl    time.Duration
-	ctx    context.Context // ends with the session, and its cause is the result of Err
-	cancel context.CancelCauseFunc
+	b       *Bucket
+	ttl     time.Duration
+	ctx     context.Context // ends with the session, and its cause is the result of Err
+	cancel  context.CancelCauseFunc
+	revoked chan struct{} // closed by retire
 
-	revoking sync.WaitGroup // the goroutines that maintain leases; each revokes its lease before it exits
-
-	mu        sync.Mutex // guards the following, and orders revoking.Add before the end of ctx
+	mu        sync.Mutex // guards the following, and the end of ctx; taken before Bucket.mu
 	leases    map[protocol.Partition]*sessionLease
 	expiry    *time.Timer // fires at deadline; nil until a lease is granted
 	deadline  time.Time   // the earliest of the leases' deadlines
@@ -82,7 +81,10 @@ func (b *Bucket) NewSession(opts ...SessionOption) (*Session, error) {
 	if b.closed != nil {
 		return nil, ErrClosed
 	}
-	s := &Session{b: b, ttl: cfg.ttl.Truncate(time.Millisecond), leases: make(map[protocol.Partition]*sessionLease)}
+	s := &Session{
+		b: b, ttl: cfg.ttl.Truncate(time.Millisecond), revoked: make(chan struct{}),
+		leases: make(map[protocol.Partition]*sessionLease),
+	}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	b.sessions[s] = struct{}{}
 	return s, nil
@@ -110,23 +112,22 @@ func (s *Session) Close(ctx context.Context) error {
 	s.end(ErrClosed)
 	ctx, cancel := closeContext(ctx)
 	defer cancel()
-	revoked := make(chan struct{})
-	if !s.b.spawn(func() { s.revoking.Wait(); close(revoked) }) {
-		return nil // closing the bucket has closed the session, and reported the result
-	}
-	var err error
-	select {
-	case <-revoked:
-		s.mu.Lock()
-		err = s.revokeErr
-		s.mu.Unlock()
-	case <-ctx.Done():
-		err = contextErr(ctx)
-	}
-	if err != nil {
+	if err := s.awaitRevoked(ctx); err != nil {
 		return fmt.Errorf("trunkline: close session in bucket %q: %w", s.b.name, err)
 	}
 	return nil
+}
+
+// awaitRevoked waits until a session that has ended has revoked its leases, or has failed to.
+func (s *Session) awaitRevoked(ctx context.Context) error {
+	select {
+	case <-s.revoked:
+	case <-ctx.Done():
+		return contextErr(ctx)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.revokeErr
 }
 
 // end ends the session unless it has ended. Its leases are then revoked in the background.
@@ -144,12 +145,27 @@ func (s *Session) endLocked(cause error) {
 	if s.expiry != nil {
 		s.expiry.Stop()
 	}
-	s.b.spawn(func() { // the bucket keeps the session until then, so that closing it waits for the revocations
-		s.revoking.Wait()
-		s.b.mu.Lock()
-		defer s.b.mu.Unlock()
-		delete(s.b.sessions, s)
-	})
+	if len(s.leases) == 0 {
+		s.retire()
+	}
+}
+
+// dropLease forgets a lease that was revoked or never granted.
+func (s *Session) dropLease(p protocol.Partition) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if delete(s.leases, p); len(s.leases) == 0 && s.ctx.Err() != nil {
+		s.retire()
+	}
+}
+
+// retire is called once, with mu held, when the session has ended and has no leases left. The bucket keeps the session
+// until then, so that closing it waits for the revocations.
+func (s *Session) retire() {
+	close(s.revoked)
+	s.b.mu.Lock()
+	defer s.b.mu.Unlock()
+	delete(s.b.sessions, s)
 }
 
 func (s *Session) checkDeadline() {
@@ -214,9 +230,7 @@ func (s *Session) startLease(p protocol.Partition) (*sessionLease, error) {
 		return l, nil
 	}
 	l := &sessionLease{granted: make(chan struct{})}
-	s.revoking.Add(1)
-	if !s.b.spawn(func() { defer s.revoking.Done(); s.maintain(p, l) }) {
-		s.revoking.Done()
+	if !s.b.spawn(func() { s.maintain(p, l) }) {
 		return nil, ErrClosed
 	}
 	s.leases[p] = l
@@ -228,9 +242,7 @@ func (s *Session) maintain(p protocol.Partition, l *sessionLease) {
 	stream := s.b.keyStream(p, leaseCalls)
 	var sent time.Time
 	if l.id, sent, l.err = s.grant(stream); l.err != nil {
-		s.mu.Lock()
-		delete(s.leases, p) // the next write tries again; if the lease exists after all, it expires without keys
-		s.mu.Unlock()
+		s.dropLease(p) // the next write tries again; if the lease exists after all, it expires without keys
 		close(l.granted)
 		return
 	}
@@ -245,6 +257,7 @@ func (s *Session) maintain(p protocol.Partition, l *sessionLease) {
 		s.extend(l, sent)
 	}
 	s.revoke(stream, l.id)
+	s.dropLease(p)
 }
 
 // grant returns a new lease, and a recent time at or after which the leader started its timer.

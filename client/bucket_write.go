@@ -144,9 +144,9 @@ func (b *Bucket) change(ctx context.Context, key string, value []byte, cfg write
 		if revision, err = b.write(ctx, p, key, value, cfg.KeyOptions); err == nil {
 			return revision, nil
 		}
-	}
-	if pe, ok := errors.AsType[*PublishError](err); ok {
-		outcome, err = pe.Outcome, pe.Err
+		if pe, ok := errors.AsType[*PublishError](err); ok {
+			outcome, err = pe.Outcome, pe.Err
+		}
 	}
 	switch {
 	case errors.Is(err, protocol.ErrConditionFailed):

@@ -58,6 +58,22 @@
 //
 //	r, err := c.Reader(ctx, "orders", client.StopAtEnd())
 //
+// A [Bucket] is a key/value store on a compacted topic. Reads are linearizable, unless [WithConsistency] asks for the
+// nearest replica. [Bucket.Watch] reports the current values and then every change.
+//
+//	_, err = c.Admin().EnsureBucket(ctx, "config", client.BucketSpec{})
+//	b, err := c.Bucket(ctx, "config")
+//	_, err = b.Put(ctx, "mode", []byte("day"), client.WithTTL(time.Hour))
+//	e, err := b.Get(ctx, "mode")
+//	_, err = b.Update(ctx, "mode", []byte("night"), e.Revision) // fails with ErrRevisionMismatch after another write
+//
+// Keys that are written with a [Session] are deleted when their client vanishes. A [Lock] and an [Election] are built on
+// such keys:
+//
+//	l, err := b.Lock(ctx, "locks/report")
+//	defer l.Unlock(ctx)
+//	err = writeReport(l.Context(), l.Token()) // the context ends before anybody else can hold the lock
+//
 // [Admin] manages topics, lists cursors and reports the status of the brokers:
 //
 //	topic, err := c.Admin().EnsureTopic(ctx, "orders", client.TopicSpec{Partitions: 8, Replicas: 3})
@@ -124,6 +140,7 @@
 //	batches in flight, per partition             WithMaxInFlight    records wait in the buffer
 //	bytes sent ahead, per consumed partition     WithCredit         the broker waits
 //	unacknowledged records, per partition        WithMaxUnacked     the partition pauses
+//	a bucket's reads in flight, per partition    none (256)         further reads wait
 //	bytes buffered in a worker                   WithCredit         it requests no more and returns any excess
 //
 // Limits apply per partition so that a stalled partition does not block the others. The client runs three goroutines

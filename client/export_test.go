@@ -28,6 +28,14 @@ func (p *Producer) Blocked(partition int) int {
 	return len(l.waiters)
 }
 
+// Pause leaves the session as it is directly after the process was paused for d: its deadline is that much closer, and
+// no timer has fired yet.
+func (s *Session) Pause(d time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.deadline = s.deadline.Add(-d)
+}
+
 // SetDeliveryTimeout changes what WithDeliveryTimeout has set, for a producer of one partition.
 func (p *Producer) SetDeliveryTimeout(d time.Duration) {
 	l := (*p.partitions.Load())[0]

@@ -287,3 +287,42 @@ func TestTheQueueOfABacklogIsNotKept(t *testing.T) {
 	require.True(t, memory.Value() == nil, "the queue's memory is kept")
 	runtime.KeepAlive(b)
 }
+
+func TestIsolateFailsOnlyTheCulpritAndKeepsTheOrder(t *testing.T) {
+	var failed []int
+	b := New(true, func(it *Item) { failed = append(failed, it.Tag.(int)) })
+	for i := range 6 {
+		b.Add(&Item{Size: 1, Tag: i})
+	}
+	take := func(records int) (tags []int) {
+		for _, it := range b.Take(10, records) {
+			tags = append(tags, it.Tag.(int))
+		}
+		return tags
+	}
+	send := func(records int) []int {
+		tags := take(records)
+		b.Push(nil, time.Time{})
+		b.Unsent()
+		return tags
+	}
+	send(2)
+	send(2)
+	take(1) // it is being encoded when the refusal arrives
+	require.True(t, b.Isolate(errTest))
+	require.Empty(t, failed)
+	require.Zero(t, b.Low())
+	b.Untake()
+
+	require.Equal(t, []int{0}, send(10))
+	require.Equal(t, []int{1}, send(10))
+	require.True(t, b.Isolate(errTest))
+	require.Equal(t, []int{0}, failed)
+	require.Equal(t, []int{1}, send(10))
+	require.Equal(t, []int{2, 3, 4, 5}, send(10))
+	require.Zero(t, b.Oldest().Base)
+
+	b.Reopen()
+	b.Unsent()
+	require.False(t, b.Isolate(errTest), "the first copy may still be appended")
+}
