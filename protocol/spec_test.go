@@ -93,6 +93,7 @@ func messages() []reflect.Type {
 		wire.ConsumeOpenOK{}, wire.Activate{}, wire.Credit{}, wire.Ack{}, wire.AckOK{}, wire.Revoke{}, wire.Extend{}, wire.Release{},
 		wire.Deactivated{}, wire.Gap{}, wire.Join{}, wire.Share{}, wire.WorkOpen{}, wire.WorkOpenOK{}, wire.Jobs{}, wire.Settle{}, wire.Settled{},
 		wire.Error{}, wire.Request{}, wire.Response{}, wire.Forward{}, wire.Heartbeat{},
+		wire.CaughtUp{}, wire.KeyOpen{}, wire.KeyOpenOK{}, wire.KeyRequest{}, wire.KeyResponse{},
 	}
 	var all []reflect.Type
 	seen := map[reflect.Type]bool{}
@@ -189,6 +190,9 @@ func TestSpecLimits(t *testing.T) {
 		"DeliverHeaderSize": protocol.DeliverHeaderSize, "MaxDeliverBytes": protocol.MaxDeliverBytes,
 		"MaxInFlightBatches": protocol.MaxInFlightBatches, "MaxNameBytes": protocol.MaxNameBytes,
 		"MaxPartitions": protocol.MaxPartitions, "MaxReplicas": protocol.MaxReplicas,
+		"MaxKeyBytes": protocol.MaxKeyBytes, "MaxKeys": protocol.MaxKeys, "MaxLeases": protocol.MaxLeases,
+		"MinLeaseMillis": protocol.MinLeaseMillis, "MaxLeaseMillis": protocol.MaxLeaseMillis,
+		"MaxKeyFilters": protocol.MaxKeyFilters, "MaxConsumeOpenBytes": protocol.MaxConsumeOpenBytes,
 	}
 	got := map[string]int{}
 	for _, row := range table(t, spec(t), "## 11 Limits") {

@@ -203,7 +203,7 @@ func TestRecordsGrow(t *testing.T) {
 // wrap makes a batch with right checksums around any payload.
 func wrap(payload []byte, c Compression, count uint32) []byte {
 	b := append(make([]byte, HeaderSize), payload...)
-	b[posVersion], b[posAttributes] = version, byte(c)
+	b[posVersion], b[posAttributes] = versionDense, byte(c)
 	binary.BigEndian.PutUint32(b[posCount:], count)
 	return seal(b)
 }
@@ -259,7 +259,7 @@ func TestRefusedHeaders(t *testing.T) {
 		change func([]byte)
 		want   error
 	}{
-		{"version", func(b []byte) { b[posVersion] = 2 }, unsupported},
+		{"version", func(b []byte) { b[posVersion] = 3 }, unsupported},
 		{"attributes", func(b []byte) { b[posAttributes] = 4 }, unsupported},
 		{"compression", func(b []byte) { b[posAttributes] = 3 }, unsupported},
 		{"reserved", func(b []byte) { b[posReserved] = 1 }, unsupported},

@@ -2,7 +2,9 @@ package batch
 
 import (
 	"encoding/binary"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"hash/crc32"
 	"strings"
 	"testing"
@@ -82,6 +84,34 @@ func TestBatchVectors(t *testing.T) {
 	golden.JSON(t, "batches", all)
 }
 
+// TestSparseVectors checks the sparse batches in testdata, which both cover the 1000 offsets from 2^40.
+func TestSparseVectors(t *testing.T) {
+	const base, count = 1 << 40, 1000
+	source := Header{BaseOffset: base, Epoch: 7, AppendTime: 1_700_000_001_000, Producer: 0x1122334455667788, ProducerEpoch: 9, BaseSequence: 1000}
+	for name, deltas := range map[string][]protocol.Offset{"batch-sparse": {2, 3, 200, 900}, "batch-sparse-empty": {}} {
+		var w SparseWriter
+		w.Reset(nil, base)
+		records := sampleRecords()[:len(deltas)]
+		for i, delta := range deltas {
+			require.NoError(t, w.Add(&source, base+delta, &records[i]))
+		}
+		b := w.Finish(base + count)
+		it, err := Records(b, ReadOptions{})
+		require.NoError(t, err)
+		require.EqualValues(t, count, it.Header().Count)
+		for i, delta := range deltas {
+			r, _ := it.Next()
+			require.Equal(t, records[i], r)
+			require.Equal(t, base+delta, it.Offset())
+		}
+		head, err := json.Marshal(it.Header())
+		require.NoError(t, err)
+		value, err := json.Marshal(records)
+		require.NoError(t, err)
+		golden.Check(t, name, fmt.Sprintf("sparse batch, offset deltas %d\n%s\n%s", deltas, head, value), b)
+	}
+}
+
 func vectorOf(r Record) recordVector {
 	v := recordVector{Key: r.Key, Value: r.Value, Timestamp: r.Timestamp}
 	for _, h := range r.Headers {
@@ -111,7 +141,8 @@ func refusedBatches(t *testing.T) []namedBatch {
 			put32(b, uint32(len(b)+1))
 			put32(b[posStampCRC:], crc32.Checksum(b[:posStampCRC], castagnoli))
 		})},
-		{"version 2", sealed(func(b []byte) { b[posVersion] = 2 })},
+		{"version 2", sealed(func(b []byte) { b[posVersion] = 2 })}, // without a payload format
+		{"version 3", sealed(func(b []byte) { b[posVersion] = 3 })},
 		{"compression 3", sealed(func(b []byte) { b[posAttributes] = 3 })},
 		{"an unknown attribute", sealed(func(b []byte) { b[posAttributes] = 4 })},
 		{"reserved field", sealed(func(b []byte) { b[posReserved] = 1 })},
