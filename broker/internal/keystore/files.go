@@ -20,8 +20,8 @@ type dataFiles struct {
 	fs  storefs.FS
 	dir string
 
-	bytes, tableBytes atomic.Int64
-	obsoleteBytes     atomic.Int64 // of the files that only pins keep
+	tableBytes    atomic.Int64
+	obsoleteBytes atomic.Int64 // of the files that only pins keep
 
 	mu     sync.Mutex
 	byName map[string]*dataFile // guarded by mu; nil after close
@@ -40,11 +40,10 @@ func (d *dataFiles) add(name string, size int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.byName[name] = &dataFile{size: size}
-	d.count(name, size)
+	d.countTable(name, size)
 }
 
-func (d *dataFiles) count(name string, size int64) {
-	d.bytes.Add(size)
+func (d *dataFiles) countTable(name string, size int64) {
 	if isTable(name) {
 		d.tableBytes.Add(size)
 	}
@@ -100,7 +99,7 @@ func (d *dataFiles) removeIfUnused(name string, f *dataFile) error {
 		return nil
 	}
 	delete(d.byName, name)
-	d.count(name, -f.size)
+	d.countTable(name, -f.size)
 	d.obsoleteBytes.Add(-f.size)
 	return d.fs.Remove(d.path(name))
 }

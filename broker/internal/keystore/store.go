@@ -148,9 +148,6 @@ func OpenReadOnly(fsys storefs.FS, dir string, index uint64) (*Store, error) {
 // Empty returns a store without a directory, for a Batch that is never committed.
 func Empty() *Store { return newStore(Config{}, nil) }
 
-// Bytes returns the size of the store's files.
-func (s *Store) Bytes() int64 { return s.files.bytes.Load() }
-
 // Err returns the error that is final for the store, or nil.
 func (s *Store) Err() error {
 	if s.ctx.Err() == nil {
