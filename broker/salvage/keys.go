@@ -17,6 +17,15 @@ import (
 // keysChunk is how much is read from a key index at once.
 const keysChunk = 1 << 20
 
+// isCompacted reports whether the checkpoint, or else a key index, shows that the partition is compacted.
+func (r *Replica) isCompacted() bool {
+	if r.checkpoint != nil {
+		return r.checkpoint.Keys.Compacted
+	}
+	dirs, _ := fsm.KeyDirs(storefs.OS, filepath.Join(r.Dir, "data")) // a missing directory has none
+	return len(dirs) > 0
+}
+
 // openKeys returns the replica's key index, or nil if it has none that is readable.
 func (r *Replica) openKeys() *keystore.Store {
 	keys, err := fsm.ReadKeys(storefs.OS, filepath.Join(r.Dir, "data"), r.checkpoint)

@@ -30,8 +30,6 @@ type Replica struct {
 // Result says what a replica should have held. Offsets from Start to End that Read did not pass on are lost.
 type Result struct {
 	Start, End protocol.Offset
-	// Compacted says that the partition is compacted. The batches that come from its key index are sparse.
-	Compacted bool
 	// EndKnown says that the Raft log was read to its end, so that the replica had no record from End on.
 	EndKnown bool
 	// Uncommitted is how many of the newest records no Raft log marks as committed. The mark is not synced, so after a power cut
@@ -45,7 +43,8 @@ type Result struct {
 // batches yields checked batches by rising offset.
 type batches = iter.Seq2[batch.Header, []byte]
 
-// Read passes add every intact batch once, by rising offset. It can be called once, and fails only if add does.
+// Read passes add every intact batch once, by rising offset. It can be called once, and fails only if add does. The batches
+// that come from a key index are sparse.
 func (r *Replica) Read(add func(*batch.Header, []byte) error) (Result, error) {
 	var res Result
 	st := r.checkpoint
@@ -61,7 +60,7 @@ func (r *Replica) Read(add func(*batch.Header, []byte) error) (Result, error) {
 	if keys != nil {
 		defer keys.Close()
 	}
-	compacted := keys != nil || st != nil && st.Keys.Compacted
+	compacted := r.isCompacted()
 	var fresh *state.State
 	if whole { // such a log also has the records that are damaged below the checkpoint
 		fresh = fsm.EmptyState()
@@ -88,7 +87,7 @@ func (r *Replica) Read(add func(*batch.Header, []byte) error) (Result, error) {
 		}
 		res.End = max(res.End, h.Next())
 	}
-	if res.Compacted = compacted || st != nil && st.Keys.Compacted; st != nil {
+	if st != nil {
 		res.Epoch, res.Cursors = st.Epoch, map[string]protocol.Offset{}
 		for name, c := range st.Cursors() {
 			res.Cursors[name] = c.Offset

@@ -42,10 +42,19 @@ func ReadCheckpoint(fsys storefs.FS, dir string) (*state.State, protocol.TopicPa
 }
 
 // LogDirs returns the directories of all generations of a machine's log. They hold parts of the same history.
-func LogDirs(fsys storefs.FS, dir string) (dirs []string, err error) {
+func LogDirs(fsys storefs.FS, dir string) ([]string, error) {
+	return generationDirs(fsys, dir, logPrefix)
+}
+
+// KeyDirs returns the directories of all generations of a machine's key index.
+func KeyDirs(fsys storefs.FS, dir string) ([]string, error) {
+	return generationDirs(fsys, dir, keysPrefix)
+}
+
+func generationDirs(fsys storefs.FS, dir, prefix string) (dirs []string, err error) {
 	entries, err := fsys.ReadDir(dir)
 	for _, e := range entries {
-		if strings.HasPrefix(e.Name(), logPrefix) {
+		if strings.HasPrefix(e.Name(), prefix) {
 			dirs = append(dirs, filepath.Join(dir, e.Name()))
 		}
 	}
@@ -59,18 +68,15 @@ func ReadKeys(fsys storefs.FS, dir string, checkpoint *state.State) (*keystore.S
 		return nil, nil
 	}
 	newest, newestDir := uint64(0), ""
-	entries, _ := fsys.ReadDir(dir) // LogDirs reports that
-	for _, e := range entries {
-		if !strings.HasPrefix(e.Name(), keysPrefix) {
-			continue
-		}
-		indexes, err := keystore.Checkpoints(fsys, filepath.Join(dir, e.Name()))
+	dirs, _ := KeyDirs(fsys, dir) // LogDirs reports the same error
+	for _, keysDir := range dirs {
+		indexes, err := keystore.Checkpoints(fsys, keysDir)
 		if err != nil {
 			return nil, err
 		}
 		for _, index := range indexes {
 			if index >= newest && (checkpoint == nil || index == checkpoint.Applied) {
-				newest, newestDir = index, filepath.Join(dir, e.Name())
+				newest, newestDir = index, keysDir
 			}
 		}
 	}

@@ -7,7 +7,7 @@
 // keeps disk errors from ending the process inside the library.
 //
 //	000012.sst      a table
-//	000013.blob     values of at least separateBytes, which compactions of tables do not rewrite
+//	000013.blob     values of at least separateBytes, which are rewritten only to reclaim space
 //	manifest.4711   the checkpoint at Raft index 4711 (see manifest)
 //
 // Invariants:

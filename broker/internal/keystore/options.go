@@ -37,11 +37,19 @@ func (s *Store) pebbleOptions(fs *fileSystem) *pebble.Options {
 	o.Levels[0].FilterPolicy = bloom.FilterPolicy(10)              // the other levels inherit it
 	o.Levels[len(o.Levels)-1].FilterPolicy = pebble.NoFilterPolicy // Get does not read the filters of the last level
 	o.Experimental.CompactionScheduler = &schedulerClient{scheduler: &s.shared.scheduler, ctx: s.ctx}
-	o.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
-		// Records are written in the order of their rows, so rewriting them would not improve their locality.
-		return pebble.ValueSeparationPolicy{Enabled: true, MinimumSize: separateBytes, MaxBlobReferenceDepth: math.MaxInt32, TargetGarbageRatio: 0.2}
-	}
+	o.Experimental.ValueSeparationPolicy = s.separationPolicy
 	return o
+}
+
+// separationPolicy makes compactions leave blob files alone, unless the reclaimer wants their live values rewritten.
+// Records are written in the order of their rows, so rewriting would not improve their locality. Pebble's own rewriting
+// of blob files is off, because it panics after a failed read.
+func (s *Store) separationPolicy() pebble.ValueSeparationPolicy {
+	p := pebble.ValueSeparationPolicy{Enabled: true, MinimumSize: separateBytes, MaxBlobReferenceDepth: math.MaxInt32, TargetGarbageRatio: 1}
+	if s.reclaimer.rewritesBlobs.Load() {
+		p.MaxBlobReferenceDepth = 0
+	}
+	return p
 }
 
 // logger passes Pebble's messages on.

@@ -1,8 +1,14 @@
 package keystore
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/trunkline/trunkline/internal/keyindex"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 const (
@@ -19,6 +25,8 @@ type reclaimer struct {
 	took     time.Duration // by the last reclaim
 	held     int           // snapshots of slow readers, which keep deleted rows
 	finished atomic.Bool   // a reclaim has ended since the last checkpoint
+
+	rewritesBlobs atomic.Bool
 }
 
 func (r *reclaimer) stop() {
@@ -27,7 +35,7 @@ func (r *reclaimer) stop() {
 	}
 }
 
-// scheduleReclaim compares the garbage with the size of the tables, because blob files are not rewritten. The caller
+// scheduleReclaim compares the garbage with the size of the tables, because blob files are rarely rewritten. The caller
 // holds mu.
 func (s *Store) scheduleReclaim() {
 	r := &s.reclaimer
@@ -44,7 +52,7 @@ func (s *Store) reclaim() {
 	if err == nil && r.held == 0 {
 		s.mu.Unlock()
 		began, garbage := time.Now(), s.garbage.Load()
-		if err := db.Compact(s.ctx, []byte{0}, []byte{0xff}, true); err != nil {
+		if err := s.compactAll(db); err != nil {
 			_ = s.fail(err)
 		}
 		s.garbage.Add(-garbage)
@@ -57,6 +65,41 @@ func (s *Store) reclaim() {
 	}
 	r.timer = nil
 	s.scheduleReclaim()
+}
+
+// compactAll removes deleted rows. A blob file goes only with its last value, so it then moves live values to new files,
+// one table at a time, while blob files take half as much again as all live records.
+func (s *Store) compactAll(db *pebble.DB) error {
+	if err := db.Compact(s.ctx, []byte{0}, []byte{0xff}, true); err != nil {
+		return err
+	}
+	levels, err := db.SSTables()
+	if err != nil {
+		return err
+	}
+	defer s.reclaimer.rewritesBlobs.Store(false)
+	for _, table := range levels[len(levels)-1] {
+		if len(table.GetBlobReferenceFiles()) == 0 {
+			continue
+		}
+		var live uint64
+		if err := s.View(func(v *keyindex.View) error { live = v.Bytes; return nil }); err != nil {
+			return err
+		}
+		if db.Metrics().BlobFiles.LiveSize <= live+live/2 {
+			break
+		}
+		s.reclaimer.rewritesBlobs.Store(true)
+		// Pebble rewrites a table of the last level only to merge something into it. No row has so long a key.
+		unused := slices.Concat(table.Smallest.UserKey, make([]byte, protocol.MaxKeyBytes+1))
+		if err := db.Delete(unused, pebble.NoSync); err != nil {
+			return err
+		}
+		if err := db.Compact(s.ctx, unused, append(unused, 0), false); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // HasObsoleteFiles reports whether a new checkpoint would free disk space, even without a commit.

@@ -220,7 +220,7 @@ func TestFullDiskEndsCommits(t *testing.T) {
 func TestCompactionFindsDamage(t *testing.T) {
 	mem := storefs.NewMem()
 	w := newWriter(t, Config{FS: mem, Dir: testDir})
-	require.NoError(t, errors.Join(w.put(0, 30, 1000), w.put(30, 34, separateBytes), w.checkpoint(), w.Close()))
+	require.NoError(t, errors.Join(w.put(0, 30, 1000), w.put(30, 34, 4*separateBytes), w.checkpoint(), w.Close()))
 	for n := int32(1); ; n++ {
 		var left atomic.Int32
 		s, err := Open(Config{Dir: testDir, FS: storefs.Faulty(mem.Clone(), func(op storefs.Op, _ string) error {
@@ -230,7 +230,7 @@ func TestCompactionFindsDamage(t *testing.T) {
 			return nil
 		})}, 34)
 		require.NoError(t, err)
-		require.NoError(t, (&writer{Store: s, summary: w.summary}).put(5, 33, 0))
+		require.NoError(t, (&writer{Store: s, summary: w.summary}).put(2, 33, 0))
 		left.Store(n)
 		s.reclaim()
 		unused := left.Swap(0) > 0
