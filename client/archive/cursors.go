@@ -1,12 +1,14 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
 )
 
 // salvageCursors reads the cursors of a topic without all of its leaders: those of each partition from where its records come from.
@@ -70,7 +72,7 @@ func (m *Manifest) addCursors(file string) error {
 
 // placeCursors creates the cursors of an export that the topic does not have, and returns how many. That needs offsets that follow
 // from the export, so the topic must hold what was imported and nothing else.
-func placeCursors(ctx context.Context, c *client.Client, m *Manifest, o ImportOptions) (int, error) {
+func placeCursors(ctx context.Context, c *client.Client, m *Manifest, dir string, o ImportOptions) (int, error) {
 	topic := o.Topic
 	_, err := insist(ctx, func(ctx context.Context) (struct{}, error) { return struct{}{}, m.alone(ctx, c.Admin(), topic) })
 	if err != nil {
@@ -82,8 +84,12 @@ func placeCursors(ctx context.Context, c *client.Client, m *Manifest, o ImportOp
 	if err != nil {
 		return 0, err
 	}
+	placements, err := m.placements(dir)
+	if err != nil {
+		return 0, err
+	}
 	placed := 0
-	for name, at := range m.placements() {
+	for name, at := range placements {
 		there := 0
 		for _, s := range have {
 			if _, wanted := at[s.Partition]; wanted && s.Subscription == name {
@@ -105,7 +111,8 @@ func placeCursors(ctx context.Context, c *client.Client, m *Manifest, o ImportOp
 	return placed, restorePolicies(ctx, c, m, o, have)
 }
 
-// alone refuses a topic in which the imported records do not have the offsets from 0 on.
+// alone refuses a topic in which the imported records do not have the offsets from 0 on. In a compacted topic, the
+// tombstones that the brokers write during the import move records to higher offsets, which can only repeat records.
 func (m *Manifest) alone(ctx context.Context, a *client.Admin, topic string) error {
 	t, err := a.DescribeTopic(ctx, topic)
 	if err != nil {
@@ -116,7 +123,7 @@ func (m *Manifest) alone(ctx context.Context, a *client.Admin, topic string) err
 		if err != nil {
 			return err
 		}
-		if uint64(got.End) != p.Records {
+		if uint64(got.End) != p.Records && !m.Topic.Compacted {
 			return protocol.Errorf(protocol.CodeInvalidRequest, "the records were imported, but the subscriptions were not: partition %d has "+
 				"other records too (%d in all, %d imported), so the cursors would be wrong", p.Partition, got.End, p.Records)
 		}
@@ -125,19 +132,54 @@ func (m *Manifest) alone(ctx context.Context, a *client.Admin, topic string) err
 }
 
 // placements translates the cursors of the export: in the new topic a record's offset is the number of exported records before it.
-func (m *Manifest) placements() map[string]map[protocol.Partition]protocol.Offset {
-	all := make(map[string]map[protocol.Partition]protocol.Offset)
+func (m *Manifest) placements(dir string) (map[string]map[protocol.Partition]protocol.Offset, error) {
+	cursors := make(map[protocol.Partition][]Cursor)
 	for _, c := range m.Subscriptions {
-		i := slices.IndexFunc(m.Partitions, func(p Partition) bool { return p.Partition == c.Partition })
-		if i < 0 {
-			continue
-		}
-		if all[c.Subscription] == nil {
-			all[c.Subscription] = make(map[protocol.Partition]protocol.Offset)
-		}
-		all[c.Subscription][c.Partition] = m.Partitions[i].place(c.Offset)
+		cursors[c.Partition] = append(cursors[c.Partition], c)
 	}
-	return all
+	all := make(map[string]map[protocol.Partition]protocol.Offset)
+	for i := range m.Partitions {
+		p := &m.Partitions[i]
+		if err := m.translate(dir, p, cursors[p.Partition]); err != nil {
+			return nil, err
+		}
+		for _, c := range cursors[p.Partition] {
+			if all[c.Subscription] == nil {
+				all[c.Subscription] = make(map[protocol.Partition]protocol.Offset)
+			}
+			all[c.Subscription][p.Partition] = c.Offset
+		}
+	}
+	return all, nil
+}
+
+// translate replaces the offset of each cursor with the number of exported records below it. The manifest does not list
+// the holes of a compacted partition, so its records are counted.
+func (m *Manifest) translate(dir string, p *Partition, cursors []Cursor) error {
+	var below uint64
+	var err error
+	if m.Topic.Compacted && len(cursors) > 0 {
+		slices.SortFunc(cursors, func(a, b Cursor) int { return cmp.Compare(a.Offset, b.Offset) })
+		err = m.eachBatch(dir, p, 0, func(b []byte, _ uint64) error {
+			h, err := batch.ParseHeader(b)
+			var n uint64
+			for ; err == nil && len(cursors) > 0 && cursors[0].Offset < h.Next(); cursors = cursors[1:] {
+				n, err = countRecords(&h, b, cursors[0].Offset)
+				cursors[0].Offset = protocol.Offset(below + n)
+			}
+			if err == nil {
+				n, err = countRecords(&h, b, h.Next())
+			}
+			below += n
+			return err
+		})
+	}
+	for i := range cursors {
+		if cursors[i].Offset = p.place(cursors[i].Offset); m.Topic.Compacted {
+			cursors[i].Offset = protocol.Offset(below) // the cursor follows the last record
+		}
+	}
+	return err
 }
 
 // place returns how many exported records of the partition are below an offset.

@@ -15,6 +15,27 @@
 //     listed.
 //   - The cursors of subscriptions are read before the end offsets, so no cursor is ahead of the records.
 //
+// # Compacted topics
+//
+// The export of a compacted topic holds the latest value of each key, in sparse batches. It continues beyond the planned
+// end offset until it has caught up, so each partition is exported as it was at one moment, which the manifest's end
+// offset identifies: no key is missing that had a value then, and no key returns that had been deleted. A key that
+// changed during the export appears more than once. Tombstones are included if a subscription has yet to receive them.
+//
+// [Import] needs partitions that have never been written to, and restores the records as follows:
+//
+//   - Conditions are not evaluated again.
+//   - A key expires when it would have expired in the original topic. The topic's default time to live is taken to be
+//     the one at the time of the export. A key that had already outlived it does not expire.
+//   - Keys that have expired, keys that were bound to a session, locks, and the chunks of unfinished uploads are
+//     imported as tombstones. A subscription that had acknowledged such a key does not receive the tombstone.
+//   - Finished objects are restored, and still own their chunks.
+//   - Revisions start again at 1, so they go back, and so do fencing tokens. Restart the clients that remember
+//     revisions, and reset the highest token that each fenced resource has seen.
+//   - If keys expire during the import, a subscription may receive some acknowledged records again.
+//
+// The JSON files that describe a compacted topic have version 2, which releases without compaction refuse.
+//
 // # Salvaging a partition
 //
 // A partition that has permanently lost a majority of its replicas never has a leader again. ExportOptions.Salvage
@@ -59,7 +80,7 @@
 //
 // The packed field is 0 if the stored bytes are the concatenated batches, or 1 if they are a single zstd frame of them.
 // The offsets in a chunk are consecutive. A chunk that starts above the end of the previous one follows a gap, and no
-// chunk starts below it.
+// chunk starts below it. The records field counts offsets, some of which have no record in a sparse batch.
 //
 // # Interruptions and retries
 //
@@ -81,6 +102,7 @@
 //	the directory holds another export      ErrOtherExport
 //	the topic has a different shape         ErrShape
 //	the topic was re-created                ErrTopicChanged; the export can no longer be finished
+//	a deletion may have been missed         ErrTombstonesExpired; the export can no longer be finished
 //	a partition has no leader               the call waits until its context is done
 //	there are too many cursors              ErrTooLarge; an existing backup is kept
 //	a record exceeds the target's limits    *client.PublishError with record_too_large; earlier records remain

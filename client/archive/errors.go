@@ -18,6 +18,9 @@ var (
 	// ErrTooLarge means that a JSON file exceeds the limit given in the package documentation. Cursors are what makes a
 	// file large, and an export of some partitions contains only their cursors.
 	ErrTooLarge = errors.New("too many cursors for one file (use topic export --partitions to export fewer)")
+	// ErrTombstonesExpired means that the export of a compacted topic took so long that it may have missed a deletion.
+	ErrTombstonesExpired = errors.New("keys were deleted during the export, and their tombstones expired before it reached them: " +
+		"export into a new directory, and raise the topic's tombstone retention if that takes as long")
 	// ErrTopicChanged means that the topic is not the one with which the export began.
 	ErrTopicChanged = errors.New("the topic was deleted and created again since the export began")
 )

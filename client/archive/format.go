@@ -65,7 +65,7 @@ type chunkHeader struct {
 	packing packing
 	stored  uint32 // bytes that follow
 	length  uint32 // of the batches
-	records uint32
+	records uint32 // offsets covered; sparse batches have fewer records
 	first   protocol.Offset
 	crc     uint32 // of the stored bytes
 }

@@ -48,7 +48,10 @@ type Imported struct {
 	Records uint64 // records in the export, all of which are now in the topic
 	Before  uint64 // how many of them an earlier run had imported
 	Cursors int    // cursors created
-	Others  uint64 // records in the topic from other sources, as far as its leaders report
+	Others  uint64 // records in the topic from other sources, as far as its leaders report; 0 for a compacted topic
+	// Compacted reports that the export is of a compacted topic. Its keys have new revisions, which may be lower than
+	// the original ones, so revisions and fencing tokens from before the export must not be compared with them.
+	Compacted bool
 }
 
 // patience is how long a record waits for room before the import looks whether it is to end.
@@ -84,23 +87,25 @@ func imports(ctx context.Context, c *client.Client, m *Manifest, dir string, o I
 	if o.Replicas != 0 {
 		want.Replicas = o.Replicas
 	}
-	t, created, err := ensureTopic(ctx, c.Admin(), want, func(have *Shape) bool { return have.Partitions == want.Partitions })
+	t, created, err := ensureTopic(ctx, c.Admin(), want, func(have *Shape) bool {
+		return have.Partitions == want.Partitions && (have.Compacted || !want.Compacted)
+	})
 	if err != nil {
 		return nil, err
 	}
-	if !created && t.ID == m.Topic.ID {
+	if !created && t.ID == m.Topic.ID && !m.Topic.Compacted { // requireEmpty protects a compacted topic
 		if source, err := isSource(ctx, c, m, dir, o.Topic); err != nil {
 			return nil, err
 		} else if source {
 			return nil, ErrSource
 		}
 	}
-	result := &Imported{Topic: o.Topic, Created: created, Records: m.Records()}
+	result := &Imported{Topic: o.Topic, Created: created, Records: m.Records(), Compacted: m.Topic.Compacted}
 	if err := copyIn(ctx, c, m, dir, t.ID, o, result); err != nil {
 		return nil, err
 	}
 	if o.Subscriptions || o.Cursors != "" {
-		result.Cursors, err = placeCursors(ctx, c, m, o)
+		result.Cursors, err = placeCursors(ctx, c, m, dir, o)
 	}
 	return result, err
 }
@@ -164,28 +169,14 @@ func copyIn(ctx context.Context, c *client.Client, m *Manifest, dir string, topi
 		done[i] = uint64(p.NextSequence(part.Partition))
 		r.Before += done[i]
 	}
-	if !r.Created {
-		r.Others = others(ctx, c.Admin(), o.Topic, r.Before)
-	}
-	if r.Others > 0 && r.Before == 0 && (o.Subscriptions || o.Cursors != "") {
-		return protocol.Errorf(protocol.CodeInvalidRequest, "nothing was written: the topic has %d other records, so the cursors would be wrong. If they "+
-			"are from another export of the same topic, they would be duplicated: import into a new topic", r.Others)
-	}
-	if r.Others > 0 && r.Before < r.Records {
-		o.warn("%s has %d other records already, and this import adds to them. If they are from another export of "+
-			"the same topic, they will be duplicated: import into a new topic instead", o.Topic, r.Others)
+	if err := m.checkOthers(ctx, c.Admin(), o, r); err != nil {
+		return err
 	}
 	group, copying := errgroup.WithContext(ctx)
 	group.SetLimit(parallel)
 	for i, part := range m.Partitions {
 		group.Go(func() error {
-			err := m.eachBatch(dir, &part, done[i], func(b []byte, skip uint64) error {
-				if err := spend(copying, in.limit, len(b)); err != nil {
-					return err
-				}
-				return in.batch(copying, part.Partition, b, skip)
-			})
-			if err != nil {
+			if err := in.partition(copying, m, dir, &part, done[i]); err != nil {
 				return fmt.Errorf("partition %d: %w", part.Partition, err)
 			}
 			return nil
@@ -198,6 +189,27 @@ func copyIn(ctx context.Context, c *client.Client, m *Manifest, dir string, topi
 		return err
 	}
 	return in.check(m)
+}
+
+// checkOthers refuses, or warns of, a topic that has records from another source, and counts them in r.
+func (m *Manifest) checkOthers(ctx context.Context, a *client.Admin, o ImportOptions, r *Imported) error {
+	switch {
+	case r.Created, m.Topic.Compacted && r.Before > 0: // the brokers add tombstones of their own to a compacted topic
+		return nil
+	case m.Topic.Compacted:
+		_, err := insist(ctx, func(ctx context.Context) (struct{}, error) { return struct{}{}, m.requireEmpty(ctx, a, o.Topic) })
+		return err
+	}
+	r.Others = others(ctx, a, o.Topic, r.Before)
+	if r.Others > 0 && r.Before == 0 && (o.Subscriptions || o.Cursors != "") {
+		return protocol.Errorf(protocol.CodeInvalidRequest, "nothing was written: the topic has %d other records, so the cursors would be wrong. If they "+
+			"are from another export of the same topic, they would be duplicated: import into a new topic", r.Others)
+	}
+	if r.Others > 0 && r.Before < r.Records {
+		o.warn("%s has %d other records already, and this import adds to them. If they are from another export of "+
+			"the same topic, they will be duplicated: import into a new topic instead", o.Topic, r.Others)
+	}
+	return nil
 }
 
 // importer publishes the records of partitions' files; its methods may run for several at a time.
@@ -246,7 +258,7 @@ func (m *Manifest) eachBatch(dir string, part *Partition, done uint64, visit fun
 			return err
 		}
 		for i, b := range c.batches {
-			if n := uint64(c.headers[i].Count); n <= done {
+			if n := c.counts[i]; n <= done {
 				done -= n
 				continue
 			}
@@ -260,8 +272,24 @@ func (m *Manifest) eachBatch(dir string, part *Partition, done uint64, visit fun
 	}
 }
 
-// batch publishes the records of a batch but for the first skip.
-func (in *importer) batch(ctx context.Context, p protocol.Partition, b []byte, skip uint64) error {
+// partition publishes the records of a partition's file after the first done.
+func (in *importer) partition(ctx context.Context, m *Manifest, dir string, part *Partition, done uint64) (err error) {
+	var keys *keyRestorer
+	if m.Topic.Compacted && done < part.Records {
+		if keys, err = m.newKeyRestorer(ctx, dir, part); err != nil {
+			return err
+		}
+	}
+	return m.eachBatch(dir, part, done, func(b []byte, skip uint64) error {
+		if err := spend(ctx, in.limit, len(b)); err != nil {
+			return err
+		}
+		return in.batch(ctx, part.Partition, b, skip, keys)
+	})
+}
+
+// batch publishes the records of a batch after the first skip. Keys is nil unless the exported topic is compacted.
+func (in *importer) batch(ctx context.Context, p protocol.Partition, b []byte, skip uint64, keys *keyRestorer) error {
 	it, err := batch.Records(b, batch.ReadOptions{Checked: true})
 	if err != nil {
 		return err
@@ -270,6 +298,11 @@ func (in *importer) batch(ctx context.Context, p protocol.Partition, b []byte, s
 		if skip > 0 {
 			skip--
 			continue
+		}
+		if keys != nil {
+			if err := keys.rewrite(&r, it.Header().AppendTime, time.Now().UnixMilli()); err != nil {
+				return err
+			}
 		}
 		if err := in.record(ctx, p, &r); err != nil {
 			return err

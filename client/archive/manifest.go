@@ -43,24 +43,34 @@ type Shape struct {
 	Retention      time.Duration    `json:"retention_ns"`
 	RetentionBytes uint64           `json:"retention_bytes"`
 	SegmentBytes   uint64           `json:"segment_bytes"`
+
+	Compacted          bool          `json:"compacted,omitempty"`
+	CompactionLag      time.Duration `json:"compaction_lag_ns,omitempty"`
+	TombstoneRetention time.Duration `json:"tombstone_retention_ns,omitempty"`
 }
 
 func shapeOf(t *client.Topic) Shape {
 	return Shape{
 		Name: t.Name, ID: t.ID, Partitions: len(t.Partitions), Replicas: t.Replicas,
 		Retention: t.Config.Retention, RetentionBytes: t.Config.RetentionBytes, SegmentBytes: t.Config.SegmentBytes,
+		Compacted: t.Config.Compacted, CompactionLag: t.Config.CompactionLag, TombstoneRetention: t.Config.TombstoneRetention,
 	}
 }
 
 // String describes the settings that must match for two topics to have the same shape.
 func (s *Shape) String() string {
-	return fmt.Sprintf("%d partitions, %d replicas, retention %v and %d bytes, segments of %d bytes",
+	text := fmt.Sprintf("%d partitions, %d replicas, retention %v and %d bytes, segments of %d bytes",
 		s.Partitions, s.Replicas, s.Retention, s.RetentionBytes, s.SegmentBytes)
+	if s.Compacted {
+		text += fmt.Sprintf(", compaction with a lag of %v and tombstones kept for %v", s.CompactionLag, s.TombstoneRetention)
+	}
+	return text
 }
 
 func (s *Shape) spec() client.TopicSpec {
 	return client.TopicSpec{Partitions: s.Partitions, Replicas: s.Replicas, TopicConfig: client.TopicConfig{
 		Retention: s.Retention, RetentionBytes: s.RetentionBytes, SegmentBytes: s.SegmentBytes,
+		Compacted: s.Compacted, CompactionLag: s.CompactionLag, TombstoneRetention: s.TombstoneRetention,
 	}}
 }
 
@@ -252,7 +262,9 @@ func (m *Manifest) survey(dir string, p *Partition) error {
 			p.Start = c.first // the batch that holds the oldest record begins before it
 		}
 		p.Chunks++
-		p.Records += uint64(c.records)
+		for _, n := range c.counts {
+			p.Records += n
+		}
 		next = c.next()
 	}
 	if next < p.End {

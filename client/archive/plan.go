@@ -69,6 +69,10 @@ func tryPlan(ctx context.Context, c *client.Client, topic string, o ExportOption
 	m.Topic = shapeOf(&client.Topic{
 		ID: t.ID, Name: t.Name, Config: t.Config, Replicas: t.Replicas, Partitions: make([]client.TopicPartition, len(t.Partitions)),
 	})
+	if m.Topic.Compacted && len(o.Until) > 0 {
+		return nil, protocol.Errorf(protocol.CodeInvalidRequest,
+			"a compacted topic cannot be exported up to an offset, because it no longer has the values that were current there")
+	}
 	if m.Cluster, err = clusterName(ctx, a); err != nil {
 		return nil, err
 	}

@@ -28,6 +28,7 @@ type chunk struct {
 	at      int64          // of its header in the file
 	end     int64          // behind its stored bytes
 	headers []batch.Header // of its batches
+	counts  []uint64       // of the records in each batch
 	batches [][]byte       // slices of one piece of memory that is the receiver's own
 }
 
@@ -123,11 +124,15 @@ func (c *chunk) open(stored []byte) error {
 		if err == nil && h.BaseOffset != next {
 			err = fmt.Errorf("it begins at offset %d, not at %d", h.BaseOffset, next)
 		}
+		var count uint64
+		if err == nil {
+			count, err = countRecords(&h, b, h.Next())
+		}
 		if err != nil {
 			return fmt.Errorf("batch at byte %d of the unpacked chunk: %w", at, err)
 		}
 		next = h.Next()
-		c.headers, c.batches = append(c.headers, h), append(c.batches, b)
+		c.headers, c.counts, c.batches = append(c.headers, h), append(c.counts, count), append(c.batches, b)
 		rest = tail
 	}
 	if next != c.next() {

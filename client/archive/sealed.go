@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 )
 
 // maxSealedBytes bounds a JSON file, which is read and written whole and takes several times its size in memory meanwhile. Nearly all of
@@ -29,8 +30,29 @@ type sealed struct {
 const (
 	topicFormat   = "trunkline topic export"
 	clusterFormat = "trunkline cluster backup"
-	sealedVersion = 1
 )
+
+// The versions of sealed files. Only a file that describes a compacted topic has the later one, so that earlier releases
+// read all others, and refuse those instead of restoring an ordinary topic.
+const (
+	sealedVersion    = 1
+	compactedVersion = 2
+)
+
+// versionFor returns the lowest version that can hold v.
+func versionFor(v any) int {
+	compacted := false
+	switch v := v.(type) {
+	case *Manifest:
+		compacted = v.Topic.Compacted
+	case *ClusterBackup:
+		compacted = slices.ContainsFunc(v.Topics, func(t TopicBackup) bool { return t.Compacted })
+	}
+	if compacted {
+		return compactedVersion
+	}
+	return sealedVersion
+}
 
 func contentSum(content []byte) (string, error) {
 	var compact bytes.Buffer
@@ -52,7 +74,7 @@ func writeBounded(path, format string, v any, most int) error {
 	if err != nil {
 		return err
 	}
-	s := sealed{Format: format, Version: sealedVersion, Content: content}
+	s := sealed{Format: format, Version: versionFor(v), Content: content}
 	if s.SHA256, err = contentSum(content); err != nil {
 		return err
 	}
@@ -103,8 +125,8 @@ func readBounded(path, format string, v any, most int) error {
 	if err := json.Unmarshal(text, &s); err != nil {
 		return damagedJSON(path, err)
 	}
-	if s.Format != format || s.Version != sealedVersion {
-		return fmt.Errorf("%s is a %q of version %d, this program reads a %q of version %d", path, s.Format, s.Version, format, sealedVersion)
+	if s.Format != format || s.Version < sealedVersion || s.Version > compactedVersion {
+		return fmt.Errorf("%s is a %q of version %d, this program reads a %q up to version %d", path, s.Format, s.Version, format, compactedVersion)
 	}
 	sum, err := contentSum(s.Content)
 	if err == nil && sum != s.SHA256 {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"math"
 	"os"
 
 	"github.com/klauspost/compress/zstd"
@@ -76,7 +77,7 @@ func (w *writer) add(h *batch.Header, b []byte) error {
 		return nil
 	case h.BaseOffset < w.next && !w.empty:
 		return fmt.Errorf("the batch at offset %d overlaps the existing records, which end at %d", h.BaseOffset, w.next)
-	case h.BaseOffset > w.next || len(w.buf)+len(b) > w.fill:
+	case h.BaseOffset > w.next || len(w.buf)+len(b) > w.fill || h.Count > math.MaxUint32-w.records:
 		if err := w.flush(); err != nil {
 			return err
 		}

@@ -1,0 +1,117 @@
+package archive
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+// countRecords returns the number of records in a checked batch that have offsets below end.
+func countRecords(h *batch.Header, b []byte, end protocol.Offset) (uint64, error) {
+	switch {
+	case end <= h.BaseOffset:
+		return 0, nil
+	case !h.Sparse:
+		return uint64(min(end, h.Next()) - h.BaseOffset), nil
+	}
+	it, err := batch.Records(b, batch.ReadOptions{Checked: true})
+	if err != nil {
+		return 0, err
+	}
+	n := uint64(0)
+	for _, ok := it.Next(); ok && it.Offset() < end; _, ok = it.Next() {
+		n++
+	}
+	return n, it.Err()
+}
+
+// requireEmpty refuses to begin an import into compacted partitions that have been written to, because the exported
+// values would replace newer ones.
+func (m *Manifest) requireEmpty(ctx context.Context, a *client.Admin, topic string) error {
+	t, err := a.DescribeTopic(ctx, topic)
+	if err != nil {
+		return err
+	}
+	for _, p := range m.Partitions {
+		got, err := extent(&t.Partitions[p.Partition], false)
+		if err != nil {
+			return err
+		}
+		if got.End > 0 && p.Records > 0 {
+			return protocol.Errorf(protocol.CodeInvalidRequest, "nothing was written: partition %d has been written to, and the exported "+
+				"values would replace its own: import into a new topic (--topic), or delete this one first", p.Partition)
+		}
+	}
+	return nil
+}
+
+// sweepAllowance is how long after its expiry a key may still be found in a partition that has a leader.
+const sweepAllowance = time.Minute
+
+// keyRestorer rewrites the records of one compacted partition for an import. Every exported record results in exactly
+// one imported record, whenever the import runs, so that a resumed import can find its place by counting.
+type keyRestorer struct {
+	released   map[protocol.LeaseID]bool // leases whose keys were kept; at most one for each exported record
+	defaultTTL int64                     // the topic's, in milliseconds
+	sweptUntil int64                     // no key in the export had expired before this time
+}
+
+// newKeyRestorer reads a partition's file to find the released leases, since a release follows the keys that it keeps.
+func (m *Manifest) newKeyRestorer(ctx context.Context, dir string, part *Partition) (*keyRestorer, error) {
+	k := &keyRestorer{released: map[protocol.LeaseID]bool{}, defaultTTL: m.Topic.Retention.Milliseconds()}
+	if part.Salvaged == nil {
+		k.sweptUntil = m.Begun.Add(-sweepAllowance).UnixMilli()
+	}
+	return k, m.eachBatch(dir, part, 0, func(b []byte, _ uint64) error {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		it, err := batch.Records(b, batch.ReadOptions{Checked: true})
+		if err != nil || !it.Contains(attr.ReleaseLease) {
+			return err
+		}
+		for r, ok := it.Next(); ok; r, ok = it.Next() {
+			if o, err := attr.ParseKeyOptions(r.Headers); err == nil && o.ReleaseLease != 0 {
+				k.released[o.ReleaseLease] = true
+			}
+		}
+		return it.Err()
+	})
+}
+
+// rewrite removes a record's condition and lease, and shortens its time to live to what is left of it. A value that
+// must not be restored becomes a tombstone, because the export may also hold an older value of the same key.
+func (k *keyRestorer) rewrite(r *batch.Record, appendTime, now int64) error {
+	old, err := attr.ParseKeyOptions(r.Headers)
+	if err != nil {
+		return fmt.Errorf("key %.64q: %w", r.Key, err)
+	}
+	o, deletedBy := attr.KeyOptions{OwnsPrefix: old.OwnsPrefix}, ""
+	ttl := old.TTLMillis
+	if ttl == 0 {
+		ttl = k.defaultTTL
+	}
+	switch left := min(appendTime+ttl-now, ttl); {
+	case r.Value == nil:
+	case old.Lease != 0 && !k.released[old.Lease]:
+		deletedBy = "lease"
+	case ttl == 0:
+	case old.TTLMillis == 0 && appendTime+ttl < k.sweptUntil:
+		o.TTLMillis = attr.MaxTTLMillis // the key has outlived the default, so it was written before that was set
+	case left > 0 || old.OwnsPrefix != nil: // the brokers delete an owner's keys only if the owner has had a value
+		o.TTLMillis = min(max(left, 1), attr.MaxTTLMillis)
+	default:
+		deletedBy = "ttl"
+	}
+	if deletedBy != "" {
+		r.Value, r.Headers = nil, []batch.HeaderField{{Key: attr.DeletedBy, Value: []byte(deletedBy)}}
+		return nil
+	}
+	r.Headers = o.Set(r.Headers)
+	return nil
+}
