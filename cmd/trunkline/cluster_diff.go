@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -115,6 +116,7 @@ type topicShape struct {
 	Replicas       int              `json:"replicas"`
 	RetentionMS    int64            `json:"retention_ms"`
 	RetentionBytes uint64           `json:"retention_bytes"`
+	compaction
 }
 
 func clusterDiff(contextFile *string) *cobra.Command {
@@ -207,7 +209,7 @@ func diffCopy(ctx context.Context, c *client.Client, p *client.VerifiedPartition
 		first := min(r.Next, ref.Next)
 		if !agree(p, r.Broker, ref.Broker) {
 			pair := copyPair{c: c, p: p, name: r.TopicName, brokers: [2]protocol.BrokerID{r.Broker, ref.Broker}}
-			first, err = firstDifference(ctx, pair.compare, max(r.Start, ref.Start), first)
+			first, err = pair.firstDifference(ctx, max(r.Start, ref.Start), first)
 		}
 		if first = max(first, r.Start); err == nil && first < r.Next {
 			d.FirstDifference = &first
@@ -230,7 +232,9 @@ func diffTopics(ctx context.Context, a *client.Admin, broker, reference protocol
 			return nil, nil, err
 		}
 		for _, t := range topics {
-			sides[i] = append(sides[i], topicShape{t.ID, t.Name, len(t.Partitions), t.Replicas, t.Config.Retention.Milliseconds(), t.Config.RetentionBytes})
+			sides[i] = append(sides[i], topicShape{
+				t.ID, t.Name, len(t.Partitions), t.Replicas, t.Config.Retention.Milliseconds(), t.Config.RetentionBytes, newCompaction(t.Config),
+			})
 		}
 	}
 	for _, t := range sides[0] {
@@ -276,6 +280,64 @@ type copyPair struct {
 	p       *client.VerifiedPartition
 	name    string
 	brokers [2]protocol.BrokerID
+}
+
+// firstDifference returns the first offset in [from, to) at which the copies differ, or to.
+func (cp *copyPair) firstDifference(ctx context.Context, from, to protocol.Offset) (protocol.Offset, error) {
+	asking, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	topics, err := cp.c.Admin().BrokerTopics(asking, cp.brokers[0])
+	switch {
+	case err != nil:
+		return 0, err
+	case from < to && slices.ContainsFunc(topics, func(t client.Topic) bool { return t.ID == cp.p.Topic && t.Config.Compacted }):
+		return cp.compareCompacted(ctx, from, to)
+	}
+	return firstDifference(ctx, cp.compare, from, to)
+}
+
+// compareCompacted is a rangeComparer for a compacted partition.
+func (cp *copyPair) compareCompacted(ctx context.Context, from, to protocol.Offset) (protocol.Offset, error) {
+	var copies [2]func(context.Context) (*client.Message, error)
+	for i, b := range cp.brokers {
+		opening, cancel := context.WithTimeout(ctx, callTimeout)
+		r, err := cp.c.Reader(opening, cp.name, client.ReadPartitions(cp.p.Partition), client.StartAt(client.AtOffset(from)), client.FromViewOf(b), client.StopAtEnd())
+		cancel()
+		if err != nil {
+			return 0, err
+		}
+		defer func() { _ = r.Close(canceled()) }() // a reader has nothing to flush
+		copies[i] = r.Receive
+	}
+	return firstUnmatched(ctx, copies[0], copies[1], to)
+}
+
+// firstUnmatched returns the offset of the first record of a compacted copy for which the reference has a different
+// record or none, or to. The copies may have been compacted to different points, so their batches cannot be compared,
+// and a record that the reference has superseded also counts as a difference.
+func firstUnmatched(ctx context.Context, own, reference func(context.Context) (*client.Message, error), to protocol.Offset) (protocol.Offset, error) {
+	next := func(receive func(context.Context) (*client.Message, error)) (*client.Message, error) {
+		reading, cancel := context.WithTimeout(ctx, callTimeout)
+		defer cancel()
+		m, err := receive(reading)
+		if errors.Is(err, io.EOF) {
+			return &client.Message{Offset: to}, nil
+		}
+		return m, err
+	}
+	for {
+		x, err := next(own)
+		if err != nil || x.Offset >= to {
+			return to, err
+		}
+		y, err := next(reference)
+		for err == nil && y.Offset < x.Offset {
+			y, err = next(reference)
+		}
+		if err != nil || x.Offset != y.Offset || x.Epoch != y.Epoch || !x.AppendTime.Equal(y.AppendTime) || !reflect.DeepEqual(x.Record, y.Record) {
+			return x.Offset, err
+		}
+	}
 }
 
 // compare is a rangeComparer.

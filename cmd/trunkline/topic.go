@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +24,7 @@ func topicCommand(contextFile *string) *cobra.Command {
 		Use:   "topic",
 		Short: "Create, show, alter, delete, export and import topics",
 		Example: `  trunkline topic create calls --partitions 8 --replicas 3 --retention 24h
+  trunkline topic create prices --compacted
   trunkline topic list
   trunkline topic describe calls --json
   trunkline topic alter calls --partitions 16
@@ -39,12 +41,16 @@ type topicFlags struct {
 	retention      longDuration
 	retentionBytes string
 	segmentBytes   string
+	compactionLag  longDuration
+	tombstones     longDuration
 }
 
 func (f *topicFlags) add(cmd *cobra.Command) {
-	cmd.Flags().Var(&f.retention, "retention", "remove segments whose records are all older than this, like 12h or 7d (0: keep)")
-	cmd.Flags().StringVar(&f.retentionBytes, "retention-bytes", "0", "remove the oldest segments when a partition exceeds this size (0: keep)")
+	cmd.Flags().Var(&f.retention, "retention", "remove segments whose records are all older than this, like 12h or 7d; in a compacted topic, the default time to live of keys (0: keep)")
+	cmd.Flags().StringVar(&f.retentionBytes, "retention-bytes", "0", "remove the oldest segments when a partition exceeds this size; a compacted topic refuses to grow instead (0: keep)")
 	cmd.Flags().StringVar(&f.segmentBytes, "segment-bytes", "0", "size of a segment file; retention removes whole segments (0: the broker's default)")
+	cmd.Flags().Var(&f.compactionLag, "compaction-lag", "how long a compacted topic keeps superseded records (default 1m)")
+	cmd.Flags().Var(&f.tombstones, "tombstone-retention", "how long a compacted topic remembers that a key was deleted (default 24h)")
 }
 
 func (f *topicFlags) parse() (client.TopicConfig, error) {
@@ -59,16 +65,36 @@ func (f *topicFlags) parse() (client.TopicConfig, error) {
 	if err != nil {
 		return client.TopicConfig{}, fmt.Errorf("--segment-bytes: %w", err)
 	}
-	return client.TopicConfig{Retention: time.Duration(f.retention), RetentionBytes: uint64(size), SegmentBytes: uint64(segment)}, nil
+	return client.TopicConfig{
+		Retention: time.Duration(f.retention), RetentionBytes: uint64(size), SegmentBytes: uint64(segment),
+		CompactionLag: time.Duration(f.compactionLag), TombstoneRetention: time.Duration(f.tombstones),
+	}, nil
 }
 
 func topicCreate(contextFile *string) *cobra.Command {
-	var partitions, replicas int
+	var compacted bool
 	var flags topicFlags
+	cmd := createCommand(contextFile, func() (client.TopicConfig, error) {
+		config, err := flags.parse()
+		config.Compacted = compacted
+		if err == nil && !compacted && (flags.compactionLag != 0 || flags.tombstones != 0) {
+			err = errors.New("--compaction-lag and --tombstone-retention need --compacted")
+		}
+		return config, err
+	})
+	cmd.Use, cmd.Short = "create NAME", "Create a topic"
+	cmd.Flags().BoolVar(&compacted, "compacted", false, "keep the latest record of each key; neither this nor the number of partitions can be changed later")
+	flags.add(cmd)
+	return cmd
+}
+
+// createCommand returns a command, without its name and help, that creates a topic with the given settings.
+func createCommand(contextFile *string, settings func() (client.TopicConfig, error)) *cobra.Command {
+	var partitions, replicas int
 	cmd := &cobra.Command{
-		Use: "create NAME", Short: "Create a topic", Args: cobra.ExactArgs(1),
+		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			config, err := flags.parse()
+			config, err := settings()
 			if err != nil {
 				return err
 			}
@@ -95,7 +121,6 @@ func topicCreate(contextFile *string) *cobra.Command {
 	}
 	cmd.Flags().IntVar(&partitions, "partitions", 1, "number of partitions")
 	cmd.Flags().IntVar(&replicas, "replicas", 0, "replicas of each partition, on distinct brokers (default: 3, or as many as there are brokers)")
-	flags.add(cmd)
 	return cmd
 }
 
@@ -103,7 +128,7 @@ func topicAlter(contextFile *string) *cobra.Command {
 	var partitions, replicas int
 	var flags topicFlags
 	cmd := &cobra.Command{
-		Use: "alter NAME", Short: "Add partitions, change the number of replicas or retention", Args: cobra.ExactArgs(1),
+		Use: "alter NAME", Short: "Add partitions, change the number of replicas, retention or compaction", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			config, err := flags.parse()
 			if err != nil {
@@ -111,18 +136,21 @@ func topicAlter(contextFile *string) *cobra.Command {
 			}
 			var change client.TopicChange
 			for flag, set := range map[string]func(){
-				"partitions":      func() { change.Partitions = &partitions },
-				"replicas":        func() { change.Replicas = &replicas },
-				"retention":       func() { change.Retention = &config.Retention },
-				"retention-bytes": func() { change.RetentionBytes = &config.RetentionBytes },
-				"segment-bytes":   func() { change.SegmentBytes = &config.SegmentBytes },
+				"partitions":          func() { change.Partitions = &partitions },
+				"replicas":            func() { change.Replicas = &replicas },
+				"retention":           func() { change.Retention = &config.Retention },
+				"retention-bytes":     func() { change.RetentionBytes = &config.RetentionBytes },
+				"segment-bytes":       func() { change.SegmentBytes = &config.SegmentBytes },
+				"compaction-lag":      func() { change.CompactionLag = &config.CompactionLag },
+				"tombstone-retention": func() { change.TombstoneRetention = &config.TombstoneRetention },
 			} {
 				if cmd.Flags().Changed(flag) {
 					set()
 				}
 			}
 			if change == (client.TopicChange{}) {
-				return fmt.Errorf("nothing to alter: give --partitions, --replicas, --retention, --retention-bytes or --segment-bytes")
+				return fmt.Errorf("nothing to alter: give --partitions, --replicas, --retention, --retention-bytes, --segment-bytes, " +
+					"--compaction-lag or --tombstone-retention")
 			}
 			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
 				before, err := partitionsOf(ctx, a, args[0])
@@ -189,8 +217,17 @@ func topicList(contextFile *string) *cobra.Command {
 				return err
 			}
 			rows := xslices.Map(topics, newTopicRow)
-			return list(cmd, "TOPIC\tPARTITIONS\tREPLICAS\tRETENTION\tRETENTION BYTES", rows, func(r topicRow) string {
-				return fmt.Sprintf("%s\t%d\t%d\t%s\t%d", r.Name, r.Partitions, r.Replicas, r.Retention, r.RetentionBytes)
+			head := "TOPIC\tPARTITIONS\tREPLICAS\tRETENTION\tRETENTION BYTES"
+			anyCompacted := slices.ContainsFunc(rows, func(r topicRow) bool { return r.Compacted })
+			if anyCompacted {
+				head += "\tCOMPACTED"
+			}
+			return list(cmd, head, rows, func(r topicRow) string {
+				row := fmt.Sprintf("%s\t%d\t%d\t%s\t%d", r.Name, r.Partitions, r.Replicas, r.Retention, r.RetentionBytes)
+				if anyCompacted {
+					row += fmt.Sprintf("\t%t", r.Compacted)
+				}
+				return row
 			})
 		}),
 	})
@@ -203,12 +240,49 @@ type topicRow struct {
 	Replicas       int    `json:"replicas"` // wanted of each partition
 	Retention      string `json:"retention"`
 	RetentionBytes uint64 `json:"retention_bytes"`
+	compaction
+}
+
+// compaction holds the settings of a compacted topic. It is empty for an ordinary one.
+type compaction struct {
+	Compacted          bool   `json:"compacted,omitempty"`
+	CompactionLag      string `json:"compaction_lag,omitempty"`
+	TombstoneRetention string `json:"tombstone_retention,omitempty"`
+}
+
+func newCompaction(c client.TopicConfig) compaction {
+	if !c.Compacted {
+		return compaction{}
+	}
+	return compaction{true, cmp.Or(c.CompactionLag, time.Minute).String(), cmp.Or(c.TombstoneRetention, 24*time.Hour).String()}
+}
+
+// printCompaction prints the keys and settings of a compacted topic, and nothing for an ordinary one.
+func printCompaction(w io.Writer, t *client.TopicDescription) error {
+	c := newCompaction(t.Config)
+	if !c.Compacted {
+		return nil
+	}
+	var keys, size uint64
+	for _, p := range t.Partitions {
+		keys, size = keys+p.Keys, size+p.KeyBytes
+	}
+	text := fmt.Sprintf("\nThe topic is compacted, and has %s with %s.\nIt keeps superseded records for %s, and tombstones for %s.\n",
+		phrase.Plural(int(keys), "key"), phrase.Size(size), c.CompactionLag, c.TombstoneRetention)
+	if t.Config.Retention != 0 {
+		text += fmt.Sprintf("Keys expire after %v by default.\n", t.Config.Retention)
+	}
+	if t.Config.RetentionBytes != 0 {
+		text += fmt.Sprintf("A partition refuses to grow beyond %s.\n", phrase.Size(t.Config.RetentionBytes))
+	}
+	_, err := io.WriteString(w, text)
+	return err
 }
 
 func newTopicRow(t client.Topic) topicRow {
 	return topicRow{
 		ID: uint64(t.ID), Name: t.Name, Partitions: len(t.Partitions), Replicas: t.Replicas,
-		Retention: t.Config.Retention.String(), RetentionBytes: t.Config.RetentionBytes,
+		Retention: t.Config.Retention.String(), RetentionBytes: t.Config.RetentionBytes, compaction: newCompaction(t.Config),
 	}
 }
 
@@ -229,6 +303,8 @@ type partitionRow struct {
 	Start     uint64       `json:"start"`
 	Next      uint64       `json:"next"`
 	Bytes     uint64       `json:"bytes"`
+	Keys      uint64       `json:"keys,omitempty"`
+	KeyBytes  uint64       `json:"key_bytes,omitempty"`
 	States    []replicaRow `json:"states"`
 }
 
@@ -258,8 +334,12 @@ func topicDescribe(contextFile *string) *cobra.Command {
 				}()
 			}
 			if wantsJSON(cmd) {
-				return printJSON(cmd.OutOrStdout(), map[string]any{"id": t.ID, "name": t.Name, "retention": t.Config.Retention.String(),
-					"retention_bytes": t.Config.RetentionBytes, "partitions": rows, "subscriptions": subscriptions})
+				all := map[string]any{"id": t.ID, "name": t.Name, "retention": t.Config.Retention.String(),
+					"retention_bytes": t.Config.RetentionBytes, "partitions": rows, "subscriptions": subscriptions}
+				if c := newCompaction(t.Config); c.Compacted {
+					all["compacted"], all["compaction_lag"], all["tombstone_retention"] = true, c.CompactionLag, c.TombstoneRetention
+				}
+				return printJSON(cmd.OutOrStdout(), all)
 			}
 			err = table(cmd.OutOrStdout(), "PARTITION\tLEADER\tEPOCH\tREPLICAS\tSTART\tNEXT\tBYTES", rows, func(r partitionRow) string {
 				if !r.known() {
@@ -267,7 +347,7 @@ func topicDescribe(contextFile *string) *cobra.Command {
 				}
 				return fmt.Sprintf("%d\t%s\t%d\t%v\t%d\t%d\t%d", r.Partition, orNone(r.Leader), r.Epoch, r.Replicas, r.Start, r.Next, r.Bytes)
 			})
-			return errors.Join(err, printSlowestSubscriptions(cmd.OutOrStdout(), subscriptions))
+			return errors.Join(err, printCompaction(cmd.OutOrStdout(), t), printSlowestSubscriptions(cmd.OutOrStdout(), subscriptions))
 		}),
 	})
 }
@@ -295,7 +375,7 @@ func (r partitionRow) known() bool {
 
 func newPartitionRow(p client.PartitionDescription) partitionRow {
 	r := partitionRow{Partition: int(p.Partition), Leader: uint64(p.Leader), Epoch: uint64(p.Epoch),
-		Start: uint64(p.Start), Next: uint64(p.Next), Bytes: p.Bytes}
+		Start: uint64(p.Start), Next: uint64(p.Next), Bytes: p.Bytes, Keys: p.Keys, KeyBytes: p.KeyBytes}
 	for _, b := range p.Replicas {
 		r.Replicas = append(r.Replicas, uint64(b))
 	}

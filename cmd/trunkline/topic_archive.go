@@ -43,6 +43,8 @@ end, together with the positions of all subscriptions. An interrupted export res
 same directory. The export is complete when the directory contains manifest.json. If an offset given with --until lies
 within a batch, the whole batch is exported.
 
+Of a compacted topic, the latest value of each key is exported, as of the moment at which its partition is finished.
+
 Use --salvage for partitions that have no leader because they have permanently lost a majority of their replicas. Each
 is copied from its most complete replica. Later records that only the lost replicas had are lost, even if they were
 acknowledged; the manifest records where each partition ends. Do not use --salvage if the other brokers can come back:
@@ -194,7 +196,11 @@ func topicImport(contextFile *string) *cobra.Command {
 		Long: `Check the whole export, create the topic with its original settings if it does not exist, and write
 every record to its original partition, in order and exactly once. An interrupted import resumes when you run it again,
 and repeating a complete import does nothing. Records get new offsets, append times and producers, and keep their keys,
-values, headers and timestamps.`,
+values, headers and timestamps.
+
+A compacted topic is imported only into partitions that have never been written to. Keys expire when they would have
+expired in the original topic. Keys that were bound to a session, locks and unfinished uploads are not restored.
+Revisions start again at 1, so they go back, and so do fencing tokens.`,
 		Example: `  trunkline topic import /backup/calls
   trunkline topic import /backup/calls --topic calls-restored --subscriptions
   trunkline topic import /backup/calls --cursors /backup/cluster.json`,
@@ -216,6 +222,10 @@ values, headers and timestamps.`,
 				}
 				_, err = fmt.Fprintf(cmd.OutOrStdout(), "imported into %s: %d records, %d of them by an earlier run; %d cursors placed\n",
 					r.Topic, r.Records, r.Before, r.Cursors)
+				if err == nil && r.Compacted {
+					_, err = fmt.Fprintf(cmd.ErrOrStderr(), "warning: the revisions and fencing tokens of %s may be lower than before the export. Restart "+
+						"the clients that remember revisions, and reset the highest token that each fenced resource has seen\n", r.Topic)
+				}
 				if err == nil && r.Others > 0 {
 					_, err = fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s has %d other records too. If they are from another export of the same topic, "+
 						"they are now duplicated: delete the topic and import one export\n", r.Topic, r.Others)
