@@ -1,0 +1,187 @@
+package client
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+	"sync"
+)
+
+// ObjectReader reads one version of an object. It implements [io.ReadSeekCloser], so it suits http.ServeContent. Only
+// Close may be called concurrently with the other methods.
+//
+// To read a range, call Seek and read as much as is needed. Reading ahead starts at one chunk after each Seek, and grows
+// to 16 chunks (4 MiB), so a short range fetches little more than it needs.
+//
+// If the whole object is read in order, its SHA-256 digest is verified before the last chunk is returned, and a mismatch
+// is [ErrObjectCorrupt]. If the object is replaced or deleted meanwhile, Read returns the chunks that it had fetched,
+// and then [ErrObjectChanged]. It never returns a byte of another version.
+type ObjectReader struct {
+	b        *Bucket
+	object   *storedObject
+	progress func(int64)
+	ctx      context.Context // ends with Close
+	cancel   context.CancelCauseFunc
+
+	mu       sync.Mutex // guards the following; held during Read
+	fetching sync.WaitGroup
+	fetches  []*chunkFetch // of consecutive chunks, beginning with first; at most objectWindow
+	first    int64
+	window   int
+	pos      int64
+	read     int64 // bytes returned
+	digest   hash.Hash
+	hashed   int64 // the chunks below this one are in digest
+	err      error // final
+}
+
+// chunkFetch is a request for a chunk. Its result is set when done is closed.
+type chunkFetch struct {
+	cancel context.CancelFunc
+	done   chan struct{}
+	data   []byte
+	err    error
+}
+
+// GetObject opens an object for reading, or fails with [ErrObjectNotFound]. The context also covers the reads, which
+// continue through failovers. The replica that answers is the one set for the bucket; see [WithConsistency]. Of the
+// options, only [WithProgress] applies. The caller must close the reader.
+func (b *Bucket) GetObject(ctx context.Context, name string, opts ...ObjectOption) (*ObjectReader, error) {
+	o, err := b.findObject(ctx, name)
+	if err != nil {
+		return nil, b.keyError("get object", name, err)
+	}
+	r := &ObjectReader{b: b, object: o, progress: newObjectConfig(opts).progress, digest: sha256.New()}
+	r.ctx, r.cancel = context.WithCancelCause(ctx)
+	return r, nil
+}
+
+// Info describes the version that is being read.
+func (r *ObjectReader) Info() ObjectInfo { return r.object.ObjectInfo }
+
+// Read implements [io.Reader]. After an error other than [io.EOF], all later calls return the same error.
+func (r *ObjectReader) Read(p []byte) (int, error) {
+	n, total, err := r.copyTo(p)
+	if n > 0 {
+		r.progress(total) // without the lock, so that it may close the reader
+	}
+	return n, err
+}
+
+func (r *ObjectReader) copyTo(p []byte) (n int, total int64, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	o := r.object
+	switch {
+	case r.err != nil:
+		return 0, r.read, r.err
+	case r.pos >= o.Size:
+		return 0, r.read, io.EOF
+	}
+	chunk, err := r.chunk(r.pos / o.chunkBytes)
+	if err != nil {
+		r.cancel(err)
+		r.err = r.b.keyError("read object", o.Name, err)
+		return 0, r.read, r.err
+	}
+	n = copy(p, chunk[r.pos%o.chunkBytes:])
+	r.pos, r.read = r.pos+int64(n), r.read+int64(n)
+	return n, r.read, nil
+}
+
+// Seek implements [io.Seeker]. It contacts no broker.
+func (r *ObjectReader) Seek(offset int64, whence int) (int64, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch whence {
+	case io.SeekStart:
+	case io.SeekCurrent:
+		offset += r.pos
+	case io.SeekEnd:
+		offset += r.object.Size
+	default:
+		return r.pos, r.b.keyError("seek in object", r.object.Name, fmt.Errorf("whence %d is invalid", whence))
+	}
+	if offset < 0 {
+		return r.pos, r.b.keyError("seek in object", r.object.Name, fmt.Errorf("position %d is negative", offset))
+	}
+	r.pos = offset
+	return offset, nil
+}
+
+// Close stops reading ahead, and interrupts a Read. It always returns nil.
+func (r *ObjectReader) Close() error {
+	r.cancel(ErrClosed)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.fetching.Wait()
+	r.fetches, r.err = nil, ErrClosed
+	return nil
+}
+
+// chunk returns chunk n, and adds it to the digest if it is the next one there.
+func (r *ObjectReader) chunk(n int64) ([]byte, error) {
+	r.readAhead(n)
+	o, f := r.object, r.fetches[0]
+	<-f.done
+	switch {
+	case r.ctx.Err() != nil:
+		return nil, context.Cause(r.ctx)
+	case errors.Is(f.err, ErrKeyNotFound):
+		return nil, r.whyMissing(n)
+	case f.err != nil:
+		return nil, f.err
+	case int64(len(f.data)) != min(o.chunkBytes, o.Size-n*o.chunkBytes):
+		return nil, fmt.Errorf("%w: chunk %d has the wrong size", ErrObjectCorrupt, n)
+	case n == r.hashed:
+		r.digest.Write(f.data)
+		if r.hashed++; r.hashed == o.chunks() && [sha256.Size]byte(r.digest.Sum(nil)) != o.SHA256 {
+			return nil, fmt.Errorf("%w: its SHA-256 digest is %x, but should be %x", ErrObjectCorrupt, r.digest.Sum(nil), o.SHA256)
+		}
+	}
+	return f.data, nil
+}
+
+// readAhead makes chunk n the first of the fetches, and starts those that the window allows.
+func (r *ObjectReader) readAhead(n int64) {
+	passed := n - r.first
+	switch {
+	case passed < 0 || passed > int64(len(r.fetches)) || len(r.fetches) == 0:
+		passed, r.window = int64(len(r.fetches)), 1
+	case passed > 0:
+		r.window = min(4*r.window, objectWindow)
+	}
+	for _, f := range r.fetches[:passed] {
+		f.cancel()
+	}
+	clear(r.fetches[:passed])
+	r.fetches, r.first = r.fetches[passed:], n
+	for next := n + int64(len(r.fetches)); len(r.fetches) < r.window && next < r.object.chunks(); next++ {
+		ctx, cancel := context.WithCancel(r.ctx)
+		f, key := &chunkFetch{cancel: cancel, done: make(chan struct{})}, r.object.chunkKey(next)
+		r.fetches = append(r.fetches, f)
+		r.fetching.Go(func() {
+			defer close(f.done)
+			defer cancel()
+			var e *Entry
+			if e, f.err = r.b.get(ctx, r.object.partition, key, r.b.reads.consistency); f.err == nil {
+				f.data = e.Value
+			}
+		})
+	}
+}
+
+// whyMissing explains a missing chunk. The brokers delete chunks only after their description.
+func (r *ObjectReader) whyMissing(n int64) error {
+	current, err := r.b.findObject(r.ctx, r.object.Name)
+	switch {
+	case errors.Is(err, ErrObjectNotFound), err == nil && current.prefix != r.object.prefix:
+		return ErrObjectChanged
+	case err != nil:
+		return err
+	}
+	return fmt.Errorf("%w: chunk %d is missing", ErrObjectCorrupt, n)
+}
