@@ -15,8 +15,9 @@ type Start struct {
 	kind  startKind
 	value uint64
 	each  map[protocol.Partition]protocol.Offset // of startOffsets
-	// perKey, with startEarliest, skips the records that are superseded.
+	// perKey skips the records that are superseded. With startOffset, the tombstones from since on are required.
 	perKey bool
+	since  protocol.Offset
 }
 
 // of returns where one partition begins.
@@ -57,6 +58,16 @@ func Latest() Start { return Start{kind: startLatest} }
 // cursor as usual, but a consumer with this option skips superseded records whenever it takes over a partition, and
 // may then receive earlier deletions too.
 func LatestPerKey() Start { return Start{kind: startEarliest, perKey: true} }
+
+// ResumeLatestPerKey is like [LatestPerKey] for a reader of one partition that keeps its own position, such as a backup.
+// It starts at the offset from, and also delivers the tombstones at or above the offset since. If one of those may have
+// expired before it is read, the reader fails with [ErrOffsetOutOfRange]. Subscriptions refuse this start.
+func ResumeLatestPerKey(from, since protocol.Offset) Start {
+	return Start{kind: startOffset, value: uint64(from), perKey: true, since: since}
+}
+
+// resumes reports whether the start is that of ResumeLatestPerKey.
+func (s Start) resumes() bool { return s.perKey && s.kind == startOffset }
 
 // AtOffset starts at the same offset in every partition.
 func AtOffset(o protocol.Offset) Start { return Start{kind: startOffset, value: uint64(o)} }
@@ -243,6 +254,8 @@ func (c *consumeConfig) validate(subscription string) error {
 		return invalidName("subscription", subscription)
 	case !protocol.ValidName(c.consumer):
 		return invalidName("consumer", c.consumer)
+	case c.start.resumes():
+		return errors.New("ResumeLatestPerKey is only for readers; a subscription resumes at its cursor")
 	case c.grace < 0:
 		return fmt.Errorf("grace %v is negative", c.grace)
 	case c.maxUnacked < 1:

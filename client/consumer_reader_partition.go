@@ -50,6 +50,9 @@ func (f *readerPartition) request(o *wire.ConsumeOpen, _ bool) {
 		if f.wasOpened && !f.beyond && f.s.cfg.compacted {
 			o.Keys.Since = f.since
 		}
+		if f.start.resumes() {
+			o.Keys.Since, o.Keys.NeedsTombstones = f.start.since, true
+		}
 	}
 	// A key that changes while the latest values are read moves beyond the end that the log had at first.
 	o.StopAtEnd = o.StopAtEnd && !f.start.perKey
@@ -143,6 +146,9 @@ func (f *readerPartition) detach() { f.live = f.live && f.complete }
 
 // refused notes whether the position that the reader comes back with is refused. Only a leader has all there is: another replica gets there.
 func (f *readerPartition) refused(err error, opening bool) error {
+	if f.start.resumes() && errors.Is(err, ErrOffsetOutOfRange) && f.received < f.end {
+		return cluster.Stop(err)
+	}
 	if opening || f.s.cfg.watch {
 		f.beyond = errors.Is(err, ErrOffsetOutOfRange) && f.wasOpened && !f.anyReplica
 	}

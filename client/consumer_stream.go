@@ -97,7 +97,7 @@ func (f *partitionConsumer) ended(err error, opening bool) error {
 	err = f.mode.refused(err, opening)
 	// The position was in the log once. Where retention has passed it, the next stream is told the gap: older brokers may end this one
 	// instead.
-	if errors.Is(err, protocol.ErrStaleActivation) || errors.Is(err, ErrOffsetOutOfRange) && f.wasOpened {
+	if errors.Is(err, protocol.ErrStaleActivation) || errors.Is(err, ErrOffsetOutOfRange) && f.wasOpened && !f.start.resumes() {
 		return cluster.Retry(err)
 	}
 	return err

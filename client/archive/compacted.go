@@ -100,7 +100,8 @@ func (k *keyRestorer) rewrite(r *batch.Record, appendTime, now int64) error {
 	case r.Value == nil:
 	case old.Lease != 0 && !k.released[old.Lease]:
 		deletedBy = "lease"
-	case ttl == 0:
+	case ttl == 0, old.TTLMillis == attr.MaxTTLMillis: // the key never expires
+		o.TTLMillis = old.TTLMillis
 	case old.TTLMillis == 0 && appendTime+ttl < k.sweptUntil:
 		o.TTLMillis = attr.MaxTTLMillis // the key has outlived the default, so it was written before that was set
 	case left > 0 || old.OwnsPrefix != nil: // the brokers delete an owner's keys only if the owner has had a value

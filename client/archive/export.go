@@ -146,6 +146,9 @@ func (e *exporter) partition(ctx context.Context, p *Partition) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, w.close()) }()
+	if e.m.Topic.Compacted {
+		return e.readCompacted(ctx, w, p)
+	}
 	if w.next >= p.End {
 		return nil
 	}
@@ -156,7 +159,35 @@ func (e *exporter) partition(ctx context.Context, p *Partition) (err error) {
 	return err
 }
 
-// read copies a partition from start to its end.
+// readCompacted copies the latest values of a partition until it has caught up. It needs the tombstones from the planned
+// end on, since those may delete keys that it has copied, and includes earlier ones for subscriptions if they still exist.
+func (e *exporter) readCompacted(ctx context.Context, w *writer, p *Partition) error {
+	switch { // a replica resumes reading the latest values only with the help of a leader
+	case p.Salvaged != nil && !p.Salvaged.Selected: // without a leader nothing changes, so the plain log is consistent
+		return e.read(ctx, w, p, client.AtOffset(w.next))
+	case p.Salvaged != nil && w.next == 0:
+		return e.read(ctx, w, p, client.LatestPerKey())
+	}
+	since := p.End
+	for _, c := range e.m.Subscriptions {
+		if c.Partition == p.Partition {
+			since = min(since, c.Offset)
+		}
+	}
+	err := e.read(ctx, w, p, client.ResumeLatestPerKey(w.next, since))
+	if errors.Is(err, client.ErrOffsetOutOfRange) && since < p.End {
+		err = e.read(ctx, w, p, client.ResumeLatestPerKey(w.next, p.End))
+	}
+	if errors.Is(err, client.ErrOffsetOutOfRange) {
+		if changed := e.shortened(ctx, w.next, p); errors.Is(changed, ErrTopicChanged) {
+			return changed
+		}
+		return fmt.Errorf("%w: %w", ErrTombstonesExpired, err)
+	}
+	return err
+}
+
+// read copies a partition from start to its end, which for a compacted one is where the reader catches up.
 func (e *exporter) read(ctx context.Context, w *writer, p *Partition, start client.Start) (err error) {
 	opts := []client.ReaderOption{client.ReadPartitions(p.Partition), client.StartAt(start), client.StopAtEnd()}
 	if b := p.Salvaged.selected(); b != 0 {
@@ -173,17 +204,19 @@ func (e *exporter) read(ctx context.Context, w *writer, p *Partition, start clie
 		cancel()
 		err = errors.Join(err, r.Close(ended))
 	}()
-	for w.next < p.End {
+	compacted := e.m.Topic.Compacted
+	for compacted || w.next < p.End {
 		b, err := r.Receive(ctx)
-		if errors.Is(err, io.EOF) {
-			return e.shortened(ctx, w.next, p)
-		}
 		switch {
+		case errors.Is(err, io.EOF) && w.next >= p.End:
+			return nil
+		case errors.Is(err, io.EOF):
+			return e.shortened(ctx, w.next, p)
 		case err != nil:
 			return err
 		case b.Topic != e.m.Topic.ID:
 			return ErrTopicChanged
-		case b.Header.BaseOffset >= p.End: // all that was left is gone
+		case b.Header.BaseOffset >= p.End && !compacted: // all that was left is gone
 			return nil
 		}
 		if err := spend(ctx, e.limit, len(b.Bytes)); err != nil {

@@ -55,7 +55,7 @@ func completeFlags(cmd *cobra.Command, contextFile *string) {
 	topics, brokers := fromCluster(contextFile, listTopics), fromCluster(contextFile, listBrokers)
 	by := map[string]completion{
 		"context": nil, "dir": nil, "out": nil, "local": nil, "cursors": nil, // files
-		"format": fixed("value", "json"), "from": fixed("earliest", "latest"), "compression": fixed("auto", "none", "zstd", "s2"),
+		"format": fixed("value", "json"), "from": fixed("earliest", "latest", "latest-per-key"), "compression": fixed("auto", "none", "zstd", "s2"),
 		"topic": topics, "receipt-to": topics, "replica": brokers, "with": brokers, "skip": brokers,
 		"subscription": func(cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
 			if len(args) == 0 || cmd.Name() != "sub" { // that of a dead letter is of another topic

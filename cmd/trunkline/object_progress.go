@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"os"
 	"strings"
 	"time"
 
@@ -24,11 +25,23 @@ type progressBar struct {
 
 // newProgressBar returns a bar that draws only if w is a terminal.
 func newProgressBar(w io.Writer, total int64) *progressBar {
-	b := &progressBar{total: total, begun: time.Now()}
-	if t, ok := w.(*escapingWriter); ok {
-		b.terminal = t.to // the bar needs carriage returns, and contains no text of other users
+	return &progressBar{terminal: terminalOf(w), total: total, begun: time.Now()}
+}
+
+// terminalOf returns the terminal behind w, or nil if there is none. The bar writes to it directly, because it needs
+// carriage returns and contains no text of other users.
+func terminalOf(w io.Writer) io.Writer {
+	escaping, ok := w.(*escapingWriter)
+	if !ok {
+		return nil
 	}
-	return b
+	if f, ok := escaping.to.(*os.File); ok {
+		info, err := f.Stat()
+		if null, nullErr := os.Stat(os.DevNull); err != nil || nullErr == nil && os.SameFile(info, null) {
+			return nil // the null device is a character device too
+		}
+	}
+	return escaping.to
 }
 
 // update shows that done bytes have been transferred.

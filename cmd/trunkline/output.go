@@ -42,6 +42,15 @@ func table[T any](w io.Writer, head string, rows []T, format func(T) string) err
 	return tw.Flush()
 }
 
+// printLine prints one line of a stream of results: row in JSON, or text with its control characters escaped.
+func printLine(w io.Writer, inJSON bool, row any, text string) error {
+	if inJSON {
+		return json.NewEncoder(w).Encode(row)
+	}
+	_, err := io.WriteString(w, printable(text)+"\n")
+	return err
+}
+
 func printJSON(w io.Writer, v any) error {
 	enc := json.NewEncoder(w)
 	enc.SetIndent("", "  ")

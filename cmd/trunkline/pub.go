@@ -30,6 +30,7 @@ type pubFlags struct {
 	receiptTo      string
 	format         string
 	keepPartitions bool
+	tombstones     bool
 }
 
 func pubCommand(contextFile *string) *cobra.Command {
@@ -42,7 +43,10 @@ means fsynced on a majority of the replicas. The exit code is 0 only if every re
 standard error is a JSON object with the keys published, acked, failed and seconds.
 
 With --format json, each line is a record as sub and read write it in that format. Keys, values and headers (which may
-be binary), timestamps and the attributes for workers are published unchanged.`,
+be binary), timestamps and the attributes for workers are published unchanged.
+
+A record without a value is a tombstone, which deletes its key in a compacted topic. Publish it with --tombstones, or
+with "no_value":true in JSON.`,
 		Example: `  seq 1 1000 | trunkline pub calls
   trunkline pub calls --key-field 2 --field-sep , < calls.csv
   trunkline pub calls --producer exchange-7 < calls.csv  # fences an older one
@@ -61,6 +65,7 @@ be binary), timestamps and the attributes for workers are published unchanged.`,
 	cmd.Flags().StringVar(&f.format, "format", "value", "input format: value, or json with key, value, headers and more")
 	cmd.Flags().BoolVar(&f.keepPartitions, "keep-partitions", false, "with --format json: publish each record to the partition in its line (default: by key)")
 	cmd.Flags().IntVar(&f.keyField, "key-field", 0, "field of the line that is the record's key, counted from 1 (0: no key)")
+	cmd.Flags().BoolVar(&f.tombstones, "tombstones", false, "publish records without a value, whose key is the whole line or its --key-field")
 	cmd.Flags().StringVar(&f.fieldSep, "field-sep", "", "field separator, \\t for a tab; fields may be quoted (default: white space)")
 	cmd.Flags().BoolVar(&f.keepCR, "keep-cr", false, "keep a carriage return at the end of a line as part of the record")
 	cmd.Flags().StringVar(&f.producer, "producer", "", "publish as this named producer, fencing any older producer with that name")
@@ -111,7 +116,7 @@ func (f pubFlags) checkFormat(given func(flag string) bool) error {
 		}
 		return nil
 	case "json":
-		for _, flag := range []string{"key-field", "field-sep", "keep-cr", "deliver-in", "expires-in", "priority", "receipt-to"} {
+		for _, flag := range []string{"tombstones", "key-field", "field-sep", "keep-cr", "deliver-in", "expires-in", "priority", "receipt-to"} {
 			if given(flag) {
 				return fmt.Errorf("--%s cannot be used with --format json, where each line sets it", flag)
 			}

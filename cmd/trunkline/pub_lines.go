@@ -79,6 +79,14 @@ func (f pubFlags) readLine(text []byte, line int, res *pubResult) (client.Record
 	if bytes.IndexByte(rec.Value, '\r') >= 0 && !f.keepCR {
 		res.note(innerReturn, line)
 	}
+	if f.tombstones {
+		if f.keyField == 0 {
+			rec.Key = rec.Value
+		}
+		if rec.Value = nil; len(rec.Key) == 0 {
+			return rec, errors.New("a tombstone needs a key")
+		}
+	}
 	return rec, nil
 }
 

@@ -29,18 +29,25 @@ type subFlags struct {
 	format       string
 	replica      uint64
 	stopAtEnd    bool
+	nearest      bool
+	keys         keyFlags
 }
 
 func (f *subFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.from, "from", "earliest", "where to start: earliest, latest, an offset, a time like 2026-03-01T08:00:00Z, or an age, like 2h")
+	cmd.Flags().StringVar(&f.from, "from", "earliest", "where to start: earliest, latest, latest-per-key (of a compacted topic), an offset, a time like 2026-03-01T08:00:00Z, or an age, like 2h")
 	cmd.Flags().IntVar(&f.count, "count", 0, "exit after this many records (0: no limit)")
 	cmd.Flags().DurationVar(&f.idleExit, "idle-exit", 0, "exit after this long without a record (0: never); the exit is an error if some partitions cannot be read")
-	cmd.Flags().StringVar(&f.format, "format", "value", "output format: value (one per line), or json, which 'trunkline pub --format json' can republish without loss")
+	cmd.Flags().StringVar(&f.format, "format", "value", "output format: value (one per line), key-value, or json, which 'trunkline pub --format json' can republish without loss")
+	f.keys.add(cmd)
 }
 
 // outputHelp is what the help of sub and read says of their output.
 const outputHelp = `In JSON output, header_list contains the headers in order, and headers contains one value for
 each name. Keys and values that are not UTF-8 also appear in key_base64 and value_base64.
+
+With --format key-value, each line is a key, a tab and the value. A tombstone, which is a record without a value and
+deletes its key in a compacted topic, is then the key alone. It has "no_value":true in JSON, and is an empty line with
+--format value.
 
 On a terminal, control characters are shown as escapes like \x1b. Files and pipes receive every byte unchanged.`
 
@@ -51,7 +58,8 @@ func subCommand(contextFile *string) *cobra.Command {
 		Short: "Receive the records of a durable subscription",
 		Long: `Join a durable subscription and write its records to standard output. Each record is acknowledged after
 it has been written. Several sub processes on one subscription share its partitions. --from applies only to a new
-subscription.
+subscription, except that latest-per-key also skips superseded records whenever the consumer has to catch up. Records
+that the key filters skip count as acknowledged, so consumers that want different keys need a subscription each.
 
 ` + outputHelp,
 		Example: `  trunkline sub calls --subscription billing --from earliest
@@ -79,6 +87,8 @@ func readCommand(contextFile *string) *cobra.Command {
 		Short: "Read records without a subscription",
 		Long:  "Write the records of a topic to standard output without changing anything.\n\n" + outputHelp,
 		Example: `  trunkline read calls --stop-at-end
+  trunkline read chat --key 'room/+/ann' --key-prefix alerts/
+  trunkline read prices --from latest-per-key --stop-at-end --format key-value
   trunkline read calls --replica 2 --stop-at-end   # what broker 2 holds`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -88,6 +98,8 @@ func readCommand(contextFile *string) *cobra.Command {
 	f.add(cmd)
 	complete(cmd, contextFile, listTopics)
 	cmd.Flags().Uint64Var(&f.replica, "replica", 0, "read from this broker's replicas, whether or not they are leaders; needs a connection to that broker")
+	cmd.Flags().BoolVar(&f.nearest, "nearest", false, "read each partition from its nearest replica, which may lag behind the leader")
+	cmd.MarkFlagsMutuallyExclusive("replica", "nearest")
 	cmd.Flags().BoolVar(&f.stopAtEnd, "stop-at-end", false, "exit after the last record that existed at the start")
 	return cmd
 }
@@ -99,6 +111,8 @@ func (f subFlags) start() (client.Start, error) {
 		return client.Earliest(), nil
 	case "latest":
 		return client.Latest(), nil
+	case "latest-per-key":
+		return client.LatestPerKey(), nil
 	}
 	if n, err := strconv.ParseUint(f.from, 10, 64); err == nil {
 		return client.AtOffset(protocol.Offset(n)), nil
@@ -111,8 +125,8 @@ func (f subFlags) start() (client.Start, error) {
 }
 
 func (f subFlags) check() error {
-	if f.format != "value" && f.format != "json" {
-		return fmt.Errorf("--format %q is neither value nor json", f.format)
+	if f.format != "value" && f.format != "json" && f.format != "key-value" {
+		return fmt.Errorf("--format %q is neither value nor json nor key-value", f.format)
 	}
 	if f.count < 0 {
 		return fmt.Errorf("--count %d is negative", f.count)
@@ -130,6 +144,9 @@ func subscribe(ctx context.Context, contextFile, topic string, f subFlags, out, 
 		return err
 	}
 	opts := []client.SubscribeOption{client.StartAt(start), reportGaps(stderr)}
+	if filters := f.keys.filters(); len(filters) > 0 {
+		opts = append(opts, client.WithKeys(filters...))
+	}
 	if f.consumer != "" {
 		opts = append(opts, client.WithConsumerName(f.consumer))
 	}
@@ -166,6 +183,12 @@ func read(ctx context.Context, contextFile, topic string, f subFlags, out, stder
 	opts := []client.ReaderOption{client.StartAt(start), reportGaps(stderr)}
 	if f.replica != 0 {
 		opts = append(opts, client.FromReplica(protocol.BrokerID(f.replica)))
+	}
+	if filters := f.keys.filters(); len(filters) > 0 {
+		opts = append(opts, client.WithKeys(filters...))
+	}
+	if f.nearest {
+		opts = append(opts, client.FromNearestReplica())
 	}
 	if f.stopAtEnd {
 		opts = append(opts, client.StopAtEnd())

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -254,7 +253,7 @@ func newCompaction(c client.TopicConfig) compaction {
 	if !c.Compacted {
 		return compaction{}
 	}
-	return compaction{true, cmp.Or(c.CompactionLag, time.Minute).String(), cmp.Or(c.TombstoneRetention, 24*time.Hour).String()}
+	return compaction{true, c.CompactionLag.String(), c.TombstoneRetention.String()}
 }
 
 // printCompaction prints the keys and settings of a compacted topic, and nothing for an ordinary one.

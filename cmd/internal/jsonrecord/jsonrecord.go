@@ -49,10 +49,19 @@ type headerRow struct {
 	RawValue []byte  `json:"value_base64,omitempty"`
 }
 
-// Write writes a message as one line: its value if format is "value", otherwise JSON.
+// Write writes a message as one line: its value if format is "value", its key, a tab and its value if it is "key-value",
+// and otherwise JSON. In the second format, a tombstone has no tab.
 func Write(w io.Writer, m *client.Message, format string) error {
 	if format == "value" {
 		_, err := fmt.Fprintf(w, "%s\n", m.Value)
+		return err
+	}
+	if format == "key-value" {
+		separator := "\t"
+		if m.Value == nil {
+			separator = ""
+		}
+		_, err := fmt.Fprintf(w, "%s%s%s\n", m.Key, separator, m.Value)
 		return err
 	}
 	row := messageRow{Partition: &m.Partition, Offset: uint64(m.Offset), Epoch: uint64(m.Epoch),
