@@ -158,7 +158,7 @@ func TestCompactedImportResumesAndMapsCursors(t *testing.T) {
 		put(t, b, key, fmt.Sprint(i))
 	}
 	require.NoError(t, b.Delete(within(t), "d"))
-	s, err := c.Subscribe(within(t), "t", "s", client.StartAt(client.AtOffset(5)))
+	s, err := c.Subscribe(within(t), "t", "s", client.StartAt(client.AtOffsets(map[protocol.Partition]protocol.Offset{0: 5})))
 	require.NoError(t, err)
 	require.NoError(t, s.Close(within(t)))
 	m, err := Export(within(t), c, "t", dir, ExportOptions{})

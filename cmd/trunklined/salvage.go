@@ -102,7 +102,9 @@ func (s *salvager) copyTopic(ctx context.Context, source *salvage.Source, t *sal
 	b, err := archive.NewBuilder(dir, source.Cluster, archive.Shape{
 		Name: t.Name, ID: t.ID, Partitions: cmp.Or(t.Partitions, s.partitions), Replicas: cmp.Or(t.Replication, 1),
 		Retention:      time.Duration(t.Config.RetentionMillis) * time.Millisecond,
-		RetentionBytes: t.Config.RetentionBytes, SegmentBytes: t.Config.SegmentBytes,
+		RetentionBytes: t.Config.RetentionBytes, SegmentBytes: t.Config.SegmentBytes, Compacted: t.Config.Compacted,
+		CompactionLag:      time.Duration(t.Config.CompactionLagMillis) * time.Millisecond,
+		TombstoneRetention: time.Duration(t.Config.TombstoneMillis) * time.Millisecond,
 	})
 	if err != nil {
 		return err
@@ -132,6 +134,7 @@ func (s *salvager) copyReplica(ctx context.Context, b *archive.Builder, broker p
 	var res salvage.Result
 	p, err := b.Add(r.Partition, func(add func(*batch.Header, []byte) error) (e archive.Extent, err error) {
 		res, err = r.Read(func(h *batch.Header, bytes []byte) error { return cmp.Or(ctx.Err(), add(h, bytes)) })
+		b.Manifest.Topic.Compacted = b.Manifest.Topic.Compacted || res.Compacted // the metadata may be lost
 		from := &archive.Salvage{Broker: broker, Epoch: res.Epoch, Directory: r.Dir, EndKnown: res.EndKnown}
 		return archive.Extent{Start: res.Start, End: res.End, Cursors: res.Cursors, Salvaged: from}, err
 	})
