@@ -31,7 +31,7 @@ func TestShellCompletion(t *testing.T) {
 		"sub calls --subscription":    "billing " + noFiles,
 		"subscription describe calls": "billing " + noFiles,
 		"sub calls --format":          "value json " + noFiles,
-		"sub calls --from":            "earliest latest " + noFiles,
+		"sub calls --from":            "earliest latest latest-per-key " + noFiles,
 		"pub calls --compression":     "auto none zstd s2 " + noFiles,
 		"pub calls --receipt-to":      "calls texts " + noFiles,
 		"pub calls --producer":        noFiles,
