@@ -41,7 +41,7 @@ func (r reader) Scan(from, to []byte, visit func(key, value []byte) bool) error 
 	if err != nil {
 		return r.s.readFailed(err)
 	}
-	for ok := it.First(); ok && r.s.Err() == nil; ok = it.Next() {
+	for ok := it.First(); ok; ok = it.Next() {
 		var value []byte
 		if value, err = it.ValueAndErr(); err != nil || !visit(it.Key(), value) {
 			break
@@ -50,7 +50,7 @@ func (r reader) Scan(from, to []byte, visit func(key, value []byte) bool) error 
 	if err = cmp.Or(err, it.Close()); err != nil {
 		return r.s.readFailed(err)
 	}
-	return r.s.Err()
+	return nil
 }
 
 // Snapshot is the state of a store after one commit. It keeps deleted rows on the disk until it is released.
