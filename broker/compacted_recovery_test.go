@@ -78,7 +78,7 @@ func salvaged(t *testing.T, dir string) (records []string, compacted bool) {
 	})
 	require.NoError(t, err)
 	require.Zero(t, res.Start)
-	return records, source.Topics[0].Config.Compacted
+	return records, res.Compacted
 }
 
 func TestSalvageReadsTheKeyIndex(t *testing.T) {

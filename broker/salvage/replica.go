@@ -30,6 +30,8 @@ type Replica struct {
 // Result says what a replica should have held. Offsets from Start to End that Read did not pass on are lost.
 type Result struct {
 	Start, End protocol.Offset
+	// Compacted says that the partition is compacted, which its files show even if the metadata is lost.
+	Compacted bool
 	// EndKnown says that the Raft log was read to its end, so that the replica had no record from End on.
 	EndKnown bool
 	// Uncommitted is how many of the newest records no Raft log marks as committed. The mark is not synced, so after a power cut
@@ -87,6 +89,7 @@ func (r *Replica) Read(add func(*batch.Header, []byte) error) (Result, error) {
 		}
 		res.End = max(res.End, h.Next())
 	}
+	res.Compacted = compacted || st != nil && st.Keys.Compacted
 	if st != nil {
 		res.Epoch, res.Cursors = st.Epoch, map[string]protocol.Offset{}
 		for name, c := range st.Cursors() {

@@ -45,7 +45,6 @@ type Topic struct {
 	Name   string           // made up of the ID or the directory's name if unknown
 	Config wire.TopicConfig
 	// Partitions and Replication are 0, and so is Config, if the metadata is not readable or no longer has the topic.
-	// Config.Compacted then comes from the replicas.
 	Partitions, Replication int
 	Replicas                []*Replica
 }
@@ -230,9 +229,6 @@ func (s *Source) add(dir string) {
 	r.Partition = tp.Partition
 	t := s.topic(tp.Topic)
 	t.Replicas = append(t.Replicas, r)
-	if t.Partitions == 0 && r.isCompacted() {
-		t.Config.Compacted = true
-	}
 	switch {
 	case tp.Topic == 0:
 		t.Name = fmt.Sprint("unknown-", len(s.Topics))
