@@ -18,6 +18,9 @@ type Kind string
 //	create    Key is the topic; ok: ID
 //	delete    Key is the topic, ID the identity that the worker knew, 0 if none
 //	describe  Key is the topic; ok: ID, 0 if there is none of that name
+//	get       Key is the key of a bucket; ok: ID is its value and Offset its revision, both 0 if it has none
+//	put       Key, the value ID, and Conditional with Expected; ok: Rejected, or else Offset is the revision
+//	remove    Key, and Conditional with Expected; ok: Rejected
 const (
 	Publish  Kind = "publish"
 	Deliver  Kind = "deliver"
@@ -26,9 +29,12 @@ const (
 	Create   Kind = "create"
 	Delete   Kind = "delete"
 	Describe Kind = "describe"
+	Get      Kind = "get"
+	Put      Kind = "put"
+	Remove   Kind = "remove"
 )
 
-var kinds = []Kind{Publish, Deliver, Commit, Position, Create, Delete, Describe}
+var kinds = []Kind{Publish, Deliver, Commit, Position, Create, Delete, Describe, Get, Put, Remove}
 
 // Class is what is known of the outcome.
 type Class string
@@ -60,6 +66,10 @@ type Op struct {
 	Class     Class  `json:"class"`
 	Offset    int64  `json:"offset"`
 	Dup       bool   `json:"dup,omitempty"` // the answer says that an earlier attempt had been appended
+
+	Conditional bool  `json:"conditional,omitempty"` // the write requires the revision Expected, where 0 means no value
+	Rejected    bool  `json:"rejected,omitempty"`    // its condition failed
+	Expected    int64 `json:"expected,omitempty"`
 }
 
 // check returns an error if an operation makes no sense.

@@ -144,8 +144,12 @@ func explain(ops []porcupine.Operation, info porcupine.LinearizationInfo) string
 
 func describe(o history.Op) string {
 	what := fmt.Sprintf("id %d", o.ID)
-	if o.Kind == history.Commit || o.Kind == history.Position {
+	switch o.Kind {
+	case history.Commit, history.Position:
 		what = fmt.Sprintf("offset %d", o.Offset)
+	case history.Get, history.Put, history.Remove:
+		what = describeKeyOp(o)
+	default:
 	}
 	return fmt.Sprintf("%s %s by worker %d (%s, from %v to %v)", o.Kind, what, o.Worker, o.Class, time.Duration(o.Invoke), time.Duration(o.Return))
 }

@@ -1,5 +1,5 @@
-// Package linear decides by search whether small histories are linearizable: topic metadata, and the committed positions of
-// subscriptions (I12 of package verify). The search is porcupine's.
+// Package linear decides by search whether small histories are linearizable: topic metadata, the committed positions of
+// subscriptions, and the keys of a bucket (I12 and I17 of package verify). The search is porcupine's.
 //
 // It is for operations at a few a second. Keys (topic names, subscriptions with their partition) are searched one by one, at most
 // maxOps operations each; what has more is refused, so the workload must stop recording a key before that. A history that is not
@@ -30,4 +30,10 @@
 // position is below it; that it is not above what was acknowledged is up to verify.Turns. An unknown commit says nothing: a client commits
 // on its own too, so any position above the last known one is possible at any time. A leader that was replaced and does not know
 // it yet answers from its own state, which Options.Stale allows for.
+//
+// # Keys
+//
+// The state of a key is its value and its revision, and revisions only grow. A history must write each value once, and a
+// condition must name a revision that an earlier operation on that key returned. A write with an unknown outcome leaves a
+// revision that is not known until a get returns it. If that write never took effect, the search places it last.
 package linear
