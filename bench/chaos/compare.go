@@ -6,6 +6,8 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/protocol"
@@ -79,6 +81,9 @@ func compareShard(dirs []string) (int64, error) {
 				return same, fmt.Errorf("%s and %s differ: offset %d on, %d and %d bytes, epochs %d and %d", logs[0].dir, l.dir,
 					logs[0].header.BaseOffset, len(first), len(l.current), logs[0].header.Epoch, l.header.Epoch)
 			}
+			if l.end != logs[0].end {
+				return same, fmt.Errorf("%s and %s differ: they end at offsets %d and %d", logs[0].dir, l.dir, logs[0].end, l.end)
+			}
 		}
 		if first == nil {
 			return same, nil
@@ -95,7 +100,8 @@ func compareShard(dirs []string) (int64, error) {
 // logReader reads the batches of one replica's segments in order.
 type logReader struct {
 	dir     string
-	start   protocol.Offset // of the first batch; the end of an empty log is 0
+	start   protocol.Offset // of the first batch, or of the next one if the log is empty
+	end     protocol.Offset // follows the batches that have been read
 	header  batch.Header
 	current []byte // nil at the end
 
@@ -118,10 +124,16 @@ func openLog(dir string) (*logReader, error) {
 		return nil, err
 	}
 	slices.Sort(l.paths)
+	if len(l.paths) > 0 { // compaction can leave only an empty segment, whose name is then the only record of the offset
+		base, err := strconv.ParseUint(strings.TrimSuffix(filepath.Base(l.paths[0]), ".log"), 10, 64)
+		if err != nil {
+			return nil, fmt.Errorf("segment %s: %w", l.paths[0], err)
+		}
+		l.start, l.end = protocol.Offset(base), protocol.Offset(base)
+	}
 	if err := l.next(); err != nil {
 		return nil, err
 	}
-	l.start = l.header.BaseOffset
 	return l, nil
 }
 
@@ -137,13 +149,13 @@ func (l *logReader) next() (err error) {
 			return err
 		}
 	}
-	want := l.header.Next()
 	if l.current, l.rest, err = batch.Split(l.rest); err == nil {
 		l.header, err = batch.Check(l.current, maxBatch)
 	}
 	if err != nil {
-		return fmt.Errorf("%s: batch at offset %d: %w", l.path, want, err)
+		return fmt.Errorf("%s: batch at offset %d: %w", l.path, l.end, err)
 	}
+	l.end = l.header.Next()
 	return nil
 }
 

@@ -75,6 +75,19 @@ func TestReplicasAreComparedByteForByte(t *testing.T) {
 	}
 }
 
+func TestCompactionMayHaveEmptiedAReplica(t *testing.T) {
+	batches := [][]byte{batchAt(t, 0, "u"), batchAt(t, 1, "v"), batchAt(t, 2, "w")}
+	empty := replica(t, 2, 2, batches)
+	for other, differences := range map[string]int{
+		replica(t, 0, 2, batches): 0, replica(t, 2, 2, batches): 0,
+		replica(t, 0, 1, batches): 1, replica(t, 0, 3, batches): 1, replica(t, 3, 3, batches): 1,
+	} {
+		c, err := compareReplicas([]string{empty, other}, map[int]int{2: 1})
+		require.NoError(t, err)
+		require.Len(t, c.Differ, differences)
+	}
+}
+
 func TestReplicaWithoutAPartition(t *testing.T) {
 	same := replica(t, 0, 1, [][]byte{batchAt(t, 0, "v")})
 	c, err := compareReplicas([]string{same, t.TempDir()}, map[int]int{2: 1})
