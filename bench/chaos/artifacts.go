@@ -20,6 +20,7 @@ import (
 const (
 	historyFile   = "history.jsonl"       // of the load, see package history
 	topicsFile    = "topics.jsonl"        // of the churn
+	keysFile      = "keys.jsonl"          // of the keys whose histories are not linearizable
 	violationFile = "first_violation.txt" // among its neighbours
 	replayFile    = "replay.sh"
 )
@@ -84,7 +85,14 @@ func (l *load) broken() bool {
 func (r *run) leave() error {
 	ops, forgotten := r.load.ring.Ops()
 	head := history.Header{Seed: r.opts.Seed, Forgotten: forgotten}
+	var keys error
+	if r.keys != nil {
+		keys = r.file(keysFile, func(w io.Writer) error {
+			return history.Write(w, history.Header{Seed: r.opts.Seed}, r.keys.FailedHistories())
+		})
+	}
 	return errors.Join(
+		keys,
 		r.file(historyFile, func(w io.Writer) error { return history.Write(w, head, ops) }),
 		r.file(topicsFile, func(w io.Writer) error { return history.Write(w, history.Header{Seed: r.opts.Seed}, r.stage.History) }),
 		r.file(violationFile, func(w io.Writer) error { return explain(w, r.res.Violations, ops) }),

@@ -59,6 +59,10 @@
 // delivered, and what is left on the replicas is compared with what was delivered. Producers wait before consumers come near
 // the records that are removed.
 //
+// # Keys
+//
+// With Options.Keys, the workload of package keyvalue runs too. Faults that hit a leader or a follower then choose one of its bucket.
+//
 // # Alarms
 //
 // With Options.Alarms the brokers raise alarms, and their topic is read after the drain. None is raised while it stands, and none stands in the

@@ -29,6 +29,7 @@ type Options struct {
 	Slack  float64       // pauses may be so many times what rows allow
 	Seed   uint64        // the schedule follows from it
 	Alarms bool          // the brokers raise alarms, which are judged in the end
+	Keys   bool          // the key/value workload runs too, and faults aim at the leaders of its bucket; some rows imply it
 
 	Brokers       int
 	Replicas      int // of each partition; fewer than Brokers only with rows that hit no broker
@@ -76,6 +77,7 @@ func (o Options) WithDefaults() Options {
 	var pairs bool
 	o.Rows, pairs = expand(o.Rows)
 	o.Pairs = o.Pairs || pairs
+	o.Keys = o.Keys || len(those(o.Rows, func(r *fault.Scenario) bool { return r.Keys })) > 0
 	o.Brokers = cmp.Or(o.Brokers, neededBrokers(o.Rows))
 	o.Replicas = cmp.Or(o.Replicas, o.Brokers)
 	o.Progress = cmp.Or(o.Progress, io.Discard)
@@ -181,6 +183,9 @@ func (o *Options) Replay() string {
 	}
 	if o.Alarms {
 		words = append(words, "--alarms")
+	}
+	if o.Keys {
+		words = append(words, "--keys")
 	}
 	if o.Load > 0 {
 		words = append(words, "--load", fmt.Sprint(o.Load), "--load-rate", fmt.Sprint(o.Rate))

@@ -43,6 +43,10 @@ func TestPlanted(t *testing.T) {
 		{"lease-twice", []string{"work-storm"}, 1},
 		{"lost-attempts", []string{"work-storm"}, 1},
 		{"letters-again", []string{"work-storm"}, 2},
+		{"ignore-conditions", []string{"keys-leader"}, 1},
+		{"stale-read", []string{"keys-partition-leader"}, 2},
+		// The lease outlasts the interval between renewals even so, and expires only if they are held up.
+		{"early-lease-expiry", []string{"keys-clients-cut"}, 2},
 	} {
 		t.Run("bug."+bug.name, func(t *testing.T) {
 			for _, row := range bug.rows {

@@ -16,6 +16,9 @@ import (
 // conclude writes the result down.
 func (r *run) conclude() error {
 	r.seen()
+	if r.keys != nil && r.keepsRecords() {
+		r.res.check(r.keys.Findings(), r.drained) // first, because it stops the workload
+	}
 	r.res.LostTurns = r.load.lostTurns()
 	if p := r.res.PartLoad; p != nil {
 		p.Quiet, p.Grown, p.Changing = r.load.quiet.get(), r.load.grown.get(), r.load.changing.get()

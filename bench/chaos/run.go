@@ -12,6 +12,7 @@ import (
 
 	"github.com/trunkline/trunkline/bench/chaos/disk"
 	"github.com/trunkline/trunkline/bench/chaos/fault"
+	"github.com/trunkline/trunkline/bench/chaos/keyvalue"
 	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/observe"
 	"github.com/trunkline/trunkline/bench/pause"
@@ -54,6 +55,9 @@ type run struct {
 	res     *Result
 	start   time.Time
 	drained bool // everything that is ever delivered has been
+
+	keys      *keyvalue.Workload // nil without Options.Keys
+	keysTally *fault.Tally
 
 	loadClosed bool
 }
@@ -253,8 +257,12 @@ func (r *run) aim(ctx context.Context, e *Event) error {
 		e.Victims = atPlaces(e.Victims, there)
 		return nil
 	}
+	name := topic
+	if r.keys != nil {
+		name, e.Partition = fault.Bucket, e.Partition%keyvalue.Partitions
+	}
 	return fault.Within(ctx, aimLimit, func(ctx context.Context) error {
-		d, err := r.describe(ctx)
+		d, err := r.admin.Admin().DescribeTopic(ctx, name)
 		if err != nil {
 			return err
 		}
@@ -356,6 +364,9 @@ func (r *run) check(ctx context.Context) error {
 		r.res.violation("%v", err)
 	}
 	r.drained = true
+	if err := r.finishKeys(ctx); err != nil {
+		return err
+	}
 	records, err := r.idle.end(ctx)
 	if err != nil {
 		if ctx.Err() != nil {
@@ -392,6 +403,9 @@ func (r *run) closeLoad(ctx context.Context) error {
 	}
 	if r.commits != nil {
 		errs = append(errs, r.commits.close(ctx))
+	}
+	if r.keys != nil {
+		errs = append(errs, r.keys.Close(ctx))
 	}
 	return errors.Join(errs...)
 }

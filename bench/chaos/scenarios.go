@@ -32,10 +32,12 @@ var order = []string{
 }
 
 // Scenarios are the scenarios that can be run.
-var Scenarios = slices.SortedStableFunc(
-	slices.Values(slices.Concat(process.Scenarios, disk.Scenarios, network.Scenarios, clients.Scenarios, membership.Scenarios)),
-	func(a, b fault.Scenario) int { return rank(a) - rank(b) },
-)
+var Scenarios = func() []fault.Scenario {
+	all := slices.Concat(process.Scenarios, disk.Scenarios, network.Scenarios, clients.Scenarios, membership.Scenarios)
+	all = append(all, keyScenarios(all)...)
+	slices.SortStableFunc(all, func(a, b fault.Scenario) int { return rank(a) - rank(b) })
+	return all
+}()
 
 func rank(r fault.Scenario) int {
 	if at := slices.Index(order, r.Name); at >= 0 {

@@ -49,6 +49,9 @@ func (r *run) bringUp(ctx context.Context) error {
 	if r.commits, err = startCommits(ctx, committing, &r.opts, r.health, r.load.positions); err != nil {
 		return err
 	}
+	if err := r.startKeys(ctx); err != nil {
+		return err
+	}
 	r.watch = observe.Start(ctx, observe.Config{Brokers: r.adminAddresses, Acked: r.load.acked.Total, Delivered: r.load.totalDelivered})
 	return r.warm(ctx)
 }

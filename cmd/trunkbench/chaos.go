@@ -81,6 +81,7 @@ func chaosFlags(cmd *cobra.Command, o *chaos.Options) {
 	f.StringSliceVar(&o.Rows, "row", o.Rows, "fault scenarios to run; the seed determines how several are mixed")
 	f.BoolVar(&o.Pairs, "pairs", false, "inject some broker faults during network faults")
 	f.BoolVar(&o.Alarms, "alarms", false, "enable the brokers' alarms and check that none is missed, duplicated or still active at the end")
+	f.BoolVar(&o.Keys, "keys", false, "also run and check gets, writes, locks, sessions and watches on a bucket that is compacted continuously")
 	f.Float64Var(&o.Load, "load", 0, "run at this fraction of the saturation rate, such as 0.5, and compare publish latency before and during the faults")
 	f.Float64Var(&o.Rate, "load-rate", 0, "with --load: maximum messages per second (default: no limit)")
 	f.IntVar(&o.CargoMB, "cargo-mb", o.CargoMB, "MiB of records that the lost-broker scenario preloads")

@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,7 +17,7 @@ import (
 const (
 	quarantinedMetric = "trunkline_recovery_quarantined_total"
 	// damageLogged is what brokers may log of damage. It does not match a panic, whatever that says.
-	damageLogged = `^time=.*(segment damaged|is damaged at byte)`
+	damageLogged = `^time=.*(segment damaged|is damaged at byte|key index is damaged)`
 )
 
 // damage changes one bit in the files of a broker that is down, and starts it. The broker must find the damage, and restore what is
@@ -31,20 +32,21 @@ type damage struct {
 	ofReplica bool
 }
 
-// replicaDamage returns a kind of damage to one replica of the load's topic. aim gets the directory of its state machine.
-func replicaDamage(name string, aim func(dir string) (string, int64, error)) fault.Kind {
+// replicaDamage returns a kind of damage to one replica of a topic. aim gets the directory of its state machine.
+func replicaDamage(name, topic string, aim func(dir string) (string, int64, error)) fault.Kind {
 	return fault.Kind{
 		Name: name, Excuses: damageLogged, Config: map[string]string{"topics.scrub_every": scrubEvery, "topics.scrub_rate": scrubRate},
 		New: func(s *fault.Stage) fault.Fault {
-			return &damage{Tally: s.Tally(""), ofReplica: true, aim: func(data string) (string, int64, error) { return aimAtReplica(data, aim) }}
+			return &damage{Tally: s.Tally(""), ofReplica: true, aim: func(data string) (string, int64, error) { return aimAtReplica(data, topic, aim) }}
 		},
 	}
 }
 
 var (
-	checkpointFlipKind = replicaDamage("checkpointflip", middleOfCheckpoint)
-	tailFlipKind       = replicaDamage("tailflip", endOfLastSegment)
-	bulkFlipKind       = replicaDamage("bulkflip", endOfLastLink)
+	checkpointFlipKind = replicaDamage("checkpointflip", fault.Topic, middleOfCheckpoint)
+	tailFlipKind       = replicaDamage("tailflip", fault.Topic, endOfLastSegment)
+	bulkFlipKind       = replicaDamage("bulkflip", fault.Topic, endOfLastLink)
+	indexFlipKind      = replicaDamage("indexflip", fault.Bucket, middleOfKeyIndex)
 	journalFlipKind    = fault.Kind{
 		Name: "journalflip", Traits: fault.NeedsCopies, Excuses: damageLogged,
 		New: func(s *fault.Stage) fault.Fault { return &damage{Tally: s.Tally(""), aim: middleOfJournal} },
@@ -91,13 +93,13 @@ func (f *damage) Prove(ctx context.Context, c *cluster.Cluster, victims []int) e
 	})
 }
 
-// aimAtReplica returns the place in the first replica of the load's topic that has one.
-func aimAtReplica(data string, aim func(dir string) (string, int64, error)) (string, int64, error) {
+// aimAtReplica returns the place in the first replica of a topic that has one.
+func aimAtReplica(data, topic string, aim func(dir string) (string, int64, error)) (string, int64, error) {
 	identities, err := filepath.Glob(filepath.Join(data, "partitions/*/identity"))
-	errs := []error{err, fmt.Errorf("no replica of %s below %s can be damaged", fault.Topic, data)}
+	errs := []error{err, fmt.Errorf("no replica of %s below %s can be damaged", topic, data)}
 	for _, file := range identities {
 		var identity struct{ Name string }
-		if text, err := os.ReadFile(file); err != nil || json.Unmarshal(text, &identity) != nil || identity.Name != fault.Topic {
+		if text, err := os.ReadFile(file); err != nil || json.Unmarshal(text, &identity) != nil || identity.Name != topic {
 			continue
 		}
 		path, at, err := aim(filepath.Join(filepath.Dir(file), "data"))
@@ -116,6 +118,28 @@ func middleOfCheckpoint(dir string) (string, int64, error) {
 		return "", 0, err
 	}
 	return path, info.Size() / 2, nil
+}
+
+// middleOfKeyIndex returns the middle of the largest table that the checkpoint of a key index names.
+func middleOfKeyIndex(dir string) (path string, at int64, err error) {
+	manifests, err := filepath.Glob(filepath.Join(dir, "keys.*/manifest.*"))
+	if len(manifests) != 1 {
+		return "", 0, errors.Join(err, fmt.Errorf("%s has %d checkpoints of a key index instead of one", dir, len(manifests)))
+	}
+	manifest, err := os.ReadFile(manifests[0])
+	if err != nil {
+		return "", 0, err
+	}
+	tables, err := filepath.Glob(filepath.Join(filepath.Dir(manifests[0]), "*.sst"))
+	for _, table := range tables {
+		if info, err := os.Stat(table); err == nil && info.Size()/2 > at && bytes.Contains(manifest, []byte(info.Name())) {
+			path, at = table, info.Size()/2
+		}
+	}
+	if path == "" {
+		return "", 0, errors.Join(err, fmt.Errorf("%s names no table", manifests[0]))
+	}
+	return path, at, nil
 }
 
 // lastSegment returns the path, the size and the linked batches of a replica's newest segment.

@@ -66,6 +66,11 @@ var Scenarios = []fault.Scenario{
 		Doc: "like checkpointflip, but in the newest bulk file, which the segment shares with the Raft log",
 	},
 	{
+		Name: "keys-indexflip", Matrix: "23", Fault: indexFlipKind, Target: fault.Anyone, Steady: true, Keys: true, Pace: fault.KeysPace,
+		Must: []fault.Evidence{fault.Some("damage_found")},
+		Doc:  "like checkpointflip, but in a table of a bucket's key index, with --keys and few messages",
+	},
+	{
 		Name: "restore-one", Matrix: "29", Fault: restoreOneKind, Target: fault.Anyone, Steady: true, Must: []fault.Evidence{fault.Some("restore-one_restored")},
 		Doc: "a broker is restored from a machine snapshot and loses what it has acknowledged since: it must catch up by itself",
 	},

@@ -35,6 +35,7 @@ type Scenario struct {
 	Backdrop bool          // it hits no broker and leaves all able to go on: another fault may come and go while it is in force
 	Limit    Limit         // of publish pauses
 	Pace     int           // messages a second of the load, at most; 0: as fast as answers come
+	Keys     bool          // the run has the key/value workload
 	Must     []Evidence
 	Doc      string
 }
@@ -106,6 +107,8 @@ const (
 	// FivePace leaves five brokers on two processors some time: going flat out they do not run for half a second now and then, and what is
 	// seen then is that, whatever happens to the network.
 	FivePace = 3000
+	// KeysPace leaves most of the processor time to the key/value workload.
+	KeysPace = 300
 	// AlarmWithin is how long a broker may be away without an alarm: docs/monitoring.md promises about 10 s.
 	AlarmWithin = 15 * time.Second
 )

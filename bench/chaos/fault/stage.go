@@ -13,6 +13,8 @@ import (
 const (
 	// Topic is that of the run's load.
 	Topic = "chaos"
+	// Bucket is that of the key/value workload.
+	Bucket = "chaos-keys"
 	// Prefix begins the name of every directory, control group and client of a run.
 	Prefix = "trunkline-chaos-"
 	// DiskReserve is what the brokers' limits.disk_reserve is set to, bytes.

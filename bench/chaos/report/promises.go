@@ -69,6 +69,10 @@ var systemChecks = []struct{ name, number, says, of string }{
 	{"positions", "I12", "what subscriptions have committed is linearizable", "operations"},
 	{"liveness", "I13", "with at most f brokers harmed every partition goes on, and no request waits", "requests and windows"},
 	{"hygiene", "I14", "brokers hold what they held before, end only by the fault, and their logs are clean", "looks and lines"},
+	{"registers", "I17", "gets, puts, compare-and-sets and deletions of keys are linearizable", "operations"},
+	{"locks", "I18", "no lock has two holders, and fencing tokens grow", "changes of holder"},
+	{"deletions", "I19", "no deleted key returns, and no other key is lost", "reads of keys"},
+	{"watches", "I20", "watches report the changes of each key in order", "events"},
 	{"memory", "D39", "the memory of the brokers does not grow", "series"},
 }
 

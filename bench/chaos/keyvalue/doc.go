@@ -1,0 +1,25 @@
+// Package keyvalue is the key/value workload of the fault harness. It runs beside the harness's messages, under any
+// fault, on a bucket whose records are compacted and whose tombstones expire within seconds.
+//
+// There is one client for each broker, and it first connects to that broker. A leader that is cut off from the other
+// brokers therefore keeps a client that still takes it for the leader. The clients run the following at fixed rates:
+//
+//	keys         operations                                  check
+//	register/    get, put, create, compare-and-set, delete   the history of each key is linearizable (linear.Keys)
+//	lock/        lock, hold, unlock                          one holder at a time, and growing tokens (verify.Locks)
+//	session/     put with a session, get, close              the key exists while the session lives, and not after
+//	once/        put once; most are deleted seconds later    no key is lost, and none returns (verify.Lifetimes)
+//	filler/      overwrite with large values                 they make the brokers compact and send snapshots
+//	expiring/    put with a time to live                     they are gone in the end
+//	all          watch: on leaders, on the nearest replicas, the events of each key are in order (verify.Watch)
+//	             with long pauses, and reopened again and again
+//
+// After the faults, every watch and every replica must arrive at the contents that gets return. Every replica must also
+// have dropped superseded records and tombstones, or the run has not tested compaction.
+//
+// A call may time out, but any other error is a violation. A write that times out has an unknown outcome.
+//
+// The search for a linearization is exponential in the number of unknown outcomes. The clients therefore move on to a
+// new register after registerOps operations or maxUnknown such outcomes. Old registers are checked and forgotten during
+// the run, so memory grows only by about 1 KiB for each key under once/ and 64 bytes for each hold of a lock.
+package keyvalue
