@@ -8,5 +8,6 @@
 //
 // RunSizes compares what a topic costs among few and among many: creating it, leaving it alone, and restarting its broker.
 // RunDay squeezes a day of quiet traffic into an hour and looks for what grows.
+// RunKeys compares the memory, the cost of a get and the restart of a broker with few and with many keys in a bucket.
 // Grow measures what a restart and a new broker move.
 package scale

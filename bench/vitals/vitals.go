@@ -47,6 +47,15 @@ func RSS(b cluster.Broker) (int64, error) {
 	return n, nil
 }
 
+// PeakRSS returns the most memory that a broker has had resident since its start, in bytes.
+func PeakRSS(b cluster.Broker) (int64, error) {
+	kib, err := value(b.PID, "status", "VmHWM:")
+	return kib << 10, err
+}
+
+// BytesRead returns how much a broker has read since its start, including what came from the page cache.
+func BytesRead(b cluster.Broker) (int64, error) { return value(b.PID, "io", "rchar:") }
+
 // CPU returns the user and system time that a broker has used.
 func CPU(b cluster.Broker) (time.Duration, error) {
 	st, err := readStat(b.PID)

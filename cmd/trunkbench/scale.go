@@ -3,6 +3,7 @@ package main
 import (
 	"encoding/json"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -14,12 +15,14 @@ func scaleCommand() *cobra.Command {
 	o := scale.Options{}.WithDefaults()
 	sizes := scale.SizesOptions{}.WithDefaults()
 	day := scale.DayOptions{Every: scale.DayOptions{}.WithDefaults().Every}
+	var keys []int
 	cmd := &cobra.Command{
 		Use:   "scale",
 		Short: "Measure what hundreds of partitions cost while idle, and the pause when a broker is killed",
 		Example: `  trunkbench scale
   trunkbench scale --partitions 1000 --kills 1 --max-idle-cpu 13.3
   trunkbench scale --topics 200,2000
+  trunkbench scale --keys 100000,10000000
   trunkbench scale --day 1h`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -31,6 +34,8 @@ func scaleCommand() *cobra.Command {
 			case day.Time != 0:
 				day.MaxGrowth = sizes.MaxGrowth
 				return runDay(cmd, o, day)
+			case len(keys) > 0:
+				return runKeys(cmd, o, keys, sizes.Rounds)
 			case len(sizes.Topics) > 0:
 				return runSizes(cmd, o, sizes)
 			}
@@ -55,13 +60,14 @@ func scaleCommand() *cobra.Command {
 	f.Float64Var(&o.MaxMemory, "max-memory", o.MaxMemory, "fail if resident memory per replica exceeds this many MiB")
 	f.DurationVar(&o.MaxRestart, "max-restart", o.MaxRestart, "fail if any partition is still unavailable this long after all brokers are killed and restarted")
 	f.IntSliceVar(&sizes.Topics, "topics", nil, "compare creation time, idle cost and restart time at these topic counts, such as 200,2000, each on a new cluster of one broker (see --brokers)")
-	f.IntVar(&sizes.Rounds, "rounds", sizes.Rounds, "with --topics: measurements per topic count, of which the median is used")
+	f.IntSliceVar(&keys, "keys", nil, "compare memory, the cost of a get and restart time at these numbers of keys in a bucket, such as 100000,10000000, each on a new broker")
+	f.IntVar(&sizes.Rounds, "rounds", sizes.Rounds, "with --topics or --keys: measurements per count, of which the median is used")
 	f.DurationVar(&day.Time, "day", 0, "compress a day of light traffic into this time, on 1000 partitions and one broker (see --partitions, --brokers); memory, commit cost and startup time must not grow")
 	f.DurationVar(&day.Every, "every", day.Every, "with --day: simulated time between two records on a partition")
 	f.Float64Var(&sizes.MaxGrowth, "max-growth", sizes.MaxGrowth, "with --topics or --day: fail if a figure grows by more than this factor")
 	f.StringToStringVar(&o.Config, "set", nil, "additional broker configuration keys, such as raft.tick=200ms")
 	f.BoolVar(&o.Keep, "keep", false, "keep the brokers' logs and data")
-	cmd.MarkFlagsMutuallyExclusive("topics", "day")
+	cmd.MarkFlagsMutuallyExclusive("topics", "day", "keys")
 	return cmd
 }
 
@@ -88,6 +94,18 @@ func runSizes(cmd *cobra.Command, o scale.Options, sizes scale.SizesOptions) err
 		sizes.Brokers = o.Brokers
 	}
 	res, err := scale.RunSizes(cmd.Context(), sizes)
+	if err != nil {
+		return err
+	}
+	return tell(cmd, res, res.Missed)
+}
+
+// runKeys runs --keys.
+func runKeys(cmd *cobra.Command, o scale.Options, keys []int, rounds int) error {
+	if slices.Min(keys) < 1 || rounds < 1 {
+		return errors.New("--keys and --rounds must be at least 1")
+	}
+	res, err := scale.RunKeys(cmd.Context(), o, keys, rounds)
 	if err != nil {
 		return err
 	}
