@@ -9,9 +9,9 @@ SEED     ?= 1
 ROW      ?= sigkill
 CHAOS_SMOKE := leader,sigkill-rush,sigkill-all,powercut-all,partkill,stop-leader,stop-short,partition-leader,raft-delay,client-loss-5,clients-cut,nat-port,diskfull-leader,failed-fsync,diskfreeze,segmentflip-leader,journalflip,checkpointflip,bulkflip,restore-one,restore-two,lag,panic-leader,oom,group-storm,work-storm,work-partitions,work-seek,work-throttle,work-resend,named-producer,churn,clock-retention,decommission-kill,sole-voter-kill,drain,keys-partition-leader,keys-indexflip
 BENCH_SHORT := publish-256b-4p,publish-1k-4p,sync-1p,rate-300
-BENCH_ALL   := publish-256b-1p,publish-256b-4p,publish-1k-1p,publish-1k-4p,sync-1p,sync-16p,e2e-half,e2e-half-1k,rate-300,rate-1k,rate-10k,fanout-1,fanout-2,fanout-4,catchup-1g,partitions-1,partitions-8,partitions-64,partitions-256,jobs,jobs-spread,jobs-300,failover
+BENCH_ALL   := publish-256b-1p,publish-256b-4p,publish-1k-1p,publish-1k-4p,sync-1p,sync-16p,e2e-half,e2e-half-1k,rate-300,rate-1k,rate-10k,fanout-1,fanout-2,fanout-4,catchup-1g,partitions-1,partitions-8,partitions-64,partitions-256,jobs,jobs-spread,jobs-300,kv-put,kv-get,fanout-keys,failover
 CHAOS_PEERS := trunkline,jetstream:default,rabbitmq
-BENCH_PEERS := trunkline,jetstream:*,kafka:*,rabbitmq:*
+BENCH_PEERS := trunkline,jetstream:*,kafka:*,rabbitmq:*,etcd
 OUT         := trunkbench-out
 STAGES      := ./protocol/frame ./protocol/batch ./broker/internal/listener/native ./broker/internal/partition ./broker/internal/raftnet ./broker/internal/journal ./broker/internal/fsm ./broker/internal/seglog
 VERSION  := $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
@@ -20,7 +20,7 @@ NATS     := github.com/nats-io/nats-server/v2@v2.15.2
 LDFLAGS  := -X github.com/trunkline/trunkline/broker.Version=$(VERSION) -X main.release=$(VERSION)
 
 .DEFAULT_GOAL := help
-.PHONY: help build tool-everywhere faults planted mix procedures sweep keycloak compat conformance steps demo hostile scale fleet members chaos chaos-smoke chaos-power chaos-peers bench bench-peers costs floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq test test-all test-long test-peers race race-build lint fuzz ci ci-static ci-tests clean
+.PHONY: help build tool-everywhere faults planted mix procedures sweep keycloak compat conformance steps demo hostile scale fleet members chaos chaos-smoke chaos-power chaos-peers bench bench-keys bench-peers costs floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq peer-etcd test test-all test-long test-peers race race-build lint fuzz ci ci-static ci-tests clean
 
 help: ## list these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -108,6 +108,9 @@ members: build ## grow, shrink, roll and repair a cluster at half load, and comp
 bench: build peer-nats ## compare Trunkline with JetStream, print a table, and write results.json and report.html; at most 6 minutes (BENCH_FLAGS)
 	$(BIN)/trunkbench compare --drivers trunkline,jetstream --workload $(BENCH_SHORT) --rounds 2 --duration 8s --out $(OUT) $(BENCH_FLAGS)
 
+bench-keys: build peer-nats peer-etcd ## compare puts, gets and filtered subscribers with NATS and etcd; five minutes (BENCH_FLAGS)
+	$(BIN)/trunkbench compare --drivers trunkline,jetstream,etcd --workload kv-put,kv-get,fanout-keys --duration 5s --out $(OUT) $(BENCH_FLAGS)
+
 bench-peers: build ## run every workload on every installed system, which takes long; run `make peers` first (BENCH_FLAGS, BENCH_PEERS, BENCH_ALL)
 	$(BIN)/trunkbench compare --drivers '$(BENCH_PEERS)' --workload $(BENCH_ALL) --out $(OUT) $(BENCH_FLAGS)
 
@@ -123,7 +126,7 @@ stages: ## measure each stage of the publish path separately; one minute
 bench-readme: build ## update the figures in docs/benchmarks.md from a results file (RESULTS; default: that of the last `make bench`)
 	$(BIN)/trunkbench report $(or $(RESULTS),$(OUT)/results.json) --readme docs/benchmarks.md
 
-peers: peer-nats peer-kafka peer-rabbitmq ## install the other systems: NATS from its Go module, Kafka from Maven Central, RabbitMQ from conda-forge or Debian
+peers: peer-nats peer-kafka peer-rabbitmq peer-etcd ## install the other systems: NATS from its Go module, Kafka from Maven Central, RabbitMQ from conda-forge or Debian, etcd from conda-forge
 
 peer-nats:
 	@mkdir -p $(PEERS)
@@ -137,6 +140,11 @@ peer-kafka:
 peer-rabbitmq:
 	@mkdir -p $(PEERS)
 	@bench/driver/rabbitmq/install.sh $(abspath $(PEERS))/rabbitmq
+
+peer-etcd:
+	@mkdir -p $(PEERS)
+	@test -x $(PEERS)/etcd/bin/etcd || { command -v micromamba >/dev/null || { echo 'etcd is not installed, because that needs micromamba'; exit 0; }; \
+	micromamba create -y -q -p $(abspath $(PEERS))/etcd --override-channels -c conda-forge etcd || { rm -rf $(PEERS)/etcd; exit 1; }; }
 
 test: build ## every package, and three real brokers whose leader is killed; three minutes
 	BUILT_COMMANDS=$(abspath $(BIN)) $(GO) test -short -p 3 -timeout 6m $(TEST_FLAGS) $(PKGS)

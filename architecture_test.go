@@ -57,6 +57,8 @@ var keepers = map[string][]string{
 	},
 	"github.com/nats-io":         {"bench/driver/jetstream"},
 	"github.com/twmb/franz-go":   {"bench/driver/kafka"},
+	"go.etcd.io":                 {"bench/driver/etcd"},
+	"go.uber.org/zap":            {"bench/driver/etcd"},
 	"github.com/rabbitmq":        {"bench/driver/rabbitmq"},
 	"github.com/libp2p/go-yamux": {"broker/internal/relay"},
 	"gonum.org":                  {"bench/report", "bench/chaos/report", "bench/fleet/report"},

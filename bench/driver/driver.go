@@ -163,6 +163,8 @@ type Topic struct {
 	Members int
 	// Workers: the members will be workers (ConsumerOptions.Worker).
 	Workers bool
+	// KeyFilters says that consumers will filter by key (ConsumerOptions.Key). Such a topic has one partition.
+	KeyFilters bool
 }
 
 // ProducerOptions say how to open a producer.
@@ -175,6 +177,8 @@ type ProducerOptions struct {
 	// ends, in order and without storing it twice if the system can do that at all (About says whether it can). Without it
 	// the first failure is the answer.
 	Retry bool
+	// KeyFilters repeats Topic.KeyFilters. Every message then has a key of letters and digits.
+	KeyFilters bool
 }
 
 // Producer publishes. Send is called from one goroutine; several producers work side by side.
@@ -251,6 +255,9 @@ type ConsumerOptions struct {
 	// Worker makes the subscription a work queue: each message goes to any one of its workers, which acknowledges it for itself as soon as
 	// Deliver has returned. At most Prefetch messages from each queue, stream or broker wait for a worker.
 	Worker bool
+	// Key, if set, makes the consumer a subscriber to the new messages with this key, which the system selects. It belongs to
+	// no subscription and acknowledges nothing.
+	Key []byte
 	// Deliver takes each message. It is called in the order of each partition, for several partitions perhaps at the same time. d
 	// and what it holds must not be touched after it returned. The driver acknowledges a message after Deliver has returned, in
 	// whatever batches are best for the system, before Close returns and at most a second later.

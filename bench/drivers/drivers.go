@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/trunkline/trunkline/bench/driver"
+	"github.com/trunkline/trunkline/bench/driver/etcd"
 	"github.com/trunkline/trunkline/bench/driver/jetstream"
 	"github.com/trunkline/trunkline/bench/driver/kafka"
 	"github.com/trunkline/trunkline/bench/driver/planted"
@@ -24,7 +25,7 @@ func (s Selection) String() string { return s.Driver.Name() + ":" + s.Profile.Na
 
 // All returns every driver. The last one is no message system: it breaks promises on purpose, to show that the checks see it.
 func All() []driver.Driver {
-	return []driver.Driver{trunkline.Driver{}, jetstream.Driver{}, kafka.Driver{}, rabbitmq.Driver{}, planted.Driver{}}
+	return []driver.Driver{trunkline.Driver{}, jetstream.Driver{}, kafka.Driver{}, rabbitmq.Driver{}, etcd.Driver{}, planted.Driver{}}
 }
 
 // Parse finds "driver" (its first profile), "driver:profile", or "driver:*" (all its profiles).

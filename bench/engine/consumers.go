@@ -18,6 +18,10 @@ type consumer struct {
 	subscription int
 	shard        *shard // nil: reading back, which is not measured
 	driver       driver.Consumer
+
+	// Only a filtered subscriber has these.
+	id   int
+	next []uint64 // by producer: the lowest sequence number that is still in order
 }
 
 // subscriptions are those that every topic has.
@@ -33,7 +37,9 @@ func (r *run) subscriptions() []string {
 }
 
 // readsBack reports whether the messages are checked although the workload itself reads none.
-func (r *run) readsBack() bool { return r.w.SubscriptionsPerTopic == 0 && r.w.Verified() }
+func (r *run) readsBack() bool {
+	return r.w.SubscriptionsPerTopic == 0 && r.w.Verified() && r.w.Operation == ""
+}
 
 // members is how many consumers each subscription has.
 func (r *run) members() int {
@@ -91,8 +97,12 @@ func (c *consumer) deliver(d *driver.Delivery) {
 	first := true
 	if r.ledger != nil {
 		first = r.ledger.Delivered(c.subscription, verify.Arrival{
-			Producer: h.producer, Seq: h.seq, Partition: partition, Offset: d.Offset, Redelivered: d.Redelivered, Unordered: r.w.Workers,
+			Producer: h.producer, Seq: h.seq, Partition: partition, Offset: d.Offset, Redelivered: d.Redelivered,
+			Unordered: r.w.Workers || r.w.KeyFilters,
 		})
+	}
+	if r.w.KeyFilters {
+		c.checkFiltered(h, first)
 	}
 	if first && r.w.Workers {
 		r.producers[h.producer].release()

@@ -35,6 +35,11 @@
 // happened within it. Costs are those of the measured part, with the drain of a backlog. The check covers every message of the
 // run, from the first of a search to the last.
 //
+// # Keys
+//
+// In a key/value workload, each message is a put or a get of its key, and its answer counts as an acknowledgement. Every key
+// is written before the warm-up and read after the drain. With key filters, each message is for exactly one consumer.
+//
 // # Bounds
 //
 // A message is pooled; as many exist as the clients hold. Histograms have a fixed size, at most 16 sets for each direction. The

@@ -112,6 +112,9 @@ func (r *run) close(ctx context.Context) {
 func (r *run) deleteTopics(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), deleteMax)
 	defer cancel()
+	if b := r.bucket; b != nil {
+		r.note(b.store.DeleteBucket(ctx, b.name), "delete bucket "+b.name)
+	}
 	for _, topic := range r.topics {
 		r.note(r.sys.DeleteTopic(ctx, topic), "delete topic "+topic)
 	}

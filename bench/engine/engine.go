@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"github.com/trunkline/trunkline/bench/driver"
@@ -87,6 +88,7 @@ type run struct {
 	cancel  context.CancelFunc // ends Sends that block
 
 	topics    []string
+	bucket    *bucket // nil: not a key/value workload
 	payloads  payloads
 	keys      [][]byte
 	producers []*producer
@@ -99,6 +101,8 @@ type run struct {
 	costs   *costs
 	tempo   tempo
 	drainIn patience
+
+	reordered atomic.Int64 // deliveries to filtered subscribers, whose order the ledger cannot check
 
 	// Owned by the goroutine of Run.
 	offered  float64 // messages a second
@@ -136,7 +140,7 @@ func newRun(ctx context.Context, sys driver.System, w *workload.Workload, opts O
 		drainIn: patience{drainMax, drainQuiet},
 	}
 	subscriptions := len(r.subscriptions())
-	if w.Verified() {
+	if w.Verified() && w.Operation == "" {
 		r.ledger = verify.NewLedger(w.Topics*w.ProducersPerTopic, subscriptions)
 	}
 	if r.faulty() {
@@ -156,11 +160,17 @@ func (r *run) faulty() bool { return len(r.w.Faults) > 0 }
 func (r *run) open(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, setupMax)
 	defer cancel()
+	if r.w.Operation != "" {
+		return r.openBucket(ctx)
+	}
 	r.opts.Log("create %d topics of %d partitions", r.w.Topics, r.w.PartitionsPerTopic)
 	for t := range r.w.Topics {
 		topic := driver.Topic{
 			Name: fmt.Sprintf("bench-%08x-%d", r.id, t), Partitions: r.w.PartitionsPerTopic, Replicas: r.w.Replicas,
 			Subscriptions: r.subscriptions(), Payload: r.w.MessageSize, Members: r.members(), Workers: r.w.Workers,
+		}
+		if r.w.KeyFilters {
+			topic.KeyFilters, topic.Subscriptions = true, nil
 		}
 		r.topics = append(r.topics, topic.Name)
 		if err := r.sys.CreateTopic(ctx, topic); err != nil {
@@ -170,6 +180,9 @@ func (r *run) open(ctx context.Context) error {
 	if err := r.openProducers(ctx); err != nil {
 		return err
 	}
+	if r.w.KeyFilters {
+		return r.openFiltered(ctx)
+	}
 	if r.readsBack() || r.w.ConsumerBacklogSizeGB > 0 {
 		return nil // consumers come later
 	}
@@ -178,7 +191,9 @@ func (r *run) open(ctx context.Context) error {
 
 // work does everything between the opening and the closing of the clients.
 func (r *run) work(ctx context.Context) error {
-	r.prime(ctx)
+	if r.bucket == nil {
+		r.prime(ctx)
+	}
 	r.offered = r.w.ProducerRate
 	if r.w.Searches() {
 		if err := r.search(ctx); err != nil {
@@ -199,6 +214,9 @@ func (r *run) work(ctx context.Context) error {
 		return err
 	}
 	r.drain(ctx)
+	if r.bucket != nil {
+		r.bucket.readBack(ctx)
+	}
 	return r.readAll(ctx)
 }
 

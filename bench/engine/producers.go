@@ -48,7 +48,7 @@ func (r *run) openProducers(ctx context.Context) error {
 	for t, topic := range r.topics {
 		for id := range r.w.ProducersPerTopic {
 			opened, err := r.sys.Producer(ctx, driver.ProducerOptions{
-				Topic: topic, ID: id, MaxInFlight: r.w.MaxInFlight, Retry: r.faulty(),
+				Topic: topic, ID: id, MaxInFlight: r.w.MaxInFlight, Retry: r.faulty(), KeyFilters: r.w.KeyFilters,
 			})
 			if err != nil {
 				return fmt.Errorf("open producer %d of topic %s: %w", id, topic, err)
@@ -169,6 +169,9 @@ func (p *producer) send(intended, ready time.Duration, to int32) {
 	r.payloads.fill(m)
 	if m.Partition, m.Key = to, nil; to == driver.AnyPartition {
 		p.address(m)
+	}
+	if r.w.KeyFilters {
+		m.Key = r.keys[r.recipient(m.Producer, m.Seq)]
 	}
 	p.sent.Add(1)
 	if r.ledger != nil {

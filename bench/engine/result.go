@@ -16,7 +16,7 @@ func (r *run) results() *results.Run {
 	seconds := r.meter.window.length().Seconds()
 	out := &results.Run{
 		System: r.opts.System, Workload: r.w.Name, Round: r.opts.Round, About: r.sys.About(), Spec: r.w,
-		Start: r.start, Seconds: seconds, Offered: r.offered, Maximum: r.maximum, Failures: published.failed,
+		Operation: string(r.w.Operation), Start: r.start, Seconds: seconds, Offered: r.offered, Maximum: r.maximum, Failures: published.failed,
 		DrainRate: r.drained.perSecond(), Timeline: r.timeline, Cost: r.costs.list(),
 	}
 	if seconds > 0 {
@@ -62,15 +62,20 @@ func (r *run) addLoader(out *results.Run) {
 func (r *run) checked() results.Checked {
 	if r.ledger == nil {
 		acked := r.meter.publish.counts().all
-		return results.Checked{
+		c := results.Checked{
 			Sent: r.sent(), Acked: acked, Delivered: r.meter.deliver.counts().all,
 			Unanswered: r.sent() - acked - r.meter.publish.counts().failed,
 		}
+		if b := r.bucket; b != nil {
+			c.Done, c.Delivered, c.Lost, c.Phantom = true, b.verified.Load(), b.stale.Load(), b.wrong.Load()
+		}
+		return c
 	}
 	t := r.ledger.Tally()
 	return results.Checked{
 		Done: true, Sent: t.Sent, Acked: t.Acked, Delivered: t.Delivered, Lost: t.Lost, Duplicated: t.Duplicated,
-		Redelivered: t.Redelivered, Reordered: t.Reordered, Phantom: t.Phantom, Unanswered: t.Unanswered, Examples: t.Examples,
+		Redelivered: t.Redelivered, Reordered: t.Reordered + r.reordered.Load(), Phantom: t.Phantom,
+		Unanswered: t.Unanswered, Examples: t.Examples,
 	}
 }
 

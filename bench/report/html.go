@@ -157,7 +157,7 @@ func sectionOf(b results.Block, all map[string]drawing.Look) (section, error) {
 }
 
 func rowOf(b results.Block, f results.Figure) (tableRow, bool) {
-	row, some := tableRow{Name: f.Name, Better: f.Better.String(), Head: f.Key == b.Headline().Key}, false
+	row, some := tableRow{Name: b.NameOf(f), Better: f.Better.String(), Head: f.Key == b.Headline().Key}, false
 	for _, c := range b.Columns {
 		cell, ok := c.Cells[f.Key]
 		if !ok {

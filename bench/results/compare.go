@@ -29,6 +29,16 @@ type Block struct {
 	Doc      string // the workload's own line about itself
 	Note     string // what a reader has to know before comparing
 	Columns  []Column
+
+	operation string // see Run.Operation
+}
+
+// NameOf returns what a figure is called under this workload, like "get rate" instead of "publish rate".
+func (b Block) NameOf(f Figure) string {
+	if b.operation == "" {
+		return f.Name
+	}
+	return strings.Replace(f.Name, "publish", b.operation, 1)
 }
 
 // Column is one system under one workload. The first column is the one that ratios are of: Trunkline if it was measured.
@@ -131,6 +141,9 @@ func (c Comparison) block(workload string, files []*File) Block {
 			for _, r := range columns[k].Runs {
 				settings.add(r.Spec)
 				b.Doc = docOf(r.Spec)
+				if r.Operation != "" {
+					b.operation = r.Operation
+				}
 			}
 		}
 		if len(b.Columns) > 0 && len(columns) > 0 {

@@ -93,7 +93,7 @@ func (p *printer) block(b Block) {
 		if i > 0 {
 			p.line("")
 		}
-		p.band(band)
+		p.band(b, band)
 	}
 	for _, c := range b.Columns {
 		if c.NotMeasured != "" {
@@ -117,7 +117,7 @@ func bands(columns []Column) [][]Column {
 	return all
 }
 
-func (p *printer) band(columns []Column) {
+func (p *printer) band(b Block, columns []Column) {
 	head, rounds := pad("", nameWidth), pad("rounds that count", nameWidth)
 	for i, c := range columns {
 		width := peerWidth
@@ -130,7 +130,7 @@ func (p *printer) band(columns []Column) {
 	p.line("%s", head)
 	p.line("%s", rounds)
 	for _, f := range Figures() {
-		line, some := pad(f.Name, nameWidth), false
+		line, some := pad(b.NameOf(f), nameWidth), false
 		for i, c := range columns {
 			cell, ok := c.Cells[f.Key]
 			some = some || ok

@@ -106,16 +106,30 @@ func (m *measurement) system(ctx context.Context, s drivers.Selection, round int
 
 // able returns the workloads that a system can do, and says once why it cannot do others.
 func (m *measurement) able(s drivers.Selection) []*workload.Workload {
-	if s.Driver.Workers() {
-		return m.Workloads
+	return slices.DeleteFunc(slices.Clone(m.Workloads), func(w *workload.Workload) bool {
+		feature := needs(w)
+		if driver.Has(s.Driver, feature) {
+			return false
+		}
+		why := results.NotMeasured{System: s.String(), Why: "its driver has no " + string(feature)}
+		if !slices.Contains(m.file.NotMeasured, why) {
+			m.file.NotMeasured = append(m.file.NotMeasured, why)
+			m.Say("%s is not measured where a workload needs %s: its driver has none", s, feature)
+		}
+		return true
+	})
+}
+
+func needs(w *workload.Workload) driver.Feature {
+	switch {
+	case w.Operation != "":
+		return driver.Buckets
+	case w.KeyFilters:
+		return driver.KeyFilters
+	case w.Workers:
+		return driver.Workers
 	}
-	needs := func(w *workload.Workload) bool { return w.Workers }
-	why := results.NotMeasured{System: s.String(), Why: "its driver has no workers"}
-	if slices.ContainsFunc(m.Workloads, needs) && !slices.Contains(m.file.NotMeasured, why) {
-		m.file.NotMeasured = append(m.file.NotMeasured, why)
-		m.Say("%s is not measured where workers share a subscription: %s", s, why.Why)
-	}
-	return slices.DeleteFunc(slices.Clone(m.Workloads), needs)
+	return driver.Topics
 }
 
 func (m *measurement) skip(s drivers.Selection, err error) {

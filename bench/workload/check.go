@@ -73,6 +73,7 @@ func (w *Workload) check(p *problems) {
 	w.checkLoad(p)
 	w.checkBacklog(p)
 	w.checkWorkers(p)
+	w.checkKeys(p)
 	w.checkTimes(p)
 	w.checkFaults(p)
 }
@@ -157,6 +158,28 @@ func (w *Workload) checkWorkers(p *problems) {
 		p.add("workers", "there is no backlog for them: set consumerBacklogSizeGB to 0")
 	case w.Loop == Closed && w.MaxInFlight == 0:
 		p.add("maxInFlight", "must be set in a closed loop with workers: it bounds the messages that wait for one")
+	}
+}
+
+func (w *Workload) checkKeys(p *problems) {
+	key := "keyFilters"
+	if w.Operation != "" {
+		key = "operation"
+		oneOf(p, key, w.Operation, Put, Get)
+	} else if !w.KeyFilters {
+		return
+	}
+	switch {
+	case w.Topics != 1 || w.PartitionsPerTopic != 1:
+		p.add(key, "needs one topic of one partition")
+	case w.Workers || w.ConsumerBacklogSizeGB > 0 || len(w.Faults) > 0:
+		p.add(key, "cannot be combined with workers, a backlog or faults")
+	case w.KeyFilters && (w.SubscriptionsPerTopic != 1 || w.KeyDistributor != NoKey):
+		p.add("keyFilters", "needs one subscription, and chooses the keys itself, without a keyDistributor")
+	case w.Operation != "" && (w.SubscriptionsPerTopic != 0 || w.KeyDistributor == NoKey):
+		p.add(key, "needs a keyDistributor and no subscriptions")
+	case w.Operation != "":
+		between(p, "maxInFlight", w.MaxInFlight, 1, maxMembers)
 	}
 }
 

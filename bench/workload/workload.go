@@ -55,6 +55,12 @@ type Workload struct {
 	// Workers makes each subscription a work queue: its consumers are workers, each message goes to one of them, and is acknowledged for itself.
 	// In a closed loop a message then counts as in flight until a worker had it, so that jobs are published as fast as they are done.
 	Workers bool `yaml:"workers"`
+	// KeyFilters gives each consumer of the one subscription a key of its own, for which the system filters. The producers
+	// publish to all of these keys in turn.
+	KeyFilters bool `yaml:"keyFilters,omitempty"`
+	// Operation, if set, makes this a key/value workload. The topic is then a bucket in which all keys of KeyDistributor have a
+	// value of MessageSize bytes, and each producer is a client that puts or gets, with MaxInFlight calls at a time.
+	Operation Operation `yaml:"operation,omitempty"`
 	// Verify: false leaves out the check of every message. Default true. A workload without subscriptions is read back
 	// afterwards to be checked.
 	Verify *bool `yaml:"verify,omitempty"`
@@ -77,6 +83,15 @@ const (
 	NoKey         Keys = "NO_KEY"
 	KeyRoundRobin Keys = "KEY_ROUND_ROBIN" // one of 10 000 keys after the other
 	RandomNano    Keys = "RANDOM_NANO"     // one of 10 000 keys at random
+)
+
+// Operation is what the clients of a key/value workload do.
+type Operation string
+
+// The operations.
+const (
+	Put Operation = "put"
+	Get Operation = "get"
 )
 
 // Loop says when the next message is sent.

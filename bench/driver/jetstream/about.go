@@ -51,6 +51,8 @@ func (s *system) settings() []driver.Setting {
 			Why: fmt.Sprintf("nats.go's 500 is half as fast with fsync-always; %d for a worker", driver.Prefetch),
 		},
 		{Key: "consumer.heartbeat", Value: heartbeat.String(), Why: "a pull that died with a leader is noticed in 1 s, not 30 s"},
+		{Key: "consumer.filtered", Value: "ordered, in memory, one replica", Why: "the cheapest kind; only with key filters"},
+		{Key: "kv.get", Value: "direct, the default", Why: "any replica answers, so gets are not linearizable"},
 		{Key: "client.ping_interval", Value: "1s", Why: "a dead connection is noticed in 3 s, not 4 minutes"},
 	}
 	if s.certificate != "" {

@@ -58,6 +58,9 @@ type consumer struct {
 
 // Consumer begins to pull from every stream of a topic.
 func (s *system) Consumer(ctx context.Context, opts driver.ConsumerOptions) (driver.Consumer, error) {
+	if opts.Key != nil {
+		return s.subscriber(ctx, opts)
+	}
 	leaders, err := s.Leaders(ctx, opts.Topic)
 	if err != nil {
 		return nil, err

@@ -155,6 +155,9 @@ func (p *producer) prepare(ctx context.Context, m *driver.Message) *publish {
 	p.seq++
 	to := &publish{m: m, ctx: ctx, seq: p.seq, partition: p.partition(m)}
 	to.msg.Subject, to.msg.Data = subject(p.opts.Topic, to.partition), m.Payload
+	if p.opts.KeyFilters {
+		to.msg.Subject = keySubject(p.opts.Topic, to.partition, m.Key)
+	}
 	if p.opts.Retry {
 		to.began = time.Now()
 		to.msg.Header = nats.Header{jetstream.MsgIDHeader: {p.prefix + strconv.FormatUint(p.seq, 10)}}

@@ -54,6 +54,10 @@ func (s *system) createStream(ctx context.Context, t driver.Topic, p int) error 
 		Retention: jetstream.LimitsPolicy, Discard: jetstream.DiscardOld,
 		Storage: jetstream.FileStorage, Replicas: replicas, Duplicates: dedupWindow,
 	}
+	if t.KeyFilters {
+		cfg.Subjects = []string{keySubject(t.Name, p, []byte("*"))}
+		cfg.MaxConsumers = t.Members // the server's default is 1000
+	}
 	// Making the same stream twice is no error, so an answer that was lost may be asked for again.
 	err := persist(ctx, func(ctx context.Context) error { _, err := s.js.CreateStream(ctx, cfg); return err })
 	if err != nil {

@@ -126,6 +126,9 @@ type consumer struct {
 
 // Consumer joins a subscription with a client of its own.
 func (s *system) Consumer(ctx context.Context, opts driver.ConsumerOptions) (driver.Consumer, error) {
+	if opts.Key != nil {
+		return s.subscriber(ctx, opts)
+	}
 	k := new(consumer)
 	kind, loop := "consumer", k.consume
 	if opts.Worker {
