@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -43,10 +44,26 @@ type Credential struct {
 }
 
 // Rule grants a role to an identity. Topics and Subscription each hold a name, or a prefix followed by an asterisk.
+//
+// A rule to publish or consume may be limited by either KeyPrefix or ReplyPrefix, from cluster level 8 on. A prefix is
+// printable text of at most 512 bytes. It may contain "{identity}" once, which stands for the name of the identity that
+// has the rule, and must be followed by a character that names cannot contain: "presence/{identity}/".
+//
+// Such a rule allows publishing, readers, watches, gets, lists and leases within the prefix. A list, watch or filter that
+// is wider is narrowed to the permitted prefixes, as they are when its stream opens. A pattern with a "+" must begin with
+// a permitted prefix, and a reader of a topic that is not compacted needs [WithKeys]. Subscriptions must be named
+// IDENTITY.NAME, where NAME has no dot, so that no identity can skip the records of another. The rule allows nothing
+// else: no workers, dead letters, forwards or receipts, and no seeking or deleting of subscriptions.
 type Rule struct {
 	Role         protocol.Role
 	Topics       string // empty for cluster-wide roles
 	Subscription string // only for protocol.RoleConsume; empty matches all subscriptions
+	// KeyPrefix limits the rule to the keys that begin with it, and to the objects whose names do.
+	KeyPrefix string
+	// ReplyPrefix limits the rule to the records whose correlation IDs begin with it. A client that may consume its reply
+	// topic only with such a prefix uses it for [Client.Request], and can neither read nor redirect the replies to others.
+	// It does not apply to compacted topics.
+	ReplyPrefix string
 }
 
 // Quota limits the combined usage of an identity and the identities it owns. Zero means no limit.
@@ -93,6 +110,9 @@ type AccessAnswer struct {
 	Allowed  bool   // its rules allow the operation, whether or not access control is enabled
 	Reason   string // a human-readable explanation
 	On       bool   // access control is enabled
+	// If the identity has the role only for some prefixes, the following are the first of each kind, in sorted order.
+	KeyPrefix   string
+	ReplyPrefix string
 }
 
 // BrokerClients lists the clients that are connected to one broker.
@@ -193,6 +213,9 @@ func (a *Admin) ChangeIdentity(ctx context.Context, name string, change Identity
 		}
 		req.Add = append(req.Add, wire.Credential{Name: c.Name, Proof: c.Proof, Match: c.Match, ExpiresMillis: unixMillis(c.Expires)})
 	}
+	if slices.ContainsFunc(slices.Concat(change.Grant, change.Revoke), func(r Rule) bool { return r.KeyPrefix != "" && r.ReplyPrefix != "" }) {
+		return nil, fmt.Errorf("trunkline: change identity %q: a rule takes a key prefix or a reply prefix, but not both", name)
+	}
 	for _, r := range change.Grant {
 		req.Grant = append(req.Grant, wire.Rule(r))
 	}
@@ -236,6 +259,9 @@ func (a *Admin) changeIdentity(ctx context.Context, what string, c *wire.ChangeA
 			return new(identityOf(now)), nil
 		}
 	}
+	if refusesPrefix(c, err) {
+		err = protocol.Errorf(protocol.CodeUnsupported, "the broker's release has no rules with a prefix: upgrade all brokers")
+	}
 	if err == nil && resp.ChangeAccess == nil {
 		err = errEmptyResponse
 	}
@@ -243,6 +269,14 @@ func (a *Admin) changeIdentity(ctx context.Context, what string, c *wire.ChangeA
 		return nil, fmt.Errorf("trunkline: %s identity %q: %w", what, c.Identity, a.c.closedOr(err))
 	}
 	return new(identityOf(&resp.ChangeAccess.Identity)), nil
+}
+
+// refusesPrefix reports whether err comes from an older broker, which takes a rule's prefix for a part of its topics.
+func refusesPrefix(c *wire.ChangeAccess, err error) bool {
+	e, ok := errors.AsType[*protocol.Error](err)
+	return ok && e.Code == protocol.CodeInvalidName && slices.ContainsFunc(c.Grant, func(r wire.Rule) bool {
+		return r.Limited() && protocol.ValidPattern(r.Topics) && strings.HasPrefix(e.Message, fmt.Sprintf("%.64q", r.Target()))
+	})
 }
 
 // isApplied reports whether an identity, nil if there is none, is as a change leaves it.
@@ -309,10 +343,11 @@ func (a *Admin) SetStrict(ctx context.Context, on bool) error {
 }
 
 // ExplainAccess reports whether an identity may do what the rule describes, and why. The rule's Topics and Subscription
-// must be exact names, without asterisks. An empty identity means the client's own.
+// must be exact names, without asterisks. Without a prefix, the question is about all records of the topic. An empty
+// identity means the client's own.
 func (a *Admin) ExplainAccess(ctx context.Context, identity string, may Rule) (*AccessAnswer, error) {
 	resp, _, err := a.c.cluster.Do(ctx, &wire.Request{ExplainAccess: &wire.ExplainAccess{
-		Identity: identity, Role: may.Role, Topic: may.Topics, Subscription: may.Subscription,
+		Identity: identity, Role: may.Role, Topic: may.Topics, Subscription: may.Subscription, KeyPrefix: may.KeyPrefix, ReplyPrefix: may.ReplyPrefix,
 	}})
 	if err == nil && resp.ExplainAccess == nil {
 		err = errEmptyResponse

@@ -13,8 +13,8 @@ import (
 
 // The prefixes of the keys under which objects are stored. Both end with "/".
 const (
-	objectKeyPrefix = "$object/"
-	chunkKeyPrefix  = "$chunk/"
+	objectKeyPrefix = protocol.ObjectKeyPrefix
+	chunkKeyPrefix  = protocol.ChunkKeyPrefix
 )
 
 // reservedPrefix returns the reserved prefix that a key has, or "" if it has none.

@@ -80,10 +80,14 @@ func openReplies(ctx context.Context, c *Client, topic string) (*replyReader, er
 		return nil, err
 	}
 	in := &replyReader{partition: choosePartition(t), id: cryptorand.Text(), ended: make(chan struct{}), waiting: make(map[string]chan<- *Message)}
-	own := readerOption(func(c *consumeConfig) {
-		c.filters, c.optionalKeys = []wire.KeyFilter{{Kind: wire.FilterReply, Text: []byte(in.id)}}, true
-	})
-	if in.reader, err = c.Reader(ctx, topic, ReadPartitions(in.partition), StartAt(Latest()), own); err != nil {
+	if err = in.openReader(ctx, c, topic); errors.Is(err, ErrForbidden) { // the client may be limited to a reply prefix
+		may, unknown := c.Admin().ExplainAccess(ctx, "", Rule{Role: protocol.RoleConsume, Topics: topic})
+		if unknown == nil && may.ReplyPrefix != "" {
+			in.id = may.ReplyPrefix + in.id
+			err = in.openReader(ctx, c, topic)
+		}
+	}
+	if err != nil {
 		return nil, err
 	}
 	if !c.register(in, topic) {
@@ -91,6 +95,14 @@ func openReplies(ctx context.Context, c *Client, topic string) (*replyReader, er
 	}
 	go in.run(c)
 	return in, nil
+}
+
+func (in *replyReader) openReader(ctx context.Context, c *Client, topic string) (err error) {
+	own := readerOption(func(c *consumeConfig) {
+		c.filters, c.optionalKeys = []wire.KeyFilter{{Kind: wire.FilterReply, Text: []byte(in.id)}}, true
+	})
+	in.reader, err = c.Reader(ctx, topic, ReadPartitions(in.partition), StartAt(Latest()), own)
+	return err
 }
 
 // replyTopicError names what is missing when the reply topic may not be created. It may be there, unseen: who asks needs no right to manage it.

@@ -70,6 +70,19 @@ const Anonymous = "anonymous"
 // and allows it to publish to the topics that may receive receipts.
 const Receipts = "receipts"
 
+// IdentityPlaceholder, in the prefix of a rule, stands for the name of the identity that has the rule.
+const IdentityPlaceholder = "{identity}"
+
+// MaxRulePrefixBytes bounds the key prefix or reply prefix of a rule.
+const MaxRulePrefixBytes = 512
+
+// The keys that hold an object begin with one of these prefixes and the object's name. A right on a key prefix covers
+// the objects whose names begin with it.
+const (
+	ObjectKeyPrefix = "$object/"
+	ChunkKeyPrefix  = "$chunk/"
+)
+
 // ValidPattern reports whether s is a valid topic or subscription pattern for a rule: a name, a prefix followed by an
 // asterisk, or a lone asterisk, which matches everything.
 func ValidPattern(s string) bool {

@@ -153,6 +153,9 @@ func TestSpecMessages(t *testing.T) {
 			f := m.Field(i)
 			want = append(want, []string{fmt.Sprint(i), f.Name, wireType(f.Type)})
 		}
+		if m == reflect.TypeFor[wire.Rule]() { // its prefixes are encoded as part of Topics
+			want = want[:3]
+		}
 		for _, row := range table(t, text, mark) {
 			got = append(got, row[:3])
 		}

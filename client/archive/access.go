@@ -10,6 +10,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // AccessBackup is the access control configuration, as far as it was visible to the client that took the backup.
@@ -40,11 +41,16 @@ type CredentialBackup struct {
 
 func (c CredentialBackup) expired() bool { return !c.Expires.IsZero() && time.Until(c.Expires) <= 0 }
 
-// RuleBackup is a client.Rule in a backup.
+// RuleBackup is a client.Rule in a backup. Topics includes the rule's prefix, as [wire.Rule.Target] does, so that the
+// tools of earlier releases cannot restore the rule without it.
 type RuleBackup struct {
 	Role         protocol.Role `json:"role"`
 	Topics       string        `json:"topics,omitempty"`
 	Subscription string        `json:"subscription,omitempty"`
+}
+
+func (b RuleBackup) rule() client.Rule {
+	return client.Rule(wire.ParseRule(b.Role, b.Topics, b.Subscription))
 }
 
 // QuotaBackup is a client.Quota in a backup.
@@ -82,7 +88,7 @@ func takeAccess(ctx context.Context, a *client.Admin) (*AccessBackup, error) {
 			one.Credentials = append(one.Credentials, CredentialBackup(c))
 		}
 		for _, r := range id.Rules {
-			one.Rules = append(one.Rules, RuleBackup(r))
+			one.Rules = append(one.Rules, RuleBackup{Role: r.Role, Topics: wire.Rule(r).Target(), Subscription: r.Subscription})
 		}
 		b.Identities = append(b.Identities, one)
 	}
@@ -141,7 +147,7 @@ func (b *IdentityBackup) restore(ctx context.Context, a *client.Admin, taken map
 		return err
 	default:
 		r.Present = append(r.Present, b.Name)
-		if slices.ContainsFunc(b.Rules, func(rule RuleBackup) bool { return !slices.Contains(now.Rules, client.Rule(rule)) }) {
+		if slices.ContainsFunc(b.Rules, func(rule RuleBackup) bool { return !slices.Contains(now.Rules, rule.rule()) }) {
 			r.Fewer = append(r.Fewer, b.Name)
 		}
 	}
@@ -165,7 +171,7 @@ func (b *IdentityBackup) change() client.IdentityChange {
 		}
 	}
 	for _, rule := range b.Rules {
-		c.Grant = append(c.Grant, client.Rule(rule))
+		c.Grant = append(c.Grant, rule.rule())
 	}
 	return c
 }

@@ -24,6 +24,7 @@ func accessCommand(contextFile *string) *cobra.Command {
 		Example: `  trunkline access create billing
   trunkline access add-token billing >billing.token
   trunkline access grant billing consume 'calls.*' --subscription billing
+  trunkline access grant ann publish presence --key-prefix '{identity}/'
   trunkline access explain billing publish calls.eu
   trunkline access clients --unknown    # who would be cut off
   trunkline access on`,
@@ -174,6 +175,8 @@ type ruleRow struct {
 	Role         string `json:"role"`
 	Topics       string `json:"topics,omitempty"`
 	Subscription string `json:"subscription,omitempty"`
+	KeyPrefix    string `json:"key_prefix,omitempty"`
+	ReplyPrefix  string `json:"reply_prefix,omitempty"`
 }
 
 type quotaRow struct { // 0: no limit
@@ -194,7 +197,7 @@ func newIdentityRow(id client.Identity) identityRow {
 		r.Credentials = append(r.Credentials, row)
 	}
 	for _, rule := range id.Rules {
-		r.Rules = append(r.Rules, ruleRow{Role: rule.Role.String(), Topics: rule.Topics, Subscription: rule.Subscription})
+		r.Rules = append(r.Rules, ruleRow{rule.Role.String(), rule.Topics, rule.Subscription, rule.KeyPrefix, rule.ReplyPrefix})
 	}
 	return r
 }
@@ -256,7 +259,29 @@ func ruleText(r client.Rule) string {
 	if r.Subscription != "" {
 		text += " --subscription " + quotePattern(r.Subscription)
 	}
+	if r.KeyPrefix != "" {
+		text += " --key-prefix " + quotePrefix(r.KeyPrefix)
+	}
+	if r.ReplyPrefix != "" {
+		text += " --reply-prefix " + quotePrefix(r.ReplyPrefix)
+	}
 	return text
+}
+
+// quotePrefix quotes the prefix of a rule for a shell.
+func quotePrefix(prefix string) string {
+	return "'" + strings.ReplaceAll(printable(prefix), "'", `'\''`) + "'"
+}
+
+// permittedRecords says to which records a rule is limited.
+func permittedRecords(r client.Rule) string {
+	switch {
+	case r.KeyPrefix != "":
+		return "key prefix " + quotePrefix(r.KeyPrefix)
+	case r.ReplyPrefix != "":
+		return "reply prefix " + quotePrefix(r.ReplyPrefix)
+	}
+	return "-"
 }
 
 // quotePattern keeps the shell from expanding a star.
@@ -311,8 +336,8 @@ func printIdentity(w io.Writer, id *client.Identity) error {
 		return err
 	}
 	text.WriteString("\n")
-	if err := table(&text, "ROLE\tTOPICS\tSUBSCRIPTION", id.Rules, func(r client.Rule) string {
-		return fmt.Sprintf("%s\t%s\t%s", r.Role, cmp.Or(r.Topics, "-"), cmp.Or(r.Subscription, "-"))
+	if err := table(&text, "ROLE\tTOPICS\tSUBSCRIPTION\tLIMITED TO", id.Rules, func(r client.Rule) string {
+		return fmt.Sprintf("%s\t%s\t%s\t%s", r.Role, cmp.Or(r.Topics, "-"), cmp.Or(r.Subscription, "-"), permittedRecords(r))
 	}); err != nil {
 		return err
 	}

@@ -28,12 +28,15 @@ const rolesText = `The roles are:
 
 TOPICS and NAMES are each a name, or a quoted prefix followed by *.
 
+--key-prefix limits publish or consume to the keys and objects whose names begin with a text. On a reply topic, --reply-prefix limits them to the correlation IDs that do, so that a caller reads only its own replies. In both, {identity} stands for the identity's name, as in 'presence/{identity}/'.
+Such a rule allows only subscriptions named IDENTITY.NAME, and no workers, dead letters, forwards, receipts or seeking.
+
 A worker also needs publish on its dead-letter topic, and on topics that it forwards or replies to. A client that makes requests needs consume on the topic replies.
 Receipts go only to topics to which the identity receipts may publish.`
 
 // ruleCommand is a command with the arguments of a rule.
 func ruleCommand(contextFile *string, use, short string, run func(*cobra.Command, string, client.Rule) error) *cobra.Command {
-	var subscription string
+	var subscription, keyPrefix, replyPrefix string
 	cmd := &cobra.Command{
 		Use: use + " IDENTITY ROLE [TOPICS]", Short: short, Long: short + ".\n\n" + rolesText, Args: cobra.MinimumNArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -44,10 +47,17 @@ func ruleCommand(contextFile *string, use, short string, run func(*cobra.Command
 			if rule.Subscription = subscription; subscription != "" && rule.Role != protocol.RoleConsume {
 				return fmt.Errorf("--subscription applies to the role consume, not to %s", rule.Role)
 			}
+			rule.KeyPrefix, rule.ReplyPrefix = keyPrefix, replyPrefix
+			if err := checkPrefixFlags(cmd, rule.Role); err != nil {
+				return err
+			}
 			return run(cmd, args[0], rule)
 		},
 	}
 	cmd.Flags().StringVar(&subscription, "subscription", "", "limit the role consume to these subscriptions: a name or a prefix followed by * (default: all)")
+	cmd.Flags().StringVar(&keyPrefix, "key-prefix", "", "limit publish or consume to the keys and objects whose names begin with this text (default: all)")
+	cmd.Flags().StringVar(&replyPrefix, "reply-prefix", "", "limit publish or consume to the replies whose correlation IDs begin with this text (default: all)")
+	cmd.MarkFlagsMutuallyExclusive("key-prefix", "reply-prefix")
 	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		switch len(args) {
 		case 0:
@@ -60,6 +70,27 @@ func ruleCommand(contextFile *string, use, short string, run func(*cobra.Command
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
 	return cmd
+}
+
+// checkPrefixFlags also refuses an empty prefix, because an unset shell variable would otherwise grant the whole topic.
+func checkPrefixFlags(cmd *cobra.Command, role protocol.Role) error {
+	for _, name := range []string{"key-prefix", "reply-prefix"} {
+		switch flag := cmd.Flags().Lookup(name); {
+		case !flag.Changed:
+		case role != protocol.RolePublish && role != protocol.RoleConsume:
+			return fmt.Errorf("--%s applies to the roles publish and consume, not to %s", name, role)
+		case flag.Value.String() == "":
+			return fmt.Errorf("--%s is empty: leave it out if you mean all records", name)
+		}
+	}
+	return nil
+}
+
+// withIdentityName replaces the placeholder in a rule's prefix, which a question about access takes literally.
+func withIdentityName(rule client.Rule, identity string) client.Rule {
+	rule.KeyPrefix = strings.Replace(rule.KeyPrefix, protocol.IdentityPlaceholder, identity, 1)
+	rule.ReplyPrefix = strings.Replace(rule.ReplyPrefix, protocol.IdentityPlaceholder, identity, 1)
+	return rule
 }
 
 // parseRule reads IDENTITY ROLE [TOPICS] and names the usual mistakes.
@@ -140,10 +171,29 @@ func accessGrant(contextFile *string) *cobra.Command {
 			if _, err := a.ChangeIdentity(ctx, identity, client.IdentityChange{Grant: []client.Rule{rule}}); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s may %s\n", identity, ruleText(rule))
-			return err
+			if _, err := fmt.Fprintf(cmd.OutOrStdout(), "%s may %s\n", identity, ruleText(rule)); err != nil {
+				return err
+			}
+			return noteIneffectivePrefix(ctx, cmd, a, identity, rule)
 		})
 	})
+}
+
+// noteIneffectivePrefix says if the prefix of a new rule is unlikely to do what the operator wants.
+func noteIneffectivePrefix(ctx context.Context, cmd *cobra.Command, a *client.Admin, identity string, rule client.Rule) error {
+	if rule.KeyPrefix == "" && rule.ReplyPrefix == "" || rule.Topics == "*" {
+		return nil
+	}
+	if rule.KeyPrefix != "" && rule.Topics == client.DefaultReplyTopic {
+		_, err := fmt.Fprintln(cmd.ErrOrStderr(), "replies are selected by correlation ID, not by key: did you mean --reply-prefix?")
+		return err
+	}
+	whole, err := a.ExplainAccess(ctx, identity, client.Rule{Role: rule.Role, Topics: strings.TrimSuffix(rule.Topics, "*")})
+	if err != nil || !whole.Allowed {
+		return err
+	}
+	_, err = fmt.Fprintf(cmd.ErrOrStderr(), "other rules allow more than this prefix: %s\n", whole.Reason)
+	return err
 }
 
 func accessRevoke(contextFile *string) *cobra.Command {
@@ -170,7 +220,7 @@ func noteOverlappingRules(ctx context.Context, cmd *cobra.Command, a *client.Adm
 	if !rule.Role.OnCluster() && rule.Topics == "" {
 		return nil
 	}
-	still, err := a.ExplainAccess(ctx, id.Name, rule)
+	still, err := a.ExplainAccess(ctx, id.Name, withIdentityName(rule, id.Name))
 	if err != nil || !still.Allowed {
 		return err
 	}
@@ -192,7 +242,7 @@ func noSuchRule(ctx context.Context, a *client.Admin, identity string, rule clie
 		return fmt.Errorf("%s has no rules", identity)
 	}
 	slices.SortStableFunc(like, func(x, y client.Rule) int {
-		return editDistance(x.Topics, rule.Topics) - editDistance(y.Topics, rule.Topics)
+		return editDistance(ruleText(x), ruleText(rule)) - editDistance(ruleText(y), ruleText(rule))
 	})
 	return fmt.Errorf("%s has no rule %s; it has: %s", identity, ruleText(rule), summariseRules(like))
 }
@@ -210,7 +260,7 @@ func accessExplain(contextFile *string) *cobra.Command {
 			if err := checkTopics(ctx, cmd, a, rule.Topics); err != nil {
 				return err
 			}
-			answer, err := a.ExplainAccess(ctx, identity, rule)
+			answer, err := a.ExplainAccess(ctx, identity, withIdentityName(rule, identity))
 			if err != nil {
 				return err
 			}

@@ -204,3 +204,24 @@ func TestQuotaHint(t *testing.T) {
 	mustRun(t, "access quota me --records 50")
 	require.ErrorContains(t, addQuotaHint(t.Context(), a, "invoices", errStuck), "a quota may be throttling this client (me: 50 records/s)")
 }
+
+func TestRulesWithAPrefix(t *testing.T) {
+	newAccessFixture(t)
+	const rule = "billing publish invoices --key-prefix 'eu/{identity}/'"
+	out, notes := mustRun(t, "access grant "+rule)
+	require.Equal(t, "billing may publish invoices --key-prefix 'eu/{identity}/'\n", out)
+	require.Empty(t, notes)
+	out, _ = mustRun(t, "access show billing")
+	require.Contains(t, out, "key prefix 'eu/{identity}/'")
+	mustRun(t, "access explain billing publish invoices --key-prefix eu/billing/7")
+	for line, want := range map[string]string{
+		"access explain billing publish invoices":               "",
+		"access grant billing publish invoices --key-prefix=":   "is empty",
+		"access grant billing manage invoices --key-prefix eu/": "not to manage",
+		"access revoke billing publish invoices":                "it has: publish invoices --key-prefix",
+	} {
+		_, _, err := command(t, "", arguments(line)...)
+		require.ErrorContains(t, err, want, line)
+	}
+	mustRun(t, "access revoke "+rule)
+}

@@ -9,7 +9,7 @@ import (
 
 // grant proposes a client's lease. The commit confirms the leadership.
 func (l *leader) grant(s *Stream, r request) {
-	e, err := l.leases.beginGrant(keyindex.Lease{ID: r.Lease, TTLMillis: r.TTLMillis, Owner: s.client.Account})
+	e, err := l.leases.beginGrant(keyindex.Lease{ID: r.Lease, TTLMillis: r.TTLMillis, Owner: s.leaseUser(&r).owner})
 	if err != nil {
 		r.err = err
 		s.awaitRound(&r)
@@ -24,7 +24,7 @@ func (l *leader) grant(s *Stream, r request) {
 
 // revoke proposes the end of a client's lease. If that fails and the client does not retry, the lease expires.
 func (l *leader) revoke(s *Stream, r request) {
-	e, final, err := l.leases.beginRevoke(r.Lease, &s.client)
+	e, final, err := l.leases.beginRevoke(r.Lease, s.leaseUser(&r))
 	if e == nil {
 		r.err = err
 		s.awaitRound(&r)

@@ -2,6 +2,7 @@ package keyserver
 
 import (
 	"container/heap"
+	"strings"
 	"sync"
 	"time"
 
@@ -34,12 +35,19 @@ func (e *lease) ttl() time.Duration {
 	return injectEarlyExpiry(time.Duration(e.TTLMillis) * time.Millisecond)
 }
 
+// leaseUser is the client of one operation on a lease; see [Client].
+type leaseUser struct {
+	owner        string
+	all, limited bool
+}
+
 // usableBy returns why a client may not renew or revoke the lease.
-func (e *lease) usableBy(c *Client) error {
-	if e.Owner == "" || c.AnyLease || e.Owner == c.Account {
+func (e *lease) usableBy(c leaseUser) error {
+	account, _, _ := strings.Cut(e.Owner, "/")
+	if e.Owner == c.owner || !c.limited && (e.Owner == "" || c.all || account == c.owner) {
 		return nil
 	}
-	return protocol.Errorf(protocol.CodeForbidden, "the lease belongs to another account")
+	return protocol.Errorf(protocol.CodeForbidden, "the lease belongs to another account or identity")
 }
 
 // leaseTable holds the timers of one partition's leases.
@@ -93,7 +101,7 @@ func (t *leaseTable) load(leases []keyindex.Lease) {
 }
 
 // renew restarts the timer of a lease. The outcome holds only if the leadership is confirmed afterwards.
-func (t *leaseTable) renew(id protocol.LeaseID, c *Client) error {
+func (t *leaseTable) renew(id protocol.LeaseID, c leaseUser) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	e := t.byID[id]
@@ -139,7 +147,7 @@ func (t *leaseTable) endGrant(e *lease, uncertain bool) {
 
 // beginRevoke refuses further renewals of a lease, and returns nil if there is none. The revocation is final unless a
 // grant is in flight, which could overtake it.
-func (t *leaseTable) beginRevoke(id protocol.LeaseID, c *Client) (e *lease, final bool, err error) {
+func (t *leaseTable) beginRevoke(id protocol.LeaseID, c leaseUser) (e *lease, final bool, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if e = t.byID[id]; e == nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trunkline/trunkline/internal/keyindex"
+	"github.com/trunkline/trunkline/internal/keyscope"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -125,13 +126,16 @@ func (m *Manager) leader(tp protocol.TopicPartition, p Partition, lost <-chan st
 type Client struct {
 	// Account owns the leases that the client grants. A lease without an owner may be used by every client.
 	Account string
+	// LimitedOwner replaces Account while Authorize returns a scope. The client may then use only the leases of exactly
+	// this owner. It is Account, a slash and more text, so that the account's other clients may use those leases too.
+	LimitedOwner string
 	// AnyLease lets the client renew and revoke the leases of other accounts.
 	AnyLease bool
 	// Budget bounds the unanswered reads of all streams that share it. If it is nil, the stream has its own.
 	Budget *Budget
-	// Authorize returns why a request is refused, or nil. A read is checked just before its data is read. Both goroutines
-	// of the stream call it.
-	Authorize func(*wire.KeyRequest) error
+	// Authorize returns why a request is refused, or else the keys to which it is limited, nil for all. A read is checked
+	// just before its data is read. Both goroutines of the stream call it.
+	Authorize func(*wire.KeyRequest) (*keyscope.Scope, error)
 	// Charge counts the bytes of gets and lists against a quota, and returns how long further ones must wait. It is
 	// called again, with 0, after that time. Operations on leases never wait for it.
 	Charge func(bytes int) time.Duration

@@ -161,8 +161,10 @@ func (s *Stream) answerReads(v *keyindex.View, sink Sink, answered *load) (err e
 		if s.leader == nil && r.MinRevision > protocol.Revision(v.Next) && s.postpone(v, r) {
 			continue
 		}
+		var permitted wire.KeyRequest
+		var resume []byte
 		if r.err == nil {
-			r.err = s.authorize(&r.KeyRequest)
+			permitted, resume, r.err = s.authorizeRead(&r.KeyRequest)
 		}
 		s.begin(v, r)
 		read := 1
@@ -171,7 +173,10 @@ func (s *Stream) answerReads(v *keyindex.View, sink Sink, answered *load) (err e
 		case r.Op == wire.KeyGet:
 			err = get(v, r.Key, &s.response)
 		default:
-			read, err = list(v, &r.KeyRequest, &s.response)
+			read, err = list(v, &permitted, &s.response)
+			if !s.response.More && resume != nil {
+				s.response.More, s.response.Resume = true, resume
+			}
 		}
 		if err != nil {
 			return err
@@ -188,6 +193,15 @@ func (s *Stream) answerReads(v *keyindex.View, sink Sink, answered *load) (err e
 	s.m.metrics.bytes.Add(float64(bytes))
 	s.charge(bytes)
 	return nil
+}
+
+// authorizeRead returns the part of a read that the client may make; see keyscope.Scope.Read.
+func (s *Stream) authorizeRead(m *wire.KeyRequest) (permitted wire.KeyRequest, resume []byte, err error) {
+	scope, err := s.authorize(m)
+	if err != nil || scope == nil {
+		return *m, nil, err
+	}
+	return scope.Read(*m)
 }
 
 // postpone keeps a read for when the replica has caught up. If it has waited too long, postpone fails it instead.

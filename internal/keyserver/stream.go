@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/keyscope"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -31,6 +32,7 @@ type request struct {
 	read     bool      // it counts against maxReads, and otherwise against maxOthers
 	err      error     // why it fails, if that is known before Fill
 	deadline time.Time // when a read stops waiting for its MinRevision
+	limited  bool      // the client is limited to prefixes; set only for operations on leases
 }
 
 func (r *request) size() int { return requestBytes + len(r.Key) + len(r.From) }
@@ -83,7 +85,9 @@ func (s *Stream) Request(ctx context.Context, m *wire.KeyRequest) error {
 	r := request{KeyRequest: *m, err: s.check(m)}
 	r.read = r.err == nil && (m.Op == wire.KeyGet || m.Op == wire.KeyList)
 	if r.err == nil && !r.read {
-		r.err = s.authorize(m)
+		var scope *keyscope.Scope
+		scope, r.err = s.authorize(m)
+		r.limited = scope != nil
 	}
 	if err := s.admit(ctx, &r); err != nil {
 		return err
@@ -98,7 +102,7 @@ func (s *Stream) Request(ctx context.Context, m *wire.KeyRequest) error {
 	case r.Op == wire.LeaseRevoke:
 		s.leader.revoke(s, r)
 	default:
-		r.err = s.leader.leases.renew(r.Lease, &s.client)
+		r.err = s.leader.leases.renew(r.Lease, s.leaseUser(&r))
 		s.awaitRound(&r)
 	}
 	return nil
@@ -130,11 +134,18 @@ func (s *Stream) check(m *wire.KeyRequest) error {
 	return nil
 }
 
-func (s *Stream) authorize(m *wire.KeyRequest) error {
+func (s *Stream) authorize(m *wire.KeyRequest) (*keyscope.Scope, error) {
 	if s.client.Authorize == nil {
-		return nil
+		return nil, nil //nolint:nilnil // a nil scope is the whole topic
 	}
 	return s.client.Authorize(m)
+}
+
+func (s *Stream) leaseUser(r *request) leaseUser {
+	if r.limited {
+		return leaseUser{owner: s.client.LimitedOwner, limited: true}
+	}
+	return leaseUser{owner: s.client.Account, all: s.client.AnyLease}
 }
 
 // admit counts r against the stream's bounds. It turns a read that does not fit into a refusal.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/internal/keyscope"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -285,7 +286,7 @@ func TestAQuotaDelaysReadsButNotRenewals(t *testing.T) {
 func TestAReadIsAuthorisedWhenItIsAnswered(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		var refusal error
-		c := w.openStalled(wire.KeyOpen{}, Client{Authorize: func(*wire.KeyRequest) error { return refusal }})
+		c := w.openStalled(wire.KeyOpen{}, Client{Authorize: func(*wire.KeyRequest) (*keyscope.Scope, error) { return nil, refusal }})
 		c.send(getOf("k"))
 		refusal = protocol.ErrForbidden
 		w.put("k", "secret", attr.KeyOptions{})

@@ -1,6 +1,8 @@
 package wire
 
 import (
+	"strings"
+
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/internal/mpack"
 )
@@ -46,6 +48,48 @@ type Rule struct {
 	Role         protocol.Role
 	Topics       string // a name, or a prefix followed by an asterisk; empty for cluster-wide roles
 	Subscription string // a pattern like Topics, only for RoleConsume; empty matches all
+
+	// From level 8 on, at most one of the following may limit RolePublish or RoleConsume. See [Rule.Target] for their encoding.
+
+	KeyPrefix   string // only the records whose keys begin with this text
+	ReplyPrefix string // only the records whose correlation IDs begin with this text
+}
+
+// The marks between the topics and the prefix of a target. A topic pattern cannot contain them.
+const (
+	keyMark   = ":key="
+	replyMark = ":reply="
+)
+
+// Limited reports whether the rule has a prefix.
+func (m Rule) Limited() bool { return m.KeyPrefix != "" || m.ReplyPrefix != "" }
+
+// Target returns the topics and the prefix as one text, such as "presence:key=ann/" or "replies:reply=ann/". They are
+// encoded in this form because earlier releases drop unknown fields, which would widen the rule. Instead, their clients
+// show the whole text and write it back unchanged, and their brokers refuse it.
+func (m Rule) Target() string {
+	switch {
+	case m.KeyPrefix != "":
+		return m.Topics + keyMark + m.KeyPrefix
+	case m.ReplyPrefix != "":
+		return m.Topics + replyMark + m.ReplyPrefix
+	}
+	return m.Topics
+}
+
+// ParseRule returns the rule that has a [Rule.Target]. A malformed target stays in Topics, where it matches no topic.
+func ParseRule(role protocol.Role, target, subscription string) Rule {
+	r := Rule{Role: role, Topics: target, Subscription: subscription}
+	i := strings.IndexByte(target, ':')
+	if i < 0 {
+		return r
+	}
+	if prefix, ok := strings.CutPrefix(target[i:], keyMark); ok && prefix != "" {
+		r.Topics, r.KeyPrefix = target[:i], prefix
+	} else if prefix, ok := strings.CutPrefix(target[i:], replyMark); ok && prefix != "" {
+		r.Topics, r.ReplyPrefix = target[:i], prefix
+	}
+	return r
 }
 
 // Quota limits the combined usage of an identity and the identities it owns. Zero means no limit.
@@ -126,6 +170,9 @@ type ExplainAccess struct {
 	Role         protocol.Role
 	Topic        string
 	Subscription string
+	// The following limit the question to the keys or correlation IDs with a prefix. They are encoded only if one is set.
+	KeyPrefix   string
+	ReplyPrefix string
 }
 
 // AccessExplained is the response to [ExplainAccess].
@@ -134,6 +181,10 @@ type AccessExplained struct {
 	Allowed  bool   // the identity's rules allow the operation
 	Reason   string // a human-readable explanation
 	On       bool   // access control is enabled, so anything that no rule allows is denied
+	// If the identity has the role only for some prefixes, the following are the first of each kind, in sorted order. They
+	// are encoded only if one is set.
+	KeyPrefix   string
+	ReplyPrefix string
 }
 
 // ListClients requests the clients that are connected to the addressed broker.
@@ -204,8 +255,12 @@ func (m *Credential) fields(c *mpack.Codec) {
 
 func (m *Rule) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Role)
-	c.String(&m.Topics)
+	target := m.Target()
+	c.String(&target)
 	c.String(&m.Subscription)
+	if c.Reading() {
+		*m = ParseRule(m.Role, target, m.Subscription)
+	}
 }
 
 func (m *Quota) fields(c *mpack.Codec) {
@@ -277,6 +332,14 @@ func (m *ExplainAccess) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Role)
 	c.String(&m.Topic)
 	c.String(&m.Subscription)
+	optionalPrefixes(c, &m.KeyPrefix, &m.ReplyPrefix)
+}
+
+func optionalPrefixes(c *mpack.Codec, key, reply *string) {
+	if c.Reading() || *key != "" || *reply != "" {
+		c.String(key)
+		c.String(reply)
+	}
 }
 
 func (m *AccessExplained) fields(c *mpack.Codec) {
@@ -284,6 +347,7 @@ func (m *AccessExplained) fields(c *mpack.Codec) {
 	c.Bool(&m.Allowed)
 	c.String(&m.Reason)
 	c.Bool(&m.On)
+	optionalPrefixes(c, &m.KeyPrefix, &m.ReplyPrefix)
 }
 
 func (m *ListClients) fields(c *mpack.Codec) {

@@ -93,12 +93,20 @@ func variants[T any](name string, kind protocol.Kind) []sample {
 	return all
 }
 
+// encodedFields returns how many fields a struct has on the wire. The prefixes of a rule are part of its Topics there.
+func encodedFields(t reflect.Type) int {
+	if t == reflect.TypeFor[Rule]() {
+		return 3
+	}
+	return t.NumField()
+}
+
 // fill sets v to a value that is not zero. Numbers take each encoded width in turn.
 func fill(v reflect.Value, name string, n *int) {
 	*n++
 	switch v.Kind() {
 	case reflect.Struct:
-		for i := range v.NumField() {
+		for i := range encodedFields(v.Type()) {
 			fill(v.Field(i), v.Type().Field(i).Name, n)
 		}
 	case reflect.Pointer:

@@ -49,8 +49,12 @@ func TestRoundTrip(t *testing.T) {
 func draw(t *rapid.T, v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Struct:
-		for i := range v.NumField() {
+		for i := range encodedFields(v.Type()) {
 			draw(t, v.Field(i))
+		}
+		if r, ok := v.Addr().Interface().(*Rule); ok {
+			target := rapid.StringMatching(`[a-z*]*(:key=|:reply=|:)?.*`).Draw(t, "target")
+			*r = ParseRule(r.Role, target, r.Subscription)
 		}
 	case reflect.Pointer:
 		if rapid.Bool().Draw(t, "set") {

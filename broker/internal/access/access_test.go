@@ -86,7 +86,7 @@ func TestRulesAgainstTheirWords(t *testing.T) {
 			}
 			rules = append(rules, r)
 		}
-		rights := newRights(rules)
+		rights := newRights("", rules)
 		for range 10 {
 			role, topic, subscription := protocol.RolePublish+protocol.Role(random.IntN(3)), word(), word()
 			sees, may := false, false
@@ -292,7 +292,7 @@ func BenchmarkMay(b *testing.B) {
 		for i := range n {
 			rules = append(rules, wire.Rule{Role: protocol.RolePublish, Topics: fmt.Sprintf("calls.region-%04d.*", i)})
 		}
-		rights := newRights(rules)
+		rights := newRights("", rules)
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
 			for b.Loop() {
 				if !rights.May(protocol.RolePublish, "calls.region-0000.in", "") {

@@ -10,6 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/trunkline/trunkline/internal/keyscope"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -190,6 +191,9 @@ func (t *Table) checkChange(by *Caller, c *wire.ChangeAccess, old *Record) error
 	case !protocol.ValidName(c.Identity):
 		return protocol.Errorf(protocol.CodeInvalidName, "%.64q is not a valid identity name: 1 to %d letters, digits, '.', '_' and '-'", c.Identity,
 			protocol.MaxNameBytes)
+	case !t.delegation && slices.ContainsFunc(c.Grant, wire.Rule.Limited): // both came with the same level
+		return protocol.Errorf(protocol.CodeUnsupported, "rules with a prefix need level 8: once all brokers run this release, run "+
+			"`trunkline cluster finalize`")
 	case t.supervises(by, c, old):
 		return nil
 	case !by.Rights.manages(c.Identity):
@@ -259,6 +263,11 @@ func changeRules(rules []wire.Rule, c *wire.ChangeAccess) ([]wire.Rule, error) {
 	for _, r := range c.Grant {
 		if err := checkRule(r); err != nil {
 			return nil, err
+		}
+		if r.Limited() {
+			if err := (keyscope.Rule{Rule: r, Identity: c.Identity}).Validate(); err != nil {
+				return nil, err
+			}
 		}
 		if !slices.Contains(rules, r) {
 			rules = append(rules, r)

@@ -182,7 +182,7 @@ func (t *Table) evaluate(before *Table) {
 		if before != nil && before.rights[r.Name] != nil && slices.Equal(before.rights[r.Name].rules, rules) {
 			t.rights[r.Name] = before.rights[r.Name]
 		} else {
-			t.rights[r.Name] = newRights(rules)
+			t.rights[r.Name] = newRights(r.Name, rules)
 		}
 		return old == nil || slices.ContainsFunc(rules, func(rule wire.Rule) bool {
 			return !old.covers(rule) && (rule.Role == protocol.RoleManage || rule.Role == protocol.RoleAdminister)
@@ -284,7 +284,7 @@ func (t *Table) UnrecordedGrants() (changes []wire.ChangeAccess) {
 		if !ok {
 			continue
 		}
-		rights, c := newRights(creator.Rules), wire.ChangeAccess{Identity: r.Name}
+		rights, c := newRights(creator.Name, creator.Rules), wire.ChangeAccess{Identity: r.Name}
 		for i, rule := range r.Rules {
 			if recordedGrantor(&r.Identity, i).Name == "" && !rights.covers(rule) {
 				c.Grant = append(c.Grant, rule)

@@ -27,7 +27,7 @@ func (s Inventory) space(partitions int, c wire.TopicConfig) Space {
 
 // UsedBy returns the space of the topics that an account manages, even while the account is suspended.
 func (s Inventory) UsedBy(account *Record) (all Space) {
-	rights := newRights(account.Rules)
+	rights := newRights(account.Name, account.Rules)
 	for i := range s.Topics {
 		if t := &s.Topics[i]; rights.May(protocol.RoleManage, t.Name, "") {
 			one := s.space(len(t.Partitions), t.Config)

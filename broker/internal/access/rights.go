@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/trunkline/trunkline/internal/keyscope"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -17,14 +18,21 @@ type Rights struct {
 	observes bool
 	topics   map[string][]wire.Rule // rules on topics by their pattern without its star
 	lengths  []int                  // of the beginnings in topics that patterns with a star name, ascending, each once
+	// limited holds the rules with a prefix. In topics they have no role, so they make a topic visible but allow nothing.
+	limited []keyscope.Rule
 }
 
 // everything is the rights of everybody while access control is off, and of administrators.
 var everything = &Rights{all: true, observes: true}
 
-func newRights(rules []wire.Rule) *Rights {
+// newRights returns the rights that rules give to an identity.
+func newRights(identity string, rules []wire.Rule) *Rights {
 	r := &Rights{rules: rules, topics: map[string][]wire.Rule{}}
 	for _, rule := range rules {
+		if rule.Limited() {
+			r.limited = append(r.limited, keyscope.Rule{Rule: rule, Identity: identity})
+			rule.Role = 0
+		}
 		switch rule.Role {
 		case protocol.RoleAdminister:
 			return &Rights{rules: rules, all: true, observes: true}
@@ -46,13 +54,16 @@ func newRights(rules []wire.Rule) *Rights {
 // union returns the rights to do what any of all allows.
 func union(all []*Rights) *Rights {
 	var rules []wire.Rule
+	var limited []keyscope.Rule
 	for _, r := range all {
 		if r.all {
 			return r
 		}
-		rules = append(rules, r.rules...)
+		rules, limited = append(rules, r.rules...), append(limited, r.limited...)
 	}
-	return newRights(rules)
+	u := newRights("", rules)
+	u.limited = limited // each keeps its own identity
+	return u
 }
 
 // All reports whether everything is allowed.
@@ -61,9 +72,9 @@ func (r *Rights) All() bool { return r.all }
 // Observes reports whether the whole cluster may be seen.
 func (r *Rights) Observes() bool { return r.observes }
 
-// Publishes reports whether there is any topic that may be published to.
+// Publishes reports whether there is any topic that may be published to, if only with some keys.
 func (r *Rights) Publishes() bool {
-	if r.all {
+	if r.all || slices.ContainsFunc(r.limited, func(rule keyscope.Rule) bool { return rule.Role == protocol.RolePublish }) {
 		return true
 	}
 	for _, rules := range r.topics {
@@ -75,9 +86,13 @@ func (r *Rights) Publishes() bool {
 }
 
 // May reports whether a role is had on a topic and, with RoleConsume, for a subscription; "": reading without one.
+// It ignores the rules with a prefix.
 func (r *Rights) May(role protocol.Role, topic, subscription string) bool {
 	return r.all || r.find(topic, func(rule wire.Rule) bool { return allows(rule, role, subscription) })
 }
+
+// Scope returns what the rules with a prefix allow for a use, or nil if none applies. It matters only if May is false.
+func (r *Rights) Scope(u keyscope.Use) *keyscope.Scope { return keyscope.For(r.limited, u) }
 
 // Sees reports whether a topic is there for the identity: it has any role on it.
 func (r *Rights) Sees(topic string) bool {
@@ -136,7 +151,9 @@ func (r *Rights) narrow(rule wire.Rule) (parts []wire.Rule) {
 	}
 	for _, m := range r.rules {
 		if m.Role == protocol.RoleManage && within(m.Topics, rule.Topics) {
-			parts = append(parts, wire.Rule{Role: rule.Role, Topics: m.Topics, Subscription: rule.Subscription})
+			part := rule
+			part.Topics = m.Topics
+			parts = append(parts, part)
 		}
 	}
 	return parts
@@ -168,13 +185,20 @@ func within(inner, outer string) bool {
 
 // describe is a rule in words.
 func describe(rule wire.Rule) string {
-	switch {
-	case rule.Role.OnCluster():
+	if rule.Role.OnCluster() {
 		return rule.Role.String() + " the cluster"
-	case rule.Subscription != "":
-		return fmt.Sprintf("%s %s as subscription %s", rule.Role, rule.Topics, rule.Subscription)
 	}
-	return fmt.Sprintf("%s %s", rule.Role, rule.Topics)
+	text := fmt.Sprintf("%s %s", rule.Role, rule.Topics)
+	if rule.Subscription != "" {
+		text += " as subscription " + rule.Subscription
+	}
+	if rule.KeyPrefix != "" {
+		text += fmt.Sprintf(" for keys that begin with %.64q", rule.KeyPrefix)
+	}
+	if rule.ReplyPrefix != "" {
+		text += fmt.Sprintf(" for correlation IDs that begin with %.64q", rule.ReplyPrefix)
+	}
+	return text
 }
 
 // want is a question in words.

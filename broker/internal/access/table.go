@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/keyscope"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -177,7 +178,11 @@ func (t *Table) explain(name string, role protocol.Role, topic, subscription str
 		if len(rights.rules) == 0 {
 			return false, fmt.Sprintf("no rule lets %s do anything", name)
 		}
-		return false, fmt.Sprintf("%s may not %s; it may %s", name, asked, nearest(rights.rules, topic))
+		reason := fmt.Sprintf("%s may not %s; it may %s", name, asked, nearest(rights.rules, topic))
+		if subscription != "" && !keyscope.Owns(name, subscription) && rights.Scope(keyscope.Use{Role: role, Topic: topic}) != nil {
+			reason += "; " + keyscope.Subscriptions(name)
+		}
+		return false, reason
 	}
 	reason := fmt.Sprintf("%s may %s", name, nearest(because(rights.rules, role, topic, subscription), topic))
 	if !t.On {
@@ -189,7 +194,7 @@ func (t *Table) explain(name string, role protocol.Role, topic, subscription str
 // because returns the rules that give a role.
 func because(all []wire.Rule, role protocol.Role, topic, subscription string) (rules []wire.Rule) {
 	for _, rule := range all {
-		one := newRights([]wire.Rule{rule})
+		one := newRights("", []wire.Rule{rule})
 		if one.May(role, topic, subscription) || role == protocol.RoleObserve && one.observes {
 			rules = append(rules, rule)
 		}

@@ -204,10 +204,10 @@ func describeChange(ch *wire.ChangeAccess) string {
 		parts = append(parts, fmt.Sprintf("credential %s dropped", name))
 	}
 	for _, r := range ch.Grant {
-		parts = append(parts, strings.TrimSpace(fmt.Sprintf("granted %s %s %s", r.Role, r.Topics, r.Subscription)))
+		parts = append(parts, strings.TrimSpace(fmt.Sprintf("granted %s %s %s", r.Role, r.Target(), r.Subscription)))
 	}
 	for _, r := range ch.Revoke {
-		parts = append(parts, strings.TrimSpace(fmt.Sprintf("revoked %s %s %s", r.Role, r.Topics, r.Subscription)))
+		parts = append(parts, strings.TrimSpace(fmt.Sprintf("revoked %s %s %s", r.Role, r.Target(), r.Subscription)))
 	}
 	return strings.Join(parts, ", ")
 }

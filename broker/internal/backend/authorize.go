@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/internal/keyscope"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -14,7 +15,17 @@ type use struct {
 	role         protocol.Role
 	topic        string
 	subscription string
-	deadLetters  bool // brokers publish a worker's dead letters, so this use has no stream of its own
+	deadLetters  bool            // brokers publish a worker's dead letters, so this use has no stream of its own
+	scope        *keyscope.Scope // the prefixes that the client had when the stream opened; nil if it had the whole topic
+}
+
+// allowedBy reports whether the stream may continue with the given rights.
+func (u use) allowedBy(r *access.Rights) bool {
+	if whole := r.May(u.role, u.topic, u.subscription); whole || u.scope == nil {
+		return whole
+	}
+	now := r.Scope(u.scope.Use())
+	return now != nil && now.Covers(u.scope)
 }
 
 // Grant is a client's permission for one stream. The listener either calls Open to serve the stream here, or relays the
@@ -24,6 +35,9 @@ type Grant[T any] struct {
 	p    *Principal
 	open func(context.Context) (T, error)
 	uses []use
+
+	checksKeys bool            // the stream enforces prefixes, so a rule with one is enough to open it
+	scope      *keyscope.Scope // set by authorize if the client is limited to prefixes
 	// uncount ends the stream's registration as a responder of its topic. It is nil unless one was opened here.
 	uncount func()
 	// filterBytes is what the stream's key filters count against the limits.
@@ -82,7 +96,19 @@ func (g *Grant[T]) authorize() error {
 		return err
 	}
 	u := use{role: g.role, topic: t.Name, subscription: g.subscription}
-	return g.track(u, func() error { return g.p.checkTopicByID(g.role, &t, g.subscription) })
+	if g.checksKeys {
+		g.scope = limitedScope(g.p.who.Load().Rights, keyUse(g.role, &t, g.subscription))
+	}
+	u.scope = g.scope
+	return g.track(u, func() error {
+		if u.scope != nil && u.allowedBy(g.p.who.Load().Rights) {
+			if g.role == protocol.RolePublish {
+				return g.p.b.checkAuditTopic(g.p.who.Load().Identity, t.Name)
+			}
+			return nil
+		}
+		return g.p.checkTopicByID(g.role, &t, g.subscription)
+	})
 }
 
 // track records a use until the grant is closed, if check allows it. It calls check with p.mu held; see invariant 2.
@@ -114,7 +140,7 @@ func (p *Principal) forbiddenUse(who *access.Caller) (use, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for u := range p.uses {
-		if !who.Rights.May(u.role, u.topic, u.subscription) {
+		if !u.allowedBy(who.Rights) {
 			return u, true
 		}
 	}

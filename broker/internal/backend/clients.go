@@ -99,7 +99,7 @@ func (p *Principal) cutOffReason(t *access.Table) (why string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for u := range p.uses {
-		if text := fmt.Sprintf("%s may not %s %s", name, u.role, u.topic); !rights.May(u.role, u.topic, u.subscription) && (why == "" || text < why) {
+		if text := fmt.Sprintf("%s may not %s %s", name, u.role, u.topic); !u.allowedBy(rights) && (why == "" || text < why) {
 			why = text
 		}
 	}

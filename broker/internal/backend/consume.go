@@ -88,7 +88,7 @@ func (c *Consumer) Fill(sink ConsumerSink) error {
 // Consume authorises the client to consume a partition in a subscription, or to read it without one.
 func (p *Principal) Consume(o wire.ConsumeOpen) (*Grant[*Consumer], error) {
 	b, tp := p.b, protocol.TopicPartition{Topic: o.Topic, Partition: o.Partition}
-	g := &Grant[*Consumer]{p: p, role: protocol.RoleConsume, topic: o.Topic, subscription: o.Subscription}
+	g := &Grant[*Consumer]{p: p, role: protocol.RoleConsume, topic: o.Topic, subscription: o.Subscription, checksKeys: true}
 	g.open = func(ctx context.Context) (*Consumer, error) {
 		part, err := b.cfg.Find(tp)
 		if err != nil {
@@ -109,7 +109,11 @@ func (p *Principal) Consume(o wire.ConsumeOpen) (*Grant[*Consumer], error) {
 		}
 		return c, nil
 	}
-	if err := g.authorize(); err != nil {
+	err := g.authorize()
+	if err == nil && g.scope != nil {
+		o.Keys, err = g.scope.Select(o.Keys)
+	}
+	if err != nil {
 		return g.unless(err)
 	}
 	return g.unless(g.reserveFilters(o.Keys))
@@ -118,7 +122,7 @@ func (p *Principal) Consume(o wire.ConsumeOpen) (*Grant[*Consumer], error) {
 // Join authorises the client to join a subscription. The resulting consumer delivers no records, only the partitions
 // that are assigned to it.
 func (p *Principal) Join(j wire.Join) (*Grant[*Consumer], error) {
-	g := &Grant[*Consumer]{p: p, role: protocol.RoleConsume, topic: j.Topic, subscription: j.Subscription}
+	g := &Grant[*Consumer]{p: p, role: protocol.RoleConsume, topic: j.Topic, subscription: j.Subscription, checksKeys: true}
 	g.open = func(context.Context) (*Consumer, error) {
 		if _, err := p.b.cfg.Topic(j.Topic); err != nil {
 			return nil, err

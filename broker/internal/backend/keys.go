@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/internal/keyscope"
 	"github.com/trunkline/trunkline/internal/keyserver"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -26,6 +27,8 @@ type KeyStream struct {
 	p     *Principal
 	tp    protocol.TopicPartition
 	topic wire.TopicInfo
+
+	consume, publish keyRight
 }
 
 // keyUsage is what the key streams of one connection share.
@@ -38,8 +41,12 @@ type keyUsage struct {
 // Each request is checked as well: gets and lists need the former, and operations on leases the latter.
 func (p *Principal) Keys(o wire.KeyOpen) (*Grant[*KeyStream], error) {
 	b, tp := p.b, protocol.TopicPartition{Topic: o.Topic, Partition: o.Partition}
-	g := &Grant[*KeyStream]{p: p, role: protocol.RoleConsume, topic: o.Topic}
-	if rights, name := p.who.Load().Rights, b.topic(o.Topic).Name; !rights.May(protocol.RoleConsume, name, "") && rights.May(protocol.RolePublish, name, "") {
+	g := &Grant[*KeyStream]{p: p, role: protocol.RoleConsume, topic: o.Topic, checksKeys: true}
+	has := func(role protocol.Role) bool {
+		rights, u := p.who.Load().Rights, keyUse(role, new(b.topic(o.Topic)), "")
+		return rights.May(role, u.Topic, "") || rights.Scope(u) != nil
+	}
+	if !has(protocol.RoleConsume) && has(protocol.RolePublish) {
 		g.role = protocol.RolePublish
 	}
 	g.open = func(ctx context.Context) (*KeyStream, error) {
@@ -54,9 +61,12 @@ func (p *Principal) Keys(o wire.KeyOpen) (*Grant[*KeyStream], error) {
 		if !k.topic.Config.Compacted { // only a cluster at the level for keys has such topics
 			return nil, keyserver.NotCompacted(k.topic.Name)
 		}
+		k.consume = keyRight{p: p, role: protocol.RoleConsume, topic: &k.topic}
+		k.publish = keyRight{p: p, role: protocol.RolePublish, topic: &k.topic}
 		who := p.who.Load()
 		client := keyserver.Client{
 			Account: who.Account, AnyLease: who.Rights.All(), Authorize: k.admit, Charge: k.chargeReads, Budget: &p.keyUsage.reads,
+			LimitedOwner: limitedLeaseOwner(who),
 		}
 		if who.Identity == access.Anybody { // its leases must survive when access control is turned on
 			client.Account = ""
@@ -69,20 +79,19 @@ func (p *Principal) Keys(o wire.KeyOpen) (*Grant[*KeyStream], error) {
 	return g.unless(g.authorize())
 }
 
-// admit returns why a request is refused.
-func (k *KeyStream) admit(r *wire.KeyRequest) error {
+// admit implements [keyserver.Client.Authorize] with the client's current rights.
+func (k *KeyStream) admit(r *wire.KeyRequest) (*keyscope.Scope, error) {
 	if err := k.p.revokedErr(); err != nil {
-		return err
+		return nil, err
 	}
-	if err := k.authorize(r); err != nil || r.Op != wire.LeaseGrant {
-		return err
+	if keyserver.RoleFor(r.Op) == protocol.RoleConsume {
+		return k.consume.check()
 	}
-	return k.chargeGrant()
-}
-
-// authorize checks the client's current rights for one request. The key of a get and the prefix of a list are in r.Key.
-func (k *KeyStream) authorize(r *wire.KeyRequest) error {
-	return k.p.checkTopicByID(keyserver.RoleFor(r.Op), &k.topic, "")
+	scope, err := k.publish.check()
+	if err == nil && r.Op == wire.LeaseGrant {
+		err = k.chargeGrant()
+	}
+	return scope, err
 }
 
 // chargeGrant counts a new lease as one published record, because it is a durable write. A client that is over its quota

@@ -26,11 +26,13 @@ type Producer struct {
 
 	compacted   bool // the topic is compacted
 	conditional bool // the client can handle rejected batches
+
+	limit *keyRight // nil if the client had the whole topic when the stream opened; losing that ends the stream
 }
 
 // Produce authorises the client to publish to a partition as a producer.
 func (p *Principal) Produce(ctx context.Context, o wire.ProduceOpen) (*Grant[*Producer], error) {
-	g := &Grant[*Producer]{p: p, role: protocol.RolePublish, topic: o.Topic}
+	g := &Grant[*Producer]{p: p, role: protocol.RolePublish, topic: o.Topic, checksKeys: true}
 	g.open = func(ctx context.Context) (_ *Producer, err error) {
 		pr := &Producer{p: p, tp: protocol.TopicPartition{Topic: o.Topic, Partition: o.Partition}, id: o.Producer, epoch: o.ProducerEpoch}
 		if pr.part, err = p.b.cfg.Find(pr.tp); err != nil {
@@ -42,6 +44,9 @@ func (p *Principal) Produce(ctx context.Context, o wire.ProduceOpen) (*Grant[*Pr
 		}
 		if pr.compacted, pr.conditional = topic.Config.Compacted, o.Conditional; pr.conditional && !pr.compacted {
 			return nil, protocol.Errorf(protocol.CodeInvalidRequest, "topic %q is not compacted, so it cannot check conditions or leases", topic.Name)
+		}
+		if g.scope != nil {
+			pr.limit = &keyRight{p: p, role: protocol.RolePublish, topic: new(topic)}
 		}
 		if pr.Opened.NextSequence, pr.Opened.Epoch, err = pr.part.OpenProducer(ctx, pr.id, pr.epoch); err != nil {
 			return nil, pr.Hinted(err)

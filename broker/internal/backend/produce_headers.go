@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/internal/keyscope"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -18,6 +19,15 @@ const refusedPrefix = attr.Prefix + "refused-"
 func maySetHeader(r *access.Rights, h batch.HeaderField) bool {
 	roles := attr.RolesFor(h.Key)
 	return roles == nil || slices.ContainsFunc(roles, func(role protocol.Role) bool { return r.May(role, string(h.Value), "") })
+}
+
+// mayAskForReply reports whether a header names a reply topic on which the publisher may read the reply to its record.
+func mayAskForReply(r *access.Rights, h batch.HeaderField, all []batch.HeaderField) bool {
+	if h.Key != attr.ReplyTo {
+		return false
+	}
+	scope := r.Scope(keyscope.Use{Role: protocol.RoleConsume, Topic: string(h.Value)})
+	return scope != nil && scope.HasReply(all)
 }
 
 // vetHeaders returns the batch with the headers renamed that the client may not set, and with its identity on the records that ask for a
@@ -81,7 +91,7 @@ func (v *headerVetter) refuse(h *batch.HeaderField) {
 func (v *headerVetter) headers(all []batch.HeaderField) []batch.HeaderField {
 	var receipts []func(*access.Rights) bool
 	for i, h := range all {
-		if !maySetHeader(v.who.Rights, h) {
+		if !maySetHeader(v.who.Rights, h) && !mayAskForReply(v.who.Rights, h, all) {
 			v.refuse(&all[i])
 		}
 		if all[i].Key == attr.ReceiptTo || all[i].Key == attr.OriginReceiptTo {

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/trunkline/trunkline/internal/keyindex"
+	"github.com/trunkline/trunkline/internal/keyscope"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
@@ -21,7 +22,7 @@ var inspectBuffers = sync.Pool{New: func() any { return new([]byte) }}
 func (pr *Producer) inspect(h *batch.Header, b []byte) ([]byte, error) {
 	who := pr.p.who.Load()
 	vetsHeaders := !who.Rights.All() && pr.p.b.tables.Table().Strict
-	if !pr.compacted && !vetsHeaders {
+	if !pr.compacted && !vetsHeaders && pr.limit == nil {
 		return b, nil
 	}
 	inspectSlots <- struct{}{}
@@ -35,8 +36,11 @@ func (pr *Producer) inspect(h *batch.Header, b []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if pr.compacted {
+	if pr.compacted || pr.limit != nil {
 		if err := pr.checkRecords(it); err != nil {
+			if isRefusal(err) { // it travels in an ack, so the grant does not see it
+				pr.p.audit("publish", pr.p.describeTopicID(pr.tp.Topic, ""), err)
+			}
 			return nil, err
 		}
 	}
@@ -47,11 +51,29 @@ func (pr *Producer) inspect(h *batch.Header, b []byte) ([]byte, error) {
 	return pr.p.vetHeaders(who, pr.tp, it, b)
 }
 
-// checkRecords refuses a batch if the topic cannot take one of its records. The state machine would refuse it too, but
-// only after it has been replicated, and without saying which rule it breaks.
-func (pr *Producer) checkRecords(it *batch.Iterator) error {
+// checkRecords refuses a batch if the client may not publish one of its records, or a compacted topic cannot take one.
+// The state machine would refuse the latter too, but only after replicating it, and without saying which rule it breaks.
+func (pr *Producer) checkRecords(it *batch.Iterator) (err error) {
+	var scope *keyscope.Scope
+	if pr.limit != nil {
+		if scope, err = pr.limit.check(); err != nil {
+			return err
+		}
+	}
+	ownLeases := map[protocol.LeaseID]bool{}
 	for r, ok := it.Next(); ok; r, ok = it.Next() {
+		if scope != nil {
+			if err := scope.CheckRecord(&r); err != nil {
+				return err
+			}
+		}
+		if !pr.compacted {
+			continue
+		}
 		w, err := keyindex.NewWrite(r)
+		if err == nil && scope != nil {
+			err = pr.checkLeases(&w, ownLeases)
+		}
 		if err != nil {
 			return err
 		}

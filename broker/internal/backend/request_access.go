@@ -130,9 +130,13 @@ func (p *Principal) explainAccess(r *wire.ExplainAccess) (*wire.AccessExplained,
 		return nil, protocol.Errorf(protocol.CodeForbidden, "%s may not ask what others may do", who.Identity)
 	}
 	t := p.b.table()
-	allowed, reason := t.Explain(cmp.Or(r.Identity, who.Principal()), r.Role, r.Topic, r.Subscription)
-	if t.On && !allowed && r.Identity == "" && r.Topic != "" { // a client asks this when it cannot find its topic, so the answer is a refusal
-		p.audit(r.Role.String(), describeTopic(r.Topic, r.Subscription), protocol.Errorf(protocol.CodeForbidden, "%s", reason))
+	principal, out := cmp.Or(r.Identity, who.Principal()), &wire.AccessExplained{Identity: name, On: t.On}
+	out.Allowed, out.Reason = t.Explain(principal, r.Role, r.Topic, r.Subscription)
+	if out.Allowed || p.b.explainScope(t.Rights(principal), r, out) {
+		return out, nil
 	}
-	return &wire.AccessExplained{Identity: name, Allowed: allowed, Reason: reason, On: t.On}, nil
+	if t.On && r.Identity == "" && r.Topic != "" { // a client asks this when it cannot find its topic, so the answer is a refusal
+		p.audit(r.Role.String(), describeTopic(r.Topic, r.Subscription), protocol.Errorf(protocol.CodeForbidden, "%s", out.Reason))
+	}
+	return out, nil
 }

@@ -33,6 +33,7 @@ const (
 	// It also keeps strict mode: snapshots of version 6, kindSetStrict, kindSetSubscription.
 	// Accounts get separate producers of the same name; see producerKey.
 	// Identities record who created, granted, issued and suspended what, and a relayed client may have several identities.
+	// Rules may be limited to a prefix of keys or correlation IDs.
 	// Logins to the console hold on all brokers: kindSetSession.
 	// Topics can be compacted: two more fields in kindCreateTopic, kindAlterTopic and a snapshot's topic, partition commands
 	// and checkpoints of version 5, and a key index in the directories and snapshots of their partitions.

@@ -47,14 +47,14 @@ func patternsOverlap(a, b []string) bool {
 	})
 }
 
-// publishPatterns returns the patterns of the topics to which an identity may publish.
+// publishPatterns returns the patterns of the topics to which an identity may publish with any key.
 func (im *Image) publishPatterns(identity string) (patterns []string) {
 	i, found := im.findIdentity(identity)
 	if !found {
 		return nil
 	}
 	for _, rule := range im.Access.Records[i].Rules {
-		if rule.Role == protocol.RolePublish || rule.Role == protocol.RoleManage {
+		if rule.Role == protocol.RolePublish && !rule.Limited() || rule.Role == protocol.RoleManage {
 			patterns = append(patterns, rule.Topics)
 		}
 	}

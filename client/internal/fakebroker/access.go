@@ -13,7 +13,9 @@ import (
 
 	"github.com/quic-go/quic-go"
 
+	"github.com/trunkline/trunkline/internal/keyscope"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -84,6 +86,10 @@ func (s *session) answerAccess(req *wire.Request) (*wire.Response, error) {
 		r := req.ExplainAccess
 		out := &wire.AccessExplained{Identity: cmp.Or(r.Identity, Me), On: c.access.on}
 		out.Allowed, out.Reason = c.explain(out.Identity, r.Role, r.Topic, r.Subscription)
+		use := keyscope.Use{Role: r.Role, Topic: r.Topic, Subscription: r.Subscription}
+		if scope := c.scope(out.Identity, use); !out.Allowed && scope != nil {
+			scope.Explain(r, out)
+		}
 		return &wire.Response{ExplainAccess: out}, nil
 	case req.ListClients != nil:
 		return &wire.Response{ListClients: s.n.clients(req.ListClients.After)}, nil
@@ -125,15 +131,55 @@ func (s *session) entitled(kind protocol.Kind, body []byte) error {
 		err = m.Decode(body)
 		id, subscription = m.Topic, m.Subscription
 	}
-	c := s.n.c
+	scope, refused := s.n.c.authorize(role, id, subscription)
+	if scope != nil && kind == protocol.KindWorkOpen {
+		refused = protocol.Errorf(protocol.CodeForbidden, "a rule with a prefix allows no workers")
+	}
+	return cmp.Or(refused, err)
+}
+
+// authorize returns why clients lack a role on a topic, or else the prefixes to which they are limited, nil for all.
+func (c *Cluster) authorize(role protocol.Role, id protocol.TopicID, subscription string) (scope *keyscope.Scope, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, t := range c.topics {
 		if ok, why := c.explain(Me, role, t.name, subscription); c.binds() && t.id == id && !ok {
-			return protocol.Errorf(protocol.CodeForbidden, "%s", why)
+			use := keyscope.Use{Role: role, Topic: t.name, Subscription: subscription, Compacted: t.config.Compacted}
+			if scope = c.scope(Me, use); scope == nil {
+				err = protocol.Errorf(protocol.CodeForbidden, "%s", why)
+			}
 		}
 	}
-	return err
+	return scope, err
+}
+
+// scope returns what an identity's rules with a prefix allow. Called with mu held.
+func (c *Cluster) scope(name string, use keyscope.Use) *keyscope.Scope {
+	var rules []keyscope.Rule
+	if id, known := c.access.identities[name]; known {
+		for _, r := range id.Rules {
+			rules = append(rules, keyscope.Rule{Rule: r, Identity: name})
+		}
+	}
+	return keyscope.For(rules, use)
+}
+
+// authorizeBatch refuses a batch that has a record outside the clients' prefixes.
+func (c *Cluster) authorizeBatch(topic protocol.TopicID, b []byte) error {
+	scope, _ := c.authorize(protocol.RolePublish, topic, "") // the role was checked when the stream opened
+	if scope == nil {
+		return nil
+	}
+	it, err := batch.Records(b, batch.ReadOptions{Checked: true})
+	if err != nil {
+		return err
+	}
+	for r, ok := it.Next(); ok; r, ok = it.Next() {
+		if err := scope.CheckRecord(&r); err != nil {
+			return err
+		}
+	}
+	return it.Err()
 }
 
 // binds reports whether clients may do only what rules say.
@@ -152,9 +198,9 @@ func (c *Cluster) explain(name string, role protocol.Role, topic, subscription s
 		return false, "there is no identity " + name
 	}
 	for _, r := range id.Rules {
-		if r.Role == protocol.RoleAdminister ||
+		if r.Role == protocol.RoleAdminister || !r.Limited() &&
 			(r.Role == role || r.Role == protocol.RoleManage) && protocol.MatchesPattern(r.Topics, topic) &&
-				(subscription == "" || r.Subscription == "" || protocol.MatchesPattern(r.Subscription, subscription)) {
+			(subscription == "" || r.Subscription == "" || protocol.MatchesPattern(r.Subscription, subscription)) {
 			return true, fmt.Sprintf("%s may %s %s", name, r.Role, r.Topics)
 		}
 	}

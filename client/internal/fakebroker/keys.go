@@ -6,6 +6,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"github.com/trunkline/trunkline/internal/framesink"
+	"github.com/trunkline/trunkline/internal/keyscope"
 	"github.com/trunkline/trunkline/internal/keyserver"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
@@ -30,7 +31,9 @@ func (s *session) keys(ctx context.Context, st *quic.Stream, r *frame.Reader, bo
 	if !p.Compacted() {
 		return keyserver.NotCompacted(topic)
 	}
-	keys, ok, err := m.keys.Open(ctx, p, &open, keyserver.Client{Authorize: func(r *wire.KeyRequest) error { return c.authorizeKey(topic, r) }})
+	keys, ok, err := m.keys.Open(ctx, p, &open, keyserver.Client{LimitedOwner: "/" + Me, Authorize: func(r *wire.KeyRequest) (*keyscope.Scope, error) {
+		return c.authorize(keyserver.RoleFor(r.Op), open.Topic, "")
+	}})
 	if err != nil {
 		return p.withLeaderHint(err)
 	}
@@ -38,16 +41,6 @@ func (s *session) keys(ctx context.Context, st *quic.Stream, r *frame.Reader, bo
 	return p.withLeaderHint(s.run(ctx, st, r, &stream{
 		recipient: keys, filter: &keyFilter{keys: keys, cfg: &c.cfg, node: p.node}, kind: protocol.KindKeyOpen, broker: p.node, topic: open.Topic,
 	}, wire.AppendFrame(nil, protocol.KindKeyOpenOK, &ok)))
-}
-
-// authorizeKey refuses a request on a key stream that the rules do not allow.
-func (c *Cluster) authorizeKey(topic string, r *wire.KeyRequest) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if ok, why := c.explain(Me, keyserver.RoleFor(r.Op), topic, ""); c.binds() && !ok {
-		return protocol.Errorf(protocol.CodeForbidden, "%s", why)
-	}
-	return nil
 }
 
 // keyFilter stands between a key stream and its server, and calls the hook of Config.

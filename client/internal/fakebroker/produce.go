@@ -133,9 +133,13 @@ func (s *session) apply(
 	}
 	var err error
 	if fault.Action != Refuse {
+		forbidden := s.n.c.authorizeBatch(tp.Topic, b)
 		s.n.c.mu.Lock()
 		var p *partition
 		if p, err = s.led(tp); err == nil {
+			err = forbidden
+		}
+		if err == nil {
 			err = p.checkKeyOptions(b, conditional)
 		}
 		if err == nil {

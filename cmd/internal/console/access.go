@@ -26,6 +26,8 @@ type ruleRow struct {
 	Role         string `json:"role"`
 	Topics       string `json:"topics"`
 	Subscription string `json:"subscription"`
+	KeyPrefix    string `json:"key_prefix,omitempty"`
+	ReplyPrefix  string `json:"reply_prefix,omitempty"`
 }
 
 type credentialRow struct {
@@ -50,7 +52,7 @@ func showAccess(ctx context.Context, s *pooledClient, _ *http.Request) (any, err
 func newIdentityRow(id *client.Identity) identityRow {
 	row := identityRow{Name: id.Name, Owner: id.Owner, Suspended: id.Suspended, Rules: []ruleRow{}, Credentials: []credentialRow{}}
 	for _, rule := range id.Rules {
-		row.Rules = append(row.Rules, ruleRow{rule.Role.String(), rule.Topics, rule.Subscription})
+		row.Rules = append(row.Rules, ruleRow{rule.Role.String(), rule.Topics, rule.Subscription, rule.KeyPrefix, rule.ReplyPrefix})
 	}
 	for _, c := range id.Credentials {
 		cred := credentialRow{Name: c.Name, Proof: c.Proof.String(), Match: c.Match}
@@ -108,7 +110,9 @@ func parseRules(rows ...ruleRow) (rules []client.Rule, _ error) {
 		if err != nil {
 			return nil, badRequest{err}
 		}
-		rules = append(rules, client.Rule{Role: role, Topics: row.Topics, Subscription: row.Subscription})
+		rules = append(rules, client.Rule{
+			Role: role, Topics: row.Topics, Subscription: row.Subscription, KeyPrefix: row.KeyPrefix, ReplyPrefix: row.ReplyPrefix,
+		})
 	}
 	return rules, nil
 }
@@ -143,7 +147,9 @@ type accessDecision struct {
 }
 
 func explainAccess(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
-	rules, err := parseRules(ruleRow{r.FormValue("role"), r.FormValue("topic"), r.FormValue("subscription")})
+	rules, err := parseRules(ruleRow{
+		r.FormValue("role"), r.FormValue("topic"), r.FormValue("subscription"), r.FormValue("key_prefix"), r.FormValue("reply_prefix"),
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -14,7 +14,8 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// EveryRole returns an identity for each role, one with rights on other topics, and one with no rights.
+// EveryRole returns an identity for each role, one that is limited to a key prefix, one with rights on other topics,
+// and one with no rights.
 func EveryRole() map[string][]wire.Rule {
 	return map[string][]wire.Rule{
 		"publish":    {{Role: protocol.RolePublish, Topics: "t"}},
@@ -23,7 +24,10 @@ func EveryRole() map[string][]wire.Rule {
 		"observe":    {{Role: protocol.RoleObserve}},
 		"administer": {{Role: protocol.RoleAdminister}},
 		"stranger":   {{Role: protocol.RoleManage, Topics: "u*"}},
-		"nothing":    nil,
+		"prefix": {
+			{Role: protocol.RolePublish, Topics: "t", KeyPrefix: "a/"}, {Role: protocol.RoleConsume, Topics: "t", KeyPrefix: "a/"},
+		},
+		"nothing": nil,
 	}
 }
 
@@ -33,10 +37,10 @@ var (
 	onlyRoot   = []string{"administer"}
 	watchers   = []string{"observe", "administer"}
 	managers   = []string{"manage", "administer"}
-	publishers = []string{"publish", "manage", "administer"}
+	publishers = []string{"publish", "prefix", "manage", "administer"}
 	consumers  = []string{"consume", "manage", "administer"}
-	keyUsers   = []string{"publish", "consume", "manage", "administer"}
-	seeing     = []string{"publish", "consume", "manage", "observe", "administer"}
+	keyUsers   = []string{"publish", "prefix", "consume", "manage", "administer"}
+	seeing     = []string{"publish", "prefix", "consume", "manage", "observe", "administer"}
 )
 
 // RequestRow is one request, and the identities that may make it.
@@ -49,7 +53,7 @@ type RequestRow struct {
 // kind has several rows. The roles are on topic "t".
 func Requests() map[string]RequestRow {
 	return map[string]RequestRow{
-		"InitProducer":             {wire.Request{InitProducer: &wire.InitProducer{Name: "p"}}, []string{"publish", "manage", "administer", "stranger"}},
+		"InitProducer":             {wire.Request{InitProducer: &wire.InitProducer{Name: "p"}}, []string{"publish", "prefix", "manage", "administer", "stranger"}},
 		"CreateTopic":              {wire.Request{CreateTopic: &wire.CreateTopic{Name: "t2", RequestID: 90}}, managers},
 		"DeleteTopic":              {wire.Request{DeleteTopic: &wire.DeleteTopic{ID: 1}}, managers},
 		"DeleteTopic by name":      {wire.Request{DeleteTopic: &wire.DeleteTopic{Name: "t"}}, managers},
@@ -66,6 +70,7 @@ func Requests() map[string]RequestRow {
 		"RaiseLevel":               {wire.Request{RaiseLevel: &wire.RaiseLevel{Level: 2}}, onlyRoot},
 		"AlterSubscription":        {wire.Request{AlterSubscription: &wire.AlterSubscription{Topic: 1, Subscription: "billing"}}, consumers},
 		"AlterSubscription other":  {wire.Request{AlterSubscription: &wire.AlterSubscription{Topic: 1, Subscription: "other"}}, managers},
+		"AlterSubscription own":    {wire.Request{AlterSubscription: &wire.AlterSubscription{Topic: 1, Subscription: "prefix.s"}}, managers},
 		"SubscriptionPolicy":       {policyRequest("other", nil), seeing},
 		"SubscriptionPolicy set":   {policyRequest("billing", &wire.Policy{}), consumers},
 		"SubscriptionPolicy other": {policyRequest("other", &wire.Policy{}), managers},
@@ -76,6 +81,7 @@ func Requests() map[string]RequestRow {
 		"WakeKeys other":           {wire.Request{WakeKeys: &wire.WakeKeys{Topic: 1, Subscription: "other"}}, managers},
 		"ListParked":               {wire.Request{ListParked: &wire.ListParked{Topic: 1, Subscription: "billing"}}, consumers},
 		"ListParked other":         {wire.Request{ListParked: &wire.ListParked{Topic: 1, Subscription: "other"}}, managers},
+		"ListParked own":           {wire.Request{ListParked: &wire.ListParked{Topic: 1, Subscription: "prefix.s"}}, managers},
 		"Access":                   {wire.Request{Access: &wire.Access{}}, Everybody},
 		"ChangeAccess":             {wire.Request{ChangeAccess: &wire.ChangeAccess{Switch: new(true)}}, onlyRoot},
 		"ChangeAccess create":      {wire.Request{ChangeAccess: &wire.ChangeAccess{Identity: "t.app", Create: true}}, managers},
@@ -129,8 +135,10 @@ func Streams(tp protocol.TopicPartition, broker protocol.BrokerID) map[string]St
 		"consume other": {protocol.KindConsumeOpen, consume("other", "c"), managers},
 		"read":          {protocol.KindConsumeOpen, consume("", ""), consumers},
 		"join":          {protocol.KindJoin, join("billing"), consumers},
+		"join own":      {protocol.KindJoin, join("prefix.s"), []string{"prefix", "manage", "administer"}},
 		"join other":    {protocol.KindJoin, join("other"), managers},
 		"work":          {protocol.KindWorkOpen, work("billing-jobs", nil), consumers},
+		"work own":      {protocol.KindWorkOpen, work("prefix.jobs", nil), managers},
 		"work other":    {protocol.KindWorkOpen, work("work", nil), managers},
 		"keys":          {protocol.KindKeyOpen, &wire.KeyOpen{Topic: tp.Topic, Partition: tp.Partition}, keyUsers},
 		"dead letters":  {protocol.KindWorkOpen, work("billing-letters", &wire.Policy{DeadLetterTo: "u"}), onlyRoot},

@@ -3,7 +3,7 @@ import { get, query, type Access, type Holder, type Problem, type Verdict } from
 import { useLive, useWho } from "../live"
 import { useListing } from "../router"
 import { Badge, Pager, paged, Prose, Search, Section, Table, Trouble, useForm } from "../ui"
-import { Change, onCluster, roles, ruleText, type Doing } from "./identity"
+import { Change, onCluster, roles, ruleText, takesPrefix, type Doing } from "./identity"
 
 // builtIn identities are the cluster's own, which nobody changes.
 const builtIn = (name: string) => name.startsWith("$")
@@ -64,7 +64,7 @@ export function AccessPage() {
 
 // Explain answers "may billing consume calls.eu?".
 function Explain() {
-  const [form, set] = useForm({ identity: "", role: "publish", topic: "", subscription: "" })
+  const [form, set] = useForm({ identity: "", role: "publish", topic: "", subscription: "", key_prefix: "" })
   const [answer, setAnswer] = useState<{ to: typeof form; verdict?: Verdict; problem?: Problem }>()
   const { verdict, problem } = answer?.to === form ? answer : { verdict: undefined, problem: undefined }
   const whole = onCluster(form.role)
@@ -72,13 +72,14 @@ function Explain() {
     <Section title="Check access">
       <form class="bar" onSubmit={(e) => {
         e.preventDefault()
-        get<Verdict>(`access/explain${query({ ...form, topic: whole ? "" : form.topic, subscription: form.role === "consume" ? form.subscription : "" })}`)
+        get<Verdict>(`access/explain${query({ ...form, topic: whole ? "" : form.topic, subscription: form.role === "consume" ? form.subscription : "", key_prefix: takesPrefix(form.role) ? form.key_prefix : "" })}`)
           .then((verdict) => setAnswer({ to: form, verdict }), (problem: Problem) => setAnswer({ to: form, problem }))
       }}>
         <label>May <input placeholder="identity (default: you)" aria-label="Identity" value={form.identity} onInput={set("identity")} /></label>
         <select aria-label="Role" value={form.role} onChange={set("role")}>{Object.keys(roles).map((r) => <option key={r}>{r}</option>)}</select>
         {!whole && <input placeholder="topic" aria-label="Topic" required value={form.topic} onInput={set("topic")} />}
         {form.role === "consume" && <input placeholder="subscription" aria-label="Subscription" value={form.subscription} onInput={set("subscription")} />}
+        {takesPrefix(form.role) && <input placeholder="key (default: all)" aria-label="Key" value={form.key_prefix} onInput={set("key_prefix")} />}
         <button class="main">Check</button>
       </form>
       <Trouble problem={problem} />

@@ -13,7 +13,14 @@ export const roles: Record<string, string> = {
 
 export const onCluster = (role: string) => role === "observe" || role === "administer"
 
-export const ruleText = (r: Rule) => `${r.role}${r.topics && ` \`${r.topics}\``}${r.subscription && ` as \`${r.subscription}\``}`
+export const takesPrefix = (role: string) => role === "publish" || role === "consume"
+
+// quoted escapes the backticks of a prefix, which Prose would take for markup.
+const quoted = (prefix: string) => JSON.stringify(prefix).replaceAll("`", "\\u0060")
+
+const limitText = (r: Rule) => r.key_prefix ? ` for keys that begin with ${quoted(r.key_prefix)}` : r.reply_prefix ? ` for correlation IDs that begin with ${quoted(r.reply_prefix)}` : ""
+
+export const ruleText = (r: Rule) => `${r.role}${r.topics && ` \`${r.topics}\``}${r.subscription && ` as \`${r.subscription}\``}${limitText(r)}`
 
 // Doing is what somebody is about to do with an identity.
 export type Doing =
@@ -66,8 +73,10 @@ function Create({ close, then }: Step) {
 }
 
 function Grant({ name, close, then }: { name: string } & Step) {
-  const [form, set] = useForm({ role: "publish", topics: "", subscription: "" })
+  const [form, set] = useForm({ role: "publish", topics: "", subscription: "", limit: "", prefix: "" })
   const rule: Rule = { role: form.role, topics: onCluster(form.role) ? "" : form.topics, subscription: form.role === "consume" ? form.subscription : "" }
+  const limited = takesPrefix(form.role) && form.limit !== ""
+  if (limited) rule[form.limit === "key" ? "key_prefix" : "reply_prefix"] = form.prefix
   const names = { pattern: "[A-Za-z0-9._\\-]*\\*?", title: "A name, or a prefix followed by *" }
   return (
     <Dialog title={`Grant to ${name}`} action="Grant" close={close} run={() => ask("PATCH", path(name), { grant: [rule] }).then(() => then())}>
@@ -78,6 +87,17 @@ function Grant({ name, close, then }: { name: string } & Step) {
       </label>
       {!onCluster(form.role) && <Field label="Topics" required {...names} value={form.topics} onInput={set("topics")} placeholder="calls.*" hint={`${names.title}.`} />}
       {form.role === "consume" && <Field label="Subscriptions" {...names} value={form.subscription} onInput={set("subscription")} placeholder="all" />}
+      {takesPrefix(form.role) && (
+        <label class="field">
+          <span>Records</span>
+          <select value={form.limit} onChange={set("limit")}>
+            <option value="">all</option>
+            <option value="key">those whose keys have a prefix</option>
+            <option value="reply">replies whose correlation IDs have a prefix</option>
+          </select>
+        </label>
+      )}
+      {limited && <Field label="Prefix" required value={form.prefix} onInput={set("prefix")} placeholder="{identity}/" hint={`{identity} stands for ${name}. The rule allows no workers, and only subscriptions named ${name}.NAME.`} />}
     </Dialog>
   )
 }
