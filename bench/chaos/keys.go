@@ -21,7 +21,7 @@ func keyScenarios(all []fault.Scenario) (variants []fault.Scenario) {
 		s.Name, s.Keys, s.Pace, s.Doc = "keys-"+name, true, fault.KeysPace, "like "+name+", with --keys and few messages"
 		// The bucket's Raft logs must be compacted while a broker is away, or it would never receive a snapshot.
 		s.Fault.Config = maps.Collect(maps.All(s.Fault.Config))
-		s.Fault.Config["raft.compact_bytes"] = "256KiB"
+		s.Fault.Config["raft.compact_bytes"] = "1MiB"
 		if name == "lag" {
 			s.Must = []fault.Evidence{fault.AtLeast(0.5, "keys_snapshots_installed")}
 		}
