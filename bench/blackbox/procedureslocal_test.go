@@ -32,6 +32,7 @@ func operateLocal(t *testing.T, done ledger) {
 	s.growLocal(t)
 	s.forgetProducer(t)
 	s.operateSubscriptions(t)
+	s.useKeys(t)
 	s.admitAnonymous(t)
 
 	readme.through(t, "local down")
@@ -132,4 +133,17 @@ func (s *site) admitAnonymous(t *testing.T) {
 	s.await(t, "trunkline --context steady.json topic list", "must authenticate")
 	named.sent.progress(t, 50)
 	named.requireFlowed(t, "named")
+}
+
+// useKeys runs the commands of keys.md, and checks the output that its comments promise.
+func (s *site) useKeys(t *testing.T) {
+	p := s.open(t, "keys")
+	require.ElementsMatch(t, []string{"coffee", "4", "tea", "5"}, strings.Fields(p.through(t, "read prices")))
+	require.Equal(t, "1\n", p.through(t, "kv put"))
+	require.Equal(t, "10.0.0.8\n", p.through(t, "kv get"))
+	require.Equal(t, "db/host\ndb/maintenance\n", p.through(t, "kv keys"))
+	require.Len(t, p.through(t, "object get"), 64)
+	require.Contains(t, p.through(t, "object list"), "numbers.txt")
+	p.through(t, "object delete")
+	p.end(t)
 }
