@@ -22,10 +22,11 @@ type Entry struct {
 	Revision  Revision
 	Time      time.Time // when the value was written, by the leader's clock
 	ExpiresAt time.Time // when its time to live ends, by the leader's clock; zero if it has none
+	InSession bool      // the key is bound to a session, and is deleted when that ends
 }
 
 func entryOf(e *wire.KeyEntry) *Entry {
-	out := &Entry{Key: string(e.Key), Value: e.Value, Revision: e.Revision, Time: time.UnixMilli(int64(e.AppendTime))}
+	out := &Entry{Key: string(e.Key), Value: e.Value, Revision: e.Revision, Time: time.UnixMilli(int64(e.AppendTime)), InSession: e.Lease != 0}
 	if e.ExpiresAt != 0 && e.ExpiresAt-e.AppendTime < attr.MaxTTLMillis {
 		out.ExpiresAt = time.UnixMilli(int64(e.ExpiresAt))
 	}
@@ -48,10 +49,17 @@ const (
 // ReadOption configures a read or, if it is passed to [Client.Bucket], all reads of a bucket.
 type ReadOption func(*readConfig)
 
-type readConfig struct{ consistency Consistency }
+type readConfig struct {
+	consistency Consistency
+	from        string
+}
 
 // WithConsistency sets which replica answers.
 func WithConsistency(c Consistency) ReadOption { return func(r *readConfig) { r.consistency = c } }
+
+// ListFrom makes [Bucket.Keys] or [Bucket.Objects] omit the keys or names that sort before first, so that a listing can
+// continue where an earlier one stopped. Other reads ignore it.
+func ListFrom(first string) ReadOption { return func(r *readConfig) { r.from = first } }
 
 func (c readConfig) with(opts []ReadOption) readConfig {
 	if len(opts) == 0 {
@@ -107,7 +115,7 @@ func (b *Bucket) read(ctx context.Context, p protocol.Partition, c Consistency, 
 // loop appears exactly once, and one that is created or deleted meanwhile may or may not appear.
 func (b *Bucket) Keys(ctx context.Context, prefix string, opts ...ReadOption) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		for key, err := range b.list(ctx, prefix, b.reads.with(opts).consistency, false) {
+		for key, err := range b.list(ctx, prefix, b.reads.with(opts), false) {
 			if err != nil {
 				err = b.keyError("list", prefix, err)
 			}
@@ -125,14 +133,16 @@ const (
 )
 
 // list merges the keys of all partitions. It includes the reserved keys only if asked to.
-func (b *Bucket) list(ctx context.Context, prefix string, c Consistency, reserved bool) iter.Seq2[string, error] {
+func (b *Bucket) list(ctx context.Context, prefix string, c readConfig, reserved bool) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		if len(prefix) > protocol.MaxKeyBytes {
-			yield("", errKeyTooLong(prefix))
-			return
+		for _, key := range [...]string{prefix, c.from} {
+			if len(key) > protocol.MaxKeyBytes {
+				yield("", errKeyTooLong(key))
+				return
+			}
 		}
-		next := func(page *keyPage) error { return b.nextPage(ctx, page, prefix, c, reserved) }
-		pages, err := b.firstPages(next)
+		next := func(page *keyPage) error { return b.nextPage(ctx, page, prefix, c.consistency, reserved) }
+		pages, err := b.firstPages(c.from, next)
 		for heap.Init(&pages); err == nil && len(pages) > 0; {
 			page := pages[0]
 			if !yield(string(page.entries[0].Key), nil) {
@@ -152,11 +162,11 @@ func (b *Bucket) list(ctx context.Context, prefix string, c Consistency, reserve
 }
 
 // firstPages fills a page for every partition concurrently, and returns those that have keys.
-func (b *Bucket) firstPages(fill func(*keyPage) error) (keyPages, error) {
+func (b *Bucket) firstPages(from string, fill func(*keyPage) error) (keyPages, error) {
 	all, errs := make([]keyPage, b.partitions()), make([]error, b.partitions())
 	var wg sync.WaitGroup
 	for i := range all {
-		all[i] = keyPage{partition: protocol.Partition(i), more: true}
+		all[i] = keyPage{partition: protocol.Partition(i), from: []byte(from), more: true}
 		wg.Go(func() { errs[i] = fill(&all[i]) })
 	}
 	wg.Wait()

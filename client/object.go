@@ -136,19 +136,23 @@ func checkObjectName(name string) error {
 
 // StatObject describes an object, or fails with [ErrObjectNotFound].
 func (b *Bucket) StatObject(ctx context.Context, name string) (*ObjectInfo, error) {
-	o, err := b.findObject(ctx, name)
+	return b.statObject(ctx, name, b.reads.consistency)
+}
+
+func (b *Bucket) statObject(ctx context.Context, name string, c Consistency) (*ObjectInfo, error) {
+	o, err := b.findObject(ctx, name, c)
 	if err != nil {
 		return nil, b.keyError("stat object", name, err)
 	}
 	return &o.ObjectInfo, nil
 }
 
-func (b *Bucket) findObject(ctx context.Context, name string) (*storedObject, error) {
+func (b *Bucket) findObject(ctx context.Context, name string, c Consistency) (*storedObject, error) {
 	if err := checkObjectName(name); err != nil {
 		return nil, err
 	}
 	p := b.partitionOf(objectKeyPrefix + name)
-	e, err := b.get(ctx, p, objectKeyPrefix+name, b.reads.consistency)
+	e, err := b.get(ctx, p, objectKeyPrefix+name, c)
 	if errors.Is(err, ErrKeyNotFound) {
 		return nil, ErrObjectNotFound
 	}
@@ -192,31 +196,33 @@ const objectsPerRound = 128
 
 // Objects returns an iterator over the objects whose names begin with prefix, in bytewise order. Like [Bucket.Keys], it
 // is not a snapshot. It continues after yielding [ErrObjectCorrupt] for one object, and stops after any other error.
-func (b *Bucket) Objects(ctx context.Context, prefix string) iter.Seq2[*ObjectInfo, error] {
+func (b *Bucket) Objects(ctx context.Context, prefix string, opts ...ReadOption) iter.Seq2[*ObjectInfo, error] {
+	cfg := b.reads.with(opts)
+	cfg.from = objectKeyPrefix + cfg.from
 	return func(yield func(*ObjectInfo, error) bool) {
 		var names []string
-		for key, err := range b.list(ctx, objectKeyPrefix+prefix, b.reads.consistency, true) {
+		for key, err := range b.list(ctx, objectKeyPrefix+prefix, cfg, true) {
 			if err != nil {
 				yield(nil, b.keyError("list objects", prefix, err))
 				return
 			}
 			if names = append(names, strings.TrimPrefix(key, objectKeyPrefix)); len(names) == objectsPerRound {
-				if !b.yieldObjects(ctx, names, yield) {
+				if !b.yieldObjects(ctx, names, cfg.consistency, yield) {
 					return
 				}
 				names = names[:0]
 			}
 		}
-		b.yieldObjects(ctx, names, yield)
+		b.yieldObjects(ctx, names, cfg.consistency, yield)
 	}
 }
 
 // yieldObjects describes the named objects that still exist, and reports whether the listing continues.
-func (b *Bucket) yieldObjects(ctx context.Context, names []string, yield func(*ObjectInfo, error) bool) bool {
+func (b *Bucket) yieldObjects(ctx context.Context, names []string, c Consistency, yield func(*ObjectInfo, error) bool) bool {
 	infos, errs := make([]*ObjectInfo, len(names)), make([]error, len(names))
 	var wg sync.WaitGroup
 	for i, name := range names {
-		wg.Go(func() { infos[i], errs[i] = b.StatObject(ctx, name) })
+		wg.Go(func() { infos[i], errs[i] = b.statObject(ctx, name, c) })
 	}
 	wg.Wait()
 	for i, err := range errs {

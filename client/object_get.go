@@ -50,7 +50,7 @@ type chunkFetch struct {
 // continue through failovers. The replica that answers is the one set for the bucket; see [WithConsistency]. Of the
 // options, only [WithProgress] applies. The caller must close the reader.
 func (b *Bucket) GetObject(ctx context.Context, name string, opts ...ObjectOption) (*ObjectReader, error) {
-	o, err := b.findObject(ctx, name)
+	o, err := b.findObject(ctx, name, b.reads.consistency)
 	if err != nil {
 		return nil, b.keyError("get object", name, err)
 	}
@@ -176,7 +176,7 @@ func (r *ObjectReader) readAhead(n int64) {
 
 // whyMissing explains a missing chunk. The brokers delete chunks only after their description.
 func (r *ObjectReader) whyMissing(n int64) error {
-	current, err := r.b.findObject(r.ctx, r.object.Name)
+	current, err := r.b.findObject(r.ctx, r.object.Name, r.b.reads.consistency)
 	switch {
 	case errors.Is(err, ErrObjectNotFound), err == nil && current.prefix != r.object.prefix:
 		return ErrObjectChanged
