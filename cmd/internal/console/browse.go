@@ -37,12 +37,14 @@ type records struct {
 
 // browser is one look at a topic. Each partition is read by itself, and what it has is merged into the first limit records of all.
 type browser struct {
-	client   *client.Client
-	topic    string
-	limit    int
-	key      []byte // nil: any
-	backward bool
-	since    time.Time // start time for cursors without an offset
+	client    *client.Client
+	topic     string
+	limit     int
+	key       []byte // nil: any
+	backward  bool
+	compacted bool
+	limited   bool      // the user may read only some key prefixes
+	since     time.Time // start time for cursors without an offset
 
 	mu  sync.Mutex // guards out
 	out records
@@ -70,6 +72,7 @@ func browse(ctx context.Context, s *pooledClient, r *http.Request) (any, error) 
 	if err != nil {
 		return nil, err
 	}
+	b.compacted, b.limited = d.Config.Compacted, s.limitedToKeyPrefixes(ctx, b.topic)
 	cursors, err := b.begin(d, cmp.Or(r.FormValue("from"), "end"))
 	if err != nil {
 		return nil, err
@@ -82,6 +85,13 @@ func browse(ctx context.Context, s *pooledClient, r *http.Request) (any, error) 
 	}
 	b.out.Next = b.resumeToken(cursors)
 	return &b.out, nil
+}
+
+// limitedToKeyPrefixes reports whether the user may read only some keys of a topic. The answer only selects how to read,
+// and the brokers enforce the rights, so an error counts as no.
+func (s *pooledClient) limitedToKeyPrefixes(ctx context.Context, topic string) bool {
+	may, err := s.client.Admin().ExplainAccess(ctx, "", client.Rule{Role: protocol.RoleConsume, Topics: topic})
+	return err == nil && may.On && may.KeyPrefix != ""
 }
 
 // begin returns a cursor for each partition.
@@ -188,6 +198,7 @@ func (b *browser) scanBackward(ctx context.Context, s *partitionCursor) error {
 		from := s.at - min(window, s.at-s.Start)
 		var rows []recordRow
 		left := from
+		seen, crowded := 0, false
 		window = 8 * (s.at - from) // without a bound while there are no records, as compaction leaves long holes
 		err := b.scan(ctx, s, client.AtOffset(from), func(m *client.Message) bool {
 			if m.Offset < s.at {
@@ -196,10 +207,18 @@ func (b *browser) scanBackward(ctx context.Context, s *partitionCursor) error {
 			if len(rows) > b.limit {
 				left, rows = rows[0].Offset+1, rows[1:]
 			}
+			// A window that grew across a hole may hold millions of records before it. Bisect to find the last of them.
+			if seen++; seen > b.maxScanned() && m.Offset+1 < s.at {
+				window, crowded = (s.at-m.Offset)/2, true
+				return false
+			}
 			return m.Offset+1 < s.at
 		})
 		if err != nil {
 			return err
+		}
+		if crowded {
+			continue
 		}
 		slices.Reverse(rows)
 		s.at = left
@@ -208,10 +227,22 @@ func (b *browser) scanBackward(ctx context.Context, s *partitionCursor) error {
 	return nil
 }
 
+// maxScanned is how many records of one window scanBackward reads before it tries a smaller window.
+func (b *browser) maxScanned() int {
+	if b.key != nil {
+		return maxWindow
+	}
+	return 8 * b.limit
+}
+
 // scan shows the records of a partition to see until it has enough, or there are no more.
 func (b *browser) scan(ctx context.Context, s *partitionCursor, start client.Start, see func(*client.Message) (more bool)) error {
-	reader, err := b.client.Reader(ctx, b.topic, client.StartAt(start), client.StopAtEnd(), client.ReadPartitions(s.Partition),
-		client.WithCredit(b.credit()), client.OnUnreadable(func(*client.UnreadableError) {}))
+	opts := []client.ReaderOption{client.StartAt(start), client.StopAtEnd(), client.ReadPartitions(s.Partition),
+		client.WithCredit(b.credit()), client.OnUnreadable(func(*client.UnreadableError) {})}
+	if b.limited { // brokers require a filter then, and narrow it to the permitted prefixes
+		opts = append(opts, client.WithKeys(client.KeyPrefix("")))
+	}
+	reader, err := b.client.Reader(ctx, b.topic, opts...)
 	if err != nil {
 		return err
 	}
@@ -243,13 +274,16 @@ func (b *browser) credit() int {
 
 // take appends a record if it is one of those sought.
 func (b *browser) take(rows []recordRow, m *client.Message) []recordRow {
-	switch {
-	case b.key != nil && !bytes.Equal(m.Key, b.key):
+	if b.key != nil && !bytes.Equal(m.Key, b.key) {
 		return rows
-	case b.limit == 1:
-		return append(rows, newRecordRow(m, math.MaxInt))
 	}
-	return append(rows, newRecordRow(m, maxShown))
+	room := maxShown
+	if b.limit == 1 {
+		room = math.MaxInt
+	}
+	row := newRecordRow(m, room)
+	row.Deleted = b.compacted && m.Value == nil
+	return append(rows, row)
 }
 
 // merge adds the next rows of a partition in order of append time. The rows of one partition keep their order even if

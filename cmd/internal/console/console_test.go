@@ -52,8 +52,9 @@ func (v testUser) ask(method, path, body string, into any) int {
 }
 
 // open returns a console for a cluster whose only token is "secret".
-func open(t *testing.T, cfg Config) testUser {
-	b := clienttest.New(t)
+func open(t *testing.T, cfg Config) testUser { return openOn(t, clienttest.New(t), cfg) }
+
+func openOn(t *testing.T, b *clienttest.Broker, cfg Config) testUser {
 	where, err := client.LoadContext(b.ContextFile(t))
 	require.NoError(t, err)
 	cfg.Connect = func(ctx context.Context, token string, more ...client.Option) (*client.Client, error) {

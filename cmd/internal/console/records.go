@@ -25,8 +25,9 @@ type recordRow struct {
 	RawKey    []byte             `json:"key_base64,omitempty"`
 	Value     *string            `json:"value"`
 	RawValue  []byte             `json:"value_base64,omitempty"`
-	Bytes     int                `json:"bytes"` // of the value
-	Cut       bool               `json:"cut"`   // the record is longer than what is here
+	Bytes     int                `json:"bytes"`             // of the value
+	Cut       bool               `json:"cut"`               // the record is longer than what is here
+	Deleted   bool               `json:"deleted,omitempty"` // the record is a tombstone in a compacted topic
 	Headers   []headerRow        `json:"headers"`
 	Producer  string             `json:"producer"`
 	Sequence  protocol.Sequence  `json:"sequence"`
@@ -57,13 +58,18 @@ func newRecordRow(m *client.Message, room int) recordRow {
 	return r
 }
 
-// text returns up to room bytes as text, or as they are if they are none.
+// text is textOrBytes for a field that may be missing. It notes whether the field was truncated.
 func (r *recordRow) text(b []byte, room int) (*string, []byte) {
 	if b == nil {
 		return nil, nil
 	}
+	r.Cut = r.Cut || room < len(b)
+	return textOrBytes(b, room)
+}
+
+// textOrBytes returns up to room bytes as text if b is UTF-8, and otherwise as bytes.
+func textOrBytes(b []byte, room int) (*string, []byte) {
 	end := min(len(b), room)
-	r.Cut = r.Cut || end < len(b)
 	if !utf8.Valid(b) {
 		return nil, bytes.Clone(b[:end])
 	}

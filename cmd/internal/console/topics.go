@@ -29,11 +29,18 @@ type topicRow struct {
 	SegmentBytes    uint64   `json:"segment_bytes"`   // 0: the broker's default
 	Leaderless      int      `json:"leaderless"`      // partitions that nobody leads
 	Degraded        int      `json:"degraded"`        // partitions that have a leader, and a replica that does not answer
-	Records         uint64   `json:"records"`         // that are stored
+	Records         uint64   `json:"records"`         // that are stored; 0 if compacted, where it is not known
 	Bytes           uint64   `json:"bytes"`           // of one replica of each partition
 	RecordsInSecond *float64 `json:"records_in_s"`    // published a second; null: not known yet
 	BytesInSecond   *float64 `json:"bytes_in_s"`
 	Error           string   `json:"error,omitempty"`
+
+	// In a compacted topic, RetentionMS is the default time to live, and RetentionBytes limits a partition's key bytes.
+	Compacted            bool   `json:"compacted"`
+	Keys                 uint64 `json:"keys"`      // that have a value, including those that store objects
+	KeyBytes             uint64 `json:"key_bytes"` // of their latest records
+	CompactionLagMS      int64  `json:"compaction_lag_ms"`
+	TombstoneRetentionMS int64  `json:"tombstone_retention_ms"`
 }
 
 type partitionRow struct {
@@ -43,6 +50,8 @@ type partitionRow struct {
 	Next            protocol.Offset    `json:"next"`
 	Bytes           uint64             `json:"bytes"`
 	RecordsInSecond *float64           `json:"records_in_s"`
+	Keys            uint64             `json:"keys"`
+	KeyBytes        uint64             `json:"key_bytes"`
 	Replicas        []replicaRow       `json:"replicas"`
 }
 
@@ -119,11 +128,12 @@ func (s *pooledClient) topic(ctx context.Context, name string) (*topicView, erro
 
 func settings(name string, partitions, replicas int, c client.TopicConfig) topicRow {
 	return topicRow{Name: name, Partitions: partitions, Replicas: replicas,
-		RetentionMS: c.Retention.Milliseconds(), RetentionBytes: c.RetentionBytes, SegmentBytes: c.SegmentBytes}
+		RetentionMS: c.Retention.Milliseconds(), RetentionBytes: c.RetentionBytes, SegmentBytes: c.SegmentBytes,
+		Compacted: c.Compacted, CompactionLagMS: c.CompactionLag.Milliseconds(), TombstoneRetentionMS: c.TombstoneRetention.Milliseconds()}
 }
 
 func (v *topicView) add(p *client.PartitionDescription) {
-	row := partitionRow{Partition: p.Partition, Leader: p.Leader, Start: p.Start, Next: p.Next, Bytes: p.Bytes}
+	row := partitionRow{Partition: p.Partition, Leader: p.Leader, Start: p.Start, Next: p.Next, Bytes: p.Bytes, Keys: p.Keys, KeyBytes: p.KeyBytes}
 	degraded := false
 	for _, st := range p.States {
 		replica := replicaRow{Broker: st.Broker}
@@ -139,7 +149,11 @@ func (v *topicView) add(p *client.PartitionDescription) {
 	} else if degraded {
 		v.Degraded++
 	}
-	v.Records += uint64(p.Next - p.Start)
+	if !v.Compacted {
+		v.Records += uint64(p.Next - p.Start)
+	}
+	v.Keys += p.Keys
+	v.KeyBytes += p.KeyBytes
 	v.Bytes += p.Bytes
 	v.Parts = append(v.Parts, row)
 }
@@ -167,6 +181,10 @@ type topicForm struct {
 	RetentionMS    *millis `json:"retention_ms,omitempty"`
 	RetentionBytes *uint64 `json:"retention_bytes,omitempty"`
 	SegmentBytes   *uint64 `json:"segment_bytes,omitempty"`
+
+	Compacted            *bool   `json:"compacted,omitempty"` // only of a new one
+	CompactionLagMS      *millis `json:"compaction_lag_ms,omitempty"`
+	TombstoneRetentionMS *millis `json:"tombstone_retention_ms,omitempty"`
 }
 
 func createTopic(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
@@ -183,6 +201,9 @@ func createTopic(ctx context.Context, s *pooledClient, r *http.Request) (any, er
 	}
 	spec.Retention = time.Duration(*cmp.Or(f.RetentionMS, new(millis)))
 	spec.RetentionBytes, spec.SegmentBytes = *cmp.Or(f.RetentionBytes, new(uint64(0))), *cmp.Or(f.SegmentBytes, new(uint64(0)))
+	spec.Compacted = *cmp.Or(f.Compacted, new(false))
+	spec.CompactionLag = time.Duration(*cmp.Or(f.CompactionLagMS, new(millis)))
+	spec.TombstoneRetention = time.Duration(*cmp.Or(f.TombstoneRetentionMS, new(millis)))
 	t, err := s.client.Admin().CreateTopic(ctx, f.Name, spec)
 	return topicResponse(t, err)
 }
@@ -195,9 +216,13 @@ func alterTopic(ctx context.Context, s *pooledClient, r *http.Request) (any, err
 	if f.Name != "" {
 		return nil, badRequestf("a topic cannot be renamed")
 	}
+	if f.Compacted != nil {
+		return nil, badRequestf("compacted can be set only when a topic is created")
+	}
 	t, err := s.client.Admin().AlterTopic(ctx, r.PathValue("topic"), client.TopicChange{
 		Partitions: f.Partitions, Replicas: f.Replicas, Retention: (*time.Duration)(f.RetentionMS),
 		RetentionBytes: f.RetentionBytes, SegmentBytes: f.SegmentBytes,
+		CompactionLag: (*time.Duration)(f.CompactionLagMS), TombstoneRetention: (*time.Duration)(f.TombstoneRetentionMS),
 	})
 	return topicResponse(t, err)
 }

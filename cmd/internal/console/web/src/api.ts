@@ -31,10 +31,11 @@ export interface Quarter {
 export interface Topic {
   name: string; partitions: number; replicas: number; retention_ms: number; retention_bytes: number; segment_bytes: number
   leaderless: number; degraded: number; records: number; bytes: number; records_in_s: number | null; bytes_in_s: number | null; error?: string
+  compacted: boolean; keys: number; key_bytes: number; compaction_lag_ms: number; tombstone_retention_ms: number
 }
 
 export interface Partition {
-  partition: number; leader: number; start: number; next: number; bytes: number; records_in_s: number | null
+  partition: number; leader: number; start: number; next: number; bytes: number; records_in_s: number | null; keys: number; key_bytes: number
   replicas: { broker: number; behind: number; error?: string }[]
 }
 
@@ -52,10 +53,18 @@ export interface TopicView extends Topic { partition_list: Partition[] }
 
 export interface Header { name: string; value: string | null; value_base64?: string }
 
-export interface Message {
-  partition: number; offset: number; appended: string; time_ms: number; key: string | null; key_base64?: string
-  value: string | null; value_base64?: string; bytes: number; cut: boolean; headers: Header[]; producer: string; sequence: number
+// KeyAndValue is what a message and the entry of a key have in common.
+export interface KeyAndValue { key: string | null; key_base64?: string; value: string | null; value_base64?: string; bytes: number; cut: boolean }
+
+export interface Message extends KeyAndValue {
+  partition: number; offset: number; appended: string; time_ms: number; deleted?: boolean; headers: Header[]; producer: string; sequence: number
 }
+
+export interface Key { id: string; key: string | null; key_base64?: string; cut: boolean }
+
+export interface Entry extends KeyAndValue { revision: number; written: string; expires?: string; session: boolean }
+
+export interface StoredObject { name: string; bytes: number; sha256: string; written: string; expires?: string }
 
 export interface Messages { records: Message[]; next: string; looked: number; leaderless: number[] }
 

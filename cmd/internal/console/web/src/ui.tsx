@@ -80,7 +80,7 @@ export function Pager({ from, total, move }: { from: number; total: number; move
 }
 
 // Search is reached by the key "/".
-export function Search({ label, listing }: { label: string; listing: Listing }) {
+export function Search({ label, listing }: { label: string; listing: Pick<Listing, "search" | "find"> }) {
   const box = useRef<HTMLInputElement>(null)
   useEffect(() => {
     const reach = (e: KeyboardEvent) => {

@@ -1,7 +1,8 @@
 import { useEffect, useMemo, useState } from "preact/hooks"
-import { get, query, type Message, type Messages } from "../api"
+import { get, query, type KeyAndValue, type Message, type Messages } from "../api"
 import { dump, indented, line, raw } from "../bytes"
 import { bytes, moment } from "../format"
+import { Badge } from "../ui"
 
 // Row is a message in a line, which opens.
 export function Row({ m, path, opened }: { m: Message; path: string; opened: () => void }) {
@@ -18,7 +19,7 @@ export function Row({ m, path, opened }: { m: Message; path: string; opened: () 
         <span class="place">{m.partition}/{m.offset}</span>
         <time dateTime={m.appended} title={m.appended}>{moment(m.appended)}</time>
         <span class="key">{oneLine(line(m.key, m.key_base64))}</span>
-        <span class="value">{m.bytes > 0 ? oneLine(line(m.value, m.value_base64)) : <span class="todo">empty</span>}</span>
+        <span class="value">{m.deleted ? <Badge tone="warn">deleted</Badge> : m.bytes > 0 ? oneLine(line(m.value, m.value_base64)) : <span class="todo">empty</span>}</span>
       </button>
       {open && <Whole m={whole ?? m} />}
     </li>
@@ -33,6 +34,12 @@ type Form = "JSON" | "Text" | "Hex"
 const most = 128 << 10
 
 function Whole({ m }: { m: Message }) {
+  const origin = /^0+$/.test(m.producer) ? "" : ` · producer ${m.producer}, sequence ${m.sequence}` // compaction drops them
+  return <Value m={m} file={`${m.partition}-${m.offset}.bin`} note={origin} deleted={m.deleted} fields={m.headers.map((h) => [h.name, line(h.value, h.value_base64)])} />
+}
+
+// Value shows a key, some named fields, and the value as JSON, text or hex.
+export function Value({ m, file, note, deleted, fields }: { m: KeyAndValue; file: string; note?: string; deleted?: boolean | undefined; fields: [string, string][] }) {
   const pretty = useMemo(() => (m.value === null ? undefined : indented(m.value)), [m])
   const data = useMemo(() => (m.value_base64 ? raw(m.value_base64) : new TextEncoder().encode(m.value ?? "")), [m])
   const forms: Form[] = m.value === null ? ["Hex", "Text"] : pretty === undefined ? ["Text", "Hex"] : ["JSON", "Text", "Hex"]
@@ -41,21 +48,25 @@ function Whole({ m }: { m: Message }) {
   const all = form === "Hex" ? data : form === "JSON" ? pretty ?? "" : m.value ?? new TextDecoder().decode(data)
   const text = useMemo(() => (typeof all === "string" ? all.slice(0, most) : dump(all.subarray(0, most), innerWidth < 720 ? 8 : 16)), [m, form])
   const save = () => {
-    const link = Object.assign(document.createElement("a"), { href: URL.createObjectURL(new Blob([data])), download: `${m.partition}-${m.offset}.bin` })
+    const link = Object.assign(document.createElement("a"), { href: URL.createObjectURL(new Blob([data])), download: file })
     link.click()
     URL.revokeObjectURL(link.href)
   }
+  const details = (
+    <dl class="headers">
+      {(m.key || m.key_base64) && <div><dt>key</dt><dd>{line(m.key, m.key_base64).slice(0, 2000)}</dd></div>}
+      {fields.map(([name, value], i) => <div key={i}><dt>{name}</dt><dd>{value.slice(0, 2000)}</dd></div>)}
+    </dl>
+  )
+  if (deleted) return <div class="whole"><small>This tombstone deleted the key{note}</small>{details}</div>
   return (
     <div class="whole">
       <div class="tabs" role="group" aria-label="Show as">
         {forms.map((f) => <button key={f} class="small" aria-pressed={f === form} onClick={() => setChosen(f)}>{f}</button>)}
         {!m.cut && <button class="small" onClick={save}>Download</button>}
-        <small>{bytes(m.bytes)}{(m.cut || all.length > most) && ", truncated"} · producer {m.producer}, sequence {m.sequence}</small>
+        <small>{bytes(m.bytes)}{(m.cut || all.length > most) && ", truncated"}{note}</small>
       </div>
-      <dl class="headers">
-        {(m.key || m.key_base64) && <div><dt>key</dt><dd>{line(m.key, m.key_base64).slice(0, 2000)}</dd></div>}
-        {m.headers.map((h, i) => <div key={i}><dt>{h.name}</dt><dd>{line(h.value, h.value_base64).slice(0, 2000)}</dd></div>)}
-      </dl>
+      {details}
       <pre tabIndex={0} class={form === "Hex" ? "hex" : ""}>{text}</pre>
     </div>
   )

@@ -75,7 +75,7 @@ export function Records({ topic }: { topic: TopicView }) {
           {sought.key && `${count(found.looked)} scanned`}
         </p>
       )}
-      {publishing && <Publish path={path} partitions={topic.partitions} close={() => setPublishing(false)} done={(at) => {
+      {publishing && <Publish path={path} topic={topic} close={() => setPublishing(false)} done={(at) => {
         setSent(`Published at partition ${at.partition}, offset ${at.offset}.`)
         void look("again")
       }} />}
@@ -118,7 +118,7 @@ function useRecords(path: string, sought: Sought) {
 
 type Receipt = { partition: number; offset: number }
 
-function Publish({ path, partitions, close, done }: { path: string; partitions: number; close: () => void; done: (at: Receipt) => void }) {
+function Publish({ path, topic, close, done }: { path: string; topic: TopicView; close: () => void; done: (at: Receipt) => void }) {
   const [form, set] = useForm({ key: "", partition: "", value: "", headers: "" })
   return (
     <Dialog title="Publish a message" action="Publish" close={close} run={async () => {
@@ -129,10 +129,10 @@ function Publish({ path, partitions, close, done }: { path: string; partitions: 
       })
       done(await ask("POST", path, { value: form.value, key: form.key || undefined, partition: form.partition ? Number(form.partition) : undefined, headers }))
     }}>
-      <p class="todo">Every subscription of the topic receives it, like any other message.</p>
+      <p class="todo">Every subscription of the topic receives it, like any other message.{topic.compacted && " It replaces the value of its key."}</p>
       <div class="pair">
-        <Field label="Key" value={form.key} onInput={set("key")} placeholder="none" />
-        <Field label="Partition" type="number" min={0} max={partitions - 1} value={form.partition} onInput={set("partition")} placeholder="by key" />
+        <Field label="Key" value={form.key} onInput={set("key")} placeholder={topic.compacted ? "" : "none"} required={topic.compacted} />
+        {!topic.compacted && <Field label="Partition" type="number" min={0} max={topic.partitions - 1} value={form.partition} onInput={set("partition")} placeholder="by key" />}
       </div>
       <label class="field"><span>Value</span><textarea rows={6} value={form.value} spellcheck={false} onInput={set("value")} /></label>
       <label class="field"><span>Headers</span><textarea rows={2} value={form.headers} spellcheck={false} placeholder="name: value" onInput={set("headers")} /></label>

@@ -1,25 +1,29 @@
 import { useState } from "preact/hooks"
 import { ask, type Partition, type TopicView } from "../api"
-import { bytes, count, rate, short } from "../format"
+import { bytes, count, rate, short, span } from "../format"
 import { useLive } from "../live"
 import { go, Link, topicPath, useAddress } from "../router"
 import { Badge, Dialog, Field, Pager, paged, Section, Table, Trouble } from "../ui"
+import { Keys, Objects } from "./keys"
 import { Records } from "./records"
 import { TopicSubscriptions } from "./subscriptions"
 import { kept, TopicForm, TopicState } from "./topics"
 
-const tabs = { messages: "Messages", subscriptions: "Subscriptions", partitions: "Partitions" }
+const logTabs = { messages: "Messages", subscriptions: "Subscriptions", partitions: "Partitions" }
+const compactedTabs = { keys: "Keys", objects: "Objects", ...logTabs }
 
 export function TopicPage({ name }: { name: string }) {
-  const { data, problem, again } = useLive<TopicView>(`topics/${encodeURIComponent(name)}`)
+  const path = `topics/${encodeURIComponent(name)}`
+  const { data, problem, again } = useLive<TopicView>(path)
+  const tabs = data?.compacted ? compactedTabs : logTabs
   const params = useAddress().searchParams
-  const tab = Object.keys(tabs).find((t) => t === params.get("tab")) ?? "messages"
+  const tab = Object.keys(tabs).find((t) => t === params.get("tab")) ?? Object.keys(tabs)[0]
   const [open, setOpen] = useState<"change" | "delete">()
   const close = () => setOpen(undefined)
   return (
     <>
       <header class="title">
-        <div><h1>{name}</h1> {data && <TopicState topic={data} />}</div>
+        <div><h1>{name}</h1> {data?.compacted && <Badge tone="info">compacted</Badge>} {data && <TopicState topic={data} />}</div>
         {data && <span class="actions"><button onClick={() => setOpen("change")}>Change</button><button onClick={() => setOpen("delete")}>Delete</button></span>}
       </header>
       <Trouble problem={problem} />
@@ -27,18 +31,22 @@ export function TopicPage({ name }: { name: string }) {
         <>
           <dl class="figures">
             <div><dt>Records/s</dt><dd>{rate(data.records_in_s)}</dd></div>
-            <div><dt>Records</dt><dd>{short(data.records)}</dd></div>
+            {data.compacted
+              ? <div title="including the keys that store objects"><dt>Keys</dt><dd>{short(data.keys)}</dd></div>
+              : <div><dt>Records</dt><dd>{short(data.records)}</dd></div>}
             <div><dt>Size</dt><dd>{bytes(data.bytes)}</dd></div>
             <div><dt>Partitions</dt><dd>{count(data.partitions)}</dd></div>
             <div><dt>Replicas</dt><dd>{data.replicas}</dd></div>
-            <div><dt>Retention</dt><dd>{kept(data)}</dd></div>
+            {data.compacted ? <Compaction topic={data} /> : <div><dt>Retention</dt><dd>{kept(data)}</dd></div>}
           </dl>
           <div class="views" role="group" aria-label="Views of the topic">
             {Object.entries(tabs).map(([t, title]) => <Link key={t} to={topicPath(name, { tab: t })} current={t === tab}>{title}</Link>)}
           </div>
+          {tab === "keys" && <Keys path={path} />}
+          {tab === "objects" && <Objects path={path} />}
           {tab === "messages" && <Records topic={data} />}
           {tab === "subscriptions" && <TopicSubscriptions topic={name} chosen={params.get("subscription")} />}
-          {tab === "partitions" && <Partitions all={data.partition_list} />}
+          {tab === "partitions" && <Partitions all={data.partition_list} compacted={data.compacted} />}
         </>
       )}
       {data && open === "change" && <TopicForm topic={data} close={close} done={again} />}
@@ -47,7 +55,20 @@ export function TopicPage({ name }: { name: string }) {
   )
 }
 
-function Partitions({ all }: { all: Partition[] }) {
+// Compaction shows the settings of a compacted topic. The limit applies to each partition, so the fullest one counts.
+function Compaction({ topic: t }: { topic: TopicView }) {
+  const fullest = Math.max(...t.partition_list.map((p) => p.key_bytes))
+  return (
+    <>
+      <div><dt>Limit per partition</dt><dd>{t.retention_bytes ? `${bytes(t.retention_bytes)}, ${Math.floor((100 * fullest) / t.retention_bytes)} % used` : "none"}</dd></div>
+      <div><dt>Default TTL</dt><dd>{t.retention_ms ? span(t.retention_ms) : "none"}</dd></div>
+      <div><dt>Compaction lag</dt><dd>{span(t.compaction_lag_ms)}</dd></div>
+      <div><dt>Tombstones kept</dt><dd>{span(t.tombstone_retention_ms)}</dd></div>
+    </>
+  )
+}
+
+function Partitions({ all, compacted }: { all: Partition[]; compacted: boolean }) {
   const [from, move] = useState(0)
   return (
     <Section title="Partitions">
@@ -56,7 +77,7 @@ function Partitions({ all }: { all: Partition[] }) {
         { name: "Leader", of: (p) => (p.leader ? `broker ${p.leader}` : <Badge tone="bad">none</Badge>) },
         { name: "Replicas", of: replicas },
         { name: "Records/s", number: true, of: (p) => rate(p.records_in_s) },
-        { name: "First offset", number: true, of: (p) => count(p.start) },
+        compacted ? { name: "Keys", number: true, of: (p) => count(p.keys) } : { name: "First offset", number: true, of: (p) => count(p.start) },
         { name: "Next offset", number: true, of: (p) => count(p.next) },
         { name: "Size", number: true, of: (p) => bytes(p.bytes) },
       ]} />

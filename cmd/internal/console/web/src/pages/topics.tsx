@@ -18,13 +18,13 @@ export function TopicsPage() {
         <><Search label="Find a topic" listing={listing} /><button class="main" onClick={() => setCreating(true)}>New topic</button></>
       }>
         <Table label="Topics" rows={data?.topics} id={(t) => t.name} empty={listing.search ? "No matching topics." : "No topics."} columns={[
-          { name: "Topic", of: (t) => <><Link to={topicPath(t.name)}>{t.name}</Link> <TopicState topic={t} /></> },
+          { name: "Topic", of: (t) => <><Link to={topicPath(t.name)}>{t.name}</Link> {t.compacted && <Badge tone="info">compacted</Badge>} <TopicState topic={t} /></> },
           { name: "Partitions", number: true, of: told((t) => count(t.partitions)) },
           { name: "Replicas", number: true, minor: true, of: told((t) => count(t.replicas)) },
           { name: "Records/s", number: true, of: told((t) => rate(t.records_in_s)) },
-          { name: "Records", number: true, of: told((t) => short(t.records)) },
+          { name: "Records", number: true, of: told((t) => (t.compacted ? `${short(t.keys)} ${t.keys === 1 ? "key" : "keys"}` : short(t.records))) },
           { name: "Size", hint: "of one replica of each partition", number: true, of: told((t) => bytes(t.bytes)) },
-          { name: "Retention", number: true, minor: true, of: told(kept) },
+          { name: "Limits", hint: "retention or, if compacted, the default TTL and the size limit per partition", number: true, minor: true, of: told((t) => (t.compacted ? keyLimits(t) : kept(t))) },
         ]} />
         {data && <Pager total={data.total} {...listing} />}
       </Section>
@@ -42,6 +42,8 @@ export function TopicState({ topic: t }: { topic: Topic }) {
 
 export const kept = (t: Topic) => [t.retention_ms && span(t.retention_ms), t.retention_bytes && bytes(t.retention_bytes)].filter(Boolean).join(", ") || "unlimited"
 
+const keyLimits = (t: Topic) => [t.retention_ms && `TTL ${span(t.retention_ms)}`, t.retention_bytes && `at most ${bytes(t.retention_bytes)}`].filter(Boolean).join(", ") || "unlimited"
+
 const hour = 3600_000
 const mebibyte = 2 ** 20
 
@@ -51,30 +53,44 @@ export function TopicForm({ topic, close, done }: { topic?: Topic; close: () => 
   const [before] = useState({
     name: topic?.name ?? "", partitions: String(topic?.partitions ?? 4), replicas: String(topic?.replicas ?? ""),
     hours: limit(topic?.retention_ms, hour), size: limit(topic?.retention_bytes, mebibyte),
+    lag: limit(topic?.compaction_lag_ms, 1000), tombstones: limit(topic?.tombstone_retention_ms, hour),
   })
+  const [compacted, setCompacted] = useState(topic?.compacted ?? false)
   const [form, set] = useForm(before)
   const shrinks = (field: "hours" | "size") => Number(form[field]) > 0 && Number(form[field]) < (Number(before[field]) || Infinity)
   const run = async () => {
     const value = (field: keyof typeof form, unit = 1) => (form[field] === (topic ? before[field] : "") ? undefined : Math.ceil(Number(form[field]) * unit))
-    const body = { partitions: value("partitions"), replicas: value("replicas"), retention_ms: value("hours", hour), retention_bytes: value("size", mebibyte) }
-    if (!topic) await ask("POST", "topics", { name: form.name, ...body })
+    const body = {
+      partitions: value("partitions"), replicas: value("replicas"), retention_ms: value("hours", hour), retention_bytes: value("size", mebibyte),
+      ...(compacted && { compaction_lag_ms: value("lag", 1000), tombstone_retention_ms: value("tombstones", hour) }),
+    }
+    if (!topic) await ask("POST", "topics", { name: form.name, compacted, ...body })
     else if (Object.values(body).some((v) => v !== undefined)) await ask("PATCH", `topics/${encodeURIComponent(topic.name)}`, body)
     done(form.name)
   }
   return (
     <Dialog title={topic ? `Change ${topic.name}` : "New topic"} action={topic ? "Change" : "Create"} close={close} run={run}>
       {!topic && <NameField label="Name" value={form.name} onInput={set("name")} />}
+      {!topic && <label class="check"><input type="checkbox" checked={compacted} onChange={(e) => setCompacted(e.currentTarget.checked)} /> Compacted: keep the latest value of each key</label>}
       <div class="pair">
         <Field label="Partitions" type="number" min={topic?.partitions ?? 1} max={4096} value={form.partitions} onInput={set("partitions")} required
-          hint="Can be increased later, but not decreased." />
+          disabled={topic?.compacted} hint={compacted ? "Cannot be changed later." : "Can be increased later, but not decreased."} />
         <Field label="Replicas" type="number" min={1} max={7} value={form.replicas} onInput={set("replicas")} placeholder="3, or one for each broker" required={!!topic} />
       </div>
       <div class="pair">
-        <Field label="Retention (hours)" type="number" min={0} step="any" value={form.hours} onInput={set("hours")} placeholder="unlimited" />
-        <Field label="Retention per partition (MiB)" type="number" min={0} step="any" value={form.size} onInput={set("size")} placeholder="unlimited" />
+        <Field label={compacted ? "Default TTL (hours)" : "Retention (hours)"} type="number" min={0} step="any" value={form.hours} onInput={set("hours")} placeholder="unlimited" />
+        <Field label={`${compacted ? "Limit" : "Retention"} per partition (MiB)`} type="number" min={0} step="any" value={form.size} onInput={set("size")} placeholder="unlimited" />
       </div>
+      {compacted && (
+        <div class="pair">
+          <Field label="Compaction lag (seconds)" type="number" min={0} step="any" value={form.lag} onInput={set("lag")} placeholder="60" />
+          <Field label="Keep tombstones (hours)" type="number" min={0} step="any" value={form.tombstones} onInput={set("tombstones")} placeholder="24" />
+        </div>
+      )}
+      {topic?.compacted && form.hours !== before.hours && <p class="notice">The new TTL applies only to later writes.</p>}
+      {topic?.compacted && shrinks("size") && <p class="notice">A partition at the limit keeps its keys, but refuses writes that would make it grow.</p>}
       {topic && Number(form.partitions) > topic.partitions && <p class="notice">Keys move to other partitions: their new records may be read before their old ones.</p>}
-      {topic && (shrinks("hours") || shrinks("size")) && <p class="notice">Records beyond the new limit are permanently deleted, even if they are unread.</p>}
+      {topic && !compacted && (shrinks("hours") || shrinks("size")) && <p class="notice">Records beyond the new limit are permanently deleted, even if they are unread.</p>}
     </Dialog>
   )
 }
