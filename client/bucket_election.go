@@ -49,6 +49,52 @@ func (e *Election) Campaign(ctx context.Context, value []byte) (*Leadership, err
 	return &Leadership{l}, nil
 }
 
+// Run campaigns, and calls lead with the fencing token each time that the caller is elected. The context of lead has the
+// values of ctx, and is cancelled when ctx is done or the leadership is lost. After a loss, Run waits for lead to return,
+// ignores its result, and campaigns again.
+//
+// Run returns nil once ctx is done. If lead returns while the caller still leads, Run returns its result. In both cases
+// it resigns after lead has returned, so no other candidate is elected while lead is finishing. Run also returns the
+// error of a campaign, such as [ErrClosed] or [ErrForbidden].
+func (e *Election) Run(ctx context.Context, value []byte, lead func(ctx context.Context, token Revision) error) error {
+	for {
+		l, err := e.Campaign(ctx, value)
+		lost := false
+		if err == nil {
+			lost, err = l.lead(ctx, lead)
+		}
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case !lost:
+			return err
+		}
+	}
+}
+
+// lead calls f and resigns. It reports whether the leadership was lost before f returned.
+func (l *Leadership) lead(ctx context.Context, f func(context.Context, Revision) error) (lost bool, err error) {
+	defer func() { _ = l.Resign(ctx) }()              // if this fails, the release continues in the background
+	leading, cancel := context.WithCancelCause(l.ctx) // a child of the lock, so that a loss cancels it without delay
+	defer cancel(nil)
+	defer context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) })()
+	err = f(leaderContext{lockContext{leading, l.s}, context.WithoutCancel(ctx)}, l.token)
+	return l.Err() != nil, err
+}
+
+// leaderContext adds the caller's values to the context of a leadership.
+type leaderContext struct {
+	lockContext
+	values context.Context
+}
+
+func (c leaderContext) Value(key any) any {
+	if v := c.lockContext.Value(key); v != nil { // package context finds the cause of a cancellation this way
+		return v
+	}
+	return c.values.Value(key)
+}
+
 // Resign ends the leadership, so that another candidate is elected at once. It is the same as [Lock.Unlock].
 func (l *Leadership) Resign(ctx context.Context) error { return l.Unlock(ctx) }
 

@@ -238,3 +238,35 @@ func TestElection(t *testing.T) {
 		require.ErrorIs(t, second.Err(), client.ErrLockLost)
 	})
 }
+
+func TestElectionRunCampaignsAgainAndResignsLast(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		type callerKey struct{}
+		fc := startWithBucket(t, fakebroker.Config{}, 1, wire.TopicConfig{})
+		operator, election := bucketB(t, fc), bucketB(t, fc).Election("leader")
+		ctx, cancel := context.WithCancel(context.WithValue(within(t), callerKey{}, "caller"))
+		defer cancel()
+		var tokens []client.Revision
+		require.NoError(t, election.Run(ctx, nil, func(ctx context.Context, token client.Revision) error {
+			require.Equal(t, "caller", ctx.Value(callerKey{}))
+			if tokens = append(tokens, token); len(tokens) == 1 {
+				require.NoError(t, operator.Delete(within(t), "leader"))
+				<-ctx.Done()
+				return ctx.Err()
+			}
+			cancel()
+			<-ctx.Done()
+			time.Sleep(time.Second)
+			require.Equal(t, []string{"leader"}, keysWithPrefix(t, operator, ""), "it leads until it has finished")
+			return ctx.Err()
+		}))
+		require.Len(t, tokens, 2)
+		require.Greater(t, tokens[1], tokens[0])
+		require.Empty(t, keysWithPrefix(t, operator, ""))
+
+		fail := func(context.Context, client.Revision) error { return assert.AnError }
+		require.ErrorIs(t, election.Run(within(t), nil, fail), assert.AnError)
+		require.Empty(t, keysWithPrefix(t, operator, ""))
+		require.ErrorIs(t, operator.Election("").Run(within(t), nil, fail), client.ErrInvalidKey)
+	})
+}
