@@ -28,6 +28,8 @@ linters:
         - (*os.File).Close
         - (io.Closer).Close
         - (*github.com/trunkline/trunkline/client.Client).Close
+        - (*github.com/trunkline/trunkline/client.Watcher).Close
+        - (*github.com/trunkline/trunkline/client.ObjectReader).Close
         - fmt.Fprintln
         - fmt.Fprintf
     nolintlint:

@@ -11,15 +11,19 @@
 // Any number of these processes may run at once, and any of them may die. TRUNKLINE_CONTEXT names the file with the
 // cluster's connection settings.
 //
+//	go run ./client/examples/messagecentre -demo # sends some texts, checks their receipts, and exits
 //	go run ./client/examples/messagecentre &
 //	curl -d '{"recipient":"+41791234567", "text":"hello", "validity":"1h", "priority":3}' localhost:28080/texts
 //	curl localhost:28080/texts/ID # use the ID that the previous command printed
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"log"
+	"net"
 	"os/signal"
 	"syscall"
 
@@ -37,15 +41,16 @@ const (
 func main() {
 	listen := flag.String("listen", "127.0.0.1:28080", "address of the HTTP server")
 	seed := flag.Uint64("seed", 1, "decides when phones are off and the network fails")
+	withDemo := flag.Bool("demo", false, "send some texts, check their receipts, and exit")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if err := run(ctx, *listen, *seed); err != nil && ctx.Err() == nil {
+	if err := run(ctx, *listen, *seed, *withDemo); err != nil && ctx.Err() == nil {
 		log.Fatal(err)
 	}
 }
 
-func run(ctx context.Context, listen string, seed uint64) error {
+func run(ctx context.Context, listen string, seed uint64, withDemo bool) error {
 	c, err := client.ConnectFromEnv(ctx)
 	if err != nil {
 		return err
@@ -56,12 +61,23 @@ func run(ctx context.Context, listen string, seed uint64) error {
 			return err
 		}
 	}
+	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", listen)
+	if err != nil {
+		return err
+	}
 	var s states
 	phones := newFakeNetwork(seed, func(number string) { wake(ctx, c, number) })
 	all, ctx := errgroup.WithContext(ctx) // if one goroutine fails, all of them stop
 	all.Go(func() error { return deliver(ctx, c, phones) })
 	all.Go(func() error { return s.followTexts(ctx, c) })
 	all.Go(func() error { return s.followReceipts(ctx, c) })
-	all.Go(func() error { return serve(ctx, listen, c, &s) })
-	return all.Wait()
+	all.Go(func() error { return serve(ctx, listener, c, &s) })
+	finished := errors.New("finished")
+	if withDemo {
+		all.Go(func() error { return cmp.Or(demo(ctx, c, "http://"+listener.Addr().String()+"/texts"), finished) })
+	}
+	if err := all.Wait(); !errors.Is(err, finished) {
+		return err
+	}
+	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"net"
 	"net/http"
 	"regexp"
 	"time"
@@ -13,7 +14,7 @@ import (
 
 var phoneNumber = regexp.MustCompile(`^\+[0-9]{7,15}$`)
 
-func serve(ctx context.Context, listen string, c *client.Client, s *states) error {
+func serve(ctx context.Context, listener net.Listener, c *client.Client, s *states) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /texts", func(w http.ResponseWriter, r *http.Request) { accept(w, r, c, s) })
 	mux.HandleFunc("GET /texts/{id}", func(w http.ResponseWriter, r *http.Request) {
@@ -24,10 +25,10 @@ func serve(ctx context.Context, listen string, c *client.Client, s *states) erro
 		}
 		answer(w, http.StatusOK, state)
 	})
-	server := &http.Server{Addr: listen, Handler: mux, ReadHeaderTimeout: 5 * time.Second}
+	server := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 	stopped := make(chan error, 1)
 	defer context.AfterFunc(ctx, func() { stopped <- server.Shutdown(context.WithoutCancel(ctx)) })()
-	if err := server.ListenAndServe(); !errors.Is(err, http.ErrServerClosed) {
+	if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 		return err
 	}
 	return <-stopped // wait until the last request has been answered
