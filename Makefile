@@ -20,7 +20,7 @@ NATS     := github.com/nats-io/nats-server/v2@v2.15.2
 LDFLAGS  := -X github.com/trunkline/trunkline/broker.Version=$(VERSION) -X main.release=$(VERSION)
 
 .DEFAULT_GOAL := help
-.PHONY: help build tool-everywhere faults planted mix procedures sweep keycloak compat conformance steps demo hostile scale fleet members chaos chaos-smoke chaos-power chaos-peers bench bench-keys bench-peers costs floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq peer-etcd test test-all test-long test-peers race race-build lint fuzz ci ci-static ci-tests clean
+.PHONY: help build tool-everywhere faults planted mix procedures sweep keycloak compat conformance steps demo examples hostile scale fleet members chaos chaos-smoke chaos-power chaos-peers bench bench-keys bench-peers costs floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq peer-etcd test test-all test-long test-peers race race-build lint fuzz ci ci-static ci-tests clean
 
 help: ## list these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -79,6 +79,9 @@ steps: ## stop the leader at every step of a replica move and of a decommission,
 
 demo: build ## stream a file through three brokers while leaders are killed, and check that nothing is lost, repeated or reordered (INPUT=file)
 	$(BIN)/trunkbench demo $(if $(INPUT),--input '$(INPUT)') $(DEMO_FLAGS)
+
+examples: build ## run the examples of docs/examples.md on three brokers, and kill a leader during each; under a minute (EXAMPLE=chat)
+	BUILT_COMMANDS=$(abspath $(BIN)) $(GO) test -count 1 -timeout 8m -v -run 'TestExamples/$(EXAMPLE)' ./bench/blackbox
 
 hostile: build ## send ten million random and mutated frames to three brokers, which must keep serving (HOSTILE_FLAGS='--frames N --seed S')
 	$(BIN)/trunkbench hostile $(HOSTILE_FLAGS)

@@ -20,6 +20,7 @@ var notRun = []exception{
 	{"README", "make test", "CI does it"},
 	{"README", "broker 1", "a diagram"},
 	{"tutorial", "", "TestTutorial runs it"},
+	{"examples", "", "TestExamples runs them"},
 	{"install", "apt-get install", "make deploy-packages does it, on machines with systemd"},
 	{"install", "systemctl enable --now", "the same"},
 	{"install", "docker compose", "needs a Docker engine; deploy/packages checks the files only"},
