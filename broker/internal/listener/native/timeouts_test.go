@@ -15,11 +15,11 @@ func TestSpecifiedWaitingTimes(t *testing.T) {
 	require.NoError(t, err)
 	l := Limits{}.withDefaults()
 	for what, limit := range map[string]time.Duration{
-		"Hello, after the handshake":                          l.HelloTimeout,
-		"the first frame of a stream":                         l.OpenTimeout,
-		"the next bytes of a batch that has begun":            l.BodyTimeout,
-		"the answer to ProduceOpen, ConsumeOpen or a Request": l.RequestTimeout,
-		"a client that takes nothing of what is written":      l.WriteTimeout,
+		"Hello, after the handshake":                                   l.HelloTimeout,
+		"the first frame of a stream":                                  l.OpenTimeout,
+		"the next bytes of a batch that has begun":                     l.BodyTimeout,
+		"the answer to ProduceOpen, ConsumeOpen, KeyOpen or a Request": l.RequestTimeout,
+		"a client that takes nothing of what is written":               l.WriteTimeout,
 	} {
 		require.Contains(t, string(text), fmt.Sprintf("| %s | %d s |", what, int(limit.Seconds())))
 	}
