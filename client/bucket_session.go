@@ -134,6 +134,7 @@ func (s *Session) awaitRevoked(ctx context.Context) error {
 func (s *Session) end(cause error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.checkDeadlineLocked() // a deadline that has passed is the reason, even if its timer is late
 	s.endLocked(cause)
 }
 
