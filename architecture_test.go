@@ -66,8 +66,8 @@ var keepers = map[string][]string{
 	// Whoever does not ask for traces does not get OpenTelemetry.
 	"go.opentelemetry.io":     {"client/tracing"},
 	module + "client/tracing": nil,
-	// bench/hostile must be able to break every rule that the SDK keeps.
-	"github.com/quic-go/quic-go": {"broker/internal/transport", "client/internal", "bench/hostile"},
+	// bench/hostile must be able to break every rule that the SDK keeps, and keyvalue to stay with a deposed leader.
+	"github.com/quic-go/quic-go": {"broker/internal/transport", "client/internal", "bench/hostile", "bench/chaos/keyvalue"},
 }
 
 func TestImportGraph(t *testing.T) {

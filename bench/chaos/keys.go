@@ -23,7 +23,7 @@ func keyScenarios(all []fault.Scenario) (variants []fault.Scenario) {
 		s.Fault.Config = maps.Collect(maps.All(s.Fault.Config))
 		s.Fault.Config["raft.compact_bytes"] = "1MiB"
 		if name == "lag" {
-			s.Must = []fault.Evidence{fault.AtLeast(0.5, "keys_snapshots_installed")}
+			s.Hold, s.Must = fault.Seconds(10, 14), []fault.Evidence{fault.AtLeast(0.5, "keys_snapshots_installed")}
 		}
 		variants = append(variants, s)
 	}

@@ -2,11 +2,15 @@ package chaos
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"testing"
 
 	"github.com/trunkline/trunkline/bench/chaos/worker"
 )
+
+// networkRows are the scenarios that tests run with network faults, for which the program must isolate itself.
+var networkRows []string
 
 // TestMain lets the test's program be the client process that faults start, as trunkbench is.
 func TestMain(m *testing.M) {
@@ -16,5 +20,13 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
-	os.Exit(m.Run())
+	code, inside, err := Isolate(networkRows)
+	switch {
+	case err != nil:
+		fmt.Fprintln(os.Stderr, err)
+		code = 1
+	case inside:
+		code = m.Run()
+	}
+	os.Exit(code)
 }

@@ -20,6 +20,8 @@ import (
 // plantedLimit is how long the harness may take to find a planted bug.
 const plantedLimit = 2 * time.Minute
 
+func init() { networkRows = []string{"keys-partition-leader", "keys-clients-cut"} }
+
 // TestPlanted runs the harness against brokers that break one promise each. A harness that does not find it is broken.
 func TestPlanted(t *testing.T) {
 	dir := t.TempDir()
@@ -32,6 +34,7 @@ func TestPlanted(t *testing.T) {
 		count int // faults; what a run finds it says at its end, so they are few
 	}{
 		{"", []string{"sigkill"}, 2}, // the same without a bug: what is found below is found because of it
+		{"", []string{"keys-clients-cut"}, 1},
 		{"ack-before-fsync", []string{"powercut-all"}, 1},
 		{"skip-dedupe", []string{"leader"}, 10},
 		{"ack-before-apply", []string{"leader"}, 3},

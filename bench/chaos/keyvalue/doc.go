@@ -1,8 +1,8 @@
 // Package keyvalue is the key/value workload of the fault harness. It runs beside the harness's messages, under any
 // fault, on a bucket whose records are compacted and whose tombstones expire within seconds.
 //
-// There is one client for each broker, and it first connects to that broker. A leader that is cut off from the other
-// brokers therefore keeps a client that still takes it for the leader. The clients run the following at fixed rates:
+// There is one SDK client for each broker. In addition, direct readers stay with each broker for as long as it answers, so
+// that a leader that was cut off and deposed is still asked for registers. The SDK clients run the following:
 //
 //	keys         operations                                  check
 //	register/    get, put, create, compare-and-set, delete   the history of each key is linearizable (linear.Keys)

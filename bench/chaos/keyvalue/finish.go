@@ -23,6 +23,9 @@ const (
 // the bucket's final contents, and every replica has been compacted.
 func (w *Workload) Finish(ctx context.Context) error {
 	w.stop()
+	if w.cfg.Tally.Counted()["direct_gets"] == 0 {
+		w.cfg.Tally.Violation("no broker answered a direct reader, so the run has not tested deposed leaders")
+	}
 	return fault.Poll(ctx, finishLimit, finishPoll, func(ctx context.Context) error {
 		began := w.lifetimes.Now()
 		final, err := w.contents(ctx)

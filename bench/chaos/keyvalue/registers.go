@@ -21,7 +21,7 @@ import (
 
 const (
 	writePause = 60 * time.Millisecond
-	readPause  = 30 * time.Millisecond
+	readPause  = 50 * time.Millisecond
 	// A register is replaced after registerOps operations, or maxUnknown writes with an unknown outcome.
 	registerOps = 600
 	maxUnknown  = 4
@@ -134,17 +134,12 @@ func (rs *registers) check(keep int) {
 // FailedHistories returns the operations on the registers that Findings has reported.
 func (w *Workload) FailedHistories() []history.Op { return w.registers.failed }
 
-// startRegisters gives each client a writer and a reader for each partition. The reader is separate because it must
-// continue to ask a leader that cannot commit writes.
+// startRegisters gives each client a writer and a reader for each partition. The reader is separate so that it
+// continues while a write waits.
 func (w *Workload) startRegisters(ctx context.Context) {
-	worker := 0
-	next := func(b *client.Bucket) *registerClient {
-		worker++
-		return &registerClient{w: w, bucket: b, worker: worker}
-	}
 	for _, b := range w.buckets {
 		for partition := range Partitions {
-			writer, reader := next(b), next(b)
+			writer, reader := w.newRegisterClient(b), w.newRegisterClient(b)
 			w.repeat(ctx, writePause, func(random *rand.Rand) { writer.mix(ctx, w.registers.begin(partition), random) })
 			w.repeat(ctx, readPause, func(*rand.Rand) { _ = reader.get(ctx, w.registers.begin(partition)) })
 		}
@@ -168,6 +163,11 @@ type registerClient struct {
 	bucket *client.Bucket
 	worker int
 	last   history.Op // its latest operation that returned a revision
+}
+
+func (w *Workload) newRegisterClient(b *client.Bucket) registerClient {
+	w.registerClients++
+	return registerClient{w: w, bucket: b, worker: w.registerClients}
 }
 
 // mix runs a random operation.

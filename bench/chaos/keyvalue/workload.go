@@ -12,6 +12,7 @@ import (
 	"github.com/trunkline/trunkline/bench/testbed"
 	"github.com/trunkline/trunkline/bench/verify"
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 // Partitions is the number of partitions of the bucket.
@@ -41,9 +42,10 @@ type Workload struct {
 	buckets []*client.Bucket // by client
 	streams uint64           // of random numbers, handed out so far
 
-	registers registers
-	lifetimes verify.Lifetimes
-	watches   []*watch
+	registerClients int
+	registers       registers
+	lifetimes       verify.Lifetimes
+	watches         []*watch
 
 	mu    sync.Mutex
 	holds []verify.Hold // guarded by mu
@@ -59,7 +61,15 @@ func Start(ctx context.Context, cfg Config) (*Workload, error) {
 	var working, watching context.Context
 	working, w.stopWorkers = context.WithCancel(ctx)
 	watching, w.stopWatches = context.WithCancel(ctx)
-	if err := w.open(ctx); err != nil {
+	file, err := client.LoadContext(cfg.ContextFile)
+	if err != nil {
+		return w, err
+	}
+	topic, err := w.open(ctx, file)
+	if err == nil {
+		err = w.startDirectReaders(working, file, topic)
+	}
+	if err != nil {
 		return w, fmt.Errorf("key/value workload: %w", err)
 	}
 	w.startRegisters(working)
@@ -70,22 +80,19 @@ func Start(ctx context.Context, cfg Config) (*Workload, error) {
 	return w, nil
 }
 
-func (w *Workload) open(ctx context.Context) error {
+// open connects the clients, creates the bucket, and returns its ID.
+func (w *Workload) open(ctx context.Context, file *client.ContextFile) (protocol.TopicID, error) {
 	ctx, cancel := context.WithTimeout(ctx, finishLimit)
 	defer cancel()
-	file, err := client.LoadContext(w.cfg.ContextFile)
-	if err != nil {
-		return err
-	}
 	opts, err := file.Options()
 	if err != nil {
-		return err
+		return 0, err
 	}
 	opts = append(opts, client.WithName(fault.Prefix+"keys"))
 	for _, address := range file.Brokers {
 		c, err := client.Connect(ctx, []string{address}, opts...)
 		if err != nil {
-			return err
+			return 0, err
 		}
 		w.clients = append(w.clients, c)
 	}
@@ -93,16 +100,20 @@ func (w *Workload) open(ctx context.Context) error {
 		Compacted: true, CompactionLag: compactionLag, TombstoneRetention: tombstoneRetention, SegmentBytes: segmentBytes,
 	}}
 	if err := fault.CreateTopic(ctx, w.clients[0].Admin(), fault.Bucket, spec); err != nil {
-		return err
+		return 0, err
 	}
 	for _, c := range w.clients {
 		b, err := c.Bucket(ctx, fault.Bucket)
 		if err != nil {
-			return err
+			return 0, err
 		}
 		w.buckets = append(w.buckets, b)
 	}
-	return nil
+	d, err := w.clients[0].Admin().DescribeTopic(ctx, fault.Bucket)
+	if err != nil {
+		return 0, err
+	}
+	return d.ID, nil
 }
 
 // repeat calls step on a goroutine of its own until ctx ends, with a pause before each call.

@@ -18,8 +18,10 @@ const (
 	keepOneIn = 8
 
 	expiringPrefix = "expiring/"
-	fillerPause    = 30 * time.Millisecond
-	fillerKeys     = 256
+	fillerPause    = 120 * time.Millisecond
+	// fillerWriters is high enough that slow acknowledgements hardly lower the rate.
+	fillerWriters = 18
+	fillerKeys    = 256
 	// maxFillerBytes makes some values large enough for the Raft log's bulk files and the key index's value files.
 	maxFillerBytes = 12 << 10
 )
@@ -60,9 +62,10 @@ func (w *Workload) deleteOnce(ctx context.Context, b *client.Bucket, key string)
 	}
 }
 
-// startFiller overwrites a fixed set of keys with values that cannot be compressed, at about 200 KiB/s for each client.
+// startFiller overwrites a fixed set of keys with values that cannot be compressed, at about 800 KiB/s.
 func (w *Workload) startFiller(ctx context.Context) {
-	for _, b := range w.buckets {
+	for i := range fillerWriters {
+		b := w.buckets[i%len(w.buckets)]
 		w.repeat(ctx, fillerPause, func(random *rand.Rand) {
 			var value []byte
 			for range random.IntN(maxFillerBytes / 8) {
