@@ -110,8 +110,8 @@ func (c *Client) Bucket(ctx context.Context, name string, opts ...ReadOption) (*
 		c: c, name: name, topicID: t.ID, reads: readConfig{}.with(opts), seen: c.revisionsOf(name, t.ID, len(t.Partitions)),
 		streams: make(map[keyStreamID]*keyStream), sessions: make(map[*Session]struct{}),
 	}
-	// A low limit in flight makes plain writes share batches, but conditional ones would gain nothing by waiting.
-	pipelined := func(cfg *producerConfig) { cfg.maxAlone = protocol.MaxInFlightBatches }
+	// A low limit in flight makes plain writes share batches. Conditional ones, and full batches, would gain nothing by waiting.
+	pipelined := func(cfg *producerConfig) { cfg.maxInFlight, cfg.maxAlone = 1, protocol.MaxInFlightBatches }
 	if b.producer, err = c.Producer(ctx, name, pipelined); err != nil {
 		return nil, err
 	}

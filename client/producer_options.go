@@ -19,7 +19,7 @@ type producerConfig struct {
 	compression     Compression
 	partitioner     Partitioner
 	maxInFlight     int
-	maxAlone        int // a higher limit in flight for records that need a batch of their own; 0 means none
+	maxAlone        int // a higher limit in flight for full batches, and for records that need one of their own; 0 means none
 	bufferBytes     int
 	maxBlock        time.Duration
 	deliveryTimeout time.Duration

@@ -443,7 +443,7 @@ func (l *partitionProducer) due(s *produceStream, buf *[]byte) ([]byte, time.Dur
 // full reports whether no more batches may be in flight. Called with mu held.
 func (l *partitionProducer) full() bool {
 	n := l.box.InFlight()
-	return n >= l.p.cfg.maxInFlight && (n >= l.p.cfg.maxAlone || !l.box.NextIsAlone())
+	return n >= l.p.cfg.maxInFlight && (n >= l.p.cfg.maxAlone || !l.box.NextIsAlone() && l.box.PendingBytes() < l.p.cfg.batchBytes)
 }
 
 // lingers returns how long the pending items shall wait for more. Called with mu held.
