@@ -125,9 +125,9 @@ func (m *Machine) scrubKeys(ctx context.Context, pace func(bytes int) error) err
 	return pace(unpaced)
 }
 
-// SyncFreesSpace reports whether Sync should be called now, because only the last checkpoint keeps deleted keys on the
-// disk. It never waits.
-func (m *Machine) SyncFreesSpace() bool {
+// SyncDue reports whether the key index needs Sync now, to free the space of deleted keys or to bound the replay after a
+// crash. It never waits.
+func (m *Machine) SyncDue() bool {
 	keys := m.keys.Load()
 	return keys != nil && keys.CheckpointDue()
 }

@@ -113,6 +113,7 @@ func (b *Batch) Commit() error {
 	}
 	s.dirty, s.written = true, true
 	s.garbage.Add(b.garbage)
+	s.unsaved.Add(size)
 	s.mu.Lock()
 	s.dropLatest()
 	s.scheduleReclaim()

@@ -11,6 +11,10 @@ import (
 	"github.com/trunkline/trunkline/internal/keyindex"
 )
 
+// maxReplayBytes is how many bytes of rows make a checkpoint due. Replaying a record costs a lookup in the index, which is far
+// more than copying it, so the periodic checkpoints alone would leave minutes of work for a restart.
+const maxReplayBytes = 16 << 20
+
 // Checkpoint makes everything that was committed durable, under the given Raft index. Earlier checkpoints stay usable
 // until Prune, unless they have the same index. An error is final.
 func (s *Store) Checkpoint(index uint64) error {
@@ -28,6 +32,7 @@ func (s *Store) Checkpoint(index uint64) error {
 		return s.fail(&writeError{err})
 	}
 	s.dirty = false
+	s.unsaved.Store(0)
 	return nil
 }
 

@@ -105,7 +105,9 @@ func (s *Store) compactAll(db *pebble.DB) error {
 // HasObsoleteFiles reports whether a new checkpoint would free disk space, even without a commit.
 func (s *Store) HasObsoleteFiles() bool { return s.files.obsoleteBytes.Load() > 0 }
 
-// CheckpointDue reports whether deleted rows have been compacted away, and only the last checkpoint keeps their space.
+// CheckpointDue reports whether a restart would have to replay more than maxReplayBytes, or whether deleted rows have been
+// compacted away and only the last checkpoint keeps their space.
 func (s *Store) CheckpointDue() bool {
-	return s.reclaimer.finished.Load() && s.files.obsoleteBytes.Load() >= minGarbageBytes
+	return s.unsaved.Load() >= maxReplayBytes ||
+		s.reclaimer.finished.Load() && s.files.obsoleteBytes.Load() >= minGarbageBytes
 }

@@ -63,6 +63,8 @@ type Store struct {
 	garbage atomic.Int64 // bytes that were deleted since space was last reclaimed
 	behind  atomic.Bool  // compactions must not be throttled
 
+	unsaved atomic.Int64 // bytes committed since the last checkpoint
+
 	// The writer owns the following.
 	superseded []*manifest // checkpoints that wait for Prune
 	dirty      bool        // there was a commit since the last checkpoint

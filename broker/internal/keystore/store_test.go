@@ -274,3 +274,15 @@ func BenchmarkKeys(b *testing.B) {
 		b.ReportMetric(float64(w.files.tableBytes.Load())/float64(keys), "disk-B/key")
 	})
 }
+
+func TestWritesAskForACheckpointThatBoundsTheReplay(t *testing.T) {
+	const size, keys = 512 << 10, maxReplayBytes / (512 << 10)
+	w := newWriter(t, Config{FS: storefs.NewMem(), Dir: testDir})
+	for i := range keys {
+		require.False(t, w.CheckpointDue())
+		require.NoError(t, w.put(i, i+1, size))
+	}
+	require.True(t, w.CheckpointDue())
+	require.NoError(t, w.checkpoint())
+	require.False(t, w.CheckpointDue())
+}

@@ -126,7 +126,7 @@ func (p *Partition) maintainNow() {
 func (p *Partition) checkpoint() {
 	u := &p.maintenance
 	start, _ := p.fsm.Bounds()
-	if start <= u.dropped && p.age() < u.due && !p.fsm.SyncFreesSpace() {
+	if start <= u.dropped && p.age() < u.due && !p.fsm.SyncDue() {
 		return
 	}
 	if err := p.fsm.Sync(); err != nil {
