@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"iter"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -268,5 +269,32 @@ func TestElectionRunCampaignsAgainAndResignsLast(t *testing.T) {
 		require.ErrorIs(t, election.Run(within(t), nil, fail), assert.AnError)
 		require.Empty(t, keysWithPrefix(t, operator, ""))
 		require.ErrorIs(t, operator.Election("").Run(within(t), nil, fail), client.ErrInvalidKey)
+	})
+}
+
+func TestRefusedGrantsDoNotDelayRenewals(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		var overQuota atomic.Bool
+		admit := func(r *wire.KeyRequest) error {
+			if r.Op == wire.LeaseGrant && overQuota.Load() {
+				return protocol.Errorf(protocol.CodeOverloaded, "the quota allows no lease")
+			}
+			return nil
+		}
+		ctx, b := within(t), bucketB(t, startWithBucket(t, fakebroker.Config{AdmitKeyRequest: admit}, 1, wire.TopicConfig{}))
+		held, err := b.Lock(ctx, "held", client.WithSessionTTL(time.Second))
+		require.NoError(t, err)
+		overQuota.Store(true)
+		var wg sync.WaitGroup
+		for i := range 10 {
+			wg.Go(func() {
+				_, err := b.Lock(ctx, strconv.Itoa(i))
+				assert.NoError(t, err)
+			})
+		}
+		time.Sleep(2 * time.Second)
+		overQuota.Store(false)
+		wg.Wait()
+		require.NoError(t, held.Err())
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -22,6 +23,12 @@ const (
 	maxKeyCalls     = 256
 	maxLongKeyCalls = 30 // those whose keys have more than longKeyBytes
 	longKeyBytes    = 2 << 10
+)
+
+// The bounds on the pause before a request that was refused as overloaded is sent again.
+const (
+	minOverloadPause = 20 * time.Millisecond
+	maxOverloadPause = time.Second
 )
 
 var errKeyTimeout = errors.New("the broker did not answer on a key stream in time")
@@ -83,7 +90,23 @@ func (b *Bucket) keyStream(p protocol.Partition, use keyStreamUse) *keyStream {
 }
 
 // call sends a request and waits for the response. It retries transient failures until ctx is done.
+//
+// A request that is refused as overloaded, such as a grant beyond the client's quota, waits without a slot while the
+// stream continues. Ending the stream would discard the answers to other grants and to renewals, again and again.
 func (s *keyStream) call(ctx context.Context, req wire.KeyRequest) (*wire.KeyResponse, error) {
+	for pause := minOverloadPause; ; pause = min(2*pause, maxOverloadPause) {
+		resp, err := s.attempt(ctx, req)
+		if resp == nil || resp.Code != protocol.CodeOverloaded {
+			return resp, err
+		}
+		if !wait.For(ctx, pause/2+rand.N(pause/2)) {
+			return nil, fmt.Errorf("%w (%w)", contextErr(ctx), err)
+		}
+	}
+}
+
+// attempt is call without the retries of an overloaded request.
+func (s *keyStream) attempt(ctx context.Context, req wire.KeyRequest) (*wire.KeyResponse, error) {
 	if ctx.Err() != nil {
 		return nil, contextErr(ctx)
 	}
@@ -283,7 +306,7 @@ func (s *keyStream) stopWatching() {
 }
 
 // readResponses completes calls until the stream ends. A transient failure of one request ends the stream too, so that
-// cluster.Run finds the right broker and paces the retries.
+// cluster.Run finds the right broker and paces the retries. The exception is an overloaded request; see call.
 func (s *keyStream) readResponses(st *conn.Stream, answered *bool) error {
 	if _, err := st.Expect(protocol.KindKeyOpenOK); err != nil {
 		return err
@@ -299,7 +322,7 @@ func (s *keyStream) readResponses(st *conn.Stream, answered *bool) error {
 		}
 		if resp.Code != 0 {
 			err = &protocol.Error{Code: resp.Code, Message: resp.Message}
-			if resp.Code.Retryable() {
+			if resp.Code.Retryable() && resp.Code != protocol.CodeOverloaded {
 				return err
 			}
 		}

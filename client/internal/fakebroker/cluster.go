@@ -109,6 +109,8 @@ type Config struct {
 	// KeyRequest is called for every request on a key stream, with the node that serves it. If it returns false, the
 	// request is never answered. It is called without locks, and may be nil.
 	KeyRequest func(id protocol.BrokerID, r *wire.KeyRequest) bool
+	// AdmitKeyRequest may refuse a request on a key stream, as a quota does. It may be nil.
+	AdmitKeyRequest func(r *wire.KeyRequest) error
 	// Pinged is told of every ping that a node read. May be nil.
 	Pinged func(id protocol.BrokerID)
 }

@@ -32,6 +32,11 @@ func (s *session) keys(ctx context.Context, st *quic.Stream, r *frame.Reader, bo
 		return keyserver.NotCompacted(topic)
 	}
 	keys, ok, err := m.keys.Open(ctx, p, &open, keyserver.Client{LimitedOwner: "/" + Me, Authorize: func(r *wire.KeyRequest) (*keyscope.Scope, error) {
+		if admit := c.cfg.AdmitKeyRequest; admit != nil {
+			if err := admit(r); err != nil {
+				return nil, err
+			}
+		}
 		return c.authorize(keyserver.RoleFor(r.Op), open.Topic, "")
 	}})
 	if err != nil {
