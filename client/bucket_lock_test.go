@@ -298,3 +298,29 @@ func TestRefusedGrantsDoNotDelayRenewals(t *testing.T) {
 		require.NoError(t, held.Err())
 	})
 }
+
+func TestLocksBeyondTheWatchLimitArePolled(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		var gets atomic.Int32
+		count := func(_ protocol.BrokerID, r *wire.KeyRequest) bool {
+			if r.Op == wire.KeyGet {
+				gets.Add(1)
+			}
+			return true
+		}
+		ctx, b := within(t), bucketB(t, startWithBucket(t, fakebroker.Config{KeyRequest: count}, 1, wire.TopicConfig{}))
+		b.UseUpLockWatches()
+		first, err := b.Lock(ctx, "lock")
+		require.NoError(t, err)
+		time.Sleep(3 * time.Second)
+		require.Greater(t, gets.Load(), int32(2))
+		require.NoError(t, first.Err())
+
+		time.AfterFunc(time.Second/2, func() { assert.NoError(t, b.Delete(ctx, "lock")) })
+		second, err := b.Lock(ctx, "lock")
+		require.NoError(t, err)
+		time.Sleep(2 * time.Second)
+		require.ErrorIs(t, first.Err(), client.ErrLockLost)
+		require.NoError(t, second.Unlock(ctx))
+	})
+}

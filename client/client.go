@@ -41,6 +41,7 @@ type Client struct {
 	strict        strictMode
 
 	limitWarnedAt atomic.Pointer[time.Time] // when it last warned of a limit
+	lockWatches   atomic.Int32              // the streams that watch locks; see maxLockWatches
 
 	mu   sync.Mutex        // guards the following
 	open map[closer]string // with their topics
