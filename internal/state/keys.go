@@ -92,21 +92,33 @@ func (s *State) appendTombstones(x *keyindex.Index, deleted []keyindex.Write, le
 // A batch whose condition or lease fails is rejected: it stays out of the log, but uses up its sequence numbers, and a
 // repeat gets the same answer. A batch that is malformed or does not fit is refused like any other.
 func (s *State) AppendKeys(store keyindex.Store, b []byte, h *batch.Header, leaderMs int64) (Result, bool, error) {
-	p, r, ok := s.admit(h)
-	if !ok {
-		return r, false, nil
+	// A client takes a new identity after each refusal. A new producer is therefore admitted last, or the refusals of a
+	// full partition would evict the producers that are in use.
+	var p *producer
+	var r Result
+	if s.producers.byID[h.Producer] != nil || h.BaseSequence != 0 || h.Sparse {
+		if p, r, _ = s.admit(h); p == nil {
+			return r, false, nil
+		}
 	}
 	writes, invalid := keyindex.Decode(b, nil)
 	if invalid != nil {
 		return Result{Code: protocol.CodeInvalidRequest, B: refusedByIndex}, false, nil //nolint:nilerr // the replica can continue
 	}
 	x := keyindex.Begin(store, &s.Keys)
-	if code := x.Rejects(writes); code != 0 && !bug("bug.ignore-conditions") {
+	code := x.Rejects(writes)
+	rejects := code != 0 && !bug("bug.ignore-conditions")
+	if !rejects && !x.Fits(&batch.Header{Epoch: s.Epoch, AppendTime: max(leaderMs, s.LastAppend)}, writes) {
+		return Result{Code: protocol.CodeLimitExceeded, B: refusedByIndex}, false, x.Finish()
+	}
+	if p == nil {
+		if p, r, _ = s.admit(h); p == nil {
+			return r, false, x.Finish()
+		}
+	}
+	if rejects {
 		p.record(rejectedBit+protocol.Offset(code), uint64(h.Count))
 		return rejection(code), false, x.Finish()
-	}
-	if !x.Fits(&batch.Header{Epoch: s.Epoch, AppendTime: max(leaderMs, s.LastAppend)}, writes) {
-		return Result{Code: protocol.CodeLimitExceeded, B: refusedByIndex}, false, x.Finish()
 	}
 	p.record(s.Next, uint64(h.Count))
 	r = s.place(h, leaderMs)

@@ -411,3 +411,17 @@ func TestKeyFormatsAreFrozen(t *testing.T) {
 	golden(t, "key_tombstones", tombstones)
 	golden(t, "checkpoint_keys", p.s.AppendCheckpoint(nil, CheckpointMagic, testPartition, 1))
 }
+
+func TestRefusedBatchesEvictNoProducer(t *testing.T) {
+	p := newCompacted(t, keyindex.Config{MaxKeys: 1})
+	require.Zero(t, p.write(keyWrite{key: "a", value: "1"}).Code)
+	for id := range protocol.ProducerID(20) {
+		builder := batch.NewBuilder(batch.None)
+		require.NoError(t, builder.Add(batch.Record{Key: []byte("b"), Value: []byte("1")}))
+		b, err := builder.Build(nil, id+2, 0, 0)
+		require.NoError(t, err)
+		require.Equal(t, protocol.CodeLimitExceeded, p.send(b).Code)
+	}
+	_, _, known := p.s.Producer(1)
+	require.True(t, known)
+}
