@@ -106,6 +106,8 @@ func TestBucketRefusesBadInputLocally(t *testing.T) {
 		require.ErrorIs(t, err, client.ErrRecordTooLarge)
 		_, err = b.Put(ctx, "k", nil, client.WithTTL(-time.Second))
 		require.ErrorContains(t, err, "time to live")
+		_, err = b.Put(ctx, "k", nil, client.WithSession(nil))
+		require.ErrorContains(t, err, "the session is nil")
 		_, err = c.Publish(ctx, "b", client.Record{Value: []byte("v")})
 		require.ErrorContains(t, err, "needs a key")
 	})

@@ -72,7 +72,13 @@ func WithTTL(d time.Duration) WriteOption {
 // WithSession binds the key to a session of the same Bucket, so that it is deleted when the session ends. The bucket's
 // time to live does not apply to it. A later write without this option unbinds the key. If the session has ended, the
 // write fails with [ErrSessionEnded].
-func WithSession(s *Session) WriteOption { return func(c *writeConfig) { c.session = s } }
+func WithSession(s *Session) WriteOption {
+	return func(c *writeConfig) {
+		if c.session = s; s == nil { // otherwise the key would outlive its client
+			c.err = protocol.Errorf(protocol.CodeInvalidRequest, "the session is nil")
+		}
+	}
+}
 
 // IfRevision makes a write fail with [ErrRevisionMismatch] unless the key has revision r, where 0 requires that it has
 // no value. It is meant for [Bucket.Delete]; [Bucket.Create] and [Bucket.Update] set their own condition.
