@@ -56,7 +56,7 @@ func (ps *produceStream) run() {
 		defer close(written)
 		defer ps.st.cutReading()
 		defer cancel()
-		ps.writeAcks()
+		ps.writeAcks(cancel)
 	})
 	err := ps.readBatches()
 	if err != nil {
@@ -149,8 +149,9 @@ func (ps *produceStream) answered(e ackEntry) {
 	ps.c.srv.metrics.published(&e, time.Since(e.at).Seconds())
 }
 
-// writeAcks writes acks, as many with one write as are due, until the last one.
-func (ps *produceStream) writeAcks() {
+// writeAcks writes acks, as many with one write as are due, until the last one. It calls ending before it stops the
+// reader, which would otherwise take that for a reset by the client, and reset the stream with the last ack unsent.
+func (ps *produceStream) writeAcks(ending func()) {
 	var buf []byte
 	for {
 		var last bool
@@ -163,6 +164,7 @@ func (ps *produceStream) writeAcks() {
 			}
 		}
 		if last {
+			ending()
 			ps.st.end(protocol.CodeClosing)
 			return
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/broker/internal/transport/transporttest"
 	"github.com/trunkline/trunkline/internal/feed/feedtest"
 	"github.com/trunkline/trunkline/protocol"
@@ -53,6 +55,51 @@ func TestProduceAcksInOrder(t *testing.T) {
 		var ok wire.ProduceOpenOK
 		again.want(protocol.KindProduceOpenOK, &ok)
 		require.Equal(t, wire.ProduceOpenOK{Epoch: 1, NextSequence: rounds * 3}, ok)
+	})
+}
+
+// slowStopStream lets its reader see the error of StopReading before that call returns.
+type slowStopStream struct {
+	*memStream
+	stop  func()
+	reset bool
+}
+
+func (s *slowStopStream) Read(p []byte) (int, error) {
+	n, err := s.memStream.Read(p)
+	if err != nil {
+		err = io.ErrClosedPipe // not a timeout
+	}
+	return n, err
+}
+
+func (s *slowStopStream) StopReading(protocol.Code) {
+	s.stop()
+	time.Sleep(time.Millisecond)
+}
+
+func (s *slowStopStream) Reset(protocol.Code) { s.reset = true }
+
+// A reset discards the refusal, so the client would send the batch again and could not tell its outcome.
+func TestRefusalDoesNotResetTheStream(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		in := wire.AppendFrame(nil, protocol.KindProduceOpen, &wire.ProduceOpen{Topic: 1, Producer: 7})
+		for _, sequence := range []protocol.Sequence{0, 5} {
+			in = frame.Append(in, protocol.KindProduce, feedtest.MakeBatch(7, sequence, 1, 20))
+		}
+		c := &memConn{streams: make(chan transport.Stream, 2), answered: make(chan struct{})}
+		c.ctx, c.end = context.WithCancel(context.Background())
+		defer c.end()
+		released := make(chan struct{})
+		control := newMemStream(wire.AppendFrame(nil, protocol.KindHello, &hello), released, func() {})
+		control.closed, control.answered = c.end, sync.OnceFunc(func() { close(c.answered) })
+		s := &slowStopStream{memStream: newMemStream(in, make(chan struct{}), sync.OnceFunc(func() { close(released) }))}
+		s.stop = func() { _ = s.SetReadDeadline(longAgo) }
+		c.streams <- control
+		c.streams <- s
+		newConn(hostileServer(t), c).serve()
+		require.NotZero(t, s.out.Len())
+		require.False(t, s.reset)
 	})
 }
 
