@@ -202,6 +202,25 @@ func TestIdleCompactedPartitionFreesItsLogs(t *testing.T) {
 	})
 }
 
+// Dragonboat compacts only after a new entry, so the last compaction of an idle partition must take everything.
+func TestShortLagLeavesNothingInTheRaftLog(t *testing.T) {
+	withKeys(t, keyindex.Config{}, func(t *testing.T, r *keyRig) {
+		r.SetCompaction(keyindex.Config{}, 1000)
+		r.raft.elect()
+		time.Sleep(2 * time.Minute)
+		for range 2 {
+			r.put(attr.KeyOptions{}, 2*minAged, "a")
+			time.Sleep(10 * time.Second)
+		}
+		r.put(attr.KeyOptions{}, 0, "a")
+		time.Sleep(2 * time.Minute)
+		_, raftBytes := r.raft.LogSize(testShard, 0)
+		require.Less(t, raftBytes, uint64(minAged))
+		compactions, _, _ := r.raft.seen()
+		require.Len(t, compactions, 1)
+	})
+}
+
 func TestTailAndTombstonesAreBoundedBySize(t *testing.T) {
 	const limit = 16 << 10
 	withKeys(t, keyindex.Config{MaxBytes: limit}, func(t *testing.T, r *keyRig) {

@@ -55,6 +55,8 @@ type maintenance struct {
 type mark struct {
 	index uint64
 	at    time.Duration // Partition.age
+	bytes uint64        // of the Raft log
+	first time.Duration // at, before the mark was moved for strandsLog
 }
 
 // start is called with Partition.mu held, as is stop.
@@ -193,9 +195,23 @@ func (p *Partition) aged(index, bytes uint64) bool {
 		u.mark = mark{}
 		return false
 	case u.mark.index <= u.base:
-		u.mark = mark{index, p.age()}
+		u.mark = mark{index, p.age(), bytes, p.age()}
 	}
-	return p.age()-u.mark.at >= p.raftLogAge()
+	if p.age()-u.mark.at < p.raftLogAge() {
+		return false
+	}
+	if p.age()-u.mark.first < p.cfg.CompactAfter && p.strandsLog(bytes) {
+		u.mark = mark{index, p.age(), bytes, u.mark.first}
+		return false
+	}
+	return true
+}
+
+// strandsLog reports whether compacting up to the mark may leave deleted values in the Raft log of a compacted partition
+// for hours. The next compaction needs a new entry, and once the tail is empty, no move of its start will provide one.
+func (p *Partition) strandsLog(bytes uint64) bool {
+	start, next := p.fsm.Bounds()
+	return p.compactionLag() > 0 && start == next && bytes >= p.maintenance.mark.bytes+minAged
 }
 
 // raftLogAge returns how long entries stay in the Raft log while all replicas are present. A compacted partition frees
