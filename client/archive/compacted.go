@@ -2,6 +2,7 @@ package archive
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -48,6 +49,15 @@ func (m *Manifest) requireEmpty(ctx context.Context, a *client.Admin, topic stri
 		}
 	}
 	return nil
+}
+
+// explainFull says how to finish an import that has filled a compacted topic, even if that has the original's size limit.
+func explainFull(err error, t *client.Topic) error {
+	if !t.Config.Compacted || t.Config.RetentionBytes == 0 || !errors.Is(err, client.ErrLimitExceeded) {
+		return err
+	}
+	return fmt.Errorf("%w; imported keys that expire are larger than the originals, because each has its own time to live: "+
+		"raise the limit (topic alter --retention-bytes) and run the same import again, which continues where it stopped", err)
 }
 
 // sweepAllowance is how long after its expiry a key may still be found in a partition that has a leader.

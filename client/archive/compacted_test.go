@@ -106,6 +106,21 @@ func TestCompactedRoundTrip(t *testing.T) {
 	require.Equal(t, client.TopicConfig{Compacted: true, RetentionBytes: 1 << 30, CompactionLag: time.Hour, TombstoneRetention: 2 * time.Hour}, restored.Config)
 }
 
+func TestImportThatFillsABucketSaysHowToFinish(t *testing.T) {
+	c, dir := connect(t, cluster(t)), t.TempDir()
+	b := newBucket(t, c, client.BucketSpec{TTL: time.Hour, MaxBytes: 400})
+	var err error
+	for i := 0; err == nil && i < 100; i++ {
+		_, err = b.Put(within(t), fmt.Sprint(i), []byte("v"))
+	}
+	require.ErrorIs(t, err, client.ErrLimitExceeded)
+	_, err = Export(within(t), c, "t", dir, ExportOptions{})
+	require.NoError(t, err)
+	_, err = Import(within(t), c, dir, ImportOptions{Topic: "u"})
+	require.ErrorIs(t, err, client.ErrLimitExceeded)
+	require.ErrorContains(t, err, "run the same import again")
+}
+
 // interruptedExport leaves a plan and a file with the current keys, as an export does that stops just before it ends.
 func interruptedExport(t *testing.T, c *client.Client) string {
 	dir := t.TempDir()

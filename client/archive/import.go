@@ -102,7 +102,7 @@ func imports(ctx context.Context, c *client.Client, m *Manifest, dir string, o I
 	}
 	result := &Imported{Topic: o.Topic, Created: created, Records: m.Records(), Compacted: m.Topic.Compacted}
 	if err := copyIn(ctx, c, m, dir, t.ID, o, result); err != nil {
-		return nil, err
+		return nil, explainFull(err, t)
 	}
 	if o.Subscriptions || o.Cursors != "" {
 		result.Cursors, err = placeCursors(ctx, c, m, dir, o)
