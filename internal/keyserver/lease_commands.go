@@ -1,7 +1,6 @@
 package keyserver
 
 import (
-	"github.com/trunkline/trunkline/internal/keyindex"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -9,7 +8,7 @@ import (
 
 // grant proposes a client's lease. The commit confirms the leadership.
 func (l *leader) grant(s *Stream, r request) {
-	e, err := l.leases.beginGrant(keyindex.Lease{ID: r.Lease, TTLMillis: r.TTLMillis, Owner: s.leaseUser(&r).owner})
+	e, err := l.leases.beginGrant(r.Lease, r.TTLMillis, s.leaseUser(&r))
 	if err != nil {
 		r.err = err
 		s.awaitRound(&r)

@@ -116,17 +116,18 @@ func (t *leaseTable) renew(id protocol.LeaseID, c leaseUser) error {
 }
 
 // beginGrant starts the timer of a lease before its grant is proposed, because the grant may be committed even if it
-// fails. A repeated grant is also a renewal.
-func (t *leaseTable) beginGrant(l keyindex.Lease) (*lease, error) {
+// fails. A repeated grant is also a renewal, and keeps the owner: the account of an operator token, for example, changes
+// when a broker joins.
+func (t *leaseTable) beginGrant(id protocol.LeaseID, ttlMillis uint32, c leaseUser) (*lease, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	e := t.byID[l.ID]
+	e := t.byID[id]
 	switch {
 	case e == nil && len(t.byID) >= maxTableSize:
 		return nil, protocol.Errorf(protocol.CodeOverloaded, "too many leases are being granted on the partition")
 	case e == nil:
-		e = t.add(l)
-	case e.Lease != l:
+		e = t.add(keyindex.Lease{ID: id, TTLMillis: ttlMillis, Owner: c.owner})
+	case e.TTLMillis != ttlMillis || e.usableBy(c) != nil:
 		return nil, protocol.Errorf(protocol.CodeInUse, "another lease has the same ID")
 	case e.ending:
 		return nil, errLeaseEnded

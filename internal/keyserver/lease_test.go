@@ -38,6 +38,16 @@ func TestALeaseLastsWhileItIsRenewed(t *testing.T) {
 	})
 }
 
+func TestAGrantMayBeRepeatedUnderAnotherAccountThatMayUseTheLease(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		before, after := w.open(Client{Account: "$broker-3"}), w.open(Client{Account: "$broker-4", AnyLease: true})
+		require.Zero(t, before.call(grantOf(1, ttl)).Code)
+		require.Zero(t, after.call(grantOf(1, ttl)).Code)
+		require.Equal(t, protocol.CodeInUse, after.call(grantOf(1, 2*ttl)).Code)
+		require.Zero(t, before.call(renewalOf(1)).Code, "the owner has not changed")
+	})
+}
+
 func TestALeaseBelongsToItsAccount(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		owner, other := w.open(Client{Account: "a"}), w.open(Client{Account: "b"})
