@@ -12,8 +12,8 @@ import (
 
 const (
 	oncePause = 100 * time.Millisecond
-	// deleteAfter is how many further keys are written before one is deleted. By then, only the key index has its value.
-	deleteAfter = 50
+	// deleteAfter is how many further keys are written before one is deleted, which takes longer than the compaction lag.
+	deleteAfter = 24
 	// keepOneIn says how many of those keys there are for each that is never deleted.
 	keepOneIn = 8
 
