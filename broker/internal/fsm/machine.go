@@ -335,8 +335,10 @@ func (m *Machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	a := applier{m: m, st: &m.st, log: m.log.Load(), scratch: scratches.Get().(*scratch)}
-	defer scratches.Put(a.scratch)
-	defer a.discardKeys()
+	defer func() { // with one more defer statement, the compiler would no longer inline those of this function
+		a.discardKeys()
+		scratches.Put(a.scratch)
+	}()
 	failpoint.Hit("beforeApply")
 	start, before, bytes := m.st.Start, m.st.Next, uint64(0)
 	for i := range entries {
