@@ -111,7 +111,7 @@ members: build ## grow, shrink, roll and repair a cluster at half load, and comp
 bench: build peer-nats ## compare Trunkline with JetStream, print a table, and write results.json and report.html; at most 6 minutes (BENCH_FLAGS)
 	$(BIN)/trunkbench compare --drivers trunkline,jetstream --workload $(BENCH_SHORT) --rounds 2 --duration 8s --out $(OUT) $(BENCH_FLAGS)
 
-bench-keys: build peer-nats peer-etcd ## compare puts, gets and filtered subscribers with NATS and etcd; five minutes (BENCH_FLAGS)
+bench-keys: build peer-nats peer-etcd ## compare puts, gets and filtered subscribers with NATS and etcd (BENCH_FLAGS)
 	$(BIN)/trunkbench compare --drivers trunkline,jetstream,etcd --workload kv-put,kv-get,fanout-keys --duration 5s --out $(OUT) $(BENCH_FLAGS)
 
 bench-peers: build ## run every workload on every installed system, which takes long; run `make peers` first (BENCH_FLAGS, BENCH_PEERS, BENCH_ALL)
