@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/protocol"
@@ -56,27 +55,22 @@ func explainFull(err error, t *client.Topic) error {
 	if !t.Config.Compacted || t.Config.RetentionBytes == 0 || !errors.Is(err, client.ErrLimitExceeded) {
 		return err
 	}
-	return fmt.Errorf("%w; imported keys that expire are larger than the originals, because each has its own time to live: "+
+	return fmt.Errorf("%w; imported keys that predate the topic's time to live are larger than the originals: "+
 		"raise the limit (topic alter --retention-bytes) and run the same import again, which continues where it stopped", err)
 }
-
-// sweepAllowance is how long after its expiry a key may still be found in a partition that has a leader.
-const sweepAllowance = time.Minute
 
 // keyRestorer rewrites the records of one compacted partition for an import. Every exported record results in exactly
 // one imported record, whenever the import runs, so that a resumed import can find its place by counting.
 type keyRestorer struct {
 	released   map[protocol.LeaseID]bool // leases whose keys were kept; at most one for each exported record
 	defaultTTL int64                     // the topic's, in milliseconds
-	sweptUntil int64                     // no key in the export had expired before this time
+	// salvaged says that records may come from the log. Only the key index adds the topic's time to live to a record.
+	salvaged bool
 }
 
 // newKeyRestorer reads a partition's file to find the released leases, since a release follows the keys that it keeps.
 func (m *Manifest) newKeyRestorer(ctx context.Context, dir string, part *Partition) (*keyRestorer, error) {
-	k := &keyRestorer{released: map[protocol.LeaseID]bool{}, defaultTTL: m.Topic.Retention.Milliseconds()}
-	if part.Salvaged == nil {
-		k.sweptUntil = m.Begun.Add(-sweepAllowance).UnixMilli()
-	}
+	k := &keyRestorer{released: map[protocol.LeaseID]bool{}, defaultTTL: m.Topic.Retention.Milliseconds(), salvaged: part.Salvaged != nil}
 	return k, m.eachBatch(dir, part, 0, func(b []byte, _ uint64) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -103,17 +97,16 @@ func (k *keyRestorer) rewrite(r *batch.Record, appendTime, now int64) error {
 	}
 	o, deletedBy := attr.KeyOptions{OwnsPrefix: old.OwnsPrefix}, ""
 	ttl := old.TTLMillis
-	if ttl == 0 {
+	if ttl == 0 && k.salvaged {
 		ttl = k.defaultTTL
 	}
 	switch left := min(appendTime+ttl-now, ttl); {
 	case r.Value == nil:
 	case old.Lease != 0 && !k.released[old.Lease]:
 		deletedBy = "lease"
-	case ttl == 0, old.TTLMillis == attr.MaxTTLMillis: // the key never expires
-		o.TTLMillis = old.TTLMillis
-	case old.TTLMillis == 0 && appendTime+ttl < k.sweptUntil:
-		o.TTLMillis = attr.MaxTTLMillis // the key has outlived the default, so it was written before that was set
+	case ttl == 0 && k.defaultTTL == 0:
+	case ttl == 0, ttl == attr.MaxTTLMillis: // the key never expires, whatever the topic's time to live is now
+		o.TTLMillis = attr.MaxTTLMillis
 	case left > 0 || old.OwnsPrefix != nil: // the brokers delete an owner's keys only if the owner has had a value
 		o.TTLMillis = min(max(left, 1), attr.MaxTTLMillis)
 	default:

@@ -108,17 +108,43 @@ func TestCompactedRoundTrip(t *testing.T) {
 
 func TestImportThatFillsABucketSaysHowToFinish(t *testing.T) {
 	c, dir := connect(t, cluster(t)), t.TempDir()
-	b := newBucket(t, c, client.BucketSpec{TTL: time.Hour, MaxBytes: 400})
+	b := newBucket(t, c, client.BucketSpec{MaxBytes: 400})
 	var err error
 	for i := 0; err == nil && i < 100; i++ {
 		_, err = b.Put(within(t), fmt.Sprint(i), []byte("v"))
 	}
 	require.ErrorIs(t, err, client.ErrLimitExceeded)
+	_, err = c.Admin().AlterTopic(within(t), "t", client.TopicChange{Retention: new(time.Hour)})
+	require.NoError(t, err)
 	_, err = Export(within(t), c, "t", dir, ExportOptions{})
 	require.NoError(t, err)
 	_, err = Import(within(t), c, dir, ImportOptions{Topic: "u"})
 	require.ErrorIs(t, err, client.ErrLimitExceeded)
 	require.ErrorContains(t, err, "run the same import again")
+}
+
+func TestImportKeepsExpiryTimesAfterTheDefaultHasChanged(t *testing.T) {
+	c, dir := connect(t, cluster(t)), t.TempDir()
+	b := newBucket(t, c, client.BucketSpec{})
+	for _, ttl := range []time.Duration{0, 9 * time.Hour, time.Hour} {
+		_, err := c.Admin().AlterTopic(within(t), "t", client.TopicChange{Retention: &ttl})
+		require.NoError(t, err)
+		_, err = b.Put(within(t), ttl.String(), []byte("v"))
+		require.NoError(t, err)
+	}
+	_, err := Export(within(t), c, "t", dir, ExportOptions{})
+	require.NoError(t, err)
+	_, err = Import(within(t), c, dir, ImportOptions{Topic: "u"})
+	require.NoError(t, err)
+	imported, err := c.Bucket(within(t), "u")
+	require.NoError(t, err)
+	for _, key := range []string{"0s", "9h0m0s", "1h0m0s"} {
+		want, err := b.Get(within(t), key)
+		require.NoError(t, err)
+		got, err := imported.Get(within(t), key)
+		require.NoError(t, err)
+		require.WithinDuration(t, want.ExpiresAt, got.ExpiresAt, time.Minute, key)
+	}
 }
 
 // interruptedExport leaves a plan and a file with the current keys, as an export does that stops just before it ends.
@@ -202,22 +228,23 @@ func TestCompactedImportResumesAndMapsCursors(t *testing.T) {
 }
 
 func TestImportKeepsTheRemainingTimeToLive(t *testing.T) {
-	k := keyRestorer{defaultTTL: 500, sweptUntil: 700, released: map[protocol.LeaseID]bool{7: true}}
+	k := keyRestorer{defaultTTL: 500, released: map[protocol.LeaseID]bool{7: true}}
 	owner := []byte("p")
 	for name, tc := range map[string]struct {
-		appended   int64
-		have, want attr.KeyOptions
-		deleted    bool
+		appended          int64
+		have, want        attr.KeyOptions
+		deleted, salvaged bool
 	}{
-		"own":                  {appended: 900, have: attr.KeyOptions{TTLMillis: 300}, want: attr.KeyOptions{TTLMillis: 200}},
-		"default":              {appended: 900, want: attr.KeyOptions{TTLMillis: 400}},
-		"expired":              {appended: 400, deleted: true},
-		"outlived the default": {appended: 100, want: attr.KeyOptions{TTLMillis: attr.MaxTTLMillis}},
-		"expired owner":        {appended: 400, have: attr.KeyOptions{OwnsPrefix: owner}, want: attr.KeyOptions{TTLMillis: 1, OwnsPrefix: owner}},
-		"live lease":           {appended: 900, have: attr.KeyOptions{Lease: 8}, deleted: true},
-		"never":                {appended: 900, have: attr.KeyOptions{Lease: 7, TTLMillis: attr.MaxTTLMillis}, want: attr.KeyOptions{TTLMillis: attr.MaxTTLMillis}},
+		"own":                {appended: 900, have: attr.KeyOptions{TTLMillis: 300}, want: attr.KeyOptions{TTLMillis: 200}},
+		"salvaged":           {salvaged: true, appended: 900, want: attr.KeyOptions{TTLMillis: 400}},
+		"expired":            {appended: 400, have: attr.KeyOptions{TTLMillis: 500}, deleted: true},
+		"before the default": {appended: 900, want: attr.KeyOptions{TTLMillis: attr.MaxTTLMillis}},
+		"expired owner":      {appended: 400, have: attr.KeyOptions{TTLMillis: 500, OwnsPrefix: owner}, want: attr.KeyOptions{TTLMillis: 1, OwnsPrefix: owner}},
+		"live lease":         {appended: 900, have: attr.KeyOptions{Lease: 8}, deleted: true},
+		"never":              {appended: 900, have: attr.KeyOptions{Lease: 7, TTLMillis: attr.MaxTTLMillis}, want: attr.KeyOptions{TTLMillis: attr.MaxTTLMillis}},
 	} {
 		r := batch.Record{Key: []byte("k"), Value: []byte("v"), Headers: tc.have.Set(nil)}
+		k.salvaged = tc.salvaged
 		require.NoError(t, k.rewrite(&r, tc.appended, 1000), name)
 		got, err := attr.ParseKeyOptions(r.Headers)
 		require.NoError(t, err, name)

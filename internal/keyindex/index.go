@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"hash/crc32"
+	"slices"
+	"strconv"
 
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
@@ -95,7 +97,7 @@ func (x *Index) Rejects(writes []Write) protocol.Code {
 }
 
 // rowOverhead is at least the difference between the size of an o row and the encoded size of its record.
-const rowOverhead = 64
+const rowOverhead = 96
 
 // Fits reports whether the partition stays within its limits after the batch, or at least does not grow. The writes are
 // those of a batch that is appended in the epoch and at the time that h gives.
@@ -129,16 +131,30 @@ func (x *Index) Fits(h *batch.Header, writes []Write) bool {
 // encode leaves the o row of a write in x.buf, and returns its entry.
 func (x *Index) encode(h *batch.Header, offset protocol.Offset, w *Write) *Entry {
 	r := Record{Record: w.Record, Epoch: h.Epoch, AppendTime: h.AppendTime}
+	ttl := cmp.Or(w.TTLMillis, int64(min(x.summary.TTLMillis, attr.MaxTTLMillis)))
+	if ttl != w.TTLMillis && w.Value != nil {
+		r.addTTL(ttl)
+	}
 	x.buf = r.append(x.buf[:0])
 	e := &Entry{Offset: offset, AppendTime: h.AppendTime, Deleted: w.Value == nil, size: uint64(len(x.buf)), crc: crc32.Checksum(x.buf, castagnoli)}
 	if e.Deleted {
 		return e
 	}
 	e.Lease, e.owns = w.Lease, w.OwnsPrefix
-	if ttl := cmp.Or(w.TTLMillis, int64(min(x.summary.TTLMillis, attr.MaxTTLMillis))); ttl > 0 {
+	if ttl > 0 {
 		e.ExpiresAt = h.AppendTime + ttl
 	}
 	return e
+}
+
+// addTTL records the topic's time to live in a header, if the record has room for one. The topic's setting may change,
+// and an export must know when each key expires.
+func (r *Record) addTTL(ms int64) {
+	with := r.Record
+	with.Headers = append(slices.Clip(r.Headers), batch.HeaderField{Key: attr.TTL, Value: strconv.AppendInt(nil, ms, 10)})
+	if len(with.Headers) <= protocol.MaxRecordHeaders && batch.EncodedSize(&with) <= batch.MaxSparseRecordBytes {
+		r.Record = with
+	}
 }
 
 // Append makes the records of a batch the latest of their keys. The header has their place in the log.
