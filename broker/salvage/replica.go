@@ -60,7 +60,7 @@ func (r *Replica) Read(add func(*batch.Header, []byte) error) (Result, error) {
 	all, logs := r.segments(&res, st == nil && !whole)
 	keys := r.openKeys()
 	if keys != nil {
-		defer keys.Close()
+		defer keys.Close() //nolint:errcheck // it is read-only
 	}
 	compacted := r.isCompacted()
 	var fresh *state.State
@@ -143,7 +143,7 @@ func (r *Replica) replay(st *state.State, keys *keystore.Store, res *Result) bat
 	return func(yield func(batch.Header, []byte) bool) {
 		if keys == nil {
 			keys = keystore.Empty()
-			defer keys.Close()
+			defer keys.Close() //nolint:errcheck // it is in memory
 		}
 		changes := keys.NewBatch()
 		defer changes.Discard()

@@ -149,7 +149,8 @@ func (s *selection) deliver(sink Sink, d delivery) error {
 // deliverQueued reports false if the stream has left the dispatcher and must read by itself.
 func (s *selection) deliverQueued(sink Sink, d delivery) bool {
 	buf := sink.BatchBuffer()
-	first, records := len(buf), 0
+	first := len(buf)
+	var records int
 	if buf, s.scanned, records, s.dispatched = s.queue.take(buf, d.credit); len(buf) == first {
 		return s.dispatched
 	}

@@ -277,7 +277,7 @@ func TestAQuotaDelaysReadsButNotRenewals(t *testing.T) {
 		require.Zero(t, c.call(renewalOf(1)).Code)
 		time.Sleep(time.Second - 1)
 		require.Empty(t, c.received())
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		require.Len(t, c.received(), 1)
 	})
 }

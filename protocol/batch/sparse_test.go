@@ -13,7 +13,7 @@ import (
 
 // describeSparse has everything that a record must keep in a sparse batch.
 func describeSparse(h *Header, offset protocol.Offset, r *Record) string {
-	return fmt.Sprint(offset, h.Epoch, h.AppendTime, h.Producer, sequenceAt(h, offset), r.Key, r.Value == nil, len(r.Value), r.Timestamp)
+	return fmt.Sprint(offset, h.Epoch, h.AppendTime, h.Producer, sequenceAt(h, offset), string(r.Key), r.Value == nil, len(r.Value), r.Timestamp)
 }
 
 // readSparse requires that the batches cover exactly a range of offsets, and returns their records and their number.

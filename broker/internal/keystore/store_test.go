@@ -181,11 +181,15 @@ func TestIdleStoreReleasesItsMemory(t *testing.T) {
 	}
 	for round := range 3 {
 		require.NoError(t, w.put(100*round, 100*round+100, 1000))
-		require.False(t, idle() || idle(), "it has no checkpoint of the last commit")
+		for range 2 {
+			require.False(t, idle(), "it has no checkpoint of the last commit")
+		}
 		require.NoError(t, w.checkpoint())
 		snapshot, err := w.Snapshot()
 		require.NoError(t, err)
-		require.False(t, idle() || idle(), "a snapshot is being sent")
+		for range 2 {
+			require.False(t, idle(), "a snapshot is being sent")
+		}
 		snapshot.Release()
 		await(t, idle)
 		require.NoError(t, w.View(func(v *keyindex.View) error {
