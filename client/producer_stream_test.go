@@ -50,10 +50,17 @@ func (p *played) queue(value []byte) {
 	require.NoError(p.t, p.add(p.t.Context(), &outbox.Item{Record: r, Size: batch.EncodedSize(&r), Tag: new(pendingRecord)}))
 }
 
+// next gathers as the writer of the current stream. Between calls there may be no stream, so that queue sends nothing.
+func (p *played) next() ([]byte, time.Duration) {
+	defer p.setStream(p.stream)
+	p.setStream(&p.s)
+	return p.gather(&p.s, &p.buf)
+}
+
 // write does what the writer does until it waits, and returns for how long that is at most.
 func (p *played) write() time.Duration {
 	for {
-		if out, again := p.gather(&p.s, &p.buf); len(out) == 0 {
+		if out, again := p.next(); len(out) == 0 {
 			return again
 		}
 	}
@@ -111,7 +118,7 @@ func TestAnswersAreOverdue(t *testing.T) {
 func TestFrameIsKeptWhileItIsWritten(t *testing.T) {
 	p := play(t, 1)
 	p.queue(make([]byte, gatherBytes))
-	out, _ := p.gather(&p.s, &p.buf)
+	out, _ := p.next()
 	p.answer(0)
 	for range 10 {
 		require.NotSame(t, &out[0], &newFrame(len(out))[:1][0])
