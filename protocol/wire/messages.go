@@ -60,7 +60,7 @@ type TopicConfig struct {
 	SegmentBytes    uint64 // 0 means the broker's default
 	// Compacted is set when the topic is created, and cannot be changed. The remaining fields apply only if it is set.
 	Compacted           bool
-	CompactionLagMillis uint64 // how long superseded records are kept at least; 0 means the default
+	CompactionLagMillis uint64 // how long superseded records are kept while space allows; 0 means the default
 	TombstoneMillis     uint64 // how long a deletion is kept; 0 means the default
 }
 
