@@ -25,6 +25,7 @@ func TestHealth(t *testing.T) {
 			return protocol.TopicPartition{Topic: topic.ID, Partition: i}
 		}
 		answers := func(length uint64, matches map[protocol.BrokerID]uint64) {
+			synctest.Wait() // a mark that is due at this instant takes the earlier length
 			r.host.mu.Lock()
 			defer r.host.mu.Unlock()
 			r.host.length, r.host.matches, r.host.answered = length, matches, time.Now()
