@@ -11,6 +11,7 @@ variable "settings" {
       connection_in_flight = optional(string)
       partition_pending    = optional(string)
       tail_cache           = optional(string)
+      key_cache            = optional(string)
       disk_reserve         = optional(string)
     }), {})
     log = optional(object({
@@ -51,6 +52,7 @@ variable "settings" {
       "limits.max_record"           = var.settings.limits.max_record, "limits.max_batch" = var.settings.limits.max_batch,
       "limits.connection_in_flight" = var.settings.limits.connection_in_flight, "limits.partition_pending" = var.settings.limits.partition_pending,
       "limits.tail_cache"           = var.settings.limits.tail_cache, "limits.disk_reserve" = var.settings.limits.disk_reserve,
+      "limits.key_cache"            = var.settings.limits.key_cache,
       "raft.compact_bytes"          = var.settings.raft.compact_bytes, "raft.snapshot_rate" = var.settings.raft.snapshot_rate,
       "topics.segment_bytes"        = var.settings.topics.segment_bytes, "topics.scrub_rate" = var.settings.topics.scrub_rate,
       "moves.rate"                  = var.settings.moves.rate, "raft.bulk_bytes" = var.settings.raft.bulk_bytes,
