@@ -112,6 +112,7 @@ func TestANewLeaderExpiresLeasesWithoutAClient(t *testing.T) {
 		time.Sleep(ttl - time.Second)
 		w.Lose()
 		time.Sleep(time.Minute)
+		synctest.Wait()
 		require.Empty(t, w.m.leaders)
 		w.Lead()
 		w.m.BecameLeader(protocol.TopicPartition{}, w)
