@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"net/http"
 	"slices"
 	"sync"
@@ -120,27 +121,34 @@ func (s *pooledClient) countDeadLetters(ctx context.Context, rows []subscription
 			missing[row.DeadLetterTopic] = true
 		}
 	}
+	names := slices.Collect(maps.Keys(missing))
+	// Each of these calls waits for a dead broker. One after another, they would leave the page more than two seconds behind.
+	unsent := make([]uint64, len(names))
 	var all sync.WaitGroup
-	for _, t := range s.topicRows(ctx, slices.Collect(maps.Keys(missing))) {
+	for i, name := range names {
+		all.Go(func() { unsent[i] = s.notResent(ctx, name) })
+	}
+	topics := s.topicRows(ctx, names)
+	all.Wait()
+	for i, t := range topics {
 		if deadLetters[t.Name] = nil; t.Error == "" {
-			deadLetters[t.Name] = &t.Records
-			all.Go(func() { t.Records -= min(t.Records, s.resent(ctx, &t)) })
+			deadLetters[t.Name] = new(min(t.Records, unsent[i]))
 		}
 	}
-	all.Wait()
 }
 
-// resent counts the records of a dead-letter topic that were sent back; 0 if its leaders do not answer in time.
-func (s *pooledClient) resent(ctx context.Context, t *topicRow) uint64 {
+// notResent counts the records of a dead-letter topic that were not sent back. It returns math.MaxUint64 if none was
+// sent back, or if the leaders do not answer in time.
+func (s *pooledClient) notResent(ctx context.Context, topic string) uint64 {
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()
-	lags, err := s.client.Admin().Lag(ctx, t.Name)
+	lags, err := s.client.Admin().Lag(ctx, topic)
 	for _, l := range lags {
 		if err == nil && l.Subscription == protocol.ResendSubscription {
-			return t.Records - min(t.Records, l.Records)
+			return l.Records
 		}
 	}
-	return 0
+	return math.MaxUint64
 }
 
 // subscriptions returns those of a topic; of one that has lost leaders, with an error what the others tell.
