@@ -92,6 +92,9 @@ type Bucket struct {
 	closed   chan struct{} // not nil once Close has begun; closed when it is done
 }
 
+// bucketCallerLinger is the longest that a write waits for concurrent callers; see partitionProducer.awaitsCallers.
+const bucketCallerLinger = 500 * time.Microsecond
+
 // Bucket opens a bucket. The options are the defaults for its reads. Rights are checked by each operation, so a client
 // that may only read, or only write, can open it too.
 //
@@ -111,7 +114,9 @@ func (c *Client) Bucket(ctx context.Context, name string, opts ...ReadOption) (*
 		streams: make(map[keyStreamID]*keyStream), sessions: make(map[*Session]struct{}),
 	}
 	// A low limit in flight makes plain writes share batches. Conditional ones, and full batches, would gain nothing by waiting.
-	pipelined := func(cfg *producerConfig) { cfg.maxInFlight, cfg.maxAlone = 1, protocol.MaxInFlightBatches }
+	pipelined := func(cfg *producerConfig) {
+		cfg.maxInFlight, cfg.maxAlone, cfg.callerLinger = 1, protocol.MaxInFlightBatches, bucketCallerLinger
+	}
 	if b.producer, err = c.Producer(ctx, name, pipelined); err != nil {
 		return nil, err
 	}

@@ -19,7 +19,8 @@ type producerConfig struct {
 	compression     Compression
 	partitioner     Partitioner
 	maxInFlight     int
-	maxAlone        int // a higher limit in flight for full batches, and for records that need one of their own; 0 means none
+	maxAlone        int           // a higher limit in flight for full batches, and for records that need one of their own; 0 means none
+	callerLinger    time.Duration // see partitionProducer.awaitsCallers; 0 for no wait
 	bufferBytes     int
 	maxBlock        time.Duration
 	deliveryTimeout time.Duration

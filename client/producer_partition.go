@@ -42,6 +42,8 @@ type partitionProducer struct {
 	used          time.Time // last traffic on the last accepted stream; cleared by delayReopen
 	oldest        time.Time // when the oldest pending item came
 	urgent        uint64    // items below this index do not linger
+	expected      int       // how many items are pending once the callers of the last batch are back; see awaitsCallers
+	expectedUntil time.Time // when to stop waiting for them
 	quotaSize     batchSize // what the leader asks for
 	free          int       // bytes left of the buffer bound
 	waiters       []*waiter // callers that wait for them, first come first served

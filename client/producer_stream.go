@@ -67,6 +67,9 @@ func (l *partitionProducer) sendInline() (*produceStream, int) {
 	if s == nil || !s.idle || s.ctxErr() != nil || l.box.InFlight() > 0 || l.box.Pending() != 1 || l.box.PendingBytes() > inlineSendBytes {
 		return nil, 0
 	}
+	if l.awaitsCallers() > 0 {
+		return nil, 0
+	}
 	base, _ := l.box.Next()
 	encoded, err := l.encode(l.box.Take(inlineSendBytes, 1), l.id, l.epoch, base)
 	if err != nil {
@@ -329,6 +332,9 @@ func (l *partitionProducer) acknowledge(s *produceStream, ack *wire.ProduceAck) 
 	now := time.Now()
 	s.lastProgress = now
 	s.watch(l.box.InFlight() > 0)
+	if err == nil && l.p.cfg.callerLinger > 0 {
+		l.expected, l.expectedUntil = l.box.Pending()+len(b.Items), now.Add(l.p.cfg.callerLinger)
+	}
 	written := b != s.writing // an answer does not prove it
 	poke := l.box.Pending() > 0 && (wasFull || l.box.InFlight() == 0)
 	l.mu.Unlock()
@@ -452,12 +458,24 @@ func (l *partitionProducer) lingers() time.Duration {
 	switch {
 	case !ok:
 		return time.Hour
-	case first < l.urgent, l.box.PendingBytes() >= l.p.cfg.batchBytes:
+	case l.box.PendingBytes() >= l.p.cfg.batchBytes:
 		return 0
+	case first < l.urgent:
+		return l.awaitsCallers()
 	case l.box.InFlight() == 0: // nothing is going on: company would come for the next batch as well
 		return 0
 	}
 	return time.Until(l.oldest.Add(l.p.cfg.linger))
+}
+
+// awaitsCallers returns how long the next batch waits for the callers that the last answer has released. Those that
+// write in a loop are back within microseconds. Without the wait, they would take turns with the others in two batches
+// of half the size, and each write would last two rounds of Raft. Called with mu held.
+func (l *partitionProducer) awaitsCallers() time.Duration {
+	if l.box.Pending() >= l.expected || l.box.NextIsAlone() {
+		return 0
+	}
+	return max(0, time.Until(l.expectedUntil))
 }
 
 // seal makes a batch of the oldest pending items. It is called with mu held and releases it while it
@@ -468,6 +486,7 @@ func (l *partitionProducer) seal() {
 		return
 	}
 	id, epoch := l.id, l.epoch
+	l.expected = 0
 	base, _ := l.box.Next()
 	l.oldest = time.Now() // of what remains; it is older, but has waited for this batch anyway
 	l.mu.Unlock()
