@@ -216,6 +216,19 @@ func TestFullBucketFailsOnlyTheWritesThatGrowIt(t *testing.T) {
 	})
 }
 
+func TestBucketReadsValuesOfEverySize(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		b := bucketB(t, startWithBucket(t, fakebroker.Config{}, 1, wire.TopicConfig{}))
+		for _, size := range []int{1, 128, 129, 0, 5000, 127} { // the index stores short values differently
+			value := strings.Repeat("v", size)
+			mustPut(t, b, "k", value)
+			e, err := b.Get(within(t), "k")
+			require.NoError(t, err)
+			require.Equal(t, value, string(e.Value))
+		}
+	})
+}
+
 func TestBucketWorksWithOneRight(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		fc := startWithBucket(t, fakebroker.Config{}, 1, wire.TopicConfig{})

@@ -9,7 +9,7 @@
 // snapshots carry the rows as they are.
 //
 //	m                 the Summary
-//	k key             the Entry of a key that has a value or a tombstone
+//	k key             the Entry of a key that has a value or a tombstone, with a copy of a short value
 //	o offset          the latest record of a key
 //	e time offset     a key whose time to live ends then
 //	t offset          the append time and key of a tombstone

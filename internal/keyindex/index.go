@@ -140,7 +140,7 @@ func (x *Index) encode(h *batch.Header, offset protocol.Offset, w *Write) *Entry
 	if e.Deleted {
 		return e
 	}
-	e.Lease, e.owns = w.Lease, w.OwnsPrefix
+	e.Lease, e.owns, e.value = w.Lease, w.OwnsPrefix, inline(w.Value)
 	if ttl > 0 {
 		e.ExpiresAt = h.AppendTime + ttl
 	}

@@ -116,6 +116,20 @@ type Entry struct {
 	size uint64 // of the o row
 	crc  uint32 // of the o row
 	owns []byte // the record's attr.OwnsPrefix
+	// value is a copy of the record's value, or nil if that is longer than maxInlineBytes.
+	value []byte
+}
+
+// maxInlineBytes is the longest value that its k row repeats. A get of such a value reads one row instead of two, and
+// in a large index each row costs a read from a file.
+const maxInlineBytes = 128
+
+// inline returns the value that the k row of a record has.
+func inline(value []byte) []byte {
+	if len(value) > maxInlineBytes {
+		return nil
+	}
+	return value
 }
 
 // Revision returns the key's revision, which is 0 if it has no value.
@@ -132,14 +146,15 @@ func (e *Entry) append(dst []byte) []byte {
 		deleted = 1
 	}
 	dst = appendVarints(dst, uint64(e.Offset), uint64(e.AppendTime), uint64(e.ExpiresAt), uint64(e.Lease), deleted, e.size, uint64(e.crc))
-	return appendBytes(dst, e.owns)
+	return appendBytes(appendBytes(dst, e.owns), e.value)
 }
 
 func parseEntry(b []byte) (Entry, error) {
 	d := decoder{b: b}
 	e := Entry{
 		Offset: protocol.Offset(d.varint()), AppendTime: int64(d.varint()), ExpiresAt: int64(d.varint()),
-		Lease: protocol.LeaseID(d.varint()), Deleted: d.varint() != 0, size: d.varint(), crc: uint32(d.varint()), owns: d.bytes(),
+		Lease: protocol.LeaseID(d.varint()), Deleted: d.varint() != 0, size: d.varint(), crc: uint32(d.varint()),
+		owns: d.bytes(), value: d.bytes(),
 	}
 	return e, d.err
 }

@@ -47,6 +47,18 @@ func readLease(r Reader, id protocol.LeaseID) (*Lease, error) {
 // Entry returns the entry of a key, or nil if it has neither a value nor a tombstone.
 func (v *View) Entry(key []byte) (*Entry, error) { return readEntry(v.r, key) }
 
+// Value returns the value of an entry that is not a tombstone.
+func (v *View) Value(e *Entry) ([]byte, error) {
+	if e.value != nil {
+		return e.value, nil
+	}
+	r, err := v.Record(e.Offset)
+	if err != nil {
+		return nil, err
+	}
+	return r.Value, nil
+}
+
 // Record returns the record at the offset of an entry.
 func (v *View) Record(offset protocol.Offset) (*Record, error) {
 	b, err := v.r.Get(row(rowRecord, uint64(offset)))
@@ -190,6 +202,8 @@ func (v *View) Rows(from []byte, visit func(key, value []byte) bool) error {
 func (v *View) Verify(progress func(bytes int) error) error {
 	var byKey, byOffset Summary
 	var rows, want [256]uint64 // by kind
+	var copies uint64          // the digest of the values in k rows, minus that of their originals
+	var r Record
 	err := v.scan(nil, []byte{0xff}, func(key, value []byte) (bool, error) {
 		if len(key) == 0 || key[0] == rowRecord && len(key) != 9 {
 			return false, ErrDamaged
@@ -201,18 +215,27 @@ func (v *View) Verify(progress func(bytes int) error) error {
 				return false, err
 			}
 			byKey.count(&e, 1)
+			copies += valueDigest(e.Offset, e.value)
 			want[rowExpiry] += min(1, uint64(e.ExpiresAt))
 			want[rowBinding] += min(1, uint64(e.Lease))
 		case rowRecord:
-			byOffset.count(&Entry{Offset: protocol.Offset(be.Uint64(key[1:])), size: uint64(len(value)), crc: crc32.Checksum(value, castagnoli)}, 1)
+			if err := r.parse(protocol.Offset(be.Uint64(key[1:])), value); err != nil {
+				return false, err
+			}
+			copies -= valueDigest(r.Offset, inline(r.Value))
+			byOffset.count(&Entry{Offset: r.Offset, size: uint64(len(value)), crc: crc32.Checksum(value, castagnoli)}, 1)
 		}
 		return true, progress(len(key) + len(value))
 	})
 	want[rowKey], want[rowRecord], want[rowTombstone] = v.Keys+v.Tombstones, v.Keys+v.Tombstones, v.Tombstones
 	want[rowLease], want[rowPending], want[rowSummary] = v.Leases, v.pendingEnd-v.pendingFirst, rows[rowSummary]
-	if err == nil && (rows != want || byKey.Digest != v.Digest || byOffset.Digest != v.Digest || byKey.Keys != v.Keys ||
+	if err == nil && (rows != want || copies != 0 || byKey.Digest != v.Digest || byOffset.Digest != v.Digest || byKey.Keys != v.Keys ||
 		byKey.Bytes != v.Bytes || byKey.TombstoneBytes != v.TombstoneBytes) {
 		return ErrDamaged
 	}
 	return err
+}
+
+func valueDigest(offset protocol.Offset, value []byte) uint64 {
+	return uint64(crc32.Update(uint32(offset), castagnoli, value))
 }

@@ -37,12 +37,12 @@ func get(v *keyindex.View, key []byte, m *wire.KeyResponse) error {
 	if err != nil || e.Revision() == 0 {
 		return err
 	}
-	r, err := v.Record(e.Offset)
+	value, err := v.Value(e)
 	if err != nil {
 		return err
 	}
 	m.Entries = append(m.Entries, describe(key, e))
-	m.Entries[0].Value = r.Value
+	m.Entries[0].Value = value
 	return hideEndedLeases(v, m.Entries)
 }
 

@@ -264,7 +264,7 @@ func BenchmarkKeys(b *testing.B) {
 			require.NoError(b, w.View(func(v *keyindex.View) error {
 				e, err := v.Entry(keyOf(rand.IntN(keys)))
 				if err == nil {
-					_, err = v.Record(e.Offset)
+					_, err = v.Value(e)
 				}
 				return err
 			}))
