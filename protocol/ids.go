@@ -55,6 +55,32 @@ type TopicID uint64
 // Partition is the index of a partition inside its topic, counted from 0.
 type Partition uint32
 
+// GroupsTopic is the internal compacted topic that holds Kafka's consumer groups. Only brokers create it and write to it.
+const GroupsTopic = "__consumer_offsets"
+
+// Partitioner is the hash function by which the producers of a topic map a key to a partition.
+type Partitioner uint8
+
+// The partitioners. The values must never change.
+const (
+	PartitionerFNV1a   Partitioner = 0 // the default
+	PartitionerMurmur2 Partitioner = 1 // that of Kafka's Java client
+)
+
+// Known reports whether p is one of the partitioners above.
+func (p Partitioner) Known() bool { return p <= PartitionerMurmur2 }
+
+// String returns "fnv1a" or "murmur2".
+func (p Partitioner) String() string {
+	switch p {
+	case PartitionerFNV1a:
+		return "fnv1a"
+	case PartitionerMurmur2:
+		return "murmur2"
+	}
+	return fmt.Sprintf("partitioner(%d)", uint8(p))
+}
+
 // TopicPartition names one partition.
 type TopicPartition struct {
 	Topic     TopicID

@@ -48,6 +48,7 @@ type BrokerInfo struct {
 	Alive  bool   // the responding broker considers it alive
 	Zone   string // the failure domain, as named by the operator
 	State  protocol.BrokerState
+	Kafka  string // advertised host:port of the Kafka listener; empty if the broker has none
 }
 
 // TopicConfig holds the settings of a topic. A retention of zero means no limit.
@@ -58,10 +59,18 @@ type TopicConfig struct {
 	RetentionMillis uint64
 	RetentionBytes  uint64 // per partition
 	SegmentBytes    uint64 // 0 means the broker's default
-	// Compacted is set when the topic is created, and cannot be changed. The remaining fields apply only if it is set.
+	// Compacted is set when the topic is created, and cannot be changed. The next two fields apply only if it is set.
 	Compacted           bool
 	CompactionLagMillis uint64 // how long superseded records are kept while space allows; 0 means the default
 	TombstoneMillis     uint64 // how long a deletion is kept; 0 means the default
+
+	// Partitioner says how producers map keys to partitions. It is set when the topic is created, and cannot be changed.
+	Partitioner protocol.Partitioner
+	// LogAppendTime replaces the timestamps of records from Kafka producers with the time at which they are appended.
+	LogAppendTime bool
+	// MaxKafkaBatchBytes bounds a batch from a Kafka producer as it is sent, which is Kafka's max.message.bytes. The
+	// broker's own limits apply in any case, and 0 adds none.
+	MaxKafkaBatchBytes uint64
 }
 
 // PartitionInfo describes the replicas and leader of one partition.
@@ -346,6 +355,8 @@ type AlterTopic struct {
 	Replicas            *uint32 // the desired replication factor; replicas change one at a time
 	CompactionLagMillis *uint64
 	TombstoneMillis     *uint64
+	LogAppendTime       *bool
+	MaxKafkaBatchBytes  *uint64
 }
 
 // MetadataRequest requests one image. Brokers without [protocol.FeatureMetadataChanges] return an image of the whole

@@ -12,6 +12,7 @@ func (m *BrokerInfo) fields(c *mpack.Codec) {
 	c.Bool(&m.Alive)
 	c.String(&m.Zone)
 	mpack.Uint(c, &m.State)
+	c.String(&m.Kafka)
 }
 
 func (m *TopicConfig) fields(c *mpack.Codec) {
@@ -21,6 +22,9 @@ func (m *TopicConfig) fields(c *mpack.Codec) {
 	c.Bool(&m.Compacted)
 	mpack.Uint(c, &m.CompactionLagMillis)
 	mpack.Uint(c, &m.TombstoneMillis)
+	mpack.Uint(c, &m.Partitioner)
+	c.Bool(&m.LogAppendTime)
+	mpack.Uint(c, &m.MaxKafkaBatchBytes)
 }
 
 func (m *PartitionInfo) fields(c *mpack.Codec) {

@@ -28,6 +28,8 @@ func (m *AlterTopic) fields(c *mpack.Codec) {
 	mpack.Optional(c, &m.Replicas, mpack.Uint)
 	mpack.Optional(c, &m.CompactionLagMillis, mpack.Uint)
 	mpack.Optional(c, &m.TombstoneMillis, mpack.Uint)
+	mpack.Optional(c, &m.LogAppendTime, (*mpack.Codec).Bool)
+	mpack.Optional(c, &m.MaxKafkaBatchBytes, mpack.Uint)
 }
 
 func (m *MetadataRequest) fields(c *mpack.Codec) {
