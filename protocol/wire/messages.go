@@ -323,6 +323,9 @@ type Request struct {
 
 	SubscriptionPolicy *SubscriptionPolicy
 	Responders         *Responders
+	ListGroupOffsets   *ListGroupOffsets
+	ImportGroupOffsets *ImportGroupOffsets
+	MeasureLag         *MeasureLag
 }
 
 // InitProducer opens a named producer and fences the previous one with that name.
@@ -420,6 +423,9 @@ type Response struct {
 
 	SubscriptionPolicy *SubscriptionPolicyOK
 	Responders         *RespondersOK
+	ListGroupOffsets   *GroupOffsets
+	ImportGroupOffsets *ImportGroupOffsetsOK
+	MeasureLag         *MeasuredLags
 }
 
 // InitProducerOK holds the producer's identity for use in produce streams.

@@ -36,6 +36,9 @@ const (
 	tagKeepReplica        = 24
 	tagSubscriptionPolicy = 25
 	tagResponders         = 26
+	tagListGroupOffsets   = 27
+	tagImportGroupOffsets = 28
+	tagMeasureLag         = 29
 )
 
 // Append appends the encoded message to dst. It encodes the first field that is set. If none is set, peers reject the
@@ -93,6 +96,9 @@ func (m *Request) variants(u *union) {
 	variant(u, tagKeepReplica, &m.KeepReplica)
 	variant(u, tagSubscriptionPolicy, &m.SubscriptionPolicy)
 	variant(u, tagResponders, &m.Responders)
+	variant(u, tagListGroupOffsets, &m.ListGroupOffsets)
+	variant(u, tagImportGroupOffsets, &m.ImportGroupOffsets)
+	variant(u, tagMeasureLag, &m.MeasureLag)
 }
 
 func (m *Response) variants(u *union) {
@@ -123,6 +129,9 @@ func (m *Response) variants(u *union) {
 	variant(u, tagKeepReplica, &m.KeepReplica)
 	variant(u, tagSubscriptionPolicy, &m.SubscriptionPolicy)
 	variant(u, tagResponders, &m.Responders)
+	variant(u, tagListGroupOffsets, &m.ListGroupOffsets)
+	variant(u, tagImportGroupOffsets, &m.ImportGroupOffsets)
+	variant(u, tagMeasureLag, &m.MeasureLag)
 }
 
 // union looks for one field of a request or response: to write, the first that is set; to read, the one with its tag.

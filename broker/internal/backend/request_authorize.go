@@ -43,6 +43,14 @@ func (p *Principal) authorizeRequest(req *wire.Request) error {
 		return p.checkVisible(req, req.Responders.Topic)
 	case req.Subscriptions != nil:
 		return p.checkVisible(req, req.Subscriptions.Topic)
+	case req.MeasureLag != nil:
+		return p.checkVisible(req, req.MeasureLag.Topic)
+	case req.ListGroupOffsets != nil && req.ListGroupOffsets.Topic == 0: // the handler omits topics that the client may not see
+		return nil
+	case req.ListGroupOffsets != nil:
+		return p.checkVisible(req, req.ListGroupOffsets.Topic)
+	case req.ImportGroupOffsets != nil:
+		return p.checkSubscription(req.ImportGroupOffsets.Topic, req.ImportGroupOffsets.Group)
 	case req.ClusterStatus != nil, req.ClusterPlan != nil, req.ListMoves != nil, req.ListProducers != nil, req.ListClients != nil, req.ListQuarters != nil:
 		return p.checkCluster(protocol.RoleObserve)
 	}
