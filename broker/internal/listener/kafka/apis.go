@@ -1,0 +1,86 @@
+package kafka
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// apis lists the requests that are served, each with its lowest and highest version. Produce is registered with
+// [pipelined], and every other request of an authenticated client with [serial].
+func apis() []*api {
+	return []*api{
+		// Connections.
+		login(0, 5, (*conn).apiVersions),
+
+		// Records.
+
+		// Metadata, topics and configurations.
+
+		// Groups.
+
+	}
+}
+
+// api is one kind of request. It has either handle or start.
+type api struct {
+	key      int16
+	name     string
+	min, max int16
+	login    bool // it is served before authentication
+	handle   func(*conn, context.Context, kmsg.Request) kmsg.Response
+	start    func(*conn, context.Context, kmsg.Request) (await func() kmsg.Response)
+}
+
+func newAPI[Req kmsg.Request](lowest, highest int16) *api {
+	var req Req // Key does not use its receiver
+	return &api{key: req.Key(), name: kmsg.NameForKey(req.Key()), min: lowest, max: highest}
+}
+
+func (a *api) serves(version int16) bool { return a.min <= version && version <= a.max }
+
+// response is a pointer to one of kmsg's responses.
+type response interface {
+	comparable
+	kmsg.Response
+}
+
+// orNil keeps a nil pointer from becoming an interface that is not nil.
+func orNil[Resp response](resp Resp) kmsg.Response {
+	var none Resp
+	if resp == none {
+		return nil
+	}
+	return resp
+}
+
+// serial registers a handler that runs once all earlier requests of the connection are answered.
+func serial[Req kmsg.Request, Resp response](lowest, highest int16, handle func(*conn, context.Context, Req) Resp) *api {
+	a := newAPI[Req](lowest, highest)
+	a.handle = func(c *conn, ctx context.Context, req kmsg.Request) kmsg.Response {
+		return orNil(handle(c, ctx, req.(Req)))
+	}
+	return a
+}
+
+// login is like [serial], for a handler that needs no principal.
+func login[Req kmsg.Request, Resp response](lowest, highest int16, handle func(*conn, context.Context, Req) Resp) *api {
+	a := serial(lowest, highest, handle)
+	a.login = true
+	return a
+}
+
+// pipelined registers a handler that starts its work in the reader. The writer calls await exactly once, even if the
+// connection has ended, and the request counts against the budgets until then. No response is sent if await is nil or
+// returns nil.
+func pipelined[Req kmsg.Request, Resp response](lowest, highest int16, start func(*conn, context.Context, Req) (await func() Resp)) *api {
+	a := newAPI[Req](lowest, highest)
+	a.start = func(c *conn, ctx context.Context, req kmsg.Request) func() kmsg.Response {
+		await := start(c, ctx, req.(Req))
+		if await == nil {
+			return nil
+		}
+		return func() kmsg.Response { return orNil(await()) }
+	}
+	return a
+}

@@ -1,0 +1,254 @@
+package kafka
+
+import (
+	"bufio"
+	"context"
+	"encoding/binary"
+	"errors"
+	"io"
+	"os"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kbin"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/internal/wait"
+)
+
+// prefixBytes is the size, key, version and correlation ID with which every request begins.
+const prefixBytes = 12
+
+// readRequests reads and dispatches requests, and returns why there are no more.
+func (c *conn) readRequests() error {
+	defer c.recoverPanic()
+	c.in = bufio.NewReaderSize(c.socket, 16<<10)
+	for {
+		if err := c.awaitRequest(); err != nil {
+			return err
+		}
+		if err := c.readRequest(); errors.Is(err, os.ErrDeadlineExceeded) {
+			return failf(reasonStalled, "the client stopped sending in the middle of a request")
+		} else if err != nil {
+			return err
+		}
+	}
+}
+
+// awaitRequest blocks until the first byte of a request has arrived.
+func (c *conn) awaitRequest() error {
+	for c.in.Buffered() == 0 {
+		deadline := c.opened.Add(loginTimeout)
+		if c.principal != nil {
+			deadline = c.idleSince().Add(idleTimeout)
+		}
+		_ = c.socket.SetReadDeadline(deadline)
+		_, err := c.in.Peek(1)
+		switch {
+		case !errors.Is(err, os.ErrDeadlineExceeded):
+			return err
+		case c.principal == nil && c.greeted: // clients open connections ahead of need, and send only ApiVersions
+			if err := c.loginWithoutSASL(); err != nil {
+				return err
+			}
+		case c.principal == nil, time.Since(c.idleSince()) >= idleTimeout:
+			return errors.New("the connection was idle")
+		}
+	}
+	return nil
+}
+
+// idleSince returns since when the connection has had no unanswered request.
+func (c *conn) idleSince() time.Time {
+	if !wait.IsClosed(c.last) {
+		return time.Now()
+	}
+	return c.opened.Add(time.Duration(c.answered.Load()))
+}
+
+// expectBytes sets the deadline for the next part of a request.
+func (c *conn) expectBytes() {
+	deadline := c.opened.Add(loginTimeout)
+	if c.principal != nil {
+		deadline = time.Now().Add(stallTimeout)
+	}
+	_ = c.socket.SetReadDeadline(deadline) // it fails only on a closed connection, and then so does the read
+}
+
+// readRequest reads one request and hands it to the writer.
+func (c *conn) readRequest() error {
+	c.expectBytes()
+	prefix, err := c.in.Peek(prefixBytes)
+	if err != nil {
+		return err
+	}
+	b := kbin.Reader{Src: prefix}
+	size, key, version := int(b.Int32())-(prefixBytes-4), b.Int16(), b.Int16()
+	r := &reply{api: c.server.apis[key], correlation: b.Int32(), done: make(chan struct{})}
+	switch {
+	case !c.greeted && prefix[0] == tlsHandshakeRecord && prefix[1] == 3:
+		return failf(reasonTLS, "the client began a TLS handshake, but kafka.tls is off")
+	case size < 0:
+		return failf(reasonMalformed, "a request is shorter than its header")
+	case r.api == nil:
+		return failf(reasonUnsupported, "request %d (%s) is not supported", key, kmsg.NameForKey(key))
+	case !r.api.serves(version) && key != kmsg.ApiVersions.Int16():
+		return failf(reasonUnsupported, "%s version %d is not supported, only %d to %d", r.api.name, version, r.api.min, r.api.max)
+	}
+	_, _ = c.in.Discard(prefixBytes) // they are buffered
+	if err := c.admit(r.api, size); err != nil {
+		return err
+	}
+	queued := false
+	defer func() {
+		if !queued {
+			c.releaseMemory(r)
+		}
+	}()
+	body, err := c.readBody(r, size)
+	if err != nil {
+		return err
+	}
+	r.begun = time.Now()
+	if err := c.dispatch(r, version, body); err != nil {
+		return err
+	}
+	queued, c.last = true, r.done
+	c.replies <- r // the writer takes every reply, also after the connection has ended
+	return nil
+}
+
+// tlsHandshakeRecord is the first byte that a TLS client sends. No request is large enough to begin with it.
+const tlsHandshakeRecord = 22
+
+// admit decides whether a request may be read, and authenticates a client that goes ahead without SASL.
+func (c *conn) admit(a *api, size int) error {
+	if c.principal == nil && !a.login {
+		if !c.greeted {
+			c.peekClientID(size)
+		}
+		if err := c.loginWithoutSASL(); err != nil {
+			return err
+		}
+	}
+	limit := maxRequestBytes
+	switch {
+	case a.login:
+		limit = maxLoginBytes
+	case a.start != nil:
+		limit = maxProduceBytes
+	}
+	if size > limit {
+		return failf(reasonTooLarge, "a %s request of %d bytes exceeds the limit of %d", a.name, size, limit)
+	}
+	if !c.greeted {
+		c.peekClientID(size)
+	}
+	return nil
+}
+
+// peekClientID takes the client ID from the first request, before memory is allocated for the request.
+func (c *conn) peekClientID(size int) {
+	c.greeted = true
+	// If the bytes do not come, reading the request fails too.
+	if head, _ := c.in.Peek(min(size, 2+maxClientIDBytes)); len(head) >= 2 {
+		n := max(0, int(int16(binary.BigEndian.Uint16(head))))
+		c.clientID = string(head[2:min(len(head), 2+n)])
+	}
+}
+
+// readBody reads the rest of a request. It allocates memory in steps, as the bytes arrive, so a client cannot take the
+// broker's budget by announcing requests that it does not send.
+func (c *conn) readBody(r *reply, size int) ([]byte, error) {
+	charged := r.api.start != nil || size > smallRequestBytes
+	if charged {
+		if err := c.inFlight.Acquire(c.ctx, size, nil); err != nil {
+			return nil, err
+		}
+		r.connBytes = size
+	}
+	var body []byte
+	for len(body) < size {
+		// Dividing the size, rather than multiplying the first step, keeps the copies at a fraction of it.
+		next := size
+		for next > max(smallRequestBytes, bodyGrowth*(len(body)+1)) {
+			next /= bodyGrowth
+		}
+		if charged {
+			if err := c.charge(r, next); err != nil {
+				return nil, err
+			}
+		}
+		grown := make([]byte, next)
+		c.expectBytes()
+		if _, err := io.ReadFull(c.in, grown[copy(grown, body):]); err != nil {
+			return nil, err
+		}
+		body = grown
+	}
+	return body, nil
+}
+
+// charge raises a request's share of the broker's budget to total bytes. A request that holds some already may go up
+// to the hard limit, and waits there only for a while, because such requests could wait for each other for ever.
+func (c *conn) charge(r *reply, total int) error {
+	ctx, idle := c.ctx, c.last
+	if r.brokerBytes > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, stallTimeout)
+		defer cancel()
+		idle = backend.AlwaysIdle
+	}
+	if err := c.server.cfg.InFlight.Acquire(ctx, total-r.brokerBytes, idle); err != nil {
+		return failf(reasonOverloaded, "the broker had no memory for the rest of a request for %v", stallTimeout)
+	}
+	r.brokerBytes = total
+	return nil
+}
+
+// dispatch decodes a request and decides how the writer gets its response.
+func (c *conn) dispatch(r *reply, version int16, body []byte) error {
+	a := r.api
+	if !a.serves(version) {
+		r.respond = c.unsupportedAPIVersions
+		return nil
+	}
+	req, err := a.decode(version, body)
+	if err != nil {
+		return failf(reasonMalformed, "%s version %d: %w", a.name, version, err)
+	}
+	switch {
+	case a.start != nil:
+		if err := c.waitFor(c.lastSerial); err != nil {
+			return err
+		}
+		r.respond = a.start(c, c.ctx, req)
+	case a.login: // the reader owns the state of authentication
+		if err := c.waitFor(c.last); err != nil {
+			return err
+		}
+		resp := a.handle(c, c.ctx, req)
+		r.respond = func() kmsg.Response { return resp }
+	default:
+		c.serial <- struct{}{} // the writer takes it out, also after the connection has ended
+		r.serial, c.lastSerial = true, r.done
+		r.respond = func() kmsg.Response { return a.handle(c, c.ctx, req) }
+	}
+	return nil
+}
+
+// waitFor blocks until earlier requests are answered.
+func (c *conn) waitFor(answered <-chan struct{}) error {
+	<-answered
+	return context.Cause(c.ctx)
+}
+
+// loginWithoutSASL authenticates the client by its certificate, or as anonymous.
+func (c *conn) loginWithoutSASL() error {
+	p, err := c.server.cfg.Authenticate(c.ctx, c, backend.Credentials{ClientName: c.clientID})
+	if err != nil {
+		return failf(reasonLogin, "the client did not use SASL: %w", err)
+	}
+	c.principal = p
+	return nil
+}

@@ -1,0 +1,159 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"log/slog"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/time/rate"
+
+	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/internal/wait"
+)
+
+// Config configures a Server. Only API and ClusterName are required.
+type Config struct {
+	backend.API
+	// ClusterName is the cluster ID that clients see. Topic UUIDs are derived from it.
+	ClusterName string
+	// AutoCreateTopics lets a Metadata request create the topics that it names.
+	AutoCreateTopics bool
+	// Enabled returns an error while the cluster's level is too low for Kafka clients. Connections are closed meanwhile.
+	Enabled func() error
+
+	// TLS is the configuration for handshakes. If it is nil, the listener speaks plain text.
+	TLS *tls.Config
+
+	MaxConnections   int        // of this listener and OtherConnections together; default 10000
+	OtherConnections func() int // returns how many connections the broker's other listeners have
+	ConnectionRate   int        // new connections per second; more wait. 0 means no limit.
+	InFlightBytes    int        // of the unanswered requests of one connection; default 32 MiB
+
+	Log        *slog.Logger
+	Registerer prometheus.Registerer
+}
+
+func (c Config) withDefaults() Config {
+	c.MaxConnections = cmp.Or(c.MaxConnections, 10_000)
+	c.InFlightBytes = cmp.Or(c.InFlightBytes, 32<<20)
+	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
+	if c.Enabled == nil {
+		c.Enabled = func() error { return nil }
+	}
+	if c.OtherConnections == nil {
+		c.OtherConnections = func() int { return 0 }
+	}
+	return c
+}
+
+// Server serves Kafka clients.
+type Server struct {
+	cfg        Config
+	apis       map[int16]*api
+	metrics    *metrics
+	uuidPrefix [8]byte       // of all topic UUIDs
+	logLimit   *rate.Limiter // of lines about failed connections, which anybody can cause
+
+	ctx  context.Context // ends with Close
+	stop context.CancelCauseFunc
+	wg   sync.WaitGroup // of the accepting goroutine and the connections
+
+	mu    sync.Mutex
+	conns map[*conn]struct{} // guarded by mu
+}
+
+// Start serves the clients of l. The caller must close the server before the backend, and that closes l.
+func Start(l net.Listener, cfg Config) *Server {
+	s := &Server{
+		cfg: cfg.withDefaults(), apis: map[int16]*api{}, uuidPrefix: uuidPrefix(cfg.ClusterName),
+		logLimit: rate.NewLimiter(1, 20), conns: map[*conn]struct{}{},
+	}
+	for _, a := range apis() {
+		s.apis[a.key] = a
+	}
+	s.metrics = newMetrics(s)
+	s.ctx, s.stop = context.WithCancelCause(context.Background())
+	s.wg.Go(func() { <-s.ctx.Done(); _ = l.Close() })
+	s.wg.Go(func() { s.accept(l) })
+	return s
+}
+
+// Close closes the listener and all connections, and waits for their goroutines. Kafka's protocol has no goodbye: a
+// closed connection is what makes a client ask another broker for metadata.
+func (s *Server) Close() {
+	s.stop(net.ErrClosed)
+	s.wg.Wait()
+}
+
+// acceptPause follows a failure to accept, such as a lack of file descriptors.
+const acceptPause = 100 * time.Millisecond
+
+func (s *Server) accept(l net.Listener) {
+	pace := rate.NewLimiter(rate.Inf, 0)
+	if n := s.cfg.ConnectionRate; n > 0 {
+		pace = rate.NewLimiter(rate.Limit(n), n)
+	}
+	for pace.Wait(s.ctx) == nil {
+		socket, err := l.Accept()
+		switch {
+		case errors.Is(err, net.ErrClosed):
+			return
+		case err != nil:
+			s.warn("cannot accept a Kafka client", "error", err)
+			wait.For(s.ctx, acceptPause)
+			continue
+		}
+		c := newConn(s, socket)
+		if err := s.add(c); err != nil {
+			c.stop(err)
+			c.report()
+			continue
+		}
+		s.wg.Go(func() {
+			defer s.remove(c)
+			c.serve()
+		})
+	}
+}
+
+// add admits a new connection, or returns why not.
+func (s *Server) add(c *conn) error {
+	if err := s.cfg.Enabled(); err != nil {
+		return failf(reasonLevel, "%w", err)
+	}
+	others := s.cfg.OtherConnections()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.conns)+others >= s.cfg.MaxConnections {
+		return failf(reasonLimit, "the broker has %d connections, as many as limits.max_connections allows", s.cfg.MaxConnections)
+	}
+	s.conns[c] = struct{}{}
+	return nil
+}
+
+func (s *Server) remove(c *conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.conns, c)
+}
+
+func (s *Server) all() []*conn {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Keys(s.conns))
+}
+
+// warn logs a problem that a client caused, unless there have been too many. The metrics count all of them.
+func (s *Server) warn(msg string, args ...any) {
+	if s.logLimit.Allow() {
+		s.cfg.Log.Warn(msg, args...)
+	}
+}
