@@ -2,7 +2,6 @@ package batch
 
 import (
 	"encoding/binary"
-	"hash/crc32"
 
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/internal/mpack"
@@ -169,17 +168,11 @@ func (b *Builder) putHeader(h []byte, used Compression, producer protocol.Produc
 func writeHeader(b []byte, h *Header) {
 	be := binary.BigEndian
 	be.PutUint32(b[posLength:], uint32(len(b)))
-	b[posVersion], b[posAttributes] = versionDense, byte(h.Compression)
-	if h.Sparse {
-		b[posVersion], b[posAttributes] = versionSparse, byte(h.Compression)|attrSparse
-	}
-	be.PutUint64(b[posProducer:], uint64(h.Producer))
-	be.PutUint32(b[posProducerEpoch:], uint32(h.ProducerEpoch))
+	b[posVersion], b[posAttributes] = h.format()
 	be.PutUint32(b[posCount:], h.Count)
-	be.PutUint64(b[posBaseSequence:], uint64(h.BaseSequence))
 	be.PutUint64(b[posFirstTime:], uint64(h.FirstTimestamp))
 	be.PutUint64(b[posMaxTime:], uint64(h.MaxTimestamp))
-	be.PutUint32(b[posBodyCRC:], crc32.Checksum(b[posProducer:], castagnoli))
+	SetProducer(b, h.Producer, h.ProducerEpoch, h.BaseSequence)
 	Stamp(b, h.BaseOffset, h.Epoch, h.AppendTime)
 }
 
@@ -196,7 +189,7 @@ func EncodedSize(r *Record) int {
 	}
 	n += arraySize(len(r.Headers)) - 1
 	for i := range r.Headers {
-		n += 1 + strSize(r.Headers[i].Key) + binSize(r.Headers[i].Value)
+		n += 1 + strSize(len(r.Headers[i].Key)) + binSize(r.Headers[i].Value)
 	}
 	return n
 }
@@ -224,8 +217,8 @@ func binSize(b []byte) int {
 	}
 }
 
-func strSize(s string) int {
-	switch n := len(s); {
+func strSize(n int) int {
+	switch {
 	case n < 32:
 		return 1 + n
 	case n <= 0xff:

@@ -29,11 +29,14 @@
 // every offset. In version 2, bits 2 and 3 give the format of the payload:
 //
 //	1  sparse: the count is that of the offsets covered, and each record has its offset delta as a fifth field
-//	2  reserved for a Kafka record batch, stored as it came
+//	2  Kafka: the u32 uncompressed size of the records, and a Kafka record batch as it came; the compression bits are 0
 //
 // Bit 4 is reserved for the batches of a transaction, and bit 5 for the marker that ends one. In every format the
 // batches of a partition cover its offsets without holes, so code that moves batches needs only the header. Readers
 // refuse the reserved values. Only brokers write sparse batches, to deliver compacted or filtered records.
+//
+// Only brokers write and read the Kafka format. [FromKafka] checks and wraps what a Kafka producer sent, [AppendNative]
+// converts it for a native client, and [AppendKafka] gives any batch to a Kafka consumer. [Records] reads all formats.
 //
 // The package defines the layout, checksums, compression and record encoding. It does no I/O, reads no clock and starts
 // no goroutines. Its functions are safe for concurrent use, but a Builder or Iterator is not.
@@ -41,7 +44,7 @@
 // Invariants:
 //
 //  1. A broker changes only bytes 8 to 36. The producer's body CRC reaches the consumer unchanged, unless the broker
-//     has to change a header for access control.
+//     has to change a header for access control, set the timestamps, or convert the batch for the other protocol.
 //  2. Check needs only the bytes it is given, does not allocate unless it fails, and never decompresses.
 //  3. Decompression never yields more than the declared size, which never exceeds MaxBatchBytesLimit.
 //  4. A batch covers at least one offset. Unless it is sparse, it holds exactly as many records as its header declares.

@@ -13,12 +13,16 @@ const HeaderSize = 80
 
 // The versions of a batch. Both have the same header. Version 2 gives a meaning to more bits of the attributes.
 const (
-	versionDense  = 1
-	versionSparse = 2
+	versionDense    = 1
+	versionExtended = 2
 )
 
-// attrSparse is the payload format of a sparse batch, in bits 2 and 3 of the attributes.
-const attrSparse = 1 << 2
+// The payload formats of version 2, in bits 2 and 3 of the attributes.
+const (
+	attrSparse = 1 << 2
+	attrKafka  = 2 << 2
+	formatMask = 3 << 2
+)
 
 // Positions of the header's fields.
 const (
@@ -73,6 +77,7 @@ type Header struct {
 	Length         uint32 // whole batch, header included
 	Compression    Compression
 	Sparse         bool            // some of the offsets, or all of them, may have no record
+	Kafka          bool            // the payload is a Kafka record batch, which has its own compression
 	BaseOffset     protocol.Offset // stamped by the broker
 	Epoch          protocol.Epoch  // stamped by the broker
 	AppendTime     int64           // stamped by the broker, Unix milliseconds
@@ -106,13 +111,14 @@ func ParseHeader(b []byte) (Header, error) {
 	if want, got := be.Uint32(b[posStampCRC:]), crc32.Checksum(b[:posStampCRC], castagnoli); want != got {
 		return Header{}, corrupt("stamp CRC is %08x, the header says %08x", got, want)
 	}
-	if v := b[posVersion]; v != versionDense && v != versionSparse {
-		return Header{}, protocol.Errorf(protocol.CodeUnsupported, "batch version %d, this release reads up to version %d", v, versionSparse)
+	if v := b[posVersion]; v != versionDense && v != versionExtended {
+		return Header{}, protocol.Errorf(protocol.CodeUnsupported, "batch version %d, this release reads up to version %d", v, versionExtended)
 	}
 	h := Header{
 		Length:         be.Uint32(b[posLength:]),
 		Compression:    Compression(b[posAttributes] & compressionMask),
-		Sparse:         b[posVersion] == versionSparse,
+		Sparse:         b[posVersion] == versionExtended && b[posAttributes]&formatMask == attrSparse,
+		Kafka:          b[posVersion] == versionExtended && b[posAttributes]&formatMask == attrKafka,
 		BaseOffset:     protocol.Offset(be.Uint64(b[posBaseOffset:])),
 		Epoch:          protocol.Epoch(be.Uint64(b[posEpoch:])),
 		AppendTime:     int64(be.Uint64(b[posAppendTime:])),
@@ -126,17 +132,31 @@ func ParseHeader(b []byte) (Header, error) {
 	return h, h.check(b)
 }
 
+// format returns the version and the attributes that encode h.
+func (h *Header) format() (version, attributes byte) {
+	switch {
+	case h.Sparse:
+		return versionExtended, attrSparse | byte(h.Compression)
+	case h.Kafka:
+		return versionExtended, attrKafka
+	}
+	return versionDense, byte(h.Compression)
+}
+
 // check refuses what no builder writes.
 func (h *Header) check(b []byte) error {
-	smallest, format := HeaderSize+1, byte(0)
-	if h.Sparse {
-		smallest, format = HeaderSize, attrSparse
+	smallest := HeaderSize + 1
+	switch {
+	case h.Sparse:
+		smallest = HeaderSize
+	case h.Kafka:
+		smallest += sizePrefix + kafkaHeaderSize
 	}
 	if h.Compression != None {
 		smallest += sizePrefix
 	}
-	switch {
-	case b[posAttributes]&^compressionMask != format || binary.BigEndian.Uint16(b[posReserved:]) != 0:
+	switch version, attributes := h.format(); {
+	case b[posVersion] != version || b[posAttributes] != attributes || binary.BigEndian.Uint16(b[posReserved:]) != 0:
 		return protocol.Errorf(protocol.CodeUnsupported, "batch attributes %#02x, reserved %#04x: not known",
 			b[posAttributes], binary.BigEndian.Uint16(b[posReserved:]))
 	case h.Compression > S2:
@@ -184,7 +204,7 @@ func Check(b []byte, limit int) (Header, error) {
 // Unpacked returns the uncompressed size of the records, as declared by the batch b whose header is h. A reader never
 // decompresses more than this.
 func (h *Header) Unpacked(b []byte) uint64 {
-	if h.Compression == None {
+	if h.Compression == None && !h.Kafka {
 		return uint64(len(b) - HeaderSize)
 	}
 	return uint64(binary.BigEndian.Uint32(b[HeaderSize:]))
@@ -197,6 +217,16 @@ func Stamp(b []byte, base protocol.Offset, epoch protocol.Epoch, appendTime int6
 	be.PutUint64(b[posEpoch:], uint64(epoch))
 	be.PutUint64(b[posAppendTime:], uint64(appendTime))
 	be.PutUint32(b[posStampCRC:], crc32.Checksum(b[:posStampCRC], castagnoli))
+}
+
+// SetProducer replaces the producer, its epoch and the base sequence in the header of the whole batch b. It computes a
+// new body CRC, so b must be known to be intact. A Kafka batch in the payload keeps its own numbers.
+func SetProducer(b []byte, id protocol.ProducerID, epoch protocol.ProducerEpoch, sequence protocol.Sequence) {
+	be := binary.BigEndian
+	be.PutUint64(b[posProducer:], uint64(id))
+	be.PutUint32(b[posProducerEpoch:], uint32(epoch))
+	be.PutUint64(b[posBaseSequence:], uint64(sequence))
+	be.PutUint32(b[posBodyCRC:], crc32.Checksum(b[posProducer:], castagnoli))
 }
 
 // Split separates the first batch from a concatenation of batches. It validates the header but not the body.

@@ -19,8 +19,9 @@ type ReadOptions struct {
 // Iterator yields the records of one batch in order. It is not safe for concurrent use.
 type Iterator struct {
 	header Header
-	dec    *mpack.Decoder
-	passed uint32 // offsets up to and including that of the last record
+	dec    *mpack.Decoder // nil for a Kafka batch
+	kafka  *kafkaReader   // nil for any other
+	passed uint32         // offsets up to and including that of the last record
 	err    error
 }
 
@@ -30,6 +31,9 @@ func Records(b []byte, opts ReadOptions) (*Iterator, error) {
 	h, err := readable(b, opts.Checked)
 	if err != nil {
 		return nil, err
+	}
+	if h.Kafka {
+		return kafkaRecords(&h, b, opts.Buffer)
 	}
 	payload := b[HeaderSize:]
 	if h.Compression != None {
@@ -63,17 +67,29 @@ func (it *Iterator) Header() Header { return it.header }
 
 // Rewind makes Next start again at the first record, without decompressing the batch again.
 func (it *Iterator) Rewind() {
-	it.dec.Reset(it.dec.Input())
+	if it.kafka != nil {
+		it.kafka.rest = it.kafka.records
+	} else {
+		it.dec.Reset(it.dec.Input())
+	}
 	it.passed, it.err = 0, nil
 }
 
 // Contains reports whether text occurs anywhere in the encoded records. It is much faster than decoding them.
-func (it *Iterator) Contains(text string) bool { return bytes.Contains(it.dec.Input(), []byte(text)) }
+func (it *Iterator) Contains(text string) bool {
+	if it.kafka != nil {
+		return bytes.Contains(it.kafka.records, []byte(text))
+	}
+	return bytes.Contains(it.dec.Input(), []byte(text))
+}
 
 // Next returns the next record. It returns false at the end of the batch or if the batch is corrupt; see Err.
 func (it *Iterator) Next() (Record, bool) {
 	if it.err != nil {
 		return Record{}, false
+	}
+	if it.kafka != nil {
+		return it.nextKafka()
 	}
 	if it.header.Sparse && it.dec.Remaining() == 0 {
 		return Record{}, false

@@ -90,7 +90,7 @@ func sequenceAt(h *Header, offset protocol.Offset) protocol.Sequence {
 
 func (w *SparseWriter) begin(h Header) {
 	h.BaseSequence, h.BaseOffset = sequenceAt(&h, w.next), w.next
-	h.Sparse, h.Compression = true, None
+	h.Sparse, h.Kafka, h.Compression = true, false, None
 	w.header, w.start, w.open = h, len(w.buf), true
 	w.buf = append(w.buf, make([]byte, HeaderSize)...)
 }

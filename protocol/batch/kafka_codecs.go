@@ -1,0 +1,159 @@
+package batch
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+
+	"github.com/klauspost/compress/gzip"
+	"github.com/klauspost/compress/s2"
+	"github.com/klauspost/compress/zstd"
+	"github.com/pierrec/lz4/v4"
+)
+
+// Kafka's compression codecs.
+const (
+	codecNone = iota
+	codecGzip
+	codecSnappy
+	codecLZ4
+	codecZstd
+)
+
+const (
+	// xerialMagic begins the framing that Java puts around snappy blocks. Two 32-bit version numbers follow it.
+	xerialMagic      = "\x82SNAPPY\x00"
+	xerialHeaderSize = len(xerialMagic) + 8
+	// maxSnappyRatio bounds how much a snappy block expands: at best, three bytes stand for 64.
+	maxSnappyRatio = 22
+	// lz4Magic begins an LZ4 frame. Kafka's consumers cannot read the legacy format, which the library also accepts.
+	lz4Magic = "\x04\x22\x4d\x18"
+	// minGrowth is the least by which a buffer grows when the decompressed size is not known.
+	minGrowth = 64 << 10
+)
+
+var errOverLimit = errors.New("the records exceed the size limit")
+
+// recordBuffers holds the buffers into which batches are decompressed for a check or a conversion.
+var recordBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// decompress returns the decompressed form of src, or errOverLimit if that has more than limit bytes. It uses buf, and
+// replaces it with a larger one only as the data requires.
+func decompress(buf []byte, codec uint16, src []byte, limit int) ([]byte, error) {
+	switch codec {
+	case codecSnappy:
+		return decompressSnappy(buf[:0], src, limit)
+	case codecZstd:
+		return decompressZstd(buf[:0], src, limit)
+	case codecGzip, codecLZ4:
+		d := streamDecoders.Get().(*streamDecoder)
+		defer streamDecoders.Put(d)
+		d.src.Reset(src)
+		defer d.src.Reset(nil)
+		if codec == codecGzip {
+			if err := d.gzip.Reset(&d.src); err != nil {
+				return nil, err
+			}
+			return d.readAll(buf[:0], &d.gzip, limit)
+		}
+		if !bytes.HasPrefix(src, []byte(lz4Magic)) {
+			return nil, errors.New("the records are not an LZ4 frame")
+		}
+		d.lz4.Reset(&d.src)
+		return d.readAll(buf[:0], d.lz4, limit)
+	}
+	return nil, fmt.Errorf("compression codec %d is not known", codec)
+}
+
+// streamDecoder holds the decoders that work on streams. They start no goroutines.
+type streamDecoder struct {
+	src   bytes.Reader
+	gzip  gzip.Reader
+	lz4   *lz4.Reader
+	probe [1]byte
+}
+
+var streamDecoders = sync.Pool{New: func() any { return &streamDecoder{lz4: lz4.NewReader(nil)} }}
+
+func (d *streamDecoder) readAll(buf []byte, r io.Reader, limit int) ([]byte, error) {
+	for {
+		room := buf[len(buf):min(cap(buf), limit)]
+		full := len(room) == 0
+		if full { // the buffer grows only if there is more
+			room = d.probe[:]
+		}
+		n, err := r.Read(room)
+		switch {
+		case !full || n == 0:
+			buf = buf[:len(buf)+n]
+		case len(buf) == limit:
+			return nil, errOverLimit
+		default:
+			buf = append(slices.Grow(buf, min(max(len(buf), minGrowth), limit-len(buf))), d.probe[0])
+		}
+		if errors.Is(err, io.EOF) {
+			return buf, nil
+		} else if err != nil {
+			return nil, err
+		}
+	}
+}
+
+// decompressSnappy reads one raw block, or blocks in the xerial framing.
+func decompressSnappy(buf, src []byte, limit int) (_ []byte, err error) {
+	if len(src) < xerialHeaderSize || !bytes.HasPrefix(src, []byte(xerialMagic)) {
+		return appendSnappyBlock(buf, src, limit)
+	}
+	for src = src[xerialHeaderSize:]; len(src) > 0; {
+		if len(src) < 4 || int64(binary.BigEndian.Uint32(src)) > int64(len(src)-4) {
+			return nil, io.ErrUnexpectedEOF
+		}
+		end := 4 + int(binary.BigEndian.Uint32(src))
+		if buf, err = appendSnappyBlock(buf, src[4:end], limit); err != nil {
+			return nil, err
+		}
+		src = src[end:]
+	}
+	return buf, nil
+}
+
+func appendSnappyBlock(buf, block []byte, limit int) ([]byte, error) {
+	n, err := s2.DecodedLen(block)
+	switch {
+	case err != nil:
+		return nil, err
+	case n/maxSnappyRatio > len(block):
+		return nil, s2.ErrCorrupt
+	case n > limit-len(buf):
+		return nil, errOverLimit
+	}
+	start := len(buf)
+	buf = slices.Grow(buf, n)[:start+n]
+	_, err = s2.Decode(buf[start:start+n:start+n], block)
+	return buf, err
+}
+
+// decompressZstd starts again with a larger buffer if the records do not fit, because the size in a frame's header is
+// optional and cannot be trusted. Buffers are reused, so that is rare.
+func decompressZstd(buf, src []byte, limit int) ([]byte, error) {
+	r := zstdDecoders.Get().(*zstd.Decoder)
+	defer zstdDecoders.Put(r)
+	src = limitWindow(src)
+	for {
+		room := min(cap(buf), limit)
+		out, err := r.DecodeAll(src, buf[:0:room])
+		switch {
+		case err == nil && len(out) <= room:
+			return buf[:copy(buf[:room], out)], nil // out is usually buf itself, and then nothing is copied
+		case err != nil && !errors.Is(err, zstd.ErrDecoderSizeExceeded):
+			return nil, err
+		case room == limit:
+			return nil, errOverLimit
+		}
+		buf = make([]byte, 0, min(max(4*room, 4*len(src), minGrowth), limit))
+	}
+}

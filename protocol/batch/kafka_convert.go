@@ -1,0 +1,164 @@
+package batch
+
+import (
+	"encoding/binary"
+	"math"
+	"slices"
+	"sync"
+
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// nativeBuilders holds the builders of AppendNative.
+var nativeBuilders = sync.Pool{New: func() any { return NewBuilder(None) }}
+
+// AppendNative appends the version 1 form of the batch b to dst, with the same stamp, producer and sequence. It is
+// compressed with S2 if the Kafka batch was compressed, and may be much larger than b. A batch that is not in the Kafka
+// format is appended as it is. An error means that b is damaged.
+func AppendNative(dst, b []byte) ([]byte, error) {
+	h, err := Check(b, protocol.MaxBatchBytesLimit)
+	if err != nil {
+		return dst, err
+	}
+	if !h.Kafka {
+		return append(dst, b...), nil
+	}
+	buf := recordBuffers.Get().(*[]byte)
+	defer recordBuffers.Put(buf)
+	builder := nativeBuilders.Get().(*Builder)
+	defer nativeBuilders.Put(builder)
+	builder.Reset()
+	builder.Pack(None)
+	if kafkaAttributes(b[kafkaStart:])&kafkaCodecMask != codecNone {
+		builder.Pack(S2)
+		*buf = slices.Grow((*buf)[:0], int(h.Unpacked(b)))
+	}
+	it, err := kafkaRecords(&h, b, *buf)
+	if err != nil {
+		return dst, err
+	}
+	for r, ok := it.Next(); ok; r, ok = it.Next() {
+		if err := builder.Add(r); err != nil {
+			return dst, err
+		}
+	}
+	if err := it.Err(); err != nil {
+		return dst, err
+	}
+	start := len(dst)
+	if dst, err = builder.Build(dst, h.Producer, h.ProducerEpoch, h.BaseSequence); err == nil {
+		Stamp(dst[start:], h.BaseOffset, h.Epoch, h.AppendTime)
+	}
+	return dst, err
+}
+
+// AppendKafka appends the stored batch b to dst as Kafka record batches that cover the same offsets. There is one,
+// unless a sparse batch covers more offsets than Kafka's 31 bits can count. An error means that b is damaged.
+//
+// A Kafka batch gets its base offset and leader epoch, and is otherwise unchanged. Any other batch is converted, and
+// has no producer. It is not compressed, because several Kafka clients need an extra library for every codec but gzip,
+// so it may be much larger than b: about [Header.Unpacked] bytes. If its producer wrote records that cannot be
+// decoded, it becomes a batch without records, which consumers skip.
+func AppendKafka(dst, b []byte) ([]byte, error) {
+	h, err := Check(b, protocol.MaxBatchBytesLimit)
+	if err != nil {
+		return dst, err
+	}
+	if h.Kafka {
+		start := len(dst)
+		dst = append(dst, b[kafkaStart:]...)
+		stampKafka(dst[start:], h.BaseOffset, h.Epoch)
+		return dst, nil
+	}
+	buf := recordBuffers.Get().(*[]byte)
+	defer recordBuffers.Put(buf)
+	if h.Compression != None {
+		*buf = slices.Grow((*buf)[:0], int(h.Unpacked(b)))
+	}
+	if it, err := Records(b, ReadOptions{Checked: true, Buffer: *buf}); err == nil {
+		w := newKafkaWriter(slices.Grow(dst, kafkaHeaderSize+int(h.Unpacked(b))), &h)
+		for r, ok := it.Next(); ok; r, ok = it.Next() {
+			w.add(it.Offset(), &r)
+		}
+		if it.Err() == nil {
+			return w.finish(h.Next()), nil
+		}
+	}
+	w := newKafkaWriter(dst, &h)
+	return w.finish(h.Next()), nil
+}
+
+// stampKafka sets the two fields of a Kafka batch that its broker assigns. They lie outside the CRC.
+func stampKafka(k []byte, base protocol.Offset, epoch protocol.Epoch) {
+	leaderEpoch := int32(kafkaNone)
+	if epoch != 0 {
+		leaderEpoch = int32(min(epoch, math.MaxInt32))
+	}
+	binary.BigEndian.PutUint64(k[kafkaPosBaseOffset:], uint64(base))
+	binary.BigEndian.PutUint32(k[kafkaPosLeaderEpoch:], uint32(leaderEpoch))
+}
+
+// maxKafkaOffsets is how many offsets one Kafka batch may cover. Clients compute that number in 31 bits.
+const maxKafkaOffsets = math.MaxInt32
+
+// kafkaWriter encodes records as uncompressed Kafka batches that cover a range of offsets without holes.
+type kafkaWriter struct {
+	buf   []byte
+	epoch protocol.Epoch
+
+	// These describe the open batch.
+	start             int // in buf
+	base              protocol.Offset
+	count             uint32
+	baseTime, maxTime int64
+}
+
+func newKafkaWriter(dst []byte, h *Header) kafkaWriter {
+	w := kafkaWriter{buf: dst, epoch: h.Epoch}
+	w.begin(h.BaseOffset)
+	return w
+}
+
+func (w *kafkaWriter) begin(base protocol.Offset) {
+	w.start, w.base, w.count, w.baseTime, w.maxTime = len(w.buf), base, 0, kafkaNone, kafkaNone
+	w.buf = append(w.buf, make([]byte, kafkaHeaderSize)...)
+}
+
+// reach begins new batches until the open one can cover an offset.
+func (w *kafkaWriter) reach(offset protocol.Offset) {
+	for offset-w.base >= maxKafkaOffsets {
+		w.close(w.base + maxKafkaOffsets)
+		w.begin(w.base + maxKafkaOffsets)
+	}
+}
+
+func (w *kafkaWriter) add(offset protocol.Offset, r *Record) {
+	w.reach(offset)
+	if w.count == 0 {
+		w.baseTime, w.maxTime = r.Timestamp, r.Timestamp
+	}
+	w.count, w.maxTime = w.count+1, max(w.maxTime, r.Timestamp)
+	w.buf = appendKafkaRecord(w.buf, r, int64(offset-w.base), r.Timestamp-w.baseTime)
+}
+
+// finish ends the range before the offset next, and returns the buffer.
+func (w *kafkaWriter) finish(next protocol.Offset) []byte {
+	w.reach(next - 1)
+	w.close(next)
+	return w.buf
+}
+
+func (w *kafkaWriter) close(next protocol.Offset) {
+	be, k := binary.BigEndian, w.buf[w.start:]
+	stampKafka(k, w.base, w.epoch)
+	be.PutUint32(k[kafkaPosLength:], uint32(len(k)-kafkaPosLeaderEpoch))
+	k[kafkaPosMagic] = kafkaMagic
+	be.PutUint32(k[kafkaPosLastDelta:], uint32(next-w.base-1))
+	be.PutUint64(k[kafkaPosBaseTime:], uint64(w.baseTime))
+	be.PutUint64(k[kafkaPosMaxTime:], uint64(w.maxTime))
+	for i := kafkaPosProducer; i < kafkaPosCount; i++ {
+		k[i] = 0xff // the producer, its epoch and the sequence are all kafkaNone
+	}
+	be.PutUint32(k[kafkaPosCount:], w.count)
+	be.PutUint32(k[kafkaPosCRC:], kafkaChecksum(k))
+}
