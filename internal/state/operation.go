@@ -155,10 +155,11 @@ func (r Result) Err(o Op) *protocol.Error {
 		return protocol.Errorf(r.Code, "the partition knows as many named producers as it can: use fewer names. A name that was not used for a "+
 			"day makes room, if `trunkline cluster finalize` was run after the last upgrade")
 	}
-	id, seq := producerOf(o)
+	h := producerOf(o)
+	id, seq := h.Producer, h.BaseSequence
 	switch r.Code {
 	case protocol.CodeOutOfSequence:
-		if r.A == 0 { // it was opened again after it was forgotten: what it sent before may be in the log
+		if r.A == 0 && !hasKafkaSequence(&h) { // it was opened again after it was forgotten: what it sent before may be in the log
 			return protocol.Errorf(protocol.CodeProducerUnknown, "the partition has forgotten producer %v, which sent sequence %d", id, seq)
 		}
 		return protocol.Errorf(r.Code, "producer %v sent sequence %d, the partition expects %d", id, seq, r.A)
@@ -170,12 +171,12 @@ func (r Result) Err(o Op) *protocol.Error {
 	return protocol.Errorf(r.Code, "refused by the partition")
 }
 
-// producerOf returns the producer that an operation is of, and the first sequence of its batch.
-func producerOf(o Op) (protocol.ProducerID, protocol.Sequence) {
+// producerOf returns the header of an operation's batch, or one that has only the producer that it opens.
+func producerOf(o Op) batch.Header {
 	if o.code == codeProducerOpen {
 		id, _, _ := parseProducerOpen(o.payload)
-		return id, 0
+		return batch.Header{Producer: id}
 	}
 	h, _ := batch.ParseHeader(o.payload) // it was checked, or it is none and has no producer
-	return h.Producer, h.BaseSequence
+	return h
 }

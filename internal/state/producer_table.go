@@ -59,10 +59,7 @@ func (t *producerTable) admit(id protocol.ProducerID, epoch protocol.ProducerEpo
 		}
 		names, others = t.names+1, 0
 	}
-	room := t.limit - names
-	if t.tracksUse {
-		room = max(room, t.limit/anonymousShare, 1)
-	}
+	room := t.anonymousRoom(names)
 	if others > room {
 		return nil
 	}
@@ -70,6 +67,20 @@ func (t *producerTable) admit(id protocol.ProducerID, epoch protocol.ProducerEpo
 		t.remove(t.anonymous.oldest)
 	}
 	return t.insert(&producer{id: id, epoch: epoch, used: t.useTime()})
+}
+
+// anonymousRoom returns how many anonymous producers fit beside so many named ones.
+func (t *producerTable) anonymousRoom(names int) int {
+	if !t.tracksUse {
+		return t.limit - names
+	}
+	return max(t.limit-names, t.limit/anonymousShare, 1)
+}
+
+// mayHaveForgotten reports whether an anonymous producer may have been evicted. Producers leave the table only to make
+// room for others, so it has been full ever since.
+func (t *producerTable) mayHaveForgotten() bool {
+	return len(t.byID)-t.names >= t.anonymousRoom(t.names)
 }
 
 // evictIdle removes the least recently used named producer if it has been idle for long enough.

@@ -99,6 +99,9 @@ func (s *State) admit(h *batch.Header) (*producer, Result, bool) {
 	if h.Sparse {
 		return nil, Result{Code: protocol.CodeUnsupported}, false
 	}
+	if hasKafkaSequence(h) {
+		return s.admitKafka(h)
+	}
 	p := s.producers.byID[h.Producer]
 	if p == nil {
 		if h.BaseSequence != 0 {
@@ -123,13 +126,18 @@ func (s *State) admit(h *batch.Header) (*producer, Result, bool) {
 	case h.BaseSequence > p.next || h.NextSequence() > p.next:
 		return nil, Result{Code: protocol.CodeOutOfSequence, A: uint64(p.next)}, false
 	}
-	switch offset, ok := p.find(h.BaseSequence, uint64(h.Count)); {
+	return nil, p.duplicate(h.BaseSequence, h.Count), false
+}
+
+// duplicate returns the answer to a batch whose sequences the producer has used before.
+func (p *producer) duplicate(seq protocol.Sequence, count uint32) Result {
+	switch offset, ok := p.find(seq, uint64(count)); {
 	case !ok:
-		return nil, Result{Code: protocol.CodeProducerUnknown}, false
+		return Result{Code: protocol.CodeProducerUnknown}
 	case offset >= rejectedBit:
-		return nil, rejection(protocol.Code(offset - rejectedBit)), false
+		return rejection(protocol.Code(offset - rejectedBit))
 	default:
-		return nil, Result{A: uint64(offset), B: 1}, false
+		return Result{A: uint64(offset), B: 1}
 	}
 }
 
