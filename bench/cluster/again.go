@@ -12,8 +12,8 @@ import (
 
 // UpAgain starts all brokers of a cluster of which none runs, as after a restart of the machine, and waits until all are ready: one
 // alone would wait for a majority. It fails with ErrNoCluster if spec.Dir holds none, or one whose brokers were never ready, for instance
-// because of a mistake in their configuration: that is removed. The cluster is as it was: of spec only Dir and Config
-// count, and Config must be empty or what the cluster has. Brokers that started go on if another one does not.
+// because of a mistake in their configuration: that is removed. The cluster is as it was: of spec only Dir, Config and Kafka
+// count, and the last two must be unset or what the cluster has. Brokers that started go on if another one does not.
 func UpAgain(ctx context.Context, spec Spec) (*Cluster, error) {
 	c, err := Open(spec.Dir)
 	if err != nil {
@@ -24,6 +24,9 @@ func UpAgain(ctx context.Context, spec Spec) (*Cluster, error) {
 	}
 	if len(spec.Config) > 0 && !maps.Equal(spec.Config, c.state.Config) {
 		return nil, fmt.Errorf("%s holds a cluster with another configuration: start it without --set, or remove it with `local down`", c.dir)
+	}
+	if spec.Kafka && c.KafkaAddresses() == nil {
+		return nil, fmt.Errorf("%s holds a cluster without Kafka listeners: start it without --listeners, or remove it with `local down`", c.dir)
 	}
 	err = c.locked(func() error {
 		if err := c.reload(); err != nil {

@@ -25,6 +25,7 @@ type Broker struct {
 	Listen    string `json:"listen"`
 	Raft      string `json:"raft"`
 	Admin     string `json:"admin"`
+	Kafka     string `json:"kafka,omitempty"`  // empty unless Spec.Kafka was set
 	Joined    bool   `json:"joined,omitempty"` // the running cluster, and did not found it
 
 	// Others use these addresses instead of Listen and Raft, if something stands between; empty: nothing does.
@@ -38,6 +39,8 @@ type Spec struct {
 	Brokers int               // 1 to MaxBrokers
 	Binary  string            // path of trunklined
 	Config  map[string]string // more keys for every broker, like "log.level"
+	// Kafka gives every broker a Kafka listener on a port of its own, which it keeps across restarts.
+	Kafka bool
 	// Tied: brokers that this process starts die with it, however it ends. Otherwise they outlive it.
 	Tied bool
 	// Places say where brokers run, Places[i] for broker i+1; those beyond its end run as Place{} says.
@@ -200,6 +203,17 @@ func (c *Cluster) Brokers() []Broker {
 		out[i] = b
 	}
 	return out
+}
+
+// KafkaAddresses returns the bootstrap addresses for Kafka clients, including those of brokers that do not run. It returns
+// nil if the cluster has no Kafka listeners.
+func (c *Cluster) KafkaAddresses() (addrs []string) {
+	for _, b := range c.Brokers() {
+		if b.Kafka != "" {
+			addrs = append(addrs, b.Kafka)
+		}
+	}
+	return addrs
 }
 
 // Broker returns one broker.

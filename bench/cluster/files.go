@@ -25,6 +25,7 @@ const (
 	ownPort      = "7400"
 	ownRaftPort  = "7401"
 	ownAdminPort = "7402"
+	ownKafkaPort = "9092"
 )
 
 // allocate gives addresses to the brokers from first on, and to what stands before them. A broker's ports belong to its directory: nobody
@@ -37,13 +38,22 @@ func (c *Cluster) allocate(spec Spec, first int) ([]Broker, error) {
 		if place := (&state{Places: spec.Places}).place(b.ID); place.Host != "" {
 			host := place.Host
 			b.Listen, b.Raft, b.Admin = net.JoinHostPort(host, ownPort), net.JoinHostPort(host, ownRaftPort), net.JoinHostPort(host, ownAdminPort)
+			if spec.Kafka {
+				b.Kafka = net.JoinHostPort(host, ownKafkaPort)
+			}
 			continue
 		}
-		addrs, err := ports.Reserve(filepath.Join(c.brokerDir(b.ID), "ports"), 3)
+		wanted := []*string{&b.Listen, &b.Raft, &b.Admin}
+		if spec.Kafka {
+			wanted = append(wanted, &b.Kafka)
+		}
+		addrs, err := ports.Reserve(filepath.Join(c.brokerDir(b.ID), "ports"), len(wanted))
 		if err != nil {
 			return nil, fmt.Errorf("broker %d: %w", b.ID, err)
 		}
-		b.Listen, b.Raft, b.Admin = addrs[0].String(), addrs[1].String(), addrs[2].String()
+		for k, addr := range addrs {
+			*wanted[k] = addr.String()
+		}
 	}
 	return brokers, front(spec, brokers)
 }
@@ -107,6 +117,9 @@ func (c *Cluster) writeBroker(b *Broker, more map[string]any) error {
 	conf := map[string]any{
 		"cluster": "local", "broker": b.ID, "data_dir": filepath.Join(dir, "data"),
 		"listen": b.Listen, "raft_listen": b.Raft, "tls": map[string]any{"dev_dir": c.pki()},
+	}
+	if b.Kafka != "" {
+		conf["kafka"] = map[string]any{"listen": b.Kafka, "advertise": b.Kafka}
 	}
 	maps.Copy(conf, more)
 	for _, key := range slices.Sorted(maps.Keys(c.state.Config)) {

@@ -19,7 +19,7 @@ func (c *Cluster) Join(ctx context.Context) (id int, err error) {
 		if len(c.state.Brokers) >= MaxBrokers {
 			return fmt.Errorf("a local cluster has at most %d brokers", MaxBrokers)
 		}
-		added, err := c.allocate(Spec{Brokers: 1, Places: c.state.Places}, id)
+		added, err := c.allocate(Spec{Brokers: 1, Places: c.state.Places, Kafka: c.state.Brokers[0].Kafka != ""}, id)
 		if err != nil {
 			return err
 		}

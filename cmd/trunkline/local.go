@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // startTimeout bounds how long brokers may take to become ready.
@@ -30,6 +32,8 @@ func localCommand() *cobra.Command {
 		Use:   "local",
 		Short: "Run a cluster of real broker processes on this machine",
 		Example: `  trunkline local up --dir /tmp/tl --brokers 3
+  trunkline local up --dir /tmp/tk --listeners kafka
+  trunkline local address kafka --dir /tmp/tk
   trunkline local kill 2 --dir /tmp/tl     # SIGKILL
   trunkline local start 2 --dir /tmp/tl
   trunkline local join --dir /tmp/tl       # one more broker
@@ -39,7 +43,7 @@ func localCommand() *cobra.Command {
 	if err := cmd.MarkPersistentFlagRequired("dir"); err != nil {
 		panic(err) // the flag is defined one line above
 	}
-	cmd.AddCommand(localUp(&dir), localJoin(&dir), localStatus(&dir), localDown(&dir))
+	cmd.AddCommand(localUp(&dir), localJoin(&dir), localStatus(&dir), localAddress(&dir), localDown(&dir))
 	for _, a := range localActions {
 		cmd.AddCommand(a.command(&dir))
 	}
@@ -94,10 +98,15 @@ func (a localAction) command(dir *string) *cobra.Command {
 
 func localUp(dir *string) *cobra.Command {
 	var brokers int
-	var set []string
+	var set, listeners []string
 	cmd := &cobra.Command{
 		Use: "up", Short: "Start a new or stopped cluster and wait until it is ready", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			for _, name := range listeners {
+				if !slices.Contains(listenerNames, name) {
+					return fmt.Errorf("--listeners %q: the listeners are %s", name, strings.Join(listenerNames, " and "))
+				}
+			}
 			binary, err := daemonBinary()
 			if err != nil {
 				return err
@@ -112,7 +121,7 @@ func localUp(dir *string) *cobra.Command {
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), startTimeout)
 			defer cancel()
-			spec := cluster.Spec{Dir: *dir, Brokers: brokers, Binary: binary, Config: config}
+			spec := cluster.Spec{Dir: *dir, Brokers: brokers, Binary: binary, Config: config, Kafka: slices.Contains(listeners, "kafka")}
 			c, err := cluster.UpAgain(ctx, spec)
 			if errors.Is(err, cluster.ErrNoCluster) {
 				c, err = cluster.Up(ctx, spec)
@@ -128,7 +137,34 @@ func localUp(dir *string) *cobra.Command {
 	}
 	cmd.Flags().IntVar(&brokers, "brokers", 3, "number of brokers in a new cluster")
 	cmd.Flags().StringArrayVar(&set, "set", nil, "key=value for the configuration of every broker (repeatable)")
+	cmd.Flags().StringSliceVar(&listeners, "listeners", nil, "listeners of a new cluster besides the native one: kafka (on loopback, without a password)")
 	return cmd
+}
+
+// listenerNames are the client protocols of a local cluster. The native listener is always on.
+var listenerNames = []string{"native", "kafka"}
+
+func localAddress(dir *string) *cobra.Command {
+	return &cobra.Command{
+		Use: "address native|kafka", Short: "Print the bootstrap addresses of a listener, separated by commas",
+		Example:   `  kcat -L -b "$(trunkline local address kafka --dir /tmp/tk)"`,
+		ValidArgs: listenerNames, Args: cobra.MatchAll(cobra.ExactArgs(1), cobra.OnlyValidArgs),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			c, err := cluster.Open(*dir)
+			if err != nil {
+				return err
+			}
+			addrs := c.KafkaAddresses()
+			if args[0] == "native" {
+				addrs = xslices.Map(c.Brokers(), func(b cluster.Broker) string { return b.Listen })
+			}
+			if len(addrs) == 0 {
+				return fmt.Errorf("the cluster in %s has no Kafka listeners: create one with `trunkline local up --listeners kafka`", c.Dir())
+			}
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), strings.Join(addrs, ","))
+			return err
+		},
+	}
 }
 
 func localJoin(dir *string) *cobra.Command {
@@ -189,13 +225,14 @@ func printLocal(w io.Writer, c *cluster.Cluster) error {
 		PID    int    `json:"pid"`
 		Listen string `json:"listen"`
 		Admin  string `json:"admin"`
+		Kafka  string `json:"kafka,omitempty"`
 	}
 	out := struct {
 		Context string `json:"context"`
 		Brokers []row  `json:"brokers"`
 	}{Context: c.Context()}
 	for _, b := range c.Brokers() {
-		out.Brokers = append(out.Brokers, row{b.ID, b.PID, b.Listen, b.Admin})
+		out.Brokers = append(out.Brokers, row{b.ID, b.PID, b.Listen, b.Admin, b.Kafka})
 	}
 	return printJSON(w, out)
 }
