@@ -37,6 +37,9 @@ func (b *Broker) Ready() error {
 	if err := b.members.CheckFounded(); err != nil {
 		return err
 	}
+	if err := b.members.CheckKafkaAddress(); err != nil {
+		return err
+	}
 	if !b.controller.Ready() {
 		return errors.New("replicas of this broker are starting")
 	}

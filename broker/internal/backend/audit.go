@@ -126,11 +126,15 @@ func describeTopic(topic, subscription string) string {
 }
 
 // describeNumbers lists the numeric fields of a message that are set: pointers that are not nil, and numbers that are
-// not 0.
+// not 0. It lists a topic's LogAppendTime likewise.
 func describeNumbers(message any) (text string) {
 	for f, v := range reflect.ValueOf(message).Fields() {
-		if n := reflect.Indirect(v); !v.IsZero() && n.CanUint() && f.Name != "RequestID" {
+		switch n := reflect.Indirect(v); {
+		case v.IsZero():
+		case n.CanUint() && f.Name != "RequestID":
 			text += fmt.Sprintf(" %s=%d", f.Name, n.Uint())
+		case f.Name == "LogAppendTime":
+			text += fmt.Sprintf(" %s=%t", f.Name, n.Bool())
 		}
 	}
 	return text

@@ -170,6 +170,10 @@ type API struct {
 	// Leaders and Watcher tell a listener where to relay a stream. The leader checks the client's rights again.
 	Leaders Leaders
 	Watcher *LeaderWatcher
+	// Brokers returns all brokers, with this broker's view of which are alive. Every client may know them.
+	Brokers func() []wire.BrokerInfo
+	// CatchUp waits up to a second until this broker has the changes to the metadata that any broker has acknowledged.
+	CatchUp func(context.Context)
 
 	b *Backend
 }
@@ -180,5 +184,6 @@ func (b *Backend) API() API {
 	return API{
 		Self: c.Self, Now: c.Now, MaxRecordBytes: c.MaxRecordBytes, MaxBatchBytes: c.MaxBatchBytes, ChunkBytes: c.Feed.ChunkBytes,
 		InFlight: b.inFlight, Leaders: c.Leaders, Watcher: b.watcher, b: b,
+		Brokers: func() []wire.BrokerInfo { return b.MetadataView().Current().Brokers }, CatchUp: b.catchUp,
 	}
 }

@@ -113,6 +113,8 @@ type Meta interface {
 	CreateTopic(context.Context, wire.CreateTopic) (wire.TopicInfo, error)
 	DeleteTopic(context.Context, wire.DeleteTopic) (protocol.TopicID, error)
 	AlterTopic(context.Context, wire.AlterTopic) (wire.TopicInfo, error)
+	// ValidateTopic returns the settings that a request to create or alter a topic would lead to, or why it would fail.
+	ValidateTopic(*wire.Request) (wire.TopicConfig, error)
 	// InitProducer opens a producer's name for its owner, "": whoever that is.
 	InitProducer(ctx context.Context, name, owner string) (wire.InitProducerOK, error)
 	// OwnsProducer reports whether an account has a producer of a name, as far as this broker knows.

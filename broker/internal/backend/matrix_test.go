@@ -30,6 +30,14 @@ func matrix(t *testing.T) map[string]map[string]row {
 			return err
 		}, r.By}
 	}
+	all["ValidateTopic"] = map[string]row{}
+	for _, name := range []string{"CreateTopic", "AlterTopic"} {
+		r := backendtest.Requests()[name]
+		all["ValidateTopic"][name] = row{func(ctx context.Context, p *backend.Principal) error {
+			_, err := p.ValidateTopic(ctx, &r.Request)
+			return err
+		}, r.By}
+	}
 	for name, s := range backendtest.Streams(tp0, 1) {
 		switch m := s.Frame.(type) {
 		case *wire.ProduceOpen:
@@ -73,7 +81,7 @@ func open[T any](grant *backend.Grant[T], refused error) func(context.Context) e
 // method that needs no principal.
 func TestTheMatrixIsComplete(t *testing.T) {
 	rows := matrix(t)
-	aboutTheClient := []string{"Close", "Name", "TopicFilter"} // these give access to nothing
+	aboutTheClient := []string{"Close", "Name", "TopicFilter", "HasRole"} // these give access to nothing
 	for m := range reflect.TypeFor[*backend.Principal]().Methods() {
 		if !slices.Contains(aboutTheClient, m.Name) {
 			require.NotEmpty(t, rows[m.Name], "who may call Principal.%s?", m.Name)

@@ -94,8 +94,13 @@ func (p *Principal) metadata(ctx context.Context, q *wire.MetadataRequest) *wire
 	if m := view.Select(q, p.TopicFilter()); len(m.Missing) == 0 {
 		return m
 	}
+	p.b.catchUp(ctx)
+	return view.Select(q, p.TopicFilter())
+}
+
+// catchUp waits briefly for the changes to the metadata that other brokers have already acknowledged.
+func (b *Backend) catchUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
-	_ = p.b.cfg.Meta.Sync(ctx)
-	return view.Select(q, p.TopicFilter())
+	_ = b.cfg.Meta.Sync(ctx)
 }

@@ -57,6 +57,8 @@ type Config struct {
 
 	// Addrs returns the broker's addresses. A port 0 is resolved once its socket is bound.
 	Addrs func() (listen, raft, admin string)
+	// KafkaAddr returns the advertised address of the Kafka listener. It is nil or returns "" if there is none.
+	KafkaAddr func() string
 	// Advertised reports whether clients are currently told about a broker.
 	Advertised func(protocol.BrokerID) bool
 	// OnFatal stops the broker.
@@ -107,7 +109,7 @@ func New(cfg Config) (*Manager, error) {
 
 // Run does the Manager's background work until ctx is done.
 func (m *Manager) Run(ctx context.Context) {
-	tasks := []func(context.Context){m.register, m.followMetadata, m.watchUnknownPeers, m.bootstrapAccess}
+	tasks := []func(context.Context){m.stayRegistered, m.followMetadata, m.watchUnknownPeers, m.bootstrapAccess}
 	_, raft, _ := m.cfg.Addrs()
 	if self, ok := m.dir.Identity().Peers[m.cfg.Self]; ok && self.Raft != raft {
 		tasks = append(tasks, m.announceMove)
@@ -128,25 +130,69 @@ func (m *Manager) Run(ctx context.Context) {
 // Registered reports whether the broker has registered in the metadata since its start.
 func (m *Manager) Registered() bool { return m.registered.Load() }
 
-// register adds this broker to the metadata. It retries until it succeeds or is refused.
-func (m *Manager) register(ctx context.Context) {
+// CheckKafkaAddress returns an error while this broker's Kafka address is about to be registered. A cluster that stays
+// below the level for it until an operator acts is no reason for an error.
+func (m *Manager) CheckKafkaAddress() error {
+	if m.kafkaAddr(meta.LevelPolicies) == "" {
+		return nil
+	}
+	im := m.Meta.Image()
+	if im.Level < meta.LevelPolicies && m.Finalising() && len(m.AbsentFounders(im)) == 0 || !m.kafkaRegistered() {
+		return errors.New("the address of the Kafka listener is not in the cluster's metadata yet")
+	}
+	return nil
+}
+
+// kafkaRegistered reports whether the metadata has this broker's Kafka address, as far as the cluster's level allows.
+func (m *Manager) kafkaRegistered() bool {
+	im := m.Meta.Image()
+	self, _ := im.Broker(m.cfg.Self)
+	return self.Kafka == m.kafkaAddr(im.Level)
+}
+
+// kafkaAddr returns the Kafka address that this broker registers at a level.
+func (m *Manager) kafkaAddr(level protocol.Level) string {
+	if m.cfg.KafkaAddr == nil || level < meta.LevelPolicies {
+		return ""
+	}
+	return m.cfg.KafkaAddr()
+}
+
+// stayRegistered registers the broker, and does so again whenever the metadata lacks its Kafka address. That happens
+// when the level is raised, and when another broker has registered this one on its behalf.
+func (m *Manager) stayRegistered(ctx context.Context) {
+	for m.register(ctx) && m.kafkaAddr(meta.LevelPolicies) != "" {
+		for changed := m.Meta.Changed(); m.kafkaRegistered(); changed = m.Meta.Changed() {
+			select {
+			case <-changed:
+			case <-ctx.Done():
+				return
+			}
+		}
+	}
+}
+
+// register adds this broker to the metadata, and reports whether it has. It retries until it succeeds or is refused.
+func (m *Manager) register(ctx context.Context) bool {
 	self := meta.Broker{ID: m.cfg.Self, DirID: meta.DirID(m.dir.ID), Zone: m.cfg.Zone, Levels: m.cfg.Levels, Founder: len(m.dir.Founders) > 0}
 	self.Listen, self.RaftAddr, self.Admin = m.cfg.Addrs()
 	for ctx.Err() == nil {
+		self.Kafka = m.kafkaAddr(max(m.Meta.Image().Level, m.dir.Identity().Level)) // the image may be older after a restart
 		attempt, cancel := context.WithTimeout(ctx, registerTimeout)
 		err := m.Meta.RegisterBroker(attempt, self)
 		cancel()
 		switch {
 		case err == nil:
 			m.registered.Store(true)
-			return
+			return true
 		case isPermanent(err):
 			m.cfg.OnFatal(fmt.Errorf("the cluster refuses this broker: %w", err))
-			return
+			return false
 		}
 		m.log.Info("not registered yet", "error", err)
 		wait.For(ctx, registerPause)
 	}
+	return false
 }
 
 // isPermanent reports whether err is a refusal that a retry would not change.

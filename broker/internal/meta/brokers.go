@@ -39,6 +39,9 @@ func (s *state) registerBroker(b *Broker) result {
 	if s.image.Level < LevelInMetadata {
 		next.Levels = protocol.Levels{}
 	}
+	if s.image.Level < LevelPolicies {
+		next.Kafka = ""
+	}
 	if known && old == next {
 		return s.done(0, 0)
 	}

@@ -19,11 +19,11 @@ const commandVersion = 2
 type commandKind uint8
 
 const (
-	kindCreateTopic     commandKind = 1  // request, name, partitions, replicas, retention ms, retention bytes, segment bytes, [avoid, [lag ms, tombstone ms]]
+	kindCreateTopic     commandKind = 1  // request, name, partitions, replicas, retention ms, retention bytes, segment bytes, [avoid, [lag ms, tombstone ms, [kafkaConfig]]]
 	kindDeleteTopic     commandKind = 2  // request, name, topic id
-	kindAlterTopic      commandKind = 3  // request, name, partitions?, retention ms?, retention bytes?, segment bytes?, replicas?, [avoid, [lag ms?, tombstone ms?]]
+	kindAlterTopic      commandKind = 3  // request, name, partitions?, retention ms?, retention bytes?, segment bytes?, replicas?, [avoid, [lag ms?, tombstone ms?, [kafkaAlter]]]
 	kindInitProducer    commandKind = 4  // nonce, name, [now ms, forget before ms, [owner]]
-	kindRegisterBroker  commandKind = 5  // id, listen, admin, raft address, directory id, zone, founder, lowest, highest level
+	kindRegisterBroker  commandKind = 5  // id, listen, admin, raft address, directory id, zone, founder, lowest, highest level, [Kafka address]
 	kindSetBrokerState  commandKind = 6  // request, broker, from (0: any), to
 	kindRetireBroker    commandKind = 7  // broker
 	kindBeginMove       commandKind = 8  // request, topic, partition, add, remove, [brokers]
@@ -140,7 +140,10 @@ const (
 // optionalFields returns how many fields follow those. Commands below LevelProducerExpiry have none, and those below
 // LevelPolicies at most the brokers to avoid.
 func (c *command) optionalFields() int {
-	if c.setsCompaction() {
+	switch {
+	case c.setsKafka():
+		return 1 + compactionFields + c.kafkaFields()
+	case c.setsCompaction():
 		return 1 + compactionFields
 	}
 	return min(len(c.avoid), 1)
@@ -151,12 +154,19 @@ func (c *command) encodeOptional(e *encoder) {
 		e.brokers(c.avoid)
 	}
 	switch {
-	case !c.setsCompaction():
+	case c.optionalFields() <= 1:
 	case c.create != nil:
 		e.compaction(c.create.Config)
 	default:
 		e.optional(c.alter.CompactionLagMillis)
 		e.optional(c.alter.TombstoneMillis)
+	}
+	switch {
+	case !c.setsKafka():
+	case c.create != nil:
+		e.kafkaConfig(c.create.Config)
+	default:
+		e.kafkaAlter(&c.alter.AlterTopic)
 	}
 }
 
@@ -253,14 +263,21 @@ func (e *encoder) producerOpened(r *initProducer) {
 
 // register leaves out Levels that are not stated, as brokers of before there were levels do.
 func (e *encoder) register(b *Broker) {
-	if b.Levels == (protocol.Levels{}) {
-		e.head(kindRegisterBroker, brokerFields)
-		e.broker(b)
-		return
+	fields := brokerFields
+	switch {
+	case b.Kafka != "":
+		fields = registerFields + 1
+	case b.Levels != (protocol.Levels{}):
+		fields = registerFields
 	}
-	e.head(kindRegisterBroker, registerFields)
+	e.head(kindRegisterBroker, fields)
 	e.broker(b)
-	e.levels(b.Levels)
+	if fields >= registerFields {
+		e.levels(b.Levels)
+	}
+	if fields > registerFields {
+		e.str(b.Kafka)
+	}
 }
 
 func (e *encoder) broker(b *Broker) {
@@ -352,7 +369,11 @@ func (c *command) decodeFields(d *decoder, kind commandKind, n int) int {
 			return brokerFields
 		}
 		b.Levels = d.levels()
-		return registerFields
+		if n == registerFields {
+			return registerFields
+		}
+		b.Kafka = d.str(MaxAddressBytes)
+		return registerFields + 1
 	}
 	return c.decodeMembership(d, kind, n)
 }
@@ -372,7 +393,16 @@ func (c *command) decodeOptional(d *decoder, before, n int) int {
 	default:
 		c.alter.CompactionLagMillis, c.alter.TombstoneMillis = d.optional(), d.optional()
 	}
-	return before + 1 + compactionFields
+	read := before + 1 + compactionFields
+	switch {
+	case n < read+c.kafkaFields():
+		return read
+	case c.create != nil:
+		d.kafkaConfig(&c.create.Config)
+	default:
+		d.kafkaAlter(&c.alter.AlterTopic)
+	}
+	return read + c.kafkaFields()
 }
 
 func (d *decoder) brokers() (all []protocol.BrokerID) {

@@ -37,14 +37,6 @@ func checkCompaction(c wire.TopicConfig) *protocol.Error {
 	return nil
 }
 
-// requireCompaction refuses a command with the fields of compacted topics while some broker may skip those fields.
-func (s *Service) requireCompaction(c *command) error {
-	if !c.setsCompaction() {
-		return nil
-	}
-	return s.Require(LevelPolicies, "compacted topics")
-}
-
 // compactionFields is the number of fields that follow the brokers to avoid if a command sets the compaction of a topic.
 const compactionFields = 2
 
@@ -53,7 +45,8 @@ func (c *command) setsCompaction() bool {
 		c.alter != nil && (c.alter.CompactionLagMillis != nil || c.alter.TombstoneMillis != nil)
 }
 
-// compaction writes the settings of a compacted topic. Their presence is what marks the topic as compacted.
+// compaction writes the settings of a compacted topic. Their presence marks the topic as compacted, unless the fields
+// of kafkaConfig follow.
 func (e *encoder) compaction(c wire.TopicConfig) {
 	e.uint(c.CompactionLagMillis)
 	e.uint(c.TombstoneMillis)

@@ -33,6 +33,7 @@ type Broker struct {
 	Listen   string // host:port of the QUIC listener
 	Admin    string // host:port of the admin HTTP listener
 	RaftAddr string // host:port of the Raft listener
+	Kafka    string // host:port of the Kafka listener; empty if it has none, and below LevelPolicies
 	DirID    DirID
 	Zone     string          // what fails together, at most MaxZoneBytes; empty is a zone like any other
 	Levels   protocol.Levels // that it understands; zero until the cluster is at LevelInMetadata

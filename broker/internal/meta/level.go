@@ -37,6 +37,8 @@ const (
 	// Logins to the console hold on all brokers: kindSetSession.
 	// Topics can be compacted: two more fields in kindCreateTopic, kindAlterTopic and a snapshot's topic, partition commands
 	// and checkpoints of version 5, and a key index in the directories and snapshots of their partitions.
+	// Brokers register the address of their Kafka listener, and topics have a partitioner and Kafka's settings: more fields
+	// in kindRegisterBroker, kindCreateTopic, kindAlterTopic and snapshots.
 	LevelPolicies protocol.Level = 8
 )
 

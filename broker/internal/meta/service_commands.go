@@ -19,7 +19,7 @@ func (s *Service) CreateTopic(ctx context.Context, r wire.CreateTopic) (*Topic, 
 		r.RequestID = randomID()
 	}
 	c := &command{create: &r, avoid: s.avoid()}
-	if err := s.requireCompaction(c); err != nil {
+	if err := s.requireSettings(c); err != nil {
 		return nil, err
 	}
 	res, err := s.change(ctx, c)
@@ -31,6 +31,37 @@ func (s *Service) CreateTopic(ctx context.Context, r wire.CreateTopic) (*Topic, 
 	}
 	return nil, protocol.Errorf(protocol.CodeTopicNotFound,
 		"topic %q was created (id %d) and has been deleted since", r.Name, res.a)
+}
+
+// requireSettings refuses a command with settings of a topic that some broker may still skip.
+func (s *Service) requireSettings(c *command) error {
+	switch {
+	case c.setsCompaction():
+		return s.Require(LevelPolicies, "compacted topics")
+	case c.setsKafka():
+		return s.Require(LevelPolicies, "the murmur2 partitioner and the Kafka settings of topics")
+	}
+	return nil
+}
+
+// ValidateTopic returns the settings that a topic would have after a request to create or alter it, or why the request
+// would be refused now. It changes nothing.
+func (s *Service) ValidateTopic(req *wire.Request) (wire.TopicConfig, error) {
+	c := &command{create: req.CreateTopic}
+	if req.AlterTopic != nil {
+		c.alter = &alterTopic{AlterTopic: *req.AlterTopic}
+	}
+	if err := s.requireSettings(c); err != nil {
+		return wire.TopicConfig{}, err
+	}
+	im := s.Image()
+	trial := &state{image: im, loads: loadsOf(im)}
+	res := trial.apply(c)
+	if err := res.err(); err != nil {
+		return wire.TopicConfig{}, err
+	}
+	t, _ := trial.image.Topic(protocol.TopicID(res.a))
+	return t.Config, nil
 }
 
 // avoid returns the brokers on which nothing new should be placed. Below LevelProducerExpiry some brokers would place it there all the same, so it is empty.
@@ -62,7 +93,7 @@ func (s *Service) AlterTopic(ctx context.Context, r wire.AlterTopic) (*Topic, er
 		return nil, err
 	}
 	c := &command{alter: &alterTopic{request: randomID(), AlterTopic: r}, avoid: s.avoid()}
-	if err := s.requireCompaction(c); err != nil {
+	if err := s.requireSettings(c); err != nil {
 		return nil, err
 	}
 	res, err := s.change(ctx, c)

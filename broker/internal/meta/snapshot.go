@@ -26,7 +26,7 @@ const (
 	snapshotStated   = 3 // has level and levels
 	snapshotOpened   = 4 // has when producers were opened
 	snapshotGoverned = 5 // has identities, and who owns producers
-	snapshotPolicies = 6 // from LevelPolicies on: has compacted topics, the adopters of producers, strict mode and, at its end, subscriptions and sessions
+	snapshotPolicies = 6 // from LevelPolicies on: has compacted topics, Kafka's addresses and settings, the adopters of producers, strict mode and, at its end, subscriptions and sessions
 	snapshotHeader   = len(snapshotMagic) + 1
 )
 
@@ -144,12 +144,19 @@ func (w *snapshotWriter) image(im *Image, nextProducer uint64) {
 	w.array(len(im.brokers))
 	for i := range im.brokers {
 		b := &im.brokers[i]
-		w.array(memberFields + more(w.version, memberStated))
+		fields := memberFields + more(w.version, memberStated)
+		if b.Kafka != "" { // only from snapshotPolicies on
+			fields++
+		}
+		w.array(fields)
 		w.broker(b)
 		w.uint(uint64(b.State))
 		w.bool(b.MetaRemoved)
 		if w.version >= snapshotStated {
 			w.levels(b.Levels)
+		}
+		if b.Kafka != "" {
+			w.str(b.Kafka)
 		}
 	}
 	w.array(len(im.retired))
@@ -172,11 +179,17 @@ func (e *encoder) topic(t *Topic) {
 	e.str(t.Name)
 	e.uint(t.CreateRequestID)
 	e.uint(uint64(t.Replicas))
-	if t.Config.Compacted {
+	switch {
+	case hasKafkaSettings(t.Config):
+		e.array(configFields + compactionFields + kafkaConfigFields)
+		e.config(t.Config)
+		e.compaction(t.Config)
+		e.kafkaConfig(t.Config)
+	case t.Config.Compacted:
 		e.array(configFields + compactionFields)
 		e.config(t.Config)
 		e.compaction(t.Config)
-	} else {
+	default:
 		e.array(configFields)
 		e.config(t.Config)
 	}

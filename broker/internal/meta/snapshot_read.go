@@ -138,6 +138,10 @@ func (d *snapshotReader) addBroker(im *Image) {
 	if d.version >= snapshotStated {
 		b.Levels = d.levels()
 	}
+	if d.version >= snapshotPolicies && extra > 0 {
+		b.Kafka = d.str(MaxAddressBytes)
+		extra--
+	}
 	d.rest(extra)
 	im.brokers = append(im.brokers, b)
 }
@@ -179,6 +183,10 @@ func (d *snapshotReader) addTopic(im *Image) {
 	if d.version >= snapshotPolicies && more >= compactionFields {
 		d.compaction(&t.Config)
 		more -= compactionFields
+	}
+	if d.version >= snapshotPolicies && more >= kafkaConfigFields {
+		d.kafkaConfig(&t.Config)
+		more -= kafkaConfigFields
 	}
 	d.rest(more)
 	d.list(protocol.MaxPartitions, func() {

@@ -62,6 +62,9 @@ func checkConfig(c wire.TopicConfig) *protocol.Error {
 		return protocol.Errorf(protocol.CodeInvalidConfig,
 			"segment size is %d bytes: %d to %d, or 0 for the broker's default", s, MinSegmentBytes, MaxSegmentBytes)
 	}
+	if err := checkKafkaSettings(c); err != nil {
+		return err
+	}
 	return checkCompaction(c)
 }
 
@@ -93,10 +96,14 @@ func altered(c wire.TopicConfig, r *wire.AlterTopic) wire.TopicConfig {
 		{&c.SegmentBytes, r.SegmentBytes},
 		{&c.CompactionLagMillis, r.CompactionLagMillis},
 		{&c.TombstoneMillis, r.TombstoneMillis},
+		{&c.MaxKafkaBatchBytes, r.MaxKafkaBatchBytes},
 	} {
 		if f.from != nil {
 			*f.to = *f.from
 		}
+	}
+	if r.LogAppendTime != nil {
+		c.LogAppendTime = *r.LogAppendTime
 	}
 	return c
 }
@@ -115,6 +122,9 @@ func checkBroker(b *Broker) *protocol.Error {
 	if uint64(b.ID) > MaxBrokerID {
 		return protocol.Errorf(protocol.CodeInvalidConfig, "broker id is %d: at most %d is allowed", b.ID, MaxBrokerID)
 	}
+	if b.Kafka != "" && b.ID > MaxKafkaBrokerID {
+		return protocol.Errorf(protocol.CodeInvalidConfig, "broker id is %d: Kafka clients accept at most %d", b.ID, MaxKafkaBrokerID)
+	}
 	if len(b.Zone) > MaxZoneBytes {
 		return protocol.Errorf(protocol.CodeInvalidConfig, "broker %d: the zone's name has %d bytes, at most %d are allowed",
 			b.ID, len(b.Zone), MaxZoneBytes)
@@ -122,7 +132,7 @@ func checkBroker(b *Broker) *protocol.Error {
 	if b.DirID == (DirID{}) {
 		return protocol.Errorf(protocol.CodeInvalidConfig, "broker %d has no data directory id", b.ID)
 	}
-	for _, a := range []struct{ what, addr string }{{"listen", b.Listen}, {"admin", b.Admin}, {"raft", b.RaftAddr}} {
+	for _, a := range []struct{ what, addr string }{{"listen", b.Listen}, {"admin", b.Admin}, {"raft", b.RaftAddr}, {"kafka", b.Kafka}} {
 		if len(a.addr) > MaxAddressBytes {
 			return protocol.Errorf(protocol.CodeInvalidConfig, "broker %d: %s address has %d bytes, at most %d are allowed",
 				b.ID, a.what, len(a.addr), MaxAddressBytes)

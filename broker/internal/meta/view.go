@@ -58,6 +58,11 @@ func (v *View) AlterTopic(ctx context.Context, r wire.AlterTopic) (wire.TopicInf
 	return info(v.service.AlterTopic(ctx, r))
 }
 
+// ValidateTopic is Service.ValidateTopic.
+func (v *View) ValidateTopic(req *wire.Request) (wire.TopicConfig, error) {
+	return v.service.ValidateTopic(req)
+}
+
 // DeleteTopic is Service.DeleteTopic.
 func (v *View) DeleteTopic(ctx context.Context, r wire.DeleteTopic) (protocol.TopicID, error) {
 	return v.service.DeleteTopic(ctx, r)
@@ -157,7 +162,7 @@ func (im *Image) metadata() wire.Metadata {
 	}
 	for _, b := range im.brokers {
 		m.Brokers = append(m.Brokers, wire.BrokerInfo{
-			ID: b.ID, Listen: b.Listen, Admin: b.Admin, Alive: true, Zone: b.Zone, State: b.State,
+			ID: b.ID, Listen: b.Listen, Admin: b.Admin, Alive: true, Zone: b.Zone, State: b.State, Kafka: b.Kafka,
 		})
 	}
 	for _, t := range im.byName {

@@ -316,6 +316,8 @@ func (m *Meta) AlterTopic(_ context.Context, r wire.AlterTopic) (wire.TopicInfo,
 	return wire.TopicInfo{Name: r.Name}, nil
 }
 
+func (m *Meta) ValidateTopic(*wire.Request) (wire.TopicConfig, error) { return wire.TopicConfig{}, nil }
+
 func (m *Meta) Access() *access.State {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -1,0 +1,34 @@
+package backend
+
+import (
+	"context"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// ValidateTopic checks a request to create or alter a topic as [Principal.Do] would, but changes nothing. It returns
+// the settings that the topic would have.
+func (p *Principal) ValidateTopic(ctx context.Context, req *wire.Request) (wire.TopicConfig, error) {
+	if err := p.confirmRights(ctx); err != nil {
+		return wire.TopicConfig{}, err
+	}
+	if err := p.authorizeRequest(req); err != nil {
+		if isRefusal(err) {
+			target, _ := p.auditTarget(req)
+			p.audit(RequestKind(req), target, err)
+		}
+		return wire.TopicConfig{}, err
+	}
+	return p.b.cfg.Meta.ValidateTopic(req)
+}
+
+// HasRole reports whether the client has a role on a whole topic, or on the cluster if it is a role of the cluster. The
+// answer is for display: it grants nothing, and ignores rights that are limited to a prefix.
+func (p *Principal) HasRole(role protocol.Role, topic string) bool {
+	who := p.who.Load()
+	if role.OnCluster() {
+		return hasClusterRole(who, role)
+	}
+	return who.Rights.May(role, topic, "")
+}

@@ -1,0 +1,77 @@
+package meta
+
+import (
+	"math"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// MaxKafkaBrokerID bounds the ID of a broker with a Kafka listener, because Kafka's node IDs are signed 32-bit numbers.
+const MaxKafkaBrokerID = math.MaxInt32
+
+// These are the numbers of fields that follow those of compaction if a topic has, or a command alters, a Kafka setting.
+const (
+	kafkaConfigFields = 4
+	kafkaAlterFields  = 2
+)
+
+func hasKafkaSettings(c wire.TopicConfig) bool {
+	return c.Partitioner != protocol.PartitionerFNV1a || c.LogAppendTime || c.MaxKafkaBatchBytes != 0
+}
+
+func (c *command) setsKafka() bool {
+	return c.create != nil && hasKafkaSettings(c.create.Config) ||
+		c.alter != nil && (c.alter.LogAppendTime != nil || c.alter.MaxKafkaBatchBytes != nil)
+}
+
+func (c *command) kafkaFields() int {
+	if c.create != nil {
+		return kafkaConfigFields
+	}
+	return kafkaAlterFields
+}
+
+func checkKafkaSettings(c wire.TopicConfig) *protocol.Error {
+	switch {
+	case !c.Partitioner.Known():
+		return protocol.Errorf(protocol.CodeInvalidConfig, "there is no partitioner %d: use %s (0) or %s (1)",
+			uint8(c.Partitioner), protocol.PartitionerFNV1a, protocol.PartitionerMurmur2)
+	case c.MaxKafkaBatchBytes > math.MaxInt32:
+		return protocol.Errorf(protocol.CodeInvalidConfig,
+			"the limit on Kafka batches is %d bytes: at most %d, or 0 for the broker's limits", c.MaxKafkaBatchBytes, math.MaxInt32)
+	}
+	return nil
+}
+
+// kafkaConfig follows the fields of compaction. These are then written for any topic, so it says whether they apply.
+func (e *encoder) kafkaConfig(c wire.TopicConfig) {
+	e.bool(c.Compacted)
+	e.uint(uint64(c.Partitioner))
+	e.bool(c.LogAppendTime)
+	e.uint(c.MaxKafkaBatchBytes)
+}
+
+func (d *decoder) kafkaConfig(c *wire.TopicConfig) {
+	c.Compacted, c.Partitioner = d.bool(), protocol.Partitioner(d.uintMax(math.MaxUint8))
+	c.LogAppendTime, c.MaxKafkaBatchBytes = d.bool(), d.uint()
+}
+
+func (e *encoder) kafkaAlter(r *wire.AlterTopic) {
+	switch {
+	case r.LogAppendTime == nil:
+		e.optional(nil)
+	case *r.LogAppendTime:
+		e.uint(1)
+	default:
+		e.uint(0)
+	}
+	e.optional(r.MaxKafkaBatchBytes)
+}
+
+func (d *decoder) kafkaAlter(r *wire.AlterTopic) {
+	if on := d.narrow(1); on != nil {
+		r.LogAppendTime = new(*on == 1)
+	}
+	r.MaxKafkaBatchBytes = d.optional()
+}
