@@ -44,6 +44,8 @@ type Config struct {
 	Audit func(*audit.Event)
 	// AuditTopic is the topic that only brokers may write to.
 	AuditTopic string
+	// CheckKafkaBatches returns an error while some broker may be unable to read batches in Kafka's format.
+	CheckKafkaBatches func() error
 	// Footprint is [access.Inventory.Footprint]. By default only the retention bytes count.
 	Footprint func(wire.TopicConfig) float64
 
@@ -107,6 +109,9 @@ type Backend struct {
 	clients    clientSet
 
 	filterBytes atomic.Int64 // see reserveFilters
+
+	topicsByID atomic.Pointer[topicsByID]
+	replicas   replicaStates
 
 	stop context.CancelFunc // ends the goroutines of wg
 	wg   sync.WaitGroup

@@ -31,6 +31,15 @@ func (p *Principal) throttle(ctx context.Context, charge access.Use, bytes, reco
 	}
 }
 
+// awaitQuota blocks until the client's account has paid for its earlier traffic. It reports false if ctx ends first.
+func (p *Principal) awaitQuota(ctx context.Context, charge access.Use) bool {
+	if charge(p.meter, p.who.Load().Quota, 0, 0, time.Now()) == 0 {
+		return true
+	}
+	p.throttle(ctx, charge, 0, 0)
+	return ctx.Err() == nil
+}
+
 // checkStorageQuota checks that a new or altered topic fits the quota of one of the client's identities that manage it.
 func (p *Principal) checkStorageQuota(topic string, all access.Inventory, old *wire.TopicInfo, partitions int, config wire.TopicConfig) error {
 	who := p.who.Load()

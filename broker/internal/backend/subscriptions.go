@@ -104,6 +104,7 @@ func (b *Backend) followTopics(ctx context.Context) {
 	for {
 		changed := b.cfg.Meta.Changed()
 		b.feed.Reassign()
+		b.pruneReplicaStates()
 		b.responders.Prune(func(id protocol.TopicID) bool { return !b.cfg.Meta.Deleted(id) })
 		select {
 		case <-changed:

@@ -1,0 +1,95 @@
+package backend
+
+import (
+	"context"
+	"math"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// Fetch is one request that reads partitions without a stream. It belongs to one goroutine, and must not be kept beyond
+// the request.
+type Fetch struct {
+	// MaxBytes is the size of a response that suits the client's quota. It is 0 while the client is over its quota, and
+	// nothing can be read then.
+	MaxBytes int
+
+	p *Principal
+}
+
+// Fetch begins a request. It blocks until the account's earlier requests are paid for, or until ctx ends.
+func (p *Principal) Fetch(ctx context.Context) *Fetch {
+	f := &Fetch{p: p}
+	if p.awaitQuota(ctx, (*access.Meter).Consumed) {
+		f.MaxBytes = math.MaxInt32
+		if rate := p.who.Load().Quota.BytesPerSecond; rate > 0 {
+			f.MaxBytes = int(min(rate, math.MaxInt32))
+		}
+	}
+	return f
+}
+
+// Finish charges the bytes that the client receives, and returns how long its quota will delay its next request.
+func (f *Fetch) Finish(bytes int) time.Duration {
+	return f.p.meter.Consumed(f.p.who.Load().Quota, bytes, 0, time.Now())
+}
+
+// TopicReader reads the partitions of one topic for a [Fetch].
+type TopicReader struct {
+	request *Fetch
+	topic   *wire.TopicInfo
+	checked *access.Caller // the client as it was when its rights were last checked
+	err     error          // the result of that check
+}
+
+// Topic authorises the client to read a whole topic. A right to some key prefixes is not enough, because nothing is
+// filtered.
+func (f *Fetch) Topic(ref TopicRef) (*TopicReader, error) {
+	r := &TopicReader{request: f}
+	if r.authorize(ref); r.err != nil {
+		return nil, r.err
+	}
+	return r, nil
+}
+
+func (r *TopicReader) authorize(ref TopicRef) {
+	p := r.request.p
+	r.checked = p.who.Load()
+	t, err := p.authorizeTopic(ref, protocol.RoleConsume.String(), func(t *wire.TopicInfo) error {
+		return p.checkTopic(protocol.RoleConsume, t.Name, "")
+	})
+	if r.err = err; err == nil {
+		r.topic = t
+	}
+}
+
+// PartitionReader reads one partition during one leadership of this broker.
+type PartitionReader struct {
+	Leadership
+	topic *TopicReader
+}
+
+// Partition returns a reader if this broker leads the partition.
+func (r *TopicReader) Partition(partition protocol.Partition) (PartitionReader, error) {
+	l, err := r.request.p.b.leadership(r.topic, partition)
+	return PartitionReader{l, r}, err
+}
+
+// Appended returns a channel that is closed when the log has grown after the call.
+func (r *PartitionReader) Appended() <-chan struct{} { return r.part.Appended() }
+
+// Read appends whole stored batches to dst, beginning with the one that holds from: at least one if there is one, and
+// otherwise at most maxBytes. It checks the client's rights again, because a request may have waited for a long time.
+func (r *PartitionReader) Read(from protocol.Offset, maxBytes int, dst []byte) ([]byte, error) {
+	t, p := r.topic, r.topic.request.p
+	if t.checked != p.who.Load() || p.revokedErr() != nil {
+		t.authorize(TopicRef{ID: t.topic.ID})
+	}
+	if t.err != nil || t.request.MaxBytes == 0 {
+		return dst, t.err
+	}
+	return r.part.Read(from, maxBytes, dst)
+}

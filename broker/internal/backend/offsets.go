@@ -1,0 +1,114 @@
+package backend
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// TopicOffsets looks up offsets in the partitions of one topic. It must not be kept beyond one request.
+type TopicOffsets struct {
+	b     *Backend
+	topic *wire.TopicInfo
+}
+
+// Offsets authorises the client to look up the offsets of a topic, which any role on the topic allows.
+func (p *Principal) Offsets(ref TopicRef) (*TopicOffsets, error) {
+	t, err := p.authorizeTopic(ref, "list_offsets", p.checkSees)
+	if err != nil {
+		return nil, err
+	}
+	return &TopicOffsets{p.b, t}, nil
+}
+
+// PartitionOffsets describes a partition as of a Raft read.
+type PartitionOffsets struct {
+	Epoch       protocol.Epoch
+	Start, Next protocol.Offset
+
+	b    *Backend
+	tp   protocol.TopicPartition
+	part Partition
+}
+
+// Partition confirms that this broker leads a partition, and returns its offsets.
+func (t *TopicOffsets) Partition(ctx context.Context, partition protocol.Partition) (*PartitionOffsets, error) {
+	l, err := t.b.leadership(t.topic, partition)
+	if err != nil {
+		return nil, err
+	}
+	o := &PartitionOffsets{Epoch: l.Epoch, b: t.b, tp: protocol.TopicPartition{Topic: t.topic.ID, Partition: partition}, part: l.part}
+	if o.Start, o.Next, err = l.ConfirmedBounds(ctx); err != nil {
+		return nil, err
+	}
+	return o, nil
+}
+
+// TimedOffset is the position of a record and its timestamp.
+type TimedOffset struct {
+	Offset    protocol.Offset
+	Epoch     protocol.Epoch // in which it was appended
+	Timestamp int64
+}
+
+// SearchTimestamp returns the first record whose timestamp is at least ms, or nil. Unlike append times, these
+// timestamps are in no order. If ctx ends first, the next search continues where this one stopped.
+func (o *PartitionOffsets) SearchTimestamp(ctx context.Context, ms int64) (*TimedOffset, error) {
+	return o.b.replicaState(o.tp, o.part).times.search(ctx, o.Next, ms, false)
+}
+
+// MaxTimestamp returns the first record that has the greatest timestamp, or nil.
+func (o *PartitionOffsets) MaxTimestamp(ctx context.Context) (*TimedOffset, error) {
+	return o.b.replicaState(o.tp, o.part).times.search(ctx, o.Next, 0, true)
+}
+
+// EndOfLog stands for the offset of a partition's next record in [TopicTruncator.DeleteBefore].
+const EndOfLog = ^protocol.Offset(0)
+
+// TopicTruncator deletes the oldest records of the partitions of one topic. It must not be kept beyond one request.
+type TopicTruncator struct {
+	p     *Principal
+	topic *wire.TopicInfo
+}
+
+// DeleteRecords authorises the client to delete records of a topic, which it must manage.
+func (p *Principal) DeleteRecords(ctx context.Context, ref TopicRef) (*TopicTruncator, error) {
+	if err := p.confirmRights(ctx); err != nil {
+		return nil, err
+	}
+	t, err := p.authorizeTopic(ref, "delete_records", func(t *wire.TopicInfo) error {
+		if err := p.checkTopic(protocol.RoleManage, t.Name, ""); err != nil {
+			return err
+		}
+		return p.b.checkAuditTopic(p.who.Load().Identity, t.Name)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &TopicTruncator{p, t}, nil
+}
+
+// DeleteBefore deletes the records below an offset, and returns the first offset that is left. A compacted topic is
+// refused with CodeUnsupported, because its key index would keep the records.
+func (t *TopicTruncator) DeleteBefore(ctx context.Context, partition protocol.Partition, offset protocol.Offset) (_ protocol.Offset, err error) {
+	if t.topic.Config.Compacted {
+		return 0, protocol.Errorf(protocol.CodeUnsupported, "topic %q is compacted, so its records can only be deleted by key", t.topic.Name)
+	}
+	l, err := t.p.b.leadership(t.topic, partition)
+	if err != nil {
+		return 0, err
+	}
+	start, next, err := l.ConfirmedBounds(ctx)
+	if offset == EndOfLog {
+		offset = next
+	}
+	if err != nil || offset <= start {
+		return start, err
+	}
+	r, err := l.part.Do(ctx, state.SetStart(offset))
+	t.p.audit("delete_records", fmt.Sprintf("%s: partition %d before offset %d", describeTopic(t.topic.Name, ""), partition, offset), err)
+	return protocol.Offset(r.A), err
+}

@@ -1,0 +1,171 @@
+package backend
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// NewProducerID returns the ID of a new anonymous producer.
+func (p *Principal) NewProducerID() (protocol.ProducerID, error) {
+	if err := p.revokedErr(); err != nil {
+		return 0, err
+	}
+	if who := p.who.Load(); !who.Rights.Publishes() {
+		err := p.forbid(who, protocol.RolePublish, "*", "")
+		p.audit("init_producer", "", err)
+		return 0, err
+	}
+	return 1 + rand.N(protocol.NamedProducerBit-1), nil
+}
+
+// Publication is one request that appends batches without a stream. It needs no Raft round but those of the appends. It
+// belongs to one goroutine, and must not be kept beyond the request.
+type Publication struct {
+	// Pause is how long the client's quota will delay its next request.
+	Pause time.Duration
+
+	p *Principal
+}
+
+// Publish begins a request. It blocks until the account's earlier requests are paid for, and fails if ctx ends first.
+func (p *Principal) Publish(ctx context.Context) (*Publication, error) {
+	if !p.awaitQuota(ctx, (*access.Meter).Published) {
+		return nil, protocol.Errorf(protocol.CodeOverloaded, "the client is over its quota; nothing was appended")
+	}
+	return &Publication{p: p}, p.revokedErr()
+}
+
+// TopicWriter appends the batches of a [Publication] to one topic.
+type TopicWriter struct {
+	request *Publication
+	topic   *wire.TopicInfo
+	limit   *keyRight // nil if the client may publish any key
+}
+
+// Topic authorises the client to publish to a topic.
+func (r *Publication) Topic(ref TopicRef) (*TopicWriter, error) {
+	p, limited := r.p, false
+	t, err := p.authorizeTopic(ref, protocol.RolePublish.String(), func(t *wire.TopicInfo) error {
+		who := p.who.Load()
+		if limited = limitedScope(who.Rights, keyUse(protocol.RolePublish, t, "")) != nil; limited {
+			return p.b.checkAuditTopic(who.Identity, t.Name)
+		}
+		return p.checkTopic(protocol.RolePublish, t.Name, "")
+	})
+	if err == nil && p.b.cfg.CheckKafkaBatches != nil {
+		err = p.b.cfg.CheckKafkaBatches()
+	}
+	if err != nil {
+		return nil, err
+	}
+	w := &TopicWriter{request: r, topic: t}
+	if limited {
+		w.limit = &keyRight{p: p, role: protocol.RolePublish, topic: t}
+	}
+	return w, nil
+}
+
+// Queued describes a batch that a partition has accepted, and may yet refuse.
+type Queued struct {
+	Start         protocol.Offset // the partition's first offset
+	LogAppendTime int64           // replaces the timestamps of the records; 0 if they keep theirs
+	Records       int
+}
+
+// AppendKafka checks a batch in Kafka's format and queues a copy of it. It blocks while the partition has too much to do.
+// An error means that nothing was queued. Otherwise done is called once, and must not block.
+func (w *TopicWriter) AppendKafka(ctx context.Context, partition protocol.Partition, raw []byte, done func(Ack)) (q Queued, err error) {
+	p := w.request.p
+	pr := Producer{
+		p: p, tp: protocol.TopicPartition{Topic: w.topic.ID, Partition: partition}, compacted: w.topic.Config.Compacted, limit: w.limit,
+	}
+	if pr.part, err = p.b.localReplica(w.topic, partition); err != nil {
+		return q, err
+	}
+	if w.topic.Config.LogAppendTime {
+		q.LogAppendTime = p.b.cfg.Now().UnixMilli()
+	}
+	h, b, err := w.check(&pr, raw, q.LogAppendTime)
+	if err == nil {
+		err = p.revokedErr()
+	}
+	if err != nil {
+		return q, err
+	}
+	// The copy can outlive its request, whose bytes the listener has acquired.
+	size, inFlight := len(b), p.b.inFlight
+	inFlight.ForceAcquire(size)
+	acked := func(a Ack) {
+		inFlight.Release(size)
+		done(a)
+	}
+	if h.Producer == 0 {
+		err = p.b.replicaState(pr.tp, pr.part).sequencer.append(ctx, b, h.Count, acked)
+	} else {
+		err = pr.part.Append(ctx, b, acked)
+	}
+	if err != nil {
+		inFlight.Release(size)
+		return q, err
+	}
+	w.request.Pause = p.meter.Published(p.who.Load().Quota, size, int(h.Count), time.Now())
+	q.Start, _ = pr.part.Bounds()
+	q.Records = int(h.Count)
+	return q, nil
+}
+
+// check validates a Kafka batch as [Producer.Check] does a native one, and returns its stored form.
+func (w *TopicWriter) check(pr *Producer, raw []byte, logAppendTime int64) (batch.Header, []byte, error) {
+	cfg := &pr.p.b.cfg
+	limit := uint64(cfg.MaxBatchBytes)
+	if own := w.topic.Config.MaxKafkaBatchBytes; own > 0 {
+		limit = min(limit, own)
+	}
+	if uint64(len(raw)) > limit {
+		return batch.Header{}, nil, protocol.Errorf(protocol.CodeBatchTooLarge, "the batch has %d bytes, and at most %d are allowed", len(raw), limit)
+	}
+	h, b, err := wrapKafka(raw, batch.KafkaOptions{MaxRecordBytes: cfg.MaxRecordBytes, LogAppendTime: logAppendTime})
+	if err != nil {
+		return h, nil, err
+	}
+	if h.Producer.Named() {
+		return h, nil, protocol.Errorf(protocol.CodeInvalidRequest, "the producer ID of the batch is negative")
+	}
+	vetted, err := pr.inspect(&h, b)
+	if err != nil || &vetted[0] == &b[0] {
+		return h, b, err
+	}
+	// Headers were rewritten in a native batch. Its sequence numbers follow Kafka's rules only if it is a Kafka batch again.
+	if raw, err = batch.AppendKafka(nil, vetted); err != nil {
+		return h, nil, err
+	}
+	if _, b, err = wrapKafka(raw, batch.KafkaOptions{MaxRecordBytes: protocol.MaxBatchBytesLimit, LogAppendTime: logAppendTime}); err == nil {
+		batch.SetProducer(b, h.Producer, h.ProducerEpoch, h.BaseSequence)
+	}
+	return h, b, err
+}
+
+// wrapKafka is [batch.FromKafka] within the bound on batches that are being decompressed.
+func wrapKafka(raw []byte, opts batch.KafkaOptions) (batch.Header, []byte, error) {
+	inspectSlots <- struct{}{}
+	defer func() { <-inspectSlots }()
+	buf := inspectBuffers.Get().(*[]byte)
+	defer inspectBuffers.Put(buf)
+	opts.Buffer = *buf
+	b, err := batch.FromKafka(nil, raw, opts)
+	if err != nil {
+		return batch.Header{}, nil, err
+	}
+	h, err := batch.ParseHeader(b)
+	if err == nil {
+		*buf = slices.Grow(*buf, int(h.Unpacked(b))) // for the next batch
+	}
+	return h, b, err
+}

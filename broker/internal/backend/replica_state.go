@@ -1,0 +1,54 @@
+package backend
+
+import (
+	"maps"
+	"sync"
+
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// replicaState is what requests without a stream keep in memory about a replica. Only replicas that such requests use
+// have one.
+type replicaState struct {
+	part      Partition
+	sequencer sequencer
+	times     timeIndex
+}
+
+type replicaStates struct {
+	mu  sync.Mutex
+	all map[protocol.TopicPartition]*replicaState // guarded by mu
+}
+
+// replicaState returns the state of part, which is the local replica of tp.
+func (b *Backend) replicaState(tp protocol.TopicPartition, part Partition) *replicaState {
+	r := &b.replicas
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s := r.all[tp]
+	if s != nil && s.part == part {
+		return s
+	}
+	s = &replicaState{
+		part: part, sequencer: sequencer{part: part, space: NewBudget(sequencerBytes)},
+		times: timeIndex{part: part, turn: make(chan struct{}, 1), blockBytes: timeBlockBytes},
+	}
+	// A caller that found a replica just before it was replaced must not displace the successor's sequencer.
+	if current, _ := b.cfg.Partitions.Partition(tp); current == part {
+		if r.all == nil {
+			r.all = map[protocol.TopicPartition]*replicaState{}
+		}
+		r.all[tp] = s
+	}
+	return s
+}
+
+// pruneReplicaStates forgets the replicas that this broker no longer hosts.
+func (b *Backend) pruneReplicaStates() {
+	b.replicas.mu.Lock()
+	defer b.replicas.mu.Unlock()
+	maps.DeleteFunc(b.replicas.all, func(tp protocol.TopicPartition, s *replicaState) bool {
+		current, _ := b.cfg.Partitions.Partition(tp)
+		return current != s.part || b.cfg.Meta.Deleted(tp.Topic)
+	})
+}

@@ -1,0 +1,76 @@
+package backend
+
+import (
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// TopicRef identifies a topic in a request that is not part of a stream: by its ID, or by its name if the ID is 0.
+type TopicRef struct {
+	Name string
+	ID   protocol.TopicID
+}
+
+// topicsByID indexes one version of the metadata. Meta.Topic copies all partitions of a topic, which would be too slow
+// for every request.
+type topicsByID struct {
+	version uint64
+	topics  map[protocol.TopicID]*wire.TopicInfo
+}
+
+// findTopic returns a topic, which the caller must not change, or nil.
+func (b *Backend) findTopic(ref TopicRef) *wire.TopicInfo {
+	m := b.cfg.Meta.Metadata()
+	if ref.ID == 0 {
+		return FindTopic(m.Topics, ref.Name)
+	}
+	index := b.topicsByID.Load()
+	if index == nil || index.version != m.Version {
+		index = &topicsByID{m.Version, make(map[protocol.TopicID]*wire.TopicInfo, len(m.Topics))}
+		for i := range m.Topics {
+			index.topics[m.Topics[i].ID] = &m.Topics[i]
+		}
+		b.topicsByID.Store(index)
+	}
+	return index.topics[ref.ID]
+}
+
+// authorizeTopic returns a topic if check allows the client's action, and audits a refusal. A name is checked even if
+// no topic has it, so that a client without rights cannot tell which names exist.
+func (p *Principal) authorizeTopic(ref TopicRef, action string, check func(*wire.TopicInfo) error) (*wire.TopicInfo, error) {
+	if err := p.revokedErr(); err != nil {
+		return nil, err
+	}
+	t := p.b.findTopic(ref)
+	missing := t == nil
+	if missing && (ref.ID != 0 || !protocol.ValidName(ref.Name)) {
+		return nil, errNoSuchTopic
+	}
+	if missing {
+		t = &wire.TopicInfo{Name: ref.Name}
+	}
+	if err := check(t); err != nil {
+		p.audit(action, describeTopic(t.Name, ""), err)
+		if ref.ID != 0 && !p.who.Load().Rights.Sees(t.Name) { // the error would reveal the name
+			err = protocol.Errorf(protocol.CodeForbidden, "the client may not %s topic %s", action, placeholderName(ref.ID))
+		}
+		return nil, err
+	}
+	if missing {
+		return nil, errNoSuchTopic
+	}
+	return t, nil
+}
+
+var errNoSuchTopic = protocol.Errorf(protocol.CodeTopicNotFound, "this broker does not know the topic")
+
+// localReplica is [Cluster.Find] for a topic that has been looked up.
+func (b *Backend) localReplica(t *wire.TopicInfo, partition protocol.Partition) (Partition, error) {
+	tp := protocol.TopicPartition{Topic: t.ID, Partition: partition}
+	if int64(partition) < int64(len(t.Partitions)) {
+		if part, ok := b.cfg.Partitions.Partition(tp); ok {
+			return part, nil
+		}
+	}
+	return b.cfg.Find(tp)
+}
