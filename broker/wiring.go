@@ -286,8 +286,6 @@ func (b *Broker) openBackend(context.Context) (err error) {
 		Status: b.status, Plan: b.plan, RaiseLevel: b.members.RaiseLevel, Quarters: b.quarters.Quarters,
 		VerifyReplicas: b.verifyReplicas, KeepReplica: b.keepReplica,
 		MaxRecordBytes: int(l.MaxRecord), MaxBatchBytes: int(l.MaxBatch), MaxInFlight: int(max(capToMemory(16, serverInFlight), capToMemory(16, l.ConnInFlight))),
-		CheckKafkaBatches: func() error { return b.meta.Require(meta.LevelPolicies, "batches from Kafka clients") },
-
 		Feed:  feed.Config{CheckFilters: func() error { return b.meta.Require(meta.LevelPolicies, "key filters") }},
 		Queue: queue.Config{CheckEnabled: b.members.CheckWorkQueues, Publisher: b.courier, OnReceiptsDropped: b.receiptsDropped},
 		Log:   b.log, Registerer: b.reg,

@@ -44,8 +44,6 @@ type Config struct {
 	Audit func(*audit.Event)
 	// AuditTopic is the topic that only brokers may write to.
 	AuditTopic string
-	// CheckKafkaBatches returns an error while some broker may be unable to read batches in Kafka's format.
-	CheckKafkaBatches func() error
 	// Footprint is [access.Inventory.Footprint]. By default only the retention bytes count.
 	Footprint func(wire.TopicConfig) float64
 

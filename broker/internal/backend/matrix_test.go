@@ -59,6 +59,13 @@ func matrix(t *testing.T) map[string]map[string]row {
 			t.Fatalf("no method opens the stream %q", name)
 		}
 	}
+	for name, c := range backendtest.Calls() {
+		method, _, _ := strings.Cut(name, " ")
+		if all[method] == nil {
+			all[method] = map[string]row{}
+		}
+		all[method][name] = row{c.Call, c.By}
+	}
 	return all
 }
 

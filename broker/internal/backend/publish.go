@@ -3,7 +3,6 @@ package backend
 import (
 	"context"
 	"math/rand/v2"
-	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/access"
@@ -59,9 +58,6 @@ func (r *Publication) Topic(ref TopicRef) (*TopicWriter, error) {
 		}
 		return p.checkTopic(protocol.RolePublish, t.Name, "")
 	})
-	if err == nil && p.b.cfg.CheckKafkaBatches != nil {
-		err = p.b.cfg.CheckKafkaBatches()
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +76,8 @@ type Queued struct {
 }
 
 // AppendKafka checks a batch in Kafka's format and queues a copy of it. It blocks while the partition has too much to do.
-// An error means that nothing was queued. Otherwise done is called once, and must not block.
+// An error means that nothing was queued. Otherwise done is called once, and must not block. The listener
+// must not call it while the cluster's level is too low for Kafka's batches.
 func (w *TopicWriter) AppendKafka(ctx context.Context, partition protocol.Partition, raw []byte, done func(Ack)) (q Queued, err error) {
 	p := w.request.p
 	pr := Producer{
@@ -135,9 +132,6 @@ func (w *TopicWriter) check(pr *Producer, raw []byte, logAppendTime int64) (batc
 	if err != nil {
 		return h, nil, err
 	}
-	if h.Producer.Named() {
-		return h, nil, protocol.Errorf(protocol.CodeInvalidRequest, "the producer ID of the batch is negative")
-	}
 	vetted, err := pr.inspect(&h, b)
 	if err != nil || &vetted[0] == &b[0] {
 		return h, b, err
@@ -156,16 +150,10 @@ func (w *TopicWriter) check(pr *Producer, raw []byte, logAppendTime int64) (batc
 func wrapKafka(raw []byte, opts batch.KafkaOptions) (batch.Header, []byte, error) {
 	inspectSlots <- struct{}{}
 	defer func() { <-inspectSlots }()
-	buf := inspectBuffers.Get().(*[]byte)
-	defer inspectBuffers.Put(buf)
-	opts.Buffer = *buf
 	b, err := batch.FromKafka(nil, raw, opts)
 	if err != nil {
 		return batch.Header{}, nil, err
 	}
 	h, err := batch.ParseHeader(b)
-	if err == nil {
-		*buf = slices.Grow(*buf, int(h.Unpacked(b))) // for the next batch
-	}
 	return h, b, err
 }

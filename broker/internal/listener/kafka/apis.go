@@ -14,6 +14,12 @@ func apis() []*api {
 		login(0, 5, (*conn).apiVersions),
 
 		// Records.
+		pipelined(0, 13, (*conn).produce),
+		serial(0, 5, (*conn).initProducerID),
+		serial(4, 18, (*conn).fetch),
+		serial(1, 11, (*conn).listOffsets),
+		serial(0, 4, (*conn).offsetForLeaderEpoch),
+		serial(0, 2, (*conn).deleteRecords),
 
 		// Metadata, topics and configurations.
 

@@ -30,6 +30,7 @@ type conn struct {
 	inFlight *backend.Budget // of the unanswered requests
 	answered atomic.Int64    // when the writer last finished a request, as the time since opened
 	opened   time.Time
+	fetched  fetched // only the writer uses it
 
 	// Only the reader uses the following fields.
 	in         *bufio.Reader
@@ -103,6 +104,7 @@ const (
 	reasonTooLarge    = "too_large"
 	reasonStalled     = "stalled"
 	reasonOverloaded  = "overloaded"
+	reasonRefused     = "produce_refused"
 	reasonPanic       = "panic"
 )
 

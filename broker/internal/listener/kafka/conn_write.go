@@ -37,6 +37,7 @@ func (c *conn) writeReplies() {
 
 func (c *conn) answer(r *reply) {
 	defer c.recoverPanic()
+	defer c.releaseFetched()
 	resp := c.await(r)
 	c.server.metrics.observe(r, resp)
 	if resp == nil || c.ctx.Err() != nil {
@@ -44,6 +45,7 @@ func (c *conn) answer(r *reply) {
 	}
 	buf := responseBuffers.Get().(*[]byte)
 	*buf = appendResponse((*buf)[:0], r.correlation, resp)
+	c.fetched.recycle()
 	c.write(*buf)
 	if cap(*buf) <= maxPooledBytes {
 		responseBuffers.Put(buf)

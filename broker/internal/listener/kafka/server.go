@@ -62,6 +62,8 @@ type Server struct {
 	uuidPrefix [8]byte       // of all topic UUIDs
 	logLimit   *rate.Limiter // of lines about failed connections, which anybody can cause
 
+	fetchMemory *backend.Budget // of the records in responses
+
 	ctx  context.Context // ends with Close
 	stop context.CancelCauseFunc
 	wg   sync.WaitGroup // of the accepting goroutine and the connections
@@ -74,7 +76,7 @@ type Server struct {
 func Start(l net.Listener, cfg Config) *Server {
 	s := &Server{
 		cfg: cfg.withDefaults(), apis: map[int16]*api{}, uuidPrefix: uuidPrefix(cfg.ClusterName),
-		logLimit: rate.NewLimiter(1, 20), conns: map[*conn]struct{}{},
+		logLimit: rate.NewLimiter(1, 20), conns: map[*conn]struct{}{}, fetchMemory: backend.NewBudget(fetchMemory),
 	}
 	for _, a := range apis() {
 		s.apis[a.key] = a

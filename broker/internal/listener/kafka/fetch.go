@@ -1,0 +1,176 @@
+package kafka
+
+import (
+	"context"
+	"reflect"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// maxWatchedPartitions bounds the partitions that can end the wait of a fetch, because a select has at most 65536 cases.
+// The records of further ones are returned when the wait is over.
+const maxWatchedPartitions = 30_000
+
+// fetchPartition is one partition of a Fetch request.
+type fetchPartition struct {
+	topic    backend.TopicRef
+	result   *kmsg.FetchResponseTopicPartition
+	reader   backend.PartitionReader
+	err      error
+	offset   protocol.Offset
+	maxBytes int
+
+	counted      protocol.Offset // the batches from offset to here have countedBytes
+	countedBytes int
+	from, to     int // where its batches are in the buffer of the response
+}
+
+// fetch returns committed records, so both isolation levels see the same. It keeps no sessions: the session ID 0 tells
+// a client to name all its partitions in every request.
+func (c *conn) fetch(ctx context.Context, req *kmsg.FetchRequest) *kmsg.FetchResponse {
+	resp := req.ResponseKind().(*kmsg.FetchResponse)
+	if req.SessionEpoch > 0 {
+		resp.ErrorCode = kerr.FetchSessionIDNotFound.Code
+		return resp
+	}
+	waiting, cancel := context.WithTimeout(ctx, time.Duration(req.MaxWaitMillis)*time.Millisecond)
+	defer cancel()
+	request := c.principal.Fetch(waiting)
+	partitions := c.openPartitions(ctx, request, req, resp)
+	var records []byte
+	if request.MaxBytes > 0 {
+		c.awaitRecords(waiting, partitions, min(int(req.MinBytes), request.MaxBytes, maxFetchBytes))
+		records = c.readRecords(ctx, partitions, int(req.MaxBytes), request.MaxBytes)
+	}
+	resp.ThrottleMillis = throttleMillis(request.Finish(len(records)))
+
+	redirect := redirector{c: c}
+	if len(records) == 0 { // records do not wait for the election of another partition
+		redirect.deadline = time.Now().Add(successorWait)
+	}
+	for i := range partitions {
+		p := &partitions[i]
+		p.finish(records, req.IsolationLevel == readCommitted)
+		r := p.result
+		r.CurrentLeader.LeaderID, r.CurrentLeader.LeaderEpoch = redirect.leader(p.topic, r.Partition, r.ErrorCode)
+	}
+	for _, e := range redirect.endpoints {
+		resp.Brokers = append(resp.Brokers, kmsg.FetchResponseBroker{NodeID: e.id, Host: e.host, Port: e.port})
+	}
+	return resp
+}
+
+const readCommitted = 1
+
+// openPartitions gives resp an entry for each partition of req, and checks the client's rights, epochs and offsets.
+func (c *conn) openPartitions(ctx context.Context, request *backend.Fetch, req *kmsg.FetchRequest, resp *kmsg.FetchResponse) (all []fetchPartition) {
+	for _, t := range req.Topics {
+		ref, topic, err := openTopic(c.server, t.Topic, t.TopicID, req.Version >= 13, request.Topic)
+		results := make([]kmsg.FetchResponseTopicPartition, len(t.Partitions))
+		resp.Topics = append(resp.Topics, kmsg.FetchResponseTopic{Topic: t.Topic, TopicID: t.TopicID, Partitions: results})
+		for i := range t.Partitions {
+			asked := &t.Partitions[i]
+			results[i].Default()
+			results[i].Partition = asked.Partition
+			offset := protocol.Offset(asked.FetchOffset)
+			p := fetchPartition{topic: ref, result: &results[i], err: err, offset: offset, counted: offset, maxBytes: int(asked.PartitionMaxBytes)}
+			if err == nil {
+				p.err = p.open(ctx, topic, asked)
+			}
+			all = append(all, p)
+		}
+	}
+	return all
+}
+
+func (p *fetchPartition) open(ctx context.Context, topic *backend.TopicReader, asked *kmsg.FetchRequestTopicPartition) (err error) {
+	if p.reader, err = topic.Partition(protocol.Partition(asked.Partition)); err != nil {
+		return err
+	}
+	if err := checkLeaderEpoch(asked.CurrentLeaderEpoch, p.reader.Epoch); err != nil {
+		return err
+	}
+	start, next, err := p.reader.Bounds()
+	if err == nil && asked.FetchOffset > int64(next) {
+		// A newer leader may have the offset. A false refusal would make the client skip or repeat records.
+		ctx, cancel := context.WithTimeout(ctx, defaultRecordsTimeout)
+		defer cancel()
+		start, next, err = p.reader.ConfirmedBounds(ctx)
+	}
+	if err == nil && (p.offset < start || p.offset > next) {
+		return kerr.OffsetOutOfRange
+	}
+	return err
+}
+
+// awaitRecords blocks until the partitions have minBytes together, one of them fails, or ctx ends. It holds no records
+// while it waits.
+func (c *conn) awaitRecords(ctx context.Context, partitions []fetchPartition, minBytes int) {
+	if minBytes <= 0 || len(partitions) == 0 || c.hasRecords(ctx, partitions, minBytes) {
+		return
+	}
+	watched := partitions[:min(len(partitions), maxWatchedPartitions)]
+	receive := func(ch <-chan struct{}) reflect.SelectCase {
+		return reflect.SelectCase{Dir: reflect.SelectRecv, Chan: reflect.ValueOf(ch)}
+	}
+	cases := make([]reflect.SelectCase, 0, 2*len(watched)+1)
+	for {
+		cases = append(cases[:0], receive(ctx.Done()))
+		for i := range watched {
+			cases = append(cases, receive(watched[i].reader.Appended()), receive(watched[i].reader.Lost))
+		}
+		if ctx.Err() != nil || c.hasRecords(ctx, partitions, minBytes) { // after taking the channels, so no append is missed
+			return
+		}
+		reflect.Select(cases)
+		if c.hasRecords(ctx, partitions, minBytes) {
+			return
+		}
+	}
+}
+
+// hasRecords reports whether the partitions have minBytes together, or one of them has failed.
+func (c *conn) hasRecords(ctx context.Context, partitions []fetchPartition, minBytes int) bool {
+	for i := range partitions {
+		p := &partitions[i]
+		var next protocol.Offset
+		if p.err == nil {
+			_, next, p.err = p.reader.Bounds()
+		}
+		if p.err != nil || next > p.offset && minBytes <= minBatchBytes {
+			return true
+		}
+		if wanted := min(minBytes, p.maxBytes); next > p.counted && p.countedBytes < wanted && !c.countBytes(ctx, p, next, wanted) {
+			return true
+		}
+		if minBytes -= p.countedBytes; minBytes <= 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// finish completes the result. The bounds are taken after the records, so they cover them.
+func (p *fetchPartition) finish(records []byte, committed bool) {
+	r := p.result
+	r.HighWatermark, r.RecordBatches = -1, []byte{} // some clients cannot read null here
+	var start, next protocol.Offset
+	if p.err == nil {
+		start, next, p.err = p.reader.Bounds()
+	}
+	if r.ErrorCode = errorCode(p.err); p.err != nil {
+		return
+	}
+	r.LogStartOffset, r.HighWatermark, r.LastStableOffset = int64(start), int64(next), int64(next)
+	if p.to > p.from {
+		r.RecordBatches = records[p.from:p.to]
+	}
+	if committed {
+		r.AbortedTransactions = []kmsg.FetchResponseTopicPartitionAbortedTransaction{}
+	}
+}

@@ -1,0 +1,165 @@
+package kafka
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+const (
+	// maxFetchBytes bounds the records of one response, apart from its first batch.
+	maxFetchBytes = 8 << 20
+	// fetchMemory is the budget for the records of all responses that are being built or written. Responses shrink to
+	// fetchChunkBytes as it runs out, so clients that do not read slow the others down, but do not stop them. At
+	// backend.HardFactor times the budget, a fetch waits for fetchMemoryWait, and then returns no records.
+	fetchMemory     = 128 << 20
+	fetchMemoryWait = time.Second
+	// fetchChunkBytes is how much of a log is read at once. It is small enough to stay in the processor's cache while it is
+	// converted.
+	fetchChunkBytes = 256 << 10
+	// minBatchBytes is the size of a Kafka batch without records.
+	minBatchBytes = 61
+)
+
+var (
+	chunkBuffers  = sync.Pool{New: func() any { return new([]byte) }} // of stored batches
+	recordBuffers = sync.Pool{New: func() any { return new([]byte) }} // of the Kafka batches of one response
+)
+
+// fetched is the memory of the response that a connection's writer is working on.
+type fetched struct {
+	buf      *[]byte // needed until the response is encoded
+	reserved int     // of Server.fetchMemory, until the response is written
+}
+
+func (f *fetched) recycle() {
+	if f.buf != nil && cap(*f.buf) <= maxPooledBytes {
+		recordBuffers.Put(f.buf)
+	}
+	f.buf = nil
+}
+
+func (c *conn) releaseFetched() {
+	if f := &c.fetched; f.reserved > 0 {
+		f.recycle()
+		c.server.fetchMemory.Release(f.reserved)
+		f.reserved = 0
+	}
+}
+
+// countBytes reads the batches of p below next only to learn their size, until it knows of wanted bytes. It reports
+// whether it could.
+func (c *conn) countBytes(ctx context.Context, p *fetchPartition, next protocol.Offset, wanted int) bool {
+	if c.server.fetchMemory.Acquire(ctx, fetchChunkBytes, backend.AlwaysIdle) != nil {
+		return false
+	}
+	defer c.server.fetchMemory.Release(fetchChunkBytes)
+	p.err = p.eachBatch(p.counted, next, wanted-p.countedBytes, func(h *batch.Header, b []byte) bool {
+		size := int(h.Unpacked(b)) + minBatchBytes // about the size of a converted batch
+		if h.Kafka {
+			size = len(b) - batch.HeaderSize
+		}
+		p.counted, p.countedBytes = h.Next(), p.countedBytes+size
+		return p.countedBytes < wanted
+	})
+	return p.err == nil
+}
+
+// eachBatch visits the stored batches that cover the offsets from from to next, until visit returns false. It reads no
+// more than it must if visit stops after about expectedBytes.
+func (p *fetchPartition) eachBatch(from, next protocol.Offset, expectedBytes int, visit func(*batch.Header, []byte) bool) (err error) {
+	chunk := chunkBuffers.Get().(*[]byte)
+	defer chunkBuffers.Put(chunk)
+	var h batch.Header
+	for from < next {
+		if *chunk, err = p.reader.Read(from, min(max(expectedBytes, 4<<10), fetchChunkBytes), (*chunk)[:0]); err != nil || len(*chunk) == 0 {
+			return err
+		}
+		expectedBytes -= len(*chunk)
+		for rest := *chunk; len(rest) > 0; rest = rest[h.Length:] {
+			if h, err = batch.ParseHeader(rest); err != nil || !visit(&h, rest[:h.Length]) {
+				return err
+			}
+			from = h.Next()
+		}
+	}
+	return nil
+}
+
+// readRecords returns the Kafka batches of all partitions in one buffer, which is valid until the response is encoded.
+func (c *conn) readRecords(ctx context.Context, partitions []fetchPartition, maxBytes, quotaBytes int) []byte {
+	var ready []*fetchPartition
+	wanted := 0
+	for i := range partitions {
+		if p := &partitions[i]; p.err == nil {
+			if _, next, _ := p.reader.Bounds(); next > p.offset {
+				ready, wanted = append(ready, p), wanted+max(p.maxBytes, 0)
+			}
+		}
+	}
+	if len(ready) == 0 {
+		return nil
+	}
+	memory := c.server.fetchMemory
+	limit := min(max((fetchMemory-memory.InUse())/8, fetchChunkBytes), maxFetchBytes, quotaBytes)
+	reserved := max(min(limit, wanted), fetchChunkBytes)
+	ctx, cancel := context.WithTimeout(ctx, fetchMemoryWait)
+	defer cancel()
+	if memory.Acquire(ctx, reserved, backend.AlwaysIdle) != nil {
+		return nil
+	}
+	c.fetched = fetched{recordBuffers.Get().(*[]byte), reserved}
+
+	// A client that limits the response reorders its partitions to be fair to them. If the broker's limit is the lower
+	// one, the broker must be fair. A regular rotation could cancel out that of the client.
+	first := 0
+	if limit < min(maxBytes, wanted) {
+		first = rand.N(len(ready))
+	}
+	limit = min(limit, maxBytes)
+	records := (*c.fetched.buf)[:0]
+	for i := range ready {
+		if len(records) > 0 && len(records)+minBatchBytes > limit {
+			break
+		}
+		records = ready[(first+i)%len(ready)].read(records, limit)
+	}
+	*c.fetched.buf, c.fetched.reserved = records, max(len(records), 1)
+	memory.ForceAcquire(c.fetched.reserved)
+	memory.Release(reserved)
+	return records
+}
+
+// read appends the partition's batches to those of the response, up to limit bytes in all. The first batch of a
+// response is returned however large it is, or the client could never get past it.
+func (p *fetchPartition) read(records []byte, limit int) []byte {
+	p.from, p.to = len(records), len(records)
+	_, next, _ := p.reader.Bounds() // finish reports a lost leadership
+	var damage error
+	err := p.eachBatch(p.offset, next, min(p.maxBytes, limit-p.from), func(_ *batch.Header, b []byte) bool {
+		if records, damage = batch.AppendKafka(records, b); damage != nil {
+			return false
+		}
+		size := len(records) - p.from
+		if p.to == p.from { // a batch that grows by its conversion must not starve its partition
+			size = min(size, len(b))
+		}
+		if p.to > 0 && (size > p.maxBytes || len(records) > limit) {
+			return false
+		}
+		p.to = len(records)
+		return p.to-p.from+minBatchBytes <= p.maxBytes && p.to+minBatchBytes <= limit
+	})
+	if damage != nil {
+		err = protocol.Errorf(protocol.CodeCorruptLog, "%v", damage)
+	}
+	if p.to == p.from { // otherwise the next fetch meets the error
+		p.err = err
+	}
+	return records[:p.to]
+}

@@ -1,0 +1,170 @@
+package kafka
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// initProducerID gives an idempotent producer its ID. As in Kafka, a producer that has one already gets a new one.
+func (c *conn) initProducerID(_ context.Context, req *kmsg.InitProducerIDRequest) *kmsg.InitProducerIDResponse {
+	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
+	resp.ProducerEpoch = -1
+	if id := req.TransactionalID; id != nil {
+		resp.ErrorCode = kerr.TransactionalIDAuthorizationFailed.Code // no client retries this
+		if *id == "" {
+			resp.ErrorCode = kerr.InvalidRequest.Code
+		}
+		return resp
+	}
+	id, err := c.principal.NewProducerID()
+	if err != nil {
+		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
+		return resp
+	}
+	resp.ProducerID, resp.ProducerEpoch = int64(id), 0
+	return resp
+}
+
+// pendingBatch is one partition of a Produce request.
+type pendingBatch struct {
+	topic  backend.TopicRef
+	result *kmsg.ProduceResponseTopicPartition
+	err    error // why it was not queued
+	queued backend.Queued
+	ack    chan backend.Ack
+}
+
+// produce queues the batches of a request. Every value of acks waits for a majority of the replicas.
+func (c *conn) produce(ctx context.Context, req *kmsg.ProduceRequest) (await func() *kmsg.ProduceResponse) {
+	resp, acks := req.ResponseKind().(*kmsg.ProduceResponse), req.Acks
+	timeout := recordsTimeout(req.TimeoutMillis)
+	if acks == 0 { // the client would not learn of a timeout
+		timeout = max(timeout, defaultRecordsTimeout)
+	}
+	begun := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	batches := c.queueBatches(ctx, req, resp)
+	return func() *kmsg.ProduceResponse {
+		defer cancel()
+		// The wait counts from the request's arrival, or those of pipelined requests would add up.
+		redirect := redirector{c: c, deadline: begun.Add(min(timeout, successorWait))}
+		for i := range batches {
+			b := &batches[i]
+			err := b.await(ctx)
+			if err == nil {
+				continue
+			}
+			r := b.result
+			r.ErrorCode, r.ErrorMessage = produceErrorCode(err), errorMessage(err)
+			r.CurrentLeader.LeaderID, r.CurrentLeader.LeaderEpoch = redirect.leader(b.topic, r.Partition, r.ErrorCode)
+			if acks == 0 { // only this makes the client ask for metadata
+				c.stop(failf(reasonRefused, "a batch with acks=0 failed: %w", err))
+			}
+		}
+		if acks == 0 {
+			return nil
+		}
+		for _, e := range redirect.endpoints {
+			resp.Brokers = append(resp.Brokers, kmsg.ProduceResponseBroker{NodeID: e.id, Host: e.host, Port: e.port})
+		}
+		return resp
+	}
+}
+
+// queueBatches gives resp an entry for each partition of req, and queues the batches that may be appended.
+func (c *conn) queueBatches(ctx context.Context, req *kmsg.ProduceRequest, resp *kmsg.ProduceResponse) (batches []pendingBatch) {
+	var publication *backend.Publication
+	refusal := checkProduce(req)
+	if refusal == nil {
+		publication, refusal = c.principal.Publish(ctx)
+	}
+	for _, t := range req.Topics {
+		var ref backend.TopicRef
+		var writer *backend.TopicWriter
+		err := refusal
+		if err == nil {
+			ref, writer, err = openTopic(c.server, t.Topic, t.TopicID, req.Version >= 13, publication.Topic)
+		}
+		results := make([]kmsg.ProduceResponseTopicPartition, len(t.Partitions))
+		resp.Topics = append(resp.Topics, kmsg.ProduceResponseTopic{Topic: t.Topic, TopicID: t.TopicID, Partitions: results})
+		for i, p := range t.Partitions {
+			results[i].Default()
+			results[i].Partition, results[i].BaseOffset = p.Partition, -1
+			b := pendingBatch{topic: ref, result: &results[i], err: err}
+			if b.err == nil && req.Version < 7 && isZstd(p.Records) {
+				b.err = kerr.UnsupportedCompressionType
+			}
+			if b.err == nil {
+				ack := make(chan backend.Ack, 1)
+				b.ack = ack
+				b.queued, b.err = writer.AppendKafka(ctx, protocol.Partition(p.Partition), p.Records, func(a backend.Ack) { ack <- a })
+			}
+			batches = append(batches, b)
+		}
+	}
+	if refusal == nil {
+		resp.ThrottleMillis = throttleMillis(publication.Pause)
+	}
+	return batches
+}
+
+// checkProduce returns why none of a request's batches may be appended.
+func checkProduce(req *kmsg.ProduceRequest) error {
+	switch {
+	case req.Version < 3: // these versions are advertised only because older releases of librdkafka compress nothing otherwise
+		return kerr.UnsupportedForMessageFormat
+	case req.Acks < -1 || req.Acks > 1:
+		return kerr.InvalidRequiredAcks
+	case req.TransactionID != nil && *req.TransactionID != "":
+		return fmt.Errorf("transactions are not supported: %w", kerr.TransactionalIDAuthorizationFailed)
+	}
+	return nil
+}
+
+// isZstd reports whether a record batch claims to be compressed with zstd.
+func isZstd(batch []byte) bool {
+	const posMagic, posCodec, codecMask, zstd = 16, 22, 7, 4
+	return len(batch) > posCodec && batch[posMagic] == 2 && batch[posCodec]&codecMask == zstd
+}
+
+// await waits for the partition's answer, and fills in the result if the batch is in the log.
+func (b *pendingBatch) await(ctx context.Context) error {
+	if b.err != nil {
+		return b.err
+	}
+	var ack backend.Ack
+	select {
+	case ack = <-b.ack:
+	case <-ctx.Done():
+		select { // the time may have run out while earlier batches were awaited
+		case ack = <-b.ack:
+		default:
+			return protocol.Errorf(protocol.CodeTimeout, "the batch was not committed within the request's timeout, but may still be")
+		}
+	}
+	if ack.Err != nil {
+		return ack.Err
+	}
+	b.result.BaseOffset, b.result.LogStartOffset = int64(ack.Offset), int64(b.queued.Start)
+	if ms := b.queued.LogAppendTime; ms != 0 {
+		b.result.LogAppendTime = ms
+	}
+	return nil
+}
+
+func produceErrorCode(err error) int16 {
+	switch backend.AsError(err).Code {
+	case protocol.CodeInvalidRequest, protocol.CodeUnsupported:
+		return kerr.InvalidRecord.Code
+	case protocol.CodeProducerUnknown: // clients answer UNKNOWN_PRODUCER_ID by starting over, even if an earlier batch only needs a retry
+		return kerr.OutOfOrderSequenceNumber.Code
+	}
+	return errorCode(err)
+}
