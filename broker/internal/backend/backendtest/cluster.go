@@ -119,6 +119,7 @@ type Partition struct {
 	refusal   *protocol.Error // of Append
 	Opened    atomic.Int32    // calls of OpenProducer
 	OpenDelay time.Duration   // of each call
+	Deposed   atomic.Bool     // the partition has another leader, which only a Raft read reveals
 }
 
 func NewPartition(t testing.TB) *Partition {
@@ -211,7 +212,7 @@ func (p *Partition) OpenProducer(ctx context.Context, id protocol.ProducerID, e 
 
 // ReadIndex succeeds while the partition is led here.
 func (p *Partition) ReadIndex(context.Context) error {
-	if _, _, leads := p.Leading(); !leads {
+	if _, _, leads := p.Leading(); !leads || p.Deposed.Load() {
 		return protocol.Errorf(protocol.CodeNotLeader, "lost")
 	}
 	return nil

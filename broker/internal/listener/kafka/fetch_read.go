@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"sync"
@@ -155,11 +156,8 @@ func (p *fetchPartition) read(records []byte, limit int) []byte {
 		p.to = len(records)
 		return p.to-p.from+minBatchBytes <= p.maxBytes && p.to+minBatchBytes <= limit
 	})
-	if damage != nil {
-		err = protocol.Errorf(protocol.CodeCorruptLog, "%v", damage)
-	}
 	if p.to == p.from { // otherwise the next fetch meets the error
-		p.err = err
+		p.err = cmp.Or(err, damage)
 	}
 	return records[:p.to]
 }
