@@ -24,6 +24,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/courier"
 	"github.com/trunkline/trunkline/broker/internal/datadir"
 	"github.com/trunkline/trunkline/broker/internal/intervalstats"
+	"github.com/trunkline/trunkline/broker/internal/listener/kafka"
 	"github.com/trunkline/trunkline/broker/internal/listener/native"
 	"github.com/trunkline/trunkline/broker/internal/liveness"
 	"github.com/trunkline/trunkline/broker/internal/membership"
@@ -91,6 +92,9 @@ type Broker struct {
 	provider   *oidc.Verifier // nil: there is no identity provider
 	quarters   *intervalstats.Recorder
 	adminPort  net.Listener
+	kafkaPort  net.Listener  // nil without kafka.listen
+	kafkaAddr  string        // as advertised
+	kafka      *kafka.Server // nil without kafka.listen
 
 	ctx         context.Context // of background work; ends with Close
 	cancel      context.CancelFunc
@@ -137,7 +141,8 @@ func Open(ctx context.Context, cfg Config) (*Broker, error) {
 	for _, step := range []func(context.Context) error{
 		// What can refuse the start comes before openRaft, which is the first step to change stored data.
 		b.openDir, b.checkDisk, b.loadStorage, b.openCertificates, b.openComparer, b.openNetwork, b.join, b.openLiveness, b.readCredentials,
-		b.bindAdmin, b.replaceDamaged, b.openListener, b.openRaft, b.openMeta, b.openController, b.openBackend, b.openNative, b.openAdmin,
+		b.bindAdmin, b.bindKafka, b.replaceDamaged, b.openListener, b.openRaft, b.openMeta, b.openController, b.openBackend, b.openNative,
+		b.openKafka, b.openAdmin,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, b.Close())
@@ -176,6 +181,7 @@ func (b *Broker) openDir(context.Context) (err error) {
 		Cluster: c.Cluster, Self: c.Broker, Zone: c.Zone, Levels: c.levels, Founders: c.founders(), Join: c.Join,
 		AccessControl: c.Auth.AccessControl, SystemTopics: []string{c.Alarms.Topic, c.Auth.AuditTopic}, DataDir: c.DataDir, Dir: b.dir,
 		Addrs:      func() (listen, raft, admin string) { return b.self.Listen, b.self.Raft, b.self.Admin },
+		KafkaAddr:  b.KafkaAddr,
 		Advertised: func(id protocol.BrokerID) bool { return b.server.Advertises(id) },
 		OnFatal:    b.fail, Log: b.log, Registerer: b.reg,
 	})
@@ -194,7 +200,7 @@ func (b *Broker) background() {
 	b.wg.Go(b.stepDownWhenUnfit)
 	b.wg.Go(b.watchDisk)
 	b.wg.Go(func() { b.cpu.Run(b.ctx, b.log, b.reg) })
-	b.wg.Go(func() { b.certs.WatchRevocations(b.ctx, func() { b.listener.Recheck(); b.net.Recheck() }) })
+	b.wg.Go(func() { b.certs.WatchRevocations(b.ctx, b.recheckCertificates) })
 	b.wg.Go(func() {
 		if err := b.certs.Run(b.ctx); err != nil {
 			b.fail(err)

@@ -67,6 +67,7 @@ type Config struct {
 	Topics TopicsConfig `yaml:"topics"`
 	Moves  MovesConfig  `yaml:"moves"`
 	Alarms AlarmsConfig `yaml:"alarms"`
+	Kafka  KafkaConfig  `yaml:"kafka"`
 
 	// The following fields are for programs that embed a broker, and have no configuration key.
 	//

@@ -41,7 +41,7 @@ func (c Config) Validate() error {
 	}
 	check(protocol.ValidName(c.Cluster), "cluster", "%q is not a valid name (use letters, digits, '.', '_' and '-')", c.Cluster)
 	check(c.Broker > 0, "broker", "must be at least 1")
-	errs = append(errs, c.validateMembers()...)
+	errs = append(append(errs, c.validateMembers()...), c.validateKafka())
 	for _, a := range []struct{ key, addr string }{
 		{"listen", c.Listen}, {"raft_listen", c.RaftListen}, {"admin_listen", c.AdminListen},
 	} {
@@ -166,13 +166,21 @@ func (c *Config) checkOpen() error {
 		return nil
 	}
 	return keyErrorf("auth", "a new cluster that listens on %s would give full access to anyone who can reach it. Set auth.access_control: true to start "+
-		"with access control (docs/security.md), or auth.tokens_file, or tls.client_ca; or auth.anonymous: true if this is intended", c.Listen)
+		"with access control (docs/security.md), or auth.tokens_file, or tls.client_ca; or auth.anonymous: true if this is intended", c.exposedAddr())
 }
 
 // open reports whether clients on other machines may come in without showing anything, unless access control is on. That auth.access_control is set
 // does not say so: it counts for a new cluster alone.
 func (c *Config) open() bool {
-	return c.Auth.TokensFile == "" && c.TLS.ClientCA == "" && !loopback(c.Listen)
+	return c.Auth.TokensFile == "" && c.TLS.ClientCA == "" && !loopback(c.exposedAddr())
+}
+
+// exposedAddr returns an address for clients that other machines can reach, if there is one.
+func (c *Config) exposedAddr() string {
+	if loopback(c.Listen) && c.kafkaExposed() {
+		return c.Kafka.Listen
+	}
+	return c.Listen
 }
 
 // loopback reports whether only clients on this machine reach an address.

@@ -17,7 +17,7 @@ func (b *Broker) openCertificates(context.Context) (err error) {
 	b.certs, err = certs.Open(certs.Config{
 		Self: b.cfg.Broker, Files: pki.Files{CA: absPath(t.CA), Cert: absPath(t.Cert), Key: absPath(t.Key)},
 		ClientCA: absPath(t.ClientCA), CRL: absPath(t.CRL), DevDir: t.DevDir,
-		Addrs: []string{b.self.Listen, b.self.Raft, b.cfg.Listen, b.cfg.RaftListen}, Dir: b.dir,
+		Addrs: []string{b.self.Listen, b.self.Raft, b.cfg.Listen, b.cfg.RaftListen, b.cfg.kafkaAdvertised()}, Dir: b.dir,
 		PeerCertificate: func(ctx context.Context, id protocol.BrokerID) (*x509.Certificate, error) {
 			return b.net.Certificate(ctx, id)
 		},
@@ -29,13 +29,26 @@ func (b *Broker) openCertificates(context.Context) (err error) {
 
 // clientExpiries lists the certificates and credentials of the connected clients.
 func (b *Broker) clientExpiries() (all []pki.Expiry) {
-	for _, cert := range b.listener.Certificates() {
+	shown := b.listener.Certificates()
+	if b.kafka != nil {
+		shown = append(shown, b.kafka.Certificates()...)
+	}
+	for _, cert := range shown {
 		all = append(all, pki.ExpiryOf(pki.RoleClient, cert))
 	}
 	b.backend.Expiring(func(credential string, ends time.Time) {
 		all = append(all, pki.Expiry{Role: pki.RoleCredential, Name: credential, Ends: ends})
 	})
 	return all
+}
+
+// recheckCertificates closes the connections whose certificates are no longer accepted.
+func (b *Broker) recheckCertificates() {
+	b.listener.Recheck()
+	b.net.Recheck()
+	if b.kafka != nil {
+		b.kafka.Recheck()
+	}
 }
 
 // readCredentials reads the token file and sets up the identity provider, if they are configured.
@@ -58,7 +71,11 @@ func (b *Broker) readCredentials(context.Context) (err error) {
 func (b *Broker) warnIfOpen() {
 	if b.openToAll() {
 		b.log.Warn("anyone who can reach this broker has full access: run `trunkline access on` (docs/security.md), or confirm that this is intended with "+
-			"auth.anonymous: true", "listen", b.cfg.Listen)
+			"auth.anonymous: true", "listen", b.cfg.exposedAddr())
+	}
+	if k := b.cfg.Kafka; b.cfg.kafkaExposed() && !k.TLS && !k.AllowPlaintext {
+		b.log.Warn("Kafka clients on other machines send records, and any tokens, in plain text: set kafka.tls: true, or confirm that this is "+
+			"intended with kafka.allow_plaintext: true", "listen", k.Listen)
 	}
 }
 

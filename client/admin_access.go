@@ -14,6 +14,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/textfile"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/scram"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -225,8 +226,8 @@ func (a *Admin) ChangeIdentity(ctx context.Context, name string, change Identity
 	return a.changeIdentity(ctx, "change", req)
 }
 
-// AddToken adds a token to an identity and returns it. The cluster stores only its SHA-256 hash, so the token cannot be
-// retrieved later.
+// AddToken adds a token to an identity and returns it. The cluster stores only its SHA-256 hash and its SCRAM keys, so
+// the token cannot be retrieved later.
 func (a *Admin) AddToken(ctx context.Context, identity string, spec TokenSpec) (string, error) {
 	token := spec.Token
 	if len(token) == 0 {
@@ -238,9 +239,13 @@ func (a *Admin) AddToken(ctx context.Context, identity string, spec TokenSpec) (
 	if err != nil {
 		return "", fmt.Errorf("trunkline: add a token to identity %q: invalid token: %w", identity, err)
 	}
+	keys, err := scram.Keys(identity, token)
+	if err != nil {
+		return "", fmt.Errorf("trunkline: add a token to identity %q: %w", identity, err)
+	}
 	hash := sha256.Sum256(token)
 	_, err = a.changeIdentity(ctx, "add a token to", &wire.ChangeAccess{Identity: identity, Add: []wire.Credential{{
-		Name: spec.Name, Proof: protocol.ProofToken, Hash: hash[:], ExpiresMillis: unixMillis(spec.Expires),
+		Name: spec.Name, Proof: protocol.ProofToken, Hash: hash[:], SCRAM: keys, ExpiresMillis: unixMillis(spec.Expires),
 	}}})
 	if err != nil {
 		return "", err

@@ -41,6 +41,7 @@ type Credential struct {
 	ExpiresMillis uint64 // Unix time; 0 means never
 
 	Issuers []IdentityRef // the tenant identities it depends on; set by the cluster, and omitted if empty
+	SCRAM   []byte        // a token's keys for Kafka clients, from package scram; kept from level 8 on, and omitted if empty
 }
 
 // Rule grants a role to an identity.
@@ -248,8 +249,11 @@ func (m *Credential) fields(c *mpack.Codec) {
 	c.String(&m.Match)
 	mpack.Uint(c, &m.CreatedMillis)
 	mpack.Uint(c, &m.ExpiresMillis)
-	if c.Reading() || len(m.Issuers) > 0 {
+	if c.Reading() || len(m.Issuers) > 0 || len(m.SCRAM) > 0 {
 		mpack.Slice(c, &m.Issuers, unlimited, nested)
+	}
+	if c.Reading() || len(m.SCRAM) > 0 {
+		c.Bytes(&m.SCRAM)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/keyscope"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/scram"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -309,6 +310,9 @@ func (t *Table) changeCredentials(by *Caller, id *wire.Identity, c *wire.ChangeA
 	}
 	for _, add := range c.Add {
 		add = t.issued(by, id.Name, add)
+		if !t.delegation || add.Proof != protocol.ProofToken { // SCRAM keys came with the same level
+			add.SCRAM = nil
+		}
 		if err := t.checkCredential(id.Name, add); err != nil {
 			return nil, err
 		}
@@ -342,6 +346,9 @@ func (t *Table) checkCredential(identity string, c wire.Credential) error {
 	case protocol.ProofToken:
 		if len(c.Hash) != sha256.Size || c.Match != "" {
 			return protocol.Errorf(protocol.CodeInvalidRequest, "a token is kept as its SHA-256, which has %d bytes, not %d", sha256.Size, len(c.Hash))
+		}
+		if len(c.SCRAM) != 0 && len(c.SCRAM) != scram.KeysBytes {
+			return protocol.Errorf(protocol.CodeInvalidRequest, "the SCRAM keys of a token have %d bytes, not %d", scram.KeysBytes, len(c.SCRAM))
 		}
 		if empty := sha256.Sum256(nil); bytes.Equal(c.Hash, empty[:]) {
 			return protocol.Errorf(protocol.CodeInvalidRequest, "the token is empty")

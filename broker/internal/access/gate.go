@@ -71,6 +71,10 @@ type Proof struct {
 	names     []string          // of its certificate
 	relayedAs string            // principal that another broker has found
 	tokenErr  error             // why its token of the identity provider is none
+
+	// scramOf is the identity whose SCRAM keys the client has proved. Whoever added those also chose the hash beside
+	// them, so the proof counts for that identity alone, even if a token elsewhere has the same hash.
+	scramOf string
 }
 
 // HasToken reports whether the client has shown a token, good or not.
@@ -117,13 +121,13 @@ func (g *Gate) Admit(p Proof) (*Caller, error) {
 	now := g.cfg.Now()
 	t := g.cfg.Table().At(now)
 	if unsure && !t.On {
-		return nil, protocol.Errorf(protocol.CodeUnavailable, "the broker does not have the cluster's access rights yet")
+		return nil, errUnsure()
 	}
 	if p.relayedAs != "" {
 		return t.relayed(p.relayedAs)
 	}
 	operators := g.cfg.Operators()
-	if p.hasToken && containsSum(p.token, operators) {
+	if p.hasToken && p.scramOf == "" && containsSum(p.token, operators) {
 		return internalCaller(Operators, "a token of auth.tokens_file"), nil
 	}
 	if p.key != "" && !g.cfg.Verifier.Trusts(p.key) {
@@ -153,6 +157,10 @@ func (g *Gate) Admit(p Proof) (*Caller, error) {
 	return nil, protocol.Errorf(protocol.CodeUnauthorized, "the client must authenticate with a token or a certificate")
 }
 
+func errUnsure() error {
+	return protocol.Errorf(protocol.CodeUnavailable, "the broker does not have the cluster's access rights yet")
+}
+
 // containsSum compares with all sums, so that the time does not tell how near one was.
 func containsSum(sum [sha256.Size]byte, sums [][sha256.Size]byte) bool {
 	ok := 0
@@ -179,7 +187,7 @@ func (t *Table) holdersOf(p Proof, now time.Time) (valid []holder, err error) {
 			return nil, protocol.Errorf(protocol.CodeUnauthorized, "no identity has the claim %s", strings.Join(p.claims, " or "))
 		}
 	case p.hasToken:
-		if h, found := t.tokens[p.token]; found {
+		if h, found := t.tokens[p.token]; found && (p.scramOf == "" || p.scramOf == h.Name) {
 			all = []holder{h}
 		}
 	default:

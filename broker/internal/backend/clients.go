@@ -91,7 +91,7 @@ func (p *Principal) cutOffReason(t *access.Table) (why string) {
 	}
 	rights := t.Rights(name)
 	switch {
-	case name == protocol.Anonymous && p.proof.HasToken():
+	case name == protocol.Anonymous && p.proof.Load().HasToken():
 		return "its token is not valid here"
 	case rights == nil:
 		return "no identity"

@@ -14,6 +14,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/audit"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/scram"
 )
 
 // Conn is a listener's side of a client connection. Its methods must not block, and may be called before
@@ -31,6 +32,7 @@ type Credentials struct {
 	ClientName   string // chosen by the client; shown in the audit and the list of clients
 	Token        []byte
 	Certificates []*x509.Certificate // verified by the listener's TLS handshake
+	SCRAM        *scram.Proof        // replaces the token and certificates; it gets its ServerSignature if the client is admitted
 
 	// Relayed is set if another broker relays the client, whose connection counts there. If that broker has sent the
 	// client's [Principal.Name], RelayedAs holds it and replaces the token and certificates.
@@ -47,12 +49,12 @@ type Principal struct {
 	relayed bool
 	number  uint64 // unique on this broker
 	since   time.Time
-	proof   access.Proof
 	meter   *access.Meter // of the client's account
 	unmeter func()
 
 	keyUsage keyUsage
 
+	proof   atomic.Pointer[access.Proof]
 	who     atomic.Pointer[access.Caller]
 	revoked atomic.Pointer[protocol.Error] // why Disconnect was called
 	checkMu sync.Mutex                     // serialises recheck, or a slow one could restore rights that a later one removed
@@ -76,28 +78,43 @@ func (a *API) Authenticate(ctx context.Context, conn Conn, c Credentials) (*Prin
 		}
 	}
 	p := &Principal{b: b, conn: conn, client: c.ClientName, relayed: c.Relayed, since: time.Now()}
-	if c.Relayed && c.RelayedAs != "" {
-		p.proof = access.Relayed(c.RelayedAs)
-	} else {
-		p.proof = b.gate.Examine(ctx, c.Token, c.Certificates)
+	proof, err := b.examine(ctx, c)
+	if err == nil {
+		p.proof.Store(&proof)
+		err = p.admit()
 	}
-	if err := p.admit(); err != nil {
-		if errors.Is(err, protocol.ErrUnauthorized) && b.cfg.OnWrongToken != nil && !c.Relayed { // a relayed client retries
-			b.cfg.OnWrongToken()
-		}
-		if isRefusal(err) {
-			p.audit("connect", "", err)
-		}
-		return nil, err
+	if err != nil {
+		return nil, p.refuseLogin(err)
 	}
 	b.clients.add(p)
 	p.recheck() // Recheck missed this client if its rights changed between admit and add
 	return p, nil
 }
 
+func (b *Backend) examine(ctx context.Context, c Credentials) (access.Proof, error) {
+	switch {
+	case c.Relayed && c.RelayedAs != "":
+		return access.Relayed(c.RelayedAs), nil
+	case c.SCRAM != nil:
+		return b.gate.ExamineSCRAM(c.SCRAM)
+	}
+	return b.gate.Examine(ctx, c.Token, c.Certificates), nil
+}
+
+// refuseLogin counts and audits a failure to authenticate, and returns it.
+func (p *Principal) refuseLogin(err error) error {
+	if errors.Is(err, protocol.ErrUnauthorized) && p.b.cfg.OnWrongToken != nil && !p.relayed { // a relayed client retries
+		p.b.cfg.OnWrongToken()
+	}
+	if isRefusal(err) {
+		p.audit("connect", "", err)
+	}
+	return err
+}
+
 // admit identifies the client and counts its connection against the quota of its account.
 func (p *Principal) admit() error {
-	who, err := p.b.gate.Admit(p.proof)
+	who, err := p.b.gate.Admit(*p.proof.Load())
 	if err != nil {
 		return err
 	}
@@ -144,7 +161,7 @@ func (p *Principal) recheck() {
 	p.checkMu.Lock()
 	defer p.checkMu.Unlock()
 	before := p.who.Load()
-	who, err := p.b.gate.Admit(p.proof)
+	who, err := p.b.gate.Admit(*p.proof.Load())
 	if err != nil { // the code must be retryable: the client may have another credential by now, and then loses nothing
 		p.revoke("the client must authenticate again: %s", AsError(err).Message)
 		return

@@ -36,7 +36,7 @@ func (p *Principal) listIdentities(r *wire.Access) *wire.AccessList {
 func withoutHashes(id wire.Identity) wire.Identity {
 	id.Credentials = slices.Clone(id.Credentials)
 	for i := range id.Credentials {
-		id.Credentials[i].Hash = nil
+		id.Credentials[i].Hash, id.Credentials[i].SCRAM = nil, nil
 	}
 	return id
 }

@@ -119,12 +119,18 @@ func (m *Manager) load() (err error) {
 	if err != nil {
 		return fmt.Errorf("tls: %w", err)
 	}
-	m.QUIC = m.Source.Public(protocol.ALPN)
-	if m.clients != nil {
-		m.QUIC = m.clients.Require(m.QUIC)
-	}
-	m.QUIC = m.Source.Resumable(m.QUIC)
+	m.QUIC = m.ForClients(protocol.ALPN)
 	return nil
+}
+
+// ForClients returns the TLS configuration of a listener for clients. It follows changed files, and asks for a
+// certificate if there is a client CA.
+func (m *Manager) ForClients(alpn ...string) *tls.Config {
+	c := m.Source.Public(alpn...)
+	if m.clients != nil {
+		c = m.clients.Require(c)
+	}
+	return m.Source.Resumable(c)
 }
 
 // hostsOf lists every name under which a broker with these addresses can be dialled.

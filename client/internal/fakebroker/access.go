@@ -219,7 +219,7 @@ func (c *Cluster) identitiesAfter(r *wire.Access) *wire.AccessList {
 			id := *c.access.identities[name]
 			id.Credentials = slices.Clone(id.Credentials)
 			for i := range id.Credentials {
-				id.Credentials[i].Hash = nil
+				id.Credentials[i].Hash, id.Credentials[i].SCRAM = nil, nil
 			}
 			out.Identities = append(out.Identities, id)
 		}

@@ -12,6 +12,8 @@ func apis() []*api {
 	return []*api{
 		// Connections.
 		login(0, 5, (*conn).apiVersions),
+		login(0, 1, (*conn).saslHandshake),
+		login(0, 2, (*conn).saslAuthenticate),
 
 		// Records.
 		pipelined(0, 13, (*conn).produce),

@@ -3,6 +3,7 @@ package kafka
 import (
 	"bufio"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -30,10 +31,12 @@ type conn struct {
 	inFlight *backend.Budget // of the unanswered requests
 	answered atomic.Int64    // when the writer last finished a request, as the time since opened
 	opened   time.Time
-	fetched  fetched // only the writer uses it
+	fetched  fetched                             // only the writer uses it
+	chain    atomic.Pointer[[]*x509.Certificate] // the client's verified certificates; nil if it has none
 
 	// Only the reader uses the following fields.
 	in         *bufio.Reader
+	sasl       saslState
 	greeted    bool            // a request has been read
 	last       <-chan struct{} // closed once all requests so far are answered
 	lastSerial <-chan struct{} // closed once all requests other than Produce are

@@ -22,8 +22,11 @@ const prefixBytes = 12
 // readRequests reads and dispatches requests, and returns why there are no more.
 func (c *conn) readRequests() error {
 	defer c.recoverPanic()
+	if err := c.handshake(); err != nil {
+		return err
+	}
 	c.in = bufio.NewReaderSize(c.socket, 16<<10)
-	for {
+	for c.sasl.failed == nil {
 		if err := c.awaitRequest(); err != nil {
 			return err
 		}
@@ -33,6 +36,7 @@ func (c *conn) readRequests() error {
 			return err
 		}
 	}
+	return c.sasl.failed
 }
 
 // awaitRequest blocks until the first byte of a request has arrived.
@@ -47,11 +51,11 @@ func (c *conn) awaitRequest() error {
 		switch {
 		case !errors.Is(err, os.ErrDeadlineExceeded):
 			return err
-		case c.principal == nil && c.greeted: // clients open connections ahead of need, and send only ApiVersions
+		case c.principal == nil: // clients open connections before they need them
 			if err := c.loginWithoutSASL(); err != nil {
 				return err
 			}
-		case c.principal == nil, time.Since(c.idleSince()) >= idleTimeout:
+		case time.Since(c.idleSince()) >= idleTimeout:
 			return errors.New("the connection was idle")
 		}
 	}
@@ -78,6 +82,9 @@ func (c *conn) expectBytes() {
 // readRequest reads one request and hands it to the writer.
 func (c *conn) readRequest() error {
 	c.expectBytes()
+	if c.sasl.raw {
+		return c.readRawSASL()
+	}
 	prefix, err := c.in.Peek(prefixBytes)
 	if err != nil {
 		return err
@@ -118,15 +125,12 @@ func (c *conn) readRequest() error {
 	return nil
 }
 
-// tlsHandshakeRecord is the first byte that a TLS client sends. No request is large enough to begin with it.
-const tlsHandshakeRecord = 22
-
 // admit decides whether a request may be read, and authenticates a client that goes ahead without SASL.
 func (c *conn) admit(a *api, size int) error {
-	if c.principal == nil && !a.login {
-		if !c.greeted {
-			c.peekClientID(size)
-		}
+	if !c.greeted {
+		c.peekClientID(size)
+	}
+	if !a.login && (c.principal == nil || c.sasl.exchange != nil) {
 		if err := c.loginWithoutSASL(); err != nil {
 			return err
 		}
@@ -140,9 +144,6 @@ func (c *conn) admit(a *api, size int) error {
 	}
 	if size > limit {
 		return failf(reasonTooLarge, "a %s request of %d bytes exceeds the limit of %d", a.name, size, limit)
-	}
-	if !c.greeted {
-		c.peekClientID(size)
 	}
 	return nil
 }
@@ -241,14 +242,4 @@ func (c *conn) dispatch(r *reply, version int16, body []byte) error {
 func (c *conn) waitFor(answered <-chan struct{}) error {
 	<-answered
 	return context.Cause(c.ctx)
-}
-
-// loginWithoutSASL authenticates the client by its certificate, or as anonymous.
-func (c *conn) loginWithoutSASL() error {
-	p, err := c.server.cfg.Authenticate(c.ctx, c, backend.Credentials{ClientName: c.clientID})
-	if err != nil {
-		return failf(reasonLogin, "the client did not use SASL: %w", err)
-	}
-	c.principal = p
-	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"log/slog"
 	"maps"
@@ -31,6 +32,10 @@ type Config struct {
 
 	// TLS is the configuration for handshakes. If it is nil, the listener speaks plain text.
 	TLS *tls.Config
+	// CheckClient returns an error if a client with this verified chain of certificates must be refused.
+	CheckClient func([]*x509.Certificate) error
+	// OnBadCertificate is called for each client that is refused because of its certificate. It must not block.
+	OnBadCertificate func(from net.Addr, why error)
 
 	MaxConnections   int        // of this listener and OtherConnections together; default 10000
 	OtherConnections func() int // returns how many connections the broker's other listeners have
@@ -47,6 +52,12 @@ func (c Config) withDefaults() Config {
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	if c.Enabled == nil {
 		c.Enabled = func() error { return nil }
+	}
+	if c.CheckClient == nil {
+		c.CheckClient = func([]*x509.Certificate) error { return nil }
+	}
+	if c.OnBadCertificate == nil {
+		c.OnBadCertificate = func(net.Addr, error) {}
 	}
 	if c.OtherConnections == nil {
 		c.OtherConnections = func() int { return 0 }

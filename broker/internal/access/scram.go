@@ -1,0 +1,39 @@
+package access
+
+import (
+	"crypto/sha256"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/scram"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// minSCRAMChecks is how many keys each proof is checked against at least, so that the time of a refusal does not show
+// whether the identity exists.
+const minSCRAMChecks = 8
+
+// ExamineSCRAM finds the token for which a client has shown a SCRAM proof. A wrong proof is an error even while access
+// control is off, because the exchange cannot end without the token's keys.
+func (g *Gate) ExamineSCRAM(shown *scram.Proof) (Proof, error) {
+	var credentials []wire.Credential
+	if r, known := g.cfg.Table().Find(shown.Identity); known {
+		credentials = r.Credentials
+	}
+	var p Proof
+	for i := range max(len(credentials), minSCRAMChecks) {
+		if i >= len(credentials) || len(credentials[i].SCRAM) == 0 || len(credentials[i].Hash) != sha256.Size {
+			decoy := *shown
+			decoy.Verify(make([]byte, scram.KeysBytes))
+		} else if shown.Verify(credentials[i].SCRAM) {
+			p = Proof{hasToken: true, token: [sha256.Size]byte(credentials[i].Hash), scramOf: shown.Identity}
+		}
+	}
+	switch {
+	case p.hasToken:
+		return p, nil
+	case g.cfg.Unsure():
+		return p, errUnsure()
+	}
+	return p, protocol.Errorf(protocol.CodeUnauthorized, "the SCRAM password is not a token of the identity %.64q, or the token was added "+
+		"before the cluster supported SCRAM", shown.Identity)
+}
