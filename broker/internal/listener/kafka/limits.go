@@ -10,6 +10,9 @@ const (
 	maxProduceBytes = 100 << 20
 	// maxRequestBytes bounds all other requests. The largest are the assignments of big groups.
 	maxRequestBytes = 16 << 20
+	// maxElements bounds the elements of all lists of a request together, such as its topics and partitions. One may take
+	// a byte on the wire and a hundred in memory.
+	maxElements = 1 << 17
 )
 
 // At these bounds the reader waits.
