@@ -96,7 +96,7 @@ func (s *State) AppendKeys(store keyindex.Store, b []byte, h *batch.Header, lead
 	// full partition would evict the producers that are in use.
 	var p *producer
 	var r Result
-	if s.producers.byID[h.Producer] != nil || h.BaseSequence != 0 && !hasKafkaSequence(h) || h.Sparse {
+	if s.producers.byID[h.Producer] != nil || h.BaseSequence != 0 && !h.HasKafkaSequence() || h.Sparse {
 		if p, r, _ = s.admit(h); p == nil {
 			return r, false, nil
 		}

@@ -159,7 +159,7 @@ func (r Result) Err(o Op) *protocol.Error {
 	id, seq := h.Producer, h.BaseSequence
 	switch r.Code {
 	case protocol.CodeOutOfSequence:
-		if r.A == 0 && !hasKafkaSequence(&h) { // it was opened again after it was forgotten: what it sent before may be in the log
+		if r.A == 0 && !h.HasKafkaSequence() { // it was opened again after it was forgotten: what it sent before may be in the log
 			return protocol.Errorf(protocol.CodeProducerUnknown, "the partition has forgotten producer %v, which sent sequence %d", id, seq)
 		}
 		return protocol.Errorf(r.Code, "producer %v sent sequence %d, the partition expects %d", id, seq, r.A)

@@ -99,7 +99,7 @@ func (s *State) admit(h *batch.Header) (*producer, Result, bool) {
 	if h.Sparse {
 		return nil, Result{Code: protocol.CodeUnsupported}, false
 	}
-	if hasKafkaSequence(h) {
+	if h.HasKafkaSequence() {
 		return s.admitKafka(h)
 	}
 	p := s.producers.byID[h.Producer]

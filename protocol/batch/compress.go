@@ -18,7 +18,7 @@ const zstdWindow = 1 << 20
 // run on the caller's goroutine and own none, so the pools may drop them without closing.
 var (
 	zstdEncoders = sync.Pool{New: func() any { return newZstdEncoder() }}
-	zstdDecoders = sync.Pool{New: func() any { return newZstdDecoder() }}
+	zstdDecoders = sync.Pool{New: func() any { return newZstdDecoder(true) }}
 )
 
 // scratches are memory to pack into, which takes more room than is used in the end.
@@ -37,12 +37,13 @@ func newZstdEncoder() *zstd.Encoder {
 	return w
 }
 
-func newZstdDecoder() *zstd.Decoder {
+// newZstdDecoder returns a decoder. With withinCap it never writes beyond the capacity of the buffer that it is given.
+func newZstdDecoder(withinCap bool) *zstd.Decoder {
 	r, err := zstd.NewReader(nil,
 		zstd.WithDecoderConcurrency(1),
 		zstd.WithDecoderMaxMemory(protocol.MaxBatchBytesLimit),
 		zstd.WithDecoderMaxWindow(protocol.MaxBatchBytesLimit),
-		zstd.WithDecodeAllCapLimit(true)) // never more than the claimed size, which was checked
+		zstd.WithDecodeAllCapLimit(withinCap))
 	if err != nil {
 		panic(fmt.Sprintf("batch: zstd refuses constant options: %v", err))
 	}

@@ -45,14 +45,20 @@ const (
 	kafkaStart = HeaderSize + sizePrefix
 )
 
+// KafkaSequences is the number at which Kafka's sequences wrap around to 0.
+const KafkaSequences protocol.Sequence = 1 << 31
+
+// HasKafkaSequence reports whether a Kafka client numbered the batch, so that its sequence restarts at 0 with each
+// producer epoch, and wraps around. If the client has no producer ID, the broker numbers its batches under a named
+// producer, by the native rules.
+func (h *Header) HasKafkaSequence() bool { return h.Kafka && !h.Producer.Named() }
+
 // KafkaOptions controls how [FromKafka] checks and wraps a batch.
 type KafkaOptions struct {
 	// MaxRecordBytes limits the key, value and headers of one record together. Zero means no limit.
 	MaxRecordBytes int
 	// LogAppendTime, unless it is zero, becomes the timestamp of every record. It is in Unix milliseconds.
 	LogAppendTime int64
-	// Buffer is used for the decompressed records as far as its capacity goes. If it is nil, a pooled one is used.
-	Buffer []byte
 }
 
 // FromKafka checks one Kafka record batch completely, and appends it to dst behind our header. The header has Kafka's
@@ -83,7 +89,7 @@ func FromKafka(dst, kafkaBatch []byte, opts KafkaOptions) ([]byte, error) {
 	}
 	if opts.LogAppendTime != 0 || int64(be.Uint64(k[kafkaPosMaxTime:])) != h.MaxTimestamp {
 		be.PutUint64(k[kafkaPosMaxTime:], uint64(h.MaxTimestamp))
-		be.PutUint32(k[kafkaPosCRC:], kafkaChecksum(k))
+		sealKafka(k)
 	}
 	writeHeader(dst[start:], &h)
 	return dst, nil
@@ -161,11 +167,8 @@ func checkKafkaHeader(k []byte, logAppendTime bool) (Header, error) {
 func checkKafkaPayload(h *Header, k []byte, opts *KafkaOptions) (size int, err error) {
 	records := k[kafkaHeaderSize:]
 	if codec := kafkaAttributes(k) & kafkaCodecMask; codec != codecNone {
-		buf := &opts.Buffer
-		if *buf == nil {
-			buf = recordBuffers.Get().(*[]byte)
-			defer recordBuffers.Put(buf)
-		}
+		buf := recordBuffers.Get().(*[]byte)
+		defer recordBuffers.Put(buf)
 		switch records, err = decompress(*buf, codec, records, protocol.MaxBatchBytesLimit); {
 		case errors.Is(err, errOverLimit):
 			return 0, tooLarge("the batch decompresses to more than %d bytes", protocol.MaxBatchBytesLimit)

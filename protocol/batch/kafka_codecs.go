@@ -30,6 +30,8 @@ const (
 	xerialHeaderSize = len(xerialMagic) + 8
 	// maxSnappyRatio bounds how much a snappy block expands: at best, three bytes stand for 64.
 	maxSnappyRatio = 22
+	// maxZstdRatio does the same for zstd, where four bytes can stand for a block of 128 KiB.
+	maxZstdRatio = 32 << 10
 	// lz4Magic begins an LZ4 frame. Kafka's consumers cannot read the legacy format, which the library also accepts.
 	lz4Magic = "\x04\x22\x4d\x18"
 	// minGrowth is the least by which a buffer grows when the decompressed size is not known.
@@ -137,23 +139,31 @@ func appendSnappyBlock(buf, block []byte, limit int) ([]byte, error) {
 	return buf, err
 }
 
-// decompressZstd starts again with a larger buffer if the records do not fit, because the size in a frame's header is
-// optional and cannot be trusted. Buffers are reused, so that is rare.
+// growingZstdDecoders grow their output up to the size of the largest batch, because a frame need not state its size.
+var growingZstdDecoders = sync.Pool{New: func() any { return newZstdDecoder(false) }}
+
 func decompressZstd(buf, src []byte, limit int) ([]byte, error) {
-	r := zstdDecoders.Get().(*zstd.Decoder)
-	defer zstdDecoders.Put(r)
-	src = limitWindow(src)
-	for {
-		room := min(cap(buf), limit)
-		out, err := r.DecodeAll(src, buf[:0:room])
-		switch {
-		case err == nil && len(out) <= room:
-			return buf[:copy(buf[:room], out)], nil // out is usually buf itself, and then nothing is copied
-		case err != nil && !errors.Is(err, zstd.ErrDecoderSizeExceeded):
-			return nil, err
-		case room == limit:
-			return nil, errOverLimit
-		}
-		buf = make([]byte, 0, min(max(4*room, 4*len(src), minGrowth), limit))
+	var h zstd.Header
+	if h.Decode(src) == nil && h.FrameContentSize/maxZstdRatio > uint64(len(src)) { // the decoder would allocate that size
+		return nil, zstd.ErrFrameSizeMismatch
 	}
+	r := growingZstdDecoders.Get().(*zstd.Decoder)
+	defer growingZstdDecoders.Put(r)
+	out, err := r.DecodeAll(limitWindow(src), buf)
+	if errors.Is(err, zstd.ErrDecoderSizeExceeded) || len(out) > limit {
+		return nil, errOverLimit
+	}
+	return out, err
+}
+
+var gzipEncoders = sync.Pool{New: func() any { return gzip.NewWriter(nil) }}
+
+func appendGzip(dst, src []byte) []byte {
+	w := gzipEncoders.Get().(*gzip.Writer)
+	defer gzipEncoders.Put(w)
+	out := bytes.NewBuffer(dst)
+	w.Reset(out)
+	_, _ = w.Write(src) // a bytes.Buffer never fails
+	_ = w.Close()
+	return out.Bytes()
 }

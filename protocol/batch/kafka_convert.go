@@ -88,6 +88,42 @@ func AppendKafka(dst, b []byte) ([]byte, error) {
 	return w.finish(h.Next()), nil
 }
 
+// ReplaceKafkaRecords returns a batch in the Kafka format with the records of the version 1 batch native, and with the
+// producer, sequence and timestamp type of b, which is in the Kafka format. If b is compressed, the result is too, with
+// gzip, which every Kafka client can read.
+func ReplaceKafkaRecords(b, native []byte) ([]byte, error) {
+	h, err := ParseHeader(b)
+	if err != nil {
+		return nil, err
+	}
+	k, err := AppendKafka(nil, native)
+	if err != nil {
+		return nil, err
+	}
+	original, be := b[kafkaStart:], binary.BigEndian
+	if kafkaAttributes(original)&kafkaCodecMask != codecNone {
+		k = appendGzip(k[:kafkaHeaderSize:kafkaHeaderSize], k[kafkaHeaderSize:])
+		be.PutUint16(k[kafkaPosAttributes:], codecGzip)
+	}
+	copy(k[kafkaPosProducer:kafkaPosCount], original[kafkaPosProducer:])
+	sealKafka(k)
+	var opts KafkaOptions
+	if kafkaAttributes(original)&kafkaLogAppendTime != 0 {
+		opts.LogAppendTime = h.MaxTimestamp
+	}
+	out, err := FromKafka(nil, k, opts)
+	if err == nil {
+		SetProducer(out, h.Producer, h.ProducerEpoch, h.BaseSequence)
+	}
+	return out, err
+}
+
+// sealKafka writes the length and the CRC of a Kafka batch.
+func sealKafka(k []byte) {
+	binary.BigEndian.PutUint32(k[kafkaPosLength:], uint32(len(k)-kafkaPosLeaderEpoch))
+	binary.BigEndian.PutUint32(k[kafkaPosCRC:], kafkaChecksum(k))
+}
+
 // stampKafka sets the two fields of a Kafka batch that its broker assigns. They lie outside the CRC.
 func stampKafka(k []byte, base protocol.Offset, epoch protocol.Epoch) {
 	leaderEpoch := int32(kafkaNone)
@@ -151,7 +187,6 @@ func (w *kafkaWriter) finish(next protocol.Offset) []byte {
 func (w *kafkaWriter) close(next protocol.Offset) {
 	be, k := binary.BigEndian, w.buf[w.start:]
 	stampKafka(k, w.base, w.epoch)
-	be.PutUint32(k[kafkaPosLength:], uint32(len(k)-kafkaPosLeaderEpoch))
 	k[kafkaPosMagic] = kafkaMagic
 	be.PutUint32(k[kafkaPosLastDelta:], uint32(next-w.base-1))
 	be.PutUint64(k[kafkaPosBaseTime:], uint64(w.baseTime))
@@ -160,5 +195,5 @@ func (w *kafkaWriter) close(next protocol.Offset) {
 		k[i] = 0xff // the producer, its epoch and the sequence are all kafkaNone
 	}
 	be.PutUint32(k[kafkaPosCount:], w.count)
-	be.PutUint32(k[kafkaPosCRC:], kafkaChecksum(k))
+	sealKafka(k)
 }
