@@ -46,7 +46,7 @@ type Result struct {
 type batches = iter.Seq2[batch.Header, []byte]
 
 // Read passes add every intact batch once, by rising offset. It can be called once, and fails only if add does. The batches
-// that come from a key index are sparse.
+// that come from a key index are sparse, and those of Kafka producers are converted to version 1.
 func (r *Replica) Read(add func(*batch.Header, []byte) error) (Result, error) {
 	var res Result
 	st := r.checkpoint
@@ -84,10 +84,19 @@ func (r *Replica) Read(add func(*batch.Header, []byte) error) (Result, error) {
 		if h.Next() <= res.Start {
 			continue
 		}
+		res.End = max(res.End, h.Next())
+		if h.Kafka {
+			native, err := batch.AppendNative(nil, b)
+			if err != nil {
+				r.warn(fmt.Errorf("the batch at offset %d is not readable: %w", h.BaseOffset, err))
+				continue
+			}
+			h, _ = batch.ParseHeader(native) // it was just built
+			b = native
+		}
 		if err := add(&h, b); err != nil {
 			return res, err
 		}
-		res.End = max(res.End, h.Next())
 	}
 	res.Compacted = compacted || st != nil && st.Keys.Compacted
 	if st != nil {

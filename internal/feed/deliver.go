@@ -31,16 +31,23 @@ func (c *Consumer) deliver(sink Sink, d delivery) error {
 	}
 	buf := sink.BatchBuffer()
 	first := len(buf)
-	buf, err := c.p.Read(from, int(min(d.credit, int64(c.m.cfg.ChunkBytes))), buf)
+	limit := int(min(d.credit, int64(c.m.cfg.ChunkBytes)))
+	buf, err := c.p.Read(from, limit, buf)
 	if err != nil {
 		return c.readFailed(from, err)
 	}
 	if c.keys != nil && from < c.p.TailStart() {
 		return nil // compaction overtook the read, and the selection must check for expired tombstones
 	}
-	upTo, size, err := checkBatches(buf[first:], from, d.until)
+	upTo, size, kafka, err := checkBatches(buf[first:], from, d.until)
 	if err != nil {
 		return err
+	}
+	if kafka {
+		if buf, upTo, err = convertToNative(buf[:first+size], first, limit); err != nil {
+			return protocol.Errorf(protocol.CodeCorruptLog, "a batch from offset %d of the log on: %v", from, err)
+		}
+		size = len(buf) - first
 	}
 	if !c.advance(d, upTo, size) {
 		return nil // the activation ended during the read, so these records belong to another consumer
@@ -48,6 +55,33 @@ func (c *Consumer) deliver(sink Sink, d delivery) error {
 	sink.Deliver(wire.DeliverHeader{Activation: d.activation, Next: upTo}, buf[:first+size])
 	c.m.metrics.delivered(size, uint64(upTo-from))
 	return nil
+}
+
+// convertToNative replaces the batches in buf[first:] by their native forms, and returns the offset after the last one.
+// Conversion can make a batch much larger, so it leaves out those after the one that reaches limit, and any that would
+// not fit in the frame. The first batch always fits.
+func convertToNative(buf []byte, first, limit int) (_ []byte, next protocol.Offset, _ error) {
+	stored := readBuffers.Get().(*[]byte)
+	defer readBuffers.Put(stored)
+	rest := append((*stored)[:0], buf[first:]...)
+	if cap(rest) <= runBytes {
+		*stored = rest
+	}
+	for buf = buf[:first]; len(rest) > 0 && len(buf)-first < limit; {
+		h, err := batch.ParseHeader(rest)
+		if err != nil {
+			return nil, 0, err
+		}
+		end := len(buf)
+		if buf, err = batch.AppendNative(buf, rest[:h.Length]); err != nil {
+			return nil, 0, err
+		}
+		if len(buf)-first > protocol.MaxDeliverBytes {
+			return buf[:end], next, nil
+		}
+		next, rest = h.Next(), rest[h.Length:]
+	}
+	return buf, next, nil
 }
 
 // reportGap moves the position to the start of the log if the activation still holds, and reports whether it does.
@@ -88,26 +122,26 @@ func readError(from protocol.Offset, err error) *protocol.Error {
 }
 
 // checkBatches walks the headers of whole batches up to the first that begins at until, and returns the offset
-// after the last one and the bytes they take. The first must hold from, and each must begin where the one
-// before ended: what is delivered has no holes.
-func checkBatches(b []byte, from, until protocol.Offset) (protocol.Offset, int, error) {
-	at, size := from, 0
+// after the last one, the bytes they take, and whether any is in the Kafka format. The first must hold from, and each
+// must begin where the one before ended: what is delivered has no holes.
+func checkBatches(b []byte, from, until protocol.Offset) (at protocol.Offset, size int, kafka bool, _ error) {
+	at = from
 	for size < len(b) {
 		h, err := batch.ParseHeader(b[size:])
 		if err != nil || int64(h.Length) > int64(len(b)-size) {
-			return 0, 0, protocol.Errorf(protocol.CodeCorruptLog, "batch at offset %d of the log: %v", at, err)
+			return 0, 0, false, protocol.Errorf(protocol.CodeCorruptLog, "batch at offset %d of the log: %v", at, err)
 		}
 		if h.BaseOffset > at || h.Next() <= at || size > 0 && h.BaseOffset != at {
-			return 0, 0, protocol.Errorf(protocol.CodeCorruptLog, "the log returned records [%d, %d) for offset %d",
+			return 0, 0, false, protocol.Errorf(protocol.CodeCorruptLog, "the log returned records [%d, %d) for offset %d",
 				h.BaseOffset, h.Next(), at)
 		}
 		if h.BaseOffset >= until {
 			break
 		}
-		at, size = h.Next(), size+int(h.Length)
+		at, size, kafka = h.Next(), size+int(h.Length), kafka || h.Kafka
 	}
 	if size == 0 {
-		return 0, 0, protocol.Errorf(protocol.CodeInternal, "the log returned nothing at offset %d", from)
+		return 0, 0, false, protocol.Errorf(protocol.CodeInternal, "the log returned nothing at offset %d", from)
 	}
-	return at, size, nil
+	return at, size, kafka, nil
 }

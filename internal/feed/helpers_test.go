@@ -145,6 +145,7 @@ func (p *peer) deliver(body []byte) {
 		require.NoError(p.t, err)
 		bh, err := batch.Check(b, protocol.MaxBatchBytesLimit)
 		require.NoError(p.t, err)
+		require.False(p.t, bh.Kafka, "a native client cannot read this")
 		require.LessOrEqual(p.t, bh.BaseOffset, p.next, "a hole")
 		require.Greater(p.t, bh.Next(), p.next, "again")
 		p.next = bh.Next()

@@ -156,7 +156,7 @@ func (c *runCache) load(o, until protocol.Offset) (*run, error) {
 	if cap(raw) <= runBytes {
 		*buf = raw
 	}
-	_, size, err := checkBatches(raw, o, until)
+	_, size, _, err := checkBatches(raw, o, until)
 	if err != nil {
 		return nil, err
 	}

@@ -59,9 +59,10 @@ func (d *delivery) writeTo(sink Sink, w *Worker) error {
 	return nil
 }
 
-// subset returns a batch of the records at offsets. It builds a new one unless these are all the records.
+// subset returns a batch of the records at offsets. It builds a new one unless these are all the records of a
+// native batch.
 func (p *decodedBatch) subset(offsets []protocol.Offset, b *batch.Builder) ([]byte, error) {
-	if len(offsets) == len(p.records) {
+	if len(offsets) == len(p.records) && !p.header.Kafka {
 		return p.raw, nil
 	}
 	b.Reset()

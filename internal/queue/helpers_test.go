@@ -188,6 +188,7 @@ func (w *worker) decode(b []byte) {
 			require.NoError(w.t, m.Decode(body))
 			it, err := batch.Records(m.Batch, batch.ReadOptions{})
 			require.NoError(w.t, err)
+			require.False(w.t, it.Header().Kafka, "a worker cannot read this")
 			for i, o := range m.Offsets {
 				r, ok := it.Next()
 				require.True(w.t, ok)

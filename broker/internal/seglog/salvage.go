@@ -29,12 +29,39 @@ type Salvage struct {
 	unplaced  []unplacedBatch // of the segment that was read last
 	last      batch.Header    // the newest batch that was found
 	next      protocol.Offset
-	sequences map[protocol.ProducerID]protocol.Sequence // the next one of each producer
+	sequences map[protocol.ProducerID]nextSequence
+}
+
+// nextSequence is where a producer continues.
+type nextSequence struct {
+	epoch    protocol.ProducerEpoch
+	sequence protocol.Sequence
+}
+
+func sequenceAfter(h *batch.Header) nextSequence {
+	if h.HasKafkaSequence() {
+		return nextSequence{h.ProducerEpoch, h.NextSequence() % batch.KafkaSequences}
+	}
+	return nextSequence{h.ProducerEpoch, h.NextSequence()}
+}
+
+// compare returns 0 if the batch is the producer's next one, -1 if it is an earlier one, and 1 if it follows a gap.
+func (n nextSequence) compare(h *batch.Header) int {
+	switch {
+	case !h.HasKafkaSequence():
+	case h.ProducerEpoch < n.epoch:
+		return -1
+	case h.ProducerEpoch > n.epoch:
+		n.sequence = 0
+	case n != nextSequence{}: // the sign of the distance decides, because the numbers wrap at 2^31
+		return cmp.Compare(int32(h.BaseSequence-n.sequence)<<1, 0)
+	}
+	return cmp.Compare(h.BaseSequence, n.sequence)
 }
 
 // NewSalvage lists the log in dir. warn is told of each file that exists but cannot be read in full.
 func NewSalvage(fsys storefs.FS, dir string, warn func(error)) *Salvage {
-	s := &Salvage{fs: fsys, dir: dir, warn: warn, links: map[protocol.Offset]uint32{}, sequences: map[protocol.ProducerID]protocol.Sequence{}}
+	s := &Salvage{fs: fsys, dir: dir, warn: warn, links: map[protocol.Offset]uint32{}, sequences: map[protocol.ProducerID]nextSequence{}}
 	entries, err := fsys.ReadDir(dir)
 	if err != nil {
 		warn(err)
@@ -106,7 +133,7 @@ func (s *Salvage) segment(base, end, limit protocol.Offset, yield func(batch.Hea
 }
 
 func (s *Salvage) note(h *batch.Header) {
-	s.last, s.next, s.sequences[h.Producer] = *h, h.Next(), h.NextSequence()
+	s.last, s.next, s.sequences[h.Producer] = *h, h.Next(), sequenceAfter(h)
 }
 
 // findBatch returns the first intact batch from pos on whose header is wanted, or len(data) and false.
@@ -174,18 +201,19 @@ func (s *Salvage) assemble(base protocol.Offset) (data []byte, unplaced []unplac
 // continuation returns the unplaced batches that continue the log until the offset end, where they end, and their size. Linked files also
 // hold batches that were repeated or refused, so a batch counts only at its producer's next sequence, as in the state machine.
 func (s *Salvage) continuation(end protocol.Offset) (run []unplacedBatch, next protocol.Offset, bytes int) {
-	sequences := map[protocol.ProducerID]protocol.Sequence{}
+	sequences := map[protocol.ProducerID]nextSequence{}
 	next = s.next
 	for i := 0; i < len(s.unplaced) && next < end; i++ {
 		b := s.unplaced[i]
 		want := cmp.Or(sequences[b.header.Producer], s.sequences[b.header.Producer])
-		if b.header.BaseSequence < want || b.shared && want == 0 {
+		order := want.compare(&b.header)
+		if order < 0 || b.shared && want == (nextSequence{}) {
 			continue
 		}
-		if b.header.BaseSequence > want {
+		if order > 0 {
 			break
 		}
-		sequences[b.header.Producer] = b.header.NextSequence()
+		sequences[b.header.Producer] = sequenceAfter(&b.header)
 		run, next, bytes = append(run, b), next+protocol.Offset(b.header.Count), bytes+len(b.bytes)
 	}
 	return run, next, bytes

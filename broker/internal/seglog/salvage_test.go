@@ -98,6 +98,17 @@ func TestSalvageDoesNotGuessOffsets(t *testing.T) {
 	require.Equal(t, []int{0, 1, 2, 3}, salvaged(t, fsys, all, 8))
 }
 
+func TestSalvageFollowsKafkaSequences(t *testing.T) {
+	at := func(epoch protocol.ProducerEpoch, sequence protocol.Sequence) *batch.Header {
+		return &batch.Header{Kafka: true, Producer: 1, ProducerEpoch: epoch, BaseSequence: sequence, Count: 5}
+	}
+	const last = batch.KafkaSequences - 2
+	next := sequenceAfter(at(1, last))
+	for h, want := range map[*batch.Header]int{at(1, 3): 0, at(2, 0): 0, at(1, last): -1, at(0, 3): -1, at(1, 8): 1, at(2, 3): 1} {
+		require.Equal(t, want, next.compare(h), "%+v", h)
+	}
+}
+
 // TestSalvageFindsLinksBehindTheLastSync: a killed broker has written neither the refs of its newest links nor the hole that they leave.
 func TestSalvageFindsLinksBehindTheLastSync(t *testing.T) {
 	fsys := newDir(t)
