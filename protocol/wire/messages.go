@@ -66,7 +66,7 @@ type TopicConfig struct {
 
 	// Partitioner says how producers map keys to partitions. It is set when the topic is created, and cannot be changed.
 	Partitioner protocol.Partitioner
-	// LogAppendTime replaces the timestamps of records from Kafka producers with the time at which they are appended.
+	// LogAppendTime replaces the timestamps of published records with the time at which they reach the leader.
 	LogAppendTime bool
 	// MaxKafkaBatchBytes bounds a batch from a Kafka producer as it is sent, which is Kafka's max.message.bytes. The
 	// broker's own limits apply in any case, and 0 adds none.

@@ -10,12 +10,14 @@ func (b *Backend) AuthorizeWrite(w queue.PublishRequest) (queue.Quota, error) {
 	return b.authorizeWrite(w)
 }
 
+func (b *CheckedBatch) Bytes() []byte { return b.data }
+
 func VetBatch(who *access.Caller, b []byte) ([]byte, error) {
 	it, err := batch.Records(b, batch.ReadOptions{})
 	if err != nil {
 		return nil, err
 	}
-	return (&headerVetter{who: who}).batch(it, b, 1<<20)
+	return (&headerVetter{who: who}).batch(it, b, 1<<20, 0)
 }
 
 func VetHeaders(who *access.Caller, all []batch.HeaderField) (_ []batch.HeaderField, refusedReceipts int) {

@@ -111,8 +111,11 @@ func (pr *Producer) Check(b []byte) (CheckedBatch, error) {
 	if err != nil {
 		return CheckedBatch{}, err
 	}
-	if h.Sparse || h.Kafka {
-		return CheckedBatch{}, protocol.Errorf(protocol.CodeUnsupported, "a batch of version 2 cannot be published: only brokers build them")
+	if h.Sparse {
+		return CheckedBatch{}, protocol.Errorf(protocol.CodeUnsupported, "a sparse batch cannot be published: only brokers build them")
+	}
+	if h.Kafka {
+		return CheckedBatch{}, protocol.Errorf(protocol.CodeUnsupported, "a batch in the Kafka format can be published only through the Kafka listener")
 	}
 	// The largest record is at least as long as the mean. This test needs no decompression, and is exact for one record.
 	if n := h.Unpacked(b) / uint64(h.Count); n > uint64(cfg.MaxRecordBytes)+recordOverhead {

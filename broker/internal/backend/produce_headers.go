@@ -32,9 +32,9 @@ func mayAskForReply(r *access.Rights, h batch.HeaderField, all []batch.HeaderFie
 
 // vetHeaders returns the batch with the headers renamed that the client may not set, and with its identity on the records that ask for a
 // receipt. Refusing the batch instead would fail its other records, and end a named producer that only passes on what it has received.
-func (p *Principal) vetHeaders(who *access.Caller, tp protocol.TopicPartition, it *batch.Iterator, b []byte) ([]byte, error) {
+func (p *Principal) vetHeaders(who *access.Caller, tp protocol.TopicPartition, it *batch.Iterator, b []byte, timestamp int64) ([]byte, error) {
 	v := headerVetter{who: who}
-	b, err := v.batch(it, b, p.b.cfg.MaxBatchBytes)
+	b, err := v.batch(it, b, p.b.cfg.MaxBatchBytes, timestamp)
 	if h := v.refused; h.Key != "" {
 		p.audit("publish", h.Key, protocol.Errorf(protocol.CodeForbidden, "the header is ignored: the client lacks the right on the topic %.255q, or the record has too many headers", h.Value))
 	}
@@ -54,29 +54,12 @@ type headerVetter struct {
 	receiptTo string // the topic of the last one
 }
 
-// batch returns b itself if no record has to change. The iterator is at the first record of b.
-func (v *headerVetter) batch(it *batch.Iterator, b []byte, maxBytes int) (_ []byte, err error) {
-	if !it.Contains(attr.Prefix) {
+// batch is [rewriteRecords], but does not decode the records if none of them can need a change.
+func (v *headerVetter) batch(it *batch.Iterator, b []byte, maxBytes int, timestamp int64) ([]byte, error) {
+	if timestamp == 0 && !it.Contains(attr.Prefix) {
 		return b, nil
 	}
-	h := it.Header()
-	out := batch.NewBuilder(h.Compression)
-	for r, ok := it.Next(); ok; r, ok = it.Next() {
-		r.Headers = v.headers(r.Headers)
-		if err := out.Add(r); err != nil {
-			return nil, err
-		}
-	}
-	if it.Err() != nil || !v.changed {
-		return b, it.Err()
-	}
-	if out.Size() > maxBytes { // the added headers compress well
-		out.Pack(batch.Zstd)
-	}
-	if b, err = out.Build(nil, h.Producer, h.ProducerEpoch, h.BaseSequence); err == nil {
-		_, err = batch.Check(b, maxBytes)
-	}
-	return b, err
+	return rewriteRecords(it, b, maxBytes, timestamp, v)
 }
 
 // refuse renames a header, so that neither brokers nor consumers act on it.

@@ -1,9 +1,11 @@
 package backend
 
 import (
+	"cmp"
 	"runtime"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/trunkline/trunkline/internal/keyindex"
 	"github.com/trunkline/trunkline/internal/keyscope"
@@ -22,14 +24,15 @@ var inspectBuffers = sync.Pool{New: func() any { return new([]byte) }}
 func (pr *Producer) inspect(h *batch.Header, b []byte) ([]byte, error) {
 	who := pr.p.who.Load()
 	vetsHeaders := !who.Rights.All() && pr.p.b.tables.Table().Strict
-	if !pr.compacted && !vetsHeaders && pr.limit == nil {
+	setsTime := !h.Kafka && pr.usesLogAppendTime() // batch.FromKafka has done it for a Kafka batch
+	if !pr.compacted && !vetsHeaders && pr.limit == nil && !setsTime {
 		return b, nil
 	}
 	inspectSlots <- struct{}{}
 	defer func() { <-inspectSlots }()
 	buf := inspectBuffers.Get().(*[]byte)
 	defer inspectBuffers.Put(buf)
-	if h.Compression != batch.None {
+	if h.Compression != batch.None || h.Kafka {
 		*buf = slices.Grow(*buf, int(min(h.Unpacked(b), protocol.MaxBatchBytesLimit)))
 	}
 	it, err := batch.Records(b, batch.ReadOptions{Checked: true, Buffer: *buf})
@@ -44,11 +47,54 @@ func (pr *Producer) inspect(h *batch.Header, b []byte) ([]byte, error) {
 			return nil, err
 		}
 	}
-	if !vetsHeaders {
-		return b, nil
-	}
 	it.Rewind()
-	return pr.p.vetHeaders(who, pr.tp, it, b)
+	var now int64
+	if setsTime {
+		now = time.Now().UnixMilli()
+	}
+	switch {
+	case vetsHeaders:
+		return pr.p.vetHeaders(who, pr.tp, it, b, now)
+	case setsTime:
+		return rewriteRecords(it, b, pr.p.b.cfg.MaxBatchBytes, now, nil)
+	}
+	return b, nil
+}
+
+// usesLogAppendTime reports whether the broker sets the timestamps of the producer's records. The setting can change
+// while a stream is open. Records that brokers pass on, such as dead letters, keep their timestamps.
+func (pr *Producer) usesLogAppendTime() bool {
+	return pr.p.b.topic(pr.tp.Topic).Config.LogAppendTime && !pr.id.Internal()
+}
+
+// rewriteRecords builds the batch b again from its iterator, which is at the first record. A timestamp other than 0
+// replaces those of all records, and vetter, unless it is nil, changes their headers. If nothing changes, it returns b.
+func rewriteRecords(it *batch.Iterator, b []byte, maxBytes int, timestamp int64, vetter *headerVetter) (_ []byte, err error) {
+	h := it.Header()
+	out := batch.NewBuilder(h.Compression)
+	for r, ok := it.Next(); ok; r, ok = it.Next() {
+		r.Timestamp = cmp.Or(timestamp, r.Timestamp)
+		if vetter != nil {
+			r.Headers = vetter.headers(r.Headers)
+		}
+		if err := out.Add(r); err != nil {
+			return nil, err
+		}
+	}
+	if it.Err() != nil || timestamp == 0 && !vetter.changed {
+		return b, it.Err()
+	}
+	if out.Size() > maxBytes && !h.Kafka { // what was added compresses well
+		out.Pack(batch.Zstd)
+	}
+	rewritten, err := out.Build(nil, h.Producer, h.ProducerEpoch, h.BaseSequence)
+	if err == nil && h.Kafka { // the format decides by which rules the partition judges the sequence
+		rewritten, err = batch.ReplaceKafkaRecords(b, rewritten)
+	}
+	if err == nil {
+		_, err = batch.Check(rewritten, maxBytes)
+	}
+	return rewritten, err
 }
 
 // checkRecords refuses a batch if the client may not publish one of its records, or a compacted topic cannot take one.
