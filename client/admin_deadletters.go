@@ -113,7 +113,7 @@ func (a *Admin) ResendDeadLetters(ctx context.Context, topic string, choose func
 			r.keep(j)
 			continue
 		}
-		if err := w.forward(d.Topic, func(_ *Job, partitions int) int { return int(d.Partition) % partitions }, j); err != nil {
+		if err := w.forward(d.Topic, func(_ *Job, _ keyPartitioner, partitions int) int { return int(d.Partition) % partitions }, j); err != nil {
 			r.keep(j)
 			return sent, fmt.Errorf("send back the message at partition %d offset %d: %w", j.Partition, j.Offset, err)
 		}

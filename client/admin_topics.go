@@ -33,8 +33,8 @@ type TopicSpec struct {
 	TopicConfig
 }
 
-// TopicConfig holds the settings of a topic. All but Compacted can be changed later. Zero means no limit, or the
-// broker's default.
+// TopicConfig holds the settings of a topic. All but Compacted and Partitioner can be changed later. Zero means no
+// limit, or the broker's default.
 type TopicConfig struct {
 	// Retention removes records older than this. In a compacted topic it is the time to live of keys that set none, and
 	// a change applies only to later writes.
@@ -57,10 +57,22 @@ type TopicConfig struct {
 	// miss the deletion. The default is 24 hours. The oldest deletions are forgotten sooner if a partition's tombstones
 	// alone exceed RetentionBytes.
 	TombstoneRetention time.Duration
+
+	// Partitioner is the hash function by which producers and buckets map a key to a partition: [HashPartition] by
+	// default, or [Murmur2Partition], which Kafka's Java client uses. Topics created through the Kafka listener have the
+	// latter. Like Compacted, this and the next two settings need a finalised cluster.
+	Partitioner protocol.Partitioner
+	// LogAppendTime makes the broker replace the timestamp of each published record with the time of its arrival.
+	LogAppendTime bool
+	// MaxKafkaBatchBytes limits a batch from a Kafka producer, as Kafka's max.message.bytes does.
+	MaxKafkaBatchBytes uint64
 }
 
 func (c *TopicConfig) toWire() (w wire.TopicConfig, err error) {
-	w = wire.TopicConfig{RetentionBytes: c.RetentionBytes, SegmentBytes: c.SegmentBytes, Compacted: c.Compacted}
+	w = wire.TopicConfig{
+		RetentionBytes: c.RetentionBytes, SegmentBytes: c.SegmentBytes, Compacted: c.Compacted,
+		Partitioner: c.Partitioner, LogAppendTime: c.LogAppendTime, MaxKafkaBatchBytes: c.MaxKafkaBatchBytes,
+	}
 	w.RetentionMillis = *settingMillis("retention", &c.Retention, &err)
 	w.CompactionLagMillis = *settingMillis("compaction lag", &c.CompactionLag, &err)
 	w.TombstoneMillis = *settingMillis("tombstone retention", &c.TombstoneRetention, &err)
@@ -91,6 +103,8 @@ type TopicChange struct {
 	// CompactionLag and TombstoneRetention apply only to compacted topics. Zero restores the default.
 	CompactionLag      *time.Duration
 	TombstoneRetention *time.Duration
+	LogAppendTime      *bool
+	MaxKafkaBatchBytes *uint64
 }
 
 // Topic is a topic's metadata.
@@ -201,6 +215,7 @@ func (a *Admin) DeleteTopic(ctx context.Context, name string) error {
 func (a *Admin) AlterTopic(ctx context.Context, name string, change TopicChange) (*Topic, error) {
 	req := &wire.AlterTopic{
 		Name: name, RetentionBytes: change.RetentionBytes, SegmentBytes: change.SegmentBytes,
+		LogAppendTime: change.LogAppendTime, MaxKafkaBatchBytes: change.MaxKafkaBatchBytes,
 	}
 	if n := change.Partitions; n != nil {
 		if *n < 1 || *n > protocol.MaxPartitions {
@@ -265,6 +280,7 @@ func (a *Admin) topic(t *wire.TopicInfo) Topic {
 		RetentionBytes: t.Config.RetentionBytes, SegmentBytes: t.Config.SegmentBytes, Compacted: t.Config.Compacted,
 		CompactionLag:      time.Duration(t.Config.CompactionLagMillis) * time.Millisecond,
 		TombstoneRetention: time.Duration(t.Config.TombstoneMillis) * time.Millisecond,
+		Partitioner:        t.Config.Partitioner, LogAppendTime: t.Config.LogAppendTime, MaxKafkaBatchBytes: t.Config.MaxKafkaBatchBytes,
 	}, Replicas: int(t.Replicas)}
 	for _, p := range t.Partitions {
 		tp := protocol.TopicPartition{Topic: t.ID, Partition: p.Partition}

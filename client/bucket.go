@@ -186,7 +186,7 @@ func (b *Bucket) spawn(f func()) bool {
 func (b *Bucket) partitions() int { return len(b.seen) }
 
 func (b *Bucket) partitionOf(key string) protocol.Partition {
-	return protocol.Partition(HashPartition([]byte(key), b.partitions()))
+	return protocol.Partition(b.producer.byKey([]byte(key), b.partitions()))
 }
 
 // keyError adds the operation and the key to an error.

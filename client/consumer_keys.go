@@ -46,7 +46,8 @@ func (o consumeOption) applyWatch(c *consumeConfig) { o(c) }
 // 8 KiB each, and about 1 MiB in total.
 //
 // A reader still opens every partition, because a producer may put a key anywhere. If the default partitioner placed all
-// records, and partitions were never added, [ReadPartitions] and [HashPartition] can narrow that down.
+// records, and partitions were never added, [ReadPartitions] and [HashPartition] or [Murmur2Partition] can narrow that
+// down.
 //
 // In a subscription, records that do not match count as acknowledged as soon as all earlier ones are. The filters belong
 // to the consumer and are not stored. If the consumers of one subscription have different filters, each partition is

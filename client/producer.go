@@ -26,6 +26,7 @@ type Producer struct {
 	cfg        producerConfig
 	id         protocol.ProducerID
 	epoch      protocol.ProducerEpoch
+	byKey      keyPartitioner
 	sticky     stickyPartitioner
 	unreported unreportedErrors
 
@@ -71,6 +72,9 @@ func (c *Client) Producer(ctx context.Context, topic string, opts ...ProducerOpt
 	}
 	defer c.cluster.Release(topic)
 	p := &Producer{c: c, topic: topic, topicID: t.ID, compacted: t.Config.Compacted, cfg: cfg, id: randomID()}
+	if p.byKey, err = keyPartitionerOf(t); err != nil && cfg.partitioner == nil {
+		return nil, fmt.Errorf("trunkline: producer: %w", err)
+	}
 	p.sticky.at = rand.IntN(max(1, len(t.Partitions))) // those that publish one record each spread, too
 	if cfg.name != "" {
 		req := &wire.Request{InitProducer: &wire.InitProducer{Name: cfg.name}}
@@ -406,7 +410,7 @@ func (p *Producer) choose(r Record, n int) (int, error) {
 		}
 		return i, nil
 	case r.Key != nil:
-		return HashPartition(r.Key, n), nil
+		return p.byKey(r.Key, n), nil
 	}
 	return p.sticky.next(len(r.Value), n), nil
 }

@@ -1,6 +1,12 @@
 package client
 
-import "sync"
+import (
+	"encoding/binary"
+	"sync"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
 
 // Partitioner chooses the partition for a record that does not specify one. It must return a number from 0 to
 // partitions-1, and must be safe for concurrent use.
@@ -10,9 +16,9 @@ type Partitioner func(r *Record, partitions int) int
 // to fill a packet train and small enough to spread a trickle.
 const stickyBytes = 16 << 10
 
-// HashPartition is the default partitioner for records with a key. It computes the 64-bit FNV-1a hash of the key, XORs
-// the upper half into the lower, and takes the result modulo the number of partitions. The protocol specification
-// defines it, so that clients in all languages agree.
+// HashPartition is the default partitioner for records with a key, unless [TopicConfig.Partitioner] names another. It
+// computes the 64-bit FNV-1a hash of the key, XORs the upper half into the lower, and takes the result modulo the number
+// of partitions. The protocol specification defines it, so that clients in all languages agree.
 func HashPartition(key []byte, partitions int) int {
 	h := uint64(14695981039346656037)
 	for _, c := range key {
@@ -21,6 +27,39 @@ func HashPartition(key []byte, partitions int) int {
 	}
 	h ^= h >> 32
 	return int(h % uint64(partitions))
+}
+
+// Murmur2Partition returns the partition that Kafka's Java client chooses for a key. Producers use it on topics whose
+// [TopicConfig.Partitioner] is [protocol.PartitionerMurmur2].
+func Murmur2Partition(key []byte, partitions int) int {
+	const seed, m = 0x9747b28c, 0x5bd1e995
+	h := seed ^ uint32(len(key))
+	for ; len(key) >= 4; key = key[4:] {
+		k := binary.LittleEndian.Uint32(key) * m
+		h = h*m ^ (k^k>>24)*m
+	}
+	if len(key) > 0 {
+		var tail [4]byte
+		copy(tail[:], key)
+		h = (h ^ binary.LittleEndian.Uint32(tail[:])) * m
+	}
+	h = (h ^ h>>13) * m
+	return int((h^h>>15)&0x7fffffff) % partitions
+}
+
+// keyPartitioner maps a key to one of so many partitions.
+type keyPartitioner func(key []byte, partitions int) int
+
+// keyPartitionerOf returns the function that a topic's producers must use. It fails for one that a later release has
+// added, because any other would put keys in the wrong partitions.
+func keyPartitionerOf(t *wire.TopicInfo) (keyPartitioner, error) {
+	switch t.Config.Partitioner {
+	case protocol.PartitionerFNV1a:
+		return HashPartition, nil
+	case protocol.PartitionerMurmur2:
+		return Murmur2Partition, nil
+	}
+	return nil, protocol.Errorf(protocol.CodeUnsupported, "topic %q uses %v, which this client does not know: upgrade it", t.Name, t.Config.Partitioner)
 }
 
 // stickyPartitioner chooses partitions for records without a key.

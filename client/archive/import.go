@@ -87,8 +87,10 @@ func imports(ctx context.Context, c *client.Client, m *Manifest, dir string, o I
 	if o.Replicas != 0 {
 		want.Replicas = o.Replicas
 	}
+	want.LogAppendTime = false // until the records are in, because they must keep their timestamps
 	t, created, err := ensureTopic(ctx, c.Admin(), want, func(have *Shape) bool {
-		return have.Partitions == want.Partitions && (have.Compacted || !want.Compacted)
+		return have.Partitions == want.Partitions && (have.Compacted || !want.Compacted) &&
+			(have.Partitioner == want.Partitioner || want.Partitions == 1)
 	})
 	if err != nil {
 		return nil, err
@@ -101,8 +103,16 @@ func imports(ctx context.Context, c *client.Client, m *Manifest, dir string, o I
 		}
 	}
 	result := &Imported{Topic: o.Topic, Created: created, Records: m.Records(), Compacted: m.Topic.Compacted}
-	if err := copyIn(ctx, c, m, dir, t.ID, o, result); err != nil {
-		return nil, explainFull(err, t)
+	suspended := suspendLogAppendTime(ctx, c.Admin(), m, t, &o)
+	if err = copyIn(ctx, c, m, dir, t.ID, o, result); err != nil {
+		err = explainFull(err, t)
+	}
+	// An earlier run may have been killed before it could set LogAppendTime.
+	if suspended || m.Topic.LogAppendTime && !t.Config.LogAppendTime && (created || result.Before > 0) {
+		err = errors.Join(err, restoreLogAppendTime(ctx, c.Admin(), o.Topic))
+	}
+	if err != nil {
+		return nil, err
 	}
 	if o.Subscriptions || o.Cursors != "" {
 		result.Cursors, err = placeCursors(ctx, c, m, dir, o)

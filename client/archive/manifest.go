@@ -47,6 +47,10 @@ type Shape struct {
 	Compacted          bool          `json:"compacted,omitempty"`
 	CompactionLag      time.Duration `json:"compaction_lag_ns,omitempty"`
 	TombstoneRetention time.Duration `json:"tombstone_retention_ns,omitempty"`
+
+	Partitioner        protocol.Partitioner `json:"partitioner,omitempty"`
+	LogAppendTime      bool                 `json:"log_append_time,omitempty"`
+	MaxKafkaBatchBytes uint64               `json:"max_kafka_batch_bytes,omitempty"`
 }
 
 func shapeOf(t *client.Topic) Shape {
@@ -54,6 +58,7 @@ func shapeOf(t *client.Topic) Shape {
 		Name: t.Name, ID: t.ID, Partitions: len(t.Partitions), Replicas: t.Replicas,
 		Retention: t.Config.Retention, RetentionBytes: t.Config.RetentionBytes, SegmentBytes: t.Config.SegmentBytes,
 		Compacted: t.Config.Compacted, CompactionLag: t.Config.CompactionLag, TombstoneRetention: t.Config.TombstoneRetention,
+		Partitioner: t.Config.Partitioner, LogAppendTime: t.Config.LogAppendTime, MaxKafkaBatchBytes: t.Config.MaxKafkaBatchBytes,
 	}
 }
 
@@ -64,13 +69,28 @@ func (s *Shape) String() string {
 	if s.Compacted {
 		text += fmt.Sprintf(", compaction with a lag of %v and tombstones kept for %v", s.CompactionLag, s.TombstoneRetention)
 	}
+	if s.Partitioner != protocol.PartitionerFNV1a {
+		text += fmt.Sprintf(", the partitioner %v", s.Partitioner)
+	}
+	if s.LogAppendTime {
+		text += ", timestamps set by the broker"
+	}
+	if s.MaxKafkaBatchBytes != 0 {
+		text += fmt.Sprintf(", Kafka batches of at most %d bytes", s.MaxKafkaBatchBytes)
+	}
 	return text
+}
+
+// hasNewSettings reports whether the topic has settings that releases which read only sealedVersion would drop.
+func (s *Shape) hasNewSettings() bool {
+	return s.Compacted || s.Partitioner != protocol.PartitionerFNV1a || s.LogAppendTime || s.MaxKafkaBatchBytes != 0
 }
 
 func (s *Shape) spec() client.TopicSpec {
 	return client.TopicSpec{Partitions: s.Partitions, Replicas: s.Replicas, TopicConfig: client.TopicConfig{
 		Retention: s.Retention, RetentionBytes: s.RetentionBytes, SegmentBytes: s.SegmentBytes,
 		Compacted: s.Compacted, CompactionLag: s.CompactionLag, TombstoneRetention: s.TombstoneRetention,
+		Partitioner: s.Partitioner, LogAppendTime: s.LogAppendTime, MaxKafkaBatchBytes: s.MaxKafkaBatchBytes,
 	}}
 }
 

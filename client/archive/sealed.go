@@ -32,8 +32,8 @@ const (
 	clusterFormat = "trunkline cluster backup"
 )
 
-// The versions of sealed files. Only a file that describes a compacted topic has the later one, so that earlier releases
-// read all others, and refuse those instead of restoring an ordinary topic.
+// The versions of sealed files. Only a file that describes a topic with compaction or Kafka's settings has the later
+// one, so that earlier releases read all others, and refuse those instead of restoring an ordinary topic.
 const (
 	sealedVersion    = 1
 	compactedVersion = 2
@@ -41,14 +41,14 @@ const (
 
 // versionFor returns the lowest version that can hold v.
 func versionFor(v any) int {
-	compacted := false
+	later := false
 	switch v := v.(type) {
 	case *Manifest:
-		compacted = v.Topic.Compacted
+		later = v.Topic.hasNewSettings()
 	case *ClusterBackup:
-		compacted = slices.ContainsFunc(v.Topics, func(t TopicBackup) bool { return t.Compacted })
+		later = slices.ContainsFunc(v.Topics, func(t TopicBackup) bool { return t.hasNewSettings() })
 	}
-	if compacted {
+	if later {
 		return compactedVersion
 	}
 	return sealedVersion

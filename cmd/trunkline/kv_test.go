@@ -89,6 +89,29 @@ func TestCompactedTopicCommands(t *testing.T) {
 	require.Equal(t, "+\n+49\na/1\n", outputOf(t, "", "kv keys u"))
 }
 
+func TestKafkaSettingsOfATopic(t *testing.T) {
+	t.Setenv("TRUNKLINE_CONTEXT", clienttest.New(t).ContextFile(t))
+	require.ErrorContains(t, failureOf(t, "topic create t --partitioner crc32"), "fnv1a and murmur2")
+	outputOf(t, "", "topic create t --partitions 2 --partitioner murmur2 --log-append-time")
+	outputOf(t, "a\n", "pub t")
+	dir := t.TempDir()
+	outputOf(t, "", "topic export t --out "+dir)
+	outputOf(t, "", "topic create existing --partitions 2 --partitioner murmur2 --log-append-time")
+	for _, name := range []string{"created", "existing"} {
+		outputOf(t, "", "topic import "+dir+" --topic "+name)
+		described := outputOf(t, "", "topic describe --json "+name)
+		require.Contains(t, described, `"partitioner": "murmur2"`)
+		require.Contains(t, described, `"log_append_time": true`)
+	}
+	outputOf(t, "", "topic create other --partitions 2")
+	require.ErrorContains(t, failureOf(t, "topic import "+dir+" --topic other"), "the partitioner murmur2")
+
+	outputOf(t, "", "topic alter t --log-append-time=false")
+	described := outputOf(t, "", "topic describe t")
+	require.Contains(t, described, "with murmur2")
+	require.NotContains(t, described, "LogAppendTime")
+}
+
 func TestObjectCommands(t *testing.T) {
 	t.Setenv("TRUNKLINE_CONTEXT", clienttest.New(t).ContextFile(t))
 	dir, content := t.TempDir(), strings.Repeat("01234\x00\xff\r\n9", 30_000)

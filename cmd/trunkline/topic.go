@@ -42,6 +42,7 @@ type topicFlags struct {
 	segmentBytes   string
 	compactionLag  longDuration
 	tombstones     longDuration
+	logAppendTime  bool
 }
 
 func (f *topicFlags) add(cmd *cobra.Command) {
@@ -50,6 +51,7 @@ func (f *topicFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.segmentBytes, "segment-bytes", "0", "size of a segment file; retention removes whole segments (0: the broker's default)")
 	cmd.Flags().Var(&f.compactionLag, "compaction-lag", "how long a compacted topic keeps superseded records (default 1m)")
 	cmd.Flags().Var(&f.tombstones, "tombstone-retention", "how long a compacted topic remembers that a key was deleted (default 24h)")
+	cmd.Flags().BoolVar(&f.logAppendTime, "log-append-time", false, "replace the timestamp of each published record with the time of its arrival at the broker")
 }
 
 func (f *topicFlags) parse() (client.TopicConfig, error) {
@@ -66,16 +68,32 @@ func (f *topicFlags) parse() (client.TopicConfig, error) {
 	}
 	return client.TopicConfig{
 		Retention: time.Duration(f.retention), RetentionBytes: uint64(size), SegmentBytes: uint64(segment),
-		CompactionLag: time.Duration(f.compactionLag), TombstoneRetention: time.Duration(f.tombstones),
+		CompactionLag: time.Duration(f.compactionLag), TombstoneRetention: time.Duration(f.tombstones), LogAppendTime: f.logAppendTime,
 	}, nil
+}
+
+// partitionerFlag is a partitioner given by its name.
+type partitionerFlag struct{ protocol.Partitioner }
+
+func (*partitionerFlag) Type() string { return "name" }
+
+func (f *partitionerFlag) Set(name string) error {
+	for p := protocol.PartitionerFNV1a; p.Known(); p++ {
+		if p.String() == name {
+			f.Partitioner = p
+			return nil
+		}
+	}
+	return errors.New("the partitioners are fnv1a and murmur2")
 }
 
 func topicCreate(contextFile *string) *cobra.Command {
 	var compacted bool
+	var partitioner partitionerFlag
 	var flags topicFlags
 	cmd := createCommand(contextFile, func() (client.TopicConfig, error) {
 		config, err := flags.parse()
-		config.Compacted = compacted
+		config.Compacted, config.Partitioner = compacted, partitioner.Partitioner
 		if err == nil && !compacted && (flags.compactionLag != 0 || flags.tombstones != 0) {
 			err = errors.New("--compaction-lag and --tombstone-retention need --compacted")
 		}
@@ -83,6 +101,7 @@ func topicCreate(contextFile *string) *cobra.Command {
 	})
 	cmd.Use, cmd.Short = "create NAME", "Create a topic"
 	cmd.Flags().BoolVar(&compacted, "compacted", false, "keep the latest record of each key; neither this nor the number of partitions can be changed later")
+	cmd.Flags().Var(&partitioner, "partitioner", "how producers map keys to partitions: fnv1a, or murmur2 as in Kafka's Java client; it cannot be changed later")
 	flags.add(cmd)
 	return cmd
 }
@@ -142,6 +161,7 @@ func topicAlter(contextFile *string) *cobra.Command {
 				"segment-bytes":       func() { change.SegmentBytes = &config.SegmentBytes },
 				"compaction-lag":      func() { change.CompactionLag = &config.CompactionLag },
 				"tombstone-retention": func() { change.TombstoneRetention = &config.TombstoneRetention },
+				"log-append-time":     func() { change.LogAppendTime = &config.LogAppendTime },
 			} {
 				if cmd.Flags().Changed(flag) {
 					set()
@@ -149,7 +169,7 @@ func topicAlter(contextFile *string) *cobra.Command {
 			}
 			if change == (client.TopicChange{}) {
 				return fmt.Errorf("nothing to alter: give --partitions, --replicas, --retention, --retention-bytes, --segment-bytes, " +
-					"--compaction-lag or --tombstone-retention")
+					"--compaction-lag, --tombstone-retention or --log-append-time")
 			}
 			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
 				before, err := partitionsOf(ctx, a, args[0])
@@ -278,6 +298,38 @@ func printCompaction(w io.Writer, t *client.TopicDescription) error {
 	return err
 }
 
+// addKafkaSettings adds the settings that exist for Kafka's sake to a topic's JSON, unless they have their defaults.
+func addKafkaSettings(all map[string]any, c client.TopicConfig) {
+	if c.Partitioner != protocol.PartitionerFNV1a {
+		all["partitioner"] = c.Partitioner.String()
+	}
+	if c.LogAppendTime {
+		all["log_append_time"] = true
+	}
+	if c.MaxKafkaBatchBytes != 0 {
+		all["max_kafka_batch_bytes"] = c.MaxKafkaBatchBytes
+	}
+}
+
+// printKafkaSettings prints the same settings as text.
+func printKafkaSettings(w io.Writer, c client.TopicConfig) error {
+	text := ""
+	if c.Partitioner != protocol.PartitionerFNV1a {
+		text += fmt.Sprintf("Producers map keys to partitions with %v.\n", c.Partitioner)
+	}
+	if c.LogAppendTime {
+		text += "The broker sets the timestamps of records (LogAppendTime).\n"
+	}
+	if c.MaxKafkaBatchBytes != 0 {
+		text += fmt.Sprintf("A batch from a Kafka producer may have at most %s.\n", phrase.Size(c.MaxKafkaBatchBytes))
+	}
+	if text == "" {
+		return nil
+	}
+	_, err := io.WriteString(w, "\n"+text)
+	return err
+}
+
 func newTopicRow(t client.Topic) topicRow {
 	return topicRow{
 		ID: uint64(t.ID), Name: t.Name, Partitions: len(t.Partitions), Replicas: t.Replicas,
@@ -338,6 +390,7 @@ func topicDescribe(contextFile *string) *cobra.Command {
 				if c := newCompaction(t.Config); c.Compacted {
 					all["compacted"], all["compaction_lag"], all["tombstone_retention"] = true, c.CompactionLag, c.TombstoneRetention
 				}
+				addKafkaSettings(all, t.Config)
 				return printJSON(cmd.OutOrStdout(), all)
 			}
 			err = table(cmd.OutOrStdout(), "PARTITION\tLEADER\tEPOCH\tREPLICAS\tSTART\tNEXT\tBYTES", rows, func(r partitionRow) string {
@@ -346,7 +399,8 @@ func topicDescribe(contextFile *string) *cobra.Command {
 				}
 				return fmt.Sprintf("%d\t%s\t%d\t%v\t%d\t%d\t%d", r.Partition, orNone(r.Leader), r.Epoch, r.Replicas, r.Start, r.Next, r.Bytes)
 			})
-			return errors.Join(err, printCompaction(cmd.OutOrStdout(), t), printSlowestSubscriptions(cmd.OutOrStdout(), subscriptions))
+			return errors.Join(err, printCompaction(cmd.OutOrStdout(), t), printKafkaSettings(cmd.OutOrStdout(), t.Config),
+				printSlowestSubscriptions(cmd.OutOrStdout(), subscriptions))
 		}),
 	})
 }

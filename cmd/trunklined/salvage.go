@@ -105,6 +105,7 @@ func (s *salvager) copyTopic(ctx context.Context, source *salvage.Source, t *sal
 		RetentionBytes: t.Config.RetentionBytes, SegmentBytes: t.Config.SegmentBytes, Compacted: t.Config.Compacted,
 		CompactionLag:      time.Duration(t.Config.CompactionLagMillis) * time.Millisecond,
 		TombstoneRetention: time.Duration(t.Config.TombstoneMillis) * time.Millisecond,
+		Partitioner:        t.Config.Partitioner, LogAppendTime: t.Config.LogAppendTime, MaxKafkaBatchBytes: t.Config.MaxKafkaBatchBytes,
 	})
 	if err != nil {
 		return err

@@ -104,9 +104,9 @@ func ContextErr(ctx context.Context) error {
 // try sends a request on one connection. Responses that carry metadata are taken over.
 func (c *Cluster) try(caller context.Context, cn *conn.Conn, req *wire.Request) (*wire.Response, error) {
 	// An older broker would ignore these fields. While it is a member, the other brokers refuse the request too.
-	if setsCompaction(req) && !cn.Speaks(protocol.FeatureKeys) {
-		return nil, protocol.Errorf(protocol.CodeUnsupported, "broker %d runs a release without compacted topics: "+
-			"upgrade all brokers, and run `trunkline cluster finalize`", cn.Broker())
+	if what := newTopicSettings(req); what != "" && !cn.Speaks(protocol.FeatureKeys) {
+		return nil, protocol.Errorf(protocol.CodeUnsupported, "broker %d runs a release without %s: "+
+			"upgrade all brokers, and run `trunkline cluster finalize`", cn.Broker(), what)
 	}
 	ctx, cancel := context.WithTimeout(caller, attemptTimeout)
 	defer cancel()
@@ -132,13 +132,22 @@ func (c *Cluster) try(caller context.Context, cn *conn.Conn, req *wire.Request) 
 	return resp, nil
 }
 
-// setsCompaction reports whether a request uses the settings of compacted topics.
-func setsCompaction(req *wire.Request) bool {
-	if r := req.CreateTopic; r != nil {
-		return r.Config.Compacted || r.Config.CompactionLagMillis != 0 || r.Config.TombstoneMillis != 0
+// newTopicSettings names the settings in a request that came with protocol.FeatureKeys, or returns "" if it has none.
+func newTopicSettings(req *wire.Request) string {
+	var c wire.TopicConfig
+	var a wire.AlterTopic
+	if req.CreateTopic != nil {
+		c = req.CreateTopic.Config
+	} else if req.AlterTopic != nil {
+		a = *req.AlterTopic
 	}
-	r := req.AlterTopic
-	return r != nil && (r.CompactionLagMillis != nil || r.TombstoneMillis != nil)
+	switch {
+	case c.Compacted || c.CompactionLagMillis != 0 || c.TombstoneMillis != 0 || a.CompactionLagMillis != nil || a.TombstoneMillis != nil:
+		return "compacted topics"
+	case c.Partitioner != 0 || c.LogAppendTime || c.MaxKafkaBatchBytes != 0 || a.LogAppendTime != nil || a.MaxKafkaBatchBytes != nil:
+		return "a topic's partitioner, timestamp type and Kafka batch limit"
+	}
+	return ""
 }
 
 // awaitSilence returns true when a connection is silent and there are others, or false when ctx has ended.

@@ -141,10 +141,14 @@ func (s *session) alterTopic(m *wire.AlterTopic) (*wire.Response, error) {
 	for field, value := range map[*uint64]*uint64{
 		&config.RetentionMillis: m.RetentionMillis, &config.RetentionBytes: m.RetentionBytes,
 		&config.CompactionLagMillis: m.CompactionLagMillis, &config.TombstoneMillis: m.TombstoneMillis,
+		&config.MaxKafkaBatchBytes: m.MaxKafkaBatchBytes,
 	} {
 		if value != nil {
 			*field = *value
 		}
+	}
+	if m.LogAppendTime != nil {
+		config.LogAppendTime = *m.LogAppendTime
 	}
 	if err := c.checkCompaction(config); err != nil {
 		return nil, err
