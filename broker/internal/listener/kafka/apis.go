@@ -24,6 +24,16 @@ func apis() []*api {
 		serial(0, 2, (*conn).deleteRecords),
 
 		// Metadata, topics and configurations.
+		serial(0, 13, (*conn).metadata),
+		serial(0, 2, (*conn).describeCluster),
+		serial(0, 7, (*conn).createTopics),
+		serial(0, 6, (*conn).deleteTopics),
+		serial(0, 3, (*conn).createPartitions),
+		serial(0, 4, (*conn).describeConfigs),
+		serial(0, 2, (*conn).alterConfigs),
+		serial(0, 1, (*conn).incrementalAlterConfigs),
+		serial(0, 5, (*conn).describeLogDirs),
+		serial(0, 0, (*conn).listPartitionReassignments),
 
 		// Groups.
 

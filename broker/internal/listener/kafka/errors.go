@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -78,3 +79,16 @@ func errorMessage(err error) *string {
 	}
 	return new(backend.Truncate(text, maxMessageBytes))
 }
+
+// refusal is an error with one of Kafka's codes and a message of our own.
+type refusal struct {
+	code    *kerr.Error
+	message string
+}
+
+func refusef(code *kerr.Error, format string, args ...any) error {
+	return &refusal{code, fmt.Sprintf(format, args...)}
+}
+
+func (r *refusal) Error() string { return r.message }
+func (r *refusal) Unwrap() error { return r.code }

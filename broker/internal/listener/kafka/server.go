@@ -27,6 +27,11 @@ type Config struct {
 	ClusterName string
 	// AutoCreateTopics lets a Metadata request create the topics that it names.
 	AutoCreateTopics bool
+	// DefaultPartitions is the number of partitions of a new topic that names none; default 1.
+	DefaultPartitions int
+	// DataDir and SegmentBytes are the broker's settings, which admin clients can ask for.
+	DataDir      string
+	SegmentBytes int64
 	// Enabled returns an error while the cluster's level is too low for Kafka clients. Connections are closed meanwhile.
 	Enabled func() error
 
@@ -48,6 +53,7 @@ type Config struct {
 
 func (c Config) withDefaults() Config {
 	c.MaxConnections = cmp.Or(c.MaxConnections, 10_000)
+	c.DefaultPartitions = cmp.Or(c.DefaultPartitions, 1)
 	c.InFlightBytes = cmp.Or(c.InFlightBytes, 32<<20)
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	if c.Enabled == nil {
@@ -72,6 +78,7 @@ type Server struct {
 	metrics    *metrics
 	uuidPrefix [8]byte       // of all topic UUIDs
 	logLimit   *rate.Limiter // of lines about failed connections, which anybody can cause
+	outages    outages
 
 	fetchMemory *backend.Budget // of the records in responses
 
