@@ -88,6 +88,7 @@ func TestTheShippedConfiguration(t *testing.T) {
 		case "all lines":
 			require.Len(t, cfg.Members, 3)
 			require.NotEmpty(t, cfg.TLS.Key)
+			require.True(t, cfg.Kafka.TLS)
 		}
 	}
 }
@@ -100,6 +101,25 @@ type compose struct {
 		Stop        string            `yaml:"stop_grace_period"`
 		ReadOnly    bool              `yaml:"read_only"`
 	} `yaml:"services"`
+}
+
+// TestTheComposedKafkaListenersArePublished merges the two files as Compose does.
+func TestTheComposedKafkaListenersArePublished(t *testing.T) {
+	var base, overlay compose
+	require.NoError(t, yaml.Unmarshal([]byte(read(t, "../docker/compose.yaml")), &base))
+	require.NoError(t, yaml.Unmarshal([]byte(read(t, "../docker/compose.kafka.yaml")), &overlay))
+	for name, s := range base.Services {
+		var env []string
+		for _, part := range []map[string]string{s.Environment, overlay.Services[name].Environment} {
+			for k, v := range part {
+				env = append(env, k+"="+v)
+			}
+		}
+		cfg, err := broker.Load("", env, nil)
+		require.NoError(t, err, name)
+		require.Equal(t, []string{cfg.Kafka.Advertise + ":9092/tcp"}, overlay.Services[name].Ports)
+		require.Equal(t, "0.0.0.0:9092", cfg.Kafka.Listen)
+	}
 }
 
 // TestTheComposedBrokersFormACluster loads the configuration of each service as its broker would.

@@ -21,5 +21,8 @@ data_dir: /var/lib/trunkline
 #  key: /etc/trunkline/tls/broker-key.pem   # root:trunkline 0640
 #auth:
 #  access_control: true                     # clients must say who they are, see `trunkline access --help`
+#kafka:                                     # for Kafka clients; open this TCP port to them in the firewall
+#  listen: 0.0.0.0:9092
+#  tls: true
 #alarms:
 #  topic: alarms                            # `trunkline alarms list` shows what is wrong, and since when

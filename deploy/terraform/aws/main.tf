@@ -55,6 +55,7 @@ module "config" {
   identity_provider = var.identity_provider
   audit_topic       = var.audit_topic
   admin             = var.admin
+  kafka             = var.kafka
 
   machine = {
     package = var.package.url

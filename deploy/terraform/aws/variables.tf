@@ -248,6 +248,17 @@ variable "identity_provider" {
   }
 }
 
+variable "kafka" {
+  description = "The listener for Kafka clients, as in modules/cluster-config, which checks it; {} enables it with TLS. client_cidrs then reach 9092/tcp. null: it is off."
+  type        = any
+  default     = null
+
+  validation {
+    condition     = var.kafka == null || alltrue([for key in try(keys(var.kafka), ["?"]) : contains(["tls", "auto_create_topics", "default_partitions"], key)])
+    error_message = "kafka has the keys tls, auto_create_topics and default_partitions."
+  }
+}
+
 variable "audit_topic" {
   description = "Topic that gets what clients change and are refused, beside the brokers' logs. null: the logs alone."
   type        = string

@@ -19,6 +19,7 @@ locals {
     client_port = var.base_port + 10 * (tonumber(id) - 1)
     raft_port   = var.base_port + 10 * (tonumber(id) - 1) + 1
     admin_port  = var.base_port + 10 * (tonumber(id) - 1) + 2
+    kafka_port  = var.base_port + 10 * (tonumber(id) - 1) + 3
   } }
   homes = { for id in keys(module.config.configurations) : id => "${local.directory}/broker-${id}" }
 }
@@ -29,6 +30,7 @@ module "config" {
   cluster  = var.cluster
   brokers  = local.brokers
   settings = var.settings
+  kafka    = var.kafka
   data_dir = "${local.directory}/broker-{id}/data"
   tls = {
     ca   = "${local.directory}/pki/ca.pem"

@@ -8,6 +8,11 @@ output "brokers" {
   value       = module.config.members
 }
 
+output "kafka_bootstrap" {
+  description = "The bootstrap addresses for Kafka clients, separated by commas; null if the Kafka listener is off."
+  value       = module.config.kafka_bootstrap
+}
+
 output "logs" {
   description = "Log file of every broker by ID."
   value       = { for id, home in local.homes : id => "${home}/log" }

@@ -118,6 +118,17 @@ variable "settings" {
   }
 }
 
+variable "kafka" {
+  description = "The listener for Kafka clients, as in modules/cluster-config, which checks it; {} enables it with TLS. Its port follows the one for operators. null: it is off."
+  type        = any
+  default     = null
+
+  validation {
+    condition     = var.kafka == null || alltrue([for key in try(keys(var.kafka), ["?"]) : contains(["tls", "auto_create_topics", "default_partitions"], key)])
+    error_message = "kafka has the keys tls, auto_create_topics and default_partitions."
+  }
+}
+
 variable "certificate_generation" {
   description = "Raise it to renew all certificates of the brokers."
   type        = number

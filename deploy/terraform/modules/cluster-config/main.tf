@@ -18,6 +18,16 @@ locals {
     admin_listen = b.admin_bind == "" ? null : { address = b.admin_bind, port = b.admin_port }
   } : k => "${strcontains(v.address, ":") ? "[${v.address}]" : v.address}:${v.port}" if v != null } }
 
+  kafka = { for id, b in local.active : id => merge(
+    {
+      listen    = "${b.bind == "" ? local.hosts[id] : strcontains(b.bind, ":") ? "[${b.bind}]" : b.bind}:${b.kafka_port}"
+      advertise = "${local.hosts[id]}:${b.kafka_port}"
+    },
+    { (var.kafka.tls ? "tls" : "allow_plaintext") = true },
+    var.kafka.auto_create_topics ? { auto_create_topics = true } : {},
+    var.kafka.default_partitions == null ? {} : { default_partitions = var.kafka.default_partitions },
+  ) if var.kafka != null }
+
   # Only what differs from the broker's defaults is written.
   settings = { for section, keys in var.settings : section => { for k, v in keys : k => v if v != null } }
 
@@ -38,6 +48,7 @@ locals {
     length(var.admin.trusted_proxies) == 0 ? {} : { admin_trusted_proxies = join(",", var.admin.trusted_proxies) },
     var.tls == null ? {} : { tls = { for k, v in var.tls : k => replace(v, "{id}", id) if v != null } },
     length(local.auth[id]) == 0 ? {} : { auth = local.auth[id] },
+    var.kafka == null ? {} : { kafka = local.kafka[id] },
     { for section, keys in local.settings : section => keys if length(keys) > 0 },
   ) }
 

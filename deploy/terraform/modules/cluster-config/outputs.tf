@@ -75,6 +75,11 @@ output "members" {
   value       = { for id in keys(local.active) : id => local.members[id] }
 }
 
+output "kafka_bootstrap" {
+  description = "The bootstrap addresses for Kafka clients, separated by commas; null if the Kafka listener is off."
+  value       = var.kafka == null ? null : join(",", [for k in local.kafka : k.advertise])
+}
+
 output "data_dirs" {
   description = "The data directory of every broker that is not retired, by ID."
   value       = { for id, c in local.lasting : id => c.data_dir }

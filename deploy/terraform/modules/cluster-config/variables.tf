@@ -24,8 +24,9 @@ variable "brokers" {
     client_port = optional(number, 7400)
     raft_port   = optional(number, 7401)
     admin_port  = optional(number, 7402)
-    bind        = optional(string, "") # address to bind instead of host, for instance 0.0.0.0
-    admin_bind  = optional(string, "") # the same for the admin port
+    kafka_port  = optional(number, 9092) # used only with the variable kafka
+    bind        = optional(string, "")   # address to bind instead of host, for instance 0.0.0.0
+    admin_bind  = optional(string, "")   # the same for the admin port
   }))
   nullable = false
 
@@ -199,6 +200,33 @@ variable "admin" {
     # Terraform accepts leading zeros, and the broker does not.
     condition     = alltrue([for c in var.admin.trusted_proxies : can(cidrhost(c, 0)) && !can(regex("(^|[./])0[0-9]+([./]|$)", c))])
     error_message = "admin: trusted_proxies are address blocks such as 10.0.0.0/24."
+  }
+}
+
+variable "kafka" {
+  description = "The listener for Kafka clients, on each broker's `kafka_port`. Without `tls`, tokens and records cross the network in plain text. `auto_create_topics` creates topics on first use, and `default_partitions` applies to topics that name no number. null: the listener is off."
+  type = object({
+    tls                = optional(bool, true)
+    auto_create_topics = optional(bool, false)
+    default_partitions = optional(number)
+  })
+  default = null
+
+  validation {
+    condition     = try(var.kafka.tls, true) || try(var.tls.client_ca, null) == null
+    error_message = "kafka.tls must be true, because tls.client_ca requires a certificate of every client."
+  }
+  validation {
+    condition     = alltrue([for n in [coalesce(try(var.kafka.default_partitions, null), 1)] : n >= 1 && n <= 4096 && floor(n) == n])
+    error_message = "kafka.default_partitions is a whole number from 1 to 4096."
+  }
+  validation {
+    condition     = var.kafka == null || alltrue([for b in var.brokers : b.kafka_port >= 1 && b.kafka_port <= 65535 && floor(b.kafka_port) == b.kafka_port])
+    error_message = "brokers: kafka_port is a whole number from 1 to 65535."
+  }
+  validation {
+    condition     = var.kafka == null || length(distinct(flatten([for b in var.brokers : [for p in [b.raft_port, b.admin_port, b.kafka_port] : "${b.host}/${p}"]]))) == 3 * length(var.brokers)
+    error_message = "brokers: a kafka_port is the same as another TCP port of its host."
   }
 }
 
