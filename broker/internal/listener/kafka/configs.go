@@ -219,7 +219,7 @@ func (c *conn) alterConfig(ctx context.Context, r configResource, repeated, vali
 		return errRepeatedTopic
 	}
 	c.server.cfg.CatchUp(ctx)
-	topic, err := c.topicNamed(ctx, r.name)
+	topic, err := c.topicToAlter(ctx, r.name)
 	if err != nil {
 		return err
 	}

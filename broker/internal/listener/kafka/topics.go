@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -191,7 +192,7 @@ func (c *conn) createPartitions(ctx context.Context, req *kmsg.CreatePartitionsR
 	var grown []wire.TopicInfo
 	eachOnce(req.Topics, func(t *kmsg.CreatePartitionsRequestTopic) string { return t.Topic }, func(t *kmsg.CreatePartitionsRequestTopic, repeated bool) {
 		var after *wire.TopicInfo
-		before, err := c.topicNamed(ctx, t.Topic)
+		before, err := c.topicToAlter(ctx, t.Topic)
 		switch {
 		case repeated:
 			err = errRepeatedTopic
@@ -216,6 +217,16 @@ func (c *conn) createPartitions(ctx context.Context, req *kmsg.CreatePartitionsR
 	})
 	c.server.awaitNewLeaders(ctx, req.TimeoutMillis, grown)
 	return resp
+}
+
+// topicToAlter is topicNamed for a change. If the client may not see the topic, the backend audits the attempt.
+func (c *conn) topicToAlter(ctx context.Context, name string) (*wire.TopicInfo, error) {
+	topic, err := c.topicNamed(ctx, name)
+	if errors.Is(err, kerr.TopicAuthorizationFailed) {
+		_, refused := c.alterTopic(ctx, &wire.AlterTopic{Name: name}, true)
+		return nil, cmp.Or(refused, err)
+	}
+	return topic, err
 }
 
 // alterTopic returns the changed topic, or nil if it only validates.
