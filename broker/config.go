@@ -227,6 +227,7 @@ func (c *Config) setNumbers() {
 	c.Raft.CompactBytes = cmp.Or(c.Raft.CompactBytes, 64<<20)
 	c.Raft.CompactAfter = cmp.Or(c.Raft.CompactAfter, 10*time.Minute)
 	c.Raft.SnapshotRate = cmp.Or(c.Raft.SnapshotRate, 64<<20)
+	c.Kafka.DefaultPartitions = cmp.Or(c.Kafka.DefaultPartitions, 1)
 	c.Topics.SegmentBytes = cmp.Or(c.Topics.SegmentBytes, 64<<20)
 	c.Topics.RetainEvery = cmp.Or(c.Topics.RetainEvery, 30*time.Second)
 	c.Topics.ScrubEvery = cmp.Or(c.Topics.ScrubEvery, controller.DefaultScrubEvery)

@@ -6,15 +6,17 @@ import (
 	"net"
 
 	"github.com/trunkline/trunkline/broker/internal/raftnet"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 // KafkaConfig configures the listener for Kafka clients, which is off unless Listen is set.
 type KafkaConfig struct {
-	Listen           string `yaml:"listen" doc:"TCP address to bind for Kafka clients; empty: the Kafka listener is off"`
-	Advertise        string `yaml:"advertise" doc:"host:port at which Kafka clients reach this broker; default: kafka.listen, with this member's host if it binds all interfaces"`
-	TLS              bool   `yaml:"tls" doc:"serve Kafka clients over TLS, with this broker's certificate"`
-	AllowPlaintext   bool   `yaml:"allow_plaintext" doc:"confirm that Kafka clients on other machines may send tokens and records without TLS"`
-	AutoCreateTopics bool   `yaml:"auto_create_topics" doc:"create a missing topic when a Kafka client asks for it and may manage it"`
+	Listen            string `yaml:"listen" doc:"TCP address to bind for Kafka clients; empty: the Kafka listener is off"`
+	Advertise         string `yaml:"advertise" doc:"host:port at which Kafka clients reach this broker; default: kafka.listen, with this member's host if it binds all interfaces"`
+	TLS               bool   `yaml:"tls" doc:"serve Kafka clients over TLS, with this broker's certificate"`
+	AllowPlaintext    bool   `yaml:"allow_plaintext" doc:"confirm that Kafka clients on other machines may send tokens and records without TLS"`
+	AutoCreateTopics  bool   `yaml:"auto_create_topics" doc:"create a missing topic when a Kafka client asks for it and may manage it"`
+	DefaultPartitions int    `yaml:"default_partitions" doc:"partitions of a topic that a Kafka client creates without naming a number"`
 }
 
 func (c *Config) validateKafka() error {
@@ -29,6 +31,9 @@ func (c *Config) validateKafka() error {
 		return keyErrorf("kafka.listen", "%v", err)
 	}
 	var errs []error
+	if k.DefaultPartitions < 1 || k.DefaultPartitions > protocol.MaxPartitions {
+		errs = append(errs, keyErrorf("kafka.default_partitions", "must be from 1 to %d", protocol.MaxPartitions))
+	}
 	if k.Advertise != "" && raftnet.CheckAdvertised(k.Advertise, false) != nil {
 		errs = append(errs, keyErrorf("kafka.advertise", "%q is not a host and port that clients can dial", k.Advertise))
 	}

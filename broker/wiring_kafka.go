@@ -37,6 +37,7 @@ func (b *Broker) openKafka(context.Context) error {
 	k, l := b.cfg.Kafka, b.cfg.Limits
 	cfg := kafka.Config{
 		API: b.backend.API(), ClusterName: b.cfg.Cluster, AutoCreateTopics: k.AutoCreateTopics,
+		DefaultPartitions: k.DefaultPartitions, DataDir: b.cfg.DataDir, SegmentBytes: int64(b.cfg.Topics.SegmentBytes),
 		Enabled:     func() error { return b.meta.Require(meta.LevelPolicies, "Kafka clients") },
 		CheckClient: b.certs.CheckClient,
 		OnBadCertificate: func(from net.Addr, why error) {
