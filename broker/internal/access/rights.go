@@ -92,7 +92,28 @@ func (r *Rights) May(role protocol.Role, topic, subscription string) bool {
 }
 
 // Scope returns what the rules with a prefix allow for a use, or nil if none applies. It matters only if May is false.
-func (r *Rights) Scope(u keyscope.Use) *keyscope.Scope { return keyscope.For(r.limited, u) }
+func (r *Rights) Scope(u keyscope.Use) *keyscope.Scope {
+	if u.Topic == protocol.GroupsTopic {
+		return nil
+	}
+	return keyscope.For(r.limited, u)
+}
+
+// MayConsumeAs reports whether a topic may be consumed by a consumer group. Subscription patterns cover group names.
+func (r *Rights) MayConsumeAs(topic, group string) bool {
+	return r.May(protocol.RoleConsume, topic, asSubscription(group))
+}
+
+// NamesGroup reports whether there is any topic that may be consumed by a consumer group.
+func (r *Rights) NamesGroup(group string) bool {
+	return r.all || slices.ContainsFunc(r.rules, func(rule wire.Rule) bool {
+		return !rule.Limited() && allows(rule, protocol.RoleConsume, asSubscription(group))
+	})
+}
+
+// asSubscription keeps the group with the empty name from counting as a read without a subscription, which every pattern
+// allows.
+func asSubscription(group string) string { return cmp.Or(group, " ") }
 
 // Sees reports whether a topic is there for the identity: it has any role on it.
 func (r *Rights) Sees(topic string) bool {
@@ -101,6 +122,9 @@ func (r *Rights) Sees(topic string) bool {
 
 // find reports whether a rule that names the topic passes. It looks at as many patterns as there are lengths of them, however many there are.
 func (r *Rights) find(topic string, pass func(wire.Rule) bool) bool {
+	if topic == protocol.GroupsTopic { // it holds the groups of all tenants, so no rule names it
+		return false
+	}
 	for _, rule := range r.topics[topic] {
 		if protocol.MatchesPattern(rule.Topics, topic) && pass(rule) {
 			return true

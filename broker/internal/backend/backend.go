@@ -14,6 +14,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/audit"
+	"github.com/trunkline/trunkline/broker/internal/group"
 	"github.com/trunkline/trunkline/broker/internal/registry"
 	"github.com/trunkline/trunkline/internal/feed"
 	"github.com/trunkline/trunkline/internal/keyserver"
@@ -103,6 +104,7 @@ type Backend struct {
 	responders responders.Tracker
 	queues     *queue.Manager
 	keys       *keyserver.Manager
+	groups     *group.Coordinator
 	registry   *registry.Registry
 	clients    clientSet
 
@@ -141,9 +143,10 @@ func New(cfg Config) (*Backend, error) {
 	b.registry = b.newRegistry()
 	b.queues = b.newQueues()
 	b.keys = keyserver.New(keyserver.Config{ChunkBytes: cfg.Feed.ChunkBytes, Log: cfg.Log, Registerer: cfg.Registerer})
+	b.groups = b.newGroups()
 	var ctx context.Context
 	ctx, b.stop = context.WithCancel(context.Background())
-	for _, run := range []func(context.Context){b.watcher.Run, b.registry.Run, b.followLeaders, b.followTopics, b.followAccess} {
+	for _, run := range []func(context.Context){b.watcher.Run, b.registry.Run, b.followLeaders, b.followTopics, b.followAccess, b.replicateGroups} {
 		b.wg.Go(func() { run(ctx) })
 	}
 	return b, nil
@@ -156,6 +159,7 @@ func (b *Backend) Close() {
 	b.feed.Close()
 	b.queues.Close()
 	b.keys.Close()
+	b.groups.Close()
 }
 
 // API is the part of a [Backend] that listeners get. Nothing in it reads or changes a topic without a [Principal].

@@ -7,8 +7,8 @@ import (
 
 // authorizeRequest checks that the client may make a request. Any kind that is not listed here is for administrators.
 func (p *Principal) authorizeRequest(req *wire.Request) error {
-	if p.who.Load().Rights.All() {
-		return nil
+	if err := p.b.checkGroupsTopicChange(req); err != nil || p.who.Load().Rights.All() {
+		return err
 	}
 	switch {
 	case req.Metadata != nil, req.Access != nil, req.ChangeAccess != nil, req.ExplainAccess != nil: // their handlers check the rights

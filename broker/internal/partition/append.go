@@ -81,7 +81,7 @@ func (p *Partition) push(o op) error {
 
 // enqueue is push with p.mu held.
 func (p *Partition) enqueue(o op) error {
-	if o.IsAppend() {
+	if !o.isControl() {
 		if err := p.appendRefusal(); err != nil {
 			return err
 		}
@@ -132,6 +132,7 @@ func (p *Partition) Propose(o state.Op, done func(state.Result, error)) {
 
 // ProposeIn is Propose for somebody who builds on what he knows of one leadership, whose end Leading gave as lost: another one refuses the operation. One
 // that is patient waits a moment for another operation, mostly an append: one fsync does for both.
+// An append that is proposed here is the broker's own state: like any other operation, it needs neither space nor the disk reserve.
 func (p *Partition) ProposeIn(lost <-chan struct{}, o state.Op, patient bool, done func(state.Result, error)) {
 	p.mu.Lock()
 	var err error

@@ -18,9 +18,12 @@ type op struct {
 	weight   int64         // bytes held of the partition's space
 	since    time.Duration // Partition.age when it was accepted
 
-	acked func(Ack)                 // of an append
+	acked func(Ack)                 // of a batch from Append
 	reply func(state.Result, error) // of all others
 }
+
+// isControl reports whether the operation counts against maxControls rather than MaxPendingBytes.
+func (o *op) isControl() bool { return o.reply != nil }
 
 // answer calls the operation's callback: with err, or with what the state machine said in epoch.
 func (o *op) answer(r state.Result, epoch protocol.Epoch, err *protocol.Error) {
@@ -28,11 +31,11 @@ func (o *op) answer(r state.Result, epoch protocol.Epoch, err *protocol.Error) {
 		err = o.markUncertain(r.Err(o.Op))
 	}
 	switch {
-	case o.IsAppend() && err != nil:
+	case !o.isControl() && err != nil:
 		o.acked(Ack{Epoch: epoch, Err: err})
-	case o.IsAppend() && r.Rejected() != 0:
+	case !o.isControl() && r.Rejected() != 0:
 		o.acked(Ack{Epoch: epoch, Rejected: r.Rejected()})
-	case o.IsAppend():
+	case !o.isControl():
 		o.acked(Ack{Offset: protocol.Offset(r.A), Epoch: epoch, Duplicate: r.B == 1})
 	case err != nil: // a nil *protocol.Error in an error is not nil
 		o.reply(r, err)

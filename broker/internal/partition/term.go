@@ -239,7 +239,7 @@ func (p *Partition) releaseAll(t *term, ops []op) {
 	weight, controls := int64(0), 0
 	for i := range ops {
 		weight += ops[i].weight
-		if !ops[i].IsAppend() {
+		if ops[i].isControl() {
 			controls++
 		}
 	}

@@ -36,7 +36,17 @@ func apis() []*api {
 		serial(0, 0, (*conn).listPartitionReassignments),
 
 		// Groups.
-
+		serial(0, 6, (*conn).findCoordinator),
+		serial(0, 9, (*conn).joinGroup),
+		serial(0, 5, (*conn).syncGroup),
+		serial(0, 4, (*conn).heartbeat),
+		serial(0, 5, (*conn).leaveGroup),
+		serial(0, 10, (*conn).offsetCommit),
+		serial(0, 10, (*conn).offsetFetch),
+		serial(0, 0, (*conn).offsetDelete),
+		serial(0, 5, (*conn).listGroups),
+		serial(0, 6, (*conn).describeGroups),
+		serial(0, 3, (*conn).deleteGroups),
 	}
 }
 

@@ -1,0 +1,188 @@
+package backend
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/broker/internal/group"
+	"github.com/trunkline/trunkline/internal/grouprecord"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// The types of package group, for listeners.
+type (
+	GroupJoin        = group.JoinRequest
+	GroupJoined      = group.JoinResult
+	GroupSync        = group.SyncRequest
+	GroupSynced      = group.SyncResult
+	GroupCommit      = group.CommitRequest
+	GroupOffset      = group.Offset
+	GroupIdentity    = group.Identity
+	GroupDescription = group.Description
+	GroupError       = group.Error
+	GroupMember      = grouprecord.Member
+	GroupProtocol    = grouprecord.Protocol
+)
+
+// The constants of package group, for listeners.
+const (
+	ConsumerProtocol = group.ConsumerProtocol
+	GroupStable      = grouprecord.Stable
+
+	ErrGroupName            = group.ErrInvalidName
+	ErrGroupNotFound        = group.ErrNotFound
+	ErrGroupNotEmpty        = group.ErrNotEmpty
+	ErrUnknownMember        = group.ErrUnknownMember
+	ErrMemberIDRequired     = group.ErrMemberIDRequired
+	ErrFencedInstance       = group.ErrFencedInstance
+	ErrIllegalGeneration    = group.ErrIllegalGeneration
+	ErrRebalancing          = group.ErrRebalancing
+	ErrInconsistentProtocol = group.ErrInconsistentProtocol
+	ErrSessionTimeout       = group.ErrSessionTimeout
+	ErrGroupFull            = group.ErrGroupFull
+	ErrTooManyGroups        = group.ErrTooManyGroups
+	ErrTooManyOffsets       = group.ErrTooManyOffsets
+	ErrMetadataTooLarge     = group.ErrMetadataTooLarge
+	ErrSubscribed           = group.ErrSubscribed
+)
+
+// groupUser returns the client as a caller of the coordinator, if one of its rules covers the group's name.
+func (p *Principal) groupUser(name string) (group.Caller, error) {
+	if err := p.revokedErr(); err != nil {
+		return group.Caller{}, err
+	}
+	who := p.who.Load()
+	by := group.Caller{Authorize: groupRule(who)}
+	if p.b.tables.Table().On { // otherwise the client's identity may change when access control is turned on
+		by.Account = who.Account
+	}
+	if !who.Rights.NamesGroup(name) {
+		return by, protocol.Errorf(protocol.CodeForbidden, "%s has no rule to consume as group %.255q", who.Identity, name)
+	}
+	return by, nil
+}
+
+// groupRule returns the check of an existing group. All topics share one namespace of groups, so a rule that covers the
+// name is not enough: the group must belong to the client's account, or use only topics that the client may consume.
+func groupRule(who *access.Caller) func(name, owner string, topics iter.Seq[string]) error {
+	if who.Rights.All() {
+		return nil
+	}
+	return func(name, owner string, topics iter.Seq[string]) error {
+		allowed := slices.ContainsFunc(who.Members(), func(m *access.Caller) bool { return m.Account == owner })
+		if !allowed {
+			allowed = owner == ""
+			for topic := range topics {
+				if allowed = who.Rights.MayConsumeAs(topic, name); !allowed {
+					break
+				}
+			}
+		}
+		if !allowed || !who.Rights.NamesGroup(name) {
+			return protocol.Errorf(protocol.CodeForbidden, "group %.255q belongs to another account, and %s may not consume all its topics", name, who.Identity)
+		}
+		return nil
+	}
+}
+
+func describeGroup(name string) string { return fmt.Sprintf("group %.255q", name) }
+
+// auditGroupRefusal is deferred by the calls that are audited only if they are refused.
+func (p *Principal) auditGroupRefusal(action, name string, err *error) {
+	if isRefusal(*err) {
+		p.audit(action, describeGroup(name), *err)
+	}
+}
+
+// auditGroupChange audits a call that an operator would want to trace, whatever its result.
+func (p *Principal) auditGroupChange(action, target string, err error) {
+	if e, ok := err.(group.Error); ok { //nolint:errorlint // the coordinator does not wrap these
+		code := protocol.CodeInUse
+		if e == group.ErrNotFound || e == group.ErrInvalidName || e == group.ErrUnknownMember {
+			code = protocol.CodeNotFound
+		}
+		err = protocol.Errorf(code, "%v", e)
+	}
+	p.audit(action, target, err)
+}
+
+// JoinGroup is [group.Coordinator.Join]. It drops the member's topics that the client may not consume, or a client could
+// make its group look like another tenant's.
+func (p *Principal) JoinGroup(ctx context.Context, r GroupJoin) (_ GroupJoined, err error) {
+	defer p.auditGroupRefusal("join_group", r.Group, &err)
+	by, err := p.groupUser(r.Group)
+	if err != nil {
+		return GroupJoined{}, err
+	}
+	rights := p.who.Load().Rights
+	r.Member.Topics = slices.DeleteFunc(r.Member.Topics, func(topic string) bool { return !rights.MayConsumeAs(topic, r.Group) })
+	return p.b.groups.Join(ctx, by, r)
+}
+
+// SyncGroup is [group.Coordinator.Sync].
+func (p *Principal) SyncGroup(ctx context.Context, r GroupSync) (_ GroupSynced, err error) {
+	defer p.auditGroupRefusal("sync_group", r.Group, &err)
+	by, err := p.groupUser(r.Group)
+	if err != nil {
+		return GroupSynced{}, err
+	}
+	return p.b.groups.Sync(ctx, by, r)
+}
+
+// GroupHeartbeat is [group.Coordinator.Heartbeat].
+func (p *Principal) GroupHeartbeat(ctx context.Context, name string, id GroupIdentity, generation int32) (err error) {
+	defer p.auditGroupRefusal("heartbeat", name, &err)
+	by, err := p.groupUser(name)
+	if err != nil {
+		return err
+	}
+	return p.b.groups.Heartbeat(ctx, by, name, id, generation)
+}
+
+// LeaveGroup is [group.Coordinator.Leave].
+func (p *Principal) LeaveGroup(ctx context.Context, name string, ids []GroupIdentity) (_ []error, err error) {
+	defer p.auditGroupRefusal("leave_group", name, &err)
+	by, err := p.groupUser(name)
+	if err != nil {
+		return nil, err
+	}
+	return p.b.groups.Leave(ctx, by, name, ids)
+}
+
+// DescribeGroup is [group.Coordinator.Describe]. It also reports whether the client may use the group, or only observes.
+func (p *Principal) DescribeGroup(ctx context.Context, name string) (d GroupDescription, mayUse bool, err error) {
+	defer p.auditGroupRefusal("describe_group", name, &err)
+	by, err := p.groupUser(name)
+	if err == nil {
+		d, err = p.b.groups.Describe(ctx, by, name)
+	}
+	if mayUse = !isRefusal(err); !mayUse && p.who.Load().Rights.Observes() {
+		d, err = p.b.groups.Describe(ctx, group.Caller{}, name)
+	}
+	return d, mayUse, err
+}
+
+// ListGroups returns the groups that this broker coordinates and the client may describe, without their members.
+func (p *Principal) ListGroups(ctx context.Context) ([]GroupDescription, error) {
+	if err := p.revokedErr(); err != nil {
+		return nil, err
+	}
+	var by group.Caller
+	if who := p.who.Load(); !who.Rights.Observes() {
+		by.Authorize = groupRule(who)
+	}
+	return p.b.groups.List(ctx, by)
+}
+
+// DeleteGroup is [group.Coordinator.Delete].
+func (p *Principal) DeleteGroup(ctx context.Context, name string) error {
+	by, err := p.groupUser(name)
+	if err == nil {
+		err = p.b.groups.Delete(ctx, by, name)
+	}
+	p.auditGroupChange("delete_group", describeGroup(name), err)
+	return err
+}

@@ -1,0 +1,170 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/trunkline/trunkline/broker/internal/group"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// The calls in this file take offsets whose topic is given by its ID or, if that is 0, by its name. They return an error
+// or nil for each offset, unless the whole call fails.
+
+// CommitOffsets commits those offsets that are valid and on topics that the client may consume as the group.
+func (p *Principal) CommitOffsets(ctx context.Context, r GroupCommit) (each []error, err error) {
+	defer p.auditGroupRefusal("offset_commit", r.Group, &err)
+	by, err := p.groupUser(r.Group)
+	if err != nil {
+		return nil, err
+	}
+	if each, err = p.resolveOffsets(ctx, "offset_commit", r.Group, r.Offsets, false); err != nil {
+		return nil, err
+	}
+	all := r.Offsets
+	r.Offsets = nil
+	for i, o := range all {
+		if each[i] == nil && len(o.Metadata) > group.MaxOffsetMetadata {
+			each[i] = group.ErrMetadataTooLarge
+		}
+		if each[i] == nil {
+			r.Offsets = append(r.Offsets, o)
+		}
+	}
+	if len(r.Offsets) == 0 {
+		return each, nil
+	}
+	return each, p.b.groups.Commit(ctx, by, r)
+}
+
+// FetchOffsets returns the group's offsets on the wanted partitions, as far as it has any, and fills in the topic IDs of
+// wanted. If wanted is nil, it returns those on all topics that the client may consume as the group.
+func (p *Principal) FetchOffsets(ctx context.Context, name string, wanted []GroupOffset) (found []GroupOffset, each []error, err error) {
+	defer p.auditGroupRefusal("offset_fetch", name, &err)
+	by, err := p.groupUser(name)
+	if err != nil {
+		return nil, nil, err
+	}
+	if each, err = p.resolveOffsets(ctx, "offset_fetch", name, wanted, true); err != nil {
+		return nil, nil, err
+	}
+	var partitions []protocol.TopicPartition
+	if wanted != nil {
+		partitions = validPartitions(wanted, each)
+	}
+	if found, err = p.b.groups.Offsets(ctx, by, name, partitions); err != nil {
+		return nil, nil, err
+	}
+	rights := p.who.Load().Rights
+	return slices.DeleteFunc(found, func(o GroupOffset) bool {
+		return p.b.cfg.Meta.Deleted(o.Partition.Topic) || !rights.MayConsumeAs(o.Topic, name)
+	}), each, nil
+}
+
+// DeleteOffsets deletes a group's offsets on topics to which it does not subscribe.
+func (p *Principal) DeleteOffsets(ctx context.Context, name string, offsets []GroupOffset) (each []error, err error) {
+	var deleted []string
+	defer func() {
+		if err != nil || len(deleted) > 0 {
+			topics := slices.Compact(slices.Sorted(slices.Values(deleted)))
+			target := fmt.Sprintf("%s, %d partitions of topics %s", describeGroup(name), len(deleted), topics)
+			p.auditGroupChange("offset_delete", Truncate(target, MaxErrorMessage), err)
+		}
+	}()
+	by, err := p.groupUser(name)
+	if err != nil {
+		return nil, err
+	}
+	if each, err = p.resolveOffsets(ctx, "offset_delete", name, offsets, false); err != nil {
+		return nil, err
+	}
+	results, err := p.b.groups.DeleteOffsets(ctx, by, name, validPartitions(offsets, each))
+	if err != nil {
+		return nil, err
+	}
+	for i := range each {
+		if each[i] != nil {
+			continue
+		}
+		if each[i], results = results[0], results[1:]; each[i] == nil {
+			deleted = append(deleted, offsets[i].Topic)
+		}
+	}
+	return each, nil
+}
+
+// validPartitions returns the partitions of the offsets without an error. The result is never nil.
+func validPartitions(offsets []GroupOffset, each []error) []protocol.TopicPartition {
+	valid := make([]protocol.TopicPartition, 0, len(offsets))
+	for i := range offsets {
+		if each[i] == nil {
+			valid = append(valid, offsets[i].Partition)
+		}
+	}
+	return valid
+}
+
+var errNoPartition = protocol.Errorf(protocol.CodePartitionUnknown, "the topic has no such partition")
+
+// resolveOffsets completes the topic of each offset, checks the client's right to it, and audits the first refusal.
+//
+// It reports a partition as missing only from current metadata, because a consumer that gets no offset starts
+// over. If fresh is set, it also tries not to mistake a re-created topic for its predecessor.
+func (p *Principal) resolveOffsets(ctx context.Context, action, name string, offsets []GroupOffset, fresh bool) ([]error, error) {
+	each := make([]error, len(offsets))
+	resolve := func(offsets []GroupOffset) (missing bool) {
+		var t wire.TopicInfo
+		var err error
+		var previous GroupOffset
+		for i := range offsets {
+			o := &offsets[i]
+			if i == 0 || o.Topic != previous.Topic || o.Partition.Topic != previous.Partition.Topic {
+				previous = *o
+				t, err = p.groupTopic(name, o)
+			}
+			if o.Topic, o.Partition.Topic, each[i] = t.Name, t.ID, err; err == nil && int64(o.Partition.Partition) >= int64(len(t.Partitions)) {
+				each[i] = errNoPartition
+			}
+			missing = missing || each[i] != nil && !errors.Is(each[i], protocol.ErrForbidden)
+		}
+		return missing
+	}
+	resolved := slices.Clone(offsets)
+	if missing := resolve(resolved); missing || fresh && len(offsets) > 0 {
+		ctx, cancel := context.WithTimeout(ctx, syncTimeout)
+		defer cancel()
+		if p.b.cfg.Meta.Sync(ctx) != nil && missing {
+			return nil, protocol.Errorf(protocol.CodeUnavailable, "this broker cannot tell now whether the topics exist")
+		}
+		resolve(offsets)
+	} else {
+		copy(offsets, resolved)
+	}
+	if i := slices.IndexFunc(each, isRefusal); i >= 0 {
+		p.audit(action, describeGroup(name), each[i])
+	}
+	return each, nil
+}
+
+// groupTopic returns the topic of an offset, if the client may consume it as the group.
+func (p *Principal) groupTopic(name string, o *GroupOffset) (wire.TopicInfo, error) {
+	who, topic, shown := p.who.Load(), o.Topic, o.Topic
+	var t *wire.TopicInfo
+	if id := o.Partition.Topic; id == 0 {
+		t = FindTopic(p.b.cfg.Meta.Metadata().Topics, topic)
+	} else if known, ok := p.b.cfg.Meta.Topic(id); ok {
+		t, topic, shown = &known, known.Name, placeholderName(id)
+	} else {
+		return wire.TopicInfo{}, protocol.ErrTopicNotFound
+	}
+	switch {
+	case !who.Rights.MayConsumeAs(topic, name):
+		return wire.TopicInfo{}, protocol.Errorf(protocol.CodeForbidden, "%s may not consume topic %.255q as this group", who.Identity, shown)
+	case t == nil:
+		return wire.TopicInfo{}, protocol.ErrTopicNotFound
+	}
+	return *t, nil
+}

@@ -1,0 +1,154 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/group"
+	"github.com/trunkline/trunkline/internal/grouprecord"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+const (
+	groupsReplicas = 3
+	// groupsStartTimeout bounds the wait for the creation of the groups topic and for its first leaders.
+	groupsStartTimeout = 5 * time.Second
+	// coordinatorHold bounds the wait for an election. Kafka's clients back off for longer than most elections take.
+	coordinatorHold = 500 * time.Millisecond
+	// coordinatorPoll is how often that wait checks whether the old leader is alive again, of which there is no event.
+	coordinatorPoll = 50 * time.Millisecond
+)
+
+func (b *Backend) newGroups() *group.Coordinator {
+	return group.New(group.Config{
+		Now: b.cfg.Now, Log: b.cfg.Log,
+		Partition: func(p protocol.Partition) (group.Partition, bool) {
+			if t := b.groupsTopic(); t != nil {
+				return b.cfg.Partitions.Partition(protocol.TopicPartition{Topic: t.ID, Partition: p})
+			}
+			return nil, false
+		},
+		TopicName: func(id protocol.TopicID) string {
+			if t, known := b.cfg.Meta.Topic(id); known || b.cfg.Meta.Deleted(id) {
+				return t.Name
+			}
+			return placeholderName(id)
+		},
+	})
+}
+
+// groupsTopic returns the groups topic, or nil. Earlier releases did not reserve its name, but had no compacted topics.
+func (b *Backend) groupsTopic() *wire.TopicInfo {
+	if t := FindTopic(b.cfg.Meta.Metadata().Topics, protocol.GroupsTopic); t != nil && t.Config.Compacted {
+		return t
+	}
+	return nil
+}
+
+// checkGroupsTopicChange refuses requests that create, delete or alter the groups topic, except for its replicas.
+func (b *Backend) checkGroupsTopicChange(req *wire.Request) error {
+	var refused bool
+	switch {
+	case req.CreateTopic != nil:
+		refused = req.CreateTopic.Name == protocol.GroupsTopic
+	case req.DeleteTopic != nil:
+		t := b.groupsTopic()
+		refused = t != nil && (req.DeleteTopic.ID == t.ID || req.DeleteTopic.Name == t.Name)
+	case req.AlterTopic != nil:
+		r := req.AlterTopic
+		refused = r.Name == protocol.GroupsTopic && b.groupsTopic() != nil && *r != wire.AlterTopic{Name: r.Name, Replicas: r.Replicas}
+	}
+	if refused {
+		return protocol.Errorf(protocol.CodeForbidden,
+			"the brokers keep consumer groups in the topic %s; only its number of replicas can be changed", protocol.GroupsTopic)
+	}
+	return nil
+}
+
+// wantedGroupsReplicas counts brokers that are down, but not those that may not receive replicas.
+func (b *Backend) wantedGroupsReplicas() (n uint32) {
+	for _, broker := range b.cfg.Meta.Metadata().Brokers {
+		if broker.State != protocol.BrokerDrained && broker.State != protocol.BrokerLeaving {
+			n++
+		}
+	}
+	return min(n, groupsReplicas)
+}
+
+// createGroupsTopic returns the groups topic, which it creates unless another client or broker has done so.
+func (b *Backend) createGroupsTopic(ctx context.Context) (*wire.TopicInfo, error) {
+	err := b.cfg.Meta.Sync(ctx)
+	if err == nil && b.groupsTopic() == nil {
+		_, err = b.cfg.Meta.CreateTopic(ctx, wire.CreateTopic{
+			Name: protocol.GroupsTopic, Partitions: grouprecord.Partitions, Replicas: b.wantedGroupsReplicas(),
+			Config: wire.TopicConfig{Compacted: true},
+		})
+	}
+	if errors.Is(err, protocol.ErrTopicExists) {
+		err = b.cfg.Meta.Sync(ctx)
+	}
+	switch t := b.groupsTopic(); {
+	case t != nil:
+		return t, nil
+	case err != nil:
+		return nil, protocol.Errorf(protocol.CodeUnavailable, "the topic %s cannot be created: %s", protocol.GroupsTopic, AsError(err).Message)
+	}
+	return nil, protocol.Errorf(protocol.CodeUnavailable, "an ordinary topic has the name %s, which consumer groups need: delete it", protocol.GroupsTopic)
+}
+
+// replicateGroups gives the groups topic more replicas when more brokers become active, for example because it was
+// created while a broker was drained. It does not react to an operator who lowers the number.
+func (b *Backend) replicateGroups(ctx context.Context) {
+	var handled uint32
+	for {
+		changed := b.cfg.Meta.Changed()
+		want, t := b.wantedGroupsReplicas(), b.groupsTopic()
+		if t != nil && want > handled && want > t.Replicas {
+			if _, err := b.cfg.Meta.AlterTopic(ctx, wire.AlterTopic{Name: t.Name, Replicas: &want}); err != nil {
+				if !wait.For(ctx, time.Second) {
+					return
+				}
+				continue
+			}
+		}
+		if t != nil {
+			handled = want
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// FindCoordinator returns the broker that coordinates a group. It creates the groups topic if there is none yet, and
+// waits briefly for an election.
+func (p *Principal) FindCoordinator(ctx context.Context, name string) (_ wire.BrokerInfo, err error) {
+	defer p.auditGroupRefusal("find_coordinator", name, &err)
+	if _, err := p.groupUser(name); err != nil && !(isRefusal(err) && p.who.Load().Rights.Observes()) {
+		return wire.BrokerInfo{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, groupsStartTimeout)
+	defer cancel()
+	t := p.b.groupsTopic()
+	if t == nil {
+		if t, err = p.b.createGroupsTopic(ctx); err != nil {
+			return wire.BrokerInfo{}, err
+		}
+	}
+	finder := p.b.watcher.Finder(protocol.TopicPartition{Topic: t.ID, Partition: grouprecord.PartitionOf(name)})
+	for begun := time.Now(); ; finder.Await(ctx, coordinatorPoll) {
+		leader, brokers := finder.Next().Leader, p.b.MetadataView().Current().Brokers
+		if i := slices.IndexFunc(brokers, func(b wire.BrokerInfo) bool { return b.ID == leader }); i >= 0 && brokers[i].Alive {
+			return brokers[i], nil
+		}
+		if ctx.Err() != nil || leader != 0 && time.Since(begun) >= coordinatorHold {
+			return wire.BrokerInfo{}, protocol.Errorf(protocol.CodeUnavailable, "the group's partition of %s has no leader now", t.Name)
+		}
+	}
+}

@@ -1,0 +1,125 @@
+package group
+
+import (
+	"time"
+
+	"github.com/trunkline/trunkline/internal/grouprecord"
+)
+
+// MaxOffsetMetadata bounds the text that is committed with an offset. It is Kafka's default.
+const MaxOffsetMetadata = 4096
+
+// These times are Kafka's defaults, except for the initial delay.
+const (
+	minSession = 6 * time.Second
+	maxSession = 30 * time.Minute
+	// The first rebalance of an empty group waits until no member has arrived for initialDelay, so that clients that start
+	// together share a generation. It waits for at most maxInitialDelay.
+	initialDelay    = 250 * time.Millisecond
+	maxInitialDelay = 3 * time.Second
+	// retention is how long an empty group keeps an offset. The expiry runs every expiryInterval.
+	retention      = 7 * 24 * time.Hour
+	expiryInterval = 10 * time.Minute
+	// unloadInterval is how often groups without members are removed from memory.
+	unloadInterval = time.Minute
+)
+
+// The bounds of one group. Together they keep a change within the protocol's limit for one batch.
+const (
+	maxMembers         = 2000 // including those that have only fetched an ID
+	maxProtocols       = 32   // of one member
+	maxTextBytes       = 1024 // of an instance ID, a protocol type or a protocol's name
+	maxMemberBytes     = 4 << 20
+	maxAssignmentBytes = 4 << 20
+	maxOffsets         = 50_000
+	maxCommitBytes     = 4 << 20
+)
+
+// The bounds of one partition of the groups topic. One owner may use half of the first two.
+const (
+	maxGroups      = 20_000
+	maxMemoryBytes = 128 << 20 // of members and their assignments
+	maxStoredBytes = 1 << 30   // beyond this, only existing offsets can be committed
+	maxQueuedBytes = 64 << 20  // beyond this, changes are refused as overloaded
+)
+
+// A write takes further changes up to these sizes. A single change may be larger.
+const (
+	writeBytes   = 1 << 20
+	writeRecords = 1000
+)
+
+// usage is what groups count against the bounds of their partition.
+type usage struct{ groups, bytes int }
+
+// charge adds to the usage of an owner and of the shard.
+func (s *shard) charge(owner string, groups, bytes int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.total = usage{s.total.groups + groups, s.total.bytes + bytes}
+	u := s.owners[owner]
+	if s.owners[owner] = (usage{u.groups + groups, u.bytes + bytes}); s.owners[owner] == (usage{}) {
+		delete(s.owners, owner)
+	}
+}
+
+// checkRoom refuses growth beyond the bounds of the partition. Concurrent calls may exceed them by one change each.
+func (s *shard) checkRoom(owner string, groups, bytes int) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	exceeds := func(u usage, share int) bool {
+		return groups > 0 && u.groups+groups > maxGroups/share || bytes > 0 && u.bytes+bytes > maxMemoryBytes/share
+	}
+	if exceeds(s.total, 1) || owner != "" && exceeds(s.owners[owner], 2) {
+		return ErrTooManyGroups
+	}
+	return nil
+}
+
+// memberSize estimates the memory of a member without its assignment. It is more than the size of its encoding.
+func memberSize(m *grouprecord.Member) int {
+	n := 512 + len(m.ID) + len(m.InstanceID) + len(m.ClientID) + len(m.ClientHost)
+	for _, p := range m.Protocols {
+		n += 40 + len(p.Name) + len(p.Metadata)
+	}
+	for _, t := range m.Topics {
+		n += 16 + len(t)
+	}
+	return n
+}
+
+// sizes returns the memory of the group's members, and that of their assignments.
+func (g *group) sizes() (members, assignments int) {
+	for _, m := range g.members {
+		members, assignments = members+m.size, assignments+len(m.Assignment)
+	}
+	for _, m := range g.pending {
+		members += m.size
+	}
+	return members, assignments
+}
+
+// recharge brings the group's share of the shard's usage up to date.
+func (g *group) recharge() {
+	members, assignments := g.sizes()
+	if change := members + assignments - g.charged; change != 0 {
+		g.s.charge(g.Owner, 0, change)
+		g.charged += change
+	}
+}
+
+// checkMember refuses a member that does not fit. It replaces old, unless that is nil.
+func (g *group) checkMember(account string, m *grouprecord.Member, old *member) error {
+	size, _ := g.sizes()
+	growth := memberSize(m)
+	if old != nil {
+		growth -= old.size
+	}
+	if old == nil && len(g.members)+len(g.pending) >= maxMembers || size+growth > maxMemberBytes {
+		return ErrGroupFull
+	}
+	if g.exists {
+		account = g.Owner
+	}
+	return g.s.checkRoom(account, 0, growth)
+}

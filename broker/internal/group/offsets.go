@@ -1,0 +1,197 @@
+package group
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/trunkline/trunkline/internal/grouprecord"
+	"github.com/trunkline/trunkline/internal/keyindex"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+// ConsumerProtocol is the protocol type of groups whose members subscribe to topics.
+const ConsumerProtocol = "consumer"
+
+// Commit stores all the offsets or none. It returns ErrNotFound if a member commits to a group that does not exist.
+func (c *Coordinator) Commit(ctx context.Context, by Caller, r CommitRequest) error {
+	records, now, size := make([]batch.Record, len(r.Offsets)), c.cfg.Now().UnixMilli(), 0
+	for i, o := range r.Offsets {
+		o.CommitTime, o.Topic = now, c.cfg.TopicName(o.Partition.Topic)
+		records[i] = batch.Record{Key: grouprecord.OffsetKey(r.Group, o.Partition), Value: o.Append(nil)}
+		switch size += batch.EncodedSize(&records[i]); {
+		case len(o.Metadata) > MaxOffsetMetadata:
+			return ErrMetadataTooLarge
+		case size > maxCommitBytes || i >= maxOffsets:
+			return ErrTooManyOffsets
+		}
+	}
+	_, err := c.update(ctx, by, r.Group, func(g *group) error {
+		if err := g.checkCommitter(&r); err != nil || len(records) == 0 {
+			return err
+		}
+		if err := g.checkNewOffsets(r.Offsets); err != nil {
+			return err
+		}
+		changed, err := g.claim(by.Account)
+		if err != nil {
+			return err
+		}
+		before := len(g.offsets)
+		for _, o := range r.Offsets {
+			g.offsets[o.Partition] = struct{}{}
+		}
+		if len(g.offsets) > before && g.updateTopics() || changed {
+			g.save(records...)
+		} else {
+			g.written = g.s.enqueue(records)
+		}
+		return nil
+	})
+	return err
+}
+
+// checkCommitter lets members commit while a rebalance is being prepared, because they commit before they give their
+// partitions up. Once the next generation has begun, they must first learn their assignments.
+func (g *group) checkCommitter(r *CommitRequest) error {
+	switch {
+	case r.Generation < 0 && g.State == grouprecord.Empty:
+		return nil
+	case !g.exists:
+		return ErrNotFound
+	}
+	m, err := g.identifyIn(r.Generation, r.Identity)
+	if err != nil {
+		return err
+	}
+	if g.State == grouprecord.CompletingRebalance {
+		return ErrRebalancing
+	}
+	g.touch(m)
+	return nil
+}
+
+// checkNewOffsets refuses offsets on further partitions if the group or the coordinator is full.
+func (g *group) checkNewOffsets(offsets []Offset) error {
+	if err := g.loadOffsets(); err != nil {
+		return err
+	}
+	added := 0
+	for _, o := range offsets {
+		if _, ok := g.offsets[o.Partition]; !ok {
+			added++
+		}
+	}
+	switch {
+	case added == 0:
+		return nil
+	case len(g.offsets)+added > maxOffsets:
+		return ErrTooManyOffsets
+	}
+	return g.s.part.ViewKeys(func(v *keyindex.View) error {
+		if v.Bytes > maxStoredBytes {
+			return ErrTooManyGroups
+		}
+		return nil
+	})
+}
+
+// loadOffsets fills in g.offsets. The key index is current, since every change of an offset calls this first.
+func (g *group) loadOffsets() error {
+	if g.offsets != nil {
+		return nil
+	}
+	offsets := map[protocol.TopicPartition]struct{}{}
+	err := g.s.part.ViewKeys(func(v *keyindex.View) error {
+		return scanOffsets(v, g.name, func(o Offset) { offsets[o.Partition] = struct{}{} })
+	})
+	if err == nil {
+		g.offsets = offsets
+	}
+	return err
+}
+
+// updateTopics derives g.Topics from g.offsets, and reports whether it has changed.
+func (g *group) updateTopics() bool {
+	set := map[protocol.TopicID]bool{}
+	for tp := range g.offsets {
+		set[tp.Topic] = true
+	}
+	before := g.Topics
+	g.Topics = slices.Sorted(maps.Keys(set))
+	return !slices.Equal(before, g.Topics)
+}
+
+// DeleteOffsets deletes offsets, and returns ErrSubscribed or nil for each partition.
+func (c *Coordinator) DeleteOffsets(ctx context.Context, by Caller, name string, partitions []protocol.TopicPartition) ([]error, error) {
+	each := make([]error, len(partitions))
+	_, err := c.update(ctx, by, name, func(g *group) error {
+		switch {
+		case !g.exists:
+			return ErrNotFound
+		case g.State != grouprecord.Empty && g.ProtocolType != ConsumerProtocol:
+			return ErrNotEmpty
+		}
+		subscribed := map[string]bool{}
+		for topic := range c.topicNames(&grouprecord.Group{Members: g.memberRecords()}) {
+			subscribed[topic] = true
+		}
+		doomed := map[protocol.TopicPartition]bool{}
+		for i, tp := range partitions {
+			if doomed[tp] = !subscribed[c.cfg.TopicName(tp.Topic)]; !doomed[tp] {
+				each[i] = ErrSubscribed
+			}
+		}
+		return g.deleteOffsets(func(tp protocol.TopicPartition) bool { return doomed[tp] })
+	})
+	return each, err
+}
+
+// deleteOffsets deletes the offsets that match. They may need several batches, so the group's record changes last.
+func (g *group) deleteOffsets(match func(protocol.TopicPartition) bool) error {
+	if err := g.loadOffsets(); err != nil {
+		return err
+	}
+	var tombstones []batch.Record
+	for tp := range g.offsets {
+		if match(tp) {
+			delete(g.offsets, tp)
+			tombstones = append(tombstones, batch.Record{Key: grouprecord.OffsetKey(g.name, tp)})
+		}
+	}
+	for chunk := range slices.Chunk(tombstones, writeRecords) {
+		g.written = g.s.enqueue(chunk)
+	}
+	if g.updateTopics() {
+		g.save()
+	}
+	return nil
+}
+
+// Delete deletes a group without members, and its offsets.
+func (c *Coordinator) Delete(ctx context.Context, by Caller, name string) error {
+	_, err := c.update(ctx, by, name, func(g *group) error {
+		switch {
+		case !g.exists:
+			return ErrNotFound
+		case g.State != grouprecord.Empty:
+			return ErrNotEmpty
+		}
+		return g.delete()
+	})
+	return err
+}
+
+func (g *group) delete() error {
+	if err := g.deleteOffsets(func(protocol.TopicPartition) bool { return true }); err != nil {
+		return err
+	}
+	for len(g.pending) > 0 {
+		g.removePending(g.pending[0])
+	}
+	g.written = g.s.enqueue([]batch.Record{{Key: grouprecord.GroupKey(g.name)}})
+	g.s.charge(g.Owner, -1, -g.charged)
+	g.Group, g.exists, g.charged = grouprecord.Group{}, false, 0
+	return nil
+}

@@ -1,0 +1,98 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/trunkline/trunkline/broker/internal/backend"
+)
+
+const classicGroup = "classic"
+
+func (c *conn) listGroups(ctx context.Context, req *kmsg.ListGroupsRequest) *kmsg.ListGroupsResponse {
+	resp := req.ResponseKind().(*kmsg.ListGroupsResponse)
+	groups, err := c.principal.ListGroups(ctx)
+	if err != nil {
+		resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code
+		return resp
+	}
+	passes := func(filter []string, value string) bool {
+		return len(filter) == 0 || slices.ContainsFunc(filter, func(f string) bool { return strings.EqualFold(strings.TrimSpace(f), value) })
+	}
+	if !passes(req.TypesFilter, classicGroup) {
+		return resp
+	}
+	wanted := map[string]bool{} // both the filter and the list may be long
+	for _, g := range groups {
+		state := g.State.String()
+		if _, known := wanted[state]; !known {
+			wanted[state] = passes(req.StatesFilter, state)
+		}
+		if wanted[state] {
+			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{Group: g.Name, ProtocolType: g.ProtocolType, GroupState: state, GroupType: classicGroup})
+		}
+	}
+	return resp
+}
+
+func (c *conn) describeGroups(ctx context.Context, req *kmsg.DescribeGroupsRequest) *kmsg.DescribeGroupsResponse {
+	resp := req.ResponseKind().(*kmsg.DescribeGroupsResponse)
+	for _, name := range firstOfEach(req.Groups, func(name string) string { return name }) {
+		out := kmsg.NewDescribeGroupsResponseGroup()
+		g, mayUse, err := c.principal.DescribeGroup(ctx, name)
+		out.Group, out.ErrorCode, out.ErrorMessage = name, groupErrorCode(err), errorMessage(err)
+		switch {
+		case err == nil:
+			fillGroup(&out, &g)
+		case errors.Is(err, backend.ErrGroupNotFound):
+			if out.State = "Dead"; req.Version < 6 {
+				out.ErrorCode = 0
+			}
+		}
+		if req.IncludeAuthorizedOperations && out.ErrorCode == 0 {
+			if out.AuthorizedOperations = 1 << kmsg.ACLOperationDescribe; mayUse {
+				out.AuthorizedOperations |= 1<<kmsg.ACLOperationRead | 1<<kmsg.ACLOperationDelete
+			}
+		}
+		resp.Groups = append(resp.Groups, out)
+	}
+	return resp
+}
+
+// fillGroup shows the protocol, metadata and assignments only while the group is stable, as Kafka does.
+func fillGroup(out *kmsg.DescribeGroupsResponseGroup, g *backend.GroupDescription) {
+	out.State, out.ProtocolType = g.State.String(), g.ProtocolType
+	for _, m := range g.Members {
+		member := kmsg.DescribeGroupsResponseGroupMember{
+			MemberID: m.ID, InstanceID: emptyToNull(m.InstanceID), ClientID: m.ClientID, ClientHost: m.ClientHost,
+		}
+		if g.State == backend.GroupStable {
+			out.Protocol, member.ProtocolMetadata, member.MemberAssignment = g.Protocol, m.Metadata(g.Protocol), m.Assignment
+		}
+		out.Members = append(out.Members, member)
+	}
+}
+
+func (c *conn) deleteGroups(ctx context.Context, req *kmsg.DeleteGroupsRequest) *kmsg.DeleteGroupsResponse {
+	resp := req.ResponseKind().(*kmsg.DeleteGroupsResponse)
+	for _, name := range firstOfEach(req.Groups, func(name string) string { return name }) {
+		err := c.principal.DeleteGroup(ctx, name)
+		resp.Groups = append(resp.Groups, kmsg.DeleteGroupsResponseGroup{Group: name, ErrorCode: groupErrorCode(err), ErrorMessage: errorMessage(err)})
+	}
+	return resp
+}
+
+// firstOfEach removes repeated elements in place, so that a short request cannot ask for a large answer many times.
+func firstOfEach[T any, K comparable](list []T, key func(T) K) []T {
+	seen := map[K]bool{}
+	return slices.DeleteFunc(list, func(v T) bool {
+		repeated := seen[key(v)]
+		seen[key(v)] = true
+		return repeated
+	})
+}
