@@ -2,6 +2,7 @@ package backend_test
 
 import (
 	"context"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -66,6 +67,7 @@ func matrix(t *testing.T) map[string]map[string]row {
 		}
 		all[method][name] = row{c.Call, c.By}
 	}
+	maps.Copy(all, groupRows())
 	return all
 }
 
@@ -111,6 +113,7 @@ func TestTheMatrixIsComplete(t *testing.T) {
 func TestAccessMatrix(t *testing.T) {
 	w := newWorld(t, nil)
 	w.Govern(backendtest.EveryRole())
+	w.HostGroups()
 	for _, who := range backendtest.Everybody {
 		c := w.connect(who)
 		for method, rows := range matrix(t) {

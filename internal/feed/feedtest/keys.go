@@ -2,6 +2,7 @@ package feedtest
 
 import (
 	"context"
+	"slices"
 
 	"github.com/trunkline/trunkline/internal/keyindex"
 	"github.com/trunkline/trunkline/internal/state"
@@ -16,8 +17,18 @@ func NewCompacted(cfg keyindex.Config) *Partition {
 	return p
 }
 
-// apply applies any operation but an append, at the time given to SetTime.
+// apply applies an operation at the time given to SetTime.
 func (p *Partition) apply(o state.Op) state.Result {
+	if o.IsAppend() {
+		b := slices.Clone(o.Payload())
+		h, _ := batch.ParseHeader(b) // a test has built it
+		r, ok, _ := p.admit(b, &h)   // the result has the error's code
+		if ok {
+			batch.Stamp(b, h.BaseOffset, h.Epoch, h.AppendTime)
+			p.store(h, b)
+		}
+		return r
+	}
 	if !o.ChangesKeys() {
 		return p.st.Apply(o)
 	}

@@ -65,7 +65,7 @@ func (p *Partition) Lose() {
 	all := p.pending
 	p.pending = nil
 	for _, x := range all[:len(all)/2] {
-		p.st.Apply(x.op)
+		p.apply(x.op)
 	}
 	if p.lost != nil {
 		close(p.lost)
@@ -325,7 +325,7 @@ func (p *Partition) land() {
 	x := p.pending[0]
 	p.pending = p.pending[1:]
 	if p.repeat && len(p.pending) > 0 {
-		p.st.Apply(p.pending[0].op)
+		p.apply(p.pending[0].op)
 	}
 	p.mu.Unlock()
 	x.done(p.Do(context.Background(), x.op))
