@@ -29,7 +29,7 @@ func (b *Broker) status() wire.ClusterStatus {
 		s.NotReady = err.Error()
 	}
 	s.Clients, s.MaxClients = uint32(b.backend.Connections()), uint32(b.cfg.Limits.MaxConnections)
-	s.Traffic = b.server.Traffic(b.backend.Delivered())
+	s.Traffic = b.backend.Traffic()
 	s.Mistrusted, s.WrongTokens = b.mistrusted.Count(b.age()), b.wrongTokens.Count(b.age())
 	b.certs.FillStatus(&s)
 	b.fillDisk(&s)

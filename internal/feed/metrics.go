@@ -57,5 +57,8 @@ func (m *metrics) delivered(bytes int, records uint64) {
 	m.frames.Inc()
 }
 
+// CountDelivery counts records that a client has read without a stream.
+func (m *Manager) CountDelivery(bytes int, records uint64) { m.metrics.delivered(bytes, records) }
+
 // Delivered returns the counter of records that were delivered.
 func (m *Manager) Delivered() prometheus.Metric { return m.metrics.records }

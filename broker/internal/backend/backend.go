@@ -99,6 +99,7 @@ type Backend struct {
 	operators  atomic.Pointer[[][sha256.Size]byte] // hashes of the tokens that grant every right
 	meters     access.Meters
 	inFlight   *Budget
+	published  *PublishMetrics
 	watcher    *LeaderWatcher
 	feed       *feed.Manager
 	responders responders.Tracker
@@ -129,6 +130,7 @@ func New(cfg Config) (*Backend, error) {
 		cfg: cfg, tables: access.NewTableCache(cfg.Meta.Access), inFlight: NewBudget(cfg.MaxInFlight),
 		watcher: NewLeaderWatcher(cfg.Leaders), clients: clientSet{all: map[*Principal]struct{}{}},
 	}
+	b.published = newPublishMetrics(cfg.Registerer)
 	b.SetTokens(cfg.Tokens)
 	b.gate = access.NewGate(access.GateConfig{
 		Table: b.tables.Table, Operators: func() [][sha256.Size]byte { return *b.operators.Load() },
@@ -173,6 +175,8 @@ type API struct {
 	// InFlight bounds the batches of all listeners that are being read or not yet acknowledged. A listener acquires the
 	// size of a batch before it reads the batch.
 	InFlight *Budget
+	// Published counts the answers that a listener gets from [Producer.Append].
+	Published *PublishMetrics
 
 	// Leaders and Watcher tell a listener where to relay a stream. The leader checks the client's rights again.
 	Leaders Leaders
@@ -190,7 +194,7 @@ func (b *Backend) API() API {
 	c := &b.cfg
 	return API{
 		Self: c.Self, Now: c.Now, MaxRecordBytes: c.MaxRecordBytes, MaxBatchBytes: c.MaxBatchBytes, ChunkBytes: c.Feed.ChunkBytes,
-		InFlight: b.inFlight, Leaders: c.Leaders, Watcher: b.watcher, b: b,
+		InFlight: b.inFlight, Published: b.published, Leaders: c.Leaders, Watcher: b.watcher, b: b,
 		Brokers: func() []wire.BrokerInfo { return b.MetadataView().Current().Brokers }, CatchUp: b.catchUp,
 	}
 }

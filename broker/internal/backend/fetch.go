@@ -32,8 +32,11 @@ func (p *Principal) Fetch(ctx context.Context) *Fetch {
 	return f
 }
 
-// Finish charges the bytes that the client receives, and returns how long its quota will delay its next request.
-func (f *Fetch) Finish(bytes int) time.Duration {
+// Finish counts the records that the client receives, and returns how long its quota will delay its next request.
+func (f *Fetch) Finish(bytes int, records uint64) time.Duration {
+	if bytes > 0 {
+		f.p.b.feed.CountDelivery(bytes, records)
+	}
 	return f.p.meter.Consumed(f.p.who.Load().Quota, bytes, 0, time.Now())
 }
 

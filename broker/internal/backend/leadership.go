@@ -30,7 +30,7 @@ func (b *Backend) leadership(t *wire.TopicInfo, partition protocol.Partition) (L
 	if !leads {
 		return Leadership{}, errNotLeading
 	}
-	return Leadership{epoch, lost, part}, part.Ready()
+	return Leadership{epoch, lost, part}, nil
 }
 
 // Bounds returns the first offset of the partition and the offset of its next record. It fails once the period has ended.
@@ -39,7 +39,7 @@ func (l *Leadership) Bounds() (start, next protocol.Offset, err error) {
 	if wait.IsClosed(l.Lost) {
 		return 0, 0, errNotLeading
 	}
-	return start, next, nil
+	return start, next, l.part.Ready()
 }
 
 // ConfirmedBounds is Bounds after a Raft read, so it covers every record that any leader acknowledged before the call.

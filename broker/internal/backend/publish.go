@@ -72,14 +72,13 @@ func (r *Publication) Topic(ref TopicRef) (*TopicWriter, error) {
 type Queued struct {
 	Start         protocol.Offset // the partition's first offset
 	LogAppendTime int64           // replaces the timestamps of the records; 0 if they keep theirs
-	Records       int
 }
 
 // AppendKafka checks a batch in Kafka's format and queues a copy of it. It blocks while the partition has too much to do.
 // An error means that nothing was queued. Otherwise done is called once, and must not block. The listener
 // must not call it while the cluster's level is too low for Kafka's batches.
 func (w *TopicWriter) AppendKafka(ctx context.Context, partition protocol.Partition, raw []byte, done func(Ack)) (q Queued, err error) {
-	p := w.request.p
+	p, begun := w.request.p, time.Now()
 	pr := Producer{
 		p: p, tp: protocol.TopicPartition{Topic: w.topic.ID, Partition: partition}, compacted: w.topic.Config.Compacted, limit: w.limit,
 	}
@@ -97,10 +96,11 @@ func (w *TopicWriter) AppendKafka(ctx context.Context, partition protocol.Partit
 		return q, err
 	}
 	// The copy can outlive its request, whose bytes the listener has acquired.
-	size, inFlight := len(b), p.b.inFlight
+	size, unpacked, inFlight := len(b), batch.HeaderSize+uint32(h.Unpacked(b)), p.b.inFlight
 	inFlight.ForceAcquire(size)
 	acked := func(a Ack) {
 		inFlight.Release(size)
+		p.b.published.Observe(&a, size, unpacked, h.Count, time.Since(begun))
 		done(a)
 	}
 	if h.Producer == 0 {
@@ -114,7 +114,6 @@ func (w *TopicWriter) AppendKafka(ctx context.Context, partition protocol.Partit
 	}
 	w.request.Pause = p.meter.Published(p.who.Load().Quota, size, int(h.Count), time.Now())
 	q.Start, _ = pr.part.Bounds()
-	q.Records = int(h.Count)
 	return q, nil
 }
 
@@ -132,17 +131,7 @@ func (w *TopicWriter) check(pr *Producer, raw []byte, logAppendTime int64) (batc
 	if err != nil {
 		return h, nil, err
 	}
-	vetted, err := pr.inspect(&h, b)
-	if err != nil || &vetted[0] == &b[0] {
-		return h, b, err
-	}
-	// Headers were rewritten in a native batch. Its sequence numbers follow Kafka's rules only if it is a Kafka batch again.
-	if raw, err = batch.AppendKafka(nil, vetted); err != nil {
-		return h, nil, err
-	}
-	if _, b, err = wrapKafka(raw, batch.KafkaOptions{MaxRecordBytes: protocol.MaxBatchBytesLimit, LogAppendTime: logAppendTime}); err == nil {
-		batch.SetProducer(b, h.Producer, h.ProducerEpoch, h.BaseSequence)
-	}
+	b, err = pr.inspect(&h, b)
 	return h, b, err
 }
 

@@ -105,11 +105,15 @@ func (s *sequencer) run() {
 		s.inFlight++
 		s.mu.Unlock()
 		batch.SetProducer(u.data, sequencerID, s.epoch, s.next)
-		s.next += protocol.Sequence(u.count)
 		// The wait for room ends when the partition answers earlier batches, which it does within a bounded time.
 		if err := s.part.Append(context.Background(), u.data, func(a Ack) { s.acked(u, a) }); err != nil {
-			s.acked(u, Ack{Err: AsError(err)})
+			s.answer(u, Ack{Err: AsError(err)}) // it was not queued, so the next batch takes its number
+			s.mu.Lock()
+			s.inFlight--
+			s.mu.Unlock()
+			continue
 		}
+		s.next += protocol.Sequence(u.count)
 	}
 }
 

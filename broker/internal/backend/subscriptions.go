@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/trunkline/trunkline/broker/internal/registry"
 	"github.com/trunkline/trunkline/internal/feed"
 	"github.com/trunkline/trunkline/internal/queue"
@@ -128,11 +126,6 @@ func (b *Backend) Consumers(tp protocol.TopicPartition, subscription string) (ac
 // QueueStatus reports whether a shared subscription makes progress on a partition that this broker leads.
 func (b *Backend) QueueStatus(tp protocol.TopicPartition, subscription string) (queue.Status, bool) {
 	return b.queues.Status(tp, subscription)
-}
-
-// Delivered returns the counters of the records that were delivered to consumers and to workers.
-func (b *Backend) Delivered() []prometheus.Metric {
-	return []prometheus.Metric{b.feed.Delivered(), b.queues.Delivered()}
 }
 
 // reserve keeps a subscription's consumers off a partition until release is called. It fails if the subscription has

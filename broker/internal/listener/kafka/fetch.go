@@ -27,7 +27,8 @@ type fetchPartition struct {
 
 	counted      protocol.Offset // the batches from offset to here have countedBytes
 	countedBytes int
-	from, to     int // where its batches are in the buffer of the response
+	records      uint64 // in the response
+	from, to     int    // where its batches are in the buffer of the response
 }
 
 // fetch returns committed records, so both isolation levels see the same. It keeps no sessions: the session ID 0 tells
@@ -47,18 +48,20 @@ func (c *conn) fetch(ctx context.Context, req *kmsg.FetchRequest) *kmsg.FetchRes
 		c.awaitRecords(waiting, partitions, min(int(req.MinBytes), request.MaxBytes, maxFetchBytes))
 		records = c.readRecords(ctx, partitions, int(req.MaxBytes), request.MaxBytes)
 	}
-	resp.ThrottleMillis = throttleMillis(request.Finish(len(records)))
 
 	redirect := redirector{c: c}
 	if len(records) == 0 { // records do not wait for the election of another partition
 		redirect.deadline = time.Now().Add(successorWait)
 	}
+	var count uint64
 	for i := range partitions {
 		p := &partitions[i]
+		count += p.records
 		p.finish(records, req.IsolationLevel == readCommitted)
 		r := p.result
 		r.CurrentLeader.LeaderID, r.CurrentLeader.LeaderEpoch = redirect.leader(p.topic, r.Partition, r.ErrorCode)
 	}
+	resp.ThrottleMillis = throttleMillis(request.Finish(len(records), count))
 	for _, e := range redirect.endpoints {
 		resp.Brokers = append(resp.Brokers, kmsg.FetchResponseBroker{NodeID: e.id, Host: e.host, Port: e.port})
 	}

@@ -3,6 +3,7 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -23,6 +24,8 @@ const (
 	// fetchChunkBytes is how much of a log is read at once. It is small enough to stay in the processor's cache while it is
 	// converted.
 	fetchChunkBytes = 256 << 10
+	// maxWastedBytes bounds what a fetch reads from partitions that then contribute nothing.
+	maxWastedBytes = 1 << 20
 	// minBatchBytes is the size of a Kafka batch without records.
 	minBatchBytes = 61
 )
@@ -60,7 +63,7 @@ func (c *conn) countBytes(ctx context.Context, p *fetchPartition, next protocol.
 		return false
 	}
 	defer c.server.fetchMemory.Release(fetchChunkBytes)
-	p.err = p.eachBatch(p.counted, next, wanted-p.countedBytes, func(h *batch.Header, b []byte) bool {
+	p.err = p.eachBatch(p.counted, next, wanted-p.countedBytes, func(h *batch.Header, b []byte, _ bool) bool {
 		size := int(h.Unpacked(b)) + minBatchBytes // about the size of a converted batch
 		if h.Kafka {
 			size = len(b) - batch.HeaderSize
@@ -72,8 +75,8 @@ func (c *conn) countBytes(ctx context.Context, p *fetchPartition, next protocol.
 }
 
 // eachBatch visits the stored batches that cover the offsets from from to next, until visit returns false. It reads no
-// more than it must if visit stops after about expectedBytes.
-func (p *fetchPartition) eachBatch(from, next protocol.Offset, expectedBytes int, visit func(*batch.Header, []byte) bool) (err error) {
+// more than it must if visit stops after about expectedBytes. After a batch that is last, the next one needs another read.
+func (p *fetchPartition) eachBatch(from, next protocol.Offset, expectedBytes int, visit func(h *batch.Header, b []byte, last bool) bool) (err error) {
 	chunk := chunkBuffers.Get().(*[]byte)
 	defer chunkBuffers.Put(chunk)
 	var h batch.Header
@@ -83,7 +86,7 @@ func (p *fetchPartition) eachBatch(from, next protocol.Offset, expectedBytes int
 		}
 		expectedBytes -= len(*chunk)
 		for rest := *chunk; len(rest) > 0; rest = rest[h.Length:] {
-			if h, err = batch.ParseHeader(rest); err != nil || !visit(&h, rest[:h.Length]) {
+			if h, err = batch.ParseHeader(rest); err != nil || !visit(&h, rest[:h.Length], len(rest) == int(h.Length)) {
 				return err
 			}
 			from = h.Next()
@@ -124,11 +127,14 @@ func (c *conn) readRecords(ctx context.Context, partitions []fetchPartition, max
 	}
 	limit = min(limit, maxBytes)
 	records := (*c.fetched.buf)[:0]
-	for i := range ready {
-		if len(records) > 0 && len(records)+minBatchBytes > limit {
-			break
+	// A batch is known not to fit only after it was read, so that work is bounded too.
+	for i, wasted := 0, 0; i < len(ready) && wasted < maxWastedBytes && (len(records) == 0 || len(records)+minBatchBytes <= limit); i++ {
+		p := ready[(first+i)%len(ready)]
+		records = p.read(records, limit)
+		if p.to == p.from {
+			wasted += len(records) - p.to
 		}
-		records = ready[(first+i)%len(ready)].read(records, limit)
+		records = records[:p.to]
 	}
 	*c.fetched.buf, c.fetched.reserved = records, max(len(records), 1)
 	memory.ForceAcquire(c.fetched.reserved)
@@ -137,12 +143,13 @@ func (c *conn) readRecords(ctx context.Context, partitions []fetchPartition, max
 }
 
 // read appends the partition's batches to those of the response, up to limit bytes in all. The first batch of a
-// response is returned however large it is, or the client could never get past it.
+// response is returned however large it is, or the client could never get past it. A batch that does not fit may
+// be left behind p.to.
 func (p *fetchPartition) read(records []byte, limit int) []byte {
 	p.from, p.to = len(records), len(records)
 	_, next, _ := p.reader.Bounds() // finish reports a lost leadership
 	var damage error
-	err := p.eachBatch(p.offset, next, min(p.maxBytes, limit-p.from), func(_ *batch.Header, b []byte) bool {
+	err := p.eachBatch(p.offset, next, min(p.maxBytes, limit-p.from), func(_ *batch.Header, b []byte, last bool) bool {
 		if records, damage = batch.AppendKafka(records, b); damage != nil {
 			return false
 		}
@@ -153,11 +160,20 @@ func (p *fetchPartition) read(records []byte, limit int) []byte {
 		if p.to > 0 && (size > p.maxBytes || len(records) > limit) {
 			return false
 		}
-		p.to = len(records)
-		return p.to-p.from+minBatchBytes <= p.maxBytes && p.to+minBatchBytes <= limit
+		expected := minBatchBytes
+		if last { // the next batch is probably of the same size, and is not read in vain
+			expected = len(records) - p.to
+		}
+		p.to, p.records = len(records), p.records+countRecords(records[p.to:])
+		return p.to-p.from+expected <= p.maxBytes && p.to+expected <= limit
 	})
 	if p.to == p.from { // otherwise the next fetch meets the error
 		p.err = cmp.Or(err, damage)
 	}
-	return records[:p.to]
+	return records
+}
+
+// countRecords returns the number of records in a Kafka batch, which is the last field of its header.
+func countRecords(kafkaBatch []byte) uint64 {
+	return uint64(binary.BigEndian.Uint32(kafkaBatch[minBatchBytes-4:]))
 }

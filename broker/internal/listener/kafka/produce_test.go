@@ -38,6 +38,8 @@ func TestEveryVersionProducesAndFetches(t *testing.T) {
 		require.EqualValues(t, 1, records[0].LeaderEpoch)
 		require.Equal(t, []int64{11, 11, 11}, []int64{next, p.HighWatermark, p.LastStableOffset})
 	}
+	require.EqualValues(t, 11, w.backend.Traffic().Published)
+	require.EqualValues(t, 15*9, w.backend.Traffic().Delivered)
 	require.Zero(t, w.replica(0).Opened.Load())
 	require.Equal(t, 1, w.replica(0).Acks(), "the internal producer is opened once")
 }

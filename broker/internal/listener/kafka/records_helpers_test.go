@@ -64,7 +64,9 @@ func kafkaBatch(from producerState, records ...kmsg.Record) []byte {
 	return out
 }
 
-func valueBatch(value string) []byte { return kafkaBatch(noProducer, kmsg.Record{Value: []byte(value)}) }
+func valueBatch(value string) []byte {
+	return kafkaBatch(noProducer, kmsg.Record{Value: []byte(value)})
+}
 
 func (w *world) produceRequest(partition int32, batch []byte) *kmsg.ProduceRequest {
 	return &kmsg.ProduceRequest{Version: 13, Acks: -1, TimeoutMillis: 5000, Topics: []kmsg.ProduceRequestTopic{{

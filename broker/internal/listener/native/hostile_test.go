@@ -256,7 +256,7 @@ func TestHostileFrames(t *testing.T) {
 		require.Eventually(t, func() bool { return srv.cfg.InFlight.InUse() == 0 }, patience, time.Millisecond)
 		require.Zero(t, srv.Connections())
 		play(srv, honestControl(), good...)
-		require.NotZero(t, testutil.ToFloat64(srv.metrics.inBatches), "still serving")
+		require.NotZero(t, testutil.ToFloat64(srv.cfg.Published.Batches), "still serving")
 	})
 }
 

@@ -146,7 +146,10 @@ func (ps *produceStream) acked(a backend.Ack) {
 
 func (ps *produceStream) answered(e ackEntry) {
 	ps.c.release(e.size)
-	ps.c.srv.metrics.published(&e, time.Since(e.at).Seconds())
+	ps.c.srv.cfg.Published.Observe(&e.ack, e.size, e.unpacked, e.count, time.Since(e.at))
+	if e.ack.Err != nil {
+		ps.c.srv.metrics.refused(e.ack.Err.Code)
+	}
 }
 
 // writeAcks writes acks, as many with one write as are due, until the last one. It calls ending before it stops the

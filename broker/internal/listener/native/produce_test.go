@@ -46,8 +46,8 @@ func TestProduceAcksInOrder(t *testing.T) {
 		l.half()
 		l.wantEnd()
 		w.Partitions[tp0].Settle()
-		require.EqualValues(t, rounds+1, testutil.ToFloat64(w.srv.metrics.inBatches))
-		require.EqualValues(t, 1, testutil.ToFloat64(w.srv.metrics.duplicates))
+		require.EqualValues(t, rounds+1, testutil.ToFloat64(w.srv.cfg.Published.Batches))
+		require.EqualValues(t, 1, testutil.ToFloat64(w.srv.cfg.Published.Duplicates))
 		require.Zero(t, w.srv.cfg.InFlight.InUse())
 
 		again := w.lane(c)

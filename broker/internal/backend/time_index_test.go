@@ -1,0 +1,107 @@
+package backend
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/internal/keyindex"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+// scanTimestamps is timeIndex.search without an index.
+func scanTimestamps(t *testing.T, part *feedtest.Partition, ms int64, greatest bool) (found *TimedOffset) {
+	start, next := part.Bounds()
+	for from := start; from < next; {
+		b, err := part.Read(from, 1, nil)
+		require.NoError(t, err)
+		b, _, err = batch.Split(b)
+		require.NoError(t, err)
+		it, err := batch.Records(b, batch.ReadOptions{})
+		require.NoError(t, err)
+		h := it.Header()
+		for r, ok := it.Next(); ok; r, ok = it.Next() {
+			if it.Offset() >= from && r.Timestamp >= ms && (found == nil || greatest && r.Timestamp > found.Timestamp) {
+				found = &TimedOffset{it.Offset(), h.Epoch, r.Timestamp}
+			}
+		}
+		from = h.Next()
+	}
+	return found
+}
+
+// TestTimeIndexAgreesWithAScan mixes searches with appends, retention, compaction and merges of blocks.
+func TestTimeIndexAgreesWithAScan(t *testing.T) {
+	for seed := range uint64(20) {
+		rng, part := rand.New(rand.NewPCG(seed, 0)), feedtest.New()
+		if seed%2 == 0 {
+			part = feedtest.NewCompacted(keyindex.Config{})
+		}
+		x := timeIndex{part: part, turn: make(chan struct{}, 1), blockBytes: 200}
+		var ends []protocol.Offset
+		for step := range int64(100) {
+			records := make([]batch.Record, 1+rng.IntN(3))
+			for i := range records {
+				records[i] = batch.Record{Key: fmt.Append(nil, rng.IntN(20)), Value: []byte("v"), Timestamp: step + rng.Int64N(60) - 10}
+			}
+			next := part.Write(records...) + protocol.Offset(len(records))
+			ends = append(ends, next)
+			switch action := rng.IntN(20); {
+			case action == 0 && part.Compacted():
+				part.SetStart(ends[rng.IntN(len(ends))])
+			case action == 0:
+				part.SetStart(protocol.Offset(rng.Uint64N(uint64(next + 1))))
+			case action == 1 && len(x.blocks)%2 == 0:
+				x.mergeBlocks()
+			}
+			ms, greatest := rng.Int64N(step+60), rng.IntN(4) == 0
+			if greatest {
+				ms = 0
+			}
+			found, err := x.search(t.Context(), next, ms, greatest)
+			require.NoError(t, err)
+			require.Equal(t, scanTimestamps(t, part, ms, greatest), found, "seed %d, step %d", seed, step)
+		}
+	}
+}
+
+// countedReads counts the reads of a partition, and calls onRead for each.
+type countedReads struct {
+	*feedtest.Partition
+	reads  int
+	onRead func()
+}
+
+func (c *countedReads) Read(from protocol.Offset, _ int, dst []byte) ([]byte, error) {
+	c.reads++
+	c.onRead()
+	return c.Partition.Read(from, 1, dst)
+}
+
+func TestTimeIndexReadsTheLogOnce(t *testing.T) {
+	const n = 100
+	ctx, cancel := context.WithCancel(t.Context())
+	part := &countedReads{Partition: feedtest.New()}
+	part.onRead = func() {
+		if part.reads == n/2 {
+			cancel()
+		}
+	}
+	for i := range int64(n) {
+		part.Write(batch.Record{Timestamp: i})
+	}
+	x := timeIndex{part: part, turn: make(chan struct{}, 1), blockBytes: 1}
+	_, err := x.search(ctx, n, 0, true)
+	require.ErrorIs(t, err, protocol.ErrTimeout)
+	for ms := range int64(n) {
+		found, err := x.search(t.Context(), n, ms, false)
+		require.NoError(t, err)
+		require.EqualValues(t, ms, found.Offset)
+	}
+	require.Equal(t, 2*n, part.reads, "each batch is read once for the index, and once as a result")
+}
