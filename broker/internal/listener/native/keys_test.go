@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
@@ -186,7 +187,7 @@ func TestAKeyStreamThatIsNotReadEnds(t *testing.T) {
 		}
 		_, _ = l.Write(requests) // the broker may stop reading
 		time.Sleep(5 * time.Second)
-		require.Zero(t, reading(w.srv.metrics.streams.WithLabelValues("keys")).GetGauge().GetValue())
+		require.Zero(t, testutil.ToFloat64(w.srv.metrics.streams.WithLabelValues("keys")))
 		require.Zero(t, w.keys(c, tp0).call(getKey).Code)
 	})
 }
