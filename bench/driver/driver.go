@@ -42,6 +42,8 @@ type Driver interface {
 type Profile struct {
 	Name string // like "fsync-always"
 	Doc  string // one line for people: what is set, and what that means for an acknowledgement
+	// TopicsOnly says that the profile lacks the driver's features other than Topics.
+	TopicsOnly bool
 }
 
 // Options say how to open a system.

@@ -108,7 +108,7 @@ func (m *measurement) system(ctx context.Context, s drivers.Selection, round int
 func (m *measurement) able(s drivers.Selection) []*workload.Workload {
 	return slices.DeleteFunc(slices.Clone(m.Workloads), func(w *workload.Workload) bool {
 		feature := needs(w)
-		if driver.Has(s.Driver, feature) {
+		if driver.Has(s.Driver, feature) && (feature == driver.Topics || !s.Profile.TopicsOnly) {
 			return false
 		}
 		why := results.NotMeasured{System: s.String(), Why: "its driver has no " + string(feature)}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
@@ -53,6 +54,16 @@ func (Driver) Workers() bool { return false }
 // Open starts a cluster, or connects to the one at opts.Addrs (host:port of any of its brokers). opts.Binary is the directory
 // of the jars. It takes at most 90 s.
 func (Driver) Open(ctx context.Context, opts driver.Options) (driver.System, error) {
+	return open(ctx, opts, nil)
+}
+
+// Connect runs the clients of a profile against any cluster that speaks Kafka's protocol. If the profile uses TLS, roots
+// are the CAs to trust.
+func Connect(ctx context.Context, addrs []string, profile string, roots *x509.CertPool) (driver.System, error) {
+	return open(ctx, driver.Options{Profile: profile, Addrs: addrs}, roots)
+}
+
+func open(ctx context.Context, opts driver.Options, roots *x509.CertPool) (driver.System, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	profile, err := findProfile(opts.Profile)
@@ -61,7 +72,7 @@ func (Driver) Open(ctx context.Context, opts driver.Options) (driver.System, err
 	}
 	s := &system{profile: profile, addrs: opts.Addrs}
 	if profile.tls {
-		s.tls = &tls.Config{MinVersion: tls.VersionTLS13} // of a cluster of others: the CAs of this machine count
+		s.tls = &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: roots} // nil means the CAs of this machine
 	}
 	if len(opts.Addrs) == 0 {
 		if err := s.boot(ctx, opts); err != nil {

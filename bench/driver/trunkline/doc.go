@@ -22,6 +22,11 @@
 //
 // Every producer and every consumer has a client of its own: they stand for processes of their own, and share nothing.
 //
+// # The Kafka listener
+//
+// The profiles kafka and kafka-lz4 run the same brokers with a Kafka listener that uses TLS. Topics, producers and consumers are then
+// those of package kafka, so the comparison with Apache Kafka differs only in the server.
+//
 // # Bounds
 //
 // A producer holds at most MaxInFlight messages (10 000 by default), and 8 MiB a partition; a consumer is sent at most 1 MiB a partition ahead.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"runtime/debug"
@@ -20,6 +21,9 @@ import (
 const (
 	plain  = "default"
 	packed = "compressed"
+
+	viaKafka    = "kafka"
+	viaKafkaLZ4 = "kafka-lz4"
 )
 
 // Driver is the driver of Trunkline.
@@ -30,11 +34,13 @@ var _ driver.Driver = Driver{}
 // Name returns "trunkline".
 func (Driver) Name() string { return "trunkline" }
 
-// Profiles returns both.
+// Profiles returns those of the native protocol, and then those of the Kafka listener.
 func (Driver) Profiles() []driver.Profile {
 	return []driver.Profile{
 		{Name: plain, Doc: "an ack means fsynced by a majority of the replicas; no compression, like the other systems"},
 		{Name: packed, Doc: "the same with the client's own compression, which decides by itself"},
+		{Name: viaKafka, Doc: "as default, through the Kafka listener, with the client and settings of kafka:tls-flush", TopicsOnly: true},
+		{Name: viaKafkaLZ4, Doc: "the same with those of kafka:tls-flush-lz4", TopicsOnly: true},
 	}
 }
 
@@ -66,8 +72,8 @@ func (Driver) Workers() bool { return true }
 // context file.
 func (Driver) Open(ctx context.Context, opts driver.Options) (driver.System, error) {
 	opts.Profile = cmp.Or(opts.Profile, plain)
-	if opts.Profile != plain && opts.Profile != packed {
-		return nil, fmt.Errorf("trunkline has no profile %q: there are %s and %s", opts.Profile, plain, packed)
+	if opts.Profile != plain && opts.Profile != packed && kafkaProfiles[opts.Profile] == "" {
+		return nil, fmt.Errorf("trunkline has no profile %q: there are %s, %s, %s and %s", opts.Profile, plain, packed, viaKafka, viaKafkaLZ4)
 	}
 	s := &system{addrs: opts.Addrs, profile: opts.Profile}
 	if len(opts.Addrs) == 0 {
@@ -78,6 +84,9 @@ func (Driver) Open(ctx context.Context, opts driver.Options) (driver.System, err
 	if err := s.greet(ctx); err != nil {
 		return nil, errors.Join(err, s.Close(ctx))
 	}
+	if kafkaProfiles[s.profile] != "" {
+		return s.throughKafka(ctx)
+	}
 	return s, nil
 }
 
@@ -86,6 +95,7 @@ type system struct {
 	cluster *cluster.Cluster // nil: not ours
 	addrs   []string         // to connect to
 	dial    []client.Option  // how to connect
+	ca      string           // the CA file that the context names, if any
 	admin   *client.Client   // nil: not connected
 	version string           // of the brokers
 	profile string
@@ -98,6 +108,10 @@ func (s *system) boot(ctx context.Context, opts driver.Options) error {
 		return err
 	}
 	spec := cluster.Spec{Dir: opts.Dir, Brokers: opts.Nodes, Binary: binary, Config: opts.Config, Tied: true}
+	if kafkaProfiles[s.profile] != "" {
+		spec.Kafka, spec.Config = true, map[string]string{"kafka.tls": "true"}
+		maps.Copy(spec.Config, opts.Config)
+	}
 	for _, data := range opts.Data {
 		spec.Places = append(spec.Places, cluster.Place{Env: []string{"TRUNKLINE_DATA_DIR=" + data}})
 	}
@@ -119,7 +133,7 @@ func (s *system) greet(ctx context.Context) error {
 		if s.dial, err = file.Options(); err != nil {
 			return fmt.Errorf("trunkline: %w", err)
 		}
-		s.addrs = file.Brokers
+		s.addrs, s.ca = file.Brokers, file.CA
 	}
 	var err error
 	if s.admin, err = s.connect(ctx, "trunkbench admin"); err != nil {
@@ -171,13 +185,19 @@ func (s *system) About() driver.About {
 			Key: "client.WithCompression", Value: "NoCompression", Why: "the same message is sent again and again: that packs as real ones never do",
 		})
 	}
-	if s.cluster != nil {
-		a.Config = append(a.Config,
-			driver.Setting{Key: "tls.dev_dir", Value: "pki", Why: "certificates of a development CA; all connections are encrypted"},
-			driver.Setting{Key: "GOMAXPROCS", Value: strconv.Itoa(cluster.Processors(len(s.cluster.Brokers()))), Why: "a broker's share of the machine, unless the environment says otherwise"},
-		)
-	}
+	a.Config = append(a.Config, s.brokerSettings()...)
 	return a
+}
+
+// brokerSettings are those of the brokers that were started here.
+func (s *system) brokerSettings() []driver.Setting {
+	if s.cluster == nil {
+		return nil
+	}
+	return []driver.Setting{
+		{Key: "tls.dev_dir", Value: "pki", Why: "certificates of a development CA; all connections are encrypted"},
+		{Key: "GOMAXPROCS", Value: strconv.Itoa(cluster.Processors(len(s.cluster.Brokers()))), Why: "a broker's share of the machine, unless the environment says otherwise"},
+	}
 }
 
 // clientVersion names the SDK, which is of the same module as this program.
