@@ -63,6 +63,12 @@
 //
 // With Options.Keys, the workload of package keyvalue runs too. Faults that hit a leader or a follower then choose one of its bucket.
 //
+// # Kafka clients
+//
+// If a row has Scenario.Kafka, the load's producers are idempotent franz-go clients with default settings, and its last subscription is a
+// consumer group. The other subscriptions stay native, so every record is checked through both protocols. The group reads each of its
+// commits back before it makes the next one.
+//
 // # Alarms
 //
 // With Options.Alarms the brokers raise alarms, and their topic is read after the drain. None is raised while it stands, and none stands in the

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/time/rate"
 
 	"github.com/trunkline/trunkline/bench/chaos/fault"
@@ -56,7 +57,7 @@ type load struct {
 	acked      Counts
 	delivered  []Counts // by subscription and partition
 
-	books     []*subscriptionChecker // by subscription
+	books     []*subscriptionChecker // by subscription, except for a consumer group
 	positions *positions
 	ring      *history.Ring
 	alert     atomic.Bool // a promise was broken: the ring takes nothing more
@@ -69,8 +70,15 @@ type load struct {
 	lanes     sync.WaitGroup
 	consumers sync.WaitGroup
 
+	// In a run with Kafka clients these replace the native producers and the last subscription.
+	kafkaProducers []*kgo.Client
+	group          *groupMember
+
 	fault.Tally // what no client may ever see
 }
+
+// sendFunc publishes a record through either protocol, as payload.Send does.
+type sendFunc func(ctx context.Context, r client.Record, answered func(client.Receipt, error))
 
 // newLoad returns a load that has not begun.
 func newLoad(o *Options, h *health) *load {
@@ -95,21 +103,23 @@ func newLoad(o *Options, h *health) *load {
 	}
 	for s := range o.Subscriptions {
 		l.delivered[s] = make(Counts, o.Partitions)
-		l.books = append(l.books, newSubscriptionChecker(fmt.Sprintf("s%d", s), o.Partitions))
+		if !o.usesKafka() || s < o.Subscriptions-1 {
+			l.books = append(l.books, newSubscriptionChecker(fmt.Sprintf("s%d", s), o.Partitions))
+		}
 	}
 	return l
 }
 
 // startLoad connects every producer and subscription by a client of its own, and begins. It is ended by close, also if
-// startLoad failed.
-func startLoad(ctx context.Context, connect func(context.Context) (*client.Client, error), o *Options, h *health) (*load, error) {
+// startLoad failed. Kafka clients bootstrap from seeds.
+func startLoad(ctx context.Context, connect func(context.Context) (*client.Client, error), seeds []string, o *Options, h *health) (*load, error) {
 	l := newLoad(o, h)
 	lanes, stopLanes := context.WithCancel(ctx)
 	subs, stopSubs := context.WithCancel(ctx)
 	l.stopLanes, l.stopSubs = stopLanes, stopSubs
 	open, cancel := context.WithTimeout(ctx, connectLimit)
 	defer cancel()
-	for s := range l.delivered {
+	for s := range l.books {
 		c, err := l.client(open, connect)
 		if err != nil {
 			return l, err
@@ -124,23 +134,42 @@ func startLoad(ctx context.Context, connect func(context.Context) (*client.Clien
 		l.consumers.Go(func() { l.consume(subs, s, sub) })
 		l.consumers.Go(func() { l.books[s].commit(subs, sub, l.positions, s) })
 	}
-	for range o.Producers {
-		c, err := l.client(open, connect)
-		if err != nil {
+	openProducer := func() (sendFunc, error) { return l.openProducer(open, connect) }
+	if o.usesKafka() {
+		openProducer = func() (sendFunc, error) { return l.openKafkaProducer(seeds) }
+		if err := l.joinGroup(subs, seeds, len(l.books)); err != nil {
 			return l, err
 		}
-		p, err := c.Producer(open, topic, client.WithCompression(client.NoCompression))
-		if err != nil {
-			return l, err
-		}
-		l.producers = append(l.producers, p)
 	}
-	for i, p := range l.producers {
+	var producers []sendFunc
+	for range o.Producers {
+		send, err := openProducer()
+		if err != nil {
+			return l, err
+		}
+		producers = append(producers, send)
+	}
+	for i, send := range producers {
 		for part := range o.Partitions {
-			l.lanes.Go(func() { l.publish(lanes, p, uint32(i*o.Partitions+part), int32(part)) })
+			l.lanes.Go(func() { l.publish(lanes, send, uint32(i*o.Partitions+part), int32(part)) })
 		}
 	}
 	return l, nil
+}
+
+func (l *load) openProducer(ctx context.Context, connect func(context.Context) (*client.Client, error)) (sendFunc, error) {
+	c, err := l.client(ctx, connect)
+	if err != nil {
+		return nil, err
+	}
+	p, err := c.Producer(ctx, topic, client.WithCompression(client.NoCompression))
+	if err != nil {
+		return nil, err
+	}
+	l.producers = append(l.producers, p)
+	return func(ctx context.Context, r client.Record, answered func(client.Receipt, error)) {
+		payload.Send(ctx, p, r, answered)
+	}, nil
 }
 
 func (l *load) client(ctx context.Context, connect func(context.Context) (*client.Client, error)) (*client.Client, error) {
@@ -152,7 +181,7 @@ func (l *load) client(ctx context.Context, connect func(context.Context) (*clien
 }
 
 // publish is one lane.
-func (l *load) publish(ctx context.Context, p *client.Producer, lane uint32, part int32) {
+func (l *load) publish(ctx context.Context, send sendFunc, lane uint32, part int32) {
 	window := make(chan struct{}, l.window)
 	var due time.Time
 	for seq := uint64(0); ; seq++ {
@@ -178,7 +207,7 @@ func (l *load) publish(ctx context.Context, p *client.Producer, lane uint32, par
 			<-window
 		}
 		rec := client.Record{Value: payload.Encode(verify.ID{Producer: lane, Seq: seq}), Partition: client.OnPartition(int(part))}
-		payload.Send(ctx, p, rec, answered)
+		send(ctx, rec, answered)
 	}
 }
 
@@ -242,7 +271,9 @@ func (l *load) take(s int, m *client.Message) {
 		return
 	}
 	part := int32(m.Partition)
-	l.books[s].delivered(m)
+	if s < len(l.books) {
+		l.books[s].delivered(m)
+	}
 	l.received(s, id, part, int64(m.Offset))
 	l.trail.Delivered(part, uint64(m.Offset), id)
 	l.delivered[s][part].Add(1)
@@ -260,6 +291,9 @@ func (l *load) totalDelivered() (n int64) {
 func (l *load) lostTurns() (n int) {
 	for s := range l.books {
 		n += l.books[s].lostTurns()
+	}
+	if l.group != nil {
+		n += int(l.group.lost.Load())
 	}
 	return n
 }
@@ -282,7 +316,7 @@ func (l *load) settle(ctx context.Context) error {
 	l.lanes.Wait()
 	err := fault.Each(l.producers, func(p *client.Producer) error { return p.Close(ctx) })
 	l.producers = nil
-	return err
+	return errors.Join(err, fault.Each(l.kafkaProducers, func(p *kgo.Client) error { return p.Flush(ctx) }))
 }
 
 // close ends everything, also a load that has not settled: its lanes may wait for room that only the end of their client makes.
@@ -293,6 +327,13 @@ func (l *load) close(ctx context.Context) error {
 		errs = append(errs, s.Close(ctx))
 	}
 	l.stopSubs()
+	if l.group != nil {
+		errs = append(errs, l.group.client.LeaveGroupContext(ctx))
+		l.group.client.Close()
+	}
+	for _, p := range l.kafkaProducers {
+		p.Close()
+	}
 	for _, c := range l.clients {
 		errs = append(errs, c.Close(ctx))
 	}

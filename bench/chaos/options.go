@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -84,6 +85,11 @@ func (o Options) WithDefaults() Options {
 	return o
 }
 
+// usesKafka reports whether one of the rows makes the load use Kafka clients.
+func (o *Options) usesKafka() bool {
+	return len(those(o.Rows, func(r *fault.Scenario) bool { return r.Kafka })) > 0
+}
+
 // neededBrokers returns how many brokers the rows need.
 func neededBrokers(rows []string) int {
 	n := 3
@@ -128,6 +134,9 @@ func (o *Options) Validate() error {
 	}
 	if o.Load > 0 && paceOf(o.Rows) != rate.Inf {
 		return fmt.Errorf("rows %s have a pace of their own: leave --load out", strings.Join(o.Rows, ", "))
+	}
+	if o.usesKafka() && o.Subscriptions < 2 {
+		return errors.New("rows with Kafka clients need --subscriptions 2 or more: one consumer group, and one native subscription")
 	}
 	return cmp.Or(
 		within("count", o.Count, 1, maxCount),

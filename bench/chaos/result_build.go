@@ -66,6 +66,9 @@ func (r *run) judgePromises() {
 		r.res.violation("real time: %s", e)
 	}
 	r.res.Violations = append(r.res.Violations, r.commits.Violations()...)
+	if r.load.group != nil && r.drained && r.load.group.Counted()["commits"] == 0 {
+		r.res.violation("the consumer group committed nothing, so its offsets were not checked")
+	}
 	r.load.positions.end()
 	r.res.check(r.health.findings(), r.drained)
 	r.res.check(map[string]verify.Findings{"turns": r.load.turns(), "positions": r.load.positions.findings()}, r.drained)
@@ -76,6 +79,9 @@ func (r *run) counts() map[string]int64 {
 	all := r.stage.Counts()
 	all["lost_turns"] = int64(r.load.lostTurns())
 	maps.Copy(all, r.commits.Counts())
+	if r.load.group != nil {
+		maps.Copy(all, r.load.group.Counts())
+	}
 	return all
 }
 

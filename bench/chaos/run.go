@@ -252,6 +252,9 @@ func (r *run) aim(ctx context.Context, e *Event) error {
 		e.Victims = r.res.Faults[len(r.res.Faults)-1].Victims
 		return nil
 	}
+	if e.Target == fault.Coordinator {
+		return r.aimAtCoordinator(ctx, e)
+	}
 	there := fault.IDs(r.cluster.Brokers())
 	if e.Target != fault.Leader && e.Target != fault.Follower {
 		e.Victims = atPlaces(e.Victims, there)

@@ -34,7 +34,7 @@ var order = []string{
 // Scenarios are the scenarios that can be run.
 var Scenarios = func() []fault.Scenario {
 	all := slices.Concat(process.Scenarios, disk.Scenarios, network.Scenarios, clients.Scenarios, membership.Scenarios)
-	all = append(all, keyScenarios(all)...)
+	all = slices.Concat(all, keyScenarios(all), kafkaScenarios(all))
 	slices.SortStableFunc(all, func(a, b fault.Scenario) int { return rank(a) - rank(b) })
 	return all
 }()
@@ -102,7 +102,7 @@ func expand(rows []string) (names []string, pairs bool) {
 // mixable returns the rows that can follow each other in any order at full load on three brokers, of those that are wanted.
 func mixable(wanted func(*fault.Scenario) bool) []string {
 	return those(scenarioNames(), func(r *fault.Scenario) bool {
-		return !r.Rush && r.Pace == 0 && r.Brokers == 0 && !r.Has(fault.LosesRecords) && wanted(r)
+		return !r.Rush && !r.Kafka && r.Pace == 0 && r.Brokers == 0 && !r.Has(fault.LosesRecords) && wanted(r)
 	})
 }
 

@@ -102,6 +102,8 @@ func (e Event) whom() string {
 		return brokerList(e.Victims)
 	case e.Target == fault.Nobody:
 		return "no broker"
+	case e.Target == fault.Coordinator:
+		return "the consumer group's coordinator"
 	}
 	return fmt.Sprintf("partition %d's %s", e.Partition, e.Target)
 }

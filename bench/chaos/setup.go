@@ -15,7 +15,7 @@ import (
 // bringUp sets the faults up, starts brokers and load, and warms up.
 func (r *run) bringUp(ctx context.Context) error {
 	dir := filepath.Join(r.dir, "cluster")
-	spec := cluster.Spec{Dir: dir, Brokers: r.opts.Brokers, Binary: r.opts.Binary, Config: r.opts.brokerConfig(), Tied: true}
+	spec := cluster.Spec{Dir: dir, Brokers: r.opts.Brokers, Binary: r.opts.Binary, Config: r.opts.brokerConfig(), Tied: true, Kafka: r.opts.usesKafka()}
 	if err := r.stage.Setup(ctx, &spec); err != nil {
 		return err
 	}
@@ -39,7 +39,7 @@ func (r *run) bringUp(ctx context.Context) error {
 	if err := fault.CreateTopic(up, r.admin.Admin(), topic, wanted); err != nil {
 		return err
 	}
-	if r.load, err = startLoad(ctx, r.connect, &r.opts, r.health); err != nil {
+	if r.load, err = startLoad(ctx, r.connect, r.cluster.KafkaAddresses(), &r.opts, r.health); err != nil {
 		return err
 	}
 	committing, err := r.connect(up)

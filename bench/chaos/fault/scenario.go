@@ -17,6 +17,8 @@ const (
 	Follower Target = "follower"
 	Everyone Target = "everyone"
 	Nobody   Target = "nobody" // the fault harms clients or the way to them
+
+	Coordinator Target = "coordinator" // of the load's consumer group; only with Scenario.Kafka
 )
 
 // Scenario is a line of the fault matrix: which fault, whom it hits, when, and what must be seen of it.
@@ -36,6 +38,7 @@ type Scenario struct {
 	Limit    Limit         // of publish pauses
 	Pace     int           // messages a second of the load, at most; 0: as fast as answers come
 	Keys     bool          // the run has the key/value workload
+	Kafka    bool          // the load's producers and its last subscription are Kafka clients
 	Must     []Evidence
 	Doc      string
 }
