@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"context"
+	"sync"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
@@ -27,7 +29,37 @@ func (b *Broker) openBacklog() {
 	b.backlog = backlog.New(backlog.Config{
 		Led: b.led, Consumers: b.backend.Consumers, Queue: b.backend.QueueStatus, Now: b.detector.Now, Registerer: b.reg, Problems: &b.problems,
 		ForgetAfter: b.cfg.Topics.ForgetSubscriptions, Use: b.backend.UseSubscription, Forget: b.backend.ForgetSubscription,
+		GroupOffsets: b.groupOffsets,
 	})
+}
+
+// coordinatorTimeout is how long the lag metrics wait for the coordinators of consumer groups.
+const coordinatorTimeout = 5 * time.Second
+
+// groupOffsets reads all partitions of the groups topic at once, so that one without a leader does not hide the others.
+// It calls visit for one page at a time.
+func (b *Broker) groupOffsets(ctx context.Context, visit func([]wire.GroupOffset)) {
+	t, ok := b.meta.Image().TopicNamed(protocol.GroupsTopic)
+	if !ok || !t.Config.Compacted {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	var reads sync.WaitGroup
+	for p := range t.Partitions {
+		reads.Go(func() {
+			err := b.courier.GroupOffsets(ctx, protocol.TopicPartition{Topic: t.ID, Partition: protocol.Partition(p)}, func(page []wire.GroupOffset) {
+				mu.Lock()
+				defer mu.Unlock()
+				visit(page)
+			})
+			if err != nil { // health reports a partition without a leader
+				b.log.Debug("the lag metrics lack some consumer groups", "partition", p, "err", err)
+			}
+		})
+	}
+	reads.Wait()
 }
 
 func (b *Broker) receiptsDropped(tp protocol.TopicPartition, subscription string, receipts int, why string) {

@@ -81,6 +81,24 @@ func (a *Admin) requestEachWithin(ctx context.Context, limit time.Duration, requ
 	return answers
 }
 
+// retryLeaders repeats a question to leaders for up to brokerTimeout, because a leader that has just gone or come is no
+// reason to fail.
+func (a *Admin) retryLeaders(ctx context.Context, ask func() error) error {
+	for until := time.Now().Add(brokerTimeout); ; {
+		moved := a.c.leaderChanges.next()
+		err := ask()
+		left := time.Until(until)
+		if err == nil || left <= 0 || ctx.Err() != nil || !isTransient(err) {
+			return err
+		}
+		select {
+		case <-moved:
+		case <-time.After(min(left, leaderRetryDelay)):
+		case <-ctx.Done():
+		}
+	}
+}
+
 // errBelievedDead is why a broker is not waited for.
 var errBelievedDead = fmt.Errorf("no answer, and the other brokers consider it dead: %w", context.DeadlineExceeded)
 

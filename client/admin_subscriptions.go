@@ -85,22 +85,15 @@ func (a *Admin) knownSubscriptions(ctx context.Context, topic string, only ...pr
 		some.Partitions = slices.DeleteFunc(slices.Clone(info.Partitions), func(p wire.PartitionInfo) bool { return !slices.Contains(only, p.Partition) })
 		info = &some
 	}
-	for until := time.Now().Add(brokerTimeout); ; {
-		moved := a.c.leaderChanges.next()
-		out, err := a.leaderSubscriptions(ctx, info)
-		if err == nil {
-			return slices.DeleteFunc(out, func(s SubscriptionState) bool { return len(only) > 0 && !slices.Contains(only, s.Partition) }), nil
-		}
-		if left := time.Until(until); left > 0 && ctx.Err() == nil && isTransient(err) {
-			select { // a leader that has just gone, or come, is no reason to fail
-			case <-moved:
-			case <-time.After(min(left, leaderRetryDelay)):
-			case <-ctx.Done():
-			}
-			continue
-		}
+	var out []SubscriptionState
+	err = a.retryLeaders(ctx, func() (err error) {
+		out, err = a.leaderSubscriptions(ctx, info)
+		return err
+	})
+	if err != nil {
 		return out, fmt.Errorf("trunkline: subscriptions of %q: %w", topic, a.c.closedOr(err))
 	}
+	return slices.DeleteFunc(out, func(s SubscriptionState) bool { return len(only) > 0 && !slices.Contains(only, s.Partition) }), nil
 }
 
 // leaderSubscriptions asks every leader of a topic. With an error it returns what was told.
@@ -227,6 +220,23 @@ type SubscriptionLag struct {
 	// DeadLetterTopic comes from a shared subscription's policy. It is empty if there is none or the brokers do not
 	// report it.
 	DeadLetterTopic string
+	Group           bool // it is a Kafka consumer group, from [Admin.GroupLag]
+}
+
+func (s *SubscriptionLag) add(l PartitionLag) {
+	s.Partitions = append(s.Partitions, l)
+	s.Records += l.Records()
+	s.Oldest = max(s.Oldest, l.Oldest)
+	if l.Active != "" {
+		s.Active++
+	}
+}
+
+func sortConsumers(all []SubscriptionLag) {
+	for i := range all {
+		slices.Sort(all[i].Consumers)
+		all[i].Consumers = slices.Compact(all[i].Consumers)
+	}
 }
 
 // PartitionLag describes how far a subscription is behind on one partition.
@@ -271,9 +281,7 @@ func (a *Admin) Lag(ctx context.Context, topic string) ([]SubscriptionLag, error
 		l := PartitionLag{Partition: s.Partition, Cursor: max(s.Cursor, p.Start), Active: s.Active, Oldest: s.Oldest, Queue: s.Queue}
 		l.End = max(l.Cursor, p.Next)
 		sum := &out[len(out)-1]
-		sum.Partitions = append(sum.Partitions, l)
-		sum.Records += l.Records()
-		sum.Oldest = max(sum.Oldest, l.Oldest)
+		sum.add(l)
 		if s.Queue != nil {
 			if sum.Queue == nil {
 				sum.Queue = new(QueueState)
@@ -281,15 +289,9 @@ func (a *Admin) Lag(ctx context.Context, topic string) ([]SubscriptionLag, error
 			sum.Queue.add(s.Queue)
 			sum.DeadLetterTopic = cmp.Or(sum.DeadLetterTopic, s.DeadLetterTopic)
 		}
-		if s.Active != "" {
-			sum.Active++
-		}
 		sum.Consumers = append(sum.Consumers, s.Consumers...)
 	}
-	for i := range out {
-		slices.Sort(out[i].Consumers)
-		out[i].Consumers = slices.Compact(out[i].Consumers)
-	}
+	sortConsumers(out)
 	return out, missing
 }
 

@@ -249,7 +249,7 @@ func (a *Admin) AlterTopic(ctx context.Context, name string, change TopicChange)
 	return &t, nil
 }
 
-// ListTopics lists the topics, sorted by name.
+// ListTopics lists the topics, sorted by name, including an internal one ([Topic.Internal]).
 func (a *Admin) ListTopics(ctx context.Context) ([]Topic, error) {
 	topics, err := a.c.cluster.Topics(ctx)
 	if err != nil {
@@ -258,10 +258,10 @@ func (a *Admin) ListTopics(ctx context.Context) ([]Topic, error) {
 	return a.sortedTopics(topics), nil
 }
 
-// ListCompactedTopics lists the compacted topics, which are also the buckets, sorted by name.
+// ListCompactedTopics lists the compacted topics, which are also the buckets, sorted by name. It omits internal ones.
 func (a *Admin) ListCompactedTopics(ctx context.Context) ([]Topic, error) {
 	topics, err := a.ListTopics(ctx)
-	return slices.DeleteFunc(topics, func(t Topic) bool { return !t.Config.Compacted }), err
+	return slices.DeleteFunc(topics, func(t Topic) bool { return !t.Config.Compacted || t.Internal() }), err
 }
 
 func (a *Admin) sortedTopics(topics []wire.TopicInfo) []Topic {

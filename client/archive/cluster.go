@@ -20,11 +20,12 @@ type ClusterBackup struct {
 	Access  *AccessBackup `json:"access,omitempty"` // nil if there were no identities and access control was disabled
 }
 
-// TopicBackup is a topic with the cursors of its subscriptions. [Import] restores cursors together with the records,
-// and takes any that an export lacks from here.
+// TopicBackup is a topic with the cursors of its subscriptions and the offsets of its consumer groups. [Import] restores
+// both together with the records, and takes any that an export lacks from here.
 type TopicBackup struct {
 	Shape
-	Subscriptions []Cursor `json:"subscriptions,omitempty"`
+	Subscriptions []Cursor      `json:"subscriptions,omitempty"`
+	Groups        []GroupOffset `json:"groups,omitempty"`
 }
 
 // Broker describes a broker at the time of the backup.
@@ -59,8 +60,15 @@ func takeBackup(ctx context.Context, c *client.Client) (*ClusterBackup, error) {
 	if err != nil {
 		return nil, err
 	}
+	groups, err := a.GroupOffsets(ctx, "")
+	if err != nil {
+		return nil, err
+	}
 	for i := range topics {
-		t := TopicBackup{Shape: shapeOf(&topics[i])}
+		if topics[i].Internal() {
+			continue // brokers create it when it is needed
+		}
+		t := TopicBackup{Shape: shapeOf(&topics[i]), Groups: groupOffsetsOf(groups[topics[i].Name])}
 		subscriptions, err := a.Subscriptions(ctx, t.Name)
 		if err != nil {
 			return nil, err
@@ -88,6 +96,10 @@ type Restored struct {
 
 	Backup *AccessBackup   // the backup's access control configuration, if any
 	Access *RestoredAccess // nil unless RestoreOptions.Access is set and there was something to restore
+
+	// GroupOffsets is the number of the backup's offsets of consumer groups. In an empty topic they would skip records, so
+	// [Import] restores them.
+	GroupOffsets int
 }
 
 // RestoreCluster creates, without records, the topics in a backup that the cluster lacks. Before it creates any, it
@@ -141,6 +153,7 @@ func (b *ClusterBackup) restore(ctx context.Context, a *client.Admin) (*Restored
 	}
 	r := &Restored{Backup: b.Access}
 	for _, t := range b.Topics {
+		r.GroupOffsets += len(t.Groups)
 		_, created, err := ensureTopic(ctx, a, t.Shape, t.same)
 		switch {
 		case err != nil:

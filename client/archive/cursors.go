@@ -67,6 +67,7 @@ func (m *Manifest) addCursors(file string) error {
 			m.Subscriptions = append(m.Subscriptions, c)
 		}
 	}
+	m.addGroups(b.Topics[i].Groups)
 	return nil
 }
 
@@ -140,7 +141,11 @@ func (m *Manifest) placements(dir string) (map[string]map[protocol.Partition]pro
 	all := make(map[string]map[protocol.Partition]protocol.Offset)
 	for i := range m.Partitions {
 		p := &m.Partitions[i]
-		if err := m.translate(dir, p, cursors[p.Partition]); err != nil {
+		var positions []*protocol.Offset
+		for k := range cursors[p.Partition] {
+			positions = append(positions, &cursors[p.Partition][k].Offset)
+		}
+		if err := m.translate(dir, p, positions); err != nil {
 			return nil, err
 		}
 		for _, c := range cursors[p.Partition] {
@@ -153,19 +158,19 @@ func (m *Manifest) placements(dir string) (map[string]map[protocol.Partition]pro
 	return all, nil
 }
 
-// translate replaces the offset of each cursor with the number of exported records below it. The manifest does not list
+// translate replaces each cursor with the number of exported records below it. The manifest does not list
 // the holes of a compacted partition, so its records are counted.
-func (m *Manifest) translate(dir string, p *Partition, cursors []Cursor) error {
+func (m *Manifest) translate(dir string, p *Partition, cursors []*protocol.Offset) error {
 	var below uint64
 	var err error
 	if m.Topic.Compacted && len(cursors) > 0 {
-		slices.SortFunc(cursors, func(a, b Cursor) int { return cmp.Compare(a.Offset, b.Offset) })
+		slices.SortFunc(cursors, func(a, b *protocol.Offset) int { return cmp.Compare(*a, *b) })
 		err = m.eachBatch(dir, p, 0, func(b []byte, _ uint64) error {
 			h, err := batch.ParseHeader(b)
 			var n uint64
-			for ; err == nil && len(cursors) > 0 && cursors[0].Offset < h.Next(); cursors = cursors[1:] {
-				n, err = countRecords(&h, b, cursors[0].Offset)
-				cursors[0].Offset = protocol.Offset(below + n)
+			for ; err == nil && len(cursors) > 0 && *cursors[0] < h.Next(); cursors = cursors[1:] {
+				n, err = countRecords(&h, b, *cursors[0])
+				*cursors[0] = protocol.Offset(below + n)
 			}
 			if err == nil {
 				n, err = countRecords(&h, b, h.Next())
@@ -174,9 +179,9 @@ func (m *Manifest) translate(dir string, p *Partition, cursors []Cursor) error {
 			return err
 		})
 	}
-	for i := range cursors {
-		if cursors[i].Offset = p.place(cursors[i].Offset); m.Topic.Compacted {
-			cursors[i].Offset = protocol.Offset(below) // the cursor follows the last record
+	for _, c := range cursors {
+		if *c = p.place(*c); m.Topic.Compacted {
+			*c = protocol.Offset(below) // the cursor follows the last record
 		}
 	}
 	return err

@@ -14,6 +14,8 @@
 //   - Within a partition, only records that retention removed during the export can be missing. Their offsets are
 //     listed.
 //   - The cursors of subscriptions are read before the end offsets, so no cursor is ahead of the records.
+//   - The offsets of Kafka consumer groups are read at the same time, and an import translates them like cursors. The
+//     internal topic that stores them is neither exported nor backed up, because it refers to topics by their IDs.
 //
 // # Compacted topics
 //

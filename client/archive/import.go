@@ -25,7 +25,7 @@ type ImportOptions struct {
 	Replicas       int                // replication factor if the topic is created; 0 keeps the original
 	Compression    client.Compression // compression of the published batches
 	BytesPerSecond int                // rate limit for the exported batches of all partitions; 0 means none
-	Subscriptions  bool               // also create the subscriptions, after their acknowledged records
+	Subscriptions  bool               // also create the subscriptions and consumer groups, after their acknowledged records
 	Cursors        string             // optional BackupCluster file that supplies cursors the export lacks
 	// Warnings, if non-nil, receives one line for each warning about other records in the topic, a policy's author, or
 	// renamed headers.
@@ -52,6 +52,8 @@ type Imported struct {
 	// Compacted reports that the export is of a compacted topic. Its keys have new revisions, which may be lower than
 	// the original ones, so revisions and fencing tokens from before the export must not be compared with them.
 	Compacted bool
+	// GroupOffsets is the number of offsets that were committed for Kafka consumer groups.
+	GroupOffsets int
 }
 
 // patience is how long a record waits for room before the import looks whether it is to end.
@@ -116,6 +118,9 @@ func imports(ctx context.Context, c *client.Client, m *Manifest, dir string, o I
 	}
 	if o.Subscriptions || o.Cursors != "" {
 		result.Cursors, err = placeCursors(ctx, c, m, dir, o)
+		if err == nil && len(m.Groups) > 0 {
+			result.GroupOffsets, err = m.placeGroups(ctx, c.Admin(), dir, o.Topic)
+		}
 	}
 	return result, err
 }

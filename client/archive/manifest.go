@@ -32,6 +32,10 @@ type Manifest struct {
 	// CursorsLost reports that a salvage could not read all cursors, because leaders were missing and the replicas were
 	// on a broker running an older release.
 	CursorsLost bool `json:"cursors_lost,omitempty"`
+
+	Groups []GroupOffset `json:"groups,omitempty"`
+	// GroupsLost reports that Groups may be incomplete, because the export continued without a coordinator.
+	GroupsLost bool `json:"groups_lost,omitempty"`
 }
 
 // Shape holds the settings needed to re-create a topic.

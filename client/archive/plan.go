@@ -62,6 +62,9 @@ func tryPlan(ctx context.Context, c *client.Client, topic string, o ExportOption
 	if missing != nil && (!o.Salvage || lasting(missing)) {
 		return nil, missing
 	}
+	if err := m.planGroups(ctx, c.Admin(), topic, o); err != nil {
+		return nil, err
+	}
 	t, err := a.DescribeTopic(ctx, topic)
 	if err != nil {
 		return nil, err
@@ -69,6 +72,10 @@ func tryPlan(ctx context.Context, c *client.Client, topic string, o ExportOption
 	m.Topic = shapeOf(&client.Topic{
 		ID: t.ID, Name: t.Name, Config: t.Config, Replicas: t.Replicas, Partitions: make([]client.TopicPartition, len(t.Partitions)),
 	})
+	if m.Topic.Compacted && topic == protocol.GroupsTopic {
+		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "the topic is internal, and its records apply only to this cluster; "+
+			"the export of each topic and the backup of the cluster include the offsets of consumer groups")
+	}
 	if m.Topic.Compacted && len(o.Until) > 0 {
 		return nil, protocol.Errorf(protocol.CodeInvalidRequest,
 			"a compacted topic cannot be exported up to an offset, because it no longer has the values that were current there")
@@ -108,12 +115,22 @@ func tryPlan(ctx context.Context, c *client.Client, topic string, o ExportOption
 			return nil, err
 		}
 	}
+	m.keepPositions(cursors)
+	return m, m.asked(o)
+}
+
+// keepPositions keeps the cursors and group offsets of the exported partitions.
+func (m *Manifest) keepPositions(cursors []client.SubscriptionState) {
+	exported := make(map[protocol.Partition]bool)
+	for _, p := range m.Partitions {
+		exported[p.Partition] = true
+	}
 	for _, s := range cursors {
-		if slices.ContainsFunc(m.Partitions, func(p Partition) bool { return p.Partition == s.Partition }) {
+		if exported[s.Partition] {
 			m.Subscriptions = append(m.Subscriptions, cursorOf(s))
 		}
 	}
-	return m, m.asked(o)
+	m.Groups = slices.DeleteFunc(m.Groups, func(o GroupOffset) bool { return !exported[o.Partition] })
 }
 
 // asked refuses partitions that the topic does not have.

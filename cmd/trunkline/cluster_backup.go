@@ -14,7 +14,7 @@ func clusterBackup(contextFile *string) *cobra.Command {
 	var out string
 	cmd := &cobra.Command{
 		Use:   "backup --out FILE",
-		Short: "Write topic settings, brokers, cursors and access rights to a file",
+		Short: "Write topic settings, brokers, cursors, group offsets and access rights to a file",
 		Long: `Write the cluster metadata that clients can see to a file. The backup contains no records: use
 "trunkline topic export" for each topic. It also omits tokens and the identities of named producers, which no client
 can list.`,
@@ -50,6 +50,15 @@ func restoredAccess(r *archive.Restored) string {
 		return ""
 	}
 	return fmt.Sprintf("created %d identities %v, %d already existed %v\n", len(r.Access.Created), r.Access.Created, len(r.Access.Present), r.Access.Present)
+}
+
+// notRestoredGroups continues notRestored.
+func notRestoredGroups(r *archive.Restored) string {
+	if r.GroupOffsets == 0 {
+		return ""
+	}
+	return fmt.Sprintf("  consumer groups         the backup has %s, which follow the records: trunkline topic import DIR --cursors FILE\n",
+		phrase.Plural(r.GroupOffsets, "offset"))
 }
 
 // notRestoredAccess continues notRestored.
@@ -92,8 +101,8 @@ settings, the command fails before it creates anything. An interrupted restore r
 				if err != nil {
 					return err
 				}
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "created %d topics %v, %d already existed %v\n%s%s%s",
-					len(r.Created), r.Created, len(r.Present), r.Present, restoredAccess(r), notRestored, notRestoredAccess(r))
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "created %d topics %v, %d already existed %v\n%s%s%s%s",
+					len(r.Created), r.Created, len(r.Present), r.Present, restoredAccess(r), notRestored, notRestoredGroups(r), notRestoredAccess(r))
 				return err
 			})
 		},

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -94,6 +95,7 @@ func subscriptionsOf(topic string) func(context.Context, *client.Admin) ([]strin
 
 func listTopics(ctx context.Context, a *client.Admin) ([]string, error) {
 	topics, err := a.ListTopics(ctx)
+	topics = slices.DeleteFunc(topics, func(t client.Topic) bool { return t.Internal() })
 	return xslices.Map(topics, func(t client.Topic) string { return t.Name }), err
 }
 

@@ -7,12 +7,15 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 func subscriptionCommand(contextFile *string) *cobra.Command {
@@ -41,20 +44,64 @@ type subscriptionRow struct {
 	OldestMS       int64    `json:"oldest_ms"` // since the first of these records was published; 0: none, or not known
 	// Queue is there for shared subscriptions.
 	Queue *queueRow `json:"queue,omitempty"`
+	// Group is set for a Kafka consumer group.
+	Group bool `json:"group,omitempty"`
 }
 
 func newSubscriptionRow(topic string, l client.SubscriptionLag) subscriptionRow {
 	return subscriptionRow{Topic: topic, Subscription: l.Subscription, Consumers: append([]string{}, l.Consumers...),
-		Unacknowledged: l.Records, OldestMS: l.Oldest.Milliseconds(), Queue: newQueueRow(l.Queue)}
+		Unacknowledged: l.Records, OldestMS: l.Oldest.Milliseconds(), Queue: newQueueRow(l.Queue), Group: l.Group}
 }
 
 // cells are what the row says beside its topic.
 func (r subscriptionRow) cells() string {
 	kind := "exclusive"
-	if r.Queue != nil {
+	switch {
+	case r.Queue != nil:
 		kind = "shared"
+	case r.Group:
+		kind = "group"
 	}
-	return fmt.Sprintf("%s\t%d\t%d\t%s\t%s", r.Subscription, len(r.Consumers), r.Unacknowledged, formatAge(r.Unacknowledged, r.OldestMS), kind)
+	return fmt.Sprintf("%s\t%d\t%d\t%s\t%s", nameCell(r.Subscription), len(r.Consumers), r.Unacknowledged, formatAge(r.Unacknowledged, r.OldestMS), kind)
+}
+
+// nameCell quotes and shortens the name of a group or its member if it is not an ordinary name, since it may be any text.
+func nameCell(name string) string {
+	if protocol.ValidName(name) {
+		return name
+	}
+	return fmt.Sprintf("%.*q", protocol.MaxNameBytes, name)
+}
+
+// groupLags reads the offsets of consumer groups once, for one topic or for all.
+type groupLags struct {
+	a       *client.Admin
+	offsets func() (map[string][]client.GroupOffset, error)
+}
+
+func newGroupLags(ctx context.Context, a *client.Admin, topic string) groupLags {
+	return groupLags{a, sync.OnceValues(func() (map[string][]client.GroupOffset, error) { return a.GroupOffsets(ctx, topic) })}
+}
+
+// withSubscriptions returns the subscriptions of a topic, followed by its groups. It asks for both at once, so that it
+// waits only once for a dead broker.
+func (g groupLags) withSubscriptions(ctx context.Context, topic string) ([]client.SubscriptionLag, error) {
+	var groups []client.SubscriptionLag
+	var groupsErr error
+	var asked sync.WaitGroup
+	asked.Go(func() {
+		offsets, _ := g.offsets() // see missing
+		groups, groupsErr = g.a.GroupLag(ctx, topic, offsets[topic])
+	})
+	lags, err := g.a.Lag(ctx, topic)
+	asked.Wait()
+	return append(lags, groups...), cmp.Or(err, groupsErr)
+}
+
+// missing returns an error if some groups could not be listed.
+func (g groupLags) missing() error {
+	_, err := g.offsets()
+	return err
 }
 
 const subscriptionHead = "SUBSCRIPTION\tCONSUMERS\tUNACKNOWLEDGED\tOLDEST\tKIND"
@@ -75,9 +122,10 @@ func formatAge(records uint64, ms int64) string {
 
 func subscriptionList(contextFile *string) *cobra.Command {
 	return withJSON(&cobra.Command{
-		Use: "list [TOPIC]", Short: "List the subscriptions of one or all topics, with their lag", Args: cobra.MaximumNArgs(1),
+		Use: "list [TOPIC]", Short: "List the subscriptions and Kafka consumer groups of one or all topics, with their lag", Args: cobra.MaximumNArgs(1),
 		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
 			topics, all := args, len(args) == 0
+			groups := newGroupLags(ctx, a, strings.Join(args, ""))
 			if all {
 				var err error
 				if topics, err = listTopics(ctx, a); err != nil {
@@ -85,13 +133,13 @@ func subscriptionList(contextFile *string) *cobra.Command {
 				}
 			}
 			rows, missing := subscriptionRows(topics, func(topic string) ([]client.SubscriptionLag, error) {
-				lags, err := a.Lag(ctx, topic)
+				lags, err := groups.withSubscriptions(ctx, topic)
 				if all && errors.Is(err, client.ErrTopicNotFound) {
 					err = nil // it was deleted meanwhile
 				}
 				return lags, err
 			})
-			if len(rows) == 0 && missing != nil {
+			if missing = cmp.Or(missing, groups.missing()); len(rows) == 0 && missing != nil {
 				return missing
 			}
 			return errors.Join(list(cmd, "TOPIC\t"+subscriptionHead, rows, func(r subscriptionRow) string {
@@ -154,15 +202,16 @@ func printCursors(w io.Writer, l *client.SubscriptionLag) error {
 	}
 	return table(w, "PARTITION\tCURSOR\tEND\tUNACKNOWLEDGED\tOLDEST\tCONSUMER", cursorRows(l), func(r cursorRow) string {
 		return fmt.Sprintf("%d\t%d\t%d\t%d\t%s\t%s", r.Partition, r.Cursor, r.End, r.Unacknowledged,
-			formatAge(r.Unacknowledged, r.OldestMS), cmp.Or(r.Consumer, "-"))
+			formatAge(r.Unacknowledged, r.OldestMS), nameCell(cmp.Or(r.Consumer, "-")))
 	})
 }
 
 func subscriptionDescribe(contextFile *string) *cobra.Command {
-	return withJSON(&cobra.Command{
-		Use: "describe TOPIC SUBSCRIPTION", Short: "Show a subscription's cursor on each partition", Args: cobra.ExactArgs(2),
+	var group bool
+	cmd := withJSON(&cobra.Command{
+		Use: "describe TOPIC SUBSCRIPTION", Short: "Show the cursor of a subscription or Kafka consumer group on each partition", Args: cobra.ExactArgs(2),
 		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
-			lag, missing := findSubscription(ctx, a, args[0], args[1])
+			lag, missing := findSubscription(ctx, a, args[0], args[1], group)
 			if lag == nil {
 				return missing
 			}
@@ -175,15 +224,19 @@ func subscriptionDescribe(contextFile *string) *cobra.Command {
 			return errors.Join(printCursors(cmd.OutOrStdout(), lag), missing)
 		}),
 	})
+	cmd.Flags().BoolVar(&group, "group", false, "show the consumer group, even if a subscription has the same name")
+	return cmd
 }
 
-// findSubscription returns one subscription of a topic. With an error it may lack partitions, or be nil.
-func findSubscription(ctx context.Context, a *client.Admin, topic, name string) (*client.SubscriptionLag, error) {
-	all, err := a.Lag(ctx, topic)
-	if i := slices.IndexFunc(all, func(l client.SubscriptionLag) bool { return l.Subscription == name }); i >= 0 {
+// findSubscription returns one subscription or, failing that, one group of a topic. With an error it may lack partitions, or be nil.
+func findSubscription(ctx context.Context, a *client.Admin, topic, name string, onlyGroup bool) (*client.SubscriptionLag, error) {
+	g := newGroupLags(ctx, a, topic)
+	all, err := g.withSubscriptions(ctx, topic)
+	i := slices.IndexFunc(all, func(l client.SubscriptionLag) bool { return l.Subscription == name && (l.Group || !onlyGroup) })
+	if i >= 0 {
 		return &all[i], err
 	}
-	if err != nil {
+	if err = cmp.Or(err, g.missing()); err != nil {
 		return nil, err
 	}
 	return nil, fmt.Errorf("topic %s has no subscription %q: `trunkline subscription list %s` lists them", topic, name, topic)

@@ -228,14 +228,15 @@ func topicDelete(contextFile *string) *cobra.Command {
 }
 
 func topicList(contextFile *string) *cobra.Command {
-	return withJSON(&cobra.Command{
+	var internal bool
+	cmd := withJSON(&cobra.Command{
 		Use: "list", Short: "List topics", Args: cobra.NoArgs,
 		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
 			topics, err := a.ListTopics(ctx)
 			if err != nil {
 				return err
 			}
-			rows := xslices.Map(topics, newTopicRow)
+			rows := xslices.Map(slices.DeleteFunc(topics, func(t client.Topic) bool { return t.Internal() && !internal }), newTopicRow)
 			head := "TOPIC\tPARTITIONS\tREPLICAS\tRETENTION\tRETENTION BYTES"
 			anyCompacted := slices.ContainsFunc(rows, func(r topicRow) bool { return r.Compacted })
 			if anyCompacted {
@@ -250,6 +251,8 @@ func topicList(contextFile *string) *cobra.Command {
 			})
 		}),
 	})
+	cmd.Flags().BoolVar(&internal, "internal", false, "also list the topic in which brokers store Kafka consumer groups")
+	return cmd
 }
 
 type topicRow struct {
@@ -374,10 +377,12 @@ func topicDescribe(contextFile *string) *cobra.Command {
 					missing[p.Partition] = why
 				}
 			}
-			lags, err := a.Lag(ctx, args[0])
+			groups := newGroupLags(ctx, a, args[0])
+			lags, err := groups.withSubscriptions(ctx, args[0])
 			if len(missing) == 0 && err != nil {
 				return err
 			}
+			defer func() { err = errors.Join(err, groups.missing()) }()
 			subscriptions := xslices.Map(lags, func(l client.SubscriptionLag) subscriptionRow { return newSubscriptionRow(t.Name, l) })
 			if len(missing) > 0 {
 				defer func() {

@@ -134,6 +134,11 @@ func printManifest(w io.Writer, what string, m *archive.Manifest) error {
 			"If you have a backup of the cluster, pass it to `trunkline topic import` with --cursors.")
 		err = errors.Join(err, werr)
 	}
+	if m.GroupsLost {
+		_, werr := fmt.Fprintln(w, "The export may lack the offsets of Kafka consumer groups, because a coordinator did not answer. "+
+			"If you have a backup of the cluster, pass it to `trunkline topic import` with --cursors.")
+		err = errors.Join(err, werr)
+	}
 	for _, p := range m.Partitions {
 		if s := p.Salvaged; s != nil && s.Directory != "" {
 			_, werr := io.WriteString(w, p.Losses())
@@ -222,6 +227,9 @@ Revisions start again at 1, so they go back, and so do fencing tokens.`,
 				}
 				_, err = fmt.Fprintf(cmd.OutOrStdout(), "imported into %s: %d records, %d of them by an earlier run; %d cursors placed\n",
 					r.Topic, r.Records, r.Before, r.Cursors)
+				if err == nil && r.GroupOffsets > 0 {
+					_, err = fmt.Fprintf(cmd.OutOrStdout(), "committed %s of Kafka consumer groups\n", phrase.Plural(r.GroupOffsets, "offset"))
+				}
 				if err == nil && r.Compacted {
 					_, err = fmt.Fprintf(cmd.ErrOrStderr(), "warning: the revisions and fencing tokens of %s may be lower than before the export. Restart "+
 						"the clients that remember revisions, and reset the highest token that each fenced resource has seen\n", r.Topic)
@@ -236,7 +244,7 @@ Revisions start again at 1, so they go back, and so do fencing tokens.`,
 	}
 	cmd.Flags().StringVar(&o.Topic, "topic", "", "topic to write to (default: the original name)")
 	cmd.Flags().IntVar(&o.Replicas, "replicas", 0, "number of replicas if the topic is created (default: the original number)")
-	cmd.Flags().BoolVar(&o.Subscriptions, "subscriptions", false, "create the subscriptions, positioned after the records that they had acknowledged; needs a topic without other records")
+	cmd.Flags().BoolVar(&o.Subscriptions, "subscriptions", false, "create the subscriptions and Kafka consumer groups, positioned after the records that they had acknowledged; needs a topic without other records")
 	cmd.Flags().BoolVar(&o.AllowRenamedHeaders, "allow-renamed-headers", false, "import even if brokers will rename headers that name topics on which you lack the right")
 	cmd.Flags().StringVar(&o.Cursors, "cursors", "", "like --subscriptions, but take positions that the export lacks from this file, written by 'trunkline cluster backup'")
 	cmd.Flags().StringVar(&compression, "compression", "auto", "compression of the written batches: auto, none, zstd or s2")

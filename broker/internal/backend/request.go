@@ -167,6 +167,10 @@ func (p *Principal) handleRead(req *wire.Request, resp *wire.Response) (err erro
 		resp.ListQuarters = &wire.Quarters{Quarters: p.b.cfg.Quarters()}
 	case req.Subscriptions != nil:
 		resp.Subscriptions, err = p.listSubscriptions(req.Subscriptions)
+	case req.ListGroupOffsets != nil:
+		resp.ListGroupOffsets, err = p.b.cfg.GroupOffsets(req.ListGroupOffsets, p.TopicFilter())
+	case req.MeasureLag != nil:
+		resp.MeasureLag, err = p.b.measureLag(req.MeasureLag)
 	case req.ListParked != nil:
 		resp.ListParked, err = p.b.listParked(req.ListParked)
 	case req.Responders != nil:

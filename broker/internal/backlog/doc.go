@@ -7,5 +7,8 @@
 // [Problems] reports the other subscription failures that affect health: lost records, dropped receipts, skipped alarm
 // events and missing workers.
 //
-// Bounds: there is one entry per cursor, at most MaxSeries subscriptions in metrics, and maxListed in Watcher.Stalled.
+// Kafka consumer groups appear in the lag metrics too. Their offsets come from their coordinators at every poll.
+//
+// Bounds: there is one entry per cursor, at most MaxSeries subscriptions and as many groups in metrics, and maxListed in
+// Watcher.Stalled.
 package backlog

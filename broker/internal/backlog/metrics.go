@@ -12,12 +12,19 @@ import (
 // MaxSeries bounds the subscriptions that one broker's metrics name: those whose oldest record has waited the longest.
 const MaxSeries = 1000
 
+const (
+	nameRecords = "trunkline_subscription_unacknowledged_records"
+	helpRecords = "Records that a subscription has not acknowledged, on the partitions led here."
+	nameOldest  = "trunkline_subscription_oldest_unacknowledged_seconds"
+	helpOldest  = "Since the oldest of these records was published; 0: there is none."
+)
+
 var (
-	descRecords = prometheus.NewDesc("trunkline_subscription_unacknowledged_records",
-		"Records that a subscription has not acknowledged, on the partitions led here.", []string{"topic", "subscription"}, nil)
-	descOldest = prometheus.NewDesc("trunkline_subscription_oldest_unacknowledged_seconds",
-		"Since the oldest of these records was published; 0: there is none.", []string{"topic", "subscription"}, nil)
-	descShared = prometheus.NewDesc("trunkline_subscription_shared_messages",
+	lagLabels = []string{"topic", "subscription"}
+
+	descRecords = prometheus.NewDesc(nameRecords, helpRecords, lagLabels, nil)
+	descOldest  = prometheus.NewDesc(nameOldest, helpOldest, lagLabels, nil)
+	descShared  = prometheus.NewDesc("trunkline_subscription_shared_messages",
 		"Messages of a shared subscription that are not final, on the partitions led here: waiting (not tried yet), held (by workers), "+
 			"delayed (until another attempt), letters (a dead letter or receipt is to be sent).", []string{"topic", "subscription", "state"}, nil)
 	descParked = prometheus.NewDesc("trunkline_subscription_shared_parked_keys",
@@ -98,16 +105,20 @@ func (w *Watcher) Collect(ch chan<- prometheus.Metric) {
 	w.mu.Unlock()
 	now := w.cfg.Now().UnixMilli()
 	for _, t := range totals {
-		age := 0.0
-		if t.oldest > 0 {
-			age = float64(max(0, now-t.oldest)) / 1000
-		}
-		ch <- prometheus.MustNewConstMetric(descRecords, prometheus.GaugeValue, float64(t.records), t.topic, t.subscription)
-		ch <- prometheus.MustNewConstMetric(descOldest, prometheus.GaugeValue, age, t.topic, t.subscription)
+		t.collect(ch, descRecords, descOldest, now)
 		if t.shared != nil {
 			t.collectShared(ch)
 		}
 	}
+}
+
+func (t *subscriptionLag) collect(ch chan<- prometheus.Metric, records, oldest *prometheus.Desc, now int64) {
+	age := 0.0
+	if t.oldest > 0 {
+		age = float64(max(0, now-t.oldest)) / 1000
+	}
+	ch <- prometheus.MustNewConstMetric(records, prometheus.GaugeValue, float64(t.records), t.topic, t.subscription)
+	ch <- prometheus.MustNewConstMetric(oldest, prometheus.GaugeValue, age, t.topic, t.subscription)
 }
 
 func (t *subscriptionLag) collectShared(ch chan<- prometheus.Metric) {

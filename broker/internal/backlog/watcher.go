@@ -13,6 +13,7 @@ import (
 	"github.com/trunkline/trunkline/internal/queue"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 const (
@@ -45,6 +46,8 @@ type Config struct {
 	Consumers func(tp protocol.TopicPartition, subscription string) (active string, connected []string)
 	// Queue tells of a shared subscription on a partition.
 	Queue func(tp protocol.TopicPartition, subscription string) (queue.Status, bool)
+	// GroupOffsets visits the committed offsets of all consumer groups whose coordinator answers in time. It may be nil.
+	GroupOffsets func(ctx context.Context, visit func([]wire.GroupOffset))
 	// Problems gets the losses and the missing workers that the Watcher finds.
 	Problems *Problems
 	Now      func() time.Time // that the brokers agree on
@@ -93,6 +96,7 @@ type cursorLag struct {
 type Watcher struct {
 	cfg       Config
 	startTime time.Time // what the wall clock showed when Run began, according to trustedNow; owned by Run
+	groups    groupLags
 
 	mu       sync.Mutex // guards the following; what they point to does not change
 	lastPoll time.Time
@@ -104,9 +108,9 @@ type Watcher struct {
 // New returns a Watcher, which has not looked yet.
 func New(cfg Config) *Watcher {
 	cfg.Every = cmp.Or(cfg.Every, 10*time.Second)
-	w := &Watcher{cfg: cfg}
+	w := &Watcher{cfg: cfg, groups: groupLags{now: cfg.Now}}
 	if cfg.Registerer != nil {
-		cfg.Registerer.MustRegister(w)
+		cfg.Registerer.MustRegister(w, &w.groups)
 	}
 	return w
 }
@@ -117,6 +121,9 @@ func (w *Watcher) Run(ctx context.Context) {
 	for began := time.Now(); ctx.Err() == nil; {
 		w.poll(time.Now())
 		w.expireIdle(ctx, time.Since(began))
+		if w.cfg.GroupOffsets != nil {
+			w.pollGroups(ctx)
+		}
 		select {
 		case <-ctx.Done():
 		case <-tick:

@@ -9,6 +9,8 @@
 //  2. A producer appends one batch at a time to a partition. If the outcome is unknown, it must append the same batch
 //     again or open a higher epoch.
 //
+// The courier also reads the offsets of consumer groups from their coordinators, for the lag metrics.
+//
 // The courier has one goroutine, which follows leader changes. Everything else runs in the caller's goroutine, and
 // waits only for that caller's partition.
 //

@@ -63,27 +63,42 @@ func newStreamPool(cfg *Config) *streamPool {
 // open opens a stream to a leader and returns the producer's next sequence.
 func (s *streamPool) open(ctx context.Context, leader protocol.BrokerID, at streamKey) (*stream, protocol.Sequence, error) {
 	msg := &wire.ProduceOpen{Topic: at.to.Topic, Partition: at.to.Partition, Producer: at.id, ProducerEpoch: at.epoch}
-	token := s.token.Load()
-	up, first, err := s.clients[token].Open(ctx, leader, wire.AppendFrame(nil, protocol.KindProduceOpen, msg))
-	if err != nil {
-		if errors.Is(err, protocol.ErrUnauthorized) {
-			s.token.CompareAndSwap(token, (token+1)%uint32(len(s.clients)))
-		}
-		return nil, 0, err
-	}
 	var ok wire.ProduceOpenOK
-	if h, _ := frame.ParseHeader(first); h.Kind != protocol.KindProduceOpenOK {
-		err = fmt.Errorf("broker %d answered an open request with a %s frame", leader, h.Kind)
-	} else {
-		err = ok.Decode(first[frame.HeaderSize:])
-	}
+	up, err := s.begin(ctx, leader, protocol.KindProduceOpen, msg, protocol.KindProduceOpenOK, &ok)
 	if err != nil {
-		up.Release()
 		return nil, 0, err
 	}
 	st := &stream{Stream: up, replies: frame.NewReader(up), leader: leader}
 	st.replies.Only(protocol.KindProduceAck, protocol.KindError)
 	return st, ok.NextSequence, nil
+}
+
+// message is the body of a frame.
+type message interface {
+	Append([]byte) []byte
+	Decode([]byte) error
+}
+
+// begin opens a stream to a broker with one frame, and decodes the first frame that comes back.
+func (s *streamPool) begin(ctx context.Context, to protocol.BrokerID, kind protocol.Kind, msg message, replyKind protocol.Kind, reply message) (*relay.Stream, error) {
+	token := s.token.Load()
+	up, first, err := s.clients[token].Open(ctx, to, wire.AppendFrame(nil, kind, msg))
+	if err != nil {
+		if errors.Is(err, protocol.ErrUnauthorized) {
+			s.token.CompareAndSwap(token, (token+1)%uint32(len(s.clients)))
+		}
+		return nil, err
+	}
+	if h, _ := frame.ParseHeader(first); h.Kind != replyKind {
+		err = fmt.Errorf("broker %d answered a %s frame with a %s frame", to, kind, h.Kind)
+	} else {
+		err = reply.Decode(first[frame.HeaderSize:])
+	}
+	if err != nil {
+		up.Release()
+		return nil, err
+	}
+	return up, nil
 }
 
 // append sends a batch to a leader and waits for its answer.

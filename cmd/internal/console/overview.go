@@ -54,7 +54,7 @@ func (s *pooledClient) overview(ctx context.Context) (*overview, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := &overview{Time: time.Now().UTC(), Findings: []health.Finding{}, Brokers: []brokerRow{}, Topics: len(facts.Topics)}
+	o := &overview{Time: time.Now().UTC(), Findings: []health.Finding{}, Brokers: []brokerRow{}}
 	worst := health.Info
 	for _, f := range facts.Diagnose() {
 		worst = max(worst, f.Severity)
@@ -64,7 +64,10 @@ func (s *pooledClient) overview(ctx context.Context) (*overview, error) {
 		o.Status = "healthy"
 	}
 	for _, t := range facts.Topics {
-		o.Partitions += len(t.Partitions)
+		if !t.Internal() { // as on the page of topics
+			o.Topics++
+			o.Partitions += len(t.Partitions)
+		}
 	}
 	leader := facts.MetadataLeader()
 	var all trafficRates

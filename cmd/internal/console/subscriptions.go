@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,8 +27,9 @@ type subscriptionRow struct {
 	Topic        string    `json:"topic"`
 	Subscription string    `json:"subscription"`
 	Shared       bool      `json:"shared"`
-	Lag          uint64    `json:"lag"`       // messages that are not done
-	OldestMS     int64     `json:"oldest_ms"` // since the first of them was published; 0: there is none, or it is not known
+	Group        bool      `json:"group,omitempty"` // it is a Kafka consumer group
+	Lag          uint64    `json:"lag"`             // messages that are not done
+	OldestMS     int64     `json:"oldest_ms"`       // since the first of them was published; 0: there is none, or it is not known
 	Consumers    []string  `json:"consumers"`
 	Active       int       `json:"active"`               // partitions that a consumer has
 	Partitions   []lagRow  `json:"partitions,omitempty"` // only in the list of one topic
@@ -151,17 +153,46 @@ func (s *pooledClient) notResent(ctx context.Context, topic string) uint64 {
 	return math.MaxUint64
 }
 
-// subscriptions returns those of a topic; of one that has lost leaders, with an error what the others tell.
+// subscriptions returns those of a topic and its consumer groups. If leaders are missing, it returns what the others report
+// with an error.
 func (s *pooledClient) subscriptions(ctx context.Context, topic string) (rows []subscriptionRow, _ error) {
+	var groups []client.SubscriptionLag
+	var groupsErr error
+	var both sync.WaitGroup // each waits for a broker that is dead
+	both.Go(func() { groups, groupsErr = s.groupLag(ctx, topic) })
 	lag, err := s.client.Admin().Lag(ctx, topic)
-	for _, l := range lag {
+	both.Wait()
+	for _, l := range append(lag, groups...) {
 		rows = append(rows, s.subscriptionRow(topic, l))
 	}
-	return rows, err
+	return rows, cmp.Or(err, groupsErr)
+}
+
+// coordinatorTimeout is how long the coordinators of groups are waited for. It is below lagTimeout, so that a missing one
+// does not make the figures of all topics late.
+const coordinatorTimeout = lagTimeout * 3 / 4
+
+// groupLag returns the consumer groups of a topic. All topics share one request for the offsets.
+func (s *pooledClient) groupLag(ctx context.Context, topic string) ([]client.SubscriptionLag, error) {
+	type listed struct {
+		offsets map[string][]client.GroupOffset
+		missing error
+	}
+	all, err := cached(ctx, &s.cache, "group offsets", func(ctx context.Context) (l listed, _ error) {
+		ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
+		defer cancel()
+		l.offsets, l.missing = s.client.Admin().GroupOffsets(ctx, "")
+		return l, nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	lag, err := s.client.Admin().GroupLag(ctx, topic, all.offsets[topic])
+	return lag, cmp.Or(err, all.missing)
 }
 
 func (s *pooledClient) subscriptionRow(topic string, l client.SubscriptionLag) subscriptionRow {
-	row := subscriptionRow{Topic: topic, Subscription: l.Subscription, Shared: l.Queue != nil, Lag: l.Records, OldestMS: l.Oldest.Milliseconds(),
+	row := subscriptionRow{Topic: topic, Subscription: l.Subscription, Shared: l.Queue != nil, Group: l.Group, Lag: l.Records, OldestMS: l.Oldest.Milliseconds(),
 		Consumers: append([]string{}, l.Consumers...), Active: l.Active, DeadLetterTopic: l.DeadLetterTopic}
 	done := uint64(0)
 	for _, p := range l.Partitions {
@@ -173,6 +204,6 @@ func (s *pooledClient) subscriptionRow(topic string, l client.SubscriptionLag) s
 		done += q.Final
 	}
 	// A partition that comes back makes it another counter: its whole cursor was not done just now.
-	row.DonePerS = s.cache.rate(fmt.Sprintln("done", topic, l.Subscription, len(l.Partitions)), done)
+	row.DonePerS = s.cache.rate(fmt.Sprintln("done", topic, l.Subscription, l.Group, len(l.Partitions)), done)
 	return row
 }

@@ -79,7 +79,7 @@ func listTopics(ctx context.Context, s *pooledClient, r *http.Request) (any, err
 	var names []string
 	matches := searchMatcher(r)
 	for _, t := range topics {
-		if matches(t.Name) {
+		if matches(t.Name) && !t.Internal() {
 			names = append(names, t.Name)
 		}
 	}

@@ -42,7 +42,7 @@ export interface Partition {
 export interface Queue { waiting: number; leased: number; delayed: number; unsent_letters: number; parked_keys: number; most_attempts: number }
 
 export interface Subscription {
-  topic: string; subscription: string; shared: boolean; lag: number; oldest_ms: number; consumers: string[]; active: number
+  topic: string; subscription: string; shared: boolean; group?: boolean; lag: number; oldest_ms: number; consumers: string[]; active: number
   partitions?: { partition: number; cursor: number; lag: number; oldest_ms: number; consumer: string }[]
   queue: Queue | null; done_in_s: number | null; dead_letter_topic: string; dead_letters: number | null
 }

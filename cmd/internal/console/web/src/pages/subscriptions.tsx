@@ -24,7 +24,8 @@ export function SubscriptionsPage() {
 export function TopicSubscriptions({ topic, chosen }: { topic: string; chosen: string | null }) {
   const [from, move] = useState(0)
   const { data, problem } = useLive<Subscriptions>(`subscriptions${query({ topic, from })}`)
-  const one = useLive<Subscriptions>(chosen ? `subscriptions${query({ topic, search: chosen })}` : undefined).data?.subscriptions.find((s) => s.subscription === chosen)
+  // A consumer group may have the name of a subscription.
+  const named = useLive<Subscriptions>(chosen ? `subscriptions${query({ topic, search: chosen })}` : undefined).data?.subscriptions.filter((s) => s.subscription === chosen)
   return (
     <>
       <Trouble problem={problem} />
@@ -32,21 +33,26 @@ export function TopicSubscriptions({ topic, chosen }: { topic: string; chosen: s
         <List data={data} empty="No subscriptions." />
         {data && <Pager total={data.total} from={from} move={move} />}
       </Section>
-      {one && (
-        <Section title={`${one.subscription} by partition`}>
+      {named?.map((one) => (
+        <Section key={identity(one)} title={`${one.group ? "Consumer group " : ""}${label(one.subscription)} by partition`}>
           {one.queue && <p class="todo">{more(one, one.queue)}</p>}
           <Table label="Cursors" rows={one.partitions ?? []} id={(p) => p.partition} empty="" columns={[
             { name: "Partition", of: (p) => <strong>{p.partition}</strong> },
             { name: "Cursor", hint: "every message below this offset is done", number: true, of: (p) => count(p.cursor) },
             { name: "Lag", number: true, of: (p) => count(p.lag) },
             { name: "Oldest", number: true, of: (p) => (p.oldest_ms ? span(p.oldest_ms) : "–") },
-            ...(one.shared ? [] : [{ name: "Consumer", of: (p: { consumer: string }) => p.consumer || <span class="todo">none</span> }]),
+            ...(one.shared ? [] : [{ name: "Consumer", of: (p: { consumer: string }) => p.consumer ? label(p.consumer) : <span class="todo">none</span> }]),
           ]} />
         </Section>
-      )}
+      ))}
     </>
   )
 }
+
+const identity = (s: Subscription) => `${s.topic}/${s.group ? "group" : "subscription"}/${s.subscription}`
+
+// The names of consumer groups and their members may be any text.
+const label = (name: string) => (/^[\w.-]{1,249}$/.test(name) ? name : JSON.stringify(name.length > 80 ? `${name.slice(0, 80)}…` : name))
 
 const more = (s: Subscription, q: Queue) => `Workers: ${s.consumers.join(", ") || "none"}. Parked keys: ${count(q.parked_keys)}. ` +
   `Highest attempt count of an open message: ${count(q.most_attempts)}. Dead letters and receipts still to be sent: ${count(q.unsent_letters)}.`
@@ -54,7 +60,7 @@ const more = (s: Subscription, q: Queue) => `Workers: ${s.consumers.join(", ") |
 function List({ data, topics, empty }: { data: Subscriptions | undefined; topics?: boolean; empty: string }) {
   const queued = (name: string, hint: string, of: (q: Queue) => number): Column<Subscription> => ({ name, hint, number: true, of: (s) => s.queue && short(of(s.queue)) })
   const columns: Column<Subscription>[] = [
-    { name: "Subscription", of: (s) => <><Link to={topicPath(s.topic, { tab: "subscriptions", subscription: s.subscription })}>{s.subscription}</Link> {s.shared && <Badge tone="quiet">shared</Badge>}</> },
+    { name: "Subscription", of: (s) => <><Link to={topicPath(s.topic, { tab: "subscriptions", subscription: s.subscription })}><bdi>{label(s.subscription)}</bdi></Link> {s.shared && <Badge tone="quiet">shared</Badge>}{s.group && <Badge tone="quiet">Kafka group</Badge>}</> },
     ...(topics ? [{ name: "Topic", of: (s: Subscription) => <Link to={topicPath(s.topic)}>{s.topic}</Link> }] : []),
     { name: "Lag", hint: "messages that are not done", number: true, of: (s) => short(s.lag) },
     { name: "Oldest", hint: "age of the first message that is not done", number: true, of: (s) => (s.oldest_ms ? span(s.oldest_ms) : "–") },
@@ -76,7 +82,7 @@ function List({ data, topics, empty }: { data: Subscriptions | undefined; topics
           Figures are stale or incomplete because a leader is missing or slow: {incomplete.slice(0, 3).join(", ")}{incomplete.length > 3 && ` and ${plural(incomplete.length - 3, "more topic")}`}.
         </p>
       )}
-      <Table label="Subscriptions" rows={pending && !data?.total ? undefined : data?.subscriptions} id={(s) => `${s.topic}/${s.subscription}`} columns={columns} empty={empty} />
+      <Table label="Subscriptions" rows={pending && !data?.total ? undefined : data?.subscriptions} id={identity} columns={columns} empty={empty} />
       {pending > 0 && <p class="todo">Still waiting for {plural(pending, "topic")} …</p>}
     </>
   )
@@ -90,5 +96,5 @@ function deadLetters(s: Subscription) {
 
 function consumers(s: Subscription) {
   if (s.consumers.length === 0) return s.lag > 0 ? <Badge tone="warn">none</Badge> : <span class="todo">none</span>
-  return <span title={s.consumers.join(", ")}>{s.consumers.slice(0, 2).join(", ")}{s.consumers.length > 2 && ` and ${s.consumers.length - 2} more`}</span>
+  return <span title={s.consumers.join(", ")}>{s.consumers.slice(0, 2).map(label).join(", ")}{s.consumers.length > 2 && ` and ${s.consumers.length - 2} more`}</span>
 }

@@ -1,0 +1,151 @@
+package backend
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+
+	"github.com/trunkline/trunkline/broker/internal/backlog"
+	"github.com/trunkline/trunkline/internal/grouprecord"
+	"github.com/trunkline/trunkline/internal/keyindex"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// A page of group offsets ends when it has examined offsetPageKeys keys, or holds offsetPageBytes of text.
+const (
+	offsetPageKeys  = 10_000
+	offsetPageBytes = 1 << 20
+)
+
+// GroupOffsets returns one page of committed offsets, on the topics that pass a filter. A nil filter passes all.
+func (b *Cluster) GroupOffsets(r *wire.ListGroupOffsets, visible func(topic string) bool) (*wire.GroupOffsets, error) {
+	out := &wire.GroupOffsets{}
+	groups := FindTopic(b.Meta.Metadata().Topics, protocol.GroupsTopic)
+	if groups == nil || !groups.Config.Compacted {
+		if r.Partition != nil {
+			return nil, protocol.Errorf(protocol.CodeUnavailable, "this broker knows of no consumer groups yet")
+		}
+		return out, nil
+	}
+	for _, p := range groups.Partitions {
+		leader, _ := b.Leaders.Leader(protocol.TopicPartition{Topic: groups.ID, Partition: p.Partition})
+		out.Coordinators = append(out.Coordinators, leader)
+	}
+	if r.Partition == nil {
+		return out, nil
+	}
+	tp := protocol.TopicPartition{Topic: groups.ID, Partition: *r.Partition}
+	part, err := b.Find(tp)
+	if err != nil {
+		return nil, err
+	}
+	if _, _, leads := part.Leading(); !leads {
+		return nil, b.Hinted(tp, protocol.Errorf(protocol.CodeNotLeader, "this broker does not lead the partition"))
+	}
+	page := offsetPage{out: out, topicName: func(id protocol.TopicID) string {
+		if r.Topic != 0 && id != r.Topic {
+			return ""
+		}
+		if t, known := b.Meta.Topic(id); known && (visible == nil || visible(t.Name)) {
+			return t.Name
+		}
+		return ""
+	}}
+	return out, part.ViewKeys(func(v *keyindex.View) error { return page.read(v, r.After) })
+}
+
+// offsetPage fills a response from the key index.
+type offsetPage struct {
+	out       *wire.GroupOffsets
+	topicName func(protocol.TopicID) string // "" leaves the topic out
+	bytes     int
+
+	group     string // of the previous offset; the offsets of a group are adjacent
+	assignees map[grouprecord.NamedPartition]string
+}
+
+func (p *offsetPage) read(v *keyindex.View, from []byte) error {
+	var failed error
+	examined := 0
+	err := v.Entries([]byte{byte(grouprecord.KindOffset)}, from, func(key []byte, e keyindex.Entry) bool {
+		if examined++; examined > offsetPageKeys || p.bytes >= offsetPageBytes {
+			p.out.Next = bytes.Clone(key)
+			return false
+		}
+		if k, ok := grouprecord.ParseKey(key); ok && !e.Deleted {
+			if failed = p.add(v, k, &e); failed != nil {
+				failed = fmt.Errorf("consumer group %.64q: %w", k.Group, failed)
+			}
+		}
+		return failed == nil
+	})
+	return cmp.Or(err, failed)
+}
+
+func (p *offsetPage) add(v *keyindex.View, k grouprecord.Key, e *keyindex.Entry) error {
+	topic := p.topicName(k.Partition.Topic)
+	if topic == "" {
+		return nil
+	}
+	value, err := v.Value(e)
+	if err != nil {
+		return err
+	}
+	o, err := grouprecord.ParseOffset(value)
+	if err != nil || o.Offset < 0 { // clients commit -1 to mean that they have no offset
+		return err
+	}
+	if k.Group != p.group {
+		if p.assignees, err = readAssignees(v, k.Group); err != nil {
+			return err
+		}
+		p.group = k.Group
+	}
+	consumer := p.assignees[grouprecord.NamedPartition{Topic: topic, Partition: k.Partition.Partition}]
+	p.out.Offsets = append(p.out.Offsets, wire.GroupOffset{
+		Group: k.Group, Topic: topic, Partition: k.Partition.Partition, Offset: protocol.Offset(o.Offset), Metadata: o.Metadata, Consumer: consumer,
+	})
+	p.bytes += len(k.Group) + len(topic) + len(o.Metadata) + len(consumer)
+	return nil
+}
+
+func readAssignees(v *keyindex.View, group string) (map[grouprecord.NamedPartition]string, error) {
+	e, err := v.Entry(grouprecord.GroupKey(group))
+	if err != nil || e == nil || e.Deleted {
+		return nil, err
+	}
+	value, err := v.Value(e)
+	if err != nil {
+		return nil, err
+	}
+	g, err := grouprecord.ParseGroup(value)
+	return g.Assignees(), err
+}
+
+// measureLag reports on the positions in partitions that this broker leads.
+func (b *Backend) measureLag(r *wire.MeasureLag) (*wire.MeasuredLags, error) {
+	if _, err := b.cfg.Topic(r.Topic); err != nil {
+		return nil, err
+	}
+	out := &wire.MeasuredLags{Lags: make([]wire.MeasuredLag, len(r.Positions))}
+	dates := map[protocol.Partition]*backlog.AppendTimes{}
+	for i, at := range r.Positions {
+		part, ok := b.cfg.Partitions.Partition(protocol.TopicPartition{Topic: r.Topic, Partition: at.Partition})
+		if !ok {
+			continue
+		}
+		l := &out.Lags[i]
+		if _, _, l.Leading = part.Leading(); !l.Leading {
+			continue
+		}
+		l.Start, l.Next = part.Bounds()
+		if from := max(at.Offset, l.Start); from < l.Next {
+			if dates[at.Partition] == nil {
+				dates[at.Partition] = &backlog.AppendTimes{Log: part}
+			}
+			l.OldestMillis = b.millisSince(dates[at.Partition].Of(from))
+		}
+	}
+	return out, nil
+}
