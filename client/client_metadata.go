@@ -21,6 +21,7 @@ type Broker struct {
 	Connected bool // this client is currently connected to it
 	Zone      string
 	State     protocol.BrokerState // active, drained or leaving
+	Kafka     string               // host:port of the Kafka listener; empty if the broker has none
 }
 
 // Brokers lists the cluster's brokers from the client's latest metadata. The list is never empty.
@@ -30,7 +31,7 @@ func (c *Client) Brokers() []Broker {
 	for _, b := range image.Brokers {
 		list = append(list, Broker{
 			ID: b.ID, Listen: b.Listen, Admin: b.Admin, Alive: b.Alive, Connected: c.cluster.Connected(b.ID),
-			Zone: b.Zone, State: b.State,
+			Zone: b.Zone, State: b.State, Kafka: b.Kafka,
 		})
 	}
 	return list

@@ -90,3 +90,8 @@ func TestBehind(t *testing.T) {
 	require.NotContains(t, out.String(), "done")
 	require.Contains(t, out.String(), "and 2 more: `trunkline subscription list calls`\n")
 }
+
+func TestGroupsAreAnotherKind(t *testing.T) {
+	row := newSubscriptionRow("calls", client.SubscriptionLag{Subscription: "a\tb\n", Group: true, Consumers: []string{"m"}})
+	require.Equal(t, `"a\tb\n"`+"\t1\t0\t-\tgroup", row.cells())
+}
