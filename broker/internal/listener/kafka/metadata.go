@@ -3,7 +3,6 @@ package kafka
 import (
 	"context"
 	"errors"
-	"math"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -182,10 +181,7 @@ func (s *Server) partitionMetadata(topic protocol.TopicID, p wire.PartitionInfo,
 	version int16,
 ) kmsg.MetadataResponseTopicPartition {
 	leader, epoch := s.cfg.Leaders.Leader(protocol.TopicPartition{Topic: topic, Partition: p.Partition})
-	out := kmsg.MetadataResponseTopicPartition{Partition: int32(p.Partition), Leader: -1, LeaderEpoch: -1}
-	if epoch > 0 {
-		out.LeaderEpoch = int32(min(epoch, math.MaxInt32))
-	}
+	out := kmsg.MetadataResponseTopicPartition{Partition: int32(p.Partition), Leader: -1, LeaderEpoch: leaderEpoch(epoch)}
 	replicas := p.Replicas
 	switch b := brokers[leader]; {
 	case !b.Alive, b.Kafka == "" && version < 6:

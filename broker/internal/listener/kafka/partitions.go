@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
-	"net"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -91,12 +89,11 @@ func (r *redirector) leader(topic backend.TopicRef, partition int32, code int16)
 	if err != nil {
 		return -1, -1
 	}
-	host, portText, _ := net.SplitHostPort(l.Broker.Kafka)
-	port, err := strconv.ParseUint(portText, 10, 16)
-	if err != nil { // the leader has no Kafka listener
+	node, ok := brokerNode(l.Broker)
+	if !ok {
 		return -1, -1
 	}
-	e := endpoint{int32(l.Broker.ID), host, int32(port)}
+	e := endpoint{node.NodeID, node.Host, node.Port}
 	if !slices.Contains(r.endpoints, e) {
 		r.endpoints = append(r.endpoints, e)
 	}

@@ -77,7 +77,7 @@ var topicKeys = slices.Concat([]topicKey{
 		defaultLagMillis, 0, func(t *topicSettings) *uint64 { return &t.CompactionLagMillis }),
 	compactionKey("delete.retention.ms", "How long a compacted topic keeps tombstones.",
 		defaultTombstoneMillis, 1, func(t *topicSettings) *uint64 { return &t.TombstoneMillis }),
-	{"message.timestamp.type", kmsg.ConfigTypeString, "CreateTime or LogAppendTime. It applies to records from Kafka producers.",
+	{"message.timestamp.type", kmsg.ConfigTypeString, "Either CreateTime or LogAppendTime.",
 		getTimestampType, setTimestampType},
 	{"max.message.bytes", kmsg.ConfigTypeInt, "The largest batch that a Kafka producer may send, up to the broker's limits.max_batch.",
 		getMaxMessage, setMaxMessage},
