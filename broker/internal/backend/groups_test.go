@@ -201,7 +201,7 @@ func TestTheGroupsTopicIsProtected(t *testing.T) {
 	replicas := &wire.Request{AlterTopic: &wire.AlterTopic{Name: name, Replicas: new(uint32(1))}}
 	require.Nil(t, root.request(replicas).Error)
 	require.NotNil(t, star.request(replicas).Error)
-	require.NoError(t, open(root.Consume(wire.ConsumeOpen{Topic: id}))(ctx))
+	require.NoError(t, open(root.Keys(wire.KeyOpen{Topic: id}))(ctx))
 	require.ErrorIs(t, open(star.Consume(wire.ConsumeOpen{Topic: id}))(ctx), protocol.ErrForbidden)
 	require.ErrorIs(t, open(star.Keys(wire.KeyOpen{Topic: id}))(ctx), protocol.ErrForbidden)
 	require.False(t, star.TopicFilter()(name))

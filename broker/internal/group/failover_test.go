@@ -98,19 +98,19 @@ func TestRandomFailovers(t *testing.T) {
 		for i, instance := range []string{"", "", "static"} {
 			wg.Go(func() { w.client(instance).consume(protocol.TopicID(i + 1)) })
 		}
-		done := begin(w, func() (any, error) { wg.Wait(); return nil, nil })
-		for done.waits() {
-			time.Sleep(rand.N(400 * time.Millisecond))
+		for range 30 {
+			time.Sleep(rand.N(700 * time.Millisecond))
 			w.failover()
 		}
+		wg.Wait()
 	})
 }
 
-// consume commits 50 offsets on a topic, and rejoins now and then.
+// consume commits 200 offsets on a topic, and rejoins now and then.
 func (c *client) consume(topic protocol.TopicID) {
 	w, ctx := c.w, c.w.Context()
 	c.RequireID = true
-	for acknowledged := int64(0); acknowledged < 50; time.Sleep(10 * time.Millisecond) {
+	for acknowledged := int64(0); acknowledged < 200; time.Sleep(10 * time.Millisecond) {
 		r, err := w.Join(ctx, Caller{}, c.JoinRequest)
 		if r.MemberID != "" || err == ErrUnknownMember { //nolint:errorlint // it is not wrapped
 			c.Member.ID = r.MemberID
