@@ -152,19 +152,18 @@ func (p *Principal) resolveOffsets(ctx context.Context, action, name string, off
 // groupTopic returns the topic of an offset, if the client may consume it as the group.
 func (p *Principal) groupTopic(name string, o *GroupOffset) (wire.TopicInfo, error) {
 	who, topic, shown := p.who.Load(), o.Topic, o.Topic
-	var t *wire.TopicInfo
-	if id := o.Partition.Topic; id == 0 {
-		t = FindTopic(p.b.cfg.Meta.Metadata().Topics, topic)
-	} else if known, ok := p.b.cfg.Meta.Topic(id); ok {
-		t, topic, shown = &known, known.Name, placeholderName(id)
-	} else {
-		return wire.TopicInfo{}, protocol.ErrTopicNotFound
+	t := p.b.findTopic(TopicRef{Name: o.Topic, ID: o.Partition.Topic})
+	if id := o.Partition.Topic; id != 0 {
+		if t == nil {
+			return wire.TopicInfo{}, errNoSuchTopic
+		}
+		topic, shown = t.Name, placeholderName(id)
 	}
 	switch {
 	case !who.Rights.MayConsumeAs(topic, name):
 		return wire.TopicInfo{}, protocol.Errorf(protocol.CodeForbidden, "%s may not consume topic %.255q as this group", who.Identity, shown)
 	case t == nil:
-		return wire.TopicInfo{}, protocol.ErrTopicNotFound
+		return wire.TopicInfo{}, errNoSuchTopic
 	}
 	return *t, nil
 }

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -54,7 +55,8 @@ func newShard(c *Coordinator, number protocol.Partition, part Partition, lost <-
 // run loads the shard, appends its writes until one fails, and discards it.
 func (s *shard) run() {
 	err := s.serve()
-	if !isClosed(s.lost) && s.c.ctx.Err() == nil {
+	// Without a majority, every call starts a shard that fails at once.
+	if !isClosed(s.lost) && s.c.ctx.Err() == nil && !errors.Is(err, protocol.ErrNoQuorum) {
 		s.c.cfg.Log.Warn("the consumer groups of a partition will be loaded again", "partition", s.number, "err", err)
 	}
 	s.err = protocol.Errorf(protocol.CodeNotLeader, "the coordinator of the group has stopped: %v", err)

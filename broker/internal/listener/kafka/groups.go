@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -94,12 +93,11 @@ func (c *conn) coordinator(ctx context.Context, keyType int8, key string) kmsg.F
 	case err != nil:
 		return refuse(kerr.CoordinatorNotAvailable, *errorMessage(err))
 	}
-	host, portText, _ := net.SplitHostPort(broker.Kafka)
-	port, err := strconv.ParseUint(portText, 10, 16)
-	if err != nil {
+	node, ok := brokerNode(broker)
+	if !ok {
 		return refuse(kerr.CoordinatorNotAvailable, "the group's coordinator has no Kafka listener: set kafka.listen on all brokers")
 	}
-	return kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: int32(broker.ID), Host: host, Port: int32(port)}
+	return kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: node.NodeID, Host: node.Host, Port: node.Port}
 }
 
 func (c *conn) joinGroup(ctx context.Context, req *kmsg.JoinGroupRequest) *kmsg.JoinGroupResponse {
