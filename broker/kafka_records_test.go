@@ -85,6 +85,7 @@ func TestKafkaRecordsSurviveHandOvers(t *testing.T) {
 
 // TestDeleteRecordsWithinABatch moves the start of the log to where retention never puts it.
 func TestDeleteRecordsWithinABatch(t *testing.T) {
+	skipIfShort(t)
 	cfg := alone(t.TempDir())
 	cfg.Kafka.Listen = "127.0.0.1:0"
 	b := open(t, cfg)
@@ -126,7 +127,10 @@ func TestDeleteRecordsWithinABatch(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "20", string(job.Value))
 	require.NoError(t, worker.Ack(job))
-	manifest, err := archive.Export(ctx, native, "records", t.TempDir(), archive.ExportOptions{})
+	dir := t.TempDir()
+	_, err = archive.Export(ctx, native, "records", dir, archive.ExportOptions{})
 	require.NoError(t, err)
-	require.EqualValues(t, 3, manifest.Records())
+	imported, err := archive.Import(ctx, native, dir, archive.ImportOptions{Topic: "copy"})
+	require.NoError(t, err)
+	require.EqualValues(t, 3, imported.Records)
 }

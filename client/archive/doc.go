@@ -5,7 +5,8 @@
 //
 // For each partition, an export holds the batches from the oldest record to an end offset, exactly as every replica
 // stores them (see package protocol/batch), including the producer's checksum. The end offsets are fixed when the
-// export begins and are recorded in plan.json.
+// export begins and are recorded in plan.json. If the oldest record lies within a batch, that batch is built again
+// without the deleted records before it.
 //
 //   - Every record acknowledged before the export began is included, unless retention had removed it.
 //   - No record published after the end offsets were read is included. These two moments are one round of requests

@@ -15,6 +15,7 @@ import (
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
 )
 
 // parallel is how many partitions are copied at a time.
@@ -227,11 +228,36 @@ func (e *exporter) read(ctx context.Context, w *writer, p *Partition, start clie
 		if err := spend(ctx, e.limit, len(b.Bytes)); err != nil {
 			return err
 		}
-		if err := w.add(&b.Header, b.Bytes); err != nil {
+		h, data := b.Header, b.Bytes
+		if !h.Sparse && h.BaseOffset < p.Start && p.Start < h.Next() {
+			h, data = withoutDeleted(h, data, p.Start)
+		}
+		if err := w.add(&h, data); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// withoutDeleted builds a batch again without its records below start, which an import would bring back. Kafka's
+// DeleteRecords can move the start of a log into a batch. A batch that cannot be decoded is kept as it is.
+func withoutDeleted(h batch.Header, b []byte, start protocol.Offset) (batch.Header, []byte) {
+	it, err := batch.Records(b, batch.ReadOptions{})
+	if err != nil {
+		return h, b
+	}
+	builder := batch.NewBuilder(h.Compression)
+	for r, ok := it.Next(); ok; r, ok = it.Next() {
+		if it.Offset() >= start && builder.Add(r) != nil {
+			return h, b
+		}
+	}
+	rest, err := builder.Build(nil, h.Producer, h.ProducerEpoch, h.BaseSequence+protocol.Sequence(start-h.BaseOffset))
+	if err != nil || it.Err() != nil {
+		return h, b
+	}
+	batch.Stamp(rest, start, h.Epoch, h.AppendTime)
+	return must(batch.ParseHeader(rest)), rest
 }
 
 // shortened decides what it means that a partition ended below its planned end: retention removed the rest, or records that
