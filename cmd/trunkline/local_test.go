@@ -61,3 +61,25 @@ func TestALocalRollRunsTheNewRelease(t *testing.T) {
 	require.Equal(t, beside, after.Binary())
 	require.NotZero(t, after.Brokers()[0].PID)
 }
+
+func TestLocalKafkaAddresses(t *testing.T) {
+	idle := filepath.Join(t.TempDir(), "idle")
+	require.NoError(t, os.WriteFile(idle, []byte("#!/bin/sh\nexec sleep 60\n"), 0o700))
+	for _, kafka := range []bool{false, true} {
+		dir := filepath.Join(t.TempDir(), "cluster")
+		_, err := cluster.Up(canceled(), cluster.Spec{Dir: dir, Brokers: 2, Binary: idle, Kafka: kafka})
+		require.ErrorContains(t, err, "is not ready")
+		var out bytes.Buffer
+		cmd := localAddress(&dir)
+		cmd.SetOut(&out)
+		if err := cmd.RunE(cmd, []string{"kafka"}); !kafka {
+			require.ErrorContains(t, err, "--listeners kafka")
+			continue
+		}
+		require.Regexp(t, `^127\.0\.0\.1:\d+,127\.0\.0\.1:\d+\n$`, out.String())
+		config, err := os.ReadFile(filepath.Join(dir, "broker-1", "trunkline.yaml"))
+		require.NoError(t, err)
+		first, _, _ := bytes.Cut(out.Bytes(), []byte(","))
+		require.Contains(t, string(config), "listen: "+string(first))
+	}
+}
