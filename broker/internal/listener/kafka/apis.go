@@ -99,8 +99,8 @@ func login[Req kmsg.Request, Resp response](lowest, highest int16, handle func(*
 }
 
 // pipelined registers a handler that starts its work in the reader. The writer calls await exactly once, even if the
-// connection has ended, and the request counts against the budgets until then. No response is sent if await is nil or
-// returns nil.
+// connection has ended. No response is sent if await is nil or returns nil. The request's byte fields are valid only
+// until start returns.
 func pipelined[Req kmsg.Request, Resp response](lowest, highest int16, start func(*conn, context.Context, Req) (await func() Resp)) *api {
 	a := newAPI[Req](lowest, highest)
 	a.start = func(c *conn, ctx context.Context, req kmsg.Request) func() kmsg.Response {

@@ -180,9 +180,18 @@ func (c *conn) readBody(r *reply, size int) ([]byte, error) {
 				return nil, err
 			}
 		}
-		grown := make([]byte, next)
+		var grown []byte
+		if r.api.start != nil {
+			grown = newBody(next)
+		} else {
+			grown = make([]byte, next)
+		}
+		have := copy(grown, body)
+		if r.api.start != nil && have > 0 {
+			recycleBody(body)
+		}
 		c.expectBytes()
-		if _, err := io.ReadFull(c.in, grown[copy(grown, body):]); err != nil {
+		if _, err := io.ReadFull(c.in, grown[have:]); err != nil {
 			return nil, err
 		}
 		body = grown
@@ -214,7 +223,7 @@ func (c *conn) dispatch(r *reply, version int16, body []byte) error {
 		r.respond = c.unsupportedAPIVersions
 		return nil
 	}
-	req, err := a.decode(version, body)
+	req, elements, err := a.decode(version, body)
 	if err != nil {
 		return failf(reasonMalformed, "%s version %d: %w", a.name, version, err)
 	}
@@ -224,6 +233,8 @@ func (c *conn) dispatch(r *reply, version int16, body []byte) error {
 			return err
 		}
 		r.respond = a.start(c, c.ctx, req)
+		recycleBody(body)
+		c.chargeDecoded(r, elements*elementBytes)
 	case a.login: // the reader owns the state of authentication
 		if err := c.waitFor(c.last); err != nil {
 			return err
@@ -236,6 +247,15 @@ func (c *conn) dispatch(r *reply, version int16, body []byte) error {
 		r.respond = func() kmsg.Response { return a.handle(c, c.ctx, req) }
 	}
 	return nil
+}
+
+// chargeDecoded replaces the body of a Produce request in the broker's budget with what is kept until its response. The
+// backend charges its copies of the batches itself, so a client that does not read its responses holds little.
+func (c *conn) chargeDecoded(r *reply, bytes int) {
+	c.server.cfg.InFlight.ForceAcquire(bytes)
+	c.server.cfg.InFlight.Release(r.brokerBytes)
+	c.inFlight.ForceAcquire(bytes)
+	r.brokerBytes, r.connBytes = bytes, r.connBytes+bytes
 }
 
 // waitFor blocks until earlier requests are answered.

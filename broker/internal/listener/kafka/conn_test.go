@@ -172,8 +172,14 @@ func TestAnnouncedRequestsDoNotStarveOthers(t *testing.T) {
 func TestAClientThatDoesNotReadIsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, nil)
+		_, release := w.holdProduce()
+		close(release)
 		c := w.dial()
-		c.send(apiVersionsRequest(3))
+		for range 4 {
+			c.send(produceOfSize(1 << 20))
+		}
+		synctest.Wait()
+		require.Less(t, w.server.cfg.InFlight.InUse(), 1<<20)
 		time.Sleep(2 * stallTimeout)
 		w.wantFailure(c, reasonStalled)
 	})

@@ -7,12 +7,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// decode decodes what follows the correlation ID of a request. Byte fields of the result point into body.
+// decode decodes what follows the correlation ID of a request, and counts the elements of its lists. Byte fields of
+// the result point into body.
 //
 // kmsg trusts its input: it allocates a whole struct for each byte that a list claims to have, and counts through four
 // billion tagged fields that are not there. So it gets only requests whose lists and tags have been walked first.
-func (a *api) decode(version int16, body []byte) (kmsg.Request, error) {
-	req := kmsg.RequestForKey(a.key)
+func (a *api) decode(version int16, body []byte) (req kmsg.Request, elements int, err error) {
+	req = kmsg.RequestForKey(a.key)
 	req.SetVersion(version)
 	s := scanner{Reader: kbin.Reader{Src: body}, flexible: req.IsFlexible(), left: maxElements}
 	s.Span(max(0, int(s.Int16()))) // the client ID
@@ -21,11 +22,11 @@ func (a *api) decode(version int16, body []byte) (kmsg.Request, error) {
 	s.skip(layoutOf(a.key, version))
 	switch {
 	case s.left < 0:
-		return nil, fmt.Errorf("the request has more than %d list elements", maxElements)
+		return nil, 0, fmt.Errorf("the request has more than %d list elements", maxElements)
 	case !s.Ok():
-		return nil, s.Complete()
+		return nil, 0, s.Complete()
 	}
-	return req, req.ReadFrom(fields)
+	return req, maxElements - s.left, req.ReadFrom(fields)
 }
 
 // scanner walks a request without allocating.

@@ -85,7 +85,7 @@ func TestHostileCountsAreRefusedWithoutAllocating(t *testing.T) {
 	} {
 		a, body := &api{key: c.key.Int16()}, []byte("\xff\xff"+c.body)
 		var err error
-		require.Less(t, testing.AllocsPerRun(1, func() { _, err = a.decode(c.version, body) }), 20.0, name)
+		require.Less(t, testing.AllocsPerRun(1, func() { _, _, err = a.decode(c.version, body) }), 20.0, name)
 		require.Error(t, err, name)
 	}
 }
@@ -94,7 +94,7 @@ func TestKnownTagsAreNotDecoded(t *testing.T) {
 	req := kmsg.NewPtrFetchRequest()
 	req.Version = 15
 	req.UnknownTags.Set(1, append(make([]byte, 12), "\xff\xff\xff\xff\x0f"...)) // a replica's state that claims 2^32 tags
-	got, err := (&api{key: req.Key()}).decode(req.Version, encodeRequest(req, 1)[prefixBytes:])
+	got, _, err := (&api{key: req.Key()}).decode(req.Version, encodeRequest(req, 1)[prefixBytes:])
 	require.NoError(t, err)
 	require.EqualValues(t, -1, got.(*kmsg.FetchRequest).ReplicaState.ID)
 }

@@ -29,6 +29,8 @@ const (
 	smallRequestBytes = 64 << 10
 	// bodyGrowth is how many times the bytes that have arrived a larger request may hold.
 	bodyGrowth = 8
+	// elementBytes is about how much memory a topic or partition of a Produce request takes until it is answered.
+	elementBytes = 512
 	// maxClientIDBytes is how much of a client ID is kept.
 	maxClientIDBytes = 255
 )

@@ -90,6 +90,10 @@ func TestEveryMechanismAdmitsEveryTokenOfAnIdentity(t *testing.T) {
 		require.Len(t, resp.ListClients.Clients, 9)
 		last := resp.ListClients.Clients[7]
 		require.Equal(t, []string{"raw", "app", "token new"}, []string{last.Name, last.Identity, last.Credential})
+
+		resp, err = c.principal.Do(ctx, &wire.Request{Access: &wire.Access{Identity: "app"}})
+		require.NoError(t, err)
+		require.Empty(t, resp.Access.Identities[0].Credentials[0].SCRAM, "not even an operator sees the keys")
 	})
 	c := w.dial()
 	c.authenticate(plainAs("operator"), 1)
