@@ -63,7 +63,7 @@ func (c *conn) fetch(ctx context.Context, req *kmsg.FetchRequest) *kmsg.FetchRes
 	}
 	resp.ThrottleMillis = throttleMillis(request.Finish(len(records), count))
 	for _, e := range redirect.endpoints {
-		resp.Brokers = append(resp.Brokers, kmsg.FetchResponseBroker{NodeID: e.id, Host: e.host, Port: e.port})
+		resp.Brokers = append(resp.Brokers, kmsg.FetchResponseBroker(e))
 	}
 	return resp
 }

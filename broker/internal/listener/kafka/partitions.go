@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/protocol"
@@ -64,20 +65,13 @@ func checkLeaderEpoch(believed int32, current protocol.Epoch) error {
 	return kerr.UnknownLeaderEpoch
 }
 
-// endpoint has the fields of a broker in the responses to Produce and Fetch.
-type endpoint struct {
-	id   int32
-	host string
-	port int32
-}
-
 // redirector names the leaders of the partitions that one response refuses, so that the client needs no metadata to
 // try again (KIP-951). Clients that are too old for that still gain from its wait: their next request for metadata
 // finds the successor.
 type redirector struct {
 	c         *conn
 	deadline  time.Time // for the wait for successors
-	endpoints []endpoint
+	endpoints []kmsg.MetadataResponseBroker
 }
 
 // leader returns the leader and its epoch if code means that the client has the wrong one. Otherwise both are -1.
@@ -93,11 +87,10 @@ func (r *redirector) leader(topic backend.TopicRef, partition int32, code int16)
 	if !ok {
 		return -1, -1
 	}
-	e := endpoint{node.NodeID, node.Host, node.Port}
-	if !slices.Contains(r.endpoints, e) {
-		r.endpoints = append(r.endpoints, e)
+	if !slices.ContainsFunc(r.endpoints, func(e kmsg.MetadataResponseBroker) bool { return e.NodeID == node.NodeID }) {
+		r.endpoints = append(r.endpoints, node)
 	}
-	return e.id, leaderEpoch(l.Epoch)
+	return node.NodeID, leaderEpoch(l.Epoch)
 }
 
 // confirmedOffsets returns the offsets of a partition as of a Raft read, if the client has the right leader epoch.

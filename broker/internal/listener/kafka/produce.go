@@ -72,7 +72,7 @@ func (c *conn) produce(ctx context.Context, req *kmsg.ProduceRequest) (await fun
 			return nil
 		}
 		for _, e := range redirect.endpoints {
-			resp.Brokers = append(resp.Brokers, kmsg.ProduceResponseBroker{NodeID: e.id, Host: e.host, Port: e.port})
+			resp.Brokers = append(resp.Brokers, kmsg.ProduceResponseBroker(e))
 		}
 		return resp
 	}
