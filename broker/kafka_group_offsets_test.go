@@ -18,6 +18,7 @@ import (
 const oddGroup = "billing\t(EU) ü"
 
 func TestGroupOffsetsAreListedMeasuredAndRestored(t *testing.T) {
+	skipIfShort(t)
 	p := newClusterWith(t, 3, func(c Config) Config {
 		c.Auth.AccessControl = true
 		return c

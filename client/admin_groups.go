@@ -191,8 +191,12 @@ func (a *Admin) measureLag(ctx context.Context, topic protocol.TopicID, offsets 
 	return nil
 }
 
-// importBytes bounds the offsets of one request, so that it fits in a frame beside the group's name.
-const importBytes = protocol.MaxControlBytes / 2
+const (
+	// importBytes bounds the offsets of one request, so that it fits in a frame beside the group's name.
+	importBytes = protocol.MaxControlBytes / 2
+	// importTimeout is how long a group may be without a coordinator before its import fails.
+	importTimeout = 30 * time.Second
+)
 
 // ImportGroupOffsets commits offsets of consumer groups on a topic, and returns how many. It keeps the offsets that a
 // group already has, so it is safe to repeat. It fails with [ErrInUse] if a group that lacks some has members. It needs
@@ -219,8 +223,11 @@ func (a *Admin) ImportGroupOffsets(ctx context.Context, topic string, offsets []
 	return committed, nil
 }
 
-// importOffsets sends a request to any broker, follows its redirection to the coordinator, and retries until ctx ends.
+// importOffsets sends a request to any broker, follows its redirection to the coordinator, and retries for up to
+// importTimeout.
 func (a *Admin) importOffsets(ctx context.Context, r *wire.ImportGroupOffsets) (int, error) {
+	ctx, cancel := context.WithTimeout(ctx, importTimeout)
+	defer cancel()
 	req := &wire.Request{ImportGroupOffsets: r}
 	for attempt := 0; ; attempt++ {
 		brokers := a.brokers()

@@ -91,6 +91,9 @@ func (p *Principal) auditTarget(req *wire.Request) (text string, changes bool) {
 		return p.describeTopicID(r.Topic, r.Subscription) + describePolicy(r.Set), r.Set != nil
 	case req.WakeKeys != nil: // keys are user data, so only their number is recorded
 		return fmt.Sprintf("%s, %d keys", p.describeTopicID(req.WakeKeys.Topic, req.WakeKeys.Subscription), len(req.WakeKeys.Keys)), true
+	case req.ImportGroupOffsets != nil:
+		r := req.ImportGroupOffsets
+		return fmt.Sprintf("%s, %s, %d offsets", p.describeTopicID(r.Topic, ""), describeGroup(r.Group), len(r.Offsets)), true
 	case req.ChangeAccess != nil:
 		return describeChange(req.ChangeAccess), !req.ChangeAccess.DryRun
 	case req.VerifyReplicas != nil:

@@ -185,7 +185,7 @@ func hasClusterRole(who *access.Caller, role protocol.Role) bool {
 
 // checkAuditTopic checks that only brokers write to the audit topic and to the groups topic.
 func (b *Backend) checkAuditTopic(identity, topic string) error {
-	if topic == protocol.GroupsTopic && b.groupsTopic() != nil {
+	if topic == protocol.GroupsTopic && b.cfg.groupsTopic() != nil {
 		return protocol.Errorf(protocol.CodeForbidden, "only brokers write to the topic %s, which holds the consumer groups", topic)
 	}
 	if topic == "" || topic != b.cfg.AuditTopic || identity == access.Brokers || !b.tables.Table().Strict {

@@ -27,7 +27,7 @@ func (b *Backend) newGroups() *group.Coordinator {
 	return group.New(group.Config{
 		Now: b.cfg.Now, Log: b.cfg.Log,
 		Partition: func(p protocol.Partition) (group.Partition, bool) {
-			if t := b.groupsTopic(); t != nil {
+			if t := b.cfg.groupsTopic(); t != nil {
 				return b.cfg.Partitions.Partition(protocol.TopicPartition{Topic: t.ID, Partition: p})
 			}
 			return nil, false
@@ -42,8 +42,8 @@ func (b *Backend) newGroups() *group.Coordinator {
 }
 
 // groupsTopic returns the groups topic, or nil. Earlier releases did not reserve its name, but had no compacted topics.
-func (b *Backend) groupsTopic() *wire.TopicInfo {
-	if t := FindTopic(b.cfg.Meta.Metadata().Topics, protocol.GroupsTopic); t != nil && t.Config.Compacted {
+func (b *Cluster) groupsTopic() *wire.TopicInfo {
+	if t := FindTopic(b.Meta.Metadata().Topics, protocol.GroupsTopic); t != nil && t.Config.Compacted {
 		return t
 	}
 	return nil
@@ -56,11 +56,11 @@ func (b *Backend) checkGroupsTopicChange(req *wire.Request) error {
 	case req.CreateTopic != nil:
 		refused = req.CreateTopic.Name == protocol.GroupsTopic
 	case req.DeleteTopic != nil:
-		t := b.groupsTopic()
+		t := b.cfg.groupsTopic()
 		refused = t != nil && (req.DeleteTopic.ID == t.ID || req.DeleteTopic.Name == t.Name)
 	case req.AlterTopic != nil:
 		r := req.AlterTopic
-		refused = r.Name == protocol.GroupsTopic && b.groupsTopic() != nil && *r != wire.AlterTopic{Name: r.Name, Replicas: r.Replicas}
+		refused = r.Name == protocol.GroupsTopic && b.cfg.groupsTopic() != nil && *r != wire.AlterTopic{Name: r.Name, Replicas: r.Replicas}
 	}
 	if refused {
 		return protocol.Errorf(protocol.CodeForbidden,
@@ -82,7 +82,7 @@ func (b *Backend) wantedGroupsReplicas() (n uint32) {
 // createGroupsTopic returns the groups topic, which it creates unless another client or broker has done so.
 func (b *Backend) createGroupsTopic(ctx context.Context) (*wire.TopicInfo, error) {
 	err := b.cfg.Meta.Sync(ctx)
-	if err == nil && b.groupsTopic() == nil {
+	if err == nil && b.cfg.groupsTopic() == nil {
 		_, err = b.cfg.Meta.CreateTopic(ctx, wire.CreateTopic{
 			Name: protocol.GroupsTopic, Partitions: grouprecord.Partitions, Replicas: b.wantedGroupsReplicas(),
 			Config: wire.TopicConfig{Compacted: true},
@@ -91,7 +91,7 @@ func (b *Backend) createGroupsTopic(ctx context.Context) (*wire.TopicInfo, error
 	if errors.Is(err, protocol.ErrTopicExists) {
 		err = b.cfg.Meta.Sync(ctx)
 	}
-	switch t := b.groupsTopic(); {
+	switch t := b.cfg.groupsTopic(); {
 	case t != nil:
 		return t, nil
 	case err != nil:
@@ -106,7 +106,7 @@ func (b *Backend) replicateGroups(ctx context.Context) {
 	var handled uint32
 	for {
 		changed := b.cfg.Meta.Changed()
-		want, t := b.wantedGroupsReplicas(), b.groupsTopic()
+		want, t := b.wantedGroupsReplicas(), b.cfg.groupsTopic()
 		if t != nil && want > handled && want > t.Replicas {
 			if _, err := b.cfg.Meta.AlterTopic(ctx, wire.AlterTopic{Name: t.Name, Replicas: &want}); err != nil {
 				if !wait.For(ctx, time.Second) {
@@ -135,7 +135,7 @@ func (p *Principal) FindCoordinator(ctx context.Context, name string) (_ wire.Br
 	}
 	ctx, cancel := context.WithTimeout(ctx, groupsStartTimeout)
 	defer cancel()
-	t := p.b.groupsTopic()
+	t := p.b.cfg.groupsTopic()
 	if t == nil {
 		if t, err = p.b.createGroupsTopic(ctx); err != nil {
 			return wire.BrokerInfo{}, err

@@ -108,6 +108,8 @@ func (p *Principal) handle(ctx context.Context, req *wire.Request) (_ *wire.Resp
 		resp.AlterSubscription, err = p.b.alterSubscription(ctx, req.AlterSubscription)
 	case req.SubscriptionPolicy != nil:
 		resp.SubscriptionPolicy, err = p.subscriptionPolicy(ctx, req.SubscriptionPolicy)
+	case req.ImportGroupOffsets != nil:
+		resp.ImportGroupOffsets, err = p.importGroupOffsets(ctx, req.ImportGroupOffsets)
 	case req.WakeKeys != nil:
 		resp.WakeKeys, err = p.b.queues.Wake(ctx, req.WakeKeys)
 	case req.ChangeAccess != nil:

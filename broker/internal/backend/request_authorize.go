@@ -50,7 +50,7 @@ func (p *Principal) authorizeRequest(req *wire.Request) error {
 	case req.ListGroupOffsets != nil:
 		return p.checkVisible(req, req.ListGroupOffsets.Topic)
 	case req.ImportGroupOffsets != nil:
-		return p.checkSubscription(req.ImportGroupOffsets.Topic, req.ImportGroupOffsets.Group)
+		return p.checkSubscription(req.ImportGroupOffsets.Topic, req.ImportGroupOffsets.Group) // the coordinator checks more
 	case req.ClusterStatus != nil, req.ClusterPlan != nil, req.ListMoves != nil, req.ListProducers != nil, req.ListClients != nil, req.ListQuarters != nil:
 		return p.checkCluster(protocol.RoleObserve)
 	}

@@ -3,9 +3,14 @@ package backend
 import (
 	"bytes"
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
+	"math"
+	"slices"
 
 	"github.com/trunkline/trunkline/broker/internal/backlog"
+	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/internal/grouprecord"
 	"github.com/trunkline/trunkline/internal/keyindex"
 	"github.com/trunkline/trunkline/protocol"
@@ -21,8 +26,8 @@ const (
 // GroupOffsets returns one page of committed offsets, on the topics that pass a filter. A nil filter passes all.
 func (b *Cluster) GroupOffsets(r *wire.ListGroupOffsets, visible func(topic string) bool) (*wire.GroupOffsets, error) {
 	out := &wire.GroupOffsets{}
-	groups := FindTopic(b.Meta.Metadata().Topics, protocol.GroupsTopic)
-	if groups == nil || !groups.Config.Compacted {
+	groups := b.groupsTopic()
+	if groups == nil {
 		if r.Partition != nil {
 			return nil, protocol.Errorf(protocol.CodeUnavailable, "this broker knows of no consumer groups yet")
 		}
@@ -121,6 +126,59 @@ func readAssignees(v *keyindex.View, group string) (map[grouprecord.NamedPartiti
 	}
 	g, err := grouprecord.ParseGroup(value)
 	return g.Assignees(), err
+}
+
+// importGroupOffsets commits the offsets that a group lacks, as a client that is not a member.
+func (p *Principal) importGroupOffsets(ctx context.Context, r *wire.ImportGroupOffsets) (*wire.ImportGroupOffsetsOK, error) {
+	if len(r.Offsets) == 0 {
+		return &wire.ImportGroupOffsetsOK{}, nil
+	}
+	if store := p.b.cfg.Subscriptions; store != nil {
+		if err := store.Require(meta.LevelPolicies, "consumer groups"); err != nil {
+			return nil, err
+		}
+	}
+	coordinator, err := p.FindCoordinator(ctx, r.Group)
+	if err != nil {
+		return nil, err
+	}
+	if coordinator.ID != p.b.cfg.Self {
+		return nil, &protocol.Error{Code: protocol.CodeNotLeader, Leader: coordinator.ID, Message: "another broker coordinates the group"}
+	}
+	offsets := make([]GroupOffset, len(r.Offsets))
+	for i, o := range r.Offsets {
+		offsets[i].Partition = protocol.TopicPartition{Topic: r.Topic, Partition: o.Partition}
+		offsets[i].Offset = grouprecord.Offset{Offset: int64(min(o.Offset, math.MaxInt64)), LeaderEpoch: -1, Metadata: o.Metadata}
+	}
+	found, each, err := p.FetchOffsets(ctx, r.Group, offsets)
+	if err = cmp.Or(err, cmp.Or(each...)); err != nil {
+		return nil, nativeGroupError(err)
+	}
+	has := make(map[protocol.TopicPartition]bool, len(found))
+	for _, o := range found {
+		has[o.Partition] = o.Offset.Offset >= 0
+	}
+	offsets = slices.DeleteFunc(offsets, func(o GroupOffset) bool { return has[o.Partition] })
+	each, err = p.CommitOffsets(ctx, GroupCommit{Group: r.Group, Generation: -1, Offsets: offsets})
+	if err = cmp.Or(err, cmp.Or(each...)); err != nil {
+		return nil, nativeGroupError(err)
+	}
+	return &wire.ImportGroupOffsetsOK{Committed: uint32(len(offsets))}, nil
+}
+
+// nativeGroupError gives the coordinator's refusal of a commit a code of the native protocol.
+func nativeGroupError(err error) error {
+	refusal, ok := errors.AsType[GroupError](err)
+	if !ok {
+		return err
+	}
+	switch refusal {
+	case ErrUnknownMember, ErrIllegalGeneration, ErrRebalancing:
+		return protocol.Errorf(protocol.CodeInUse, "the group has members: stop its consumers first")
+	case ErrTooManyGroups, ErrTooManyOffsets:
+		return protocol.Errorf(protocol.CodeLimitExceeded, "%v", refusal)
+	}
+	return protocol.Errorf(protocol.CodeInvalidRequest, "%v", refusal)
 }
 
 // measureLag reports on the positions in partitions that this broker leads.
