@@ -277,6 +277,27 @@ func TestDiskReserve(t *testing.T) {
 	})
 }
 
+func TestAnAppendOfTheBrokerIsBoundToItsLeadership(t *testing.T) {
+	within(t, nil, nil, func(t *testing.T, r *rig, _ *acks) {
+		r.raft.elect()
+		time.Sleep(5 * roundTrip)
+		r.SetDiskReserve(true)
+		_, lost, _ := r.Leading()
+		propose := func(seq protocol.Sequence) error {
+			answered := make(chan error, 1)
+			r.ProposeIn(lost, state.Append(makeBatch(t, 5, seq, 1, 1)), false, func(_ state.Result, err error) { answered <- err })
+			return <-answered
+		}
+		require.NoError(t, propose(0))
+		require.Zero(t, r.controls)
+		r.raft.elect()
+		time.Sleep(5 * roundTrip)
+		require.ErrorIs(t, propose(1), protocol.ErrNotLeader)
+		_, next := r.FSM().Bounds()
+		require.EqualValues(t, 1, next)
+	})
+}
+
 func TestBackPressure(t *testing.T) {
 	within(t, nil, func(c *Config) { c.MaxPendingBytes = 2000 }, func(t *testing.T, r *rig, a *acks) {
 		r.raft.elect()
