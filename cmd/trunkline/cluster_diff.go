@@ -17,6 +17,7 @@ import (
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
 )
 
 // selection says which partitions a command is about. The zero value means all that differ or have an offline replica.
@@ -363,12 +364,34 @@ func (cp *copyPair) compare(ctx context.Context, from, to protocol.Offset) (prot
 			return 0, err
 		case x.Topic != cp.p.Topic:
 			return 0, fmt.Errorf("the name %s now belongs to another topic", cp.name)
-		case !bytes.Equal(x.Bytes, y.Bytes):
+		case !sameBatch(x, y):
 			return from, nil
 		}
 		from = x.Header.Next()
 	}
 	return to, nil
+}
+
+// sameBatch compares two copies of a batch. Each broker compresses the batches of Kafka producers as it delivers them,
+// and the result depends on its processor and release, so different bytes may hold the same records.
+func sameBatch(x, y *client.Batch) bool {
+	if bytes.Equal(x.Bytes, y.Bytes) {
+		return true
+	}
+	hx, hy := x.Header, y.Header
+	hy.Length, hy.Compression = hx.Length, hx.Compression
+	a, errA := batch.Records(x.Bytes, batch.ReadOptions{})
+	b, errB := batch.Records(y.Bytes, batch.ReadOptions{})
+	if hx != hy || errA != nil || errB != nil {
+		return false
+	}
+	for {
+		ra, moreA := a.Next()
+		rb, moreB := b.Next()
+		if !moreA || !moreB || !reflect.DeepEqual(ra, rb) {
+			return !moreA && !moreB && a.Err() == nil && b.Err() == nil
+		}
+	}
 }
 
 func printDiffs(w io.Writer, diffs []partitionDiff) error {
