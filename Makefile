@@ -207,6 +207,7 @@ ci-tests: test-all compat mix conformance console-check console-test deploy-moni
 clean: ## remove bin/
 	rm -rf $(BIN)
 
+include bench/kafkaclients/kafkaclients.mk
 include cmd/internal/console/console.mk
 include deploy/monitoring/monitoring.mk
 include deploy/packages/packages.mk

@@ -56,7 +56,7 @@ var keepers = map[string][]string{
 		"broker/internal/raftnode", "broker/internal/raftnet", "broker/internal/fsm", "broker/internal/meta", "broker/internal/journal",
 	},
 	"github.com/nats-io":         {"bench/driver/jetstream"},
-	"github.com/twmb/franz-go":   {"bench/driver/kafka", "bench/chaos", "broker/internal/listener/kafka"},
+	"github.com/twmb/franz-go":   {"bench/driver/kafka", "bench/kafkaclients/franz", "bench/chaos", "broker/internal/listener/kafka"},
 	"go.etcd.io":                 {"bench/driver/etcd"},
 	"go.uber.org/zap":            {"bench/driver/etcd"},
 	"github.com/rabbitmq":        {"bench/driver/rabbitmq"},

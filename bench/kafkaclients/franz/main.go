@@ -1,0 +1,98 @@
+// Command franz is the test program for franz-go. Package kafkaclients describes its commands.
+package main
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"log"
+	"os"
+	"os/signal"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+var codecs = map[string]kgo.CompressionCodec{
+	"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(),
+	"lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
+}
+
+func main() {
+	commands := map[string]func(seeds kgo.Opt, topic string, args []string){"produce": produce, "consume": consume, "seek": seek}
+	commands[os.Args[1]](kgo.SeedBrokers(strings.Split(os.Args[2], ",")...), os.Args[3], os.Args[4:])
+}
+
+func produce(seeds kgo.Opt, topic string, args []string) {
+	var lines []string
+	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
+		lines = append(lines, in.Text())
+	}
+	for _, codec := range args {
+		var records []*kgo.Record
+		for _, line := range lines {
+			key, value, _ := strings.Cut(line, " ")
+			headers := []kgo.RecordHeader{{Key: "codec", Value: []byte(codec)}}
+			records = append(records, &kgo.Record{Topic: topic, Key: []byte(key), Value: []byte(value), Headers: headers})
+		}
+		client := connect(seeds, kgo.ProducerBatchCompression(codecs[codec]))
+		check(client.ProduceSync(context.Background(), records...).FirstErr())
+		client.Close()
+	}
+}
+
+func consume(seeds kgo.Opt, topic string, args []string) {
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	client := connect(seeds, kgo.ConsumeTopics(topic), kgo.ConsumerGroup(args[0]))
+	defer client.Close()
+	for ctx.Err() == nil {
+		fetches := client.PollFetches(ctx)
+		fetches.EachRecord(show)
+		if ctx.Err() == nil {
+			check(fetches.Err())
+		}
+	}
+	check(client.CommitUncommittedOffsets(context.Background()))
+}
+
+func seek(seeds kgo.Opt, topic string, args []string) {
+	for _, start := range []kgo.Offset{kgo.NewOffset().At(number(args[0])), kgo.NewOffset().AfterMilli(number(args[1]))} {
+		client := connect(seeds, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: start}}))
+		fetches := client.PollRecords(context.Background(), 1)
+		check(fetches.Err())
+		fetches.EachRecord(show)
+		client.Close()
+	}
+}
+
+func connect(opts ...kgo.Opt) *kgo.Client {
+	client, err := kgo.NewClient(append(opts, kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelWarn, nil)))...)
+	check(err)
+	return client
+}
+
+func show(r *kgo.Record) {
+	fmt.Println(r.Partition, r.Offset, r.Timestamp.UnixMilli(), text(r.Key), text(r.Value), r.Headers[0].Key+"="+text(r.Headers[0].Value))
+}
+
+func text(field []byte) string {
+	if field == nil {
+		return "NULL"
+	}
+	return string(field)
+}
+
+func number(arg string) int64 {
+	n, err := strconv.ParseInt(arg, 10, 64)
+	check(err)
+	return n
+}
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}

@@ -1,0 +1,50 @@
+# Real Kafka clients against the Kafka listener. `go doc ./bench/kafkaclients` describes the tests.
+KAFKA_CLIENTS ?= $(BIN)/kafka-clients
+KAFKA_SOURCES := bench/kafkaclients
+KAFKA_TEST     = KAFKA_CLIENTS=$(abspath $(KAFKA_CLIENTS)) BUILT_COMMANDS=$(abspath $(BIN)) TRUNKBENCH_PEERS=$(abspath $(PEERS)) \
+	$(GO) test -count 1 -v ./$(KAFKA_SOURCES)
+KAFKA_PYTHON  := $(KAFKA_CLIENTS)/python/bin/python
+
+.PHONY: kafka-clients kafka-clients-short kafka-clients-install kafka-pause kcat
+
+kafka-clients: build kafka-clients-install ## test the Kafka listener with seven client libraries, Kafka's tools, Connect and Streams (CASE=Clients/sarama; KAFKA_BOOTSTRAP or KAFKA_PEER=default to test Kafka)
+	$(KAFKA_TEST) -timeout 30m -parallel 4 -run '$(CASE)'
+
+kafka-clients-short: build kcat $(KAFKA_CLIENTS)/python/checked ## test the Kafka listener with kcat, confluent-kafka and kafka-python; 20 seconds
+	$(KAFKA_TEST) -timeout 8m -parallel 3 -run 'TestClients/(kcat|confluent-kafka|kafka-python)'
+
+kafka-pause: build $(KAFKA_CLIENTS)/classes/Client.class ## measure the Java producer's publish pause when the leader is killed (KILLS=9; KAFKA_PEER=default to measure Kafka)
+	$(KAFKA_TEST) -timeout 30m -run TestPublishPause -kills $(or $(KILLS),9)
+
+kafka-clients kafka-pause: $(if $(KAFKA_PEER),peer-kafka)
+
+kafka-clients-install: kcat $(addprefix $(KAFKA_CLIENTS)/,python/checked kafkajs/client.js classes/Client.class connect/installed)
+	$(GO) build -o $(KAFKA_CLIENTS)/ ./$(KAFKA_SOURCES)/franz
+	$(GO) build -C $(KAFKA_SOURCES)/sarama -o $(abspath $(KAFKA_CLIENTS))/ .
+
+kcat:
+	@command -v kcat >/dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends kcat; }
+
+$(KAFKA_CLIENTS)/python/installed: $(KAFKA_SOURCES)/python/requirements.txt
+	@python3 -m pip --version >/dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends python3-pip python3-venv; }
+	python3 -m venv --clear --without-pip $(@D)
+	python3 -m pip --python $(KAFKA_PYTHON) install -q --no-compile -r $<
+	@touch $@
+
+$(KAFKA_CLIENTS)/python/checked: $(KAFKA_CLIENTS)/python/installed $(wildcard $(KAFKA_SOURCES)/python/*.py)
+	$(KAFKA_PYTHON) -m mypy --strict --cache-dir $(@D)/mypy $(KAFKA_SOURCES)/python
+	@touch $@
+
+$(KAFKA_CLIENTS)/kafkajs/client.js: $(wildcard $(KAFKA_SOURCES)/kafkajs/*.*)
+	@command -v npm >/dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends nodejs npm; }
+	mkdir -p $(@D) && cp $^ $(@D)
+	cd $(@D) && npm ci --include=dev --no-audit --no-fund --loglevel=error && node_modules/.bin/tsc
+
+$(KAFKA_CLIENTS)/java/installed $(KAFKA_CLIENTS)/connect/installed: $(KAFKA_SOURCES)/java/pom.xml
+	@command -v javac >/dev/null && command -v mvn >/dev/null || { apt-get update && apt-get install -y --no-install-recommends openjdk-17-jdk-headless maven; }
+	rm -rf $(@D)
+	mvn -q -f $< -P $(notdir $(@D)) dependency:copy-dependencies -DoutputDirectory=$(abspath $(@D))
+	@touch $@
+
+$(KAFKA_CLIENTS)/classes/Client.class: $(KAFKA_CLIENTS)/java/installed $(wildcard $(KAFKA_SOURCES)/java/*.java)
+	javac -proc:none -Xlint:all,-path,-classfile -Werror -cp '$(KAFKA_CLIENTS)/java/*' -d $(@D) $(filter %.java,$^)
