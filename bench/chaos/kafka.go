@@ -23,6 +23,10 @@ const kafkaGroup = "chaos"
 // kafkaLimit is what a failover may cost a client that must poll for the new leader.
 var kafkaLimit = fault.Limit{P50: time.Second, Max: 3 * time.Second}
 
+// afterMetadataMinAge spaces failovers whose pause is judged. By default, franz-go waits until 5 s after its previous
+// request for metadata, so the pause of an earlier failover would measure only that timer.
+var afterMetadataMinAge = fault.Seconds(6, 7)
+
 // kafkaScenarios returns variants of some scenarios in which the load uses Kafka's protocol.
 func kafkaScenarios(all []fault.Scenario) (variants []fault.Scenario) {
 	for _, v := range []struct {
@@ -35,6 +39,9 @@ func kafkaScenarios(all []fault.Scenario) (variants []fault.Scenario) {
 		s := all[slices.IndexFunc(all, func(s fault.Scenario) bool { return s.Name == v.name })]
 		s.Name, s.Kafka, s.Limit, s.Doc = "kafka-"+v.name, true, v.limit, "like "+v.name+", with Kafka producers and a consumer group"
 		s.Must = append(slices.Clone(s.Must), fault.Never("kafka_rebalances"))
+		if v.name == "leader" {
+			s.Wait = afterMetadataMinAge
+		}
 		// A Kafka client waits for a silent broker until its request times out, whoever leads by then.
 		s.Stalls = s.Stalls || v.name == "stop-leader"
 		variants = append(variants, s)
