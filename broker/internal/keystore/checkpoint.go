@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"path/filepath"
+	"strings"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -54,7 +55,17 @@ func (s *Store) capture(db *pebble.DB, index uint64) (*manifest, error) {
 	if err := cmp.Or(db.Checkpoint(checkpointDir), s.Err()); err != nil {
 		return nil, err
 	}
-	return m, m.takeMetadata(s.fs.MemFS)
+	if err := m.takeMetadata(s.fs.MemFS); err != nil {
+		return nil, err
+	}
+	// Pebble copies only as much of its manifest as it has written since it opened the database. That is nothing until the
+	// first flush or compaction, which begins a manifest with a new name. Until then, the one that it opened is current.
+	for name, contents := range s.fs.opened {
+		if _, current := m.metadata[name]; current && strings.HasPrefix(name, "MANIFEST-") {
+			m.metadata[name] = contents
+		}
+	}
+	return m, nil
 }
 
 func (s *Store) save(m *manifest) error {

@@ -247,7 +247,7 @@ func (s *Store) openDatabase() (err error) {
 	if err != nil {
 		return err
 	}
-	s.fs = &fileSystem{MemFS: mem, s: s}
+	s.fs = &fileSystem{MemFS: mem, s: s, opened: m.metadata}
 	o := s.pebbleOptions(s.fs)
 	o.Cache, o.FileCache = s.shared.acquireCaches()
 	if s.db, err = pebble.Open(databaseDir, o); err != nil {

@@ -290,3 +290,25 @@ func TestWritesAskForACheckpointThatBoundsTheReplay(t *testing.T) {
 	require.NoError(t, w.checkpoint())
 	require.False(t, w.CheckpointDue())
 }
+
+// TestCheckpointsWithoutCommits covers an idle partition, whose Raft index grows with every election.
+func TestCheckpointsWithoutCommits(t *testing.T) {
+	for _, size := range []int{100, 2 * separateBytes} {
+		cfg := Config{FS: storefs.NewMem(), Dir: testDir}
+		w := newWriter(t, cfg)
+		require.NoError(t, errors.Join(w.put(0, 10, size), w.Checkpoint(1), w.Close()))
+		for index := uint64(1); index <= 6; index++ {
+			var err error
+			w.Store, err = Open(cfg, index)
+			require.NoError(t, err)
+			require.NoError(t, w.View(func(v *keyindex.View) error {
+				require.Equal(t, w.summary, v.Summary)
+				return verify(v)
+			}))
+			if index == 3 {
+				require.NoError(t, w.put(10, 20, size))
+			}
+			require.NoError(t, errors.Join(w.Checkpoint(index+1), w.Checkpoint(index+1), w.Prune(), w.Close()))
+		}
+	}
+}

@@ -22,7 +22,8 @@ const flushCategory vfs.DiskWriteCategory = "pebble-memtable-flush"
 type fileSystem struct {
 	*vfs.MemFS
 	s      *Store
-	linked map[string]int64 // sizes of the data files of the checkpoint in progress
+	opened map[string][]byte // the metadata with which the database was opened
+	linked map[string]int64  // sizes of the data files of the checkpoint in progress
 }
 
 // Create implements vfs.FS.
