@@ -26,23 +26,25 @@ const partitions = 4
 // allCodecs is indexed by the number that a batch's attributes give its codec.
 var allCodecs = []string{"none", "gzip", "snappy", "lz4", "zstd"}
 
+var libraries = []struct {
+	name            string
+	program, codecs []string
+}{
+	{"kcat", []string{"./kcat.sh"}, allCodecs},
+	{"confluent-kafka", python("python/with_confluent_kafka.py"), allCodecs},
+	{"kafka-python", python("python/with_kafka_python.py"), allCodecs},
+	{"kafkajs", []string{"node", filepath.Join(installed, "kafkajs", "client.js")}, allCodecs[:2]},
+	{"franz-go", []string{filepath.Join(installed, "franz")}, allCodecs},
+	{"sarama", []string{filepath.Join(installed, "sarama")}, allCodecs},
+	{"java", java("java", "Client"), allCodecs},
+}
+
 func TestClients(t *testing.T) {
-	for _, c := range []struct {
-		name            string
-		program, codecs []string
-	}{
-		{"kcat", []string{"./kcat.sh"}, allCodecs},
-		{"confluent-kafka", python("python/with_confluent_kafka.py"), allCodecs},
-		{"kafka-python", python("python/with_kafka_python.py"), allCodecs},
-		{"kafkajs", []string{"node", filepath.Join(installed, "kafkajs", "client.js")}, allCodecs[:2]},
-		{"franz-go", []string{filepath.Join(installed, "franz")}, allCodecs},
-		{"sarama", []string{filepath.Join(installed, "sarama")}, allCodecs},
-		{"java", java("java", "Client"), allCodecs},
-	} {
+	for _, c := range libraries {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			s := newSession(t)
-			topic := s.createTopic("records", partitions)
+			topic := s.createTopic("records", partitions, nil)
 			s.checkProduce(c.program, topic, c.codecs)
 			s.checkGroup(c.program, topic)
 			s.checkSeek(c.program)
@@ -190,7 +192,7 @@ func (s *session) committed(group string) map[int32]int64 {
 
 // checkSeek seeks into the middle of a batch whose timestamps are not in order.
 func (s *session) checkSeek(program []string) {
-	topic, base := s.createTopic("seek", 1), time.Now().Add(-time.Hour)
+	topic, base := s.createTopic("seek", 1, nil), time.Now().Add(-time.Hour)
 	var records []*kgo.Record
 	for i, second := range []time.Duration{0, 10, 50, 20, 30, 60} {
 		r := record(topic, 0, []byte("key"), []byte(strconv.Itoa(i)))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -162,10 +163,10 @@ func (s *session) eventually(check func(ctx context.Context) error) {
 }
 
 // createTopic creates a topic and returns its name.
-func (s *session) createTopic(suffix string, partitions int32) string {
+func (s *session) createTopic(suffix string, partitions int32, config map[string]*string) string {
 	s.Helper()
 	topic := s.name + "-" + suffix
-	_, err := s.admin.CreateTopic(s.ctx(), partitions, brokers, nil, topic)
+	_, err := s.admin.CreateTopic(s.ctx(), partitions, brokers, config, topic)
 	require.NoError(s, err)
 	s.awaitReplicas(topic)
 	return topic
@@ -215,20 +216,22 @@ func (s *session) ends(topic string) map[int32]int64 {
 	return ends
 }
 
-// readAll returns the records of a topic from which none have been removed.
+// readAll returns the records of a topic in which no partition has lost its last record.
 func (s *session) readAll(topic string) []*kgo.Record {
 	s.Helper()
-	var total int64
-	for _, end := range s.ends(topic) {
-		total += end
-	}
+	unread := s.ends(topic)
+	maps.DeleteFunc(unread, func(_ int32, end int64) bool { return end == 0 })
 	client, ctx := s.connect(kgo.ConsumeTopics(topic)), s.ctx()
 	defer client.Close()
 	var records []*kgo.Record
-	for int64(len(records)) < total {
+	for len(unread) > 0 {
 		fetches := client.PollFetches(ctx)
 		require.NoError(s, fetches.Err())
-		records = append(records, fetches.Records()...)
+		fetches.EachRecord(func(r *kgo.Record) {
+			if records = append(records, r); r.Offset+1 >= unread[r.Partition] {
+				delete(unread, r.Partition)
+			}
+		})
 	}
 	return records
 }

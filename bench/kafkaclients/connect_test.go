@@ -34,7 +34,7 @@ plugin.discovery=service_load
 func TestConnect(t *testing.T) {
 	t.Parallel()
 	s, dir := newSession(t), t.TempDir()
-	topic := s.createTopic("lines", 1)
+	topic := s.createTopic("lines", 1, nil)
 	addrs, err := ports.Reserve(filepath.Join(dir, "ports"), 1)
 	require.NoError(t, err)
 	config, source, sink := filepath.Join(dir, "worker.properties"), filepath.Join(dir, "source"), filepath.Join(dir, "sink")

@@ -24,7 +24,7 @@ func TestPublishPause(t *testing.T) {
 	if target.nodes == nil {
 		t.Skip("cannot kill the brokers of KAFKA_BOOTSTRAP")
 	}
-	topic := s.createTopic("paced", 1)
+	topic := s.createTopic("paced", 1, nil)
 	producer := s.start("", java("java", "Client"), "pace", target.bootstrap, topic)
 	s.awaitAcknowledged(producer, time.Now())
 

@@ -1,6 +1,8 @@
 package kafkaclients
 
 import (
+	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -98,6 +100,21 @@ func (p *process) stop() error {
 func (p *process) requireRunning() {
 	p.s.Helper()
 	require.False(p.s, wait.IsClosed(p.exited), "the program has exited")
+}
+
+// awaitLines waits until the process has printed all the given lines.
+func (p *process) awaitLines(want []string) {
+	p.s.Helper()
+	p.s.eventually(func(context.Context) error {
+		p.requireRunning()
+		got := p.lines()
+		for _, line := range want {
+			if !slices.Contains(got, line) {
+				return fmt.Errorf("%v has not printed %q", p.cmd.Args, line)
+			}
+		}
+		return nil
+	})
 }
 
 // lines returns the complete lines that the process has printed so far.

@@ -17,7 +17,7 @@ import (
 func TestStreams(t *testing.T) {
 	t.Parallel()
 	s := newSession(t)
-	input, output := s.createTopic("input", 2), s.createTopic("output", 1)
+	input, output := s.createTopic("input", 2, nil), s.createTopic("output", 1, nil)
 	for round := 1; round <= 2; round++ {
 		s.produce(s.client, record(input, 0, nil, []byte("to be or not to be")), record(input, 1, nil, []byte("to do")))
 		want := map[string]int{"to": 3 * round, "be": 2 * round, "or": round, "not": round, "do": round}
