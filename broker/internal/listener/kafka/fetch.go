@@ -59,7 +59,11 @@ func (c *conn) fetch(ctx context.Context, req *kmsg.FetchRequest) *kmsg.FetchRes
 		count += p.records
 		p.finish(records, req.IsolationLevel == readCommitted)
 		r := p.result
-		r.CurrentLeader.LeaderID, r.CurrentLeader.LeaderEpoch = redirect.leader(p.topic, r.Partition, r.ErrorCode)
+		// Versions 12 to 15 have room for the leader, but not for its address. kafka-python crashes if it is given a
+		// leader that its metadata lacks, such as a broker that has just restarted. Older clients still gain from the wait.
+		if id, epoch := redirect.leader(p.topic, r.Partition, r.ErrorCode); req.Version >= 16 {
+			r.CurrentLeader.LeaderID, r.CurrentLeader.LeaderEpoch = id, epoch
+		}
 	}
 	resp.ThrottleMillis = throttleMillis(request.Finish(len(records), count))
 	for _, e := range redirect.endpoints {

@@ -244,6 +244,11 @@ func TestRefusalsNameTheSuccessor(t *testing.T) {
 		require.Equal(t, []kmsg.FetchResponseBroker{{NodeID: 2, Host: "there", Port: 9093}}, fetched.(*kmsg.FetchResponse).Brokers)
 		require.Equal(t, 20*time.Millisecond, time.Since(begun))
 
+		fetch.Version = 15 // the response has no room for the leader's address
+		old := fetchedBy(roundTrip[kmsg.Response](consumer, fetch))[0]
+		requireKafkaError(t, kerr.NotLeaderForPartition, old.ErrorCode)
+		require.Equal(t, kmsg.FetchResponseTopicPartitionCurrentLeader{LeaderID: -1, LeaderEpoch: -1}, old.CurrentLeader)
+
 		w.replica(1).Lose() // nobody succeeds
 		r := producedBy(roundTrip[kmsg.Response](producer, w.produceRequest(1, valueBatch("v"))))
 		require.EqualValues(t, -1, r.CurrentLeader.LeaderID)
