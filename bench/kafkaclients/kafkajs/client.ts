@@ -1,14 +1,14 @@
 // The test program for kafkajs. doc.go describes its commands.
 import { once } from "node:events";
 import { text } from "node:stream/consumers";
-import { CompressionTypes, type EachMessagePayload, Kafka, logLevel } from "kafkajs";
+import { CompressionTypes, type EachMessagePayload, Kafka } from "kafkajs";
 
 const [command, bootstrap, topic, ...args] = process.argv.slice(2);
 
 // The library's own logger would write some levels to standard output, between the records.
 const kafka = new Kafka({
   brokers: bootstrap.split(","),
-  logCreator: () => (entry) => console.error(logLevel[entry.level], JSON.stringify(entry.log)),
+  logCreator: () => (entry) => console.error(entry.label, JSON.stringify(entry.log)),
 });
 
 // The other codecs are plug-ins from other authors.
