@@ -25,6 +25,7 @@ func (g *Group) Append(dst []byte) []byte {
 	e.string(g.Leader)
 	appendList(&e, g.Topics, func(id protocol.TopicID) { e.int(int64(id)) })
 	appendList(&e, g.Members, e.member)
+	e.int(int64(g.OffsetBytes))
 	return e
 }
 
@@ -35,7 +36,7 @@ func ParseGroup(b []byte) (Group, error) {
 		Type: Type(d.int()), Owner: d.string(), State: State(d.int()), StateTime: d.int(), Generation: int32(d.int()),
 		ProtocolType: d.string(), Protocol: d.string(), Leader: d.string(),
 		Topics:  parseList(d, func() protocol.TopicID { return protocol.TopicID(d.int()) }),
-		Members: parseList(d, d.member),
+		Members: parseList(d, d.member), OffsetBytes: int(d.int()),
 	}
 	return g, d.err
 }

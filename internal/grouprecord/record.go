@@ -70,6 +70,7 @@ type Group struct {
 	Leader       string             // a member's ID
 	Topics       []protocol.TopicID // those with committed offsets, ascending; some may have been deleted
 	Members      []Member           // in the order in which they joined
+	OffsetBytes  int                // about how much its offsets take, so that a new coordinator need not read them to enforce its bounds
 }
 
 // Member is one member of a group.

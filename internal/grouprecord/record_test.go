@@ -27,9 +27,9 @@ func checkValue[T any](t *testing.T, value T, b []byte, parse func([]byte) (T, e
 func TestValues(t *testing.T) {
 	g := Group{
 		Owner: "o", State: Stable, StateTime: 1, Generation: 2, ProtocolType: "t", Protocol: "p", Leader: "m", Topics: []protocol.TopicID{3},
-		Members: []Member{{"m", "i", "c", "h", 4, 5, []Protocol{{"p", []byte{6}}}, []string{"a"}, []byte{7}}},
+		Members: []Member{{"m", "i", "c", "h", 4, 5, []Protocol{{"p", []byte{6}}}, []string{"a"}, []byte{7}}}, OffsetBytes: 8,
 	}
-	checkValue(t, g, g.Append(nil), ParseGroup, "0100026f06020402740270026d020602026d026902630268080a02027002060202610207")
+	checkValue(t, g, g.Append(nil), ParseGroup, "0100026f06020402740270026d020602026d026902630268080a0202700206020261020710")
 	o := Offset{1, -1, "m", 2, 3, "a"}
 	checkValue(t, o, o.Append(nil), ParseOffset, "010201026d04060261")
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/internal/grouprecord"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -63,7 +64,7 @@ func (c *Coordinator) shard(ctx context.Context, p protocol.Partition) (*shard, 
 	case err != nil:
 		c.mu.Unlock()
 		return nil, err
-	case s == nil || s.lost != lost || isClosed(s.done):
+	case s == nil || s.lost != lost || wait.IsClosed(s.done):
 		s = newShard(c, p, part, lost)
 		c.shards[p] = s
 		c.wg.Go(s.run)
@@ -127,7 +128,7 @@ func (c *Coordinator) maintain() {
 				continue
 			}
 			if n%int(expiryInterval/unloadInterval) == 0 {
-				if err := s.expire(); err != nil && !isClosed(s.done) {
+				if err := s.expire(); err != nil && !wait.IsClosed(s.done) {
 					c.cfg.Log.Warn("expiring the offsets of consumer groups failed", "partition", p, "err", err)
 				}
 			}
@@ -145,14 +146,5 @@ func receive[T any](ctx context.Context, s *shard, from <-chan T) (v T, err erro
 		return v, s.err
 	case <-ctx.Done():
 		return v, abandoned(ctx)
-	}
-}
-
-func isClosed(ch <-chan struct{}) bool {
-	select {
-	case <-ch:
-		return true
-	default:
-		return false
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/grouprecord"
 	"github.com/trunkline/trunkline/internal/keyindex"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -29,7 +30,7 @@ func (s *shard) expire() error {
 
 // expire keeps an offset for the retention after its commit, and after the group became empty.
 func (g *group) expire() error {
-	if !g.exists || !isClosed(g.written) { // the key index may lack a commit
+	if !g.exists || !wait.IsClosed(g.written) { // the key index may lack a commit
 		return nil
 	}
 	cfg := &g.s.c.cfg

@@ -7,6 +7,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/grouprecord"
 	"github.com/trunkline/trunkline/internal/keyindex"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
@@ -29,9 +30,10 @@ type group struct {
 	initial bool        // the initial delay is running
 	arrived bool        // a member has joined since its timer was set
 
-	offsets map[protocol.TopicPartition]struct{} // the partitions that have one; nil until they are needed
-	written <-chan struct{}                      // closed when the group's last record is committed
-	charged int                                  // bytes in the shard's usage
+	offsets     map[protocol.TopicPartition]int // the offsetSize of each; nil until they are needed
+	offsetBytes int                             // their sum
+	written     <-chan struct{}                 // closed when the group's last record is committed
+	charged     int                             // memory in the shard's usage
 }
 
 // member is a member of a group. The slices of its record are replaced rather than changed, so copies may be shared.
@@ -79,7 +81,7 @@ func (g *group) load() error {
 }
 
 func (g *group) unloadIfIdle() {
-	if len(g.members)+len(g.pending) == 0 && isClosed(g.written) {
+	if len(g.members)+len(g.pending) == 0 && wait.IsClosed(g.written) {
 		g.unload()
 	}
 }
@@ -102,15 +104,15 @@ func (g *group) claim(account string) (changed bool, err error) {
 		return false, nil
 	}
 	if g.exists {
-		g.s.charge("", -1, -g.charged)
+		g.s.charge("", g.usage().negated())
 	} else {
-		if err := g.s.checkRoom(account, 1, 0); err != nil {
+		if err := g.checkRoom(account, usage{groups: 1}); err != nil {
 			return false, err
 		}
 		g.setState(grouprecord.Empty)
 	}
 	g.exists, g.Owner = true, account
-	g.s.charge(account, 1, g.charged)
+	g.s.charge(account, g.usage())
 	return true, nil
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/trunkline/trunkline/internal/feed/feedtest"
 	"github.com/trunkline/trunkline/internal/grouprecord"
 	"github.com/trunkline/trunkline/internal/keyindex"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -113,7 +114,7 @@ func (c *call[T]) fails(want error) {
 	require.ErrorIs(c.w, c.err, want)
 }
 
-func (c *call[T]) waits() bool { synctest.Wait(); return !isClosed(c.done) }
+func (c *call[T]) waits() bool { synctest.Wait(); return !wait.IsClosed(c.done) }
 
 // client is a member that remembers its ID and generation.
 type client struct {

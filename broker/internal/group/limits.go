@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/trunkline/trunkline/internal/grouprecord"
@@ -32,14 +33,15 @@ const (
 	maxMemberBytes     = 4 << 20
 	maxAssignmentBytes = 4 << 20
 	maxOffsets         = 50_000
+	maxOffsetBytes     = 32 << 20 // which also bounds the answer to a request for all of them
 	maxCommitBytes     = 4 << 20
 )
 
-// The bounds of one partition of the groups topic. One owner may use half of the first two.
+// The bounds of one partition of the groups topic. One owner may use half of the first three.
 const (
 	maxGroups      = 20_000
 	maxMemoryBytes = 128 << 20 // of members and their assignments
-	maxStoredBytes = 1 << 30   // beyond this, only existing offsets can be committed
+	maxStoredBytes = 1 << 30   // of offsets
 	maxQueuedBytes = 64 << 20  // beyond this, changes are refused as overloaded
 )
 
@@ -50,25 +52,44 @@ const (
 )
 
 // usage is what groups count against the bounds of their partition.
-type usage struct{ groups, bytes int }
+type usage struct{ groups, memory, stored int }
+
+func (u usage) plus(v usage) usage {
+	return usage{u.groups + v.groups, u.memory + v.memory, u.stored + v.stored}
+}
+
+func (u usage) negated() usage { return usage{-u.groups, -u.memory, -u.stored} }
+
+// usage returns what has been charged for a group that exists.
+func (g *group) usage() usage { return usage{1, g.charged, g.OffsetBytes} }
+
+// offsetBytesSlack is how far the size of a group's offsets may differ from the one in its record, so that a commit
+// seldom has to write that record too.
+const offsetBytesSlack = 4 << 10
+
+// offsetSize estimates the stored size of an offset. It does not grow as a consumer advances.
+func offsetSize(group string, o *Offset) int { return 96 + len(group) + len(o.Topic) + len(o.Metadata) }
 
 // charge adds to the usage of an owner and of the shard.
-func (s *shard) charge(owner string, groups, bytes int) {
+func (s *shard) charge(owner string, change usage) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.total = usage{s.total.groups + groups, s.total.bytes + bytes}
-	u := s.owners[owner]
-	if s.owners[owner] = (usage{u.groups + groups, u.bytes + bytes}); s.owners[owner] == (usage{}) {
+	s.total = s.total.plus(change)
+	if s.owners[owner] = s.owners[owner].plus(change); s.owners[owner] == (usage{}) {
 		delete(s.owners, owner)
 	}
 }
 
 // checkRoom refuses growth beyond the bounds of the partition. Concurrent calls may exceed them by one change each.
-func (s *shard) checkRoom(owner string, groups, bytes int) error {
+// The account is charged if the group has no owner yet.
+func (g *group) checkRoom(account string, growth usage) error {
+	s, owner := g.s, cmp.Or(g.Owner, account)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	exceeds := func(u usage, share int) bool {
-		return groups > 0 && u.groups+groups > maxGroups/share || bytes > 0 && u.bytes+bytes > maxMemoryBytes/share
+		u = u.plus(growth)
+		return growth.groups > 0 && u.groups > maxGroups/share || growth.memory > 0 && u.memory > maxMemoryBytes/share ||
+			growth.stored > 0 && u.stored > maxStoredBytes/share
 	}
 	if exceeds(s.total, 1) || owner != "" && exceeds(s.owners[owner], 2) {
 		return ErrTooManyGroups
@@ -103,7 +124,7 @@ func (g *group) sizes() (members, assignments int) {
 func (g *group) recharge() {
 	members, assignments := g.sizes()
 	if change := members + assignments - g.charged; change != 0 {
-		g.s.charge(g.Owner, 0, change)
+		g.s.charge(g.Owner, usage{memory: change})
 		g.charged += change
 	}
 }
@@ -118,8 +139,5 @@ func (g *group) checkMember(account string, m *grouprecord.Member, old *member) 
 	if old == nil && len(g.members)+len(g.pending) >= maxMembers || size+growth > maxMemberBytes {
 		return ErrGroupFull
 	}
-	if g.exists {
-		account = g.Owner
-	}
-	return g.s.checkRoom(account, 0, growth)
+	return g.checkRoom(account, usage{memory: growth})
 }

@@ -17,8 +17,10 @@ const ConsumerProtocol = "consumer"
 // Commit stores all the offsets or none. It returns ErrNotFound if a member commits to a group that does not exist.
 func (c *Coordinator) Commit(ctx context.Context, by Caller, r CommitRequest) error {
 	records, now, size := make([]batch.Record, len(r.Offsets)), c.cfg.Now().UnixMilli(), 0
+	sizes := make(map[protocol.TopicPartition]int, len(r.Offsets))
 	for i, o := range r.Offsets {
 		o.CommitTime, o.Topic = now, c.cfg.TopicName(o.Partition.Topic)
+		sizes[o.Partition] = offsetSize(r.Group, &o)
 		records[i] = batch.Record{Key: grouprecord.OffsetKey(r.Group, o.Partition), Value: o.Append(nil)}
 		switch size += batch.EncodedSize(&records[i]); {
 		case len(o.Metadata) > MaxOffsetMetadata:
@@ -31,7 +33,8 @@ func (c *Coordinator) Commit(ctx context.Context, by Caller, r CommitRequest) er
 		if err := g.checkCommitter(&r); err != nil || len(records) == 0 {
 			return err
 		}
-		if err := g.checkNewOffsets(r.Offsets); err != nil {
+		growth, err := g.checkOffsets(by.Account, sizes)
+		if err != nil {
 			return err
 		}
 		changed, err := g.claim(by.Account)
@@ -39,10 +42,9 @@ func (c *Coordinator) Commit(ctx context.Context, by Caller, r CommitRequest) er
 			return err
 		}
 		before := len(g.offsets)
-		for _, o := range r.Offsets {
-			g.offsets[o.Partition] = struct{}{}
-		}
-		if len(g.offsets) > before && g.updateTopics() || changed {
+		maps.Copy(g.offsets, sizes)
+		g.offsetBytes += growth
+		if resized := g.updateOffsetBytes(); len(g.offsets) > before && g.updateTopics() || resized || changed {
 			g.save(records...)
 		} else {
 			g.written = g.s.enqueue(records)
@@ -72,29 +74,23 @@ func (g *group) checkCommitter(r *CommitRequest) error {
 	return nil
 }
 
-// checkNewOffsets refuses offsets on further partitions if the group or the coordinator is full.
-func (g *group) checkNewOffsets(offsets []Offset) error {
+// checkOffsets returns by how many bytes offsets of these sizes make the group grow. It refuses growth if the group or
+// the coordinator is full.
+func (g *group) checkOffsets(account string, sizes map[protocol.TopicPartition]int) (growth int, err error) {
 	if err := g.loadOffsets(); err != nil {
-		return err
+		return 0, err
 	}
-	added := 0
-	for _, o := range offsets {
-		if _, ok := g.offsets[o.Partition]; !ok {
-			added++
+	count := len(g.offsets)
+	for tp, size := range sizes {
+		old, exists := g.offsets[tp]
+		if growth += size - old; !exists {
+			count++
 		}
 	}
-	switch {
-	case added == 0:
-		return nil
-	case len(g.offsets)+added > maxOffsets:
-		return ErrTooManyOffsets
+	if count > maxOffsets || growth > 0 && g.offsetBytes+growth > maxOffsetBytes {
+		return 0, ErrTooManyOffsets
 	}
-	return g.s.part.ViewKeys(func(v *keyindex.View) error {
-		if v.Bytes > maxStoredBytes {
-			return ErrTooManyGroups
-		}
-		return nil
-	})
+	return growth, g.checkRoom(account, usage{stored: growth})
 }
 
 // loadOffsets fills in g.offsets. The key index is current, since every change of an offset calls this first.
@@ -102,14 +98,28 @@ func (g *group) loadOffsets() error {
 	if g.offsets != nil {
 		return nil
 	}
-	offsets := map[protocol.TopicPartition]struct{}{}
+	offsets, sum := map[protocol.TopicPartition]int{}, 0
 	err := g.s.part.ViewKeys(func(v *keyindex.View) error {
-		return scanOffsets(v, g.name, func(o Offset) { offsets[o.Partition] = struct{}{} })
+		return scanOffsets(v, g.name, func(o Offset) {
+			offsets[o.Partition] = offsetSize(g.name, &o)
+			sum += offsets[o.Partition]
+		})
 	})
 	if err == nil {
-		g.offsets = offsets
+		g.offsets, g.offsetBytes = offsets, sum
 	}
 	return err
+}
+
+// updateOffsetBytes corrects and charges g.OffsetBytes if it is too far off, and reports whether it has changed.
+func (g *group) updateOffsetBytes() bool {
+	change := g.offsetBytes - g.OffsetBytes
+	if max(change, -change) < offsetBytesSlack {
+		return false
+	}
+	g.OffsetBytes = g.offsetBytes
+	g.s.charge(g.Owner, usage{stored: change})
+	return true
 }
 
 // updateTopics derives g.Topics from g.offsets, and reports whether it has changed.
@@ -154,8 +164,9 @@ func (g *group) deleteOffsets(match func(protocol.TopicPartition) bool) error {
 		return err
 	}
 	var tombstones []batch.Record
-	for tp := range g.offsets {
+	for tp, size := range g.offsets {
 		if match(tp) {
+			g.offsetBytes -= size
 			delete(g.offsets, tp)
 			tombstones = append(tombstones, batch.Record{Key: grouprecord.OffsetKey(g.name, tp)})
 		}
@@ -163,7 +174,7 @@ func (g *group) deleteOffsets(match func(protocol.TopicPartition) bool) error {
 	for chunk := range slices.Chunk(tombstones, writeRecords) {
 		g.written = g.s.enqueue(chunk)
 	}
-	if g.updateTopics() {
+	if resized := g.updateOffsetBytes(); g.updateTopics() || resized {
 		g.save()
 	}
 	return nil
@@ -191,7 +202,7 @@ func (g *group) delete() error {
 		g.removePending(g.pending[0])
 	}
 	g.written = g.s.enqueue([]batch.Record{{Key: grouprecord.GroupKey(g.name)}})
-	g.s.charge(g.Owner, -1, -g.charged)
+	g.s.charge(g.Owner, g.usage().negated())
 	g.Group, g.exists, g.charged = grouprecord.Group{}, false, 0
 	return nil
 }

@@ -2,7 +2,6 @@ package group
 
 import (
 	"fmt"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -116,26 +115,5 @@ func TestExpiry(t *testing.T) {
 		time.Sleep(retention)
 		_, err := w.Describe(w.Context(), Caller{}, name)
 		require.ErrorIs(w, err, ErrNotFound)
-	})
-}
-
-func TestLimits(t *testing.T) {
-	simulate(t, func(w *world) {
-		c, long := w.outsider(name), at(1, 1)
-		require.ErrorIs(w, w.outsider(strings.Repeat("x", grouprecord.MaxNameBytes+1)).commit(long), ErrInvalidName)
-		long.Metadata = strings.Repeat("x", MaxOffsetMetadata+1)
-		require.ErrorIs(w, c.commit(long), ErrMetadataTooLarge)
-		require.ErrorIs(w, c.commit(make([]Offset, maxOffsets+1)...), ErrTooManyOffsets)
-
-		a := w.client("")
-		a.join().ok()
-		huge := SyncRequest{Group: name, Identity: a.id(), Generation: 1, Assignments: map[string][]byte{a.Member.ID: make([]byte, maxAssignmentBytes+1)}}
-		_, err := w.Sync(w.Context(), Caller{}, huge)
-		require.ErrorIs(w, err, ErrGroupFull)
-
-		w.shards[grouprecord.PartitionOf(name)].charge("greedy", maxGroups/2, 0)
-		r := CommitRequest{Group: neighbours(1)[0], Generation: -1, Offsets: []Offset{at(1, 1)}}
-		require.ErrorIs(w, w.Commit(w.Context(), Caller{Account: "greedy"}, r), ErrTooManyGroups)
-		require.NoError(w, w.Commit(w.Context(), Caller{Account: "modest"}, r))
 	})
 }

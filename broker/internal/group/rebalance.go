@@ -131,7 +131,7 @@ func (g *group) assign(assignments map[string][]byte) error {
 	if size > maxAssignmentBytes {
 		return ErrGroupFull
 	}
-	if err := g.s.checkRoom(g.Owner, 0, size); err != nil {
+	if err := g.checkRoom("", usage{memory: size}); err != nil {
 		return err
 	}
 	for _, m := range g.members {

@@ -56,7 +56,7 @@ func newShard(c *Coordinator, number protocol.Partition, part Partition, lost <-
 func (s *shard) run() {
 	err := s.serve()
 	// Without a majority, every call starts a shard that fails at once.
-	if !isClosed(s.lost) && s.c.ctx.Err() == nil && !errors.Is(err, protocol.ErrNoQuorum) {
+	if !wait.IsClosed(s.lost) && s.c.ctx.Err() == nil && !errors.Is(err, protocol.ErrNoQuorum) {
 		s.c.cfg.Log.Warn("the consumer groups of a partition will be loaded again", "partition", s.number, "err", err)
 	}
 	s.err = protocol.Errorf(protocol.CodeNotLeader, "the coordinator of the group has stopped: %v", err)
@@ -97,7 +97,7 @@ func (s *shard) load() error {
 	var active []string
 	err := s.part.ViewKeys(func(v *keyindex.View) error {
 		return scanGroups(v, func(name string, r *grouprecord.Group) {
-			if s.charge(r.Owner, 1, 0); r.State != grouprecord.Empty {
+			if s.charge(r.Owner, usage{groups: 1, stored: r.OffsetBytes}); r.State != grouprecord.Empty {
 				active = append(active, name)
 			}
 		})
@@ -183,7 +183,7 @@ func (s *shard) checkQueue() error {
 func (s *shard) withGroup(name string, f func(*group) error) error {
 	g := s.lockGroup(name)
 	defer g.mu.Unlock()
-	if isClosed(s.done) {
+	if wait.IsClosed(s.done) {
 		g.unload()
 		return s.err
 	}
