@@ -113,6 +113,7 @@ type Backend struct {
 
 	topicsByID atomic.Pointer[topicsByID]
 	replicas   replicaStates
+	outages    outages
 
 	stop context.CancelFunc // ends the goroutines of wg
 	wg   sync.WaitGroup
@@ -183,6 +184,9 @@ type API struct {
 	Watcher *LeaderWatcher
 	// Brokers returns all brokers, with this broker's view of which are alive. Every client may know them.
 	Brokers func() []wire.BrokerInfo
+	// AwaitLeaders waits, for at most limit, until each of the partitions has a reachable leader. It does not wait for
+	// partitions that have been without one for longer than an election takes. Answers to polling clients use MaxLeaderHold.
+	AwaitLeaders func(ctx context.Context, limit time.Duration, partitions ...protocol.TopicPartition)
 	// CatchUp waits up to a second until this broker has the changes to the metadata that any broker has acknowledged.
 	CatchUp func(context.Context)
 
@@ -195,6 +199,6 @@ func (b *Backend) API() API {
 	return API{
 		Self: c.Self, Now: c.Now, MaxRecordBytes: c.MaxRecordBytes, MaxBatchBytes: c.MaxBatchBytes, ChunkBytes: c.Feed.ChunkBytes,
 		InFlight: b.inFlight, Published: b.published, Leaders: c.Leaders, Watcher: b.watcher, b: b,
-		Brokers: func() []wire.BrokerInfo { return b.MetadataView().Current().Brokers }, CatchUp: b.catchUp,
+		Brokers: func() []wire.BrokerInfo { return b.MetadataView().Current().Brokers }, CatchUp: b.catchUp, AwaitLeaders: b.awaitLeaders,
 	}
 }

@@ -243,14 +243,18 @@ func TestFindCoordinatorCreatesTheTopicAndWaitsForLeaders(t *testing.T) {
 			require.Equal(t, want, broker.ID)
 			require.Equal(t, after, time.Since(begun))
 		}
-		elect(2*time.Second, 1, 1)
-		wantCoordinator(2*time.Second, 1)
+		elect(1510*time.Millisecond, 1, 1)
+		wantCoordinator(1510*time.Millisecond, 1)
 		require.EqualValues(t, 2, <-replicas, "broker 2 is only down")
 
 		elect(0, 2, 2)
 		synctest.Wait()
 		wantCoordinator(500*time.Millisecond, 0)
-		elect(120*time.Millisecond, 1, 3)
+		time.Sleep(time.Minute)
+		wantCoordinator(0, 0)
+		elect(0, 2, 3)
+		synctest.Wait()
+		elect(120*time.Millisecond, 1, 4)
 		wantCoordinator(120*time.Millisecond, 1)
 
 		w.Meta.SetBrokers(wire.BrokerInfo{ID: 1}, wire.BrokerInfo{ID: 2}, wire.BrokerInfo{ID: 3}, wire.BrokerInfo{ID: 4})

@@ -3,7 +3,6 @@ package backend
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/group"
@@ -17,10 +16,6 @@ const (
 	groupsReplicas = 3
 	// groupsStartTimeout bounds the wait for the creation of the groups topic and for its first leaders.
 	groupsStartTimeout = 5 * time.Second
-	// coordinatorHold bounds the wait for an election. Kafka's clients back off for longer than most elections take.
-	coordinatorHold = 500 * time.Millisecond
-	// coordinatorPoll is how often that wait checks whether the old leader is alive again, of which there is no event.
-	coordinatorPoll = 50 * time.Millisecond
 )
 
 func (b *Backend) newGroups() *group.Coordinator {
@@ -141,14 +136,17 @@ func (p *Principal) FindCoordinator(ctx context.Context, name string) (_ wire.Br
 			return wire.BrokerInfo{}, err
 		}
 	}
-	finder := p.b.watcher.Finder(protocol.TopicPartition{Topic: t.ID, Partition: grouprecord.PartitionOf(name)})
-	for begun := time.Now(); ; finder.Await(ctx, coordinatorPoll) {
-		leader, brokers := finder.Next().Leader, p.b.MetadataView().Current().Brokers
-		if i := slices.IndexFunc(brokers, func(b wire.BrokerInfo) bool { return b.ID == leader }); i >= 0 && brokers[i].Alive {
-			return brokers[i], nil
-		}
-		if ctx.Err() != nil || leader != 0 && time.Since(begun) >= coordinatorHold {
-			return wire.BrokerInfo{}, protocol.Errorf(protocol.CodeUnavailable, "the group's partition of %s has no leader now", t.Name)
+	tp := protocol.TopicPartition{Topic: t.ID, Partition: grouprecord.PartitionOf(name)}
+	hold := MaxLeaderHold
+	if leader, _ := p.b.cfg.Leaders.Leader(tp); leader == 0 { // the topic is new
+		hold = groupsStartTimeout
+	}
+	p.b.awaitLeaders(ctx, hold, tp)
+	leader, _ := p.b.cfg.Leaders.Leader(tp)
+	for _, b := range p.b.MetadataView().Current().Brokers {
+		if b.ID == leader && b.Alive {
+			return b, nil
 		}
 	}
+	return wire.BrokerInfo{}, protocol.Errorf(protocol.CodeUnavailable, "the group's partition of %s has no leader now", t.Name)
 }

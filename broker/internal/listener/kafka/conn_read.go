@@ -145,6 +145,9 @@ func (c *conn) admit(a *api, size int) error {
 	if size > limit {
 		return failf(reasonTooLarge, "a %s request of %d bytes exceeds the limit of %d", a.name, size, limit)
 	}
+	if a.start != nil { // a Produce must not overtake other requests, nor hold memory while they wait
+		return c.waitFor(c.lastSerial)
+	}
 	return nil
 }
 
@@ -199,6 +202,14 @@ func (c *conn) readBody(r *reply, size int) ([]byte, error) {
 	return body, nil
 }
 
+// budget returns the broker's budget for a kind of request.
+func (s *Server) budget(a *api) *backend.Budget {
+	if a.start != nil {
+		return s.cfg.InFlight
+	}
+	return s.requestMemory
+}
+
 // charge raises a request's share of the broker's budget to total bytes. A request that holds some already may go up
 // to the hard limit, and waits there only for a while, because such requests could wait for each other for ever.
 func (c *conn) charge(r *reply, total int) error {
@@ -209,7 +220,7 @@ func (c *conn) charge(r *reply, total int) error {
 		defer cancel()
 		idle = backend.AlwaysIdle
 	}
-	if err := c.server.cfg.InFlight.Acquire(ctx, total-r.brokerBytes, idle); err != nil {
+	if err := c.server.budget(r.api).Acquire(ctx, total-r.brokerBytes, idle); err != nil {
 		return failf(reasonOverloaded, "the broker had no memory for the rest of a request for %v", stallTimeout)
 	}
 	r.brokerBytes = total
@@ -229,9 +240,6 @@ func (c *conn) dispatch(r *reply, version int16, body []byte) error {
 	}
 	switch {
 	case a.start != nil:
-		if err := c.waitFor(c.lastSerial); err != nil {
-			return err
-		}
 		r.respond = a.start(c, c.ctx, req)
 		recycleBody(body)
 		c.chargeDecoded(r, elements*elementBytes)

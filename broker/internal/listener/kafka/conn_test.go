@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"math"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -215,5 +217,36 @@ func TestNobodyIsServedBelowTheLevelOrBeyondTheLimit(t *testing.T) {
 		first.Close()
 		synctest.Wait()
 		roundTrip[*kmsg.ApiVersionsResponse](w.dial(), apiVersionsRequest(3))
+	})
+}
+
+func TestWaitingRequestsHoldNoMemoryOfProducers(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		w := newWorld(t, nil)
+		c, fetch, produce := w.dial(), w.fetchRequest(0), produceOfSize(1<<20)
+		fetch.Rack, fetch.MaxWaitMillis = strings.Repeat("r", 2*smallRequestBytes), math.MaxInt32
+		c.send(fetch)
+		go c.Write(encodeRequest(produce, 2))
+		synctest.Wait()
+		require.Zero(t, w.server.cfg.InFlight.InUse())
+
+		begun := time.Now()
+		c.receive(fetch)
+		require.Equal(t, maxFetchWait, time.Since(begun))
+		c.receive(produce)
+		require.Zero(t, w.server.cfg.InFlight.InUse()+w.server.requestMemory.InUse())
+	})
+}
+
+func TestProduceStopsWithItsConnection(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		w := newWorld(t, nil)
+		w.server.apis[kmsg.Produce.Int16()] = pipelined(0, 13, func(c *conn, ctx context.Context, req *kmsg.ProduceRequest) func() *kmsg.ProduceResponse {
+			c.stop(nil)
+			return c.produce(ctx, req)
+		})
+		w.dial().send(w.produceRequest(0, kafkaBatch(producerState{id: 1}, kmsg.Record{})))
+		synctest.Wait()
+		require.Empty(t, w.storedValues())
 	})
 }

@@ -25,5 +25,5 @@
 // # Bounds
 //
 // limits.go states the bounds and timeouts. Memory for a large request is allocated only as its bytes arrive, and is
-// charged to [backend.API.InFlight] for as long as it is held.
+// charged for as long as it is held: that of Produce to [backend.API.InFlight], and that of others to the server's budget.
 package kafka

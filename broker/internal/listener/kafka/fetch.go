@@ -29,6 +29,7 @@ type fetchPartition struct {
 	countedBytes int
 	records      uint64 // in the response
 	from, to     int    // where its batches are in the buffer of the response
+	needs        int    // the size of the batch at to, if too little memory was reserved to convert it
 }
 
 // fetch returns committed records, so both isolation levels see the same. It keeps no sessions: the session ID 0 tells
@@ -39,7 +40,7 @@ func (c *conn) fetch(ctx context.Context, req *kmsg.FetchRequest) *kmsg.FetchRes
 		resp.ErrorCode = kerr.FetchSessionIDNotFound.Code
 		return resp
 	}
-	waiting, cancel := context.WithTimeout(ctx, time.Duration(req.MaxWaitMillis)*time.Millisecond)
+	waiting, cancel := context.WithTimeout(ctx, min(time.Duration(req.MaxWaitMillis)*time.Millisecond, maxFetchWait))
 	defer cancel()
 	request := c.principal.Fetch(waiting)
 	partitions := c.openPartitions(ctx, request, req, resp)
@@ -51,7 +52,7 @@ func (c *conn) fetch(ctx context.Context, req *kmsg.FetchRequest) *kmsg.FetchRes
 
 	redirect := redirector{c: c}
 	if len(records) == 0 { // records do not wait for the election of another partition
-		redirect.deadline = time.Now().Add(successorWait)
+		redirect.deadline = time.Now().Add(backend.MaxLeaderHold)
 	}
 	var count uint64
 	for i := range partitions {

@@ -64,14 +64,18 @@ func (c *conn) countBytes(ctx context.Context, p *fetchPartition, next protocol.
 	}
 	defer c.server.fetchMemory.Release(fetchChunkBytes)
 	p.err = p.eachBatch(p.counted, next, wanted-p.countedBytes, func(h *batch.Header, b []byte, _ bool) bool {
-		size := int(h.Unpacked(b)) + minBatchBytes // about the size of a converted batch
-		if h.Kafka {
-			size = len(b) - batch.HeaderSize
-		}
-		p.counted, p.countedBytes = h.Next(), p.countedBytes+size
+		p.counted, p.countedBytes = h.Next(), p.countedBytes+kafkaSize(h, b)
 		return p.countedBytes < wanted
 	})
 	return p.err == nil
+}
+
+// kafkaSize estimates the size of a stored batch in a response.
+func kafkaSize(h *batch.Header, b []byte) int {
+	if h.Kafka {
+		return len(b) - batch.HeaderSize
+	}
+	return int(h.Unpacked(b)) + minBatchBytes
 }
 
 // eachBatch visits the stored batches that cover the offsets from from to next, until visit returns false. It reads no
@@ -130,9 +134,19 @@ func (c *conn) readRecords(ctx context.Context, partitions []fetchPartition, max
 	// A batch is known not to fit only after it was read, so that work is bounded too.
 	for i, wasted := 0, 0; i < len(ready) && wasted < maxWastedBytes && (len(records) == 0 || len(records)+minBatchBytes <= limit); i++ {
 		p := ready[(first+i)%len(ready)]
-		records = p.read(records, limit)
+		records = p.read(records, limit, reserved)
+		if p.to == p.from && p.needs > 0 && (p.to == 0 || p.to+p.needs <= limit) {
+			// The fetch waits with only the records that it has, and then reads the batch again.
+			memory.ForceAcquire(p.to)
+			memory.Release(reserved)
+			if reserved = p.to; memory.Acquire(ctx, p.needs, backend.AlwaysIdle) != nil {
+				break
+			}
+			reserved += p.needs
+			records = p.read(records, limit, reserved)
+		}
 		if p.to == p.from {
-			wasted += len(records) - p.to
+			wasted += len(records) - p.to + p.needs
 		}
 		records = records[:p.to]
 	}
@@ -144,12 +158,16 @@ func (c *conn) readRecords(ctx context.Context, partitions []fetchPartition, max
 
 // read appends the partition's batches to those of the response, up to limit bytes in all. The first batch of a
 // response is returned however large it is, or the client could never get past it. A batch that does not fit may
-// be left behind p.to.
-func (p *fetchPartition) read(records []byte, limit int) []byte {
-	p.from, p.to = len(records), len(records)
+// be left behind p.to. It stops before a batch that is larger than the reserved memory.
+func (p *fetchPartition) read(records []byte, limit, reserved int) []byte {
+	p.from, p.to, p.needs = len(records), len(records), 0
 	_, next, _ := p.reader.Bounds() // finish reports a lost leadership
 	var damage error
-	err := p.eachBatch(p.offset, next, min(p.maxBytes, limit-p.from), func(_ *batch.Header, b []byte, last bool) bool {
+	err := p.eachBatch(p.offset, next, min(p.maxBytes, limit-p.from), func(h *batch.Header, b []byte, last bool) bool {
+		if size := kafkaSize(h, b); size > reserved {
+			p.needs = size
+			return false
+		}
 		if records, damage = batch.AppendKafka(records, b); damage != nil {
 			return false
 		}

@@ -99,6 +99,20 @@ func TestFetchSharesScarceMemory(t *testing.T) {
 	})
 }
 
+func TestALargeBatchNeedsMemoryBeforeItIsConverted(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		w := newWorld(t, nil)
+		c, req, memory := w.dial(), w.fetchRequest(0), w.server.fetchMemory
+		w.replica(0).Fill(1, 1, 3*fetchChunkBytes)
+		memory.ForceAcquire(backend.HardFactor*fetchMemory - 2*fetchChunkBytes)
+		require.Equal(t, []int{0}, countFetched(t, roundTrip[kmsg.Response](c, req)))
+		memory.Release(2 * fetchChunkBytes)
+		require.Equal(t, []int{1}, countFetched(t, roundTrip[kmsg.Response](c, req)))
+		synctest.Wait()
+		require.Equal(t, backend.HardFactor*fetchMemory-4*fetchChunkBytes, memory.InUse())
+	})
+}
+
 func TestFetchRefusals(t *testing.T) {
 	w := newWorld(t, nil)
 	c, part := w.dial(), w.replica(0)

@@ -25,8 +25,11 @@ const (
 
 const (
 	// smallRequestBytes is how much memory a request gets before its body arrives. Up to this size, a request other than
-	// Produce is not charged to the broker's budget, so that heartbeats and fetches never wait for producers.
+	// Produce is not charged to any budget, so that heartbeats and fetches never wait for memory.
 	smallRequestBytes = 64 << 10
+	// requestMemory is the budget for larger requests other than Produce. They do not share that of producers, because a
+	// Fetch or JoinGroup may wait for minutes.
+	requestMemory = 128 << 20
 	// bodyGrowth is how many times the bytes that have arrived a larger request may hold.
 	bodyGrowth = 8
 	// elementBytes is about how much memory a topic or partition of a Produce request takes until it is answered.
@@ -40,6 +43,8 @@ const (
 	loginTimeout = 10 * time.Second
 	// idleTimeout closes a connection without requests. It is Kafka's default, and clients close theirs a little sooner.
 	idleTimeout = 10 * time.Minute
+	// maxFetchWait bounds the wait of a fetch, during which the reader may not notice that the client has gone.
+	maxFetchWait = idleTimeout
 	// stallTimeout is how long a part of a request or response may take. Clients give up on a request by then.
 	stallTimeout = 30 * time.Second
 	// closeGrace is how long requests may still run after the last one was read. Clients send a final commit or

@@ -37,7 +37,7 @@ func (c *conn) metadata(ctx context.Context, req *kmsg.MetadataRequest) *kmsg.Me
 			partitions = append(partitions, partitionsOf(*t.info)...)
 		}
 	}
-	s.awaitLeaders(ctx, maxHold, partitions...)
+	s.cfg.AwaitLeaders(ctx, backend.MaxLeaderHold, partitions...)
 
 	brokers := s.cfg.Brokers()
 	resp.ClusterID = &s.cfg.ClusterName
@@ -64,6 +64,15 @@ func (c *conn) metadata(ctx context.Context, req *kmsg.MetadataRequest) *kmsg.Me
 		resp.AuthorizedOperations = c.clusterOperations()
 	}
 	return resp
+}
+
+func partitionsOf(topics ...wire.TopicInfo) (all []protocol.TopicPartition) {
+	for _, t := range topics {
+		for _, p := range t.Partitions {
+			all = append(all, protocol.TopicPartition{Topic: t.ID, Partition: p.Partition})
+		}
+	}
+	return all
 }
 
 // requestedTopics looks up each topic of a request once, however often the request repeats it.

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -72,12 +73,12 @@ func TestMetadataIsHeldOnlyDuringAnElection(t *testing.T) {
 
 		dead.Store(true)
 		p, held := ask()
-		require.Equal(t, maxHold, held)
+		require.Equal(t, backend.MaxLeaderHold, held)
 		require.Equal(t, kmsg.MetadataResponseTopicPartition{
 			ErrorCode: kerr.LeaderNotAvailable.Code, Partition: 3, Leader: -1, LeaderEpoch: 1,
 			Replicas: []int32{1, 2}, ISR: []int32{1}, OfflineReplicas: []int32{2},
 		}, p)
-		time.Sleep(electionTime)
+		time.Sleep(2 * time.Second)
 		_, held = ask()
 		require.Zero(t, held, "the partition stays down")
 		require.Len(t, roundTrip[*kmsg.DescribeClusterResponse](c, &kmsg.DescribeClusterRequest{}).Brokers, 1)

@@ -17,8 +17,6 @@ import (
 const (
 	// defaultRecordsTimeout applies to a request about partitions that has no timeout of its own.
 	defaultRecordsTimeout = 30 * time.Second
-	// successorWait is how long a refusal waits for the next leader, in order to name it.
-	successorWait = 500 * time.Millisecond
 	// maxThrottle bounds the throttle time. A client is silent for that long even if its quota is raised meanwhile.
 	maxThrottle = 10 * time.Second
 	// maxConcurrentPartitions bounds the partitions of one request that wait for Raft at the same time.

@@ -54,7 +54,7 @@ func (c *conn) produce(ctx context.Context, req *kmsg.ProduceRequest) (await fun
 	return func() *kmsg.ProduceResponse {
 		defer cancel()
 		// The wait counts from the request's arrival, or those of pipelined requests would add up.
-		redirect := redirector{c: c, deadline: begun.Add(min(timeout, successorWait))}
+		redirect := redirector{c: c, deadline: begun.Add(min(timeout, backend.MaxLeaderHold))}
 		for i := range batches {
 			b := &batches[i]
 			err := b.await(ctx)
@@ -98,6 +98,9 @@ func (c *conn) queueBatches(ctx context.Context, req *kmsg.ProduceRequest, resp 
 			results[i].Default()
 			results[i].Partition, results[i].BaseOffset = p.Partition, -1
 			b := pendingBatch{topic: ref, result: &results[i], err: err}
+			if b.err == nil { // decompressing all batches of a request can take minutes, for which Server.Close would wait
+				b.err = c.ctx.Err()
+			}
 			if b.err == nil && req.Version < 7 && isZstd(p.Records) {
 				b.err = kerr.UnsupportedCompressionType
 			}

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
@@ -252,7 +253,7 @@ func TestRefusalsNameTheSuccessor(t *testing.T) {
 		w.replica(1).Lose() // nobody succeeds
 		r := producedBy(roundTrip[kmsg.Response](producer, w.produceRequest(1, valueBatch("v"))))
 		require.EqualValues(t, -1, r.CurrentLeader.LeaderID)
-		require.Equal(t, 20*time.Millisecond+successorWait, time.Since(begun))
+		require.Equal(t, 20*time.Millisecond+backend.MaxLeaderHold, time.Since(begun))
 	})
 }
 

@@ -78,9 +78,9 @@ type Server struct {
 	metrics    *metrics
 	uuidPrefix [8]byte       // of all topic UUIDs
 	logLimit   *rate.Limiter // of lines about failed connections, which anybody can cause
-	outages    outages
 
-	fetchMemory *backend.Budget // of the records in responses
+	requestMemory *backend.Budget // of large requests other than Produce
+	fetchMemory   *backend.Budget // of the records in responses
 
 	ctx  context.Context // ends with Close
 	stop context.CancelCauseFunc
@@ -94,7 +94,8 @@ type Server struct {
 func Start(l net.Listener, cfg Config) *Server {
 	s := &Server{
 		cfg: cfg.withDefaults(), apis: map[int16]*api{}, uuidPrefix: uuidPrefix(cfg.ClusterName),
-		logLimit: rate.NewLimiter(1, 20), conns: map[*conn]struct{}{}, fetchMemory: backend.NewBudget(fetchMemory),
+		logLimit: rate.NewLimiter(1, 20), conns: map[*conn]struct{}{},
+		requestMemory: backend.NewBudget(requestMemory), fetchMemory: backend.NewBudget(fetchMemory),
 	}
 	for _, a := range apis() {
 		s.apis[a.key] = a

@@ -37,7 +37,7 @@ func withAdminTimeout(ctx context.Context, millis int32) (context.Context, conte
 // awaitNewLeaders waits for the first elections of new partitions. It leaves the client half of its timeout, because
 // the partitions exist either way.
 func (s *Server) awaitNewLeaders(ctx context.Context, timeoutMillis int32, topics []wire.TopicInfo) {
-	s.awaitLeaders(ctx, time.Duration(timeoutMillis)*time.Millisecond/2, partitionsOf(topics...)...)
+	s.cfg.AwaitLeaders(ctx, time.Duration(timeoutMillis)*time.Millisecond/2, partitionsOf(topics...)...)
 }
 
 // adminResult returns the code and message for a change of the metadata. While that has no leader, NOT_CONTROLLER makes

@@ -1,4 +1,4 @@
-package kafka
+package backend
 
 import (
 	"context"
@@ -14,10 +14,10 @@ import (
 // Kafka clients learn of a new leader only by asking, and back off for longer than an election takes if the answer names
 // none. An answer is therefore held until the election is over.
 const (
-	maxHold      = 500 * time.Millisecond // of one answer
-	electionTime = 2 * time.Second        // a partition that has been leaderless for longer delays no more answers
-	alivePoll    = 25 * time.Millisecond  // a leader that becomes reachable again announces nothing
-	forgetOutage = 10 * time.Minute       // after the last request for the partition, whose topic may have been deleted
+	MaxLeaderHold = 500 * time.Millisecond // of one answer
+	electionTime  = 2 * time.Second        // a partition that has been leaderless for longer delays no more answers
+	alivePoll     = 25 * time.Millisecond  // a leader that becomes reachable again announces nothing
+	forgetOutage  = 10 * time.Minute       // after the last request for the partition, whose topic may have been deleted
 )
 
 // outages records since when requests have found partitions without a reachable leader. It has at most one entry for
@@ -60,21 +60,23 @@ func (o *outages) end(tp protocol.TopicPartition) {
 	delete(o.known, tp)
 }
 
-// awaitLeaders waits, for at most limit, until each of the partitions has a reachable leader. It does not wait for
-// partitions that have been without one for longer than an election takes. Answers to polling clients use maxHold.
-func (s *Server) awaitLeaders(ctx context.Context, limit time.Duration, partitions ...protocol.TopicPartition) {
+// awaitLeaders implements [API.AwaitLeaders].
+func (b *Backend) awaitLeaders(ctx context.Context, limit time.Duration, partitions ...protocol.TopicPartition) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for pending := slices.Clone(partitions); ctx.Err() == nil; {
-		alive := aliveSet(s.cfg.Brokers())
+		alive := map[protocol.BrokerID]bool{}
+		for _, broker := range b.MetadataView().Current().Brokers {
+			alive[broker.ID] = broker.Alive
+		}
 		var first wire.Leader // the lost leader of pending[0]
 		pending = slices.DeleteFunc(pending, func(tp protocol.TopicPartition) bool {
-			leader, epoch := s.cfg.Leaders.Leader(tp)
+			leader, epoch := b.cfg.Leaders.Leader(tp)
 			if alive[leader] {
-				s.outages.end(tp)
+				b.outages.end(tp)
 				return true
 			}
-			if !s.outages.electing(tp, epoch) {
+			if !b.outages.electing(tp, epoch) {
 				return true
 			}
 			if first.Topic == 0 {
@@ -86,26 +88,9 @@ func (s *Server) awaitLeaders(ctx context.Context, limit time.Duration, partitio
 			return
 		}
 		round, elected := context.WithTimeout(ctx, alivePoll)
-		stop := s.cfg.Watcher.After(first, elected)
+		stop := b.watcher.After(first, elected)
 		<-round.Done()
 		stop()
 		elected()
 	}
-}
-
-func aliveSet(brokers []wire.BrokerInfo) map[protocol.BrokerID]bool {
-	alive := make(map[protocol.BrokerID]bool, len(brokers))
-	for _, b := range brokers {
-		alive[b.ID] = b.Alive
-	}
-	return alive
-}
-
-func partitionsOf(topics ...wire.TopicInfo) (all []protocol.TopicPartition) {
-	for _, t := range topics {
-		for _, p := range t.Partitions {
-			all = append(all, protocol.TopicPartition{Topic: t.ID, Partition: p.Partition})
-		}
-	}
-	return all
 }
