@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"reflect"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -25,7 +26,8 @@ type fetchPartition struct {
 	offset   protocol.Offset
 	maxBytes int
 
-	counted      protocol.Offset // the batches from offset to here have countedBytes
+	gapEnd       protocol.Offset // the offsets from offset to here are known to have no records
+	counted      protocol.Offset // the batches from gapEnd to here have countedBytes
 	countedBytes int
 	records      uint64 // in the response
 	from, to     int    // where its batches are in the buffer of the response
@@ -40,14 +42,21 @@ func (c *conn) fetch(ctx context.Context, req *kmsg.FetchRequest) *kmsg.FetchRes
 		resp.ErrorCode = kerr.FetchSessionIDNotFound.Code
 		return resp
 	}
-	waiting, cancel := context.WithTimeout(ctx, min(time.Duration(req.MaxWaitMillis)*time.Millisecond, maxFetchWait))
+	deadline := time.Now().Add(min(time.Duration(req.MaxWaitMillis)*time.Millisecond, maxFetchWait))
+	waiting, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	request := c.principal.Fetch(waiting)
 	partitions := c.openPartitions(ctx, request, req, resp)
 	var records []byte
 	if request.MaxBytes > 0 {
-		c.awaitRecords(waiting, partitions, min(int(req.MinBytes), request.MaxBytes, maxFetchBytes))
+		minBytes := min(int(req.MinBytes), request.MaxBytes, maxFetchBytes)
+		c.awaitRecords(waiting, partitions, minBytes)
 		records = c.readRecords(ctx, partitions, int(req.MaxBytes), request.MaxBytes)
+		if len(records) > 0 && !slices.ContainsFunc(partitions, func(p fetchPartition) bool { return p.records > 0 }) {
+			c.releaseFetched()
+			c.awaitPastGaps(ctx, deadline, partitions, minBytes)
+			records = c.readRecords(ctx, partitions, int(req.MaxBytes), request.MaxBytes)
+		}
 	}
 
 	redirect := redirector{c: c}
@@ -58,6 +67,9 @@ func (c *conn) fetch(ctx context.Context, req *kmsg.FetchRequest) *kmsg.FetchRes
 	for i := range partitions {
 		p := &partitions[i]
 		count += p.records
+		if p.records == 0 && req.Version < minEmptyBatchVersion {
+			p.to = p.from
+		}
 		p.finish(records, req.IsolationLevel == readCommitted)
 		r := p.result
 		// Versions 12 to 15 have room for the leader, but not for its address. kafka-python crashes if it is given a
@@ -75,6 +87,10 @@ func (c *conn) fetch(ctx context.Context, req *kmsg.FetchRequest) *kmsg.FetchRes
 
 const readCommitted = 1
 
+// minEmptyBatchVersion is the first version of Fetch that gets a batch without records by itself. Release 2.0.2 of
+// kafka-python uses version 4, and raises an exception at such a batch.
+const minEmptyBatchVersion = 5
+
 // openPartitions gives resp an entry for each partition of req, and checks the client's rights, epochs and offsets.
 func (c *conn) openPartitions(ctx context.Context, request *backend.Fetch, req *kmsg.FetchRequest, resp *kmsg.FetchResponse) (all []fetchPartition) {
 	for _, t := range req.Topics {
@@ -86,7 +102,8 @@ func (c *conn) openPartitions(ctx context.Context, request *backend.Fetch, req *
 			results[i].Default()
 			results[i].Partition = asked.Partition
 			offset := protocol.Offset(asked.FetchOffset)
-			p := fetchPartition{topic: ref, result: &results[i], err: err, offset: offset, counted: offset, maxBytes: int(asked.PartitionMaxBytes)}
+			p := fetchPartition{topic: ref, result: &results[i], err: err, maxBytes: int(asked.PartitionMaxBytes)}
+			p.offset, p.gapEnd, p.counted = offset, offset, offset
 			if err == nil {
 				p.err = p.open(ctx, topic, asked)
 			}
@@ -142,6 +159,19 @@ func (c *conn) awaitRecords(ctx context.Context, partitions []fetchPartition, mi
 	}
 }
 
+// awaitPastGaps is awaitRecords after a read that found only batches without records. Some clients never move past such
+// a batch, and would fetch it again without a pause. kafka-go even returns to offset 1 if the response arrives before
+// its own deadline, which it rounds down to a millisecond in the request.
+func (c *conn) awaitPastGaps(ctx context.Context, deadline time.Time, partitions []fetchPartition, minBytes int) {
+	ctx, cancel := context.WithDeadline(ctx, deadline.Add(time.Millisecond))
+	defer cancel()
+	for i := range partitions {
+		p := &partitions[i]
+		p.counted, p.countedBytes, p.from, p.to = p.gapEnd, 0, 0, 0
+	}
+	c.awaitRecords(ctx, partitions, minBytes)
+}
+
 // hasRecords reports whether the partitions have minBytes together, or one of them has failed.
 func (c *conn) hasRecords(ctx context.Context, partitions []fetchPartition, minBytes int) bool {
 	for i := range partitions {
@@ -150,7 +180,7 @@ func (c *conn) hasRecords(ctx context.Context, partitions []fetchPartition, minB
 		if p.err == nil {
 			_, next, p.err = p.reader.Bounds()
 		}
-		if p.err != nil || next > p.offset && minBytes <= minBatchBytes {
+		if p.err != nil || next > p.gapEnd && minBytes <= minBatchBytes {
 			return true
 		}
 		if wanted := min(minBytes, p.maxBytes); next > p.counted && p.countedBytes < wanted && !c.countBytes(ctx, p, next, wanted) {

@@ -130,22 +130,24 @@ func (c *conn) readRecords(ctx context.Context, partitions []fetchPartition, max
 		first = rand.N(len(ready))
 	}
 	limit = min(limit, maxBytes)
-	records := (*c.fetched.buf)[:0]
+	records, hasRecords := (*c.fetched.buf)[:0], false
 	// A batch is known not to fit only after it was read, so that work is bounded too.
-	for i, wasted := 0, 0; i < len(ready) && wasted < maxWastedBytes && (len(records) == 0 || len(records)+minBatchBytes <= limit); i++ {
+	for i, wasted := 0, 0; i < len(ready) && wasted < maxWastedBytes && (!hasRecords || len(records)+minBatchBytes <= limit); i++ {
 		p := ready[(first+i)%len(ready)]
-		records = p.read(records, limit, reserved)
-		if p.to == p.from && p.needs > 0 && (p.to == 0 || p.to+p.needs <= limit) {
+		records = p.read(records, limit, reserved, hasRecords)
+		if p.records == 0 && p.needs > 0 && (!hasRecords || p.from+p.needs <= limit) {
 			// The fetch waits with only the records that it has, and then reads the batch again.
+			records, p.to = records[:p.from], p.from
 			memory.ForceAcquire(p.to)
 			memory.Release(reserved)
 			if reserved = p.to; memory.Acquire(ctx, p.needs, backend.AlwaysIdle) != nil {
 				break
 			}
 			reserved += p.needs
-			records = p.read(records, limit, reserved)
+			records = p.read(records, limit, reserved, hasRecords)
 		}
-		if p.to == p.from {
+		hasRecords = hasRecords || p.records > 0
+		if p.records == 0 {
 			wasted += len(records) - p.to + p.needs
 		}
 		records = records[:p.to]
@@ -156,13 +158,17 @@ func (c *conn) readRecords(ctx context.Context, partitions []fetchPartition, max
 	return records
 }
 
-// read appends the partition's batches to those of the response, up to limit bytes in all. The first batch of a
-// response is returned however large it is, or the client could never get past it. A batch that does not fit may
-// be left behind p.to. It stops before a batch that is larger than the reserved memory.
-func (p *fetchPartition) read(records []byte, limit, reserved int) []byte {
+// read appends the partition's batches to those of the response, up to limit bytes in all. If the response has no
+// records yet, the first batch that has some is returned however large it is, or the client could never get past it. A
+// batch that does not fit may be left behind p.to. It stops before a batch that is larger than the reserved memory.
+//
+// A batch without records is returned only as the partition's last, where it moves the client's position. Elsewhere it
+// is of no use, and kafka-go cannot read two in a row.
+func (p *fetchPartition) read(records []byte, limit, reserved int, hasRecords bool) []byte {
 	p.from, p.to, p.needs = len(records), len(records), 0
 	_, next, _ := p.reader.Bounds() // finish reports a lost leadership
 	var damage error
+	kept, skippedBytes := p.from, 0 // kept is the end of the last batch with records
 	err := p.eachBatch(p.offset, next, min(p.maxBytes, limit-p.from), func(h *batch.Header, b []byte, last bool) bool {
 		if size := kafkaSize(h, b); size > reserved {
 			p.needs = size
@@ -171,27 +177,42 @@ func (p *fetchPartition) read(records []byte, limit, reserved int) []byte {
 		if records, damage = batch.AppendKafka(records, b); damage != nil {
 			return false
 		}
-		size := len(records) - p.from
-		if p.to == p.from { // a batch that grows by its conversion must not starve its partition
+		added, count := len(records)-p.to, countRecords(records[p.to:])
+		size := kept - p.from + added
+		if kept == p.from { // a batch that grows by its conversion must not starve its partition
 			size = min(size, len(b))
 		}
-		if p.to > 0 && (size > p.maxBytes || len(records) > limit) {
+		if (hasRecords || p.records > 0) && (size > p.maxBytes || kept+added > limit) {
 			return false
 		}
+		if kept < p.to {
+			records = append(records[:kept], records[p.to:]...)
+		}
+		if p.to, p.records = len(records), p.records+count; count == 0 {
+			if p.records == 0 {
+				p.gapEnd = h.Next()
+			}
+			skippedBytes += len(b)
+			return skippedBytes < maxWastedBytes
+		}
+		kept = p.to
 		expected := minBatchBytes
 		if last { // the next batch is probably of the same size, and is not read in vain
-			expected = len(records) - p.to
+			expected = added
 		}
-		p.to, p.records = len(records), p.records+countRecords(records[p.to:])
 		return p.to-p.from+expected <= p.maxBytes && p.to+expected <= limit
 	})
-	if p.to == p.from { // otherwise the next fetch meets the error
+	if p.records == 0 { // otherwise the next fetch meets the error
 		p.err = cmp.Or(err, damage)
 	}
 	return records
 }
 
-// countRecords returns the number of records in a Kafka batch, which is the last field of its header.
-func countRecords(kafkaBatch []byte) uint64 {
-	return uint64(binary.BigEndian.Uint32(kafkaBatch[minBatchBytes-4:]))
+// countRecords returns the number of records in Kafka batches. It is the last field of each header.
+func countRecords(batches []byte) (count uint64) {
+	const posLength, lengthEnd = 8, 12
+	for be := binary.BigEndian; len(batches) > 0; batches = batches[lengthEnd+be.Uint32(batches[posLength:]):] {
+		count += uint64(be.Uint32(batches[minBatchBytes-4:]))
+	}
+	return count
 }

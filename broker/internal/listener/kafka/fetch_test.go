@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/internal/feed/feedtest"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -179,4 +180,38 @@ func TestFetchReadsCompactedTopics(t *testing.T) {
 		}
 		require.Equal(t, []protocol.Offset{1, 2, 5}, offsets)
 	}
+}
+
+func TestFetchAvoidsBatchesWithoutRecords(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		w := newWorld(t, nil)
+		c, producer, begun := w.dial(), w.dial(), time.Now()
+		for i := range 4 { // like the gaps of a compacted topic, batches that cannot be decoded have no records
+			b := feedtest.MakeBatch(1, 0, 1, 10)
+			b[batch.HeaderSize] = 0xc1
+			batch.SetProducer(b, 1, 0, protocol.Sequence(i/2))
+			_, _, err := w.replica(protocol.Partition(i % 2)).Put(b)
+			require.NoError(t, err)
+		}
+		req := w.fetchRequest(0)
+		p := fetchedBy(roundTrip[kmsg.Response](c, req))[0]
+		_, next := decodeFetched(t, p, 0)
+		require.EqualValues(t, 2, next, "the client reaches the end")
+		require.Len(t, p.RecordBatches, minBatchBytes)
+		require.Equal(t, 5001*time.Millisecond, time.Since(begun), "a client that stays where it is does not spin")
+
+		req.Version = minEmptyBatchVersion - 1
+		require.Empty(t, fetchedBy(roundTrip[kmsg.Response](c, req))[0].RecordBatches)
+
+		req, begun = w.fetchRequest(0, 0), time.Now()
+		req.Topics[0].Partitions[1].PartitionMaxBytes = 100
+		c.send(req)
+		time.Sleep(time.Second)
+		large := valueBatch(strings.Repeat("v", 1000))
+		w.mustProduce(producer, 1, large)
+		p = fetchedBy(c.receive(req))[1]
+		require.Len(t, p.RecordBatches, len(large), "the first batch with records is returned however large it is")
+		require.EqualValues(t, 1, countRecords(p.RecordBatches))
+		require.Equal(t, time.Second, time.Since(begun))
+	})
 }
