@@ -137,7 +137,7 @@ func (c *conn) alterConfigs(ctx context.Context, req *kmsg.AlterConfigsRequest) 
 					return err
 				}
 			}
-			return t.replace(values)
+			return t.replaceExisting(values)
 		}))
 		resp.Resources = append(resp.Resources, out)
 	})
@@ -159,6 +159,15 @@ func (c *conn) incrementalAlterConfigs(ctx context.Context, req *kmsg.Incrementa
 		resp.Resources = append(resp.Resources, out)
 	})
 	return resp
+}
+
+// replaceExisting is replace for a topic that exists, but keeps an unlimited retention unless the request names one. That
+// is the default of a native topic, whose owner would not expect a change of another key to delete its old records.
+func (t *topicSettings) replaceExisting(values configValues) error {
+	if !values[keyRetention].given && !t.Compacted && t.RetentionMillis == 0 {
+		values[keyRetention] = configValue{given: true, number: -1}
+	}
+	return t.replace(values)
 }
 
 // applyOperations applies the operations of an incremental change.

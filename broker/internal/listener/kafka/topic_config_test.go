@@ -88,6 +88,16 @@ func TestRefusedTopicConfigs(t *testing.T) {
 	}
 }
 
+func TestAlterConfigsKeepsAnUnlimitedRetention(t *testing.T) {
+	for before, want := range map[uint64]uint64{0: 0, 5: defaultRetentionMillis} {
+		s := settingsWith(wire.TopicConfig{RetentionMillis: before})
+		require.NoError(t, s.replaceExisting(configValues{"max.message.bytes": {given: true, number: 1000}}))
+		require.Equal(t, wire.TopicConfig{RetentionMillis: want, MaxKafkaBatchBytes: 1000}, s.TopicConfig)
+		require.NoError(t, s.replaceExisting(configValues{keyRetention: {given: true, number: 9}}))
+		require.Equal(t, wire.TopicConfig{RetentionMillis: 9}, s.TopicConfig)
+	}
+}
+
 func TestExpiringTheKeysOfACompactedTopic(t *testing.T) {
 	type ops = []kmsg.IncrementalAlterConfigsRequestResourceConfig
 	deletes := ops{{Name: keyPolicy, Op: kmsg.IncrementalAlterConfigOpAppend, Value: new("delete")}}
