@@ -31,7 +31,7 @@ type book struct {
 
 func newTestBook(t *testing.T) *book {
 	b := &book{t: t, state: &State{On: true}}
-	b.TableCache = NewTableCache(func() *State { return b.state })
+	b.TableCache = NewTableCache(func() *State { return b.state }, nil)
 	return b
 }
 

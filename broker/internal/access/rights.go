@@ -20,6 +20,21 @@ type Rights struct {
 	lengths  []int                  // of the beginnings in topics that patterns with a star name, ascending, each once
 	// limited holds the rules with a prefix. In topics they have no role, so they make a topic visible but allow nothing.
 	limited []keyscope.Rule
+	groups  groupsTopic
+}
+
+// IsGroupsTopic reports whether t holds the consumer groups. Earlier releases did not reserve its name, but had no
+// compacted topics.
+func IsGroupsTopic(t *wire.TopicInfo) bool {
+	return t.Name == protocol.GroupsTopic && t.Config.Compacted
+}
+
+// groupsTopic reports whether the groups topic exists now; nil means that it does not.
+type groupsTopic func() bool
+
+// is reports whether a topic is the groups topic. That holds the groups of all tenants, so no rule applies to it.
+func (exists groupsTopic) is(topic string) bool {
+	return topic == protocol.GroupsTopic && exists != nil && exists()
 }
 
 // everything is the rights of everybody while access control is off, and of administrators.
@@ -63,6 +78,9 @@ func union(all []*Rights) *Rights {
 	}
 	u := newRights("", rules)
 	u.limited = limited // each keeps its own identity
+	if len(all) > 0 {
+		u.groups = all[0].groups
+	}
 	return u
 }
 
@@ -88,12 +106,12 @@ func (r *Rights) Publishes() bool {
 // May reports whether a role is had on a topic and, with RoleConsume, for a subscription; "": reading without one.
 // It ignores the rules with a prefix.
 func (r *Rights) May(role protocol.Role, topic, subscription string) bool {
-	return r.all || r.find(topic, func(rule wire.Rule) bool { return allows(rule, role, subscription) })
+	return r.all || !r.groups.is(topic) && r.find(topic, func(rule wire.Rule) bool { return allows(rule, role, subscription) })
 }
 
 // Scope returns what the rules with a prefix allow for a use, or nil if none applies. It matters only if May is false.
 func (r *Rights) Scope(u keyscope.Use) *keyscope.Scope {
-	if u.Topic == protocol.GroupsTopic {
+	if r.groups.is(u.Topic) {
 		return nil
 	}
 	return keyscope.For(r.limited, u)
@@ -117,14 +135,11 @@ func asSubscription(group string) string { return cmp.Or(group, " ") }
 
 // Sees reports whether a topic is there for the identity: it has any role on it.
 func (r *Rights) Sees(topic string) bool {
-	return r.observes || r.find(topic, func(wire.Rule) bool { return true })
+	return r.observes || !r.groups.is(topic) && r.find(topic, func(wire.Rule) bool { return true })
 }
 
 // find reports whether a rule that names the topic passes. It looks at as many patterns as there are lengths of them, however many there are.
 func (r *Rights) find(topic string, pass func(wire.Rule) bool) bool {
-	if topic == protocol.GroupsTopic { // it holds the groups of all tenants, so no rule names it
-		return false
-	}
 	for _, rule := range r.topics[topic] {
 		if protocol.MatchesPattern(rule.Topics, topic) && pass(rule) {
 			return true

@@ -30,6 +30,7 @@ type Table struct {
 	rights  map[string]*Rights
 	tokens  map[[sha256.Size]byte]holder
 	matches map[match]holder
+	groups  groupsTopic
 
 	delegation bool              // State.Delegation
 	authority  map[string]uint64 // in strict mode: until when what an identity has given is valid
@@ -56,6 +57,9 @@ func NewTable(s *State, before *Table) *Table {
 		On: s.On, Strict: s.Strict, records: s.Records, rights: make(map[string]*Rights, len(s.Records)),
 		tokens: make(map[[sha256.Size]byte]holder), matches: make(map[match]holder),
 		delegation: s.Delegation || s.Strict, authority: map[string]uint64{}, until: never,
+	}
+	if before != nil {
+		t.groups = before.groups
 	}
 	t.evaluate(before)
 	for _, r := range t.records {
@@ -90,7 +94,7 @@ func (t *Table) At(now time.Time) *Table {
 	}
 	later := &Table{
 		On: t.On, Strict: t.Strict, records: t.records, rights: make(map[string]*Rights, len(t.records)), tokens: t.tokens, matches: t.matches,
-		delegation: t.delegation, authority: map[string]uint64{}, from: ms, until: never,
+		delegation: t.delegation, authority: map[string]uint64{}, from: ms, until: never, groups: t.groups,
 	}
 	later.evaluate(t)
 	t.later.Store(later)
@@ -171,6 +175,9 @@ func (t *Table) explain(name string, role protocol.Role, topic, subscription str
 		allowed = rights.all || role == protocol.RoleObserve && rights.observes
 	}
 	if !allowed {
+		if t.groups.is(topic) {
+			return false, fmt.Sprintf("%s may not %s: only administrators may use the topic that holds the consumer groups", name, asked)
+		}
 		if rules := because(r.Rules, role, topic, subscription); len(rules) > 0 {
 			return false, fmt.Sprintf("%s may not %s: its rule came from %s, which may not grant that any more", name, asked,
 				t.grantor(r, slices.Index(r.Rules, rules[0])).Name)

@@ -38,6 +38,7 @@ func NewRecord(name string, revision uint64, encoded []byte) *Record {
 // TableCache holds the table of the newest state, and rebuilds it when the state changes. It must not be copied.
 type TableCache struct {
 	newest func() *State
+	groups groupsTopic
 	mu     sync.Mutex // held while a table is made
 	cached atomic.Pointer[cachedTable]
 }
@@ -47,8 +48,11 @@ type cachedTable struct {
 	table *Table
 }
 
-// NewTableCache returns a cache for the state that newest returns. newest must be fast.
-func NewTableCache(newest func() *State) *TableCache { return &TableCache{newest: newest} }
+// NewTableCache returns a cache for the state that newest returns. hasGroupsTopic, which may be nil,
+// reports whether the groups topic exists. Both must be fast.
+func NewTableCache(newest func() *State, hasGroupsTopic func() bool) *TableCache {
+	return &TableCache{newest: newest, groups: hasGroupsTopic}
+}
 
 // Table returns the table of the newest state.
 func (b *TableCache) Table() *Table {
@@ -65,7 +69,7 @@ func (b *TableCache) Table() *Table {
 	}
 	p := &cachedTable{of: s}
 	if before == nil {
-		p.table = NewTable(s, nil)
+		p.table = NewTable(s, &Table{groups: b.groups})
 	} else {
 		p.table = NewTable(s, before.table)
 	}

@@ -128,9 +128,10 @@ func New(cfg Config) (*Backend, error) {
 		return nil, errors.New("backend: MaxBatchBytes is above the protocol's limit")
 	}
 	b := &Backend{
-		cfg: cfg, tables: access.NewTableCache(cfg.Meta.Access), inFlight: NewBudget(cfg.MaxInFlight),
+		cfg: cfg, inFlight: NewBudget(cfg.MaxInFlight),
 		watcher: NewLeaderWatcher(cfg.Leaders), clients: clientSet{all: map[*Principal]struct{}{}},
 	}
+	b.tables = access.NewTableCache(cfg.Meta.Access, func() bool { return cfg.groupsTopic() != nil })
 	b.published = newPublishMetrics(cfg.Registerer)
 	b.SetTokens(cfg.Tokens)
 	b.gate = access.NewGate(access.GateConfig{

@@ -207,6 +207,43 @@ func TestTheGroupsTopicIsProtected(t *testing.T) {
 	require.False(t, star.TopicFilter()(name))
 }
 
+// Earlier releases let any topic have the name, for example the mirror of a Kafka cluster.
+func TestAnOrdinaryTopicWithTheNameOfTheGroupsTopic(t *testing.T) {
+	w, ctx, name := newWorld(t, nil), t.Context(), protocol.GroupsTopic
+	w.Govern(map[string][]wire.Rule{"star": {{Role: protocol.RoleManage, Topics: "*"}}})
+	star := w.connect("star")
+	create := func(compacted bool) error {
+		_, err := star.Do(ctx, &wire.Request{CreateTopic: &wire.CreateTopic{Name: name, Config: wire.TopicConfig{Compacted: compacted}}})
+		return err
+	}
+	rename := func(from, to string) (id protocol.TopicID) {
+		w.Meta.Edit(func(all []wire.TopicInfo) []wire.TopicInfo {
+			topic := backend.FindTopic(all, from)
+			topic.Name, id = to, topic.ID
+			return all
+		})
+		return id
+	}
+	require.ErrorIs(t, create(true), protocol.ErrForbidden)
+	require.NoError(t, create(false))
+	rename(name, "created")
+	w.Meta.SetBrokers(wire.BrokerInfo{ID: 1, Kafka: "localhost:9092"})
+	require.ErrorIs(t, create(false), protocol.ErrForbidden, "it would keep the listener's clients from using groups")
+
+	w.HostGroups()
+	require.False(t, star.TopicFilter()(name), "the rights of a connected client follow at once")
+	rename(name, "compacted")
+	id := rename("t", name)
+	require.True(t, star.TopicFilter()(name))
+	require.NoError(t, open(star.Produce(ctx, wire.ProduceOpen{Topic: id, Producer: 7}))(ctx))
+	require.NoError(t, open(star.Consume(wire.ConsumeOpen{Topic: id}))(ctx))
+	_, err := star.FindCoordinator(ctx, "g")
+	require.ErrorIs(t, err, protocol.ErrTopicExists)
+	require.ErrorContains(t, err, "an ordinary topic has it")
+	require.NotErrorIs(t, create(false), protocol.ErrForbidden, "programs create their topics at every start")
+	require.Nil(t, star.request(&wire.Request{DeleteTopic: &wire.DeleteTopic{Name: name}}).Error)
+}
+
 // replicaMeta reports the replicas of the topics that are created or altered.
 type replicaMeta struct {
 	*backendtest.Meta

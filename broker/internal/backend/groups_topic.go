@@ -3,8 +3,10 @@ package backend
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/group"
 	"github.com/trunkline/trunkline/internal/grouprecord"
 	"github.com/trunkline/trunkline/internal/wait"
@@ -36,9 +38,9 @@ func (b *Backend) newGroups() *group.Coordinator {
 	})
 }
 
-// groupsTopic returns the groups topic, or nil. Earlier releases did not reserve its name, but had no compacted topics.
+// groupsTopic returns the groups topic, or nil.
 func (b *Cluster) groupsTopic() *wire.TopicInfo {
-	if t := FindTopic(b.Meta.Metadata().Topics, protocol.GroupsTopic); t != nil && t.Config.Compacted {
+	if t := FindTopic(b.Meta.Metadata().Topics, protocol.GroupsTopic); t != nil && access.IsGroupsTopic(t) {
 		return t
 	}
 	return nil
@@ -49,7 +51,7 @@ func (b *Backend) checkGroupsTopicChange(req *wire.Request) error {
 	var refused bool
 	switch {
 	case req.CreateTopic != nil:
-		refused = req.CreateTopic.Name == protocol.GroupsTopic
+		refused = req.CreateTopic.Name == protocol.GroupsTopic && (req.CreateTopic.Config.Compacted || b.reservesGroupsName())
 	case req.DeleteTopic != nil:
 		t := b.cfg.groupsTopic()
 		refused = t != nil && (req.DeleteTopic.ID == t.ID || req.DeleteTopic.Name == t.Name)
@@ -62,6 +64,16 @@ func (b *Backend) checkGroupsTopicChange(req *wire.Request) error {
 			"the brokers keep consumer groups in the topic %s; only its number of replicas can be changed", protocol.GroupsTopic)
 	}
 	return nil
+}
+
+// reservesGroupsName reports whether no ordinary topic may be created with the name of the groups topic. A cluster
+// without a Kafka listener allows that, as earlier releases did, and one that has such a topic answers as for any other.
+func (b *Backend) reservesGroupsName() bool {
+	m := b.cfg.Meta.Metadata()
+	if t := FindTopic(m.Topics, protocol.GroupsTopic); t != nil {
+		return access.IsGroupsTopic(t)
+	}
+	return slices.ContainsFunc(m.Brokers, func(broker wire.BrokerInfo) bool { return broker.Kafka != "" })
 }
 
 // wantedGroupsReplicas counts brokers that are down, but not those that may not receive replicas.
@@ -77,7 +89,7 @@ func (b *Backend) wantedGroupsReplicas() (n uint32) {
 // createGroupsTopic returns the groups topic, which it creates unless another client or broker has done so.
 func (b *Backend) createGroupsTopic(ctx context.Context) (*wire.TopicInfo, error) {
 	err := b.cfg.Meta.Sync(ctx)
-	if err == nil && b.cfg.groupsTopic() == nil {
+	if err == nil && FindTopic(b.cfg.Meta.Metadata().Topics, protocol.GroupsTopic) == nil {
 		_, err = b.cfg.Meta.CreateTopic(ctx, wire.CreateTopic{
 			Name: protocol.GroupsTopic, Partitions: grouprecord.Partitions, Replicas: b.wantedGroupsReplicas(),
 			Config: wire.TopicConfig{Compacted: true},
@@ -92,7 +104,8 @@ func (b *Backend) createGroupsTopic(ctx context.Context) (*wire.TopicInfo, error
 	case err != nil:
 		return nil, protocol.Errorf(protocol.CodeUnavailable, "the topic %s cannot be created: %s", protocol.GroupsTopic, AsError(err).Message)
 	}
-	return nil, protocol.Errorf(protocol.CodeUnavailable, "an ordinary topic has the name %s, which consumer groups need: delete it", protocol.GroupsTopic)
+	return nil, protocol.Errorf(protocol.CodeTopicExists,
+		"consumer groups need the name %s, but an ordinary topic has it: export that topic if you need it, and delete it", protocol.GroupsTopic)
 }
 
 // replicateGroups gives the groups topic more replicas when more brokers become active, for example because it was

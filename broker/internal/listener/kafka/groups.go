@@ -90,6 +90,8 @@ func (c *conn) coordinator(ctx context.Context, keyType int8, key string) kmsg.F
 	switch {
 	case errors.Is(err, protocol.ErrForbidden):
 		return refuse(kerr.GroupAuthorizationFailed, *errorMessage(err))
+	case errors.Is(err, protocol.ErrTopicExists): // clients would retry COORDINATOR_NOT_AVAILABLE and never show the message
+		return refuse(kerr.InvalidRequest, *errorMessage(err))
 	case err != nil:
 		return refuse(kerr.CoordinatorNotAvailable, *errorMessage(err))
 	}

@@ -50,12 +50,13 @@ func (c *conn) metadata(ctx context.Context, req *kmsg.MetadataRequest) *kmsg.Me
 		out := kmsg.NewMetadataResponseTopic()
 		out.Topic, out.TopicID, out.ErrorCode = t.name, t.uuid, errorCode(t.err)
 		if t.info != nil {
-			out.Topic, out.TopicID, out.IsInternal = &t.info.Name, s.topicUUID(t.info.ID), t.info.Name == protocol.GroupsTopic
+			out.Topic, out.TopicID = &t.info.Name, s.topicUUID(t.info.ID)
+			out.IsInternal = t.info.Name == protocol.GroupsTopic && t.info.Config.Compacted
 			for _, p := range t.info.Partitions {
 				out.Partitions = append(out.Partitions, s.partitionMetadata(t.info.ID, p, byID, req.Version))
 			}
 			if req.IncludeTopicAuthorizedOperations {
-				out.AuthorizedOperations = c.topicOperations(t.info.Name)
+				out.AuthorizedOperations = c.topicOperations(t.info.Name, out.IsInternal)
 			}
 		}
 		resp.Topics = append(resp.Topics, out)
@@ -215,12 +216,12 @@ func (s *Server) partitionMetadata(topic protocol.TopicID, p wire.PartitionInfo,
 }
 
 // topicOperations returns what the client may do to a topic that it sees, as a bit set of Kafka's ACL operations.
-func (c *conn) topicOperations(topic string) int32 {
+func (c *conn) topicOperations(topic string, internal bool) int32 {
 	bits := int32(1<<kmsg.ACLOperationDescribe | 1<<kmsg.ACLOperationDescribeConfigs)
 	if c.principal.HasRole(protocol.RoleConsume, topic) {
 		bits |= 1 << kmsg.ACLOperationRead
 	}
-	if topic == protocol.GroupsTopic {
+	if internal {
 		return bits
 	}
 	if c.principal.HasRole(protocol.RolePublish, topic) {
