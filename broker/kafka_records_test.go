@@ -12,8 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/trunkline/trunkline/broker/salvage"
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/archive"
+	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -83,6 +85,22 @@ func TestKafkaRecordsSurviveHandOvers(t *testing.T) {
 	readBeyond([2]int64{acked[0].Load(), acked[1].Load()})
 }
 
+// salvagedExport exports the first replica in a data directory as trunklined salvage does.
+func salvagedExport(t *testing.T, dir string) *archive.Partition {
+	source, err := salvage.Open(dir, func(err error) { t.Log(err) })
+	require.NoError(t, err)
+	defer source.Close()
+	builder, err := archive.NewBuilder(t.TempDir(), "", archive.Shape{Name: "salvaged", Partitions: 1})
+	require.NoError(t, err)
+	replica := source.Topics[0].Replicas[0]
+	p, err := builder.AddFrom(0, replica.Start(), func(add func(*batch.Header, []byte) error) (archive.Extent, error) {
+		res, err := replica.Read(add)
+		return archive.Extent{Start: res.Start, End: res.End}, err
+	})
+	require.NoError(t, err)
+	return p
+}
+
 // TestDeleteRecordsWithinABatch moves the start of the log to where retention never puts it.
 func TestDeleteRecordsWithinABatch(t *testing.T) {
 	skipIfShort(t)
@@ -103,6 +121,7 @@ func TestDeleteRecordsWithinABatch(t *testing.T) {
 	require.NoError(t, deleted.Error())
 	cl.Close()
 	require.NoError(t, b.Close())
+	require.EqualValues(t, 3, salvagedExport(t, cfg.DataDir).Records)
 
 	b = open(t, cfg)
 	cl = recordsClient(t, b, kgo.ConsumeTopics("records"), kgo.MetadataMinAge(10*time.Millisecond))

@@ -45,6 +45,14 @@ type Result struct {
 // batches yields checked batches by rising offset.
 type batches = iter.Seq2[batch.Header, []byte]
 
+// Start returns the offset below which the checkpoint says that records were deleted. The first batch may begin earlier.
+func (r *Replica) Start() protocol.Offset {
+	if r.checkpoint == nil || r.isCompacted() {
+		return 0
+	}
+	return r.checkpoint.Start
+}
+
 // Read passes add every intact batch once, by rising offset. It can be called once, and fails only if add does. The batches
 // that come from a key index are sparse, and those of Kafka producers are converted to version 1.
 func (r *Replica) Read(add func(*batch.Header, []byte) error) (Result, error) {

@@ -59,6 +59,11 @@ type Extent struct {
 // Add writes a partition that the export does not contain yet. The read function must pass the batches to add in offset
 // order. A partition number beyond the topic's shape extends the shape.
 func (b *Builder) Add(p protocol.Partition, read func(add func(*batch.Header, []byte) error) (Extent, error)) (*Partition, error) {
+	return b.AddFrom(p, 0, read)
+}
+
+// AddFrom is like [Builder.Add], but leaves out the records of the first batch that lie below start.
+func (b *Builder) AddFrom(p protocol.Partition, start protocol.Offset, read func(add func(*batch.Header, []byte) error) (Extent, error)) (*Partition, error) {
 	m, path := b.Manifest, filepath.Join(b.dir, fileName(p))
 	if b.Has(p) {
 		return nil, fmt.Errorf("%s: %w: it already has partition %d", b.dir, ErrOtherExport, p)
@@ -74,7 +79,7 @@ func (b *Builder) Add(p protocol.Partition, read func(add func(*batch.Header, []
 	if err != nil {
 		return nil, err
 	}
-	e, err := read(w.add)
+	e, err := read(func(h *batch.Header, data []byte) error { return w.addFrom(start, *h, data) })
 	if err = errors.Join(err, w.close()); err != nil {
 		return nil, err
 	}

@@ -228,15 +228,19 @@ func (e *exporter) read(ctx context.Context, w *writer, p *Partition, start clie
 		if err := spend(ctx, e.limit, len(b.Bytes)); err != nil {
 			return err
 		}
-		h, data := b.Header, b.Bytes
-		if !h.Sparse && h.BaseOffset < p.Start && p.Start < h.Next() {
-			h, data = withoutDeleted(h, data, p.Start)
-		}
-		if err := w.add(&h, data); err != nil {
+		if err := w.addFrom(p.Start, b.Header, b.Bytes); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// addFrom is add for a partition whose log begins at start.
+func (w *writer) addFrom(start protocol.Offset, h batch.Header, b []byte) error {
+	if !h.Sparse && h.BaseOffset < start && start < h.Next() {
+		h, b = withoutDeleted(h, b, start)
+	}
+	return w.add(&h, b)
 }
 
 // withoutDeleted builds a batch again without its records below start, which an import would bring back. Kafka's

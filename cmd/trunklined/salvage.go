@@ -133,7 +133,7 @@ func (s *salvager) copyTopic(ctx context.Context, source *salvage.Source, t *sal
 
 func (s *salvager) copyReplica(ctx context.Context, b *archive.Builder, broker protocol.BrokerID, r *salvage.Replica) error {
 	var res salvage.Result
-	p, err := b.Add(r.Partition, func(add func(*batch.Header, []byte) error) (e archive.Extent, err error) {
+	p, err := b.AddFrom(r.Partition, r.Start(), func(add func(*batch.Header, []byte) error) (e archive.Extent, err error) {
 		res, err = r.Read(func(h *batch.Header, bytes []byte) error { return cmp.Or(ctx.Err(), add(h, bytes)) })
 		b.Manifest.Topic.Compacted = b.Manifest.Topic.Compacted || res.Compacted // the metadata may be lost
 		from := &archive.Salvage{Broker: broker, Epoch: res.Epoch, Directory: r.Dir, EndKnown: res.EndKnown}
