@@ -380,6 +380,27 @@ func TestCursorsComeFromABackup(t *testing.T) {
 }
 
 // TestClusterBackup: a fresh cluster gets the topics, and one with a topic of another shape is left as it is.
+// The tool of an earlier release backs up the groups topic as an ordinary one.
+func TestRestoreLeavesTheGroupsTopicAlone(t *testing.T) {
+	c := connect(t, cluster(t))
+	backup := func() *ClusterBackup {
+		return &ClusterBackup{Topics: []TopicBackup{
+			{Shape: Shape{Name: protocol.GroupsTopic, Partitions: 8, Replicas: 1}}, {Shape: Shape{Name: "a", Partitions: 1, Replicas: 1}},
+		}}
+	}
+	r, err := backup().restore(within(t), c)
+	require.NoError(t, err)
+	require.Equal(t, []string{protocol.GroupsTopic, "a"}, r.Created, "the name is free without a Kafka listener")
+	require.True(t, reservesGroupsTopic([]client.Broker{{Kafka: "localhost:9092"}}, nil))
+
+	require.NoError(t, c.Admin().DeleteTopic(within(t), protocol.GroupsTopic))
+	_, err = c.Admin().CreateTopic(within(t), protocol.GroupsTopic, client.TopicSpec{Partitions: 8, TopicConfig: client.TopicConfig{Compacted: true}})
+	require.NoError(t, err)
+	r, err = backup().restore(within(t), c)
+	require.NoError(t, err)
+	require.Equal(t, &Restored{Present: []string{"a"}, Reserved: []string{protocol.GroupsTopic}}, r)
+}
+
 func TestClusterBackup(t *testing.T) {
 	fc := cluster(t)
 	c := connect(t, fc)

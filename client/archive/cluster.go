@@ -93,6 +93,8 @@ func takeBackup(ctx context.Context, c *client.Client) (*ClusterBackup, error) {
 type Restored struct {
 	Created []string // topics that were created
 	Present []string // topics that already existed with the same shape
+	// Reserved lists the topics that were left out because the cluster keeps their names for its internal ones.
+	Reserved []string
 
 	Backup *AccessBackup   // the backup's access control configuration, if any
 	Access *RestoredAccess // nil unless RestoreOptions.Access is set and there was something to restore
@@ -126,7 +128,7 @@ func RestoreClusterWith(ctx context.Context, c *client.Client, file string, o Re
 		for i := range b.Topics {
 			b.Topics[i].Replicas = cmp.Or(o.Replicas, b.Topics[i].Replicas)
 		}
-		r, err = b.restore(ctx, c.Admin())
+		r, err = b.restore(ctx, c)
 	}
 	if err == nil && o.Access && b.Access != nil {
 		r.Access, err = b.Access.restore(ctx, c.Admin())
@@ -137,10 +139,25 @@ func RestoreClusterWith(ctx context.Context, c *client.Client, file string, o Re
 	return r, nil
 }
 
-func (b *ClusterBackup) restore(ctx context.Context, a *client.Admin) (*Restored, error) {
+// reservesGroupsTopic reports whether a cluster refuses an ordinary topic with the name of the groups topic.
+func reservesGroupsTopic(brokers []client.Broker, topics []client.Topic) bool {
+	if i := slices.IndexFunc(topics, func(t client.Topic) bool { return t.Name == protocol.GroupsTopic }); i >= 0 {
+		return topics[i].Internal()
+	}
+	return slices.ContainsFunc(brokers, func(b client.Broker) bool { return b.Kafka != "" })
+}
+
+func (b *ClusterBackup) restore(ctx context.Context, c *client.Client) (*Restored, error) {
+	a := c.Admin()
 	topics, err := a.ListTopics(ctx)
 	if err != nil {
 		return nil, err
+	}
+	r := &Restored{Backup: b.Access}
+	// The backups of earlier releases list the groups topic as an ordinary one, which must not stop the restore.
+	i := slices.IndexFunc(b.Topics, func(t TopicBackup) bool { return t.Name == protocol.GroupsTopic })
+	if i >= 0 && reservesGroupsTopic(c.Brokers(), topics) {
+		b.Topics, r.Reserved = slices.Delete(b.Topics, i, i+1), []string{protocol.GroupsTopic}
 	}
 	for _, t := range b.Topics {
 		i := slices.IndexFunc(topics, func(have client.Topic) bool { return have.Name == t.Name })
@@ -151,7 +168,6 @@ func (b *ClusterBackup) restore(ctx context.Context, a *client.Admin) (*Restored
 			return nil, fmt.Errorf("%w: %s has %v, but the backup has %v", ErrShape, t.Name, &have, &t.Shape)
 		}
 	}
-	r := &Restored{Backup: b.Access}
 	for _, t := range b.Topics {
 		r.GroupOffsets += len(t.Groups)
 		_, created, err := ensureTopic(ctx, a, t.Shape, t.same)

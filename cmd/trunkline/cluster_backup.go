@@ -53,11 +53,14 @@ func restoredAccess(r *archive.Restored) string {
 }
 
 // notRestoredGroups continues notRestored.
-func notRestoredGroups(r *archive.Restored) string {
-	if r.GroupOffsets == 0 {
-		return ""
+func notRestoredGroups(r *archive.Restored) (text string) {
+	if len(r.Reserved) > 0 {
+		text = fmt.Sprintf("  topics                  the cluster reserves these names for consumer groups: %v\n", r.Reserved)
 	}
-	return fmt.Sprintf("  consumer groups         the backup has %s, which follow the records: trunkline topic import DIR --cursors FILE\n",
+	if r.GroupOffsets == 0 {
+		return text
+	}
+	return text + fmt.Sprintf("  consumer groups         the backup has %s, which follow the records: trunkline topic import DIR --cursors FILE\n",
 		phrase.Plural(r.GroupOffsets, "offset"))
 }
 
