@@ -14,7 +14,7 @@ import (
 	"github.com/trunkline/trunkline/internal/xslices"
 )
 
-// TestCompaction has every library read a topic whose offsets have gaps, on which several have stalled with other brokers.
+// TestCompaction has every library read a topic whose offsets have gaps.
 func TestCompaction(t *testing.T) {
 	t.Parallel()
 	s := newSession(t)

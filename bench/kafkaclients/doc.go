@@ -6,15 +6,15 @@
 //
 //	KAFKA_CLIENTS    the directory in which the clients are installed
 //	KAFKA_BOOTSTRAP  the addresses of a running cluster of three or more brokers, separated by commas
-//	KAFKA_PEER       a profile of bench/driver/kafka, such as "default": start Apache Kafka instead of Trunkline
+//	KAFKA_PEER       a profile of bench/driver/kafka without TLS, such as "default": start Apache Kafka instead
 //
 // Each client library has one short program here, and all programs have the same commands:
 //
-//	produce BOOTSTRAP TOPIC CODEC...  With each codec in turn, send each input line "KEY VALUE" with the header codec=CODEC.
+//	produce BOOTSTRAP TOPIC CODEC...  With each codec, send each input line "KEY VALUE" with the header codec=CODEC.
 //	consume BOOTSTRAP TOPIC GROUP     Print records as a member of the group. On SIGTERM, commit and leave the group.
-//	seek BOOTSTRAP TOPIC OFFSET TIME  Print the record at the offset of partition 0, and then the first one at or after the time.
+//	seek BOOTSTRAP TOPIC OFFSET TIME  Print partition 0's record at the offset, and its first one from the time on.
 //
-// A record is printed as "PARTITION OFFSET TIME KEY VALUE NAME=VALUE". It has exactly one header, times are milliseconds
-// since 1970, and a null key or value is NULL. The programs keep their library's defaults, except that a new group starts
-// at the earliest offset.
+// A record is printed as "PARTITION OFFSET TIME KEY VALUE NAME=VALUE". It has exactly one header, times are
+// milliseconds since 1970, and a null key or value is NULL. The programs keep their library's defaults, except that a
+// new group starts at the earliest offset.
 package kafkaclients

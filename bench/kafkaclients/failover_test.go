@@ -11,9 +11,9 @@ import (
 	"github.com/trunkline/trunkline/internal/xslices"
 )
 
-// TestFailover kills each broker in turn while every library consumes in a group of its own, so each loses its coordinator
-// and its leaders. All must go on, miss nothing, and commit. A library that rejoins its group may repeat records. The
-// test does not run in parallel with others.
+// TestFailover kills each broker in turn while every library consumes in a group of its own, so each loses its
+// coordinator and its leaders. All must go on, miss nothing, and commit. A library that rejoins its group may repeat
+// records. The test does not run in parallel with others.
 func TestFailover(t *testing.T) {
 	s := newSession(t)
 	if target.nodes == nil {

@@ -16,9 +16,9 @@ import (
 
 var kills = flag.Int("kills", 1, "how often TestPublishPause kills the leader")
 
-// TestPublishPause kills the leader under a Java producer with default settings. It reports the longest time between two
-// acknowledgements around each kill, and checks that every record is stored once and in order. It does not run in
-// parallel, so the other tests start after it.
+// TestPublishPause kills the leader under a Java producer with default settings. It reports the longest time between
+// two acknowledgements around each kill, and checks that every record is stored once and in order. It does not run in
+// parallel with other tests.
 func TestPublishPause(t *testing.T) {
 	s := newSession(t)
 	if target.nodes == nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/trunkline/trunkline/internal/wait"
 )
 
-// java returns the command for a main class on one of the class paths of java/pom.xml. Its options favour a quick start.
+// java returns the command for a main class on one of the class paths of java/pom.xml. It favours a quick start.
 func java(classPath, class string) []string {
 	return []string{
 		"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto", "-Xmx256m", "-Dlog4j2.configurationFile=java/log4j2.properties",

@@ -25,7 +25,7 @@ var tools = map[string]string{
 	"console-consumer": "org.apache.kafka.tools.consumer.ConsoleConsumer",
 }
 
-// tool runs a command line, in which NAME is the session's name, and returns its output with single spaces between words.
+// tool runs a command line, in which NAME is the session's name, and returns its words, separated by spaces.
 func (s *session) tool(input, line string) string {
 	s.Helper()
 	args := strings.Fields(strings.ReplaceAll(line, "NAME", s.name))

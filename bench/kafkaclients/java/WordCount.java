@@ -10,7 +10,7 @@ import org.apache.kafka.streams.kstream.Grouped;
 import org.apache.kafka.streams.kstream.Materialized;
 import org.apache.kafka.streams.kstream.Produced;
 
-/** Counts words with Kafka Streams until SIGTERM. Its arguments are BOOTSTRAP APPLICATION INPUT OUTPUT STATE_DIRECTORY. */
+/** Counts words with Kafka Streams until SIGTERM. Arguments: BOOTSTRAP APPLICATION INPUT OUTPUT STATE_DIRECTORY. */
 public final class WordCount {
     public static void main(String[] args) {
         var text = Serdes.String();

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The jars of Kafka's Java programs, for mvn dependency:copy-dependencies. It builds nothing. Each profile is one class path. -->
+<!-- Kafka's jars, for mvn dependency:copy-dependencies. It builds nothing. Each profile is one class path. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>com.github.trunkline.bench</groupId>
