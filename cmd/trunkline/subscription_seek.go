@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"time"
 
@@ -40,7 +41,7 @@ func subscriptionSeek(contextFile *string) *cobra.Command {
 			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
 				moves, err := a.SeekSubscription(ctx, args[0], args[1], seek)
 				if err != nil && len(moves) == 0 {
-					return addListHint("trunkline subscription list "+args[0], err)
+					return explainMissing(ctx, a, args[0], args[1], err)
 				}
 				if wantsJSON(cmd) {
 					return errors.Join(printJSON(cmd.OutOrStdout(), cursorMoveRows(moves)), err)
@@ -98,7 +99,7 @@ func subscriptionDelete(contextFile *string) *cobra.Command {
 Its name is released on all partitions. A consumer that uses the name again starts a new subscription.`,
 		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, args []string) error {
 			if _, err := a.DeleteSubscription(ctx, args[0], args[1]); err != nil {
-				return addListHint("trunkline subscription list "+args[0], err)
+				return explainMissing(ctx, a, args[0], args[1], err)
 			}
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "deleted subscription %s of %s\n", args[1], args[0])
 			return err
@@ -154,4 +155,15 @@ func distance(from, to uint64) string {
 		return "-" + strconv.FormatUint(from-to, 10)
 	}
 	return "0"
+}
+
+// explainMissing adds a hint to the error for a subscription that does not exist. It may be a group, which is listed too.
+func explainMissing(ctx context.Context, a *client.Admin, topic, name string, err error) error {
+	if errors.Is(err, client.ErrNotFound) || !protocol.ValidName(name) {
+		offsets, _ := a.GroupOffsets(ctx, topic) // without them, the general hint is enough
+		if slices.ContainsFunc(offsets[topic], func(o client.GroupOffset) bool { return o.Group == name }) {
+			return fmt.Errorf("%.64q is a Kafka consumer group, not a subscription: change it with a Kafka tool, such as kafka-consumer-groups.sh", name)
+		}
+	}
+	return addListHint("trunkline subscription list "+topic, err)
 }
