@@ -62,6 +62,15 @@ func TestKafkaClientsNeedTheLevel(t *testing.T) {
 	require.Equal(t, 1, log.count("Kafka clients need level 8"))
 }
 
+func TestKafkaWarnsOfAHostThatTheCertificateLacks(t *testing.T) {
+	ca, cfg := newIssuer(t), alone(t.TempDir())
+	cfg.TLS = ca.broker(ca.issue(pki.BrokerName(1), pki.Peer, time.Now()))
+	var log lines
+	cfg.Kafka, cfg.Logger = KafkaConfig{Listen: "127.0.0.1:0", Advertise: "b1.example:9092", TLS: true}, slog.New(slog.NewTextHandler(&log, nil))
+	require.NoError(t, open(t, cfg).Close())
+	require.Equal(t, 1, log.count("will refuse this broker's certificate"))
+}
+
 // TestKafkaOverTLS also checks that the broker's totals include the records of Kafka clients.
 func TestKafkaOverTLS(t *testing.T) {
 	skipIfShort(t)
@@ -112,5 +121,6 @@ func TestKafkaOverTLS(t *testing.T) {
 	require.False(t, served(tls.Dial("tcp", b.KafkaAddr(), billing)))
 	require.NoError(t, b.Close())
 	require.Positive(t, log.count("the client does not speak TLS"))
+	require.Zero(t, log.count("will refuse this broker's certificate"))
 	require.Positive(t, log.count(`action=connect target="" result=`+protocol.CodeUnauthorized.String()+` reason="certificate \"billing\" was revoked`))
 }

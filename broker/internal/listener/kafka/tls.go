@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"strings"
 	"syscall"
 )
 
@@ -30,6 +31,9 @@ func (c *conn) handshake() error {
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, net.ErrClosed): // as from a load balancer's probe
 		return err
+	case err != nil && strings.HasSuffix(err.Error(), "bad record MAC"): // OpenSSL does not encrypt its alert; crypto/tls exports no such error
+		return failf(reasonTLS, "the client probably refused this broker's certificate: check its CA, and that the certificate names the "+
+			"bootstrap and advertised hosts (%w)", err)
 	case err != nil:
 		return failf(reasonTLS, "the TLS handshake failed: %w", err)
 	}
