@@ -68,6 +68,9 @@ func (r *Publication) Topic(ref TopicRef) (*TopicWriter, error) {
 	return w, nil
 }
 
+// Name returns the name of the topic.
+func (w *TopicWriter) Name() string { return w.topic.Name }
+
 // Queued describes a batch that a partition has accepted, and may yet refuse.
 type Queued struct {
 	Start         protocol.Offset // the partition's first offset
@@ -120,15 +123,18 @@ func (w *TopicWriter) AppendKafka(ctx context.Context, partition protocol.Partit
 // check validates a Kafka batch as [Producer.Check] does a native one, and returns its stored form.
 func (w *TopicWriter) check(pr *Producer, raw []byte, logAppendTime int64) (batch.Header, []byte, error) {
 	cfg := &pr.p.b.cfg
-	limit := uint64(cfg.MaxBatchBytes)
-	if own := w.topic.Config.MaxKafkaBatchBytes; own > 0 {
-		limit = min(limit, own)
+	limit, setting := uint64(cfg.MaxBatchBytes), "limits.max_batch"
+	if own := w.topic.Config.MaxKafkaBatchBytes; own > 0 && own < limit {
+		limit, setting = own, "the topic's max.message.bytes"
 	}
 	if uint64(len(raw)) > limit {
-		return batch.Header{}, nil, protocol.Errorf(protocol.CodeBatchTooLarge, "the batch has %d bytes, and at most %d are allowed", len(raw), limit)
+		return batch.Header{}, nil, protocol.Errorf(protocol.CodeBatchTooLarge, "the batch has %d bytes, and %s allows %d", len(raw), setting, limit)
 	}
 	h, b, err := wrapKafka(raw, batch.KafkaOptions{MaxRecordBytes: cfg.MaxRecordBytes, LogAppendTime: logAppendTime})
 	if err != nil {
+		if e := AsError(err); e.Code == protocol.CodeRecordTooLarge { // Kafka has no such limit, so its users would blame max.message.bytes
+			err = protocol.Errorf(e.Code, "%s by the broker's limits.max_record, before compression", e.Message)
+		}
 		return h, nil, err
 	}
 	b, err = pr.inspect(&h, b)

@@ -64,6 +64,9 @@ func (c *conn) produce(ctx context.Context, req *kmsg.ProduceRequest) (await fun
 			r := b.result
 			r.ErrorCode, r.ErrorMessage = produceErrorCode(err), errorMessage(err)
 			r.CurrentLeader.LeaderID, r.CurrentLeader.LeaderEpoch = redirect.leader(b.topic, r.Partition, r.ErrorCode)
+			if r.ErrorCode == kerr.MessageTooLarge.Code || r.ErrorCode == kerr.InvalidRecord.Code { // librdkafka discards the message
+				c.server.warn("refused a batch of a Kafka client", "remote", c.remote, "client", c.clientID, "topic", b.topic.Name, "error", err)
+			}
 			if acks == 0 { // only this makes the client ask for metadata
 				c.stop(failf(reasonRefused, "a batch with acks=0 failed: %w", err))
 			}
@@ -91,6 +94,9 @@ func (c *conn) queueBatches(ctx context.Context, req *kmsg.ProduceRequest, resp 
 		err := refusal
 		if err == nil {
 			ref, writer, err = openTopic(c.server, t.Topic, t.TopicID, req.Version >= 13, publication.Topic)
+		}
+		if err == nil { // for the log, because a request may give only the UUID
+			ref.Name = writer.Name()
 		}
 		results := make([]kmsg.ProduceResponseTopicPartition, len(t.Partitions))
 		resp.Topics = append(resp.Topics, kmsg.ProduceResponseTopic{Topic: t.Topic, TopicID: t.TopicID, Partitions: results})

@@ -79,7 +79,8 @@ var topicKeys = slices.Concat([]topicKey{
 		defaultTombstoneMillis, 1, func(t *topicSettings) *uint64 { return &t.TombstoneMillis }),
 	{"message.timestamp.type", kmsg.ConfigTypeString, "Either CreateTime or LogAppendTime.",
 		getTimestampType, setTimestampType},
-	{"max.message.bytes", kmsg.ConfigTypeInt, "The largest batch that a Kafka producer may send, up to the broker's limits.max_batch.",
+	{"max.message.bytes", kmsg.ConfigTypeInt, "The largest batch that a Kafka producer may send, up to the broker's limits.max_batch. " +
+		"Each record must also fit in limits.max_record.",
 		getMaxMessage, setMaxMessage},
 	{"min.insync.replicas", kmsg.ConfigTypeInt, "Every write waits for a majority of the replicas, and cannot wait for more.",
 		getMinInSync, setMinInSync},
