@@ -146,7 +146,7 @@ func (c *Snapshot) Diagnose() []Finding {
 		(*Snapshot).tooFewReplicas, (*Snapshot).fragileTopics, (*Snapshot).crashLoops, (*Snapshot).credentials,
 		(*Snapshot).disks, (*Snapshot).clients, (*Snapshot).damage, (*Snapshot).states, (*Snapshot).versions,
 		(*Snapshot).level, (*Snapshot).clocks, (*Snapshot).balance, (*Snapshot).unauthenticated, (*Snapshot).provider, (*Snapshot).duplicateClusters, (*Snapshot).diverged, (*Snapshot).recovering,
-		(*Snapshot).notStrict, (*Snapshot).policiesWithoutAuthor,
+		(*Snapshot).notStrict, (*Snapshot).policiesWithoutAuthor, (*Snapshot).kafkaAddresses,
 	} {
 		found = append(found, look(c)...)
 	}

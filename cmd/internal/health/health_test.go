@@ -210,6 +210,10 @@ func TestFindings(t *testing.T) {
 		{"one replica", func(c *health.Snapshot) { c.Topics[0].Replicas = 1 }, "fragile_topics", health.Warning, "1 topic with one replica (calls). Such a topic is unavailable while its broker is down"},
 		{"two replicas", func(c *health.Snapshot) { c.Topics[0].Replicas = 2 }, "fragile_topics", health.Warning, "(calls). Such a topic is unavailable while either broker is down. Run `trunkline topic alter NAME --replicas 3`"},
 		{"one replica, one broker", func(c *health.Snapshot) { c.Topics[0].Replicas, c.Brokers = 1, c.Brokers[:1] }, "fragile_topics", health.Info, "Once three brokers are active"},
+		{"one Kafka listener", func(c *health.Snapshot) { c.Brokers[0].Kafka = "b1:9092" }, "kafka_listener_missing", health.Warning, "not on brokers 2, 3."},
+		{"copied Kafka address", func(c *health.Snapshot) {
+			c.Brokers[0].Kafka, c.Brokers[1].Kafka, c.Brokers[2].Kafka = "b1:9092", "b2:9092", "b1:9092"
+		}, "kafka_address_shared", health.Warning, `"b1:9092" is advertised by brokers 1, 3,`},
 		{"crash loop", func(c *health.Snapshot) { c.Brokers[0].Peers[1].Starts = 9 }, "broker_restarts", health.Warning, "Broker 3 was started 9 times in the last ten minutes."},
 		{"an old CA", func(c *health.Snapshot) { c.Brokers[0].Mistrusted = 9 }, "clients_mistrust", health.Warning, "because of certificates, 9 times"},
 		{"an old token", func(c *health.Snapshot) { c.Brokers[0].WrongTokens = 1 }, "clients_wrong_token", health.Warning, "refused clients because of their token, 1 time"},
