@@ -54,16 +54,16 @@ func (Driver) Workers() bool { return false }
 // Open starts a cluster, or connects to the one at opts.Addrs (host:port of any of its brokers). opts.Binary is the directory
 // of the jars. It takes at most 90 s.
 func (Driver) Open(ctx context.Context, opts driver.Options) (driver.System, error) {
-	return open(ctx, opts, nil)
+	return connect(ctx, opts, nil)
 }
 
 // Connect runs the clients of a profile against any cluster that speaks Kafka's protocol. If the profile uses TLS, roots
 // are the CAs to trust.
 func Connect(ctx context.Context, addrs []string, profile string, roots *x509.CertPool) (driver.System, error) {
-	return open(ctx, driver.Options{Profile: profile, Addrs: addrs}, roots)
+	return connect(ctx, driver.Options{Profile: profile, Addrs: addrs}, roots)
 }
 
-func open(ctx context.Context, opts driver.Options, roots *x509.CertPool) (driver.System, error) {
+func connect(ctx context.Context, opts driver.Options, roots *x509.CertPool) (driver.System, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	profile, err := findProfile(opts.Profile)
