@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/IBM/sarama"
 )
@@ -53,8 +54,12 @@ func consume(seeds []string, topic string, args []string) {
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
 	group, err := sarama.NewConsumerGroup(seeds, args[0], config)
 	check(err)
-	for ctx.Err() == nil { // Consume returns at each rebalance.
-		check(group.Consume(ctx, []string{topic}, printer{}))
+	// Consume returns at each rebalance, and fails if the group has no coordinator for a few seconds.
+	for ctx.Err() == nil {
+		if err := group.Consume(ctx, []string{topic}, printer{}); err != nil {
+			log.Print(err)
+			time.Sleep(time.Second)
+		}
 	}
 	check(group.Close())
 }
