@@ -51,8 +51,8 @@ func consume(seeds kgo.Opt, topic string, args []string) {
 	for ctx.Err() == nil {
 		fetches := client.PollFetches(ctx)
 		fetches.EachRecord(show)
-		if ctx.Err() == nil {
-			check(fetches.Err())
+		if err := fetches.Err(); err != nil { // The client recovers by itself, for example from a dead coordinator.
+			log.Print(err)
 		}
 	}
 	check(client.CommitUncommittedOffsets(context.Background()))
