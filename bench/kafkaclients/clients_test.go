@@ -194,9 +194,9 @@ func (s *session) committed(group string) map[int32]int64 {
 func (s *session) checkSeek(program []string) {
 	topic, base := s.createTopic("seek", 1, nil), time.Now().Add(-time.Hour)
 	var records []*kgo.Record
-	for i, second := range []time.Duration{0, 10, 50, 20, 30, 60} {
+	for i, second := range []int{0, 10, 50, 20, 30, 60} {
 		r := record(topic, 0, []byte("key"), []byte(strconv.Itoa(i)))
-		r.Timestamp = base.Add(second * time.Second)
+		r.Timestamp = base.Add(time.Duration(second) * time.Second)
 		records = append(records, r)
 	}
 	s.produce(s.connect(kgo.ProducerBatchCompression(kgo.GzipCompression())), records...)
