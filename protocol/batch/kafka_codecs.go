@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"github.com/klauspost/compress/gzip"
-	"github.com/klauspost/compress/s2"
+	"github.com/klauspost/compress/snappy"
 	"github.com/klauspost/compress/zstd"
 	"github.com/pierrec/lz4/v4"
 )
@@ -124,18 +124,19 @@ func decompressSnappy(buf, src []byte, limit int) (_ []byte, err error) {
 }
 
 func appendSnappyBlock(buf, block []byte, limit int) ([]byte, error) {
-	n, err := s2.DecodedLen(block)
+	n, err := snappy.DecodedLen(block)
 	switch {
 	case err != nil:
 		return nil, err
 	case n/maxSnappyRatio > len(block):
-		return nil, s2.ErrCorrupt
+		return nil, snappy.ErrCorrupt
 	case n > limit-len(buf):
 		return nil, errOverLimit
 	}
 	start := len(buf)
 	buf = slices.Grow(buf, n)[:start+n]
-	_, err = s2.Decode(buf[start:start+n:start+n], block)
+	// Decode would accept the extensions of S2, which the consumers of other libraries cannot read.
+	_, err = snappy.DecodeStrict(buf[start:start+n:start+n], block)
 	return buf, err
 }
 

@@ -316,3 +316,13 @@ func BenchmarkFromKafka(b *testing.B) {
 		})
 	}
 }
+
+func TestSnappyRefusesTheExtensionsOfS2(t *testing.T) {
+	// The block has a literal of four bytes, a copy of it, and a copy at offset 0, which in S2 repeats the last offset.
+	block := []byte{12, 3 << 2, 'a', 'b', 'c', 'd', 1, 4, 1, 0}
+	decoded, err := s2.Decode(nil, block)
+	require.NoError(t, err)
+	require.Equal(t, "abcdabcdabcd", string(decoded))
+	_, err = decompressSnappy(nil, block, 100)
+	require.Error(t, err)
+}
