@@ -76,7 +76,12 @@ func (c *Cluster) ids() []int {
 }
 
 func (c *Cluster) waitAllReady(ctx context.Context) error {
-	for _, id := range c.ids() {
+	ids := c.ids()
+	if c.KafkaAddresses() != nil {
+		// A broker is ready without its Kafka listener for as long as another founder is absent, so all are asked twice.
+		ids = append(ids, ids...)
+	}
+	for _, id := range ids {
 		if err := c.WaitReady(ctx, id); err != nil {
 			return err
 		}

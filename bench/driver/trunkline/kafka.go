@@ -6,9 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
+	"time"
 
 	"github.com/trunkline/trunkline/bench/driver"
 	"github.com/trunkline/trunkline/bench/driver/kafka"
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 // kafkaProfiles maps each profile that uses the Kafka listener to the profile of the Kafka driver whose clients it runs.
@@ -20,17 +25,28 @@ type kafkaSystem struct {
 	clients driver.System
 }
 
-// throughKafka connects the Kafka driver to the cluster's Kafka listeners. It closes s if that fails.
-func (s *system) throughKafka(ctx context.Context) (driver.System, error) {
-	var addrs []string
-	for _, b := range s.admin.Brokers() {
-		if b.Kafka != "" {
-			addrs = append(addrs, b.Kafka)
+// awaitKafkaAddresses returns the Kafka addresses of all brokers. In a new cluster, they reach the client's metadata
+// shortly after the brokers are ready.
+func (s *system) awaitKafkaAddresses(ctx context.Context) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	for {
+		addrs := xslices.Map(s.admin.Brokers(), func(b client.Broker) string { return b.Kafka })
+		if !slices.Contains(addrs, "") {
+			return addrs, nil
+		}
+		if !wait.For(ctx, 10*time.Millisecond) {
+			return nil, errors.New("not every broker has a Kafka listener")
 		}
 	}
+}
+
+// throughKafka connects the Kafka driver to the cluster's Kafka listeners. It closes s if that fails.
+func (s *system) throughKafka(ctx context.Context) (driver.System, error) {
 	roots, err := s.roots()
-	if err == nil && len(addrs) == 0 {
-		err = errors.New("no broker has a Kafka listener")
+	var addrs []string
+	if err == nil {
+		addrs, err = s.awaitKafkaAddresses(ctx)
 	}
 	var clients driver.System
 	if err == nil {
