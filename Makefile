@@ -202,7 +202,7 @@ ci-static: race-build lint tool-everywhere
 race-build:
 	$(GO) build -race $(RACE)
 
-ci-tests: test-all compat mix conformance console-check console-test deploy-monitoring deploy-terraform deploy-packages race
+ci-tests: test-all compat mix conformance kafka-clients-short console-check console-test deploy-monitoring deploy-terraform deploy-packages race
 
 clean: ## remove bin/
 	rm -rf $(BIN)

@@ -10,7 +10,7 @@ KAFKA_PYTHON  := $(KAFKA_CLIENTS)/python/bin/python
 kafka-clients: build kafka-clients-install ## test the Kafka listener with seven client libraries, Kafka's tools, Connect and Streams (CASE=Clients/sarama; KAFKA_BOOTSTRAP or KAFKA_PEER=default to test Kafka)
 	$(KAFKA_TEST) -timeout 30m -parallel 4 -run '$(CASE)'
 
-kafka-clients-short: build kcat $(KAFKA_CLIENTS)/python/checked ## test the Kafka listener with kcat, confluent-kafka and kafka-python; 20 seconds
+kafka-clients-short: build kcat $(addprefix $(KAFKA_CLIENTS)/,python/checked kafkajs/client.js) ## test the Kafka listener with kcat, confluent-kafka and kafka-python, and check the types of the test programs; 20 seconds
 	$(KAFKA_TEST) -timeout 8m -parallel 3 -run 'TestClients/(kcat|confluent-kafka|kafka-python)'
 
 kafka-pause: build $(KAFKA_CLIENTS)/classes/Client.class ## measure the Java producer's publish pause when the leader is killed (KILLS=9; KAFKA_PEER=default to measure Kafka)
