@@ -103,8 +103,9 @@ func ContextErr(ctx context.Context) error {
 
 // try sends a request on one connection. Responses that carry metadata are taken over.
 func (c *Cluster) try(caller context.Context, cn *conn.Conn, req *wire.Request) (*wire.Response, error) {
-	// An older broker would ignore these fields. While it is a member, the other brokers refuse the request too.
-	if what := newTopicSettings(req); what != "" && !cn.Speaks(protocol.FeatureKeys) {
+	// An older broker would ignore these fields, or count the request as an error. While it is a member, the other brokers
+	// cannot serve the request either.
+	if what := newFeatureOf(req); what != "" && !cn.Speaks(protocol.FeatureKeys) {
 		return nil, protocol.Errorf(protocol.CodeUnsupported, "broker %d runs a release without %s: "+
 			"upgrade all brokers, and run `trunkline cluster finalize`", cn.Broker(), what)
 	}
@@ -132,8 +133,8 @@ func (c *Cluster) try(caller context.Context, cn *conn.Conn, req *wire.Request) 
 	return resp, nil
 }
 
-// newTopicSettings names the settings in a request that came with protocol.FeatureKeys, or returns "" if it has none.
-func newTopicSettings(req *wire.Request) string {
+// newFeatureOf names what a request uses that came with protocol.FeatureKeys, or returns "" if there is nothing.
+func newFeatureOf(req *wire.Request) string {
 	var c wire.TopicConfig
 	var a wire.AlterTopic
 	if req.CreateTopic != nil {
@@ -142,6 +143,8 @@ func newTopicSettings(req *wire.Request) string {
 		a = *req.AlterTopic
 	}
 	switch {
+	case req.ListGroupOffsets != nil:
+		return "consumer groups"
 	case c.Compacted || c.CompactionLagMillis != 0 || c.TombstoneMillis != 0 || a.CompactionLagMillis != nil || a.TombstoneMillis != nil:
 		return "compacted topics"
 	case c.Partitioner != 0 || c.LogAppendTime || c.MaxKafkaBatchBytes != 0 || a.LogAppendTime != nil || a.MaxKafkaBatchBytes != nil:
