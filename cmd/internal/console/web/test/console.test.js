@@ -224,7 +224,7 @@ step("every page says within two seconds what the cluster knows, while a broker 
   await visit("messages", page, ".messages")
   await trunkline("pub calls", "while it is down\n")
   await then(["topics", "tbody", /calls 3 under-replicated 3 3 \S+ 6 /], ["messages", ".messages", /while it is down/])
-  await visit("subscriptions", page, 'a:text-is("billing")')
+  await visit("subscriptions", page, 'a :text-is("billing")')
   await trunkline("pub calls", "one more\n")
   await then(["subscriptions", "tbody", /billing calls 3 /])
   await visit("access", page)
