@@ -197,10 +197,10 @@ ci: ## what CI runs
 	nice -n 19 $(MAKE) ci-static >$(BIN)/static.log 2>&1 & \
 	$(MAKE) ci-tests; tests=$$?; wait $$!; static=$$?; cat $(BIN)/static.log; exit $$((tests | static))
 
-ci-static: race-build lint tool-everywhere
+ci-static: race-build lint tool-everywhere dist-build
 
 race-build:
-	$(GO) build -race $(RACE)
+	$(GO) list -race -test -export $(RACE) >/dev/null
 
 ci-tests: test-all compat mix conformance kafka-clients-short console-check console-test deploy-monitoring deploy-terraform deploy-packages race
 

@@ -5,7 +5,7 @@ DIST_TOOLS  := $(BIN)/tools
 NFPM        := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.45.2
 CYCLONEDX   := github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
 
-.PHONY: dist dist-verify dist-tools deploy-packages machine-tools
+.PHONY: dist dist-verify dist-tools dist-build deploy-packages machine-tools
 
 dist: dist-tools ## build reproducible packages, tarballs, SBOMs and SHA256SUMS in dist/ (DIST_ARCHS)
 	TOOLS=$(abspath $(DIST_TOOLS)) deploy/packages/dist.sh $(DIST) $(DIST_ARCHS)
@@ -16,6 +16,9 @@ dist-verify: dist ## rebuild dist/ in another directory with an empty build cach
 dist-tools: # without names of this machine in them, because the SBOMs name their checksum
 	@test -x $(DIST_TOOLS)/nfpm || CGO_ENABLED=0 GOBIN=$(abspath $(DIST_TOOLS)) $(GO) install -trimpath $(NFPM)
 	@test -x $(DIST_TOOLS)/cyclonedx-gomod || CGO_ENABLED=0 GOBIN=$(abspath $(DIST_TOOLS)) $(GO) install -trimpath $(CYCLONEDX)
+
+dist-build: dist-tools # fills the build cache with the settings of dist.sh, so that dist only has to link
+	CGO_ENABLED=0 $(GO) list -trimpath -export $(addprefix ./cmd/,$(COMMANDS)) >/dev/null
 
 # Debians of 200 and 300 MB; once made they serve all later runs on this machine.
 DEBIAN_CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/trunkline
