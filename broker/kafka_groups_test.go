@@ -2,6 +2,8 @@ package broker
 
 import (
 	"context"
+	"errors"
+	"syscall"
 	"testing"
 	"time"
 
@@ -34,7 +36,14 @@ func TestAKafkaGroupSurvivesItsCoordinator(t *testing.T) {
 	defer cl.Close()
 	admin := kadm.NewClient(cl)
 	wantCommitted := func(want int64) {
-		offsets, err := admin.FetchOffsets(ctx, "g")
+		// franz-go does not retry this request if its cached coordinator refuses the connection. The next heartbeat
+		// replaces that coordinator.
+		var offsets kadm.OffsetResponses
+		var err error
+		p.await("the client looks for the new coordinator", func() bool {
+			offsets, err = admin.FetchOffsets(ctx, "g")
+			return !errors.Is(err, syscall.ECONNREFUSED)
+		})
 		require.NoError(t, err)
 		require.Equal(t, want, offsets["orders"][0].At)
 	}
