@@ -13,7 +13,7 @@ import (
 // UpAgain starts all brokers of a cluster of which none runs, as after a restart of the machine, and waits until all are ready: one
 // alone would wait for a majority. It fails with ErrNoCluster if spec.Dir holds none, or one whose brokers were never ready, for instance
 // because of a mistake in their configuration: that is removed. The cluster is as it was: of spec only Dir, Config and Kafka
-// count, and the last two must be unset or what the cluster has. Brokers that started go on if another one does not.
+// count, and the last two must be unset or what the cluster has. If one broker fails to start, the others keep running.
 func UpAgain(ctx context.Context, spec Spec) (*Cluster, error) {
 	c, err := Open(spec.Dir)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 )
 
 // TestFailover kills each broker in turn while every library consumes in a group of its own, so each loses its
-// coordinator and its leaders. All must go on, miss nothing, and commit. A library that rejoins its group may repeat
+// coordinator and its leaders. All must continue, miss nothing, and commit. A library that rejoins its group may repeat
 // records. The test does not run in parallel with others.
 func TestFailover(t *testing.T) {
 	s := newSession(t)
