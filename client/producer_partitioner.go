@@ -1,7 +1,6 @@
 package client
 
 import (
-	"encoding/binary"
 	"sync"
 
 	"github.com/trunkline/trunkline/protocol"
@@ -20,31 +19,13 @@ const stickyBytes = 16 << 10
 // computes the 64-bit FNV-1a hash of the key, XORs the upper half into the lower, and takes the result modulo the number
 // of partitions. The protocol specification defines it, so that clients in all languages agree.
 func HashPartition(key []byte, partitions int) int {
-	h := uint64(14695981039346656037)
-	for _, c := range key {
-		h ^= uint64(c)
-		h *= 1099511628211
-	}
-	h ^= h >> 32
-	return int(h % uint64(partitions))
+	return protocol.PartitionerFNV1a.Partition(key, partitions)
 }
 
 // Murmur2Partition returns the partition that Kafka's Java client chooses for a key. Producers use it on topics whose
 // [TopicConfig.Partitioner] is [protocol.PartitionerMurmur2].
 func Murmur2Partition(key []byte, partitions int) int {
-	const seed, m = 0x9747b28c, 0x5bd1e995
-	h := seed ^ uint32(len(key))
-	for ; len(key) >= 4; key = key[4:] {
-		k := binary.LittleEndian.Uint32(key) * m
-		h = h*m ^ (k^k>>24)*m
-	}
-	if len(key) > 0 {
-		var tail [4]byte
-		copy(tail[:], key)
-		h = (h ^ binary.LittleEndian.Uint32(tail[:])) * m
-	}
-	h = (h ^ h>>13) * m
-	return int((h^h>>15)&0x7fffffff) % partitions
+	return protocol.PartitionerMurmur2.Partition(key, partitions)
 }
 
 // keyPartitioner maps a key to one of so many partitions.

@@ -61,33 +61,13 @@ const GroupsTopic = "__consumer_offsets"
 // TransactionsTopic is the internal compacted topic that holds the state of the transaction coordinators.
 const TransactionsTopic = "__transaction_state"
 
+// SessionsTopic is the internal compacted topic that holds the sessions of MQTT clients.
+const SessionsTopic = "__mqtt_sessions"
+
 // InternalTopic reports whether a topic holds the brokers' own state. Earlier releases did not reserve the names, but
 // had no compacted topics.
 func InternalTopic(name string, compacted bool) bool {
-	return compacted && (name == GroupsTopic || name == TransactionsTopic)
-}
-
-// Partitioner is the hash function by which the producers of a topic map a key to a partition.
-type Partitioner uint8
-
-// The partitioners. The values must never change.
-const (
-	PartitionerFNV1a   Partitioner = 0 // the default
-	PartitionerMurmur2 Partitioner = 1 // that of Kafka's Java client
-)
-
-// Known reports whether p is one of the partitioners above.
-func (p Partitioner) Known() bool { return p <= PartitionerMurmur2 }
-
-// String returns "fnv1a" or "murmur2".
-func (p Partitioner) String() string {
-	switch p {
-	case PartitionerFNV1a:
-		return "fnv1a"
-	case PartitionerMurmur2:
-		return "murmur2"
-	}
-	return fmt.Sprintf("partitioner(%d)", uint8(p))
+	return compacted && (name == GroupsTopic || name == TransactionsTopic || name == SessionsTopic)
 }
 
 // TopicPartition names one partition.
