@@ -336,6 +336,10 @@ type Request struct {
 	JoinTransaction   *JoinTransaction
 	CheckTransaction  *CheckTransaction
 	ApplyTransaction  *ApplyTransaction
+
+	UpdateSessions *UpdateSessions
+	EvictSession   *EvictSession
+	ReadPartition  *ReadPartition
 }
 
 // InitProducer opens a named producer and fences the previous one with that name.
@@ -443,6 +447,10 @@ type Response struct {
 	JoinTransaction   *JoinTransactionOK
 	CheckTransaction  *CheckTransactionOK
 	ApplyTransaction  *TransactionOK
+
+	UpdateSessions *SessionsUpdated
+	EvictSession   *EvictSessionOK
+	ReadPartition  *PartitionRecords
 }
 
 // InitProducerOK holds the producer's identity for use in produce streams.

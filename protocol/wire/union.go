@@ -45,6 +45,9 @@ const (
 	tagJoinTransaction    = 33
 	tagCheckTransaction   = 34
 	tagApplyTransaction   = 35
+	tagUpdateSessions     = 36
+	tagEvictSession       = 37
+	tagReadPartition      = 38
 )
 
 // Append appends the encoded message to dst. It encodes the first field that is set. If none is set, peers reject the
@@ -111,6 +114,9 @@ func (m *Request) variants(u *union) {
 	variant(u, tagJoinTransaction, &m.JoinTransaction)
 	variant(u, tagCheckTransaction, &m.CheckTransaction)
 	variant(u, tagApplyTransaction, &m.ApplyTransaction)
+	variant(u, tagUpdateSessions, &m.UpdateSessions)
+	variant(u, tagEvictSession, &m.EvictSession)
+	variant(u, tagReadPartition, &m.ReadPartition)
 }
 
 func (m *Response) variants(u *union) {
@@ -150,6 +156,9 @@ func (m *Response) variants(u *union) {
 	variant(u, tagJoinTransaction, &m.JoinTransaction)
 	variant(u, tagCheckTransaction, &m.CheckTransaction)
 	variant(u, tagApplyTransaction, &m.ApplyTransaction)
+	variant(u, tagUpdateSessions, &m.UpdateSessions)
+	variant(u, tagEvictSession, &m.EvictSession)
+	variant(u, tagReadPartition, &m.ReadPartition)
 }
 
 // union looks for one field of a request or response: to write, the first that is set; to read, the one with its tag.
@@ -212,7 +221,7 @@ func decodeUnion(name string, b []byte, variants func(*union)) error {
 
 // FrameKind returns the kind of frame that carries the request.
 func (m *Request) FrameKind() protocol.Kind {
-	if m.CommitTransaction != nil || m.ApplyTransaction != nil || m.JoinTransaction != nil {
+	if m.CommitTransaction != nil || m.ApplyTransaction != nil || m.JoinTransaction != nil || m.UpdateSessions != nil {
 		return protocol.KindLargeRequest
 	}
 	return protocol.KindRequest

@@ -1,0 +1,42 @@
+package attr
+
+import "github.com/trunkline/trunkline/protocol/batch"
+
+// The headers in which a record carries the fields of an MQTT message. Any publisher may set them.
+const (
+	QoS             = Prefix + "qos"       // "0" or "1" limits the quality of service with which subscribers receive the record
+	Retain          = Prefix + "retain"    // "1" if the message was published as retained
+	ClientID        = Prefix + "client-id" // the session that has published it
+	ResponseTopic   = Prefix + "response-topic"
+	CorrelationData = Prefix + "correlation-data"
+	ContentType     = Prefix + "content-type"
+	UTF8            = Prefix + "utf8" // "1" if the publisher has declared the value to be text
+	// UserPrefix precedes the name of a user property that begins with Prefix, so that brokers never act on it.
+	UserPrefix = Prefix + "user-"
+)
+
+// Message holds the attributes by which a record is delivered to sessions.
+type Message struct {
+	QoS       uint8 // 2 unless the record limits it
+	Retain    bool
+	ClientID  []byte // aliases the header
+	ExpiresAt int64  // Unix milliseconds; 0 means never
+}
+
+// ParseMessage reads those attributes from a record's headers. Like [Parse], it ignores malformed ones.
+func ParseMessage(headers []batch.HeaderField) Message {
+	m := Message{QoS: 2, ExpiresAt: Parse(headers).ExpiresAt}
+	for _, h := range headers {
+		switch h.Key {
+		case QoS:
+			if len(h.Value) == 1 && h.Value[0] >= '0' && h.Value[0] <= '2' {
+				m.QoS = h.Value[0] - '0'
+			}
+		case Retain:
+			m.Retain = string(h.Value) == "1"
+		case ClientID:
+			m.ClientID = h.Value
+		}
+	}
+	return m
+}

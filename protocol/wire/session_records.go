@@ -1,0 +1,179 @@
+package wire
+
+import (
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/internal/mpack"
+)
+
+// ConnectionRecord is a value in [protocol.SessionsTopic]. It exists while a session has a connection, or a will that
+// waits for its delay.
+type ConnectionRecord struct {
+	Connection    uint64 // 0 if only the will is left
+	Broker        protocol.BrokerID
+	Owner         string
+	ExpirySeconds uint32
+	Resumed       bool   // the connection has found a stored session
+	OpenedMillis  uint64 // Unix ms
+	Will          *SessionWill
+	WillMillis    uint64 // when the will is due, Unix ms; 0 while there is a connection
+}
+
+// SessionRecord is a value in [protocol.SessionsTopic]. It holds a session that outlives its connections.
+type SessionRecord struct {
+	Owner string
+	State []byte // an encoded SessionState
+	// Connection and Number identify the latest change, so that a repetition of it has no effect.
+	Connection, Number uint64
+	// ClosedMillis and ExpiresMillis are Unix ms, and 0 while the session has a connection.
+	ClosedMillis, ExpiresMillis uint64
+}
+
+// SessionState is what a broker needs to resume a session.
+type SessionState struct {
+	Subscriptions []SessionSubscription
+	// Positions has the offsets below which every matching record is either finished or in Unacked.
+	Positions []SessionPosition
+	Unacked   []SessionDelivery // in the order in which they were sent
+	// Received has the IDs of the client's exactly-once messages that it has not released, as pairs of the first and the
+	// last ID of a range.
+	Received []uint16
+	LastID   uint16 // of the latest delivery
+	Final    bool   // the connection has ended, so no later ID is in use
+}
+
+// SessionSubscription is one subscription of a session.
+type SessionSubscription struct {
+	Name       string
+	Targets    []SessionTarget
+	QoS        uint8
+	NoLocal    bool
+	KeepRetain bool
+	Identifier uint32
+}
+
+// SessionTarget is the part of a subscription that concerns one topic.
+type SessionTarget struct {
+	Topic    string
+	Pattern  string
+	From     *SessionPosition // where the subscription began; nil once the session has passed it
+	Retained *RetainedCursor  // nil unless retained messages are still to be sent
+}
+
+// SessionPosition has an offset for each partition of a topic. That of a missing partition is 0.
+type SessionPosition struct {
+	Topic   protocol.TopicID
+	Offsets []protocol.Offset
+}
+
+// RetainedCursor is the next retained message to send.
+type RetainedCursor struct {
+	Partition protocol.Partition
+	Key       []byte
+}
+
+// SessionDelivery is a message that the client has not acknowledged. It refers to the record instead of holding it.
+type SessionDelivery struct {
+	ID          uint16
+	QoS         uint8
+	Released    bool // the client has the message, and must never be sent it again
+	Retain      bool
+	Identifiers []uint32
+	Subscribed  string // the topic of the subscription, which for a retained message differs from that of the record
+	Topic       protocol.TopicID
+	Partition   protocol.Partition
+	Offset      protocol.Offset
+}
+
+// Append appends the encoded message to dst.
+func (m *ConnectionRecord) Append(dst []byte) []byte { return encode(dst, m.fields) }
+
+// Decode decodes b into m, replacing its contents.
+func (m *ConnectionRecord) Decode(b []byte) error {
+	*m = ConnectionRecord{}
+	return decode("ConnectionRecord", b, m.fields)
+}
+
+// Append appends the encoded message to dst.
+func (m *SessionRecord) Append(dst []byte) []byte { return encode(dst, m.fields) }
+
+// Decode decodes b into m, replacing its contents.
+func (m *SessionRecord) Decode(b []byte) error {
+	*m = SessionRecord{}
+	return decode("SessionRecord", b, m.fields)
+}
+
+// Append appends the encoded message to dst.
+func (m *SessionState) Append(dst []byte) []byte { return encode(dst, m.fields) }
+
+// Decode decodes b into m, replacing its contents.
+func (m *SessionState) Decode(b []byte) error {
+	*m = SessionState{}
+	return decode("SessionState", b, m.fields)
+}
+
+func (m *ConnectionRecord) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Connection)
+	mpack.Uint(c, &m.Broker)
+	c.String(&m.Owner)
+	mpack.Uint(c, &m.ExpirySeconds)
+	c.Bool(&m.Resumed)
+	mpack.Uint(c, &m.OpenedMillis)
+	mpack.Optional(c, &m.Will, nested)
+	mpack.Uint(c, &m.WillMillis)
+}
+
+func (m *SessionRecord) fields(c *mpack.Codec) {
+	c.String(&m.Owner)
+	c.Bytes(&m.State)
+	mpack.Uint(c, &m.Connection)
+	mpack.Uint(c, &m.Number)
+	mpack.Uint(c, &m.ClosedMillis)
+	mpack.Uint(c, &m.ExpiresMillis)
+}
+
+func (m *SessionState) fields(c *mpack.Codec) {
+	mpack.Slice(c, &m.Subscriptions, unlimited, nested)
+	mpack.Slice(c, &m.Positions, unlimited, nested)
+	mpack.Slice(c, &m.Unacked, unlimited, nested)
+	mpack.Slice(c, &m.Received, unlimited, mpack.Uint)
+	mpack.Uint(c, &m.LastID)
+	c.Bool(&m.Final)
+}
+
+func (m *SessionSubscription) fields(c *mpack.Codec) {
+	c.String(&m.Name)
+	mpack.Slice(c, &m.Targets, unlimited, nested)
+	mpack.Uint(c, &m.QoS)
+	c.Bool(&m.NoLocal)
+	c.Bool(&m.KeepRetain)
+	mpack.Uint(c, &m.Identifier)
+}
+
+func (m *SessionTarget) fields(c *mpack.Codec) {
+	c.String(&m.Topic)
+	c.String(&m.Pattern)
+	mpack.Optional(c, &m.From, nested)
+	mpack.Optional(c, &m.Retained, nested)
+}
+
+func (m *SessionPosition) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Topic)
+	mpack.Slice(c, &m.Offsets, protocol.MaxPartitions, mpack.Uint)
+}
+
+func (m *RetainedCursor) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Partition)
+	c.Bytes(&m.Key)
+}
+
+func (m *SessionDelivery) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.ID)
+	mpack.Uint(c, &m.QoS)
+	c.Bool(&m.Released)
+	c.Bool(&m.Retain)
+	mpack.Slice(c, &m.Identifiers, unlimited, mpack.Uint)
+	c.String(&m.Subscribed)
+	mpack.Uint(c, &m.Topic)
+	mpack.Uint(c, &m.Partition)
+	mpack.Uint(c, &m.Offset)
+}

@@ -1,0 +1,203 @@
+package wire
+
+import (
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/internal/mpack"
+)
+
+// UpdateSessions asks the leader of a partition of [protocol.SessionsTopic] to change sessions. Only brokers send it, and
+// they may repeat it.
+type UpdateSessions struct {
+	Partition protocol.Partition
+	Broker    protocol.BrokerID // the sender
+	Renew     []uint64          // connections that the sender still has
+	Changes   []SessionChange   // at most one for each connection
+}
+
+// SessionChange is an atomic change to one session.
+type SessionChange struct {
+	ID         string
+	Connection uint64 // a random number other than 0
+	Number     uint64 // ascends from 1 in the changes that follow Open
+
+	Open    *SessionOpen     // if it is set, the following fields are not
+	State   []byte           // an encoded SessionState; nil leaves the state as it is
+	Publish []SessionMessage // requires State
+	Close   *SessionClose
+}
+
+// SessionOpen attaches a connection to a session.
+type SessionOpen struct {
+	Owner         string // an identity; "" while access control is off
+	Clean         bool   // discard the stored session
+	ExpirySeconds uint32 // how long the session outlives the connection
+	Will          *SessionWill
+	Replace       uint64 // the connection that may be displaced although its broker is alive
+}
+
+// SessionWill is a message that is published when a connection ends without its client's consent.
+type SessionWill struct {
+	Topic         string
+	Record        []byte // a batch of one record
+	DelaySeconds  uint32
+	ExpirySeconds uint32 // counted from its publication; 0 means never
+	Author        string // the principal whose rights apply at that time
+}
+
+// SessionMessage is a record that the coordinator stores with a change, and then appends exactly once.
+type SessionMessage struct {
+	Topic     protocol.TopicID
+	Partition protocol.Partition
+	Record    []byte // a batch of one record
+}
+
+// SessionClose detaches a connection from its session.
+type SessionClose struct {
+	PublishWill   bool
+	ExpirySeconds uint32
+}
+
+// SessionsUpdated is the response to [UpdateSessions].
+type SessionsUpdated struct {
+	Results []SessionResult // one for each change
+	Lost    []uint64        // the connections of Renew that have lost their sessions
+}
+
+// SessionResult is the outcome of a [SessionChange].
+type SessionResult struct {
+	// Error says why nothing has changed. It has CodeConsumerFenced if the connection has lost the session, and CodeInUse
+	// if Open has found the connection Holder on the live broker HolderBroker.
+	Error        *Error
+	Holder       uint64
+	HolderBroker protocol.BrokerID
+
+	Present bool   // Open has resumed a session
+	State   []byte // of that session
+
+	Refused []RefusedMessage
+}
+
+// RefusedMessage is an element of [SessionChange.Publish] that its partition has refused.
+type RefusedMessage struct {
+	Index uint32
+	Error Error
+}
+
+// EvictSession asks the addressed broker to end a connection and save its session. Only brokers send it.
+type EvictSession struct {
+	Connection uint64
+}
+
+// EvictSessionOK is the response to [EvictSession].
+type EvictSessionOK struct{}
+
+// ReadPartition reads committed records from the leader of a partition. Only brokers send it.
+type ReadPartition struct {
+	Topic      protocol.TopicID
+	Partition  protocol.Partition
+	From       protocol.Offset
+	MaxBytes   uint32 // 0 asks only for the bounds
+	WaitMillis uint32 // how long the leader may wait for a record at From
+
+	// Pattern, unless it is empty, replaces From. It asks for the current records of the keys of a compacted partition
+	// that match it and are at least FromKey.
+	Pattern []byte
+	FromKey []byte
+}
+
+// PartitionRecords is the response to [ReadPartition].
+type PartitionRecords struct {
+	Start, End protocol.Offset // the bounds of the partition
+	Batches    []byte          // begin at Start if From is below it; a decoded one aliases the input
+
+	// With a pattern, Batches is empty or one batch in key order, whose records have these offsets.
+	Offsets []protocol.Offset
+	Resume  []byte // the FromKey of the next page; nil if there is none
+}
+
+func (m *UpdateSessions) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Partition)
+	mpack.Uint(c, &m.Broker)
+	mpack.Slice(c, &m.Renew, unlimited, mpack.Uint)
+	mpack.Slice(c, &m.Changes, unlimited, nested)
+}
+
+func (m *SessionChange) fields(c *mpack.Codec) {
+	c.String(&m.ID)
+	mpack.Uint(c, &m.Connection)
+	mpack.Uint(c, &m.Number)
+	mpack.Optional(c, &m.Open, nested)
+	c.Bytes(&m.State)
+	mpack.Slice(c, &m.Publish, unlimited, nested)
+	mpack.Optional(c, &m.Close, nested)
+}
+
+func (m *SessionOpen) fields(c *mpack.Codec) {
+	c.String(&m.Owner)
+	c.Bool(&m.Clean)
+	mpack.Uint(c, &m.ExpirySeconds)
+	mpack.Optional(c, &m.Will, nested)
+	mpack.Uint(c, &m.Replace)
+}
+
+func (m *SessionWill) fields(c *mpack.Codec) {
+	c.String(&m.Topic)
+	c.Bytes(&m.Record)
+	mpack.Uint(c, &m.DelaySeconds)
+	mpack.Uint(c, &m.ExpirySeconds)
+	c.String(&m.Author)
+}
+
+func (m *SessionMessage) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Topic)
+	mpack.Uint(c, &m.Partition)
+	c.Bytes(&m.Record)
+}
+
+func (m *SessionClose) fields(c *mpack.Codec) {
+	c.Bool(&m.PublishWill)
+	mpack.Uint(c, &m.ExpirySeconds)
+}
+
+func (m *SessionsUpdated) fields(c *mpack.Codec) {
+	mpack.Slice(c, &m.Results, unlimited, nested)
+	mpack.Slice(c, &m.Lost, unlimited, mpack.Uint)
+}
+
+func (m *SessionResult) fields(c *mpack.Codec) {
+	mpack.Optional(c, &m.Error, nested)
+	mpack.Uint(c, &m.Holder)
+	mpack.Uint(c, &m.HolderBroker)
+	c.Bool(&m.Present)
+	c.Bytes(&m.State)
+	mpack.Slice(c, &m.Refused, unlimited, nested)
+}
+
+func (m *RefusedMessage) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Index)
+	c.Message(m.Error.fields)
+}
+
+func (m *EvictSession) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Connection)
+}
+
+func (*EvictSessionOK) fields(*mpack.Codec) {}
+
+func (m *ReadPartition) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Topic)
+	mpack.Uint(c, &m.Partition)
+	mpack.Uint(c, &m.From)
+	mpack.Uint(c, &m.MaxBytes)
+	mpack.Uint(c, &m.WaitMillis)
+	c.Bytes(&m.Pattern)
+	c.Bytes(&m.FromKey)
+}
+
+func (m *PartitionRecords) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Start)
+	mpack.Uint(c, &m.End)
+	c.View(&m.Batches)
+	mpack.Slice(c, &m.Offsets, unlimited, mpack.Uint)
+	c.Bytes(&m.Resume)
+}
