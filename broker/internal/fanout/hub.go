@@ -1,0 +1,147 @@
+package fanout
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// endsTimeout bounds the wait for the leaders of a topic in [Hub.Ends].
+const endsTimeout = 10 * time.Second
+
+// Config connects a Hub to the cluster. All fields but Registerer are required.
+type Config struct {
+	// Read serves a request on any partition. It retries until it has a response, a final refusal or ctx ends.
+	Read func(context.Context, *wire.ReadPartition) (*wire.PartitionRecords, error)
+	// Topic returns a topic that the hub must not change, or nil if it was deleted.
+	Topic func(protocol.TopicID) *wire.TopicInfo
+
+	Log        *slog.Logger
+	Registerer prometheus.Registerer
+}
+
+// Hub holds the topics that have readers. It is safe for concurrent use.
+type Hub struct {
+	cfg  Config
+	ctx  context.Context // ends with Close
+	stop context.CancelFunc
+	wg   sync.WaitGroup
+
+	held             atomic.Int64 // see Message.Hold
+	scanned, skipped prometheus.Counter
+
+	mu     sync.Mutex // guards the following, and comes before the lock of a topic
+	topics map[protocol.TopicID]*topic
+	ends   map[protocol.TopicID]*endsCall // has a key while a call runs, and a value if another one follows
+}
+
+// New returns a hub. The caller must close it after all its readers.
+func New(cfg Config) *Hub {
+	h := &Hub{
+		cfg: cfg, topics: map[protocol.TopicID]*topic{}, ends: map[protocol.TopicID]*endsCall{},
+		scanned: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "trunkline_mqtt_catchup_bytes_total", Help: "Bytes read for sessions that were offline or slow.",
+		}),
+		skipped: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "trunkline_mqtt_retention_gaps_total", Help: "Times that retention had removed records before a session was checked against them.",
+		}),
+	}
+	h.ctx, h.stop = context.WithCancel(context.Background())
+	if cfg.Registerer != nil {
+		cfg.Registerer.MustRegister(h.scanned, h.skipped, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "trunkline_mqtt_queued_bytes", Help: "Bytes of messages in memory that wait to be sent to sessions.",
+		}, func() float64 { return float64(h.HeldBytes()) }))
+	}
+	return h
+}
+
+// Close waits for the hub's goroutines.
+func (h *Hub) Close() {
+	h.stop()
+	h.wg.Wait()
+}
+
+// HeldBytes returns the size of the messages that are held, each of which counts once.
+func (h *Hub) HeldBytes() int64 { return h.held.Load() }
+
+// Refresh follows the metadata: it reads the partitions that were added, and fails the readers of deleted topics.
+func (h *Hub) Refresh() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, t := range h.topics {
+		t.refresh()
+	}
+}
+
+// endsCall is one round of requests, which the callers that arrived before it share.
+type endsCall struct {
+	done    chan struct{}
+	offsets []protocol.Offset
+	err     error
+}
+
+// Ends returns for each partition of a topic an offset above all records that were acknowledged before the call. The
+// caller must not change the result.
+func (h *Hub) Ends(ctx context.Context, id protocol.TopicID) ([]protocol.Offset, error) {
+	h.mu.Lock()
+	call, running := h.ends[id]
+	if call == nil {
+		call = &endsCall{done: make(chan struct{})}
+		h.ends[id] = call
+	}
+	if !running {
+		h.wg.Go(func() { h.serveEnds(id) })
+	}
+	h.mu.Unlock()
+	select {
+	case <-call.done:
+		return call.offsets, call.err
+	case <-ctx.Done():
+		return nil, protocol.Errorf(protocol.CodeTimeout, "the leaders of topic %d have not answered", id)
+	}
+}
+
+func (h *Hub) serveEnds(id protocol.TopicID) {
+	for {
+		h.mu.Lock()
+		call := h.ends[id]
+		if h.ends[id] = nil; call == nil {
+			delete(h.ends, id)
+			h.mu.Unlock()
+			return
+		}
+		h.mu.Unlock()
+		call.offsets, call.err = h.readEnds(id)
+		close(call.done)
+	}
+}
+
+func (h *Hub) readEnds(id protocol.TopicID) ([]protocol.Offset, error) {
+	info := h.cfg.Topic(id)
+	if info == nil {
+		return nil, errDeleted
+	}
+	ctx, cancel := context.WithTimeout(h.ctx, endsTimeout)
+	defer cancel()
+	offsets := make([]protocol.Offset, len(info.Partitions))
+	var all errgroup.Group
+	all.SetLimit(16)
+	for i := range offsets {
+		all.Go(func() error {
+			r, err := h.cfg.Read(ctx, &wire.ReadPartition{Topic: id, Partition: protocol.Partition(i)})
+			if err == nil {
+				offsets[i] = r.End
+			}
+			return err
+		})
+	}
+	return offsets, all.Wait()
+}

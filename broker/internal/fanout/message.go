@@ -1,0 +1,141 @@
+package fanout
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
+	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// messageOverhead is about the memory of a Message apart from the bytes of its record.
+const messageOverhead = 256
+
+// Message is a record that all its readers share. They must not change it.
+type Message struct {
+	Record     batch.Record
+	Attributes attr.Message
+	Topic      protocol.TopicID
+	Partition  protocol.Partition
+	Offset     protocol.Offset
+	AppendTime int64 // Unix milliseconds; 0 if it was read by key
+	Size       int   // in memory
+
+	hub   *Hub
+	holds atomic.Int32
+}
+
+// NewMessage copies a record, so that a message that waits does not keep a whole batch in memory.
+func (h *Hub) NewMessage(tp protocol.TopicPartition, offset protocol.Offset, appendTime int64, r *batch.Record) *Message {
+	size := len(r.Key) + len(r.Value)
+	for _, f := range r.Headers {
+		size += len(f.Value)
+	}
+	buffer := make([]byte, 0, size)
+	clone := func(b []byte) []byte {
+		if b == nil {
+			return nil
+		}
+		buffer = append(buffer, b...)
+		return buffer[len(buffer)-len(b) : len(buffer) : len(buffer)]
+	}
+	m := &Message{Topic: tp.Topic, Partition: tp.Partition, Offset: offset, AppendTime: appendTime, Size: size + messageOverhead, hub: h}
+	m.Record = batch.Record{Key: clone(r.Key), Value: clone(r.Value), Timestamp: r.Timestamp, Headers: make([]batch.HeaderField, len(r.Headers))}
+	for i, f := range r.Headers {
+		m.Record.Headers[i] = batch.HeaderField{Key: f.Key, Value: clone(f.Value)}
+		m.Size += len(f.Key)
+	}
+	m.Attributes = attr.ParseMessage(m.Record.Headers)
+	return m
+}
+
+// Hold counts the message in [Hub.HeldBytes] until Release has been called as often.
+func (m *Message) Hold() {
+	if m.holds.Add(1) == 1 {
+		m.hub.held.Add(int64(m.Size))
+	}
+}
+
+// Release undoes Hold.
+func (m *Message) Release() {
+	if m.holds.Add(-1) == 0 {
+		m.hub.held.Add(-int64(m.Size))
+	}
+}
+
+// Get returns the messages of one batch for which wanted is true, starting with the one at an offset if it still exists.
+func (h *Hub) Get(ctx context.Context, tp protocol.TopicPartition, from protocol.Offset, wanted func(protocol.Offset) bool) ([]*Message, error) {
+	page, err := h.cfg.Read(ctx, &wire.ReadPartition{Topic: tp.Topic, Partition: tp.Partition, From: from, MaxBytes: 1})
+	if err != nil {
+		return nil, err
+	}
+	var found []*Message
+	h.decode(tp, page.Batches, from, func(offset protocol.Offset, appendTime int64, r *batch.Record) {
+		if wanted(offset) {
+			found = append(found, h.NewMessage(tp, offset, appendTime, r))
+		}
+	})
+	return found, nil
+}
+
+// Latest returns a page of the current records of a compacted partition whose keys match a pattern, in key order. It
+// also returns the key at which the next page begins, or nil.
+func (h *Hub) Latest(ctx context.Context, tp protocol.TopicPartition, pattern string, from []byte) ([]*Message, []byte, error) {
+	page, err := h.cfg.Read(ctx, &wire.ReadPartition{
+		Topic: tp.Topic, Partition: tp.Partition, Pattern: []byte(pattern), FromKey: from, MaxBytes: latestBytes,
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	var found []*Message
+	h.decode(tp, page.Batches, 0, func(_ protocol.Offset, _ int64, r *batch.Record) {
+		found = append(found, h.NewMessage(tp, page.Offsets[len(found)], 0, r))
+	})
+	return found, page.Resume, nil
+}
+
+// decode visits the records of batches from an offset on. Brokers store what a producer has compressed without reading
+// it, so it skips the rest of a batch that is malformed.
+func (h *Hub) decode(tp protocol.TopicPartition, batches []byte, from protocol.Offset, visit func(protocol.Offset, int64, *batch.Record)) {
+	var r batch.Record
+	for len(batches) > 0 {
+		first, rest, err := batch.Split(batches)
+		batches = rest
+		var it *batch.Iterator
+		if err == nil {
+			it, err = batch.Records(first, batch.ReadOptions{})
+		} else {
+			batches = nil
+		}
+		if err == nil {
+			appendTime, ok := it.Header().AppendTime, false
+			for r, ok = it.Next(); ok; r, ok = it.Next() {
+				if it.Offset() >= from {
+					visit(it.Offset(), appendTime, &r)
+				}
+			}
+			err = it.Err()
+		}
+		if err != nil {
+			h.cfg.Log.Warn("sessions skip a batch that cannot be decoded", "partition", tp, "err", err)
+		}
+	}
+}
+
+// endOf returns the offset after the last of the batches, or from if there are none.
+func endOf(batches []byte, from protocol.Offset) (protocol.Offset, error) {
+	for len(batches) > 0 {
+		first, rest, err := batch.Split(batches)
+		if err != nil {
+			return 0, err
+		}
+		header, err := batch.ParseHeader(first)
+		if err != nil {
+			return 0, err
+		}
+		batches, from = rest, max(from, header.Next())
+	}
+	return from, nil
+}
