@@ -62,7 +62,8 @@ type Config struct {
 	MaxInFlight    int // bytes in [API.InFlight]; default 256 MiB
 
 	// Peers reaches the leaders of partitions on other brokers. Without it, transactions use only this broker's.
-	Peers Peers
+	Peers    Peers
+	Sessions SessionsConfig
 
 	// Subscriptions stores the policies and start positions of subscriptions. Without it only the partitions do.
 	Subscriptions registry.Store
@@ -78,6 +79,9 @@ func (c Config) withDefaults() Config {
 	c.MaxBatchBytes = cmp.Or(c.MaxBatchBytes, protocol.DefaultMaxBatchBytes)
 	c.MaxInFlight = max(cmp.Or(c.MaxInFlight, 256<<20), c.MaxBatchBytes)
 	c.Feed.ChunkBytes = cmp.Or(c.Feed.ChunkBytes, 128<<10)
+	c.Sessions.Partitions = cmp.Or(c.Sessions.Partitions, 4)
+	c.Sessions.Retention = cmp.Or(c.Sessions.Retention, 7*24*time.Hour)
+	c.Sessions.QueueBytes = cmp.Or(c.Sessions.QueueBytes, 128<<20)
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	if c.Audit == nil {
 		c.Audit = func(*audit.Event) {}
@@ -111,10 +115,13 @@ type Backend struct {
 	keys         *keyserver.Manager
 	groups       *group.Coordinator
 	transactions *transaction.Coordinator
+	sessions     sessionServices
 	registry     *registry.Registry
 	clients      clientSet
 
 	filterBytes atomic.Int64 // see reserveFilters
+
+	creating chan struct{} // holds a token while ensureTopic creates a topic
 
 	topicsByID atomic.Pointer[topicsByID]
 	replicas   replicaStates
@@ -133,7 +140,7 @@ func New(cfg Config) (*Backend, error) {
 		return nil, errors.New("backend: MaxBatchBytes is above the protocol's limit")
 	}
 	b := &Backend{
-		cfg: cfg, inFlight: NewBudget(cfg.MaxInFlight),
+		cfg: cfg, inFlight: NewBudget(cfg.MaxInFlight), creating: make(chan struct{}, 1),
 		watcher: NewLeaderWatcher(cfg.Leaders), clients: clientSet{all: map[*Principal]struct{}{}},
 	}
 	b.tables = access.NewTableCache(cfg.Meta.Access, func(name string) bool { return cfg.internalTopic(name) != nil })
@@ -154,6 +161,7 @@ func New(cfg Config) (*Backend, error) {
 	b.keys = keyserver.New(keyserver.Config{ChunkBytes: cfg.Feed.ChunkBytes, Log: cfg.Log, Registerer: cfg.Registerer})
 	b.groups = b.newGroups()
 	b.transactions = b.newTransactions()
+	b.sessions = b.newSessions()
 	var ctx context.Context
 	ctx, b.stop = context.WithCancel(context.Background())
 	for _, run := range []func(context.Context){
@@ -168,6 +176,7 @@ func New(cfg Config) (*Backend, error) {
 func (b *Backend) Close() {
 	b.stop()
 	b.wg.Wait()
+	b.sessions.close()
 	b.feed.Close()
 	b.queues.Close()
 	b.keys.Close()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/broker/internal/sessionstore"
 	"github.com/trunkline/trunkline/internal/grouprecord"
 	"github.com/trunkline/trunkline/internal/transaction"
 	"github.com/trunkline/trunkline/internal/wait"
@@ -24,9 +25,12 @@ const (
 var internalTopics = map[string]struct {
 	holds      string
 	partitions uint32
+	tombstones time.Duration // 0 means the default
 }{
-	protocol.GroupsTopic:       {"consumer groups", grouprecord.Partitions},
-	protocol.TransactionsTopic: {"transactions", transaction.Partitions},
+	protocol.GroupsTopic:       {"consumer groups", grouprecord.Partitions, 0},
+	protocol.TransactionsTopic: {"transactions", transaction.Partitions, 0},
+	// Every connection leaves a tombstone, which a new coordinator has to pass over.
+	protocol.SessionsTopic: {"MQTT sessions", sessionstore.Partitions, time.Minute},
 }
 
 // internalTopic returns the internal topic with a name, or nil.
@@ -81,28 +85,54 @@ func (b *Backend) wantedInternalReplicas() (n uint32) {
 	return min(n, internalReplicas)
 }
 
-// ensureInternalTopic returns an internal topic, which it creates unless another client or broker has done so.
-func (b *Backend) ensureInternalTopic(ctx context.Context, name string) (*wire.TopicInfo, error) {
-	if t := b.cfg.internalTopic(name); t != nil {
+// ensureTopic returns a topic, which it creates unless another client or broker has done so. The error has
+// CodeUnavailable if the topic may still be created later.
+func (b *Backend) ensureTopic(ctx context.Context, name string, partitions uint32, config wire.TopicConfig) (*wire.TopicInfo, error) {
+	find := func() *wire.TopicInfo { return FindTopic(b.cfg.Meta.Metadata().Topics, name) }
+	if t := find(); t != nil {
 		return t, nil
 	}
-	about, err := internalTopics[name], b.cfg.Meta.Sync(ctx)
-	if err == nil && FindTopic(b.cfg.Meta.Metadata().Topics, name) == nil {
-		_, err = b.cfg.Meta.CreateTopic(ctx, wire.CreateTopic{
-			Name: name, Partitions: about.partitions, Replicas: b.wantedInternalReplicas(), Config: wire.TopicConfig{Compacted: true},
-		})
+	ctx, cancel := context.WithTimeout(ctx, internalStartTimeout)
+	defer cancel()
+	var err error
+	select {
+	case b.creating <- struct{}{}: // thousands of clients may need the topic at once
+		defer func() { <-b.creating }()
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	if err == nil && find() == nil {
+		err = b.cfg.Meta.Sync(ctx)
+	}
+	if err == nil && find() == nil {
+		_, err = b.cfg.Meta.CreateTopic(ctx, wire.CreateTopic{Name: name, Partitions: partitions, Replicas: b.wantedInternalReplicas(), Config: config})
 	}
 	if errors.Is(err, protocol.ErrTopicExists) {
 		err = b.cfg.Meta.Sync(ctx)
 	}
-	switch t := b.cfg.internalTopic(name); {
-	case t != nil:
+	if t := find(); t != nil {
 		return t, nil
-	case err != nil:
-		return nil, protocol.Errorf(protocol.CodeUnavailable, "the topic %s cannot be created: %s", name, AsError(err).Message)
 	}
-	return nil, protocol.Errorf(protocol.CodeTopicExists,
-		"%s need the name %s, but an ordinary topic has it: export that topic if you need it, and delete it", about.holds, name)
+	code, why := protocol.CodeUnavailable, "it was deleted again"
+	if err != nil {
+		e := AsError(err)
+		if why = e.Message; e.Code == protocol.CodeLimitExceeded || e.Code == protocol.CodeInvalidName {
+			code = e.Code
+		}
+	}
+	return nil, protocol.Errorf(code, "the topic %s cannot be created: %s", name, why)
+}
+
+// ensureInternalTopic is ensureTopic for an internal topic.
+func (b *Backend) ensureInternalTopic(ctx context.Context, name string) (*wire.TopicInfo, error) {
+	about := internalTopics[name]
+	millis := uint64(about.tombstones.Milliseconds())
+	t, err := b.ensureTopic(ctx, name, about.partitions, wire.TopicConfig{Compacted: true, TombstoneMillis: millis})
+	if err == nil && !access.IsInternalTopic(t) {
+		return nil, protocol.Errorf(protocol.CodeTopicExists,
+			"%s need the name %s, but an ordinary topic has it: export that topic if you need it, and delete it", about.holds, name)
+	}
+	return t, err
 }
 
 // replicateInternalTopics gives the internal topics more replicas when more brokers become active, for example because

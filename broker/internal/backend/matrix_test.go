@@ -116,6 +116,7 @@ func TestAccessMatrix(t *testing.T) {
 	w.Govern(backendtest.EveryRole())
 	w.HostGroups()
 	w.HostTransactions()
+	w.HostSessions()
 	for _, who := range backendtest.Everybody {
 		c := w.connect(who)
 		for method, rows := range matrix(t) {

@@ -122,6 +122,8 @@ func (p *Principal) handle(ctx context.Context, req *wire.Request) (_ *wire.Resp
 		err = p.b.cfg.KeepReplica(ctx, protocol.TopicPartition{Topic: r.Topic, Partition: r.Partition}, r.Broker)
 	case req.Metadata != nil:
 		resp.Metadata = p.metadata(ctx, req.Metadata)
+	case isSessionRequest(req):
+		return p.b.serveSessions(ctx, req)
 	case isTransactionRequest(req):
 		return p.handleTransaction(ctx, req)
 	default:

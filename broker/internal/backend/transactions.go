@@ -80,9 +80,14 @@ func (b *Backend) requireTransactions() error {
 
 func describeTransaction(id string) string { return fmt.Sprintf("transactional ID %.255q", id) }
 
-// askLeader has the leader of a partition serve a request for which isTransactionRequest is true.
+// askLeader has the leader of a partition serve a request that concerns transactions or sessions.
 func (b *Backend) askLeader(ctx context.Context, to protocol.TopicPartition, req *wire.Request) (*wire.Response, error) {
-	local := func(ctx context.Context) (*wire.Response, error) { return b.serveTransaction(ctx, req) }
+	local := func(ctx context.Context) (*wire.Response, error) {
+		if isSessionRequest(req) {
+			return b.serveSessions(ctx, req)
+		}
+		return b.serveTransaction(ctx, req)
+	}
 	if b.cfg.Peers == nil {
 		return local(ctx)
 	}

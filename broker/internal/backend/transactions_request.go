@@ -26,7 +26,7 @@ func isTransactionRequest(req *wire.Request) bool {
 // isBrokerRequest reports whether only brokers may make a request. Even an administrator could tear a transaction with it.
 func isBrokerRequest(req *wire.Request) bool {
 	return req.JoinTransaction != nil || req.CheckTransaction != nil || req.ApplyTransaction != nil ||
-		req.ListTransactions != nil && req.ListTransactions.Partition != nil
+		req.ListTransactions != nil && req.ListTransactions.Partition != nil || isSessionRequest(req)
 }
 
 func (p *Principal) handleTransaction(ctx context.Context, req *wire.Request) (*wire.Response, error) {

@@ -19,21 +19,27 @@ func (c *Courier) Request(ctx context.Context, to protocol.TopicPartition, req *
 			resp, err = local(ctx)
 			return err
 		},
-		remote: func(ctx context.Context, leader protocol.BrokerID) error {
+		remote: func(ctx context.Context, leader protocol.BrokerID) (err error) {
 			attempts++
-			resp = &wire.Response{}
-			up, err := c.streams.begin(ctx, leader, req.FrameKind(), req, protocol.KindResponse, resp)
-			if err != nil {
-				return err
-			}
-			if up.Release(); resp.Error != nil {
-				return resp.Error.Err()
-			}
-			return nil
+			resp, err = c.AskBroker(ctx, leader, req)
+			return err
 		},
 	})
 	if req.CommitTransaction != nil && attempts > 1 && permanentError(err) != nil { // an earlier attempt may still be on its way
 		return nil, protocol.Errorf(protocol.CodeOutcomeUnknown, "the transaction was sent to its coordinator again, and then refused: %v", err)
 	}
 	return resp, err
+}
+
+// AskBroker sends a request to another broker, without retrying.
+func (c *Courier) AskBroker(ctx context.Context, to protocol.BrokerID, req *wire.Request) (*wire.Response, error) {
+	resp := &wire.Response{}
+	up, err := c.streams.begin(ctx, to, req.FrameKind(), req, protocol.KindResponse, resp)
+	if err != nil {
+		return nil, err
+	}
+	if up.Release(); resp.Error != nil {
+		return nil, resp.Error.Err()
+	}
+	return resp, nil
 }

@@ -69,6 +69,7 @@ func (c *Cluster) Config() backend.Config {
 		},
 		Now:        func() time.Time { return time.UnixMilli(6) },
 		Registerer: prometheus.NewPedanticRegistry(),
+		Sessions:   backend.SessionsConfig{Appender: appender{c}},
 	}
 }
 

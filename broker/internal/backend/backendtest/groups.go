@@ -9,10 +9,11 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// The IDs that HostGroups and HostTransactions give to the internal topics.
+// The IDs that HostGroups, HostTransactions and HostSessions give to the internal topics.
 const (
 	GroupsTopicID       protocol.TopicID = 30
 	TransactionsTopicID protocol.TopicID = 31
+	SessionsTopicID     protocol.TopicID = 32
 )
 
 // HostGroups adds the groups topic, all of whose partitions this broker leads.

@@ -110,6 +110,9 @@ func Requests() map[string]RequestRow {
 		"JoinTransaction":            {wire.Request{JoinTransaction: &wire.JoinTransaction{ID: "x"}}, nil},
 		"CheckTransaction":           {wire.Request{CheckTransaction: &wire.CheckTransaction{}}, nil},
 		"ApplyTransaction":           {wire.Request{ApplyTransaction: &wire.ApplyTransaction{Topic: 1}}, nil},
+		"UpdateSessions":             {wire.Request{UpdateSessions: &wire.UpdateSessions{}}, nil},
+		"EvictSession":               {wire.Request{EvictSession: &wire.EvictSession{}}, nil},
+		"ReadPartition":              {wire.Request{ReadPartition: &wire.ReadPartition{Topic: 1}}, nil},
 	}
 }
 

@@ -19,6 +19,7 @@ func Calls() map[string]CallRow {
 	rows := map[string]CallRow{
 		"NewProducerID": {func(_ context.Context, p *backend.Principal) error { return errorOf(p.NewProducerID()) },
 			[]string{"publish", "prefix", "manage", "administer", "stranger"}},
+		"OpenSession": {openSessionWithWill, []string{"publish", "manage", "administer"}},
 	}
 	for by, t := range map[string]backend.TopicRef{"by name": {Name: "t"}, "by ID": {ID: 1}} {
 		rows["Publish "+by] = CallRow{func(ctx context.Context, p *backend.Principal) error {

@@ -1,0 +1,119 @@
+package backend
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/trunkline/trunkline/internal/keyindex"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/keyfilter"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// maxScannedKeys bounds the keys that one request with a pattern examines.
+const maxScannedKeys = 10_000
+
+// readPartition reads from any partition for this broker's own use. Its own replica answers if it has the offset.
+func (b *Backend) readPartition(ctx context.Context, r *wire.ReadPartition) (*wire.PartitionRecords, error) {
+	tp := protocol.TopicPartition{Topic: r.Topic, Partition: r.Partition}
+	if part, ok := b.cfg.Partitions.Partition(tp); ok && r.MaxBytes > 0 && len(r.Pattern) == 0 && part.Ready() == nil {
+		if page, err := readBatches(part, r); err == nil && len(page.Batches) > 0 {
+			return page, nil
+		}
+	}
+	resp, err := b.askLeader(ctx, tp, &wire.Request{ReadPartition: r})
+	if err != nil {
+		return nil, err
+	}
+	return resp.ReadPartition, nil
+}
+
+// serveRead serves a read of a partition that this broker leads.
+func (b *Backend) serveRead(ctx context.Context, r *wire.ReadPartition) (*wire.PartitionRecords, error) {
+	part, err := b.cfg.Find(protocol.TopicPartition{Topic: r.Topic, Partition: r.Partition})
+	if errors.Is(err, protocol.ErrPartitionUnknown) { // the sender's metadata is newer
+		return nil, protocol.Errorf(protocol.CodeUnavailable, "%s", AsError(err).Message)
+	} else if err != nil {
+		return nil, err
+	}
+	_, lost, leads := part.Leading()
+	switch {
+	case !leads:
+		return nil, errNotLeading
+	case len(r.Pattern) > 0:
+		return readLatest(part, r)
+	}
+	timeout := time.NewTimer(time.Duration(r.WaitMillis) * time.Millisecond)
+	defer timeout.Stop()
+	for {
+		appended := part.Appended()
+		page, err := readBatches(part, r)
+		if err != nil || r.MaxBytes == 0 || r.WaitMillis == 0 || len(page.Batches) > 0 || page.Start > r.From {
+			return page, err
+		}
+		select {
+		case <-appended:
+		case <-timeout.C:
+			return page, nil
+		case <-lost:
+			return nil, errNotLeading
+		case <-ctx.Done():
+			return nil, protocol.Errorf(protocol.CodeTimeout, "the read was abandoned")
+		}
+	}
+}
+
+func readBatches(part Partition, r *wire.ReadPartition) (_ *wire.PartitionRecords, err error) {
+	page := &wire.PartitionRecords{}
+	page.Start, page.End = part.Bounds()
+	if from := max(r.From, page.Start); r.MaxBytes > 0 && from < page.End {
+		page.Batches, err = part.Read(from, int(r.MaxBytes), nil)
+	}
+	if errors.Is(err, protocol.ErrOffsetOutOfRange) {
+		err = protocol.Errorf(protocol.CodeUnavailable, "retention has just removed the records")
+	}
+	return page, err
+}
+
+// readLatest returns a page of the current records whose keys match a pattern.
+func readLatest(part Partition, r *wire.ReadPartition) (*wire.PartitionRecords, error) {
+	filter := wire.KeyFilter{Kind: wire.FilterPattern, Text: r.Pattern}
+	if err := keyfilter.Validate(filter); err != nil {
+		return nil, err
+	}
+	var matcher keyfilter.Matcher[struct{}]
+	matcher.Add(struct{}{}, filter)
+	page, out := &wire.PartitionRecords{}, batch.NewBuilder(batch.None)
+	err := part.ViewKeys(func(v *keyindex.View) (failed error) {
+		scanned := 0
+		for _, cover := range keyfilter.Cover(filter) {
+			err := v.Entries(cover.Text, r.FromKey, func(key []byte, e keyindex.Entry) bool {
+				if cover.Kind == wire.FilterExact && !bytes.Equal(key, cover.Text) {
+					return false
+				}
+				if scanned++; scanned > maxScannedKeys || out.Len() > 0 && out.Size() >= int(r.MaxBytes) {
+					page.Resume = bytes.Clone(key)
+					return false
+				}
+				if !e.Deleted && matcher.Matches(&batch.Record{Key: key}) {
+					var found *keyindex.Record
+					if found, failed = v.Record(e.Offset); failed == nil {
+						page.Offsets, failed = append(page.Offsets, e.Offset), out.Add(found.Record)
+					}
+				}
+				return failed == nil
+			})
+			if err != nil || failed != nil || page.Resume != nil {
+				return errors.Join(err, failed)
+			}
+		}
+		return nil
+	})
+	if err == nil && out.Len() > 0 {
+		page.Batches, err = out.Build(nil, 0, 0, 0)
+	}
+	return page, err
+}

@@ -1,0 +1,160 @@
+package backend
+
+import (
+	"context"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/broker/internal/meta"
+	"github.com/trunkline/trunkline/broker/internal/publisher"
+	"github.com/trunkline/trunkline/broker/internal/session"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// These aliases let a listener use a [Session] without importing the packages below the backend.
+type (
+	// SessionConn is the listener's side of a session.
+	SessionConn = session.Conn
+	// Subscription is what a session asks to receive.
+	Subscription = session.Subscription
+	// SubscriptionTarget selects the records of one topic for a subscription.
+	SubscriptionTarget = session.Target
+	// RetainHandling says when a subscription begins with the retained messages.
+	RetainHandling = session.RetainHandling
+	// Subscribed is the result of a subscription.
+	Subscribed = session.Subscribed
+	// Delivery is what a session sends.
+	Delivery = session.Delivery
+
+	uncheckedSession = session.Session
+)
+
+// The errors of a session that a listener must tell apart from others with the same code.
+var (
+	ErrSessionTakenOver = session.ErrTakenOver
+	ErrUnknownMessageID = session.ErrUnknownID
+)
+
+// The limits of a session that a listener must know.
+const (
+	MaxSessionIDBytes     = session.MaxIDBytes
+	MaxSessionRecordBytes = session.MaxRecordBytes
+)
+
+// maxWillBytes bounds a will, which its coordinator keeps in memory.
+const maxWillBytes = 128 << 10
+
+// SessionOptions says which session a client wants.
+type SessionOptions struct {
+	ID            string
+	Clean         bool   // discard the stored session
+	ExpirySeconds uint32 // how long the session outlives the connection
+	Will          *Will
+	Window        int // how many unacknowledged messages the client accepts
+}
+
+// Will is a record that is published if a connection ends without its client's consent.
+type Will struct {
+	Topic         string
+	Record        batch.Record
+	DelaySeconds  uint32
+	ExpirySeconds uint32 // of the message; 0 means never
+}
+
+// Session is a [session.Session] that is held to the client's rights and quota. The listener must close it before the
+// principal.
+type Session struct {
+	*uncheckedSession
+	p      *Principal
+	rights scopeCache // for publishing
+}
+
+// OpenSession opens or resumes a session, whichever broker has had it. The topics that the listener names in its calls
+// are created if they do not exist, so it must take their names from the broker's configuration.
+func (p *Principal) OpenSession(ctx context.Context, o SessionOptions, conn SessionConn) (_ *Session, err error) {
+	b := p.b
+	if err := p.revokedErr(); err != nil {
+		return nil, err
+	}
+	if o.ID == "" || len(o.ID) > MaxSessionIDBytes {
+		return nil, protocol.Errorf(protocol.CodeInvalidName, "a client ID has 1 to %d bytes", MaxSessionIDBytes)
+	}
+	if store := b.cfg.Subscriptions; store != nil {
+		if err := store.Require(meta.LevelPolicies, "MQTT clients"); err != nil {
+			return nil, err
+		}
+	}
+	s, open := &Session{p: p}, wire.SessionOpen{Clean: o.Clean, ExpirySeconds: o.ExpirySeconds}
+	if b.tables.Table().On { // otherwise the client's identity may change when access control is turned on
+		open.Owner = p.who.Load().Identity
+	}
+	if o.Will != nil {
+		if open.Will, err = s.checkWill(ctx, o.Will); err != nil {
+			return nil, err
+		}
+	}
+	if _, err := b.ensureInternalTopic(ctx, protocol.SessionsTopic); err != nil {
+		return nil, err
+	}
+	if s.uncheckedSession, err = b.sessions.manager.Open(ctx, o.ID, open, o.Window, conn, &sessionGuard{p: p}); err != nil {
+		if isRefusal(err) {
+			p.audit("connect", describeSession(o.ID), err)
+		}
+		return nil, err
+	}
+	return s, nil
+}
+
+func (s *Session) checkWill(ctx context.Context, w *Will) (*wire.SessionWill, error) {
+	if _, err := s.check(ctx, w.Topic, &w.Record, maxWillBytes); err != nil {
+		return nil, err
+	}
+	encoded, err := publisher.Encode(w.Record)
+	return &wire.SessionWill{Topic: w.Topic, Record: encoded, DelaySeconds: w.DelaySeconds, ExpirySeconds: w.ExpirySeconds, Author: s.p.Name()}, err
+}
+
+// Publish checks a record, sets its timestamp, and is then [session.Session.Publish]. A refusal goes to done, like any other
+// result. The record's memory belongs to the session until then. Publish also blocks while the client is over its quota.
+//
+// The record must have no header that brokers act on, other than those of attr.Message.
+func (s *Session) Publish(ctx context.Context, topic string, r batch.Record, id uint16, done func(error)) error {
+	now := s.p.b.cfg.Now()
+	r.Timestamp = now.UnixMilli()
+	s.p.throttle(ctx, (*access.Meter).Published, batch.EncodedSize(&r), 1)
+	if ctx.Err() != nil && s.p.meter.Published(s.p.who.Load().Quota, 0, 0, time.Now()) > 0 {
+		return protocol.Errorf(protocol.CodeOverloaded, "the client is over its quota")
+	}
+	t, err := s.check(ctx, topic, &r, MaxSessionRecordBytes)
+	if err != nil {
+		return s.Refuse(ctx, err, done)
+	}
+	to := publisher.Place(t, &r, now)
+	return s.uncheckedSession.Publish(ctx, to, r, id, done)
+}
+
+// check returns the topic of a record that the client may publish.
+func (s *Session) check(ctx context.Context, topic string, r *batch.Record, maxBytes int) (*wire.TopicInfo, error) {
+	p := s.p
+	if err := p.revokedErr(); err != nil {
+		return nil, err
+	}
+	if err := s.rights.check(p, protocol.RolePublish, topic, r); err != nil {
+		p.audit("publish", describeTopic(topic, ""), err)
+		return nil, err
+	}
+	size := len(r.Key) + len(r.Value)
+	for _, h := range r.Headers {
+		size += len(h.Key) + len(h.Value)
+	}
+	switch maxBytes = min(maxBytes, p.b.cfg.MaxRecordBytes); {
+	case size > maxBytes:
+		return nil, protocol.Errorf(protocol.CodeRecordTooLarge, "the message has %d bytes, at most %d are allowed", size, maxBytes)
+	case len(r.Key) > protocol.MaxKeyBytes:
+		return nil, protocol.Errorf(protocol.CodeInvalidName, "the key has %d bytes, at most %d are allowed", len(r.Key), protocol.MaxKeyBytes)
+	case len(r.Headers) > protocol.MaxRecordHeaders-2: // the brokers may add an expiry time and a time to live
+		return nil, protocol.Errorf(protocol.CodeLimitExceeded, "the message has %d headers, at most %d are allowed", len(r.Headers), protocol.MaxRecordHeaders-2)
+	}
+	return p.b.sessionTopic(ctx, topic)
+}

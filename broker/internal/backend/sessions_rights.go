@@ -1,0 +1,106 @@
+package backend
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/broker/internal/publisher"
+	"github.com/trunkline/trunkline/internal/keyscope"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+func describeSession(id string) string { return fmt.Sprintf("session %.255q", id) }
+
+// sessionUse describes a session's use of a topic that may not exist yet. Reply prefixes never apply to it, because its
+// records can be retained under their keys.
+func sessionUse(role protocol.Role, topic string) keyscope.Use {
+	return keyscope.Use{Role: role, Topic: topic, Compacted: true}
+}
+
+// scopeCache remembers a client's right on the topic that it has used last. It is not safe for concurrent use.
+type scopeCache struct {
+	of    *access.Rights
+	topic string
+	scope *keyscope.Scope // nil if the client has all of the topic, or nothing
+	err   error
+}
+
+// check returns why the client lacks a role for a record now. The role must be the same in all calls.
+func (c *scopeCache) check(p *Principal, role protocol.Role, topic string, r *batch.Record) error {
+	if who := p.who.Load(); c.of != who.Rights || c.topic != topic {
+		*c = scopeCache{of: who.Rights, topic: topic, scope: limitedScope(who.Rights, sessionUse(role, topic))}
+		if c.scope == nil {
+			c.err = p.checkTopic(role, topic, "")
+		} else if role == protocol.RolePublish {
+			c.err = p.b.checkAuditTopic(who.Identity, topic)
+		}
+	}
+	if c.err != nil || c.scope == nil {
+		return c.err
+	}
+	return c.scope.CheckRecord(&batch.Record{Key: r.Key})
+}
+
+// sessionGuard implements [session.Guard].
+type sessionGuard struct {
+	p      *Principal
+	rights scopeCache // for reading
+}
+
+func (g *sessionGuard) Subscribe(topic, pattern string) (func(), error) {
+	p := g.p
+	grant := &Grant[struct{}]{p: p}
+	u := use{role: protocol.RoleConsume, topic: topic, scope: limitedScope(p.who.Load().Rights, sessionUse(protocol.RoleConsume, topic))}
+	err := grant.track(u, func() error {
+		if u.scope == nil || !u.allowedBy(p.who.Load().Rights) {
+			return p.checkTopic(protocol.RoleConsume, topic, "")
+		}
+		_, err := u.scope.Select(&wire.KeySelection{Filters: []wire.KeyFilter{{Kind: wire.FilterPattern, Text: []byte(pattern)}}})
+		return err
+	})
+	if err != nil {
+		p.audit(protocol.RoleConsume.String(), describeTopic(topic, ""), err)
+		return nil, err
+	}
+	return func() { grant.Close(nil) }, nil
+}
+
+func (g *sessionGuard) MayRead(topic string, r *batch.Record) bool {
+	return g.rights.check(g.p, protocol.RoleConsume, topic, r) == nil
+}
+
+func (g *sessionGuard) Revoked() bool { return g.p.revokedErr() != nil }
+
+func (g *sessionGuard) Delivered(bytes int) time.Duration {
+	p := g.p
+	if bytes > 0 {
+		p.b.feed.CountDelivery(bytes, 1)
+	}
+	pause := min(p.meter.Consumed(p.who.Load().Quota, bytes, 0, time.Now()), quotaPoll)
+	if pause > 0 {
+		p.meter.Paused(pause)
+	}
+	return pause
+}
+
+// placeWill checks a will against the current rights of its author, and returns its partition.
+func (b *Backend) placeWill(w *wire.SessionWill, r *batch.Record) (protocol.TopicPartition, error) {
+	t := b.findTopic(TopicRef{Name: w.Topic})
+	if t == nil {
+		return protocol.TopicPartition{}, errNoSuchTopic
+	}
+	if b.tables.Table().On {
+		who, err := b.gate.Admit(access.Relayed(w.Author))
+		if err != nil {
+			return protocol.TopicPartition{}, err
+		}
+		scope := limitedScope(who.Rights, sessionUse(protocol.RolePublish, t.Name))
+		if !who.Rights.May(protocol.RolePublish, t.Name, "") && (scope == nil || scope.CheckRecord(&batch.Record{Key: r.Key}) != nil) {
+			return protocol.TopicPartition{}, protocol.Errorf(protocol.CodeForbidden, "%s may not publish it any more", who.Identity)
+		}
+	}
+	return publisher.Place(t, r, b.cfg.Now()), nil
+}

@@ -1,0 +1,24 @@
+// Package session runs the sessions of the MQTT clients that are connected to this broker. It knows nothing of packets
+// or topic names: a subscription is a set of key patterns on topics, and a message is a record.
+//
+// A session stores no messages. Its state is its subscriptions, an offset for each partition that they concern, and
+// references to the messages that the client has not acknowledged. Package sessionstore keeps that state, package fanout
+// delivers the records, and package publisher appends those of the client.
+//
+// A session that outlives its connection is saved at these times:
+//
+//   - before a subscription is confirmed, and when the connection ends;
+//   - before an exactly-once message is sent, and again before it is released;
+//   - together with each exactly-once message of the client, and before its release is confirmed;
+//   - within checkpointTicks seconds of other progress, which a successor repeats if this broker dies.
+//
+// Invariants:
+//
+//  1. The messages of a partition are sent in order. Unacknowledged ones are sent again before all others.
+//  2. An exactly-once message is sent only under the ID that the stored state gives it, and never after its release.
+//  3. The retained messages of a subscription are sent before any record that was published after it began.
+//  4. The results of a client's publishes are reported in the order of the calls.
+//
+// A session has no goroutine except while it reads retained or unacknowledged messages. The constants in limits.go bound
+// its memory. The lock of a fanout topic comes before that of a session.
+package session

@@ -1,0 +1,42 @@
+package session
+
+import "time"
+
+const (
+	// MaxWindow bounds the messages that a client has been sent and has not acknowledged.
+	MaxWindow = 256
+	// MaxIDBytes bounds the ID of a session.
+	MaxIDBytes = 1024
+	// MaxRecordBytes bounds a message, whatever the broker allows, so that it fits a change to its session.
+	MaxRecordBytes = 8 << 20
+
+	// A session has at most so many subscriptions, whose names and patterns have at most so many bytes.
+	maxSubscriptions     = 1000
+	maxSubscriptionBytes = 128 << 10
+
+	// A session holds queueBytes of messages that it has not sent, but only minQueueBytes while all sessions together hold
+	// more than Config.QueueBytes. It can always hold one message. The rest waits in the log.
+	queueBytes    = 4 << 20
+	minQueueBytes = 4 << 10
+
+	// Publish waits while a session has pendingBytes without a result, or all sessions together have totalPendingBytes.
+	pendingBytes      = 1 << 20
+	totalPendingBytes = 64 << 20
+
+	// A session is saved at every checkpointTicks-th tick if it has made progress, and after checkpointAcks
+	// acknowledgements.
+	tick            = time.Second
+	checkpointTicks = 5
+	checkpointAcks  = 1000
+	// Records that do not match count as progress only in large numbers, so that the checkpoints of idle sessions cost at
+	// most one write for every idleRecordsPerSession records.
+	minIdleRecords        = 20_000
+	idleRecordsPerSession = 20
+
+	// evictTimeout is how long a broker gets to save a session that another connection takes over.
+	evictTimeout = time.Second
+	// drainTimeout is how long the end of a connection waits for its publishes.
+	drainTimeout = 5 * time.Second
+	// loadTimeout bounds a read of retained or unacknowledged messages.
+	loadTimeout = 30 * time.Second
+)

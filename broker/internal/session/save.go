@@ -1,0 +1,178 @@
+package session
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// idGap is how far a session skips ahead in its IDs after its broker has died. A client may still acknowledge an ID that
+// was never saved, and that must not finish another message.
+const idGap = 1 << 14
+
+// saving is the part of a session that sends its changes to the store, one at a time. Session.mu guards it.
+type saving struct {
+	built, saved uint64 // the numbers of the latest changes
+	submitted    bool   // a change is queued or in flight
+	wanted       bool   // the state has changed since the latest change was built
+
+	outgoing []wire.SessionMessage // for the next change
+	closing  *wire.SessionClose    // likewise
+
+	waiting, inFlight []func(*wire.SessionResult, error) // for the next change, and for the one that was built
+
+	unsavedAcks   int
+	savedPosition protocol.Offset // the sum of all offsets
+}
+
+// save has the state saved soon, and returns the number of the change that will cover it; mu is held.
+func (s *Session) save() uint64 {
+	if s.wanted = true; !s.submitted {
+		s.submitted = true
+		s.m.cfg.Store.Submit(s.partition, change{s})
+	}
+	return s.built + 1
+}
+
+// afterSave is save with a function that gets the outcome. That function is called without the lock, and must not block.
+func (s *Session) afterSave(done func(*wire.SessionResult, error)) {
+	s.waiting = append(s.waiting, done)
+	s.save()
+}
+
+// awaitSave saves a persistent session.
+func (s *Session) awaitSave(ctx context.Context) error {
+	if !s.persistent() {
+		return nil
+	}
+	done := make(chan error, 1)
+	s.mu.Lock()
+	s.afterSave(func(_ *wire.SessionResult, err error) { done <- err })
+	s.mu.Unlock()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return protocol.Errorf(protocol.CodeTimeout, "the session was not saved in time")
+	}
+}
+
+// change is the next change of a session.
+type change struct{ s *Session }
+
+func (c change) Build() wire.SessionChange {
+	s := c.s
+	s.refreshPositions()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.built++
+	out := wire.SessionChange{ID: s.id, Connection: s.connection, Number: s.built, Close: s.closing}
+	// After a failure the state may name a received message that the store lacks, which the client would not send again.
+	if s.persistent() && s.failed == nil {
+		out.State, out.Publish = s.state().Append(nil), s.outgoing
+	}
+	s.inFlight, s.waiting, s.outgoing, s.wanted = s.waiting, nil, nil, false
+	s.unsavedAcks, s.savedPosition = 0, s.position()
+	return out
+}
+
+func (c change) Done(result *wire.SessionResult, err error) {
+	s := c.s
+	s.mu.Lock()
+	if err != nil {
+		s.fail(err)
+	}
+	if err = s.failed; err == nil {
+		s.saved = s.built
+	}
+	callbacks := s.inFlight
+	if s.inFlight, s.submitted = nil, false; s.wanted {
+		s.save()
+	}
+	if s.staged.len()+s.releases.len() > 0 {
+		s.conn.Wake()
+	}
+	s.mu.Unlock()
+	for _, done := range callbacks {
+		done(result, err)
+	}
+}
+
+// checkpoint saves a session that has had acknowledgements, or has passed so many records.
+func (s *Session) checkpoint(records protocol.Offset) {
+	s.refreshPositions()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.closed && s.failed == nil && s.started && (s.unsavedAcks > 0 || s.position() >= s.savedPosition+records) {
+		s.save()
+	}
+}
+
+// position returns the sum of the session's offsets; mu is held.
+func (s *Session) position() (sum protocol.Offset) {
+	for _, t := range s.topics {
+		for _, p := range t.partitions {
+			sum += p.next
+		}
+	}
+	return sum
+}
+
+// state returns what a successor needs; mu is held.
+func (s *Session) state() *wire.SessionState {
+	state := &wire.SessionState{LastID: s.lastID, Final: s.closing != nil}
+	for _, sub := range s.subscriptions {
+		state.Subscriptions = append(state.Subscriptions, sub.stored())
+	}
+	for _, t := range s.topics {
+		position := wire.SessionPosition{Topic: t.id, Offsets: make([]protocol.Offset, len(t.partitions))}
+		for i, p := range t.partitions {
+			position.Offsets[i] = p.next
+		}
+		state.Positions = append(state.Positions, position)
+	}
+	for _, u := range s.unacked {
+		state.Unacked = append(state.Unacked, u.SessionDelivery)
+	}
+	for _, id := range slices.Sorted(maps.Keys(s.received)) {
+		if n := len(state.Received); n > 0 && state.Received[n-1] == id-1 {
+			state.Received[n-1] = id
+		} else {
+			state.Received = append(state.Received, id, id)
+		}
+	}
+	return state
+}
+
+// restore continues from an encoded state, which may be empty.
+func (s *Session) restore(ctx context.Context, encoded []byte) error {
+	if len(encoded) == 0 {
+		return nil
+	}
+	var state wire.SessionState
+	if err := state.Decode(encoded); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	if s.lastID, s.resumedAt = state.LastID, s.m.cfg.Now().UnixMilli(); !state.Final {
+		s.lastID += idGap
+	}
+	for pair := range slices.Chunk(state.Received, 2) {
+		for id := int(pair[0]); id <= int(pair[len(pair)-1]); id++ {
+			s.receive(uint16(id))
+		}
+	}
+	for _, d := range state.Unacked {
+		u := &unacked{SessionDelivery: d}
+		if s.unacked = append(s.unacked, u); u.Released {
+			s.releases.push(release{id: u.ID})
+		} else {
+			s.resend = append(s.resend, u)
+		}
+	}
+	s.mu.Unlock()
+	return s.restoreSubscriptions(ctx, &state)
+}

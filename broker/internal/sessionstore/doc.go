@@ -1,0 +1,31 @@
+// Package sessionstore keeps the sessions of MQTT clients in protocol.SessionsTopic.
+//
+// A session runs on the broker to which its client is connected (package session), and reaches the store through that
+// broker's [Client]. The leader of the session's partition is its [Coordinator], which decides which connection has the
+// session, and publishes wills. It does not interpret a session's state.
+//
+// The topic has these keys. Integers are big-endian.
+//
+//	c ID                              wire.ConnectionRecord
+//	s ID                              wire.SessionRecord, with a time to live while the session has no connection
+//	o u64 topic u32 partition u64 n   a batch with the n-th record of the outbox
+//	b u64 topic u32 partition         u64 sequence | u64 n: the outbox is appending the records up to n from that sequence on
+//	e                                 u32: the producer epoch of the outbox
+//
+// A coordinator loads all keys except those of sessions, so an offline session costs neither memory nor time.
+//
+// A connection is a lease, which its broker renews in memory. A broker that cannot renew for giveUpAfter disconnects the
+// client, and the coordinator detaches the connection after the longer leaseTime.
+//
+// The outbox publishes wills, and the exactly-once messages of persistent sessions. A record enters it in the same batch
+// as the change that causes it, so a session remembers a message if and only if the message will be published.
+//
+// Invariants:
+//
+//  1. A session has at most one connection, and only that connection's changes apply.
+//  2. A result is returned only after everything that it reveals has been committed.
+//  3. The outbox commits the sequence numbers of a batch before it sends the batch. A successor opens a higher epoch, and
+//     the sequence that the partition then expects tells whether the batch was appended.
+//
+// Bounds: maxKeys for each partition, and maxQueuedBytes each for its outbox and its unproposed writes.
+package sessionstore
