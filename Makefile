@@ -21,7 +21,7 @@ NATS     := github.com/nats-io/nats-server/v2@v2.15.2
 LDFLAGS  := -X github.com/trunkline/trunkline/broker.Version=$(VERSION) -X main.release=$(VERSION)
 
 .DEFAULT_GOAL := help
-.PHONY: help build tool-everywhere faults planted mix procedures sweep keycloak compat conformance steps demo examples hostile scale fleet members chaos chaos-smoke chaos-power chaos-kafka chaos-transactions chaos-peers bench bench-keys bench-kafka bench-transactions bench-peers costs floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq peer-etcd test test-all test-long test-peers race race-build lint fuzz ci ci-static ci-tests clean
+.PHONY: help build tool-everywhere faults planted mix procedures sweep keycloak compat conformance steps demo examples hostile scale fleet members chaos chaos-smoke chaos-power chaos-kafka chaos-transactions chaos-peers bench bench-keys bench-kafka bench-transactions bench-peers costs floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq peer-etcd peer-mosquitto test test-all test-long test-peers race race-build lint fuzz ci ci-static ci-tests clean
 
 help: ## list these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -142,7 +142,7 @@ stages: ## measure each stage of the publish path separately; one minute
 bench-readme: build ## update the figures in docs/benchmarks.md from a results file (RESULTS; default: that of the last `make bench`)
 	$(BIN)/trunkbench report $(or $(RESULTS),$(OUT)/results.json) --readme docs/benchmarks.md
 
-peers: peer-nats peer-kafka peer-rabbitmq peer-etcd ## install the other systems: NATS from its Go module, Kafka from Maven Central, RabbitMQ from conda-forge or Debian, etcd from conda-forge
+peers: peer-nats peer-kafka peer-rabbitmq peer-etcd peer-mosquitto ## install the other systems: NATS from its Go module, Kafka from Maven Central, RabbitMQ from conda-forge or Debian, etcd and Mosquitto from conda-forge
 
 peer-nats:
 	@mkdir -p $(PEERS)
@@ -161,6 +161,12 @@ peer-etcd:
 	@mkdir -p $(PEERS)
 	@test -x $(PEERS)/etcd/bin/etcd || { command -v micromamba >/dev/null || { echo 'etcd is not installed, because that needs micromamba'; exit 0; }; \
 	micromamba create -y -q -p $(abspath $(PEERS))/etcd --override-channels -c conda-forge etcd || { rm -rf $(PEERS)/etcd; exit 1; }; }
+
+# Without micromamba, a Mosquitto on the PATH is used.
+peer-mosquitto:
+	@mkdir -p $(PEERS)
+	@test -x $(PEERS)/mosquitto/sbin/mosquitto || { command -v micromamba >/dev/null || { command -v mosquitto >/dev/null || echo 'Mosquitto is not installed, because that needs micromamba'; exit 0; }; \
+	micromamba create -y -q -p $(abspath $(PEERS))/mosquitto --override-channels -c conda-forge mosquitto || { rm -rf $(PEERS)/mosquitto; exit 1; }; }
 
 test: build ## every package, and three real brokers whose leader is killed; three minutes
 	BUILT_COMMANDS=$(abspath $(BIN)) $(GO) test -short -p 3 -timeout 6m $(TEST_FLAGS) $(PKGS)
