@@ -12,8 +12,8 @@ import (
 
 // UpAgain starts all brokers of a cluster of which none runs, as after a restart of the machine, and waits until all are ready: one
 // alone would wait for a majority. It fails with ErrNoCluster if spec.Dir holds none, or one whose brokers were never ready, for instance
-// because of a mistake in their configuration: that is removed. The cluster is as it was: of spec only Dir, Config and Kafka
-// count, and the last two must be unset or what the cluster has. If one broker fails to start, the others keep running.
+// because of a mistake in their configuration: that is removed. The cluster is as it was: of spec only Dir, Config and the
+// listeners count, and the last two must be unset or what the cluster has. If one broker fails to start, the others keep running.
 func UpAgain(ctx context.Context, spec Spec) (*Cluster, error) {
 	c, err := Open(spec.Dir)
 	if err != nil {
@@ -27,6 +27,9 @@ func UpAgain(ctx context.Context, spec Spec) (*Cluster, error) {
 	}
 	if spec.Kafka && c.KafkaAddresses() == nil {
 		return nil, fmt.Errorf("%s holds a cluster without Kafka listeners: start it without --listeners, or remove it with `local down`", c.dir)
+	}
+	if spec.MQTT && c.MQTTAddresses() == nil || spec.MQTTSecure && c.MQTTTLSAddresses() == nil {
+		return nil, fmt.Errorf("%s holds a cluster without MQTT listeners: start it without --listeners, or remove it with `local down`", c.dir)
 	}
 	err = c.locked(func() error {
 		if err := c.reload(); err != nil {
@@ -77,8 +80,8 @@ func (c *Cluster) ids() []int {
 
 func (c *Cluster) waitAllReady(ctx context.Context) error {
 	ids := c.ids()
-	if c.KafkaAddresses() != nil {
-		// A broker is ready without its Kafka listener for as long as another founder is absent, so all are asked twice.
+	if c.KafkaAddresses() != nil || c.MQTTAddresses() != nil {
+		// A broker is ready without its Kafka and MQTT listeners for as long as another founder is absent, so all are asked twice.
 		ids = append(ids, ids...)
 	}
 	for _, id := range ids {

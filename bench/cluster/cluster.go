@@ -28,6 +28,12 @@ type Broker struct {
 	Kafka     string `json:"kafka,omitempty"`  // empty unless Spec.Kafka was set
 	Joined    bool   `json:"joined,omitempty"` // the running cluster, and did not found it
 
+	// The host:port of the MQTT listeners. Spec.MQTT sets the first two, and Spec.MQTTSecure all four.
+	MQTT          string `json:"mqtt,omitempty"`
+	MQTTWebSocket string `json:"mqtt_websocket,omitempty"`
+	MQTTTLS       string `json:"mqtt_tls,omitempty"`
+	MQTTQUIC      string `json:"mqtt_quic,omitempty"`
+
 	// Others use these addresses instead of Listen and Raft, if something stands between; empty: nothing does.
 	FrontListen string `json:"front_listen,omitempty"`
 	FrontRaft   string `json:"front_raft,omitempty"`
@@ -38,9 +44,14 @@ type Spec struct {
 	Dir     string            // created if missing; must not hold a cluster
 	Brokers int               // 1 to MaxBrokers
 	Binary  string            // path of trunklined
-	Config  map[string]string // more keys for every broker, like "log.level"
+	Config  map[string]string // more keys for every broker, like "log.level"; values are YAML, see [List]
 	// Kafka gives every broker a Kafka listener on a port of its own, which it keeps across restarts.
 	Kafka bool
+	// MQTT gives every broker MQTT listeners for plain TCP and for WebSocket, on ports that it keeps across restarts.
+	// Other settings of the section mqtt, such as its rules, go into Config.
+	MQTT bool
+	// MQTTSecure implies MQTT, and adds listeners for TLS and for QUIC. The context file names their certificate authority.
+	MQTTSecure bool
 	// Tied: brokers that this process starts die with it, however it ends. Otherwise they outlive it.
 	Tied bool
 	// Places say where brokers run, Places[i] for broker i+1; those beyond its end run as Place{} says.
@@ -207,10 +218,15 @@ func (c *Cluster) Brokers() []Broker {
 
 // KafkaAddresses returns the bootstrap addresses for Kafka clients, including those of brokers that do not run. It returns
 // nil if the cluster has no Kafka listeners.
-func (c *Cluster) KafkaAddresses() (addrs []string) {
+func (c *Cluster) KafkaAddresses() []string {
+	return c.addresses(func(b Broker) string { return b.Kafka })
+}
+
+// addresses returns one address of each broker that has it.
+func (c *Cluster) addresses(of func(Broker) string) (addrs []string) {
 	for _, b := range c.Brokers() {
-		if b.Kafka != "" {
-			addrs = append(addrs, b.Kafka)
+		if addr := of(b); addr != "" {
+			addrs = append(addrs, addr)
 		}
 	}
 	return addrs

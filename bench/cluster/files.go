@@ -20,13 +20,26 @@ import (
 	"github.com/trunkline/trunkline/internal/xslices"
 )
 
-// Ports of a broker that has a host for itself.
-const (
-	ownPort      = "7400"
-	ownRaftPort  = "7401"
-	ownAdminPort = "7402"
-	ownKafkaPort = "9092"
-)
+// endpoint is an address that a broker needs.
+type endpoint struct {
+	addr    *string
+	ownPort string // used if the broker has a host for itself
+}
+
+// endpoints returns the addresses of b that spec asks for.
+func (b *Broker) endpoints(spec Spec) []endpoint {
+	all := []endpoint{{&b.Listen, "7400"}, {&b.Raft, "7401"}, {&b.Admin, "7402"}}
+	if spec.Kafka {
+		all = append(all, endpoint{&b.Kafka, "9092"})
+	}
+	if spec.MQTT || spec.MQTTSecure {
+		all = append(all, endpoint{&b.MQTT, "1883"}, endpoint{&b.MQTTWebSocket, "8083"})
+	}
+	if spec.MQTTSecure {
+		all = append(all, endpoint{&b.MQTTTLS, "8883"}, endpoint{&b.MQTTQUIC, "14567"})
+	}
+	return all
+}
 
 // allocate gives addresses to the brokers from first on, and to what stands before them. A broker's ports belong to its directory: nobody
 // else gets them while it does not run.
@@ -35,24 +48,19 @@ func (c *Cluster) allocate(spec Spec, first int) ([]Broker, error) {
 	for i := range brokers {
 		b := &brokers[i]
 		b.ID = first + i
+		wanted := b.endpoints(spec)
 		if place := (&state{Places: spec.Places}).place(b.ID); place.Host != "" {
-			host := place.Host
-			b.Listen, b.Raft, b.Admin = net.JoinHostPort(host, ownPort), net.JoinHostPort(host, ownRaftPort), net.JoinHostPort(host, ownAdminPort)
-			if spec.Kafka {
-				b.Kafka = net.JoinHostPort(host, ownKafkaPort)
+			for _, e := range wanted {
+				*e.addr = net.JoinHostPort(place.Host, e.ownPort)
 			}
 			continue
-		}
-		wanted := []*string{&b.Listen, &b.Raft, &b.Admin}
-		if spec.Kafka {
-			wanted = append(wanted, &b.Kafka)
 		}
 		addrs, err := ports.Reserve(filepath.Join(c.brokerDir(b.ID), "ports"), len(wanted))
 		if err != nil {
 			return nil, fmt.Errorf("broker %d: %w", b.ID, err)
 		}
 		for k, addr := range addrs {
-			*wanted[k] = addr.String()
+			*wanted[k].addr = addr.String()
 		}
 	}
 	return brokers, front(spec, brokers)
@@ -120,6 +128,9 @@ func (c *Cluster) writeBroker(b *Broker, more map[string]any) error {
 	}
 	if b.Kafka != "" {
 		conf["kafka"] = map[string]any{"listen": b.Kafka, "advertise": b.Kafka}
+	}
+	if b.MQTT != "" {
+		conf["mqtt"] = b.mqttConfig()
 	}
 	maps.Copy(conf, more)
 	for _, key := range slices.Sorted(maps.Keys(c.state.Config)) {

@@ -19,7 +19,7 @@ func (c *Cluster) Join(ctx context.Context) (id int, err error) {
 		if len(c.state.Brokers) >= MaxBrokers {
 			return fmt.Errorf("a local cluster has at most %d brokers", MaxBrokers)
 		}
-		added, err := c.allocate(Spec{Brokers: 1, Places: c.state.Places, Kafka: c.state.Brokers[0].Kafka != ""}, id)
+		added, err := c.allocate(c.state.joinSpec(), id)
 		if err != nil {
 			return err
 		}
@@ -36,6 +36,12 @@ func (c *Cluster) Join(ctx context.Context) (id int, err error) {
 		return 0, err
 	}
 	return id, c.Start(ctx, id)
+}
+
+// joinSpec describes one more broker, with the same listeners as the others.
+func (s *state) joinSpec() Spec {
+	b := s.Brokers[0]
+	return Spec{Brokers: 1, Places: s.Places, Kafka: b.Kafka != "", MQTT: b.MQTT != "", MQTTSecure: b.MQTTTLS != ""}
 }
 
 // writeJoined writes the configuration of a broker that joined: it asks the others, when it has no data.
