@@ -38,7 +38,13 @@ var allowed = []struct {
 		"protocol", "broker/internal/backend", "broker/internal/transport", "broker/internal/relay", "internal/failpoint", "internal/framesink",
 		"internal/metric", "internal/wait",
 	}},
-	{"broker/internal/listener", []string{"protocol", "broker/internal/backend", "internal/failpoint", "internal/metric", "internal/wait"}},
+	{"broker/internal/listener/mqtt", []string{
+		"protocol", "broker/internal/backend", "broker/internal/listener/accept", "broker/internal/listener/mqtt", "broker/internal/transport",
+		"internal/metric", "internal/wait",
+	}},
+	{"broker/internal/listener", []string{
+		"protocol", "broker/internal/backend", "broker/internal/listener/accept", "internal/failpoint", "internal/metric", "internal/wait",
+	}},
 	{"broker", []string{"protocol", "broker", "internal"}},
 	{"bench/internal", []string{"internal/wait"}},
 	{"bench/cluster", []string{"bench/internal", "internal/ports", "internal/wait"}}, // the operator's tool has it in it
@@ -216,7 +222,7 @@ var (
 	pathForm    = regexp.MustCompile(`^(broker|client|protocol|internal|bench|cmd|docs)/\S+$|^\S+_test\.go$`)
 	nameForm    = regexp.MustCompile(`^[A-Za-z]\w*(\.[A-Za-z_]\w*){1,2}$`)
 	// otherForm looks like a name and is none: a key of the configuration (package broker checks those), a file, or Kafka's.
-	otherForm = regexp.MustCompile(`^(tls|auth|limits|log|raft|topics|moves|alarms|kafka)\.[a-z_]+$|\.(json|key|pem|yaml|md|service|gz)$|^metadata\.version$|^transaction\.timeout\.ms$`)
+	otherForm = regexp.MustCompile(`^(tls|auth|limits|log|raft|topics|moves|alarms|kafka|mqtt)\.[a-z_]+$|\.(json|key|pem|yaml|md|service|gz)$|^metadata\.version$|^transaction\.timeout\.ms$`)
 )
 
 // TestManualNamesExist keeps the manual true where a machine can tell.

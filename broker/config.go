@@ -68,6 +68,7 @@ type Config struct {
 	Moves  MovesConfig  `yaml:"moves"`
 	Alarms AlarmsConfig `yaml:"alarms"`
 	Kafka  KafkaConfig  `yaml:"kafka"`
+	MQTT   MQTTConfig   `yaml:"mqtt"`
 
 	// The following fields are for programs that embed a broker, and have no configuration key.
 	//
@@ -186,6 +187,13 @@ func (c Config) WithDefaults() Config {
 	if len(c.Join) == 0 {
 		c.Join = nil // an empty list says the same
 	}
+	if len(c.MQTT.Rules) == 0 {
+		c.MQTT.Rules = nil
+	}
+	if len(c.MQTT.WebSocketOrigins) == 0 {
+		c.MQTT.WebSocketOrigins = nil
+	}
+	c.MQTT.Topic = cmp.Or(c.MQTT.Topic, "mqtt")
 	c.Cluster = cmp.Or(c.Cluster, "trunkline")
 	c.levels = cmp.Or(c.levels, meta.Understood())
 	c.DataDir = cmp.Or(c.DataDir, "trunkline-data")
@@ -228,6 +236,8 @@ func (c *Config) setNumbers() {
 	c.Raft.CompactAfter = cmp.Or(c.Raft.CompactAfter, 10*time.Minute)
 	c.Raft.SnapshotRate = cmp.Or(c.Raft.SnapshotRate, 64<<20)
 	c.Kafka.DefaultPartitions = cmp.Or(c.Kafka.DefaultPartitions, 1)
+	c.MQTT.MaxSessionExpiry = cmp.Or(c.MQTT.MaxSessionExpiry, 7*24*time.Hour)
+	c.MQTT.MaxConnections = cmp.Or(c.MQTT.MaxConnections, 100_000)
 	c.Topics.SegmentBytes = cmp.Or(c.Topics.SegmentBytes, 64<<20)
 	c.Topics.RetainEvery = cmp.Or(c.Topics.RetainEvery, 30*time.Second)
 	c.Topics.ScrubEvery = cmp.Or(c.Topics.ScrubEvery, controller.DefaultScrubEvery)

@@ -41,7 +41,7 @@ func (c Config) Validate() error {
 	}
 	check(protocol.ValidName(c.Cluster), "cluster", "%q is not a valid name (use letters, digits, '.', '_' and '-')", c.Cluster)
 	check(c.Broker > 0, "broker", "must be at least 1")
-	errs = append(append(errs, c.validateMembers()...), c.validateKafka())
+	errs = append(append(errs, c.validateMembers()...), c.validateKafka(), c.validateMQTT())
 	for _, a := range []struct{ key, addr string }{
 		{"listen", c.Listen}, {"raft_listen", c.RaftListen}, {"admin_listen", c.AdminListen},
 	} {
@@ -177,8 +177,14 @@ func (c *Config) open() bool {
 
 // exposedAddr returns an address for clients that other machines can reach, if there is one.
 func (c *Config) exposedAddr() string {
-	if loopback(c.Listen) && c.kafkaExposed() {
-		return c.Kafka.Listen
+	addrs := []string{c.Listen, c.Kafka.Listen}
+	for _, a := range c.MQTT.addresses() {
+		addrs = append(addrs, a.addr)
+	}
+	for _, addr := range addrs {
+		if addr != "" && !loopback(addr) {
+			return addr
+		}
 	}
 	return c.Listen
 }

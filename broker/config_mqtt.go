@@ -1,0 +1,96 @@
+package broker
+
+import (
+	"errors"
+	"fmt"
+	"path"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/listener/mqtt"
+	"github.com/trunkline/trunkline/broker/internal/raftnet"
+)
+
+// MQTTConfig configures the listener for MQTT clients, which is off unless one of its addresses is set. Topic and Rules
+// must be the same on all brokers.
+type MQTTConfig struct {
+	Listen           string        `yaml:"listen" doc:"TCP address to bind for MQTT clients without TLS, usually on port 1883"`
+	TLSListen        string        `yaml:"tls_listen" doc:"TCP address to bind for MQTT clients with TLS, usually on port 8883"`
+	WebSocketListen  string        `yaml:"websocket_listen" doc:"TCP address to bind for MQTT clients over WebSocket, usually on port 8083"`
+	WebSocketTLS     bool          `yaml:"websocket_tls" doc:"serve WebSocket clients over TLS, with this broker's certificate"`
+	WebSocketOrigins []string      `yaml:"websocket_origins" doc:"further sites whose pages may connect, such as *.example.com or https://example.com"`
+	QUICListen       string        `yaml:"quic_listen" doc:"UDP address to bind for MQTT clients over QUIC, usually on port 14567"`
+	AllowPlaintext   bool          `yaml:"allow_plaintext" doc:"confirm that MQTT clients on other machines may send tokens and messages without TLS"`
+	Topic            string        `yaml:"topic" doc:"topic for the MQTT messages that match no rule, created if missing; their topic names are its keys"`
+	Rules            []string      `yaml:"rules" doc:"rules that map MQTT topic names to other topics and keys, such as meters/{key}/reading=readings"`
+	MaxSessionExpiry time.Duration `yaml:"max_session_expiry" doc:"maximum time for which the session of a disconnected MQTT client is kept"`
+	MaxConnections   int           `yaml:"max_connections" doc:"maximum MQTT connections to this broker, in addition to limits.max_connections"`
+}
+
+// maxSessionExpiry keeps the expiry of a session below the longest time to live of a key.
+const maxSessionExpiry = 10 * 365 * 24 * time.Hour
+
+// mqttAddress is an address of the MQTT listener.
+type mqttAddress struct {
+	transport mqtt.Transport
+	key, addr string
+	secure    bool
+	remedy    string // how to make it secure
+}
+
+// addresses returns the addresses that are set.
+func (m *MQTTConfig) addresses() (set []mqttAddress) {
+	for _, a := range []mqttAddress{
+		{mqtt.TCP, "mqtt.listen", m.Listen, false, "use mqtt.tls_listen instead"},
+		{mqtt.TLS, "mqtt.tls_listen", m.TLSListen, true, ""},
+		{mqtt.WebSocket, "mqtt.websocket_listen", m.WebSocketListen, m.WebSocketTLS, "set mqtt.websocket_tls: true"},
+		{mqtt.QUIC, "mqtt.quic_listen", m.QUICListen, true, ""},
+	} {
+		if a.addr != "" {
+			set = append(set, a)
+		}
+	}
+	return set
+}
+
+func (m *MQTTConfig) mapping() (*mqtt.Mapping, error) {
+	mapping, err := mqtt.NewMapping(m.Topic)
+	if err != nil {
+		return nil, keyErrorf("mqtt.topic", "%v", err)
+	}
+	for i, rule := range m.Rules {
+		if err := mapping.AddRule(rule); err != nil {
+			return nil, keyErrorf(fmt.Sprintf("mqtt.rules[%d]", i), "%v", err)
+		}
+	}
+	return mapping, nil
+}
+
+func (c *Config) validateMQTT() error {
+	m := &c.MQTT
+	_, err := m.mapping()
+	errs := []error{err}
+	for _, a := range m.addresses() {
+		switch err := raftnet.CheckAddress(a.addr); {
+		case err != nil:
+			errs = append(errs, keyErrorf(a.key, "%v", err))
+		case a.secure:
+		case c.TLS.ClientCA != "":
+			errs = append(errs, keyErrorf(a.key, "has no TLS, but tls.client_ca requires a certificate of every client: %s", a.remedy))
+		case !loopback(a.addr) && !m.AllowPlaintext && !c.Auth.Anonymous:
+			errs = append(errs, keyErrorf(a.key, "clients would send tokens and messages to %s in plain text: %s, or set "+
+				"mqtt.allow_plaintext: true if the network is trusted", a.addr, a.remedy))
+		}
+	}
+	for i, origin := range m.WebSocketOrigins {
+		if _, err := path.Match(origin, ""); err != nil || origin == "" {
+			errs = append(errs, keyErrorf(fmt.Sprintf("mqtt.websocket_origins[%d]", i), "%q is not a pattern such as *.example.com", origin))
+		}
+	}
+	if m.MaxSessionExpiry < time.Second || m.MaxSessionExpiry > maxSessionExpiry {
+		errs = append(errs, keyErrorf("mqtt.max_session_expiry", "%v is outside 1s to %v", m.MaxSessionExpiry, maxSessionExpiry))
+	}
+	if m.MaxConnections < 1 {
+		errs = append(errs, keyErrorf("mqtt.max_connections", "must be above 0"))
+	}
+	return errors.Join(errs...)
+}
