@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -32,8 +31,9 @@ func localCommand() *cobra.Command {
 		Use:   "local",
 		Short: "Run a cluster of real broker processes on this machine",
 		Example: `  trunkline local up --dir /tmp/tl --brokers 3
-  trunkline local up --dir /tmp/tk --listeners kafka
+  trunkline local up --dir /tmp/tk --listeners kafka,mqtt
   trunkline local address kafka --dir /tmp/tk
+  trunkline local up --dir /tmp/tm --listeners mqtt --mqtt-rule 'meters/{key}/reading=readings'
   trunkline local kill 2 --dir /tmp/tl     # SIGKILL
   trunkline local start 2 --dir /tmp/tl
   trunkline local join --dir /tmp/tl       # one more broker
@@ -98,30 +98,20 @@ func (a localAction) command(dir *string) *cobra.Command {
 
 func localUp(dir *string) *cobra.Command {
 	var brokers int
-	var set, listeners []string
+	var set, listeners, rules []string
 	cmd := &cobra.Command{
 		Use: "up", Short: "Start a new or stopped cluster and wait until it is ready", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			for _, name := range listeners {
-				if !slices.Contains(listenerNames, name) {
-					return fmt.Errorf("--listeners %q: the listeners are %s", name, strings.Join(listenerNames, " and "))
-				}
-			}
-			binary, err := daemonBinary()
+			spec, err := localSpec(listeners, set, rules)
 			if err != nil {
 				return err
 			}
-			config := map[string]string{}
-			for _, kv := range set {
-				key, value, ok := strings.Cut(kv, "=")
-				if !ok {
-					return fmt.Errorf("--set %q: expected key=value", kv)
-				}
-				config[key] = value
+			spec.Dir, spec.Brokers = *dir, brokers
+			if spec.Binary, err = daemonBinary(); err != nil {
+				return err
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), startTimeout)
 			defer cancel()
-			spec := cluster.Spec{Dir: *dir, Brokers: brokers, Binary: binary, Config: config, Kafka: slices.Contains(listeners, "kafka")}
 			c, err := cluster.UpAgain(ctx, spec)
 			if errors.Is(err, cluster.ErrNoCluster) {
 				c, err = cluster.Up(ctx, spec)
@@ -137,29 +127,68 @@ func localUp(dir *string) *cobra.Command {
 	}
 	cmd.Flags().IntVar(&brokers, "brokers", 3, "number of brokers in a new cluster")
 	cmd.Flags().StringArrayVar(&set, "set", nil, "key=value for the configuration of every broker (repeatable)")
-	cmd.Flags().StringSliceVar(&listeners, "listeners", nil, "listeners of a new cluster besides the native one: kafka (on loopback, without a password)")
+	cmd.Flags().StringSliceVar(&listeners, "listeners", nil, "listeners of a new cluster besides the native one: kafka, mqtt (on loopback, without a password)")
+	cmd.Flags().StringArrayVar(&rules, "mqtt-rule", nil, "PATTERN=TOPIC that maps MQTT topic names to a topic and its keys (repeatable)")
 	return cmd
 }
 
-// listenerNames are the client protocols of a local cluster. The native listener is always on.
-var listenerNames = []string{"native", "kafka"}
+// localSpec checks the flags of `local up` that configure the brokers.
+func localSpec(listeners, set, rules []string) (cluster.Spec, error) {
+	spec := cluster.Spec{Config: map[string]string{}}
+	for _, name := range listeners {
+		switch name {
+		case "native": // it is always on
+		case "kafka":
+			spec.Kafka = true
+		case "mqtt":
+			spec.MQTT = true
+		default:
+			return spec, fmt.Errorf("--listeners %q: the listeners are native, kafka and mqtt", name)
+		}
+	}
+	for _, kv := range set {
+		key, value, ok := strings.Cut(kv, "=")
+		if !ok {
+			return spec, fmt.Errorf("--set %q: expected key=value", kv)
+		}
+		spec.Config[key] = value
+	}
+	switch {
+	case len(rules) == 0:
+	case !spec.MQTT:
+		return spec, errors.New("--mqtt-rule requires --listeners mqtt")
+	case spec.Config["mqtt.rules"] != "":
+		return spec, errors.New("use either --mqtt-rule or --set mqtt.rules")
+	default:
+		spec.Config["mqtt.rules"] = cluster.List(rules...)
+	}
+	return spec, nil
+}
 
 func localAddress(dir *string) *cobra.Command {
 	return &cobra.Command{
-		Use: "address native|kafka", Short: "Print the bootstrap addresses of a listener, separated by commas",
-		Example:   `  kcat -L -b "$(trunkline local address kafka --dir /tmp/tk)"`,
-		ValidArgs: listenerNames, Args: cobra.MatchAll(cobra.ExactArgs(1), cobra.OnlyValidArgs),
+		Use: "address native|kafka|mqtt|mqtt-websocket", Short: "Print the addresses of a listener, separated by commas",
+		Example: `  kcat -L -b "$(trunkline local address kafka --dir /tmp/tk)"
+  mosquitto_sub -L "mqtt://$(trunkline local address mqtt --dir /tmp/tm | cut -d, -f1)/meters/#"`,
+		ValidArgs: []string{"native", "kafka", "mqtt", "mqtt-websocket"},
+		Args:      cobra.MatchAll(cobra.ExactArgs(1), cobra.OnlyValidArgs),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := cluster.Open(*dir)
 			if err != nil {
 				return err
 			}
-			addrs := c.KafkaAddresses()
-			if args[0] == "native" {
-				addrs = xslices.Map(c.Brokers(), func(b cluster.Broker) string { return b.Listen })
+			addrs, protocol := xslices.Map(c.Brokers(), func(b cluster.Broker) string { return b.Listen }), "native"
+			switch args[0] {
+			case "kafka":
+				addrs, protocol = c.KafkaAddresses(), "Kafka"
+			case "mqtt":
+				addrs, protocol = c.MQTTAddresses(), "MQTT"
+			case "mqtt-websocket":
+				addrs, protocol = c.MQTTWebSocketURLs(), "MQTT"
 			}
 			if len(addrs) == 0 {
-				return fmt.Errorf("the cluster in %s has no Kafka listeners: create one with `trunkline local up --listeners kafka`", c.Dir())
+				return fmt.Errorf("the cluster in %s has no %s listeners: create one with `trunkline local up --listeners %s`",
+					c.Dir(), protocol, strings.ToLower(protocol))
 			}
 			_, err = fmt.Fprintln(cmd.OutOrStdout(), strings.Join(addrs, ","))
 			return err
@@ -221,18 +250,20 @@ func localDown(dir *string) *cobra.Command {
 
 func printLocal(w io.Writer, c *cluster.Cluster) error {
 	type row struct {
-		ID     int    `json:"id"`
-		PID    int    `json:"pid"`
-		Listen string `json:"listen"`
-		Admin  string `json:"admin"`
-		Kafka  string `json:"kafka,omitempty"`
+		ID            int    `json:"id"`
+		PID           int    `json:"pid"`
+		Listen        string `json:"listen"`
+		Admin         string `json:"admin"`
+		Kafka         string `json:"kafka,omitempty"`
+		MQTT          string `json:"mqtt,omitempty"`
+		MQTTWebSocket string `json:"mqtt_websocket,omitempty"`
 	}
 	out := struct {
 		Context string `json:"context"`
 		Brokers []row  `json:"brokers"`
 	}{Context: c.Context()}
 	for _, b := range c.Brokers() {
-		out.Brokers = append(out.Brokers, row{b.ID, b.PID, b.Listen, b.Admin, b.Kafka})
+		out.Brokers = append(out.Brokers, row{b.ID, b.PID, b.Listen, b.Admin, b.Kafka, b.MQTT, c.MQTTWebSocketURL(b)})
 	}
 	return printJSON(w, out)
 }

@@ -7,6 +7,8 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"testing"
 	"time"
 
@@ -62,24 +64,45 @@ func TestALocalRollRunsTheNewRelease(t *testing.T) {
 	require.NotZero(t, after.Brokers()[0].PID)
 }
 
-func TestLocalKafkaAddresses(t *testing.T) {
+func TestLocalAddresses(t *testing.T) {
 	idle := filepath.Join(t.TempDir(), "idle")
 	require.NoError(t, os.WriteFile(idle, []byte("#!/bin/sh\nexec sleep 60\n"), 0o700))
-	for _, kafka := range []bool{false, true} {
-		dir := filepath.Join(t.TempDir(), "cluster")
-		_, err := cluster.Up(canceled(), cluster.Spec{Dir: dir, Brokers: 2, Binary: idle, Kafka: kafka})
-		require.ErrorContains(t, err, "is not ready")
-		var out bytes.Buffer
-		cmd := localAddress(&dir)
-		cmd.SetOut(&out)
-		if err := cmd.RunE(cmd, []string{"kafka"}); !kafka {
-			require.ErrorContains(t, err, "--listeners kafka")
-			continue
-		}
-		require.Regexp(t, `^127\.0\.0\.1:\d+,127\.0\.0\.1:\d+\n$`, out.String())
-		config, err := os.ReadFile(filepath.Join(dir, "broker-1", "trunkline.yaml"))
+	for _, listeners := range [][]string{nil, {"kafka"}, {"mqtt"}, {"kafka", "mqtt"}} {
+		spec, err := localSpec(listeners, nil, nil)
 		require.NoError(t, err)
-		first, _, _ := bytes.Cut(out.Bytes(), []byte(","))
-		require.Contains(t, string(config), "listen: "+string(first))
+		spec.Dir, spec.Brokers, spec.Binary = filepath.Join(t.TempDir(), "cluster"), 2, idle
+		_, err = cluster.Up(canceled(), spec)
+		require.ErrorContains(t, err, "is not ready")
+		config, err := os.ReadFile(filepath.Join(spec.Dir, "broker-1", "trunkline.yaml"))
+		require.NoError(t, err)
+		for _, want := range []struct{ name, listener, key, pattern string }{
+			{"kafka", "kafka", " listen: ", `(127\.0\.0\.1:\d+)`},
+			{"mqtt", "mqtt", " listen: ", `(127\.0\.0\.1:\d+)`},
+			{"mqtt-websocket", "mqtt", " websocket_listen: ", `ws://(127\.0\.0\.1:\d+)/mqtt`},
+		} {
+			var out bytes.Buffer
+			cmd := localAddress(&spec.Dir)
+			cmd.SetOut(&out)
+			if err := cmd.RunE(cmd, []string{want.name}); !slices.Contains(listeners, want.listener) {
+				require.ErrorContains(t, err, "--listeners "+want.listener)
+				continue
+			}
+			found := regexp.MustCompile("^" + want.pattern + "," + want.pattern + "\n$").FindStringSubmatch(out.String())
+			require.NotNil(t, found, out.String())
+			require.Contains(t, string(config), want.key+found[1])
+		}
 	}
+}
+
+func TestLocalFlags(t *testing.T) {
+	rules := []string{"chat/{key}=chat", "a,b/{key}=c"}
+	spec, err := localSpec([]string{"native", "mqtt"}, []string{"log.level=debug"}, rules)
+	require.NoError(t, err)
+	require.Equal(t, map[string]string{"log.level": "debug", "mqtt.rules": `["chat/{key}=chat","a,b/{key}=c"]`}, spec.Config)
+	_, err = localSpec(nil, nil, rules)
+	require.ErrorContains(t, err, "requires --listeners mqtt")
+	_, err = localSpec([]string{"mqtt"}, []string{"mqtt.rules=[]"}, rules)
+	require.ErrorContains(t, err, "either")
+	_, err = localSpec([]string{"amqp"}, nil, nil)
+	require.ErrorContains(t, err, "native, kafka and mqtt")
 }
