@@ -21,7 +21,7 @@ NATS     := github.com/nats-io/nats-server/v2@v2.15.2
 LDFLAGS  := -X github.com/trunkline/trunkline/broker.Version=$(VERSION) -X main.release=$(VERSION)
 
 .DEFAULT_GOAL := help
-.PHONY: help build tool-everywhere faults planted mix procedures sweep keycloak compat conformance steps demo examples hostile scale fleet members chaos chaos-smoke chaos-power chaos-kafka chaos-transactions chaos-peers bench bench-keys bench-kafka bench-transactions bench-peers costs floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq peer-etcd peer-mosquitto test test-all test-long test-peers race race-build lint fuzz ci ci-static ci-tests clean
+.PHONY: help build tool-everywhere faults planted mix procedures sweep keycloak compat conformance steps demo examples hostile scale fleet members chaos chaos-smoke chaos-power chaos-kafka chaos-transactions chaos-mqtt chaos-peers bench bench-keys bench-kafka bench-transactions bench-peers costs floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq peer-etcd peer-mosquitto test test-all test-long test-peers race race-build lint fuzz ci ci-static ci-tests clean
 
 help: ## list these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -101,6 +101,9 @@ chaos-kafka: build ## run Kafka producers and a consumer group under each kind o
 
 chaos-transactions: build ## run transactions of both protocols while coordinators, leaders and clients fail (TIME, SEED, CHAOS_FLAGS)
 	$(BIN)/trunkbench chaos --row transactions --seed $(SEED) $(if $(TIME),--count 10000 --time $(TIME),--count 30) $(CHAOS_FLAGS)
+
+chaos-mqtt: build ## run 1000 MQTT devices with persistent sessions while brokers fail, restart, join and leave (TIME, SEED, CHAOS_FLAGS)
+	$(BIN)/trunkbench chaos --row mqtt --seed $(SEED) $(if $(TIME),--count 10000 --time $(TIME),--count 30) $(CHAOS_FLAGS)
 
 chaos-peers: build ## kill leaders and cut all power, on Trunkline and the other systems; 45 minutes; run `make peers` first (SEED, CHAOS_FLAGS)
 	$(BIN)/trunkbench chaos --system $(CHAOS_PEERS) --row leader --count 5 --rounds 4 --rate 300 --partitions 3 --seed $(SEED) $(CHAOS_FLAGS)

@@ -17,8 +17,8 @@ import (
 // maxBatch is the largest batch that a log may hold.
 const maxBatch = 16 << 20
 
-// transactionCoordinator is the producer of the records in the transactions topic.
-var transactionCoordinator = protocol.InternalProducer("transactions")
+// The producers of the records in the topics of transactions and of MQTT sessions.
+var transactionCoordinator, sessionCoordinator = protocol.InternalProducer("transactions"), protocol.InternalProducer("sessions")
 
 // comparison is what comparing data directories found.
 type comparison struct {
@@ -101,10 +101,12 @@ func compareShard(dirs []string) (int64, error) {
 	}
 }
 
-// withoutOvertaken drops the logs that have ended where another continues with a record of a transaction coordinator.
-// Coordinators record completions and expiries on timers, so they may write while the brokers stop one after the other.
+// withoutOvertaken drops the logs that have ended where another continues with a record of a coordinator.
+// Coordinators write on timers and when they take over, so they may write while the brokers stop one after the other.
 func withoutOvertaken(logs []*logReader) []*logReader {
-	i := slices.IndexFunc(logs, func(l *logReader) bool { return l.current != nil && l.header.Producer == transactionCoordinator })
+	i := slices.IndexFunc(logs, func(l *logReader) bool {
+		return l.current != nil && (l.header.Producer == transactionCoordinator || l.header.Producer == sessionCoordinator)
+	})
 	if i < 0 {
 		return logs
 	}

@@ -121,7 +121,7 @@ func TestOnlyACoordinatorMayWriteWhileTheBrokersStop(t *testing.T) {
 		producer protocol.ProducerID
 		end      protocol.Offset
 		left     int
-	}{{transactionCoordinator, 7, 1}, {transactionCoordinator, 6, 2}, {1, 7, 2}} {
+	}{{transactionCoordinator, 7, 1}, {transactionCoordinator, 6, 2}, {sessionCoordinator, 7, 1}, {1, 7, 2}} {
 		ahead := &logReader{current: []byte{0}, header: batch.Header{Producer: c.producer, BaseOffset: 7}}
 		require.Len(t, withoutOvertaken([]*logReader{{end: c.end}, ahead}), c.left, "%+v", c)
 	}

@@ -39,6 +39,7 @@ type Options struct {
 	Subscriptions int
 	InFlight      int // messages of each producer that wait for an answer of one partition, at most
 	CargoMB       int // MiB of stored records, a replica each, that rows with cargo lay in before the fault
+	Devices       int // of the MQTT workload
 
 	Dir     string            // where the run's directory is made; "": the system's temporary directory
 	Images  string            // where the disks' images are made; "": Dir
@@ -56,6 +57,7 @@ const (
 	maxProducers  = 64
 	maxInFlight   = 1024
 	minImageMB    = 256
+	maxDevices    = 10_000
 	maxCargoMB    = 64 << 10
 )
 
@@ -69,6 +71,7 @@ func (o Options) WithDefaults() Options {
 	o.Subscriptions = cmp.Or(o.Subscriptions, 2)
 	o.InFlight = cmp.Or(o.InFlight, 64)
 	o.CargoMB = cmp.Or(o.CargoMB, 256)
+	o.Devices = cmp.Or(o.Devices, 1000)
 	o.Dir = cmp.Or(o.Dir, os.TempDir())
 	o.Images = cmp.Or(o.Images, o.Dir)
 	o.ImageMB = cmp.Or(o.ImageMB, 2048)
@@ -148,6 +151,7 @@ func (o *Options) Validate() error {
 		within("in-flight", o.InFlight, 1, maxInFlight),
 		within("image-mb", o.ImageMB, minImageMB, 1<<20),
 		within("cargo-mb", o.CargoMB, 1, maxCargoMB),
+		within("devices", o.Devices, 2, maxDevices),
 	)
 }
 
@@ -195,6 +199,9 @@ func (o *Options) Replay() string {
 	}
 	if o.Keys {
 		words = append(words, "--keys")
+	}
+	if o.usesMQTT() {
+		words = append(words, "--devices", fmt.Sprint(o.Devices))
 	}
 	if o.Load > 0 {
 		words = append(words, "--load", fmt.Sprint(o.Load), "--load-rate", fmt.Sprint(o.Rate))

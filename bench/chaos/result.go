@@ -211,6 +211,7 @@ func (r *Result) Print(w io.Writer) error {
 	}
 	r.printKeys(w)
 	r.printTransactions(w)
+	r.printDevices(w)
 	counts := fmt.Sprintf("lost %d, duplicated %d, reordered %d, phantom %d, diverged %d", r.Lost, r.Duplicated, r.Reordered, r.Phantom, r.Diverged)
 	verdict := "every promise held"
 	if len(r.Faults) > 0 && ScenarioOf(r.Faults[0].Row).Has(fault.LosesRecords) {

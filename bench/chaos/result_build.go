@@ -22,6 +22,9 @@ func (r *run) conclude() error {
 	if r.transactions != nil && r.keepsRecords() {
 		r.res.check(r.transactions.Findings(), r.drained)
 	}
+	if r.devices != nil && r.keepsRecords() {
+		r.res.check(r.devices.Findings(), r.drained)
+	}
 	r.res.LostTurns = r.load.lostTurns()
 	if p := r.res.PartLoad; p != nil {
 		p.Quiet, p.Grown, p.Changing = r.load.quiet.get(), r.load.grown.get(), r.load.changing.get()

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/bench/chaos/devices"
 	"github.com/trunkline/trunkline/bench/chaos/disk"
 	"github.com/trunkline/trunkline/bench/chaos/fault"
 	"github.com/trunkline/trunkline/bench/chaos/keyvalue"
@@ -62,6 +63,7 @@ type run struct {
 	keysTally *fault.Tally
 
 	transactions *transactions.Workload // nil unless a row needs it
+	devices      *devices.Workload      // likewise
 
 	loadClosed bool
 }
@@ -260,7 +262,7 @@ func (r *run) aim(ctx context.Context, e *Event) error {
 		return r.aimAtCoordinator(ctx, e)
 	}
 	there := fault.IDs(r.cluster.Brokers())
-	if e.Target != fault.Leader && e.Target != fault.Follower && e.Target != fault.TransactionCoordinator {
+	if !slices.Contains([]fault.Target{fault.Leader, fault.Follower, fault.TransactionCoordinator, fault.SessionCoordinator}, e.Target) {
 		e.Victims = atPlaces(e.Victims, there)
 		return nil
 	}
@@ -270,6 +272,10 @@ func (r *run) aim(ctx context.Context, e *Event) error {
 		name = protocol.TransactionsTopic
 	case ScenarioOf(e.Row).Transactions:
 		name = transactions.Topic
+	case e.Target == fault.SessionCoordinator:
+		name = protocol.SessionsTopic
+	case ScenarioOf(e.Row).MQTT:
+		name = devices.Topic
 	case r.keys != nil:
 		name = fault.Bucket
 	}
@@ -334,6 +340,9 @@ func (r *run) inject(ctx context.Context, e Event) (time.Time, error) {
 	r.stage.Steps = nil
 	r.load.changing.on.Store(true)
 	r.health.harmed()
+	if r.devices != nil {
+		r.devices.FaultBegins()
+	}
 	if err := around.Inject(limited, r.cluster, nil); err != nil {
 		return time.Time{}, err
 	}
@@ -383,6 +392,9 @@ func (r *run) check(ctx context.Context) error {
 	if err := r.finishTransactions(ctx); err != nil {
 		return err
 	}
+	if err := r.finishDevices(ctx); err != nil {
+		return err
+	}
 	records, err := r.idle.end(ctx)
 	if err != nil {
 		if ctx.Err() != nil {
@@ -425,6 +437,9 @@ func (r *run) closeLoad(ctx context.Context) error {
 	}
 	if r.transactions != nil {
 		errs = append(errs, r.transactions.Close(ctx))
+	}
+	if r.devices != nil {
+		errs = append(errs, r.devices.Close(ctx))
 	}
 	return errors.Join(errs...)
 }

@@ -34,7 +34,7 @@ var order = []string{
 // Scenarios are the scenarios that can be run.
 var Scenarios = func() []fault.Scenario {
 	all := slices.Concat(process.Scenarios, disk.Scenarios, network.Scenarios, clients.Scenarios, membership.Scenarios)
-	all = slices.Concat(all, keyScenarios(all), kafkaScenarios(all), transactionScenarios(all))
+	all = slices.Concat(all, keyScenarios(all), kafkaScenarios(all), transactionScenarios(all), mqttScenarios(all))
 	slices.SortStableFunc(all, func(a, b fault.Scenario) int { return rank(a) - rank(b) })
 	return all
 }()
@@ -85,6 +85,7 @@ var Words = []struct{ Name, Doc string }{
 	{"everything", "a mix of all scenarios that can share brokers, disks, proxies and full load, some two at a time; memory must not grow"},
 	{"members", "a mix of the membership scenarios (except lost-broker) and all scenarios that need no special broker setup"},
 	{"transactions", "a mix of the transactions-* scenarios, except the power cut, which needs root"},
+	{"mqtt", "a mix of the mqtt-* scenarios, except the power cut and the partitions, which need root"},
 }
 
 // expand replaces a word by its rows; pairs says whether faults of it are made two at a time.
@@ -98,6 +99,8 @@ func expand(rows []string) (names []string, pairs bool) {
 		return mixable(func(r *fault.Scenario) bool { return !r.Has(fault.Prepared) && r.Name != "lost-broker" }), false
 	case slices.Equal(rows, []string{"transactions"}):
 		return those(scenarioNames(), func(r *fault.Scenario) bool { return r.Transactions && !r.Has(fault.Disks) }), false
+	case slices.Equal(rows, []string{"mqtt"}):
+		return those(scenarioNames(), func(r *fault.Scenario) bool { return r.MQTT && !r.Has(fault.Prepared) }), false
 	}
 	return rows, false
 }

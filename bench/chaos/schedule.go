@@ -104,8 +104,8 @@ func (e Event) whom() string {
 		return "no broker"
 	case e.Target == fault.Coordinator:
 		return "the consumer group's coordinator"
-	case e.Target == fault.TransactionCoordinator:
-		return "a transaction coordinator"
+	case e.Target == fault.TransactionCoordinator, e.Target == fault.SessionCoordinator:
+		return "a " + string(e.Target)
 	}
 	return fmt.Sprintf("partition %d's %s", e.Partition, e.Target)
 }

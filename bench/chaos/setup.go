@@ -17,6 +17,7 @@ func (r *run) bringUp(ctx context.Context) error {
 	dir := filepath.Join(r.dir, "cluster")
 	spec := cluster.Spec{Dir: dir, Brokers: r.opts.Brokers, Binary: r.opts.Binary, Config: r.opts.brokerConfig(), Tied: true}
 	spec.Kafka = r.opts.usesKafka() || r.opts.usesTransactions()
+	spec.MQTT = r.opts.usesMQTT()
 	if err := r.stage.Setup(ctx, &spec); err != nil {
 		return err
 	}
@@ -54,6 +55,9 @@ func (r *run) bringUp(ctx context.Context) error {
 		return err
 	}
 	if err := r.startTransactions(ctx); err != nil {
+		return err
+	}
+	if err := r.startDevices(ctx); err != nil {
 		return err
 	}
 	r.watch = observe.Start(ctx, observe.Config{Brokers: r.adminAddresses, Acked: r.load.acked.Total, Delivered: r.load.totalDelivered})

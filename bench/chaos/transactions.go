@@ -63,8 +63,13 @@ func (r *Result) printTransactions(w io.Writer) {
 		return
 	}
 	fmt.Fprintf(w, "transactions: checked %d transfers", r.Checks["transfers"].Checked)
+	r.printCounts(w, "transactions_")
+}
+
+// printCounts ends a line with the counters whose names have a prefix.
+func (r *Result) printCounts(w io.Writer, prefix string) {
 	for _, name := range slices.Sorted(maps.Keys(r.Counts)) {
-		if counter, ok := strings.CutPrefix(name, "transactions_"); ok {
+		if counter, ok := strings.CutPrefix(name, prefix); ok {
 			fmt.Fprintf(w, ", %s %d", strings.ReplaceAll(counter, "_", " "), r.Counts[name])
 		}
 	}

@@ -95,6 +95,7 @@ func chaosFlags(cmd *cobra.Command, o *chaos.Options) {
 	f.IntVar(&o.Partitions, "partitions", o.Partitions, "number of partitions in the topic")
 	f.IntVar(&o.Producers, "producers", o.Producers, "number of producers; each publishes to every partition")
 	f.IntVar(&o.Subscriptions, "subscriptions", o.Subscriptions, "number of subscriptions; each reads all records")
+	f.IntVar(&o.Devices, "devices", o.Devices, "number of devices in the mqtt-* scenarios")
 	f.IntVar(&o.InFlight, "in-flight", o.InFlight, "maximum unacknowledged messages per producer and partition")
 	f.StringVar(&o.Dir, "dir", o.Dir, "parent of the run's working directory")
 	f.StringVar(&o.Images, "images", "", "directory for the disk images that power cuts need (default: --dir)")

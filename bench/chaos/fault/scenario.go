@@ -21,6 +21,8 @@ const (
 	Coordinator Target = "coordinator" // of the load's consumer group; only with Scenario.Kafka
 	// TransactionCoordinator is the leader of a partition of the transactions topic. It needs Scenario.Transactions.
 	TransactionCoordinator Target = "transaction coordinator"
+	// SessionCoordinator is the leader of a partition of the topic of MQTT sessions. It needs Scenario.MQTT.
+	SessionCoordinator Target = "session coordinator"
 )
 
 // Scenario is a line of the fault matrix: which fault, whom it hits, when, and what must be seen of it.
@@ -45,6 +47,7 @@ type Scenario struct {
 	Doc      string
 
 	Transactions bool // the run has the transactional workload
+	MQTT         bool // the run has the MQTT workload
 }
 
 // Has reports whether the row's fault has any of some traits.

@@ -53,7 +53,7 @@ func Rows() []string {
 	var names []string
 	for _, r := range chaos.Scenarios {
 		if (r.Fault.Name == fault.Killing.Name || r.Fault.Name == disk.PowerCut.Name) && r.Target != fault.Follower && !r.Rush && !r.Keys && !r.Kafka &&
-			!r.Transactions {
+			!r.Transactions && !r.MQTT {
 			names = append(names, r.Name)
 		}
 	}
