@@ -69,15 +69,23 @@ type lane struct {
 	queue   []item
 	running bool
 
-	// These fields belong to run.
-	opened bool
-	next   protocol.Sequence
+	sequence sequence // belongs to run
+}
+
+// sequence is the place of one producer in one partition.
+type sequence struct {
+	producer protocol.ProducerID
+	epoch    protocol.ProducerEpoch
+	opened   bool
+	next     protocol.Sequence
 }
 
 type item struct {
 	record batch.Record
 	weight int64 // acquired from lane.space
 	done   func(error)
+
+	inBucket bool // the record is retained, and its bucket has it already
 }
 
 // New returns a publisher. The caller must close it.
@@ -104,8 +112,14 @@ func (p *Publisher) Publish(ctx context.Context, to protocol.TopicPartition, r b
 	if l.space.Acquire(ctx, weight) != nil {
 		return protocol.Errorf(protocol.CodeOverloaded, "partition %s has too many records pending", to)
 	}
-	p.enqueue(l, item{r, weight, done})
+	p.enqueue(l, item{record: r, weight: weight, done: done})
 	return nil
+}
+
+// PublishRetained is Publish for a retained record that the caller has stored in the bucket. It does not block, so the
+// caller must bound the records that it has pending.
+func (p *Publisher) PublishRetained(to protocol.TopicPartition, r batch.Record, done func(error)) {
+	p.enqueue(p.lane(to), item{record: r, done: done, inBucket: true})
 }
 
 func (p *Publisher) lane(to protocol.TopicPartition) *lane {
@@ -113,7 +127,7 @@ func (p *Publisher) lane(to protocol.TopicPartition) *lane {
 	defer p.mu.Unlock()
 	l := p.lanes[to]
 	if l == nil {
-		l = &lane{to: to, space: semaphore.NewWeighted(partitionBytes)}
+		l = &lane{to: to, space: semaphore.NewWeighted(partitionBytes), sequence: sequence{producer: p.producer}}
 		p.lanes[to] = l
 	}
 	return l
@@ -156,16 +170,18 @@ func (p *Publisher) run(l *lane) {
 	for items := p.dequeue(l); len(items) > 0; items = p.dequeue(l) {
 		records := make([]batch.Record, len(items))
 		for i := range items {
-			records[i] = items[i].record
+			if !items[i].inBucket {
+				records[i] = items[i].record
+			}
 		}
-		refused := p.Retain(p.ctx, l.to.Topic, records)
+		refused := p.retain(p.ctx, l.to.Topic, records, p.store)
 		records = records[:0]
 		for i := range items {
 			if refused[i] == nil {
 				records = append(records, items[i].record)
 			}
 		}
-		err := p.appendOwn(l, records)
+		err := p.appendNext(p.ctx, l.to, &l.sequence, records)
 		for i, it := range items {
 			l.space.Release(it.weight)
 			if refused[i] != nil {
@@ -178,16 +194,16 @@ func (p *Publisher) run(l *lane) {
 	}
 }
 
-// appendOwn appends records as the publisher's own producer, which a partition may forget while it is idle.
-func (p *Publisher) appendOwn(l *lane, records []batch.Record) (err error) {
+// appendNext appends the next records of a producer, which a partition may forget while it is idle.
+func (p *Publisher) appendNext(ctx context.Context, to protocol.TopicPartition, s *sequence, records []batch.Record) (err error) {
 	for len(records) > 0 {
-		if !l.opened {
-			if l.next, err = p.cfg.Appender.Open(p.ctx, l.to, p.producer, 0); err != nil {
+		if !s.opened {
+			if s.next, err = p.cfg.Appender.Open(ctx, to, s.producer, s.epoch); err != nil {
 				return err
 			}
 		}
-		err = p.Append(p.ctx, l.to, p.producer, 0, l.next, records)
-		l.opened, l.next = err == nil, l.next+protocol.Sequence(len(records))
+		err = p.Append(ctx, to, s.producer, s.epoch, s.next, records)
+		s.opened, s.next = err == nil, s.next+protocol.Sequence(len(records))
 		if !errors.Is(err, protocol.ErrProducerUnknown) {
 			break
 		}

@@ -1,7 +1,9 @@
 package publisher
 
 import (
+	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strconv"
 	"sync"
@@ -32,9 +34,12 @@ func IsRetained(r *batch.Record) bool {
 	return slices.ContainsFunc(r.Headers, func(h batch.HeaderField) bool { return h.Key == attr.Retain })
 }
 
-// Retain stores those of a topic's records that are retained, and returns the errors by the index of the record. A
-// compacted topic is its own bucket, and needs nothing. If ctx ends first, all of those records have failed.
-func (p *Publisher) Retain(ctx context.Context, topic protocol.TopicID, records []batch.Record) map[int]error {
+// storeFunc writes the records with some indexes to a bucket, and returns the errors by index.
+type storeFunc func(ctx context.Context, bucket *wire.TopicInfo, records []batch.Record, indexes []int) map[int]error
+
+// retain stores those of a topic's records that are retained, and returns the errors by the index of the record. A
+// compacted topic is its own bucket, and needs nothing.
+func (p *Publisher) retain(ctx context.Context, topic protocol.TopicID, records []batch.Record, store storeFunc) map[int]error {
 	var retained []int
 	for i := range records {
 		if IsRetained(&records[i]) {
@@ -45,26 +50,25 @@ func (p *Publisher) Retain(ctx context.Context, topic protocol.TopicID, records 
 		return nil
 	}
 	bucket, err := p.cfg.Retained(ctx, topic)
-	if err == nil && bucket.ID == topic {
+	switch {
+	case err != nil:
+		return refuse(retained, err)
+	case bucket.ID == topic:
 		return nil
 	}
-	if err == nil {
-		select {
-		case refused := <-p.store(bucket, records, retained):
-			return refused
-		case <-ctx.Done():
-			err = ctx.Err()
-		}
-	}
-	refused := make(map[int]error, len(retained))
-	for _, i := range retained {
+	return store(ctx, bucket, records, retained)
+}
+
+func refuse(indexes []int, err error) map[int]error {
+	refused := make(map[int]error, len(indexes))
+	for _, i := range indexes {
 		refused[i] = err
 	}
 	return refused
 }
 
-// store queues some records for a bucket. They need no space, because their originals hold as much.
-func (p *Publisher) store(bucket *wire.TopicInfo, records []batch.Record, indexes []int) <-chan map[int]error {
+// store is the storeFunc of the publisher's own records. They need no space, because their originals hold as much.
+func (p *Publisher) store(ctx context.Context, bucket *wire.TopicInfo, records []batch.Record, indexes []int) map[int]error {
 	var mu sync.Mutex
 	result, refused, left, now := make(chan map[int]error, 1), map[int]error{}, len(indexes), p.cfg.Now()
 	for _, i := range indexes {
@@ -81,7 +85,49 @@ func (p *Publisher) store(bucket *wire.TopicInfo, records []batch.Record, indexe
 			}
 		}})
 	}
-	return result
+	select {
+	case all := <-result:
+		return all
+	case <-ctx.Done():
+		return refuse(indexes, ctx.Err())
+	}
+}
+
+// Retainer stores retained records as a producer with an epoch. Once it has written to a partition of a bucket, no
+// retainer with an earlier epoch can replace its records there. It belongs to one goroutine.
+type Retainer struct {
+	p         *Publisher
+	initial   sequence
+	sequences map[protocol.TopicPartition]sequence
+}
+
+// NewRetainer returns a retainer. No other may have the same ID and epoch.
+func (p *Publisher) NewRetainer(id protocol.ProducerID, epoch protocol.ProducerEpoch) *Retainer {
+	return &Retainer{p: p, initial: sequence{producer: id, epoch: epoch}, sequences: map[protocol.TopicPartition]sequence{}}
+}
+
+// Retain stores those of a topic's records that are retained, and returns the errors by the index of the record. The
+// records must fit one batch.
+func (r *Retainer) Retain(ctx context.Context, topic protocol.TopicID, records []batch.Record) map[int]error {
+	return r.p.retain(ctx, topic, records, r.store)
+}
+
+func (r *Retainer) store(ctx context.Context, bucket *wire.TopicInfo, records []batch.Record, indexes []int) map[int]error {
+	placed, origins, now := map[protocol.TopicPartition][]batch.Record{}, map[protocol.TopicPartition][]int{}, r.p.cfg.Now()
+	for _, i := range indexes {
+		record := records[i]
+		to := Place(bucket, &record, now)
+		placed[to], origins[to] = append(placed[to], record), append(origins[to], i)
+	}
+	refused := map[int]error{}
+	for to, records := range placed {
+		s := cmp.Or(r.sequences[to], r.initial)
+		if err := r.p.appendNext(ctx, to, &s, records); err != nil {
+			maps.Copy(refused, refuse(origins[to], err))
+		}
+		r.sequences[to] = s
+	}
+	return refused
 }
 
 // Encode returns a batch with one record, which is how a record is stored or sent before it has a producer.

@@ -21,6 +21,7 @@ type inbound struct {
 	bytes    int
 	direct   int           // publishes that the publisher has
 	stored   int           // publishes that go through the store
+	retained int           // publishes that go through the store to the bucket, and then to the publisher
 	finished chan struct{} // not nil while a call waits
 }
 
@@ -52,12 +53,12 @@ func (in *inbound) await(ctx context.Context, holds func() bool) bool {
 	}
 }
 
-// begin waits for room for a call, and queues it. If path is set, it also waits for the publishes on the other path,
+// begin waits for room for a call, and queues it. If path is set, it also waits for the publishes on the other paths,
 // which this one could overtake.
 func (s *Session) begin(ctx context.Context, weight int, path *int, done func(error)) (*pending, error) {
 	in := &s.inbound
 	room := in.await(ctx, func() bool {
-		return (in.bytes == 0 || in.bytes+weight <= pendingBytes) && (path == nil || *path == in.direct+in.stored)
+		return (in.bytes == 0 || in.bytes+weight <= pendingBytes) && (path == nil || *path == in.direct+in.stored+in.retained)
 	})
 	if !room || s.m.pending.Acquire(ctx, int64(weight)) != nil {
 		return nil, protocol.Errorf(protocol.CodeOverloaded, "too many messages are pending")
@@ -113,6 +114,15 @@ func (s *Session) Publish(ctx context.Context, to protocol.TopicPartition, r bat
 	if id != 0 && s.persistent() {
 		return s.publishStored(ctx, to, r, id, done)
 	}
+	if s.persistent() && publisher.IsRetained(&r) {
+		bucket, err := s.m.cfg.Retained(ctx, to.Topic)
+		if err != nil {
+			return s.Refuse(ctx, err, done)
+		}
+		if bucket.ID != to.Topic {
+			return s.publishRetained(ctx, to, bucket, r, done)
+		}
+	}
 	p, err := s.begin(ctx, publisher.Weight(&r), &s.inbound.direct, done)
 	if err != nil {
 		return err
@@ -137,6 +147,47 @@ func (s *Session) Publish(ctx context.Context, to protocol.TopicPartition, r bat
 	return nil
 }
 
+// publishRetained lets the coordinator write a record to the bucket, and then appends it to its topic. A paused or cut-off
+// broker may hold a record that the client has since repeated elsewhere, and only the coordinator can keep it from
+// replacing the client's later retained messages.
+func (s *Session) publishRetained(ctx context.Context, to protocol.TopicPartition, bucket *wire.TopicInfo, r batch.Record, done func(error)) error {
+	latest := r
+	in := publisher.Place(bucket, &latest, s.m.cfg.Now())
+	encoded, err := publisher.Encode(latest)
+	if err != nil {
+		return s.Refuse(ctx, err, done)
+	}
+	p, err := s.begin(ctx, publisher.Weight(&r), &s.inbound.retained, done)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	index := len(s.outgoing)
+	s.outgoing = append(s.outgoing, wire.SessionMessage{Topic: in.Topic, Partition: in.Partition, Record: encoded})
+	s.afterSave(func(result *wire.SessionResult, err error) {
+		if err == nil {
+			err = refusal(result, index)
+		}
+		if err != nil {
+			s.finish(p, err)
+			return
+		}
+		s.m.cfg.Publisher.PublishRetained(to, r, func(err error) { s.finish(p, err) })
+	})
+	return nil
+}
+
+// refusal returns why the message with an index in a change was refused, or nil.
+func refusal(result *wire.SessionResult, index int) error {
+	for i := range result.Refused {
+		if refused := &result.Refused[i]; int(refused.Index) == index {
+			return refused.Error.Err()
+		}
+	}
+	return nil
+}
+
 // publishStored hands a record to the coordinator in the same change that makes the session remember its ID.
 func (s *Session) publishStored(ctx context.Context, to protocol.TopicPartition, r batch.Record, id uint16, done func(error)) error {
 	encoded, err := publisher.Encode(r)
@@ -154,9 +205,9 @@ func (s *Session) publishStored(ctx context.Context, to protocol.TopicPartition,
 		index, s.outgoing = len(s.outgoing), append(s.outgoing, wire.SessionMessage{Topic: to.Topic, Partition: to.Partition, Record: encoded})
 	}
 	s.afterSave(func(result *wire.SessionResult, err error) {
-		for i := 0; err == nil && i < len(result.Refused); i++ {
-			if refused := &result.Refused[i]; int(refused.Index) == index {
-				s.refuseStored(p, id, refused.Error.Err())
+		if err == nil {
+			if why := refusal(result, index); why != nil {
+				s.refuseStored(p, id, why)
 				return
 			}
 		}

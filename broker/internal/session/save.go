@@ -89,15 +89,18 @@ func (c change) Done(result *wire.SessionResult, err error) {
 		s.saved = s.built
 	}
 	callbacks := s.inFlight
-	if s.inFlight, s.submitted = nil, false; s.wanted {
-		s.save()
-	}
+	s.inFlight = nil
 	if s.staged.len()+s.releases.len() > 0 {
 		s.conn.Wake()
 	}
 	s.mu.Unlock()
 	for _, done := range callbacks {
 		done(result, err)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.submitted = false; s.wanted { // only now, so that the next change's callbacks cannot overtake these
+		s.save()
 	}
 }
 

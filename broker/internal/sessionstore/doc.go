@@ -18,7 +18,9 @@
 // client, and the coordinator detaches the connection after the longer leaseTime.
 //
 // The outbox publishes wills, and the exactly-once messages of persistent sessions. A record enters it in the same batch
-// as the change that causes it, so a session remembers a message if and only if the message will be published.
+// as the change that causes it, so a session remembers a message if and only if the message will be published. The
+// outbox also stores the retained messages of persistent sessions, so that neither a replaced connection nor a replaced
+// coordinator can overwrite them with older ones.
 //
 // Invariants:
 //

@@ -3,6 +3,7 @@ package sessionstore
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -29,6 +30,8 @@ type outbox struct {
 	opened  bool
 	next    protocol.Sequence
 	sending *numberedBatch // the batch that may have been appended; nil if there is none
+
+	retainer *publisher.Retainer // nil until the outbox is first opened
 }
 
 // numberedBatch says that the records up to last are appended from the sequence first on.
@@ -149,7 +152,7 @@ func (s *shard) forward(o *outbox, next []*outgoing, stored <-chan struct{}) err
 		if err := s.await(s.ctx, stored); err != nil {
 			return err
 		}
-		if refused := s.c.cfg.Publisher.Retain(s.ctx, o.to.Topic, records); len(refused) > 0 {
+		if refused := o.retainer.Retain(s.ctx, o.to.Topic, records); len(refused) > 0 {
 			var failed []*outgoing
 			var why error
 			for i, err := range refused {
@@ -174,6 +177,9 @@ func (s *shard) forward(o *outbox, next []*outgoing, stored <-chan struct{}) err
 
 // openOutbox fences the earlier producers of an outbox, and finishes the records that one of them has appended.
 func (s *shard) openOutbox(o *outbox, next []*outgoing) (err error) {
+	if o.retainer == nil {
+		o.retainer = s.c.cfg.Publisher.NewRetainer(protocol.InternalProducer(fmt.Sprintf("sessions retainer %d %s", s.number, o.to)), s.epoch)
+	}
 	if o.next, err = s.c.cfg.Appender.Open(s.ctx, o.to, s.producer, s.epoch); err != nil {
 		if !errors.Is(err, protocol.ErrTopicNotFound) { // another refusal may pass, and the records are acknowledged
 			return s.retryOpen(o, err)

@@ -1,0 +1,68 @@
+package session_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/broker/internal/publisher"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// retainedValues returns what a new subscription to all keys begins with.
+func (w *world) retainedValues() []string {
+	c := w.start().connect(observer)
+	c.subscribe(subscription("#", 1))
+	return c.receive()
+}
+
+func TestAReplacedConnectionCannotOverwriteARetainedMessage(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		old := w.start().connect(device)
+		w.start().connect(device).publish(record("k", "new", retained), 0)
+		done := make(chan error, 1)
+		require.NoError(t, old.Publish(t.Context(), "m", record("k", "old", retained), 0, func(err error) { done <- err }))
+		require.ErrorIs(t, <-done, backend.ErrSessionTakenOver)
+		require.Equal(t, []string{"new"}, w.retainedValues())
+		require.Equal(t, []string{"new"}, w.log())
+	})
+}
+
+func TestAReplacedCoordinatorCannotOverwriteARetainedMessage(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		bucket := &wire.TopicInfo{ID: bucketID, Config: wire.TopicConfig{Compacted: true}, Partitions: make([]wire.PartitionInfo, 2)}
+		p := publisher.New(publisher.Config{
+			Appender: network{w: w, direct: w.Config()}, Now: time.Now, OnAppend: func(int, int, time.Duration) {},
+			Retained: func(context.Context, protocol.TopicID) (*wire.TopicInfo, error) { return bucket, nil },
+		})
+		defer p.Close()
+		retain := func(r *publisher.Retainer, value string) error {
+			return r.Retain(t.Context(), topicID, []batch.Record{record("k", value, retained)})[0]
+		}
+		id := protocol.InternalProducer("test")
+		old, successor := p.NewRetainer(id, 1), p.NewRetainer(id, 2)
+		require.NoError(t, retain(old, "first"))
+		require.NoError(t, retain(successor, "new"))
+		for range 2 { // the second attempt opens the producer again
+			require.ErrorIs(t, retain(old, "old"), protocol.ErrProducerFenced)
+		}
+		require.Equal(t, []string{"new"}, w.retainedValues())
+	})
+}
+
+func TestRetainedAndOtherMessagesKeepTheirOrder(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		c := w.start().connect(device)
+		for _, r := range []batch.Record{record("k", "1", retained), record("k", "2"), record("k", "3", retained), record("k", "4", retained)} {
+			require.NoError(t, c.Publish(t.Context(), "m", r, 0, func(error) {}))
+		}
+		c.publish(record("k", "5"), 0)
+		require.Equal(t, []string{"1", "2", "3", "4", "5"}, w.log())
+		require.Equal(t, []string{"4"}, w.retainedValues())
+	})
+}
