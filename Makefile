@@ -21,7 +21,7 @@ NATS     := github.com/nats-io/nats-server/v2@v2.15.2
 LDFLAGS  := -X github.com/trunkline/trunkline/broker.Version=$(VERSION) -X main.release=$(VERSION)
 
 .DEFAULT_GOAL := help
-.PHONY: help build tool-everywhere faults planted mix procedures sweep keycloak compat conformance steps demo examples hostile scale fleet members chaos chaos-smoke chaos-power chaos-kafka chaos-transactions chaos-mqtt chaos-peers bench bench-keys bench-kafka bench-transactions bench-peers costs floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq peer-etcd peer-mosquitto test test-all test-long test-peers race race-build lint fuzz ci ci-static ci-tests clean
+.PHONY: help build tool-everywhere faults planted mix procedures sweep keycloak compat conformance steps demo examples hostile scale fleet fleet-mqtt members chaos chaos-smoke chaos-power chaos-kafka chaos-transactions chaos-mqtt chaos-peers bench bench-keys bench-kafka bench-transactions bench-peers costs floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq peer-etcd peer-mosquitto test test-all test-long test-peers race race-build lint fuzz ci ci-static ci-tests clean
 
 help: ## list these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -114,6 +114,14 @@ scale: build ## measure idle cost, restart time and failover pause with 200 part
 
 fleet: build peer-nats ## connect 2000 clients at once and then kill a broker, on Trunkline and on JetStream with TLS (FLEET_FLAGS='--clients N --scenario NAMES')
 	$(BIN)/trunkbench fleet --clients 2000 --scenario connect,kill --drivers trunkline,jetstream --out $(OUT) $(FLEET_FLAGS)
+
+FLEET_MQTT = $(BIN)/trunkbench fleet --drivers trunkline,jetstream,mosquitto --deadline 30s --duration 8s --patience 15s
+
+fleet-mqtt: build peer-nats peer-mosquitto ## compare MQTT with NATS and Mosquitto: idle devices, offline sessions, throughput, and a broker's death; ten minutes (FLEET_FLAGS)
+	$(FLEET_MQTT) --scenario mqtt-idle --clients 20000 --out $(OUT)/mqtt-idle $(FLEET_FLAGS)
+	$(FLEET_MQTT) --scenario mqtt-offline --clients 100000 --processes 2 --out $(OUT)/mqtt-offline $(FLEET_FLAGS)
+	$(FLEET_MQTT) --scenario mqtt-throughput --clients 1000 --out $(OUT)/mqtt-throughput $(FLEET_FLAGS)
+	$(FLEET_MQTT) --scenario mqtt-kill --clients 300 --at-once 16 --duration 15s --out $(OUT)/mqtt-kill $(FLEET_FLAGS)
 
 members: build ## grow, shrink, roll and repair a cluster at half load, and compare the results with their targets; 15 minutes (MEMBERS_FLAGS='--scenario roll')
 	$(BIN)/trunkbench members $(MEMBERS_FLAGS)

@@ -61,7 +61,7 @@ var keepers = map[string][]string{
 	"github.com/lni/dragonboat": {
 		"broker/internal/raftnode", "broker/internal/raftnet", "broker/internal/fsm", "broker/internal/meta", "broker/internal/journal",
 	},
-	"github.com/eclipse":         {"bench/chaos/devices"},
+	"github.com/eclipse":         {"bench/chaos/devices", "bench/fleet"},
 	"github.com/nats-io":         {"bench/driver/jetstream"},
 	"github.com/twmb/franz-go":   {"bench/driver/kafka", "bench/kafkaclients/franz", "bench/chaos", "broker/internal/listener/kafka"},
 	"go.etcd.io":                 {"bench/driver/etcd"},

@@ -35,11 +35,16 @@ type Application interface {
 
 // Host is a System that applications can connect to. Its nodes are own ones.
 type Host interface {
-	System
+	Collector
 	// Access returns the path of a file that tells Application how to connect. It is there as long as the system.
 	Access() string
 	// Connections returns how many connections clients have to each node that runs, those of the bench itself included.
 	Connections(ctx context.Context) ([]int, error)
+}
+
+// Collector is a System whose memory can be measured.
+type Collector interface {
+	System
 	// Collect makes every node that runs collect its garbage, so that its memory shows what it needs.
 	Collect(ctx context.Context) error
 }

@@ -57,6 +57,8 @@ type Options struct {
 	Data []string
 	// TLS encrypts the connections of clients where a system leaves the choice.
 	TLS bool
+	// MQTT gives every own node an MQTT listener, if the driver has that feature. The System is then an MQTTHost.
+	MQTT bool
 	// Config are more keys of the nodes' configuration, for systems that have such.
 	Config map[string]string
 }

@@ -2,6 +2,8 @@ package driver
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 )
 
@@ -15,6 +17,7 @@ const (
 	Buckets      Feature = "buckets"      // its System is a KeyValueStore
 	KeyFilters   Feature = "key filters"  // ConsumerOptions.Key
 	Transactions Feature = "transactions" // ProducerOptions.Transactional and ConsumerOptions.Committed
+	MQTT         Feature = "MQTT"         // Options.MQTT
 )
 
 // Has reports whether a driver has a feature. A driver lists those other than Workers in an optional method
@@ -36,6 +39,26 @@ func (p Profile) Has(d Driver, f Feature) bool {
 	}
 	return Has(d, f)
 }
+
+// NoTopics gives a System without the feature Topics the methods that it cannot have.
+type NoTopics struct{}
+
+var errNoTopics = fmt.Errorf("the system has no topics: %w", errors.ErrUnsupported)
+
+// CreateTopic fails.
+func (NoTopics) CreateTopic(context.Context, Topic) error { return errNoTopics }
+
+// DeleteTopic fails.
+func (NoTopics) DeleteTopic(context.Context, string) error { return errNoTopics }
+
+// Leaders fails.
+func (NoTopics) Leaders(context.Context, string) ([]int, error) { return nil, errNoTopics }
+
+// Producer fails.
+func (NoTopics) Producer(context.Context, ProducerOptions) (Producer, error) { return nil, errNoTopics }
+
+// Consumer fails.
+func (NoTopics) Consumer(context.Context, ConsumerOptions) (Consumer, error) { return nil, errNoTopics }
 
 // KeyValueStore is a System that has buckets.
 type KeyValueStore interface {

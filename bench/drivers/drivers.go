@@ -9,6 +9,7 @@ import (
 	"github.com/trunkline/trunkline/bench/driver/etcd"
 	"github.com/trunkline/trunkline/bench/driver/jetstream"
 	"github.com/trunkline/trunkline/bench/driver/kafka"
+	"github.com/trunkline/trunkline/bench/driver/mosquitto"
 	"github.com/trunkline/trunkline/bench/driver/planted"
 	"github.com/trunkline/trunkline/bench/driver/rabbitmq"
 	"github.com/trunkline/trunkline/bench/driver/trunkline"
@@ -25,7 +26,7 @@ func (s Selection) String() string { return s.Driver.Name() + ":" + s.Profile.Na
 
 // All returns every driver. The last one is no message system: it breaks promises on purpose, to show that the checks see it.
 func All() []driver.Driver {
-	return []driver.Driver{trunkline.Driver{}, jetstream.Driver{}, kafka.Driver{}, rabbitmq.Driver{}, etcd.Driver{}, planted.Driver{}}
+	return []driver.Driver{trunkline.Driver{}, jetstream.Driver{}, kafka.Driver{}, rabbitmq.Driver{}, etcd.Driver{}, mosquitto.Driver{}, planted.Driver{}}
 }
 
 // Parse finds "driver" (its first profile), "driver:profile", or "driver:*" (all its profiles).

@@ -2,7 +2,9 @@ package fleet
 
 import (
 	"fmt"
+	"math"
 	"os"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -19,6 +21,9 @@ func (o *Options) room() error {
 	var files unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err != nil {
 		return fmt.Errorf("limit of open files: %w", err)
+	}
+	if o.onlyMQTT() {
+		return o.roomForDevices(files.Max)
 	}
 	// After the death of the others one node has all connections.
 	client := (o.Clients/o.Processes+1)*o.Nodes + spareFiles
@@ -38,6 +43,25 @@ func (o *Options) room() error {
 	if free, err := available(os.ReadFile("/proc/meminfo")); err == nil && free < o.Clients*clientKiB {
 		return fmt.Errorf("%d clients need about %d MiB of memory, with their part of the brokers, and %d are available: take fewer --clients",
 			o.Clients, o.Clients*clientKiB>>10, free>>10)
+	}
+	return nil
+}
+
+// roomForDevices checks only the client processes. A broker that runs out of files is reported with the devices that it has accepted.
+func (o *Options) roomForDevices(files uint64) error {
+	if !slices.ContainsFunc(o.Scenarios, func(name string) bool { return name != "mqtt-offline" }) {
+		return nil // few devices are connected at a time
+	}
+	if need := uint64(2*(o.Clients/o.Processes+1) + spareFiles); files < need {
+		return fmt.Errorf("%d clients need up to %d open files in one process, and %d are allowed: raise the hard limit (ulimit -Hn), or take more --processes",
+			o.Clients, need, files)
+	}
+	limit := int(min(files, math.MaxInt32))
+	if ports, err := localPorts(os.ReadFile("/proc/sys/net/ipv4/ip_local_port_range")); err == nil {
+		limit = min(limit, ports)
+	}
+	if limit < o.Clients+spareFiles {
+		o.Say("warning: one broker can have fewer than %d connections here (ulimit -Hn, net.ipv4.ip_local_port_range)", limit)
 	}
 	return nil
 }

@@ -64,6 +64,16 @@ func (p *play) connect(ctx context.Context, over time.Duration, topic string) er
 	if err != nil {
 		return err
 	}
+	p.arrived(reports)
+	held, err := p.host.Connections(ctx)
+	for _, n := range held {
+		p.Held += n
+	}
+	return err
+}
+
+// arrived sums up how the clients connected.
+func (p *play) arrived(reports []Report) {
 	var times []time.Duration
 	for _, r := range reports {
 		for _, a := range r.Arrivals {
@@ -75,11 +85,6 @@ func (p *play) connect(ctx context.Context, over time.Duration, topic string) er
 		}
 	}
 	p.Came, p.Never, p.Connect = len(times), p.Clients-len(times), spread(times)
-	held, err := p.system.Connections(ctx)
-	for _, n := range held {
-		p.Held += n
-	}
-	return err
 }
 
 // beside is a client that publishes small messages at a steady rate from this process, whatever the answers do.
@@ -97,7 +102,7 @@ func (p *play) bystander(ctx context.Context) (*beside, error) {
 	if err := p.system.CreateTopic(ctx, driver.Topic{Name: besideTopic, Partitions: 1, Replicas: min(p.Nodes, 3), Payload: p.Bytes}); err != nil {
 		return nil, err
 	}
-	app, err := p.apps.Application(ctx, p.system.Access(), new(driver.Wires))
+	app, err := p.apps.Application(ctx, p.host.Access(), new(driver.Wires))
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,9 @@
 //
 // All messages that the fleet publishes are read in the end and checked with package verify.
 //
+// The scenarios whose names begin with "mqtt-" use the same processes with another client: every system gets the MQTT devices of
+// this package, which check each message as it is delivered.
+//
 // Clients, nodes and bench share the processors of one machine; so the processor time of nodes and of clients is reported beside every
 // figure.
 package fleet

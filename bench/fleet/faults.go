@@ -132,9 +132,9 @@ func (p *play) sumUp(records [][]Record, from time.Time, e episode) {
 }
 
 // leader returns the node that leads most partitions. On a busy cluster it takes some asking until all leaders are known.
-func (p *play) leader(ctx context.Context) (int, error) {
+func (p *play) leader(ctx context.Context, ask func(context.Context) ([]int, error)) (int, error) {
 	for end := time.Now().Add(leaderLimit); ; {
-		leaders, err := p.system.Leaders(ctx, fleetTopic)
+		leaders, err := ask(ctx)
 		led := make([]int, p.Nodes+1)
 		for _, id := range leaders {
 			led[id]++
@@ -150,8 +150,12 @@ func (p *play) leader(ctx context.Context) (int, error) {
 	}
 }
 
+func (p *play) fleetLeaders(ctx context.Context) ([]int, error) {
+	return p.system.Leaders(ctx, fleetTopic)
+}
+
 func kill(ctx context.Context, p *play) (episode, error) {
-	node, err := p.leader(ctx)
+	node, err := p.leader(ctx, p.fleetLeaders)
 	if err != nil {
 		return episode{}, err
 	}
@@ -162,7 +166,7 @@ func kill(ctx context.Context, p *play) (episode, error) {
 }
 
 func hang(ctx context.Context, p *play) (episode, error) {
-	node, err := p.leader(ctx)
+	node, err := p.leader(ctx, p.fleetLeaders)
 	if err != nil {
 		return episode{}, err
 	}

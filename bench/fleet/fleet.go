@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/trunkline/trunkline/bench/driver"
@@ -37,7 +38,18 @@ var Scenarios = []Scenario{
 	{"restart", "clients publish while all brokers are killed and restarted", live(restart), 0, true},
 	{"roll", "clients publish while the brokers are stopped (SIGTERM) and restarted one at a time", live(roll), 2, true},
 	{"idle", "connected clients stay idle while the brokers' memory and CPU time are measured", rest, 0, false},
+	{"mqtt-idle", "devices with a persistent session and one subscription each stay connected and only ping; " +
+		"the target is at most 40 KiB for each of 20 000", mqttIdle(false), 0, false},
+	{"mqtt-offline", "devices subscribe in a persistent session and disconnect; " +
+		"the target is no measurable idle cost for 100 000", mqttIdle(true), 0, false},
+	{"mqtt-throughput", "devices publish with QoS 1 to a few persistent subscribers, and wait for acknowledgement and delivery; " +
+		"the target is twice the rate of NATS", mqttThroughput, 0, false},
+	{"mqtt-kill", "devices receive with QoS 1 while the broker that leads the most partitions is killed, and reconnect at once; " +
+		"the target is that its devices receive again within 1 s (p50)", mqttKill, 3, false},
 }
+
+// isMQTT reports whether the clients of a scenario are MQTT devices.
+func isMQTT(scenario string) bool { return strings.HasPrefix(scenario, "mqtt-") }
 
 // scenario returns the one with a name.
 func scenario(name string) (Scenario, bool) {
@@ -93,8 +105,10 @@ func Run(ctx context.Context, o Options) (*Result, error) {
 type play struct {
 	*Options
 	*Measured
-	system driver.Host
-	apps   driver.Applications
+	system driver.Collector
+	host   driver.Host         // nil in MQTT scenarios
+	apps   driver.Applications // likewise
+	mqtt   driver.MQTTHost     // nil in the others
 	crew   *supervisor
 	costs  *costs
 }
@@ -107,7 +121,8 @@ func (o *Options) play(ctx context.Context, base string, sel drivers.Selection, 
 	o.Say("%s: %s, %d clients in %d processes", sel, run.Scenario, o.Clients, o.Processes)
 	up, cancel := context.WithTimeout(ctx, upLimit)
 	defer cancel()
-	settings := driver.Options{Profile: sel.Profile.Name, Nodes: o.Nodes, Dir: dir, TLS: true}
+	mqtt := isMQTT(run.Scenario)
+	settings := driver.Options{Profile: sel.Profile.Name, Nodes: o.Nodes, Dir: dir, TLS: !mqtt, MQTT: mqtt}
 	if sel.Driver.Name() == "trunkline" {
 		settings.Binary, settings.Config = o.Binary, o.Config
 	}
@@ -120,9 +135,18 @@ func (o *Options) play(ctx context.Context, base string, sel drivers.Selection, 
 		defer cancel()
 		err = errors.Join(err, sys.Close(down))
 	}()
-	res.introduce(sys.About())
-	p := &play{Options: o, Measured: run, system: sys.(driver.Host), apps: sel.Driver.(driver.Applications)}
-	task := Task{Driver: sel.String(), Access: p.system.Access()}
+	p := &play{Options: o, Measured: run, system: sys.(driver.Collector)}
+	about, task := sys.About(), Task{}
+	if mqtt {
+		p.mqtt, about.Client = sys.(driver.MQTTHost), deviceClient
+		if err := p.prime(ctx); err != nil {
+			return err
+		}
+	} else {
+		p.host, p.apps = sys.(driver.Host), sel.Driver.(driver.Applications)
+		task = Task{Driver: sel.String(), Access: p.host.Access()}
+	}
+	res.introduce(about)
 	if p.crew, err = hire(ctx, o.Command, o.Clients, o.Processes, task); err != nil {
 		return err
 	}
@@ -134,7 +158,9 @@ func (o *Options) play(ctx context.Context, base string, sel drivers.Selection, 
 
 // introduce notes what a system says of itself, once.
 func (r *Result) introduce(a driver.About) {
-	if !slices.ContainsFunc(r.Abouts, func(b driver.About) bool { return b.System == a.System && b.Profile == a.Profile }) {
+	if !slices.ContainsFunc(r.Abouts, func(b driver.About) bool {
+		return b.System == a.System && b.Profile == a.Profile && b.Client == a.Client
+	}) {
 		r.Abouts = append(r.Abouts, a)
 	}
 }

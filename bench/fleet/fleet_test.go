@@ -16,25 +16,8 @@ import (
 // TestFleetIsServed is a small fleet. Its clients could be thousands if each connects with the work of one: a busy machine makes them
 // slower, but no attempt is thrown away and none is made again.
 func TestFleetIsServed(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long test")
-	}
-	dir, err := commands.Build(t.TempDir(), "trunklined")
-	require.NoError(t, err)
-	self, err := os.Executable()
-	require.NoError(t, err)
-	systems, err := drivers.Parse("trunkline")
-	require.NoError(t, err)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
 	const clients = 100
-	res, err := Run(ctx, Options{
-		Systems: systems, Scenarios: []string{"connect", "kill"}, Clients: clients, Processes: 2, Binary: filepath.Join(dir, "trunklined"),
-		Warmup: 250 * time.Millisecond, Quiet: 500 * time.Millisecond, Duration: time.Second, Every: 250 * time.Millisecond, Dir: t.TempDir(),
-		Command: []string{self, "fleet-client"}, Say: t.Logf,
-	})
-	require.NoError(t, err)
-	require.Len(t, res.Runs, 2)
+	res := runSmall(t, clients, "connect", "kill")
 	connect, kill := res.Runs[0], res.Runs[1]
 
 	require.Equal(t, clients, connect.Came, connect.FirstError)
@@ -50,4 +33,28 @@ func TestFleetIsServed(t *testing.T) {
 	require.Positive(t, kill.Published)
 	require.True(t, kill.Checked.OK(), kill.Checked)
 	require.Equal(t, kill.Published, kill.Checked.Acked)
+}
+
+// runSmall plays scenarios briefly on three real brokers.
+func runSmall(t *testing.T, clients int, scenarios ...string) *Result {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("long test")
+	}
+	dir, err := commands.Build(t.TempDir(), "trunklined")
+	require.NoError(t, err)
+	self, err := os.Executable()
+	require.NoError(t, err)
+	systems, err := drivers.Parse("trunkline")
+	require.NoError(t, err)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	res, err := Run(ctx, Options{
+		Systems: systems, Scenarios: scenarios, Clients: clients, Processes: 2, Binary: filepath.Join(dir, "trunklined"),
+		Warmup: 250 * time.Millisecond, Quiet: 500 * time.Millisecond, Duration: time.Second, Every: 250 * time.Millisecond, Dir: t.TempDir(),
+		Command: []string{self, "fleet-client"}, Say: t.Logf,
+	})
+	require.NoError(t, err)
+	require.Len(t, res.Runs, len(scenarios))
+	return res
 }

@@ -15,8 +15,13 @@ const (
 	still     = 0.01             // memory that changes by less has settled
 )
 
-// rest measures what the nodes cost without clients and with idle ones.
+// rest connects clients that then do nothing.
 func rest(ctx context.Context, p *play) error {
+	return p.rest(ctx, func() error { return p.connect(ctx, time.Duration(p.Clients)*time.Second/gentle, "") })
+}
+
+// rest measures what the nodes cost without clients, and with the idle ones that connect brings.
+func (p *play) rest(ctx context.Context, connect func() error) error {
 	empty, err := p.level(ctx)
 	if err != nil {
 		return err
@@ -24,10 +29,10 @@ func rest(ctx context.Context, p *play) error {
 	p.costs.begin()
 	sleepUntil(ctx, time.Now().Add(p.Duration))
 	nodes, _, lasted := p.costs.end()
-	p.Idle = &Idle{EmptyPercent: 100 * nodes.Seconds() / lasted.Seconds()}
+	p.Idle = &Idle{EmptyPercent: 100 * nodes.Seconds() / lasted.Seconds(), EmptyMiB: float64(empty) / (1 << 20)}
 
 	stop := p.follow(ctx)
-	err = p.connect(ctx, time.Duration(p.Clients)*time.Second/gentle, "")
+	err = connect()
 	stop()
 	if err != nil || p.Came == 0 {
 		return err
@@ -41,6 +46,7 @@ func rest(ctx context.Context, p *play) error {
 	sleepUntil(ctx, time.Now().Add(p.Duration))
 	p.settle()
 	p.Idle.CPUPercent = 100 * p.NodesCPU / p.Seconds
+	p.Idle.MiB = float64(full) / (1 << 20)
 	p.Idle.KiBPerClient = float64(full-empty) / 1024 / float64(p.Came)
 	clients, err := resident(p.crew.pids())
 	p.Idle.ClientsKiB = float64(clients) / 1024 / float64(p.Came)

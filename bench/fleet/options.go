@@ -15,14 +15,14 @@ import (
 
 // Options say what to do. Zero fields take the defaults of WithDefaults.
 type Options struct {
-	Systems   []drivers.Selection // in turns; their drivers must be driver.Applications
+	Systems   []drivers.Selection // in turns; their drivers must be driver.Applications, or have driver.MQTT
 	Scenarios []string            // of Scenarios
 	Rounds    int
 	Clients   int
-	Processes int // client processes; 0: one for each perProcess clients
+	Processes int // client processes; 0: one for each perProcess clients, or perMQTTProcess devices
 	Nodes     int
 
-	Deadline   time.Duration // for a client to connect
+	Deadline   time.Duration // for a client to connect; in MQTT scenarios, for all of them
 	Warmup     time.Duration // publishing before anything is measured: streams open, caches fill
 	Quiet      time.Duration // measured before the clients of connect come, or before a fault
 	Duration   time.Duration // of the measured part, which follows the fault if there is one
@@ -31,6 +31,10 @@ type Options struct {
 	Patience   time.Duration // for a publish
 	Bytes      int           // of a message
 	Partitions int
+
+	AtOnce   int // MQTT devices that connect at the same time
+	FanIn    int // publishers for each subscriber of mqtt-throughput
+	InFlight int // messages of each of those publishers that are not yet acknowledged and delivered
 
 	Binary  string            // of trunklined
 	Config  map[string]string // more keys of its configuration
@@ -41,7 +45,10 @@ type Options struct {
 	Say func(format string, args ...any) // a line for people
 }
 
-const perProcess = 1000
+const (
+	perProcess     = 1000
+	perMQTTProcess = 5000
+)
 
 // WithDefaults fills in what is zero.
 func (o Options) WithDefaults() Options {
@@ -57,14 +64,25 @@ func (o Options) WithDefaults() Options {
 	o.Patience = cmp.Or(o.Patience, 30*time.Second)
 	o.Bytes = cmp.Or(o.Bytes, 100)
 	o.Partitions = cmp.Or(o.Partitions, 12)
+	o.AtOnce = cmp.Or(o.AtOnce, 64)
+	o.FanIn = cmp.Or(o.FanIn, 50)
+	o.InFlight = cmp.Or(o.InFlight, 1)
 	if len(o.Scenarios) == 0 {
 		o.Scenarios = []string{"connect"}
 	}
-	o.Processes = cmp.Or(o.Processes, (o.Clients+perProcess-1)/perProcess)
+	each := perProcess
+	if o.onlyMQTT() {
+		each = perMQTTProcess
+	}
+	o.Processes = cmp.Or(o.Processes, (o.Clients+each-1)/each)
 	if o.Say == nil {
 		o.Say = func(string, ...any) {}
 	}
 	return o
+}
+
+func (o *Options) onlyMQTT() bool {
+	return !slices.ContainsFunc(o.Scenarios, func(name string) bool { return !isMQTT(name) })
 }
 
 // Check says what is wrong with options whose zero fields shall not take defaults, Processes excepted.
@@ -79,8 +97,11 @@ func (o *Options) Check() error {
 		}
 	}
 	for _, s := range o.Systems {
-		if _, ok := s.Driver.(driver.Applications); !ok {
+		if _, ok := s.Driver.(driver.Applications); !ok && !o.onlyMQTT() {
 			return fmt.Errorf("driver %s makes no fleet: choose trunkline or jetstream", s.Driver.Name())
+		}
+		if slices.ContainsFunc(o.Scenarios, isMQTT) && !s.Profile.Has(s.Driver, driver.MQTT) {
+			return fmt.Errorf("%s does not speak MQTT: choose trunkline, jetstream or mosquitto", s)
 		}
 		if err := s.Driver.Installed(); err != nil && (o.Binary == "" || s.Driver.Name() != "trunkline") {
 			return err
@@ -96,6 +117,9 @@ func (o *Options) Check() error {
 		{"brokers", o.Nodes, 1, cluster.MaxBrokers},
 		{"partitions", o.Partitions, 1, protocol.MaxPartitions},
 		{"bytes of a message", o.Bytes, 16, 16 << 10},
+		{"devices that connect at once", o.AtOnce, 1, 100_000},
+		{"publishers for each subscriber", o.FanIn, 1, 100_000},
+		{"messages in flight", o.InFlight, 1, 1000},
 	} {
 		if n.value < n.low || n.value > n.high {
 			return fmt.Errorf("%d %s are outside %d to %d", n.value, n.name, n.low, n.high)

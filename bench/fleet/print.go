@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -66,7 +67,7 @@ var figures = slices.Concat(
 	spreadOf("connect", "last client", func(r *Measured) *Spread { return r.Connect }),
 	[]figure{
 		{"clients: errors of Connect", always(func(r *Measured) float64 { return float64(r.GaveUp) }), whole},
-		{"connections held by the brokers", always(func(r *Measured) float64 { return float64(r.Held) }), whole},
+		{"connections held by the brokers", func(r *Measured) (float64, bool) { return float64(r.Held), r.MQTT == nil }, whole},
 		{"connections made by the clients", always(func(r *Measured) float64 { return float64(r.Wires.Made) }), whole},
 		{"attempts that failed", always(func(r *Measured) float64 { return float64(r.Wires.Failed) }), whole},
 		{"connections that ended", always(func(r *Measured) float64 { return float64(r.Wires.Ended) }), whole},
@@ -77,6 +78,7 @@ var figures = slices.Concat(
 	spreadOf("longest wait of a client", "max", func(r *Measured) *Spread { return r.Longest }),
 	spreadOf("published again after readiness", "max", func(r *Measured) *Spread { return r.Back }),
 	publishes,
+	mqttFigures,
 	idles,
 	[]figure{
 		{"processor seconds: brokers", always(func(r *Measured) float64 { return r.NodesCPU }), decimal},
@@ -108,8 +110,48 @@ func lived(of func(r *Measured) int) func(r *Measured) (float64, bool) {
 
 func checked(r *Measured) *verify.Report { return r.Checked }
 
+var mqttFigures = slices.Concat(
+	[]figure{
+		{"seconds to connect all clients", within(mqttOf, func(m *MQTT) float64 { return m.JoinSeconds }), decimal},
+		{"acknowledged and delivered per second", within(throughputOf, func(t *Throughput) float64 { return t.PerSecond }), whole},
+		{"processor µs for each message: brokers", within(throughputOf, func(t *Throughput) float64 { return t.NodesMicros }), decimal},
+		{"processor µs for each message: clients", within(throughputOf, func(t *Throughput) float64 { return t.ClientsMicros }), decimal},
+	},
+	spreadOf("publish to acknowledgement", "max", func(r *Measured) *Spread { return part(r.MQTT).Ack }),
+	spreadOf("publish to delivery", "max", func(r *Measured) *Spread { return part(r.MQTT).Delivery }),
+	[]figure{{"devices of the failed broker", within(failoverOf, func(f *Failover) int { return f.Displaced }), whole}},
+	spreadOf("its devices reconnected", "max", func(r *Measured) *Spread { return part(failoverOf(r)).Reconnected }),
+	spreadOf("its devices received again", "max", func(r *Measured) *Spread { return part(failoverOf(r)).Moved }),
+	spreadOf("other devices received again", "max", func(r *Measured) *Spread { return part(failoverOf(r)).Stayed }),
+	[]figure{
+		{"devices that never received again", within(failoverOf, func(f *Failover) int { return f.Silent }), whole},
+		{"published", within(trafficOf, func(m *MQTT) int { return m.Sent }), whole},
+		{"never acknowledged", within(trafficOf, func(m *MQTT) int { return m.Unacked }), whole},
+		{"lost: acknowledged, never delivered", within(trafficOf, func(m *MQTT) int { return m.Lost }), whole},
+		{"repeated, as QoS 1 allows", within(trafficOf, func(m *MQTT) int { return m.Repeated }), whole},
+		{"reordered", within(trafficOf, func(m *MQTT) int { return m.Reordered }), whole},
+		{"sessions lost", within(trafficOf, func(m *MQTT) int { return m.Forgotten }), whole},
+	},
+)
+
+// part returns a part of a run, or an empty one if the run does not have it.
+func part[P any](p *P) *P { return cmp.Or(p, new(P)) }
+
+func mqttOf(r *Measured) *MQTT             { return r.MQTT }
+func throughputOf(r *Measured) *Throughput { return part(r.MQTT).Throughput }
+func failoverOf(r *Measured) *Failover     { return part(r.MQTT).Failover }
+
+func trafficOf(r *Measured) *MQTT {
+	if part(r.MQTT).Sent == 0 {
+		return nil
+	}
+	return r.MQTT
+}
+
 var idles = []figure{
 	{"brokers: KiB for each client", within(idle, func(i *Idle) float64 { return i.KiBPerClient }), decimal},
+	{"brokers: MiB", within(idle, func(i *Idle) float64 { return i.MiB }), decimal},
+	{"brokers: MiB without clients", within(idle, func(i *Idle) float64 { return i.EmptyMiB }), decimal},
 	{"brokers: % of one core", within(idle, func(i *Idle) float64 { return i.CPUPercent }), decimal},
 	{"brokers: % of one core without clients", within(idle, func(i *Idle) float64 { return i.EmptyPercent }), decimal},
 	{"clients: KiB for each", within(idle, func(i *Idle) float64 { return i.ClientsKiB }), decimal},
@@ -129,6 +171,7 @@ type Table struct {
 	Scenario, Doc string
 	Systems       []string
 	Rows          []Row
+	Notes         []string
 }
 
 // Row is one figure. A cell of a system that does not have it is empty.
@@ -153,7 +196,7 @@ func (r *Result) Tables() []Table {
 		if !played[s.Name] {
 			continue
 		}
-		t := Table{Scenario: s.Name, Doc: s.Doc, Systems: systems}
+		t := Table{Scenario: s.Name, Doc: s.Doc, Systems: systems, Notes: r.notes(s.Name)}
 		for _, f := range figures {
 			if row, ok := r.row(s.Name, systems, f); ok {
 				t.Rows = append(t.Rows, row)
@@ -162,6 +205,19 @@ func (r *Result) Tables() []Table {
 		tables = append(tables, t)
 	}
 	return tables
+}
+
+// notes say what a reader must know to compare the figures of a scenario.
+func (r *Result) notes(scenario string) (notes []string) {
+	if isMQTT(scenario) {
+		notes = append(notes, "All systems have the same client: "+deviceClient+".")
+	}
+	for _, run := range r.Runs {
+		if run.Scenario == scenario && run.Note != "" {
+			notes = append(notes, fmt.Sprintf("%s, round %d: %s.", run.System, run.Round, run.Note))
+		}
+	}
+	return notes
 }
 
 // row returns one figure; false if no run has it.
@@ -204,6 +260,7 @@ const labelWidth = 40
 func (r *Result) Print(w io.Writer) error {
 	for _, table := range r.Tables() {
 		fmt.Fprintf(w, "\n== %s: %d clients ==\n", table.Scenario, r.Clients)
+		fmt.Fprintln(w, table.Doc)
 		t := tabwriter.NewWriter(w, 0, 0, 3, ' ', tabwriter.AlignRight)
 		heads := Row{Values: table.Systems, Ratios: make([]string, len(table.Systems))}
 		for i := range heads.Ratios[1:] {
@@ -221,6 +278,9 @@ func (r *Result) Print(w io.Writer) error {
 		}
 		if err := t.Flush(); err != nil {
 			return err
+		}
+		for _, note := range table.Notes {
+			fmt.Fprintln(w, note)
 		}
 	}
 	return nil

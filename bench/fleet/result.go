@@ -48,7 +48,9 @@ type Measured struct {
 	Silent    int            `json:"silent,omitempty"`         // clients that published nothing more after the fault
 	Checked   *verify.Report `json:"checked,omitempty"`
 
-	Idle *Idle `json:"idle,omitempty"`
+	Idle *Idle  `json:"idle,omitempty"`
+	MQTT *MQTT  `json:"mqtt,omitempty"`
+	Note string `json:"note,omitempty"` // why the figures cannot be compared as they are
 
 	NodesCPU   float64 `json:"nodes_cpu_seconds"`   // all nodes, from the first connect to the end of the scenario
 	ClientsCPU float64 `json:"clients_cpu_seconds"` // all client processes
@@ -56,7 +58,18 @@ type Measured struct {
 }
 
 // OK reports whether the system kept its promises. Slow is not broken.
-func (r *Measured) OK() bool { return r.Checked == nil || r.Checked.OK() }
+func (r *Measured) OK() bool { return (r.Checked == nil || r.Checked.OK()) && len(r.Violations()) == 0 }
+
+// Violations returns examples of the promises that were broken.
+func (r *Measured) Violations() []string {
+	switch {
+	case r.Checked != nil:
+		return r.Checked.Examples
+	case r.MQTT != nil:
+		return r.MQTT.Violations
+	}
+	return nil
+}
 
 // Wires are what became of connections, as the client library says it.
 type Wires struct {
@@ -105,7 +118,46 @@ type Bystander struct {
 // Idle is what connected clients cost that do nothing.
 type Idle struct {
 	KiBPerClient float64 `json:"kib_per_client"`    // resident memory of all nodes against the same nodes without clients, after a garbage collection
+	MiB          float64 `json:"mib"`               // resident memory of all nodes
+	EmptyMiB     float64 `json:"empty_mib"`         // the same before the clients came
 	CPUPercent   float64 `json:"cpu_percent"`       // of one core, all nodes
 	EmptyPercent float64 `json:"empty_cpu_percent"` // the same before the clients came
 	ClientsKiB   float64 `json:"client_kib"`        // resident memory of a client in its own process
+}
+
+// MQTT is what the MQTT scenarios measure in addition. The counts are those of the whole run.
+type MQTT struct {
+	JoinSeconds float64 `json:"join_seconds"` // until all devices had connected, or the deadline
+
+	Sent       int      `json:"sent"`
+	Unacked    int      `json:"unacknowledged"`
+	Lost       int      `json:"lost"` // acknowledged, but not delivered within Options.Patience after the last publish
+	Repeated   int      `json:"repeated"`
+	Reordered  int      `json:"reordered"`
+	Foreign    int      `json:"foreign"`
+	Forgotten  int      `json:"lost_sessions"`
+	Violations []string `json:"violations,omitempty"`
+
+	// The times from a publish on, in the measured part or before the fault.
+	Ack      *Spread `json:"ack_ms,omitempty"`
+	Delivery *Spread `json:"delivery_ms,omitempty"`
+
+	Throughput *Throughput `json:"throughput,omitempty"`
+	Failover   *Failover   `json:"failover,omitempty"`
+}
+
+// Throughput counts the messages that were both acknowledged and delivered.
+type Throughput struct {
+	PerSecond     float64 `json:"per_second"`
+	NodesMicros   float64 `json:"nodes_cpu_us"`   // processor time of all nodes for each message
+	ClientsMicros float64 `json:"clients_cpu_us"` // that of all client processes
+}
+
+// Failover describes the devices after the death of a broker. Times are from the signal that killed it.
+type Failover struct {
+	Displaced   int     `json:"displaced"`      // devices of that broker
+	Silent      int     `json:"silent"`         // devices of any broker that never received again
+	Reconnected *Spread `json:"reconnected_ms"` // until a displaced device had its last connection
+	Moved       *Spread `json:"moved_ms"`       // until a displaced device received again
+	Stayed      *Spread `json:"stayed_ms"`      // until another device did
 }

@@ -39,6 +39,10 @@ type process struct {
 	records [][]Record // by client, each written by one goroutine until lanes are done
 	lanes   sync.WaitGroup
 	stop    context.CancelFunc // ends publishing
+
+	flows   []flow // by client, in MQTT scenarios
+	traffic *Traffic
+	foreign atomic.Int64
 }
 
 // Main is a client process: it reads its Task and then Orders from in until that ends, and reports to out.
@@ -50,15 +54,17 @@ func Main(ctx context.Context, in io.Reader, out io.Writer) error {
 	if err := orders.Decode(&p.task); err != nil {
 		return fmt.Errorf("task: %w", err)
 	}
-	found, err := drivers.Parse(p.task.Driver)
-	if err != nil {
-		return err
+	if p.task.Driver != "" {
+		found, err := drivers.Parse(p.task.Driver)
+		if err != nil {
+			return err
+		}
+		var ok bool
+		if p.apps, ok = found[0].Driver.(driver.Applications); !ok {
+			return fmt.Errorf("%s makes no fleet", p.task.Driver)
+		}
+		p.clients = make([]driver.Application, p.task.Count)
 	}
-	var ok bool
-	if p.apps, ok = found[0].Driver.(driver.Applications); !ok {
-		return fmt.Errorf("%s makes no fleet", p.task.Driver)
-	}
-	p.clients = make([]driver.Application, p.task.Count)
 	go wait.Every(ctx, time.Second, p.tell)
 	for {
 		var o Order
@@ -82,6 +88,18 @@ func (p *process) obey(ctx context.Context, o Order) Report {
 	case o.Publish != nil:
 		p.publish(ctx, o.Publish)
 		return Report{}
+	case o.Join != nil:
+		return Report{Arrivals: p.join(ctx, o.Join)}
+	case o.Traffic != nil:
+		p.startTraffic(ctx, o.Traffic)
+		return Report{}
+	case o.Probe:
+		for f := range p.publishing {
+			p.emit(f)
+		}
+		return Report{}
+	case o.Drain > 0:
+		return p.drain(ctx, o.Drain)
 	default:
 		p.stop()
 		p.lanes.Wait()

@@ -78,6 +78,7 @@ func (Driver) Open(ctx context.Context, opts driver.Options) (driver.System, err
 // system is one cluster.
 type system struct {
 	*nodes.Set // nil: not ours
+	driver.NoTopics
 
 	dir     string // empty: not ours
 	addrs   []string
@@ -166,18 +167,4 @@ func (s *system) Close(context.Context) error {
 		return err
 	}
 	return os.RemoveAll(s.dir)
-}
-
-var errNoTopics = fmt.Errorf("etcd has no topics: %w", errors.ErrUnsupported)
-
-func (*system) CreateTopic(context.Context, driver.Topic) error { return errNoTopics }
-func (*system) DeleteTopic(context.Context, string) error       { return errNoTopics }
-func (*system) Leaders(context.Context, string) ([]int, error)  { return nil, errNoTopics }
-
-func (*system) Producer(context.Context, driver.ProducerOptions) (driver.Producer, error) {
-	return nil, errNoTopics
-}
-
-func (*system) Consumer(context.Context, driver.ConsumerOptions) (driver.Consumer, error) {
-	return nil, errNoTopics
 }

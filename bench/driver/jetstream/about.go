@@ -19,7 +19,7 @@ func (s *system) About() driver.About {
 		System: Driver{}.Name(), Profile: s.profile, Version: s.version, Client: "nats.go v" + nats.Version,
 		Ack: "A majority of the stream's replicas wrote the message to their Raft logs, in the page cache of the operating system, and the " +
 			"leader applied it; fsync follows within 2 minutes.",
-		NoDuplicates: true,
+		NoDuplicates: s.servers[0].site.MQTT == 0,
 		Ordered:      false,
 		Config:       s.settings(),
 	}
@@ -60,6 +60,9 @@ func (s *system) settings() []driver.Setting {
 			Key: "tls.timeout, client.timeout", Value: "60s, as long as the bench waits",
 			Why: "with the defaults of 2 s many clients at once time out on a busy machine and do all the work again",
 		})
+	}
+	if s.servers[0].site.MQTT != 0 {
+		set = s.mqttSettings()
 	}
 	if s.profile == fsyncAlways {
 		set = append([]driver.Setting{{Key: "jetstream.sync_interval", Value: "always", Why: "an ack means fsynced"}}, set...)

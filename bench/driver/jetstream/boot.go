@@ -35,6 +35,13 @@ jetstream {
   sync_interval: always
 {{- end}}
 }
+{{- if .MQTT}}
+mqtt {
+  listen: "127.0.0.1:{{.MQTT}}"
+  stream_replicas: {{.Replicas}}
+  ack_wait: "` + ackWait.String() + `"
+}
+{{- end}}
 {{- if .Routes}}
 cluster {
   name: trunkbench
@@ -49,6 +56,8 @@ type site struct {
 	Name                   string
 	Client, Monitor, Route int // ports
 	Profile                int // port of the profiler
+	MQTT                   int // port; 0: no listener
+	Replicas               int // of the MQTT listener's streams
 	Routes                 []int
 	Store                  string
 	Sync                   bool
@@ -96,7 +105,7 @@ func (s *system) boot(ctx context.Context, opts driver.Options) error {
 // plan gives each server a name, ports and a place.
 func (s *system) plan(opts driver.Options) ([]site, error) {
 	count := max(opts.Nodes, 1)
-	ports, err := nodes.Ports(filepath.Join(s.dir, "ports"), 4*count)
+	ports, err := nodes.Ports(filepath.Join(s.dir, "ports"), 5*count)
 	if err != nil {
 		return nil, err
 	}
@@ -106,6 +115,9 @@ func (s *system) plan(opts driver.Options) ([]site, error) {
 		sites[i] = site{
 			Name: name, Client: ports[3*i], Monitor: ports[3*i+1], Route: ports[3*i+2], Profile: ports[3*count+i],
 			Store: opts.Store(i+1, filepath.Join(s.dir, name, "store")), Sync: s.profile == fsyncAlways,
+		}
+		if opts.MQTT {
+			sites[i].MQTT, sites[i].Replicas = ports[4*count+i], min(count, 3)
 		}
 		for j := 0; j < count && count > 1; j++ {
 			sites[i].Routes = append(sites[i].Routes, ports[3*j+2])

@@ -17,7 +17,7 @@ var _ driver.KeyValueStore = (*system)(nil)
 
 // Features is what [driver.Has] asks.
 func (Driver) Features() []driver.Feature {
-	return []driver.Feature{driver.Topics, driver.Buckets, driver.KeyFilters}
+	return []driver.Feature{driver.Topics, driver.Buckets, driver.KeyFilters, driver.MQTT}
 }
 
 // CreateBucket creates a NATS KV bucket. It is named like a topic's first partition, so that leader finds its stream.
@@ -41,7 +41,7 @@ type bucket struct {
 
 // Bucket opens a bucket on a connection of its own to the leader.
 func (s *system) Bucket(ctx context.Context, name string) (driver.Bucket, error) {
-	conn, err := s.dialAny(max(s.leader(ctx, bucketPrefix+name, 0), 1)-1, "trunkbench client of "+name)
+	conn, err := s.dialAny(max(s.leader(ctx, streamName(bucketPrefix+name, 0)), 1)-1, "trunkbench client of "+name)
 	if err != nil {
 		return nil, err
 	}

@@ -53,7 +53,7 @@ func (p *producer) lookUp() {
 	clear(p.stale)
 	p.mu.Unlock()
 	_ = eachOf(ctx, len(stale), askers, func(ctx context.Context, i int) error {
-		if id := p.sys.leader(ctx, p.opts.Topic, stale[i]); id != 0 {
+		if id := p.sys.leader(ctx, streamName(p.opts.Topic, stale[i])); id != 0 {
 			p.leaders[stale[i]].Store(int32(id))
 		}
 		return nil // the next failure asks again

@@ -124,17 +124,17 @@ func (s *system) Leaders(ctx context.Context, topic string) ([]int, error) {
 		return nil, fmt.Errorf("leaders of topic %s: there is none", topic)
 	}
 	err := eachOf(ctx, len(leaders), askers, func(ctx context.Context, p int) error {
-		leaders[p] = s.leader(ctx, topic, p)
+		leaders[p] = s.leader(ctx, streamName(topic, p))
 		return ctx.Err()
 	})
 	return leaders, err
 }
 
-// leader returns the ID of the server that leads a partition; 0 if it is not known.
-func (s *system) leader(ctx context.Context, topic string, partition int) int {
+// leader returns the ID of the server that leads a stream; 0 if it is not known.
+func (s *system) leader(ctx context.Context, stream string) int {
 	ctx, cancel := context.WithTimeout(ctx, askLimit)
 	defer cancel()
-	info, err := s.info(ctx, streamName(topic, partition))
+	info, err := s.info(ctx, stream)
 	if err != nil {
 		return 0
 	}

@@ -109,7 +109,7 @@ func (s *system) boot(ctx context.Context, opts driver.Options) error {
 	if err != nil {
 		return err
 	}
-	spec := cluster.Spec{Dir: opts.Dir, Brokers: opts.Nodes, Binary: binary, Config: opts.Config, Tied: true}
+	spec := cluster.Spec{Dir: opts.Dir, Brokers: opts.Nodes, Binary: binary, Config: opts.Config, MQTT: opts.MQTT, Tied: true}
 	if kafkaProfiles[s.profile] != "" {
 		spec.Kafka, spec.Config = true, map[string]string{"kafka.tls": "true"}
 		maps.Copy(spec.Config, opts.Config)
@@ -187,6 +187,9 @@ func (s *system) About() driver.About {
 			Key: "client.WithCompression", Value: "NoCompression", Why: "the same message is sent again and again: that packs as real ones never do",
 		})
 	}
+	if s.cluster != nil && s.MQTTAddresses() != nil {
+		a.Config, a.Encrypted, a.NoDuplicates = nil, false, false // the SDK is not used
+	}
 	a.Config = append(a.Config, s.brokerSettings()...)
 	return a
 }
@@ -197,7 +200,7 @@ func (s *system) brokerSettings() []driver.Setting {
 		return nil
 	}
 	return []driver.Setting{
-		{Key: "tls.dev_dir", Value: "pki", Why: "certificates of a development CA; all connections are encrypted"},
+		{Key: "tls.dev_dir", Value: "pki", Why: "certificates of a development CA; all connections of the native protocol and between brokers are encrypted"},
 		{Key: "GOMAXPROCS", Value: strconv.Itoa(cluster.Processors(len(s.cluster.Brokers()))), Why: "a broker's share of the machine, unless the environment says otherwise"},
 	}
 }

@@ -14,7 +14,7 @@ var _ driver.KeyValueStore = (*system)(nil)
 
 // Features is what [driver.Has] asks.
 func (Driver) Features() []driver.Feature {
-	return []driver.Feature{driver.Topics, driver.Buckets, driver.KeyFilters}
+	return []driver.Feature{driver.Topics, driver.Buckets, driver.KeyFilters, driver.MQTT}
 }
 
 // CreateBucket creates a bucket of one partition.

@@ -24,7 +24,12 @@ var kinds = []kind{
 	{"publish", "publish latency", "Publishes that are acknowledged, by time since they were due.", func(r *fleet.Measured) *fleet.Spread { return r.Publish }, false, ""},
 	{"longest", "longest wait of each client", "Clients whose longest wait since the fault was at most so long.", func(r *fleet.Measured) *fleet.Spread { return r.Longest }, true, ""},
 	{"back", "publishing again", "Clients that published again, by time since all brokers were ready.", func(r *fleet.Measured) *fleet.Spread { return r.Back }, true, ""},
+	{"delivery", "publish to delivery", "Messages that are delivered, by time since they were published.", delivery, false, "mqtt-throughput"},
+	{"moved", "receiving again", "Devices of the failed broker that received again, by time since it was killed.", moved, false, "mqtt-kill"},
 }
+
+func delivery(r *fleet.Measured) *fleet.Spread { return r.MQTT.Delivery }
+func moved(r *fleet.Measured) *fleet.Spread    { return r.MQTT.Failover.Moved }
 
 // plots are those of a scenario that have something to show.
 func plots(r *fleet.Result, t fleet.Table) []drawing.Drawing {
@@ -49,8 +54,11 @@ func (k kind) draw(r *fleet.Result, t fleet.Table) (drawing.Drawing, bool) {
 	p := drawing.Axes(drawing.Lines{})
 	x := drawing.LogRange{Floor: 100}
 	for _, run := range r.Runs {
+		if run.Scenario != t.Scenario {
+			continue
+		}
 		s := k.of(run)
-		if run.Scenario != t.Scenario || s == nil {
+		if s == nil {
 			continue
 		}
 		part := 100.0
@@ -85,6 +93,6 @@ func look(r *fleet.Result, system string) drawing.Look {
 			profiles = append(profiles, run.System)
 		}
 	}
-	hue := slices.Index([]string{"trunkline", "jetstream"}, name)
+	hue := slices.Index([]string{"trunkline", "jetstream", "mosquitto"}, name)
 	return drawing.Look{Color: drawing.Lighter(drawing.Hues[max(hue, 0)], slices.Index(profiles, system))}
 }

@@ -54,7 +54,7 @@ func broken(r *fleet.Result, scenario string) []string {
 	var all []string
 	for _, run := range r.Runs {
 		if run.Scenario == scenario && !run.OK() {
-			all = append(all, fmt.Sprintf("%s, round %d: %s", run.System, run.Round, strings.Join(run.Checked.Examples, "; ")))
+			all = append(all, fmt.Sprintf("%s, round %d: %s", run.System, run.Round, strings.Join(run.Violations(), "; ")))
 		}
 	}
 	return all
