@@ -25,6 +25,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/datadir"
 	"github.com/trunkline/trunkline/broker/internal/intervalstats"
 	"github.com/trunkline/trunkline/broker/internal/listener/kafka"
+	"github.com/trunkline/trunkline/broker/internal/listener/mqtt"
 	"github.com/trunkline/trunkline/broker/internal/listener/native"
 	"github.com/trunkline/trunkline/broker/internal/liveness"
 	"github.com/trunkline/trunkline/broker/internal/membership"
@@ -95,6 +96,9 @@ type Broker struct {
 	kafkaPort  net.Listener  // nil without kafka.listen
 	kafkaAddr  string        // as advertised
 	kafka      *kafka.Server // nil without kafka.listen
+	mqttPorts  []mqtt.Port
+	mqttQUIC   *transport.Listener // nil without mqtt.quic_listen
+	mqtt       *mqtt.Server        // nil without an address for MQTT
 
 	ctx         context.Context // of background work; ends with Close
 	cancel      context.CancelFunc
@@ -141,8 +145,8 @@ func Open(ctx context.Context, cfg Config) (*Broker, error) {
 	for _, step := range []func(context.Context) error{
 		// What can refuse the start comes before openRaft, which is the first step to change stored data.
 		b.openDir, b.checkDisk, b.loadStorage, b.openCertificates, b.openComparer, b.openNetwork, b.join, b.openLiveness, b.readCredentials,
-		b.bindAdmin, b.bindKafka, b.replaceDamaged, b.openListener, b.openRaft, b.openMeta, b.openController, b.openBackend, b.openNative,
-		b.openKafka, b.openAdmin,
+		b.bindAdmin, b.bindKafka, b.replaceDamaged, b.openListener, b.bindMQTT, b.openRaft, b.openMeta, b.openController, b.openBackend,
+		b.openNative, b.openKafka, b.openMQTT, b.openAdmin,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, b.Close())

@@ -24,6 +24,9 @@ func (b *Broker) Drain(ctx context.Context) error {
 	if !ok {
 		deadline = time.Now().Add(DrainLimit)
 	}
+	if b.mqtt != nil { // first, because its sessions are saved through partitions that are about to move
+		b.mqtt.Drain(ctx)
+	}
 	b.server.Drain(time.Until(deadline))
 	err := b.controller.Drain(ctx)
 	b.linger(ctx)

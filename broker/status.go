@@ -28,7 +28,7 @@ func (b *Broker) status() wire.ClusterStatus {
 	if err := b.Ready(); err != nil {
 		s.NotReady = err.Error()
 	}
-	s.Clients, s.MaxClients = uint32(b.backend.Connections()), uint32(b.cfg.Limits.MaxConnections)
+	s.Clients, s.MaxClients = uint32(b.backend.Connections()), uint32(b.maxClients())
 	s.Traffic = b.backend.Traffic()
 	s.Mistrusted, s.WrongTokens = b.mistrusted.Count(b.age()), b.wrongTokens.Count(b.age())
 	b.certs.FillStatus(&s)

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"crypto/x509"
+	"net"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/access"
@@ -14,10 +15,13 @@ import (
 
 func (b *Broker) openCertificates(context.Context) (err error) {
 	t := b.cfg.TLS
+	addrs := []string{b.self.Listen, b.self.Raft, b.cfg.Listen, b.cfg.RaftListen, b.cfg.kafkaAdvertised()}
+	for _, a := range b.cfg.MQTT.addresses() {
+		addrs = append(addrs, a.addr)
+	}
 	b.certs, err = certs.Open(certs.Config{
 		Self: b.cfg.Broker, Files: pki.Files{CA: absPath(t.CA), Cert: absPath(t.Cert), Key: absPath(t.Key)},
-		ClientCA: absPath(t.ClientCA), CRL: absPath(t.CRL), DevDir: t.DevDir,
-		Addrs: []string{b.self.Listen, b.self.Raft, b.cfg.Listen, b.cfg.RaftListen, b.cfg.kafkaAdvertised()}, Dir: b.dir,
+		ClientCA: absPath(t.ClientCA), CRL: absPath(t.CRL), DevDir: t.DevDir, Addrs: addrs, Dir: b.dir,
 		PeerCertificate: func(ctx context.Context, id protocol.BrokerID) (*x509.Certificate, error) {
 			return b.net.Certificate(ctx, id)
 		},
@@ -32,6 +36,9 @@ func (b *Broker) clientExpiries() (all []pki.Expiry) {
 	shown := b.listener.Certificates()
 	if b.kafka != nil {
 		shown = append(shown, b.kafka.Certificates()...)
+	}
+	if b.mqtt != nil {
+		shown = append(shown, b.mqtt.Certificates()...)
 	}
 	for _, cert := range shown {
 		all = append(all, pki.ExpiryOf(pki.RoleClient, cert))
@@ -49,6 +56,15 @@ func (b *Broker) recheckCertificates() {
 	if b.kafka != nil {
 		b.kafka.Recheck()
 	}
+	if b.mqtt != nil {
+		b.mqtt.Recheck()
+	}
+}
+
+// onBadCertificate counts and audits a client whose certificate a listener on TCP has refused.
+func (b *Broker) onBadCertificate(from net.Addr, why error) {
+	b.mistrusted.Add(b.age())
+	b.audit.RecordHandshake(from, why)
 }
 
 // readCredentials reads the token file and sets up the identity provider, if they are configured.
@@ -76,6 +92,12 @@ func (b *Broker) warnIfOpen() {
 	if k := b.cfg.Kafka; b.cfg.kafkaExposed() && !k.TLS && !k.AllowPlaintext {
 		b.log.Warn("Kafka clients on other machines send records, and any tokens, in plain text: set kafka.tls: true, or confirm that this is "+
 			"intended with kafka.allow_plaintext: true", "listen", k.Listen)
+	}
+	for _, a := range b.cfg.MQTT.addresses() {
+		if !a.secure && !loopback(a.addr) && !b.cfg.MQTT.AllowPlaintext {
+			b.log.Warn("MQTT clients on other machines send messages, and any tokens, in plain text: "+a.remedy+", or confirm that this is "+
+				"intended with mqtt.allow_plaintext: true", "listen", a.addr)
+		}
 	}
 }
 

@@ -39,11 +39,7 @@ func (b *Broker) openKafka(context.Context) error {
 		API: b.backend.API(), ClusterName: b.cfg.Cluster, AutoCreateTopics: k.AutoCreateTopics,
 		DefaultPartitions: k.DefaultPartitions, DataDir: b.cfg.DataDir, SegmentBytes: int64(b.cfg.Topics.SegmentBytes),
 		Enabled:     func() error { return b.meta.Require(meta.LevelPolicies, "Kafka clients") },
-		CheckClient: b.certs.CheckClient,
-		OnBadCertificate: func(from net.Addr, why error) {
-			b.mistrusted.Add(b.age())
-			b.audit.RecordHandshake(from, why)
-		},
+		CheckClient: b.certs.CheckClient, OnBadCertificate: b.onBadCertificate,
 		MaxConnections: l.MaxConnections, OtherConnections: b.server.Connections, ConnectionRate: l.HandshakeRate,
 		InFlightBytes: int(capToMemory(16, l.ConnInFlight)), Log: b.log, Registerer: b.reg,
 	}

@@ -210,6 +210,9 @@ type API struct {
 	CatchUp func(context.Context)
 	// UsesTransactions reports whether any client has ever used a transaction in the cluster.
 	UsesTransactions func() bool
+	// AbandonSessions makes all sessions fail instead of waiting for the cluster, so that they close at once. Their
+	// coordinators detach them when their leases end. It is for a broker that stops, and cannot be undone.
+	AbandonSessions func()
 
 	b *Backend
 }
@@ -221,6 +224,6 @@ func (b *Backend) API() API {
 		Self: c.Self, Now: c.Now, MaxRecordBytes: c.MaxRecordBytes, MaxBatchBytes: c.MaxBatchBytes, ChunkBytes: c.Feed.ChunkBytes,
 		InFlight: b.inFlight, Published: b.published, Leaders: c.Leaders, Watcher: b.watcher, b: b,
 		Brokers: func() []wire.BrokerInfo { return b.MetadataView().Current().Brokers }, CatchUp: b.catchUp, AwaitLeaders: b.awaitLeaders,
-		UsesTransactions: func() bool { return c.transactionsTopic() != nil },
+		UsesTransactions: func() bool { return c.transactionsTopic() != nil }, AbandonSessions: b.sessions.manager.Abandon,
 	}
 }

@@ -126,7 +126,17 @@ func (m *Manager) load() (err error) {
 // ForClients returns the TLS configuration of a listener for clients. It follows changed files, and asks for a
 // certificate if there is a client CA.
 func (m *Manager) ForClients(alpn ...string) *tls.Config {
-	c := m.Source.Public(alpn...)
+	return m.forClients(m.Source.Public(alpn...))
+}
+
+// ForDevices is ForClients for clients that may have only TLS 1.2.
+func (m *Manager) ForDevices() *tls.Config {
+	c := m.Source.Public()
+	c.MinVersion = tls.VersionTLS12
+	return m.forClients(c)
+}
+
+func (m *Manager) forClients(c *tls.Config) *tls.Config {
 	if m.clients != nil {
 		c = m.clients.Require(c)
 	}

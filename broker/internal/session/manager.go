@@ -57,6 +57,12 @@ func New(cfg Config) *Manager {
 	return m
 }
 
+// Abandon makes everything fail that waits for the cluster, now or later, so that the sessions close at once.
+func (m *Manager) Abandon() {
+	m.stop()
+	m.cfg.Store.Abandon()
+}
+
 // Close waits for the manager's goroutines.
 func (m *Manager) Close() {
 	m.stop()

@@ -66,6 +66,9 @@ func NewClient(self protocol.BrokerID, send func(context.Context, *wire.UpdateSe
 	return c
 }
 
+// Abandon fails the changes that wait, and all later ones.
+func (c *Client) Abandon() { c.stop() }
+
 // Close fails the changes that wait, and waits for the client's goroutines.
 func (c *Client) Close() {
 	c.stop()

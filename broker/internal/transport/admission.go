@@ -47,6 +47,7 @@ type admission struct {
 	unproven      *rate.Limiter  // strangers that were not asked for a Retry
 	tell          func(net.Addr) // sends an empty datagram
 
+	prefix     string // of the metrics
 	refused    *prometheus.CounterVec
 	broke      *prometheus.CounterVec
 	onMistrust func()
@@ -66,9 +67,9 @@ type admission struct {
 }
 
 func newAdmission(cfg Config) *admission {
-	set := &metric.Set{Prefix: "trunkline_transport_"}
+	set := &metric.Set{Prefix: cfg.MetricPrefix}
 	g := &admission{
-		max: cfg.MaxConnections, maxPerIP: cfg.MaxPerIP,
+		max: cfg.MaxConnections, maxPerIP: cfg.MaxPerIP, prefix: cfg.MetricPrefix,
 		queue:    newHandshakeQueue(cfg.Processors, cfg.HandshakesPerSecond),
 		unproven: rate.NewLimiter(rate.Limit(unprovenPerProcessor*cfg.Processors), max(1, cfg.MaxConnections/2)),
 		perIP:    make(map[netip.Addr]int),
@@ -156,7 +157,7 @@ func (g *admission) queued(c *tls.Config) *tls.Config {
 func (g *admission) refuse(from net.Addr, reason string, why error) {
 	g.refused.WithLabelValues(reason).Inc()
 	g.often.Do(func() {
-		g.log.Warn("clients are refused; trunkline_transport_refused_connections_total counts them", "reason", reason, "err", why, "remote", from, "limit", g.max)
+		g.log.Warn("clients are refused; "+g.prefix+"refused_connections_total counts them", "reason", reason, "err", why, "remote", from, "limit", g.max)
 	})
 }
 
@@ -197,7 +198,7 @@ func (g *admission) mistrusted(from net.Addr, whose string, why error) {
 			g.log.Warn("the certificate of a client has expired: it cannot connect", "certificate", pki.NameOf(cert), "expired", cert.NotAfter, "remote", from)
 			return
 		}
-		g.log.Warn("a client handshake failed because of a certificate; trunkline_transport_mistrusted_handshakes_total counts them", "of", whose, "err", why, "remote", from)
+		g.log.Warn("a client handshake failed because of a certificate; "+g.prefix+"mistrusted_handshakes_total counts them", "of", whose, "err", why, "remote", from)
 	})
 }
 

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/trunkline/trunkline/protocol"
 )
 
 // Key is a secret that should survive restarts of the broker.
@@ -25,6 +27,8 @@ type Config struct {
 	Socket net.PacketConn
 	// TLS has the certificates. The application protocol and TLS 1.3 are set here.
 	TLS *tls.Config
+	// ALPN is the application protocol; default protocol.ALPN.
+	ALPN string
 	// ResetKey lets a restarted broker tell clients at once that it lost their connections. It is
 	// random, and so useless after a restart, if it is nil.
 	ResetKey *Key
@@ -53,12 +57,15 @@ type Config struct {
 	// OnRefused is called for those of them in which the client's certificate was refused, or missing; nil: nobody is. It must not block.
 	OnRefused func(from net.Addr, why error)
 
-	Log        *slog.Logger          // nil: none
-	Registerer prometheus.Registerer // nil: none
+	Log          *slog.Logger          // nil: none
+	Registerer   prometheus.Registerer // nil: none
+	MetricPrefix string                // default "trunkline_transport_"
 }
 
 // withDefaults returns c with every unset field set.
 func (c Config) withDefaults() Config {
+	c.ALPN = cmp.Or(c.ALPN, protocol.ALPN)
+	c.MetricPrefix = cmp.Or(c.MetricPrefix, "trunkline_transport_")
 	c.MaxConnections = cmp.Or(c.MaxConnections, 10_000)
 	c.MaxPerIP = cmp.Or(c.MaxPerIP, c.MaxConnections)
 	c.MaxStreams = cmp.Or(c.MaxStreams, 4096)

@@ -13,7 +13,6 @@ import (
 
 	"github.com/quic-go/quic-go"
 
-	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/udp"
 )
 
@@ -64,7 +63,7 @@ func Listen(cfg Config) (*Listener, error) {
 	if cfg.TokenKey != nil {
 		l.quic.TokenGeneratorKey = (*quic.TokenGeneratorKey)(cfg.TokenKey)
 	}
-	l.early, err = l.quic.ListenEarly(l.gate.queued(serverTLS(cfg.TLS)), l.quicConfig(cfg))
+	l.early, err = l.quic.ListenEarly(l.gate.queued(serverTLS(cfg.TLS, cfg.ALPN)), l.quicConfig(cfg))
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("transport: listen: %w", err), socket.Close())
 	}
@@ -164,16 +163,16 @@ func (l *Listener) grow(conn *quic.Conn, delta uint64) bool {
 	return true
 }
 
-// serverTLS returns c with Trunkline's application protocol, also where c is replaced per client.
-func serverTLS(c *tls.Config) *tls.Config {
+// serverTLS returns c with an application protocol, also where c is replaced per client.
+func serverTLS(c *tls.Config, alpn string) *tls.Config {
 	c = c.Clone()
-	c.NextProtos = []string{protocol.ALPN}
+	c.NextProtos = []string{alpn}
 	c.MinVersion = tls.VersionTLS13
 	if perClient := c.GetConfigForClient; perClient != nil {
 		c.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			cc, err := perClient(hello)
 			if cc != nil {
-				cc = serverTLS(cc)
+				cc = serverTLS(cc, alpn)
 			}
 			return cc, err
 		}

@@ -5,19 +5,17 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"log/slog"
 	"maps"
 	"net"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
-	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/broker/internal/listener/accept"
 )
 
 // Config configures a Server. Only API and ClusterName are required.
@@ -103,8 +101,9 @@ func Start(l net.Listener, cfg Config) *Server {
 	}
 	s.metrics = newMetrics(s)
 	s.ctx, s.stop = context.WithCancelCause(context.Background())
-	s.wg.Go(func() { <-s.ctx.Done(); _ = l.Close() })
-	s.wg.Go(func() { s.accept(l) })
+	s.wg.Go(func() {
+		accept.Loop(s.ctx, l, accept.Pace(cfg.ConnectionRate), s.admit, func(err error) { s.warn("cannot accept a Kafka client", "error", err) })
+	})
 	return s
 }
 
@@ -115,35 +114,18 @@ func (s *Server) Close() {
 	s.wg.Wait()
 }
 
-// acceptPause follows a failure to accept, such as a lack of file descriptors.
-const acceptPause = 100 * time.Millisecond
-
-func (s *Server) accept(l net.Listener) {
-	pace := rate.NewLimiter(rate.Inf, 0)
-	if n := s.cfg.ConnectionRate; n > 0 {
-		pace = rate.NewLimiter(rate.Limit(n), n)
+// admit serves a new connection, unless it must be refused.
+func (s *Server) admit(socket net.Conn) {
+	c := newConn(s, socket)
+	if err := s.add(c); err != nil {
+		c.stop(err)
+		c.report()
+		return
 	}
-	for pace.Wait(s.ctx) == nil {
-		socket, err := l.Accept()
-		switch {
-		case errors.Is(err, net.ErrClosed):
-			return
-		case err != nil:
-			s.warn("cannot accept a Kafka client", "error", err)
-			wait.For(s.ctx, acceptPause)
-			continue
-		}
-		c := newConn(s, socket)
-		if err := s.add(c); err != nil {
-			c.stop(err)
-			c.report()
-			continue
-		}
-		s.wg.Go(func() {
-			defer s.remove(c)
-			c.serve()
-		})
-	}
+	s.wg.Go(func() {
+		defer s.remove(c)
+		c.serve()
+	})
 }
 
 // add admits a new connection, or returns why not.

@@ -1,17 +1,14 @@
 package kafka
 
 import (
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"io"
-	"net"
-	"strings"
-	"syscall"
+
+	"github.com/trunkline/trunkline/broker/internal/listener/accept"
 )
 
 // tlsHandshakeRecord is the first byte that a TLS client sends. No request is large enough to begin with it.
-const tlsHandshakeRecord = 22
+const tlsHandshakeRecord = accept.TLSHandshakeRecord
 
 // handshake starts TLS, if the listener has it.
 func (c *conn) handshake() error {
@@ -20,26 +17,17 @@ func (c *conn) handshake() error {
 		return nil
 	}
 	_ = c.socket.SetDeadline(c.opened.Add(loginTimeout))
-	secure := tls.Server(c.socket, cfg.TLS)
-	err := secure.HandshakeContext(c.ctx)
-	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
-		return failf(reasonTLS, "the client does not speak TLS: set its security.protocol to SSL or SASL_SSL")
-	}
-	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		cfg.OnBadCertificate(c.remote, err)
-	}
+	secure, chain, err := accept.Handshake(c.ctx, c.socket, cfg.TLS, cfg.OnBadCertificate)
 	switch {
-	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, net.ErrClosed): // as from a load balancer's probe
+	case errors.Is(err, accept.ErrNotTLS):
+		return failf(reasonTLS, "%w: set its security.protocol to SSL or SASL_SSL", err)
+	case accept.Abandoned(err):
 		return err
-	case err != nil && strings.HasSuffix(err.Error(), "bad record MAC"): // OpenSSL does not encrypt its alert; crypto/tls exports no such error
-		return failf(reasonTLS, "the client probably refused this broker's certificate: check its CA, and that the certificate names the "+
-			"bootstrap and advertised hosts (%w)", err)
 	case err != nil:
-		return failf(reasonTLS, "the TLS handshake failed: %w", err)
+		return failf(reasonTLS, "%w", err)
 	}
-	c.socket = secure
-	if chains := secure.ConnectionState().VerifiedChains; len(chains) > 0 {
-		c.chain.Store(&chains[0]) // before the check, so that a concurrent Recheck cannot miss it
+	if c.socket = secure; chain != nil {
+		c.chain.Store(&chain) // before the check, so that a concurrent Recheck cannot miss it
 	}
 	return c.checkCertificate()
 }

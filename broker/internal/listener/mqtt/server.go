@@ -1,5 +1,26 @@
 package mqtt
 
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"log/slog"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/time/rate"
+
+	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/broker/internal/listener/accept"
+	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/packet"
+	"github.com/trunkline/trunkline/broker/internal/transport"
+)
+
 // Transport names what carries the packets of a connection.
 type Transport string
 
@@ -11,4 +32,176 @@ const (
 	QUIC      Transport = "quic"
 )
 
-const sharePrefix = "$share/"
+// Port is a TCP port for clients.
+type Port struct {
+	net.Listener
+	Transport Transport   // not QUIC
+	TLS       *tls.Config // nil for plain text
+}
+
+// Config configures a Server.
+type Config struct {
+	backend.API
+	Ports []Port
+	// QUIC may be nil. It checks certificates itself. The caller must close it after the server.
+	QUIC    *transport.Listener
+	Mapping *Mapping
+
+	// Origins has the patterns of further sites whose pages may connect over WebSocket; see allowsOrigin.
+	Origins []string
+	// CheckClient returns an error if a client with this verified chain of certificates must be refused. OnBadCertificate is
+	// called for each client that is refused because of its certificate, and must not block. A port with TLS needs both.
+	CheckClient      func([]*x509.Certificate) error
+	OnBadCertificate func(from net.Addr, why error)
+
+	MaxSessionExpiry time.Duration
+	MaxConnections   int
+	ConnectionRate   int // new connections per second on all TCP ports; more wait. 0 means no limit.
+
+	Log        *slog.Logger          // nil: none
+	Registerer prometheus.Registerer // nil: none
+}
+
+// Server serves MQTT clients.
+type Server struct {
+	cfg            Config
+	maxPacketBytes int
+	maxExpiry      uint32 // seconds
+	metrics        *metrics
+	logLimit       *rate.Limiter // of lines about failed connections, which anybody can cause
+
+	stopAccepting context.CancelFunc
+	accepting     sync.WaitGroup
+	serving       sync.WaitGroup // of conns
+	stop          func()         // dismisses all clients, once
+	ended         chan struct{}  // closed when the last connection has ended after stop
+
+	mu    sync.Mutex
+	conns map[*conn]struct{} // guarded by mu
+}
+
+// Start serves the clients of the ports. The caller must close the server before the backend, and that closes the TCP
+// ports.
+func Start(cfg Config) *Server {
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	s := &Server{
+		cfg: cfg, maxPacketBytes: min(cfg.MaxRecordBytes, backend.MaxSessionRecordBytes), maxExpiry: uint32(cfg.MaxSessionExpiry / time.Second),
+		metrics: newMetrics(cfg.Registerer), logLimit: rate.NewLimiter(1, 20), ended: make(chan struct{}), conns: map[*conn]struct{}{},
+	}
+	s.stop = sync.OnceFunc(s.dismissAll)
+	var ctx context.Context
+	ctx, s.stopAccepting = context.WithCancel(context.Background())
+	pace := accept.Pace(cfg.ConnectionRate)
+	for _, port := range cfg.Ports {
+		s.accepting.Go(func() {
+			accept.Loop(ctx, port, pace, func(socket net.Conn) { s.admit(socket, port.Transport, port.TLS) },
+				func(err error) { s.warn("cannot accept an MQTT client", "error", err) })
+		})
+	}
+	if cfg.QUIC != nil {
+		s.accepting.Go(func() {
+			for socket, err := cfg.QUIC.AcceptStreamConn(ctx); err == nil; socket, err = cfg.QUIC.AcceptStreamConn(ctx) {
+				s.admit(socket, QUIC, nil)
+			}
+			cfg.QUIC.Refuse()
+		})
+	}
+	return s
+}
+
+// Drain stops accepting clients and disconnects those that it has. It waits briefly for their sessions to be saved, so
+// the broker should call it while it still works with the cluster.
+func (s *Server) Drain(ctx context.Context) {
+	s.stop()
+	select {
+	case <-s.ended:
+	case <-ctx.Done():
+	case <-time.After(drainTimeout):
+	}
+}
+
+// Close is Drain, but then gives up the sessions that are not saved yet, and waits for all goroutines. The backend
+// serves no sessions afterwards.
+func (s *Server) Close() {
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	defer cancel()
+	s.Drain(ctx)
+	s.cfg.AbandonSessions()
+	<-s.ended
+}
+
+var errShuttingDown = packet.Errorf(packet.ServerShuttingDown, "this broker is stopping: connect to another one")
+
+func (s *Server) dismissAll() {
+	s.stopAccepting()
+	s.accepting.Wait()
+	for _, c := range s.all() {
+		c.dismiss(errShuttingDown)
+	}
+	go func() {
+		s.serving.Wait()
+		close(s.ended)
+	}()
+}
+
+// admit serves a new connection if there is room for it.
+func (s *Server) admit(socket net.Conn, t Transport, secure *tls.Config) {
+	c := newConn(s, socket, t)
+	s.mu.Lock()
+	full := len(s.conns) >= s.cfg.MaxConnections
+	if !full {
+		s.conns[c] = struct{}{}
+	}
+	if s.mu.Unlock(); full {
+		c.stop(failf(reasonLimit, "the broker has %d connections, as many as mqtt.max_connections allows", s.cfg.MaxConnections))
+		socket.Close()
+		c.report()
+		return
+	}
+	s.serving.Add(1)
+	s.metrics.connections.WithLabelValues(string(t)).Inc()
+	go c.serve(secure)
+}
+
+func (s *Server) remove(c *conn) {
+	s.mu.Lock()
+	delete(s.conns, c)
+	s.mu.Unlock()
+	s.metrics.connections.WithLabelValues(string(c.transport)).Dec()
+	s.serving.Done()
+}
+
+func (s *Server) all() []*conn {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Keys(s.conns))
+}
+
+// Recheck closes the connections whose certificates are refused now.
+func (s *Server) Recheck() {
+	if s.cfg.QUIC != nil {
+		s.cfg.QUIC.Recheck()
+	}
+	for _, c := range s.all() {
+		if err := c.checkCertificate(); err != nil {
+			c.stop(err)
+		}
+	}
+}
+
+// Certificates returns the certificates of the connected clients, in no order.
+func (s *Server) Certificates() (certs []*x509.Certificate) {
+	for _, c := range s.all() {
+		if chain := c.chain.Load(); chain != nil {
+			certs = append(certs, (*chain)[0])
+		}
+	}
+	return certs
+}
+
+// warn logs a problem that a client caused, unless there have been too many. The metrics count all of them.
+func (s *Server) warn(msg string, args ...any) {
+	if s.logLimit.Allow() {
+		s.cfg.Log.Warn(msg, args...)
+	}
+}

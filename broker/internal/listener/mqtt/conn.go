@@ -1,0 +1,218 @@
+package mqtt
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"runtime/debug"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/packet"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// conn is one client connection.
+type conn struct {
+	server    *Server
+	transport Transport
+	socket    net.Conn // has the deadlines; closing it never blocks
+	remote    net.Addr
+	chain     atomic.Pointer[[]*x509.Certificate] // the client's verified certificates; nil if it has none
+
+	ctx    context.Context // ends when no further packet may be handled
+	cancel context.CancelFunc
+
+	// The login sets the following fields before anything is sent.
+	stream    io.ReadWriter  // of packets; nil until the handshakes are over
+	version   packet.Version // 0 until it is known
+	id        []byte
+	principal *backend.Principal
+	keepAlive time.Duration // the longest silence; 0 means no limit
+	maxPacket int           // that the client accepts
+	explain   bool          // acknowledgements may have a reason string
+
+	// Only the reader uses the following fields.
+	in         input
+	loginBy    time.Time // zero once CONNECT has been read
+	aliases    [][]byte  // topic names, by alias minus one
+	aliasBytes int
+	expiry     uint32 // of the session, in seconds
+	dropWill   bool
+
+	delivered deliveredAliases // only the writer uses it
+
+	mu      sync.Mutex       // guards the following
+	changed sync.Cond        // the answers were taken, the writer has ended, or there is a cause
+	session *backend.Session // nil until the client is connected; the reader, which sets it, needs no lock
+	cause   error            // why the connection ends; nil until then
+	reading bool             // the socket has deadlines
+	answers []byte           // encoded packets for the writer
+	writing bool             // the writer is running
+	due     bool             // it must look for packets again
+	muted   bool             // a publish is unanswered, so no later one may be acknowledged
+	closed  bool             // nothing further is queued
+}
+
+func newConn(s *Server, socket net.Conn, t Transport) *conn {
+	c := &conn{
+		server: s, transport: t, socket: socket, remote: socket.RemoteAddr(), loginBy: time.Now().Add(loginTimeout), maxPacket: packet.MaxLength,
+	}
+	c.changed.L = &c.mu
+	c.ctx, c.cancel = context.WithCancel(context.Background())
+	return c
+}
+
+// serve runs the connection until it ends.
+func (c *conn) serve(secure *tls.Config) {
+	if err := c.guard(func() error { return c.login(secure) }); err != nil {
+		c.finish(err)
+		return
+	}
+	go func() { c.finish(c.guard(c.readPackets)) }() // this goroutine's stack has grown
+}
+
+// guard turns a panic of f into an error, which ends only this connection.
+func (c *conn) guard(f func() error) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			c.server.cfg.Log.Error("panic while serving an MQTT client", "remote", c.remote, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+			err = failf(reasonPanic, "the broker failed on this connection")
+		}
+	}()
+	return f()
+}
+
+// RemoteAddr implements [backend.Conn].
+func (c *conn) RemoteAddr() net.Addr { return c.remote }
+
+// Disconnect implements [backend.Conn].
+func (c *conn) Disconnect(why *protocol.Error) {
+	c.stop(&packet.Error{Code: packet.NotAuthorised, Text: why.Message})
+}
+
+// RightsChanged implements [backend.Conn]. The session checks the rights for each message.
+func (c *conn) RightsChanged() {}
+
+// Evict implements [backend.SessionConn].
+func (c *conn) Evict(why error) { c.dismiss(interruption(why)) }
+
+// interrupt makes the reader read no more, and reports whether this is the first cause, which alone counts.
+func (c *conn) interrupt(cause error) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.cause != nil {
+		return false
+	}
+	if c.cause = cause; c.reading {
+		_ = c.socket.SetReadDeadline(time.Unix(1, 0))
+	}
+	c.changed.Broadcast()
+	return true
+}
+
+// stop ends the connection at once. It does not block.
+func (c *conn) stop(cause error) {
+	c.interrupt(cause)
+	c.cancel()
+}
+
+// dismiss is stop, but gives the reader a moment for the packets that it has read.
+func (c *conn) dismiss(cause error) {
+	if c.interrupt(cause) {
+		time.AfterFunc(closeGrace, c.cancel)
+	}
+}
+
+// finish ends the connection after the last packet has been handled. If the cluster is quick, the client gets its
+// remaining acknowledgements, and its session is saved before it can connect elsewhere.
+func (c *conn) finish(cause error) {
+	defer c.server.remove(c)
+	c.stop(cause)
+	c.in.release()
+	hangUp := sync.OnceFunc(c.hangUp)
+	if c.session != nil {
+		late := time.AfterFunc(closeGrace, hangUp)
+		c.session.Close(!c.dropWill, c.expiry)
+		late.Stop()
+	}
+	if c.principal != nil {
+		c.principal.Close()
+	}
+	c.report()
+	hangUp()
+}
+
+// hangUp tells the client why the connection ends, if the protocol can, and closes the socket.
+func (c *conn) hangUp() {
+	defer c.socket.Close()
+	if c.stream == nil {
+		return
+	}
+	abort := time.AfterFunc(lingerTimeout, func() { c.socket.Close() })
+	defer abort.Stop()
+	c.mu.Lock()
+	if why, ok := errors.AsType[*packet.Error](c.cause); ok {
+		c.queueFarewell(why)
+	}
+	for c.closed = true; c.writing; {
+		c.changed.Wait()
+	}
+	c.mu.Unlock()
+	c.linger()
+}
+
+// queueFarewell queues the last packet; mu is held.
+func (c *conn) queueFarewell(why *packet.Error) {
+	p := packet.Packet{Type: packet.Disconnect, Code: why.Code, Properties: reasonString(why.Text)}
+	if c.session == nil {
+		p.Type = packet.ConnAck
+		if !p.Code.Fits(p.Type, c.version) && (p.Code == packet.ServerShuttingDown || p.Code == packet.ServerBusy || p.Code == packet.QuotaExceeded) {
+			p.Code = packet.ServerUnavailable
+		}
+	}
+	if !p.Code.Fits(p.Type, c.version) {
+		p.Code = packet.UnspecifiedError
+	}
+	if c.version != 0 && p.Code.Fits(p.Type, c.version) {
+		c.queue(&p)
+	}
+}
+
+// linger waits for the client to close its side. A socket that is closed with unread bytes is reset, and the client may
+// then lose the last packets.
+func (c *conn) linger() {
+	_ = c.socket.SetDeadline(time.Time{})
+	switch stream := c.stream.(type) {
+	case *webSocket:
+		stream.close()
+	case interface{ CloseWrite() error }:
+		if stream.CloseWrite() == nil {
+			_, _ = io.Copy(io.Discard, struct{ io.Reader }{c.socket}) // hides WriteTo, which would allocate a buffer
+		}
+	}
+}
+
+// report logs and counts the end of the connection. Version 3.1.1 cannot tell a client why, so the log must.
+func (c *conn) report() {
+	reason, notable := reasonNetwork, false
+	if f, ok := errors.AsType[*failure](c.cause); ok {
+		reason, notable = f.reason, f != errDisconnected
+	} else if e, ok := errors.AsType[*packet.Error](c.cause); ok {
+		reason = e.Code.String()
+		notable = e.Code != packet.KeepAliveTimeout && e.Code != packet.SessionTakenOver && e.Code != packet.ServerShuttingDown
+	}
+	c.server.metrics.closed.WithLabelValues(reason).Inc()
+	args := []any{"remote", c.remote, "client", string(c.id), "reason", reason, "error", c.cause}
+	if notable {
+		c.server.warn("closed the connection of an MQTT client", args...)
+	} else {
+		c.server.cfg.Log.Debug("MQTT client disconnected", args...)
+	}
+}

@@ -1,0 +1,56 @@
+package mqtt
+
+import "time"
+
+// The limits that a client must keep to. CONNACK announces the first two.
+const (
+	// receiveMaximum bounds the QoS 2 messages that a client of version 5 has not released. QoS 1 is only slowed down,
+	// because MQTT.js ignores the limit.
+	receiveMaximum = 1024
+	// maxAliases bounds the topic aliases of each direction, and maxAliasBytes their names together.
+	maxAliases    = 64
+	maxAliasBytes = 64 << 10
+	// maxLoginBytes bounds the HTTP request of a WebSocket, and CONNECT. It leaves room for a large token.
+	maxLoginBytes = 64 << 10
+)
+
+const (
+	// smallReadBytes is the buffer in which a connection waits for a packet. It borrows one of largeReadBytes only while
+	// more bytes are due. A packet that exceeds that one is charged to the broker's budget.
+	smallReadBytes = 500
+	largeReadBytes = 16 << 10
+	// bodyGrowth is how many times the bytes that have arrived such a packet may hold.
+	bodyGrowth = 4
+
+	// writeBytes is about the size of a write. Payloads above it are not copied.
+	writeBytes = 32 << 10
+	// maxAnswerBytes bounds the answers that wait for the writer. At the bound the reader waits, and only the results of
+	// earlier packets are added.
+	maxAnswerBytes = 16 << 10
+	// maxDeliveredAliasBytes bounds the names for which a connection has given the client aliases.
+	maxDeliveredAliasBytes = 4 << 10
+	// maxReasonBytes bounds a reason string.
+	maxReasonBytes = 256
+)
+
+const (
+	// loginTimeout is how long a new connection has for its handshakes and CONNECT.
+	loginTimeout = 10 * time.Second
+	// failedLoginDelay slows down a client that guesses or retries in a loop.
+	failedLoginDelay = 100 * time.Millisecond
+	// requestTimeout bounds the opening of a session, and a change to its subscriptions.
+	requestTimeout = 15 * time.Second
+	// stallTimeout is how long largeReadBytes of a packet that has begun may take to arrive.
+	stallTimeout = 30 * time.Second
+	// writeTimeout is how long a client may leave a write unread.
+	writeTimeout = time.Minute
+
+	// closeGrace is how long a connection that must end may take to hand over the packets that it has read, and then again
+	// how long it waits for their results. A takeover waits a second for both.
+	closeGrace = 400 * time.Millisecond
+	// lingerTimeout is how long a client has to read the last packets.
+	lingerTimeout = 500 * time.Millisecond
+	// drainTimeout and closeTimeout are how long Drain and Close wait for the sessions to be saved.
+	drainTimeout = 3 * time.Second
+	closeTimeout = time.Second
+)

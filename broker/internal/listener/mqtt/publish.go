@@ -1,0 +1,119 @@
+package mqtt
+
+import (
+	"bytes"
+	"errors"
+	"strconv"
+
+	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/packet"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+// publish hands a message to the session.
+func (c *conn) publish(p *packet.Packet) error {
+	if p.Properties.Find(packet.SubscriptionIdentifier) != nil {
+		return packet.Errorf(packet.ProtocolError, "the PUBLISH of a client cannot have a subscription identifier")
+	}
+	if err := c.applyAlias(p); err != nil {
+		return err
+	}
+	qos, id, onceID := p.QoS, p.ID, uint16(0)
+	if qos == 2 {
+		if onceID = id; c.version == packet.V5 && !p.Duplicate && c.session.Unreleased() >= receiveMaximum {
+			return packet.Errorf(packet.ReceiveMaximumExceeded, "more than %d messages with QoS 2 are not released", receiveMaximum)
+		}
+	}
+	topic, r := c.record(&p.Message, p.Properties)
+	if seconds := p.Properties.Number(packet.MessageExpiry, 0); seconds > 0 { // clients send 0 for none
+		at := c.server.cfg.Now().UnixMilli() + int64(seconds)*1000
+		r.Headers = append(r.Headers, batch.HeaderField{Key: attr.ExpiresAt, Value: strconv.AppendInt(nil, at, 10)})
+	}
+	return c.session.Publish(c.ctx, topic, r, onceID, func(err error) { c.published(qos, id, err) })
+}
+
+// applyAlias gives a PUBLISH the topic name of its alias, or remembers its name.
+func (c *conn) applyAlias(p *packet.Packet) error {
+	switch alias := int(p.Properties.Number(packet.TopicAlias, 0)); {
+	case alias == 0:
+	case alias > maxAliases:
+		return packet.Errorf(packet.TopicAliasInvalid, "the topic alias %d is above %d", alias, maxAliases)
+	case len(p.Topic) > 0:
+		if missing := alias - len(c.aliases); missing > 0 {
+			c.aliases = append(c.aliases, make([][]byte, missing)...)
+		}
+		if c.aliasBytes += len(p.Topic) - len(c.aliases[alias-1]); c.aliasBytes > maxAliasBytes {
+			return packet.Errorf(packet.QuotaExceeded, "the topic names with aliases have more than %d bytes", maxAliasBytes)
+		}
+		c.aliases[alias-1] = bytes.Clone(p.Topic)
+	case alias > len(c.aliases) || c.aliases[alias-1] == nil:
+		return packet.Errorf(packet.ProtocolError, "the topic alias %d has no topic name", alias)
+	default:
+		p.Topic = c.aliases[alias-1]
+	}
+	return nil
+}
+
+// published answers a PUBLISH that has a result. The session calls it, in the order of the packets.
+func (c *conn) published(qos uint8, id uint16, err error) {
+	ack := packet.Packet{Type: packet.PubAck, ID: id}
+	if qos == 2 {
+		ack.Type = packet.PubRec
+	}
+	if err != nil {
+		refused := refusal(err)
+		if refused != nil {
+			c.server.metrics.refused.WithLabelValues(refused.Code.String()).Inc()
+		}
+		if refused == nil || qos == 0 || c.version != packet.V5 {
+			c.abandon(err)
+			return
+		}
+		ack.Code, ack.Properties = refused.Code, c.explanation(refused.Text)
+	}
+	if qos > 0 {
+		c.acknowledge(&ack)
+	}
+}
+
+// release handles a PUBREL.
+func (c *conn) release(id uint16) error {
+	return c.session.Release(c.ctx, id, func(err error) {
+		ack := packet.Packet{Type: packet.PubComp, ID: id}
+		if e, _ := errors.AsType[*protocol.Error](err); e == backend.ErrUnknownMessageID {
+			ack.Code = packet.PacketIDNotFound
+		} else if err != nil {
+			c.abandon(err)
+			return
+		}
+		c.acknowledge(&ack)
+	})
+}
+
+// acknowledge queues the answer to a PUBLISH or PUBREL. A session that has failed reports its own error for all pending
+// messages, after it has evicted the connection, so a refusal is not passed on from then on.
+func (c *conn) acknowledge(ack *packet.Packet) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.muted = c.muted || c.cause != nil && ack.Type != packet.PubComp && ack.Code.Failed(); !c.muted {
+		c.muted = !c.queue(ack)
+	}
+}
+
+// abandon ends the connection because a PUBLISH or PUBREL cannot be answered.
+func (c *conn) abandon(err error) {
+	c.mu.Lock()
+	c.muted = true
+	c.mu.Unlock()
+	c.stop(interruption(err))
+}
+
+// explanation returns the properties of an acknowledgement with a failure.
+func (c *conn) explanation(text string) packet.Properties {
+	if !c.explain {
+		return nil
+	}
+	return reasonString(text)
+}

@@ -1,0 +1,123 @@
+package broker
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/trunkline/trunkline/broker/internal/listener/mqtt"
+	"github.com/trunkline/trunkline/broker/internal/transport"
+)
+
+const (
+	// mqttProbeAfter is the silence after which TCP probes a device, and mqttQUICIdle that after which QUIC forgets one.
+	// Both are long, because packets cost a device its battery, and MQTT has a keep-alive of its own.
+	mqttProbeAfter = 10 * time.Minute
+	mqttQUICIdle   = time.Hour
+	// mqttQUICWindow bounds the unread bytes of a connection.
+	mqttQUICWindow = 256 << 10
+)
+
+// MQTTAddrs holds the addresses at which a broker listens for MQTT clients. One that is not configured is empty.
+type MQTTAddrs struct {
+	TCP, TLS, WebSocket, QUIC string
+}
+
+// MQTTAddrs returns the addresses that the MQTT listener has bound.
+func (b *Broker) MQTTAddrs() MQTTAddrs {
+	var addrs MQTTAddrs
+	for _, p := range b.mqttPorts {
+		switch addr := p.Addr().String(); p.Transport {
+		case mqtt.TCP:
+			addrs.TCP = addr
+		case mqtt.TLS:
+			addrs.TLS = addr
+		case mqtt.WebSocket:
+			addrs.WebSocket = addr
+		}
+	}
+	if b.mqttQUIC != nil {
+		addrs.QUIC = b.mqttQUIC.Addr().String()
+	}
+	return addrs
+}
+
+// bindMQTT binds the ports that openMQTT serves.
+func (b *Broker) bindMQTT(ctx context.Context) error {
+	for _, a := range b.cfg.MQTT.addresses() {
+		bind := b.bindMQTTPort
+		if a.transport == mqtt.QUIC {
+			bind = b.bindMQTTQUIC
+		}
+		if err := bind(ctx, a); err != nil {
+			return fmt.Errorf("%s: %w", a.key, err)
+		}
+	}
+	return nil
+}
+
+func (b *Broker) bindMQTTPort(ctx context.Context, a mqttAddress) error {
+	l, err := (&net.ListenConfig{KeepAlive: mqttProbeAfter}).Listen(ctx, "tcp", a.addr)
+	if err != nil {
+		return err
+	}
+	b.onClose("MQTT port", func() error { _ = l.Close(); return nil }) // the server may have closed it
+	port := mqtt.Port{Listener: l, Transport: a.transport}
+	if a.secure {
+		port.TLS = b.certs.ForDevices()
+	}
+	b.mqttPorts = append(b.mqttPorts, port)
+	return nil
+}
+
+func (b *Broker) bindMQTTQUIC(_ context.Context, a mqttAddress) error {
+	const alpn = "mqtt"
+	secret, err := b.dir.QUICSecret()
+	if err != nil {
+		return err
+	}
+	// With the key of the native listener, this port would reveal the reset tokens of that one's connections.
+	reset := transport.Key(sha256.Sum256(slices.Concat([]byte(alpn), secret[:])))
+	b.mqttQUIC, err = transport.Listen(transport.Config{
+		Listen: a.addr, TLS: b.certs.ForClients(alpn), ALPN: alpn, ResetKey: &reset, IdleTimeout: mqttQUICIdle,
+		MaxConnections: b.cfg.MQTT.MaxConnections, HandshakesPerSecond: b.cfg.Limits.HandshakeRate, Processors: processors,
+		MaxStreams: 1, StreamWindow: mqttQUICWindow,
+		CheckClient: b.certs.CheckClient, OnMistrust: func() { b.mistrusted.Add(b.age()) }, OnRefused: b.audit.RecordHandshake,
+		Log: b.log, Registerer: b.reg, MetricPrefix: "trunkline_mqtt_quic_",
+	})
+	if err == nil {
+		b.onClose("MQTT port", b.mqttQUIC.Close)
+	}
+	return err
+}
+
+// openMQTT starts the listener for MQTT clients. It closes before the other listeners, because its sessions need the
+// cluster to be saved.
+func (b *Broker) openMQTT(context.Context) error {
+	m := &b.cfg.MQTT
+	if len(m.addresses()) == 0 {
+		return nil
+	}
+	mapping, _ := m.mapping() // Validate checked it
+	b.mqtt = mqtt.Start(mqtt.Config{
+		API: b.backend.API(), Ports: b.mqttPorts, QUIC: b.mqttQUIC, Mapping: mapping, Origins: m.WebSocketOrigins,
+		CheckClient: b.certs.CheckClient, OnBadCertificate: b.onBadCertificate,
+		MaxSessionExpiry: m.MaxSessionExpiry, MaxConnections: m.MaxConnections, ConnectionRate: b.cfg.Limits.HandshakeRate,
+		Log: b.log, Registerer: b.reg,
+	})
+	b.onClose("MQTT listener", func() error { b.mqtt.Close(); return nil })
+	addrs := b.MQTTAddrs()
+	b.log.Info("broker listens for MQTT clients", "tcp", addrs.TCP, "tls", addrs.TLS, "websocket", addrs.WebSocket, "quic", addrs.QUIC)
+	return nil
+}
+
+// maxClients returns how many clients the broker admits on all its listeners.
+func (b *Broker) maxClients() int {
+	if len(b.cfg.MQTT.addresses()) == 0 {
+		return b.cfg.Limits.MaxConnections
+	}
+	return b.cfg.Limits.MaxConnections + b.cfg.MQTT.MaxConnections
+}
