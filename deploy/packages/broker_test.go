@@ -83,7 +83,7 @@ func runsConfined(t *testing.T, m *machine) {
 		require.Regexp(t, line, status)
 	}
 	require.NotRegexp(t, `Uid:\t0\t`, status)
-	files := min(65536, mostFiles(t))
+	files := min(262144, mostFiles(t))
 	require.Regexp(t, fmt.Sprintf(`Max open files +%d +%d`, files, files), m.run("cat", "/proc/"+unit["MainPID"]+"/limits"))
 	for path, may := range map[string]bool{"/usr/bin/x": false, "/etc/trunkline/x": false, "/var/lib/x": false, "/var/lib/trunkline/x": true} {
 		out, err := m.try("nsenter", "-t", unit["MainPID"], "-m", "--", "touch", path)

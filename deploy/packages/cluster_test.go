@@ -72,7 +72,7 @@ func member(t *testing.T, id int, root, netns, certs string) *machine {
 	m := boot(t, fmt.Sprintf("tl-%d", id), root, netns)
 	m.write("/etc/hosts", "127.0.0.1 localhost\n127.0.0.11 b1.example\n127.0.0.12 b2.example\n127.0.0.13 b3.example\n")
 	config := regexp.MustCompile(`(?m)^#(\w+:|  )`).ReplaceAllString(read(t, "trunkline.yaml"), "$1")
-	config = strings.Replace(config, "0.0.0.0:9092", fmt.Sprintf("b%d.example:9092", id), 1) // the machines share one network
+	config = strings.ReplaceAll(config, "0.0.0.0:", fmt.Sprintf("b%d.example:", id)) // the machines share one network
 	m.write("/etc/trunkline/trunkline.yaml", strings.Replace(config, "\nbroker: 1\n", fmt.Sprintf("\nbroker: %d\n", id), 1))
 	for file, from := range map[string]string{
 		"ca.pem": "ca.pem", "broker.pem": fmt.Sprintf("b%d.pem", id), "broker-key.pem": fmt.Sprintf("b%d-key.pem", id),

@@ -3,6 +3,7 @@
 package packages_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -46,6 +47,9 @@ func seconds(t *testing.T, value string) time.Duration {
 	return time.Duration(n) * time.Second
 }
 
+// filesNeeded allows for all native and MQTT connections, and leaves room for replicas.
+func filesNeeded(cfg broker.Config) int { return 4*cfg.Limits.MaxConnections + cfg.MQTT.MaxConnections }
+
 // TestTheUnitFitsTheBroker compares the unit's times and limits with what the broker promises.
 func TestTheUnitFitsTheBroker(t *testing.T) {
 	unit := settings(t, "trunklined.service")
@@ -53,7 +57,7 @@ func TestTheUnitFitsTheBroker(t *testing.T) {
 	require.GreaterOrEqual(t, seconds(t, unit["WatchdogSec"]), 15*time.Second, "three beats of which each may take five seconds")
 	files, err := strconv.Atoi(unit["LimitNOFILE"])
 	require.NoError(t, err)
-	require.GreaterOrEqual(t, files, 4*broker.Config{}.WithDefaults().Limits.MaxConnections, "connections, and room for replicas")
+	require.GreaterOrEqual(t, files, filesNeeded(broker.Config{}.WithDefaults()))
 	require.Equal(t, "notify", unit["Type"])
 	require.Equal(t, "78", unit["RestartPreventExitStatus"], "cmd/trunklined, exitForGood")
 	require.Equal(t, "0", unit["StartLimitIntervalSec"], "it never gives up")
@@ -89,6 +93,8 @@ func TestTheShippedConfiguration(t *testing.T) {
 			require.Len(t, cfg.Members, 3)
 			require.NotEmpty(t, cfg.TLS.Key)
 			require.True(t, cfg.Kafka.TLS)
+			require.NotEmpty(t, cfg.MQTT.TLSListen)
+			require.True(t, cfg.MQTT.WebSocketTLS)
 		}
 	}
 }
@@ -100,14 +106,17 @@ type compose struct {
 		Ports       []string          `yaml:"ports"`
 		Stop        string            `yaml:"stop_grace_period"`
 		ReadOnly    bool              `yaml:"read_only"`
+		Ulimits     map[string]int    `yaml:"ulimits"`
 	} `yaml:"services"`
 }
 
-// TestTheComposedKafkaListenersArePublished merges the two files as Compose does.
-func TestTheComposedKafkaListenersArePublished(t *testing.T) {
-	var base, overlay compose
+// overlaid returns an overlay, and the configuration of each service when Compose has merged it into compose.yaml.
+func overlaid(t *testing.T, file string) (overlay compose, configs map[string]broker.Config) {
+	t.Helper()
+	var base compose
 	require.NoError(t, yaml.Unmarshal([]byte(read(t, "../docker/compose.yaml")), &base))
-	require.NoError(t, yaml.Unmarshal([]byte(read(t, "../docker/compose.kafka.yaml")), &overlay))
+	require.NoError(t, yaml.Unmarshal([]byte(read(t, "../docker/"+file)), &overlay))
+	configs = map[string]broker.Config{}
 	for name, s := range base.Services {
 		var env []string
 		for _, part := range []map[string]string{s.Environment, overlay.Services[name].Environment} {
@@ -117,8 +126,27 @@ func TestTheComposedKafkaListenersArePublished(t *testing.T) {
 		}
 		cfg, err := broker.Load("", env, nil)
 		require.NoError(t, err, name)
+		configs[name] = cfg
+	}
+	return overlay, configs
+}
+
+func TestTheComposedKafkaListenersArePublished(t *testing.T) {
+	overlay, configs := overlaid(t, "compose.kafka.yaml")
+	for name, cfg := range configs {
 		require.Equal(t, []string{cfg.Kafka.Advertise + ":9092/tcp"}, overlay.Services[name].Ports)
 		require.Equal(t, "0.0.0.0:9092", cfg.Kafka.Listen)
+	}
+}
+
+func TestTheComposedMQTTListenersArePublished(t *testing.T) {
+	overlay, configs := overlaid(t, "compose.mqtt.yaml")
+	for name, cfg := range configs {
+		s, i := overlay.Services[name], int(cfg.Broker)-1
+		require.Equal(t, "0.0.0.0:1883", cfg.MQTT.Listen)
+		require.Equal(t, "0.0.0.0:8083", cfg.MQTT.WebSocketListen)
+		require.Equal(t, []string{fmt.Sprintf("127.0.0.1:%d:1883/tcp", 1883+i), fmt.Sprintf("127.0.0.1:%d:8083/tcp", 8083+i)}, s.Ports)
+		require.GreaterOrEqual(t, s.Ulimits["nofile"], filesNeeded(cfg))
 	}
 }
 

@@ -24,5 +24,9 @@ data_dir: /var/lib/trunkline
 #kafka:                                     # for Kafka clients; open this TCP port to them in the firewall
 #  listen: 0.0.0.0:9092
 #  tls: true
+#mqtt:                                      # for devices and browsers; open these TCP ports to them in the firewall
+#  tls_listen: 0.0.0.0:8883
+#  websocket_listen: 0.0.0.0:8083
+#  websocket_tls: true
 #alarms:
 #  topic: alarms                            # `trunkline alarms list` shows what is wrong, and since when

@@ -56,6 +56,7 @@ module "config" {
   audit_topic       = var.audit_topic
   admin             = var.admin
   kafka             = var.kafka
+  mqtt              = var.mqtt
 
   machine = {
     package = var.package.url

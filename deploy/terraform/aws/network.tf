@@ -128,6 +128,26 @@ resource "aws_vpc_security_group_ingress_rule" "kafka" {
   to_port           = 9092
 }
 
+locals {
+  mqtt_ports = [for p in [
+    { name = "TCP", protocol = "tcp", port = coalesce(try(var.mqtt.tls, null), true) ? 8883 : 1883, open = var.mqtt != null },
+    { name = "WebSocket", protocol = "tcp", port = 8083, open = coalesce(try(var.mqtt.websocket, null), false) },
+    { name = "QUIC", protocol = "udp", port = 14567, open = coalesce(try(var.mqtt.quic, null), false) },
+  ] : p if p.open]
+}
+
+resource "aws_vpc_security_group_ingress_rule" "mqtt" {
+  for_each = merge([for p in local.mqtt_ports : {
+    for cidr in toset(var.client_cidrs) : "${p.port}/${p.protocol} ${cidr}" => merge(p, { cidr = cidr })
+  }]...)
+  security_group_id = aws_security_group.brokers.id
+  description       = "MQTT clients, ${each.value.name}"
+  cidr_ipv4         = each.value.cidr
+  ip_protocol       = each.value.protocol
+  from_port         = each.value.port
+  to_port           = each.value.port
+}
+
 resource "aws_vpc_security_group_ingress_rule" "raft" {
   security_group_id            = aws_security_group.brokers.id
   description                  = "the other brokers"

@@ -259,6 +259,19 @@ variable "kafka" {
   }
 }
 
+variable "mqtt" {
+  description = "The listener for MQTT clients, as in modules/cluster-config, which checks it; {} enables it with TLS. client_cidrs then reach 8883/tcp (1883/tcp without TLS), 8083/tcp with websocket, and 14567/udp with quic. null: it is off."
+  type        = any
+  default     = null
+
+  validation {
+    condition = var.mqtt == null || alltrue([for key in try(keys(var.mqtt), ["?"]) :
+      contains(["tls", "websocket", "quic", "websocket_origins", "topic", "rules", "max_session_expiry", "max_connections"], key)
+    ])
+    error_message = "mqtt has the keys tls, websocket, quic, websocket_origins, topic, rules, max_session_expiry and max_connections."
+  }
+}
+
 variable "audit_topic" {
   description = "Topic that gets what clients change and are refused, beside the brokers' logs. null: the logs alone."
   type        = string

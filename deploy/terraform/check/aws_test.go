@@ -193,16 +193,23 @@ func awsInAnExistingVPC(t *testing.T, a *account) {
 	existing := map[string]any{"id": "vpc-1", "subnets": map[string]string{"eu-central-1a": "subnet-1", "eu-central-1b": "subnet-2", "eu-central-1c": "subnet-3"}}
 	out, err := a.run(append([]string{"plan"}, a.values(map[string]any{
 		"vpc": existing, "new_vpc": nil, "access": "control", "audit_topic": "audit", "kafka": map[string]any{"tls": true},
+		"mqtt":              map[string]any{"quic": true},
 		"admin":             map[string]any{"tls": true, "login": true, "trusted_proxies": []string{"10.0.0.0/24"}},
 		"identity_provider": map[string]string{"issuer": "https://login.example", "audience": "trunkline"},
 	})...)...)
-	for _, key := range []string{"access_control", "audit_topic", "admin_tls", "admin_login", "admin_trusted_proxies", "oidc_issuer", "0.0.0.0:9092"} {
+	for _, key := range []string{"access_control", "audit_topic", "admin_tls", "admin_login", "admin_trusted_proxies", "oidc_issuer",
+		"0.0.0.0:9092", "0.0.0.0:8883", "0.0.0.0:14567"} {
 		if !strings.Contains(out, key) {
 			t.Errorf("%s is in no broker's configuration", key)
 		}
 	}
 	if !strings.Contains(out, "aws_vpc_security_group_ingress_rule.kafka") {
 		t.Error("Kafka clients cannot reach the brokers")
+	}
+	for port, open := range map[string]bool{"8883/tcp": true, "14567/udp": true, "1883/tcp": false, "8083/tcp": false} {
+		if strings.Contains(out, `aws_vpc_security_group_ingress_rule.mqtt["`+port) != open {
+			t.Errorf("the MQTT port %s must be open: %t", port, open)
+		}
 	}
 	if err != nil || strings.Contains(out, "aws_vpc.own") || strings.Contains(out, "aws_nat_gateway") {
 		t.Errorf("a network is made beside the existing one, or nothing can be planned: %v\n%s", err, out)

@@ -20,6 +20,10 @@ locals {
     raft_port   = var.base_port + 10 * (tonumber(id) - 1) + 1
     admin_port  = var.base_port + 10 * (tonumber(id) - 1) + 2
     kafka_port  = var.base_port + 10 * (tonumber(id) - 1) + 3
+
+    mqtt_port           = var.base_port + 10 * (tonumber(id) - 1) + 4
+    mqtt_websocket_port = var.base_port + 10 * (tonumber(id) - 1) + 5
+    mqtt_quic_port      = var.base_port + 10 * (tonumber(id) - 1) + 6
   } }
   homes = { for id in keys(module.config.configurations) : id => "${local.directory}/broker-${id}" }
 }
@@ -31,6 +35,7 @@ module "config" {
   brokers  = local.brokers
   settings = var.settings
   kafka    = var.kafka
+  mqtt     = var.mqtt
   data_dir = "${local.directory}/broker-{id}/data"
   tls = {
     ca   = "${local.directory}/pki/ca.pem"

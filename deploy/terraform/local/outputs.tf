@@ -13,6 +13,21 @@ output "kafka_bootstrap" {
   value       = module.config.kafka_bootstrap
 }
 
+output "mqtt_addresses" {
+  description = "The addresses (host:port) for MQTT clients, separated by commas; null if the MQTT listener is off."
+  value       = module.config.mqtt_addresses
+}
+
+output "mqtt_websocket_urls" {
+  description = "The URLs for MQTT over WebSocket, separated by commas; null unless mqtt.websocket is set."
+  value       = module.config.mqtt_websocket_urls
+}
+
+output "mqtt_quic_addresses" {
+  description = "The UDP addresses for MQTT over QUIC, separated by commas; null unless mqtt.quic is set."
+  value       = module.config.mqtt_quic_addresses
+}
+
 output "logs" {
   description = "Log file of every broker by ID."
   value       = { for id, home in local.homes : id => "${home}/log" }

@@ -129,6 +129,19 @@ variable "kafka" {
   }
 }
 
+variable "mqtt" {
+  description = "The listener for MQTT clients, as in modules/cluster-config, which checks it; {} enables it with TLS. Its ports for TCP, WebSocket and QUIC are 4, 5 and 6 above the broker's port for clients. null: it is off."
+  type        = any
+  default     = null
+
+  validation {
+    condition = var.mqtt == null || alltrue([for key in try(keys(var.mqtt), ["?"]) :
+      contains(["tls", "websocket", "quic", "websocket_origins", "topic", "rules", "max_session_expiry", "max_connections"], key)
+    ])
+    error_message = "mqtt has the keys tls, websocket, quic, websocket_origins, topic, rules, max_session_expiry and max_connections."
+  }
+}
+
 variable "certificate_generation" {
   description = "Raise it to renew all certificates of the brokers."
   type        = number

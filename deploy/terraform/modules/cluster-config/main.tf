@@ -18,9 +18,12 @@ locals {
     admin_listen = b.admin_bind == "" ? null : { address = b.admin_bind, port = b.admin_port }
   } : k => "${strcontains(v.address, ":") ? "[${v.address}]" : v.address}:${v.port}" if v != null } }
 
+  # What the listeners for Kafka and MQTT clients bind.
+  bound_hosts = { for id, b in var.brokers : id => b.bind == "" ? local.hosts[id] : strcontains(b.bind, ":") ? "[${b.bind}]" : b.bind }
+
   kafka = { for id, b in local.active : id => merge(
     {
-      listen    = "${b.bind == "" ? local.hosts[id] : strcontains(b.bind, ":") ? "[${b.bind}]" : b.bind}:${b.kafka_port}"
+      listen    = "${local.bound_hosts[id]}:${b.kafka_port}"
       advertise = "${local.hosts[id]}:${b.kafka_port}"
     },
     { (var.kafka.tls ? "tls" : "allow_plaintext") = true },
@@ -49,6 +52,7 @@ locals {
     var.tls == null ? {} : { tls = { for k, v in var.tls : k => replace(v, "{id}", id) if v != null } },
     length(local.auth[id]) == 0 ? {} : { auth = local.auth[id] },
     var.kafka == null ? {} : { kafka = local.kafka[id] },
+    var.mqtt == null ? {} : { mqtt = local.mqtt[id] },
     { for section, keys in local.settings : section => keys if length(keys) > 0 },
   ) }
 

@@ -80,6 +80,21 @@ output "kafka_bootstrap" {
   value       = var.kafka == null ? null : join(",", [for k in local.kafka : k.advertise])
 }
 
+output "mqtt_addresses" {
+  description = "The addresses (host:port) for MQTT clients, separated by commas; null if the MQTT listener is off."
+  value       = var.mqtt == null ? null : join(",", concat(local.mqtt_addresses.listen, local.mqtt_addresses.tls_listen))
+}
+
+output "mqtt_websocket_urls" {
+  description = "The URLs for MQTT over WebSocket, separated by commas; null unless mqtt.websocket is set."
+  value       = try(var.mqtt.websocket, false) ? join(",", [for a in local.mqtt_addresses.websocket_listen : "${var.mqtt.tls ? "wss" : "ws"}://${a}/mqtt"]) : null
+}
+
+output "mqtt_quic_addresses" {
+  description = "The UDP addresses for MQTT over QUIC, separated by commas; null unless mqtt.quic is set."
+  value       = try(var.mqtt.quic, false) ? join(",", local.mqtt_addresses.quic_listen) : null
+}
+
 output "data_dirs" {
   description = "The data directory of every broker that is not retired, by ID."
   value       = { for id, c in local.lasting : id => c.data_dir }

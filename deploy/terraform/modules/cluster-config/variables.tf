@@ -27,6 +27,11 @@ variable "brokers" {
     kafka_port  = optional(number, 9092) # used only with the variable kafka
     bind        = optional(string, "")   # address to bind instead of host, for instance 0.0.0.0
     admin_bind  = optional(string, "")   # the same for the admin port
+
+    # These are used only with the variable mqtt.
+    mqtt_port           = optional(number) # 8883 with TLS, and 1883 without
+    mqtt_websocket_port = optional(number, 8083)
+    mqtt_quic_port      = optional(number, 14567) # UDP
   }))
   nullable = false
 
