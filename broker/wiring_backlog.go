@@ -18,7 +18,11 @@ func (b *Broker) led() []backlog.Partition {
 	for _, p := range b.controller.All() {
 		t, known := im.Topic(p.TP().Topic)
 		if _, _, leads := p.Leading(); leads && known {
-			out = append(out, backlog.Partition{TP: p.TP(), Topic: t.Name, Log: backend.FromReplica(p), Keys: p.FSM().KeySummary()})
+			keys := p.FSM().KeySummary()
+			if t.Name == protocol.SessionsTopic && t.Config.Compacted { // its coordinator enforces a lower limit than its index
+				keys.MaxKeys = backend.MaxSessionKeys
+			}
+			out = append(out, backlog.Partition{TP: p.TP(), Topic: t.Name, Log: backend.FromReplica(p), Keys: keys})
 		}
 	}
 	return out
@@ -64,6 +68,10 @@ func (b *Broker) groupOffsets(ctx context.Context, visit func([]wire.GroupOffset
 
 func (b *Broker) receiptsDropped(tp protocol.TopicPartition, subscription string, receipts int, why string) {
 	b.problems.Add(protocol.ProblemReceiptsDropped, tp, subscription, uint64(receipts), why)
+}
+
+func (b *Broker) sessionProblem(kind protocol.Problem, tp protocol.TopicPartition, records uint64, why string) {
+	b.problems.Add(kind, tp, "", records, why)
 }
 
 // ReportSkippedAlarms records that a subscription of the alarm topic has skipped events. The broker's status reports

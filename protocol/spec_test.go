@@ -100,6 +100,7 @@ func messages() []reflect.Type {
 	for _, betweenBrokers := range []any{
 		wire.JoinTransaction{}, wire.JoinTransactionOK{}, wire.CheckTransaction{}, wire.CheckTransactionOK{}, wire.ApplyTransaction{},
 		wire.UpdateSessions{}, wire.SessionsUpdated{}, wire.EvictSession{}, wire.EvictSessionOK{}, wire.ReadPartition{}, wire.PartitionRecords{},
+		wire.ReadSession{}, wire.SessionRecords{},
 	} {
 		seen[reflect.TypeOf(betweenBrokers)] = true
 	}

@@ -210,6 +210,7 @@ type ConnectedClient struct {
 	Producing   uint32 // open streams
 	Consuming   uint32 // open streams
 	CutOff      string // why enabling access control would end the connection or one of its streams, if it would
+	MQTT        bool   // the client has opened an MQTT session
 }
 
 func (m *Identity) fields(c *mpack.Codec) {
@@ -373,4 +374,5 @@ func (m *ConnectedClient) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Producing)
 	mpack.Uint(c, &m.Consuming)
 	c.String(&m.CutOff)
+	c.Bool(&m.MQTT)
 }

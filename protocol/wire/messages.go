@@ -340,6 +340,11 @@ type Request struct {
 	UpdateSessions *UpdateSessions
 	EvictSession   *EvictSession
 	ReadPartition  *ReadPartition
+
+	ListSessions    *ListSessions
+	DescribeSession *DescribeSession
+	DeleteSession   *DeleteSession
+	ReadSession     *ReadSession
 }
 
 // InitProducer opens a named producer and fences the previous one with that name.
@@ -451,6 +456,11 @@ type Response struct {
 	UpdateSessions *SessionsUpdated
 	EvictSession   *EvictSessionOK
 	ReadPartition  *PartitionRecords
+
+	ListSessions    *Sessions
+	DescribeSession *SessionDetails
+	DeleteSession   *DeleteSessionOK
+	ReadSession     *SessionRecords
 }
 
 // InitProducerOK holds the producer's identity for use in produce streams.

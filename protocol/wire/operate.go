@@ -72,6 +72,9 @@ type ClusterStatus struct {
 	Authorless      []string // TOPIC/SUBSCRIPTION of policies whose dead letters strict mode cannot check
 	AuthorlessTotal uint32
 	Problems        []ProblemList // one for each kind that has cases
+
+	MQTTClients    uint32 // the part of Clients that has MQTT sessions
+	MaxMQTTClients uint32 // the part of MaxClients that is reserved for them
 }
 
 // ExpiringCertificate is a certificate that some connections depend on.
@@ -208,6 +211,8 @@ func (m *ClusterStatus) fields(c *mpack.Codec) {
 	mpack.Slice(c, &m.Authorless, unlimited, (*mpack.Codec).String)
 	mpack.Uint(c, &m.AuthorlessTotal)
 	mpack.Slice(c, &m.Problems, unlimited, nested)
+	mpack.Uint(c, &m.MQTTClients)
+	mpack.Uint(c, &m.MaxMQTTClients)
 }
 
 func (m *ExpiringCertificate) fields(c *mpack.Codec) {

@@ -86,6 +86,7 @@ type RefusedMessage struct {
 // EvictSession asks the addressed broker to end a connection and save its session. Only brokers send it.
 type EvictSession struct {
 	Connection uint64
+	Deleted    bool // the session has been deleted, so there is nothing to save
 }
 
 // EvictSessionOK is the response to [EvictSession].
@@ -180,6 +181,7 @@ func (m *RefusedMessage) fields(c *mpack.Codec) {
 
 func (m *EvictSession) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Connection)
+	c.Bool(&m.Deleted)
 }
 
 func (*EvictSessionOK) fields(*mpack.Codec) {}

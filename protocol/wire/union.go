@@ -48,6 +48,10 @@ const (
 	tagUpdateSessions     = 36
 	tagEvictSession       = 37
 	tagReadPartition      = 38
+	tagListSessions       = 39
+	tagDescribeSession    = 40
+	tagDeleteSession      = 41
+	tagReadSession        = 42
 )
 
 // Append appends the encoded message to dst. It encodes the first field that is set. If none is set, peers reject the
@@ -117,6 +121,10 @@ func (m *Request) variants(u *union) {
 	variant(u, tagUpdateSessions, &m.UpdateSessions)
 	variant(u, tagEvictSession, &m.EvictSession)
 	variant(u, tagReadPartition, &m.ReadPartition)
+	variant(u, tagListSessions, &m.ListSessions)
+	variant(u, tagDescribeSession, &m.DescribeSession)
+	variant(u, tagDeleteSession, &m.DeleteSession)
+	variant(u, tagReadSession, &m.ReadSession)
 }
 
 func (m *Response) variants(u *union) {
@@ -159,6 +167,10 @@ func (m *Response) variants(u *union) {
 	variant(u, tagUpdateSessions, &m.UpdateSessions)
 	variant(u, tagEvictSession, &m.EvictSession)
 	variant(u, tagReadPartition, &m.ReadPartition)
+	variant(u, tagListSessions, &m.ListSessions)
+	variant(u, tagDescribeSession, &m.DescribeSession)
+	variant(u, tagDeleteSession, &m.DeleteSession)
+	variant(u, tagReadSession, &m.ReadSession)
 }
 
 // union looks for one field of a request or response: to write, the first that is set; to read, the one with its tag.

@@ -105,6 +105,10 @@ func (p *Principal) auditTarget(req *wire.Request) (text string, changes bool) {
 		return fmt.Sprintf("%s, partition %d: keep broker %d", p.describeTopicID(r.Topic, ""), r.Partition, r.Broker), true
 	case req.AbortTransaction != nil: // the broker that the operator has asked records it
 		return describeTransaction(req.AbortTransaction.ID), !p.IsBroker()
+	case req.DeleteSession != nil: // likewise
+		return fmt.Sprintf("%s, DiscardWill=%t", describeSession(req.DeleteSession.ID), req.DeleteSession.DiscardWill), !p.IsBroker()
+	case req.DescribeSession != nil:
+		return describeSession(req.DescribeSession.ID), false
 	case req.InitProducer != nil:
 		return "producer " + req.InitProducer.Name, false
 	case req.ListParked != nil:

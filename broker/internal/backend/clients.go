@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -50,6 +51,11 @@ func (s *clientSet) direct() []*Principal {
 // Connections returns how many clients are connected to this broker, through any listener.
 func (b *Backend) Connections() int { return len(b.clients.direct()) }
 
+// MQTTConnections returns how many of those have an MQTT session.
+func (b *Backend) MQTTConnections() int {
+	return xslices.Count(b.clients.list(), func(p *Principal) bool { return p.mqtt.Load() })
+}
+
 // Expiring calls f for each connected client whose credential expires.
 func (b *Backend) Expiring(f func(credential string, ends time.Time)) {
 	for _, p := range b.clients.direct() {
@@ -69,7 +75,7 @@ func (b *Backend) listClients(r *wire.ListClients) *wire.Clients {
 		who := p.who.Load()
 		client := wire.ConnectedClient{
 			Number: p.number, Name: p.client, Credential: who.Credential, Address: p.conn.RemoteAddr().String(),
-			SinceMillis: uint64(max(1, time.Since(p.since).Milliseconds())),
+			SinceMillis: uint64(max(1, time.Since(p.since).Milliseconds())), MQTT: p.mqtt.Load(),
 		}
 		if who.Identity != access.Anybody {
 			client.Identity = who.Identity

@@ -65,6 +65,7 @@ type Principal struct {
 	checkMu sync.Mutex                     // serialises recheck, or a slow one could restore rights that a later one removed
 
 	filterBytes atomic.Int64 // see reserveFilters
+	mqtt        atomic.Bool  // the client has opened a session
 
 	mu     sync.Mutex  // guards the following
 	uses   map[use]int // of the open grants

@@ -124,6 +124,8 @@ func (p *Principal) handle(ctx context.Context, req *wire.Request) (_ *wire.Resp
 		resp.Metadata = p.metadata(ctx, req.Metadata)
 	case isSessionRequest(req):
 		return p.b.serveSessions(ctx, req)
+	case isSessionAdminRequest(req):
+		return p.handleSessionAdmin(ctx, req)
 	case isTransactionRequest(req):
 		return p.handleTransaction(ctx, req)
 	default:

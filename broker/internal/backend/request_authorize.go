@@ -55,7 +55,8 @@ func (p *Principal) authorizeRequest(req *wire.Request) error {
 		return p.checkVisible(req, req.ListGroupOffsets.Topic)
 	case req.ImportGroupOffsets != nil:
 		return p.checkSubscription(req.ImportGroupOffsets.Topic, req.ImportGroupOffsets.Group) // the coordinator checks more
-	case req.ClusterStatus != nil, req.ClusterPlan != nil, req.ListMoves != nil, req.ListProducers != nil, req.ListClients != nil, req.ListQuarters != nil:
+	case req.ClusterStatus != nil, req.ClusterPlan != nil, req.ListMoves != nil, req.ListProducers != nil, req.ListClients != nil, req.ListQuarters != nil,
+		req.ListSessions != nil, req.DescribeSession != nil:
 		return p.checkCluster(protocol.RoleObserve)
 	}
 	return p.checkCluster(protocol.RoleAdminister)

@@ -34,6 +34,7 @@ type (
 // The errors of a session that a listener must tell apart from others with the same code.
 var (
 	ErrSessionTakenOver = session.ErrTakenOver
+	ErrSessionDeleted   = session.ErrDeleted
 	ErrUnknownMessageID = session.ErrUnknownID
 )
 
@@ -104,6 +105,7 @@ func (p *Principal) OpenSession(ctx context.Context, o SessionOptions, conn Sess
 		}
 		return nil, err
 	}
+	p.mqtt.Store(true)
 	return s, nil
 }
 

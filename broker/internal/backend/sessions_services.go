@@ -29,6 +29,8 @@ type SessionsConfig struct {
 	Appender publisher.Appender
 	// AskBroker sends a request to another broker once. Without it, a takeover does not wait for the old connection.
 	AskBroker func(context.Context, protocol.BrokerID, *wire.Request) (*wire.Response, error)
+	// OnProblem reports a loss that no client is told of, for the health check. It may be nil, and must not block.
+	OnProblem func(kind protocol.Problem, tp protocol.TopicPartition, records uint64, why string)
 }
 
 // sessionServices is what the sessions on a broker share.
@@ -43,7 +45,7 @@ type sessionServices struct {
 func (b *Backend) newSessions() (s sessionServices) {
 	cfg := &b.cfg
 	s.hub = fanout.New(fanout.Config{
-		Read: b.readPartition, Log: cfg.Log, Registerer: cfg.Registerer,
+		Read: b.readPartition, OnGap: b.reportSessionGap, Log: cfg.Log, Registerer: cfg.Registerer,
 		Topic: func(id protocol.TopicID) *wire.TopicInfo { return b.findTopic(TopicRef{ID: id}) },
 	})
 	s.publisher = publisher.New(publisher.Config{
@@ -54,7 +56,7 @@ func (b *Backend) newSessions() (s sessionServices) {
 	})
 	s.coordinator = sessionstore.NewCoordinator(sessionstore.Config{
 		Alive: cfg.Alive, PlaceWill: b.placeWill, Appender: cfg.Sessions.Appender, Publisher: s.publisher,
-		Now: cfg.Now, Log: cfg.Log, Registerer: cfg.Registerer,
+		OnDropped: b.reportDroppedMessages, Now: cfg.Now, Log: cfg.Log, Registerer: cfg.Registerer,
 		Partition: func(p protocol.Partition) (sessionstore.Partition, bool) {
 			if t := cfg.internalTopic(protocol.SessionsTopic); t != nil {
 				return cfg.Partitions.Partition(protocol.TopicPartition{Topic: t.ID, Partition: p})
@@ -80,7 +82,8 @@ func (s *sessionServices) close() {
 
 // isSessionRequest reports whether a request is one that brokers send each other for their sessions.
 func isSessionRequest(req *wire.Request) bool {
-	return req.UpdateSessions != nil || req.EvictSession != nil || req.ReadPartition != nil
+	return req.UpdateSessions != nil || req.EvictSession != nil || req.ReadPartition != nil || req.ReadSession != nil ||
+		req.ListSessions != nil && req.ListSessions.Partition != nil
 }
 
 func (b *Backend) serveSessions(ctx context.Context, req *wire.Request) (_ *wire.Response, err error) {
@@ -90,6 +93,15 @@ func (b *Backend) serveSessions(ctx context.Context, req *wire.Request) (_ *wire
 		resp.UpdateSessions, err = b.sessions.coordinator.Update(ctx, req.UpdateSessions)
 	case req.ReadPartition != nil:
 		resp.ReadPartition, err = b.serveRead(ctx, req.ReadPartition)
+	case req.ListSessions != nil:
+		resp.ListSessions, err = b.sessions.coordinator.List(ctx, *req.ListSessions.Partition, req.ListSessions)
+	case req.ReadSession != nil:
+		resp.ReadSession, err = b.readSession(ctx, req.ReadSession)
+	case req.DeleteSession != nil:
+		resp.DeleteSession, err = &wire.DeleteSessionOK{}, b.deleteSession(ctx, req.DeleteSession)
+	case req.EvictSession.Deleted:
+		b.sessions.manager.Deleted(req.EvictSession.Connection)
+		resp.EvictSession = &wire.EvictSessionOK{}
 	default:
 		b.sessions.manager.Evict(ctx, req.EvictSession.Connection)
 		resp.EvictSession = &wire.EvictSessionOK{}

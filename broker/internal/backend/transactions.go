@@ -83,7 +83,7 @@ func describeTransaction(id string) string { return fmt.Sprintf("transactional I
 // askLeader has the leader of a partition serve a request that concerns transactions or sessions.
 func (b *Backend) askLeader(ctx context.Context, to protocol.TopicPartition, req *wire.Request) (*wire.Response, error) {
 	local := func(ctx context.Context) (*wire.Response, error) {
-		if isSessionRequest(req) {
+		if isSessionRequest(req) || req.DeleteSession != nil {
 			return b.serveSessions(ctx, req)
 		}
 		return b.serveTransaction(ctx, req)

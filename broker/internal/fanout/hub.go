@@ -17,12 +17,14 @@ import (
 // endsTimeout bounds the wait for the leaders of a topic in [Hub.Ends].
 const endsTimeout = 10 * time.Second
 
-// Config connects a Hub to the cluster. All fields but Registerer are required.
+// Config connects a Hub to the cluster. All fields but OnGap and Registerer are required.
 type Config struct {
 	// Read serves a request on any partition. It retries until it has a response, a final refusal or ctx ends.
 	Read func(context.Context, *wire.ReadPartition) (*wire.PartitionRecords, error)
 	// Topic returns a topic that the hub must not change, or nil if it was deleted.
 	Topic func(protocol.TopicID) *wire.TopicInfo
+	// OnGap reports that retention has removed the records from one offset up to another before a reader got to them.
+	OnGap func(tp protocol.TopicPartition, from, to protocol.Offset)
 
 	Log        *slog.Logger
 	Registerer prometheus.Registerer
@@ -67,6 +69,12 @@ func New(cfg Config) *Hub {
 func (h *Hub) Close() {
 	h.stop()
 	h.wg.Wait()
+}
+
+func (h *Hub) reportGap(tp protocol.TopicPartition, from, to protocol.Offset) {
+	if h.skipped.Inc(); h.cfg.OnGap != nil {
+		h.cfg.OnGap(tp, from, to)
+	}
 }
 
 // HeldBytes returns the size of the messages that are held, each of which counts once.

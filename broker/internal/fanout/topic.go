@@ -124,7 +124,7 @@ func (p *partition) read(from protocol.Offset, maxBytes uint32) *wire.PartitionR
 		})
 		if err == nil && maxBytes > 0 {
 			if page.Start > from {
-				t.hub.skipped.Inc()
+				t.hub.reportGap(p.id, from, page.Start)
 			}
 			page.End, err = endOf(page.Batches, max(from, page.Start))
 		}

@@ -35,7 +35,7 @@ type Partition interface {
 	ViewKeys(f func(*keyindex.View) error) error
 }
 
-// Config connects a Coordinator to the broker. All fields but Registerer are required.
+// Config connects a Coordinator to the broker. All fields but OnDropped and Registerer are required.
 type Config struct {
 	// Partition returns the local replica of a partition of the sessions topic, if there is one.
 	Partition func(protocol.Partition) (Partition, bool)
@@ -44,6 +44,8 @@ type Config struct {
 	PlaceWill func(w *wire.SessionWill, r *batch.Record) (protocol.TopicPartition, error)
 	Appender  publisher.Appender
 	Publisher *publisher.Publisher
+	// OnDropped reports wills or QoS 2 messages of a partition's sessions that will never be published. It must not block.
+	OnDropped func(p protocol.Partition, messages int, why error)
 
 	Now        func() time.Time // the time that the brokers agree on; leases use the monotonic clock
 	Log        *slog.Logger
@@ -79,6 +81,13 @@ func NewCoordinator(cfg Config) *Coordinator {
 	}
 	c.ctx, c.stop = context.WithCancel(context.Background())
 	return c
+}
+
+// drop accounts for messages that will never be published.
+func (c *Coordinator) drop(p protocol.Partition, messages int, why error) {
+	if c.dropped.Add(float64(messages)); c.cfg.OnDropped != nil {
+		c.cfg.OnDropped(p, messages, why)
+	}
 }
 
 // Close fails the calls that wait, and waits for the coordinator's goroutines.

@@ -29,5 +29,5 @@
 //  3. The outbox commits the sequence numbers of a batch before it sends the batch. A successor opens a higher epoch, and
 //     the sequence that the partition then expects tells whether the batch was appended.
 //
-// Bounds: maxKeys for each partition, and maxQueuedBytes each for its outbox and its unproposed writes.
+// Bounds: MaxKeys for each partition, and maxQueuedBytes each for its outbox and its unproposed writes.
 package sessionstore

@@ -1,6 +1,7 @@
 package sessionstore
 
 import (
+	"fmt"
 	"strconv"
 	"time"
 
@@ -122,7 +123,7 @@ func (u *edit) endWill(publish bool) {
 	}
 	u.s.c.wills.Inc()
 	if err := u.publishWill(will); err != nil {
-		u.s.c.dropped.Inc()
+		u.s.c.drop(u.s.number, 1, fmt.Errorf("the will of %.64q: %w", u.id, err))
 		u.s.c.cfg.Log.Debug("a will is dropped", "session", u.id, "err", err)
 	}
 }

@@ -211,7 +211,7 @@ func (s *shard) finish(o *outbox, finished []*outgoing, err error) error {
 		return err
 	}
 	if err != nil {
-		s.c.dropped.Add(float64(len(finished)))
+		s.c.drop(s.number, len(finished), fmt.Errorf("partition %v refused them: %w", o.to, err))
 		s.c.cfg.Log.Warn("a partition has refused wills or QoS 2 messages", "partition", o.to, "messages", len(finished), "err", err)
 	}
 	s.mu.Lock()

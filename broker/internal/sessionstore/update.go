@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// maxKeys bounds the keys of a partition. At the bound, only stored sessions can be opened.
-	maxKeys = 1_000_000
+	// MaxKeys bounds the keys of a partition. At the bound, only stored sessions can be opened.
+	MaxKeys = 1_000_000
 	// maxQueuedBytes bounds the outbox and the writer's queue. At the bound, changes are refused as overloaded.
 	maxQueuedBytes = 32 << 20
 	// maxResponseBytes bounds the states in one response in the same way.
@@ -130,7 +130,7 @@ func (s *shard) admit(u *edit, open *wire.SessionOpen, result *wire.SessionResul
 		owner = u.session.Owner
 	default:
 		return s.part.ViewKeys(func(v *keyindex.View) error {
-			if v.Keys >= maxKeys {
+			if v.Keys >= MaxKeys {
 				return protocol.Errorf(protocol.CodeLimitExceeded, "partition %d of %s is full", s.number, protocol.SessionsTopic)
 			}
 			return nil

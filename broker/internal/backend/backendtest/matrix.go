@@ -113,6 +113,11 @@ func Requests() map[string]RequestRow {
 		"UpdateSessions":             {wire.Request{UpdateSessions: &wire.UpdateSessions{}}, nil},
 		"EvictSession":               {wire.Request{EvictSession: &wire.EvictSession{}}, nil},
 		"ReadPartition":              {wire.Request{ReadPartition: &wire.ReadPartition{Topic: 1}}, nil},
+		"ListSessions":               {wire.Request{ListSessions: &wire.ListSessions{}}, watchers},
+		"ListSessions partition":     {wire.Request{ListSessions: &wire.ListSessions{Partition: new(protocol.Partition)}}, nil},
+		"DescribeSession":            {wire.Request{DescribeSession: &wire.DescribeSession{ID: "x"}}, watchers},
+		"DeleteSession":              {wire.Request{DeleteSession: &wire.DeleteSession{ID: "x"}}, onlyRoot},
+		"ReadSession":                {wire.Request{ReadSession: &wire.ReadSession{ID: "x"}}, nil},
 	}
 }
 

@@ -59,6 +59,8 @@ func interruption(err error) *packet.Error {
 	why := &packet.Error{Code: packet.ServerBusy, Text: backend.AsError(err).Message}
 	if errors.Is(err, backend.ErrSessionTakenOver) {
 		why.Code = packet.SessionTakenOver
+	} else if errors.Is(err, backend.ErrSessionDeleted) {
+		why.Code = packet.AdministrativeAction
 	}
 	return why
 }
