@@ -391,7 +391,7 @@ func TestRestoreLeavesTheGroupsTopicAlone(t *testing.T) {
 	r, err := backup().restore(within(t), c)
 	require.NoError(t, err)
 	require.Equal(t, []string{protocol.GroupsTopic, "a"}, r.Created, "the name is free without a Kafka listener")
-	require.True(t, reservesGroupsTopic([]client.Broker{{Kafka: "localhost:9092"}}, nil))
+	require.True(t, reserves(protocol.GroupsTopic, []client.Broker{{Kafka: "localhost:9092"}}, nil))
 
 	require.NoError(t, c.Admin().DeleteTopic(within(t), protocol.GroupsTopic))
 	_, err = c.Admin().CreateTopic(within(t), protocol.GroupsTopic, client.TopicSpec{Partitions: 8, TopicConfig: client.TopicConfig{Compacted: true}})
@@ -399,6 +399,17 @@ func TestRestoreLeavesTheGroupsTopicAlone(t *testing.T) {
 	r, err = backup().restore(within(t), c)
 	require.NoError(t, err)
 	require.Equal(t, &Restored{Present: []string{"a"}, Reserved: []string{protocol.GroupsTopic}}, r)
+}
+
+func TestRestoreKeepsTheNamesOfInternalTopicsFree(t *testing.T) {
+	b := &ClusterBackup{}
+	for _, name := range []string{protocol.SessionsTopic, protocol.TransactionsTopic, "mqtt"} {
+		b.Topics = append(b.Topics, TopicBackup{Shape: Shape{Name: name, Partitions: 1, Replicas: 1}})
+	}
+	r, err := b.restore(within(t), connect(t, cluster(t)))
+	require.NoError(t, err)
+	require.Equal(t, &Restored{Created: []string{"mqtt"}, Reserved: []string{protocol.SessionsTopic, protocol.TransactionsTopic}}, r)
+	require.False(t, reserves(protocol.SessionsTopic, nil, []client.Topic{{Name: protocol.SessionsTopic}}), "an ordinary topic has the name")
 }
 
 func TestClusterBackup(t *testing.T) {

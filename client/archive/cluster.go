@@ -139,18 +139,16 @@ func RestoreClusterWith(ctx context.Context, c *client.Client, file string, o Re
 	return r, nil
 }
 
-// reservesGroupsTopic reports whether a cluster refuses an ordinary topic with the name of the groups topic.
-func reservesGroupsTopic(brokers []client.Broker, topics []client.Topic) bool {
-	if i := slices.IndexFunc(topics, func(t client.Topic) bool { return t.Name == protocol.GroupsTopic }); i >= 0 {
+// reserves reports whether a cluster needs a name for an internal topic, now or later. An ordinary topic with that name
+// would keep the cluster from having transactions or MQTT sessions. Only a Kafka listener needs the groups topic.
+func reserves(name string, brokers []client.Broker, topics []client.Topic) bool {
+	if i := slices.IndexFunc(topics, func(t client.Topic) bool { return t.Name == name }); i >= 0 {
 		return topics[i].Internal()
 	}
-	return slices.ContainsFunc(brokers, func(b client.Broker) bool { return b.Kafka != "" })
-}
-
-// reservesTransactionsTopic reports whether the name of the transactions topic is free or in use for transactions. An
-// ordinary topic with that name would keep the cluster from having any.
-func reservesTransactionsTopic(topics []client.Topic) bool {
-	return !slices.ContainsFunc(topics, func(t client.Topic) bool { return t.Name == protocol.TransactionsTopic && !t.Internal() })
+	if name == protocol.GroupsTopic {
+		return slices.ContainsFunc(brokers, func(b client.Broker) bool { return b.Kafka != "" })
+	}
+	return protocol.InternalTopic(name, true)
 }
 
 func (b *ClusterBackup) restore(ctx context.Context, c *client.Client) (*Restored, error) {
@@ -160,15 +158,14 @@ func (b *ClusterBackup) restore(ctx context.Context, c *client.Client) (*Restore
 		return nil, err
 	}
 	r := &Restored{Backup: b.Access}
-	// The backups of earlier releases list the groups topic as an ordinary one, which must not stop the restore.
-	i := slices.IndexFunc(b.Topics, func(t TopicBackup) bool { return t.Name == protocol.GroupsTopic })
-	if i >= 0 && reservesGroupsTopic(c.Brokers(), topics) {
-		b.Topics, r.Reserved = slices.Delete(b.Topics, i, i+1), []string{protocol.GroupsTopic}
-	}
-	i = slices.IndexFunc(b.Topics, func(t TopicBackup) bool { return t.Name == protocol.TransactionsTopic })
-	if i >= 0 && reservesTransactionsTopic(topics) { // an earlier release may have backed it up, too
-		b.Topics, r.Reserved = slices.Delete(b.Topics, i, i+1), append(r.Reserved, protocol.TransactionsTopic)
-	}
+	// The backups of earlier releases list internal topics as ordinary ones, which must not stop the restore.
+	b.Topics = slices.DeleteFunc(b.Topics, func(t TopicBackup) bool {
+		reserved := reserves(t.Name, c.Brokers(), topics)
+		if reserved {
+			r.Reserved = append(r.Reserved, t.Name)
+		}
+		return reserved
+	})
 	for _, t := range b.Topics {
 		i := slices.IndexFunc(topics, func(have client.Topic) bool { return have.Name == t.Name })
 		if i < 0 {

@@ -55,7 +55,7 @@ func restoredAccess(r *archive.Restored) string {
 // notRestoredGroups continues notRestored.
 func notRestoredGroups(r *archive.Restored) (text string) {
 	if len(r.Reserved) > 0 {
-		text = fmt.Sprintf("  topics                  the cluster reserves these names for consumer groups and transactions: %v\n", r.Reserved)
+		text = fmt.Sprintf("  topics                  the cluster reserves these names for its internal topics: %v\n", r.Reserved)
 	}
 	if r.GroupOffsets == 0 {
 		return text
