@@ -135,6 +135,7 @@ type ConnectedClient struct {
 	// CutOff explains why enabling access control would interrupt this client. It is set only while access control is
 	// disabled, and is empty if the client would be unaffected.
 	CutOff string
+	MQTT   bool // the client has opened an MQTT session
 }
 
 // Access lists the identities visible to the client. A client that administers or observes the cluster sees all of
@@ -401,7 +402,7 @@ func (a *Admin) clientsOf(ctx context.Context, broker protocol.BrokerID) ([]Conn
 			out, after = append(out, ConnectedClient{
 				Name: c.Name, Identity: c.Identity, Credential: c.Credential, Address: c.Address,
 				Connected: time.Duration(c.SinceMillis) * time.Millisecond, Producing: int(c.Producing), Consuming: int(c.Consuming),
-				CutOff: c.CutOff,
+				CutOff: c.CutOff, MQTT: c.MQTT,
 			}), c.Number
 		}
 		if !ans.resp.ListClients.More || len(ans.resp.ListClients.Clients) == 0 {

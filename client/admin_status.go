@@ -61,6 +61,8 @@ type BrokerStatus struct {
 
 	Clients    int // connected clients
 	MaxClients int // connection limit; 0 if the broker is too old to report it
+	// MQTTClients are those of Clients that count against MaxMQTTClients instead. That is 0 without an MQTT listener.
+	MQTTClients, MaxMQTTClients int
 
 	// Mistrusted counts client handshakes that failed because of a certificate, and WrongTokens counts clients without
 	// a valid token. Both cover the last ten minutes.
@@ -196,6 +198,7 @@ func (s *BrokerStatus) fill(w *wire.ClusterStatus) {
 	s.ClockAhead = time.Duration(int64(w.ClockAheadMillis)-int64(w.ClockBehindMillis)) * time.Millisecond
 	s.ClocksApart = time.Duration(w.ClocksApartMillis) * time.Millisecond
 	s.Clients, s.MaxClients = int(w.Clients), int(w.MaxClients)
+	s.MQTTClients, s.MaxMQTTClients = int(w.MQTTClients), int(w.MaxMQTTClients)
 	s.Mistrusted, s.WrongTokens = int(w.Mistrusted), int(w.WrongTokens)
 	if w.CertificateEnds != 0 {
 		s.CertificateEnds = time.Unix(int64(min(w.CertificateEnds, math.MaxInt64)), 0)

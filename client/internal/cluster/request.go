@@ -149,6 +149,8 @@ func newFeatureOf(req *wire.Request) (feature, what string) {
 	switch {
 	case req.CommitTransaction != nil || req.ListTransactions != nil || req.AbortTransaction != nil:
 		return protocol.FeatureTransactions, "transactions"
+	case req.ListSessions != nil || req.DescribeSession != nil || req.DeleteSession != nil:
+		return protocol.FeatureTransactions, "MQTT sessions"
 	case req.ListGroupOffsets != nil:
 		return protocol.FeatureKeys, "consumer groups"
 	case c.Compacted || c.CompactionLagMillis != 0 || c.TombstoneMillis != 0 || a.CompactionLagMillis != nil || a.TombstoneMillis != nil:

@@ -33,6 +33,12 @@ func (s *session) request(ctx context.Context, st *quic.Stream, body []byte) err
 		resp.ListTransactions, err = c.listTransactions(ctx)
 	case req.AbortTransaction != nil:
 		resp.AbortTransaction, err = &wire.TransactionOK{}, c.transactionCoordinator().Abort(ctx, req.AbortTransaction.ID)
+	case req.ListSessions != nil: // no MQTT client can connect to a fake cluster
+		resp.ListSessions = &wire.Sessions{}
+	case req.DescribeSession != nil:
+		err = protocol.Errorf(protocol.CodeNotFound, "there is no session %q", req.DescribeSession.ID)
+	case req.DeleteSession != nil:
+		err = protocol.Errorf(protocol.CodeNotFound, "there is no session %q", req.DeleteSession.ID)
 	case req.WakeKeys != nil:
 		resp.WakeKeys, err = m.queues.Wake(ctx, req.WakeKeys)
 	case req.AlterSubscription != nil:
