@@ -61,7 +61,7 @@ type BrokerStatus struct {
 
 	Clients    int // connected clients
 	MaxClients int // connection limit; 0 if the broker is too old to report it
-	// MQTTClients are those of Clients that count against MaxMQTTClients instead. That is 0 without an MQTT listener.
+	// MQTTClients and MaxMQTTClients are the MQTT listener's parts of Clients and MaxClients.
 	MQTTClients, MaxMQTTClients int
 
 	// Mistrusted counts client handshakes that failed because of a certificate, and WrongTokens counts clients without

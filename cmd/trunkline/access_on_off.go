@@ -198,6 +198,7 @@ type clientRow struct {
 	ConnectedMS int64  `json:"connected_ms"`
 	Producing   int    `json:"producing"`
 	Consuming   int    `json:"consuming"`
+	MQTT        bool   `json:"mqtt"`
 }
 
 func accessClients(contextFile *string) *cobra.Command {
@@ -216,7 +217,7 @@ func accessClients(contextFile *string) *cobra.Command {
 				}
 				for _, c := range b.Clients {
 					if !unknown || c.Identity == "" || c.Identity == protocol.Anonymous {
-						rows = append(rows, clientRow{uint64(b.Broker), c.Name, c.Identity, c.Credential, c.Address, c.Connected.Milliseconds(), c.Producing, c.Consuming})
+						rows = append(rows, clientRow{uint64(b.Broker), c.Name, c.Identity, c.Credential, c.Address, c.Connected.Milliseconds(), c.Producing, c.Consuming, c.MQTT})
 					}
 				}
 			}
@@ -228,6 +229,10 @@ func accessClients(contextFile *string) *cobra.Command {
 }
 
 func (r clientRow) line() string {
-	return fmt.Sprintf("%s\t%s\t%s\t%s\t%d\t%s\t%d\t%d", cmp.Or(printable(r.Client), "-"), cmp.Or(r.Identity, "-"), cmp.Or(r.Credential, "-"), r.Address, r.Broker,
+	name := cmp.Or(printable(r.Client), "-")
+	if r.MQTT {
+		name += " (MQTT)"
+	}
+	return fmt.Sprintf("%s\t%s\t%s\t%s\t%d\t%s\t%d\t%d", name, cmp.Or(r.Identity, "-"), cmp.Or(r.Credential, "-"), r.Address, r.Broker,
 		(time.Duration(r.ConnectedMS) * time.Millisecond).Round(time.Second), r.Producing, r.Consuming)
 }

@@ -30,6 +30,7 @@ type clientRow struct {
 	ConnectedMS int64             `json:"connected_ms"`
 	Producing   int               `json:"producing"` // partitions
 	Consuming   int               `json:"consuming"` // partitions or subscriptions
+	MQTT        bool              `json:"mqtt"`
 }
 
 type producerRow struct {
@@ -73,7 +74,7 @@ func (s *pooledClient) clients(ctx context.Context) (*clientList, error) {
 			out.Errors = append(out.Errors, "The clients of "+phrase.Brokers([]protocol.BrokerID{b.Broker})+" are not shown: it is not responding.")
 		}
 		for _, c := range b.Clients {
-			out.Clients = append(out.Clients, clientRow{b.Broker, c.Name, c.Identity, c.Credential, c.Address, c.Connected.Milliseconds(), c.Producing, c.Consuming})
+			out.Clients = append(out.Clients, clientRow{b.Broker, c.Name, c.Identity, c.Credential, c.Address, c.Connected.Milliseconds(), c.Producing, c.Consuming, c.MQTT})
 		}
 	}
 	slices.SortStableFunc(out.Clients, func(a, b clientRow) int { return strings.Compare(a.Name, b.Name) })

@@ -22,6 +22,7 @@ type overview struct {
 	Topics     int              `json:"topics"`
 	Partitions int              `json:"partitions"`
 	Clients    int              `json:"clients"` // connections
+	MQTT       bool             `json:"mqtt"`    // the cluster has had an MQTT session
 	traffic
 }
 
@@ -54,10 +55,10 @@ func (s *pooledClient) overview(ctx context.Context) (*overview, error) {
 	if err != nil {
 		return nil, err
 	}
-	if facts.HasTransactions() {
+	if facts.HasInternalTopic(protocol.TransactionsTopic) {
 		facts.Transactions, facts.TransactionsErr = s.cache.recentTransactions(ctx, s.client.Admin())
 	}
-	o := &overview{Time: time.Now().UTC(), Findings: []health.Finding{}, Brokers: []brokerRow{}}
+	o := &overview{Time: time.Now().UTC(), Findings: []health.Finding{}, Brokers: []brokerRow{}, MQTT: facts.HasInternalTopic(protocol.SessionsTopic)}
 	worst := health.Info
 	for _, f := range facts.Diagnose() {
 		worst = max(worst, f.Severity)

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/trunkline/trunkline/cmd/internal/phrase"
 )
 
 // decodeBody takes the JSON in the body of a request.
@@ -60,6 +62,18 @@ func intParam(r *http.Request, name string, otherwise int) (int, error) {
 		return 0, badRequestf("%s: %q is not a whole number of at least 0", name, text)
 	}
 	return n, nil
+}
+
+// parseID decodes the percent-encoded ID of a transaction or an MQTT session.
+func parseID(text string) (string, error) {
+	id, err := phrase.UnescapeID(text)
+	switch {
+	case err != nil:
+		return "", badRequestf("id: %w", err)
+	case id == "":
+		return "", badRequestf("id is missing")
+	}
+	return id, nil
 }
 
 // searchMatcher returns a function that reports whether one of some texts has ?search in it.

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/cmd/internal/health"
-	"github.com/trunkline/trunkline/cmd/internal/phrase"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -65,12 +64,9 @@ func abortTransaction(ctx context.Context, s *pooledClient, r *http.Request) (an
 	if err := decodeBody(r, &form); err != nil {
 		return nil, err
 	}
-	id, err := phrase.UnescapeID(form.ID)
-	switch {
-	case err != nil:
-		return nil, badRequestf("id: %w", err)
-	case id == "":
-		return nil, badRequestf("id is missing")
+	id, err := parseID(form.ID)
+	if err != nil {
+		return nil, err
 	}
 	return struct{}{}, s.client.Admin().AbortTransaction(ctx, id)
 }

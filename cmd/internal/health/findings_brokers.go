@@ -53,10 +53,18 @@ func (c *Snapshot) disks() []Finding {
 func (c *Snapshot) clients() []Finding {
 	var found []Finding
 	for _, b := range c.responding() {
-		if b.MaxClients > 0 && b.Clients >= b.MaxClients-b.MaxClients/10 {
-			found = append(found, brokerFinding(b.ID, Warning, "many_clients", fmt.Sprintf("Broker %d has %s, and refuses any beyond its limits.max_connections of %d.",
-				b.ID, phrase.Plural(b.Clients, "client"), b.MaxClients),
-				"Raise the limit, or add brokers. Refused clients keep retrying."))
+		for _, l := range []struct {
+			code, noun, setting string
+			clients, limit      int
+		}{
+			{"many_clients", "client", "limits.max_connections", max(0, b.Clients-b.MQTTClients), b.MaxClients - b.MaxMQTTClients},
+			{"many_mqtt_clients", "MQTT client", "mqtt.max_connections", b.MQTTClients, b.MaxMQTTClients},
+		} {
+			if l.limit > 0 && l.clients >= l.limit-l.limit/10 {
+				found = append(found, brokerFinding(b.ID, Warning, l.code, fmt.Sprintf("Broker %d has %s, and refuses any beyond its %s of %d.",
+					b.ID, phrase.Plural(l.clients, l.noun), l.setting, l.limit),
+					"Raise the limit, or add brokers. Refused clients keep retrying."))
+			}
 		}
 	}
 	return found

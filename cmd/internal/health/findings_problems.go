@@ -37,11 +37,23 @@ var problemTexts = map[protocol.Problem]problemText{
 		Warning, "A compacted partition is nearly full, and refuses to grow beyond its limit: ",
 		"Delete keys, or raise the size limit with `trunkline topic alter --retention-bytes`. For more keys or leases, use a topic with more partitions.", "",
 	},
+	protocol.ProblemMQTTMessagesDropped: {
+		Warning, "Wills or QoS 2 messages of MQTT clients were dropped: ",
+		"Check that their topic exists and has room, and that their author may publish to it. Dropped messages are not sent later.", "message",
+	},
+	protocol.ProblemMQTTRecordsMissed: {
+		Warning, "MQTT sessions may have missed messages: ",
+		"Raise the topic's retention, or lower mqtt.max_session_expiry to it. A connected client that is this far behind reads too slowly.", "",
+	},
 	protocol.ProblemNoWorkers: {
 		Info, "A shared subscription has ready messages and no workers: ",
 		"Start its workers, unless they run on a schedule. Delete the subscription if nobody uses it.", "",
 	},
 }
+
+// fullSessionsToDo replaces the advice for a full partition of the sessions topic, which cannot be altered.
+const fullSessionsToDo = "At the limit, new MQTT client IDs are refused. Delete the sessions that nobody needs (`trunkline session list --offline`), " +
+	"or lower mqtt.max_session_expiry."
 
 // problems reports what the brokers know of subscriptions besides that they are stuck.
 func (c *Snapshot) problems() []Finding {
@@ -67,6 +79,11 @@ func (c *Snapshot) problems() []Finding {
 		})...)
 		if unlisted := totals[kind] - len(cases[kind]); unlisted > 0 {
 			found = append(found, clusterFinding(t.severity, string(kind), t.text+phrase.Plural(unlisted, "more case")+" that the brokers do not list.", t.toDo))
+		}
+	}
+	for i, f := range found {
+		if f.Code == string(protocol.ProblemPartitionFull) && f.Resource == "topic/"+protocol.SessionsTopic {
+			found[i].ToDo = fullSessionsToDo
 		}
 	}
 	return found

@@ -46,6 +46,21 @@ func TestProblemsBecomeFindings(t *testing.T) {
 	require.Contains(t, found[4].Text, "2 receipts in 0s, most recently why")
 }
 
+func TestProblemsOfMQTTSessionsBecomeFindings(t *testing.T) {
+	var b client.BrokerStatus
+	for kind, topic := range map[protocol.Problem]protocol.TopicID{
+		protocol.ProblemMQTTMessagesDropped: 2, protocol.ProblemMQTTRecordsMissed: 1, protocol.ProblemPartitionFull: 2,
+	} {
+		b.Problems = append(b.Problems, client.ProblemList{Kind: kind, Cases: []client.StalledSubscription{{Topic: topic, Records: 2, Why: "why"}}, Total: 1})
+	}
+	topics := []client.Topic{{ID: 1, Name: "mqtt"}, {ID: 2, Name: protocol.SessionsTopic}}
+	found := (&Snapshot{Brokers: []client.BrokerStatus{b}, Topics: topics}).problems()
+	require.Len(t, found, 3)
+	require.Contains(t, found[0].Text, "were dropped: __mqtt_sessions/0, 2 messages in 0s")
+	require.Contains(t, found[1].Text, "may have missed messages: mqtt/0")
+	require.Contains(t, found[2].ToDo, "trunkline session list")
+}
+
 func TestASecondDrainedBrokerIsNamed(t *testing.T) {
 	c := &Snapshot{Brokers: make([]client.BrokerStatus, 3)}
 	for i := range c.Brokers {

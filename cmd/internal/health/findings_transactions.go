@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/cmd/internal/phrase"
 	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
@@ -22,15 +21,10 @@ const (
 	transactionsTimeout = 3 * time.Second
 )
 
-// HasTransactions reports whether the cluster has ever had a transaction.
-func (c *Snapshot) HasTransactions() bool {
-	return slices.ContainsFunc(c.Topics, func(t client.Topic) bool { return t.Name == protocol.TransactionsTopic && t.Internal() })
-}
-
 // ReadTransactions adds the open transactions, which [Read] leaves out because the list is slow while a coordinator is
 // missing. A failure becomes a finding, so that it does not hide the others.
 func (c *Snapshot) ReadTransactions(ctx context.Context, a TransactionAdmin) {
-	if !c.HasTransactions() {
+	if !c.HasInternalTopic(protocol.TransactionsTopic) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, transactionsTimeout)

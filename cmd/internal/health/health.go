@@ -84,6 +84,11 @@ type Snapshot struct {
 	TransactionsErr error
 }
 
+// HasInternalTopic reports whether the brokers have created an internal topic, which they do at its first use.
+func (c *Snapshot) HasInternalTopic(name string) bool {
+	return slices.ContainsFunc(c.Topics, func(t client.Topic) bool { return t.Name == name && t.Internal() })
+}
+
 // Read asks the cluster.
 func Read(ctx context.Context, a Admin) (*Snapshot, error) {
 	brokers, err := a.ClusterStatus(ctx)

@@ -189,6 +189,10 @@ func TestFindings(t *testing.T) {
 			"metadata_single_voter", health.Warning, "broker 1 alone"},
 		{"full", func(c *health.Snapshot) { c.Brokers[1].DiskFree = 1 << 29 }, "disk_full", health.Critical, "Broker 2 refuses publishes: 512 MiB of 200 GiB free"},
 		{"many clients", func(c *health.Snapshot) { c.Brokers[1].Clients, c.Brokers[1].MaxClients = 90, 100 }, "many_clients", health.Warning, "Broker 2 has 90 clients"},
+		{"many MQTT clients", func(c *health.Snapshot) {
+			b := &c.Brokers[1]
+			b.Clients, b.MaxClients, b.MQTTClients, b.MaxMQTTClients = 905, 1100, 900, 1000
+		}, "many_mqtt_clients", health.Warning, "Broker 2 has 900 MQTT clients, and refuses any beyond its mqtt.max_connections of 1000"},
 		{"filling", func(c *health.Snapshot) { c.Brokers[1].DiskFree = 3 << 29 }, "disk_filling", health.Warning, "Broker 2 will soon refuse publishes"},
 		{"damaged", func(c *health.Snapshot) {
 			c.Brokers[1].Damaged, c.Brokers[1].DamagedTotal = []string{"calls/1: crc"}, 3

@@ -8,8 +8,9 @@ import (
 	"unicode/utf8"
 )
 
-// EscapeID percent-encodes a transactional ID, which may be any bytes. The result is one word that means nothing to a
-// terminal or a shell and is no flag, so an operator can paste it into a command. Usual IDs are unchanged.
+// EscapeID percent-encodes a transactional ID or an MQTT client ID, which may be any bytes. The result is one word that
+// means nothing to a terminal or a shell and is no flag, so an operator can paste it into a command. Usual IDs are
+// unchanged.
 func EscapeID(id string) string {
 	var out strings.Builder
 	for id != "" {

@@ -15,7 +15,7 @@ export interface Broker extends Traffic {
 
 export interface Overview extends Traffic {
   time: string; cluster: string; status: "healthy" | "warning" | "critical"; findings: Finding[]; brokers: Broker[]
-  topics: number; partitions: number; clients: number
+  topics: number; partitions: number; clients: number; mqtt: boolean
 }
 
 export interface Moves {
@@ -87,9 +87,19 @@ export interface Transaction {
 
 export interface Transactions { total: number; transactions: Transaction[]; unavailable: number[]; omitted: number }
 
+export interface MQTTSession { id: string; owner: string; connected: boolean; broker: number; since: string; age_ms: number; expiry_ms: number }
+
+export interface MQTTSessions { sessions: MQTTSession[]; unavailable: number[] }
+
+export interface MQTTSessionDetails extends MQTTSession {
+  will: { topic: string; key: string; delay_ms: number; due: string | null } | null; live: boolean; unacknowledged: number
+  subscriptions: { filter: string; qos: number }[]; topics: { topic: string; measured: boolean; behind: number; removed: number }[]
+}
+
 export interface Clients {
   clients: {
     broker: number; name: string; identity: string; credential: string; address: string; connected_ms: number; producing: number; consuming: number
+    mqtt: boolean
   }[]
   producers: { name: string; opened_ms: number }[]
   total: number; total_producers: number; errors: string[]

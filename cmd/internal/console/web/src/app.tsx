@@ -6,6 +6,7 @@ import { Login } from "./login"
 import { AccessPage } from "./pages/access"
 import { AlarmsPage, alarmTones, open } from "./pages/alarms"
 import { ClientsPage } from "./pages/clients"
+import { MQTTPage } from "./pages/mqtt"
 import { OverviewPage } from "./pages/overview"
 import { SubscriptionsPage } from "./pages/subscriptions"
 import { TopicPage } from "./pages/topic"
@@ -19,7 +20,7 @@ import { Badge, type Tone } from "./ui"
 const places = [
   { to: "/", name: "Overview", observers: true }, { to: "/alarms", name: "Alarms" }, { to: "/topics", name: "Topics" },
   { to: "/subscriptions", name: "Subscriptions" }, { to: "/transactions", name: "Transactions" },
-  { to: "/clients", name: "Clients", observers: true }, { to: "/access", name: "Access" },
+  { to: "/clients", name: "Clients", observers: true }, { to: "/mqtt", name: "MQTT sessions", observers: true }, { to: "/access", name: "Access" },
 ]
 
 const tones: Record<Overview["status"], Tone> = { healthy: "good", warning: "warn", critical: "bad" }
@@ -47,7 +48,7 @@ function Shell({ first, leave }: { first: Identity; leave: () => void }) {
           {problem ? <Badge tone="bad">not responding</Badge> : data && <Badge tone={tones[data.status]}>{data.status}</Badge>}
         </div>
         <ul>
-          {places.filter((p) => who.observes || !p.observers).map(({ to, name }) => (
+          {places.filter((p) => (who.observes || !p.observers) && (p.to !== "/mqtt" || data?.mqtt)).map(({ to, name }) => (
             <li key={to}>
               <Link to={to} current={to === path || path.startsWith(`${to}/`)}>{name}{to === "/alarms" && standing[0] && <> <Badge tone={alarmTones[standing[0].severity]}>{standing.length}</Badge></>}</Link>
             </li>
@@ -88,6 +89,7 @@ function Page({ path, live, alarms }: { path: string; live: Live<Overview>; alar
     case "subscriptions": return <SubscriptionsPage />
     case "transactions": return <TransactionsPage />
     case "clients": return <ClientsPage />
+    case "mqtt": return <MQTTPage />
     case "access": return <AccessPage />
   }
   return <><h1>No such page</h1><p><Link to="/">Go to the {who.observes ? "overview" : "topics"}</Link></p></>

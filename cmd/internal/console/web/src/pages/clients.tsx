@@ -2,7 +2,7 @@ import { query, type Clients } from "../api"
 import { count, plural, span } from "../format"
 import { useLive } from "../live"
 import { useListing } from "../router"
-import { Search, Section, Table, Trouble } from "../ui"
+import { Badge, Search, Section, Table, Trouble } from "../ui"
 
 export function ClientsPage() {
   const listing = useListing()
@@ -15,7 +15,7 @@ export function ClientsPage() {
       {data?.errors.map((e) => <p key={e} class="notice">{e}</p>)}
       <Section title={data ? plural(data.total, "connection") : "Connections"} aside={<Search label="Find a client" listing={listing} />}>
         <Table label="Connections" rows={data?.clients} id={(c) => `${c.broker} ${c.address} ${c.name}`} empty={none || "No clients are connected."} columns={[
-          { name: "Client", of: (c) => <strong>{c.name || "(no name)"}</strong> },
+          { name: "Client", of: (c) => <><strong><bdi>{c.name || "(no name)"}</bdi></strong> {c.mqtt && <Badge tone="quiet">MQTT</Badge>}</> },
           { name: "Identity", of: (c) => c.identity ? <span title={c.credential}>{c.identity}</span> : <span class="todo">none</span> },
           { name: "Address", of: (c) => c.address },
           { name: "Broker", number: true, of: (c) => c.broker },

@@ -6,11 +6,12 @@ import { seldom, useLive } from "../live"
 import { Search, Section, Table, Trouble } from "../ui"
 import { Value } from "./record"
 
-// usePrefixList pages through the keys or objects of a topic. The brokers cannot count the matches or list backwards, so
+// usePrefixList pages through keys, objects or MQTT sessions. The brokers cannot count the matches or list backwards, so
 // it remembers where each earlier page began.
-function usePrefixList<T>(path: string, label: string) {
+export function usePrefixList<T>(path: string, label: string, filter: Record<string, string> = {}) {
   const [{ prefix, starts }, set] = useState({ prefix: "", starts: [] as string[] })
-  const { data, problem } = useLive<T & { next: string }>(path + query({ prefix, resume: starts.at(-1) }), seldom)
+  useEffect(() => set((old) => ({ ...old, starts: [] })), [query(filter)])
+  const { data, problem } = useLive<T & { next: string }>(path + query({ ...filter, prefix, resume: starts.at(-1) }), seldom)
   const move = (starts: string[]) => set({ prefix, starts })
   const search = <Search label={label} listing={{ search: prefix, find: (prefix) => set({ prefix, starts: [] }) }} />
   const pager = data && (data.next || starts.length > 0) && (
