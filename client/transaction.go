@@ -204,7 +204,7 @@ func (p *transactionPart) seal() error {
 	return err
 }
 
-// Get returns the value of a key, or [ErrKeyNotFound]. The transaction commits only if nobody has changed or created the
+// Get returns the value of a key, or [ErrKeyNotFound]. The transaction commits only if no write has changed or created the
 // key by then. The read is always [Linearizable], and reading the key again gives the same result. After
 // [Transaction.Put] or [Transaction.Delete], Get returns what was written, in an entry that has only a key and a value.
 func (t *Transaction) Get(ctx context.Context, b *Bucket, key string) (*Entry, error) {

@@ -146,7 +146,7 @@ func (q *Queue) DropPregrants(end protocol.Offset) {
 	maps.DeleteFunc(q.open, func(o protocol.Offset, _ Job) bool { return o >= end })
 }
 
-// leasedUnder reports whether a message is held under a lease, or by nobody if that is 0, and has not ended.
+// leasedUnder reports whether a message is held under a lease, or by no worker if that is 0, and has not ended.
 func (q *Queue) leasedUnder(o protocol.Offset, lease protocol.Lease) bool {
 	return !q.Final(o) && q.open[o].Lease == lease && q.open[o].Outcome == 0
 }

@@ -112,7 +112,7 @@ func (l *lockTable) release(own *intents) {
 type intentRequest struct {
 	batches   [][]byte
 	checks    []wire.KeyCheck
-	exclusive bool // nobody else may write the keys of the batches until the transaction ends
+	exclusive bool // no other producer may write the keys of the batches until the transaction ends
 
 	writes []keyindex.Write
 	keys   map[uint64]lockMode

@@ -59,7 +59,7 @@ func (t *transactor) appendKafka(ctx context.Context) error {
 		return err
 	}
 	defer c.Close()
-	// Once the ID is initialised, the transactions of its earlier producers are complete. Nobody else can change the
+	// Once the ID is initialised, the transactions of its earlier producers are complete. No other client can change the
 	// client's ledger until it is fenced.
 	if _, _, err := c.ProducerID(ctx); err != nil {
 		return err
@@ -190,7 +190,7 @@ func (c *kafkaConn) Write(request []byte) (int, error) {
 			c.t.say(Report{What: Delayed})
 			_, _ = io.Copy(io.Discard, c.Conn) // closing at once could cancel the request
 		}
-		_ = c.Conn.Close() // nobody uses it any more
+		_ = c.Conn.Close() // it is no longer in use
 	})
 	return len(request), nil
 }

@@ -158,7 +158,7 @@ func (p *Principal) AddOffsets(ctx context.Context, producer TransactionalProduc
 	return nil
 }
 
-// offsetsParticipant returns the partition of the groups topic for a group. It commits last, so whoever finds the new
+// offsetsParticipant returns the partition of the groups topic for a group. It commits last, so a client that finds the new
 // offsets also finds the records that were written with them.
 func offsetsParticipant(groups *wire.TopicInfo, group string) []wire.Participant {
 	return []wire.Participant{{Topic: groups.ID, Partition: grouprecord.PartitionOf(group), Last: true}}

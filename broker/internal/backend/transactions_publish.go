@@ -171,7 +171,7 @@ func (g *transactionGate) begin(p *passage, lost <-chan struct{}) {
 }
 
 // retryAtCoordinator converts a partition's refusal of a transaction into an error that clients retry. The next attempt
-// finds no open transaction and asks the coordinator, which alone knows whether the producer can go on.
+// finds no open transaction and asks the coordinator, because only that knows whether the producer can go on.
 func retryAtCoordinator(refusal *protocol.Error) *protocol.Error {
 	if refusal.Code == protocol.CodeNotLeader {
 		return refusal

@@ -78,7 +78,7 @@ func hasElapsed(since time.Time, d time.Duration) bool {
 	return time.Since(since) >= d || time.Since(since.Round(0)) >= d
 }
 
-// isRefusal reports whether a broker has turned an attempt down for good before the transaction began. The end of a
+// isRefusal reports whether a broker has permanently refused an attempt before the transaction began. The end of a
 // connection has a code too, but may come at any time.
 func isRefusal(cn *conn.Conn, err error) bool {
 	pe, ok := errors.AsType[*protocol.Error](err)
