@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -67,9 +68,9 @@ type admission struct {
 }
 
 func newAdmission(cfg Config) *admission {
-	set := &metric.Set{Prefix: cfg.MetricPrefix}
+	set := &metric.Set{Prefix: cmp.Or(cfg.MetricPrefix, "trunkline_transport_")}
 	g := &admission{
-		max: cfg.MaxConnections, maxPerIP: cfg.MaxPerIP, prefix: cfg.MetricPrefix,
+		max: cfg.MaxConnections, maxPerIP: cfg.MaxPerIP, prefix: set.Prefix,
 		queue:    newHandshakeQueue(cfg.Processors, cfg.HandshakesPerSecond),
 		unproven: rate.NewLimiter(rate.Limit(unprovenPerProcessor*cfg.Processors), max(1, cfg.MaxConnections/2)),
 		perIP:    make(map[netip.Addr]int),

@@ -65,7 +65,6 @@ type Config struct {
 // withDefaults returns c with every unset field set.
 func (c Config) withDefaults() Config {
 	c.ALPN = cmp.Or(c.ALPN, protocol.ALPN)
-	c.MetricPrefix = cmp.Or(c.MetricPrefix, "trunkline_transport_")
 	c.MaxConnections = cmp.Or(c.MaxConnections, 10_000)
 	c.MaxPerIP = cmp.Or(c.MaxPerIP, c.MaxConnections)
 	c.MaxStreams = cmp.Or(c.MaxStreams, 4096)
