@@ -19,7 +19,6 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/mqtttest"
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/packet"
-	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/pki"
 	"github.com/trunkline/trunkline/client"
 )
@@ -189,7 +188,7 @@ func TestMQTTClientCertificates(t *testing.T) {
 	var log lines
 	cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
 	b := open(t, cfg)
-	require.Eventually(t, func() bool { return b.meta.Require(meta.LevelPolicies, "") == nil }, soon, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return b.Ready() == nil }, soon, 10*time.Millisecond)
 
 	dial := mqttDialer{t, t.Context(), ca.client("meter", ca)}
 	dial.tls.NextProtos = nil

@@ -2,12 +2,14 @@ package backend
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/publisher"
 	"github.com/trunkline/trunkline/broker/internal/session"
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -82,10 +84,8 @@ func (p *Principal) OpenSession(ctx context.Context, o SessionOptions, conn Sess
 	if o.ID == "" || len(o.ID) > MaxSessionIDBytes {
 		return nil, protocol.Errorf(protocol.CodeInvalidName, "a client ID has 1 to %d bytes", MaxSessionIDBytes)
 	}
-	if store := b.cfg.Subscriptions; store != nil {
-		if err := store.Require(meta.LevelPolicies, "MQTT clients"); err != nil {
-			return nil, err
-		}
+	if err := b.awaitSessionsLevel(ctx); err != nil {
+		return nil, err
 	}
 	s, open := &Session{p: p}, wire.SessionOpen{Clean: o.Clean, ExpirySeconds: o.ExpirySeconds}
 	if b.tables.Table().On { // otherwise the client's identity may change when access control is turned on
@@ -107,6 +107,20 @@ func (p *Principal) OpenSession(ctx context.Context, o SessionOptions, conn Sess
 	}
 	p.mqtt.Store(true)
 	return s, nil
+}
+
+// awaitSessionsLevel waits briefly if the cluster is about to reach the level, as it is just after its start. Many MQTT
+// clients do not repeat a refused login.
+func (b *Backend) awaitSessionsLevel(ctx context.Context) error {
+	if b.cfg.Subscriptions == nil {
+		return nil
+	}
+	for begun := time.Now(); ; {
+		err := b.cfg.Subscriptions.Require(meta.LevelPolicies, "MQTT clients")
+		if !errors.Is(err, protocol.ErrUnavailable) || time.Since(begun) > internalStartTimeout || !wait.For(ctx, 50*time.Millisecond) {
+			return err
+		}
+	}
 }
 
 func (s *Session) checkWill(ctx context.Context, w *Will) (*wire.SessionWill, error) {
