@@ -69,6 +69,7 @@ type SessionPosition struct {
 type RetainedCursor struct {
 	Partition protocol.Partition
 	Key       []byte
+	Ends      *SessionPosition // of the bucket when the subscription began; later messages arrive through the topic
 }
 
 // SessionDelivery is a message that the client has not acknowledged. It refers to the record instead of holding it.
@@ -164,6 +165,7 @@ func (m *SessionPosition) fields(c *mpack.Codec) {
 func (m *RetainedCursor) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Partition)
 	c.Bytes(&m.Key)
+	mpack.Optional(c, &m.Ends, nested)
 }
 
 func (m *SessionDelivery) fields(c *mpack.Codec) {

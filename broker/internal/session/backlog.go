@@ -128,9 +128,9 @@ func (s *Session) loadRetained(ctx context.Context, t *target, cursor *wire.Reta
 		items = append(items, loaded{message: m, target: t, cursor: cursor})
 	}
 	if resume != nil {
-		end.next = &wire.RetainedCursor{Partition: from.Partition, Key: resume}
+		end.next = &wire.RetainedCursor{Partition: from.Partition, Key: resume, Ends: from.Ends}
 	} else if int(from.Partition)+1 < len(bucket.Partitions) {
-		end.next = &wire.RetainedCursor{Partition: from.Partition + 1}
+		end.next = &wire.RetainedCursor{Partition: from.Partition + 1, Ends: from.Ends}
 	}
 	return append(items, end), nil
 }
@@ -149,7 +149,7 @@ func (s *Session) stageLoaded() bool {
 		t.retained = item.next
 	default:
 		t.retained.Key = append(slices.Clip(m.Record.Key), 0)
-		if used = s.maySend(t.topic.name, m); used {
+		if used = !s.arrivesThroughTopic(t, m) && s.maySend(t.topic.name, m); used {
 			d := Delivery{Topic: t.topic.name, Record: &m.Record, QoS: min(t.sub.QoS, m.Attributes.QoS), Retain: true}
 			if t.sub.Identifier != 0 {
 				d.Identifiers = []uint32{t.sub.Identifier}
@@ -161,6 +161,14 @@ func (s *Session) stageLoaded() bool {
 		item.message.Release()
 	}
 	return true
+}
+
+// arrivesThroughTopic reports whether a retained message was published after its target began, so that sending it now
+// would repeat it and let it overtake earlier ones. A resumed session may skip the topic's messages with QoS 0.
+func (s *Session) arrivesThroughTopic(t *target, m *fanout.Message) bool {
+	ends := t.retained.Ends
+	later := ends != nil && ends.Topic == m.Topic && int(m.Partition) < len(ends.Offsets) && m.Offset >= ends.Offsets[m.Partition]
+	return later && (s.resumedAt == 0 || min(t.sub.QoS, m.Attributes.QoS) > 0)
 }
 
 // stageAgain stages a message of an earlier connection, and reports whether it has.

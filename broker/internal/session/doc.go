@@ -16,7 +16,8 @@
 //
 //  1. The messages of a partition are sent in order. Unacknowledged ones are sent again before all others.
 //  2. An exactly-once message is sent only under the ID that the stored state gives it, and never after its release.
-//  3. The retained messages of a subscription are sent before any record that was published after it began.
+//  3. The retained messages of a subscription are sent before any record that was published after it began. Such a record
+//     is not also sent as a retained message.
 //  4. The results of a client's publishes are reported in the order of the calls.
 //
 // A session has no goroutine except while it reads retained or unacknowledged messages. The constants in limits.go bound

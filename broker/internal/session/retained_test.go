@@ -66,3 +66,17 @@ func TestRetainedAndOtherMessagesKeepTheirOrder(t *testing.T) {
 		require.Equal(t, []string{"4"}, w.retainedValues())
 	})
 }
+
+func TestMessagesAfterTheSubscriptionAreNotAlsoSentAsRetained(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		a, other := w.start(), w.start().connect(observer)
+		other.publish(record("earlier", "0", retained), 0)
+		c := a.connect(device)
+		c.subscribe(subscription("#", 2))
+		a.dead.Store(true) // the stored session has not sent its retained messages
+		for _, value := range []string{"1", "2", "3"} {
+			other.publish(record("k", value, retained), 0)
+		}
+		require.Equal(t, []string{"0", "1", "2", "3"}, w.start().connect(device).receive())
+	})
+}

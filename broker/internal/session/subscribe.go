@@ -3,6 +3,7 @@ package session
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/trunkline/trunkline/broker/internal/fanout"
@@ -120,12 +121,15 @@ func (s *Session) subscribe(ctx context.Context, w *Subscription, known topicEnd
 	}
 	for i := 0; err == nil && i < len(sub.targets); i++ {
 		err = s.locate(ctx, sub.targets[i], known)
+		if err == nil && (w.Retained == RetainedAlways || w.Retained == RetainedIfNew && old == nil) {
+			err = s.locateRetained(ctx, sub.targets[i], known)
+		}
 	}
 	if err != nil {
 		sub.releaseRights()
 		return err
 	}
-	s.install(sub, old, w.Retained == RetainedAlways || w.Retained == RetainedIfNew && old == nil)
+	s.install(sub, old)
 	return nil
 }
 
@@ -178,19 +182,38 @@ func (s *Session) locate(ctx context.Context, t *target, known topicEnds) error 
 	if err != nil {
 		return err
 	}
-	if known[info.ID] == nil {
-		ends, err := s.m.cfg.Hub.Ends(ctx, info.ID)
-		if err != nil {
-			return err
-		}
-		known[info.ID] = ends
+	t.topic.id = info.ID
+	t.filter.From, err = s.ends(ctx, info.ID, known)
+	return err
+}
+
+// locateRetained makes a new target begin with the messages that are retained now. It must follow locate: a message is
+// written to the bucket first, so one beyond the end of the bucket is then beyond that of the topic too.
+func (s *Session) locateRetained(ctx context.Context, t *target, known topicEnds) error {
+	bucket, err := s.m.cfg.Retained(ctx, t.topic.id)
+	if errors.Is(err, protocol.ErrTopicExists) { // nothing can be retained
+		return nil
+	} else if err != nil {
+		return err
 	}
-	t.topic.id, t.filter.From = info.ID, known[info.ID]
-	return nil
+	ends, err := s.ends(ctx, bucket.ID, known)
+	t.retained = &wire.RetainedCursor{Ends: &wire.SessionPosition{Topic: bucket.ID, Offsets: ends}}
+	return err
+}
+
+func (s *Session) ends(ctx context.Context, id protocol.TopicID, known topicEnds) ([]protocol.Offset, error) {
+	if known[id] == nil {
+		ends, err := s.m.cfg.Hub.Ends(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		known[id] = ends
+	}
+	return known[id], nil
 }
 
 // install starts a subscription in place of old, which may be nil. A target that both have continues without a gap.
-func (s *Session) install(sub, old *subscription, sendRetained bool) {
+func (s *Session) install(sub, old *subscription) {
 	var added, dropped []*target
 	if old != nil {
 		old.releaseRights()
@@ -206,16 +229,13 @@ func (s *Session) install(sub, old *subscription, sendRetained bool) {
 				added = append(added, t)
 				continue
 			}
+			dropped[same].retained = cmp.Or(t.retained, dropped[same].retained)
 			dropped[same].release, sub.targets[i] = t.release, dropped[same]
 			dropped = slices.Delete(dropped, same, same+1)
 		}
 		old.SessionSubscription, old.targets = sub.SessionSubscription, sub.targets
 	}
-	for _, t := range sub.targets {
-		if sendRetained {
-			t.retained, s.retainedDue = &wire.RetainedCursor{}, true
-		}
-	}
+	s.retainedDue = s.retainedDue || slices.ContainsFunc(sub.targets, func(t *target) bool { return t.retained != nil })
 	starts := s.bind(added, func(t *target) []protocol.Offset { return t.filter.From })
 	s.mu.Unlock()
 	s.startTargets(starts)
