@@ -119,7 +119,7 @@ FLEET_MQTT = $(BIN)/trunkbench fleet --drivers trunkline,jetstream,mosquitto --d
 
 fleet-mqtt: build peer-nats peer-mosquitto ## compare MQTT with NATS and Mosquitto: idle devices, offline sessions, throughput, and a broker's death; ten minutes (FLEET_FLAGS)
 	$(FLEET_MQTT) --scenario mqtt-idle --clients 20000 --out $(OUT)/mqtt-idle $(FLEET_FLAGS)
-	$(FLEET_MQTT) --scenario mqtt-offline --clients 100000 --processes 2 --out $(OUT)/mqtt-offline $(FLEET_FLAGS)
+	$(FLEET_MQTT) --scenario mqtt-offline --clients 100000 --processes 2 --at-once 128 --deadline 75s --out $(OUT)/mqtt-offline $(FLEET_FLAGS)
 	$(FLEET_MQTT) --scenario mqtt-throughput --clients 1000 --out $(OUT)/mqtt-throughput $(FLEET_FLAGS)
 	$(FLEET_MQTT) --scenario mqtt-kill --clients 300 --at-once 16 --duration 15s --out $(OUT)/mqtt-kill $(FLEET_FLAGS)
 

@@ -61,7 +61,7 @@ func (o *Options) roomForDevices(files uint64) error {
 		limit = min(limit, ports)
 	}
 	if limit < o.Clients+spareFiles {
-		o.Say("warning: one broker can have fewer than %d connections here (ulimit -Hn, net.ipv4.ip_local_port_range)", limit)
+		o.Say("warning: one broker cannot have %d or more connections here (ulimit -Hn, net.ipv4.ip_local_port_range)", limit)
 	}
 	return nil
 }

@@ -58,3 +58,15 @@ func runSmall(t *testing.T, clients int, scenarios ...string) *Result {
 	require.Len(t, res.Runs, len(scenarios))
 	return res
 }
+
+// TestMQTTDevicesReceiveAgain moves the devices of a dead broker to the others.
+func TestMQTTDevicesReceiveAgain(t *testing.T) {
+	const clients = 30
+	kill := runSmall(t, clients, "mqtt-kill").Runs[0]
+	require.Equal(t, clients, kill.Came, kill.FirstError)
+	require.Empty(t, kill.Violations())
+	require.Zero(t, kill.MQTT.Unacked)
+	require.Zero(t, kill.MQTT.Failover.Silent)
+	require.Positive(t, kill.MQTT.Failover.Displaced)
+	require.Equal(t, kill.MQTT.Failover.Displaced, kill.MQTT.Failover.Moved.Count)
+}
