@@ -36,6 +36,10 @@ type Identity struct {
 }
 
 // Credential is one way to authenticate as an identity.
+//
+// From cluster level 8 on, Match may contain "{subject}" once, to admit a fleet of clients: "{subject}.meters.example" for
+// certificates, and "sub=meter-{subject}" or "groups=meters sub={subject}" for claims. It matches letters, digits, '_' and
+// '-', and the same placeholder in the identity's rules then stands for that text.
 type Credential struct {
 	Name    string // a human-readable name, unique within the identity
 	Proof   protocol.Proof
@@ -46,15 +50,18 @@ type Credential struct {
 
 // Rule grants a role to an identity. Topics and Subscription each hold a name, or a prefix followed by an asterisk.
 //
-// A rule to publish or consume may be limited by either KeyPrefix or ReplyPrefix, from cluster level 8 on. A prefix is
-// printable text of at most 512 bytes. It may contain "{identity}" once, which stands for the name of the identity that
-// has the rule, and must be followed by a character that names cannot contain: "presence/{identity}/".
+// A rule to publish or consume may be limited by one of KeyPrefix, KeyPattern and ReplyPrefix, from cluster level 8 on.
+// The limit is printable text of at most 512 bytes. It may contain "{identity}" once, which stands for the name of the
+// identity that has the rule, and "{subject}" once, which stands for a member of a fleet; see [Credential]. In a prefix,
+// a character that names cannot contain must follow each: "presence/{identity}/". In a pattern, they must be in
+// different levels.
 //
-// Such a rule allows publishing, readers, watches, gets, lists and leases within the prefix. A list, watch or filter that
-// is wider is narrowed to the permitted prefixes, as they are when its stream opens. A pattern with a "+" must begin with
-// a permitted prefix, and a reader of a topic that is not compacted needs [WithKeys]. Subscriptions must be named
-// IDENTITY.NAME, where NAME has no dot, so that no identity can skip the records of another. The rule allows nothing
-// else: no workers, dead letters, forwards or receipts, and no seeking or deleting of subscriptions.
+// Such a rule allows publishing, readers, watches, gets, lists and leases within the limit. A list, watch or filter that
+// is wider is narrowed to the permitted keys, as they are when its stream opens. A filter is refused if that would take a
+// prefix that ends within a level for which a pattern has a "+". A reader of a topic that is not compacted needs
+// [WithKeys]. Subscriptions must be named IDENTITY.NAME, where NAME has no dot, so that no identity can skip the records
+// of another. The rule allows nothing else: no workers, dead letters, forwards or receipts, and no seeking or deleting of
+// subscriptions.
 type Rule struct {
 	Role         protocol.Role
 	Topics       string // empty for cluster-wide roles
@@ -65,6 +72,8 @@ type Rule struct {
 	// topic only with such a prefix uses it for [Client.Request], and can neither read nor redirect the replies to others.
 	// It does not apply to compacted topics.
 	ReplyPrefix string
+	// KeyPattern limits the rule to the keys that match it, as with the filter [KeyPattern]. It covers no objects.
+	KeyPattern string
 }
 
 // Quota limits the combined usage of an identity and the identities it owns. Zero means no limit.
@@ -111,9 +120,10 @@ type AccessAnswer struct {
 	Allowed  bool   // its rules allow the operation, whether or not access control is enabled
 	Reason   string // a human-readable explanation
 	On       bool   // access control is enabled
-	// If the identity has the role only for some prefixes, the following are the first of each kind, in sorted order.
+	// If the identity has the role only for some prefixes or patterns, the following are the first of each kind, in sorted order.
 	KeyPrefix   string
 	ReplyPrefix string
+	KeyPattern  string
 }
 
 // BrokerClients lists the clients that are connected to one broker.
@@ -215,8 +225,8 @@ func (a *Admin) ChangeIdentity(ctx context.Context, name string, change Identity
 		}
 		req.Add = append(req.Add, wire.Credential{Name: c.Name, Proof: c.Proof, Match: c.Match, ExpiresMillis: unixMillis(c.Expires)})
 	}
-	if slices.ContainsFunc(slices.Concat(change.Grant, change.Revoke), func(r Rule) bool { return r.KeyPrefix != "" && r.ReplyPrefix != "" }) {
-		return nil, fmt.Errorf("trunkline: change identity %q: a rule takes a key prefix or a reply prefix, but not both", name)
+	if slices.ContainsFunc(slices.Concat(change.Grant, change.Revoke), Rule.hasSeveralLimits) {
+		return nil, fmt.Errorf("trunkline: change identity %q: a rule takes only one of a key prefix, a key pattern and a reply prefix", name)
 	}
 	for _, r := range change.Grant {
 		req.Grant = append(req.Grant, wire.Rule(r))
@@ -225,6 +235,10 @@ func (a *Admin) ChangeIdentity(ctx context.Context, name string, change Identity
 		req.Revoke = append(req.Revoke, wire.Rule(r))
 	}
 	return a.changeIdentity(ctx, "change", req)
+}
+
+func (r Rule) hasSeveralLimits() bool {
+	return r.KeyPrefix != "" && r.ReplyPrefix != "" || r.KeyPattern != "" && r.KeyPrefix+r.ReplyPrefix != ""
 }
 
 // AddToken adds a token to an identity and returns it. The cluster stores only its SHA-256 hash and its SCRAM keys, so
@@ -266,7 +280,7 @@ func (a *Admin) changeIdentity(ctx context.Context, what string, c *wire.ChangeA
 		}
 	}
 	if refusesPrefix(c, err) {
-		err = protocol.Errorf(protocol.CodeUnsupported, "the broker's release has no rules with a prefix: upgrade all brokers")
+		err = protocol.Errorf(protocol.CodeUnsupported, "the broker's release has no rules with a prefix or pattern: upgrade all brokers")
 	}
 	if err == nil && resp.ChangeAccess == nil {
 		err = errEmptyResponse
@@ -349,11 +363,12 @@ func (a *Admin) SetStrict(ctx context.Context, on bool) error {
 }
 
 // ExplainAccess reports whether an identity may do what the rule describes, and why. The rule's Topics and Subscription
-// must be exact names, without asterisks. Without a prefix, the question is about all records of the topic. An empty
-// identity means the client's own.
+// must be exact names, without asterisks. Without a prefix or pattern, the question is about all records of the topic. An
+// empty identity means the client's own, and IDENTITY:SUBJECT means one member of a fleet.
 func (a *Admin) ExplainAccess(ctx context.Context, identity string, may Rule) (*AccessAnswer, error) {
 	resp, _, err := a.c.cluster.Do(ctx, &wire.Request{ExplainAccess: &wire.ExplainAccess{
-		Identity: identity, Role: may.Role, Topic: may.Topics, Subscription: may.Subscription, KeyPrefix: may.KeyPrefix, ReplyPrefix: may.ReplyPrefix,
+		Identity: identity, Role: may.Role, Topic: may.Topics, Subscription: may.Subscription,
+		KeyPrefix: may.KeyPrefix, KeyPattern: may.KeyPattern, ReplyPrefix: may.ReplyPrefix,
 	}})
 	if err == nil && resp.ExplainAccess == nil {
 		err = errEmptyResponse

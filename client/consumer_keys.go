@@ -1,7 +1,6 @@
 package client
 
 import (
-	"crypto/rand"
 	"errors"
 	"fmt"
 
@@ -98,16 +97,9 @@ func (r *Reader) SetKeys(filters ...KeyFilter) error {
 }
 
 // setFilters replaces the filters. To a broker an empty list means all records, so it becomes a key that nobody uses.
-// That key extends an earlier filter, which keeps it within the prefixes to which the client has rights.
 func (c *consumeConfig) setFilters(filters []wire.KeyFilter) {
 	if len(filters) == 0 {
-		var prefix []byte
-		if len(c.filters) > 0 {
-			prefix = keyfilter.LiteralPrefix(c.filters[0])
-		}
-		unused := rand.Text()
-		prefix = prefix[:min(len(prefix), protocol.MaxKeyBytes-len(unused))]
-		filters = []wire.KeyFilter{{Kind: wire.FilterExact, Text: []byte(string(prefix) + unused)}}
+		filters = []wire.KeyFilter{keyfilter.Nothing()}
 	}
 	c.filters = filters
 }

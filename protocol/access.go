@@ -70,10 +70,20 @@ const Anonymous = "anonymous"
 // and allows it to publish to the topics that may receive receipts.
 const Receipts = "receipts"
 
-// IdentityPlaceholder, in the prefix of a rule, stands for the name of the identity that has the rule.
+// IdentityPlaceholder, in the prefix or pattern of a rule, stands for the name of the identity that has the rule.
 const IdentityPlaceholder = "{identity}"
 
-// MaxRulePrefixBytes bounds the key prefix or reply prefix of a rule.
+// SubjectPlaceholder lets one identity stand for a fleet of clients. In the name of a certificate or in a token's claim sub,
+// it matches any valid subject. In the prefix or pattern of a rule, it stands for the subject that the client has proved.
+const SubjectPlaceholder = "{subject}"
+
+// SubjectSeparator joins an identity and a subject in the name of one member of a fleet, as in "meters:m17".
+const SubjectSeparator = ":"
+
+// ValidSubject reports whether s can be a subject: a valid name without dots, so that it is one label of a DNS name.
+func ValidSubject(s string) bool { return ValidName(s) && !strings.Contains(s, ".") }
+
+// MaxRulePrefixBytes bounds the key prefix, key pattern or reply prefix of a rule.
 const MaxRulePrefixBytes = 512
 
 // The keys that hold an object begin with one of these prefixes and the object's name. A right on a key prefix covers

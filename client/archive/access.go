@@ -41,8 +41,8 @@ type CredentialBackup struct {
 
 func (c CredentialBackup) expired() bool { return !c.Expires.IsZero() && time.Until(c.Expires) <= 0 }
 
-// RuleBackup is a client.Rule in a backup. Topics includes the rule's prefix, as [wire.Rule.Target] does, so that the
-// tools of earlier releases cannot restore the rule without it.
+// RuleBackup is a client.Rule in a backup. Topics includes the rule's prefix or pattern, as [wire.Rule.Target] does, so
+// that the tools of earlier releases cannot restore the rule without it.
 type RuleBackup struct {
 	Role         protocol.Role `json:"role"`
 	Topics       string        `json:"topics,omitempty"`

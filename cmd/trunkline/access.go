@@ -25,6 +25,7 @@ func accessCommand(contextFile *string) *cobra.Command {
   trunkline access add-token billing >billing.token
   trunkline access grant billing consume 'calls.*' --subscription billing
   trunkline access grant ann publish presence --key-prefix '{identity}/'
+  trunkline access grant meter-17 publish mqtt --key-pattern 'meters/{identity}/+'
   trunkline access explain billing publish calls.eu
   trunkline access clients --unknown    # who would be cut off
   trunkline access on`,
@@ -177,6 +178,7 @@ type ruleRow struct {
 	Subscription string `json:"subscription,omitempty"`
 	KeyPrefix    string `json:"key_prefix,omitempty"`
 	ReplyPrefix  string `json:"reply_prefix,omitempty"`
+	KeyPattern   string `json:"key_pattern,omitempty"`
 }
 
 type quotaRow struct { // 0: no limit
@@ -197,7 +199,7 @@ func newIdentityRow(id client.Identity) identityRow {
 		r.Credentials = append(r.Credentials, row)
 	}
 	for _, rule := range id.Rules {
-		r.Rules = append(r.Rules, ruleRow{rule.Role.String(), rule.Topics, rule.Subscription, rule.KeyPrefix, rule.ReplyPrefix})
+		r.Rules = append(r.Rules, ruleRow{rule.Role.String(), rule.Topics, rule.Subscription, rule.KeyPrefix, rule.ReplyPrefix, rule.KeyPattern})
 	}
 	return r
 }
@@ -262,13 +264,16 @@ func ruleText(r client.Rule) string {
 	if r.KeyPrefix != "" {
 		text += " --key-prefix " + quotePrefix(r.KeyPrefix)
 	}
+	if r.KeyPattern != "" {
+		text += " --key-pattern " + quotePrefix(r.KeyPattern)
+	}
 	if r.ReplyPrefix != "" {
 		text += " --reply-prefix " + quotePrefix(r.ReplyPrefix)
 	}
 	return text
 }
 
-// quotePrefix quotes the prefix of a rule for a shell.
+// quotePrefix quotes the prefix or pattern of a rule for a shell.
 func quotePrefix(prefix string) string {
 	return "'" + strings.ReplaceAll(printable(prefix), "'", `'\''`) + "'"
 }
@@ -278,6 +283,8 @@ func permittedRecords(r client.Rule) string {
 	switch {
 	case r.KeyPrefix != "":
 		return "key prefix " + quotePrefix(r.KeyPrefix)
+	case r.KeyPattern != "":
+		return "key pattern " + quotePrefix(r.KeyPattern)
 	case r.ReplyPrefix != "":
 		return "reply prefix " + quotePrefix(r.ReplyPrefix)
 	}

@@ -28,15 +28,20 @@ const rolesText = `The roles are:
 
 TOPICS and NAMES are each a name, or a quoted prefix followed by *.
 
---key-prefix limits publish or consume to the keys and objects whose names begin with a text. On a reply topic, --reply-prefix limits them to the correlation IDs that do, so that a caller reads only its own replies. In both, {identity} stands for the identity's name, as in 'presence/{identity}/'.
+--key-prefix limits publish or consume to the keys and objects whose names begin with a text. On a reply topic, --reply-prefix limits them to the correlation IDs that do, so that a caller reads only its own replies.
+--key-pattern limits them to the keys, or MQTT topic names, that match a pattern, in which + is one level and a final # is any number of levels. It covers no objects.
+In all three, {identity} stands for the identity's name, as in 'presence/{identity}/', and {subject} for a member of a fleet: see add-certificate and add-claim.
 Such a rule allows only subscriptions named IDENTITY.NAME, and no workers, dead letters, forwards, receipts or seeking.
 
 A worker also needs publish on its dead-letter topic, and on topics that it forwards or replies to. A client that makes requests needs consume on the topic replies.
 Receipts go only to topics to which the identity receipts may publish.`
 
+// limitFlags limit a rule to some records.
+var limitFlags = []string{"key-prefix", "key-pattern", "reply-prefix"}
+
 // ruleCommand is a command with the arguments of a rule.
 func ruleCommand(contextFile *string, use, short string, run func(*cobra.Command, string, client.Rule) error) *cobra.Command {
-	var subscription, keyPrefix, replyPrefix string
+	var subscription, keyPrefix, keyPattern, replyPrefix string
 	cmd := &cobra.Command{
 		Use: use + " IDENTITY ROLE [TOPICS]", Short: short, Long: short + ".\n\n" + rolesText, Args: cobra.MinimumNArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -47,8 +52,8 @@ func ruleCommand(contextFile *string, use, short string, run func(*cobra.Command
 			if rule.Subscription = subscription; subscription != "" && rule.Role != protocol.RoleConsume {
 				return fmt.Errorf("--subscription applies to the role consume, not to %s", rule.Role)
 			}
-			rule.KeyPrefix, rule.ReplyPrefix = keyPrefix, replyPrefix
-			if err := checkPrefixFlags(cmd, rule.Role); err != nil {
+			rule.KeyPrefix, rule.KeyPattern, rule.ReplyPrefix = keyPrefix, keyPattern, replyPrefix
+			if err := checkLimitFlags(cmd, rule.Role); err != nil {
 				return err
 			}
 			return run(cmd, args[0], rule)
@@ -57,7 +62,8 @@ func ruleCommand(contextFile *string, use, short string, run func(*cobra.Command
 	cmd.Flags().StringVar(&subscription, "subscription", "", "limit the role consume to these subscriptions: a name or a prefix followed by * (default: all)")
 	cmd.Flags().StringVar(&keyPrefix, "key-prefix", "", "limit publish or consume to the keys and objects whose names begin with this text (default: all)")
 	cmd.Flags().StringVar(&replyPrefix, "reply-prefix", "", "limit publish or consume to the replies whose correlation IDs begin with this text (default: all)")
-	cmd.MarkFlagsMutuallyExclusive("key-prefix", "reply-prefix")
+	cmd.Flags().StringVar(&keyPattern, "key-pattern", "", "limit publish or consume to the keys that match this pattern with + and # (default: all)")
+	cmd.MarkFlagsMutuallyExclusive(limitFlags...)
 	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		switch len(args) {
 		case 0:
@@ -72,9 +78,9 @@ func ruleCommand(contextFile *string, use, short string, run func(*cobra.Command
 	return cmd
 }
 
-// checkPrefixFlags also refuses an empty prefix, because an unset shell variable would otherwise grant the whole topic.
-func checkPrefixFlags(cmd *cobra.Command, role protocol.Role) error {
-	for _, name := range []string{"key-prefix", "reply-prefix"} {
+// checkLimitFlags also refuses an empty text, because an unset shell variable would otherwise grant the whole topic.
+func checkLimitFlags(cmd *cobra.Command, role protocol.Role) error {
+	for _, name := range limitFlags {
 		switch flag := cmd.Flags().Lookup(name); {
 		case !flag.Changed:
 		case role != protocol.RolePublish && role != protocol.RoleConsume:
@@ -86,10 +92,15 @@ func checkPrefixFlags(cmd *cobra.Command, role protocol.Role) error {
 	return nil
 }
 
-// withIdentityName replaces the placeholder in a rule's prefix, which a question about access takes literally.
-func withIdentityName(rule client.Rule, identity string) client.Rule {
-	rule.KeyPrefix = strings.Replace(rule.KeyPrefix, protocol.IdentityPlaceholder, identity, 1)
-	rule.ReplyPrefix = strings.Replace(rule.ReplyPrefix, protocol.IdentityPlaceholder, identity, 1)
+// withIdentityName replaces the placeholders in a rule, which a question about access takes literally. The name may be that
+// of a member of a fleet.
+func withIdentityName(rule client.Rule, name string) client.Rule {
+	identity, subject, member := strings.Cut(name, protocol.SubjectSeparator)
+	for _, text := range []*string{&rule.KeyPrefix, &rule.KeyPattern, &rule.ReplyPrefix} {
+		if *text = strings.Replace(*text, protocol.IdentityPlaceholder, identity, 1); member {
+			*text = strings.Replace(*text, protocol.SubjectPlaceholder, subject, 1)
+		}
+	}
 	return rule
 }
 
@@ -174,17 +185,17 @@ func accessGrant(contextFile *string) *cobra.Command {
 			if _, err := fmt.Fprintf(cmd.OutOrStdout(), "%s may %s\n", identity, ruleText(rule)); err != nil {
 				return err
 			}
-			return noteIneffectivePrefix(ctx, cmd, a, identity, rule)
+			return noteIneffectiveLimit(ctx, cmd, a, identity, rule)
 		})
 	})
 }
 
-// noteIneffectivePrefix says if the prefix of a new rule is unlikely to do what the operator wants.
-func noteIneffectivePrefix(ctx context.Context, cmd *cobra.Command, a *client.Admin, identity string, rule client.Rule) error {
-	if rule.KeyPrefix == "" && rule.ReplyPrefix == "" || rule.Topics == "*" {
+// noteIneffectiveLimit says if the prefix or pattern of a new rule is unlikely to do what the operator wants.
+func noteIneffectiveLimit(ctx context.Context, cmd *cobra.Command, a *client.Admin, identity string, rule client.Rule) error {
+	if rule.KeyPrefix+rule.KeyPattern+rule.ReplyPrefix == "" || rule.Topics == "*" {
 		return nil
 	}
-	if rule.KeyPrefix != "" && rule.Topics == client.DefaultReplyTopic {
+	if rule.ReplyPrefix == "" && rule.Topics == client.DefaultReplyTopic {
 		_, err := fmt.Fprintln(cmd.ErrOrStderr(), "replies are selected by correlation ID, not by key: did you mean --reply-prefix?")
 		return err
 	}
@@ -192,7 +203,7 @@ func noteIneffectivePrefix(ctx context.Context, cmd *cobra.Command, a *client.Ad
 	if err != nil || !whole.Allowed {
 		return err
 	}
-	_, err = fmt.Fprintf(cmd.ErrOrStderr(), "other rules allow more than this prefix: %s\n", whole.Reason)
+	_, err = fmt.Fprintf(cmd.ErrOrStderr(), "other rules allow more than this one: %s\n", whole.Reason)
 	return err
 }
 
@@ -253,8 +264,9 @@ func accessExplain(contextFile *string) *cobra.Command {
 			return errors.New("explain takes one topic and one subscription, without a *")
 		}
 		allowed := false
-		err := withIdentity(cmd.Context(), *contextFile, identity, func(ctx context.Context, a *client.Admin) error {
-			if _, err := a.Identity(ctx, identity); err != nil {
+		name, _, _ := strings.Cut(identity, protocol.SubjectSeparator)
+		err := withIdentity(cmd.Context(), *contextFile, name, func(ctx context.Context, a *client.Admin) error {
+			if _, err := a.Identity(ctx, name); err != nil {
 				return err
 			}
 			if err := checkTopics(ctx, cmd, a, rule.Topics); err != nil {
@@ -281,6 +293,7 @@ func accessExplain(contextFile *string) *cobra.Command {
 		return err
 	})
 	cmd.Use = "explain IDENTITY ROLE [TOPIC]"
-	cmd.Long = "Show whether an identity may do something, and why.\n\nThe exit code is 0 for yes and 1 for no."
+	cmd.Long = "Show whether an identity may do something, and why.\n\nFor one member of a fleet, write IDENTITY:SUBJECT. With --key-pattern, the answer is yes only if all keys " +
+		"that match are permitted.\n\nThe exit code is 0 for yes and 1 for no."
 	return cmd
 }

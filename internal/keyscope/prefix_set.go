@@ -1,10 +1,11 @@
 package keyscope
 
 import (
-	"fmt"
 	"slices"
 	"sort"
 	"strings"
+
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // prefixSet is a sorted list of prefixes of which none begins with another, so a text has at most one of them.
@@ -49,22 +50,10 @@ func (s prefixSet) covers(other prefixSet) bool {
 	return !slices.ContainsFunc(other, func(p string) bool { return !s.contains([]byte(p)) })
 }
 
-func (s prefixSet) first() string {
-	if len(s) == 0 {
-		return ""
+func (s prefixSet) filters(kind wire.FilterKind) []wire.KeyFilter {
+	filters := make([]wire.KeyFilter, len(s))
+	for i, p := range s {
+		filters[i] = wire.KeyFilter{Kind: kind, Text: []byte(p)}
 	}
-	return s[0]
-}
-
-// String quotes the first prefixes.
-func (s prefixSet) String() string {
-	const most = 5
-	var words []string
-	for _, p := range s[:min(len(s), most)] {
-		words = append(words, fmt.Sprintf("%.64q", p))
-	}
-	if len(s) > most {
-		words = append(words, fmt.Sprintf("%d other prefixes", len(s)-most))
-	}
-	return strings.Join(words, " or ")
+	return filters
 }

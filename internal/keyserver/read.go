@@ -3,8 +3,10 @@ package keyserver
 import (
 	"bytes"
 	"cmp"
+	"fmt"
 
 	"github.com/trunkline/trunkline/internal/keyindex"
+	"github.com/trunkline/trunkline/internal/keyscope"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -46,13 +48,31 @@ func get(v *keyindex.View, key []byte, m *wire.KeyResponse) error {
 	return hideEndedLeases(v, m.Entries)
 }
 
+// errTooManyHidden says that a page has found no permitted key after which the next could continue.
+var errTooManyHidden = fmt.Errorf("the list would have to skip %d keys in a row, so use a longer prefix or a watch", maxListRows)
+
 // list adds one page of entries to m, and returns how many rows it has read.
-func list(v *keyindex.View, r *wire.KeyRequest, m *wire.KeyResponse) (rows int, err error) {
+// It omits the keys that are not in scope, unless that is nil.
+func list(v *keyindex.View, r *wire.KeyRequest, part *keyscope.Range, scope *keyscope.Scope, m *wire.KeyResponse) (rows int, err error) {
 	limit, size := int(min(cmp.Or(r.Limit, maxListEntries), maxListEntries)), 0
-	err = v.Entries(r.Key, r.From, func(key []byte, e keyindex.Entry) bool {
-		if rows == maxListRows || !e.Deleted && (len(m.Entries) == limit || size+overhead+len(key) > maxListBytes) {
+	var last []byte // the last key in scope
+	m.More, m.Resume = part.Next != nil, part.Next
+	err = v.Entries(part.Prefix, r.From, func(key []byte, e keyindex.Entry) bool {
+		switch {
+		case !part.Has(key):
+			return false
+		case scope != nil && !scope.HasKey(key):
+			if rows == maxListRows { // the page cannot continue at this key, which would reveal it
+				m.More, m.Resume = true, append(last, 0)
+				return false
+			}
+			rows++
+			return true
+		case rows == maxListRows || !e.Deleted && (len(m.Entries) == limit || size+overhead+len(key) > maxListBytes):
 			m.More, m.Resume = true, bytes.Clone(key)
 			return false
+		case scope != nil:
+			last = append(last[:0], key...)
 		}
 		if rows++; !e.Deleted {
 			m.Entries = append(m.Entries, describe(bytes.Clone(key), &e))
@@ -60,6 +80,9 @@ func list(v *keyindex.View, r *wire.KeyRequest, m *wire.KeyResponse) (rows int, 
 		}
 		return true
 	})
+	if err == nil && scope != nil && last == nil && rows == maxListRows {
+		m.More, m.Resume, err = false, nil, errTooManyHidden
+	}
 	if err != nil {
 		return rows, err
 	}

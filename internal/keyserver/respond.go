@@ -2,10 +2,12 @@ package keyserver
 
 import (
 	"context"
+	"errors"
 	"io"
 	"time"
 
 	"github.com/trunkline/trunkline/internal/keyindex"
+	"github.com/trunkline/trunkline/internal/keyscope"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -154,30 +156,14 @@ func (s *Stream) answerOthers(v *keyindex.View, sink Sink, others []request, ans
 }
 
 // answerReads answers gets and lists in order, until it has produced a chunk.
-func (s *Stream) answerReads(v *keyindex.View, sink Sink, answered *load) (err error) {
+func (s *Stream) answerReads(v *keyindex.View, sink Sink, answered *load) error {
 	var n, bytes, rows int
 	for ; n < len(s.due) && bytes < s.m.cfg.ChunkBytes && rows < maxListRows; n++ {
 		r := &s.due[n]
 		if s.leader == nil && r.MinRevision > protocol.Revision(v.Next) && s.postpone(v, r) {
 			continue
 		}
-		var permitted wire.KeyRequest
-		var resume []byte
-		if r.err == nil {
-			permitted, resume, r.err = s.authorizeRead(&r.KeyRequest)
-		}
-		s.begin(v, r)
-		read := 1
-		switch {
-		case r.err != nil:
-		case r.Op == wire.KeyGet:
-			err = get(v, r.Key, &s.response)
-		default:
-			read, err = list(v, &permitted, &s.response)
-			if !s.response.More && resume != nil {
-				s.response.More, s.response.Resume = true, resume
-			}
-		}
+		read, err := s.read(v, r)
 		if err != nil {
 			return err
 		}
@@ -195,13 +181,31 @@ func (s *Stream) answerReads(v *keyindex.View, sink Sink, answered *load) (err e
 	return nil
 }
 
-// authorizeRead returns the part of a read that the client may make; see keyscope.Scope.Read.
-func (s *Stream) authorizeRead(m *wire.KeyRequest) (permitted wire.KeyRequest, resume []byte, err error) {
-	scope, err := s.authorize(m)
-	if err != nil || scope == nil {
-		return *m, nil, err
+// read puts the answer to a get or a list into s.response, and returns how many rows it has read. An error ends the stream.
+func (s *Stream) read(v *keyindex.View, r *request) (rows int, err error) {
+	var scope *keyscope.Scope
+	if r.err == nil {
+		scope, r.err = s.authorize(&r.KeyRequest)
 	}
-	return scope.Read(*m)
+	part := keyscope.Range{Prefix: r.Key}
+	if r.err == nil && scope != nil {
+		if r.Op == wire.KeyGet {
+			r.err = scope.CheckKey(r.Key)
+		} else {
+			part, r.err = scope.List(r.Key, r.From)
+		}
+	}
+	switch rows = 1; {
+	case r.err != nil:
+	case r.Op == wire.KeyGet:
+		err = get(v, r.Key, &s.response)
+	default:
+		if rows, err = list(v, &r.KeyRequest, &part, scope, &s.response); errors.Is(err, errTooManyHidden) {
+			r.err, err = scope.Refuse(err.Error()), nil
+		}
+	}
+	s.begin(v, r)
+	return rows, err
 }
 
 // postpone keeps a read for when the replica has caught up. If it has waited too long, postpone fails it instead.

@@ -1,4 +1,4 @@
-// Package keyfilter validates key filters and matches records against them.
+// Package keyfilter validates key filters, matches records against them, and compares the sets of keys that they match.
 //
 // Patterns follow MQTT. Levels are separated by "/" and may be empty. The level "+" matches exactly one level. A final
 // level "#" matches any number of levels, including none, so "a/#" also matches "a". Both characters are allowed only
@@ -9,6 +9,7 @@ package keyfilter
 
 import (
 	"bytes"
+	"crypto/rand"
 
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -55,6 +56,20 @@ func validPattern(p []byte) bool {
 		}
 	}
 	return len(p) > 0
+}
+
+// nothingPrefix begins the key of [Nothing].
+const nothingPrefix = "$nothing/"
+
+// Nothing returns a filter for a random key that nobody uses. A stream that is to deliver no records needs it, because
+// no filters mean all records.
+func Nothing() wire.KeyFilter {
+	return wire.KeyFilter{Kind: wire.FilterExact, Text: []byte(nothingPrefix + rand.Text())}
+}
+
+// IsNothing reports whether a filter has the form of [Nothing].
+func IsNothing(f wire.KeyFilter) bool {
+	return f.Kind == wire.FilterExact && bytes.HasPrefix(f.Text, []byte(nothingPrefix))
 }
 
 // LiteralPrefix returns the longest prefix of all keys that a valid filter matches. It is "a" for the pattern "a/#",

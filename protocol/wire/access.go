@@ -54,26 +54,30 @@ type Rule struct {
 
 	KeyPrefix   string // only the records whose keys begin with this text
 	ReplyPrefix string // only the records whose correlation IDs begin with this text
+	KeyPattern  string // only the records whose keys match this pattern of package keyfilter
 }
 
-// The marks between the topics and the prefix of a target. A topic pattern cannot contain them.
+// The marks between the topics and the limit of a target. A topic pattern cannot contain them.
 const (
-	keyMark   = ":key="
-	replyMark = ":reply="
+	keyMark     = ":key="
+	replyMark   = ":reply="
+	patternMark = ":pattern="
 )
 
-// Limited reports whether the rule has a prefix.
-func (m Rule) Limited() bool { return m.KeyPrefix != "" || m.ReplyPrefix != "" }
+// Limited reports whether the rule has a prefix or a pattern.
+func (m Rule) Limited() bool { return m.KeyPrefix != "" || m.ReplyPrefix != "" || m.KeyPattern != "" }
 
-// Target returns the topics and the prefix as one text, such as "presence:key=ann/" or "replies:reply=ann/". They are
-// encoded in this form because earlier releases drop unknown fields, which would widen the rule. Instead, their clients
-// show the whole text and write it back unchanged, and their brokers refuse it.
+// Target returns the topics and the limit as one text, such as "presence:key=ann/", "replies:reply=ann/" or
+// "mqtt:pattern=ann/+". They are encoded in this form because earlier releases drop unknown fields, which would widen the
+// rule. Instead, their clients show the whole text and write it back unchanged, and their brokers refuse it.
 func (m Rule) Target() string {
 	switch {
 	case m.KeyPrefix != "":
 		return m.Topics + keyMark + m.KeyPrefix
 	case m.ReplyPrefix != "":
 		return m.Topics + replyMark + m.ReplyPrefix
+	case m.KeyPattern != "":
+		return m.Topics + patternMark + m.KeyPattern
 	}
 	return m.Topics
 }
@@ -89,6 +93,8 @@ func ParseRule(role protocol.Role, target, subscription string) Rule {
 		r.Topics, r.KeyPrefix = target[:i], prefix
 	} else if prefix, ok := strings.CutPrefix(target[i:], replyMark); ok && prefix != "" {
 		r.Topics, r.ReplyPrefix = target[:i], prefix
+	} else if pattern, ok := strings.CutPrefix(target[i:], patternMark); ok && pattern != "" {
+		r.Topics, r.KeyPattern = target[:i], pattern
 	}
 	return r
 }
@@ -171,9 +177,10 @@ type ExplainAccess struct {
 	Role         protocol.Role
 	Topic        string
 	Subscription string
-	// The following limit the question to the keys or correlation IDs with a prefix. They are encoded only if one is set.
+	// The following limit the question to some keys or correlation IDs. They are encoded only if one is set.
 	KeyPrefix   string
 	ReplyPrefix string
+	KeyPattern  string
 }
 
 // AccessExplained is the response to [ExplainAccess].
@@ -182,10 +189,11 @@ type AccessExplained struct {
 	Allowed  bool   // the identity's rules allow the operation
 	Reason   string // a human-readable explanation
 	On       bool   // access control is enabled, so anything that no rule allows is denied
-	// If the identity has the role only for some prefixes, the following are the first of each kind, in sorted order. They
-	// are encoded only if one is set.
+	// If the identity has the role only for some prefixes or patterns, the following are the first of each kind, in sorted
+	// order. They are encoded only if one is set.
 	KeyPrefix   string
 	ReplyPrefix string
+	KeyPattern  string
 }
 
 // ListClients requests the clients that are connected to the addressed broker.
@@ -337,13 +345,14 @@ func (m *ExplainAccess) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Role)
 	c.String(&m.Topic)
 	c.String(&m.Subscription)
-	optionalPrefixes(c, &m.KeyPrefix, &m.ReplyPrefix)
+	optionalLimits(c, &m.KeyPrefix, &m.ReplyPrefix, &m.KeyPattern)
 }
 
-func optionalPrefixes(c *mpack.Codec, key, reply *string) {
-	if c.Reading() || *key != "" || *reply != "" {
+func optionalLimits(c *mpack.Codec, key, reply, pattern *string) {
+	if c.Reading() || *key != "" || *reply != "" || *pattern != "" {
 		c.String(key)
 		c.String(reply)
+		c.String(pattern)
 	}
 }
 
@@ -352,7 +361,7 @@ func (m *AccessExplained) fields(c *mpack.Codec) {
 	c.Bool(&m.Allowed)
 	c.String(&m.Reason)
 	c.Bool(&m.On)
-	optionalPrefixes(c, &m.KeyPrefix, &m.ReplyPrefix)
+	optionalLimits(c, &m.KeyPrefix, &m.ReplyPrefix, &m.KeyPattern)
 }
 
 func (m *ListClients) fields(c *mpack.Codec) {

@@ -193,7 +193,7 @@ func (t *Table) checkChange(by *Caller, c *wire.ChangeAccess, old *Record) error
 		return protocol.Errorf(protocol.CodeInvalidName, "%.64q is not a valid identity name: 1 to %d letters, digits, '.', '_' and '-'", c.Identity,
 			protocol.MaxNameBytes)
 	case !t.delegation && slices.ContainsFunc(c.Grant, wire.Rule.Limited): // both came with the same level
-		return protocol.Errorf(protocol.CodeUnsupported, "rules with a prefix need level 8: once all brokers run this release, run "+
+		return protocol.Errorf(protocol.CodeUnsupported, "rules with a prefix or pattern need level 8: once all brokers run this release, run "+
 			"`trunkline cluster finalize`")
 	case t.supervises(by, c, old):
 		return nil

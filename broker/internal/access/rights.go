@@ -18,7 +18,7 @@ type Rights struct {
 	observes bool
 	topics   map[string][]wire.Rule // rules on topics by their pattern without its star
 	lengths  []int                  // of the beginnings in topics that patterns with a star name, ascending, each once
-	// limited holds the rules with a prefix. In topics they have no role, so they make a topic visible but allow nothing.
+	// limited holds the rules with a prefix or pattern. In topics they have no role, so they make a topic visible but allow nothing.
 	limited  []keyscope.Rule
 	internal internalTopics
 }
@@ -103,12 +103,12 @@ func (r *Rights) Publishes() bool {
 }
 
 // May reports whether a role is had on a topic and, with RoleConsume, for a subscription; "": reading without one.
-// It ignores the rules with a prefix.
+// It ignores the limited rules.
 func (r *Rights) May(role protocol.Role, topic, subscription string) bool {
 	return r.all || !r.internal.has(topic) && r.find(topic, func(rule wire.Rule) bool { return allows(rule, role, subscription) })
 }
 
-// Scope returns what the rules with a prefix allow for a use, or nil if none applies. It matters only if May is false.
+// Scope returns what the limited rules allow for a use, or nil if none applies. It matters only if May is false.
 func (r *Rights) Scope(u keyscope.Use) *keyscope.Scope {
 	if r.internal.has(u.Topic) {
 		return nil
@@ -232,6 +232,9 @@ func describe(rule wire.Rule) string {
 	}
 	if rule.KeyPrefix != "" {
 		text += fmt.Sprintf(" for keys that begin with %.64q", rule.KeyPrefix)
+	}
+	if rule.KeyPattern != "" {
+		text += fmt.Sprintf(" for keys that match %.64q", rule.KeyPattern)
 	}
 	if rule.ReplyPrefix != "" {
 		text += fmt.Sprintf(" for correlation IDs that begin with %.64q", rule.ReplyPrefix)

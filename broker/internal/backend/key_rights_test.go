@@ -125,7 +125,8 @@ func TestFiltersAreNarrowedOrRefused(t *testing.T) {
 		{wire.FilterExact, "ann/1", "ann/1"}, {wire.FilterExact, "ann", ""},
 		{wire.FilterPrefix, "", all}, {wire.FilterPrefix, "an", "ann/1 ann/2"}, {wire.FilterPrefix, "$object/", "$object/ann/f"}, {wire.FilterPrefix, "b", ""},
 		{wire.FilterPattern, "ann/+", "ann/1 ann/2"}, {wire.FilterPattern, "ann/#", "ann/1 ann/2"}, {wire.FilterPattern, "#", "ann/1 ann/2 room/1"},
-		{wire.FilterPattern, "+/1", ""}, {wire.FilterPattern, "+/#", ""}, {wire.FilterPattern, "ann", ""}, {wire.FilterReply, "ann/", ""},
+		{wire.FilterPattern, "+/1", "ann/1 room/1"}, {wire.FilterPattern, "+/#", "ann/1 ann/2 room/1"},
+		{wire.FilterPattern, "ann", ""}, {wire.FilterReply, "ann/", ""},
 	} {
 		for _, latest := range []bool{false, true} {
 			got, err := ann.delivered(wire.ConsumeOpen{Keys: &wire.KeySelection{Latest: latest, Filters: []wire.KeyFilter{{Kind: c.kind, Text: []byte(c.text)}}}})

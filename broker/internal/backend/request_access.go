@@ -8,6 +8,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/keyfilter"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -124,10 +125,17 @@ func (p *Principal) explainAccess(r *wire.ExplainAccess) (*wire.AccessExplained,
 		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "%s is not known", r.Role)
 	case strings.Contains(r.Identity, ","): // Explain would take it for a list, of which only the first name is checked below
 		return nil, protocol.Errorf(protocol.CodeInvalidName, "%.64q is not a valid identity name", r.Identity)
+	case len(r.KeyPrefix) > protocol.MaxKeyBytes:
+		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "a key prefix has at most %d bytes", protocol.MaxKeyBytes)
 	case r.Role.OnCluster() != (r.Topic == ""):
 		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "publish, consume and manage need a topic; observe and administer take none")
 	case !who.Is(name) && !who.Rights.Knows(name):
 		return nil, protocol.Errorf(protocol.CodeForbidden, "%s may not ask what others may do", who.Identity)
+	}
+	if r.KeyPattern != "" {
+		if err := keyfilter.Validate(wire.KeyFilter{Kind: wire.FilterPattern, Text: []byte(r.KeyPattern)}); err != nil {
+			return nil, err
+		}
 	}
 	t := p.b.table()
 	principal, out := cmp.Or(r.Identity, who.Principal()), &wire.AccessExplained{Identity: name, On: t.On}

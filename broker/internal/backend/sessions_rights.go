@@ -17,7 +17,7 @@ func describeSession(id string) string { return fmt.Sprintf("session %.255q", id
 // sessionUse describes a session's use of a topic that may not exist yet. Reply prefixes never apply to it, because its
 // records can be retained under their keys.
 func sessionUse(role protocol.Role, topic string) keyscope.Use {
-	return keyscope.Use{Role: role, Topic: topic, Compacted: true}
+	return keyscope.Use{Role: role, Topic: topic, KeysOnly: true}
 }
 
 // scopeCache remembers a client's right on the topic that it has used last. It is not safe for concurrent use.
@@ -41,7 +41,7 @@ func (c *scopeCache) check(p *Principal, role protocol.Role, topic string, r *ba
 	if c.err != nil || c.scope == nil {
 		return c.err
 	}
-	return c.scope.CheckRecord(&batch.Record{Key: r.Key})
+	return c.scope.CheckKey(r.Key)
 }
 
 // sessionGuard implements [session.Guard].
@@ -58,8 +58,10 @@ func (g *sessionGuard) Subscribe(topic, pattern string) (func(), error) {
 		if u.scope == nil || !u.allowedBy(p.who.Load().Rights) {
 			return p.checkTopic(protocol.RoleConsume, topic, "")
 		}
-		_, err := u.scope.Select(&wire.KeySelection{Filters: []wire.KeyFilter{{Kind: wire.FilterPattern, Text: []byte(pattern)}}})
-		return err
+		if !u.scope.OverlapsPattern(pattern) { // otherwise MayRead selects the permitted records
+			return u.scope.Refuse("no key that matches the filter is permitted")
+		}
+		return nil
 	})
 	if err != nil {
 		p.audit(protocol.RoleConsume.String(), describeTopic(topic, ""), err)
@@ -98,7 +100,7 @@ func (b *Backend) placeWill(w *wire.SessionWill, r *batch.Record) (protocol.Topi
 			return protocol.TopicPartition{}, err
 		}
 		scope := limitedScope(who.Rights, sessionUse(protocol.RolePublish, t.Name))
-		if !who.Rights.May(protocol.RolePublish, t.Name, "") && (scope == nil || scope.CheckRecord(&batch.Record{Key: r.Key}) != nil) {
+		if !who.Rights.May(protocol.RolePublish, t.Name, "") && (scope == nil || !scope.HasKey(r.Key)) {
 			return protocol.TopicPartition{}, protocol.Errorf(protocol.CodeForbidden, "%s may not publish it any more", who.Identity)
 		}
 	}

@@ -123,6 +123,5 @@ func (p *Principal) checkKey(role protocol.Role, t *wire.TopicInfo, key []byte) 
 	if scope == nil {
 		return p.checkTopicByID(role, t, "")
 	}
-	_, _, err := scope.Read(wire.KeyRequest{Op: wire.KeyGet, Key: key})
-	return err
+	return scope.CheckKey(key)
 }

@@ -19,7 +19,7 @@ func (c *Cluster) Denied(ctx context.Context, may *wire.ExplainAccess) error {
 		return err
 	case resp.ExplainAccess == nil || resp.ExplainAccess.Allowed || !resp.ExplainAccess.On:
 		return nil
-	case resp.ExplainAccess.KeyPrefix != "" || resp.ExplainAccess.ReplyPrefix != "": // it may use a part of the topic
+	case resp.ExplainAccess.KeyPrefix+resp.ExplainAccess.KeyPattern+resp.ExplainAccess.ReplyPrefix != "": // it may use a part of the topic
 		return nil
 	}
 	return protocol.Errorf(protocol.CodeForbidden, "%s", resp.ExplainAccess.Reason)

@@ -28,6 +28,7 @@ type ruleRow struct {
 	Subscription string `json:"subscription"`
 	KeyPrefix    string `json:"key_prefix,omitempty"`
 	ReplyPrefix  string `json:"reply_prefix,omitempty"`
+	KeyPattern   string `json:"key_pattern,omitempty"`
 }
 
 type credentialRow struct {
@@ -52,7 +53,7 @@ func showAccess(ctx context.Context, s *pooledClient, _ *http.Request) (any, err
 func newIdentityRow(id *client.Identity) identityRow {
 	row := identityRow{Name: id.Name, Owner: id.Owner, Suspended: id.Suspended, Rules: []ruleRow{}, Credentials: []credentialRow{}}
 	for _, rule := range id.Rules {
-		row.Rules = append(row.Rules, ruleRow{rule.Role.String(), rule.Topics, rule.Subscription, rule.KeyPrefix, rule.ReplyPrefix})
+		row.Rules = append(row.Rules, ruleRow{rule.Role.String(), rule.Topics, rule.Subscription, rule.KeyPrefix, rule.ReplyPrefix, rule.KeyPattern})
 	}
 	for _, c := range id.Credentials {
 		cred := credentialRow{Name: c.Name, Proof: c.Proof.String(), Match: c.Match}
@@ -111,7 +112,7 @@ func parseRules(rows ...ruleRow) (rules []client.Rule, _ error) {
 			return nil, badRequest{err}
 		}
 		rules = append(rules, client.Rule{
-			Role: role, Topics: row.Topics, Subscription: row.Subscription, KeyPrefix: row.KeyPrefix, ReplyPrefix: row.ReplyPrefix,
+			Role: role, Topics: row.Topics, Subscription: row.Subscription, KeyPrefix: row.KeyPrefix, ReplyPrefix: row.ReplyPrefix, KeyPattern: row.KeyPattern,
 		})
 	}
 	return rules, nil
@@ -148,7 +149,7 @@ type accessDecision struct {
 
 func explainAccess(ctx context.Context, s *pooledClient, r *http.Request) (any, error) {
 	rules, err := parseRules(ruleRow{
-		r.FormValue("role"), r.FormValue("topic"), r.FormValue("subscription"), r.FormValue("key_prefix"), r.FormValue("reply_prefix"),
+		r.FormValue("role"), r.FormValue("topic"), r.FormValue("subscription"), r.FormValue("key_prefix"), r.FormValue("reply_prefix"), r.FormValue("key_pattern"),
 	})
 	if err != nil {
 		return nil, err

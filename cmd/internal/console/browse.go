@@ -72,7 +72,7 @@ func browse(ctx context.Context, s *pooledClient, r *http.Request) (any, error) 
 	if err != nil {
 		return nil, err
 	}
-	b.compacted, b.limited = d.Config.Compacted, s.limitedToKeyPrefixes(ctx, b.topic)
+	b.compacted, b.limited = d.Config.Compacted, s.limitedToSomeKeys(ctx, b.topic)
 	cursors, err := b.begin(d, cmp.Or(r.FormValue("from"), "end"))
 	if err != nil {
 		return nil, err
@@ -87,11 +87,11 @@ func browse(ctx context.Context, s *pooledClient, r *http.Request) (any, error) 
 	return &b.out, nil
 }
 
-// limitedToKeyPrefixes reports whether the user may read only some keys of a topic. The answer only selects how to read,
+// limitedToSomeKeys reports whether the user may read only some keys of a topic. The answer only selects how to read,
 // and the brokers enforce the rights, so an error counts as no.
-func (s *pooledClient) limitedToKeyPrefixes(ctx context.Context, topic string) bool {
+func (s *pooledClient) limitedToSomeKeys(ctx context.Context, topic string) bool {
 	may, err := s.client.Admin().ExplainAccess(ctx, "", client.Rule{Role: protocol.RoleConsume, Topics: topic})
-	return err == nil && may.On && may.KeyPrefix != ""
+	return err == nil && may.On && may.KeyPrefix+may.KeyPattern != ""
 }
 
 // begin returns a cursor for each partition.
@@ -239,7 +239,7 @@ func (b *browser) maxScanned() int {
 func (b *browser) scan(ctx context.Context, s *partitionCursor, start client.Start, see func(*client.Message) (more bool)) error {
 	opts := []client.ReaderOption{client.StartAt(start), client.StopAtEnd(), client.ReadPartitions(s.Partition),
 		client.WithCredit(b.credit()), client.OnUnreadable(func(*client.UnreadableError) {})}
-	if b.limited { // brokers require a filter then, and narrow it to the permitted prefixes
+	if b.limited { // brokers require a filter then, and narrow it to the permitted keys
 		opts = append(opts, client.WithKeys(client.KeyPrefix("")))
 	}
 	reader, err := b.client.Reader(ctx, b.topic, opts...)
