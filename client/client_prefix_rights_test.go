@@ -43,6 +43,39 @@ func TestABucketWithAKeyPrefix(t *testing.T) {
 	})
 }
 
+func TestABucketWithAKeyPattern(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		fc := start(t, fakebroker.Config{})
+		ctx, c := within(t), connect(t, fc)
+		_, err := c.Admin().CreateBucket(ctx, "b", client.BucketSpec{})
+		require.NoError(t, err)
+		rule := client.Rule{Role: protocol.RolePublish, Topics: "b", KeyPattern: "+/{identity}", KeyPrefix: "a/"}
+		_, err = c.Admin().ChangeIdentity(ctx, "other", client.IdentityChange{Create: true, Grant: []client.Rule{rule}})
+		require.ErrorContains(t, err, "only one of")
+
+		fc.Govern(wire.Rule{Role: protocol.RolePublish, Topics: "b"}, wire.Rule{Role: protocol.RoleConsume, Topics: "b", KeyPattern: "+/{identity}"})
+		c = connect(t, fc)
+		b, err := c.Bucket(ctx, "b")
+		require.NoError(t, err)
+		for _, key := range []string{"a/bob", "a/me", "b/me", "b/me/deeper"} {
+			_, err = b.Put(ctx, key, []byte("value"))
+			require.NoError(t, err)
+		}
+		_, err = b.Get(ctx, "a/bob")
+		require.ErrorIs(t, err, client.ErrForbidden)
+		var keys []string
+		for key, err := range b.Keys(ctx, "") {
+			require.NoError(t, err)
+			keys = append(keys, key)
+		}
+		require.Equal(t, []string{"a/me", "b/me"}, keys)
+		may, err := c.Admin().ExplainAccess(ctx, "", client.Rule{Role: protocol.RoleConsume, Topics: "b", KeyPattern: "a/+"})
+		require.NoError(t, err)
+		require.False(t, may.Allowed)
+		require.Equal(t, "+/me", may.KeyPattern)
+	})
+}
+
 func TestRequestsUseTheReplyPrefix(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		fc := start(t, fakebroker.Config{})

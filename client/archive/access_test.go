@@ -15,7 +15,10 @@ func TestRightsAreRestoredOnRequest(t *testing.T) {
 	ctx, c := within(t), connect(t, cluster(t))
 	_, err := c.Admin().RaiseLevel(ctx, protocol.AccessLevel)
 	require.NoError(t, err)
-	rules := []client.Rule{{Role: protocol.RoleConsume, Topics: "calls.*", Subscription: "billing"}, {Role: protocol.RolePublish, Topics: "calls.*", KeyPrefix: "{identity}/"}}
+	rules := []client.Rule{
+		{Role: protocol.RoleConsume, Topics: "calls.*", Subscription: "billing"}, {Role: protocol.RolePublish, Topics: "calls.*", KeyPrefix: "{identity}/"},
+		{Role: protocol.RolePublish, Topics: "mqtt", KeyPattern: "meters/{subject}/+"},
+	}
 	for _, name := range []string{"billing", "edited", "mediation"} {
 		_, err := c.Admin().CreateIdentity(ctx, name)
 		require.NoError(t, err)

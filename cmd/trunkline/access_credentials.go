@@ -136,17 +136,25 @@ func addToken(ctx context.Context, cmd *cobra.Command, a *client.Admin, identity
 	return err
 }
 
+const fleetText = "With {subject}, one identity admits a fleet of clients. It matches letters, digits, _ and -, and stands for that text in the " +
+	"identity's rules, as in --key-pattern 'meters/{subject}/+'."
+
 func accessAddCertificate(contextFile *string) *cobra.Command {
 	return matchCommand(contextFile, protocol.ProofCertificate, &cobra.Command{
 		Use: "add-certificate IDENTITY", Short: "Authenticate an identity by a name in its client certificates",
-		Example: "  trunkline access add-certificate billing --name billing.apps.example",
+		Long: "Authenticate an identity by a name in client certificates.\n\n" + fleetText,
+		Example: `  trunkline access add-certificate billing --name billing.apps.example
+  trunkline access add-certificate meters --name '{subject}.meters.example'`,
 	}, "name", "URI, DNS name, e-mail address or common name of the certificate, which must be signed by a CA in tls.client_ca")
 }
 
 func accessAddClaim(contextFile *string) *cobra.Command {
 	return matchCommand(contextFile, protocol.ProofClaim, &cobra.Command{
 		Use: "add-claim IDENTITY", Short: "Authenticate an identity by a claim in your identity provider's tokens",
-		Example: "  trunkline access add-claim billing --claim sub=billing",
+		Long: "Authenticate an identity by a claim in your identity provider's tokens.\n\n" + fleetText +
+			"\nIt must be in the claim sub. Another claim that the token must have may precede that.",
+		Example: `  trunkline access add-claim billing --claim sub=billing
+  trunkline access add-claim meters --claim 'groups=meters sub={subject}'`,
 	}, "claim", "claim that the token must have, like sub=billing")
 }
 
@@ -186,6 +194,9 @@ func matchCommand(contextFile *string, proof protocol.Proof, cmd *cobra.Command,
 				return err
 			}
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "added %s to %s\n", name, args[0])
+			if err == nil && strings.Contains(match, "*") {
+				_, err = fmt.Fprintf(cmd.ErrOrStderr(), "a * matches only itself: to admit a fleet, write %s instead\n", protocol.SubjectPlaceholder)
+			}
 			return err
 		})
 	}

@@ -225,3 +225,28 @@ func TestRulesWithAPrefix(t *testing.T) {
 	}
 	mustRun(t, "access revoke "+rule)
 }
+
+func TestRulesWithAPattern(t *testing.T) {
+	newAccessFixture(t)
+	const rule = "publish invoices --key-pattern 'eu/{identity}/+'"
+	out, _ := mustRun(t, "access grant billing "+rule)
+	require.Equal(t, "billing may "+rule+"\n", out)
+	out, _ = mustRun(t, "access show billing")
+	require.Contains(t, out, "key pattern 'eu/{identity}/+'")
+	out, _ = mustRun(t, "access list --json")
+	require.Contains(t, out, `"key_pattern"`)
+	mustRun(t, "access explain billing "+rule)
+	mustRun(t, "access explain billing publish invoices --key-pattern eu/billing/7")
+	for line, want := range map[string]string{
+		"access explain billing publish invoices --key-pattern 'eu/billing/#'": "",
+		"access explain billing publish invoices --key-prefix eu/billing/":     "",
+		"access grant billing publish invoices --key-pattern=":                 "is empty",
+		"access grant billing " + rule + " --key-prefix eu/":                   "none of the others",
+	} {
+		_, _, err := command(t, "", arguments(line)...)
+		require.ErrorContains(t, err, want, line)
+	}
+	mustRun(t, "access revoke billing "+rule)
+	_, notes := mustRun(t, "access add-certificate billing --name '*.meters.example'")
+	require.Contains(t, notes, "write {subject} instead")
+}

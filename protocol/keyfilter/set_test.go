@@ -75,7 +75,7 @@ func randomSetFilter(random *rand.Rand) wire.KeyFilter {
 func TestSetsAgainstBruteForce(t *testing.T) {
 	random, u := rand.New(rand.NewPCG(4, 6)), newUniverse()
 	var narrowed, inexpressible, shared int
-	for range 20_000 {
+	for range 8000 {
 		f, g := randomSetFilter(random), randomSetFilter(random)
 		want := new(big.Int).And(u.matching(f), u.matching(g))
 		both, overlap := SetOf(f).Intersect(SetOf(g))

@@ -28,7 +28,7 @@ type SessionChange struct {
 
 // SessionOpen attaches a connection to a session.
 type SessionOpen struct {
-	Owner         string // an identity; "" while access control is off
+	Owner         string // an identity, or IDENTITY:SUBJECT in a fleet; "" while access control is off
 	Clean         bool   // discard the stored session
 	ExpirySeconds uint32 // how long the session outlives the connection
 	Will          *SessionWill

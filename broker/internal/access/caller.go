@@ -3,6 +3,7 @@ package access
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -11,8 +12,19 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// maxMatches bounds the identities of one caller, so that its principal fits the 16-bit length of the relay's greeting.
+// maxMatches bounds the identities of one caller.
 const maxMatches = 255
+
+// bounded returns the first identities of a caller, so that its principal fits the 16-bit length of the relay's greeting.
+func bounded(all []member) []member {
+	size := 0
+	for i, m := range all {
+		if size += len(memberName(m.Name, m.subject)) + len(principalSeparator); i == maxMatches || size > math.MaxUint16 {
+			return all[:i]
+		}
+	}
+	return all
+}
 
 // principalSeparator is in no identity's name.
 const principalSeparator = ","
@@ -28,6 +40,7 @@ type Caller struct {
 	Ends       time.Time // when the client must be admitted again; zero: never
 	Expires    time.Time // when the credential ends, however often the client shows something new; zero: never
 
+	subject    string           // empty unless it is a member of a fleet under Identity
 	credential *wire.Credential // nil if it showed none to this broker
 	members    []*Caller        // one for each identity, if there are several
 }
@@ -40,19 +53,20 @@ func (c *Caller) Members() []*Caller {
 	return c.members
 }
 
-// Principal names all identities of the client, as Relayed, Table.Rights and Table.Explain take them.
+// Principal names all identities of the client, with their subjects, as Relayed, Table.Rights and Table.Explain take them.
 func (c *Caller) Principal() string {
 	if c.members == nil {
-		return c.Identity
+		return memberName(c.Identity, c.subject)
 	}
 	names := make([]string, len(c.members))
 	for i, m := range c.members {
-		names[i] = m.Identity
+		names[i] = memberName(m.Identity, m.subject)
 	}
 	return strings.Join(names, principalSeparator)
 }
 
 // PrincipalFor names only the identities that the client needs to pass some checks. It is short enough to be stored with a message or a policy.
+// It omits subjects, because brokers write nothing on the strength of a limited rule.
 func (c *Caller) PrincipalFor(checks ...func(*Rights) bool) string {
 	var names []string
 	for _, check := range checks {
@@ -78,8 +92,8 @@ func (c *Caller) Is(identity string) bool {
 	return slices.ContainsFunc(c.Members(), func(m *Caller) bool { return m.Identity == identity })
 }
 
-func (t *Table) caller(h holder, ends time.Time) *Caller {
-	c := &Caller{Identity: h.Name, Account: h.Name, Rights: t.rights[h.Name], Quota: &h.Quota}
+func (t *Table) caller(h member, ends time.Time) *Caller {
+	c := &Caller{Identity: h.Name, Account: h.Name, Rights: t.rights[h.Name].forSubject(h.subject), Quota: &h.Quota, subject: h.subject}
 	if owner, ok := t.Find(h.Owner); ok {
 		c.Account, c.Quota = owner.Name, &owner.Quota
 	}
@@ -87,7 +101,7 @@ func (t *Table) caller(h holder, ends time.Time) *Caller {
 	if h.credential >= 0 {
 		c.credential = &h.Credentials[h.credential]
 		c.Credential = fmt.Sprintf("%s %s", c.credential.Proof, c.credential.Name)
-		end = min(end, t.credentialEnd(h))
+		end = min(end, t.credentialEnd(h.holder))
 		c.Expires = timeOf(end)
 	}
 	c.Ends = earlier(ends, timeOf(min(end, t.rightsEnd(h.Record))))
@@ -106,7 +120,7 @@ func earlier(a, b time.Time) time.Time {
 }
 
 // callerOf returns the client that has one or more identities.
-func (t *Table) callerOf(all []holder, ends time.Time) *Caller {
+func (t *Table) callerOf(all []member, ends time.Time) *Caller {
 	if len(all) == 1 {
 		return t.caller(all[0], ends)
 	}

@@ -336,6 +336,18 @@ func same(have, add wire.Credential) bool {
 	return have.Proof == add.Proof && bytes.Equal(have.Hash, add.Hash) && have.Match == add.Match && have.ExpiresMillis == add.ExpiresMillis
 }
 
+func (t *Table) checkTemplate(c wire.Credential) error {
+	if !isTemplate(c) {
+		return nil
+	}
+	if !t.delegation { // both came with the same level
+		return protocol.Errorf(protocol.CodeUnsupported, "%s needs level 8: once all brokers run this release, run `trunkline cluster finalize`",
+			protocol.SubjectPlaceholder)
+	}
+	_, err := parseTemplate(c)
+	return err
+}
+
 func (t *Table) checkCredential(identity string, c wire.Credential) error {
 	if !protocol.ValidName(c.Name) {
 		return protocol.Errorf(protocol.CodeInvalidName, "%.64q is not a valid credential name", c.Name)
@@ -357,6 +369,9 @@ func (t *Table) checkCredential(identity string, c wire.Credential) error {
 	case protocol.ProofCertificate, protocol.ProofClaim:
 		if c.Match == "" || len(c.Match) > MaxMatch || !utf8.ValidString(c.Match) || strings.ContainsFunc(c.Match, func(r rune) bool { return r < ' ' }) {
 			return protocol.Errorf(protocol.CodeInvalidRequest, "the value of a %s must be text of 1 to %d bytes", c.Proof, MaxMatch)
+		}
+		if err := t.checkTemplate(c); err != nil {
+			return err
 		}
 		other, taken = t.matches[match{c.Proof, c.Match}]
 	default:

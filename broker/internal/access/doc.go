@@ -13,6 +13,7 @@
 //	Inv5  In strict mode, whatever a tenant's identity has created, issued or granted is limited to that identity's
 //	      current rights and lifetime.
 //	Inv6  A rule with a prefix or pattern makes its topics visible, but grants something only through [Rights.Scope].
+//	Inv7  A subject comes only from a verified certificate or token, or from the broker that has verified it.
 //
 // Names that start with a dollar sign are reserved. Operators hold a token from auth.tokens_file, and Local holds one
 // that a broker wrote to its data directory. Both may do anything, so administrators cannot lock themselves out.

@@ -149,7 +149,7 @@ func (g *Gate) Admit(p Proof) (*Caller, error) {
 		return internalCaller(Anybody, ""), nil
 	}
 	if r, ok := t.Find(protocol.Anonymous); ok && !r.Suspended {
-		return t.caller(holder{r, -1}, time.Time{}), nil
+		return t.caller(member{holder: holder{r, -1}}, time.Time{}), nil
 	}
 	if len(p.names) > 0 {
 		return nil, protocol.Errorf(protocol.CodeUnauthorized, "no identity has a certificate with the name %s", strings.Join(p.names, " or "))
@@ -175,8 +175,8 @@ func internalCaller(identity, credential string) *Caller {
 }
 
 // holdersOf finds whose a proof is. A token counts before a certificate. A match that is not valid is an error only if no other is valid.
-func (t *Table) holdersOf(p Proof, now time.Time) (valid []holder, err error) {
-	var all []holder
+func (t *Table) holdersOf(p Proof, now time.Time) (valid []member, err error) {
+	var all []member
 	switch {
 	case p.tokenErr != nil:
 		return nil, p.tokenErr
@@ -188,23 +188,23 @@ func (t *Table) holdersOf(p Proof, now time.Time) (valid []holder, err error) {
 		}
 	case p.hasToken:
 		if h, found := t.tokens[p.token]; found && (p.scramOf == "" || p.scramOf == h.Name) {
-			all = []holder{h}
+			all = []member{{holder: h}}
 		}
 	default:
 		all = t.matching(protocol.ProofCertificate, p.names)
 	}
 	for _, h := range all {
-		if t.invalid(h, now) == "" && !slices.ContainsFunc(valid, func(v holder) bool { return v.Record == h.Record }) {
+		if t.invalid(h.holder, now) == "" && !slices.ContainsFunc(valid, func(v member) bool { return v.Record == h.Record }) {
 			valid = append(valid, h)
 		}
 	}
 	switch {
 	case len(valid) == 0 && len(all) > 0:
-		return nil, protocol.Errorf(protocol.CodeUnauthorized, "%s", t.invalid(all[0], now))
+		return nil, protocol.Errorf(protocol.CodeUnauthorized, "%s", t.invalid(all[0].holder, now))
 	case !t.delegation: // a broker of the previous release takes only one identity from a broker that relays
 		return valid[:min(len(valid), 1)], nil
 	}
-	return valid[:min(len(valid), maxMatches)], nil
+	return bounded(valid), nil
 }
 
 // invalid returns why a credential lets nobody in, "" if it does.
@@ -225,10 +225,18 @@ func (t *Table) invalid(h holder, now time.Time) string {
 	return what + " has expired"
 }
 
-func (t *Table) matching(proof protocol.Proof, texts []string) (all []holder) {
+// matching returns the credentials that a certificate's names or a token's claims match, with the exact matches first.
+func (t *Table) matching(proof protocol.Proof, texts []string) (all []member) {
 	for _, text := range texts {
-		if h, ok := t.matches[match{proof, text}]; ok {
-			all = append(all, h)
+		if h, ok := t.matches[match{proof, text}]; ok && !isTemplate(h.Credentials[h.credential]) {
+			all = append(all, member{holder: h})
+		}
+	}
+	for i := range t.templates {
+		if tm := &t.templates[i]; tm.proof == proof {
+			if subject, ok := tm.subject(texts); ok {
+				all = append(all, member{tm.holder, subject})
+			}
 		}
 	}
 	return all
@@ -236,14 +244,15 @@ func (t *Table) matching(proof protocol.Proof, texts []string) (all []holder) {
 
 // relayed trusts the broker that relays. It leaves out the identities that cannot be used, unless there are no others.
 func (t *Table) relayed(principal string) (*Caller, error) {
-	var valid []holder
+	var valid []member
 	var err error
-	for name := range strings.SplitSeq(principal, principalSeparator) {
+	for part := range strings.SplitSeq(principal, principalSeparator) {
+		name, subject := splitMember(part)
 		switch r, known := t.Find(name); {
 		case known && t.unusable(r) != "":
 			err = protocol.Errorf(protocol.CodeUnauthorized, "%s", t.unusable(r))
 		case known:
-			valid = append(valid, holder{r, -1})
+			valid = append(valid, member{holder{r, -1}, subject})
 		case name == Anybody && t.On: // the other broker has not heard yet that it is
 			return nil, protocol.Errorf(protocol.CodeUnavailable, "access control was just turned on")
 		case internal(name):
@@ -261,7 +270,7 @@ func (t *Table) relayed(principal string) (*Caller, error) {
 // Deleted reports whether none of the identities of a recorded principal exists.
 func (t *Table) Deleted(principal string) bool {
 	return !slices.ContainsFunc(strings.Split(principal, principalSeparator), func(name string) bool {
-		_, known := t.Find(name)
+		_, known := t.findMember(name)
 		return known || internal(name)
 	})
 }

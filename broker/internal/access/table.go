@@ -25,12 +25,13 @@ type Table struct {
 	On bool
 	// Strict enables the checks that could break a cluster founded by an earlier release. It is independent of On, and is never set
 	// below the level that introduced it.
-	Strict   bool
-	records  []*Record // by name
-	rights   map[string]*Rights
-	tokens   map[[sha256.Size]byte]holder
-	matches  map[match]holder
-	internal internalTopics
+	Strict    bool
+	records   []*Record // by name
+	rights    map[string]*Rights
+	tokens    map[[sha256.Size]byte]holder
+	matches   map[match]holder
+	templates []template
+	internal  internalTopics
 
 	delegation bool              // State.Delegation
 	authority  map[string]uint64 // in strict mode: until when what an identity has given is valid
@@ -67,12 +68,23 @@ func NewTable(s *State, before *Table) *Table {
 			switch {
 			case c.Proof != protocol.ProofToken:
 				hold(t, t.matches, match{c.Proof, c.Match}, holder{r, i})
+				t.addTemplate(holder{r, i})
 			case len(c.Hash) == sha256.Size:
 				hold(t, t.tokens, [sha256.Size]byte(c.Hash), holder{r, i})
 			}
 		}
 	}
 	return t
+}
+
+// addTemplate notes a credential if it admits a fleet. A broker of an earlier release would not know a relayed subject.
+func (t *Table) addTemplate(h holder) {
+	if c := h.Credentials[h.credential]; t.delegation && isTemplate(c) {
+		if tm, err := parseTemplate(c); err == nil {
+			tm.holder = h
+			t.templates = append(t.templates, tm)
+		}
+	}
 }
 
 // hold notes whose a credential is. If an identity has the same one twice, as when it is prolonged, the one that ends last counts.
@@ -94,7 +106,7 @@ func (t *Table) At(now time.Time) *Table {
 	}
 	later := &Table{
 		On: t.On, Strict: t.Strict, records: t.records, rights: make(map[string]*Rights, len(t.records)), tokens: t.tokens, matches: t.matches,
-		delegation: t.delegation, authority: map[string]uint64{}, from: ms, until: never, internal: t.internal,
+		delegation: t.delegation, authority: map[string]uint64{}, from: ms, until: never, internal: t.internal, templates: t.templates,
 	}
 	later.evaluate(t)
 	t.later.Store(later)
@@ -122,10 +134,11 @@ func (t *Table) After(name string) []*Record {
 // Rights returns what a principal may do once access control is on, nil if it would not be let in.
 func (t *Table) Rights(principal string) *Rights {
 	var all []*Rights
-	for name := range strings.SplitSeq(principal, principalSeparator) {
+	for part := range strings.SplitSeq(principal, principalSeparator) {
+		name, subject := splitMember(part)
 		switch r, known := t.Find(name); {
 		case known && t.unusable(r) == "":
-			all = append(all, t.rights[name])
+			all = append(all, t.rights[name].forSubject(subject))
 		case internal(name):
 			return everything
 		}
@@ -139,7 +152,7 @@ func (t *Table) Rights(principal string) *Rights {
 // Unexpired returns a principal without the identities whose last credential has ended, "" if none is left. Only strict mode tracks that.
 func (t *Table) Unexpired(principal string, now time.Time) string {
 	return strings.Join(slices.DeleteFunc(strings.Split(principal, principalSeparator), func(name string) bool {
-		r, known := t.Find(name)
+		r, known := t.findMember(name)
 		return t.Strict && known && !r.Suspended && t.lastCredentialEnd(r) <= millis(now)
 	}), principalSeparator)
 }
@@ -158,7 +171,8 @@ func (t *Table) Explain(principal string, role protocol.Role, topic, subscriptio
 	return false, strings.Join(reasons[:min(len(reasons), most)], "; ")
 }
 
-func (t *Table) explain(name string, role protocol.Role, topic, subscription string) (bool, string) {
+func (t *Table) explain(client string, role protocol.Role, topic, subscription string) (bool, string) {
+	name, subject := splitMember(client)
 	asked := want(role, topic, subscription)
 	r, known := t.Find(name)
 	switch {
@@ -186,7 +200,11 @@ func (t *Table) explain(name string, role protocol.Role, topic, subscription str
 			return false, fmt.Sprintf("no rule lets %s do anything", name)
 		}
 		reason := fmt.Sprintf("%s may not %s; it may %s", name, asked, nearest(rights.rules, topic))
-		if subscription != "" && !keyscope.Owns(name, subscription) && rights.Scope(keyscope.Use{Role: role, Topic: topic}) != nil {
+		switch {
+		case subscription == "" || rights.forSubject(subject).Scope(keyscope.Use{Role: role, Topic: topic}) == nil:
+		case subject != "":
+			reason += "; a rule with a prefix or pattern gives a member of a fleet no subscriptions, which all members would share"
+		case !keyscope.Owns(name, subscription):
 			reason += "; " + keyscope.Subscriptions(name)
 		}
 		return false, reason

@@ -24,7 +24,7 @@ func (b *Backend) audit(e audit.Event, who *access.Caller, err error) {
 		e.Target, e.Result, e.Reason = Truncate(e.Target, maxAuditText), pe.Code.String(), Truncate(pe.Message, maxAuditText)
 	}
 	if who != nil {
-		e.Identity, e.Credential = who.Identity, who.Credential
+		e.Identity, e.Credential = who.Name(), who.Credential
 	}
 	b.cfg.Audit(&e)
 }

@@ -78,7 +78,7 @@ func (b *Backend) listClients(r *wire.ListClients) *wire.Clients {
 			SinceMillis: uint64(max(1, time.Since(p.since).Milliseconds())), MQTT: p.mqtt.Load(),
 		}
 		if who.Identity != access.Anybody {
-			client.Identity = who.Identity
+			client.Identity = who.Name()
 		}
 		client.Producing, client.Consuming = p.countStreams()
 		if !t.On {

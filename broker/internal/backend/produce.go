@@ -70,6 +70,9 @@ func (p *Principal) checkProducerID(ctx context.Context, id protocol.ProducerID)
 	if who.Owner() == "" || !id.Named() || id.Internal() {
 		return nil
 	}
+	if err := checkNotInFleet(who, "named producers"); err != nil {
+		return err
+	}
 	for _, member := range who.Members() {
 		if err = p.b.cfg.Meta.MayProduce(ctx, id, member.Account); err == nil {
 			break

@@ -21,7 +21,7 @@ func (p *Principal) authorizeRequest(req *wire.Request) error {
 		if who := p.who.Load(); !who.Rights.Publishes() {
 			return p.forbid(who, protocol.RolePublish, "*", "")
 		}
-		return nil
+		return checkNotInFleet(p.who.Load(), "named producers")
 	case req.CreateTopic != nil:
 		r := req.CreateTopic
 		if err := p.checkTopic(protocol.RoleManage, r.Name, ""); err != nil {

@@ -89,7 +89,7 @@ func (p *Principal) OpenSession(ctx context.Context, o SessionOptions, conn Sess
 	}
 	s, open := &Session{p: p}, wire.SessionOpen{Clean: o.Clean, ExpirySeconds: o.ExpirySeconds}
 	if b.tables.Table().On { // otherwise the client's identity may change when access control is turned on
-		open.Owner = p.who.Load().Identity
+		open.Owner = p.who.Load().Name()
 	}
 	if o.Will != nil {
 		if open.Will, err = s.checkWill(ctx, o.Will); err != nil {

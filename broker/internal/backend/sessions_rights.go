@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/broker/internal/audit"
 	"github.com/trunkline/trunkline/broker/internal/publisher"
 	"github.com/trunkline/trunkline/internal/keyscope"
 	"github.com/trunkline/trunkline/protocol"
@@ -94,15 +95,28 @@ func (b *Backend) placeWill(w *wire.SessionWill, r *batch.Record) (protocol.Topi
 	if t == nil {
 		return protocol.TopicPartition{}, errNoSuchTopic
 	}
-	if b.tables.Table().On {
-		who, err := b.gate.Admit(access.Relayed(w.Author))
-		if err != nil {
-			return protocol.TopicPartition{}, err
+	if err := b.checkWillAuthor(w, r.Key); err != nil {
+		if isRefusal(err) {
+			b.audit(audit.Event{Identity: w.Author, Action: "publish will", Target: describeTopic(w.Topic, "")}, nil, err)
 		}
-		scope := limitedScope(who.Rights, sessionUse(protocol.RolePublish, t.Name))
-		if !who.Rights.May(protocol.RolePublish, t.Name, "") && (scope == nil || !scope.HasKey(r.Key)) {
-			return protocol.TopicPartition{}, protocol.Errorf(protocol.CodeForbidden, "%s may not publish it any more", who.Identity)
-		}
+		return protocol.TopicPartition{}, err
 	}
 	return publisher.Place(t, r, b.cfg.Now()), nil
+}
+
+func (b *Backend) checkWillAuthor(w *wire.SessionWill, key []byte) error {
+	if !b.tables.Table().On {
+		return nil
+	}
+	author := w.Author
+	if author == access.Anybody { // it connected before access control was turned on
+		author = protocol.Anonymous
+	}
+	if rights := b.table().Rights(author); rights != nil {
+		scope := rights.Scope(sessionUse(protocol.RolePublish, w.Topic))
+		if rights.May(protocol.RolePublish, w.Topic, "") || scope != nil && scope.HasKey(key) {
+			return b.checkAuditTopic(author, w.Topic)
+		}
+	}
+	return protocol.Errorf(protocol.CodeForbidden, "%s may not publish it any more", author)
 }

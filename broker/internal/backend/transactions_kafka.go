@@ -44,6 +44,9 @@ func (p *Principal) transactionUser() (transaction.Caller, error) {
 	if who := p.who.Load(); !who.Rights.Publishes() {
 		return transaction.Caller{}, p.forbid(who, protocol.RolePublish, "*", "")
 	}
+	if err := checkNotInFleet(p.who.Load(), "transactional IDs"); err != nil {
+		return transaction.Caller{}, err
+	}
 	return p.transactionCaller(), p.b.requireTransactions()
 }
 

@@ -53,7 +53,7 @@ func (p *Principal) transactionCaller() transaction.Caller {
 // seesTransaction reports whether the client owns a transactional ID, or observes the cluster.
 func (p *Principal) seesTransaction(t *wire.TransactionInfo) bool {
 	who := p.who.Load()
-	return who.Rights.Observes() || t.Owner != "" && t.Owner == who.Account
+	return who.Rights.Observes() || t.Owner != "" && t.Owner == who.Account && !who.InFleet()
 }
 
 // listTransactions asks all coordinators for their open transactions.
