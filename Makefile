@@ -225,13 +225,14 @@ ci-static: race-build lint tool-everywhere dist-build
 race-build:
 	$(GO) list -race -test -export $(RACE) >/dev/null
 
-ci-tests: test-all compat mix conformance kafka-clients-short console-check console-test deploy-monitoring deploy-terraform deploy-packages race
+ci-tests: test-all compat mix conformance kafka-clients-short console-check console-test chat-check deploy-monitoring deploy-terraform deploy-packages race
 
 clean: ## remove bin/
 	rm -rf $(BIN)
 
 include bench/kafkaclients/kafkaclients.mk
 include cmd/internal/console/console.mk
+include client/examples/chat/chat.mk
 include deploy/monitoring/monitoring.mk
 include deploy/packages/packages.mk
 include deploy/docker/docker.mk

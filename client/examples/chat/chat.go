@@ -49,7 +49,8 @@ func stayOnline(ctx context.Context, presence *client.Bucket, key string) error 
 		if err != nil {
 			return err
 		}
-		_, err = presence.Put(ctx, key, nil, client.WithSession(session))
+		// The value is not empty, because the web page would take that for a deleted retained message.
+		_, err = presence.Put(ctx, key, []byte("online"), client.WithSession(session))
 		if err != nil && !errors.Is(err, client.ErrSessionEnded) {
 			return err
 		}

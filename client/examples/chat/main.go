@@ -3,6 +3,14 @@
 //
 //	go run ./client/examples/chat                        # runs a demonstration, and checks it
 //	go run ./client/examples/chat -name ann -room lobby  # joins a room
+//
+// The page in the directory web joins the same rooms from a browser, with MQTT over WebSocket:
+//
+//	trunkline local up --dir /tmp/tl --listeners mqtt --mqtt-rule 'chat/{key}=chat' --mqtt-rule 'presence/{key}=presence'
+//	export TRUNKLINE_CONTEXT=/tmp/tl/context.json
+//	trunkline kv create presence                          # the listener would create an ordinary topic
+//	trunkline local address mqtt-websocket --dir /tmp/tl  # the page asks for these
+//	make chat-page                                        # serves it at http://127.0.0.1:8000
 package main
 
 import (

@@ -46,7 +46,8 @@ export async function knows(line, so) {
 
 // start runs a program of BIN until the tests end.
 export function start(program, ...args) {
-  const child = spawn(join(bin, program), args, { env, stdio: ["pipe", "ignore", "ignore"] })
+  const child = spawn(join(bin, program), args, { env, stdio: ["pipe", "pipe", "ignore"] })
+  child.stdout.resume() // output that nobody reads must not block the program
   child.stdin.on("error", () => {})
   programs.push(child)
   return child
