@@ -221,6 +221,25 @@ groups:
         annotations:
           summary: Retention removed records of {{ $labels.job }} that a consumer had not read.
           action: Lengthen the retention of the topic, or start more consumers.
+      - alert: TrunklineMQTTClientsRefused
+        expr: sum by (job) (rate(trunkline_mqtt_closed_connections_total{reason="max_connections"}[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Brokers of {{ $labels.job }} refuse MQTT clients, because there are too many.
+          action: Raise mqtt.max_connections, add brokers, or check that the load balancer spreads the clients evenly.
+      - alert: TrunklineMQTTMessagesDropped
+        expr: sum by (job) (increase(trunkline_mqtt_outbox_dropped_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Wills or QoS 2 messages of MQTT clients of {{ $labels.job }} could not be published.
+          action: Run "trunkline cluster health", which gives the reason for ten minutes. Check their topic, and their author's rights.
+      - alert: TrunklineMQTTRecordsMissed
+        expr: sum by (job) (increase(trunkline_mqtt_retention_gaps_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Retention removed records of {{ $labels.job }} before an MQTT session reached them.
+          action: Lengthen the retention of the topic, or lower mqtt.max_session_expiry to it.
       - alert: TrunklineReplicasMissing
         expr: sum by (job) (trunkline_controller_replicas_missing) > 0 unless on (job) ALERTS{alertname=~"TrunklineDisk(Full|Hangs)"}
         for: 15m

@@ -252,6 +252,22 @@ tests:
         eval_time: 55m
         exp_samples:
           - {labels: '{alertname="TrunklinePartitionsWithoutLeader"}', value: 1}
+  - name: 'MQTT clients come and go; later a is full, drops a will, and retention overtakes a session'
+    interval: 1m
+    input_series:
+      - {series: 'trunkline_mqtt_closed_connections_total{job="prod", instance="a", reason="connection_lost"}', values: '0+100x60'}
+      - {series: 'trunkline_mqtt_closed_connections_total{job="prod", instance="a", reason="max_connections"}', values: '_x20 1+5x39'}
+      - {series: 'trunkline_mqtt_outbox_dropped_total{job="prod", instance="a"}', values: '0x30 1x29'}
+      - {series: 'trunkline_mqtt_retention_gaps_total{job="prod", instance="a"}', values: '0x30 1x29'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 25m
+      - expr: sum by (alertname, instance, peer) (ALERTS{alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="TrunklineMQTTClientsRefused"}', value: 1}
+          - {labels: '{alertname="TrunklineMQTTMessagesDropped"}', value: 1}
+          - {labels: '{alertname="TrunklineMQTTRecordsMissed"}', value: 1}
   - name: 'c has founded a second cluster'
     interval: 1m
     input_series:

@@ -50,6 +50,7 @@ alone() {
 lasting='fragile_topics|broker_restarts|clients_mistrust|clients_wrong_token|certificate_ends|certificates_unnamed'
 lasting="$lasting|ca_certificate_ends|client_ca_certificate_ends|client_certificate_ends|client_certificate_ended"
 lasting="$lasting|transaction_open" # an application holds it open
+lasting="$lasting|mqtt_messages_dropped|mqtt_records_missed" # devices may cause these again and again
 lasting="$lasting|kafka_listener_missing|kafka_address_shared" # only further changes of brokers mend these
 
 # ills prints what is wrong with the cluster, a sentence a line; of the codes in EXCEPT (separated by |) nothing.
