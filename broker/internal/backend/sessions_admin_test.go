@@ -1,7 +1,6 @@
 package backend_test
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"testing"
@@ -116,7 +115,7 @@ func TestASessionIsDescribedWhileConnectedAndOffline(t *testing.T) {
 		wanted := []backend.Subscription{{Name: "a/#", QoS: 1, Retained: 2, Targets: []backend.SubscriptionTarget{{Topic: "t", Pattern: "a/#"}}}}
 		require.NoError(t, s.Subscribe(t.Context(), wanted, func(r []backend.Subscribed) { require.NoError(t, r[0].Err) }))
 		for range 3 {
-			require.NoError(t, s.Publish(context.Background(), "t", batch.Record{Key: []byte("a/b")}, 0, func(error) {}))
+			require.NoError(t, s.Publish(t.Context(), "t", batch.Record{Key: []byte("a/b")}, 0, func(error) {}))
 		}
 		synctest.Wait()
 		_, sent := s.Next()
@@ -165,4 +164,24 @@ func TestDeletingASessionEndsItsConnectionAndItsWill(t *testing.T) {
 			require.Equal(t, map[bool]protocol.Offset{false: 1, true: 0}[row.discard], wills, "%+v", row)
 		})
 	}
+}
+
+func TestADroppedWillIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var problems []string
+		w := newWorld(t, func(cfg *backend.Config) {
+			cfg.Sessions.OnProblem = func(kind protocol.Problem, tp protocol.TopicPartition, records uint64, why string) {
+				require.Equal(t, backendtest.SessionsTopicID, tp.Topic)
+				problems = append(problems, fmt.Sprintf("%s %d %s", kind, records, why))
+			}
+		})
+		w.HostSessions()
+		s, _ := w.connect("").openWatched(backend.SessionOptions{ID: "meter", Will: &backend.Will{Topic: "t", Record: batch.Record{Key: []byte("gone")}}})
+		w.Meta.Edit(func(topics []wire.TopicInfo) []wire.TopicInfo {
+			return slices.DeleteFunc(topics, func(t wire.TopicInfo) bool { return t.Name == "t" })
+		})
+		s.Close(true, 0)
+		require.Len(t, problems, 1)
+		require.Contains(t, problems[0], `mqtt_messages_dropped 1 the will of "meter": `)
+	})
 }

@@ -1,6 +1,8 @@
 // Goes through every page in Chromium, against a real cluster of which a broker is killed and comes back.
 // BIN has trunkline, trunklined and examples/worker; SHOTS is a directory for pictures of the pages.
 import assert from "node:assert/strict"
+import { once } from "node:events"
+import { connect } from "node:net"
 import { join } from "node:path"
 import { after, before, test } from "node:test"
 import { launch, says } from "./browser.js"
@@ -13,10 +15,10 @@ const places = {
   subscriptions: "/subscriptions", clients: "/clients", access: "/access",
 }
 
-let browser, open, wrongs, page
+let browser, open, wrongs, page, up
 
 before(async () => {
-  const up = await local("up --brokers 3 --set alarms.topic=alarms")
+  up = await local("up --brokers 3 --listeners mqtt --set alarms.topic=alarms")
   for (const topic of ["calls --partitions 3", "texts --partitions 1", "texts.dead --partitions 1"]) await trunkline(`topic create ${topic}`)
   // Each partition has a record, or the consumer may be gone before it has a cursor there.
   const records = [[0, "rome", "busy"], [1, "paris", "up"], [2, "berlin", "ringing"], [2, "berlin", html]]
@@ -311,6 +313,51 @@ step("a broker is replaced by one that has joined", async () => {
   await dialog().getByText(/retired permanently/).waitFor()
   await confirm("Replace")
   await broker(3).waitFor({ state: "detached" })
+})
+
+// device connects to a broker with MQTT 5, a session of an hour and a will, and subscribes. Its packets must be shorter than 128 bytes.
+async function device(broker, id, filter) {
+  const text = (s) => [0, s.length, ...Buffer.from(s)]
+  const socket = connect(Number(broker.mqtt.split(":")[1]), "127.0.0.1")
+  const exchange = async (type, body) => {
+    socket.write(Buffer.from([type, body.length, ...body]))
+    return (await once(socket, "data"))[0]
+  }
+  const connack = await exchange(0x10, [...text("MQTT"), 5, 0x04, 0, 0, 5, 0x11, 0, 0, 0x0e, 0x10, ...text(id), 0, ...text("gone"), ...text(id)])
+  assert.equal(connack[3], 0, `${connack}`)
+  assert.equal((await exchange(0x82, [0, 1, 0, ...text(filter), 1])).at(-1), 1)
+  return socket
+}
+
+step("MQTT sessions appear once there are any, stay text, and are found and deleted", async () => {
+  await page.goto("/")
+  await broker(2).getByText("serving").waitFor()
+  const link = page.getByRole("link", { name: "MQTT sessions" })
+  assert.equal(await link.count(), 0)
+  const parked = await device(up.brokers[0], "meter 1", "gone")
+  await once(parked.end(Buffer.from([0xe0, 0])).resume(), "close")
+  const phone = await device(up.brokers[1], "../phone", html)
+  await page.getByRole("link", { name: "Clients" }).click()
+  await row("Connections", /phone MQTT/).waitFor()
+  await link.click()
+  await row("Sessions", /meter%201.*offline/).waitFor()
+  if (shots) await page.screenshot({ path: join(shots, "mqtt.png") })
+  await button("Connected").click()
+  await row("Sessions", "meter").waitFor({ state: "detached" })
+  await page.getByRole("link", { name: "../phone" }).click()
+  await row("Subscriptions", `${html}1`).waitFor()
+  await page.getByText("to broker 2").waitFor()
+  if (shots) await page.screenshot({ path: join(shots, "mqtt-session.png") })
+
+  const dismissed = once(phone, "data")
+  await button("Delete").click()
+  await confirm("Delete")
+  const [[type, , reason]] = await dismissed
+  assert.deepEqual([type, reason], [0xe0, 0x98], "DISCONNECT for an administrative action")
+  phone.destroy()
+  await knows("session describe meter%201", (d) => d.topics[0].behind === 1) // the will
+  await page.getByLabel("Client ID prefix").fill("..")
+  await page.getByText("No sessions found.").waitFor()
 })
 
 step("rights are granted and revoked, and who logs in has theirs", async () => {

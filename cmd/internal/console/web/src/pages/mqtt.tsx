@@ -98,7 +98,7 @@ function Facts({ of }: { of: MQTTSessionDetails }) {
       <div><dt>Unacknowledged</dt><dd>{count(of.unacknowledged)}</dd></div>
       <div>
         <dt>Will</dt>
-        <dd>{will ? <><bdi>{will.key}</bdi> in {will.topic}{will.due ? `, due at ${time(will.due)}` : will.delay_ms > 0 && `, with a delay of ${span(will.delay_ms)}`}</> : "none"}</dd>
+        <dd>{will ? <>key <code><bdi>{will.key}</bdi></code> of topic {will.topic}{will.due ? `, due at ${time(will.due)}` : will.delay_ms > 0 && `, with a delay of ${span(will.delay_ms)}`}</> : "none"}</dd>
       </div>
     </dl>
   )
