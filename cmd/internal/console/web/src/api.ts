@@ -105,7 +105,7 @@ export interface Clients {
   total: number; total_producers: number; errors: string[]
 }
 
-export interface Rule { role: string; topics: string; subscription: string; key_prefix?: string; reply_prefix?: string }
+export interface Rule { role: string; topics: string; subscription: string; key_prefix?: string; key_pattern?: string; reply_prefix?: string }
 
 // Holder is an identity with its rules and credentials.
 export interface Holder {

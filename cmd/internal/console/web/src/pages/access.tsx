@@ -64,7 +64,7 @@ export function AccessPage() {
 
 // Explain answers "may billing consume calls.eu?".
 function Explain() {
-  const [form, set] = useForm({ identity: "", role: "publish", topic: "", subscription: "", key_prefix: "" })
+  const [form, set] = useForm({ identity: "", role: "publish", topic: "", subscription: "", key_pattern: "" })
   const [answer, setAnswer] = useState<{ to: typeof form; verdict?: Verdict; problem?: Problem }>()
   const { verdict, problem } = answer?.to === form ? answer : { verdict: undefined, problem: undefined }
   const whole = onCluster(form.role)
@@ -72,14 +72,14 @@ function Explain() {
     <Section title="Check access">
       <form class="bar" onSubmit={(e) => {
         e.preventDefault()
-        get<Verdict>(`access/explain${query({ ...form, topic: whole ? "" : form.topic, subscription: form.role === "consume" ? form.subscription : "", key_prefix: takesPrefix(form.role) ? form.key_prefix : "" })}`)
+        get<Verdict>(`access/explain${query({ ...form, topic: whole ? "" : form.topic, subscription: form.role === "consume" ? form.subscription : "", key_pattern: takesPrefix(form.role) ? form.key_pattern : "" })}`)
           .then((verdict) => setAnswer({ to: form, verdict }), (problem: Problem) => setAnswer({ to: form, problem }))
       }}>
         <label>May <input placeholder="identity (default: you)" aria-label="Identity" value={form.identity} onInput={set("identity")} /></label>
         <select aria-label="Role" value={form.role} onChange={set("role")}>{Object.keys(roles).map((r) => <option key={r}>{r}</option>)}</select>
         {!whole && <input placeholder="topic" aria-label="Topic" required value={form.topic} onInput={set("topic")} />}
         {form.role === "consume" && <input placeholder="subscription" aria-label="Subscription" value={form.subscription} onInput={set("subscription")} />}
-        {takesPrefix(form.role) && <input placeholder="key (default: all)" aria-label="Key" value={form.key_prefix} onInput={set("key_prefix")} />}
+        {takesPrefix(form.role) && <input placeholder="key or pattern (default: all)" aria-label="Key" value={form.key_pattern} onInput={set("key_pattern")} />}
         <button class="main">Check</button>
       </form>
       <Trouble problem={problem} />

@@ -15,10 +15,14 @@ export const onCluster = (role: string) => role === "observe" || role === "admin
 
 export const takesPrefix = (role: string) => role === "publish" || role === "consume"
 
-// quoted escapes the backticks of a prefix, which Prose would take for markup.
+// quoted escapes the backticks of a prefix or pattern, which Prose would take for markup.
 const quoted = (prefix: string) => JSON.stringify(prefix).replaceAll("`", "\\u0060")
 
-const limitText = (r: Rule) => r.key_prefix ? ` for keys that begin with ${quoted(r.key_prefix)}` : r.reply_prefix ? ` for correlation IDs that begin with ${quoted(r.reply_prefix)}` : ""
+function limitText(r: Rule) {
+  if (r.key_prefix) return ` for keys that begin with ${quoted(r.key_prefix)}`
+  if (r.key_pattern) return ` for keys that match ${quoted(r.key_pattern)}`
+  return r.reply_prefix ? ` for correlation IDs that begin with ${quoted(r.reply_prefix)}` : ""
+}
 
 export const ruleText = (r: Rule) => `${r.role}${r.topics && ` \`${r.topics}\``}${r.subscription && ` as \`${r.subscription}\``}${limitText(r)}`
 
@@ -76,7 +80,7 @@ function Grant({ name, close, then }: { name: string } & Step) {
   const [form, set] = useForm({ role: "publish", topics: "", subscription: "", limit: "", prefix: "" })
   const rule: Rule = { role: form.role, topics: onCluster(form.role) ? "" : form.topics, subscription: form.role === "consume" ? form.subscription : "" }
   const limited = takesPrefix(form.role) && form.limit !== ""
-  if (limited) rule[form.limit === "key" ? "key_prefix" : "reply_prefix"] = form.prefix
+  if (limited) rule[form.limit === "key" ? "key_prefix" : form.limit === "pattern" ? "key_pattern" : "reply_prefix"] = form.prefix
   const names = { pattern: "[A-Za-z0-9._\\-]*\\*?", title: "A name, or a prefix followed by *" }
   return (
     <Dialog title={`Grant to ${name}`} action="Grant" close={close} run={() => ask("PATCH", path(name), { grant: [rule] }).then(() => then())}>
@@ -93,11 +97,12 @@ function Grant({ name, close, then }: { name: string } & Step) {
           <select value={form.limit} onChange={set("limit")}>
             <option value="">all</option>
             <option value="key">those whose keys have a prefix</option>
+            <option value="pattern">those whose keys match a pattern with + and #</option>
             <option value="reply">replies whose correlation IDs have a prefix</option>
           </select>
         </label>
       )}
-      {limited && <Field label="Prefix" required value={form.prefix} onInput={set("prefix")} placeholder="{identity}/" hint={`{identity} stands for ${name}. The rule allows no workers, and only subscriptions named ${name}.NAME.`} />}
+      {limited && <Field label={form.limit === "pattern" ? "Pattern" : "Prefix"} required value={form.prefix} onInput={set("prefix")} placeholder={form.limit === "pattern" ? "meters/{identity}/+" : "{identity}/"} hint={`{identity} stands for ${name}, and {subject} for a member of its fleet. The rule allows no workers, and only subscriptions named ${name}.NAME.`} />}
     </Dialog>
   )
 }
