@@ -37,6 +37,23 @@ func TestPublishingWithinPatterns(t *testing.T) {
 	require.ErrorContains(t, checkBatchOf(t, p, recordWith("$object/ann/f")), "objects need a rule with a key prefix")
 }
 
+func TestTransactionsWithinPatterns(t *testing.T) {
+	w := newLimitedWorld(t)
+	w.Govern(map[string][]wire.Rule{"ann": matching("+/{identity}")})
+	ann := w.connect("ann")
+	for key, want := range map[string]protocol.Code{"a/ann": protocol.CodeInvalidRequest, "a/bob": protocol.CodeForbidden} {
+		b := batch.NewBuilder(batch.None)
+		require.NoError(t, b.Add(recordWith(key)))
+		raw, err := b.Build(nil, 0, 0, 0)
+		require.NoError(t, err)
+		for _, part := range []wire.TransactionPart{{Topic: 1, Batches: [][]byte{raw}}, {Topic: 1, Checks: []wire.KeyCheck{{Key: []byte(key)}}}} {
+			// The repeated part ends a permitted commit before it needs a coordinator.
+			commit := &wire.CommitTransaction{Session: 1, Sequence: 1, Parts: []wire.TransactionPart{part, part}}
+			require.Equal(t, want, ann.request(&wire.Request{CommitTransaction: commit}).Error.Code, key)
+		}
+	}
+}
+
 func TestFiltersAreNarrowedToPatterns(t *testing.T) {
 	w := newLimitedWorld(t)
 	w.Govern(map[string][]wire.Rule{"ann": matching("+/1", "{identity}")})

@@ -363,6 +363,8 @@ func TestOneIdentityConfinesEachMemberOfAFleet(t *testing.T) {
 		require.Equal(t, protocol.CodeForbidden, relayed.request(&wire.Request{InitProducer: &wire.InitProducer{Name: "p"}}).Error.Code)
 		_, err = relayed.Produce(t.Context(), wire.ProduceOpen{Topic: 50, Producer: backendtest.OwnedProducer})
 		require.ErrorContains(t, err, "member of a fleet")
+		_, err = relayed.InitTransactions(t.Context(), backend.TransactionalProducer{TransactionalID: "x"}, time.Minute)
+		require.ErrorContains(t, err, "member of a fleet")
 
 		w.editIdentity("meters", func(id *wire.Identity) { id.Credentials = nil })
 		require.Len(t, other.c.disconnected, 1)

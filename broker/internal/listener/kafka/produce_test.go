@@ -291,6 +291,12 @@ func TestRightsAreCheckedOnEveryRequest(t *testing.T) {
 		require.Empty(t, p.RecordBatches)
 		w.audit.RequireOne(t, "consume | topic t | forbidden")
 
+		w.changeAnonymous(wire.Quota{}, wire.Rule{Role: protocol.RolePublish, Topics: "t", KeyPattern: "+/{identity}"})
+		synctest.Wait()
+		requireKafkaError(t, kerr.TopicAuthorizationFailed, produce("a/1"))
+		w.audit.RequireOne(t, "publish | topic t | forbidden")
+		require.Zero(t, produce("a/anonymous"))
+
 		missing := w.produceRequest(0, valueBatch("v"))
 		missing.Version, missing.Topics[0].Topic = 12, "u"
 		requireKafkaError(t, kerr.TopicAuthorizationFailed, producedBy(roundTrip[kmsg.Response](producer, missing)).ErrorCode)
