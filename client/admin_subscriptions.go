@@ -204,7 +204,7 @@ func jobPolicy(p *wire.Policy) *JobPolicy {
 	ms := func(n uint32) time.Duration { return time.Duration(n) * time.Millisecond }
 	return &JobPolicy{
 		Lease: ms(p.LeaseMillis), Ordered: p.Ordered, MaxAttempts: int(p.MaxAttempts),
-		MinDelay: ms(p.MinDelayMillis), MaxDelay: ms(p.MaxDelayMillis), DeadLetterTopic: p.DeadLetterTo,
+		MinDelay: ms(p.MinDelayMillis), MaxDelay: ms(p.MaxDelayMillis), DeadLetterTopic: p.DeadLetterTo, KeyPattern: p.KeyPattern,
 	}
 }
 

@@ -75,6 +75,10 @@ type JobPolicy struct {
 	// DeadLetterTopic receives a copy of each message that is rejected or reaches MaxAttempts. The topic must exist and
 	// must not be compacted. By default such messages are dropped.
 	DeadLetterTopic string
+	// KeyPattern limits the subscription to the messages whose keys match a pattern such as "meters/+/reading" or
+	// "alarms/#". The others are done without being delivered, and a later pattern does not bring them back. It has at
+	// most 400 bytes, and needs cluster level 8. By default the subscription has all messages.
+	KeyPattern string
 }
 
 // WithPolicy sets the subscription's policy. The policy is stored with the subscription and entirely replaces the
@@ -188,6 +192,7 @@ func (p *JobPolicy) wire() *wire.Policy {
 	return &wire.Policy{
 		LeaseMillis: uint32(inMillis(p.Lease)), Ordered: p.Ordered, MaxAttempts: uint32(p.MaxAttempts),
 		MinDelayMillis: uint32(inMillis(p.MinDelay)), MaxDelayMillis: uint32(inMillis(p.MaxDelay)), DeadLetterTo: p.DeadLetterTopic,
+		KeyPattern: p.KeyPattern,
 	}
 }
 

@@ -164,6 +164,9 @@ func (l *workStream) session(ctx context.Context, cn *conn.Conn, _ cluster.Leade
 	if !cn.Speaks(protocol.FeatureQueues) {
 		return false, cluster.Stop(errTooOld(protocol.Errorf(protocol.CodeUnsupported, "broker %d does not support them", cn.Broker())))
 	}
+	if p := l.w.cfg.policy; p != nil && p.KeyPattern != "" && !cn.Speaks(protocol.FeatureKeys) { // it would ignore the pattern
+		return false, cluster.Stop(errNoKeys())
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	st, err := cn.OpenStream(ctx)

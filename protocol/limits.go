@@ -43,6 +43,8 @@ const (
 	MaxReplicas   = 7
 	// MaxKeyBytes bounds a key of a compacted topic, and the text of a key filter.
 	MaxKeyBytes = 8 << 10
+	// MaxPolicyPatternBytes bounds the key pattern of a shared subscription.
+	MaxPolicyPatternBytes = 400
 	// MaxKeys bounds the keys that have a value, and MaxLeases the leases, in one partition of a compacted topic.
 	MaxKeys   = 1_000_000_000
 	MaxLeases = 100_000

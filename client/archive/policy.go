@@ -21,12 +21,14 @@ type Policy struct {
 	MinDelay        time.Duration `json:"min_delay_ns,omitempty"`
 	MaxDelay        time.Duration `json:"max_delay_ns,omitempty"`
 	DeadLetterTopic string        `json:"dead_letter_topic,omitempty"`
+	KeyPattern      string        `json:"key_pattern,omitempty"`
 	Author          string        `json:"author,omitempty"` // see client.PolicyInfo
 }
 
 func (p Policy) jobPolicy() client.JobPolicy {
 	return client.JobPolicy{
 		Lease: p.Lease, Ordered: p.Ordered, MaxAttempts: p.MaxAttempts, MinDelay: p.MinDelay, MaxDelay: p.MaxDelay, DeadLetterTopic: p.DeadLetterTopic,
+		KeyPattern: p.KeyPattern,
 	}
 }
 
@@ -37,7 +39,7 @@ func cursorOf(s client.SubscriptionState) Cursor {
 	case p != nil:
 		c.Shared = &Policy{
 			Lease: p.Lease, Ordered: p.Ordered, MaxAttempts: p.MaxAttempts, MinDelay: p.MinDelay, MaxDelay: p.MaxDelay,
-			DeadLetterTopic: p.DeadLetterTopic, Author: s.PolicyAuthor,
+			DeadLetterTopic: p.DeadLetterTopic, KeyPattern: p.KeyPattern, Author: s.PolicyAuthor,
 		}
 	case s.Queue != nil: // an older broker reports only this part of the policy
 		c.Shared = &Policy{DeadLetterTopic: s.DeadLetterTopic}

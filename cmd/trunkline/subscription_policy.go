@@ -20,6 +20,7 @@ type policyRow struct {
 	MinDelayMS      int64  `json:"min_delay_ms"`
 	MaxDelayMS      int64  `json:"max_delay_ms"`
 	DeadLetterTopic string `json:"dead_letter_topic"`
+	KeyPattern      string `json:"key_pattern"`
 	Author          string `json:"author"`
 }
 
@@ -50,6 +51,7 @@ Only the settings that you give are changed, and workers may keep running. A wor
 	f.DurationVar(&given.MinDelay, "min-delay", 0, "delay before the second attempt; 0: the default")
 	f.DurationVar(&given.MaxDelay, "max-delay", 0, "longest delay between attempts; 0: the default")
 	f.StringVar(&given.DeadLetterTopic, "dead-letter-topic", "", `topic for rejected and exhausted messages; "": drop them`)
+	f.StringVar(&given.KeyPattern, "key-pattern", "", `deliver only messages whose keys match, such as meters/+/reading; "": all`)
 	return cmd
 }
 
@@ -62,6 +64,7 @@ func mergePolicy(cmd *cobra.Command, p *client.JobPolicy, given client.JobPolicy
 		"min-delay":         func() { p.MinDelay = given.MinDelay },
 		"max-delay":         func() { p.MaxDelay = given.MaxDelay },
 		"dead-letter-topic": func() { p.DeadLetterTopic = given.DeadLetterTopic },
+		"key-pattern":       func() { p.KeyPattern = given.KeyPattern },
 	} {
 		if cmd.Flags().Changed(flag) {
 			set()
@@ -75,7 +78,7 @@ func printPolicy(cmd *cobra.Command, p client.PolicyInfo) error {
 	if wantsJSON(cmd) {
 		return printJSON(cmd.OutOrStdout(), policyRow{
 			LeaseMS: p.Lease.Milliseconds(), Ordered: p.Ordered, MaxAttempts: p.MaxAttempts, MinDelayMS: p.MinDelay.Milliseconds(),
-			MaxDelayMS: p.MaxDelay.Milliseconds(), DeadLetterTopic: p.DeadLetterTopic, Author: p.Author,
+			MaxDelayMS: p.MaxDelay.Milliseconds(), DeadLetterTopic: p.DeadLetterTopic, KeyPattern: p.KeyPattern, Author: p.Author,
 		})
 	}
 	duration := func(d time.Duration) string {
@@ -95,6 +98,7 @@ func printPolicy(cmd *cobra.Command, p client.PolicyInfo) error {
 		{"min-delay", duration(p.MinDelay)},
 		{"max-delay", duration(p.MaxDelay)},
 		{"dead-letter-topic", cmp.Or(p.DeadLetterTopic, "-")},
+		{"key-pattern", cmp.Or(p.KeyPattern, "-")},
 		{"author", cmp.Or(p.Author, "-")},
 	}, func(r [2]string) string { return fmt.Sprintf("%s\t%s", r[0], printable(r[1])) })
 }

@@ -59,7 +59,7 @@ func (q *queue) scan() {
 			q.rejectUnreadable(p, from)
 		}
 		for n := range p.records {
-			if o := p.header.BaseOffset + protocol.Offset(n); o >= from && !q.st.Final(o) && q.items[o] == nil {
+			if o := p.header.BaseOffset + protocol.Offset(n); o >= from && !q.st.Final(o) && q.items[o] == nil && !q.passUnselected(o, &p.records[n]) {
 				q.loadItem(o, p, now)
 			}
 		}

@@ -59,6 +59,8 @@ type Config struct {
 	Registry Registry
 	// CheckEnabled returns an error while the cluster does not support shared subscriptions. Optional.
 	CheckEnabled func() error
+	// CheckFilters does the same for key patterns in policies. Optional.
+	CheckFilters func() error
 	// AcceptsReceipts reports whether a topic may get the receipts that publishers ask for. Optional.
 	AcceptsReceipts func(topic string) bool
 	// OnReceiptsDropped is called for receipts that are never sent. It must not block. Optional.
@@ -135,12 +137,7 @@ func (m *Manager) Open(ctx context.Context, o *wire.WorkOpen) (*Worker, wire.Wor
 			return nil, wire.WorkOpenOK{}, err
 		}
 	}
-	k := subscriptionKey{o.Topic, o.Subscription}
-	w := &Worker{
-		name: o.Worker, reportsStarts: o.Starts && o.Subscription != protocol.ResendSubscription, // that one has no suspects: see expireLease
-		from: m.stableStart(o.From), holder: uint32(o.Instance ^ o.Instance>>32), wake: make(chan struct{}, 1), settleSpace: make(chan struct{}, 1),
-		policy: o.Policy, builder: batch.NewBuilder(batch.None),
-	}
+	k, w := subscriptionKey{o.Topic, o.Subscription}, m.newWorker(o)
 	// It is taken in first: partitions whose leadership begins meanwhile find it.
 	if err := m.join(k, w); err != nil {
 		return nil, wire.WorkOpenOK{}, err
@@ -149,10 +146,56 @@ func (m *Manager) Open(ctx context.Context, o *wire.WorkOpen) (*Worker, wire.Wor
 		w.Close()
 		return nil, wire.WorkOpenOK{}, err
 	}
+	return w, w.start(o), nil
+}
+
+// Attach adds a worker to a subscription that [Manager.Ensure] has created. Unlike Open, it never creates or changes the
+// subscription, so a worker that is late cannot revive one that was deleted. The caller must Close the worker.
+func (m *Manager) Attach(o *wire.WorkOpen) (*Worker, wire.WorkOpenOK, error) {
+	w := m.newWorker(o)
+	w.attached = true
+	if err := m.join(subscriptionKey{o.Topic, o.Subscription}, w); err != nil {
+		return nil, wire.WorkOpenOK{}, err
+	}
+	for p := range protocol.Partition(m.cfg.Partitions(o.Topic)) {
+		w.s.serveIfLed(p)
+	}
+	return w, w.start(o), nil
+}
+
+// Ensure creates a shared subscription at the end of a partition that is led here, unless the partition has it.
+func (m *Manager) Ensure(ctx context.Context, tp protocol.TopicPartition, name string, policy *wire.Policy) error {
+	p, ok := m.cfg.Partition(tp)
+	exists := func() bool {
+		c, _ := p.Cursor(name)
+		return c.Shared
+	}
+	if ok && !exists() {
+		o := &wire.WorkOpen{Topic: tp.Topic, Subscription: name, From: wire.From{Kind: wire.FromLatest}, Policy: policy}
+		if err := m.open(ctx, tp, o); err != nil {
+			return err
+		}
+	}
+	if !ok || !exists() {
+		return protocol.Errorf(protocol.CodeNotLeader, "this broker does not lead partition %s", tp)
+	}
+	return nil
+}
+
+func (m *Manager) newWorker(o *wire.WorkOpen) *Worker {
+	return &Worker{
+		name: o.Worker, reportsStarts: o.Starts && o.Subscription != protocol.ResendSubscription, // that one has no suspects: see expireLease
+		from: m.stableStart(o.From), holder: uint32(o.Instance ^ o.Instance>>32), wake: make(chan struct{}, 1), settleSpace: make(chan struct{}, 1),
+		policy: o.Policy, builder: batch.NewBuilder(batch.None),
+	}
+}
+
+// start gives a worker that has joined its subscription its first credit.
+func (w *Worker) start(o *wire.WorkOpen) wire.WorkOpenOK {
 	w.leaseMillis = withDefaults(*cmp.Or(w.s.policy(), o.Policy, &wire.Policy{})).LeaseMillis
 	w.s.addCredit(w, int(min(o.Want, maxCredit)))
 	w.s.wakeQueues()
-	return w, wire.WorkOpenOK{LeaseMillis: w.leaseMillis}, nil
+	return wire.WorkOpenOK{LeaseMillis: w.leaseMillis}
 }
 
 // stableStart returns a start position that stays the same while a worker opens one partition after another and while

@@ -24,7 +24,15 @@ func (m *Manager) CheckPolicy(topic protocol.TopicID, name string, p *wire.Polic
 		return protocol.Errorf(protocol.CodeInvalidRequest, "dead letters of subscription %s cannot go to %.64q: that must be "+
 			"another topic, or they would loop", name, p.DeadLetterTo)
 	}
-	return nil
+	if p == nil || p.KeyPattern == "" {
+		return nil
+	}
+	if m.cfg.CheckFilters != nil {
+		if err := m.cfg.CheckFilters(); err != nil {
+			return err
+		}
+	}
+	return CheckPattern(p.KeyPattern)
 }
 
 // inherit returns o with the start position and the policy that the subscription's record has for a partition without a policy.

@@ -9,8 +9,8 @@ import (
 const maxPregrants = 1024
 
 // pregrant is a range of offsets beyond the end of the log that is already granted to a waiting worker. A message
-// published there is delivered as soon as it is committed, without waiting for another commit. Ordered subscriptions
-// use no pregrants, because only the head of a key may be granted and the keys are not known yet.
+// published there is delivered as soon as it is committed, without waiting for another commit. Ordered and filtered
+// subscriptions use no pregrants, because what may be granted depends on the keys, which are not known yet.
 type pregrant struct {
 	from, to protocol.Offset
 	w        *Worker
@@ -29,7 +29,7 @@ type pregrantStep struct {
 // causes one of its own only when no pregrants are left.
 func (q *queue) pregrant() {
 	q.trimPregrants(q.scanPos)
-	if q.policy.Ordered || !q.atEnd || q.ready.count+q.ready.suspectCount > 0 || len(q.pregrants) > 0 && len(q.step.Changes) == 0 {
+	if q.policy.Ordered || q.filter != nil || !q.atEnd || q.ready.count+q.ready.suspectCount > 0 || len(q.pregrants) > 0 && len(q.step.Changes) == 0 {
 		return
 	}
 	if q.p.Transactional() { // the next offsets may belong to a transaction that stays open, or aborts

@@ -36,6 +36,7 @@ func (r *completions) complete(ok bool) {
 // changes that are alike.
 func (q *queue) addChange(c state.Change) {
 	q.missed += q.st.ApplyChange(q.stepNumber, &c)
+	q.deferredUntil = 0
 	if n := len(q.step.Changes); n > 0 && c.Count > 0 {
 		last := &q.step.Changes[n-1]
 		same := last.Kind == c.Kind && last.Held == c.Held && last.Holder == c.Holder && last.At == c.At && last.Outcome == c.Outcome && last.Outputs == c.Outputs &&
@@ -62,6 +63,9 @@ func (q *queue) propose() bool {
 		q.m.cfg.Log.Error("reloading a shared subscription: the leader's view of its messages was wrong", "partition", q.tp,
 			"subscription", q.s.key.name, "messages", q.missed)
 		return false
+	}
+	if q.deferStep() {
+		return true
 	}
 	lazy := !q.flush
 	if !q.reserveStep(lazy) {

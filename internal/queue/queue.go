@@ -74,6 +74,7 @@ type verdict struct {
 type loopState struct {
 	st              *state.Queue // the committed state plus the steps in flight and this iteration's changes
 	policy          wire.Policy
+	filter          *Filter
 	ready           readyQueue
 	items           map[protocol.Offset]*item
 	scanPos         protocol.Offset       // items has every message below it that is not final
@@ -98,6 +99,8 @@ type loopState struct {
 	flush      bool           // somebody waits for the step
 	missed     uint64         // messages to which its changes did not apply: 0, or items are wrong
 	stepNumber protocol.Lease // of this iteration's step; greater than any proposed before
+	// deferredUntil is when a step that only passes over records is due, in monotonic ms. It is 0 for any other step.
+	deferredUntil int64
 	completions
 }
 
@@ -311,7 +314,7 @@ func (q *queue) load() bool {
 	q.mu.Lock()
 	q.storedPolicy = q.policy
 	q.mu.Unlock()
-	q.policy = withDefaults(q.policy)
+	q.policy, q.filter = withDefaults(q.policy), NewFilter(q.policy.KeyPattern)
 	ctx, end := context.WithCancel(q.m.ctx)
 	cur, _ := q.p.Cursor(q.s.key.name)
 	q.outboxes = outboxSet{activation: cur.Activation, ctx: ctx, cancel: end}
@@ -356,6 +359,9 @@ func (q *queue) nextTimeout() (wait time.Duration, set bool) {
 	ms := maxSleep.Milliseconds() // a time that a publisher gave may be too far for a time.Duration
 	if q.leased+q.expiring > 0 {
 		ms, set = min(ms, q.nextSweep-q.m.monotonicMillis()), true
+	}
+	if q.deferredUntil != 0 {
+		ms, set = min(ms, q.deferredUntil-q.m.monotonicMillis()), true
 	}
 	if q.readFailed {
 		ms, set = min(ms, reloadBackoff.Milliseconds()), true

@@ -3,6 +3,7 @@ package queue
 import (
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -38,7 +39,8 @@ type history struct {
 }
 
 // TestHistory has workers that acknowledge, give back, vanish and come back, leaders that change, and steps that fail. In the end every message was
-// done, none was with two workers in one lease, no attempt was forgotten, and messages of a key went out in their order.
+// done, none was with two workers in one lease, no attempt was forgotten, and messages of a key went out in their order. With a key pattern, no
+// other message went out at all.
 func TestHistory(t *testing.T) {
 	for seed := range uint64(40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { runHistory(t, seed) }) })
@@ -48,6 +50,9 @@ func TestHistory(t *testing.T) {
 func runHistory(t *testing.T, seed uint64) {
 	h := &history{cluster: newCluster(t, 1, failOnErrorLog(t)), rng: rand.New(rand.NewPCG(seed, 1)), busy: map[string]protocol.Offset{}}
 	h.policy = wire.Policy{LeaseMillis: 1000, Ordered: seed%2 == 0, MinDelayMillis: 10, MaxDelayMillis: 100}
+	if seed%4 >= 2 {
+		h.policy.KeyPattern = "k/+"
+	}
 	for range 3 {
 		h.workers = append(h.workers, h.begin())
 	}
@@ -64,7 +69,7 @@ func runHistory(t *testing.T, seed uint64) {
 				left++
 			}
 		}
-		if left == 0 {
+		if cur, _ := h.partitions[0].Cursor("work"); left == 0 && int(cur.Offset) == len(h.all) {
 			break
 		}
 		for _, w := range h.workers {
@@ -88,7 +93,7 @@ func (h *history) step() {
 	case n < 40:
 		key := ""
 		if h.rng.IntN(3) > 0 {
-			key = fmt.Sprint("k", h.rng.IntN(4))
+			key = []string{"k/0", "k/1", "k/2", "other"}[h.rng.IntN(4)]
 		}
 		m, later := text(key, fmt.Sprint(len(h.all))), h.rng.IntN(5) == 0
 		if later {
@@ -96,7 +101,7 @@ func (h *history) step() {
 			m.Headers = []batch.HeaderField{{Key: attr.DeliverAt, Value: fmt.Append(nil, due.UnixMilli())}}
 		}
 		h.publish(0, m)
-		h.all = append(h.all, record{key: key, later: later})
+		h.all = append(h.all, record{key: key, later: later, done: h.policy.KeyPattern != "" && !strings.HasPrefix(key, "k/")})
 	case n < 85:
 		h.serve(h.workers[h.rng.IntN(len(h.workers))], true)
 	case n < 90: // a worker vanishes with what it has

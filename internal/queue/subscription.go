@@ -61,19 +61,20 @@ func (s *subscription) policy() *wire.Policy {
 }
 
 // openRequest returns the request that opens the subscription on a partition where it is not shared yet, or nil if
-// there are no workers. It has the start position of the oldest worker, and the policy of the other partitions or else
+// no worker may open it. It has the start position of the oldest worker, and the policy of the other partitions or else
 // of the newest worker that brought one.
 func (s *subscription) openRequest() *wire.WorkOpen {
 	policy := s.policy()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.workers) == 0 {
+	oldest := slices.IndexFunc(s.workers, func(w *Worker) bool { return !w.attached })
+	if oldest < 0 {
 		return nil
 	}
 	for _, w := range slices.Backward(s.workers) {
 		policy = cmp.Or(policy, w.policy)
 	}
-	return &wire.WorkOpen{Topic: s.key.topic, Subscription: s.key.name, From: s.workers[0].from, Policy: policy, Again: true}
+	return &wire.WorkOpen{Topic: s.key.topic, Subscription: s.key.name, From: s.workers[oldest].from, Policy: policy, Again: true}
 }
 
 // Workers names the workers of a subscription that are connected here.

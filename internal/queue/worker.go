@@ -27,6 +27,7 @@ type Worker struct {
 	from          wire.From     // where a new subscription begins
 	policy        *wire.Policy  // that it brought, nil: none
 	holder        uint32        // names the worker in the state, on all its streams; 0: not known
+	attached      bool          // it never opens the subscription on a partition
 	reportsStarts bool          // it reports which attempts have begun
 	leaseMillis   uint32        // as told to the worker; set before it has credit
 	wake          chan struct{} // capacity 1: something for Fill

@@ -33,6 +33,7 @@ type Policy struct {
 	MaxDelayMillis uint32 // upper bound of that delay
 	DeadLetterTo   string // topic for rejected and exhausted messages; empty if there is none
 	Author         string // identity on whose behalf dead letters are written; set by brokers or an administrator
+	KeyPattern     string // records whose keys do not match it are done without being delivered; empty selects all
 }
 
 // WorkOpenOK accepts a worker.
@@ -170,6 +171,7 @@ func (m *Policy) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.MaxDelayMillis)
 	c.String(&m.DeadLetterTo)
 	c.String(&m.Author)
+	c.String(&m.KeyPattern)
 }
 
 // Append appends the encoded message to dst.

@@ -160,7 +160,11 @@ func describePolicy(p *wire.Policy) string {
 	if p == nil {
 		return ""
 	}
-	return fmt.Sprintf(":%s Ordered=%t DeadLetterTo=%s", describeNumbers(*p), p.Ordered, p.DeadLetterTo)
+	text := fmt.Sprintf(":%s Ordered=%t DeadLetterTo=%s", describeNumbers(*p), p.Ordered, p.DeadLetterTo)
+	if p.KeyPattern != "" {
+		text += fmt.Sprintf(" KeyPattern=%.400q", p.KeyPattern)
+	}
+	return text
 }
 
 func describeCursors(all []wire.AlterCursor) string {

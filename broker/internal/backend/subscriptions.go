@@ -57,7 +57,7 @@ func (b *Backend) newRegistry() *registry.Registry {
 
 func (b *Backend) newQueues() *queue.Manager {
 	cfg := b.cfg.Queue
-	cfg.Partitions, cfg.Registry = b.partitionCount, b.registry
+	cfg.Partitions, cfg.Registry, cfg.CheckFilters = b.partitionCount, b.registry, b.cfg.Feed.CheckFilters
 	cfg.TopicName = func(id protocol.TopicID) string { return b.topic(id).Name }
 	cfg.Partition = func(tp protocol.TopicPartition) (queue.Partition, bool) { return b.cfg.Partitions.Partition(tp) }
 	cfg.ResolveOffset = func(p queue.Partition, from wire.From) (protocol.Offset, error) {
