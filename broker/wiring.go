@@ -286,10 +286,13 @@ func (b *Broker) openBackend(context.Context) (err error) {
 		Status: b.status, Plan: b.plan, RaiseLevel: b.members.RaiseLevel, Quarters: b.quarters.Quarters,
 		VerifyReplicas: b.verifyReplicas, KeepReplica: b.keepReplica,
 		MaxRecordBytes: int(l.MaxRecord), MaxBatchBytes: int(l.MaxBatch), MaxInFlight: int(max(capToMemory(16, serverInFlight), capToMemory(16, l.ConnInFlight))),
-		Feed:     feed.Config{CheckFilters: func() error { return b.meta.Require(meta.LevelPolicies, "key filters") }},
-		Queue:    queue.Config{CheckEnabled: b.members.CheckWorkQueues, Publisher: b.courier, OnReceiptsDropped: b.receiptsDropped},
-		Sessions: backend.SessionsConfig{Appender: b.courier, AskBroker: b.courier.AskBroker, OnProblem: b.sessionProblem, QueueBytes: int64(capToMemory(16, 128<<20))},
-		Log:      b.log, Registerer: b.reg,
+		Feed:  feed.Config{CheckFilters: func() error { return b.meta.Require(meta.LevelPolicies, "key filters") }},
+		Queue: queue.Config{CheckEnabled: b.members.CheckWorkQueues, Publisher: b.courier, OnReceiptsDropped: b.receiptsDropped},
+		Sessions: backend.SessionsConfig{
+			Appender: b.courier, AskBroker: b.courier.AskBroker, Work: b.courier.Work, OnProblem: b.sessionProblem,
+			QueueBytes: int64(capToMemory(16, 128<<20)),
+		},
+		Log: b.log, Registerer: b.reg,
 	})
 	if err != nil {
 		return err

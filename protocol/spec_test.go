@@ -99,6 +99,7 @@ func messages() []reflect.Type {
 	seen := map[reflect.Type]bool{}
 	for _, betweenBrokers := range []any{
 		wire.JoinTransaction{}, wire.JoinTransactionOK{}, wire.CheckTransaction{}, wire.CheckTransactionOK{}, wire.ApplyTransaction{},
+		wire.UpdateSessionGroup{}, wire.SessionGroupUpdated{},
 		wire.UpdateSessions{}, wire.SessionsUpdated{}, wire.EvictSession{}, wire.EvictSessionOK{}, wire.ReadPartition{}, wire.PartitionRecords{},
 		wire.ReadSession{}, wire.SessionRecords{},
 	} {

@@ -74,7 +74,9 @@ func takeBackup(ctx context.Context, c *client.Client) (*ClusterBackup, error) {
 			return nil, err
 		}
 		for _, s := range subscriptions {
-			t.Subscriptions = append(t.Subscriptions, cursorOf(s))
+			if !protocol.IsGroupQueue(s.Subscription) { // without its members, nothing would use or delete it
+				t.Subscriptions = append(t.Subscriptions, cursorOf(s))
+			}
 		}
 		b.Topics = append(b.Topics, t)
 	}

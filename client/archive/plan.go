@@ -119,14 +119,14 @@ func tryPlan(ctx context.Context, c *client.Client, topic string, o ExportOption
 	return m, m.asked(o)
 }
 
-// keepPositions keeps the cursors and group offsets of the exported partitions.
+// keepPositions keeps the cursors and group offsets of the exported partitions, other than those of MQTT clients.
 func (m *Manifest) keepPositions(cursors []client.SubscriptionState) {
 	exported := make(map[protocol.Partition]bool)
 	for _, p := range m.Partitions {
 		exported[p.Partition] = true
 	}
 	for _, s := range cursors {
-		if exported[s.Partition] {
+		if exported[s.Partition] && !protocol.IsGroupQueue(s.Subscription) {
 			m.Subscriptions = append(m.Subscriptions, cursorOf(s))
 		}
 	}

@@ -345,6 +345,8 @@ type Request struct {
 	DescribeSession *DescribeSession
 	DeleteSession   *DeleteSession
 	ReadSession     *ReadSession
+
+	UpdateSessionGroup *UpdateSessionGroup
 }
 
 // InitProducer opens a named producer and fences the previous one with that name.
@@ -461,6 +463,8 @@ type Response struct {
 	DescribeSession *SessionDetails
 	DeleteSession   *DeleteSessionOK
 	ReadSession     *SessionRecords
+
+	UpdateSessionGroup *SessionGroupUpdated
 }
 
 // InitProducerOK holds the producer's identity for use in produce streams.

@@ -49,6 +49,7 @@ type SessionSubscription struct {
 	NoLocal    bool
 	KeepRetain bool
 	Identifier uint32
+	Group      string // not empty if the subscription is shared; its targets then have no positions
 }
 
 // SessionTarget is the part of a subscription that concerns one topic.
@@ -148,6 +149,7 @@ func (m *SessionSubscription) fields(c *mpack.Codec) {
 	c.Bool(&m.NoLocal)
 	c.Bool(&m.KeepRetain)
 	mpack.Uint(c, &m.Identifier)
+	c.String(&m.Group)
 }
 
 func (m *SessionTarget) fields(c *mpack.Codec) {

@@ -52,6 +52,7 @@ const (
 	tagDescribeSession    = 40
 	tagDeleteSession      = 41
 	tagReadSession        = 42
+	tagUpdateSessionGroup = 43
 )
 
 // Append appends the encoded message to dst. It encodes the first field that is set. If none is set, peers reject the
@@ -125,6 +126,7 @@ func (m *Request) variants(u *union) {
 	variant(u, tagDescribeSession, &m.DescribeSession)
 	variant(u, tagDeleteSession, &m.DeleteSession)
 	variant(u, tagReadSession, &m.ReadSession)
+	variant(u, tagUpdateSessionGroup, &m.UpdateSessionGroup)
 }
 
 func (m *Response) variants(u *union) {
@@ -171,6 +173,7 @@ func (m *Response) variants(u *union) {
 	variant(u, tagDescribeSession, &m.DescribeSession)
 	variant(u, tagDeleteSession, &m.DeleteSession)
 	variant(u, tagReadSession, &m.ReadSession)
+	variant(u, tagUpdateSessionGroup, &m.UpdateSessionGroup)
 }
 
 // union looks for one field of a request or response: to write, the first that is set; to read, the one with its tag.

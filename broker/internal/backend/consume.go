@@ -160,7 +160,12 @@ func (p *Principal) Work(o wire.WorkOpen) (*Grant[*Worker], error) {
 			return nil, err
 		}
 		w := &Worker{delivery: delivery{p: p, tp: protocol.TopicPartition{Topic: o.Topic}}}
-		if w.queueWorker, w.Opened, err = p.b.queues.Open(ctx, &o); err != nil {
+		if p.IsBroker() { // it works for a member of a group, whose coordinator creates the queue
+			w.queueWorker, w.Opened, err = p.b.queues.Attach(&o)
+		} else {
+			w.queueWorker, w.Opened, err = p.b.queues.Open(ctx, &o)
+		}
+		if err != nil {
 			return nil, err
 		}
 		return w, nil

@@ -29,6 +29,8 @@ type SessionsConfig struct {
 	Appender publisher.Appender
 	// AskBroker sends a request to another broker once. Without it, a takeover does not wait for the old connection.
 	AskBroker func(context.Context, protocol.BrokerID, *wire.Request) (*wire.Response, error)
+	// Work opens a work stream on another broker. Without it, shared subscriptions get only what this broker leads.
+	Work func(context.Context, *wire.WorkOpen) (WorkStream, error)
 	// OnProblem reports a loss that no client is told of, for the health check. It may be nil, and must not block.
 	OnProblem func(kind protocol.Problem, tp protocol.TopicPartition, records uint64, why string)
 }
@@ -55,7 +57,7 @@ func (b *Backend) newSessions() (s sessionServices) {
 		},
 	})
 	s.coordinator = sessionstore.NewCoordinator(sessionstore.Config{
-		Alive: cfg.Alive, PlaceWill: b.placeWill, Appender: cfg.Sessions.Appender, Publisher: s.publisher,
+		Alive: cfg.Alive, PlaceWill: b.placeWill, Appender: cfg.Sessions.Appender, Publisher: s.publisher, Groups: sessionGroups{b},
 		OnDropped: b.reportDroppedMessages, Now: cfg.Now, Log: cfg.Log, Registerer: cfg.Registerer,
 		Partition: func(p protocol.Partition) (sessionstore.Partition, bool) {
 			if t := cfg.internalTopic(protocol.SessionsTopic); t != nil {
@@ -67,7 +69,7 @@ func (b *Backend) newSessions() (s sessionServices) {
 	s.store = sessionstore.NewClient(cfg.Self, b.updateSessions)
 	s.manager = session.New(session.Config{
 		Hub: s.hub, Publisher: s.publisher, Store: s.store, Topic: b.sessionTopic, Retained: b.retainedBucket, Evict: b.evictSession,
-		QueueBytes: cfg.Sessions.QueueBytes, Now: cfg.Now,
+		Groups: sessionGroups{b}, QueueBytes: cfg.Sessions.QueueBytes, Now: cfg.Now,
 	})
 	return s
 }
@@ -83,7 +85,7 @@ func (s *sessionServices) close() {
 // isSessionRequest reports whether a request is one that brokers send each other for their sessions.
 func isSessionRequest(req *wire.Request) bool {
 	return req.UpdateSessions != nil || req.EvictSession != nil || req.ReadPartition != nil || req.ReadSession != nil ||
-		req.ListSessions != nil && req.ListSessions.Partition != nil
+		req.UpdateSessionGroup != nil || req.ListSessions != nil && req.ListSessions.Partition != nil
 }
 
 func (b *Backend) serveSessions(ctx context.Context, req *wire.Request) (_ *wire.Response, err error) {
@@ -91,6 +93,8 @@ func (b *Backend) serveSessions(ctx context.Context, req *wire.Request) (_ *wire
 	switch {
 	case req.UpdateSessions != nil:
 		resp.UpdateSessions, err = b.sessions.coordinator.Update(ctx, req.UpdateSessions)
+	case req.UpdateSessionGroup != nil:
+		resp.UpdateSessionGroup, err = b.serveSessionGroup(ctx, req.UpdateSessionGroup)
 	case req.ReadPartition != nil:
 		resp.ReadPartition, err = b.serveRead(ctx, req.ReadPartition)
 	case req.ListSessions != nil:

@@ -86,6 +86,10 @@ func (b *Backend) askLeader(ctx context.Context, to protocol.TopicPartition, req
 		if isSessionRequest(req) || req.DeleteSession != nil {
 			return b.serveSessions(ctx, req)
 		}
+		if r := req.AlterSubscription; r != nil {
+			altered, err := b.alterSubscription(ctx, r)
+			return &wire.Response{AlterSubscription: altered}, err
+		}
 		return b.serveTransaction(ctx, req)
 	}
 	if b.cfg.Peers == nil {

@@ -154,7 +154,7 @@ func (s *Session) stageLoaded() bool {
 			if t.sub.Identifier != 0 {
 				d.Identifiers = []uint32{t.sub.Identifier}
 			}
-			s.stageNew(d, m)
+			s.stageNew(d, m, nil)
 		}
 	}
 	if !used && item.message != nil {

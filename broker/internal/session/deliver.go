@@ -36,6 +36,9 @@ type outbound struct {
 	retainedDue bool         // a target may have retained messages to send
 	stopLoad    context.CancelFunc
 
+	jobsFirst  bool // the groups and the queue take turns
+	nextMember int
+
 	staged      fifo[staged]
 	stagedBytes int
 	releases    fifo[release]
@@ -60,6 +63,7 @@ type staged struct {
 	Delivery
 	message *fanout.Message
 	save    uint64 // the change that must be saved first
+	job     *job   // nil unless it is a job that ends with being sent
 }
 
 type release struct {
@@ -72,6 +76,7 @@ type unacked struct {
 	wire.SessionDelivery
 	counted  bool // in the window
 	finished bool
+	job      *job // not nil if it belongs to a group, to which it returns when the connection ends
 }
 
 func (s *Session) hold() {
@@ -89,7 +94,7 @@ func (s *Session) release() {
 
 // wakeIfDue wakes the listener unless the session certainly has nothing to do; mu is held.
 func (s *Session) wakeIfDue() {
-	if s.queue.len()+s.backlog.len()+s.staged.len()+s.releases.len()+len(s.resend) > 0 || s.retainedDue {
+	if s.queue.len()+s.backlog.len()+s.staged.len()+s.releases.len()+len(s.resend)+len(s.members) > 0 || s.retainedDue {
 		s.conn.Wake()
 	}
 }
@@ -130,6 +135,9 @@ func (s *Session) next() (Delivery, bool) {
 	}
 	first := s.staged.pop()
 	first.message.Release()
+	if first.job != nil {
+		first.job.decide(wire.VerdictAck)
+	}
 	s.stagedBytes -= first.message.Size
 	s.throttle(s.guard.Delivered(batch.EncodedSize(first.Record)))
 	return first.Delivery, true
@@ -155,10 +163,24 @@ func (s *Session) stage() bool {
 	switch {
 	case s.backlog.len() > 0:
 		return s.stageLoaded()
-	case s.startLoad(), s.queue.len() == 0:
+	case s.startLoad():
+		return false
+	case s.jobsFirst && s.stageJob():
+		s.jobsFirst = false
+		return true
+	case s.stageQueued():
+		s.jobsFirst = true
+		return true
+	}
+	return !s.jobsFirst && s.stageJob()
+}
+
+// stageQueued is stage for the queue.
+func (s *Session) stageQueued() bool {
+	q := s.queue.front()
+	if q == nil {
 		return false
 	}
-	q := s.queue.front()
 	m, topic := q.message, q.target.topic
 	d, wanted := s.describe(q)
 	if wanted && d.QoS > 0 && s.inWindow >= s.window {
@@ -169,7 +191,7 @@ func (s *Session) stage() bool {
 	p := topic.progress(m.Partition)
 	p.queued, p.next = p.queued-1, m.Offset+1
 	if wanted {
-		s.stageNew(d, m)
+		s.stageNew(d, m, nil)
 	} else {
 		m.Release()
 	}
@@ -201,24 +223,29 @@ func (s *Session) describe(q *queued) (d Delivery, wanted bool) {
 
 // maySend reports whether a message is still valid, and the client may read it.
 func (s *Session) maySend(topic string, m *fanout.Message) bool {
-	return (m.Attributes.ExpiresAt == 0 || m.Attributes.ExpiresAt > s.m.cfg.Now().UnixMilli()) && s.guard.MayRead(topic, &m.Record)
+	return !s.expired(m) && s.guard.MayRead(topic, &m.Record)
 }
 
-// stageNew stages the first delivery of a message that is held.
-func (s *Session) stageNew(d Delivery, m *fanout.Message) {
+func (s *Session) expired(m *fanout.Message) bool {
+	return m.Attributes.ExpiresAt != 0 && m.Attributes.ExpiresAt <= s.m.cfg.Now().UnixMilli()
+}
+
+// stageNew stages the first delivery of a message that is held. The job is nil unless the message is a group's.
+func (s *Session) stageNew(d Delivery, m *fanout.Message, j *job) {
 	var save uint64
 	if d.QoS > 0 {
 		d.ID = s.newID()
 		s.inWindow++
-		s.unacked = append(s.unacked, &unacked{counted: true, SessionDelivery: wire.SessionDelivery{
+		s.unacked = append(s.unacked, &unacked{counted: true, job: j, SessionDelivery: wire.SessionDelivery{
 			ID: d.ID, QoS: d.QoS, Retain: d.Retain, Identifiers: d.Identifiers, Subscribed: d.Topic,
 			Topic: m.Topic, Partition: m.Partition, Offset: m.Offset,
 		}})
+		j = nil
 	}
 	if d.QoS == 2 && s.persistent() {
 		save = s.save()
 	}
-	s.staged.push(staged{d, m, save})
+	s.staged.push(staged{d, m, save, j})
 	s.stagedBytes += m.Size
 }
 
@@ -252,6 +279,9 @@ func (s *Session) finishDelivery(i int) {
 	}
 	if u.counted {
 		s.inWindow--
+	}
+	if u.job != nil {
+		u.job.decide(wire.VerdictAck)
 	}
 	if s.unsavedAcks++; s.unsavedAcks == checkpointAcks && s.persistent() {
 		s.save()

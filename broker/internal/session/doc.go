@@ -5,6 +5,10 @@
 // references to the messages that the client has not acknowledged. Package sessionstore keeps that state, package fanout
 // delivers the records, and package publisher appends those of the client.
 //
+// A shared subscription has no offsets. It makes the session a member of a group, whose messages are the jobs of a work
+// queue (member.go). Package sessionstore creates and deletes that queue. A job is acknowledged when the client
+// acknowledges it, or when it is sent with QoS 0, and returns to the queue when the connection ends.
+//
 // A session that outlives its connection is saved at these times:
 //
 //   - before a subscription is confirmed, and when the connection ends;
@@ -14,12 +18,12 @@
 //
 // Invariants:
 //
-//  1. The messages of a partition are sent in order. Unacknowledged ones are sent again before all others.
+//  1. The messages of a partition, other than jobs, are sent in order. Unacknowledged ones are sent again before all others.
 //  2. An exactly-once message is sent only under the ID that the stored state gives it, and never after its release.
 //  3. The retained messages of a subscription are sent before any record that was published after it began. Such a record
 //     is not also sent as a retained message.
 //  4. The results of a client's publishes are reported in the order of the calls.
 //
-// A session has no goroutine except while it reads retained or unacknowledged messages. The constants in limits.go bound
-// its memory. The lock of a fanout topic comes before that of a session.
+// A session has no goroutine except while it reads retained or unacknowledged messages, or is a member. The constants in
+// limits.go bound its memory. The lock of a fanout topic comes before that of a session.
 package session

@@ -40,3 +40,24 @@ const (
 	// loadTimeout bounds a read of retained or unacknowledged messages.
 	loadTimeout = 30 * time.Second
 )
+
+// The limits of shared subscriptions.
+const (
+	// JobLease is how long the messages of a member stay with it after its broker has died.
+	JobLease = 10 * time.Second
+
+	// A member has a stream to each broker that leads a partition of its topic, so their number is bounded.
+	maxSessionMembers  = 100
+	maxBrokerMembers   = 5000
+	maxSharedNameBytes = 1024
+
+	// A member follows the leaders at each memberTick, and renews its leases every renewTicks. It gives back the jobs that
+	// it has not sent if none of them has left for stallTicks.
+	memberTick = 250 * time.Millisecond
+	renewTicks = 12
+	stallTicks = 4
+	// firstCredit bounds the jobs that a member asks each broker for until it knows the size of a message.
+	firstCredit = 16
+	// leaveTimeout is how long a member that ends waits for its last verdicts to be committed.
+	leaveTimeout = time.Second
+)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -27,6 +28,7 @@ type Config struct {
 	Hub       *fanout.Hub
 	Publisher *publisher.Publisher
 	Store     *sessionstore.Client
+	Groups    Groups
 	// Topic returns a topic, which it creates if necessary. Retained does the same for its bucket of retained messages.
 	Topic    func(ctx context.Context, name string) (*wire.TopicInfo, error)
 	Retained func(context.Context, protocol.TopicID) (*wire.TopicInfo, error)
@@ -44,6 +46,7 @@ type Manager struct {
 	ctx     context.Context     // ends with Close
 	stop    context.CancelFunc
 	wg      sync.WaitGroup
+	members atomic.Int64 // of groups, in all sessions
 
 	mu       sync.Mutex // guards the following
 	sessions map[uint64]*Session

@@ -138,7 +138,9 @@ func (s *Session) state() *wire.SessionState {
 		state.Positions = append(state.Positions, position)
 	}
 	for _, u := range s.unacked {
-		state.Unacked = append(state.Unacked, u.SessionDelivery)
+		if u.job == nil {
+			state.Unacked = append(state.Unacked, u.SessionDelivery)
+		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(s.received)) {
 		if n := len(state.Received); n > 0 && state.Received[n-1] == id-1 {

@@ -26,6 +26,9 @@ type Guard interface {
 	// Subscribe checks that the client may read some of the keys that match a pattern. The session calls release when it
 	// stops reading them.
 	Subscribe(topic, pattern string) (release func(), err error)
+	// Share checks that the client may join a group and read all keys that match a pattern. The client is disconnected if it
+	// loses that right before release is called, so MayRead does not apply to the group's messages.
+	Share(topic, pattern, group string) (release func(), err error)
 	// MayRead reports whether the client may read a record now. The session's lock is held.
 	MayRead(topic string, r *batch.Record) bool
 	// Revoked reports whether the client is being disconnected, because it has lost a credential or a right.
@@ -56,6 +59,7 @@ type Session struct {
 
 	subscriptions []*subscription
 	topics        []*topicReader // replaced, and never changed in place
+	members       []*member      // likewise; it includes those that are draining
 	received      map[uint16]struct{}
 
 	outbound
@@ -109,8 +113,11 @@ func (s *Session) Close(publishWill bool, expirySeconds uint32) {
 	}
 	s.closed = true
 	s.stopSending()
-	topics, subscriptions := s.topics, s.subscriptions
+	topics, subscriptions, members := s.topics, s.subscriptions, s.members
 	s.mu.Unlock()
+	for _, mb := range members {
+		mb.end()
+	}
 	for _, t := range topics {
 		t.reader.Load().Close()
 	}
@@ -130,4 +137,7 @@ func (s *Session) Close(publishWill bool, expirySeconds uint32) {
 	s.mu.Unlock()
 	<-done
 	s.m.remove(s)
+	for _, mb := range members { // so that a broker that stops has given back their jobs
+		<-mb.done
+	}
 }

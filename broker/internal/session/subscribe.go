@@ -26,7 +26,8 @@ const (
 type Subscription struct {
 	Name    string // replaces the session's subscription with the same name
 	Targets []Target
-	// Group, unless it is empty, shares the messages among all sessions that have a subscription with this name.
+	// Group, unless it is empty, shares the messages among all sessions that have a subscription with this name. Such a
+	// subscription has at most QoS 1, because a message may go on to another member. It ignores NoLocal and Retained.
 	Group string
 
 	QoS        uint8
@@ -64,6 +65,14 @@ type target struct {
 	release  func()               // of the client's right; nil if it has none
 	retained *wire.RetainedCursor // nil unless retained messages are still to be sent
 	stopped  bool
+
+	// The target of a shared subscription has no reader, so its topic has only a name and an ID.
+	queue  string  // "" if the subscription was resumed
+	member *member // nil if the client lacks the right
+}
+
+func (t *target) same(other *target) bool {
+	return t.topic.id == other.topic.id && t.filter.Pattern == other.filter.Pattern
 }
 
 func (sub *subscription) releaseRights() {
@@ -96,7 +105,11 @@ func (s *Session) Subscribe(ctx context.Context, wanted []Subscription, confirm 
 	defer s.release()
 	results, known := make([]Subscribed, len(wanted)), topicEnds{}
 	for i := range wanted {
-		results[i] = Subscribed{QoS: wanted[i].QoS, Err: s.subscribe(ctx, &wanted[i], known)}
+		w := wanted[i]
+		if w.Group != "" {
+			w.QoS = min(w.QoS, 1)
+		}
+		results[i] = Subscribed{QoS: w.QoS, Err: s.subscribe(ctx, &w, known)}
 	}
 	if err := s.awaitSave(ctx); err != nil {
 		return err
@@ -109,28 +122,31 @@ func (s *Session) Subscribe(ctx context.Context, wanted []Subscription, confirm 
 type topicEnds map[protocol.TopicID][]protocol.Offset
 
 func (s *Session) subscribe(ctx context.Context, w *Subscription, known topicEnds) error {
-	if w.Group != "" {
-		return protocol.Errorf(protocol.CodeUnsupported, "shared subscriptions are not supported")
-	}
 	sub := &subscription{SessionSubscription: wire.SessionSubscription{
-		Name: w.Name, QoS: w.QoS, NoLocal: w.NoLocal, KeepRetain: w.KeepRetain, Identifier: w.Identifier,
+		Name: w.Name, QoS: w.QoS, NoLocal: w.NoLocal, KeepRetain: w.KeepRetain, Identifier: w.Identifier, Group: w.Group,
 	}}
 	old, err := s.checkLimits(w)
 	if err == nil {
 		err = s.authorize(sub, w.Targets)
 	}
-	for i := 0; err == nil && i < len(sub.targets); i++ {
+	if err == nil && w.Group != "" {
+		err = s.joinGroups(ctx, sub)
+	}
+	for i := 0; err == nil && w.Group == "" && i < len(sub.targets); i++ {
 		err = s.locate(ctx, sub.targets[i], known)
 		if err == nil && (w.Retained == RetainedAlways || w.Retained == RetainedIfNew && old == nil) {
 			err = s.locateRetained(ctx, sub.targets[i], known)
 		}
 	}
-	if err != nil {
+	switch {
+	case err != nil:
 		sub.releaseRights()
-		return err
+	case w.Group != "":
+		s.installShared(ctx, sub, old)
+	default:
+		s.install(sub, old)
 	}
-	s.install(sub, old)
-	return nil
+	return err
 }
 
 // checkLimits checks that the session has room for a subscription, and returns the one that it replaces.
@@ -155,14 +171,28 @@ func (s *Session) checkLimits(w *Subscription) (old *subscription, err error) {
 	if count > maxSubscriptions || bytes > maxSubscriptionBytes {
 		return nil, protocol.Errorf(protocol.CodeLimitExceeded, "a session can have %d subscriptions with %d bytes", maxSubscriptions, maxSubscriptionBytes)
 	}
+	if old != nil && old.Group != w.Group {
+		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "a subscription cannot change its group")
+	}
+	if w.Group != "" {
+		return old, s.checkShared(w)
+	}
 	return old, nil
+}
+
+// acquireRight checks the client's right on a target of a subscription.
+func (s *Session) acquireRight(sub *subscription, topic, pattern string) (release func(), err error) {
+	if sub.Group != "" {
+		return s.guard.Share(topic, pattern, sub.Group)
+	}
+	return s.guard.Subscribe(topic, pattern)
 }
 
 // authorize gives a subscription the targets that the client may read. Their topics have only a name so far.
 func (s *Session) authorize(sub *subscription, wanted []Target) error {
 	var refused error
 	for _, w := range wanted {
-		release, err := s.guard.Subscribe(w.Topic, w.Pattern)
+		release, err := s.acquireRight(sub, w.Topic, w.Pattern)
 		if err != nil && w.Required {
 			return err
 		}
@@ -224,7 +254,7 @@ func (s *Session) install(sub, old *subscription) {
 	} else {
 		dropped = old.targets
 		for i, t := range sub.targets {
-			same := slices.IndexFunc(dropped, func(o *target) bool { return o.topic.id == t.topic.id && o.filter.Pattern == t.filter.Pattern })
+			same := slices.IndexFunc(dropped, t.same)
 			if t.sub = old; same < 0 {
 				added = append(added, t)
 				continue
@@ -257,12 +287,13 @@ func (s *Session) Unsubscribe(ctx context.Context, names []string) ([]bool, erro
 		s.mu.Unlock()
 		sub.releaseRights()
 		s.stopTargets(sub.targets)
+		s.leaveGroups(ctx, sub.targets)
 	}
 	return existed, s.awaitSave(ctx)
 }
 
 // restoreSubscriptions starts the subscriptions of a stored session. One whose right the client has lost stays, and
-// delivers again when the right returns.
+// delivers again when the right returns; a shared one does so from the next connection on.
 func (s *Session) restoreSubscriptions(ctx context.Context, state *wire.SessionState) error {
 	var subscriptions []*subscription
 	var all []*target
@@ -282,9 +313,15 @@ func (s *Session) restoreSubscriptions(ctx context.Context, state *wire.SessionS
 		sub.Targets, subscriptions, all = nil, append(subscriptions, sub), append(all, sub.targets...)
 	}
 	for _, t := range all {
-		t.release, _ = s.guard.Subscribe(t.topic.name, t.filter.Pattern)
+		t.release, _ = s.acquireRight(t.sub, t.topic.name, t.filter.Pattern)
 	}
 	s.mu.Lock()
+	all = slices.DeleteFunc(all, func(t *target) bool {
+		if t.sub.Group != "" && t.release != nil {
+			s.startMember(t)
+		}
+		return t.sub.Group != ""
+	})
 	s.subscriptions, s.retainedDue = subscriptions, true
 	starts := s.bind(all, func(t *target) []protocol.Offset { // a topic that was created again starts at 0
 		if i := slices.IndexFunc(state.Positions, func(p wire.SessionPosition) bool { return p.Topic == t.topic.id }); i >= 0 {

@@ -77,10 +77,17 @@ func (s *Session) startTargets(starts []topicStart) {
 	}
 }
 
-// stopTargets undoes bind and startTargets.
+// stopTargets undoes bind and startTargets, or startMember.
 func (s *Session) stopTargets(targets []*target) {
 	for _, t := range targets {
 		s.mu.Lock()
+		if t.sub.Group != "" {
+			if t.member != nil {
+				t.member.drain()
+			}
+			s.mu.Unlock()
+			continue
+		}
 		t.topic.targets--
 		last := t.topic.targets == 0
 		if t.stopped, t.retained = true, nil; last {

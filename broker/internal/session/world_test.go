@@ -108,7 +108,7 @@ func (w *world) start() *edge {
 	e, cfg := &edge{w: w}, w.Config()
 	n := network{w, e, cfg}
 	cfg.Self, cfg.Partitions, cfg.Now, cfg.Peers = protocol.BrokerID(1+w.started.Add(1)), noPartitions{}, time.Now, n
-	cfg.Sessions = backend.SessionsConfig{Appender: n, AskBroker: n.askBroker, QueueBytes: 16 << 10}
+	cfg.Sessions = backend.SessionsConfig{Appender: n, AskBroker: n.askBroker, Work: n.work, QueueBytes: 16 << 10}
 	e.Backend = backendtest.Start(w.t, cfg)
 	w.brokers[cfg.Self].Store(e)
 	return e

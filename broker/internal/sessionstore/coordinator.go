@@ -44,6 +44,7 @@ type Config struct {
 	PlaceWill func(w *wire.SessionWill, r *batch.Record) (protocol.TopicPartition, error)
 	Appender  publisher.Appender
 	Publisher *publisher.Publisher
+	Groups    Groups
 	// OnDropped reports wills or QoS 2 messages of a partition's sessions that will never be published. It must not block.
 	OnDropped func(p protocol.Partition, messages int, why error)
 

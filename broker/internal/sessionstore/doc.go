@@ -2,7 +2,7 @@
 //
 // A session runs on the broker to which its client is connected (package session), and reaches the store through that
 // broker's [Client]. The leader of the session's partition is its [Coordinator], which decides which connection has the
-// session, and publishes wills. It does not interpret a session's state.
+// session, and publishes wills. It never changes a session's state.
 //
 // The topic has these keys. Integers are big-endian.
 //
@@ -11,6 +11,8 @@
 //	o u64 topic u32 partition u64 n   a batch with the n-th record of the outbox
 //	b u64 topic u32 partition         u64 sequence | u64 n: the outbox is appending the records up to n from that sequence on
 //	e                                 u32: the producer epoch of the outbox
+//	q QUEUE                           wire.SessionGroup, until its queue is deleted
+//	m QUEUE / ID                      u64: the connection by which the session has joined that group
 //
 // A coordinator loads all keys except those of sessions, so an offline session costs neither memory nor time.
 //
@@ -21,6 +23,11 @@
 // as the change that causes it, so a session remembers a message if and only if the message will be published. The
 // outbox also stores the retained messages of persistent sessions, so that neither a replaced connection nor a replaced
 // coordinator can overwrite them with older ones.
+//
+// A group is the sessions that share a work queue. Its coordinator lists their IDs, but the sessions themselves say who is a
+// member: one that still has the connection by which it joined, or whose stored state has the subscription. The coordinator
+// asks them at each join and at each sweep, until one is. Thus nothing needs to report that a session has expired or was
+// discarded. A group without members has ended, and its queue is deleted. The next subscriber gets a queue with a new name.
 //
 // Invariants:
 //

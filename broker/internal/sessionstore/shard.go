@@ -55,6 +55,7 @@ type shard struct {
 	outboxes     map[protocol.TopicPartition]*outbox
 	lastOutgoing uint64
 	outboxBytes  int
+	groups       groupTable
 }
 
 func newShard(c *Coordinator, number protocol.Partition, part Partition, lost <-chan struct{}) *shard {
@@ -77,6 +78,7 @@ func (s *shard) serve() error {
 	}
 	if err == nil {
 		s.wg.Go(func() { wait.Every(s.ctx, sweepInterval, s.sweep) })
+		s.wg.Go(func() { wait.Every(s.ctx, groupSweepInterval, s.sweepGroups) })
 		close(s.loaded)
 		err = s.writer.Run(s.ctx)
 	}
@@ -93,7 +95,7 @@ func (s *shard) serve() error {
 	return context.Cause(s.ctx)
 }
 
-// load reads the connections and the outbox, and begins a new epoch of the outbox.
+// load reads the connections, the groups and the outbox, and begins a new epoch of the outbox.
 func (s *shard) load() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -105,7 +107,7 @@ func (s *shard) load() error {
 				return err
 			}
 		}
-		return nil
+		return s.loadGroups(v)
 	})
 	if err != nil {
 		return err

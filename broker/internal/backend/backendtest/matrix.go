@@ -111,6 +111,7 @@ func Requests() map[string]RequestRow {
 		"CheckTransaction":           {wire.Request{CheckTransaction: &wire.CheckTransaction{}}, nil},
 		"ApplyTransaction":           {wire.Request{ApplyTransaction: &wire.ApplyTransaction{Topic: 1}}, nil},
 		"UpdateSessions":             {wire.Request{UpdateSessions: &wire.UpdateSessions{}}, nil},
+		"UpdateSessionGroup":         {wire.Request{UpdateSessionGroup: &wire.UpdateSessionGroup{}}, nil},
 		"EvictSession":               {wire.Request{EvictSession: &wire.EvictSession{}}, nil},
 		"ReadPartition":              {wire.Request{ReadPartition: &wire.ReadPartition{Topic: 1}}, nil},
 		"ListSessions":               {wire.Request{ListSessions: &wire.ListSessions{}}, watchers},
