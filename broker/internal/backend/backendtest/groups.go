@@ -27,17 +27,25 @@ func (c *Cluster) HostTransactions() {
 }
 
 func (c *Cluster) hostInternal(id protocol.TopicID, name string, partitions protocol.Partition) {
-	info := wire.TopicInfo{ID: id, Name: name, Config: wire.TopicConfig{Compacted: true}, Replicas: 2}
+	c.HostTopic(id, name, partitions, true)
+}
+
+// HostTopic adds a topic, all of whose partitions this broker leads, and returns them.
+func (c *Cluster) HostTopic(id protocol.TopicID, name string, partitions protocol.Partition, compacted bool) (hosted []*Partition) {
+	info := wire.TopicInfo{ID: id, Name: name, Config: wire.TopicConfig{Compacted: compacted}, Replicas: 2}
 	for i := range partitions {
 		info.Partitions = append(info.Partitions, wire.PartitionInfo{Partition: i, Replicas: []protocol.BrokerID{1, 2}})
 		p := NewPartition(c.t)
-		if _, err := p.Do(c.t.Context(), state.KeysConfigure(keyindex.Config{})); err != nil {
-			c.t.Fatal(err)
+		if hosted = append(hosted, p); compacted {
+			if _, err := p.Do(c.t.Context(), state.KeysConfigure(keyindex.Config{})); err != nil {
+				c.t.Fatal(err)
+			}
 		}
 		c.Host(protocol.TopicPartition{Topic: id, Partition: i}, p)
 		c.Leaders.Observe(wire.Leader{Topic: id, Partition: i, Leader: 1, Epoch: 1})
 	}
 	c.Meta.Add(info)
+	return hosted
 }
 
 // GroupUsers returns the identities of EveryRole that may use a new group whose name begins with "billing", and those

@@ -136,17 +136,19 @@ func (c *conn) finish(cause error) {
 	defer c.server.remove(c)
 	c.stop(cause)
 	c.in.release()
-	hangUp := sync.OnceFunc(c.hangUp)
+	hungUp := make(chan struct{})
+	hangUp := func() { c.hangUp(); close(hungUp) }
+	late := time.AfterFunc(closeGrace, hangUp)
 	if c.session != nil {
-		late := time.AfterFunc(closeGrace, hangUp)
 		c.session.Close(!c.dropWill, c.expiry)
-		late.Stop()
 	}
 	if c.principal != nil {
 		c.principal.Close()
 	}
-	c.report()
-	hangUp()
+	if c.report(); late.Stop() {
+		hangUp()
+	}
+	<-hungUp
 }
 
 // hangUp tells the client why the connection ends, if the protocol can, and closes the socket.
