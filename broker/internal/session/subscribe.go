@@ -227,7 +227,9 @@ func (s *Session) locateRetained(ctx context.Context, t *target, known topicEnds
 		return err
 	}
 	ends, err := s.ends(ctx, bucket.ID, known)
-	t.retained = &wire.RetainedCursor{Ends: &wire.SessionPosition{Topic: bucket.ID, Offsets: ends}}
+	if slices.ContainsFunc(ends, func(end protocol.Offset) bool { return end > 0 }) { // an empty bucket is not worth a request
+		t.retained = &wire.RetainedCursor{Ends: &wire.SessionPosition{Topic: bucket.ID, Offsets: ends}}
+	}
 	return err
 }
 
