@@ -115,11 +115,11 @@ scale: build ## measure idle cost, restart time and failover pause with 200 part
 fleet: build peer-nats ## connect 2000 clients at once and then kill a broker, on Trunkline and on JetStream with TLS (FLEET_FLAGS='--clients N --scenario NAMES')
 	$(BIN)/trunkbench fleet --clients 2000 --scenario connect,kill --drivers trunkline,jetstream --out $(OUT) $(FLEET_FLAGS)
 
-FLEET_MQTT = $(BIN)/trunkbench fleet --drivers trunkline,jetstream,mosquitto --deadline 30s --duration 8s --patience 15s
+FLEET_MQTT = $(BIN)/trunkbench fleet --drivers trunkline,jetstream,mosquitto --deadline 40s --duration 8s --patience 15s
 
 fleet-mqtt: build peer-nats peer-mosquitto ## compare MQTT with NATS and Mosquitto: idle devices, offline sessions, throughput, and a broker's death; ten minutes (FLEET_FLAGS)
 	$(FLEET_MQTT) --scenario mqtt-idle --clients 20000 --out $(OUT)/mqtt-idle $(FLEET_FLAGS)
-	$(FLEET_MQTT) --scenario mqtt-offline --clients 100000 --processes 2 --at-once 128 --deadline 75s --out $(OUT)/mqtt-offline $(FLEET_FLAGS)
+	$(FLEET_MQTT) --scenario mqtt-offline --clients 100000 --processes 2 --at-once 128 --deadline 4m --out $(OUT)/mqtt-offline $(FLEET_FLAGS)
 	$(FLEET_MQTT) --scenario mqtt-throughput --clients 1000 --out $(OUT)/mqtt-throughput $(FLEET_FLAGS)
 	$(FLEET_MQTT) --scenario mqtt-kill --clients 300 --at-once 16 --duration 15s --out $(OUT)/mqtt-kill $(FLEET_FLAGS)
 

@@ -32,10 +32,18 @@ type flow struct {
 	window  chan struct{} // has an element for each message that is not done; nil: no limit
 }
 
-// join connects the devices of this process, a few at a time: first the subscribers, and then their publishers.
+// join connects the devices of this process, a few at a time: first the subscribers, and then their publishers. Offline
+// sessions are many, and have a long deadline, so a system that is far too slow for it is given up early.
 func (p *process) join(ctx context.Context, o *Join) []Arrival {
 	limited, cancel := context.WithTimeout(ctx, o.Deadline)
 	defer cancel()
+	if o.Leave {
+		defer time.AfterFunc(o.Deadline/8, func() {
+			if int(p.connected.Load()) < p.task.Count/32 { // at this rate it would take four times the deadline
+				cancel()
+			}
+		}).Stop()
+	}
 	p.flows = make([]flow, p.task.Count)
 	arrivals := make([]Arrival, p.task.Count)
 	// attach connects a device for client i, and returns nil if that failed.

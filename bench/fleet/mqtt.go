@@ -53,8 +53,9 @@ func (p *play) join(ctx context.Context, o Join) error {
 	p.arrived(reports)
 	p.MQTT = &MQTT{JoinSeconds: time.Since(begin).Seconds()}
 	if p.Never > 0 {
-		p.Note = fmt.Sprintf("only %d of %d clients connected within %v, and the figures are for those", p.Came, p.Clients, p.Deadline)
-		p.Say("  %s; first error: %s", p.Note, p.FirstError)
+		p.Note = fmt.Sprintf("only %d of %d clients connected in %.0fs (the deadline is %v), and the figures are for those",
+			p.Came, p.Clients, p.MQTT.JoinSeconds, p.Deadline)
+		p.Say("  %s; one error: %s", p.Note, p.FirstError)
 	}
 	return nil
 }
