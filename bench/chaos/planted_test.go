@@ -22,7 +22,10 @@ import (
 const plantedLimit = 2 * time.Minute
 
 // plantedAnomalies names what the checker must report for some bugs, so that a mere stall does not count as finding them.
-var plantedAnomalies = map[string]string{"stable-offset": "aborted read", "late-commit": "lost write", "forgotten-abort": "aborted read"}
+var plantedAnomalies = map[string]string{
+	"stable-offset": "aborted read", "late-commit": "lost write", "forgotten-abort": "aborted read",
+	"send-before-save": "mqtt deliveries: duplicate", "forgotten-ids": "mqtt log: duplicate", "unfenced-retain": "mqtt retained: stale",
+}
 
 func init() { networkRows = []string{"keys-partition-leader", "keys-clients-cut"} }
 
@@ -40,6 +43,7 @@ func TestPlanted(t *testing.T) {
 		{"", []string{"sigkill"}, 2}, // the same without a bug: what is found below is found because of it
 		{"", []string{"keys-clients-cut"}, 1},
 		{"", []string{"transactions-stop-clients"}, 2},
+		{"", []string{"mqtt-sigkill-all"}, 2},
 		{"ack-before-fsync", []string{"powercut-all"}, 1},
 		{"skip-dedupe", []string{"leader"}, 10},
 		{"ack-before-apply", []string{"leader"}, 3},
@@ -60,6 +64,11 @@ func TestPlanted(t *testing.T) {
 		// A native transaction that was aborted is answered as committed, and so is a Kafka transaction that timed out.
 		{"late-commit", []string{"transactions-stop-clients"}, 2},
 		{"forgotten-abort", []string{"transactions-stop-clients"}, 2},
+		// A broker must die while it has sent a message whose ID is not saved, which is so for only a part of the time.
+		{"send-before-save", []string{"mqtt-sigkill-all"}, 8},
+		{"forgotten-ids", []string{"mqtt-sigkill-all"}, 2},
+		// A device must leave a paused broker with a retained message, and then publish a later one elsewhere.
+		{"unfenced-retain", []string{"mqtt-stop-leader"}, 8},
 	} {
 		t.Run("bug."+bug.name, func(t *testing.T) {
 			for _, row := range bug.rows {

@@ -58,4 +58,8 @@ var points = []string{
 	"bug.stable-offset",   // the last stable offset is one too high
 	"bug.late-commit",     // a commit is answered as successful although its transaction has been aborted
 	"bug.forgotten-abort", // a partition does not record some aborted ranges
+
+	"bug.send-before-save", // a QoS 2 message is sent before the session has saved its packet ID
+	"bug.forgotten-ids",    // a resumed session forgets the QoS 2 messages that its client has not released
+	"bug.unfenced-retain",  // a replaced connection can write retained messages
 }

@@ -47,7 +47,9 @@ func dial(ctx context.Context, address string, connect *packets.ConnectPacket, l
 	if ack, ok := p.(*packets.ConnackPacket); ok && ack.ReturnCode == packets.Accepted {
 		return c, ack.SessionPresent, nil
 	}
-	if err == nil {
+	if err == nil && p == nil {
+		err = fmt.Errorf("%s has not answered CONNECT within %v", address, limit)
+	} else if err == nil {
 		err = fmt.Errorf("the answer to CONNECT is %v", p)
 	}
 	return nil, false, errors.Join(err, c.Close())

@@ -94,7 +94,7 @@ func (d *device) connect(ctx context.Context) error {
 	d.index, d.patience, d.asked = d.w.checker.connecting(d.name), patience.Draw(d.random), time.Time{}
 	p := newConnect(d.name)
 	p.WillFlag, p.WillQos, p.WillTopic, p.WillMessage = true, 2, willPrefix+d.name, []byte(strconv.Itoa(d.index))
-	c, present, err := dial(ctx, d.w.address(d.random), p, d.patience)
+	c, present, err := dial(ctx, d.w.address(d.random), p, d.w.slow(d.patience))
 	if err != nil {
 		return err
 	}
@@ -151,7 +151,7 @@ func (d *device) serve(ctx context.Context) error {
 }
 
 func (d *device) exponential(mean time.Duration) time.Duration {
-	return time.Duration(d.random.ExpFloat64() * float64(mean))
+	return d.w.slow(time.Duration(d.random.ExpFloat64() * float64(mean)))
 }
 
 // leave ends the connection, and returns when the device wants the next one.

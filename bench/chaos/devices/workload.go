@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -33,6 +34,9 @@ const (
 	// messageRate is the number of messages that all devices together publish in a second.
 	messageRate = 300
 
+	// maxSlack bounds how far the run's slack slows the devices down and extends the time limits.
+	maxSlack = 3
+
 	settleLimit = 40 * time.Second
 	settlePoll  = 200 * time.Millisecond
 	// retainedLimit is how long a new subscriber waits for retained messages that are missing.
@@ -47,6 +51,7 @@ type Workload struct {
 	checker       *checker
 	devices       []*device
 	random        *rand.Rand
+	slack         float64
 	burstInterval time.Duration // the mean, for one device
 
 	addresses atomic.Pointer[[]string] // a copy, because asking the cluster is too slow for every connection
@@ -60,7 +65,7 @@ type Workload struct {
 func New(s *fault.Stage, c *cluster.Cluster, devices int) *Workload {
 	w := &Workload{
 		tally: s.Tally(Name), cluster: c, random: rand.New(rand.NewPCG(s.Seed, 0)), stopDevices: func() {}, stopReader: func() {},
-		burstInterval: time.Duration(devices) * time.Second * (1 + maxBurst) / 2 / messageRate,
+		burstInterval: time.Duration(devices) * time.Second * (1 + maxBurst) / 2 / messageRate, slack: min(s.Slack, maxSlack),
 	}
 	var topics []*topic
 	for i, r := range newFleet(devices) {
@@ -109,6 +114,9 @@ func (w *Workload) Start(ctx context.Context) (err error) {
 	return nil
 }
 
+// slow stretches a duration for a busy machine.
+func (w *Workload) slow(d time.Duration) time.Duration { return time.Duration(float64(d) * w.slack) }
+
 // address returns the address of a random broker, which may be down.
 func (w *Workload) address(random *rand.Rand) string {
 	addresses := *w.addresses.Load()
@@ -135,7 +143,7 @@ func (w *Workload) readLog(ctx context.Context, r *client.Reader) {
 
 // awaitDevices waits until a condition holds for all devices. It gives up at the first anomaly.
 func (w *Workload) awaitDevices(ctx context.Context, holds func(*device) error) error {
-	return fault.Poll(ctx, settleLimit, settlePoll, func(context.Context) error {
+	return fault.Poll(ctx, w.slow(settleLimit), settlePoll, func(context.Context) error {
 		if err := w.checker.anomaly(); err != nil {
 			return fault.Final(err)
 		}
@@ -173,7 +181,7 @@ func (w *Workload) AwaitProgress(ctx context.Context) error {
 
 // checkRetained subscribes to all topics with a new session. It tries again if the connection fails.
 func (w *Workload) checkRetained(ctx context.Context) error {
-	return fault.Poll(ctx, settleLimit, settlePoll, func(ctx context.Context) error {
+	return fault.Poll(ctx, w.slow(settleLimit), settlePoll, func(ctx context.Context) error {
 		before, connect := w.checker.mark(), newConnect("")
 		connect.CleanSession, connect.Keepalive = true, 0
 		c, _, err := dial(ctx, w.address(w.random), connect, ioLimit)
@@ -181,27 +189,49 @@ func (w *Workload) checkRetained(ctx context.Context) error {
 			return fmt.Errorf("connect to read the retained messages: %w", err)
 		}
 		defer func() { _ = c.Close() }() // the session has no will
-		missing := map[string]bool{}
-		for t, progress := range before {
-			if t.retained && progress.acked > 0 {
-				missing[t.name] = true
-			}
-		}
-		c.subscribe(subscription{filter: "fleet/#"})
-		payloads := map[string]string{}
-		for deadline := time.Now().Add(retainedLimit); len(missing) > 0 && time.Now().Before(deadline); {
-			packet, err := c.receive(deadline)
-			if err != nil {
-				return fmt.Errorf("read the retained messages: %w", err)
-			}
-			if p, ok := packet.(*packets.PublishPacket); ok && p.Retain {
-				payloads[p.TopicName] = string(p.Payload)
-				delete(missing, p.TopicName)
-			}
+		payloads, err := w.readRetained(c, before)
+		if err != nil {
+			return fmt.Errorf("read the retained messages: %w", err)
 		}
 		w.checker.retained(before, payloads)
 		return nil
 	})
+}
+
+// readRetained subscribes, and returns the retained message of each topic. If that is replaced while the broker reads
+// them, its successor comes as an ordinary message instead, after all retained ones.
+func (w *Workload) readRetained(c *conn, before mark) (map[string]string, error) {
+	missing := map[string]*topic{}
+	for t, progress := range before {
+		if t.retained && progress.acked > 0 {
+			missing[t.name] = t
+		}
+	}
+	c.subscribe(subscription{filter: "fleet/#"})
+	payloads := map[string]string{}
+	var after mark // nil until the first ordinary message
+	for deadline := time.Now().Add(w.slow(retainedLimit)); len(missing) > 0 && time.Now().Before(deadline); {
+		packet, err := c.receive(deadline)
+		if err != nil {
+			return nil, err
+		}
+		p, ok := packet.(*packets.PublishPacket)
+		if !ok {
+			continue
+		}
+		if !p.Retain {
+			if after == nil {
+				after = w.checker.mark()
+			}
+			t := missing[p.TopicName]
+			if number, err := strconv.Atoi(string(p.Payload)); t == nil || err != nil || number < before[t].acked || number > after[t].sent {
+				continue
+			}
+		}
+		payloads[p.TopicName] = string(p.Payload)
+		delete(missing, p.TopicName)
+	}
+	return payloads, nil
 }
 
 // Finish ends the publishing on a cluster that has recovered, waits until every session has everything, disconnects the
@@ -226,7 +256,7 @@ func (w *Workload) Finish(ctx context.Context) error {
 	if err := w.checkRetained(ctx); err != nil {
 		return err
 	}
-	err := fault.Poll(ctx, settleLimit, settlePoll, func(context.Context) error {
+	err := fault.Poll(ctx, w.slow(settleLimit), settlePoll, func(context.Context) error {
 		if w.checker.willsDue() {
 			return errors.New("a will is missing")
 		}

@@ -242,7 +242,7 @@ func (s *Session) stageNew(d Delivery, m *fanout.Message, j *job) {
 		}})
 		j = nil
 	}
-	if d.QoS == 2 && s.persistent() {
+	if d.QoS == 2 && s.persistent() && !bug("bug.send-before-save") {
 		save = s.save()
 	}
 	s.staged.push(staged{d, m, save, j})

@@ -114,7 +114,7 @@ func (s *Session) Publish(ctx context.Context, to protocol.TopicPartition, r bat
 	if id != 0 && s.persistent() {
 		return s.publishStored(ctx, to, r, id, done)
 	}
-	if s.persistent() && publisher.IsRetained(&r) {
+	if s.persistent() && publisher.IsRetained(&r) && !bug("bug.unfenced-retain") {
 		bucket, err := s.m.cfg.Retained(ctx, to.Topic)
 		if err != nil {
 			return s.Refuse(ctx, err, done)

@@ -166,7 +166,7 @@ func (s *Session) restore(ctx context.Context, encoded []byte) error {
 		s.lastID += idGap
 	}
 	for pair := range slices.Chunk(state.Received, 2) {
-		for id := int(pair[0]); id <= int(pair[len(pair)-1]); id++ {
+		for id := int(pair[0]); id <= int(pair[len(pair)-1]) && !bug("bug.forgotten-ids"); id++ {
 			s.receive(uint16(id))
 		}
 	}

@@ -1,0 +1,5 @@
+//go:build !faults
+
+package session
+
+func bug(string) bool { return false }
