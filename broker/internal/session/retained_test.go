@@ -8,7 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
 	"github.com/trunkline/trunkline/broker/internal/publisher"
+	"github.com/trunkline/trunkline/broker/internal/sessionstore"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -78,5 +80,29 @@ func TestMessagesAfterTheSubscriptionAreNotAlsoSentAsRetained(t *testing.T) {
 			other.publish(record("k", value, retained), 0)
 		}
 		require.Equal(t, []string{"0", "1", "2", "3"}, w.start().connect(device).receive())
+	})
+}
+
+func TestARetainedMessageWaitsForItsBucket(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		c := w.start().connect(device)
+		for n := range 2 {
+			w.partition(bucketID, n).Lose()
+		}
+		done := make(chan error, 1)
+		require.NoError(t, c.Publish(t.Context(), "m", record("k", "v", retained), 0, func(err error) { done <- err }))
+		number := sessionstore.PartitionOf(device.ID)
+		coordinator := w.partition(backendtest.SessionsTopicID, int(number))
+		time.Sleep(2 * time.Second)
+		coordinator.Lose()
+		coordinator.Lead()
+		time.Sleep(2 * time.Second)
+		require.Empty(t, done)
+		require.Empty(t, w.log())
+		for n := range 2 {
+			w.partition(bucketID, n).Lead()
+		}
+		require.NoError(t, <-done)
+		require.Equal(t, []string{"v"}, w.retainedValues())
 	})
 }

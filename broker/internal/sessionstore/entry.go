@@ -23,6 +23,7 @@ type entry struct {
 	written   <-chan struct{} // of the latest write
 	will      *outgoing       // the latest one that became due
 	willTimer *time.Timer
+	published []awaited // by the latest change, in case it is repeated
 }
 
 func (e *entry) connected() bool { return e.conn != nil && e.conn.Connection != 0 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/publisher"
 	"github.com/trunkline/trunkline/internal/keyindex"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -31,7 +32,11 @@ var (
 type awaited struct {
 	*outgoing
 	result int
-	index  int // in SessionChange.Publish; -1 for a will
+	index  int // in SessionChange.Publish; -1 if a refusal is not reported
+
+	// A retained record is required: the change is refused as overloaded, and so repeated, until it is published.
+	// Otherwise a new subscription could miss a message that has been acknowledged.
+	required bool
 }
 
 // request is an UpdateSessions that is being served.
@@ -56,6 +61,9 @@ func (s *shard) update(ctx context.Context, r *wire.UpdateSessions) (*wire.Sessi
 			patient, cancel := context.WithDeadline(ctx, a.deadline)
 			err := s.await(patient, a.done)
 			if cancel(); err != nil {
+				if a.required {
+					req.response.Results[a.result].Error = new(wire.ErrorFrom(errOverloaded))
+				}
 				continue
 			}
 		}
@@ -92,7 +100,7 @@ func (s *shard) apply(req *request, r *wire.UpdateSessions) (<-chan struct{}, er
 		if err != nil {
 			req.response.Results[i].Error = new(wire.ErrorFrom(err))
 		} else if e.will != nil && !wait.IsClosed(e.will.done) {
-			req.published = append(req.published, awaited{e.will, i, -1})
+			req.published = append(req.published, awaited{outgoing: e.will, result: i, index: -1})
 		}
 	}
 	return s.written, nil
@@ -178,6 +186,10 @@ func (s *shard) change(req *request, i int, e *entry, change *wire.SessionChange
 	case !e.connected() || e.conn.Connection != change.Connection:
 		return errFenced
 	case e.session != nil && e.session.Connection == change.Connection && e.session.Number >= change.Number:
+		if e.published == nil {
+			e.published = s.inherited(change)
+		}
+		req.await(i, e.published)
 		return nil
 	case change.Close == nil && (s.writer.Queued() > maxQueuedBytes || len(change.Publish) > 0 && s.outboxBytes > maxQueuedBytes):
 		return errOverloaded
@@ -187,12 +199,39 @@ func (s *shard) change(req *request, i int, e *entry, change *wire.SessionChange
 	if change.State != nil {
 		u.setSession(&wire.SessionRecord{Owner: e.conn.Owner, State: change.State, Connection: change.Connection, Number: change.Number})
 	}
+	e.published = nil
 	for index, m := range change.Publish {
-		req.published = append(req.published, awaited{u.publish(protocol.TopicPartition{Topic: m.Topic, Partition: m.Partition}, m.Record), i, index})
+		queued := u.publish(protocol.TopicPartition{Topic: m.Topic, Partition: m.Partition}, m.Record)
+		e.published = append(e.published, awaited{outgoing: queued, index: index, required: change.Close == nil && isRetained(m.Record)})
 	}
+	req.await(i, e.published)
 	if change.Close != nil {
 		u.detach(change.Close.PublishWill, change.Close.ExpirySeconds)
 	}
 	u.commit()
 	return nil
+}
+
+// await makes a result wait for records.
+func (req *request) await(result int, records []awaited) {
+	for _, a := range records {
+		a.result = result
+		req.published = append(req.published, a)
+	}
+}
+
+// inherited returns what the repetition of a change waits for if an earlier coordinator has applied it: the last record
+// of each outbox that may still hold one of its retained records; mu is held.
+func (s *shard) inherited(change *wire.SessionChange) (last []awaited) {
+	for _, m := range change.Publish {
+		if o := s.outboxes[protocol.TopicPartition{Topic: m.Topic, Partition: m.Partition}]; o != nil && len(o.queue) > 0 && isRetained(m.Record) {
+			last = append(last, awaited{outgoing: o.queue[len(o.queue)-1], index: -1, required: true})
+		}
+	}
+	return last
+}
+
+func isRetained(encoded []byte) bool {
+	r, err := publisher.Decode(encoded)
+	return err == nil && publisher.IsRetained(&r)
 }
