@@ -141,6 +141,27 @@ func TestMatcherAgreesWithAModel(t *testing.T) {
 	}
 }
 
+// A search through the subscribers of the filter would make this test take many seconds.
+func TestAFleetSharesOneFilter(t *testing.T) {
+	const fleet = 100_000
+	var m Matcher[int]
+	all := pattern("fleet/all")
+	for s := range fleet {
+		m.Add(s, all, all)
+	}
+	m.Add(-1, pattern("fleet/other")) // splits the node
+	var got, want []int
+	for s := range fleet {
+		if s%1000 == 0 {
+			want = append(want, s)
+		} else {
+			m.Remove(s, all, all)
+		}
+	}
+	m.Match(&batch.Record{Key: all.Text}, func(s int) { got = append(got, s) })
+	require.ElementsMatch(t, want, got)
+}
+
 func BenchmarkMatch(b *testing.B) {
 	for _, n := range []int{10, 100_000} {
 		b.Run(fmt.Sprint(n, " filters"), func(b *testing.B) {

@@ -10,8 +10,49 @@ import (
 type node[T comparable] struct {
 	label       string
 	subscribers []T
-	edges       []byte // the first byte of each child's label
+	places      map[T]int // the indexes in subscribers; nil until there are more than maxUnindexed
+	edges       []byte    // the first byte of each child's label
 	children    []*node[T]
+}
+
+// maxUnindexed bounds the subscribers that are searched one by one. A whole fleet may have the same filter.
+const maxUnindexed = 16
+
+// find returns the index of a subscriber, or -1.
+func (n *node[T]) find(subscriber T) int {
+	if n.places == nil {
+		return slices.Index(n.subscribers, subscriber)
+	}
+	if i, ok := n.places[subscriber]; ok {
+		return i
+	}
+	return -1
+}
+
+func (n *node[T]) subscribe(subscriber T) {
+	if n.find(subscriber) >= 0 {
+		return
+	}
+	if n.subscribers = append(n.subscribers, subscriber); n.places == nil && len(n.subscribers) > maxUnindexed {
+		n.places = map[T]int{}
+	}
+	for i := len(n.places); n.places != nil && i < len(n.subscribers); i++ {
+		n.places[n.subscribers[i]] = i
+	}
+}
+
+func (n *node[T]) unsubscribe(subscriber T) {
+	i, last := n.find(subscriber), len(n.subscribers)-1
+	if i < 0 {
+		return
+	}
+	if n.subscribers[i] = n.subscribers[last]; n.places != nil {
+		n.places[n.subscribers[i]] = i
+		delete(n.places, subscriber)
+	}
+	if n.subscribers = slices.Delete(n.subscribers, last, last+1); last == 0 {
+		n.subscribers, n.places = nil, nil
+	}
 }
 
 // common returns the length of the longest common prefix.
@@ -46,15 +87,13 @@ func (n *node[T]) add(text []byte, subscriber T) {
 		}
 		n, text = c, text[shared:]
 	}
-	if !slices.Contains(n.subscribers, subscriber) {
-		n.subscribers = append(n.subscribers, subscriber)
-	}
+	n.subscribe(subscriber)
 }
 
 // remove takes the text that follows the node's label.
 func (n *node[T]) remove(text []byte, subscriber T) {
 	if len(text) == 0 {
-		n.subscribers = slices.DeleteFunc(n.subscribers, func(s T) bool { return s == subscriber })
+		n.unsubscribe(subscriber)
 		return
 	}
 	c := n.child(text[0])
