@@ -106,3 +106,25 @@ func TestARetainedMessageWaitsForItsBucket(t *testing.T) {
 		require.Equal(t, []string{"v"}, w.retainedValues())
 	})
 }
+
+func TestAMessageThatIsRetainedDuringASubscriptionArrives(t *testing.T) {
+	for name, earlier := range map[string][]string{"first": nil, "replacement": {"old"}} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, w *world) {
+				c, other := w.start().connect(device), w.start().connect(observer)
+				for _, value := range earlier {
+					other.publish(record("k", value, retained), 0)
+				}
+				c.subscribe(subscription("other", 1)) // so that the session is reading the topic already
+				w.served.Store(new(func(req *wire.Request) {
+					if r := req.ReadPartition; r != nil && r.Topic == bucketID && r.MaxBytes == 0 {
+						time.Sleep(time.Second)
+					}
+				}))
+				time.AfterFunc(time.Second/2, func() { other.publish(record("k", "new", retained), 0) })
+				c.subscribe(subscription("k", 1))
+				require.Equal(t, []string{"new"}, c.receive())
+			})
+		})
+	}
+}

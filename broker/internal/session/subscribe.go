@@ -111,6 +111,9 @@ func (s *Session) Subscribe(ctx context.Context, wanted []Subscription, confirm 
 		}
 		results[i] = Subscribed{QoS: w.QoS, Err: s.subscribe(ctx, &w, known)}
 	}
+	if err := s.boundRetained(ctx, known); err != nil {
+		return err
+	}
 	if err := s.awaitSave(ctx); err != nil {
 		return err
 	}
@@ -135,7 +138,7 @@ func (s *Session) subscribe(ctx context.Context, w *Subscription, known topicEnd
 	for i := 0; err == nil && w.Group == "" && i < len(sub.targets); i++ {
 		err = s.locate(ctx, sub.targets[i], known)
 		if err == nil && (w.Retained == RetainedAlways || w.Retained == RetainedIfNew && old == nil) {
-			err = s.locateRetained(ctx, sub.targets[i], known)
+			err = s.locateRetained(ctx, sub.targets[i])
 		}
 	}
 	switch {
@@ -217,20 +220,44 @@ func (s *Session) locate(ctx context.Context, t *target, known topicEnds) error 
 	return err
 }
 
-// locateRetained makes a new target begin with the messages that are retained now. It must follow locate: a message is
-// written to the bucket first, so one beyond the end of the bucket is then beyond that of the topic too.
-func (s *Session) locateRetained(ctx context.Context, t *target, known topicEnds) error {
+// locateRetained makes a new target begin with the retained messages. boundRetained completes its cursor.
+func (s *Session) locateRetained(ctx context.Context, t *target) error {
 	bucket, err := s.m.cfg.Retained(ctx, t.topic.id)
 	if errors.Is(err, protocol.ErrTopicExists) { // nothing can be retained
 		return nil
 	} else if err != nil {
 		return err
 	}
-	ends, err := s.ends(ctx, bucket.ID, known)
-	if slices.ContainsFunc(ends, func(end protocol.Offset) bool { return end > 0 }) { // an empty bucket is not worth a request
-		t.retained = &wire.RetainedCursor{Ends: &wire.SessionPosition{Topic: bucket.ID, Offsets: ends}}
+	t.retained = &wire.RetainedCursor{Ends: &wire.SessionPosition{Topic: bucket.ID}}
+	return nil
+}
+
+// boundRetained limits new targets to the messages that are retained now. The targets must be reading their topics: a
+// message is written to the bucket first, so only then is one beyond the end of the bucket sure to arrive through the
+// topic. The session must be held, so that nothing else changes the cursors.
+func (s *Session) boundRetained(ctx context.Context, known topicEnds) error {
+	fresh := topicEnds{}
+	for _, sub := range s.subscriptions {
+		for _, t := range sub.targets {
+			if t.retained == nil || t.retained.Ends == nil || len(t.retained.Ends.Offsets) > 0 {
+				continue
+			}
+			bucket, cache := t.retained.Ends, fresh
+			if t.topic.targets == 1 { // its reader has begun exactly at the known ends, and the topic may be its own bucket
+				cache = known
+			}
+			ends, err := s.ends(ctx, bucket.Topic, cache)
+			if err != nil {
+				return err
+			}
+			s.mu.Lock()
+			if bucket.Offsets = ends; slices.Max(ends) == 0 { // an empty bucket is not worth a request
+				t.retained = nil
+			}
+			s.mu.Unlock()
+		}
 	}
-	return err
+	return nil
 }
 
 func (s *Session) ends(ctx context.Context, id protocol.TopicID, known topicEnds) ([]protocol.Offset, error) {

@@ -40,6 +40,8 @@ type world struct {
 	brokers [256]atomic.Pointer[edge]
 	started atomic.Uint32
 	lossy   atomic.Bool // some responses are lost, so that their requests are repeated
+
+	served atomic.Pointer[func(*wire.Request)] // if set, it is called before each response travels back
 }
 
 func simulate(t *testing.T, test func(*testing.T, *world)) {
@@ -147,6 +149,9 @@ func (n network) Request(ctx context.Context, _ protocol.TopicPartition, req *wi
 			return err
 		}
 		resp, err = n.w.leader.Do(ctx, sent)
+		if served := n.w.served.Load(); served != nil {
+			(*served)(sent)
+		}
 		return err
 	})
 	return resp, err
