@@ -173,6 +173,7 @@ func (s *Session) restore(ctx context.Context, encoded []byte) error {
 	for _, d := range state.Unacked {
 		u := &unacked{SessionDelivery: d}
 		if s.unacked = append(s.unacked, u); u.Released {
+			u.counted, s.inWindow = true, s.inWindow+1
 			s.releases.push(release{id: u.ID})
 		} else {
 			s.resend = append(s.resend, u)

@@ -228,3 +228,30 @@ func TestAnIsolatedBrokerDisconnectsItsClientsBeforeTheirWills(t *testing.T) {
 		require.Empty(t, w.log())
 	})
 }
+
+func TestUncompletedMessagesStillFillTheWindowOfTheNextConnection(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		a := w.start()
+		c := a.connect(device)
+		c.subscribe(subscription("k", 2))
+		for i := range 10 {
+			c.publish(record("k", strconv.Itoa(i)), 0)
+		}
+		var ids []uint16
+		neverComplete := func(d backend.Delivery) {
+			if d.Release {
+				ids = append(ids, d.ID)
+			} else {
+				c.Received(d.ID)
+			}
+		}
+		require.Len(t, c.take(neverComplete), 8, "the window")
+		c.Close(false, 60)
+		c, ids = a.connect(device), nil
+		require.Empty(t, c.take(neverComplete))
+		for _, id := range ids {
+			c.Ack(id)
+		}
+		require.Equal(t, []string{"8", "9"}, c.receive())
+	})
+}
