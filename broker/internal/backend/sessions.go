@@ -70,8 +70,9 @@ type Will struct {
 // principal.
 type Session struct {
 	*uncheckedSession
-	p      *Principal
-	rights scopeCache // for publishing
+	p       *Principal
+	rights  scopeCache // for publishing
+	prepaid int        // bytes of the next record
 }
 
 // OpenSession opens or resumes a session, whichever broker has had it. The topics that the listener names in its calls
@@ -138,16 +139,29 @@ func (s *Session) checkWill(ctx context.Context, w *Will) (*wire.SessionWill, er
 func (s *Session) Publish(ctx context.Context, topic string, r batch.Record, id uint16, done func(error)) error {
 	now := s.p.b.cfg.Now()
 	r.Timestamp = now.UnixMilli()
-	s.p.throttle(ctx, (*access.Meter).Published, batch.EncodedSize(&r), 1)
-	if ctx.Err() != nil && s.p.meter.Published(s.p.who.Load().Quota, 0, 0, time.Now()) > 0 {
-		return protocol.Errorf(protocol.CodeOverloaded, "the client is over its quota")
+	if size := batch.EncodedSize(&r); s.prepaid > 0 { // the next record waits for the rest
+		s.p.meter.Published(s.p.who.Load().Quota, max(0, size-s.prepaid), 0, time.Now())
+	} else if err := s.Prepay(ctx, size); err != nil {
+		return err
 	}
+	s.prepaid = 0
 	t, err := s.check(ctx, topic, &r, MaxSessionRecordBytes)
 	if err != nil {
 		return s.Refuse(ctx, err, done)
 	}
 	to := publisher.Place(t, &r, now)
 	return s.uncheckedSession.Publish(ctx, to, r, id, done)
+}
+
+// Prepay charges the next record to the client's quota, and blocks as [Session.Publish] otherwise would. A listener calls it
+// before it takes memory for the record that other clients need too. An error means that ctx has ended.
+func (s *Session) Prepay(ctx context.Context, bytes int) error {
+	s.p.throttle(ctx, (*access.Meter).Published, bytes, 1)
+	if ctx.Err() != nil && s.p.meter.Published(s.p.who.Load().Quota, 0, 0, time.Now()) > 0 {
+		return protocol.Errorf(protocol.CodeOverloaded, "the client is over its quota")
+	}
+	s.prepaid = bytes
+	return nil
 }
 
 // check returns the topic of a record that the client may publish.

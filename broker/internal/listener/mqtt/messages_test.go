@@ -253,16 +253,34 @@ func TestATransientFailureIsNeverAnswered(t *testing.T) {
 	})
 }
 
+// limit turns access control on, and lets the token "slow" publish within a quota.
+func (w *world) limit(quota wire.Quota) {
+	hash := sha256.Sum256([]byte("slow"))
+	require.NoError(w.t, w.Meta.ChangeIdentity(w.t.Context(), "slow", func() (*wire.Identity, error) {
+		return &wire.Identity{
+			Name: "slow", Rules: []wire.Rule{{Role: protocol.RolePublish, Topics: "mqtt"}}, Quota: quota,
+			Credentials: []wire.Credential{{Name: "one", Proof: protocol.ProofToken, Hash: hash[:]}},
+		}, nil
+	}))
+	w.Govern(nil)
+}
+
+func TestAClientWaitsForItsQuotaWithoutTheBrokersBudget(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.limit(wire.Quota{BytesPerSecond: 20_000})
+		c, begun := w.dial(packet.V5), time.Now()
+		c.Connect(packet.Login{Password: []byte("slow")})
+		held := make(chan int, 1)
+		time.AfterFunc(time.Second, func() { held <- w.server.cfg.InFlight.InUse() })
+		c.Publish(message("a", strings.Repeat("x", 100_000), 1))
+		require.Zero(t, <-held)
+		require.InDelta(t, 4.5, time.Since(begun).Seconds(), 1, "the message is charged once")
+	})
+}
+
 func TestPublishesBeforeTheEndAreAppended(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
-		hash := sha256.Sum256([]byte("slow"))
-		require.NoError(t, w.Meta.ChangeIdentity(t.Context(), "slow", func() (*wire.Identity, error) {
-			return &wire.Identity{
-				Name: "slow", Rules: []wire.Rule{{Role: protocol.RolePublish, Topics: "mqtt"}}, Quota: wire.Quota{RecordsPerSecond: 1},
-				Credentials: []wire.Credential{{Name: "one", Proof: protocol.ProofToken, Hash: hash[:]}},
-			}, nil
-		}))
-		w.Govern(nil)
+		w.limit(wire.Quota{RecordsPerSecond: 1})
 		c := w.dial(packet.V5)
 		c.Connect(packet.Login{KeepAlive: 1, Password: []byte("slow"), Will: &packet.Will{Message: message("will", "", 0).Message}})
 		var packets []packet.Packet

@@ -180,6 +180,11 @@ func (c *conn) serveLarge(h packet.Header) error {
 	if err := c.fill(largeReadBytes); err != nil {
 		return err
 	}
+	if h.Type == packet.Publish { // a client that waits for its quota must not hold the budget meanwhile
+		if err := c.session.Prepay(c.ctx, h.Length); err != nil {
+			return err
+		}
+	}
 	budget := c.server.cfg.InFlight
 	if err := budget.Acquire(c.ctx, h.Length, nil); err != nil {
 		return err
