@@ -154,11 +154,14 @@ func TestGroupSharesMessagesEvenly(t *testing.T) {
 		other.subscribe(shared("h", "jobs/+", 0))
 		time.Sleep(time.Millisecond)
 		publisher.publish(record("else", "unselected"), 0)
-		want := publisher.publishJobs(0, 18)
-		var got []string
+		var want, got []string
+		for i := range 18 { // one at a time, because a member's turn may take several jobs that are ready together
+			want = append(want, publisher.publishJobs(i, i+1)...)
+			time.Sleep(time.Millisecond)
+		}
 		for _, c := range members {
 			own := c.receive()
-			require.InDelta(t, 6, len(own), 1)
+			require.Len(t, own, 6)
 			got = append(got, own...)
 		}
 		require.ElementsMatch(t, want, got)
