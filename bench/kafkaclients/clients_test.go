@@ -97,7 +97,7 @@ func (s *session) checkGroup(program []string, topic string) {
 		want = xslices.Map(s.readAll(topic), printed)
 		s.eventually(func(context.Context) error {
 			for _, m := range active {
-				m.requireRunning()
+				m.RequireRunning()
 			}
 			if got := len(output(members)); got < len(want) {
 				return fmt.Errorf("the members have printed %d of %d records", got, len(want))
@@ -115,17 +115,17 @@ func (s *session) checkGroup(program []string, topic string) {
 	step(first)
 	second := join()
 	step(first, second)
-	require.NotEmpty(s, second.lines())
-	require.NoError(s, first.stop())
+	require.NotEmpty(s, second.Lines())
+	require.NoError(s, first.Stop())
 	step(second)
-	require.NoError(s, second.stop())
+	require.NoError(s, second.Stop())
 
 	require.ElementsMatch(s, want, output(members))
 	require.Equal(s, s.ends(topic), s.committed(group))
 }
 
 func output(processes []*process) []string {
-	return slices.Concat(xslices.Map(processes, (*process).lines)...)
+	return slices.Concat(xslices.Map(processes, (*process).Lines)...)
 }
 
 // awaitMembers waits until the group is stable and its members have equal shares of the partitions.
@@ -133,7 +133,7 @@ func (s *session) awaitMembers(group string, members []*process) {
 	s.Helper()
 	s.eventually(func(ctx context.Context) error {
 		for _, m := range members {
-			m.requireRunning()
+			m.RequireRunning()
 		}
 		groups, err := s.admin.DescribeGroups(ctx, group)
 		if err := errors.Join(err, groups.Error()); err != nil {

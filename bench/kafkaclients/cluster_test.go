@@ -21,15 +21,14 @@ import (
 	"github.com/trunkline/trunkline/bench/cluster"
 	"github.com/trunkline/trunkline/bench/driver"
 	"github.com/trunkline/trunkline/bench/driver/kafka"
+	"github.com/trunkline/trunkline/bench/programtest"
 	"github.com/trunkline/trunkline/internal/commands"
-	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/internal/xslices"
 )
 
 const (
-	brokers = 3
-	// patience bounds each wait. A JVM on a busy machine needs much of it.
-	patience = 2 * time.Minute
+	brokers  = 3
+	patience = programtest.Patience
 )
 
 // installed is the directory of the clients.
@@ -78,7 +77,7 @@ func runOnOwnCluster(m *testing.M, start starter) error {
 	}
 	if m.Run() != 0 {
 		err = errors.New("tests failed")
-		showLogs(dir)
+		programtest.ShowLogs(os.Stdout, dir)
 	}
 	return errors.Join(err, stop(ctx))
 }
@@ -105,19 +104,6 @@ func startKafka(ctx context.Context, dir string) (func(context.Context) error, e
 	target.bootstrap = strings.Join(xslices.Map(system.Nodes(), func(n driver.Node) string { return n.Addr }), ",")
 	target.nodes = system
 	return system.Close, nil
-}
-
-func showLogs(dir string) {
-	logs, _ := filepath.Glob(filepath.Join(dir, "*", "log"))
-	for _, name := range logs {
-		fmt.Printf("%s:\n%s\n", name, tail(name))
-	}
-}
-
-// tail returns the end of a log file.
-func tail(name string) []byte {
-	text, _ := os.ReadFile(name)
-	return text[max(0, len(text)-6<<10):]
 }
 
 // session is one test's use of the cluster. It checks the work of the client under test with franz-go.
@@ -149,17 +135,12 @@ func (s *session) connect(opts ...kgo.Opt) *kgo.Client {
 }
 
 // ctx returns the context for one wait.
-func (s *session) ctx() context.Context {
-	ctx, cancel := context.WithTimeout(s.Context(), patience)
-	s.Cleanup(cancel)
-	return ctx
-}
+func (s *session) ctx() context.Context { return programtest.Context(s.T) }
 
 // eventually polls until check returns nil.
 func (s *session) eventually(check func(ctx context.Context) error) {
 	s.Helper()
-	ctx := s.ctx()
-	require.NoError(s, wait.Until(ctx, 100*time.Millisecond, func() error { return check(ctx) }))
+	programtest.Eventually(s.T, check)
 }
 
 // createTopic creates a topic and returns its name.

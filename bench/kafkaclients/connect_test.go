@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/bench/programtest"
 	"github.com/trunkline/trunkline/internal/ports"
 )
 
@@ -52,7 +53,7 @@ func TestConnect(t *testing.T) {
 		if round == 0 {
 			for name, settings := range connectors {
 				s.eventually(func(ctx context.Context) error {
-					worker.requireRunning()
+					worker.RequireRunning()
 					return put(ctx, fmt.Sprintf("http://%s/connectors/%s-%s/config", addrs[0], s.name, name), settings)
 				})
 			}
@@ -62,14 +63,14 @@ func TestConnect(t *testing.T) {
 		}
 		s.appendLines(source, want[len(want)-100:])
 		s.eventually(func(context.Context) error {
-			worker.requireRunning()
-			if got := len(s.readLines(sink)); got < len(want) {
+			worker.RequireRunning()
+			if got := len(programtest.ReadLines(s.T, sink)); got < len(want) {
 				return fmt.Errorf("the sink has %d of %d lines", got, len(want))
 			}
 			return nil
 		})
-		require.EqualError(t, worker.stop(), "exit status 143") // A JVM exits like this after SIGTERM.
-		require.Equal(t, want, s.readLines(sink))
+		require.EqualError(t, worker.Stop(), "exit status 143") // A JVM exits like this after SIGTERM.
+		require.Equal(t, want, programtest.ReadLines(s.T, sink))
 	}
 }
 

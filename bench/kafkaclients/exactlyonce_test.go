@@ -122,7 +122,7 @@ func (s *session) connectPipeline(output string) pipeline {
 			worker := s.start("", java("connect", "org.apache.kafka.connect.cli.ConnectDistributed"), config)
 			created.Do(func() {
 				s.eventually(func(ctx context.Context) error {
-					worker.requireRunning()
+					worker.RequireRunning()
 					return put(ctx, fmt.Sprintf("http://%s/connectors/%s/config", addrs[0], s.name), settings)
 				})
 			})
@@ -186,7 +186,7 @@ func (s *session) checkExactlyOnce(p pipeline, output string) {
 // killInTransaction kills an application at a moment when it has uncommitted records in the topic.
 func (s *session) killInTransaction(application *process, topic string) {
 	s.Helper()
-	signal := application.cmd.Process.Signal
+	signal := application.Signal
 	s.eventually(func(ctx context.Context) error {
 		if err := s.hasOpenTransaction(ctx, topic); err != nil {
 			return err
@@ -199,7 +199,7 @@ func (s *session) killInTransaction(application *process, topic string) {
 		return nil
 	})
 	require.NoError(s, signal(syscall.SIGKILL))
-	require.EqualError(s, application.wait(), "signal: killed")
+	require.EqualError(s, application.Wait(), "signal: killed")
 }
 
 // hasOpenTransaction returns nil if a last stable offset of the topic is below an end offset that was listed before it.
@@ -257,7 +257,7 @@ type tally struct {
 func (t *tally) await(application *process, round int, after string) {
 	t.s.Helper()
 	t.s.eventually(func(ctx context.Context) error {
-		application.requireRunning()
+		application.RequireRunning()
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		fetches := t.reader.PollFetches(ctx) // The client recovers from its errors by itself.

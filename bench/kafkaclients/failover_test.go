@@ -29,7 +29,7 @@ func TestFailover(t *testing.T) {
 		s.addRecords(topic)
 		want = xslices.Map(s.readAll(topic), printed)
 		for _, member := range members {
-			member.awaitLines(want)
+			member.AwaitLines(want)
 		}
 		return want
 	}
@@ -50,7 +50,7 @@ func TestFailover(t *testing.T) {
 			return nil
 		})
 		// TestClients checks that the members stop. kafkajs has hung when it was stopped just after rejoining.
-		member.requireRunning()
-		t.Logf("%s repeated %d of %d records", group, len(member.lines())-len(want), len(want))
+		member.RequireRunning()
+		t.Logf("%s repeated %d of %d records", group, len(member.Lines())-len(want), len(want))
 	}
 }

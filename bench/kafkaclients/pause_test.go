@@ -46,9 +46,9 @@ func TestPublishPause(t *testing.T) {
 	t.Logf("publish pause: p50 %.0f ms, maximum %.0f ms, of %v", stats.P50, stats.Max, pauses)
 
 	s.awaitReplicas(topic)
-	require.NoError(t, producer.stop())
+	require.NoError(t, producer.Stop())
 	records := s.readAll(topic)
-	require.Equal(t, len(producer.lines()), len(records), "acknowledged and stored records")
+	require.Equal(t, len(producer.Lines()), len(records), "acknowledged and stored records")
 	for i, r := range records {
 		require.Equal(t, strconv.Itoa(i), string(r.Value))
 	}
@@ -66,8 +66,8 @@ func (s *session) awaitAcknowledged(producer *process, after time.Time) (times [
 	}
 	var lines []string
 	s.eventually(func(context.Context) error {
-		producer.requireRunning()
-		if lines = producer.lines(); len(lines) > 0 {
+		producer.RequireRunning()
+		if lines = producer.Lines(); len(lines) > 0 {
 			if sent, _ := parse(lines[len(lines)-1]); sent.After(after) {
 				return nil
 			}

@@ -24,7 +24,7 @@ func TestStreams(t *testing.T) {
 
 		instance := s.start("", java("java", "WordCount"), target.bootstrap, s.name, input, output, t.TempDir())
 		s.eventually(func(context.Context) error {
-			instance.requireRunning()
+			instance.RequireRunning()
 			if got := s.counts(output); !maps.Equal(want, got) {
 				return fmt.Errorf("the counts are %v, not %v", got, want)
 			}
@@ -39,7 +39,7 @@ func TestStreams(t *testing.T) {
 			}
 			return nil
 		})
-		require.NoError(t, instance.stop())
+		require.NoError(t, instance.Stop())
 		require.Equal(t, want, s.counts(output))
 	}
 }
