@@ -231,6 +231,7 @@ clean: ## remove bin/
 	rm -rf $(BIN)
 
 include bench/kafkaclients/kafkaclients.mk
+include bench/mqttclients/mqttclients.mk
 include cmd/internal/console/console.mk
 include client/examples/chat/chat.mk
 include deploy/monitoring/monitoring.mk

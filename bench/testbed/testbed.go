@@ -46,7 +46,7 @@ func (b *Bed) Say(format string, args ...any) {
 func (b *Bed) Seconds() float64 { return time.Since(b.began).Seconds() }
 
 // Up starts brokers, which end with this process, and connects to them. The spec needs no directory.
-func (b *Bed) Up(ctx context.Context, spec cluster.Spec) (err error) {
+func (b *Bed) Up(ctx context.Context, spec cluster.Spec, opts ...client.Option) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, upLimit)
 	defer cancel()
 	if b.dir, err = os.MkdirTemp("", b.name+"-"); err != nil {
@@ -56,7 +56,7 @@ func (b *Bed) Up(ctx context.Context, spec cluster.Spec) (err error) {
 	if b.Cluster, err = cluster.Up(ctx, spec); err != nil {
 		return err
 	}
-	b.Client, err = Connect(ctx, b.Cluster.Context(), b.name)
+	b.Client, err = Connect(ctx, b.Cluster.Context(), b.name, opts...)
 	return err
 }
 
