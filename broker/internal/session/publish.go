@@ -247,13 +247,6 @@ func (s *Session) forget(id uint16) bool {
 	return known
 }
 
-// Unreleased returns the number of the client's exactly-once messages that it has not released.
-func (s *Session) Unreleased() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.received)
-}
-
 // Release makes the session forget the ID of an exactly-once message. Its result is nil, [ErrUnknownID], or why the
 // session was not saved. It is reported like that of [Session.Publish].
 func (s *Session) Release(ctx context.Context, id uint16, done func(error)) error {

@@ -2,11 +2,9 @@ package mqtt
 
 import "time"
 
-// The limits that a client must keep to. CONNACK announces the first two.
+// The limits that a client must keep to. There is no Receive Maximum below the protocol's own, because MQTT.js ignores
+// it and would be disconnected in a burst. A publisher is slowed down through its transport instead.
 const (
-	// receiveMaximum bounds the QoS 2 messages that a client of version 5 has not released. QoS 1 is only slowed down,
-	// because MQTT.js ignores the limit.
-	receiveMaximum = 1024
 	// maxAliases bounds the topic aliases of each direction, and maxAliasBytes their names together.
 	maxAliases    = 64
 	maxAliasBytes = 64 << 10

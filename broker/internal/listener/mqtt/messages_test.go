@@ -194,22 +194,18 @@ func TestExactlyOnceSurvivesAReconnection(t *testing.T) {
 	})
 }
 
-func TestReceiveMaximumAppliesOnlyToQoS2OfVersion5(t *testing.T) {
+func TestABurstIsAcknowledgedWithoutReleases(t *testing.T) {
 	simulateVersions(t, func(t *testing.T, w *world, v packet.Version) {
 		c := w.connect(v, "c")
 		for qos := uint8(1); qos <= 2; qos++ {
-			packets := make([]packet.Packet, receiveMaximum+1)
+			packets := make([]packet.Packet, 1100)
 			for i := range packets {
 				packets[i] = message("a", "", qos)
 				packets[i].ID += uint16(i)
 			}
 			c.Send(packets...)
 			for i := range packets {
-				if i == receiveMaximum && qos == 2 && v == packet.V5 {
-					c.ExpectEnd(packet.ReceiveMaximumExceeded)
-				} else {
-					require.Equal(t, packets[i].ID, c.Expect(packet.PubAck+packet.Type(qos-1), packet.Success).ID)
-				}
+				require.Equal(t, packets[i].ID, c.Expect(packet.PubAck+packet.Type(qos-1), packet.Success).ID)
 			}
 		}
 	})

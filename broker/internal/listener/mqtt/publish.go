@@ -22,9 +22,7 @@ func (c *conn) publish(p *packet.Packet) error {
 	}
 	qos, id, onceID := p.QoS, p.ID, uint16(0)
 	if qos == 2 {
-		if onceID = id; c.version == packet.V5 && !p.Duplicate && c.session.Unreleased() >= receiveMaximum {
-			return packet.Errorf(packet.ReceiveMaximumExceeded, "more than %d messages with QoS 2 are not released", receiveMaximum)
-		}
+		onceID = id
 	}
 	topic, r := c.record(&p.Message, p.Properties)
 	if seconds := p.Properties.Number(packet.MessageExpiry, 0); seconds > 0 { // clients send 0 for none
