@@ -33,6 +33,7 @@ type SessionOpen struct {
 	ExpirySeconds uint32 // how long the session outlives the connection
 	Will          *SessionWill
 	Replace       uint64 // the connection that may be displaced although its broker is alive
+	DiscardWill   bool   // of that connection
 }
 
 // SessionWill is a message that is published when a connection ends without its client's consent.
@@ -90,7 +91,9 @@ type EvictSession struct {
 }
 
 // EvictSessionOK is the response to [EvictSession].
-type EvictSessionOK struct{}
+type EvictSessionOK struct {
+	DiscardWill bool // the client had disconnected, although the coordinator may not know that yet
+}
 
 // ReadPartition reads committed records from the leader of a partition. Only brokers send it.
 type ReadPartition struct {
@@ -139,6 +142,7 @@ func (m *SessionOpen) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.ExpirySeconds)
 	mpack.Optional(c, &m.Will, nested)
 	mpack.Uint(c, &m.Replace)
+	c.Bool(&m.DiscardWill)
 }
 
 func (m *SessionWill) fields(c *mpack.Codec) {
@@ -184,7 +188,9 @@ func (m *EvictSession) fields(c *mpack.Codec) {
 	c.Bool(&m.Deleted)
 }
 
-func (*EvictSessionOK) fields(*mpack.Codec) {}
+func (m *EvictSessionOK) fields(c *mpack.Codec) {
+	c.Bool(&m.DiscardWill)
+}
 
 func (m *ReadPartition) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Topic)

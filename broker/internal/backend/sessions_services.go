@@ -107,8 +107,7 @@ func (b *Backend) serveSessions(ctx context.Context, req *wire.Request) (_ *wire
 		b.sessions.manager.Deleted(req.EvictSession.Connection)
 		resp.EvictSession = &wire.EvictSessionOK{}
 	default:
-		b.sessions.manager.Evict(ctx, req.EvictSession.Connection)
-		resp.EvictSession = &wire.EvictSessionOK{}
+		resp.EvictSession = &wire.EvictSessionOK{DiscardWill: b.sessions.manager.Evict(ctx, req.EvictSession.Connection)}
 	}
 	return resp, err
 }
@@ -123,12 +122,13 @@ func (b *Backend) updateSessions(ctx context.Context, r *wire.UpdateSessions) (*
 }
 
 // evictSession ignores failures, because the coordinator then displaces the connection without its final state.
-func (b *Backend) evictSession(ctx context.Context, on protocol.BrokerID, connection uint64) {
-	if on == b.cfg.Self {
-		b.sessions.manager.Evict(ctx, connection)
-	} else if ask := b.cfg.Sessions.AskBroker; ask != nil {
-		_, _ = ask(ctx, on, &wire.Request{EvictSession: &wire.EvictSession{Connection: connection}})
+func (b *Backend) evictSession(ctx context.Context, on protocol.BrokerID, connection uint64) (discardWill bool) {
+	ask := b.cfg.Sessions.AskBroker
+	if on == b.cfg.Self || ask == nil {
+		return b.sessions.manager.Evict(ctx, connection)
 	}
+	resp, err := ask(ctx, on, &wire.Request{EvictSession: &wire.EvictSession{Connection: connection}})
+	return err == nil && resp.EvictSession.DiscardWill
 }
 
 // sessionTopic returns a topic for the messages of sessions, which it creates if necessary.

@@ -35,6 +35,8 @@ const (
 
 	// evictTimeout is how long a broker gets to save a session that another connection takes over.
 	evictTimeout = time.Second
+	// evictRoundTrip is how much longer the other broker waits for its answer.
+	evictRoundTrip = 500 * time.Millisecond
 	// drainTimeout is how long the end of a connection waits for its publishes.
 	drainTimeout = 5 * time.Second
 	// loadTimeout bounds a read of retained or unacknowledged messages.

@@ -33,7 +33,7 @@ type Config struct {
 	Topic    func(ctx context.Context, name string) (*wire.TopicInfo, error)
 	Retained func(context.Context, protocol.TopicID) (*wire.TopicInfo, error)
 	// Evict calls [Manager.Evict] on any broker, and returns when that call or ctx has ended.
-	Evict func(ctx context.Context, on protocol.BrokerID, connection uint64)
+	Evict func(ctx context.Context, on protocol.BrokerID, connection uint64) (discardWill bool)
 
 	QueueBytes int64            // for the messages of all sessions that have not been sent
 	Now        func() time.Time // the time that the brokers agree on
@@ -118,27 +118,29 @@ func (s *Session) attach(ctx context.Context, open wire.SessionOpen) (*wire.Sess
 		if err := <-o.done; err == nil || o.result == nil || o.result.Holder == 0 || attempt == openAttempts || ctx.Err() != nil {
 			return o.result, err
 		}
-		evicting, cancel := context.WithTimeout(ctx, evictTimeout)
-		s.m.cfg.Evict(evicting, o.result.HolderBroker, o.result.Holder)
+		evicting, cancel := context.WithTimeout(ctx, evictTimeout+evictRoundTrip)
+		open.Replace, open.DiscardWill = o.result.Holder, s.m.cfg.Evict(evicting, o.result.HolderBroker, o.result.Holder)
 		cancel()
-		open.Replace = o.result.Holder
 	}
 	return nil, protocol.Errorf(protocol.CodeTimeout, "the session could not be opened in time")
 }
 
-// Evict ends a connection, and waits until its session is saved or ctx ends.
-func (m *Manager) Evict(ctx context.Context, connection uint64) {
-	m.mu.Lock()
-	s := m.sessions[connection]
-	m.mu.Unlock()
+// Evict ends a connection, and waits until its session is saved, for at most evictTimeout. It reports whether the client
+// had disconnected, so that a successor that does not wait longer can still prevent the will.
+func (m *Manager) Evict(ctx context.Context, connection uint64) (discardWill bool) {
+	s := m.find(connection)
 	if s == nil {
-		return
+		return false
 	}
 	s.conn.Evict(ErrTakenOver)
 	select {
 	case <-s.ended:
+	case <-time.After(evictTimeout):
 	case <-ctx.Done():
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.discardWill
 }
 
 func (m *Manager) add(s *Session) {

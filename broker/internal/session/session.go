@@ -53,9 +53,10 @@ type Session struct {
 
 	inbound inbound
 
-	mu     sync.Mutex // guards the following
-	closed bool
-	failed error // why the state can no longer be saved
+	mu          sync.Mutex // guards the following
+	closed      bool
+	discardWill bool  // set by Close
+	failed      error // why the state can no longer be saved
 
 	subscriptions []*subscription
 	topics        []*topicReader // replaced, and never changed in place
@@ -111,7 +112,7 @@ func (s *Session) Close(publishWill bool, expirySeconds uint32) {
 		s.mu.Unlock()
 		return
 	}
-	s.closed = true
+	s.closed, s.discardWill = true, !publishWill
 	s.stopSending()
 	topics, subscriptions, members := s.topics, s.subscriptions, s.members
 	s.mu.Unlock()

@@ -163,7 +163,7 @@ func (u *edit) expired() bool {
 func (u *edit) attach(broker protocol.BrokerID, change *wire.SessionChange) {
 	open := change.Open
 	if u.connected() {
-		u.detach(true, u.conn.ExpirySeconds)
+		u.detach(!open.DiscardWill || open.Replace != u.conn.Connection, u.conn.ExpirySeconds)
 	}
 	if open.Clean || u.expired() {
 		u.setSession(nil)
