@@ -2,9 +2,11 @@ package session_test
 
 import (
 	"context"
+	"fmt"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
@@ -127,4 +129,31 @@ func TestAMessageThatIsRetainedDuringASubscriptionArrives(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAStalledBucketDelaysNoOtherSession(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		var ids []string
+		for i := 0; len(ids) < 6; i++ {
+			if id := fmt.Sprint("d", i); sessionstore.PartitionOf(id) == 0 {
+				ids = append(ids, id)
+			}
+		}
+		a, results := w.start(), make(chan error, len(ids))
+		resume := []func(){w.partition(bucketID, 0).Hold(), w.partition(bucketID, 1).Hold()}
+		for _, id := range ids {
+			begun := time.Now()
+			c := a.connect(backend.SessionOptions{ID: id, ExpirySeconds: 60})
+			assert.Less(t, time.Since(begun), 2*time.Second, id)
+			require.NoError(t, c.Publish(t.Context(), "m", record(id, id, retained), 0, func(err error) { results <- err }))
+			time.Sleep(time.Second / 2)
+		}
+		for _, f := range resume {
+			f()
+		}
+		for range ids {
+			require.NoError(t, <-results)
+		}
+		require.ElementsMatch(t, ids, w.log())
+	})
 }

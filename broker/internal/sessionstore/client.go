@@ -75,12 +75,12 @@ func (c *Client) Close() {
 	c.wg.Wait()
 }
 
-// Submit queues a change to a session in a partition. A connection must wait for its outcome before it submits another.
-func (c *Client) Submit(partition protocol.Partition, change Change) {
+// Submit queues changes to sessions in a partition. A connection must wait for an outcome before it submits another change.
+func (c *Client) Submit(partition protocol.Partition, added ...Change) {
 	p := &c.partitions[partition]
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.queue = append(p.queue, change); p.senders < maxRequests {
+	if p.queue = append(p.queue, added...); p.senders < maxRequests {
 		p.senders++
 		c.wg.Go(func() {
 			for changes, built := p.next(); len(changes) > 0; changes, built = p.next() {
@@ -121,29 +121,43 @@ func sizeOf(c *wire.SessionChange) int {
 	return size
 }
 
-// update sends changes, and repeats those that the coordinator has no room for.
+// repeated is a change that the coordinator has had no room for.
+type repeated struct {
+	Change
+	built wire.SessionChange
+	until time.Time // when a further refusal is final
+}
+
+func (r *repeated) Build() wire.SessionChange { return r.built }
+
+// update sends changes. Those that the coordinator has no room for return to the queue after a pause, during which they
+// hold no sender: they may be waiting for a partition that other sessions do not need.
 func (c *Client) update(partition protocol.Partition, changes []Change, built []wire.SessionChange) {
-	ctx, cancel := context.WithTimeout(c.ctx, giveUpAfter)
+	until := time.Now().Add(giveUpAfter)
+	ctx, cancel := context.WithDeadline(c.ctx, until)
 	defer cancel()
-	for len(changes) > 0 {
-		resp, err := c.send(ctx, &wire.UpdateSessions{Partition: partition, Broker: c.self, Changes: built})
-		left := 0
-		for i, change := range changes {
-			switch {
-			case err != nil:
-				change.Done(nil, err)
-			case resp.Results[i].Error == nil:
-				change.Done(&resp.Results[i], nil)
-			case resp.Results[i].Error.Code == protocol.CodeOverloaded && ctx.Err() == nil:
-				changes[left], built[left] = change, built[i]
-				left++
-			default:
-				change.Done(&resp.Results[i], resp.Results[i].Error.Err())
-			}
+	resp, err := c.send(ctx, &wire.UpdateSessions{Partition: partition, Broker: c.self, Changes: built})
+	var again []Change
+	for i, change := range changes {
+		r, ok := change.(*repeated)
+		switch {
+		case err != nil:
+			change.Done(nil, err)
+		case resp.Results[i].Error == nil:
+			change.Done(&resp.Results[i], nil)
+		case resp.Results[i].Error.Code != protocol.CodeOverloaded || ctx.Err() != nil || ok && time.Now().After(r.until):
+			change.Done(&resp.Results[i], resp.Results[i].Error.Err())
+		case ok:
+			again = append(again, r)
+		default:
+			again = append(again, &repeated{change, built[i], until})
 		}
-		if changes, built = changes[:left], built[:left]; left > 0 {
-			wait.For(ctx, retryPause)
-		}
+	}
+	if len(again) > 0 {
+		c.wg.Go(func() {
+			wait.For(c.ctx, retryPause)
+			c.Submit(partition, again...)
+		})
 	}
 }
 
