@@ -154,6 +154,7 @@ func (s *Session) stageLoaded() bool {
 			if t.sub.Identifier != 0 {
 				d.Identifiers = []uint32{t.sub.Identifier}
 			}
+			s.retainedSent = true
 			s.stageNew(d, m, nil)
 		}
 	}

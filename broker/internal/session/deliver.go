@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"hash/crc32"
 	"slices"
 	"time"
 
@@ -35,6 +36,9 @@ type outbound struct {
 	resend      []*unacked   // of an earlier connection, and not loaded yet
 	retainedDue bool         // a target may have retained messages to send
 	stopLoad    context.CancelFunc
+
+	retainedSent bool    // in this connection
+	outdated     *keySet // see missed; nil if it is empty
 
 	jobsFirst  bool // the groups and the queue take turns
 	nextMember int
@@ -216,9 +220,46 @@ func (s *Session) describe(q *queued) (d Delivery, wanted bool) {
 	for _, t := range q.others {
 		add(t)
 	}
-	// An earlier connection may have sent a message without saving that, and QoS 0 must not be repeated.
-	missed := d.QoS == 0 && m.AppendTime < s.resumedAt
-	return d, wanted && !missed && s.maySend(d.Topic, m)
+	return d, wanted && s.maySend(d.Topic, m) && !s.missed(m, d.QoS)
+}
+
+// missed reports whether a message is left out because it has QoS 0 and precedes the connection. An earlier connection
+// may have sent it without saving that, and QoS 0 must not be repeated.
+//
+// A client that subscribes again, however, gets the retained value of a key ahead of the older values that still wait.
+// Once such a value has been sent, the key's later ones must follow, or the client would be left with the old one.
+func (s *Session) missed(m *fanout.Message, qos uint8) bool {
+	if m.AppendTime >= s.resumedAt {
+		return false
+	}
+	if qos == 0 {
+		return !m.Attributes.Retain || s.outdated == nil || !s.outdated.mayHave(m.Record.Key)
+	}
+	if s.retainedSent && m.Attributes.Retain {
+		if s.outdated == nil {
+			s.outdated = new(keySet)
+		}
+		s.outdated.add(m.Record.Key)
+	}
+	return false
+}
+
+// keySet is a set of keys with a fixed size, which may therefore seem to have keys that were not added.
+type keySet [512]byte
+
+func (k *keySet) bit(key []byte) (*byte, byte) {
+	hash := crc32.ChecksumIEEE(key)
+	return &k[hash/8%uint32(len(k))], 1 << (hash % 8)
+}
+
+func (k *keySet) add(key []byte) {
+	b, mask := k.bit(key)
+	*b |= mask
+}
+
+func (k *keySet) mayHave(key []byte) bool {
+	b, mask := k.bit(key)
+	return *b&mask != 0
 }
 
 // maySend reports whether a message is still valid, and the client may read it.

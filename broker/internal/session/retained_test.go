@@ -14,6 +14,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/publisher"
 	"github.com/trunkline/trunkline/broker/internal/sessionstore"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -155,5 +156,23 @@ func TestAStalledBucketDelaysNoOtherSession(t *testing.T) {
 			require.NoError(t, <-results)
 		}
 		require.ElementsMatch(t, ids, w.log())
+	})
+}
+
+func TestAClientThatSubscribesAgainEndsWithTheRetainedValue(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		a, other := w.start(), w.start().connect(observer)
+		c := a.connect(device)
+		c.subscribe(subscription("#", 1))
+		c.Close(false, 60)
+		atMostOnce := batch.HeaderField{Key: attr.QoS, Value: []byte("0")}
+		other.publish(record("status", "offline", retained), 0)
+		other.publish(record("status", "not retained", atMostOnce), 0)
+		other.publish(record("other", "", retained, atMostOnce), 0)
+		other.publish(record("status", "online", retained, atMostOnce), 0)
+		time.Sleep(time.Second)
+		c = a.connect(device)
+		c.subscribe(subscription("#", 1))
+		require.Equal(t, []string{"online", "offline", "online"}, c.receive())
 	})
 }
