@@ -116,8 +116,8 @@ func (p *Publisher) Publish(ctx context.Context, to protocol.TopicPartition, r b
 	return nil
 }
 
-// PublishRetained is Publish for a retained record that the caller has stored in the bucket. It does not block, so the
-// caller must bound the records that it has pending.
+// PublishRetained is Publish for a record that the caller has stored in the bucket if it is retained. It does not block, so
+// the caller must bound the records that it has pending.
 func (p *Publisher) PublishRetained(to protocol.TopicPartition, r batch.Record, done func(error)) {
 	p.enqueue(p.lane(to), item{record: r, done: done, inBucket: true})
 }

@@ -19,10 +19,16 @@ type inbound struct {
 	mu       sync.Mutex // guards the following; held while results are reported
 	queue    fifo[*pending]
 	bytes    int
-	direct   int           // publishes that the publisher has
+	direct   int           // publishes that go to the publisher, retained ones by way of the store
 	stored   int           // publishes that go through the store
-	retained int           // publishes that go through the store to the bucket, and then to the publisher
 	finished chan struct{} // not nil while a call waits
+}
+
+// follower is a publish that waits for the store to retain an earlier record, which it must not overtake.
+type follower struct {
+	to      protocol.TopicPartition
+	record  batch.Record
+	pending *pending
 }
 
 // pending is a call whose result has not been reported.
@@ -53,12 +59,12 @@ func (in *inbound) await(ctx context.Context, holds func() bool) bool {
 	}
 }
 
-// begin waits for room for a call, and queues it. If path is set, it also waits for the publishes on the other paths,
+// begin waits for room for a call, and queues it. If path is set, it also waits for the publishes on the other path,
 // which this one could overtake.
 func (s *Session) begin(ctx context.Context, weight int, path *int, done func(error)) (*pending, error) {
 	in := &s.inbound
 	room := in.await(ctx, func() bool {
-		return (in.bytes == 0 || in.bytes+weight <= pendingBytes) && (path == nil || *path == in.direct+in.stored+in.retained)
+		return (in.bytes == 0 || in.bytes+weight <= pendingBytes) && (path == nil || *path == in.direct+in.stored)
 	})
 	if !room || s.m.pending.Acquire(ctx, int64(weight)) != nil {
 		return nil, protocol.Errorf(protocol.CodeOverloaded, "too many messages are pending")
@@ -127,6 +133,9 @@ func (s *Session) Publish(ctx context.Context, to protocol.TopicPartition, r bat
 	if err != nil {
 		return err
 	}
+	if s.follow(follower{to, r, p}) {
+		return nil
+	}
 	if id != 0 {
 		s.mu.Lock()
 		fresh := s.receive(id)
@@ -157,7 +166,7 @@ func (s *Session) publishRetained(ctx context.Context, to protocol.TopicPartitio
 	if err != nil {
 		return s.Refuse(ctx, err, done)
 	}
-	p, err := s.begin(ctx, publisher.Weight(&r), &s.inbound.retained, done)
+	p, err := s.begin(ctx, publisher.Weight(&r), &s.inbound.direct, done)
 	if err != nil {
 		return err
 	}
@@ -165,17 +174,50 @@ func (s *Session) publishRetained(ctx context.Context, to protocol.TopicPartitio
 	defer s.mu.Unlock()
 	index := len(s.outgoing)
 	s.outgoing = append(s.outgoing, wire.SessionMessage{Topic: in.Topic, Partition: in.Partition, Record: encoded})
+	followers := new([]follower)
+	s.followers = followers
 	s.afterSave(func(result *wire.SessionResult, err error) {
+		why := err
 		if err == nil {
-			err = refusal(result, index)
+			why = refusal(result, index)
 		}
-		if err != nil {
-			s.finish(p, err)
-			return
+		s.forward(follower{to, r, p}, why)
+		for f, ok := s.nextFollower(followers); ok; f, ok = s.nextFollower(followers) {
+			s.forward(f, err)
 		}
-		s.m.cfg.Publisher.PublishRetained(to, r, func(err error) { s.finish(p, err) })
 	})
 	return nil
+}
+
+// follow queues a publish behind the latest retained one, and reports false if the publisher has that already.
+func (s *Session) follow(f follower) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.followers != nil {
+		*s.followers = append(*s.followers, f)
+	}
+	return s.followers != nil
+}
+
+// nextFollower removes the first of some followers. Once there is none, no more are added.
+func (s *Session) nextFollower(followers *[]follower) (f follower, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if ok = len(*followers) > 0; ok {
+		f, *followers = (*followers)[0], (*followers)[1:]
+	} else if s.followers == followers {
+		s.followers = nil
+	}
+	return f, ok
+}
+
+// forward hands a publish that has waited for the store to the publisher, unless it has failed.
+func (s *Session) forward(f follower, err error) {
+	if p := f.pending; err != nil {
+		s.finish(p, err)
+	} else {
+		s.m.cfg.Publisher.PublishRetained(f.to, f.record, func(err error) { s.finish(p, err) })
+	}
 }
 
 // refusal returns why the message with an index in a change was refused, or nil.

@@ -176,3 +176,24 @@ func TestAClientThatSubscribesAgainEndsWithTheRetainedValue(t *testing.T) {
 		require.Equal(t, []string{"online", "offline", "online"}, c.receive())
 	})
 }
+
+func TestRetainedAndOtherMessagesDoNotWaitForEachOthersResults(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		c := w.start().connect(device)
+		var releases []func()
+		for n := range 2 {
+			releases = append(releases, w.partition(bucketID, n).Hold())
+		}
+		begun := time.Now()
+		for _, r := range []batch.Record{record("k", "1", retained), record("k", "2"), record("k", "3", retained), record("k", "4")} {
+			require.NoError(t, c.Publish(t.Context(), "m", r, 0, func(error) {}))
+		}
+		waited := time.Since(begun)
+		for _, release := range releases {
+			release()
+		}
+		c.publish(record("k", "5"), 0)
+		require.Zero(t, waited)
+		require.Equal(t, []string{"1", "2", "3", "4", "5"}, w.log())
+	})
+}

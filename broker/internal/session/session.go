@@ -62,6 +62,7 @@ type Session struct {
 	topics        []*topicReader // replaced, and never changed in place
 	members       []*member      // likewise; it includes those that are draining
 	received      map[uint16]struct{}
+	followers     *[]follower // of the latest retained publish; nil once the publisher has it and all of them
 
 	outbound
 	saving
