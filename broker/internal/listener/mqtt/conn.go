@@ -58,6 +58,8 @@ type conn struct {
 	due     bool             // it must look for packets again
 	muted   bool             // a publish is unanswered, so no later one may be acknowledged
 	closed  bool             // nothing further is queued
+
+	replaced bool // see Evict
 }
 
 func newConn(s *Server, socket net.Conn, t Transport) *conn {
@@ -101,16 +103,26 @@ func (c *conn) Disconnect(why *protocol.Error) {
 func (c *conn) RightsChanged() {}
 
 // Evict implements [backend.SessionConn].
-func (c *conn) Evict(why error) { c.dismiss(interruption(why)) }
+//
+// A client that disconnects and connects again can overtake its own last packets. After a takeover the reader therefore
+// goes on until the connection is quiet, so that those messages are not lost, and a DISCONNECT still discards the will.
+func (c *conn) Evict(why error) {
+	c.mu.Lock()
+	c.replaced = c.replaced || c.cause == nil && errors.Is(why, backend.ErrSessionTakenOver)
+	c.mu.Unlock()
+	c.dismiss(interruption(why))
+}
 
-// interrupt makes the reader read no more, and reports whether this is the first cause, which alone counts.
+// interrupt makes the reader stop reading, and reports whether this is the first cause, which alone counts.
 func (c *conn) interrupt(cause error) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.cause != nil {
 		return false
 	}
-	if c.cause = cause; c.reading {
+	if c.cause = cause; c.reading && c.replaced {
+		_ = c.socket.SetReadDeadline(time.Now().Add(quietTime))
+	} else if c.reading {
 		_ = c.socket.SetReadDeadline(time.Unix(1, 0))
 	}
 	c.changed.Broadcast()

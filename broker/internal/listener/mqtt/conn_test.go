@@ -260,3 +260,16 @@ func TestOrigins(t *testing.T) {
 	require.False(t, allowsOrigin("http://other.test", "other.test:8083", false, nil), "a site that has pointed its name at the loopback interface")
 	require.True(t, allowsOrigin("null", "broker.test", false, []string{"*"}))
 }
+
+func TestATakeoverDoesNotOvertakeTheLastPackets(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		old := w.dial(packet.V311)
+		old.Connect(packet.Login{ClientID: []byte("c"), Clean: true, Will: &packet.Will{Message: message("a", "will", 1).Message}})
+		last := message("a", "last", 0)
+		time.AfterFunc(quietTime/2, func() { old.Write(append(last.Append(nil, packet.V311), 0xe0, 0)) }) // and DISCONNECT
+		w.connect(packet.V311, "c")
+		records := w.records(w.log)
+		require.Len(t, records, 1)
+		require.Equal(t, "last", string(records[0].Value))
+	})
+}

@@ -46,6 +46,8 @@ const (
 	// closeGrace is how long a connection that must end may take to hand over the packets that it has read, and then again
 	// how long it waits for their results. A takeover waits a second for both.
 	closeGrace = 400 * time.Millisecond
+	// quietTime is how long a connection that is taken over must be silent to end before closeGrace has passed.
+	quietTime = 20 * time.Millisecond
 	// lingerTimeout is how long a client has to read the last packets.
 	lingerTimeout = 500 * time.Millisecond
 	// drainTimeout and closeTimeout are how long Drain and Close wait for the sessions to be saved.

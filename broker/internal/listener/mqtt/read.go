@@ -56,7 +56,10 @@ func (c *conn) awaitInput(timeout time.Duration) error {
 		c.changed.Wait()
 	}
 	if c.cause != nil {
-		return c.cause
+		if !c.replaced || c.session == nil || c.ctx.Err() != nil || len(c.answers) > maxAnswerBytes {
+			return c.cause
+		}
+		timeout = quietTime
 	}
 	deadline := c.loginBy
 	if deadline.IsZero() && timeout > 0 {
