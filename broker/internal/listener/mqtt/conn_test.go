@@ -273,3 +273,21 @@ func TestATakeoverDoesNotOvertakeTheLastPackets(t *testing.T) {
 		require.Equal(t, "last", string(records[0].Value))
 	})
 }
+
+func TestKeepAliveAppliesWithinAPacket(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		large := message("a", strings.Repeat("x", 100<<10), 0)
+		for _, sent := range []int{100, 40 << 10} {
+			c, encoded := w.dial(packet.V5), large.Append(nil, packet.V5)
+			c.Connect(packet.Login{KeepAlive: 2})
+			c.Write(encoded[:sent])
+			for i := range 3 { // a slow link is not a silent one
+				time.Sleep(2 * time.Second)
+				c.Write(encoded[sent+i:][:1])
+			}
+			begun := time.Now()
+			c.ExpectEnd(packet.Success)
+			require.Equal(t, 3*time.Second, time.Since(begun))
+		}
+	})
+}

@@ -2,6 +2,7 @@ package mqtt
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -75,19 +76,29 @@ func (c *conn) fill(n int) error {
 	if len(c.in.unread) >= n {
 		return nil
 	}
-	timeout := stallTimeout
 	if len(c.in.unread) == 0 {
 		c.in.release()
-		timeout = c.keepAlive
 	}
-	err := c.awaitInput(timeout)
-	for err == nil && len(c.in.unread) < n {
-		err = c.in.read(c.stream)
-	}
-	if err != nil {
-		return c.readFailure(err)
+	for begun := time.Now(); len(c.in.unread) < n; {
+		timeout := c.keepAlive
+		if len(c.in.unread) > 0 {
+			timeout = c.patience(begun)
+		}
+		err := c.awaitInput(timeout)
+		if err == nil {
+			err = c.in.read(c.stream)
+		}
+		if err != nil {
+			return c.readFailure(err)
+		}
 	}
 	return nil
+}
+
+// patience returns how long the next bytes may take, of a part of a packet that has been awaited since some time.
+func (c *conn) patience(begun time.Time) time.Duration {
+	left := max(stallTimeout-time.Since(begun), 1)
+	return min(left, cmp.Or(c.keepAlive, left))
 }
 
 // readFailure explains an error that is a timeout.
@@ -98,7 +109,7 @@ func (c *conn) readFailure(err error) error {
 	case !c.loginBy.IsZero():
 		return failf(reasonStalled, "the client has not sent CONNECT within %v", loginTimeout)
 	case len(c.in.unread) > 0:
-		return failf(reasonStalled, "the rest of a packet has not arrived within %v", stallTimeout)
+		return failf(reasonStalled, "the rest of a packet has not arrived within %v, or within the keep-alive", stallTimeout)
 	}
 	return packet.Errorf(packet.KeepAliveTimeout, "the client has sent nothing for %v", c.keepAlive)
 }
@@ -143,14 +154,15 @@ func (c *conn) readLarge(body []byte, length int) ([]byte, error) {
 			body = append(make([]byte, 0, min(length, bodyGrowth*len(body))), body...)
 		}
 		end := min(len(body)+largeReadBytes, cap(body))
-		err := c.awaitInput(stallTimeout)
-		if err == nil {
-			_, err = io.ReadFull(c.stream, body[len(body):end])
+		for begun := time.Now(); len(body) < end; {
+			if err := c.awaitInput(c.patience(begun)); err != nil {
+				return nil, err
+			}
+			n, err := c.stream.Read(body[len(body):end])
+			if body = body[:len(body)+n]; n == 0 && err != nil { // otherwise the next read repeats the error
+				return nil, c.readFailure(err)
+			}
 		}
-		if err != nil {
-			return nil, c.readFailure(err)
-		}
-		body = body[:end]
 	}
 	return body, nil
 }
