@@ -39,7 +39,7 @@ var (
 var explained = map[string]string{
 	"5 test_subscribe_failure": "It expects the reason 0x80 (unspecified error), and gets 0x87 (not authorised).",
 	"5 test_server_keep_alive": "It expects a Server Keep Alive of 60 s, which is optional. Trunkline accepts the client's value.",
-	"5 test_flow_control2":     "It tries to exceed the Receive Maximum, and runs out of packet IDs, because that is 65535.",
+	"5 test_flow_control2":     "It tries to exceed the Receive Maximum, which is 65535, the number of packet IDs.",
 }
 
 // suiteCase is one test of the suite.
@@ -167,10 +167,14 @@ func mosquittoForSuite(t *testing.T) string {
 }
 
 func trunklineForSuite(t *testing.T) string {
-	c := startTrunkline(t, cluster.Spec{})
+	// No rule can deny, so prefixes cover the suite's names except test/nosubscribe. A rule with a prefix does not admit
+	// the group of the shared subscription, whose name therefore has a topic of its own.
+	c := startTrunkline(t, cluster.Spec{Config: map[string]string{"mqtt.rules": cluster.List("client_test5/{key}=shared")}})
+	c.tool(t, "topic create shared")
 	c.tool(t, "access create anonymous")
-	c.tool(t, "access grant anonymous publish mqtt")
-	for _, prefix := range []string{"Topic", "/Topic", "client_test5/", "$Topic"} {
+	c.tool(t, "access grant anonymous publish *")
+	c.tool(t, "access grant anonymous consume shared")
+	for _, prefix := range []string{"Topic", "/Topic", "$Topic"} {
 		c.tool(t, "access grant anonymous consume mqtt --key-prefix "+prefix)
 	}
 	c.tool(t, "access on --yes")
