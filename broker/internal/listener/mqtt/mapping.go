@@ -53,6 +53,10 @@ func (m *Mapping) AddRule(text string) error {
 	switch {
 	case key < 0 || strings.Count(pattern, placeholder) > 1:
 		return fmt.Errorf("the pattern %q must have %s once, as a whole level", pattern, placeholder)
+	case strings.Count(pattern, "{") > 1:
+		return fmt.Errorf("the pattern %q has a placeholder other than %s, which is the only one", pattern, placeholder)
+	case strings.TrimSpace(pattern) != pattern:
+		return fmt.Errorf("the pattern %q begins or ends with a space", pattern)
 	case !packet.ValidTopic([]byte(pattern)):
 		return fmt.Errorf("the pattern %q must be a topic name without the wildcards + and #", pattern)
 	case strings.HasPrefix(pattern, sharePrefix):
@@ -60,6 +64,11 @@ func (m *Mapping) AddRule(text string) error {
 	}
 	if err := m.checkTopic(topic); err != nil {
 		return err
+	}
+	// The placeholder is no fixed level of any rule, so a rule that matches the pattern matches all of its names.
+	if earlier, _ := m.locate([]byte(pattern)); earlier != m.defaultTopic {
+		return fmt.Errorf("the pattern %q would never apply, because the rule for the topic %s matches its names: put it before that rule",
+			pattern, earlier)
 	}
 	prefix, suffix, _ := bytes.Cut([]byte(pattern), []byte(placeholder))
 	m.rules = append(m.rules, rule{topic: topic, prefix: prefix, suffix: suffix, before: levels[:key], after: levels[key+1:]})

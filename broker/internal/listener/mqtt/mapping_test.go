@@ -28,6 +28,7 @@ func TestRulesThatAreRefused(t *testing.T) {
 	for _, rule := range []string{
 		"c/{key}", "c=c", "c{key}=c", "{key}/{key}=c", "+/{key}=c", "{key}/#=c", "$share/{key}=c", "c/{key}=", "c/{key}=c/d",
 		"c/{key}=mqtt", "c/{key}=a", "c/{key}=a.retained", "c/{key}=b", "c/{key}=__mqtt_sessions", "c/{key}=" + strings.Repeat("c", 245),
+		"c/{key}/{unit}=c", " c/{key}=c", "c/{key}/d =c", "a/{key}=c", "a/{key}/d=c", "a/d/{key}=c",
 	} {
 		require.Error(t, m.AddRule(rule), rule)
 	}
@@ -82,10 +83,15 @@ func TestMappingAgreesWithANaiveMatcher(t *testing.T) {
 	mapped := 0
 	for range 300 {
 		var rules []string
+		m := newMapping(t)
 		for i := range rnd.IntN(4) {
-			rules = append(rules, fmt.Sprint(strings.Join(append(append(levels(0, 2), placeholder), levels(0, 2)...), "/"), "=t", i))
+			rule := fmt.Sprint(strings.Join(append(append(levels(0, 2), placeholder), levels(0, 2)...), "/"), "=t", i)
+			if err := m.AddRule(rule); err != nil {
+				require.ErrorContains(t, err, "would never apply")
+				continue
+			}
+			rules = append(rules, rule)
 		}
-		m := newMapping(t, rules...)
 		for range 30 {
 			filter := strings.Join(levels(1, 4, "+", "+", "+", "#", "#"), "/")
 			if !packet.ValidFilter(filter) {
