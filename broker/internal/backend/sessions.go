@@ -125,7 +125,9 @@ func (b *Backend) awaitSessionsLevel(ctx context.Context) error {
 }
 
 func (s *Session) checkWill(ctx context.Context, w *Will) (*wire.SessionWill, error) {
-	if _, err := s.check(ctx, w.Topic, &w.Record, maxWillBytes); err != nil {
+	if _, err := s.check(ctx, w.Topic, &w.Record, maxWillBytes); isRefusal(err) {
+		return nil, protocol.Errorf(AsError(err).Code, "the will is refused: %s", AsError(err).Message)
+	} else if err != nil {
 		return nil, err
 	}
 	encoded, err := publisher.Encode(w.Record)
@@ -172,6 +174,9 @@ func (s *Session) check(ctx context.Context, topic string, r *batch.Record, maxB
 	}
 	if err := s.rights.check(p, protocol.RolePublish, topic, r); err != nil {
 		p.audit("publish", describeTopic(topic, ""), err)
+		if s.rights.scope != nil { // a mapping may have made the key differ from the name that the client knows
+			err = protocol.Errorf(AsError(err).Code, "key %.64q: %s", r.Key, AsError(err).Message)
+		}
 		return nil, err
 	}
 	size := len(r.Key) + len(r.Value)

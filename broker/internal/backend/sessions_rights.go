@@ -75,6 +75,15 @@ func (g *sessionGuard) MayRead(topic string, r *batch.Record) bool {
 	return g.rights.check(g.p, protocol.RoleConsume, topic, r) == nil
 }
 
+func (g *sessionGuard) Range(topic string, prefix, from []byte) (keyscope.Range, bool) {
+	scope := limitedScope(g.p.who.Load().Rights, sessionUse(protocol.RoleConsume, topic))
+	if scope == nil {
+		return keyscope.Range{Prefix: prefix}, true
+	}
+	r, err := scope.List(prefix, from)
+	return r, err == nil
+}
+
 func (g *sessionGuard) Revoked() bool { return g.p.revokedErr() != nil }
 
 func (g *sessionGuard) Delivered(bytes int) time.Duration {

@@ -33,13 +33,19 @@ var ownNames = []wire.Rule{mayPublish("meters/{identity}/+"), mayConsume("meters
 
 // withGovernedSessions runs a test in simulated time. Ann and bob have ownNames on the topic mqtt, and ops has all of it.
 func withGovernedSessions(t *testing.T, test func(t *testing.T, w *world)) {
+	withRetainedBucket(t, func(t *testing.T, w *world, _ *backendtest.Partition) { test(t, w) })
+}
+
+// withRetainedBucket is withGovernedSessions for a test that looks at the partition of the retained messages.
+func withRetainedBucket(t *testing.T, test func(t *testing.T, w *world, bucket *backendtest.Partition)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := backendtest.NewCluster(t)
 		c.HostSessions()
+		var bucket *backendtest.Partition
 		for i, name := range []string{"mqtt", "mqtt" + backend.RetainedSuffix} {
 			id, p := protocol.TopicID(50+i), backendtest.NewPartition(t)
 			if i == 1 {
-				p.Partition = feedtest.NewCompacted(keyindex.Config{})
+				p.Partition, bucket = feedtest.NewCompacted(keyindex.Config{}), p
 			}
 			c.Host(protocol.TopicPartition{Topic: id}, p)
 			c.Leaders.Observe(wire.Leader{Topic: id, Leader: 1, Epoch: 1})
@@ -52,7 +58,7 @@ func withGovernedSessions(t *testing.T, test func(t *testing.T, w *world)) {
 		w.backend = backendtest.Start(t, cfg)
 		require.NoError(t, w.Meta.SetStrict(t.Context(), true))
 		w.Govern(map[string][]wire.Rule{"ann": ownNames, "bob": ownNames, "ops": {{Role: protocol.RoleManage, Topics: "mqtt"}}})
-		test(t, w)
+		test(t, w, bucket)
 	})
 }
 
@@ -175,6 +181,7 @@ func TestSessionsPublishOnlyPermittedKeys(t *testing.T) {
 
 		w.setRules("ann", mayPublish("alarms/#"))
 		require.ErrorContains(t, ann.send("logs/1", 0), `only for keys that match "alarms/#"`)
+		require.ErrorContains(t, ann.send("logs/1", 0), `key "logs/1"`)
 		ann.sendAll("alarms")
 	})
 }
@@ -208,6 +215,35 @@ func TestSessionsReceiveOnlyPermittedKeys(t *testing.T) {
 	})
 }
 
+func TestALimitedSessionReadsOnlyItsOwnRetainedMessages(t *testing.T) {
+	withRetainedBucket(t, func(t *testing.T, w *world, bucket *backendtest.Partition) {
+		w.setRules("ann", mayConsume("all"), mayConsume("m/{identity}/#"), mayConsume("n/{identity}/+"),
+			wire.Rule{Role: protocol.RoleConsume, Topics: "mqtt", KeyPrefix: "z/eu"})
+		ops, own := w.connect("ops").session("ops"), []string{"all", "m/ann"}
+		for i := range 100 { // more than a page
+			own = append(own, fmt.Sprintf("m/ann/%02d", i))
+		}
+		own = append(own, "n/ann/x", "z/eu-west/x")
+		keys := append([]string{"all/x", "m/anna/x", "n/ann/x/y", "z/at/x", "z/us/x"}, own...)
+		for i := range 1000 {
+			keys = append(keys, fmt.Sprint("m/bob/", i))
+		}
+		for _, key := range keys {
+			require.NoError(t, ops.send(key, 0, attr.Retain, "1"))
+		}
+		for pattern, want := range map[string][]string{"#": own, "+/+/x": {"n/ann/x", "z/eu-west/x"}, "m/+/07": {"m/ann/07"}} {
+			before := bucket.KeyViews.Load()
+			ann := w.connect("ann").session(pattern, pattern)
+			var got []string
+			for range 10 { // a page may have no message
+				got = append(got, ann.due(true)...)
+			}
+			require.Equal(t, want, got, pattern)
+			require.LessOrEqual(t, bucket.KeyViews.Load()-before, int32(8), pattern)
+		}
+	})
+}
+
 func TestWillsAreCheckedAtConnectAndWhenDue(t *testing.T) {
 	for name, c := range map[string]struct {
 		meanwhile func(*world)
@@ -223,6 +259,7 @@ func TestWillsAreCheckedAtConnectAndWhenDue(t *testing.T) {
 				ops := w.connect("ops").session("ops", "#")
 				_, err := w.connect("ann").openSession("ann", willFor("meters/bob/status", 0))
 				require.ErrorIs(t, err, protocol.ErrForbidden)
+				require.ErrorContains(t, err, `the will is refused: key "meters/bob/status"`)
 				w.audit.RequireOne(t, "publish | topic mqtt | forbidden")
 
 				ann, err := w.connect("ann").openSession("ann", willFor("meters/ann/status", 5))

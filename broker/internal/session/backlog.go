@@ -1,12 +1,14 @@
 package session
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"slices"
 
 	"github.com/trunkline/trunkline/broker/internal/fanout"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/keyfilter"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
@@ -119,7 +121,7 @@ func (s *Session) loadRetained(ctx context.Context, t *target, cursor *wire.Reta
 	} else if err != nil {
 		return nil, err
 	}
-	found, resume, err := s.m.cfg.Hub.Latest(ctx, protocol.TopicPartition{Topic: bucket.ID, Partition: from.Partition}, t.filter.Pattern, from.Key)
+	found, resume, err := s.readRetained(ctx, t, protocol.TopicPartition{Topic: bucket.ID, Partition: from.Partition}, from.Key)
 	if err != nil {
 		return nil, err
 	}
@@ -133,6 +135,37 @@ func (s *Session) loadRetained(ctx context.Context, t *target, cursor *wire.Reta
 		end.next = &wire.RetainedCursor{Partition: from.Partition + 1, Ends: from.Ends}
 	}
 	return append(items, end), nil
+}
+
+// readRetained is [fanout.Hub.Latest] for the part of a target's keys that the client may read. Otherwise every device that
+// subscribes to "#" would read the retained messages of the whole fleet, while its own messages wait.
+func (s *Session) readRetained(ctx context.Context, t *target, tp protocol.TopicPartition, from []byte) ([]*fanout.Message, []byte, error) {
+	pattern := t.filter.Pattern
+	filter := wire.KeyFilter{Kind: wire.FilterPattern, Text: []byte(pattern)}
+	prefix := keyfilter.LiteralPrefix(filter)
+	keys, ok := s.guard.Range(t.topic.name, prefix, from)
+	if !ok {
+		return nil, nil, nil
+	}
+	if bytes.Compare(from, keys.Prefix) < 0 {
+		from = keys.Prefix
+	}
+	if levels := keys.Prefix[:bytes.LastIndexByte(keys.Prefix, '/')+1]; !bytes.ContainsAny(keys.Prefix, "+#") {
+		if keys.Exact && len(keys.Prefix) > 0 {
+			pattern = string(keys.Prefix)
+		} else if len(levels) > len(prefix) {
+			pattern = string(levels) + "#"
+		}
+	}
+	found, resume, err := s.m.cfg.Hub.Latest(ctx, tp, pattern, from)
+	if resume == nil || !keys.Has(resume) {
+		resume = keys.Next
+	}
+	var matcher keyfilter.Matcher[struct{}]
+	matcher.Add(struct{}{}, filter)
+	return slices.DeleteFunc(found, func(m *fanout.Message) bool {
+		return !keys.Has(m.Record.Key) || !matcher.Matches(&m.Record)
+	}), resume, err
 }
 
 // stageLoaded is stage for the backlog.

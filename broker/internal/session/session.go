@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/keyscope"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -31,6 +32,9 @@ type Guard interface {
 	Share(topic, pattern, group string) (release func(), err error)
 	// MayRead reports whether the client may read a record now. The session's lock is held.
 	MayRead(topic string, r *batch.Record) bool
+	// Range returns the first part of the keys with a prefix in which the client may read any at or after from. It reports
+	// false if the client may read none with the prefix.
+	Range(topic string, prefix, from []byte) (keyscope.Range, bool)
 	// Revoked reports whether the client is being disconnected, because it has lost a credential or a right.
 	Revoked() bool
 	// Delivered counts the bytes of a message, and returns how long the next must wait. With 0 it only asks.

@@ -18,6 +18,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/internal/keyindex"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -119,8 +120,14 @@ type Partition struct {
 
 	refusal   *protocol.Error // of Append
 	Opened    atomic.Int32    // calls of OpenProducer
+	KeyViews  atomic.Int32    // calls of ViewKeys
 	OpenDelay time.Duration   // of each call
 	Deposed   atomic.Bool     // the partition has another leader, which only a Raft read reveals
+}
+
+func (p *Partition) ViewKeys(read func(*keyindex.View) error) error {
+	p.KeyViews.Add(1)
+	return p.Partition.ViewKeys(read)
 }
 
 func NewPartition(t testing.TB) *Partition {
