@@ -48,7 +48,8 @@ func (c *scopeCache) check(p *Principal, role protocol.Role, topic string, r *ba
 // sessionGuard implements [session.Guard].
 type sessionGuard struct {
 	p      *Principal
-	rights scopeCache // for reading
+	rights scopeCache     // for reading
+	seen   *access.Rights // by RightsChanged
 }
 
 func (g *sessionGuard) Subscribe(topic, pattern string) (func(), error) {
@@ -82,6 +83,12 @@ func (g *sessionGuard) Range(topic string, prefix, from []byte) (keyscope.Range,
 	}
 	r, err := scope.List(prefix, from)
 	return r, err == nil
+}
+
+func (g *sessionGuard) RightsChanged() bool {
+	before := g.seen
+	g.seen = g.p.who.Load().Rights
+	return g.seen != before
 }
 
 func (g *sessionGuard) Revoked() bool { return g.p.revokedErr() != nil }

@@ -407,3 +407,24 @@ func TestOneIdentityConfinesEachMemberOfAFleet(t *testing.T) {
 		require.Len(t, other.c.disconnected, 1)
 	})
 }
+
+func TestASharedSubscriptionDeliversAgainWhenItsRightReturns(t *testing.T) {
+	withGovernedSessions(t, func(t *testing.T, w *world) {
+		all := wire.Rule{Role: protocol.RoleConsume, Topics: "mqtt"}
+		w.setRules("ann", all)
+		first := w.connect("ann").session("worker")
+		wanted := []backend.Subscription{{Name: "$share/g/#", Group: "g", QoS: 1, Targets: []backend.SubscriptionTarget{{Topic: "mqtt", Pattern: "#"}}}}
+		require.NoError(t, first.Subscribe(t.Context(), wanted, func(results []backend.Subscribed) { require.NoError(t, results[0].Err) }))
+		first.Close(false, sessionExpiry)
+
+		w.setRules("ann", mayPublish("#"))
+		resumed := w.connect("ann").session("worker")
+		resumed.sendAll("job")
+		time.Sleep(time.Minute)
+		require.Empty(t, resumed.received())
+
+		w.setRules("ann", all)
+		time.Sleep(6 * time.Second)
+		require.Equal(t, "job", resumed.received())
+	})
+}

@@ -176,6 +176,7 @@ func (m *Manager) checkpoint() {
 			return
 		}
 		for _, s := range due {
+			s.regainGroups()
 			s.checkpoint(protocol.Offset(max(minIdleRecords, idleRecordsPerSession*count)))
 		}
 		clear(due)

@@ -35,6 +35,8 @@ type Guard interface {
 	// Range returns the first part of the keys with a prefix in which the client may read any at or after from. It reports
 	// false if the client may read none with the prefix.
 	Range(topic string, prefix, from []byte) (keyscope.Range, bool)
+	// RightsChanged reports whether the client's rights may have changed since the last call. One goroutine calls it.
+	RightsChanged() bool
 	// Revoked reports whether the client is being disconnected, because it has lost a credential or a right.
 	Revoked() bool
 	// Delivered counts the bytes of a message, and returns how long the next must wait. With 0 it only asks.

@@ -120,6 +120,38 @@ func (s *Session) installShared(ctx context.Context, sub, old *subscription) {
 	s.leaveGroups(ctx, dropped)
 }
 
+// regainGroups starts the members that the client had no right to when it resumed the session, if it has that right now.
+// A client that has found its session does not subscribe again, and may stay connected for months.
+func (s *Session) regainGroups() {
+	var idle []*target
+	s.mu.Lock()
+	for _, sub := range s.subscriptions {
+		for _, t := range sub.targets {
+			if sub.Group != "" && t.release == nil {
+				idle = append(idle, t)
+			}
+		}
+	}
+	if s.mu.Unlock(); len(idle) == 0 || !s.guard.RightsChanged() { // each refusal is audited
+		return
+	}
+	for _, t := range idle {
+		release, err := s.acquireRight(t.sub, t.topic.name, t.filter.Pattern)
+		if err != nil {
+			continue
+		}
+		s.mu.Lock()
+		wanted := !s.closed && slices.Contains(s.subscriptions, t.sub)
+		if wanted {
+			t.release = release
+			s.startMember(t)
+		}
+		if s.mu.Unlock(); !wanted {
+			release()
+		}
+	}
+}
+
 // stageJob stages or skips a job of one of the session's groups, which take turns, and reports false if it cannot; mu is held.
 func (s *Session) stageJob() bool {
 	for range s.members {

@@ -322,7 +322,7 @@ func (s *Session) Unsubscribe(ctx context.Context, names []string) ([]bool, erro
 }
 
 // restoreSubscriptions starts the subscriptions of a stored session. One whose right the client has lost stays, and
-// delivers again when the right returns; a shared one does so from the next connection on.
+// delivers again when the right returns.
 func (s *Session) restoreSubscriptions(ctx context.Context, state *wire.SessionState) error {
 	var subscriptions []*subscription
 	var all []*target
