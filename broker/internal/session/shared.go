@@ -55,7 +55,8 @@ func (s *Session) groupRequest(action wire.GroupAction, t *target) *wire.UpdateS
 	}
 }
 
-// joinGroups makes the session a member of the group of each target. It omits compacted topics, which have no queues.
+// joinGroups makes the session a member of the group of each target. Compacted topics have no queues, so it omits
+// them unless they are required.
 func (s *Session) joinGroups(ctx context.Context, sub *subscription) error {
 	for _, t := range slices.Clone(sub.targets) {
 		info, err := s.m.cfg.Topic(ctx, t.topic.name)
@@ -65,7 +66,7 @@ func (s *Session) joinGroups(ctx context.Context, sub *subscription) error {
 		if t.topic.id = info.ID; !info.Config.Compacted {
 			continue
 		}
-		if len(sub.targets) == 1 {
+		if t.required || len(sub.targets) == 1 {
 			return protocol.Errorf(protocol.CodeUnsupported, "topic %q is compacted, so it cannot have shared subscriptions", info.Name)
 		}
 		t.release()

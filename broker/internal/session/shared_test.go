@@ -349,6 +349,10 @@ func TestGroupsOfATopicAreLimited(t *testing.T) {
 		compacted := shared("g", "a", 1)
 		compacted.Targets[0].Topic = "m.retained"
 		require.ErrorIs(t, c.try(compacted).Err, &protocol.Error{Code: protocol.CodeUnsupported})
+		compacted.Targets = append(compacted.Targets, backend.SubscriptionTarget{Topic: "m", Pattern: "a"})
+		require.NoError(t, c.try(compacted).Err)
+		compacted.Targets[0].Required = true
+		require.ErrorIs(t, c.try(compacted).Err, &protocol.Error{Code: protocol.CodeUnsupported})
 	})
 }
 

@@ -65,6 +65,7 @@ type target struct {
 	release  func()               // of the client's right; nil if it has none
 	retained *wire.RetainedCursor // nil unless retained messages are still to be sent
 	stopped  bool
+	required bool // see Target; not set if the subscription was resumed
 
 	// The target of a shared subscription has no reader, so its topic has only a name and an ID.
 	queue  string  // "" if the subscription was resumed
@@ -200,7 +201,9 @@ func (s *Session) authorize(sub *subscription, wanted []Target) error {
 			return err
 		}
 		if refused = cmp.Or(refused, err); err == nil {
-			sub.targets = append(sub.targets, &target{sub: sub, topic: &topicReader{name: w.Topic}, filter: fanout.Filter{Pattern: w.Pattern}, release: release})
+			sub.targets = append(sub.targets, &target{
+				sub: sub, topic: &topicReader{name: w.Topic}, filter: fanout.Filter{Pattern: w.Pattern}, release: release, required: w.Required,
+			})
 		}
 	}
 	if len(sub.targets) > 0 {
