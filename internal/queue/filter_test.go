@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/internal/feed/feedtest"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
@@ -125,5 +126,25 @@ func TestAttachedWorkerNeverCreatesTheSubscription(t *testing.T) {
 
 		p.Lose()
 		require.ErrorIs(t, c.m.Ensure(t.Context(), tp, "work", nil), protocol.ErrNotLeader)
+	})
+}
+
+func TestQueueOfAnMQTTGroupSendsNoReceipts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		receipts := feedtest.New()
+		c := newCluster(t, 1, func(cfg *Config) {
+			cfg.Publisher = &fakePublisher{topics: map[string]*feedtest.Partition{"receipts": receipts}}
+		})
+		group, _, err := c.m.Open(t.Context(), &wire.WorkOpen{Topic: topic, Subscription: protocol.NewGroupQueue("g"), Worker: "w", Want: 1})
+		require.NoError(t, err)
+		defer group.Close()
+		workers := []*worker{{t: t, Worker: group}, c.worker(1, nil)}
+		c.publish(0, text("k", "a", attr.ReceiptTo, "receipts"))
+		for want, w := range workers {
+			w.settle(wire.VerdictAck, wire.NoMillis, "", w.next(1)...)
+			time.Sleep(time.Second)
+			_, end := receipts.Bounds()
+			require.EqualValues(t, want, end)
+		}
 	})
 }

@@ -96,6 +96,9 @@ func (q *queue) loadItem(o protocol.Offset, p *decodedBatch, now int64) *item {
 	if len(r.Headers) > 0 {
 		a := attr.Parse(r.Headers)
 		i.due, i.deliverAt, i.expires, i.priority, i.receiptTo = a.DeliverAt, a.DeliverAt, a.ExpiresAt, a.Priority, a.ReceiptTo
+		if i.receiptTo != "" && protocol.IsGroupQueue(q.s.key.name) { // an MQTT client acknowledges a message's arrival, not its work
+			i.receiptTo = ""
+		}
 		if i.receiptTo != "" {
 			i.publisher = attr.PublisherOf(r.Headers)
 		}
