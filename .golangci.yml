@@ -37,7 +37,7 @@ linters:
       require-specific: true
     misspell:
       locale: UK
-      ignore-rules: [color, finalize, levle]
+      ignore-rules: [color, finalize, levle, mosquitto]
     staticcheck:
       checks: [all, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022, -QF1001, -QF1008]
     # The import graph is the architecture drawing (docs/architecture.md). architecture_test.go checks the same with go list.

@@ -108,7 +108,7 @@ func (b *Backend) sessionDetails(ctx context.Context, id string) (*wire.SessionD
 		return nil, err
 	}
 	stored := resp.ReadSession
-	info, exists := sessionstore.Summarize(id, stored, b.cfg.Now().UnixMilli())
+	info, exists := sessionstore.Summarise(id, stored, b.cfg.Now().UnixMilli())
 	if !exists {
 		return nil, sessionstore.NotFound(id)
 	}

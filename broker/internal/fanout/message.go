@@ -110,7 +110,8 @@ func (h *Hub) decode(tp protocol.TopicPartition, batches []byte, from protocol.O
 			batches = nil
 		}
 		if err == nil {
-			appendTime, ok := it.Header().AppendTime, false
+			appendTime := it.Header().AppendTime
+			var ok bool
 			for r, ok = it.Next(); ok; r, ok = it.Next() {
 				if it.Offset() >= from {
 					visit(it.Offset(), appendTime, &r)

@@ -21,9 +21,9 @@ func NotFound(id string) error {
 	return protocol.Errorf(protocol.CodeNotFound, "there is no session %.255q", id)
 }
 
-// Summarize describes the session that has these records, either of which may be nil. It returns false if the records
+// Summarise describes the session that has these records, either of which may be nil. It returns false if the records
 // show neither a connection nor an offline session that is still valid.
-func Summarize(id string, r *wire.SessionRecords, nowMillis int64) (wire.SessionInfo, bool) {
+func Summarise(id string, r *wire.SessionRecords, nowMillis int64) (wire.SessionInfo, bool) {
 	if c := r.Connection; c != nil && c.Connection != 0 {
 		return wire.SessionInfo{ID: id, Owner: c.Owner, Broker: c.Broker, SinceMillis: c.OpenedMillis, ExpirySeconds: c.ExpirySeconds}, true
 	}
@@ -62,11 +62,11 @@ func listKeys(v *keyindex.View, kind byte, r *wire.ListSessions, nowMillis int64
 			return false
 		}
 		var records wire.SessionRecords
-		size := 0
+		var size int
 		if size, failed = readRecord(v, kind, &e, &records); failed != nil {
 			return false
 		}
-		if info, ok := Summarize(string(key[1:]), &records, nowMillis); ok {
+		if info, ok := Summarise(string(key[1:]), &records, nowMillis); ok {
 			page.Sessions = append(page.Sessions, info)
 		}
 		bytes += size
