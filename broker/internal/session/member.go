@@ -186,7 +186,7 @@ func (mb *member) byteLimit() int {
 	return queueBytes
 }
 
-// room returns how many jobs each link may have asked for; Session.mu is held. Nobody knows which broker will have the next
+// room returns how many jobs each link may have asked for; Session.mu is held. Any broker may have the next
 // job, so the links together may bring more than the session can take at once.
 func (mb *member) room() int {
 	if mb.draining || mb.ended || mb.stalled {
@@ -210,7 +210,7 @@ func (mb *member) accept(id jobID, attempt uint32, m *fanout.Message) {
 	j := &job{jobID: id, member: mb}
 	mb.jobs[id], mb.open, mb.lastSize = j, mb.open+1, m.Size
 	switch {
-	case !mb.filter.Selects(&m.Record): // somebody has changed the queue's policy, but the client's right covers only the pattern
+	case !mb.filter.Selects(&m.Record): // the queue's policy has been changed, but the client's right covers only the pattern
 		j.decide(wire.VerdictAck)
 	case m.Attributes.QoS == 0 && attempt > 1: // a member whose broker has died may have sent it
 		j.decide(wire.VerdictAck)
