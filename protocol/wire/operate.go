@@ -75,6 +75,8 @@ type ClusterStatus struct {
 
 	MQTTClients    uint32 // the part of Clients that has MQTT sessions
 	MaxMQTTClients uint32 // the part of MaxClients that is reserved for them
+
+	Overload *OverloadStatus // nil unless the broker is overloaded
 }
 
 // ExpiringCertificate is a certificate that some connections depend on.
@@ -213,6 +215,7 @@ func (m *ClusterStatus) fields(c *mpack.Codec) {
 	mpack.Slice(c, &m.Problems, unlimited, nested)
 	mpack.Uint(c, &m.MQTTClients)
 	mpack.Uint(c, &m.MaxMQTTClients)
+	mpack.Optional(c, &m.Overload, nested)
 }
 
 func (m *ExpiringCertificate) fields(c *mpack.Codec) {
