@@ -3,6 +3,7 @@ package client
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/trunkline/trunkline/client/internal/cluster"
 	"github.com/trunkline/trunkline/protocol"
@@ -51,6 +52,9 @@ var (
 	ErrFenced error = protocol.ErrProducerFenced
 	// ErrConsumerFenced means that another process has joined the subscription under this consumer's name.
 	ErrConsumerFenced error = protocol.ErrConsumerFenced
+	// ErrOverloaded means that a broker is overloaded or has reached a limit, and that the operation had no effect. If an
+	// overload notice refused a record, the error is also an [*OverloadError], which says when to retry.
+	ErrOverloaded error = protocol.ErrOverloaded
 	// ErrTopicNotFound means that the topic does not exist or was deleted, even if it has since been re-created.
 	ErrTopicNotFound error = protocol.ErrTopicNotFound
 	// ErrTopicExists means that [Admin.CreateTopic] found an existing topic with the same name.
@@ -97,6 +101,22 @@ func (e *PublishError) Error() string {
 
 // Unwrap returns the underlying error.
 func (e *PublishError) Unwrap() error { return e.Err }
+
+// OverloadError explains why a record was held back. It matches [ErrOverloaded].
+type OverloadError struct {
+	Broker     protocol.BrokerID // the overloaded broker
+	Cause      string            // the resource that the broker is short of
+	Class      uint8             // the class of the record, from 0 (most urgent) to 31
+	RetryAfter time.Duration     // how long to wait before publishing the record again
+}
+
+// Error implements error.
+func (e *OverloadError) Error() string {
+	return fmt.Sprintf("broker %d is overloaded (%s) and holds back class %d; retry in %v", e.Broker, e.Cause, e.Class, e.RetryAfter)
+}
+
+// Unwrap returns [ErrOverloaded].
+func (e *OverloadError) Unwrap() error { return ErrOverloaded }
 
 // UnreadableError reports records that were malformed when they were published: their checksum is valid, but they
 // cannot be decoded. The receiver skips them and continues.

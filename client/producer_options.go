@@ -24,6 +24,7 @@ type producerConfig struct {
 	bufferBytes     int
 	maxBlock        time.Duration
 	deliveryTimeout time.Duration
+	overloadPolicy  OverloadPolicy
 }
 
 // WithProducerName makes the producer a named producer, which fences the previous producer with that name and continues
@@ -68,6 +69,23 @@ func WithBufferBytes(n int) ProducerOption { return func(c *producerConfig) { c.
 // useless and keep newer ones from being sent in time.
 func WithMaxBlock(d time.Duration) ProducerOption { return func(c *producerConfig) { c.maxBlock = d } }
 
+// OverloadPolicy says what a producer does with the records that an overloaded broker asks it to hold back.
+type OverloadPolicy uint8
+
+// The overload policies.
+const (
+	// OverloadDelay makes Publish and Send wait, the least urgent classes longest. [WithMaxBlock] limits the wait.
+	OverloadDelay OverloadPolicy = iota
+	// OverloadFail makes Publish and Send fail at once with an [*OverloadError], which matches [ErrOverloaded].
+	OverloadFail
+)
+
+// WithOverloadPolicy sets how the producer reduces its traffic while a broker is overloaded. The default is
+// [OverloadDelay].
+func WithOverloadPolicy(p OverloadPolicy) ProducerOption {
+	return func(c *producerConfig) { c.overloadPolicy = p }
+}
+
 // WithHeaderRoom lets records exceed the cluster's record size limit by 2 KiB, which brokers tolerate. It is intended
 // for programs that copy or restore records, because the headers that the broker adds make a dead letter larger than
 // the original.
@@ -96,6 +114,8 @@ func (c *producerConfig) validate(maxBatch, maxInFlight int) error {
 		return fmt.Errorf("buffer bytes %d: must be at least 1", c.bufferBytes)
 	case c.compression > S2 && c.compression != AutoCompression:
 		return fmt.Errorf("unknown compression %d", c.compression)
+	case c.overloadPolicy > OverloadFail:
+		return fmt.Errorf("unknown overload policy %d", c.overloadPolicy)
 	case c.deliveryTimeout < 0:
 		return fmt.Errorf("delivery timeout %v is negative", c.deliveryTimeout)
 	}

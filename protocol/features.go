@@ -9,7 +9,7 @@ const FeatureShares = "shares"
 // without it go on working.
 var features = []string{
 	FeatureMetadataChanges, FeatureRelay, FeatureShares, FeatureRest, FeatureHandover, FeatureQueues, FeatureHeartbeat, FeatureKeys,
-	FeatureTransactions,
+	FeatureTransactions, FeatureOverload,
 }
 
 // FeatureMetadataChanges lets a client name the topics that it uses. It then receives metadata only for those and,
@@ -38,6 +38,9 @@ const FeatureKeys = "keys"
 
 // FeatureTransactions lets a client commit transactions (wire.CommitTransaction) in a frame of KindLargeRequest.
 const FeatureTransactions = "transactions"
+
+// FeatureOverload lets an overloaded broker tell a client which classes of records to reduce (wire.Overload).
+const FeatureOverload = "overload"
 
 // Features returns the names of the optional protocol features that this release supports, for use in Hello.
 func Features() []string { return slices.Clone(features) }

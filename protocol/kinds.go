@@ -20,6 +20,7 @@ const (
 	KindGoAway            Kind = 9  // broker: it is about to shut down
 	KindMetadataChange    Kind = 10 // broker: replaces further images (FeatureMetadataChanges)
 	KindHeartbeat         Kind = 11 // broker: precedes a Pong (FeatureHeartbeat)
+	KindOverload          Kind = 12 // broker: which classes of records to reduce (FeatureOverload)
 
 	KindProduceOpen   Kind = 32 // client: first frame of a produce stream
 	KindProduceOpenOK Kind = 33
@@ -88,7 +89,7 @@ func (k Kind) MaxBody() int {
 	case KindPing, KindPong:
 		return MaxPingBytes
 	case KindProduceAck, KindActivate, KindCredit, KindAck, KindAckOK, KindRevoke, KindRelease,
-		KindDeactivated, KindGap, KindExtend, KindHeartbeat, KindCaughtUp:
+		KindDeactivated, KindGap, KindExtend, KindHeartbeat, KindCaughtUp, KindOverload:
 		return MaxSmallBytes
 	}
 	return 0
@@ -113,5 +114,5 @@ var kindNames = map[Kind]string{
 	KindResponse: "response", KindForward: "forward", KindHeartbeat: "heartbeat", KindJoin: "join", KindShare: "share", KindExtend: "extend",
 	KindWorkOpen: "work-open", KindWorkOpenOK: "work-open-ok", KindJobs: "jobs", KindSettle: "settle", KindSettled: "settled",
 	KindCaughtUp: "caught-up", KindKeyOpen: "key-open", KindKeyOpenOK: "key-open-ok", KindKeyRequest: "key-request", KindKeyResponse: "key-response",
-	KindLargeRequest: "large-request",
+	KindLargeRequest: "large-request", KindOverload: "overload",
 }

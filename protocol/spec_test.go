@@ -92,7 +92,7 @@ func messages() []reflect.Type {
 		wire.GoAway{}, wire.ProduceOpen{}, wire.ProduceOpenOK{}, wire.ProduceAck{}, wire.ConsumeOpen{},
 		wire.ConsumeOpenOK{}, wire.Activate{}, wire.Credit{}, wire.Ack{}, wire.AckOK{}, wire.Revoke{}, wire.Extend{}, wire.Release{},
 		wire.Deactivated{}, wire.Gap{}, wire.Join{}, wire.Share{}, wire.WorkOpen{}, wire.WorkOpenOK{}, wire.Jobs{}, wire.Settle{}, wire.Settled{},
-		wire.Error{}, wire.Request{}, wire.Response{}, wire.Forward{}, wire.Heartbeat{},
+		wire.Error{}, wire.Request{}, wire.Response{}, wire.Forward{}, wire.Heartbeat{}, wire.Overload{},
 		wire.CaughtUp{}, wire.KeyOpen{}, wire.KeyOpenOK{}, wire.KeyRequest{}, wire.KeyResponse{},
 	}
 	var all []reflect.Type

@@ -57,6 +57,8 @@ func messageOf(k protocol.Kind) interface{ Decode([]byte) error } {
 		return new(wire.MetadataChange)
 	case protocol.KindHeartbeat:
 		return new(wire.Heartbeat)
+	case protocol.KindOverload:
+		return new(wire.Overload)
 	case protocol.KindForward:
 		return new(wire.Forward)
 	case protocol.KindMetadata:

@@ -67,6 +67,7 @@ func bodies() []sample {
 		{"Settled", protocol.KindSettled, new(Settled)},
 		{"Forward", protocol.KindForward, new(Forward)},
 		{"Heartbeat", protocol.KindHeartbeat, new(Heartbeat)},
+		{"Overload", protocol.KindOverload, new(Overload)},
 	}
 }
 
