@@ -23,6 +23,8 @@ type Identity struct {
 	Grantors      []IdentityRef // who granted each of Rules; "$operators" means an administrator
 	SuspendedBy   string        // "$operators" means an administrator
 	ExpiresMillis uint64        // if it has no credentials, when its former ones would have expired; 0 means never
+
+	Priorities Priorities // from level 8 on; encoded only if one is set
 }
 
 // IdentityRef refers to an identity, but not to a later one with the same name.
@@ -163,6 +165,8 @@ type ChangeAccess struct {
 	Switch   *bool // enables or disables access control
 	DryRun   bool  // check the change without applying it
 	Strict   *bool // enables or disables strict mode
+
+	Priorities *PrioritiesChange // encoded only if it is set
 }
 
 // AccessChanged is the response to [ChangeAccess].
@@ -228,12 +232,16 @@ func (m *Identity) fields(c *mpack.Codec) {
 	mpack.Slice(c, &m.Credentials, unlimited, nested)
 	mpack.Slice(c, &m.Rules, unlimited, nested)
 	c.Message(m.Quota.fields)
-	if c.Reading() || m.ID != 0 || m.Creator != (IdentityRef{}) || len(m.Grantors) > 0 || m.SuspendedBy != "" || m.ExpiresMillis != 0 {
+	priorities := c.Reading() || m.Priorities != (Priorities{})
+	if priorities || m.ID != 0 || m.Creator != (IdentityRef{}) || len(m.Grantors) > 0 || m.SuspendedBy != "" || m.ExpiresMillis != 0 {
 		mpack.Uint(c, &m.ID)
 		c.Message(m.Creator.fields)
 		mpack.Slice(c, &m.Grantors, unlimited, nested)
 		c.String(&m.SuspendedBy)
 		mpack.Uint(c, &m.ExpiresMillis)
+	}
+	if priorities {
+		c.Message(m.Priorities.fields)
 	}
 }
 
@@ -333,6 +341,9 @@ func (m *ChangeAccess) fields(c *mpack.Codec) {
 	onOff(c, &m.Switch)
 	c.Bool(&m.DryRun)
 	onOff(c, &m.Strict)
+	if c.Reading() || m.Priorities != nil {
+		mpack.Optional(c, &m.Priorities, nested)
+	}
 }
 
 func (m *AccessChanged) fields(c *mpack.Codec) {

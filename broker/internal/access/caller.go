@@ -37,6 +37,7 @@ type Caller struct {
 	Account    string // the identity whose quota it shares
 	Rights     *Rights
 	Quota      *wire.Quota
+	Priorities Priorities
 	Ends       time.Time // when the client must be admitted again; zero: never
 	Expires    time.Time // when the credential ends, however often the client shows something new; zero: never
 
@@ -97,6 +98,7 @@ func (t *Table) caller(h member, ends time.Time) *Caller {
 	if owner, ok := t.Find(h.Owner); ok {
 		c.Account, c.Quota = owner.Name, &owner.Quota
 	}
+	c.Priorities = t.effective(t.priorities(h.Record))
 	end := t.identityEnd(h.Record)
 	if h.credential >= 0 {
 		c.credential = &h.Credentials[h.credential]
@@ -135,7 +137,7 @@ func (t *Table) callerOf(all []member, ends time.Time) *Caller {
 	for i, m := range members {
 		rights[i], c.Ends = m.Rights, earlier(c.Ends, m.Ends)
 	}
-	c.Rights = union(rights)
+	c.Rights, c.Priorities = union(rights), t.combinedPriorities(members)
 	return &c
 }
 

@@ -114,6 +114,9 @@ func (t *Table) apply(by *Caller, c *wire.ChangeAccess, old *Record, now uint64)
 	}
 	next.Quota = c.Quota.Of(next.Quota)
 	var err error
+	if next.Priorities, err = changePriorities(next.Priorities, c); err != nil {
+		return nil, err
+	}
 	if next.Credentials, err = t.changeCredentials(by, &next, c, now); err != nil {
 		return nil, err
 	}
@@ -179,7 +182,7 @@ func (t *Table) locked(r *Record) bool {
 // supervises reports whether a change only drops credentials of an identity that by has created, suspends it, or ends a tenant's suspension
 // of it. That is allowed whatever rules the identity has.
 func (t *Table) supervises(by *Caller, c *wire.ChangeAccess, old *Record) bool {
-	if old == nil || c.Create || c.Delete || c.Quota != nil || len(c.Add)+len(c.Grant)+len(c.Revoke) > 0 || !t.created(by.Identity, old) {
+	if old == nil || c.Create || c.Delete || c.Quota != nil || c.Priorities != nil || len(c.Add)+len(c.Grant)+len(c.Revoke) > 0 || !t.created(by.Identity, old) {
 		return false
 	}
 	return c.Suspend == nil || *c.Suspend || !old.Suspended || old.SuspendedBy != "" && !t.locked(old)
@@ -194,6 +197,9 @@ func (t *Table) checkChange(by *Caller, c *wire.ChangeAccess, old *Record) error
 			protocol.MaxNameBytes)
 	case !t.delegation && slices.ContainsFunc(c.Grant, wire.Rule.Limited): // both came with the same level
 		return protocol.Errorf(protocol.CodeUnsupported, "rules with a prefix or pattern need level 8: once all brokers run this release, run "+
+			"`trunkline cluster finalize`")
+	case !t.delegation && c.Priorities != nil:
+		return protocol.Errorf(protocol.CodeUnsupported, "the priorities of an identity need level 8: once all brokers run this release, run "+
 			"`trunkline cluster finalize`")
 	case t.supervises(by, c, old):
 		return nil
@@ -238,6 +244,10 @@ func (t *Table) reserved(by *Caller, c *wire.ChangeAccess, old *Record) string {
 		return "change the identity " + c.Identity
 	case c.Quota != nil:
 		return "set quotas"
+	case c.Priorities != nil && old != nil && !t.created(by.Identity, old):
+		return fmt.Sprintf("set the priorities of %s, which it has not created", c.Identity)
+	case old != nil && len(c.Add) > 0 && t.moreUrgentThan(old, by.Identity):
+		return fmt.Sprintf("give tokens to %s, which may use more urgent priorities", c.Identity)
 	case slices.ContainsFunc(c.Add, func(add wire.Credential) bool { return add.Proof != protocol.ProofToken }):
 		return "add certificates and claims"
 	case t.Strict && len(c.Add) > 0 && by.credential == nil: // a new token inherits the limits of the caller's credential, which is not relayed

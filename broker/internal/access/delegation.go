@@ -245,7 +245,7 @@ func (t *Table) issuerLostRight(h holder) bool {
 		return false
 	}
 	rights, known := t.rights[issuers[0].Name]
-	return !known || !rights.manages(h.Name)
+	return !known || !rights.manages(h.Name) || t.moreUrgentThan(h.Record, issuers[0].Name)
 }
 
 // unusable returns why an identity cannot be used, "" if it can.

@@ -171,7 +171,7 @@ func containsSum(sum [sha256.Size]byte, sums [][sha256.Size]byte) bool {
 }
 
 func internalCaller(identity, credential string) *Caller {
-	return &Caller{Identity: identity, Credential: credential, Account: identity, Rights: everything, Quota: &wire.Quota{}}
+	return &Caller{Identity: identity, Credential: credential, Account: identity, Rights: everything, Quota: &wire.Quota{}, Priorities: Unrestricted}
 }
 
 // holdersOf finds whose a proof is. A token counts before a certificate. A match that is not valid is an error only if no other is valid.

@@ -210,6 +210,9 @@ func describeChange(ch *wire.ChangeAccess) string {
 	if ch.Quota != nil {
 		parts = append(parts, "quota"+describeNumbers(*ch.Quota))
 	}
+	if p := ch.Priorities; p != nil {
+		parts = append(parts, "priorities"+strings.ReplaceAll(describeNumbers(*p), fmt.Sprint("=", wire.NoPriority), "=none"))
+	}
 	for _, cred := range ch.Add {
 		match := ""
 		if cred.Proof != protocol.ProofToken {

@@ -91,7 +91,9 @@ func open[T any](grant *backend.Grant[T], refused error) func(context.Context) e
 // method that needs no principal.
 func TestTheMatrixIsComplete(t *testing.T) {
 	rows := matrix(t)
-	aboutTheClient := []string{"Close", "Name", "Reauthenticate", "ValidUntil", "TopicFilter", "HasRole", "IsBroker", "AwaitPublishQuota"} // these give access to nothing
+	aboutTheClient := []string{ // these give access to nothing
+		"Close", "Name", "Reauthenticate", "ValidUntil", "TopicFilter", "HasRole", "IsBroker", "AwaitPublishQuota", "Priorities",
+	}
 	for m := range reflect.TypeFor[*backend.Principal]().Methods() {
 		if !slices.Contains(aboutTheClient, m.Name) {
 			require.NotEmpty(t, rows[m.Name], "who may call Principal.%s?", m.Name)

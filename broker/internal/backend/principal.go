@@ -23,7 +23,7 @@ type Conn interface {
 	RemoteAddr() net.Addr
 	// Disconnect ends the connection and its streams, because the client has lost a credential or a right that it uses.
 	Disconnect(why *protocol.Error)
-	// RightsChanged reports that [Principal.TopicFilter] may have changed.
+	// RightsChanged reports that [Principal.TopicFilter] or [Principal.Priorities] may have changed.
 	RightsChanged()
 }
 
@@ -152,6 +152,12 @@ func (p *Principal) Close() {
 // Name returns the client's identities in the form that another broker accepts as [Credentials.RelayedAs].
 func (p *Principal) Name() string { return p.who.Load().Principal() }
 
+// Priorities returns the default priority of the client's records, and the most urgent one that it may use now.
+func (p *Principal) Priorities() (byDefault, mostUrgent uint8) {
+	now := p.who.Load().Priorities
+	return now.Default, now.MostUrgent
+}
+
 // IsBroker reports whether the client is another broker that acts for itself.
 func (p *Principal) IsBroker() bool { return p.relayed && p.who.Load().Identity == access.Brokers }
 
@@ -184,7 +190,7 @@ func (p *Principal) recheck() {
 		p.revoke("%s may not %s %s any more", who.Identity, u.role, u.topic)
 		return
 	}
-	if who.Rights != before.Rights {
+	if who.Rights != before.Rights || who.Priorities != before.Priorities {
 		p.conn.RightsChanged()
 	}
 	p.recheckAt(who.Ends)

@@ -254,7 +254,7 @@ func (c *Cluster) changeAccess(r *wire.ChangeAccess) (*wire.AccessChanged, error
 	if r.Suspend != nil {
 		next.Suspended = *r.Suspend
 	}
-	next.Quota = r.Quota.Of(next.Quota)
+	next.Quota, next.Priorities = r.Quota.Of(next.Quota), r.Priorities.Of(next.Priorities)
 	next.Credentials = slices.Clone(next.Credentials)
 	for _, name := range r.Drop {
 		i := slices.IndexFunc(next.Credentials, func(c wire.Credential) bool { return c.Name == name })
