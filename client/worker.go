@@ -38,8 +38,9 @@ type Worker struct {
 	mu       sync.Mutex // guards the following, its streams and leases
 	streams  map[protocol.BrokerID]*workStream
 	leaders  map[protocol.Partition]*workStream
-	ready    []*Job                      // waiting for the application, in order
-	bytes    int                         // of them
+	buffer   jobBuffer                   // waiting for the application
+	ready    []*Job                      // selected from the buffer to go next, in order
+	bytes    int                         // of both
 	first    int                         // partitions that there were when it began
 	known    bool                        // a broker has accepted it
 	waiting  int                         // calls that wait for a job
@@ -233,7 +234,7 @@ func (w *Worker) take(begins bool) (*Job, error) {
 			w.began(j.held, now)
 		}
 		w.watchBusy(now)
-		if len(w.ready) > 0 {
+		if w.hasBuffered() {
 			wait.Signal(w.wake)
 		}
 		return j, nil
@@ -253,10 +254,14 @@ func (w *Worker) take(begins bool) (*Job, error) {
 func (w *Worker) pop(now time.Time) *Job {
 	j := w.ready[0]
 	w.ready[0] = nil
-	w.ready = w.ready[1:]
+	if len(w.ready) == 1 {
+		w.ready = w.ready[:0] // the usual case, which must not cost an allocation for each job
+	} else {
+		w.ready = w.ready[1:]
+	}
 	h := j.held
 	w.bytes -= h.size
-	h.link.pop(now)
+	h.link.pop(h.rank, now)
 	switch {
 	case h.state == lost:
 		return nil
@@ -313,8 +318,16 @@ func (w *Worker) stopDelivery() {
 // returnBuffered gives back what waits for the application. Called with mu held.
 func (w *Worker) returnBuffered() {
 	w.settleAll(buffered, wire.VerdictReturn)
+	for r := range rankNone {
+		for len(w.buffer.byRank[r]) > 0 {
+			w.ready = append(w.ready, w.buffer.remove(r))
+		}
+	}
 	for _, j := range w.ready {
-		j.held.link.buffered--
+		h := j.held
+		h.link.buffered--
+		h.link.bufferedAt[h.rank]--
+		h.link.noteReturn(h.rank)
 	}
 	w.ready, w.bytes = nil, 0
 }

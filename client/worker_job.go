@@ -64,6 +64,7 @@ type heldJob struct {
 	link   *workStream // that brought it
 	offset protocol.Offset
 	size   int
+	rank   rank
 	state  jobState
 	start  startState
 	by     time.Time // buffered: when it expires, zero if never; taken: when the application's time is over
@@ -72,7 +73,8 @@ type heldJob struct {
 	expiry *time.Timer             // fires when the lease may have ended
 	cancel context.CancelCauseFunc // ends the context of its handler
 
-	commits int // transactions that acknowledge it and wait for their outcome
+	arrival uint64 // its number among the jobs that were buffered
+	commits int    // transactions that acknowledge it and wait for their outcome
 }
 
 type jobState uint8

@@ -89,7 +89,7 @@ func (l *workStream) renewals(now time.Time) (items []verdicts.Item) {
 		return nil
 	}
 	l.renewAt = now.Add(l.lease / leaseChecks)
-	if len(l.w.ready) > 0 { // a message that waits for its start may have another leader now, or its lease may have ended
+	if l.w.hasBuffered() { // a message that waits for its start may have another leader now, or its lease may have ended
 		wait.Signal(l.w.wake)
 	}
 	for id, lease := range l.w.leases {
@@ -209,14 +209,15 @@ const (
 	startConfirmed
 )
 
-// advance moves the next message that the application may begin to the front of the buffer, and reports whether there is one.
+// advance moves the next message that the application may begin to the front of w.ready, and reports whether there is one.
 //
 // A crash makes a confirmed message a suspect, so it must not wait for a handler. Each requested start therefore reserves one of the calls
 // that wait, and other messages go only to calls that are not reserved. Called with mu held.
 func (w *Worker) advance(now time.Time) bool {
 	reserved := 0
-	for n, j := range w.ready { // starts are requested in this order, so none follows the message at which the loop ends
-		h := j.held
+	// Starts are requested in the order of w.ready, so none follows the message at which the loop ends.
+	for n := 0; n < len(w.ready) || w.selectNext(now); n++ {
+		h := w.ready[n].held
 		if h.start == startConfirmed || h.state == lost || now.After(h.l.until) { // pop drops the last two
 			return w.moveToFront(n)
 		}

@@ -33,7 +33,8 @@ func (o consumeOption) applyWorker(c *workerConfig) { o(&c.consume) }
 
 // WithPrefetch sets how many messages per broker are buffered in addition to those the application holds. A higher
 // value is faster and a lower one fairer, because buffered messages cannot go to an idle worker. By default the worker
-// buffers as many as the application consumes in half a second.
+// buffers as many as the application consumes in half a second. Buffered messages are handed out most urgent first,
+// and those that are being overtaken do not count against the urgent ones.
 //
 // With the default or 0, buffered messages are returned once the application has been busy for 100 ms. Otherwise they
 // are returned when it has received none for the length of a lease (see [JobPolicy]).

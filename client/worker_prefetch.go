@@ -45,12 +45,20 @@ func newPrefetcher(prefetch int) prefetcher {
 // more returns how many more messages are worth a frame to the broker now. Where none wait, and none are on their way, one is.
 func (l *workStream) more() int {
 	w := l.w
-	room := w.cfg.consume.credit - w.bytes
+	room := l.room()
 	if w.stopped || w.idle || l.retired || room <= 0 {
 		return 0
 	}
 	target := l.ahead + w.waiting
 	more := target - l.asked - l.buffered
+	if l.hasUrgentWork() {
+		if window, buffered := l.urgentWindow(target); window-l.asked-buffered > more {
+			target, more = window, window-l.asked-buffered
+		}
+	}
+	if l.probeIsDue() {
+		more = max(more, 1)
+	}
 	if l.size > 0 {
 		more = min(more, max(1, room/l.size)-l.asked)
 	}
@@ -58,6 +66,15 @@ func (l *workStream) more() int {
 		return 0
 	}
 	return more
+}
+
+// room returns how many more bytes may be requested. Less urgent jobs that fill the buffer must not keep urgent ones out.
+func (l *workStream) room() int {
+	limit := l.w.cfg.consume.credit
+	if l.hasUrgentWork() || l.probeIsDue() {
+		limit += limit / 2
+	}
+	return limit - l.w.bytes
 }
 
 // want returns how many more messages the broker may hand out, and counts them as asked for.
@@ -75,8 +92,9 @@ func (l *workStream) ask() {
 }
 
 // pop notes that a message does not wait any more. Called with mu held.
-func (l *workStream) pop(now time.Time) {
+func (l *workStream) pop(r rank, now time.Time) {
 	l.buffered--
+	l.bufferedAt[r]--
 	l.popped++
 	if took := now.Sub(l.since); !l.fixed && took >= prefetchSampleTime {
 		l.ahead = min(maxPrefetch, max(1, int(time.Duration(l.popped)*prefetchHorizon/took)))
@@ -129,6 +147,8 @@ func (l *workStream) keep(m *wire.Jobs, jobs []Job, damaged error) {
 		l.ask()
 		return // another leader is told, or was, that they did not arrive
 	}
+	starving := l.backlog == rankFirst
+	l.noteDelivery(len(m.Offsets), m.Backlog)
 	lease := w.hold(leaseID{m.Partition, m.Lease}, now.Add(l.lease/2)) // it began before
 	all := make([]heldJob, len(m.Offsets))
 	for i, o := range m.Offsets {
@@ -142,7 +162,11 @@ func (l *workStream) keep(m *wire.Jobs, jobs []Job, damaged error) {
 	bytes := 0
 	for i := range jobs {
 		j, h := &jobs[i], &all[i]
+		if h.rank = l.rankOf(j); starving && i == 0 {
+			h.rank = rankFirst
+		}
 		if w.stopped || w.idle || full {
+			l.noteReturn(h.rank)
 			w.addVerdict(h, wire.VerdictReturn, wire.NoMillis, "")
 			continue
 		}
@@ -155,12 +179,16 @@ func (l *workStream) keep(m *wire.Jobs, jobs []Job, damaged error) {
 		}
 		bytes += h.size
 		l.buffered++
-		w.ready = append(w.ready, j)
+		l.bufferedAt[h.rank]++
+		w.buffer.add(j)
 	}
 	if bytes > 0 {
 		w.bytes += bytes
 		l.size = max(bytes/len(jobs), (l.size+bytes/len(jobs))/2)
 		wait.Signal(w.wake)
+	}
+	if l.hasUrgentWork() {
+		l.ask()
 	}
 }
 

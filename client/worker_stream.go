@@ -36,6 +36,7 @@ type workStream struct {
 	live    bool // there is a stream
 	lease   time.Duration
 	prefetcher
+	brokerBacklog
 
 	former        map[protocol.Partition]bool // that another broker has led since the stream began: what still comes of them is for others now
 	abandon       context.CancelCauseFunc     // ends the stream
@@ -91,6 +92,7 @@ func (w *Worker) join(led map[protocol.BrokerID][]protocol.Partition) {
 			l = &workStream{
 				w: w, broker: b, cancel: cancel, kick: make(chan struct{}, 1), prefetcher: newPrefetcher(w.cfg.prefetch),
 				former: make(map[protocol.Partition]bool), abandon: func(error) {},
+				brokerBacklog: brokerBacklog{backlog: rankNone, lastRemoved: w.buffer.removed},
 			}
 			w.streams[b] = l
 			w.wg.Go(func() { l.run(ctx) })
@@ -286,6 +288,7 @@ func (l *workStream) detach() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	l.live = false
+	l.setBacklog(rankNone)
 	l.setLeaderUnknown(false)
 	for _, f := range l.sent {
 		w.verdicts.Return(f.items)
@@ -328,6 +331,9 @@ func (l *workStream) settled(m *wire.Settled) error {
 	defer l.w.changed.notify()
 	defer l.w.mu.Unlock()
 	l.refused = append(l.refused, m.Stale...) // of the frames that are answered next
+	if m.Drained {
+		l.setBacklog(rankNone)
+	}
 	if m.Frames == 0 {
 		return nil
 	}

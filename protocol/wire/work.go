@@ -50,6 +50,9 @@ type Jobs struct {
 	Attempts  []uint32          // attempt number of each record, starting at 1
 	Batch     []byte            // stamped with the first offset, leader epoch and append time; it has no producer
 	Confirm   bool              // the worker begins each message only after the leader has answered a VerdictExtend with StartText
+	// Backlog is one more than the most urgent priority that was still ready on the broker when it chose these messages.
+	// It is 0 if no message was.
+	Backlog uint8
 }
 
 // Verdict is a worker's decision about messages. The values must never change.
@@ -104,6 +107,8 @@ type Settlement struct {
 type Settled struct {
 	Frames uint32
 	Stale  []StaleJobs // the verdicts that were not applied
+	// Drained withdraws the last Jobs.Backlog, because the broker has no ready message left.
+	Drained bool
 }
 
 // StaleJobs identifies consecutive messages whose verdict was not applied.
@@ -203,6 +208,7 @@ func (m *Jobs) fields(c *mpack.Codec) {
 	mpack.Slice(c, &m.Attempts, maxJobs, mpack.Uint)
 	c.View(&m.Batch)
 	c.Bool(&m.Confirm)
+	mpack.Uint(c, &m.Backlog)
 }
 
 // Append appends the encoded message to dst.
@@ -243,6 +249,7 @@ func (m *Settled) Decode(b []byte) error {
 func (m *Settled) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Frames)
 	mpack.Slice(c, &m.Stale, maxJobs, nested)
+	c.Bool(&m.Drained)
 }
 
 func (m *StaleJobs) fields(c *mpack.Codec) {

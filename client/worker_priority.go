@@ -1,0 +1,190 @@
+package client
+
+import (
+	"math/bits"
+	"time"
+
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol/attr"
+)
+
+const (
+	// oldestEvery is how often the job that has been buffered longest goes first, so that urgent jobs starve no others.
+	oldestEvery = 16
+	// probeEvery is how many jobs may overtake others, for each broker, before a broker without credit is asked for one
+	// more job, which reveals whether it has urgent work by now. It exceeds oldestEvery, or the buffer would grow.
+	probeEvery = 2 * oldestEvery
+	// maxUrgentWait is how long buffered jobs wait for a broker that has announced more urgent ones and sends nothing.
+	maxUrgentWait = 250 * time.Millisecond
+)
+
+// rank orders buffered jobs, lowest first. It is a priority plus one, as in wire.Jobs.Backlog.
+type rank uint8
+
+const (
+	rankFirst rank = 0 // the next job of a broker that would otherwise starve
+	rankNone  rank = attr.LeastPriority + 2
+)
+
+// jobBuffer holds the prefetched jobs of all brokers, by rank and then in order of arrival. Guarded by Worker.mu.
+type jobBuffer struct {
+	byRank    [rankNone][]*Job
+	occupied  uint64 // has a bit for each rank that has jobs
+	arrived   uint64 // jobs that were added
+	removed   uint64 // jobs that were removed for the application
+	overtakes uint64 // jobs that were removed while a less urgent one was buffered
+}
+
+func (b *jobBuffer) add(j *Job) {
+	h := j.held
+	b.arrived++
+	h.arrival = b.arrived
+	b.byRank[h.rank] = append(b.byRank[h.rank], j)
+	b.occupied |= 1 << h.rank
+}
+
+// hasLessUrgent reports whether a job of rank r would overtake a buffered one.
+func (b *jobBuffer) hasLessUrgent(r rank) bool { return b.occupied>>(r+1) != 0 }
+
+// oldestRank returns the rank of the job that arrived first. The buffer must not be empty.
+func (b *jobBuffer) oldestRank() (oldest rank) {
+	first := b.arrived
+	for r, jobs := range &b.byRank {
+		if len(jobs) > 0 && jobs[0].held.arrival <= first {
+			oldest, first = rank(r), jobs[0].held.arrival
+		}
+	}
+	return oldest
+}
+
+// remove removes and returns the first job of a rank.
+func (b *jobBuffer) remove(r rank) *Job {
+	j := b.byRank[r][0]
+	b.byRank[r][0] = nil
+	if b.byRank[r] = b.byRank[r][1:]; len(b.byRank[r]) == 0 {
+		b.occupied &^= 1 << r
+	}
+	return j
+}
+
+// brokerBacklog is what a worker knows of the messages that are ready on one broker. Guarded by Worker.mu.
+type brokerBacklog struct {
+	backlog      rank          // of the most urgent one
+	bufferedAt   [rankNone]int // the broker's buffered jobs of each rank
+	urgentRun    int           // jobs that have arrived since the backlog became more urgent than a buffered job
+	lastRemoved  uint64        // jobBuffer.removed when one of the broker's jobs was last removed
+	lastHeard    uint64        // jobBuffer.overtakes when the broker last delivered
+	awaitedUntil time.Time     // less urgent jobs wait until then; zero if none has waited since the last delivery
+	awaitTimer   *time.Timer
+}
+
+// hasBuffered reports whether any job waits for the application. Called with mu held.
+func (w *Worker) hasBuffered() bool { return len(w.ready) > 0 || w.buffer.occupied != 0 }
+
+// selectNext moves the next job from the buffer to w.ready, and reports whether there was one that need not wait for a
+// more urgent one. Called with mu held.
+func (w *Worker) selectNext(now time.Time) bool {
+	b := &w.buffer
+	if b.occupied == 0 {
+		return false
+	}
+	r := rank(bits.TrailingZeros64(b.occupied))
+	oldestIsDue := b.overtakes%oldestEvery == oldestEvery-1
+	if !oldestIsDue && w.awaitsMoreUrgent(r, now) {
+		return false
+	}
+	if oldestIsDue || b.hasLessUrgent(r) {
+		b.overtakes++
+	}
+	if oldestIsDue {
+		r = b.oldestRank()
+		for _, l := range w.streams {
+			l.ask() // a probe may be due
+		}
+	}
+	j := b.remove(r)
+	b.removed++
+	j.held.link.lastRemoved = b.removed
+	w.ready = append(w.ready, j)
+	return true
+}
+
+// awaitsMoreUrgent reports whether a broker is about to deliver jobs that go before rank r. Fast handlers empty the
+// buffer within one round trip, so without this wait every broker would get the same share whatever its priorities.
+// Called with mu held.
+func (w *Worker) awaitsMoreUrgent(r rank, now time.Time) bool {
+	for _, l := range w.streams {
+		switch {
+		case l.backlog >= r || !l.live || l.room() <= 0:
+		case l.awaitedUntil.IsZero():
+			l.awaitedUntil = now.Add(maxUrgentWait)
+			l.awaitTimer = time.AfterFunc(maxUrgentWait, func() { wait.Signal(w.wake) })
+			l.ask()
+			return true
+		case now.Before(l.awaitedUntil):
+			return true
+		default:
+			l.setBacklog(rankNone)
+		}
+	}
+	return false
+}
+
+// setBacklog records the rank of the broker's most urgent ready message, and ends the wait for it. Called with mu held.
+func (l *workStream) setBacklog(r rank) {
+	l.backlog = r
+	if !l.awaitedUntil.IsZero() {
+		l.awaitedUntil = time.Time{}
+		l.awaitTimer.Stop()
+		wait.Signal(l.w.wake)
+	}
+}
+
+// noteDelivery records a delivery of n jobs and its wire.Jobs.Backlog. Called with mu held.
+func (l *workStream) noteDelivery(n int, backlog uint8) {
+	r := rankNone
+	if backlog != 0 {
+		r = min(rank(backlog), rankNone)
+	}
+	l.setBacklog(r)
+	l.lastHeard = l.w.buffer.overtakes
+	if l.urgentRun += n; !l.hasUrgentWork() {
+		l.urgentRun = 0
+	}
+}
+
+// rankOf returns the rank of a job that has just arrived. A job that is less urgent than the broker's backlog was sent
+// so that it does not starve, and keeps its place among the urgent ones.
+func (l *workStream) rankOf(j *Job) rank {
+	return min(rank(min(j.Priority.Level(), attr.LeastPriority))+1, l.backlog)
+}
+
+// noteReturn records that a prefetched job goes back to the broker, and so becomes part of its backlog.
+//
+// A worker with slow handlers returns its whole buffer during every job, so no job ever becomes the oldest. It
+// therefore waits now and then for a broker whose jobs are always returned. Called with mu held.
+func (l *workStream) noteReturn(r rank) {
+	w := l.w
+	if w.buffer.removed-l.lastRemoved >= uint64(oldestEvery*len(w.streams)) {
+		r = rankFirst
+	}
+	l.setBacklog(min(l.backlog, r))
+}
+
+// hasUrgentWork reports whether the broker's next job would overtake a buffered one.
+func (l *workStream) hasUrgentWork() bool { return l.w.buffer.hasLessUrgent(l.backlog) }
+
+// probeIsDue reports whether the broker has had no credit for long, because its buffered jobs are being overtaken.
+func (l *workStream) probeIsDue() bool {
+	return l.asked == 0 && l.w.buffer.overtakes-l.lastHeard >= uint64(probeEvery*len(l.w.streams))
+}
+
+// urgentWindow returns how many urgent jobs may be buffered or requested beside the less urgent ones, and how many are
+// buffered. The window doubles with each round trip, because the broker fills whatever credit is left over with less
+// urgent jobs.
+func (l *workStream) urgentWindow(target int) (window, buffered int) {
+	for _, n := range l.bufferedAt[:l.backlog+1] {
+		buffered += n
+	}
+	return min(target, max(1, l.w.waiting, l.urgentRun)), buffered
+}

@@ -1,0 +1,89 @@
+package client_test
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/client/internal/fakebroker"
+)
+
+const (
+	urgentLevel = 0
+	bulkLevel   = 31
+)
+
+// publishAt publishes n jobs of a priority, in turn to the first partitions of the topic.
+func publishAt(t *testing.T, c *client.Client, level uint8, n, partitions int) {
+	t.Helper()
+	p, err := c.Producer(t.Context(), "jobs")
+	require.NoError(t, err)
+	for i := range n {
+		r := client.Record{Value: value(i), Priority: client.AtPriority(level), Partition: client.OnPartition(i % partitions)}
+		require.NoError(t, p.Send(t.Context(), r, func(_ client.Receipt, err error) { assert.NoError(t, err) }))
+	}
+	require.NoError(t, p.Close(within(t)))
+}
+
+// startOrder runs workers until n jobs of a priority have started, and returns all jobs that started until then.
+func startOrder(t *testing.T, workers []*client.Worker, jobTime time.Duration, level uint8, n int) (order []*client.Job) {
+	t.Helper()
+	ctx, stop := context.WithTimeout(t.Context(), time.Hour)
+	defer stop()
+	var mu sync.Mutex
+	var running sync.WaitGroup
+	for _, w := range workers {
+		running.Go(func() {
+			assert.NoError(t, w.Run(ctx, func(_ context.Context, j *client.Job) error {
+				assert.Equal(t, 1, j.Attempt)
+				mu.Lock()
+				if n > 0 {
+					order = append(order, j)
+				}
+				if j.Priority.Level() == level {
+					if n--; n == 0 {
+						stop()
+					}
+				}
+				mu.Unlock()
+				time.Sleep(jobTime)
+				return nil
+			}))
+		})
+	}
+	running.Wait()
+	require.LessOrEqual(t, n, 0, "jobs that never started")
+	return order
+}
+
+// TestBufferedJobsRunMostUrgentFirst has all jobs prefetched before it takes one, so only the worker can order them.
+func TestBufferedJobsRunMostUrgentFirst(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		_, c := works(t, fakebroker.Config{}, 3, 0)
+		w := worker(t, c, client.WithPrefetch(100))
+		publishAt(t, c, bulkLevel, 6, 3)
+		time.Sleep(time.Second)
+		publishAt(t, c, urgentLevel, 30, 3)
+		time.Sleep(time.Second)
+		for i, j := range startOrder(t, []*client.Worker{w}, 0, bulkLevel, 6) {
+			require.Equal(t, i%16 == 15 || i >= 32, j.Priority.Level() == bulkLevel, "job %d", i)
+		}
+	})
+}
+
+// TestOvertakenJobsKeepTheirLeases keeps prefetched jobs waiting for many leases.
+func TestOvertakenJobsKeepTheirLeases(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		_, c := works(t, fakebroker.Config{}, 3, 0)
+		w := worker(t, c, client.WithPrefetch(100), client.WithPolicy(client.JobPolicy{Lease: 400 * time.Millisecond, MaxAttempts: 1}),
+			client.OnStale(func(s client.StaleJob) { t.Errorf("%+v lost its lease", s) }))
+		publishAt(t, c, bulkLevel, 3, 3)
+		publishAt(t, c, urgentLevel, 90, 3)
+		require.Less(t, len(startOrder(t, []*client.Worker{w}, 50*time.Millisecond, bulkLevel, 3)), 60)
+	})
+}
