@@ -356,7 +356,7 @@ func (l *partitionProducer) receipt(it *outbox.Item) (Receipt, error) {
 	}
 	return Receipt{
 		Partition: l.partition, Offset: it.Result.Offset, Epoch: it.Result.Epoch,
-		Duplicate: it.Result.Duplicate,
+		Duplicate: it.Result.Duplicate, TopicID: l.tp.Topic,
 	}, nil
 }
 

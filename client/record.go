@@ -58,8 +58,9 @@ func (p Priority) String() string { return strconv.Itoa(int(p.Level())) }
 type Receipt struct {
 	Partition protocol.Partition
 	Offset    protocol.Offset
-	Epoch     protocol.Epoch // epoch of the leader that acknowledged the record
-	Duplicate bool           // an earlier attempt had already appended the record, at Offset
+	Epoch     protocol.Epoch   // epoch of the leader that acknowledged the record
+	Duplicate bool             // an earlier attempt had already appended the record, at Offset
+	TopicID   protocol.TopicID // 0 for a record of a transaction, whose offset is not known
 }
 
 // Message is a delivered record. On a compacted topic, a nil Value means that the key was deleted, and a record that has

@@ -100,6 +100,15 @@ type lease struct {
 	jobs  map[protocol.Offset]*heldJob
 }
 
+// The values of JobOutcome.Outcome.
+const (
+	OutcomeDone      = "done"      // a worker acknowledged the message
+	OutcomeRejected  = "rejected"  // a worker rejected it
+	OutcomeExhausted = "exhausted" // it failed as often as the policy allows
+	OutcomeExpired   = "expired"   // its ExpiresAt passed
+	OutcomeCancelled = "cancelled" // see [Client.CancelMessage]
+)
+
 // JobOutcome describes how a message ended in a shared subscription. It is carried by the message's receipt (see
 // Record.ReceiptTo) and, if workers could not process the message, by its dead letter.
 type JobOutcome struct {
@@ -107,7 +116,7 @@ type JobOutcome struct {
 	Partition    protocol.Partition
 	Offset       protocol.Offset
 	Subscription string // the subscription that processed the message
-	Outcome      string // "done", "rejected", "exhausted" or "expired"
+	Outcome      string // one of the Outcome constants, such as OutcomeDone
 	Reason       string // the reason that the worker gave for a rejection
 	Attempts     int
 }

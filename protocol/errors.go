@@ -46,6 +46,8 @@ const (
 	CodeInUse            Code = 117 // a subscription that has consumers cannot be moved or deleted
 	CodeForbidden        Code = 118 // the client's identity lacks permission
 	CodeConditionFailed  Code = 119 // a key does not have the revision that a record requires
+	CodeTooLate          Code = 120 // a message cannot be changed: a worker holds it, or it has reached a final state
+	CodeMessageNotFound  Code = 121 // the partition has no message at an offset
 	CodeProducerFenced   Code = 200 // a newer process opened the same named producer
 	CodeOutOfSequence    Code = 201 // a sequence gap: an earlier batch was not appended
 	CodeProducerUnknown  Code = 202 // the partition no longer has this producer's state
@@ -99,6 +101,8 @@ var codeInfos = map[Code]codeInfo{
 	CodeInUse:            {"in_use", false, NotAppended},
 	CodeForbidden:        {"forbidden", false, NotAppended},
 	CodeConditionFailed:  {"condition_failed", false, NotAppended},
+	CodeTooLate:          {"too_late", false, NotAppended},
+	CodeMessageNotFound:  {"message_not_found", false, NotAppended},
 	CodeProducerFenced:   {"producer_fenced", false, NotAppended},
 	CodeOutOfSequence:    {"out_of_sequence", true, NotAppended},
 	CodeProducerUnknown:  {"producer_unknown", false, Unknown},

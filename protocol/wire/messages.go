@@ -347,6 +347,7 @@ type Request struct {
 	ReadSession     *ReadSession
 
 	UpdateSessionGroup *UpdateSessionGroup
+	ManageMessages     *ManageMessages
 }
 
 // InitProducer opens a named producer and fences the previous one with that name.
@@ -465,6 +466,7 @@ type Response struct {
 	ReadSession     *SessionRecords
 
 	UpdateSessionGroup *SessionGroupUpdated
+	ManageMessages     *MessageStatuses
 }
 
 // InitProducerOK holds the producer's identity for use in produce streams.

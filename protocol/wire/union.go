@@ -53,6 +53,7 @@ const (
 	tagDeleteSession      = 41
 	tagReadSession        = 42
 	tagUpdateSessionGroup = 43
+	tagManageMessages     = 44
 )
 
 // Append appends the encoded message to dst. It encodes the first field that is set. If none is set, peers reject the
@@ -127,6 +128,7 @@ func (m *Request) variants(u *union) {
 	variant(u, tagDeleteSession, &m.DeleteSession)
 	variant(u, tagReadSession, &m.ReadSession)
 	variant(u, tagUpdateSessionGroup, &m.UpdateSessionGroup)
+	variant(u, tagManageMessages, &m.ManageMessages)
 }
 
 func (m *Response) variants(u *union) {
@@ -174,6 +176,7 @@ func (m *Response) variants(u *union) {
 	variant(u, tagDeleteSession, &m.DeleteSession)
 	variant(u, tagReadSession, &m.ReadSession)
 	variant(u, tagUpdateSessionGroup, &m.UpdateSessionGroup)
+	variant(u, tagManageMessages, &m.ManageMessages)
 }
 
 // union looks for one field of a request or response: to write, the first that is set; to read, the one with its tag.

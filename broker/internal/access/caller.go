@@ -93,6 +93,11 @@ func (c *Caller) Is(identity string) bool {
 	return slices.ContainsFunc(c.Members(), func(m *Caller) bool { return m.Identity == identity })
 }
 
+// HasAll reports whether the client has every identity in a result of PrincipalFor. No client has the empty one.
+func (c *Caller) HasAll(principal string) bool {
+	return !slices.ContainsFunc(strings.Split(principal, principalSeparator), func(name string) bool { return name == "" || !c.Is(name) })
+}
+
 func (t *Table) caller(h member, ends time.Time) *Caller {
 	c := &Caller{Identity: h.Name, Account: h.Name, Rights: t.rights[h.Name].forSubject(h.subject), Quota: &h.Quota, subject: h.subject}
 	if owner, ok := t.Find(h.Owner); ok {

@@ -45,6 +45,9 @@ func isRefusal(err error) bool {
 
 // partialFailure returns why a request that was answered did only part of its work, or nil.
 func partialFailure(resp *wire.Response) error {
+	if resp.ManageMessages != nil {
+		return forbiddenMessages(resp.ManageMessages)
+	}
 	if resp.AlterSubscription == nil {
 		return nil
 	}
@@ -91,6 +94,9 @@ func (p *Principal) auditTarget(req *wire.Request) (text string, changes bool) {
 		return p.describeTopicID(r.Topic, r.Subscription) + describePolicy(r.Set), r.Set != nil
 	case req.WakeKeys != nil: // keys are user data, so only their number is recorded
 		return fmt.Sprintf("%s, %d keys", p.describeTopicID(req.WakeKeys.Topic, req.WakeKeys.Subscription), len(req.WakeKeys.Keys)), true
+	case req.ManageMessages != nil:
+		r := req.ManageMessages
+		return p.describeTopicID(r.Topic, r.Subscription) + describeMessages(r), r.Action != wire.ActionLookUp
 	case req.ImportGroupOffsets != nil:
 		r := req.ImportGroupOffsets
 		return fmt.Sprintf("%s, %s, %d offsets", p.describeTopicID(r.Topic, ""), describeGroup(r.Group), len(r.Offsets)), true

@@ -25,11 +25,12 @@ func Truncate(s string, n int) string {
 func (p *Principal) Do(ctx context.Context, req *wire.Request) (*wire.Response, error) {
 	target, changes := p.auditTarget(req)
 	resp, err := p.handle(ctx, req)
-	switch {
-	case changes && err == nil:
-		p.audit(RequestKind(req), target, partialFailure(resp))
-	case changes || isRefusal(err):
-		p.audit(RequestKind(req), target, err)
+	result := err
+	if err == nil {
+		result = partialFailure(resp)
+	}
+	if changes || isRefusal(result) {
+		p.audit(RequestKind(req), target, result)
 	}
 	if err != nil {
 		return nil, err
@@ -66,13 +67,11 @@ func RequestKind(req *wire.Request) string {
 // handle authorises and executes a request.
 func (p *Principal) handle(ctx context.Context, req *wire.Request) (_ *wire.Response, err error) {
 	m, resp := p.b.cfg.Meta, &wire.Response{}
-	if err := p.revokedErr(); err != nil {
-		return nil, err
+	if err = p.revokedErr(); err == nil && changesCluster(req) {
+		err = p.confirmRights(ctx)
 	}
-	if changesCluster(req) {
-		if err := p.confirmRights(ctx); err != nil {
-			return nil, err
-		}
+	if err != nil {
+		return nil, err
 	}
 	if q := p.who.Load().Quota; (q.Partitions > 0 || q.StoredBytes > 0) && (req.CreateTopic != nil || req.AlterTopic != nil) {
 		unlock, err := p.meter.LockTopics(ctx)
@@ -112,6 +111,8 @@ func (p *Principal) handle(ctx context.Context, req *wire.Request) (_ *wire.Resp
 		resp.ImportGroupOffsets, err = p.importGroupOffsets(ctx, req.ImportGroupOffsets)
 	case req.WakeKeys != nil:
 		resp.WakeKeys, err = p.b.queues.Wake(ctx, req.WakeKeys)
+	case req.ManageMessages != nil:
+		resp.ManageMessages, err = p.manageMessages(ctx, req.ManageMessages)
 	case req.ChangeAccess != nil:
 		resp.ChangeAccess, err = p.changeAccess(ctx, req.ChangeAccess)
 	case req.VerifyReplicas != nil && p.b.cfg.VerifyReplicas != nil:

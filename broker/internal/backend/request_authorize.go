@@ -15,7 +15,7 @@ func (p *Principal) authorizeRequest(req *wire.Request) error {
 	}
 	switch {
 	case req.Metadata != nil, req.Access != nil, req.ChangeAccess != nil, req.ExplainAccess != nil,
-		req.CommitTransaction != nil, req.ListTransactions != nil: // their handlers check the rights
+		req.CommitTransaction != nil, req.ListTransactions != nil, req.ManageMessages != nil: // their handlers check the rights
 		return nil
 	case req.InitProducer != nil:
 		if who := p.who.Load(); !who.Rights.Publishes() {

@@ -53,7 +53,7 @@ type RequestRow struct {
 // Requests has a row for each kind of request. A key is the name of the request's field, followed by more words if the
 // kind has several rows. The roles are on topic "t".
 func Requests() map[string]RequestRow {
-	return map[string]RequestRow{
+	rows := map[string]RequestRow{
 		"InitProducer":               {wire.Request{InitProducer: &wire.InitProducer{Name: "p"}}, []string{"publish", "prefix", "manage", "administer", "stranger"}},
 		"CreateTopic":                {wire.Request{CreateTopic: &wire.CreateTopic{Name: "t2", RequestID: 90}}, managers},
 		"DeleteTopic":                {wire.Request{DeleteTopic: &wire.DeleteTopic{ID: 1}}, managers},
@@ -83,11 +83,6 @@ func Requests() map[string]RequestRow {
 		"SubscriptionPolicy dead":    {policyRequest("billing", &wire.Policy{DeadLetterTo: "elsewhere"}), onlyRoot},
 		"ListProducers":              {wire.Request{ListProducers: &wire.ListProducers{}}, watchers},
 		"DeleteProducer":             {wire.Request{DeleteProducer: &wire.DeleteProducer{Name: "p"}}, onlyRoot},
-		"WakeKeys":                   {wire.Request{WakeKeys: &wire.WakeKeys{Topic: 1, Subscription: "billing"}}, consumers},
-		"WakeKeys other":             {wire.Request{WakeKeys: &wire.WakeKeys{Topic: 1, Subscription: "other"}}, managers},
-		"ListParked":                 {wire.Request{ListParked: &wire.ListParked{Topic: 1, Subscription: "billing"}}, consumers},
-		"ListParked other":           {wire.Request{ListParked: &wire.ListParked{Topic: 1, Subscription: "other"}}, managers},
-		"ListParked own":             {wire.Request{ListParked: &wire.ListParked{Topic: 1, Subscription: "prefix.s"}}, managers},
 		"Access":                     {wire.Request{Access: &wire.Access{}}, Everybody},
 		"ChangeAccess":               {wire.Request{ChangeAccess: &wire.ChangeAccess{Switch: new(true)}}, onlyRoot},
 		"ChangeAccess create":        {wire.Request{ChangeAccess: &wire.ChangeAccess{Identity: "t.app", Create: true}}, managers},
@@ -120,12 +115,33 @@ func Requests() map[string]RequestRow {
 		"DeleteSession":              {wire.Request{DeleteSession: &wire.DeleteSession{ID: "x"}}, onlyRoot},
 		"ReadSession":                {wire.Request{ReadSession: &wire.ReadSession{ID: "x"}}, nil},
 	}
+	maps.Copy(rows, queueRequests())
+	return rows
+}
+
+// queueRequests has the rows for the messages of shared subscriptions.
+func queueRequests() map[string]RequestRow {
+	return map[string]RequestRow{
+		"WakeKeys":               {wire.Request{WakeKeys: &wire.WakeKeys{Topic: 1, Subscription: "billing"}}, consumers},
+		"WakeKeys other":         {wire.Request{WakeKeys: &wire.WakeKeys{Topic: 1, Subscription: "other"}}, managers},
+		"ListParked":             {wire.Request{ListParked: &wire.ListParked{Topic: 1, Subscription: "billing"}}, consumers},
+		"ListParked other":       {wire.Request{ListParked: &wire.ListParked{Topic: 1, Subscription: "other"}}, managers},
+		"ListParked own":         {wire.Request{ListParked: &wire.ListParked{Topic: 1, Subscription: "prefix.s"}}, managers},
+		"ManageMessages":         {messagesRequest("billing", wire.ActionCancel), keyUsers},
+		"ManageMessages all":     {messagesRequest("", wire.ActionCancel), publishers},
+		"ManageMessages other":   {messagesRequest("other", wire.ActionReschedule), publishers},
+		"ManageMessages look up": {messagesRequest("billing", wire.ActionLookUp), seeing},
+	}
 }
 
 // commitRequest has a valid part on topic "t", and then one that is invalid, so that no coordinator is needed.
 func commitRequest(part wire.TransactionPart) wire.Request {
 	part.Topic = 1
 	return wire.Request{CommitTransaction: &wire.CommitTransaction{Session: 1, Sequence: 1, Parts: []wire.TransactionPart{part, part}}}
+}
+
+func messagesRequest(subscription string, action wire.MessageAction) wire.Request {
+	return wire.Request{ManageMessages: &wire.ManageMessages{Topic: 1, Subscription: subscription, Action: action, Offsets: []protocol.Offset{0}}}
 }
 
 func policyRequest(subscription string, set *wire.Policy) wire.Request {

@@ -1,0 +1,74 @@
+package backend
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
+	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// manageMessages looks up, cancels or reschedules messages of a partition that this broker leads.
+func (p *Principal) manageMessages(ctx context.Context, r *wire.ManageMessages) (*wire.MessageStatuses, error) {
+	t, err := p.b.cfg.Topic(r.Topic)
+	if err != nil {
+		return nil, err
+	}
+	allow, err := p.messageFilter(&t, r)
+	if err != nil {
+		return nil, err
+	}
+	_, _ = ctx, allow
+	return nil, protocol.Errorf(protocol.CodeUnsupported, "this broker cannot manage messages")
+}
+
+// messageFilter checks the client's rights, and returns a function that selects the messages that it may manage, or nil
+// if it may manage all. A consumer could finish any message anyway, but a publisher is limited to its own.
+func (p *Principal) messageFilter(t *wire.TopicInfo, r *wire.ManageMessages) (allow func(*batch.Record) bool, err error) {
+	who := p.who.Load()
+	// For the empty name, MayConsumeAs requires a rule that covers every subscription.
+	if who.Rights.MayConsumeAs(t.Name, r.Subscription) || r.Action == wire.ActionLookUp && who.Rights.Observes() {
+		return nil, nil //nolint:nilnil // nil selects all messages
+	}
+	scope := limitedScope(who.Rights, keyUse(protocol.RolePublish, t, ""))
+	switch {
+	case scope != nil || who.Rights.May(protocol.RolePublish, t.Name, ""):
+		// The members of a fleet share an identity, so only their keys tell their messages apart.
+		return func(rec *batch.Record) bool {
+			return who.HasAll(attr.PublisherOf(rec.Headers)) && (scope == nil || scope.CheckRecord(rec) == nil)
+		}, nil
+	case r.Subscription == "" && who.Rights.May(protocol.RoleConsume, t.Name, ""):
+		return nil, protocol.Errorf(protocol.CodeForbidden, "%s may consume only some subscriptions of topic %s: name one of them", who.Name(), t.Name)
+	case !who.Rights.Sees(t.Name):
+		return nil, p.forbid(who, protocol.RoleConsume, placeholderName(t.ID), r.Subscription)
+	}
+	return nil, p.forbid(who, protocol.RoleConsume, t.Name, r.Subscription)
+}
+
+// describeMessages describes a request for the audit.
+func describeMessages(r *wire.ManageMessages) string {
+	text := fmt.Sprintf(", partition %d: %s", r.Partition, r.Action)
+	switch n := len(r.Offsets); {
+	case n == 1:
+		text += fmt.Sprintf(" offset %d", r.Offsets[0])
+	case n > 1:
+		text += fmt.Sprintf(" %d offsets between %d and %d", n, slices.Min(r.Offsets), slices.Max(r.Offsets))
+	}
+	if r.Action == wire.ActionReschedule {
+		text += " to " + time.UnixMilli(int64(r.DeliverAt)).UTC().Format(time.RFC3339Nano)
+	}
+	return text
+}
+
+// forbiddenMessages returns an error for the audit if the client has asked for the messages of another publisher.
+func forbiddenMessages(resp *wire.MessageStatuses) error {
+	i := slices.IndexFunc(resp.Statuses, func(s wire.MessageStatus) bool { return s.Code == protocol.CodeForbidden })
+	if i < 0 {
+		return nil
+	}
+	return protocol.Errorf(protocol.CodeForbidden, "not for messages of other publishers, first at offset %d", resp.Statuses[i].Offset)
+}

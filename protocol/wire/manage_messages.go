@@ -1,0 +1,112 @@
+package wire
+
+import (
+	"fmt"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/internal/mpack"
+)
+
+const (
+	// MaxMessageOffsets is the maximum number of offsets in one [ManageMessages].
+	MaxMessageOffsets = 4096
+	// MaxMessageStatuses is the maximum number of statuses in one [MessageStatuses].
+	MaxMessageStatuses = 16384
+	// maxStatusText bounds the explanation in a status, so that a full response fits its frame.
+	maxStatusText = 256
+)
+
+// MessageAction is what [ManageMessages] does to its messages.
+type MessageAction uint8
+
+// The actions on messages. The values must never change.
+const (
+	ActionLookUp     MessageAction = 0
+	ActionCancel     MessageAction = 1
+	ActionReschedule MessageAction = 2
+)
+
+// String returns "look up", "cancel" or "reschedule".
+func (a MessageAction) String() string {
+	if a > ActionReschedule {
+		return fmt.Sprintf("action(%d)", uint8(a))
+	}
+	return [...]string{"look up", "cancel", "reschedule"}[a]
+}
+
+// MessageState is the state of a message in one shared subscription.
+type MessageState uint8
+
+// The states of a message. The values must never change.
+const (
+	MessageUnknown   MessageState = 0 // the partition has no such message
+	MessageScheduled MessageState = 1 // its delivery time has not come
+	MessageReady     MessageState = 2 // it waits for a worker
+	MessageParked    MessageState = 3 // its key is parked
+	MessageDelayed   MessageState = 4 // it waits for a retry
+	MessageLeased    MessageState = 5 // a worker holds it
+	MessageFinished  MessageState = 6 // it has reached a final state other than MessageCancelled
+	MessageCancelled MessageState = 7
+)
+
+// String returns the name of the state in lower case, such as "scheduled".
+func (s MessageState) String() string {
+	if s > MessageCancelled {
+		return fmt.Sprintf("state(%d)", uint8(s))
+	}
+	return [...]string{"unknown", "scheduled", "ready", "parked", "delayed", "leased", "finished", "cancelled"}[s]
+}
+
+// ManageMessages asks the leader of a partition to look up, cancel or reschedule messages of its shared subscriptions.
+type ManageMessages struct {
+	Topic        protocol.TopicID
+	Partition    protocol.Partition
+	Subscription string // "" means every shared subscription of the partition
+	Action       MessageAction
+	Offsets      []protocol.Offset
+	DeliverAt    uint64 // with ActionReschedule, the new delivery time in Unix milliseconds
+}
+
+// MessageStatuses is the response to [ManageMessages]. It has a status for each pair of offset and subscription. If
+// those are more than [MaxMessageStatuses], the broker handles only the first offsets, and the client sends the rest again.
+type MessageStatuses struct {
+	Statuses []MessageStatus
+}
+
+// MessageStatus describes a message in one subscription after the request.
+type MessageStatus struct {
+	Offset       protocol.Offset
+	Subscription string
+	State        MessageState
+	DeliverAt    uint64 // Unix milliseconds; 0 means none
+	ExpiresAt    uint64 // likewise
+	Priority     uint8
+	Attempts     uint32
+	Code         protocol.Code // why the action was refused for this message; 0 if it was not
+	Message      string        // the explanation of Code
+}
+
+func (m *ManageMessages) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Topic)
+	mpack.Uint(c, &m.Partition)
+	c.String(&m.Subscription)
+	mpack.Uint(c, &m.Action)
+	mpack.Slice(c, &m.Offsets, MaxMessageOffsets, mpack.Uint)
+	mpack.Uint(c, &m.DeliverAt)
+}
+
+func (m *MessageStatuses) fields(c *mpack.Codec) {
+	mpack.Slice(c, &m.Statuses, MaxMessageStatuses, nested)
+}
+
+func (m *MessageStatus) fields(c *mpack.Codec) {
+	mpack.Uint(c, &m.Offset)
+	c.String(&m.Subscription)
+	mpack.Uint(c, &m.State)
+	mpack.Uint(c, &m.DeliverAt)
+	mpack.Uint(c, &m.ExpiresAt)
+	mpack.Uint(c, &m.Priority)
+	mpack.Uint(c, &m.Attempts)
+	mpack.Uint(c, &m.Code)
+	text(c, &m.Message, maxStatusText)
+}
