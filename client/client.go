@@ -17,6 +17,7 @@ import (
 
 	"github.com/trunkline/trunkline/client/internal/cluster"
 	"github.com/trunkline/trunkline/client/internal/conn"
+	"github.com/trunkline/trunkline/client/internal/overload"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
@@ -40,6 +41,10 @@ type Client struct {
 	responders    *responderChecks // nil without WithResponderCheck
 	strict        strictMode
 	transactions  sessionPool
+
+	notices        overload.Notices
+	trickle        overload.Trickle
+	overloadPolicy OverloadPolicy // of the client's own producers and of transactions
 
 	limitWarnedAt atomic.Pointer[time.Time] // when it last warned of a limit
 	lockWatches   atomic.Int32              // the streams that watch locks; see maxLockWatches
@@ -86,7 +91,9 @@ func Connect(ctx context.Context, addrs []string, opts ...Option) (*Client, erro
 	if cfg.responderCheck {
 		c.responders = new(responderChecks)
 	}
+	c.overloadPolicy = cfg.overloadPolicy
 	hooks := c.hooks.cluster()
+	hooks.Overloaded = c.notices.Observe
 	observe := hooks.LeaderChanged
 	hooks.LeaderChanged = func(tp protocol.TopicPartition, l cluster.Leader) {
 		c.leaderChanges.notify()
@@ -117,6 +124,9 @@ func validate(addrs []string, cfg *config) error {
 	}
 	if cfg.warmSet && cfg.warm < 2 {
 		return fmt.Errorf("%d warm connections: must be at least 2", cfg.warm)
+	}
+	if cfg.overloadPolicy > OverloadFail {
+		return fmt.Errorf("unknown overload policy %d", cfg.overloadPolicy)
 	}
 	if cfg.requestTimeout < 0 {
 		return fmt.Errorf("request timeout %v is negative", cfg.requestTimeout)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/client/internal/cluster"
+	"github.com/trunkline/trunkline/client/internal/overload"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -81,6 +82,23 @@ type HookFailure interface {
 	OnFailure(topic string, err error)
 }
 
+// HookOverload is called for every record or transaction that an overloaded broker has delayed or refused. It is called
+// with the caller's context, when the wait has ended.
+type HookOverload interface {
+	OnOverload(ctx context.Context, e OverloadEvent)
+}
+
+// OverloadEvent describes a record or transaction that was held back.
+type OverloadEvent struct {
+	Topic     string
+	Partition protocol.Partition
+	Broker    protocol.BrokerID
+	Cause     string // the resource that the broker is short of
+	Class     uint8
+	Delay     time.Duration // how long the caller waited
+	Refused   bool          // the call failed, at once or because it could wait no longer
+}
+
 // HookReceive is called for every message that the application obtains from Receive, Fetch, Messages or Jobs, and for
 // the reply to a Request.
 type HookReceive interface {
@@ -134,6 +152,7 @@ type hookList struct {
 	record     []HookRecord
 	publish    []HookPublish
 	failure    []HookFailure
+	overload   []HookOverload
 	receive    []HookReceive
 	handle     []HookHandle
 	batches    []HookBatch
@@ -152,6 +171,7 @@ func newHookList(hooks []Hook) *hookList {
 		collect(h, &l.record)
 		collect(h, &l.publish)
 		collect(h, &l.failure)
+		collect(h, &l.overload)
 		collect(h, &l.receive)
 		collect(h, &l.handle)
 		collect(h, &l.batches)
@@ -239,6 +259,14 @@ func (l *hookList) publishing(ctx context.Context, topic string, r *Record, queu
 func (l *hookList) failed(topic string, err error) {
 	for _, h := range l.failure {
 		h.OnFailure(topic, err)
+	}
+}
+
+// overloaded reports a record that a notice has held back.
+func (l *hookList) overloaded(ctx context.Context, n *overload.Notice, e OverloadEvent) {
+	e.Broker, e.Cause = n.Broker, n.Cause
+	for _, h := range l.overload {
+		h.OnOverload(ctx, e)
 	}
 }
 

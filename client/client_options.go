@@ -28,6 +28,7 @@ type config struct {
 	requestTimeout time.Duration
 	replyTopic     string
 	responderCheck bool
+	overloadPolicy OverloadPolicy
 }
 
 // WithCA trusts the certificates in a PEM file instead of the system roots. It may be given more than once. The files
@@ -88,6 +89,13 @@ func WithWarmConnections(n int) Option { return func(c *config) { c.warm, c.warm
 // intended for contexts without a deadline, and does not apply to Receive or to Publish (see [WithDeliveryTimeout]). By
 // default, requests wait until their context is done.
 func WithRequestTimeout(d time.Duration) Option { return func(c *config) { c.requestTimeout = d } }
+
+// WithClientOverloadPolicy is [WithOverloadPolicy] for [Client.Publish], [Client.Request], [Client.Reply] and
+// [Client.Transact]. It does not apply to a [Producer], which has its own policy, or to a [Bucket], whose writes are
+// always delayed.
+func WithClientOverloadPolicy(p OverloadPolicy) Option {
+	return func(c *config) { c.overloadPolicy = p }
+}
 
 // WithReplyTopic sets the topic on which the client receives replies; see [Client.Request]. The default is
 // [DefaultReplyTopic].

@@ -89,6 +89,9 @@
 // a broken stream, a leader change or a network outage, the producer resends its batches unchanged, oldest first, and
 // the partition discards duplicates.
 //
+// Priorities never change that order. While a broker is overloaded, less urgent records wait in Publish and Send, or
+// fail there (see [WithOverloadPolicy]), and only a call that has not returned yet can be overtaken.
+//
 // Every call returns when its context is done. A publish has one of three results: a receipt, an error with the outcome
 // [NotAppended], or an error with the outcome [Unknown]. Unknown is rare, because transient failures are retried until
 // the context is done. If the record is in flight at that point, it keeps its sequence number. Later records cannot

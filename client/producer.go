@@ -17,7 +17,8 @@ import (
 )
 
 // Producer publishes to one topic. It is safe for concurrent use by multiple goroutines. Records that one goroutine
-// publishes to one partition keep their order.
+// publishes to one partition keep their order, whatever their priorities. Among callers that are blocked, the most
+// urgent record goes first.
 type Producer struct {
 	c          *Client
 	topic      string
@@ -37,6 +38,7 @@ type Producer struct {
 	wg     sync.WaitGroup
 
 	closing    atomic.Bool
+	classes    atomic.Uint32                        // a bit for each class that has been published
 	denial     atomic.Pointer[publishDenial]        // nil unless an anonymous producer may not publish
 	partitions atomic.Pointer[[]*partitionProducer] // index is the partition; replaced as a whole under mu
 
@@ -56,7 +58,7 @@ type Producer struct {
 // anonymous producer are not affected, unless they were in flight during a failover.
 func (c *Client) Producer(ctx context.Context, topic string, opts ...ProducerOption) (*Producer, error) {
 	cfg := producerConfig{
-		linger: time.Millisecond, batchBytes: 256 << 10, maxInFlight: 16, bufferBytes: 8 << 20,
+		linger: defaultLinger, batchBytes: 256 << 10, maxInFlight: 16, bufferBytes: 8 << 20,
 		compression: AutoCompression,
 	}
 	for _, o := range opts {
@@ -233,10 +235,10 @@ func (p *Producer) publish(ctx context.Context, r Record) (Receipt, error) {
 	return l.receipt(&c.item)
 }
 
-// Send queues a record and returns without waiting for the result. If the buffer is full, it blocks until there is
-// space or ctx is done. If Send returns nil, it calls done, which may be nil, exactly once with the result that
-// [Producer.Publish] would return. Otherwise the error is a [*PublishError], nothing was queued, and done is not
-// called.
+// Send queues a record and returns without waiting for the result. It blocks, until ctx is done, while the buffer is
+// full or the record's class is held back (see [WithOverloadPolicy]). If Send returns nil, it calls done, which may be
+// nil, exactly once with the result that [Producer.Publish] would return. Otherwise the error is a [*PublishError],
+// nothing was queued, and done is not called.
 //
 // A partition's results are reported one at a time, in the order of the calls to Send. The exception is a record whose
 // ctx is done, which is reported immediately. The callback runs on the producer's goroutines and must not block. In
@@ -250,6 +252,8 @@ func (p *Producer) Send(ctx context.Context, r Record, done func(Receipt, error)
 		if c.hookDone != nil {
 			c.hookDone(Receipt{}, err)
 		}
+		*c = pendingRecord{}
+		pendingRecordPool.Put(c)
 	}
 	return err
 }
@@ -270,7 +274,12 @@ func (p *Producer) enqueue(ctx context.Context, r Record, c *pendingRecord) (*pa
 		p.refreshPartitions() // the partition may just have been added
 		parts = *p.partitions.Load()
 	}
+	c.class = p.classify(&r)
+	sheds := p.cfg.overloadPolicy == OverloadFail
 	n, err := p.choose(r, len(parts))
+	if err == nil && sheds {
+		n, err = p.shed(ctx, parts, n, &r, c.class)
+	}
 	if err != nil {
 		return nil, p.reject(c, n, err)
 	}
@@ -286,7 +295,7 @@ func (p *Producer) enqueue(ctx context.Context, r Record, c *pendingRecord) (*pa
 	if err := p.admit(ctx, it); err != nil {
 		return nil, p.reject(c, n, err)
 	}
-	l, err := p.reserve(ctx, parts, n, it.Size, p.isUnkeyed(&r))
+	l, err := p.reserve(ctx, parts, n, claim{size: parts[n].cost(it.Size), class: c.class, exempt: sheds}, p.isUnkeyed(&r))
 	if err != nil {
 		return nil, p.reportRejected(c, err)
 	}
@@ -593,7 +602,7 @@ func (c *Client) producerOf(ctx context.Context, topic string) (*Producer, error
 	if p != nil {
 		return p, nil
 	}
-	p, err := c.Producer(ctx, topic)
+	p, err := c.Producer(ctx, topic, WithOverloadPolicy(c.overloadPolicy))
 	if err != nil {
 		return nil, err
 	}

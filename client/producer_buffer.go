@@ -5,8 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"math/bits"
+	"slices"
+	"sort"
 	"sync"
 	"time"
+
+	"github.com/trunkline/trunkline/client/internal/overload"
 )
 
 const (
@@ -18,20 +22,33 @@ const (
 
 var errRepick = errors.New("another partition may have room")
 
+// claim is a record's request for buffer space.
+type claim struct {
+	size   int // at most the whole buffer, which is what a larger record needs
+	class  uint8
+	exempt bool             // only the size of the buffer limits it, not the window of its class
+	since  time.Time        // when it began to wait
+	heldBy *overload.Notice // the last notice that held it back, if any did
+}
+
 // waiter is a caller that waits for buffer space.
 type waiter struct {
-	size    int
+	claim
+	starved bool // recheck has moved it to the front
 	granted chan struct{}
 }
 
-// reserve waits for size bytes of the buffer of partition n, or, for a record that may go anywhere, of the first partition from n on that moves.
-func (p *Producer) reserve(ctx context.Context, parts []*partitionProducer, n, size int, anywhere bool) (*partitionProducer, error) {
+// precedes reports whether the waiter is served before a new caller of a class.
+func (w *waiter) precedes(class uint8) bool { return w.starved || w.class <= class }
+
+// reserve waits for buffer space on partition n, or, for a record that may go anywhere, on the first partition from n on that moves.
+func (p *Producer) reserve(ctx context.Context, parts []*partitionProducer, n int, c claim, anywhere bool) (*partitionProducer, error) {
 	l := parts[n]
 	var ok bool
 	if anywhere {
-		l, ok = reserveAny(parts, n, size)
+		l, ok = reserveAny(parts, n, c)
 	} else {
-		ok, _ = l.tryReserve(size, true)
+		ok, _ = l.tryReserve(c, true)
 	}
 	if ok {
 		return l, nil
@@ -46,22 +63,29 @@ func (p *Producer) reserve(ctx context.Context, parts []*partitionProducer, n, s
 		ticker := time.Tick(repickInterval)
 		again = ticker
 	}
-	for {
-		if err := l.awaitSpace(ctx, size, blocked, again); !errors.Is(err, errRepick) {
-			return l, err
-		}
-		if l, ok = reserveAny(parts, n, size); ok {
-			return l, nil
+	c.since, c.exempt = time.Now(), c.exempt || inSendCallback()
+	err := l.awaitSpace(ctx, &c, blocked, again)
+	for errors.Is(err, errRepick) {
+		if l, ok = reserveAny(parts, n, c); ok {
+			err = nil
+		} else {
+			err = l.awaitSpace(ctx, &c, blocked, again)
 		}
 	}
+	if c.heldBy != nil {
+		p.c.hooks.overloaded(ctx, c.heldBy, OverloadEvent{
+			Topic: p.topic, Partition: l.partition, Class: c.class, Delay: time.Since(c.since), Refused: err != nil,
+		})
+	}
+	return l, err
 }
 
 // reserveAny takes room for a record that may go anywhere, or returns the partition where it is best to wait: one that moves, if there is any.
-func reserveAny(parts []*partitionProducer, n, size int) (*partitionProducer, bool) {
+func reserveAny(parts []*partitionProducer, n int, c claim) (*partitionProducer, bool) {
 	var full *partitionProducer
 	for i := range parts {
 		l := parts[(n+i)%len(parts)]
-		took, moves := l.tryReserve(size, false)
+		took, moves := l.tryReserve(c, false)
 		if took {
 			return l, true
 		}
@@ -72,50 +96,51 @@ func reserveAny(parts []*partitionProducer, n, size int) (*partitionProducer, bo
 	if full != nil {
 		return full, false
 	}
-	took, _ := parts[n].tryReserve(size, true)
+	took, _ := parts[n].tryReserve(c, true)
 	return parts[n], took
 }
 
-// tryReserve reserves size bytes of the buffer if they are free, on a partition that has stalled only if told so. moves reports whether it has not.
-func (l *partitionProducer) tryReserve(size int, stalled bool) (took, moves bool) {
-	size = l.cost(size)
+// tryReserve grants a claim if that needs no wait, on a partition that has stalled only if told so. moves reports whether it has not.
+func (l *partitionProducer) tryReserve(c claim, stalled bool) (took, moves bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	moves = l.dead == nil && (l.lastErr == nil || time.Since(l.failingSince) < stalledAfter)
-	if l.dead != nil || !moves && !stalled || len(l.waiters) > 0 || l.free < size {
+	if l.dead != nil || !moves && !stalled || len(l.waiters) > 0 && l.waiters[0].precedes(c.class) || !l.fits(&c) {
 		return false, moves
 	}
-	l.free -= size
+	l.free -= c.size
 	return true, moves
 }
 
-// awaitSpace waits for size bytes of the buffer. A record larger than the buffer needs all of it. It returns errRepick
-// when again ticks.
-func (l *partitionProducer) awaitSpace(ctx context.Context, size int, blocked, again <-chan time.Time) error {
+// awaitSpace waits until a claim is granted. It returns errRepick when again ticks.
+func (l *partitionProducer) awaitSpace(ctx context.Context, c *claim, blocked, again <-chan time.Time) error {
 	l.mu.Lock()
+	defer l.mu.Unlock()
 	if l.dead != nil {
-		defer l.mu.Unlock()
 		return l.fail(NotAppended, l.dead)
 	}
 	l.urgent = max(l.urgent, l.box.Added()) // a full buffer does not linger
 	l.wakeWriter()
-	if l.p.cfg.maxBlock < 0 {
-		defer l.mu.Unlock()
-		return l.fail(NotAppended, l.withCause(l.busy()))
+	fits := l.fits(c)
+	switch {
+	case fits && c.exempt && (len(l.waiters) == 0 || l.waiters[0].size <= l.free), // the waiters are held back, not short of space
+		l.p.cfg.maxBlock < 0 && (fits || c.size <= l.free && l.takeTrickle(c.class, c.size)):
+		l.free -= c.size
+		return nil
+	case c.heldBy != nil && l.p.cfg.overloadPolicy == OverloadFail:
+		return l.fail(NotAppended, newOverloadError(c.heldBy, c.class))
+	case l.p.cfg.maxBlock < 0:
+		return l.notGranted(c, l.busy())
 	}
-	t := &waiter{size: l.cost(size), granted: make(chan struct{})}
-	l.waiters = append(l.waiters, t)
-	l.grant(0) // room may have come since take
+	t := &waiter{claim: *c, granted: make(chan struct{})}
+	at := sort.Search(len(l.waiters), func(i int) bool { return !l.waiters[i].precedes(c.class) })
+	l.waiters = slices.Insert(l.waiters, at, t)
+	l.grant(0) // room may have come since tryReserve
+	l.armRecheck()
 	l.mu.Unlock()
 	var cause error
 	select {
 	case <-t.granted:
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		if l.dead != nil {
-			return l.fail(NotAppended, l.dead)
-		}
-		return nil
 	case <-again:
 		cause = errRepick
 	case <-blocked:
@@ -124,8 +149,27 @@ func (l *partitionProducer) awaitSpace(ctx context.Context, size int, blocked, a
 		cause = contextErr(ctx)
 	}
 	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.fail(NotAppended, l.withCause(l.withdraw(t, cause)))
+	c.heldBy = t.heldBy
+	switch {
+	case l.dead != nil:
+		return l.fail(NotAppended, l.dead)
+	case cause == nil:
+		return nil
+	case l.withdraw(t):
+	case errors.Is(cause, errRepick): // the space was granted meanwhile
+		return nil
+	default:
+		l.grant(t.size)
+	}
+	return l.notGranted(c, cause)
+}
+
+// notGranted returns the error for a caller that has stopped waiting. Called with mu held.
+func (l *partitionProducer) notGranted(c *claim, cause error) error {
+	if c.heldBy != nil {
+		cause = fmt.Errorf("%w (%w)", cause, newOverloadError(c.heldBy, c.class))
+	}
+	return l.fail(NotAppended, l.withCause(cause))
 }
 
 // busy is the end of a caller's patience with a full buffer.
@@ -133,19 +177,14 @@ func (l *partitionProducer) busy() error {
 	return fmt.Errorf("%w: no room in the buffer of %d bytes for %v", ErrBusy, l.p.cfg.bufferBytes, max(0, l.p.cfg.maxBlock))
 }
 
-// withdraw removes a waiter, or frees the space that it was granted meanwhile. Called with mu held.
-func (l *partitionProducer) withdraw(t *waiter, cause error) error {
-	for i, q := range l.waiters {
-		if q == t {
-			l.waiters = append(l.waiters[:i], l.waiters[i+1:]...)
-			l.grant(0)
-			return cause
-		}
+// withdraw removes a waiter. It reports false if the waiter has been granted its space meanwhile. Called with mu held.
+func (l *partitionProducer) withdraw(t *waiter) bool {
+	i := slices.Index(l.waiters, t)
+	if i >= 0 {
+		l.waiters = slices.Delete(l.waiters, i, i+1)
+		l.grant(0)
 	}
-	if l.dead == nil {
-		l.grant(t.size)
-	}
-	return cause
+	return i >= 0
 }
 
 func (l *partitionProducer) cost(size int) int { return min(size, l.p.cfg.bufferBytes) }
@@ -153,7 +192,7 @@ func (l *partitionProducer) cost(size int) int { return min(size, l.p.cfg.buffer
 // grant gives freed bytes to those who wait. Called with mu held.
 func (l *partitionProducer) grant(bytes int) {
 	l.free += bytes
-	for len(l.waiters) > 0 && l.waiters[0].size <= l.free {
+	for len(l.waiters) > 0 && l.fits(&l.waiters[0].claim) {
 		l.free -= l.waiters[0].size
 		close(l.waiters[0].granted)
 		l.waiters = l.waiters[1:]

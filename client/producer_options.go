@@ -5,8 +5,12 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
+
+// defaultLinger is too short to matter to an urgent record.
+const defaultLinger = time.Millisecond
 
 // ProducerOption configures a Producer.
 type ProducerOption func(*producerConfig)
@@ -25,6 +29,7 @@ type producerConfig struct {
 	maxBlock        time.Duration
 	deliveryTimeout time.Duration
 	overloadPolicy  OverloadPolicy
+	priority        Priority
 }
 
 // WithProducerName makes the producer a named producer, which fences the previous producer with that name and continues
@@ -36,7 +41,7 @@ func WithProducerName(name string) ProducerOption { return func(c *producerConfi
 
 // WithLinger sets how long Send waits to fill a batch while an earlier batch for the same partition is unacknowledged.
 // Publish never lingers, and a full batch is sent immediately. The default is 1 ms. With 0, a batch is sent as soon as
-// the in-flight limit allows.
+// the in-flight limit allows. A linger above the default also ends with a record that is more urgent than the previous one.
 func WithLinger(d time.Duration) ProducerOption { return func(c *producerConfig) { c.linger = d } }
 
 // WithBatchBytes limits the size of a batch before compression. A larger record is sent in a batch of its own. The
@@ -81,10 +86,17 @@ const (
 )
 
 // WithOverloadPolicy sets how the producer reduces its traffic while a broker is overloaded. The default is
-// [OverloadDelay].
+// [OverloadDelay]. A record's priority is its class, and brokers hold back the least urgent classes first.
+//
+// A record that [OverloadFail] refuses uses no sequence number, and later records may pass. An application that needs
+// every record in order must therefore retry before it continues.
 func WithOverloadPolicy(p OverloadPolicy) ProducerOption {
 	return func(c *producerConfig) { c.overloadPolicy = p }
 }
+
+// WithPriority sets the priority of the records that have none. AtPriority(16) is the zero value of [Priority], so it
+// counts as none.
+func WithPriority(p Priority) ProducerOption { return func(c *producerConfig) { c.priority = p } }
 
 // WithHeaderRoom lets records exceed the cluster's record size limit by 2 KiB, which brokers tolerate. It is intended
 // for programs that copy or restore records, because the headers that the broker adds make a dead letter larger than
@@ -116,6 +128,8 @@ func (c *producerConfig) validate(maxBatch, maxInFlight int) error {
 		return fmt.Errorf("unknown compression %d", c.compression)
 	case c.overloadPolicy > OverloadFail:
 		return fmt.Errorf("unknown overload policy %d", c.overloadPolicy)
+	case c.priority.Level() > attr.LeastPriority:
+		return fmt.Errorf("priority %v: must be 0 (most urgent) to %d", c.priority, attr.LeastPriority)
 	case c.deliveryTimeout < 0:
 		return fmt.Errorf("delivery timeout %v is negative", c.deliveryTimeout)
 	}

@@ -11,8 +11,10 @@ import (
 
 	"github.com/trunkline/trunkline/client/internal/cluster"
 	"github.com/trunkline/trunkline/client/internal/outbox"
+	"github.com/trunkline/trunkline/client/internal/overload"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -46,7 +48,7 @@ type partitionProducer struct {
 	expectedUntil time.Time // when to stop waiting for them
 	quotaSize     batchSize // what the leader asks for
 	free          int       // bytes left of the buffer bound
-	waiters       []*waiter // callers that wait for them, first come first served
+	waiters       []*waiter // callers that wait for them: starved ones, then by class, then by arrival
 	watches       map[<-chan struct{}]*contextWatch
 	results       []*outbox.Item // to be handed out
 	spareResults  []*outbox.Item // empty; swapped with results
@@ -55,6 +57,12 @@ type partitionProducer struct {
 	deliveryTimer *time.Timer             // of the delivery timeout, nil without one
 	stream        *produceStream          // of the session, once it is accepted and while the identity is its own
 	renew         context.CancelCauseFunc // ends the session, if there is one
+
+	// Overload control, also guarded by mu.
+	window       overload.Window
+	buffered     [attr.LeastPriority + 1]int32 // records in the buffer, by class
+	lastClass    uint8                         // of the record that was queued last
+	recheckArmed bool
 
 	build      *batch.Builder // of the writer's goroutine, and guarded by mu while that is idle; so is pack
 	compressor compressor
@@ -96,9 +104,10 @@ type pendingRecord struct {
 	done     func(Receipt, error) // of Send, may be nil
 	hookDone func(Receipt, error) // what hooks want to be called with, in Send; nil without
 	ready    chan struct{}        // of Publish: closed with the result
+	class    uint8
 }
 
-// pendingRecordPool are empty ones for Send. Only that of a committed record comes back: a cancelled one may still be in a queue or a batch.
+// pendingRecordPool are empty ones for Send. Only that of a committed or refused record comes back: a cancelled one may still be in a queue or a batch.
 var pendingRecordPool = sync.Pool{New: func() any { return new(pendingRecord) }}
 
 func newPartitionProducer(p *Producer, partition protocol.Partition) *partitionProducer {
@@ -224,9 +233,12 @@ func (l *partitionProducer) add(ctx context.Context, it *outbox.Item) error {
 	if l.box.Waiting() == 1 {
 		l.armDeliveryTimer()
 	}
-	if it.Tag.(*pendingRecord).ready != nil || l.p.cfg.linger <= 0 {
+	c := it.Tag.(*pendingRecord)
+	if c.ready != nil || l.p.cfg.linger <= 0 || c.class < l.lastClass && l.p.cfg.linger > defaultLinger {
 		l.urgent = max(l.urgent, index+1)
 	}
+	l.buffered[c.class]++
+	l.lastClass = c.class
 	if it.Cancel != nil {
 		l.watch(ctx, it.Cancel)
 	}
@@ -283,6 +295,7 @@ func (l *partitionProducer) settled(it *outbox.Item) {
 		}
 	}
 	c := it.Tag.(*pendingRecord)
+	l.buffered[c.class]--
 	if c.ready != nil {
 		close(c.ready)
 	}

@@ -23,10 +23,10 @@ func TestNamedLaneEndsOfItsTimeout(t *testing.T) {
 		require.NoError(t, l.box.Accepted(0))
 		ctx := context.Background()
 		reserve := func() error {
-			if took, _ := l.tryReserve(size, true); took {
+			if took, _ := l.tryReserve(claim{size: l.cost(size)}, true); took {
 				return nil
 			}
-			return l.awaitSpace(ctx, size, nil, nil)
+			return l.awaitSpace(ctx, &claim{size: l.cost(size)}, nil, nil)
 		}
 		outcomes := make(chan error, 2)
 		for range 2 { // one of them in flight

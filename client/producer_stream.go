@@ -11,6 +11,7 @@ import (
 	"github.com/trunkline/trunkline/client/internal/cluster"
 	"github.com/trunkline/trunkline/client/internal/conn"
 	"github.com/trunkline/trunkline/client/internal/outbox"
+	"github.com/trunkline/trunkline/client/internal/overload"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/frame"
@@ -193,6 +194,7 @@ func (l *partitionProducer) open(cn *conn.Conn, st *conn.Stream, cancel context.
 		return err
 	}
 	l.lastErr, l.quotaSize = nil, batchSize{ok.BatchBytes, ok.BatchRecords}
+	l.window = overload.Window{} // the new stream may take another path
 	if !l.wasOpened {
 		l.wasOpened = true
 		close(l.opened)
@@ -331,6 +333,9 @@ func (l *partitionProducer) acknowledge(s *produceStream, ack *wire.ProduceAck) 
 	l.armDeliveryTimer()
 	now := time.Now()
 	s.lastProgress = now
+	if err == nil && b.Attempts == 1 {
+		l.window.Observe(b.InFlight, now.Sub(b.Sealed))
+	}
 	s.watch(l.box.InFlight() > 0)
 	if err == nil && l.p.cfg.callerLinger > 0 {
 		l.expected, l.expectedUntil = l.box.Pending()+len(b.Items), now.Add(l.p.cfg.callerLinger)

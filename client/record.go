@@ -30,7 +30,7 @@ type Record struct {
 	DeliverAt    time.Time     // earliest delivery time; zero means immediately
 	DeliverAfter time.Duration // delay from the call, overriding DeliverAt; a received message has only DeliverAt
 	ExpiresAt    time.Time     // the record is not delivered from this time on; zero means no expiry
-	Priority     Priority      // order among the records that are waiting
+	Priority     Priority      // order among the records that are waiting; also the class under overload
 	ReceiptTo    string        // topic that receives the outcome when workers have finished with the record
 
 	// Partition, if non-nil, is the partition to publish to; see [OnPartition]. It is nil in a received message.

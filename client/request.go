@@ -67,7 +67,8 @@ func (c *Client) Request(ctx context.Context, topic string, r Record) (*Message,
 
 // Reply publishes the reply to the request m, with the same guarantees as [Client.Publish]. The message may come from a
 // subscription, reader or worker. If it is not a request, Reply returns [ErrNoReplyAddress]. The reply goes to the
-// partition that the requester reads, regardless of r.Partition.
+// partition that the requester reads, regardless of r.Partition. A reply without a priority gets that of the request,
+// so that an overloaded broker does not hold back the answer to an urgent request.
 //
 // Call Reply before acknowledging m. If the process dies in between, another one replies again, and the requester uses
 // the first reply.
@@ -77,6 +78,9 @@ func (c *Client) Reply(ctx context.Context, m *Message, r Record) (Receipt, erro
 		return Receipt{}, err
 	}
 	r.Partition = &to.partition
+	if _, given := r.priority(); !given {
+		r.Priority = m.Priority
+	}
 	r.Headers = append(withoutReplyHeaders(r.Headers), Header{attr.CorrelationID, to.id})
 	return c.Publish(ctx, to.topic, r)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/trunkline/trunkline/client/internal/outbox"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -41,6 +42,9 @@ type Transaction struct {
 	cursors    map[*assignment]*transactionCursor
 	jobs       []*Job
 	observers  []func(err error, final bool) // tell the hooks what has become of the records
+
+	targets []transactionTarget // the partitions that get records
+	class   uint8               // of the most urgent record
 }
 
 // transactionPart is what a transaction does in one partition.
@@ -63,7 +67,7 @@ type transactionRead struct {
 
 func newTransaction(ctx context.Context, c *Client) *Transaction {
 	return &Transaction{
-		c: c, ctx: ctx, size: elementOverhead, parts: make(map[protocol.TopicPartition]*transactionPart),
+		c: c, ctx: ctx, class: attr.LeastPriority, size: elementOverhead, parts: make(map[protocol.TopicPartition]*transactionPart),
 		reads: make(map[transactionKey]transactionRead), writes: make(map[transactionKey][]byte), cursors: make(map[*assignment]*transactionCursor),
 	}
 }
@@ -160,8 +164,10 @@ func (t *Transaction) add(p *Producer, r Record) error {
 	if err != nil {
 		return err
 	}
+	t.class = min(t.class, t.c.notices.Class(r.priority()))
 	if part.open == nil {
 		part.open = batch.NewBuilder(batch.None)
+		t.targets = append(t.targets, transactionTarget{p.topic, protocol.TopicPartition{Topic: part.Topic, Partition: part.Partition}})
 	}
 	if part.open.Size()+it.Size > min(transactionBatchBytes, t.c.cluster.Limits().MaxBatchBytes) {
 		err = part.seal()

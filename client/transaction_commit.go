@@ -56,6 +56,8 @@ func WithTransactionAttempts(n int) TransactionOption {
 // process them again in a new transaction, because at most one of the two commits. If the first one has committed, the
 // second fails with [ErrJobLost], or with [ErrPartitionLost], and the consumer continues after the committed messages.
 //
+// Under overload, a transaction has the class of its most urgent record; see [WithClientOverloadPolicy].
+//
 // The partitions apply a commit one by one, usually before Transact returns. Reads outside a transaction may see it in
 // one partition before another, and [Nearest] reads may lag behind it. Hooks receive receipts without offsets. The
 // cluster must be at level 8, or Transact fails with [ErrUnsupported].
@@ -89,6 +91,9 @@ func (t *Transaction) run(fn func(*Transaction) error) (again bool, err error) {
 		return false, err
 	}
 	parts, err := t.finish()
+	if err == nil {
+		err = t.awaitAdmission()
+	}
 	if err != nil {
 		return false, fmt.Errorf("trunkline: transaction: %w", err)
 	}

@@ -9,7 +9,8 @@
 // The broker speaks the real protocol over QUIC on 127.0.0.1. It runs the same code as a real broker to deduplicate
 // records, assign partitions to consumers and schedule jobs, so ordering, delays, priorities, retries and dead letters
 // behave as they do in production. So do compacted topics and what is built on them: buckets with conditions and times
-// to live, leases, locks, objects and key filters. [Broker.Compact] compacts a topic without waiting for its lag.
+// to live, leases, locks, objects and key filters. [Broker.Compact] compacts a topic without waiting for its lag,
+// and [Broker.Overload] makes clients hold back their less urgent records.
 //
 // The broker has no replicas, and applies no quotas and no retention to topics that are not compacted.
 // It implements only the common administrative calls; the others, such as [client.Admin.SetSubscriptionPolicy], return
@@ -19,12 +20,15 @@ package clienttest
 import (
 	"context"
 	"encoding/json"
+	"math"
 	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/internal/fakebroker"
+	"github.com/trunkline/trunkline/protocol/attr"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 // TB is the subset of [testing.TB] that this package uses.
@@ -98,6 +102,19 @@ func (b *Broker) Compact(t TB, topic string) {
 		t.Fatalf("compact: %v", err)
 	}
 }
+
+// Overload sends all clients an overload notice that is valid for d, and returns when they have it. The notice asks
+// them to reduce class by percent, and less urgent classes to a trickle; see [client.WithOverloadPolicy]. The broker
+// stays as fast as before, so [client.OverloadDelay] noticeably delays only those less urgent classes.
+func (b *Broker) Overload(class, percent uint8, d time.Duration) {
+	b.cluster.Overload(1, wire.Overload{
+		Class: class, ReducePercent: percent, ValidMillis: uint32(min(max(0, d.Milliseconds()), math.MaxUint32)),
+		Cause: "test", DefaultClass: attr.DefaultPriority,
+	})
+}
+
+// EndOverload withdraws the notice of [Broker.Overload].
+func (b *Broker) EndOverload() { b.Overload(attr.LeastPriority, 0, 0) }
 
 // Stop makes the broker unreachable, as if its process had been killed. It keeps its topics, records, subscriptions and
 // leases. The time to live of each lease begins again at [Broker.Start].

@@ -2,6 +2,7 @@ package clienttest_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -122,4 +123,22 @@ func TestBuckets(t *testing.T) {
 		_, err = users.Get(ctx, "code")
 	}
 	require.ErrorIs(t, err, client.ErrKeyNotFound)
+}
+
+func TestOverload(t *testing.T) {
+	b := clienttest.New(t)
+	early := b.Connect(t, client.WithClientOverloadPolicy(client.OverloadFail))
+	_, err := early.Admin().CreateTopic(t.Context(), "texts", client.TopicSpec{Partitions: 1})
+	require.NoError(t, err)
+	b.Overload(10, 100, time.Minute)
+	for _, c := range []*client.Client{early, b.Connect(t, client.WithClientOverloadPolicy(client.OverloadFail))} {
+		_, first := c.Publish(t.Context(), "texts", client.Record{})
+		_, second := c.Publish(t.Context(), "texts", client.Record{}) // the trickle admits at most one of the two
+		require.ErrorIs(t, errors.Join(first, second), client.ErrOverloaded)
+		_, err = c.Publish(t.Context(), "texts", client.Record{Priority: client.AtPriority(0)})
+		require.NoError(t, err)
+	}
+	b.EndOverload()
+	_, err = early.Publish(t.Context(), "texts", client.Record{})
+	require.NoError(t, err)
 }

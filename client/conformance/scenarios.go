@@ -6,6 +6,8 @@ import (
 
 	"github.com/trunkline/trunkline/client/internal/fakebroker"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 var scenarios = []scenario{
@@ -41,6 +43,10 @@ var scenarios = []scenario{
 		w.dropConns()
 	}, true)},
 	{name: "go-away", about: "a broker announces its shutdown and remains the leader for a while", section: "4 Control stream", play: publishThroughGoAway},
+	{name: "overload", about: "an overload notice expires without being withdrawn", section: "4 Control stream", play: amid(func(w *world) {
+		leads, _ := w.leader()
+		w.cluster.Overload(leads, wire.Overload{Class: 8, ReducePercent: 50, ValidMillis: 300, Cause: "disk", DefaultClass: attr.DefaultPriority})
+	}, false)},
 	{
 		name: "silence", about: "the producer is idle for 4 s, and brokers disconnect silent clients after 3 s", section: "4 Control stream",
 		config: func(c *fakebroker.Config) { c.Heartbeat, c.HeartbeatLost = 200*time.Millisecond, 3*time.Second },

@@ -14,11 +14,12 @@ import (
 var buckets = metric.WithExplicitBucketBoundaries(
 	0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1, 2.5, 5, 7.5, 10)
 
-// metrics are named as in the conventions. None has a partition among its attributes: there may be thousands.
+// metrics are named as in the conventions, where those have a name. None has a partition among its attributes: there may be thousands.
 type metrics struct {
 	published metric.Int64Counter
 	latency   metric.Float64Histogram
 	handling  metric.Float64Histogram
+	heldBack  metric.Float64Histogram
 }
 
 // newMetrics also has the messages counted that observe reports when somebody asks: to call a counter for each costs more than to receive it.
@@ -27,12 +28,14 @@ func newMetrics(m metric.Meter, observe metric.Int64Callback) *metrics {
 	latency, err2 := messagingconv.NewClientOperationDuration(m, buckets)
 	handling, err3 := messagingconv.NewProcessDuration(m, buckets)
 	_, err4 := messagingconv.NewClientConsumedMessagesObservable(m, metric.WithInt64Callback(observe))
-	for _, err := range []error{err1, err2, err3, err4} {
+	heldBack, err5 := m.Float64Histogram("trunkline.client.overload.delay", buckets, metric.WithUnit("s"),
+		metric.WithDescription("Time for which an overloaded broker held back a record or transaction."))
+	for _, err := range []error{err1, err2, err3, err4, err5} {
 		if err != nil {
 			otel.Handle(err) // the instrument does nothing then
 		}
 	}
-	return &metrics{published.Inst(), latency.Inst(), handling.Inst()}
+	return &metrics{published.Inst(), latency.Inst(), handling.Inst(), heldBack}
 }
 
 // observe tells how many messages the application got.

@@ -3,7 +3,9 @@ package tracing
 import (
 	"context"
 
+	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/baggage"
+	"go.opentelemetry.io/otel/metric"
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/trunkline/trunkline/client"
@@ -39,6 +41,13 @@ func (h *Hook) OnPublish(ctx context.Context, e client.PublishEvent) ([]client.H
 // OnBatch implements client.HookBatch.
 func (h *Hook) OnBatch(e client.BatchEvent) {
 	h.metrics.sent(h.series(publish, e.Topic, ""), e.Records, e.Latency)
+}
+
+// OnOverload implements client.HookOverload.
+func (h *Hook) OnOverload(ctx context.Context, e client.OverloadEvent) {
+	h.metrics.heldBack.Record(ctx, e.Delay.Seconds(), h.series(publish, e.Topic, "").measure, metric.WithAttributes(
+		attribute.Int("trunkline.class", int(e.Class)), attribute.String("trunkline.overload.cause", e.Cause),
+		attribute.Bool("trunkline.overload.refused", e.Refused)))
 }
 
 // OnFailure implements client.HookFailure.

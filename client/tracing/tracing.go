@@ -27,6 +27,7 @@
 //	messaging.client.operation.duration    time from sealing a batch to its acknowledgement
 //	messaging.client.consumed.messages     messages delivered to the application
 //	messaging.process.duration             duration of each handler call
+//	trunkline.client.overload.delay        wait of each record that overload delayed or refused, by class and cause
 package tracing
 
 import (

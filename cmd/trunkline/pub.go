@@ -73,7 +73,7 @@ with "no_value":true in JSON.`,
 	cmd.Flags().DurationVar(&f.timeout, "timeout", time.Minute, "give up if records are pending and none is acknowledged for this long (0: never)")
 	cmd.Flags().Var(&f.deliverIn, "deliver-in", "deliver each record to workers this long after it is published, like 10m or 2d (0s: at once)")
 	cmd.Flags().Var(&f.expiresIn, "expires-in", "records expire for workers this long after they are published (0s: never)")
-	cmd.Flags().Uint8Var(&f.priority, "priority", attr.DefaultPriority, "priority of delivery to workers, from 0 (most urgent) to 31")
+	cmd.Flags().Uint8Var(&f.priority, "priority", attr.DefaultPriority, "priority for workers and under overload, from 0 (most urgent) to 31")
 	cmd.Flags().StringVar(&f.receiptTo, "receipt-to", "", "topic that receives a receipt with the outcome when workers finish a record")
 	return cmd
 }
@@ -274,12 +274,30 @@ func (r *pubResult) report(w io.Writer, took time.Duration, err error, contextFi
 // errReported ends the program with a failure that was told already.
 var errReported = errors.New("")
 
+// overloadReportInterval is the least time between two reports that records are held back.
+const overloadReportInterval = 10 * time.Second
+
+// overloadReporter tells the user why publishing is slow. Only the goroutine that sends calls it.
+type overloadReporter struct {
+	to   io.Writer
+	last time.Time
+}
+
+// OnOverload implements [client.HookOverload]. It does not report a record that failed, because its error gives the cause.
+func (r *overloadReporter) OnOverload(_ context.Context, e client.OverloadEvent) {
+	if e.Refused || time.Since(r.last) < overloadReportInterval {
+		return
+	}
+	r.last = time.Now()
+	fmt.Fprintf(r.to, "broker %d is overloaded (%s): records of priority %d are delayed\n", e.Broker, printable(e.Cause), e.Class)
+}
+
 func publish(ctx context.Context, contextFile, topic string, f pubFlags, in io.Reader, stderr io.Writer) error {
 	opts, err := f.options()
 	if err != nil {
 		return err
 	}
-	c, err := connect(ctx, contextFile)
+	c, err := connect(ctx, contextFile, client.WithHooks(&overloadReporter{to: stderr}))
 	if err != nil {
 		return err
 	}

@@ -50,6 +50,8 @@ type Hooks struct {
 	Disconnected  func(b protocol.BrokerID, addr string, err error)
 	DialFailed    func(addr string, err error)
 	LeaderChanged func(tp protocol.TopicPartition, l Leader)
+	// Overloaded gets each overload notice, with a channel that is closed when its connection ends.
+	Overloaded func(sender protocol.BrokerID, ended <-chan struct{}, m *wire.Overload)
 }
 
 // Config configures a Cluster.
@@ -190,6 +192,13 @@ func (c *Cluster) Leaders(_ *conn.Conn, leaders []wire.Leader) {
 	for _, l := range leaders {
 		tp := protocol.TopicPartition{Topic: l.Topic, Partition: l.Partition}
 		c.Observe(tp, Leader{Broker: l.Leader, Epoch: l.Epoch})
+	}
+}
+
+// Overload implements conn.Events.
+func (c *Cluster) Overload(cn *conn.Conn, m *wire.Overload) {
+	if c.cfg.Hooks.Overloaded != nil {
+		c.cfg.Hooks.Overloaded(cn.Broker(), cn.Done(), m)
 	}
 }
 

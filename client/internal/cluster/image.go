@@ -75,6 +75,16 @@ func (c *Cluster) Leader(tp protocol.TopicPartition) (Leader, <-chan struct{}) {
 	return e.Leader, e.changed
 }
 
+// LeaderID returns the broker that leads a partition, or 0 if none is known.
+func (c *Cluster) LeaderID(tp protocol.TopicPartition) protocol.BrokerID {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e, ok := c.leaders[tp]; ok {
+		return e.Broker
+	}
+	return 0
+}
+
 func (c *Cluster) leaderEntry(tp protocol.TopicPartition) *leaderEntry {
 	e, ok := c.leaders[tp]
 	if !ok {

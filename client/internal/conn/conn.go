@@ -177,6 +177,12 @@ func (c *Conn) handle(kind protocol.Kind, body []byte) error {
 			return err
 		}
 		c.events.GoAway(c, &m)
+	case protocol.KindOverload:
+		var m wire.Overload
+		if err := m.Decode(body); err != nil {
+			return err
+		}
+		c.events.Overload(c, &m)
 	case protocol.KindHeartbeat:
 		var m wire.Heartbeat
 		if err := m.Decode(body); err != nil {

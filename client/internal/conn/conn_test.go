@@ -30,6 +30,7 @@ func (deaf) Metadata(*conn.Conn, *wire.Metadata)      {}
 func (deaf) Changes(*conn.Conn, *wire.MetadataChange) {}
 func (deaf) Leaders(*conn.Conn, []wire.Leader)        {}
 func (deaf) GoAway(*conn.Conn, *wire.GoAway)          {}
+func (deaf) Overload(*conn.Conn, *wire.Overload)      {}
 func (deaf) Late(*conn.Conn)                          {}
 func (deaf) Silent(*conn.Conn, bool)                  {}
 

@@ -45,6 +45,7 @@ type Events interface {
 	Changes(c *Conn, m *wire.MetadataChange)
 	Leaders(c *Conn, leaders []wire.Leader)
 	GoAway(c *Conn, g *wire.GoAway)
+	Overload(c *Conn, m *wire.Overload)
 	// Silent tells that nothing is heard of the broker any more, or that something is again. A connection of which nobody hears for long ends.
 	Silent(c *Conn, silent bool)
 	// Late tells that packets to the broker have stayed unacknowledged for a pause between pings: other brokers may know why.

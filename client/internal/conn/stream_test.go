@@ -19,6 +19,7 @@ func (deaf) Metadata(*Conn, *wire.Metadata)      {}
 func (deaf) Changes(*Conn, *wire.MetadataChange) {}
 func (deaf) Leaders(*Conn, []wire.Leader)        {}
 func (deaf) GoAway(*Conn, *wire.GoAway)          {}
+func (deaf) Overload(*Conn, *wire.Overload)      {}
 func (deaf) Late(*Conn)                          {}
 func (deaf) Silent(*Conn, bool)                  {}
 

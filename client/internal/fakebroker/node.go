@@ -14,6 +14,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/frame"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -30,6 +31,7 @@ type node struct {
 	cutOff  bool // from the other nodes, not from clients; guarded by Cluster.mu
 	// replayed is where its replicas end for readers that do not ask for the leader, 0: where the log does; guarded by Cluster.mu
 	replayed protocol.Offset
+	notice   *notice // guarded by Cluster.mu
 
 	mu    sync.Mutex // guards the following
 	sock  net.PacketConn
@@ -131,7 +133,7 @@ func (n *node) features(named []string) []string {
 	}
 	speaks := []string{
 		protocol.FeatureMetadataChanges, protocol.FeatureShares, protocol.FeatureHandover, protocol.FeatureQueues, protocol.FeatureKeys,
-		protocol.FeatureTransactions,
+		protocol.FeatureTransactions, protocol.FeatureOverload,
 	}
 	if n.c.cfg.Relays {
 		speaks = append(speaks, protocol.FeatureRelay)
@@ -189,13 +191,8 @@ func (n *node) pushAll(frame []byte) {
 
 func push(to map[*session]struct{}, frame func(*session) []byte) {
 	for s := range to {
-		f := frame(s)
-		if f == nil {
-			continue
-		}
-		select {
-		case s.out <- f:
-		default:
+		if f := frame(s); f != nil {
+			s.trySend(f)
 		}
 	}
 }
@@ -207,14 +204,16 @@ type session struct {
 	out chan []byte            // control frames
 	sub wire.MetadataSubscribe // guarded by Cluster.mu
 
-	name, token string // by its hello; guarded by Cluster.mu
+	name, token string        // by its hello; guarded by Cluster.mu
+	notices     bool          // it takes overload notices; guarded by Cluster.mu
+	pongs       chan struct{} // holds one
 
 	relays atomic.Bool // by its hello
 	pings  atomic.Int64
 }
 
 func (n *node) serve(ctx context.Context, qc *quic.Conn) {
-	s := &session{n: n, qc: qc, out: make(chan []byte, 4096)}
+	s := &session{n: n, qc: qc, out: make(chan []byte, 4096), pongs: make(chan struct{}, 1)}
 	n.mu.Lock()
 	n.open[s] = struct{}{}
 	n.mu.Unlock()
@@ -316,6 +315,9 @@ func (s *session) control(ctx context.Context, st *quic.Stream, r *frame.Reader,
 	if _, err := st.Write(wire.AppendFrame(nil, protocol.KindHelloOK, ok)); err != nil {
 		return err
 	}
+	if slices.Contains(ok.Features, protocol.FeatureOverload) {
+		s.acceptNotices()
+	}
 	done := make(chan struct{})
 	defer func() { <-done }()
 	ctx, cancel := context.WithCancel(ctx)
@@ -346,24 +348,34 @@ func (s *session) control(ctx context.Context, st *quic.Stream, r *frame.Reader,
 		switch kind {
 		case protocol.KindPing:
 			s.pong(body)
+		case protocol.KindPong:
+			wait.Signal(s.pongs)
 		case protocol.KindMetadataSubscribe:
-			var sub wire.MetadataSubscribe
-			if err := sub.Decode(body); err != nil {
+			if err := s.subscribe(body, slices.Contains(ok.Features, protocol.FeatureMetadataChanges)); err != nil {
 				return err
-			}
-			if !slices.Contains(ok.Features, protocol.FeatureMetadataChanges) { // the first release does not look at it
-				sub = wire.MetadataSubscribe{}
-			}
-			s.n.c.mu.Lock()
-			s.sub = sub
-			s.n.mu.Lock()
-			s.n.conns[s] = struct{}{}
-			s.n.mu.Unlock()
-			s.out <- s.n.c.first(s)
-			s.n.c.mu.Unlock()
-			if s.n.c.cfg.Subscribed != nil {
-				s.n.c.cfg.Subscribed(s.n.id)
 			}
 		}
 	}
+}
+
+// subscribe answers a MetadataSubscribe. The first release, which sends no changes, does not look at its fields.
+func (s *session) subscribe(body []byte, changes bool) error {
+	var sub wire.MetadataSubscribe
+	if err := sub.Decode(body); err != nil {
+		return err
+	}
+	if !changes {
+		sub = wire.MetadataSubscribe{}
+	}
+	s.n.c.mu.Lock()
+	s.sub = sub
+	s.n.mu.Lock()
+	s.n.conns[s] = struct{}{}
+	s.n.mu.Unlock()
+	s.out <- s.n.c.first(s)
+	s.n.c.mu.Unlock()
+	if s.n.c.cfg.Subscribed != nil {
+		s.n.c.cfg.Subscribed(s.n.id)
+	}
+	return nil
 }

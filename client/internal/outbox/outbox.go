@@ -51,6 +51,9 @@ type Batch struct {
 	Items    []*Item
 	Attempts int // how often it was sent
 	Sealed   time.Time
+	InFlight int // size of the items in this batch and in those that were in flight when it was sealed
+
+	size int // of its items
 }
 
 // End returns the sequence after the batch.
@@ -206,7 +209,14 @@ func (b *Queue) fit(maxBytes, maxRecords int) (end, count int) {
 
 // Push makes the taken items a batch in flight with the encoded frame.
 func (b *Queue) Push(frame []byte, now time.Time) {
-	b.flight = append(b.flight, &Batch{Base: b.next, Frame: frame, Items: b.taken, Sealed: now})
+	pushed := &Batch{Base: b.next, Frame: frame, Items: b.taken, Sealed: now}
+	for _, it := range b.taken {
+		pushed.size += it.Size
+	}
+	b.flight = append(b.flight, pushed)
+	for _, f := range b.flight {
+		pushed.InFlight += f.size
+	}
 	b.next += protocol.Sequence(len(b.taken))
 	b.taken = nil
 }

@@ -1,0 +1,172 @@
+package client
+
+import (
+	"context"
+	"math/rand/v2"
+	"reflect"
+	"runtime"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/trunkline/trunkline/client/internal/overload"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
+)
+
+// Overload control acts only on records that have not entered a partition's queue. The queue stays first in, first out,
+// which keeps the order and the sequences intact. An urgent record gets through quickly because the less urgent classes
+// may fill only a small part of that queue, and because it overtakes the callers that wait in front of the queue.
+
+const (
+	// recheckInterval is the average time between two checks of whether waiting callers are still held back.
+	recheckInterval = 20 * time.Millisecond
+	// overloadProbes is how many partitions a record without a key tries before an overloaded broker refuses it.
+	overloadProbes = 3
+)
+
+// priority returns the priority that the record will carry in its header, and whether it will carry one.
+func (r *Record) priority() (level uint8, given bool) {
+	if r.Priority != (Priority{}) {
+		return r.Priority.Level(), true
+	}
+	for _, h := range r.Headers {
+		if h.Key != attr.Priority {
+			continue
+		}
+		if n, err := strconv.ParseInt(string(h.Value), 10, 64); err == nil && n >= 0 && n <= attr.LeastPriority {
+			level, given = uint8(n), true
+		}
+	}
+	return level, given
+}
+
+// classify gives a record the producer's priority if it has none, and returns its class.
+func (p *Producer) classify(r *Record) uint8 {
+	level, given := r.priority()
+	if !given && p.cfg.priority != (Priority{}) {
+		r.Priority, level, given = p.cfg.priority, p.cfg.priority.Level(), true
+	}
+	class := p.c.notices.Class(level, given)
+	if bit := uint32(1) << class; p.classes.Load()&bit == 0 {
+		p.classes.Or(bit)
+	}
+	return class
+}
+
+// noticeFor returns the notice that affects a class on a partition's leader, or nil.
+func (c *Client) noticeFor(tp protocol.TopicPartition, class uint8) *overload.Notice {
+	if !c.notices.Any() {
+		return nil
+	}
+	return c.notices.For(c.cluster.LeaderID(tp), class)
+}
+
+func newOverloadError(n *overload.Notice, class uint8) *OverloadError {
+	return &OverloadError{Broker: n.Broker, Cause: n.Cause, Class: class, RetryAfter: n.RetryAfter(class)}
+}
+
+// shed applies [OverloadFail] to a record for partition n. It returns the partition to use, which differs only for a
+// record that may go anywhere, or the reason to refuse the record.
+func (p *Producer) shed(ctx context.Context, parts []*partitionProducer, n int, r *Record, class uint8) (int, error) {
+	l := parts[n]
+	notice := p.c.noticeFor(l.tp, class)
+	if notice == nil || p.closing.Load() || ctx.Err() != nil { // the last two have errors of their own
+		return n, nil
+	}
+	if notice.Admit(class) && l.mayPass(notice, class, len(r.Key)+len(r.Value)) {
+		return n, nil
+	}
+	for i := 1; p.isUnkeyed(r) && i < min(overloadProbes, len(parts)); i++ {
+		if other := (n + i) % len(parts); p.c.noticeFor(parts[other].tp, class) == nil {
+			return other, nil
+		}
+	}
+	p.c.hooks.overloaded(ctx, notice, OverloadEvent{Topic: p.topic, Partition: l.partition, Class: class, Refused: true})
+	return n, newOverloadError(notice, class)
+}
+
+// mayPass reports whether a record that a notice has admitted also fits in the window or the trickle of its class.
+func (l *partitionProducer) mayPass(n *overload.Notice, class uint8, size int) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.withinWindow(n, class, size) || l.takeTrickle(class, size)
+}
+
+// withinWindow reports whether a class may add size bytes to the buffer under a notice, which may be nil. Called with mu
+// held.
+func (l *partitionProducer) withinWindow(n *overload.Notice, class uint8, size int) bool {
+	used := l.p.cfg.bufferBytes - l.free
+	switch {
+	case n != nil:
+		return class == n.Class && (used == 0 || used+size <= l.window.Bytes(n.Reduction(class)))
+	case used < l.p.cfg.batchBytes, l.p.classes.Load()&(1<<class-1) == 0:
+		return true
+	case l.p.cfg.maxBlock != 0, l.lastErr != nil:
+		return true // the whole buffer is there to bridge an outage, and to absorb the bursts of callers that cannot wait
+	}
+	return used+size <= l.window.Bytes(0) // the producer also publishes more urgent classes, which must find a short queue
+}
+
+// takeTrickle reports whether a record may pass because its class would otherwise make no progress. Called with mu held.
+func (l *partitionProducer) takeTrickle(class uint8, size int) bool {
+	return l.buffered[class] == 0 && l.p.c.trickle.Take(l.p.c.cluster.LeaderID(l.tp), class, size)
+}
+
+// fits reports whether a claim can be granted now, and notes in it a notice that prevents that. Called with mu held.
+func (l *partitionProducer) fits(c *claim) bool {
+	n := l.p.c.noticeFor(l.tp, c.class)
+	if c.size <= l.free && (c.exempt || l.withinWindow(n, c.class, c.size)) {
+		return true
+	}
+	if n != nil {
+		c.heldBy = n
+	}
+	return false
+}
+
+// armRecheck schedules recheck while callers wait. Notices end, expire and move with the leader, and one timer covers
+// all of that. Its random period keeps partitions and clients from resuming together. Called with mu held.
+func (l *partitionProducer) armRecheck() {
+	if l.recheckArmed || len(l.waiters) == 0 {
+		return
+	}
+	l.recheckArmed = true
+	time.AfterFunc(recheckInterval/2+rand.N(recheckInterval), l.recheck)
+}
+
+// recheck grants the claims that are no longer held back, and moves one caller of each starved class to the front.
+func (l *partitionProducer) recheck() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.recheckArmed = false
+	starvedAfter := overload.TrickleInterval
+	if d := l.p.cfg.maxBlock; d > 0 {
+		starvedAfter = min(starvedAfter, d/2)
+	}
+	var seen uint32 // a bit for each class
+	for i, w := range l.waiters {
+		bit := uint32(1) << w.class
+		if seen&bit == 0 && !w.starved && time.Since(w.since) >= starvedAfter && l.takeTrickle(w.class, w.size) {
+			w.starved, w.exempt = true, true
+			copy(l.waiters[1:i+1], l.waiters[:i])
+			l.waiters[0] = w
+		}
+		seen |= bit
+	}
+	l.grant(0)
+	l.armRecheck()
+}
+
+// inSendCallback reports whether the caller runs in a callback of Send. Such a caller may call Send while the buffer has
+// room, and must not be held back: it occupies the goroutine that reads the acknowledgements for which it would wait.
+// Nothing that the application passes to Send shows this, so the function looks at the stack. It runs only for a
+// caller that is about to block.
+func inSendCallback() bool {
+	var stack [64]uintptr
+	deliver := reflect.ValueOf((*partitionProducer).deliver).Pointer()
+	return slices.ContainsFunc(stack[:runtime.Callers(2, stack[:])], func(pc uintptr) bool {
+		f := runtime.FuncForPC(pc - 1)
+		return f != nil && f.Entry() == deliver
+	})
+}
