@@ -10,9 +10,10 @@ ROW      ?= sigkill
 CHAOS_SMOKE := leader,sigkill-rush,sigkill-all,powercut-all,partkill,stop-leader,stop-short,partition-leader,raft-delay,client-loss-5,clients-cut,nat-port,diskfull-leader,failed-fsync,diskfreeze,segmentflip-leader,journalflip,checkpointflip,bulkflip,restore-one,restore-two,lag,panic-leader,oom,group-storm,work-storm,work-partitions,work-seek,work-throttle,work-resend,named-producer,churn,clock-retention,decommission-kill,sole-voter-kill,drain,keys-partition-leader,keys-indexflip,transactions-coordinator
 CHAOS_KAFKA := kafka-leader,kafka-coordinator,kafka-partition-leader,kafka-stop-leader,kafka-powercut-all,kafka-roll,kafka-grow-shrink-kill
 BENCH_SHORT := publish-256b-4p,publish-1k-4p,sync-1p,rate-300
-BENCH_ALL   := publish-256b-1p,publish-256b-4p,publish-1k-1p,publish-1k-4p,sync-1p,sync-16p,e2e-half,e2e-half-1k,rate-300,rate-1k,rate-10k,fanout-1,fanout-2,fanout-4,catchup-1g,partitions-1,partitions-8,partitions-64,partitions-256,jobs,jobs-spread,jobs-300,kv-put,kv-get,fanout-keys,failover
+BENCH_ALL   := publish-256b-1p,publish-256b-4p,publish-1k-1p,publish-1k-4p,sync-1p,sync-16p,e2e-half,e2e-half-1k,rate-300,rate-1k,rate-10k,fanout-1,fanout-2,fanout-4,catchup-1g,partitions-1,partitions-8,partitions-64,partitions-256,jobs,jobs-spread,jobs-300,kv-put,kv-get,fanout-keys,overload,failover
 CHAOS_PEERS := trunkline,jetstream:default,rabbitmq
 BENCH_PEERS := trunkline,jetstream:*,kafka:*,rabbitmq:*,etcd
+OVERLOAD_PEERS := trunkline,jetstream,rabbitmq,kafka:tls-flush
 OUT         := trunkbench-out
 STAGES      := ./protocol/frame ./protocol/batch ./broker/internal/listener/native ./broker/internal/partition ./broker/internal/raftnet ./broker/internal/journal ./broker/internal/fsm ./broker/internal/seglog
 VERSION  := $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
@@ -21,7 +22,7 @@ NATS     := github.com/nats-io/nats-server/v2@v2.15.2
 LDFLAGS  := -X github.com/trunkline/trunkline/broker.Version=$(VERSION) -X main.release=$(VERSION)
 
 .DEFAULT_GOAL := help
-.PHONY: help build tool-everywhere faults planted mix procedures sweep keycloak compat conformance steps demo examples hostile scale fleet fleet-mqtt members chaos chaos-smoke chaos-power chaos-kafka chaos-transactions chaos-mqtt chaos-peers bench bench-keys bench-kafka bench-transactions bench-peers costs floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq peer-etcd peer-mosquitto test test-all test-long test-peers race race-build lint fuzz ci ci-static ci-tests clean
+.PHONY: help build tool-everywhere faults planted mix procedures sweep keycloak compat conformance steps demo examples hostile scale fleet fleet-mqtt members chaos chaos-smoke chaos-power chaos-kafka chaos-transactions chaos-mqtt chaos-peers bench bench-keys bench-overload bench-kafka bench-transactions bench-peers costs floor stages bench-readme peers peer-nats peer-kafka peer-rabbitmq peer-etcd peer-mosquitto test test-all test-long test-peers race race-build lint fuzz ci ci-static ci-tests clean
 
 help: ## list these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -131,6 +132,9 @@ bench: build peer-nats ## compare Trunkline with JetStream, print a table, and w
 
 bench-keys: build peer-nats peer-etcd ## compare puts, gets and filtered subscribers with NATS and etcd (BENCH_FLAGS)
 	$(BIN)/trunkbench compare --drivers trunkline,jetstream,etcd --workload kv-put,kv-get,fanout-keys --duration 5s --out $(OUT) $(BENCH_FLAGS)
+
+bench-overload: build ## offer four priority classes at four times the capacity of each installed system; run `make peers` first (BENCH_FLAGS, OVERLOAD_PEERS)
+	TRUNKBENCH_PEERS=$(abspath $(PEERS)) $(BIN)/trunkbench compare --drivers '$(OVERLOAD_PEERS)' --workload overload --out $(OUT) $(BENCH_FLAGS)
 
 bench-kafka: build peer-kafka ## compare the Kafka listener with Apache Kafka, using the same client and settings, and with the native protocol (BENCH_FLAGS)
 	$(BIN)/trunkbench compare --drivers trunkline:kafka,kafka:tls-flush,trunkline --workload $(BENCH_SHORT),failover --out $(OUT) $(BENCH_FLAGS)

@@ -188,6 +188,11 @@ type ProducerOptions struct {
 	Transactional bool
 	// InputReplicas is the number of replicas of that input.
 	InputReplicas int
+	// HasPriority gives every message the Priority, from 0 (the most urgent) to 31, if the system has priorities.
+	HasPriority bool
+	Priority    uint8
+	// FailFast asks the client to refuse messages while the system is overloaded instead of delaying them, if it can do that.
+	FailFast bool
 }
 
 // Producer publishes. Send is called from one goroutine; several producers work side by side.

@@ -88,7 +88,9 @@ func (c *consumer) deliver(d *driver.Delivery) {
 		return
 	}
 	partition := r.partition(c.topic, d.Partition)
-	if c.shard != nil {
+	if r.overload != nil {
+		r.meter.deliver.of(int(h.producer)).record(&r.meter.window, now, h.intended, h.sent)
+	} else if c.shard != nil {
 		c.shard.record(&r.meter.window, now, h.intended, h.sent)
 	}
 	if r.pauses != nil {

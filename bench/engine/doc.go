@@ -40,6 +40,11 @@
 // In a key/value workload, each message is a put or a get of its key, and its answer counts as an acknowledgement. Every key
 // is written before the warm-up and read after the drain. With key filters, each message is for exactly one consumer.
 //
+// # Overload
+//
+// A workload with classes measures the capacity in a closed loop. One more producer for each class then follows one schedule: a
+// light load as the warm-up, a multiple of the capacity as the measured part, and the light load again as the recovery.
+//
 // # Bounds
 //
 // A message is pooled; as many exist as the clients hold. Histograms have a fixed size, at most 16 sets for each direction. The

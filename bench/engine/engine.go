@@ -88,7 +88,8 @@ type run struct {
 	cancel  context.CancelFunc // ends Sends that block
 
 	topics    []string
-	bucket    *bucket // nil: not a key/value workload
+	bucket    *bucket   // nil: not a key/value workload
+	overload  *overload // nil: the workload has no classes
 	payloads  payloads
 	keys      [][]byte
 	producers []*producer
@@ -133,15 +134,23 @@ func newRun(ctx context.Context, sys driver.System, w *workload.Workload, opts O
 	for _, note := range w.Notes {
 		opts.Log("%s", note)
 	}
+	producers := w.Topics*w.ProducersPerTopic + len(w.Classes)
+	consumers := w.Topics * w.SubscriptionsPerTopic * w.ConsumerPerSubscription
+	if len(w.Classes) > 0 {
+		consumers = producers // deliveries are then timed by producer
+	}
 	r := &run{
 		sys: sys, w: w, opts: opts, id: rand.Uint32(), start: time.Now(), payloads: bodies, keys: makeKeys(),
-		meter: newMeter(w.Topics*w.ProducersPerTopic, w.Topics*w.SubscriptionsPerTopic*w.ConsumerPerSubscription),
+		meter: newMeter(producers, consumers),
 		costs: newCosts(sys), tempo: tempo{saturate: 4 * time.Second, step: 3 * time.Second, settle: time.Second},
 		drainIn: patience{drainMax, drainQuiet},
 	}
 	subscriptions := len(r.subscriptions())
 	if w.Verified() && w.Operation == "" {
-		r.ledger = verify.NewLedger(w.Topics*w.ProducersPerTopic, subscriptions)
+		r.ledger = verify.NewLedger(producers, subscriptions)
+	}
+	if len(w.Classes) > 0 {
+		r.overload = &overload{run: r, baseline: newDistribution(fineDigits)}
 	}
 	if r.faulty() {
 		r.pauses = newPauses(subscriptions, w.Topics*w.PartitionsPerTopic)
@@ -205,9 +214,12 @@ func (r *run) work(ctx context.Context) error {
 		}
 	}
 	var err error
-	if r.w.ConsumerBacklogSizeGB > 0 {
+	switch {
+	case r.overload != nil:
+		err = r.overload.measure(ctx)
+	case r.w.ConsumerBacklogSizeGB > 0:
 		err = r.buildAndDrain(ctx)
-	} else {
+	default:
 		err = r.measure(ctx)
 	}
 	if err != nil {

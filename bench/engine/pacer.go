@@ -74,6 +74,11 @@ func (p *plan) due(producer, i int) time.Duration {
 
 // rest returns how many messages a producer still has to send from message i on.
 func (p *plan) rest(producer, i int) int64 {
-	all := math.Ceil((p.until - p.begin).Seconds() * p.rate)
+	all := float64(p.dueBefore(p.until))
 	return max(int64(math.Ceil((all-float64(producer))/float64(p.producers)))-int64(i), 0)
+}
+
+// dueBefore returns how many messages of all producers are meant to leave before t.
+func (p *plan) dueBefore(t time.Duration) int {
+	return int(math.Ceil(max(min(t, p.until)-p.begin, 0).Seconds() * p.rate))
 }

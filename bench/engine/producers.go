@@ -28,6 +28,7 @@ type producer struct {
 	number int // over all topics
 	topic  int
 	driver driver.Producer
+	class  *class // nil: not the producer of a priority class
 	shard  *shard
 	slots  chan struct{} // nil, or a token for each message that may be sent in a closed loop with a bound
 	random *rand.Rand
@@ -47,17 +48,21 @@ type producer struct {
 func (r *run) openProducers(ctx context.Context) error {
 	for t, topic := range r.topics {
 		for id := range r.w.ProducersPerTopic {
-			opened, err := r.sys.Producer(ctx, driver.ProducerOptions{
+			opts := driver.ProducerOptions{
 				Topic: topic, ID: id, MaxInFlight: r.w.MaxInFlight, Retry: r.faulty(), KeyFilters: r.w.KeyFilters,
 				Transactional: r.w.Transactions, InputReplicas: r.w.Replicas,
-			})
+			}
+			if r.overload != nil { // the capacity is that for messages with a priority, of which none is held back for another
+				opts.HasPriority, opts.Priority = true, uint8(r.w.Classes[0].Priority)
+			}
+			opened, err := r.sys.Producer(ctx, opts)
 			if err != nil {
 				return fmt.Errorf("open producer %d of topic %s: %w", id, topic, err)
 			}
 			r.producers = append(r.producers, r.newProducer(opened, t))
 		}
 	}
-	return nil
+	return r.openClasses(ctx)
 }
 
 func (r *run) newProducer(d driver.Producer, topic int) *producer {
@@ -80,16 +85,23 @@ type publishing struct {
 	err    error // why a producer could not go on
 }
 
-// publish starts all producers on a plan. They end with the plan, or with cancel; a Send that blocks goes on until r.sending
-// ends. The owner waits for done.
+// publish starts all producers but those of classes on a plan. They end with the plan, or with cancel; a Send that blocks goes on
+// until r.sending ends. The owner waits for done.
 func (r *run) publish(ctx context.Context, pl plan) *publishing {
-	pl.producers = len(r.producers)
+	pl.producers = len(r.producers) - len(r.w.Classes)
+	return startAll(ctx, r.producers[:pl.producers], func(ctx context.Context, p *producer) error {
+		return p.paced(ctx, func(pace sleeper) { p.follow(ctx, &pl, pace) })
+	})
+}
+
+// startAll runs send for each producer in a goroutine of its own.
+func startAll[P any](ctx context.Context, producers []P, send func(context.Context, P) error) *publishing {
 	ctx, cancel := context.WithCancel(ctx)
 	ph := &publishing{cancel: cancel, done: make(chan struct{})}
 	var wg sync.WaitGroup
-	for _, p := range r.producers {
+	for _, p := range producers {
 		wg.Go(func() {
-			if err := p.follow(ctx, &pl); err != nil {
+			if err := send(ctx, p); err != nil {
 				ph.mu.Lock()
 				defer ph.mu.Unlock()
 				ph.err = errors.Join(ph.err, err)
@@ -104,19 +116,25 @@ func (r *run) publish(ctx context.Context, pl plan) *publishing {
 	return ph
 }
 
-// follow sends what a plan says until it or ctx ends.
-func (p *producer) follow(ctx context.Context, pl *plan) error {
+// paced calls send with a pacer that is interrupted when ctx ends.
+func (p *producer) paced(ctx context.Context, send func(sleeper)) error {
 	pace, err := p.run.opts.pacer()
 	if err != nil {
 		return fmt.Errorf("producer %d: %w", p.number, err)
 	}
 	defer func() { _ = pace.close() }() // a timer has nothing to lose
 	defer context.AfterFunc(ctx, pace.interrupt)()
+	send(pace)
+	return nil
+}
+
+// follow sends what a plan says until it or ctx ends.
+func (p *producer) follow(ctx context.Context, pl *plan, pace sleeper) {
 	free := p.run.now() // since when the producer could have sent
 	for i := 0; ctx.Err() == nil && p.failures.Load() < failuresMax; i++ {
 		intended, ok := p.next(ctx, pl, pace, i)
 		if !ok {
-			return nil
+			return
 		}
 		if pl.rate == 0 {
 			free = intended
@@ -126,7 +144,6 @@ func (p *producer) follow(ctx context.Context, pl *plan) error {
 			free = p.run.now()
 		}
 	}
-	return nil
 }
 
 // next waits until message i of a plan may be sent and returns when it was meant to be; false when the plan has ended.
@@ -227,7 +244,11 @@ func (p *producer) done(m *driver.Message, a driver.Ack) {
 		r.notes.firstError(a.Err)
 	}
 	over := a.Err != nil || !r.w.Workers // else it is in flight until a worker has it
-	r.answered(p, m, a, a.Outcome(), now)
+	outcome := a.Outcome()
+	r.answered(p, m, a, outcome, now)
+	if p.class != nil {
+		p.class.record(m.Intended, now, outcome)
+	}
 	p.mu.Lock()
 	p.free = append(p.free, m)
 	p.mu.Unlock()

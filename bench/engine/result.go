@@ -37,6 +37,9 @@ func (r *run) results() *results.Run {
 	if r.faulty() {
 		out.Faults = r.measured()
 	}
+	if r.overload != nil && r.maximum > 0 {
+		out.Overload = r.overload.results(out.PublishRate)
+	}
 	r.judge(out)
 	out.Verdict, out.Reasons = r.notes.verdict()
 	return out
@@ -82,11 +85,15 @@ func (r *run) checked() results.Checked {
 // judge notes everything that is wrong with the figures or with what the system did.
 func (r *run) judge(out *results.Run) {
 	r.judgePromises(out)
-	if r.faulty() {
+	allowedLag := lagMax
+	switch {
+	case r.overload != nil: // refusals are figures here, and the machine is saturated on purpose
+		allowedLag = sendTimeout / 10
+	case r.faulty():
 		if acked, sent := r.meter.publish.counts().all, r.sent(); acked != sent {
 			r.notes.fail("%d of %d messages were never acknowledged, although their producers tried until the end", sent-acked, sent)
 		}
-	} else {
+	default:
 		if out.Failures > 0 {
 			r.notes.fail("%d publishes failed, the first with: %s", out.Failures, out.FirstError)
 		}
@@ -100,9 +107,9 @@ func (r *run) judge(out *results.Run) {
 	case out.Publish.Count == 0:
 		r.notes.doubt("nothing was sent within the %.0f s that count, as all that may be under way was: measure for longer", out.Seconds)
 	}
-	if lag := time.Duration(out.Loader.LagP99) * time.Microsecond; lag > lagMax {
+	if lag := time.Duration(out.Loader.LagP99) * time.Microsecond; lag > allowedLag {
 		r.notes.doubt("the loader was late: by %v at the 99th percentile, allowed are %v; the machine's processors were busy for %.0f %%"+
-			" of the time, %.0f %% were taken by its host", lag, lagMax, 100*out.Machine.Busy, 100*out.Machine.Stolen)
+			" of the time, %.0f %% were taken by its host", lag, allowedLag, 100*out.Machine.Busy, 100*out.Machine.Stolen)
 	}
 }
 

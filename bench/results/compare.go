@@ -273,8 +273,8 @@ func (f Figure) advantage(a, b float64) (float64, bool) {
 	return a / b, true
 }
 
-// Headline is the figure that a workload is about: the drain rate of a backlog; the latency where the rate was given or well
-// below the maximum found; the publish rate otherwise.
+// Headline is the figure that a workload is about: the latency of the most urgent class under overload; the drain rate of a
+// backlog; the latency where the rate was given or well below the maximum found; the publish rate otherwise.
 func (b Block) Headline() Figure {
 	key := "publish_rate"
 	for _, c := range b.Columns {
@@ -282,6 +282,8 @@ func (b Block) Headline() Figure {
 			given := r.Maximum == 0 && r.Offered > 0 || r.Maximum > 0 && r.Offered < 0.8*r.Maximum
 			switch {
 			case r.Verdict != OK:
+			case r.Overload != nil:
+				key = "class_1_p99"
 			case r.DrainRate > 0:
 				key = "drain_rate"
 			case given && r.EndToEnd.Count > 0:

@@ -41,6 +41,7 @@ const (
 	MiB
 	BytesPerByte
 	Share
+	Messages
 )
 
 // Figure is one number of a run.
@@ -60,7 +61,7 @@ func (f Figure) Of(r *Run) (float64, bool) { return f.of([]*Run{r}) }
 
 // Figures are all headline figures in the order in which tables show them.
 func Figures() []Figure {
-	return []Figure{
+	return append(overloadFigures(),
 		rate("publish_rate", "publish rate", PerSecond, func(r *Run) float64 { return r.PublishRate }),
 		rate("publish_mbps", "publish bytes", MBPerSecond, func(r *Run) float64 { return r.PublishMBps }),
 		rate("consume_rate", "consume rate", PerSecond, func(r *Run) float64 { return r.ConsumeRate }),
@@ -87,7 +88,7 @@ func Figures() []Figure {
 		one(Figure{Key: "loader_lag", Name: "loader lag p99", Unit: Microseconds, Better: Neither}, loaderLag),
 		one(Figure{Key: "busy", Name: "machine busy", Unit: Share, Better: Neither}, machineBusy),
 		one(Figure{Key: "stolen", Name: "machine stolen by host", Unit: Share, Better: Neither}, machineStolen),
-	}
+	)
 }
 
 // FigureOf finds a figure by its key.
@@ -226,6 +227,8 @@ func (u Unit) scales() []scale {
 		return []scale{{0, 1, " s"}}
 	case MiB:
 		return []scale{{0, 1, " MiB"}}
+	case Messages:
+		return []scale{{1e6, 1e6, " M"}, {1e4, 1e3, " k"}, {0, 1, ""}}
 	case Share:
 		return []scale{{0, 0.01, " %"}}
 	default:

@@ -94,6 +94,8 @@ type Run struct {
 	Loader   Loader  `json:"loader"`
 	Machine  Machine `json:"machine"`
 	Checked  Checked `json:"checked"`
+
+	Overload *Overload `json:"overload,omitempty"` // nil: the workload has no priority classes
 }
 
 // Latency is a distribution in microseconds. Nothing is clipped or left out.

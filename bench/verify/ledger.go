@@ -189,6 +189,16 @@ func (l *Ledger) Missing(subscription int) int64 {
 	return sum
 }
 
+// Lost returns one producer's part of Tally.Lost.
+func (l *Ledger) Lost(producer uint32) int64 {
+	p := l.producers[producer]
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	var t Tally
+	t.add(p)
+	return t.Lost
+}
+
 // Tally sums up what was noted so far. While events still come it is a blurred picture; at the end it is exact.
 func (l *Ledger) Tally() Tally {
 	var t Tally

@@ -3,6 +3,7 @@ package workload
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -24,6 +25,9 @@ const (
 	maxFaults      = 100  // entries
 	maxRepeat      = 1000 // of one entry
 	maxLineOfText  = 300  // bytes of name and doc
+	maxClasses     = 8    // and as many producers, so that each has a histogram of its own
+	maxPriority    = 31
+	maxFactor      = 1000
 	maxProblems    = 100
 	minutesPerWeek = float64(maxTime / time.Minute)
 )
@@ -75,6 +79,7 @@ func (w *Workload) check(p *problems) {
 	w.checkWorkers(p)
 	w.checkKeys(p)
 	w.checkTransactions(p)
+	w.checkClasses(p)
 	w.checkTimes(p)
 	w.checkFaults(p)
 }
@@ -191,6 +196,35 @@ func (w *Workload) checkTransactions(p *problems) {
 		p.add("transactions", "cannot be combined with workers, key filters, an operation or faults")
 	case w.MaxInFlight != 1:
 		p.add("maxInFlight", "must be 1 with transactions: a producer has one open at a time")
+	}
+}
+
+func (w *Workload) checkClasses(p *problems) {
+	switch {
+	case len(w.Classes) == 0:
+		if w.OverloadFactor != 0 || w.Recovery != 0 {
+			p.add("classes", "are needed for overloadFactor and recovery")
+		}
+		return
+	case len(w.Classes) > maxClasses:
+		p.add("classes", "has more than %d entries", maxClasses)
+	case w.Workers || w.KeyFilters || w.Operation != "" || w.Transactions || w.ConsumerBacklogSizeGB > 0 || len(w.Faults) > 0:
+		p.add("classes", "cannot be combined with workers, key filters, an operation, transactions, a backlog or faults")
+	case w.Topics != 1 || w.Loop != Open || w.ProducerRate != 0 || !w.Verified():
+		p.add("classes", "need one topic, an open loop without a producerRate, and verification")
+	}
+	between(p, "producersPerTopic", w.ProducersPerTopic, 1, maxClasses)
+	between(p, "overloadFactor", w.OverloadFactor, 1, maxFactor)
+	between(p, "warmup", w.WarmupTime(), time.Second, maxTime)
+	between(p, "recovery", w.Recovery, time.Second, time.Hour)
+	sum, lowest := 0.0, 0
+	for i, c := range w.Classes {
+		between(p, fmt.Sprintf("classes[%d].priority", i), c.Priority, lowest, maxPriority)
+		between(p, fmt.Sprintf("classes[%d].share", i), c.Share, 1e-6, 1)
+		sum, lowest = sum+c.Share, c.Priority
+	}
+	if math.Abs(sum-1) > 1e-6 {
+		p.add("classes", "the shares add up to %v, not to 1", sum)
 	}
 }
 

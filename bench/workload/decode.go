@@ -77,8 +77,12 @@ func mapping(n *yaml.Node, into reflect.Value, prefix string, p *problems) (give
 }
 
 func decodeValue(n *yaml.Node, into reflect.Value, key string, p *problems) {
-	if list, ok := into.Addr().Interface().(*[]Fault); ok {
-		*list = decodeFaults(n, key, p)
+	switch list := into.Addr().Interface().(type) {
+	case *[]Fault:
+		*list = decodeList(n, key, Fault{Hold: 2 * time.Second, Repeat: 1}, "a fault like {kind: kill, at: 3s}", p)
+		return
+	case *[]Class:
+		*list = decodeList(n, key, Class{}, "a class like {priority: 0, share: 0.05}", p)
 		return
 	}
 	cut := into.CanInt() && n.ShortTag() == "!!float"
@@ -87,7 +91,8 @@ func decodeValue(n *yaml.Node, into reflect.Value, key string, p *problems) {
 	}
 }
 
-func decodeFaults(n *yaml.Node, key string, p *problems) []Fault {
+// decodeList decodes a list of mappings. Each entry starts as a copy of defaults, and example describes one in problems.
+func decodeList[T any](n *yaml.Node, key string, defaults T, example string, p *problems) []T {
 	if n.Kind != yaml.SequenceNode {
 		p.add(key, "is not a list")
 		return nil
@@ -96,17 +101,17 @@ func decodeFaults(n *yaml.Node, key string, p *problems) []Fault {
 		p.add(key, "has more than %d entries", maxFaults)
 		return nil
 	}
-	var all []Fault
+	var all []T
 	for i, item := range n.Content {
 		name := fmt.Sprintf("%s[%d]", key, i)
 		item = resolve(item)
 		if item.Kind != yaml.MappingNode {
-			p.add(name, "is not a fault like {kind: kill, at: 3s}")
+			p.add(name, "is not %s", example)
 			return nil
 		}
-		f := Fault{Hold: 2 * time.Second, Repeat: 1}
-		mapping(item, reflect.ValueOf(&f).Elem(), name+".", p)
-		all = append(all, f)
+		entry := defaults
+		mapping(item, reflect.ValueOf(&entry).Elem(), name+".", p)
+		all = append(all, entry)
 	}
 	return all
 }

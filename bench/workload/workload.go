@@ -70,11 +70,23 @@ type Workload struct {
 	// Faults are made during the measured part, one after the other in this order. Producers then retry. Where nodes take long to
 	// come back the measured part lasts until the last of them has.
 	Faults []Fault `yaml:"faults,omitempty"`
+	// Classes make this an overload workload. The ProducersPerTopic measure the capacity in a closed loop, and then each class
+	// gets a producer of its own. Together, the classes offer RateFraction of the capacity during the warm-up, OverloadFactor times
+	// the capacity during the measured part, and RateFraction again for the time of Recovery.
+	Classes        []Class       `yaml:"classes,omitempty"`
+	OverloadFactor float64       `yaml:"overloadFactor,omitempty"`
+	Recovery       time.Duration `yaml:"recovery,omitempty"`
 
 	// Notes are what a reader of the results should know about how the workload was read. No key.
 	Notes []string `yaml:"-"`
 
 	payload []byte // content of PayloadFile; nil: it was not found
+}
+
+// Class is one priority class of an overload workload. Classes are listed with the most urgent first.
+type Class struct {
+	Priority int     `yaml:"priority"` // 0, the most urgent, to 31
+	Share    float64 `yaml:"share"`    // of the offered messages; the shares add up to 1
 }
 
 // Keys says which key a message has.
@@ -144,7 +156,9 @@ func either(d time.Duration, minutes float64) time.Duration {
 }
 
 // Searches reports whether the maximum rate is to be found first.
-func (w *Workload) Searches() bool { return w.Loop == Open && w.ProducerRate == 0 }
+func (w *Workload) Searches() bool {
+	return w.Loop == Open && w.ProducerRate == 0 && len(w.Classes) == 0
+}
 
 // Verified reports whether the workload's messages are checked.
 func (w *Workload) Verified() bool { return w.Verify == nil || *w.Verify }

@@ -160,6 +160,7 @@ func (s *system) settings() []driver.Setting {
 		driver.Setting{Key: "x-queue-type", Value: "quorum", Why: "replicated queues"},
 		driver.Setting{Key: "x-queue-leader-locator", Value: "client-local", Why: "declared through each broker in turn"},
 		driver.Setting{Key: "delivery_mode", Value: "2", Why: "persistent"},
+		driver.Setting{Key: "priority", Value: "5 (high)", Why: "only for priority 0 of a workload with classes"},
 		driver.Setting{Key: "confirm.select", Value: "on", Why: "acknowledged publishing"},
 		driver.Setting{Key: "unconfirmed per producer", Value: fmt.Sprint(defaultWindow), Why: "unless the workload bounds it"},
 		driver.Setting{

@@ -161,8 +161,8 @@ func (s *session) publish(e entry) error {
 	l.mu.Lock()
 	l.waiting = append(l.waiting, e)
 	l.mu.Unlock()
-	key, body := strconv.Itoa(l.partition), e.m.Payload
-	if err := s.ch.Publish(l.p.topic.Name, key, false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: body}); err != nil {
+	msg := amqp.Publishing{DeliveryMode: amqp.Persistent, Priority: l.p.priority, Body: e.m.Payload}
+	if err := s.ch.Publish(l.p.topic.Name, strconv.Itoa(l.partition), false, false, msg); err != nil {
 		return fmt.Errorf("%w: %w", errLost, err)
 	}
 	s.written.Add(1)

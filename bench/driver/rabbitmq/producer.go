@@ -13,13 +13,14 @@ const defaultWindow = 500
 
 // producer deals messages out to one lane for each partition.
 type producer struct {
-	sys    *system
-	topic  *topic
-	retry  bool
-	pool   *pool
-	window chan struct{} // one token for each message without an answer
-	lanes  []*lane
-	next   uint32 // partition of the next message without a key
+	sys      *system
+	topic    *topic
+	retry    bool
+	priority uint8 // of AMQP; 0: none
+	pool     *pool
+	window   chan struct{} // one token for each message without an answer
+	lanes    []*lane
+	next     uint32 // partition of the next message without a key
 
 	ctx  context.Context // of the lanes
 	stop context.CancelFunc
@@ -42,6 +43,9 @@ func (s *system) Producer(ctx context.Context, opts driver.ProducerOptions) (dri
 		sys: s, topic: t, retry: opts.Retry, window: make(chan struct{}, size),
 		pool: newPool(fmt.Sprintf("trunkbench producer %d", opts.ID), s.brokers), next: uint32(opts.ID),
 	}
+	if opts.HasPriority {
+		p.priority = amqpPriority(opts.Priority)
+	}
 	p.ctx, p.stop = context.WithCancel(context.WithoutCancel(ctx))
 	for i := range t.Partitions {
 		l := &lane{p: p, partition: i, in: make(chan entry, size)}
@@ -50,6 +54,15 @@ func (s *system) Producer(ctx context.Context, opts driver.ProducerOptions) (dri
 	}
 	s.opened(p)
 	return p, nil
+}
+
+// amqpPriority converts a priority of the bench. A quorum queue has two levels, and delivers messages above 4 first. Only the
+// most urgent priority gets that level, so that it does not have to share it.
+func amqpPriority(priority uint8) uint8 {
+	if priority == 0 {
+		return 5
+	}
+	return 0
 }
 
 // Send hands m to the lane of its partition.

@@ -23,6 +23,7 @@ const pipelined = 10_000
 type producer struct {
 	client   *client.Client
 	producer *client.Producer
+	priority client.Priority
 	free     chan *slot // its capacity bounds the messages without an answer
 	slots    int        // that were made; of the goroutine that sends
 }
@@ -41,7 +42,13 @@ func (s *system) Producer(ctx context.Context, opts driver.ProducerOptions) (dri
 	}
 	inFlight := cmp.Or(opts.MaxInFlight, pipelined)
 	p := &producer{client: c, free: make(chan *slot, inFlight)}
+	if opts.HasPriority {
+		p.priority = client.AtPriority(opts.Priority)
+	}
 	var settings []client.ProducerOption
+	if opts.FailFast {
+		settings = append(settings, client.WithOverloadPolicy(client.OverloadFail))
+	}
 	if inFlight <= batchesInFlight {
 		settings = append(settings, client.WithLinger(0))
 	}
@@ -62,7 +69,7 @@ func (p *producer) Send(ctx context.Context, m *driver.Message) {
 		return
 	}
 	s.m = m
-	rec := client.Record{Key: m.Key, Value: m.Payload}
+	rec := client.Record{Key: m.Key, Value: m.Payload, Priority: p.priority}
 	if m.Partition != driver.AnyPartition {
 		rec.Partition = client.OnPartition(int(m.Partition))
 	}
@@ -100,12 +107,19 @@ func (p *producer) newSlot() *slot {
 	return s
 }
 
+// errOverloaded answers every message that the SDK refused because of overload. Wrapping each error would cost the
+// generator more than the refusal does.
+var errOverloaded = driver.NotAppended(client.ErrOverloaded)
+
 // ack is the SDK's answer in the words of a driver.
 func ack(r client.Receipt, err error) driver.Ack {
 	if err == nil {
 		return driver.Ack{Partition: int32(r.Partition), Offset: int64(r.Offset)}
 	}
 	if perr, ok := errors.AsType[*client.PublishError](err); ok && perr.Outcome == client.NotAppended {
+		if errors.Is(perr.Err, client.ErrOverloaded) {
+			return driver.Failed(errOverloaded)
+		}
 		err = driver.NotAppended(err)
 	}
 	return driver.Failed(err)
