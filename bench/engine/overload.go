@@ -13,8 +13,10 @@ import (
 )
 
 const (
-	// capacityTime is how long the capacity is measured. The first half does not count, because a JVM is still compiling.
-	capacityTime = 6 * time.Second
+	// The capacity is measured up to capacityRounds times, until it has grown by less than the factor capacityGrowth. A JVM that
+	// is still compiling would otherwise be offered less than it can take.
+	capacityRounds = 6
+	capacityGrowth = 1.1
 	// sendTimeout is how long a message may wait for a client that applies back-pressure. Without it, a system would still be
 	// working off the schedule long after the overload has ended.
 	sendTimeout = time.Second
@@ -75,8 +77,7 @@ func (r *run) openClasses(ctx context.Context) error {
 // measure finds the capacity in a closed loop, and then offers a light load, the overload and the light load again.
 func (o *overload) measure(ctx context.Context) error {
 	r := o.run
-	r.tempo.saturate, r.tempo.settle = capacityTime, capacityTime/2
-	capacity, err := r.saturate(ctx)
+	capacity, err := o.capacity(ctx)
 	if err != nil || capacity == 0 {
 		return err
 	}
@@ -106,6 +107,17 @@ func (o *overload) measure(ctx context.Context) error {
 		r.timeline = append(r.timeline, p)
 	}
 	return r.finish(ctx, ph)
+}
+
+// capacity returns the rate of acknowledgements in a closed loop, once the system has warmed up.
+func (o *overload) capacity(ctx context.Context) (rate float64, err error) {
+	for range capacityRounds {
+		previous := rate
+		if rate, err = o.run.saturate(ctx); err != nil || rate < capacityGrowth*previous {
+			break
+		}
+	}
+	return rate, err
 }
 
 // schedule sets the times of the phases and the plans of the classes.
