@@ -31,7 +31,7 @@ var allowed = []struct {
 	{"client", []string{"protocol", "client", "internal/textfile", "internal/wait"}},
 	{"internal/forwarded", nil},
 	{"internal/keyindex", []string{"protocol"}},
-	{"internal/state", []string{"protocol", "internal/keyindex"}},
+	{"internal/state", []string{"protocol", "internal/keyindex", "internal/offsetset"}},
 	{"internal", []string{"protocol", "internal"}},
 	// A listener only translates. It imports nothing below backend, so it cannot bypass a check.
 	{"broker/internal/listener/native", []string{

@@ -40,6 +40,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/relay"
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/internal/failpoint"
+	"github.com/trunkline/trunkline/internal/queue"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -85,6 +86,7 @@ type Broker struct {
 	planner    *planner.Planner
 	courier    *courier.Courier
 	backend    *backend.Backend
+	queues     atomic.Pointer[queue.Manager] // of backend; the partitions, which start earlier, read it
 	server     *native.Server
 	backlog    *backlog.Watcher
 	problems   backlog.Problems

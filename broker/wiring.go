@@ -232,7 +232,7 @@ func (b *Broker) openController(context.Context) error {
 		Partition: partition.Config{
 			MaxPendingBytes: int(b.cfg.Limits.PartitionPending), RetentionEvery: b.cfg.Topics.RetainEvery,
 			Now: b.detector.Now, TimeKnown: func() bool { return b.detector.Clocks().Known },
-			Version:      b.members.CommandVersion,
+			Version: b.members.CommandVersion, Queues: b.startedQueues,
 			CompactBytes: uint64(b.cfg.Raft.CompactBytes), CompactAfter: b.cfg.Raft.CompactAfter,
 			Log: b.log, Metrics: partition.NewMetrics(b.reg),
 		},
@@ -286,8 +286,11 @@ func (b *Broker) openBackend(context.Context) (err error) {
 		Status: b.status, Plan: b.plan, RaiseLevel: b.members.RaiseLevel, Quarters: b.quarters.Quarters,
 		VerifyReplicas: b.verifyReplicas, KeepReplica: b.keepReplica,
 		MaxRecordBytes: int(l.MaxRecord), MaxBatchBytes: int(l.MaxBatch), MaxInFlight: int(max(capToMemory(16, serverInFlight), capToMemory(16, l.ConnInFlight))),
-		Feed:  feed.Config{CheckFilters: func() error { return b.meta.Require(meta.LevelPolicies, "key filters") }},
-		Queue: queue.Config{CheckEnabled: b.members.CheckWorkQueues, Publisher: b.courier, OnReceiptsDropped: b.receiptsDropped},
+		Feed: feed.Config{CheckFilters: func() error { return b.meta.Require(meta.LevelPolicies, "key filters") }},
+		Queue: queue.Config{
+			CheckEnabled: b.members.CheckWorkQueues, Publisher: b.courier, OnReceiptsDropped: b.receiptsDropped,
+			CheckExtended: func() error { return b.meta.Require(meta.LevelPolicies, "cancelling and rescheduling messages") },
+		},
 		Sessions: backend.SessionsConfig{
 			Appender: b.courier, AskBroker: b.courier.AskBroker, Work: b.courier.Work, OnProblem: b.sessionProblem,
 			QueueBytes: int64(capToMemory(16, 128<<20)),
@@ -297,6 +300,7 @@ func (b *Broker) openBackend(context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	b.queues.Store(b.backend.Queues())
 	b.onClose("backend", func() error { b.backend.Close(); return nil })
 	b.reg.MustRegister(newUsage(b), prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "trunkline_client_expiry_timestamp_seconds", Help: "When the first certificate or credential of a connected client ends, in Unix time; +Inf: none does.",

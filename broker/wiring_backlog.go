@@ -7,6 +7,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/backlog"
+	"github.com/trunkline/trunkline/broker/internal/partition"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -98,4 +99,12 @@ func heldOnWire(all []backlog.Stall) (out []wire.HeldSubscription) {
 		})
 	}
 	return out
+}
+
+// startedQueues returns the shared subscriptions, or nil before the backend has started, which is after the partitions.
+func (b *Broker) startedQueues() partition.Queues {
+	if queues := b.queues.Load(); queues != nil {
+		return queues
+	}
+	return nil
 }

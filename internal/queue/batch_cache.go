@@ -3,13 +3,14 @@ package queue
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
 const (
-	// readBytes is the size of one read from the log. maxCachedBatches and maxCachedBytes bound the batches that stay
+	// readBytes is the size of a sequential read from the log. maxCachedBatches and maxCachedBytes bound the batches that stay
 	// decoded, because a batch that was just scanned is delivered a moment later, to several workers.
 	readBytes        = 128 << 10
 	maxCachedBatches = 1024
@@ -20,19 +21,32 @@ const (
 type decodedBatch struct {
 	header  batch.Header
 	raw     []byte
-	records []batch.Record // nil if they cannot be read, or are aborted
+	records []batch.Record
+	offsets []protocol.Offset // of the records, if the batch is sparse
+
+	unreadable bool
 }
 
-// aborted reports whether the batch stands for one of an aborted transaction. No other is sparse, because a compacted
-// partition has no queues.
-func (p *decodedBatch) aborted() bool { return p.header.Sparse }
+// record returns the record at an offset of the batch, or nil if there is none. A sparse batch without records stands
+// for an aborted one.
+func (p *decodedBatch) record(o protocol.Offset) *batch.Record {
+	n, found := int(o-p.header.BaseOffset), !p.unreadable
+	if p.header.Sparse {
+		n, found = slices.BinarySearch(p.offsets, o)
+	}
+	if !found {
+		return nil
+	}
+	return &p.records[n]
+}
 
 // size estimates the memory that the batch takes.
 func (p *decodedBatch) size() int { return batch.HeaderSize + int(p.header.Unpacked(p.raw)) }
 
 // batchCache reads the partition's log and caches decoded batches. It is safe for concurrent use.
 type batchCache struct {
-	p Partition
+	p         Partition
+	bytesRead atomic.Int64 // decoded
 
 	mu      sync.Mutex
 	batches []*decodedBatch // by offset
@@ -43,13 +57,18 @@ type batchCache struct {
 func (c *batchCache) get(o protocol.Offset) (*decodedBatch, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if i := c.find(o); i < len(c.batches) && c.batches[i].header.BaseOffset <= o {
+	i := c.find(o)
+	if i < len(c.batches) && c.batches[i].header.BaseOffset <= o {
 		return c.batches[i], nil
+	}
+	most := 1 // one batch, because scheduled and held messages are scattered
+	if i > 0 && c.batches[i-1].header.Next() == o {
+		most = readBytes
 	}
 	if _, next := c.p.Bounds(); o >= next {
 		return nil, nil
 	}
-	raw, err := c.p.Read(o, readBytes, nil)
+	raw, err := c.p.Read(o, most, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -64,6 +83,7 @@ func (c *batchCache) get(o protocol.Offset) (*decodedBatch, error) {
 			found = p
 		}
 		size += p.size()
+		c.bytesRead.Add(int64(p.size()))
 		c.insert(p)
 	}
 	c.evict(o)
@@ -117,19 +137,20 @@ func (c *batchCache) clear() {
 func decodeBatch(raw []byte) *decodedBatch {
 	p := &decodedBatch{raw: raw}
 	p.header, _ = batch.ParseHeader(raw) // batch.Split has checked it
-	if p.aborted() {
-		return p
-	}
 	it, err := batch.Records(raw, batch.ReadOptions{Checked: true})
-	if err != nil {
+	if p.unreadable = err != nil; p.unreadable {
 		return p
 	}
-	records := make([]batch.Record, 0, p.header.Count)
-	for r, ok := it.Next(); ok; r, ok = it.Next() {
-		records = append(records, r)
+	if !p.header.Sparse {
+		p.records = make([]batch.Record, 0, p.header.Count)
 	}
-	if it.Err() == nil {
-		p.records = records
+	for r, ok := it.Next(); ok; r, ok = it.Next() {
+		if p.records = append(p.records, r); p.header.Sparse {
+			p.offsets = append(p.offsets, it.Offset())
+		}
+	}
+	if p.unreadable = it.Err() != nil; p.unreadable {
+		p.records, p.offsets = nil, nil
 	}
 	return p
 }

@@ -38,7 +38,7 @@ func (d *delivery) add(i *item) {
 func (d *delivery) writeTo(sink Sink, w *Worker) error {
 	for first := 0; first < len(d.offsets); {
 		from, err := d.q.cache.get(d.offsets[first])
-		if err == nil && (from == nil || from.records == nil) {
+		if err == nil && (from == nil || from.record(d.offsets[first]) == nil) {
 			err = protocol.Errorf(protocol.CodeInternal, "offset %d is not in the log", d.offsets[first])
 		}
 		if err != nil {
@@ -62,12 +62,16 @@ func (d *delivery) writeTo(sink Sink, w *Worker) error {
 // subset returns a batch of the records at offsets. It builds a new one unless these are all the records of a
 // native batch.
 func (p *decodedBatch) subset(offsets []protocol.Offset, b *batch.Builder) ([]byte, error) {
-	if len(offsets) == len(p.records) && !p.header.Kafka {
+	if len(offsets) == len(p.records) && !p.header.Kafka && !p.header.Sparse {
 		return p.raw, nil
 	}
 	b.Reset()
 	for _, o := range offsets {
-		if err := b.Add(p.records[o-p.header.BaseOffset]); err != nil {
+		r := p.record(o)
+		if r == nil {
+			return nil, protocol.Errorf(protocol.CodeInternal, "offset %d is not in the log", o)
+		}
+		if err := b.Add(*r); err != nil {
 			return nil, err
 		}
 	}

@@ -7,11 +7,11 @@ func (q *queue) schedule(i *item, now int64) {
 	i.due = max(i.due, i.deliverAt) // the previous leader may have pregranted it without reading it
 	switch {
 	case i.due > now:
-		i.state = stateDelayed
-		q.timers.add(timer{at: i.due, i: i})
+		q.ready.delay(i)
+		q.timers.add(timer{at: i.due, offset: i.offset, i: i})
 	case i.headOfKey:
 		q.ready.addHead(i)
-	default:
+	case !q.holdBehindList(i):
 		q.ready.add(i)
 	}
 }

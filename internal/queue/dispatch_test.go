@@ -76,7 +76,7 @@ func TestPriority(t *testing.T) {
 	require.Equal(t, 2, low, "the oldest gets its turn now and then")
 }
 
-// TestPriorityBehindABacklog: an urgent message passes any number of others, which take no memory as long as there is none.
+// TestPriorityBehindABacklog: an urgent message passes any number of others, which take no memory.
 func TestPriorityBehindABacklog(t *testing.T) {
 	c, q, w := newManualQueue(t)
 	for range 100 {
@@ -90,7 +90,8 @@ func TestPriorityBehindABacklog(t *testing.T) {
 
 	c.publish(0, text("", "urgent", attr.Priority, "0"))
 	for range 5 {
-		q.scan()
+		q.scan(q.m.wallMillis())
+		q.fill(q.m.wallMillis())
 	}
 	require.True(t, q.atEnd)
 	q.ready.dispatched = 0 // it is not the turn of the oldest

@@ -13,6 +13,14 @@
 // A queue works on a copy of the state that already includes the steps in flight. If a step fails or has an unexpected
 // result, the queue reloads the committed state, as a new leader would (queue.load).
 //
+// A queue examines every record once, for the subscription's index (package queueindex), and loads only the messages
+// that workers will need next. Followers maintain the same index (indexes.go).
+//
+//	log --> index --> due: backlog --> loaded: ready queue --> leased
+//	          |                           |   ^
+//	          v                           v   |
+//	       expired                     held by key
+//
 // A message costs one fsync between its publisher and its worker. Offsets are granted before their messages are
 // published (pregrant.go), and a step that nobody waits for, such as verdicts and pregrants, is written together with
 // the next append.
@@ -25,6 +33,8 @@
 //     outputs are published (outbox.go).
 //   - A suspect is a message that may crash workers. A worker holds at most one at a time (lease_expiry.go).
 //   - The messages of a parked key wait until the key is woken (park.go).
+//   - The backlog is the messages that are ready and not in memory (log_scan.go).
+//   - A held message has left memory because it waits for its key (held.go).
 //
 // # Invariants
 //
@@ -40,7 +50,8 @@
 //
 // # Bounds
 //
-// A queue keeps at most maxItems messages in memory, of which state.MaxOpenJobs may be leased or attempted, and has at
-// most maxStepsInFlight steps in flight. It reads readAhead messages ahead of the workers unless a message has a
-// priority (log_scan.go). Each worker is limited by maxCredit and maxPendingSettles.
+// A queue keeps in memory at most state.MaxOpenJobs messages that were leased or attempted, about readAhead ready ones of
+// each priority, maxBlocked that wait for their key, and maxPendingOutputs that have ended without a worker. Each takes
+// about 200 bytes and its key. At most maxStepsInFlight steps are in flight. Each worker is limited by maxCredit and
+// maxPendingSettles.
 package queue

@@ -25,7 +25,7 @@ func TestStepOfPreviousLeadership(t *testing.T) {
 	c.publish(0, text("", "a"))
 	_, err := p.Do(t.Context(), state.QueueOpen("work", 0, nil))
 	require.NoError(t, err)
-	m := New(Config{})
+	m := New(Config{Partition: noPartition})
 	defer m.Close()
 	_, lost, _ := p.Leading()
 	s := &subscription{m: m, key: subscriptionKey{topic, "work"}, queues: map[protocol.Partition]*queue{}, starved: map[*queue]struct{}{}}
@@ -33,7 +33,8 @@ func TestStepOfPreviousLeadership(t *testing.T) {
 	w := &Worker{s: s, wake: make(chan struct{}, 1)}
 	s.addCredit(w, 1)
 	require.True(t, q.load())
-	q.scan()
+	q.scan(q.m.wallMillis())
+	q.fill(q.m.wallMillis())
 	q.dispatch()
 
 	p.Lose()
@@ -209,13 +210,15 @@ func BenchmarkNextLeader(b *testing.B) {
 				require.Zero(b, r.B)
 			}
 			for b.Loop() {
-				q := &queue{m: New(Config{}), s: &subscription{key: subscriptionKey{topic, "work"}, queues: map[protocol.Partition]*queue{}}, p: p, cache: batchCache{p: p}, lost: make(chan struct{})}
+				q := &queue{m: New(Config{Partition: noPartition}), s: &subscription{key: subscriptionKey{topic, "work"}, queues: map[protocol.Partition]*queue{}}, p: p, cache: batchCache{p: p}, lost: make(chan struct{})}
 				if !q.load() {
 					b.Fatal("nothing to serve")
 				}
 				for q.ready.count == 0 {
-					q.scan()
+					q.scan(q.m.wallMillis())
+					q.fill(q.m.wallMillis())
 				}
+				q.m.Close()
 			}
 		})
 	}

@@ -269,3 +269,6 @@ func rejectSteps(op string) error {
 }
 
 func after(d time.Duration) string { return fmt.Sprint(time.Now().Add(d).UnixMilli()) }
+
+// noPartition is the Config.Partition of a Manager whose only queue the test drives.
+func noPartition(protocol.TopicPartition) (Partition, bool) { return nil, false }

@@ -18,10 +18,10 @@ const (
 	stateParked                      // its key is parked
 	stateLeased                      // a worker holds it
 	statePublishing                  // has ended, and its outputs are not published yet
-	stateFinal                       // needs nothing more
+	stateFinal                       // needs nothing more, or has left memory
 )
 
-// item is the leader's in-memory state of a message that it has read and that is not final.
+// item is the leader's in-memory state of a message that it has loaded and that is not final.
 type item struct {
 	offset       protocol.Offset
 	key          string
@@ -50,12 +50,19 @@ type item struct {
 
 func (i *item) expired(now int64) bool { return i.expires != 0 && i.expires <= now }
 
+// dequeue takes a message out of the ready queue, and lets the next message of its key go on.
+func (q *queue) dequeue(i *item) {
+	if q.ready.remove(i) {
+		q.resumeKey(i.key)
+	}
+}
+
 // removeItem drops a final message from memory.
 func (q *queue) removeItem(i *item) {
-	q.ready.remove(i)
-	if i.expires != 0 {
-		q.expiring--
+	if i.state == statePublishing {
+		q.outboxes.pending--
 	}
+	q.dequeue(i)
 	delete(q.items, i.offset)
 	q.garbage++
 }
@@ -64,14 +71,17 @@ func (q *queue) removeItem(i *item) {
 // skipped when they are reached, but they may never be reached. The cost is linear, so compact waits until there is a
 // proportional amount of garbage.
 func (q *queue) compact() {
-	if q.garbage < readAhead+len(q.items)+len(q.ready.parked) {
+	if q.garbage < readAhead+len(q.items)+len(q.ready.parked)+len(q.timers)/2 {
 		return
 	}
 	q.garbage = 0
 	q.ready.compact()
 	q.timers = slices.DeleteFunc(q.timers, func(a timer) bool {
-		if a.i != nil {
+		switch {
+		case a.i != nil:
 			return a.i.state != stateDelayed
+		case !a.wakes:
+			return q.st.Final(a.offset) || q.delayedUntil(a.offset) != a.at
 		}
 		p := q.ready.parked[a.key]
 		return p == nil || p.until != a.at

@@ -29,7 +29,7 @@ func (q *queue) leaseMillis(w *Worker) int64 {
 // extendLease makes the lease of a message expire ms milliseconds from now.
 func (q *queue) extendLease(i *item, ms int64) {
 	i.leaseEnd = q.m.monotonicMillis() + ms
-	if q.leased == 1 && q.expiring == 0 || i.leaseEnd < q.nextSweep {
+	if q.leased == 1 || i.leaseEnd < q.nextSweep {
 		q.nextSweep = i.leaseEnd
 	}
 }

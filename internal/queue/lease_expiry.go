@@ -96,29 +96,25 @@ const (
 	maxSweepInterval = 1000 // ms
 )
 
-// sweep expires leases and messages. Most are settled long before they expire, so a timer for each would be wasteful.
+// sweep expires leases. Most are settled long before they expire, so a timer for each would be wasteful.
 func (q *queue) sweep() {
 	own, now := q.m.monotonicMillis(), q.m.wallMillis()
-	if q.leased+q.expiring == 0 || own < q.nextSweep {
+	if q.leased == 0 || own < q.nextSweep {
 		return
 	}
 	next := own + maxSweepInterval
 	var over []*item
 	for _, i := range q.items {
 		switch {
-		case i.state == stateLeased && i.leaseEnd > own:
+		case i.state != stateLeased:
+		case i.leaseEnd > own:
 			next = min(next, i.leaseEnd)
-		case q.inTransaction(i.offset): // a later sweep expires it if the transaction aborts
-		case i.state == stateLeased || i.expired(now) && i.state != statePublishing:
+		case !q.inTransaction(i.offset): // otherwise a later sweep expires it if the transaction aborts
 			over = append(over, i)
 		}
 	}
 	slices.SortFunc(over, func(a, b *item) int { return cmp.Compare(a.offset, b.offset) })
 	for _, i := range over {
-		if i.state != stateLeased {
-			q.finish(i, state.Expired, "")
-			continue
-		}
 		q.expireLease(i, now)
 	}
 	q.nextSweep = max(next, own+minSweepInterval)

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
+	"github.com/trunkline/trunkline/internal/queueindex"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -34,6 +35,8 @@ type Partition interface {
 	Appended() <-chan struct{}
 	// Queue returns a copy of what is committed and applied here of a shared subscription.
 	Queue(subscription string) (*state.Queue, bool)
+	QueueProgress(subscription string, a protocol.Activation) (state.QueueProgress, bool)
+	Ready() error
 	End() protocol.Offset
 	// Transactional reports whether the partition has seen a transaction. From then on, every operation of a
 	// transaction closes the channel of Appended.
@@ -61,6 +64,10 @@ type Config struct {
 	CheckEnabled func() error
 	// CheckFilters does the same for key patterns in policies. Optional.
 	CheckFilters func() error
+	// CheckExtended does the same for cancelling, rescheduling and replicated lists of held messages. Optional.
+	CheckExtended func() error
+	// Files returns the directory for the indexes of a replica. Without it, they stay in memory. Optional.
+	Files func(Partition) queueindex.Files
 	// AcceptsReceipts reports whether a topic may get the receipts that publishers ask for. Optional.
 	AcceptsReceipts func(topic string) bool
 	// OnReceiptsDropped is called for receipts that are never sent. It must not block. Optional.
@@ -97,6 +104,8 @@ type Manager struct {
 	wg         sync.WaitGroup
 	droppedLog rate.Sometimes // limits the log lines about dropped receipts
 	delayedLog rate.Sometimes // limits those about delayed outputs
+	indexLog   rate.Sometimes // limits those about indexes that cannot be written
+	indexes    indexSet
 
 	mu            sync.Mutex // guards everything below
 	closed        bool
@@ -112,8 +121,10 @@ func New(cfg Config) *Manager {
 	}
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	m := &Manager{cfg: cfg, metrics: newMetrics(cfg.Registerer), started: time.Now(), subscriptions: map[subscriptionKey]*subscription{}}
-	m.droppedLog.Interval, m.delayedLog.Interval = time.Minute, time.Second
+	m.droppedLog.Interval, m.delayedLog.Interval, m.indexLog.Interval = time.Minute, time.Second, time.Minute
+	m.indexes.replicas, m.indexes.added = map[protocol.TopicPartition]*replicaIndexes{}, make(chan struct{}, 1)
 	m.ctx, m.cancel = context.WithCancel(context.Background())
+	m.wg.Go(m.follow)
 	return m
 }
 
@@ -399,6 +410,7 @@ func (m *Manager) Close() {
 		s.wakeQueues()
 	}
 	m.wg.Wait()
+	m.saveIndexes()
 }
 
 func errClosed() *protocol.Error {

@@ -121,6 +121,7 @@ func (q *queue) reportDelay(err error) {
 // state with its sequence number before it is sent, and this leader or the next resends it until it is acknowledged, so
 // it arrives exactly once.
 type outboxSet struct {
+	pending   int     // messages whose outputs are not published yet
 	unrouted  []*item // have ended, and are in no outbox yet
 	byRoute   map[route]*outbox
 	ready     []*outbox            // those that are not paused, in the order of their turns
@@ -137,4 +138,5 @@ type outboxSet struct {
 func (m *outboxSet) add(i *item, outputs state.Outputs) {
 	i.state, i.outputs = statePublishing, outputs
 	m.unrouted = append(m.unrouted, i)
+	m.pending++
 }

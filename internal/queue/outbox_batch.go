@@ -97,8 +97,9 @@ func (q *queue) buildRecord(kind state.Outputs, e *outboxEntry) (r batch.Record,
 	if err != nil {
 		return r, err
 	}
-	if p != nil && p.records != nil {
-		r = p.records[e.offset-p.header.BaseOffset]
+	found := p != nil && p.record(e.offset) != nil
+	if found {
+		r = *p.record(e.offset)
 	}
 	if kind == state.Forward {
 		topic, _ := q.destination(e.reason)
@@ -124,7 +125,7 @@ func (q *queue) buildRecord(kind state.Outputs, e *outboxEntry) (r batch.Record,
 	switch {
 	case kind == state.Receipt:
 		add(attr.Kind, attr.KindReceipt)
-	case p == nil || p.records == nil:
+	case !found:
 		add(attr.Kind, attr.KindTruncated)
 	default:
 		r.Headers = append(r.Headers, saved...)

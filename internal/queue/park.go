@@ -115,7 +115,7 @@ func (q *queue) park(i *item, now int64, most uint64) {
 func (q *queue) parkKey(key string, until int64) {
 	q.ready.park(key, until)
 	if until != 0 {
-		q.timers.add(timer{at: until, key: key})
+		q.timers.add(timer{at: until, wakes: true, key: key})
 	}
 }
 
@@ -128,6 +128,7 @@ func (q *queue) wakeKey(key string) bool {
 		return false
 	}
 	q.addChange(state.Change{Kind: state.Wake, Text: key})
+	q.resumeKey(key)
 	q.garbage++
 	return true
 }

@@ -29,7 +29,10 @@ type pregrantStep struct {
 // causes one of its own only when no pregrants are left.
 func (q *queue) pregrant() {
 	q.trimPregrants(q.scanPos)
-	if q.policy.Ordered || q.filter != nil || !q.atEnd || q.ready.count+q.ready.suspectCount > 0 || len(q.pregrants) > 0 && len(q.step.Changes) == 0 {
+	if q.policy.Ordered || q.filter != nil || !q.atEnd || q.ready.count+q.ready.suspectCount > 0 || q.hasBacklog() {
+		return
+	}
+	if len(q.pregrants) > 0 && len(q.step.Changes) == 0 {
 		return
 	}
 	if q.p.Transactional() { // the next offsets may belong to a transaction that stays open, or aborts
@@ -93,7 +96,7 @@ func (q *queue) usePregrant(i *item, epoch protocol.Epoch, now int64) bool {
 	if current, lost, leads := q.p.Leading(); !leads || lost != q.lost || epoch > current {
 		blocked = true
 	}
-	if blocked || q.ready.count > 0 || !q.s.reserveFrom(a.w) {
+	if blocked || q.ready.count > 0 || q.hasBacklog() || !q.s.reserveFrom(a.w) {
 		q.addChange(state.Change{Kind: state.Release, From: i.offset, Count: 1, Held: a.lease})
 		return false
 	}
@@ -106,6 +109,13 @@ func (q *queue) usePregrant(i *item, epoch protocol.Epoch, now int64) bool {
 	}
 	q.pregranted = append(q.pregranted, pregrantedDelivery{pendingDelivery{a.w, q.newDelivery(i)}, a.step})
 	return true
+}
+
+// releasePregrant releases the pregrant of a message that is not ready.
+func (q *queue) releasePregrant(o protocol.Offset) {
+	j, _ := q.st.Job(o)
+	q.trimPregrants(o + 1)
+	q.addChange(state.Change{Kind: state.Release, From: o, Count: 1, Held: j.Lease})
 }
 
 // pregrantedDelivery is a delivery that goes out as soon as the step with its pregrant is committed.

@@ -40,7 +40,7 @@ func (q *queue) addChange(c state.Change) {
 	if n := len(q.step.Changes); n > 0 && c.Count > 0 {
 		last := &q.step.Changes[n-1]
 		same := last.Kind == c.Kind && last.Held == c.Held && last.Holder == c.Holder && last.At == c.At && last.Outcome == c.Outcome && last.Outputs == c.Outputs &&
-			last.Text == c.Text
+			last.Text == c.Text && last.Class == c.Class
 		if same && last.From+protocol.Offset(last.Count) == c.From && last.Count < state.MaxOps {
 			last.Count += c.Count
 			return

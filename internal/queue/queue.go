@@ -2,10 +2,12 @@ package queue
 
 import (
 	"context"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/offsetset"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -17,9 +19,6 @@ const (
 	maxStepsInFlight = 4
 	// maxGrantsPerStep bounds the messages that one step grants.
 	maxGrantsPerStep = 4096
-	// maxItems bounds the messages in memory, which take about 200 bytes and their key each. At the bound, the scan
-	// stops until some are final.
-	maxItems = 2 * state.MaxOpenJobs
 	// reloadBackoff is the wait before a reload.
 	reloadBackoff = 50 * time.Millisecond
 	// stepNumberBits is the width of a subscription's step counter. The bits above it hold the activation, so that a
@@ -58,6 +57,7 @@ type queue struct {
 	lazyStepInFlight bool        // changes that nobody waits for go with the next step
 
 	status   statusSnapshot
+	removal  removal
 	lastSent atomic.Pointer[sentBatch] // the batch in flight, if this leadership has sent it
 
 	loopState // owned by the event loop
@@ -77,19 +77,25 @@ type loopState struct {
 	filter          *Filter
 	ready           readyQueue
 	items           map[protocol.Offset]*item
-	scanPos         protocol.Offset       // items has every message below it that is not final
-	priorityScanPos protocol.Offset       // no message from scanPos up to here has a priority
+	index           *sharedIndex    // locked
+	broken          bool            // the index has failed, and the queue must reload
+	scanPos         protocol.Offset // the index has examined the records below it
+	backlog         backlog
+	unloaded        offsetset.Set // open messages that are yet to be loaded
+	expired         offsetset.Set // messages that have expired, and may not have ended yet
+	resumed         resumedLists
+	replicatesLists bool
+	removalPos      protocol.Offset       // where endRemoved goes on
+	unreadableTo    protocol.Offset       // the end of the last batch that was reported as unreadable
 	pregrants       []pregrant            // from scanPos on
 	pregranted      []pregrantedDelivery  // of this iteration
 	atEnd           bool                  // the log has nothing more to read
 	readFailed      bool                  // the log could not be read
 	pipelineFull    bool                  // maxStepsInFlight is reached, and the queue waits for a step to finish
 	paused          bool                  // the partition has recently refused more open messages
-	hasPriorities   bool                  // some message has a priority, so all are read
 	timers          timerHeap             // of messages that are delayed and keys that are parked
 	leased          int                   // messages that workers have
 	leasesByKey     map[string]*keyLeases // of the leased messages
-	expiring        int                   // messages that have an expiry time
 	nextSweep       int64                 // monotonic ms
 	garbage         int                   // messages that ended and keys that were woken since compact
 	outboxes        outboxSet
@@ -119,6 +125,7 @@ func (q *queue) run() {
 		q.saveOwners()
 		q.drainSteps()
 	}
+	q.closeIndex()
 }
 
 // runOnce runs one iteration of the event loop. It returns false if the queue must reload or stop.
@@ -148,17 +155,15 @@ func (q *queue) runOnce() bool {
 		call()
 	}
 	q.applyRetention()
-	q.fireTimers(q.m.wallMillis())
+	now := q.m.wallMillis()
+	q.fireTimers(now)
 	q.sweep()
 	q.compact()
 	if !q.paused {
-		q.scan()
-		q.deliverPregranted()
-		q.dispatch()
-		if !q.atEnd && !q.readFailed && q.ready.count < readAhead && len(q.items) < maxItems {
-			wait.Signal(q.wake) // parked or expired messages left the read-ahead without a step, so nothing else would resume the scan
-		}
-		q.pregrant()
+		q.deliver(now)
+	}
+	if q.broken {
+		return false
 	}
 	q.updateStatus()
 	if !q.propose() {
@@ -166,6 +171,24 @@ func (q *queue) runOnce() bool {
 	}
 	q.startPublish()
 	return true
+}
+
+// deliver finds the messages that have become ready and grants them, and ends those that have expired.
+func (q *queue) deliver(now int64) {
+	q.scan(now)
+	q.deliverPregranted()
+	if q.broken {
+		return
+	}
+	q.expireWaiting(now)
+	q.endRemoved()
+	q.fill(now)
+	q.dispatch()
+	q.holdStalled()
+	if !q.readFailed && q.canFill() {
+		wait.Signal(q.wake)
+	}
+	q.pregrant()
 }
 
 // drainInbox takes the submitted verdicts and calls. While the pipeline is full it takes nothing; the end of a step
@@ -293,18 +316,17 @@ func (q *queue) load() bool {
 	q.mu.Lock()
 	q.needsReload = false
 	q.mu.Unlock()
-	st, ok := q.p.Queue(q.s.key.name)
-	if !ok {
+	st, cursor, index := q.committedState()
+	if st == nil {
 		return false
 	}
 	open, _ := st.Jobs()
-	cursor, _ := q.p.Cursor(q.s.key.name)
 	number := max(q.stepNumber, st.LastStep+1, protocol.Lease(cursor.Activation)<<stepNumberBits)
 	if q.items == nil {
 		_, q.undeliveredFrom = q.p.Bounds()
 	}
 	q.undeliveredFrom = max(q.undeliveredFrom, q.scanPos)
-	q.loopState = loopState{st: st, items: make(map[protocol.Offset]*item, open), leasesByKey: map[string]*keyLeases{}, scanPos: st.Floor, stepNumber: number}
+	q.loopState = loopState{st: st, items: make(map[protocol.Offset]*item, open), leasesByKey: map[string]*keyLeases{}, stepNumber: number, index: index}
 	if len(st.Policy) > 0 {
 		if err := q.policy.Decode(st.Policy); err != nil {
 			q.m.cfg.Log.Error("the policy of a shared subscription cannot be read; using the defaults", "partition", q.tp,
@@ -316,23 +338,43 @@ func (q *queue) load() bool {
 	q.mu.Unlock()
 	q.policy, q.filter = withDefaults(q.policy), NewFilter(q.policy.KeyPattern)
 	ctx, end := context.WithCancel(q.m.ctx)
-	cur, _ := q.p.Cursor(q.s.key.name)
-	q.outboxes = outboxSet{activation: cur.Activation, ctx: ctx, cancel: end}
+	q.outboxes = outboxSet{activation: cursor.Activation, ctx: ctx, cancel: end}
 	q.ready = newReadyQueue(q.policy.Ordered)
 	_, parked := st.ParkedKeys()
 	for k, until := range parked {
 		q.parkKey(k, until)
 	}
+	q.replicatesLists = q.m.cfg.CheckExtended == nil || q.m.cfg.CheckExtended() == nil
 	q.pruneOwners()
+	q.openLists()
 	q.releasePregrants()
-	q.loadAttempted()
+	q.classify()
+	q.trackOpen(q.m.wallMillis())
 	return true
+}
+
+// committedState locks the subscription's index and returns it with the state that it belongs to. The state is nil if
+// there is nothing to serve.
+func (q *queue) committedState() (*state.Queue, state.Cursor, *sharedIndex) {
+	for {
+		q.closeIndex()
+		before, _ := q.p.Cursor(q.s.key.name)
+		if !before.Shared || !q.openIndex(before) {
+			return nil, before, nil
+		}
+		before, _ = q.p.Cursor(q.s.key.name)
+		q.index.prepare(q.p, before)
+		st, _ := q.p.Queue(q.s.key.name) // after the index, which must not be ahead of it
+		if c, _ := q.p.Cursor(q.s.key.name); st != nil && c.Activation == q.index.activation && string(st.Policy) == before.Policy {
+			return st, c, q.index
+		}
+	}
 }
 
 // sleep waits until there may be something to do.
 func (q *queue) sleep() {
 	var appended <-chan struct{}
-	if q.atEnd && !q.pipelineFull {
+	if q.atEnd && !q.pipelineFull && !q.paused {
 		appended = q.p.Appended()
 		if _, next := q.p.Bounds(); next > q.scanPos {
 			return
@@ -357,7 +399,7 @@ func (q *queue) sleep() {
 // nextTimeout returns how long the event loop may sleep.
 func (q *queue) nextTimeout() (wait time.Duration, set bool) {
 	ms := maxSleep.Milliseconds() // a time that a publisher gave may be too far for a time.Duration
-	if q.leased+q.expiring > 0 {
+	if q.leased > 0 {
 		ms, set = min(ms, q.nextSweep-q.m.monotonicMillis()), true
 	}
 	if q.deferredUntil != 0 {
@@ -366,8 +408,9 @@ func (q *queue) nextTimeout() (wait time.Duration, set bool) {
 	if q.readFailed {
 		ms, set = min(ms, reloadBackoff.Milliseconds()), true
 	}
-	if len(q.items) >= maxItems { // retention may make room, and does not tell
-		set = true
+	if q.index != nil && !q.paused {
+		next := q.index.NextTimer()
+		ms, set = min(ms, next-q.m.wallMillis()), set || next != math.MaxInt64 || q.index.Changed() || !q.expired.Empty()
 	}
 	if len(q.timers) > 0 {
 		ms, set = min(ms, q.timers[0].at-q.m.wallMillis()), true

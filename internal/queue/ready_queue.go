@@ -5,8 +5,8 @@ import (
 	"math"
 	"slices"
 
+	"github.com/trunkline/trunkline/internal/queueindex"
 	"github.com/trunkline/trunkline/protocol"
-	"github.com/trunkline/trunkline/protocol/attr"
 )
 
 // oldestEvery is how often the oldest message is delivered regardless of priority, so that urgent messages never starve
@@ -17,46 +17,43 @@ const oldestEvery = 16
 // one message of a key at a time. It holds back the messages of parked keys.
 type readyQueue struct {
 	ordered      bool
-	byPriority   [attr.LeastPriority + 1]offsetHeap
-	count        int     // messages in byPriority
-	suspects     []*item // also ready, but each worker gets only one at a time
-	suspectCount int     // entries of suspects that are still ready
-	keys         map[string]*keyQueue
+	byPriority   [queueindex.Priorities]offsetHeap // an entry is stale unless its message is ready and has that priority
+	countOf      [queueindex.Priorities]int        // messages in each heap
+	count        int                               // messages in all heaps
+	suspects     []*item                           // also ready, but each worker gets only one at a time
+	suspectCount int                               // entries of suspects that are still ready
 	parked       map[string]*parkedKey
 	dispatched   int // counts towards oldestEvery
-}
 
-// keyQueue holds the messages that wait behind the head of a key. It exists while the head is ready, leased or delayed.
-type keyQueue struct{ blocked []*item }
+	keys         map[string]*keyQueue
+	blockedCount int // messages that wait behind the head of their key
+	inherited    map[string]inheritance
+	leastUrgent  uint8               // of all messages so far; a message of that priority has none to pass on
+	stalled      map[string]struct{} // keys whose messages are to be held
+}
 
 // parkedKey holds the messages of a parked key that would otherwise be ready.
 type parkedKey struct {
 	until int64 // Unix ms, 0: until somebody wakes the key
 	items []*item
+	kept  int // the items before this index stay in memory
 }
 
 func newReadyQueue(ordered bool) readyQueue {
-	return readyQueue{ordered: ordered, keys: map[string]*keyQueue{}, parked: map[string]*parkedKey{}}
+	return readyQueue{
+		ordered: ordered, keys: map[string]*keyQueue{}, parked: map[string]*parkedKey{}, inherited: map[string]inheritance{},
+		stalled: map[string]struct{}{},
+	}
 }
 
 // add adds a message that has never been delivered.
 func (r *readyQueue) add(i *item) {
-	if r.ordered && i.keyed {
-		if l := r.keys[i.key]; l != nil {
-			i.state = stateBlocked
-			l.blocked = append(l.blocked, i)
-			return
-		}
-		r.keys[i.key], i.headOfKey = &keyQueue{}, true
+	if l := r.keys[i.key]; l != nil && i.keyed {
+		r.block(l, i)
+		return
 	}
+	r.markHead(i)
 	r.addHead(i)
-}
-
-// markHead records that a leased or delayed message is the head of its key.
-func (r *readyQueue) markHead(i *item) {
-	if r.ordered && i.keyed && r.keys[i.key] == nil {
-		r.keys[i.key], i.headOfKey = &keyQueue{}, true
-	}
 }
 
 // addHead adds a message that waits for no other message of its key.
@@ -64,6 +61,7 @@ func (r *readyQueue) addHead(i *item) {
 	if p := r.parked[i.key]; p != nil && i.keyed {
 		i.state = stateParked
 		p.items = append(p.items, i)
+		r.stalled[i.key] = struct{}{}
 		return
 	}
 	i.state = stateReady
@@ -73,6 +71,7 @@ func (r *readyQueue) addHead(i *item) {
 		return
 	}
 	r.count++
+	r.countOf[i.priority]++
 	heap.Push(&r.byPriority[i.priority], i)
 }
 
@@ -117,8 +116,9 @@ func (r *readyQueue) pop() *item {
 		if from < 0 {
 			return nil
 		}
-		if i := heap.Pop(&r.byPriority[from]).(*item); i.state == stateReady {
+		if i := heap.Pop(&r.byPriority[from]).(*item); i.state == stateReady && int(i.priority) == from {
 			r.count--
+			r.countOf[from]--
 			i.state = stateDelayed
 			return i
 		}
@@ -143,30 +143,32 @@ func (r *readyQueue) nextPriority() int {
 	return chosen
 }
 
-// remove marks a message as final, whatever its state, and unblocks the next message of its key. It is idempotent.
-func (r *readyQueue) remove(i *item) {
+// withdraw takes a message out of the queue, whatever its state, without unblocking the next message of its key.
+func (r *readyQueue) withdraw(i *item) {
 	switch {
 	case i.state == stateReady && i.suspect:
 		r.suspectCount--
 	case i.state == stateReady:
 		r.count--
+		r.countOf[i.priority]--
+	case i.state == stateBlocked:
+		r.blockedCount--
 	}
 	i.state = stateFinal
+}
+
+// remove withdraws a message and unblocks the next message of its key. It reports whether the message was the last of
+// its key in memory. It is idempotent.
+func (r *readyQueue) remove(i *item) (last bool) {
+	r.withdraw(i)
+	if len(r.inherited) > 0 {
+		r.endInheritance(i)
+	}
 	if !i.headOfKey {
-		return
+		return false
 	}
 	i.headOfKey = false
-	l := r.keys[i.key]
-	for len(l.blocked) > 0 {
-		next := l.blocked[0]
-		l.blocked[0] = nil
-		if l.blocked = l.blocked[1:]; next.state == stateBlocked {
-			next.headOfKey = true
-			r.addHead(next)
-			return
-		}
-	}
-	delete(r.keys, i.key)
+	return !r.unblockNext(i.key)
 }
 
 // compact purges the entries of removed messages.
@@ -183,7 +185,7 @@ func (r *readyQueue) compact() {
 		l.blocked = keep(l.blocked, stateBlocked)
 	}
 	for _, p := range r.parked {
-		p.items = keep(p.items, stateParked)
+		p.items, p.kept = keep(p.items, stateParked), 0
 	}
 }
 

@@ -18,26 +18,6 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
-// TestRetentionMakesRoom in a queue that knows as many parked messages as it can, and in which nothing else happens.
-func TestRetentionMakesRoom(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
-		c.publish(0, text("k", ""))
-		w := c.worker(1, nil)
-		w.settle(wire.VerdictPark, wire.NoMillis, "k", w.next(1)...)
-		for range 4 {
-			c.publish(0, slices.Repeat([]batch.Record{text("k", "")}, maxItems/4)...)
-		}
-		c.publish(0, text("", "next"))
-		w.expectNone(time.Minute)
-		o, _ := c.m.Status(protocol.TopicPartition{Topic: topic}, "work")
-		require.Contains(t, o.Blocked, "look-ahead window")
-		c.partitions[0].SetStart(maxItems + 1)
-		time.Sleep(maxSleep)
-		require.Equal(t, []string{"next"}, values(w.next(1)))
-	})
-}
-
 // TestRemovedMessagesAreCounted, also those that the leader has never read.
 func TestRemovedMessagesAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+	"maps"
 
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
@@ -142,6 +143,7 @@ func (q *queue) skip(to protocol.Offset) {
 			delete(q.owners, o)
 		}
 	}
-	q.scanPos = max(q.scanPos, to)
+	maps.DeleteFunc(q.ready.inherited, func(_ string, h inheritance) bool { return h.until < to })
+	q.trimPregrants(to)
 	q.addChange(state.Change{Kind: state.Skip, From: to})
 }

@@ -131,7 +131,7 @@ func (q *queue) finishWithOutputs(i *item, outcome state.Outcome, outputs state.
 		q.removeItem(i)
 		return
 	}
-	q.ready.remove(i)
+	q.dequeue(i)
 	q.outboxes.add(i, outputs)
 }
 
@@ -168,8 +168,11 @@ func (q *queue) release(i *item, now, due int64) {
 	i.attempts--
 	i.due = due
 	q.endLease(i)
-	if i.deliverAt > now { // it was pregranted, and does not hold up its key
-		q.ready.remove(i)
+	if i.expired(now) {
+		q.expired.Add(i.offset)
+	}
+	if i.deliverAt > now && i.attempts == 0 { // it was pregranted, and does not hold up its key
+		q.dequeue(i)
 	}
 	q.schedule(i, now)
 }

@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"fmt"
 	"sync"
 
 	"github.com/trunkline/trunkline/protocol"
@@ -40,13 +39,7 @@ func (q *queue) blockedReason() string {
 	if q.paused {
 		return "the shared subscriptions of the partition together have reached the limit of open messages and parked keys"
 	}
-	if len(q.items) < maxItems || q.ready.count+q.ready.suspectCount > 0 {
-		return ""
-	}
-	if _, next := q.p.Bounds(); next <= q.scanPos {
-		return ""
-	}
-	return fmt.Sprintf("the look-ahead window of %d messages is full and none of them is ready, so later messages are not delivered even if they are due", maxItems)
+	return ""
 }
 
 // countRemoved counts messages that retention removed before they were final.

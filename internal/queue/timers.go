@@ -1,12 +1,19 @@
 package queue
 
-import "container/heap"
+import (
+	"container/heap"
 
-// timer makes a delayed message ready, or wakes a parked key, at a given time.
+	"github.com/trunkline/trunkline/protocol"
+)
+
+// timer ends the delay that the state has for a message, or wakes a parked key. The delivery times that publishers set
+// are in the index instead.
 type timer struct {
-	at  int64
-	i   *item
-	key string // the parked key, if i is nil
+	at     int64
+	offset protocol.Offset
+	i      *item // nil if the message is not in memory
+	wakes  bool  // the timer is for key, not for a message
+	key    string
 }
 
 // timerHeap is a min-heap of timers by time.
@@ -29,13 +36,10 @@ func (h *timerHeap) Pop() any {
 // Less breaks ties by offset, so that messages which are due together keep the order of the log. Keys come before messages.
 func (h timerHeap) Less(i, j int) bool {
 	a, b := &h[i], &h[j]
-	switch {
-	case a.at != b.at:
+	if a.at != b.at {
 		return a.at < b.at
-	case a.i == nil || b.i == nil:
-		return b.i != nil
 	}
-	return a.i.offset < b.i.offset
+	return a.offset < b.offset || a.offset == b.offset && a.wakes && !b.wakes
 }
 
 // add adds a timer.
@@ -53,12 +57,21 @@ func (h *timerHeap) popDue(now int64) (timer, bool) {
 func (q *queue) fireTimers(now int64) {
 	for a, ok := q.timers.popDue(now); ok; a, ok = q.timers.popDue(now) {
 		switch {
-		case a.i == nil:
+		case a.wakes:
 			if p := q.ready.parked[a.key]; p != nil && p.until != 0 && p.until <= now {
 				q.wakeKey(a.key)
 			}
-		case a.i.state == stateDelayed && a.i.due <= now:
-			q.schedule(a.i, now)
+		case a.i != nil:
+			if a.i.state == stateDelayed && a.i.due <= now {
+				q.schedule(a.i, now)
+			}
+		case q.st.Final(a.offset) || q.delayedUntil(a.offset) > now:
+		default:
+			if _, open := q.st.Job(a.offset); open {
+				q.unloaded.Add(a.offset)
+			} else {
+				q.backlog.add(q.index.Priority(a.offset), a.offset)
+			}
 		}
 	}
 }

@@ -75,6 +75,7 @@ func testDelayAndExpiry(t *testing.T) {
 func TestFarFutureTimestamps(t *testing.T) {
 	for _, at := range []int64{math.MaxInt64, math.MaxInt64 / 2, time.Now().UnixNano(), 1 << 50} {
 		q := &queue{m: New(Config{})}
+		t.Cleanup(q.m.Close)
 		q.timers.add(timer{at: at})
 		wait, _ := q.nextTimeout()
 		require.Equal(t, maxSleep, wait, at)

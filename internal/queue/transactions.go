@@ -47,14 +47,3 @@ func (q *queue) transactionsChanged() <-chan struct{} {
 	}
 	return q.transactions.changed
 }
-
-// passAborted makes the offsets of an aborted batch final. Some may have been pregranted before the partition's first
-// transaction.
-func (q *queue) passAborted(from, to protocol.Offset) {
-	for o := from; o < to; o++ {
-		if j, _ := q.st.Job(o); !q.st.Final(o) {
-			q.addChange(state.Change{Kind: state.End, From: o, Count: 1, Held: j.Lease, Outcome: state.Done})
-		}
-	}
-	q.trimPregrants(to)
-}

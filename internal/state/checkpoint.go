@@ -21,7 +21,7 @@ import (
 //	    version 2: each is followed by i64 last use, Unix ms, and named ones are ordered like anonymous ones
 //	 ... u32 cursors, each: u8 length | name | u64 offset | u64 activation, by name
 //	    version 3: each is followed by i64 last use, Unix ms
-//	    version 4: and u8 1 if it is shared, followed by its queue (appendQueue), else 0
+//	    version 4: and its queue (appendQueue) if it is shared, else u8 0
 //	 ... version 5: the summary of the key index (keyindex.Summary.Append)
 //	     version 6: u8 1 if the partition is compacted, followed by that summary, else 0; the transactions (appendTransactions)
 //	 ... u32 CRC32C over all before
@@ -133,7 +133,7 @@ func appendCursors(dst []byte, t *cursorTable, queues bool) []byte {
 		}
 		switch q := t.queues[name]; {
 		case q != nil:
-			dst = appendQueue(append(dst, 1), q)
+			dst = appendQueue(dst, q)
 		case queues:
 			dst = append(dst, 0)
 		}
@@ -346,8 +346,10 @@ func (d *decoder) cursors(s *State, queues bool) {
 			return
 		}
 		s.cursors.byName[name] = c
-		if queues && d.u8() != 0 {
-			s.cursors.queues[name] = d.queue(c.Offset)
+		if queues {
+			if layout := d.u8(); layout != 0 {
+				s.cursors.queues[name] = d.queue(layout, c.Offset)
+			}
 		}
 		last = name
 	}

@@ -15,6 +15,7 @@ type Cursor struct {
 	Used       int64               // leader's time of the last use, Unix ms; 0 before the first command of VersionSubscriptionExpiry
 	Shared     bool                // workers share its messages (Queue): no consumer can be active
 	Policy     string              // Queue.Policy, if it is shared
+	Step       protocol.Lease      // Queue.LastStep, if it is shared
 }
 
 // cursorTable holds the cursors of a partition.
@@ -26,8 +27,9 @@ type cursorTable struct {
 	// maxDeletedActivation is the greatest activation of a deleted subscription. A new one goes on from there, so that a consumer of
 	// a deleted subscription cannot acknowledge on its successor of the same name.
 	maxDeletedActivation protocol.Activation
-	tracksUse            bool  // a command of VersionSubscriptionExpiry was applied
-	now                  int64 // leader's time of the command that is being applied, Unix ms
+	tracksUse            bool    // a command of VersionSubscriptionExpiry was applied
+	now                  int64   // leader's time of the command that is being applied, Unix ms
+	version              Version // of that command
 }
 
 // startTrackingUse starts to record when cursors are used. Existing cursors count as used now.
@@ -65,7 +67,7 @@ func (s *State) Cursor(subscription string) (Cursor, bool) {
 	}
 	c := *kept
 	if q := s.cursors.queues[subscription]; q != nil {
-		c.Shared, c.Policy = true, string(q.Policy)
+		c.Shared, c.Policy, c.Step = true, string(q.Policy), q.LastStep
 	}
 	return c, true
 }

@@ -1,15 +1,19 @@
 package state
 
 import (
+	"iter"
 	"maps"
-	"slices"
 
+	"github.com/trunkline/trunkline/internal/offsetset"
 	"github.com/trunkline/trunkline/protocol"
 )
 
 // MaxOpenJobs bounds the messages of one subscription on one partition that were handed out and are not final. Each takes about 60 bytes of
 // memory and 22 in a checkpoint.
 const MaxOpenJobs = 100_000
+
+// MaxRescheduled bounds the unfinished messages of one subscription on one partition whose delivery time was changed.
+const MaxRescheduled = 250_000
 
 const (
 	// maxPolicyBytes bounds what the workers' wishes take, MaxReasonBytes the words of who rejects a message.
@@ -28,11 +32,12 @@ const (
 	Rejected  Outcome = 2 // a worker said that trying again is no use
 	Exhausted Outcome = 3 // it was tried as often as the subscription allows
 	Expired   Outcome = 4 // its validity or the topic's retention ended first
+	Cancelled Outcome = 5 // it was withdrawn while it waited; needs VersionKeys
 )
 
 // String returns the outcome's name, which receipts and dead letters carry.
 func (o Outcome) String() string {
-	names := [...]string{Done: "done", Rejected: "rejected", Exhausted: "exhausted", Expired: "expired"}
+	names := [...]string{Done: "done", Rejected: "rejected", Exhausted: "exhausted", Expired: "expired", Cancelled: "cancelled"}
 	if int(o) < len(names) && o != 0 {
 		return names[o]
 	}
@@ -76,25 +81,32 @@ type Queue struct {
 	LastStep protocol.Lease  // number of the newest step
 	InFlight OutboxBatch
 
-	final   spans // above Floor
+	final   offsetset.Set // above Floor
 	open    map[protocol.Offset]Job
 	reasons map[protocol.Offset]string // why open ones were rejected
 	parked  map[string]int64           // keys whose messages wait, and until when, Unix ms; 0: until somebody wakes them
 	acks    map[protocol.Offset]jobAck // by transactions; empty in a clone, because they change without a step
+
+	// extended is set by the first step of VersionKeys. Only then can the following fields be in use.
+	extended    bool
+	holds       holdTable
+	rescheduled map[protocol.Offset]int64 // replaces the delivery times of unfinished messages, Unix ms
+	cancelled   offsetset.Set             // for as long as the log has the messages
 }
 
 func newQueue(floor protocol.Offset) *Queue {
 	return &Queue{
 		Floor: floor, open: map[protocol.Offset]Job{}, reasons: map[protocol.Offset]string{}, parked: map[string]int64{},
-		acks: map[protocol.Offset]jobAck{},
+		acks: map[protocol.Offset]jobAck{}, holds: holdTable{lists: map[HoldKey]holdList{}}, rescheduled: map[protocol.Offset]int64{},
 	}
 }
 
 // Clone returns a copy that shares nothing which changes.
 func (q *Queue) Clone() *Queue {
 	c := *q
-	c.final, c.open, c.reasons, c.parked = slices.Clone(q.final), maps.Clone(q.open), maps.Clone(q.reasons), maps.Clone(q.parked)
+	c.final, c.open, c.reasons, c.parked = q.final.Clone(), maps.Clone(q.open), maps.Clone(q.reasons), maps.Clone(q.parked)
 	c.acks = map[protocol.Offset]jobAck{}
+	c.holds, c.rescheduled, c.cancelled = q.holds.clone(), maps.Clone(q.rescheduled), q.cancelled.Clone()
 	return &c
 }
 
@@ -110,20 +122,31 @@ func (q *Queue) Jobs() (int, func(yield func(protocol.Offset, Job) bool)) {
 }
 
 // Final reports whether a message needs nothing more.
-func (q *Queue) Final(o protocol.Offset) bool { return o < q.Floor || q.final.has(o) }
+func (q *Queue) Final(o protocol.Offset) bool { return o < q.Floor || q.final.Contains(o) }
 
 // NextOpen returns the first offset from o on that is not final.
-func (q *Queue) NextOpen(o protocol.Offset) protocol.Offset { return q.final.next(max(o, q.Floor)) }
+func (q *Queue) NextOpen(o protocol.Offset) protocol.Offset {
+	return q.final.NextAbsent(max(o, q.Floor))
+}
 
 // FinalCount returns how many messages above Floor are final.
 func (q *Queue) FinalCount() uint64 { return q.FinalCountFrom(0) }
 
 // FinalCountFrom returns how many messages above Floor are final, starting at offset o.
-func (q *Queue) FinalCountFrom(o protocol.Offset) (n uint64) {
-	for _, s := range q.final {
-		n += uint64(max(s.to, o) - max(s.from, o))
-	}
-	return n
+func (q *Queue) FinalCountFrom(o protocol.Offset) uint64 { return q.final.CountFrom(o) }
+
+// Cancelled reports whether a message was cancelled.
+func (q *Queue) Cancelled(o protocol.Offset) bool { return q.cancelled.Contains(o) }
+
+// Rescheduled returns the time that has replaced the delivery time of an unfinished message, in Unix ms.
+func (q *Queue) Rescheduled(o protocol.Offset) (at int64, ok bool) {
+	at, ok = q.rescheduled[o]
+	return at, ok
+}
+
+// RescheduledMessages returns the number of rescheduled messages, and all of them in no order, with their times.
+func (q *Queue) RescheduledMessages() (int, iter.Seq2[protocol.Offset, int64]) {
+	return len(q.rescheduled), maps.All(q.rescheduled)
 }
 
 // Reason returns why a message was rejected, in the words of the worker.
@@ -164,10 +187,14 @@ func (q *Queue) finish(from, to protocol.Offset) {
 		if len(q.reasons) > 0 {
 			delete(q.reasons, o)
 		}
+		if len(q.rescheduled) > 0 {
+			delete(q.rescheduled, o)
+		}
 	}
-	q.final.add(from, to)
-	if first := q.final.next(q.Floor); first > q.Floor {
-		q.Floor = first
-		q.final.removeBelow(first)
+	if from > q.Floor {
+		q.final.AddRange(from, to)
+		return
 	}
+	q.Floor = q.NextOpen(to)
+	q.final.RemoveBelow(q.Floor)
 }

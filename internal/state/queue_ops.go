@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/trunkline/trunkline/internal/offsetset"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -14,7 +15,15 @@ const maxQueuesBytes = MaxCheckpointBytes - 100<<20
 // maxCheckpointSize returns what the queue would take in a checkpoint if all open messages were rejected with long
 // reasons.
 func (q *Queue) maxCheckpointSize() int {
-	return len(q.open)*(minJobSize+MaxReasonBytes) + len(q.final)*spanSize + len(q.parked)*(minParkedSize+MaxParkedKeyBytes)
+	size := len(q.open)*(minJobSize+MaxReasonBytes) + len(q.parked)*(minParkedSize+MaxParkedKeyBytes)
+	if q.extended {
+		return size + q.final.MaxEncodedSize() + q.cancelled.MaxEncodedSize() + len(q.rescheduled)*rescheduledSize +
+			len(q.holds.lists)*(minHoldListSize+MaxParkedKeyBytes) + q.holds.bytes
+	}
+	for range q.final.Ranges() {
+		size += spanSize
+	}
+	return size
 }
 
 // full reports whether the partition's shared subscriptions keep as much as they may.
@@ -28,7 +37,9 @@ func (t *cursorTable) full() bool {
 
 // grows reports whether a step may have a queue keep more than before.
 func (s *Step) grows() bool {
-	return slices.ContainsFunc(s.Changes, func(c Change) bool { return c.Kind == Grant || c.Kind == Park || c.Kind == End && c.Held == 0 })
+	return slices.ContainsFunc(s.Changes, func(c Change) bool {
+		return c.Kind == Grant || c.Kind == Park || c.Kind == Hold || c.Kind == Reschedule || c.Kind == End && c.Held == 0
+	})
 }
 
 // Queue returns a copy of what is kept of a shared subscription.
@@ -39,6 +50,27 @@ func (s *State) Queue(subscription string) (*Queue, bool) {
 	}
 	return q.Clone(), true
 }
+
+// QueueProgress is the part of a shared subscription from which a replica maintains its index.
+type QueueProgress struct {
+	Step  protocol.Lease // the newest
+	Final offsetset.Set  // including the offsets below the floor
+}
+
+// QueueProgress returns the progress of a shared subscription. It reports false unless the subscription has the given
+// activation, which changes whenever final messages become unfinished again.
+func (s *State) QueueProgress(subscription string, a protocol.Activation) (QueueProgress, bool) {
+	q, ok := s.cursors.queues[subscription]
+	if !ok || s.cursors.byName[subscription].Activation != a {
+		return QueueProgress{}, false
+	}
+	p := QueueProgress{Step: q.LastStep, Final: q.final.Clone()}
+	p.Final.AddRange(0, q.Floor)
+	return p, true
+}
+
+// SharedSubscriptions returns the number of shared subscriptions.
+func (s *State) SharedSubscriptions() int { return len(s.cursors.queues) }
 
 // Named payloads begin with a name: u8 length | name.
 func appendName(dst []byte, name string) []byte { return append(append(dst, byte(len(name))), name...) }
@@ -127,6 +159,7 @@ func (s *State) queueStep(payload []byte) Result {
 	if step.Number > q.LastStep && step.grows() && s.cursors.full() {
 		return Result{Code: protocol.CodeLimitExceeded}
 	}
+	q.extended = q.extended || s.cursors.version >= VersionKeys
 	missed := q.ApplyStep(&step)
 	c := s.cursors.byName[string(name)]
 	c.Offset = q.Floor

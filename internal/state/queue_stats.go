@@ -33,11 +33,7 @@ func (q *Queue) QueueStats(start, next protocol.Offset) QueueStats {
 		t.MostAttempts = max(t.MostAttempts, j.Attempts)
 	}
 	from := max(q.Floor, start)
-	for _, s := range q.final {
-		if s.to > from {
-			t.Final += uint64(s.to - max(s.from, from))
-		}
-	}
+	t.Final = q.final.CountFrom(from)
 	if all, known := uint64(max(next, from)-from), t.Final+t.Open(); all > known {
 		t.Waiting = all - known
 	}

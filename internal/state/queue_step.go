@@ -2,6 +2,7 @@ package state
 
 import (
 	"encoding/binary"
+	"maps"
 	"slices"
 
 	"github.com/trunkline/trunkline/protocol"
@@ -30,6 +31,12 @@ const (
 	BeginPublish ChangeKind = 7 // puts a batch of outputs in flight: Batch; no messages
 	EndPublish   ChangeKind = 8 // the batch has arrived: no messages
 	Skip         ChangeKind = 9 // ends everything below From, which is gone from the log
+
+	// The following kinds need VersionKeys.
+
+	Hold       ChangeKind = 10 // appends messages to a list of held ones: Text (the key), Class
+	Unhold     ChangeKind = 11 // deletes that list: Text, Class; no messages
+	Reschedule ChangeKind = 12 // replaces the delivery time of messages that no worker holds: At
 )
 
 // Change is one change of a queue. Messages to which it does not apply stay as they are: those that are final, or held under another lease.
@@ -40,6 +47,7 @@ type Change struct {
 	Held    protocol.Lease // by which the messages are held, 0: by nobody
 	At      int64          // Unix ms
 	Holder  uint32
+	Class   uint8
 	Outcome Outcome
 	Outputs Outputs // what must be published before the messages are final
 	Text    string
@@ -66,6 +74,9 @@ func (q *Queue) ApplyStep(s *Step) (missed uint64) {
 
 // conflicts reports whether a change concerns a job that a transaction acknowledges, unless it finishes a committed one.
 func (q *Queue) conflicts(c Change) bool {
+	if c.Kind == Hold { // it changes no job
+		return false
+	}
 	finishes := c.Kind == End && c.Outcome == Done && c.Outputs&Forward == 0
 	for o := c.From; o < c.From+protocol.Offset(c.Count); o++ {
 		if a, ok := q.acks[o]; ok && (!finishes || !a.committed || !q.leasedUnder(o, c.Held)) {
@@ -80,6 +91,7 @@ func (q *Queue) conflicts(c Change) bool {
 // LastStep when the step is complete.
 func (q *Queue) ApplyChange(lease protocol.Lease, c *Change) (missed uint64) {
 	to := c.From + protocol.Offset(c.Count)
+	q.extended = q.extended || c.Kind >= Hold || c.Outcome == Cancelled
 	each := func(apply func(protocol.Offset) bool) {
 		for o := c.From; o < to; o++ {
 			if !apply(o) {
@@ -110,6 +122,12 @@ func (q *Queue) ApplyChange(lease protocol.Lease, c *Change) (missed uint64) {
 		if c.From > q.Floor {
 			q.skip(c.From)
 		}
+	case Hold:
+		q.hold(HoldKey{c.Text, c.Class}, c.From, to)
+	case Unhold:
+		q.holds.unhold(HoldKey{c.Text, c.Class})
+	case Reschedule:
+		each(func(o protocol.Offset) bool { return q.reschedule(o, c.At) })
 	}
 	return missed
 }
@@ -149,6 +167,18 @@ func (q *Queue) release(o protocol.Offset, held protocol.Lease) bool {
 	return true
 }
 
+func (q *Queue) reschedule(o protocol.Offset, at int64) bool {
+	if _, known := q.rescheduled[o]; !q.heldUnder(o, 0) || !known && len(q.rescheduled) >= MaxRescheduled {
+		return false
+	}
+	q.rescheduled[o] = at
+	if j, attempted := q.open[o]; attempted {
+		j.At = at
+		q.open[o] = j
+	}
+	return true
+}
+
 // end ends the messages of c that are held as it says; those in a row become final together.
 func (q *Queue) end(c *Change, to protocol.Offset) (missed uint64) {
 	from := c.From // of the row
@@ -157,6 +187,9 @@ func (q *Queue) end(c *Change, to protocol.Offset) (missed uint64) {
 			delete(q.acks, o)
 		}
 		if q.heldUnder(o, c.Held) {
+			if c.Outcome == Cancelled {
+				q.cancelled.Add(o)
+			}
 			if c.Outputs == 0 {
 				continue
 			}
@@ -198,14 +231,14 @@ func (q *Queue) skip(to protocol.Offset) {
 			delete(q.acks, o)
 		}
 	}
-	q.Floor = to
-	q.final.removeBelow(to)
-	q.finish(to, to) // the next ones may be final already
+	maps.DeleteFunc(q.rescheduled, func(o protocol.Offset, _ int64) bool { return o < to })
+	q.Floor = q.NextOpen(to)
+	q.final.RemoveBelow(q.Floor)
 }
 
 // appendStep encodes s, as uvarints but where a length stands before text:
 //
-//	number | distance to the number before | changes, each: kind | from | count | holder | held | at | outcome | outputs | length, text
+//	number | distance to the number before | changes, each: kind | from | count | holder or class | held | at | outcome | outputs | length, text
 //	BeginPublish, after its kind: outputs | topic | partition | sequence | offsets | each as the distance to the one before
 //
 // Fields that a kind does not use are left out.
@@ -232,27 +265,30 @@ func appendStep(dst []byte, s *Step) []byte {
 // fields passes the fields that the kind uses through f and text, and keeps what they return.
 func (c *Change) fields(f func(uint64) uint64, text func(string) string) {
 	switch c.Kind {
-	case Grant, End, Retry, Release:
+	case Grant, End, Retry, Release, Hold, Reschedule:
 		c.From, c.Count = protocol.Offset(f(uint64(c.From))), uint32(f(uint64(c.Count)))
 	case Skip:
 		c.From = protocol.Offset(f(uint64(c.From)))
 	}
-	if c.Kind == Grant {
+	switch c.Kind {
+	case Grant:
 		c.Holder = uint32(f(uint64(c.Holder)))
+	case Hold, Unhold:
+		c.Class = uint8(f(uint64(c.Class)))
 	}
 	switch c.Kind {
 	case End, Retry, Release:
 		c.Held = protocol.Lease(f(uint64(c.Held)))
 	}
 	switch c.Kind {
-	case Retry, Park:
+	case Retry, Park, Reschedule:
 		c.At = int64(f(uint64(c.At)))
 	}
 	if c.Kind == End {
 		c.Outcome, c.Outputs = Outcome(f(uint64(c.Outcome))), Outputs(f(uint64(c.Outputs)))
 	}
 	switch c.Kind {
-	case End, Park, Wake:
+	case End, Park, Wake, Hold, Unhold:
 		c.Text = text(c.Text)
 	}
 }
@@ -310,7 +346,7 @@ func parseStep(b []byte) (s Step, ok bool) {
 		switch {
 		case c.Kind == BeginPublish:
 			c.Batch = r.outboxBatch()
-		case c.Kind == 0 || c.Kind > Skip:
+		case c.Kind == 0 || c.Kind > Reschedule:
 			r.bad = true
 		default:
 			c.fields(func(uint64) uint64 { return r.uint(all) }, func(string) string { return r.text(MaxReasonBytes) })

@@ -351,7 +351,7 @@ func TestCheckpointsHoldFullQueues(t *testing.T) {
 	text := strings.Repeat("x", MaxReasonBytes-6)
 	for o := range protocol.Offset(MaxOpenJobs) {
 		q.open[2*o], q.reasons[2*o] = Job{Outcome: Rejected, Outputs: DeadLetter}, text
-		q.final = append(q.final, span{2*o + 1, 2*o + 2})
+		q.final.Add(2*o + 1)
 		q.parked[fmt.Sprintf("%06d%s", o, text)] = 1
 	}
 	require.LessOrEqual(t, len(appendQueue(nil, q)), q.maxCheckpointSize()+100)

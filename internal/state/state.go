@@ -92,7 +92,7 @@ func (s *State) BeginOps(c *Command) {
 	if c.version >= VersionProducerExpiry {
 		s.producers.startTrackingUse()
 	}
-	s.cursors.now = c.TimeMs
+	s.cursors.now, s.cursors.version = c.TimeMs, c.version
 	if c.version >= VersionSubscriptionExpiry {
 		s.cursors.startTrackingUse()
 	}
@@ -136,5 +136,8 @@ func (s *State) setStart(payload []byte) Result {
 	}
 	s.Start = max(s.Start, min(o, s.transactions.firstOpen))
 	s.transactions.aborted.removeBelow(s.Start)
+	for _, q := range s.cursors.queues {
+		q.cancelled.RemoveBelow(s.Start)
+	}
 	return Result{A: uint64(s.Start)}
 }

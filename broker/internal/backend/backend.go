@@ -68,7 +68,7 @@ type Config struct {
 	// Subscriptions stores the policies and start positions of subscriptions. Without it only the partitions do.
 	Subscriptions registry.Store
 	Feed          feed.Config  // New sets the callbacks other than CheckFilters, and Log and Registerer
-	Queue         queue.Config // New sets everything but CheckEnabled, Publisher and OnReceiptsDropped
+	Queue         queue.Config // New sets everything but CheckEnabled, CheckExtended, Publisher and OnReceiptsDropped
 
 	Log        *slog.Logger
 	Registerer prometheus.Registerer

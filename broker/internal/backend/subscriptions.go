@@ -7,6 +7,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/registry"
 	"github.com/trunkline/trunkline/internal/feed"
 	"github.com/trunkline/trunkline/internal/queue"
+	"github.com/trunkline/trunkline/internal/queueindex"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
@@ -63,6 +64,12 @@ func (b *Backend) newQueues() *queue.Manager {
 	cfg.ResolveOffset = func(p queue.Partition, from wire.From) (protocol.Offset, error) {
 		return feed.ResolveOffset(p.(Partition), from) // p comes from cfg.Partition
 	}
+	cfg.Files = func(p queue.Partition) queueindex.Files {
+		if r, ok := p.(replica); ok {
+			return r.QueueFiles()
+		}
+		return nil
+	}
 	cfg.Consumers = func(tp protocol.TopicPartition, subscription string) []string {
 		_, names := b.feed.Consumers(tp, subscription)
 		return names
@@ -72,6 +79,9 @@ func (b *Backend) newQueues() *queue.Manager {
 	cfg.Now, cfg.Log, cfg.Registerer, cfg.MaxBatchBytes = b.cfg.Now, b.cfg.Log, b.cfg.Registerer, b.cfg.MaxBatchBytes
 	return queue.New(cfg)
 }
+
+// Queues returns the shared subscriptions, for the maintenance of partitions.
+func (b *Backend) Queues() *queue.Manager { return b.queues }
 
 // followLeaders notifies the managers of subscriptions and leases of the partitions that this broker begins to lead.
 func (b *Backend) followLeaders(ctx context.Context) {

@@ -19,6 +19,7 @@ const (
 	checkpointName = "checkpoint"
 	logPrefix      = "log."
 	keysPrefix     = "keys."
+	queuesPrefix   = "queues."
 )
 
 func (m *Machine) checkpointPath() string { return filepath.Join(m.cfg.Dir, checkpointName) }
@@ -199,7 +200,7 @@ func (m *Machine) createLog(generation uint64, start protocol.Offset) (*seglog.L
 	return seglog.Create(m.cfg.FS, dir, start, m.cfg.Seglog)
 }
 
-// removeOtherGenerations deletes the logs and key indexes that a checkpoint does not name.
+// removeOtherGenerations deletes the logs and indexes that a checkpoint does not name.
 func (m *Machine) removeOtherGenerations(generation uint64, compacted bool) error {
 	entries, err := m.cfg.FS.ReadDir(m.cfg.Dir)
 	if err != nil {
@@ -207,8 +208,8 @@ func (m *Machine) removeOtherGenerations(generation uint64, compacted bool) erro
 	}
 	for _, e := range entries {
 		dir := filepath.Join(m.cfg.Dir, e.Name())
-		ours := strings.HasPrefix(e.Name(), logPrefix) || strings.HasPrefix(e.Name(), keysPrefix)
-		if !ours || dir == m.logDir(generation) || compacted && dir == m.keysDir(generation) {
+		ours := strings.HasPrefix(e.Name(), logPrefix) || strings.HasPrefix(e.Name(), keysPrefix) || strings.HasPrefix(e.Name(), queuesPrefix)
+		if !ours || dir == m.logDir(generation) || dir == m.queuesDir(generation) || compacted && dir == m.keysDir(generation) {
 			continue
 		}
 		if err := m.cfg.FS.RemoveAll(dir); err != nil {

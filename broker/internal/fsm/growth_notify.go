@@ -7,13 +7,13 @@ type growthWatch struct {
 }
 
 // NotifyGrowth calls notify once, in a goroutine of its own, after an Update that takes AppliedBytes to appliedBytes or beyond, or that
-// moves the start. Either may leave files to delete. A later call replaces an earlier one.
+// moves the start, either of which may leave files to delete, or that adds a shared subscription. A later call replaces an earlier one.
 func (m *Machine) NotifyGrowth(appliedBytes uint64, notify func()) {
 	m.growth.Store(&growthWatch{appliedBytes, notify})
 }
 
-func (m *Machine) checkGrowth(startMoved bool) {
-	if a := m.growth.Load(); a != nil && (startMoved || m.AppliedBytes() >= a.appliedBytes) && m.growth.CompareAndSwap(a, nil) {
+func (m *Machine) checkGrowth(changed bool) {
+	if a := m.growth.Load(); a != nil && (changed || m.AppliedBytes() >= a.appliedBytes) && m.growth.CompareAndSwap(a, nil) {
 		go a.notify()
 	}
 }

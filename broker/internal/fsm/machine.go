@@ -127,6 +127,8 @@ type Machine struct {
 	log atomic.Pointer[seglog.Log]
 	// keys is nil unless the partition is compacted, and changes with log. After Close it is a closed store.
 	keys atomic.Pointer[keyStore]
+	// queueFiles changes with log too. It is closed before Open and after Close.
+	queueFiles atomic.Pointer[queueFiles]
 
 	// serial serialises Open, Update, Sync, PrepareSnapshot, RecoverFromSnapshot and Close. Dragonboat does that too; this
 	// also lets a broker that drains call Sync. It guards the following, and is taken before mu.
@@ -171,6 +173,7 @@ func New(cfg Config) *Machine {
 	m.st = m.newState()
 	m.repair.init(m)
 	m.leader.Store(&leadership{})
+	m.queueFiles.Store(&queueFiles{closed: true})
 	return m
 }
 
@@ -226,6 +229,7 @@ func (m *Machine) install(st state.State, generation uint64, log *seglog.Log, ke
 	if keys != nil {
 		m.keySummary.CompareAndSwap(nil, &keyindex.Summary{Compacted: true})
 	}
+	m.queueFiles.Swap(&queueFiles{fs: m.cfg.FS, dir: m.queuesDir(generation)}).close()
 	m.log.Store(log)
 	m.keys.Store(keys)
 	m.publish()
@@ -317,6 +321,7 @@ func (m *Machine) Close() error {
 	}
 	m.closed = true
 	m.repair.close()
+	m.queueFiles.Load().close()
 	if log := m.log.Load(); log != nil {
 		m.last.Store(&extent{log.Start(), log.Next()})
 		m.log.Store(nil)
@@ -346,7 +351,7 @@ func (m *Machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 		scratches.Put(a.scratch)
 	}()
 	failpoint.Hit("beforeApply")
-	start, before, bytes := m.st.Start, m.st.Next, uint64(0)
+	start, before, queues, bytes := m.st.Start, m.st.Next, m.st.SharedSubscriptions(), uint64(0)
 	for i := range entries {
 		if err := a.apply(&entries[i]); err != nil {
 			return nil, m.fail("applying an entry to", fmt.Errorf("index %d: %w", entries[i].Index, err))
@@ -361,7 +366,7 @@ func (m *Machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 	if m.st.Next != before || a.transacted {
 		m.appended.notify()
 	}
-	m.checkGrowth(m.st.Start != start)
+	m.checkGrowth(m.st.Start != start || m.st.SharedSubscriptions() > queues)
 	failpoint.Hit("afterApplyBeforeAck")
 	return entries, nil
 }

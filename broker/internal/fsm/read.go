@@ -73,6 +73,20 @@ func (m *Machine) Queue(subscription string) (*state.Queue, bool) {
 	return m.st.Queue(subscription)
 }
 
+// QueueProgress is state.State.QueueProgress.
+func (m *Machine) QueueProgress(subscription string, a protocol.Activation) (state.QueueProgress, bool) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.st.QueueProgress(subscription, a)
+}
+
+// HasQueues reports whether the partition has a shared subscription.
+func (m *Machine) HasQueues() bool {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.st.SharedSubscriptions() > 0
+}
+
 // QueueStats counts the messages of a shared subscription, as far as they are applied.
 func (m *Machine) QueueStats(subscription string) (state.QueueStats, bool) {
 	m.mu.RLock()

@@ -24,6 +24,12 @@ type Node interface {
 	SlowestMatch(shard uint64) uint64
 }
 
+// Queues is the part of queue.Manager that a partition uses.
+type Queues interface {
+	Follow(protocol.TopicPartition)
+	Release(tp protocol.TopicPartition, below protocol.Offset) protocol.Offset
+}
+
 // Config describes one replica. The zero value of an optional field is its default.
 type Config struct {
 	TP    protocol.TopicPartition
@@ -32,6 +38,8 @@ type Config struct {
 	Self  protocol.BrokerID
 	Node  Node
 	FSM   *fsm.Machine // the state machine that Node runs for Shard
+	// Queues returns the broker's shared subscriptions, or nil while it starts. Optional.
+	Queues func() Queues
 
 	// MaxPendingBytes bounds the batches accepted and not yet answered; Append waits at the bound. Default 8 MiB.
 	MaxPendingBytes int

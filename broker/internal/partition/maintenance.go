@@ -98,6 +98,7 @@ func (p *Partition) maintain() {
 	} else {
 		p.retain(0) // ages are not up to date
 	}
+	p.followQueues()
 	p.checkpoint()
 	p.compact(limit)
 	p.passDamage()

@@ -106,6 +106,9 @@ func (p *Partition) retain(maxAge uint64) {
 	}
 	_, stable := p.fsm.CommittedBounds() // an open transaction keeps its records
 	to := min(stable, p.fsm.RetentionPoint(p.age().Milliseconds(), maxAge, maxBytes))
+	if to > start {
+		to = p.releaseQueues(to)
+	}
 	if to <= start {
 		return
 	}

@@ -85,6 +85,12 @@ func (r replica) Queue(subscription string) (*state.Queue, bool) {
 	return r.p.st.Queue(subscription)
 }
 
+// QueueProgress implements queue.Partition.
+func (r replica) QueueProgress(subscription string, a protocol.Activation) (state.QueueProgress, bool) {
+	defer r.lock()()
+	return r.p.st.QueueProgress(subscription, a)
+}
+
 // Ready implements feed.Partition.
 func (replica) Ready() error { return nil }
 

@@ -370,6 +370,13 @@ func (p *Partition) Queue(sub string) (*state.Queue, bool) {
 	return p.st.Queue(sub)
 }
 
+// QueueProgress implements queue.Partition.
+func (p *Partition) QueueProgress(sub string, a protocol.Activation) (state.QueueProgress, bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.st.QueueProgress(sub, a)
+}
+
 // QueueStats counts the messages of a shared subscription.
 func (p *Partition) QueueStats(sub string) (state.QueueStats, bool) {
 	p.mu.Lock()

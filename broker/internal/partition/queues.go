@@ -1,0 +1,28 @@
+package partition
+
+import "github.com/trunkline/trunkline/protocol"
+
+// followQueues makes sure that the indexes of the replica's shared subscriptions are maintained.
+func (p *Partition) followQueues() {
+	if p.cfg.Queues == nil || !p.fsm.HasQueues() {
+		return
+	}
+	if queues := p.cfg.Queues(); queues != nil {
+		queues.Follow(p.cfg.TP)
+	}
+}
+
+// releaseQueues returns how far retention may go towards an offset. Shared subscriptions need the records of their
+// unfinished messages for receipts and dead letters. Until they have sent those, every turn checks the ages again.
+func (p *Partition) releaseQueues(to protocol.Offset) (released protocol.Offset) {
+	if p.cfg.Queues == nil || !p.fsm.HasQueues() {
+		return to
+	}
+	if queues := p.cfg.Queues(); queues != nil {
+		released = min(to, queues.Release(p.cfg.TP, to))
+	}
+	if released < to {
+		p.maintenance.retained = p.age() - p.retentionEvery()
+	}
+	return released
+}
