@@ -57,6 +57,16 @@ func (e *env) costTopic(b *testing.B, name string) {
 	require.NoError(b, err)
 }
 
+// restart starts a broker that was killed, and waits until all brokers have caught up.
+func (e *env) restart(b *testing.B, id int) {
+	b.Helper()
+	require.NoError(b, e.Start(deadline(b, soon), id))
+	for _, broker := range e.Brokers() {
+		eventually(b, time.Minute, func() error { return getOK("http://" + broker.Admin + "/readyz?caught-up") })
+	}
+	time.Sleep(time.Second) // the client connects to it again
+}
+
 // costProducer opens a producer that does not compress: all its records are the same.
 func costProducer(b *testing.B, c *client.Client, topic string) *client.Producer {
 	b.Helper()

@@ -57,11 +57,7 @@ func (q *workQueue) failover() float64 {
 	require.NoError(q.b, q.e.Kill(deadline(q.b, soon), leader))
 	took := q.pass().Sub(began)
 
-	require.NoError(q.b, q.e.Start(deadline(q.b, soon), leader))
-	for _, broker := range q.e.Brokers() {
-		eventually(q.b, time.Minute, func() error { return getOK("http://" + broker.Admin + "/readyz?caught-up") })
-	}
-	time.Sleep(time.Second) // the client connects to it again
+	q.e.restart(q.b, leader)
 	subs, err := q.e.client.Admin().Subscriptions(deadline(q.b, soon), q.topic)
 	require.NoError(q.b, err)
 	require.EqualValues(q.b, q.open, subs[0].Queue.Delayed)
