@@ -295,7 +295,7 @@ func (p *Producer) enqueue(ctx context.Context, r Record, c *pendingRecord) (*pa
 	if err := p.admit(ctx, it); err != nil {
 		return nil, p.reject(c, n, err)
 	}
-	l, err := p.reserve(ctx, parts, n, claim{size: parts[n].cost(it.Size), class: c.class, exempt: sheds}, p.isUnkeyed(&r))
+	l, err := p.reserve(ctx, parts, n, claim{size: parts[n].cost(it.Size), class: c.class, admitted: sheds}, p.isUnkeyed(&r))
 	if err != nil {
 		return nil, p.reportRejected(c, err)
 	}

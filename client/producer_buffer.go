@@ -24,11 +24,12 @@ var errRepick = errors.New("another partition may have room")
 
 // claim is a record's request for buffer space.
 type claim struct {
-	size   int // at most the whole buffer, which is what a larger record needs
-	class  uint8
-	exempt bool             // only the size of the buffer limits it, not the window of its class
-	since  time.Time        // when it began to wait
-	heldBy *overload.Notice // the last notice that held it back, if any did
+	size     int // at most the whole buffer, which is what a larger record needs
+	class    uint8
+	admitted bool             // shed has already applied the notice, so the window of its class does not limit it
+	exempt   bool             // only the size of the buffer limits it
+	since    time.Time        // when it began to wait
+	heldBy   *overload.Notice // the last notice that held it back, if any did
 }
 
 // waiter is a caller that waits for buffer space.
@@ -63,7 +64,7 @@ func (p *Producer) reserve(ctx context.Context, parts []*partitionProducer, n in
 		ticker := time.Tick(repickInterval)
 		again = ticker
 	}
-	c.since, c.exempt = time.Now(), c.exempt || inSendCallback()
+	c.since, c.exempt = time.Now(), inSendCallback()
 	err := l.awaitSpace(ctx, &c, blocked, again)
 	for errors.Is(err, errRepick) {
 		if l, ok = reserveAny(parts, n, c); ok {
@@ -123,8 +124,8 @@ func (l *partitionProducer) awaitSpace(ctx context.Context, c *claim, blocked, a
 	l.wakeWriter()
 	fits := l.fits(c)
 	switch {
-	case fits && c.exempt && (len(l.waiters) == 0 || l.waiters[0].size <= l.free), // the waiters are held back, not short of space
-		l.p.cfg.maxBlock < 0 && (fits || c.size <= l.free && l.takeTrickle(c.class, c.size)):
+	case fits && (c.exempt || c.admitted) && (len(l.waiters) == 0 || l.waiters[0].size <= l.free), // the waiters are held back, not short of space
+		l.p.cfg.maxBlock < 0 && (fits || l.hasRoom(c) && l.takeTrickle(c.class, c.size)):
 		l.free -= c.size
 		return nil
 	case c.heldBy != nil && l.p.cfg.overloadPolicy == OverloadFail:

@@ -65,6 +65,7 @@ func WithMaxInFlight(n int) ProducerOption { return func(c *producerConfig) { c.
 
 // WithBufferBytes limits the total size of the records awaiting a result on one partition. At the limit, Publish and
 // Send block. The limit is per partition so that one without a leader does not block the others. The default is 8 MiB.
+// Once the producer has published several priorities, the less urgent ones leave up to a quarter of the buffer free.
 func WithBufferBytes(n int) ProducerOption { return func(c *producerConfig) { c.bufferBytes = n } }
 
 // WithMaxBlock limits how long Publish and Send wait for buffer space. After that, the record fails with [ErrBusy] and

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"math/bits"
 	"math/rand/v2"
 	"reflect"
 	"runtime"
@@ -23,6 +24,9 @@ const (
 	recheckInterval = 20 * time.Millisecond
 	// overloadProbes is how many partitions a record without a key tries before an overloaded broker refuses it.
 	overloadProbes = 3
+	// A class leaves one of bufferShares parts of the buffer free for each more urgent class, up to maxReservedShares.
+	bufferShares      = 32
+	maxReservedShares = 8
 )
 
 // priority returns the priority that the record will carry in its header, and whether it will carry one.
@@ -52,6 +56,11 @@ func (p *Producer) classify(r *Record) uint8 {
 		p.classes.Or(bit)
 	}
 	return class
+}
+
+// moreUrgentClasses returns how many classes the producer has published that are more urgent than class.
+func (p *Producer) moreUrgentClasses(class uint8) int {
+	return bits.OnesCount32(p.classes.Load() & (1<<class - 1))
 }
 
 // noticeFor returns the notice that affects a class on a partition's leader, or nil.
@@ -100,10 +109,10 @@ func (l *partitionProducer) withinWindow(n *overload.Notice, class uint8, size i
 	switch {
 	case n != nil:
 		return class == n.Class && (used == 0 || used+size <= l.window.Bytes(n.Reduction(class)))
-	case used < l.p.cfg.batchBytes, l.p.classes.Load()&(1<<class-1) == 0:
+	case used < l.p.cfg.batchBytes, l.p.moreUrgentClasses(class) == 0:
 		return true
 	case l.p.cfg.maxBlock != 0, l.lastErr != nil:
-		return true // the whole buffer is there to bridge an outage, and to absorb the bursts of callers that cannot wait
+		return true // the buffer is there to bridge an outage, and to absorb the bursts of callers that cannot wait
 	}
 	return used+size <= l.window.Bytes(0) // the producer also publishes more urgent classes, which must find a short queue
 }
@@ -113,10 +122,20 @@ func (l *partitionProducer) takeTrickle(class uint8, size int) bool {
 	return l.buffered[class] == 0 && l.p.c.trickle.Take(l.p.c.cluster.LeaderID(l.tp), class, size)
 }
 
+// hasRoom reports whether the buffer has space for a claim. It keeps some free for the producer's more urgent classes,
+// because a caller that cannot wait gains nothing from being the first to wait. Called with mu held.
+func (l *partitionProducer) hasRoom(c *claim) bool {
+	total := l.p.cfg.bufferBytes
+	if c.exempt || l.free == total {
+		return c.size <= l.free
+	}
+	return c.size <= l.free-total/bufferShares*min(l.p.moreUrgentClasses(c.class), maxReservedShares)
+}
+
 // fits reports whether a claim can be granted now, and notes in it a notice that prevents that. Called with mu held.
 func (l *partitionProducer) fits(c *claim) bool {
 	n := l.p.c.noticeFor(l.tp, c.class)
-	if c.size <= l.free && (c.exempt || l.withinWindow(n, c.class, c.size)) {
+	if l.hasRoom(c) && (c.exempt || c.admitted || l.withinWindow(n, c.class, c.size)) {
 		return true
 	}
 	if n != nil {

@@ -359,3 +359,67 @@ func TestRepliesHaveThePriorityOfTheirRequest(t *testing.T) {
 		require.Equal(t, client.AtPriority(2), reply.Priority)
 	})
 }
+
+func TestUrgentRecordsFindRoomInAFullBuffer(t *testing.T) {
+	for name, policy := range map[string]client.OverloadPolicy{"delay": client.OverloadDelay, "fail": client.OverloadFail} {
+		runSimulated(t, name, func(t *testing.T) {
+			_, p, _ := loneProducer(t, slowBroker(), client.WithBufferBytes(32<<10), client.WithMaxBlock(-1), client.WithOverloadPolicy(policy))
+			require.NoError(t, p.PublishAll(within(t), classed(0, 0), classed(8, 0)).FirstErr())
+			for _, class := range []uint8{20, 8, 0} {
+				var err error
+				accepted := -1
+				for ; err == nil; accepted++ {
+					err = p.Send(t.Context(), client.Record{Value: make([]byte, 200), Priority: client.AtPriority(class)}, nil)
+				}
+				require.ErrorIs(t, err, client.ErrBusy)
+				require.GreaterOrEqual(t, accepted, 3, "class %d", class)
+			}
+			require.NoError(t, p.Flush(within(t)))
+		})
+	}
+}
+
+// TestOverloadKeepsSequencesAcrossAFailover refuses some records of a named producer, and moves the partition while others are in flight.
+func TestOverloadKeepsSequencesAcrossAFailover(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		fc := start(t, slowBroker())
+		fc.CreateTopic("t", 1)
+		p, err := connect(t, fc).Producer(within(t), "t", failFast, client.WithProducerName("p"))
+		require.NoError(t, err)
+		leader := fc.Leader("t", 0)
+		fc.Overload(leader, notice(10, 50))
+		refused := 0
+		for i := range 200 {
+			for p.Send(t.Context(), classed(10, i), nil) != nil {
+				refused++
+				time.Sleep(100 * time.Microsecond)
+			}
+			if i == 100 {
+				fc.Move("t", 0, leader%3+1, true)
+			}
+		}
+		require.NoError(t, p.Flush(within(t)))
+		require.Greater(t, refused, 90)
+		require.Equal(t, sequence(200), values(fc, "t", 0))
+	})
+}
+
+func TestOverloadNeverRefusesATransactionThatAcknowledges(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		fc, p, _ := loneProducer(t, fakebroker.Config{})
+		fc.CreateTopic("out", 1)
+		require.NoError(t, p.PublishAll(within(t), record(0, 0), record(0, 1), record(0, 2)).FirstErr())
+		c := connect(t, fc, client.WithClientOverloadPolicy(client.OverloadFail))
+		s, err := c.Subscribe(within(t), "t", "s")
+		require.NoError(t, err)
+		fc.Overload(1, notice(10, 50))
+		began := time.Now()
+		for i, m := range receive(t, s, 3) {
+			require.NoError(t, c.Transact(within(t), func(tx *client.Transaction) error {
+				return errors.Join(tx.Publish("out", classed(20, i)), tx.Ack(m))
+			}))
+		}
+		require.GreaterOrEqual(t, time.Since(began), 300*time.Millisecond)
+		require.Equal(t, sequence(3), values(fc, "out", 0))
+	})
+}

@@ -27,6 +27,13 @@ func (t *Transaction) strictestNotice() (strictest *overload.Notice, at transact
 	return strictest, at
 }
 
+// mayBeRefused reports whether [OverloadFail] applies to the transaction. Refusing one that acknowledges messages would
+// shed no load, because they would be delivered again, and it would use up a job's attempts or stop a stream processor.
+// Writes to buckets are always delayed.
+func (t *Transaction) mayBeRefused() bool {
+	return t.c.overloadPolicy == OverloadFail && len(t.cursors) == 0 && len(t.jobs) == 0 && len(t.writes) == 0
+}
+
 // awaitAdmission applies the overload notices to a transaction as a whole, before it is sent. A caller has only one
 // transaction in flight, which is already the smallest window, so [OverloadDelay] holds back only the classes that are
 // reduced to a trickle.
@@ -36,7 +43,7 @@ func (t *Transaction) awaitAdmission() error {
 		return nil
 	}
 	event := OverloadEvent{Topic: at.topic, Partition: at.tp.Partition, Class: t.class}
-	if t.c.overloadPolicy == OverloadFail {
+	if t.mayBeRefused() {
 		if n.Admit(t.class) && (t.class == n.Class || t.c.trickle.Take(n.Broker, t.class, t.size)) {
 			return nil
 		}

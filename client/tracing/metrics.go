@@ -14,7 +14,8 @@ import (
 var buckets = metric.WithExplicitBucketBoundaries(
 	0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1, 2.5, 5, 7.5, 10)
 
-// metrics are named as in the conventions, where those have a name. None has a partition among its attributes: there may be thousands.
+// metrics are named as in the conventions, where those have a name. None has a partition among its attributes: there
+// may be thousands.
 type metrics struct {
 	published metric.Int64Counter
 	latency   metric.Float64Histogram

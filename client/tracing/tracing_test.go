@@ -23,6 +23,7 @@ import (
 // bench is a traced client with a topic, and what it reports.
 type bench struct {
 	*client.Client
+	broker  *clienttest.Broker
 	hook    *tracing.Hook
 	tracer  trace.Tracer // of the application
 	spans   *tracetest.SpanRecorder
@@ -37,7 +38,8 @@ func newBench(t *testing.T, opts ...sdktrace.TracerProviderOption) (context.Cont
 	tracers := sdktrace.NewTracerProvider(append(opts, sdktrace.WithSpanProcessor(b.spans))...)
 	b.tracer = tracers.Tracer("application")
 	b.hook = tracing.New(tracing.WithTracerProvider(tracers), tracing.WithMeterProvider(sdkmetric.NewMeterProvider(sdkmetric.WithReader(b.metrics))))
-	b.Client = clienttest.New(t).Connect(t, client.WithHooks(b.hook))
+	b.broker = clienttest.New(t)
+	b.Client = b.broker.Connect(t, client.WithHooks(b.hook))
 	_, err := b.Admin().CreateTopic(ctx, "calls", client.TopicSpec{Partitions: 1})
 	require.NoError(t, err)
 	return ctx, b
@@ -293,4 +295,17 @@ func TestSend(t *testing.T) {
 
 	require.Error(t, p.Send(ctx, client.Record{Partition: client.OnPartition(7)}, nil))
 	require.Equal(t, 1, b.count(t, "messaging.client.sent.messages", attribute.String("error.type", "partition_unknown")))
+}
+
+func TestOverloadIsMeasured(t *testing.T) {
+	ctx, b := newBench(t)
+	b.broker.Overload(10, 100, time.Hour)
+	for _, class := range []uint8{0, 20} {
+		_, err := b.Publish(ctx, "calls", client.Record{Priority: client.AtPriority(class)})
+		require.NoError(t, err)
+	}
+	const name = "trunkline.client.overload.delay"
+	require.Equal(t, 1, b.count(t, name))
+	require.Equal(t, 1, b.count(t, name, attribute.Int("trunkline.class", 20),
+		attribute.String("trunkline.overload.cause", "test"), attribute.Bool("trunkline.overload.refused", false)))
 }

@@ -144,3 +144,17 @@ func TestADelayBeyondTheRetentionIsRefused(t *testing.T) {
 	_, stderr, err = command(t, "a\n", "pub", "jobs", "--deliver-in", "59m")
 	require.NoError(t, err, stderr)
 }
+
+func TestPubWaitsForAnOverloadedBroker(t *testing.T) {
+	b := clienttest.New(t)
+	t.Setenv("TRUNKLINE_CONTEXT", b.ContextFile(t))
+	_, err := b.Connect(t).Admin().CreateTopic(t.Context(), "texts", client.TopicSpec{Partitions: 1})
+	require.NoError(t, err)
+	b.Overload(10, 100, time.Hour)
+	for priority, reports := range map[string]int{"3": 0, "20": 1} {
+		_, said, err := command(t, "a\nb\n", "pub", "texts", "--priority", priority)
+		require.NoError(t, err)
+		require.Contains(t, said, `"acked":2`)
+		require.Equal(t, reports, strings.Count(said, "broker 1 is overloaded (test): records of priority "+priority+" are delayed\n"), said)
+	}
+}

@@ -80,8 +80,15 @@ type Notices struct {
 // snapshot is replaced as a whole.
 type snapshot struct {
 	notices                  []*Notice // in order of arrival, newest first; expired ones remain for their sequence
-	anyInForce               bool      // as of the snapshot's creation
+	until                    time.Time // when the last notice in force expires; zero if none was in force
 	defaultClass, mostUrgent uint8
+}
+
+func (s *snapshot) add(n *Notice) {
+	s.notices = append(s.notices, n)
+	if n.inForce() && n.expires.After(s.until) {
+		s.until = n.expires
+	}
 }
 
 // Observe records a notice from the connection to sender, which ends when source is closed. It ignores a notice that is
@@ -94,17 +101,16 @@ func (s *Notices) Observe(sender protocol.BrokerID, source <-chan struct{}, m *w
 	}
 	n.position.Store(rand.Uint32())
 	next := &snapshot{
-		notices: []*Notice{n}, anyInForce: n.inForce(),
 		defaultClass: min(m.DefaultClass, attr.LeastPriority), mostUrgent: min(m.MostUrgentClass, attr.LeastPriority),
 	}
+	next.add(n)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, old := range cmp.Or(s.current.Load(), &snapshot{}).notices {
 		switch {
 		case old.disconnected():
 		case old.source != source || old.Broker != n.Broker:
-			next.notices = append(next.notices, old)
-			next.anyInForce = next.anyInForce || old.inForce()
+			next.add(old)
 		case old.sequence > n.sequence:
 			return
 		default:
@@ -117,7 +123,7 @@ func (s *Notices) Observe(sender protocol.BrokerID, source <-chan struct{}, m *w
 // Any reports whether a notice may be in force. It is cheap enough to call for every record.
 func (s *Notices) Any() bool {
 	now := s.current.Load()
-	return now != nil && now.anyInForce
+	return now != nil && !now.until.IsZero() && time.Until(now.until) > 0
 }
 
 // For returns the notice that affects a class on a broker, or nil. If both the broker and a relay have sent one, the
