@@ -74,6 +74,8 @@ type Config struct {
 	OnReceiptsDropped func(tp protocol.TopicPartition, subscription string, receipts int, why string)
 	// Authorize decides whether the broker may write now. It must not block. Optional.
 	Authorize func(PublishRequest) (Quota, error)
+	// MostUrgent returns the most urgent priority that an identity may use, and false if it is deleted. It may be nil.
+	MostUrgent func(identity string) (level uint8, known bool)
 	// TopicsWithPrefix and IdentitiesWithPrefix list the names that an abbreviation in a forward may stand for. Optional.
 	TopicsWithPrefix, IdentitiesWithPrefix func(prefix string) []string
 	// Publisher writes outputs to other partitions. Without one, they wait. Optional.

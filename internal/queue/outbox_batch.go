@@ -21,6 +21,7 @@ func (q *queue) buildBatch(by producer, f *state.OutboxBatch, of []outboxEntry, 
 			return nil, 0, err
 		}
 		r.Headers = r.Headers[max(0, len(r.Headers)-protocol.MaxRecordHeaders):] // the publisher's are first
+		r.Headers = limitPriority(r.Headers, q.mostUrgent(f.Kind, of[n].reason))
 		size := b.Size() + batch.EncodedSize(&r)
 		if n == 0 && size > q.m.cfg.MaxBatchBytes {
 			raw, err := q.buildOversizedBatch(by, f, of[0].offset, r)

@@ -2,6 +2,7 @@ package access
 
 import (
 	"cmp"
+	"strings"
 
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
@@ -48,6 +49,21 @@ func (t *Table) mostUrgent(r *Record) uint8 {
 		return *bound
 	}
 	return 0
+}
+
+// MostUrgent returns the most urgent priority of the records that brokers write on behalf of a recorded principal. It
+// reports false if all its identities are deleted.
+func (t *Table) MostUrgent(principal string) (level uint8, known bool) {
+	if !t.On || principal == "" {
+		return 0, true
+	}
+	for name := range strings.SplitSeq(principal, principalSeparator) {
+		r, found := t.findMember(name)
+		if known = known || found || internal(name); found {
+			level = max(level, t.mostUrgent(r))
+		}
+	}
+	return level, known
 }
 
 // moreUrgentThan reports whether r may use priorities that the named identity may not.

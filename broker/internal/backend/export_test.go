@@ -17,11 +17,11 @@ func VetBatch(who *access.Caller, b []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return (&headerVetter{who: who}).batch(it, b, 1<<20, 0)
+	return (&headerVetter{who: who, checksTopics: true, priorities: access.Unrestricted}).batch(it, b, 1<<20, 0)
 }
 
 func VetHeaders(who *access.Caller, all []batch.HeaderField) (_ []batch.HeaderField, refusedReceipts int) {
 	v := headerVetter{who: who}
-	all = v.headers(all)
+	all = v.checkTopics(all)
 	return all, v.receipts
 }

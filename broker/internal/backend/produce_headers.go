@@ -30,24 +30,32 @@ func mayAskForReply(r *access.Rights, h batch.HeaderField, all []batch.HeaderFie
 	return scope != nil && scope.HasReply(all)
 }
 
-// vetHeaders returns the batch with the headers renamed that the client may not set, and with its identity on the records that ask for a
-// receipt. Refusing the batch instead would fail its other records, and end a named producer that only passes on what it has received.
-func (p *Principal) vetHeaders(who *access.Caller, tp protocol.TopicPartition, it *batch.Iterator, b []byte, timestamp int64) ([]byte, error) {
-	v := headerVetter{who: who}
+// vetHeaders returns the batch with the headers renamed that the client may not set, with its identity on the records that ask for a
+// receipt, and with the priorities that its identity prescribes. Refusing the batch instead would fail its other records, and end a named
+// producer that only passes on what it has received.
+func (p *Principal) vetHeaders(v headerVetter, tp protocol.TopicPartition, it *batch.Iterator, b []byte, timestamp int64) ([]byte, error) {
 	b, err := v.batch(it, b, p.b.cfg.MaxBatchBytes, timestamp)
 	if h := v.refused; h.Key != "" {
 		p.audit("publish", h.Key, protocol.Errorf(protocol.CodeForbidden, "the header is ignored: the client lacks the right on the topic %.255q, or the record has too many headers", h.Value))
 	}
+	if v.lowered {
+		p.audit("publish", attr.Priority, protocol.Errorf(protocol.CodeForbidden, "the priority is lowered to %d, the most urgent that the client may use",
+			v.priorities.MostUrgent))
+	}
 	if report := p.b.cfg.Queue.OnReceiptsDropped; report != nil && err == nil && v.receipts > 0 {
-		report(tp, "", v.receipts, fmt.Sprintf("topic %.255q: publisher %s has no right on it, or the record has too many headers", v.receiptTo, who.Identity))
+		report(tp, "", v.receipts, fmt.Sprintf("topic %.255q: publisher %s has no right on it, or the record has too many headers", v.receiptTo, v.who.Identity))
 	}
 	return b, err
 }
 
 // headerVetter checks the record headers of one batch.
 type headerVetter struct {
-	who     *access.Caller
+	who          *access.Caller
+	checksTopics bool // the client needs rights on the topics that its headers name
+	priorities   access.Priorities
+
 	changed bool
+	lowered bool              // a record claimed too urgent a priority
 	refused batch.HeaderField // the last one
 
 	receipts  int    // requests for a receipt that were refused
@@ -56,7 +64,7 @@ type headerVetter struct {
 
 // batch is [rewriteRecords], but does not decode the records if none of them can need a change.
 func (v *headerVetter) batch(it *batch.Iterator, b []byte, maxBytes int, timestamp int64) ([]byte, error) {
-	if timestamp == 0 && !it.Contains(attr.Prefix) {
+	if timestamp == 0 && v.priorities.Default == attr.DefaultPriority && !it.Contains(attr.Prefix) {
 		return b, nil
 	}
 	return rewriteRecords(it, b, maxBytes, timestamp, v)
@@ -71,7 +79,34 @@ func (v *headerVetter) refuse(h *batch.HeaderField) {
 	v.changed, h.Key = true, refusedPrefix+strings.TrimPrefix(h.Key, attr.Prefix)
 }
 
-func (v *headerVetter) headers(all []batch.HeaderField) []batch.HeaderField {
+// headers returns the headers with which a record is stored. It may modify all.
+func (v *headerVetter) headers(all []batch.HeaderField) ([]batch.HeaderField, error) {
+	all, err := v.prioritize(all)
+	if err == nil && v.checksTopics {
+		all = v.checkTopics(all)
+	}
+	return all, err
+}
+
+// prioritize lowers a priority that is too urgent, and adds the default to a record without one. The result is stored,
+// so that it orders the record in every work queue, whatever becomes of the identity.
+func (v *headerVetter) prioritize(all []batch.HeaderField) ([]batch.HeaderField, error) {
+	if attr.LowerPriorities(all, v.priorities.MostUrgent) {
+		v.changed, v.lowered = true, true
+	}
+	switch {
+	case v.priorities.Default == attr.DefaultPriority || attr.HasPriority(all):
+	case len(all) < protocol.MaxRecordHeaders:
+		v.changed, all = true, append(all, attr.PriorityHeader(v.priorities.Default))
+	case v.priorities.MostUrgent > attr.DefaultPriority: // without the header, the record would be too urgent
+		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "a record has %d headers, which leaves no room for the priority of %s",
+			len(all), v.who.Identity)
+	}
+	return all, nil
+}
+
+// checkTopics refuses the headers that name a topic on which the client has no right, and records who asks for a receipt.
+func (v *headerVetter) checkTopics(all []batch.HeaderField) []batch.HeaderField {
 	var receipts []func(*access.Rights) bool
 	for i, h := range all {
 		if !maySetHeader(v.who.Rights, h) && !mayAskForReply(v.who.Rights, h, all) {

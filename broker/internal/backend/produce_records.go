@@ -7,9 +7,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/internal/keyindex"
 	"github.com/trunkline/trunkline/internal/keyscope"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
@@ -23,7 +25,11 @@ var inspectBuffers = sync.Pool{New: func() any { return new([]byte) }}
 // batch once, and not at all if no check applies.
 func (pr *Producer) inspect(h *batch.Header, b []byte) ([]byte, error) {
 	who := pr.p.who.Load()
-	vetsHeaders := !who.Rights.All() && pr.p.b.tables.Table().Strict
+	v := headerVetter{who: who, checksTopics: !who.Rights.All() && pr.p.b.tables.Table().Strict, priorities: who.Priorities}
+	if pr.compacted { // it has no workers, and admission needs no header to know the default
+		v.priorities.Default = attr.DefaultPriority
+	}
+	vetsHeaders := v.checksTopics || v.priorities != access.Unrestricted
 	setsTime := !h.Kafka && pr.usesLogAppendTime() // batch.FromKafka has done it for a Kafka batch
 	if !pr.compacted && !vetsHeaders && pr.limit == nil && !setsTime {
 		return b, nil
@@ -54,7 +60,7 @@ func (pr *Producer) inspect(h *batch.Header, b []byte) ([]byte, error) {
 	}
 	switch {
 	case vetsHeaders:
-		return pr.p.vetHeaders(who, pr.tp, it, b, now)
+		return pr.p.vetHeaders(v, pr.tp, it, b, now)
 	case setsTime:
 		return rewriteRecords(it, b, pr.p.b.cfg.MaxBatchBytes, now, nil)
 	}
@@ -75,7 +81,9 @@ func rewriteRecords(it *batch.Iterator, b []byte, maxBytes int, timestamp int64,
 	for r, ok := it.Next(); ok; r, ok = it.Next() {
 		r.Timestamp = cmp.Or(timestamp, r.Timestamp)
 		if vetter != nil {
-			r.Headers = vetter.headers(r.Headers)
+			if r.Headers, err = vetter.headers(r.Headers); err != nil {
+				return nil, err
+			}
 		}
 		if err := out.Add(r); err != nil {
 			return nil, err

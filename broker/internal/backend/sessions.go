@@ -11,6 +11,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/session"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -178,6 +179,9 @@ func (s *Session) check(ctx context.Context, topic string, r *batch.Record, maxB
 			err = protocol.Errorf(AsError(err).Code, "key %.64q: %s", r.Key, AsError(err).Message)
 		}
 		return nil, err
+	}
+	if level, _ := p.Priorities(); level != attr.DefaultPriority { // a session's record has no priority of its own
+		r.Headers = append(r.Headers, attr.PriorityHeader(level))
 	}
 	size := len(r.Key) + len(r.Value)
 	for _, h := range r.Headers {

@@ -9,6 +9,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/publisher"
 	"github.com/trunkline/trunkline/internal/keyscope"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -116,6 +117,12 @@ func (b *Backend) placeWill(w *wire.SessionWill, r *batch.Record) (protocol.Topi
 			b.audit(audit.Event{Identity: w.Author, Action: "publish will", Target: describeTopic(w.Topic, "")}, nil, err)
 		}
 		return protocol.TopicPartition{}, err
+	}
+	// The bound may have changed since the client connected. The last place for a header is kept for a time to live.
+	level, _ := b.tables.Table().MostUrgent(w.Author)
+	attr.LowerPriorities(r.Headers, level)
+	if attr.Parse(r.Headers).Priority < level && len(r.Headers) < protocol.MaxRecordHeaders-1 {
+		r.Headers = append(r.Headers, attr.PriorityHeader(level))
 	}
 	return publisher.Place(t, r, b.cfg.Now()), nil
 }

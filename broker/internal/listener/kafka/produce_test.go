@@ -318,6 +318,28 @@ func TestRewrittenHeadersKeepKafkasSequences(t *testing.T) {
 	require.Contains(t, records[1].Headers[0].Key, "refused-")
 }
 
+func TestRecordsGetThePrioritiesOfTheirIdentity(t *testing.T) {
+	w := newWorld(t, nil)
+	w.changeAnonymous(wire.Quota{})
+	require.NoError(t, w.Meta.ChangeIdentity(t.Context(), protocol.Anonymous, func() (*wire.Identity, error) {
+		return &wire.Identity{
+			Name: protocol.Anonymous, Rules: []wire.Rule{{Role: protocol.RoleManage, Topics: "t"}},
+			Priorities: wire.Priorities{Default: new(uint8(28)), MostUrgent: new(uint8(20))},
+		}, nil
+	}))
+	claiming := func(level string) kmsg.Record {
+		return kmsg.Record{Headers: []kmsg.Header{{Key: attr.Priority, Value: []byte(level)}}}
+	}
+	c := w.dial()
+	w.mustProduce(c, 0, kafkaBatch(producerState{7, 0, 0}, kmsg.Record{}, claiming("0"), claiming("24")))
+	records, _ := decodeFetched(t, fetchedBy(roundTrip[kmsg.Response](c, w.fetchRequest(0)))[0], 0)
+	require.Len(t, records, 3)
+	for i, want := range []string{"28", "20", "24"} {
+		require.Len(t, records[i].Headers, 1)
+		require.Equal(t, attr.Priority+"="+want, records[i].Headers[0].Key+"="+string(records[i].Headers[0].Value))
+	}
+}
+
 func TestQuotasThrottleAndAreEnforced(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		w := newWorld(t, nil)
