@@ -33,6 +33,7 @@ type Identity struct {
 	Credentials []Credential
 	Rules       []Rule
 	Quota       Quota
+	Priorities  Priorities
 }
 
 // Credential is one way to authenticate as an identity.
@@ -103,6 +104,8 @@ type IdentityChange struct {
 	Drop      []string     // names of the credentials to remove
 	Grant     []Rule       // rules that the identity already has are ignored
 	Revoke    []Rule       // must match the granted rules exactly
+
+	Priorities *PrioritiesChange
 }
 
 // TokenSpec describes a token to add to an identity.
@@ -219,6 +222,12 @@ func (a *Admin) ChangeIdentity(ctx context.Context, name string, change Identity
 	if change.Quota != nil {
 		req.Quota = new(wire.QuotaChange(*change.Quota))
 	}
+	if change.Priorities != nil {
+		req.Priorities = new(wire.PrioritiesChange(*change.Priorities))
+		if err := a.checkPrioritiesAreKept(ctx, *req); err != nil {
+			return nil, err
+		}
+	}
 	for _, c := range change.Add {
 		if c.Proof == protocol.ProofToken {
 			return nil, fmt.Errorf("trunkline: change identity %q: use AddToken to add tokens", name)
@@ -285,6 +294,9 @@ func (a *Admin) changeIdentity(ctx context.Context, what string, c *wire.ChangeA
 	if err == nil && resp.ChangeAccess == nil {
 		err = errEmptyResponse
 	}
+	if err == nil && ignoredPriorities(c, &resp.ChangeAccess.Identity) {
+		err = protocol.Errorf(protocol.CodeUnsupported, "the broker's release has no priorities for identities: upgrade all brokers")
+	}
 	if err != nil {
 		return nil, fmt.Errorf("trunkline: %s identity %q: %w", what, c.Identity, a.c.closedOr(err))
 	}
@@ -328,7 +340,8 @@ func isApplied(c *wire.ChangeAccess, now *wire.Identity) bool {
 		}
 	}
 	return (!c.Create || len(now.Credentials) == len(c.Add) && len(now.Rules) == len(c.Grant)) &&
-		(c.Suspend == nil || *c.Suspend == now.Suspended) && c.Quota.Of(now.Quota) == now.Quota
+		(c.Suspend == nil || *c.Suspend == now.Suspended) && c.Quota.Of(now.Quota) == now.Quota &&
+		c.Priorities.Of(now.Priorities).Equal(now.Priorities)
 }
 
 // SwitchAccess enables or disables access control. It returns [ErrForbidden] if the change would lock out the calling
@@ -427,7 +440,7 @@ func (a *Admin) clientsOf(ctx context.Context, broker protocol.BrokerID) ([]Conn
 }
 
 func identityOf(w *wire.Identity) Identity {
-	out := Identity{Name: w.Name, Owner: w.Owner, Suspended: w.Suspended, Quota: Quota(w.Quota)}
+	out := Identity{Name: w.Name, Owner: w.Owner, Suspended: w.Suspended, Quota: Quota(w.Quota), Priorities: Priorities(w.Priorities)}
 	for _, c := range w.Credentials {
 		out.Credentials = append(out.Credentials, Credential{
 			Name: c.Name, Proof: c.Proof, Match: c.Match, Created: timeOf(c.CreatedMillis), Expires: timeOf(c.ExpiresMillis),

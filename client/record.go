@@ -42,7 +42,8 @@ func OnPartition(p int) *protocol.Partition {
 	return new(protocol.Partition(p))
 }
 
-// Priority is a record's urgency. The zero value is the default, AtPriority(16).
+// Priority is a record's urgency. The zero value is the default, AtPriority(16), which states no priority, so the
+// record gets the default of its publisher's identity; see [Priorities]. To state 16, set the header [attr.Priority].
 type Priority struct{ step uint8 } // offset from the default, modulo 256
 
 // AtPriority returns a value for Record.Priority. Levels range from 0, the most urgent, to 31.
@@ -109,7 +110,10 @@ func encodeRecord(r *Record) (batch.Record, error) {
 	if err := a.Check(); err != nil {
 		return batch.Record{}, err
 	}
-	b.Headers = a.Set(b.Headers)
+	stated := a.Priority == attr.DefaultPriority && attr.HasPriority(b.Headers) // it overrides the default of the identity
+	if b.Headers = a.Set(b.Headers); stated {
+		b.Headers = append(b.Headers, attr.PriorityHeader(a.Priority))
+	}
 	return b, nil
 }
 

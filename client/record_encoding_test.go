@@ -38,6 +38,14 @@ func TestFieldsReplaceHeaders(t *testing.T) {
 	require.Equal(t, []Header{{"x", nil}}, got.Headers)
 }
 
+func TestAHeaderCanStateTheDefaultPriority(t *testing.T) {
+	for _, receiptTo := range []string{"", "receipts"} {
+		b, err := encodeRecord(&Record{ReceiptTo: receiptTo, Headers: []Header{{attr.Priority, []byte("16")}}})
+		require.NoError(t, err)
+		require.True(t, attr.HasPriority(b.Headers), "the broker would add the default of the identity")
+	}
+}
+
 // TestDeliverAfter counts from the call, also for a message that is published again with the time of before.
 func TestDeliverAfter(t *testing.T) {
 	before := time.Now()

@@ -27,7 +27,16 @@ type IdentityBackup struct {
 	Credentials []CredentialBackup `json:"credentials,omitempty"`
 	Rules       []RuleBackup       `json:"rules,omitempty"`
 	Quota       QuotaBackup        `json:"quota,omitzero"`
+	Priorities  PrioritiesBackup   `json:"priorities,omitzero"`
 }
+
+// PrioritiesBackup is a [client.Priorities] in a backup.
+type PrioritiesBackup struct {
+	Default    *uint8 `json:"default,omitempty"`
+	MostUrgent *uint8 `json:"most_urgent,omitempty"`
+}
+
+func (b IdentityBackup) hasPriorities() bool { return b.Priorities != (PrioritiesBackup{}) }
 
 // CredentialBackup is a [client.Credential] in a backup. For a token it holds only the name, because clients cannot
 // read tokens.
@@ -83,7 +92,9 @@ func takeAccess(ctx context.Context, a *client.Admin) (*AccessBackup, error) {
 		if strings.HasPrefix(id.Name, "$") {
 			continue
 		}
-		one := IdentityBackup{Name: id.Name, Owner: id.Owner, Suspended: id.Suspended, Quota: QuotaBackup(id.Quota)}
+		one := IdentityBackup{
+			Name: id.Name, Owner: id.Owner, Suspended: id.Suspended, Quota: QuotaBackup(id.Quota), Priorities: PrioritiesBackup(id.Priorities),
+		}
 		for _, c := range id.Credentials {
 			one.Credentials = append(one.Credentials, CredentialBackup(c))
 		}
@@ -165,6 +176,9 @@ func (b *IdentityBackup) change() client.IdentityChange {
 		BytesPerSecond: &q.BytesPerSecond, RecordsPerSecond: &q.RecordsPerSecond,
 		Connections: &q.Connections, Partitions: &q.Partitions, StoredBytes: &q.StoredBytes,
 	}}
+	if b.hasPriorities() { // otherwise the restore works below level 8 too
+		c.Priorities = new(client.PrioritiesChange(b.Priorities))
+	}
 	for _, one := range b.Credentials {
 		if one.Proof != protocol.ProofToken && !one.expired() {
 			c.Add = append(c.Add, client.Credential(one))

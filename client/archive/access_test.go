@@ -24,15 +24,17 @@ func TestRightsAreRestoredOnRequest(t *testing.T) {
 		require.NoError(t, err)
 		_, err = c.Admin().ChangeIdentity(ctx, name, client.IdentityChange{
 			Grant: rules, Quota: &client.QuotaChange{Partitions: new(uint32(7))}, Suspended: new(true),
-			Add: []client.Credential{{Name: "cert", Proof: protocol.ProofCertificate, Match: name + ".example.org"}},
+			Priorities: &client.PrioritiesChange{Default: new(uint8(0)), MostUrgent: new(uint8(0))},
+			Add:        []client.Credential{{Name: "cert", Proof: protocol.ProofCertificate, Match: name + ".example.org"}},
 		})
 		require.NoError(t, err)
 	}
 	_, err = c.Admin().AddToken(ctx, "billing", client.TokenSpec{Name: "token"})
 	require.NoError(t, err)
 	file := filepath.Join(t.TempDir(), "backup.json")
-	_, err = BackupCluster(ctx, c, file)
+	backup, err := BackupCluster(ctx, c, file)
 	require.NoError(t, err)
+	require.Greater(t, versionFor(backup), sealedVersion, "an earlier tool would restore the identities without their priorities")
 
 	fresh := connect(t, cluster(t))
 	r, err := RestoreCluster(ctx, fresh, file)
@@ -51,6 +53,7 @@ func TestRightsAreRestoredOnRequest(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, rules, got.Rules)
 		require.Equal(t, client.Quota{Partitions: 7}, got.Quota)
+		require.Equal(t, client.Priorities{Default: new(uint8(0)), MostUrgent: new(uint8(0))}, got.Priorities)
 		require.True(t, got.Suspended)
 		require.Len(t, got.Credentials, 1)
 		require.Equal(t, name+".example.org", got.Credentials[0].Match)

@@ -33,8 +33,8 @@ const (
 )
 
 // The versions of sealed files. Only a file that describes a topic with compaction, Kafka's settings or aborted
-// records has the later one, so that earlier releases read all others, and refuse those instead of restoring an
-// ordinary topic.
+// records, or an identity with priorities, has the later one. Earlier releases read all others, and refuse those instead
+// of restoring an ordinary topic or an identity without its bound.
 const (
 	sealedVersion    = 1
 	compactedVersion = 2
@@ -47,7 +47,8 @@ func versionFor(v any) int {
 	case *Manifest:
 		later = v.Topic.hasNewSettings() || slices.ContainsFunc(v.Partitions, func(p Partition) bool { return p.hasHoles() })
 	case *ClusterBackup:
-		later = slices.ContainsFunc(v.Topics, func(t TopicBackup) bool { return t.hasNewSettings() })
+		later = slices.ContainsFunc(v.Topics, func(t TopicBackup) bool { return t.hasNewSettings() }) ||
+			v.Access != nil && slices.ContainsFunc(v.Access.Identities, IdentityBackup.hasPriorities)
 	}
 	if later {
 		return compactedVersion

@@ -32,7 +32,7 @@ func accessCommand(contextFile *string) *cobra.Command {
 	}
 	cmd.AddCommand(accessCreate(contextFile), accessList(contextFile), accessOn(contextFile), accessOff(contextFile), accessStrict(contextFile), accessClients(contextFile))
 	for _, of := range []func(*string) *cobra.Command{
-		accessShow, accessDelete, accessSuspend, accessResume, accessQuota, accessAddToken, accessAddCertificate, accessAddClaim, accessDrop,
+		accessShow, accessDelete, accessSuspend, accessResume, accessQuota, accessPriority, accessAddToken, accessAddCertificate, accessAddClaim, accessDrop,
 		accessGrant, accessRevoke, accessExplain,
 	} {
 		one := of(contextFile)
@@ -162,6 +162,12 @@ type identityRow struct {
 	Credentials []credentialRow `json:"credentials"`
 	Rules       []ruleRow       `json:"rules"`
 	Quota       quotaRow        `json:"quota"`
+	Priorities  prioritiesRow   `json:"priorities"`
+}
+
+type prioritiesRow struct { // null: not set
+	Default    *uint8 `json:"default"`
+	MostUrgent *uint8 `json:"most_urgent"`
 }
 
 type credentialRow struct {
@@ -190,7 +196,10 @@ type quotaRow struct { // 0: no limit
 }
 
 func newIdentityRow(id client.Identity) identityRow {
-	r := identityRow{Name: id.Name, Owner: id.Owner, Suspended: id.Suspended, Credentials: []credentialRow{}, Rules: []ruleRow{}, Quota: quotaRow(id.Quota)}
+	r := identityRow{
+		Name: id.Name, Owner: id.Owner, Suspended: id.Suspended, Credentials: []credentialRow{}, Rules: []ruleRow{}, Quota: quotaRow(id.Quota),
+		Priorities: prioritiesRow(id.Priorities),
+	}
 	for _, c := range id.Credentials {
 		row := credentialRow{Name: c.Name, Proof: c.Proof.String(), Match: c.Match, Created: c.Created.UTC()}
 		if !c.Expires.IsZero() {
@@ -326,7 +335,11 @@ func printIdentity(w io.Writer, id *client.Identity) error {
 	if id.Suspended {
 		text.WriteString(", suspended")
 	}
-	fmt.Fprintf(&text, "\nquota: %s\n\n", quotaOf(id))
+	fmt.Fprintf(&text, "\nquota: %s\n", quotaOf(id))
+	if id.Priorities != (client.Priorities{}) {
+		fmt.Fprintf(&text, "priority: %s\n", prioritiesOf(id))
+	}
+	text.WriteString("\n")
 	now := time.Now()
 	err := table(&text, "CREDENTIAL\tPROOF\tCREATED\tEXPIRES\tSAYS", id.Credentials, func(c client.Credential) string {
 		expires := "never"

@@ -250,3 +250,19 @@ func TestRulesWithAPattern(t *testing.T) {
 	_, notes := mustRun(t, "access add-certificate billing --name '*.meters.example'")
 	require.Contains(t, notes, "write {subject} instead")
 }
+
+func TestAccessPriority(t *testing.T) {
+	newAccessFixture(t)
+	out, _ := mustRun(t, "access priority billing")
+	require.Equal(t, "billing: default 16, any priority allowed\n", out)
+	out, notes := mustRun(t, "access priority billing --default 28 --most-urgent 20")
+	require.Equal(t, "billing: default 28, most urgent 20\n", out)
+	require.Contains(t, notes, "access control is off")
+	mustRun(t, "access priority billing --most-urgent none")
+	out, _ = mustRun(t, "access show billing")
+	require.Contains(t, out, "\npriority: default 28\n")
+	for _, wrong := range []string{"32", "255", "-1", "high"} {
+		_, _, err := command(t, "", arguments("access priority billing --default "+wrong)...)
+		require.ErrorContains(t, err, "must be 0 (most urgent) to 31, or none")
+	}
+}

@@ -27,6 +27,7 @@ type pubFlags struct {
 	deliverIn      longDuration
 	expiresIn      longDuration
 	priority       uint8
+	priorityGiven  bool
 	receiptTo      string
 	format         string
 	keepPartitions bool
@@ -58,6 +59,7 @@ with "no_value":true in JSON.`,
 			if err := f.checkFormat(cmd.Flags().Changed); err != nil {
 				return err
 			}
+			f.priorityGiven = cmd.Flags().Changed("priority")
 			return publish(cmd.Context(), *contextFile, args[0], f, cmd.InOrStdin(), cmd.ErrOrStderr())
 		},
 	}
@@ -73,7 +75,7 @@ with "no_value":true in JSON.`,
 	cmd.Flags().DurationVar(&f.timeout, "timeout", time.Minute, "give up if records are pending and none is acknowledged for this long (0: never)")
 	cmd.Flags().Var(&f.deliverIn, "deliver-in", "deliver each record to workers this long after it is published, like 10m or 2d (0s: at once)")
 	cmd.Flags().Var(&f.expiresIn, "expires-in", "records expire for workers this long after they are published (0s: never)")
-	cmd.Flags().Uint8Var(&f.priority, "priority", attr.DefaultPriority, "priority for workers and under overload, from 0 (most urgent) to 31")
+	cmd.Flags().Uint8Var(&f.priority, "priority", attr.DefaultPriority, "priority under overload and for workers, from 0 (most urgent) to 31; the identity may have another default")
 	cmd.Flags().StringVar(&f.receiptTo, "receipt-to", "", "topic that receives a receipt with the outcome when workers finish a record")
 	return cmd
 }
@@ -129,6 +131,9 @@ func (f pubFlags) checkFormat(given func(flag string) bool) error {
 // record returns the record of a line that is published now.
 func (f pubFlags) record(line []byte, now time.Time) client.Record {
 	r := client.Record{Value: line, Priority: client.AtPriority(f.priority), ReceiptTo: f.receiptTo}
+	if f.priorityGiven && r.Priority == (client.Priority{}) { // only the header can override the identity's default with 16
+		r.Headers = []client.Header{client.Header(attr.PriorityHeader(f.priority))}
+	}
 	if f.deliverIn != 0 {
 		r.DeliverAt = now.Add(time.Duration(f.deliverIn))
 	}

@@ -274,7 +274,9 @@ func (c *Cluster) changeAccess(r *wire.ChangeAccess) (*wire.AccessChanged, error
 	}
 	next.Rules = slices.DeleteFunc(slices.Clone(next.Rules), func(rule wire.Rule) bool { return slices.Contains(r.Revoke, rule) })
 	next.Rules = append(next.Rules, r.Grant...)
-	c.access.identities[r.Identity] = &next
+	if !r.DryRun {
+		c.access.identities[r.Identity] = &next
+	}
 	return &wire.AccessChanged{On: c.access.on, Identity: next}, nil
 }
 
