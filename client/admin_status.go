@@ -87,7 +87,8 @@ type BrokerStatus struct {
 	// Expiring lists the certificates, other than the broker's own, that have expired or expire within 30 days.
 	Expiring []ExpiringCertificate
 
-	Traffic *Traffic // nil if the broker is too old to report it
+	Traffic  *Traffic        // nil if the broker is too old to report it
+	Overload *OverloadStatus // nil unless the broker is overloaded
 
 	// Diverged lists the broker's replicas of partitions whose replicas differ.
 	Diverged      []DivergedReplica
@@ -211,7 +212,7 @@ func (s *BrokerStatus) fill(w *wire.ClusterStatus) {
 		s.Problems = append(s.Problems, ProblemList{Kind: protocol.Problem(l.Kind), Cases: stalledOf(l.Cases), Total: int(l.Total)})
 	}
 	s.fillReplicas(w)
-	s.Unnamed, s.Traffic = w.Unnamed, trafficOf(w.Traffic)
+	s.Unnamed, s.Traffic, s.Overload = w.Unnamed, trafficOf(w.Traffic), overloadStatusOf(w.Overload)
 	for _, e := range w.Expiring {
 		s.Expiring = append(s.Expiring, ExpiringCertificate{Role: e.Role, Name: e.Name, Ends: time.Unix(int64(min(e.Ends, math.MaxInt64)), 0)})
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/cmd/internal/health"
 	"github.com/trunkline/trunkline/internal/xslices"
 )
 
@@ -37,6 +38,8 @@ type brokerRow struct {
 	Clients         int       `json:"clients"`
 	MaxClients      int       `json:"max_clients"` // 0: not known
 	Peers           []peerRow `json:"peers"`
+
+	Overload *health.OverloadReport `json:"overload,omitempty"`
 }
 
 func clusterCommand(contextFile *string) *cobra.Command {
@@ -51,7 +54,7 @@ func clusterCommand(contextFile *string) *cobra.Command {
   trunkline cluster roll --restart-cmd 'ssh {host} systemctl restart trunklined'`,
 	}
 	status := &cobra.Command{
-		Use: "status", Short: "Show every broker and its view of the others", Args: cobra.NoArgs,
+		Use: "status", Short: "Show every broker, its view of the others, and whom it holds back", Args: cobra.NoArgs,
 		RunE: adminRunE(contextFile, func(ctx context.Context, a *client.Admin, cmd *cobra.Command, _ []string) error {
 			brokers, err := a.ClusterStatus(ctx)
 			if err != nil {
@@ -61,9 +64,13 @@ func clusterCommand(contextFile *string) *cobra.Command {
 			if wantsJSON(cmd) {
 				return printJSON(cmd.OutOrStdout(), map[string]any{"brokers": rows})
 			}
-			return table(cmd.OutOrStdout(), "BROKER\tLISTEN\tSTATE\tLEADS\tREPLICAS\tCLIENTS\tMETADATA\tBELIEVES", rows, func(r brokerRow) string {
+			err = table(cmd.OutOrStdout(), "BROKER\tLISTEN\tSTATE\tLEADS\tREPLICAS\tCLIENTS\tMETADATA\tBELIEVES", rows, func(r brokerRow) string {
 				return fmt.Sprintf("%d\t%s\t%s\t%d\t%d\t%s\tv%d, leader %s\t%s", r.ID, r.Listen, r.state(), r.Leading, r.Replicas, r.clients(), r.MetadataVersion, orNone(r.MetadataLeader), r.peerStates())
 			})
+			if err != nil {
+				return err
+			}
+			return printOverload(cmd.OutOrStdout(), brokers)
 		}),
 	}
 	cmd.AddCommand(withJSON(status), clusterHealth(contextFile), clusterVerify(contextFile), clusterDiff(contextFile), clusterKeep(contextFile),
@@ -74,7 +81,7 @@ func clusterCommand(contextFile *string) *cobra.Command {
 func newBrokerRow(b client.BrokerStatus) brokerRow {
 	r := brokerRow{ID: uint64(b.ID), Listen: b.Listen, Alive: b.Err == nil, Cluster: b.Cluster, Version: b.Version, UptimeMS: b.Uptime.Milliseconds(),
 		MetadataVersion: b.MetadataVersion, MetadataLeader: uint64(b.MetadataLeader), Replicas: b.Replicas, Leading: b.Leading, Draining: b.Draining,
-		Clients: b.Clients, MaxClients: b.MaxClients}
+		Clients: b.Clients, MaxClients: b.MaxClients, Overload: health.ReportOverload(b.Overload)}
 	if b.Err != nil {
 		r.Error = b.Err.Error()
 	}
@@ -90,6 +97,8 @@ func (r brokerRow) state() string {
 		return "no answer"
 	case r.Draining:
 		return "draining"
+	case r.Overload != nil:
+		return "overloaded"
 	}
 	return "up"
 }

@@ -2,11 +2,14 @@ package console
 
 import (
 	"context"
+	"fmt"
 	"net/http"
+	"strconv"
 	"time"
 
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
 )
 
 type accessView struct {
@@ -20,6 +23,30 @@ type identityRow struct {
 	Suspended   bool            `json:"suspended"`
 	Rules       []ruleRow       `json:"rules"`
 	Credentials []credentialRow `json:"credentials"`
+	Priorities  prioritiesRow   `json:"priorities"`
+}
+
+// prioritiesRow holds an identity's own settings. One that is not set is null.
+type prioritiesRow struct {
+	Default    *uint8 `json:"default"`
+	MostUrgent *uint8 `json:"most_urgent"`
+}
+
+// priorityField is a field of a [client.PrioritiesChange] in a request. An absent field keeps the setting, and null
+// removes it.
+type priorityField struct{ change *uint8 }
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (f *priorityField) UnmarshalJSON(text []byte) error {
+	level, err := strconv.ParseUint(string(text), 10, 8)
+	switch {
+	case string(text) == "null":
+		level = client.NoPriority
+	case err != nil || level > attr.LeastPriority:
+		return fmt.Errorf("a priority must be 0 (most urgent) to %d, or null", attr.LeastPriority)
+	}
+	f.change = new(uint8(level))
+	return nil
 }
 
 type ruleRow struct {
@@ -51,7 +78,10 @@ func showAccess(ctx context.Context, s *pooledClient, _ *http.Request) (any, err
 }
 
 func newIdentityRow(id *client.Identity) identityRow {
-	row := identityRow{Name: id.Name, Owner: id.Owner, Suspended: id.Suspended, Rules: []ruleRow{}, Credentials: []credentialRow{}}
+	row := identityRow{
+		Name: id.Name, Owner: id.Owner, Suspended: id.Suspended, Rules: []ruleRow{}, Credentials: []credentialRow{},
+		Priorities: prioritiesRow(id.Priorities),
+	}
 	for _, rule := range id.Rules {
 		row.Rules = append(row.Rules, ruleRow{rule.Role.String(), rule.Topics, rule.Subscription, rule.KeyPrefix, rule.ReplyPrefix, rule.KeyPattern})
 	}
@@ -86,12 +116,20 @@ func changeIdentity(ctx context.Context, s *pooledClient, r *http.Request) (any,
 		Revoke    []ruleRow `json:"revoke"`
 		Suspended *bool     `json:"suspended"`
 		Drop      []string  `json:"drop_credentials"`
+
+		Priorities struct {
+			Default    priorityField `json:"default"`
+			MostUrgent priorityField `json:"most_urgent"`
+		} `json:"priorities"`
 	}
 	err := decodeBody(r, &form)
 	if err != nil {
 		return nil, err
 	}
 	change := client.IdentityChange{Suspended: form.Suspended, Drop: form.Drop}
+	if p := form.Priorities; p.Default.change != nil || p.MostUrgent.change != nil {
+		change.Priorities = &client.PrioritiesChange{Default: p.Default.change, MostUrgent: p.MostUrgent.change}
+	}
 	if change.Grant, err = parseRules(form.Grant...); err != nil {
 		return nil, err
 	}

@@ -43,6 +43,8 @@ type brokerRow struct {
 	DiskTotal       uint64            `json:"disk_total"` // 0: not known
 	LeadsMeta       bool              `json:"leads_metadata"`
 	CertificateEnds *time.Time        `json:"certificate_ends,omitempty"`
+
+	Overload *health.OverloadReport `json:"overload,omitempty"`
 	traffic
 }
 
@@ -89,7 +91,7 @@ func (s *pooledClient) overview(ctx context.Context) (*overview, error) {
 func newBrokerRow(b *client.BrokerStatus, leader protocol.BrokerID, f trafficRates) brokerRow {
 	r := brokerRow{ID: b.ID, Listen: b.Listen, Admin: b.Admin, Zone: b.Zone, State: b.State.String(), Answers: b.Err == nil, Error: b.NotReady,
 		Version: b.Version, UptimeMS: b.Uptime.Milliseconds(), Leads: b.Leading, Replicas: b.Replicas, Clients: b.Clients,
-		DiskFree: b.DiskFree, DiskTotal: b.DiskTotal, LeadsMeta: b.ID == leader, traffic: f.traffic()}
+		DiskFree: b.DiskFree, DiskTotal: b.DiskTotal, LeadsMeta: b.ID == leader, Overload: health.ReportOverload(b.Overload), traffic: f.traffic()}
 	if b.Err != nil {
 		r.Error = phrase.Error(b.Err)
 	}

@@ -8,9 +8,14 @@ export interface Traffic {
   records_in_s: number | null; bytes_in_s: number | null; records_out_s: number | null; publish_p50_ms: number | null; publish_p99_ms: number | null
 }
 
+export interface OverloadStatus {
+  cause: string; duration_ms: number; class: number; reduce_percent: number; delay_ms: number
+  held_back: { account: string; class: number; bytes: number; wait_ms: number }[]; held_back_total: number
+}
+
 export interface Broker extends Traffic {
   id: number; listen: string; admin: string; zone: string; state: "active" | "drained" | "leaving"; answers: boolean; error?: string; version: string
-  uptime_ms: number; leads: number; replicas: number; clients: number; disk_free: number; disk_total: number; leads_metadata: boolean
+  uptime_ms: number; leads: number; replicas: number; clients: number; disk_free: number; disk_total: number; leads_metadata: boolean; overload?: OverloadStatus
 }
 
 export interface Overview extends Traffic {
@@ -107,9 +112,11 @@ export interface Clients {
 
 export interface Rule { role: string; topics: string; subscription: string; key_prefix?: string; key_pattern?: string; reply_prefix?: string }
 
+export interface Priorities { default: number | null; most_urgent: number | null }
+
 // Holder is an identity with its rules and credentials.
 export interface Holder {
-  name: string; owner: string; suspended: boolean; rules: Rule[]
+  name: string; owner: string; suspended: boolean; rules: Rule[]; priorities: Priorities
   credentials: { name: string; proof: string; match: string; expires: string | null }[]
 }
 

@@ -198,6 +198,42 @@ step("an open transaction stays text, and can be aborted unless it is decided", 
   await page.unrouteAll({ behavior: "wait" })
 })
 
+// An overload on demand would starve the browser too, so the test adds it to the cluster's answer.
+step("an overloaded broker shows why, and who is held back", async () => {
+  const held_back = [{ account: "", class: 24, bytes: 1024, wait_ms: 2000 }, { account: html, class: 28, bytes: 20 << 20, wait_ms: 120_000 }]
+  await page.route((url) => url.pathname === "/api/v1/overview", async (route) => {
+    const json = await (await route.fetch()).json()
+    json.brokers[1].overload = { cause: "disk", duration_ms: 30_000, class: 24, reduce_percent: 40, delay_ms: 25, held_back, held_back_total: 5 }
+    await route.fulfill({ json })
+  })
+  await page.goto("/")
+  await broker(2).getByText("overloaded").waitFor()
+  await row("Overload", "2disk2440%25 ms30 s").waitFor()
+  await says(page, '[aria-label="Held back"] tbody', /^<img\S+ 28 2 20 MiB 2 min \(no account\) 24 2 1.0 KiB 2 s/)
+  await page.getByText("and 3 more").waitFor()
+  if (shots) await page.screenshot({ path: join(shots, "overload.png") })
+  await page.unrouteAll({ behavior: "wait" })
+  await page.getByRole("heading", { name: "Overload" }).waitFor({ state: "detached" })
+})
+
+step("an identity's priorities are set and removed", async () => {
+  await trunkline("access create campaigns")
+  await page.goto("/access")
+  await button("Change the priorities of campaigns").click()
+  await page.getByLabel("Default priority").fill("0")
+  await page.getByLabel("Most urgent priority").fill("20")
+  await button("Save").click()
+  await dialog().getByRole("alert").getByText(/would be more urgent/).waitFor()
+  await page.getByLabel("Default priority").fill("28")
+  await confirm("Save")
+  await row("Identities", /campaigns.*default 28most urgent 20/).waitFor()
+  if (shots) await page.screenshot({ path: join(shots, "priorities.png") })
+  await button("Change the priorities of campaigns").click()
+  await page.getByLabel("Most urgent priority").fill("")
+  await confirm("Save")
+  await knows("access show campaigns", ({ priorities }) => priorities.default === 28 && priorities.most_urgent === null)
+})
+
 step("a broker is drained once it is known what that does", async () => {
   await page.goto("/")
   await button("Drain broker 2").click()

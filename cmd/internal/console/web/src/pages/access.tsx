@@ -34,6 +34,16 @@ export function AccessPage() {
       {credentials.length === 0 && <li class="todo">none</li>}
     </ul>
   )
+  const priorities = ({ name, owner, priorities }: Holder) => (
+    <ul class="plain">
+      {priorities.default !== null && <li>default {priorities.default}</li>}
+      {priorities.most_urgent !== null && <li>most urgent {priorities.most_urgent}</li>}
+      <li>
+        {priorities.default === null && priorities.most_urgent === null && <span class="todo">{owner ? "inherited" : "not set"} </span>}
+        {button("Change", `Change the priorities of ${name}`, { what: "priorities", name, priorities }, "plain")}
+      </li>
+    </ul>
+  )
   const actions = ({ name, suspended, credentials }: Holder) => changes && !builtIn(name) && (
     <span class="actions">
       {button("Grant", `Grant to ${name}`, { what: "grant", name })}
@@ -52,6 +62,7 @@ export function AccessPage() {
           { name: "Identity", of: (i) => <><strong>{i.name}</strong> {i.suspended && <Badge tone="bad">suspended</Badge>}{builtIn(i.name) && <Badge tone="quiet">built in</Badge>}{i.owner && <small> owned by {i.owner}</small>}</> },
           { name: "Rights", wide: true, of: rules },
           { name: "Credentials", wide: true, of: credentials },
+          { name: "Priorities", hint: "0 is the most urgent. An identity that a tenant has created also has the bound of its creator.", of: priorities },
           { name: "", of: actions },
         ]} />
         {found && <Pager total={found.length} {...listing} />}

@@ -47,6 +47,7 @@ export function Brokers({ brokers, changed }: { brokers: Broker[]; changed: () =
 function state(b: Broker) {
   const wanted = b.state !== "active" && <Badge tone="warn">{b.state}</Badge>
   if (!b.answers) return <><Badge tone="bad">not responding</Badge> {wanted}</>
+  if (b.overload && !b.error) return <><Badge tone="warn">overloaded</Badge> {wanted}</>
   return wanted || (b.error ? <span title={b.error}><Badge tone="warn">not ready</Badge></span> : <Badge tone="good">serving</Badge>)
 }
 

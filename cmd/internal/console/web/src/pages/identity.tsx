@@ -1,4 +1,4 @@
-import { ask, type Rule } from "../api"
+import { ask, type Priorities, type Rule } from "../api"
 import { useWho } from "../live"
 import { Dialog, Field, NameField, Prose, useForm } from "../ui"
 
@@ -31,6 +31,7 @@ export type Doing =
   | { what: "create" }
   | { what: "grant" | "suspend" | "resume" | "delete"; name: string }
   | { what: "revoke"; name: string; rule: Rule }
+  | { what: "priorities"; name: string; priorities: Priorities }
   | { what: "drop"; name: string; credential: string }
   | { what: "token"; name: string; taken: string[] }
   | { what: "show"; name: string; token: string }
@@ -52,6 +53,7 @@ export function Change({ doing, ...step }: { doing: Doing } & Step) {
   )
   switch (doing.what) {
     case "grant": return <Grant name={name} {...step} />
+    case "priorities": return <SetPriorities name={name} now={doing.priorities} {...step} />
     case "token": return <AddToken name={name} taken={doing.taken} {...step} />
     case "show": return (
       <Dialog title={`New token for ${name}`} action="Done" close={step.close}>
@@ -103,6 +105,20 @@ function Grant({ name, close, then }: { name: string } & Step) {
         </label>
       )}
       {limited && <Field label={form.limit === "pattern" ? "Pattern" : "Prefix"} required value={form.prefix} onInput={set("prefix")} placeholder={form.limit === "pattern" ? "meters/{identity}/+" : "{identity}/"} hint={`{identity} stands for ${name}, and {subject} for a member of its fleet. The rule allows no workers, and only subscriptions named ${name}.NAME.`} />}
+    </Dialog>
+  )
+}
+
+function SetPriorities({ name, now, close, then }: { name: string; now: Priorities } & Step) {
+  const [form, set] = useForm({ default: `${now.default ?? ""}`, most_urgent: `${now.most_urgent ?? ""}` })
+  const level = (text: string) => (text === "" ? null : Number(text))
+  const priorities: Priorities = { default: level(form.default), most_urgent: level(form.most_urgent) }
+  const range = { type: "number", min: 0, max: 31, placeholder: "not set" } as const
+  return (
+    <Dialog title={`Priorities of ${name}`} action="Save" close={close} run={() => ask("PATCH", path(name), { priorities }).then(() => then())}>
+      <p class="todo">A priority, from 0 (most urgent) to 31, is a record's class under overload, and orders it in work queues. A change also applies to connected clients.</p>
+      <Field label="Default priority" {...range} value={form.default} onInput={set("default")} hint="Records without a priority get this one." />
+      <Field label="Most urgent priority" {...range} value={form.most_urgent} onInput={set("most_urgent")} hint="While access control is on, a more urgent priority is lowered to this one." />
     </Dialog>
   )
 }

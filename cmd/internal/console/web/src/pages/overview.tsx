@@ -3,6 +3,7 @@ import { bytes, count, plural, span } from "../format"
 import { useLive, type Live } from "../live"
 import { Badge, Meter, Prose, Section, Table, Trouble, type Tone } from "../ui"
 import { Brokers } from "./brokers"
+import { Overload } from "./overload"
 import { Quarters } from "./quarters"
 import { Traffic } from "./traffic"
 
@@ -34,6 +35,7 @@ export function OverviewPage({ live }: { live: Live<Overview> }) {
           ))}
         </ul>
       </Section>
+      <Overload brokers={data.brokers} />
       <Traffic now={data} />
       <Brokers brokers={data.brokers} changed={again} />
       <Moving />
