@@ -11,7 +11,7 @@ import (
 const (
 	// oldestEvery is how often the job that has been buffered longest goes first, so that urgent jobs starve no others.
 	oldestEvery = 16
-	// probeEvery is how many jobs may overtake others, for each broker, before a broker without credit is asked for one
+	// probeEvery is how many jobs may be handed out, for each broker, before a broker without credit is asked for one
 	// more job, which reveals whether it has urgent work by now. It exceeds oldestEvery, or the buffer would grow.
 	probeEvery = 2 * oldestEvery
 	// maxUrgentWait is how long buffered jobs wait for a broker that has announced more urgent ones and sends nothing.
@@ -73,7 +73,7 @@ type brokerBacklog struct {
 	bufferedAt   [rankNone]int // the broker's buffered jobs of each rank
 	urgentRun    int           // jobs that have arrived since the backlog became more urgent than a buffered job
 	lastRemoved  uint64        // jobBuffer.removed when one of the broker's jobs was last removed
-	lastHeard    uint64        // jobBuffer.overtakes when the broker last delivered
+	lastHeard    uint64        // jobBuffer.removed when the broker last delivered
 	awaitedUntil time.Time     // less urgent jobs wait until then; zero if none has waited since the last delivery
 	awaitTimer   *time.Timer
 }
@@ -98,12 +98,13 @@ func (w *Worker) selectNext(now time.Time) bool {
 	}
 	if oldestIsDue {
 		r = b.oldestRank()
+	}
+	j := b.remove(r)
+	if b.removed++; b.removed%probeEvery == 0 {
 		for _, l := range w.streams {
 			l.ask() // a probe may be due
 		}
 	}
-	j := b.remove(r)
-	b.removed++
 	j.held.link.lastRemoved = b.removed
 	w.ready = append(w.ready, j)
 	return true
@@ -147,7 +148,7 @@ func (l *workStream) noteDelivery(n int, backlog uint8) {
 		r = min(rank(backlog), rankNone)
 	}
 	l.setBacklog(r)
-	l.lastHeard = l.w.buffer.overtakes
+	l.lastHeard = l.w.buffer.removed
 	if l.urgentRun += n; !l.hasUrgentWork() {
 		l.urgentRun = 0
 	}
@@ -174,9 +175,9 @@ func (l *workStream) noteReturn(r rank) {
 // hasUrgentWork reports whether the broker's next job would overtake a buffered one.
 func (l *workStream) hasUrgentWork() bool { return l.w.buffer.hasLessUrgent(l.backlog) }
 
-// probeIsDue reports whether the broker has had no credit for long, because its buffered jobs are being overtaken.
+// probeIsDue reports whether the broker has had no credit for long, because its buffered jobs wait behind others.
 func (l *workStream) probeIsDue() bool {
-	return l.asked == 0 && l.w.buffer.overtakes-l.lastHeard >= uint64(probeEvery*len(l.w.streams))
+	return l.asked == 0 && l.w.buffer.removed-l.lastHeard >= uint64(probeEvery*len(l.w.streams))
 }
 
 // urgentWindow returns how many urgent jobs may be buffered or requested beside the less urgent ones, and how many are

@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -85,5 +86,65 @@ func TestOvertakenJobsKeepTheirLeases(t *testing.T) {
 		publishAt(t, c, bulkLevel, 3, 3)
 		publishAt(t, c, urgentLevel, 90, 3)
 		require.Less(t, len(startOrder(t, []*client.Worker{w}, 50*time.Millisecond, bulkLevel, 3)), 60)
+	})
+}
+
+// TestPriorityAcrossBrokers has a backlog on every broker, and urgent jobs on one or all of them.
+func TestPriorityAcrossBrokers(t *testing.T) {
+	const urgentJobs = 200
+	for name, tc := range map[string]struct {
+		workers, handlers, urgentPartitions int
+		jobTime                             time.Duration
+	}{
+		"instant jobs":             {1, 1, 1, 0},
+		"fast jobs":                {1, 8, 1, time.Millisecond},
+		"fast jobs on all brokers": {1, 8, 6, time.Millisecond},
+		"several workers":          {3, 1, 1, 20 * time.Millisecond},
+		"slow jobs":                {1, 1, 1, time.Second},
+	} {
+		runSimulated(t, name, func(t *testing.T) {
+			_, c := works(t, fakebroker.Config{}, 6, 0)
+			publishAt(t, c, bulkLevel, 600, 6)
+			publishAt(t, c, urgentLevel, urgentJobs, tc.urgentPartitions)
+			var workers []*client.Worker
+			for range tc.workers {
+				workers = append(workers, worker(t, c, client.WithConcurrency(tc.handlers)))
+			}
+			bulk := len(startOrder(t, workers, tc.jobTime, urgentLevel, urgentJobs)) - urgentJobs
+			require.Positive(t, bulk, "bulk jobs starve")
+			slack := urgentJobs / 4 // the brokers announce their backlogs with their first deliveries
+			if tc.workers > 1 {     // the others go on while one runs the urgent jobs that it has prefetched
+				slack += (tc.workers - 1) * tc.handlers * int(500*time.Millisecond/tc.jobTime)
+			}
+			require.LessOrEqual(t, bulk, slack)
+		})
+	}
+}
+
+// TestUrgentJobsOvertakeAFullPrefetch publishes urgent jobs to each broker in turn, while a worker has thousands of others.
+func TestUrgentJobsOvertakeAFullPrefetch(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		_, c := works(t, fakebroker.Config{}, 3, 0)
+		publishAt(t, c, bulkLevel, 9000, 3)
+		w := worker(t, c, client.WithPrefetch(2000))
+		p, err := c.Producer(t.Context(), "jobs")
+		require.NoError(t, err)
+		for partition := range 3 {
+			r := client.Record{Priority: client.AtPriority(urgentLevel), Partition: client.OnPartition(partition)}
+			for _, result := range p.PublishAll(within(t), slices.Repeat([]client.Record{r}, 500)...) {
+				require.NoError(t, result.Err)
+			}
+			bulk := 0
+			for urgent := 0; urgent < 500; time.Sleep(time.Millisecond) {
+				j := job(t, w)
+				if j.Priority.Level() == urgentLevel {
+					urgent++
+				} else {
+					bulk++
+				}
+				require.NoError(t, w.Ack(j))
+			}
+			require.LessOrEqual(t, bulk, 500/4+3*50, "partition %d", partition)
+		}
 	})
 }

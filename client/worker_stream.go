@@ -92,7 +92,7 @@ func (w *Worker) join(led map[protocol.BrokerID][]protocol.Partition) {
 			l = &workStream{
 				w: w, broker: b, cancel: cancel, kick: make(chan struct{}, 1), prefetcher: newPrefetcher(w.cfg.prefetch),
 				former: make(map[protocol.Partition]bool), abandon: func(error) {},
-				brokerBacklog: brokerBacklog{backlog: rankNone, lastRemoved: w.buffer.removed},
+				brokerBacklog: brokerBacklog{backlog: rankNone, lastRemoved: w.buffer.removed, lastHeard: w.buffer.removed},
 			}
 			w.streams[b] = l
 			w.wg.Go(func() { l.run(ctx) })

@@ -15,6 +15,7 @@ type delivery struct {
 	offsets      []protocol.Offset
 	attempts     []uint32
 	confirm      bool        // a lease of its messages has expired, so their starts must be confirmed
+	backlog      uint8       // wire.Jobs.Backlog when its messages were chosen
 	sent         atomic.Bool // set before sendDeadline or never, so it is final when the lease expires
 	sendDeadline int64       // monotonic ms; leaves the worker at least half of the lease
 }
@@ -36,6 +37,7 @@ func (d *delivery) add(i *item) {
 
 // writeTo passes the messages to sink.
 func (d *delivery) writeTo(sink Sink, w *Worker) error {
+	backlog := w.s.announce(w, d.backlog)
 	for first := 0; first < len(d.offsets); {
 		from, err := d.q.cache.get(d.offsets[first])
 		if err == nil && (from == nil || from.record(d.offsets[first]) == nil) {
@@ -49,7 +51,7 @@ func (d *delivery) writeTo(sink Sink, w *Worker) error {
 			end++
 		}
 		jobs := wire.Jobs{Partition: d.q.tp.Partition, Lease: d.lease, Offsets: d.offsets[first:end], Attempts: d.attempts[first:end]}
-		jobs.Confirm = d.confirm && w.reportsStarts
+		jobs.Confirm, jobs.Backlog = d.confirm && w.reportsStarts, backlog
 		if jobs.Batch, err = from.subset(jobs.Offsets, w.builder); err != nil {
 			return err
 		}

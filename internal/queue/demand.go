@@ -12,6 +12,7 @@ type demand struct {
 	outstanding int  // delivered on this stream and not settled
 	hasSuspect  bool // it holds a message that may crash workers, and gets no second one
 	queued      bool // it is in subscription.waiters
+	announced   bool // it is in subscription.announced
 	removed     bool
 }
 
@@ -38,17 +39,21 @@ func (s *subscription) enqueueWaiter(w *Worker) {
 	}
 }
 
-// wakeStarvedLocked wakes one starved queue if a worker has credit; mu is held. Each queue wakes the next at the end of
-// its iteration, so that credit for one message does not wake hundreds of partitions.
+// wakeStarvedLocked wakes one starved queue whose turn it is, if a worker has credit; mu is held. Each queue wakes the
+// next at the end of its iteration, so that credit for one message does not wake hundreds of partitions.
 func (s *subscription) wakeStarvedLocked() {
 	if len(s.starved) == 0 || s.nextWaiter() == nil {
 		return
 	}
+	oldest := s.oldestTurn()
 	for q := range s.starved {
-		delete(s.starved, q)
-		wait.Signal(q.wake)
-		return
+		if s.hasTurn(q, oldest) {
+			delete(s.starved, q)
+			wait.Signal(q.wake)
+			return
+		}
 	}
+	s.awaitTurn()
 }
 
 func (s *subscription) wakeStarved() {
@@ -86,17 +91,34 @@ func (s *subscription) removeWaiter(i int) {
 	s.waiters = slices.Delete(s.waiters, i, i+1)
 }
 
-// reserve picks a worker for up to n ready messages of q and debits its credit by a fair share, so that all workers
-// stay busy. If no worker has credit, it returns nil, and q is woken when one does.
-func (s *subscription) reserve(q *queue, n int) (*Worker, int) {
+// turn permits a queue to grant up to n messages to a worker.
+type turn struct {
+	allotment
+	oldest bool // the messages are to be the oldest, and not the most urgent
+}
+
+// reserve offers the ready messages of q, of which urgent are loaded and have the most urgent priority. If q may deliver,
+// reserve picks a worker and debits its credit by a fair share, so that all workers stay busy; the caller must then call
+// endTurn. If q lacks credit or the turn, it is woken when it has both.
+func (s *subscription) reserve(q *queue, ready prioritySet, urgent int) (t turn, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	w := s.nextWaiter()
-	if w == nil {
-		s.starved[q] = struct{}{}
-		return nil, 0
+	if s.offer(q, ready); ready == 0 {
+		return turn{}, false
 	}
-	n = min((n+len(s.waiters)-1)/len(s.waiters), w.credit)
+	w, oldest := s.nextWaiter(), s.oldestTurn()
+	if w == nil || !s.hasTurn(q, oldest) {
+		s.starved[q] = struct{}{}
+		return turn{}, false
+	}
+	delete(s.starved, q)
+	s.stopAwaitingTurn()
+	n := min((urgent+len(s.waiters)-1)/len(s.waiters), w.credit)
+	if q == oldest {
+		n = min(s.overtakes/overtakesPerOldest, w.credit)
+	} else if s.contended() {
+		n = min(n, maxOvertakes)
+	}
 	w.credit -= n
 	w.outstanding += n
 	s.removeWaiter(0)
@@ -104,14 +126,15 @@ func (s *subscription) reserve(q *queue, n int) (*Worker, int) {
 		w.queued = true
 		s.waiters = append(s.waiters, w)
 	}
-	return w, n
+	return turn{allotment{w, n}, q == oldest}, true
 }
 
-// reserveFrom debits a worker's credit by one, and reports whether it had any.
-func (s *subscription) reserveFrom(w *Worker) bool {
+// reserveFrom debits a worker's credit by one for a message of the given priority. It reports false if the worker has
+// none, or if a more urgent message is waiting for it.
+func (s *subscription) reserveFrom(w *Worker, priority uint8) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if w.credit == 0 || w.removed {
+	if w.credit == 0 || w.removed || s.priorities.mostUrgent() < priority {
 		return false
 	}
 	w.credit--

@@ -1,6 +1,9 @@
 package queue
 
-import "github.com/trunkline/trunkline/internal/state"
+import (
+	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/internal/wait"
+)
 
 // schedule adds a message to the ready queue if it is due, and sets a timer for it if not.
 func (q *queue) schedule(i *item, now int64) {
@@ -35,31 +38,51 @@ func (q *queue) dispatch() {
 			q.finish(i, state.Expired, "")
 		default:
 			i.isolatedOn = w
-			q.grant(w, []*item{i})
+			q.grant(w, []*item{i}, 0)
 		}
 	}
-	for left := maxGrantsPerStep; left > 0 && q.ready.count > 0; {
-		w, n := q.s.reserve(q, min(left, q.ready.count))
-		if w == nil {
+	for left := maxGrantsPerStep; left > 0; {
+		ready := q.readyPriorities()
+		t, ok := q.s.reserve(q, ready, min(left, q.ready.countAt(ready.mostUrgent())))
+		if !ok {
 			return
 		}
-		all := q.takeReady(n, now)
-		q.s.unreserve(w, n-len(all))
-		if len(all) == 0 {
+		all, full := q.takeReady(t, ready.mostUrgent(), now)
+		if ready = q.readyPriorities(); full {
+			ready = 0 // other partitions must not wait for messages that cannot be granted
+		}
+		backlog := q.s.endTurn(q, t, len(all), ready)
+		q.s.unreserve(t.w, t.n-len(all))
+		q.grant(t.w, all, backlog)
+		if full || t.n == 0 {
 			return
 		}
-		q.grant(w, all)
-		left -= len(all)
+		left -= max(len(all), 1)
 	}
+	wait.Signal(q.wake)
 }
 
-// takeReady removes up to n messages from the ready queue.
-func (q *queue) takeReady(n int, now int64) (all []*item) {
+// readyPriorities returns the priorities of the messages that are ready, including those that fill is about to load.
+func (q *queue) readyPriorities() (ready prioritySet) {
+	for p, n := range &q.ready.countOf {
+		if n > 0 {
+			ready |= 1 << p
+		}
+	}
+	if !q.readFailed {
+		ready |= prioritySet(q.backlog.priorities)
+	}
+	return ready
+}
+
+// takeReady removes the messages of a turn from the ready queue: the oldest, or those of the given priority. At
+// state.MaxOpenJobs it takes retries of any priority instead, and reports full if messages are left for that reason.
+func (q *queue) takeReady(t turn, priority uint8, now int64) (all []*item, full bool) {
 	open, _ := q.st.Jobs()
 	fresh := state.MaxOpenJobs - open // how many may have their first attempt
 	var over []*item
-	for len(all) < n {
-		i := q.ready.next()
+	for n := t.n; len(all) < n && (t.oldest || len(over) > 0 || q.ready.countAt(priority) > 0); {
+		i := q.ready.next(t.oldest)
 		switch {
 		case i == nil:
 			n = 0
@@ -77,13 +100,13 @@ func (q *queue) takeReady(n int, now int64) (all []*item) {
 	for _, i := range over {
 		q.ready.addHead(i)
 	}
-	return all
+	return all, len(over) > 0 && len(all) < t.n
 }
 
 // grant leases messages to a worker, which receives them in the given order once the step is committed. Each run of
 // ascending offsets is one delivery.
-func (q *queue) grant(w *Worker, all []*item) {
-	q.flush = true
+func (q *queue) grant(w *Worker, all []*item, backlog uint8) {
+	q.flush = q.flush || len(all) > 0
 	var d *delivery
 	for _, i := range all {
 		i.attempts++
@@ -91,6 +114,7 @@ func (q *queue) grant(w *Worker, all []*item) {
 		q.addChange(state.Change{Kind: state.Grant, From: i.offset, Count: 1, Holder: w.holder})
 		if d == nil || i.offset < d.offsets[len(d.offsets)-1] || i.leaseExpired != d.confirm {
 			d = q.newDelivery(i)
+			d.backlog = backlog
 			q.deliveries = append(q.deliveries, pendingDelivery{w, d})
 			continue
 		}

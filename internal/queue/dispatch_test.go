@@ -69,7 +69,7 @@ func TestPriority(t *testing.T) {
 		if j[0].value[:3] == "low" {
 			require.Equal(t, fmt.Sprintf("low%d", low), j[0].value)
 			low++
-			require.Equal(t, oldestEvery-1, i%oldestEvery)
+			require.Equal(t, overtakesPerOldest, i%(overtakesPerOldest+1))
 		}
 		w.settle(wire.VerdictAck, wire.NoMillis, "", j...)
 	}
@@ -94,8 +94,7 @@ func TestPriorityBehindABacklog(t *testing.T) {
 		q.fill(q.m.wallMillis())
 	}
 	require.True(t, q.atEnd)
-	q.ready.dispatched = 0 // it is not the turn of the oldest
-	require.EqualValues(t, 50_000, q.ready.next().offset)
+	require.EqualValues(t, 50_000, q.ready.next(false).offset)
 }
 
 func TestOrderByKey(t *testing.T) { synctest.Test(t, testOrderByKey) }

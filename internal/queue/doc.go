@@ -34,6 +34,7 @@
 //   - A suspect is a message that may crash workers. A worker holds at most one at a time (lease_expiry.go).
 //   - The messages of a parked key wait until the key is woken (park.go).
 //   - The backlog is the messages that are ready and not in memory (log_scan.go).
+//   - An offer is the priorities of a queue's ready messages. The offers decide which queue gets credit (priority.go).
 //   - A held message has left memory because it waits for its key (held.go).
 //
 // # Invariants

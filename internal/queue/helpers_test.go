@@ -125,6 +125,7 @@ type worker struct {
 	instance uint64
 	got      []job
 	settled  int
+	backlog  uint8 // as last announced
 	leaving  bool
 	stale    []wire.StaleJobs
 }
@@ -189,6 +190,7 @@ func (w *worker) decode(b []byte) {
 			it, err := batch.Records(m.Batch, batch.ReadOptions{})
 			require.NoError(w.t, err)
 			require.False(w.t, it.Header().Kafka, "a worker cannot read this")
+			w.backlog = m.Backlog
 			for i, o := range m.Offsets {
 				r, ok := it.Next()
 				require.True(w.t, ok)
@@ -197,6 +199,9 @@ func (w *worker) decode(b []byte) {
 		case protocol.KindSettled:
 			var m wire.Settled
 			require.NoError(w.t, m.Decode(body))
+			if m.Drained {
+				w.backlog = 0
+			}
 			w.settled += int(m.Frames)
 			w.stale = append(w.stale, m.Stale...)
 		default:

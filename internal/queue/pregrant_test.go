@@ -70,6 +70,6 @@ func TestPregrantedMessageWithDelay(t *testing.T) {
 	next.scan(c.m.wallMillis())
 	next.fill(c.m.wallMillis())
 	next.releaseUnreceived(w)
-	require.EqualValues(t, 1, next.ready.next().offset)
-	require.Nil(t, next.ready.next())
+	require.EqualValues(t, 1, next.ready.next(false).offset)
+	require.Nil(t, next.ready.next(false))
 }

@@ -56,6 +56,7 @@ type queue struct {
 	pausedUntil      time.Time   // nothing is delivered before then
 	lazyStepInFlight bool        // changes that nobody waits for go with the next step
 
+	offered  prioritySet // of its ready messages; guarded by subscription.mu
 	status   statusSnapshot
 	removal  removal
 	lastSent atomic.Pointer[sentBatch] // the batch in flight, if this leadership has sent it
@@ -279,7 +280,7 @@ func (q *queue) close() {
 	if q.s.queues[q.tp.Partition] == q {
 		delete(q.s.queues, q.tp.Partition)
 	}
-	delete(q.s.starved, q)
+	q.s.offer(q, 0)
 	delete(q.s.starvedSuspects, q)
 	q.s.wakeStarvedLocked()
 	q.m.removeIfUnused(q.s)

@@ -9,10 +9,6 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// oldestEvery is how often the oldest message is delivered regardless of priority, so that urgent messages never starve
-// the rest.
-const oldestEvery = 16
-
 // readyQueue orders the messages that no worker holds by priority and then by age. In an ordered subscription it offers
 // one message of a key at a time. It holds back the messages of parked keys.
 type readyQueue struct {
@@ -23,7 +19,6 @@ type readyQueue struct {
 	suspects     []*item                           // also ready, but each worker gets only one at a time
 	suspectCount int                               // entries of suspects that are still ready
 	parked       map[string]*parkedKey
-	dispatched   int // counts towards oldestEvery
 
 	keys         map[string]*keyQueue
 	blockedCount int // messages that wait behind the head of their key
@@ -75,15 +70,22 @@ func (r *readyQueue) addHead(i *item) {
 	heap.Push(&r.byPriority[i.priority], i)
 }
 
-// next removes and returns the next message to deliver, or nil.
-func (r *readyQueue) next() *item {
+// countAt returns how many messages of a priority are ready. The priority may be that of an empty prioritySet.
+func (r *readyQueue) countAt(priority uint8) int {
+	if priority >= queueindex.Priorities {
+		return 0
+	}
+	return r.countOf[priority]
+}
+
+// next removes and returns the most urgent message or the oldest one, or nil.
+func (r *readyQueue) next(oldest bool) *item {
 	for {
-		i := r.pop()
+		i := r.pop(oldest)
 		if i == nil {
 			return nil
 		}
 		if r.parked[i.key] == nil || !i.keyed {
-			r.dispatched++
 			return i
 		}
 		r.addHead(i) // its key was parked since
@@ -110,9 +112,9 @@ func (r *readyQueue) nextSuspect() *item {
 }
 
 // pop removes and returns the first message of the heaps that is still ready.
-func (r *readyQueue) pop() *item {
+func (r *readyQueue) pop(oldest bool) *item {
 	for {
-		from := r.nextPriority()
+		from := r.nextPriority(oldest)
 		if from < 0 {
 			return nil
 		}
@@ -126,8 +128,7 @@ func (r *readyQueue) pop() *item {
 }
 
 // nextPriority returns the priority to deliver from next, or -1 if all heaps are empty.
-func (r *readyQueue) nextPriority() int {
-	oldest := r.dispatched%oldestEvery == oldestEvery-1
+func (r *readyQueue) nextPriority(oldest bool) int {
 	chosen, age := -1, protocol.Offset(math.MaxUint64)
 	for p := range r.byPriority {
 		if len(r.byPriority[p]) == 0 {

@@ -26,8 +26,9 @@ type subscription struct {
 	workers         []*Worker
 	queues          map[protocol.Partition]*queue
 	waiters         []*Worker           // workers that may have credit, in round-robin order
-	starved         map[*queue]struct{} // queues that found no worker with credit
+	starved         map[*queue]struct{} // queues that wait for credit or for their turn
 	starvedSuspects map[*queue]struct{} // queues that found no worker for a suspect
+	offers
 }
 
 func (s *subscription) remove(w *Worker) {
@@ -41,6 +42,7 @@ func (s *subscription) remove(w *Worker) {
 		if i := slices.Index(s.waiters, w); i >= 0 {
 			s.removeWaiter(i)
 		}
+		s.announced = slices.DeleteFunc(s.announced, func(other *Worker) bool { return other == w })
 		s.m.metrics.workers.Dec()
 	}
 	s.m.removeIfUnused(s)

@@ -3,6 +3,7 @@ package queue
 import (
 	"context"
 	"io"
+	"slices"
 	"sync"
 
 	"github.com/trunkline/trunkline/internal/wait"
@@ -42,6 +43,7 @@ type Worker struct {
 	settled    uint32                        // committed requests that the worker has not been told of
 	stale      []wire.StaleJobs              // of these
 	servedBy   map[protocol.Partition]*queue // the queue that has served each partition; nil if several have
+	drained    bool                          // it is to be told that the broker has no ready message left
 	left       bool                          // it will send nothing more
 	err        *protocol.Error
 }
@@ -58,7 +60,7 @@ type settleRequest struct {
 func (w *Worker) Wait(ctx context.Context) error {
 	for {
 		w.mu.Lock()
-		ready := len(w.deliveries) > 0 || w.settled > 0 || w.err != nil || w.finished()
+		ready := len(w.deliveries) > 0 || w.settled > 0 || w.drained || w.err != nil || w.finished()
 		w.mu.Unlock()
 		if ready {
 			return nil
@@ -123,7 +125,7 @@ const maxStalePerMessage = 1000
 
 // flushSettled passes the stale verdicts and then the count of committed requests to sink; mu is held.
 func (w *Worker) flushSettled(sink Sink) {
-	if w.settled == 0 {
+	if w.settled == 0 && !w.drained {
 		return
 	}
 	for len(w.stale) > 0 {
@@ -131,8 +133,8 @@ func (w *Worker) flushSettled(sink Sink) {
 		sink.Settled(&wire.Settled{Stale: w.stale[:n]})
 		w.stale = w.stale[n:]
 	}
-	sink.Settled(&wire.Settled{Frames: w.settled})
-	w.stale, w.settled = nil, 0
+	sink.Settled(&wire.Settled{Frames: w.settled, Drained: w.drained})
+	w.stale, w.settled, w.drained = nil, 0, false
 }
 
 // Settle accepts a worker's verdicts and credit.
@@ -157,6 +159,9 @@ func (w *Worker) Settle(ctx context.Context, m *wire.Settle) error {
 		w.pending = append(w.pending, t)
 	}
 	w.mu.Unlock()
+	if slices.ContainsFunc(m.Items, func(s wire.Settlement) bool { return s.Verdict == wire.VerdictReturn }) {
+		w.s.noteReturn(w)
+	}
 	for i := range m.Items {
 		w.s.settle(t, &m.Items[i])
 	}
