@@ -284,6 +284,7 @@ func TestArchitectureShowsTheImports(t *testing.T) {
 	}
 	_, list, _ := strings.Cut(string(guide), "```imports\n")
 	list, _, _ = strings.Cut(list, "```")
+	list = regexp.MustCompile(`,\n +`).ReplaceAllString(list, ", ") // a long entry continues on the next line
 	for _, line := range strings.Split(strings.TrimSpace(list), "\n") {
 		from, to, _ := strings.Cut(line, "->")
 		from = strings.TrimSpace(from)

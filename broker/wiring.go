@@ -27,6 +27,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/liveness"
 	"github.com/trunkline/trunkline/broker/internal/meta"
 	"github.com/trunkline/trunkline/broker/internal/mover"
+	"github.com/trunkline/trunkline/broker/internal/overload"
 	"github.com/trunkline/trunkline/broker/internal/partition"
 	"github.com/trunkline/trunkline/broker/internal/planner"
 	"github.com/trunkline/trunkline/broker/internal/raftnet"
@@ -141,6 +142,7 @@ func (b *Broker) openLiveness(context.Context) error {
 		DiskShort:   b.disk.Low,
 		Starved:     b.cpu.Starved,
 		Busy:        b.cpu.Busy,
+		Overload:    func() uint32 { return b.backend.Admission().PackedNotice() },
 		Stops:       b.draining.Load,
 		Wall:        failpoint.Clock(),
 		OnChange:    func(liveness.View) { b.server.Refresh(); b.updateQuorum() },
@@ -291,6 +293,7 @@ func (b *Broker) openBackend(context.Context) (err error) {
 			CheckEnabled: b.members.CheckWorkQueues, Publisher: b.courier, OnReceiptsDropped: b.receiptsDropped,
 			CheckExtended: func() error { return b.meta.Require(meta.LevelPolicies, "cancelling and rescheduling messages") },
 		},
+		Overload: b.overloadConfig(),
 		Sessions: backend.SessionsConfig{
 			Appender: b.courier, AskBroker: b.courier.AskBroker, Work: b.courier.Work, OnProblem: b.sessionProblem,
 			QueueBytes: int64(capToMemory(16, 128<<20)),
@@ -314,6 +317,7 @@ func (b *Broker) openBackend(context.Context) (err error) {
 func (b *Broker) openNative(ctx context.Context) (err error) {
 	b.server, err = native.NewServer(native.Config{
 		API: b.backend.API(), Metadata: b.backend.MetadataView(), Relay: b.relay, ClusterName: b.cfg.Cluster, Version: Version,
+		PeerOverload: func(id protocol.BrokerID) overload.Notice { return overload.Unpack(b.detector.Overload(id)) },
 		Limits: native.Limits{
 			InFlightBytes: int(capToMemory(16, b.cfg.Limits.ConnInFlight)), DeliverBytes: int(capToMemory(16, connDelivery)),
 			HeartbeatConsumers: consumersPerProcessor * processors,

@@ -15,6 +15,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/audit"
 	"github.com/trunkline/trunkline/broker/internal/group"
+	"github.com/trunkline/trunkline/broker/internal/overload"
 	"github.com/trunkline/trunkline/broker/internal/registry"
 	"github.com/trunkline/trunkline/internal/feed"
 	"github.com/trunkline/trunkline/internal/keyserver"
@@ -60,6 +61,9 @@ type Config struct {
 	MaxRecordBytes int // default protocol.DefaultMaxRecordBytes
 	MaxBatchBytes  int // default protocol.DefaultMaxBatchBytes
 	MaxInFlight    int // bytes in [API.InFlight]; default 256 MiB
+
+	// Overload configures admission. New sets MaxBytes and Registerer, and detects by itself that memory is scarce.
+	Overload overload.Config
 
 	// Peers reaches the leaders of partitions on other brokers. Without it, transactions use only this broker's.
 	Peers    Peers
@@ -107,6 +111,7 @@ type Backend struct {
 	operators    atomic.Pointer[[][sha256.Size]byte] // hashes of the tokens that grant every right
 	meters       access.Meters
 	inFlight     *Budget
+	admission    *overload.Gate
 	published    *PublishMetrics
 	watcher      *LeaderWatcher
 	feed         *feed.Manager
@@ -145,6 +150,7 @@ func New(cfg Config) (*Backend, error) {
 	}
 	b.tables = access.NewTableCache(cfg.Meta.Access, func(name string) bool { return cfg.internalTopic(name) != nil })
 	b.published = newPublishMetrics(cfg.Registerer)
+	b.admission = b.newAdmission()
 	b.SetTokens(cfg.Tokens)
 	b.gate = access.NewGate(access.GateConfig{
 		Table: b.tables.Table, Operators: func() [][sha256.Size]byte { return *b.operators.Load() },
@@ -182,6 +188,7 @@ func (b *Backend) Close() {
 	b.keys.Close()
 	b.groups.Close()
 	b.transactions.Close()
+	b.admission.Close()
 }
 
 // API is the part of a [Backend] that listeners get. Nothing in it reads or changes a topic without a [Principal].
@@ -197,6 +204,9 @@ type API struct {
 	InFlight *Budget
 	// Published counts the answers that a listener gets from [Producer.Append].
 	Published *PublishMetrics
+
+	// Overload returns what this broker asks of its publishers, and a channel that is closed when that changes.
+	Overload func() (OverloadNotice, <-chan struct{})
 
 	// Leaders and Watcher tell a listener where to relay a stream. The leader checks the client's rights again.
 	Leaders Leaders
@@ -222,7 +232,7 @@ func (b *Backend) API() API {
 	c := &b.cfg
 	return API{
 		Self: c.Self, Now: c.Now, MaxRecordBytes: c.MaxRecordBytes, MaxBatchBytes: c.MaxBatchBytes, ChunkBytes: c.Feed.ChunkBytes,
-		InFlight: b.inFlight, Published: b.published, Leaders: c.Leaders, Watcher: b.watcher, b: b,
+		InFlight: b.inFlight, Published: b.published, Overload: b.admission.Notice, Leaders: c.Leaders, Watcher: b.watcher, b: b,
 		Brokers: func() []wire.BrokerInfo { return b.MetadataView().Current().Brokers }, CatchUp: b.catchUp, AwaitLeaders: b.awaitLeaders,
 		UsesTransactions: func() bool { return c.transactionsTopic() != nil }, AbandonSessions: b.sessions.manager.Abandon,
 	}

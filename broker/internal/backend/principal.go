@@ -13,6 +13,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/audit"
+	"github.com/trunkline/trunkline/broker/internal/overload"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/scram"
 )
@@ -58,6 +59,8 @@ type Principal struct {
 	unmeter func()
 
 	keyUsage keyUsage
+	window   overload.Conn // shared by the client's produce streams
+	requests overload.Flow // the client's publishes that have no stream
 
 	proof   atomic.Pointer[access.Proof]
 	who     atomic.Pointer[access.Caller]
@@ -84,6 +87,7 @@ func (a *API) Authenticate(ctx context.Context, conn Conn, c Credentials) (*Prin
 		}
 	}
 	p := &Principal{b: b, conn: conn, client: c.ClientName, relayed: c.Relayed, since: time.Now(), opened: c.Opened}
+	p.requests.ManyPartitions = true
 	proof, err := b.examine(ctx, c)
 	if err == nil {
 		p.proof.Store(&proof)

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/broker/internal/overload"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -23,6 +24,7 @@ type Producer struct {
 	id      protocol.ProducerID
 	epoch   protocol.ProducerEpoch
 	started bool // AwaitQuota has run
+	flow    overload.Flow
 
 	compacted   bool // the topic is compacted
 	conditional bool // the client can handle rejected batches
@@ -35,6 +37,7 @@ func (p *Principal) Produce(ctx context.Context, o wire.ProduceOpen) (*Grant[*Pr
 	g := &Grant[*Producer]{p: p, role: protocol.RolePublish, topic: o.Topic, checksKeys: true}
 	g.open = func(ctx context.Context) (_ *Producer, err error) {
 		pr := &Producer{p: p, tp: protocol.TopicPartition{Topic: o.Topic, Partition: o.Partition}, id: o.Producer, epoch: o.ProducerEpoch}
+		pr.flow.Conn = &p.window
 		if pr.part, err = p.b.cfg.Find(pr.tp); err != nil {
 			return nil, err
 		}
@@ -81,9 +84,14 @@ func (p *Principal) checkProducerID(ctx context.Context, id protocol.ProducerID)
 	return err
 }
 
-// BatchSize returns the largest batch that suits the client's current quota. Zero means any size.
+// BatchSize returns the largest batch that suits the client's current quota and, while the stream is held back, its
+// connection's flow-control window. Zero means any size.
 func (pr *Producer) BatchSize() (bytes, records uint32) {
-	return access.BatchSize(pr.p.who.Load().Quota)
+	bytes, records = access.BatchSize(pr.p.who.Load().Quota)
+	if held := pr.p.b.admission.BatchBytes(&pr.flow); held > 0 && (bytes == 0 || held < bytes) {
+		bytes = held
+	}
+	return bytes, records
 }
 
 // Hinted is [Cluster.Hinted] for the producer's partition.
@@ -134,13 +142,16 @@ func (pr *Producer) Check(b []byte) (CheckedBatch, error) {
 	return CheckedBatch{h, b}, nil
 }
 
-// Append is [Partition.Append]. After it has queued the batch, it blocks until the client's quota allows the next one.
+// Append is [Partition.Append]. It blocks while overload holds the batch back and, after it has queued the batch, until the
+// client's quota allows the next one.
 func (pr *Producer) Append(ctx context.Context, b CheckedBatch, done func(Ack)) error {
 	pr.AwaitQuota(ctx)
-	if err := pr.p.revokedErr(); err != nil {
+	ticket, err := pr.p.admitBatches(ctx, &pr.flow, pr.tp, b.data)
+	if err != nil {
 		return err
 	}
-	if err := pr.part.Append(ctx, b.data, done); err != nil {
+	if err := pr.part.Append(ctx, b.data, func(a Ack) { ticket.End(a.Err == nil); done(a) }); err != nil {
+		ticket.End(false)
 		return err
 	}
 	pr.p.throttle(ctx, (*access.Meter).Published, int(b.header.Length), int(b.header.Count))

@@ -83,7 +83,8 @@ type Queued struct {
 	LogAppendTime int64           // replaces the timestamps of the records; 0 if they keep theirs
 }
 
-// AppendKafka checks a batch in Kafka's format and queues a copy of it. It blocks while the partition has too much to do.
+// AppendKafka checks a batch in Kafka's format and queues a copy of it. It blocks while the partition has too much to do,
+// and while overload holds the batch back.
 // An error means that nothing was queued. Otherwise done is called once, and must not block. The listener
 // must not call it while the cluster's level is too low for Kafka's batches.
 func (w *TopicWriter) AppendKafka(ctx context.Context, partition protocol.Partition, raw []byte, done func(Ack)) (q Queued, err error) {
@@ -98,9 +99,10 @@ func (w *TopicWriter) AppendKafka(ctx context.Context, partition protocol.Partit
 		q.LogAppendTime = p.b.cfg.Now().UnixMilli()
 	}
 	h, b, err := w.check(&pr, raw, q.LogAppendTime)
-	if err == nil {
-		err = p.revokedErr()
+	if err != nil {
+		return q, err
 	}
+	ticket, err := p.admitBatches(ctx, &p.requests, pr.tp, b)
 	if err != nil {
 		return q, err
 	}
@@ -108,6 +110,7 @@ func (w *TopicWriter) AppendKafka(ctx context.Context, partition protocol.Partit
 	size, unpacked, inFlight := len(b), batch.HeaderSize+uint32(h.Unpacked(b)), p.b.inFlight
 	inFlight.ForceAcquire(size)
 	acked := func(a Ack) {
+		ticket.End(a.Err == nil)
 		inFlight.Release(size)
 		p.b.published.Observe(&a, size, unpacked, h.Count, time.Since(begun))
 		done(a)
@@ -121,6 +124,7 @@ func (w *TopicWriter) AppendKafka(ctx context.Context, partition protocol.Partit
 		err = pr.part.Append(ctx, b, acked)
 	}
 	if err != nil {
+		ticket.End(false)
 		inFlight.Release(size)
 		return q, err
 	}

@@ -136,7 +136,8 @@ func (s *Session) checkWill(ctx context.Context, w *Will) (*wire.SessionWill, er
 }
 
 // Publish checks a record, sets its timestamp, and is then [session.Session.Publish]. A refusal goes to done, like any other
-// result. The record's memory belongs to the session until then. Publish also blocks while the client is over its quota.
+// result. The record's memory belongs to the session until then. Publish also blocks while the client is over its quota,
+// and while overload holds the record back.
 //
 // The record must have no header that brokers act on, other than those of attr.Message.
 func (s *Session) Publish(ctx context.Context, topic string, r batch.Record, id uint16, done func(error)) error {
@@ -153,7 +154,14 @@ func (s *Session) Publish(ctx context.Context, topic string, r batch.Record, id 
 		return s.Refuse(ctx, err, done)
 	}
 	to := publisher.Place(t, &r, now)
-	return s.uncheckedSession.Publish(ctx, to, r, id, done)
+	ticket, err := s.p.admitRecord(ctx, to, &r)
+	if err != nil {
+		return err
+	}
+	if err = s.uncheckedSession.Publish(ctx, to, r, id, func(err error) { ticket.End(err == nil); done(err) }); err != nil {
+		ticket.End(false)
+	}
+	return err
 }
 
 // Prepay charges the next record to the client's quota, and blocks as [Session.Publish] otherwise would. A listener calls it

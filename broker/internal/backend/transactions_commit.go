@@ -15,6 +15,7 @@ func (p *Principal) commitTransaction(ctx context.Context, r *wire.CommitTransac
 	checked := &wire.CommitTransaction{Session: r.Session, Sequence: r.Sequence, Owner: by.Account, Client: by.Client}
 	seen := make(map[protocol.TopicPartition]bool, len(r.Parts))
 	var bytes, records int
+	var batches [][]byte
 	for _, part := range r.Parts {
 		tp := protocol.TopicPartition{Topic: part.Topic, Partition: part.Partition}
 		if seen[tp] || len(part.Batches)+len(part.Checks)+len(part.Cursors)+len(part.Jobs) == 0 {
@@ -28,7 +29,7 @@ func (p *Principal) commitTransaction(ctx context.Context, r *wire.CommitTransac
 		for _, b := range part.Batches {
 			bytes += len(b)
 		}
-		checked.Parts, records = append(checked.Parts, part), records+n
+		checked.Parts, batches, records = append(checked.Parts, part), append(batches, part.Batches...), records+n
 	}
 	switch {
 	case len(r.Parts) == 0:
@@ -43,8 +44,14 @@ func (p *Principal) commitTransaction(ctx context.Context, r *wire.CommitTransac
 	if _, err := p.b.ensureInternalTopic(ctx, protocol.TransactionsTopic); err != nil {
 		return nil, err
 	}
+	ticket, err := p.admitBatches(ctx, &p.requests, protocol.TopicPartition{}, batches...)
+	if err != nil {
+		return nil, err
+	}
 	p.meter.Published(p.who.Load().Quota, bytes, records, time.Now())
-	return p.b.askCoordinator(ctx, transaction.PartitionOf(transaction.SessionID(r.Session)), &wire.Request{CommitTransaction: checked})
+	resp, err := p.b.askCoordinator(ctx, transaction.PartitionOf(transaction.SessionID(r.Session)), &wire.Request{CommitTransaction: checked})
+	ticket.End(err == nil)
+	return resp, err
 }
 
 // checkPart checks the client's rights to a part and validates its batches, which it replaces by those to append. It

@@ -63,6 +63,8 @@ type peer struct {
 	report report
 	wall   clockReading // of its wall clock
 	told   time.Time    // when it told wall; zero: never
+
+	overload uint32 // of its last ping
 	condition
 }
 
@@ -292,7 +294,7 @@ func (c *core) ping(now time.Time, from protocol.BrokerID, m ping) []event {
 	if p.state == Dead && now.Sub(p.downAt) < 2*c.interval {
 		return evs // sent before it died, read after
 	}
-	p.seq = m.seq
+	p.seq, p.overload = m.seq, m.overload
 	if p.state != Dead {
 		c.late.came(now, c.silence(now, p))
 	}

@@ -85,6 +85,9 @@ type Config struct {
 	Starved      func() bool   // too little of the processors; called for each ping; must not block; may be nil
 	Busy         func() bool   // waited for processors just now: it relieves nobody who starves; as Starved
 	Stops        func() bool   // this broker hands over what it leads, and ends; called for each ping; must not block; may be nil
+	// Overload returns this broker's overload notice as a number, or 0. Each ping carries it to [Detector.Overload] of the
+	// others. It must not block, and may be nil.
+	Overload func() uint32
 	// Wall is the wall clock, told to the others with each ping; default time.Now. See Detector.Now.
 	Wall func() time.Time
 	// OnChange is told of every change of a belief, OnTick is called each PingInterval. They are called from
@@ -207,6 +210,9 @@ func (d *Detector) pingLoop(ctx context.Context) {
 		m, ids := d.core.next(time.Now()), d.core.ids
 		d.mu.Unlock()
 		m.wall = d.cfg.Wall().UnixMilli()
+		if d.cfg.Overload != nil {
+			m.overload = d.cfg.Overload()
+		}
 		buf = m.append(buf[:0])
 		for _, id := range ids {
 			if d.cfg.Port.Send(id, buf) {
@@ -215,6 +221,16 @@ func (d *Detector) pingLoop(ctx context.Context) {
 		}
 		d.pinged.Store(int64(time.Since(d.made)))
 	}
+}
+
+// Overload returns the last result of another broker's [Config.Overload], or 0 unless that broker is alive.
+func (d *Detector) Overload(id protocol.BrokerID) uint32 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if p := d.core.peers[id]; p != nil && p.state == Alive {
+		return p.overload
+	}
+	return 0
 }
 
 // SincePing returns how long ago this broker pinged all that it is connected to, or was started. It takes no lock. Much above

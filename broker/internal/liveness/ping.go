@@ -26,6 +26,7 @@ const MaxPeers = 256
 //	observation: u64 broker | u32 silence in ms | u32 age in ms | u8 flags (bit 0: ever heard, bit 1: dead)
 //	       | u64 head of its boot ID
 //	then   u64 my wall clock, Unix ms; pings of the first release end before it
+//	then   u32 my overload notice, see Config.Overload; only while there is one
 const (
 	pingHeader = 1 + 8 + 16 + 1 + 2
 	sightSize  = 8 + 4 + 4 + 1 + 8
@@ -39,6 +40,8 @@ type ping struct {
 	condition
 	sights []peerObservation // by broker, each once
 	wall   int64             // Unix milliseconds, 0: not told
+
+	overload uint32
 }
 
 // peerObservation is how a broker sees another one.
@@ -69,10 +72,13 @@ func (p *ping) append(dst []byte) []byte {
 		dst = append(dst, bit(s.heard, 1)|bit(s.dead, 2))
 		dst = binary.BigEndian.AppendUint64(dst, s.boot)
 	}
-	return binary.BigEndian.AppendUint64(dst, uint64(p.wall))
+	if dst = binary.BigEndian.AppendUint64(dst, uint64(p.wall)); p.overload != 0 {
+		dst = binary.BigEndian.AppendUint32(dst, p.overload)
+	}
+	return dst
 }
 
-// parsePing reads what follows and includes the first byte. Bytes after the clock are a later version's and skipped.
+// parsePing reads what follows and includes the first byte. Bytes after the notice are a later version's and skipped.
 func parsePing(b []byte) (ping, error) {
 	if len(b) < pingHeader || b[0] != framePing {
 		return ping{}, errBadPing
@@ -105,6 +111,9 @@ func parsePing(b []byte) (ping, error) {
 		if wall := binary.BigEndian.Uint64(b); wall <= maxWall {
 			p.wall = int64(wall)
 		}
+	}
+	if len(b) >= 8+4 {
+		p.overload = binary.BigEndian.Uint32(b[8:])
 	}
 	return p, nil
 }

@@ -6,6 +6,7 @@ package pressure
 import (
 	"context"
 	"log/slog"
+	"runtime"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -27,17 +28,22 @@ const (
 	// the start of each period and then pauses, however much it gets done. Moving its leaderships would only make the
 	// next broker as busy.
 	enoughProcessors = 0.3
+	// The processors are saturated if the process oversleeps more than saturatedAbove, or uses saturatedUse of them.
+	saturatedAbove, saturatedUse = 0.06, 0.8
 )
 
 // CPU detects that the process does not run when it could. A leader that gets a tenth of a processor still answers
 // pings, and so would remain the leader while publishers wait for seconds. The zero value is ready to use.
-type CPU struct{ starved, busy atomic.Bool }
+type CPU struct{ starved, busy, saturated atomic.Bool }
 
 // Starved reports whether the process has been getting too little processor time to lead partitions.
 func (c *CPU) Starved() bool { return c.starved.Load() }
 
 // Busy reports whether the process had to wait for processors in the last second.
 func (c *CPU) Busy() bool { return c.busy.Load() }
+
+// Saturated reports whether the processors had little time to spare in the last second.
+func (c *CPU) Saturated() bool { return c.saturated.Load() }
 
 // Run measures until ctx is done. It sleeps repeatedly for a short time: whatever a sleep takes beyond that is time in
 // which the process could not run. A single pause, however long, spans one window and does not count as starvation.
@@ -52,7 +58,9 @@ func (c *CPU) Run(ctx context.Context, log *slog.Logger, reg prometheus.Register
 		overslept := measureOversleep(ctx)
 		gauge.Set(overslept)
 		c.busy.Store(overslept > starvedBelow)
-		if processors := float64(processorTime()-used) / float64(time.Since(began)); !s.observe(overslept, processors) {
+		processors := float64(processorTime()-used) / float64(time.Since(began))
+		c.saturated.Store(overslept > saturatedAbove || processors > saturatedUse*float64(min(runtime.GOMAXPROCS(0), runtime.NumCPU())))
+		if !s.observe(overslept, processors) {
 			continue
 		}
 		c.starved.Store(s.starved)

@@ -69,15 +69,21 @@ func (c Config) withDefaults() Config {
 	c.MaxPerIP = cmp.Or(c.MaxPerIP, c.MaxConnections)
 	c.MaxStreams = cmp.Or(c.MaxStreams, 4096)
 	c.Processors = cmp.Or(c.Processors, runtime.NumCPU())
-	c.StreamWindow = cmp.Or(c.StreamWindow, 1<<20)
+	c.StreamWindow = cmp.Or(c.StreamWindow, DefaultStreamWindow)
 	c.ConnWindow = cmp.Or(c.ConnWindow, 64<<20)
-	c.ConnWindowNow = cmp.Or(c.ConnWindowNow, min(16<<20, c.ConnWindow))
+	c.ConnWindowNow = cmp.Or(c.ConnWindowNow, min(DefaultConnWindowNow, c.ConnWindow))
 	c.GrowBudget = cmp.Or(c.GrowBudget, 1<<30)
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, time.Minute)
 	c.HandshakeTimeout = cmp.Or(c.HandshakeTimeout, 3*time.Second)
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	return c
 }
+
+// The defaults of [Config.StreamWindow] and [Config.ConnWindowNow].
+const (
+	DefaultStreamWindow  = 1 << 20
+	DefaultConnWindowNow = 16 << 20
+)
 
 // windowRatio is how many stalled streams a connection must survive before its window has grown.
 const windowRatio = 8

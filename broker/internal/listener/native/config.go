@@ -9,6 +9,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
 	"github.com/trunkline/trunkline/broker/internal/relay"
+	"github.com/trunkline/trunkline/protocol"
 )
 
 // Config configures a Server.
@@ -18,6 +19,9 @@ type Config struct {
 	Metadata backend.MetadataView
 	// Relay takes streams to the leaders of their partitions. Without it, clients must connect to the leaders.
 	Relay *relay.Relay
+
+	// PeerOverload returns the last notice of another broker, for the clients whose streams are relayed to it. It may be nil.
+	PeerOverload func(protocol.BrokerID) backend.OverloadNotice
 
 	ClusterName string
 	Version     string // of the broker's software

@@ -77,6 +77,7 @@ func (c *conn) serve() {
 	}
 	c.stop(errGone)
 	c.finish()
+	c.srv.notices.remove(c)
 	if c.principal != nil {
 		c.principal.Close()
 	}
@@ -308,6 +309,7 @@ func (c *conn) dispatch(st *stream, kind protocol.Kind, body []byte) error {
 		return c.request(st, body)
 	case protocol.KindLargeRequest:
 		defer c.trackStream("request")()
+		c.noticeTarget(c.srv.cfg.Self).published()
 		return c.largeRequest(st)
 	case protocol.KindForward:
 		defer c.trackStream("request")()

@@ -20,6 +20,7 @@ type produceStream struct {
 	st       *stream
 	producer *backend.Producer
 	ring     *ackRing
+	notices  *noticeTarget
 	done     func(backend.Ack) // ps.acked, bound once
 	ctx      context.Context   // ends when reading must: the connection, or the last ack was written
 }
@@ -39,7 +40,7 @@ func (c *conn) produce(st *stream, body []byte) error {
 		if err := st.accept(wire.AppendFrame(nil, protocol.KindProduceOpenOK, &producer.Opened)); err != nil {
 			return err
 		}
-		ps := &produceStream{c: c, st: st, producer: producer, ring: newAckRing()}
+		ps := &produceStream{c: c, st: st, producer: producer, ring: newAckRing(), notices: c.noticeTarget(c.srv.cfg.Self)}
 		ps.done = ps.acked
 		ps.run()
 		return nil
@@ -98,6 +99,7 @@ func (ps *produceStream) nextBatch() ([]byte, error) {
 		return nil, err
 	}
 	ps.c.heard.Store(true)
+	ps.notices.published()
 	limits := &ps.c.srv.cfg
 	if h.Kind != protocol.KindProduce {
 		return nil, protocol.Errorf(protocol.CodeUnexpectedFrame, "a %s frame on a produce stream", h.Kind)

@@ -38,6 +38,9 @@ func (c *conn) pipe(st *stream, up *relay.Stream, first []byte, led wire.Leader)
 	unfollow := c.srv.cfg.Watcher.After(led, func() { time.AfterFunc(lastWords, giveUp) })
 	defer unfollow()
 	var sent upstream
+	if produces(first) {
+		sent.notices = c.noticeTarget(led.Leader)
+	}
 	ended := make(chan error, 1)
 	c.spawn("relay-up", func() {
 		err := error(errGone) // after a panic
@@ -97,6 +100,8 @@ func produces(first []byte) bool {
 
 // upstream is the direction of a relayed stream from the client to the leader.
 type upstream struct {
+	notices *noticeTarget // nil unless the stream publishes
+
 	mu     sync.Mutex
 	passed frames // guarded by mu, as parked
 	parked bool   // nothing more passes
@@ -107,6 +112,7 @@ func (u *upstream) carry(c *conn, st *stream, up *relay.Stream) error {
 	var at frames
 	return carry(st, &at, func(b []byte) error {
 		c.heard.Store(true)
+		u.notices.published()
 		u.mu.Lock()
 		parked := u.parked
 		u.passed = at

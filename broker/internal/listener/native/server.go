@@ -23,6 +23,7 @@ type Server struct {
 	metrics  *metrics
 	metadata *metadataHub
 	pacer    *pushPacer
+	notices  noticeTargets
 
 	background sync.WaitGroup     // the goroutines that serve all connections
 	stop       context.CancelFunc // ends them
@@ -58,6 +59,7 @@ func NewServer(cfg Config) (*Server, error) {
 	var ctx context.Context
 	ctx, s.stop = context.WithCancel(context.Background())
 	s.background.Go(func() { s.watchHeartbeats(ctx) })
+	s.background.Go(func() { s.sendOverloadNotices(ctx) })
 	s.background.Go(func() { s.pacer.run(ctx) })
 	return s, nil
 }

@@ -1,0 +1,104 @@
+package backend
+
+import (
+	"context"
+	"slices"
+
+	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/broker/internal/overload"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
+	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+// OverloadNotice is what an overloaded broker asks of its publishers.
+type OverloadNotice = overload.Notice
+
+func (b *Backend) newAdmission() *overload.Gate {
+	cfg := b.cfg.Overload
+	// The other half of the budget is for the batches that are being read or wait, so that urgent ones can still be read.
+	cfg.MaxBytes, cfg.Registerer = b.cfg.MaxInFlight/2, b.cfg.Registerer
+	cfg.Scarce = func() string {
+		if b.inFlight.Waiting() > 0 {
+			return wire.CauseMemory
+		}
+		if scarce := b.cfg.Overload.Scarce; scarce != nil {
+			return scarce()
+		}
+		return ""
+	}
+	return overload.New(cfg)
+}
+
+// Admission returns the gate that the publishes of all clients pass.
+func (b *Backend) Admission() *overload.Gate { return b.admission }
+
+// admitBatches blocks until the client may append some checked batches. The caller must end the ticket.
+//
+// Brokers never wait. What they write for themselves, such as receipts, finishes work that was accepted earlier. What they
+// pass on for sessions was admitted where it arrived, and two gates in a row could wait for each other.
+func (p *Principal) admitBatches(ctx context.Context, flow *overload.Flow, tp protocol.TopicPartition, batches ...[]byte) (*overload.Ticket, error) {
+	if p.IsBroker() || len(batches) == 0 {
+		return nil, p.revokedErr()
+	}
+	who := p.who.Load()
+	r := overload.Request{Flow: flow, Partition: tp, Account: who.Account}
+	for _, b := range batches {
+		r.Bytes += len(b)
+	}
+	ticket, err := p.b.admission.Admit(ctx, r, func() (mix overload.Mix) {
+		for _, b := range batches {
+			classify(&mix, b, who.Priorities)
+		}
+		return mix
+	})
+	if err != nil {
+		return nil, err
+	}
+	if err := p.revokedErr(); err != nil { // the client may have lost its rights while it waited
+		ticket.End(false)
+		return nil, err
+	}
+	return ticket, nil
+}
+
+// admitRecord is admitBatches for the record of a session.
+func (p *Principal) admitRecord(ctx context.Context, tp protocol.TopicPartition, record *batch.Record) (*overload.Ticket, error) {
+	who := p.who.Load()
+	r := overload.Request{Flow: &p.requests, Partition: tp, Account: who.Account, Bytes: batch.EncodedSize(record)}
+	return p.b.admission.Admit(ctx, r, func() (mix overload.Mix) {
+		mix[classOf(record, who.Priorities)] = r.Bytes
+		return mix
+	})
+}
+
+// classify adds the records of a checked batch to a mix. Records that cannot be decoded have the default class.
+func classify(mix *overload.Mix, b []byte, priorities access.Priorities) {
+	inspectSlots <- struct{}{}
+	defer func() { <-inspectSlots }()
+	buf := inspectBuffers.Get().(*[]byte)
+	defer inspectBuffers.Put(buf)
+	if h, err := batch.ParseHeader(b); err == nil && (h.Compression != batch.None || h.Kafka) {
+		*buf = slices.Grow(*buf, int(min(h.Unpacked(b), protocol.MaxBatchBytesLimit)))
+	}
+	it, err := batch.Records(b, batch.ReadOptions{Checked: true, Buffer: *buf})
+	if err != nil || !it.Contains(attr.Priority) {
+		mix[priorities.Default] += len(b)
+		return
+	}
+	for r, ok := it.Next(); ok; r, ok = it.Next() {
+		mix[classOf(&r, priorities)] += batch.EncodedSize(&r)
+	}
+	if it.Err() != nil {
+		mix[priorities.Default] += len(b)
+	}
+}
+
+// classOf returns the class of a record whose publisher has some priorities.
+func classOf(r *batch.Record, priorities access.Priorities) uint8 {
+	if !slices.ContainsFunc(r.Headers, func(h batch.HeaderField) bool { return h.Key == attr.Priority }) {
+		return priorities.Default
+	}
+	return max(attr.Parse(r.Headers).Priority, priorities.MostUrgent)
+}

@@ -1,0 +1,211 @@
+package overload
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/trunkline/trunkline/internal/wait"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+const (
+	modelRecord = 1000     // bytes
+	modelRate   = 20 << 20 // bytes per second that the model's disk writes
+	modelStep   = 2 * time.Millisecond
+)
+
+// model is a broker with group commit, and its clients, in simulated time. A commit takes all batches that are queued,
+// and lasts for one fsync plus their size at modelRate.
+type model struct {
+	gate *Gate
+	ctx  context.Context
+	wg   sync.WaitGroup
+	wake chan struct{}
+
+	mu       sync.Mutex // guards the following, and all producers
+	fsync    time.Duration
+	pause    time.Duration // added to the next commit
+	lag      time.Duration // until clients know a notice
+	notice   Notice
+	queue    []modelBatch
+	results  [classes]result
+	episodes int // how often an overload has begun
+	changes  int // how often the threshold has changed
+}
+
+type modelBatch struct {
+	ticket  *Ticket
+	records []modelEntry
+	from    *producer
+}
+
+type modelEntry struct {
+	class int
+	at    time.Time
+}
+
+type result struct {
+	shed      int
+	latencies []time.Duration
+}
+
+func (r *result) p99() time.Duration {
+	slices.Sort(r.latencies)
+	return r.latencies[len(r.latencies)*99/100]
+}
+
+// producer is a stream with the SDK's bounds: 16 batches of 256 records in flight, and a buffer of 8000 records.
+type producer struct {
+	load     map[int]float64 // by class, as parts of modelRate
+	obeys    bool
+	buffer   []modelEntry
+	inFlight int
+	wake     chan struct{}
+}
+
+func newModel(t *testing.T, fsync time.Duration) *model {
+	ctx, cancel := context.WithCancel(t.Context())
+	m := &model{gate: New(Config{}), ctx: ctx, wake: make(chan struct{}, 1), fsync: fsync}
+	m.wg.Go(m.commit)
+	m.wg.Go(m.followNotices)
+	t.Cleanup(func() {
+		cancel()
+		m.wg.Wait()
+		m.gate.Close()
+	})
+	return m
+}
+
+func (m *model) set(change func()) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	change()
+}
+
+func (m *model) await(wake <-chan struct{}) bool {
+	select {
+	case <-wake:
+		return true
+	case <-m.ctx.Done():
+		return false
+	}
+}
+
+func (m *model) followNotices() {
+	for last := (Notice{}); ; {
+		n, changed := m.gate.Notice()
+		m.set(func() {
+			if n.Active() && !last.Active() {
+				m.episodes++
+			}
+			if n.Class != last.Class {
+				m.changes++
+			}
+			time.AfterFunc(m.lag, func() { m.set(func() { m.notice = n }) })
+		})
+		if last = n; !m.await(changed) {
+			return
+		}
+	}
+}
+
+func (m *model) commit() {
+	for m.await(m.wake) {
+		var group []modelBatch
+		var took time.Duration
+		m.set(func() { group, took, m.queue, m.pause = m.queue, m.fsync+m.pause, nil, 0 })
+		for _, b := range group {
+			took += time.Duration(len(b.records)) * modelRecord * time.Second / modelRate
+		}
+		if len(group) > 0 && !wait.For(m.ctx, took) {
+			return
+		}
+		for _, b := range group {
+			b.ticket.End(true)
+			m.set(func() {
+				for _, r := range b.records {
+					m.results[r.class].latencies = append(m.results[r.class].latencies, time.Since(r.at))
+				}
+				b.from.inFlight--
+			})
+			wait.Signal(b.from.wake)
+		}
+	}
+}
+
+// produce starts four streams that together offer a load.
+func (m *model) produce(obeys bool, load map[int]float64) {
+	const streams = 4
+	for partition := range protocol.Partition(streams) {
+		p := &producer{load: load, obeys: obeys, wake: make(chan struct{}, 1)}
+		random := rand.New(rand.NewPCG(uint64(partition), 1))
+		m.wg.Go(func() { m.send(p, partition) })
+		m.wg.Go(func() {
+			for wait.For(m.ctx, modelStep) {
+				m.set(func() { m.offer(p, random, modelStep.Seconds()*modelRate/modelRecord/streams) })
+				wait.Signal(p.wake)
+			}
+		})
+	}
+}
+
+// offer generates the records of one step, and fails those that the notice or a full buffer does not allow.
+func (m *model) offer(p *producer, random *rand.Rand, atCapacity float64) {
+	n := m.notice
+	for class, part := range p.load {
+		for range int(part*atCapacity*2*random.Float64() + random.Float64()) {
+			shed := n.Active() && (class > int(n.Class) || class == int(n.Class) && random.IntN(100) < int(n.ReducePercent))
+			if shed && p.obeys || len(p.buffer) >= 8000 {
+				m.results[class].shed++
+			} else {
+				p.buffer = append(p.buffer, modelEntry{class, time.Now()})
+			}
+		}
+	}
+}
+
+func (m *model) send(p *producer, partition protocol.Partition) {
+	var flow Flow
+	for {
+		b := modelBatch{from: p}
+		m.set(func() {
+			if n := min(len(p.buffer), 256); n > 0 && p.inFlight < 16 {
+				b.records, p.buffer, p.inFlight = p.buffer[:n], p.buffer[n:], p.inFlight+1
+			}
+		})
+		if len(b.records) == 0 {
+			if !m.await(p.wake) {
+				return
+			}
+			continue
+		}
+		var err error
+		r := Request{Flow: &flow, Partition: protocol.TopicPartition{Partition: partition}, Bytes: len(b.records) * modelRecord}
+		b.ticket, err = m.gate.Admit(m.ctx, r, func() (mix Mix) {
+			for _, r := range b.records {
+				mix[r.class] += modelRecord
+			}
+			return mix
+		})
+		if err != nil {
+			return
+		}
+		m.set(func() { m.queue = append(m.queue, b) })
+		wait.Signal(m.wake)
+	}
+}
+
+// run lets time pass, and returns the results of that time and the goodput as a part of modelRate.
+func (m *model) run(d time.Duration) (results *[classes]result, goodput float64) {
+	m.set(func() { m.results, m.episodes, m.changes = [classes]result{}, 0, 0 })
+	time.Sleep(d)
+	m.set(func() { results = new(m.results) })
+	for _, r := range results {
+		goodput += float64(len(r.latencies)) * modelRecord / modelRate / d.Seconds()
+	}
+	return results, goodput
+}

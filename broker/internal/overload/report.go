@@ -1,0 +1,205 @@
+package overload
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/trunkline/trunkline/protocol/attr"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+const (
+	// An overload that returns within episodeGap continues the last one.
+	episodeGap = 2 * time.Second
+	// An episode counts at most maxAccounts pairs of account and class, and a status lists maxListed of them.
+	maxAccounts, maxListed = 4096, 100
+	// A batch counts as held back by the pacer from minReportedPace on.
+	minReportedPace = time.Millisecond
+)
+
+// causes lists the causes of overload. The first is the default. A packed notice has their positions, so never reorder them.
+var causes = [...]string{wire.CauseQueue, wire.CauseMemory, wire.CauseDisk, wire.CauseProcessor}
+
+// Notice is what a broker asks of its clients, as in [wire.Overload].
+type Notice struct {
+	Class, ReducePercent uint8
+	Cause                string // empty if the broker is not overloaded
+}
+
+// Active reports whether the broker is overloaded.
+func (n Notice) Active() bool { return n.Cause != "" }
+
+// PackedNotice returns the current notice as a number, which is 0 unless it is active. Brokers tell each other their notices
+// in this form. It takes no lock.
+func (g *Gate) PackedNotice() uint32 { return g.packed.Load() }
+
+func (n Notice) pack() uint32 {
+	if !n.Active() {
+		return 0
+	}
+	return uint32(slices.Index(causes[:], n.Cause)+1)<<16 | uint32(n.Class)<<8 | uint32(n.ReducePercent)
+}
+
+// Unpack decodes the result of [Gate.PackedNotice]. A cause of a later release becomes the default one.
+func Unpack(packed uint32) Notice {
+	cause := int(packed >> 16 & 0xff)
+	if cause == 0 {
+		return Notice{Class: attr.LeastPriority}
+	}
+	if cause > len(causes) {
+		cause = 1
+	}
+	return Notice{Class: uint8(packed >> 8), ReducePercent: uint8(packed), Cause: causes[cause-1]}
+}
+
+// episode describes the current overload, or the last one.
+type episode struct {
+	notice      Notice
+	changed     chan struct{} // closed when notice changes
+	since, last time.Time
+	votes       [len(causes)]float64 // how often each resource was scarce, with recent windows counting most
+	heldBack    map[accountClass]heldBack
+	paced       int // the most urgent class that the pacer has delayed
+}
+
+// extend continues the episode, or begins a new one.
+func (e *episode) extend(now time.Time) {
+	if now.Sub(e.last) > episodeGap {
+		e.since, e.votes, e.heldBack, e.paced = now, [len(causes)]float64{}, map[accountClass]heldBack{}, attr.LeastPriority
+	}
+	e.last = now
+}
+
+type accountClass struct {
+	account string
+	class   int
+}
+
+type heldBack struct {
+	bytes uint64
+	wait  time.Duration
+}
+
+// Notice returns the current notice, and a channel that is closed when it changes.
+func (g *Gate) Notice() (Notice, <-chan struct{}) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.notice(), g.episode.changed
+}
+
+func (g *Gate) notice() Notice {
+	if n := g.episode.notice; n.Active() {
+		return n
+	}
+	return Notice{Class: attr.LeastPriority}
+}
+
+// publish updates the notice from the shedder.
+func (g *Gate) publish(now time.Time) {
+	e, s := &g.episode, &g.shedder
+	var next Notice
+	if s.active() {
+		e.extend(now)
+		next.Class, next.ReducePercent, next.Cause = uint8(s.threshold), s.percent(), g.cause()
+	}
+	if next != e.notice {
+		g.packed.Store(next.pack())
+		close(e.changed)
+		e.notice, e.changed = next, make(chan struct{})
+	}
+}
+
+// cause returns the resource that has been scarce most often lately.
+func (g *Gate) cause() string {
+	const decay = 0.95
+	scarce := ""
+	if g.measured.limiting && g.measured.limit == g.cfg.MaxBytes {
+		scarce = wire.CauseMemory
+	} else if g.cfg.Scarce != nil {
+		scarce = g.cfg.Scarce()
+	}
+	votes := &g.episode.votes
+	for i := range votes {
+		votes[i] *= decay
+	}
+	votes[max(0, slices.Index(causes[:], scarce))]++
+	return causes[slices.Index(votes[:], slices.Max(votes[:]))]
+}
+
+// countHeldBack records that a batch has waited.
+func (g *Gate) countHeldBack(t *Ticket, wait time.Duration) {
+	g.metrics.heldBack(t.class, t.Bytes, wait)
+	if e := &g.episode; e.notice.Active() {
+		addHeldBack(e.heldBack, t, wait)
+	}
+}
+
+// countPaced records that a batch has waited for the pacer.
+func (g *Gate) countPaced(t *Ticket, wait time.Duration) {
+	g.metrics.heldBack(t.class, t.Bytes, wait)
+	e := &g.episode
+	e.extend(t.arrived)
+	e.paced = min(e.paced, t.class)
+	addHeldBack(e.heldBack, t, wait)
+}
+
+// Saturated reports whether batches have been queueing for the broker lately. Unlike a notice, that includes a single
+// class that merely uses the whole capacity.
+func (g *Gate) Saturated() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.shedder.active() || time.Since(g.measured.saturated) < saturationMemory
+}
+
+// reportedCause returns why publishers are held back, or "" if they are not; mu is held.
+func (g *Gate) reportedCause(now time.Time) string {
+	if e := &g.episode; e.notice.Active() || now.Sub(e.last) > episodeGap {
+		return e.notice.Cause
+	}
+	return g.pacedFor()
+}
+
+func addHeldBack(to map[accountClass]heldBack, t *Ticket, wait time.Duration) {
+	key := accountClass{t.Account, t.class}
+	if h, ok := to[key]; ok || len(to) < maxAccounts {
+		to[key] = heldBack{h.bytes + uint64(t.Bytes), h.wait + wait}
+	}
+}
+
+// Status describes the overload, or returns nil if there is none.
+func (g *Gate) Status() *wire.OverloadStatus {
+	g.mu.Lock()
+	e, now := &g.episode, time.Now()
+	cause := g.reportedCause(now)
+	if cause == "" {
+		g.mu.Unlock()
+		return nil
+	}
+	s := &wire.OverloadStatus{
+		Cause: cause, SinceMillis: uint64(now.Sub(e.since).Milliseconds()), Class: e.notice.Class,
+		ReducePercent: e.notice.ReducePercent, DelayMicros: uint64(g.measured.delay.Microseconds()),
+	}
+	if !e.notice.Active() {
+		s.Class = uint8(e.paced)
+	}
+	all := maps.Clone(e.heldBack)
+	for c := range g.waiting {
+		for w := g.waiting[c].Front(); w != nil; w = w.Next() {
+			t := w.Value.(*Ticket)
+			addHeldBack(all, t, now.Sub(t.arrived))
+		}
+	}
+	g.mu.Unlock()
+	for key, h := range all {
+		s.HeldBack = append(s.HeldBack, wire.HeldBack{
+			Account: key.account, Class: uint8(key.class), Bytes: h.bytes, WaitMillis: uint64(h.wait.Milliseconds()),
+		})
+	}
+	slices.SortFunc(s.HeldBack, func(a, b wire.HeldBack) int {
+		return cmp.Or(cmp.Compare(b.WaitMillis, a.WaitMillis), cmp.Compare(a.Account, b.Account), cmp.Compare(a.Class, b.Class))
+	})
+	s.HeldBack, s.HeldBackTotal = s.HeldBack[:min(len(all), maxListed)], uint32(len(all))
+	return s
+}
