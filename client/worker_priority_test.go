@@ -148,3 +148,46 @@ func TestUrgentJobsOvertakeAFullPrefetch(t *testing.T) {
 		}
 	})
 }
+
+// TestStalledBrokerDelaysOtherJobsOnce stops a broker after it has announced urgent jobs.
+func TestStalledBrokerDelaysOtherJobsOnce(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		fc, c := works(t, fakebroker.Config{}, 3, 0)
+		publishAt(t, c, bulkLevel, 150, 3)
+		publishAt(t, c, urgentLevel, 100, 1)
+		w := worker(t, c, client.WithPrefetch(10))
+		time.Sleep(time.Second)
+		fc.Stop(fc.Leader("jobs", 0))
+		defer fc.Continue(fc.Leader("jobs", 0))
+		start := time.Now()
+		for range 100 {
+			require.NoError(t, w.Ack(job(t, w)))
+		}
+		require.InDelta(t, 250*time.Millisecond, time.Since(start), float64(50*time.Millisecond))
+	})
+}
+
+// TestUrgentTrickleKeepsHandlersBusy checks that a worker does not idle while it expects urgent jobs.
+func TestUrgentTrickleKeepsHandlersBusy(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		const handlers, bulkJobs, jobTime = 8, 3000, time.Millisecond
+		_, c := works(t, fakebroker.Config{}, 3, 0)
+		publishAt(t, c, bulkLevel, bulkJobs, 3)
+		p, err := c.Producer(t.Context(), "jobs")
+		require.NoError(t, err)
+		ctx, stop := context.WithCancel(t.Context())
+		var trickle sync.WaitGroup
+		defer trickle.Wait()
+		defer stop()
+		trickle.Go(func() {
+			for i := 0; ctx.Err() == nil; i++ {
+				r := client.Record{Priority: client.AtPriority(urgentLevel), Partition: client.OnPartition(i % 3)}
+				p.PublishAll(ctx, r, r, r)
+				time.Sleep(2 * jobTime)
+			}
+		})
+		w, start := worker(t, c, client.WithConcurrency(handlers)), time.Now()
+		n := len(startOrder(t, []*client.Worker{w}, jobTime, bulkLevel, bulkJobs))
+		require.Less(t, time.Since(start), time.Duration(n)*jobTime/handlers*5/4)
+	})
+}
