@@ -49,6 +49,8 @@ type Client struct {
 	limitWarnedAt atomic.Pointer[time.Time] // when it last warned of a limit
 	lockWatches   atomic.Int32              // the streams that watch locks; see maxLockWatches
 
+	rescheduleWarning sync.Once // see checkDelay
+
 	mu   sync.Mutex        // guards the following
 	open map[closer]string // with their topics
 	// producers are those of Publish, by topic.

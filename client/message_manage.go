@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -62,7 +63,8 @@ type MessageStatus struct {
 // MessageOption configures a call that looks up, cancels or reschedules messages.
 type MessageOption func(*wire.ManageMessages)
 
-// InSubscription limits a call to one shared subscription. By default, it applies to all of them.
+// InSubscription limits a call to one shared subscription. By default, or with an empty name, it applies to all of
+// them except those of MQTT groups and the one that resends dead letters.
 func InSubscription(name string) MessageOption {
 	return func(r *wire.ManageMessages) { r.Subscription = name }
 }
@@ -85,7 +87,8 @@ func (c *Client) LookUpMessage(ctx context.Context, topic string, id MessageID, 
 //   - [ErrMessageNotFound] if the partition has no such message.
 //   - [ErrNotFound] if the topic has no shared subscription yet. The first [Client.Worker] creates one.
 //   - [ErrTopicNotFound] if the topic was deleted, even if it has been re-created, or the ID is from another topic.
-//   - [ErrForbidden] unless the client has published the message or may consume the subscription.
+//   - [ErrForbidden] unless the client may consume the subscription, or has published the message in strict mode
+//     with a delivery time or a receipt topic.
 //   - [ErrUnsupported] if the cluster is below level 8.
 func (c *Client) CancelMessage(ctx context.Context, topic string, id MessageID, opts ...MessageOption) error {
 	statuses, err := c.CancelMessages(ctx, topic, []MessageID{id}, opts...)
@@ -93,7 +96,8 @@ func (c *Client) CancelMessage(ctx context.Context, topic string, id MessageID, 
 }
 
 // RescheduleMessage makes a waiting message due at another time, which must be before it expires. A time in the past
-// makes it due now. The message keeps its ID. In all other respects, it is like [Client.CancelMessage].
+// makes it due now. The message keeps its ID. As in [Producer.Publish], strict mode refuses a delay that is not
+// shorter than the topic's retention. In all other respects, it is like [Client.CancelMessage].
 func (c *Client) RescheduleMessage(ctx context.Context, topic string, id MessageID, at time.Time, opts ...MessageOption) error {
 	statuses, err := c.RescheduleMessages(ctx, topic, []MessageID{id}, at, opts...)
 	return firstMessageError(wire.ActionReschedule, statuses, err)
@@ -122,6 +126,31 @@ func (c *Client) RescheduleMessages(ctx context.Context, topic string, ids []Mes
 		return nil, fmt.Errorf("trunkline: reschedule: %w", err)
 	}
 	return c.manageMessages(ctx, topic, ids, wire.ManageMessages{Action: wire.ActionReschedule, DeliverAt: uint64(a.DeliverAt)}, opts)
+}
+
+// MessageChanges lists the messages of a shared subscription on one partition that are cancelled, or rescheduled and not
+// final, in the order of their offsets and starting at from. The statuses of the latter are [MessageScheduled], and have
+// only DeliverAt. It returns up to 16,384: call it again from the next offset until it returns none.
+func (a *Admin) MessageChanges(ctx context.Context, topic, subscription string, p protocol.Partition, from protocol.Offset) ([]MessageStatus, error) {
+	t, err := a.c.cluster.Topic(ctx, topic)
+	if err != nil {
+		return nil, fmt.Errorf("trunkline: list changed messages: %w", a.c.closedOr(err))
+	}
+	defer a.c.cluster.Release(topic)
+	tp := protocol.TopicPartition{Topic: t.ID, Partition: p}
+	if int64(p) >= int64(len(t.Partitions)) {
+		return nil, protocol.Errorf(protocol.CodePartitionUnknown, "topic %q has %d partitions", topic, len(t.Partitions))
+	}
+	resp, err := a.c.cluster.DoOnLeader(ctx, tp, &wire.Request{ManageMessages: &wire.ManageMessages{
+		Topic: t.ID, Partition: p, Subscription: subscription, Action: wire.ActionListChanges, Offsets: []protocol.Offset{from},
+	}})
+	if err == nil && resp.ManageMessages == nil {
+		err = errEmptyResponse
+	}
+	if err != nil {
+		return nil, fmt.Errorf("trunkline: list changed messages of %s/%d: %w", topic, p, a.c.closedOr(err))
+	}
+	return xslices.Map(resp.ManageMessages.Statuses, func(s wire.MessageStatus) MessageStatus { return newMessageStatus(tp, &s) }), nil
 }
 
 // firstMessageError returns the error of a call for one message.
@@ -153,6 +182,9 @@ func (c *Client) manageMessages(ctx context.Context, topic string, ids []Message
 		if newer, ok := image.Topic(topic); ok {
 			t, err = newer, checkMessageIDs(newer, ids)
 		}
+	}
+	if err == nil && r.Action == wire.ActionReschedule {
+		err = c.checkDelay(ctx, t, time.Until(time.UnixMilli(int64(r.DeliverAt))), &c.rescheduleWarning)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("trunkline: %s: %w", r.Action, err)
@@ -234,7 +266,7 @@ func newMessageStatus(tp protocol.TopicPartition, s *wire.MessageStatus) Message
 	out := MessageStatus{
 		ID: MessageID{tp.Topic, tp.Partition, s.Offset}, Subscription: s.Subscription, State: s.State, Attempts: int(s.Attempts),
 	}
-	if s.State != MessageUnknown && s.State != MessageFinished && s.State != MessageCancelled {
+	if s.State.Pending() {
 		out.Priority = AtPriority(s.Priority)
 	}
 	if s.DeliverAt != 0 {

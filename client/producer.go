@@ -370,8 +370,7 @@ func admitKeyed(it *outbox.Item) error {
 	return err
 }
 
-// checkDelay refuses a record that retention may remove before it is due. Outside strict mode it only warns: retention removes whole
-// segments and may run late, and programs on older clusters may rely on that.
+// checkDelay applies [Client.checkDelay] to a record.
 func (p *Producer) checkDelay(ctx context.Context, r *Record) error {
 	delay := r.DeliverAfter
 	if delay == 0 && !r.DeliverAt.IsZero() {
@@ -382,16 +381,25 @@ func (p *Producer) checkDelay(ctx context.Context, r *Record) error {
 	}
 	image, _ := p.c.cluster.Image()
 	t, ok := image.TopicByID(p.topicID)
-	if !ok || t.Config.RetentionMillis == 0 || uint64(delay.Milliseconds()) < t.Config.RetentionMillis {
+	if !ok {
+		return nil
+	}
+	return p.c.checkDelay(ctx, t, delay, &p.delayWarning)
+}
+
+// checkDelay refuses a record that retention may remove before it is due. Outside strict mode it only warns: retention removes whole
+// segments and may run late, and programs on older clusters may rely on that.
+func (c *Client) checkDelay(ctx context.Context, t *wire.TopicInfo, delay time.Duration, warning *sync.Once) error {
+	if delay <= 0 || t.Config.RetentionMillis == 0 || uint64(delay.Milliseconds()) < t.Config.RetentionMillis {
 		return nil
 	}
 	err := protocol.Errorf(protocol.CodeInvalidRequest,
 		"the record is due in %v, but the topic's retention of %v may remove it before then: shorten the delay or raise the retention",
 		delay.Round(time.Second), time.Duration(t.Config.RetentionMillis)*time.Millisecond)
-	if p.c.strict.on(ctx, p.c) {
+	if c.strict.on(ctx, c) {
 		return err
 	}
-	p.delayWarning.Do(func() { p.c.log.Warn("a delayed record may be lost", "topic", t.Name, "reason", err.Message) })
+	warning.Do(func() { c.log.Warn("a delayed record may be lost", "topic", t.Name, "reason", err.Message) })
 	return nil
 }
 

@@ -234,21 +234,22 @@ func (m *backlogModel) end(o int) {
 }
 
 // change cancels or reschedules some messages.
-func (m *backlogModel) change(action MessageAction) {
-	r := MessageRequest{Action: action, DeliverAt: time.Now().UnixMilli() + m.random.Int64N(5000)}
+func (m *backlogModel) change(action wire.MessageAction) {
+	r := &wire.ManageMessages{Topic: topic, Action: action, DeliverAt: uint64(time.Now().UnixMilli() + m.random.Int64N(5000))}
 	for range 20 {
 		r.Offsets = append(r.Offsets, protocol.Offset(m.random.IntN(len(m.keys))))
 	}
-	all, err := m.c.m.Messages(m.t.Context(), firstPartition, r)
+	r.Offsets = slices.Compact(slices.Sorted(slices.Values(r.Offsets)))
+	all, err := m.c.m.Messages(m.t.Context(), r, nil)
 	require.NoError(m.t, err)
-	for _, s := range all {
+	for _, s := range all.Statuses {
 		switch {
-		case s.Err != nil:
-			require.True(m.t, s.State == Leased || m.ended[s.Offset], "%+v", s)
-		case action == Cancel:
+		case s.Code != 0:
+			require.True(m.t, s.State == wire.MessageLeased || m.ended[s.Offset], "%+v", s)
+		case action == wire.ActionCancel:
 			m.end(int(s.Offset))
 		default:
-			m.due[s.Offset] = r.DeliverAt
+			m.due[s.Offset] = int64(r.DeliverAt)
 		}
 	}
 }
@@ -321,9 +322,9 @@ func runBacklogModel(t *testing.T, seed uint64) {
 		case 1, 2:
 			m.publish(1 + m.random.IntN(100))
 		case 3, 4:
-			m.change(Cancel)
+			m.change(wire.ActionCancel)
 		case 5, 6:
-			m.change(Reschedule)
+			m.change(wire.ActionReschedule)
 		}
 		m.work(w, true)
 	}

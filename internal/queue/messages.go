@@ -2,7 +2,7 @@ package queue
 
 import (
 	"context"
-	"maps"
+	"fmt"
 	"slices"
 	"time"
 
@@ -11,64 +11,79 @@ import (
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
-
-// MessageAction is what a MessageRequest does.
-type MessageAction uint8
-
-// The actions.
-const (
-	LookUp MessageAction = iota
-	Cancel
-	Reschedule
-)
-
-// MessageRequest looks up or changes messages of one partition.
-type MessageRequest struct {
-	Action       MessageAction
-	Subscription string // "" means every shared subscription of the partition
-	Offsets      []protocol.Offset
-	DeliverAt    int64                    // for Reschedule, in Unix ms
-	Allow        func(*batch.Record) bool // reports whether the caller may see and change a message; nil allows all
-}
-
-// MessageState is where a message is in one subscription.
-type MessageState uint8
-
-// The states.
-const (
-	Unknown   MessageState = iota // the log has no such message, or the caller may not see it
-	Scheduled                     // it is not due yet
-	Ready                         // it waits for a worker, or for an earlier message of its key
-	Parked                        // its key is parked
-	Delayed                       // it waits for another attempt
-	Leased                        // a worker holds it
-	Finished                      // it has ended in another way than by Cancel
-	Cancelled
-)
-
-// MessageStatus describes a message in one subscription, after the request's change.
-type MessageStatus struct {
-	Subscription         string
-	Offset               protocol.Offset
-	State                MessageState
-	DeliverAt, ExpiresAt int64 // Unix ms, or 0; DeliverAt is the time of the next attempt if there has been one
-	Priority             uint8
-	Attempts             uint32 // 0 once the message is final
-	Err                  error  // why the message was not changed
-}
 
 // outputsPoll is how often a cancellation checks whether the receipts of earlier ones have been published.
 const outputsPoll = 20 * time.Millisecond
 
-// Messages serves a request on a partition that is led here, and returns once its changes are committed. The result has
-// a status for each subscription and offset, in that order. A request can safely be repeated.
-func (m *Manager) Messages(ctx context.Context, tp protocol.TopicPartition, r MessageRequest) (all []MessageStatus, err error) {
-	if r.Action != LookUp && m.cfg.CheckExtended != nil {
-		if err := m.cfg.CheckExtended(); err != nil {
-			return nil, err
+// messageRequest is a request together with the caller's rights.
+type messageRequest struct {
+	*wire.ManageMessages
+	allow func(*batch.Record) bool
+}
+
+// messageResult is the answer of one subscription for one message.
+type messageResult struct {
+	wire.MessageStatus
+	unselected bool // the subscription's key pattern does not match the message
+}
+
+func (s *messageResult) refuse(code protocol.Code, why string) { s.Code, s.Message = code, why }
+
+// Messages looks up, cancels or reschedules messages of a partition that is led here, and returns once the changes are
+// committed. A request can safely be repeated. allow selects the messages that the caller may see and change; nil
+// selects all, and a list of changes ignores it.
+func (m *Manager) Messages(ctx context.Context, r *wire.ManageMessages, allow func(*batch.Record) bool) (*wire.MessageStatuses, error) {
+	if err := m.checkMessageRequest(r); err != nil {
+		return nil, err
+	}
+	queues, err := m.messageQueues(protocol.TopicPartition{Topic: r.Topic, Partition: r.Partition}, r.Subscription)
+	if err != nil {
+		return nil, err
+	}
+	if r.Action == wire.ActionListChanges {
+		return queues[0].listChanges(r.Offsets[0])
+	}
+	offsets := r.Offsets[:min(len(r.Offsets), wire.MaxMessageStatuses/len(queues))]
+	results := make([][]messageResult, len(queues))
+	for n, q := range queues {
+		for len(results[n]) < len(offsets) {
+			done, err := q.serveMessages(ctx, messageRequest{r, allow}, offsets[len(results[n]):])
+			if err != nil {
+				return nil, err
+			}
+			if len(done) == 0 && !wait.For(ctx, outputsPoll) {
+				return nil, protocol.Errorf(protocol.CodeTimeout, "the receipts of earlier messages of partition %s are still being sent", q.tp)
+			}
+			results[n] = append(results[n], done...)
 		}
 	}
+	return mergeResults(results), nil
+}
+
+// checkMessageRequest refuses a request that is malformed or needs a higher level.
+func (m *Manager) checkMessageRequest(r *wire.ManageMessages) error {
+	for n := 1; n < len(r.Offsets); n++ {
+		if r.Offsets[n] <= r.Offsets[n-1] {
+			return protocol.Errorf(protocol.CodeInvalidRequest, "the offsets must be in ascending order, and each may occur only once")
+		}
+	}
+	switch {
+	case r.Action > wire.ActionListChanges:
+		return protocol.Errorf(protocol.CodeUnsupported, "this broker does not know the %s on messages", r.Action)
+	case r.Action == wire.ActionListChanges && (r.Subscription == "" || len(r.Offsets) != 1):
+		return protocol.Errorf(protocol.CodeInvalidRequest, "a list of changes needs a subscription and exactly one offset")
+	case r.Action.Changes() && m.cfg.CheckExtended != nil:
+		return m.cfg.CheckExtended()
+	}
+	return nil
+}
+
+// messageQueues returns the queue of a subscription on a partition or, for the empty name, those of all subscriptions
+// in the order of their names. The latter omit MQTT groups and the resending of dead letters, which do not work on a
+// message, and whose finishing it must not make a cancellation fail.
+func (m *Manager) messageQueues(tp protocol.TopicPartition, subscription string) ([]*queue, error) {
 	notLeader := protocol.Errorf(protocol.CodeNotLeader, "this broker does not lead partition %s", tp)
 	p, ok := m.cfg.Partition(tp)
 	if !ok {
@@ -78,48 +93,84 @@ func (m *Manager) Messages(ctx context.Context, tp protocol.TopicPartition, r Me
 	if !leads {
 		return nil, notLeader
 	}
-	cursors := p.Cursors()
-	maps.DeleteFunc(cursors, func(name string, c state.Cursor) bool {
-		return !c.Shared || r.Subscription != "" && name != r.Subscription
-	})
-	if len(cursors) == 0 {
-		return nil, protocol.Errorf(protocol.CodeNotFound, "partition %s has no such shared subscription", tp)
+	var names []string
+	for name, c := range p.Cursors() {
+		if c.Shared && (name == subscription || subscription == "" && name != protocol.ResendSubscription && !protocol.IsGroupQueue(name)) {
+			names = append(names, name)
+		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(cursors)) {
+	switch {
+	case len(names) == 0 && subscription == "":
+		return nil, protocol.Errorf(protocol.CodeNotFound, "the topic has no shared subscription; the first worker creates one")
+	case len(names) == 0:
+		return nil, protocol.Errorf(protocol.CodeNotFound, "the topic has no shared subscription %.64q", subscription)
+	case len(names) > wire.MaxMessageStatuses:
+		return nil, protocol.Errorf(protocol.CodeInvalidRequest, "the topic has %d shared subscriptions: name one of them", len(names))
+	}
+	slices.Sort(names)
+	queues := make([]*queue, len(names))
+	for n, name := range names {
 		m.serve(tp, name, p, lost, nil)
-		q := m.queue(tp, name)
-		if q == nil {
+		if queues[n] = m.queue(tp, name); queues[n] == nil {
 			return nil, notLeader
 		}
-		for rest := r.Offsets; len(rest) > 0; {
-			done, err := q.serveMessages(ctx, &r, rest)
-			if err != nil {
-				return nil, err
+	}
+	return queues, nil
+}
+
+// mergeResults orders the results of several subscriptions by offset. It omits those of subscriptions that do not select
+// a message, or no message could be cancelled without an error on a topic whose subscriptions divide its keys.
+func mergeResults(results [][]messageResult) *wire.MessageStatuses {
+	out := &wire.MessageStatuses{Statuses: make([]wire.MessageStatus, 0, len(results)*len(results[0]))}
+	for n := range results[0] {
+		selected := slices.ContainsFunc(results, func(of []messageResult) bool { return !of[n].unselected })
+		for _, of := range results {
+			if !selected || !of[n].unselected {
+				out.Statuses = append(out.Statuses, of[n].MessageStatus)
 			}
-			if len(done) == 0 && !wait.For(ctx, outputsPoll) {
-				return nil, protocol.Errorf(protocol.CodeTimeout, "the receipts of earlier messages of partition %s are still being sent", tp)
-			}
-			all, rest = append(all, done...), rest[len(done):]
 		}
 	}
-	return all, nil
+	return out
+}
+
+// listChanges lists the cancelled and rescheduled messages of the committed state.
+func (q *queue) listChanges(from protocol.Offset) (*wire.MessageStatuses, error) {
+	st, ok := q.p.Queue(q.s.key.name)
+	if !ok {
+		return nil, q.errInterrupted()
+	}
+	out := &wire.MessageStatuses{}
+	for o := range st.CancelledOrRescheduled(from) {
+		s := wire.MessageStatus{Offset: o, Subscription: q.s.key.name, State: wire.MessageCancelled}
+		if at, _ := st.Rescheduled(o); !st.Cancelled(o) {
+			s.State, s.DeliverAt = wire.MessageScheduled, uint64(at)
+		}
+		if out.Statuses = append(out.Statuses, s); len(out.Statuses) == wire.MaxMessageStatuses {
+			break
+		}
+	}
+	return out, nil
+}
+
+func (q *queue) errInterrupted() error {
+	return protocol.Errorf(protocol.CodeUnavailable, "the request was interrupted on partition %s: try again", q.tp)
 }
 
 // serveMessages serves as many of the offsets as suit one iteration of the event loop.
-func (q *queue) serveMessages(ctx context.Context, r *MessageRequest, offsets []protocol.Offset) ([]MessageStatus, error) {
-	var done []MessageStatus
+func (q *queue) serveMessages(ctx context.Context, r messageRequest, offsets []protocol.Offset) ([]messageResult, error) {
+	var done []messageResult
 	committed, readable := make(chan bool, 1), true
 	queued := q.submit(func() {
-		if q.st == nil { // the queue is closing
+		if q.st == nil || ctx.Err() != nil { // the queue is closing, or the caller has given up
 			committed <- false
 			return
 		}
 		budget, now := q.newBudget(), q.m.wallMillis()
 		for _, o := range offsets {
-			if r.Action == Cancel && q.outboxes.pending >= maxPendingOutputs || !budget.spend() {
+			if r.Action == wire.ActionCancel && q.outboxes.pending >= maxPendingOutputs || !budget.spend() {
 				break
 			}
-			s := MessageStatus{Subscription: q.s.key.name, Offset: o}
+			s := messageResult{MessageStatus: wire.MessageStatus{Subscription: q.s.key.name, Offset: o}}
 			if readable = q.serveMessage(r, &s, now); !readable {
 				break
 			}
@@ -138,11 +189,11 @@ func (q *queue) serveMessages(ctx context.Context, r *MessageRequest, offsets []
 			return nil, context.Cause(ctx)
 		}
 	}
-	return nil, protocol.Errorf(protocol.CodeUnavailable, "the request was interrupted on partition %s: try again", q.tp)
+	return nil, q.errInterrupted()
 }
 
 // serveMessage serves a request for the message of s. It reports false if the log cannot be read.
-func (q *queue) serveMessage(r *MessageRequest, s *MessageStatus, now int64) bool {
+func (q *queue) serveMessage(r messageRequest, s *messageResult, now int64) bool {
 	var record *batch.Record
 	if start, end := q.p.Bounds(); start <= s.Offset && s.Offset < end {
 		p, ok := q.readBatch(s.Offset)
@@ -151,10 +202,12 @@ func (q *queue) serveMessage(r *MessageRequest, s *MessageStatus, now int64) boo
 		}
 		record = p.record(s.Offset)
 	}
-	if record == nil || r.Allow != nil && !r.Allow(record) {
-		if r.Action != LookUp {
-			s.Err = protocol.Errorf(protocol.CodeNotFound, "partition %s has no such message at offset %d", q.tp, s.Offset)
-		}
+	switch {
+	case record == nil:
+		s.refuse(protocol.CodeMessageNotFound, "retention has removed the message, or it never existed")
+		return true
+	case r.allow != nil && !r.allow(record):
+		s.refuse(protocol.CodeForbidden, "the client may not consume the subscription, and is not recorded as the message's publisher")
 		return true
 	}
 	if q.isPregranted(s.Offset) { // it has just been published, and the next scan would deliver it
@@ -165,16 +218,14 @@ func (q *queue) serveMessage(r *MessageRequest, s *MessageStatus, now int64) boo
 	}
 	q.describe(s, record, now)
 	switch {
-	case r.Action == LookUp, r.Action == Cancel && s.State == Cancelled:
-		return true
-	case s.State == Leased:
-		s.Err = protocol.Errorf(protocol.CodeInUse, "a worker holds the message")
-		return true
-	case s.State == Finished || s.State == Cancelled:
-		s.Err = protocol.Errorf(protocol.CodeInvalidRequest, "the message has already ended")
-		return true
-	case r.Action == Reschedule:
-		s.Err = q.reschedule(s, r.DeliverAt, now)
+	case r.Action == wire.ActionLookUp, r.Action == wire.ActionCancel && s.State == wire.MessageCancelled:
+	case s.State == wire.MessageLeased:
+		s.refuse(protocol.CodeTooLate, "a worker holds the message")
+	case !s.State.Pending():
+		s.refuse(protocol.CodeTooLate, "the message has already ended")
+	case r.Action == wire.ActionReschedule:
+		q.reschedule(s, int64(r.DeliverAt), now)
+		q.describe(s, record, now)
 	default:
 		i, ok := q.findWaiting(s.Offset)
 		if !ok {
@@ -183,53 +234,59 @@ func (q *queue) serveMessage(r *MessageRequest, s *MessageStatus, now int64) boo
 		if i != nil {
 			q.finish(i, state.Cancelled, "")
 		}
+		q.describe(s, record, now)
 	}
-	q.describe(s, record, now)
 	return true
 }
 
 // describe fills in the status of a message from its record and the state.
-func (q *queue) describe(s *MessageStatus, r *batch.Record, now int64) {
+func (q *queue) describe(s *messageResult, r *batch.Record, now int64) {
 	a := attr.Parse(r.Headers)
 	j, open := q.st.Job(s.Offset)
-	s.DeliverAt, s.ExpiresAt, s.Priority, s.Attempts = a.DeliverAt, a.ExpiresAt, a.Priority, j.Attempts
 	if at, rescheduled := q.st.Rescheduled(s.Offset); rescheduled {
-		s.DeliverAt = at
+		a.DeliverAt = at
 	}
-	s.DeliverAt = max(s.DeliverAt, j.At)
+	due := max(a.DeliverAt, j.At)
 	_, parked := q.st.Parked(string(r.Key))
 	switch {
 	case q.st.Cancelled(s.Offset):
-		s.State = Cancelled
-	case q.st.Final(s.Offset) || j.Outcome != 0 || !open && !q.filter.Selects(r):
-		s.State = Finished
+		s.State = wire.MessageCancelled
+	case !open && !q.filter.Selects(r):
+		s.State, s.unselected = wire.MessageFinished, true
+	case q.st.Final(s.Offset) || j.Outcome != 0:
+		s.State = wire.MessageFinished
 	case j.Lease != 0:
-		s.State = Leased
-	case s.DeliverAt > now && open:
-		s.State = Delayed
-	case s.DeliverAt > now:
-		s.State = Scheduled
+		s.State = wire.MessageLeased
+	case due > now && open:
+		s.State = wire.MessageDelayed
+	case due > now:
+		s.State = wire.MessageScheduled
 	case parked && r.Key != nil:
-		s.State = Parked
+		s.State = wire.MessageParked
 	default:
-		s.State = Ready
+		s.State = wire.MessageReady
+	}
+	s.DeliverAt, s.ExpiresAt, s.Priority, s.Attempts = 0, 0, 0, 0
+	if s.State.Pending() {
+		s.DeliverAt, s.ExpiresAt, s.Priority, s.Attempts = uint64(due), uint64(a.ExpiresAt), a.Priority, j.Attempts
 	}
 }
 
-// reschedule replaces the delivery time of a waiting message.
-func (q *queue) reschedule(s *MessageStatus, at, now int64) error {
+// reschedule replaces the delivery time of a waiting message, or notes in s why it cannot.
+func (q *queue) reschedule(s *messageResult, at, now int64) {
 	o := s.Offset
 	n, _ := q.st.RescheduledMessages()
 	previous, known := q.st.Rescheduled(o)
-	if err := (attr.Attributes{DeliverAt: at, ExpiresAt: s.ExpiresAt}).Check(); err != nil {
-		return err
-	}
-	switch {
-	case known && previous == at && s.DeliverAt == at:
-		return nil
+	switch err := (attr.Attributes{DeliverAt: at, ExpiresAt: int64(s.ExpiresAt)}).Check(); {
+	case err != nil:
+		s.refuse(protocol.CodeInvalidRequest, wire.ErrorFrom(err).Message)
+		return
+	case known && previous == at && int64(s.DeliverAt) == at:
+		return
 	case !known && n >= state.MaxRescheduled:
-		return protocol.Errorf(protocol.CodeLimitExceeded,
-			"%d rescheduled messages are waiting on partition %s, which is the limit: cancel the message and publish it again", n, q.tp)
+		s.refuse(protocol.CodeLimitExceeded,
+			fmt.Sprintf("%d rescheduled messages are waiting on the partition, which is the limit: cancel the message and publish it again", n))
+		return
 	}
 	q.addChange(state.Change{Kind: state.Reschedule, From: o, Count: 1, At: at})
 	q.garbage++
@@ -245,5 +302,4 @@ func (q *queue) reschedule(s *MessageStatus, at, now int64) error {
 		q.items[o], i.due, i.deliverAt = i, at, at
 		q.schedule(i, now)
 	}
-	return nil
 }

@@ -20,8 +20,9 @@ const (
 	KindTruncated = "truncated"
 )
 
-// Publisher is the header in which a broker in strict mode records the identity that requested a receipt. It replaces
-// any value that the publisher set, and can only restrict where a receipt goes.
+// Publisher is the header in which a broker in strict mode records the identity that scheduled a record or requested
+// a receipt, replacing any value that the publisher set. It restricts where a receipt goes, and lets that identity
+// look up, cancel and reschedule the message.
 const Publisher = Prefix + "publisher"
 
 // PublisherOf returns the value of the last Publisher header, or "" if there is none.

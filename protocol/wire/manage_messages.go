@@ -24,14 +24,19 @@ const (
 	ActionLookUp     MessageAction = 0
 	ActionCancel     MessageAction = 1
 	ActionReschedule MessageAction = 2
+	// ActionListChanges lists the cancelled and rescheduled messages of one subscription, starting at the only offset.
+	ActionListChanges MessageAction = 3
 )
 
-// String returns "look up", "cancel" or "reschedule".
+// Changes reports whether the action changes messages.
+func (a MessageAction) Changes() bool { return a == ActionCancel || a == ActionReschedule }
+
+// String returns the name of the action, such as "look up".
 func (a MessageAction) String() string {
-	if a > ActionReschedule {
+	if a > ActionListChanges {
 		return fmt.Sprintf("action(%d)", uint8(a))
 	}
-	return [...]string{"look up", "cancel", "reschedule"}[a]
+	return [...]string{"look up", "cancel", "reschedule", "list changes"}[a]
 }
 
 // MessageState is the state of a message in one shared subscription.
@@ -48,6 +53,9 @@ const (
 	MessageFinished  MessageState = 6 // it has reached a final state other than MessageCancelled
 	MessageCancelled MessageState = 7
 )
+
+// Pending reports whether the message is known and has not reached a final state.
+func (s MessageState) Pending() bool { return s >= MessageScheduled && s <= MessageLeased }
 
 // String returns the name of the state in lower case, such as "scheduled".
 func (s MessageState) String() string {

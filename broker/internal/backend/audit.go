@@ -96,7 +96,7 @@ func (p *Principal) auditTarget(req *wire.Request) (text string, changes bool) {
 		return fmt.Sprintf("%s, %d keys", p.describeTopicID(req.WakeKeys.Topic, req.WakeKeys.Subscription), len(req.WakeKeys.Keys)), true
 	case req.ManageMessages != nil:
 		r := req.ManageMessages
-		return p.describeTopicID(r.Topic, r.Subscription) + describeMessages(r), r.Action != wire.ActionLookUp
+		return p.describeTopicID(r.Topic, r.Subscription) + describeMessages(r), r.Action.Changes()
 	case req.ImportGroupOffsets != nil:
 		r := req.ImportGroupOffsets
 		return fmt.Sprintf("%s, %s, %d offsets", p.describeTopicID(r.Topic, ""), describeGroup(r.Group), len(r.Offsets)), true

@@ -30,10 +30,11 @@ func mayAskForReply(r *access.Rights, h batch.HeaderField, all []batch.HeaderFie
 	return scope != nil && scope.HasReply(all)
 }
 
-// vetHeaders returns the batch with the headers renamed that the client may not set, with its identity on the records that ask for a
-// receipt, and with the priorities that its identity prescribes. Refusing the batch instead would fail its other records, and end a named
-// producer that only passes on what it has received.
+// vetHeaders returns the batch with the headers renamed that the client may not set, with its identity on the records that are scheduled
+// or ask for a receipt, and with the priorities that its identity prescribes. Refusing the batch instead would fail its other records, and
+// end a named producer that only passes on what it has received.
 func (p *Principal) vetHeaders(v headerVetter, tp protocol.TopicPartition, it *batch.Iterator, b []byte, timestamp int64) ([]byte, error) {
+	v.topic = p.b.topic(tp.Topic).Name
 	b, err := v.batch(it, b, p.b.cfg.MaxBatchBytes, timestamp)
 	if h := v.refused; h.Key != "" {
 		p.audit("publish", h.Key, protocol.Errorf(protocol.CodeForbidden, "the header is ignored: the client lacks the right on the topic %.255q, or the record has too many headers", h.Value))
@@ -51,6 +52,7 @@ func (p *Principal) vetHeaders(v headerVetter, tp protocol.TopicPartition, it *b
 // headerVetter checks the record headers of one batch.
 type headerVetter struct {
 	who          *access.Caller
+	topic        string
 	checksTopics bool // the client needs rights on the topics that its headers name
 	priorities   access.Priorities
 
@@ -105,18 +107,22 @@ func (v *headerVetter) prioritize(all []batch.HeaderField) ([]batch.HeaderField,
 	return all, nil
 }
 
-// checkTopics refuses the headers that name a topic on which the client has no right, and records who asks for a receipt.
+// checkTopics refuses the headers that name a topic on which the client has no right, and records who schedules a record or
+// asks for a receipt.
 func (v *headerVetter) checkTopics(all []batch.HeaderField) []batch.HeaderField {
-	var receipts []func(*access.Rights) bool
+	var needs []func(*access.Rights) bool
 	for i, h := range all {
 		if !maySetHeader(v.who.Rights, h) && !mayAskForReply(v.who.Rights, h, all) {
 			v.refuse(&all[i])
 		}
 		if all[i].Key == attr.ReceiptTo || all[i].Key == attr.OriginReceiptTo {
-			receipts = append(receipts, func(r *access.Rights) bool { return mayReceive(r, string(h.Value)) })
+			needs = append(needs, func(r *access.Rights) bool { return mayReceive(r, string(h.Value)) })
 		}
 	}
-	if len(receipts) == 0 {
+	if len(needs) == 0 && slices.ContainsFunc(all, func(h batch.HeaderField) bool { return h.Key == attr.DeliverAt }) {
+		needs = append(needs, hasRole(protocol.RolePublish, v.topic, "")) // so that the publisher can cancel it
+	}
+	if len(needs) == 0 {
 		return all
 	}
 	v.changed = true
@@ -129,5 +135,5 @@ func (v *headerVetter) checkTopics(all []batch.HeaderField) []batch.HeaderField 
 		}
 		return all
 	}
-	return append(all, batch.HeaderField{Key: attr.Publisher, Value: []byte(v.who.PrincipalFor(receipts...))})
+	return append(all, batch.HeaderField{Key: attr.Publisher, Value: []byte(v.who.PrincipalFor(needs...))})
 }

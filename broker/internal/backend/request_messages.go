@@ -22,8 +22,15 @@ func (p *Principal) manageMessages(ctx context.Context, r *wire.ManageMessages) 
 	if err != nil {
 		return nil, err
 	}
-	_, _ = ctx, allow
-	return nil, protocol.Errorf(protocol.CodeUnsupported, "this broker cannot manage messages")
+	tp := protocol.TopicPartition{Topic: r.Topic, Partition: r.Partition}
+	if _, err := p.b.cfg.Find(tp); err != nil {
+		return nil, err
+	}
+	statuses, err := p.b.queues.Messages(ctx, r, allow)
+	if err != nil {
+		return nil, p.b.cfg.Hinted(tp, err)
+	}
+	return statuses, nil
 }
 
 // messageFilter checks the client's rights, and returns a function that selects the messages that it may manage, or nil
@@ -31,12 +38,12 @@ func (p *Principal) manageMessages(ctx context.Context, r *wire.ManageMessages) 
 func (p *Principal) messageFilter(t *wire.TopicInfo, r *wire.ManageMessages) (allow func(*batch.Record) bool, err error) {
 	who := p.who.Load()
 	// For the empty name, MayConsumeAs requires a rule that covers every subscription.
-	if who.Rights.MayConsumeAs(t.Name, r.Subscription) || r.Action == wire.ActionLookUp && who.Rights.Observes() {
+	if who.Rights.MayConsumeAs(t.Name, r.Subscription) || !r.Action.Changes() && who.Rights.Observes() {
 		return nil, nil //nolint:nilnil // nil selects all messages
 	}
 	scope := limitedScope(who.Rights, keyUse(protocol.RolePublish, t, ""))
 	switch {
-	case scope != nil || who.Rights.May(protocol.RolePublish, t.Name, ""):
+	case r.Action != wire.ActionListChanges && (scope != nil || who.Rights.May(protocol.RolePublish, t.Name, "")):
 		// The members of a fleet share an identity, so only their keys tell their messages apart.
 		return func(rec *batch.Record) bool {
 			return who.HasAll(attr.PublisherOf(rec.Headers)) && (scope == nil || scope.CheckRecord(rec) == nil)

@@ -41,6 +41,8 @@ func (s *session) request(ctx context.Context, st *quic.Stream, body []byte) err
 		err = protocol.Errorf(protocol.CodeNotFound, "there is no session %q", req.DeleteSession.ID)
 	case req.WakeKeys != nil:
 		resp.WakeKeys, err = m.queues.Wake(ctx, req.WakeKeys)
+	case req.ManageMessages != nil && !s.n.older():
+		resp.ManageMessages, err = s.manageMessages(ctx, m, req.ManageMessages)
 	case req.AlterSubscription != nil:
 		resp.AlterSubscription = s.alterSubscription(ctx, m, req.AlterSubscription)
 	case req.ListParked != nil:

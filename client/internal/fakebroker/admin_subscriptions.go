@@ -111,3 +111,12 @@ func (s *session) parked(m *managers, r *wire.ListParked) (*wire.ParkedKeys, err
 	}
 	return m.queues.ListParked(p, r)
 }
+
+// manageMessages looks up, cancels or reschedules messages of a partition.
+func (s *session) manageMessages(ctx context.Context, m *managers, r *wire.ManageMessages) (*wire.MessageStatuses, error) {
+	statuses, err := m.queues.Messages(ctx, r, nil)
+	if p, ok := s.n.c.replica(s.n.id, protocol.TopicPartition{Topic: r.Topic, Partition: r.Partition}); ok {
+		err = p.withLeaderHint(err)
+	}
+	return statuses, err
+}

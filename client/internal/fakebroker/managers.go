@@ -58,6 +58,7 @@ func (c *Cluster) startManagers(id protocol.BrokerID) {
 			return names
 		},
 		CheckEnabled:  c.checkWorkQueues,
+		CheckExtended: c.checkFilters, // both need the same level
 		Publisher:     courier{c},
 		MaxBatchBytes: int(c.cfg.MaxBatchBytes),
 	})

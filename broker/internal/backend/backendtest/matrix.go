@@ -130,6 +130,7 @@ func queueRequests() map[string]RequestRow {
 		"ManageMessages":         {messagesRequest("billing", wire.ActionCancel), keyUsers},
 		"ManageMessages all":     {messagesRequest("", wire.ActionCancel), publishers},
 		"ManageMessages other":   {messagesRequest("other", wire.ActionReschedule), publishers},
+		"ManageMessages changes": {messagesRequest("other", wire.ActionListChanges), []string{"manage", "observe", "administer"}},
 		"ManageMessages look up": {messagesRequest("billing", wire.ActionLookUp), seeing},
 	}
 }
