@@ -118,6 +118,9 @@ func imports(ctx context.Context, c *client.Client, m *Manifest, dir string, o I
 	}
 	if o.Subscriptions || o.Cursors != "" {
 		result.Cursors, err = placeCursors(ctx, c, m, dir, o)
+		if err == nil {
+			err = m.restoreChanges(ctx, c, dir, t.ID, o)
+		}
 		if err == nil && len(m.Groups) > 0 {
 			result.GroupOffsets, err = m.placeGroups(ctx, c.Admin(), dir, o.Topic)
 		}

@@ -32,6 +32,8 @@ type Manifest struct {
 	// CursorsLost reports that a salvage could not read all cursors, because leaders were missing and the replicas were
 	// on a broker running an older release.
 	CursorsLost bool `json:"cursors_lost,omitempty"`
+	// Changes lists the cancelled and rescheduled messages after the cursors.
+	Changes []MessageChange `json:"changes,omitempty"`
 
 	Groups []GroupOffset `json:"groups,omitempty"`
 	// GroupsLost reports that Groups may be incomplete, because the export continued without a coordinator.

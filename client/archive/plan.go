@@ -23,7 +23,11 @@ const (
 
 // plan fixes what is to be exported.
 func plan(ctx context.Context, c *client.Client, topic string, o ExportOptions) (*Manifest, error) {
-	return insist(ctx, func(ctx context.Context) (*Manifest, error) { return tryPlan(ctx, c, topic, o) })
+	m, err := insist(ctx, func(ctx context.Context) (*Manifest, error) { return tryPlan(ctx, c, topic, o) })
+	if err == nil && o.Replica == 0 {
+		err = m.planChanges(ctx, c.Admin())
+	}
+	return m, err
 }
 
 // insist asks again as long as brokers or leaders are missing, at most for planLimit.
