@@ -48,10 +48,18 @@ func parseTime(now time.Time, text string) (time.Time, error) {
 	if err := ago.Set(text); err == nil && ago >= 0 {
 		return now.Add(-time.Duration(ago)), nil
 	}
-	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05", "2006-01-02 15:04:05", "2006-01-02T15:04", "2006-01-02 15:04", time.DateOnly} {
-		if t, err := time.ParseInLocation(layout, text, time.Local); err == nil {
-			return t, nil
-		}
+	if t, ok := parseDateTime(text); ok {
+		return t, nil
 	}
 	return time.Time{}, fmt.Errorf("%q is neither a time, like 2026-03-01T08:00:00Z or '2026-03-01 08:00' (local), nor a duration, like 90m or 7d", text)
+}
+
+// parseDateTime reads a time, which is local unless it names a zone.
+func parseDateTime(text string) (time.Time, bool) {
+	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05", "2006-01-02 15:04:05", "2006-01-02T15:04", "2006-01-02 15:04", time.DateOnly} {
+		if t, err := time.ParseInLocation(layout, text, time.Local); err == nil {
+			return t, true
+		}
+	}
+	return time.Time{}, false
 }

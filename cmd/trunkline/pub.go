@@ -32,6 +32,7 @@ type pubFlags struct {
 	format         string
 	keepPartitions bool
 	tombstones     bool
+	printIDs       bool
 }
 
 func pubCommand(contextFile *string) *cobra.Command {
@@ -60,7 +61,7 @@ with "no_value":true in JSON.`,
 				return err
 			}
 			f.priorityGiven = cmd.Flags().Changed("priority")
-			return publish(cmd.Context(), *contextFile, args[0], f, cmd.InOrStdin(), cmd.ErrOrStderr())
+			return publish(cmd.Context(), *contextFile, args[0], f, cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
 	complete(cmd, contextFile, listTopics)
@@ -77,6 +78,7 @@ with "no_value":true in JSON.`,
 	cmd.Flags().Var(&f.expiresIn, "expires-in", "records expire for workers this long after they are published (0s: never)")
 	cmd.Flags().Uint8Var(&f.priority, "priority", attr.DefaultPriority, "priority under overload and for workers, from 0 (most urgent) to 31; the identity may have another default")
 	cmd.Flags().StringVar(&f.receiptTo, "receipt-to", "", "topic that receives a receipt with the outcome when workers finish a record")
+	cmd.Flags().BoolVar(&f.printIDs, "print-ids", false, "print each record's message ID in the order of the input, or an empty line if it failed")
 	return cmd
 }
 
@@ -182,6 +184,8 @@ func (r *pubResult) writeNotes(w io.Writer) {
 
 // pubResult counts what became of the lines. Safe for concurrent use.
 type pubResult struct {
+	ids *idPrinter // nil without --print-ids
+
 	mu        sync.Mutex
 	line      int // last one that was read
 	published int
@@ -297,7 +301,7 @@ func (r *overloadReporter) OnOverload(_ context.Context, e client.OverloadEvent)
 	fmt.Fprintf(r.to, "broker %d is overloaded (%s): records of priority %d are delayed\n", e.Broker, printable(e.Cause), e.Class)
 }
 
-func publish(ctx context.Context, contextFile, topic string, f pubFlags, in io.Reader, stderr io.Writer) error {
+func publish(ctx context.Context, contextFile, topic string, f pubFlags, in io.Reader, stdout, stderr io.Writer) error {
 	opts, err := f.options()
 	if err != nil {
 		return err
@@ -307,6 +311,9 @@ func publish(ctx context.Context, contextFile, topic string, f pubFlags, in io.R
 		return err
 	}
 	res := &pubResult{}
+	if f.printIDs {
+		res.ids = newIDPrinter(stdout)
+	}
 	start := time.Now()
 	err = pubLines(ctx, c, topic, f, opts, in, res)
 	if why := res.firstError(err); errors.Is(why, errStuck) {
@@ -314,7 +321,7 @@ func publish(ctx context.Context, contextFile, topic string, f pubFlags, in io.R
 	}
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	err = errors.Join(err, c.Close(closing))
+	err = errors.Join(err, c.Close(closing), res.ids.close())
 	return res.report(stderr, time.Since(start), err, contextFile)
 }
 

@@ -48,7 +48,14 @@ func sendLines(ctx, sending context.Context, p *client.Producer, f pubFlags, in 
 			return fmt.Errorf("line %d: %w; %s", line, err, resumeHint(line))
 		}
 		res.begin(line)
-		err = p.Send(sending, rec, func(_ client.Receipt, err error) { res.done(line, err) })
+		printID := res.ids.reserve(sending)
+		err = p.Send(sending, rec, func(r client.Receipt, err error) {
+			printID(r, err)
+			res.done(line, err)
+		})
+		if err != nil {
+			printID(client.Receipt{}, err)
+		}
 		if errors.Is(err, protocol.ErrRecordTooLarge) {
 			return fmt.Errorf("line %d: %w; %s", line, err, resumeHint(line))
 		} else if err != nil {

@@ -1,0 +1,64 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/client/clienttest"
+	"github.com/trunkline/trunkline/cmd/internal/jsonrecord"
+)
+
+func TestMessageCommands(t *testing.T) {
+	b := clienttest.New(t)
+	t.Setenv("TRUNKLINE_CONTEXT", b.ContextFile(t))
+	mustRun(t, "topic create texts --partitions 4")
+	var input strings.Builder
+	for i := range 40 {
+		fmt.Fprintln(&input, i)
+	}
+	printed, _, err := command(t, input.String(), arguments("pub texts --key-field 1 --deliver-in 1h --print-ids")...)
+	require.NoError(t, err)
+	ids := strings.Fields(printed)
+	require.Len(t, ids, 40)
+	_, _, err = command(t, "", "message", "cancel", "texts", ids[0])
+	require.ErrorContains(t, err, "no shared subscription")
+
+	w, err := b.Connect(t).Worker(t.Context(), "texts", "delivery", client.StartAt(client.Earliest()))
+	require.NoError(t, err)
+	out, _ := mustRun(t, "message show texts "+ids[0])
+	require.Regexp(t, ids[0]+` +delivery +scheduled +\d{4}-\S+Z +- +16 +0 +-`, out)
+	out, _ = mustRun(t, "message reschedule texts --deliver-in 0s "+ids[29])
+	require.Equal(t, "rescheduled 1 of 1 message\n", out)
+	j, err := w.Receive(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, "29", string(j.Value), "the IDs are in the order of the input")
+
+	_, _, err = command(t, printed+"29\n", arguments("message cancel texts -")...)
+	require.ErrorContains(t, err, "line 41")
+	out, _, err = command(t, printed+"\n"+ids[0], arguments("message cancel texts -")...)
+	require.ErrorIs(t, err, errReported)
+	require.Regexp(t, `^ID .*\n`+ids[29]+` +delivery +leased .*too_late: a worker holds the message\ncancelled 39 of 40 messages\n$`, out)
+	out, _ = mustRun(t, "message show texts --json --subscription delivery "+ids[0])
+	var rows []jsonrecord.Status
+	require.NoError(t, json.Unmarshal([]byte(out), &rows))
+	require.Equal(t, []jsonrecord.Status{{ID: rows[0].ID, Subscription: "delivery", State: "cancelled"}}, rows)
+}
+
+func TestDeliveryTime(t *testing.T) {
+	now := time.Date(2026, 3, 1, 8, 0, 0, 0, time.UTC)
+	at, err := deliveryTime(now, 0, "2026-03-01T09:00:00Z", true)
+	require.NoError(t, err)
+	require.Equal(t, time.Hour, at.Sub(now))
+	for text, want := range map[string]string{"2025-03-01T09:00:00Z": "in the past", "2h": "not a time", "": "not a time"} {
+		_, err = deliveryTime(now, 0, text, true)
+		require.ErrorContains(t, err, want)
+	}
+	_, err = deliveryTime(now, -1, "", false)
+	require.ErrorContains(t, err, "negative")
+}
