@@ -83,6 +83,9 @@ func browse(ctx context.Context, s *pooledClient, r *http.Request) (any, error) 
 	if err := b.read(ctx, cursors); err != nil {
 		return nil, err
 	}
+	for i, row := range b.out.Records {
+		b.out.Records[i].ID = client.MessageID{Topic: d.ID, Partition: row.Partition, Offset: row.Offset}
+	}
 	b.out.Next = b.resumeToken(cursors)
 	return &b.out, nil
 }

@@ -295,7 +295,7 @@ func TestBrokerReplacement(t *testing.T) {
 func TestAPIIsDocumented(t *testing.T) {
 	manual, err := os.ReadFile("../../../docs/console.md")
 	require.NoError(t, err)
-	words := strings.NewReplacer("/api/v1/", "", "{topic}", "TOPIC", "{broker}", "ID", "{identity}", "NAME")
+	words := strings.NewReplacer("/api/v1/", "", "{topic}", "TOPIC", "{broker}", "ID", "{id}", "ID", "{identity}", "NAME")
 	for pattern := range new(Console).calls() {
 		require.Regexp(t, "`"+words.Replace(pattern)+"[`?]", string(manual))
 	}

@@ -17,6 +17,7 @@ import (
 const maxShown = 16 << 10
 
 type recordRow struct {
+	ID        client.MessageID   `json:"id"`
 	Partition protocol.Partition `json:"partition"`
 	Offset    protocol.Offset    `json:"offset"`
 	Appended  time.Time          `json:"appended"`
@@ -96,7 +97,8 @@ func publish(ctx context.Context, s *pooledClient, r *http.Request) (any, error)
 	return struct {
 		Partition protocol.Partition `json:"partition"`
 		Offset    protocol.Offset    `json:"offset"`
-	}{receipt.Partition, receipt.Offset}, nil
+		ID        client.MessageID   `json:"id"`
+	}{receipt.Partition, receipt.Offset, receipt.ID()}, nil
 }
 
 // withHeaderList converts headers that are a list, as the console shows them, to header_list. It leaves any other body to the parser.

@@ -128,9 +128,9 @@ func statusOf(code protocol.Code) int {
 		return http.StatusUnauthorized
 	case protocol.CodeForbidden:
 		return http.StatusForbidden
-	case protocol.CodeNotFound, protocol.CodeTopicNotFound, protocol.CodePartitionUnknown:
+	case protocol.CodeNotFound, protocol.CodeTopicNotFound, protocol.CodePartitionUnknown, protocol.CodeMessageNotFound:
 		return http.StatusNotFound
-	case protocol.CodeTopicExists, protocol.CodeInUse:
+	case protocol.CodeTopicExists, protocol.CodeInUse, protocol.CodeTooLate:
 		return http.StatusConflict
 	case protocol.CodeUnsupported:
 		return http.StatusNotImplemented

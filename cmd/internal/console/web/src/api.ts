@@ -62,8 +62,11 @@ export interface Header { name: string; value: string | null; value_base64?: str
 export interface KeyAndValue { key: string | null; key_base64?: string; value: string | null; value_base64?: string; bytes: number; cut: boolean }
 
 export interface Message extends KeyAndValue {
-  partition: number; offset: number; appended: string; time_ms: number; deleted?: boolean; headers: Header[]; producer: string; sequence: number
+  id: string; partition: number; offset: number; appended: string; time_ms: number; deleted?: boolean; headers: Header[]; producer: string; sequence: number
 }
+
+// MessageStatus describes a message in one shared subscription. It has a priority until the message has ended.
+export interface MessageStatus { subscription: string; state: string; deliver_at?: string; expires_at?: string; priority?: number; attempts: number }
 
 export interface Key { id: string; key: string | null; key_base64?: string; cut: boolean }
 

@@ -111,8 +111,8 @@ const nameRule = "Letters, digits, dot, underscore and hyphen."
 export const NameField = (field: FieldProps) => <Field required maxLength={249} pattern="[A-Za-z0-9._\-]+" title={nameRule} hint={nameRule} {...field} />
 
 // Dialog asks for something and keeps what went wrong in sight. Without run it only tells something.
-export function Dialog({ title, action, danger, ready = true, close, run, children }: Children & {
-  title: string; action: string; danger?: boolean; ready?: boolean; close: () => void; run?: () => Promise<void>
+export function Dialog({ title, action, dismiss = "Cancel", danger, ready = true, close, run, children }: Children & {
+  title: string; action: string; dismiss?: string; danger?: boolean; ready?: boolean; close: () => void; run?: () => Promise<void>
 }) {
   const box = useRef<HTMLDialogElement>(null)
   const [problem, setProblem] = useState<Problem>()
@@ -142,7 +142,7 @@ export function Dialog({ title, action, danger, ready = true, close, run, childr
         {children}
         <Trouble problem={problem} />
         <footer>
-          {run && <button type="button" onClick={close}>Cancel</button>}
+          {run && <button type="button" onClick={close}>{dismiss}</button>}
           <button type="submit" class={danger ? "danger" : "main"} disabled={!ready} aria-disabled={busy}>{busy ? "Working …" : action}</button>
         </footer>
       </form>

@@ -180,6 +180,28 @@ step("a work queue shows its workers and leads to its dead letters", async () =>
   await page.getByRole("table", { name: "Cursors" }).getByRole("row").nth(3).waitFor()
 })
 
+step("a scheduled message is found by its record or its ID, rescheduled and cancelled", async () => {
+  const worker = start("examples/worker")
+  await knows("subscription list texts", (all) => JSON.stringify(all).includes("delivery"))
+  const id = (await trunkline("pub texts --key-field 1 --deliver-in 1h --print-ids", "+41 tomorrow\n")).trim()
+  await page.goto("/topics/texts")
+  await page.getByRole("button", { name: /tomorrow/ }).click()
+  await page.getByText(`ID ${id}`).waitFor()
+  await button("Delivery").click()
+  await button("Reschedule in delivery").click()
+  await dialog().getByLabel(/Deliver in delivery at/).fill("2100-01-02T03:04")
+  await confirm("Reschedule")
+  await row("Delivery", /scheduled2100-01-02 03:04:00/).waitFor()
+  if (shots) await page.screenshot({ path: join(shots, "delivery.png") })
+  await page.goto("/topics/texts?tab=subscriptions")
+  await page.getByLabel("Message ID").fill(id)
+  await button("Look up").click()
+  await button("Cancel in delivery").click()
+  await confirm("Cancel the message")
+  await row("Delivery", "cancelled").waitFor()
+  worker.kill()
+})
+
 // No program in BIN keeps a transaction open, so the test supplies the list. The abort reaches the cluster.
 step("an open transaction stays text, and can be aborted unless it is decided", async () => {
   await page.goto("/transactions")

@@ -1,12 +1,14 @@
 import { useEffect, useMemo, useState } from "preact/hooks"
-import { get, query, type KeyAndValue, type Message, type Messages } from "../api"
+import { get, query, type KeyAndValue, type Message, type Messages, type TopicView } from "../api"
 import { dump, indented, line, raw } from "../bytes"
 import { bytes, moment } from "../format"
 import { Badge } from "../ui"
+import { Delivery } from "./delivery"
 
 // Row is a message in a line, which opens.
-export function Row({ m, path, opened }: { m: Message; path: string; opened: () => void }) {
+export function Row({ m, topic, path, opened }: { m: Message; topic: TopicView; path: string; opened: () => void }) {
   const [open, setOpen] = useState(false)
+  const [delivery, setDelivery] = useState(false)
   const [whole, setWhole] = useState<Message>()
   useEffect(() => {
     if (!open || !m.cut || whole) return
@@ -22,6 +24,12 @@ export function Row({ m, path, opened }: { m: Message; path: string; opened: () 
         <span class="value">{m.deleted ? <Badge tone="warn">deleted</Badge> : m.bytes > 0 ? oneLine(line(m.value, m.value_base64)) : <span class="todo">empty</span>}</span>
       </button>
       {open && <Whole m={whole ?? m} />}
+      {open && !topic.compacted && (
+        <div class="whole">
+          <div class="tabs"><button class="small" aria-pressed={delivery} onClick={() => setDelivery(!delivery)}>Delivery</button><small>ID {m.id}</small></div>
+          {delivery && <Delivery topic={topic.name} id={m.id} />}
+        </div>
+      )}
     </li>
   )
 }

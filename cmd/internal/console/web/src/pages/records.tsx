@@ -66,7 +66,7 @@ export function Records({ topic }: { topic: TopicView }) {
       {found && found.records.length > 0 && (
         <ol class="messages">
           <li class="row head" aria-hidden="true"><span>Partition/offset</span><span>Appended (local time)</span><span>Key</span><span>Value</span></li>
-          {found.records.map((m) => <Row key={place(m)} m={m} path={path} opened={() => setFollow(false)} />)}
+          {found.records.map((m) => <Row key={place(m)} m={m} topic={topic} path={path} opened={() => setFollow(false)} />)}
         </ol>
       )}
       {found?.next && (

@@ -4,6 +4,7 @@ import { count, label, plural, rate, short, span } from "../format"
 import { useLive } from "../live"
 import { Link, topicPath, useListing } from "../router"
 import { Badge, Pager, Search, Section, Table, Trouble, type Column } from "../ui"
+import { FindMessage } from "./delivery"
 
 export function SubscriptionsPage() {
   const listing = useListing()
@@ -45,6 +46,7 @@ export function TopicSubscriptions({ topic, chosen }: { topic: string; chosen: s
           ]} />
         </Section>
       ))}
+      {data?.subscriptions.some((s) => s.shared) && <FindMessage topic={topic} />}
     </>
   )
 }
