@@ -8,7 +8,9 @@ import (
 
 // OverloadStatus describes a broker that is offered more than it can append.
 type OverloadStatus struct {
-	Cause    string        // "queue", "memory", "disk" or "processor"; later releases may add others
+	// Cause is "queue", "memory", "disk" or "processor". It is "reader" or "replica" while the broker only paces some
+	// publishers so that one of those catches up. Later releases may add others.
+	Cause    string
 	Duration time.Duration // how long the overload has lasted
 	// Class is the threshold. More urgent classes are not affected, and less urgent ones get only a trickle.
 	Class uint8

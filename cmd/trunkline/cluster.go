@@ -97,6 +97,8 @@ func (r brokerRow) state() string {
 		return "no answer"
 	case r.Draining:
 		return "draining"
+	case r.Overload != nil && health.Pacing(r.Overload.Cause):
+		return "pacing"
 	case r.Overload != nil:
 		return "overloaded"
 	}

@@ -181,10 +181,38 @@ groups:
         annotations:
           summary: Brokers of {{ $labels.job }} refuse clients, because there are too many.
           action: See docs/limits.md, Many clients.
+      - alert: TrunklineOverloaded
+        # The cause is no label, because a change of it would restart "for".
+        expr: >-
+          min_over_time(trunkline_overload_threshold_class[5m])
+          and on (job, instance) sum by (job, instance) (avg_over_time(trunkline_overload_active{cause!~"reader|replica"}[5m])) > 0.5
+          unless on (job, instance) ALERTS{alertname=~"Trunkline(Disk(Hangs|Slow)|ProcessorStarved)", alertstate="firing"}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} is overloaded (cause:
+            {{ range printf "topk(1, avg_over_time(trunkline_overload_active{job=%q, instance=%q}[5m]))" $labels.job $labels.instance | query }}{{ .Labels.cause }}{{ end }}),
+            and holds back class {{ $value }} and less urgent ones.
+          action: Run "trunkline cluster status", which names the accounts. Add capacity, or give bulk publishers a less urgent class.
+      - alert: TrunklineUrgentClassesHeldBack
+        expr: quantile_over_time(0.5, trunkline_overload_threshold_class[2m]) < 16
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is so overloaded that it holds back classes more urgent than the default."
+          action: Run "trunkline cluster status", which names the accounts. Add capacity, or bound them with "trunkline access priority".
+      - alert: TrunklinePublishersPaced
+        expr: avg_over_time(trunkline_overload_active{cause=~"reader|replica"}[10m]) > 0.5
+        for: 30m
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.instance }} has paced publishers for more than 30 minutes, so that a {{ $labels.cause }} catches up."
+          action: Run "trunkline subscription list" and "trunkline cluster plan" to see how far it is behind.
       - alert: TrunklinePublishSlow
         expr: >-
           histogram_quantile(0.99, sum by (job, le) (rate(trunkline_session_publish_seconds_bucket[5m]))) > 0.5
-          unless on (job) ALERTS{alertname=~"Trunkline(BrokerDown|PartitionsWithoutLeader|Disk.*|ProcessorStarved)"}
+          unless on (job) ALERTS{alertname=~"Trunkline(BrokerDown|PartitionsWithoutLeader|Disk.*|ProcessorStarved|Overloaded)"}
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -342,3 +342,23 @@ tests:
       - expr: *brokers_down
         eval_time: 55m
         exp_samples: [{labels: '{}', value: 3}]
+  - name: 'a is overloaded, b also holds back urgent classes, and c has one burst and then waits for a replica'
+    interval: 1m
+    input_series:
+      - {series: 'trunkline_overload_active{job="prod", instance="a", cause="disk"}', values: '0x10 1x39 0x19'}
+      - {series: 'trunkline_overload_threshold_class{job="prod", instance="a"}', values: '32x10 24x39 32x19'}
+      - {series: 'trunkline_overload_active{job="prod", instance="b", cause="processor"}', values: '0x10 1x39 0x19'}
+      - {series: 'trunkline_overload_threshold_class{job="prod", instance="b"}', values: '32x10 8x39 32x19'}
+      - {series: 'trunkline_overload_active{job="prod", instance="c", cause="queue"}', values: '0x10 1 0x58'}
+      - {series: 'trunkline_overload_active{job="prod", instance="c", cause="replica"}', values: '0x11 1x58'}
+      - {series: 'trunkline_overload_threshold_class{job="prod", instance="c"}', values: '32x10 8 32x58'}
+    promql_expr_test:
+      - expr: sum by (alertname, instance) (ALERTS{alertstate="firing", alertname=~".*(Overloaded|HeldBack|Paced)"})
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="TrunklineOverloaded", instance="a"}', value: 1}
+          - {labels: '{alertname="TrunklineOverloaded", instance="b"}', value: 1}
+          - {labels: '{alertname="TrunklineUrgentClassesHeldBack", instance="b"}', value: 1}
+      - expr: sum by (alertname, instance) (ALERTS{alertstate="firing", alertname=~".*(Overloaded|HeldBack|Paced)"})
+        eval_time: 65m
+        exp_samples: [{labels: '{alertname="TrunklinePublishersPaced", instance="c"}', value: 1}]

@@ -124,14 +124,14 @@ func exported(t *testing.T) map[string][]string {
 	require.NoError(t, err)
 	t.Cleanup(func() { assert.NoError(t, b.Close()) })
 	require.Eventually(t, func() bool { return b.Ready() == nil }, 20*time.Second, 10*time.Millisecond)
-	description := regexp.MustCompile(`fqName: "(\w+)".*variableLabels: {(.*)}}$`)
+	description := regexp.MustCompile(`fqName: "(\w+)".*constLabels: {(.*)}, variableLabels: {(.*)}}$`)
 	metrics := map[string][]string{"trunkline_alarms_watching": nil} // trunklined adds it, and has the test for it
 	described := make(chan *prometheus.Desc)
 	go func() { registry.Describe(described); close(described) }()
 	for d := range described {
 		m := description.FindStringSubmatch(d.String())
 		require.NotNil(t, m, d.String())
-		metrics[m[1]] = strings.Split(m[2], ",")
+		metrics[m[1]] = append(firsts(matcher.FindAllStringSubmatch(m[2], -1)), strings.Split(m[3], ",")...)
 	}
 	return metrics
 }

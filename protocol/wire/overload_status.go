@@ -8,6 +8,8 @@ const (
 	CauseMemory    = "memory"    // the memory for publishes is used up
 	CauseDisk      = "disk"      // the Raft log is written without a pause
 	CauseProcessor = "processor" // goroutines wait for processors
+	CauseReader    = "reader"    // publishers are paced so that a reader catches up
+	CauseReplica   = "replica"   // publishers are paced so that a replica catches up
 )
 
 // OverloadStatus describes a broker that is offered more than it can append.

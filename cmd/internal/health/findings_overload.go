@@ -22,7 +22,12 @@ var overloadCauses = map[string]struct{ why, remedy string }{
 	wire.CauseMemory:    {"its memory for publishes is used up", "Give it more memory if it has less than 5 GiB, or add brokers."},
 	wire.CauseDisk:      {"its disk is saturated", "Give it a faster disk, or add brokers."},
 	wire.CauseProcessor: {"its processors are saturated", "Give it more processors, or add brokers."},
+	wire.CauseReader:    {"a reader is catching up", "This ends when the reader has caught up; `trunkline subscription list` shows its lag."},
+	wire.CauseReplica:   {"a replica is catching up", "This ends when the replica has caught up; `trunkline cluster plan` shows the moves."},
 }
+
+// Pacing reports whether a broker slows publishers only so that a reader or replica catches up. That ends by itself.
+func Pacing(cause string) bool { return cause == wire.CauseReader || cause == wire.CauseReplica }
 
 // overloaded finds the brokers that hold publishers back. The finding is critical if that reaches a class more urgent
 // than the default, which a publisher has chosen so that it gets through.
@@ -33,10 +38,13 @@ func (c *Snapshot) overloaded() []Finding {
 		if o == nil {
 			continue
 		}
-		severity := Warning
-		if o.Duration < sustainedOverload {
+		severity, code := Warning, "broker_overloaded"
+		switch {
+		case Pacing(o.Cause):
+			severity, code = Info, "publishers_paced"
+		case o.Duration < sustainedOverload:
 			severity = Info
-		} else if o.Class < attr.DefaultPriority {
+		case o.Class < attr.DefaultPriority:
 			severity = Critical
 		}
 		text := DescribeOverload(b.ID, o)
@@ -54,7 +62,7 @@ func (c *Snapshot) overloaded() []Finding {
 		}
 		toDo := cmp.Or(overloadCauses[o.Cause].remedy, "Add brokers.") +
 			" To choose who waits, give bulk publishers a less urgent class with `trunkline access priority`."
-		found = append(found, brokerFinding(b.ID, severity, "broker_overloaded", text, toDo).causedBy([]protocol.BrokerID{b.ID}).affecting(held))
+		found = append(found, brokerFinding(b.ID, severity, code, text, toDo).causedBy([]protocol.BrokerID{b.ID}).affecting(held))
 	}
 	return found
 }
@@ -62,6 +70,9 @@ func (c *Snapshot) overloaded() []Finding {
 // DescribeOverload says why a broker is overloaded, and which classes it reduces.
 func DescribeOverload(id protocol.BrokerID, o *client.OverloadStatus) string {
 	why := cmp.Or(overloadCauses[o.Cause].why, fmt.Sprintf("it lacks the resource %q", o.Cause))
+	if Pacing(o.Cause) {
+		return fmt.Sprintf("Broker %d paces the publishers of some partitions, because %s. The most urgent class that waits is %d.", id, why, o.Class)
+	}
 	effect := fmt.Sprintf("is reduced by %d%%", o.ReducePercent)
 	if o.ReducePercent == 0 {
 		effect = "is slowed by back-pressure"

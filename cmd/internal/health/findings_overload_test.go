@@ -12,6 +12,20 @@ import (
 	"github.com/trunkline/trunkline/cmd/internal/health/healthtest"
 )
 
+func TestPacingIsNoWarning(t *testing.T) {
+	for _, cause := range []string{"reader", "replica"} {
+		cluster := healthtest.Healthy()
+		cluster.Brokers[1].Overload = &client.OverloadStatus{
+			Cause: cause, Duration: time.Hour, Class: 8, HeldBack: []client.HeldBack{{Account: "chat", Class: 8}}, HeldBackTotal: 1,
+		}
+		found := cluster.Diagnose()
+		require.Len(t, found, 1)
+		require.Equal(t, "info publishers_paced", found[0].Severity.String()+" "+found[0].Code)
+		require.Equal(t, "Broker 2 paces the publishers of some partitions, because a "+cause+" is catching up. "+
+			"The most urgent class that waits is 8. Held back the longest: chat in class 8.", found[0].Text)
+	}
+}
+
 func TestOverloadSaysWhoIsHeldBackAndWhy(t *testing.T) {
 	for name, c := range map[string]struct {
 		status     client.OverloadStatus

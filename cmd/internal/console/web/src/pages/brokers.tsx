@@ -3,6 +3,7 @@ import { ask, get, query, type Broker, type Problem } from "../api"
 import { bytes, count, latency, rate, span } from "../format"
 import { useWho } from "../live"
 import { Badge, Dialog, Meter, Prose, Section, Table, Trouble, type Column } from "../ui"
+import { pacing } from "./overload"
 
 interface Change { name: string; to: Broker["state"]; from: Broker["state"][]; heir?: boolean }
 
@@ -47,7 +48,7 @@ export function Brokers({ brokers, changed }: { brokers: Broker[]; changed: () =
 function state(b: Broker) {
   const wanted = b.state !== "active" && <Badge tone="warn">{b.state}</Badge>
   if (!b.answers) return <><Badge tone="bad">not responding</Badge> {wanted}</>
-  if (b.overload && !b.error) return <><Badge tone="warn">overloaded</Badge> {wanted}</>
+  if (b.overload && !b.error) return <>{pacing(b.overload.cause) ? <Badge tone="info">pacing</Badge> : <Badge tone="warn">overloaded</Badge>} {wanted}</>
   return wanted || (b.error ? <span title={b.error}><Badge tone="warn">not ready</Badge></span> : <Badge tone="good">serving</Badge>)
 }
 

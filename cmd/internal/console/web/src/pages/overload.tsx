@@ -5,6 +5,9 @@ import { Section, Table } from "../ui"
 // shown is how many of the accounts and classes that are held back the page lists.
 const shown = 20
 
+// pacing reports whether a broker slows publishers only so that a reader or replica catches up.
+export const pacing = (cause: string) => cause === "reader" || cause === "replica"
+
 // Overload shows why brokers are overloaded and who waits. It is absent while none is.
 export function Overload({ brokers }: { brokers: Broker[] }) {
   const overloaded = brokers.flatMap((b) => (b.overload ? [{ broker: b.id, ...b.overload }] : []))
@@ -15,8 +18,8 @@ export function Overload({ brokers }: { brokers: Broker[] }) {
     <Section title="Overload">
       <Table label="Overload" rows={overloaded} id={(o) => o.broker} empty="" columns={[
         { name: "Broker", of: (o) => <strong>{o.broker}</strong> },
-        { name: "Cause", of: (o) => o.cause },
-        { name: "Threshold class", hint: "More urgent classes are not affected, and less urgent ones get only a trickle", number: true, of: (o) => o.class },
+        { name: "Cause", of: (o) => (pacing(o.cause) ? `a ${o.cause} is catching up` : o.cause) },
+        { name: "Threshold class", hint: "The most urgent class that is held back", number: true, of: (o) => o.class },
         { name: "Reduced by", number: true, of: (o) => (o.reduce_percent > 0 ? `${o.reduce_percent}%` : "back-pressure") },
         { name: "Queueing delay", number: true, minor: true, of: (o) => latency(o.delay_ms) },
         { name: "Duration", number: true, of: (o) => span(o.duration_ms) },
