@@ -113,9 +113,9 @@
 // its verdicts until a majority has them, so losing a connection or a leader causes no redelivery. A message is
 // processed twice only if its worker died, was unreachable for longer than the lease, or exceeded [WithJobTimeout]. The
 // first worker's verdict is then stale, which [OnStale] and [Worker.Commit] report. Each message ends exactly once, as
-// acknowledged, rejected, exhausted or expired. [JobPolicy] controls how often and when a message is retried, whether
-// messages with the same key wait for each other, and where failed messages go. [Worker.Park] suspends a key until
-// [Client.Wake] is called.
+// acknowledged, rejected, exhausted, expired or cancelled. [JobPolicy] controls how often and when a message is
+// retried, whether messages with the same key wait for each other, and where failed messages go. [Worker.Park] suspends
+// a key until [Client.Wake] is called. [Client.CancelMessage] and [Client.RescheduleMessage] change a waiting message.
 //
 // # Failures
 //
