@@ -185,7 +185,7 @@ groups:
         # The cause is no label, because a change of it would restart "for".
         expr: >-
           min_over_time(trunkline_overload_threshold_class[5m])
-          and on (job, instance) sum by (job, instance) (avg_over_time(trunkline_overload_active{cause!~"reader|replica"}[5m])) > 0.5
+          and on (job, instance) sum by (job, instance) (avg_over_time(trunkline_overload_active{cause!~"reader|replica"}[5m])) > 0.25
           unless on (job, instance) ALERTS{alertname=~"Trunkline(Disk(Hangs|Slow)|ProcessorStarved)", alertstate="firing"}
         for: 5m
         labels: {severity: warning}

@@ -77,6 +77,8 @@ func (j *evaluator) raise(now time.Time, old *entry, c *cause) (Event, bool) {
 	patience := raiseDelay
 	if c.severity() == Warning {
 		patience = raiseDelayInfo
+	} else if c.Type == overloaded { // its broker has measured that it lasts, and may report none for a moment while it probes for capacity
+		patience = 0
 	}
 	id := c.ID()
 	if !heldFor(j.pending, id, now, patience) {

@@ -27,3 +27,13 @@ func TestOverloadRaisesOneAlarmThatFollowsWhoIsHeldBack(t *testing.T) {
 	require.Equal(t, "changed "+id+" critical", p.see(time.Minute, c.Diagnose()...))
 	require.Equal(t, "cleared "+id+" critical", p.see(time.Minute))
 }
+
+func TestAnIntermittentOverloadRaisesOneAlarm(t *testing.T) {
+	p, c := newScenario(t), healthtest.Healthy()
+	c.Brokers[1].Overload = &client.OverloadStatus{Cause: "disk", Duration: time.Minute, Class: 28}
+	said := ""
+	for range 20 {
+		said += p.see(time.Second, c.Diagnose()...) + p.see(2*time.Second)
+	}
+	require.Equal(t, "raised broker/2/broker_overloaded major", said)
+}

@@ -11,6 +11,9 @@ import (
 // unreachable is the type of alarms about brokers that are dead or out of reach.
 const unreachable = "broker_unreachable"
 
+// overloaded is the type of alarms about brokers that hold publishers back.
+const overloaded = "broker_overloaded"
+
 // alarmTypes has findings that are stages of one fault; the type of others is their code.
 var alarmTypes = map[string]string{
 	"broker_dead": unreachable, "broker_no_answer": unreachable, "broker_cut_off": unreachable,
@@ -33,7 +36,7 @@ var majorCodes = []string{
 	"broker_dead", "broker_no_answer", "broker_starved", "broker_not_ready", "broker_restarts", "link_down", "under_replicated", "too_few_replicas",
 	"founder_missing", "metadata_last_straw", "metadata_single_voter", "disk_filling", "damaged", "replica_recovering", "many_clients", "open_to_all",
 	string(protocol.ProblemRecordsLost), string(protocol.ProblemAlarmsSkipped), string(protocol.ProblemPartitionFull),
-	"many_mqtt_clients", string(protocol.ProblemMQTTMessagesDropped), "broker_overloaded",
+	"many_mqtt_clients", string(protocol.ProblemMQTTMessagesDropped), overloaded,
 }
 
 func severityOf(f *health.Finding) Severity {
