@@ -8,13 +8,27 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/trunkline/trunkline/client"
 )
 
-// demo posts texts to the centre at url, and checks that each gets one receipt with the right outcome.
-func demo(ctx context.Context, c *client.Client, url string) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+// demo posts single texts to the centre at url while a campaign runs.
+func demo(ctx context.Context, c *client.Client, url string, campaignSize int) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute+time.Duration(campaignSize)*time.Millisecond)
 	defer cancel()
+	both, ctx := errgroup.WithContext(ctx)
+	both.Go(func() error { return postTexts(ctx, c, url) })
+	both.Go(func() error { return runCampaign(ctx, c, campaignSize) })
+	if err := both.Wait(); err != nil {
+		return err
+	}
+	fmt.Println("ok: each text was delivered, rejected, expired or cancelled, as its receipt says")
+	return nil
+}
+
+// postTexts posts texts, and checks that each gets one receipt with the right outcome.
+func postTexts(ctx context.Context, c *client.Client, url string) error {
 	receipts, err := c.Reader(ctx, receiptTopic, client.StartAt(client.Latest()))
 	if err != nil {
 		return err
@@ -50,7 +64,6 @@ func demo(ctx context.Context, c *client.Client, url string) error {
 			seen[id] = true
 		}
 	}
-	fmt.Printf("ok: each of %d texts was delivered, rejected or expired, as its receipt says\n", len(want))
 	return nil
 }
 

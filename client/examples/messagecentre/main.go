@@ -1,6 +1,6 @@
 // Command messagecentre accepts text messages over HTTP and delivers them to phones, like the message centre of a
 // telephone network. It demonstrates work queues: retries, ordering, priorities, expiry, parked keys for phones that
-// are switched off, and receipts.
+// are switched off, receipts, and a scheduled campaign (campaign.go).
 //
 //	POST /texts --> topic texts --> shared subscription delivery --> phones
 //	                                            |
@@ -12,6 +12,7 @@
 // cluster's connection settings.
 //
 //	go run ./client/examples/messagecentre -demo # sends some texts, checks their receipts, and exits
+//	go run ./client/examples/messagecentre -demo -campaign 1000000
 //	go run ./client/examples/messagecentre &
 //	curl -d '{"recipient":"+41791234567", "text":"hello", "validity":"1h", "priority":3}' localhost:28080/texts
 //	curl localhost:28080/texts/ID # use the ID that the previous command printed
@@ -42,15 +43,19 @@ func main() {
 	listen := flag.String("listen", "127.0.0.1:28080", "address of the HTTP server")
 	seed := flag.Uint64("seed", 1, "decides when phones are off and the network fails")
 	withDemo := flag.Bool("demo", false, "send some texts, check their receipts, and exit")
+	campaignSize := flag.Int("campaign", minCampaign, "how many texts the demo's campaign has")
 	flag.Parse()
+	if *campaignSize < minCampaign {
+		log.Fatalf("a campaign has at least %d texts", minCampaign)
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if err := run(ctx, *listen, *seed, *withDemo); err != nil && ctx.Err() == nil {
+	if err := run(ctx, *listen, *seed, *withDemo, *campaignSize); err != nil && ctx.Err() == nil {
 		log.Fatal(err)
 	}
 }
 
-func run(ctx context.Context, listen string, seed uint64, withDemo bool) error {
+func run(ctx context.Context, listen string, seed uint64, withDemo bool, campaignSize int) error {
 	c, err := client.ConnectFromEnv(ctx)
 	if err != nil {
 		return err
@@ -74,7 +79,9 @@ func run(ctx context.Context, listen string, seed uint64, withDemo bool) error {
 	all.Go(func() error { return serve(ctx, listener, c, &s) })
 	finished := errors.New("finished")
 	if withDemo {
-		all.Go(func() error { return cmp.Or(demo(ctx, c, "http://"+listener.Addr().String()+"/texts"), finished) })
+		all.Go(func() error {
+			return cmp.Or(demo(ctx, c, "http://"+listener.Addr().String()+"/texts", campaignSize), finished)
+		})
 	}
 	if err := all.Wait(); !errors.Is(err, finished) {
 		return err

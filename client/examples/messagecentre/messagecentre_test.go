@@ -119,6 +119,22 @@ func TestMessageCentre(t *testing.T) {
 	checkPhones(t, lines(), ids, ended)
 }
 
+// TestCampaign runs the demo's smallest campaign, which checks its own receipts and the order of its login codes.
+func TestCampaign(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long test")
+	}
+	bin, err := commands.Build(t.TempDir(), "trunklined")
+	require.NoError(t, err)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*soon)
+	defer cancel()
+	t.Setenv("TRUNKLINE_CONTEXT", startBrokers(ctx, t, bin).Context())
+	c, err := client.ConnectFromEnv(ctx)
+	require.NoError(t, err)
+	defer c.Close(ctx)
+	require.NoError(t, runCampaign(ctx, c, minCampaign))
+}
+
 func startBrokers(ctx context.Context, t *testing.T, bin string) *cluster.Cluster {
 	t.Helper()
 	c, err := cluster.Up(ctx, cluster.Spec{
