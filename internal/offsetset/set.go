@@ -96,6 +96,9 @@ func (s *Set) CountFrom(o protocol.Offset) (n uint64) {
 	return n
 }
 
+// MaxRanges returns an upper bound of the number of ranges, in constant time.
+func (s *Set) MaxRanges() int { return len(s.runs) * wordBits / 2 }
+
 // Ranges yields the maximal ranges [from, to) of the set in order.
 func (s *Set) Ranges() iter.Seq2[protocol.Offset, protocol.Offset] {
 	return func(yield func(from, to protocol.Offset) bool) {

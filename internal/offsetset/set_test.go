@@ -51,10 +51,13 @@ func requireModel(t *testing.T, s *Set, model []bool) {
 	first, ok := s.First()
 	require.Equal(t, count > 0, ok)
 	require.EqualValues(t, max(0, slices.Index(model, true)), first)
+	ranges := 0
 	for from, to := range s.Ranges() {
 		require.False(t, s.Contains(to))
 		fromRanges.AddRange(from, to)
+		ranges++
 	}
+	require.LessOrEqual(t, ranges, s.MaxRanges())
 	encoded := s.Append(nil)
 	require.NoError(t, decoded.UnmarshalBinary(encoded))
 	require.LessOrEqual(t, len(encoded), s.MaxEncodedSize())

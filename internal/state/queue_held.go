@@ -36,6 +36,9 @@ type HoldPosition struct {
 	previous protocol.Offset // the offset before the position
 }
 
+// Before reports whether p precedes another position in the same list.
+func (p HoldPosition) Before(other HoldPosition) bool { return p.bytes < other.bytes }
+
 // next returns the offset at a position and the position after it.
 func (l *holdList) next(p HoldPosition) (_ protocol.Offset, after HoldPosition, ok bool) {
 	if p.bytes <= l.start.bytes {

@@ -13,12 +13,15 @@ import (
 const maxQueuesBytes = MaxCheckpointBytes - 100<<20
 
 // maxCheckpointSize returns what the queue would take in a checkpoint if all open messages were rejected with long
-// reasons.
-func (q *Queue) maxCheckpointSize() int {
+// reasons. Unless countSpans is set, it takes constant time and may return more.
+func (q *Queue) maxCheckpointSize(countSpans bool) int {
 	size := len(q.open)*(minJobSize+MaxReasonBytes) + len(q.parked)*(minParkedSize+MaxParkedKeyBytes)
 	if q.extended {
 		return size + q.final.MaxEncodedSize() + q.cancelled.MaxEncodedSize() + len(q.rescheduled)*rescheduledSize +
 			len(q.holds.lists)*(minHoldListSize+MaxParkedKeyBytes) + q.holds.bytes
+	}
+	if !countSpans {
+		return size + q.final.MaxRanges()*spanSize
 	}
 	for range q.final.Ranges() {
 		size += spanSize
@@ -26,13 +29,17 @@ func (q *Queue) maxCheckpointSize() int {
 	return size
 }
 
-// full reports whether the partition's shared subscriptions keep as much as they may.
+// full reports whether the partition's shared subscriptions keep as much as they may. Nearly every step asks, so it
+// counts the spans, of which there may be millions, only near the limit.
 func (t *cursorTable) full() bool {
-	sum := 0
-	for _, q := range t.queues {
-		sum += q.maxCheckpointSize()
+	exceeds := func(countSpans bool) bool {
+		sum := 0
+		for _, q := range t.queues {
+			sum += q.maxCheckpointSize(countSpans)
+		}
+		return sum > maxQueuesBytes
 	}
-	return sum > maxQueuesBytes
+	return exceeds(false) && exceeds(true)
 }
 
 // grows reports whether a step may have a queue keep more than before.

@@ -354,7 +354,7 @@ func TestCheckpointsHoldFullQueues(t *testing.T) {
 		q.final.Add(2*o + 1)
 		q.parked[fmt.Sprintf("%06d%s", o, text)] = 1
 	}
-	require.LessOrEqual(t, len(appendQueue(nil, q)), q.maxCheckpointSize()+100)
+	require.LessOrEqual(t, len(appendQueue(nil, q)), q.maxCheckpointSize(true)+100)
 }
 
 // TestOnlyWorkersUseAQueue: one whose messages expire or are removed, and that nobody works on, can be forgotten.
