@@ -5,13 +5,14 @@ import (
 	"hash/crc32"
 	"iter"
 	"slices"
+	"sort"
 
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/trunkline/trunkline/protocol"
 )
 
-// The trailer of a run of keys has the first hash of each block, followed by a Bloom filter. The filter has one word
+// The trailer of a run of keys has the first entry of each block, followed by a Bloom filter. The filter has one word
 // for every keysPerWord entries and sets four bits of one word per key, which lets about 3 % of other keys through.
 const keysPerWord = 8
 
@@ -24,7 +25,7 @@ func filterBits(filter []uint64, hash uint64) (word *uint64, bits uint64) {
 
 func keyTrailer(sorted []entry) (trailer []uint64) {
 	for block := range slices.Chunk(sorted, blockEntries) {
-		trailer = append(trailer, block[0].Key)
+		trailer = append(trailer, block[0].Key, block[0].Value)
 	}
 	filter := make([]uint64, filterWords(len(sorted)))
 	for _, e := range sorted {
@@ -51,7 +52,7 @@ func (x *Index) WithKey(key []byte, from, to protocol.Offset) iter.Seq2[protocol
 			if r.Last < from || r.First >= to {
 				continue
 			}
-			entries, err := x.blocksWith(r, hash)
+			entries, err := x.blocksWith(r, entry{hash, uint64(from) << 1}, entry{hash, uint64(to) << 1})
 			if err != nil {
 				yield(0, err)
 			}
@@ -67,19 +68,20 @@ func (x *Index) WithKey(key []byte, from, to protocol.Offset) iter.Seq2[protocol
 	}
 }
 
-// blocksWith returns the entries of the blocks of a run that may have a hash.
-func (x *Index) blocksWith(r *run, hash uint64) (entries []entry, err error) {
+// blocksWith returns the entries of the blocks of a run that may have entries in [from, to), which have the same hash.
+func (x *Index) blocksWith(r *run, from, to entry) (entries []entry, err error) {
 	blocks := r.blocks()
 	if r.trailer == nil {
-		if r.trailer, err = x.readWords(r, r.Entries*entryBytes+blocks*crc32.Size, blocks+filterWords(r.Entries)); err != nil {
+		if r.trailer, err = x.readWords(r, r.Entries*entryBytes+blocks*crc32.Size, 2*blocks+filterWords(r.Entries)); err != nil {
 			return nil, err
 		}
 	}
-	if word, bits := filterBits(r.trailer[blocks:], hash); *word&bits != bits {
+	if word, bits := filterBits(r.trailer[2*blocks:], from.Key); *word&bits != bits {
 		return nil, nil
 	}
-	n, _ := slices.BinarySearch(r.trailer[:blocks], hash)
-	for n = max(0, n-1); n < blocks && r.trailer[n] <= hash; n++ {
+	firstOf := func(block int) entry { return entry{r.trailer[2*block], r.trailer[2*block+1]} }
+	n := sort.Search(blocks, func(n int) bool { return compareEntries(firstOf(n), from) > 0 })
+	for n = max(0, n-1); n < blocks && compareEntries(firstOf(n), to) < 0; n++ {
 		block, err := x.readBlock(r, n)
 		if err != nil {
 			return nil, err

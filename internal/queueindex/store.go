@@ -15,7 +15,7 @@ import (
 
 const (
 	// manifestVersion changes with the meaning of any file. An index of another version is rebuilt.
-	manifestVersion = 1
+	manifestVersion = 2
 	// minStored is how many unfinished messages are worth a manifest. Fewer are read again after a restart.
 	minStored = 100
 )
