@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/trunkline/trunkline/internal/feed/feedtest"
+	"github.com/trunkline/trunkline/internal/queueindex"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -292,8 +293,9 @@ func (m *backlogModel) work(w *worker, faults bool) {
 	require.Empty(m.t, w.stale)
 }
 
-// TestBacklogAgainstModel mixes schedules, priorities, parking, retries, cancellations and failovers on a backlog that
-// exceeds the read-ahead. Every message must end once, none may be early, and keys must keep their order.
+// TestBacklogAgainstModel mixes schedules, priorities, parking, retries, cancellations, reloads, restarts and failovers
+// on a backlog that exceeds the read-ahead. Every message must end once, none may be early, and keys must keep their
+// order. Some seeds change the policy, and some run below the level that replicates the lists of held messages.
 func TestBacklogAgainstModel(t *testing.T) {
 	seeds := 24
 	if testing.Short() {
@@ -307,7 +309,13 @@ func TestBacklogAgainstModel(t *testing.T) {
 }
 
 func runBacklogModel(t *testing.T, seed uint64) {
-	c := newCluster(t, 1, failOnErrorLog(t))
+	files, extended, changesPolicy := new(queueindex.MemFiles), seed%3 != 2, seed%4 == 3
+	c := newCluster(t, 1, failOnErrorLog(t), func(cfg *Config) {
+		cfg.Files = func(Partition) queueindex.Files { return files }
+		if !extended {
+			cfg.CheckExtended = func() error { return &protocol.Error{Code: protocol.CodeUnsupported} }
+		}
+	})
 	m := &backlogModel{t: t, c: c, random: rand.New(rand.NewPCG(seed, 1)), ordered: seed%2 == 0, first: map[string][]int{}}
 	policy := &wire.Policy{Ordered: m.ordered, LeaseMillis: 2000}
 	w := c.worker(20, policy)
@@ -315,16 +323,26 @@ func runBacklogModel(t *testing.T, seed uint64) {
 		m.publish(500)
 	}
 	for range 500 {
-		switch n := m.random.IntN(50); n {
-		case 0:
+		switch n := m.random.IntN(50); {
+		case n == 0:
+			if c.m.Close(); m.random.IntN(2) == 0 {
+				require.NoError(t, queueindex.Prune(files, func(string) bool { return false }))
+			}
 			c.elect()
 			w = c.worker(20, policy)
-		case 1, 2:
+		case n <= 2:
 			m.publish(1 + m.random.IntN(100))
-		case 3, 4:
+		case n <= 4 && extended:
 			m.change(wire.ActionCancel)
-		case 5, 6:
+		case n <= 6 && extended:
 			m.change(wire.ActionReschedule)
+		case n == 7:
+			if policy = new(*policy); changesPolicy {
+				policy.Ordered = !policy.Ordered
+			}
+			c.worker(0, policy).Close()
+			c.m.Reload(firstPartition, "work")
+			time.Sleep(2 * reloadBackoff)
 		}
 		m.work(w, true)
 	}

@@ -69,7 +69,7 @@ func (q *queue) readyPriorities() (ready prioritySet) {
 			ready |= 1 << p
 		}
 	}
-	if !q.readFailed {
+	if !q.readFailed && !q.memoryFull() {
 		ready |= prioritySet(q.backlog.priorities)
 	}
 	return ready

@@ -53,6 +53,6 @@
 //
 // A queue keeps in memory at most state.MaxOpenJobs messages that were leased or attempted, about readAhead ready ones of
 // each priority, maxBlocked that wait for their key, and maxPendingOutputs that have ended without a worker. Each takes
-// about 200 bytes and its key. At most maxStepsInFlight steps are in flight. Each worker is limited by maxCredit and
-// maxPendingSettles.
+// about 200 bytes and its key, and maxLoaded bounds their sum. At most maxStepsInFlight steps are in flight. Each worker
+// is limited by maxCredit and maxPendingSettles.
 package queue

@@ -57,6 +57,8 @@ type removal struct {
 	since    time.Time
 	rescan   bool            // some may have been leased when the queue last looked
 	released protocol.Offset // retention may remove the records below it
+
+	activation protocol.Activation // to which the request applies; a seek makes it void
 }
 
 // Release is called before retention removes the records below an offset of a partition that is led here. It makes the
@@ -80,18 +82,21 @@ func (m *Manager) Release(tp protocol.TopicPartition, below protocol.Offset) pro
 		if q == nil {
 			return 0
 		}
-		released = min(released, q.requestRemoval(c.Offset, below))
+		released = min(released, q.requestRemoval(c, below))
 	}
 	return released
 }
 
-// requestRemoval is Release for one queue, whose committed floor is given. A request replaces the previous one only
+// requestRemoval is Release for one queue, whose committed cursor is given. A request replaces the previous one only
 // when that is complete, or the offset of a busy partition would always stay ahead of the queue.
-func (q *queue) requestRemoval(floor, below protocol.Offset) protocol.Offset {
+func (q *queue) requestRemoval(c state.Cursor, below protocol.Offset) protocol.Offset {
 	r := &q.removal
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if floor >= r.below || time.Since(r.since) >= RemovalGrace {
+	if r.activation != c.Activation {
+		r.activation, r.below = c.Activation, 0
+	}
+	if c.Offset >= r.below || time.Since(r.since) >= RemovalGrace {
 		r.released, r.below, r.since = r.below, below, time.Now()
 	}
 	r.rescan = true
@@ -104,6 +109,9 @@ func (q *queue) endRemoved() {
 	r := &q.removal
 	r.mu.Lock()
 	below := r.below
+	if r.activation != q.index.activation {
+		below = 0
+	}
 	if r.rescan {
 		q.removalPos, r.rescan = 0, false
 	}

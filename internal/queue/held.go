@@ -121,12 +121,16 @@ func (q *queue) holdStalled() {
 	for key := range q.ready.stalled {
 		for _, i := range q.ready.waitingFor(key) {
 			k := q.holdKey(key, i.priority)
-			if !q.st.Held(i.offset) {
+			held := q.st.Held(i.offset)
+			if !held {
 				q.changeList(state.Change{Kind: state.Hold, From: i.offset, Count: 1}, k)
+				i.heldAt = state.HoldPosition{}
 			}
 			if i.state == stateBlocked || i.state == stateParked && i.attempts == 0 && !i.leaseExpired {
 				q.unload(i)
-				delete(q.resumed.positions, k)
+				if held && i.heldAt.Before(q.resumed.positions[k]) {
+					q.resumed.positions[k] = i.heldAt
+				}
 			}
 		}
 		q.ready.purge(key)
@@ -172,8 +176,8 @@ func (q *queue) loadHeld(now int64) {
 // loadList loads the next messages of a list, and reports whether it needs another turn. The list of an ordered
 // subscription needs none until its key has no message in memory any more.
 func (q *queue) loadList(k state.HoldKey, now int64, budget *loadBudget) bool {
-	again := true
-	for loaded := 0; loaded < heldReadAhead; {
+	again, stalled := true, false
+	for loaded := 0; loaded < heldReadAhead && !stalled; {
 		o, after, ok := q.st.NextHeld(k, q.resumed.positions[k])
 		if !ok {
 			q.changeList(state.Change{Kind: state.Unhold}, k)
@@ -189,7 +193,11 @@ func (q *queue) loadList(k state.HoldKey, now int64, budget *loadBudget) bool {
 				break
 			}
 			loaded++
-			again = again && (i == nil || !i.headOfKey && i.state != stateBlocked)
+			if i != nil {
+				i.heldAt = q.resumed.positions[k]
+				again = again && !i.headOfKey && i.state != stateBlocked
+				_, stalled = q.ready.stalled[i.key] // any further message would leave memory again at once
+			}
 		}
 		q.resumed.positions[k] = after
 	}

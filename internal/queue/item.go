@@ -46,6 +46,8 @@ type item struct {
 	isolatedOn   *Worker       // the worker whose slot for a suspect it occupies
 	owner        *Worker       // the stream on which it was delivered; nil if unknown
 	outputs      state.Outputs // still to be published, once it has ended
+
+	heldAt state.HoldPosition // if it is in a list of held messages: a position before it
 }
 
 func (i *item) expired(now int64) bool { return i.expires != 0 && i.expires <= now }

@@ -55,7 +55,9 @@ func (r *readyQueue) inherit(i *item) {
 	if ok && h.priority < i.priority || !ok && i.priority >= r.leastUrgent {
 		return
 	}
-	r.inherited[i.key] = inheritance{i.priority, i.offset}
+	if !ok || h.priority > i.priority || h.until < i.offset { // a held message passes its priority on again when it is loaded
+		r.inherited[i.key] = inheritance{i.priority, i.offset}
+	}
 	if l == nil || l.head.priority <= i.priority {
 		return
 	}

@@ -11,14 +11,36 @@ import (
 	"github.com/trunkline/trunkline/protocol/batch"
 )
 
+// A search for predecessors is remembered if it has passed minSearched messages, for at most maxSearchedKeys keys.
+const (
+	minSearched     = 4
+	maxSearchedKeys = 100_000
+)
+
 // backlog is the messages that are ready and not in memory, by priority. It may also have some that have been loaded
 // or finished in another way.
 type backlog struct {
 	byPriority [queueindex.Priorities]offsetset.Set
 	priorities uint32 // has a bit for each set that is not empty
+
+	// searched has, for keys with many messages, an offset below which the backlog has none of them. Without it, every
+	// search for predecessors would pass all messages of its key since the oldest one in the backlog.
+	searched   map[string]protocol.Offset
+	searchedTo protocol.Offset // the highest of these offsets
+}
+
+// markSearched notes that the backlog has no message of a key below an offset.
+func (b *backlog) markSearched(key []byte, below protocol.Offset) {
+	if b.searched == nil || len(b.searched) >= maxSearchedKeys {
+		b.searched = map[string]protocol.Offset{}
+	}
+	b.searched[string(key)], b.searchedTo = below, max(b.searchedTo, below)
 }
 
 func (b *backlog) add(priority uint8, o protocol.Offset) {
+	if o < b.searchedTo || b.priorities == 0 {
+		b.searched, b.searchedTo = nil, 0
+	}
 	b.byPriority[priority].Add(o)
 	b.priorities |= 1 << priority
 }
@@ -96,6 +118,9 @@ func (q *queue) indexFailed(err error) {
 
 // scan finds the messages that have been published, have become due or have expired. It loads only pregranted ones.
 func (q *queue) scan(now int64) {
+	if q.broken { // the reload needs the position from before the failure
+		return
+	}
 	// Timers go first, or a new message could overtake an earlier one with the same due time.
 	if err := q.index.Advance(now, q.enqueue); err != nil {
 		q.indexFailed(err)
@@ -107,9 +132,11 @@ func (q *queue) scan(now int64) {
 	_, end := q.p.Bounds()
 	more, err := q.index.extend(&q.cache, end, now, func(o protocol.Offset, r *batch.Record, status queueindex.Status) {
 		switch {
-		case q.st.Final(o) || q.items[o] != nil:
+		case q.st.Final(o) || q.items[o] != nil && status != queueindex.Expired:
 		case r == nil || q.isPregranted(o) && status == queueindex.Ready:
-			q.loadMessage(o, now)
+			if _, ok := q.loadMessage(o, now); !ok { // no later scan would find it
+				q.requestReload()
+			}
 		case q.isPregranted(o):
 			q.releasePregrant(o)
 			fallthrough

@@ -108,6 +108,7 @@ type Manager struct {
 	delayedLog rate.Sometimes // limits those about delayed outputs
 	indexLog   rate.Sometimes // limits those about indexes that cannot be written
 	indexes    indexSet
+	maxLoaded  int // the constant, except in tests
 
 	mu            sync.Mutex // guards everything below
 	closed        bool
@@ -125,6 +126,7 @@ func New(cfg Config) *Manager {
 	m := &Manager{cfg: cfg, metrics: newMetrics(cfg.Registerer), started: time.Now(), subscriptions: map[subscriptionKey]*subscription{}}
 	m.droppedLog.Interval, m.delayedLog.Interval, m.indexLog.Interval = time.Minute, time.Second, time.Minute
 	m.indexes.replicas, m.indexes.added = map[protocol.TopicPartition]*replicaIndexes{}, make(chan struct{}, 1)
+	m.maxLoaded = maxLoaded
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.wg.Go(m.follow)
 	return m

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/trunkline/trunkline/internal/offsetset"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -109,6 +110,38 @@ func (q *queue) park(i *item, now int64, most uint64) {
 		q.parkKey(i.key, until)
 	}
 	q.release(i, now, due)
+	if due > now && i.attempts == 0 && !q.policy.Ordered {
+		q.postpone(i, due)
+	}
+}
+
+// postponed holds the messages whose keys could not be parked. The state does not count them, and there may be any
+// number, so they leave memory and return to the backlog together when the first of them is due.
+type postponed struct {
+	offsets offsetset.Set
+	until   int64 // Unix ms
+}
+
+func (q *queue) postpone(i *item, due int64) {
+	p := &q.postponed
+	if p.offsets.Empty() || due < p.until {
+		p.until = due
+	}
+	p.offsets.Add(i.offset)
+	q.unload(i)
+}
+
+// resumePostponed returns the postponed messages to the backlog once they are due.
+func (q *queue) resumePostponed(now int64) {
+	if now < q.postponed.until {
+		return
+	}
+	for from, to := range q.postponed.offsets.Ranges() {
+		for o := from; o < to; o++ {
+			q.backlog.add(q.index.Priority(o), o)
+		}
+	}
+	q.postponed = postponed{}
 }
 
 // parkKey parks a key in memory.

@@ -57,7 +57,8 @@ func testPark(t *testing.T) {
 // TestParkedKeysAreBounded: a message whose key cannot be parked any more does not go to and fro.
 func TestParkedKeysAreBounded(t *testing.T) { synctest.Test(t, testParkedKeysAreBounded) }
 
-func testParkedKeysAreBounded(t *testing.T) {
+// clusterAtParkLimit returns a cluster whose subscription can park no more keys.
+func clusterAtParkLimit(t *testing.T) *cluster {
 	c := newCluster(t, 1)
 	_, err := c.partitions[0].Do(t.Context(), state.QueueOpen("work", 0, nil))
 	require.NoError(t, err)
@@ -67,10 +68,33 @@ func testParkedKeysAreBounded(t *testing.T) {
 	}
 	_, err = c.partitions[0].Do(t.Context(), state.QueueStep("work", &step))
 	require.NoError(t, err)
+	return c
+}
+
+func testParkedKeysAreBounded(t *testing.T) {
+	c := clusterAtParkLimit(t)
 	c.publish(0, text("k", "a"))
 	w := c.worker(1, nil)
 	w.settle(wire.VerdictPark, wire.NoMillis, "k", w.next(1)...)
-	w.expectNone(100 * time.Millisecond)
+	w.expectNone(defaultMaxDelay - time.Second)
+	require.Zero(t, c.loaded())
+	require.Equal(t, []string{"a"}, values(w.next(1)))
+}
+
+// TestKeysThatCannotBeParkedAreBounded covers an ordered subscription, whose messages stay in memory to block their keys.
+func TestKeysThatCannotBeParkedAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clusterAtParkLimit(t)
+		c.m.maxLoaded = 2
+		c.publish(0, text("a", "a"), text("b", "b"), text("c", "c"))
+		w := c.worker(3, &wire.Policy{Ordered: true})
+		w.settle(wire.VerdictPark, wire.NoMillis, "", w.next(2)...)
+		w.expectNone(defaultMaxDelay - time.Second)
+		status, _ := c.m.Status(firstPartition, "work")
+		require.Contains(t, status.Blocked, "limit of parked keys")
+		w.settle(wire.VerdictAck, wire.NoMillis, "", w.next(2)...)
+		require.Equal(t, []string{"c"}, values(w.next(1)))
+	})
 }
 
 func TestParkedKeyThatFillsTheWindow(t *testing.T) {

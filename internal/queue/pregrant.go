@@ -145,8 +145,9 @@ func (q *queue) deliverPregranted() {
 // (state.Queue.DropPregrants).
 func (q *queue) releasePregrants() {
 	for _, o := range q.openOffsetsFrom(q.undeliveredFrom) {
-		j, _ := q.st.Job(o)
-		q.addChange(state.Change{Kind: state.Release, From: o, Count: 1, Held: j.Lease})
+		if j, _ := q.st.Job(o); j.Lease != 0 { // any other was cancelled before the scan reached it
+			q.addChange(state.Change{Kind: state.Release, From: o, Count: 1, Held: j.Lease})
+		}
 	}
 	q.flush = true
 	if !q.propose() {

@@ -85,6 +85,7 @@ type loopState struct {
 	unloaded        offsetset.Set // open messages that are yet to be loaded
 	expired         offsetset.Set // messages that have expired, and may not have ended yet
 	resumed         resumedLists
+	postponed       postponed
 	replicatesLists bool
 	removalPos      protocol.Offset       // where endRemoved goes on
 	unreadableTo    protocol.Offset       // the end of the last batch that was reported as unreadable
@@ -412,6 +413,9 @@ func (q *queue) nextTimeout() (wait time.Duration, set bool) {
 	if q.index != nil && !q.paused {
 		next := q.index.NextTimer()
 		ms, set = min(ms, next-q.m.wallMillis()), set || next != math.MaxInt64 || q.index.Changed() || !q.expired.Empty()
+	}
+	if !q.postponed.offsets.Empty() {
+		ms, set = min(ms, q.postponed.until-q.m.wallMillis()), true
 	}
 	if len(q.timers) > 0 {
 		ms, set = min(ms, q.timers[0].at-q.m.wallMillis()), true

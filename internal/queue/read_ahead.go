@@ -15,6 +15,9 @@ const (
 	// maxLoads and maxLoadBytes bound what one iteration spends on each kind of loading, so that none delays the others.
 	maxLoads     = 4096
 	maxLoadBytes = 2 << 20
+	// maxLoaded is the number of messages in memory from which the backlog waits. Other bounds keep a queue below it,
+	// unless an ordered subscription is asked to park far more keys than it can.
+	maxLoaded = 3 * state.MaxOpenJobs
 )
 
 // loadBudget counts what one kind of loading has spent in this iteration.
@@ -43,7 +46,7 @@ func (q *queue) fill(now int64) {
 	q.loadHeld(now)
 	budget := q.newBudget()
 	for priority := range q.backlog.all {
-		for q.ready.countOf[priority] < readAhead && q.loadFirst(priority, now, budget) {
+		for q.hasRoom(priority) && q.loadFirst(priority, now, budget) {
 			q.holdStalled()
 		}
 	}
@@ -53,10 +56,17 @@ func (q *queue) fill(now int64) {
 	}
 }
 
+// hasRoom reports whether another message of a priority may be loaded from the backlog.
+func (q *queue) hasRoom(priority uint8) bool {
+	return q.ready.countOf[priority] < readAhead && !q.memoryFull()
+}
+
+func (q *queue) memoryFull() bool { return len(q.items) >= q.m.maxLoaded }
+
 // canFill reports whether fill would load something now.
 func (q *queue) canFill() bool {
 	for priority := range q.backlog.all {
-		if q.ready.countOf[priority] < readAhead {
+		if q.hasRoom(priority) {
 			return true
 		}
 	}
@@ -68,10 +78,11 @@ func (q *queue) hasBacklog() bool {
 	return q.backlog.priorities != 0 || !q.unloaded.Empty() || q.resumed.classes != 0
 }
 
-// loadFirst loads the oldest message of a priority. It reports false if it has made no progress.
+// loadFirst loads the oldest message of a priority. It reports false if it has made no progress. A message that was
+// rescheduled may be in the backlog before the index has reached it, and then waits for its predecessors to be found.
 func (q *queue) loadFirst(priority uint8, now int64, budget *loadBudget) bool {
 	o, ok := q.backlog.byPriority[priority].First()
-	if !ok || !budget.spend() {
+	if !ok || o >= q.scanPos || !budget.spend() {
 		return false
 	}
 	if q.loadable(o, now) {
@@ -97,17 +108,20 @@ func (q *queue) loadPredecessors(o protocol.Offset, now int64, budget *loadBudge
 	if !ok || p.record(o) == nil || p.record(o).Key == nil {
 		return ok
 	}
-	loaded := false
-	for earlier, err := range q.index.WithKey(p.record(o).Key, oldest, o) {
+	key, loaded, passed := p.record(o).Key, false, 0
+	searched, known := q.backlog.searched[string(key)]
+	for earlier, err := range q.index.WithKey(key, max(oldest, searched), o) {
 		if err != nil {
 			q.indexFailed(err)
 			return false
 		}
+		passed++
 		priority := q.index.Priority(earlier)
 		if !q.backlog.byPriority[priority].Contains(earlier) {
 			continue
 		}
 		if loaded && !budget.spend() { // the first is always loaded, or reading a large batch could use up every budget
+			q.backlog.markSearched(key, earlier)
 			return false
 		}
 		if loaded = true; q.loadable(earlier, now) {
@@ -116,6 +130,9 @@ func (q *queue) loadPredecessors(o protocol.Offset, now int64, budget *loadBudge
 			}
 		}
 		q.backlog.remove(priority, earlier)
+	}
+	if known || passed >= minSearched {
+		q.backlog.markSearched(key, max(searched, o))
 	}
 	return true
 }

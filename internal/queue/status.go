@@ -39,6 +39,9 @@ func (q *queue) blockedReason() string {
 	if q.paused {
 		return "the shared subscriptions of the partition together have reached the limit of open messages and parked keys"
 	}
+	if q.memoryFull() {
+		return "too many messages wait for a retry because the subscription has reached its limit of parked keys"
+	}
 	return ""
 }
 
