@@ -13,7 +13,7 @@ const busyDisk = 2 * time.Millisecond
 
 // overloadConfig connects admission to the rest of the broker.
 func (b *Broker) overloadConfig() overload.Config {
-	return overload.Config{Scarce: b.scarceResource, ConnWindow: transport.DefaultConnWindowNow, StreamWindow: transport.DefaultStreamWindow}
+	return overload.Config{Scarce: b.scarceResource, Busy: b.cpu.InDemand, ConnWindow: transport.DefaultConnWindowNow, StreamWindow: transport.DefaultStreamWindow}
 }
 
 // scarceResource names what the broker is short of at the moment. Processors come first, because writes also take long

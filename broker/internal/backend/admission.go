@@ -3,6 +3,7 @@ package backend
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/overload"
@@ -46,6 +47,11 @@ func (p *Principal) admitBatches(ctx context.Context, flow *overload.Flow, tp pr
 	r := overload.Request{Flow: flow, Partition: tp, Account: who.Account}
 	for _, b := range batches {
 		r.Bytes += len(b)
+	}
+	if q := who.Quota; len(batches) == 1 && q.BytesPerSecond == 0 && q.RecordsPerSecond == 0 {
+		if h, err := batch.ParseHeader(batches[0]); err == nil && h.MaxTimestamp > 0 {
+			r.Created = time.UnixMilli(h.MaxTimestamp)
+		}
 	}
 	ticket, err := p.b.admission.Admit(ctx, r, func() (mix overload.Mix) {
 		for _, b := range batches {

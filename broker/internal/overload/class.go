@@ -52,6 +52,7 @@ type Flow struct {
 	classified time.Time
 	urgent     int // the most urgent class that it has carried within urgencyMemory
 	urgentAt   time.Time
+	transit    transit
 	heldIn     int64 // the heldPeriod in which it last waited
 }
 

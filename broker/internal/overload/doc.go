@@ -5,7 +5,8 @@
 // mechanisms build on each other:
 //
 //   - The concurrency limit (measure.go) is the measured throughput times a target delay. It applies only while more
-//     than one class is present. Otherwise the gate only measures.
+//     than one class is present. Otherwise the gate only measures. Queues in front of the gate are found by
+//     the timestamps of the records (upstream.go).
 //   - Admission (gate.go) serves the waiting batches most urgent first, apart from two small guaranteed shares.
 //   - Load shedding (shed.go) computes the [Notice], which asks clients to reduce so that nothing has to wait.
 //

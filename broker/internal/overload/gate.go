@@ -32,6 +32,9 @@ type Config struct {
 	MaxBytes int
 	// Scarce names the resource that is short at the moment, or returns "". It must not block or call the gate.
 	Scarce func() string
+	// Busy reports whether the broker's processors are in demand. Without it, queues upstream are ignored. It must not
+	// block or call the gate.
+	Busy func() bool
 	// Pacer may delay a batch before it asks for admission.
 	Pacer Pacer
 	// ConnWindow and StreamWindow are how many unread bytes a [Conn] and each of its flows can hold.
@@ -94,6 +97,8 @@ type Request struct {
 	Partition protocol.TopicPartition
 	Account   string
 	Bytes     int
+	// Created is the newest timestamp of the records. It is zero if that is unknown, or if a quota may have delayed them.
+	Created time.Time
 }
 
 // Ticket is the admission of one batch. A nil ticket is valid.
@@ -149,6 +154,12 @@ func (g *Gate) Admit(ctx context.Context, r Request, classify func() Mix) (*Tick
 		g.measured.window.arrived[r.Flow.class] += t.cost()
 	}
 	t.class, t.urgent = r.Flow.class, r.Flow.urgent
+	if m := &g.measured; !r.Created.IsZero() {
+		late := r.Flow.transit.observe(r.Created, t.arrived) > g.lateAfter()
+		m.upstream.observe(t.class, t.cost(), late && !paced, t.arrived)
+	} else {
+		m.upstream.all += float64(t.cost())
+	}
 	if !g.blocked(t) && g.waiting[t.class].Len() == 0 && g.fits(t.class) {
 		g.admit(t, t.arrived)
 		g.mu.Unlock()
@@ -292,10 +303,15 @@ func (g *Gate) dispatch(now time.Time) {
 		if credit != nil {
 			*credit -= t.cost()
 		}
-		g.admit(t, now)
-		g.endWait(t, now)
-		close(t.granted)
+		g.grant(t, now)
 	}
+}
+
+// grant admits a waiter that has left its queue.
+func (g *Gate) grant(t *Ticket, now time.Time) {
+	g.admit(t, now)
+	g.endWait(t, now)
+	close(t.granted)
 }
 
 // next returns the waiter to admit now, and the credit of the share that pays for it if the limit has no room.
@@ -390,7 +406,7 @@ func (t *Ticket) complete() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.release(t, now)
-	g.measured.complete(t.cost(), now.Sub(t.admitted), t.light && g.total < minLimit)
+	g.measured.complete(t.cost(), now.Sub(t.admitted), t.light && (g.total < minLimit || g.measured.limiting && g.measured.limit == minLimit))
 	g.credit.trickle = min(maxCredit, g.credit.trickle+t.cost()/trickleShare)
 	g.credit.express = min(maxCredit, g.credit.express+t.cost()/expressShare)
 	g.dispatch(now)

@@ -9,17 +9,17 @@ const (
 	tick      = 50 * time.Millisecond
 	maxWindow = 500 * time.Millisecond
 
-	// The target delay behind the gate is baseFactor times the latency of an unloaded broker, within these bounds. A
-	// shorter queue would make the shared fsyncs too small for the full throughput.
-	minTarget, maxTarget = 40 * time.Millisecond, 500 * time.Millisecond
-	baseFactor           = 5
+	// The target latency behind the gate is that of the unloaded broker plus a queue of queueFactor times as much, within
+	// these bounds. A shorter queue would make the shared fsyncs too small for the full throughput.
+	minQueue, maxQueue = 35 * time.Millisecond, 150 * time.Millisecond
+	queueFactor        = 6
 	// A batch is overdue after overdueFactor times the target.
 	overdueFactor = 3
-	// A single class is overloaded only at singleClassFactor times the target, because nobody gains by a shorter queue.
-	singleClassFactor = 25
+	// A single class is overloaded only at singleClassDelay above the target, because nobody gains by a shorter queue.
+	singleClassDelay = time.Second
 
 	// minLimit is the smallest concurrency limit, in bytes. Latency counts as unloaded while less is in flight.
-	minLimit = 128 << 10
+	minLimit = 64 << 10
 	// initialCapacity is the throughput that the gate assumes before it has measured one, in bytes per second.
 	initialCapacity = 16 << 20
 	// classMemory is how long a class counts as present after its last record, so that rare urgent ones find short queues.
@@ -36,13 +36,13 @@ type window struct {
 
 	served, answers     int // cost and number of the committed batches
 	latency, minLatency time.Duration
-	lightAnswers        int // those that had the broker almost to themselves
-	lightLatency        time.Duration
+	lightLatency        time.Duration // the lowest of those that had the broker almost to themselves; 0 if none did
 }
 
 // measurements is what the gate knows about the load and the broker's speed.
 type measurements struct {
 	window       window
+	upstream     upstream
 	waitingSince [classes]time.Time // valid while the class has waiters
 	seen         [classes]time.Time
 
@@ -61,7 +61,7 @@ type measurements struct {
 func newMeasurements() measurements { return measurements{backlog: classes, capacity: initialCapacity} }
 
 func (m *measurements) target() time.Duration {
-	return min(max(baseFactor*m.base, minTarget), maxTarget)
+	return m.base + min(max(queueFactor*m.base, minQueue), maxQueue)
 }
 
 // arrive records the part of a batch that has a class.
@@ -97,18 +97,19 @@ func (m *measurements) complete(cost int, latency time.Duration, light bool) {
 		w.minLatency = latency
 	}
 	w.served, w.answers, w.latency = w.served+cost, w.answers+1, w.latency+latency
-	if light {
-		w.lightAnswers, w.lightLatency = w.lightAnswers+1, w.lightLatency+latency
+	if light && (w.lightLatency == 0 || latency < w.lightLatency) {
+		w.lightLatency = latency
 	}
 }
 
-// evaluate closes the window, and returns what the shedder needs to know of it. inFlight is in bytes.
-func (m *measurements) evaluate(now time.Time, inFlight int) load {
+// evaluate closes the window, and returns what the shedder needs to know of it. inFlight is in bytes, and late is
+// the most urgent class with a standing queue upstream.
+func (m *measurements) evaluate(now time.Time, inFlight, late int) load {
 	w := &m.window
 	length := now.Sub(w.begun)
-	l := load{present: m.present(now), served: float64(w.served) / length.Seconds(), backlog: classes}
+	l := load{present: m.present(now), backlog: classes}
 	m.backlog = classes
-	leastUrgent := classes
+	leastUrgent, standing := classes, classes
 	for c := classes - 1; c >= 0; c-- {
 		if l.arrived[c] = float64(w.arrived[c]) / length.Seconds(); w.arrived[c] > 0 && leastUrgent == classes {
 			leastUrgent = c
@@ -116,16 +117,28 @@ func (m *measurements) evaluate(now time.Time, inFlight int) load {
 		if w.waited[c] > length/2 {
 			m.backlog = c
 		}
-	}
-	if m.delay = w.minLatency; w.answers > 0 {
-		m.throughput += (l.served - m.throughput) / 2
-		switch {
-		case m.backlog < classes && w.latency/time.Duration(w.answers) > m.target()/2: // otherwise the limit is still growing
-			l.backlog = m.backlog
-		case inFlight > minLimit && w.minLatency > m.tolerated():
-			l.backlog = min(leastUrgent, classes-1)
+		if w.waited[c] > length-length/16 { // a class that fits empties its queue now and then
+			standing = c
 		}
-		m.adapt(l.backlog < classes)
+	}
+	if late < classes {
+		m.saturated = now
+	}
+	if m.limiting {
+		m.backlog, l.backlog = min(m.backlog, late), late
+	}
+	if m.delay = w.minLatency; w.answers == 0 && inFlight == 0 {
+		m.throughput = 0
+	} else if w.answers > 0 {
+		m.throughput += (float64(w.served)/length.Seconds() - m.throughput) / 2
+		mean := w.latency / time.Duration(w.answers)
+		switch {
+		case standing < classes && mean > m.target()/2: // otherwise the limit is still growing
+			l.backlog = min(l.backlog, standing)
+		case inFlight > minLimit && w.minLatency > m.tolerated():
+			l.backlog = min(l.backlog, leastUrgent, classes-1)
+		}
+		m.adapt(l.backlog < classes || inFlight > minLimit && mean > m.target())
 		if l.backlog < classes || inFlight > minLimit && w.minLatency > m.target()/2 {
 			m.saturated = now
 		}
@@ -141,19 +154,21 @@ func (m *measurements) tolerated() time.Duration {
 	if m.limiting {
 		return 2 * m.target()
 	}
-	return singleClassFactor * m.target()
+	return m.target() + singleClassDelay
 }
 
 // adapt updates the estimates from a window that has answers.
 func (m *measurements) adapt(saturated bool) {
 	if m.throughput > m.capacity {
-		m.capacity = m.throughput
+		m.capacity += (m.throughput - m.capacity) / 2
 	} else if saturated {
 		m.capacity += (m.throughput - m.capacity) / 4
 	}
-	if w := &m.window; w.lightAnswers > 0 { // small steps keep an election or a slow fsync out of the estimate
-		step := m.base/4 + time.Millisecond
-		m.base += min(max(w.lightLatency/time.Duration(w.lightAnswers)-m.base, -step), step)
+	switch w := &m.window; {
+	case m.base == 0:
+		m.base = w.minLatency
+	case w.lightLatency > 0: // small steps upwards keep an election or a slow fsync out of the estimate
+		m.base += min((w.lightLatency-m.base)/2, m.base/8+time.Millisecond/4)
 	}
 }
 
@@ -185,15 +200,25 @@ func (g *Gate) tick() {
 	m, now := &g.measured, time.Now()
 	g.markOverdue(now.Add(-overdueFactor * m.target()))
 	idle := g.total == 0 && g.waiters == 0 && m.window.answers == 0
-	if m.window.answers > 0 || g.total == 0 || now.Sub(m.window.begun) >= maxWindow {
+	if m.window.answers > 0 || idle && !g.shedder.active() || now.Sub(m.window.begun) >= maxWindow {
 		for c := range g.waiting {
 			if g.waiting[c].Len() > 0 {
 				m.countWaiting(c, now)
 			}
 		}
-		g.shedder.update(m.evaluate(now, g.total))
+		late := m.upstream.evaluate(now, m.target(), g.shedder.active())
+		if g.cfg.Busy == nil || !g.cfg.Busy() {
+			late = classes
+		}
+		g.shedder.update(m.evaluate(now, g.total, late))
 		g.updateLimit()
 		g.publish(now)
+	}
+	if g.total == 0 { // a class that is late for reasons of its own must not keep the broker idle
+		if t := mostUrgent(&g.waiting); t != nil {
+			g.dequeue(t, now)
+			g.grant(t, now)
+		}
 	}
 	g.dispatch(now)
 	if idle && !g.shedder.active() {

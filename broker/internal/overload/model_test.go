@@ -2,6 +2,7 @@ package overload
 
 import (
 	"context"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -15,6 +16,7 @@ import (
 const (
 	modelRecord = 1000     // bytes
 	modelRate   = 20 << 20 // bytes per second that the model's disk writes
+	modelWindow = 50 * time.Millisecond
 	modelStep   = 2 * time.Millisecond
 )
 
@@ -26,15 +28,13 @@ type model struct {
 	wg   sync.WaitGroup
 	wake chan struct{}
 
-	mu       sync.Mutex // guards the following, and all producers
-	fsync    time.Duration
-	pause    time.Duration // added to the next commit
-	lag      time.Duration // until clients know a notice
-	notice   Notice
-	queue    []modelBatch
-	results  [classes]result
-	episodes int // how often an overload has begun
-	changes  int // how often the threshold has changed
+	mu        sync.Mutex // guards the following, and all producers
+	fsync     time.Duration
+	pause     time.Duration // added to the next commit
+	notice    Notice
+	producers []*producer
+	queue     []modelBatch
+	results   [classes]result
 }
 
 type modelBatch struct {
@@ -96,21 +96,22 @@ func (m *model) await(wake <-chan struct{}) bool {
 }
 
 func (m *model) followNotices() {
-	for last := (Notice{}); ; {
+	for {
 		n, changed := m.gate.Notice()
-		m.set(func() {
-			if n.Active() && !last.Active() {
-				m.episodes++
-			}
-			if n.Class != last.Class {
-				m.changes++
-			}
-			time.AfterFunc(m.lag, func() { m.set(func() { m.notice = n }) })
-		})
-		if last = n; !m.await(changed) {
+		m.set(func() { m.notice = n })
+		if !m.await(changed) {
 			return
 		}
 	}
+}
+
+// endLoad stops the producers, and discards what they have not sent.
+func (m *model) endLoad() {
+	m.set(func() {
+		for _, p := range m.producers {
+			p.load, p.buffer = nil, nil
+		}
+	})
 }
 
 func (m *model) commit() {
@@ -142,6 +143,7 @@ func (m *model) produce(obeys bool, load map[int]float64) {
 	const streams = 4
 	for partition := range protocol.Partition(streams) {
 		p := &producer{load: load, obeys: obeys, wake: make(chan struct{}, 1)}
+		m.set(func() { m.producers = append(m.producers, p) })
 		random := rand.New(rand.NewPCG(uint64(partition), 1))
 		m.wg.Go(func() { m.send(p, partition) })
 		m.wg.Go(func() {
@@ -159,6 +161,9 @@ func (m *model) offer(p *producer, random *rand.Rand, atCapacity float64) {
 	for class, part := range p.load {
 		for range int(part*atCapacity*2*random.Float64() + random.Float64()) {
 			shed := n.Active() && (class > int(n.Class) || class == int(n.Class) && random.IntN(100) < int(n.ReducePercent))
+			if len(p.buffer) > 0 && time.Since(p.buffer[0].at) > modelWindow { // as the SDK's window does
+				shed = shed || n.Active() && class == int(n.Class) || class > slices.Min(slices.Collect(maps.Keys(p.load)))
+			}
 			if shed && p.obeys || len(p.buffer) >= 8000 {
 				m.results[class].shed++
 			} else {
@@ -201,7 +206,7 @@ func (m *model) send(p *producer, partition protocol.Partition) {
 
 // run lets time pass, and returns the results of that time and the goodput as a part of modelRate.
 func (m *model) run(d time.Duration) (results *[classes]result, goodput float64) {
-	m.set(func() { m.results, m.episodes, m.changes = [classes]result{}, 0, 0 })
+	m.set(func() { m.results = [classes]result{} })
 	time.Sleep(d)
 	m.set(func() { results = new(m.results) })
 	for _, r := range results {

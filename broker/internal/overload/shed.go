@@ -14,6 +14,8 @@ const (
 	firstCut, maxCut = 0.06, 0.4
 	// Without one, the shedder starts at resumeAt of the capacity, and probes for probeStep more in each window.
 	resumeAt, probeStep = 0.96, 0.015
+	// Low throughput means spare capacity only after spareWindows without a backlog, because large batches come in bursts.
+	spareWindows = 2
 )
 
 // load describes one window. Its rates are in bytes per second.
@@ -22,7 +24,6 @@ type load struct {
 	arrived [classes]float64
 	backlog int // the most urgent class with a standing queue
 
-	served               float64 // in this window
 	throughput, capacity float64
 }
 
@@ -68,10 +69,7 @@ func (s *shedder) update(l load) {
 	case floor == classes:
 	case l.backlog <= s.threshold:
 		s.cutting, s.probing = s.cutting+1, 0
-		s.allocate(&l, l.throughput*(1-min(maxCut, firstCut*float64(s.cutting))), floor)
-		if !s.active() { // the clients do not even send what the broker has just served
-			s.threshold, s.pass = max(floor, l.backlog), 1
-		}
+		s.decrease(&l, floor)
 	default:
 		s.allocate(&l, l.capacity*(resumeAt+probeStep*float64(s.probing)), floor)
 		s.cutting, s.probing = 0, s.probing+1
@@ -84,9 +82,22 @@ func (s *shedder) update(l load) {
 	}
 }
 
+// decrease asks for less than the broker has just served. A backlog hides demand, so the estimates may ask for no
+// reduction at all, but the notice never becomes weaker while the backlog lasts.
+func (s *shedder) decrease(l *load, floor int) {
+	threshold, pass := s.threshold, s.pass
+	if backlogged := max(floor, l.backlog); backlogged < threshold {
+		threshold, pass = backlogged, 1-firstCut
+	}
+	s.allocate(l, l.throughput*(1-min(maxCut, firstCut*float64(s.cutting))), floor)
+	if s.threshold > threshold || s.threshold == threshold && s.pass > pass {
+		s.threshold, s.pass = threshold, pass
+	}
+}
+
 // estimate updates the demands.
 func (s *shedder) estimate(l *load) {
-	weight, spare := 0.5, l.backlog == classes && l.served < l.capacity/2
+	weight, spare := 0.5, l.backlog == classes && s.probing >= spareWindows && l.throughput < l.capacity/2
 	if spare { // the load has ended, or a backlog has: what came before is misleading
 		weight = 1
 	}

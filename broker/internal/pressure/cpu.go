@@ -30,11 +30,27 @@ const (
 	enoughProcessors = 0.3
 	// The processors are saturated if the process oversleeps more than saturatedAbove, or uses saturatedUse of them.
 	saturatedAbove, saturatedUse = 0.06, 0.8
+	// They are in demand for demandMemory after demandSleeps in which it overslept as much, or used demandUse of them.
+	demandSleeps, demandUse = 5, 0.3
+	demandMemory            = 500 * time.Millisecond
 )
 
 // CPU detects that the process does not run when it could. A leader that gets a tenth of a processor still answers
 // pings, and so would remain the leader while publishers wait for seconds. The zero value is ready to use.
-type CPU struct{ starved, busy, saturated atomic.Bool }
+type CPU struct {
+	starved, busy, saturated atomic.Bool
+	demanded                 atomic.Pointer[time.Time] // when the processors were last found in demand
+}
+
+// InDemand reports whether the process has just used much of its processors, or has waited for them. It reacts ten times
+// as fast as Saturated, and to much less load.
+func (c *CPU) InDemand() bool {
+	at := c.demanded.Load()
+	return at != nil && time.Since(*at) < demandMemory
+}
+
+// available returns how many processors the process can use.
+func available() float64 { return float64(min(runtime.GOMAXPROCS(0), runtime.NumCPU())) }
 
 // Starved reports whether the process has been getting too little processor time to lead partitions.
 func (c *CPU) Starved() bool { return c.starved.Load() }
@@ -55,11 +71,11 @@ func (c *CPU) Run(ctx context.Context, log *slog.Logger, reg prometheus.Register
 	var s starvation
 	for ctx.Err() == nil {
 		began, used := time.Now(), processorTime()
-		overslept := measureOversleep(ctx)
+		overslept := c.measureOversleep(ctx)
 		gauge.Set(overslept)
 		c.busy.Store(overslept > starvedBelow)
 		processors := float64(processorTime()-used) / float64(time.Since(began))
-		c.saturated.Store(overslept > saturatedAbove || processors > saturatedUse*float64(min(runtime.GOMAXPROCS(0), runtime.NumCPU())))
+		c.saturated.Store(overslept > saturatedAbove || processors > saturatedUse*available())
 		if !s.observe(overslept, processors) {
 			continue
 		}
@@ -73,13 +89,20 @@ func (c *CPU) Run(ctx context.Context, log *slog.Logger, reg prometheus.Register
 }
 
 // measureOversleep sleeps through one window and returns the share of it that exceeded the requested sleeps.
-func measureOversleep(ctx context.Context) float64 {
+func (c *CPU) measureOversleep(ctx context.Context) float64 {
 	began, requested := time.Now(), time.Duration(0)
 	for time.Since(began) < sampleWindow {
-		if !wait.For(ctx, sampleSleep) {
-			return 0
+		from, used := time.Now(), processorTime()
+		for range demandSleeps {
+			if !wait.For(ctx, sampleSleep) {
+				return 0
+			}
 		}
-		requested += sampleSleep
+		requested += demandSleeps * sampleSleep
+		took := float64(time.Since(from))
+		if 1-float64(demandSleeps*sampleSleep)/took > saturatedAbove || float64(processorTime()-used)/took > demandUse*available() {
+			c.demanded.Store(new(time.Now()))
+		}
 	}
 	return 1 - float64(requested)/float64(time.Since(began))
 }

@@ -54,13 +54,18 @@ type config struct {
 	backend.Config
 	Limits Limits
 	Relay  *relay.Relay
+	Notice func() (backend.OverloadNotice, <-chan struct{}) // replaces the backend's
 }
 
 // start starts a server and its backend, and closes them when the test ends.
 func (c config) start(t testing.TB) (*Server, *backend.Backend) {
 	b := backendtest.Start(t, c.Config)
+	api := b.API()
+	if c.Notice != nil {
+		api.Overload = c.Notice
+	}
 	srv, err := NewServer(Config{
-		API: b.API(), Metadata: b.MetadataView(), Relay: c.Relay, ClusterName: "test", Version: "v0", Limits: c.Limits, Registerer: c.Registerer,
+		API: api, Metadata: b.MetadataView(), Relay: c.Relay, ClusterName: "test", Version: "v0", Limits: c.Limits, Registerer: c.Registerer,
 	})
 	require.NoError(t, err)
 	t.Cleanup(srv.Close)

@@ -1,0 +1,50 @@
+package backend_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/attr"
+	"github.com/trunkline/trunkline/protocol/batch"
+)
+
+// classRecorder is a pacer that delays nothing, and notes the class of the last batch.
+type classRecorder struct{ class uint8 }
+
+func (*classRecorder) Cause() string { return "reader" }
+
+func (r *classRecorder) AwaitPublish(_ context.Context, _ protocol.TopicPartition, class uint8, _ int) time.Duration {
+	r.class = class
+	return 0
+}
+
+func TestTheClassOfABatchIsThatOfItsMedianByte(t *testing.T) {
+	var seen classRecorder
+	p := newWorld(t, func(c *backend.Config) { c.Overload.Pacer = &seen }).connect("").producer()
+	var next protocol.Sequence
+	for _, c := range []struct {
+		priorities []string
+		want       uint8
+	}{
+		{[]string{""}, 16}, {[]string{"3"}, 3}, {[]string{"0", "30", "30"}, 30}, {[]string{"2", "2", "30"}, 2}, {[]string{"nonsense"}, 16},
+	} {
+		b := batch.NewBuilder(batch.S2)
+		for _, level := range c.priorities {
+			r := batch.Record{Value: make([]byte, 1000)}
+			if level != "" {
+				r.Headers = []batch.HeaderField{{Key: attr.Priority, Value: []byte(level)}}
+			}
+			require.NoError(t, b.Add(r))
+		}
+		raw, err := b.Build(nil, 7, 0, next)
+		require.NoError(t, err)
+		require.NoError(t, publish(t.Context(), p, raw))
+		require.Equal(t, c.want, seen.class, c.priorities)
+		next += protocol.Sequence(len(c.priorities))
+	}
+}

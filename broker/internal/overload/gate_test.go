@@ -1,0 +1,197 @@
+package overload
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/stretchr/testify/require"
+
+	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
+)
+
+func newGate(t *testing.T, cfg Config) *Gate {
+	g := New(cfg)
+	t.Cleanup(g.Close)
+	return g
+}
+
+func only(class int) func() Mix {
+	return func() (mix Mix) {
+		mix[class] = 1
+		return mix
+	}
+}
+
+// ask requests admission on a new flow, and returns a channel with the ticket once it is granted.
+func ask(t *testing.T, g *Gate, partition protocol.Partition, class, bytes int) <-chan *Ticket {
+	granted := make(chan *Ticket, 1)
+	go func() {
+		r := Request{Flow: new(Flow), Partition: protocol.TopicPartition{Partition: partition}, Account: "ann", Bytes: bytes}
+		if ticket, err := g.Admit(t.Context(), r, only(class)); err == nil {
+			granted <- ticket
+		}
+	}()
+	synctest.Wait()
+	return granted
+}
+
+func TestFourTimesTheCapacity(t *testing.T) {
+	for name, obeys := range map[string]bool{"clients that obey notices": true, "clients that ignore them": false} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m := newModel(t, 2*time.Millisecond)
+				loads := []map[int]float64{{1: .2}, {8: .5}, {16: 1.3}, {24: 2}}
+				for _, load := range loads {
+					m.produce(obeys, load)
+				}
+				results, goodput := m.run(3 * time.Second)
+				require.Greater(t, goodput, 0.85)
+				require.Zero(t, results[1].shed)
+				require.Less(t, results[1].p99(), 100*time.Millisecond)
+				require.NotEmpty(t, results[24].latencies, "the trickle")
+				require.Greater(t, len(results[8].latencies), 2*len(results[16].latencies))
+				require.Equal(t, wire.CauseQueue, m.gate.Status().Cause)
+				n, _ := m.gate.Notice()
+				require.Equal(t, n, Unpack(m.gate.PackedNotice()))
+
+				m.endLoad()
+				m.run(2 * time.Second)
+				require.Nil(t, m.gate.Status())
+				require.False(t, Unpack(m.gate.PackedNotice()).Active())
+			})
+		})
+	}
+}
+
+func TestASingleClassIsNotHeldBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel(t, 3*time.Millisecond)
+		m.produce(true, map[int]float64{16: 2})
+		m.run(4 * time.Second)
+		require.Zero(t, testutil.CollectAndCount(m.gate.metrics.heldBytes), "no batch has waited")
+		require.Nil(t, m.gate.Status())
+		require.True(t, m.gate.Saturated())
+	})
+}
+
+func TestAPauseIsNotOverload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel(t, 2*time.Millisecond)
+		m.produce(true, map[int]float64{1: .02})
+		m.produce(true, map[int]float64{24: .05})
+		m.run(time.Second)
+		m.set(func() { m.pause = 700 * time.Millisecond })
+		results, _ := m.run(3 * time.Second)
+		require.Zero(t, results[1].shed+results[24].shed)
+	})
+}
+
+func TestUrgentBatchesOvertake(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGate(t, Config{MaxBytes: 1000})
+		first := <-ask(t, g, 0, 10, 1000)
+		bulk, normal := ask(t, g, 1, 30, 1000), ask(t, g, 2, 20, 1000)
+		require.Empty(t, bulk)
+		require.Empty(t, normal)
+		urgent := ask(t, g, 3, 0, 10)
+		require.Len(t, urgent, 1, "less urgent batches in flight do not count")
+		(<-urgent).End(false)
+		first.End(false)
+		synctest.Wait()
+		require.Empty(t, bulk)
+		(<-normal).End(false)
+		(<-bulk).End(false)
+	})
+}
+
+func TestAWaiterThatGivesUpIsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGate(t, Config{MaxBytes: 1000})
+		first := <-ask(t, g, 0, 10, 1000)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		_, err := g.Admit(ctx, Request{Flow: new(Flow)}, only(30))
+		require.ErrorIs(t, err, protocol.ErrOverloaded)
+		first.End(true)
+		require.Zero(t, g.total+g.waiters)
+	})
+}
+
+func TestAStalledPartitionHoldsUpOnlyItself(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGate(t, Config{MaxBytes: 1 << 20})
+		stuck := <-ask(t, g, 0, 10, 2<<20)
+		time.Sleep(time.Second)
+		behind := ask(t, g, 0, 20, 1000)
+		for range 300 {
+			other := ask(t, g, 1, 30, 1000)
+			require.Len(t, other, 1)
+			time.Sleep(10 * time.Millisecond)
+			(<-other).End(true)
+			require.Nil(t, g.Status())
+		}
+		require.Empty(t, behind)
+		stuck.End(false)
+		(<-behind).End(true)
+	})
+}
+
+func TestQueuesUpstream(t *testing.T) {
+	growing := func(elapsed time.Duration) time.Duration { return elapsed / 2 }
+	for _, c := range []struct {
+		name             string
+		busy, overloaded bool
+		age              func(elapsed time.Duration) time.Duration // of the bulk records when they arrive
+	}{
+		{"a growing delay", true, true, growing},
+		{"a slow link to an idle broker", false, false, growing},
+		{"a clock that is behind", true, false, func(time.Duration) time.Duration { return time.Hour }},
+		{"a replay of old records", true, false, func(elapsed time.Duration) time.Duration { return time.Hour - 50*elapsed }},
+		{"unordered event times", true, false, func(elapsed time.Duration) time.Duration { return elapsed % (30 * time.Millisecond) * 1000 }},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				g, begun := newGate(t, Config{Busy: func() bool { return c.busy }}), time.Now()
+				var urgent, bulk Flow
+				for range 100 {
+					a, err := g.Admit(t.Context(), Request{Flow: &urgent, Bytes: 100, Created: time.Now()}, only(0))
+					require.NoError(t, err)
+					b, err := g.Admit(t.Context(), Request{Flow: &bulk, Bytes: 10_000, Created: time.Now().Add(-c.age(time.Since(begun)))}, only(20))
+					require.NoError(t, err)
+					time.Sleep(10 * time.Millisecond)
+					a.End(true)
+					b.End(true)
+				}
+				n, _ := g.Notice()
+				require.Equal(t, c.overloaded, n.Active())
+				require.GreaterOrEqual(t, n.Class, uint8(20))
+			})
+		})
+	}
+}
+
+// slowPacer delays every batch by a second.
+type slowPacer struct{}
+
+func (slowPacer) Cause() string { return "reader" }
+
+func (slowPacer) AwaitPublish(context.Context, protocol.TopicPartition, uint8, int) time.Duration {
+	time.Sleep(time.Second)
+	return time.Second
+}
+
+func TestPacingIsReportedWithoutANotice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGate(t, Config{Pacer: slowPacer{}})
+		(<-ask(t, g, 0, 20, 1000)).End(true)
+		require.Equal(t, &wire.OverloadStatus{
+			Cause: "reader", Class: 20, HeldBackTotal: 1, HeldBack: []wire.HeldBack{{Account: "ann", Class: 20, Bytes: 1000, WaitMillis: 1000}},
+		}, g.Status())
+		require.Zero(t, g.PackedNotice())
+		require.False(t, g.Saturated())
+	})
+}
