@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/trunkline/trunkline/internal/metric"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 type metrics struct{ heldBytes, heldSeconds *prometheus.CounterVec }
@@ -24,7 +25,7 @@ func newMetrics(g *Gate) *metrics {
 			return read()
 		}
 	}
-	for _, cause := range append(causes[:], "reader", "replica") {
+	for _, cause := range append(causes[:], wire.CauseReader, wire.CauseReplica) {
 		set.Add(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: set.Prefix + "active", Help: "1 while the broker is overloaded for this cause.", ConstLabels: prometheus.Labels{"cause": cause},
 		}, locked(func() float64 {
