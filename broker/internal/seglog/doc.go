@@ -35,6 +35,12 @@
 //
 // The file system counts a file's links, so neither the Raft log nor a segment needs to know who else uses it.
 //
+// The owner may remove batches anywhere in the log ([Log.SetRemoved]). [Log.Clean] frees their space as Kafka's log
+// cleaner does. It copies the other batches of adjacent sealed segments, unchanged, to rewrite.tmp, and covers the removed
+// offsets with sparse batches without records. Renaming the file to BASE.NEXT.swap commits it. The old files are then
+// deleted, and the new one becomes an ordinary segment. Replicas do this independently, so their segments may differ
+// wherever offsets are removed. Repair therefore rewrites such a segment, and fetches only the batches that it must keep.
+//
 // Append times never decrease, so they stand still for a while after a leader's clock was ahead. During that time, the
 // index has an entry for every batch, with the time of the leader's clock.
 //
@@ -47,7 +53,8 @@
 //	Inv5  The index is only a hint. An entry is used only if its CRC matches and its batch has the same offset. A
 //	      missing or wrong index is rebuilt from the batches.
 //	Inv6  A read from disk checks Inv1 and both CRCs of each batch, and reports damage as a *CorruptionError.
-//	Inv7  Only DropBelow deletes files, and it never passes Start, an open View or a read in progress.
+//	Inv7  DropBelow never passes Start, an open View or a read in progress. A rewrite discards only the batches
+//	      whose offsets were all removed before the oldest open View was created. Nothing else deletes records.
 //	Inv8  After a failed write or fsync, nothing more is written (see storefs). Reads continue.
 //	Inv9  Repair writes only verified batches from another replica, and only over their damaged copies.
 //	Inv10 Sync writes the refs, and Open truncates them with the segment. A lost ref or linked file reads as zeros,
@@ -60,8 +67,8 @@
 // next Repair continues from there. A missing segment file counts as damage at the end of the previous segment. Bytes
 // at or above keepBelow are not damage, and neither are those after the log's last valid batch when Open keeps All.
 //
-// A mutex serialises Append, Link, SealOld, SetStart, DropBelow, Sync and Close. One Repair may run alongside them. All
-// other methods are safe to call at any time, even during Close, and never wait for a disk write.
+// A mutex serialises Append, Link, SealOld, SetStart, DropBelow, Sync and Close. One Repair or Clean may run alongside
+// them. All other methods are safe to call at any time, even during Close. They wait for the disk only during a swap.
 //
 // Bounds: an idle log takes less than 8 KiB of memory plus about 150 bytes per segment, and the Cache may reclaim its
 // tail. At most 64 index entries are buffered. Files are opened on first use. The active segment and the 4 most

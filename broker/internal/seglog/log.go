@@ -10,6 +10,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/storefs"
 	"github.com/trunkline/trunkline/internal/failpoint"
+	"github.com/trunkline/trunkline/internal/offsetset"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
@@ -19,17 +20,17 @@ const maxPendingEntries = 64
 
 // Log is one partition's records on disk. Make one with Open or Create.
 //
-// Lock order: writer, life, mu, then those of segment, hints and Cache.
+// Lock order: rewriting, measuring, writer, life, mu, then those of segment, hints and Cache.
 type Log struct {
 	fs   storefs.FS
 	dir  string
 	opts Options
 
-	// life is read-locked by every read and write-locked by Close. closed changes under writer and life.
+	// life is read-locked by every read and write-locked by Close and by a swap. closed changes under writer and life.
 	life   sync.RWMutex
 	closed bool
 
-	// writer serialises Append, Link, SealOld, SetStart, DropBelow, Sync and Close. It guards the following.
+	// writer serialises Append, Link, sealing, swapping, SetStart, DropBelow, Sync and Close. It guards the following.
 	writer    sync.Mutex
 	failed    error // the first failed write or sync; final
 	unsynced  bool  // something was written since the last Sync
@@ -56,13 +57,20 @@ type Log struct {
 	clock     atomic.Uint64      // counts reads from disk
 	damage    []*CorruptionError // found by Open; never changes
 	hints     hints
+
+	removed   atomic.Pointer[offsetset.Set] // see SetRemoved; never nil, and the set never changes
+	rewriting sync.Mutex                    // serialises Clean and Repair
+	measuring sync.Mutex                    // guards measured
+	measured  offsetset.Set                 // the offsets that the garbage of the segments accounts for
 }
 
 func newLog(fs storefs.FS, dir string, opts Options) *Log {
-	return &Log{
+	l := &Log{
 		fs: fs, dir: dir, opts: opts, lastIndex: -1, unsynced: true,
 		tail: tail{cache: opts.Cache, limit: opts.TailCacheBytes},
 	}
+	l.SetRemoved(offsetset.Set{})
+	return l
 }
 
 // Create makes an empty log in dir whose first record will have offset start. dir is made when it is missing and must

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/trunkline/trunkline/broker/internal/storefs"
+	"github.com/trunkline/trunkline/internal/offsetset"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
@@ -119,6 +120,9 @@ func (l *Log) readFile(t *target, from, limit protocol.Offset, maxBytes int, dst
 	if err != nil {
 		return dst[:keep], err
 	}
+	if offset < from {
+		trimEmpty(dst[keep:], from)
+	}
 	l.hints.put(t.seg.base, next, pos+int64(len(dst)-keep))
 	return dst, nil
 }
@@ -201,8 +205,8 @@ func (l *Log) rebuildIndex(f storefs.File, t *target) error {
 	return nil
 }
 
-// hints remember where recent reads from disk ended, so that readers that go on from there need no index. They
-// never go stale: a position, once written, is final.
+// hints remember where recent reads from disk ended, so that readers that go on from there need no index. A position
+// is final until its segment is rewritten.
 type hints struct {
 	mu    sync.Mutex
 	slots [8]hint // more readers than slots at once fall back to the index
@@ -225,6 +229,12 @@ func (h *hints) get(base, offset protocol.Offset) (int64, bool) {
 	return 0, false
 }
 
+func (h *hints) clear() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	clear(h.slots[:])
+}
+
 func (h *hints) put(base, offset protocol.Offset, pos int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -242,6 +252,7 @@ func (h *hints) put(base, offset protocol.Offset, pos int64) {
 type View struct {
 	l           *Log
 	start, next protocol.Offset
+	removed     *offsetset.Set // Log.removed when the view was created
 }
 
 // View freezes [Start, Next).
@@ -253,7 +264,7 @@ func (l *Log) View() (*View, error) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	v := &View{l: l, start: l.Start(), next: l.Next()}
+	v := &View{l: l, start: l.Start(), next: l.Next(), removed: l.removed.Load()}
 	l.views = append(l.views, v)
 	return v, nil
 }

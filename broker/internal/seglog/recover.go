@@ -96,7 +96,11 @@ func Inspect(fs storefs.FS, dir string, keepBelow protocol.Offset, opts Options)
 	if err != nil {
 		return nil, err
 	}
-	found, err := listFiles(fs, dir)
+	view, err := asSwapped(fs, dir)
+	if err != nil {
+		return nil, err
+	}
+	found, err := listFiles(view, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +110,7 @@ func Inspect(fs storefs.FS, dir string, keepBelow protocol.Offset, opts Options)
 	}
 	l := newLog(fs, dir, opts)
 	in := &Inspection{
-		r:   recovery{fs: fs, dir: dir, every: opts.IndexEveryBytes, buf: make([]byte, recoveryBufferBytes)},
+		r:   recovery{fs: view, dir: dir, every: opts.IndexEveryBytes, buf: make([]byte, recoveryBufferBytes)},
 		log: l, cut: cut, rewrite: keepBelow == All,
 	}
 	for i, s := range kept[:len(kept)-1] {
@@ -164,6 +168,10 @@ func (in *Inspection) Verify(budget *int64) error {
 // It may be called once.
 func (in *Inspection) Open() (*Log, error) {
 	r, l, last := &in.r, in.log, &in.last
+	if err := l.finishRewrite(r.fs); err != nil {
+		return nil, fmt.Errorf("seglog: open: %w", err)
+	}
+	r.fs = l.fs
 	for _, ix := range r.rebuilt {
 		if _, err := writeIndex(r.fs, fileName(r.dir, ix.base, indexSuffix), 0, ix.entries, nil, true); err != nil {
 			return nil, fmt.Errorf("seglog: write index: %w", err)

@@ -107,6 +107,8 @@ func (f pacedFile) ReadAt(b []byte, off int64) (int, error) {
 
 // pin returns the segment that holds o; the caller takes the pin back.
 func (l *Log) pin(o protocol.Offset) (target, error) {
+	l.life.RLock() // excludes a swap, which has checked that nothing is pinned
+	defer l.life.RUnlock()
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	start, next := l.Start(), l.Next()
@@ -149,11 +151,17 @@ func (l *Log) openError(t *target, err error) error {
 // durable. Batches that are good are not touched, so that at any moment, also after a crash, the segment is at least as
 // good as before. fetch is called without any lock, any number of times, each for more of the segment. What was repaired
 // before an error stays. Readers go on meanwhile: they see a batch as good or as damaged. One Repair at a time; it must
-// have returned before the same directory is opened again.
+// have returned before the same directory is opened again. A segment with removed offsets is rewritten instead.
 func (l *Log) Repair(from protocol.Offset, fetch Fetch) (Repaired, error) {
+	l.rewriting.Lock()
+	defer l.rewriting.Unlock()
 	t, err := l.pin(from)
 	if err != nil {
 		return Repaired{}, err
+	}
+	if l.hasRemoved(&t) {
+		t.seg.pins.Add(-1)
+		return l.repairByRewrite(t.seg, fetch)
 	}
 	defer t.seg.pins.Add(-1)
 	f, err := l.openUncached(&t, os.O_RDWR|os.O_CREATE)
@@ -242,6 +250,8 @@ func (m *repairer) replace(batches []byte) error {
 			return m.mismatch("the other replica's batch at offset %d: %v", m.at.next, err)
 		case int64(h.Length) > int64(len(batches)):
 			return m.mismatch("the other replica gave %d bytes of a batch of %d", len(batches), h.Length)
+		case h.Sparse:
+			return errRemovedElsewhere
 		case h.BaseOffset != m.at.next || h.Next() > m.t.next || m.at.pos+int64(h.Length) > maxFileBytes:
 			return m.mismatch("the other replica's batch holds offsets %d to %d, one from %d on is needed, up to %d at most",
 				h.BaseOffset, h.Next()-1, m.at.next, m.t.next-1)

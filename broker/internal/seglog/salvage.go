@@ -61,6 +61,7 @@ func (n nextSequence) compare(h *batch.Header) int {
 
 // NewSalvage lists the log in dir. warn is told of each file that exists but cannot be read in full.
 func NewSalvage(fsys storefs.FS, dir string, warn func(error)) *Salvage {
+	fsys, _ = asSwapped(fsys, dir) // the listing below reports the same error
 	s := &Salvage{fs: fsys, dir: dir, warn: warn, links: map[protocol.Offset]uint32{}, sequences: map[protocol.ProducerID]nextSequence{}}
 	entries, err := fsys.ReadDir(dir)
 	if err != nil {
@@ -109,6 +110,9 @@ func (s *Salvage) segment(base, end, limit protocol.Offset, yield func(batch.Hea
 	s.next = max(s.next, base)
 	// A record may itself hold a batch, which the search behind a damaged header meets first. That one was stamped elsewhere or earlier.
 	follows := func(h *batch.Header) bool {
+		if h.Sparse { // it stands for removed records, and has the epoch of a neighbour or none
+			return h.BaseOffset == s.next && h.Next() <= limit
+		}
 		return h.BaseOffset >= s.next && h.BaseOffset < limit && h.Epoch >= s.last.Epoch && h.AppendTime >= s.last.AppendTime
 	}
 	for pos := 0; ; {
@@ -133,14 +137,16 @@ func (s *Salvage) segment(base, end, limit protocol.Offset, yield func(batch.Hea
 }
 
 func (s *Salvage) note(h *batch.Header) {
-	s.last, s.next, s.sequences[h.Producer] = *h, h.Next(), sequenceAfter(h)
+	if s.next = h.Next(); !h.Sparse {
+		s.last, s.sequences[h.Producer] = *h, sequenceAfter(h)
+	}
 }
 
 // findBatch returns the first intact batch from pos on whose header is wanted, or len(data) and false.
 func findBatch(data []byte, pos int, wanted func(*batch.Header) bool) (int, batch.Header, bool) {
-	for ; pos+batch.HeaderSize < len(data); pos++ {
+	for ; pos+batch.HeaderSize <= len(data); pos++ {
 		length := int64(binary.BigEndian.Uint32(data[pos:]))
-		if length <= batch.HeaderSize || length > min(protocol.MaxBatchBytesLimit, int64(len(data)-pos)) {
+		if length < batch.HeaderSize || length > min(protocol.MaxBatchBytesLimit, int64(len(data)-pos)) {
 			continue
 		}
 		h, err := batch.ParseHeader(data[pos:])

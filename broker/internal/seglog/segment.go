@@ -34,6 +34,7 @@ type segment struct {
 
 	firstTime int64      // append time of the first batch, 0 if not known; guarded by Log.mu
 	dating    segmentAge // guarded by Log.mu
+	garbage   int64      // bytes of removed batches, as far as they are measured; guarded by Log.mu
 
 	links uint32 // its linked files have numbers below this; guarded by Log.writer
 	// strays are the companions of missing segments behind this one. They are deleted with it.

@@ -1,7 +1,6 @@
 package seglog
 
 import (
-	"fmt"
 	"math"
 	"time"
 
@@ -104,27 +103,9 @@ func (s *segment) beginsTooOld(upMs int64, maxAgeMs uint64) bool {
 
 // AppendTime returns when the batch that contains an offset was appended, Unix ms, by its stamp. It reads only headers.
 func (l *Log) AppendTime(o protocol.Offset) (int64, error) {
-	l.life.RLock()
-	defer l.life.RUnlock()
-	if l.closed {
-		return 0, ErrClosed
+	if o < l.Start() {
+		return 0, l.outOfRange(o)
 	}
-	l.mu.RLock()
-	if start, next := l.Start(), l.Next(); o < start || o >= next {
-		l.mu.RUnlock()
-		return 0, protocol.Errorf(protocol.CodeOffsetOutOfRange, "offset %d, but the log holds %d to %d", o, start, next)
-	}
-	t := l.target(l.segmentOf(o), key{offset: o})
-	l.mu.RUnlock()
-	defer t.seg.pins.Add(-1)
-	f, err := l.open(t.seg, t.active)
-	if err != nil {
-		return 0, err
-	}
-	l.boundFiles()
-	pos, h, ok, err := l.locate(f, &t, make([]byte, scratchBytes))
-	if err == nil && !ok {
-		err = &CorruptionError{fileName(l.dir, t.seg.base, logSuffix), pos, fmt.Sprintf("segment ends before offset %d", o)}
-	}
+	_, h, err := l.position(o)
 	return h.AppendTime, err
 }
