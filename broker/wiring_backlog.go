@@ -23,7 +23,9 @@ func (b *Broker) led() []backlog.Partition {
 			if t.Name == protocol.SessionsTopic && t.Config.Compacted { // its coordinator enforces a lower limit than its index
 				keys.MaxKeys = backend.MaxSessionKeys
 			}
-			out = append(out, backlog.Partition{TP: p.TP(), Topic: t.Name, Log: backend.FromReplica(p), Keys: keys})
+			out = append(out, backlog.Partition{
+				TP: p.TP(), Topic: t.Name, Log: backend.FromReplica(p), Keys: keys, Queue: backlog.QueueUsage(p.QueueUsage()),
+			})
 		}
 	}
 	return out

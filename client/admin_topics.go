@@ -41,7 +41,7 @@ type TopicConfig struct {
 	Retention time.Duration
 	// RetentionBytes limits the size of each partition. An ordinary topic removes its oldest records to stay within it.
 	// A compacted topic never drops a value to make room: it refuses writes that would make it grow with
-	// [ErrLimitExceeded], and counts only the latest record of each key.
+	// [ErrLimitExceeded], and counts only the latest record of each key. See also QueueRetention.
 	RetentionBytes uint64
 	SegmentBytes   uint64
 
@@ -66,12 +66,19 @@ type TopicConfig struct {
 	LogAppendTime bool
 	// MaxKafkaBatchBytes limits a batch from a Kafka producer, as Kafka's max.message.bytes does.
 	MaxKafkaBatchBytes uint64
+
+	// QueueRetention keeps each record, whatever its age, until every subscription is done with it, and then removes it.
+	// Without a subscription nothing is removed. A partition that has reached RetentionBytes refuses publishes with
+	// [ErrLimitExceeded] until its subscriptions catch up. The topic cannot have a Retention or be compacted, and the
+	// setting needs a finalised cluster.
+	QueueRetention bool
 }
 
 func (c *TopicConfig) toWire() (w wire.TopicConfig, err error) {
 	w = wire.TopicConfig{
 		RetentionBytes: c.RetentionBytes, SegmentBytes: c.SegmentBytes, Compacted: c.Compacted,
 		Partitioner: c.Partitioner, LogAppendTime: c.LogAppendTime, MaxKafkaBatchBytes: c.MaxKafkaBatchBytes,
+		QueueRetention: c.QueueRetention,
 	}
 	w.RetentionMillis = *settingMillis("retention", &c.Retention, &err)
 	w.CompactionLagMillis = *settingMillis("compaction lag", &c.CompactionLag, &err)
@@ -105,6 +112,9 @@ type TopicChange struct {
 	TombstoneRetention *time.Duration
 	LogAppendTime      *bool
 	MaxKafkaBatchBytes *uint64
+	// QueueRetention removes the topic's Retention when it is turned on. When it is turned off, RetentionBytes removes
+	// the oldest records again, whether or not they are done.
+	QueueRetention *bool
 }
 
 // Topic is a topic's metadata.
@@ -215,7 +225,7 @@ func (a *Admin) DeleteTopic(ctx context.Context, name string) error {
 func (a *Admin) AlterTopic(ctx context.Context, name string, change TopicChange) (*Topic, error) {
 	req := &wire.AlterTopic{
 		Name: name, RetentionBytes: change.RetentionBytes, SegmentBytes: change.SegmentBytes,
-		LogAppendTime: change.LogAppendTime, MaxKafkaBatchBytes: change.MaxKafkaBatchBytes,
+		LogAppendTime: change.LogAppendTime, MaxKafkaBatchBytes: change.MaxKafkaBatchBytes, QueueRetention: change.QueueRetention,
 	}
 	if n := change.Partitions; n != nil {
 		if *n < 1 || *n > protocol.MaxPartitions {
@@ -281,6 +291,7 @@ func (a *Admin) topic(t *wire.TopicInfo) Topic {
 		CompactionLag:      time.Duration(t.Config.CompactionLagMillis) * time.Millisecond,
 		TombstoneRetention: time.Duration(t.Config.TombstoneMillis) * time.Millisecond,
 		Partitioner:        t.Config.Partitioner, LogAppendTime: t.Config.LogAppendTime, MaxKafkaBatchBytes: t.Config.MaxKafkaBatchBytes,
+		QueueRetention: t.Config.QueueRetention,
 	}, Replicas: int(t.Replicas)}
 	for _, p := range t.Partitions {
 		tp := protocol.TopicPartition{Topic: t.ID, Partition: p.Partition}

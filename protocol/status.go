@@ -15,6 +15,9 @@ const (
 	ProblemNoWorkers Problem = "no_workers"
 	// ProblemPartitionFull means that a compacted partition has reached 90 % of its limit on bytes, keys or leases.
 	ProblemPartitionFull Problem = "partition_full"
+	// ProblemQueueFull means that a partition with queue retention has reached 90 % of its size limit, at which it
+	// refuses publishes.
+	ProblemQueueFull Problem = "queue_full"
 	// ProblemMQTTMessagesDropped means that wills, or QoS 2 messages that a session had stored, could not be published.
 	ProblemMQTTMessagesDropped Problem = "mqtt_messages_dropped"
 	// ProblemMQTTRecordsMissed means that retention removed records before an MQTT session reached them.

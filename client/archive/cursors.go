@@ -112,6 +112,31 @@ func placeCursors(ctx context.Context, c *client.Client, m *Manifest, dir string
 	return placed, restorePolicies(ctx, c, m, o, have)
 }
 
+// holdSubscription is the subscription that keeps the records of a topic with queue retention during an import.
+const holdSubscription = "trunkline-import"
+
+// holdingRecords calls place, which creates subscriptions one by one. Queue retention would otherwise remove what the
+// first one is done with before the others exist. After a failure the records stay held until the import is repeated.
+func holdingRecords(ctx context.Context, c *client.Client, t *client.Topic, place func() error) error {
+	if !t.Config.QueueRetention {
+		return place()
+	}
+	s, err := c.Subscribe(ctx, t.Name, holdSubscription, client.StartAt(client.AtOffsets(nil))) // unlike Earliest, it waits for the cursors
+	if err == nil {
+		err = s.Close(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("subscription %q: %w", holdSubscription, err)
+	}
+	if err := place(); err != nil {
+		return fmt.Errorf("%w; the subscription %q keeps all records until the import succeeds or you delete it", err, holdSubscription)
+	}
+	_, err = insist(ctx, func(ctx context.Context) ([]client.CursorMove, error) {
+		return c.Admin().DeleteSubscription(ctx, t.Name, holdSubscription)
+	})
+	return err
+}
+
 // alone refuses a topic in which the imported records do not have the offsets from 0 on. In a compacted topic, the
 // tombstones that the brokers write during the import move records to higher offsets, which can only repeat records.
 func (m *Manifest) alone(ctx context.Context, a *client.Admin, topic string) error {

@@ -117,7 +117,10 @@ func imports(ctx context.Context, c *client.Client, m *Manifest, dir string, o I
 		return nil, err
 	}
 	if o.Subscriptions || o.Cursors != "" {
-		result.Cursors, err = placeCursors(ctx, c, m, dir, o)
+		err = holdingRecords(ctx, c, t, func() (err error) {
+			result.Cursors, err = placeCursors(ctx, c, m, dir, o)
+			return err
+		})
 		if err == nil {
 			err = m.restoreChanges(ctx, c, dir, t.ID, o)
 		}

@@ -57,6 +57,8 @@ type Shape struct {
 	Partitioner        protocol.Partitioner `json:"partitioner,omitempty"`
 	LogAppendTime      bool                 `json:"log_append_time,omitempty"`
 	MaxKafkaBatchBytes uint64               `json:"max_kafka_batch_bytes,omitempty"`
+
+	QueueRetention bool `json:"queue_retention,omitempty"`
 }
 
 func shapeOf(t *client.Topic) Shape {
@@ -65,6 +67,7 @@ func shapeOf(t *client.Topic) Shape {
 		Retention: t.Config.Retention, RetentionBytes: t.Config.RetentionBytes, SegmentBytes: t.Config.SegmentBytes,
 		Compacted: t.Config.Compacted, CompactionLag: t.Config.CompactionLag, TombstoneRetention: t.Config.TombstoneRetention,
 		Partitioner: t.Config.Partitioner, LogAppendTime: t.Config.LogAppendTime, MaxKafkaBatchBytes: t.Config.MaxKafkaBatchBytes,
+		QueueRetention: t.Config.QueueRetention,
 	}
 }
 
@@ -78,6 +81,9 @@ func (s *Shape) String() string {
 	if s.Partitioner != protocol.PartitionerFNV1a {
 		text += fmt.Sprintf(", the partitioner %v", s.Partitioner)
 	}
+	if s.QueueRetention {
+		text += ", queue retention"
+	}
 	if s.LogAppendTime {
 		text += ", timestamps set by the broker"
 	}
@@ -89,7 +95,7 @@ func (s *Shape) String() string {
 
 // hasNewSettings reports whether the topic has settings that releases which read only sealedVersion would drop.
 func (s *Shape) hasNewSettings() bool {
-	return s.Compacted || s.Partitioner != protocol.PartitionerFNV1a || s.LogAppendTime || s.MaxKafkaBatchBytes != 0
+	return s.Compacted || s.Partitioner != protocol.PartitionerFNV1a || s.LogAppendTime || s.MaxKafkaBatchBytes != 0 || s.QueueRetention
 }
 
 func (s *Shape) spec() client.TopicSpec {
@@ -97,6 +103,7 @@ func (s *Shape) spec() client.TopicSpec {
 		Retention: s.Retention, RetentionBytes: s.RetentionBytes, SegmentBytes: s.SegmentBytes,
 		Compacted: s.Compacted, CompactionLag: s.CompactionLag, TombstoneRetention: s.TombstoneRetention,
 		Partitioner: s.Partitioner, LogAppendTime: s.LogAppendTime, MaxKafkaBatchBytes: s.MaxKafkaBatchBytes,
+		QueueRetention: s.QueueRetention,
 	}}
 }
 

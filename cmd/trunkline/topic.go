@@ -43,11 +43,13 @@ type topicFlags struct {
 	compactionLag  longDuration
 	tombstones     longDuration
 	logAppendTime  bool
+	queueRetention bool
 }
 
 func (f *topicFlags) add(cmd *cobra.Command) {
 	cmd.Flags().Var(&f.retention, "retention", "remove segments whose records are all older than this, like 12h or 7d; in a compacted topic, the default time to live of keys (0: keep)")
-	cmd.Flags().StringVar(&f.retentionBytes, "retention-bytes", "0", "remove the oldest segments when a partition exceeds this size; a compacted topic refuses to grow instead (0: keep)")
+	cmd.Flags().StringVar(&f.retentionBytes, "retention-bytes", "0", "remove the oldest segments when a partition exceeds this size; a topic that is compacted or has queue retention refuses to grow instead (0: keep)")
+	cmd.Flags().BoolVar(&f.queueRetention, "queue-retention", false, "keep each record until every subscription is done with it, and then remove it; this replaces --retention")
 	cmd.Flags().StringVar(&f.segmentBytes, "segment-bytes", "0", "size of a segment file; retention removes whole segments (0: the broker's default)")
 	cmd.Flags().Var(&f.compactionLag, "compaction-lag", "how long a compacted topic keeps superseded records (default 1m)")
 	cmd.Flags().Var(&f.tombstones, "tombstone-retention", "how long a compacted topic remembers that a key was deleted (default 24h)")
@@ -69,6 +71,7 @@ func (f *topicFlags) parse() (client.TopicConfig, error) {
 	return client.TopicConfig{
 		Retention: time.Duration(f.retention), RetentionBytes: uint64(size), SegmentBytes: uint64(segment),
 		CompactionLag: time.Duration(f.compactionLag), TombstoneRetention: time.Duration(f.tombstones), LogAppendTime: f.logAppendTime,
+		QueueRetention: f.queueRetention,
 	}, nil
 }
 
@@ -161,6 +164,7 @@ func topicAlter(contextFile *string) *cobra.Command {
 				"segment-bytes":       func() { change.SegmentBytes = &config.SegmentBytes },
 				"compaction-lag":      func() { change.CompactionLag = &config.CompactionLag },
 				"tombstone-retention": func() { change.TombstoneRetention = &config.TombstoneRetention },
+				"queue-retention":     func() { change.QueueRetention = &config.QueueRetention },
 				"log-append-time":     func() { change.LogAppendTime = &config.LogAppendTime },
 			} {
 				if cmd.Flags().Changed(flag) {
@@ -169,7 +173,7 @@ func topicAlter(contextFile *string) *cobra.Command {
 			}
 			if change == (client.TopicChange{}) {
 				return fmt.Errorf("nothing to alter: give --partitions, --replicas, --retention, --retention-bytes, --segment-bytes, " +
-					"--compaction-lag, --tombstone-retention or --log-append-time")
+					"--queue-retention, --compaction-lag, --tombstone-retention or --log-append-time")
 			}
 			return withAdmin(cmd.Context(), *contextFile, func(ctx context.Context, a *client.Admin) error {
 				before, err := partitionsOf(ctx, a, args[0])
@@ -243,6 +247,9 @@ func topicList(contextFile *string) *cobra.Command {
 				head += "\tCOMPACTED"
 			}
 			return list(cmd, head, rows, func(r topicRow) string {
+				if r.QueueRetention {
+					r.Retention = "queue"
+				}
 				row := fmt.Sprintf("%s\t%d\t%d\t%s\t%d", r.Name, r.Partitions, r.Replicas, r.Retention, r.RetentionBytes)
 				if anyCompacted {
 					row += fmt.Sprintf("\t%t", r.Compacted)
@@ -262,6 +269,7 @@ type topicRow struct {
 	Replicas       int    `json:"replicas"` // wanted of each partition
 	Retention      string `json:"retention"`
 	RetentionBytes uint64 `json:"retention_bytes"`
+	QueueRetention bool   `json:"queue_retention,omitempty"`
 	compaction
 }
 
@@ -296,6 +304,19 @@ func printCompaction(w io.Writer, t *client.TopicDescription) error {
 	}
 	if t.Config.RetentionBytes != 0 {
 		text += fmt.Sprintf("A partition refuses to grow beyond %s.\n", phrase.Size(t.Config.RetentionBytes))
+	}
+	_, err := io.WriteString(w, text)
+	return err
+}
+
+// printQueueRetention prints what queue retention means for a topic that has it.
+func printQueueRetention(w io.Writer, c client.TopicConfig) error {
+	if !c.QueueRetention {
+		return nil
+	}
+	text := "\nThe topic has queue retention: it keeps each record until every subscription is done with it.\n"
+	if c.RetentionBytes != 0 {
+		text += fmt.Sprintf("A partition refuses publishes at %s.\n", phrase.Size(c.RetentionBytes))
 	}
 	_, err := io.WriteString(w, text)
 	return err
@@ -337,6 +358,7 @@ func newTopicRow(t client.Topic) topicRow {
 	return topicRow{
 		ID: uint64(t.ID), Name: t.Name, Partitions: len(t.Partitions), Replicas: t.Replicas,
 		Retention: t.Config.Retention.String(), RetentionBytes: t.Config.RetentionBytes, compaction: newCompaction(t.Config),
+		QueueRetention: t.Config.QueueRetention,
 	}
 }
 
@@ -395,6 +417,9 @@ func topicDescribe(contextFile *string) *cobra.Command {
 				if c := newCompaction(t.Config); c.Compacted {
 					all["compacted"], all["compaction_lag"], all["tombstone_retention"] = true, c.CompactionLag, c.TombstoneRetention
 				}
+				if t.Config.QueueRetention {
+					all["queue_retention"] = true
+				}
 				addKafkaSettings(all, t.Config)
 				return printJSON(cmd.OutOrStdout(), all)
 			}
@@ -404,8 +429,8 @@ func topicDescribe(contextFile *string) *cobra.Command {
 				}
 				return fmt.Sprintf("%d\t%s\t%d\t%v\t%d\t%d\t%d", r.Partition, orNone(r.Leader), r.Epoch, r.Replicas, r.Start, r.Next, r.Bytes)
 			})
-			return errors.Join(err, printCompaction(cmd.OutOrStdout(), t), printKafkaSettings(cmd.OutOrStdout(), t.Config),
-				printSlowestSubscriptions(cmd.OutOrStdout(), subscriptions))
+			return errors.Join(err, printCompaction(cmd.OutOrStdout(), t), printQueueRetention(cmd.OutOrStdout(), t.Config),
+				printKafkaSettings(cmd.OutOrStdout(), t.Config), printSlowestSubscriptions(cmd.OutOrStdout(), subscriptions))
 		}),
 	})
 }

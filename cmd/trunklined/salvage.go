@@ -106,6 +106,7 @@ func (s *salvager) copyTopic(ctx context.Context, source *salvage.Source, t *sal
 		CompactionLag:      time.Duration(t.Config.CompactionLagMillis) * time.Millisecond,
 		TombstoneRetention: time.Duration(t.Config.TombstoneMillis) * time.Millisecond,
 		Partitioner:        t.Config.Partitioner, LogAppendTime: t.Config.LogAppendTime, MaxKafkaBatchBytes: t.Config.MaxKafkaBatchBytes,
+		QueueRetention: t.Config.QueueRetention,
 	})
 	if err != nil {
 		return err

@@ -24,12 +24,13 @@ import (
 //	    version 4: and its queue (appendQueue) if it is shared, else u8 0
 //	 ... version 5: the summary of the key index (keyindex.Summary.Append)
 //	     version 6: u8 1 if the partition is compacted, followed by that summary, else 0; the transactions (appendTransactions)
+//	     version 7: the removed offsets (appendSet); u8 1 if the fields of version 6 follow, else 0
 //	 ... u32 CRC32C over all before
 //
 // The layouts are frozen: a change is a new version. Version 2 is written once the use of producers is tracked (producerTable): then
 // every broker reads it. The same goes for version 3 and the cursors
-// (cursorTable). Version 4 is written while a subscription is shared, version 5 if the partition is compacted, and
-// version 6 once it has seen a transaction.
+// (cursorTable). Version 4 is written while a subscription is shared, version 5 if the partition is compacted,
+// version 6 once it has seen a transaction, and version 7 while queue retention has removed ranges above the start.
 const (
 	CheckpointMagic              = 0x544c4350 // "TLCP"
 	SnapshotMagic                = 0x544c5353 // "TLSS"
@@ -39,6 +40,7 @@ const (
 	checkpointWorkQueues         = 4
 	checkpointKeys               = 5
 	checkpointTransactions       = 6
+	checkpointRemovedRanges      = 7
 
 	CheckpointPrefix = 12
 	minCheckpoint    = 148 // no producers, no cursors
@@ -60,6 +62,8 @@ func (s *State) AppendCheckpoint(dst []byte, magic uint32, tp protocol.TopicPart
 	dst = be.AppendUint32(dst, magic)
 	version := uint16(checkpointFirst)
 	switch {
+	case s.HasRemovedRanges(): // both tables track their use, or removeFinished would have refused
+		version = checkpointRemovedRanges
 	case s.transactions.used: // useTransactions has made both tables track their use
 		version = checkpointTransactions
 	case s.Keys.Compacted: // KeysConfigure has made both tables track their use
@@ -86,6 +90,9 @@ func (s *State) AppendCheckpoint(dst []byte, magic uint32, tp protocol.TopicPart
 	dst = be.AppendUint64(dst, uint64(s.cursors.maxDeletedActivation))
 	dst = appendProducers(dst, &s.producers)
 	dst = appendCursors(dst, &s.cursors, version >= checkpointWorkQueues)
+	if version == checkpointRemovedRanges {
+		dst = appendBool(appendSet(dst, &s.removed), s.transactions.used)
+	}
 	if s.transactions.used {
 		dst = appendBool(dst, s.Keys.Compacted)
 	}
@@ -152,14 +159,14 @@ func (d *Damage) Error() string { return fmt.Sprintf("at byte %d: %s", d.Positio
 // CheckpointLength checks the first CheckpointPrefix bytes and returns the length of the whole.
 func CheckpointLength(b []byte, magic uint32) (int, error) {
 	be := binary.BigEndian
-	known := func(version uint16) bool { return checkpointFirst <= version && version <= checkpointTransactions }
+	known := func(version uint16) bool { return checkpointFirst <= version && version <= checkpointRemovedRanges }
 	switch {
 	case len(b) < CheckpointPrefix:
 		return 0, &Damage{len(b), "shorter than its prefix"}
 	case be.Uint32(b) != magic:
 		return 0, &Damage{0, fmt.Sprintf("magic is %08x, not %08x", be.Uint32(b), magic)}
 	case !known(be.Uint16(b[4:])) || be.Uint16(b[6:]) != 0:
-		return 0, &Damage{4, fmt.Sprintf("version is %d, this broker reads up to %d", be.Uint16(b[4:]), checkpointTransactions)}
+		return 0, &Damage{4, fmt.Sprintf("version is %d, this broker reads up to %d", be.Uint16(b[4:]), checkpointRemovedRanges)}
 	}
 	n := be.Uint32(b[8:])
 	if n < minCheckpoint || n > MaxCheckpointBytes {
@@ -200,12 +207,17 @@ func (s *State) DecodeCheckpoint(b []byte, magic uint32, tp protocol.TopicPartit
 	s.producers.tracksUse, s.cursors.tracksUse = version >= checkpointProducerExpiry, version >= checkpointSubscriptionExpiry
 	d.producers(s)
 	d.cursors(s, version >= checkpointWorkQueues)
-	if version == checkpointKeys || version >= checkpointTransactions && d.u8() != 0 {
+	transactions := version == checkpointTransactions
+	if version == checkpointRemovedRanges {
+		d.removedRanges(s)
+		transactions = d.u8() != 0
+	}
+	if version == checkpointKeys || transactions && d.u8() != 0 {
 		if s.Keys, err = keyindex.ParseSummary(d.bytes(keyindex.SummarySize)); err != nil || s.Keys.Next != s.Next {
 			d.fail("the summary of the key index is impossible")
 		}
 	}
-	if version >= checkpointTransactions {
+	if transactions {
 		d.transactions(s)
 	}
 	if d.err == nil && d.at != len(d.b) {

@@ -30,6 +30,9 @@ const (
 	codeTransactionPrepare = 17
 	codeTransactionCommit  = 18
 	codeTransactionAbort   = 19
+
+	codeRemoveFinished = 24
+	codeRefuseAppend   = 25
 )
 
 // OpHeaderSize is what one operation takes in a command beside its payload.
@@ -64,6 +67,7 @@ func (o Op) String() string {
 		codeKeysConfigure: "keys-configure", codeKeysExpire: "keys-expire", codeLeaseGrant: "lease-grant", codeLeaseRevoke: "lease-revoke",
 		codeTransactionBegin: "transaction-begin", codeTransactionPrepare: "transaction-prepare",
 		codeTransactionCommit: "transaction-commit", codeTransactionAbort: "transaction-abort",
+		codeRemoveFinished: "remove-finished", codeRefuseAppend: "refuse-append",
 	}
 	if int(o.code) < len(names) && names[o.code] != "" {
 		return names[o.code]
@@ -94,6 +98,10 @@ func (s *State) Apply(o Op) Result {
 		return s.queueStep(o.payload)
 	case codeQueueClose:
 		return s.queueClose(o.payload)
+	case codeRemoveFinished:
+		return s.removeFinished(o.payload)
+	case codeRefuseAppend:
+		return s.refuseAppend(o.payload)
 	}
 	return Result{Code: protocol.CodeInvalidRequest}
 }
@@ -143,7 +151,7 @@ func ParseResult(data []byte, i int) Result {
 
 // Err says in words why an operation was refused, nil if it was not.
 func (r Result) Err(o Op) *protocol.Error {
-	if err := cmp.Or(r.transactionErr(o), r.keysErr(o)); err != nil {
+	if err := cmp.Or(r.fullErr(o), r.transactionErr(o), r.keysErr(o)); err != nil {
 		return err
 	}
 	switch r.Code {

@@ -121,6 +121,8 @@ func (s *State) queueOpen(payload []byte) Result {
 	c, q := t.byName[string(name)], t.queues[string(name)]
 	if q == nil {
 		q = newQueue(c.Offset)
+		q.skipRemoved(&s.removed)
+		c.Offset = q.Floor
 		t.queues[string(name)] = q
 		c.Activation++
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/trunkline/trunkline/internal/keyindex"
+	"github.com/trunkline/trunkline/internal/offsetset"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
 )
@@ -29,6 +30,7 @@ type State struct {
 	producers    producerTable
 	cursors      cursorTable
 	transactions transactionTable
+	removed      offsetset.Set // whole batches from Start on that queue retention has removed; final in every queue
 }
 
 // New returns the state of an empty partition. All replicas must have the same bounds: at them they decide what is forgotten or refused.
@@ -136,6 +138,7 @@ func (s *State) setStart(payload []byte) Result {
 	}
 	s.Start = max(s.Start, min(o, s.transactions.firstOpen))
 	s.transactions.aborted.removeBelow(s.Start)
+	s.removed.RemoveBelow(s.Start)
 	for _, q := range s.cursors.queues {
 		q.cancelled.RemoveBelow(s.Start)
 	}

@@ -71,6 +71,10 @@ type TopicConfig struct {
 	// MaxKafkaBatchBytes bounds a batch from a Kafka producer as it is sent, which is Kafka's max.message.bytes. The
 	// broker's own limits apply in any case, and 0 adds none.
 	MaxKafkaBatchBytes uint64
+
+	// QueueRetention keeps each record until every subscription is done with it. At its RetentionBytes a partition then
+	// refuses batches. The topic cannot have a RetentionMillis, or be compacted.
+	QueueRetention bool
 }
 
 // PartitionInfo describes the replicas and leader of one partition.
@@ -382,6 +386,7 @@ type AlterTopic struct {
 	TombstoneMillis     *uint64
 	LogAppendTime       *bool
 	MaxKafkaBatchBytes  *uint64
+	QueueRetention      *bool // true also sets RetentionMillis to 0, if that is nil
 }
 
 // MetadataRequest requests one image. Brokers without [protocol.FeatureMetadataChanges] return an image of the whole

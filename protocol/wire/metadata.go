@@ -25,6 +25,7 @@ func (m *TopicConfig) fields(c *mpack.Codec) {
 	mpack.Uint(c, &m.Partitioner)
 	c.Bool(&m.LogAppendTime)
 	mpack.Uint(c, &m.MaxKafkaBatchBytes)
+	c.Bool(&m.QueueRetention)
 }
 
 func (m *PartitionInfo) fields(c *mpack.Codec) {

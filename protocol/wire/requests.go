@@ -30,6 +30,7 @@ func (m *AlterTopic) fields(c *mpack.Codec) {
 	mpack.Optional(c, &m.TombstoneMillis, mpack.Uint)
 	mpack.Optional(c, &m.LogAppendTime, (*mpack.Codec).Bool)
 	mpack.Optional(c, &m.MaxKafkaBatchBytes, mpack.Uint)
+	mpack.Optional(c, &m.QueueRetention, (*mpack.Codec).Bool)
 }
 
 func (m *MetadataRequest) fields(c *mpack.Codec) {

@@ -141,14 +141,14 @@ func describeTopic(topic, subscription string) string {
 }
 
 // describeNumbers lists the numeric fields of a message that are set: pointers that are not nil, and numbers that are
-// not 0. It lists a topic's LogAppendTime likewise.
+// not 0. It lists a topic's LogAppendTime and QueueRetention likewise.
 func describeNumbers(message any) (text string) {
 	for f, v := range reflect.ValueOf(message).Fields() {
 		switch n := reflect.Indirect(v); {
 		case v.IsZero():
 		case n.CanUint() && f.Name != "RequestID":
 			text += fmt.Sprintf(" %s=%d", f.Name, n.Uint())
-		case f.Name == "LogAppendTime":
+		case f.Name == "LogAppendTime", f.Name == "QueueRetention":
 			text += fmt.Sprintf(" %s=%t", f.Name, n.Bool())
 		}
 	}

@@ -175,10 +175,10 @@ func (b *Backend) UseSubscription(tp protocol.TopicPartition, subscription strin
 }
 
 // ForgetSubscription deletes a subscription from a partition that this broker leads, unless it is in use or has been
-// used since the given time.
+// used since the given time. A topic with queue retention keeps its subscriptions, because their messages would go with them.
 func (b *Backend) ForgetSubscription(ctx context.Context, tp protocol.TopicPartition, subscription string, since time.Time) {
 	p, err := b.cfg.Find(tp)
-	if err != nil || p.LedFor() < expiryGrace {
+	if err != nil || p.LedFor() < expiryGrace || b.topic(tp.Topic).Config.QueueRetention {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, expiryTimeout)

@@ -16,7 +16,7 @@ const (
 	problemRetention = 10 * time.Minute
 	// noWorkersAfter is how long messages are ready without a worker before that is reported. A deployment takes less.
 	noWorkersAfter = 5 * time.Minute
-	// capacityWarning is the share of a limit from which a compacted partition is reported.
+	// capacityWarning is the share of a limit from which a partition that refuses publishes at that limit is reported.
 	capacityWarning = 0.9
 )
 
@@ -110,6 +110,31 @@ func (w *Watcher) watchCapacity(p *Partition, now time.Time) bool {
 		}
 	}
 	return false
+}
+
+// QueueUsage is how much of its size limit a partition with queue retention uses.
+type QueueUsage struct {
+	Bytes, Limit uint64
+	Slowest      string // the subscription that keeps the oldest record; "" if the topic has none
+}
+
+// watchQueueUsage reports a partition with queue retention that is close to its size limit, and returns whether it is.
+func (w *Watcher) watchQueueUsage(p *Partition, now time.Time) bool {
+	u := p.Queue
+	if u.Limit == 0 || float64(u.Bytes) < capacityWarning*float64(u.Limit) {
+		return false
+	}
+	why := fmt.Sprintf("it holds %d bytes and will refuse publishes at %d", u.Bytes, u.Limit)
+	if u.Bytes >= u.Limit {
+		why = fmt.Sprintf("it refuses publishes, because it holds %d bytes and the limit is %d", u.Bytes, u.Limit)
+	}
+	if u.Slowest == "" {
+		why += "; the topic has no subscription"
+	} else {
+		why += "; the slowest subscription is " + u.Slowest
+	}
+	w.cfg.Problems.add(problemKey{protocol.ProblemQueueFull, cursorKey{tp: p.TP}}, problem{first: now, last: now, why: why})
+	return true
 }
 
 // watchMissingWorkers counts how long a shared subscription has had ready messages and no workers. Messages that were handed out show a worker

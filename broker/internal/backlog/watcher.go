@@ -38,6 +38,7 @@ type Partition struct {
 	Topic string // its name
 	Log   Log
 	Keys  keyindex.Summary // zero unless it is compacted
+	Queue QueueUsage       // zero unless it has queue retention and a size limit
 }
 
 // Config says where a Watcher looks. All functions are required.
@@ -140,7 +141,7 @@ func (w *Watcher) poll(now time.Time) {
 	found, removed, sums := make(map[cursorKey]*cursorLag), make(map[cursorKey]uint64), make(lagTotals)
 	full := map[protocol.TopicPartition]bool{}
 	for _, p := range w.cfg.Led() {
-		if w.watchCapacity(&p, now) {
+		if w.watchCapacity(&p, now) || w.watchQueueUsage(&p, now) {
 			full[p.TP] = true
 		}
 		start, next := p.Log.Bounds()
@@ -180,7 +181,7 @@ func (w *Watcher) poll(now time.Time) {
 	w.cfg.Problems.expire(now, func(k problemKey) bool {
 		_, exists := removed[k.cursorKey]
 		return k.kind == protocol.ProblemRecordsLost && !exists || k.kind == protocol.ProblemNoWorkers && !found[k.cursorKey].lacksWorkers(now) ||
-			k.kind == protocol.ProblemPartitionFull && !full[k.tp]
+			(k.kind == protocol.ProblemPartitionFull || k.kind == protocol.ProblemQueueFull) && !full[k.tp]
 	})
 	totals := sums.worst(MaxSeries)
 	w.mu.Lock()

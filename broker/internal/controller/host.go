@@ -16,6 +16,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/raftnode"
 	"github.com/trunkline/trunkline/broker/internal/storefs"
 	"github.com/trunkline/trunkline/internal/keyindex"
+	"github.com/trunkline/trunkline/internal/xslices"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -162,6 +163,10 @@ func (h *raftHost) start(s *spec, dir string, onLeader func(raftnode.Leadership)
 	partitionConfig.TP, partitionConfig.Topic, partitionConfig.Shard = s.tp, s.topic, s.shard
 	partitionConfig.Self, partitionConfig.OnFailed = h.cfg.Self, h.onError(shard, lostFiles)
 	partitionConfig.AllPresent = func() bool { return h.allPresent(r.placed.Load()) }
+	topic := s.tp.Topic
+	partitionConfig.Subscriptions = func() []string {
+		return xslices.Map(h.cfg.Meta.Image().Subscriptions(topic), func(s meta.Subscription) string { return s.Name })
+	}
 	partitionConfig.Node, partitionConfig.FSM, partitionConfig.OnLeading = h.node, machine, onLeading
 	partitionConfig.Log = cmp.Or(partitionConfig.Log, h.cfg.Log)
 	p, err := partition.New(partitionConfig)
@@ -290,6 +295,10 @@ func (r *raftReplica) newest() (protocol.Epoch, protocol.BrokerID) { return r.p.
 func (r *raftReplica) applied() uint64 { return r.p.FSM().Applied() }
 
 func (r *raftReplica) configure(c wire.TopicConfig) {
+	if c.QueueRetention {
+		r.p.SetQueueRetention(c.RetentionBytes)
+		return
+	}
 	if !c.Compacted {
 		r.p.SetRetention(c.RetentionMillis, c.RetentionBytes)
 		return

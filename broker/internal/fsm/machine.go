@@ -152,7 +152,8 @@ type Machine struct {
 
 	done chan struct{} // see Closed
 
-	damages atomic.Uint64 // see Damages
+	damages  atomic.Uint64              // see Damages
+	measured atomic.Pointer[seglog.Log] // by MeasureRemoved
 
 	growth atomic.Pointer[growthWatch] // see NotifyGrowth
 
@@ -230,6 +231,7 @@ func (m *Machine) install(st state.State, generation uint64, log *seglog.Log, ke
 		m.keySummary.CompareAndSwap(nil, &keyindex.Summary{Compacted: true})
 	}
 	m.queueFiles.Swap(&queueFiles{fs: m.cfg.FS, dir: m.queuesDir(generation)}).close()
+	log.SetRemoved(st.Removed())
 	m.log.Store(log)
 	m.keys.Store(keys)
 	m.publish()
@@ -293,6 +295,7 @@ func (m *Machine) sync() error {
 			return m.fail("writing the checkpoint of", err)
 		}
 		m.synced = m.st.Applied
+		log.SetRemoved(m.st.Removed())
 	}
 	if err := log.DropBelow(m.st.Start); err != nil {
 		return m.fail("deleting old segments of", err)

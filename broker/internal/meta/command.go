@@ -141,6 +141,8 @@ const (
 // LevelPolicies at most the brokers to avoid.
 func (c *command) optionalFields() int {
 	switch {
+	case c.setsQueueRetention():
+		return 1 + compactionFields + c.kafkaFields() + queueRetentionFields
 	case c.setsKafka():
 		return 1 + compactionFields + c.kafkaFields()
 	case c.setsCompaction():
@@ -162,11 +164,14 @@ func (c *command) encodeOptional(e *encoder) {
 		e.optional(c.alter.TombstoneMillis)
 	}
 	switch {
-	case !c.setsKafka():
+	case c.optionalFields() <= 1+compactionFields:
 	case c.create != nil:
 		e.kafkaConfig(c.create.Config)
 	default:
 		e.kafkaAlter(&c.alter.AlterTopic)
+	}
+	if c.setsQueueRetention() {
+		e.bool(c.create != nil || *c.alter.QueueRetention)
 	}
 }
 
@@ -402,7 +407,16 @@ func (c *command) decodeOptional(d *decoder, before, n int) int {
 	default:
 		d.kafkaAlter(&c.alter.AlterTopic)
 	}
-	return read + c.kafkaFields()
+	read += c.kafkaFields()
+	switch {
+	case n < read+queueRetentionFields:
+		return read
+	case c.create != nil:
+		c.create.Config.QueueRetention = d.bool()
+	default:
+		c.alter.QueueRetention = new(d.bool())
+	}
+	return read + queueRetentionFields
 }
 
 func (d *decoder) brokers() (all []protocol.BrokerID) {

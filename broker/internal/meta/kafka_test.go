@@ -17,6 +17,8 @@ func TestKafkaSettingsNeedTheirLevel(t *testing.T) {
 	require.ErrorContains(t, err, "need level 8")
 	_, err = s.AlterTopic(t.Context(), wire.AlterTopic{Name: "t", LogAppendTime: new(true)})
 	require.ErrorContains(t, err, "need level 8")
+	_, err = s.AlterTopic(t.Context(), wire.AlterTopic{Name: "t", QueueRetention: new(true)})
+	require.ErrorContains(t, err, "queue retention need level 8")
 	b := *testBroker(1)
 	b.Levels, b.Kafka = Understood(), "b1:9092"
 	require.NoError(t, s.RegisterBroker(t.Context(), b))
@@ -27,6 +29,7 @@ func TestKafkaSettingsSurviveCommandsAndSnapshots(t *testing.T) {
 	s := avoiding(t, LevelPolicies, 5)
 	for name, config := range map[string]wire.TopicConfig{
 		"plain":     {Partitioner: protocol.PartitionerMurmur2, MaxKafkaBatchBytes: 9},
+		"queue":     {QueueRetention: true, RetentionBytes: 1 << 20},
 		"compacted": {Compacted: true, LogAppendTime: true},
 	} {
 		topic, err := s.CreateTopic(t.Context(), wire.CreateTopic{Name: name, Partitions: 1, Replicas: 1, Config: config})

@@ -39,6 +39,7 @@ const (
 	// and checkpoints of version 5, and a key index in the directories and snapshots of their partitions.
 	// Brokers register the address of their Kafka listener, and topics have a partitioner and Kafka's settings: more fields
 	// in kindRegisterBroker, kindCreateTopic, kindAlterTopic and snapshots.
+	// Topics can have queue retention: one more field in the same places, and the operations of state/queue_retention.go.
 	LevelPolicies protocol.Level = 8
 )
 

@@ -36,6 +36,8 @@ func (s *Service) CreateTopic(ctx context.Context, r wire.CreateTopic) (*Topic, 
 // requireSettings refuses a command with settings of a topic that some broker may still skip.
 func (s *Service) requireSettings(c *command) error {
 	switch {
+	case c.setsQueueRetention():
+		return s.Require(LevelPolicies, "topics with queue retention")
 	case c.setsCompaction():
 		return s.Require(LevelPolicies, "compacted topics")
 	case c.setsKafka():

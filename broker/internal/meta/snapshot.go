@@ -180,6 +180,12 @@ func (e *encoder) topic(t *Topic) {
 	e.uint(t.CreateRequestID)
 	e.uint(uint64(t.Replicas))
 	switch {
+	case t.Config.QueueRetention:
+		e.array(configFields + compactionFields + kafkaConfigFields + queueRetentionFields)
+		e.config(t.Config)
+		e.compaction(t.Config)
+		e.kafkaConfig(t.Config)
+		e.bool(true)
 	case hasKafkaSettings(t.Config):
 		e.array(configFields + compactionFields + kafkaConfigFields)
 		e.config(t.Config)

@@ -187,6 +187,10 @@ func (d *snapshotReader) addTopic(im *Image) {
 	if d.version >= snapshotPolicies && more >= kafkaConfigFields {
 		d.kafkaConfig(&t.Config)
 		more -= kafkaConfigFields
+		if more >= queueRetentionFields {
+			t.Config.QueueRetention = d.bool()
+			more -= queueRetentionFields
+		}
 	}
 	d.rest(more)
 	d.list(protocol.MaxPartitions, func() {

@@ -1,6 +1,8 @@
 package meta
 
 import (
+	"cmp"
+
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -65,7 +67,7 @@ func checkConfig(c wire.TopicConfig) *protocol.Error {
 	if err := checkKafkaSettings(c); err != nil {
 		return err
 	}
-	return checkCompaction(c)
+	return cmp.Or(checkQueueRetention(c), checkCompaction(c))
 }
 
 func checkAlter(r *wire.AlterTopic) *protocol.Error {
@@ -82,7 +84,9 @@ func checkAlter(r *wire.AlterTopic) *protocol.Error {
 			return err
 		}
 	}
-	return checkConfig(altered(wire.TopicConfig{Compacted: true}, r)) // the kind of the topic is checked when the command is applied
+	c := altered(wire.TopicConfig{}, r)
+	c.Compacted = !c.QueueRetention // the kind of the topic is checked when the command is applied
+	return checkConfig(c)
 }
 
 // altered returns c with the fields that r sets.
@@ -104,6 +108,11 @@ func altered(c wire.TopicConfig, r *wire.AlterTopic) wire.TopicConfig {
 	}
 	if r.LogAppendTime != nil {
 		c.LogAppendTime = *r.LogAppendTime
+	}
+	if r.QueueRetention != nil {
+		if c.QueueRetention = *r.QueueRetention; c.QueueRetention && r.RetentionMillis == nil {
+			c.RetentionMillis = 0
+		}
 	}
 	return c
 }

@@ -31,13 +31,21 @@ type Ack struct {
 // much is pending; an error means that nothing was queued and done will not be called. done is called exactly once, in
 // the order in which batches were queued, and must not block nor call the partition's waiting methods.
 func (p *Partition) Append(ctx context.Context, b []byte, done func(Ack)) error {
-	return p.pushWithSpace(ctx, op{Op: state.Append(b), acked: done})
+	o := state.Append(b)
+	if p.full() {
+		o = state.RefuseAppend(b)
+	}
+	return p.pushWithSpace(ctx, op{Op: o, acked: done})
 }
 
-// Prepare is Do for a state.TransactionPrepare. Like an append, it waits for space and respects the disk reserve.
+// Prepare is Do for a state.TransactionPrepare. Like an append, it waits for space and respects the disk reserve
+// and the size limit of queue retention.
 func (p *Partition) Prepare(ctx context.Context, o state.Op) error {
 	if err := p.admit(); err != nil {
 		return err
+	}
+	if p.full() && o.PreparesBatches() {
+		return state.ErrFull
 	}
 	answered := make(chan error, 1)
 	if err := p.pushWithSpace(ctx, op{Op: o, reply: func(_ state.Result, err error) { answered <- err }}); err != nil {

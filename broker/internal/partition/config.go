@@ -55,6 +55,9 @@ type Config struct {
 
 	// RetentionEvery is how often the leader looks for records that are too old. Default 1 min. See SetRetention.
 	RetentionEvery time.Duration
+	// Subscriptions returns the names of the topic's subscriptions, including those without a cursor here. It must not
+	// block. Optional; see SetQueueRetention.
+	Subscriptions func() []string
 	// CompactBytes and CompactEntries are the sizes at which the Raft log is compacted, whichever comes first; the newest half is kept.
 	// A small retention lowers the first: see logLimit. Defaults 64 MiB and 20 000.
 	CompactBytes   uint64
@@ -103,6 +106,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.TimeKnown == nil {
 		c.TimeKnown = func() bool { return true }
+	}
+	if c.Subscriptions == nil {
+		c.Subscriptions = func() []string { return nil }
 	}
 	if c.AllPresent == nil {
 		c.AllPresent = func() bool { return true }

@@ -90,7 +90,8 @@ func (p *Partition) maintain() {
 	defer p.wg.Done()
 
 	limit, begun := p.logLimit(), p.fsm.AppliedBytes()
-	if !p.maintenance.dates.open || p.age()-p.maintenance.retained >= p.retentionEvery() {
+	periodic := !p.maintenance.dates.open || p.age()-p.maintenance.retained >= p.retentionEvery()
+	if periodic {
 		p.maintenance.retained = p.age()
 		p.date()
 		p.seal()
@@ -99,6 +100,7 @@ func (p *Partition) maintain() {
 		p.retain(0) // ages are not up to date
 	}
 	p.followQueues()
+	p.removeFinished(periodic)
 	p.checkpoint()
 	p.compact(limit)
 	p.passDamage()
@@ -129,7 +131,11 @@ func (p *Partition) maintainNow() {
 func (p *Partition) checkpoint() {
 	u := &p.maintenance
 	start, _ := p.fsm.Bounds()
-	if start <= u.dropped && p.age() < u.due && !p.fsm.SyncDue() {
+	removes := start > u.dropped
+	if p.queueRetention.on.Load() { // the start moves all the time, mostly within a segment
+		removes = p.fsm.HasRemovableSegment()
+	}
+	if !removes && p.age() < u.due && !p.fsm.SyncDue() {
 		return
 	}
 	if err := p.fsm.Sync(); err != nil {

@@ -27,6 +27,8 @@ type Partition struct {
 	maintenance maintenance
 	keys        atomic.Pointer[keyindex.Config] // nil unless the topic is compacted
 
+	queueRetention queueRetention
+
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
 	wg     sync.WaitGroup // term and maintenance goroutines

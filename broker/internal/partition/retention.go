@@ -66,6 +66,7 @@ func (p *Partition) settled() bool {
 func (p *Partition) SetRetention(maxAgeMs, maxBytes uint64) {
 	p.maintenance.maxAgeMs.Store(maxAgeMs)
 	p.maintenance.maxBytes.Store(maxBytes)
+	p.queueRetention.on.Store(false)
 }
 
 // retentionEvery returns how often the age of the segments is checked.
@@ -96,8 +97,8 @@ func (p *Partition) seal() {
 
 // retain proposes a new start if this replica leads and whole segments are beyond the size limit, or older than maxAge milliseconds.
 func (p *Partition) retain(maxAge uint64) {
-	maxBytes := p.maintenance.maxBytes.Load()
-	if _, _, leading := p.Leading(); !leading || maxAge == 0 && maxBytes == 0 {
+	maxBytes := p.maintenance.maxBytes.Load() // before the mode, which SetQueueRetention stores first
+	if _, _, leading := p.Leading(); !leading || maxAge == 0 && maxBytes == 0 || p.queueRetention.on.Load() {
 		return
 	}
 	start, _ := p.fsm.Bounds()

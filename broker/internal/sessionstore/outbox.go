@@ -9,6 +9,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/publisher"
 	"github.com/trunkline/trunkline/internal/keyindex"
+	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -16,6 +17,9 @@ import (
 
 // partitionKeySize is the size of a topic and a partition in a key.
 const partitionKeySize = 12
+
+// fullPause is the time between two attempts to publish to a full partition with queue retention.
+const fullPause = time.Second
 
 // outbox holds the records for one partition. It has a goroutine while it has records.
 type outbox struct {
@@ -170,6 +174,10 @@ func (s *shard) forward(o *outbox, next []*outgoing, stored <-chan struct{}) err
 	}
 	err := s.c.cfg.Publisher.Append(s.ctx, o.to, s.producer, s.epoch, o.next, records)
 	if o.opened, o.next = err == nil, o.next+protocol.Sequence(len(records)); errors.Is(err, protocol.ErrProducerUnknown) {
+		return nil
+	}
+	if state.IsFull(err) { // the records are acknowledged, and the partition's subscriptions will make room
+		wait.For(s.ctx, fullPause)
 		return nil
 	}
 	return s.finish(o, next, err)

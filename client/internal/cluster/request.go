@@ -155,6 +155,8 @@ func newFeatureOf(req *wire.Request) (feature, what string) {
 		return protocol.FeatureKeys, "consumer groups"
 	case c.Compacted || c.CompactionLagMillis != 0 || c.TombstoneMillis != 0 || a.CompactionLagMillis != nil || a.TombstoneMillis != nil:
 		return protocol.FeatureKeys, "compacted topics"
+	case c.QueueRetention || a.QueueRetention != nil:
+		return protocol.FeatureKeys, "queue retention"
 	case c.Partitioner != 0 || c.LogAppendTime || c.MaxKafkaBatchBytes != 0 || a.LogAppendTime != nil || a.MaxKafkaBatchBytes != nil:
 		return protocol.FeatureKeys, "a topic's partitioner, timestamp type and Kafka batch limit"
 	}

@@ -167,6 +167,9 @@ func (s *session) alterTopic(m *wire.AlterTopic) (*wire.Response, error) {
 	if m.LogAppendTime != nil {
 		config.LogAppendTime = *m.LogAppendTime
 	}
+	if m.QueueRetention != nil {
+		config.QueueRetention = *m.QueueRetention
+	}
 	if err := c.checkCompaction(config); err != nil {
 		return nil, err
 	}

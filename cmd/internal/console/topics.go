@@ -26,6 +26,7 @@ type topicRow struct {
 	Replicas        int      `json:"replicas"`
 	RetentionMS     int64    `json:"retention_ms"`    // 0: records are kept
 	RetentionBytes  uint64   `json:"retention_bytes"` // of a partition; 0: no limit
+	QueueRetention  bool     `json:"queue_retention"` // records stay until they are done, and RetentionBytes refuses publishes
 	SegmentBytes    uint64   `json:"segment_bytes"`   // 0: the broker's default
 	Leaderless      int      `json:"leaderless"`      // partitions that nobody leads
 	Degraded        int      `json:"degraded"`        // partitions that have a leader, and a replica that does not answer
@@ -128,7 +129,7 @@ func (s *pooledClient) topic(ctx context.Context, name string) (*topicView, erro
 
 func settings(name string, partitions, replicas int, c client.TopicConfig) topicRow {
 	return topicRow{Name: name, Partitions: partitions, Replicas: replicas,
-		RetentionMS: c.Retention.Milliseconds(), RetentionBytes: c.RetentionBytes, SegmentBytes: c.SegmentBytes,
+		RetentionMS: c.Retention.Milliseconds(), RetentionBytes: c.RetentionBytes, SegmentBytes: c.SegmentBytes, QueueRetention: c.QueueRetention,
 		Compacted: c.Compacted, CompactionLagMS: c.CompactionLag.Milliseconds(), TombstoneRetentionMS: c.TombstoneRetention.Milliseconds()}
 }
 
@@ -181,6 +182,7 @@ type topicForm struct {
 	RetentionMS    *millis `json:"retention_ms,omitempty"`
 	RetentionBytes *uint64 `json:"retention_bytes,omitempty"`
 	SegmentBytes   *uint64 `json:"segment_bytes,omitempty"`
+	QueueRetention *bool   `json:"queue_retention,omitempty"`
 
 	Compacted            *bool   `json:"compacted,omitempty"` // only of a new one
 	CompactionLagMS      *millis `json:"compaction_lag_ms,omitempty"`
@@ -201,7 +203,7 @@ func createTopic(ctx context.Context, s *pooledClient, r *http.Request) (any, er
 	}
 	spec.Retention = time.Duration(*cmp.Or(f.RetentionMS, new(millis)))
 	spec.RetentionBytes, spec.SegmentBytes = *cmp.Or(f.RetentionBytes, new(uint64(0))), *cmp.Or(f.SegmentBytes, new(uint64(0)))
-	spec.Compacted = *cmp.Or(f.Compacted, new(false))
+	spec.Compacted, spec.QueueRetention = *cmp.Or(f.Compacted, new(false)), *cmp.Or(f.QueueRetention, new(false))
 	spec.CompactionLag = time.Duration(*cmp.Or(f.CompactionLagMS, new(millis)))
 	spec.TombstoneRetention = time.Duration(*cmp.Or(f.TombstoneRetentionMS, new(millis)))
 	t, err := s.client.Admin().CreateTopic(ctx, f.Name, spec)
@@ -221,7 +223,7 @@ func alterTopic(ctx context.Context, s *pooledClient, r *http.Request) (any, err
 	}
 	t, err := s.client.Admin().AlterTopic(ctx, r.PathValue("topic"), client.TopicChange{
 		Partitions: f.Partitions, Replicas: f.Replicas, Retention: (*time.Duration)(f.RetentionMS),
-		RetentionBytes: f.RetentionBytes, SegmentBytes: f.SegmentBytes,
+		RetentionBytes: f.RetentionBytes, SegmentBytes: f.SegmentBytes, QueueRetention: f.QueueRetention,
 		CompactionLag: (*time.Duration)(f.CompactionLagMS), TombstoneRetention: (*time.Duration)(f.TombstoneRetentionMS),
 	})
 	return topicResponse(t, err)

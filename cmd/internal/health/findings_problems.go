@@ -37,6 +37,10 @@ var problemTexts = map[protocol.Problem]problemText{
 		Warning, "A compacted partition is nearly full, and refuses to grow beyond its limit: ",
 		"Delete keys, or raise the size limit with `trunkline topic alter --retention-bytes`. For more keys or leases, use a topic with more partitions.", "",
 	},
+	protocol.ProblemQueueFull: {
+		Warning, "A partition with queue retention is full or nearly full: ",
+		"Add workers or consumers, delete subscriptions that are no longer needed, or raise the size limit with `trunkline topic alter --retention-bytes`.", "",
+	},
 	protocol.ProblemMQTTMessagesDropped: {
 		Warning, "Wills or QoS 2 messages of MQTT clients were dropped: ",
 		"Check that their topic exists and has room, and that their author may publish to it. Dropped messages are not sent later.", "message",

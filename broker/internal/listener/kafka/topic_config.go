@@ -205,7 +205,7 @@ func setPolicy(t *topicSettings, v configValue) error {
 }
 
 func getRetention(t *topicSettings) (value, fallback string) {
-	if !t.deletes {
+	if !t.deletes || t.QueueRetention {
 		return "-1", "-1"
 	}
 	return limitText(t.RetentionMillis), decimal(defaultRetentionMillis)
@@ -215,7 +215,9 @@ func setRetention(t *topicSettings, v configValue) error {
 	switch {
 	case v.number < -1:
 		return errors.New("it must be at least -1")
-	case !t.deletes:
+	case t.QueueRetention && v.given && parseLimit(v.number, foreverMillis) > 0:
+		return errQueueRetention
+	case !t.deletes, t.QueueRetention:
 	case v.given:
 		t.RetentionMillis = parseLimit(v.number, foreverMillis)
 	default:
@@ -224,9 +226,11 @@ func setRetention(t *topicSettings, v configValue) error {
 	return nil
 }
 
-// getRetentionBytes hides the RetentionBytes of a compacted topic, which refuses writes instead of deleting records.
+var errQueueRetention = errors.New("the topic has queue retention, so it removes a record only when its subscriptions are done with it")
+
+// getRetentionBytes hides the RetentionBytes of a topic that refuses writes instead of deleting records.
 func getRetentionBytes(t *topicSettings) (value, fallback string) {
-	if t.Compacted {
+	if t.Compacted || t.QueueRetention {
 		return "-1", "-1"
 	}
 	return limitText(t.RetentionBytes), "-1"
@@ -238,6 +242,9 @@ func setRetentionBytes(t *topicSettings, v configValue) error {
 		limit = parseLimit(v.number, unlimitedBytes)
 	}
 	switch {
+	case t.QueueRetention && limit > 0:
+		return errQueueRetention
+	case t.QueueRetention:
 	case !t.Compacted:
 		t.RetentionBytes = limit
 	case t.deletes && limit > 0:

@@ -34,7 +34,7 @@ export interface Quarter {
 }
 
 export interface Topic {
-  name: string; partitions: number; replicas: number; retention_ms: number; retention_bytes: number; segment_bytes: number
+  name: string; partitions: number; replicas: number; retention_ms: number; retention_bytes: number; segment_bytes: number; queue_retention: boolean
   leaderless: number; degraded: number; records: number; bytes: number; records_in_s: number | null; bytes_in_s: number | null; error?: string
   compacted: boolean; keys: number; key_bytes: number; compaction_lag_ms: number; tombstone_retention_ms: number
 }

@@ -40,7 +40,7 @@ export function TopicState({ topic: t }: { topic: Topic }) {
   return t.degraded ? <Badge tone="warn">{count(t.degraded)} under-replicated</Badge> : null
 }
 
-export const kept = (t: Topic) => [t.retention_ms && span(t.retention_ms), t.retention_bytes && bytes(t.retention_bytes)].filter(Boolean).join(", ") || "unlimited"
+export const kept = (t: Topic) => [t.queue_retention && "until done", t.retention_ms && span(t.retention_ms), t.retention_bytes && bytes(t.retention_bytes)].filter(Boolean).join(", ") || "unlimited"
 
 const keyLimits = (t: Topic) => [t.retention_ms && `TTL ${span(t.retention_ms)}`, t.retention_bytes && `at most ${bytes(t.retention_bytes)}`].filter(Boolean).join(", ") || "unlimited"
 
@@ -56,12 +56,16 @@ export function TopicForm({ topic, close, done }: { topic?: Topic; close: () => 
     lag: limit(topic?.compaction_lag_ms, 1000), tombstones: limit(topic?.tombstone_retention_ms, hour),
   })
   const [compacted, setCompacted] = useState(topic?.compacted ?? false)
+  const [wasQueue] = useState(topic?.queue_retention ?? false)
+  const [wantsQueue, setQueue] = useState(wasQueue)
+  const queue = wantsQueue && !compacted
   const [form, set] = useForm(before)
   const shrinks = (field: "hours" | "size") => Number(form[field]) > 0 && Number(form[field]) < (Number(before[field]) || Infinity)
   const run = async () => {
     const value = (field: keyof typeof form, unit = 1) => (form[field] === (topic ? before[field] : "") ? undefined : Math.ceil(Number(form[field]) * unit))
     const body = {
-      partitions: value("partitions"), replicas: value("replicas"), retention_ms: value("hours", hour), retention_bytes: value("size", mebibyte),
+      partitions: value("partitions"), replicas: value("replicas"), retention_ms: queue ? undefined : value("hours", hour), retention_bytes: value("size", mebibyte),
+      queue_retention: queue === wasQueue ? undefined : queue,
       ...(compacted && { compaction_lag_ms: value("lag", 1000), tombstone_retention_ms: value("tombstones", hour) }),
     }
     if (!topic) await ask("POST", "topics", { name: form.name, compacted, ...body })
@@ -72,14 +76,15 @@ export function TopicForm({ topic, close, done }: { topic?: Topic; close: () => 
     <Dialog title={topic ? `Change ${topic.name}` : "New topic"} action={topic ? "Change" : "Create"} close={close} run={run}>
       {!topic && <NameField label="Name" value={form.name} onInput={set("name")} />}
       {!topic && <label class="check"><input type="checkbox" checked={compacted} onChange={(e) => setCompacted(e.currentTarget.checked)} /> Compacted: keep the latest value of each key</label>}
+      {!compacted && <label class="check"><input type="checkbox" checked={queue} onChange={(e) => setQueue(e.currentTarget.checked)} /> Queue: keep each record until every subscription is done with it</label>}
       <div class="pair">
         <Field label="Partitions" type="number" min={topic?.partitions ?? 1} max={4096} value={form.partitions} onInput={set("partitions")} required
           disabled={topic?.compacted} hint={compacted ? "Cannot be changed later." : "Can be increased later, but not decreased."} />
         <Field label="Replicas" type="number" min={1} max={7} value={form.replicas} onInput={set("replicas")} placeholder="3, or one for each broker" required={!!topic} />
       </div>
       <div class="pair">
-        <Field label={compacted ? "Default TTL (hours)" : "Retention (hours)"} type="number" min={0} step="any" value={form.hours} onInput={set("hours")} placeholder="unlimited" />
-        <Field label={`${compacted ? "Limit" : "Retention"} per partition (MiB)`} type="number" min={0} step="any" value={form.size} onInput={set("size")} placeholder="unlimited" />
+        <Field label={compacted ? "Default TTL (hours)" : "Retention (hours)"} type="number" min={0} step="any" value={queue ? "" : form.hours} onInput={set("hours")} placeholder="unlimited" disabled={queue} />
+        <Field label={`${compacted || queue ? "Limit" : "Retention"} per partition (MiB)`} type="number" min={0} step="any" value={form.size} onInput={set("size")} placeholder="unlimited" />
       </div>
       {compacted && (
         <div class="pair">
@@ -90,7 +95,8 @@ export function TopicForm({ topic, close, done }: { topic?: Topic; close: () => 
       {topic?.compacted && form.hours !== before.hours && <p class="notice">The new TTL applies only to later writes.</p>}
       {topic?.compacted && shrinks("size") && <p class="notice">A partition at the limit keeps its keys, but refuses writes that would make it grow.</p>}
       {topic && Number(form.partitions) > topic.partitions && <p class="notice">Keys move to other partitions: their new records may be read before their old ones.</p>}
-      {topic && !compacted && (shrinks("hours") || shrinks("size")) && <p class="notice">Records beyond the new limit are permanently deleted, even if they are unread.</p>}
+      {queue && Number(form.size) > 0 && <p class="notice">A partition at the limit keeps its records, but refuses publishes.</p>}
+      {topic && !compacted && !queue && (shrinks("hours") || shrinks("size") || (wasQueue && Number(form.size) > 0)) && <p class="notice">Records beyond the new limit are permanently deleted, even if they are unread.</p>}
     </Dialog>
   )
 }

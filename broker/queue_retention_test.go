@@ -1,0 +1,223 @@
+package broker
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"maps"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/mqtttest"
+	"github.com/trunkline/trunkline/broker/internal/listener/mqtt/packet"
+	"github.com/trunkline/trunkline/client"
+	"github.com/trunkline/trunkline/client/archive"
+	"github.com/trunkline/trunkline/protocol"
+)
+
+const queueLimit = 1 << 20
+
+// retainedQueue is a cluster with the topic "jobs", which has queue retention and one partition.
+type retainedQueue struct {
+	*testCluster
+	ctx context.Context
+	c   *client.Client
+	tp  protocol.TopicPartition
+}
+
+func retainingOften(cfg Config) Config {
+	cfg.Topics.RetainEvery = time.Second
+	cfg.Kafka.Listen, cfg.MQTT = "127.0.0.1:0", MQTTConfig{Listen: "127.0.0.1:0", Rules: []string{"jobs/{key}=jobs"}}
+	return cfg
+}
+
+func newRetainedQueue(t *testing.T, brokers int) *retainedQueue {
+	skipIfShort(t)
+	ctx, cancel := context.WithTimeout(context.Background(), 4*soon)
+	q := &retainedQueue{testCluster: newClusterWith(t, brokers, retainingOften), ctx: ctx}
+	q.c = q.sdk(ctx)
+	t.Cleanup(func() { q.c.Close(ctx); cancel() })
+	topic, err := q.c.Admin().CreateTopic(ctx, "jobs", client.TopicSpec{
+		Partitions: 1, TopicConfig: client.TopicConfig{QueueRetention: true, RetentionBytes: queueLimit},
+	})
+	require.NoError(t, err)
+	q.tp = protocol.TopicPartition{Topic: topic.ID}
+	return q
+}
+
+func largeJob(key string) client.Record {
+	value := make([]byte, 50<<10)
+	rand.Read(value) // so that it cannot be compressed
+	copy(value, key)
+	return client.Record{Key: []byte(key), Value: value}
+}
+
+// fill publishes until the partition refuses, and returns the keys that it took.
+func (q *retainedQueue) fill(prefix string) (keys []string) {
+	for {
+		key := fmt.Sprint(prefix, len(keys))
+		if _, err := q.c.Publish(q.ctx, "jobs", largeJob(key)); err != nil {
+			require.ErrorIs(q.t, err, client.ErrLimitExceeded)
+			require.ErrorContains(q.t, err, "queue retention")
+			return keys
+		}
+		keys = append(keys, key)
+		q.sent[q.tp]++
+		require.Less(q.t, len(keys), 100)
+	}
+}
+
+// work requires that the next messages of a subscription have the given keys, and acknowledges them.
+func (q *retainedQueue) work(subscription string, keys []string) {
+	start := client.Earliest()
+	if keys == nil {
+		start = client.Latest() // the call then waits until the subscription exists
+	}
+	w, err := q.c.Worker(q.ctx, "jobs", subscription, client.StartAt(start))
+	require.NoError(q.t, err)
+	var got []string
+	for range keys {
+		j, err := w.Receive(q.ctx)
+		require.NoError(q.t, err)
+		require.True(q.t, strings.HasPrefix(string(j.Value), string(j.Key)))
+		require.NoError(q.t, w.Ack(j))
+		got = append(got, string(j.Key))
+	}
+	require.NoError(q.t, w.Close(q.ctx))
+	require.ElementsMatch(q.t, keys, got)
+}
+
+// freed reports whether the segment files of every broker are much smaller than the limit.
+func (q *retainedQueue) freed() bool {
+	for id := range q.brokers {
+		var size int64
+		names, _ := filepath.Glob(filepath.Join(q.config(id).DataDir, "partitions/*/data/log.*/*"))
+		for _, name := range names {
+			if info, err := os.Stat(name); err == nil {
+				size += info.Size()
+			}
+		}
+		if replica, ok := q.brokers[id].controller.Get(q.tp); ok && (size > queueLimit/3 || replica.QueueUsage().Bytes > queueLimit/3) {
+			return false
+		}
+	}
+	return true
+}
+
+func TestQueueRetentionFreesTheDiskBehindOpenMessages(t *testing.T) {
+	q := newRetainedQueue(t, 3)
+	q.work("a", nil)
+	q.work("b", nil)
+	var waiting []string
+	for round := range 3 {
+		old := client.Record{Key: fmt.Append(nil, "old", round), Value: fmt.Append(nil, "old", round), DeliverAfter: 24 * time.Hour}
+		_, err := q.c.Publish(q.ctx, "jobs", old)
+		require.NoError(t, err)
+		q.sent[q.tp]++
+		waiting = append(waiting, string(old.Key))
+		keys := q.fill(fmt.Sprint("round", round, "-"))
+		require.Greater(t, len(keys), 10)
+		q.work("a", keys)
+
+		var leader protocol.BrokerID
+		for id, b := range q.brokers {
+			replica, _ := b.controller.Get(q.tp)
+			if _, _, leads := replica.Leading(); leads {
+				leader = id
+			}
+		}
+		q.close(leader)
+		require.Empty(t, q.fill("refused"), "the second subscription still needs everything")
+		q.work("b", keys)
+		q.open(retainingOften(q.founder(leader)))
+		q.await("freed", q.freed)
+	}
+
+	// Every replica must have the old messages on its disk, including a new one.
+	q.open(retainingOften(q.joiner(4)))
+	q.await("joined", q.settled)
+	_, err := q.c.Admin().AlterTopic(q.ctx, "jobs", client.TopicChange{Replicas: new(4)})
+	require.NoError(t, err)
+	q.await("replicated", q.settled)
+	q.await("freed", q.freed)
+	for _, id := range slices.Sorted(maps.Keys(q.brokers)) {
+		q.close(id)
+		records, _ := salvaged(t, q.config(id).DataDir)
+		for _, key := range waiting {
+			require.True(t, slices.ContainsFunc(records, func(r string) bool { return strings.HasSuffix(r, " "+key) }), "%s on broker %d", key, id)
+		}
+	}
+}
+
+func TestQueueRetentionRefusesEveryProtocolAtTheLimit(t *testing.T) {
+	q := newRetainedQueue(t, 1)
+	keys := q.fill("native")
+
+	kafka, err := kgo.NewClient(kgo.SeedBrokers(q.any().KafkaAddr()), kgo.DefaultProduceTopic("jobs"), kgo.ConsumeTopics("jobs"))
+	require.NoError(t, err)
+	defer kafka.Close()
+	require.ErrorIs(t, kafka.ProduceSync(q.ctx, kgo.KeyStringRecord("kafka", "kafka")).FirstErr(), kerr.PolicyViolation)
+
+	conn, err := net.Dial("tcp", q.any().MQTTAddrs().TCP)
+	require.NoError(t, err)
+	defer conn.Close()
+	mqtt := mqtttest.New(t, conn, packet.V5)
+	mqtt.Connect(packet.Login{ClientID: []byte("device")}, packet.Property{ID: packet.SessionExpiry, Number: 600})
+	mqtt.Send(mqtttest.Message("jobs/once", "once", 1))
+	mqtt.Expect(packet.PubAck, packet.QuotaExceeded)
+	stored := mqtttest.Message("jobs/stored", "stored", 2)
+	mqtt.Send(stored)
+	mqtt.Expect(packet.PubRec, packet.Success)
+	mqtt.Send(packet.Packet{Type: packet.PubRel, ID: stored.ID})
+
+	require.Empty(t, q.fill("refused"), "a topic without a subscription keeps everything")
+	q.work("a", append(keys, "stored"))
+	q.await("freed", func() bool { return q.any().led()[0].Queue.Bytes < queueLimit/3 })
+	require.NoError(t, kafka.ProduceSync(q.ctx, kgo.KeyStringRecord("kafka", "kafka")).FirstErr())
+	q.work("a", []string{"kafka"})
+}
+
+func TestRemovedRangesAreSkippedByReadersAndExports(t *testing.T) {
+	q := newRetainedQueue(t, 1)
+	q.work("a", nil)
+	_, err := q.c.Publish(q.ctx, "jobs", client.Record{Key: []byte("old"), DeliverAfter: 24 * time.Hour})
+	require.NoError(t, err)
+	q.work("a", q.fill("done"))
+	q.await("freed", q.freed)
+	_, err = q.c.Publish(q.ctx, "jobs", largeJob("new"))
+	require.NoError(t, err)
+	q.work("late", []string{"new"})
+
+	kafka, err := kgo.NewClient(kgo.SeedBrokers(q.any().KafkaAddr()), kgo.ConsumeTopics("jobs"))
+	require.NoError(t, err)
+	defer kafka.Close()
+	var keys []string
+	for len(keys) < 2 {
+		fetches := kafka.PollFetches(q.ctx)
+		require.NoError(t, fetches.Err())
+		fetches.EachRecord(func(r *kgo.Record) { keys = append(keys, string(r.Key)) })
+	}
+	require.Equal(t, []string{"old", "new"}, keys)
+
+	dir := filepath.Join(t.TempDir(), "export")
+	_, err = archive.Export(q.ctx, q.c, "jobs", dir, archive.ExportOptions{})
+	require.NoError(t, err)
+	imported, err := archive.Import(q.ctx, q.c, dir, archive.ImportOptions{Topic: "copy", Subscriptions: true})
+	require.NoError(t, err)
+	require.EqualValues(t, 2, imported.Records)
+	copied, err := q.c.Admin().DescribeTopic(q.ctx, "copy")
+	require.NoError(t, err)
+	require.True(t, copied.Config.QueueRetention)
+	subscriptions, err := q.c.Admin().Subscriptions(q.ctx, "copy")
+	require.NoError(t, err)
+	require.Len(t, subscriptions, 2)
+}
