@@ -95,6 +95,10 @@ type Bucket struct {
 // bucketCallerLinger is the longest that a write waits for concurrent callers; see partitionProducer.awaitsCallers.
 const bucketCallerLinger = 500 * time.Microsecond
 
+// bucketControlBytes is the largest write that overload notices do not hold back. Locks, elections and heartbeats would
+// time out on the trickle, and delaying them would shed little load. The broker's admission still applies to them.
+const bucketControlBytes = 2 << 10
+
 // Bucket opens a bucket. The options are the defaults for its reads. Rights are checked by each operation, so a client
 // that may only read, or only write, can open it too.
 //
@@ -116,6 +120,7 @@ func (c *Client) Bucket(ctx context.Context, name string, opts ...ReadOption) (*
 	// A low limit in flight makes plain writes share batches. Conditional ones, and full batches, would gain nothing by waiting.
 	pipelined := func(cfg *producerConfig) {
 		cfg.maxInFlight, cfg.maxAlone, cfg.callerLinger = 1, protocol.MaxInFlightBatches, bucketCallerLinger
+		cfg.controlBytes = bucketControlBytes
 	}
 	if b.producer, err = c.Producer(ctx, name, pipelined); err != nil {
 		return nil, err

@@ -295,7 +295,8 @@ func (p *Producer) enqueue(ctx context.Context, r Record, c *pendingRecord) (*pa
 	if err := p.admit(ctx, it); err != nil {
 		return nil, p.reject(c, n, err)
 	}
-	l, err := p.reserve(ctx, parts, n, claim{size: parts[n].cost(it.Size), class: c.class, admitted: sheds}, p.isUnkeyed(&r))
+	admitted := sheds || it.Size <= p.cfg.controlBytes
+	l, err := p.reserve(ctx, parts, n, claim{size: parts[n].cost(it.Size), class: c.class, admitted: admitted}, p.isUnkeyed(&r))
 	if err != nil {
 		return nil, p.reportRejected(c, err)
 	}

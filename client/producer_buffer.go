@@ -26,7 +26,7 @@ var errRepick = errors.New("another partition may have room")
 type claim struct {
 	size     int // at most the whole buffer, which is what a larger record needs
 	class    uint8
-	admitted bool             // shed has already applied the notice, so the window of its class does not limit it
+	admitted bool             // shed has let it pass, or it is control traffic, so the window of its class does not limit it
 	exempt   bool             // only the size of the buffer limits it
 	since    time.Time        // when it began to wait
 	heldBy   *overload.Notice // the last notice that held it back, if any did

@@ -343,6 +343,35 @@ func TestOverloadHoldsBackTransactions(t *testing.T) {
 	})
 }
 
+func TestOverloadSparesLocksAndSmallBucketWrites(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		fc, _, _ := loneProducer(t, fakebroker.Config{})
+		fc.CreateCompactedTopic("b", 1, wire.TopicConfig{})
+		b, err := connect(t, fc).Bucket(within(t), "b")
+		require.NoError(t, err)
+		s, err := b.NewSession(client.WithSessionTTL(time.Second))
+		require.NoError(t, err)
+		fc.Overload(1, notice(10, 50))
+		began := time.Now()
+		var large sync.WaitGroup
+		large.Go(func() {
+			for range 20 {
+				_, err := b.Put(within(t), "large", make([]byte, 10_000))
+				require.NoError(t, err)
+			}
+		})
+		for range 20 {
+			_, err := b.Create(within(t), "lock", nil, client.WithSession(s))
+			require.NoError(t, err)
+			require.NoError(t, b.Delete(within(t), "lock"))
+		}
+		require.Less(t, time.Since(began), 500*time.Millisecond)
+		large.Wait()
+		require.GreaterOrEqual(t, time.Since(began), 2*time.Second, "large writes get only the trickle")
+		require.NoError(t, s.Err())
+	})
+}
+
 func TestRepliesHaveThePriorityOfTheirRequest(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		fc, _, _ := loneProducer(t, fakebroker.Config{})
