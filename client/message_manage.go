@@ -97,7 +97,8 @@ func (c *Client) CancelMessage(ctx context.Context, topic string, id MessageID, 
 
 // RescheduleMessage makes a waiting message due at another time, which must be before it expires. A time in the past
 // makes it due now. The message keeps its ID. As in [Producer.Publish], strict mode refuses a delay that is not
-// shorter than the topic's retention. In all other respects, it is like [Client.CancelMessage].
+// shorter than the topic's retention. If an answer is lost and the message finishes before the retry, the call fails
+// although it has taken effect. In all other respects, it is like [Client.CancelMessage].
 func (c *Client) RescheduleMessage(ctx context.Context, topic string, id MessageID, at time.Time, opts ...MessageOption) error {
 	statuses, err := c.RescheduleMessages(ctx, topic, []MessageID{id}, at, opts...)
 	return firstMessageError(wire.ActionReschedule, statuses, err)

@@ -65,6 +65,30 @@ func TestCancelledMessageGetsOneReceiptAndNoWorker(t *testing.T) {
 	})
 }
 
+// TestRepeatedRequestsSucceedAfterTheirEffect repeats requests as the client does when it has lost the answer.
+func TestRepeatedRequestsSucceedAfterTheirEffect(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		fc, c := works(t, fakebroker.Config{}, 1, 0)
+		w := worker(t, c)
+		cancelled, moved := schedule(t, c, client.Record{DeliverAfter: time.Hour}), schedule(t, c, client.Record{DeliverAfter: time.Hour})
+		at := time.Now()
+		require.NoError(t, c.RescheduleMessage(within(t), "jobs", moved, at))
+		j := job(t, w)
+		require.NoError(t, c.RescheduleMessage(within(t), "jobs", moved, at))
+		require.ErrorIs(t, c.RescheduleMessage(within(t), "jobs", moved, at.Add(time.Minute)), client.ErrTooLate)
+		require.NoError(t, w.Ack(j))
+		require.NoError(t, w.Commit(within(t)))
+
+		require.NoError(t, c.CancelMessage(within(t), "jobs", cancelled))
+		fc.Truncate("jobs", 0, moved.Offset+1)
+		fc.Move("jobs", 0, fc.Leader("jobs", 0)%3+1, false)
+		require.NoError(t, c.CancelMessage(within(t), "jobs", cancelled))
+		require.Equal(t, client.MessageCancelled, statusOf(t, c, cancelled).State)
+		require.ErrorIs(t, c.RescheduleMessage(within(t), "jobs", cancelled, at), client.ErrTooLate)
+		require.ErrorIs(t, c.CancelMessage(within(t), "jobs", moved), client.ErrMessageNotFound)
+	})
+}
+
 func TestRescheduledMessagesComeOnceAtTheirNewTimes(t *testing.T) {
 	for _, ordered := range []bool{false, true} {
 		runSimulated(t, fmt.Sprint("ordered=", ordered), func(t *testing.T) {

@@ -203,6 +203,12 @@ func (q *queue) serveMessage(r messageRequest, s *messageResult, now int64) bool
 		record = p.record(s.Offset)
 	}
 	switch {
+	case record == nil && q.st.Cancelled(s.Offset) && (r.allow == nil || r.Action == wire.ActionCancel):
+		// The publisher is unknown without the record, so any publisher may repeat the request, which changes nothing.
+		if s.State = wire.MessageCancelled; r.Action == wire.ActionReschedule {
+			s.refuse(protocol.CodeTooLate, "the message has already ended")
+		}
+		return true
 	case record == nil:
 		s.refuse(protocol.CodeMessageNotFound, "retention has removed the message, or it never existed")
 		return true
@@ -219,6 +225,8 @@ func (q *queue) serveMessage(r messageRequest, s *messageResult, now int64) bool
 	q.describe(s, record, now)
 	switch {
 	case r.Action == wire.ActionLookUp, r.Action == wire.ActionCancel && s.State == wire.MessageCancelled:
+	case s.State == wire.MessageLeased && r.Action == wire.ActionReschedule && q.rescheduledTo(s.Offset, int64(r.DeliverAt)):
+		// An earlier attempt of this request has made the message due.
 	case s.State == wire.MessageLeased:
 		s.refuse(protocol.CodeTooLate, "a worker holds the message")
 	case !s.State.Pending():
@@ -270,6 +278,12 @@ func (q *queue) describe(s *messageResult, r *batch.Record, now int64) {
 	if s.State.Pending() {
 		s.DeliverAt, s.ExpiresAt, s.Priority, s.Attempts = uint64(due), uint64(a.ExpiresAt), a.Priority, j.Attempts
 	}
+}
+
+// rescheduledTo reports whether the last reschedule of an unfinished message was to a time.
+func (q *queue) rescheduledTo(o protocol.Offset, at int64) bool {
+	previous, known := q.st.Rescheduled(o)
+	return known && previous == at
 }
 
 // reschedule replaces the delivery time of a waiting message, or notes in s why it cannot.

@@ -91,7 +91,7 @@ type Queue struct {
 	extended    bool
 	holds       holdTable
 	rescheduled map[protocol.Offset]int64 // replaces the delivery times of unfinished messages, Unix ms
-	cancelled   offsetset.Set             // for as long as the log has the messages
+	cancelled   offsetset.Set             // from CancelMemory offsets below the start of the log on
 }
 
 func newQueue(floor protocol.Offset) *Queue {

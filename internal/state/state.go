@@ -140,7 +140,7 @@ func (s *State) setStart(payload []byte) Result {
 	s.transactions.aborted.removeBelow(s.Start)
 	s.removed.RemoveBelow(s.Start)
 	for _, q := range s.cursors.queues {
-		q.cancelled.RemoveBelow(s.Start)
+		q.cancelled.RemoveBelow(s.Start - min(s.Start, CancelMemory))
 	}
 	return Result{A: uint64(s.Start)}
 }
