@@ -6,6 +6,7 @@ import (
 
 	"github.com/trunkline/trunkline/internal/queueindex"
 	"github.com/trunkline/trunkline/internal/state"
+	"github.com/trunkline/trunkline/protocol/attr"
 )
 
 // Messages that cannot be delivered because of their key leave memory for the state's lists of held messages. An ordered
@@ -177,6 +178,7 @@ func (q *queue) loadHeld(now int64) {
 // subscription needs none until its key has no message in memory any more.
 func (q *queue) loadList(k state.HoldKey, now int64, budget *loadBudget) bool {
 	again, stalled := true, false
+	_, visited := q.resumed.positions[k]
 	for loaded := 0; loaded < heldReadAhead && !stalled; {
 		o, after, ok := q.st.NextHeld(k, q.resumed.positions[k])
 		if !ok {
@@ -194,6 +196,10 @@ func (q *queue) loadList(k state.HoldKey, now int64, budget *loadBudget) bool {
 			}
 			loaded++
 			if i != nil {
+				if !visited && q.policy.Ordered {
+					q.inheritFromList(k, i.key, budget)
+				}
+				visited = true
 				i.heldAt = q.resumed.positions[k]
 				again = again && !i.headOfKey && i.state != stateBlocked
 				_, stalled = q.ready.stalled[i.key] // any further message would leave memory again at once
@@ -202,4 +208,24 @@ func (q *queue) loadList(k state.HoldKey, now int64, budget *loadBudget) bool {
 		q.resumed.positions[k] = after
 	}
 	return again
+}
+
+// inheritFromList passes the most urgent priority among the first maxBlocked messages of a list on to its key. The
+// leader that held the messages did so too, but that is not replicated.
+func (q *queue) inheritFromList(k state.HoldKey, key string, budget *loadBudget) {
+	const entriesPerLoad = 64 // the index has the priorities, so nothing is read
+	urgent, n := item{key: key, priority: attr.LeastPriority}, 0
+	for o, p, ok := q.st.NextHeld(k, state.HoldPosition{}); ok && n < maxBlocked; o, p, ok = q.st.NextHeld(k, p) {
+		if n++; o >= q.scanPos || q.expired.Contains(o) {
+			continue
+		}
+		priority := q.index.Priority(o)
+		if q.ready.leastUrgent = max(q.ready.leastUrgent, priority); priority <= urgent.priority {
+			urgent.priority, urgent.offset = priority, o
+		}
+	}
+	budget.loads += n / entriesPerLoad
+	if urgent.priority < attr.LeastPriority && q.items[urgent.offset] == nil {
+		q.ready.inherit(&urgent)
+	}
 }

@@ -65,28 +65,37 @@ func TestDueMessagePrecedesBusyKey(t *testing.T) {
 
 // TestHeldMessagesKeepInheritedPriority has two urgent messages far apart in the list of a parked key.
 func TestHeldMessagesKeepInheritedPriority(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, failOnErrorLog(t))
-		policy := &wire.Policy{Ordered: true}
-		w := c.worker(1, policy)
-		c.publish(0, text("k", "ordinary"))
-		w.leaving = true
-		w.settle(wire.VerdictPark, 1000, "", w.next(1)...)
-		c.publishMany(readAhead, text("", "other"))
-		c.publish(0, text("k", "code", attr.Priority, "0"))
-		c.publishMany(2*heldReadAhead, text("k", "ordinary"))
-		c.publish(0, text("k", "last code", attr.Priority, "0"))
-		time.Sleep(2 * time.Second)
-		w = c.worker(1, policy)
-		for n := 0; ; n++ {
-			require.Less(t, n, readAhead/2)
-			j := w.next(1)
-			if j[0].value == "last code" {
-				return
-			}
-			w.settle(wire.VerdictAck, wire.NoMillis, "", j...)
+	for name, reload := range map[string]bool{"in memory": false, "after a reload": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { testInheritedPriority(t, reload) })
+		})
+	}
+}
+
+func testInheritedPriority(t *testing.T, reload bool) {
+	c := newCluster(t, 1, failOnErrorLog(t))
+	policy := &wire.Policy{Ordered: true}
+	w := c.worker(1, policy)
+	c.publish(0, text("k", "ordinary"))
+	w.leaving = true
+	w.settle(wire.VerdictPark, 2000, "", w.next(1)...)
+	c.publishMany(readAhead, text("", "other"))
+	c.publish(0, text("k", "code", attr.Priority, "0"))
+	c.publishMany(2*heldReadAhead, text("k", "ordinary"))
+	c.publish(0, text("k", "last code", attr.Priority, "0"))
+	if time.Sleep(time.Second); reload {
+		c.m.Reload(firstPartition, "work")
+	}
+	time.Sleep(2 * time.Second)
+	w = c.worker(1, policy)
+	for n := 0; ; n++ {
+		require.Less(t, n, readAhead/2)
+		j := w.next(1)
+		if j[0].value == "last code" {
+			return
 		}
-	})
+		w.settle(wire.VerdictAck, wire.NoMillis, "", j...)
+	}
 }
 
 // TestRetryDoesNotRewindList checks that a long list is not read from its beginning after each retry.
