@@ -24,6 +24,8 @@ type clients struct {
 	deferred   int    // of the partitions: so many are added to the topic later
 	retention  uint64 // bytes of a partition; 0: everything
 
+	queueRetention bool // of the next injection's topic
+
 	injected int              // so far
 	earlier  map[string]int64 // what the injections before this one have counted
 	topic    string
@@ -74,7 +76,7 @@ func (c *clients) begin(ctx context.Context, cl *cluster.Cluster, on func(worker
 		return nil, err
 	}
 	spec := client.TopicSpec{Partitions: c.partitions - c.deferred, Replicas: len(cl.Brokers())}
-	spec.RetentionBytes = c.retention
+	spec.RetentionBytes, spec.QueueRetention = c.retention, c.queueRetention
 	if err := fault.CreateTopic(ctx, c.Admin(), c.topic, spec); err != nil {
 		return nil, err
 	}

@@ -42,6 +42,7 @@ var Scenarios = []fault.Scenario{
 		Must: []fault.Evidence{
 			fault.Some("work_kills"), fault.Some("work_leader_kills"), fault.Some("work_leader_stops"), fault.Some("work_leader_cuts"), fault.AtLeast(20, "work_retried"),
 			fault.AtLeast(5, "work_park"), fault.AtLeast(5, "work_dead_letters"), fault.AtLeast(100, "work_receipts"),
+			fault.AtLeast(5, "work_cancelled"), fault.AtLeast(5, "work_rescheduled"), fault.Some("work_removed"),
 		},
 		Doc: "workers of a shared subscription are killed or paused, and leaders are killed, paused or isolated: each message must end once",
 	},

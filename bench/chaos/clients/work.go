@@ -39,11 +39,12 @@ const (
 
 // work has workers share a subscription, and every few seconds one of their processes is killed, stands still for longer than a lease, leaves or joins.
 // Meanwhile the leaders of the topic are killed, stand still and are cut off in turns (workOutages). Every other injection asks for order by key.
-// With an operation, that runs instead of these faults, and kills leaders itself.
+// With an operation, that runs instead of these faults, and kills leaders itself. In either case, messages are cancelled and rescheduled
+// throughout. Of every four injections, the first and the last have a topic with queue retention, so that it meets both kinds of order.
 //
 // Counts, each behind "work_": kills, stops, leaves, joins, killed_at_work (processes whose workers had messages), leader_kills, leader_stops,
 // leader_cuts, messages, handed, retried, ack, nack, reject, park, too_late, in_order, dead_letters, receipts, acked, broken,
-// idle_max_ms (the longest that a ready message waited beside an idle worker).
+// cancelled, rescheduled, changes_refused, removed (by queue retention), idle_max_ms (the longest that a ready message waited beside an idle worker).
 type work struct {
 	*clients
 	fronts   *network.Fronts // which cut brokers off
@@ -54,6 +55,7 @@ type work struct {
 	teams    []*worker.Client // of the storm's goroutine, while it runs
 	outages  *workOutages
 	limits   idleLimits
+	recorder *recorder // only with queue retention
 
 	operation  operation      // nil: the storm
 	operated   chan error     // gets the result of operation.run
@@ -80,7 +82,8 @@ func (w *work) receipts() string    { return w.topic + "-receipts" }
 
 // Inject starts a producer, workers and the storm.
 func (w *work) Inject(ctx context.Context, cl *cluster.Cluster, _ []int) error {
-	acting, err := w.begin(ctx, cl, func(r worker.Report) { w.told(r, w.books.take) })
+	w.queueRetention = w.injected%4 == 0 || w.injected%4 == 3
+	acting, err := w.begin(ctx, cl, w.reported)
 	if err != nil {
 		return err
 	}
@@ -101,6 +104,15 @@ func (w *work) Inject(ctx context.Context, cl *cluster.Cluster, _ []int) error {
 			return err
 		}
 	}
+	if w.queueRetention {
+		if w.recorder, err = w.record(ctx); err != nil {
+			return err
+		}
+	}
+	topic, err := w.describe(ctx)
+	if err != nil {
+		return err
+	}
 	started := w.books.timeline.disturb()
 	if err := w.startWorkers(); err != nil {
 		return err
@@ -114,6 +126,7 @@ func (w *work) Inject(ctx context.Context, cl *cluster.Cluster, _ []int) error {
 	started()
 	w.outages = &workOutages{clients: w.clients, fronts: w.fronts, random: rand.New(rand.NewPCG(w.random.Uint64(), 1)), timeline: &w.books.timeline}
 	w.Go(func() { w.wakeUp(acting) })
+	w.Go(func() { w.changeMessages(acting, topic.ID) })
 	w.Go(func() { wait.Every(acting, wakeEach, func() { _, _ = w.observeLeaders(acting) }) })
 	if w.operation.run != nil {
 		w.operated = make(chan error, 1)
@@ -123,6 +136,14 @@ func (w *work) Inject(ctx context.Context, cl *cluster.Cluster, _ []int) error {
 	w.Go(func() { w.storm(acting) })
 	w.Go(func() { w.outages.run(acting) })
 	return nil
+}
+
+// reported takes a report of the producer or of a worker.
+func (w *work) reported(r worker.Report) {
+	if r.What == worker.Acked {
+		w.books.choose(r)
+	}
+	w.told(r, w.books.take)
 }
 
 // observeLeaders describes the topic and records its leaders in the timeline.
@@ -302,6 +323,7 @@ func (w *work) left(ctx context.Context) (n uint64, err error) {
 	if err != nil {
 		return 0, err
 	}
+	states = slices.DeleteFunc(states, func(s client.SubscriptionState) bool { return s.Subscription != "work" })
 	if len(states) != w.partitions || len(d.Partitions) != w.partitions {
 		return 0, fmt.Errorf("%d of %d partitions say how far the subscription is", len(states), w.partitions)
 	}
@@ -317,7 +339,7 @@ func (w *work) left(ctx context.Context) (n uint64, err error) {
 
 // judge reads what there is and compares it with what the clients were told.
 func (w *work) judge(ctx context.Context) error {
-	log, err := everythingOf(ctx, w.Client, w.topic)
+	log, err := w.published(ctx)
 	if err != nil {
 		return err
 	}

@@ -29,6 +29,9 @@ type workChecker struct {
 	late     map[int]time.Time // until when a client may report late, since it stood still
 	parked   []string          // keys to be woken
 	open     map[int]int       // by client: messages that it has
+
+	toCancel, toReschedule []spot // chosen, and not requested yet
+	changes                map[spot]*change
 }
 
 // spot is the place of a message.
@@ -54,7 +57,9 @@ type stint struct {
 }
 
 func newWorkChecker(lease time.Duration, t *fault.Tally) *workChecker {
-	return &workChecker{lease: lease, Tally: t, messages: map[spot]*chore{}, late: map[int]time.Time{}, open: map[int]int{}}
+	return &workChecker{
+		lease: lease, Tally: t, messages: map[spot]*chore{}, late: map[int]time.Time{}, open: map[int]int{}, changes: map[spot]*change{},
+	}
 }
 
 // take notes a report of a worker.

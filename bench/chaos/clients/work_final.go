@@ -27,6 +27,7 @@ type letter struct {
 //	who wanted a receipt got one; what was rejected or exhausted is among the dead letters once, and nothing else is
 //	if ordered, a message of a key was handed out only when those before it had ended
 //	a message that a seek skipped was not handed out afterwards, and needs no letter
+//	a cancelled message was not handed out afterwards and ended in no other way, and a rescheduled one waited for its new time
 type workEnd struct {
 	log      []*client.Message
 	dead     map[spot][]letter
@@ -69,7 +70,7 @@ func (b *workChecker) end(e *workEnd) {
 	for _, m := range e.log {
 		at := spot{int32(m.Partition), int64(m.Offset)}
 		c := cmp.Or(b.messages[at], &chore{})
-		if wrong := e.wrong(m, at, c); wrong != "" {
+		if wrong := e.wrong(m, at, c, b.changes[at]); wrong != "" {
 			b.Violation("%v: %s: %v", at, wrong, c)
 		}
 		delete(e.dead, at)
@@ -86,10 +87,14 @@ func (b *workChecker) end(e *workEnd) {
 }
 
 // wrong returns what does not fit in the life of a message, "" if all does.
-func (e *workEnd) wrong(m *client.Message, at spot, c *chore) string {
+func (e *workEnd) wrong(m *client.Message, at spot, c *chore, changed *change) string {
 	dead, receipts := e.dead[at], e.receipts[at]
 	end := slices.Concat(dead, receipts)
+	if wrong := changed.wrongAfterCancel(c.stints, end); wrong != "" {
+		return wrong
+	}
 	sought, skipped := e.skipped[at]
+	acked := slices.ContainsFunc(c.stints, func(s *stint) bool { return s.verdict == worker.Ack })
 	switch {
 	case len(dead) > 1:
 		return fmt.Sprintf("%d dead letters came", len(dead))
@@ -101,28 +106,29 @@ func (e *workEnd) wrong(m *client.Message, at spot, c *chore) string {
 		return fmt.Sprintf("%d receipts came", len(receipts))
 	case len(end) == 2 && end[0] != end[1]:
 		return fmt.Sprintf("the dead letter says %v, the receipt %v", end[0], end[1])
-	case len(end) == 0 && m.ExpiresAt.IsZero() && !slices.ContainsFunc(c.stints, func(s *stint) bool { return s.verdict == worker.Ack }):
+	case len(end) == 0 && m.ExpiresAt.IsZero() && !acked && !changed.mayHaveCancelled():
 		return "it ended, and nobody has done it"
 	case len(end) > 0 && (end[0].outcome == "rejected" || end[0].outcome == "exhausted") != (len(dead) > 0):
 		return fmt.Sprintf("it ended %s, and %d dead letters came", end[0].outcome, len(dead))
 	}
 	for _, s := range c.stints {
-		if due := m.DeliverAt; !due.IsZero() && s.at < due.UnixMilli() {
-			return fmt.Sprintf("it was handed out %d ms before its time", due.UnixMilli()-s.at)
+		if due := changed.due(m.DeliverAt.UnixMilli(), s.at); s.at < due && (!s.tardy || !changed.reschedules()) {
+			return fmt.Sprintf("it was handed out %d ms before its time", due-s.at)
 		}
 	}
 	if len(end) > 0 {
-		return e.unfounded(end[0], m, c)
+		return e.unfounded(end[0], m, c, changed)
 	}
 	return ""
 }
 
 // unfounded returns why a message cannot have ended in a way, "" if it can.
-func (e *workEnd) unfounded(l letter, m *client.Message, c *chore) string {
+func (e *workEnd) unfounded(l letter, m *client.Message, c *chore, changed *change) string {
 	last := map[worker.Verdict]bool{} // what was said of its last attempt
+	whileWaiting := l.outcome == "expired" || l.outcome == client.OutcomeCancelled
 	for _, s := range c.stints {
 		last[s.verdict] = last[s.verdict] || s.attempt == l.attempts
-		refunded := l.outcome == "expired" && s.attempt == l.attempts+1 && !s.committed // its worker died before it reported the start
+		refunded := whileWaiting && s.attempt == l.attempts+1 && !s.committed // its worker died before it reported the start
 		if s.attempt > l.attempts && s.verdict != worker.Park && !refunded {
 			return fmt.Sprintf("it ended %s after %d attempts, and there were more", l.outcome, l.attempts)
 		}
@@ -137,6 +143,8 @@ func (e *workEnd) unfounded(l letter, m *client.Message, c *chore) string {
 		founded = l.attempts == e.attempts
 	case "expired":
 		founded = !m.ExpiresAt.IsZero() && !time.Now().Before(m.ExpiresAt)
+	case client.OutcomeCancelled:
+		founded = changed.mayHaveCancelled()
 	}
 	if !founded {
 		return fmt.Sprintf("it ended %s after %d attempts, for which there is no cause", l.outcome, l.attempts)
@@ -166,21 +174,19 @@ func (b *workChecker) checkAttempts(e *workEnd, leaderKills int) {
 	}
 }
 
-// order judges that the messages of each key were handed out one after the other. Those that were published for later take their place in the row when
-// their time comes, which only the leader knows: they are left out. b.mu is held.
+// order judges that the messages of each key were handed out one after the other. Those that were published or rescheduled for later take their
+// place in the row when their time comes, which only the leader knows: they are left out. b.mu is held.
 func (b *workChecker) order(log []*client.Message) {
 	type line struct {
 		before spot
 		busy   int64 // until then workers had messages of the key
 	}
 	lines := map[string]*line{}
-	slices.SortFunc(log, func(x, y *client.Message) int {
-		return cmp.Or(cmp.Compare(x.Partition, y.Partition), cmp.Compare(x.Offset, y.Offset))
-	})
+	slices.SortFunc(log, byPosition)
 	for _, m := range log {
 		at := spot{int32(m.Partition), int64(m.Offset)}
 		c := b.messages[at]
-		if c == nil || len(m.Key) == 0 || !m.DeliverAt.IsZero() {
+		if c == nil || len(m.Key) == 0 || !m.DeliverAt.IsZero() || b.changes[at].reschedules() {
 			continue
 		}
 		key := fmt.Sprint(m.Partition, " ", string(m.Key))

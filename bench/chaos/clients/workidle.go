@@ -178,6 +178,9 @@ func (b *workChecker) checkIdle(log []*client.Message, limits idleLimits) {
 	attempts := map[string][]*stint{}
 	for _, m := range log {
 		attempts[blockedBy(m)] = append(attempts[blockedBy(m)], b.attemptsAt(m)...)
+		if c := b.changes[spot{int32(m.Partition), int64(m.Offset)}]; c.reschedules() { // it blocks like an attempt that lasts until then
+			attempts[blockedBy(m)] = append(attempts[blockedBy(m)], &stint{order: c.order, settled: max(c.deliverAt, c.answered)})
+		}
 	}
 	for _, m := range log {
 		for _, s := range b.attemptsAt(m) {

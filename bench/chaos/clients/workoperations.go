@@ -48,7 +48,10 @@ func operationScenario(name string, op operation, doc string, evidence map[strin
 	tally := "work_" + name
 	row := fault.Scenario{
 		Name: "work-" + name, Matrix: "39", Target: fault.Nobody, Steady: true, Hold: fault.Seconds(1, 2), Pace: calmPace, Patience: workLimit, Doc: doc,
-		Must: []fault.Evidence{fault.AtLeast(2, tally+"_leader_kills"), fault.Some(tally + "_calm_ms")},
+		Must: []fault.Evidence{
+			fault.AtLeast(2, tally+"_leader_kills"), fault.Some(tally + "_calm_ms"),
+			fault.Some(tally + "_cancelled"), fault.Some(tally + "_rescheduled"), fault.Some(tally + "_removed"),
+		},
 		Fault: fault.Kind{Name: tally, New: func(s *fault.Stage) fault.Fault {
 			w := newNamedWork(s, tally)
 			w.operation, w.deferred = op, op.deferred

@@ -13,6 +13,12 @@ type Wishes struct {
 	Receipts string `json:"receipts,omitempty"` // topic
 }
 
+// Scheduled reports whether the message with a sequence number is published for later.
+func Scheduled(seq uint64) bool { return seq%10 == 1 }
+
+// Expires reports whether the message with a sequence number has an expiry time.
+func Expires(seq uint64) bool { return seq%20 == 2 }
+
 // of gives a message its wishes: three in four have a key, two in three want a receipt, some are delayed, expire soon or are urgent.
 func (w *Wishes) of(r *client.Record, seq uint64, now time.Time) {
 	if w.Keys == 0 {
@@ -25,12 +31,12 @@ func (w *Wishes) of(r *client.Record, seq uint64, now time.Time) {
 	if seq%3 != 0 {
 		r.ReceiptTo = w.Receipts
 	}
-	switch seq % 20 {
-	case 1, 11:
+	switch {
+	case Scheduled(seq):
 		r.DeliverAt = now.Add(time.Duration(mixed%1500) * time.Millisecond)
-	case 2:
+	case Expires(seq):
 		r.ExpiresAt = now.Add(time.Duration(10+mixed%300) * time.Millisecond)
-	case 3, 13:
+	case seq%10 == 3:
 		r.Priority = client.AtPriority(uint8(mixed % 8))
 	}
 }
