@@ -307,8 +307,8 @@ func (c *Consumer) leave() {
 	wait.Signal(c.wake)
 }
 
-// delivered returns the offset after the last record delivered under the current activation.
-func (c *Consumer) delivered() protocol.Offset {
+// Position returns the offset after the last record delivered under the current activation.
+func (c *Consumer) Position() protocol.Offset {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.pos

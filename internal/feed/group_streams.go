@@ -107,7 +107,7 @@ func (g *group) ack(c *Consumer, a wire.Ack) error {
 		return protocol.Errorf(protocol.CodeStaleActivation, "activation %d of subscription %q on partition %s is over",
 			a.Activation, g.key.subscription, g.key.tp)
 	}
-	if most := c.delivered(); a.Offset > most {
+	if most := c.Position(); a.Offset > most {
 		return protocol.Errorf(protocol.CodeInvalidRequest,
 			"acknowledged up to offset %d, but only %d was delivered", a.Offset, most)
 	}

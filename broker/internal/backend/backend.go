@@ -14,6 +14,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/audit"
+	"github.com/trunkline/trunkline/broker/internal/fairshare"
 	"github.com/trunkline/trunkline/broker/internal/group"
 	"github.com/trunkline/trunkline/broker/internal/overload"
 	"github.com/trunkline/trunkline/broker/internal/registry"
@@ -68,6 +69,8 @@ type Config struct {
 	// Peers reaches the leaders of partitions on other brokers. Without it, transactions use only this broker's.
 	Peers    Peers
 	Sessions SessionsConfig
+	// Shares divides the broker between publishers and the readers and replicas that are behind. Without it nobody is paced.
+	Shares *fairshare.Scheduler
 
 	// Subscriptions stores the policies and start positions of subscriptions. Without it only the partitions do.
 	Subscriptions registry.Store

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/access"
+	"github.com/trunkline/trunkline/broker/internal/fairshare"
 	"github.com/trunkline/trunkline/internal/feed"
 	"github.com/trunkline/trunkline/internal/queue"
 	"github.com/trunkline/trunkline/protocol"
@@ -67,12 +69,22 @@ type Consumer struct {
 
 	*feedConsumer
 	delivery
+	share    fairshare.Reader
+	name     fairshare.Name
+	position protocol.Offset // after the last Fill
+	ready    time.Time       // when Wait last returned
 }
 
-// Wait blocks until the quota allows more and Fill has something to deliver.
+// Wait blocks until the quota and the share of readers that are behind allow more, and Fill has something to deliver.
 func (c *Consumer) Wait(ctx context.Context) error {
+	if !c.ready.IsZero() { // the listener has been reading and sending since then
+		c.share.Busy(time.Since(c.ready))
+	}
 	c.throttle(ctx)
-	return c.feedConsumer.Wait(ctx)
+	c.p.b.cfg.Shares.AwaitRead(ctx, &c.share)
+	err := c.feedConsumer.Wait(ctx)
+	c.ready = time.Now()
+	return err
 }
 
 // Fill is [feed.Consumer.Fill].
@@ -82,7 +94,21 @@ func (c *Consumer) Fill(sink ConsumerSink) error {
 	}
 	before := sink.Len()
 	err := c.feedConsumer.Fill(sink)
-	return c.filled(sink.Len()-before+c.TakeScanned()/scanDiscount, err)
+	bytes := sink.Len() - before + c.TakeScanned()/scanDiscount
+	if position := c.Position(); position != c.position && bytes > 0 {
+		c.position = position
+		c.p.b.cfg.Shares.Delivered(&c.share, c.name, c.tp, position, bytes)
+	}
+	return c.filled(bytes, err)
+}
+
+// readerName returns the name by which the client is recognised when it reads the same records again.
+func (p *Principal) readerName(subscription string) fairshare.Name {
+	name := fairshare.Name{Account: p.who.Load().Account, Subscription: subscription}
+	if subscription == "" {
+		name.Client = p.client
+	}
+	return name
 }
 
 // Consume authorises the client to consume a partition in a subscription, or to read it without one.
@@ -104,6 +130,7 @@ func (p *Principal) Consume(o wire.ConsumeOpen) (*Grant[*Consumer], error) {
 			}
 		}
 		c := &Consumer{delivery: delivery{p: p, tp: tp, due: true}} // a new stream first pays for the earlier ones
+		c.name = p.readerName(o.Subscription)
 		if c.feedConsumer, c.Opened, err = b.feed.Open(ctx, part, &open); err != nil {
 			return nil, b.cfg.Hinted(tp, err)
 		}

@@ -14,24 +14,26 @@ import (
 // Fetch is one request that reads partitions without a stream. It belongs to one goroutine, and must not be kept beyond
 // the request.
 type Fetch struct {
-	// MaxBytes is the size of a response that suits the client's quota. It is 0 while the client is over its quota, and
-	// nothing can be read then.
+	// MaxBytes is the size of a response that suits the client's quota. It is 0 while the client is over its quota or
+	// over the share of readers that are behind, and nothing can be read then.
 	MaxBytes int
 	// Uncommitted makes the request read the records of open and aborted transactions too.
 	Uncommitted bool
 
-	p *Principal
+	p     *Principal
+	began time.Time // after the waits for quota and share
 }
 
 // Fetch begins a request. It blocks until the account's earlier requests are paid for, or until ctx ends.
 func (p *Principal) Fetch(ctx context.Context) *Fetch {
 	f := &Fetch{p: p}
-	if p.awaitQuota(ctx, (*access.Meter).Consumed) {
+	if p.awaitQuota(ctx, (*access.Meter).Consumed) && p.b.cfg.Shares.AwaitRead(ctx, &p.fetches) {
 		f.MaxBytes = math.MaxInt32
 		if rate := p.who.Load().Quota.BytesPerSecond; rate > 0 {
 			f.MaxBytes = int(min(rate, math.MaxInt32))
 		}
 	}
+	f.began = time.Now()
 	return f
 }
 
@@ -42,6 +44,9 @@ func (f *Fetch) Finish(bytes int, records uint64) time.Duration {
 	}
 	return f.p.meter.Consumed(f.p.who.Load().Quota, bytes, 0, time.Now())
 }
+
+// Sent reports that a response with records has been written. The time until the next request is the client's own.
+func (f *Fetch) Sent() { f.p.fetches.Busy(time.Since(f.began)) }
 
 // TopicReader reads the partitions of one topic for a [Fetch].
 type TopicReader struct {
@@ -75,13 +80,16 @@ func (r *TopicReader) authorize(ref TopicRef) {
 // PartitionReader reads one partition during one leadership of this broker.
 type PartitionReader struct {
 	Leadership
-	topic *TopicReader
+	topic     *TopicReader
+	partition protocol.Partition
+	position  protocol.Offset // where the first Read began, which is how far the client is
+	begun     bool
 }
 
 // Partition returns a reader if this broker leads the partition.
 func (r *TopicReader) Partition(partition protocol.Partition) (PartitionReader, error) {
 	l, err := r.request.p.b.leadership(r.topic, partition)
-	return PartitionReader{l, r}, err
+	return PartitionReader{Leadership: l, topic: r, partition: partition}, err
 }
 
 // Appended returns a channel that is closed when the log has grown or a transaction has changed after the call.
@@ -108,7 +116,17 @@ func (r *PartitionReader) Read(from protocol.Offset, maxBytes int, dst []byte) (
 	if t.err != nil || t.request.MaxBytes == 0 {
 		return dst, t.err
 	}
-	if t.request.Uncommitted {
+	if !r.begun {
+		r.position, r.begun = from, true
+	}
+	out, err := r.read(from, maxBytes, dst)
+	tp := protocol.TopicPartition{Topic: t.topic.ID, Partition: r.partition}
+	p.b.cfg.Shares.Delivered(&p.fetches, p.readerName(""), tp, r.position, max(len(out)-len(dst), 0))
+	return out, err
+}
+
+func (r *PartitionReader) read(from protocol.Offset, maxBytes int, dst []byte) ([]byte, error) {
+	if r.topic.request.Uncommitted {
 		return r.part.ReadUncommitted(from, maxBytes, dst)
 	}
 	if end := r.part.SkipAborted(from); end > from {

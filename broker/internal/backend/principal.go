@@ -13,6 +13,7 @@ import (
 
 	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/audit"
+	"github.com/trunkline/trunkline/broker/internal/fairshare"
 	"github.com/trunkline/trunkline/broker/internal/overload"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/scram"
@@ -59,8 +60,9 @@ type Principal struct {
 	unmeter func()
 
 	keyUsage keyUsage
-	window   overload.Conn // shared by the client's produce streams
-	requests overload.Flow // the client's publishes that have no stream
+	window   overload.Conn    // shared by the client's produce streams
+	requests overload.Flow    // the client's publishes that have no stream
+	fetches  fairshare.Reader // all of the client's Fetch requests
 
 	proof   atomic.Pointer[access.Proof]
 	who     atomic.Pointer[access.Caller]

@@ -400,7 +400,7 @@ func (m *Machine) SaveSnapshot(frozen any, w io.Writer, stopc <-chan struct{}) e
 	if !ok {
 		return fmt.Errorf("fsm: SaveSnapshot was given a %T", frozen)
 	}
-	defer m.streams.end(f.applied)
+	defer m.streams.end(f)
 	defer f.release()
 	m.cfg.Sending.Add(1)
 	defer m.cfg.Sending.Add(-1)

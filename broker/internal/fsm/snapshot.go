@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	sm "github.com/lni/dragonboat/v4/statemachine"
@@ -46,6 +47,7 @@ type snapshotState struct {
 	log     *seglog.Log
 	view    *seglog.View       // of log
 	keys    *keystore.Snapshot // nil unless the partition is compacted
+	unsent  atomic.Int64       // an estimate of the bytes that the stream has yet to write
 }
 
 func (f *snapshotState) release() {
@@ -58,24 +60,24 @@ func (f *snapshotState) release() {
 // streams are the snapshots that other replicas are being brought up with.
 type streams struct {
 	mu     sync.Mutex
-	open   []uint64  // applied indexes of those in progress; guarded by mu, like the following
-	newest uint64    // of the one that ended last
-	ended  time.Time // zero: none did
+	open   []*snapshotState // those in progress; guarded by mu, like the following
+	newest uint64           // of the one that ended last
+	ended  time.Time        // zero: none did
 }
 
-func (s *streams) begin(applied uint64) {
+func (s *streams) begin(f *snapshotState) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.open = append(s.open, applied)
+	s.open = append(s.open, f)
 }
 
-func (s *streams) end(applied uint64) {
+func (s *streams) end(f *snapshotState) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if i := slices.Index(s.open, applied); i >= 0 {
+	if i := slices.Index(s.open, f); i >= 0 {
 		s.open = slices.Delete(s.open, i, i+1)
 	}
-	s.newest, s.ended = applied, time.Now()
+	s.newest, s.ended = f.applied, time.Now()
 }
 
 // Streaming returns the Raft index up to which the snapshots that are being streamed reach, the lowest of them; one
@@ -88,12 +90,26 @@ func (m *Machine) Streaming(grace time.Duration) (applied uint64, ok bool) {
 	if ok = !s.ended.IsZero() && time.Since(s.ended) < grace; ok {
 		applied = s.newest
 	}
-	for _, a := range s.open {
-		if !ok || a < applied {
-			applied, ok = a, true
+	for _, f := range s.open {
+		if !ok || f.applied < applied {
+			applied, ok = f.applied, true
 		}
 	}
 	return applied, ok
+}
+
+// SnapshotPosition returns AppliedBytes minus what the receiver of a snapshot lacks: the rest of its stream, and everything
+// that was applied since the stream began. Of several streams it returns the lowest, and ok is false if there is none.
+func (m *Machine) SnapshotPosition() (position int64, ok bool) {
+	s := &m.streams
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, f := range s.open {
+		if at := int64(f.bytes) - max(f.unsent.Load(), 0); !ok || at < position {
+			position, ok = at, true
+		}
+	}
+	return position, ok
 }
 
 func (m *Machine) freeze() (*snapshotState, error) {
@@ -114,7 +130,8 @@ func (m *Machine) freeze() (*snapshotState, error) {
 			return nil, err
 		}
 	}
-	m.streams.begin(m.st.Applied)
+	f.unsent.Store(log.Bytes() + int64(m.st.Keys.Bytes))
+	m.streams.begin(f)
 	return f, nil
 }
 
@@ -395,12 +412,13 @@ type throttle struct {
 	gentle  func() *rate.Limiter
 	applied func() uint64 // bytes of commands since the state of the stream
 	sent    uint64
+	unsent  *atomic.Int64
 	stopc   <-chan struct{}
 }
 
 // throttled returns a writer at the speed of Config for the stream of a state.
 func (m *Machine) throttled(f *snapshotState, w io.Writer, stopc <-chan struct{}) *throttle {
-	t := &throttle{w: w, gentle: m.cfg.MoveLimiter, applied: func() uint64 { return m.AppliedBytes() - f.bytes }, stopc: stopc}
+	t := &throttle{w: w, gentle: m.cfg.MoveLimiter, applied: func() uint64 { return m.AppliedBytes() - f.bytes }, unsent: &f.unsent, stopc: stopc}
 	if n := m.cfg.SnapshotBytesPerSecond; n > 0 {
 		t.limit = rate.NewLimiter(rate.Limit(n), ThrottlePiece)
 	}
@@ -422,6 +440,7 @@ func (t *throttle) Write(b []byte) (int, error) {
 		n, err := t.w.Write(piece)
 		written += n
 		t.sent += uint64(n)
+		t.unsent.Add(-int64(n))
 		if err != nil {
 			return written, err
 		}

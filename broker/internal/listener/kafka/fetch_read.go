@@ -37,6 +37,7 @@ var (
 
 // fetched is the memory of the response that a connection's writer is working on.
 type fetched struct {
+	sent     func()  // to be called when the response has been written, if it is set
 	buf      *[]byte // needed until the response is encoded
 	reserved int     // of Server.fetchMemory, until the response is written
 }
@@ -121,7 +122,7 @@ func (c *conn) readRecords(ctx context.Context, partitions []fetchPartition, max
 	if memory.Acquire(ctx, reserved, backend.AlwaysIdle) != nil {
 		return nil
 	}
-	c.fetched = fetched{recordBuffers.Get().(*[]byte), reserved}
+	c.fetched = fetched{buf: recordBuffers.Get().(*[]byte), reserved: reserved}
 
 	// A client that limits the response reorders its partitions to be fair to them. If the broker's limit is the lower
 	// one, the broker must be fair. A regular rotation could cancel out that of the client.
