@@ -23,6 +23,7 @@ import (
 	"github.com/trunkline/trunkline/broker/internal/controller"
 	"github.com/trunkline/trunkline/broker/internal/courier"
 	"github.com/trunkline/trunkline/broker/internal/datadir"
+	"github.com/trunkline/trunkline/broker/internal/fairshare"
 	"github.com/trunkline/trunkline/broker/internal/intervalstats"
 	"github.com/trunkline/trunkline/broker/internal/listener/kafka"
 	"github.com/trunkline/trunkline/broker/internal/listener/mqtt"
@@ -88,6 +89,7 @@ type Broker struct {
 	backend    *backend.Backend
 	queues     atomic.Pointer[queue.Manager] // of backend; the partitions, which start earlier, read it
 	server     *native.Server
+	shares     *fairshare.Scheduler
 	backlog    *backlog.Watcher
 	problems   backlog.Problems
 	listener   *transport.Listener
@@ -199,7 +201,7 @@ func (b *Broker) join(ctx context.Context) error { return b.members.Join(ctx) }
 // background starts the work that runs beside serving. All of it ends with b.ctx.
 func (b *Broker) background() {
 	for _, run := range []func(context.Context){
-		b.members.Run, b.comparer.Run, b.recovery.Run, b.mover.Run, b.planner.Run, b.backlog.Run, b.quarters.Run,
+		b.members.Run, b.comparer.Run, b.recovery.Run, b.mover.Run, b.planner.Run, b.backlog.Run, b.quarters.Run, b.shares.Run,
 	} {
 		b.wg.Go(func() { run(b.ctx) })
 	}

@@ -281,6 +281,7 @@ func (b *Broker) openBackend(context.Context) (err error) {
 		Cluster: parts, Relay: b.relay, Tokens: b.tokenFile.Tokens, Version: Version, MaxBatchBytes: int(l.MaxBatch), Log: b.log,
 	})
 	b.onClose("courier", func() error { b.courier.Close(); return nil })
+	b.shares = b.newShares()
 	b.backend, err = backend.New(backend.Config{
 		Cluster: parts, Peers: b.courier, Subscriptions: b.meta, Alive: b.aliveOrSelf, Now: b.detector.Now, Footprint: b.footprint,
 		Tokens: b.tokenFile.Tokens, Verifier: verifier, Ready: b.members.CheckFounded, Unsure: b.members.AccessUnknown,
@@ -293,7 +294,7 @@ func (b *Broker) openBackend(context.Context) (err error) {
 			CheckEnabled: b.members.CheckWorkQueues, Publisher: b.courier, OnReceiptsDropped: b.receiptsDropped,
 			CheckExtended: func() error { return b.meta.Require(meta.LevelPolicies, "cancelling and rescheduling messages") },
 		},
-		Overload: b.overloadConfig(),
+		Overload: b.overloadConfig(), Shares: b.shares,
 		Sessions: backend.SessionsConfig{
 			Appender: b.courier, AskBroker: b.courier.AskBroker, Work: b.courier.Work, OnProblem: b.sessionProblem,
 			QueueBytes: int64(capToMemory(16, 128<<20)),

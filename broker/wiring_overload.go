@@ -3,6 +3,7 @@ package broker
 import (
 	"time"
 
+	"github.com/trunkline/trunkline/broker/internal/fairshare"
 	"github.com/trunkline/trunkline/broker/internal/overload"
 	"github.com/trunkline/trunkline/broker/internal/transport"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -13,7 +14,17 @@ const busyDisk = 2 * time.Millisecond
 
 // overloadConfig connects admission to the rest of the broker.
 func (b *Broker) overloadConfig() overload.Config {
-	return overload.Config{Scarce: b.scarceResource, Busy: b.cpu.InDemand, ConnWindow: transport.DefaultConnWindowNow, StreamWindow: transport.DefaultStreamWindow}
+	return overload.Config{
+		Scarce: b.scarceResource, Busy: b.cpu.InDemand, Pacer: b.shares,
+		ConnWindow: transport.DefaultConnWindowNow, StreamWindow: transport.DefaultStreamWindow,
+	}
+}
+
+// newShares returns the scheduler of the guaranteed shares. It must not run before the backend exists.
+func (b *Broker) newShares() *fairshare.Scheduler {
+	return fairshare.New(fairshare.Config{
+		Logs: b.controller.Logs, Overloaded: func() bool { return b.backend.Admission().Saturated() }, Now: b.detector.Now, Registerer: b.reg,
+	})
 }
 
 // scarceResource names what the broker is short of at the moment. Processors come first, because writes also take long
