@@ -16,9 +16,10 @@
 // publishing was what limited them. Each failed trial doubles the time until the next one. A new or returning replica
 // needs no trial if it can gain on publishers that keep their share, because that ends when it has caught up.
 //
-// All pacing stops for the last ticks of each cycle, so that the unpaced rates are measured again and everyone has to
-// pass a new trial. Trials and cycles begin at multiples of the time that the brokers agree on. Otherwise the publishers
-// of other partitions would take the capacity that a trial frees, and the trial would fail.
+// All pacing stops for the last ticks of each cycle, so that the broker's spare capacity and the unpaced rates are
+// measured again. A reader that has passed a trial needs no other until it has caught up. Trials and cycles begin at
+// multiples of the time that the brokers agree on. Otherwise the publishers of other partitions would take the capacity
+// that a trial frees, and the trial would fail.
 //
 // # Limiting readers
 //

@@ -30,6 +30,8 @@ const (
 	trialTicks = window + 1
 	// trialSpeedup is how much faster a trial must make a reader or replica.
 	trialSpeedup = 1.2
+	// losingTicks is how long one that is behind may be too slow to catch up before it loses its share.
+	losingTicks = 3 * window
 	// cycleTicks is the length of a cycle, and the longest time between two trials. Nobody is paced in its last restTicks.
 	cycleTicks, restTicks = 64, window + 2
 )
@@ -43,9 +45,9 @@ type progress struct {
 	history history
 
 	// These are set only for a reader.
-	busy      history  // of [Reader.Busy]
-	rewinds   *rewinds // nil if the partition has too many names
-	repeatsTo int64    // its name has read up to here before
+	busy      history       // of [Reader.Busy]
+	memory    *readerMemory // nil if the partition has too many names
+	repeatsTo int64         // its name has read up to here before
 
 	served bool    // publishers are paced for it
 	proven bool    // it has passed its trial
@@ -65,7 +67,7 @@ type partition struct {
 	mu             sync.Mutex // guards the following
 	offsets, bytes history    // of the end of the log
 	readers        map[*Reader]*progress
-	names          map[Name]*rewinds
+	names          map[Name]*readerMemory
 	waits          history // of limiter.waits
 	replicas       map[protocol.BrokerID]*progress
 
@@ -184,7 +186,9 @@ func (p *partition) begin(m *moment) {
 			return
 		}
 		speed := r.history.growth() / p.end(r).growth()
-		if speed < maxSpeed && (trial && speed >= minSpeed || r.joining && speed > gainSpeed) {
+		proven := r.memory != nil && r.memory.proven
+		if speed < maxSpeed && ((trial || proven) && speed >= minSpeed || r.joining && speed > gainSpeed) {
+			r.proven = proven
 			r.served, r.losing, r.before, p.unpaced = true, 0, r.history.growth()/m.seconds, rate
 		}
 	})
@@ -227,6 +231,7 @@ func (p *partition) helps(r *progress, m *moment) bool {
 	grown := r.history.growth()
 	if p.elapsed >= window && p.elapsed <= trialTicks && grown/m.seconds >= trialSpeedup*r.before {
 		r.proven = true
+		r.remember(true)
 	}
 	if r.losing++; !p.behind(r) || p.byteRate(r, m) > gainSpeed*p.unpaced {
 		r.losing = 0
@@ -236,7 +241,8 @@ func (p *partition) helps(r *progress, m *moment) bool {
 		return false
 	case p.elapsed < trialTicks:
 		return true
-	case r.losing > window:
+	case r.losing > losingTicks:
+		r.remember(false)
 		return false
 	case p.behind(r) && !r.waitsForBroker(m) && grown/m.seconds < r.before: // its application has slowed down
 		return false

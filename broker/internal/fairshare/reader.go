@@ -31,23 +31,24 @@ type Reader struct {
 // Busy records time that the broker has spent reading and sending for the reader.
 func (r *Reader) Busy(d time.Duration) { r.busy.Add(int64(d)) }
 
-// rewinds is what a partition remembers of a name that has been behind.
-type rewinds struct {
+// readerMemory is what a partition remembers of a name that has been behind. It outlasts streams, pauses and cycles.
+type readerMemory struct {
 	furthest int64 // the highest position
 	count    int
-	silent   int // ticks since the last delivery
-	calm     int // ticks since the last rewind
+	proven   bool // it has passed a trial, and has been gaining since
+	silent   int  // ticks since the last delivery
+	calm     int  // ticks since the last rewind
 }
 
 // begin records the position at which a reader starts, or to which it has gone back.
-func (w *rewinds) begin(position int64) {
+func (w *readerMemory) begin(position int64) {
 	if position < w.furthest {
-		w.count, w.calm = w.count+1, 0
+		w.count, w.calm, w.proven = w.count+1, 0, false
 	}
 }
 
 // age counts a tick, and reports whether the name can be forgotten.
-func (w *rewinds) age() bool {
+func (w *readerMemory) age() bool {
 	if w.calm++; w.calm > rewindTicks {
 		w.count = 0
 	}
@@ -71,7 +72,7 @@ func (p *partition) delivered(reader *Reader, name Name, position int64) (limite
 		r = p.track(reader, name, position)
 	}
 	r.latest, r.silent = position, 0
-	if w := r.rewinds; w != nil {
+	if w := r.memory; w != nil {
 		w.furthest, w.silent = max(w.furthest, position), 0
 	}
 	return behind && !r.served
@@ -80,15 +81,15 @@ func (p *partition) delivered(reader *Reader, name Name, position int64) (limite
 // track begins to measure a reader, and forgets its earlier progress; mu is held.
 func (p *partition) track(reader *Reader, name Name, position int64) *progress {
 	if p.readers == nil {
-		p.readers, p.names = map[*Reader]*progress{}, map[Name]*rewinds{}
+		p.readers, p.names = map[*Reader]*progress{}, map[Name]*readerMemory{}
 	}
 	if p.names[name] == nil && len(p.names) < maxNames {
-		p.names[name] = &rewinds{}
+		p.names[name] = &readerMemory{}
 	}
-	r := &progress{rewinds: p.names[name]}
-	if r.rewinds != nil {
-		r.rewinds.begin(position)
-		r.repeatsTo = r.rewinds.furthest
+	r := &progress{memory: p.names[name]}
+	if r.memory != nil {
+		r.memory.begin(position)
+		r.repeatsTo = r.memory.furthest
 	}
 	p.readers[reader] = r
 	p.tracks.Store(true)
@@ -100,6 +101,9 @@ func (p *partition) sampleReaders() {
 	for reader, r := range p.readers {
 		r.history.add(r.latest)
 		r.busy.add(reader.busy.Load())
+		if r.memory != nil && !p.behind(r) {
+			r.memory.proven = false
+		}
 		if r.silent++; r.silent > window || !r.served && !p.behind(r) {
 			delete(p.readers, reader)
 		}
@@ -118,8 +122,16 @@ func (r *progress) eligible(m *moment) bool {
 	if r.replica {
 		return true
 	}
-	firstTime := r.rewinds != nil && r.rewinds.count <= 1 && r.latest >= r.repeatsTo
+	firstTime := r.memory != nil && r.memory.count <= 1 && r.latest >= r.repeatsTo
 	return firstTime && r.waitsForBroker(m) && !m.readsDominate
+}
+
+// remember records whether a reader needs no further trial. On a busy machine, rates vary so much that many trials fail
+// by chance, and the reader would lose between them what it has gained.
+func (r *progress) remember(proven bool) {
+	if r.memory != nil {
+		r.memory.proven = proven
+	}
 }
 
 func (r *progress) waitsForBroker(m *moment) bool {
