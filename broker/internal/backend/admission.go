@@ -13,6 +13,9 @@ import (
 	"github.com/trunkline/trunkline/protocol/wire"
 )
 
+// maxControlBytes is the largest batch for a compacted topic that counts as control traffic, such as a lock or an election.
+const maxControlBytes = 4 << 10
+
 // OverloadNotice is what an overloaded broker asks of its publishers.
 type OverloadNotice = overload.Notice
 
@@ -48,6 +51,7 @@ func (p *Principal) admitBatches(ctx context.Context, flow *overload.Flow, tp pr
 	for _, b := range batches {
 		r.Bytes += len(b)
 	}
+	r.Control = r.Bytes <= maxControlBytes && p.b.topic(tp.Topic).Config.Compacted
 	if q := who.Quota; len(batches) == 1 && q.BytesPerSecond == 0 && q.RecordsPerSecond == 0 {
 		if h, err := batch.ParseHeader(batches[0]); err == nil && h.MaxTimestamp > 0 {
 			r.Created = time.UnixMilli(h.MaxTimestamp)

@@ -19,7 +19,7 @@ const (
 
 	// The trickle is one part in trickleShare of the throughput, and goes to the batch that has waited longest.
 	trickleShare = 32
-	// One part in expressShare goes to batches that hold up more urgent records, or have waited for longWait.
+	// One part in expressShare goes to control traffic, and to batches that hold up more urgent records or have waited for longWait.
 	expressShare = 8
 	longWait     = 5 * time.Second
 	// maxCredit bounds what each of these shares can save up, in bytes.
@@ -99,6 +99,8 @@ type Request struct {
 	Bytes     int
 	// Created is the newest timestamp of the records. It is zero if that is unknown, or if a quota may have delayed them.
 	Created time.Time
+	// Control is set for control traffic, such as a lock. It keeps its class, but is the first to use the express share.
+	Control bool
 }
 
 // Ticket is the admission of one batch. A nil ticket is valid.
@@ -241,6 +243,9 @@ func (g *Gate) admit(t *Ticket, now time.Time) {
 func (g *Gate) beginWait(t *Ticket) {
 	now := time.Now()
 	t.granted = make(chan struct{})
+	if t.Control {
+		t.urgent = 0
+	}
 	if c := t.Flow.Conn; c != nil {
 		c.countHeld(t.Flow, now)
 		if c.waiting++; g.crowded(c.waiting) { // it may hold up the other streams of its connection

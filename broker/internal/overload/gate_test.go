@@ -90,6 +90,29 @@ func TestAPauseIsNotOverload(t *testing.T) {
 	})
 }
 
+func TestControlTrafficDoesNotWaitBehindItsClass(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGate(t, Config{MaxBytes: 1000})
+		urgent, more := <-ask(t, g, 0, 1, 1000), ask(t, g, 0, 1, 1000)
+		var older []<-chan *Ticket
+		for range 5 {
+			older = append(older, ask(t, g, 1, 16, 1000))
+		}
+		granted := make(chan *Ticket, 1)
+		go func() {
+			ticket, _ := g.Admit(t.Context(), Request{Flow: new(Flow), Bytes: 100, Control: true}, only(16))
+			granted <- ticket
+		}()
+		synctest.Wait()
+		require.Empty(t, granted, "the share is earned by commits")
+		urgent.End(true)
+		synctest.Wait()
+		require.Len(t, more, 1)
+		require.Len(t, granted, 1)
+		require.Empty(t, older[1])
+	})
+}
+
 func TestUrgentBatchesOvertake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGate(t, Config{MaxBytes: 1000})
