@@ -135,7 +135,7 @@ func (q *queue) publishNext(ctx context.Context, by producer, box *outbox, a *ad
 	f.Offsets = f.Offsets[:n]
 	a.charge(n, len(raw))
 	if q.commit(ctx, []state.Change{{Kind: state.BeginPublish, Batch: f}}, func() { q.setRouteError(box.route, a.refused) }) {
-		q.sendBatch(ctx, by, f, raw)
+		q.sendBatch(ctx, by, f, raw, box)
 	}
 }
 
@@ -178,7 +178,7 @@ func (q *queue) resumeBatch(ctx context.Context, by producer, f state.OutboxBatc
 	}
 	// What this leadership has sent may still arrive, so nothing else can have its sequence.
 	if sent := q.lastSent.Load(); sent != nil && sent.producer == by && sent.To == f.To && sent.Sequence == f.Sequence {
-		q.sendBatch(ctx, by, f, sent.raw)
+		q.sendBatch(ctx, by, f, sent.raw, nil)
 		return
 	}
 	raw, n, err := q.buildBatch(by, &f, of, protocol.MaxBatchBytesLimit)
@@ -193,7 +193,7 @@ func (q *queue) resumeBatch(ctx context.Context, by producer, f state.OutboxBatc
 		q.retryBatch(ctx, err)
 		return
 	}
-	q.sendBatch(ctx, by, f, raw)
+	q.sendBatch(ctx, by, f, raw, nil)
 }
 
 // abandonBatch gives up a batch in flight that will never arrive. Its outputs become pending again.
@@ -212,15 +212,23 @@ type sentBatch struct {
 	raw      []byte
 }
 
-// sendBatch sends a batch that the state records as in flight.
-func (q *queue) sendBatch(ctx context.Context, by producer, f state.OutboxBatch, raw []byte) {
-	q.lastSent.Store(&sentBatch{f, by, raw})
-	if err := q.m.cfg.Publisher.Append(ctx, f.To, raw); err != nil {
+// sendBatch sends a batch that the state records as in flight. box is its outbox, or nil if the batch is resumed.
+//
+// A destination may stay full for days, so a batch that it refuses gives way to the other outboxes. That is safe only
+// after the first attempt, because a copy from an earlier one could still arrive and take the sequence.
+func (q *queue) sendBatch(ctx context.Context, by producer, f state.OutboxBatch, raw []byte, box *outbox) {
+	first := q.lastSent.Swap(&sentBatch{f, by, raw}) == nil
+	switch err := q.m.cfg.Publisher.Append(ctx, f.To, raw); {
+	case err == nil:
+		q.m.metrics.outputs.WithLabelValues("sent").Add(float64(len(f.Offsets)))
+		q.completeBatch(ctx, f, state.Change{Kind: state.EndPublish})
+	case !first || !state.IsFull(err) || errors.Is(err, state.ErrEarlierAttempt):
 		q.retryBatch(ctx, err)
-		return
+	case box == nil:
+		q.abandonBatch(ctx)
+	case q.commit(ctx, []state.Change{{Kind: state.BeginPublish}}, func() { q.lastSent.Store(nil) }):
+		q.retryOutbox(ctx, box, err)
 	}
-	q.m.metrics.outputs.WithLabelValues("sent").Add(float64(len(f.Offsets)))
-	q.completeBatch(ctx, f, state.Change{Kind: state.EndPublish})
 }
 
 // completeBatch commits changes, which record that a batch has arrived, and drops the messages that have no outputs

@@ -17,6 +17,9 @@ const refusedAsFull = 4
 var ErrFull = protocol.Errorf(protocol.CodeLimitExceeded, "the partition is full, and its topic has queue retention: "+
 	"publish again when the subscriptions have caught up, or raise the topic's size limit")
 
+// ErrEarlierAttempt accompanies [ErrFull] if an earlier attempt to append the batch has had no answer, and may still arrive.
+var ErrEarlierAttempt = errors.New("an earlier attempt may still arrive")
+
 // IsFull reports whether an error is [ErrFull], which may have come from another broker. Other limits have the same code.
 func IsFull(err error) bool {
 	e, ok := errors.AsType[*protocol.Error](err)

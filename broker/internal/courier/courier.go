@@ -132,7 +132,7 @@ func (c *Courier) Open(ctx context.Context, to protocol.TopicPartition, id proto
 //   - CodeProducerFenced: a higher epoch was opened.
 //   - CodeProducerUnknown: the partition has forgotten the producer, and where it was. Open tells where to go on.
 //   - CodeTopicNotFound: the topic was deleted.
-//   - any other: the batch will never be appended.
+//   - any other: the batch will never be appended, unless the error also matches state.ErrEarlierAttempt.
 func (c *Courier) Append(ctx context.Context, to protocol.TopicPartition, b []byte) error {
 	h, err := batch.Check(b, c.cfg.MaxBatchBytes)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
 )
@@ -48,15 +49,21 @@ func (c *Courier) callLeader(ctx context.Context, e *leaderCall) error {
 	defer done()
 	e.started = time.Now()
 	finder := c.leaders.Finder(e.to)
+	unanswered := false
 	for pause := retryMin; ; pause = min(2*pause, retryMax) {
 		err := c.try(ctx, e, finder)
 		switch {
 		case err == nil:
 			return nil
+		case unanswered && state.IsFull(err):
+			return fmt.Errorf("%w (%w)", permanentError(err), state.ErrEarlierAttempt)
 		case permanentError(err) != nil:
 			return permanentError(err)
 		case ctx.Err() != nil:
 			return fmt.Errorf("courier: partition %s: %w; the last attempt: %v", e.to, context.Cause(ctx), err) //nolint:errorlint // not an answer
+		}
+		if pe, ok := errors.AsType[*protocol.Error](err); !ok || pe.Code.Outcome() == protocol.Unknown {
+			unanswered = true
 		}
 		c.warnSlow(e, err)
 		if errors.Is(err, protocol.ErrNotLeader) {
