@@ -174,6 +174,7 @@ func TestQueuesUpstream(t *testing.T) {
 		{"a slow link to an idle broker", false, false, growing},
 		{"a clock that is behind", true, false, func(time.Duration) time.Duration { return time.Hour }},
 		{"a replay of old records", true, false, func(elapsed time.Duration) time.Duration { return time.Hour - 50*elapsed }},
+		{"timestamps in whole seconds", true, false, func(elapsed time.Duration) time.Duration { return elapsed % time.Second }},
 		{"unordered event times", true, false, func(elapsed time.Duration) time.Duration { return elapsed % (30 * time.Millisecond) * 1000 }},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -31,8 +31,8 @@ func (g *Gate) lateAfter() time.Duration {
 // transit estimates how long the batches of a flow have queued upstream. As in LEDBAT, that is the one-way delay minus
 // the lowest one seen, so the offset of the client's clock cancels out.
 type transit struct {
-	created, arrived time.Time // of the last batch
-	lowest           time.Duration
+	created, arrived time.Time     // of the last batch
+	lowest, queued   time.Duration // the lowest delay, and the last batch's excess over it
 }
 
 // observe returns the queueing delay of a batch. Timestamps that go backwards or stand still are the application's own,
@@ -44,11 +44,14 @@ func (t *transit) observe(created, now time.Time) time.Duration {
 		t.lowest = delay
 	case created.Equal(t.created) && pause > tick:
 		t.lowest = delay
+	case created.Equal(t.created): // a coarse timestamp ages without any queue, so only its first batch is measured
+		t.arrived = now
+		return t.queued
 	default:
 		t.lowest = min(t.lowest+pause/clockDrift, delay)
 	}
-	t.created, t.arrived = created, now
-	return delay - t.lowest
+	t.created, t.arrived, t.queued = created, now, delay-t.lowest
+	return t.queued
 }
 
 // upstream finds the classes with a standing queue upstream.
