@@ -96,6 +96,7 @@ type loopState struct {
 	pipelineFull    bool                  // maxStepsInFlight is reached, and the queue waits for a step to finish
 	paused          bool                  // the partition has recently refused more open messages
 	timers          timerHeap             // of messages that are delayed and keys that are parked
+	firedUntil      int64                 // the latest time for which timers have fired, Unix ms
 	leased          int                   // messages that workers have
 	leasesByKey     map[string]*keyLeases // of the leased messages
 	nextSweep       int64                 // monotonic ms

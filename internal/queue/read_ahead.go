@@ -138,9 +138,9 @@ func (q *queue) loadPredecessors(o protocol.Offset, now int64, budget *loadBudge
 }
 
 // loadable reports whether a message is to be loaded now. One that has expired is left to expireWaiting, and one that
-// the state delays has a timer.
+// the state delays has a timer. If the clock was set back, that timer may have fired, and loading sets a new one.
 func (q *queue) loadable(o protocol.Offset, now int64) bool {
-	return !q.st.Final(o) && q.items[o] == nil && !q.expired.Contains(o) && q.delayedUntil(o) <= now
+	return !q.st.Final(o) && q.items[o] == nil && !q.expired.Contains(o) && q.delayedUntil(o) <= max(now, q.firedUntil)
 }
 
 // delayedUntil returns the time before which a retry or a reschedule keeps a message from being delivered, or 0.

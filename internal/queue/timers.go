@@ -55,6 +55,7 @@ func (h *timerHeap) popDue(now int64) (timer, bool) {
 
 // fireTimers handles the timers that are due.
 func (q *queue) fireTimers(now int64) {
+	q.firedUntil = max(q.firedUntil, now)
 	q.resumePostponed(now)
 	for a, ok := q.timers.popDue(now); ok; a, ok = q.timers.popDue(now) {
 		switch {

@@ -3,6 +3,7 @@ package queue
 import (
 	"fmt"
 	"math"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -94,5 +95,24 @@ func TestMessagesDueTogetherKeepTheirOrder(t *testing.T) {
 			require.Equal(t, fmt.Sprint(i), jobs[0].value)
 			w.settle(wire.VerdictAck, wire.NoMillis, "", jobs...)
 		}
+	})
+}
+
+// TestClockStepsBackBehindRescheduledMessage sets the clock back while a message that has become due is in the backlog.
+func TestClockStepsBackBehindRescheduledMessage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var back atomic.Int64
+		c := newCluster(t, 1, func(cfg *Config) {
+			cfg.Now = func() time.Time { return time.Now().Add(-time.Duration(back.Load())) }
+		})
+		c.worker(0, nil)
+		c.publishMany(readAhead, text("", "ordinary"))
+		c.publish(0, text("", "rescheduled", attr.DeliverAt, after(time.Hour)))
+		require.NoError(t, c.manage(wire.ActionReschedule, readAhead))
+		synctest.Wait()
+		back.Store(int64(time.Second))
+		w := c.worker(readAhead+1, nil)
+		w.next(readAhead)
+		require.Equal(t, []string{"rescheduled"}, values(w.next(1)))
 	})
 }
