@@ -45,7 +45,8 @@ type Flow struct {
 	// Conn is set if the flow shares a flow-control window with others.
 	Conn *Conn
 	// ManyPartitions is set if the flow carries the batches of several partitions. The gate then does not make it wait
-	// for a stalled partition.
+	// for a stalled partition. Nor does it blame a partition for the flow's overdue batches, whose results may merely
+	// wait for those of another partition.
 	ManyPartitions bool
 
 	class      int // of the last batch that was classified

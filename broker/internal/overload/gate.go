@@ -365,11 +365,13 @@ func (g *Gate) markOverdue(before time.Time) {
 	for t := front(&g.inFlight); t != nil && t.admitted.Before(before); t = front(&g.inFlight) {
 		g.inFlight.Remove(t.place)
 		g.counted[t.class] -= t.cost()
+		if t.place, t.overdue = nil, true; t.Flow.ManyPartitions {
+			continue
+		}
 		if g.stalled[t.Partition] == nil {
 			g.stalled[t.Partition] = &stalledPartition{}
 		}
 		g.stalled[t.Partition].overdue[t.class]++
-		t.place, t.overdue = nil, true
 	}
 }
 
@@ -379,6 +381,9 @@ func (g *Gate) release(t *Ticket, now time.Time) {
 	if !t.overdue {
 		g.inFlight.Remove(t.place)
 		g.counted[t.class] -= t.cost()
+		return
+	}
+	if t.Flow.ManyPartitions {
 		return
 	}
 	s := g.stalled[t.Partition]

@@ -60,8 +60,9 @@ func TestFourTimesTheCapacity(t *testing.T) {
 
 				m.endLoad()
 				m.run(2 * time.Second)
-				require.Nil(t, m.gate.Status())
 				require.False(t, Unpack(m.gate.PackedNotice()).Active())
+				m.run(episodeGap)
+				require.Nil(t, m.gate.Status())
 			})
 		})
 	}
@@ -217,5 +218,39 @@ func TestPacingIsReportedWithoutANotice(t *testing.T) {
 		}, g.Status())
 		require.Zero(t, g.PackedNotice())
 		require.False(t, g.Saturated())
+	})
+}
+
+// A session reports its results in order, so a message to a healthy partition is overdue behind one to a stalled partition.
+func TestAConnectionWithManyPartitionsStallsNoneOfThem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGate(t, Config{})
+		late, err := g.Admit(t.Context(), Request{Flow: &Flow{ManyPartitions: true}, Bytes: 100}, only(10))
+		require.NoError(t, err)
+		time.Sleep(time.Second)
+		stream := ask(t, g, 0, 20, 1000)
+		require.Len(t, stream, 1)
+		(<-stream).End(true)
+		late.End(true)
+		require.Zero(t, g.total)
+	})
+}
+
+func TestTheStatusOutlastsGapsInTheNotice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGate(t, Config{})
+		reduce := func(class int, pass float64) {
+			g.mu.Lock()
+			defer g.mu.Unlock()
+			g.shedder.threshold, g.shedder.pass = class, pass
+			g.publish(time.Now())
+		}
+		reduce(20, 0.75)
+		reduce(classes, 1)
+		time.Sleep(time.Second)
+		require.Zero(t, g.PackedNotice())
+		require.Equal(t, &wire.OverloadStatus{Cause: wire.CauseQueue, SinceMillis: 1000, Class: 20, ReducePercent: 25}, g.Status())
+		time.Sleep(episodeGap)
+		require.Nil(t, g.Status())
 	})
 }

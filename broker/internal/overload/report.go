@@ -59,6 +59,8 @@ type episode struct {
 	notice      Notice
 	changed     chan struct{} // closed when notice changes
 	since, last time.Time
+	latest      Notice // the last active notice, which applied until latestAt
+	latestAt    time.Time
 	votes       [len(causes)]float64 // how often each resource was scarce, with recent windows counting most
 	heldBack    map[accountClass]heldBack
 	paced       int // the most urgent class that the pacer has delayed
@@ -70,6 +72,15 @@ func (e *episode) extend(now time.Time) {
 		e.since, e.votes, e.heldBack, e.paced = now, [len(causes)]float64{}, map[accountClass]heldBack{}, attr.LeastPriority
 	}
 	e.last = now
+}
+
+// reported returns the notice that operators see. The shedder lifts its notice now and then to probe for capacity, so
+// the last one counts until the episode is over.
+func (e *episode) reported(now time.Time) Notice {
+	if e.notice.Active() || now.Sub(e.latestAt) <= episodeGap {
+		return e.latest
+	}
+	return Notice{}
 }
 
 type accountClass struct {
@@ -103,6 +114,7 @@ func (g *Gate) publish(now time.Time) {
 	if s.active() {
 		e.extend(now)
 		next.Class, next.ReducePercent, next.Cause = uint8(s.threshold), s.percent(), g.cause()
+		e.latest, e.latestAt = next, now
 	}
 	if next != e.notice {
 		g.packed.Store(next.pack())
@@ -131,7 +143,7 @@ func (g *Gate) cause() string {
 // countHeldBack records that a batch has waited.
 func (g *Gate) countHeldBack(t *Ticket, wait time.Duration) {
 	g.metrics.heldBack(t.class, t.Bytes, wait)
-	if e := &g.episode; e.notice.Active() {
+	if e := &g.episode; e.reported(time.Now()).Active() {
 		addHeldBack(e.heldBack, t, wait)
 	}
 }
@@ -155,8 +167,8 @@ func (g *Gate) Saturated() bool {
 
 // reportedCause returns why publishers are held back, or "" if they are not; mu is held.
 func (g *Gate) reportedCause(now time.Time) string {
-	if e := &g.episode; e.notice.Active() || now.Sub(e.last) > episodeGap {
-		return e.notice.Cause
+	if n := g.episode.reported(now); n.Active() || now.Sub(g.episode.last) > episodeGap {
+		return n.Cause
 	}
 	return g.pacedFor()
 }
@@ -177,11 +189,12 @@ func (g *Gate) Status() *wire.OverloadStatus {
 		g.mu.Unlock()
 		return nil
 	}
+	n := e.reported(now)
 	s := &wire.OverloadStatus{
-		Cause: cause, SinceMillis: uint64(now.Sub(e.since).Milliseconds()), Class: e.notice.Class,
-		ReducePercent: e.notice.ReducePercent, DelayMicros: uint64(g.measured.delay.Microseconds()),
+		Cause: cause, SinceMillis: uint64(now.Sub(e.since).Milliseconds()), Class: n.Class,
+		ReducePercent: n.ReducePercent, DelayMicros: uint64(g.measured.delay.Microseconds()),
 	}
-	if !e.notice.Active() {
+	if !n.Active() {
 		s.Class = uint8(e.paced)
 	}
 	all := maps.Clone(e.heldBack)
