@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"bytes"
 	"context"
 	"slices"
 	"time"
@@ -44,6 +45,7 @@ func (b *Backend) Admission() *overload.Gate { return b.admission }
 // pass on for sessions was admitted where it arrived, and two gates in a row could wait for each other.
 func (p *Principal) admitBatches(ctx context.Context, flow *overload.Flow, tp protocol.TopicPartition, batches ...[]byte) (*overload.Ticket, error) {
 	if p.IsBroker() || len(batches) == 0 {
+		p.b.observeForwarded(batches)
 		return nil, p.revokedErr()
 	}
 	who := p.who.Load()
@@ -71,6 +73,18 @@ func (p *Principal) admitBatches(ctx context.Context, flow *overload.Flow, tp pr
 		return nil, err
 	}
 	return ticket, nil
+}
+
+// observeForwarded tells the gate the classes of the session messages that another broker passes on. Brokers do not
+// compress such batches, and every record in them names its client.
+func (b *Backend) observeForwarded(batches [][]byte) {
+	for _, data := range batches {
+		if bytes.Contains(data, []byte(attr.ClientID)) {
+			var mix overload.Mix
+			classify(&mix, data, access.Unrestricted)
+			b.admission.ObserveForwarded(mix)
+		}
+	}
 }
 
 // admitRecord is admitBatches for the record of a session.

@@ -3,11 +3,14 @@ package backend_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/trunkline/trunkline/broker/internal/access"
 	"github.com/trunkline/trunkline/broker/internal/backend"
+	"github.com/trunkline/trunkline/broker/internal/backend/backendtest"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/attr"
 	"github.com/trunkline/trunkline/protocol/batch"
@@ -47,4 +50,32 @@ func TestTheClassOfABatchIsThatOfItsMedianByte(t *testing.T) {
 		require.Equal(t, c.want, seen.class, c.priorities)
 		next += protocol.Sequence(len(c.priorities))
 	}
+}
+
+func TestALeaderHoldsBackItsPublishersForUrgentMessagesFromAnotherBroker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, func(c *backend.Config) { c.MaxInFlight, c.MaxBatchBytes = 2000, 2000 })
+		local := w.connect("").producer()
+		forwarding := w.connectWith(backend.Credentials{Relayed: true, RelayedAs: access.Brokers}).producer()
+		part, _ := w.Partition(protocol.TopicPartition{Topic: 1})
+		defer part.(*backendtest.Partition).Hold()()
+		var next protocol.Sequence
+		send := func(p *backend.Producer, headers ...batch.HeaderField) error {
+			b := batch.NewBuilder(batch.None)
+			require.NoError(t, b.Add(batch.Record{Value: make([]byte, 1000), Headers: headers}))
+			raw, err := b.Build(nil, 7, 0, next)
+			require.NoError(t, err)
+			next++
+			checked, err := p.Check(raw)
+			require.NoError(t, err)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+			defer cancel()
+			return p.Append(ctx, checked, func(backend.Ack) {})
+		}
+		require.NoError(t, send(local))
+		require.NoError(t, send(forwarding, attr.PriorityHeader(2)))
+		require.NoError(t, send(local), "a broker's own records do not count as a class")
+		require.NoError(t, send(forwarding, attr.PriorityHeader(2), batch.HeaderField{Key: attr.ClientID, Value: []byte("alarm")}))
+		require.ErrorIs(t, send(local), protocol.ErrOverloaded)
+	})
 }

@@ -178,6 +178,18 @@ func (g *Gate) Admit(ctx context.Context, r Request, classify func() Mix) (*Tick
 	}
 }
 
+// ObserveForwarded notes the classes of a batch that another broker has admitted. The gate then keeps the queue short for
+// them by limiting its own, less urgent publishers. Any other class is ignored, because the gate could not slow it.
+func (g *Gate) ObserveForwarded(mix Mix) {
+	_, class, _ := mix.summary()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	m, now := &g.measured, time.Now()
+	if slices.ContainsFunc(m.seen[class+1:], func(at time.Time) bool { return now.Sub(at) <= classMemory }) {
+		m.arrive(class, 0, now)
+	}
+}
+
 func (t *Ticket) refusal() error {
 	return protocol.Errorf(protocol.CodeOverloaded, "the broker is overloaded and held back class %d; nothing was appended", t.class)
 }

@@ -254,3 +254,19 @@ func TestTheStatusOutlastsGapsInTheNotice(t *testing.T) {
 		require.Nil(t, g.Status())
 	})
 }
+
+func TestOnlyMoreUrgentForwardedBatchesLimitASingleClass(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGate(t, Config{MaxBytes: 1000})
+		first := <-ask(t, g, 0, 20, 1000)
+		g.ObserveForwarded(only(31)())
+		second := ask(t, g, 0, 20, 1000)
+		require.Len(t, second, 1)
+		g.ObserveForwarded(only(2)())
+		third := ask(t, g, 0, 20, 1000)
+		require.Empty(t, third)
+		first.End(false)
+		(<-second).End(false)
+		(<-third).End(false)
+	})
+}
