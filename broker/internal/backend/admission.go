@@ -55,7 +55,8 @@ func (p *Principal) admitBatches(ctx context.Context, flow *overload.Flow, tp pr
 	}
 	r.Control = r.Bytes <= maxControlBytes && p.b.topic(tp.Topic).Config.Compacted
 	if q := who.Quota; len(batches) == 1 && q.BytesPerSecond == 0 && q.RecordsPerSecond == 0 {
-		if h, err := batch.ParseHeader(batches[0]); err == nil && h.MaxTimestamp > 0 {
+		// Kafka's frameworks keep the timestamps of their input, so an application that falls behind would look like a queue.
+		if h, err := batch.ParseHeader(batches[0]); err == nil && h.MaxTimestamp > 0 && !h.Kafka {
 			r.Created = time.UnixMilli(h.MaxTimestamp)
 		}
 	}

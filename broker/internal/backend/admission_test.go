@@ -79,3 +79,27 @@ func TestALeaderHoldsBackItsPublishersForUrgentMessagesFromAnotherBroker(t *test
 		require.ErrorIs(t, send(local), protocol.ErrOverloaded)
 	})
 }
+
+// Kafka Streams and MirrorMaker keep the timestamps of their input, which age while the application falls behind.
+func TestTheTimestampsOfAKafkaClientAreNoSignOfAQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, func(c *backend.Config) { c.Overload.Busy = func() bool { return true } })
+		c, begun := w.connect(""), time.Now()
+		for i := range protocol.Sequence(100) {
+			b := batch.NewBuilder(batch.None)
+			require.NoError(t, b.Add(batch.Record{Timestamp: begun.Add(time.Since(begun) / 2).UnixMilli()}))
+			raw, err := b.Build(nil, 7, 0, i)
+			require.NoError(t, err)
+			raw, err = batch.AppendKafka(nil, raw)
+			require.NoError(t, err)
+			request, err := c.Publish(t.Context())
+			require.NoError(t, err)
+			topic, err := request.Topic(backend.TopicRef{Name: "t"})
+			require.NoError(t, err)
+			_, err = topic.AppendKafka(t.Context(), 0, raw, func(backend.Ack) {})
+			require.NoError(t, err)
+			time.Sleep(10 * time.Millisecond)
+		}
+		require.False(t, w.backend.Admission().Saturated())
+	})
+}
