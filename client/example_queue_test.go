@@ -140,6 +140,10 @@ func ExampleAdmin_ResendDeadLetters() {
 	w, err := c.Worker(ctx, "texts", "delivery", client.WithPolicy(client.JobPolicy{DeadLetterTopic: "undelivered"}))
 	check(err)
 	check(errors.Join(w.Reject("no route", take(ctx, w, 1)...), w.Commit(ctx)))
+	letters, err := c.Reader(ctx, "undelivered")
+	check(err)
+	_, err = letters.Receive(ctx) // the broker writes the dead letter shortly after the commit
+	check(err)
 
 	sent, err := c.Admin().ResendDeadLetters(ctx, "undelivered", func(d *client.DeadLetter) (bool, error) {
 		return d.Reason == "no route", nil
