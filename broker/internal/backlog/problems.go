@@ -91,6 +91,9 @@ func (w *Watcher) watchRetention(k cursorKey, removed uint64, cursor, start prot
 	q, _ := w.cfg.Queue(k.tp, k.subscription)
 	if cursor < start || q.Removed > removed {
 		why := fmt.Sprintf("retention removed unacknowledged records below offset %d", start)
+		if cursor >= start { // a shared subscription ends its messages before the start of the log moves
+			why = "retention removed messages that no worker had finished"
+		}
 		w.cfg.Problems.add(problemKey{protocol.ProblemRecordsLost, k}, problem{first: now, last: now, why: why})
 	}
 	return q.Removed

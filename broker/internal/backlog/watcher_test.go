@@ -258,6 +258,8 @@ func TestLossesAndLimitsAreReported(t *testing.T) {
 	require.Equal(t, "work at 50, 50 records, 0s, ", x.held())
 	x.look(time.Minute)
 	require.Equal(t, []string{"dead", "work"}, lost())
+	require.Contains(t, x.problems(protocol.ProblemRecordsLost).Cases[0].Why, "below offset 50")
+	require.Contains(t, x.problems(protocol.ProblemRecordsLost).Cases[1].Why, "no worker had finished")
 	x.look(problemRetention)
 	x.look(time.Minute)
 	require.Equal(t, []string{"dead"}, lost(), "its cursor is still below the start")
