@@ -62,3 +62,21 @@ func TestDeliveryTime(t *testing.T) {
 	_, err = deliveryTime(now, -1, "", false)
 	require.ErrorContains(t, err, "negative")
 }
+
+func TestPubDeliverAt(t *testing.T) {
+	t.Setenv("TRUNKLINE_CONTEXT", clienttest.New(t).ContextFile(t))
+	mustRun(t, "topic create texts")
+	mustRun(t, "subscription create texts delivery --shared")
+	at := time.Now().Add(48 * time.Hour).Format(time.RFC3339)
+	id, _, err := command(t, "hello\n", arguments("pub texts --print-ids --deliver-at "+at)...)
+	require.NoError(t, err)
+	out, _ := mustRun(t, "message show texts "+strings.TrimSpace(id))
+	require.Contains(t, out, at)
+	for flags, want := range map[string]string{
+		at + " --expires-in 1d": "would expire", at + " --deliver-in 1d": "deliver-in", at + " --format json": "each line sets it",
+		"2020-03-01T08:00:00Z": "in the past",
+	} {
+		_, _, err = command(t, "hello\n", arguments("pub texts --deliver-at "+flags)...)
+		require.ErrorContains(t, err, want)
+	}
+}

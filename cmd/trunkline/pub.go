@@ -25,6 +25,7 @@ type pubFlags struct {
 	timeout        time.Duration
 	keepCR         bool
 	deliverIn      longDuration
+	deliverAt      time.Time
 	expiresIn      longDuration
 	priority       uint8
 	priorityGiven  bool
@@ -37,6 +38,7 @@ type pubFlags struct {
 
 func pubCommand(contextFile *string) *cobra.Command {
 	var f pubFlags
+	var deliverAt string
 	cmd := &cobra.Command{
 		Use:   "pub TOPIC [flags] < FILE",
 		Short: "Publish the lines of standard input",
@@ -56,9 +58,14 @@ with "no_value":true in JSON.`,
   trunkline read calls --stop-at-end --format json |  # copy a topic
     trunkline pub copy --format json --keep-partitions`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := f.checkFormat(cmd.Flags().Changed); err != nil {
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if err = f.checkFormat(cmd.Flags().Changed); err != nil {
 				return err
+			}
+			if cmd.Flags().Changed("deliver-at") {
+				if f.deliverAt, err = deliveryTime(time.Now(), 0, deliverAt, true); err != nil {
+					return err
+				}
 			}
 			f.priorityGiven = cmd.Flags().Changed("priority")
 			return publish(cmd.Context(), *contextFile, args[0], f, cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr())
@@ -75,6 +82,8 @@ with "no_value":true in JSON.`,
 	cmd.Flags().StringVar(&f.compression, "compression", "auto", "compression: auto, none, zstd or s2")
 	cmd.Flags().DurationVar(&f.timeout, "timeout", time.Minute, "give up if records are pending and none is acknowledged for this long (0: never)")
 	cmd.Flags().Var(&f.deliverIn, "deliver-in", "deliver each record to workers this long after it is published, like 10m or 2d (0s: at once)")
+	cmd.Flags().StringVar(&deliverAt, "deliver-at", "", "deliver the records to workers at a time, like 2026-03-01T08:00:00Z or '2026-03-01 08:00' (local)")
+	cmd.MarkFlagsMutuallyExclusive("deliver-in", "deliver-at")
 	cmd.Flags().Var(&f.expiresIn, "expires-in", "records expire for workers this long after they are published (0s: never)")
 	cmd.Flags().Uint8Var(&f.priority, "priority", attr.DefaultPriority, "priority under overload and for workers, from 0 (most urgent) to 31; the identity may have another default")
 	cmd.Flags().StringVar(&f.receiptTo, "receipt-to", "", "topic that receives a receipt with the outcome when workers finish a record")
@@ -101,6 +110,9 @@ func (f pubFlags) options() ([]client.ProducerOption, error) {
 	if f.expiresIn != 0 && f.expiresIn <= f.deliverIn {
 		return nil, fmt.Errorf("--expires-in %v: the records would expire before --deliver-in %v has passed", &f.expiresIn, &f.deliverIn)
 	}
+	if f.expiresIn != 0 && time.Duration(f.expiresIn) <= time.Until(f.deliverAt) {
+		return nil, fmt.Errorf("--expires-in %v counts from the publish: the records would expire before --deliver-at", &f.expiresIn)
+	}
 	if err := (attr.Attributes{Priority: f.priority, ReceiptTo: f.receiptTo}).Check(); err != nil {
 		return nil, err
 	}
@@ -120,7 +132,7 @@ func (f pubFlags) checkFormat(given func(flag string) bool) error {
 		}
 		return nil
 	case "json":
-		for _, flag := range []string{"tombstones", "key-field", "field-sep", "keep-cr", "deliver-in", "expires-in", "priority", "receipt-to"} {
+		for _, flag := range []string{"tombstones", "key-field", "field-sep", "keep-cr", "deliver-in", "deliver-at", "expires-in", "priority", "receipt-to"} {
 			if given(flag) {
 				return fmt.Errorf("--%s cannot be used with --format json, where each line sets it", flag)
 			}
@@ -132,7 +144,7 @@ func (f pubFlags) checkFormat(given func(flag string) bool) error {
 
 // record returns the record of a line that is published now.
 func (f pubFlags) record(line []byte, now time.Time) client.Record {
-	r := client.Record{Value: line, ReceiptTo: f.receiptTo}
+	r := client.Record{Value: line, DeliverAt: f.deliverAt, ReceiptTo: f.receiptTo}
 	if f.priorityGiven || f.priority != attr.DefaultPriority {
 		r.Priority = client.AtPriority(f.priority)
 	}

@@ -21,8 +21,9 @@ import (
 func subscriptionCommand(contextFile *string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "subscription",
-		Short: "Show, change and delete subscriptions",
+		Short: "Create, show, change and delete subscriptions",
 		Example: `  trunkline subscription list
+  trunkline subscription create texts delivery --shared
   trunkline subscription describe calls billing
   trunkline subscription seek calls billing --to-time 2h --dry-run
   trunkline subscription delete calls billing
@@ -31,7 +32,8 @@ func subscriptionCommand(contextFile *string) *cobra.Command {
 	cmd.AddCommand(complete(subscriptionList(contextFile), contextFile, listTopics), completeSubscription(subscriptionDescribe(contextFile), contextFile),
 		completeSubscription(subscriptionSeek(contextFile), contextFile), completeSubscription(subscriptionDelete(contextFile), contextFile),
 		completeSubscription(subscriptionUnshare(contextFile), contextFile), completeSubscription(subscriptionWake(contextFile), contextFile),
-		completeSubscription(subscriptionParked(contextFile), contextFile), completeSubscription(subscriptionPolicy(contextFile), contextFile))
+		completeSubscription(subscriptionParked(contextFile), contextFile), completeSubscription(subscriptionPolicy(contextFile), contextFile),
+		complete(subscriptionCreate(contextFile), contextFile, listTopics))
 	return cmd
 }
 

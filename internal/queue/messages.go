@@ -101,7 +101,7 @@ func (m *Manager) messageQueues(tp protocol.TopicPartition, subscription string)
 	}
 	switch {
 	case len(names) == 0 && subscription == "":
-		return nil, protocol.Errorf(protocol.CodeNotFound, "the topic has no shared subscription; the first worker creates one")
+		return nil, protocol.Errorf(protocol.CodeNotFound, "the topic has no shared subscription yet: start a worker, or run `trunkline subscription create --shared`")
 	case len(names) == 0:
 		return nil, protocol.Errorf(protocol.CodeNotFound, "the topic has no shared subscription %.64q", subscription)
 	case len(names) > wire.MaxMessageStatuses:
@@ -213,7 +213,8 @@ func (q *queue) serveMessage(r messageRequest, s *messageResult, now int64) bool
 		s.refuse(protocol.CodeMessageNotFound, "retention has removed the message, or it never existed")
 		return true
 	case r.allow != nil && !r.allow(record):
-		s.refuse(protocol.CodeForbidden, "the client may not consume the subscription, and is not recorded as the message's publisher")
+		s.refuse(protocol.CodeForbidden, "the client may not consume the subscription, and is not recorded as the message's publisher: "+
+			"brokers record it only in strict mode, for messages with a delivery time or a receipt topic")
 		return true
 	}
 	if q.isPregranted(s.Offset) { // it has just been published, and the next scan would deliver it
