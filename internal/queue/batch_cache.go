@@ -133,6 +133,21 @@ func (c *batchCache) clear() {
 	c.mu.Unlock()
 }
 
+// batchReader keeps the batch that it read last. Two goroutines that read distant offsets evict each other's batches
+// from a full cache, so one that reads record by record would otherwise decode a whole batch for each.
+type batchReader struct {
+	cache *batchCache
+	last  *decodedBatch
+}
+
+// get is like [batchCache.get].
+func (r *batchReader) get(o protocol.Offset) (_ *decodedBatch, err error) {
+	if r.last == nil || o < r.last.header.BaseOffset || o >= r.last.header.Next() {
+		r.last, err = r.cache.get(o)
+	}
+	return r.last, err
+}
+
 // decodeBatch decodes a batch whose header is valid.
 func decodeBatch(raw []byte) *decodedBatch {
 	p := &decodedBatch{raw: raw}

@@ -15,8 +15,9 @@ import (
 // batch must never be put in flight, because it would be refused for ever and block all other outputs.
 func (q *queue) buildBatch(by producer, f *state.OutboxBatch, of []outboxEntry, most int) (raw []byte, n int, err error) {
 	b := batch.NewBuilder(batch.None)
+	log := batchReader{cache: &q.cache}
 	for ; n < len(of); n++ {
-		r, err := q.buildRecord(f.Kind, &of[n])
+		r, err := q.buildRecord(&log, f.Kind, &of[n])
 		if err != nil {
 			return nil, 0, err
 		}
@@ -90,11 +91,11 @@ func truncations(kind state.Outputs, whole batch.Record) []batch.Record {
 var errRemoved = errors.New("retention has removed the message")
 
 // buildRecord builds one output. For an unreadable message it records only the position.
-func (q *queue) buildRecord(kind state.Outputs, e *outboxEntry) (r batch.Record, err error) {
+func (q *queue) buildRecord(log *batchReader, kind state.Outputs, e *outboxEntry) (r batch.Record, err error) {
 	if start, _ := q.p.Bounds(); e.offset < start {
 		return r, errRemoved
 	}
-	p, err := q.cache.get(e.offset)
+	p, err := log.get(e.offset)
 	if err != nil {
 		return r, err
 	}

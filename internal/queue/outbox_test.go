@@ -178,3 +178,23 @@ func TestBlockedOutboxesDelayNoOthers(t *testing.T) {
 		require.Len(t, p.records(t, "further"), 1)
 	})
 }
+
+// TestOutputsDecodeTheirBatchOnce lets another reader evict the batch after each record, as the event loop does while it
+// cancels or expires messages further on in the log.
+func TestOutputsDecodeTheirBatchOnce(t *testing.T) {
+	c, q, _ := newManualQueue(t)
+	c.m.cfg.TopicName = func(protocol.TopicID) string {
+		q.cache.clear()
+		return "jobs"
+	}
+	c.publish(0, text("a", "a"), text("b", "b"), text("c", "c"))
+	c.publish(0, text("d", "d"), text("e", "e"))
+	decoded := func(offsets ...protocol.Offset) int64 {
+		before := q.cache.bytesRead.Load()
+		_, n, err := q.buildBatch(producer{id: 1}, &state.OutboxBatch{Kind: state.Receipt}, q.outboxEntries(offsets), maxOutboxBytes)
+		require.NoError(t, err)
+		require.Len(t, offsets, n)
+		return q.cache.bytesRead.Load() - before
+	}
+	require.Equal(t, decoded(0, 3), decoded(0, 1, 2, 3, 4))
+}
