@@ -309,7 +309,7 @@ func (f *partitionConsumer) message(h *batch.Header, o protocol.Offset, r *batch
 		Topic:  f.s.topic, Partition: f.partition, Offset: o,
 		Epoch: h.Epoch, AppendTime: time.UnixMilli(h.AppendTime),
 		ProducerID: h.Producer, ProducerEpoch: h.ProducerEpoch,
-		Sequence: sequence, assignment: f.assignment,
+		Sequence: sequence, topicID: f.s.topicID, assignment: f.assignment,
 	}
 }
 

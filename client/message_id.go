@@ -23,6 +23,12 @@ func (r Receipt) ID() MessageID {
 	return MessageID{Topic: r.TopicID, Partition: r.Partition, Offset: r.Offset}
 }
 
+// ID returns the ID of a delivered message, which equals the [Receipt.ID] that its publisher got. For a receipt or a
+// dead letter, [JobOutcome.ID] identifies the original message.
+func (m *Message) ID() MessageID {
+	return MessageID{Topic: m.topicID, Partition: m.Partition, Offset: m.Offset}
+}
+
 var messageIDPattern = regexp.MustCompile(`^(?i)t(\d+)-p(\d+)-o(\d+)$`)
 
 // ParseMessageID parses the result of [MessageID.String].

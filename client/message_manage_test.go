@@ -65,6 +65,31 @@ func TestCancelledMessageGetsOneReceiptAndNoWorker(t *testing.T) {
 	})
 }
 
+func TestDeliveriesAndOutcomesHaveThePublishersID(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		fc, c := works(t, fakebroker.Config{}, 1, 0)
+		fc.CreateTopic("receipts", 1)
+		w := worker(t, c, client.WithPolicy(client.JobPolicy{DeadLetterTopic: "dead"}))
+		id := schedule(t, c, client.Record{ReceiptTo: "receipts"})
+		j, err := w.Receive(within(t))
+		require.NoError(t, err)
+		require.Equal(t, id, j.ID())
+		require.NoError(t, w.Reject("no such number", j))
+		first := func(topic string) *client.Message {
+			r, err := c.Reader(within(t), topic)
+			require.NoError(t, err)
+			m, err := r.Receive(within(t))
+			require.NoError(t, err)
+			return m
+		}
+		require.Equal(t, id, first("jobs").ID())
+		for _, topic := range []string{"receipts", "dead"} {
+			outcome, _ := client.ParseJobOutcome(first(topic))
+			require.Equal(t, id, outcome.ID(), topic)
+		}
+	})
+}
+
 // TestRepeatedRequestsSucceedAfterTheirEffect repeats requests as the client does when it has lost the answer.
 func TestRepeatedRequestsSucceedAfterTheirEffect(t *testing.T) {
 	simulate(t, func(t *testing.T) {

@@ -80,6 +80,7 @@ type Message struct {
 	ProducerEpoch protocol.ProducerEpoch
 	Sequence      protocol.Sequence // position among the producer's records on this partition, from 0
 
+	topicID    protocol.TopicID
 	assignment *assignment // the activation it was delivered under; nil from a Reader
 }
 

@@ -119,6 +119,12 @@ type JobOutcome struct {
 	Outcome      string // one of the Outcome constants, such as OutcomeDone
 	Reason       string // the reason that the worker gave for a rejection
 	Attempts     int
+	TopicID      protocol.TopicID // of Topic; 0 if a broker of an earlier release reported the outcome
+}
+
+// ID returns the ID of the original message, which equals the [Receipt.ID] that its publisher got.
+func (e JobOutcome) ID() MessageID {
+	return MessageID{Topic: e.TopicID, Partition: e.Partition, Offset: e.Offset}
 }
 
 // ParseJobOutcome extracts the outcome from a receipt or dead letter. It reports false if m is neither.
@@ -131,6 +137,8 @@ func ParseJobOutcome(m *Message) (e JobOutcome, ok bool) {
 		switch h.Key {
 		case attr.OriginTopic: // the first header that a broker adds: a dead letter that died again has those of before, too
 			e = JobOutcome{Topic: string(h.Value)}
+		case attr.OriginTopicID:
+			e.TopicID = protocol.TopicID(number(h.Value))
 		case attr.OriginPartition:
 			e.Partition = protocol.Partition(number(h.Value))
 		case attr.OriginOffset:

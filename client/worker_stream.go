@@ -382,6 +382,7 @@ func (w *Worker) unpack(m *wire.Jobs) ([]Job, error) {
 		i := len(jobs)
 		jobs = append(jobs, Job{Attempt: int(m.Attempts[i]), Message: Message{
 			Record: decodeRecord(&r), Topic: w.topic, Partition: m.Partition, Offset: m.Offsets[i], Epoch: h.Epoch, AppendTime: time.UnixMilli(h.AppendTime),
+			topicID: w.topicID,
 		}})
 	}
 	return jobs, it.Err()

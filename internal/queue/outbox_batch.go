@@ -116,6 +116,7 @@ func (q *queue) buildRecord(log *batchReader, kind state.Outputs, e *outboxEntry
 		r.Headers = append(r.Headers, batch.HeaderField{Key: key, Value: []byte(value)})
 	}
 	add(attr.OriginTopic, q.m.cfg.TopicName(q.tp.Topic))
+	add(attr.OriginTopicID, strconv.FormatUint(uint64(q.tp.Topic), 10))
 	add(attr.OriginPartition, strconv.FormatUint(uint64(q.tp.Partition), 10))
 	add(attr.OriginOffset, strconv.FormatUint(uint64(e.offset), 10))
 	add(attr.Subscription, q.s.key.name)

@@ -40,9 +40,9 @@ func TestOutputsArriveOnce(t *testing.T) {
 	done := func() bool { cur, _ := c.partitions[0].Cursor("work"); return cur.Offset == 4 }
 	require.Eventually(t, done, 5*time.Second, time.Millisecond, "a message is final once its outputs have arrived")
 	require.Equal(t, []map[string]string{
-		{"": "a", "mine": "1", attr.OriginTopic: "jobs", attr.OriginPartition: "0", attr.OriginOffset: "0", attr.Subscription: "work",
+		{"": "a", "mine": "1", attr.OriginTopic: "jobs", attr.OriginTopicID: "7", attr.OriginPartition: "0", attr.OriginOffset: "0", attr.Subscription: "work",
 			attr.Outcome: "rejected", attr.Attempts: "1", attr.Reason: "no such number", attr.OriginReceiptTo: "receipts"},
-		{"": "b", attr.OriginTopic: "jobs", attr.OriginPartition: "0", attr.OriginOffset: "1", attr.Subscription: "work",
+		{"": "b", attr.OriginTopic: "jobs", attr.OriginTopicID: "7", attr.OriginPartition: "0", attr.OriginOffset: "1", attr.Subscription: "work",
 			attr.Outcome: "exhausted", attr.Attempts: "1", attr.Reason: "no answer"},
 	}, p.records(t, "dead"))
 	receipts := p.records(t, "receipts")

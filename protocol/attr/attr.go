@@ -29,6 +29,7 @@ const (
 // The headers that brokers set on dead letters and receipts. Numbers are decimal.
 const (
 	OriginTopic     = Prefix + "origin-topic"
+	OriginTopicID   = Prefix + "origin-topic-id"
 	OriginPartition = Prefix + "origin-partition"
 	OriginOffset    = Prefix + "origin-offset"
 	Subscription    = Prefix + "subscription"
@@ -177,7 +178,8 @@ func Onward(headers []batch.HeaderField) []batch.HeaderField {
 	kept := make([]batch.HeaderField, 0, len(headers)+1)
 	for _, h := range headers {
 		switch h.Key {
-		case OriginTopic, OriginPartition, OriginOffset, Subscription, Outcome, Attempts, Reason, Kind, OriginExpiresAt, OriginPriority, OriginReceiptTo:
+		case OriginTopic, OriginTopicID, OriginPartition, OriginOffset, Subscription, Outcome, Attempts, Reason, Kind:
+		case OriginExpiresAt, OriginPriority, OriginReceiptTo:
 		case Forwarded:
 			times = number(h.Value, times)
 		default:
