@@ -109,11 +109,14 @@ func (o *overload) measure(ctx context.Context) error {
 	return r.finish(ctx, ph)
 }
 
-// capacity returns the rate of acknowledgements in a closed loop, once the system has warmed up.
+// capacity returns the rate that a closed loop can sustain, once the system has warmed up. The time includes the delivery
+// of the backlog, because a system can acknowledge more than that for a while by neglecting its consumers.
 func (o *overload) capacity(ctx context.Context) (rate float64, err error) {
 	for range capacityRounds {
-		previous := rate
-		if rate, err = o.run.saturate(ctx); err != nil || rate < capacityGrowth*previous {
+		previous, begin := rate, o.run.ackedBy()
+		begin.at += lead
+		rate, err = o.run.saturate(ctx)
+		if rate = min(rate, o.run.ackedBy().since(begin)); err != nil || rate < capacityGrowth*previous {
 			break
 		}
 	}
@@ -223,11 +226,11 @@ func (o *overload) recovery() (time.Duration, bool) {
 }
 
 // results returns what became of each class. It is called after the clients were closed.
-func (o *overload) results(publishRate float64) *results.Overload {
+func (o *overload) results(goodput float64) *results.Overload {
 	r := o.run
 	took, recovered := o.recovery()
 	out := &results.Overload{
-		Goodput: publishRate / r.maximum, BaselineP99: o.baseline.at(99), Recovery: took.Microseconds(), Recovered: recovered,
+		Goodput: goodput / r.maximum, BaselineP99: o.baseline.at(99), Recovery: took.Microseconds(), Recovered: recovered,
 	}
 	for i, c := range o.classes {
 		published, _ := side{c.shard}.latencies()

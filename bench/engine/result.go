@@ -38,7 +38,7 @@ func (r *run) results() *results.Run {
 		out.Faults = r.measured()
 	}
 	if r.overload != nil && r.maximum > 0 {
-		out.Overload = r.overload.results(out.PublishRate)
+		out.Overload = r.overload.results(min(out.PublishRate, out.ConsumeRate/float64(max(r.w.SubscriptionsPerTopic, 1))))
 	}
 	r.judge(out)
 	out.Verdict, out.Reasons = r.notes.verdict()

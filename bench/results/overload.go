@@ -7,7 +7,7 @@ const classesShown = 8
 
 // Overload is what a workload with priority classes adds to a run. Run.Maximum is the capacity.
 type Overload struct {
-	Goodput     float64 `json:"goodput"`         // acknowledgements during the overload, as a share of the capacity
+	Goodput     float64 `json:"goodput"`         // messages acknowledged and delivered during the overload, as a share of the capacity
 	BaselineP99 int64   `json:"baseline_p99_us"` // publish latency under the light load before the overload
 	// Recovery is the time from the end of the overload until publish latency was back to normal. If Recovered is false, it
 	// is the time for which the run waited.
