@@ -48,10 +48,14 @@ func TestFourTimesTheCapacity(t *testing.T) {
 				for _, load := range loads {
 					m.produce(obeys, load)
 				}
+				onset, _ := m.run(time.Second) // until the gate knows the capacity, its queue depends on the order of the first batches
 				results, goodput := m.run(3 * time.Second)
 				require.Greater(t, goodput, 0.85)
-				require.Zero(t, results[1].shed)
-				require.Less(t, results[1].p99(), 100*time.Millisecond)
+				require.Zero(t, onset[1].shed+results[1].shed)
+				// An urgent record waits for the commit in progress and for its own. Each holds the limit plus one batch for each of
+				// the gate's two shares and for the one that fills it.
+				const batchTime = 256 * modelRecord * time.Second / modelRate
+				require.Less(t, results[1].p99(), 2*(minQueue+3*batchTime))
 				require.NotEmpty(t, results[24].latencies, "the trickle")
 				require.Greater(t, len(results[8].latencies), 2*len(results[16].latencies))
 				require.Equal(t, wire.CauseQueue, m.gate.Status().Cause)

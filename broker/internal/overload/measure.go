@@ -138,7 +138,8 @@ func (m *measurements) evaluate(now time.Time, inFlight, late int) load {
 		case inFlight > minLimit && w.minLatency > m.tolerated():
 			l.backlog = min(l.backlog, leastUrgent, classes-1)
 		}
-		m.adapt(l.backlog < classes || inFlight > minLimit && mean > m.target())
+		// A queue elsewhere says little about the capacity while the batches behind the gate are fast.
+		m.adapt(l.backlog < classes && mean > m.target()/2 || inFlight > minLimit && mean > m.target())
 		if l.backlog < classes || inFlight > minLimit && w.minLatency > m.target()/2 {
 			m.saturated = now
 		}

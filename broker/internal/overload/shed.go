@@ -12,10 +12,14 @@ const (
 
 	// While there is a backlog, each window asks for firstCut of the throughput less, and for more the longer it lasts.
 	firstCut, maxCut = 0.06, 0.4
+	// The part that passes shrinks at most to minShrink of itself in a window, because a notice takes several to act.
+	minShrink = 0.6
 	// Without one, the shedder starts at resumeAt of the capacity, and probes for probeStep more in each window.
 	resumeAt, probeStep = 0.96, 0.015
 	// Low throughput means spare capacity only after spareWindows without a backlog, because large batches come in bursts.
 	spareWindows = 2
+	// Until there has been spare capacity for releaseWindows, the part that passes grows by at most this factor and step.
+	releaseWindows, maxGrowth, growthStep = 8, 1.25, 0.02
 )
 
 // load describes one window. Its rates are in bytes per second.
@@ -41,6 +45,7 @@ type shedder struct {
 	streak  [classes]int // consecutive windows in which the class, or a more urgent one, had a backlog
 	cutting int          // consecutive windows with a decrease
 	probing int          // consecutive windows without one
+	spare   int          // consecutive windows with spare capacity
 }
 
 // demand estimates what clients would send of a class. Both parts are smoothed alike, so a client that learns of a
@@ -71,11 +76,8 @@ func (s *shedder) update(l load) {
 		s.cutting, s.probing = s.cutting+1, 0
 		s.decrease(&l, floor)
 	default:
-		s.allocate(&l, l.capacity*(resumeAt+probeStep*float64(s.probing)), floor)
+		s.increase(&l, floor)
 		s.cutting, s.probing = 0, s.probing+1
-		if s.threshold > l.backlog { // its clients ignore notices, and use up whatever is left
-			s.threshold, s.pass = l.backlog, 1
-		}
 	}
 	if s.threshold == 0 {
 		s.pass = 1 // class 0 is slowed only by back-pressure
@@ -90,6 +92,34 @@ func (s *shedder) decrease(l *load, floor int) {
 		threshold, pass = backlogged, 1-firstCut
 	}
 	s.allocate(l, l.throughput*(1-min(maxCut, firstCut*float64(s.cutting))), floor)
+	if s.threshold == threshold {
+		s.pass = max(s.pass, pass*minShrink)
+	} else if s.threshold < threshold {
+		s.pass = max(s.pass, minShrink)
+	}
+	s.restrict(threshold, pass)
+}
+
+// increase gives away the capacity that is not in use. It does so gradually, because the demand of a class that is hardly
+// sending is uncertain, and a class that is released too early fills every buffer on the way at once.
+func (s *shedder) increase(l *load, floor int) {
+	threshold, pass := s.threshold, min(1, s.pass*maxGrowth+growthStep)
+	if s.pass == 1 && s.active() {
+		for threshold, pass = threshold+1, minPass; threshold < classes && !l.present[threshold]; {
+			threshold++
+		}
+	}
+	s.allocate(l, l.capacity*(resumeAt+probeStep*float64(s.probing)), floor)
+	if s.threshold > l.backlog { // its clients ignore notices, and use up whatever is left
+		s.threshold, s.pass = l.backlog, 1
+	}
+	if s.spare < releaseWindows && l.throughput > 0 && threshold < classes {
+		s.restrict(threshold, pass)
+	}
+}
+
+// restrict makes the notice at least as strict as the given one.
+func (s *shedder) restrict(threshold int, pass float64) {
 	if s.threshold > threshold || s.threshold == threshold && s.pass > pass {
 		s.threshold, s.pass = threshold, pass
 	}
@@ -99,7 +129,9 @@ func (s *shedder) decrease(l *load, floor int) {
 func (s *shedder) estimate(l *load) {
 	weight, spare := 0.5, l.backlog == classes && s.probing >= spareWindows && l.throughput < l.capacity/2
 	if spare { // the load has ended, or a backlog has: what came before is misleading
-		weight = 1
+		weight, s.spare = 1, s.spare+1
+	} else {
+		s.spare = 0
 	}
 	for c := range s.demand {
 		d, pass := &s.demand[c], 1.0
