@@ -96,7 +96,8 @@ func WithOverloadPolicy(p OverloadPolicy) ProducerOption {
 	return func(c *producerConfig) { c.overloadPolicy = p }
 }
 
-// WithPriority sets the priority of the records that have none.
+// WithPriority sets the priority of the records that have none. AtPriority(16) is the zero value of [Priority], so it
+// counts as none.
 func WithPriority(p Priority) ProducerOption { return func(c *producerConfig) { c.priority = p } }
 
 // WithHeaderRoom lets records exceed the cluster's record size limit by 2 KiB, which brokers tolerate. It is intended

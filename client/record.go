@@ -42,17 +42,14 @@ func OnPartition(p int) *protocol.Partition {
 	return new(protocol.Partition(p))
 }
 
-// Priority is a record's urgency. The zero value states no priority, so the record gets the default of its publisher's
-// identity; see [Priorities]. It has the level 16, but is not equal to AtPriority(16), which overrides that default.
-type Priority struct {
-	step   uint8 // offset from the default, modulo 256
-	stated bool
-}
+// Priority is a record's urgency. The zero value is the default, AtPriority(16), which states no priority, so the
+// record gets the default of its publisher's identity; see [Priorities]. To state 16, set the header [attr.Priority].
+type Priority struct{ step uint8 } // offset from the default, modulo 256
 
 // AtPriority returns a value for Record.Priority. Levels range from 0, the most urgent, to 31.
-func AtPriority(level uint8) Priority { return Priority{level - attr.DefaultPriority, true} }
+func AtPriority(level uint8) Priority { return Priority{level - attr.DefaultPriority} }
 
-// Level returns the level that was passed to [AtPriority], or 16 for the zero value.
+// Level returns the level that was passed to [AtPriority].
 func (p Priority) Level() uint8 { return p.step + attr.DefaultPriority }
 
 // String returns the level in decimal.
@@ -114,8 +111,7 @@ func encodeRecord(r *Record) (batch.Record, error) {
 	if err := a.Check(); err != nil {
 		return batch.Record{}, err
 	}
-	// Set omits the priority 16, which must override the default of the identity if the record states it.
-	stated := a.Priority == attr.DefaultPriority && (r.Priority.stated || attr.HasPriority(b.Headers))
+	stated := a.Priority == attr.DefaultPriority && attr.HasPriority(b.Headers) // it overrides the default of the identity
 	if b.Headers = a.Set(b.Headers); stated {
 		b.Headers = append(b.Headers, attr.PriorityHeader(a.Priority))
 	}
@@ -158,9 +154,6 @@ func decodeRecord(b *batch.Record) Record {
 	r := Record{Key: b.Key, Value: b.Value, Timestamp: time.UnixMilli(b.Timestamp)}
 	headers := b.Headers
 	if a := attr.Parse(headers); len(headers) > 0 && a.Check() == nil {
-		if attr.HasPriority(headers) {
-			r.Priority = AtPriority(a.Priority)
-		}
 		headers = attr.Strip(headers)
 		if a.DeliverAt != 0 {
 			r.DeliverAt = time.UnixMilli(a.DeliverAt)
@@ -168,7 +161,7 @@ func decodeRecord(b *batch.Record) Record {
 		if a.ExpiresAt != 0 {
 			r.ExpiresAt = time.UnixMilli(a.ExpiresAt)
 		}
-		r.ReceiptTo = a.ReceiptTo
+		r.Priority, r.ReceiptTo = AtPriority(a.Priority), a.ReceiptTo
 	}
 	if len(headers) > 0 {
 		r.Headers = make([]Header, 0, len(headers))

@@ -38,18 +38,12 @@ func TestFieldsReplaceHeaders(t *testing.T) {
 	require.Equal(t, []Header{{"x", nil}}, got.Headers)
 }
 
-func TestARecordCanStateTheDefaultPriority(t *testing.T) {
-	header := []Header{{attr.Priority, []byte("16")}}
-	for _, r := range []Record{{Priority: AtPriority(16)}, {Headers: header}, {Headers: header, ReceiptTo: "receipts"}} {
-		b, err := encodeRecord(&r)
+func TestAHeaderCanStateTheDefaultPriority(t *testing.T) {
+	for _, receiptTo := range []string{"", "receipts"} {
+		b, err := encodeRecord(&Record{ReceiptTo: receiptTo, Headers: []Header{{attr.Priority, []byte("16")}}})
 		require.NoError(t, err)
 		require.True(t, attr.HasPriority(b.Headers), "the broker would add the default of the identity")
-		require.Equal(t, AtPriority(16), decodeRecord(&b).Priority, "a copy must state it too")
 	}
-	b, err := encodeRecord(&Record{ReceiptTo: "receipts"})
-	require.NoError(t, err)
-	require.False(t, attr.HasPriority(b.Headers))
-	require.Zero(t, decodeRecord(&b).Priority)
 }
 
 // TestDeliverAfter counts from the call, also for a message that is published again with the time of before.
@@ -69,7 +63,7 @@ func TestPlainRecordsCostNothingMore(t *testing.T) {
 }
 
 func TestPriority(t *testing.T) {
-	require.EqualValues(t, attr.DefaultPriority, Priority{}.Level())
+	require.Equal(t, AtPriority(attr.DefaultPriority), Priority{})
 	for level := range uint8(255) {
 		require.Equal(t, level, AtPriority(level).Level())
 	}

@@ -144,9 +144,9 @@ func (f pubFlags) checkFormat(given func(flag string) bool) error {
 
 // record returns the record of a line that is published now.
 func (f pubFlags) record(line []byte, now time.Time) client.Record {
-	r := client.Record{Value: line, DeliverAt: f.deliverAt, ReceiptTo: f.receiptTo}
-	if f.priorityGiven || f.priority != attr.DefaultPriority {
-		r.Priority = client.AtPriority(f.priority)
+	r := client.Record{Value: line, Priority: client.AtPriority(f.priority), DeliverAt: f.deliverAt, ReceiptTo: f.receiptTo}
+	if f.priorityGiven && r.Priority == (client.Priority{}) { // only the header can override the identity's default with 16
+		r.Headers = []client.Header{client.Header(attr.PriorityHeader(f.priority))}
 	}
 	if f.deliverIn != 0 {
 		r.DeliverAt = now.Add(time.Duration(f.deliverIn))

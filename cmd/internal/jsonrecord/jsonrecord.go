@@ -35,7 +35,7 @@ type messageRow struct {
 	Timestamp  jsonTime            `json:"timestamp"`
 	DeliverAt  jsonTime            `json:"deliver_at,omitzero"`
 	ExpiresAt  jsonTime            `json:"expires_at,omitzero"`
-	Priority   *uint8              `json:"priority,omitempty"` // not shown if the record states none
+	Priority   *uint8              `json:"priority,omitempty"` // not shown if it is the default
 	ReceiptTo  string              `json:"receipt_to,omitempty"`
 	Producer   string              `json:"producer"`
 	Sequence   uint64              `json:"sequence"`
