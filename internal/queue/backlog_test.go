@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -139,6 +140,37 @@ func TestRetentionWaitsForOutputs(t *testing.T) {
 		require.Len(t, p.records(t, "dead"), below-1)
 		require.Equal(t, []string{"stays"}, values(c.worker(1, nil).next(1)))
 	})
+}
+
+// TestRetentionWaitsWhileOutputsFlow publishes receipts so slowly that they take longer than RemovalGrace.
+func TestRetentionWaitsWhileOutputsFlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := slowPublisher{&fakePublisher{topics: map[string]*feedtest.Partition{"receipts": feedtest.New()}}}
+		c := newCluster(t, 1, func(cfg *Config) { cfg.Publisher = p })
+		c.worker(0, nil)
+		const below = 8 * maxPendingOutputs
+		c.publishMany(below, text("", "", attr.ReceiptTo, "receipts"))
+		begun := time.Now()
+		for c.m.Release(firstPartition, below) == 0 {
+			require.Less(t, time.Since(begun), 10*RemovalGrace)
+			time.Sleep(time.Second)
+		}
+		require.Greater(t, time.Since(begun), RemovalGrace)
+		cursor, _ := c.partitions[0].Cursor("work")
+		require.EqualValues(t, below, cursor.Offset)
+	})
+}
+
+// slowPublisher takes RemovalGrace for five times maxPendingOutputs records.
+type slowPublisher struct{ *fakePublisher }
+
+func (p slowPublisher) Append(ctx context.Context, to protocol.TopicPartition, b []byte) error {
+	h, err := batch.ParseHeader(b)
+	if err != nil {
+		return err
+	}
+	time.Sleep(RemovalGrace / (5 * maxPendingOutputs) * time.Duration(h.Count))
+	return p.fakePublisher.Append(ctx, to, b)
 }
 
 // countingReplica is another broker's view of a partition. It counts what is read from the log.

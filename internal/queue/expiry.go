@@ -54,7 +54,7 @@ func (q *queue) findWaiting(o protocol.Offset) (_ *item, ok bool) {
 type removal struct {
 	mu       sync.Mutex
 	below    protocol.Offset // the messages below it are to be ended
-	since    time.Time
+	since    time.Time       // of the request, or of the last message that was ended for it
 	rescan   bool            // some may have been leased when the queue last looked
 	released protocol.Offset // retention may remove the records below it
 
@@ -104,6 +104,13 @@ func (q *queue) requestRemoval(c state.Cursor, below protocol.Offset) protocol.O
 	return r.released
 }
 
+// progress restarts the grace period, so that it does not cut off outputs that are still flowing.
+func (r *removal) progress() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.since = time.Now()
+}
+
 // endRemoved ends the waiting messages that retention is about to remove.
 func (q *queue) endRemoved() {
 	r := &q.removal
@@ -125,6 +132,7 @@ func (q *queue) endRemoved() {
 		if q.removalPos = o + 1; i != nil {
 			q.finishWithOutputs(i, state.Expired, q.outputsFor(i, state.Exhausted), removalReason) // as if exhausted: with a dead letter
 			q.countRemoved(1)
+			r.progress()
 		}
 	}
 }
