@@ -268,3 +268,36 @@ func TestUncompletedMessagesStillFillTheWindowOfTheNextConnection(t *testing.T) 
 		require.Equal(t, []string{"8", "9"}, c.receive())
 	})
 }
+
+func TestMessagesForAFullPartitionLeaveRoomForOthers(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		e := w.start()
+		full := protocol.TopicPartition{Topic: topicID, Partition: protocol.Partition(protocol.PartitionerFNV1a.Partition([]byte("a"), 3))}
+		w.full.Store(&full)
+		sender, stored := e.connect(device), 0
+		for ; stored < 100; stored++ {
+			done := make(chan error, 1)
+			large := record("a", strings.Repeat("x", 512<<10))
+			require.NoError(t, sender.Publish(t.Context(), "m", large, uint16(stored+1), func(err error) { done <- err }))
+			if <-done != nil {
+				break
+			}
+		}
+		require.Less(t, stored, 100)
+
+		other := backend.SessionOptions{ID: "0", ExpirySeconds: 60}
+		for n := 1; sessionstore.PartitionOf(other.ID) != sessionstore.PartitionOf(device.ID); n++ {
+			other.ID = strconv.Itoa(n)
+		}
+		key := "b"
+		for protocol.PartitionerFNV1a.Partition([]byte(key), 3) == int(full.Partition) {
+			key += "b"
+		}
+		e.connect(other).publish(record(key, "passes"), 1)
+		require.Equal(t, []string{"passes"}, w.log())
+
+		w.full.Store(nil)
+		time.Sleep(time.Minute)
+		require.Len(t, w.log(), stored+1)
+	})
+}

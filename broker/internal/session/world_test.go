@@ -41,7 +41,8 @@ type world struct {
 	started atomic.Uint32
 	lossy   atomic.Bool // some responses are lost, so that their requests are repeated
 
-	served atomic.Pointer[func(*wire.Request)] // if set, it is called before each response travels back
+	served atomic.Pointer[func(*wire.Request)]     // if set, it is called before each response travels back
+	full   atomic.Pointer[protocol.TopicPartition] // if set, it refuses appends as queue retention does
 }
 
 func simulate(t *testing.T, test func(*testing.T, *world)) {
@@ -167,6 +168,9 @@ func (n network) Open(ctx context.Context, to protocol.TopicPartition, id protoc
 
 func (n network) Append(ctx context.Context, to protocol.TopicPartition, b []byte) error {
 	return n.retry(ctx, func() error {
+		if full := n.w.full.Load(); full != nil && *full == to {
+			return state.ErrFull
+		}
 		n.w.partition(to.Topic, int(to.Partition)).SetTime(time.Now().UnixMilli())
 		return n.direct.Sessions.Appender.Append(ctx, to, b)
 	})

@@ -29,6 +29,7 @@ type outbox struct {
 	queue      []*outgoing
 	running    bool
 	progressed time.Time // when the queue was last empty or has last shrunk
+	full       bool      // the partition has refused the oldest records, because it has reached its size limit
 
 	// These fields belong to the goroutine.
 	opened  bool
@@ -97,6 +98,14 @@ func (s *shard) queueOutgoing(o *outbox, number uint64, encoded []byte) *outgoin
 	o.queue = append(o.queue, m)
 	s.lastOutgoing, s.outboxBytes = max(s.lastOutgoing, number), s.outboxBytes+len(encoded)
 	return m
+}
+
+// hasRoom reports whether the outboxes take a message; mu is held.
+func (s *shard) hasRoom(to protocol.TopicPartition) bool {
+	if o := s.outboxes[to]; o != nil && o.full {
+		return s.outboxBytes <= maxQueuedWhileFull
+	}
+	return s.outboxBytes <= maxQueuedBytes
 }
 
 // publish adds a record to an outbox as part of the edit.
@@ -177,6 +186,9 @@ func (s *shard) forward(o *outbox, next []*outgoing, stored <-chan struct{}) err
 		return nil
 	}
 	if state.IsFull(err) { // the records are acknowledged, and the partition's subscriptions will make room
+		s.mu.Lock()
+		o.full = true
+		s.mu.Unlock()
 		wait.For(s.ctx, fullPause)
 		return nil
 	}
@@ -233,6 +245,6 @@ func (s *shard) finish(o *outbox, finished []*outgoing, err error) error {
 	}
 	s.write(tombstones...)
 	o.sending, o.queue = nil, slices.DeleteFunc(o.queue, func(m *outgoing) bool { return m.encoded == nil })
-	o.progressed = time.Now()
+	o.progressed, o.full = time.Now(), false
 	return nil
 }

@@ -16,6 +16,9 @@ const (
 	MaxKeys = 1_000_000
 	// maxQueuedBytes bounds the outbox and the writer's queue. At the bound, changes are refused as overloaded.
 	maxQueuedBytes = 32 << 20
+	// maxQueuedWhileFull is that bound for messages to a full partition. It may stay full for days, and must leave room
+	// for the messages to other partitions.
+	maxQueuedWhileFull = maxQueuedBytes / 4
 	// maxResponseBytes bounds the states in one response in the same way.
 	maxResponseBytes = 4 << 20
 	// publishPatience is how long after the last progress of an outbox a result waits for its records. The wait keeps a
@@ -191,7 +194,7 @@ func (s *shard) change(req *request, i int, e *entry, change *wire.SessionChange
 		}
 		req.await(i, e.published)
 		return nil
-	case change.Close == nil && (s.writer.Queued() > maxQueuedBytes || len(change.Publish) > 0 && s.outboxBytes > maxQueuedBytes):
+	case change.Close == nil && s.overloadedBy(change):
 		return errOverloaded
 	}
 	e.renewed = time.Now()
@@ -210,6 +213,16 @@ func (s *shard) change(req *request, i int, e *entry, change *wire.SessionChange
 	}
 	u.commit()
 	return nil
+}
+
+// overloadedBy reports whether a change must wait for the writer or for an outbox; mu is held.
+func (s *shard) overloadedBy(change *wire.SessionChange) bool {
+	for _, m := range change.Publish {
+		if !s.hasRoom(protocol.TopicPartition{Topic: m.Topic, Partition: m.Partition}) {
+			return true
+		}
+	}
+	return s.writer.Queued() > maxQueuedBytes
 }
 
 // await makes a result wait for records.
