@@ -217,7 +217,8 @@ func (m *membership) ended(err error) {
 
 func (m *membership) request(cn *conn.Conn) *wire.Join {
 	s := m.s
-	r := &wire.Join{Topic: s.topicID, Subscription: s.name, Consumer: s.cfg.consumer, Broker: m.broker, Positions: s.cfg.start.fixed()}
+	r := &wire.Join{Topic: s.topicID, Subscription: s.name, Consumer: s.cfg.consumer, Broker: m.broker}
+	r.Positions = s.cfg.start.fixed() || s.cfg.queueRetention
 	if cn.Speaks(protocol.FeatureHandover) {
 		r.Instance, r.Again = s.instance, m.again
 	}

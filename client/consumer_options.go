@@ -126,7 +126,9 @@ type consumeConfig struct {
 	filtered     bool             // WithKeys was given
 	optionalKeys bool             // the filters only save traffic, so brokers that lack them may deliver everything
 	compacted    bool
-	watch        bool // report when all partitions have caught up, and start again if a deletion may have been missed
+
+	queueRetention bool // the topic keeps records only for the subscriptions that exist
+	watch          bool // report when all partitions have caught up, and start again if a deletion may have been missed
 	// floor, if set, returns the offset that another replica than the leader must have reached.
 	floor func(protocol.Partition) protocol.Offset
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/trunkline/trunkline/internal/wait"
 	"github.com/trunkline/trunkline/protocol"
 )
 
@@ -76,9 +77,9 @@ type Gap struct {
 type Subscription struct{ s *consumer }
 
 // Subscribe joins a subscription, creating it if necessary. With StartAt(Latest()) or [AtOffsets], it waits until every
-// partition's start position has been determined, so records published after it returns are delivered. Otherwise it
-// returns immediately and joins in the background. Partitions added to the topic later are read from their first
-// record.
+// partition's start position has been determined, so records published after it returns are delivered. On a topic with
+// queue retention, it waits until the subscription exists and so keeps records. Otherwise it returns immediately and
+// joins in the background. Partitions added to the topic later are read from their first record.
 func (c *Client) Subscribe(
 	ctx context.Context, topic, subscription string, opts ...SubscribeOption,
 ) (*Subscription, error) {
@@ -103,20 +104,40 @@ func (c *Client) Subscribe(
 	if err := c.checkStartOffsets(ctx, topic, subscription, len(t.Partitions), cfg.start); err != nil {
 		return nil, fmt.Errorf("trunkline: subscribe: %w", err)
 	}
+	cfg.queueRetention = t.Config.QueueRetention
 	s := &Subscription{newConsumer(c, topic, t.ID, subscription, cfg)}
 	if !c.register(s, topic) {
 		return nil, ErrClosed
 	}
 	parts := s.s.subscribe(len(t.Partitions))
-	if cfg.start.fixed() {
-		if err := s.s.awaitOpened(ctx, parts); err != nil {
-			expired, stop := context.WithCancel(context.Background())
-			stop()
-			_ = s.Close(expired)
-			return nil, fmt.Errorf("trunkline: subscribe: %w", err)
-		}
+	switch {
+	case cfg.start.fixed():
+		err = s.s.awaitOpened(ctx, parts)
+	case cfg.queueRetention:
+		err = s.s.awaitCreated(ctx, parts)
+	}
+	if err != nil {
+		expired, stop := context.WithCancel(context.Background())
+		stop()
+		_ = s.Close(expired)
+		return nil, fmt.Errorf("trunkline: subscribe: %w", err)
 	}
 	return s, nil
+}
+
+// awaitCreated waits until the subscription has a cursor on every partition, or on one after cursorGrace. The first
+// cursor records the subscription in the metadata, which makes queue retention keep the records of the other partitions.
+func (s *consumer) awaitCreated(ctx context.Context, parts []*partitionConsumer) error {
+	for {
+		patient, cancel := context.WithTimeout(ctx, max(graceWithin(ctx), time.Millisecond))
+		err := s.awaitOpened(patient, parts)
+		if cancel(); err == nil || s.ctx.Err() != nil || ctx.Err() != nil {
+			return err
+		}
+		if slices.ContainsFunc(parts, func(f *partitionConsumer) bool { return wait.IsClosed(f.opened) }) {
+			return nil
+		}
+	}
 }
 
 // checkStartOffsets returns ErrOffsetOutOfRange if a new subscription is to begin behind the end of a partition. It asks before any partition is

@@ -62,8 +62,9 @@ type Worker struct {
 }
 
 // Worker joins a shared subscription, creating it if necessary. Any number of workers may join, from any number of
-// processes. The call returns once a broker has accepted the worker. With StartAt(Latest()), it waits for all leaders,
-// so records published after it returns are delivered.
+// processes. The call returns once all leaders have accepted the worker, so that the subscription exists on every
+// partition. It waits only a second for the others once one has, except with StartAt(Latest()), so records published
+// after it returns are delivered.
 //
 // A subscription is either shared or exclusive (see [Client.Subscribe]). The first worker makes it shared, and workers
 // resume where its consumers left off.
@@ -120,15 +121,26 @@ func (c *Client) newWorker(ctx context.Context, topic, subscription string, opts
 	return w, nil
 }
 
-// awaitOpened waits until a broker has accepted the worker, or all that lead partitions if the subscription may begin at the end.
+// cursorGrace is how long a new consumer or worker waits for the remaining partitions once its subscription exists on
+// one. A partition without a leader must not prevent work on the others.
+const cursorGrace = time.Second
+
+// awaitOpened waits until the leaders of all partitions have accepted the worker. One is enough after cursorGrace, unless
+// the subscription may begin at the end.
 func (w *Worker) awaitOpened(ctx context.Context) error {
+	var grace <-chan time.Time
 	for {
 		changed := w.changed.next()
-		if w.opened() {
+		switch some, all := w.opened(); {
+		case all:
 			return nil
+		case some && grace == nil && !w.cfg.consume.start.fixed():
+			grace = time.After(graceWithin(ctx))
 		}
 		select {
 		case <-changed:
+		case <-grace:
+			return nil
 		case <-w.ctx.Done():
 			return context.Cause(w.ctx)
 		case <-ctx.Done():
@@ -142,10 +154,18 @@ func (w *Worker) awaitOpened(ctx context.Context) error {
 	}
 }
 
-func (w *Worker) opened() bool {
+// graceWithin returns cursorGrace, or less if that would take more than half of the caller's time.
+func graceWithin(ctx context.Context) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
+		return min(cursorGrace, time.Until(deadline)/2)
+	}
+	return cursorGrace
+}
+
+func (w *Worker) opened() (some, all bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.known && (!w.cfg.consume.start.fixed() || len(w.unopened) == 0)
+	return w.known, w.known && len(w.unopened) == 0
 }
 
 // Receive returns the next message. It blocks until a message is available, ctx is done, the worker is closed

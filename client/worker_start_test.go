@@ -90,3 +90,32 @@ func TestNoMessageOvertakesAnAnnouncedStart(t *testing.T) {
 		require.Equal(t, 2, j.Attempt)
 	})
 }
+
+func TestASubscriptionExistsEverywhereWhenItIsOpened(t *testing.T) {
+	for kind, open := range map[string]func(*testing.T, *client.Client){
+		"shared": func(t *testing.T, c *client.Client) { worker(t, c) },
+		"exclusive": func(t *testing.T, c *client.Client) {
+			_, err := c.Subscribe(within(t), "jobs", "dispatch")
+			require.NoError(t, err)
+		},
+	} {
+		t.Run(kind, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				fc, c := works(t, fakebroker.Config{Nodes: 3}, 3, 1)
+				_, err := c.Admin().AlterTopic(within(t), "jobs", client.TopicChange{QueueRetention: new(true)})
+				require.NoError(t, err)
+				slow := fc.Leader("jobs", 1)
+				fc.Stop(slow)
+				time.AfterFunc(100*time.Millisecond, func() { fc.Continue(slow) })
+				open(t, c)
+				for p := range protocol.Partition(3) {
+					_, activation := fc.Cursor("jobs", p, "dispatch")
+					require.NotZero(t, activation, "partition %d", p)
+				}
+
+				fc.Kill(slow)
+				open(t, c) // a partition without a leader does not prevent it
+			})
+		})
+	}
+}

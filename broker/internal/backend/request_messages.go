@@ -26,6 +26,9 @@ func (p *Principal) manageMessages(ctx context.Context, r *wire.ManageMessages) 
 	if _, err := p.b.cfg.Find(tp); err != nil {
 		return nil, err
 	}
+	if err := p.b.registry.Extend(ctx, tp); err != nil {
+		return nil, p.b.cfg.Hinted(tp, err)
+	}
 	statuses, err := p.b.queues.Messages(ctx, r, allow)
 	if err != nil {
 		return nil, p.b.cfg.Hinted(tp, err)

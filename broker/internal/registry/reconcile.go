@@ -131,6 +131,24 @@ func (r *Registry) reconcileTopic(ctx context.Context, topic protocol.TopicID) (
 	return failed
 }
 
+// Extend gives an added partition that is led here the shared subscriptions of its topic, without waiting for Run. A
+// message that was cancelled before that would be delivered by the subscriptions that come later.
+func (r *Registry) Extend(ctx context.Context, tp protocol.TopicPartition) error {
+	p, leads := r.cfg.Led(tp)
+	if !leads || !r.enabled() {
+		return nil
+	}
+	for _, rec := range r.cfg.Store.Image().Subscriptions(tp.Topic) {
+		if _, exists := p.Cursor(rec.Name); exists || !rec.Shared || int(tp.Partition) < rec.Partitions {
+			continue
+		}
+		if err := r.reconcile(ctx, key{tp.Topic, rec.Name}); err != nil {
+			return retriable(err)
+		}
+	}
+	return nil
+}
+
 // outdated reports whether a partition violates invariant 3 or 4.
 func outdated(rec meta.Subscription, tp protocol.TopicPartition, c state.Cursor, exists bool) bool {
 	if !exists {

@@ -296,3 +296,19 @@ func TestAReconnectingWorkerReplacesOnlyARefusedAuthor(t *testing.T) {
 		}
 	})
 }
+
+func TestExtendDoesNotWaitForTheNextPass(t *testing.T) {
+	simulate(t, meta.LevelPolicies, func(t *testing.T, w *world) {
+		w.begin()
+		w.brokers[0].Check(jobs)
+		synctest.Wait() // the registry now pauses between two passes
+		_, err := w.AlterTopic(t.Context(), wire.AlterTopic{Name: "jobs", Partitions: new(uint32(4))})
+		require.NoError(t, err)
+		synctest.Wait()
+		_, exists := w.partitions[2].Cursor(name)
+		require.False(t, exists)
+		require.NoError(t, w.brokers[0].Extend(t.Context(), protocol.TopicPartition{Topic: jobs, Partition: 2}))
+		c, _ := w.partitions[2].Cursor(name)
+		require.True(t, c.Shared)
+	})
+}
