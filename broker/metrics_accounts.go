@@ -94,7 +94,11 @@ func (b *Broker) footprint(c wire.TopicConfig) float64 {
 	if c = meta.WithDefaults(c); c.Compacted {
 		return partition.CompactedFootprint(c.RetentionBytes, c.SegmentBytes, uint64(b.cfg.Raft.CompactBytes))
 	}
-	return partition.Footprint(c.RetentionBytes, cmp.Or(c.SegmentBytes, uint64(b.cfg.Topics.SegmentBytes)), uint64(b.cfg.Raft.CompactBytes))
+	footprint := partition.Footprint
+	if c.QueueRetention {
+		footprint = partition.QueueFootprint
+	}
+	return footprint(c.RetentionBytes, cmp.Or(c.SegmentBytes, uint64(b.cfg.Topics.SegmentBytes)), uint64(b.cfg.Raft.CompactBytes))
 }
 
 func boolToFloat(b bool) float64 {

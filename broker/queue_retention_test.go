@@ -22,6 +22,7 @@ import (
 	"github.com/trunkline/trunkline/client"
 	"github.com/trunkline/trunkline/client/archive"
 	"github.com/trunkline/trunkline/protocol"
+	"github.com/trunkline/trunkline/protocol/wire"
 )
 
 const queueLimit = 1 << 20
@@ -220,4 +221,83 @@ func TestRemovedRangesAreSkippedByReadersAndExports(t *testing.T) {
 	subscriptions, err := q.c.Admin().Subscriptions(q.ctx, "copy")
 	require.NoError(t, err)
 	require.Len(t, subscriptions, 2)
+}
+
+func TestTheQuotaCoversSegmentsThatAreHalfRemoved(t *testing.T) {
+	var b Broker
+	b.cfg.Raft.CompactBytes = 64 << 20
+	c := wire.TopicConfig{RetentionBytes: 1 << 30, SegmentBytes: 64 << 20}
+	require.InDelta(t, 1348<<20, b.footprint(c), 1)
+	c.QueueRetention = true
+	require.InDelta(t, 2504<<20, b.footprint(c), 1)
+}
+
+func TestTheImportOfAFullQueueCanBeFinished(t *testing.T) {
+	q := newRetainedQueue(t, 1)
+	keys := q.fill("job")
+	dir := filepath.Join(t.TempDir(), "export")
+	_, err := archive.Export(q.ctx, q.c, "jobs", dir, archive.ExportOptions{})
+	require.NoError(t, err)
+	require.NoError(t, q.c.Admin().DeleteTopic(q.ctx, "jobs"))
+	_, err = q.c.Admin().CreateTopic(q.ctx, "jobs", client.TopicSpec{
+		Partitions: 1, TopicConfig: client.TopicConfig{QueueRetention: true, RetentionBytes: queueLimit / 8},
+	})
+	require.NoError(t, err)
+	_, err = archive.Import(q.ctx, q.c, dir, archive.ImportOptions{BytesPerSecond: queueLimit / 2})
+	require.ErrorContains(t, err, "run the same import again")
+	_, err = q.c.Admin().AlterTopic(q.ctx, "jobs", client.TopicChange{RetentionBytes: new(uint64(2 * queueLimit))})
+	require.NoError(t, err)
+	q.await("resized", func() bool { return q.any().led()[0].Queue.Limit == 2*queueLimit })
+	_, err = archive.Import(q.ctx, q.c, dir, archive.ImportOptions{})
+	require.NoError(t, err)
+	q.work("a", keys)
+}
+
+func TestQueueRetentionWithAddedPartitionsAndSeeks(t *testing.T) {
+	q := newRetainedQueue(t, 1)
+	q.work("a", nil)
+	later := client.Record{Key: []byte("old"), DeliverAfter: 24 * time.Hour}
+	old, err := q.c.Publish(q.ctx, "jobs", later)
+	require.NoError(t, err)
+	q.work("a", q.fill("done"))
+	q.await("freed", q.freed)
+
+	// A seek must neither bring back what is removed nor lose what is open.
+	_, err = q.c.Admin().SeekSubscription(q.ctx, "jobs", "a", client.Seek{To: client.Earliest()})
+	require.NoError(t, err)
+	require.NoError(t, q.c.RescheduleMessage(q.ctx, "jobs", old.ID(), time.Now()))
+	w, err := q.c.Worker(q.ctx, "jobs", "a")
+	require.NoError(t, err)
+	j, err := w.Receive(q.ctx)
+	require.NoError(t, err)
+	require.Equal(t, "old", string(j.Key))
+	require.NoError(t, w.Close(q.ctx))
+
+	// An exclusive consumer must move its cursor across the removed offsets.
+	_, err = q.c.Admin().UnshareSubscription(q.ctx, "jobs", "a", false)
+	require.NoError(t, err)
+	s, err := q.c.Subscribe(q.ctx, "jobs", "a")
+	require.NoError(t, err)
+	m, err := s.Receive(q.ctx)
+	require.NoError(t, err)
+	require.Equal(t, "old", string(m.Key))
+	require.NoError(t, s.Ack(m))
+	q.await("emptied", func() bool {
+		briefly, cancel := context.WithTimeout(q.ctx, 50*time.Millisecond)
+		defer cancel()
+		if m, err := s.Receive(briefly); err == nil { // the cache of the log's tail may still have removed records
+			_ = s.Ack(m)
+		}
+		start, next := q.any().led()[0].Log.Bounds()
+		return start == next
+	})
+	require.NoError(t, s.Close(q.ctx))
+
+	q.work("a", nil)
+	_, err = q.c.Admin().AlterTopic(q.ctx, "jobs", client.TopicChange{Partitions: new(2)})
+	require.NoError(t, err)
+	later.Partition = new(protocol.Partition(1))
+	added, err := q.c.Publish(q.ctx, "jobs", later)
+	require.NoError(t, err)
+	require.NoError(t, q.c.CancelMessage(q.ctx, "jobs", added.ID()))
 }

@@ -50,13 +50,17 @@ func (m *Manifest) requireEmpty(ctx context.Context, a *client.Admin, topic stri
 	return nil
 }
 
-// explainFull says how to finish an import that has filled a compacted topic, even if that has the original's size limit.
+// explainFull says how to finish an import that has filled a topic, even if that has the original's size limit.
 func explainFull(err error, t *client.Topic) error {
-	if !t.Config.Compacted || t.Config.RetentionBytes == 0 || !errors.Is(err, client.ErrLimitExceeded) {
+	if !t.Config.Compacted && !t.Config.QueueRetention || t.Config.RetentionBytes == 0 || !errors.Is(err, client.ErrLimitExceeded) {
 		return err
 	}
-	return fmt.Errorf("%w; imported keys that predate the topic's time to live are larger than the originals: "+
-		"raise the limit (topic alter --retention-bytes) and run the same import again, which continues where it stopped", err)
+	why := "imported keys that predate the topic's time to live are larger than the originals"
+	if t.Config.QueueRetention {
+		why = "an export also holds finished records whose space had not been freed yet"
+	}
+	return fmt.Errorf("%w; %s: raise the limit (topic alter --retention-bytes) and run the same import again, "+
+		"which continues where it stopped", err, why)
 }
 
 // keyRestorer rewrites the records of one compacted partition for an import. Every exported record results in exactly

@@ -192,3 +192,16 @@ func TestCompactedCopiesAreComparedByRecord(t *testing.T) {
 		require.Equal(t, want, got, own)
 	}
 }
+
+func TestQueueRetentionOfATopic(t *testing.T) {
+	t.Setenv("TRUNKLINE_CONTEXT", clienttest.New(t).ContextFile(t))
+	outputOf(t, "", "topic create t --queue-retention --retention-bytes 1MiB")
+	require.Contains(t, outputOf(t, "", "topic describe t"), "until every subscription is done with it.\nA partition refuses publishes at 1")
+	require.Contains(t, outputOf(t, "", "topic list"), "queue")
+	outputOf(t, "", "topic alter t --retention-bytes 2MiB")
+	require.Contains(t, outputOf(t, "", "topic describe t --json"), `"queue_retention": true`)
+	outputOf(t, "", "topic alter t --queue-retention=false")
+	require.NotContains(t, outputOf(t, "", "topic list --json"), "queue_retention")
+	outputOf(t, "", "topic alter t --queue-retention")
+	require.Contains(t, outputOf(t, "", "topic list --json"), `"queue_retention": true`)
+}

@@ -89,6 +89,9 @@ func (p *Principal) checkAlterTopic(r *wire.AlterTopic) error {
 	if r.SegmentBytes != nil {
 		config.SegmentBytes = *r.SegmentBytes
 	}
+	if r.QueueRetention != nil {
+		config.QueueRetention = *r.QueueRetention
+	}
 	return p.checkStorageQuota(r.Name, all, t, partitions, config)
 }
 

@@ -80,3 +80,27 @@ func TestNearlyFullPartitionIsReported(t *testing.T) {
 	x.look(time.Second)
 	require.Zero(t, x.problems(protocol.ProblemPartitionFull))
 }
+
+func TestFullQueueIsReported(t *testing.T) {
+	x := newWorld()
+	var usage QueueUsage
+	x.w.cfg.Led = func() []Partition { return []Partition{{Log: x.log, Queue: usage}} }
+	for _, c := range []struct {
+		usage QueueUsage
+		why   string
+	}{
+		{QueueUsage{Bytes: 899, Limit: 1000}, ""},
+		{QueueUsage{Bytes: 900, Limit: 1000}, "it holds 900 bytes and will refuse publishes at 1000; the topic has no subscription"},
+		{QueueUsage{1000, 1000, "billing"}, "it refuses publishes, because it holds 1000 bytes and the limit is 1000; the slowest subscription is billing"},
+		{QueueUsage{}, ""},
+	} {
+		usage = c.usage
+		x.look(time.Second)
+		if found := x.problems(protocol.ProblemQueueFull); c.why == "" {
+			require.Zero(t, found)
+		} else {
+			require.Len(t, found.Cases, 1)
+			require.Equal(t, c.why, found.Cases[0].Why)
+		}
+	}
+}

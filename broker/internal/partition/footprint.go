@@ -27,6 +27,12 @@ func Footprint(retentionBytes, segmentBytes, compactBytes uint64) float64 {
 	return (float64(retentionBytes)+float64(segmentBytes))*17/16 + 3*float64(logLimit(retentionBytes, segmentBytes, compactBytes))
 }
 
+// QueueFootprint is Footprint for a partition with queue retention. A segment is rewritten only when half of it is
+// removed, so the records count twice, and the copy of a rewrite exists beside the segments that it replaces.
+func QueueFootprint(retentionBytes, segmentBytes, compactBytes uint64) float64 {
+	return Footprint(retentionBytes, segmentBytes, compactBytes) + float64(retentionBytes+min(retentionBytes, segmentBytes))*17/16
+}
+
 // CompactedFootprint is Footprint for a compacted partition, whose size limit applies to its values. Its tombstones have
 // a limit of the same size. The estimate doubles both, for the rows that index them and for space that the store has
 // not reclaimed yet.

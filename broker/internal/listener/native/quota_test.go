@@ -95,7 +95,12 @@ func TestTopicsMayShrinkAboveTheQuota(t *testing.T) {
 func TestFootprintCountsAsStored(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		w := newWorld(t, func(c *config) {
-			c.Footprint = func(t wire.TopicConfig) float64 { return float64(t.RetentionBytes + cmp.Or(t.SegmentBytes, 100)) }
+			c.Footprint = func(t wire.TopicConfig) float64 {
+				if t.QueueRetention {
+					t.RetentionBytes += 100
+				}
+				return float64(t.RetentionBytes + cmp.Or(t.SegmentBytes, 100))
+			}
 		})
 		w.limit(wire.Quota{StoredBytes: 1000})
 		c, _ := w.as("acme")
@@ -107,5 +112,8 @@ func TestFootprintCountsAsStored(t *testing.T) {
 		require.NotNil(t, create(10, 0), "the broker's size counts")
 		require.Nil(t, create(9, 0))
 		require.NotNil(t, w.request(c, &wire.Request{AlterTopic: &wire.AlterTopic{Name: "new", SegmentBytes: new(uint64(200))}}).Error)
+		queued := w.request(c, &wire.Request{AlterTopic: &wire.AlterTopic{Name: "new", QueueRetention: new(true)}})
+		require.NotNil(t, queued.Error)
+		require.Contains(t, queued.Error.Message, "could store")
 	})
 }
