@@ -83,16 +83,16 @@ func (v *headerVetter) refuse(h *batch.HeaderField) {
 
 // headers returns the headers with which a record is stored. It may modify all.
 func (v *headerVetter) headers(all []batch.HeaderField) ([]batch.HeaderField, error) {
-	all, err := v.prioritize(all)
+	all, err := v.prioritise(all)
 	if err == nil && v.checksTopics {
 		all = v.checkTopics(all)
 	}
 	return all, err
 }
 
-// prioritize lowers a priority that is too urgent, and adds the default to a record without one. The result is stored,
+// prioritise lowers a priority that is too urgent, and adds the default to a record without one. The result is stored,
 // so that it orders the record in every work queue, whatever becomes of the identity.
-func (v *headerVetter) prioritize(all []batch.HeaderField) ([]batch.HeaderField, error) {
+func (v *headerVetter) prioritise(all []batch.HeaderField) ([]batch.HeaderField, error) {
 	if attr.LowerPriorities(all, v.priorities.MostUrgent) {
 		v.changed, v.lowered = true, true
 	}

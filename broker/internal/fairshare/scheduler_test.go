@@ -87,10 +87,10 @@ func TestReaderThatKeepsRewindingPacesNobody(t *testing.T) {
 				reader := b.readAs(name, 0, 0)
 				time.Sleep(10 * time.Second)
 				require.Equal(t, wire.CauseReader, b.shares.Cause())
-				for _, seconds := range []time.Duration{10, 40, 60, 10} { // it also gets further than before
+				for _, seconds := range []int{10, 40, 60, 10} { // it also gets further than before
 					reader = rewind(b, reader)
 					time.Sleep(3 * time.Second)
-					o, _ := b.observe(seconds*time.Second, nil)
+					o, _ := b.observe(time.Duration(seconds)*time.Second, nil)
 					require.Zero(t, o.paced)
 				}
 				_, paced := b.observe(11*time.Minute, func() bool { return b.shares.Cause() != "" })

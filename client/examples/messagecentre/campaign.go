@@ -87,7 +87,7 @@ func (k *campaign) publish(ctx context.Context, n int, text client.Record) (ids 
 	if err != nil {
 		return nil, err
 	}
-	defer p.Close(ctx)
+	defer func() { err = errors.Join(err, p.Close(ctx)) }()
 	text.ReceiptTo = campaignReceipts
 	for len(ids) < n {
 		texts := slices.Repeat([]client.Record{text}, min(n-len(ids), 10_000))
