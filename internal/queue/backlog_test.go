@@ -30,10 +30,21 @@ func (c *cluster) publishMany(n int, r batch.Record) {
 	}
 }
 
-// loaded returns how many messages the leader has in memory once it is idle.
-func (c *cluster) loaded() int {
+// inspect runs f in the event loop of the first partition's queue once that is idle. f must not fail the test.
+func (c *cluster) inspect(f func(*queue)) {
 	synctest.Wait()
-	return len(c.m.queue(firstPartition, "work").items)
+	q, done := c.m.queue(firstPartition, "work"), make(chan struct{})
+	require.True(c.t, q.submit(func() {
+		defer close(done)
+		f(q)
+	}))
+	<-done
+}
+
+// loaded returns how many messages the leader has in memory once it is idle.
+func (c *cluster) loaded() (n int) {
+	c.inspect(func(q *queue) { n = len(q.items) })
+	return n
 }
 
 // TestWaitingMessagesHideNoReadyOne puts more messages before a ready one than a queue keeps in memory.

@@ -108,9 +108,10 @@ func TestRetryDoesNotRewindList(t *testing.T) {
 		}
 		for n := range 3 * heldReadAhead {
 			w.settle(wire.VerdictNack, 10, "", w.next(1)...)
-			synctest.Wait()
-			if q := c.m.queue(firstPartition, "work"); n == heldReadAhead {
-				require.NotZero(t, q.resumed.positions[state.HoldKey{Key: "k", Class: orderedClass}])
+			if n == heldReadAhead {
+				var position state.HoldPosition
+				c.inspect(func(q *queue) { position = q.resumed.positions[state.HoldKey{Key: "k", Class: orderedClass}] })
+				require.NotZero(t, position)
 			}
 			j := w.next(1)
 			require.Equal(t, strconv.Itoa(n), j[0].value)

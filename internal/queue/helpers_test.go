@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"log/slog"
+	"sync"
 	"testing"
 	"time"
 
@@ -48,7 +49,8 @@ const topic = 7
 type cluster struct {
 	t          *testing.T
 	cfg        Config
-	m          *Manager // of the broker that leads
+	m          *Manager   // of the broker that leads
+	mu         sync.Mutex // guards partitions against the Manager's goroutines; only the test changes it
 	partitions []*feedtest.Partition
 	sequence   [9]protocol.Sequence // of each partition
 	instance   uint64               // of the newest worker
@@ -57,11 +59,11 @@ type cluster struct {
 func newCluster(t *testing.T, partitions int, change ...func(*Config)) *cluster {
 	c := &cluster{t: t}
 	for range partitions {
-		c.partitions = append(c.partitions, feedtest.New())
+		c.addPartition()
 	}
 	cfg := Config{
-		Partitions: func(protocol.TopicID) int { return len(c.partitions) },
-		Partition:  func(tp protocol.TopicPartition) (Partition, bool) { return c.partitions[tp.Partition], true },
+		Partitions: func(protocol.TopicID) int { return len(c.currentPartitions()) },
+		Partition:  func(tp protocol.TopicPartition) (Partition, bool) { return c.currentPartitions()[tp.Partition], true },
 		TopicName:  func(protocol.TopicID) string { return "jobs" },
 		ResolveOffset: func(p Partition, from wire.From) (protocol.Offset, error) {
 			return feed.ResolveOffset(p.(feed.Partition), from)
@@ -73,6 +75,18 @@ func newCluster(t *testing.T, partitions int, change ...func(*Config)) *cluster 
 	c.cfg = cfg
 	c.elect()
 	return c
+}
+
+func (c *cluster) addPartition() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.partitions = append(c.partitions, feedtest.New())
+}
+
+func (c *cluster) currentPartitions() []*feedtest.Partition {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.partitions
 }
 
 // elect has a broker lead all partitions that did not before.

@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/trunkline/trunkline/internal/feed/feedtest"
 	"github.com/trunkline/trunkline/internal/state"
 	"github.com/trunkline/trunkline/protocol"
 	"github.com/trunkline/trunkline/protocol/wire"
@@ -42,7 +41,7 @@ func TestNewPartitionsHaveThePolicy(t *testing.T) {
 	c := newCluster(t, 1)
 	policy := &wire.Policy{Ordered: true, MaxAttempts: 3, DeadLetterTo: "dead"}
 	w := c.worker(10, policy)
-	c.partitions = append(c.partitions, feedtest.New())
+	c.addPartition()
 	c.m.BecameLeader(protocol.TopicPartition{Topic: topic, Partition: 1})
 	c.publish(1, text("k", "a"), text("k", "b"))
 	require.Equal(t, []string{"a"}, values(w.next(1)))
