@@ -85,8 +85,8 @@ type publishing struct {
 	err    error // why a producer could not go on
 }
 
-// publish starts all producers but those of classes on a plan. They end with the plan, or with cancel; a Send that blocks goes on
-// until r.sending ends. The owner waits for done.
+// publish runs a plan on every producer that belongs to no priority class. The producers stop at the end of the plan or when
+// cancel is called, but a blocked Send continues until r.sending ends. The caller must wait for done.
 func (r *run) publish(ctx context.Context, pl plan) *publishing {
 	pl.producers = len(r.producers) - len(r.w.Classes)
 	return startAll(ctx, r.producers[:pl.producers], func(ctx context.Context, p *producer) error {

@@ -114,7 +114,7 @@ func (q *queue) holdBehindList(i *item) bool {
 	return true
 }
 
-// holdStalled holds the messages of the keys that cannot go on for now.
+// holdStalled moves the messages of parked, delayed and overfull keys from memory to their lists.
 func (q *queue) holdStalled() {
 	if len(q.ready.stalled) == 0 {
 		return

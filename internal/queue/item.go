@@ -52,7 +52,7 @@ type item struct {
 
 func (i *item) expired(now int64) bool { return i.expires != 0 && i.expires <= now }
 
-// dequeue takes a message out of the ready queue, and lets the next message of its key go on.
+// dequeue takes a message out of the ready queue, and unblocks the next message of its key.
 func (q *queue) dequeue(i *item) {
 	if q.ready.remove(i) {
 		q.resumeKey(i.key)

@@ -69,7 +69,7 @@ type Config struct {
 	// Peers reaches the leaders of partitions on other brokers. Without it, transactions use only this broker's.
 	Peers    Peers
 	Sessions SessionsConfig
-	// Shares divides the broker between publishers and the readers and replicas that are behind. Without it nobody is paced.
+	// Shares divides the broker between publishers and the readers and replicas that are behind. Nil disables pacing.
 	Shares *fairshare.Scheduler
 
 	// Subscriptions stores the policies and start positions of subscriptions. Without it only the partitions do.

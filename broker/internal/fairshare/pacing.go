@@ -32,7 +32,7 @@ const (
 	trialSpeedup = 1.2
 	// losingTicks is how long one that is behind may be too slow to catch up before it loses its share.
 	losingTicks = 3 * window
-	// cycleTicks is the length of a cycle, and the longest time between two trials. Nobody is paced in its last restTicks.
+	// cycleTicks is the length of a cycle, and the longest time between two trials. Pacing pauses in its last restTicks.
 	cycleTicks, restTicks = 64, window + 2
 )
 

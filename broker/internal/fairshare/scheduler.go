@@ -47,7 +47,7 @@ type Config struct {
 	Registerer prometheus.Registerer
 }
 
-// Scheduler sets and enforces the limits. It is safe for concurrent use, and a nil Scheduler limits nobody.
+// Scheduler sets and enforces the limits. It is safe for concurrent use, and a nil Scheduler sets no limits.
 type Scheduler struct {
 	cfg        Config
 	partitions sync.Map // of *partition by protocol.TopicPartition
@@ -64,7 +64,7 @@ type Scheduler struct {
 	overloadedAt int64 // the last pass that found the broker overloaded
 }
 
-// New returns a scheduler, which limits nobody until it runs.
+// New returns a scheduler, which sets no limits until it runs.
 func New(cfg Config) *Scheduler {
 	s := &Scheduler{cfg: cfg, began: time.Now(), overloadedAt: -window}
 	s.reads.limiter = newLimiter()
